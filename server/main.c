@@ -183,14 +183,14 @@ static void on_rejected(void *context, const char *client, const char *reason)
     }
 }
 
-static void on_refused(void *context, const char *address, const char *text)
+static void on_refused(void *context, const char *client, const char *text)
 {
     struct pawld *p = context;
 
-    if (connections_report_memory(&p->memory_reports, address, clock_ms())) {
+    if (connections_report_memory(&p->memory_reports, client, clock_ms())) {
         log_line(LOG_WARN,
-                 "refusing requests from %s because of --memory-limit: %s",
-                 address, text);
+                 "refusing requests from %s, which has used its share: %s",
+                 client, text);
     }
 }
 
@@ -417,7 +417,7 @@ static void act_on_verdict(struct pawld *p, enum standing_verdict verdict)
 
 static void report_connections(struct pawld *p)
 {
-    char text[256];
+    char text[512];
 
     if (connections_report(&p->reported, p->clients, clock_ms(), text,
                            sizeof(text))) {

@@ -31,6 +31,13 @@ void budget_count(struct budget *b, size_t *counted, size_t bytes)
     *counted = bytes;
 }
 
+void budget_move(struct budget *b, struct budget *parent)
+{
+    budget_subtract(b->parent, b->used);
+    b->parent = parent;
+    budget_add(parent, b->used);
+}
+
 /*
  * With n bytes more, this level has used + n, and the one above has room - n
  * left: they are equal for half of the difference.

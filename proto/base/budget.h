@@ -2,7 +2,7 @@
  * budget.h - the memory that clients make a server hold, and the share that
  * each of them may have.
  *
- *     server --- address of a client --- connection
+ *     server --- [user] --- address of a client --- connection
  *
  * Each level counts its own memory and that of all levels below it. There is
  * one rule: a client may hold as much as is left for others. So one address
@@ -38,6 +38,8 @@ void budget_add(struct budget *b, size_t bytes);
 void budget_subtract(struct budget *b, size_t bytes);
 /* So much is held now; *counted is what was counted for it before. */
 void budget_count(struct budget *b, size_t *counted, size_t bytes);
+/* b, with all that it holds, becomes a part of another level. */
+void budget_move(struct budget *b, struct budget *parent);
 
 /* How much more this level may hold. */
 size_t budget_room(const struct budget *b);

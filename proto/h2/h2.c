@@ -145,7 +145,7 @@ void h2_count_memory(struct h2 *c)
 /* Not as the connection's own: it would leave nothing of BUDGET_OWN_BYTES. */
 static void count_tls(struct h2 *c, size_t bytes)
 {
-    budget_count(c->config.memory->parent, &c->tls_counted, bytes);
+    budget_count(c->config.tls_memory, &c->tls_counted, bytes);
 }
 
 static void release(struct h2 *c)

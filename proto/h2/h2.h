@@ -182,6 +182,7 @@ struct h2_config {
     const struct h2_events *events;
     struct net_traffic *traffic; /* borrowed */
     struct budget *memory;       /* of this connection; borrowed */
+    struct budget *tls_memory;   /* server: for its TLS session; borrowed */
     void *owner;
     struct tls *tls;              /* borrowed; NULL: clear text */
     const char *tls_host;         /* client: that the server's certificate must

@@ -1,11 +1,12 @@
 /*
- * clients.c - connections by client address.
+ * clients.c - connections by client address and by user.
  */
 #include "proto/rpc/clients.h"
 
 #include <arpa/inet.h>
 #include <netinet/in.h>
 #include <stdint.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -24,6 +25,131 @@ struct client {
     struct link_list idle; /* the one that has been idle for longest is first */
     struct link_list busy; /* with open calls; the newest is last */
 };
+
+struct user {
+    UT_hash_handle hh;
+    char *name;
+    size_t n;
+    struct budget memory;
+    struct user_address *addresses; /* never empty */
+};
+
+struct user_address {
+    UT_hash_handle hh;
+    const struct client *client; /* the key */
+    struct user *user;
+    size_t n;
+    struct budget memory;
+    struct link_list links; /* the newest is last */
+};
+
+/* ---- users --------------------------------------------------------------- */
+
+static struct user *add_user(struct clients *cs, const char *name)
+{
+    struct user *u;
+
+    HASH_FIND_STR(cs->by_user, name, u);
+    if (u == NULL) {
+        u = mem_alloc(1, sizeof(*u));
+        u->name = mem_strdup(name);
+        u->memory.parent = cs->memory;
+        HASH_ADD_KEYPTR(hh, cs->by_user, u->name, strlen(name), u);
+    }
+    return u;
+}
+
+static struct user_address *find_user_address(const struct user *u,
+                                              const struct client *c)
+{
+    struct user_address *a;
+
+    HASH_FIND_PTR(u->addresses, &c, a);
+    return a;
+}
+
+static struct user_address *add_user_address(struct user *u,
+                                             const struct client *c)
+{
+    struct user_address *a = find_user_address(u, c);
+
+    if (a == NULL) {
+        a = mem_alloc(1, sizeof(*a));
+        a->client = c;
+        a->user = u;
+        a->memory.parent = &u->memory;
+        TAILQ_INIT(&a->links);
+        HASH_ADD_PTR(u->addresses, client, a);
+    }
+    return a;
+}
+
+static void clear_user(struct clients *cs, struct client_link *l)
+{
+    struct user_address *a = l->user;
+    struct user *u;
+
+    if (a == NULL) {
+        return;
+    }
+    u = a->user;
+    l->user = NULL;
+    budget_move(&l->memory, &l->client->memory);
+    TAILQ_REMOVE(&a->links, l, user_link);
+    if (--a->n == 0) {
+        HASH_DEL(u->addresses, a);
+        free(a);
+    }
+    if (--u->n == 0) {
+        HASH_DEL(cs->by_user, u);
+        free(u->name);
+        free(u);
+    }
+}
+
+void clients_set_user(struct clients *cs, struct client_link *l,
+                      const char *name)
+{
+    struct user_address *a = l->user;
+
+    if (a != NULL && strcmp(a->user->name, name) == 0) {
+        return;
+    }
+    clear_user(cs, l);
+    a = add_user_address(add_user(cs, name), l->client);
+    a->n++;
+    a->user->n++;
+    TAILQ_INSERT_TAIL(&a->links, l, user_link);
+    budget_move(&l->memory, &a->memory);
+    l->user = a;
+}
+
+/* The user that has more than half of all connections; or NULL. */
+static const struct user *majority_user(const struct clients *cs)
+{
+    const struct user *u = cs->by_user;
+
+    while (u != NULL && 2 * u->n <= cs->n) {
+        u = u->hh.next;
+    }
+    return u;
+}
+
+/* The address at which a user has most memory, or most connections. */
+static struct user_address *largest_address(const struct user *u,
+                                            bool by_memory)
+{
+    struct user_address *best = u->addresses;
+
+    for (struct user_address *a = best; a != NULL; a = a->hh.next) {
+        if (by_memory ? a->memory.used > best->memory.used : a->n > best->n) {
+            best = a;
+        }
+    }
+    return best;
+}
+
+/* ---- addresses ----------------------------------------------------------- */
 
 static struct in6_addr key_of(const struct sockaddr *address)
 {
@@ -66,6 +192,7 @@ void clients_add(struct clients *cs, struct client_link *l,
         HASH_ADD(hh, cs->by_address, address, sizeof(c->address), c);
     }
     c->n++;
+    cs->n++;
     l->client = c;
     l->memory.parent = &c->memory;
     l->idle = true;
@@ -84,6 +211,8 @@ void clients_remove(struct clients *cs, struct client_link *l)
     struct client *c = l->client;
 
     ASSERT(l->memory.used == 0);
+    clear_user(cs, l);
+    cs->n--;
     unlink_connection(l);
     if (--c->n == 0) {
         HASH_DEL(cs->by_address, c);
@@ -131,6 +260,7 @@ struct client_link *clients_choose_to_evict(const struct clients *cs,
     struct client *mine = find(cs, newcomer);
     size_t n = mine != NULL ? mine->n : 0;
     struct client *c = largest(cs, n, true);
+    const struct user *u = majority_user(cs);
 
     *own = false;
     if (c != NULL) {
@@ -140,50 +270,80 @@ struct client_link *clients_choose_to_evict(const struct clients *cs,
         *own = true;
         return TAILQ_FIRST(&mine->idle);
     }
+    if (u != NULL && find_user_address(u, mine) == NULL) {
+        return TAILQ_LAST(&largest_address(u, false)->links, link_list);
+    }
     /* With the new connection its address must not have more than this one. */
     c = largest(cs, n + 1, false);
     return c != NULL ? TAILQ_LAST(&c->busy, link_list) : NULL;
 }
 
+/* ---- names --------------------------------------------------------------- */
+
 static void format_address(const struct client *c, char *text)
 {
     if (IN6_IS_ADDR_V4MAPPED(&c->address)) {
-        inet_ntop(AF_INET, &c->address.s6_addr[12], text, CLIENT_NAME_BYTES);
+        inet_ntop(AF_INET, &c->address.s6_addr[12], text, INET6_ADDRSTRLEN);
     } else {
-        inet_ntop(AF_INET6, &c->address, text, CLIENT_NAME_BYTES);
+        inet_ntop(AF_INET6, &c->address, text, INET6_ADDRSTRLEN);
     }
 }
 
-size_t clients_largest(const struct clients *cs, char *address)
+static void format_user(const struct user_address *a, char *name)
 {
-    struct client *c = largest(cs, 0, false);
+    char address[INET6_ADDRSTRLEN];
+
+    format_address(a->client, address);
+    snprintf(name, CLIENT_NAME_BYTES, "user %.64s at %s", a->user->name,
+             address);
+    for (; *name != '\0'; name++) {
+        if (*name < ' ' || *name > '~' || *name == '"' || *name == '\\') {
+            *name = '?';
+        }
+    }
+}
+
+size_t clients_largest(const struct clients *cs, char *name)
+{
+    const struct client *c = largest(cs, 0, false);
+    const struct user *u = majority_user(cs);
 
     if (c == NULL) {
         return 0;
     }
-    format_address(c, address);
+    if (u != NULL && u->n >= c->n) {
+        format_user(largest_address(u, false), name);
+        return u->n;
+    }
+    format_address(c, name);
     return c->n;
 }
 
-size_t clients_largest_memory(const struct clients *cs, char *address)
+size_t clients_largest_memory(const struct clients *cs, char *name)
 {
-    struct client *best = NULL, *c, *next;
+    size_t most = 0;
 
-    HASH_ITER(hh, cs->by_address, c, next)
-    {
-        if (best == NULL || c->memory.used > best->memory.used) {
-            best = c;
+    for (const struct client *c = cs->by_address; c != NULL; c = c->hh.next) {
+        if (c->memory.used > most) {
+            most = c->memory.used;
+            format_address(c, name);
         }
     }
-    if (best == NULL) {
-        return 0;
+    for (const struct user *u = cs->by_user; u != NULL; u = u->hh.next) {
+        if (u->memory.used > most) {
+            most = u->memory.used;
+            format_user(largest_address(u, true), name);
+        }
     }
-    format_address(best, address);
-    return best->memory.used;
+    return most;
 }
 
-size_t clients_memory(const struct client_link *l, char *address)
+size_t clients_memory(const struct client_link *l, char *name)
 {
-    format_address(l->client, address);
+    if (l->user != NULL) {
+        format_user(l->user, name);
+        return l->user->user->memory.used;
+    }
+    format_address(l->client, name);
     return l->client->memory.used;
 }

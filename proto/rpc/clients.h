@@ -1,14 +1,17 @@
 /*
- * clients.h - a server's connections by client address. When connections_max is
- * reached, it chooses the connection that is closed for a new one.
+ * clients.h - a server's connections by client address and by user. When
+ * connections_max is reached, it chooses the connection that is closed for a
+ * new one.
  *
  * A client that leaks connections must not block others. So the connection is
  * taken from the address that has most: idle connections first, beginning with
  * the one that has been idle for longest.
  *
  * It also has the levels of struct budget: a connection's memory is a part of
- * its address's, and that of the server's. To give users shares as well, insert
- * a level for the user between the two: see clients_add(). One thread.
+ * its address's, and that of the server's. Once a connection has a user, it is
+ * counted for that user instead, whose share is divided among the addresses. So
+ * a user gains nothing by many addresses, and one faulty program does not stop
+ * others that have the same user. One thread.
  */
 #ifndef PAWL_CLIENTS_H
 #define PAWL_CLIENTS_H
@@ -20,9 +23,13 @@
 
 #include "proto/base/budget.h"
 
-#define CLIENT_NAME_BYTES 46 /* INET6_ADDRSTRLEN */
+/* "10.0.0.7", or "user alice at 10.0.0.7". Only printable ASCII without quotes
+ * and backslashes; a long name of a user is truncated. */
+#define CLIENT_NAME_BYTES 128
 
 struct client; /* an address */
+struct user;
+struct user_address; /* the connections of a user from one address */
 
 /* Embedded in a connection. */
 struct client_link {
@@ -30,11 +37,15 @@ struct client_link {
     struct budget memory; /* that the connection uses */
     bool idle;
     TAILQ_ENTRY(client_link) link;
+    struct user_address *user; /* NULL: none */
+    TAILQ_ENTRY(client_link) user_link;
 };
 
 /* Zero-initialised is empty. */
 struct clients {
     struct client *by_address;
+    struct user *by_user;
+    size_t n;              /* connections */
     struct budget *memory; /* of all; borrowed */
 };
 
@@ -43,13 +54,17 @@ void clients_add(struct clients *cs, struct client_link *l,
                  const struct sockaddr *address);
 /* Its memory is not used any more. */
 void clients_remove(struct clients *cs, struct client_link *l);
+/* The connection counts for this user from now on. name is copied. */
+void clients_set_user(struct clients *cs, struct client_link *l,
+                      const char *name);
 /* The first call of a connection has started, or the last one has ended. */
 void clients_set_idle(struct client_link *l, bool idle);
 
 /*
  * The connection to close for a new one from that address. *own: it has the
  * same address. NULL: close the new one. Then that address has most connections
- * itself, and none of them is idle; or no address has more than one.
+ * itself, and none of them is idle; or no address has more than one, and no
+ * user has most of them.
  */
 struct client_link *clients_choose_to_evict(const struct clients *cs,
                                             const struct sockaddr *newcomer,
@@ -60,11 +75,11 @@ struct client_link *clients_choose_to_evict(const struct clients *cs,
 struct client_link *clients_longest_idle(const struct clients *cs);
 
 /* See rpc_server_largest_client(). */
-size_t clients_largest(const struct clients *cs, char *address);
+size_t clients_largest(const struct clients *cs, char *name);
 /* The same by memory: its bytes. */
-size_t clients_largest_memory(const struct clients *cs, char *address);
-/* The address of a connection, without the port, and the bytes that all its
- * connections use. */
-size_t clients_memory(const struct client_link *l, char *address);
+size_t clients_largest_memory(const struct clients *cs, char *name);
+/* The client of a connection, and the bytes that its user uses; without a user,
+ * its address. */
+size_t clients_memory(const struct client_link *l, char *name);
 
 #endif

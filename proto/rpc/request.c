@@ -27,12 +27,12 @@ static void report_refused(const struct server_connection *connection,
                            const char *text)
 {
     struct rpc_server *s = connection->server;
-    char address[CLIENT_NAME_BYTES];
+    char client[CLIENT_NAME_BYTES];
 
     s->figures.over_share++;
     if (s->on_refused != NULL) {
-        (void)clients_memory(&connection->client, address);
-        s->on_refused(s->refused_context, address, text);
+        (void)clients_memory(&connection->client, client);
+        s->on_refused(s->refused_context, client, text);
     }
 }
 
@@ -41,18 +41,20 @@ void rpc_call_report_refused(struct rpc_call *c, const char *text)
     report_refused(c->connection, text);
 }
 
-#define SHARE_TEXT_BYTES 256
+#define SHARE_TEXT_BYTES (192 + CLIENT_NAME_BYTES)
 
 static void report_over_share(const struct server_connection *connection,
                               char *text)
 {
-    char address[CLIENT_NAME_BYTES];
-    size_t bytes = clients_memory(&connection->client, address);
+    char client[CLIENT_NAME_BYTES];
+    size_t bytes = clients_memory(&connection->client, client);
 
-    snprintf(text, SHARE_TEXT_BYTES,
-             "pawl: too many requests, watches or unread responses: clients at "
-             "%s use %zu of the %zu bytes that this member has for all clients",
-             address, bytes, connection->server->clients.memory->max);
+    snprintf(
+        text, SHARE_TEXT_BYTES,
+        "pawl: too many requests, watches or unread responses: "
+        "%s uses %zu of the %zu bytes that this member has for all clients "
+        "(--memory-limit)",
+        client, bytes, connection->server->clients.memory->max);
     report_refused(connection, text);
 }
 
@@ -83,6 +85,12 @@ static bool refuse_at_once(const struct server_connection *connection)
 static bool exceeds_share(const struct rpc_call *c)
 {
     return !budget_allows(&c->connection->client.memory, 1);
+}
+
+void rpc_call_set_user(struct rpc_call *c, const char *name)
+{
+    clients_set_user(&c->connection->server->clients, &c->connection->client,
+                     name);
 }
 
 bool rpc_call_hold(struct rpc_call *c, size_t bytes)

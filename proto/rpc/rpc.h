@@ -192,8 +192,8 @@ struct rpc_figures {
     uint64_t connections, connections_now, calls, calls_now;
     uint64_t refused;    /* new connections that were closed for lack of room */
     uint64_t evicted;    /* connections that were closed for a new one */
-    uint64_t over_share; /* requests that were refused because the client's
-                            address used its share */
+    uint64_t over_share; /* requests that were refused because the client used
+                            its share */
     size_t queued_bytes; /* of responses */
     size_t memory_bytes; /* of all that clients make the server hold */
     struct net_traffic traffic;
@@ -218,16 +218,16 @@ void rpc_server_each_call(const struct rpc_server *s,
                           void (*each)(void *context, struct rpc_call *c),
                           void *context);
 
-/* address, of CLIENT_NAME_BYTES, gets the address with the most connections:
- * "127.0.0.1". Returns their number; 0: there is none. */
-size_t rpc_server_largest_client(const struct rpc_server *s, char *address);
+/* name, of CLIENT_NAME_BYTES, gets the address or user with the most
+ * connections. Returns their number; 0: there is none. */
+size_t rpc_server_largest_client(const struct rpc_server *s, char *name);
 /* The same for the memory that its connections use: the bytes. */
-size_t rpc_server_largest_memory(const struct rpc_server *s, char *address);
-/* Called for each request that was refused because clients with that address
- * use their share. text is the error that the client gets. */
+size_t rpc_server_largest_memory(const struct rpc_server *s, char *name);
+/* Called for each request that was refused because that client has used its
+ * share. text is the error that the client gets. */
 void rpc_server_set_refused(struct rpc_server *s,
                             void (*on_refused)(void *context,
-                                               const char *address,
+                                               const char *client,
                                                const char *text),
                             void *context);
 /* The memory of a server's clients, to count more in it. */
@@ -236,6 +236,9 @@ struct budget *rpc_server_memory(struct rpc_server *s);
 /* What the interceptor knows of the caller; NULL until it is set. */
 void *rpc_call_get_caller(const struct rpc_call *c);
 void rpc_call_set_caller(struct rpc_call *c, void *caller);
+/* The caller was authenticated: its connection counts for the shares of this
+ * user, until a call has another one. name is copied. */
+void rpc_call_set_user(struct rpc_call *c, const char *name);
 void rpc_call_pass(struct rpc_call *c); /* after RPC_HOLD */
 /* Take the call from its method, which gets on_close as if the client had
  * disconnected. The caller of this must end the call. */

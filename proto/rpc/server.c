@@ -301,6 +301,7 @@ void server_accept(struct rpc_server *s, evutil_socket_t fd,
     clients_add(&s->clients, &connection->client, address);
     config.owner = connection;
     config.memory = &connection->client.memory;
+    config.tls_memory = config.memory->parent; /* that of the address */
     connection->h2 = h2_new_server(&s->loop->h2, &config, fd);
     TAILQ_INSERT_TAIL(&s->connections, connection, link);
     TAILQ_INSERT_TAIL(&s->newcomers, connection, newcomer_link);
@@ -525,19 +526,19 @@ void rpc_server_each_method(const struct rpc_server *s,
     }
 }
 
-size_t rpc_server_largest_client(const struct rpc_server *s, char *address)
+size_t rpc_server_largest_client(const struct rpc_server *s, char *name)
 {
-    return clients_largest(&s->clients, address);
+    return clients_largest(&s->clients, name);
 }
 
-size_t rpc_server_largest_memory(const struct rpc_server *s, char *address)
+size_t rpc_server_largest_memory(const struct rpc_server *s, char *name)
 {
-    return clients_largest_memory(&s->clients, address);
+    return clients_largest_memory(&s->clients, name);
 }
 
 void rpc_server_set_refused(struct rpc_server *s,
                             void (*on_refused)(void *context,
-                                               const char *address,
+                                               const char *client,
                                                const char *text),
                             void *context)
 {

@@ -48,7 +48,7 @@ struct rpc_server {
     void *interceptor_context;
     const struct rpc_http *http; /* NULL: only gRPC */
     void *http_context;
-    void (*on_refused)(void *context, const char *address, const char *text);
+    void (*on_refused)(void *context, const char *client, const char *text);
     void *refused_context;
     const char *starting;                 /* NULL: all services are added */
     const char *(*detail)(void *context); /* NULL: not set */

@@ -67,6 +67,9 @@ static void identify(struct caller *g)
             arena_copy(rpc_call_arena(g->call), name, strlen(name) + 1);
         g->who.revision = auth_revision(applier_auth(s->applier));
     }
+    if (g->identity == ST_OK && g->who.user != NULL) {
+        rpc_call_set_user(g->call, g->who.user);
+    }
 }
 
 static struct caller *caller_of(struct service *s, struct rpc_call *c)

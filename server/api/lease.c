@@ -4,7 +4,6 @@
 #include <stdlib.h>
 #include <sys/queue.h>
 
-#include "server/api/leaseshares.h"
 #include "server/api/service.h"
 #include "server/statedb/kvhistory.h"
 
@@ -15,9 +14,7 @@ static void reply_grant(struct write_call *w, const struct applied *result)
     Etcdserverpb__LeaseGrantResponse rs =
         ETCDSERVERPB__LEASE_GRANT_RESPONSE__INIT;
 
-    lease_shares_add(w->service->lease_shares,
-                     applier_leases(w->service->applier),
-                     rpc_call_peer(w->call), result->lease_grant.id);
+    service_count_lease(w->call, result->lease_grant.id);
     rs.header = service_header(w->service, w->call, result->revision);
     rs.id = result->lease_grant.id;
     rs.ttl = result->lease_grant.ttl;

@@ -1,5 +1,5 @@
 /*
- * leaseshares.c - the leases that were granted, by client address.
+ * leaseshares.c - the leases that were granted, by client address and user.
  *
  * Nothing is done when a lease ends: its id is removed when the list is full,
  * or when the share seems to be used up.
@@ -21,7 +21,7 @@
 
 struct holder {
     UT_hash_handle hh;
-    char *address;
+    char *name; /* "ADDRESS USER"; one of them may be empty */
     int64_t *ids;
     size_t n, capacity;
     uint64_t checked_ms;
@@ -29,7 +29,7 @@ struct holder {
 
 struct lease_shares {
     size_t max;
-    struct holder *holders; /* by address */
+    struct holder *holders; /* by name */
     size_t holders_max;     /* then those without leases are removed */
 };
 
@@ -44,7 +44,7 @@ struct lease_shares *lease_shares_new(size_t max)
 static void holder_free(struct lease_shares *ls, struct holder *h)
 {
     HASH_DEL(ls->holders, h);
-    free(h->address);
+    free(h->name);
     free(h->ids);
     free(h);
 }
@@ -63,19 +63,23 @@ void lease_shares_free(struct lease_shares *ls)
     free(ls);
 }
 
-/* Without the port. */
-static size_t address_size(const char *peer)
+/* The caller frees it. peer "": the user at all its addresses. */
+static char *name_of(const char *peer, const char *user)
 {
-    const char *colon = strrchr(peer, ':');
+    const char *port = strrchr(peer, ':');
+    size_t size = port != NULL ? (size_t)(port - peer) : strlen(peer);
 
-    return colon != NULL ? (size_t)(colon - peer) : strlen(peer);
+    return mem_printf("%.*s %s", (int)size, peer, user != NULL ? user : "");
 }
 
-static struct holder *find(const struct lease_shares *ls, const char *peer)
+static struct holder *find(const struct lease_shares *ls, const char *peer,
+                           const char *user)
 {
+    char *name = name_of(peer, user);
     struct holder *h;
 
-    HASH_FIND(hh, ls->holders, peer, address_size(peer), h);
+    HASH_FIND_STR(ls->holders, name, h);
+    free(name);
     return h;
 }
 
@@ -110,22 +114,42 @@ static size_t left(const struct lease_shares *ls, const struct leases *leases)
     return used < ls->max ? ls->max - used : 0;
 }
 
-bool lease_shares_allow(struct lease_shares *ls, const struct leases *leases,
-                        const char *peer, uint64_t now_ms)
+static size_t count(const struct holder *h)
 {
-    struct holder *h = find(ls, peer);
+    return h != NULL ? h->n : 0;
+}
 
-    if (h == NULL) {
-        return left(ls, leases) > 0;
-    }
-    if (h->n >= left(ls, leases) && now_ms - h->checked_ms >= CHECK_MS) {
+/* As budget_room(): a user may take half of what is left beyond its own. */
+static bool has_room(const struct holder *user, const struct holder *address,
+                     size_t n_left)
+{
+    return count(user) + (user != NULL ? 2 : 1) * count(address) < n_left;
+}
+
+static void count_again(const struct leases *leases, struct holder *h,
+                        uint64_t now_ms)
+{
+    if (h != NULL && now_ms - h->checked_ms >= CHECK_MS) {
         h->checked_ms = now_ms;
         remove_ended(leases, h);
     }
-    return h->n < left(ls, leases);
 }
 
-/* An address whose leases have all ended is forgotten. */
+bool lease_shares_allow(struct lease_shares *ls, const struct leases *leases,
+                        struct lease_client client, uint64_t now_ms)
+{
+    struct holder *address = find(ls, client.peer, client.user);
+    struct holder *user =
+        client.user != NULL ? find(ls, "", client.user) : NULL;
+
+    if (!has_room(user, address, left(ls, leases))) {
+        count_again(leases, user, now_ms);
+        count_again(leases, address, now_ms);
+    }
+    return has_room(user, address, left(ls, leases));
+}
+
+/* A client whose leases have all ended is forgotten. */
 static void remove_unused(struct lease_shares *ls, const struct leases *leases)
 {
     struct holder *h, *next;
@@ -139,8 +163,9 @@ static void remove_unused(struct lease_shares *ls, const struct leases *leases)
     }
 }
 
+/* name is given. */
 static struct holder *holder_new(struct lease_shares *ls,
-                                 const struct leases *leases, const char *peer)
+                                 const struct leases *leases, char *name)
 {
     struct holder *h;
 
@@ -149,19 +174,18 @@ static struct holder *holder_new(struct lease_shares *ls,
         ls->holders_max = 2 * HASH_COUNT(ls->holders) + HOLDERS_MIN;
     }
     h = mem_alloc(1, sizeof(*h));
-    h->address = mem_strdup(peer);
-    h->address[address_size(peer)] = '\0';
-    HASH_ADD_KEYPTR(hh, ls->holders, h->address, address_size(peer), h);
+    h->name = name;
+    HASH_ADD_KEYPTR(hh, ls->holders, name, strlen(name), h);
     return h;
 }
 
-void lease_shares_add(struct lease_shares *ls, const struct leases *leases,
-                      const char *peer, int64_t id)
+static void add(struct lease_shares *ls, const struct leases *leases,
+                const char *peer, const char *user, int64_t id)
 {
-    struct holder *h = find(ls, peer);
+    struct holder *h = find(ls, peer, user);
 
     if (h == NULL) {
-        h = holder_new(ls, leases, peer);
+        h = holder_new(ls, leases, name_of(peer, user));
     }
     if (h->n == h->capacity) {
         remove_ended(leases, h);
@@ -171,4 +195,13 @@ void lease_shares_add(struct lease_shares *ls, const struct leases *leases,
         }
     }
     h->ids[h->n++] = id;
+}
+
+void lease_shares_add(struct lease_shares *ls, const struct leases *leases,
+                      struct lease_client client, int64_t id)
+{
+    add(ls, leases, client.peer, client.user, id);
+    if (client.user != NULL) {
+        add(ls, leases, "", client.user, id);
+    }
 }

@@ -245,23 +245,37 @@ int64_t service_clamp_ttl(const struct service *s, int64_t ttl_s)
     return ttl_s < minimum ? minimum : ttl_s;
 }
 
+static struct lease_client lease_client_of(struct rpc_call *c)
+{
+    return (struct lease_client){rpc_call_peer(c),
+                                 service_subject(rpc_call_service(c), c).user};
+}
+
 bool service_allow_lease(struct rpc_call *c)
 {
     const struct service *s = rpc_call_service(c);
     const char *text;
 
     if (lease_shares_allow(s->lease_shares, applier_leases(s->applier),
-                           rpc_call_peer(c), node_now_ms(s->node))) {
+                           lease_client_of(c), node_now_ms(s->node))) {
         return true;
     }
     text = arena_printf(
         rpc_call_arena(c),
-        "pawl: too many leases: there are %zu of at most %zu, and clients with "
-        "this address have as many as are left for others",
+        "pawl: too many leases: there are %zu of at most %zu, and this address "
+        "or user has used its share: see --memory-limit",
         leases_count(applier_leases(s->applier)), s->config.leases_max);
     rpc_call_report_refused(c, text);
     rpc_call_finish(c, GRPC_RESOURCE_EXHAUSTED, text);
     return false;
+}
+
+void service_count_lease(struct rpc_call *c, int64_t id)
+{
+    const struct service *s = rpc_call_service(c);
+
+    lease_shares_add(s->lease_shares, applier_leases(s->applier),
+                     lease_client_of(c), id);
 }
 
 int64_t service_new_lease_id(const struct service *s)

@@ -174,6 +174,8 @@ uint64_t service_give_up_ms(const struct rpc_call *c);
 
 /* May the client have one more lease? If not, the call fails. */
 bool service_allow_lease(struct rpc_call *c);
+/* This lease was granted for the client. */
+void service_count_lease(struct rpc_call *c, int64_t id);
 
 /* ttl_s, or 1.5 election timeouts if that is longer (LEA2). */
 int64_t service_clamp_ttl(const struct service *s, int64_t ttl_s);

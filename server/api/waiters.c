@@ -28,7 +28,6 @@
 #define uthash_fatal(text) abort()
 #include <uthash.h>
 
-#include "server/api/leaseshares.h"
 #include "server/api/waiters.h"
 #include "server/base/looptimer.h"
 
@@ -533,9 +532,7 @@ static void acquire_applied(struct node_proposal *p, enum status st,
     w->granted = result->lock_acquire.granted;
     w->created = result->lock_acquire.created;
     if (w->granted && w->call != NULL) {
-        lease_shares_add(w->owner->service->lease_shares,
-                         applier_leases(w->owner->service->applier),
-                         rpc_call_peer(w->call), w->lease);
+        service_count_lease(w->call, w->lease);
     }
     if (w->granted || !w->options.renew) {
         lease_confirmed(w);

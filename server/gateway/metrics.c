@@ -312,21 +312,21 @@ static void print_handled(void *out, const struct rpc_method *m,
     }
 }
 
-/* Only the address that uses most is named: there may be very many. */
+/* Only the client that uses most is named: there may be very many. */
 static void print_client_memory(struct buffer *out, const struct rpc_server *s,
                                 const struct rpc_figures *f)
 {
-    char address[CLIENT_NAME_BYTES];
-    size_t bytes = rpc_server_largest_memory(s, address);
+    char client[CLIENT_NAME_BYTES];
+    size_t bytes = rpc_server_largest_memory(s, client);
 
     gauge(out, "pawl_client_memory_bytes",
           "Memory for the requests, watches and responses of all clients.",
           (double)f->memory_bytes);
     if (bytes > 0) {
         describe(out, "pawl_client_largest_memory_bytes", "gauge",
-                 "The part of the address that uses most.");
+                 "The part of the address or user that uses most.");
         print(out, "pawl_client_largest_memory_bytes{client=\"%s\"} %zu\n",
-              address, bytes);
+              client, bytes);
     }
     counter(out, "pawl_client_requests_refused_total",
             "Requests and responses that exceeded their client's share of the "

@@ -12,12 +12,14 @@
 #include "tests/suite.h"
 
 static struct clients cs;
+static struct budget memory;
 static struct client_link links[8];
 static char name[CLIENT_NAME_BYTES];
 
 static void setup(void)
 {
-    cs = (struct clients){0};
+    memory = (struct budget){.max = 1 << 20};
+    cs = (struct clients){.memory = &memory};
     memset(links, 0, sizeof(links));
 }
 
@@ -25,10 +27,12 @@ static void teardown(void)
 {
     for (size_t i = 0; i < 8; i++) {
         if (links[i].client != NULL) {
+            budget_subtract(&links[i].memory, links[i].memory.used);
             clients_remove(&cs, &links[i]);
         }
     }
     ck_assert_ptr_null(cs.by_address);
+    ck_assert_ptr_null(cs.by_user);
 }
 
 /* 127.0.0.host */
@@ -115,6 +119,60 @@ START_TEST(largest_client_is_returned)
 }
 END_TEST
 
+/* ---- users --------------------------------------------------------------- */
+
+static struct budget *add_busy(int i, int host, const char *user)
+{
+    clients_add(&cs, &links[i], from(host));
+    clients_set_idle(&links[i], false);
+    clients_set_user(&cs, &links[i], user);
+    return &links[i].memory;
+}
+
+START_TEST(user_gets_one_share_of_memory_for_all_its_addresses)
+{
+    for (int i = 0; i < 7; i++) {
+        struct budget *b = add_busy(i, 1 + i, "anna");
+
+        ck_assert_uint_gt(budget_room(b), memory.max / 64);
+        budget_add(b, budget_room(b));
+    }
+    ck_assert_uint_le(memory.used, memory.max / 2);
+    ck_assert_uint_eq(clients_largest_memory(&cs, name), memory.used);
+    ck_assert_str_eq(name, "user anna at 127.0.0.1");
+    ck_assert_uint_ge(budget_room(add_busy(7, 1, "rita")), memory.max / 16);
+}
+END_TEST
+
+START_TEST(memory_of_a_connection_counts_for_its_last_user)
+{
+    budget_add(add_busy(0, 1, "anna"), 100);
+    budget_add(add_busy(1, 1, "anna"), 5);
+    clients_set_user(&cs, &links[0], "a\"b\\c\n");
+    ck_assert_uint_eq(clients_memory(&links[1], name), 5);
+    ck_assert_uint_eq(clients_memory(&links[0], name), 100);
+    ck_assert_str_eq(name, "user a?b?c? at 127.0.0.1");
+    ck_assert_uint_eq(memory.used, 105);
+}
+END_TEST
+
+START_TEST(user_with_most_connections_makes_room)
+{
+    bool own;
+
+    for (int i = 0; i < 3; i++) {
+        (void)add_busy(i, 1, "rita");
+    }
+    for (int i = 3; i < 8; i++) {
+        (void)add_busy(i, i, "anna");
+    }
+    ck_assert_ptr_eq(clients_choose_to_evict(&cs, from(9), &own), &links[3]);
+    ck_assert_ptr_eq(clients_choose_to_evict(&cs, from(1), &own), &links[3]);
+    ck_assert_uint_eq(clients_largest(&cs, name), 5);
+    ck_assert_str_eq(name, "user anna at 127.0.0.3");
+}
+END_TEST
+
 int main(void)
 {
     Suite *s = suite_create("clients");
@@ -125,6 +183,9 @@ int main(void)
                         ARRAY_LENGTH(rows));
     tcase_add_test(tc, connection_is_idle_since_its_last_call);
     tcase_add_test(tc, largest_client_is_returned);
+    tcase_add_test(tc, user_gets_one_share_of_memory_for_all_its_addresses);
+    tcase_add_test(tc, memory_of_a_connection_counts_for_its_last_user);
+    tcase_add_test(tc, user_with_most_connections_makes_room);
     suite_add_tcase(s, tc);
     return suite_main(s);
 }

@@ -1,15 +1,17 @@
 /*
- * test_leaseshares.c - how many leases one client address may have.
+ * test_leaseshares.c - how many leases one address or user may have.
  */
 #include "server/api/leaseshares.h"
 
 #include <check.h>
+#include <stdio.h>
 
 #include "tests/suite.h"
 
 #define MAX 100
-#define GREEDY "10.0.0.7:1000"
-#define OTHER "10.0.0.8:1000"
+#define FROM(peer, user) ((struct lease_client){peer, user})
+#define GREEDY FROM("10.0.0.7:1000", NULL)
+#define OTHER FROM("10.0.0.8:1000", NULL)
 
 static struct leases *leases;
 static struct lease_shares *shares;
@@ -28,13 +30,13 @@ static void teardown(void)
     leases_free(leases);
 }
 
-static size_t grant_all(const char *peer, uint64_t now_ms)
+static size_t grant_all(struct lease_client client, uint64_t now_ms)
 {
     size_t n = 0;
 
-    while (lease_shares_allow(shares, leases, peer, now_ms)) {
+    while (lease_shares_allow(shares, leases, client, now_ms)) {
         ck_assert_int_eq(lease_grant(leases, next_id, 60), ST_OK);
-        lease_shares_add(shares, leases, peer, next_id++);
+        lease_shares_add(shares, leases, client, next_id++);
         n++;
     }
     return n;
@@ -43,9 +45,25 @@ static size_t grant_all(const char *peer, uint64_t now_ms)
 START_TEST(J5_address_with_many_leases_leaves_some_for_others)
 {
     ck_assert_uint_eq(grant_all(GREEDY, 5000), MAX / 2);
-    ck_assert(!lease_shares_allow(shares, leases, "10.0.0.7:2000", 5000));
+    ck_assert(
+        !lease_shares_allow(shares, leases, FROM("10.0.0.7:2000", NULL), 5000));
     ck_assert_uint_eq(grant_all(OTHER, 5000), MAX / 4);
-    ck_assert_uint_ge(grant_all("[2001:db8::1]:1000", 5000), MAX / 8);
+    ck_assert_uint_ge(grant_all(FROM("[2001:db8::1]:1000", NULL), 5000),
+                      MAX / 8);
+}
+END_TEST
+
+START_TEST(user_gets_one_share_for_all_its_addresses)
+{
+    ck_assert_uint_eq(grant_all(FROM("10.0.0.1:1", "anna"), 5000), MAX / 4);
+    for (int i = 2; i < 20; i++) {
+        char peer[32];
+
+        snprintf(peer, sizeof(peer), "10.0.0.%d:1", i);
+        (void)grant_all(FROM(peer, "anna"), 5000);
+    }
+    ck_assert_uint_eq(leases_count(leases), MAX / 2);
+    ck_assert_uint_ge(grant_all(FROM("10.0.0.1:1", "rita"), 5000), MAX / 8);
 }
 END_TEST
 
@@ -91,6 +109,7 @@ int main(void)
 
     tcase_add_checked_fixture(tc, setup, teardown);
     tcase_add_test(tc, J5_address_with_many_leases_leaves_some_for_others);
+    tcase_add_test(tc, user_gets_one_share_for_all_its_addresses);
     tcase_add_test(tc, ended_leases_do_not_count);
     tcase_add_test(tc, lease_that_is_granted_again_counts_once);
     tcase_add_test(tc, snapshot_may_replace_the_leases);

@@ -45,6 +45,18 @@ START_TEST(J4_watch_ends_before_the_first_event_after_a_revocation)
 }
 END_TEST
 
+START_TEST(watch_counts_for_the_share_of_its_user)
+{
+    static struct users_call x;
+    char name[CLIENT_NAME_BYTES];
+
+    users_start(&x, WATCH, "anna", WATCH_A);
+    one_node_until(x.n_messages == 1);
+    ck_assert_uint_gt(rpc_server_largest_memory(one_node.server, name), 0);
+    ck_assert_str_eq(name, "user anna at 127.0.0.1");
+}
+END_TEST
+
 START_TEST(other_watches_go_on)
 {
     static struct users_call x;
@@ -258,6 +270,7 @@ int main(void)
     tc = tcase_create("with users");
     tcase_add_checked_fixture(tc, users_setup, one_node_teardown);
     tcase_add_test(tc, J4_watch_ends_before_the_first_event_after_a_revocation);
+    tcase_add_test(tc, watch_counts_for_the_share_of_its_user);
     tcase_add_test(tc, other_watches_go_on);
     tcase_add_test(tc, observer_ends_with_its_permission);
     tcase_add_test(tc, waiter_leaves_the_queue_with_its_permission);

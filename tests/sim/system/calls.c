@@ -748,6 +748,12 @@ void rpc_call_report_refused(struct rpc_call *c, const char *text)
     (void)text;
 }
 
+void rpc_call_set_user(struct rpc_call *c, const char *name)
+{
+    (void)c;
+    (void)name;
+}
+
 bool rpc_call_hold(struct rpc_call *c, size_t bytes)
 {
     (void)c;
