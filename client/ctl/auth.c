@@ -653,7 +653,7 @@ const struct ctl_verb ctl_auth_verbs[] = {
     {"auth", "status", "", "print whether authentication is on", NULL, NULL,
      run_status},
     {"user", "add", "NAME[:PASSWORD]", "create a user",
-     "Without a password: read it.\n", add_flags, run_user_add},
+     "Asks for the password if none is given.\n", add_flags, run_user_add},
     {"user", "delete", "NAME", "delete a user", NULL, NULL, run_user_delete},
     {"user", "get", "NAME", "print the roles of a user", NULL, get_flags,
      run_user_get},

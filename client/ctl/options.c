@@ -35,7 +35,7 @@ static const struct flag {
     {FLAG_INSECURE_TRANSPORT, 0, "insecure-transport", NULL,
      "no TLS without https:// or --cacert (true)"},
     {FLAG_USER, 0, "user", "NAME[:PASSWORD]",
-     "log in as this user; without a password: read it"},
+     "log in as this user; asks for a missing password"},
     {FLAG_PASSWORD, 0, "password", "PASSWORD", "the password of --user"},
     {FLAG_WRITE_OUT, 'w', "write-out", "FORMAT",
      "simple, json or table (simple)"},
@@ -86,11 +86,11 @@ static const struct flag {
     {FLAG_DAYS, 0, "days", "N", "how long it is valid (365; a CA 3650)"},
     {FLAG_OUT, 0, "out", "NAME", "create NAME.crt and NAME.key"},
     {FLAG_ASK, 0, "interactive", NULL,
-     "read the password twice; =false: read one line (true)"},
+     "read the password twice; =false: once (true)"},
     {FLAG_NEW_PASSWORD, 0, "new-user-password", "PASSWORD",
      "the password of the new user"},
     {FLAG_NO_PASSWORD, 0, "no-password", NULL,
-     "a user that is identified by a client certificate only"},
+     "the user needs a client certificate instead"},
     {FLAG_DETAIL, 0, "detail", NULL, "print the permissions of the roles"},
 };
 

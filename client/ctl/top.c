@@ -585,8 +585,8 @@ const struct ctl_verb ctl_top_verbs[] = {
      "client URLs. LAG: for how long a member has lacked entries. DB: the\n"
      "size of its database. FREE: space on its disk. REQ/S: requests of "
      "clients.\n\n"
-     "q or Ctrl-C ends it. With --once, or if the output is no terminal, it\n"
-     "measures for a second, prints one overview, and exits.\n",
+     "q or Ctrl-C ends it. With --once, or if the output is not a terminal,\n"
+     "it measures for a second, prints one overview, and exits.\n",
      top_flags, run_top},
     {0},
 };
