@@ -61,7 +61,7 @@ bool connections_report(struct connections_report *r,
         text, size,
         "too many client connections: %" PRIu64 " refused, %" PRIu64
         " closed to accept others; of %" PRIu64
-        " that are open %s has %zu: check that client for a connection leak",
+        " that are open, %s has %zu: check that client for a connection leak",
         f.refused - r->figures.refused, f.evicted - r->figures.evicted,
         f.connections_now, address, held);
     r->figures = f;

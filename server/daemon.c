@@ -56,7 +56,7 @@ static bool is_worth_repeating(const struct daemon *d, int error)
 {
     return quota_is_no_space(error) &&
            space_release_reserve(d->start->space,
-                                 "writing a note for the next start");
+                                 "marking a damaged file for repair");
 }
 
 static void check_note(int error)

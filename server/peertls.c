@@ -107,8 +107,8 @@ static void on_reload(void *context, const char *error)
         log_line(LOG_INFO, "using the new certificate for other members");
     } else {
         log_line(LOG_ERROR,
-                 "cannot use the new certificate for other members, and "
-                 "continue with the old one: %s",
+                 "cannot use the new certificate for other members: %s; "
+                 "the old one stays in use",
                  error);
     }
 }

@@ -172,7 +172,7 @@ static void on_snapshot(struct rpc_call *c, const ProtobufCMessage *m)
     (void)m; /* has no fields */
     if (s->config.snapshots == NULL) {
         rpc_call_finish(c, GRPC_UNIMPLEMENTED,
-                        "pawl: no backups are made here");
+                        "pawl: this member cannot send backups");
         return;
     }
     snapshots_send_backup(s->config.snapshots, c, SERVICE_STORAGE_VERSION);

@@ -49,7 +49,7 @@ START_TEST(who_holds_the_connections_is_reported_once_a_minute)
     ends[2] = come(base, s);
     ck_assert(connections_report(&r, s, 1000, text, sizeof(text)));
     ck_assert_ptr_nonnull(strstr(text, ": 1 refused, 0 closed"));
-    ck_assert_ptr_nonnull(strstr(text, "of 2 that are open 10.0.0.7 has 2:"));
+    ck_assert_ptr_nonnull(strstr(text, "of 2 that are open, 10.0.0.7 has 2:"));
     ends[3] = come(base, s);
     ck_assert(!connections_report(&r, s, 60999, text, sizeof(text)));
     ck_assert(connections_report(&r, s, 61000, text, sizeof(text)));
