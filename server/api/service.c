@@ -30,9 +30,12 @@
 #define AUTH_TOKEN_TTL_S 300
 #define BCRYPT_COST 10
 
-/* The total size of all proposals that wait: without a leader they accumulate.
- * A single write is always accepted. */
-#define WRITE_BYTES_MAX ((size_t)48 << 20)
+/* Of all writes that wait. A connection has a share (budget.h), and its first
+ * write is always accepted. */
+#define WRITE_BYTES_MAX ((size_t)96 << 20)
+#define BULK_BYTES ((size_t)4 << 10)
+#define WRITE_OVERHEAD                                                         \
+    256 /* counted for each write, so that small ones count */
 #define FRAGMENT_OVERHEAD ((size_t)512 << 10) /* WAT22 */
 
 /* A proposed MemberPublish. */
@@ -55,11 +58,15 @@ struct service *service_new(struct rpc_loop *loop, struct node *node,
     if (s->config.progress_interval_ms == 0) {
         s->config.progress_interval_ms = PROGRESS_INTERVAL_MS;
     }
+    if (s->config.bulk_bytes == 0) {
+        s->config.bulk_bytes = BULK_BYTES;
+    }
     if (s->config.fragment_bytes == 0) {
         s->config.fragment_bytes =
             config->request_bytes_max + FRAGMENT_OVERHEAD - RPC_HEAD_BYTES_MAX;
     }
     s->loop = loop;
+    s->writes.max = WRITE_BYTES_MAX;
     s->node = node;
     s->applier = node_applier(node);
     s->leader_seen_ms =
@@ -343,7 +350,7 @@ static void cancel_write(struct call_context *context)
 {
     struct write_call *w = (struct write_call *)context;
 
-    w->service->write_bytes -= w->proposal.size;
+    budget_subtract(w->writer, w->bytes);
     node_cancel_proposal(w->service->node, &w->proposal);
 }
 
@@ -355,7 +362,7 @@ static void write_done(struct node_proposal *p, enum status st,
                               offsetof(struct write_call, proposal));
 
     rpc_call_set_context(w->call, NULL);
-    w->service->write_bytes -= p->size;
+    budget_subtract(w->writer, w->bytes);
     if (st != ST_OK && (result == NULL || !w->takes_all)) {
         service_fail(w->call, st, result != NULL ? result->text : NULL);
         return;
@@ -383,19 +390,44 @@ write_call_new(struct rpc_call *c, void (*reply)(struct write_call *w,
     w->service = rpc_call_service(c);
     w->call = c;
     w->reply = reply;
+    w->writer = &w->service->writers[rpc_call_connection(c) % WRITERS];
+    w->writer->parent = &w->service->writes;
     rpc_call_set_context(c, w);
     return w;
 }
 
+/* False: its connection has used its share, and the call has failed. */
+static bool count_write(struct write_call *w,
+                        const Pawl__Command__V1__Fence *fence)
+{
+    size_t bytes = WRITE_OVERHEAD + rpc_call_packed_request(w->call).size +
+                   (fence != NULL ? fence->key.len : 0);
+    const char *text;
+
+    if (w->writer->used == 0 || budget_allows(w->writer, bytes)) {
+        budget_count(w->writer, &w->bytes, bytes);
+        return true;
+    }
+    text = arena_printf(rpc_call_arena(w->call),
+                        "%zu bytes of writes wait on this connection",
+                        w->writer->used);
+    rpc_call_report_refused(w->call, text);
+    rpc_call_set_detail(w->call, text);
+    rpc_call_set_context(w->call, NULL);
+    service_fail(w->call, ST_TOO_MANY_REQUESTS, NULL);
+    return false;
+}
+
+enum write_kind { WRITE_COMMAND, WRITE_KEYS, WRITE_ANY_OUTCOME };
+
 static void start_write(struct rpc_call *c, Pawl__Command__V1__Command *cmd,
                         void (*reply)(struct write_call *w,
                                       const struct applied *result),
-                        bool takes_all)
+                        enum write_kind kind)
 {
     struct service *s = rpc_call_service(c);
     enum status st = service_fence(c, &cmd->fence);
     struct write_call *w;
-    struct node_proposal *p;
 
     if (st != ST_OK) {
         rpc_call_fail(c, st);
@@ -403,23 +435,20 @@ static void start_write(struct rpc_call *c, Pawl__Command__V1__Command *cmd,
     }
     service_sign(s, c, cmd);
     w = write_call_new(c, reply);
-    w->takes_all = takes_all;
-    p = &w->proposal;
-    node_propose(s->node, p, cmd, rpc_call_arena(c), false);
-    if (s->write_bytes > 0 && s->write_bytes + p->size > WRITE_BYTES_MAX) {
-        node_cancel_proposal(s->node, p); /* it was not sent yet */
-        rpc_call_set_context(c, NULL);
-        service_fail(c, ST_TOO_MANY_REQUESTS, NULL);
+    if (!count_write(w, cmd->fence)) {
         return;
     }
-    s->write_bytes += p->size;
+    w->takes_all = kind == WRITE_ANY_OUTCOME;
+    w->proposal.is_bulk = (kind == WRITE_KEYS ? w->writer->used : w->bytes) >
+                          s->config.bulk_bytes;
+    node_propose(s->node, &w->proposal, cmd, rpc_call_arena(c), false);
 }
 
 void service_write(struct rpc_call *c, Pawl__Command__V1__Command *cmd,
                    void (*reply)(struct write_call *w,
                                  const struct applied *result))
 {
-    start_write(c, cmd, reply, false);
+    start_write(c, cmd, reply, WRITE_COMMAND);
 }
 
 /* protobuf-c copies the value of a field that it does not know. */
@@ -438,14 +467,14 @@ void service_write_request(struct rpc_call *c, Pawl__Command__V1__Command *cmd,
     cmd->change_case = PAWL__COMMAND__V1__COMMAND__CHANGE__NOT_SET;
     cmd->base.n_unknown_fields = 1;
     cmd->base.unknown_fields = &change;
-    start_write(c, cmd, reply, false);
+    start_write(c, cmd, reply, WRITE_KEYS);
 }
 
 void service_write_any(struct rpc_call *c, Pawl__Command__V1__Command *cmd,
                        void (*reply)(struct write_call *w,
                                      const struct applied *result))
 {
-    start_write(c, cmd, reply, true);
+    start_write(c, cmd, reply, WRITE_ANY_OUTCOME);
 }
 
 void service_change(struct rpc_call *c, Pawl__Command__V1__MemberChange *change,
@@ -464,7 +493,6 @@ void service_change(struct rpc_call *c, Pawl__Command__V1__MemberChange *change,
     w->new_member = change->new_id != 0 ? change->new_id : change->id;
     node_change_members(w->service->node, &w->proposal, change,
                         rpc_call_arena(c));
-    w->service->write_bytes += w->proposal.size;
 }
 
 /* ---- reads --------------------------------------------------------------- */

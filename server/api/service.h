@@ -46,8 +46,10 @@ struct service_config {
                                       minutes */
     size_t fragment_bytes; /* of events in one response, if the watch allows
                               fragments; 0: request_bytes_max and 512 KiB */
-    uint64_t quota_bytes;  /* 0: as much as the disk has */
-    size_t leases_max;     /* of all clients; 0: no limit */
+    size_t bulk_bytes;    /* if more waits of one connection, its writes of keys
+                             are bulk proposals; 0: 4 KiB */
+    uint64_t quota_bytes; /* 0: as much as the disk has */
+    size_t leases_max;    /* of all clients; 0: no limit */
     unsigned election_ms; /* election timeout; the shortest lease TTL depends on
                              it */
     /* Name, client URLs and store id, which are published; borrowed. */
@@ -68,6 +70,9 @@ struct service_config {
     unsigned bcrypt_cost;      /* 0: 10 */
     struct audit *audit;       /* borrowed; NULL: requests are not recorded */
 };
+
+/* Connections whose numbers differ by this have one share of the writes. */
+#define WRITERS 1024
 
 struct service {
     struct service_config config;
@@ -91,8 +96,10 @@ struct service {
     uint64_t touched_ms; /* see touch_idle_calls() */
     raft_index committed;
     struct publication
-        *publication;   /* the MemberPublish in progress, or NULL */
-    size_t write_bytes; /* total size of waiting proposals */
+        *publication; /* the MemberPublish in progress, or NULL */
+    /* Bytes of the writes that wait: all, and by the number of the connection.
+     */
+    struct budget writes, writers[WRITERS];
 };
 
 struct service *service_new(struct rpc_loop *loop, struct node *node,
@@ -204,21 +211,24 @@ struct write_call {
     struct service *service;
     struct rpc_call *call;
     void (*reply)(struct write_call *w, const struct applied *result);
-    bool takes_all;      /* service_write_any() */
-    uint64_t new_member; /* cluster.c */
+    struct budget *writer; /* in service.writers */
+    size_t bytes;          /* counted there */
+    bool takes_all;        /* service_write_any() */
+    uint64_t new_member;   /* cluster.c */
 };
 
 /*
  * Propose cmd, with the fence of the request's metadata. cmd is borrowed. The
- * call fails with ST_TOO_MANY_REQUESTS if the waiting proposals are too large
- * together.
+ * call fails with ST_TOO_MANY_REQUESTS if its connection has used its share of
+ * the writes that wait.
  */
 void service_write(struct rpc_call *c, Pawl__Command__V1__Command *cmd,
                    void (*reply)(struct write_call *w,
                                  const struct applied *result));
 /*
  * The same, where the change in cmd is the request of c itself. It is not
- * packed again: the command gets the bytes that were received.
+ * packed again: the command gets the bytes that were received. For writes of
+ * keys: they are bulk proposals if their connection writes much.
  */
 void service_write_request(struct rpc_call *c, Pawl__Command__V1__Command *cmd,
                            void (*reply)(struct write_call *w,

@@ -58,8 +58,10 @@ struct node {
     uint32_t *free_slots;
     size_t n_slots, n_free_slots;
     uint64_t generation;
+    struct proposal_list queued;  /* PROPOSAL_QUEUED */
     struct proposal_list waiting; /* PROPOSAL_WAITING */
     struct proposal_list sent;    /* all other states */
+    size_t bulk_bytes;            /* of bulk proposals in waiting and sent */
     bool propose_soon; /* there is a new reason to try those in waiting */
 
     /* Reads: new ones, then batches in order of their start. */

@@ -32,6 +32,7 @@ void node_config_defaults(struct node_config *c)
         .request_timeout_ms = 7000,
         .disk_stall_elections = DISK_STALL_ELECTIONS,
         .round_work_max = 2000,
+        .bulk_bytes_max = (size_t)2 << 20,
         .log_keep_entries = 5000,
         .log_keep_bytes = (size_t)128 << 20,
     };
@@ -116,6 +117,7 @@ struct node *node_new(const struct node_config *config,
     n->lease_request = numbers_from >> 2;
     n->read_context = numbers_from;
     arena_init(&n->arena);
+    TAILQ_INIT(&n->queued);
     TAILQ_INIT(&n->waiting);
     TAILQ_INIT(&n->sent);
     TAILQ_INIT(&n->read_batches);

@@ -92,6 +92,9 @@ struct node_config {
                           read asks a quorum */
     size_t round_work_max; /* limit for one round of the main loop: applied
                               entries + changed keys + kilobytes */
+    /* Bulk proposals stay QUEUED while so many bytes of them are in progress.
+     */
+    size_t bulk_bytes_max;
     /* Automatic compaction: how long, or how many revisions, history is kept.
      * Both 0: there is none. */
     uint64_t compact_keep_ms;
@@ -103,7 +106,8 @@ struct node_config {
 /*
  * tick 50 ms, heartbeat 100 ms, election 1000 ms; requests: 5 s + 2 election
  * timeouts; disk stall: 5 election timeouts; no read lease; round_work_max
- * 2000, which takes 1 to 3 ms; log: 5000 entries or 128 MiB.
+ * 2000, which takes 1 to 3 ms; bulk_bytes_max 2 MiB; log: 5000 entries or 128
+ * MiB.
  */
 void node_config_defaults(struct node_config *c);
 
@@ -164,7 +168,9 @@ void node_flush_state(struct node *n);
 /*
  * The states of a proposal. They decide whether it may be proposed again.
  *
- *           proposed, or forwarded
+ *     QUEUED
+ *        |
+ *        v  proposed, or forwarded
  *     WAITING ----------------------> SENT -----------------> UNKNOWN
  *        ^                            |  |    a snapshot         |
  *        +----------------------------+  |    was installed      |
@@ -172,6 +178,7 @@ void node_flush_state(struct node *n);
  *                                        +----> REVOKING <-------+
  *                                       applied, some keys are left
  *
+ * QUEUED    A bulk proposal waits for earlier ones. Others begin as WAITING.
  * WAITING   It is certain that no member will apply it: it may be proposed.
  * SENT      In one term. It may be applied until an entry of a later term is:
  *           terms only rise along the log, so then it was lost.
@@ -181,6 +188,7 @@ void node_flush_state(struct node *n);
  * Every state ends with done() or node_cancel_proposal().
  */
 enum proposal_state {
+    PROPOSAL_QUEUED,
     PROPOSAL_WAITING,
     PROPOSAL_SENT,
     PROPOSAL_UNKNOWN,
@@ -209,6 +217,7 @@ struct node_proposal {
                              it ends with ST_NO_LEADER */
     uint64_t lost_ms;     /* with no_deadline: SENT and REVOKING end then */
     int64_t ending_lease; /* REVOKING: the lease */
+    bool is_bulk;         /* set by the caller: others may overtake it */
     bool is_change;       /* data is a MemberChange, not a command */
     const uint8_t *data;  /* the encoded command; valid as long as p */
     size_t size;

@@ -6,6 +6,9 @@
 
 #include "server/node/internal.h"
 
+/* An entry takes as long as so many bytes of its data, about. */
+#define ENTRY_COST_BYTES 512
+
 static void take_slot(struct node *n, struct node_proposal *p)
 {
     size_t slot;
@@ -42,7 +45,24 @@ static struct node_proposal *find_proposal(struct node *n, uint64_t request)
 static struct proposal_list *list_of(struct node *n,
                                      const struct node_proposal *p)
 {
+    if (p->state == PROPOSAL_QUEUED) {
+        return &n->queued;
+    }
     return p->state == PROPOSAL_WAITING ? &n->waiting : &n->sent;
+}
+
+/* Is it certain that no member will apply it? */
+static bool is_unsent(const struct node_proposal *p)
+{
+    return p->state == PROPOSAL_QUEUED || p->state == PROPOSAL_WAITING;
+}
+
+/* Its part of node.bulk_bytes. */
+static size_t bulk_bytes_of(const struct node_proposal *p)
+{
+    return p->is_bulk && p->state != PROPOSAL_QUEUED
+               ? p->size + ENTRY_COST_BYTES
+               : 0;
 }
 
 void node_cancel_proposal(struct node *n, struct node_proposal *p)
@@ -52,6 +72,8 @@ void node_cancel_proposal(struct node *n, struct node_proposal *p)
     ASSERT(slot < n->n_slots && n->slots[slot] == p);
     n->slots[slot] = NULL;
     n->free_slots[n->n_free_slots++] = (uint32_t)slot;
+    ASSERT(n->bulk_bytes >= bulk_bytes_of(p));
+    n->bulk_bytes -= bulk_bytes_of(p);
     TAILQ_REMOVE(list_of(n, p), p, link);
 }
 
@@ -68,8 +90,10 @@ static void end_proposal(struct node *n, struct node_proposal *p,
 static bool may_become(enum proposal_state from, enum proposal_state to)
 {
     switch (to) {
+    case PROPOSAL_QUEUED:
+        return false;
     case PROPOSAL_WAITING:
-        return from == PROPOSAL_SENT;
+        return from == PROPOSAL_QUEUED || from == PROPOSAL_SENT;
     case PROPOSAL_SENT:
         return from == PROPOSAL_WAITING;
     case PROPOSAL_UNKNOWN:
@@ -85,7 +109,9 @@ static void move_proposal(struct node *n, struct node_proposal *p,
 {
     ASSERT(may_become(p->state, to));
     TAILQ_REMOVE(list_of(n, p), p, link);
+    n->bulk_bytes -= bulk_bytes_of(p);
     p->state = to;
+    n->bulk_bytes += bulk_bytes_of(p);
     TAILQ_INSERT_TAIL(list_of(n, p), p, link);
 }
 
@@ -161,11 +187,23 @@ static enum status try_propose(struct node *n, struct node_proposal *p)
     }
 }
 
+/* Nothing overtakes an entry in the log, or a request on its way to the leader.
+ * So bulk proposals wait here, and only a few of them are there. */
+static void admit_bulk(struct node *n)
+{
+    while (!TAILQ_EMPTY(&n->queued) &&
+           n->bulk_bytes < n->config.bulk_bytes_max) {
+        move_proposal(n, TAILQ_FIRST(&n->queued), PROPOSAL_WAITING);
+        n->propose_soon = true;
+    }
+}
+
 /* In order. Proposals that callbacks add meanwhile wait for the next round. */
 void node_proposals_start(struct node *n)
 {
     struct node_proposal *p, *next, *last;
 
+    admit_bulk(n);
     if (!n->propose_soon || raft_leader(n->raft) == 0) {
         return;
     }
@@ -211,10 +249,10 @@ void node_number_proposal(struct node *n, struct node_proposal *p)
 void node_queue_proposal(struct node *n, struct node_proposal *p,
                          bool no_deadline)
 {
-    p->state = PROPOSAL_WAITING;
+    p->state = p->is_bulk ? PROPOSAL_QUEUED : PROPOSAL_WAITING;
     p->no_deadline = no_deadline;
     p->deadline_ms = node_now_ms(n) + n->config.request_timeout_ms;
-    TAILQ_INSERT_TAIL(&n->waiting, p, link);
+    TAILQ_INSERT_TAIL(list_of(n, p), p, link);
     n->propose_soon = true; /* see node_round() */
 }
 
@@ -238,7 +276,7 @@ void node_proposals_requeue(struct node *n, raft_term applied_term)
 
 static bool is_overdue(const struct node_proposal *p, uint64_t now_ms)
 {
-    bool waits = p->state == PROPOSAL_WAITING;
+    bool waits = is_unsent(p);
 
     if (p->no_deadline) {
         return !waits && p->lost_ms <= now_ms;
@@ -250,8 +288,11 @@ static bool is_overdue(const struct node_proposal *p, uint64_t now_ms)
 static enum status overdue_status(const struct node *n,
                                   const struct node_proposal *p)
 {
-    bool waits = p->state == PROPOSAL_WAITING;
+    bool waits = is_unsent(p);
 
+    if (p->state == PROPOSAL_QUEUED && raft_leader(n->raft) != 0) {
+        return ST_TOO_MANY_REQUESTS;
+    }
     if (p->is_change && waits && raft_leader(n->raft) != 0) {
         return ST_UNHEALTHY; /* it waited for an earlier change */
     }
@@ -279,6 +320,8 @@ static bool expire_one(struct node *n, struct proposal_list *list,
 
 void node_proposals_tick(struct node *n, uint64_t now_ms)
 {
+    while (expire_one(n, &n->queued, now_ms)) {
+    }
     while (expire_one(n, &n->waiting, now_ms) ||
            expire_one(n, &n->sent, now_ms)) {
     }
@@ -374,13 +417,13 @@ static void stop_list(struct proposal_list *list)
 
     while ((p = TAILQ_FIRST(list)) != NULL) {
         TAILQ_REMOVE(list, p, link);
-        p->done(p, p->state == PROPOSAL_WAITING ? ST_STOPPED : ST_TIMEOUT,
-                NULL);
+        p->done(p, is_unsent(p) ? ST_STOPPED : ST_TIMEOUT, NULL);
     }
 }
 
 void node_proposals_stop(struct node *n)
 {
+    stop_list(&n->queued);
     stop_list(&n->waiting);
     stop_list(&n->sent);
 }

@@ -40,10 +40,12 @@ START_TEST(writes_that_wait_for_a_leader_have_a_size_limit)
 
     for (int i = 0; i < N; i++) {
         start_put(&r[i], 1000000);
-        one_node_until(one_node.service->write_bytes / 1000000 > (size_t)i ||
+        one_node_until(one_node.service->writes.used / 1000000 > (size_t)i ||
                        r[i].closed);
         if (r[i].closed) {
-            ck_assert_str_eq(r[i].text, "etcdserver: too many requests");
+            ck_assert_ptr_eq(
+                strstr(r[i].text, "etcdserver: too many requests: 50"),
+                r[i].text);
             refused++;
         }
     }
@@ -52,11 +54,93 @@ START_TEST(writes_that_wait_for_a_leader_have_a_size_limit)
     for (int i = 0; i < N; i++) {
         one_node_until(r[i].closed);
     }
-    ck_assert_uint_eq(one_node.service->write_bytes, 0);
+    ck_assert_uint_eq(one_node.service->writes.used, 0);
     start_put(&r[0], 10);
-    one_node_until(one_node.service->write_bytes > 0);
+    one_node_until(one_node.service->writes.used > 0);
     rpc_call_cancel(r[0].call);
-    one_node_until(one_node.service->write_bytes == 0);
+    one_node_until(one_node.service->writes.used == 0);
+}
+END_TEST
+
+/* Large writes of one connection, while the disk hangs. The last is refused. */
+#define FLOOD 51
+
+static void flood(struct one_node_call *r)
+{
+    one_node.disk_hangs = true;
+    for (size_t i = 0; i < FLOOD; i++) {
+        start_put(&r[i], 1000000);
+        one_node_until(node_pending_proposals(one_node.node) > i ||
+                       r[i].closed);
+    }
+    ck_assert(r[FLOOD - 1].closed);
+    one_node_round();
+}
+
+static size_t bytes_in_log(void)
+{
+    return raft_uncommitted_bytes(node_raft(one_node.node));
+}
+
+START_TEST(I13_small_write_overtakes_bulk_writes_of_another_connection)
+{
+    static struct one_node_call r[FLOOD], small, large;
+    struct rpc_channel *flooder = one_node.channel;
+    struct rpc_channel_config other = {.address = one_node.address};
+    size_t before;
+
+    flood(r);
+    before = bytes_in_log();
+    ck_assert_uint_lt(before, 4000000);
+    rpc_limits_defaults(&other.limits);
+    one_node.channel = rpc_channel_new(one_node.loop, &other);
+    start_put(&small, 10);
+    one_node_until(bytes_in_log() > before);
+    start_put(&large, 1000000); /* this connection has its own share */
+    one_node_until(node_pending_proposals(one_node.node) > FLOOD ||
+                   large.closed);
+    one_node.disk_hangs = false;
+    one_node_until(small.closed && large.closed && r[FLOOD - 2].closed);
+    ck_assert_int_eq(small.code, GRPC_OK);
+    ck_assert_int_eq(large.code, GRPC_OK);
+    ck_assert_int_eq(r[FLOOD - 2].code, GRPC_OK);
+    rpc_channel_free(flooder);
+}
+END_TEST
+
+START_TEST(lease_overtakes_bulk_writes_of_its_own_connection)
+{
+    static const struct rpc_call_events events = {NULL, one_node_on_close};
+    static struct one_node_call r[FLOOD], grant;
+    Etcdserverpb__LeaseGrantRequest rq =
+        ETCDSERVERPB__LEASE_GRANT_REQUEST__INIT;
+    size_t before;
+
+    flood(r);
+    before = bytes_in_log();
+    grant.call =
+        rpc_call_start(one_node.channel, "/etcdserverpb.Lease/LeaseGrant",
+                       &etcdserverpb__lease_grant_response__descriptor, NULL, 0,
+                       0, &events, &grant);
+    rpc_call_send(grant.call, &rq.base);
+    rpc_call_half_close(grant.call);
+    one_node_until(node_pending_proposals(one_node.node) == FLOOD);
+    one_node_round();
+    ck_assert_uint_gt(bytes_in_log(), before);
+    ck_assert_uint_lt(bytes_in_log(), 4000000);
+}
+END_TEST
+
+START_TEST(queued_write_that_times_out_is_not_applied)
+{
+    static struct one_node_call r[FLOOD];
+
+    flood(r);
+    one_node_pass_ms(8000);
+    one_node_until(r[0].closed && r[FLOOD - 2].closed);
+    ck_assert_ptr_nonnull(strstr(r[0].text, "timed out"));
+    ck_assert_str_eq(r[FLOOD - 2].text, "etcdserver: too many requests");
+    ck_assert_uint_lt(bytes_in_log(), 4000000);
 }
 END_TEST
 
@@ -68,7 +152,7 @@ START_TEST(applied_writes_do_not_count)
         start_put(&r, 10);
         one_node_until(r.closed);
         ck_assert_int_eq(r.code, GRPC_OK);
-        ck_assert_uint_eq(one_node.service->write_bytes, 0);
+        ck_assert_uint_eq(one_node.service->writes.used, 0);
     }
 }
 END_TEST
@@ -127,6 +211,10 @@ int main(void)
     tc = tcase_create("with a leader");
     tcase_add_checked_fixture(tc, one_node_setup, one_node_teardown);
     tcase_add_test(tc, applied_writes_do_not_count);
+    tcase_add_test(tc,
+                   I13_small_write_overtakes_bulk_writes_of_another_connection);
+    tcase_add_test(tc, lease_overtakes_bulk_writes_of_its_own_connection);
+    tcase_add_test(tc, queued_write_that_times_out_is_not_applied);
     tcase_add_test(tc, error_of_a_large_request_names_size_and_limit);
     tcase_add_test(tc, max_txn_ops_limits_a_transaction_and_is_named);
     suite_add_tcase(suite, tc);

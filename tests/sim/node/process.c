@@ -339,7 +339,8 @@ static void configure(struct process *p, struct daemon_config *config)
     nc->heartbeat_ms = nc->tick_ms * o->raft.heartbeat_ticks;
     nc->election_ms = nc->tick_ms * o->raft.election_ticks;
     nc->request_timeout_ms = o->request_timeout_ms;
-    nc->round_work_max = 3; /* so that much is left for later turns */
+    nc->round_work_max = 3;    /* so that much is left for later turns */
+    nc->bulk_bytes_max = 1000; /* so that writes are queued */
     nc->log_keep_entries = o->log_keep_entries;
     nc->disk_stall_elections = o->disk_stall_elections;
     nc->lease_ms = draw_lease_ms(p);
@@ -384,6 +385,7 @@ void process_begin(struct process *p)
     p->daemon = daemon_new(&config, p->start, p->clients);
     p->daemon->service->config.fragment_bytes =
         p->cluster->options.fragment_bytes;
+    p->daemon->service->config.bulk_bytes = 300;
     p->node = p->daemon->node;
     fetch_set_giver(p->start->fetch, give_state, p);
     process_schedule_tick(p);

@@ -1199,7 +1199,7 @@ const char *rpc_call_peer(const struct rpc_call *c)
 /* Each has its own. */
 uint64_t rpc_call_connection(const struct rpc_call *c)
 {
-    return c->pair->generation;
+    return c->pair != NULL ? c->pair->generation : 0; /* 0: all clients */
 }
 
 struct slice rpc_call_packed_request(const struct rpc_call *c)
