@@ -204,6 +204,7 @@ static void listen_to_clients(struct pawld *p)
     limits.streams_max = p->options.streams_max;
     p->memory.max = p->options.memory_bytes_max;
     limits.memory = &p->memory;
+    limits.shares_input = true;
     p->clients = rpc_server_new(p->loop, &limits);
     rpc_server_set_starting(p->clients,
                             "pawl: not applied: this member is starting, or "

@@ -32,6 +32,8 @@
 
 /* Of input between checks of the limits. */
 #define SLICE_BYTES ((size_t)16 << 10)
+/* Is read from each connection in each round, whatever the others send. */
+#define OWN_READ_BYTES ((size_t)4 << 10)
 #define TLS_BYTES ((size_t)24 << 10) /* of a session, about */
 /* Less may wait for the connection's window. */
 #define STALLED_BYTES ((size_t)16 << 10)
@@ -53,16 +55,34 @@ static const char http1_answer[] =
 
 /* ---- the socket ---------------------------------------------------------- */
 
+/*
+ * One full read can be thousands of requests. If hundreds of clients got one in
+ * each round, heartbeats and small requests would wait for seconds. So clients
+ * that send much divide one read among them. The rest stays in their sockets.
+ */
+static size_t read_bytes_max(const struct h2 *c)
+{
+    const struct h2_loop *l = c->loop;
+    size_t n = l->n_bulk_readers < l->n_bulk_readers_before
+                   ? l->n_bulk_readers_before
+                   : l->n_bulk_readers + 1;
+    size_t share = c->config.shares_input ? READ_BYTES / n : READ_BYTES;
+
+    return share > OWN_READ_BYTES ? share : OWN_READ_BYTES;
+}
+
 /* Bytes read; 0: none now; -1: errno has the error, or 0 if the peer closed. */
-static ssize_t socket_read(struct h2 *c, uint8_t *data, size_t size)
+static ssize_t socket_read(struct h2 *c, uint8_t *data)
 {
     ssize_t n;
 
     do {
-        n = recv(c->fd, data, size, 0);
+        n = recv(c->fd, data, read_bytes_max(c), 0);
     } while (n < 0 && errno == EINTR);
     if (n > 0) {
         c->config.traffic->received += (uint64_t)n;
+        c->loop->n_bulk_readers +=
+            c->config.shares_input && (size_t)n >= OWN_READ_BYTES;
         return n;
     }
     if (n < 0 && (errno == EAGAIN || errno == EWOULDBLOCK)) {
@@ -83,7 +103,7 @@ static ssize_t tls_socket_read(struct h2 *c)
         errno = 0;
         return -1;
     }
-    n = socket_read(c, c->loop->tls_buffer, READ_BYTES);
+    n = socket_read(c, c->loop->tls_buffer);
     if (n <= 0) {
         return n;
     }
@@ -409,9 +429,8 @@ static void on_readable(evutil_socket_t fd, short what, void *context)
         feed_held(c);
         return;
     }
-    n = c->tls != NULL && c->state != H2_LINGER
-            ? tls_socket_read(c)
-            : socket_read(c, data, READ_BYTES);
+    n = c->tls != NULL && c->state != H2_LINGER ? tls_socket_read(c)
+                                                : socket_read(c, data);
     if (c->state == H2_HANDSHAKE && !continue_handshake(c, n >= 0)) {
         return;
     }

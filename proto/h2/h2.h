@@ -34,13 +34,16 @@ TAILQ_HEAD(h2_list, h2);
 struct h2_loop {
     struct event_base *base;
     struct timers timers;
-    struct h2_list dirty;     /* have output, or must be closed */
-    struct h2_list late;      /* the same, for the next flush */
-    struct event *again;      /* wakes the base for that flush */
-    uint8_t *read_buffer;     /* shared: used while one socket is read */
-    uint8_t *write_buffer;    /* shared: used while one is written */
-    uint8_t *tls_buffer;      /* shared: encrypted input, while one is read */
-    bool busy;                /* inside nghttp2: no flush now */
+    struct h2_list dirty;  /* have output, or must be closed */
+    struct h2_list late;   /* the same, for the next flush */
+    struct event *again;   /* wakes the base for that flush */
+    uint8_t *read_buffer;  /* shared: used while one socket is read */
+    uint8_t *write_buffer; /* shared: used while one is written */
+    uint8_t *tls_buffer;   /* shared: encrypted input, while one is read */
+    bool busy;             /* inside nghttp2: no flush now */
+    /* Connections with shares_input that had much input: since the last flush,
+     * and in the round before. */
+    size_t n_bulk_readers, n_bulk_readers_before;
     struct pool pool;         /* memory of nghttp2 */
     void *callbacks, *option; /* of nghttp2 */
 };
@@ -191,6 +194,7 @@ struct h2_config {
     size_t streams_max;           /* that the peer may open */
     size_t header_bytes_max;
     size_t send_bytes_max;
+    bool shares_input; /* see struct rpc_limits */
     uint64_t ping_interval_ms, ping_timeout_ms;
     uint64_t handshake_ms;      /* with that of TLS.
                                    server: to the preface, or for the headers of an

@@ -218,6 +218,8 @@ void h2_loop_flush(struct h2_loop *l)
         return; /* from within a handler */
     }
     l->busy = true;
+    l->n_bulk_readers_before = l->n_bulk_readers;
+    l->n_bulk_readers = 0;
     while ((c = TAILQ_FIRST(&l->dirty)) != NULL) {
         TAILQ_REMOVE(&l->dirty, c, queue_link);
         c->queue = NULL;

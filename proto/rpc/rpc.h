@@ -65,17 +65,19 @@ bool rpc_call_metadata(const struct rpc_call *c, const char *name,
 /* ---- limits -------------------------------------------------------------- */
 
 struct rpc_limits {
-    size_t message_bytes_max;   /* larger received messages get
-                                   RESOURCE_EXHAUSTED */
-    size_t header_bytes_max;    /* of one header block */
-    size_t streams_max;         /* concurrent, on one connection */
-    size_t connections_max;     /* beyond it a connection is closed: clients.h
-                                   chooses which */
-    size_t send_bytes_max;      /* queued on one connection; beyond it the
-                                   connection is not read */
-    struct budget *memory;      /* server: for all that clients make it hold;
-                                   each gets a share. Borrowed; NULL: 1 GiB for
-                                   this server */
+    size_t message_bytes_max; /* larger received messages get
+                                 RESOURCE_EXHAUSTED */
+    size_t header_bytes_max;  /* of one header block */
+    size_t streams_max;       /* concurrent, on one connection */
+    size_t connections_max;   /* beyond it a connection is closed: clients.h
+                                 chooses which */
+    size_t send_bytes_max;    /* queued on one connection; beyond it the
+                                 connection is not read */
+    struct budget *memory;    /* server: for all that clients make it hold;
+                                 each gets a share. Borrowed; NULL: 1 GiB for
+                                 this server */
+    bool shares_input; /* server: its connections divide the input of one round
+                          among them */
     uint64_t ping_interval_ms;  /* ping a peer after so long without input; a
                                    channel only while it has calls; 0: never */
     uint64_t ping_timeout_ms;   /* close the connection if nothing arrives after

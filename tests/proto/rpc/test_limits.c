@@ -229,6 +229,43 @@ START_TEST(J5_client_that_does_not_read_leaves_memory_for_others)
 }
 END_TEST
 
+START_TEST(clients_that_send_much_divide_the_input_of_a_round)
+{
+    enum { N = 64, FRAMES = 3 };
+    /* Of 16,000 bytes and an unknown type: the server skips it. */
+    static const uint8_t frame[9 + 16000] = {0, 0x3e, 0x80, 0xee};
+    static struct raw clients[N];
+    const uint64_t all = N * FRAMES * sizeof(frame);
+    struct rpc_limits limits = w.limits;
+    struct rpc_figures f;
+    uint64_t end;
+
+    teardown();
+    limits.shares_input = true;
+    start(limits);
+    for (int i = 0; i < N; i++) {
+        raw_open(&clients[i], &w);
+        raw_until(&clients[i], clients[i].settings);
+    }
+    rpc_server_get_figures(w.server, &f);
+    end = f.traffic.received + all;
+    for (int i = 0; i < N * FRAMES; i++) {
+        raw_write(&clients[i % N], frame, sizeof(frame));
+    }
+    rpc_server_get_figures(w.server, &f);
+    while (f.traffic.received < end) {
+        uint64_t before = f.traffic.received;
+
+        world_round(&w);
+        rpc_server_get_figures(w.server, &f);
+        ck_assert_uint_lt(f.traffic.received - before, all / 3);
+    }
+    for (int i = 0; i < N; i++) {
+        raw_close(&clients[i]);
+    }
+}
+END_TEST
+
 /* Once much less is held for clients than before, nothing is kept for reuse. */
 START_TEST(memory_is_returned_after_many_clients)
 {
@@ -567,6 +604,7 @@ int main(void)
                         ARRAY_LENGTH(too_large));
     tcase_add_test(tc, J5_client_that_does_not_read_leaves_memory_for_others);
     tcase_add_test(tc, memory_is_returned_after_many_clients);
+    tcase_add_test(tc, clients_that_send_much_divide_the_input_of_a_round);
     tcase_add_test(tc, unread_response_times_out);
     tcase_add_test(tc, J5_new_connection_replaces_an_idle_one);
     tcase_add_test(tc, unfinished_handshakes_leave_room_for_clients);
