@@ -28,9 +28,32 @@ struct notice {
     const struct ctl *ctl;
     const char *name; /* of the lock */
     struct pawl *pawl;
+    bool is_election;
     pthread_t thread;
     int stop; /* an eventfd */
 };
+
+/* As in etcd, a candidate waits for every older key below NAME/. False: the
+ * oldest one is a candidate's. */
+static bool print_blocking_key(const struct notice *n, int64_t holder_token)
+{
+    struct pawl_leader_result *oldest;
+    bool blocks;
+
+    if (pawl_election_leader(n->pawl, pawl_text(n->name), &oldest) != PAWL_OK) {
+        return false;
+    }
+    blocks = oldest->kv.create_revision < holder_token;
+    if (blocks) {
+        fprintf(n->ctl->err, "Waiting for election '%s': the key ", n->name);
+        ctl_print_escaped(n->ctl->err, oldest->kv.key);
+        fprintf(n->ctl->err,
+                " is older than all candidates, so it counts as the leader; "
+                "move that key, or use another name\n");
+    }
+    pawl_free(oldest);
+    return blocks;
+}
 
 static void print_state(const struct notice *n)
 {
@@ -41,7 +64,8 @@ static void print_state(const struct notice *n)
         fprintf(err, "Waiting for lock '%s': no server serves requests: %s\n",
                 n->name, pawl_error(n->pawl));
         ctl_explain_failure(n->ctl, pawl_error(n->pawl));
-    } else if (r->holder_token != 0) {
+    } else if (r->holder_token != 0 &&
+               !(n->is_election && print_blocking_key(n, r->holder_token))) {
         fprintf(err, "Waiting for lock '%s': held by ", n->name);
         ctl_print_escaped(err, r->holder);
         fprintf(err, " (token %" PRId64 "), %" PRId64 " waiting\n",
@@ -76,7 +100,8 @@ static void start_notice_thread(struct notice *n)
     pthread_sigmask(SIG_SETMASK, &before, NULL);
 }
 
-static struct notice *notice_start(const struct ctl *ctl, const char *name)
+static struct notice *notice_start(const struct ctl *ctl, const char *name,
+                                   bool is_election)
 {
     struct pawl_options o = ctl_pawl_options(ctl, ctl->options.endpoints);
     struct notice *n = calloc(1, sizeof(*n));
@@ -90,6 +115,7 @@ static struct notice *notice_start(const struct ctl *ctl, const char *name)
         .ctl = ctl,
         .name = name,
         .pawl = pawl_open(&o, NULL), /* as ctl->pawl was */
+        .is_election = is_election,
         .stop = eventfd(0, EFD_CLOEXEC),
     };
     if (n->stop < 0) {
@@ -237,7 +263,7 @@ int ctl_hold_lock(struct ctl *ctl, const char *name, const char *value,
     }
     notice = ctl->options.quiet || ctl->options.try_only
                  ? NULL
-                 : notice_start(ctl, name);
+                 : notice_start(ctl, name, value != NULL);
     /* Before the wait: a signal must not end pawlctl just when it gets the
      * lock. */
     ctl_child_block();
@@ -459,7 +485,8 @@ const struct ctl_verb ctl_election_verbs[] = {
      "those who ask for the leader.\n\n"
      "An election is a lock with a value: environment, signals, exit codes "
      "and\n"
-     "what happens when the lease is lost are those of 'pawlctl lock'.\n\n"
+     "what happens when the lease is lost are those of 'pawlctl lock'.\n"
+     "As in etcd, every key below NAME/ counts: keep other keys elsewhere.\n\n"
      "With --listen, prints the present leader's key and value, and then each\n"
      "new leader or value. It continues if a server fails.\n",
      elect_flags, run_elect},

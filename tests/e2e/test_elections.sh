@@ -80,3 +80,9 @@ until_true has_led "$round"
 check "one leads at a time" test ! -e "$dir/two"
 check "tokens rise" tokens_rise
 check "the listener sees each leader" until_true listener_saw
+
+until_true ctl put cron/last-run x >/dev/null 2>&1
+"$build/pawlctl" --endpoints "$(cat "$dir/endpoints")" elect cron 2>"$dir/cron.log" &
+echo $! >"$dir/host4.pid"
+check "a candidate names an ordinary key that it waits for" \
+    until_true grep -q 'the key cron/last-run is older' "$dir/cron.log"
