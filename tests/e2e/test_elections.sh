@@ -85,4 +85,4 @@ until_true ctl put cron/last-run x >/dev/null 2>&1
 "$build/pawlctl" --endpoints "$(cat "$dir/endpoints")" elect cron 2>"$dir/cron.log" &
 echo $! >"$dir/host4.pid"
 check "a candidate names an ordinary key that it waits for" \
-    until_true grep -q 'the key cron/last-run is older' "$dir/cron.log"
+    until_true grep -qs 'the key cron/last-run is older' "$dir/cron.log"
