@@ -7,43 +7,17 @@ set -u
 cd "$(dirname "$0")/../.." || exit
 # shellcheck source=scripts/cluster.bash
 . scripts/cluster.bash
+test_begin
 
-PATH=$(realpath "${B:-build/release}"):$PATH
-passed=0
-failed=0
-dir=$(mktemp -d "${TMPDIR:-/tmp}/pawl-e2e-XXXXXX")
+PATH=$build:$PATH
 server= # process id
 watcher=
 
-finish() {
-    [ "$failed" -eq 0 ] || tail -n 20 "$dir"/*.log
+clean_up() {
     # shellcheck disable=SC2086 # either may be empty
-    kill $watcher $server && wait $server
-    rm -rf "$dir"
-    echo "$passed passed, $failed failed"
-    [ "$failed" -eq 0 ]
+    kill $watcher $server
+    wait
 } 2>/dev/null
-trap finish EXIT
-
-check() { # NAME COMMAND...
-    local name=$1
-    shift
-    if "$@"; then
-        passed=$((passed + 1))
-    else
-        failed=$((failed + 1))
-        echo "FAILED: $name"
-    fi
-}
-
-# until_true COMMAND...: false if it does not come true within two minutes.
-until_true() {
-    local end=$((SECONDS + 120))
-    until "$@"; do
-        [ "$SECONDS" -lt "$end" ] || return 1
-        sleep 0.1
-    done
-}
 
 mapfile -t ports < <(free_ports 3)
 url=https://127.0.0.1:${ports[0]}
@@ -94,17 +68,21 @@ check "pawlctl queries the status of the endpoint" has "$url" pawl_ctl endpoint 
 check "pawlctl top, with metrics" has "locks: 0 held" pawl_ctl top --once
 check "curl gets metrics" has etcd_server_has_leader page /metrics
 
-# days_left PORT FILE: as the metric has it.
-days_left() {
+# has_expiry PORT FILE: the metric has the end of that certificate.
+has_expiry() {
     local ends
-    ends=$(page /metrics | sed -n "s|^pawl_tls.*{port=\"$1\",file=\"$dir/$2\"} ||p")
-    echo $(((ends - $(date +%s)) / 86400))
+    ends=$(openssl x509 -noout -enddate -in "$dir/$2" | cut -d= -f2)
+    has "{port=\"$1\",file=\"$dir/$2\"} $(date -d "$ends" +%s)" page /metrics
 }
-check "a metric has the expiry of the certificate" test "$(days_left client server.crt)" = 29
-check "and that of the one for members" test "$(days_left peer peer.crt)" = 8
-check "and that of the CA" test "$(days_left client ca.crt)" = 3649
-check "a warning in the log" until_true logged "$dir/server.crt: the certificate expires in 29 days"
-check "and for members" until_true logged "$dir/peer.crt: the certificate expires in 8 days"
+# warned FILE DAYS: one day less, unless it is the second in which it was created.
+warned() {
+    grep -qE "/$1: the certificate expires in ($2|$(($2 - 1))) days" "$dir/server.log"
+}
+check "a metric has the expiry of the certificate" has_expiry client server.crt
+check "and that of the one for members" has_expiry peer peer.crt
+check "and that of the CA" has_expiry client ca.crt
+check "a warning in the log" until_true warned server.crt 30
+check "and for members" until_true warned peer.crt 9
 check "none for the CA" test "$(grep -c "the certificate expires" "$dir/server.log")" = 2
 check "curl gets the page for operators" has '<html' page /ui/
 check "curl over HTTP/1.1" has '"health":"true"' \
@@ -115,7 +93,7 @@ check "the other port is in clear text" has '"health":"true"' curl -sS "$clear_u
 # ---- rejected clients
 check "without a certificate" has "requires a client certificate" \
     pawlctl --endpoints "$url" --cacert "$ca" get k
-check "its log line" logged "the client has sent no certificate"
+check "its log line" until_true logged "the client has sent no certificate"
 check "with the certificate of another CA" has "does not trust the CA" \
     pawlctl --endpoints "$url" --cacert "$ca" --cert "$dir/stranger/alice.crt" \
     --key "$dir/stranger/alice.key" get k
@@ -132,7 +110,8 @@ serial() {
     openssl s_client -connect "${url#https://}" </dev/null 2>/dev/null |
         openssl x509 -noout -serial
 }
-pawl_ctl watch k >"$dir/watch.log" &
+pawlctl --endpoints "$url" --cacert "$ca" --cert "$dir/alice.crt" \
+    --key "$dir/alice.key" watch k >"$dir/watch.log" 2>&1 &
 watcher=$!
 is_watched() { has OK etcd_ctl put k begun && grep -q begun "$dir/watch.log"; }
 check "a watch begins" until_true is_watched
@@ -140,11 +119,11 @@ old=$(serial)
 cp "$dir/server.crt" "$dir/server.old"
 head -c 300 "$dir/server.old" >"$dir/server.crt" # half-written
 check "a file that is incomplete is not used" test "$(serial)" = "$old"
-check "its log line" logged "new connections use the previous ones"
+check "its log line" until_true logged "new connections use the previous ones"
 cp "$dir/server.old" "$dir/server.crt"
 (cd "$dir" && pawlctl cert renew server.crt) >"$dir/renewed.log" 2>&1
 check "new connections get the new certificate" test "$(serial)" != "$old"
-check "the metric has its expiry" test "$(days_left client server.crt)" = 364
+check "the metric has its expiry" has_expiry client server.crt
 check "a new client works" has OK etcd_ctl put k v2
 check "the watch goes on" until_true grep -q v2 "$dir/watch.log"
 
