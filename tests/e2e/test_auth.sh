@@ -178,6 +178,7 @@ IFS=, read -ra endpoints <<<"$all"
 pawlctl() {
     "$build/pawlctl" --endpoints "$all" "$@"
 }
+until_true cluster_is_listed "$dir/three" "$build/pawlctl"
 until_true pawlctl put x 1
 pawlctl user add root:rpw >/dev/null
 echo upw | pawlctl user add u --interactive=false >/dev/null

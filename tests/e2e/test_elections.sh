@@ -55,6 +55,7 @@ listener_saw() { # the same leaders in the same order
 }
 
 cluster_start "$dir" "$build/pawld" n1 n2 n3
+until_true cluster_is_listed "$dir" "$build/pawlctl" 2>/dev/null || exit 1
 until_true ctl get x >"$dir/start.log" 2>&1 || exit 1
 touch "$dir/leaders"
 # Not ctl: its process id would be that of a shell.

@@ -76,6 +76,7 @@ for example in examples/*.c; do
 done
 
 cluster_start "$dir" pawld n1 n2 n3
+until_true cluster_is_listed "$dir" "$build/pawlctl" 2>/dev/null || exit 1
 PAWLCTL_ENDPOINTS=$(cat "$dir/endpoints")
 export PAWLCTL_ENDPOINTS
 until_true pawlctl put app/config 'workers = 4' >"$dir/start.log" 2>&1 || exit

@@ -64,6 +64,7 @@ exec setpriv --pdeathsig KILL "$build/pawld" "\$@"
 END
 chmod +x "$dir/pawld"
 cluster_start "$dir" "$dir/pawld" m1 m2 m3
+until_true cluster_is_listed "$dir" "$build/pawlctl" 2>/dev/null || exit 1
 IFS=, read -ra servers <"$dir/endpoints"
 server=${servers[0]}
 is_ready() {

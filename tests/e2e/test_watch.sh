@@ -78,6 +78,7 @@ exec setpriv --pdeathsig KILL "$build/pawld" --snapshot-catchup-entries 10 "\$@"
 END
 chmod +x "$dir/pawld"
 cluster_start "$dir" "$dir/pawld" m1 m2 m3
+until_true cluster_is_listed "$dir" "$build/pawlctl" 2>/dev/null || exit 1
 IFS=, read -ra servers <"$dir/endpoints"
 until_true ctl put begin x >/dev/null 2>&1
 for i in 0 1 2; do

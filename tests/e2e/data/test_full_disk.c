@@ -39,7 +39,7 @@ static void fixture_init_with(struct fixture *f, bool quotas)
         disk_mount(cluster_data_dir(f->c, i), DISK);
         cluster_start(f->c, i);
     }
-    (void)cluster_leader(f->c);
+    cluster_settle(f->c);
 }
 
 static void fixture_init(struct fixture *f)

@@ -226,7 +226,9 @@ struct cluster *cluster_up(const struct cluster_config *config)
     for (size_t i = 0; i < config->n; i++) {
         cluster_start(c, i);
     }
-    (void)cluster_leader(c); /* waited for */
+    /* A leader is not enough: a founding member that has not created its data
+     * yet needs all others, so none may be stopped before. */
+    cluster_settle(c);
     return c;
 }
 

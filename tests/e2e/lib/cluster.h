@@ -39,7 +39,7 @@ struct cluster;
 
 /* No member runs yet. */
 struct cluster *cluster_new(const struct cluster_config *config);
-/* All run, and a leader answers. */
+/* All serve requests, and have the same leader. */
 struct cluster *cluster_up(const struct cluster_config *config);
 void cluster_free(struct cluster *c);
 
