@@ -188,6 +188,15 @@ static char *describe_error(const struct tls_session *s)
                         : mem_printf("TLS: %s", tls_last_error());
 }
 
+/* Before each call whose result is checked. There is nearly never an error, and
+ * to look costs much less than to clear. */
+static void clear_errors(void)
+{
+    if (ERR_peek_error() != 0) {
+        ERR_clear_error();
+    }
+}
+
 /* A function of OpenSSL returned n <= 0. False: the session failed. */
 static bool check_result(struct tls_session *s, int n)
 {
@@ -211,7 +220,7 @@ static bool continue_handshake(struct tls_session *s)
     X509 *cert;
     int n;
 
-    ERR_clear_error();
+    clear_errors();
     n = SSL_do_handshake(s->ssl);
     if (n != 1) {
         return check_result(s, n);
@@ -299,7 +308,7 @@ ssize_t tls_decrypt(struct tls_session *s, const void *received, size_t size,
     /* No call only to learn that more is needed: that costs as much as to
      * decrypt a short record. */
     while (s->is_open && (s->in.size > 0 || SSL_pending(s->ssl) > 0)) {
-        ERR_clear_error();
+        clear_errors();
         n = SSL_read(s->ssl, (char *)data + n_data,
                      (int)(size + TLS_RECORD_BYTES - n_data));
         if (n <= 0) {
@@ -319,7 +328,7 @@ void tls_encrypt(struct tls_session *s, const void *data, size_t size,
         int n;
 
         buffer_reserve(&s->out, size + size / 256 + 512); /* with headers */
-        ERR_clear_error();
+        clear_errors();
         n = SSL_write(s->ssl, data, (int)size);
         if (n != (int)size) { /* it never waits for the other side */
             s->error = describe_error(s);
@@ -343,7 +352,7 @@ bool tls_has_output(const struct tls_session *s)
 void tls_shutdown(struct tls_session *s)
 {
     if (s->is_open && s->error == NULL) {
-        ERR_clear_error();
+        clear_errors();
         (void)SSL_shutdown(s->ssl);
     }
 }
