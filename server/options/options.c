@@ -95,7 +95,7 @@ static const struct flag flags[] = {
          "connection"),
     FLAG(memory_limit, "memory-limit", "BYTES", "1073741824",
          "memory for the requests, watches and responses of all clients; each "
-         "address gets a share"),
+         "address or user gets a share"),
     FLAG(watch_progress_notify_interval, "watch-progress-notify-interval",
          "TIME", "10m",
          "how often idle watches that ask for it get the current revision"),
@@ -183,30 +183,55 @@ static char **field(struct options *o, const struct flag *f)
     return (char **)((char *)o + f->offset);
 }
 
+#define HELP_COLUMNS 80
+#define HELP_INDENT 8
+
+/* Breaks lines at spaces. */
+static void print_indented(const char *text)
+{
+    while (*text != '\0') {
+        size_t n = strcspn(text, " ");
+
+        for (size_t i = n; i <= HELP_COLUMNS - HELP_INDENT && text[n] != '\0';
+             i++) {
+            if (text[i] == ' ' || text[i] == '\0') {
+                n = i;
+            }
+        }
+        printf("%*s%.*s\n", HELP_INDENT, "", (int)n, text);
+        text += n + strspn(text + n, " ");
+    }
+}
+
+static void print_flag(const struct flag *f)
+{
+    bool has_value = f->value != NULL;
+    char *text = has_value && f->standard != NULL && f->standard[0] != '\0'
+                     ? mem_printf("%s (default %s)", f->help, f->standard)
+                     : mem_strdup(f->help);
+
+    printf("  --%s%s%s\n", f->name, has_value ? " " : "",
+           has_value ? f->value : "");
+    print_indented(text);
+    free(text);
+}
+
 static void print_help(void)
 {
     printf("usage: pawld [--FLAG VALUE]...\n\n"
-           "A strongly consistent key-value store and lock service that speaks "
-           "the etcd v3 API.\n"
-           "Without flags: a cluster of one member on 127.0.0.1:2379 with its "
-           "data in ./default.pawl\n\n");
+           "A strongly consistent key-value store and lock service that\n"
+           "speaks the etcd v3 API. Without flags: a cluster of one member\n"
+           "on 127.0.0.1:2379 with its data in ./default.pawl\n\n");
     for (size_t i = 0; i < N_FLAGS; i++) {
-        const char *standard = flags[i].standard;
-        bool show =
-            standard != NULL && standard[0] != '\0' && flags[i].value != NULL;
-        char left[64];
-
-        snprintf(left, sizeof(left), "--%s %s", flags[i].name,
-                 flags[i].value != NULL ? flags[i].value : "");
-        printf("  %-42s %s%s%s%s\n", left, flags[i].help,
-               show ? " (default " : "", show ? standard : "", show ? ")" : "");
+        print_flag(&flags[i]);
     }
-    printf("  %-42s %s\n  %-42s %s\n\n", "--version",
-           "print the version and exit", "--help", "print this text and exit");
-    printf("Each flag can also be set in the environment: --data-dir as "
-           "PAWL_DATA_DIR or ETCD_DATA_DIR.\n"
-           "Other flags of etcd are ignored with a warning; flags for "
-           "discovery are an error.\n");
+    print_flag(&(struct flag){.name = "version",
+                              .help = "print the version and exit"});
+    print_flag(
+        &(struct flag){.name = "help", .help = "print this text and exit"});
+    printf("\nEach flag can also be set in the environment: --data-dir as\n"
+           "PAWL_DATA_DIR or ETCD_DATA_DIR. Other flags of etcd are ignored\n"
+           "with a warning; flags for discovery are an error.\n");
 }
 
 bool options_bad(const char *flag, const char *value, const char *why)

@@ -27,6 +27,7 @@ page_has_all() {
 }
 check "pawld.8 has each flag" page_has_all server/pawld.8 \
     < <(pawld --help | grep -oE '^  --[a-z-]+' | tr -d ' ')
+check "pawld --help has at most 80 columns" test "$(pawld --help | wc -L)" -le 80
 check "pawlctl.1 has each command" page_has_all client/pawlctl.1 \
     < <(pawlctl --help | sed '/^flags/,$d' | grep -oE '^  [a-z-]+( [a-z-]+)*')
 
