@@ -59,7 +59,7 @@ struct pawld {
     struct rpc_loop *loop;
     struct rpc_server *clients, *members; /* the two ports */
     struct rpc_server *metrics;           /* only health checks and metrics */
-    struct gateway *gateway;              /* HTTP on all but the peer port */
+    struct gateway *gateway, *metrics_gateway; /* HTTP of clients, metrics */
     struct peertls peertls;
     struct start *start;
     struct daemon *daemon; /* NULL: not started yet */
@@ -194,6 +194,22 @@ static void on_refused(void *context, const char *client, const char *text)
     }
 }
 
+static void serve_http(struct pawld *p)
+{
+    struct gateway_config config = {
+        .tls = p->tls,
+        .origins = p->options.cors,
+        .hosts = p->options.host_whitelist,
+        .serves_json = p->options.serves_json,
+    };
+
+    p->gateway = gateway_new(&config);
+    gateway_serve(p->gateway, p->clients);
+    config.hosts = NULL; /* as in etcd: probes may use any address */
+    p->metrics_gateway = gateway_new(&config);
+    gateway_serve(p->metrics_gateway, p->metrics);
+}
+
 static void listen_to_clients(struct pawld *p)
 {
     struct rpc_limits limits;
@@ -221,9 +237,7 @@ static void listen_to_clients(struct pawld *p)
     rpc_server_on_rejected(p->metrics, on_rejected, p);
     listen_on(p->metrics, p->tls, false, p->options.listen_metrics_urls,
               "listen-metrics-urls");
-    p->gateway = gateway_new(p->tls);
-    gateway_serve(p->gateway, p->clients);
-    gateway_serve(p->gateway, p->metrics);
+    serve_http(p);
 }
 
 /* Before all other steps: founding members that start at the same time ask each
@@ -373,6 +387,7 @@ static void begin(struct pawld *p)
     p->daemon = daemon_new(&config, p->start, p->clients);
     rpc_server_set_starting(p->clients, NULL);
     gateway_set_service(p->gateway, p->daemon->service);
+    gateway_set_service(p->metrics_gateway, p->daemon->service);
     log_line(LOG_INFO,
              "pawld %s started: member %" PRIx64 " (%s) of cluster %" PRIx64
              ", serves clients on %s and members on %s, data in %s",
@@ -471,6 +486,7 @@ static void shut_down(struct pawld *p)
     rpc_server_free(p->members);
     tls_free(p->tls);
     gateway_free(p->gateway);
+    gateway_free(p->metrics_gateway);
     if (p->daemon != NULL) {
         daemon_stop(p->daemon, true);
         daemon_free(p->daemon);

@@ -253,7 +253,8 @@ static bool is_reserved(struct slice name)
 
 /*
  * A header of HTTP/1. As in etcd, "Grpc-Metadata-" may precede the name of
- * metadata.
+ * metadata. But not that of Host or Origin: the script of a web page could
+ * replace what its browser sends.
  */
 static void add_http_header(struct rpc_call *c, struct slice name,
                             struct slice value)
@@ -267,7 +268,9 @@ static void add_http_header(struct rpc_call *c, struct slice name,
     } else if (SLICE_IS(name, "grpc-timeout")) {
         set_timeout(c, value);
     } else if (name.size > prefix.size &&
-               memcmp(name.data, prefix.data, prefix.size) == 0) {
+               memcmp(name.data, prefix.data, prefix.size) == 0 &&
+               !SLICE_IS(name, "grpc-metadata-host") &&
+               !SLICE_IS(name, "grpc-metadata-origin")) {
         add_metadata(
             c, (struct slice){name.data + prefix.size, name.size - prefix.size},
             value);

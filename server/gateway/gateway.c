@@ -12,7 +12,7 @@
 
 struct gateway {
     struct service *service; /* NULL: the member has not started yet */
-    const struct tls *tls;
+    struct gateway_config config;
 };
 
 /* A path that ends with '/' also serves all paths below it, except "/". */
@@ -36,11 +36,9 @@ void gateway_add_header(struct page_request *r, const char *name,
     r->headers[r->n_headers++] = (struct rpc_http_header){name, value};
 }
 
-/*
- * The first fields are those of all responses: as in etcd, scripts of all web
- * pages may use the API. Returns the number of headers.
+/* The first fields are those of all responses. Returns the number of headers.
  */
-#define HEADERS_MAX (6 + PAGE_HEADERS_MAX)
+#define HEADERS_MAX (7 + PAGE_HEADERS_MAX)
 static size_t make_headers(const struct page_request *r,
                            struct rpc_http_header *headers, int status,
                            const char *type)
@@ -51,9 +49,13 @@ static size_t make_headers(const struct page_request *r,
         "Access-Control-Allow-Headers", "accept, content-type, authorization"};
     headers[1] = (struct rpc_http_header){"Access-Control-Allow-Methods",
                                           "POST, GET, OPTIONS, PUT, DELETE"};
-    headers[2] = (struct rpc_http_header){"Access-Control-Allow-Origin", "*"};
+    headers[2] = (struct rpc_http_header){"Vary", "Origin"};
     headers[3] = (struct rpc_http_header){"Content-Type", type};
     headers[4] = (struct rpc_http_header){"X-Content-Type-Options", "nosniff"};
+    if (r->origin != NULL) {
+        headers[n++] =
+            (struct rpc_http_header){"Access-Control-Allow-Origin", r->origin};
+    }
     if (status == 405) {
         headers[n++] = (struct rpc_http_header){"Allow", "GET"};
     }
@@ -159,13 +161,16 @@ static void on_request(struct rpc_call *c)
 
     r->call = c;
     r->service = g->service;
-    r->tls = g->tls;
+    r->config = &g->config;
     r->path = arena_printf(rpc_call_arena(c), "%.*s", (int)size, target);
     r->query = target[size] == '?' ? target + size + 1 : "";
     rpc_http_set_state(c, r);
+    if (!origin_admit(r)) {
+        return;
+    }
     if (is_method(c, "OPTIONS")) {
         gateway_respond_text(r, 200, "");
-    } else if (json_call_has_path(r->path)) {
+    } else if (g->config.serves_json && json_call_has_path(r->path)) {
         json_call_open(r);
     } else {
         serve_page(r);
@@ -231,11 +236,11 @@ static const struct rpc_http http = {
     .translate = translate,
 };
 
-struct gateway *gateway_new(const struct tls *tls)
+struct gateway *gateway_new(const struct gateway_config *config)
 {
     struct gateway *g = mem_alloc(1, sizeof(*g));
 
-    g->tls = tls;
+    g->config = *config;
     return g;
 }
 

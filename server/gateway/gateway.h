@@ -13,8 +13,15 @@
 
 struct gateway;
 
-/* tls: of the client port, for the metrics; borrowed; may be NULL. */
-struct gateway *gateway_new(const struct tls *tls);
+/* Pointers are borrowed until gateway_free(), and may be NULL. */
+struct gateway_config {
+    const struct tls *tls;       /* of the client port, for the metrics */
+    const char *origins, *hosts; /* --cors, --host-whitelist; NULL: all */
+    bool serves_json; /* and the page for operators, which needs it */
+};
+
+/* config is copied. */
+struct gateway *gateway_new(const struct gateway_config *config);
 /* Serve HTTP/1.1 on all connections of server from now on. The JSON API calls
  * the methods of this server. Free the gateway after it. */
 void gateway_serve(struct gateway *g, struct rpc_server *server);
@@ -30,9 +37,10 @@ void gateway_free(struct gateway *g); /* NULL is fine */
 struct page_request {
     struct rpc_call *call;
     struct service *service;
-    const struct tls *tls; /* of the client port; may be NULL */
-    const char *path;      /* "/livez/serializable_read" */
-    const char *query;     /* "verbose&exclude=x"; may be "" */
+    const struct gateway_config *config;
+    const char *origin; /* that may read the response, or "*"; NULL: none */
+    const char *path;   /* "/livez/serializable_read" */
+    const char *query;  /* "verbose&exclude=x"; may be "" */
     /* The page may set it: the client disconnected before the response. */
     void (*cancel)(struct page_request *r);
     void *context;          /* the page's */
@@ -59,6 +67,10 @@ void gateway_respond_text(struct page_request *r, int status, const char *text);
  */
 const char *gateway_parameter(struct page_request *r, const char *name,
                               size_t i);
+
+/* Check Host and Origin, and set r->origin. False: the request was refused, and
+ * r must not be used. */
+bool origin_admit(struct page_request *r);
 
 void page_version(struct page_request *r);
 void page_health(struct page_request *r);

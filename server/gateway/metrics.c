@@ -476,7 +476,8 @@ void page_metrics(struct page_request *r)
     print_audit(&out, r->service);
     print_backups(&out, r->service);
     print_network(&out, r);
-    print_certificates(&out, r->tls, peers_tls(r->service->config.peers));
+    print_certificates(&out, r->config->tls,
+                       peers_tls(r->service->config.peers));
     print_peers(&out, r->service);
     print_process(&out);
     gateway_respond(r, 200, "text/plain; version=0.0.4; charset=utf-8",

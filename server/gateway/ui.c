@@ -134,6 +134,10 @@ static void respond(struct page_request *r, const struct file *f)
 
 void page_ui(struct page_request *r)
 {
+    if (!r->config->serves_json) {
+        gateway_respond_text(r, 404, "the page needs --enable-grpc-gateway\n");
+        return;
+    }
     for (size_t i = 0; i < ARRAY_LENGTH(files); i++) {
         if (strcmp(r->path, files[i].path) == 0) {
             respond(r, &files[i]);

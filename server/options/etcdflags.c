@@ -74,10 +74,6 @@ static const struct etcd_flag flags[] = {
 
     /* HTTP. */
     IGNORED("metrics", NULL, "there is one set of metrics"),
-    IGNORED("cors", "*|", "web pages of all origins may use the JSON API"),
-    IGNORED("host-whitelist", "*|", "all host names are accepted"),
-    IGNORED_SWITCH("enable-grpc-gateway", "true",
-                   "the JSON API is always served"),
     IGNORED_SWITCH("enable-pprof", "false", "pawld has no Go profiles"),
     IGNORED_SWITCH("enable-v2", "false", NO_V2),
     IGNORED("enable-v2v3", "", NO_V2),

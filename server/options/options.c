@@ -44,6 +44,15 @@ static const struct flag flags[] = {
          "all"),
     FLAG(listen_metrics_urls, "listen-metrics-urls", "URLS", NULL,
          "URLs that serve health checks and metrics only"),
+    FLAG(cors, "cors", "ORIGINS", "*",
+         "web pages that may send requests, such as https://app.example:8443, "
+         "or none; the page for operators always may"),
+    FLAG(host_whitelist, "host-whitelist", "HOSTS", "*",
+         "host names and addresses by which HTTP/1.1 clients without TLS may "
+         "reach this member"),
+    FLAG(enable_grpc_gateway, "enable-grpc-gateway", NULL, "true",
+         "on by default; with =false, the JSON API and the page for operators "
+         "are not served"),
     FLAG(listen_peer_urls, "listen-peer-urls", "URLS", "http://127.0.0.1:2380",
          "URLs to listen on for other members"),
     FLAG(initial_advertise_peer_urls, "initial-advertise-peer-urls", "URLS",

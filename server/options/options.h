@@ -18,6 +18,7 @@ struct options {
     char *data_dir;
     char *listen_client_urls, *advertise_client_urls;
     char *listen_client_http_urls, *listen_metrics_urls; /* NULL, "": none */
+    char *cors, *host_whitelist, *enable_grpc_gateway;
     char *listen_peer_urls, *initial_advertise_peer_urls;
     char *initial_cluster, *initial_cluster_state, *initial_cluster_token;
     char *heartbeat_interval, *election_timeout; /* ms */
@@ -65,6 +66,7 @@ struct options {
     bool join_existing;      /* --initial-cluster-state existing */
     bool force;              /* --force-new-cluster */
     bool dumpable;           /* --core-dumps */
+    bool serves_json;        /* --enable-grpc-gateway */
     unsigned lease_ms;       /* from --lease-reads; 0: no read lease */
     int64_t revision_step;   /* --bump-revision; 0: see rescue_restore() */
     struct member *founders; /* from --initial-cluster, ascending by id. With

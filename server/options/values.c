@@ -304,6 +304,8 @@ bool values_parse(struct options *o)
                               &o->force) ||
         !options_parse_switch("lease-reads", o->lease_reads, &leases) ||
         !options_parse_switch("core-dumps", o->core_dumps, &o->dumpable) ||
+        !options_parse_switch("enable-grpc-gateway", o->enable_grpc_gateway,
+                              &o->serves_json) ||
         !parse_numbers(o) || !parse_retention(o) || !parse_quota(o) ||
         !parse_progress_interval(o) || !parse_auth(o)) {
         return false;

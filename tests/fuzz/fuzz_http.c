@@ -109,7 +109,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     limits.header_bytes_max = 1000;
     s = rpc_server_new(loop, &limits);
     rpc_server_add(s, methods, ARRAY_LENGTH(methods), NULL);
-    g = gateway_new(NULL);
+    g = gateway_new(
+        &(struct gateway_config){.origins = "http://a", .serves_json = true});
     gateway_serve(g, s);
     server_accept(s, fds[0], &address, NULL);
     converse(loop, fds[1], data + 1, size - 1, data[0] > 0 ? data[0] : size);
