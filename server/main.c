@@ -201,6 +201,7 @@ static void serve_http(struct pawld *p)
         .origins = p->options.cors,
         .hosts = p->options.host_whitelist,
         .serves_json = p->options.serves_json,
+        .page_writes = p->options.page_writes,
     };
 
     p->gateway = gateway_new(&config);

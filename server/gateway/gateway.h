@@ -18,6 +18,7 @@ struct gateway_config {
     const struct tls *tls;       /* of the client port, for the metrics */
     const char *origins, *hosts; /* --cors, --host-whitelist; NULL: all */
     bool serves_json; /* and the page for operators, which needs it */
+    bool page_writes; /* that page offers to change keys */
 };
 
 /* config is copied. */

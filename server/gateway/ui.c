@@ -30,6 +30,7 @@ EMBED(ui_cluster, "cluster.js");
 EMBED(ui_problems, "problems.js");
 EMBED(ui_keys, "keys.js");
 EMBED(ui_history, "history.js");
+EMBED(ui_edit, "edit.js");
 EMBED(ui_locks, "locks.js");
 
 #define JAVASCRIPT "text/javascript; charset=utf-8"
@@ -48,6 +49,7 @@ static const struct file {
     {"/ui/problems.js", JAVASCRIPT, ui_problems_begin, ui_problems_end},
     {"/ui/keys.js", JAVASCRIPT, ui_keys_begin, ui_keys_end},
     {"/ui/history.js", JAVASCRIPT, ui_history_begin, ui_history_end},
+    {"/ui/edit.js", JAVASCRIPT, ui_edit_begin, ui_edit_end},
     {"/ui/locks.js", JAVASCRIPT, ui_locks_begin, ui_locks_end},
 };
 
@@ -132,10 +134,23 @@ static void respond(struct page_request *r, const struct file *f)
     }
 }
 
+static void respond_with_flags(struct page_request *r)
+{
+    const char *text = r->config->page_writes
+                           ? "export const mayWrite = true;\n"
+                           : "export const mayWrite = false;\n";
+
+    respond(r, &(struct file){r->path, JAVASCRIPT, text, text + strlen(text)});
+}
+
 void page_ui(struct page_request *r)
 {
     if (!r->config->serves_json) {
         gateway_respond_text(r, 404, "the page needs --enable-grpc-gateway\n");
+        return;
+    }
+    if (strcmp(r->path, "/ui/flags.js") == 0) {
+        respond_with_flags(r);
         return;
     }
     for (size_t i = 0; i < ARRAY_LENGTH(files); i++) {

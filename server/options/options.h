@@ -18,7 +18,7 @@ struct options {
     char *data_dir;
     char *listen_client_urls, *advertise_client_urls;
     char *listen_client_http_urls, *listen_metrics_urls; /* NULL, "": none */
-    char *cors, *host_whitelist, *enable_grpc_gateway;
+    char *cors, *host_whitelist, *enable_grpc_gateway, *ui_write;
     char *listen_peer_urls, *initial_advertise_peer_urls;
     char *initial_cluster, *initial_cluster_state, *initial_cluster_token;
     char *heartbeat_interval, *election_timeout; /* ms */
@@ -67,6 +67,7 @@ struct options {
     bool force;              /* --force-new-cluster */
     bool dumpable;           /* --core-dumps */
     bool serves_json;        /* --enable-grpc-gateway */
+    bool page_writes;        /* --ui-write */
     unsigned lease_ms;       /* from --lease-reads; 0: no read lease */
     int64_t revision_step;   /* --bump-revision; 0: see rescue_restore() */
     struct member *founders; /* from --initial-cluster, ascending by id. With

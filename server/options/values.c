@@ -306,6 +306,7 @@ bool values_parse(struct options *o)
         !options_parse_switch("core-dumps", o->core_dumps, &o->dumpable) ||
         !options_parse_switch("enable-grpc-gateway", o->enable_grpc_gateway,
                               &o->serves_json) ||
+        !options_parse_switch("ui-write", o->ui_write, &o->page_writes) ||
         !parse_numbers(o) || !parse_retention(o) || !parse_quota(o) ||
         !parse_progress_interval(o) || !parse_auth(o)) {
         return false;

@@ -161,6 +161,74 @@ async function testKeys(page) {
   });
 }
 
+async function testWriting(page) {
+  const key = encode('édit');
+  const stored = async () => (await call('kv/range', {key})).kvs?.[0];
+  const open = name => page.click(`main button:text-is("${name}")`);
+  const press = name => page.click(`dialog button:text-is("${name}")`);
+  const closed = () => page.waitForSelector('dialog', {state: 'detached'});
+  const shows = value => page.waitForSelector(`.value:text-is("${value}")`);
+  const isRefused = async why => {
+    await page.waitForSelector(`dialog .failure:has-text("${why}")`);
+    await press('Cancel');
+    await closed();
+  };
+  const create = async value => {
+    await open('New key');
+    await page.fill('dialog input', 'édit');
+    await page.fill('dialog textarea', value);
+    await press('Create');
+  };
+  await test('a key is created, unless it exists', async () => {
+    await create('ü');
+    await closed();
+    await shows('ü');
+    await create('second');
+    await isRefused('exists already');
+    equal((await stored()).value, encode('ü'));
+  });
+  await test('an edit keeps the lease of the key', async () => {
+    const {ID} = await call('lease/grant', {TTL: '600'});
+    await call('kv/put', {key, value: encode('leased'), lease: ID});
+    await shows('leased');
+    await open('Edit');
+    equal(await page.inputValue('dialog textarea'), 'leased');
+    await page.fill('dialog textarea', 'a\nb\n');
+    await press('Save');
+    await closed();
+    const {value, lease} = await stored();
+    await call('lease/revoke', {ID});
+    equal([value, lease], [encode('a\nb\n'), ID]);
+  });
+  await test('a key that has changed meanwhile is not edited or deleted', async () => {
+    for (const [button, action] of [['Edit', 'Save'], ['Delete', 'Delete']]) {
+      await put('édit', 'old');
+      await shows('old');
+      await open(button);
+      await put('édit', 'newer');
+      await shows('newer');
+      await press(action);
+      await isRefused('changed meanwhile');
+      equal((await stored()).value, encode('newer'));
+    }
+  });
+  await test('a value that is not text cannot be edited', async () => {
+    await put('édit', [0xff, 0]);
+    await page.waitForSelector('text=Only plain text');
+    equal(await texts(page.locator('.detail .actions button')), ['Delete']);
+  });
+  await test('a key is deleted only after a confirmation', async () => {
+    await open('Delete');
+    await page.keyboard.press('Enter'); // Cancel has the focus
+    await closed();
+    check(await stored());
+    await open('Delete');
+    await press('Delete');
+    await closed();
+    equal(await stored(), undefined);
+  });
+}
+
 async function testLocks(page) {
   const waiting = new AbortController();
   await test('a lock shows its holder, its token and its queue', async () => {
@@ -238,6 +306,9 @@ async function takeScreenshots(browser) {
       await sleep(3000); // for some figures
       await page.screenshot({path: path.join(shots, `${name}-${view.split('/')[0]}.png`)});
     }
+    await goTo(page, '#/keys/app/config');
+    await page.click('button:text-is("Edit")');
+    await page.screenshot({path: path.join(shots, `${name}-edit.png`)});
     await page.close();
   }
 }
@@ -247,6 +318,7 @@ runTests(async (browser, openPage) => {
   const page = await openPage();
   await testCluster(page);
   await testKeys(page);
+  await testWriting(page);
   await testLocks(page);
   await testAlarm(page);
   await testNarrow(page);

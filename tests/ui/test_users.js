@@ -57,6 +57,12 @@ async function testLogin(page) {
     await page.waitForSelector('.tree >> text="other"');
     await page.waitForSelector('.tree summary:has-text("/ 3 keys")');
   });
+  await test('without --ui-write, not even root gets buttons that write', async () => {
+    await goTo(page, '#/keys/other');
+    await page.waitForSelector('.value');
+    equal(await texts(page.locator('main button')), []);
+    await goTo(page, '#/keys');
+  });
   await test('the login is only in memory', async () => {
     equal(await page.evaluate(() => [localStorage.length, sessionStorage.length, document.cookie]), [0, 0, '']);
     await page.click('#sign-out');

@@ -2,6 +2,7 @@
 
 import {pairOf, range, sleep, watch} from './api.js';
 import {h, perFrame, update} from './dom.js';
+import {changeButtons} from './edit.js';
 import {count, difference, idOf, lines, size, textOf} from './text.js';
 
 const PAGE_VERSIONS = 500, TEXT_MAX = 100000;
@@ -90,6 +91,7 @@ function describe(key, state, draw) {
         h('a', {href: '#/leases'}, idOf(current.lease))]),
       h('pre', {class: 'value', tabindex: 0, 'aria-label': 'Value'}, shown(current) || '(empty)'),
       cut(current),
+      changeButtons(current),
     ] : state.known && h('p', {}, current ? `Deleted at revision ${current.revision}.` : 'There is no such key.'),
     h('h3', {}, 'History'),
     h('p', {class: 'choice'},

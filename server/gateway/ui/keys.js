@@ -2,6 +2,7 @@
 
 import {intersect, keysOf, range, readableRanges, sleep, watch} from './api.js';
 import {h, update} from './dom.js';
+import {createButton} from './edit.js';
 import {showHistory} from './history.js';
 import {bytesOf, count, endOf, keyOf, number, pathOf, textOf} from './text.js';
 
@@ -29,7 +30,7 @@ export function showKeys(view, path, signal) {
   search.oninput();
   view.replaceChildren(h('div', {class: selected === undefined ? 'keys' : 'keys selected'},
     h('section', {class: 'browse', 'aria-label': 'All keys'},
-      h('label', {for: 'search'}, 'Search keys'), search, results, tree),
+      h('label', {for: 'search'}, 'Search keys'), search, createButton(), results, tree),
     detail));
   showTree(tree, selected, signal);
   if (selected === undefined) {

@@ -74,6 +74,7 @@ function showForm(isShown) {
 }
 
 onUserNeeded(() => new Promise(resolve => {
+  document.querySelector('dialog')?.close(); // it would block the form
   showForm(true);
   form.elements.name.focus();
   form.onsubmit = async event => {

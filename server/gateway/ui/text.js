@@ -6,7 +6,7 @@
 const utf8 = new TextDecoder('utf-8', {fatal: true});
 
 export function bytesOf(text) {
-  return String.fromCharCode(...new TextEncoder().encode(text));
+  return Array.from(new TextEncoder().encode(text), byte => String.fromCharCode(byte)).join('');
 }
 
 // For people. Bytes that are no text become \xNN.

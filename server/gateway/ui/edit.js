@@ -1,0 +1,77 @@
+// edit.js - with --ui-write: dialogs that create, edit and delete a key.
+
+import {call} from './api.js';
+import {h} from './dom.js';
+import {mayWrite} from './flags.js';
+import {bytesOf, pathOf, textOf} from './text.js';
+
+// A text field would change other bytes, also a carriage return.
+const isText = bytes => bytesOf(textOf(bytes)) === bytes;
+
+export const createButton = () => mayWrite &&
+  h('p', {class: 'actions'}, h('button', {onclick: create}, 'New key'));
+
+export const changeButtons = pair => mayWrite && h('p', {class: 'actions'},
+  isText(pair.value) ? h('button', {onclick: () => edit(pair)}, 'Edit')
+    : h('span', {class: 'hint'}, 'Only plain text can be edited here.'),
+  h('button', {onclick: () => remove(pair)}, 'Delete'));
+
+// Only if the key still has the revision that the user saw; 0: it did not exist.
+async function write({key, revision}, operation, fields) {
+  const {succeeded} = await call('kv/txn', {
+    compare: [{key: btoa(key), target: 'MOD', result: 'EQUAL', mod_revision: String(revision)}],
+    success: [{[operation]: {key: btoa(key), ...fields}}],
+  }).catch(failure => {
+    const isUnknown = [undefined, 2, 4, 14].includes(failure.code); // 4, 14: a timeout
+    throw isUnknown ? new Error(`The write may have been applied: ${failure.message}`) : failure;
+  });
+  if (!succeeded) {
+    throw new Error(revision === 0 ? 'Nothing was written: this key exists already.'
+      : 'Nothing was written: the key has changed meanwhile. Cancel to see its new state.');
+  }
+}
+
+// After an error the dialog stays open, with what was typed.
+function ask(title, content, action, submit) {
+  const error = h('p', {class: 'failure', role: 'alert'}), button = h('button', {}, action);
+  const onsubmit = async event => {
+    event.preventDefault();
+    button.disabled = true;
+    try {
+      await submit();
+      dialog.close();
+    } catch (failure) {
+      error.textContent = failure.message;
+      button.disabled = false;
+    }
+  };
+  const dialog = h('dialog', {'aria-label': title, onclose: () => dialog.remove()},
+    h('form', {onsubmit}, h('h2', {}, title), content, error,
+      h('p', {class: 'actions'},
+        h('button', {type: 'button', onclick: () => dialog.close()}, 'Cancel'), button)));
+  document.body.append(dialog);
+  dialog.showModal();
+}
+
+const valueField = text => h('textarea', {rows: 10, spellcheck: 'false'}, text);
+
+function create() {
+  const name = h('input', {required: true, spellcheck: 'false'}), value = valueField('');
+  ask('New key', [h('label', {}, 'Key', name), h('label', {}, 'Value', value)], 'Create', async () => {
+    const key = bytesOf(name.value);
+    await write({key, revision: 0}, 'request_put', {value: btoa(bytesOf(value.value))});
+    location.hash = `#/keys/${pathOf(key)}`;
+  });
+}
+
+function edit(pair) {
+  const value = valueField(textOf(pair.value));
+  ask(`Edit ${textOf(pair.key)}`, h('label', {}, 'Value', value), 'Save', () =>
+    write(pair, 'request_put', {value: btoa(bytesOf(value.value)), ignore_lease: true}));
+}
+
+function remove(pair) {
+  ask(`Delete ${textOf(pair.key)}?`,
+      pair.lease !== '0' && h('p', {}, 'This key has a lease. If it holds a lock, the lock is released.'),
+      'Delete', () => write(pair, 'request_delete_range'));
+}
