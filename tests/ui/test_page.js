@@ -6,7 +6,8 @@ const fs = require('fs');
 const path = require('path');
 const {addresses, check, directory, equal, goTo, runTests, sleep, test, texts, untilTrue} = require('./suite.js');
 
-const TRIES = 30;
+const TRIES = 7, SLOW_TRIES_MAX = 2;
+const STEP_MS = 50; // an idle machine needs less: see stepMs()
 const shots = process.argv[2] === '--screenshots' ? process.argv[3] : undefined;
 
 const encode = text => Buffer.from(text).toString('base64');
@@ -23,14 +24,36 @@ async function call(method, request, address = addresses[0]) {
 
 const put = (key, value) => call('kv/put', {key: encode(key), value: encode(value)});
 
-// On a busy machine, some tries take longer: one within a second is enough.
-async function isFast(attempt) {
-  const times = [];
-  while (times.length < TRIES && !(times.at(-1) < 1000)) {
-    times.push(await attempt(times.length));
+// The time of a request and a frame in the browser: what the load of the machine
+// adds to each step, without any code of the page.
+async function stepMs(page) {
+  const start = Date.now();
+  await page.evaluate(async () => {
+    await (await fetch('/version', {cache: 'no-store'})).text();
+    await new Promise(requestAnimationFrame);
+  });
+  return Date.now() - start;
+}
+
+// change(i) changes the cluster, and returns the selector of what the page must show.
+// Most tries must take less than a second. If steps are slow during a try, its limit
+// grows by the same factor.
+async function isFast(page, change) {
+  const tries = [];
+  for (let i = 0; i < TRIES; i++) {
+    const selector = await change(i), start = Date.now();
+    let steps = 0, total = 0;
+    await untilTrue(selector, async () => {
+      total += await stepMs(page);
+      steps++;
+      return await page.locator(selector).count() > 0;
+    });
+    tries.push([Date.now() - start, Math.round(1000 * Math.max(1, total / steps / STEP_MS))]);
   }
-  console.log(`   after ${times.at(-1)} ms, try ${times.length}`);
-  check(times.at(-1), times.at(-1) < 1000, 'less than 1000 ms');
+  const times = tries.map(([ms, limit]) => `${ms} of ${limit} ms`).join(', ');
+  console.log(`   ${times}`);
+  check(times, tries.filter(([ms, limit]) => ms >= limit).length <= SLOW_TRIES_MAX,
+        `at most ${SLOW_TRIES_MAX} slow tries`);
 }
 
 async function findLeader() {
@@ -43,15 +66,13 @@ async function findLeader() {
   return {leader: members.find(m => m.ID === leader), members};
 }
 
-// Returns how long the page took to show the new leader.
-async function moveLeader(page) {
+// Returns the selector of the new leader.
+async function moveLeader() {
   const {leader, members} = await findLeader();
   const next = members[(members.indexOf(leader) + 1) % members.length];
   await call('maintenance/transfer-leadership', {targetID: next.ID},
              leader.clientURLs[0].slice('http://'.length));
-  const start = Date.now();
-  await page.waitForSelector(`.leader[data-member="${next.name}"]`);
-  return Date.now() - start;
+  return `.leader[data-member="${next.name}"]`;
 }
 
 async function testCluster(page) {
@@ -71,18 +92,16 @@ async function testCluster(page) {
       .reduce((total, entry) => total + entry.decodedBodySize, 0));
     check(bytes, bytes > 10000 && bytes < 150000);
   });
-  await test('a new leader is shown within a second', () => isFast(() => moveLeader(page)));
+  await test('a new leader is shown within a second', () => isFast(page, moveLeader));
 }
 
 async function testKeys(page) {
   await test('a new key is shown within a second', async () => {
     await goTo(page, '#/keys');
     await page.waitForSelector('.tree >> text=There are no keys');
-    await isFast(async i => {
+    await isFast(page, async i => {
       await put(`new${i}`, 'x');
-      const start = Date.now();
-      await page.waitForSelector(`.tree >> text="new${i}"`);
-      return Date.now() - start;
+      return `.tree >> text="new${i}"`;
     });
   });
   await test('folders open, with the number of their keys', async () => {
