@@ -82,10 +82,8 @@ static void acquire_init(const struct pawl *p, struct acquire *a,
     a->message.name = bytes_to(name);
     a->message.lease = o->lease;
     a->message.try_ = o->try_only;
-    if (value != NULL) {
-        a->message.campaign = true;
-        a->message.value = bytes_to(*value);
-    }
+    a->message.campaign = value != NULL;
+    a->message.value = bytes_to(value != NULL ? *value : o->owner);
     if (o->lease == 0) {
         a->message.ttl = o->ttl_s > 0 ? o->ttl_s : TTL_S;
         choose_lease_id(a);
@@ -279,6 +277,7 @@ static void *check_convert(const ProtobufCMessage *m)
     to->holder = result_bytes(to, from->holder);
     to->holder_token = from->holder_token;
     to->waiters = from->waiters;
+    to->owner = result_bytes(to, from->owner);
     return to;
 }
 

@@ -548,6 +548,9 @@ struct pawl_lock_options {
      * until the lease ends.
      */
     int cancel_fd;
+    /* The value of the lock's key, for operators: "ann@host1, pid 7". Borrowed
+     * for the call; may be empty. Not used in a campaign. */
+    struct pawl_bytes owner;
 };
 
 struct pawl_lock_result {
@@ -597,6 +600,7 @@ struct pawl_check_result {
     struct pawl_bytes holder; /* key of the holder; empty: none */
     int64_t holder_token;     /* 0: none */
     int64_t waiters;          /* number of waiters */
+    struct pawl_bytes owner;  /* value of the holder's key */
 };
 
 /* A linearizable read of the lock's holder. token 0: held is not used. */

@@ -76,7 +76,8 @@ struct ctl_options {
     int64_t wait_ms;
     bool has_wait;
     bool try_only, quiet;
-    int64_t token; /* of lock-check; 0: none */
+    const char *owner; /* of lock; NULL: user, host and process id */
+    int64_t token;     /* of lock-check; 0: none */
     bool listen;
     int n_command; /* how many of the last arguments came after "--" */
     bool once, keys;
@@ -130,6 +131,7 @@ enum ctl_flag {
     FLAG_TTL,
     FLAG_TIMEOUT,
     FLAG_TRY,
+    FLAG_OWNER,
     FLAG_QUIET,
     FLAG_LISTEN,
     FLAG_ONCE,

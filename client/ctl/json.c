@@ -409,6 +409,9 @@ void ctl_json_check(FILE *out, const struct pawl_check_result *r, bool asked)
     add_bytes(o, "holder", r->holder);
     add_int(o, "holder_token", r->holder_token);
     add_int(o, "waiters", r->waiters);
+    if (r->owner.size > 0) {
+        add_bytes(o, "owner", r->owner);
+    }
     print(out, o);
 }
 

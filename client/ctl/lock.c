@@ -4,6 +4,7 @@
 #include <inttypes.h>
 #include <poll.h>
 #include <pthread.h>
+#include <pwd.h>
 #include <signal.h>
 #include <stdlib.h>
 #include <string.h>
@@ -147,6 +148,18 @@ static uint64_t now_ms(void)
     return (uint64_t)ts.tv_sec * 1000 + (uint64_t)ts.tv_nsec / 1000000;
 }
 
+/* "ann@host1, pid 7". Returns text. */
+static const char *default_owner(char *text, size_t size)
+{
+    const struct passwd *user = getpwuid(geteuid());
+    char host[256] = "";
+
+    (void)gethostname(host, sizeof(host) - 1); /* else it stays empty */
+    snprintf(text, size, "%s@%s, pid %d",
+             user != NULL ? user->pw_name : "unknown", host, (int)getpid());
+    return text;
+}
+
 static enum pawl_status request(struct pawl *p, const char *name,
                                 const char *value,
                                 const struct pawl_lock_options *options,
@@ -169,12 +182,15 @@ static enum pawl_status acquire(struct ctl *ctl, const char *name,
 {
     const struct ctl_options *o = &ctl->options;
     uint64_t start_ms = now_ms();
+    char owner[512];
     struct pawl_lock_options options = {
         .size = sizeof(options),
         .ttl_s = o->ttl_s > 0 ? o->ttl_s : TTL_S,
         .wait_ms = -1,
         .try_only = true,
         .cancel_fd = ends,
+        .owner = pawl_text(
+            o->owner != NULL ? o->owner : default_owner(owner, sizeof(owner))),
     };
     bool waits = !o->try_only && !(o->has_wait && o->wait_ms == 0);
     enum pawl_status st;
@@ -369,8 +385,8 @@ static int run_check(struct ctl *ctl, int n, char **arguments)
     return code;
 }
 
-static const int lock_flags[] = {FLAG_TTL, FLAG_TIMEOUT, FLAG_TRY, FLAG_QUIET,
-                                 0};
+static const int lock_flags[] = {FLAG_TTL,   FLAG_TIMEOUT, FLAG_TRY,
+                                 FLAG_QUIET, FLAG_OWNER,   0};
 
 const struct ctl_verb ctl_lock_verbs[] = {
     {"lock", NULL, "NAME [-- COMMAND ...]",
@@ -398,7 +414,8 @@ const struct ctl_verb ctl_lock_verbs[] = {
      "Exit code 3: they do not hold a lock any more.\n",
      NULL, run_unlock},
     {"lock-check", NULL, "NAME [TOKEN]", "print who holds a lock",
-     "Prints the key and the fencing token of the holder.\n"
+     "Prints the key and the fencing token of the holder, and its owner if\n"
+     "it has one (see 'lock --owner').\n"
      "Exit code 3: nobody holds the lock. 7: TOKEN does not hold it.\n",
      NULL, run_check},
     {0},

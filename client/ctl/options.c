@@ -67,6 +67,7 @@ static const struct flag {
     {FLAG_TIMEOUT, 0, "timeout", "TIME",
      "how long to wait for the lock (no limit)"},
     {FLAG_TRY, 0, "try", NULL, "fail at once if another holds the lock"},
+    {FLAG_OWNER, 0, "owner", "TEXT", "shown as the holder (USER@HOST, pid N)"},
     {FLAG_QUIET, 'q', "quiet", NULL, "do not print who holds the lock"},
     {FLAG_LISTEN, 'l', "listen", NULL, "print each leader, do not campaign"},
     {FLAG_ONCE, 0, "once", NULL, "do it once, then exit"},
@@ -334,6 +335,9 @@ static const char *set_value(struct ctl_options *o, int flag, const char *text)
     switch (flag) {
     case FLAG_ENDPOINTS:
         o->endpoints = text;
+        return NULL;
+    case FLAG_OWNER:
+        o->owner = text;
         return NULL;
     case FLAG_CACERT:
         o->cacert = text;

@@ -458,16 +458,17 @@ static void table_check(FILE *out, const struct ctl_options *o,
                         const struct pawl_check_result *r)
 {
     static const char *const columns[] = {"HOLDER", ">TOKEN", ">WAITERS",
-                                          "GIVEN TOKEN HOLDS"};
+                                          "OWNER", "GIVEN TOKEN HOLDS"};
     bool asked = o->token != 0;
-    struct libscols_table *t = table_new(columns, asked ? 4 : 3);
+    struct libscols_table *t = table_new(columns, asked ? 5 : 4);
     struct libscols_line *row = row_new(t);
 
     cell_bytes(row, 0, r->holder);
     cell(row, 1, "%" PRId64, r->holder_token);
     cell(row, 2, "%" PRId64, r->waiters);
+    cell_bytes(row, 3, r->owner);
     if (asked) {
-        cell(row, 3, "%s", r->held ? "true" : "false");
+        cell(row, 4, "%s", r->held ? "true" : "false");
     }
     table_print(out, t);
 }
@@ -484,6 +485,10 @@ void ctl_print_check(FILE *out, const struct ctl_options *o,
     } else {
         ctl_print_bytes(out, r->holder);
         fprintf(out, "\n%" PRId64 "\n", r->holder_token);
+        if (r->owner.size > 0) {
+            ctl_print_escaped(out, r->owner);
+            fputc('\n', out);
+        }
     }
 }
 

@@ -105,6 +105,7 @@ static void serve_check(struct service *s, struct rpc_call *c,
     Pawl__V1__CheckResponse rs = PAWL__V1__CHECK_RESPONSE__INIT;
     struct kv *kv = applier_kv(s->applier);
     struct lock_state ls;
+    struct kv_change pair;
 
     lock_inspect(applier_locks(s->applier),
                  (struct slice){rq->name.data, rq->name.len}, &ls);
@@ -115,6 +116,10 @@ static void serve_check(struct service *s, struct rpc_call *c,
         rs.holder.len = ls.holder.size;
         rs.holder_token = ls.token;
         rs.waiters = (int64_t)ls.queued - 1;
+    }
+    if (ls.held && kv_get(kv, ls.holder, &pair)) {
+        rs.owner.data = (uint8_t *)pair.value.data; /* only read */
+        rs.owner.len = pair.value.size;
     }
     rpc_call_reply(c, &rs.base);
 }

@@ -206,10 +206,10 @@ static bool enqueue(struct applier *a,
     }
     rq.key = (ProtobufCBinaryData){key.size, (uint8_t *)key.data};
     rq.lease = acquire->lease;
-    if (has_value) {
+    if (has_value || !exists) {
         rq.value = acquire->value;
     } else {
-        rq.ignore_value = exists;
+        rq.ignore_value = true;
     }
     st = kv_put(a->kv, &rq, arena, &rs);
     ASSERT(st == ST_OK);

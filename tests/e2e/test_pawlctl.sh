@@ -48,6 +48,11 @@ keys=$(pawlctl watch a c --rev 2 -- \
     sh -c 'echo "$PAWL_KEY"; [ "$PAWL_VALUE" != last ]' | tr '\n' ' ')
 check "a watch of a range ends before END" test "$keys" = "a b a "
 
+owner() { pawlctl lock job --ttl 600 "$@" -- pawlctl lock-check job | sed -n 3p; }
+check "the owner of a lock is user, host and process" \
+    grep -qx "$(id -un)@$(uname -n), pid [0-9]*" <(owner)
+check "--owner sets another" test "$(owner --owner 'night shift')" = "night shift"
+
 check "--cluster asks all members" \
     test "$(pawlctl --endpoints "${PAWLCTL_ENDPOINTS%%,*}" endpoint status \
         --cluster | wc -l)" -eq 3

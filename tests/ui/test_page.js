@@ -2,6 +2,7 @@
 //
 // CLUSTER is a directory of scripts/cluster.bash with n1, n2 and n3.
 'use strict';
+const {spawn} = require('child_process');
 const fs = require('fs');
 const path = require('path');
 const {addresses, check, directory, equal, goTo, runTests, sleep, test, texts, untilTrue} = require('./suite.js');
@@ -271,6 +272,11 @@ async function testLocks(page) {
     await call('lease/revoke', {ID: BigInt(`0x${leases[0]}`).toString()});
     await untilTrue('the next holder', async () =>
       await lock.locator('.holder').innerText() === `lease ${leases[1]}`);
+  });
+  await test('a lock of pawlctl shows its owner', async () => {
+    const holder = spawn(process.env.PAWLCTL, ['--endpoints', addresses[0], 'lock', '--ttl', '600', 'job']);
+    await page.waitForSelector(`[data-lock=job] .holder:has-text(", pid ${holder.pid}")`)
+      .finally(() => holder.kill());
   });
   await test('leases have links to their keys', async () => {
     await goTo(page, '#/leases');

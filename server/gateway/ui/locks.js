@@ -117,7 +117,7 @@ function drawLocks(locks, found) {
   ];
 }
 
-// Elections have a value, for example an address. A lock has only its lease.
+// The value is a candidate's address, or the owner of a lock. Many clients store none.
 const client = ({pair, lease}) =>
   keyLink(pair.key, pair.value === '' ? `lease ${lease.id}` : textOf(pair.value));
 

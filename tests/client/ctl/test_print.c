@@ -210,7 +210,8 @@ END_TEST
 START_TEST(locks_are_printed_with_their_tokens)
 {
     struct pawl_lock_result lock = {header, {"n/abc", 5}, 17, 0xabc, 10};
-    struct pawl_check_result check = {header, true, {"n/abc", 5}, 17, 2};
+    struct pawl_check_result check = {header, true, {"n/abc", 5},
+                                      17,     2,    {"ann", 3}};
     struct pawl_release_result release = {header, true};
 
     ctl_print_lock(out, &simple, &lock);
@@ -219,23 +220,23 @@ START_TEST(locks_are_printed_with_their_tokens)
     ck_assert_printed("{\"header\":{" HEADER "},\"key\":\"bi9hYmM=\","
                       "\"token\":17,\"lease\":2748,\"ttl\":10}\n");
     ctl_print_check(out, &simple, &check);
-    ck_assert_printed("n/abc\n17\n");
+    ck_assert_printed("n/abc\n17\nann\n");
     ctl_print_check(out, &json, &check);
     ck_assert_printed("{\"header\":{" HEADER "},"
                       "\"holder\":\"bi9hYmM=\",\"holder_token\":17,"
-                      "\"waiters\":2}\n");
+                      "\"waiters\":2,\"owner\":\"YW5u\"}\n");
     ctl_print_check(out, &table, &check);
-    ck_assert_printed("HOLDER TOKEN WAITERS\n"
-                      "n/abc     17       2\n");
+    ck_assert_printed("HOLDER TOKEN WAITERS OWNER\n"
+                      "n/abc     17       2 ann\n");
     /* Whether a token holds the lock is told only if one was given. */
     json.token = table.token = 17;
     ctl_print_check(out, &json, &check);
     ck_assert_printed("{\"header\":{" HEADER "},\"held\":true,"
                       "\"holder\":\"bi9hYmM=\",\"holder_token\":17,"
-                      "\"waiters\":2}\n");
+                      "\"waiters\":2,\"owner\":\"YW5u\"}\n");
     ctl_print_check(out, &table, &check);
-    ck_assert_printed("HOLDER TOKEN WAITERS GIVEN TOKEN HOLDS\n"
-                      "n/abc     17       2 true\n");
+    ck_assert_printed("HOLDER TOKEN WAITERS OWNER GIVEN TOKEN HOLDS\n"
+                      "n/abc     17       2 ann   true\n");
     ctl_print_lock(out, &table, &lock);
     ck_assert_printed("KEY   TOKEN LEASE            TTL\n"
                       "n/abc    17 0000000000000abc  10\n");
