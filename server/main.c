@@ -15,6 +15,7 @@
 #include <sys/resource.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
+#include <time.h>
 #include <unistd.h>
 
 #include "proto/base/url.h"
@@ -77,6 +78,7 @@ struct pawld {
     uint64_t stop_requested_ms; /* when the first signal came; 0: not yet */
     bool transfers_leadership;  /* a leadership transfer was started then */
     bool clients_drained;       /* all client requests are completed */
+    time_t start_time;
     int exit_status;
 };
 
@@ -202,6 +204,7 @@ static void serve_http(struct pawld *p)
         .hosts = p->options.host_whitelist,
         .serves_json = p->options.serves_json,
         .page_writes = p->options.page_writes,
+        .start_time = p->start_time,
     };
 
     p->gateway = gateway_new(&config);
@@ -610,7 +613,7 @@ static int restore(struct options *o)
 
 int main(int argc, char **argv)
 {
-    struct pawld p = {0};
+    struct pawld p = {.start_time = time(NULL)};
 
     switch (options_parse(&p.options, argc, argv)) {
     case OPTIONS_DONE:

@@ -325,6 +325,11 @@ struct watch_service *svc_watch_new(struct service *s);
 void svc_watch_free(struct watch_service *ws);
 void svc_watch_tick(struct watch_service *ws);
 void svc_watch_touch(struct watch_service *ws);
+struct watch_figures {
+    size_t streams, watches;
+    size_t behind; /* watches that lack events */
+};
+struct watch_figures svc_watch_figures(const struct watch_service *ws);
 void svc_watch_fail_without_leader(struct watch_service *ws);
 /* The user may not create this watch. */
 void svc_watch_refuse(struct rpc_call *c, enum status why);

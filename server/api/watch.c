@@ -595,6 +595,22 @@ void svc_watch_touch(struct watch_service *ws)
     }
 }
 
+struct watch_figures svc_watch_figures(const struct watch_service *ws)
+{
+    struct watch_figures f = {0};
+    const struct watch_stream *st;
+
+    LIST_FOREACH(st, &ws->streams, link)
+    {
+        f.streams++;
+        for (const struct watch *w = st->watches; w != NULL; w = w->hh.next) {
+            f.watches += !w->is_compacted;
+            f.behind += !w->is_compacted && w->watcher.state != WATCHER_CURRENT;
+        }
+    }
+    return f;
+}
+
 void svc_watch_tick(struct watch_service *ws)
 {
     uint64_t now_ms = node_now_ms(ws->service->node);

@@ -17,8 +17,9 @@ struct gateway;
 struct gateway_config {
     const struct tls *tls;       /* of the client port, for the metrics */
     const char *origins, *hosts; /* --cors, --host-whitelist; NULL: all */
-    bool serves_json; /* and the page for operators, which needs it */
-    bool page_writes; /* that page offers to change keys */
+    bool serves_json;   /* and the page for operators, which needs it */
+    bool page_writes;   /* that page offers to change keys */
+    int64_t start_time; /* of the process, in seconds since 1970 */
 };
 
 /* config is copied. */

@@ -95,6 +95,7 @@ static void print_server(struct buffer *out, const struct service *s)
     const struct raft *raft = node_raft(s->node);
     struct node_figures f = node_figures(s->node);
     bool is_leader = raft_role(raft) == RAFT_LEADER;
+    const char *version = SERVICE_ETCD_VERSION;
 
     gauge(out, "etcd_server_has_leader", "1 if this member knows a leader.",
           raft_leader(raft) != 0);
@@ -108,6 +109,10 @@ static void print_server(struct buffer *out, const struct service *s)
              "The version of etcd whose API this member serves.");
     print(out, "etcd_server_version{server_version=\"%s\"} 1\n",
           SERVICE_ETCD_VERSION);
+    describe(out, "etcd_cluster_version", "gauge",
+             "The first two numbers of that version.");
+    print(out, "etcd_cluster_version{cluster_version=\"%.*s\"} 1\n",
+          (int)(strrchr(version, '.') - version), version);
     counter(out, "etcd_server_leader_changes_seen_total",
             "Leaders that this member has seen.", f.leader_changes);
     gauge(out, "etcd_server_proposals_committed_total",
@@ -198,6 +203,55 @@ static void print_store(struct buffer *out, const struct service *s)
           "Older revisions were removed.", (double)kv_compacted(kv));
     gauge(out, "pawl_disk_free_bytes", "Free space where the data is.",
           (double)space_free_bytes(s->config.space));
+}
+
+struct served {
+    uint64_t ranges, txns;
+};
+
+static void add_served(void *context, const struct rpc_method *m,
+                       const struct rpc_method_figures *f)
+{
+    struct served *served = context;
+
+    if (strstr(m->path, ".KV/Range") != NULL) {
+        served->ranges += f->ended[GRPC_OK];
+    } else if (strstr(m->path, ".KV/Txn") != NULL) {
+        served->txns += f->ended[GRPC_OK];
+    }
+}
+
+static void print_operations(struct buffer *out, const struct service *s)
+{
+    struct applier_figures f = applier_figures(s->applier);
+    struct served served = {0};
+
+    rpc_server_each_method(s->config.clients, add_served, &served);
+    counter(out, "etcd_mvcc_range_total",
+            "Range requests that this member has served.", served.ranges);
+    counter(out, "etcd_mvcc_txn_total",
+            "Transactions that this member has served.", served.txns);
+    counter(out, "etcd_mvcc_put_total", "Keys that were put.", f.keys_put);
+    counter(out, "etcd_mvcc_delete_total", "Keys that were deleted.",
+            f.keys_deleted);
+    counter(out, "etcd_debugging_lease_granted_total",
+            "Leases that were granted.", f.leases_granted);
+    counter(out, "etcd_debugging_lease_revoked_total",
+            "Leases that were revoked or have expired.", f.leases_revoked);
+    counter(out, "etcd_debugging_server_lease_expired_total",
+            "Leases that have expired.", f.leases_expired);
+}
+
+static void print_watches(struct buffer *out, const struct service *s)
+{
+    struct watch_figures f = svc_watch_figures(s->watches);
+
+    gauge(out, "etcd_debugging_mvcc_watch_stream_total",
+          "Watch streams on this member.", (double)f.streams);
+    gauge(out, "etcd_debugging_mvcc_watcher_total", "Watches on this member.",
+          (double)f.watches);
+    gauge(out, "etcd_debugging_mvcc_slow_watcher_total",
+          "Watches that have not received all events yet.", (double)f.behind);
 }
 
 static void print_locks(struct buffer *out, const struct service *s)
@@ -382,6 +436,14 @@ static void print_peers(struct buffer *out, const struct service *s)
               "\",Remote=\"%" PRIx64 "\"} %d\n",
               s->config.member_id, p.id, p.up);
     }
+    describe(out, "etcd_network_peer_sent_failures_total", "counter",
+             "Raft messages that were dropped for lack of a connection.");
+    for (size_t i = 0; peers_state_at(s->config.peers, i, &p); i++) {
+        print(out,
+              "etcd_network_peer_sent_failures_total{To=\"%" PRIx64
+              "\"} %" PRIu64 "\n",
+              p.id, p.n_unsent);
+    }
     describe(out, name, "histogram",
              "From a ping to another member to its response.");
     for (size_t i = 0; peers_state_at(s->config.peers, i, &p); i++) {
@@ -406,7 +468,7 @@ static size_t count_open_files(void)
     return n > 3 ? n - 3 : 0; /* ".", "..", and dir itself */
 }
 
-static void print_process(struct buffer *out)
+static void print_process(struct buffer *out, int64_t start_time)
 {
     FILE *file = fopen("/proc/self/statm", "re");
     unsigned long total = 0, resident = 0;
@@ -428,6 +490,9 @@ static void print_process(struct buffer *out)
               (double)(used.ru_utime.tv_usec + used.ru_stime.tv_usec) / 1e6);
     gauge(out, "process_resident_memory_bytes", "Memory of this process.",
           (double)resident * (double)sysconf(_SC_PAGESIZE));
+    gauge(out, "process_start_time_seconds",
+          "When this process started, in seconds since 1970.",
+          (double)start_time);
     gauge(out, "process_open_fds", "Open files and connections.",
           (double)count_open_files());
     gauge(out, "process_max_fds", "The limit for open files and connections.",
@@ -472,6 +537,8 @@ void page_metrics(struct page_request *r)
     print_server(&out, r->service);
     print_lag(&out, r->service);
     print_store(&out, r->service);
+    print_operations(&out, r->service);
+    print_watches(&out, r->service);
     print_locks(&out, r->service);
     print_audit(&out, r->service);
     print_backups(&out, r->service);
@@ -479,7 +546,7 @@ void page_metrics(struct page_request *r)
     print_certificates(&out, r->config->tls,
                        peers_tls(r->service->config.peers));
     print_peers(&out, r->service);
-    print_process(&out);
+    print_process(&out, r->config->start_time);
     gateway_respond(r, 200, "text/plain; version=0.0.4; charset=utf-8",
                     out.data, out.size);
     buffer_release(&out);

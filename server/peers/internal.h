@@ -62,6 +62,7 @@ struct link {
     uint64_t incarnation;       /* of the process that opened the inbounds */
     uint64_t timed_ms;          /* when round_trips was updated last */
     struct histogram round_trips;
+    uint64_t n_unsent;   /* see struct peers_state */
     uint64_t probed_ms;  /* when the inbounds were last pinged, because another
                             process connected as this member */
     uint64_t dropped_ms; /* of the last log line about an impossible message; 0:

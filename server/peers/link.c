@@ -427,6 +427,8 @@ void link_send_batch(struct peers *p, struct link *k,
         batch.messages = messages;
         batch.n_messages = n;
         rpc_call_send(call, &batch.base);
+    } else {
+        k->n_unsent += n;
     }
 }
 

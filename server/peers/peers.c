@@ -71,6 +71,7 @@ bool peers_state_at(const struct peers *p, size_t i, struct peers_state *s)
             .silent_ms = clock_ms() - k->received_ms,
             .failure = k->failure,
             .round_trips = &k->round_trips,
+            .n_unsent = k->n_unsent,
         };
     }
     return k != NULL;

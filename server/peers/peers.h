@@ -138,6 +138,7 @@ struct peers_state {
     const char *failure; /* why it was lost or could not be opened; or "" */
     /* Of a ping every few seconds, on that connection. */
     const struct histogram *round_trips;
+    uint64_t n_unsent; /* Raft messages that were dropped: it was not up */
 };
 /* False: there are only i links. */
 bool peers_state_at(const struct peers *p, size_t i, struct peers_state *s);

@@ -66,6 +66,11 @@ void applier_free(struct applier *a)
     free(a);
 }
 
+struct applier_figures applier_figures(const struct applier *a)
+{
+    return a->figures;
+}
+
 struct kv *applier_kv(struct applier *a)
 {
     return a->kv;
@@ -168,6 +173,8 @@ void applier_settle(struct applier *a)
             locks_update(a->locks, c);
         }
         note_key(a, c);
+        a->figures.keys_put += !c->deleted;
+        a->figures.keys_deleted += c->deleted;
     }
 }
 
@@ -280,6 +287,7 @@ void applier_swap(struct applier *a, struct applier *other)
 
     *a = *other;
     *other = was;
+    a->figures = was.figures;
     applier_set_steps(a, kv_delete_at_once_max(was.kv), was.revoke_keys_max);
     applier_set_self(other, a->self, a->incarnation);
     applier_set_self(a, was.self, was.incarnation);

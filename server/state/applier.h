@@ -92,6 +92,14 @@ void applier_free(struct applier *a);
  */
 void applier_set_self(struct applier *a, uint64_t member, uint64_t incarnation);
 
+/* What this process has applied, for the metrics. No part of the state. */
+struct applier_figures {
+    uint64_t keys_put, keys_deleted;
+    uint64_t leases_granted, leases_revoked;
+    uint64_t leases_expired; /* these count as revoked, too */
+};
+struct applier_figures applier_figures(const struct applier *a);
+
 struct kv *applier_kv(struct applier *a);
 struct leases *applier_leases(struct applier *a);
 const struct locks *applier_locks(const struct applier *a);

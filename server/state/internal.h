@@ -42,6 +42,7 @@ struct applier {
     uint64_t n_removals, n_removals_taken, n_removals_persisted;
     struct mark *marks; /* taken and not yet persisted, in order */
     size_t n_marks, marks_capacity;
+    struct applier_figures figures;
 };
 
 static inline struct slice slice_of(ProtobufCBinaryData b)

@@ -19,6 +19,7 @@ static enum status grant(struct applier *a, int64_t id, int64_t ttl_s)
         row.lease.id = id;
         row.lease.ttl_s = lease_ttl_s(a->leases, id);
         applier_note(a, &row);
+        a->figures.leases_granted++;
     }
     return st;
 }
@@ -78,6 +79,7 @@ static bool revoke(struct applier *a, int64_t id, struct applied *out)
         enum status st = lease_revoke(a->leases, id);
 
         ASSERT(st == ST_OK);
+        a->figures.leases_revoked++;
     } else {
         row.kind = CHANGESET_LEASE_ENDING;
         out->ended_lease = 0;
@@ -122,6 +124,8 @@ enum status command_lease_revoke(struct applier *a,
         !lease_is_ending(a->leases, rq->id)) {
         return ST_LEASE_NOT_FOUND;
     }
+    a->figures.leases_expired +=
+        rq->expiry_term != 0 && !lease_is_ending(a->leases, rq->id);
     if (!revoke(a, rq->id, out)) {
         out->half_done = true;
         out->ending_lease = rq->id;

@@ -160,6 +160,9 @@ metrics() { request /metrics | grep "^$1 "; }
 request /metrics | sed '$d' >"$dir/metrics"
 verdict "promtool reads the metrics" \
     "etcd_debugging_mvcc_keys_total
+etcd_debugging_mvcc_slow_watcher_total
+etcd_debugging_mvcc_watch_stream_total
+etcd_debugging_mvcc_watcher_total
 etcd_server_proposals_applied_total
 etcd_server_proposals_committed_total" \
     "$(promtool check metrics <"$dir/metrics" 2>&1 | cut -d ' ' -f 1)"
@@ -180,6 +183,8 @@ verdict "alert rules and dashboard use existing metrics" "" \
     "$(cat examples/alerts.yml examples/grafana.json |
         grep -oE '\b(etcd|pawl|grpc_server|process)_[a-z_]+' | sort -u |
         comm -23 - "$dir/names")"
+verdict "docs/monitoring.md has all metrics of pawl's own" "" \
+    "$(grep -o 'pawl_[a-z_]*' docs/monitoring.md | sort -u | comm -13 - "$dir/names" | grep ^pawl_)"
 server=${servers[0]}
 
 # ---- pawlctl top -------------------------------------------------------------
@@ -212,6 +217,9 @@ is_unhealthy() {
 }
 holds "a member without a quorum is not healthy" is_unhealthy
 holds "top lists the members that are down" top_shows "down down no"
+unsent() { request /metrics | awk '/^etcd_network_peer_sent_failures_total/ { n += $2 } END { print n }'; }
+has_more_unsent() { [ "$(unsent)" -gt "$1" ]; }
+holds "messages to them count as failures" has_more_unsent "$(unsent)"
 [[ $(request /readyz) == *'[-]linearizable_read failed: '*' 503' ]]
 verdict "it is not ready" 0 $?
 responds "it is alive" $'[+]serializable_read ok\nok\n 200' '/livez?verbose'

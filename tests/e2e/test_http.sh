@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# test_http.sh - the flags for HTTP/1.1, with one member.
+# test_http.sh - HTTP/1.1 with one member: flags, paths, and values of metrics.
 #
 # B says where pawld was built (build/release).
 set -u
@@ -7,6 +7,11 @@ cd "$(dirname "$0")/../.." || exit
 # shellcheck source=scripts/cluster.bash
 . scripts/cluster.bash
 test_begin
+
+clients=()
+clean_up() {
+    [ "${#clients[@]}" -eq 0 ] || kill "${clients[@]}" 2>/dev/null
+}
 
 gets() { # STATUS URL ARGUMENT...
     [ "$(curl -sk -m 120 -D "$dir/head" -o "$dir/body" -w '%{http_code}' "${@:2}")" = "$1" ]
@@ -84,7 +89,71 @@ check "gRPC is served" test "$(ctl put a 1)" = OK
 
 # ---- without flags -----------------------------------------------------------
 
+begin=$(date +%s)
 start
 check "all origins and hosts are served" \
     put_gets 200 -H 'Origin: http://other.test' -H 'Host: third.test'
 check "all may read the response" allows '*'
+
+# ---- values of metrics -------------------------------------------------------
+
+metric() { # NAME CONDITION: of its value v, for awk
+    gets 200 "$url/metrics" &&
+        awk -v name="$1" "\$1 == name { v = \$2; ok = ($2) } END { exit !ok }" "$dir/body"
+}
+becomes() { check "$1: $2" until_true metric "$@"; }
+call() { gets 200 "$url/v3/$1" -d "$2"; }
+keep_calling() {
+    curl -sN -o /dev/null "$url/v3/$1" -d "$2" &
+    clients+=($!)
+}
+
+becomes process_start_time_seconds "v >= $begin - 1 && v <= $(date +%s)"
+becomes 'etcd_cluster_version{cluster_version="3.7"}' 'v == 1'
+for key in Yg== Yw== ZA==; do # b, c, d
+    call kv/txn '{"success":[{"request_put":{"key":"'$key'"}}]}'
+done
+call kv/range '{"key":"YQ=="}'
+call kv/deleterange '{"key":"YQ==","range_end":"Yw=="}'
+becomes etcd_mvcc_put_total 'v == 4'
+becomes etcd_mvcc_txn_total 'v == 3'
+becomes etcd_mvcc_delete_total 'v == 2'
+becomes etcd_mvcc_range_total 'v == 1'
+
+keep_calling watch '{"create_request":{"key":"YQ=="}} {"create_request":{"key":"Yg=="}}'
+becomes etcd_debugging_mvcc_watcher_total 'v == 2'
+becomes etcd_debugging_mvcc_watch_stream_total 'v == 1'
+becomes etcd_debugging_mvcc_slow_watcher_total 'v == 0'
+
+call lease/grant '{"TTL":1}'
+asked=$SECONDS
+for lease in 1 2 3; do # for the lock "l"
+    call lease/grant '{"TTL":6000,"ID":'$lease'}'
+    keep_calling lock/lock '{"name":"bA==","lease":'$lease'}'
+    becomes pawl_locks_held 'v == 1'
+    becomes pawl_locks_waiting "v == $lease - 1"
+done
+becomes etcd_debugging_server_lease_expired_total 'v == 1'
+becomes pawl_locks_oldest_wait_seconds 'v >= 1'
+waited=$(awk '/^pawl_locks_oldest_wait/ { print int($2) }' "$dir/body")
+check "the wait is in seconds" test "$waited" -le $((SECONDS - asked + 1))
+
+token=$(ctl lock-check l | sed -n 2p)
+put_fenced() {
+    PAWL_LOCK_KEY=l/1 PAWL_FENCING_TOKEN=$token ctl put --fenced a 1 >/dev/null 2>&1
+}
+check "the holder writes" put_fenced
+becomes pawl_fenced_writes_refused_total 'v == 0'
+call lease/revoke '{"ID":1}'
+call lease/revoke '{"ID":2}'
+put_fenced
+becomes pawl_fenced_writes_refused_total 'v == 1'
+becomes pawl_locks_waiting 'v == 0'
+becomes pawl_locks_oldest_wait_seconds 'v == 0'
+becomes etcd_debugging_lease_granted_total 'v == 4'
+becomes etcd_debugging_lease_revoked_total 'v == 3'
+becomes etcd_debugging_server_lease_expired_total 'v == 1'
+
+becomes pawl_last_backup_timestamp_seconds 'v == 0'
+ctl snapshot save "$dir/backup.db" >"$dir/backup.log" 2>&1
+becomes pawl_last_backup_timestamp_seconds "v >= $begin && v <= $(date +%s) + 120"
