@@ -222,7 +222,8 @@ void h2_stream_give(struct h2_stream *s, struct buffer *b, size_t start)
 
 void h2_stream_touch(struct h2_stream *s)
 {
-    if (s->h2 != NULL && s->headers_submitted && s->deferred) {
+    if (s->h2 != NULL && s->headers_submitted &&
+        (s->deferred || s->translate != NULL)) {
         s->touched = true;
         wake(s);
     }

@@ -78,7 +78,10 @@ size_t rpc_call_queued(const struct rpc_call *c)
 
 void rpc_call_touch(struct rpc_call *c)
 {
-    if (c->connection != NULL && !c->over && !c->stream.headers_submitted) {
+    if (c->http != NULL && !c->over) {
+        c->http->on_touch(c);
+    } else if (c->connection != NULL && !c->over &&
+               !c->stream.headers_submitted) {
         server_call_send_headers(c);
     }
     h2_stream_touch(&c->stream);

@@ -37,6 +37,8 @@ struct rpc_http {
     /* Of a method's call: its response begins with a message. It must call
      * rpc_http_start(). */
     void (*on_start)(struct rpc_call *c);
+    /* rpc_call_touch(). It may start the response; then translate() follows. */
+    void (*on_touch)(struct rpc_call *c);
     /* The call ended. It must call rpc_http_respond(), or after on_start()
      * rpc_http_end(). */
     void (*on_finish)(struct rpc_call *c, enum grpc_code code,

@@ -302,10 +302,35 @@ void json_call_close(struct json_call *j)
 
 /* ---- responses ----------------------------------------------------------- */
 
+static bool has_stream(const struct json_call *j)
+{
+    const struct rpc_method *m = rpc_http_called(j->call);
+
+    return m->client_streams || m->server_streams;
+}
+
 void json_call_start(struct json_call *j)
 {
     j->has_started = true;
     gateway_start(j->request, "application/json");
+}
+
+/*
+ * A space before the next line: an empty line would be an error for clients
+ * that parse each line. Nothing is sent before a single response. Its status is
+ * not known yet, and 200 would report a lock as acquired.
+ */
+void json_call_touch(struct json_call *j)
+{
+    if (!has_stream(j)) {
+        return;
+    }
+    if (!j->has_started) {
+        json_call_start(j);
+    }
+    if (!j->is_writing && j->text.size == 0) {
+        append(&j->text, " ");
+    }
 }
 
 void json_call_finish(struct json_call *j, enum grpc_code code,
@@ -330,8 +355,7 @@ void json_call_finish(struct json_call *j, enum grpc_code code,
 /* Write the next part of the response into text. False: there is none now. */
 static bool write_more(struct json_call *j)
 {
-    const struct rpc_method *m = rpc_http_called(j->call);
-    bool is_stream = m->client_streams || m->server_streams;
+    bool is_stream = has_stream(j);
     struct slice message;
 
     if (rpc_http_peek(j->call, &message)) {
@@ -366,6 +390,9 @@ size_t json_call_translate(struct json_call *j, uint8_t *text, size_t size,
     while (n < size && has_more) {
         size_t part = j->text.size - j->text_start;
 
+        if (part == 0 && n > 0 && !j->is_writing && has_stream(j)) {
+            break; /* some clients parse each chunk as one message */
+        }
         if (part == 0) {
             j->text.size = 0;
             j->text_start = 0;

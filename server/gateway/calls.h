@@ -19,6 +19,7 @@ void json_call_data(struct json_call *j, const uint8_t *data, size_t size);
 void json_call_end(struct json_call *j);
 void json_call_close(struct json_call *j);
 void json_call_start(struct json_call *j);
+void json_call_touch(struct json_call *j);
 void json_call_finish(struct json_call *j, enum grpc_code code,
                       const char *text);
 size_t json_call_translate(struct json_call *j, uint8_t *text, size_t size,

@@ -214,6 +214,11 @@ static void on_start(struct rpc_call *c)
     json_call_start(json_of(c));
 }
 
+static void on_touch(struct rpc_call *c)
+{
+    json_call_touch(json_of(c));
+}
+
 static void on_finish(struct rpc_call *c, enum grpc_code code, const char *text)
 {
     json_call_finish(json_of(c), code, text);
@@ -232,6 +237,7 @@ static const struct rpc_http http = {
     .on_end = on_end,
     .on_close = on_close,
     .on_start = on_start,
+    .on_touch = on_touch,
     .on_finish = on_finish,
     .translate = translate,
 };

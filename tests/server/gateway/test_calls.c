@@ -1,0 +1,146 @@
+/* test_calls.c - the bytes of the JSON API: idle calls, chunks, slow clients.
+ */
+#include <arpa/inet.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/resource.h>
+#include <unistd.h>
+
+#include "server/gateway/gateway.h"
+#include "tests/server/one_node.h"
+
+#define IDLE_MS 20000
+#define SPACE_CHUNK "1\r\n \r\n"
+#define WATCH "{\"create_request\":{\"key\":\"YQ==\"}}"
+
+struct client {
+    int fd;
+    char text[4096]; /* received */
+    size_t size;
+};
+
+static struct gateway *gateway;
+
+static void setup(void)
+{
+    one_node_setup_with_state();
+    gateway = gateway_new(&(struct gateway_config){.serves_json = true});
+    gateway_serve(gateway, one_node.server);
+    gateway_set_service(gateway, one_node.service);
+}
+
+static void teardown(void)
+{
+    one_node_teardown();
+    gateway_free(gateway);
+}
+
+static int open_connection(void)
+{
+    long port = strtol(strchr(one_node.address, ':') + 1, NULL, 10);
+    struct sockaddr_in to = {.sin_family = AF_INET,
+                             .sin_port = htons((uint16_t)port),
+                             .sin_addr = {htonl(INADDR_LOOPBACK)}};
+    int fd = socket(AF_INET, SOCK_STREAM, 0);
+
+    ck_assert_int_eq(connect(fd, (struct sockaddr *)&to, sizeof(to)), 0);
+    return fd;
+}
+
+static struct client post(const char *path, const char *body)
+{
+    struct client c = {.fd = open_connection()};
+
+    dprintf(c.fd, "POST /v3/%s HTTP/1.1\r\nContent-Length: %zu\r\n\r\n%s", path,
+            strlen(body), body);
+    return c;
+}
+
+static bool has_received(struct client *c, const char *text)
+{
+    ssize_t n = recv(c->fd, c->text + c->size, sizeof(c->text) - 1 - c->size,
+                     MSG_DONTWAIT);
+
+    c->size += n > 0 ? (size_t)n : 0;
+    c->text[c->size] = '\0';
+    return strstr(c->text, text) != NULL;
+}
+
+static void call(const char *path, const char *body)
+{
+    struct client c = post(path, body);
+
+    one_node_until(has_received(&c, "}"));
+    ck_assert_msg(has_received(&c, "HTTP/1.1 200"), "%s", c.text);
+    close(c.fd);
+}
+
+START_TEST(idle_watch_gets_spaces_and_then_its_event)
+{
+    struct client c = post("watch", WATCH);
+
+    one_node_until(has_received(&c, "}\n\r\n"));
+    for (int i = 0; i < 2; i++) {
+        c.size = 0;
+        one_node_pass_ms(IDLE_MS);
+        one_node_until(has_received(&c, SPACE_CHUNK));
+        ck_assert_str_eq(c.text, SPACE_CHUNK);
+    }
+    call("kv/put", "{\"key\":\"YQ==\"}");
+    one_node_until(has_received(&c, "\"events\""));
+    close(c.fd);
+}
+END_TEST
+
+START_TEST(observer_without_a_leader_gets_headers_and_a_space)
+{
+    struct client c = post("election/observe", "{\"name\":\"YQ==\"}");
+
+    one_node_until(!LIST_EMPTY(&one_node.service->observers));
+    one_node_pass_ms(IDLE_MS);
+    one_node_until(has_received(&c, "\r\n\r\n" SPACE_CHUNK));
+    close(c.fd);
+}
+END_TEST
+
+START_TEST(lock_that_fails_after_a_long_wait_has_an_error_status)
+{
+    struct client c;
+
+    one_node_grant(1, 600);
+    one_node_grant(2, 600);
+    call("lock/lock", "{\"name\":\"YQ==\",\"lease\":1}");
+    c = post("lock/lock", "{\"name\":\"YQ==\",\"lease\":2}");
+    one_node_until(locks_waiting(applier_locks(one_node.applier)) == 1);
+    one_node_pass_ms(IDLE_MS);
+    call("lease/revoke", "{\"ID\":2}");
+    one_node_until(has_received(&c, "\"code\""));
+    ck_assert_msg(!has_received(&c, "HTTP/1.1 200"), "%s", c.text);
+    close(c.fd);
+}
+END_TEST
+
+START_TEST(each_message_of_a_stream_has_its_own_chunk)
+{
+    struct client c = post("watch", WATCH WATCH);
+
+    one_node_until(has_received(&c, "\"watch_id\":\"1\""));
+    ck_assert_msg(!has_received(&c, "}\n{"), "%s", c.text);
+    close(c.fd);
+}
+END_TEST
+
+int main(void)
+{
+    Suite *suite = suite_create("calls");
+    TCase *tc = tcase_create("calls");
+
+    tcase_add_checked_fixture(tc, setup, teardown);
+    tcase_add_test(tc, idle_watch_gets_spaces_and_then_its_event);
+    tcase_add_test(tc, observer_without_a_leader_gets_headers_and_a_space);
+    tcase_add_test(tc, lock_that_fails_after_a_long_wait_has_an_error_status);
+    tcase_add_test(tc, each_message_of_a_stream_has_its_own_chunk);
+    suite_add_tcase(suite, tc);
+    return suite_main(suite);
+}
