@@ -11,6 +11,18 @@ need() {
     command -v "$command" >/dev/null || lacks "$command (Debian: $*)"
 }
 
+# need_python_packages: those of ./requirements.txt, in $PAWL_WORK/venv.
+need_python_packages() {
+    local python=$PAWL_WORK/venv/bin/python
+    need python3 python3
+    if ! [ -x "$python" ] || ! "$python" -m pip --version >&2; then
+        python3 -m venv --clear "$PAWL_WORK/venv" >&2 ||
+            lacks "the Python module venv (Debian: python3-venv)"
+    fi
+    "$python" -m pip install -q -r requirements.txt >&2 ||
+        lacks "the Python packages of $PWD/requirements.txt"
+}
+
 # lacks TEXT: skip the client, because this machine lacks something.
 lacks() {
     echo "$1"

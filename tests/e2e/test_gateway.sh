@@ -23,9 +23,10 @@ clean_up() {
 verdict() { # NAME WANTED GOT
     if [ "$2" = "$3" ]; then
         passed=$((passed + 1))
+        echo "ok $1"
     else
         failed=$((failed + 1))
-        printf 'FAILED: %s\n--- wanted\n%s\n--- got\n%s\n' "$1" "$2" "$3"
+        printf 'not ok %s: wanted %q, got %q\n' "$1" "$2" "$3"
     fi
 }
 
