@@ -157,3 +157,51 @@ becomes etcd_debugging_server_lease_expired_total 'v == 1'
 becomes pawl_last_backup_timestamp_seconds 'v == 0'
 ctl snapshot save "$dir/backup.db" >"$dir/backup.log" 2>&1
 becomes pawl_last_backup_timestamp_seconds "v >= $begin && v <= $(date +%s) + 120"
+
+# ---- paths -------------------------------------------------------------------
+
+returns() { gets 200 "$url$1" && grep -qxE "$2" "$dir/body"; }
+check /version returns /version \
+    '\{"etcdserver":"3.7.[0-9]+","etcdcluster":"3.7.0","storage":"3.7.0"\}'
+for name in data_corruption serializable_read linearizable_read non_learner; do
+    gets 200 "$url/readyz/$name?verbose"
+    check "/readyz/$name runs only that check" \
+        test "$(cat "$dir/body")" = "[+]$name ok"$'\nok'
+done
+check "an unknown check" gets 404 "$url/readyz/nothing"
+check /v3beta gets 200 "$url/v3beta/kv/range" -d '{"key":"YQ=="}'
+check /v3alpha gets 404 "$url/v3alpha/kv/range" -d '{"key":"YQ=="}'
+
+# The body is incomplete, so the method is counted and does nothing.
+reaches() { # PATH METHOD
+    curl -s -m 120 "$url/metrics" --next "$url/v3/$1" -d '{' -w '\n' --next "$url/metrics" |
+        awk "/^grpc_server_started_total.*method=\"$2\"/ { n += after ? \$2 : -\$2 }
+            /unexpected EOF/ { after = 1 } END { exit n != 1 }"
+}
+paths=(
+    kv/range:Range kv/put:Put kv/deleterange:DeleteRange kv/txn:Txn
+    kv/compaction:Compact watch:Watch lease/grant:LeaseGrant
+    lease/revoke:LeaseRevoke kv/lease/revoke:LeaseRevoke
+    lease/keepalive:LeaseKeepAlive lease/timetolive:LeaseTimeToLive
+    kv/lease/timetolive:LeaseTimeToLive lease/leases:LeaseLeases
+    kv/lease/leases:LeaseLeases cluster/member/add:MemberAdd
+    cluster/member/remove:MemberRemove cluster/member/update:MemberUpdate
+    cluster/member/list:MemberList cluster/member/promote:MemberPromote
+    maintenance/alarm:Alarm maintenance/status:Status
+    maintenance/defragment:Defragment maintenance/hash:Hash
+    maintenance/hashkv:HashKV maintenance/snapshot:Snapshot
+    maintenance/transfer-leadership:MoveLeader maintenance/downgrade:Downgrade
+    auth/enable:AuthEnable auth/disable:AuthDisable auth/status:AuthStatus
+    auth/authenticate:Authenticate auth/user/add:UserAdd auth/user/get:UserGet
+    auth/user/list:UserList auth/user/delete:UserDelete
+    auth/user/changepw:UserChangePassword auth/user/grant:UserGrantRole
+    auth/user/revoke:UserRevokeRole auth/role/add:RoleAdd auth/role/get:RoleGet
+    auth/role/list:RoleList auth/role/delete:RoleDelete
+    auth/role/grant:RoleGrantPermission auth/role/revoke:RoleRevokePermission
+    lock/lock:Lock lock/unlock:Unlock election/campaign:Campaign
+    election/proclaim:Proclaim election/leader:Leader election/observe:Observe
+    election/resign:Resign
+)
+for path in "${paths[@]}"; do
+    check "/v3/${path%:*} calls ${path#*:}" reaches "${path%:*}" "${path#*:}"
+done

@@ -7,6 +7,7 @@
 #include <sys/resource.h>
 #include <unistd.h>
 
+#include "proto/rpc/server.h"
 #include "server/gateway/gateway.h"
 #include "tests/server/one_node.h"
 
@@ -131,6 +132,38 @@ START_TEST(each_message_of_a_stream_has_its_own_chunk)
 }
 END_TEST
 
+/* They pause in the request line, in a header, and in the body. */
+START_TEST(thousand_slow_clients_do_not_block_another)
+{
+    enum { N = 1000 };
+    static const char *const parts[] = {
+        "POST /v3/kv/ran", "ge HTTP/1.1\r\nContent-Le",
+        "ngth: 14\r\n\r\n{\"key\":", "\"YQ==\"}"};
+    static struct client slow[N];
+    struct rlimit files;
+
+    getrlimit(RLIMIT_NOFILE, &files);
+    files.rlim_cur = files.rlim_max;
+    ck_assert_int_eq(setrlimit(RLIMIT_NOFILE, &files), 0);
+    one_node.server->limits.handshake_ms = 3600000; /* on the real clock */
+    one_node.server->limits.client_timeout_ms = 3600000;
+    for (size_t i = 0; i < N; i++) {
+        slow[i].fd = open_connection();
+        one_node_round();
+    }
+    for (size_t part = 0; part < ARRAY_LENGTH(parts); part++) {
+        call("kv/put", "{\"key\":\"YQ==\"}");
+        for (size_t i = 0; i < N; i++) {
+            dprintf(slow[i].fd, "%s", parts[part]);
+        }
+    }
+    for (size_t i = 0; i < N; i++) {
+        one_node_until(has_received(&slow[i], "\"version\":\"4\""));
+        close(slow[i].fd);
+    }
+}
+END_TEST
+
 int main(void)
 {
     Suite *suite = suite_create("calls");
@@ -141,6 +174,7 @@ int main(void)
     tcase_add_test(tc, observer_without_a_leader_gets_headers_and_a_space);
     tcase_add_test(tc, lock_that_fails_after_a_long_wait_has_an_error_status);
     tcase_add_test(tc, each_message_of_a_stream_has_its_own_chunk);
+    tcase_add_test(tc, thousand_slow_clients_do_not_block_another);
     suite_add_tcase(suite, tc);
     return suite_main(suite);
 }
