@@ -315,6 +315,18 @@ void json_call_start(struct json_call *j)
     gateway_start(j->request, "application/json");
 }
 
+/* etcd3gw 2.1 parses a chunk of white space as JSON, and its watch ends without
+ * an error. It sends only the name of its HTTP library. */
+static bool may_reject_space(const struct json_call *j)
+{
+    static const char name[] = "python-requests/";
+    struct slice agent;
+
+    return rpc_call_metadata(j->call, "user-agent", &agent) &&
+           agent.size >= strlen(name) &&
+           memcmp(agent.data, name, strlen(name)) == 0;
+}
+
 /*
  * A space before the next line: an empty line would be an error for clients
  * that parse each line. Nothing is sent before a single response. Its status is
@@ -322,7 +334,7 @@ void json_call_start(struct json_call *j)
  */
 void json_call_touch(struct json_call *j)
 {
-    if (!has_stream(j)) {
+    if (!has_stream(j) || may_reject_space(j)) {
         return;
     }
     if (!j->has_started) {

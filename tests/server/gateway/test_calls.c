@@ -94,6 +94,23 @@ START_TEST(idle_watch_gets_spaces_and_then_its_event)
 }
 END_TEST
 
+START_TEST(idle_watch_of_python_requests_gets_no_space)
+{
+    struct client c = {.fd = open_connection()};
+
+    dprintf(c.fd,
+            "POST /v3/watch HTTP/1.1\r\nUser-Agent: python-requests/2\r\n"
+            "Content-Length: %zu\r\n\r\n" WATCH,
+            strlen(WATCH));
+    one_node_until(has_received(&c, "}\n\r\n"));
+    one_node_pass_ms(IDLE_MS);
+    call("kv/put", "{\"key\":\"YQ==\"}");
+    one_node_until(has_received(&c, "\"events\""));
+    ck_assert(!has_received(&c, SPACE_CHUNK));
+    close(c.fd);
+}
+END_TEST
+
 START_TEST(observer_without_a_leader_gets_headers_and_a_space)
 {
     struct client c = post("election/observe", "{\"name\":\"YQ==\"}");
@@ -171,6 +188,7 @@ int main(void)
 
     tcase_add_checked_fixture(tc, setup, teardown);
     tcase_add_test(tc, idle_watch_gets_spaces_and_then_its_event);
+    tcase_add_test(tc, idle_watch_of_python_requests_gets_no_space);
     tcase_add_test(tc, observer_without_a_leader_gets_headers_and_a_space);
     tcase_add_test(tc, lock_that_fails_after_a_long_wait_has_an_error_status);
     tcase_add_test(tc, each_message_of_a_stream_has_its_own_chunk);
