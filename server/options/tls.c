@@ -242,7 +242,7 @@ static void warn_of(void *context, const char *file, int64_t ends)
     int64_t days = (ends - (int64_t)time(NULL)) / DAY_S;
 
     (void)context;
-    if (days < WARN_DAYS) {
+    if (days <= WARN_DAYS) {
         log_line(LOG_WARN, "%s: the certificate %s %lld days%s", file,
                  days < 0 ? "expired" : "expires in",
                  (long long)(days < 0 ? -days : days), days < 0 ? " ago" : "");
