@@ -69,6 +69,24 @@ bool connections_report(struct connections_report *r,
     return true;
 }
 
+bool connections_report_streams(struct connections_report *r,
+                                const struct rpc_figures *f, size_t streams_max,
+                                uint64_t now_ms, char *text, size_t size)
+{
+    if (f->at_streams_max == r->figures.at_streams_max ||
+        (r->reported_ms != 0 && now_ms - r->reported_ms < REPORT_MS)) {
+        return false;
+    }
+    snprintf(text, size,
+             "client %s reached the limit of %zu concurrent streams on its "
+             "connection, so its further requests wait: raise "
+             "--max-concurrent-streams",
+             f->last_at_streams_max, streams_max);
+    r->figures = *f;
+    r->reported_ms = now_ms;
+    return true;
+}
+
 /* The line with that reason, or one that is free or old; NULL: there is none.
  */
 static struct rejection *find_rejection(struct rejections *r,

@@ -31,6 +31,14 @@ bool connections_report(struct connections_report *r,
                         const struct rpc_server *clients, uint64_t now_ms,
                         char *text, size_t size);
 
+/*
+ * The same if connections have reached streams_max. Their clients get no error:
+ * HTTP/2 makes them wait with further requests.
+ */
+bool connections_report_streams(struct connections_report *r,
+                                const struct rpc_figures *f, size_t streams_max,
+                                uint64_t now_ms, char *text, size_t size);
+
 /* The reasons for which clients were rejected because of TLS. Initialise it
  * with zeros. */
 #define REJECTIONS_MAX 16

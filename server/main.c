@@ -70,8 +70,9 @@ struct pawld {
     struct tls *tls;                    /* of https:// URLs; or NULL */
     uint64_t expiry_warned_ms[2];       /* tlsoptions_warn() */
     struct connections_report reported; /* of client connections */
-    struct rejections rejected;         /* the same */
-    struct budget memory;               /* for clients: --memory-limit */
+    struct connections_report reported_streams;
+    struct rejections rejected; /* the same */
+    struct budget memory;       /* for clients: --memory-limit */
     struct memory_reports memory_reports;
     struct event *interrupt, *terminate;
     bool stopping;
@@ -437,8 +438,15 @@ static void act_on_verdict(struct pawld *p, enum standing_verdict verdict)
 
 static void report_connections(struct pawld *p)
 {
+    struct rpc_figures figures;
     char text[512];
 
+    rpc_server_get_figures(p->clients, &figures);
+    if (connections_report_streams(&p->reported_streams, &figures,
+                                   p->options.streams_max, clock_ms(), text,
+                                   sizeof(text))) {
+        log_line(LOG_WARN, "%s", text);
+    }
     if (connections_report(&p->reported, p->clients, clock_ms(), text,
                            sizeof(text))) {
         log_line(LOG_WARN, "%s", text);

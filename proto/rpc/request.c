@@ -125,6 +125,11 @@ static struct h2_stream *on_request(struct h2 *h2)
     if (connection->n_calls++ == 0) {
         clients_set_idle(&connection->client, false);
     }
+    if (connection->n_calls == s->limits.streams_max && !h2_is_http1(h2)) {
+        s->figures.at_streams_max++;
+        memcpy(s->figures.last_at_streams_max, connection->peer,
+               NET_NAME_BYTES);
+    }
     s->figures.calls++;
     s->figures.calls_now++;
     server_call_count(c);

@@ -198,6 +198,8 @@ struct rpc_figures {
                             its share */
     size_t queued_bytes; /* of responses */
     size_t memory_bytes; /* of all that clients make the server hold */
+    uint64_t at_streams_max; /* how often a connection reached that limit */
+    char last_at_streams_max[NET_NAME_BYTES]; /* its address and port */
     struct net_traffic traffic;
 };
 void rpc_server_get_figures(const struct rpc_server *s, struct rpc_figures *f);

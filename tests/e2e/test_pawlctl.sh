@@ -79,3 +79,11 @@ is_voter() {
 }
 check "a member starts with what 'member add' prints, and votes" \
     until_true is_voter
+
+# ---- limits -------------------------------------------------------------------
+cluster_kill "$dir" n4
+echo --max-concurrent-streams=1 >>"$dir/n4.command"
+member_restart "$dir" n4
+until_true pawlctl --endpoints "127.0.0.1:${ports[1]}" get a >>"$dir/start.log" 2>&1
+check "the log names a client that has reached the limit of streams" until_true \
+    grep -q 'client 127.* limit of 1 .* --max-concurrent-streams' "$dir/n4.log"

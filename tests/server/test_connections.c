@@ -64,6 +64,25 @@ START_TEST(who_holds_the_connections_is_reported_once_a_minute)
 }
 END_TEST
 
+START_TEST(limit_of_streams_is_reported_once_a_minute)
+{
+    struct connections_report r = {0};
+    struct rpc_figures f = {.last_at_streams_max = "10.0.0.7:1"};
+    char text[256];
+
+#define REPORT(ms) connections_report_streams(&r, &f, 8, ms, text, sizeof(text))
+    ck_assert(!REPORT(1000));
+    f.at_streams_max++;
+    ck_assert(REPORT(1000));
+    ck_assert_ptr_nonnull(strstr(text, "10.0.0.7:1 reached the limit of 8 "));
+    f.at_streams_max++;
+    ck_assert(!REPORT(60999));
+    ck_assert(REPORT(61000));
+    ck_assert(!REPORT(200000));
+#undef REPORT
+}
+END_TEST
+
 START_TEST(J5_each_address_over_its_share_gets_one_line_a_minute)
 {
     struct memory_reports r = {0};
@@ -113,6 +132,7 @@ int main(void)
     TCase *tc = tcase_create("connections");
 
     tcase_add_test(tc, who_holds_the_connections_is_reported_once_a_minute);
+    tcase_add_test(tc, limit_of_streams_is_reported_once_a_minute);
     tcase_add_test(tc, J5_each_address_over_its_share_gets_one_line_a_minute);
     tcase_add_test(tc, each_reason_of_a_rejection_is_reported_once_a_minute);
     suite_add_tcase(s, tc);
