@@ -13,7 +13,8 @@ static void range_done(void *context, enum status st, struct buffer *packed,
 
     rpc_call_set_context(c, NULL);
     if (st != ST_OK) {
-        rpc_call_fail(c, st);
+        rpc_call_fail_with(c, st,
+                           kvhistory_error(rc->service->config.history, st));
         return;
     }
     head.header = service_header(rc->service, c, revision);

@@ -188,7 +188,7 @@ static void fill_in_length(struct txn_call *t, const struct piece *beginning)
 
 static void fail(struct txn_call *t)
 {
-    const char *why = status_text(t->status);
+    const char *why = kvhistory_error(t->service->config.history, t->status);
 
     if (t->was_applied) {
         rpc_call_finish(t->call, GRPC_UNKNOWN,
@@ -197,7 +197,7 @@ static void fail(struct txn_call *t)
                                      "response is not complete: %s",
                                      why));
     } else {
-        rpc_call_fail(t->call, t->status);
+        rpc_call_fail_with(t->call, t->status, why);
     }
 }
 

@@ -184,6 +184,11 @@ size_t scan_bytes(const struct scan *s)
     return sizeof(*s) + s->held + s->packed.size;
 }
 
+size_t scan_count_collected(const struct scan *s)
+{
+    return s->n_kept > s->n_packed ? s->n_kept : s->n_packed;
+}
+
 /* ---- walking ------------------------------------------------------------- */
 
 /* The last of r's older changes before m; the number of older ones if there is

@@ -41,6 +41,8 @@ int64_t scan_revision(const struct scan *s);
 bool scan_is_compacted(const struct scan *s, const struct kv *kv);
 /* The memory that it uses, roughly. */
 size_t scan_bytes(const struct scan *s);
+/* How many pairs of the response it has collected, without the last batch. */
+size_t scan_count_collected(const struct scan *s);
 
 void scan_walk(struct scan *s, const struct kv *kv);
 

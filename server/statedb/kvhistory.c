@@ -16,6 +16,7 @@
 #include "server/statedb/kvhistory.h"
 
 #include <stdatomic.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -38,6 +39,7 @@ struct kvhistory {
     size_t n_reads, n_paused;
     struct budget memory; /* of all reads */
     bool stopping;
+    char too_large[256]; /* the text of the last ST_ANSWER_TOO_LARGE */
 };
 
 struct kvhistory_read {
@@ -357,6 +359,19 @@ static bool is_memory_used_up(const struct kvhistory_read *r)
            r->counted > share(r->owner);
 }
 
+/* The size of the whole response is not known: the read stops at the limit. */
+static void describe_too_large(const struct kvhistory_read *r)
+{
+    struct kvhistory *a = r->owner;
+
+    snprintf(a->too_large, sizeof(a->too_large),
+             "pawl: the response needs %zu bytes of memory after %zu keys, and "
+             "the limit is %zu: read fewer keys per request, with limit, or "
+             "use RangeStream (pawlctl get --stream)",
+             r->counted, scan_count_collected(r->scan),
+             a->config.read_bytes_max);
+}
+
 /* The read is here and its caller waits. */
 static enum status go_on(struct kvhistory_read *r)
 {
@@ -368,6 +383,7 @@ static enum status go_on(struct kvhistory_read *r)
 
     count_bytes(r);
     if (st == ST_OK && r->counted > r->owner->config.read_bytes_max) {
+        describe_too_large(r);
         st = ST_ANSWER_TOO_LARGE;
     }
     if (st == ST_OK && is_memory_used_up(r)) {
@@ -485,6 +501,11 @@ void kvhistory_resume(struct kvhistory_read *r)
     ASSERT(r->held && r->done != NULL);
     r->held = false;
     resume(r);
+}
+
+const char *kvhistory_error(const struct kvhistory *a, enum status st)
+{
+    return st == ST_ANSWER_TOO_LARGE ? a->too_large : status_text(st);
 }
 
 struct kvhistory_read *kvhistory_range(struct kvhistory *a,

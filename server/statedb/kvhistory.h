@@ -74,6 +74,9 @@ void kvhistory_work(struct job *j);
  */
 typedef void kvhistory_done(void *context, enum status st,
                             struct buffer *packed, int64_t revision);
+/* The text for a client, with limit and value, of the status that done() has
+ * just got. Valid until another read fails. */
+const char *kvhistory_error(const struct kvhistory *a, enum status st);
 
 /*
  * Read a range. done() is called once. For a single key in memory, that is

@@ -439,6 +439,7 @@ END_TEST
 
 START_TEST(J06_an_answer_beyond_the_limit_is_refused)
 {
+    size_t bytes, n_keys, limit;
     struct caller c;
     char value[2001];
     int64_t revision;
@@ -453,6 +454,13 @@ START_TEST(J06_an_answer_beyond_the_limit_is_refused)
     run_all();
     ck_assert_int_eq(c.status, ST_ANSWER_TOO_LARGE);
     ck_assert_uint_lt(n_jobs, 4); /* it was not read to the end */
+    ck_assert_int_eq(sscanf(kvhistory_error(history, c.status),
+                            "pawl: the response needs %zu bytes of memory "
+                            "after %zu keys, and the limit is %zu",
+                            &bytes, &n_keys, &limit),
+                     3);
+    ck_assert_uint_eq(limit, 200000);
+    ck_assert_uint_gt(bytes, limit);
     put("x", value);
     config.read_bytes_max = 1000; /* the newest values alone are too much */
     restart_history();
