@@ -67,6 +67,17 @@ for endpoint in ${PAWLCTL_ENDPOINTS//,/ }; do
         until_true move_leader "$endpoint" "$id"
 done
 
+# ---- calls without a command --------------------------------------------------
+downgrade() { # ACTION VERSION TEXT: the response has the text
+    curl -s "http://${PAWLCTL_ENDPOINTS%%,*}/v3/maintenance/downgrade" \
+        -d "{\"action\":\"$1\",\"version\":\"$2\"}" | grep -q "$3"
+}
+for action in VALIDATE ENABLE; do
+    check "$action rejects a downgrade" downgrade $action 3.6 'invalid downgrade target'
+    check "$action needs a version" downgrade $action three 'version format'
+done
+check "CANCEL of a downgrade succeeds" downgrade CANCEL '' '"version":"3.7"'
+
 # ---- a new member -------------------------------------------------------------
 mapfile -t ports < <(free_ports 2)
 pawlctl member add n4 --peer-urls "http://127.0.0.1:${ports[0]}" >"$dir/n4.added"
