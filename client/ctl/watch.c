@@ -5,10 +5,15 @@
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/mman.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
 #include "client/ctl/ctl.h"
+#include "proto/base/base.h"
+
+/* Linux runs no program with a longer "NAME=value", zero byte included. */
+#define VARIABLE_BYTES_MAX 131072
 
 /* ---- a command for each event -------------------------------------------- */
 
@@ -43,7 +48,58 @@ static void print_quoted(FILE *out, struct pawl_bytes b)
     fputc('"', out);
 }
 
-static void set_quoted(const char *name, struct pawl_bytes b)
+/* Of one command. setenv() would keep each value until pawlctl ends. */
+struct environment {
+    char **variables; /* n of them, owned, and NULL */
+    size_t n;
+    FILE *err;
+};
+
+static void add_variable(struct environment *env, char *variable)
+{
+    env->variables = mem_realloc(env->variables, env->n + 2, sizeof(char *));
+    env->variables[env->n++] = variable;
+    env->variables[env->n] = NULL;
+}
+
+static void unset(struct environment *env, const char *name)
+{
+    size_t size = strlen(name);
+
+    for (size_t i = env->n; i-- > 0;) {
+        if (strncmp(env->variables[i], name, size) == 0 &&
+            env->variables[i][size] == '=') {
+            free(env->variables[i]);
+            env->variables[i] = env->variables[--env->n];
+            env->variables[env->n] = NULL;
+        }
+    }
+}
+
+/* A variable has all of the bytes, or it is not set. */
+static void set_plain(struct environment *env, const char *name,
+                      struct pawl_bytes b)
+{
+    size_t size_max = VARIABLE_BYTES_MAX - strlen(name) - 2;
+    const char *text = b.size > 0 ? b.data : "";
+
+    unset(env, name);
+    if (b.size > size_max) {
+        fprintf(env->err,
+                "pawlctl: watch: %s is not set: it would have %zu bytes, and "
+                "the limit is %zu\n",
+                name, b.size, size_max);
+    } else if (strlen(text) < b.size) {
+        fprintf(env->err,
+                "pawlctl: watch: %s is not set: it would have a zero byte\n",
+                name);
+    } else {
+        add_variable(env, mem_printf("%s=%s", name, text));
+    }
+}
+
+static void set_quoted(struct environment *env, const char *name,
+                       struct pawl_bytes b)
 {
     char *text = NULL;
     size_t size;
@@ -54,41 +110,62 @@ static void set_quoted(const char *name, struct pawl_bytes b)
     }
     print_quoted(out, b);
     fclose(out);
-    setenv(name, text, 1);
+    set_plain(env, name, pawl_text(text));
     free(text);
 }
 
-/* Bytes after a zero byte are lost: use ETCD_WATCH_VALUE for such values. */
-static void set_plain(const char *name, struct pawl_bytes b)
-{
-    setenv(name, b.size > 0 ? b.data : "", 1);
-}
-
-static void set_environment(const struct pawl_watch_result *r,
-                            const struct pawl_event *e)
+static void environment_init(struct environment *env, FILE *err,
+                             const struct pawl_watch_result *r,
+                             const struct pawl_event *e)
 {
     char revision[24];
 
+    *env = (struct environment){.err = err};
+    for (char **variable = environ; *variable != NULL; variable++) {
+        add_variable(env, mem_strdup(*variable));
+    }
     snprintf(revision, sizeof(revision), "%" PRId64, r->header.revision);
-    setenv("ETCD_WATCH_REVISION", revision, 1);
-    setenv("ETCD_WATCH_EVENT_TYPE", e->deleted ? "\"DELETE\"" : "\"PUT\"", 1);
-    set_quoted("ETCD_WATCH_KEY", e->kv.key);
-    set_quoted("ETCD_WATCH_VALUE", e->kv.value);
+    set_plain(env, "ETCD_WATCH_REVISION", pawl_text(revision));
+    set_quoted(env, "ETCD_WATCH_EVENT_TYPE",
+               pawl_text(e->deleted ? "DELETE" : "PUT"));
+    set_quoted(env, "ETCD_WATCH_KEY", e->kv.key);
+    set_quoted(env, "ETCD_WATCH_VALUE", e->kv.value);
     snprintf(revision, sizeof(revision), "%" PRId64, e->kv.mod_revision);
-    setenv("PAWL_REVISION", revision, 1);
-    setenv("PAWL_EVENT", e->deleted ? "delete" : "put", 1);
-    set_plain("PAWL_KEY", e->kv.key);
-    set_plain("PAWL_VALUE", e->kv.value);
+    set_plain(env, "PAWL_REVISION", pawl_text(revision));
+    set_plain(env, "PAWL_EVENT", pawl_text(e->deleted ? "delete" : "put"));
+    set_plain(env, "PAWL_KEY", e->kv.key);
+    set_plain(env, "PAWL_VALUE", e->kv.value);
+}
+
+static void environment_release(struct environment *env)
+{
+    for (size_t i = 0; i < env->n; i++) {
+        free(env->variables[i]);
+    }
+    free(env->variables);
+}
+
+/* A file in memory: a pipe would block if the command does not read it. */
+static bool set_standard_input(struct pawl_bytes b)
+{
+    int fd = memfd_create("value", 0);
+
+    return fd >= 0 && pwrite(fd, b.data, b.size, 0) == (ssize_t)b.size &&
+           (fd == STDIN_FILENO ||
+            (dup2(fd, STDIN_FILENO) >= 0 && close(fd) == 0));
 }
 
 /* Returns its exit code, as a shell does. */
-static int run_command(struct ctl *ctl, char **command)
+static int run_command(struct ctl *ctl, char **command, char **variables,
+                       struct pawl_bytes input)
 {
     int status;
     pid_t pid = fork();
 
     if (pid == 0) {
-        execvp(command[0], command);
+        if (set_standard_input(input)) {
+            execvpe(command[0], command, variables);
+        }
         dprintf(STDERR_FILENO, "Error: %s: %s\n", command[0], strerror(errno));
         _exit(errno == ENOENT ? 127 : 126);
     }
@@ -107,8 +184,11 @@ static int run_commands(struct ctl *ctl, const struct pawl_watch_result *r,
     int code = CTL_OK;
 
     for (size_t i = 0; i < r->n_events && code == CTL_OK; i++) {
-        set_environment(r, &r->events[i]);
-        code = run_command(ctl, command);
+        struct environment env;
+
+        environment_init(&env, ctl->err, r, &r->events[i]);
+        code = run_command(ctl, command, env.variables, r->events[i].kv.value);
+        environment_release(&env);
     }
     return code;
 }
@@ -190,7 +270,11 @@ const struct ctl_verb ctl_watch_verbs[] = {
      "With COMMAND, runs it for each change, one after the other. The change\n"
      "is in its environment: PAWL_EVENT (put or delete), PAWL_KEY, PAWL_VALUE\n"
      "and PAWL_REVISION, and ETCD_WATCH_* as etcdctl sets them. If it fails,\n"
-     "pawlctl ends with its exit code.\n",
+     "pawlctl ends with its exit code.\n\n"
+     "The value is also the standard input of COMMAND. Read it there if it "
+     "may\n"
+     "have about 128 KiB or more, or a zero byte: then PAWL_VALUE is not "
+     "set.\n",
      watch_flags, run_watch},
     {0},
 };

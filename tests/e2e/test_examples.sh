@@ -127,6 +127,13 @@ check "README: the program reads its configuration again" \
     until_true last_line_is reload/applied 'workers = 8'
 check "config.c receives the change" \
     until_true last_line_is config/output 'app/config = workers = 8'
+large=$(printf '%0140000d' 1)
+put_large() {
+    printf %s "$large" | pawlctl put app/config
+}
+until_true put_large >>"$dir/start.log" 2>&1
+check "README: a configuration can be larger than an environment variable" \
+    until_true last_line_is reload/applied "$large"
 check "README: the other host serves" until_true last_line_is primaries "$second"
 check "README: it is announced" \
     until_true last_line_is "$second/followed" "$second"

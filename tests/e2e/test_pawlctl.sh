@@ -12,6 +12,23 @@ test_begin
 
 PATH=$build:$PATH
 
+ctl() {
+    timeout 120 pawlctl --command-timeout 100s "$@"
+}
+
+# prints WORDS COMMAND...: it succeeds, and these are the words of its output
+prints() {
+    local wanted=$1 got
+    shift
+    got=$("$@") && [ "$(xargs <<<"$got")" = "$wanted" ] && return
+    echo "$*: $got"
+    return 1
+}
+
+revision() {
+    ctl get a -w json | grep -o '"revision":[0-9]*' | cut -d: -f2
+}
+
 # ---- man pages ----------------------------------------------------------------
 # page_has_all PAGE: each line of standard input, a flag or a command, is in it
 page_has_all() {
@@ -52,6 +69,23 @@ owner() { pawlctl lock job --ttl 600 "$@" -- pawlctl lock-check job | sed -n 3p;
 check "the owner of a lock is user, host and process" \
     grep -qx "$(id -un)@$(uname -n), pid [0-9]*" <(owner)
 check "--owner sets another" test "$(owner --owner 'night shift')" = "night shift"
+
+# command_gets SIZE: a watch's command gets the file "value" as its input, and
+# PAWL_VALUE has so many bytes
+command_gets() {
+    ctl put value <"$dir/value" >/dev/null
+    # shellcheck disable=SC2016 # for the other shell
+    [ "$(PAWL_VALUE=inherited ctl watch value --rev "$(revision)" -- \
+        sh -c 'cmp - "$0" && echo ${#PAWL_VALUE}; false' "$dir/value" \
+        2>"$dir/watch.log")" = "$1" ]
+}
+printf '%0131060d' 1 >"$dir/value"
+check "the longest variable is set" command_gets 131060
+printf 1 >>"$dir/value"
+check "a longer value is on standard input only" command_gets 0
+check "a message has size and limit" grep -q 'PAWL_VALUE .*131061.*131060' "$dir/watch.log"
+printf 'a\0b' >"$dir/value"
+check "a value with a zero byte is on standard input only" command_gets 0
 
 check "--cluster asks all members" \
     test "$(pawlctl --endpoints "${PAWLCTL_ENDPOINTS%%,*}" endpoint status \
