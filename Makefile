@@ -232,7 +232,7 @@ $(call tests_of,client): $(B)/%: $(B)/%.o $(call test_objects,client) $(CTL_A) $
 	$(LINK) $(CTL_LIBS) $(CHECK_LIBS)
 $(call tests_of,sim): $(B)/%: $(B)/%.o $(call test_objects,sim) $(SIM_A) $(RAFT_SLOW_A)
 	$(LINK) $(SIM_WRAP) $(CHECK_LIBS)
-$(E2E_PROGRAMS): $(B)/%: $(B)/%.o $(call test_objects,e2e) $(PROTO_A)
+$(E2E_PROGRAMS): $(B)/%: $(B)/%.o $(call test_objects,e2e) $(CLIENT_A) $(PROTO_A)
 	$(LINK) $(CHECK_LIBS)
 $(B)/tests/e2e/preload/%.so: tests/e2e/preload/%.c $(B)/flags
 	@mkdir -p $(@D)

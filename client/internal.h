@@ -165,7 +165,7 @@ struct request {
     enum retry_class retry;
     bool has_effect;     /* changes something at the server. An idempotent call
                             without a response then ends as PAWL_MAYBE_APPLIED */
-    bool no_retry;       /* one attempt only */
+    bool no_retry;       /* no further attempt; take() may set it */
     bool may_block;      /* the server may respond as late as the deadline: an
                             attempt gets all of the remaining time */
     bool is_fast;        /* idempotent, and the server responds at once: after

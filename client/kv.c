@@ -86,6 +86,10 @@ Etcdserverpb__RangeRequest get_message(const struct range *range,
     m.serializable = o->serializable;
     m.keys_only = o->keys_only;
     m.count_only = o->count_only;
+    m.min_mod_revision = o->min_mod_revision;
+    m.max_mod_revision = o->max_mod_revision;
+    m.min_create_revision = o->min_create_revision;
+    m.max_create_revision = o->max_create_revision;
     return m;
 }
 
@@ -119,6 +123,67 @@ enum pawl_status pawl_get(struct pawl *p, struct pawl_bytes key,
                       result);
     free(range.own);
     return st;
+}
+
+struct stream {
+    struct request request;
+    bool (*on_piece)(void *context, const struct pawl_get_result *piece);
+    void *context;
+    bool is_stopped; /* by on_piece() */
+};
+
+static bool take_piece(void *context, const ProtobufCMessage *m)
+{
+    struct stream *s = context;
+    const Etcdserverpb__RangeResponse *from =
+        ((const Etcdserverpb__RangeStreamResponse *)m)->range_response;
+
+    if (from != NULL) {
+        struct pawl_get_result *piece = get_convert(&from->base);
+
+        /* Only the last piece has the revision, so another server could not
+         * continue the range. */
+        s->request.no_retry = true;
+        s->is_stopped = !s->on_piece(s->context, piece);
+        pawl_free(piece);
+    }
+    return !s->is_stopped;
+}
+
+enum pawl_status pawl_get_stream(
+    struct pawl *p, struct pawl_bytes key,
+    const struct pawl_get_options *options,
+    bool (*on_piece)(void *context, const struct pawl_get_result *piece),
+    void *context)
+{
+    struct stream s = {.on_piece = on_piece, .context = context};
+    struct pawl_get_options o;
+    struct range range;
+    Etcdserverpb__RangeRequest m;
+    enum pawl_status st;
+
+    if (!options_copy(&o, sizeof(o), options)) {
+        return pawl_fail_options(p);
+    }
+    if (!range_init(&range, key, o.end, o.prefix, o.from_key)) {
+        return pawl_fail(p, PAWL_INVALID, RANGE_ERROR);
+    }
+    m = get_message(&range, &o);
+    s.request = (struct request){
+        .path = "/etcdserverpb.KV/RangeStream",
+        .message = &m.base,
+        .response = &etcdserverpb__range_stream_response__descriptor,
+        .retry = RETRY_IDEMPOTENT,
+        .may_block = true,
+        .endpoint = ANY_ENDPOINT,
+        .timeout_ms = NO_DEADLINE,
+        .attempts_max = (unsigned)p->endpoints.n,
+        .take = take_piece,
+        .context = &s,
+    };
+    st = call_run(p, &s.request).status;
+    free(range.own);
+    return s.is_stopped ? PAWL_OK : st;
 }
 
 /* ---- the fence ----------------------------------------------------------- */

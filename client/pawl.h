@@ -223,6 +223,10 @@ struct pawl_get_options {
     int64_t revision; /* read the keys at that revision; 0: the newest */
     enum pawl_order order;
     enum pawl_sort_by sort_by;
+    /* Only keys within these bounds, which are included; 0: no bound. The count
+     * of the result ignores them. */
+    int64_t min_mod_revision, max_mod_revision;
+    int64_t min_create_revision, max_create_revision;
 };
 
 struct pawl_get_result {
@@ -237,6 +241,23 @@ struct pawl_get_result {
 PAWL_API enum pawl_status pawl_get(struct pawl *p, struct pawl_bytes key,
                                    const struct pawl_get_options *options,
                                    struct pawl_get_result **result);
+
+/*
+ * Read a range of any size, in key order and at one revision. on_piece() gets
+ * it in pieces, each borrowed for the call; only the last one has header, count
+ * and more. It must not use p. If it returns false, the call ends with PAWL_OK.
+ *
+ * There is no timeout; a lost connection is detected. Each endpoint is tried
+ * once, but none after the first piece: then a failure leaves the range
+ * incomplete.
+ *
+ * PAWL_UNSUPPORTED  another order, bounds of revisions, or an etcd before 3.7
+ */
+PAWL_API enum pawl_status pawl_get_stream(
+    struct pawl *p, struct pawl_bytes key,
+    const struct pawl_get_options *options,
+    bool (*on_piece)(void *context, const struct pawl_get_result *piece),
+    void *context);
 
 /*
  * A guarded write: the server refuses it with PAWL_FENCED unless (key, token),
@@ -349,6 +370,9 @@ PAWL_API void pawl_txn_put(struct pawl_txn *t, struct pawl_bytes key,
                            const struct pawl_put_options *options);
 PAWL_API void pawl_txn_delete(struct pawl_txn *t, struct pawl_bytes key,
                               const struct pawl_delete_options *options);
+/* The comparisons of nested see the store as it was before the outermost
+ * transaction. */
+PAWL_API void pawl_txn_nest(struct pawl_txn *t, const struct pawl_txn *nested);
 PAWL_API void pawl_txn_else(struct pawl_txn *t);
 
 /* Of one operation: the one that is not NULL tells which it was. */
@@ -356,6 +380,7 @@ struct pawl_txn_response {
     const struct pawl_get_result *get; /* not to be freed */
     const struct pawl_put_result *put;
     const struct pawl_delete_result *deleted;
+    const struct pawl_txn_result *nested;
 };
 
 struct pawl_txn_result {
@@ -477,6 +502,7 @@ struct pawl_watch_options {
     bool prev_kv;     /* with the pair that each change replaced */
     bool no_puts;
     bool no_deletes;
+    bool progress; /* also receive the periodic progress notifications */
 };
 
 struct pawl_event {
@@ -485,10 +511,14 @@ struct pawl_event {
     const struct pawl_kv *prev_kv; /* NULL: none, or not asked for */
 };
 
-/* All changes of one or several revisions. */
+/*
+ * All changes of one or several revisions. Without events it is a progress
+ * notification: all changes up to header.revision were received. A program gets
+ * these only if it asks for them.
+ */
 struct pawl_watch_result {
     struct pawl_header header;
-    const struct pawl_event *events; /* n_events of them, at least one */
+    const struct pawl_event *events; /* n_events of them */
     size_t n_events;
 };
 
@@ -513,6 +543,9 @@ PAWL_API int pawl_watch_fd(const struct pawl_watch *w);
  */
 PAWL_API enum pawl_status pawl_watch_next(struct pawl_watch *w, int64_t wait_ms,
                                           struct pawl_watch_result **result);
+/* Ask for a progress notification now. Several requests may get only one. Any
+ * thread. */
+PAWL_API void pawl_watch_request_progress(struct pawl_watch *w);
 /* Why it ended, or why there is no connection now; "". Copied to text. */
 PAWL_API void pawl_watch_error(struct pawl_watch *w, char *text,
                                size_t text_bytes);

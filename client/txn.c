@@ -185,6 +185,36 @@ void pawl_txn_delete(struct pawl_txn *t, struct pawl_bytes key,
     }
 }
 
+/* Its lists are borrowed from t. */
+static Etcdserverpb__TxnRequest txn_message(const struct pawl_txn *t)
+{
+    Etcdserverpb__TxnRequest m = ETCDSERVERPB__TXN_REQUEST__INIT;
+
+    m.compare = t->compares;
+    m.n_compare = t->n_compares;
+    m.success = t->success.ops;
+    m.n_success = t->success.n;
+    m.failure = t->failure.ops;
+    m.n_failure = t->failure.n;
+    return m;
+}
+
+void pawl_txn_nest(struct pawl_txn *t, const struct pawl_txn *nested)
+{
+    Etcdserverpb__TxnRequest m = txn_message(nested), *copy;
+    size_t size = protobuf_c_message_get_packed_size(&m.base);
+    uint8_t *packed = mem_alloc(size + 1, 1);
+
+    protobuf_c_message_pack(&m.base, packed);
+    copy = etcdserverpb__txn_request__unpack(&t->arena.allocator, size, packed);
+    free(packed);
+    ASSERT(copy != NULL);
+    add_op(t, ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_TXN, copy);
+    t->writes |= nested->writes;
+    t->bad_size |= nested->bad_size;
+    t->error = t->error != NULL ? t->error : nested->error;
+}
+
 void pawl_txn_else(struct pawl_txn *t)
 {
     t->is_else = true;
@@ -192,12 +222,16 @@ void pawl_txn_else(struct pawl_txn *t)
 
 /* ---- execution ----------------------------------------------------------- */
 
+static void txn_fill(void *result, struct pawl_txn_result *to,
+                     const Etcdserverpb__TxnResponse *from);
+
 static void convert_response(void *result, struct pawl_txn_response *to,
                              const Etcdserverpb__ResponseOp *from)
 {
     struct pawl_get_result *get;
     struct pawl_put_result *put;
     struct pawl_delete_result *deleted;
+    struct pawl_txn_result *nested;
 
     switch (from->response_case) {
     case ETCDSERVERPB__RESPONSE_OP__RESPONSE_RESPONSE_RANGE:
@@ -212,26 +246,35 @@ static void convert_response(void *result, struct pawl_txn_response *to,
         to->deleted = deleted = result_alloc(result, 1, sizeof(*deleted));
         delete_fill(result, deleted, from->response_delete_range);
         break;
+    case ETCDSERVERPB__RESPONSE_OP__RESPONSE_RESPONSE_TXN:
+        to->nested = nested = result_alloc(result, 1, sizeof(*nested));
+        txn_fill(result, nested, from->response_txn);
+        break;
     default:
-        break; /* there are no nested ones here */
+        break;
     }
 }
 
-static void *convert(const ProtobufCMessage *m)
+static void txn_fill(void *result, struct pawl_txn_result *to,
+                     const Etcdserverpb__TxnResponse *from)
 {
-    const Etcdserverpb__TxnResponse *from =
-        (const Etcdserverpb__TxnResponse *)m;
-    struct pawl_txn_result *to = result_new(sizeof(*to));
     struct pawl_txn_response *responses =
-        result_alloc(to, from->n_responses + 1, sizeof(*responses));
+        result_alloc(result, from->n_responses + 1, sizeof(*responses));
 
     to->header = header_from(from->header);
     to->succeeded = from->succeeded;
     to->responses = responses;
     to->n_responses = from->n_responses;
     for (size_t i = 0; i < from->n_responses; i++) {
-        convert_response(to, &responses[i], from->responses[i]);
+        convert_response(result, &responses[i], from->responses[i]);
     }
+}
+
+static void *convert(const ProtobufCMessage *m)
+{
+    struct pawl_txn_result *to = result_new(sizeof(*to));
+
+    txn_fill(to, to, (const Etcdserverpb__TxnResponse *)m);
     return to;
 }
 
@@ -239,7 +282,7 @@ enum pawl_status pawl_txn_commit(struct pawl *p, const struct pawl_txn *t,
                                  const struct pawl_fence *fence,
                                  struct pawl_txn_result **result)
 {
-    Etcdserverpb__TxnRequest m = ETCDSERVERPB__TXN_REQUEST__INIT;
+    Etcdserverpb__TxnRequest m = txn_message(t);
     struct request r = {
         .path = "/etcdserverpb.KV/Txn",
         .message = &m.base,
@@ -256,11 +299,5 @@ enum pawl_status pawl_txn_commit(struct pawl *p, const struct pawl_txn *t,
     if (t->error != NULL) {
         return pawl_fail(p, PAWL_INVALID, "%s", t->error);
     }
-    m.compare = t->compares;
-    m.n_compare = t->n_compares;
-    m.success = t->success.ops;
-    m.n_success = t->success.n;
-    m.failure = t->failure.ops;
-    m.n_failure = t->failure.n;
     return write_run(p, &r, fence, "/pawl.v1.KV/Txn", result);
 }

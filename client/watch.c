@@ -55,11 +55,15 @@ struct pawl_watch {
     struct event *stop_event, *timer;
     bool due; /* the timer */
     int stop_fd;
+    struct event *progress_event;
+    int progress_fd;     /* an eventfd: pawl_watch_request_progress() */
+    bool wants_progress; /* such a request has no response yet */
+    bool is_created;     /* on this stream */
 
     pthread_mutex_t mutex;
     pthread_cond_t changed; /* the queue, or ended */
     struct batch_list batches;
-    size_t n_events; /* in it */
+    size_t n_events; /* in it, and 1 for each batch: it may have none */
     int ready_fd;    /* an eventfd: 1 while next() has something */
     bool stopping;
     bool ended;
@@ -106,7 +110,7 @@ static void enqueue(struct pawl_watch *w, struct pawl_watch_result *result)
         set_readable(w->ready_fd);
     }
     STAILQ_INSERT_TAIL(&w->batches, b, link);
-    w->n_events += result->n_events;
+    w->n_events += result->n_events + 1;
     pthread_cond_broadcast(&w->changed);
     pthread_mutex_unlock(&w->mutex);
 }
@@ -177,6 +181,20 @@ static bool may_log_in_again(struct pawl_watch *w, const char *error)
     return true;
 }
 
+static void send_progress_request(struct pawl_watch *w)
+{
+    Etcdserverpb__WatchRequest m = ETCDSERVERPB__WATCH_REQUEST__INIT;
+    Etcdserverpb__WatchProgressRequest rq =
+        ETCDSERVERPB__WATCH_PROGRESS_REQUEST__INIT;
+
+    if (w->wants_progress && w->is_created) {
+        m.request_union_case =
+            ETCDSERVERPB__WATCH_REQUEST__REQUEST_UNION_PROGRESS_REQUEST;
+        m.progress_request = &rq;
+        rpc_call_send(w->rpc, &m.base);
+    }
+}
+
 static void on_message(struct rpc_call *rpc, const ProtobufCMessage *message)
 {
     struct pawl_watch *w = rpc_call_context(rpc);
@@ -191,15 +209,20 @@ static void on_message(struct rpc_call *rpc, const ProtobufCMessage *message)
         end_as_canceled(w, m);
         rpc_call_cancel(rpc);
     } else if (m->created) {
-        w->created_once = true;
+        w->created_once = w->is_created = true;
         w->has_new_token = false;
         w->next = w->next > 0 ? w->next : revision + 1;
         set_error(w, "");
+        send_progress_request(w);
     } else if (m->n_events > 0) {
         w->next = m->events[m->n_events - 1]->kv->mod_revision + 1;
         enqueue(w, result_from(m));
-    } else if (revision >= w->next) { /* all up to there was received */
+    } else if (revision >= w->next - 1) { /* all up to there was received */
         w->next = revision + 1;
+        if (w->options.progress || w->wants_progress) {
+            w->wants_progress = false;
+            enqueue(w, result_from(m));
+        }
     }
 }
 
@@ -214,6 +237,7 @@ static void on_close(struct rpc_call *rpc, enum grpc_code code,
     w->outcome.text = w->outcome_text;
     w->outcome.maybe_processed = maybe_processed;
     w->rpc = NULL;
+    w->is_created = false;
 }
 
 /* ---- the thread ---------------------------------------------------------- */
@@ -232,6 +256,16 @@ static void on_stop(evutil_socket_t fd, short what, void *context)
     (void)what;
     set_unreadable(fd);
     w->p->interrupted = true;
+}
+
+static void on_progress_wanted(evutil_socket_t fd, short what, void *context)
+{
+    struct pawl_watch *w = context;
+
+    (void)what;
+    set_unreadable(fd);
+    w->wants_progress = true;
+    send_progress_request(w);
 }
 
 static void turn(struct pawl_watch *w)
@@ -405,7 +439,8 @@ static struct pawl_watch *watch_new(const struct pawl *p,
     failures_init(&w->failures, w->p->endpoints.n);
     w->stop_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
     w->ready_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
-    ASSERT(w->stop_fd >= 0 && w->ready_fd >= 0);
+    w->progress_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
+    ASSERT(w->stop_fd >= 0 && w->progress_fd >= 0 && w->ready_fd >= 0);
     STAILQ_INIT(&w->batches);
     pthread_mutex_init(&w->mutex, NULL);
     pthread_condattr_init(&monotonic);
@@ -416,6 +451,9 @@ static struct pawl_watch *watch_new(const struct pawl *p,
     w->stop_event =
         event_new(w->p->base, w->stop_fd, EV_READ | EV_PERSIST, on_stop, w);
     event_add(w->stop_event, NULL);
+    w->progress_event = event_new(w->p->base, w->progress_fd,
+                                  EV_READ | EV_PERSIST, on_progress_wanted, w);
+    event_add(w->progress_event, NULL);
     return w;
 }
 
@@ -470,7 +508,7 @@ static struct pawl_watch_result *dequeue(struct pawl_watch *w)
     struct pawl_watch_result *result = b->result;
 
     STAILQ_REMOVE_HEAD(&w->batches, link);
-    w->n_events -= result->n_events;
+    w->n_events -= result->n_events + 1;
     free(b);
     if (STAILQ_EMPTY(&w->batches) && !w->ended) {
         set_unreadable(w->ready_fd);
@@ -498,6 +536,11 @@ enum pawl_status pawl_watch_next(struct pawl_watch *w, int64_t wait_ms,
     return status;
 }
 
+void pawl_watch_request_progress(struct pawl_watch *w)
+{
+    set_readable(w->progress_fd);
+}
+
 void pawl_watch_error(struct pawl_watch *w, char *text, size_t text_bytes)
 {
     pthread_mutex_lock(&w->mutex);
@@ -520,9 +563,11 @@ void pawl_watch_stop(struct pawl_watch *w)
         pawl_free(dequeue(w));
     }
     event_free(w->stop_event);
+    event_free(w->progress_event);
     event_free(w->timer);
     pawl_close(w->p);
     close(w->stop_fd);
+    close(w->progress_fd);
     close(w->ready_fd);
     failures_release(&w->failures);
     buffer_release(&w->keys);

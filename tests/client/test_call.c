@@ -259,6 +259,20 @@ START_TEST(wrong_transaction_is_refused_when_it_is_committed)
 }
 END_TEST
 
+START_TEST(transaction_with_a_nested_write_is_not_repeated)
+{
+    struct pawl_txn *t = pawl_txn_new(), *nested = pawl_txn_new();
+
+    pawl_txn_put(nested, pawl_text("a"), pawl_text("1"), NULL);
+    pawl_txn_nest(t, nested);
+    fake_respond_with(&one, FAKE_TXN, FAKE_DROP, GRPC_OK, NULL);
+    fake_respond_with(&one, FAKE_TXN, FAKE_FAIL, GRPC_NOT_FOUND, "repeated");
+    ck_assert_int_eq(pawl_txn_commit(p, t, NULL, NULL), PAWL_MAYBE_APPLIED);
+    pawl_txn_free(nested);
+    pawl_txn_free(t);
+}
+END_TEST
+
 START_TEST(transaction_is_repeated_only_if_it_reads)
 {
     struct pawl_txn *t = pawl_txn_new();
@@ -607,6 +621,7 @@ int main(void)
     tcase_add_test(t, guarded_write_never_reaches_a_server_without_fences);
     tcase_add_test(t, transaction_is_built_step_by_step);
     tcase_add_test(t, wrong_transaction_is_refused_when_it_is_committed);
+    tcase_add_test(t, transaction_with_a_nested_write_is_not_repeated);
     tcase_add_test(t, transaction_is_repeated_only_if_it_reads);
     tcase_add_test(t, error_text_is_that_of_the_server);
     tcase_add_test(t, result_is_null_after_a_failure);
