@@ -63,9 +63,14 @@ struct ctl_options {
     bool prefix, from_key, count_only, keys_only, print_value_only, prev_kv;
     bool ignore_value, ignore_lease, serializable;
     int64_t limit, revision;
+    int64_t min_mod_revision, max_mod_revision;
+    int64_t min_create_revision, max_create_revision;
+    bool stream;
     enum pawl_order order;
     enum pawl_sort_by sort_by;
     int64_t lease;
+    /* watch */
+    bool no_puts, no_deletes, progress_notify;
     /* guarded writes */
     bool fenced;
     const char *fence_key; /* NULL: not given */
@@ -124,6 +129,14 @@ enum ctl_flag {
     FLAG_REV,
     FLAG_ORDER,
     FLAG_SORT_BY,
+    FLAG_MIN_MOD_REV,
+    FLAG_MAX_MOD_REV,
+    FLAG_MIN_CREATE_REV,
+    FLAG_MAX_CREATE_REV,
+    FLAG_STREAM,
+    FLAG_NO_PUTS,
+    FLAG_NO_DELETES,
+    FLAG_PROGRESS_NOTIFY,
     FLAG_LEASE,
     FLAG_FENCED,
     FLAG_FENCE_KEY,
@@ -252,6 +265,8 @@ bool ctl_range_end(struct ctl *ctl, const struct ctl_verb *v, int n,
 bool ctl_fence_of(struct ctl *ctl, const struct ctl_verb *v,
                   struct pawl_fence *fence, const struct pawl_fence **use);
 int ctl_run_txn(struct ctl *ctl, int n, char **arguments); /* txn.c */
+/* Adds the three lists in that file to t. False: an error was printed. */
+bool ctl_read_txn(struct ctl *ctl, FILE *in, struct pawl_txn *t);
 
 /* ---- auth.c -------------------------------------------------------------- */
 

@@ -239,6 +239,8 @@ void ctl_json_delete(FILE *out, const struct pawl_delete_result *r)
     print(out, delete_object(r));
 }
 
+static json *txn_object(const struct pawl_txn_result *r);
+
 /* {"Response":{"ResponsePut":{...}}} */
 static json *response_object(const struct pawl_txn_response *r)
 {
@@ -250,12 +252,14 @@ static json *response_object(const struct pawl_txn_response *r)
         add(response, "ResponsePut", put_object(r->put));
     } else if (r->deleted != NULL) {
         add(response, "ResponseDeleteRange", delete_object(r->deleted));
+    } else if (r->nested != NULL) {
+        add(response, "ResponseTxn", txn_object(r->nested));
     }
     add(o, "Response", response);
     return o;
 }
 
-void ctl_json_txn(FILE *out, const struct pawl_txn_result *r)
+static json *txn_object(const struct pawl_txn_result *r)
 {
     json *o = with_header(&r->header);
     json *responses = r->n_responses > 0 ? array() : NULL;
@@ -267,7 +271,12 @@ void ctl_json_txn(FILE *out, const struct pawl_txn_result *r)
     if (responses != NULL) {
         add(o, "responses", responses);
     }
-    print(out, o);
+    return o;
+}
+
+void ctl_json_txn(FILE *out, const struct pawl_txn_result *r)
+{
+    print(out, txn_object(r));
 }
 
 /* Leases have the header's fields beside their own. */

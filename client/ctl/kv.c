@@ -211,6 +211,10 @@ bool ctl_get_options(struct ctl *ctl, const struct ctl_verb *v, int n,
         .revision = o->revision,
         .order = o->order,
         .sort_by = o->sort_by,
+        .min_mod_revision = o->min_mod_revision,
+        .max_mod_revision = o->max_mod_revision,
+        .min_create_revision = o->min_create_revision,
+        .max_create_revision = o->max_create_revision,
     };
     if (!ctl_range_end(ctl, v, n, arguments, &out->end)) {
         return false;
@@ -225,6 +229,26 @@ bool ctl_get_options(struct ctl *ctl, const struct ctl_verb *v, int n,
     return true;
 }
 
+static bool print_piece(void *context, const struct pawl_get_result *piece)
+{
+    struct ctl *ctl = context;
+
+    ctl_print_get(ctl->out, &ctl->options, piece);
+    return !ferror(ctl->out);
+}
+
+static int get_stream(struct ctl *ctl, struct pawl_bytes key,
+                      const struct pawl_get_options *options)
+{
+    enum pawl_status st =
+        pawl_get_stream(ctl->pawl, key, options, print_piece, ctl);
+
+    if (st != PAWL_OK) {
+        return ctl_fail(ctl, st);
+    }
+    return ferror(ctl->out) ? CTL_FAILED : CTL_OK;
+}
+
 static int run_get(struct ctl *ctl, int n, char **arguments)
 {
     struct pawl_get_options options;
@@ -237,6 +261,9 @@ static int run_get(struct ctl *ctl, int n, char **arguments)
     }
     if (!ctl_open(ctl, &code)) {
         return code;
+    }
+    if (ctl->options.stream) {
+        return get_stream(ctl, pawl_text(arguments[0]), &options);
     }
     st = pawl_get(ctl->pawl, pawl_text(arguments[0]), &options, &r);
     if (st != PAWL_OK) {
@@ -291,17 +318,14 @@ static int run_del(struct ctl *ctl, int n, char **arguments)
 static const int put_flags[] = {
     FLAG_LEASE,     FLAG_PREV_KV,     FLAG_IGNORE_VALUE, FLAG_IGNORE_LEASE,
     FLAG_FENCE_KEY, FLAG_FENCE_TOKEN, FLAG_FENCED,       0};
-static const int get_flags[] = {FLAG_PREFIX,
-                                FLAG_FROM_KEY,
-                                FLAG_LIMIT,
-                                FLAG_COUNT_ONLY,
-                                FLAG_KEYS_ONLY,
-                                FLAG_PRINT_VALUE_ONLY,
-                                FLAG_CONSISTENCY,
-                                FLAG_REV,
-                                FLAG_ORDER,
-                                FLAG_SORT_BY,
-                                0};
+static const int get_flags[] = {FLAG_PREFIX,         FLAG_FROM_KEY,
+                                FLAG_LIMIT,          FLAG_COUNT_ONLY,
+                                FLAG_KEYS_ONLY,      FLAG_PRINT_VALUE_ONLY,
+                                FLAG_CONSISTENCY,    FLAG_REV,
+                                FLAG_ORDER,          FLAG_SORT_BY,
+                                FLAG_MIN_MOD_REV,    FLAG_MAX_MOD_REV,
+                                FLAG_MIN_CREATE_REV, FLAG_MAX_CREATE_REV,
+                                FLAG_STREAM,         0};
 static const int del_flags[] = {FLAG_PREFIX,
                                 FLAG_FROM_KEY,
                                 FLAG_PREV_KV,
@@ -321,7 +345,10 @@ const struct ctl_verb ctl_kv_verbs[] = {
      put_flags, run_put},
     {"get", NULL, "KEY [END]", "print keys and values",
      "With END, all keys from KEY up to, but not including, END. If there is\n"
-     "no such key, nothing is printed and the exit code is 0.\n",
+     "no such key, nothing is printed and the exit code is 0.\n\n"
+     "A response has at most 256 MiB. --stream reads any number of keys, all\n"
+     "of one revision, without a time limit. It excludes other orders and the\n"
+     "--min and --max flags. Each piece is one line of JSON, or one table.\n",
      get_flags, run_get},
     {"del", NULL, "KEY [END]", "delete keys and print their number",
      "With END, all keys from KEY up to, but not including, END.\n", del_flags,
@@ -338,7 +365,8 @@ const struct ctl_verb ctl_kv_verbs[] = {
      "\n"
      "    get colour\n"
      "\n"
-     "Commands take the flags that they have on the command line.\n",
+     "Commands take the flags that they have on the command line. The command\n"
+     "txn begins a nested transaction: its three lists follow.\n",
      txn_flags, ctl_run_txn},
     {0},
 };

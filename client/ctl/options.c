@@ -56,6 +56,19 @@ static const struct flag {
     {FLAG_ORDER, 0, "order", "ORDER", "ascend or descend (ascend)"},
     {FLAG_SORT_BY, 0, "sort-by", "WHAT",
      "key, version, create, modify or value (key)"},
+    {FLAG_MIN_MOD_REV, 0, "min-mod-rev", "N",
+     "only keys last changed at revision N or later"},
+    {FLAG_MAX_MOD_REV, 0, "max-mod-rev", "N",
+     "only keys last changed at revision N or earlier"},
+    {FLAG_MIN_CREATE_REV, 0, "min-create-rev", "N",
+     "only keys created at revision N or later"},
+    {FLAG_MAX_CREATE_REV, 0, "max-create-rev", "N",
+     "only keys created at revision N or earlier"},
+    {FLAG_STREAM, 0, "stream", NULL, "read in pieces: for a range of any size"},
+    {FLAG_NO_PUTS, 0, "no-puts", NULL, "leave puts out"},
+    {FLAG_NO_DELETES, 0, "no-deletes", NULL, "leave deletes out"},
+    {FLAG_PROGRESS_NOTIFY, 0, "progress-notify", NULL,
+     "also print the revision while nothing changes"},
     {FLAG_LEASE, 0, "lease", "ID", "lease to attach the key to, in hex"},
     {FLAG_FENCE_KEY, 0, "fence-key", "KEY",
      "write only while this lock is held: its key ..."},
@@ -326,6 +339,11 @@ static bool parse_timeout(const char *text, uint64_t *ms)
 
 #define DAYS_MAX 36500 /* a century: some clients cannot read later dates */
 
+static const char *set_revision(int64_t *revision, const char *text)
+{
+    return ctl_parse_int(text, 0, INT64_MAX, revision) ? NULL : "a revision";
+}
+
 /* NULL or what was expected. */
 static const char *set_value(struct ctl_options *o, int flag, const char *text)
 {
@@ -371,8 +389,15 @@ static const char *set_value(struct ctl_options *o, int flag, const char *text)
     case FLAG_LIMIT:
         return ctl_parse_int(text, 0, INT64_MAX, &o->limit) ? NULL : "a number";
     case FLAG_REV:
-        return ctl_parse_int(text, 0, INT64_MAX, &o->revision) ? NULL
-                                                               : "a revision";
+        return set_revision(&o->revision, text);
+    case FLAG_MIN_MOD_REV:
+        return set_revision(&o->min_mod_revision, text);
+    case FLAG_MAX_MOD_REV:
+        return set_revision(&o->max_mod_revision, text);
+    case FLAG_MIN_CREATE_REV:
+        return set_revision(&o->min_create_revision, text);
+    case FLAG_MAX_CREATE_REV:
+        return set_revision(&o->max_create_revision, text);
     case FLAG_ORDER:
         if (!parse_word(text, orders, &word)) {
             return "ascend or descend";
@@ -455,6 +480,14 @@ static bool *switch_of(struct ctl_options *o, int flag)
         return &o->ignore_value;
     case FLAG_IGNORE_LEASE:
         return &o->ignore_lease;
+    case FLAG_STREAM:
+        return &o->stream;
+    case FLAG_NO_PUTS:
+        return &o->no_puts;
+    case FLAG_NO_DELETES:
+        return &o->no_deletes;
+    case FLAG_PROGRESS_NOTIFY:
+        return &o->progress_notify;
     case FLAG_FENCED:
         return &o->fenced;
     case FLAG_TRY:

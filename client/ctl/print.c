@@ -222,6 +222,9 @@ void ctl_print_events(FILE *out, const struct ctl_options *o,
         ctl_json_events(out, r);
         return;
     }
+    if (r->n_events == 0) {
+        fprintf(out, "progress notify: %" PRId64 "\n", r->header.revision);
+    }
     for (size_t i = 0; i < r->n_events; i++) {
         const struct pawl_event *e = &r->events[i];
 
@@ -283,6 +286,8 @@ void ctl_print_txn(FILE *out, const struct ctl_options *o,
             ctl_print_put(out, o, one->put);
         } else if (one->deleted != NULL) {
             ctl_print_delete(out, o, one->deleted);
+        } else if (one->nested != NULL) {
+            ctl_print_txn(out, o, one->nested);
         }
     }
 }

@@ -232,7 +232,8 @@ static bool add_command(struct ctl *ctl, struct pawl_txn *t, char *text)
     }
     v = ctl_find_verb(words[0], NULL);
     if (v < &ctl_kv_verbs[0] || v > &ctl_kv_verbs[2]) {
-        fprintf(ctl->err, "pawlctl: txn: %s: expected get, put or del\n",
+        fprintf(ctl->err,
+                "pawlctl: txn: %s: expected get, put, del, or txn alone\n",
                 words[0]);
         return false;
     }
@@ -246,6 +247,10 @@ static bool add_command(struct ctl *ctl, struct pawl_txn *t, char *text)
                           "pawlctl txn --fenced\n");
         return false;
     }
+    if (line.options.stream) {
+        fprintf(ctl->err, "pawlctl: txn: a transaction excludes --stream\n");
+        return false;
+    }
     return add_operation(&line, t, v, n - rest, words + rest);
 }
 
@@ -253,15 +258,39 @@ static bool add_command(struct ctl *ctl, struct pawl_txn *t, char *text)
 
 enum part { COMPARISONS, SUCCESS, FAILURE, N_PARTS };
 
+#define DEPTH_MAX 16 /* of nested transactions: they are read by recursion */
+
+static bool read_txn(struct ctl *ctl, FILE *in, struct pawl_txn *t, int depth);
+
+static bool add_nested(struct ctl *ctl, FILE *in, struct pawl_txn *t, int depth)
+{
+    struct pawl_txn *nested;
+    bool ok;
+
+    if (depth > DEPTH_MAX) {
+        fprintf(ctl->err, "pawlctl: txn: more than %d levels of nesting\n",
+                DEPTH_MAX);
+        return false;
+    }
+    nested = pawl_txn_new();
+    ok = read_txn(ctl, in, nested, depth);
+    if (ok) {
+        pawl_txn_nest(t, nested);
+    }
+    pawl_txn_free(nested);
+    return ok;
+}
+
 /* Lines up to an empty one. False: an error was printed. */
-static bool read_part(struct ctl *ctl, struct pawl_txn *t, enum part part)
+static bool read_part(struct ctl *ctl, FILE *in, struct pawl_txn *t,
+                      enum part part, int depth)
 {
     char *line = NULL;
     size_t capacity = 0;
     bool ok = true, ended = false;
 
     while (ok && !ended) {
-        ssize_t size = getline(&line, &capacity, stdin);
+        ssize_t size = getline(&line, &capacity, in);
         const char *error = NULL;
 
         if (size < 0) {
@@ -277,6 +306,8 @@ static bool read_part(struct ctl *ctl, struct pawl_txn *t, enum part part)
         ended = size == 0;
         if (!ended && part == COMPARISONS) {
             error = add_comparison(t, line);
+        } else if (strcmp(line + strspn(line, " \t"), "txn") == 0) {
+            ok = add_nested(ctl, in, t, depth + 1);
         } else if (!ended) {
             ok = add_command(ctl, t, line);
         }
@@ -289,24 +320,29 @@ static bool read_part(struct ctl *ctl, struct pawl_txn *t, enum part part)
     return ok;
 }
 
-static bool read_txn(struct ctl *ctl, struct pawl_txn *t)
+static bool read_txn(struct ctl *ctl, FILE *in, struct pawl_txn *t, int depth)
 {
     static const char *const prompts[N_PARTS] = {
         "compares:", "success requests (get, put, del):",
         "failure requests (get, put, del):"};
 
     for (int part = 0; part < N_PARTS; part++) {
-        if (ctl->options.interactive || isatty(STDIN_FILENO)) {
+        if (ctl->options.interactive || isatty(fileno(in))) {
             fprintf(ctl->err, "%s\n", prompts[part]);
         }
         if (part == FAILURE) {
             pawl_txn_else(t);
         }
-        if (!read_part(ctl, t, (enum part)part)) {
+        if (!read_part(ctl, in, t, (enum part)part, depth)) {
             return false;
         }
     }
     return true;
+}
+
+bool ctl_read_txn(struct ctl *ctl, FILE *in, struct pawl_txn *t)
+{
+    return read_txn(ctl, in, t, 0);
 }
 
 static int commit(struct ctl *ctl, const struct pawl_txn *t,
@@ -346,7 +382,7 @@ int ctl_run_txn(struct ctl *ctl, int n, char **arguments)
         return CTL_USAGE;
     }
     t = pawl_txn_new();
-    if (read_txn(ctl, t)) {
+    if (ctl_read_txn(ctl, stdin, t)) {
         code = commit(ctl, t, use);
     }
     pawl_txn_free(t);

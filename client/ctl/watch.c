@@ -216,7 +216,7 @@ static int follow(struct ctl *ctl, struct pawl_watch *w, char **command)
         if (status != PAWL_OK) {
             return fail(ctl, w, status);
         }
-        if (command[0] != NULL) {
+        if (command[0] != NULL && r->n_events > 0) {
             code = run_commands(ctl, r, command);
         } else {
             ctl_print_events(ctl->out, &ctl->options, r);
@@ -236,6 +236,9 @@ static int run_watch(struct ctl *ctl, int n, char **arguments)
         .from_key = o->from_key,
         .revision = o->revision,
         .prev_kv = o->prev_kv,
+        .no_puts = o->no_puts,
+        .no_deletes = o->no_deletes,
+        .progress = o->progress_notify,
     };
     int n_keys = n - o->n_command;
     struct pawl_watch *w;
@@ -258,8 +261,9 @@ static int run_watch(struct ctl *ctl, int n, char **arguments)
     return code;
 }
 
-static const int watch_flags[] = {FLAG_PREFIX, FLAG_FROM_KEY, FLAG_REV,
-                                  FLAG_PREV_KV, 0};
+static const int watch_flags[] = {
+    FLAG_PREFIX,     FLAG_FROM_KEY,        FLAG_REV, FLAG_PREV_KV, FLAG_NO_PUTS,
+    FLAG_NO_DELETES, FLAG_PROGRESS_NOTIFY, 0};
 
 const struct ctl_verb ctl_watch_verbs[] = {
     {"watch", NULL, "KEY [END] [-- COMMAND ...]", "print the changes of keys",

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# test_pawlctl.sh - pawlctl with a cluster of three members: ranges of a watch,
-# --cluster, move-leader, and the environment that `member add` prints. The man
-# pages have every flag and command.
+# test_pawlctl.sh - pawlctl with a cluster of three members: options of get and
+# watch, transactions, maintenance, limits, and the environment that `member add`
+# prints. The man pages have every flag and command.
 #
 # B says where pawld was built (build/release).
 set -u
@@ -49,6 +49,7 @@ check "pawlctl.1 has each command" page_has_all client/pawlctl.1 \
     < <(pawlctl --help | sed '/^flags/,$d' | grep -oE '^  [a-z-]+( [a-z-]+)*')
 
 # ---- a cluster ----------------------------------------------------------------
+export ETCD_WATCH_PROGRESS_NOTIFY_INTERVAL=100ms ETCD_QUOTA_BACKEND_BYTES=3000000
 cluster_start "$dir" pawld n1 n2 n3
 PAWLCTL_ENDPOINTS=$(cat "$dir/endpoints")
 export PAWLCTL_ENDPOINTS
@@ -87,6 +88,40 @@ check "a message has size and limit" grep -q 'PAWL_VALUE .*131061.*131060' "$dir
 printf 'a\0b' >"$dir/value"
 check "a value with a zero byte is on standard input only" command_gets 0
 
+# ---- ranges, filters, transactions --------------------------------------------
+first=$(($(revision) + 1))
+for key in r/1 r/2 r/3 r/1; do
+    ctl put $key x >/dev/null
+done
+for row in "min-mod r/1 r/2 r/3" "max-mod r/2" "min-create r/2 r/3" "max-create r/1 r/2"; do
+    flag=--${row%% *}-rev
+    check "get $flag" prints "${row#* }" ctl get r/ --prefix --keys-only "$flag" $((first + 1))
+done
+check "get --min-mod-rev leaves older changes out" \
+    prints r/1 ctl get r/ --prefix --keys-only --min-mod-rev $((first + 3))
+check "get --stream" prints "r/1 x r/2 x" ctl get r/ --prefix --stream --limit 2
+check "get --stream has one order" \
+    grep -q RangeStream <(ctl get r/ --prefix --stream --order descend 2>&1)
+
+first_change() { # FLAG...
+    # shellcheck disable=SC2016 # for the other shell
+    ! ctl watch r/ --prefix "$@" -- sh -c 'echo "$PAWL_EVENT $PAWL_KEY"; false'
+}
+ctl del r/2 >/dev/null
+ctl put r/4 x >/dev/null
+check "watch --no-puts" prints "delete r/2" first_change --no-puts --rev $first
+check "watch --no-deletes" prints "put r/4" first_change --no-deletes --rev $((first + 4))
+check "watch --progress-notify" \
+    grep -qx "progress notify: $(revision)" <(ctl watch idle --progress-notify 2>&1)
+
+printf '%s\n' '' txn 'ver("r/2") > "0"' '' '' 'get r/3' '' 'put t 1' '' '' >"$dir/txn"
+check "a nested transaction" prints "SUCCESS FAILURE r/3 x OK" ctl txn <"$dir/txn"
+check "a nested transaction in JSON" \
+    grep -q 'ResponseTxn.*ResponseRange.*ResponsePut' <(ctl txn -w json <"$dir/txn")
+check "txn -i prompts for each list" test "compares: success failure SUCCESS" = \
+    "$(printf '\n\n\n' | ctl txn -i 2>&1 | cut -d' ' -f1 | xargs)"
+
+# ---- the members --------------------------------------------------------------
 check "--cluster asks all members" \
     test "$(pawlctl --endpoints "${PAWLCTL_ENDPOINTS%%,*}" endpoint status \
         --cluster | wc -l)" -eq 3
@@ -132,3 +167,25 @@ member_restart "$dir" n4
 until_true pawlctl --endpoints "127.0.0.1:${ports[1]}" get a >>"$dir/start.log" 2>&1
 check "the log names a client that has reached the limit of streams" until_true \
     grep -q 'client 127.* limit of 1 .* --max-concurrent-streams' "$dir/n4.log"
+
+has_alarm() {
+    ctl alarm list | grep -q '^memberID:[0-9]* alarm:NOSPACE'
+}
+fill() {
+    printf '%0500000d' 1 | ctl put large >>"$dir/fill.log" 2>&1
+    has_alarm
+}
+is_small_after_defrag() {
+    ctl defrag >"$dir/defrag.log" &&
+        [ "$(ctl endpoint status | grep -c ' kB, ')" -eq 3 ]
+}
+check "there is no alarm at first" prints "" ctl alarm list
+check "alarm list shows an exceeded quota" until_true fill
+check "alarm disarm succeeds" ctl alarm disarm
+until_true ctl del large >>"$dir/fill.log"
+last=$(revision)
+check "compaction" prints "compacted revision $last" ctl compaction "$last" --physical
+check "older revisions are compacted" grep -q compacted <(ctl get a --rev $((last - 1)) 2>&1)
+check "defrag returns the free space" until_true is_small_after_defrag
+check "defrag names each endpoint" test "$(grep -c ^Finished "$dir/defrag.log")" -eq 3
+check "the alarm ends" until_true eval '! has_alarm'

@@ -131,7 +131,7 @@ static const struct {
     {"mod(\"a\") = \"x\"\n\n\n\n", "the value is no number"},
     {"mod(\"a\") =\n\n\n\n", "one value, in double quotes"},
     {"mod(\"a\") = \"1\" 2\n\n\n\n", "one value, in double quotes"},
-    {"\nlock a\n\n\n", "expected get, put or del"},
+    {"\nlock a\n\n\n", "expected get, put, del, or txn"},
     {"\nput a\n\n\n", "expected a key and a value"},
     {"\nput a \"b\n\n\n", "a quoted word does not end"},
     {"\nput a \"\\q\"\n\n\n", "a quoted word does not end, or"},
