@@ -1,9 +1,10 @@
 /*
  * test_large_work.c - one client reads, watches and deletes very many keys;
- * another one continues to write. Prints how long each of its puts took, and
- * how much memory the server used:
+ * another one continues to write, and there is no election. Prints how long
+ * each of its puts took, and how much memory the leader used. For more:
  *
- *     KEYS=300000 VALUE_BYTES=10000 build/release/tests/e2e/test_large_work
+ *     KEYS=300000 VALUE_BYTES=256 REVISIONS=500000 \
+ *         build/release/tests/e2e/test_large_work
  */
 #include <pthread.h>
 #include <stdatomic.h>
@@ -19,9 +20,30 @@
 #define BATCH_KEYS 100
 #define BATCH_BYTES 1000000
 #define STREAM_MEMORY_MIB 100
+#define LISTERS 40
+#define WATCHERS 10000
+#define PUTS_AT_A_TIME 500
 
 static size_t n_keys, value_bytes;
 static struct cluster *cluster;
+static size_t leader;            /* all clients use it */
+static uint64_t term, waited_ms; /* before the present work */
+
+static void begin_work(void)
+{
+    waited_ms = cluster_waited_ms(cluster);
+    term = cluster_term(cluster);
+    leader = cluster_leader(cluster);
+}
+
+/* On a busy machine, a request can fail because the leader lost its quorum. */
+static void assert_ok(enum grpc_code code, const char *text)
+{
+    if (code == GRPC_UNAVAILABLE && cluster_size(cluster) > 1) {
+        cluster_excuse(cluster, waited_ms);
+    }
+    ck_assert_msg(code == GRPC_OK, "%s", text);
+}
 
 /* ---- the other client ---------------------------------------------------- */
 
@@ -30,13 +52,14 @@ struct other {
     atomic_bool stop;
     atomic_size_t n;
     uint32_t *us; /* of each put */
+    enum grpc_code code;
     char error[256];
 };
 
 static void *write_on(void *context)
 {
     struct other *o = context;
-    struct client *c = client_new(cluster_address(cluster, 0));
+    struct client *c = client_new(cluster_address(cluster, leader));
 
     client_set_timeout(c, PATIENCE_MS);
     while (!atomic_load(&o->stop) && o->n < PUTS_MAX && o->error[0] == '\0') {
@@ -44,6 +67,7 @@ static void *write_on(void *context)
         struct answer a = client_put(c, "other", "x", 0, NULL);
 
         if (a.code != GRPC_OK) {
+            o->code = a.code;
             snprintf(o->error, sizeof(o->error), "%s", a.text);
         }
         answer_release(&a);
@@ -70,7 +94,7 @@ static void other_stop(struct other *o)
 {
     atomic_store(&o->stop, true);
     ck_assert_int_eq(pthread_join(o->thread, NULL), 0);
-    ck_assert_msg(o->error[0] == '\0', "%s", o->error);
+    assert_ok(o->code, o->error);
     qsort(o->us, o->n, sizeof(o->us[0]), compare_us);
 }
 
@@ -81,7 +105,8 @@ struct work {
     const ProtobufCMessageDescriptor *response;
     size_t (*count)(const ProtobufCMessage *m); /* pairs or events */
     size_t n, n_wanted; /* it is complete with so many, or when the call ends */
-    bool closed;
+    size_t n_clients; /* each sends the request on its own connection; 0: one */
+    size_t closed;    /* calls */
     enum grpc_code code;
     char text[256];
 };
@@ -99,9 +124,11 @@ static void on_close(struct rpc_call *c, enum grpc_code code, const char *text,
     struct work *w = rpc_call_context(c);
 
     (void)maybe_processed;
-    w->closed = true;
-    w->code = code;
-    snprintf(w->text, sizeof(w->text), "%s", text != NULL ? text : "");
+    w->closed++;
+    if (code != GRPC_OK) {
+        w->code = code;
+        snprintf(w->text, sizeof(w->text), "%s", text != NULL ? text : "");
+    }
 }
 
 static const struct rpc_call_events events = {on_message, on_close};
@@ -113,16 +140,21 @@ struct connection {
     struct rpc_channel *channel;
 };
 
-static void connection_open(struct connection *c)
+static struct rpc_channel *channel_new(struct rpc_loop *loop)
 {
-    struct rpc_channel_config config = {.connect_timeout_ms = 5000};
+    struct rpc_channel_config config = {.connect_timeout_ms = PATIENCE_MS};
 
-    config.address = cluster_address(cluster, 0);
+    config.address = cluster_address(cluster, leader);
     rpc_limits_defaults(&config.limits);
     config.limits.message_bytes_max = (size_t)1 << 30;
+    return rpc_channel_new(loop, &config);
+}
+
+static void connection_open(struct connection *c)
+{
     c->base = event_base_new();
     c->loop = rpc_loop_new(c->base);
-    c->channel = rpc_channel_new(c->loop, &config);
+    c->channel = channel_new(c->loop);
 }
 
 static void connection_close(struct connection *c)
@@ -138,20 +170,20 @@ static void connection_round(struct connection *c)
     event_base_loop(c->base, EVLOOP_ONCE);
 }
 
-static struct rpc_call *work_start(struct connection *c, struct work *w,
+static struct rpc_call *work_start(struct rpc_channel *channel, struct work *w,
                                    const ProtobufCMessage *rq)
 {
-    struct rpc_call *call = rpc_call_start(c->channel, w->path, w->response,
-                                           NULL, 0, 0, &events, w);
+    struct rpc_call *call =
+        rpc_call_start(channel, w->path, w->response, NULL, 0, 0, &events, w);
 
     rpc_call_send(call, rq);
     return call;
 }
 
-/* In MiB: of member 0, the most since the last clear. */
+/* In MiB: of the leader, the most since the last clear. */
 static long peak_memory(bool clear)
 {
-    char *path = mem_printf("/proc/%d/%s", (int)cluster_pid(cluster, 0),
+    char *path = mem_printf("/proc/%d/%s", (int)cluster_pid(cluster, leader),
                             clear ? "clear_refs" : "status");
     FILE *f = fopen(path, clear ? "w" : "r");
     char line[128];
@@ -176,17 +208,26 @@ static long work_run(struct work *w, const ProtobufCMessage *rq)
 {
     struct connection c;
     struct other o;
-    struct rpc_call *call;
-    long before = peak_memory(true), more;
-    uint64_t start_ms = clock_ms();
+    struct rpc_channel *channels[LISTERS];
+    size_t n_clients = w->n_clients > 0 ? w->n_clients : 1;
+    long before, more;
+    uint64_t start_ms;
 
+    begin_work();
+    before = peak_memory(true);
+    start_ms = clock_ms();
     connection_open(&c);
     other_start(&o);
-    call = work_start(&c, w, rq);
-    if (w->n_wanted == 0) {
-        rpc_call_half_close(call);
+    for (size_t i = 0; i < n_clients; i++) {
+        struct rpc_call *call;
+
+        channels[i] = channel_new(c.loop);
+        call = work_start(channels[i], w, rq);
+        if (w->n_wanted == 0) {
+            rpc_call_half_close(call);
+        }
     }
-    while (!w->closed && (w->n_wanted == 0 || w->n < w->n_wanted)) {
+    while (w->closed < n_clients && (w->n_wanted == 0 || w->n < w->n_wanted)) {
         connection_round(&c);
     }
     other_stop(&o);
@@ -198,7 +239,11 @@ static long work_run(struct work *w, const ProtobufCMessage *rq)
            o.n > 0 ? o.us[o.n - 1] / 1e3 : 0);
     fflush(stdout);
     free(o.us);
-    ck_assert_msg(!w->closed || w->code == GRPC_OK, "%s: %s", w->name, w->text);
+    assert_ok(w->code, w->text);
+    cluster_assert_same_term(cluster, term, waited_ms);
+    for (size_t i = 0; i < n_clients; i++) {
+        rpc_channel_free(channels[i]);
+    }
     connection_close(&c);
     return more;
 }
@@ -301,7 +346,7 @@ static void put_batch(struct client *c, size_t first, size_t n)
     rq.n_success = n;
     a = client_call(c, "/etcdserverpb.KV/Txn", &rq.base,
                     &etcdserverpb__txn_response__descriptor);
-    ck_assert_msg(a.code == GRPC_OK, "%s", a.text);
+    assert_ok(a.code, a.text);
     answer_release(&a);
     free(value);
 }
@@ -313,17 +358,20 @@ static size_t number_of(const char *variable, size_t otherwise)
     return text != NULL ? strtoul(text, NULL, 10) : otherwise;
 }
 
-static void setup(void)
+static void start_cluster(size_t n)
+{
+    cluster = cluster_up(&(struct cluster_config){.n = n});
+    begin_work();
+}
+
+static void put_keys(void)
 {
     struct client *c;
     size_t batch;
 
-    n_keys = number_of("KEYS", 20000);
-    value_bytes = number_of("VALUE_BYTES", 1000);
     batch = BATCH_BYTES / (value_bytes + 1) + 1;
     batch = batch < BATCH_KEYS ? batch : BATCH_KEYS;
-    cluster = cluster_up(&(struct cluster_config){.n = 1});
-    c = client_new(cluster_address(cluster, 0));
+    c = client_new(cluster_address(cluster, leader));
     client_set_timeout(c, PATIENCE_MS);
     for (size_t i = 0; i < n_keys; i += batch) {
         put_batch(c, i, n_keys - i < batch ? n_keys - i : batch);
@@ -348,17 +396,20 @@ START_TEST(others_write_during_large_reads_watches_and_deletes)
                          .path = "/etcdserverpb.KV/Range",
                          .response = &etcdserverpb__range_response__descriptor,
                          .count = count_range};
-    struct work deleted = {.name = "DeleteRange with prev_kv",
-                           .path = "/etcdserverpb.KV/DeleteRange",
-                           .response =
-                               &etcdserverpb__delete_range_response__descriptor,
-                           .count = count_deleted};
+    struct work deleted = {
+        .name = fits ? "DeleteRange with prev_kv" : "DeleteRange",
+        .path = "/etcdserverpb.KV/DeleteRange",
+        .response = &etcdserverpb__delete_range_response__descriptor,
+        .count = count_deleted};
     struct work stream = stream_of("RangeStream");
+    struct work listers = whole;
     struct work missed = watch_of("Watch from the start", n_keys);
 
     watch.request_union_case =
         ETCDSERVERPB__WATCH_REQUEST__REQUEST_UNION_CREATE_REQUEST;
     watch.create_request = &create;
+    start_cluster(3);
+    put_keys();
     ck_assert_int_lt(work_run(&stream, &range.base), STREAM_MEMORY_MIB);
     ck_assert_uint_eq(stream.n, n_keys);
     (void)work_run(&missed, &watch.base);
@@ -366,12 +417,20 @@ START_TEST(others_write_during_large_reads_watches_and_deletes)
     if (fits) {
         (void)work_run(&whole, &range.base);
         ck_assert_uint_eq(whole.n, n_keys);
-        delete.key = range.key;
-        delete.range_end = range.range_end;
-        delete.prev_kv = true;
-        (void)work_run(&deleted, &delete.base);
-        ck_assert_uint_eq(deleted.n, n_keys);
     }
+    listers.name = "Range of 40 clients";
+    listers.n_clients = LISTERS;
+    range.limit = (int64_t)n_keys / 10;
+    /* All have one address, whose share of the memory is 512 MiB. */
+    range.keys_only = LISTERS * (n_keys / 10) * (value_bytes + 50) > (size_t)400
+                                                                         << 20;
+    (void)work_run(&listers, &range.base);
+    ck_assert_uint_eq(listers.n, LISTERS * (n_keys / 10));
+    delete.key = range.key;
+    delete.range_end = range.range_end;
+    delete.prev_kv = fits;
+    (void)work_run(&deleted, &delete.base);
+    ck_assert_uint_eq(deleted.n, fits ? n_keys : 0);
 }
 END_TEST
 
@@ -388,18 +447,20 @@ START_TEST(events_arrive_while_a_large_range_is_read)
     uint64_t longest_us = 0, last_us;
     size_t n = 0;
 
+    start_cluster(1);
+    put_keys();
     create.key = bytes("other");
     rq.request_union_case =
         ETCDSERVERPB__WATCH_REQUEST__REQUEST_UNION_CREATE_REQUEST;
     rq.create_request = &create;
     connection_open(&c);
-    work_start(&c, &watch, &rq.base);
+    work_start(c.channel, &watch, &rq.base);
     other_start(&o);
     while (watch.n == 0) {
         connection_round(&c);
     }
     watch.n = 0;
-    rpc_call_half_close(work_start(&c, &stream, &range.base));
+    rpc_call_half_close(work_start(c.channel, &stream, &range.base));
     last_us = clock_us();
     while (!stream.closed) {
         connection_round(&c);
@@ -425,6 +486,68 @@ START_TEST(events_arrive_while_a_large_range_is_read)
 }
 END_TEST
 
+/* Each has a revision of its own. Returns their number: at least n. */
+static size_t put_revisions(size_t n)
+{
+    static struct call calls[PUTS_AT_A_TIME];
+    struct client *c = client_new(cluster_address(cluster, leader));
+    Etcdserverpb__PutRequest rq = ETCDSERVERPB__PUT_REQUEST__INIT;
+    size_t done = 0;
+
+    client_set_timeout(c, PATIENCE_MS);
+    rq.key = rq.value = bytes("k/000000000");
+    for (; done < n; done += PUTS_AT_A_TIME) {
+        for (size_t i = 0; i < PUTS_AT_A_TIME; i++) {
+            call_start(&calls[i], c, "/etcdserverpb.KV/Put", &rq.base,
+                       &etcdserverpb__put_response__descriptor, NULL, 0);
+        }
+        for (size_t i = 0; i < PUTS_AT_A_TIME; i++) {
+            ck_assert(call_wait(&calls[i], PATIENCE_MS));
+            assert_ok(calls[i].answer.code, calls[i].answer.text);
+            answer_release(&calls[i].answer);
+        }
+    }
+    client_free(c);
+    return done;
+}
+
+/* By watch id: the revision of its last event, minus that of an empty store. */
+static int64_t received[WATCHERS + 1];
+
+static size_t count_in_order(const ProtobufCMessage *m)
+{
+    const Etcdserverpb__WatchResponse *rs =
+        (const Etcdserverpb__WatchResponse *)m;
+
+    for (size_t i = 0; i < rs->n_events; i++) {
+        int64_t revision = rs->events[i]->kv->mod_revision;
+
+        /* Not ck_assert(), which writes to a file each time. */
+        if (revision != 1 + ++received[rs->watch_id]) {
+            ck_abort_msg("revision %lld is out of order", (long long)revision);
+        }
+    }
+    return rs->n_events;
+}
+
+START_TEST(watcher_far_behind_receives_each_revision_in_order)
+{
+    Etcdserverpb__WatchCreateRequest create = from_the_start("k/", "k0");
+    Etcdserverpb__WatchRequest rq = ETCDSERVERPB__WATCH_REQUEST__INIT;
+    struct work watch;
+
+    start_cluster(1);
+    watch = watch_of("Watch far behind",
+                     put_revisions(number_of("REVISIONS", 20000)));
+    watch.count = count_in_order;
+    rq.request_union_case =
+        ETCDSERVERPB__WATCH_REQUEST__REQUEST_UNION_CREATE_REQUEST;
+    rq.create_request = &create;
+    ck_assert_int_lt(work_run(&watch, &rq.base), STREAM_MEMORY_MIB);
+    ck_assert_uint_eq(watch.n, watch.n_wanted);
+}
+END_TEST
+
 /* All on one stream. */
 struct watches {
     size_t n_created, n_events, n_canceled;
@@ -443,14 +566,14 @@ static size_t note_response(const ProtobufCMessage *m)
     return 0;
 }
 
-static void create_watch(struct rpc_call *call, size_t i)
+static void create_watch(struct rpc_call *call, size_t i, size_t key_number)
 {
     Etcdserverpb__WatchCreateRequest create =
         ETCDSERVERPB__WATCH_CREATE_REQUEST__INIT;
     Etcdserverpb__WatchRequest rq = ETCDSERVERPB__WATCH_REQUEST__INIT;
     char key[24];
 
-    snprintf(key, sizeof(key), "k/%09zu", i);
+    snprintf(key, sizeof(key), "k/%09zu", key_number);
     create.key = bytes(key);
     create.watch_id = (int64_t)i + 1;
     rq.request_union_case =
@@ -484,13 +607,18 @@ static uint64_t report(const char *what, size_t n, uint64_t start_ms)
 START_TEST(each_key_has_a_watch_and_all_are_canceled_at_once)
 {
     struct work watch = watch_of("Watch", 1);
-    struct client *writer = client_new(cluster_address(cluster, 0));
-    long before = peak_memory(true);
-    uint64_t at_ms = clock_ms();
+    struct client *writer;
+    long before;
+    uint64_t at_ms;
     size_t n = n_keys / 2;
     struct connection c;
     struct rpc_call *call;
 
+    start_cluster(1);
+    put_keys();
+    writer = client_new(cluster_address(cluster, leader));
+    before = peak_memory(true);
+    at_ms = clock_ms();
     seen = (struct watches){0};
     value_bytes = 1; /* of the puts below */
     watch.count = note_response;
@@ -498,7 +626,7 @@ START_TEST(each_key_has_a_watch_and_all_are_canceled_at_once)
     call = rpc_call_start(c.channel, watch.path, watch.response, NULL, 0, 0,
                           &events, &watch);
     for (size_t i = 0; i < n; i++) {
-        create_watch(call, i);
+        create_watch(call, i, i);
     }
     while (seen.n_created < n) {
         connection_round(&c);
@@ -526,15 +654,58 @@ START_TEST(each_key_has_a_watch_and_all_are_canceled_at_once)
 }
 END_TEST
 
+START_TEST(all_watchers_of_one_key_receive_each_event)
+{
+    enum { PUTS = 10 };
+    struct work watch = watch_of("Watch", WATCHERS * PUTS);
+    struct client *writer;
+    struct connection c;
+    struct rpc_call *call;
+    uint64_t at_ms;
+
+    start_cluster(1);
+    writer = client_new(cluster_address(cluster, leader));
+    client_set_timeout(writer, PATIENCE_MS);
+    seen = (struct watches){0};
+    value_bytes = 100;
+    watch.count = note_response;
+    connection_open(&c);
+    call = rpc_call_start(c.channel, watch.path, watch.response, NULL, 0,
+                          PATIENCE_MS, &events, &watch);
+    for (size_t i = 0; i < WATCHERS; i++) {
+        create_watch(call, i, 0);
+    }
+    while (!watch.closed && seen.n_created < WATCHERS) {
+        connection_round(&c);
+    }
+    watch.count = count_in_order;
+    at_ms = clock_ms();
+    for (size_t i = 0; i < PUTS; i++) {
+        put_batch(writer, 0, 1);
+    }
+    while (!watch.closed && watch.n < watch.n_wanted) {
+        connection_round(&c);
+    }
+    ck_assert_uint_eq(watch.n, watch.n_wanted);
+    (void)report("of one key received 10 events each", WATCHERS, at_ms);
+    client_free(writer);
+    connection_close(&c);
+}
+END_TEST
+
 int main(void)
 {
     Suite *s = suite_create("large work");
     TCase *tc = tcase_create("large work");
 
-    tcase_add_checked_fixture(tc, setup, teardown);
+    n_keys = number_of("KEYS", 20000);
+    value_bytes = number_of("VALUE_BYTES", 1000);
+    tcase_add_checked_fixture(tc, NULL, teardown);
     tcase_add_test(tc, others_write_during_large_reads_watches_and_deletes);
     tcase_add_test(tc, events_arrive_while_a_large_range_is_read);
     tcase_add_test(tc, each_key_has_a_watch_and_all_are_canceled_at_once);
+    tcase_add_test(tc, watcher_far_behind_receives_each_revision_in_order);
+    tcase_add_test(tc, all_watchers_of_one_key_receive_each_event);
     suite_add_tcase(s, tc);
     return program_run(s);
 }

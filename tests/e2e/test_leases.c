@@ -210,17 +210,6 @@ static void write_until_they_are_gone(struct client *client,
     printf("all are gone after %" PRIu64 " ms\n", boot_ms() - start_ms);
 }
 
-static void assert_same_term(size_t member, const struct member_status *before,
-                             uint64_t waited_ms)
-{
-    struct member_status now = status_of(member);
-
-    if (now.term != before->term) {
-        cluster_excuse(cluster, waited_ms);
-    }
-    ck_assert_uint_eq(now.term, before->term);
-}
-
 START_TEST(I13_many_leases_that_expire_at_once_cause_no_election)
 {
     const char *leases = getenv("LEASES");
@@ -252,7 +241,7 @@ START_TEST(I13_many_leases_that_expire_at_once_cause_no_election)
     printf("at rest: %lu ms of processor time in %d ms, without leases %lu\n",
            rest_ms(leader), REST_MS, idle);
     write_until_they_are_gone(client, list, (size_t)n);
-    assert_same_term(leader, &before, waited_ms);
+    cluster_assert_same_term(cluster, before.term, waited_ms);
     client_free(client);
     client_free(list);
     cluster_free(cluster);
@@ -319,7 +308,7 @@ START_TEST(end_of_a_lease_with_many_keys_does_not_delay_others)
     a = client_range(other, "leased/", "leased0", 0, 1, false);
     ck_assert_msg(a.code == GRPC_OK && a.range->count == 0, "%s", a.text);
     answer_release(&a);
-    assert_same_term(leader, &status, waited_ms);
+    cluster_assert_same_term(cluster, status.term, waited_ms);
     client_free(owner);
     client_free(other);
     cluster_free(cluster);

@@ -364,6 +364,27 @@ void cluster_excuse(struct cluster *c, uint64_t waited_before_ms)
     }
 }
 
+uint64_t cluster_term(struct cluster *c)
+{
+    struct member_status s;
+
+    do {
+        cluster_settle(c);
+    } while (!cluster_status(c, cluster_leader(c), &s));
+    return s.term;
+}
+
+void cluster_assert_same_term(struct cluster *c, uint64_t term,
+                              uint64_t waited_before_ms)
+{
+    uint64_t now = cluster_term(c);
+
+    if (now != term) {
+        cluster_excuse(c, waited_before_ms);
+    }
+    ck_assert_uint_eq(now, term);
+}
+
 /* A thread of the member writes its log: until that has nothing to do, lines
  * are missing that were logged before a response which we have. */
 static void wait_for_logger(pid_t pid)

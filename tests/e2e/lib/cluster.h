@@ -95,6 +95,11 @@ void cluster_assert_within(struct cluster *c, uint64_t ms, uint64_t bound_ms,
 /* There was an election. If members have waited for long since then, that says
  * nothing: the test ends here, without a verdict. */
 void cluster_excuse(struct cluster *c, uint64_t waited_before_ms);
+/* The term of the leader, once all members have applied all entries. */
+uint64_t cluster_term(struct cluster *c);
+/* There was no election since that term, or cluster_excuse() ends the test. */
+void cluster_assert_same_term(struct cluster *c, uint64_t term,
+                              uint64_t waited_before_ms);
 
 /* Does the log of member i hold this text (in bytes from offset on)? */
 bool cluster_log_has(const struct cluster *c, size_t i, const char *text);
