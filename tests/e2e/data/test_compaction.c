@@ -5,6 +5,7 @@
  */
 #include <stdio.h>
 #include <string.h>
+#include <sys/stat.h>
 
 #include "tests/e2e/lib/cluster.h"
 #include "tests/e2e/lib/program.h"
@@ -66,6 +67,23 @@ static enum grpc_code get_at(struct client *c, int64_t revision)
     return code;
 }
 
+static uint32_t whole_hash(size_t member)
+{
+    Etcdserverpb__HashRequest rq = ETCDSERVERPB__HASH_REQUEST__INIT;
+    struct client *c = client_new(cluster_address(cluster, member));
+    struct answer a;
+    uint32_t hash;
+
+    client_set_timeout(c, PATIENCE_MS);
+    a = client_call(c, "/etcdserverpb.Maintenance/Hash", &rq.base,
+                    &etcdserverpb__hash_response__descriptor);
+    ck_assert_msg(a.code == GRPC_OK, "%s", a.text);
+    hash = ((const Etcdserverpb__HashResponse *)a.any)->hash;
+    answer_release(&a);
+    client_free(c);
+    return hash;
+}
+
 /* Every member has this revision compacted, and the same hash there. */
 static void assert_same_hash(int64_t compacted, int64_t revision)
 {
@@ -85,6 +103,7 @@ static void assert_same_hash(int64_t compacted, int64_t revision)
         rs = (const Etcdserverpb__HashKVResponse *)a.any;
         first = i == 0 ? rs->hash : first;
         ck_assert_uint_eq(rs->hash, first);
+        ck_assert_uint_eq(whole_hash(i), whole_hash(0));
         ck_assert_int_eq(rs->compact_revision, compacted);
         ck_assert_int_eq(rs->hash_revision, revision);
         answer_release(&a);
@@ -199,6 +218,43 @@ START_TEST(LIM2_quota_refuses_puts_until_a_compaction_made_room)
 }
 END_TEST
 
+static off_t state_bytes(size_t member)
+{
+    char path[512];
+    struct stat st;
+
+    snprintf(path, sizeof(path), "%s/state.db",
+             cluster_data_dir(cluster, member));
+    ck_assert_int_eq(stat(path, &st), 0);
+    return st.st_size;
+}
+
+/* A member keeps 4 MB of free pages. Requests may fail in an election. */
+START_TEST(state_file_shrinks_after_a_compaction_without_defragment)
+{
+    static char value[500001];
+    struct client *c = client_new(cluster_address(cluster, 0));
+    uint32_t hash_before = whole_hash(0);
+    int64_t revision = 0;
+
+    memset(value, 'v', sizeof(value) - 1);
+    for (size_t i = 0; i < 3; i++) {
+        while (state_bytes(i) < 12000000) {
+            struct answer a = client_put(c, "large", value, 0, NULL);
+
+            revision = a.code == GRPC_OK ? a.put->header->revision : revision;
+            answer_release(&a);
+        }
+    }
+    ck_assert_uint_ne(whole_hash(0), hash_before);
+    wait_until(compact(c, revision, false) == GRPC_OUT_OF_RANGE, short_pause());
+    for (size_t i = 0; i < 3; i++) {
+        wait_until(state_bytes(i) < 8000000, short_pause());
+    }
+    client_free(c);
+}
+END_TEST
+
 int main(void)
 {
     Suite *s = suite_create("compaction");
@@ -208,6 +264,8 @@ int main(void)
     tcase_add_test(tc, CMP7_member_killed_in_a_compaction_finishes_it);
     tcase_add_test(tc, CMP5_member_that_gets_a_snapshot_has_the_same_history);
     tcase_add_test(tc, LIM2_quota_refuses_puts_until_a_compaction_made_room);
+    tcase_add_test(tc,
+                   state_file_shrinks_after_a_compaction_without_defragment);
     suite_add_tcase(s, tc);
     return program_run(s);
 }
