@@ -34,6 +34,7 @@ check "the watch outlives the leader" after '^\$ kill -9' '^colour is green$'
 check "the lock goes to the next in line" after '^\$ kill -STOP' '^worker B holds'
 check "the old token is refused" after 'put report by-A' '^Error: .*fencing token'
 check "the refused write left nothing" after 'put report by-A' '^by-B$'
+check "the second candidate is elected" after '^\$ kill [0-9]' '^worker host2 holds primary/'
 check "three servers go on" test "$(servers)" -eq 3
 scripts/demo --clean "$dir"/pawl-demo.*
 check "cleaning up ends them" test "$(servers)" -eq 0
