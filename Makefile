@@ -245,8 +245,8 @@ $(call tests_of,bench): $(B)/%: $(B)/%.o $(call test_objects,bench) $(PROTO_A)
 # the fuzzer's own main takes its place.
 $(B)/tests/fuzz/fuzz_%: $(B)/tests/fuzz/fuzz_%.o \
 		$(if $(findstring fuzzer,$(SAN)),,$(B)/tests/fuzz/replay.o) \
-		$(SERVER_A) $(CLIENT_A) $(RAFT_A) $(PROTO_A)
-	$(LINK)
+		$(SERVER_A) $(CTL_A) $(CLIENT_A) $(RAFT_A) $(PROTO_A)
+	$(LINK) $(CTL_LIBS)
 
 -include $(shell find $(B) -name '*.d' 2>/dev/null)
 
