@@ -300,6 +300,11 @@ static bool read_part(struct ctl *ctl, FILE *in, struct pawl_txn *t,
             ok = false;
             break;
         }
+        if (strlen(line) < (size_t)size) {
+            fprintf(ctl->err, "pawlctl: txn: a line has a zero byte\n");
+            ok = false;
+            break;
+        }
         while (size > 0 && strchr(" \t\r\n", line[size - 1]) != NULL) {
             line[--size] = '\0';
         }
