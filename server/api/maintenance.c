@@ -122,19 +122,27 @@ static bool parse_version(const char *text, int *major, int *minor)
 }
 
 /*
- * The version that is announced is etcd's, and says nothing of pawl's files. No
- * downgrade can be enabled, so VALIDATE rejects every target too (MNT9).
+ * The version that is announced is etcd's, and says nothing of pawl's files: so
+ * one minor version less is a valid target, as in etcd, but none can be enabled
+ * (MNT9).
  */
 static enum status check_downgrade(const Etcdserverpb__DowngradeRequest *rq)
 {
-    int major, minor;
+    int major, minor, our_major = 0, our_minor = 0;
 
     if (rq->action ==
         ETCDSERVERPB__DOWNGRADE_REQUEST__DOWNGRADE_ACTION__CANCEL) {
         return ST_OK; /* nothing is under way */
     }
-    return parse_version(rq->version, &major, &minor) ? ST_DOWNGRADE_TARGET
-                                                      : ST_DOWNGRADE_FORMAT;
+    if (!parse_version(rq->version, &major, &minor)) {
+        return ST_DOWNGRADE_FORMAT;
+    }
+    (void)parse_version(SERVICE_ETCD_VERSION, &our_major, &our_minor);
+    return rq->action ==
+                       ETCDSERVERPB__DOWNGRADE_REQUEST__DOWNGRADE_ACTION__VALIDATE &&
+                   major == our_major && minor == our_minor - 1
+               ? ST_OK
+               : ST_DOWNGRADE_TARGET;
 }
 
 static void on_downgrade(struct rpc_call *c, const ProtobufCMessage *m)

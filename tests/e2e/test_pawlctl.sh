@@ -141,8 +141,10 @@ downgrade() { # ACTION VERSION TEXT: the response has the text
     curl -s "http://${PAWLCTL_ENDPOINTS%%,*}/v3/maintenance/downgrade" \
         -d "{\"action\":\"$1\",\"version\":\"$2\"}" | grep -q "$3"
 }
+check "VALIDATE accepts one minor version less" downgrade VALIDATE 3.6 '"version":"3.7"'
+check "ENABLE rejects it" downgrade ENABLE 3.6 'invalid downgrade target'
 for action in VALIDATE ENABLE; do
-    check "$action rejects a downgrade" downgrade $action 3.6 'invalid downgrade target'
+    check "$action rejects two less" downgrade $action 3.5 'invalid downgrade target'
     check "$action needs a version" downgrade $action three 'version format'
 done
 check "CANCEL of a downgrade succeeds" downgrade CANCEL '' '"version":"3.7"'
