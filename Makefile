@@ -305,6 +305,12 @@ check-sim: $(SIM) ## simulated clusters: two minutes; TIME=8h JOBS=2; SEED=0x5ee
 			$(if $(RUNS),--runs $(RUNS)) $(if $(TIME),--time $(TIME)) \
 			$(if $(JOBS),--jobs $(JOBS)); done
 
+# Tests with leases of a second cannot wait for a disk that other programs keep busy.
+# So the data is in memory if 4 GiB are free there, and programs can run from there.
+TEST_TMPDIR = $(shell findmnt -bno AVAIL,OPTIONS /dev/shm 2>/dev/null | \
+	awk '{ ok = $$1 >= 2^32 && !/noexec/ } END { print ok ? "/dev/shm" : "/tmp" }')
+check-e2e check-mutants: export TMPDIR ?= $(TEST_TMPDIR)
+
 check-e2e: $(PROGRAMS) $(PAWL_SO) $(E2E_PROGRAMS) $(E2E_PRELOADS) ## real servers, real sockets, kill -9: minutes
 	@run() { printf '%s\n' "$$@" | B=$(B) xargs -P "$$jobs" -I{} sh -c \
 		't={}; exec scripts/run-test $(B)/$${t#$(B)/}.log $$t'; }; \
@@ -374,7 +380,7 @@ clean: ## remove everything that was built
 	rm -rf build
 
 help: ## this list
-	@sed -n 's/^\([a-z-]*\):.*## /\1	/p' Makefile | expand -t 16
+	@sed -n 's/^\([a-z0-9-]*\):.*## /\1	/p' Makefile | expand -t 16
 
 .PHONY: all bench check check-asan check-clients check-e2e check-fuzz \
 	check-headers check-layers check-mutants check-sim check-tsan check-ui \

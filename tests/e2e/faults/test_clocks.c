@@ -59,9 +59,11 @@ static bool is_there(const char *key)
     return there;
 }
 
+static int64_t ttl_s; /* of LEASE */
+
 static void grant(void)
 {
-    struct answer a = client_lease_grant(client, LEASE, TTL_S);
+    struct answer a = client_lease_grant(client, LEASE, ttl_s);
 
     ck_assert_msg(a.code == GRPC_OK, "%s", a.text);
     answer_release(&a);
@@ -75,17 +77,9 @@ static uint64_t renew(void)
     struct answer a = client_lease_keep_alive(client, LEASE);
 
     ck_assert_msg(a.code == GRPC_OK, "%s", a.text);
-    ck_assert_int_eq(a.keep_alive->ttl, TTL_S);
+    ck_assert_int_eq(a.keep_alive->ttl, ttl_s);
     answer_release(&a);
     return sent_ms;
-}
-
-static uint64_t term_of(size_t i)
-{
-    struct member_status status;
-
-    ck_assert(cluster_status(cluster, i, &status));
-    return status.term;
 }
 
 /* In every direction, on one member and on all. */
@@ -100,8 +94,10 @@ static const struct {
 
 START_TEST(I05_wall_clock_changes_end_no_lease_and_no_term)
 {
-    uint64_t term = term_of(0);
+    uint64_t term = cluster_term(cluster),
+             waited_ms = cluster_waited_ms(cluster);
 
+    ttl_s = HOUR_S / 2; /* a step of the clock would end it, a slow write not */
     grant();
     for (size_t k = 0; k < ARRAY_LENGTH(steps); k++) {
         uint64_t until_ms = renew() + 500;
@@ -117,8 +113,8 @@ START_TEST(I05_wall_clock_changes_end_no_lease_and_no_term)
         (void)renew();
     }
     ck_assert(is_there("leased"));
+    cluster_assert_same_term(cluster, term, waited_ms);
     for (size_t i = 0; i < MEMBERS; i++) {
-        ck_assert_uint_eq(term_of(i), term);
         ck_assert_uint_gt(atomic_load(&cluster_wall_clock(cluster, i)->asked),
                           0); /* it was looked at, by the log at least */
     }
@@ -129,19 +125,18 @@ END_TEST
  * nothing. */
 START_TEST(I05_wall_clock_changes_extend_no_lease)
 {
-    uint64_t renewed_ms;
+    uint64_t granted_ms = clock_boot_ms(); /* members' time: tests/clock.c */
 
+    ttl_s = TTL_S;
     grant();
-    renewed_ms = clock_boot_ms(); /* the members' time: tests/clock.c */
-    (void)renew();
     for (size_t i = 0; i < MEMBERS; i++) {
         set_clock(i, _i == 0 ? -HOUR_S : HOUR_S);
     }
     while (is_there("leased")) {
-        ck_assert_uint_lt(clock_boot_ms() - renewed_ms, PATIENCE_MS);
+        ck_assert_uint_lt(clock_boot_ms() - granted_ms, PATIENCE_MS);
         short_pause();
     }
-    ck_assert_uint_ge(clock_boot_ms() - renewed_ms, TTL_S * 1000);
+    ck_assert_uint_ge(clock_boot_ms() - granted_ms, TTL_S * 1000);
 }
 END_TEST
 
