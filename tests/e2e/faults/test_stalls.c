@@ -124,7 +124,7 @@ START_TEST(F8_leader_with_a_stalled_disk_is_replaced_within_the_bound)
 {
     size_t leader, other;
     struct member_status before;
-    uint64_t ms, waited_ms;
+    uint64_t ms, waited_ms, stalled_ms;
 
     up(true);
     leader = cluster_leader(cluster);
@@ -136,11 +136,13 @@ START_TEST(F8_leader_with_a_stalled_disk_is_replaced_within_the_bound)
     stall(leader, false);
     assert_calm(other, &before, ELECTION_MS);
 
+    stalled_ms = clock_boot_ms(); /* the members' time: tests/clock.c */
     stall(leader, true);
     waited_ms = cluster_waited_ms(cluster);
     ms = until_replaced_ms(other, &before);
     printf("a leader whose disk hangs: replaced after %" PRIu64 " ms\n", ms);
-    ck_assert_uint_ge(ms, (STALL_ELECTIONS - 1) * ELECTION_MS);
+    ck_assert_uint_ge(clock_boot_ms() - stalled_ms,
+                      (STALL_ELECTIONS - 1) * ELECTION_MS);
     cluster_assert_within(
         cluster, ms,
         (STALL_ELECTIONS + HAND_OVER_ELECTIONS) * ELECTION_MS + 1000,
