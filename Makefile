@@ -199,7 +199,8 @@ $(B)/pawld: $(B)/server/main.o $(SERVER_A) $(RAFT_A) $(PROTO_A)
 	$(LINK)
 $(B)/pawlctl: $(B)/client/ctl/pawlctl.o $(CTL_A) $(CLIENT_A) $(PROTO_A)
 	$(LINK) $(CTL_LIBS)
-$(B)/pawl-bench: $(B)/tests/bench/main.o $(call test_objects,bench) $(PROTO_A)
+# Without the clock of tests, which stands still while the program waits for a processor.
+$(B)/pawl-bench: $(B)/tests/bench/main.o $(call test_helpers,bench) $(PROTO_A)
 	$(LINK) -lm
 
 # tests/bench/micro/bench_x.c measures one part alone.
