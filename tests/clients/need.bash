@@ -1,14 +1,18 @@
 # shellcheck shell=bash
 # need.bash - what a client's language needs, for the programs `run` to source.
 
-# need COMMAND PACKAGE...: without COMMAND, install these packages of Debian. If that
+is_there() {
+    command -v "$1" >/dev/null || [[ $1 == /* && -e $1 ]]
+}
+
+# need COMMAND|/FILE PACKAGE...: without it, install these packages of Debian. If that
 # is not possible, the client is skipped.
 need() {
     local command=$1
     shift
-    command -v "$command" >/dev/null && return
+    is_there "$command" && return
     { apt-get update -q && apt-get install -y --no-install-recommends "$@"; } >&2
-    command -v "$command" >/dev/null || lacks "$command (Debian: $*)"
+    is_there "$command" || lacks "$command (Debian: $*)"
 }
 
 # need_python_packages: those of ./requirements.txt, in $PAWL_WORK/venv.
