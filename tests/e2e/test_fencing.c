@@ -252,11 +252,11 @@ END_TEST
 /* I10 too: its key is gone on all members. */
 START_TEST(lock_of_a_dead_holder_is_granted_after_its_ttl_and_not_before)
 {
-    uint64_t start_ms = clock_ms(), waited_ms;
+    uint64_t start_ms = clock_boot_ms(), waited_ms;
     struct fence dead = acquire(clients[0], 5, 1), f;
 
     f = acquire(clients[1], 7, LONG_TTL_S);
-    waited_ms = clock_ms() - start_ms;
+    waited_ms = clock_boot_ms() - start_ms;
     ck_assert_int_gt(f.token, dead.token);
     printf("the lock of a dead holder passed on after %" PRIu64 " ms, its TTL "
            "was 1 s\n",
