@@ -51,8 +51,8 @@ void buffer_release(struct buffer *b);
 #define VARINT_BYTES_MAX 10
 size_t pack_varint(uint8_t *to, uint64_t value);
 
-/* CLOCK_MONOTONIC. Only the expiry of tokens (server/login/) depends on the wall
- * clock. */
+/* CLOCK_MONOTONIC. Only the expiry of tokens (server/login/) depends on the
+ * wall clock. */
 uint64_t clock_ms(void);
 uint64_t clock_us(void);
 /* CLOCK_BOOTTIME: also counts while the machine sleeps. */

@@ -154,29 +154,46 @@ const char *grpc_code_name(int code);
     X(LEADER_MISSING, GRPC_UNKNOWN, "\"leader\" field must be provided")       \
     X(COMPARE_TOO_LARGE, GRPC_INVALID_ARGUMENT,                                \
       "pawl: the comparisons of the transaction need to look at more than "    \
-      "50000 keys: compare smaller ranges") \
-    X(ROOT_USER_NOT_EXIST, GRPC_FAILED_PRECONDITION, "etcdserver: root user does not exist") \
-    X(ROOT_ROLE_NOT_EXIST, GRPC_FAILED_PRECONDITION, "etcdserver: root user does not have root role") \
-    X(USER_EXIST, GRPC_FAILED_PRECONDITION, "etcdserver: user name already exists") \
-    X(USER_EMPTY, GRPC_INVALID_ARGUMENT, "etcdserver: user name is empty") \
-    X(USER_NOT_FOUND, GRPC_FAILED_PRECONDITION, "etcdserver: user name not found") \
-    X(ROLE_EXIST, GRPC_FAILED_PRECONDITION, "etcdserver: role name already exists") \
-    X(ROLE_NOT_FOUND, GRPC_FAILED_PRECONDITION, "etcdserver: role name not found") \
-    X(ROLE_EMPTY, GRPC_INVALID_ARGUMENT, "etcdserver: role name is empty") \
-    X(AUTH_FAILED, GRPC_INVALID_ARGUMENT, "etcdserver: authentication failed, invalid user ID or password") \
-    X(NO_PASSWORD_USER, GRPC_UNKNOWN, "auth: authentication failed, password was given for no password user") \
-    X(PASSWORD_TOO_LONG, GRPC_UNKNOWN, "bcrypt: password length exceeds 72 bytes") \
-    X(PERMISSION_NOT_GIVEN, GRPC_INVALID_ARGUMENT, "etcdserver: permission not given") \
-    X(PERMISSION_DENIED, GRPC_PERMISSION_DENIED, "etcdserver: permission denied") \
-    X(ROLE_NOT_GRANTED, GRPC_FAILED_PRECONDITION, "etcdserver: role is not granted to the user") \
-    X(PERMISSION_NOT_GRANTED, GRPC_FAILED_PRECONDITION, "etcdserver: permission is not granted to the role") \
-    X(AUTH_NOT_ENABLED, GRPC_FAILED_PRECONDITION, "etcdserver: authentication is not enabled") \
-    X(INVALID_AUTH_TOKEN, GRPC_UNAUTHENTICATED, "etcdserver: invalid auth token") \
-    X(INVALID_AUTH_MGMT, GRPC_INVALID_ARGUMENT, "etcdserver: invalid auth management") \
-    X(AUTH_OLD_REVISION, GRPC_INVALID_ARGUMENT, "etcdserver: revision of auth store is old") \
+      "50000 keys: compare smaller ranges")                                    \
+    X(ROOT_USER_NOT_EXIST, GRPC_FAILED_PRECONDITION,                           \
+      "etcdserver: root user does not exist")                                  \
+    X(ROOT_ROLE_NOT_EXIST, GRPC_FAILED_PRECONDITION,                           \
+      "etcdserver: root user does not have root role")                         \
+    X(USER_EXIST, GRPC_FAILED_PRECONDITION,                                    \
+      "etcdserver: user name already exists")                                  \
+    X(USER_EMPTY, GRPC_INVALID_ARGUMENT, "etcdserver: user name is empty")     \
+    X(USER_NOT_FOUND, GRPC_FAILED_PRECONDITION,                                \
+      "etcdserver: user name not found")                                       \
+    X(ROLE_EXIST, GRPC_FAILED_PRECONDITION,                                    \
+      "etcdserver: role name already exists")                                  \
+    X(ROLE_NOT_FOUND, GRPC_FAILED_PRECONDITION,                                \
+      "etcdserver: role name not found")                                       \
+    X(ROLE_EMPTY, GRPC_INVALID_ARGUMENT, "etcdserver: role name is empty")     \
+    X(AUTH_FAILED, GRPC_INVALID_ARGUMENT,                                      \
+      "etcdserver: authentication failed, invalid user ID or password")        \
+    X(NO_PASSWORD_USER, GRPC_UNKNOWN,                                          \
+      "auth: authentication failed, password was given for no password user")  \
+    X(PASSWORD_TOO_LONG, GRPC_UNKNOWN,                                         \
+      "bcrypt: password length exceeds 72 bytes")                              \
+    X(PERMISSION_NOT_GIVEN, GRPC_INVALID_ARGUMENT,                             \
+      "etcdserver: permission not given")                                      \
+    X(PERMISSION_DENIED, GRPC_PERMISSION_DENIED,                               \
+      "etcdserver: permission denied")                                         \
+    X(ROLE_NOT_GRANTED, GRPC_FAILED_PRECONDITION,                              \
+      "etcdserver: role is not granted to the user")                           \
+    X(PERMISSION_NOT_GRANTED, GRPC_FAILED_PRECONDITION,                        \
+      "etcdserver: permission is not granted to the role")                     \
+    X(AUTH_NOT_ENABLED, GRPC_FAILED_PRECONDITION,                              \
+      "etcdserver: authentication is not enabled")                             \
+    X(INVALID_AUTH_TOKEN, GRPC_UNAUTHENTICATED,                                \
+      "etcdserver: invalid auth token")                                        \
+    X(INVALID_AUTH_MGMT, GRPC_INVALID_ARGUMENT,                                \
+      "etcdserver: invalid auth management")                                   \
+    X(AUTH_OLD_REVISION, GRPC_INVALID_ARGUMENT,                                \
+      "etcdserver: revision of auth store is old")                             \
     X(OTHER_KEY, GRPC_FAILED_PRECONDITION,                                     \
       "pawl: key mismatch: another server, or the member's data directory "    \
-      "was lost or replaced")                                   \
+      "was lost or replaced")                                                  \
     X(UNKNOWN_KEY, GRPC_UNAVAILABLE,                                           \
       "pawl: unknown key: no server at the peer URL of a member has it")
 

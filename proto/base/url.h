@@ -9,8 +9,9 @@
 #include <stddef.h>
 
 /*
- * "http://127.0.0.1:2379" or "https://..." to "127.0.0.1:2379"; the caller frees
- * it. NULL if text has another scheme, no host, no port in 0..65535, or a path other than
+ * "http://127.0.0.1:2379" or "https://..." to "127.0.0.1:2379"; the caller
+ * frees it. NULL if text has another scheme, no host, no port in 0..65535, or a
+ * path other than
  * "/".
  */
 char *url_address(const char *text);

@@ -105,9 +105,9 @@ static enum datadir_status refuse_unfinished_restore(struct datadir *d)
  */
 static enum datadir_status refuse_leftovers(struct datadir *d)
 {
-    static const char *const known[] = {
-        "reserve",      "raft.db",         "raft.db-wal",
-        "raft.db-shm", "raft.db-journal", PEER_KEY_FILES};
+    static const char *const known[] = {"reserve",         "raft.db",
+                                        "raft.db-wal",     "raft.db-shm",
+                                        "raft.db-journal", PEER_KEY_FILES};
     size_t n = files_exist(d->raft_path) ? ARRAY_LENGTH(known) : 1;
     char *name;
     int error = files_find_other(d->path, known, n, &name);

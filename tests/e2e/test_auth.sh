@@ -224,6 +224,7 @@ done
 verdict "the new password is valid" "User: u
 Roles:" "$(PAWLCTL_USER=u PAWLCTL_PASSWORD=new pawlctl user get u)"
 
+# shellcheck disable=SC2016 # a pattern
 verdict "no password and no hash is in a log" "" \
     "$(grep -hE 'rpw|upw|\$2[aby]\$' "$dir"/{three,pawl-1,pawl-2}/*.log)"
 

@@ -79,9 +79,8 @@ void calls_cancel(struct ask *a)
 }
 
 /* As it is received: packed, with its length before it. */
-static const ProtobufCMessage *receive(struct rpc_call *c,
-                                       const ProtobufCMessage *m,
-                                       struct arena *arena)
+static const ProtobufCMessage *
+receive(struct rpc_call *c, const ProtobufCMessage *m, struct arena *arena)
 {
     size_t size = protobuf_c_message_get_packed_size(m);
     uint8_t *bytes = arena_alloc(arena, VARINT_BYTES_MAX + size);
