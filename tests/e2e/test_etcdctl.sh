@@ -342,6 +342,12 @@ check_compaction() { # PREFIX
     says "$(lines "$p/a" two)" get "$p/a" --rev "$revision"
     verdict "the same hash at all members" 1 "$(ctl_all endpoint hashkv \
         --rev "$revision" | cut -d' ' -f2 | sort -u | wc -l)"
+    # etcd 3.7.4 loses this value, and ends at the get.
+    ctl txn <<<$'\n'"del ~ --from-key"$'\n'"put ~ one"$'\n\n' >/dev/null
+    ctl txn <<<$'\n'"del ~ --from-key"$'\n'"put ~ two"$'\n\n' >/dev/null
+    ctl compaction "$(json revision get "~")" --physical >/dev/null
+    says "$(lines "~" two)" get "~"
+    says 1 del "~"
     verdict defrag "Finished defragmenting etcd member[$endpoint]" \
         "$(ctl defrag 2>&1 | sed 's/\. took .*//')"
     says "" alarm list

@@ -127,6 +127,11 @@ static Etcdserverpb__PutRequest *some_put(struct choice *c)
     return rq;
 }
 
+static uint64_t bit_of(int64_t revision)
+{
+    return UINT64_C(1) << ((uint64_t)revision % 64);
+}
+
 static Etcdserverpb__DeleteRangeRequest *some_delete(struct choice *c)
 {
     Etcdserverpb__DeleteRangeRequest *rq = arena_alloc(&c->arena, sizeof(*rq));
@@ -135,6 +140,9 @@ static Etcdserverpb__DeleteRangeRequest *some_delete(struct choice *c)
     rq->key = some_key(c);
     if (choose_one_in(c, 4)) {
         rq->range_end = some_end(c);
+    }
+    if (rq->range_end.len == 1 && rq->range_end.data[0] == 0) {
+        c->endless_deletes |= bit_of(c->now + 1);
     }
     rq->prev_kv = choose_one_in(c, 2);
     return rq;
@@ -223,6 +231,9 @@ static Etcdserverpb__CompactionRequest *some_compaction(struct choice *c)
 
     etcdserverpb__compaction_request__init(rq);
     rq->revision = some_revision(c);
+    while ((c->endless_deletes & bit_of(rq->revision)) != 0) {
+        rq->revision++;
+    }
     rq->physical = choose_one_in(c, 2);
     return rq;
 }

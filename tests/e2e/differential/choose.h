@@ -16,6 +16,8 @@ struct choice {
     int64_t compacted;
     int etcd_version;    /* as in pair.h */
     bool deletes_to_end; /* this request can: see KNOWN_PUT_AFTER_DELETE */
+    /* Bit r % 64: revision r may have such a delete. No compaction is there. */
+    uint64_t endless_deletes;
 };
 
 size_t choose_below(struct choice *c, size_t n);

@@ -209,6 +209,11 @@ static const struct difference differences[] = {
              "a delete without an end that has deleted its key",
      .reason = "it ends etcd's process; pawl puts an empty value and no lease",
      .id = KNOWN_PUT_AFTER_DELETE},
+    {.what = "a compaction at the revision of a transaction that has deleted a "
+             "key with a delete without an end, and has put it again",
+     .reason = "etcd 3.7.4 loses the value, and the next read of the key ends "
+               "its process; pawl keeps the value",
+     .id = KNOWN_PUT_AFTER_DELETE},
     {.until = 305,
      .what = "a sort order or target that does not exist",
      .reason = "etcd 3.4 ignores an order, and a target ends its process",
