@@ -34,6 +34,8 @@
 #define SLICE_BYTES ((size_t)16 << 10)
 /* Is read from each connection in each round, whatever the others send. */
 #define OWN_READ_BYTES ((size_t)4 << 10)
+/* For TLS handshakes in one round. */
+#define HANDSHAKES_US 3000
 #define TLS_BYTES ((size_t)24 << 10) /* of a session, about */
 /* Less may wait for the connection's window. */
 #define STALLED_BYTES ((size_t)16 << 10)
@@ -117,6 +119,39 @@ static ssize_t tls_socket_read(struct h2 *c)
     }
     errno = EPROTO;
     return n;
+}
+
+/*
+ * A handshake costs a server up to several milliseconds, and a client that
+ * repeats its first message nothing. So a round has a limited time for
+ * handshakes. The input of further ones stays in their sockets.
+ */
+static ssize_t handshake_read(struct h2 *c)
+{
+    uint64_t *used_us = &c->loop->handshakes_us[c->config.shares_input];
+    uint64_t start_us;
+    ssize_t n;
+    int error;
+
+    if (*used_us >= HANDSHAKES_US) {
+        return 0;
+    }
+    start_us = clock_us();
+    n = tls_socket_read(c);
+    error = errno;
+    *used_us += clock_us() - start_us;
+    errno = error;
+    return n;
+}
+
+/* Into the loop's read_buffer; returns as socket_read(). */
+static ssize_t read_input(struct h2 *c)
+{
+    if (c->tls == NULL || c->state == H2_LINGER) {
+        return socket_read(c, c->loop->read_buffer);
+    }
+    return c->server && c->state == H2_HANDSHAKE ? handshake_read(c)
+                                                 : tls_socket_read(c);
 }
 
 ssize_t h2_socket_write(struct h2 *c, const uint8_t *data, size_t size)
@@ -429,8 +464,7 @@ static void on_readable(evutil_socket_t fd, short what, void *context)
         feed_held(c);
         return;
     }
-    n = c->tls != NULL && c->state != H2_LINGER ? tls_socket_read(c)
-                                                : socket_read(c, data);
+    n = read_input(c);
     if (c->state == H2_HANDSHAKE && !continue_handshake(c, n >= 0)) {
         return;
     }

@@ -44,6 +44,9 @@ struct h2_loop {
     /* Connections with shares_input that had much input: since the last flush,
      * and in the round before. */
     size_t n_bulk_readers, n_bulk_readers_before;
+    /* Used for handshakes of servers since the last flush, by shares_input. So
+     * the handshakes of members do not wait for those of clients. */
+    uint64_t handshakes_us[2];
     struct pool pool;         /* memory of nghttp2 */
     void *callbacks, *option; /* of nghttp2 */
 };

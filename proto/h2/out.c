@@ -220,6 +220,7 @@ void h2_loop_flush(struct h2_loop *l)
     l->busy = true;
     l->n_bulk_readers_before = l->n_bulk_readers;
     l->n_bulk_readers = 0;
+    memset(l->handshakes_us, 0, sizeof(l->handshakes_us));
     while ((c = TAILQ_FIRST(&l->dirty)) != NULL) {
         TAILQ_REMOVE(&l->dirty, c, queue_link);
         c->queue = NULL;

@@ -125,6 +125,39 @@ START_TEST(silent_client_is_closed_after_the_handshake_time)
 }
 END_TEST
 
+START_TEST(many_handshakes_are_spread_over_several_rounds)
+{
+    enum { N = 400 };
+    static struct raw clients[N];
+    struct tls_session *session = tls_connect(w.tls, "localhost");
+    struct buffer hello = {0};
+    struct rpc_figures f;
+
+    test_clock_use_real(); /* the other one can stand still in a round */
+    tls_encrypt(session, NULL, 0, &hello);
+    for (int i = 0; i < N; i++) {
+        raw_connect(&clients[i], &w);
+        world_round(&w);
+    }
+    for (int i = 0; i < N; i++) {
+        raw_write(&clients[i], hello.data, hello.size);
+    }
+    rpc_server_get_figures(w.server, &f);
+    while (f.traffic.received < N * hello.size) {
+        uint64_t before = f.traffic.received;
+
+        world_round(&w);
+        rpc_server_get_figures(w.server, &f);
+        ck_assert_uint_lt((f.traffic.received - before) / hello.size, N / 4);
+    }
+    for (int i = 0; i < N; i++) {
+        raw_close(&clients[i]);
+    }
+    buffer_release(&hello);
+    tls_session_free(session);
+}
+END_TEST
+
 int main(void)
 {
     Suite *s = suite_create("rpc tls");
@@ -135,6 +168,7 @@ int main(void)
     tcase_add_test(tc, large_messages_arrive_whole);
     tcase_add_test(tc, client_in_clear_text_is_rejected);
     tcase_add_test(tc, silent_client_is_closed_after_the_handshake_time);
+    tcase_add_test(tc, many_handshakes_are_spread_over_several_rounds);
     suite_add_tcase(s, tc);
     return suite_main(s);
 }
