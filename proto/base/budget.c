@@ -25,7 +25,7 @@ void budget_count(struct budget *b, size_t *counted, size_t bytes)
 {
     if (bytes > *counted) {
         budget_add(b, bytes - *counted);
-    } else {
+    } else if (bytes < *counted) {
         budget_subtract(b, *counted - bytes);
     }
     *counted = bytes;

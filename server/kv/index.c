@@ -77,15 +77,13 @@ void index_free(struct index *ix, void (*free_item)(struct index_item *item))
 /* The four bytes after the prefix, as a number with the same order. */
 static uint32_t hint_of(struct slice key, uint32_t skip)
 {
-    uint8_t bytes[4] = {0};
-    size_t n = key.size - skip;
+    uint32_t hint = 0;
 
     ASSERT(key.size >= skip);
-    if (n > 0) {
-        memcpy(bytes, key.data + skip, n < 4 ? n : 4);
+    for (size_t i = skip; i < (size_t)skip + 4; i++) {
+        hint = hint << 8 | (i < key.size ? key.data[i] : 0U);
     }
-    return (uint32_t)bytes[0] << 24 | (uint32_t)bytes[1] << 16 |
-           (uint32_t)bytes[2] << 8 | bytes[3];
+    return hint;
 }
 
 /* Compare key with the prefix that all keys of the node share. */

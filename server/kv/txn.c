@@ -161,12 +161,13 @@ static bool all_hold(const struct kv *kv, const txn_request *rq)
     return true;
 }
 
-/* The comparisons of both lists, as either may be executed. */
+/* The comparisons of ranges; in both lists, as either may be executed. */
 static void visit_compared(const struct kv *kv, const txn_request *rq,
                            size_t *n_visited)
 {
     for (size_t i = 0; i < rq->n_compare; i++) {
-        if (!holds(kv, rq->compare[i], n_visited, TXN_COMPARED_KEYS_MAX)) {
+        if (rq->compare[i]->range_end.len > 0 &&
+            !holds(kv, rq->compare[i], n_visited, TXN_COMPARED_KEYS_MAX)) {
             break;
         }
     }
