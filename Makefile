@@ -113,7 +113,7 @@ TEST_SRC := $(foreach d,sim raft proto server client bench,\
 	$(wildcard tests/$(d)/test_*.c tests/$(d)/*/test_*.c))
 TESTS := $(TEST_SRC:%.c=$(B)/%)
 test_helpers = $(call objects,$(foreach f,\
-	$(filter-out tests/e2e/preload/%,$(call sources,tests/$(1),c)),\
+	$(filter-out tests/$(1)/preload/%,$(call sources,tests/$(1),c)),\
 	$(if $(filter test_% main% bench_%,$(notdir $(f))),,$(f))))
 # What a test program of that directory links besides.
 test_objects = $(B)/tests/clock.o $(test_helpers)
@@ -235,7 +235,7 @@ $(call tests_of,sim): $(B)/%: $(B)/%.o $(call test_objects,sim) $(SIM_A) $(RAFT_
 	$(LINK) $(SIM_WRAP) $(CHECK_LIBS)
 $(E2E_PROGRAMS): $(B)/%: $(B)/%.o $(call test_objects,e2e) $(CLIENT_A) $(PROTO_A)
 	$(LINK) $(CHECK_LIBS)
-$(B)/tests/e2e/preload/%.so: tests/e2e/preload/%.c $(B)/flags
+$(B)/tests/%.so: tests/%.c $(B)/flags
 	@mkdir -p $(@D)
 	$(call say,LD)$(CC) $(CPPFLAGS_ALL) -std=c11 $(WARN) $(CFLAGS) $(WERROR) \
 		-fPIC -shared -MD -MP -o $@ $<
@@ -335,7 +335,7 @@ check-mutants: ## known bugs, planted one by one: do the tests see them? MUTANT=
 hazards: ## known bugs of such stores: which tests and planted bugs show each
 	@scripts/hazards
 
-bench: ## pawl and etcd side by side; QUICK=1: two minutes
+bench: ## pawl and etcd side by side; QUICK=1: three minutes
 	@scripts/bench
 
 # ---- the rest ---------------------------------------------------------------
