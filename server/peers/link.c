@@ -177,6 +177,9 @@ static enum status find_fault(const struct peer_stream *s,
 {
     struct link *k = s->link;
 
+    if (h == NULL) {
+        return s->up ? ST_OK : ST_NO_HELLO;
+    }
     if (h->cluster != k->peers->config.cluster_id) {
         return ST_OTHER_CLUSTER;
     }
@@ -209,7 +212,7 @@ static bool check_answer(struct rpc_call *c, const Pawl__Peer__V1__Hello *h)
 {
     struct peer_stream *s = rpc_call_context(c);
     struct link *k = s->link;
-    enum status fault = h != NULL ? find_fault(s, h) : ST_OK;
+    enum status fault = find_fault(s, h);
 
     note_server(s);
     if (fault == ST_OK) {

@@ -184,6 +184,11 @@ static void on_ack(struct rpc_call *c, const ProtobufCMessage *m)
     if (t->ended) {
         return;
     }
+    if (!t->answered &&
+        !peers_is_server(t->owner->parts.peers, t->to, t->channel)) {
+        fail_transfer(t, status_text(ST_OTHER_KEY));
+        return;
+    }
     if (ack->installed) {
         log_line(LOG_INFO,
                  "member %" PRIx64 " has installed the snapshot: entry %" PRIu64
@@ -197,11 +202,6 @@ static void on_ack(struct rpc_call *c, const ProtobufCMessage *m)
         (t->answered &&
          (ack->offset > t->sent || ack->offset < t->acknowledged))) {
         fail_transfer(t, "the member acknowledged data that was not sent");
-        return;
-    }
-    if (!t->answered &&
-        !peers_is_server(t->owner->parts.peers, t->to, t->channel)) {
-        fail_transfer(t, status_text(ST_OTHER_KEY));
         return;
     }
     if (!t->answered) {

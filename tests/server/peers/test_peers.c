@@ -33,6 +33,7 @@ static struct node *node;
 static struct rpc_server *leader;
 static char leader_address[40];
 static bool leader_answers; /* with a Hello */
+static bool leader_omits_hello;
 static unsigned n_hellos, n_proposals, n_others;
 static unsigned n_keepalives, n_before_keepalive; /* proposals before it */
 
@@ -156,7 +157,7 @@ static void on_request(struct rpc_call *c, const ProtobufCMessage *m)
     hello.cluster = CLUSTER;
     hello.from = LEADER;
     hello.to = 1;
-    reply.hello = &hello;
+    reply.hello = leader_omits_hello ? NULL : &hello;
     n_hellos += rq->hello != NULL;
     if (leader_answers && rq->hello != NULL) {
         rpc_call_send(c, &reply.base);
@@ -344,6 +345,18 @@ START_TEST(requests_are_sent_after_the_leader_has_sent_its_hello)
     leader_is_gone();
     leader_listens(leader_address);
     leader_answers = true;
+    wait_until(n_proposals == 1, tick());
+}
+END_TEST
+
+START_TEST(server_that_responds_without_a_hello_gets_no_requests)
+{
+    leader_omits_hello = true;
+    hear_of_leader();
+    propose();
+    wait_until(n_hellos > 1 || n_proposals > 0, tick());
+    ck_assert_uint_eq(n_proposals, 0);
+    leader_omits_hello = false;
     wait_until(n_proposals == 1, tick());
 }
 END_TEST
@@ -761,6 +774,7 @@ int main(void)
     tcase_add_test(
         tc, B15_write_that_the_leader_may_have_received_is_not_sent_again);
     tcase_add_test(tc, requests_are_sent_after_the_leader_has_sent_its_hello);
+    tcase_add_test(tc, server_that_responds_without_a_hello_gets_no_requests);
     tcase_add_test(tc, I13_keepalive_overtakes_forwarded_writes);
     tcase_add_test(tc, requests_that_waited_for_a_leader_are_sent_in_parts);
     tcase_add_test(tc, B15_responses_use_the_stream_of_the_requests);
