@@ -180,51 +180,58 @@ static void on_snapshot(struct rpc_call *c, const ProtobufCMessage *m)
 
 /* A call that waits for a leadership transfer. */
 struct move_call {
+    struct call_context context;
     LIST_ENTRY(move_call) link;
     struct rpc_call *call;
     raft_id target;
-    uint64_t deadline_ms;
+    uint64_t deadline_ms; /* 0: the next tick starts the transfer */
 };
 
+static void cancel_move(struct call_context *context)
+{
+    LIST_REMOVE((struct move_call *)context, link);
+}
+
+/* The core accepts no input while reads are served. */
+static void queue_move(struct service *s, struct rpc_call *c,
+                       const ProtobufCMessage *m)
+{
+    struct move_call *mc = arena_alloc(rpc_call_arena(c), sizeof(*mc));
+
+    mc->context.cancel = cancel_move;
+    mc->call = c;
+    mc->target = ((const Etcdserverpb__MoveLeaderRequest *)m)->targetid;
+    rpc_call_set_context(c, mc);
+    LIST_INSERT_HEAD(&s->moves, mc, link);
+}
+
+/* After a read index, all earlier changes of permissions are applied. */
 static void on_move_leader(struct rpc_call *c, const ProtobufCMessage *m)
 {
-    const Etcdserverpb__MoveLeaderRequest *rq =
-        (const Etcdserverpb__MoveLeaderRequest *)m;
     struct service *s = rpc_call_service(c);
-    struct move_call *mc;
 
     if (service_is_learner(s)) {
         rpc_call_fail(c, ST_NOT_SUPPORTED_FOR_LEARNER);
-        return;
-    }
-    switch (raft_transfer(node_raft(s->node), rq->targetid)) {
-    case RAFT_OK:
-        mc = arena_alloc(rpc_call_arena(c), sizeof(*mc));
-        mc->call = c;
-        mc->target = rq->targetid;
-        mc->deadline_ms =
-            node_now_ms(s->node) + 2 * (uint64_t)s->config.election_ms;
-        rpc_call_set_context(c, mc);
-        LIST_INSERT_HEAD(&s->moves, mc, link);
-        break;
-    case RAFT_NOT_LEADER:
+    } else if (raft_role(node_raft(s->node)) != RAFT_LEADER) {
         rpc_call_fail(c, ST_NOT_LEADER);
-        break;
-    case RAFT_BAD_MEMBER:
-        rpc_call_fail(c, ST_BAD_LEADER_TRANSFEREE);
-        break;
-    default:
-        rpc_call_fail(c, ST_PROPOSAL_DROPPED);
-        break;
+    } else {
+        service_read(c, m, queue_move);
     }
 }
 
-static void on_move_leader_close(struct rpc_call *c)
+static enum status start_move(struct service *s, struct move_call *mc)
 {
-    struct move_call *mc = rpc_call_context(c);
-
-    if (mc != NULL) {
-        LIST_REMOVE(mc, link);
+    mc->deadline_ms =
+        node_now_ms(s->node) + 2 * (uint64_t)s->config.election_ms;
+    switch (raft_transfer(node_raft(s->node), mc->target)) {
+    case RAFT_OK:
+        return ST_OK;
+    case RAFT_NOT_LEADER:
+        return ST_NOT_LEADER;
+    case RAFT_BAD_MEMBER:
+        return ST_BAD_LEADER_TRANSFEREE;
+    default:
+        return ST_PROPOSAL_DROPPED;
     }
 }
 
@@ -236,8 +243,13 @@ void svc_maintenance_tick(struct service *s)
     struct move_call *mc, *next;
 
     for (mc = LIST_FIRST(&s->moves); mc != NULL; mc = next) {
+        enum status st = mc->deadline_ms == 0 ? start_move(s, mc) : ST_OK;
+
         next = LIST_NEXT(mc, link);
-        if (leader == mc->target) {
+        if (st != ST_OK) {
+            LIST_REMOVE(mc, link);
+            rpc_call_fail(mc->call, st);
+        } else if (leader == mc->target) {
             LIST_REMOVE(mc, link);
             rpc_call_reply(mc->call, &rs.base);
         } else if (node_now_ms(s->node) >= mc->deadline_ms) {
@@ -274,7 +286,7 @@ static const struct rpc_method methods[] = {
         .path = "/etcdserverpb.Maintenance/MoveLeader",
         .request = &etcdserverpb__move_leader_request__descriptor,
         .on_message = on_move_leader,
-        .on_close = on_move_leader_close,
+        .on_close = service_closed,
     },
 };
 

@@ -477,22 +477,38 @@ void service_write_any(struct rpc_call *c, Pawl__Command__V1__Command *cmd,
     start_write(c, cmd, reply, WRITE_ANY_OUTCOME);
 }
 
+/* A member change that waits for its read index; in the call's arena. */
+struct change_call {
+    Pawl__Command__V1__MemberChange change; /* first */
+    void (*reply)(struct write_call *w, const struct applied *result);
+};
+
+static void propose_change(struct service *s, struct rpc_call *c,
+                           const ProtobufCMessage *m)
+{
+    const struct change_call *cc = (const struct change_call *)m;
+    Pawl__Command__V1__MemberChange change = cc->change;
+    struct write_call *w = write_call_new(c, cc->reply);
+
+    w->new_member = change.new_id != 0 ? change.new_id : change.id;
+    node_change_members(s->node, &w->proposal, &change, rpc_call_arena(c));
+}
+
 void service_change(struct rpc_call *c, Pawl__Command__V1__MemberChange *change,
                     void (*reply)(struct write_call *w,
                                   const struct applied *result))
 {
     Pawl__Command__V1__Fence *fence;
     enum status st = service_fence(c, &fence);
-    struct write_call *w;
+    struct change_call *cc;
 
     if (st != ST_OK || fence != NULL) {
         rpc_call_fail(c, st != ST_OK ? st : ST_CANNOT_FENCE);
         return;
     }
-    w = write_call_new(c, reply);
-    w->new_member = change->new_id != 0 ? change->new_id : change->id;
-    node_change_members(w->service->node, &w->proposal, change,
-                        rpc_call_arena(c));
+    cc = arena_alloc(rpc_call_arena(c), sizeof(*cc));
+    *cc = (struct change_call){*change, reply};
+    service_read(c, &cc->change.base, propose_change);
 }
 
 /* ---- reads --------------------------------------------------------------- */

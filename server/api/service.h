@@ -246,7 +246,9 @@ enum status service_check_write(struct rpc_call *c, size_t request_bytes);
 /*
  * Propose a change of the members. It has no fence: a configuration takes
  * effect when it is in the log, not when it is applied. So a guarded request
- * fails with ST_CANNOT_FENCE.
+ * fails with ST_CANNOT_FENCE. Nor are permissions checked when it is applied,
+ * so it waits for a read index first. change is copied; its URLs must live as
+ * long as the call.
  */
 void service_change(struct rpc_call *c, Pawl__Command__V1__MemberChange *change,
                     void (*reply)(struct write_call *w,
