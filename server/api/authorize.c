@@ -10,7 +10,9 @@
 
 #include "server/api/service.h"
 #include "server/audit/audit.h"
+#include "server/log/vow.h"
 #include "server/state/access.h"
+#include "server/state/members.h"
 
 /* The user of a call, and what was decided about it; in the call's arena. */
 struct caller {
@@ -21,12 +23,86 @@ struct caller {
     enum status identity; /* ST_OK, also without credentials */
     bool is_identified;   /* who and identity are set: authentication is on */
     bool is_held;         /* the method does not have the request yet */
-    enum status refusal;  /* why */
+    enum status refusal;  /* why; ST_OK: it is not decided yet */
 };
 
 static bool is_on(const struct service *s)
 {
     return auth_is_enabled(applier_auth(s->applier));
+}
+
+/* ---- permissions after a start ------------------------------------------- */
+
+static bool is_auth_change(const struct raft_entry *e, struct arena *arena)
+{
+    const Pawl__Command__V1__Command *c;
+
+    if (e->type != RAFT_ENTRY_COMMAND) {
+        return false;
+    }
+    c = pawl__command__v1__command__unpack(&arena->allocator, e->size, e->data);
+    return c != NULL &&
+           c->change_case == PAWL__COMMAND__V1__COMMAND__CHANGE_AUTH;
+}
+
+/* Also beyond the commit index: the stored one may be too low after a crash. */
+static void find_unapplied_auth_change(struct service *s)
+{
+    const struct raft *raft = node_raft(s->node);
+    struct arena arena;
+
+    arena_init(&arena);
+    for (raft_index i = raft_last_index(raft); i > applier_index(s->applier);
+         i--) {
+        const struct raft_entry *e = raft_entry_at(raft, i);
+
+        if (e != NULL && is_auth_change(e, &arena)) {
+            s->auth_change_index = i;
+            s->auth_change_term = e->term;
+            break;
+        }
+        arena_reset(&arena);
+    }
+    arena_release(&arena);
+}
+
+/* If an entry of a later term is applied first, this one was truncated. */
+static bool is_unapplied(const struct service *s, raft_index index,
+                         raft_term term)
+{
+    return applier_index(s->applier) < index &&
+           applier_term(s->applier) <= term;
+}
+
+/* A member publishes its store id after its first start. A state without it may
+ * be of any age, also after a restart in the middle of the first replay. */
+static bool is_new_member(const struct service *s)
+{
+    const struct member *m =
+        members_find(applier_member_set(s->applier), s->config.member_id);
+
+    return m == NULL || m->store_id != s->config.self->store_id;
+}
+
+/* The vow ends when they are synced again, which is before they are applied. */
+static bool has_lost_entries(const struct service *s)
+{
+    const struct vow *v = s->config.vow;
+
+    return v != NULL && (v->held || is_unapplied(s, v->index, v->term));
+}
+
+/* False: the state may have older permissions than before the start. In an
+ * empty state, authentication is off. */
+static bool has_permissions(struct service *s)
+{
+    if (!s->has_permissions) {
+        s->has_permissions =
+            node_has_caught_up(s->node) ||
+            !(is_new_member(s) || has_lost_entries(s) ||
+              is_unapplied(s, s->auth_change_index, s->auth_change_term));
+    }
+    return s->has_permissions;
 }
 
 /* ---- the user of a request ----------------------------------------------- */
@@ -169,7 +245,9 @@ static void read_index_reached(struct node_read *r, enum status st)
     if (st == ST_OK) {
         g->is_identified = false; /* a token may be valid by now */
         (void)caller_of(g->service, g->call);
-        g->refusal = check(g, m);
+        g->refusal = is_on(g->service) ? check(g, m) : ST_OK;
+    } else if (g->refusal == ST_OK) {
+        g->refusal = st;
     }
     if (g->refusal == ST_OK) {
         rpc_call_pass(g->call);
@@ -178,10 +256,11 @@ static void read_index_reached(struct node_read *r, enum status st)
     }
 }
 
+/* refusal: the response if there is no read index. ST_OK: wait for a leader. */
 static enum rpc_verdict hold(struct caller *g, enum status refusal)
 {
     g->refusal = refusal;
-    if (raft_leader(node_raft(g->service->node)) == 0) {
+    if (refusal != ST_OK && raft_leader(node_raft(g->service->node)) == 0) {
         refuse(g, refusal);
         return RPC_STOP;
     }
@@ -235,6 +314,38 @@ static enum rpc_verdict decide_message(struct caller *g,
     return RPC_STOP;
 }
 
+/* Status shows operators why a member does not catch up. */
+static bool needs_permissions(const struct rpc_call *c)
+{
+    const ProtobufCMessageDescriptor *type = rpc_call_method(c)->request;
+
+    return access_rule(type) != ACCESS_ANYBODY &&
+           type != &etcdserverpb__status_request__descriptor;
+}
+
+static bool is_serializable(const ProtobufCMessage *m)
+{
+    return m->descriptor == &etcdserverpb__range_request__descriptor &&
+           ((const Etcdserverpb__RangeRequest *)m)->serializable;
+}
+
+/* Until has_permissions(). A stream of requests cannot be held. */
+static enum rpc_verdict postpone(struct caller *g, const ProtobufCMessage *m)
+{
+    enum status st = ST_NOT_CAUGHT_UP;
+
+    if (service_check(g->service, g->call) == ST_NO_LEADER) {
+        st = ST_NO_LEADER;
+    } else if (m != NULL) {
+        return hold(g, is_serializable(m) ? st : ST_OK);
+    }
+    if (m == NULL) {
+        record(g, NULL, status_code(st), status_text(st));
+    }
+    rpc_call_fail(g->call, st);
+    return RPC_STOP;
+}
+
 static enum rpc_verdict decide(void *context, struct rpc_call *c,
                                const ProtobufCMessage *m)
 {
@@ -242,6 +353,9 @@ static enum rpc_verdict decide(void *context, struct rpc_call *c,
     struct caller *g;
     enum status st;
 
+    if (!has_permissions(s) && needs_permissions(c)) {
+        return postpone(caller_of(s, c), m);
+    }
     if (!is_on(s) && s->config.audit == NULL) {
         return RPC_PASS;
     }
@@ -320,6 +434,7 @@ void service_guard(struct service *s, struct rpc_server *server)
     static const struct rpc_interceptor authorize = {.decide = decide,
                                                      .on_end = on_end};
 
+    find_unapplied_auth_change(s);
     rpc_server_each_method(server, check_method, NULL);
     rpc_server_set_interceptor(server, &authorize, s);
     s->server = server;

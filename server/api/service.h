@@ -87,6 +87,11 @@ struct service {
     struct watch_service *watches;
     struct tokens *tokens;
     struct passwords *passwords;
+    /* authorize.c: the last change of permissions that was in the log at the
+     * start, and not applied. Index 0: none. */
+    raft_index auth_change_index;
+    raft_term auth_change_term;
+    bool has_permissions;            /* see has_permissions(); it stays true */
     LIST_HEAD(, storage_task) tasks; /* storage.c */
     /* Keepalive streams that require a leader: lease.c. */
     LIST_HEAD(, keep_alive_stream) leader_streams;

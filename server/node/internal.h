@@ -69,6 +69,7 @@ struct node {
     struct read_batch_list read_batches;
     uint64_t read_context;
     size_t read_batches_unconfirmed;
+    bool has_caught_up; /* see node_has_caught_up() */
 
     /* Lease requests that wait for the leader; also hashed by number, because
      * there are many after a time without a leader. */

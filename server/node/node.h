@@ -266,6 +266,8 @@ struct node_read {
 
 void node_read(struct node *n, struct node_read *r);
 void node_read_cancel(struct node_read *r);
+/* Has a read index been applied since the start? */
+bool node_has_caught_up(const struct node *n);
 
 /* ---- leases: requests that need the leader's clock ----------------------- */
 

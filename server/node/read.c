@@ -44,6 +44,11 @@ void node_read_cancel(struct node_read *r)
     LIST_REMOVE(r, link);
 }
 
+bool node_has_caught_up(const struct node *n)
+{
+    return n->has_caught_up;
+}
+
 static void remove_batch(struct node *n, struct read_batch *b)
 {
     if (!b->confirmed) {
@@ -117,6 +122,7 @@ void node_reads_serve(struct node *n)
     for (b = TAILQ_FIRST(&n->read_batches); b != NULL; b = next) {
         next = TAILQ_NEXT(b, link);
         if (b->confirmed && b->index <= applied) {
+            n->has_caught_up = true;
             end_reads(&b->reads, ST_OK);
             remove_batch(n, b);
         }

@@ -169,7 +169,7 @@ static void open_state(void)
     one_node.history = kvhistory_new(&config);
 }
 
-static void start(size_t n_voters, bool with_state)
+static void start_service(void)
 {
     struct service_config config = {
         .cluster_id = 1,
@@ -181,16 +181,8 @@ static void start(size_t n_voters, bool with_state)
     struct rpc_limits limits;
     int port;
 
-    one_node = (struct one_node){.n_voters = n_voters};
-    one_node.base = event_base_new();
-    one_node.loop = rpc_loop_new(one_node.base);
-    start_node();
-    if (with_state) {
-        open_state();
-        config.statedb = one_node.statedb;
-        config.history = one_node.history;
-    }
-    one_node.self = (struct member){.id = 1, .name = "http://127.0.0.1:1"};
+    config.statedb = one_node.statedb;
+    config.history = one_node.history;
     config.self = &one_node.self;
     one_node.service = service_new(one_node.loop, one_node.node, &config);
     rpc_limits_defaults(&limits);
@@ -202,6 +194,32 @@ static void start(size_t n_voters, bool with_state)
     channel.address = one_node.address;
     channel.limits = limits;
     one_node.channel = rpc_channel_new(one_node.loop, &channel);
+}
+
+static void stop_service(void)
+{
+    rpc_channel_free(one_node.channel);
+    rpc_server_free(one_node.server);
+    service_free(one_node.service);
+}
+
+void one_node_restart_service(void)
+{
+    stop_service();
+    start_service();
+}
+
+static void start(size_t n_voters, bool with_state)
+{
+    one_node = (struct one_node){.n_voters = n_voters};
+    one_node.base = event_base_new();
+    one_node.loop = rpc_loop_new(one_node.base);
+    start_node();
+    if (with_state) {
+        open_state();
+    }
+    one_node.self = (struct member){.id = 1, .name = "http://127.0.0.1:1"};
+    start_service();
 }
 
 void one_node_start(size_t n_voters)
@@ -230,9 +248,7 @@ void one_node_setup_with_state(void)
 
 void one_node_teardown(void)
 {
-    rpc_channel_free(one_node.channel);
-    rpc_server_free(one_node.server);
-    service_free(one_node.service);
+    stop_service();
     kvhistory_free(one_node.history);
     node_free(one_node.node);
     rpc_loop_free(one_node.loop);

@@ -60,6 +60,8 @@ void one_node_start(size_t n_voters);
 void one_node_setup(void);
 /* The same with a state.db, so that old values can be read. */
 void one_node_setup_with_state(void);
+/* The services start again, with the present log and state. */
+void one_node_restart_service(void);
 void one_node_teardown(void);
 
 /* The result of a call. */

@@ -4,6 +4,7 @@
  */
 #include <string.h>
 
+#include "server/log/vow.h"
 #include "server/state/lock.h"
 #include "tests/server/users.h"
 
@@ -12,6 +13,11 @@
 #define WATCH_A "{\"create_request\":{\"key\":<a/>,\"range_end\":<a0>}}"
 #define ACQUIRE "/pawl.v1.Lock/Acquire"
 
+#define NOBODY "etcdserver: user name is empty"
+#define RANGE "/etcdserverpb.KV/Range"
+#define SERIALIZABLE "{\"key\":<b>,\"serializable\":true}"
+#define PUT "{\"put\":{\"key\":<b>}}"
+#define ENABLE "{\"auth\":{\"enable\":{\"token_key\":<key>}}}"
 #define REVOKE_FROM_ANNA                                                       \
     "{\"auth\":{\"role_revoke_permission\":"                                   \
     "{\"role\":\"anna\",\"key\":<a/>,\"range_end\":<a0>}}}"
@@ -174,7 +180,7 @@ END_TEST
 static raft_index last_index;
 
 /* The other member leads, and sends an entry. */
-static void receive(const char *command)
+static void receive_entry(const char *command, bool is_committed)
 {
     struct buffer data = {0};
     struct raft_entry e = {.term = 2, .type = RAFT_ENTRY_COMMAND};
@@ -188,15 +194,21 @@ static void receive(const char *command)
                              .n_entries = 1};
 
     users_pack(&pawl__command__v1__command__descriptor, command, &data);
-    e.index = m.commit = ++last_index;
+    e.index = ++last_index;
+    m.commit = is_committed ? last_index : last_index - 1;
     e.data = data.data;
     e.size = data.size;
     ck_assert_int_eq(node_step(one_node.node, &m), RAFT_OK);
-    one_node_until(applier_index(one_node.applier) == last_index);
+    one_node_until(applier_index(one_node.applier) == m.commit);
     buffer_release(&data);
 }
 
-static void setup_follower(void)
+static void receive(const char *command)
+{
+    receive_entry(command, true);
+}
+
+static void setup_follower_without_auth(void)
 {
     last_index = 1;
     one_node_start(2);
@@ -205,7 +217,12 @@ static void setup_follower(void)
     receive("{\"auth\":{\"user_grant_role\":"
             "{\"user\":\"root\",\"role\":\"root\"}}}");
     receive("{\"auth\":{\"user_add\":{\"name\":\"anna\"}}}");
-    receive("{\"auth\":{\"enable\":{\"token_key\":<key>}}}");
+}
+
+static void setup_follower(void)
+{
+    setup_follower_without_auth();
+    receive(ENABLE);
 }
 
 static void receive_read_index(raft_index index)
@@ -262,6 +279,119 @@ START_TEST(read_is_decided_on_the_state_that_it_reads)
 }
 END_TEST
 
+/* ---- authentication is on, but this member has not applied that ---------- */
+
+#define URLS "[\"http://127.0.0.1:9\"]"
+
+static const struct request {
+    const char *method, *text;
+} changes[] = {
+    {"/etcdserverpb.Cluster/MemberAdd", "{\"peerURLs\":" URLS "}"},
+    {"/etcdserverpb.Cluster/MemberUpdate", "{\"peerURLs\":" URLS "}"},
+    {"/etcdserverpb.Cluster/MemberRemove", "{\"ID\":2}"},
+    {"/etcdserverpb.Cluster/MemberPromote", "{\"ID\":2}"},
+    {"/pawl.v1.Cluster/Add", "{\"peer_urls\":" URLS "}"},
+    {"/pawl.v1.Cluster/Replace", "{\"peer_urls\":" URLS "}"},
+};
+
+static const struct request local_requests[] = {
+    {RANGE, SERIALIZABLE},
+    {"/etcdserverpb.Cluster/MemberList", "{}"},
+    {"/etcdserverpb.Maintenance/Alarm", "{}"},
+    {"/etcdserverpb.Maintenance/Snapshot", "{}"},
+};
+
+/* The request waits until the next entry is applied. */
+static void expect_refused_after(const struct request *rq, const char *entry)
+{
+    static struct users_call x;
+
+    users_start(&x, rq->method, NULL, rq->text);
+    one_node_until(x.closed || one_node.read_index != 0 ||
+                   one_node.forwarded != 0);
+    ck_assert(!x.closed);
+    ck_assert_uint_eq(one_node.forwarded, 0);
+    receive_read_index(last_index + 1);
+    receive(entry);
+    one_node_until(x.closed);
+    ck_assert_str_eq(x.text, NOBODY);
+    ck_assert_uint_eq(one_node.forwarded, 0);
+}
+
+START_TEST(J4_lagging_member_forwards_no_member_change)
+{
+    expect_refused_after(&changes[_i], ENABLE);
+}
+END_TEST
+
+START_TEST(J4_new_member_decides_after_a_read_index)
+{
+    one_node.self.store_id = 5; /* the state is older than this directory */
+    expect_refused_after(&local_requests[_i], ENABLE);
+}
+END_TEST
+
+START_TEST(J4_restarted_member_waits_for_the_change_in_its_log)
+{
+    receive_entry(ENABLE, false);
+    one_node_restart_service();
+    expect_refused_after(&local_requests[_i], PUT);
+}
+END_TEST
+
+START_TEST(member_that_lost_entries_decides_after_a_read_index)
+{
+    static const struct vow vow = {.held = true};
+
+    one_node.service->config.vow = &vow;
+    expect_refused_after(&local_requests[_i], ENABLE);
+}
+END_TEST
+
+START_TEST(restart_without_quorum_serves_reads_unless_permissions_change)
+{
+    const char *error = _i == 0 ? "" : status_text(ST_NOT_CAUGHT_UP);
+    struct users_call x;
+
+    receive_entry(_i == 0 ? PUT : ENABLE, false);
+    wait_until(raft_leader(node_raft(one_node.node)) == 0,
+               one_node_pass_ms(50));
+    one_node_restart_service();
+    users_call(&x, RANGE, NULL, SERIALIZABLE);
+    ck_assert_str_eq(x.text, error);
+    users_call(&x, WATCH, NULL, WATCH_A);
+    ck_assert_str_eq(x.text, error);
+}
+END_TEST
+
+/* The leader applies one of the large entries in each round. */
+START_TEST(leadership_is_not_moved_before_committed_entries_are_applied)
+{
+    static uint8_t value[2 << 20];
+    static struct one_node_write puts[20], enable;
+    static struct users_call x;
+    Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
+    Etcdserverpb__PutRequest put = ETCDSERVERPB__PUT_REQUEST__INIT;
+    const struct raft *raft = node_raft(one_node.node);
+
+    put.key = (ProtobufCBinaryData){1, value};
+    put.value = (ProtobufCBinaryData){sizeof(value), value};
+    cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_PUT;
+    cmd.put = &put;
+    for (size_t i = 0; i < ARRAY_LENGTH(puts); i++) {
+        one_node_propose(&puts[i], &cmd);
+    }
+    users_propose(&enable, ENABLE);
+    one_node.in_steps = true;
+    one_node_round();
+    one_node_until(raft_commit_index(raft) == raft_last_index(raft));
+    users_start(&x, "/etcdserverpb.Maintenance/MoveLeader", NULL,
+                "{\"targetID\":9}");
+    wait_until(x.closed, one_node_pass_ms(50));
+    ck_assert_str_eq(x.text, NOBODY);
+}
+END_TEST
+
 int main(void)
 {
     Suite *suite = suite_create("permissions");
@@ -282,11 +412,28 @@ int main(void)
     tcase_add_checked_fixture(tc, users_setup_without_auth, one_node_teardown);
     tcase_add_test(
         tc, watch_without_credentials_ends_when_authentication_is_turned_on);
+    tcase_add_test(
+        tc, leadership_is_not_moved_before_committed_entries_are_applied);
     suite_add_tcase(suite, tc);
     tc = tcase_create("follower");
     tcase_add_checked_fixture(tc, setup_follower, one_node_teardown);
     tcase_add_test(tc, request_is_refused_only_after_a_read_index);
     tcase_add_test(tc, read_is_decided_on_the_state_that_it_reads);
+    suite_add_tcase(suite, tc);
+    tc = tcase_create("old state");
+    tcase_add_checked_fixture(tc, setup_follower_without_auth,
+                              one_node_teardown);
+    tcase_add_loop_test(tc, J4_lagging_member_forwards_no_member_change, 0,
+                        ARRAY_LENGTH(changes));
+    tcase_add_loop_test(tc, J4_new_member_decides_after_a_read_index, 0,
+                        ARRAY_LENGTH(local_requests));
+    tcase_add_loop_test(tc, J4_restarted_member_waits_for_the_change_in_its_log,
+                        0, ARRAY_LENGTH(local_requests));
+    tcase_add_loop_test(tc, member_that_lost_entries_decides_after_a_read_index,
+                        0, ARRAY_LENGTH(local_requests));
+    tcase_add_loop_test(
+        tc, restart_without_quorum_serves_reads_unless_permissions_change, 0,
+        2);
     suite_add_tcase(suite, tc);
     return suite_main(suite);
 }
