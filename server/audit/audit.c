@@ -22,6 +22,10 @@
 #define WAITING_BYTES_MAX ((size_t)16 << 20) /* more lines are lost */
 #define COMPLAIN_MS 60000
 
+/* Any client can cause a line, and the main thread formats it. */
+#define STRING_BYTES_MAX 512              /* before they are escaped */
+#define LIST_BYTES_MAX ((size_t)32 << 10) /* then no further item is added */
+
 struct batch {
     struct job job; /* first */
     struct audit *audit;
@@ -231,22 +235,35 @@ static void add(struct buffer *b, const char *text)
     buffer_append(b, text, strlen(text));
 }
 
-/* As in log lines: what is not plain ASCII becomes \xNN. */
+static void add_number(struct buffer *b, const char *format, uint64_t number)
+{
+    char text[64];
+
+    snprintf(text, sizeof(text), format, number);
+    add(b, text);
+}
+
+/* As in log lines: what is not plain ASCII becomes \xNN. So does a backslash,
+ * so no client can imitate the mark of a truncated string. */
 static void add_string(struct buffer *b, const void *data, size_t size)
 {
+    static const char hex[] = "0123456789abcdef";
     const uint8_t *bytes = data;
 
     add(b, "\"");
-    for (size_t i = 0; i < size; i++) {
-        char escaped[8];
+    for (size_t i = 0; i < size && i < STRING_BYTES_MAX; i++) {
+        uint8_t c = bytes[i];
 
-        if (bytes[i] >= 0x20 && bytes[i] < 0x7f && bytes[i] != '"' &&
-            bytes[i] != '\\') {
-            buffer_append(b, &bytes[i], 1);
+        if (c >= 0x20 && c < 0x7f && c != '"' && c != '\\') {
+            buffer_append(b, &c, 1);
         } else {
-            snprintf(escaped, sizeof(escaped), "\\\\x%02x", bytes[i]);
-            add(b, escaped);
+            const char escaped[] = {'\\', '\\', 'x', hex[c >> 4], hex[c & 15]};
+
+            buffer_append(b, escaped, sizeof(escaped));
         }
+    }
+    if (size > STRING_BYTES_MAX) {
+        add_number(b, "\\\\...(%" PRIu64 " bytes)", size);
     }
     add(b, "\"");
 }
@@ -255,14 +272,6 @@ static void add_text(struct buffer *b, const char *name, const char *text)
 {
     add(b, name);
     add_string(b, text, strlen(text));
-}
-
-static void add_number(struct buffer *b, const char *format, uint64_t number)
-{
-    char text[64];
-
-    snprintf(text, sizeof(text), format, number);
-    add(b, text);
 }
 
 static void add_time(struct buffer *b)
@@ -280,7 +289,8 @@ static void add_time(struct buffer *b)
 
 struct list {
     struct buffer *text;
-    size_t n;
+    size_t start; /* in text */
+    size_t n, n_omitted;
 };
 
 static enum status add_access(void *context, const struct access *a)
@@ -290,6 +300,10 @@ static enum status add_access(void *context, const struct access *a)
 
     if (a->kind == 0) {
         return ST_OK; /* it has no keys */
+    }
+    if (b->size - list->start >= LIST_BYTES_MAX) {
+        list->n_omitted++;
+        return ST_OK;
     }
     add(b, list->n++ == 0 ? ",\"keys\":[" : ",");
     add(b, a->kind == AUTH_READ ? "{\"access\":\"read\""
@@ -306,6 +320,19 @@ static enum status add_access(void *context, const struct access *a)
     }
     add(b, "}");
     return ST_OK;
+}
+
+/* False: it has none. */
+static bool add_keys(struct buffer *b, const ProtobufCMessage *m)
+{
+    struct list keys = {.text = b, .start = b->size};
+
+    (void)access_each(m, add_access, &keys); /* never fails */
+    add(b, keys.n > 0 ? "]" : "");
+    if (keys.n_omitted > 0) {
+        add_number(b, ",\"keys_omitted\":%" PRIu64, keys.n_omitted);
+    }
+    return keys.n > 0;
 }
 
 /* What a request without keys is about. Only fields of these names are
@@ -366,7 +393,7 @@ static void add_field(struct buffer *b, const ProtobufCMessage *m,
                       const ProtobufCFieldDescriptor *f)
 {
     const uint8_t *at = (const uint8_t *)m + f->offset;
-    size_t n;
+    size_t start = b->size, n;
 
     if (f->label != PROTOBUF_C_LABEL_REPEATED) {
         add_value(b, f, at);
@@ -376,6 +403,10 @@ static void add_field(struct buffer *b, const ProtobufCMessage *m,
     add(b, "[");
     for (size_t i = 0; i < n; i++) { /* of strings: the lists of URLs */
         add(b, i > 0 ? "," : "");
+        if (b->size - start >= LIST_BYTES_MAX) {
+            add_number(b, "\"\\\\...(%" PRIu64 " items)\"", n);
+            break;
+        }
         add_text(b, "", (*(char **const *)at)[i]);
     }
     add(b, "]");
@@ -402,20 +433,13 @@ static void add_fields(struct buffer *b, const char *begin,
 
 static void add_line(struct buffer *b, const struct audit_entry *e)
 {
-    struct list keys = {b, 0};
-
     add_time(b);
     if (e->user != NULL) {
         add_text(b, ",\"user\":", e->user);
     }
     add_text(b, ",\"client\":", e->client);
     add_text(b, ",\"method\":", e->method);
-    if (e->request == NULL) {
-        /* nothing is known of it */
-    } else if (access_rule(e->request->descriptor) == ACCESS_KEYS) {
-        (void)access_each(e->request, add_access, &keys); /* never fails */
-        add(b, keys.n > 0 ? "]" : "");
-    } else {
+    if (e->request != NULL && !add_keys(b, e->request)) {
         add_fields(b, ",\"request\":", e->request);
     }
     add_text(b, ",\"result\":", grpc_code_name((int)e->code));

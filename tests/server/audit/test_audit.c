@@ -39,7 +39,7 @@ static void wait_for_lines(uint64_t n)
 /* The content of a file; the next call replaces it. */
 static const char *content(const char *name)
 {
-    static char text[10000];
+    static char text[100000];
     FILE *f = fopen(name, "r");
     size_t n;
 
@@ -103,6 +103,11 @@ static const struct row {
      "\"ID\":\"ff\",\"peerURLs\":[\"http://x:1\",\"http://y:1\"]},"
      "\"result\":\"PERMISSION_DENIED\","
      "\"error\":\"etcdserver: permission denied\"}"},
+    {"/etcdserverpb.Maintenance/Alarm", "root",
+     "{\"action\":\"DEACTIVATE\",\"alarm\":\"NOSPACE\"}",
+     "\"user\":\"root\",\"client\":CLIENT,"
+     "\"method\":\"/etcdserverpb.Maintenance/Alarm\","
+     "\"request\":{\"action\":2,\"alarm\":1},\"result\":\"OK\"}"},
     {"/etcdserverpb.Maintenance/Status", "nina", "{}",
      "\"user\":\"nina\",\"client\":CLIENT,"
      "\"method\":\"/etcdserverpb.Maintenance/Status\",\"result\":\"OK\"}"},
@@ -154,6 +159,53 @@ START_TEST(values_and_passwords_are_not_recorded)
     ck_assert_ptr_null(strstr(content(path), "SECRET"));
     protobuf_c_message_free_unpacked(m, NULL);
     buffer_release(&packed);
+}
+END_TEST
+
+static void expect_short_line(const ProtobufCMessage *m, const char *part)
+{
+    audit_record(audit, &(struct audit_entry){.client = "127.0.0.1:1",
+                                              .method = "m",
+                                              .request = m,
+                                              .text = ""});
+    wait_for_lines(1);
+    ck_assert_uint_lt(strlen(content(path)), 48 << 10);
+    ck_assert_ptr_nonnull(strstr(content(path), part));
+}
+
+START_TEST(long_key_is_truncated)
+{
+    static uint8_t key[2000000];
+    Etcdserverpb__PutRequest rq = ETCDSERVERPB__PUT_REQUEST__INIT;
+
+    rq.key = (ProtobufCBinaryData){sizeof(key), key};
+    expect_short_line(&rq.base, "\\\\x00\\\\...(2000000 bytes)\"}]");
+}
+END_TEST
+
+START_TEST(many_keys_are_counted)
+{
+    static Etcdserverpb__Compare *list[10000];
+    Etcdserverpb__Compare compare = ETCDSERVERPB__COMPARE__INIT;
+    Etcdserverpb__TxnRequest rq = ETCDSERVERPB__TXN_REQUEST__INIT;
+
+    for (rq.compare = list; rq.n_compare < ARRAY_LENGTH(list); rq.n_compare++) {
+        list[rq.n_compare] = &compare;
+    }
+    expect_short_line(&rq.base, "}],\"keys_omitted\":8");
+}
+END_TEST
+
+START_TEST(many_urls_are_counted)
+{
+    static char *list[10000];
+    Etcdserverpb__MemberAddRequest rq = ETCDSERVERPB__MEMBER_ADD_REQUEST__INIT;
+
+    for (rq.peerurls = list; rq.n_peerurls < ARRAY_LENGTH(list);
+         rq.n_peerurls++) {
+        list[rq.n_peerurls] = "http://x:1";
+    }
+    expect_short_line(&rq.base, ",\"\\\\...(10000 items)\"]");
 }
 END_TEST
 
@@ -224,6 +276,9 @@ int main(void)
                         ARRAY_LENGTH(rows));
     tcase_add_loop_test(tc, values_and_passwords_are_not_recorded, 0,
                         ARRAY_LENGTH(secrets));
+    tcase_add_test(tc, long_key_is_truncated);
+    tcase_add_test(tc, many_keys_are_counted);
+    tcase_add_test(tc, many_urls_are_counted);
     tcase_add_test(tc, file_is_opened_again_after_it_was_renamed);
     tcase_add_test(
         tc, requests_are_served_and_counted_while_the_log_cannot_be_written);
