@@ -21,6 +21,10 @@
 #define WAYS 4
 #define TOKEN_BYTES_MAX 4096 /* longer ones are not kept */
 
+/* After its start, a member does not know which simple tokens are in use. It
+ * assumes that of those up to this age. */
+#define ASSUMED_IN_USE_S (24 * 3600)
+
 #define JWT_TTL_S 300
 #define KEY_BYTES_MAX 16384
 
@@ -274,12 +278,14 @@ static bool has_expired(const struct tokens *t, const struct jwt_claims *claims,
                         uint64_t used_ms, struct tokens_time now)
 {
     uint64_t last_ms = used_ms > t->start_ms ? used_ms : t->start_ms;
+    int64_t age_s = now.unix_s - claims->issued_s;
+    bool is_in_use = now.ms - last_ms < t->ttl_s * 1000 &&
+                     (used_ms != 0 || age_s < ASSUMED_IN_USE_S);
 
     if (claims->expires_s != 0 && now.unix_s >= claims->expires_s) {
         return true;
     }
-    return t->is_simple && now.ms - last_ms >= t->ttl_s * 1000 &&
-           now.unix_s - claims->issued_s >= (int64_t)t->ttl_s;
+    return t->is_simple && !is_in_use && age_s >= (int64_t)t->ttl_s;
 }
 
 /* A user or revision that this member has not applied yet is no reason to

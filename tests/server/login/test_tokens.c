@@ -136,6 +136,23 @@ START_TEST(every_member_accepts_it_also_after_a_restart)
 }
 END_TEST
 
+START_TEST(a_restart_revives_no_token_that_is_older_than_a_day)
+{
+    char *old = log_in("u"), *recent;
+
+    now.unix_s += 3600; /* all this is before the start */
+    recent = log_in("u");
+    now.unix_s += 23 * 3600;
+    INVALID(old);
+    for (int i = 0; i < 100; i++) { /* in use, it may get older */
+        VALID(recent);
+        pass(TTL_S - 1);
+    }
+    free(old);
+    free(recent);
+}
+END_TEST
+
 START_TEST(a_token_in_use_does_not_expire)
 {
     char *token = log_in("u"), *unused = log_in(AUTH_ROOT);
@@ -358,6 +375,7 @@ int main(void)
         a_token_names_its_user,
         a_changed_token_is_invalid,
         every_member_accepts_it_also_after_a_restart,
+        a_restart_revives_no_token_that_is_older_than_a_day,
         a_token_in_use_does_not_expire,
         a_new_token_is_valid_on_a_member_that_runs_for_long,
         new_credentials_end_a_token,
