@@ -379,7 +379,8 @@ static void on_end(void *context, struct rpc_call *c, enum grpc_code code,
     if (g->is_held) {
         node_read_cancel(&g->read);
     }
-    if (!rpc_call_method(c)->client_streams && rpc_call_request(c) != NULL) {
+    if (!rpc_call_method(c)->client_streams && rpc_call_request(c) != NULL &&
+        g->service->config.audit != NULL && !service_write_is_sent(c)) {
         record(g, rpc_call_request(c), code, text);
     }
 }

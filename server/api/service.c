@@ -9,6 +9,7 @@
 
 #include "server/api/leaseshares.h"
 #include "server/api/waiters.h"
+#include "server/audit/audit.h"
 #include "server/base/logger.h"
 #include "server/kv/txn.h"
 #include "server/log/vow.h"
@@ -43,6 +44,18 @@ struct publication {
     struct node_proposal proposal;
     struct arena arena;
     struct service *service;
+};
+
+/* A write that was sent, and whose call has ended. */
+struct canceled_write {
+    struct node_proposal proposal; /* first */
+    LIST_ENTRY(canceled_write) link;
+    struct service *service;
+    const struct rpc_method *method;
+    char *peer, *user;     /* user NULL: none */
+    struct buffer request; /* packed; only with an audit log */
+    struct budget *writer; /* as in struct write_call */
+    size_t bytes;
 };
 
 struct service *service_new(struct rpc_loop *loop, struct node *node,
@@ -104,6 +117,12 @@ void service_free(struct service *s)
     if (s->publication != NULL) {
         node_cancel_proposal(s->node, &s->publication->proposal);
         publication_free(s->publication);
+    }
+    while (!LIST_EMPTY(&s->canceled_writes)) {
+        struct node_proposal *p = &LIST_FIRST(&s->canceled_writes)->proposal;
+
+        node_cancel_proposal(s->node, p);
+        p->done(p, ST_TIMEOUT, NULL);
     }
     node_on_permissions(s->node, NULL, NULL);
     svc_watch_free(s->watches);
@@ -346,12 +365,99 @@ enum status service_check_write(struct rpc_call *c, size_t request_bytes)
     return st == ST_OK ? service_check(rpc_call_service(c), c) : st;
 }
 
+static void record_canceled(const struct canceled_write *x, enum status st)
+{
+    struct audit_entry e = {
+        .user = x->user,
+        .client = x->peer,
+        .method = x->method->path,
+        .code = status_code(st),
+        .text = status_text(st),
+    };
+    struct arena arena;
+
+    arena_init(&arena);
+    e.request = protobuf_c_message_unpack(x->method->request, &arena.allocator,
+                                          x->request.size, x->request.data);
+    audit_record(x->service->config.audit, &e);
+    arena_release(&arena);
+}
+
+static void canceled_write_done(struct node_proposal *p, enum status st,
+                                const struct applied *result)
+{
+    struct canceled_write *x = (struct canceled_write *)p;
+    struct service *s = x->service;
+
+    if (st == ST_OK &&
+        x->method->request == &etcdserverpb__lease_grant_request__descriptor) {
+        lease_shares_add(s->lease_shares, applier_leases(s->applier),
+                         (struct lease_client){x->peer, x->user},
+                         result->lease_grant.id);
+    }
+    if (s->config.audit != NULL) {
+        record_canceled(x, st);
+    }
+    budget_subtract(x->writer, x->bytes);
+    LIST_REMOVE(x, link);
+    buffer_release(&x->request);
+    free(x->peer);
+    free(x->user);
+    free(x);
+}
+
+/* Without the length before it, which is a varint. */
+static void copy_request(struct buffer *to, const struct rpc_call *c)
+{
+    struct slice packed = rpc_call_packed_request(c);
+    size_t start = 1;
+
+    while (packed.data[start - 1] >= 0x80) {
+        start++;
+    }
+    buffer_append(to, packed.data + start, packed.size - start);
+}
+
+static void detach_write(struct write_call *w)
+{
+    struct service *s = w->service;
+    struct canceled_write *x = mem_alloc(1, sizeof(*x));
+
+    x->service = s;
+    x->method = rpc_call_method(w->call);
+    x->peer = mem_strdup(rpc_call_peer(w->call));
+    if (w->user != NULL && w->user[0] != '\0') {
+        x->user = mem_strdup(w->user);
+    }
+    if (s->config.audit != NULL) {
+        copy_request(&x->request, w->call);
+    }
+    x->writer = w->writer;
+    x->bytes = w->bytes;
+    x->proposal.done = canceled_write_done;
+    node_detach_proposal(s->node, &w->proposal, &x->proposal);
+    LIST_INSERT_HEAD(&s->canceled_writes, x, link);
+}
+
 static void cancel_write(struct call_context *context)
 {
     struct write_call *w = (struct write_call *)context;
 
+    if (node_proposal_is_sent(&w->proposal)) {
+        detach_write(w);
+        return;
+    }
     budget_subtract(w->writer, w->bytes);
     node_cancel_proposal(w->service->node, &w->proposal);
+}
+
+bool service_write_is_sent(const struct rpc_call *c)
+{
+    const struct call_context *w = rpc_call_context(c);
+
+    return rpc_call_method(c)->on_close == service_closed && w != NULL &&
+           w->cancel == cancel_write &&
+           node_proposal_is_sent(&((const struct write_call *)w)->proposal);
 }
 
 static void write_done(struct node_proposal *p, enum status st,
@@ -438,6 +544,7 @@ static void start_write(struct rpc_call *c, Pawl__Command__V1__Command *cmd,
     if (!count_write(w, cmd->fence)) {
         return;
     }
+    w->user = cmd->user;
     w->takes_all = kind == WRITE_ANY_OUTCOME;
     w->proposal.is_bulk = (kind == WRITE_KEYS ? w->writer->used : w->bytes) >
                           s->config.bulk_bytes;
@@ -490,6 +597,7 @@ static void propose_change(struct service *s, struct rpc_call *c,
     Pawl__Command__V1__MemberChange change = cc->change;
     struct write_call *w = write_call_new(c, cc->reply);
 
+    w->user = service_subject(s, c).user;
     w->new_member = change.new_id != 0 ? change.new_id : change.id;
     node_change_members(s->node, &w->proposal, &change, rpc_call_arena(c));
 }

@@ -93,6 +93,7 @@ struct service {
     raft_term auth_change_term;
     bool has_permissions;            /* see has_permissions(); it stays true */
     LIST_HEAD(, storage_task) tasks; /* storage.c */
+    LIST_HEAD(, canceled_write) canceled_writes;
     /* Keepalive streams that require a leader: lease.c. */
     LIST_HEAD(, keep_alive_stream) leader_streams;
     /* Of node_now_ms(): when there was a leader, and when all of committed was
@@ -216,6 +217,7 @@ struct write_call {
     struct service *service;
     struct rpc_call *call;
     void (*reply)(struct write_call *w, const struct applied *result);
+    const char *user;      /* NULL or empty: none */
     struct budget *writer; /* in service.writers */
     size_t bytes;          /* counted there */
     bool takes_all;        /* service_write_any() */
@@ -243,6 +245,10 @@ void service_write_request(struct rpc_call *c, Pawl__Command__V1__Command *cmd,
 void service_write_any(struct rpc_call *c, Pawl__Command__V1__Command *cmd,
                        void (*reply)(struct write_call *w,
                                      const struct applied *result));
+/* Does c wait for a write that may be in the log? If such a call ends, the
+ * write keeps its shares until its outcome is known, and the audit log gets
+ * that. */
+bool service_write_is_sent(const struct rpc_call *c);
 /* ST_REQUEST_TOO_LARGE, with details for the client, or ST_OK. */
 enum status service_check_size(struct rpc_call *c, size_t request_bytes);
 /* For every write: service_check_size() and service_check(). */

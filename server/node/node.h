@@ -219,7 +219,8 @@ struct node_proposal {
     int64_t ending_lease; /* REVOKING: the lease */
     bool is_bulk;         /* set by the caller: others may overtake it */
     bool is_change;       /* data is a MemberChange, not a command */
-    const uint8_t *data;  /* the encoded command; valid as long as p */
+    const uint8_t *data;  /* the encoded command; valid as long as p. NULL: see
+                             node_detach_proposal() */
     size_t size;
     void (*done)(struct node_proposal *p, enum status st,
                  const struct applied *result);
@@ -248,6 +249,15 @@ raft_id node_new_member_id(const struct node *n, char *const *peer_urls,
 /* Stop waiting: done will not be called, but the change may still take
  * effect. */
 void node_cancel_proposal(struct node *n, struct node_proposal *p);
+/* May it be in the log, or on its way there? */
+bool node_proposal_is_sent(const struct node_proposal *p);
+/*
+ * Move a sent proposal that has a deadline to other memory, without its data.
+ * The caller has set to->done; p is the caller's again. It is not proposed
+ * again: if it was lost, it ends with ST_PROPOSAL_DROPPED.
+ */
+void node_detach_proposal(struct node *n, struct node_proposal *p,
+                          struct node_proposal *to);
 
 /* ---- reads --------------------------------------------------------------- */
 

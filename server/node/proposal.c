@@ -77,6 +77,25 @@ void node_cancel_proposal(struct node *n, struct node_proposal *p)
     TAILQ_REMOVE(list_of(n, p), p, link);
 }
 
+bool node_proposal_is_sent(const struct node_proposal *p)
+{
+    return !is_unsent(p);
+}
+
+void node_detach_proposal(struct node *n, struct node_proposal *p,
+                          struct node_proposal *to)
+{
+    size_t slot = p->request & (((uint64_t)1 << NODE_SLOT_BITS) - 1);
+
+    ASSERT(node_proposal_is_sent(p) && !p->no_deadline);
+    p->done = to->done;
+    *to = *p;
+    to->data = NULL;
+    n->slots[slot] = to;
+    TAILQ_INSERT_AFTER(&n->sent, p, to, link);
+    TAILQ_REMOVE(&n->sent, p, link);
+}
+
 static void end_proposal(struct node *n, struct node_proposal *p,
                          enum status st, const struct applied *result)
 {
@@ -163,6 +182,9 @@ static enum status try_propose(struct node *n, struct node_proposal *p)
     raft_id leader = raft_leader(n->raft);
     raft_index index;
 
+    if (p->data == NULL) {
+        return ST_PROPOSAL_DROPPED;
+    }
     if (leader == 0 || n->in_ready) {
         return ST_OK;
     }

@@ -1,0 +1,125 @@
+/*
+ * test_canceled.c - writes whose client cancels while they are in the log.
+ */
+#include <stdio.h>
+#include <string.h>
+
+#include "server/api/leaseshares.h"
+#include "server/audit/audit.h"
+#include "server/node/internal.h"
+#include "tests/server/suite.h"
+#include "tests/server/users.h"
+
+#define PUT "/etcdserverpb.KV/Put"
+#define GRANT "/etcdserverpb.Lease/LeaseGrant"
+
+static bool has_calls(void)
+{
+    struct rpc_figures f;
+
+    rpc_server_get_figures(one_node.server, &f);
+    return f.calls_now > 0;
+}
+
+/* The next round completes the write. */
+static void send_and_cancel(const char *method, const char *user,
+                            const char *request)
+{
+    static struct users_call x;
+
+    one_node.disk_hangs = true;
+    users_start(&x, method, user, request);
+    one_node_until(!TAILQ_EMPTY(&one_node.node->sent));
+    rpc_call_cancel(x.call);
+    one_node_until(!has_calls());
+    one_node.disk_hangs = false;
+}
+
+START_TEST(canceled_write_counts_until_it_is_applied)
+{
+    users_setup();
+    one_node.service->config.bulk_bytes = 1;
+    send_and_cancel(PUT, "anna", "{\"key\":<a/1>}");
+    ck_assert_uint_gt(one_node.service->writes.used, 0);
+    ck_assert_uint_gt(one_node.node->bulk_bytes, 0);
+    one_node_until(one_node.service->writes.used == 0);
+    ck_assert_uint_eq(one_node.node->bulk_bytes, 0);
+    send_and_cancel(PUT, "anna", "{\"key\":<a/1>}"); /* ends with the service */
+}
+END_TEST
+
+START_TEST(canceled_grant_counts_for_the_share_of_its_user)
+{
+    struct users_call x;
+    const struct leases *leases;
+
+    users_setup();
+    leases = applier_leases(one_node.applier);
+    lease_shares_free(one_node.service->lease_shares);
+    one_node.service->lease_shares = lease_shares_new(leases_count(leases) + 2);
+    send_and_cancel(GRANT, "anna", "{\"ID\":99,\"TTL\":9999}");
+    one_node_until(lease_exists(leases, 99));
+    users_call(&x, GRANT, "anna", "{\"TTL\":60}");
+    ck_assert_int_eq(x.code, GRPC_RESOURCE_EXHAUSTED);
+    users_call(&x, GRANT, "rita", "{\"TTL\":60}");
+    ck_assert_int_eq(x.code, GRPC_OK);
+}
+END_TEST
+
+START_TEST(audit_log_has_the_outcome_of_a_canceled_write)
+{
+    char path[300], line[1000];
+    struct audit *audit;
+    FILE *f;
+
+    users_setup();
+    snprintf(path, sizeof(path), "%s/audit", suite_directory());
+    one_node.service->config.audit = audit = audit_new(one_node.base, path);
+    send_and_cancel(PUT, "anna", "{\"key\":<a/1>}");
+    one_node_until(audit_figures(audit).written > 0);
+    one_node.service->config.audit = NULL;
+    audit_free(audit);
+    f = fopen(path, "r");
+    ck_assert_ptr_nonnull(f);
+    ck_assert_ptr_nonnull(fgets(line, sizeof(line), f));
+    ck_assert_ptr_nonnull(strstr(line, "\"anna\",\"client\":\"127.0.0.1:"));
+    ck_assert_ptr_nonnull(strstr(line, "\"a/1\"}],\"result\":\"OK\""));
+    ck_assert_ptr_null(fgets(line, sizeof(line), f));
+    fclose(f);
+}
+END_TEST
+
+START_TEST(canceled_write_is_not_forwarded_again)
+{
+    const struct raft_message m = {.type = RAFT_APPEND_ENTRIES,
+                                   .from = 2,
+                                   .to = 1,
+                                   .term = 2,
+                                   .log_index = 1,
+                                   .log_term = 1};
+
+    one_node_start(2);
+    ck_assert_int_eq(node_step(one_node.node, &m), RAFT_OK);
+    one_node_pass_ms(50);
+    send_and_cancel(PUT, NULL, "{\"key\":<a/1>}");
+    node_on_forward_unsent(one_node.node, one_node.forwarded, 2);
+    one_node.forwarded = 0;
+    one_node_pass_ms(100);
+    ck_assert_uint_eq(one_node.forwarded, 0);
+    ck_assert_uint_eq(one_node.service->writes.used, 0);
+}
+END_TEST
+
+int main(void)
+{
+    Suite *suite = suite_create("canceled");
+    TCase *tc = tcase_create("canceled");
+
+    tcase_add_checked_fixture(tc, NULL, one_node_teardown);
+    tcase_add_test(tc, canceled_write_counts_until_it_is_applied);
+    tcase_add_test(tc, canceled_grant_counts_for_the_share_of_its_user);
+    tcase_add_test(tc, audit_log_has_the_outcome_of_a_canceled_write);
+    tcase_add_test(tc, canceled_write_is_not_forwarded_again);
+    suite_add_tcase(suite, tc);
+    return suite_main(suite);
+}
