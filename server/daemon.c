@@ -421,9 +421,11 @@ static enum status accept_repair(void *context, const struct rpc_call *c,
 {
     enum status fault = peers_check_key(context, h->from, c);
 
-    return fault == ST_OK
-               ? peers_accept_repair(context, rpc_call_connection(c), h)
-               : fault;
+    if (fault != ST_OK) {
+        peers_log_refusal(context, c, h, fault, status_text(fault));
+        return fault;
+    }
+    return peers_accept_repair(context, rpc_call_connection(c), h);
 }
 
 static uint64_t store_of(void *context, raft_id id)

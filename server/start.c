@@ -31,7 +31,7 @@ struct start *start_new(const struct start_config *config)
         url_list(config->options->initial_advertise_peer_urls, &s->n_peer_urls);
     s->fetch = fetch_new(config->members);
     s->statereceiver = statereceiver_new(config->members);
-    s->identify = identify_new(config->trust);
+    s->identify = identify_new();
     identify_serve(s->identify, config->members);
     return s;
 }

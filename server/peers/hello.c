@@ -85,6 +85,9 @@ struct slice peers_key_of(const struct peers *p, raft_id id)
     const struct member *m = members_find(peers_known_members(p), id);
 
     if (m == NULL || member_key(m).size == 0) {
+        if (id == p->config.self) { /* a member without a list asks for it */
+            return trust_own_key(p->config.trust);
+        }
         m = find_expected(p, id);
     }
     return m != NULL ? member_key(m) : (struct slice){0};
@@ -200,12 +203,28 @@ static bool was_forced_out(const struct peers *p,
            (h->commit >= without || (ours != 0 && ours != h->commit_term));
 }
 
+/* NULL: the member is not in the list. */
+static const char *listed_address(const struct peers *p, raft_id id)
+{
+    const struct link *k = peers_find_link(p, id);
+
+    return k != NULL && k->kind == LINK_MEMBER ? k->listed_address : NULL;
+}
+
+enum status peers_check_address(const struct peers *p, raft_id id,
+                                const struct rpc_call *c)
+{
+    return trust_check_caller(p->config.trust, (struct slice){0},
+                              listed_address(p, id), c);
+}
+
 enum status peers_check_key(const struct peers *p, raft_id id,
                             const struct rpc_call *c)
 {
     return members_is_removed(peers_known_members(p), id)
                ? ST_OK
-               : trust_check_caller(p->config.trust, peers_key_of(p, id), c);
+               : trust_check_caller(p->config.trust, peers_key_of(p, id),
+                                    listed_address(p, id), c);
 }
 
 enum status peers_check_hello(const struct peers *p, const struct rpc_call *c,

@@ -72,6 +72,7 @@ struct link {
                                 another process is connected with its id; 0: it
                                 is not */
     uint64_t twice_last_ms;  /* the last rejection for that reason */
+    bool other_key_logged;   /* since the Raft stream was last up */
     struct peer_stream raft, forward, lease;
     struct batch_buffer forwards;       /* Pawl__Peer__V1__Forward */
     struct batch_buffer lease_forwards; /* those that must overtake writes */

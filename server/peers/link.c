@@ -154,6 +154,22 @@ static enum status believed_refusal(const struct peer_stream *s,
                : ST_OK;
 }
 
+/* Such a server may replace the member, even if it never sends a Hello. */
+static void log_other_key(struct link *k)
+{
+    uint8_t key[PEER_KEY_BYTES];
+
+    if (!k->other_key_logged && k->kind == LINK_MEMBER &&
+        rpc_channel_peer_key(k->raft.channel, key) &&
+        !is_expected_server(&k->raft)) {
+        k->other_key_logged = true;
+        log_line(LOG_WARN,
+                 "the server at %s does not have the key of member %s: the "
+                 "member has lost its data, or another server has its address",
+                 k->address, link_label(k).text);
+    }
+}
+
 static void on_stream_close(struct rpc_call *c, enum grpc_code code,
                             const char *text, bool maybe_processed)
 {
@@ -163,6 +179,9 @@ static void on_stream_close(struct rpc_call *c, enum grpc_code code,
     ASSERT(c == s->call);  /* one call at a time */
     (void)maybe_processed; /* certainly not, if it was not up */
     note_server(s);
+    if (code != GRPC_CANCELLED) { /* else the link may be half freed */
+        log_other_key(s->link);
+    }
     stream_closed(s, code, text, believed_refusal(s, rpc_call_status(c)));
     if (!was_up && s->batch != NULL) {
         return_unsent(s);
@@ -240,6 +259,7 @@ static void on_hello(struct rpc_call *c, const ProtobufCMessage *m)
     if (check_answer(c, (const Pawl__Peer__V1__Hello *)m) && !s->up) {
         s->up = true;
         s->n_unknown = 0;
+        s->link->other_key_logged = false;
         s->link->failure[0] = '\0';
         s->link->twice_since_ms = 0;
         log_line(LOG_INFO, "connected to member %s at %s",

@@ -153,6 +153,15 @@ void peers_hello(const struct peers *p, raft_id to, Pawl__Peer__V1__Hello *h);
 /* Fill commit and commit_term of a Hello from the state machine; h->from must
  * be set. */
 void peers_hello_set_commit(const struct applier *a, Pawl__Peer__V1__Hello *h);
+/* Has the caller the key of the server at the address of this member, whatever
+ * key is published? ST_OK or ST_UNKNOWN_KEY. */
+enum status peers_check_address(const struct peers *p, raft_id id,
+                                const struct rpc_call *c);
+/* Log that a call is rejected, at most once a minute for each reason: a
+ * rejected member connects again each 100 ms. h may be NULL. */
+void peers_log_refusal(struct peers *p, const struct rpc_call *c,
+                       const Pawl__Peer__V1__Hello *h, enum status why,
+                       const char *text);
 /* Has the caller proved that it is this member? ST_OK if that was removed, too:
  * it may learn of it. */
 enum status peers_check_key(const struct peers *p, raft_id id,

@@ -64,11 +64,9 @@ static void note_address(struct link *k, const Pawl__Peer__V1__Hello *h)
     }
 }
 
-/* At most one line per interval and reason: a rejected member connects again
- * each 100 ms. */
-static void log_refusal(struct peers *p, const struct rpc_call *c,
-                        const Pawl__Peer__V1__Hello *h, enum status why,
-                        const char *text)
+void peers_log_refusal(struct peers *p, const struct rpc_call *c,
+                       const Pawl__Peer__V1__Hello *h, enum status why,
+                       const char *text)
 {
     uint64_t now_ms = clock_ms(), *logged_ms = &p->refused_ms[why];
 
@@ -128,7 +126,7 @@ static struct link *check_hello(struct peers *p, struct rpc_call *c,
     if (fault != ST_OK) {
         const char *text = peers_refusal_text(k, fault, rpc_call_arena(c));
 
-        log_refusal(p, c, h, fault, text);
+        peers_log_refusal(p, c, h, fault, text);
         rpc_call_fail_with(c, fault, text);
         return NULL;
     }

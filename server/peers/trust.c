@@ -123,9 +123,10 @@ void trust_keep_only(struct trust *t, const struct member *members, size_t n)
 }
 
 enum status trust_check_caller(const struct trust *t, struct slice known,
-                               const struct rpc_call *c)
+                               const char *address, const struct rpc_call *c)
 {
     uint8_t key[PEER_KEY_BYTES];
+    const struct seen *s;
 
     if (!trust_compares_keys(t)) {
         return ST_OK;
@@ -137,12 +138,9 @@ enum status trust_check_caller(const struct trust *t, struct slice known,
         ASSERT(known.size == sizeof(key));
         return memcmp(key, known.data, sizeof(key)) == 0 ? ST_OK : ST_OTHER_KEY;
     }
-    for (size_t i = 0; i < t->n; i++) {
-        if (memcmp(key, t->seen[i].key, sizeof(key)) == 0) {
-            return ST_OK;
-        }
-    }
-    return ST_UNKNOWN_KEY;
+    s = address != NULL ? find(t, address) : NULL;
+    return s != NULL && memcmp(key, s->key, sizeof(key)) == 0 ? ST_OK
+                                                              : ST_UNKNOWN_KEY;
 }
 
 bool trust_check_server(const struct trust *t, struct slice known,

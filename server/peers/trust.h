@@ -36,14 +36,15 @@ void trust_note_server(struct trust *t, const char *address,
 void trust_keep_only(struct trust *t, const struct member *members, size_t n);
 
 /*
- * May the caller be the member with this published key? known may be empty.
+ * May the caller be the member with this published key and this address? known
+ * may be empty. address is from the member list; NULL: it is not listed.
  *
  * ST_OTHER_KEY      it has another one than the published one
- * ST_UNKNOWN_KEY    none is published, and no server at the address of a member
- *                   has that key, as far as is known now
+ * ST_UNKNOWN_KEY    none is published, and the server at that address does not
+ *                   have the caller's key, as far as is known now
  */
 enum status trust_check_caller(const struct trust *t, struct slice known,
-                               const struct rpc_call *c);
+                               const char *address, const struct rpc_call *c);
 /* The same for the server of a channel to the address of a member. There a key
  * counts if none is published. */
 bool trust_check_server(const struct trust *t, struct slice known,

@@ -14,17 +14,13 @@ struct identify {
     struct node *node; /* NULL: nothing to tell yet */
     bool has_data;
     struct peers *peers;
-    struct trust *trust;
     const struct vow *vow;
     uint64_t cluster_id;
 };
 
-struct identify *identify_new(struct trust *trust)
+struct identify *identify_new(void)
 {
-    struct identify *s = mem_alloc(1, sizeof(*s));
-
-    s->trust = trust;
-    return s;
+    return mem_alloc(1, sizeof(struct identify));
 }
 
 void identify_free(struct identify *s)
@@ -283,24 +279,26 @@ static void on_identify(struct rpc_call *c, const ProtobufCMessage *message)
     const Pawl__Peer__V1__IdentifyRequest *rq =
         (const Pawl__Peer__V1__IdentifyRequest *)message;
     struct identify *s = rpc_call_service(c);
-    const struct member *m = NULL;
-    enum status fault = trust_check_caller(s->trust, (struct slice){0}, c);
+    const struct member *m;
+    enum status fault;
 
-    if (s->node != NULL && fault != ST_OK) {
+    if (s->node == NULL) {
+        answer(s, c, rq);
+        return;
+    }
+    m = owner(applier_member_set(node_applier(s->node)), rq->peer_urls,
+              rq->n_peer_urls);
+    fault = peers_check_address(s->peers, m != NULL ? m->id : 0, c);
+    if (fault != ST_OK) {
         peers_connect_soon(s->peers); /* it has just started */
     }
     if (rq->rejoin && fault != ST_OK) {
-        rpc_call_fail(c, fault); /* only who is at that address may do this */
-        return;
-    }
-    if (s->node != NULL && rq->rejoin) {
-        m = owner(applier_member_set(node_applier(s->node)), rq->peer_urls,
-                  rq->n_peer_urls);
-    }
-    if (m != NULL && known_store(s, m) != 0 &&
-        membership_urls_are_good(rq->peer_urls, rq->n_peer_urls)) {
+        peers_log_refusal(s->peers, c, NULL, fault, status_text(fault));
+        rpc_call_fail(c, fault);
+    } else if (rq->rejoin && m != NULL && known_store(s, m) != 0 &&
+               membership_urls_are_good(rq->peer_urls, rq->n_peer_urls)) {
         start_rejoin(s, c, rq, m);
-    } else if (s->node != NULL && rq->cluster == 0 && !is_removed(s, rq)) {
+    } else if (rq->cluster == 0 && !is_removed(s, rq)) {
         start_read(s, c, rq);
     } else {
         answer(s, c, rq);

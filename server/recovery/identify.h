@@ -15,8 +15,7 @@
 
 struct identify;
 
-/* trust: borrowed, or NULL. */
-struct identify *identify_new(struct trust *trust);
+struct identify *identify_new(void);
 void identify_free(struct identify *s); /* after the server; NULL is fine */
 void identify_serve(struct identify *s, struct rpc_server *server);
 /* We have a data directory and cannot tell from it yet: who asks is refused. It

@@ -101,6 +101,17 @@ static struct slice key_of(const struct repair *r, raft_id id)
     return (struct slice){0};
 }
 
+/* NULL: no known configuration has this member. */
+static const char *address_of(const struct repair *r, raft_id id)
+{
+    for (size_t i = 0; i < r->n_others; i++) {
+        if (repair_plan_other(r->plan, i).id == id) {
+            return r->others[i]->address;
+        }
+    }
+    return NULL;
+}
+
 /* Others may be repaired at the same time: they get entries from this member,
  * or send it a copy of their state. */
 static enum status check_caller(void *context, const struct rpc_call *c,
@@ -108,7 +119,8 @@ static enum status check_caller(void *context, const struct rpc_call *c,
 {
     const struct repair *r = context;
 
-    return trust_check_caller(r->net.trust, key_of(r, h->from), c);
+    return trust_check_caller(r->net.trust, key_of(r, h->from),
+                              address_of(r, h->from), c);
 }
 
 static void on_reply(struct rpc_call *c, const ProtobufCMessage *m)

@@ -189,6 +189,45 @@ static void take_place(struct cluster *c, size_t victim, size_t via)
     free(url);
 }
 
+struct impostor {
+    uint64_t caller;
+    unsigned n_calls; /* of that member */
+};
+
+static void on_call_of_member(struct rpc_call *c, const ProtobufCMessage *m)
+{
+    const Pawl__Peer__V1__RaftBatch *batch =
+        (const Pawl__Peer__V1__RaftBatch *)m;
+    struct impostor *i = rpc_call_service(c);
+
+    i->n_calls += batch->hello->from == i->caller;
+    rpc_call_fail(c, ST_STOPPED);
+}
+
+/* Listen at the address of a member until the caller has seen the key. */
+static void occupy(const char *address, uint64_t caller)
+{
+    static const struct rpc_method method = {
+        .path = PEER "Raft",
+        .client_streams = true,
+        .request = &pawl__peer__v1__raft_batch__descriptor,
+        .on_message = on_call_of_member};
+    struct impostor i = {.caller = caller};
+    struct rpc_limits limits;
+    struct rpc_server *server;
+
+    rpc_limits_defaults(&limits);
+    server = rpc_server_new(loop, &limits);
+    rpc_server_use_tls(server, own_key);
+    rpc_server_add(server, &method, 1, &i);
+    ck_assert_int_eq(rpc_server_listen(server, address, NULL), 0);
+    while (i.n_calls < 2) { /* the second call follows the end of the first */
+        rpc_loop_flush(loop);
+        event_base_loop(base, EVLOOP_ONCE);
+    }
+    rpc_server_free(server);
+}
+
 /* ---- tests --------------------------------------------------------------- */
 
 static void setup(void)
@@ -267,6 +306,42 @@ START_TEST(place_of_a_member_that_is_down_cannot_be_taken)
 }
 END_TEST
 
+START_TEST(key_at_the_address_of_a_member_counts_for_no_other_member)
+{
+    struct cluster *c = cluster_up(&(struct cluster_config){.n = 3});
+    struct ids ids = find_ids(c, 2, 0);
+
+    cluster_kill(c, 2);
+    occupy(cluster_peer_address(c, 2), ids.to);
+    ids.from = 0xbad;
+    pretend(cluster_peer_address(c, 0), &ids, ST_UNKNOWN_KEY);
+    take_place(c, 1, 0);
+    wait_until(cluster_log_has(c, 0, "does not have the key of member"),
+               short_pause());
+    cluster_free(c);
+}
+END_TEST
+
+START_TEST(rejected_request_for_entries_is_logged)
+{
+    struct cluster *c = cluster_up(&(struct cluster_config){.n = 1});
+    struct ids ids = find_ids(c, 0, 0);
+    Pawl__Peer__V1__Hello hello = PAWL__PEER__V1__HELLO__INIT;
+    Pawl__Peer__V1__FetchRequest fetch = PAWL__PEER__V1__FETCH_REQUEST__INIT;
+
+    hello.cluster = ids.cluster;
+    hello.from = 0xbad;
+    hello.to = ids.to;
+    hello.version = 1;
+    fetch.hello = &hello;
+    assert_rejected(send_request(cluster_peer_address(c, 0), own_key,
+                                 PEER "FetchEntries", &fetch.base),
+                    ST_UNKNOWN_KEY);
+    wait_until(cluster_log_has(c, 0, "(member bad,"), short_pause());
+    cluster_free(c);
+}
+END_TEST
+
 int main(void)
 {
     Suite *s = suite_create("strangers");
@@ -275,6 +350,9 @@ int main(void)
     tcase_add_checked_fixture(tc, setup, teardown);
     tcase_add_test(tc, strangers_are_rejected_by_every_method);
     tcase_add_test(tc, place_of_a_member_that_is_down_cannot_be_taken);
+    tcase_add_test(tc,
+                   key_at_the_address_of_a_member_counts_for_no_other_member);
+    tcase_add_test(tc, rejected_request_for_entries_is_logged);
     suite_add_tcase(s, tc);
     return program_run(s);
 }

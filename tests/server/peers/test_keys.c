@@ -74,7 +74,7 @@ static void on_check(struct rpc_call *c, const ProtobufCMessage *m)
         PAWL__PEER__V1__IDENTIFY_RESPONSE__INIT;
 
     (void)m;
-    verdict = trust_check_caller(a.tls.trust, known, c);
+    verdict = trust_check_caller(a.tls.trust, known, address, c);
     rpc_call_reply(c, &reply.base);
 }
 

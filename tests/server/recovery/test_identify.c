@@ -150,7 +150,7 @@ static void setup(void)
     peers = peers_new(loop, &pc);
     build_node();
     peers_set_node(peers, node);
-    identify = identify_new(NULL);
+    identify = identify_new();
     identify_serve(identify, server);
     identify_set_node(identify, node, peers, CLUSTER, &vow);
 }
@@ -280,7 +280,7 @@ START_TEST(F6_who_has_data_and_cannot_tell_yet_is_not_taken_for_empty)
 
     rpc_server_free(server);
     start_server();
-    identify = identify_new(NULL);
+    identify = identify_new();
     identify_serve(identify, server);
     expect_answers(0, 1);
     identify_expect_node(identify);
