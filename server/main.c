@@ -258,7 +258,9 @@ static void listen_to_members(struct pawld *p)
     rpc_limits_defaults(&limits);
     connections_limit_members(&limits);
     limits.message_bytes_max = PEER_MESSAGE_BYTES_MAX;
+    limits.limits_strangers = true;
     p->members = rpc_server_new(p->loop, &limits);
+    rpc_server_set_refused(p->members, on_refused, p);
     rpc_server_on_rejected(p->members, on_rejected, p);
     listen_on(p->members, p->peertls.tls, true, p->options.listen_peer_urls,
               "listen-peer-urls");

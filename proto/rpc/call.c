@@ -225,6 +225,9 @@ static bool check_prefix(struct rpc_call *c, const uint8_t *prefix,
                  c->connection != NULL ? "grpc: received message"
                                        : "the response is",
                  *size, c->message_bytes_max);
+        if (c->connection != NULL) {
+            server_call_report_too_large(c, text);
+        }
         call_abort(c, GRPC_RESOURCE_EXHAUSTED, text);
         return false;
     }

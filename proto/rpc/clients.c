@@ -220,6 +220,11 @@ void clients_remove(struct clients *cs, struct client_link *l)
     }
 }
 
+struct budget *clients_address_memory(const struct client_link *l)
+{
+    return &l->client->memory;
+}
+
 void clients_set_idle(struct client_link *l, bool idle)
 {
     struct client *c = l->client;

@@ -57,6 +57,8 @@ void clients_remove(struct clients *cs, struct client_link *l);
 /* The connection counts for this user from now on. name is copied. */
 void clients_set_user(struct clients *cs, struct client_link *l,
                       const char *name);
+/* The memory of the connection's address. */
+struct budget *clients_address_memory(const struct client_link *l);
 /* The first call of a connection has started, or the last one has ended. */
 void clients_set_idle(struct client_link *l, bool idle);
 

@@ -126,6 +126,8 @@ void call_abort(struct rpc_call *c, enum grpc_code code, const char *text);
 
 /* request.c, response.c: what call.c needs of a server's call. */
 void server_call_deliver(struct rpc_call *c, const uint8_t *data, size_t size);
+/* A message is refused for its size. That of a stranger is logged. */
+void server_call_report_too_large(struct rpc_call *c, const char *text);
 void server_call_abort(struct rpc_call *c, enum grpc_code code,
                        const char *text);
 void server_call_deadline(struct rpc_call *c);

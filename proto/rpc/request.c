@@ -41,6 +41,13 @@ void rpc_call_report_refused(struct rpc_call *c, const char *text)
     report_refused(c->connection, text);
 }
 
+void server_call_report_too_large(struct rpc_call *c, const char *text)
+{
+    if (c->connection->is_stranger) {
+        report_refused(c->connection, text);
+    }
+}
+
 #define SHARE_TEXT_BYTES (192 + CLIENT_NAME_BYTES)
 
 static void report_over_share(const struct server_connection *connection,
@@ -49,12 +56,17 @@ static void report_over_share(const struct server_connection *connection,
     char client[CLIENT_NAME_BYTES];
     size_t bytes = clients_memory(&connection->client, client);
 
-    snprintf(
-        text, SHARE_TEXT_BYTES,
-        "pawl: too many requests, watches or unread responses: "
-        "%s uses %zu of the %zu bytes that this member has for all clients "
-        "(--memory-limit)",
-        client, bytes, connection->server->clients.memory->max);
+    if (connection->is_stranger) {
+        snprintf(text, SHARE_TEXT_BYTES,
+                 "pawl: too many requests before authentication");
+    } else {
+        snprintf(
+            text, SHARE_TEXT_BYTES,
+            "pawl: too many requests, watches or unread responses: "
+            "%s uses %zu of the %zu bytes that this member has for all clients "
+            "(--memory-limit)",
+            client, bytes, connection->server->clients.memory->max);
+    }
     report_refused(connection, text);
 }
 
@@ -93,6 +105,18 @@ void rpc_call_set_user(struct rpc_call *c, const char *name)
                      name);
 }
 
+void rpc_call_admit(struct rpc_call *c)
+{
+    struct server_connection *connection = c->connection;
+
+    c->message_bytes_max = connection->server->limits.message_bytes_max;
+    if (connection->is_stranger) {
+        connection->is_stranger = false;
+        budget_move(&connection->client.memory,
+                    clients_address_memory(&connection->client));
+    }
+}
+
 bool rpc_call_hold(struct rpc_call *c, size_t bytes)
 {
     c->held_bytes += bytes;
@@ -121,7 +145,9 @@ static struct h2_stream *on_request(struct h2 *h2)
     c = call_new(s->loop);
     c->connection = connection;
     c->http = h2_is_http1(h2) ? s->http : NULL;
-    c->message_bytes_max = s->limits.message_bytes_max;
+    c->message_bytes_max = connection->is_stranger
+                               ? RPC_STRANGER_MESSAGE_BYTES
+                               : s->limits.message_bytes_max;
     if (connection->n_calls++ == 0) {
         clients_set_idle(&connection->client, false);
     }

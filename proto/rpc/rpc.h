@@ -78,6 +78,7 @@ struct rpc_limits {
                                  this server */
     bool shares_input; /* server: its connections divide the input of one round
                           among them */
+    bool limits_strangers;      /* server: see rpc_call_admit() */
     uint64_t ping_interval_ms;  /* ping a peer after so long without input; a
                                    channel only while it has calls; 0: never */
     uint64_t ping_timeout_ms;   /* close the connection if nothing arrives after
@@ -243,6 +244,15 @@ void rpc_call_set_caller(struct rpc_call *c, void *caller);
 /* The caller was authenticated: its connection counts for the shares of this
  * user, until a call has another one. name is copied. */
 void rpc_call_set_user(struct rpc_call *c, const char *name);
+/*
+ * With limits_strangers, a connection may send only small messages, and all
+ * such connections share a little memory of their own, beside BUDGET_OWN_BYTES
+ * for each. This ends when the caller is admitted: for this call, and for later
+ * ones on its connection. Not together with rpc_call_set_user().
+ */
+#define RPC_STRANGER_MESSAGE_BYTES ((size_t)256 << 10)
+#define RPC_STRANGERS_BYTES ((size_t)8 << 20)
+void rpc_call_admit(struct rpc_call *c);
 void rpc_call_pass(struct rpc_call *c); /* after RPC_HOLD */
 /* Take the call from its method, which gets on_close as if the client had
  * disconnected. The caller of this must end the call. */

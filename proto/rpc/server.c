@@ -303,6 +303,10 @@ void server_accept(struct rpc_server *s, evutil_socket_t fd,
     config.owner = connection;
     config.memory = &connection->client.memory;
     config.tls_memory = config.memory->parent; /* that of the address */
+    if (s->limits.limits_strangers) {
+        connection->is_stranger = true;
+        budget_move(config.memory, &s->strangers);
+    }
     connection->h2 = h2_new_server(&s->loop->h2, &config, fd);
     TAILQ_INSERT_TAIL(&s->connections, connection, link);
     TAILQ_INSERT_TAIL(&s->newcomers, connection, newcomer_link);
@@ -395,6 +399,7 @@ struct rpc_server *rpc_server_new(struct rpc_loop *l,
     s->loop = l;
     s->limits = *limits;
     s->memory.max = MEMORY_BYTES;
+    s->strangers.max = RPC_STRANGERS_BYTES;
     s->clients.memory = limits->memory != NULL ? limits->memory : &s->memory;
     s->accept_pause.fire = on_accept_pause;
     s->sweep.fire = on_sweep;

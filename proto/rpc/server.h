@@ -18,6 +18,7 @@ struct server_connection {
     TAILQ_ENTRY(server_connection) link;
     TAILQ_ENTRY(server_connection) newcomer_link;
     bool is_newcomer;
+    bool is_stranger; /* until rpc_call_admit() */
     struct rpc_server *server;
     struct h2 *h2;
     uint64_t number;
@@ -36,8 +37,9 @@ struct rpc_server {
      * complete. */
     TAILQ_HEAD(, server_connection) newcomers;
     size_t n_newcomers;
-    struct clients clients; /* the same by address, and their memory */
-    struct budget memory;   /* if the limits have none */
+    struct clients clients;  /* the same by address, and their memory */
+    struct budget memory;    /* if the limits have none */
+    struct budget strangers; /* not a part of the clients' memory */
     struct timer sweep;
     struct rpc_figures figures;
     struct timer accept_pause;

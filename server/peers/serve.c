@@ -136,6 +136,7 @@ static struct link *check_hello(struct peers *p, struct rpc_call *c,
     }
     peers_remember(p, k->id, h->store, rpc_call_peer_key(c, key) ? key : NULL);
     note_address(k, h);
+    rpc_call_admit(c);
     return k;
 }
 

@@ -117,6 +117,7 @@ static void on_fetch(struct rpc_call *c, const ProtobufCMessage *m)
         rpc_call_fail(c, why);
         return;
     }
+    rpc_call_admit(c);
     if (f->source.learn != NULL && rq->committed != 0) {
         f->source.learn(f->source.context, rq->committed, rq->committed_term);
     }

@@ -145,6 +145,7 @@ static void begin(struct statereceiver *s, struct rpc_call *c,
         rpc_call_finish(former, GRPC_ABORTED,
                         "pawl: replaced by a newer stream");
     }
+    rpc_call_admit(c);
     s->call = c;
     s->header = header;
     rpc_call_set_context(c, s);

@@ -342,6 +342,24 @@ START_TEST(rejected_request_for_entries_is_logged)
 }
 END_TEST
 
+START_TEST(large_message_of_a_stranger_is_refused_and_logged)
+{
+    static char url[1 << 20];
+    char *urls = memset(url, 'x', sizeof(url) - 1);
+    struct cluster *c = cluster_up(&(struct cluster_config){.n = 1});
+    Pawl__Peer__V1__IdentifyRequest rq = PAWL__PEER__V1__IDENTIFY_REQUEST__INIT;
+    struct result r;
+
+    rq.peer_urls = &urls;
+    rq.n_peer_urls = 1;
+    r = send_request(cluster_peer_address(c, 0), own_key, PEER "Identify",
+                     &rq.base);
+    ck_assert_int_eq(r.code, GRPC_RESOURCE_EXHAUSTED);
+    wait_until(cluster_log_has(c, 0, "larger than max"), short_pause());
+    cluster_free(c);
+}
+END_TEST
+
 int main(void)
 {
     Suite *s = suite_create("strangers");
@@ -353,6 +371,7 @@ int main(void)
     tcase_add_test(tc,
                    key_at_the_address_of_a_member_counts_for_no_other_member);
     tcase_add_test(tc, rejected_request_for_entries_is_logged);
+    tcase_add_test(tc, large_message_of_a_stranger_is_refused_and_logged);
     suite_add_tcase(s, tc);
     return program_run(s);
 }

@@ -590,6 +590,51 @@ START_TEST(stream_frees_the_buffer_of_a_large_message)
 }
 END_TEST
 
+/* ---- strangers ----------------------------------------------------------- */
+
+static uint64_t n_over_share(void)
+{
+    struct rpc_figures f;
+
+    rpc_server_get_figures(w.server, &f);
+    return f.over_share;
+}
+
+static void admit(struct world *world, struct rpc_call *c)
+{
+    (void)world;
+    rpc_call_admit(c);
+}
+
+START_TEST(stranger_gets_little_memory_until_it_is_admitted)
+{
+    static char key[RPC_STRANGERS_BYTES];
+    struct rpc_limits limits = w.limits;
+    struct result r = {0};
+    struct rpc_call *c;
+
+    teardown();
+    limits.limits_strangers = true;
+    limits.message_bytes_max = 2 * sizeof(key);
+    start(limits);
+    raw_message(&body, key, RPC_STRANGER_MESSAGE_BYTES - 100, 0);
+    for (size_t sent = 0; sent < RPC_STRANGERS_BYTES / 2; sent += body.size) {
+        (void)raw_post(&raw, "/test.T/Echo", body.data, body.size, false);
+    }
+    raw_until(&raw, n_over_share() > 0);
+    ck_assert_uint_eq(rpc_server_memory(w.server)->used, 0);
+
+    w.in_message = admit;
+    c = world_call(&w, &r, "/test.T/Chat", 0);
+    world_send(c, "hello", 5, 0);
+    world_send(c, key, sizeof(key), 0);
+    rpc_call_half_close(c);
+    world_wait(&w, &r.closed);
+    ck_assert_msg(r.code == GRPC_OK, "%s", r.text);
+    result_release(&r);
+}
+END_TEST
+
 int main(void)
 {
     Suite *s = suite_create("rpc_limits");
@@ -614,6 +659,7 @@ int main(void)
     tcase_add_test(tc, client_that_accepts_no_bytes_times_out);
     tcase_add_test(tc, J5_requests_count_as_large_as_they_are_decoded);
     tcase_add_test(tc, stream_frees_the_buffer_of_a_large_message);
+    tcase_add_test(tc, stranger_gets_little_memory_until_it_is_admitted);
     suite_add_tcase(s, tc);
     return suite_main(s);
 }

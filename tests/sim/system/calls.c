@@ -754,6 +754,11 @@ void rpc_call_set_user(struct rpc_call *c, const char *name)
     (void)name;
 }
 
+void rpc_call_admit(struct rpc_call *c)
+{
+    (void)c;
+}
+
 bool rpc_call_hold(struct rpc_call *c, size_t bytes)
 {
     (void)c;
