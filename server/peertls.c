@@ -122,6 +122,8 @@ static bool use_certificates(struct peertls *p, const struct options *o,
         .check = TLS_CHECK_CA,
         .cert_file = given(o->peer_cert_file),
         .key_file = given(o->peer_key_file),
+        .client_cert_file = given(o->peer_client_cert_file),
+        .client_key_file = given(o->peer_client_key_file),
         .ca_file = given(o->peer_trusted_ca_file),
         .crl_file = given(o->peer_crl_file),
         .names = given(o->peer_cert_allowed_cn),
@@ -134,6 +136,10 @@ static bool use_certificates(struct peertls *p, const struct options *o,
         config.ca_file == NULL) {
         *error = mem_printf("--peer-cert-file, --peer-key-file and "
                             "--peer-trusted-ca-file must be given together");
+    } else if ((config.client_cert_file == NULL) !=
+               (config.client_key_file == NULL)) {
+        *error = mem_printf("--peer-client-cert-file and "
+                            "--peer-client-key-file must be given together");
     } else if (config.names != NULL && config.hosts != NULL) {
         *error = mem_printf("use either --peer-cert-allowed-cn or "
                             "--peer-cert-allowed-hostname");
@@ -152,6 +158,8 @@ bool peertls_init(struct peertls *p, const struct options *o, char **error)
 {
     bool has_certificates = given(o->peer_cert_file) != NULL ||
                             given(o->peer_key_file) != NULL ||
+                            given(o->peer_client_cert_file) != NULL ||
+                            given(o->peer_client_key_file) != NULL ||
                             given(o->peer_trusted_ca_file) != NULL ||
                             given(o->peer_crl_file) != NULL ||
                             given(o->peer_cert_allowed_cn) != NULL ||

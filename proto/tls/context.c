@@ -245,8 +245,10 @@ static bool use_suites(SSL_CTX *ctx, const char *suites, char **error)
     return false;
 }
 
-/* NULL: *error is set. expires has N_FILES, of zeroes. */
-static SSL_CTX *load(const struct tls *t, int64_t *expires, char **error)
+/* NULL: *error is set. cert and key are places in t->files; expires has
+ * N_FILES. */
+static SSL_CTX *load(const struct tls *t, int cert, int key, int64_t *expires,
+                     char **error)
 {
     SSL_CTX *ctx = SSL_CTX_new(TLS_method());
     const char *const *files = (const char *const *)t->files;
@@ -257,10 +259,9 @@ static SSL_CTX *load(const struct tls *t, int64_t *expires, char **error)
     SSL_CTX_set_min_proto_version(ctx, t->min_version);
     SSL_CTX_set_max_proto_version(ctx, t->max_version);
     if (!use_suites(ctx, t->cipher_suites, error) ||
-        !use_pem(ctx, files[CERT_FILE], t->cert, use_certificate,
-                 &expires[CERT_FILE], error) ||
-        !use_pem(ctx, files[KEY_FILE], t->key, use_key, &expires[KEY_FILE],
+        !use_pem(ctx, files[cert], t->cert, use_certificate, &expires[cert],
                  error) ||
+        !use_pem(ctx, files[key], t->key, use_key, &expires[key], error) ||
         !use_pem(ctx, files[CA_FILE], t->ca, use_authorities, &expires[CA_FILE],
                  error) ||
         !use_pem(ctx, files[CRL_FILE], NULL, use_revocations,
@@ -272,6 +273,31 @@ static SSL_CTX *load(const struct tls *t, int64_t *expires, char **error)
         (void)SSL_CTX_set_default_verify_paths(ctx);
     }
     return ctx;
+}
+
+/* False: *error is set, and nothing has changed. */
+static bool load_all(struct tls *t, char **error)
+{
+    int64_t expires[N_FILES] = {0};
+    SSL_CTX *ctx = load(t, CERT_FILE, KEY_FILE, expires, error);
+    SSL_CTX *client_ctx = NULL;
+
+    if (ctx == NULL) {
+        return false;
+    }
+    if (t->files[CLIENT_CERT_FILE] != NULL) {
+        client_ctx = load(t, CLIENT_CERT_FILE, CLIENT_KEY_FILE, expires, error);
+        if (client_ctx == NULL) {
+            SSL_CTX_free(ctx);
+            return false;
+        }
+    }
+    SSL_CTX_free(t->ctx);
+    SSL_CTX_free(t->client_ctx);
+    t->ctx = ctx;
+    t->client_ctx = client_ctx;
+    memcpy(t->expires, expires, sizeof(expires));
+    return true;
 }
 
 /* ---- changed files ------------------------------------------------------- */
@@ -320,20 +346,14 @@ static void report(struct tls *t, char *error)
 void tls_reload_changed_files(struct tls *t)
 {
     struct stamp stamps[N_FILES];
-    int64_t expires[N_FILES] = {0};
     char *error = NULL;
-    SSL_CTX *ctx;
 
     get_stamps(t, stamps);
     if (t->error == NULL && memcmp(stamps, t->stamps, sizeof(stamps)) == 0) {
         return;
     }
-    ctx = load(t, expires, &error);
-    if (ctx != NULL) {
-        SSL_CTX_free(t->ctx);
-        t->ctx = ctx;
+    if (load_all(t, &error)) {
         memcpy(t->stamps, stamps, sizeof(stamps));
-        memcpy(t->expires, expires, sizeof(expires));
     }
     report(t, error);
 }
@@ -361,6 +381,8 @@ struct tls *tls_new(const struct tls_config *config, char **error)
     t->files[KEY_FILE] = copy(config->key_file);
     t->files[CA_FILE] = copy(config->ca_file);
     t->files[CRL_FILE] = copy(config->crl_file);
+    t->files[CLIENT_CERT_FILE] = copy(config->client_cert_file);
+    t->files[CLIENT_KEY_FILE] = copy(config->client_key_file);
     t->cert = copy(config->cert);
     t->key = copy(config->key);
     t->ca = copy(config->ca);
@@ -377,7 +399,7 @@ struct tls *tls_new(const struct tls_config *config, char **error)
         t->cipher_suites = translate_suites(config->cipher_suites, error);
     }
     if (config->cipher_suites == NULL || t->cipher_suites != NULL) {
-        t->ctx = load(t, t->expires, error);
+        (void)load_all(t, error); /* t->ctx shows it */
     }
     if (t->ctx == NULL) {
         tls_free(t);
@@ -392,6 +414,7 @@ void tls_free(struct tls *t)
         return;
     }
     SSL_CTX_free(t->ctx);
+    SSL_CTX_free(t->client_ctx);
     BIO_meth_free(t->bio);
     for (size_t i = 0; i < N_FILES; i++) {
         free(t->files[i]);
@@ -409,13 +432,25 @@ void tls_free(struct tls *t)
     free(t);
 }
 
+/* Two flags may name the same file. */
+static bool is_repeated(const struct tls *t, size_t i)
+{
+    for (size_t k = 0; k < i; k++) {
+        if (t->files[k] != NULL && t->expires[k] != 0 &&
+            strcmp(t->files[k], t->files[i]) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
 void tls_each_expiry(const struct tls *t,
                      void (*each)(void *context, const char *file,
                                   int64_t expires),
                      void *context)
 {
     for (size_t i = 0; i < N_FILES; i++) {
-        if (t->files[i] != NULL && t->expires[i] != 0) {
+        if (t->files[i] != NULL && t->expires[i] != 0 && !is_repeated(t, i)) {
             each(context, t->files[i], t->expires[i]);
         }
     }

@@ -18,7 +18,15 @@ struct stamp {
     struct timespec modified;
 };
 
-enum { CERT_FILE, KEY_FILE, CA_FILE, CRL_FILE, N_FILES };
+enum {
+    CERT_FILE,
+    KEY_FILE,
+    CA_FILE,
+    CRL_FILE,
+    CLIENT_CERT_FILE,
+    CLIENT_KEY_FILE,
+    N_FILES
+};
 
 struct tls {
     enum tls_check check;
@@ -30,7 +38,8 @@ struct tls {
     char *cipher_suites;          /* with OpenSSL's names; NULL: all */
     void (*on_reload)(void *context, const char *error);
     void *context;
-    SSL_CTX *ctx; /* sessions keep the one that they began with */
+    SSL_CTX *ctx;        /* sessions keep the one that they began with */
+    SSL_CTX *client_ctx; /* the same, with CLIENT_CERT_FILE; or NULL */
     BIO_METHOD *bio;
     struct stamp stamps[N_FILES]; /* of what is in ctx */
     int64_t expires[N_FILES];     /* the same; 0: no certificate */
@@ -52,7 +61,7 @@ bool tls_is_ip_address(const char *host);
 char *tls_common_name(X509 *cert);
 /* For SSL_CTX_set_cert_verify_callback(); context: the struct tls. */
 int tls_verify(X509_STORE_CTX *store, void *context);
-/* A result of it, beside those of OpenSSL. */
+/* Results of it, beside those of OpenSSL. */
 #define TLS_ERROR_COMMON_NAME X509_V_ERR_APPLICATION_VERIFICATION
 
 /* ---- tls.c --------------------------------------------------------------- */

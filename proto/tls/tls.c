@@ -88,14 +88,15 @@ static void on_alert(const SSL *ssl, int what, int alert)
     }
 }
 
-static struct tls_session *new_session(struct tls *t)
+static struct tls_session *new_session(struct tls *t, bool is_client)
 {
     struct tls_session *s = mem_alloc(1, sizeof(*s));
     BIO *bio;
 
     tls_reload_changed_files(t);
     s->check = t->check;
-    s->ssl = SSL_new(t->ctx);
+    s->ssl =
+        SSL_new(is_client && t->client_ctx != NULL ? t->client_ctx : t->ctx);
     bio = BIO_new(t->bio);
     ASSERT(s->ssl != NULL && bio != NULL);
     BIO_set_data(bio, s);
@@ -108,7 +109,7 @@ static struct tls_session *new_session(struct tls *t)
 
 struct tls_session *tls_accept(struct tls *t)
 {
-    struct tls_session *s = new_session(t);
+    struct tls_session *s = new_session(t, false);
 
     SSL_set_accept_state(s->ssl);
     return s;
@@ -235,7 +236,7 @@ static bool continue_handshake(struct tls_session *s)
 
 struct tls_session *tls_connect(struct tls *t, const char *host)
 {
-    struct tls_session *s = new_session(t);
+    struct tls_session *s = new_session(t, true);
     X509_VERIFY_PARAM *rules = SSL_get0_param(s->ssl);
 
     SSL_set_connect_state(s->ssl);

@@ -45,6 +45,8 @@ struct tls_config {
     const char *ca_file;    /* CAs to trust; NULL: those of the system */
     const char *cert, *key; /* texts, instead of cert_file and key_file */
     const char *ca;         /* the same, instead of ca_file */
+    /* For tls_connect(); NULL: cert_file and key_file. */
+    const char *client_cert_file, *client_key_file;
     /* Revocation lists, in PEM or DER format, for TLS_CHECK_CA. NULL: none. */
     const char *crl_file;
     bool any_host; /* a client accepts a certificate for another name */

@@ -24,8 +24,6 @@
         name, ETCD_FLAG_REFUSED, true, "false", instead                        \
     }
 
-#define NO_PEER_CLIENT_CERT                                                    \
-    "a member uses --peer-cert-file as a client of other members, too"
 #define NO_DISCOVERY                                                           \
     "discovery is not supported: list all members in --initial-cluster"
 #define NO_V2 "pawld serves etcd's API of version 3 only"
@@ -119,8 +117,6 @@ static const struct etcd_flag flags[] = {
             "pawld needs no certificate for its JSON API"),
     IGNORED("client-key-file", "",
             "pawld needs no certificate for its JSON API"),
-    REFUSED("peer-client-cert-file", "", NO_PEER_CLIENT_CERT),
-    REFUSED("peer-client-key-file", "", NO_PEER_CLIENT_CERT),
     /* These say how TLS works, not that there has to be any. */
     IGNORED_SWITCH("peer-skip-client-san-verification", "false",
                    "names of clients are not compared with their addresses"),

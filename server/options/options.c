@@ -69,6 +69,11 @@ static const struct flag flags[] = {
          "--peer-trusted-ca-file (default: each member makes its own)"),
     FLAG(peer_key_file, "peer-key-file", "FILE", "",
          "private key of --peer-cert-file"),
+    FLAG(peer_client_cert_file, "peer-client-cert-file", "FILE", "",
+         "certificate with which this member connects to the other ones "
+         "(default: --peer-cert-file)"),
+    FLAG(peer_client_key_file, "peer-client-key-file", "FILE", "",
+         "private key of --peer-client-cert-file"),
     FLAG(peer_trusted_ca_file, "peer-trusted-ca-file", "FILE", "",
          "CAs whose certificates other members must have"),
     FLAG(peer_crl_file, "peer-crl-file", "FILE", "",

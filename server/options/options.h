@@ -41,6 +41,7 @@ struct options {
     char *audit_log;           /* NULL: none */
     char *cluster_secret_file; /* these are for server/peertls.h */
     char *peer_cert_file, *peer_key_file, *peer_trusted_ca_file, *peer_crl_file;
+    char *peer_client_cert_file, *peer_client_key_file;
     char *peer_cert_allowed_cn, *peer_cert_allowed_hostname;
     char *peer_client_cert_auth, *peer_auto_tls;
     char *log_level;

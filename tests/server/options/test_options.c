@@ -347,8 +347,9 @@ START_TEST(a_peer_url_that_is_given_twice_counts_once)
 END_TEST
 
 static const char *const protecting[][2] = {
-    {"--client-cert-auth", NULL},          {"--cert-file=/a", NULL},
-    {"--client-crl-file=/a", NULL},        {"--peer-client-cert-file=/a", NULL},
+    {"--client-cert-auth", NULL},
+    {"--cert-file=/a", NULL},
+    {"--client-crl-file=/a", NULL},
     {"--discovery-srv=example.com", NULL},
 };
 
@@ -414,7 +415,7 @@ START_TEST(a_configuration_file_counts_alone)
 END_TEST
 
 static const char *const bad_files[] = {
-    "peer-transport-security:\n  client-cert-file: a\n",
+    "peer-transport-security:\n  no-such-file: a\n",
     "client-transport-security: {crl-file: a}\n", /* needs a CA */
     "client-transport-security: {allowed-hostname: [a]}\n",
     "no-such-flag: 1\n",
