@@ -128,6 +128,9 @@ static bool use_certificates(struct peertls *p, const struct options *o,
         .crl_file = given(o->peer_crl_file),
         .names = given(o->peer_cert_allowed_cn),
         .hosts = given(o->peer_cert_allowed_hostname),
+        /* The CA may sign the certificates of clients, too. */
+        .only_servers = given(o->peer_cert_allowed_cn) == NULL &&
+                        given(o->peer_cert_allowed_hostname) == NULL,
         .min_version = TLS_VERSION_1_3,
         .on_reload = on_reload,
     };

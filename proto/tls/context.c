@@ -387,6 +387,7 @@ struct tls *tls_new(const struct tls_config *config, char **error)
     t->key = copy(config->key);
     t->ca = copy(config->ca);
     t->any_host = config->any_host;
+    t->only_servers = config->only_servers;
     t->names = copy(config->names);
     t->hosts = copy(config->hosts);
     t->on_reload = config->on_reload;

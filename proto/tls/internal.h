@@ -32,7 +32,7 @@ struct tls {
     enum tls_check check;
     char *files[N_FILES];  /* NULL: none */
     char *cert, *key, *ca; /* instead of these */
-    bool any_host;
+    bool any_host, only_servers;
     char *names, *hosts;
     int min_version, max_version; /* OpenSSL's; 0: any */
     char *cipher_suites;          /* with OpenSSL's names; NULL: all */
@@ -63,6 +63,7 @@ char *tls_common_name(X509 *cert);
 int tls_verify(X509_STORE_CTX *store, void *context);
 /* Results of it, beside those of OpenSSL. */
 #define TLS_ERROR_COMMON_NAME X509_V_ERR_APPLICATION_VERIFICATION
+#define TLS_ERROR_NO_SERVER X509_V_ERR_CERT_REJECTED
 
 /* ---- tls.c --------------------------------------------------------------- */
 

@@ -161,6 +161,9 @@ static const char *explain_certificate(long verified)
         return "has been revoked";
     case TLS_ERROR_COMMON_NAME:
         return "has a common name that is not allowed";
+    case TLS_ERROR_NO_SERVER:
+        return "is for clients only: a member needs serverAuth, or a name in "
+               "--peer-cert-allowed-cn";
     case X509_V_ERR_INVALID_PURPOSE:
         return "must not be used for this: a client needs clientAuth in its "
                "extended key usage, a server serverAuth";

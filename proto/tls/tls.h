@@ -47,6 +47,9 @@ struct tls_config {
     const char *ca;         /* the same, instead of ca_file */
     /* For tls_connect(); NULL: cert_file and key_file. */
     const char *client_cert_file, *client_key_file;
+    /* For connections among servers, with TLS_CHECK_CA: the certificate of a
+     * client must be valid for a server, too. */
+    bool only_servers;
     /* Revocation lists, in PEM or DER format, for TLS_CHECK_CA. NULL: none. */
     const char *crl_file;
     bool any_host; /* a client accepts a certificate for another name */

@@ -109,6 +109,9 @@ int tls_verify(X509_STORE_CTX *store, void *context)
     }
     if (is_revoked(store)) {
         error = X509_V_ERR_CERT_REVOKED;
+    } else if (t->only_servers &&
+               (X509_get_extended_key_usage(cert) & XKU_SSL_SERVER) == 0) {
+        error = TLS_ERROR_NO_SERVER;
     } else if (!matches_one(cert, t->names, has_common_name)) {
         error = TLS_ERROR_COMMON_NAME;
     } else if (!matches_one(cert, t->hosts, is_for_host)) {

@@ -1,0 +1,78 @@
+#!/usr/bin/env bash
+# test_peer_certificates.sh - three members with --peer-cert-file. Each attack on the peer
+# port is refused and logged, and a renewed certificate needs no restart.
+#
+# Attackers that complete the handshake: members/test_strangers.c.
+#
+# B says where pawld and pawlctl were built (build/release).
+set -u
+cd "$(dirname "$0")/../.." || exit
+# shellcheck source=scripts/cluster.bash
+. scripts/cluster.bash
+test_begin
+
+PATH=$build:$PATH
+cd "$dir" || exit
+mkdir stranger
+sign() { # NAME DAYS USAGE
+    openssl req -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=member \
+        -keyout "$1.key" |
+        openssl x509 -req -CA ca.crt -CAkey ca.key -days "$2" -out "$1.crt" \
+            -extfile <(printf 'extendedKeyUsage=%s\nsubjectAltName=IP:127.0.0.1\n' "$3")
+}
+{
+    pawlctl cert all 127.0.0.1 && pawlctl cert client member &&
+        sign expired 0 serverAuth,clientAuth && sign server-only 1 serverAuth &&
+        (cd stranger && pawlctl cert all 127.0.0.1)
+} >created.log 2>&1 || exit
+
+member_flags=(--peer-cert-file server.crt --peer-key-file server.key
+    --peer-trusted-ca-file ca.crt)
+cluster_start "$dir" pawld n1 n2 n3
+port=$(sed 's/,.*//; s/.*://' members) # of n1
+
+put() { pawlctl --endpoints "$(cut -d, -f"$1" endpoints)" put k v >>client.log 2>&1; }
+all_write() { until_true put 1 && until_true put 2 && until_true put 3; }
+logged() { until_true grep -q -- "$2" "$1.log"; } # MEMBER TEXT
+restart() {                                       # MEMBER FLAG...
+    printf '%s\n' "${@:2}" >>"$1.command"
+    member_restart "$dir" "$1"
+}
+check "members with certificates form a cluster" all_write
+
+# ---- attacks ---------------------------------------------------------------------------
+refused() { # REASON [CERTIFICATE]
+    openssl s_client -connect "127.0.0.1:$port" -quiet ${2:+-cert "$2.crt" -key "$2.key"} \
+        </dev/null 2>&1 | grep -aq alert && logged n1 "rejected: .*$1"
+}
+broken() { # REASON BYTES
+    printf %b "$2" >"/dev/tcp/127.0.0.1/$port" && logged n1 "rejected: .*$1"
+}
+check "no certificate" refused "has sent no certificate"
+check "a certificate of another CA" refused "unknown CA" stranger/server
+check "an expired certificate" refused "has expired" expired
+check "the certificate of a client" refused "for clients only" root
+check "clear text" broken "does not use TLS" 'PRI * HTTP/2.0'
+check "a truncated handshake" broken "during the TLS handshake" '\x16\x03\x01\x02\x00\x01'
+check "a handshake that is too large" broken "excessive message size" \
+    '\x16\x03\x01\x00\x04\x01\xff\xff\xff'
+check "the members still work" all_write
+
+# ---- renewal ---------------------------------------------------------------------------
+cluster_stop "$dir"
+member_restart "$dir" n1
+member_restart "$dir" n2
+restart n3 --peer-cert-file expired.crt --peer-key-file expired.key
+check "a member with an expired certificate is refused" logged n2 "rejected: .*has expired"
+pawlctl cert renew expired.crt >>created.log
+check "it is back after the renewal" all_write
+
+# ---- a second certificate for outgoing connections -------------------------------------
+cluster_stop "$dir"
+two=(--peer-cert-file server-only.crt --peer-key-file server-only.key
+    --peer-client-cert-file member.crt --peer-client-key-file member.key)
+for name in n1 n2 n3; do
+    restart "$name" "${two[@]}" --peer-cert-allowed-cn member
+done
+check "members with two certificates work" all_write
+check "a certificate with another name" refused "common name that is not allowed" root
