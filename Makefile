@@ -123,7 +123,7 @@ SIM := $(if $(wildcard tests/sim/main.c),$(B)/sim)
 # what they put in front of its C library in preload/.
 E2E_PRELOADS := $(patsubst %.c,$(B)/%.so,$(wildcard tests/e2e/preload/*.c))
 E2E_PROGRAMS := $(patsubst %.c,$(B)/%,$(wildcard tests/e2e/test_*.c tests/e2e/*/test_*.c))
-E2E_TESTS := $(E2E_PROGRAMS) $(wildcard tests/e2e/test_*.sh)
+E2E_TESTS := $(E2E_PROGRAMS) $(wildcard tests/e2e/test_*.sh tests/e2e/*/test_*.sh)
 # Most of them wait, for timers and disks, so three run side by side; those whose
 # figures docs/failures.md gives have the machine to themselves.
 E2E_JOBS ?= 3

@@ -2,11 +2,11 @@
 # test_peer_certificates.sh - three members with --peer-cert-file. Each attack on the peer
 # port is refused and logged, and a renewed certificate needs no restart.
 #
-# Attackers that complete the handshake: members/test_strangers.c.
+# Attackers that complete the handshake: test_strangers.c.
 #
 # B says where pawld and pawlctl were built (build/release).
 set -u
-cd "$(dirname "$0")/../.." || exit
+cd "$(dirname "$0")/../../.." || exit
 # shellcheck source=scripts/cluster.bash
 . scripts/cluster.bash
 test_begin
