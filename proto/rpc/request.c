@@ -27,11 +27,11 @@ static void report_refused(const struct server_connection *connection,
                            const char *text)
 {
     struct rpc_server *s = connection->server;
-    char client[CLIENT_NAME_BYTES];
+    char *client = s->figures.last_over_share;
 
     s->figures.over_share++;
+    (void)clients_memory(&connection->client, client);
     if (s->on_refused != NULL) {
-        (void)clients_memory(&connection->client, client);
         s->on_refused(s->refused_context, client, text);
     }
 }

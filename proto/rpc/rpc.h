@@ -197,8 +197,9 @@ struct rpc_figures {
     uint64_t evicted;    /* connections that were closed for a new one */
     uint64_t over_share; /* requests that were refused because the client used
                             its share */
-    size_t queued_bytes; /* of responses */
-    size_t memory_bytes; /* of all that clients make the server hold */
+    char last_over_share[CLIENT_NAME_BYTES]; /* its address or user */
+    size_t queued_bytes;                     /* of responses */
+    size_t memory_bytes;     /* of all that clients make the server hold */
     uint64_t at_streams_max; /* how often a connection reached that limit */
     char last_at_streams_max[NET_NAME_BYTES]; /* its address and port */
     struct net_traffic traffic;

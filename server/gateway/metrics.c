@@ -384,8 +384,28 @@ static void print_client_memory(struct buffer *out, const struct rpc_server *s,
     }
     counter(out, "pawl_client_requests_refused_total",
             "Requests and responses that exceeded their client's share of the "
-            "memory.",
+            "memory, leases or writes.",
             f->over_share);
+    if (f->over_share > 0) {
+        describe(out, "pawl_client_last_refused", "gauge",
+                 "The address or user of the last of these requests.");
+        print(out, "pawl_client_last_refused{client=\"%s\"} 1\n",
+              f->last_over_share);
+    }
+}
+
+static void print_largest_connections(struct buffer *out,
+                                      const struct rpc_server *s)
+{
+    char client[CLIENT_NAME_BYTES];
+    size_t n = rpc_server_largest_client(s, client);
+
+    if (n > 0) {
+        describe(out, "pawl_client_largest_connections", "gauge",
+                 "Connections of the address or user that has most.");
+        print(out, "pawl_client_largest_connections{client=\"%s\"} %zu\n",
+              client, n);
+    }
 }
 
 static void print_network(struct buffer *out, const struct page_request *r)
@@ -408,6 +428,7 @@ static void print_network(struct buffer *out, const struct page_request *r)
             members.traffic.sent + channels.sent);
     gauge(out, "pawl_client_connections", "Connections of clients.",
           (double)f.connections_now);
+    print_largest_connections(out, clients);
     counter(out, "pawl_client_connections_refused_total",
             "Connections that were closed because there were too many.",
             f.refused + f.evicted);
