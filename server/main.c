@@ -6,7 +6,6 @@
 #include <errno.h>
 #include <inttypes.h>
 #include <malloc.h>
-#include <sched.h>
 #include <signal.h>
 #include <sqlite3.h>
 #include <stdlib.h>
@@ -14,7 +13,6 @@
 #include <sys/prctl.h>
 #include <sys/resource.h>
 #include <sys/stat.h>
-#include <sys/syscall.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -37,8 +35,6 @@
 
 /* Raft messages carry up to an append's worth of entries. */
 #define PEER_MESSAGE_BYTES_MAX ((size_t)64 << 20)
-/* The shortest that Linux accepts. */
-#define TIME_SLICE_NS 100000
 /* Added to --max-request-bytes, as in etcd. */
 #define REQUEST_OVERHEAD ((size_t)512 << 10)
 
@@ -533,34 +529,6 @@ static void raise_file_limit(void)
     }
 }
 
-/* The kernel's struct sched_attr. glibc has none before 2.41, and the kernel's
- * header does not compile beside sched.h. */
-struct scheduling {
-    uint32_t size, policy;
-    uint64_t flags;
-    int32_t nice;
-    uint32_t priority;
-    uint64_t runtime_ns, deadline_ns, period_ns;
-};
-
-/*
- * If other programs keep the processors busy, a thread whose sync is done waits
- * for the end of their time slices: up to 4 ms, for a sync of 0.3 ms, and all
- * requests of the batch wait with it. A thread that asks for shorter slices
- * runs earlier. It gets no more processor time than before. Linux before 6.12
- * ignores this, and a sandbox may forbid it. New threads inherit it.
- */
-static void shorten_time_slices(void)
-{
-    struct scheduling s;
-
-    if (syscall(SYS_sched_getattr, 0, &s, sizeof(s), 0) == 0 &&
-        s.policy == SCHED_OTHER) { /* else the operator chose another */
-        s.runtime_ns = TIME_SLICE_NS;
-        (void)syscall(SYS_sched_setattr, 0, &s, 0);
-    }
-}
-
 /* What pawld never needs. Errors are harmless: an old kernel, or a container
  * that forbids it. */
 static void drop_privileges(const struct options *o)
@@ -636,7 +604,6 @@ int main(int argc, char **argv)
         break;
     }
     drop_privileges(&p.options);
-    shorten_time_slices();
     logger_set_level(p.options.level);
     logger_start();
     if (p.options.restore_from != NULL) {
