@@ -323,21 +323,25 @@ ssize_t tls_decrypt(struct tls_session *s, const void *received, size_t size,
     return (ssize_t)n_data;
 }
 
-void tls_encrypt(struct tls_session *s, const void *data, size_t size,
-                 struct buffer *out)
+void tls_queue(struct tls_session *s, const void *data, size_t size)
 {
     ASSERT(size == 0 || s->is_open);
     ASSERT(size < INT_MAX);
     if (size > 0 && s->error == NULL) {
         int n;
 
-        buffer_reserve(&s->out, size + size / 256 + 512); /* with headers */
-        clear_errors();
+        buffer_reserve(&s->out, size + size / 256 + 64); /* with headers */
         n = SSL_write(s->ssl, data, (int)size);
         if (n != (int)size) { /* it never waits for the other side */
             s->error = describe_error(s);
         }
     }
+}
+
+void tls_encrypt(struct tls_session *s, const void *data, size_t size,
+                 struct buffer *out)
+{
+    tls_queue(s, data, size);
     if (out->size == 0) {
         buffer_release(out);
         *out = s->out;
