@@ -3,7 +3,6 @@
  */
 #include "proto/base/pool.h"
 
-#include <stdalign.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -13,14 +12,6 @@
 #define LARGEST (STEP * (POOL_CLASSES - 1))
 /* Blocks of a class: some 100 KiB to 4 MiB. */
 #define KEPT_MAX (4096 * POOL_KEEPS)
-
-struct pool_block {
-    union {
-        size_t size; /* while in use: its capacity */
-        struct pool_block *next;
-    };
-    alignas(max_align_t) unsigned char data[];
-};
 
 void pool_init(struct pool *p)
 {
@@ -56,6 +47,7 @@ void *pool_alloc(struct pool *p, size_t size)
     } else if ((b = p->free[class]) != NULL) {
         p->free[class] = b->next;
         p->n_free[class]--;
+        __builtin_prefetch(b->next);
         size = class * STEP;
     } else {
         size = class * STEP;
@@ -65,19 +57,8 @@ void *pool_alloc(struct pool *p, size_t size)
         abort();
     }
     b->size = size;
-    /* cppcheck-suppress memleak ; block_of() finds it again */
+    /* cppcheck-suppress memleak ; pool_block_of() finds it again */
     return b->data;
-}
-
-static struct pool_block *block_of(void *data)
-{
-    return (struct pool_block *)((char *)data -
-                                 offsetof(struct pool_block, data));
-}
-
-size_t pool_bytes(void *data)
-{
-    return data != NULL ? sizeof(struct pool_block) + block_of(data)->size : 0;
 }
 
 void pool_free(struct pool *p, void *data)
@@ -88,7 +69,7 @@ void pool_free(struct pool *p, void *data)
     if (data == NULL) {
         return;
     }
-    b = block_of(data);
+    b = pool_block_of(data);
     class = b->size / STEP;
     if (b->size > LARGEST || p->n_free[class] == KEPT_MAX) {
         free(b);
@@ -107,7 +88,7 @@ void *pool_realloc(struct pool *p, void *old, size_t size)
     if (old == NULL) {
         return pool_alloc(p, size);
     }
-    old_size = block_of(old)->size;
+    old_size = pool_block_of(old)->size;
     if (size <= old_size) {
         return old;
     }

@@ -8,6 +8,7 @@
 #ifndef PAWL_POOL_H
 #define PAWL_POOL_H
 
+#include <stdalign.h>
 #include <stddef.h>
 
 /* Reused memory would hide errors from the address sanitizer: keep none then.
@@ -25,7 +26,13 @@
 
 #define POOL_CLASSES 33
 
-struct pool_block;
+struct pool_block {
+    union {
+        size_t size; /* while in use: its capacity */
+        struct pool_block *next;
+    };
+    alignas(max_align_t) unsigned char data[];
+};
 
 struct pool {
     struct pool_block *free[POOL_CLASSES];
@@ -42,6 +49,18 @@ void pool_release(struct pool *p);
 void *pool_alloc(struct pool *p, size_t size);
 void *pool_realloc(struct pool *p, void *old, size_t size);
 void pool_free(struct pool *p, void *data); /* NULL is fine */
-size_t pool_bytes(void *data);              /* that a block takes; of NULL: 0 */
+
+static inline struct pool_block *pool_block_of(void *data)
+{
+    return (struct pool_block *)((char *)data -
+                                 offsetof(struct pool_block, data));
+}
+
+/* The memory that a block takes; of NULL: 0. */
+static inline size_t pool_bytes(void *data)
+{
+    return data != NULL ? sizeof(struct pool_block) + pool_block_of(data)->size
+                        : 0;
+}
 
 #endif

@@ -99,7 +99,7 @@ struct h2 {
     size_t session_bytes; /* allocated by nghttp2 */
     size_t counted;       /* h2_count_memory() */
     size_t tls_counted;
-    TAILQ_HEAD(, h2_stream) streams;
+    TAILQ_HEAD(h2_streams, h2_stream) streams;
     size_t n_streams;
     size_t queued;      /* bytes in the streams' out */
     struct buffer rest; /* output that the socket did not accept; with TLS it is

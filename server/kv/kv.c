@@ -363,7 +363,7 @@ static uint8_t *copy_bytes(struct slice bytes)
     if (bytes.size == 0) {
         return NULL;
     }
-    copy = mem_alloc(bytes.size, 1);
+    copy = mem_realloc(NULL, bytes.size, 1); /* not zeroed */
     return memcpy(copy, bytes.data, bytes.size);
 }
 

@@ -239,7 +239,8 @@ static uint8_t *take_room(struct changeset *c, size_t size)
     if (page == NULL || page->capacity - page->size < size) {
         size_t capacity = size > first ? size : first;
 
-        page = mem_alloc(1, sizeof(*page) + capacity);
+        page = mem_realloc(NULL, 1, sizeof(*page) + capacity); /* not zeroed */
+        page->size = 0;
         page->capacity = capacity;
         STAILQ_INSERT_TAIL(&c->pages, page, link);
         c->last = page;
