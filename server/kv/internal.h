@@ -75,14 +75,11 @@ static inline struct revision record_change(const struct record *r, uint32_t i)
                : (struct revision){r->mod_revision, r->sub, !r->item.live};
 }
 
-#define PLACE_BYTES 12
-
 /* A pair that was replaced before state.db had it. */
 struct replaced {
-    struct index_item item; /* by the position of the change that replaced it */
-    uint8_t place[PLACE_BYTES]; /* (mod_revision, sub), big-endian */
+    int64_t by_mod_revision; /* with by_sub: the change that replaced it */
+    uint32_t by_sub;
     uint32_t value_size;
-    int64_t by_mod_revision;
     int64_t create_revision, version, lease;
     uint8_t *value;
 };
@@ -114,7 +111,10 @@ struct kv {
     uint8_t **unused; /* values that only `changes` points to; kv_begin() frees
                          them */
     size_t n_unused, unused_capacity;
+
+    /* replaced.c */
     struct index *replaced;
+    struct replaced_run *newest_run; /* the last of them; NULL: none */
     bool releases; /* some of them are in state.db and can be freed */
 
     /* compact.c */
@@ -172,9 +172,6 @@ int range_compare(const void *a, const void *b, void *context);
 
 /* The pair of a live record; its bytes are in the store. */
 void record_pair(const struct record *r, Mvccpb__KeyValue *kv);
-/* The replaced pair that the change at (mod_revision, sub) replaced. */
-const struct replaced *replaced_find(const struct kv *kv, int64_t mod_revision,
-                                     uint32_t sub);
 /* Write the tombstone of r, and add it to the changes. */
 void record_delete(struct kv *kv, struct record *r, int64_t mod_revision,
                    uint32_t sub);
@@ -217,5 +214,18 @@ void pending_split(struct kv *kv, struct slice key);
 /* Write up to n_max tombstones, the oldest delete first. Return their
  * number. */
 size_t pending_write(struct kv *kv, size_t n_max);
+
+/* ---- replaced.c ---------------------------------------------------------- */
+
+/* Keep r's live pair, which the change at (mod_revision, sub) replaces. Its
+ * value is given. */
+void replaced_keep(struct kv *kv, const struct record *r, int64_t mod_revision,
+                   uint32_t sub);
+/* The pair that this change replaced; NULL: it is not in memory. */
+const struct replaced *replaced_find(const struct kv *kv, int64_t mod_revision,
+                                     uint32_t sub);
+/* Free about n_max pairs that state.db has. True if there may be more. */
+bool replaced_release(struct kv *kv, size_t n_max);
+void replaced_free_all(struct kv *kv);
 
 #endif

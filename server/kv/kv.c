@@ -5,7 +5,6 @@
  */
 #include "server/kv/kv.h"
 
-#include <endian.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -84,14 +83,6 @@ static void free_record(struct index_item *item)
     free(r);
 }
 
-static void free_replaced(struct index_item *item)
-{
-    struct replaced *p = (struct replaced *)item;
-
-    free(p->value);
-    free(p);
-}
-
 static void free_pending(struct index_item *item)
 {
     free(item); /* its first member */
@@ -113,7 +104,7 @@ void kv_free(struct kv *kv)
         kv_unpin(LIST_FIRST(&kv->pins));
     }
     index_free(kv->pending_by_key, free_pending);
-    index_free(kv->replaced, free_replaced);
+    replaced_free_all(kv);
     index_free(kv->index, free_record);
     free_unused(kv);
     free(kv->unused);
@@ -229,44 +220,6 @@ static void push_older(struct kv *kv, struct record *r)
         (struct revision){r->mod_revision, r->sub, .deleted = !r->item.live};
 }
 
-/* Big-endian: the order of the bytes is the order of positions. */
-static void put_place(uint8_t *to, int64_t mod_revision, uint32_t sub)
-{
-    uint64_t revision = htobe64((uint64_t)mod_revision);
-
-    sub = htobe32(sub);
-    memcpy(to, &revision, sizeof(revision));
-    memcpy(to + sizeof(revision), &sub, sizeof(sub));
-}
-
-/* Keep a copy of r's live pair, which the change at (mod_revision, sub)
- * replaces. */
-static void keep_replaced(struct kv *kv, const struct record *r,
-                          int64_t mod_revision, uint32_t sub)
-{
-    struct replaced *p = mem_alloc(1, sizeof(*p));
-
-    p->by_mod_revision = mod_revision;
-    p->value_size = r->value_size;
-    p->create_revision = r->create_revision;
-    p->version = r->version;
-    p->lease = r->lease;
-    p->value = r->value;
-    put_place(p->place, mod_revision, sub);
-    p->item = (struct index_item){p->place, PLACE_BYTES, .live = true};
-    index_insert(kv->replaced, &p->item);
-}
-
-const struct replaced *replaced_find(const struct kv *kv, int64_t mod_revision,
-                                     uint32_t sub)
-{
-    uint8_t place[PLACE_BYTES];
-
-    put_place(place, mod_revision, sub);
-    return (struct replaced *)index_find(kv->replaced,
-                                         (struct slice){place, PLACE_BYTES});
-}
-
 void kv_persisted(struct kv *kv, int64_t revision)
 {
     ASSERT(!kv->writing);
@@ -274,32 +227,6 @@ void kv_persisted(struct kv *kv, int64_t revision)
     if (revision > kv->persisted) {
         kv->persisted = revision;
         kv->releases = true;
-    }
-}
-
-/* A read with a pin is faster if it finds the values in memory: above all that
- * of a large delete, whose pairs are replaced while they are read. */
-static bool can_release(const struct kv *kv)
-{
-    return kv->releases && LIST_EMPTY(&kv->pins);
-}
-
-/* Free up to n_max replaced values that state.db has. */
-static void release_replaced(struct kv *kv, size_t n_max)
-{
-    struct index_cursor c;
-
-    for (size_t n = 0; can_release(kv) && n < n_max; n++) {
-        struct index_item *item =
-            index_seek(kv->replaced, (struct slice){NULL, 0}, false, &c);
-
-        if (item == NULL ||
-            ((struct replaced *)item)->by_mod_revision > kv->persisted) {
-            kv->releases = false;
-            return;
-        }
-        index_remove(kv->replaced, item);
-        free_replaced(item);
     }
 }
 
@@ -346,7 +273,7 @@ static void retire_newest(struct kv *kv, struct record *r,
     push_older(kv, r);
     if (r->item.live &&
         (r->mod_revision > kv->persisted || !LIST_EMPTY(&kv->pins))) {
-        keep_replaced(kv, r, by_mod_revision, by_sub);
+        replaced_keep(kv, r, by_mod_revision, by_sub);
     } else {
         free_later(kv, r->value);
     }
@@ -668,8 +595,7 @@ bool kv_work(struct kv *kv, size_t n_max)
 {
     size_t n = pending_write(kv, n_max);
 
-    release_replaced(kv, n_max - n);
-    return !TAILQ_EMPTY(&kv->pending) || can_release(kv);
+    return replaced_release(kv, n_max - n) || !TAILQ_EMPTY(&kv->pending);
 }
 
 /* ---- reading ------------------------------------------------------------- */

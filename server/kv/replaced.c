@@ -1,0 +1,146 @@
+/*
+ * replaced.c - pairs that were replaced or deleted before state.db had them.
+ *
+ * A pair is found by the position of the change that replaced it. Positions
+ * usually arrive in order, so the index has runs of pairs, which do not
+ * overlap. Only a pending delete writes changes before the newest one. While
+ * there is one, each pair gets a run of its own.
+ */
+#include <endian.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "server/kv/internal.h"
+
+#define PLACE_BYTES 12
+#define RUN_PAIRS 16
+
+struct replaced_run {
+    struct index_item item;
+    uint8_t place[PLACE_BYTES]; /* of the first pair */
+    uint16_t n, room;
+    struct replaced pairs[];
+};
+
+/* Big-endian: the order of the bytes is the order of positions. */
+static void put_place(uint8_t *to, int64_t mod_revision, uint32_t sub)
+{
+    uint64_t revision = htobe64((uint64_t)mod_revision);
+
+    sub = htobe32(sub);
+    memcpy(to, &revision, sizeof(revision));
+    memcpy(to + sizeof(revision), &sub, sizeof(sub));
+}
+
+static bool ends_before(const struct replaced_run *run, int64_t mod_revision,
+                        uint32_t sub)
+{
+    const struct replaced *last = &run->pairs[run->n - 1];
+
+    return last->by_mod_revision < mod_revision ||
+           (last->by_mod_revision == mod_revision && last->by_sub < sub);
+}
+
+static struct replaced_run *run_for(struct kv *kv, int64_t mod_revision,
+                                    uint32_t sub)
+{
+    struct replaced_run *run = kv->newest_run;
+    bool is_newest = run == NULL || ends_before(run, mod_revision, sub);
+    bool is_in_order = is_newest && TAILQ_EMPTY(&kv->pending);
+    uint16_t room = is_in_order ? RUN_PAIRS : 1;
+
+    if (is_in_order && run != NULL && run->n < run->room) {
+        return run;
+    }
+    run = mem_alloc(1, sizeof(*run) + room * sizeof(run->pairs[0]));
+    run->room = room;
+    put_place(run->place, mod_revision, sub);
+    run->item = (struct index_item){run->place, PLACE_BYTES, .live = true};
+    index_insert(kv->replaced, &run->item);
+    if (is_newest) {
+        kv->newest_run = run;
+    }
+    return run;
+}
+
+void replaced_keep(struct kv *kv, const struct record *r, int64_t mod_revision,
+                   uint32_t sub)
+{
+    struct replaced_run *run = run_for(kv, mod_revision, sub);
+
+    run->pairs[run->n++] = (struct replaced){
+        .by_mod_revision = mod_revision,
+        .by_sub = sub,
+        .value_size = r->value_size,
+        .create_revision = r->create_revision,
+        .version = r->version,
+        .lease = r->lease,
+        .value = r->value,
+    };
+}
+
+const struct replaced *replaced_find(const struct kv *kv, int64_t mod_revision,
+                                     uint32_t sub)
+{
+    uint8_t after[PLACE_BYTES + 1] = {0}; /* the next key after the place */
+    const struct replaced_run *run;
+    size_t rank;
+
+    put_place(after, mod_revision, sub);
+    rank = index_rank(kv->replaced, (struct slice){after, sizeof(after)});
+    if (rank == 0) {
+        return NULL;
+    }
+    run = (const struct replaced_run *)index_at(kv->replaced, rank - 1);
+    for (const struct replaced *p = run->pairs; p < run->pairs + run->n; p++) {
+        if (p->by_mod_revision == mod_revision && p->by_sub == sub) {
+            return p;
+        }
+    }
+    return NULL;
+}
+
+/* A read with a pin is faster if it finds the values in memory: above all that
+ * of a large delete, whose pairs are replaced while they are read. */
+static bool can_release(const struct kv *kv)
+{
+    return kv->releases && LIST_EMPTY(&kv->pins);
+}
+
+static void free_run(struct index_item *item)
+{
+    struct replaced_run *run = (struct replaced_run *)item;
+
+    for (size_t i = 0; i < run->n; i++) {
+        free(run->pairs[i].value);
+    }
+    free(run);
+}
+
+bool replaced_release(struct kv *kv, size_t n_max)
+{
+    size_t n = 0;
+
+    while (can_release(kv) && n < n_max) {
+        struct index_cursor c;
+        struct replaced_run *run = (struct replaced_run *)index_seek(
+            kv->replaced, (struct slice){NULL, 0}, false, &c);
+
+        if (run == NULL || !ends_before(run, kv->persisted + 1, 0)) {
+            kv->releases = false;
+            break;
+        }
+        if (run == kv->newest_run) {
+            kv->newest_run = NULL;
+        }
+        n += run->n;
+        index_remove(kv->replaced, &run->item);
+        free_run(&run->item);
+    }
+    return can_release(kv);
+}
+
+void replaced_free_all(struct kv *kv)
+{
+    index_free(kv->replaced, free_run);
+}
