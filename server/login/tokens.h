@@ -5,8 +5,7 @@
  * every member accepts it, also after a restart:
  * - simple: signed with the key that AuthEnable put into the replicated state.
  *   It expires when this member has not received it for the TTL. A restart
- *   starts this time again for tokens of the last 24 hours, and ends older
- * ones.
+ *   starts this time again for tokens of the last 24 hours. Older ones end.
  * - jwt: signed with keys in files, as etcd's. It has an end.
  *
  * A token also ends with a new password of its user, or with the user. Main
