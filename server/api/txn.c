@@ -15,6 +15,10 @@
 #include "server/api/service.h"
 #include "server/statedb/kvhistory.h"
 
+/* A read-only transaction that compares more goes through the log: a round
+ * serves all reads that wait, but applies only a limited amount of work. */
+#define READ_COMPARED_KEYS_MAX 1000
+
 #define LENGTH_BYTES 5
 #define TAG(field)                                                             \
     ((uint8_t)((field) << 3 | 2)) /* of something with a length */
@@ -350,6 +354,20 @@ static void reply(struct write_call *w, const struct applied *result)
     respond(w->service, w->call, &result->txn, result->revision, true);
 }
 
+static void write(struct rpc_call *c, const Etcdserverpb__TxnRequest *rq)
+{
+    Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
+    enum status st = service_check_write(c, rpc_call_packed_request(c).size);
+
+    if (st != ST_OK) {
+        rpc_call_fail(c, st);
+        return;
+    }
+    cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_TXN;
+    cmd.txn = (Etcdserverpb__TxnRequest *)rq; /* only read */
+    service_write_request(c, &cmd, reply);
+}
+
 static void serve(struct service *s, struct rpc_call *c,
                   const ProtobufCMessage *m)
 {
@@ -357,12 +375,15 @@ static void serve(struct service *s, struct rpc_call *c,
         .kv = applier_kv(s->applier),
         .arena = rpc_call_arena(c),
         .is_awaited = true,
+        .compared_max = READ_COMPARED_KEYS_MAX,
     };
     struct txn_result result;
     enum status st =
         txn_execute(&t, (const Etcdserverpb__TxnRequest *)m, &result);
 
-    if (st != ST_OK) {
+    if (st == ST_COMPARE_TOO_LARGE) {
+        write(c, (const Etcdserverpb__TxnRequest *)m);
+    } else if (st != ST_OK) {
         rpc_call_fail(c, st);
     } else {
         respond(s, c, &result, kv_revision(t.kv), false);
@@ -383,20 +404,6 @@ static void read_only(struct rpc_call *c, const Etcdserverpb__TxnRequest *rq)
     }
 }
 
-static void write(struct rpc_call *c, const Etcdserverpb__TxnRequest *rq)
-{
-    Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
-    enum status st = service_check_write(c, rpc_call_packed_request(c).size);
-
-    if (st != ST_OK) {
-        rpc_call_fail(c, st);
-        return;
-    }
-    cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_TXN;
-    cmd.txn = (Etcdserverpb__TxnRequest *)rq; /* only read */
-    service_write_request(c, &cmd, reply);
-}
-
 /* A fence is checked at apply. So a transaction with one goes through the log.
  */
 static bool has_fence(const struct rpc_call *c)
@@ -414,9 +421,6 @@ void svc_txn(struct rpc_call *c, const ProtobufCMessage *m)
     struct txn_excess excess = {0};
     enum status st = txn_check(rq, s->config.txn_ops_max, &excess);
 
-    if (st == ST_OK) {
-        st = txn_check_compared(applier_kv(s->applier), rq);
-    }
     if (st == ST_TOO_MANY_OPS) {
         rpc_call_set_detail(
             c, arena_printf(rpc_call_arena(c),

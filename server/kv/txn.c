@@ -14,6 +14,9 @@
 #define QUICK_PAIRS 256
 #define QUICK_BYTES ((size_t)256 << 10)
 
+/* A search for changes since a revision counts one of so many keys. */
+#define SINCE_KEYS 64
+
 #define OP(name) ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_##name
 #define COMPARE(name) ETCDSERVERPB__COMPARE__##name
 
@@ -26,6 +29,7 @@ struct execution {
     struct kv *kv;
     struct txn_deferred **deferred; /* where the next one goes */
     size_t pairs, bytes;            /* that were read at once */
+    size_t n_compared;              /* see struct txn_result */
 };
 
 /* ---- comparisons --------------------------------------------------------- */
@@ -119,14 +123,21 @@ static int64_t changes_since(const Etcdserverpb__Compare *c)
                : 0;
 }
 
+static bool may_compare(const struct execution *x)
+{
+    return x->n_compared < x->txn->compared_max;
+}
+
 /*
  * Compare each key of an interval. An interval without keys is like an absent
- * key (TXN10). n_visited is increased by the number of keys that were visited,
- * and the comparison ends when it reaches n_max.
+ * key (TXN10). The result means nothing unless may_compare() is still true.
+ * All members must count the same, so the keys that a search visits do not
+ * count: they depend on the shape of the tree.
  */
-static bool holds(const struct kv *kv, const Etcdserverpb__Compare *c,
-                  size_t *n_visited, size_t n_max)
+static bool holds(struct execution *x, const Etcdserverpb__Compare *c)
 {
+    const struct kv *kv = x->kv;
+    size_t step = 1;
     struct interval i = interval_of(c->key, c->range_end);
     struct index_cursor cursor;
     const struct record *r;
@@ -141,52 +152,24 @@ static bool holds(const struct kv *kv, const Etcdserverpb__Compare *c,
     }
     if (holds_for(c, r) && changes_since(c) > 0) {
         cursor.since = changes_since(c);
+        x->n_compared += 1 + interval_count(kv, &i) / SINCE_KEYS;
+        step = 0;
     }
-    while (r != NULL && *n_visited < n_max && holds_for(c, r)) {
-        ++*n_visited;
+    while (r != NULL && may_compare(x) && holds_for(c, r)) {
+        x->n_compared += step;
         r = interval_next(kv, &i, &cursor);
     }
     return r == NULL;
 }
 
-static bool all_hold(const struct kv *kv, const txn_request *rq)
+static bool all_hold(struct execution *x, const txn_request *rq)
 {
-    size_t n_visited = 0;
-
     for (size_t i = 0; i < rq->n_compare; i++) {
-        if (!holds(kv, rq->compare[i], &n_visited, SIZE_MAX)) {
+        if (!holds(x, rq->compare[i])) {
             return false;
         }
     }
     return true;
-}
-
-/* The comparisons of ranges; in both lists, as either may be executed. */
-static void visit_compared(const struct kv *kv, const txn_request *rq,
-                           size_t *n_visited)
-{
-    for (size_t i = 0; i < rq->n_compare; i++) {
-        if (rq->compare[i]->range_end.len > 0 &&
-            !holds(kv, rq->compare[i], n_visited, TXN_COMPARED_KEYS_MAX)) {
-            break;
-        }
-    }
-    for (size_t i = 0; i < rq->n_success + rq->n_failure; i++) {
-        const request_op *op =
-            i < rq->n_success ? rq->success[i] : rq->failure[i - rq->n_success];
-
-        if (op->request_case == OP(TXN)) {
-            visit_compared(kv, op->request_txn, n_visited);
-        }
-    }
-}
-
-enum status txn_check_compared(const struct kv *kv, const txn_request *rq)
-{
-    size_t n_visited = 0;
-
-    visit_compared(kv, rq, &n_visited);
-    return n_visited < TXN_COMPARED_KEYS_MAX ? ST_OK : ST_COMPARE_TOO_LARGE;
 }
 
 /* ---- the lists that are executed ----------------------------------------- */
@@ -209,7 +192,7 @@ static void choose(struct execution *x, const txn_request *rq,
     size_t n;
 
     etcdserverpb__txn_response__init(rs);
-    rs->succeeded = all_hold(x->kv, rq);
+    rs->succeeded = all_hold(x, rq);
     ops = chosen(rq, rs, &n);
     if (n == 0) {
         return;
@@ -469,7 +452,8 @@ enum status txn_execute(const struct txn *t, const txn_request *rq,
 
     out->deferred = NULL;
     choose(&x, rq, &out->response);
-    st = check(&x, rq, &out->response);
+    out->n_compared = x.n_compared;
+    st = may_compare(&x) ? check(&x, rq, &out->response) : ST_COMPARE_TOO_LARGE;
     if (st == ST_OK) {
         execute(&x, rq, &out->response);
     }

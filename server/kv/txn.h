@@ -19,6 +19,9 @@
  * of nesting can have together. */
 #define TXN_OPS_MAX 128
 #define TXN_OPS_TOTAL 32
+/* compared_max of a transaction in the log. It is the same on all members, and
+ * also in the text of the status. */
+#define TXN_COMPARED_KEYS_MAX 50000
 
 /*
  * Checks of the request alone, for both lists (TXN1 to TXN4). ops_max:
@@ -31,14 +34,6 @@ struct txn_excess {
 };
 enum status txn_check(const Etcdserverpb__TxnRequest *rq, size_t ops_max,
                       struct txn_excess *excess);
-/*
- * Likewise before a transaction is proposed: would its comparisons visit so
- * many keys that other requests had to wait for them? Each member evaluates
- * them in one go. ST_COMPARE_TOO_LARGE
- */
-#define TXN_COMPARED_KEYS_MAX 50000 /* also in the text of the status */
-enum status txn_check_compared(const struct kv *kv,
-                               const Etcdserverpb__TxnRequest *rq);
 /* True if both lists have only ranges (TXN14). */
 bool txn_is_read_only(const Etcdserverpb__TxnRequest *rq);
 /*
@@ -61,11 +56,15 @@ struct txn_deferred {
 struct txn_result {
     Etcdserverpb__TxnResponse response;
     struct txn_deferred *deferred; /* NULL: it is complete */
+    size_t n_compared; /* keys, by comparisons of ranges; with any status */
 };
 
 struct txn {
     struct kv *kv;
     struct arena *arena;
+    /* Comparisons are evaluated in one go. If n_compared reaches this:
+     * ST_COMPARE_TOO_LARGE. */
+    size_t compared_max;
     /* True if this member sends the response. If not, no range is read. */
     bool is_awaited;
     /* Unused for a read-only transaction, which needs no kv_begin(). wrote() is

@@ -192,7 +192,7 @@ static void apply_entry(struct node *n, const struct raft_entry *e)
     }
     node_digest_applied(n);
     n->figures.fenced_writes += result.status == ST_FENCED;
-    n->work += 1 + e->size / 1024;
+    n->work += 1 + e->size / 1024 + result.n_compared / 16;
     node_proposal_applied(n, &result);
     notify_of_changes(n);
     if (e->type == RAFT_ENTRY_CONFIG && is_newest_committed(n, e)) {

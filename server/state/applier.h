@@ -37,6 +37,7 @@ struct applied {
     bool half_done;
     int64_t ending_lease, ended_lease; /* 0: none */
     bool permissions_changed;          /* perhaps */
+    size_t n_compared;                 /* of a transaction: struct txn_result */
     /* delete_range lacks its prev_kvs, which are many: read them in steps, with
      * a struct kv_pin. rq is from the arena; NULL: it has them. */
     struct kv_read prev_kvs;

@@ -92,9 +92,12 @@ static enum status apply_txn(struct applier *a,
         .context = a,
         .lease_exists = has_lease,
         .wrote = follow,
+        .compared_max = TXN_COMPARED_KEYS_MAX,
     };
+    enum status st = txn_execute(&t, rq, &out->txn);
 
-    return txn_execute(&t, rq, &out->txn);
+    out->n_compared = out->txn.n_compared;
+    return st;
 }
 
 static enum status apply_compact(struct applier *a,

@@ -525,10 +525,9 @@ END_TEST
 
 START_TEST(comparison_that_visits_too_many_keys_is_refused)
 {
-    struct kv *kv = state_machine_kv(&m);
-    const txn *unequal =
-        new_txn(WHEN(in_range(value("k", NOT_EQUAL, "x"), "l")), DO(), DO());
-    const txn *unchanged = new_txn(
+    txn *unequal = new_txn(WHEN(in_range(value("k", NOT_EQUAL, "x"), "l")),
+                           DO(put("a", "1")), DO());
+    txn *unchanged = new_txn(
         WHEN(in_range(number(MOD, "k", LESS, 1000000), "l")), DO(), DO());
     char key[8];
 
@@ -536,10 +535,11 @@ START_TEST(comparison_that_visits_too_many_keys_is_refused)
         snprintf(key, sizeof(key), "k%05d", i);
         state_machine_put(&m, key, "", 0);
     }
-    ck_assert_int_eq(txn_check_compared(kv, unequal), ST_COMPARE_TOO_LARGE);
-    ck_assert_int_eq(txn_check_compared(kv, unchanged), ST_OK);
+    check_refused(unequal, ST_COMPARE_TOO_LARGE);
+    ck_assert_int_eq(apply(unchanged), ST_OK);
+    ck_assert_uint_eq(m.out.n_compared, 1 + TXN_COMPARED_KEYS_MAX / 64);
     state_machine_put(&m, "k00001", "x", 0); /* found soon */
-    ck_assert_int_eq(txn_check_compared(kv, unequal), ST_OK);
+    ck_assert_int_eq(apply(unequal), ST_OK);
 }
 END_TEST
 
