@@ -252,7 +252,7 @@ static bool is_short(const struct kv *kv, const struct interval *i, size_t take)
     }
     for (struct record *r = interval_first(kv, i, true, &cursor);
          r != NULL && n > 0; r = interval_next(kv, i, &cursor)) {
-        bytes += r->value_size;
+        bytes += (size_t)r->item.key_size + r->value_size;
         n--;
     }
     return bytes <= QUICK_BYTES;

@@ -320,7 +320,7 @@ static void keep_pairs(struct execution *x, Etcdserverpb__RangeResponse *rs)
     for (size_t i = 0; i < rs->n_kvs; i++) {
         ProtobufCBinaryData *value = &rs->kvs[i]->value;
 
-        x->bytes += value->len;
+        x->bytes += rs->kvs[i]->key.len + value->len;
         if (x->kv->writing) {
             value->data = arena_copy(x->txn->arena, value->data, value->len);
         }

@@ -427,10 +427,11 @@ static void step_done(struct job *j)
     }
 }
 
-/* One key is little work: true if that was all. */
+/* One key is little work: true if that was all. Not if the response is large
+ * already: only steps check the limits. */
 static bool answer_at_once(struct kvhistory_read *r)
 {
-    if (r->read.rq->range_end.len > 0) {
+    if (r->read.rq->range_end.len > 0 || scan_bytes(r->scan) > STEP_BYTES) {
         return false;
     }
     scan_walk(r->scan, applier_kv(r->owner->config.applier));
