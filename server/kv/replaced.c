@@ -18,7 +18,8 @@
 struct replaced_run {
     struct index_item item;
     uint8_t place[PLACE_BYTES]; /* of the first pair */
-    uint16_t n, room;
+    uint8_t n, room;
+    uint8_t n_freed; /* the first pairs */
     struct replaced pairs[];
 };
 
@@ -47,7 +48,7 @@ static struct replaced_run *run_for(struct kv *kv, int64_t mod_revision,
     struct replaced_run *run = kv->newest_run;
     bool is_newest = run == NULL || ends_before(run, mod_revision, sub);
     bool is_in_order = is_newest && TAILQ_EMPTY(&kv->pending);
-    uint16_t room = is_in_order ? RUN_PAIRS : 1;
+    uint8_t room = is_in_order ? RUN_PAIRS : 1;
 
     if (is_in_order && run != NULL && run->n < run->room) {
         return run;
@@ -92,7 +93,8 @@ const struct replaced *replaced_find(const struct kv *kv, int64_t mod_revision,
         return NULL;
     }
     run = (const struct replaced_run *)index_at(kv->replaced, rank - 1);
-    for (const struct replaced *p = run->pairs; p < run->pairs + run->n; p++) {
+    for (const struct replaced *p = run->pairs + run->n_freed;
+         p < run->pairs + run->n; p++) {
         if (p->by_mod_revision == mod_revision && p->by_sub == sub) {
             return p;
         }
@@ -111,31 +113,40 @@ static void free_run(struct index_item *item)
 {
     struct replaced_run *run = (struct replaced_run *)item;
 
-    for (size_t i = 0; i < run->n; i++) {
+    for (size_t i = run->n_freed; i < run->n; i++) {
         free(run->pairs[i].value);
     }
     free(run);
 }
 
-bool replaced_release(struct kv *kv, size_t n_max)
+/* Returns the number of pairs that were freed. */
+static size_t release_run(struct kv *kv, struct replaced_run *run)
 {
     size_t n = 0;
 
-    while (can_release(kv) && n < n_max) {
+    while (run->n_freed < run->n &&
+           run->pairs[run->n_freed].by_mod_revision <= kv->persisted) {
+        free(run->pairs[run->n_freed++].value);
+        n++;
+    }
+    if (run->n_freed == run->n) {
+        kv->newest_run = run != kv->newest_run ? kv->newest_run : NULL;
+        index_remove(kv->replaced, &run->item);
+        free(run);
+    }
+    return n;
+}
+
+bool replaced_release(struct kv *kv, size_t n_max)
+{
+    for (size_t n = 0; can_release(kv) && n < n_max;) {
         struct index_cursor c;
         struct replaced_run *run = (struct replaced_run *)index_seek(
             kv->replaced, (struct slice){NULL, 0}, false, &c);
+        size_t n_freed = run != NULL ? release_run(kv, run) : 0;
 
-        if (run == NULL || !ends_before(run, kv->persisted + 1, 0)) {
-            kv->releases = false;
-            break;
-        }
-        if (run == kv->newest_run) {
-            kv->newest_run = NULL;
-        }
-        n += run->n;
-        index_remove(kv->replaced, &run->item);
-        free_run(&run->item);
+        kv->releases = n_freed > 0;
+        n += n_freed;
     }
     return can_release(kv);
 }
