@@ -108,17 +108,37 @@ static const struct locks *the_locks(const struct waiters *ws)
 
 /* ---- queues -------------------------------------------------------------- */
 
-static struct lock_queue *find_queue(struct waiters *ws, struct slice name)
+/* FNV-1a. It can be continued, so all prefixes of a key take one pass. */
+#define EMPTY_HASH 2166136261U
+
+static unsigned hash_next(unsigned hash, uint8_t byte)
+{
+    return (hash ^ byte) * 16777619U;
+}
+
+static unsigned hash_of(struct slice name)
+{
+    unsigned hash = EMPTY_HASH;
+
+    for (size_t i = 0; i < name.size; i++) {
+        hash = hash_next(hash, name.data[i]);
+    }
+    return hash;
+}
+
+static struct lock_queue *find_queue(struct waiters *ws, struct slice name,
+                                     unsigned hash)
 {
     struct lock_queue *q;
 
-    HASH_FIND(hh, ws->queues, name.data, name.size, q);
+    HASH_FIND_BYHASHVALUE(hh, ws->queues, name.data, name.size, hash, q);
     return q;
 }
 
 static struct lock_queue *get_queue(struct waiters *ws, struct slice name)
 {
-    struct lock_queue *q = find_queue(ws, name);
+    unsigned hash = hash_of(name);
+    struct lock_queue *q = find_queue(ws, name, hash);
 
     if (q == NULL) {
         q = mem_alloc(1, sizeof(*q));
@@ -126,7 +146,8 @@ static struct lock_queue *get_queue(struct waiters *ws, struct slice name)
         q->name_size = name.size;
         TAILQ_INIT(&q->waiters);
         LIST_INIT(&q->observers);
-        HASH_ADD_KEYPTR(hh, ws->queues, q->name, q->name_size, q);
+        HASH_ADD_KEYPTR_BYHASHVALUE(hh, ws->queues, q->name, q->name_size, hash,
+                                    q);
     }
     return q;
 }
@@ -480,13 +501,15 @@ static void on_changes(void *context, const struct kv_change *changes, size_t n)
     }
     for (size_t i = 0; i < n && ws->queues != NULL; i++) {
         const struct kv_change *c = &changes[i];
+        unsigned hash = EMPTY_HASH;
 
         for (size_t j = 0; j < c->key.size; j++) {
             struct lock_queue *q =
                 c->key.data[j] == '/'
-                    ? find_queue(ws, (struct slice){c->key.data, j})
+                    ? find_queue(ws, (struct slice){c->key.data, j}, hash)
                     : NULL;
 
+            hash = hash_next(hash, c->key.data[j]);
             if (q != NULL && is_relevant(q, c)) {
                 check_after_round(ws, q);
             }
