@@ -14,6 +14,7 @@
 #include <uthash.h>
 
 #include "server/api/service.h"
+#include "server/base/looptimer.h"
 #include "server/watch/hub.h"
 
 /* etcd's texts, which clients compare. */
@@ -27,6 +28,9 @@
 #define STREAM_BYTES ((size_t)256 << 10)
 #define STREAM_BYTES_PER_WATCH ((size_t)64 << 10)
 #define STREAM_BYTES_MAX ((size_t)16 << 20)
+/* With more watches on a stream, its progress requests of one round share one
+ * check of them. */
+#define FEW_WATCHES 100
 #define HEADER_BYTES_MAX 64 /* tag, length and four numbers */
 /* Of the hub, for a watch with its own range. */
 #define RANGE_BYTES ((size_t)192)
@@ -51,6 +55,7 @@ struct watch_stream {
     struct rpc_call *call;
     struct watch *watches; /* by id */
     int64_t next_id;
+    size_t n_progress_requests; /* that wait for the end of the round */
     bool requires_leader;
     bool is_blocked; /* a watch has no room to send: see on_sent() */
 };
@@ -69,6 +74,7 @@ struct watch_service {
     struct packed_header header; /* of the last events */
     LIST_HEAD(, watch_stream) streams;
     uint64_t checked_ms;
+    struct looptimer *progress; /* for n_progress_requests */
 };
 
 /* ---- responses ----------------------------------------------------------- */
@@ -411,14 +417,39 @@ static bool is_in_sync(const struct watch *w, int64_t revision)
 static void respond_progress(struct watch_stream *st)
 {
     int64_t revision = hub_revision(st->owner->hub);
+    size_t n = st->n_progress_requests;
 
+    st->n_progress_requests = 0;
     for (struct watch *w = st->watches; w != NULL; w = w->hh.next) {
         if (!is_in_sync(w, revision)) {
             return;
         }
     }
-    if (st->watches != NULL) {
+    for (size_t i = 0; i < n && st->watches != NULL; i++) {
         send_progress(st, -1);
+    }
+}
+
+static void respond_all_progress(void *context)
+{
+    struct watch_service *ws = context;
+    struct watch_stream *st;
+
+    LIST_FOREACH(st, &ws->streams, link)
+    {
+        if (st->n_progress_requests > 0) {
+            respond_progress(st);
+        }
+    }
+}
+
+static void request_progress(struct watch_stream *st)
+{
+    st->n_progress_requests++;
+    if (HASH_COUNT(st->watches) <= FEW_WATCHES) {
+        respond_progress(st);
+    } else if (st->n_progress_requests == 1) {
+        looptimer_start(st->owner->progress, 0);
     }
 }
 
@@ -498,7 +529,7 @@ static void on_request(struct rpc_call *c, const ProtobufCMessage *m)
         cancel(st, rq->cancel_request->watch_id);
         break;
     case ETCDSERVERPB__WATCH_REQUEST__REQUEST_UNION_PROGRESS_REQUEST:
-        respond_progress(st);
+        request_progress(st);
         break;
     default: /* WAT8 */
         break;
@@ -674,6 +705,7 @@ struct watch_service *svc_watch_new(struct service *s)
 
     ws->service = s;
     ws->hub = hub_new(&config);
+    ws->progress = looptimer_new(config.base, respond_all_progress, ws);
     return ws;
 }
 
@@ -687,6 +719,7 @@ void svc_watch_free(struct watch_service *ws)
     while ((st = LIST_FIRST(&ws->streams)) != NULL) {
         fail_stream(st, ST_STOPPED);
     }
+    looptimer_free(ws->progress);
     hub_free(ws->hub);
     free(ws);
 }
