@@ -107,6 +107,11 @@ static bool check_change(struct rpc_call *c, char *const *urls, size_t n,
     if (st == ST_OK && needs_urls && !membership_urls_are_good(urls, n)) {
         st = ST_MEMBER_BAD_URLS;
     }
+    if (st == ST_MEMBER_BAD_URLS && n > MEMBERSHIP_URLS_MAX) {
+        rpc_call_set_detail(c, arena_printf(rpc_call_arena(c),
+                                            "%zu URLs, at most %d", n,
+                                            MEMBERSHIP_URLS_MAX));
+    }
     if (st != ST_OK) {
         rpc_call_fail(c, st);
     }

@@ -436,6 +436,9 @@ void membership_promotion(const struct members *ms, const struct member *m,
 
 bool membership_urls_are_good(char *const *urls, size_t n)
 {
+    if (n > MEMBERSHIP_URLS_MAX) {
+        return false;
+    }
     for (size_t i = 0; i < n; i++) {
         char *address = url_address(urls[i]);
 

@@ -44,7 +44,8 @@ void membership_promotion(const struct members *ms, const struct member *m,
 
 /* The first bytes of SHA-1, as a number; never 0. */
 uint64_t membership_digest(const void *data, size_t size);
-/* http://host:port, at least one, none twice. */
+/* http://host:port, at least one and at most so many, none twice. */
+#define MEMBERSHIP_URLS_MAX 64
 bool membership_urls_are_good(char *const *urls, size_t n);
 /*
  * As etcd makes ids: the first bytes of SHA-1 over the sorted URLs, the
