@@ -752,6 +752,18 @@ START_TEST(TXN7_only_the_member_that_responds_reads_ranges)
 }
 END_TEST
 
+START_TEST(range_with_a_large_key_is_read_later)
+{
+    static char key[1000000];
+
+    memset(key, 'k', sizeof(key) - 1);
+    state_machine_put(&m, key, "", 0);
+    ck_assert_int_eq(apply(new_txn(WHEN(), DO(get_range("k", "l", 0)), DO())),
+                     ST_OK);
+    ck_assert_ptr_nonnull(m.out.txn.deferred);
+}
+END_TEST
+
 int main(void)
 {
     const TTest *const tests[] = {
@@ -778,6 +790,7 @@ int main(void)
         LCK2_a_lock_follows_each_operation,
         TXN7_range_read_later_has_only_the_writes_before_it,
         TXN7_only_the_member_that_responds_reads_ranges,
+        range_with_a_large_key_is_read_later,
     };
 
     return suite_run_with("txn", tests, ARRAY_LENGTH(tests), setup, teardown);

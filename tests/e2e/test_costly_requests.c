@@ -1,0 +1,212 @@
+/*
+ * test_costly_requests.c - requests that are built to cost much more than their
+ * size. The member runs with limits of the system: it is killed if it computes
+ * for too long, and aborts if it allocates too much.
+ */
+#include <stdlib.h>
+#include <string.h>
+#include <sys/resource.h>
+
+#include "tests/e2e/clients/client.h"
+#include "tests/e2e/lib/cluster.h"
+#include "tests/e2e/lib/program.h"
+
+#define CPU_S_MAX 10 /* each test needs about one, or minutes */
+#define DATA_BYTES_MAX ((rlim_t)2 << 30)
+#define LARGE_BYTES 1400000
+
+static struct cluster *cluster;
+static struct client *client;
+static char large[LARGE_BYTES + 1];
+
+static void setup(void)
+{
+    const struct rlimit cpu = {CPU_S_MAX, CPU_S_MAX};
+    const struct rlimit data = {DATA_BYTES_MAX, DATA_BYTES_MAX};
+
+    cluster = cluster_up(&(struct cluster_config){.n = 1});
+    ck_assert(prlimit(cluster_pid(cluster, 0), RLIMIT_CPU, &cpu, NULL) == 0);
+    ck_assert(prlimit(cluster_pid(cluster, 0), RLIMIT_DATA, &data, NULL) == 0);
+    client = client_new(cluster_address(cluster, 0));
+    client_set_timeout(client, PATIENCE_MS);
+    memset(large, '/', LARGE_BYTES);
+}
+
+static void teardown(void)
+{
+    client_free(client);
+    cluster_free(cluster);
+}
+
+static void expect(enum grpc_code code, struct answer a)
+{
+    ck_assert_msg(a.code == code, "%s: %s", grpc_code_name(a.code), a.text);
+    answer_release(&a);
+}
+
+static ProtobufCBinaryData bytes(const char *text)
+{
+    return (ProtobufCBinaryData){strlen(text), (uint8_t *)(uintptr_t)text};
+}
+
+static struct answer call_txn(const Etcdserverpb__TxnRequest *rq)
+{
+    return client_call(client, "/etcdserverpb.KV/Txn", &rq->base,
+                       &etcdserverpb__txn_response__descriptor);
+}
+
+/* A transaction that has op 3600 times, in two levels. */
+static struct answer call_many_times(Etcdserverpb__RequestOp *op)
+{
+    enum { WIDTH = 60 };
+    Etcdserverpb__TxnRequest outer = ETCDSERVERPB__TXN_REQUEST__INIT;
+    Etcdserverpb__TxnRequest inner = outer;
+    Etcdserverpb__RequestOp nested = ETCDSERVERPB__REQUEST_OP__INIT;
+    Etcdserverpb__RequestOp *of_outer[WIDTH], *of_inner[WIDTH];
+
+    nested.request_case = ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_TXN;
+    nested.request_txn = &inner;
+    for (size_t i = 0; i < WIDTH; i++) {
+        of_outer[i] = &nested;
+        of_inner[i] = op;
+    }
+    outer.success = of_outer;
+    inner.success = of_inner;
+    outer.n_success = inner.n_success = WIDTH;
+    return call_txn(&outer);
+}
+
+START_TEST(many_gets_of_a_large_value_are_stopped_at_the_limit)
+{
+    Etcdserverpb__RangeRequest get = ETCDSERVERPB__RANGE_REQUEST__INIT;
+    Etcdserverpb__RequestOp op = ETCDSERVERPB__REQUEST_OP__INIT;
+    struct answer a;
+
+    expect(GRPC_OK, client_put(client, "k", large, 0, NULL));
+    get.key = bytes("k");
+    op.request_case = ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_RANGE;
+    op.request_range = &get;
+    a = call_many_times(&op);
+    ck_assert_msg(strstr(a.text, "the response needs") != NULL, "%s", a.text);
+}
+END_TEST
+
+START_TEST(read_that_compares_many_keys_goes_through_the_log)
+{
+    enum { KEYS = 20, FEW = 10, MANY = 100 };
+    Etcdserverpb__TxnRequest rq = ETCDSERVERPB__TXN_REQUEST__INIT;
+    Etcdserverpb__Compare all = ETCDSERVERPB__COMPARE__INIT, *list[MANY];
+    struct member_status before, after;
+
+    for (int i = 0; i < KEYS; i++) {
+        const char key[] = {(char)('a' + i), '\0'};
+
+        expect(GRPC_OK, client_put(client, key, "", 0, NULL));
+    }
+    all.target = ETCDSERVERPB__COMPARE__COMPARE_TARGET__VALUE;
+    all.key = bytes("a");
+    all.range_end = bytes("z");
+    for (size_t i = 0; i < MANY; i++) {
+        list[i] = &all;
+    }
+    rq.compare = list;
+    rq.n_compare = MANY;
+    ck_assert(cluster_status(cluster, 0, &before));
+    for (int i = 0; i < FEW; i++) {
+        struct answer a = call_txn(&rq);
+
+        ck_assert_msg(a.code == GRPC_OK, "%s", a.text);
+        ck_assert(((Etcdserverpb__TxnResponse *)a.any)->succeeded);
+        answer_release(&a);
+    }
+    ck_assert(cluster_status(cluster, 0, &after));
+    ck_assert_uint_ge(after.applied, before.applied + FEW);
+    ck_assert_int_eq(after.revision, before.revision);
+}
+END_TEST
+
+START_TEST(key_of_slashes_is_put_while_a_lock_has_a_waiter)
+{
+    const struct lock_request lock = {.name = "lock", .ttl_s = 3600};
+    struct call waiter;
+
+    expect(GRPC_OK, client_acquire(client, &lock));
+    call_acquire(&waiter, client, &lock);
+    expect(GRPC_OK, client_put(client, "after the waiter", "", 0, NULL));
+    expect(GRPC_OK, client_put(client, large, "", 0, NULL));
+    call_cancel(&waiter);
+}
+END_TEST
+
+static void count(void *n, const ProtobufCMessage *m)
+{
+    (void)m;
+    ++*(size_t *)n;
+}
+
+START_TEST(many_progress_requests_for_many_watches_get_their_responses)
+{
+    enum { WATCHES = 100000, REQUESTS = 100000 };
+    Etcdserverpb__WatchRequest rq = ETCDSERVERPB__WATCH_REQUEST__INIT;
+    Etcdserverpb__WatchCreateRequest create =
+        ETCDSERVERPB__WATCH_CREATE_REQUEST__INIT;
+    Etcdserverpb__WatchProgressRequest progress =
+        ETCDSERVERPB__WATCH_PROGRESS_REQUEST__INIT;
+    struct call stream;
+    size_t n = 0;
+
+    expect(GRPC_OK, client_get(client, "k", 0, false));
+    stream_open(&stream, client, "/etcdserverpb.Watch/Watch",
+                &etcdserverpb__watch_response__descriptor, count, &n);
+    create.key = bytes("k");
+    rq.request_union_case =
+        ETCDSERVERPB__WATCH_REQUEST__REQUEST_UNION_CREATE_REQUEST;
+    rq.create_request = &create;
+    for (size_t i = 0; i < WATCHES; i++) {
+        rpc_call_send(stream.rpc, &rq.base);
+    }
+    rq.request_union_case =
+        ETCDSERVERPB__WATCH_REQUEST__REQUEST_UNION_PROGRESS_REQUEST;
+    rq.progress_request = &progress;
+    for (size_t i = 0; i < REQUESTS; i++) {
+        rpc_call_send(stream.rpc, &rq.base);
+    }
+    wait_until(n == WATCHES + REQUESTS || stream.rpc == NULL,
+               client_turn(client, 10));
+    ck_assert_uint_eq(n, WATCHES + REQUESTS);
+    call_cancel(&stream);
+}
+END_TEST
+
+START_TEST(member_with_very_many_urls_is_refused)
+{
+    enum { URLS = 60000 };
+    static char *urls[URLS];
+    Etcdserverpb__MemberAddRequest rq = ETCDSERVERPB__MEMBER_ADD_REQUEST__INIT;
+
+    for (int i = 0; i < URLS; i++) {
+        urls[i] = mem_printf("http://127.9.9.9:%d", i + 1);
+    }
+    rq.peerurls = urls;
+    rq.n_peerurls = URLS;
+    expect(GRPC_INVALID_ARGUMENT,
+           client_call(client, "/etcdserverpb.Cluster/MemberAdd", &rq.base,
+                       &etcdserverpb__member_add_response__descriptor));
+}
+END_TEST
+
+int main(void)
+{
+    Suite *s = suite_create("costly requests");
+    TCase *tc = tcase_create("costly requests");
+
+    tcase_add_checked_fixture(tc, setup, teardown);
+    tcase_add_test(tc, many_gets_of_a_large_value_are_stopped_at_the_limit);
+    tcase_add_test(tc, read_that_compares_many_keys_goes_through_the_log);
+    tcase_add_test(tc, key_of_slashes_is_put_while_a_lock_has_a_waiter);
+    tcase_add_test(tc,
+                   many_progress_requests_for_many_watches_get_their_responses);
+    tcase_add_test(tc, member_with_very_many_urls_is_refused);
+    suite_add_tcase(s, tc);
+    return program_run(s);
+}
