@@ -204,6 +204,8 @@ $(B)/pawl-bench: $(B)/tests/bench/main.o $(call test_helpers,bench) $(PROTO_A)
 	$(LINK) -lm
 
 # tests/bench/micro/bench_x.c measures one part alone.
+bench-programs: $(B)/pawl-bench $(patsubst tests/bench/micro/%.c,$(B)/%,\
+	$(wildcard tests/bench/micro/bench_*.c))
 $(B)/bench_%: $(B)/tests/bench/micro/bench_%.o $(SERVER_A) $(RAFT_A) $(PROTO_A)
 	$(LINK) -lm
 # The simulator has these system calls go to simulated disks and clocks. Nothing
@@ -383,7 +385,7 @@ clean: ## remove everything that was built
 help: ## this list
 	@sed -n 's/^\([a-z0-9-]*\):.*## /\1	/p' Makefile | expand -t 16
 
-.PHONY: all bench check check-asan check-clients check-e2e check-fuzz \
+.PHONY: all bench bench-programs check check-asan check-clients check-e2e check-fuzz \
 	check-headers check-layers check-mutants check-sim check-tsan check-ui \
 	check-units clean coverage demo deps dist format hazards help install lint \
 	print-cppflags FORCE

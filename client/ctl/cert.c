@@ -373,7 +373,7 @@ static int renew_by(struct ctl *ctl, const char *path, const struct cert *ca)
         return fail_file(ctl, path);
     }
     error = renew_text(ctl, old, ca, &renewed);
-    if (error != NULL) {
+    if (renewed == NULL) {
         fprintf(ctl->err, "Error: %s: %s\n", path, error);
     } else if (!replace_file(path, renewed)) {
         fail_file(ctl, path);

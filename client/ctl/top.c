@@ -309,6 +309,7 @@ static void print_locks(FILE *out, const struct round *r)
         return;
     }
     for (size_t i = 0; i < r->n; i++) { /* each knows its own clients */
+        /* NOLINTNEXTLINE(clang-analyzer-core.NullDereference): n > 0 */
         if (r->answers[i].figures.oldest_wait_s > oldest_s) {
             oldest_s = r->answers[i].figures.oldest_wait_s;
         }

@@ -477,7 +477,7 @@ static void on_read(struct rpc_call *c, const ProtobufCMessage *m)
     {                                                                          \
         .path = "/etcdserverpb.Auth/" name,                                    \
         .request = &etcdserverpb__##request_name##__descriptor,                \
-        .on_message = handler, .on_close = service_closed,                     \
+        .on_message = (handler), .on_close = service_closed,                   \
     }
 
 static const struct rpc_method methods[] = {

@@ -115,7 +115,7 @@ static bool parse_version(const char *text, int *major, int *minor)
 {
     int patch, end = 0, end_of_patch = 0;
 
-    return (sscanf(text, "%d.%d%n.%d%n", major, minor, &end, &patch,
+    return (sscanf(text, "%9d.%9d%n.%9d%n", major, minor, &end, &patch,
                    &end_of_patch) >= 2) &&
            (text[end] == '\0' ||
             (end_of_patch > 0 && text[end_of_patch] == '\0'));

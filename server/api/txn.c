@@ -148,16 +148,16 @@ static void add_responses(struct txn_call *t,
         /* All members of the union are pointers to messages. */
         const ProtobufCMessage *m = &op->response_range->base;
 
-        if (*deferred == NULL) {
-            add_complete(t, op);
-        } else if (op->response_case ==
-                   ETCDSERVERPB__RESPONSE_OP__RESPONSE_RESPONSE_TXN) {
+        if (*deferred != NULL &&
+            op->response_case ==
+                ETCDSERVERPB__RESPONSE_OP__RESPONSE_RESPONSE_TXN) {
             Etcdserverpb__TxnResponse head = *op->response_txn;
 
             head.n_responses = 0;
             add_incomplete(t, RESPONSE_TXN, &head.base, op->response_txn,
                            deferred);
-        } else if ((const void *)m != (*deferred)->response) {
+        } else if (*deferred == NULL ||
+                   (const void *)m != (*deferred)->response) {
             add_complete(t, op);
         } else if ((*deferred)->read.is_prev_kvs) {
             add_incomplete(t, RESPONSE_DELETE_RANGE, m, NULL, deferred);

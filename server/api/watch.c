@@ -113,6 +113,7 @@ static void send_response(struct watch_stream *st,
         protobuf_c_message_pack(&rs->base, out);
         memcpy(out + size, events.data, events.size);
     }
+    rs->header = NULL;
 }
 
 static void send_plain(struct watch_stream *st, Etcdserverpb__WatchResponse *rs,

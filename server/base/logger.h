@@ -32,7 +32,7 @@ struct log_sink {
     void (*write)(enum log_level level, const char *text);
     void (*die)(const char *text);
 };
-void logger_set_sink(const struct log_sink *sink);
+void logger_set_sink(const struct log_sink *other);
 
 void log_line(enum log_level level, const char *format, ...)
     __attribute__((format(printf, 2, 3)));

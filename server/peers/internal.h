@@ -167,7 +167,7 @@ const char *peers_refusal_text(const struct link *k, enum status fault,
  * */
 void peers_check_runs_twice(struct link *k, enum status why);
 /* Report to on_refused if the status means that this process must end. */
-void peers_check_refusal(const struct peers *p, enum status why);
+void peers_check_refusal(const struct peers *p, enum status st);
 
 /* ---- serve.c ------------------------------------------------------------- */
 

@@ -89,6 +89,7 @@ static struct watcher_list *queue_of(struct watcher *w)
 
 static void start_work(struct hub *h)
 {
+    ASSERT(h != NULL);
     if (!h->working) {
         h->working = true;
         looptimer_start(h->work, 0);

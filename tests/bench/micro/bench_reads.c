@@ -256,8 +256,9 @@ static void report(struct small *s)
     qsort(s->us, s->n, sizeof(*s->us), compare);
     printf("%s: %6zu, median %8.2f ms, p99 %8.2f ms, max %8.2f ms, %zu "
            "failed\n",
-           s->name, s->n, s->us[s->n / 2] / 1e3, s->us[s->n * 99 / 100] / 1e3,
-           s->us[s->n - 1] / 1e3, s->failed);
+           s->name, s->n, (double)s->us[s->n / 2] / 1e3,
+           (double)s->us[s->n * 99 / 100] / 1e3, s->us[s->n - 1] / 1e3,
+           s->failed);
 }
 
 /* ---- the keys ------------------------------------------------------------ */

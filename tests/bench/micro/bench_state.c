@@ -12,6 +12,8 @@
 
 #include "raft/base.h"
 #include "server/state/applier.h"
+#include "server/state/changeset.h"
+#include "server/statedb/statedb.h"
 
 #define VALUE_BYTES 256
 
