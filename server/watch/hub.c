@@ -15,6 +15,9 @@
 /* How many watchers catch up at the same time. This limits memory: see
  * catchup.h. */
 #define CATCHUPS_MAX 32
+/* Pairs of a change and a range that are handled at once. If a revision has
+ * more, all watchers fall behind, and read it in steps. */
+#define MATCHED_MAX 250000
 
 TAILQ_HEAD(watcher_list, watcher);
 
@@ -50,6 +53,7 @@ struct hub {
     /* Used only during on_changes(). */
     struct arena arena;
     struct match *matches;
+    size_t n_matched; /* changes, in all of them */
     const struct kv_change *change;
     struct buffer buffer;
 };
@@ -183,6 +187,7 @@ static void add_match(void *context, struct interval_node *node)
         }
     }
     m->changes[m->n++] = h->change;
+    h->n_matched++;
 }
 
 static Mvccpb__KeyValue pair_of(struct slice key, struct slice value)
@@ -292,15 +297,21 @@ static bool is_next_revision(const struct hub *h,
            changes[n - 1].mod_revision == complete;
 }
 
-static void find_matches(struct hub *h, const struct kv_change *changes,
+/* False: there are too many, and some are missing. */
+static bool find_matches(struct hub *h, const struct kv_change *changes,
                          size_t n)
 {
     arena_reset(&h->arena);
     h->matches = NULL;
+    h->n_matched = 0;
     for (size_t i = 0; i < n; i++) {
+        if (h->n_matched > MATCHED_MAX) {
+            return false;
+        }
         h->change = &changes[i];
         intervals_visit(&h->intervals, changes[i].key, add_match, h);
     }
+    return true;
 }
 
 static void send_matches(struct hub *h, bool is_next, int64_t revision)
@@ -340,12 +351,15 @@ static void on_changes(void *context, const struct kv_change *changes, size_t n)
 {
     struct hub *h = context;
     int64_t complete = hub_revision(h);
+    bool has_all = n > 0; /* else a snapshot was installed */
 
-    if (n == 0) {
+    if (has_all && h->intervals.root != NULL) {
+        has_all = find_matches(h, changes, n);
+        send_matches(h, has_all && is_next_revision(h, changes, n, complete),
+                     complete);
+    }
+    if (!has_all) {
         intervals_visit_all(&h->intervals, range_falls_behind, h);
-    } else if (h->intervals.root != NULL) {
-        find_matches(h, changes, n);
-        send_matches(h, is_next_revision(h, changes, n, complete), complete);
     }
     h->seen = complete;
     if (complete == kv_revision(the_kv(h))) {

@@ -3,6 +3,7 @@
  * size. The member runs with limits of the system: it is killed if it computes
  * for too long, and aborts if it allocates too much.
  */
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/resource.h>
@@ -195,6 +196,56 @@ START_TEST(member_with_very_many_urls_is_refused)
 }
 END_TEST
 
+static void send_create(struct call *stream,
+                        Etcdserverpb__WatchCreateRequest *create)
+{
+    Etcdserverpb__WatchRequest rq = ETCDSERVERPB__WATCH_REQUEST__INIT;
+
+    rq.request_union_case =
+        ETCDSERVERPB__WATCH_REQUEST__REQUEST_UNION_CREATE_REQUEST;
+    rq.create_request = create;
+    rpc_call_send(stream->rpc, &rq.base);
+}
+
+START_TEST(delete_of_many_keys_in_many_watched_ranges_is_sent)
+{
+    enum { KEYS = 200, RANGES = 60000 };
+    Etcdserverpb__WatchCreateRequest create =
+        ETCDSERVERPB__WATCH_CREATE_REQUEST__INIT;
+    Etcdserverpb__WatchCreateRequest__FilterType filter =
+        ETCDSERVERPB__WATCH_CREATE_REQUEST__FILTER_TYPE__NODELETE;
+    Etcdserverpb__DeleteRangeRequest all =
+        ETCDSERVERPB__DELETE_RANGE_REQUEST__INIT;
+    struct call stream;
+    char key[16];
+    size_t n = 0;
+
+    for (int i = 0; i < KEYS; i++) {
+        snprintf(key, sizeof(key), "k%03d", i);
+        expect(GRPC_OK, client_put(client, key, "", 0, NULL));
+    }
+    stream_open(&stream, client, "/etcdserverpb.Watch/Watch",
+                &etcdserverpb__watch_response__descriptor, count, &n);
+    create.key = bytes(key); /* the last one: only this watch gets an event */
+    send_create(&stream, &create);
+    create.key = all.key = bytes("k");
+    create.filters = &filter;
+    create.n_filters = 1;
+    for (int i = 1; i < RANGES; i++) {
+        snprintf(key, sizeof(key), "l%d", i);
+        create.range_end = all.range_end = bytes(key);
+        send_create(&stream, &create);
+    }
+    wait_until(n == RANGES || stream.rpc == NULL, client_turn(client, 10));
+    expect(GRPC_OK,
+           client_call(client, "/etcdserverpb.KV/DeleteRange", &all.base,
+                       &etcdserverpb__delete_range_response__descriptor));
+    wait_until(n > RANGES || stream.rpc == NULL, client_turn(client, 10));
+    ck_assert_uint_eq(n, RANGES + 1);
+    call_cancel(&stream);
+}
+END_TEST
+
 int main(void)
 {
     Suite *s = suite_create("costly requests");
@@ -207,6 +258,7 @@ int main(void)
     tcase_add_test(tc,
                    many_progress_requests_for_many_watches_get_their_responses);
     tcase_add_test(tc, member_with_very_many_urls_is_refused);
+    tcase_add_test(tc, delete_of_many_keys_in_many_watched_ranges_is_sent);
     suite_add_tcase(s, tc);
     return program_run(s);
 }
