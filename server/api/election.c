@@ -263,7 +263,7 @@ static void send_leader(struct lock_observer *changes)
     struct leader_response rs;
     struct kv_change leader;
 
-    o->is_paused = rpc_call_queued(o->call) > WINDOW_BYTES;
+    o->is_paused = !rpc_call_has_room(o->call, WINDOW_BYTES);
     if (o->is_paused || !waiters_oldest_key(o->service, o->name, &leader) ||
         (leader.create_revision == o->create_revision &&
          leader.mod_revision == o->mod_revision)) {

@@ -8,6 +8,7 @@
 #include <string.h>
 #include <sys/resource.h>
 
+#include "etcd/v3election.pb-c.h"
 #include "tests/e2e/clients/client.h"
 #include "tests/e2e/lib/cluster.h"
 #include "tests/e2e/lib/program.h"
@@ -246,6 +247,40 @@ START_TEST(delete_of_many_keys_in_many_watched_ranges_is_sent)
 }
 END_TEST
 
+static void observe(struct call *call, const char *name)
+{
+    V3electionpb__LeaderRequest rq = V3ELECTIONPB__LEADER_REQUEST__INIT;
+
+    rq.name = bytes(name);
+    call_start(call, client, "/v3electionpb.Election/Observe", &rq.base,
+               &v3electionpb__leader_response__descriptor, NULL, 0);
+}
+
+static void cancel_all(struct call *calls, size_t n)
+{
+    for (size_t i = 0; i < n; i++) {
+        call_cancel(&calls[i]);
+    }
+}
+
+START_TEST(large_value_for_many_observers_stays_within_the_limit)
+{
+    static struct call calls[3000];
+    struct client *other;
+
+    for (size_t i = 0; i < ARRAY_LENGTH(calls); i++) {
+        observe(&calls[i], "e");
+    }
+    expect(GRPC_OK, client_get(client, "after the observers", 0, false));
+    other = client_new(cluster_address(cluster, 0));
+    client_set_timeout(other, PATIENCE_MS);
+    expect(GRPC_OK, client_put(other, "e/1", large, 0, NULL));
+    expect(GRPC_OK, client_put(other, "after the value", "", 0, NULL));
+    client_free(other);
+    cancel_all(calls, ARRAY_LENGTH(calls));
+}
+END_TEST
+
 int main(void)
 {
     Suite *s = suite_create("costly requests");
@@ -259,6 +294,7 @@ int main(void)
                    many_progress_requests_for_many_watches_get_their_responses);
     tcase_add_test(tc, member_with_very_many_urls_is_refused);
     tcase_add_test(tc, delete_of_many_keys_in_many_watched_ranges_is_sent);
+    tcase_add_test(tc, large_value_for_many_observers_stays_within_the_limit);
     suite_add_tcase(s, tc);
     return program_run(s);
 }
