@@ -268,6 +268,7 @@ struct lease_call {
  * lease that is granted or ends meanwhile may be listed or not.
  */
 #define STEP_ITEMS 500
+#define STEP_BYTES ((size_t)64 << 10) /* of keys */
 
 struct listing {
     struct job job;        /* first */
@@ -275,6 +276,7 @@ struct listing {
     int64_t lease;         /* whose keys; else the next one to list */
     struct buffer key;     /* the next one */
     struct buffer packed;
+    size_t held; /* bytes, with rpc_call_hold() */
 };
 
 static struct listing *listing_new(struct lease_call *lc)
@@ -314,9 +316,11 @@ static bool add_keys(struct listing *l)
     size_t n = lease_keys_from(
         applier_leases(l->lc->service->applier), l->lease,
         (struct slice){l->key.data, l->key.size}, keys, STEP_ITEMS + 1);
+    size_t i = 0;
 
     part.keys = list;
-    for (size_t i = 0; i < n && i < STEP_ITEMS; i++) {
+    for (size_t bytes = 0; i < n && i < STEP_ITEMS && bytes < STEP_BYTES; i++) {
+        bytes += keys[i].size;
         if (kv_get(kv, keys[i], &pair)) { /* else its delete is pending */
             list[part.n_keys++] = (ProtobufCBinaryData){
                 keys[i].size, (uint8_t *)keys[i].data}; /* only read */
@@ -324,10 +328,10 @@ static bool add_keys(struct listing *l)
     }
     append(l, &part.base);
     l->key.size = 0;
-    if (n > STEP_ITEMS) {
-        buffer_append(&l->key, keys[STEP_ITEMS].data, keys[STEP_ITEMS].size);
+    if (i < n) {
+        buffer_append(&l->key, keys[i].data, keys[i].size);
     }
-    return n <= STEP_ITEMS;
+    return i == n;
 }
 
 static bool add_leases(struct listing *l)
@@ -387,16 +391,37 @@ static bool is_permitted(struct lease_call *lc)
     return st == ST_OK;
 }
 
+/* Until the next step, the list counts for the client's share of memory. */
+static void wait_for_turn(struct listing *l)
+{
+    struct rpc_call *c = l->lc->call;
+    const char *text;
+
+    l->held = l->packed.size + l->key.size;
+    if (rpc_call_hold(c, l->held)) {
+        kvhistory_take_turn(l->lc->service->config.history, &l->job);
+        return;
+    }
+    text = rpc_call_over_share(c);
+    rpc_call_drop(c, l->held);
+    listing_free(l);
+    rpc_call_set_context(c, NULL);
+    rpc_call_finish(c, GRPC_RESOURCE_EXHAUSTED, text);
+}
+
 static void next_step(struct job *j)
 {
     struct listing *l = (struct listing *)j;
     struct lease_call *lc = l->lc;
 
+    if (lc != NULL) {
+        rpc_call_drop(lc->call, l->held);
+    }
     if (lc != NULL && !is_permitted(lc)) {
         lc = NULL;
     }
     if (lc != NULL && !(lc->all ? add_leases(l) : add_keys(l))) {
-        kvhistory_take_turn(lc->service->config.history, &l->job);
+        wait_for_turn(l);
         return;
     }
     if (lc != NULL) {

@@ -281,6 +281,38 @@ START_TEST(large_value_for_many_observers_stays_within_the_limit)
 }
 END_TEST
 
+START_TEST(many_lists_of_the_keys_of_a_lease_stay_within_the_limit)
+{
+    enum { KEYS = 510, KEY_BYTES = 10000, LEASE = 7 };
+    static struct call calls[1000];
+    Etcdserverpb__LeaseTimeToLiveRequest rq =
+        ETCDSERVERPB__LEASE_TIME_TO_LIVE_REQUEST__INIT;
+    size_t n_listed = 0;
+
+    expect(GRPC_OK, client_lease_grant(client, LEASE, 3600));
+    for (size_t i = 0; i < KEYS; i++) {
+        large[KEY_BYTES - i] = '\0';
+        expect(GRPC_OK, client_put(client, large, "", LEASE, NULL));
+    }
+    rq.id = LEASE;
+    rq.keys = true;
+    for (size_t i = 0; i < ARRAY_LENGTH(calls); i++) {
+        call_start(
+            &calls[i], client, "/etcdserverpb.Lease/LeaseTimeToLive", &rq.base,
+            &etcdserverpb__lease_time_to_live_response__descriptor, NULL, 0);
+    }
+    for (size_t i = 0; i < ARRAY_LENGTH(calls); i++) {
+        ck_assert(call_wait(&calls[i], PATIENCE_MS));
+        if (calls[i].answer.code == GRPC_OK) {
+            ck_assert_uint_eq(calls[i].answer.time_to_live->n_keys, KEYS);
+            n_listed++;
+        }
+        answer_release(&calls[i].answer);
+    }
+    ck_assert_uint_gt(n_listed, 0);
+}
+END_TEST
+
 int main(void)
 {
     Suite *s = suite_create("costly requests");
@@ -295,6 +327,7 @@ int main(void)
     tcase_add_test(tc, member_with_very_many_urls_is_refused);
     tcase_add_test(tc, delete_of_many_keys_in_many_watched_ranges_is_sent);
     tcase_add_test(tc, large_value_for_many_observers_stays_within_the_limit);
+    tcase_add_test(tc, many_lists_of_the_keys_of_a_lease_stay_within_the_limit);
     suite_add_tcase(s, tc);
     return program_run(s);
 }
