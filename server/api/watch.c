@@ -74,6 +74,7 @@ struct watch_service {
     struct packed_header header; /* of the last events */
     LIST_HEAD(, watch_stream) streams;
     uint64_t checked_ms;
+    uint64_t seed; /* random: clients must not find ids that collide */
     struct looptimer *progress; /* for n_progress_requests */
 };
 
@@ -271,11 +272,22 @@ static void on_compacted(void *context, struct watcher *watcher,
 
 /* ---- requests ------------------------------------------------------------ */
 
+/* As in SplitMix64. */
+static unsigned hash_of(const struct watch_stream *st, int64_t id)
+{
+    uint64_t x = (uint64_t)id + st->owner->seed;
+
+    x = (x ^ x >> 30) * UINT64_C(0xbf58476d1ce4e5b9);
+    x = (x ^ x >> 27) * UINT64_C(0x94d049bb133111eb);
+    return (unsigned)(x ^ x >> 31);
+}
+
 static struct watch *find_watch(struct watch_stream *st, int64_t id)
 {
+    unsigned hash = hash_of(st, id);
     struct watch *w;
 
-    HASH_FIND(hh, st->watches, &id, sizeof(id), w);
+    HASH_FIND_BYHASHVALUE(hh, st->watches, &id, sizeof(id), hash, w);
     return w;
 }
 
@@ -362,7 +374,8 @@ static void add_watch(struct watch_stream *st,
     w->start = rq->start_revision;
     w->progress_ms = next_progress_ms(ws);
     set_options(w, rq);
-    HASH_ADD(hh, st->watches, id, sizeof(w->id), w);
+    HASH_ADD_BYHASHVALUE(hh, st->watches, id, sizeof(w->id), hash_of(st, w->id),
+                         w);
     rs.watch_id = w->id;
     rs.created = true;
     send_plain(st, &rs, now); /* before any event */
@@ -705,6 +718,7 @@ struct watch_service *svc_watch_new(struct service *s)
     };
 
     ws->service = s;
+    ws->seed = random_u64();
     ws->hub = hub_new(&config);
     ws->progress = looptimer_new(config.base, respond_all_progress, ws);
     return ws;

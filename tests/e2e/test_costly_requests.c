@@ -7,6 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/resource.h>
+#include <uthash.h>
 
 #include "etcd/v3election.pb-c.h"
 #include "tests/e2e/clients/client.h"
@@ -313,6 +314,35 @@ START_TEST(many_lists_of_the_keys_of_a_lease_stay_within_the_limit)
 }
 END_TEST
 
+/* A table of uthash stops growing at this size if all items collide. */
+#define BUCKETS 128
+
+START_TEST(watches_with_ids_that_are_chosen_to_collide_are_created)
+{
+    enum { WATCHES = 100000 };
+    Etcdserverpb__WatchCreateRequest create =
+        ETCDSERVERPB__WATCH_CREATE_REQUEST__INIT;
+    struct call stream;
+    size_t n = 0;
+
+    expect(GRPC_OK, client_get(client, "k", 0, false));
+    stream_open(&stream, client, "/etcdserverpb.Watch/Watch",
+                &etcdserverpb__watch_response__descriptor, count, &n);
+    for (size_t i = 0; i < WATCHES; create.watch_id++) {
+        unsigned hash;
+
+        HASH_VALUE(&create.watch_id, sizeof(create.watch_id), hash);
+        if (hash % BUCKETS == 0) {
+            send_create(&stream, &create);
+            i++;
+        }
+    }
+    wait_until(n == WATCHES || stream.rpc == NULL, client_turn(client, 10));
+    ck_assert_uint_eq(n, WATCHES);
+    call_cancel(&stream);
+}
+END_TEST
+
 int main(void)
 {
     Suite *s = suite_create("costly requests");
@@ -328,6 +358,7 @@ int main(void)
     tcase_add_test(tc, delete_of_many_keys_in_many_watched_ranges_is_sent);
     tcase_add_test(tc, large_value_for_many_observers_stays_within_the_limit);
     tcase_add_test(tc, many_lists_of_the_keys_of_a_lease_stay_within_the_limit);
+    tcase_add_test(tc, watches_with_ids_that_are_chosen_to_collide_are_created);
     suite_add_tcase(s, tc);
     return program_run(s);
 }
