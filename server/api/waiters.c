@@ -89,6 +89,7 @@ struct lock_queue {
 };
 
 struct waiters {
+    unsigned seed; /* random: clients must not find names that collide */
     struct service *service;
     struct lock_queue *queues; /* by name */
     LIST_HEAD(, waiter) all;
@@ -108,17 +109,17 @@ static const struct locks *the_locks(const struct waiters *ws)
 
 /* ---- queues -------------------------------------------------------------- */
 
-/* FNV-1a. It can be continued, so all prefixes of a key take one pass. */
-#define EMPTY_HASH 2166136261U
-
+/* It can be continued, so all prefixes of a key take one pass. The shift makes
+ * the bucket depend on all bits of the seed. */
 static unsigned hash_next(unsigned hash, uint8_t byte)
 {
-    return (hash ^ byte) * 16777619U;
+    hash = (hash ^ byte) * 2654435761U;
+    return hash ^ hash >> 15;
 }
 
-static unsigned hash_of(struct slice name)
+static unsigned hash_of(const struct waiters *ws, struct slice name)
 {
-    unsigned hash = EMPTY_HASH;
+    unsigned hash = ws->seed;
 
     for (size_t i = 0; i < name.size; i++) {
         hash = hash_next(hash, name.data[i]);
@@ -137,7 +138,7 @@ static struct lock_queue *find_queue(struct waiters *ws, struct slice name,
 
 static struct lock_queue *get_queue(struct waiters *ws, struct slice name)
 {
-    unsigned hash = hash_of(name);
+    unsigned hash = hash_of(ws, name);
     struct lock_queue *q = find_queue(ws, name, hash);
 
     if (q == NULL) {
@@ -501,7 +502,7 @@ static void on_changes(void *context, const struct kv_change *changes, size_t n)
     }
     for (size_t i = 0; i < n && ws->queues != NULL; i++) {
         const struct kv_change *c = &changes[i];
-        unsigned hash = EMPTY_HASH;
+        unsigned hash = ws->seed;
 
         for (size_t j = 0; j < c->key.size; j++) {
             struct lock_queue *q =
@@ -780,6 +781,7 @@ struct waiters *waiters_new(struct service *s)
     struct waiters *ws = mem_alloc(1, sizeof(*ws));
 
     ws->service = s;
+    ws->seed = (unsigned)random_u64();
     LIST_INIT(&ws->all);
     LIST_INIT(&ws->changed);
     ws->check = looptimer_new(rpc_loop_base(s->loop), check_changed, ws);

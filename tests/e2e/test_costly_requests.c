@@ -343,6 +343,37 @@ START_TEST(watches_with_ids_that_are_chosen_to_collide_are_created)
 }
 END_TEST
 
+static unsigned fnv_1a(const char *text)
+{
+    unsigned hash = 2166136261U;
+
+    for (; *text != '\0'; text++) {
+        hash = (hash ^ (uint8_t)*text) * 16777619U;
+    }
+    return hash;
+}
+
+START_TEST(key_is_put_while_observed_names_are_chosen_to_collide)
+{
+    static struct call calls[30000];
+    unsigned number = 0;
+
+    for (size_t i = 0; i < ARRAY_LENGTH(calls);) {
+        char name[16];
+
+        snprintf(name, sizeof(name), "%u", number++);
+        if (fnv_1a(name) % BUCKETS == fnv_1a("/") % BUCKETS) {
+            observe(&calls[i++], name);
+        }
+    }
+    expect(GRPC_OK, client_get(client, "after the observers", 0, false));
+    for (int i = 0; i < 10; i++) {
+        expect(GRPC_OK, client_put(client, large, "", 0, NULL));
+    }
+    cancel_all(calls, ARRAY_LENGTH(calls));
+}
+END_TEST
+
 int main(void)
 {
     Suite *s = suite_create("costly requests");
@@ -359,6 +390,7 @@ int main(void)
     tcase_add_test(tc, large_value_for_many_observers_stays_within_the_limit);
     tcase_add_test(tc, many_lists_of_the_keys_of_a_lease_stay_within_the_limit);
     tcase_add_test(tc, watches_with_ids_that_are_chosen_to_collide_are_created);
+    tcase_add_test(tc, key_is_put_while_observed_names_are_chosen_to_collide);
     suite_add_tcase(s, tc);
     return program_run(s);
 }
