@@ -33,6 +33,16 @@ static void search_leaf(struct search *s, const struct index_node *n)
     }
 }
 
+/* Of items that are equally old, the first one counts. One transaction may
+ * create thousands. */
+static bool may_have_older(const struct search *s, const struct inner *in,
+                           unsigned i)
+{
+    return s->oldest == NULL || in->bounds[i].created < s->created ||
+           (in->bounds[i].created == s->created &&
+            i <= index_node_child(&in->node, item_key(s->oldest)));
+}
+
 /* The child from first to last with the oldest bound; last + 1 if no other one
  * can have an older item than the search has found. */
 static unsigned next_child(const struct search *s, const struct inner *in,
@@ -42,7 +52,7 @@ static unsigned next_child(const struct search *s, const struct inner *in,
 
     for (unsigned i = first; i <= last; i++) {
         if ((visited >> i & 1) == 0 && in->live[i] > 0 &&
-            (s->oldest == NULL || in->bounds[i].created <= s->created) &&
+            may_have_older(s, in, i) &&
             (best > last || in->bounds[i].created < in->bounds[best].created)) {
             best = i;
         }

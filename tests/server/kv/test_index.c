@@ -283,6 +283,20 @@ START_TEST(empty_index_has_no_items)
 }
 END_TEST
 
+START_TEST(search_among_items_of_one_revision_visits_few_leaves)
+{
+    setup();
+    for (unsigned i = 0; i < KEYS; i++) {
+        now = 0;
+        insert(i, true);
+    }
+    n_asked = 0;
+    ck_assert_ptr_eq(index_oldest(ix, key_of(100), NULL), &things[100].item);
+    ck_assert_uint_le(n_asked, 64 * 4);
+    index_free(ix, NULL);
+}
+END_TEST
+
 int main(void)
 {
     const TTest *const tests[] = {
@@ -291,6 +305,7 @@ int main(void)
         dead_items_are_found_but_not_counted,
         a_walk_over_changes_visits_only_their_leaves,
         search_for_the_oldest_item_visits_few_leaves,
+        search_among_items_of_one_revision_visits_few_leaves,
         empty_index_has_no_items,
     };
 
