@@ -85,6 +85,7 @@ struct node {
     raft_term checkpoint_term;
 
     /* state.db */
+    size_t copied_bytes;       /* see node_state_is_behind() */
     size_t state_writes;       /* in progress */
     raft_index state_index;    /* the newest one that state.db certainly has */
     bool restoring;            /* a snapshot is being installed */
@@ -144,6 +145,12 @@ enum status node_timeout_status(const struct node *n, bool under_way);
 
 /* state.c */
 void node_state_round(struct node *n); /* write it to state.db if it is time */
+/*
+ * A put with ignore_value is a small entry that may copy a large value, so the
+ * Raft log does not slow such puts down. True: too many copies wait for
+ * state.db, and no entry is applied until the state thread has taken them.
+ */
+bool node_state_is_behind(const struct node *n);
 
 /* read.c */
 void node_reads_start(struct node *n);

@@ -181,6 +181,22 @@ static void notify_of_changes(struct node *n)
     }
 }
 
+/* The values that e has written, as far as they exceed its own size. */
+static void count_copied(struct node *n, const struct raft_entry *e)
+{
+    size_t n_changes, bytes = 0;
+    const struct kv_change *changes =
+        kv_changes(applier_kv(n->applier), &n_changes);
+
+    for (size_t i = 0; i < n_changes; i++) {
+        bytes += changes[i].value.size;
+    }
+    if (bytes > e->size) {
+        n->copied_bytes += bytes - e->size;
+        n->work += (bytes - e->size) / 1024;
+    }
+}
+
 static void apply_entry(struct node *n, const struct raft_entry *e)
 {
     struct applied result;
@@ -193,6 +209,7 @@ static void apply_entry(struct node *n, const struct raft_entry *e)
     node_digest_applied(n);
     n->figures.fenced_writes += result.status == ST_FENCED;
     n->work += 1 + e->size / 1024 + result.n_compared / 16;
+    count_copied(n, e);
     node_proposal_applied(n, &result);
     notify_of_changes(n);
     if (e->type == RAFT_ENTRY_CONFIG && is_newest_committed(n, e)) {
@@ -320,11 +337,16 @@ static void notice_settled(struct node *n)
 
 /* ---- the loop that matters ----------------------------------------------- */
 
+static bool may_apply(const struct node *n)
+{
+    return n->work < n->config.round_work_max && !node_state_is_behind(n);
+}
+
 static void apply_committed(struct node *n, const struct raft_ready *rd)
 {
     size_t i = 0;
 
-    while (i < rd->n_committed && n->work < n->config.round_work_max) {
+    while (i < rd->n_committed && may_apply(n)) {
         apply_entry(n, &rd->committed[i++]);
     }
     raft_applied_only(n->raft, i);
@@ -366,14 +388,14 @@ static void start_work(struct node *n)
 static bool is_left_for_next_round(const struct node *n,
                                    const struct raft_ready *rd)
 {
-    return n->work >= n->config.round_work_max && rd->batch == 0 &&
-           rd->n_messages == 0 && rd->n_reads == 0 && rd->n_snapshots == 0;
+    return !may_apply(n) && rd->batch == 0 && rd->n_messages == 0 &&
+           rd->n_reads == 0 && rd->n_snapshots == 0;
 }
 
 bool node_round(struct node *n)
 {
     struct raft_ready rd;
-    bool more = false;
+    bool more = false, has_work;
 
     n->work = 0;
     start_work(n);
@@ -391,11 +413,11 @@ bool node_round(struct node *n)
         }
     }
     notice_role(n);
-    more = work(n) || more;
+    has_work = work(n);
     node_digest_round(n);
     node_lags_round(n);
     node_state_round(n);
-    return more;
+    return has_work || (more && !node_state_is_behind(n));
 }
 
 /* ---- inputs -------------------------------------------------------------- */

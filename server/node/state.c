@@ -11,6 +11,9 @@
  * limits. */
 #define STATE_BYTES_MAX ((size_t)4 << 20)
 #define STATE_DELAY_MS 500
+/* Not below UNWRITTEN_BYTES_LOW of daemon.c: a member that applies nothing must
+ * reject new writes. */
+#define COPIED_BYTES_MAX ((size_t)256 << 20)
 
 /* During a snapshot transfer the log keeps at most this many times its usual
  * tail, plus some entries. */
@@ -29,6 +32,9 @@ static void take_state(struct node *n)
         n->state_writes++;
         n->env.state_write(n->env.context, c);
     }
+    if (n->copied_bytes > node_unwritten_bytes(n)) {
+        n->copied_bytes = node_unwritten_bytes(n);
+    }
 }
 
 /* Entries without changes count too. Otherwise state.db would not get their
@@ -42,6 +48,12 @@ void node_state_round(struct node *n)
         node_now_ms(n) - n->state_taken_ms >= STATE_DELAY_MS) {
         take_state(n);
     }
+}
+
+bool node_state_is_behind(const struct node *n)
+{
+    return n->copied_bytes >= COPIED_BYTES_MAX &&
+           node_unwritten_bytes(n) >= COPIED_BYTES_MAX;
 }
 
 void node_flush_state(struct node *n)

@@ -5,6 +5,7 @@
  */
 #include <check.h>
 
+#include "tests/server/one_node.h"
 #include "tests/server/three_nodes.h"
 #include "tests/suite.h"
 
@@ -495,6 +496,33 @@ START_TEST(leader_knows_for_how_long_a_member_has_lacked_entries)
 }
 END_TEST
 
+START_TEST(puts_that_keep_a_large_value_wait_for_state_db)
+{
+    enum { PUTS = 280, MIB = 1 << 20 };
+    static uint8_t value[MIB];
+    static struct one_node_write writes[PUTS];
+    Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
+    Etcdserverpb__PutRequest put = ETCDSERVERPB__PUT_REQUEST__INIT;
+
+    one_node_setup();
+    cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_PUT;
+    cmd.put = &put;
+    put.key = (ProtobufCBinaryData){1, value};
+    for (size_t i = 0; i < PUTS; i++) {
+        put.ignore_value = i > 0;
+        put.value = (ProtobufCBinaryData){i > 0 ? 0 : MIB, value};
+        one_node_propose(&writes[i], &cmd);
+    }
+    one_node_until(writes[0].done); /* state.db has not synced it yet */
+    ck_assert(!writes[PUTS - 1].done);
+    one_node_until(writes[PUTS - 1].done);
+    for (size_t i = 0; i < PUTS; i++) {
+        ck_assert_int_eq(writes[i].st, ST_OK);
+    }
+    one_node_teardown();
+}
+END_TEST
+
 int main(void)
 {
     Suite *s = suite_create("node");
@@ -518,6 +546,7 @@ int main(void)
     tcase_add_test(tc,
                    member_that_catches_up_applies_a_limited_number_per_turn);
     tcase_add_test(tc, leader_knows_for_how_long_a_member_has_lacked_entries);
+    tcase_add_test(tc, puts_that_keep_a_large_value_wait_for_state_db);
     suite_add_tcase(s, tc);
     return suite_main(s);
 }
