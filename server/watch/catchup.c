@@ -270,6 +270,11 @@ enum catchup_result catchup_step(struct catchup *cu, struct event_batch *batch)
     return CATCHUP_BATCH;
 }
 
+size_t catchup_bytes(const struct catchup *cu)
+{
+    return cu->returned ? 0 : cu->packed.size;
+}
+
 bool catchup_is_done(const struct catchup *cu)
 {
     return cu->returned && cu->at == cu->found.n &&

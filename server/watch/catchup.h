@@ -49,6 +49,8 @@ enum catchup_result {
     CATCHUP_OUTDATED,
 };
 enum catchup_result catchup_step(struct catchup *cu, struct event_batch *batch);
+/* The size of the batch that is not complete yet. */
+size_t catchup_bytes(const struct catchup *cu);
 /* True if the last batch reached config.last. */
 bool catchup_is_done(const struct catchup *cu);
 

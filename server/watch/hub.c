@@ -15,6 +15,8 @@
 /* How many watchers catch up at the same time. This limits memory: see
  * catchup.h. */
 #define CATCHUPS_MAX 32
+/* A revision may have any size. Only one batch at a time grows beyond this. */
+#define LARGE_BYTES ((size_t)4 << 20)
 /* Pairs of a change and a range that are handled at once. If a revision has
  * more, all watchers fall behind, and read it in steps. */
 #define MATCHED_MAX 250000
@@ -45,7 +47,8 @@ struct match {
 struct hub {
     struct hub_config config;
     struct intervals intervals;
-    struct watcher_list ready, waiting, blocked, pending;
+    struct watcher_list ready, waiting, deferred, blocked, pending;
+    struct watcher *large; /* its batch may exceed LARGE_BYTES; or NULL */
     size_t n_catchups;
     struct looptimer *work;
     bool working;
@@ -80,6 +83,8 @@ static struct watcher_list *queue_of(struct watcher *w)
         return &w->hub->ready;
     case WATCHER_WAITING:
         return &w->hub->waiting;
+    case WATCHER_DEFERRED:
+        return &w->hub->deferred;
     case WATCHER_BLOCKED:
         return &w->hub->blocked;
     case WATCHER_PENDING:
@@ -117,6 +122,15 @@ static void set_state(struct watcher *w, enum watcher_state state)
     }
 }
 
+static void resume_all(struct watcher_list *queue)
+{
+    struct watcher *w;
+
+    while ((w = TAILQ_FIRST(queue)) != NULL) {
+        set_state(w, WATCHER_READY);
+    }
+}
+
 static void stop_catchup(struct watcher *w)
 {
     struct hub *h = w->hub;
@@ -127,6 +141,10 @@ static void stop_catchup(struct watcher *w)
     catchup_free(w->catchup);
     w->catchup = NULL;
     h->n_catchups--;
+    if (h->large == w) {
+        h->large = NULL;
+        resume_all(&h->deferred);
+    }
     if (!TAILQ_EMPTY(&h->waiting)) {
         set_state(TAILQ_FIRST(&h->waiting), WATCHER_READY);
     }
@@ -139,15 +157,6 @@ static void fall_behind(struct watcher *w, int64_t revision)
         w->next = revision + 1;
     }
     set_state(w, WATCHER_READY);
-}
-
-static void resume_all(struct watcher_list *queue)
-{
-    struct watcher *w;
-
-    while ((w = TAILQ_FIRST(queue)) != NULL) {
-        set_state(w, WATCHER_READY);
-    }
 }
 
 void hub_resume_all(struct hub *h)
@@ -468,7 +477,7 @@ static void catch_up(struct watcher *w)
     case CATCHUP_BATCH:
         send_missed(w, &batch);
         send_to_waiting(w, first, &batch);
-        if (catchup_is_done(w->catchup)) {
+        if (catchup_is_done(w->catchup) || w->hub->large == w) {
             stop_catchup(w);
         }
         set_state(w, WATCHER_READY);
@@ -482,6 +491,24 @@ static void remove_compacted(struct watcher *w, int64_t compacted)
 
     hub_remove(w);
     h->config.on_compacted(h->config.context, w, compacted);
+}
+
+/* False: w must wait for another large batch. It does not wait for a client
+ * that has no room. */
+static bool claim_memory(struct watcher *w)
+{
+    struct hub *h = w->hub;
+
+    if (catchup_bytes(w->catchup) <= LARGE_BYTES) {
+        return true;
+    }
+    if (h->large != NULL && h->large->state == WATCHER_BLOCKED) {
+        stop_catchup(h->large);
+    }
+    if (h->large == NULL) {
+        h->large = w;
+    }
+    return h->large == w;
 }
 
 /* One step for a watcher that is READY. */
@@ -498,12 +525,17 @@ static void step(struct watcher *w)
         set_state(w, WATCHER_PENDING);
     } else if (!h->config.has_room(h->config.context, w)) {
         set_state(w, WATCHER_BLOCKED);
+        if (h->large == w) {
+            resume_all(&h->deferred);
+        }
         if (!TAILQ_EMPTY(&h->waiting)) {
             (void)free_a_catchup(h); /* stop_catchup() resumes a waiting one */
         }
     } else if (w->catchup == NULL && h->n_catchups == CATCHUPS_MAX &&
                !free_a_catchup(h)) {
         set_state(w, WATCHER_WAITING);
+    } else if (w->catchup != NULL && !claim_memory(w)) {
+        set_state(w, WATCHER_DEFERRED);
     } else {
         if (w->catchup == NULL) {
             start_catchup(w, hub_revision(h));
@@ -591,6 +623,7 @@ struct hub *hub_new(const struct hub_config *config)
     h->config = *config;
     TAILQ_INIT(&h->ready);
     TAILQ_INIT(&h->waiting);
+    TAILQ_INIT(&h->deferred);
     TAILQ_INIT(&h->blocked);
     TAILQ_INIT(&h->pending);
     arena_init(&h->arena);

@@ -43,6 +43,7 @@ struct watcher {
         WATCHER_CURRENT,
         WATCHER_READY,    /* behind: its next step is scheduled */
         WATCHER_WAITING,  /* behind: too many others are catching up */
+        WATCHER_DEFERRED, /* behind: another one builds a large batch */
         WATCHER_FETCHING, /* behind: state.db is being read */
         WATCHER_BLOCKED,  /* behind: no room to send */
         WATCHER_PENDING,  /* behind: a large delete is still being written */

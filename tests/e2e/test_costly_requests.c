@@ -374,6 +374,47 @@ START_TEST(key_is_put_while_observed_names_are_chosen_to_collide)
 }
 END_TEST
 
+START_TEST(many_watches_read_a_large_revision_one_after_the_other)
+{
+    enum { KEYS = 50, WATCHES = 32 };
+    Etcdserverpb__WatchCreateRequest create =
+        ETCDSERVERPB__WATCH_CREATE_REQUEST__INIT;
+    Etcdserverpb__TxnRequest rq = ETCDSERVERPB__TXN_REQUEST__INIT;
+    Etcdserverpb__RequestOp ops[KEYS], *list[KEYS];
+    Etcdserverpb__PutRequest put[KEYS];
+    char keys[KEYS][16];
+    struct call stream;
+    size_t n = 0;
+
+    for (int i = 0; i < KEYS; i++) {
+        snprintf(keys[i], sizeof(keys[i]), "k%d", i);
+        expect(GRPC_OK, client_put(client, keys[i], large, 0, NULL));
+        etcdserverpb__put_request__init(&put[i]);
+        put[i].key = bytes(keys[i]);
+        put[i].ignore_value = true;
+        etcdserverpb__request_op__init(&ops[i]);
+        ops[i].request_case = ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_PUT;
+        ops[i].request_put = &put[i];
+        list[i] = &ops[i];
+    }
+    rq.success = list;
+    rq.n_success = KEYS;
+    expect(GRPC_OK, call_txn(&rq));
+    stream_open(&stream, client, "/etcdserverpb.Watch/Watch",
+                &etcdserverpb__watch_response__descriptor, count, &n);
+    create.range_end = bytes("l");
+    create.start_revision = KEYS + 2;
+    create.fragment = true; /* one for each key */
+    for (int i = 0; i < WATCHES; i++) {
+        send_create(&stream, &create);
+    }
+    wait_until(n > WATCHES + 2 * KEYS || stream.rpc == NULL,
+               client_turn(client, 10));
+    ck_assert_msg(stream.rpc != NULL, "%s", stream.answer.text);
+    call_cancel(&stream);
+}
+END_TEST
+
 int main(void)
 {
     Suite *s = suite_create("costly requests");
@@ -391,6 +432,7 @@ int main(void)
     tcase_add_test(tc, many_lists_of_the_keys_of_a_lease_stay_within_the_limit);
     tcase_add_test(tc, watches_with_ids_that_are_chosen_to_collide_are_created);
     tcase_add_test(tc, key_is_put_while_observed_names_are_chosen_to_collide);
+    tcase_add_test(tc, many_watches_read_a_large_revision_one_after_the_other);
     suite_add_tcase(s, tc);
     return program_run(s);
 }
