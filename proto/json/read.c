@@ -53,7 +53,8 @@ static bool is_space(uint8_t byte)
 }
 
 /* A value outside of brackets ends with its line. It is no message, but it gets
- * an error of its own. */
+ * an error of its own. So does a value with a single quote: that is not JSON,
+ * but json-c accepts it around a name, and would find other strings. */
 size_t json_scan(struct json_scan *s, const uint8_t *data, size_t size)
 {
     size_t n = 0;
@@ -72,8 +73,9 @@ size_t json_scan(struct json_scan *s, const uint8_t *data, size_t size)
         s->has_begun = true;
         scan_byte(s, byte);
         s->is_complete =
-            s->depth == 0 && !s->in_string &&
-            (byte == '}' || byte == ']' || byte == '\n' || byte == '\r');
+            !s->in_string &&
+            (byte == '\'' || (s->depth == 0 && (byte == '}' || byte == ']' ||
+                                                byte == '\n' || byte == '\r')));
     }
     return n;
 }

@@ -212,6 +212,17 @@ START_TEST(end_of_a_value_is_found_in_parts)
 }
 END_TEST
 
+START_TEST(single_quotes_do_not_hide_values_from_the_scan)
+{
+    char body[] = "{'\"':[{},{},{}],'\"':1}";
+    struct json_scan s = {0};
+
+    body[json_scan(&s, (const uint8_t *)body, sizeof(body) - 1)] = '\0';
+    ck_assert(s.is_complete);
+    ck_assert(!read_text(RANGE, body));
+}
+END_TEST
+
 int main(void)
 {
     Suite *s = suite_create("json");
@@ -226,6 +237,7 @@ int main(void)
                         (int)ARRAY_LENGTH(errors));
     tcase_add_test(tc, deeply_nested_text_gets_an_error);
     tcase_add_test(tc, end_of_a_value_is_found_in_parts);
+    tcase_add_test(tc, single_quotes_do_not_hide_values_from_the_scan);
     suite_add_tcase(s, tc);
     return suite_main(s);
 }
