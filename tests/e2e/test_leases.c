@@ -213,7 +213,7 @@ static void write_until_they_are_gone(struct client *client,
 START_TEST(I13_many_leases_that_expire_at_once_cause_no_election)
 {
     const char *leases = getenv("LEASES");
-    int64_t n = leases != NULL ? atoll(leases) : 10000;
+    int64_t n = leases != NULL ? strtoll(leases, NULL, 10) : 10000;
     uint64_t waited_ms, start_ms;
     struct client *client, *list;
     struct member_status before;
@@ -267,7 +267,7 @@ static void start_put(struct call *call, struct client *client, int64_t i,
 START_TEST(end_of_a_lease_with_many_keys_does_not_delay_others)
 {
     const char *keys = getenv("KEYS");
-    int64_t n = keys != NULL ? atoll(keys) : 5000;
+    int64_t n = keys != NULL ? strtoll(keys, NULL, 10) : 5000;
     Etcdserverpb__LeaseRevokeRequest rq =
         ETCDSERVERPB__LEASE_REVOKE_REQUEST__INIT;
     struct latencies before = {0}, meanwhile = {0};

@@ -27,6 +27,7 @@ typedef int resolve(const char *node, const char *service,
                     const struct addrinfo *hints, struct addrinfo **result);
 
 /* It takes precedence over the C library's, also for proto/base/net.c. */
+/* NOLINTNEXTLINE(readability-inconsistent-declaration-parameter-name) */
 int getaddrinfo(const char *node, const char *service,
                 const struct addrinfo *hints, struct addrinfo **result)
 {

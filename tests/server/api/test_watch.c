@@ -694,10 +694,10 @@ START_TEST(WAT26_H7_progress_is_true_among_events)
     for (line = strtok_r((char *)s.text.data, "\n", &rest); line != NULL;
          line = strtok_r(NULL, "\n", &rest)) {
         if (strncmp(line, "-1 @", 4) == 0) {
-            ck_assert_int_eq(atoll(line + 4), last);
+            ck_assert_int_eq(strtoll(line + 4, NULL, 10), last);
             n++;
         } else if (strrchr(line, '=') != NULL) {
-            last = atoll(strrchr(line, '@') + 1);
+            last = strtoll(strrchr(line, '@') + 1, NULL, 10);
         }
     }
     ck_assert_int_gt(n, 1);
