@@ -506,6 +506,11 @@ void node_listen(struct node *n, node_listener *fn, void *context)
     n->listeners[n->n_listeners++].context = context;
 }
 
+void node_add_work(struct node *n, size_t n_entries)
+{
+    n->work += n_entries;
+}
+
 void node_unlisten(struct node *n, node_listener *fn, void *context)
 {
     size_t i = 0;

@@ -371,6 +371,9 @@ typedef void node_listener(void *context, const struct kv_change *changes,
                            size_t n);
 void node_listen(struct node *n, node_listener *fn, void *context);
 void node_unlisten(struct node *n, node_listener *fn, void *context);
+/* A listener took as long as so many small entries. They count for
+ * round_work_max. */
+void node_add_work(struct node *n, size_t n_entries);
 
 /*
  * fn is called after each applied entry that may have changed permissions, and

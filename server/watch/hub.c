@@ -20,6 +20,8 @@
 /* Pairs of a change and a range that are handled at once. If a revision has
  * more, all watchers fall behind, and read it in steps. */
 #define MATCHED_MAX 250000
+/* So many matches or watchers are as much work as a small entry. */
+#define VISITS_PER_ENTRY 32
 
 TAILQ_HEAD(watcher_list, watcher);
 
@@ -325,12 +327,15 @@ static bool find_matches(struct hub *h, const struct kv_change *changes,
 
 static void send_matches(struct hub *h, bool is_next, int64_t revision)
 {
+    size_t n_visits = h->n_matched;
+
     for (struct match *m = h->matches; m != NULL; m = m->next) {
         struct watcher *w;
 
         m->range->match = NULL;
         TAILQ_FOREACH(w, &m->range->watchers, range_link)
         {
+            n_visits++;
             if (w->state != WATCHER_CURRENT) {
                 continue;
             }
@@ -341,6 +346,7 @@ static void send_matches(struct hub *h, bool is_next, int64_t revision)
             }
         }
     }
+    node_add_work(h->config.node, n_visits / VISITS_PER_ENTRY);
 }
 
 static void range_falls_behind(void *context, struct interval_node *node)

@@ -482,6 +482,51 @@ START_TEST(H6_changes_in_an_installed_snapshot_are_sent)
 }
 END_TEST
 
+static void count_events(void *n, struct watcher *w,
+                         const struct event_batch *batch)
+{
+    (void)w;
+    *(size_t *)n += batch->n;
+}
+
+START_TEST(events_for_very_many_watchers_take_several_rounds)
+{
+    enum { MANY = 20000, PUTS = 40 };
+    static struct subject many[MANY];
+    static struct one_node_write writes[PUTS];
+    size_t n = 0;
+    const struct hub_config config = {
+        .base = one_node.base,
+        .node = one_node.node,
+        .history = one_node.history,
+        .context = &n,
+        .has_room = has_room,
+        .send = count_events,
+    };
+    Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
+    Etcdserverpb__PutRequest put = ETCDSERVERPB__PUT_REQUEST__INIT;
+
+    hub_free(hub);
+    hub = hub_new(&config);
+    for (size_t i = 0; i < MANY; i++) {
+        many[i].has_room = true;
+        many[i].watcher.from = slice("k");
+        many[i].watcher.next = revision_now() + 1;
+        hub_add(hub, &many[i].watcher);
+    }
+    put.key = (ProtobufCBinaryData){1, (uint8_t *)(uintptr_t) "k"};
+    cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_PUT;
+    cmd.put = &put;
+    for (size_t i = 0; i < PUTS; i++) {
+        one_node_propose(&writes[i], &cmd);
+    }
+    one_node.in_steps = true;
+    one_node_until(n > 0);
+    ck_assert_uint_lt(n, MANY * PUTS / 2);
+    one_node_until(n == MANY * PUTS);
+}
+END_TEST
+
 int main(void)
 {
     const TTest *const tests[] = {
@@ -490,6 +535,7 @@ int main(void)
         H5_H8_events_are_complete_while_deletes_are_pending,
         H5_watcher_of_compacted_revisions_is_removed,
         watchers_of_one_key_receive_missed_events_together,
+        events_for_very_many_watchers_take_several_rounds,
     };
 
     return suite_run_with("hub", tests, ARRAY_LENGTH(tests), setup, teardown);
