@@ -293,7 +293,7 @@ static size_t put_head(struct h2 *c, uint8_t *out, size_t body_bytes, bool more)
 {
     struct http1 *h = c->http1;
     size_t n = h->head.size;
-    char framing[FRAMING_BYTES], date[DATE_BYTES];
+    char framing[FRAMING_BYTES] = "", date[DATE_BYTES];
     int size;
 
     h->is_chunked = more && h->parser.http_minor > 0;

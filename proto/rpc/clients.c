@@ -243,6 +243,7 @@ static struct client *largest(const struct clients *cs, size_t n,
 
     HASH_ITER(hh, cs->by_address, c, next)
     {
+        /* cppcheck-suppress uninitvar ; HASH_ITER sets it */
         if (c->n > n && !(with_idle && TAILQ_EMPTY(&c->idle))) {
             best = c;
             n = c->n;

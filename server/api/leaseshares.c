@@ -58,6 +58,7 @@ void lease_shares_free(struct lease_shares *ls)
     }
     HASH_ITER(hh, ls->holders, h, next)
     {
+        /* cppcheck-suppress uninitvar ; HASH_ITER sets it */
         holder_free(ls, h);
     }
     free(ls);
@@ -156,6 +157,7 @@ static void remove_unused(struct lease_shares *ls, const struct leases *leases)
 
     HASH_ITER(hh, ls->holders, h, next)
     {
+        /* cppcheck-suppress uninitvar ; HASH_ITER sets it */
         remove_ended(leases, h);
         if (h->n == 0) {
             holder_free(ls, h);

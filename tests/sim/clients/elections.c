@@ -31,6 +31,7 @@ void elections_note(struct cluster *c)
             e->tenures =
                 raft_mem_realloc(e->tenures, e->room, sizeof *e->tenures);
         }
+        ASSERT(e->tenures != NULL);
         e->tenures[e->n++] = (struct tenure){.lock = i, .token = token};
         e->newest[i] = e->n;
     }

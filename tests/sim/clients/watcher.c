@@ -187,7 +187,8 @@ static void on_response(struct watcher *w,
 
     if (rs->created) {
         on_created(w, rs);
-    } else if (rs->watch_id == -1 && rs->n_events == 0) {
+    } else if (rs->n_events == 0 &&
+               (rs->watch_id == -1 || (x != NULL && !rs->canceled))) {
         on_progress(w, rs);
     } else if (x == NULL) {
         oracle_fail(&w->cluster->oracle,
@@ -196,10 +197,8 @@ static void on_response(struct watcher *w,
                     rs->watch_id);
     } else if (rs->canceled) {
         on_canceled(w, x, rs);
-    } else if (rs->n_events > 0) {
-        watch_check_events(w->cluster, x, rs);
     } else {
-        on_progress(w, rs);
+        watch_check_events(w->cluster, x, rs);
     }
 }
 

@@ -247,6 +247,7 @@ static void put(struct execution *x, const Etcdserverpb__PutRequest *rq)
 
     model_take_text(key, rq->key);
     p = model_find(x->m, key);
+    ASSERT(p != NULL || !rq->ignore_lease);
     if (rq->prev_kv && p != NULL) {
         mix_pair(&x->answer, p);
     }
