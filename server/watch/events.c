@@ -45,6 +45,16 @@ void event_set_previous(struct event_parts *p, const Mvccpb__KeyValue *kv)
     p->event.prev_kv = &p->prev_kv;
 }
 
+/* A put that creates a key has no previous pair, also if its own transaction
+ * has deleted one (WAT20). */
+static Mvccpb__Event *finish(struct event_parts *p)
+{
+    if (p->kv.create_revision == p->kv.mod_revision) {
+        p->event.prev_kv = NULL;
+    }
+    return &p->event;
+}
+
 /* A repeated field is the concatenation of its parts. */
 void events_pack(struct buffer *b, struct event_parts *parts, size_t n)
 {
@@ -55,7 +65,7 @@ void events_pack(struct buffer *b, struct event_parts *parts, size_t n)
 
         part.events = events;
         while (part.n_events < PACK_AT_ONCE && at + part.n_events < n) {
-            events[part.n_events] = &parts[at + part.n_events].event;
+            events[part.n_events] = finish(&parts[at + part.n_events]);
             part.n_events++;
         }
         buffer_reserve(b, protobuf_c_message_get_packed_size(&part.base));

@@ -523,7 +523,8 @@ START_TEST(WAT20_prev_kv_is_the_pair_of_the_revision_before)
 END_TEST
 
 /* One transaction. The delete has no end: otherwise it would be refused. */
-static void put_and_delete(const char *key, const char *value)
+static void put_and_delete(const char *key, const char *value,
+                           bool deletes_first)
 {
     Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
     Etcdserverpb__TxnRequest txn = ETCDSERVERPB__TXN_REQUEST__INIT;
@@ -532,7 +533,8 @@ static void put_and_delete(const char *key, const char *value)
         ETCDSERVERPB__DELETE_RANGE_REQUEST__INIT;
     Etcdserverpb__RequestOp ops[] = {ETCDSERVERPB__REQUEST_OP__INIT,
                                      ETCDSERVERPB__REQUEST_OP__INIT};
-    Etcdserverpb__RequestOp *list[] = {&ops[0], &ops[1]};
+    Etcdserverpb__RequestOp *list[] = {&ops[deletes_first],
+                                       &ops[!deletes_first]};
     struct one_node_write x;
 
     put_rq.key = delete_rq.key = bytes(key);
@@ -562,16 +564,35 @@ START_TEST(WAT20_prev_kv_is_none_of_the_same_transaction)
     open_stream(&s);
     create(&s, rq);
     expect(&s, "0 created @1\n");
-    put_and_delete("a", "1");
+    put_and_delete("a", "1", false);
     expect(&s, "0 @2 a=1@2 -a@2\n");
     put("a", "2");
     expect(&s, "0 @3 a=2@3\n");
     persist();
-    put_and_delete("a", "3");
+    put_and_delete("a", "3", false);
     expect(&s, "0 @4 a=3@4(2@3) -a@4(2@3)\n");
     rq.start_revision = 4;
     create(&s, rq);
     expect(&s, "1 created @4\n1 @4 a=3@4(2@3) -a@4(2@3)\n");
+    close_stream(&s);
+}
+END_TEST
+
+START_TEST(WAT20_put_that_creates_a_key_again_has_no_prev_kv)
+{
+    struct stream s;
+    Etcdserverpb__WatchCreateRequest rq = create_of("a", "");
+
+    rq.prev_kv = true;
+    put("a", "1");
+    open_stream(&s);
+    create(&s, rq);
+    expect(&s, "0 created @2\n");
+    put_and_delete("a", "2", true);
+    expect(&s, "0 @3 -a@3(1@2) a=2@3\n");
+    rq.start_revision = 3;
+    create(&s, rq);
+    expect(&s, "1 created @3\n1 @3 -a@3(1@2) a=2@3\n");
     close_stream(&s);
 }
 END_TEST
@@ -927,6 +948,7 @@ int main(void)
                    WAT15_H8_a_pending_delete_is_one_response_and_comes_first);
     tcase_add_test(tc, WAT20_prev_kv_is_the_pair_of_the_revision_before);
     tcase_add_test(tc, WAT20_prev_kv_is_none_of_the_same_transaction);
+    tcase_add_test(tc, WAT20_put_that_creates_a_key_again_has_no_prev_kv);
     tcase_add_test(tc, WAT21_filters_drop_events_and_empty_responses);
     tcase_add_test(tc,
                    WAT22_H8_large_response_is_split_between_events_if_allowed);

@@ -72,6 +72,9 @@ static bool has_previous(const struct cluster *c, const Mvccpb__Event *e)
     int64_t before = e->kv->mod_revision - 1;
     const struct model_pair *p;
 
+    if (e->kv->create_revision == e->kv->mod_revision) {
+        return e->prev_kv == NULL; /* WAT20 */
+    }
     memcpy(key, e->kv->key.data, e->kv->key.len);
     p = model_at(&c->model, key, before);
     if (e->prev_kv == NULL) {
