@@ -38,8 +38,10 @@ static void search_leaf(struct search *s, const struct index_node *n)
 static bool may_have_older(const struct search *s, const struct inner *in,
                            unsigned i)
 {
-    return s->oldest == NULL || in->bounds[i].created < s->created ||
-           (in->bounds[i].created == s->created &&
+    int64_t created = in->bounds[i].created;
+
+    return s->oldest == NULL || created < s->created ||
+           (created == s->created &&
             i <= index_node_child(&in->node, item_key(s->oldest)));
 }
 

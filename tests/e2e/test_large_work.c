@@ -235,7 +235,7 @@ static long work_run(struct work *w, const ProtobufCMessage *rq)
     printf("%-24s %7zu keys in %6llu ms, memory +%4ld MiB; meanwhile %5zu puts,"
            " median %5.1f ms, longest %6.1f ms\n",
            w->name, w->n, (unsigned long long)(clock_ms() - start_ms), more,
-           o.n, o.n > 0 ? (double)o.us[o.n / 2] / 1e3 : 0,
+           o.n, o.n > 0 ? o.us[o.n >> 1] / 1e3 : 0,
            o.n > 0 ? o.us[o.n - 1] / 1e3 : 0);
     fflush(stdout);
     free(o.us);

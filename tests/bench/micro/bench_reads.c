@@ -254,11 +254,12 @@ static void report(struct small *s)
         return;
     }
     qsort(s->us, s->n, sizeof(*s->us), compare);
+    size_t p50 = s->n / 2, p99 = s->n * 99 / 100;
+
     printf("%s: %6zu, median %8.2f ms, p99 %8.2f ms, max %8.2f ms, %zu "
            "failed\n",
-           s->name, s->n, (double)s->us[s->n / 2] / 1e3,
-           (double)s->us[s->n * 99 / 100] / 1e3, s->us[s->n - 1] / 1e3,
-           s->failed);
+           s->name, s->n, s->us[p50] / 1e3, s->us[p99] / 1e3,
+           s->us[s->n - 1] / 1e3, s->failed);
 }
 
 /* ---- the keys ------------------------------------------------------------ */
