@@ -121,14 +121,18 @@ START_TEST(I05_wall_clock_changes_end_no_lease_and_no_term)
 }
 END_TEST
 
-/* There are no keepalives. An hour back adds nothing, an hour forward removes
+/* There is one keepalive. An hour back adds nothing, an hour forward removes
  * nothing. */
 START_TEST(I05_wall_clock_changes_extend_no_lease)
 {
     uint64_t granted_ms = clock_boot_ms(); /* members' time: tests/clock.c */
+    struct answer a;
 
     ttl_s = TTL_S;
     grant();
+    /* Otherwise its timer starts with the next tick, after the change. */
+    a = client_lease_keep_alive(client, LEASE);
+    answer_release(&a);
     for (size_t i = 0; i < MEMBERS; i++) {
         set_clock(i, _i == 0 ? -HOUR_S : HOUR_S);
     }
