@@ -35,6 +35,7 @@ struct daemon_config {
     struct node_config node;
     struct snapshots_config snapshots;
     struct audit *audit; /* borrowed; NULL: none */
+    size_t catchups_max; /* as in struct hub_config */
 
     void *context;
     /*

@@ -711,6 +711,7 @@ struct watch_service *svc_watch_new(struct service *s)
         .base = rpc_loop_base(s->loop),
         .node = s->node,
         .history = s->config.history,
+        .catchups_max = s->config.catchups_max,
         .context = ws,
         .has_room = has_room,
         .send = send_events,

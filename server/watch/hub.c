@@ -12,9 +12,7 @@
 
 /* Time for watchers that are behind, in one round. */
 #define TURN_US 1000
-/* How many watchers catch up at the same time. This limits memory: see
- * catchup.h. */
-#define CATCHUPS_MAX 32
+#define CATCHUPS_MAX 32 /* by default */
 /* A revision may have any size. Only one batch at a time grows beyond this. */
 #define LARGE_BYTES ((size_t)4 << 20)
 /* Pairs of a change and a range that are handled at once. If a revision has
@@ -148,7 +146,7 @@ static void stop_catchup(struct watcher *w)
         resume_all(&h->deferred);
     }
     if (!TAILQ_EMPTY(&h->waiting)) {
-        set_state(TAILQ_FIRST(&h->waiting), WATCHER_READY);
+        start_work(h); /* see next_watcher() */
     }
 }
 
@@ -390,14 +388,14 @@ static void on_fetched(void *context)
 }
 
 /*
- * If CATCHUPS_MAX are in progress, stop one whose watcher has no room to send.
+ * If catchups_max are in progress, stop one whose watcher has no room to send.
  * It starts again later, after the last batch that was sent.
  */
 static bool free_a_catchup(struct hub *h)
 {
     struct watcher *w;
 
-    if (h->n_catchups < CATCHUPS_MAX) {
+    if (h->n_catchups < h->config.catchups_max) {
         return true;
     }
     TAILQ_FOREACH(w, &h->blocked, queue)
@@ -517,7 +515,7 @@ static bool claim_memory(struct watcher *w)
     return h->large == w;
 }
 
-/* One step for a watcher that is READY. */
+/* One step for a watcher that is READY or WAITING. */
 static void step(struct watcher *w)
 {
     struct hub *h = w->hub;
@@ -535,10 +533,9 @@ static void step(struct watcher *w)
             resume_all(&h->deferred);
         }
         if (!TAILQ_EMPTY(&h->waiting)) {
-            (void)free_a_catchup(h); /* stop_catchup() resumes a waiting one */
+            stop_catchup(w); /* none waits for a client that does not read */
         }
-    } else if (w->catchup == NULL && h->n_catchups == CATCHUPS_MAX &&
-               !free_a_catchup(h)) {
+    } else if (w->catchup == NULL && !free_a_catchup(h)) {
         set_state(w, WATCHER_WAITING);
     } else if (w->catchup != NULL && !claim_memory(w)) {
         set_state(w, WATCHER_DEFERRED);
@@ -550,6 +547,16 @@ static void step(struct watcher *w)
     }
 }
 
+/* Those that wait come first, as long as a catch-up can start. Not each of them
+ * starts one: it may be compacted by now, or have no room. NULL: no work. */
+static struct watcher *next_watcher(struct hub *h)
+{
+    if (h->n_catchups < h->config.catchups_max && !TAILQ_EMPTY(&h->waiting)) {
+        return TAILQ_FIRST(&h->waiting);
+    }
+    return TAILQ_FIRST(&h->ready);
+}
+
 static void on_work(void *context)
 {
     struct hub *h = context;
@@ -557,11 +564,11 @@ static void on_work(void *context)
     struct watcher *w;
 
     h->working = true; /* set_state() does not start the timer meanwhile */
-    while ((w = TAILQ_FIRST(&h->ready)) != NULL && clock_us() < end_us) {
+    while ((w = next_watcher(h)) != NULL && clock_us() < end_us) {
         step(w);
     }
     h->working = false;
-    if (!TAILQ_EMPTY(&h->ready)) {
+    if (w != NULL) {
         start_work(h);
     }
 }
@@ -627,6 +634,9 @@ struct hub *hub_new(const struct hub_config *config)
     struct hub *h = mem_alloc(1, sizeof(*h));
 
     h->config = *config;
+    if (h->config.catchups_max == 0) {
+        h->config.catchups_max = CATCHUPS_MAX;
+    }
     TAILQ_INIT(&h->ready);
     TAILQ_INIT(&h->waiting);
     TAILQ_INIT(&h->deferred);

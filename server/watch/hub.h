@@ -58,6 +58,9 @@ struct hub_config {
     struct event_base *base;   /* borrowed */
     struct node *node;         /* borrowed */
     struct kvhistory *history; /* borrowed */
+    /* How many watchers catch up at the same time; 0: 32. This limits memory:
+     * see catchup.h. */
+    size_t catchups_max;
     void *context;
     /* Only on_compacted may add or remove watchers. */
     bool (*has_room)(void *context, struct watcher *w);

@@ -41,6 +41,7 @@ static unsigned n_places;
 static struct subject subjects[WATCHERS];
 static struct hub *hub;
 static struct rng rng;
+static void (*after_compacted)(void); /* called once; or NULL */
 
 static struct slice slice(const char *text)
 {
@@ -134,9 +135,15 @@ static void send_events(void *context, struct watcher *w,
 
 static void on_compacted(void *context, struct watcher *w, int64_t compacted)
 {
+    void (*after)(void) = after_compacted;
+
     (void)context;
     ((struct subject *)w)->is_in = false;
     ((struct subject *)w)->compacted = compacted;
+    after_compacted = NULL;
+    if (after != NULL) {
+        after();
+    }
 }
 
 /* s received exactly the events of its keys up to revision to. */
@@ -282,17 +289,25 @@ static void settle(void)
     }
 }
 
+static struct hub *new_hub(size_t catchups_max)
+{
+    const struct hub_config config = {
+        .base = one_node.base,
+        .node = one_node.node,
+        .history = one_node.history,
+        .catchups_max = catchups_max,
+        .has_room = has_room,
+        .send = send_events,
+        .on_compacted = on_compacted,
+    };
+
+    return hub_new(&config);
+}
+
 static void setup(void)
 {
-    struct hub_config config = {.has_room = has_room,
-                                .send = send_events,
-                                .on_compacted = on_compacted};
-
     one_node_setup_with_state();
-    config.base = one_node.base;
-    config.node = one_node.node;
-    config.history = one_node.history;
-    hub = hub_new(&config);
+    hub = new_hub(0);
     all_changes = mem_alloc(CHANGES_MAX, sizeof(*all_changes));
     n_all_changes = 0;
     node_listen(one_node.node, record_changes, NULL);
@@ -400,6 +415,81 @@ START_TEST(watchers_of_one_key_receive_missed_events_together)
         first = subjects[i].place < first ? subjects[i].place : first;
     }
     ck_assert_uint_lt(first, subjects[31].place);
+}
+END_TEST
+
+/* ---- watchers that wait for a catch-up ----------------------------------- */
+
+/* Each has its own range, so none receives what another one has read. */
+static void watch_all_from(struct subject *s, int64_t start)
+{
+    s->is_in = s->has_room = true;
+    s->start = s->watcher.next = start;
+    snprintf(s->to, sizeof(s->to), "z%d", (int)(s - subjects));
+    s->watcher.from = slice(s->from);
+    s->watcher.to = slice(s->to);
+    hub_add(hub, &s->watcher);
+}
+
+static struct subject *const reader = &subjects[0],
+                             *const second = &subjects[1],
+                             *const third = &subjects[2];
+
+/* One watcher reads, and two wait. The fourth is compacted: its callback is
+ * called just then. */
+static void check_third_catches_up(void (*disturb)(void))
+{
+    hub_free(hub);
+    hub = new_hub(1);
+    rng_init(&rng, 5);
+    for (int i = 0; i < 100; i++) {
+        change_a_key();
+    }
+    one_node_pass_ms(1000);
+    kv_load_compacted(applier_kv(one_node.applier), 3);
+    watch_all_from(reader, 20);
+    watch_all_from(second, 5);
+    watch_all_from(third, 20);
+    watch_all_from(&subjects[3], 2);
+    after_compacted = disturb;
+    one_node_until(third->watcher.state == WATCHER_CURRENT);
+    ck_assert_int_eq(third->covered, revision_now());
+}
+
+static void remove_both(void)
+{
+    ck_assert_int_eq(third->watcher.state, WATCHER_WAITING);
+    hub_remove(&reader->watcher);
+    hub_remove(&second->watcher);
+}
+
+static void compact_second(void)
+{
+    ck_assert_int_eq(third->watcher.state, WATCHER_WAITING);
+    kv_load_compacted(applier_kv(one_node.applier), 10);
+}
+
+static void stall_both(void)
+{
+    ck_assert_int_eq(third->watcher.state, WATCHER_WAITING);
+    reader->has_room = second->has_room = false;
+}
+
+START_TEST(H5_waiting_watcher_catches_up_if_those_before_it_are_removed)
+{
+    check_third_catches_up(remove_both);
+}
+END_TEST
+
+START_TEST(H5_waiting_watcher_catches_up_if_the_one_before_it_is_compacted)
+{
+    check_third_catches_up(compact_second);
+}
+END_TEST
+
+START_TEST(H5_waiting_watcher_catches_up_if_other_clients_do_not_read)
+{
+    check_third_catches_up(stall_both);
 }
 END_TEST
 
@@ -535,6 +625,9 @@ int main(void)
         H5_H8_events_are_complete_while_deletes_are_pending,
         H5_watcher_of_compacted_revisions_is_removed,
         watchers_of_one_key_receive_missed_events_together,
+        H5_waiting_watcher_catches_up_if_those_before_it_are_removed,
+        H5_waiting_watcher_catches_up_if_the_one_before_it_is_compacted,
+        H5_waiting_watcher_catches_up_if_other_clients_do_not_read,
         events_for_very_many_watchers_take_several_rounds,
     };
 
