@@ -744,16 +744,21 @@ void h2_each_stream(const struct h2 *c,
     }
 }
 
-bool h2_is_active_since(struct h2 *c, uint64_t ms)
+void h2_probe(struct h2 *c)
 {
-    if (c->http1 != NULL) {
-        return true; /* it has no pings; but TCP has (net_set_timeout()) */
-    }
     if (!c->probed) { /* one ping for all calls of the connection */
         c->probed = true;
         (void)nghttp2_submit_ping(c->session, NGHTTP2_FLAG_NONE, NULL);
         h2_mark_dirty(c);
     }
+}
+
+bool h2_is_active_since(struct h2 *c, uint64_t ms)
+{
+    if (c->http1 != NULL) {
+        return true; /* it has no pings; but TCP has (net_set_timeout()) */
+    }
+    h2_probe(c);
     return c->active_ms >= ms;
 }
 

@@ -81,7 +81,6 @@ struct h2_stream {
     bool headers_submitted; /* ours are on their way */
     bool headers_sent;      /* and left for the socket's buffer */
     bool deferred;          /* the session waits for h2_stream_send() */
-    bool touched;           /* an empty frame is to be sent */
     bool ended;             /* nothing follows what is in out */
     bool remote_ended;      /* nothing follows from the peer */
     bool reset;             /* RST_STREAM is on its way */
@@ -147,9 +146,10 @@ uint8_t *h2_stream_reserve(struct h2_stream *s, size_t size);
  * Nothing else may be queued on this stream. */
 void h2_stream_give(struct h2_stream *s, struct buffer *b, size_t start);
 /*
- * Send an empty DATA frame, unless output is queued anyway. The application of
- * the peer does not see it; a proxy between does, and does not close the stream
- * as idle.
+ * Send something that the application of the peer does not see, so that a proxy
+ * does not close the connection as idle: a ping, one for all its streams. With
+ * HTTP/1.1: whatever translate has. Not an empty DATA frame: Node, Rust's h2
+ * and Envoy count those as an attack, and close the connection.
  */
 void h2_stream_touch(struct h2_stream *s);
 /*

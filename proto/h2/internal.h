@@ -85,7 +85,7 @@ struct h2 {
     bool
         window_blocked; /* over the limit: the peer does not open its windows */
     bool pinged;        /* a keepalive ping is out */
-    bool probed;        /* a ping of h2_is_active_since() is out */
+    bool probed;        /* a ping of h2_probe() is out */
     bool write_armed;   /* waiting for the socket */
     evutil_socket_t fd;
     struct tls_session *tls; /* NULL: clear text */
@@ -138,6 +138,8 @@ void h2_fail(struct h2 *c, const char *reason);
 
 void h2_mark_dirty(struct h2 *c);
 void h2_arm_write(struct h2 *c);
+/* Send a ping, unless nothing has arrived since the last one. */
+void h2_probe(struct h2 *c);
 /* Is so much output queued that no more input should be handled? */
 bool h2_is_backed_up(const struct h2 *c);
 /*

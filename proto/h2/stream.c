@@ -117,10 +117,6 @@ static ssize_t read_output(nghttp2_session *session, int32_t id, uint8_t *out,
     (void)session;
     (void)id;
     (void)context;
-    if (n == 0 && s->touched) {
-        s->touched = false;
-        return 0;
-    }
     if (n == 0 && !s->ended) {
         s->deferred = true;
         return NGHTTP2_ERR_DEFERRED;
@@ -222,10 +218,10 @@ void h2_stream_give(struct h2_stream *s, struct buffer *b, size_t start)
 
 void h2_stream_touch(struct h2_stream *s)
 {
-    if (s->h2 != NULL && s->headers_submitted &&
-        (s->deferred || s->translate != NULL)) {
-        s->touched = true;
+    if (s->h2 != NULL && s->h2->http1 != NULL) {
         wake(s);
+    } else if (s->h2 != NULL) {
+        h2_probe(s->h2);
     }
 }
 

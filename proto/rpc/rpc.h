@@ -374,7 +374,7 @@ void rpc_call_send(struct rpc_call *c, const ProtobufCMessage *m);
  * returned memory at once. NULL: the call has ended. */
 uint8_t *rpc_call_reserve(struct rpc_call *c, size_t size);
 /* Send something that the peer does not notice, so that no proxy between ends
- * an idle stream: an empty DATA frame, or the headers of the response. */
+ * an idle call: the headers of the response, and a ping on its connection. */
 void rpc_call_touch(struct rpc_call *c);
 /* Bytes that are queued and not yet written: for back-pressure. */
 size_t rpc_call_queued(const struct rpc_call *c);

@@ -773,8 +773,8 @@ static void fail_stalled_calls(struct service *s)
     }
 }
 
-/* Proxies end streams on which nothing was sent for 60 s. These may be silent
- * for hours. */
+/* Proxies end connections on which nothing was sent for 60 s. These may be
+ * silent for hours. */
 static void touch_idle_calls(struct service *s)
 {
     uint64_t now_ms = node_now_ms(s->node);

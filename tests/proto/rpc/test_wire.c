@@ -649,8 +649,9 @@ END_TEST
 
 /* ---- connection ---------------------------------------------------------- */
 
-/* First the headers, then empty DATA frames. The response follows as usual. */
-START_TEST(touched_call_sends_something_and_no_message)
+/* The headers and pings, but no empty DATA frame. The response follows as
+ * usual. */
+START_TEST(touched_call_sends_headers_and_one_ping_at_a_time)
 {
     int32_t id = raw_post(&raw, "/test.T/Hold", body.data, body.size, true);
     struct raw_stream *s = raw_stream(&raw, id);
@@ -658,14 +659,16 @@ START_TEST(touched_call_sends_something_and_no_message)
 
     raw_until(&raw, w.n_held == 1);
     ck_assert_int_eq(s->n_blocks, 0);
-    rpc_call_touch(w.held);
-    raw_until(&raw, s->n_blocks == 1);
-    ck_assert_int_eq(s->http_status, 200);
-    for (int i = 1; i <= 2; i++) {
+    for (unsigned i = 1; i <= 3; i++) {
         rpc_call_touch(w.held);
-        raw_until(&raw, s->n_data == i);
+        rpc_call_touch(w.held); /* as for another call of the connection */
+        raw_until(&raw, raw.n_pings >= i || s->n_data > 0);
+        nghttp2_submit_ping(raw.session, 0, NULL);
+        raw_until(&raw, raw.n_pongs == i);
+        ck_assert_int_eq(s->n_data, 0);
+        ck_assert_uint_eq(raw.n_pings, i);
     }
-    ck_assert_uint_eq(s->data.size, 0);
+    ck_assert_int_eq(s->http_status, 200);
     rpc_call_reply(w.held, &rs.base);
     raw_until(&raw, s->closed);
     ck_assert_int_eq(s->grpc_status, 0);
@@ -757,7 +760,7 @@ int main(void)
     tcase_add_test(tc, reading_pauses_while_the_peer_does_not_read);
     tcase_add_test(tc, incomplete_requests_are_bounded_on_a_connection);
     tcase_add_test(tc, complete_requests_do_not_count_as_incomplete);
-    tcase_add_test(tc, touched_call_sends_something_and_no_message);
+    tcase_add_test(tc, touched_call_sends_headers_and_one_ping_at_a_time);
     tcase_add_test(tc, pings_get_a_response_at_once);
     tcase_add_test(tc, idle_connection_is_kept_alive_by_pings);
     tcase_add_test(tc, unresponsive_peer_is_disconnected);

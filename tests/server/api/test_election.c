@@ -304,7 +304,7 @@ START_TEST(ELE7_observe_begins_with_the_present_leader)
 }
 END_TEST
 
-/* Proxies end streams on which nothing was sent for a minute. */
+/* Proxies end connections on which nothing was sent for a minute. */
 START_TEST(calls_that_wait_send_something_every_20_s)
 {
     start_observe(&seen, "no leader");
