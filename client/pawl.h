@@ -489,7 +489,12 @@ PAWL_API void pawl_keepalive_stop(struct pawl_keepalive *k);
 /*
  * A watch receives the changes of keys: each one once, in the order of their
  * revisions. It has a thread and connections of its own. If its server fails,
- * it continues at another one after the last revision that it received.
+ * it continues at another one after the last revision that it received. It
+ * reads about 4 MiB ahead of the program.
+ *
+ * The events of one revision must fit into 256 MiB; a large delete with prev_kv
+ * may not. Then pawld closes the connection, and the watch tries again until
+ * that revision is compacted. With etcd it ends with an error.
  */
 struct pawl_watch;
 
@@ -543,8 +548,8 @@ PAWL_API int pawl_watch_fd(const struct pawl_watch *w);
  */
 PAWL_API enum pawl_status pawl_watch_next(struct pawl_watch *w, int64_t wait_ms,
                                           struct pawl_watch_result **result);
-/* Ask for a progress notification now. Several requests may get only one. Any
- * thread. */
+/* Ask for a progress notification. It comes once the watch has received all
+ * changes. Several requests may get only one. Any thread. */
 PAWL_API void pawl_watch_request_progress(struct pawl_watch *w);
 /* Why it ended, or why there is no connection now; "". Copied to text. */
 PAWL_API void pawl_watch_error(struct pawl_watch *w, char *text,

@@ -27,11 +27,16 @@
 #include <time.h>
 #include <unistd.h>
 
-#define QUEUE_EVENTS_MAX 10000
+/* The queue takes one more result of any size while it has less. */
+#define QUEUE_BYTES_MAX ((size_t)4 << 20)
+#define RESULT_BYTES 4096 /* counted for each: a block of its arena */
+/* A server drops a progress request while the watch is behind. */
+#define PROGRESS_REPEAT_US 200000
 
 struct batch {
     STAILQ_ENTRY(batch) link;
     struct pawl_watch_result *result;
+    size_t bytes;
 };
 
 STAILQ_HEAD(batch_list, batch);
@@ -55,7 +60,7 @@ struct pawl_watch {
     struct event *stop_event, *timer;
     bool due; /* the timer */
     int stop_fd;
-    struct event *progress_event;
+    struct event *progress_event, *progress_timer;
     int progress_fd;     /* an eventfd: pawl_watch_request_progress() */
     bool wants_progress; /* such a request has no response yet */
     bool is_created;     /* on this stream */
@@ -63,8 +68,8 @@ struct pawl_watch {
     pthread_mutex_t mutex;
     pthread_cond_t changed; /* the queue, or ended */
     struct batch_list batches;
-    size_t n_events; /* in it, and 1 for each batch: it may have none */
-    int ready_fd;    /* an eventfd: 1 while next() has something */
+    size_t bytes; /* of all batches */
+    int ready_fd; /* an eventfd: 1 while next() has something */
     bool stopping;
     bool ended;
     enum pawl_status status; /* why, if ended */
@@ -96,21 +101,31 @@ static void set_error(struct pawl_watch *w, const char *text)
     pthread_mutex_unlock(&w->mutex);
 }
 
-/* Waits while there are too many. */
+static size_t kv_bytes(const struct pawl_kv *kv)
+{
+    return kv != NULL ? sizeof(*kv) + kv->key.size + kv->value.size : 0;
+}
+
+/* Waits while the queue is full. */
 static void enqueue(struct pawl_watch *w, struct pawl_watch_result *result)
 {
     struct batch *b = mem_alloc(1, sizeof(*b));
 
     b->result = result;
+    b->bytes = RESULT_BYTES;
+    for (size_t i = 0; i < result->n_events; i++) {
+        b->bytes += kv_bytes(&result->events[i].kv) +
+                    kv_bytes(result->events[i].prev_kv);
+    }
     pthread_mutex_lock(&w->mutex);
-    while (w->n_events > QUEUE_EVENTS_MAX && !w->stopping) {
+    while (w->bytes >= QUEUE_BYTES_MAX && !w->stopping) {
         pthread_cond_wait(&w->changed, &w->mutex);
     }
     if (STAILQ_EMPTY(&w->batches)) {
         set_readable(w->ready_fd);
     }
     STAILQ_INSERT_TAIL(&w->batches, b, link);
-    w->n_events += result->n_events + 1;
+    w->bytes += b->bytes;
     pthread_cond_broadcast(&w->changed);
     pthread_mutex_unlock(&w->mutex);
 }
@@ -186,12 +201,14 @@ static void send_progress_request(struct pawl_watch *w)
     Etcdserverpb__WatchRequest m = ETCDSERVERPB__WATCH_REQUEST__INIT;
     Etcdserverpb__WatchProgressRequest rq =
         ETCDSERVERPB__WATCH_PROGRESS_REQUEST__INIT;
+    const struct timeval repeat = {.tv_usec = PROGRESS_REPEAT_US};
 
     if (w->wants_progress && w->is_created) {
         m.request_union_case =
             ETCDSERVERPB__WATCH_REQUEST__REQUEST_UNION_PROGRESS_REQUEST;
         m.progress_request = &rq;
         rpc_call_send(w->rpc, &m.base);
+        evtimer_add(w->progress_timer, &repeat);
     }
 }
 
@@ -266,6 +283,13 @@ static void on_progress_wanted(evutil_socket_t fd, short what, void *context)
     set_unreadable(fd);
     w->wants_progress = true;
     send_progress_request(w);
+}
+
+static void on_progress_due(evutil_socket_t fd, short what, void *context)
+{
+    (void)fd;
+    (void)what;
+    send_progress_request(context);
 }
 
 static void turn(struct pawl_watch *w)
@@ -448,6 +472,7 @@ static struct pawl_watch *watch_new(const struct pawl *p,
     pthread_cond_init(&w->changed, &monotonic);
     pthread_condattr_destroy(&monotonic);
     w->timer = evtimer_new(w->p->base, on_due, w);
+    w->progress_timer = evtimer_new(w->p->base, on_progress_due, w);
     w->stop_event =
         event_new(w->p->base, w->stop_fd, EV_READ | EV_PERSIST, on_stop, w);
     event_add(w->stop_event, NULL);
@@ -508,7 +533,7 @@ static struct pawl_watch_result *dequeue(struct pawl_watch *w)
     struct pawl_watch_result *result = b->result;
 
     STAILQ_REMOVE_HEAD(&w->batches, link);
-    w->n_events -= result->n_events + 1;
+    w->bytes -= b->bytes;
     free(b);
     if (STAILQ_EMPTY(&w->batches) && !w->ended) {
         set_unreadable(w->ready_fd);
@@ -564,6 +589,7 @@ void pawl_watch_stop(struct pawl_watch *w)
     }
     event_free(w->stop_event);
     event_free(w->progress_event);
+    event_free(w->progress_timer);
     event_free(w->timer);
     pawl_close(w->p);
     close(w->stop_fd);

@@ -1,6 +1,7 @@
 /*
  * test_libpawl.c - calls of libpawl whose results only a real server shows.
  */
+#include <malloc.h>
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -149,6 +150,70 @@ START_TEST(requested_progress_has_the_revision_of_the_store)
 }
 END_TEST
 
+static struct pawl_watch_result *next_of(struct pawl_watch *w)
+{
+    struct pawl_watch_result *r;
+
+    ck_assert_int_eq(pawl_watch_next(w, (int64_t)PATIENCE_MS, &r), PAWL_OK);
+    return r;
+}
+
+static void put(const char *key, const char *value)
+{
+    assert_ok(pawl_put(p, pawl_text(key), pawl_text(value), NULL, NULL));
+}
+
+/* The server drops the request, as it does for a watch that is behind. */
+START_TEST(progress_that_is_requested_too_early_is_reported_later)
+{
+    struct pawl_watch_options o = {.size = sizeof(o), .revision = 3};
+    struct pawl_watch_result *r;
+    struct pawl_watch *w;
+
+    assert_ok(pawl_watch_start(p, pawl_text("idle"), &o, &w));
+    pawl_watch_request_progress(w);
+    ck_assert_int_eq(pawl_watch_next(w, 100, NULL), PAWL_TIMEOUT);
+    put("other", "2");
+    put("other", "3");
+    r = next_of(w);
+    ck_assert_uint_eq(r->n_events, 0);
+    ck_assert_int_eq(r->header.revision, 3);
+    pawl_free(r);
+    pawl_watch_stop(w);
+}
+END_TEST
+
+static size_t allocated_bytes(void)
+{
+    struct mallinfo2 m = mallinfo2();
+
+    return m.uordblks + m.hblkhd;
+}
+
+START_TEST(watch_that_is_not_read_holds_few_large_values)
+{
+    static char value[VALUE_BYTES + 1];
+    struct pawl_watch_options o = {.size = sizeof(o), .revision = 1};
+    size_t before = allocated_bytes(), n = 0;
+    struct pawl_watch *w;
+
+    memset(value, 'v', VALUE_BYTES);
+    assert_ok(pawl_watch_start(p, pawl_text("k"), &o, &w));
+    for (int i = 0; i < KEYS; i++) {
+        put("k", value);
+    }
+    ck_assert_uint_lt(allocated_bytes(), before + KEYS * VALUE_BYTES / 2);
+    while (n < KEYS) {
+        struct pawl_watch_result *r = next_of(w);
+
+        ck_assert_int_eq(r->events[0].kv.version, (int64_t)n + 1);
+        n += r->n_events;
+        pawl_free(r);
+    }
+    pawl_watch_stop(w);
+}
+END_TEST
+
 START_TEST(proclaim_changes_the_value_only_while_the_candidate_leads)
 {
     struct pawl_lock_options o = {.size = sizeof(o), .ttl_s = 600};
@@ -178,6 +243,8 @@ int main(void)
     tcase_add_test(tc, stream_has_each_key_once_or_fails);
     tcase_add_test(tc, nested_transaction_has_its_own_comparisons_and_result);
     tcase_add_test(tc, requested_progress_has_the_revision_of_the_store);
+    tcase_add_test(tc, progress_that_is_requested_too_early_is_reported_later);
+    tcase_add_test(tc, watch_that_is_not_read_holds_few_large_values);
     tcase_add_test(tc,
                    proclaim_changes_the_value_only_while_the_candidate_leads);
     suite_add_tcase(s, tc);
