@@ -508,6 +508,13 @@ struct pawl_watch_options {
     bool no_puts;
     bool no_deletes;
     bool progress; /* also receive the periodic progress notifications */
+    /*
+     * For a copy of the keys. The first result has all of them, as puts, unless
+     * revision is set; their changes follow. If the next revision was
+     * compacted, the watch does not end: it reads all keys again. Each read is
+     * one pawl_get(), with its limits.
+     */
+    bool current_keys;
 };
 
 struct pawl_event {
@@ -525,6 +532,9 @@ struct pawl_watch_result {
     struct pawl_header header;
     const struct pawl_event *events; /* n_events of them */
     size_t n_events;
+    /* See the option. The events are not changes, but all keys that exist at
+     * header.revision, maybe none: forget any others. */
+    bool current_keys;
 };
 
 /* p is borrowed for the call; *watch gets NULL on failure. */
@@ -540,7 +550,8 @@ PAWL_API int pawl_watch_fd(const struct pawl_watch *w);
  *
  * PAWL_TIMEOUT       there were none in that time; call it again
  * PAWL_OUT_OF_RANGE  the next revision was compacted: read the keys, and watch
- *                    from the revision of that response + 1
+ *                    from the revision of that response + 1; current_keys does
+ *                    that
  * PAWL_UNAVAILABLE   no server could serve it within call_timeout_ms at the
  *                    start; later it tries without end
  *

@@ -145,6 +145,24 @@ static void end(struct pawl_watch *w, enum pawl_status status, const char *text)
 
 /* ---- responses ----------------------------------------------------------- */
 
+/* The keys of a RangeResponse, as if they had just been put. */
+static void *keys_convert(const ProtobufCMessage *m)
+{
+    const Etcdserverpb__RangeResponse *from =
+        (const Etcdserverpb__RangeResponse *)m;
+    struct pawl_watch_result *to = result_new(sizeof(*to));
+    struct pawl_event *events = result_alloc(to, from->n_kvs, sizeof(*events));
+
+    to->header = header_from(from->header);
+    to->events = events;
+    to->n_events = from->n_kvs;
+    to->current_keys = true;
+    for (size_t i = 0; i < from->n_kvs; i++) {
+        events[i].kv = kv_from(to, from->kvs[i]);
+    }
+    return to;
+}
+
 static struct pawl_watch_result *
 result_from(const Etcdserverpb__WatchResponse *from)
 {
@@ -222,6 +240,9 @@ static void on_message(struct rpc_call *rpc, const ProtobufCMessage *message)
     w->attempts = 0;
     if (m->canceled && may_log_in_again(w, m->cancel_reason)) {
         rpc_call_cancel(rpc); /* the next stream has another token */
+    } else if (m->compact_revision != 0 && w->options.current_keys) {
+        w->next = 0; /* the next stream begins with read_keys() */
+        rpc_call_cancel(rpc);
     } else if (m->canceled) {
         end_as_canceled(w, m);
         rpc_call_cancel(rpc);
@@ -340,22 +361,53 @@ static void send_create(struct pawl_watch *w)
     rpc_call_send(w->rpc, &m.base);
 }
 
+/* A call before the stream has failed: set outcome. */
+static void fail_attempt(struct pawl_watch *w, enum grpc_code code)
+{
+    snprintf(w->outcome_text, sizeof(w->outcome_text), "%s", pawl_error(w->p));
+    w->outcome = (struct outcome){.code = code, .text = w->outcome_text};
+}
+
 /* False: outcome says why not. */
 static bool log_in(struct pawl_watch *w)
 {
     enum pawl_status st = login(w->p);
 
-    if (st == PAWL_OK) {
-        return true;
+    if (st != PAWL_OK) {
+        fail_attempt(w, st == PAWL_UNAVAILABLE || st == PAWL_TIMEOUT
+                            ? GRPC_UNAVAILABLE
+                            : GRPC_UNAUTHENTICATED);
     }
-    snprintf(w->outcome_text, sizeof(w->outcome_text), "%s", pawl_error(w->p));
-    w->outcome = (struct outcome){
-        .code = st == PAWL_UNAVAILABLE || st == PAWL_TIMEOUT
-                    ? GRPC_UNAVAILABLE
-                    : GRPC_UNAUTHENTICATED,
-        .text = w->outcome_text,
+    return st == PAWL_OK;
+}
+
+/* For options.current_keys. False: outcome says why not, or the watch has
+ * ended. */
+static bool read_keys(struct pawl_watch *w)
+{
+    const struct pawl_get_options all = {0};
+    Etcdserverpb__RangeRequest m = get_message(&w->range, &all);
+    const struct request request = {
+        .path = "/etcdserverpb.KV/Range",
+        .message = &m.base,
+        .response = &etcdserverpb__range_response__descriptor,
+        .retry = RETRY_IDEMPOTENT,
+        .endpoint = ANY_ENDPOINT,
+        .convert = keys_convert,
     };
-    return false;
+    struct pawl_watch_result *keys;
+    enum pawl_status st = call_run_into(w->p, &request, &keys);
+
+    if (st == PAWL_OK) {
+        w->created_once = true;
+        w->next = keys->header.revision + 1;
+        enqueue(w, keys);
+    } else if (st == PAWL_UNAVAILABLE || st == PAWL_TIMEOUT) {
+        fail_attempt(w, GRPC_UNAVAILABLE);
+    } else {
+        end(w, st, pawl_error(w->p));
+    }
+    return st == PAWL_OK;
 }
 
 /* One stream, until it closes. A member without a leader ends it (hasleader):
@@ -365,7 +417,8 @@ static void watch_once(struct pawl_watch *w)
     static const struct rpc_call_events events = {on_message, on_close};
     struct rpc_metadata md[2] = {{"hasleader", {(const uint8_t *)"true", 4}}};
 
-    if (!log_in(w)) {
+    if (!log_in(w) ||
+        (w->options.current_keys && w->next == 0 && !read_keys(w))) {
         return;
     }
     w->rpc = rpc_call_start(pawl_channel(w->p, w->p->current),
@@ -384,7 +437,7 @@ static void watch_once(struct pawl_watch *w)
 /* After a stream has closed. False: the watch has ended. */
 static bool prepare_next(struct pawl_watch *w, uint64_t give_up_ms)
 {
-    struct retry_decision v = retry_decide(RETRY_IDEMPOTENT, &w->outcome);
+    struct retry_decision v;
     char *text;
 
     if (w->ended || w->p->interrupted) {
@@ -393,6 +446,7 @@ static bool prepare_next(struct pawl_watch *w, uint64_t give_up_ms)
     if (may_log_in_again(w, w->outcome.text)) {
         return true;
     }
+    v = retry_decide(RETRY_IDEMPOTENT, &w->outcome);
     failures_add(&w->failures, w->p->current, &w->outcome);
     text = failures_text(&w->failures, &w->p->endpoints);
     if (!v.retry && v.status != PAWL_INTERNAL) {

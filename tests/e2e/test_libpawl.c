@@ -183,6 +183,51 @@ START_TEST(progress_that_is_requested_too_early_is_reported_later)
 }
 END_TEST
 
+/* The next result, as text. */
+static void expect(struct pawl_watch *w, const char *expected)
+{
+    struct pawl_watch_result *r = next_of(w);
+    char text[100];
+    FILE *out = fmemopen(text, sizeof(text), "w");
+
+    fputs(r->current_keys ? "all:" : "changes:", out);
+    for (size_t i = 0; i < r->n_events; i++) {
+        fprintf(out, " %s=%s", (const char *)r->events[i].kv.key.data,
+                (const char *)r->events[i].kv.value.data);
+    }
+    fclose(out);
+    ck_assert_str_eq(text, expected);
+    pawl_free(r);
+}
+
+START_TEST(watch_with_current_keys_reads_them_first_and_after_a_compaction)
+{
+    struct pawl_watch_options o = {
+        .size = sizeof(o), .prefix = true, .current_keys = true};
+    struct pawl_watch *none, *some, *late;
+
+    assert_ok(pawl_watch_start(p, pawl_text("k"), &o, &none));
+    expect(none, "all:");
+    put("k1", "a");
+    expect(none, "changes: k1=a");
+    put("k1", "b");
+    put("k2", "c");
+    assert_ok(pawl_watch_start(p, pawl_text("k"), &o, &some));
+    expect(some, "all: k1=b k2=c");
+    assert_ok(pawl_delete(p, pawl_text("k1"), NULL, NULL));
+    expect(some, "changes: k1=");
+    assert_ok(pawl_compact(p, 5, false, NULL));
+    o.revision = 2;
+    assert_ok(pawl_watch_start(p, pawl_text("k"), &o, &late));
+    expect(late, "all: k2=c");
+    put("k3", "d");
+    expect(late, "changes: k3=d");
+    pawl_watch_stop(none);
+    pawl_watch_stop(some);
+    pawl_watch_stop(late);
+}
+END_TEST
+
 static size_t allocated_bytes(void)
 {
     struct mallinfo2 m = mallinfo2();
@@ -244,6 +289,8 @@ int main(void)
     tcase_add_test(tc, nested_transaction_has_its_own_comparisons_and_result);
     tcase_add_test(tc, requested_progress_has_the_revision_of_the_store);
     tcase_add_test(tc, progress_that_is_requested_too_early_is_reported_later);
+    tcase_add_test(
+        tc, watch_with_current_keys_reads_them_first_and_after_a_compaction);
     tcase_add_test(tc, watch_that_is_not_read_holds_few_large_values);
     tcase_add_test(tc,
                    proclaim_changes_the_value_only_while_the_candidate_leads);
