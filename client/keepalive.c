@@ -7,7 +7,8 @@
  *              valid <---------+   counted from when the request was sent
  *              |   |           |
  *              |   +-----------+
- *              |   the server does not have the lease, or the TTL passed
+ *              |   the server does not have the lease, or the TTL passed,
+ *              |   or the key of the lock was deleted
  *              +----------------> lost
  *
  * The thread has a handle of its own; the mutex protects what other threads
@@ -42,6 +43,11 @@ struct pawl_keepalive {
     bool due;
     int stop_fd; /* an eventfd */
     int lost_fd; /* a timerfd, due at valid_until_ms */
+    /* For a lock; used by the thread only. */
+    struct buffer key;
+    int64_t token;
+    struct pawl_watch *watch; /* of key; NULL: none */
+    struct event *watch_event;
     pthread_mutex_t mutex;
     /* protected by the mutex: */
     uint64_t valid_until_ms; /* on now_ms() */
@@ -100,7 +106,7 @@ static bool set_valid(struct pawl_keepalive *k, uint64_t until_ms)
     bool in_time;
 
     pthread_mutex_lock(&k->mutex);
-    in_time = set_due(k, until_ms);
+    in_time = !k->lost && set_due(k, until_ms);
     if (in_time) {
         k->valid_until_ms = until_ms;
         k->error[0] = '\0';
@@ -112,7 +118,9 @@ static bool set_valid(struct pawl_keepalive *k, uint64_t until_ms)
 static void set_error(struct pawl_keepalive *k, const char *text)
 {
     pthread_mutex_lock(&k->mutex);
-    snprintf(k->error, sizeof(k->error), "%s", text);
+    if (!k->lost) {
+        snprintf(k->error, sizeof(k->error), "%s", text);
+    }
     pthread_mutex_unlock(&k->mutex);
 }
 
@@ -123,6 +131,68 @@ static void set_lost(struct pawl_keepalive *k)
     (void)set_due(k, 1); /* long ago */
     pthread_mutex_unlock(&k->mutex);
 }
+
+/* ---- the key of a lock --------------------------------------------------- */
+
+static void on_key_changed(evutil_socket_t fd, short what, void *context);
+
+static void watch_key(struct pawl_keepalive *k)
+{
+    const struct pawl_watch_options o = {
+        .size = sizeof(o),
+        .revision = k->token + 1,
+        .no_puts = true,
+        .current_keys = true, /* in case that revision is compacted */
+    };
+    struct pawl_bytes key = pawl_bytes_of(k->key.data, k->key.size);
+
+    if (pawl_watch_start(k->p, key, &o, &k->watch) == PAWL_OK) {
+        k->watch_event = event_new(k->p->base, pawl_watch_fd(k->watch),
+                                   EV_READ | EV_PERSIST, on_key_changed, k);
+        event_add(k->watch_event, NULL);
+    }
+}
+
+static void unwatch_key(struct pawl_keepalive *k)
+{
+    if (k->watch != NULL) {
+        event_free(k->watch_event);
+        pawl_watch_stop(k->watch);
+        k->watch = NULL;
+    }
+}
+
+static bool is_deleted(const struct pawl_watch_result *r, int64_t token)
+{
+    if (r->current_keys) {
+        return r->n_events == 0 || r->events[0].kv.create_revision != token;
+    }
+    return r->n_events > 0;
+}
+
+/* If the watch is refused, as without the permission, only the lease counts. */
+static void on_key_changed(evutil_socket_t fd, short what, void *context)
+{
+    struct pawl_keepalive *k = context;
+    struct pawl_watch_result *r;
+    enum pawl_status st = pawl_watch_next(k->watch, 0, &r);
+
+    (void)fd;
+    (void)what;
+    if (st == PAWL_OK && is_deleted(r, k->token)) {
+        set_error(k, "its key was deleted");
+        set_lost(k);
+        k->p->interrupted = true;
+    } else if (st == PAWL_UNAVAILABLE) {
+        unwatch_key(k);
+        watch_key(k);
+    } else if (st != PAWL_OK && st != PAWL_TIMEOUT) {
+        unwatch_key(k);
+    }
+    pawl_free(r);
+}
+
+/* ---- the thread ---------------------------------------------------------- */
 
 /* One keepalive call with all its retries. False: the lease is lost. */
 static bool renew(struct pawl_keepalive *k, uint64_t time_ms)
@@ -227,7 +297,9 @@ static void start_thread(struct pawl_keepalive *k)
     pthread_sigmask(SIG_SETMASK, &before, NULL);
 }
 
-struct pawl_keepalive *pawl_keepalive_start(const struct pawl *p, int64_t lease,
+/* ---- the caller's side --------------------------------------------------- */
+
+static struct pawl_keepalive *keepalive_new(const struct pawl *p, int64_t lease,
                                             int64_t ttl_s)
 {
     struct pawl_keepalive *k = mem_alloc(1, sizeof(*k));
@@ -245,6 +317,27 @@ struct pawl_keepalive *pawl_keepalive_start(const struct pawl *p, int64_t lease,
     k->stop_event =
         event_new(k->p->base, k->stop_fd, EV_READ | EV_PERSIST, on_stop, k);
     event_add(k->stop_event, NULL);
+    return k;
+}
+
+struct pawl_keepalive *pawl_keepalive_start(const struct pawl *p, int64_t lease,
+                                            int64_t ttl_s)
+{
+    struct pawl_keepalive *k = keepalive_new(p, lease, ttl_s);
+
+    start_thread(k);
+    return k;
+}
+
+struct pawl_keepalive *
+pawl_keepalive_start_lock(const struct pawl *p,
+                          const struct pawl_lock_result *lock)
+{
+    struct pawl_keepalive *k = keepalive_new(p, lock->lease, lock->ttl_s);
+
+    buffer_append(&k->key, lock->key.data, lock->key.size);
+    k->token = lock->token;
+    watch_key(k);
     start_thread(k);
     return k;
 }
@@ -284,6 +377,8 @@ void pawl_keepalive_stop(struct pawl_keepalive *k)
     }
     notify(k->stop_fd);
     pthread_join(k->thread, NULL);
+    unwatch_key(k);
+    buffer_release(&k->key);
     event_free(k->stop_event);
     event_free(k->timer);
     pawl_close(k->p);

@@ -582,8 +582,8 @@ struct pawl_lock_options {
     /*
      * The lock is released when this lease ends. 0: grant a lease of ttl_s
      * seconds. The server keeps that lease alive while the call waits. Then the
-     * caller owns it: pawl_keepalive_start() renews it; pawl_lease_revoke()
-     * ends it and releases the lock.
+     * caller owns it: pawl_keepalive_start_lock() renews it;
+     * pawl_lease_revoke() ends it and releases the lock.
      */
     int64_t lease;
     int64_t ttl_s;   /* 0: 60 */
@@ -629,6 +629,17 @@ pawl_lock_acquire(struct pawl *p, struct pawl_bytes name,
                   const struct pawl_lock_options *options,
                   struct pawl_lock_result **result);
 
+/*
+ * As pawl_keepalive_start() for the lease of lock, which is borrowed for the
+ * call. It also watches the key of the lock, and reports the loss when that is
+ * deleted: by a release, a resign or a delete of any client. Another client may
+ * hold the lock by then. Without the permission to read the key, only the lease
+ * counts.
+ */
+PAWL_API struct pawl_keepalive *
+pawl_keepalive_start_lock(const struct pawl *p,
+                          const struct pawl_lock_result *lock);
+
 struct pawl_release_result {
     struct pawl_header header;
     bool released; /* false: (key, token) did not hold the lock; or an earlier
@@ -669,7 +680,7 @@ PAWL_API enum pawl_status pawl_lock_check(struct pawl *p,
  *                                 &(struct pawl_lock_options){
  *                                     .size = sizeof(struct pawl_lock_options),
  *                                     .ttl_s = 5, .wait_ms = -1}, &leader);
- *     k = pawl_keepalive_start(p, leader->lease, leader->ttl_s);
+ *     k = pawl_keepalive_start_lock(p, leader);
  *     ... lead until pawl_keepalive_status(k) is PAWL_LOST
  *     pawl_lock_release(p, leader->key, leader->token, NULL);
  *

@@ -9,7 +9,8 @@
  *
  * The command gets SIGTERM while the lock is still held, so that it can end
  * before another client can hold the lock. It may not end in time: guard its
- * writes with the fencing token.
+ * writes with the fencing token. If the lock's key is deleted, the keepalive
+ * reports that like the end of the lease, but only afterwards.
  */
 #include <errno.h>
 #include <fcntl.h>

@@ -293,7 +293,7 @@ int ctl_hold_lock(struct ctl *ctl, const char *name, const char *value,
                    ? CTL_NOT_ACQUIRED
                    : ctl_fail(ctl, st);
     }
-    keepalive = pawl_keepalive_start(ctl->pawl, lock->lease, lock->ttl_s);
+    keepalive = pawl_keepalive_start_lock(ctl->pawl, lock);
     notice_stop(notice);
     code = n_command > 0 ? run_command(ctl, keepalive, lock, command)
                          : hold(ctl, keepalive, lock);
@@ -399,9 +399,9 @@ const struct ctl_verb ctl_lock_verbs[] = {
      "and 'del --fenced' use them: the server refuses such a write if\n"
      "another client holds the lock by then.\n\n"
      "If the lease cannot be renewed, the command gets SIGTERM while the lock\n"
-     "is still held. When the lease ends, or when pawlctl is killed, the\n"
-     "command and all its children get SIGKILL. Exit code 8: the lock was\n"
-     "lost.\n\n"
+     "is still held. When the lease ends, when the lock's key is deleted, or\n"
+     "when pawlctl is killed, the command and all its children get SIGKILL.\n"
+     "Exit code 8: the lock was lost.\n\n"
      "While another client holds the lock, pawlctl waits and prints the\n"
      "holder to standard error. If no server can serve the first request\n"
      "within --command-timeout, it ends with exit code 5. Once it is in the\n"

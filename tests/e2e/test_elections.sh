@@ -87,3 +87,18 @@ until_true ctl put cron/last-run x >/dev/null 2>&1
 echo $! >"$dir/host4.pid"
 check "a candidate names an ordinary key that it waits for" \
     until_true grep -qs 'the key cron/last-run is older' "$dir/cron.log"
+
+# The lease outlasts the test: only the key is gone.
+ends_without_its_key() { # VERB
+    local pid
+    "$build/pawlctl" --endpoints "$(cat "$dir/endpoints")" "$1" "$1" --ttl=1h -- \
+        sh -c "touch '$dir/$1.runs'; exec sleep 1000" 2>"$dir/$1.log" &
+    pid=$!
+    until_true test -e "$dir/$1.runs"
+    until_true ctl del "$1/" --prefix >>"$dir/start.log" 2>&1
+    until_true grep -q 'lock is lost: its key was deleted' "$dir/$1.log" || kill "$pid"
+    wait "$pid"
+    [ $? -eq 8 ]
+}
+check "elect ends its command when its key is deleted" ends_without_its_key elect
+check "lock ends its command when its key is deleted" ends_without_its_key lock

@@ -2,6 +2,7 @@
  * test_libpawl.c - calls of libpawl whose results only a real server shows.
  */
 #include <malloc.h>
+#include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -279,6 +280,41 @@ START_TEST(proclaim_changes_the_value_only_while_the_candidate_leads)
 }
 END_TEST
 
+static void await_loss(struct pawl_keepalive *k)
+{
+    struct pollfd lost = {.fd = pawl_keepalive_fd(k), .events = POLLIN};
+
+    ck_assert_int_eq(poll(&lost, 1, (int)PATIENCE_MS), 1);
+    ck_assert_int_eq(pawl_keepalive_status(k), PAWL_LOST);
+    pawl_keepalive_stop(k);
+}
+
+/* The revision after the token is compacted, as after a long wait. */
+START_TEST(keepalive_of_a_lock_is_lost_with_its_key)
+{
+    struct pawl_lock_options o = {.size = sizeof(o), .ttl_s = 3600};
+    struct pawl_lock_result *first, *again;
+    struct pawl_keepalive *k;
+
+    assert_ok(pawl_lock_acquire(p, pawl_text("l"), &o, &first));
+    assert_ok(pawl_lock_release(p, first->key, first->token, NULL));
+    o.lease = first->lease; /* so it is the same key */
+    assert_ok(pawl_lock_acquire(p, pawl_text("l"), &o, &again));
+    again->ttl_s = first->ttl_s;
+    put("other", "1");
+    put("other", "2");
+    assert_ok(pawl_compact(p, again->token + 2, false, NULL));
+    k = pawl_keepalive_start_lock(p, again);
+    await_loss(pawl_keepalive_start_lock(p, first));
+    ck_assert_int_eq(pawl_keepalive_status(k), PAWL_OK);
+    assert_ok(pawl_lock_release(p, again->key, again->token, NULL));
+    await_loss(k);
+    await_loss(pawl_keepalive_start_lock(p, again));
+    pawl_free(first);
+    pawl_free(again);
+}
+END_TEST
+
 int main(void)
 {
     Suite *s = suite_create("libpawl");
@@ -294,6 +330,7 @@ int main(void)
     tcase_add_test(tc, watch_that_is_not_read_holds_few_large_values);
     tcase_add_test(tc,
                    proclaim_changes_the_value_only_while_the_candidate_leads);
+    tcase_add_test(tc, keepalive_of_a_lock_is_lost_with_its_key);
     suite_add_tcase(s, tc);
     return program_run(s);
 }
