@@ -337,6 +337,18 @@ struct ctl_endpoint_hash {
 };
 void ctl_print_hashes(FILE *out, const struct ctl_options *o,
                       const struct ctl_endpoint_hash *h, size_t n);
+void ctl_print_alarms(FILE *out, const struct ctl_options *o,
+                      const struct pawl_alarms_result *r);
+
+#define SHA256_BYTES 32
+
+/* What a backup file holds. */
+struct ctl_backup {
+    int64_t revision, keys, bytes;
+    char hash[2 * SHA256_BYTES + 1]; /* empty: the file has none */
+};
+void ctl_print_backup(FILE *out, const struct ctl_options *o,
+                      const struct ctl_backup *b);
 
 /* ---- endpoints.c ----------------------------------------------------- */
 
@@ -386,6 +398,7 @@ void ctl_json_statuses(FILE *out, const struct ctl_endpoint_status *s,
                        size_t n);
 void ctl_json_healths(FILE *out, const struct ctl_endpoint_health *h, size_t n);
 void ctl_json_hashes(FILE *out, const struct ctl_endpoint_hash *h, size_t n);
+void ctl_json_alarms(FILE *out, const struct pawl_alarms_result *r);
 
 /* ---- lock.c ---------------------------------------------------------- */
 

@@ -516,3 +516,21 @@ void ctl_json_hashes(FILE *out, const struct ctl_endpoint_hash *h, size_t n)
     }
     print(out, all);
 }
+
+void ctl_json_alarms(FILE *out, const struct pawl_alarms_result *r)
+{
+    json *o = with_header(&r->header);
+    json *alarms = r->n_alarms > 0 ? array() : NULL;
+
+    for (size_t i = 0; i < r->n_alarms; i++) {
+        json *alarm = object();
+
+        add_uint(alarm, "memberID", r->alarms[i].member_id);
+        add_int(alarm, "alarm", r->alarms[i].kind);
+        json_object_array_add(alarms, alarm);
+    }
+    if (alarms != NULL) {
+        add(o, "alarms", alarms);
+    }
+    print(out, o);
+}

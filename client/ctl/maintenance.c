@@ -215,19 +215,31 @@ static int run_hashkv(struct ctl *ctl, int n, char **arguments)
 
 /* ---- alarms -------------------------------------------------------------- */
 
-static void print_alarms(struct ctl *ctl, const struct pawl_alarms_result *r)
+/* Prints those that were still active, also if it fails for another one. */
+static enum pawl_status disarm_all(struct ctl *ctl,
+                                   const struct pawl_alarms_result *active)
 {
-    for (size_t i = 0; i < r->n_alarms; i++) {
-        fprintf(ctl->out, "memberID:%" PRIu64 " alarm:%s \n",
-                r->alarms[i].member_id,
-                r->alarms[i].kind == PAWL_ALARM_NOSPACE ? "NOSPACE"
-                                                        : "CORRUPT");
+    struct pawl_alarm *list = mem_alloc(active->n_alarms + 1, sizeof(*list));
+    struct pawl_alarms_result ended = {active->header, list, 0};
+    enum pawl_status st = PAWL_OK;
+
+    for (size_t i = 0; i < active->n_alarms && st == PAWL_OK; i++) {
+        struct pawl_alarms_result *r;
+
+        st = pawl_disarm(ctl->pawl, &active->alarms[i], &r);
+        if (st == PAWL_OK && r->n_alarms > 0) {
+            list[ended.n_alarms++] = active->alarms[i];
+        }
+        pawl_free(r);
     }
+    ctl_print_alarms(ctl->out, &ctl->options, &ended);
+    free(list);
+    return st;
 }
 
 static int run_alarms(struct ctl *ctl, const char *subname, int n, bool disarm)
 {
-    struct pawl_alarms_result *active, *r;
+    struct pawl_alarms_result *active;
     enum pawl_status st;
     int code;
 
@@ -242,15 +254,10 @@ static int run_alarms(struct ctl *ctl, const char *subname, int n, bool disarm)
     if (st != PAWL_OK) {
         return ctl_fail(ctl, st);
     }
-    if (!disarm) {
-        print_alarms(ctl, active);
-    }
-    for (size_t i = 0; disarm && i < active->n_alarms && st == PAWL_OK; i++) {
-        st = pawl_disarm(ctl->pawl, &active->alarms[i], &r);
-        if (st == PAWL_OK) {
-            print_alarms(ctl, r);
-        }
-        pawl_free(r);
+    if (disarm) {
+        st = disarm_all(ctl, active);
+    } else {
+        ctl_print_alarms(ctl->out, &ctl->options, active);
     }
     pawl_free(active);
     return st == PAWL_OK ? CTL_OK : ctl_fail(ctl, st);

@@ -694,6 +694,23 @@ void ctl_print_healths(FILE *out, const struct ctl_options *o,
     }
 }
 
+static void table_hashes(FILE *out, const struct ctl_endpoint_hash *h, size_t n)
+{
+    static const char *const columns[] = {"ENDPOINT", ">HASH", ">REVISION"};
+    struct libscols_table *t = table_new(columns, 3);
+
+    for (size_t i = 0; i < n; i++) {
+        if (h[i].hash != NULL) {
+            struct libscols_line *row = row_new(t);
+
+            cell(row, 0, "%s", h[i].endpoint);
+            cell(row, 1, "%" PRIu32, h[i].hash->hash);
+            cell(row, 2, "%" PRId64, h[i].hash->hash_revision);
+        }
+    }
+    table_print(out, t);
+}
+
 /* As etcdctl: endpoint, hash, revision. */
 void ctl_print_hashes(FILE *out, const struct ctl_options *o,
                       const struct ctl_endpoint_hash *h, size_t n)
@@ -702,10 +719,86 @@ void ctl_print_hashes(FILE *out, const struct ctl_options *o,
         ctl_json_hashes(out, h, n);
         return;
     }
+    if (o->format == CTL_TABLE) {
+        table_hashes(out, h, n);
+        return;
+    }
     for (size_t i = 0; i < n; i++) {
         if (h[i].hash != NULL) {
             fprintf(out, "%s, %" PRIu32 ", %" PRId64 "\n", h[i].endpoint,
                     h[i].hash->hash, h[i].hash->hash_revision);
         }
+    }
+}
+
+/* ---- alarms and backups -------------------------------------------------- */
+
+static const char *alarm_name(const struct pawl_alarm *a)
+{
+    return a->kind == PAWL_ALARM_NOSPACE ? "NOSPACE" : "CORRUPT";
+}
+
+static void table_alarms(FILE *out, const struct pawl_alarms_result *r)
+{
+    static const char *const columns[] = {"MEMBER", "ALARM"};
+    struct libscols_table *t = table_new(columns, 2);
+
+    for (size_t i = 0; i < r->n_alarms; i++) {
+        struct libscols_line *row = row_new(t);
+
+        cell(row, 0, "%" PRIx64, r->alarms[i].member_id);
+        cell(row, 1, "%s", alarm_name(&r->alarms[i]));
+    }
+    table_print(out, t);
+}
+
+void ctl_print_alarms(FILE *out, const struct ctl_options *o,
+                      const struct pawl_alarms_result *r)
+{
+    if (o->format == CTL_JSON) {
+        ctl_json_alarms(out, r);
+        return;
+    }
+    if (o->format == CTL_TABLE) {
+        table_alarms(out, r);
+        return;
+    }
+    for (size_t i = 0; i < r->n_alarms; i++) {
+        fprintf(out, "memberID:%" PRIu64 " alarm:%s \n", r->alarms[i].member_id,
+                alarm_name(&r->alarms[i]));
+    }
+}
+
+static void table_backup(FILE *out, const struct ctl_backup *b,
+                         const char *size)
+{
+    static const char *const columns[] = {"HASH", ">REVISION", ">KEYS",
+                                          ">SIZE"};
+    struct libscols_table *t = table_new(columns, 4);
+    struct libscols_line *row = row_new(t);
+
+    cell(row, 0, "%s", b->hash);
+    cell(row, 1, "%" PRId64, b->revision);
+    cell(row, 2, "%" PRId64, b->keys);
+    cell(row, 3, "%s", size);
+    table_print(out, t);
+}
+
+void ctl_print_backup(FILE *out, const struct ctl_options *o,
+                      const struct ctl_backup *b)
+{
+    char size[32];
+
+    ctl_bytes(size, sizeof(size), b->bytes);
+    if (o->format == CTL_JSON) {
+        fprintf(out,
+                "{\"hash\":\"%s\",\"revision\":%" PRId64
+                ",\"totalKey\":%" PRId64 ",\"totalSize\":%" PRId64 "}\n",
+                b->hash, b->revision, b->keys, b->bytes);
+    } else if (o->format == CTL_TABLE) {
+        table_backup(out, b, size);
+    } else {
+        fprintf(out, "revision %" PRId64 ", %" PRId64 " keys, %s\n",
+                b->revision, b->keys, size);
     }
 }

@@ -2,7 +2,6 @@
  * snapshot.c - snapshot save, snapshot status.
  */
 #include <fcntl.h>
-#include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -12,14 +11,7 @@
 
 #include "client/ctl/ctl.h"
 
-#define SHA256_BYTES 32
 #define READ_BYTES ((size_t)1 << 16)
-
-/* What a file holds. */
-struct contents {
-    int64_t revision, keys, bytes;
-    char hash[2 * SHA256_BYTES + 1]; /* empty: the file has none */
-};
 
 /* ---- looking into a file ------------------------------------------------- */
 
@@ -30,7 +22,7 @@ static bool has_hash(int64_t bytes)
 }
 
 /* Is the file's last part the SHA-256 of the rest? */
-static bool check_hash(int fd, struct contents *c)
+static bool check_hash(int fd, struct ctl_backup *c)
 {
     unsigned char bytes[READ_BYTES], digest[EVP_MAX_MD_SIZE];
     EVP_MD_CTX *hash = EVP_MD_CTX_new();
@@ -72,7 +64,7 @@ static char *uri_of(const char *path)
     return uri;
 }
 
-static bool read_database(const char *path, struct contents *c)
+static bool read_database(const char *path, struct ctl_backup *c)
 {
     static const char text[] =
         "SELECT revision, (SELECT count(*) FROM ("
@@ -98,12 +90,12 @@ static bool read_database(const char *path, struct contents *c)
 }
 
 /* NULL, or what is wrong with the file. */
-static const char *look_into(const char *path, struct contents *c)
+static const char *look_into(const char *path, struct ctl_backup *c)
 {
     int fd = open(path, O_RDONLY | O_CLOEXEC);
     const char *wrong = NULL;
 
-    *c = (struct contents){0};
+    *c = (struct ctl_backup){0};
     if (fd < 0) {
         return "cannot open it";
     }
@@ -117,22 +109,6 @@ static const char *look_into(const char *path, struct contents *c)
     }
     close(fd);
     return wrong;
-}
-
-static void print_contents(struct ctl *ctl, const struct contents *c)
-{
-    char size[32];
-
-    if (ctl->options.format == CTL_JSON) {
-        fprintf(ctl->out,
-                "{\"hash\":\"%s\",\"revision\":%" PRId64
-                ",\"totalKey\":%" PRId64 ",\"totalSize\":%" PRId64 "}\n",
-                c->hash, c->revision, c->keys, c->bytes);
-        return;
-    }
-    ctl_bytes(size, sizeof(size), c->bytes);
-    fprintf(ctl->out, "revision %" PRId64 ", %" PRId64 " keys, %s\n",
-            c->revision, c->keys, size);
 }
 
 /* ---- the verbs ----------------------------------------------------------- */
@@ -162,7 +138,7 @@ static int run_save(struct ctl *ctl, int n, char **arguments)
 {
     struct progress progress = {.terminal = ctl->err, .percent = -1};
     struct pawl_snapshot_options o = {.size = sizeof(o), .context = &progress};
-    struct contents c;
+    struct ctl_backup c;
     enum pawl_status st;
     int code;
 
@@ -184,14 +160,14 @@ static int run_save(struct ctl *ctl, int n, char **arguments)
         fprintf(ctl->out, "Snapshot saved at %s\n", arguments[0]);
     }
     if (look_into(arguments[0], &c) == NULL) { /* else it is one of etcd */
-        print_contents(ctl, &c);
+        ctl_print_backup(ctl->out, &ctl->options, &c);
     }
     return CTL_OK;
 }
 
 static int run_status(struct ctl *ctl, int n, char **arguments)
 {
-    struct contents c;
+    struct ctl_backup c;
     const char *wrong;
 
     if (n != 1) {
@@ -203,7 +179,7 @@ static int run_status(struct ctl *ctl, int n, char **arguments)
         fprintf(ctl->err, "Error: %s: %s\n", arguments[0], wrong);
         return CTL_FAILED;
     }
-    print_contents(ctl, &c);
+    ctl_print_backup(ctl->out, &ctl->options, &c);
     return CTL_OK;
 }
 

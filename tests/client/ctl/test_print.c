@@ -295,6 +295,33 @@ START_TEST(members_and_endpoints_are_printed_as_etcdctl_does)
 }
 END_TEST
 
+START_TEST(alarms_hashes_and_backups_have_each_format)
+{
+    const struct pawl_alarm alarm = {26, PAWL_ALARM_NOSPACE};
+    struct pawl_alarms_result alarms = {header, &alarm, 1};
+    struct pawl_hash_result hash = {.hash = 77, .hash_revision = 9};
+    const struct ctl_endpoint_hash hashes[] = {
+        {.endpoint = "h:1"}, {.endpoint = "h:2", .hash = &hash}};
+    const struct ctl_backup backup = {
+        .hash = "ab12", .revision = 9, .keys = 3, .bytes = 1000};
+
+    ctl_print_alarms(out, &simple, &alarms);
+    ck_assert_printed("memberID:26 alarm:NOSPACE \n");
+    ctl_print_alarms(out, &table, &alarms);
+    ck_assert_printed("MEMBER ALARM\n1a     NOSPACE\n");
+    ctl_print_alarms(out, &json, &alarms);
+    ck_assert_printed("{\"header\":{" HEADER "},"
+                      "\"alarms\":[{\"memberID\":26,\"alarm\":1}]}\n");
+    alarms.n_alarms = 0;
+    ctl_print_alarms(out, &json, &alarms);
+    ck_assert_printed("{\"header\":{" HEADER "}}\n");
+    ctl_print_hashes(out, &table, hashes, 2);
+    ck_assert_printed("ENDPOINT HASH REVISION\nh:2        77        9\n");
+    ctl_print_backup(out, &table, &backup);
+    ck_assert_printed("HASH REVISION KEYS   SIZE\nab12        9    3 1.0 kB\n");
+}
+END_TEST
+
 START_TEST(sizes_are_short)
 {
     static const struct {
@@ -333,6 +360,7 @@ int main(void)
     tcase_add_test(t, leases_are_printed_as_etcdctl_does);
     tcase_add_test(t, locks_are_printed_with_their_tokens);
     tcase_add_test(t, members_and_endpoints_are_printed_as_etcdctl_does);
+    tcase_add_test(t, alarms_hashes_and_backups_have_each_format);
     tcase_add_test(t, sizes_are_short);
     suite_add_tcase(s, t);
     return suite_main(s);
