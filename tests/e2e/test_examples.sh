@@ -73,6 +73,8 @@ for example in examples/*.c; do
     # shellcheck disable=SC2046 # several words
     check "$example compiles" cc -std=c11 -Wall -Wextra -Werror "$example" \
         $(pkg-config --cflags --libs pawl) -o "$dir/usr/bin/$(basename "$example" .c)"
+    check "$example has at most 20 lines of code" \
+        test "$(grep -cvE '^(/\*| \*|#include|$)' "$example")" -le 20
 done
 
 cluster_start "$dir" pawld n1 n2 n3
@@ -103,7 +105,7 @@ while :; do
 done
 END
 start reload bash -c "$(readme 'Configuration with live reload')"
-start config config "$PAWLCTL_ENDPOINTS"
+start config stdbuf -oL config "$PAWLCTL_ENDPOINTS"
 start leader1 leader "$PAWLCTL_ENDPOINTS" leader1
 until_true value_is worker leader1
 start leader2 leader "$PAWLCTL_ENDPOINTS" leader2
