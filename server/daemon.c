@@ -82,6 +82,24 @@ static void note_damage(const struct daemon *d, enum datadir_file file)
     check_note(error);
 }
 
+/* Only for a sole member. Any other one needs a quorum, so it is rejected again
+ * before it serves a client. */
+static void note_rejection(const struct daemon *d)
+{
+    const char *path = d->start->config.options->data_dir;
+    int error = founder_note_rejection(path);
+
+    if (is_worth_repeating(d, error)) {
+        error = founder_note_rejection(path);
+    }
+    if (error != 0) {
+        log_line(LOG_ERROR,
+                 "cannot write %s/rejected: %s; do not start this member again "
+                 "with this data directory",
+                 path, strerror(error));
+    }
+}
+
 static void on_log_damage(void *context)
 {
     note_damage(context, DATADIR_LOG);
@@ -281,8 +299,6 @@ static void build_peers(struct daemon *d)
         .incarnation = nc->incarnation,
         .store_id = d->self.store_id,
         .trust = s->config.trust,
-        .founded_alone =
-            s->dir.has_founded && s->config.options->n_founders == 1,
         .peer_urls = d->self.peer_urls,
         .n_peer_urls = d->self.n_peer_urls,
         .removed_contact_ms = 3 * (uint64_t)nc->election_ms,
@@ -461,6 +477,10 @@ struct daemon *daemon_new(const struct daemon_config *config, struct start *s,
     build_peers(d);
     build_threads(d);
     build_node(d);
+    founder_init(&d->founder, &config->founder, node_raft(d->node),
+                 &config->node);
+    peers_believe_callers(d->peers,
+                          founder_believes_callers(&d->founder, d->node));
     build_snapshots(d);
     build_history(d);
     build_service(d);
@@ -526,13 +546,22 @@ static bool is_out_of_space(struct daemon *d)
 
 enum standing_verdict daemon_tick(struct daemon *d)
 {
+    enum standing_verdict verdict;
+
     node_set_out_of_space(d->node, is_out_of_space(d));
     node_tick(d->node);
     quorum_tick(d->quorum);
     introduction_tick(d->introduction);
     service_tick(d->service);
-    return standing_look(&d->standing, node_raft(d->node), clock_ms(),
-                         d->config.node.election_ms);
+    founder_tick(&d->founder);
+    peers_believe_callers(d->peers,
+                          founder_believes_callers(&d->founder, d->node));
+    verdict = standing_look(&d->standing, node_raft(d->node), clock_ms(),
+                            d->config.node.election_ms);
+    if (verdict == STANDING_OTHER_STORE && peers_is_sole_member(d->peers)) {
+        note_rejection(d);
+    }
+    return verdict;
 }
 
 /* On the state thread. */

@@ -21,6 +21,7 @@
 #include "server/node/node.h"
 #include "server/peers/peers.h"
 #include "server/peers/quorum.h"
+#include "server/recovery/founder.h"
 #include "server/recovery/introduce.h"
 #include "server/recovery/standing.h"
 #include "server/snapshot/snapshot.h"
@@ -34,6 +35,7 @@ struct daemon_config {
     /* From the flags: see daemon_config_defaults(). */
     struct node_config node;
     struct snapshots_config snapshots;
+    struct founder_config founder;
     struct audit *audit; /* borrowed; NULL: none */
     size_t catchups_max; /* as in struct hub_config */
 
@@ -69,6 +71,7 @@ struct daemon {
     struct service *service;
     struct fetch_running running;
     struct standing standing;
+    struct founder founder;
     bool scrubbing; /* a step is in progress */
     bool is_over_quota;
 };

@@ -16,6 +16,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "proto/base/net.h"
 #include "proto/base/url.h"
 #include "proto/rpc/rpc.h"
 #include "server/audit/audit.h"
@@ -71,6 +72,7 @@ struct pawld {
     struct budget memory;       /* for clients: --memory-limit */
     struct memory_reports memory_reports;
     struct event *interrupt, *terminate;
+    bool holds_clients; /* their connections are not accepted yet */
     bool stopping;
     uint64_t stop_requested_ms; /* when the first signal came; 0: not yet */
     bool transfers_leadership;  /* a leadership transfer was started then */
@@ -169,6 +171,22 @@ static void listen_on(struct rpc_server *server, struct tls *tls, bool always,
         free(address);
     }
     url_list_free(list, n);
+}
+
+static bool are_all_loopback(const char *urls)
+{
+    size_t n;
+    char **list = url_list(urls, &n);
+    bool all = true;
+
+    for (size_t i = 0; i < n; i++) {
+        char *address = url_address(list[i]);
+
+        all = all && net_is_loopback(address);
+        free(address);
+    }
+    url_list_free(list, n);
+    return all;
 }
 
 static void on_rejected(void *context, const char *client, const char *reason)
@@ -327,6 +345,9 @@ static bool start(struct pawld *p)
     case START_REMOVED:
         exit_removed();
         break;
+    case START_REJECTED:
+        founder_log_rejection(p->options.data_dir);
+        exit(EXIT_OTHER_STORE);
     case START_BEYOND_REPAIR:
         log_line(LOG_ERROR, "%s", start_error(p->start));
         exit(EXIT_BEYOND_REPAIR);
@@ -384,11 +405,15 @@ static void begin(struct pawld *p)
 
     open_audit_log(p);
     daemon_config_defaults(&config, p->start);
+    config.founder.is_exposed = !are_all_loopback(p->options.listen_peer_urls);
+    config.founder.authenticates = p->peertls.rejects_strangers;
     config.audit = p->audit;
     config.on_diverged = on_diverged;
     config.on_state_damaged = on_state_damaged;
     p->daemon = daemon_new(&config, p->start, p->clients);
     rpc_server_set_starting(p->clients, NULL);
+    p->holds_clients = founder_is_waiting(&p->daemon->founder);
+    rpc_server_set_accepting(p->clients, !p->holds_clients);
     gateway_set_service(p->gateway, p->daemon->service);
     gateway_set_service(p->metrics_gateway, p->daemon->service);
     log_line(LOG_INFO,
@@ -401,6 +426,20 @@ static void begin(struct pawld *p)
 
 /* ---- the loop ------------------------------------------------------------ */
 
+static void log_other_store(const struct pawld *p)
+{
+    if (peers_is_sole_member(p->daemon->peers)) {
+        founder_log_rejection(p->options.data_dir);
+        return;
+    }
+    log_line(LOG_ERROR,
+             "this member had another data directory before: its votes and "
+             "acknowledged entries are missing in %s. Put the previous "
+             "directory back; or move this one away and start again, then "
+             "the member joins as a learner with a new id",
+             p->options.data_dir);
+}
+
 /* End if the other members reject this one for good. */
 static void act_on_verdict(struct pawld *p, enum standing_verdict verdict)
 {
@@ -412,12 +451,7 @@ static void act_on_verdict(struct pawld *p, enum standing_verdict verdict)
         p->stopping = true;
         break;
     case STANDING_OTHER_STORE:
-        log_line(LOG_ERROR,
-                 "this member had another data directory before: its votes and "
-                 "acknowledged entries are missing in %s. Put the previous "
-                 "directory back; or move this one away and start again, then "
-                 "the member joins as a learner with a new id",
-                 p->options.data_dir);
+        log_other_store(p);
         p->exit_status = EXIT_OTHER_STORE;
         p->stopping = true;
         break;
@@ -456,6 +490,11 @@ static void on_tick(void *context)
     struct pawld *p = context;
 
     act_on_verdict(p, daemon_tick(p->daemon));
+    if (p->holds_clients && !p->stopping &&
+        !founder_is_waiting(&p->daemon->founder)) {
+        p->holds_clients = false;
+        rpc_server_set_accepting(p->clients, true);
+    }
     addressfile_update(p->addresses, p->daemon->statethread);
     report_connections(p);
     tlsoptions_warn(p->tls, &p->expiry_warned_ms[0]);

@@ -173,6 +173,8 @@ bool peertls_init(struct peertls *p, const struct options *o, char **error)
                          : !use_own_key(p, o, error)) {
         return false;
     }
+    p->rejects_strangers =
+        has_certificates || given(o->cluster_secret_file) != NULL;
     p->trust = trust_new(p->tls, p->key);
     return true;
 }

@@ -23,6 +23,7 @@ struct peertls {
     struct peer_key own_key;
     struct peer_key *key; /* own_key; NULL: certificates decide */
     struct trust *trust;
+    bool rejects_strangers; /* in the handshake: by the secret, or by a CA */
 };
 
 /* False: *error is a text for the operator, which the caller frees. */

@@ -18,6 +18,7 @@
 #include "server/base/files.h"
 #include "server/base/lockwait.h"
 #include "server/base/logger.h"
+#include "server/recovery/founder.h"
 #include "server/recovery/rescue.h"
 #include "server/snapshot/snapshot.h"
 
@@ -144,6 +145,9 @@ static enum start_status inspect_directory(struct start *s)
 
     if (files_exist(o->data_dir) && !lock_dir(s, false)) {
         return START_FAILED;
+    }
+    if (founder_is_rejected(o->data_dir)) {
+        return START_REJECTED;
     }
     if (datadir_look(&s->dir, o->data_dir, NULL) != DATADIR_OK) {
         return fail(s, "%s", s->dir.error);

@@ -99,6 +99,27 @@ static int bound_port(evutil_socket_t fd)
                                                    : address.v4.sin_port);
 }
 
+bool net_is_loopback(const char *address)
+{
+    struct addrinfo *ai;
+    struct sockaddr_in in;
+    struct sockaddr_in6 in6;
+    bool is_loopback = false;
+
+    if (net_resolve(address, NET_LISTEN, &ai) != 0) {
+        return false;
+    }
+    if (ai->ai_family == AF_INET) {
+        memcpy(&in, ai->ai_addr, sizeof(in));
+        is_loopback = ntohl(in.sin_addr.s_addr) >> 24 == IN_LOOPBACKNET;
+    } else if (ai->ai_family == AF_INET6) {
+        memcpy(&in6, ai->ai_addr, sizeof(in6));
+        is_loopback = IN6_IS_ADDR_LOOPBACK(&in6.sin6_addr);
+    }
+    net_free(ai);
+    return is_loopback;
+}
+
 int net_listen(const struct addrinfo *ai, int backlog, evutil_socket_t *fd,
                int *port)
 {

@@ -32,6 +32,10 @@ int net_resolve(const char *address, enum net_use use,
                 struct addrinfo **result);
 void net_free(struct addrinfo *ai); /* NULL is fine */
 
+/* Is a server that listens on this address reached from this machine only?
+ * Resolving a name may block. */
+bool net_is_loopback(const char *address);
+
 /* Returns 0 or an errno. *port (if not NULL) gets the bound port. */
 int net_listen(const struct addrinfo *ai, int backlog, evutil_socket_t *fd,
                int *port);

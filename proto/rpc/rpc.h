@@ -181,6 +181,8 @@ void rpc_server_on_rejected(struct rpc_server *s,
 void rpc_server_drain(struct rpc_server *s, void (*on_drained)(void *),
                       void *context);
 void rpc_server_free(struct rpc_server *s); /* NULL is fine */
+/* False: new connections wait in the queue of the system. */
+void rpc_server_set_accepting(struct rpc_server *s, bool accepts);
 
 /*
  * Adds a text, such as "no quorum", to each call that ends with UNAVAILABLE. It

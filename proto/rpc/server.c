@@ -366,12 +366,8 @@ static void on_accept_pause(struct timer *t)
     struct rpc_server *s =
         (struct rpc_server *)((char *)t -
                               offsetof(struct rpc_server, accept_pause));
-    struct listener *l;
 
-    LIST_FOREACH(l, &s->listeners, link)
-    {
-        evconnlistener_enable(l->ev);
-    }
+    rpc_server_set_accepting(s, true);
 }
 
 /* ---- the server ---------------------------------------------------------- */
@@ -443,6 +439,20 @@ int rpc_server_listen(struct rpc_server *s, const char *address, int *port)
     }
     net_free(ai);
     return error;
+}
+
+void rpc_server_set_accepting(struct rpc_server *s, bool accepts)
+{
+    struct listener *l;
+
+    LIST_FOREACH(l, &s->listeners, link)
+    {
+        if (accepts) {
+            evconnlistener_enable(l->ev);
+        } else {
+            evconnlistener_disable(l->ev);
+        }
+    }
 }
 
 void rpc_server_use_tls(struct rpc_server *s, struct tls *tls)

@@ -89,7 +89,7 @@ struct peers {
     size_t n_links;
     struct member *expected; /* only id, store_id and peer_key are set */
     size_t n_expected;
-    uint64_t created_ms;
+    bool believes_callers;
     uint64_t introduced_ms; /* when the list of members was last compared ... */
     uint64_t introduced;    /* ... with the one that others have: its sum */
     uint64_t refused_ms[STATUS_COUNT]; /* of the last log line about a rejection
@@ -110,9 +110,6 @@ struct inbound {
 
 /* NULL: there is none. */
 struct link *peers_find_link(const struct peers *p, raft_id id);
-/* Has this process created a cluster with this member alone, less than a minute
- * ago? The member may have had data before, and other members know it. */
-bool peers_has_just_founded_alone(const struct peers *p);
 
 /* ---- link.c -------------------------------------------------------------- */
 

@@ -148,10 +148,8 @@ static void return_unsent(struct peer_stream *s)
 static enum status believed_refusal(const struct peer_stream *s,
                                     enum status why)
 {
-    return why == ST_OK || why == ST_REMOVED || is_expected_server(s) ||
-                   peers_has_just_founded_alone(s->link->peers)
-               ? why
-               : ST_OK;
+    return why == ST_OK || why == ST_REMOVED || is_expected_server(s) ? why
+                                                                      : ST_OK;
 }
 
 /* Such a server may replace the member, even if it never sends a Hello. */

@@ -16,17 +16,23 @@ struct peers *peers_new(struct rpc_loop *loop, const struct peers_config *c)
 
     p->loop = loop;
     p->config = *c;
-    p->created_ms = clock_ms();
     arena_init(&p->arena);
     return p;
 }
 
-/* Others reconnect at least once per second. */
-#define FOUNDED_MS 60000
-
-bool peers_has_just_founded_alone(const struct peers *p)
+void peers_believe_callers(struct peers *p, bool believes)
 {
-    return p->config.founded_alone && clock_ms() - p->created_ms < FOUNDED_MS;
+    p->believes_callers = believes;
+}
+
+bool peers_is_sole_member(const struct peers *p)
+{
+    const struct raft_configuration *c =
+        raft_configuration_now(node_raft(p->node));
+    const struct members *applied = peers_known_members(p);
+
+    return c->n_servers == 1 && c->servers[0].id == p->config.self &&
+           applied->n <= 1 && applied->n_removed == 0;
 }
 
 void peers_set_node(struct peers *p, struct node *node)

@@ -70,7 +70,6 @@ struct peers_config {
     struct trust *trust;    /* borrowed; see trust.h */
     char *const *peer_urls; /* of this member; borrowed */
     size_t n_peer_urls;
-    bool founded_alone; /* this process has created a cluster of one member */
     uint64_t removed_contact_ms; /* how long the connection to a removed member
                                     is kept */
     uint64_t reconnect_ms; /* between two attempts to connect while there is
@@ -89,6 +88,12 @@ void peers_stop(struct peers *p);
 /* Set the node that receives the messages; borrowed. Once, before the loop
  * runs. */
 void peers_set_node(struct peers *p, struct node *node);
+/* Is this the only member that its cluster ever had? */
+bool peers_is_sole_member(const struct peers *p);
+/* Then a Hello of the same cluster means that this member has lost its data, or
+ * it is forged. If callers are believed, on_refused gets PEERS_OTHER_STORE. If
+ * not, as at first, it is only logged. */
+void peers_believe_callers(struct peers *p, bool believes);
 /* Add the Peer service to the server of the peer port. */
 void peers_serve(struct peers *p, struct rpc_server *server);
 /*

@@ -81,22 +81,19 @@ void peers_log_refusal(struct peers *p, const struct rpc_call *c,
              h != NULL ? h->cluster : 0, text);
 }
 
-/*
- * Its key may be known as soon as its address was connected to. And if this
- * member had data before, and has just created its cluster again, the others
- * are unknown to it. They connect to it, and their response tells.
- */
-static void look_for_key(struct peers *p, const Pawl__Peer__V1__Hello *h)
+/* Has this member lost its data, and created its cluster again? Then the
+ * members of the former one still connect to it (F6). */
+static bool is_of_former_cluster(struct peers *p, const struct rpc_call *c,
+                                 const Pawl__Peer__V1__Hello *h)
 {
-    struct link *k = peers_find_link(p, h->from);
-
-    peers_connect_soon(p);
-    if (k == NULL && peers_has_just_founded_alone(p)) {
-        k = add_unlisted_link(p, h);
-        if (k != NULL) {
-            link_send_batch(p, k, NULL, 0);
-        }
+    if (h == NULL || h->cluster != p->config.cluster_id ||
+        h->from == p->config.self || !peers_is_sole_member(p)) {
+        return false;
     }
+    peers_log_refusal(p, c, h, ST_LOST_DATA,
+                      "this cluster never had another member; if it had, this "
+                      "member has lost its data and must not run");
+    return p->believes_callers;
 }
 
 /* The link of the sender. NULL: the Hello was rejected, and the call is
@@ -108,8 +105,12 @@ static struct link *check_hello(struct peers *p, struct rpc_call *c,
     struct link *k = fault == ST_OK ? peers_find_link(p, h->from) : NULL;
     uint8_t key[PEER_KEY_BYTES];
 
+    if (is_of_former_cluster(p, c, h)) {
+        peers_check_refusal(p, ST_LOST_DATA);
+        fault = ST_NOT_A_MEMBER;
+    }
     if (fault == ST_UNKNOWN_KEY) {
-        look_for_key(p, h);
+        peers_connect_soon(p); /* the server at its address has its key */
     }
     if (fault == ST_OK && k == NULL) {
         k = add_unlisted_link(p, h);

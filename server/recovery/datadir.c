@@ -418,7 +418,6 @@ static enum datadir_status found_if_new(struct datadir *d)
     if (rescue_found(d->store, c->founders, c->n_founders) != STORE_OK) {
         return fail(d, "cannot create the cluster: %s", store_error(d->store));
     }
-    d->has_founded = true;
     log_line(LOG_INFO, "created cluster %" PRIx64 " with %zu member(s)",
              d->cluster_id, c->n_founders);
     return DATADIR_OK;

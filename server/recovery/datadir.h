@@ -58,7 +58,6 @@ struct datadir {
     char *path, *raft_path, *state_path;
     char *vfs;               /* NULL: the default */
     bool has_log, has_state; /* as datadir_look() found them */
-    bool has_founded;        /* a cluster, in this start */
     struct datadir_config config;
     char error[DATADIR_ERROR_BYTES];
 

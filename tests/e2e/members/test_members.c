@@ -595,6 +595,10 @@ START_TEST(F06_wiped_sole_founding_member_stops)
     member_found(c, 0, 1);
     ck_assert_int_eq(cluster_wait_exit(c, 0), OTHER_STORE_STATUS);
     put(c, 1, "k", "v");
+    cluster_kill(c, 1); /* each later start ends without their help */
+    cluster_kill(c, 2);
+    member_found(c, 0, 1);
+    ck_assert_int_eq(cluster_wait_exit(c, 0), OTHER_STORE_STATUS);
     cluster_free(c);
 }
 END_TEST

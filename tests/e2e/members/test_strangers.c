@@ -342,6 +342,66 @@ START_TEST(rejected_request_for_entries_is_logged)
 }
 END_TEST
 
+/* ---- a sole founding member ---------------------------------------------- */
+
+#define OTHER_STORE_STATUS 4
+
+/* As a member of its former cluster would. */
+static enum status call_as_member(struct cluster *c, uint64_t cluster,
+                                  uint64_t to)
+{
+    Pawl__Peer__V1__Hello hello = PAWL__PEER__V1__HELLO__INIT;
+    Pawl__Peer__V1__RaftBatch batch = PAWL__PEER__V1__RAFT_BATCH__INIT;
+
+    hello.cluster = cluster;
+    hello.from = 0xbad;
+    hello.to = to;
+    hello.version = 1;
+    batch.hello = &hello;
+    return send_request(cluster_peer_address(c, 0), own_key, PEER "Raft",
+                        &batch.base)
+        .status;
+}
+
+/* Its peer port is not on loopback. */
+START_TEST(F06_sole_founder_believes_a_caller_only_before_it_serves_clients)
+{
+    /* With these it waits for longer than the test runs. */
+    static const char *const slow[] = {"--election-timeout", "50000", NULL};
+    struct network *net = network_new(1);
+    struct cluster *c =
+        cluster_new(&(struct cluster_config){.n = 1, .network = net});
+    struct member_status s;
+    struct ids ids;
+
+    cluster_start(c, 0);
+    cluster_settle(c);
+    put(c, 0);
+    ids = find_ids(c, 0, 0);
+    ck_assert_int_eq(call_as_member(c, ids.cluster, ids.to), ST_UNKNOWN_KEY);
+    wait_until(cluster_log_has(c, 0, "never had another"), short_pause());
+    cluster_stop(c, 0);             /* with status 0 */
+    cluster_start_with(c, 0, slow); /* it has data, so it does not wait */
+    cluster_settle(c);
+    ck_assert_int_eq(call_as_member(c, ids.cluster, ids.to), ST_UNKNOWN_KEY);
+    cluster_stop(c, 0);
+
+    member_wipe(c, 0);
+    cluster_start_with(c, 0, slow);
+    wait_until(cluster_log_has(c, 0, "wait for 150000 ms"), short_pause());
+    ck_assert(!cluster_status(c, 0, &s));
+    cluster_kill(c, 0); /* the next start waits again */
+    cluster_start_with(c, 0, slow);
+    wait_until(call_as_member(c, ids.cluster, ids.to) == ST_NOT_A_MEMBER,
+               short_pause());
+    ck_assert_int_eq(cluster_wait_exit(c, 0), OTHER_STORE_STATUS);
+    cluster_free(c);
+    network_free(net);
+}
+END_TEST
+
+/* ---- limits -------------------------------------------------------------- */
+
 START_TEST(large_message_of_a_stranger_is_refused_and_logged)
 {
     static char url[1 << 20];
@@ -371,6 +431,8 @@ int main(void)
     tcase_add_test(tc,
                    key_at_the_address_of_a_member_counts_for_no_other_member);
     tcase_add_test(tc, rejected_request_for_entries_is_logged);
+    tcase_add_test(
+        tc, F06_sole_founder_believes_a_caller_only_before_it_serves_clients);
     tcase_add_test(tc, large_message_of_a_stranger_is_refused_and_logged);
     suite_add_tcase(s, tc);
     return program_run(s);

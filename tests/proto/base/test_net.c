@@ -27,6 +27,17 @@ START_TEST(address_of_a_client_is_printed_as_its_user_knows_it)
 }
 END_TEST
 
+START_TEST(only_loopback_addresses_are_loopback)
+{
+    ck_assert(net_is_loopback("127.1.2.3:1"));
+    ck_assert(net_is_loopback("[::1]:1"));
+    ck_assert(!net_is_loopback("10.0.0.127:1"));
+    ck_assert(!net_is_loopback("0.0.0.0:1"));
+    ck_assert(!net_is_loopback("[::]:1"));
+    ck_assert(!net_is_loopback(":1"));
+}
+END_TEST
+
 int main(void)
 {
     Suite *s = suite_create("net");
@@ -34,6 +45,7 @@ int main(void)
 
     tcase_add_loop_test(tc, address_of_a_client_is_printed_as_its_user_knows_it,
                         0, ARRAY_LENGTH(rows));
+    tcase_add_test(tc, only_loopback_addresses_are_loopback);
     suite_add_tcase(s, tc);
     return suite_main(s);
 }
