@@ -43,6 +43,27 @@ void connections_limit_members(struct rpc_limits *limits)
     (void)bound(limits, 1);
 }
 
+/* True: a line is due. Then *since has what was counted since the last one. */
+static bool take_report(struct connections_report *r,
+                        const struct rpc_server *s, uint64_t now_ms,
+                        struct rpc_figures *since)
+{
+    struct rpc_figures f;
+
+    rpc_server_get_figures(s, &f);
+    if ((f.refused == r->figures.refused && f.evicted == r->figures.evicted) ||
+        (r->reported_ms != 0 && now_ms - r->reported_ms < REPORT_MS)) {
+        return false;
+    }
+    *since = f;
+    since->refused -= r->figures.refused;
+    since->evicted -= r->figures.evicted;
+    since->out_of_memory -= r->figures.out_of_memory;
+    r->figures = f;
+    r->reported_ms = now_ms;
+    return true;
+}
+
 bool connections_report(struct connections_report *r,
                         const struct rpc_server *clients, uint64_t now_ms,
                         char *text, size_t size)
@@ -51,10 +72,17 @@ bool connections_report(struct connections_report *r,
     char address[CLIENT_NAME_BYTES] = "no client";
     size_t held;
 
-    rpc_server_get_figures(clients, &f);
-    if ((f.refused == r->figures.refused && f.evicted == r->figures.evicted) ||
-        (r->reported_ms != 0 && now_ms - r->reported_ms < REPORT_MS)) {
+    if (!take_report(r, clients, now_ms, &f)) {
         return false;
+    }
+    if (f.out_of_memory > 0) {
+        held = rpc_server_largest_memory(clients, address);
+        snprintf(text, size,
+                 "clients have used up --memory-limit: %" PRIu64
+                 " connections refused, %" PRIu64
+                 " closed to accept others; %s uses most now, %zu bytes",
+                 f.refused, f.evicted, address, held);
+        return true;
     }
     held = rpc_server_largest_client(clients, address);
     snprintf(
@@ -62,10 +90,7 @@ bool connections_report(struct connections_report *r,
         "too many client connections: %" PRIu64 " refused, %" PRIu64
         " closed to accept others; of %" PRIu64
         " that are open, %s has %zu: check that client for a connection leak",
-        f.refused - r->figures.refused, f.evicted - r->figures.evicted,
-        f.connections_now, address, held);
-    r->figures = f;
-    r->reported_ms = now_ms;
+        f.refused, f.evicted, f.connections_now, address, held);
     return true;
 }
 

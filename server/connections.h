@@ -25,7 +25,8 @@ struct connections_report {
 /*
  * True if connections were refused, or closed to accept others, since the last
  * report, and that report is at least a minute old. text gets the line for the
- * log: how many, and which client has most.
+ * log: how many, and which client has most connections, or most memory if that
+ * was the reason.
  */
 bool connections_report(struct connections_report *r,
                         const struct rpc_server *clients, uint64_t now_ms,

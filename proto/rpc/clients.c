@@ -284,6 +284,27 @@ struct client_link *clients_choose_to_evict(const struct clients *cs,
     return c != NULL ? TAILQ_LAST(&c->busy, link_list) : NULL;
 }
 
+/* Of its user; without one, of its address. */
+static size_t owner_bytes(const struct client_link *l)
+{
+    return l->user != NULL ? l->user->user->memory.used
+                           : l->client->memory.used;
+}
+
+bool clients_uses_more(const struct client_link *a, const struct client_link *b)
+{
+    return owner_bytes(a) != owner_bytes(b) ? owner_bytes(a) > owner_bytes(b)
+                                            : a->memory.used > b->memory.used;
+}
+
+bool clients_is_from(const struct client_link *l,
+                     const struct sockaddr *address)
+{
+    struct in6_addr key = key_of(address);
+
+    return memcmp(&l->client->address, &key, sizeof(key)) == 0;
+}
+
 /* ---- names --------------------------------------------------------------- */
 
 static void format_address(const struct client *c, char *text)
@@ -348,8 +369,8 @@ size_t clients_memory(const struct client_link *l, char *name)
 {
     if (l->user != NULL) {
         format_user(l->user, name);
-        return l->user->user->memory.used;
+    } else {
+        format_address(l->client, name);
     }
-    format_address(l->client, name);
-    return l->client->memory.used;
+    return owner_bytes(l);
 }

@@ -75,6 +75,12 @@ struct client_link *clients_choose_to_evict(const struct clients *cs,
  * returns the one that has been idle for longest. NULL: no connection is idle.
  */
 struct client_link *clients_longest_idle(const struct clients *cs);
+/* Does the user or address of a use more memory than that of b? If both use the
+ * same, the connections decide. */
+bool clients_uses_more(const struct client_link *a,
+                       const struct client_link *b);
+bool clients_is_from(const struct client_link *l,
+                     const struct sockaddr *address);
 
 /* See rpc_server_largest_client(). */
 size_t clients_largest(const struct clients *cs, char *name);

@@ -70,6 +70,7 @@ struct rpc_call {
     struct method_entry *entry;           /* NULL: not yet, or unknown */
     size_t counted;    /* bytes, in the connection's memory */
     size_t held_bytes; /* rpc_call_hold() */
+    unsigned n_sweeps; /* that found the current message incomplete */
     bool started;      /* a handler was called */
     bool is_post;
     struct slice path;           /* if it is not a known method */

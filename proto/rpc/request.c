@@ -547,6 +547,7 @@ void server_call_deliver(struct rpc_call *c, const uint8_t *data, size_t size)
         }
         return;
     }
+    c->n_sweeps = 0;
     message = call_decode(c, scratch, data, size);
     if (message == NULL) {
         fail_unmarshal(c);

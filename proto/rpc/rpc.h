@@ -85,7 +85,8 @@ struct rpc_limits {
                                    a ping */
     uint64_t client_timeout_ms; /* server: close a connection whose client host
                                    does not respond; end a call whose response
-                                   the client does not read */
+                                   the client does not read, or whose message
+                                   stays incomplete */
     uint64_t handshake_ms;      /* from accept to the HTTP/2 preface */
 };
 
@@ -195,8 +196,9 @@ void rpc_server_set_detail(struct rpc_server *s,
 
 struct rpc_figures {
     uint64_t connections, connections_now, calls, calls_now;
-    uint64_t refused;    /* new connections that were closed for lack of room */
-    uint64_t evicted;    /* connections that were closed for a new one */
+    uint64_t refused; /* new connections that were closed for lack of room */
+    uint64_t evicted; /* connections that were closed for a new one */
+    uint64_t out_of_memory; /* of both: because the memory was used up */
     uint64_t over_share; /* requests that were refused because the client used
                             its share */
     char last_over_share[CLIENT_NAME_BYTES]; /* its address or user */

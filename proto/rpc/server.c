@@ -20,6 +20,7 @@
  * them would otherwise close each other's connections for ever.
  */
 #define OWN_IDLE_MS 60000
+#define SWEEPS_PER_TIMEOUT 2
 
 struct listener {
     LIST_ENTRY(listener) link;
@@ -205,16 +206,53 @@ static void evict(struct rpc_server *s, struct client_link *evicted)
     h2_evict(connection->h2);
 }
 
+/* Of the address or user with most memory, the connection with most. NULL:
+ * there is none, or it has the address of the new connection. */
+static struct client_link *largest_by_memory(const struct rpc_server *s,
+                                             const struct sockaddr *newcomer)
+{
+    struct server_connection *connection;
+    struct client_link *best = NULL;
+
+    TAILQ_FOREACH(connection, &s->connections, link)
+    {
+        if (best == NULL || clients_uses_more(&connection->client, best)) {
+            best = &connection->client;
+        }
+    }
+    return best != NULL && !clients_is_from(best, newcomer) ? best : NULL;
+}
+
+/* NULL: none. */
+static struct client_link *choose_to_evict(const struct rpc_server *s,
+                                           const struct sockaddr *newcomer,
+                                           bool lacks_memory)
+{
+    struct client_link *l =
+        lacks_memory ? largest_by_memory(s, newcomer) : NULL;
+    bool own = false;
+
+    if (l == NULL) {
+        l = clients_choose_to_evict(&s->clients, newcomer, &own);
+    }
+    return own && h2_idle_ms(((struct server_connection *)l)->h2) < OWN_IDLE_MS
+               ? NULL
+               : l;
+}
+
 /* False: close the new connection. */
 static bool make_room(struct rpc_server *s, const struct sockaddr *newcomer)
 {
-    bool own;
-    struct client_link *evicted =
-        clients_choose_to_evict(&s->clients, newcomer, &own);
+    bool lacks_memory = budget_room(s->clients.memory) < BUDGET_OWN_BYTES;
+    struct client_link *evicted;
 
-    if (evicted == NULL ||
-        (own &&
-         h2_idle_ms(((struct server_connection *)evicted)->h2) < OWN_IDLE_MS)) {
+    if (!lacks_memory &&
+        s->figures.connections_now < s->limits.connections_max) {
+        return true;
+    }
+    s->figures.out_of_memory += lacks_memory;
+    evicted = choose_to_evict(s, newcomer, lacks_memory);
+    if (evicted == NULL) {
         s->figures.refused++;
         return false;
     }
@@ -244,7 +282,22 @@ static void limit_handshakes(struct rpc_server *s)
 static void set_sweep(struct rpc_server *s)
 {
     timers_set(&s->loop->h2.timers, &s->sweep,
-               clock_ms() + s->limits.client_timeout_ms / 2);
+               clock_ms() + s->limits.client_timeout_ms / SWEEPS_PER_TIMEOUT);
+}
+
+/* Else its memory would stay in use for as long as the client likes. HTTP/1 has
+ * its own timer. */
+static void end_if_incomplete(void *context, struct h2_stream *stream)
+{
+    struct rpc_call *c = call_of(stream);
+
+    (void)context;
+    if (c->http == NULL && c->receives != NULL && !stream->remote_ended &&
+        !stream->reset &&
+        (c->in.size > 0 || !c->entry->method->client_streams) &&
+        ++c->n_sweeps > SWEEPS_PER_TIMEOUT) {
+        server_call_deadline(c);
+    }
 }
 
 /* Runs twice in client_timeout_ms, while there are connections. */
@@ -258,6 +311,7 @@ static void on_sweep(struct timer *t)
     TAILQ_FOREACH(connection, &s->connections, link)
     {
         h2_reset_stalled(connection->h2);
+        h2_each_stream(connection->h2, end_if_incomplete, NULL);
     }
     if (memory->peak - memory->used >= TRIM_BYTES) {
         memory->peak = memory->used;
@@ -288,9 +342,7 @@ void server_accept(struct rpc_server *s, evutil_socket_t fd,
     };
 
     limit_handshakes(s);
-    if ((s->figures.connections_now >= s->limits.connections_max ||
-         budget_room(s->clients.memory) < BUDGET_OWN_BYTES) &&
-        !make_room(s, address)) {
+    if (!make_room(s, address)) {
         evutil_closesocket(fd);
         return;
     }

@@ -64,6 +64,34 @@ START_TEST(who_holds_the_connections_is_reported_once_a_minute)
 }
 END_TEST
 
+START_TEST(lack_of_memory_is_reported_as_such)
+{
+    struct event_base *base = event_base_new();
+    struct rpc_loop *loop = rpc_loop_new(base);
+    struct connections_report r = {0};
+    struct budget memory = {.max = BUDGET_OWN_BYTES};
+    struct rpc_limits limits;
+    struct rpc_server *s;
+    char text[256];
+    int ends[2];
+
+    rpc_limits_defaults(&limits);
+    limits.memory = &memory;
+    s = rpc_server_new(loop, &limits);
+    ends[0] = come(base, s);
+    ends[1] = come(base, s);
+    ck_assert(connections_report(&r, s, 1000, text, sizeof(text)));
+    ck_assert_ptr_nonnull(strstr(text, "--memory-limit"));
+    ck_assert_ptr_nonnull(strstr(text, "10.0.0.7 uses"));
+    close(ends[0]);
+    close(ends[1]);
+    rpc_server_free(s);
+    rpc_loop_free(loop);
+    event_base_free(base);
+    libevent_global_shutdown();
+}
+END_TEST
+
 START_TEST(limit_of_streams_is_reported_once_a_minute)
 {
     struct connections_report r = {0};
@@ -132,6 +160,7 @@ int main(void)
     TCase *tc = tcase_create("connections");
 
     tcase_add_test(tc, who_holds_the_connections_is_reported_once_a_minute);
+    tcase_add_test(tc, lack_of_memory_is_reported_as_such);
     tcase_add_test(tc, limit_of_streams_is_reported_once_a_minute);
     tcase_add_test(tc, J5_each_address_over_its_share_gets_one_line_a_minute);
     tcase_add_test(tc, each_reason_of_a_rejection_is_reported_once_a_minute);

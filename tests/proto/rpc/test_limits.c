@@ -317,6 +317,37 @@ START_TEST(unread_response_times_out)
 }
 END_TEST
 
+static const struct {
+    const char *path;
+    size_t missing; /* bytes of the message */
+} incomplete[] = {
+    {"/test.T/Echo", 1},
+    {"/test.T/Echo", 0}, /* only the end of the request */
+    {"/test.T/Chat", 1},
+};
+
+START_TEST(incomplete_request_times_out)
+{
+    struct rpc_limits limits = w.limits;
+    struct raw_stream *s, *idle;
+    struct rpc_figures f;
+
+    teardown();
+    limits.client_timeout_ms = 200;
+    start(limits);
+    raw_message(&body, "k", 1, 0);
+    idle = raw_stream(
+        &raw, raw_post(&raw, "/test.T/Chat", body.data, body.size, false));
+    s = raw_stream(&raw, raw_post(&raw, incomplete[_i].path, body.data,
+                                  body.size - incomplete[_i].missing, false));
+    raw_until(&raw, s->closed);
+    ck_assert_int_eq(s->grpc_status, GRPC_DEADLINE_EXCEEDED);
+    ck_assert(!idle->ended); /* between two messages */
+    rpc_server_get_figures(w.server, &f);
+    ck_assert_uint_eq(f.calls_now, 1);
+}
+END_TEST
+
 /* ---- connections --------------------------------------------------------- */
 
 static bool is_served(struct raw *r)
@@ -365,6 +396,44 @@ START_TEST(J5_new_connection_replaces_an_idle_one)
         raw_close(&hoard[i]);
     }
     raw_close(&own);
+    raw_close(&other);
+}
+END_TEST
+
+/* Each address has one connection, and that is not idle. */
+START_TEST(J5_new_connection_replaces_that_with_most_memory)
+{
+    enum { N = 3 };
+    static char key[200000];
+    struct rpc_limits limits = w.limits;
+    struct raw hoard[N], other;
+    struct rpc_figures f;
+
+    teardown();
+    memory.max = 16000000;
+    limits.memory = &memory;
+    start(limits);
+    raw_message(&body, key, sizeof(key), 0);
+    for (int i = 0; i < N; i++) {
+        size_t size = i == 1 ? 150000 : 1000, before = memory.used;
+
+        raw_open_from(&hoard[i], &w, 2 + i);
+        (void)raw_post(&hoard[i], "/test.T/Echo", body.data, size, false);
+        raw_until(&hoard[i], (rpc_server_get_figures(w.server, &f),
+                              f.calls_now == (size_t)i + 1 &&
+                                  memory.used >= before + size));
+    }
+    memory.max = memory.used; /* as if there were many more of them */
+    body.size = 0;
+    raw_message(&body, "k", 1, 0);
+    raw_open_from(&other, &w, 9);
+    ck_assert(is_served(&other));
+    rpc_server_get_figures(w.server, &f);
+    ck_assert_uint_eq(f.calls_now, N - 1);
+    raw_until(&hoard[1], hoard[1].eof);
+    for (int i = 0; i < N; i++) {
+        raw_close(&hoard[i]);
+    }
     raw_close(&other);
 }
 END_TEST
@@ -651,6 +720,9 @@ int main(void)
     tcase_add_test(tc, memory_is_returned_after_many_clients);
     tcase_add_test(tc, clients_that_send_much_divide_the_input_of_a_round);
     tcase_add_test(tc, unread_response_times_out);
+    tcase_add_loop_test(tc, incomplete_request_times_out, 0,
+                        ARRAY_LENGTH(incomplete));
+    tcase_add_test(tc, J5_new_connection_replaces_that_with_most_memory);
     tcase_add_test(tc, J5_new_connection_replaces_an_idle_one);
     tcase_add_test(tc, unfinished_handshakes_leave_room_for_clients);
     tcase_add_test(tc, lost_idle_client_times_out);
