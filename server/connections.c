@@ -94,6 +94,26 @@ bool connections_report(struct connections_report *r,
     return true;
 }
 
+bool connections_report_members(struct connections_report *r,
+                                const struct rpc_server *members,
+                                uint64_t now_ms, char *text, size_t size)
+{
+    struct rpc_figures f;
+    char address[CLIENT_NAME_BYTES] = "no address";
+    size_t held;
+
+    if (!take_report(r, members, now_ms, &f)) {
+        return false;
+    }
+    held = rpc_server_largest_client(members, address);
+    snprintf(text, size,
+             "too many connections on the peer port: %" PRIu64
+             " refused, %" PRIu64 " without authentication closed; of %" PRIu64
+             " that are open, %s has %zu: let only members reach this port",
+             f.refused, f.evicted, f.connections_now, address, held);
+    return true;
+}
+
 bool connections_report_streams(struct connections_report *r,
                                 const struct rpc_figures *f, size_t streams_max,
                                 uint64_t now_ms, char *text, size_t size)

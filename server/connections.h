@@ -31,6 +31,10 @@ struct connections_report {
 bool connections_report(struct connections_report *r,
                         const struct rpc_server *clients, uint64_t now_ms,
                         char *text, size_t size);
+/* The same for the peer port. */
+bool connections_report_members(struct connections_report *r,
+                                const struct rpc_server *members,
+                                uint64_t now_ms, char *text, size_t size);
 
 /*
  * The same if connections have reached streams_max. Their clients get no error:

@@ -67,7 +67,7 @@ struct pawld {
     struct tls *tls;                    /* of https:// URLs; or NULL */
     uint64_t expiry_warned_ms[2];       /* tlsoptions_warn() */
     struct connections_report reported; /* of client connections */
-    struct connections_report reported_streams;
+    struct connections_report reported_streams, reported_members;
     struct rejections rejected; /* the same */
     struct budget memory;       /* for clients: --memory-limit */
     struct memory_reports memory_reports;
@@ -481,6 +481,10 @@ static void report_connections(struct pawld *p)
     }
     if (connections_report(&p->reported, p->clients, clock_ms(), text,
                            sizeof(text))) {
+        log_line(LOG_WARN, "%s", text);
+    }
+    if (connections_report_members(&p->reported_members, p->members, clock_ms(),
+                                   text, sizeof(text))) {
         log_line(LOG_WARN, "%s", text);
     }
 }

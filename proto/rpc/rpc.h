@@ -252,8 +252,10 @@ void rpc_call_set_user(struct rpc_call *c, const char *name);
 /*
  * With limits_strangers, a connection may send only small messages, and all
  * such connections share a little memory of their own, beside BUDGET_OWN_BYTES
- * for each. This ends when the caller is admitted: for this call, and for later
- * ones on its connection. Not together with rpc_call_set_user().
+ * for each. It is closed after client_timeout_ms. If the server is full, the
+ * oldest such connection is closed for a new one, and never another one. This
+ * ends when the caller is admitted: for this call, and for later ones on its
+ * connection. Not together with rpc_call_set_user().
  */
 #define RPC_STRANGER_MESSAGE_BYTES ((size_t)256 << 10)
 #define RPC_STRANGERS_BYTES ((size_t)8 << 20)

@@ -223,6 +223,16 @@ static struct client_link *largest_by_memory(const struct rpc_server *s,
     return best != NULL && !clients_is_from(best, newcomer) ? best : NULL;
 }
 
+static struct client_link *oldest_stranger(const struct rpc_server *s)
+{
+    struct server_connection *connection = TAILQ_FIRST(&s->connections);
+
+    while (connection != NULL && !connection->is_stranger) {
+        connection = TAILQ_NEXT(connection, link);
+    }
+    return connection != NULL ? &connection->client : NULL;
+}
+
 /* NULL: none. */
 static struct client_link *choose_to_evict(const struct rpc_server *s,
                                            const struct sockaddr *newcomer,
@@ -251,7 +261,9 @@ static bool make_room(struct rpc_server *s, const struct sockaddr *newcomer)
         return true;
     }
     s->figures.out_of_memory += lacks_memory;
-    evicted = choose_to_evict(s, newcomer, lacks_memory);
+    evicted = s->limits.limits_strangers
+                  ? oldest_stranger(s)
+                  : choose_to_evict(s, newcomer, lacks_memory);
     if (evicted == NULL) {
         s->figures.refused++;
         return false;
@@ -306,12 +318,17 @@ static void on_sweep(struct timer *t)
     struct rpc_server *s =
         (struct rpc_server *)((char *)t - offsetof(struct rpc_server, sweep));
     struct budget *memory = s->clients.memory;
-    struct server_connection *connection;
+    struct server_connection *connection, *next;
 
-    TAILQ_FOREACH(connection, &s->connections, link)
-    {
+    for (connection = TAILQ_FIRST(&s->connections); connection != NULL;
+         connection = next) {
+        next = TAILQ_NEXT(connection, link);
         h2_reset_stalled(connection->h2);
         h2_each_stream(connection->h2, end_if_incomplete, NULL);
+        if (connection->is_stranger &&
+            ++connection->n_sweeps > SWEEPS_PER_TIMEOUT) {
+            h2_evict(connection->h2);
+        }
     }
     if (memory->peak - memory->used >= TRIM_BYTES) {
         memory->peak = memory->used;
@@ -399,7 +416,9 @@ static void on_accept_error(struct evconnlistener *ev, void *context)
     struct listener *l = context;
     struct rpc_server *s = l->server;
 
-    struct client_link *idle = clients_longest_idle(&s->clients);
+    struct client_link *idle = s->limits.limits_strangers
+                                   ? oldest_stranger(s)
+                                   : clients_longest_idle(&s->clients);
 
     if (!is_awaited(ev)) {
         return;

@@ -18,7 +18,8 @@ struct server_connection {
     TAILQ_ENTRY(server_connection) link;
     TAILQ_ENTRY(server_connection) newcomer_link;
     bool is_newcomer;
-    bool is_stranger; /* until rpc_call_admit() */
+    bool is_stranger;  /* until rpc_call_admit() */
+    unsigned n_sweeps; /* as a stranger */
     struct rpc_server *server;
     struct h2 *h2;
     uint64_t number;

@@ -54,6 +54,9 @@ START_TEST(who_holds_the_connections_is_reported_once_a_minute)
     ck_assert(!connections_report(&r, s, 60999, text, sizeof(text)));
     ck_assert(connections_report(&r, s, 61000, text, sizeof(text)));
     ck_assert(!connections_report(&r, s, 200000, text, sizeof(text)));
+    r = (struct connections_report){0};
+    ck_assert(connections_report_members(&r, s, 1000, text, sizeof(text)));
+    ck_assert_ptr_nonnull(strstr(text, "peer port: 2 refused, 0 without"));
     for (int i = 0; i < 4; i++) {
         close(ends[i]);
     }

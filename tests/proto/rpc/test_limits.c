@@ -704,6 +704,76 @@ START_TEST(stranger_gets_little_memory_until_it_is_admitted)
 }
 END_TEST
 
+/* A call that stays open. With a message it is admitted. */
+static void open_chat(struct raw *r, bool with_message)
+{
+    int n_opened = w.n_opened;
+    struct raw_stream *s =
+        raw_stream(r, raw_post(r, "/test.T/Chat", body.data,
+                               with_message ? body.size : 0, false));
+
+    raw_until(r, r->eof ||
+                     (with_message ? s->data.size > 0 : w.n_opened > n_opened));
+}
+
+START_TEST(new_connection_replaces_the_oldest_stranger_and_no_other)
+{
+    struct rpc_limits limits = w.limits;
+    struct raw member, old, young, late[3];
+
+    teardown();
+    limits.limits_strangers = true;
+    limits.connections_max = 4;
+    start(limits);
+    w.in_message = admit;
+    raw_message(&body, "k", 1, 0);
+    open_chat(&raw, true);
+    raw_open(&member, &w); /* so this address has most connections */
+    open_chat(&member, true);
+    raw_open_from(&old, &w, 2);
+    open_chat(&old, false);
+    raw_open_from(&young, &w, 3);
+    open_chat(&young, false);
+    for (int i = 0; i < 3; i++) {
+        raw_open_from(&late[i], &w, 4 + i);
+        open_chat(&late[i], true);
+        ck_assert_int_eq(late[i].eof, i == 2); /* no stranger is left */
+        raw_until(&old, old.eof);
+    }
+    ck_assert(is_served(&raw));
+    ck_assert(is_served(&member));
+    for (int i = 0; i < 3; i++) {
+        raw_close(&late[i]);
+    }
+    raw_close(&member);
+    raw_close(&old);
+    raw_close(&young);
+}
+END_TEST
+
+START_TEST(stranger_that_is_not_admitted_times_out)
+{
+    struct rpc_limits limits = w.limits;
+    struct raw stranger;
+
+    teardown();
+    limits.limits_strangers = true;
+    limits.client_timeout_ms = 200;
+    start(limits);
+    w.in_message = admit;
+    raw_message(&body, "k", 1, 0);
+    for (open_chat(&raw, true); raw.eof; open_chat(&raw, true)) {
+        raw_close(&raw); /* the machine was too slow */
+        raw_open(&raw, &w);
+    }
+    raw_open(&stranger, &w);
+    open_chat(&stranger, false);
+    raw_until(&stranger, stranger.eof);
+    ck_assert(is_served(&raw));
+    raw_close(&stranger);
+}
+END_TEST
+
 int main(void)
 {
     Suite *s = suite_create("rpc_limits");
@@ -732,6 +802,9 @@ int main(void)
     tcase_add_test(tc, J5_requests_count_as_large_as_they_are_decoded);
     tcase_add_test(tc, stream_frees_the_buffer_of_a_large_message);
     tcase_add_test(tc, stranger_gets_little_memory_until_it_is_admitted);
+    tcase_add_test(tc,
+                   new_connection_replaces_the_oldest_stranger_and_no_other);
+    tcase_add_test(tc, stranger_that_is_not_admitted_times_out);
     suite_add_tcase(s, tc);
     return suite_main(s);
 }
