@@ -75,7 +75,11 @@ static bool use_certificate(SSL_CTX *ctx, BIO *pem, int64_t *expires)
 static bool use_key(SSL_CTX *ctx, BIO *pem, int64_t *expires)
 {
     EVP_PKEY *key = PEM_read_bio_PrivateKey(pem, NULL, no_passphrase, NULL);
-    bool ok = key != NULL && SSL_CTX_use_PrivateKey(ctx, key) == 1;
+    const X509 *cert = SSL_CTX_get0_certificate(ctx);
+    /* OpenSSL itself compares only with a certificate of the key's type. */
+    bool ok = key != NULL &&
+              (cert == NULL || X509_check_private_key(cert, key) == 1) &&
+              SSL_CTX_use_PrivateKey(ctx, key) == 1;
 
     (void)expires;
     EVP_PKEY_free(key);
@@ -112,7 +116,8 @@ static bool use_revocations(SSL_CTX *ctx, BIO *in, int64_t *expires)
         n += X509_STORE_add_crl(store, list) == 1;
         X509_CRL_free(list);
     }
-    return n > 0;
+    return n > 0 &&
+           ERR_GET_REASON(ERR_peek_last_error()) == PEM_R_NO_START_LINE;
 }
 
 /* False: *error is set. */

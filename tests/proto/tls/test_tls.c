@@ -309,6 +309,20 @@ static void replace_list(const char *name, const struct cert *ca,
     buffer_release(&list);
 }
 
+/* Two lists in PEM format; the one with the certificate is incomplete. */
+static void replace_by_half(const char *name, const struct cert *ca,
+                            const char *certificate)
+{
+    struct buffer both = create_list(ca, NULL, false);
+    struct buffer second = create_list(ca, certificate, false);
+
+    buffer_append(&both, second.data, second.size / 2);
+    buffer_append(&both, "", 1);
+    replace_file(name, (const char *)both.data);
+    buffer_release(&both);
+    buffer_release(&second);
+}
+
 /* NULL: the server accepts the client; else its reason. The client learns of
  * it. */
 static char *try_client(struct tls *server, const struct cert *client)
@@ -357,6 +371,8 @@ START_TEST(revoked_certificates_are_rejected_as_soon_as_the_list_has_them)
     replace_file(list, "half-written");
     REJECTED(s, &a, "has been revoked");
     ACCEPTED(s, &b);
+    replace_by_half(list, &ca, a.certificate);
+    REJECTED(s, &a, "has been revoked");
     replace_list(list, &ca, b.certificate, is_der);
     ACCEPTED(s, &a);
     REJECTED(s, &b, "has been revoked");
@@ -492,6 +508,26 @@ START_TEST(unusable_files_are_an_error)
     free(half);
     cert_release(&a);
     cert_release(&b);
+}
+END_TEST
+
+START_TEST(key_of_another_type_than_the_certificate_is_an_error)
+{
+    struct cert a = new_identity("a");
+    EVP_PKEY *key = EVP_PKEY_Q_keygen(NULL, NULL, "ED25519");
+    BIO *out = BIO_new(BIO_s_mem());
+    char *text, *error = NULL;
+
+    PEM_write_bio_PrivateKey(out, key, NULL, NULL, 0, NULL, NULL);
+    BIO_write(out, "", 1);
+    BIO_get_mem_data(out, &text);
+    ck_assert_ptr_null(tls_new(
+        &(struct tls_config){.cert = a.certificate, .key = text}, &error));
+    ck_assert_ptr_nonnull(strstr(error, "key type"));
+    free(error);
+    BIO_free(out);
+    EVP_PKEY_free(key);
+    cert_release(&a);
 }
 END_TEST
 
@@ -706,6 +742,7 @@ int main(void)
                         (int)ARRAY_LENGTH(allowed));
     tcase_add_test(tc, new_connections_use_changed_files_once_they_are_whole);
     tcase_add_test(tc, unusable_files_are_an_error);
+    tcase_add_test(tc, key_of_another_type_than_the_certificate_is_an_error);
     tcase_add_test(tc, data_is_whole_with_new_keys_and_split_records);
     tcase_add_test(tc, renegotiation_ends_the_session);
     tcase_add_test(tc, answers_to_new_keys_do_not_pile_up);
