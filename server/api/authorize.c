@@ -220,6 +220,8 @@ static void record(const struct caller *g, const ProtobufCMessage *m,
         .client = rpc_call_peer(g->call),
         .method = rpc_call_path(g->call),
         .request = m,
+        .is_refused =
+            g->is_held || g->refusal != ST_OK || code == GRPC_INVALID_ARGUMENT,
         .code = code,
         .text = text,
     };

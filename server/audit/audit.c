@@ -287,9 +287,11 @@ static void add_time(struct buffer *b)
     add_number(b, ".%03" PRIu64 "Z\"", (uint64_t)now.tv_nsec / 1000000);
 }
 
+/* Reads and writes have a limit each, so that reads cannot hide writes. */
 struct list {
     struct buffer *text;
-    size_t start; /* in text */
+    size_t read_bytes, write_bytes; /* in text */
+    size_t write_bytes_max;
     size_t n, n_omitted;
 };
 
@@ -297,17 +299,19 @@ static enum status add_access(void *context, const struct access *a)
 {
     struct list *list = context;
     struct buffer *b = list->text;
+    bool is_read = a->kind == AUTH_READ;
+    size_t *bytes = is_read ? &list->read_bytes : &list->write_bytes;
+    size_t start = b->size;
 
     if (a->kind == 0) {
         return ST_OK; /* it has no keys */
     }
-    if (b->size - list->start >= LIST_BYTES_MAX) {
+    if (*bytes >= (is_read ? LIST_BYTES_MAX : list->write_bytes_max)) {
         list->n_omitted++;
         return ST_OK;
     }
     add(b, list->n++ == 0 ? ",\"keys\":[" : ",");
-    add(b, a->kind == AUTH_READ ? "{\"access\":\"read\""
-                                : "{\"access\":\"write\"");
+    add(b, is_read ? "{\"access\":\"read\"" : "{\"access\":\"write\"");
     if (a->lease != 0) {
         add_number(b, ",\"lease\":\"%" PRIx64 "\"", (uint64_t)a->lease);
     } else {
@@ -319,15 +323,19 @@ static enum status add_access(void *context, const struct access *a)
         add_string(b, a->range_end.data, a->range_end.size);
     }
     add(b, "}");
+    *bytes += b->size - start;
     return ST_OK;
 }
 
 /* False: it has none. */
-static bool add_keys(struct buffer *b, const ProtobufCMessage *m)
+static bool add_keys(struct buffer *b, const struct audit_entry *e)
 {
-    struct list keys = {.text = b, .start = b->size};
+    struct list keys = {
+        .text = b,
+        .write_bytes_max = e->is_refused ? LIST_BYTES_MAX : SIZE_MAX,
+    };
 
-    (void)access_each(m, add_access, &keys); /* never fails */
+    (void)access_each(e->request, add_access, &keys); /* never fails */
     add(b, keys.n > 0 ? "]" : "");
     if (keys.n_omitted > 0) {
         add_number(b, ",\"keys_omitted\":%" PRIu64, keys.n_omitted);
@@ -439,7 +447,7 @@ static void add_line(struct buffer *b, const struct audit_entry *e)
     }
     add_text(b, ",\"client\":", e->client);
     add_text(b, ",\"method\":", e->method);
-    if (e->request != NULL && !add_keys(b, e->request)) {
+    if (e->request != NULL && !add_keys(b, e)) {
         add_fields(b, ",\"request\":", e->request);
     }
     add_text(b, ",\"result\":", grpc_code_name((int)e->code));

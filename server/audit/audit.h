@@ -31,6 +31,7 @@ struct audit_entry {
     const char *client;
     const char *method;
     const ProtobufCMessage *request; /* NULL: a stream of them was refused */
+    bool is_refused; /* certainly none of its writes was applied */
     enum grpc_code code;
     const char *text; /* of the error; or "" */
 };

@@ -196,6 +196,57 @@ START_TEST(many_keys_are_counted)
 }
 END_TEST
 
+/* A transaction with many comparisons and puts; the last key is "last". */
+static const char *record_large_txn(bool is_refused)
+{
+    enum { N = 100 };
+    static uint8_t key[500];
+    Etcdserverpb__Compare compare = ETCDSERVERPB__COMPARE__INIT, *compares[N];
+    Etcdserverpb__PutRequest puts[N];
+    Etcdserverpb__RequestOp ops[N], *list[N];
+    Etcdserverpb__TxnRequest rq = ETCDSERVERPB__TXN_REQUEST__INIT;
+
+    compare.key =
+        (ProtobufCBinaryData){sizeof(key), memset(key, 'k', sizeof(key))};
+    for (size_t i = 0; i < N; i++) {
+        compares[i] = &compare;
+        etcdserverpb__put_request__init(&puts[i]);
+        puts[i].key = compare.key;
+        etcdserverpb__request_op__init(&ops[i]);
+        ops[i].request_case = ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_PUT;
+        ops[i].request_put = &puts[i];
+        list[i] = &ops[i];
+    }
+    puts[N - 1].key = (ProtobufCBinaryData){4, (uint8_t *)"last"};
+    rq.compare = compares;
+    rq.success = list;
+    rq.n_compare = rq.n_success = N;
+    audit_record(audit, &(struct audit_entry){.client = "127.0.0.1:1",
+                                              .method = "m",
+                                              .request = &rq.base,
+                                              .is_refused = is_refused,
+                                              .text = ""});
+    wait_for_lines(1);
+    return content(path);
+}
+
+START_TEST(no_write_is_omitted)
+{
+    ck_assert_ptr_nonnull(
+        strstr(record_large_txn(false), "\"write\",\"key\":\"last\"}],"));
+}
+END_TEST
+
+/* Anybody can send one, so it must not cause a long line. */
+START_TEST(writes_of_a_refused_request_are_limited)
+{
+    const char *line = record_large_txn(true);
+
+    ck_assert_ptr_nonnull(strstr(line, "\"write\""));
+    ck_assert_uint_lt(strlen(line), 70 << 10);
+}
+END_TEST
+
 START_TEST(many_urls_are_counted)
 {
     static char *list[10000];
@@ -278,6 +329,8 @@ int main(void)
                         ARRAY_LENGTH(secrets));
     tcase_add_test(tc, long_key_is_truncated);
     tcase_add_test(tc, many_keys_are_counted);
+    tcase_add_test(tc, no_write_is_omitted);
+    tcase_add_test(tc, writes_of_a_refused_request_are_limited);
     tcase_add_test(tc, many_urls_are_counted);
     tcase_add_test(tc, file_is_opened_again_after_it_was_renamed);
     tcase_add_test(
