@@ -285,23 +285,42 @@ static enum rpc_verdict decide_stream(struct caller *g)
     return RPC_STOP;
 }
 
-/* Accepted keepalives are too many to be of interest, and a watch that is
- * canceled is not. */
-static bool is_recorded(const ProtobufCMessage *m, enum status st)
+static bool creates_watch(const ProtobufCMessage *m)
 {
-    return st != ST_OK ||
-           (m->descriptor == &etcdserverpb__watch_request__descriptor &&
-            ((const Etcdserverpb__WatchRequest *)m)->request_union_case ==
-                ETCDSERVERPB__WATCH_REQUEST__REQUEST_UNION_CREATE_REQUEST);
+    return m->descriptor == &etcdserverpb__watch_request__descriptor &&
+           ((const Etcdserverpb__WatchRequest *)m)->request_union_case ==
+               ETCDSERVERPB__WATCH_REQUEST__REQUEST_UNION_CREATE_REQUEST;
+}
+
+/* Is the token of a stream still valid? g is not changed, so the watches that
+ * exist go on, as in etcd. */
+static enum status check_token_again(const struct caller *g)
+{
+    struct auth_subject who;
+    struct slice token;
+    struct arena arena;
+    enum status st = ST_OK;
+
+    arena_init(&arena);
+    if (is_on(g->service) && find_token(g->call, &token)) {
+        st = svc_auth_identify(g->service, token, &arena, &who);
+    }
+    arena_release(&arena);
+    return st;
 }
 
 /* A watch that is refused does not end the stream (WAT6). */
 static enum rpc_verdict decide_message(struct caller *g,
                                        const ProtobufCMessage *m)
 {
-    enum status st = check(g, m);
+    enum status st = creates_watch(m) ? check_token_again(g) : ST_OK;
 
-    if (is_recorded(m, st)) {
+    if (st == ST_OK) {
+        st = check(g, m);
+    }
+    /* Accepted keepalives are too many to be of interest, and a watch that is
+     * canceled is not. */
+    if (st != ST_OK || creates_watch(m)) {
         record(g, m, status_code(st), status_text(st));
     }
     if (st == ST_OK) {

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "server/log/vow.h"
+#include "server/login/tokens.h"
 #include "server/state/lock.h"
 #include "tests/server/users.h"
 
@@ -72,6 +73,29 @@ START_TEST(other_watches_go_on)
     users_apply(REVOKE_FROM_ANNA);
     users_apply("{\"put\":{\"key\":<a/1>}}");
     one_node_until(x.n_messages == 2);
+    ck_assert_str_eq(x.text, "");
+}
+END_TEST
+
+START_TEST(expired_token_creates_no_watch_and_ends_none)
+{
+    static struct users_call x;
+    struct service *s = one_node.service;
+    char error[100];
+
+    users_start(&x, WATCH, "anna", WATCH_A);
+    one_node_until(x.n_messages == 1);
+    tokens_free(s->tokens); /* with a TTL of 0, each token has expired */
+    s->tokens =
+        tokens_new("simple", 0, s->config.cluster_id, error, sizeof(error));
+    users_send(&x, WATCH, WATCH_A);
+    one_node_until(x.n_messages == 2);
+    ck_assert_str_eq(x.text, "rpc error: code = Unauthenticated desc = "
+                             "etcdserver: invalid auth token");
+    x.text[0] = '\0';
+    users_apply("{\"auth\":{\"role_add\":{\"name\":\"other\"}}}");
+    users_apply("{\"put\":{\"key\":<a/1>}}");
+    one_node_until(x.n_messages == 3);
     ck_assert_str_eq(x.text, "");
 }
 END_TEST
@@ -402,6 +426,7 @@ int main(void)
     tcase_add_test(tc, J4_watch_ends_before_the_first_event_after_a_revocation);
     tcase_add_test(tc, watch_counts_for_the_share_of_its_user);
     tcase_add_test(tc, other_watches_go_on);
+    tcase_add_test(tc, expired_token_creates_no_watch_and_ends_none);
     tcase_add_test(tc, observer_ends_with_its_permission);
     tcase_add_test(tc, waiter_leaves_the_queue_with_its_permission);
     tcase_add_test(tc, write_after_the_revocation_in_the_log_is_refused);
