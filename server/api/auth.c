@@ -263,10 +263,22 @@ static void reply_token(const struct service *s, struct rpc_call *c,
     free(token);
 }
 
+/* An unknown name is not logged: it may be a password in the wrong field. */
+static void log_wrong_password(struct service *s, const struct password_call *p)
+{
+    const char *reason = "it logs in as an unknown user";
+
+    if (auth_find_user(applier_auth(s->applier), p->who.user) != NULL) {
+        reason = arena_printf(rpc_call_arena(p->call),
+                              "wrong password for user %.64s", p->who.user);
+    }
+    service_log_refusal(&s->wrong_passwords, p->call, reason);
+}
+
 static void check_password(void *context, const char *hash)
 {
     const struct password_call *p = context;
-    const struct service *s = rpc_call_service(p->call);
+    struct service *s = rpc_call_service(p->call);
     const struct auth *a = applier_auth(s->applier);
     enum status st = p->refusal;
 
@@ -281,6 +293,9 @@ static void check_password(void *context, const char *hash)
     if (st == ST_OK && auth_is_enabled(a) &&
         auth_check_user(a, p->who) != ST_OK) {
         st = ST_AUTH_FAILED;
+    }
+    if (st == ST_AUTH_FAILED || st == ST_NO_PASSWORD_USER) {
+        log_wrong_password(s, p);
     }
     if (st != ST_OK) {
         rpc_call_fail(p->call, st);

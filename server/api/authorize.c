@@ -6,13 +6,17 @@
  * already told the client that the permission was granted. So a request is
  * refused only after a read index.
  */
+#include <inttypes.h>
 #include <string.h>
 
 #include "server/api/service.h"
 #include "server/audit/audit.h"
+#include "server/base/logger.h"
 #include "server/log/vow.h"
 #include "server/state/access.h"
 #include "server/state/members.h"
+
+#define REFUSED_LOG_MS 60000
 
 /* The user of a call, and what was decided about it; in the call's arena. */
 struct caller {
@@ -231,10 +235,36 @@ static void record(const struct caller *g, const ProtobufCMessage *m,
     }
 }
 
+/* ---- the log ------------------------------------------------------------- */
+
+void service_log_refusal(struct refusals *r, const struct rpc_call *c,
+                         const char *reason)
+{
+    uint64_t now_ms = clock_ms();
+
+    r->n++;
+    if (r->logged_ms == 0 || now_ms - r->logged_ms >= REFUSED_LOG_MS) {
+        r->logged_ms = now_ms;
+        log_line(LOG_WARN,
+                 "client %s was rejected: %s (%" PRIu64
+                 " such requests since the start)",
+                 rpc_call_peer(c), reason, r->n);
+    }
+}
+
+static void log_if_invalid_token(const struct caller *g, enum status why)
+{
+    if (why == ST_INVALID_AUTH_TOKEN) {
+        service_log_refusal(&g->service->invalid_tokens, g->call,
+                            "its token is invalid or has expired");
+    }
+}
+
 /* ---- requests ------------------------------------------------------------ */
 
 static void refuse(struct caller *g, enum status why)
 {
+    log_if_invalid_token(g, why);
     service_fail(g->call, why, NULL);
 }
 
@@ -327,6 +357,7 @@ static enum rpc_verdict decide_message(struct caller *g,
         return RPC_PASS;
     }
     if (m->descriptor == &etcdserverpb__watch_request__descriptor) {
+        log_if_invalid_token(g, st);
         svc_watch_refuse(g->call, st);
     } else {
         rpc_call_withdraw(g->call);

@@ -75,6 +75,12 @@ struct service_config {
 /* Connections whose numbers differ by this have one share of the writes. */
 #define WRITERS 1024
 
+/* Requests with one kind of wrong credentials. */
+struct refusals {
+    uint64_t n;
+    uint64_t logged_ms; /* 0: never */
+};
+
 struct service {
     struct service_config config;
     struct rpc_loop *loop;
@@ -88,6 +94,7 @@ struct service {
     struct watch_service *watches;
     struct tokens *tokens;
     struct passwords *passwords;
+    struct refusals wrong_passwords, invalid_tokens;
     /* authorize.c: the last change of permissions that was in the log at the
      * start, and not applied. Index 0: none. */
     raft_index auth_change_index;
@@ -144,6 +151,9 @@ enum status service_permits(struct service *s, struct rpc_call *c);
 /* May the user of c read these keys? As in auth_check(). */
 enum status service_may_read(struct service *s, struct rpc_call *c,
                              struct slice key, struct slice range_end);
+/* Count the call in r, and log it; at most one line a minute for each r. */
+void service_log_refusal(struct refusals *r, const struct rpc_call *c,
+                         const char *reason);
 
 /* ---- for the files of the services --------------------------------------- */
 

@@ -152,10 +152,11 @@ unfinished() {
     until_true logged "rejected: the handshake timed out"
 } 2>>"$dir/client.log"
 check "unfinished handshakes are closed" unfinished
-few_lines() { # at most one a minute
-    [ "$(grep -c "handshake timed out" "$dir/server.log")" -le $((SECONDS / 60 + 1)) ]
+logged_rarely() { # at most once a minute
+    until_true logged "$1" &&
+        [ "$(grep -c "$1" "$dir/server.log")" -le $((SECONDS / 60 + 1)) ]
 }
-check "they leave few lines in the log" few_lines
+check "they leave few lines in the log" logged_rarely "handshake timed out"
 
 # ---- tokens --------------------------------------------------------------------------
 post() { # PATH BODY TOKEN
@@ -184,6 +185,14 @@ check "a token of a deleted user" is_invalid "$token"
 good user add eve:epw >>"$dir/client.log"
 check "a token of a user who was created again" is_invalid "$token"
 check "her new token" is_valid "$(log_in)"
+guess() {
+    post auth/authenticate '{"name":"eve","password":"guessed"}' '' |
+        grep -q "authentication failed"
+}
+check "a wrong password" guess
+check "another one" guess
+check "the log has wrong passwords" logged_rarely "rejected: wrong password for user eve"
+check "the log has invalid tokens" logged_rarely "rejected: its token is invalid"
 check "the audit log has these requests" until_true \
     grep -q '"client":"127.0.0.1:.*UserGet.*invalid auth token' "$dir/audit"
 
