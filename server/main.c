@@ -636,6 +636,7 @@ int main(int argc, char **argv)
 {
     struct pawld p = {.start_time = time(NULL)};
 
+    signal(SIGHUP, SIG_IGN); /* until there is an audit log to open again */
     switch (options_parse(&p.options, argc, argv)) {
     case OPTIONS_DONE:
         options_release(&p.options);

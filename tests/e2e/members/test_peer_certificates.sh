@@ -76,3 +76,21 @@ for name in n1 n2 n3; do
 done
 check "members with two certificates work" all_write
 check "a certificate with another name" refused "common name that is not allowed" root
+
+# ---- allowed host names, and revocation ------------------------------------------------
+revoke() { # CERTIFICATE
+    touch index
+    printf '[ca]\ndefault_ca=c\n[c]\ndatabase=index\ndefault_md=sha256\n' >ca.cnf
+    openssl ca -config ca.cnf -cert ca.crt -keyfile ca.key -revoke "$1" &&
+        openssl ca -config ca.cnf -cert ca.crt -keyfile ca.key -gencrl -crldays 1 -out list
+}
+{ sign revoked 1 serverAuth,clientAuth && revoke revoked.crt; } >>created.log 2>&1
+cluster_stop "$dir"
+for name in n1 n2 n3; do
+    restart "$name" --peer-cert-allowed-cn= --peer-cert-allowed-hostname 127.0.0.1 \
+        --peer-client-cert-file= --peer-client-key-file= --peer-cert-file server.crt \
+        --peer-key-file server.key --peer-crl-file list
+done
+check "members with an allowed host name work" all_write
+check "a certificate without that host name" refused "not for this name" root
+check "a revoked certificate" refused "has been revoked" revoked
