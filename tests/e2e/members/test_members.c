@@ -603,6 +603,36 @@ START_TEST(F06_wiped_sole_founding_member_stops)
 }
 END_TEST
 
+/* The other member is down at first, and the wiped one gets data. */
+START_TEST(F06_wiped_sole_founding_member_with_a_secret_stops_at_any_time)
+{
+    struct cluster *c = new_cluster(2);
+    char *path = mem_printf("%s/secret", cluster_dir(c));
+    const char *flags[] = {"--cluster-secret-file", path, NULL};
+    FILE *f = fopen(path, "w");
+
+    ck_assert_ptr_nonnull(f);
+    fprintf(f, "%032d\n", 0);
+    fclose(f);
+    member_found_with(c, 0, 1, flags);
+    put(c, 0, "k", "v");
+    (void)member_add(c, 0, 1, false);
+    member_join_with(c, 1, 1, flags);
+    members_wait(c, 0, 2);
+    cluster_kill(c, 0);
+    cluster_kill(c, 1);
+    member_wipe(c, 0);
+    member_found_with(c, 0, 1, flags);
+    put(c, 0, "k", "other");
+    cluster_kill(c, 0);
+    member_found_with(c, 0, 1, flags);
+    member_join_with(c, 1, 1, flags);
+    ck_assert_int_eq(cluster_wait_exit(c, 0), OTHER_STORE_STATUS);
+    free(path);
+    cluster_free(c);
+}
+END_TEST
+
 /* No other member is reachable, so it waits until they start. */
 START_TEST(A15_wiped_member_waits_until_peers_are_reachable)
 {
@@ -756,6 +786,8 @@ int main(void)
     tcase_add_test(tc, C11_snapshot_is_sent_to_the_new_address);
     tcase_add_test(tc, F06_wiped_member_rejoins_as_a_learner_with_a_new_id);
     tcase_add_test(tc, F06_wiped_sole_founding_member_stops);
+    tcase_add_test(
+        tc, F06_wiped_sole_founding_member_with_a_secret_stops_at_any_time);
     tcase_add_test(tc, A15_wiped_member_waits_until_peers_are_reachable);
     tcase_add_test(tc, J08_member_starts_with_force_new_cluster);
     tcase_add_test(tc, J07_restored_cluster_continues_above_all_old_revisions);
