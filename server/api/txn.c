@@ -4,10 +4,10 @@
  * A transaction that writes goes through the log. One that only reads is
  * executed here, after a read index like any read.
  *
- * Large ranges and old revisions are read afterwards, in steps (kvhistory.h).
- * They are read one after the other into the buffer of the response. For that
- * the response is split into pieces, in the order in which they are sent. The
- * length of a message that is not complete yet is written later, into five
+ * Large ranges, old revisions and large previous pairs are read afterwards, in
+ * steps (kvhistory.h), one after the other into the buffer of the response. For
+ * that the response is split into pieces, in the order in which they are sent.
+ * The length of a message that is not complete yet is written later, into five
  * bytes: a varint may be longer than necessary.
  */
 #include <string.h>
@@ -23,11 +23,8 @@
 #define TAG(field)                                                             \
     ((uint8_t)((field) << 3 | 2)) /* of something with a length */
 
-/* Field numbers: etcd/rpc.proto. */
+/* Of a TxnResponse: etcd/rpc.proto. */
 #define RESPONSES TAG(3)
-#define RESPONSE_RANGE TAG(1)
-#define RESPONSE_DELETE_RANGE TAG(3)
-#define RESPONSE_TXN TAG(4)
 
 enum piece_kind { BYTES, BEGIN, END, READ };
 
@@ -147,6 +144,7 @@ static void add_responses(struct txn_call *t,
         Etcdserverpb__ResponseOp *op = rs->responses[i];
         /* All members of the union are pointers to messages. */
         const ProtobufCMessage *m = &op->response_range->base;
+        uint8_t tag = TAG(op->response_case); /* it is the field number */
 
         if (*deferred != NULL &&
             op->response_case ==
@@ -154,15 +152,12 @@ static void add_responses(struct txn_call *t,
             Etcdserverpb__TxnResponse head = *op->response_txn;
 
             head.n_responses = 0;
-            add_incomplete(t, RESPONSE_TXN, &head.base, op->response_txn,
-                           deferred);
+            add_incomplete(t, tag, &head.base, op->response_txn, deferred);
         } else if (*deferred == NULL ||
                    (const void *)m != (*deferred)->response) {
             add_complete(t, op);
-        } else if ((*deferred)->read.is_prev_kvs) {
-            add_incomplete(t, RESPONSE_DELETE_RANGE, m, NULL, deferred);
         } else {
-            add_incomplete(t, RESPONSE_RANGE, m, NULL, deferred);
+            add_incomplete(t, tag, m, NULL, deferred);
         }
     }
 }

@@ -151,6 +151,8 @@ struct record *interval_next(const struct kv *kv, const struct interval *i,
                              struct index_cursor *c);
 size_t interval_count(const struct kv *kv, const struct interval *i);
 
+/* range.c: true if the first `take` pairs of the interval are few and small. */
+bool range_is_short(const struct kv *kv, const struct interval *i, size_t take);
 /* range.c, also for txn.c: true if few pairs of the newest revision have to be
  * read. */
 bool range_is_quick(const struct kv *kv, const Etcdserverpb__RangeRequest *rq);

@@ -563,7 +563,8 @@ enum status kv_delete_range(struct kv *kv,
         kv->n_subs += (uint32_t)count;
         return ST_OK;
     }
-    if (rq->prev_kv && count > 0) {
+    if (rq->prev_kv && count > 0 &&
+        (count == 1 || range_is_short(kv, &interval, count))) {
         copy_pairs(kv, &interval, count, arena, rs);
     }
     delete_now(kv, &interval);

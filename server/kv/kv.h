@@ -49,8 +49,12 @@ struct kv_read {
     const Etcdserverpb__RangeRequest *rq;
     int64_t revision; /* 0: as in rq; sub is unused */
     uint32_t sub;
-    bool is_prev_kvs; /* encoded as the prev_kvs of a DeleteRangeResponse */
-    bool in_pieces;   /* see scan_take_piece() */
+    enum kv_encoding {
+        KV_AS_RANGE,    /* a RangeResponse */
+        KV_AS_PREV_KV,  /* the prev_kv of a PutResponse */
+        KV_AS_PREV_KVS, /* the prev_kvs of a DeleteRangeResponse */
+    } encoding;
+    bool in_pieces; /* see scan_take_piece() */
 };
 #define KV_WHOLE_REVISION UINT32_MAX /* as sub: no change is left out */
 
@@ -109,9 +113,10 @@ bool kv_is_quick(const struct kv *kv, const Etcdserverpb__RangeRequest *rq);
 
 /*
  * Write. With a status other than ST_OK, nothing changed. rs as for kv_range().
- * prev_kv pairs are copied into the arena, except those of a large delete: read
- * them in steps, as of the moment before it. The applier checks that rq->lease
- * exists, between kv_check_put() and kv_put() (PUT1, PUT2).
+ * prev_kv pairs are copied into the arena, except those of a delete of many
+ * keys or bytes: read them in steps, as of the moment before it. The applier
+ * checks that rq->lease exists, between kv_check_put() and kv_put() (PUT1,
+ * PUT2).
  */
 void kv_begin(struct kv *kv);
 enum status kv_put(struct kv *kv, const Etcdserverpb__PutRequest *rq,

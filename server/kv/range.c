@@ -240,8 +240,7 @@ enum status kv_range(struct kv *kv, const Etcdserverpb__RangeRequest *rq,
     return ST_OK;
 }
 
-/* True if `take` pairs are found within few live pairs and bytes. */
-static bool is_short(const struct kv *kv, const struct interval *i, size_t take)
+bool range_is_short(const struct kv *kv, const struct interval *i, size_t take)
 {
     struct index_cursor cursor;
     size_t bytes = 0, n = interval_count(kv, i);
@@ -262,7 +261,7 @@ bool range_is_quick(const struct kv *kv, const Etcdserverpb__RangeRequest *rq)
 {
     struct interval i = interval_of(rq->key, rq->range_end);
 
-    return i.single || rq->count_only || is_short(kv, &i, range_take(rq));
+    return i.single || rq->count_only || range_is_short(kv, &i, range_take(rq));
 }
 
 bool kv_is_quick(const struct kv *kv, const Etcdserverpb__RangeRequest *rq)

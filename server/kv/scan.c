@@ -32,7 +32,7 @@ struct scan {
     const Etcdserverpb__RangeRequest *rq; /* own */
     enum scan_state state;
     struct moment shown;
-    bool is_prev_kvs;   /* see struct kv_read */
+    enum kv_encoding encoding;
     bool is_pinned;     /* see struct kv_pin */
     size_t absent_max;  /* of one batch */
     int64_t newest;     /* of the store when the scan started */
@@ -136,7 +136,7 @@ struct scan *scan_new(const struct kv *kv, const struct kv_read *read,
     copy_request(s, rq);
     s->newest = kv->revision;
     s->shown = shown;
-    s->is_prev_kvs = read->is_prev_kvs;
+    s->encoding = read->encoding;
     s->is_pinned = read->revision != 0;
     s->absent_max = read->in_pieces ? PIECE_ABSENT : STEP_RECORDS;
     s->in_order = range_is_in_order(rq);
@@ -386,7 +386,8 @@ static void append_pairs(struct scan *s, Mvccpb__KeyValue **pairs, size_t n)
     }
     part.kvs = deleted.prev_kvs = pairs;
     part.n_kvs = deleted.n_prev_kvs = n;
-    append(s, s->is_prev_kvs ? &deleted.base : &part.base);
+    /* The prev_kv of a PutResponse has the same field number as kvs. */
+    append(s, s->encoding == KV_AS_PREV_KVS ? &deleted.base : &part.base);
     s->n_packed += n;
 }
 
@@ -394,7 +395,7 @@ static void append_end(struct scan *s)
 {
     Etcdserverpb__RangeResponse part = ETCDSERVERPB__RANGE_RESPONSE__INIT;
 
-    if (!s->is_prev_kvs) {
+    if (s->encoding == KV_AS_RANGE) {
         part.more = s->more;
         part.count = (int64_t)s->count;
         append(s, &part.base);

@@ -9,8 +9,8 @@
 
 #include "server/kv/internal.h"
 
-/* Limits for ranges that are read at once in one transaction. Beyond them,
- * ranges are read in steps. */
+/* Limits for what is read at once in one transaction. Beyond them, ranges are
+ * read in steps; beyond the bytes, previous pairs too. */
 #define QUICK_PAIRS 256
 #define QUICK_BYTES ((size_t)256 << 10)
 
@@ -357,11 +357,34 @@ static void execute_range(struct execution *x,
     keep_pairs(x, rs);
 }
 
+static bool may_copy_previous(const struct execution *x)
+{
+    return x->txn->is_awaited && x->bytes < QUICK_BYTES;
+}
+
+static void count_previous(struct execution *x, const Mvccpb__KeyValue *pair)
+{
+    x->bytes += pair->key.len + pair->value.len;
+}
+
+static Etcdserverpb__RangeRequest *range_of(ProtobufCBinaryData key,
+                                            ProtobufCBinaryData range_end,
+                                            struct arena *arena)
+{
+    Etcdserverpb__RangeRequest *rq = arena_alloc(arena, sizeof(*rq));
+
+    etcdserverpb__range_request__init(rq);
+    rq->key = key;
+    rq->range_end = range_end;
+    return rq;
+}
+
 static void execute_put(struct execution *x, const Etcdserverpb__PutRequest *rq,
                         response_op *part)
 {
     Etcdserverpb__PutResponse *rs = arena_alloc(x->txn->arena, sizeof(*rs));
     Etcdserverpb__PutRequest put = *rq;
+    struct kv_read before = read_now(x, NULL);
     struct kv_change pair;
     enum status st;
 
@@ -374,22 +397,25 @@ static void execute_put(struct execution *x, const Etcdserverpb__PutRequest *rq,
          * key: no lease or value is left to keep. */
         put.ignore_value = put.ignore_lease = false;
     }
+    put.prev_kv = rq->prev_kv && may_copy_previous(x);
     st = kv_put(x->kv, &put, x->txn->arena, rs);
     ASSERT(st == ST_OK);
     x->txn->wrote(x->txn->context, NULL);
     rs->header = header(x);
+    if (rs->prev_kv != NULL) {
+        count_previous(x, rs->prev_kv);
+    } else if (rq->prev_kv && !put.prev_kv) {
+        before.rq = range_of(rq->key, (ProtobufCBinaryData){0}, x->txn->arena);
+        before.encoding = KV_AS_PREV_KV;
+        read_later(x, rs, before);
+    }
 }
 
 void txn_read_deleted(const Etcdserverpb__DeleteRangeRequest *rq,
                       struct arena *arena, struct kv_read *before)
 {
-    Etcdserverpb__RangeRequest *pairs = arena_alloc(arena, sizeof(*pairs));
-
-    etcdserverpb__range_request__init(pairs);
-    pairs->key = rq->key;
-    pairs->range_end = rq->range_end;
-    before->rq = pairs;
-    before->is_prev_kvs = true;
+    before->rq = range_of(rq->key, rq->range_end, arena);
+    before->encoding = KV_AS_PREV_KVS;
 }
 
 static void execute_delete(struct execution *x,
@@ -398,6 +424,7 @@ static void execute_delete(struct execution *x,
 {
     struct arena *arena = x->txn->arena;
     Etcdserverpb__DeleteRangeResponse *rs = arena_alloc(arena, sizeof(*rs));
+    Etcdserverpb__DeleteRangeRequest del = *rq;
     struct kv_read before = read_now(x, NULL);
     enum status st;
 
@@ -405,10 +432,14 @@ static void execute_delete(struct execution *x,
     part->response_case =
         ETCDSERVERPB__RESPONSE_OP__RESPONSE_RESPONSE_DELETE_RANGE;
     part->response_delete_range = rs;
-    st = kv_delete_range(x->kv, rq, arena, rs);
+    del.prev_kv = rq->prev_kv && may_copy_previous(x);
+    st = kv_delete_range(x->kv, &del, arena, rs);
     ASSERT(st == ST_OK);
     x->txn->wrote(x->txn->context, rq);
     rs->header = header(x);
+    for (size_t i = 0; i < rs->n_prev_kvs; i++) {
+        count_previous(x, rs->prev_kvs[i]);
+    }
     if (rq->prev_kv && rs->deleted > 0 && rs->n_prev_kvs == 0) {
         txn_read_deleted(rq, arena, &before);
         read_later(x, rs, before);

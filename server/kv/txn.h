@@ -7,8 +7,9 @@
  * changes. So nothing is ever rolled back. The operations are executed in
  * order, each sees the changes of those before it, and all have one revision.
  *
- * A range that is large or of an old revision is not read here. The result
- * lists these ranges, to be read in steps: see scan.h. Main thread.
+ * A range that is large or of an old revision is not read here, nor are large
+ * previous pairs (prev_kv). The result lists these reads, to be done in steps:
+ * see scan.h. Main thread.
  */
 #ifndef PAWL_TXN_H
 #define PAWL_TXN_H
@@ -49,7 +50,7 @@ bool txn_has_put(const Etcdserverpb__TxnRequest *rq);
  * operations. */
 struct txn_deferred {
     struct txn_deferred *next;
-    const void *response; /* RangeResponse or DeleteRangeResponse */
+    const void *response; /* of the operation */
     struct kv_read read;
 };
 
@@ -65,7 +66,8 @@ struct txn {
     /* Comparisons are evaluated in one go. If n_compared reaches this:
      * ST_COMPARE_TOO_LARGE. */
     size_t compared_max;
-    /* True if this member sends the response. If not, no range is read. */
+    /* True if this member sends the response. If not, no range and no previous
+     * pair is read. */
     bool is_awaited;
     /* Unused for a read-only transaction, which needs no kv_begin(). wrote() is
      * called after each operation that writes; deleted is NULL for a put. */

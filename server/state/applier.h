@@ -38,8 +38,8 @@ struct applied {
     int64_t ending_lease, ended_lease; /* 0: none */
     bool permissions_changed;          /* perhaps */
     size_t n_compared;                 /* of a transaction: struct txn_result */
-    /* delete_range lacks its prev_kvs, which are many: read them in steps, with
-     * a struct kv_pin. rq is from the arena; NULL: it has them. */
+    /* delete_range lacks its prev_kvs, which are large: read them in steps,
+     * with a struct kv_pin. rq is from the arena; NULL: it has them. */
     struct kv_read prev_kvs;
     /* By the command's kind; from the arena; headers are left to the caller. */
     union {
@@ -87,9 +87,9 @@ struct member {
 struct applier *applier_new(void);
 void applier_free(struct applier *a);
 /*
- * The member that runs this applier. A transaction's ranges are read only by
- * the member that sends the response; no result depends on that. Without this
- * call, they are always read.
+ * The member that runs this applier. A transaction's ranges and previous
+ * pairs are read only by the member that sends the response; no result depends
+ * on that. Without this call, they are always read.
  */
 void applier_set_self(struct applier *a, uint64_t member, uint64_t incarnation);
 

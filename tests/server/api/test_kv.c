@@ -734,6 +734,64 @@ START_TEST(txn_with_large_reads_has_a_complete_response)
 }
 END_TEST
 
+#define LARGE_BYTES 300000
+
+static void check_large(const Mvccpb__KeyValue *pair, char key)
+{
+    ck_assert_ptr_nonnull(pair);
+    ck_assert_int_eq(pair->key.data[0], key);
+    ck_assert_int_eq(pair->version, 1);
+    ck_assert_uint_eq(pair->value.len, LARGE_BYTES);
+    ck_assert_int_eq(pair->value.data[LARGE_BYTES - 1], key);
+}
+
+/* Only the first one is copied at once. The others are in memory, or only in
+ * state.db. */
+START_TEST(txn_responds_with_large_previous_pairs)
+{
+    static char large[LARGE_BYTES + 1];
+    Etcdserverpb__PutRequest puts[3];
+    Etcdserverpb__DeleteRangeRequest
+        one = ETCDSERVERPB__DELETE_RANGE_REQUEST__INIT,
+        two;
+    Etcdserverpb__RequestOp ops[5];
+    Etcdserverpb__ResponseOp **parts;
+    struct txn_call q;
+
+    for (char key[] = "a"; key[0] <= 'e'; key[0]++) {
+        put(key, memset(large, key[0], LARGE_BYTES));
+    }
+    if (_i == 1) {
+        persist();
+    }
+    for (size_t i = 0; i < 3; i++) {
+        etcdserverpb__put_request__init(&puts[i]);
+        puts[i].key = bytes((const char *[]){"a", "b", "new"}[i]);
+        puts[i].prev_kv = true;
+        ops[i] = op_of(PUT, &puts[i]);
+    }
+    one.key = bytes("c");
+    one.prev_kv = true;
+    two = one;
+    two.range_end = bytes("f");
+    ops[3] = op_of(DELETE, &one);
+    ops[4] = op_of(DELETE, &two);
+    start_txn(&q, "/etcdserverpb.KV/Txn", ops, 5);
+    await_txn(&q);
+    ck_assert_msg(q.code == GRPC_OK, "%s", q.text);
+    parts = q.rs->responses;
+    check_large(parts[0]->response_put->prev_kv, 'a');
+    check_large(parts[1]->response_put->prev_kv, 'b');
+    ck_assert_uint_eq(parts[1]->response_put->base.n_unknown_fields, 0);
+    ck_assert_ptr_null(parts[2]->response_put->prev_kv);
+    ck_assert_uint_eq(parts[3]->response_delete_range->n_prev_kvs, 1);
+    check_large(parts[3]->response_delete_range->prev_kvs[0], 'c');
+    ck_assert_uint_eq(parts[4]->response_delete_range->n_prev_kvs, 2);
+    check_large(parts[4]->response_delete_range->prev_kvs[1], 'e');
+    etcdserverpb__txn_response__free_unpacked(q.rs, NULL);
+}
+END_TEST
+
 /* state.db does not respond: the transaction is applied, and other requests are
  * served. */
 START_TEST(txn_that_reads_old_revisions_delays_no_other_request)
@@ -1192,6 +1250,7 @@ int main(void)
     tcase_add_test(tc, large_read_returns_one_revision_without_the_disk);
     tcase_add_test(tc, canceled_reads_are_dropped);
     tcase_add_test(tc, txn_with_large_reads_has_a_complete_response);
+    tcase_add_loop_test(tc, txn_responds_with_large_previous_pairs, 0, 2);
     tcase_add_test(tc, txn_that_reads_old_revisions_delays_no_other_request);
     tcase_add_test(tc,
                    compaction_during_the_response_of_a_txn_does_not_fail_it);

@@ -304,7 +304,7 @@ START_TEST(DEL4_large_delete_returns_its_pairs)
     ck_assert_int_eq(state_machine_command(&slow, &c), ST_OK);
     read = slow.out.prev_kvs;
     ck_assert_ptr_nonnull(read.rq);
-    read.is_prev_kvs = false; /* encoded as a RangeResponse */
+    read.encoding = KV_AS_RANGE; /* encoded as a RangeResponse */
     state_machine_put(&slow, "q/09", "later", 0);
     ck_assert_int_eq(scan_within(state_machine_kv(&slow), &read, NULL, NULL,
                                  &slow.arena, &rs),

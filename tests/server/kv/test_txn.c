@@ -704,7 +704,7 @@ static void check_unread(void)
         Etcdserverpb__RangeResponse rs;
         struct kv_read read = u->read;
 
-        read.is_prev_kvs = false; /* it is packed as a range */
+        read.encoding = KV_AS_RANGE; /* it is packed as a range */
         ck_assert_int_eq(
             scan_within(state_machine_kv(&m), &read, NULL, NULL, &m.arena, &rs),
             ST_OK);
@@ -764,6 +764,53 @@ START_TEST(range_with_a_large_key_is_read_later)
 }
 END_TEST
 
+/* ---- many large values ----------------------------------------------------
+ */
+
+#define LARGE_BYTES ((size_t)1 << 20)
+
+static const char *key_of(size_t i)
+{
+    return arena_printf(&m.arena, "k%03zu", i);
+}
+
+static void put_large(size_t n)
+{
+    static char large[LARGE_BYTES + 1];
+
+    memset(large, 'v', LARGE_BYTES);
+    for (size_t i = 0; i < n; i++) {
+        state_machine_put(&m, key_of(i), large, 0);
+    }
+}
+
+START_TEST(previous_pairs_of_many_large_values_are_not_copied_at_once)
+{
+    op *ops[13] = {NULL};
+    size_t before;
+
+    put_large(20);
+    ops[0] = del(key_of(12), "l");
+    for (size_t i = 1; i < 12; i++) {
+        ops[i] = i % 2 == 0 ? put(key_of(i), "") : del(key_of(i), NULL);
+    }
+    before = m.arena.bytes;
+    ck_assert_int_eq(apply(new_txn(WHEN(), ops, DO())), ST_OK);
+    ck_assert_uint_lt(m.arena.bytes - before, 2 * LARGE_BYTES);
+}
+END_TEST
+
+START_TEST(only_the_member_that_responds_copies_previous_pairs)
+{
+    state_machine_put(&m, "a", "1", 0);
+    state_machine_put(&m, "b", "1", 0);
+    applier_set_self(m.applier, 1, 1);
+    check_response(new_txn(WHEN(), DO(put("a", "2"), del("b", NULL)), DO()),
+                   "yes; put@4; del@4 @4"); /* of member 0 */
+    ck_assert_ptr_null(m.out.txn.deferred);
+}
+END_TEST
+
 int main(void)
 {
     const TTest *const tests[] = {
@@ -791,6 +838,8 @@ int main(void)
         TXN7_range_read_later_has_only_the_writes_before_it,
         TXN7_only_the_member_that_responds_reads_ranges,
         range_with_a_large_key_is_read_later,
+        previous_pairs_of_many_large_values_are_not_copied_at_once,
+        only_the_member_that_responds_copies_previous_pairs,
     };
 
     return suite_run_with("txn", tests, ARRAY_LENGTH(tests), setup, teardown);
