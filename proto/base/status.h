@@ -195,7 +195,9 @@ const char *grpc_code_name(int code);
       "pawl: key mismatch: another server, or the member's data directory "    \
       "was lost or replaced")                                                  \
     X(UNKNOWN_KEY, GRPC_UNAVAILABLE,                                           \
-      "pawl: unknown key: no server at the peer URL of a member has it")
+      "pawl: unknown key: no server at the peer URL of a member has it")       \
+    X(COPY_TOO_LARGE, GRPC_INVALID_ARGUMENT,                                   \
+      "pawl: the puts with ignore_value of the transaction copy too much")
 
 #define STATUS_ENUM(name, code, text) ST_##name,
 enum status { STATUS_TABLE(STATUS_ENUM) STATUS_COUNT };

@@ -27,9 +27,9 @@ typedef Etcdserverpb__ResponseOp response_op;
 struct execution {
     const struct txn *txn;
     struct kv *kv;
-    struct txn_deferred **deferred; /* where the next one goes */
-    size_t pairs, bytes;            /* that were read at once */
-    size_t n_compared;              /* see struct txn_result */
+    struct txn_deferred **deferred;  /* where the next one goes */
+    size_t pairs, bytes;             /* that were read at once */
+    size_t n_compared, copied_bytes; /* see struct txn_result */
 };
 
 /* ---- comparisons --------------------------------------------------------- */
@@ -227,11 +227,11 @@ static enum status check_range(const struct kv *kv,
     return kv_check_range(rq);
 }
 
-static enum status check_put(const struct execution *x,
+static enum status check_put(struct execution *x,
                              const Etcdserverpb__PutRequest *rq)
 {
     const struct txn *t = x->txn;
-    struct kv_change pair;
+    struct kv_change pair = {0};
 
     if (rq->lease != 0 && !t->lease_exists(t->context, rq->lease)) {
         return ST_LEASE_NOT_FOUND;
@@ -240,11 +240,14 @@ static enum status check_put(const struct execution *x,
         !kv_get(x->kv, (struct slice){rq->key.data, rq->key.len}, &pair)) {
         return ST_KEY_NOT_FOUND;
     }
+    if (rq->ignore_value) {
+        x->copied_bytes += pair.value.size;
+    }
     return kv_check_put(rq);
 }
 
 /* Check the lists that will be executed (TXN12, TXN13). */
-static enum status check(const struct execution *x, const txn_request *rq,
+static enum status check(struct execution *x, const txn_request *rq,
                          const Etcdserverpb__TxnResponse *rs)
 {
     enum status st = ST_OK;
@@ -485,6 +488,10 @@ enum status txn_execute(const struct txn *t, const txn_request *rq,
     choose(&x, rq, &out->response);
     out->n_compared = x.n_compared;
     st = may_compare(&x) ? check(&x, rq, &out->response) : ST_COMPARE_TOO_LARGE;
+    out->copied_bytes = x.copied_bytes;
+    if (st == ST_OK && x.copied_bytes > TXN_COPIED_BYTES_MAX) {
+        st = ST_COPY_TOO_LARGE;
+    }
     if (st == ST_OK) {
         execute(&x, rq, &out->response);
     }

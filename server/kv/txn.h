@@ -23,6 +23,9 @@
 /* compared_max of a transaction in the log. It is the same on all members, and
  * also in the text of the status. */
 #define TXN_COMPARED_KEYS_MAX 50000
+/* Of the values that puts with ignore_value write again. Above it:
+ * ST_COPY_TOO_LARGE. It is the same on all members. */
+#define TXN_COPIED_BYTES_MAX ((size_t)64 << 20)
 
 /*
  * Checks of the request alone, for both lists (TXN1 to TXN4). ops_max:
@@ -57,7 +60,8 @@ struct txn_deferred {
 struct txn_result {
     Etcdserverpb__TxnResponse response;
     struct txn_deferred *deferred; /* NULL: it is complete */
-    size_t n_compared; /* keys, by comparisons of ranges; with any status */
+    size_t n_compared;   /* keys, by comparisons of ranges; with any status */
+    size_t copied_bytes; /* by ignore_value; also with ST_COPY_TOO_LARGE */
 };
 
 struct txn {

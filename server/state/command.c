@@ -97,6 +97,11 @@ static enum status apply_txn(struct applier *a,
     enum status st = txn_execute(&t, rq, &out->txn);
 
     out->n_compared = out->txn.n_compared;
+    if (st == ST_COPY_TOO_LARGE) {
+        out->text = arena_printf(
+            arena, "%s: %zu bytes, at most %zu: use several transactions",
+            status_text(st), out->txn.copied_bytes, TXN_COPIED_BYTES_MAX);
+    }
     return st;
 }
 

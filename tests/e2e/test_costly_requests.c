@@ -376,7 +376,7 @@ END_TEST
 
 START_TEST(many_watches_read_a_large_revision_one_after_the_other)
 {
-    enum { KEYS = 50, WATCHES = 32 };
+    enum { KEYS = 47, WATCHES = 32 };
     Etcdserverpb__WatchCreateRequest create =
         ETCDSERVERPB__WATCH_CREATE_REQUEST__INIT;
     Etcdserverpb__TxnRequest rq = ETCDSERVERPB__TXN_REQUEST__INIT;

@@ -811,6 +811,25 @@ START_TEST(only_the_member_that_responds_copies_previous_pairs)
 }
 END_TEST
 
+START_TEST(puts_that_keep_too_many_bytes_are_refused)
+{
+    enum { N = TXN_COPIED_BYTES_MAX / LARGE_BYTES };
+    op *ops[N + 2] = {NULL};
+
+    put_large(N);
+    state_machine_put(&m, "a", "1", 0);
+    for (size_t i = 0; i < N; i++) {
+        ops[i] = put_again(key_of(i));
+    }
+    ops[N] = in(put_again("a"), NULL);
+    check_refused(new_txn(WHEN(), ops, DO()), ST_COPY_TOO_LARGE);
+    ck_assert_ptr_nonnull(
+        strstr(m.out.text, "67108865 bytes, at most 67108864"));
+    ops[N] = in(NULL, put_again("a")); /* not executed */
+    ck_assert_int_eq(apply(new_txn(WHEN(), ops, DO())), ST_OK);
+}
+END_TEST
+
 int main(void)
 {
     const TTest *const tests[] = {
@@ -840,6 +859,7 @@ int main(void)
         range_with_a_large_key_is_read_later,
         previous_pairs_of_many_large_values_are_not_copied_at_once,
         only_the_member_that_responds_copies_previous_pairs,
+        puts_that_keep_too_many_bytes_are_refused,
     };
 
     return suite_run_with("txn", tests, ARRAY_LENGTH(tests), setup, teardown);
