@@ -591,11 +591,11 @@ void index_remove(struct index *ix, struct index_item *item)
     }
 }
 
-void index_set_live(struct index *ix, struct index_item *item, bool live)
+void index_set_live(struct index *ix, struct index_item *item, uint32_t live)
 {
     struct slice key = item_key(item);
     struct index_node *n = ix->root;
-    uint32_t step = live ? 1 : UINT32_MAX; /* plus or minus one, modulo 2^32 */
+    uint32_t step = live - item->live; /* modulo 2^32 */
 
     if (item->live == live) {
         return;
@@ -606,8 +606,8 @@ void index_set_live(struct index *ix, struct index_item *item, bool live)
         inner_of(n)->live[slot] += step;
         n = inner_of(n)->child[slot];
     }
+    ix->live = ix->live - item->live + live;
     item->live = live;
-    ix->live += live ? 1 : SIZE_MAX;
 }
 
 void index_touch(struct index *ix, const struct index_item *item, int64_t time)

@@ -20,7 +20,9 @@ struct index_node;
 struct index_item {
     const uint8_t *key;
     uint32_t key_size;
-    bool live; /* set before index_insert(), then by index_set_live() alone */
+    /* 0: dead. Else it counts as so many live items, usually one. Set before
+     * index_insert(), then by index_set_live() alone. */
+    uint32_t live;
 };
 
 struct index *index_new(void);
@@ -33,7 +35,7 @@ struct index_item *index_find(const struct index *ix, struct slice key);
 void index_insert(struct index *ix, struct index_item *item);
 /* The index must have the item. The item is not freed. */
 void index_remove(struct index *ix, struct index_item *item);
-void index_set_live(struct index *ix, struct index_item *item, bool live);
+void index_set_live(struct index *ix, struct index_item *item, uint32_t live);
 
 /*
  * Record that the item changed at a time: any number that only rises. A node

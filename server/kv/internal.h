@@ -87,7 +87,7 @@ struct replaced {
 /* A large delete, or a part of one, whose changes are not written yet: see
  * pending.c. */
 struct pending_delete {
-    struct index_item item; /* by the key of last */
+    struct index_item item; /* by the key of last; it counts as n items */
     TAILQ_ENTRY(pending_delete) link;
     struct record *first, *last;
     size_t n; /* number of keys: all live ones from first to last */

@@ -17,6 +17,9 @@
 
 #include "server/kv/internal.h"
 
+/* With more adjacent deletes, a search for the last one is faster. */
+#define SKIPS_MAX 16
+
 static struct slice key_of(const struct record *r)
 {
     return (struct slice){r->item.key, r->item.key_size};
@@ -28,11 +31,6 @@ static struct pending_delete *seek(const struct kv *kv, struct slice key,
 {
     return (struct pending_delete *)index_seek(kv->pending_by_key, key, false,
                                                c);
-}
-
-static struct pending_delete *next(struct index_cursor *c)
-{
-    return (struct pending_delete *)index_next(c);
 }
 
 struct pending_delete *pending_after(const struct kv *kv, struct slice key)
@@ -83,30 +81,66 @@ static size_t keys_below(const struct kv *kv, const struct pending_delete *p,
     return index_rank(kv->index, key) - index_rank(kv->index, key_of(p->first));
 }
 
+/* The same for all pending deletes. */
+static size_t all_below(const struct kv *kv, struct slice key)
+{
+    const struct pending_delete *p = pending_after(kv, key);
+
+    return index_rank(kv->pending_by_key, key) +
+           (p != NULL ? keys_below(kv, p, key) : 0);
+}
+
 size_t pending_count(const struct kv *kv, struct slice from,
                      const struct slice *to)
 {
-    struct index_cursor c;
-    size_t n = 0;
-
     if (TAILQ_EMPTY(&kv->pending)) {
         return 0;
     }
-    for (struct pending_delete *p = seek(kv, from, &c);
-         p != NULL && (to == NULL || slice_compare(key_of(p->first), *to) < 0);
-         p = next(&c)) {
-        n += (to == NULL ? p->n : keys_below(kv, p, *to)) -
-             keys_below(kv, p, from);
+    return (to != NULL ? all_below(kv, *to) : index_count(kv->pending_by_key)) -
+           all_below(kv, from);
+}
+
+/* The number of keys before p that are not deleted. */
+static size_t live_before(const struct kv *kv, const struct pending_delete *p)
+{
+    return index_rank(kv->index, key_of(p->first)) -
+           index_rank(kv->pending_by_key, key_of(p->last));
+}
+
+static const struct pending_delete *at(const struct kv *kv, size_t rank)
+{
+    return (struct pending_delete *)index_at(kv->pending_by_key, rank);
+}
+
+/* The last pending delete that follows p without a live key in between. */
+static const struct pending_delete *
+last_adjacent(const struct kv *kv, const struct pending_delete *p)
+{
+    size_t low = index_rank(kv->pending_by_key, key_of(p->last));
+    size_t high = index_count(kv->pending_by_key), live = live_before(kv, p);
+
+    while (high - low > 1) {
+        size_t middle = low + (high - low) / 2;
+
+        if (live_before(kv, at(kv, middle)) == live) {
+            low = middle;
+        } else {
+            high = middle;
+        }
     }
-    return n;
+    return at(kv, low);
 }
 
 struct record *pending_skip(const struct kv *kv, struct record *r,
                             struct index_cursor *c)
 {
     const struct pending_delete *p;
+    unsigned n = 0;
 
     while (r != NULL && (p = pending_of(kv, key_of(r))) != NULL) {
+        if (++n > SKIPS_MAX) {
+            p = last_adjacent(kv, p);
+        }
         (void)index_seek(kv->index, key_of(p->last), true, c);
         r = (struct record *)index_next(c);
     }
@@ -124,7 +158,7 @@ static void add(struct kv *kv, const struct pending_delete *content,
     ASSERT(content->n > 0);
     *p = *content;
     p->item = (struct index_item){p->last->item.key, p->last->item.key_size,
-                                  .live = true};
+                                  .live = (uint32_t)p->n};
     index_insert(kv->pending_by_key, &p->item);
     if (before != NULL) {
         TAILQ_INSERT_BEFORE(before, p, link);
@@ -206,6 +240,7 @@ void pending_split(struct kv *kv, struct slice key)
         p->first = (struct record *)index_at(kv->index, rank + deletes);
         p->n = right.n;
         p->sub = right.sub;
+        index_set_live(kv->pending_by_key, &p->item, (uint32_t)p->n);
     } else {
         drop(kv, p);
     }
@@ -232,6 +267,7 @@ size_t pending_write(struct kv *kv, size_t n_max)
             p->n--;
             p->first = r = following;
         }
+        index_set_live(kv->pending_by_key, &p->item, (uint32_t)p->n);
         if (p->n == 0) {
             drop(kv, p);
         }

@@ -286,6 +286,39 @@ START_TEST(DEL2_a_key_can_be_put_while_its_delete_is_pending)
 }
 END_TEST
 
+/* Long runs of adjacent deletes, and a few keys between them. */
+START_TEST(reads_skip_many_adjacent_deletes)
+{
+    enum { MANY = 600 };
+    struct state_machine *both[] = {&slow, &quick};
+    char keys[MANY + 1][8];
+    struct rng g;
+
+    rng_init(&g, 1);
+    for (unsigned i = 0; i <= MANY; i++) {
+        snprintf(keys[i], sizeof(keys[i]), "q/%03u", i);
+        state_machine_put(&slow, keys[i], "v", 0);
+        state_machine_put(&quick, keys[i], "v", 0);
+    }
+    for (unsigned i = 0; i < MANY; i += 2) {
+        unsigned at = i * 7 % MANY, other = (unsigned)rng_below(&g, MANY);
+
+        for (size_t k = 0; k < 2; k++) {
+            state_machine_delete(both[k], keys[at], keys[at + 2]);
+            if (i % 80 == 0) {
+                state_machine_put(both[k], keys[other], "again", 0);
+            }
+        }
+    }
+    do {
+        for (unsigned i = 0; i < MANY; i += 13) {
+            compare_range(keys[i], keys[rng_below(&g, MANY)], 0, 0);
+            compare_range(keys[i], "r", 0, 0);
+        }
+    } while (applier_work(slow.applier, 75));
+}
+END_TEST
+
 START_TEST(DEL4_large_delete_returns_its_pairs)
 {
     Pawl__Command__V1__Command c = PAWL__COMMAND__V1__COMMAND__INIT;
@@ -370,6 +403,7 @@ int main(void)
         G5_state_db_gets_the_state_after_some_entry,
         DEL1_a_large_delete_takes_effect_at_once_at_one_revision,
         DEL2_a_key_can_be_put_while_its_delete_is_pending,
+        reads_skip_many_adjacent_deletes,
         DEL4_large_delete_returns_its_pairs,
         LEA8_a_lease_with_many_keys_ends_in_several_entries,
         LCK_a_released_lock_is_free_though_its_lease_is_still_ending,
