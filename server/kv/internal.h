@@ -101,7 +101,8 @@ struct kv {
     TAILQ_HEAD(pending_list, pending_delete)
     pending; /* in the order of their revisions */
     struct index *pending_by_key;
-    size_t delete_at_once_max; /* keys; larger deletes become pending */
+    size_t delete_at_once_max; /* keys; further deletes become pending */
+    size_t n_deleted_at_once;  /* by deletes of ranges since kv_begin() */
     int64_t revision;
     int64_t persisted; /* state.db holds all changes up to here */
     bool writing;      /* between kv_begin() and kv_end() */

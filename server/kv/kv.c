@@ -378,6 +378,7 @@ void kv_begin(struct kv *kv)
     free_unused(kv);
     kv->n_changes = 0;
     kv->n_subs = 0;
+    kv->n_deleted_at_once = 0;
     if (kv->changes_capacity > CHANGES_KEPT) { /* after a large delete */
         free(kv->changes);
         kv->changes = NULL;
@@ -558,13 +559,17 @@ enum status kv_delete_range(struct kv *kv,
     count = interval_count(kv, &interval);
     rs->deleted = (int64_t)count;
     ASSERT(count < UINT32_MAX - kv->n_subs);
-    if (!interval.single && count > kv->delete_at_once_max) {
+    if (count == 0) {
+        return ST_OK;
+    }
+    if (!interval.single &&
+        kv->n_deleted_at_once + count > kv->delete_at_once_max) {
         pending_add(kv, &interval, kv->revision + 1, kv->n_subs);
         kv->n_subs += (uint32_t)count;
         return ST_OK;
     }
-    if (rq->prev_kv && count > 0 &&
-        (count == 1 || range_is_short(kv, &interval, count))) {
+    kv->n_deleted_at_once += interval.single ? 0 : count;
+    if (rq->prev_kv && (count == 1 || range_is_short(kv, &interval, count))) {
         copy_pairs(kv, &interval, count, arena, rs);
     }
     delete_now(kv, &interval);

@@ -139,7 +139,8 @@ const struct kv_change *kv_changes(const struct kv *kv, size_t *n);
  * A delete of many keys takes effect at once for all reads and writes. Its
  * changes, one for each key, are written later: by kv_work(), or by a put to
  * that key. Their positions (mod_revision, sub) do not depend on when they are
- * written. The delete is pending until the last one is written.
+ * written. The delete is pending until the last one is written. The limit is
+ * for all deletes of ranges between kv_begin() and kv_end() together.
  */
 void kv_set_delete_at_once_max(struct kv *kv, size_t n_keys); /* 100 */
 size_t kv_delete_at_once_max(const struct kv *kv);

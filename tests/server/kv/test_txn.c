@@ -764,6 +764,41 @@ START_TEST(range_with_a_large_key_is_read_later)
 }
 END_TEST
 
+START_TEST(many_small_deletes_of_one_transaction_are_written_in_steps)
+{
+    struct kv *kv = applier_kv(m.applier);
+    op *ops[KEYS / 50 + 1] = {NULL};
+    size_t n;
+
+    for (int i = 0; i < KEYS; i++) {
+        state_machine_put(&m, arena_printf(&m.arena, "k%03d", i), "1", 0);
+    }
+    for (int i = 0; i < KEYS; i += 50) {
+        ops[i / 50] = del(arena_printf(&m.arena, "k%03d", i),
+                          arena_printf(&m.arena, "k%03d", i + 50));
+    }
+    ck_assert_int_eq(apply(new_txn(WHEN(), ops, DO())), ST_OK);
+    for (size_t i = 0; i < KEYS / 50; i++) {
+        ck_assert_int_eq(
+            m.out.txn.response.responses[i]->response_delete_range->deleted,
+            50);
+    }
+    ck_assert_uint_eq(kv_count(kv), 0);
+    (void)kv_changes(kv, &n);
+    ck_assert_uint_eq(n, kv_delete_at_once_max(kv));
+    while (!applier_is_settled(m.applier)) {
+        const struct kv_change *changes;
+        size_t more;
+
+        (void)applier_work(m.applier, 70);
+        changes = kv_changes(kv, &more);
+        ck_assert_int_eq(changes[0].sub, (int64_t)n);
+        n += more;
+    }
+    ck_assert_uint_eq(n, KEYS);
+}
+END_TEST
+
 /* ---- many large values ----------------------------------------------------
  */
 
@@ -857,6 +892,7 @@ int main(void)
         TXN7_range_read_later_has_only_the_writes_before_it,
         TXN7_only_the_member_that_responds_reads_ranges,
         range_with_a_large_key_is_read_later,
+        many_small_deletes_of_one_transaction_are_written_in_steps,
         previous_pairs_of_many_large_values_are_not_copied_at_once,
         only_the_member_that_responds_copies_previous_pairs,
         puts_that_keep_too_many_bytes_are_refused,
