@@ -148,6 +148,10 @@ bool interval_has(const struct interval *i, struct slice key);
  * one. */
 struct record *interval_first(const struct kv *kv, const struct interval *i,
                               bool live_only, struct index_cursor *c);
+/* The same for records that changed at this revision or later, and others. */
+struct record *interval_first_touched(const struct kv *kv,
+                                      const struct interval *i, int64_t since,
+                                      struct index_cursor *c);
 struct record *interval_next(const struct kv *kv, const struct interval *i,
                              struct index_cursor *c);
 size_t interval_count(const struct kv *kv, const struct interval *i);
@@ -204,6 +208,9 @@ struct pending_delete *pending_after(const struct kv *kv, struct slice key);
 /* The number of keys in [from, to) with a pending delete. to NULL: no end. */
 size_t pending_count(const struct kv *kv, struct slice from,
                      const struct slice *to);
+/* Of these, the ones that still existed at m. It visits each pending delete. */
+size_t pending_count_after(const struct kv *kv, struct slice from,
+                           const struct slice *to, const struct moment *m);
 /* In a walk over live items that is at r: the first one from r on without a
  * pending delete. */
 struct record *pending_skip(const struct kv *kv, struct record *r,

@@ -165,6 +165,14 @@ struct record *interval_first(const struct kv *kv, const struct interval *i,
     return within(i, live_only ? pending_skip(kv, r, c) : r);
 }
 
+struct record *interval_first_touched(const struct kv *kv,
+                                      const struct interval *i, int64_t since,
+                                      struct index_cursor *c)
+{
+    return within(i,
+                  record_of(index_seek_touched(kv->index, i->from, since, c)));
+}
+
 struct record *interval_next(const struct kv *kv, const struct interval *i,
                              struct index_cursor *c)
 {

@@ -100,6 +100,23 @@ size_t pending_count(const struct kv *kv, struct slice from,
            all_below(kv, from);
 }
 
+size_t pending_count_after(const struct kv *kv, struct slice from,
+                           const struct slice *to, const struct moment *m)
+{
+    struct index_cursor c;
+    size_t n = 0;
+
+    for (const struct pending_delete *p = seek(kv, from, &c);
+         p != NULL && (to == NULL || slice_compare(key_of(p->first), *to) < 0);
+         p = (struct pending_delete *)index_next(&c)) {
+        if (!is_before(p->revision, p->sub, m)) {
+            n += (to == NULL ? p->n : keys_below(kv, p, *to)) -
+                 keys_below(kv, p, from);
+        }
+    }
+    return n;
+}
+
 /* The number of keys before p that are not deleted. */
 static size_t live_before(const struct kv *kv, const struct pending_delete *p)
 {

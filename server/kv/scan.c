@@ -14,6 +14,7 @@
 /* A step ends at the first of these limits: a fraction of a millisecond. */
 #define STEP_RECORDS 512
 #define STEP_BYTES ((size_t)256 << 10)
+#define STEP_COUNTED 2048 /* records that are only counted */
 /* For a scan in pieces: pairs in a batch. Each may have more than a
  * megabyte. */
 #define PIECE_ABSENT 32
@@ -294,6 +295,50 @@ static void select_record(struct scan *s, const struct kv *kv,
     s->pairs[s->n_pairs++] = pair;
 }
 
+/* For a record that has changed since m. */
+static bool existed_at(const struct record *r, const struct moment *m)
+{
+    uint32_t i = older_at(r, m);
+
+    return i < record_n_older(r) && !record_older(r, i)->deleted;
+}
+
+/*
+ * Count the keys of the next part of rest, from first on: those that exist now,
+ * corrected by what has changed since s->shown. A part is counted in one step,
+ * so writes between steps do no harm. Returns the start of the next part; NULL
+ * after the last one.
+ */
+static struct record *count_part(struct scan *s, const struct kv *kv,
+                                 struct interval part,
+                                 const struct record *first)
+{
+    const struct moment *m = &s->shown;
+    int64_t since = m->revision + (m->sub == KV_WHOLE_REVISION);
+    size_t existed = 0, exist = 0; /* of the changed records */
+    struct index_cursor cursor;
+    struct record *r;
+
+    part.from = (struct slice){first->key, first->item.key_size};
+    r = interval_first_touched(kv, &part, since, &cursor);
+    for (size_t n = 0; r != NULL && n < STEP_COUNTED; n++) {
+        if (!is_before(r->mod_revision, r->sub, m)) {
+            existed += existed_at(r, m);
+            exist += r->item.live;
+        }
+        r = interval_next(kv, &part, &cursor);
+    }
+    if (r != NULL) {
+        part.to = (struct slice){r->key, r->item.key_size};
+        part.open = false;
+    }
+    s->count +=
+        interval_count(kv, &part) +
+        pending_count_after(kv, part.from, part.open ? NULL : &part.to, m) +
+        existed - exist;
+    return r;
+}
+
 /* True if the response needs nothing more. */
 static bool has_enough(const struct scan *s)
 {
@@ -320,11 +365,15 @@ void scan_walk(struct scan *s, const struct kv *kv)
     if (!has_enough(s)) {
         r = interval_first(kv, &rest, shows_the_present(s, kv), &cursor);
     }
-    while (r != NULL && records < STEP_RECORDS && s->n_absent < s->absent_max &&
+    while (r != NULL && (s->take > 0 || rest.single) &&
+           records < STEP_RECORDS && s->n_absent < s->absent_max &&
            s->held - start < STEP_BYTES) {
         select_record(s, kv, r);
         records++;
         r = has_enough(s) ? NULL : interval_next(kv, &rest, &cursor);
+    }
+    if (r != NULL && s->take == 0) {
+        r = count_part(s, kv, rest, r);
     }
     s->walked = r == NULL;
     if (r != NULL) {

@@ -193,12 +193,12 @@ static struct {
 } seen;
 
 /* between, if not NULL, happens between two steps. */
-static struct buffer scan(const Etcdserverpb__RangeRequest *rq,
-                          void (*between)(void))
+static struct buffer scan_read(const struct kv_read *read,
+                               void (*between)(void))
 {
     enum status st;
     struct buffer packed = {0};
-    struct scan *s = scan_new(kv, &(struct kv_read){.rq = rq}, &packed, &st);
+    struct scan *s = scan_new(kv, read, &packed, &st);
 
     ck_assert_int_eq(st, ST_OK);
     memset(&seen, 0, sizeof(seen));
@@ -223,6 +223,12 @@ static struct buffer scan(const Etcdserverpb__RangeRequest *rq,
     packed = scan_take_packed(s);
     scan_free(s);
     return packed;
+}
+
+static struct buffer scan(const Etcdserverpb__RangeRequest *rq,
+                          void (*between)(void))
+{
+    return scan_read(&(struct kv_read){.rq = rq}, between);
 }
 
 static struct buffer in_one_go(const Etcdserverpb__RangeRequest *rq)
@@ -305,6 +311,107 @@ START_TEST(read_in_steps_returns_the_same_bytes)
     }
     ck_assert_uint_gt(long_ones, ROUNDS / 20);
     ck_assert_uint_gt(fetched, ROUNDS);
+}
+END_TEST
+
+/* As Kubernetes lists: in pages, all at the revision of the first one. */
+START_TEST(count_at_an_old_revision_visits_only_changed_keys)
+{
+    Etcdserverpb__RangeRequest rq = everything();
+    struct buffer expected, got;
+
+    fill(10 * KEYS, 1);
+    rq.limit = 1;
+    rq.revision = kv_revision(kv);
+    expected = in_one_go(&rq);
+    put(10 * KEYS, 1);
+    erase(KEYS, 3);
+    erase(2 * KEYS, 5 * KEYS); /* pending */
+    got = scan(&rq, NULL);
+    check_equal(&got, &expected);
+    ck_assert_uint_eq(seen.walks, 1);
+    buffer_release(&expected);
+}
+END_TEST
+
+#define MODEL_KEYS (5 * KEYS)
+
+static bool exists[MODEL_KEYS];
+
+static void change_model(void)
+{
+    for (uint64_t writes = below(20); writes > 0; writes--) {
+        uint64_t key = below(MODEL_KEYS), n = below(below(30) == 0 ? 300 : 9);
+
+        if (below(8) > 0) {
+            put(key, 1);
+            exists[key] = true;
+            continue;
+        }
+        n = key + n > MODEL_KEYS ? MODEL_KEYS - key : n;
+        erase(key, n);
+        memset(exists + key, 0, n);
+    }
+    work(below(40));
+}
+
+/* Also of a moment within a revision, and with writes between the steps. */
+START_TEST(count_at_an_old_revision_is_that_of_the_model)
+{
+    static struct {
+        struct kv_read read;
+        Etcdserverpb__RangeRequest rq;
+        int64_t count;
+    } past[ROUNDS];
+    size_t long_ones = 0;
+
+    kv_set_delete_at_once_max(kv, 5);
+    for (uint64_t i = 0; i < MODEL_KEYS; i++) {
+        put(i, 1);
+        exists[i] = true;
+    }
+    for (size_t i = 0; i < ROUNDS; i++) {
+        uint64_t from = below(MODEL_KEYS / 2), to = from + below(MODEL_KEYS);
+        uint64_t first = below(MODEL_KEYS - 20),
+                 second = below(MODEL_KEYS - 20);
+        uint32_t sub = 0;
+
+        past[i].rq = everything();
+        past[i].rq.key = key_of(from);
+        past[i].rq.range_end = key_of(to);
+        past[i].rq.count_only = below(2) == 0;
+        past[i].rq.limit = 1 + (int64_t)below(9);
+        for (uint64_t k = first; k < first + 20; k++) {
+            sub += exists[k];
+            exists[k] = false;
+        }
+        for (uint64_t k = from; k < to && k < MODEL_KEYS; k++) {
+            past[i].count += exists[k];
+        }
+        past[i].read =
+            (struct kv_read){.rq = &past[i].rq,
+                             .revision = kv_revision(kv) + (sub > 0),
+                             .sub = sub > 0 ? sub : KV_WHOLE_REVISION};
+        kv_begin(kv);
+        delete_some(first, 20);
+        if (below(2) == 0) {
+            delete_some(second, 20);
+            memset(exists + second, 0, 20);
+        }
+        end();
+        for (size_t k = 0; k < 2; k++) {
+            size_t which = k == 0 ? i : below(i + 1);
+            struct buffer got = scan_read(&past[which].read, change_model);
+            const Etcdserverpb__RangeResponse *rs =
+                etcdserverpb__range_response__unpack(&arena.allocator, got.size,
+                                                     got.data);
+
+            ck_assert_int_eq(rs->count, past[which].count);
+            long_ones += seen.walks > 1;
+            buffer_release(&got);
+        }
+    }
+    ck_assert_uint_gt(long_ones, ROUNDS / 10);
 }
 END_TEST
 
@@ -431,6 +538,8 @@ int main(void)
 {
     const TTest *const tests[] = {
         read_in_steps_returns_the_same_bytes,
+        count_at_an_old_revision_visits_only_changed_keys,
+        count_at_an_old_revision_is_that_of_the_model,
         E06_old_revisions_depend_only_on_applied_entries,
         incomplete_revision_is_not_read,
         large_ranges_are_read_in_steps,
