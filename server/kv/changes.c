@@ -2,12 +2,13 @@
  * changes.c - the changes of a range, from the positions of older changes that
  * each record has. Records are visited in key order, but the list is in the
  * order of revisions. So a walk collects the changes with the lowest revisions:
- * when the list is full, it is sorted, the later half is removed, and the walk
- * continues with lower revisions only.
+ * each step merges what it found into the list. When that is full, the later
+ * half is removed, and the walk continues with lower revisions only.
  */
 #include "server/kv/changes.h"
 
 #include <stdlib.h>
+#include <string.h>
 
 #include "server/kv/internal.h"
 
@@ -22,7 +23,6 @@ void changes_init(struct changes *c, struct slice key, struct slice end,
     buffer_append(&c->key, key.data, key.size);
     buffer_append(&c->end, end.data, end.size);
     c->max = LIST_MAX;
-    c->prune_at = 2 * LIST_MAX;
     arena_init(&c->arena);
 }
 
@@ -71,30 +71,32 @@ static int compare(const void *a, const void *b)
     return x->sub < y->sub ? -1 : x->sub > y->sub;
 }
 
-/* Sort the list, and remove changes later than the last revision. */
-static void settle(struct changes *c)
+/* Sort the changes from n_sorted on, and merge them with those before. The
+ * changes of one large delete arrive in order, so none of them moves. */
+static void merge(struct changes *c, size_t n_sorted)
 {
-    if (c->n > 1) {
-        qsort(c->list, c->n, sizeof(c->list[0]), compare);
+    size_t n_new = c->n - n_sorted;
+    struct change *new;
+
+    if (n_new == 0) {
+        return;
     }
-    while (c->n > 0 && c->list[c->n - 1].mod_revision > c->to) {
-        c->n--;
+    new = mem_realloc(NULL, n_new, sizeof(new[0]));
+    memcpy(new, c->list + n_sorted, n_new * sizeof(new[0]));
+    qsort(new, n_new, sizeof(new[0]), compare);
+    for (size_t at = c->n; n_new > 0;) {
+        bool is_old_later = n_sorted > 0 && compare(&c->list[n_sorted - 1],
+                                                    &new[n_new - 1]) > 0;
+
+        c->list[--at] = is_old_later ? c->list[--n_sorted] : new[--n_new];
     }
+    free(new);
 }
 
-/* Keep the lowest revisions, each of them complete, and free the keys of the
- * others. */
-static void prune(struct changes *c)
+static void free_removed_keys(struct changes *c)
 {
     struct arena old = c->arena;
 
-    settle(c);
-    if (c->n > c->max) {
-        c->to = c->list[c->max - 1].mod_revision;
-        while (c->list[c->n - 1].mod_revision > c->to) {
-            c->n--;
-        }
-    }
     arena_init(&c->arena);
     for (size_t i = 0; i < c->n; i++) {
         struct slice *key = &c->list[i].key;
@@ -102,7 +104,22 @@ static void prune(struct changes *c)
         key->data = arena_copy(&c->arena, key->data, key->size);
     }
     arena_release(&old);
-    c->prune_at = 2 * (c->n > c->max ? c->n : c->max);
+    c->n_removed = 0;
+}
+
+/* Keep the lowest revisions, each of them complete. */
+static void prune(struct changes *c)
+{
+    if (c->n >= 2 * c->max && c->list[c->max - 1].mod_revision < c->to) {
+        c->to = c->list[c->max - 1].mod_revision;
+    }
+    while (c->n > 0 && c->list[c->n - 1].mod_revision > c->to) {
+        c->n--;
+        c->n_removed++;
+    }
+    if (c->n_removed > 0 && c->n_removed >= c->n) {
+        free_removed_keys(c);
+    }
 }
 
 static void add(struct changes *c, struct revision change, struct slice key)
@@ -119,17 +136,13 @@ static void add(struct changes *c, struct revision change, struct slice key)
     };
 }
 
-/* Returns how many there were. */
-static size_t add_changes(struct changes *c, const struct record *r)
+static void add_changes(struct changes *c, const struct record *r)
 {
     uint32_t n = record_n_older(r) + 1, first = first_from(r, c->from, 0);
     struct slice key = {NULL, 0};
-    uint32_t i;
 
-    if (c->n >= c->prune_at) {
-        prune(c);
-    }
-    for (i = first; i < n && record_change(r, i).mod_revision <= c->to; i++) {
+    for (uint32_t i = first; i < n && record_change(r, i).mod_revision <= c->to;
+         i++) {
         if (i - first >= c->max) { /* number of changes of this key */
             c->to = record_change(r, i).mod_revision - 1;
             break;
@@ -140,7 +153,6 @@ static size_t add_changes(struct changes *c, const struct record *r)
         }
         add(c, record_change(r, i), key);
     }
-    return i - first;
 }
 
 /* ---- the walk ------------------------------------------------------------ */
@@ -163,18 +175,22 @@ bool changes_walk(struct changes *c, const struct kv *kv)
     struct record *r = (struct record *)index_seek_touched(
         kv->index, slice_of(c->next.size > 0 ? &c->next : &c->key), c->from,
         &cursor);
+    size_t n_before = c->n;
 
-    for (size_t records = 0, changes = 0; is_within(c, r); records++) {
-        if (records == STEP_RECORDS || changes >= STEP_CHANGES) {
-            c->next.size = 0;
-            buffer_append(&c->next, r->key, r->item.key_size);
-            return true;
-        }
-        changes += add_changes(c, r);
+    for (size_t records = 0; is_within(c, r) && records < STEP_RECORDS &&
+                             c->n - n_before < STEP_CHANGES;
+         records++) {
+        add_changes(c, r);
         r = (struct record *)index_next(&cursor);
     }
-    settle(c);
-    return false;
+    merge(c, n_before);
+    prune(c);
+    if (!is_within(c, r)) {
+        return false;
+    }
+    c->next.size = 0;
+    buffer_append(&c->next, r->key, r->item.key_size);
+    return true;
 }
 
 /* ---- the pair of a change ------------------------------------------------ */

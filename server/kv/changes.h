@@ -31,7 +31,8 @@ struct changes {
         max; /* how many changes to list, plus the rest of the last revision */
     struct buffer next; /* the key where the walk continues; empty: the first */
     struct change *list;
-    size_t n, capacity, prune_at;
+    size_t n, capacity;
+    size_t n_removed; /* from the list; their keys are still in the arena */
     struct arena arena;
 };
 

@@ -151,6 +151,20 @@ static void change_some(unsigned n)
     }
 }
 
+/* After each step, so that no step has to sort a whole large revision. */
+static void check_sorted(const struct changes *c)
+{
+    size_t i = 1;
+
+    while (i < c->n &&
+           (c->list[i - 1].mod_revision < c->list[i].mod_revision ||
+            (c->list[i - 1].mod_revision == c->list[i].mod_revision &&
+             c->list[i - 1].sub < c->list[i].sub))) {
+        i++;
+    }
+    ck_assert_uint_ge(i, c->n);
+}
+
 /* Walk from there on, with lists of max changes, and compare with the log. */
 static void compare(const char *key, const char *end, bool open, int64_t from,
                     size_t max)
@@ -163,8 +177,8 @@ static void compare(const char *key, const char *end, bool open, int64_t from,
 
         changes_init(&c, slice(key), slice(end), open, from, to);
         c.max = max;
-        c.prune_at = 2 * max;
         while (changes_walk(&c, kv)) {
+            check_sorted(&c);
             change_some(1); /* later than to: of no matter */
         }
         ck_assert_int_ge(c.to, from);
