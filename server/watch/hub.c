@@ -13,7 +13,8 @@
 /* Time for watchers that are behind, in one round. */
 #define TURN_US 1000
 #define CATCHUPS_MAX 32 /* by default */
-/* A revision may have any size. Only one batch at a time grows beyond this. */
+/* A revision may have any size. Only one batch at a time grows beyond this, and
+ * no more is encoded at once for current watchers. */
 #define LARGE_BYTES ((size_t)4 << 20)
 /* Pairs of a change and a range that are handled at once. If a revision has
  * more, all watchers fall behind, and read it in steps. */
@@ -37,6 +38,7 @@ struct match {
     struct watch_range *range;
     const struct kv_change **changes;
     size_t n, capacity;
+    size_t bytes, previous_bytes; /* of their keys and values; with prev_kv */
     struct {
         bool is_packed;
         size_t n;
@@ -56,7 +58,8 @@ struct hub {
     /* Used only during on_changes(). */
     struct arena arena;
     struct match *matches;
-    size_t n_matched; /* changes, in all of them */
+    size_t n_matched;    /* changes, in all of them */
+    size_t packed_bytes; /* likewise */
     const struct kv_change *change;
     struct buffer buffer;
 };
@@ -196,6 +199,8 @@ static void add_match(void *context, struct interval_node *node)
         }
     }
     m->changes[m->n++] = h->change;
+    m->bytes += h->change->key.size + h->change->value.size;
+    m->previous_bytes += h->change->key.size + h->change->replaced.value.size;
     h->n_matched++;
 }
 
@@ -264,10 +269,20 @@ static void pack_match(struct hub *h, struct match *m, struct event_options o)
     }
     h->buffer.size = 0;
     events_pack(&h->buffer, parts, n);
+    h->packed_bytes += h->buffer.size;
     m->packed[number].is_packed = true;
     m->packed[number].n = n;
     m->packed[number].events = (struct slice){
         arena_copy(&h->arena, h->buffer.data, h->buffer.size), h->buffer.size};
+}
+
+static bool is_too_large(const struct hub *h, const struct match *m,
+                         struct event_options o)
+{
+    size_t bytes = m->bytes + (o.prev_kv ? m->previous_bytes : 0);
+
+    return !m->packed[event_options_number(o)].is_packed &&
+           h->packed_bytes + bytes > LARGE_BYTES;
 }
 
 static void send_match(struct hub *h, struct match *m, struct watcher *w,
@@ -279,7 +294,8 @@ static void send_match(struct hub *h, struct match *m, struct watcher *w,
     if (revision < w->next) {
         return; /* it starts later */
     }
-    if (!h->config.has_room(h->config.context, w)) {
+    if (is_too_large(h, m, w->options) ||
+        !h->config.has_room(h->config.context, w)) {
         fall_behind(w, revision - 1);
         return;
     }
@@ -312,7 +328,7 @@ static bool find_matches(struct hub *h, const struct kv_change *changes,
 {
     arena_reset(&h->arena);
     h->matches = NULL;
-    h->n_matched = 0;
+    h->n_matched = h->packed_bytes = 0;
     for (size_t i = 0; i < n; i++) {
         if (h->n_matched > MATCHED_MAX) {
             return false;

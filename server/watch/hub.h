@@ -14,7 +14,7 @@
  *              BEHIND --------------------------------------> CURRENT
  *                    <--------------------------------------
  *                      no room to send; a large delete is being written;
- *                      a snapshot was installed
+ *                      large events; a snapshot was installed
  *
  * So nothing is queued for a slow client. Main thread.
  */

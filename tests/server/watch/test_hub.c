@@ -617,6 +617,62 @@ START_TEST(events_for_very_many_watchers_take_several_rounds)
 }
 END_TEST
 
+/* A watcher that is behind reads in steps, and only one builds a large batch.
+ */
+static void count_missed_events(void *n, struct watcher *w,
+                                const struct event_batch *batch)
+{
+    ck_assert(w->state != WATCHER_CURRENT || !w->options.prev_kv);
+    count_events(n, w, batch);
+}
+
+START_TEST(events_with_many_large_values_are_not_built_at_once)
+{
+    enum { LARGE_KEYS = 5 };
+    static uint8_t large[1 << 20];
+    static struct one_node_write writes[LARGE_KEYS + 1];
+    size_t n = 0;
+    const struct hub_config config = {
+        .base = one_node.base,
+        .node = one_node.node,
+        .history = one_node.history,
+        .context = &n,
+        .has_room = has_room,
+        .send = count_missed_events,
+    };
+    Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
+    Etcdserverpb__PutRequest put = ETCDSERVERPB__PUT_REQUEST__INIT;
+    Etcdserverpb__DeleteRangeRequest erase =
+        ETCDSERVERPB__DELETE_RANGE_REQUEST__INIT;
+
+    node_unlisten(one_node.node, record_changes, NULL);
+    hub_free(hub);
+    hub = hub_new(&config);
+    cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_PUT;
+    cmd.put = &put;
+    put.value = (ProtobufCBinaryData){sizeof(large), large};
+    for (uint8_t i = 0, key = 'a'; i < LARGE_KEYS; i++, key++) {
+        put.key = (ProtobufCBinaryData){1, &key};
+        one_node_propose(&writes[i], &cmd);
+        one_node_until(writes[i].done);
+    }
+    for (size_t i = 0; i < 2; i++) {
+        subjects[i].has_room = true;
+        subjects[i].watcher.from = slice("a");
+        subjects[i].watcher.next = revision_now() + 1;
+        subjects[i].watcher.options.prev_kv = i == 0;
+        hub_add(hub, &subjects[i].watcher);
+    }
+    erase.key = (ProtobufCBinaryData){1, (uint8_t *)(uintptr_t) "a"};
+    erase.range_end = (ProtobufCBinaryData){1, (uint8_t *)(uintptr_t) "z"};
+    cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_DELETE_RANGE;
+    cmd.delete_range = &erase;
+    one_node_propose(&writes[LARGE_KEYS], &cmd);
+    one_node_until(n == 2 * LARGE_KEYS);
+    node_listen(one_node.node, record_changes, NULL);
+}
+END_TEST
+
 int main(void)
 {
     const TTest *const tests[] = {
@@ -629,6 +685,7 @@ int main(void)
         H5_waiting_watcher_catches_up_if_the_one_before_it_is_compacted,
         H5_waiting_watcher_catches_up_if_other_clients_do_not_read,
         events_for_very_many_watchers_take_several_rounds,
+        events_with_many_large_values_are_not_built_at_once,
     };
 
     return suite_run_with("hub", tests, ARRAY_LENGTH(tests), setup, teardown);
