@@ -312,7 +312,7 @@ check-sim: $(SIM) ## simulated clusters: two minutes; TIME=8h JOBS=2; SEED=0x5ee
 # So the data is in memory if 4 GiB are free there, and programs can run from there.
 TEST_TMPDIR = $(shell findmnt -bno AVAIL,OPTIONS /dev/shm 2>/dev/null | \
 	awk '{ ok = $$1 >= 2^32 && !/noexec/ } END { print ok ? "/dev/shm" : "/tmp" }')
-check-e2e check-mutants: export TMPDIR ?= $(TEST_TMPDIR)
+check-e2e check-large check-mutants: export TMPDIR ?= $(TEST_TMPDIR)
 
 check-e2e: $(PROGRAMS) $(PAWL_SO) $(E2E_PROGRAMS) $(E2E_PRELOADS) ## real servers, real sockets, kill -9: minutes
 	@run() { printf '%s\n' "$$@" | B=$(B) xargs -P "$$jobs" -I{} sh -c \
@@ -320,6 +320,13 @@ check-e2e: $(PROGRAMS) $(PAWL_SO) $(E2E_PROGRAMS) $(E2E_PRELOADS) ## real server
 	jobs=1; run $(E2E_ALONE); \
 	jobs=$(E2E_JOBS); run $(filter-out $(E2E_ALONE),$(E2E_TESTS))
 	@scripts/count-tests $(foreach t,$(E2E_TESTS),$(B)/$(t:$(B)/%=%).log)
+
+check-large: $(PROGRAMS) $(addprefix $(B)/tests/,e2e/test_large_work e2e/test_leases \
+		server/kv/test_compact)
+check-large: ## very many keys, revisions and leases; prints the delays of others: three minutes
+	@KEYS=300000 VALUE_BYTES=256 REVISIONS=500000 $(B)/tests/e2e/test_large_work
+	@KEYS=150000 LEASES=100000 CK_RUN_CASE=many $(B)/tests/e2e/test_leases
+	@UPDATES=1000000 $(B)/tests/server/kv/test_compact
 
 check-clients: $(PROGRAMS) ## etcd's clients in several languages, and Kubernetes; CLIENTS="go java": some
 	@B=$(B) tests/clients/run $(CLIENTS)
@@ -386,7 +393,7 @@ help: ## this list
 	@sed -n 's/^\([a-z0-9-]*\):.*## /\1	/p' Makefile | expand -t 16
 
 .PHONY: all bench bench-programs check check-asan check-clients check-e2e check-fuzz \
-	check-headers check-layers check-mutants check-sim check-tsan check-ui \
+	check-headers check-large check-layers check-mutants check-sim check-tsan check-ui \
 	check-units clean coverage demo deps dist format hazards help install lint \
 	print-cppflags FORCE
 .SECONDARY:

@@ -1,10 +1,8 @@
 /*
  * test_large_work.c - one client reads, watches and deletes very many keys;
  * another one continues to write, and there is no election. Prints how long
- * each of its puts took, and how much memory the leader used. For more:
- *
- *     KEYS=300000 VALUE_BYTES=256 REVISIONS=500000 \
- *         build/release/tests/e2e/test_large_work
+ * each of its puts took, and how much memory the leader used. make check-large
+ * runs it with more KEYS and REVISIONS.
  */
 #include <pthread.h>
 #include <stdatomic.h>

@@ -1,6 +1,6 @@
 /*
  * test_leases.c - very many leases, and keepalives under load (I13). Prints
- * what they cost; LEASES=100000 for more.
+ * what they cost; make check-large has more of them.
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -230,7 +230,7 @@ START_TEST(I13_many_leases_that_expire_at_once_cause_no_election)
     kb = resident_kb(leader);
     cpu = cpu_ms(leader);
     start_ms = boot_ms();
-    call_many(client, n, start_grant, start_ms + 20000 + (uint64_t)n);
+    call_many(client, n, start_grant, start_ms + 25000 + (uint64_t)n / 2);
     printf("%" PRId64 " leases granted in %" PRIu64 " ms; leader: %lu ms of "
            "processor time, %lu KB more memory\n",
            n, boot_ms() - start_ms, cpu_ms(leader) - cpu,

@@ -3,6 +3,7 @@
  * the same as before, in whatever steps the removal is done, also across a
  * restart.
  */
+#include <malloc.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -68,14 +69,27 @@ static void finish(void)
     }
 }
 
-static void restart(void)
+/* With a sanitizer it does not change. */
+static size_t heap_bytes(void)
 {
+    struct mallinfo2 info = mallinfo2();
+
+    return info.uordblks + info.hblkhd;
+}
+
+/* Returns how much memory the state machine had before. */
+static size_t restart(void)
+{
+    size_t bytes = heap_bytes();
+
     state_machine_release(&m);
+    bytes -= heap_bytes();
     statedb_close(db);
     open_db();
     state_machine_init(&m, state_machine_fetch_statedb, db);
     applier_set_steps(m.applier, 3, 3);
     ck_assert_int_eq(statedb_load(db, m.applier), STATEDB_OK);
+    return bytes;
 }
 
 static int64_t count_rows(void)
@@ -274,19 +288,37 @@ START_TEST(CMP7_interrupted_removal_continues_after_a_restart)
 }
 END_TEST
 
-/* A compacted record is not visited again. */
+/* UPDATES=1000000 in make check-large. */
 START_TEST(compacted_key_costs_no_more_than_a_new_one)
 {
-    for (int i = 0; i < 100000; i++) {
+    enum { SLACK_BYTES = 64 << 10 }; /* buffers of one step */
+    const char *given = getenv("UPDATES");
+    int64_t n = given != NULL ? strtoll(given, NULL, 10) : 100000;
+    size_t once, compacted, loaded;
+
+    state_machine_put(&m, "leader", "n1", 0);
+    save();
+    once = restart();
+    for (int64_t i = 1; i < n; i++) {
         state_machine_put(&m, "leader", "n1", 0);
+        arena_reset(&m.arena);
     }
-    arena_reset(&m.arena);
     save();
     ck_assert_int_eq(state_machine_compact(&m, state_machine_revision(&m)),
                      ST_OK);
-    finish();
-    ck_assert_int_eq(count_rows(), 1);
-    ck_assert_int_eq(state_machine_get(&m, "leader").version, 100000);
+    while (applier_work(m.applier, 1000) || !applier_is_compacted(m.applier)) {
+        save();
+    }
+    compacted = restart();
+    ck_assert_int_eq(count_rows(), 1); /* what a start loads */
+    ck_assert_int_eq(state_machine_get(&m, "leader").version, n);
+    loaded = restart();
+    printf(
+        "a key with one revision: %zu bytes of memory; with %lld, compacted: "
+        "%zu; after a start, from %lld row: %zu\n",
+        once, (long long)n, compacted, (long long)count_rows(), loaded);
+    ck_assert_uint_le(compacted, once + SLACK_BYTES);
+    ck_assert_uint_le(loaded, once + SLACK_BYTES);
 }
 END_TEST
 
