@@ -312,7 +312,7 @@ check-sim: $(SIM) ## simulated clusters: two minutes; TIME=8h JOBS=2; SEED=0x5ee
 # So the data is in memory if 4 GiB are free there, and programs can run from there.
 TEST_TMPDIR = $(shell findmnt -bno AVAIL,OPTIONS /dev/shm 2>/dev/null | \
 	awk '{ ok = $$1 >= 2^32 && !/noexec/ } END { print ok ? "/dev/shm" : "/tmp" }')
-check-e2e check-large check-mutants: export TMPDIR ?= $(TEST_TMPDIR)
+check-differential check-e2e check-large check-mutants: export TMPDIR ?= $(TEST_TMPDIR)
 
 check-e2e: $(PROGRAMS) $(PAWL_SO) $(E2E_PROGRAMS) $(E2E_PRELOADS) ## real servers, real sockets, kill -9: minutes
 	@run() { printf '%s\n' "$$@" | B=$(B) xargs -P "$$jobs" -I{} sh -c \
@@ -328,6 +328,16 @@ check-large: ## very many keys, revisions and leases; prints the delays of other
 	@KEYS=150000 LEASES=100000 CK_RUN_CASE=many $(B)/tests/e2e/test_leases
 	@UPDATES=1000000 $(B)/tests/server/kv/test_compact
 
+ETCD_3_7 := build/bench/etcd
+$(ETCD_3_7): tests/bench/etcd/go.mod
+	go -C tests/bench/etcd build -o $(CURDIR)/$@ go.etcd.io/etcd/server/v3
+
+check-differential: $(PROGRAMS) $(B)/tests/e2e/differential/test_differential \
+		$(if $(ETCD),,$(ETCD_3_7))
+check-differential: ## 10,000 random sequences to pawld and etcd 3.7 (needs Go): half an hour; ROUNDS=100
+	@ETCD=$(or $(ETCD),$(CURDIR)/$(ETCD_3_7)) ROUNDS=$(or $(ROUNDS),10000) \
+		$(B)/tests/e2e/differential/test_differential
+
 check-clients: $(PROGRAMS) ## etcd's clients in several languages, and Kubernetes; CLIENTS="go java": some
 	@B=$(B) tests/clients/run $(CLIENTS)
 
@@ -337,6 +347,20 @@ check-ui: $(PROGRAMS) ## the page for operators in a browser (needs chromium and
 check-fuzz: $(FUZZERS) ## replay the kept inputs of every fuzz target
 	@for f in $(FUZZERS); do \
 		$$f tests/fuzz/corpus/$${f##*/fuzz_} || exit 1; done
+
+FUZZ = $(patsubst tests/fuzz/fuzz_%.c,%,$(wildcard tests/fuzz/fuzz_*.c))
+FUZZ_SECONDS = $(shell echo '$(or $(TIME),10m)' | sed 's/h/*3600/; s/m/*60/; s/s//')
+
+fuzz: ## each fuzz target with address and undefined sanitizers (needs clang); TIME=10m each; FUZZ="h2 json": some
+	+@$(MAKE) --no-print-directory CC=clang B=build/fuzz \
+		SAN="-fsanitize=fuzzer,address,undefined -fno-sanitize-recover=undefined" \
+		$(FUZZ:%=build/fuzz/tests/fuzz/fuzz_%)
+	@for f in $(FUZZ); do \
+		found=build/fuzz/found/$$f; mkdir -p $$found; \
+		build/fuzz/tests/fuzz/fuzz_$$f -max_total_time=$$(($(FUZZ_SECONDS))) \
+			-artifact_prefix=$$found- $$found tests/fuzz/corpus/$$f \
+			>$$found.log 2>&1 || { tail -n 60 $$found.log; exit 1; }; \
+		echo "$$f: $$(tail -n 1 $$found.log)"; done
 
 check-mutants: ## known bugs, planted one by one: do the tests see them? MUTANT=A01: one
 	@MUTANT="$(MUTANT)" SAMPLE="$(SAMPLE)" scripts/check-mutants
@@ -392,8 +416,8 @@ clean: ## remove everything that was built
 help: ## this list
 	@sed -n 's/^\([a-z0-9-]*\):.*## /\1	/p' Makefile | expand -t 16
 
-.PHONY: all bench bench-programs check check-asan check-clients check-e2e check-fuzz \
-	check-headers check-large check-layers check-mutants check-sim check-tsan check-ui \
-	check-units clean coverage demo deps dist format hazards help install lint \
-	print-cppflags FORCE
+.PHONY: all bench bench-programs check check-asan check-clients \
+	check-differential check-e2e check-fuzz check-headers check-large check-layers \
+	check-mutants check-sim check-tsan check-ui check-units clean coverage demo \
+	deps dist format fuzz hazards help install lint print-cppflags FORCE
 .SECONDARY:
