@@ -35,9 +35,10 @@ struct change_request {
     enum change_kind kind;
     int place; /* of the machine that is to join; -1: none */
     bool over;
-    raft_id removes;   /* 0: none */
-    raft_id moves;     /* likewise */
-    uint64_t until_us; /* it may still be done, by then */
+    raft_id removes;      /* 0: none */
+    raft_id moves;        /* likewise */
+    unsigned moved_place; /* of its machine, which may be wiped meanwhile */
+    uint64_t until_us;    /* it may still be done, by then */
 };
 
 /* ---- machines ------------------------------------------------------------ */
@@ -412,7 +413,7 @@ static void end(struct change_request *o, bool ok, bool sure, const char *text)
         note(c, o->kind);
     }
     if (o->moves != 0 && (ok || !sure)) {
-        cluster_put(c, EVENT_MOVE, machine_at(c, o->moves),
+        cluster_put(c, EVENT_MOVE, o->moved_place,
                     cluster_between(c, 1000, 2000000), o->moves, 0);
     }
     if (o->place >= 0) {
@@ -559,6 +560,7 @@ static void update(struct cluster *c, struct process *p)
     rq.n_peerurls = (size_t)cluster_between(c, 1, 2);
     o = change_new(c, UPDATE, -1);
     o->moves = id;
+    o->moved_place = place;
     calls_send_request(p, "/etcdserverpb.Cluster/MemberUpdate", &rq.base,
                        &o->ask);
 }
