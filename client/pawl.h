@@ -492,9 +492,8 @@ PAWL_API void pawl_keepalive_stop(struct pawl_keepalive *k);
  * it continues at another one after the last revision that it received. It
  * reads about 4 MiB ahead of the program.
  *
- * The events of one revision must fit into 256 MiB; a large delete with prev_kv
- * may not. Then pawld closes the connection, and the watch tries again until
- * that revision is compacted. With etcd it ends with an error.
+ * The events of one revision must fit into 256 MiB, with users into 128; a
+ * large delete with prev_kv may not. Then the watch ends with an error.
  */
 struct pawl_watch;
 

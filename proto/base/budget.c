@@ -52,6 +52,11 @@ size_t budget_room(const struct budget *b)
     return b->parent != NULL ? (left - b->used) / 2 : left - b->used;
 }
 
+size_t budget_share_max(const struct budget *b)
+{
+    return b->parent != NULL ? budget_share_max(b->parent) / 2 : b->max;
+}
+
 bool budget_allows(const struct budget *b, size_t more)
 {
     return b->used + more <= BUDGET_OWN_BYTES || more <= budget_room(b);

@@ -43,6 +43,8 @@ void budget_move(struct budget *b, struct budget *parent);
 
 /* How much more this level may hold. */
 size_t budget_room(const struct budget *b);
+/* How much it could hold if nothing else were held. */
+size_t budget_share_max(const struct budget *b);
 /* May a connection hold so many bytes more? */
 bool budget_allows(const struct budget *b, size_t more);
 

@@ -675,6 +675,15 @@ bool h2_exceeds_limit(const struct h2 *c, size_t more)
            !budget_allows(c->config.memory, more);
 }
 
+size_t h2_queue_max(const struct h2 *c)
+{
+    size_t share = budget_share_max(c->config.memory);
+
+    return share / CLOSE_FACTOR < c->config.send_bytes_max
+               ? share
+               : c->config.send_bytes_max * CLOSE_FACTOR;
+}
+
 size_t h2_queued(const struct h2 *c)
 {
     return c->queued + c->rest.size;

@@ -238,6 +238,8 @@ bool h2_is_congested(const struct h2 *c); /* over send_bytes_max */
  * be exceeded.
  */
 bool h2_exceeds_limit(const struct h2 *c, size_t more);
+/* The most that these limits allow, if no other connection needs memory. */
+size_t h2_queue_max(const struct h2 *c);
 size_t h2_queued(const struct h2 *c); /* bytes that were not written yet */
 /*
  * Reset streams with much output if the peer has accepted none of it since the

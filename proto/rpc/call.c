@@ -76,6 +76,11 @@ size_t rpc_call_queued(const struct rpc_call *c)
     return c->stream.out.size - c->stream.out_start;
 }
 
+size_t rpc_call_queue_max(const struct rpc_call *c)
+{
+    return c->stream.h2 != NULL ? h2_queue_max(c->stream.h2) : 0;
+}
+
 void rpc_call_touch(struct rpc_call *c)
 {
     if (c->http != NULL && !c->over) {

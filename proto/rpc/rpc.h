@@ -384,6 +384,8 @@ uint8_t *rpc_call_reserve(struct rpc_call *c, size_t size);
 void rpc_call_touch(struct rpc_call *c);
 /* Bytes that are queued and not yet written: for back-pressure. */
 size_t rpc_call_queued(const struct rpc_call *c);
+/* Server: the most that its connection could queue if there were no others. */
+size_t rpc_call_queue_max(const struct rpc_call *c);
 /*
  * For a server's stream that sends at any time: may it send more now? Not if
  * bytes_max or more are queued on it. Then on_sent follows when its queue is

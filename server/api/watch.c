@@ -6,6 +6,7 @@
  * chosen. One that was canceled because of a compaction stays until the client
  * cancels it, as in etcd: until then no progress is reported (WAT27).
  */
+#include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -405,18 +406,51 @@ static void create(struct watch_stream *st,
     free(storage);
 }
 
+/* reason: "" if the client has asked for it. Frees w. */
+static void end_watch(struct watch *w, const char *reason)
+{
+    struct watch_stream *st = w->stream;
+    Etcdserverpb__WatchResponse rs = ETCDSERVERPB__WATCH_RESPONSE__INIT;
+
+    rs.watch_id = w->id;
+    rs.canceled = true;
+    rs.cancel_reason = (char *)(uintptr_t)reason; /* only read */
+    watch_free(w);
+    send_plain(st, &rs, revision_now(st->owner));
+}
+
 static void cancel(struct watch_stream *st, int64_t id)
 {
     struct watch *w = find_watch(st, id);
-    Etcdserverpb__WatchResponse rs = ETCDSERVERPB__WATCH_RESPONSE__INIT;
 
-    if (w == NULL) {
-        return; /* WAT7 */
+    if (w != NULL) { /* WAT7 */
+        end_watch(w, "");
     }
-    watch_free(w);
-    rs.watch_id = id;
-    rs.canceled = true;
-    send_plain(st, &rs, revision_now(st->owner));
+}
+
+/*
+ * The events of a revision are queued together, also as fragments. With more
+ * than its share the connection would be closed, and the client would ask for
+ * the same revision again.
+ */
+static bool check_size(void *context, struct watcher *watcher, size_t bytes)
+{
+    struct watch *w = (struct watch *)watcher;
+    size_t bytes_max = rpc_call_queue_max(w->stream->call);
+    char *reason;
+
+    (void)context;
+    if (bytes <= bytes_max) {
+        return true;
+    }
+    reason = mem_printf(
+        "pawl: the events of one revision, %" PRId64 " or a later one, need at "
+        "least %zu bytes, and the limit is %zu: read the keys and watch from "
+        "the current revision, or watch without prev_kv",
+        watcher->next, bytes, bytes_max);
+    end_watch(w, reason);
+    free(reason);
+    return false;
 }
 
 /* True if it received all events up to revision, and does not start later. */
@@ -498,19 +532,14 @@ static void cancel_if_forbidden(struct watch *w)
     enum status why =
         service_may_read(st->owner->service, st->call, w->watcher.from,
                          to.data != NULL ? to : all);
-    Etcdserverpb__WatchResponse rs = ETCDSERVERPB__WATCH_RESPONSE__INIT;
     struct arena arena;
 
     if (why == ST_OK) {
         return;
     }
     arena_init(&arena);
-    rs.watch_id = w->id;
-    rs.canceled = true;
-    rs.cancel_reason = (char *)(uintptr_t)refusal_text(&arena, why);
-    send_plain(st, &rs, revision_now(st->owner));
+    end_watch(w, refusal_text(&arena, why));
     arena_release(&arena);
-    watch_free(w);
 }
 
 void svc_watch_check(struct watch_service *ws)
@@ -716,6 +745,7 @@ struct watch_service *svc_watch_new(struct service *s)
         .has_room = has_room,
         .send = send_events,
         .on_compacted = on_compacted,
+        .check_size = check_size,
     };
 
     ws->service = s;

@@ -478,12 +478,26 @@ static void send_to_waiting(struct watcher *w, int64_t first,
     }
 }
 
+/* False: w was removed. */
+static bool check_size(struct watcher *w, size_t bytes)
+{
+    const struct hub_config *c = &w->hub->config;
+
+    return bytes <= LARGE_BYTES || c->check_size == NULL ||
+           c->check_size(c->context, w, bytes);
+}
+
 static void catch_up(struct watcher *w)
 {
     int64_t first = w->next;
     struct event_batch batch;
+    enum catchup_result result = catchup_step(w->catchup, &batch);
 
-    switch (catchup_step(w->catchup, &batch)) {
+    if (!check_size(w, result == CATCHUP_BATCH ? batch.packed.size
+                                               : catchup_bytes(w->catchup))) {
+        return;
+    }
+    switch (result) {
     case CATCHUP_MORE:
         set_state(w, WATCHER_READY);
         break;

@@ -62,13 +62,16 @@ struct hub_config {
      * see catchup.h. */
     size_t catchups_max;
     void *context;
-    /* Only on_compacted may add or remove watchers. */
+    /* Only on_compacted and check_size may add or remove watchers. */
     bool (*has_room)(void *context, struct watcher *w);
     /* batch is borrowed for the call. */
     void (*send)(void *context, struct watcher *w,
                  const struct event_batch *batch);
     /* The next revision of w is compacted. The hub has removed w. */
     void (*on_compacted)(void *context, struct watcher *w, int64_t compacted);
+    /* The next batch of w has at least so many bytes, which are several MiB.
+     * False: that is too much, and the owner has removed w. NULL: no limit. */
+    bool (*check_size)(void *context, struct watcher *w, size_t bytes);
 };
 
 /* config is copied. */

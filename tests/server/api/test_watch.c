@@ -664,6 +664,37 @@ START_TEST(WAT22_H8_large_response_is_split_between_events_if_allowed)
 }
 END_TEST
 
+/* A connection gets a quarter of the memory: 6 MiB. */
+START_TEST(revision_that_a_connection_cannot_queue_cancels_only_its_watch)
+{
+    struct stream s;
+    Etcdserverpb__WatchCreateRequest rq = create_of("a", "z");
+    uint8_t *value = mem_alloc(1, 1000000);
+
+    rpc_server_memory(one_node.server)->max = 24 << 20;
+    for (char key[2] = "a"; key[0] < 'i'; key[0]++) {
+        put_bytes(key, (ProtobufCBinaryData){1000000, value});
+    }
+    open_stream(&s);
+    create(&s, rq);
+    rq.prev_kv = true;
+    create(&s, rq);
+    expect(&s, "0 created @9\n1 created @9\n");
+    delete_range("a", "z");
+    one_node_until(s.n_responses == 4 || s.closed);
+    ck_assert(!s.closed);
+    ck_assert_int_eq(s.n_events, 8);
+    buffer_append(&s.text, "", 1);
+    ck_assert_ptr_nonnull(strstr((char *)s.text.data, "1 canceled @10: pawl:"));
+    ck_assert_ptr_nonnull(strstr((char *)s.text.data, "the limit is 6291456"));
+    s.text.size = 0;
+    put("a", "x");
+    expect(&s, "0 @11 a=x@11\n");
+    close_stream(&s);
+    free(value);
+}
+END_TEST
+
 /* ---- progress ------------------------------------------------------------ */
 
 START_TEST(WAT25_H7_progress_response_needs_all_watches_to_be_current)
@@ -952,6 +983,8 @@ int main(void)
     tcase_add_test(tc, WAT21_filters_drop_events_and_empty_responses);
     tcase_add_test(tc,
                    WAT22_H8_large_response_is_split_between_events_if_allowed);
+    tcase_add_test(
+        tc, revision_that_a_connection_cannot_queue_cancels_only_its_watch);
     tcase_add_test(tc,
                    WAT25_H7_progress_response_needs_all_watches_to_be_current);
     tcase_add_test(tc, WAT26_H7_progress_is_true_among_events);

@@ -1151,6 +1151,12 @@ void rpc_call_touch(struct rpc_call *c)
     (void)c;
 }
 
+size_t rpc_call_queue_max(const struct rpc_call *c)
+{
+    (void)c;
+    return SIZE_MAX;
+}
+
 /* Only a partitioned link delays anything for long. */
 size_t rpc_call_queued(const struct rpc_call *c)
 {
