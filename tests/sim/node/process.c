@@ -278,11 +278,6 @@ static void die_of_disk(struct process *p, const char *error, bool corrupt,
     process_end(p, false);
 }
 
-void process_die(struct process *p, const char *error, uint64_t n_errors)
-{
-    die_of_disk(p, error, false, n_errors);
-}
-
 /* ---- the start ----------------------------------------------------------- */
 
 /* The lease configuration of a member is a flag, and may change with each
@@ -490,13 +485,12 @@ void process_work_done(struct process *p, uint64_t number)
     process_wake(p);
 }
 
-/* A watch that catches up may read a damaged row. */
+/* A watch that catches up handles a failed read in a later step, so the error
+ * of the disk came before this timer. */
 void process_timer(struct process *p, uint64_t number)
 {
-    uint64_t n_errors = disk_errors(p->disk);
-
     if (!threads_timer(p, number)) {
-        die_of_disk(p, p->exit_message, false, n_errors);
+        die_of_disk(p, p->exit_message, false, p->boot_errors);
     } else if (process_is_up(p)) {
         process_wake(p);
     }

@@ -131,9 +131,6 @@ void process_stop(struct process *p);
 
 /* It is over, and starts again later. */
 void process_end(struct process *p, bool power_failure);
-/* It ends itself, as its disk refused something; before that the disk had
- * refused n_errors times. */
-void process_die(struct process *p, const char *error, uint64_t n_errors);
 
 uint64_t process_clock_us(const struct process *p);
 /* One that goes on while the machine sleeps. */
