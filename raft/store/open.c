@@ -259,7 +259,8 @@ static enum store_status open_or_create(struct store *s,
     }
     store_watch_wal(s);
     if ((st = empty ? create_tables(s) : recover(s)) ||
-        (st = check_settings(s)) || (st = store_grow_wal(s))) {
+        (st = check_settings(s)) || (st = store_grow_wal(s)) ||
+        (st = store_gather_wal_writes(s))) {
         return st;
     }
     return store_checkpoint(s, true);
