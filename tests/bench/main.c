@@ -51,6 +51,7 @@ int main(int argc, char **argv)
 
     options_parse(&o, argc, argv);
     if (o.tls) {
+        (void)tls_use_direct_cipher(); /* it shares the server's processors */
         tls = tls_new(&any, &no_tls);
     }
     w = workload_new(&o.workload);

@@ -726,6 +726,48 @@ START_TEST(other_side_learns_of_the_end)
 }
 END_TEST
 
+/* Returns as tls_decrypt(). flip: a bit of the record's last byte. */
+static ssize_t send_text(struct tls_session *from, struct tls_session *to,
+                         uint8_t flip)
+{
+    static char data[2 * TLS_RECORD_BYTES];
+    struct buffer records = {0};
+    ssize_t n;
+
+    tls_encrypt(from, "text", 5, &records);
+    records.data[records.size - 1] ^= flip;
+    n = tls_decrypt(to, records.data, records.size, data);
+    ck_assert(n < 0 || strcmp(data, "text") == 0);
+    buffer_release(&records);
+    return n;
+}
+
+/* The end-to-end tests have clients with other implementations. */
+START_TEST(direct_cipher_exchanges_data_and_rejects_a_changed_record)
+{
+    struct cert a = new_identity("a");
+    struct tls *client = new_tls(&(struct tls_config){
+        .max_version = _i == 0 ? TLS_VERSION_1_2 : TLS_VERSION_1_3,
+        .cipher_suites = "TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256",
+    });
+    struct tls *server;
+    struct pair p;
+
+    ck_assert(tls_use_direct_cipher() ==
+              (OPENSSL_version_major() == 3 && OPENSSL_version_minor() == 0));
+    ck_assert(!tls_use_direct_cipher()); /* there is an engine now */
+    server = new_tls(&(struct tls_config){.cert = a.certificate, .key = a.key});
+    shake_hands(&p, server, client, "a");
+    ck_assert_int_eq(send_text(p.client, p.server, 0), 5);
+    ck_assert_int_eq(send_text(p.server, p.client, 0), 5);
+    ck_assert_int_eq(send_text(p.client, p.server, 1), -1);
+    pair_release(&p);
+    tls_free(client);
+    tls_free(server);
+    cert_release(&a);
+}
+END_TEST
+
 int main(void)
 {
     Suite *s = suite_create("tls");
@@ -747,6 +789,8 @@ int main(void)
     tcase_add_test(tc, renegotiation_ends_the_session);
     tcase_add_test(tc, answers_to_new_keys_do_not_pile_up);
     tcase_add_test(tc, other_side_learns_of_the_end);
+    tcase_add_loop_test(
+        tc, direct_cipher_exchanges_data_and_rejects_a_changed_record, 0, 2);
     suite_add_tcase(s, tc);
     return suite_main(s);
 }
