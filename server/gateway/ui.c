@@ -12,11 +12,13 @@
 
 #include "server/state/members.h"
 
-/* The assembler includes the file, from the root of the sources. */
+/* The assembler includes the file, from the root of the sources. The symbols
+ * are global, since link-time optimisation may put their users in other
+ * objects. */
 #define EMBED(symbol, file)                                                    \
-    __asm__(".pushsection .rodata\n" #symbol                                   \
-            "_begin: .incbin \"server/gateway/ui/" file "\"\n" #symbol         \
-            "_end: .popsection\n");                                            \
+    __asm__(".pushsection .rodata\n.globl " #symbol "_begin, " #symbol         \
+            "_end\n" #symbol "_begin: .incbin \"server/gateway/ui/" file       \
+            "\"\n" #symbol "_end: .popsection\n");                             \
     extern const char symbol##_begin[], symbol##_end[]
 
 EMBED(ui_index, "index.html");
