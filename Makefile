@@ -24,6 +24,10 @@ CFLAGS ?= -O2 -g
 B ?= build/release
 SAN ?=
 WERROR ?=
+# Link-time optimisation of pawld, with gcc. `make LTO=` links it much faster.
+LTO_GCC := -flto=auto --param=max-inline-insns-auto=60
+LTO ?= $(if $(SAN),,$(if $(findstring Free Software,$(shell $(CC) --version)),$(LTO_GCC)))
+LTO := $(LTO)
 
 VERSION := $(shell cat VERSION 2>/dev/null || echo 0.0.0)
 COMMIT := $(shell git rev-parse --short HEAD 2>/dev/null || echo $(VERSION))
@@ -143,8 +147,9 @@ endif
 # Files that change when what they hold does: no object outlives its flags, no
 # simulator its commit.
 $(B)/flags: HELD = $(CC) $(CPPFLAGS_ALL) $(CFLAGS_ALL) $(LDFLAGS_ALL)
+$(B)/lto/flags: HELD = $(LTO)
 $(B)/commit: HELD = $(COMMIT)
-$(B)/flags $(B)/commit: FORCE
+$(B)/flags $(B)/lto/flags $(B)/commit: FORCE
 	@mkdir -p $(@D)
 	@printf '%s\n' '$(HELD)' | cmp -s - $@ || printf '%s\n' '$(HELD)' >$@
 
@@ -164,12 +169,18 @@ $(B)/%.o: %.c $(B)/flags | $(GEN_H)
 	$(COMPILE)
 
 # ui.c includes the files of the page.
-$(B)/server/gateway/ui.o: $(wildcard server/gateway/ui/*)
+$(B)/server/gateway/ui.o $(B)/lto/server/gateway/ui.o: $(wildcard server/gateway/ui/*)
 
 $(B)/slow/%.o: %.c $(B)/flags
 	@mkdir -p $(@D)
 	$(COMPILE)
 
+# For pawld only: each test would need as long for its link.
+$(B)/lto/%.o: %.c $(B)/flags $(B)/lto/flags | $(GEN_H)
+	@mkdir -p $(@D)
+	$(COMPILE)
+
+$(B)/lto/%.o: EXTRA_CFLAGS = $(LTO)
 $(B)/proto/%.o $(B)/client/%.o: EXTRA_CFLAGS = $(PIC)
 $(B)/slow/%.o: EXTRA_CFLAGS = -DPAWL_SLOW_ASSERTS
 $(B)/tests/%.o: EXTRA_CFLAGS = $(CHECK_CFLAGS)
@@ -195,8 +206,10 @@ $(PAWL_SO): $(B)/libpawl.o
 COMMA := ,
 LINK = $(call say,LD)$(CC) $(LDFLAGS_ALL) -o $@ $^ $(PKG_LIBS)
 
-$(B)/pawld: $(B)/server/main.o $(SERVER_A) $(RAFT_A) $(PROTO_A)
-	$(LINK)
+PAWLD_OBJ := $(patsubst %.c,$(B)/$(if $(LTO),lto/)%.o,\
+	server/main.c $(SERVER_SRC) $(RAFT_SRC) $(PROTO_SRC)) $(GEN_C:.c=.o)
+$(B)/pawld: $(PAWLD_OBJ) $(B)/lto/flags
+	$(call say,LD)$(CC) $(CFLAGS) $(LTO) $(LDFLAGS_ALL) -o $@ $(PAWLD_OBJ) $(PKG_LIBS)
 $(B)/pawlctl: $(B)/client/ctl/pawlctl.o $(CTL_A) $(CLIENT_A) $(PROTO_A)
 	$(LINK) $(CTL_LIBS)
 # Without the clock of tests, which stands still while the program waits for a processor.
