@@ -651,7 +651,9 @@ START_TEST(events_with_many_large_values_are_not_built_at_once)
     cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_PUT;
     cmd.put = &put;
     put.value = (ProtobufCBinaryData){sizeof(large), large};
-    for (uint8_t i = 0, key = 'a'; i < LARGE_KEYS; i++, key++) {
+    for (int i = 0; i < LARGE_KEYS; i++) {
+        uint8_t key = (uint8_t)('a' + i);
+
         put.key = (ProtobufCBinaryData){1, &key};
         one_node_propose(&writes[i], &cmd);
         one_node_until(writes[i].done);
