@@ -38,6 +38,22 @@ int ballot_load(struct ballot *b, const char *data_dir, uint64_t cluster_id,
     return 0;
 }
 
+int ballot_read_ids(const char *data_dir, uint64_t *cluster_id,
+                    raft_id *member_id)
+{
+    char *path = mem_printf("%s/ballot", data_dir);
+    uint64_t numbers[4];
+    enum smallfile_status st = smallfile_read(path, KIND, numbers, 4);
+    int error = st == SMALLFILE_FAILED ? errno : 0;
+
+    if (st == SMALLFILE_OK) {
+        *cluster_id = numbers[0];
+        *member_id = numbers[1];
+    }
+    free(path);
+    return error;
+}
+
 int ballot_save(struct ballot *b, const struct raft_hard_state *hs)
 {
     const uint64_t numbers[] = {b->cluster_id, b->member_id, hs->term,

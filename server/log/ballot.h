@@ -29,6 +29,10 @@ struct ballot {
  */
 int ballot_load(struct ballot *b, const char *data_dir, uint64_t cluster_id,
                 raft_id member_id);
+/* Set the ids to those in the file, unless it is missing or damaged. An errno:
+ * it exists but cannot be read. */
+int ballot_read_ids(const char *data_dir, uint64_t *cluster_id,
+                    raft_id *member_id);
 /* Write term and vote, if they have changed. Durable when it returns 0; else an
  * errno. */
 int ballot_save(struct ballot *b, const struct raft_hard_state *hs);

@@ -265,22 +265,33 @@ static enum datadir_status check_whose_data(struct datadir *d)
                 store_cluster_id(d->store), c->member_id, c->cluster_id);
 }
 
-/* The flags of a member whose ids a cluster gave do not know them: a new log
- * must not be made by these only because a read fails. */
-static enum datadir_status ask_state_for_ids(struct datadir *d)
+/*
+ * raft.db has no ids: take them from state.db, or else from the ballot. The
+ * flags of a member that joined give other ids, so a file that cannot be read
+ * stops the start.
+ */
+static enum datadir_status find_ids(struct datadir *d)
 {
     enum statedb_status st =
         files_exist(d->state_path)
             ? statedb_read_ids(d->state_path, d->vfs, &d->cluster_id,
                                &d->member_id)
-            : STATEDB_OK;
+            : STATEDB_CORRUPT;
+    int error;
 
-    return st == STATEDB_OK || st == STATEDB_CORRUPT /* open_statedb() tells */
+    if (st == STATEDB_OK) {
+        return DATADIR_OK;
+    }
+    if (st != STATEDB_CORRUPT) { /* open_statedb() reports damage */
+        return fail(d,
+                    "cannot read %s, which contains the ids of the cluster "
+                    "and the member",
+                    d->state_path);
+    }
+    error = ballot_read_ids(d->path, &d->cluster_id, &d->member_id);
+    return error == 0
                ? DATADIR_OK
-               : fail(d,
-                      "cannot read %s, which contains the ids of the cluster "
-                      "and the member",
-                      d->state_path);
+               : fail(d, "cannot read %s/ballot: %s", d->path, strerror(error));
 }
 
 /* DAMAGED: opened is not STORE_OK, and error says why. */
@@ -305,7 +316,7 @@ static enum datadir_status open_store(struct datadir *d)
         status = store_salvage_ids(d->raft_path, d->vfs, &d->cluster_id,
                                    &d->member_id)
                      ? DATADIR_OK
-                     : ask_state_for_ids(d);
+                     : find_ids(d);
         return status == DATADIR_OK ? DATADIR_DAMAGED : status;
     }
     if (d->opened != STORE_OK) {
@@ -387,7 +398,7 @@ enum datadir_status datadir_open(struct datadir *d,
     look_for_wear(d);
     status = forget_diverged_state(d);
     if (status == DATADIR_OK && !d->has_log) {
-        status = ask_state_for_ids(d);
+        status = find_ids(d);
     }
     if (status == DATADIR_OK) {
         status = open_store(d);

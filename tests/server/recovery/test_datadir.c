@@ -178,6 +178,20 @@ START_TEST(F2_state_says_who_we_are_if_the_log_does_not)
 }
 END_TEST
 
+START_TEST(F2_ids_come_from_the_ballot_if_both_databases_are_damaged)
+{
+    char *path;
+
+    damaged_dir_make();
+    write_ballot(2, 0);
+    damaged_dir_sql("DELETE FROM meta");
+    path = damaged_dir_path("state.db");
+    ck_assert_int_eq(files_replace(path, "rot", 3), 0);
+    free(path);
+    start_as_another_and_repair();
+}
+END_TEST
+
 START_TEST(F2_state_says_who_we_are_if_there_is_no_log)
 {
     struct datadir_config config = damaged_dir_config();
@@ -1107,6 +1121,7 @@ int main(void)
         F6_log_that_was_never_begun_is_none,
         data_of_another_member_is_refused_if_the_flags_say_who,
         F2_state_says_who_we_are_if_the_log_does_not,
+        F2_ids_come_from_the_ballot_if_both_databases_are_damaged,
         F2_state_says_who_we_are_if_there_is_no_log,
         damaged_vow_stops_the_start,
         vow_or_ballot_that_cannot_be_read_is_not_called_damaged,
