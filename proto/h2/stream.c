@@ -2,12 +2,14 @@
  * stream.c - one stream: headers, data, trailers, reset.
  */
 #include <string.h>
+#include <sys/mman.h>
 
 #include "proto/h2/internal.h"
 
 #define STREAM_ID_MAX 0x7ffffff0u /* and then a new connection */
 #define RESPONSE_HEADERS_MAX 12
 #define REQUEST_HEADERS_FEW 24
+#define RETURN_BYTES ((uintptr_t)1 << 20) /* a multiple of any page size */
 
 void h2_add_stream(struct h2 *c, struct h2_stream *s, int32_t id)
 {
@@ -90,6 +92,23 @@ static size_t min_size(size_t a, size_t b)
     return a < b ? a : b;
 }
 
+/*
+ * The next size bytes of a complete response were copied: return each whole MiB
+ * that is sent to the system. The memory limit counts it as free, and to free
+ * 100 MB at the end would stop the loop for 10 ms.
+ */
+static void return_sent_memory(const struct h2_stream *s, size_t size)
+{
+    uint8_t *sent_end = s->out.data + s->out_start + size;
+    size_t rest = (uintptr_t)sent_end % RETURN_BYTES;
+
+    if (s->ended && rest < size && s->out_start + size >= rest + RETURN_BYTES) {
+        /* If it fails, the memory is freed at the end. */
+        (void)madvise(sent_end - rest - RETURN_BYTES, RETURN_BYTES,
+                      MADV_DONTNEED);
+    }
+}
+
 size_t h2_take_output(struct h2_stream *s, uint8_t *out, size_t size,
                       bool *more)
 {
@@ -100,6 +119,7 @@ size_t h2_take_output(struct h2_stream *s, uint8_t *out, size_t size,
     }
     if (n > 0) { /* a call without a message has no buffer */
         memcpy(out, s->out.data + s->out_start, n);
+        return_sent_memory(s, n);
     }
     h2_stream_consume(s, n);
     *more = !s->ended || s->out.size > 0;
