@@ -34,6 +34,8 @@
 #define SLICE_BYTES ((size_t)16 << 10)
 /* Is read from each connection in each round, whatever the others send. */
 #define OWN_READ_BYTES ((size_t)4 << 10)
+/* Of one client in a round: a thousand small requests, about 2 ms of work. */
+#define CLIENT_READ_BYTES ((size_t)32 << 10)
 /* For TLS handshakes in one round. */
 #define HANDSHAKES_US 3000
 #define TLS_BYTES ((size_t)24 << 10) /* of a session, about */
@@ -68,8 +70,12 @@ static size_t read_bytes_max(const struct h2 *c)
     size_t n = l->n_bulk_readers < l->n_bulk_readers_before
                    ? l->n_bulk_readers_before
                    : l->n_bulk_readers + 1;
-    size_t share = c->config.shares_input ? READ_BYTES / n : READ_BYTES;
+    size_t share = READ_BYTES / n;
 
+    if (!c->config.shares_input) {
+        return READ_BYTES;
+    }
+    share = share < CLIENT_READ_BYTES ? share : CLIENT_READ_BYTES;
     return share > OWN_READ_BYTES ? share : OWN_READ_BYTES;
 }
 

@@ -8,6 +8,7 @@
 #include <netinet/tcp.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/mman.h>
 #include <sys/resource.h>
 #include <sys/socket.h>
 #include <unistd.h>
@@ -229,13 +230,17 @@ START_TEST(J5_client_that_does_not_read_leaves_memory_for_others)
 }
 END_TEST
 
+static const struct {
+    int n_clients, n_frames;
+    uint64_t round_bytes_max;
+} senders[] = {{64, 3, 1000000}, {1, 4, 32 << 10}};
+
 START_TEST(clients_that_send_much_divide_the_input_of_a_round)
 {
-    enum { N = 64, FRAMES = 3 };
+    const int n = senders[_i].n_clients, n_frames = n * senders[_i].n_frames;
     /* Of 16,000 bytes and an unknown type: the server skips it. */
     static const uint8_t frame[9 + 16000] = {0, 0x3e, 0x80, 0xee};
-    static struct raw clients[N];
-    const uint64_t all = N * FRAMES * sizeof(frame);
+    static struct raw clients[64];
     struct rpc_limits limits = w.limits;
     struct rpc_figures f;
     uint64_t end;
@@ -243,14 +248,14 @@ START_TEST(clients_that_send_much_divide_the_input_of_a_round)
     teardown();
     limits.shares_input = true;
     start(limits);
-    for (int i = 0; i < N; i++) {
+    for (int i = 0; i < n; i++) {
         raw_open(&clients[i], &w);
         raw_until(&clients[i], clients[i].settings);
     }
     rpc_server_get_figures(w.server, &f);
-    end = f.traffic.received + all;
-    for (int i = 0; i < N * FRAMES; i++) {
-        raw_write(&clients[i % N], frame, sizeof(frame));
+    end = f.traffic.received + (uint64_t)n_frames * sizeof(frame);
+    for (int i = 0; i < n_frames; i++) {
+        raw_write(&clients[i % n], frame, sizeof(frame));
     }
     rpc_server_get_figures(w.server, &f);
     while (f.traffic.received < end) {
@@ -258,11 +263,59 @@ START_TEST(clients_that_send_much_divide_the_input_of_a_round)
 
         world_round(&w);
         rpc_server_get_figures(w.server, &f);
-        ck_assert_uint_lt(f.traffic.received - before, all / 3);
+        ck_assert_uint_le(f.traffic.received - before,
+                          senders[_i].round_bytes_max);
     }
-    for (int i = 0; i < N; i++) {
+    for (int i = 0; i < n; i++) {
         raw_close(&clients[i]);
     }
+}
+END_TEST
+
+static bool is_resident(uint8_t *byte)
+{
+    uintptr_t page_bytes = (uintptr_t)sysconf(_SC_PAGESIZE);
+    unsigned char state;
+
+    ck_assert_int_eq(mincore(byte - (uintptr_t)byte % page_bytes, 1, &state),
+                     0);
+    return (state & 1) != 0;
+}
+
+static void open_windows(int32_t id, int32_t bytes)
+{
+    nghttp2_submit_window_update(raw.session, 0, 0, bytes);
+    nghttp2_submit_window_update(raw.session, 0, id, bytes);
+}
+
+START_TEST(sent_part_of_a_large_response_needs_no_memory)
+{
+    enum { MIB = 1 << 20 };
+    static uint8_t value[8 * MIB];
+    Mvccpb__KeyValue pair = MVCCPB__KEY_VALUE__INIT, *kvs = &pair;
+    Etcdserverpb__RangeResponse rs = ETCDSERVERPB__RANGE_RESPONSE__INIT;
+    struct raw_stream *s;
+    uint8_t *queued;
+    int32_t id;
+
+    memset(value, 'v', sizeof(value));
+    pair.value = (ProtobufCBinaryData){sizeof(value), value};
+    rs.kvs = &kvs;
+    rs.n_kvs = 1;
+    raw_message(&body, "k", 1, 0);
+    id = raw_post(&raw, "/test.T/Hold", body.data, body.size, true);
+    s = raw_stream(&raw, id);
+    raw_until(&raw, w.held != NULL);
+    rpc_call_reply(w.held, &rs.base);
+    queued = w.held->stream.out.data;
+    open_windows(id, 4 * MIB);
+    raw_until(&raw, s->data.size >= 4 * MIB);
+    ck_assert(!is_resident(queued + 2 * MIB));
+    open_windows(id, 5 * MIB);
+    raw_until(&raw, s->closed);
+    ck_assert_uint_gt(s->data.size, sizeof(value));
+    ck_assert(memcmp(s->data.data + s->data.size - sizeof(value), value,
+                     sizeof(value)) == 0);
 }
 END_TEST
 
@@ -788,7 +841,9 @@ int main(void)
                         ARRAY_LENGTH(too_large));
     tcase_add_test(tc, J5_client_that_does_not_read_leaves_memory_for_others);
     tcase_add_test(tc, memory_is_returned_after_many_clients);
-    tcase_add_test(tc, clients_that_send_much_divide_the_input_of_a_round);
+    tcase_add_loop_test(tc, clients_that_send_much_divide_the_input_of_a_round,
+                        0, ARRAY_LENGTH(senders));
+    tcase_add_test(tc, sent_part_of_a_large_response_needs_no_memory);
     tcase_add_test(tc, unread_response_times_out);
     tcase_add_loop_test(tc, incomplete_request_times_out, 0,
                         ARRAY_LENGTH(incomplete));
