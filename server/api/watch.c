@@ -373,7 +373,7 @@ static void add_watch(struct watch_stream *st,
     w->bytes = bytes;
     w->id = choose_id(st, rq->watch_id);
     w->start = rq->start_revision;
-    w->progress_ms = next_progress_ms(ws);
+    w->progress_ms = rq->progress_notify ? next_progress_ms(ws) : 0;
     set_options(w, rq);
     HASH_ADD_BYHASHVALUE(hh, st->watches, id, sizeof(w->id), hash_of(st, w->id),
                          w);
