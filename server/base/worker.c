@@ -14,7 +14,7 @@
 
 /* Time for done callbacks in one round of the main loop, with
  * one_job_per_batch. */
-#define TURN_US 1000
+#define TURN_US 250
 
 struct worker {
     struct worker_config config;

@@ -222,11 +222,16 @@ static void apply_entry(struct node *n, const struct raft_entry *e)
     }
 }
 
-/* Continue work that entries have left for later. True if more is left. */
+/*
+ * Continue work that entries have left for later. True if more is left. The
+ * step is short, because a request waits for it in each of its rounds. It grows
+ * with the work of this round, so that it keeps up with any load.
+ */
 static bool work(struct node *n)
 {
     bool was_settled = applier_is_settled(n->applier);
-    bool more = applier_work(n->applier, 1 + n->config.round_work_max / 4);
+    size_t step = 1 + n->config.round_work_max / 16 + n->work;
+    bool more = applier_work(n->applier, step);
 
     if (!was_settled && applier_is_settled(n->applier)) {
         node_digest_applied(n);

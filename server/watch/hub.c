@@ -11,7 +11,7 @@
 #include "server/watch/intervals.h"
 
 /* Time for watchers that are behind, in one round. */
-#define TURN_US 1000
+#define TURN_US 250
 #define CATCHUPS_MAX 32 /* by default */
 /* A revision may have any size. Only one batch at a time grows beyond this, and
  * no more is encoded at once for current watchers. */
