@@ -37,6 +37,8 @@
     X(APPEND, "INSERT INTO entry VALUES (?1, ?2, ?3, ?4, ?5)")                 \
     X(TRUNCATE, "DELETE FROM entry WHERE \"index\" >= ?1")                     \
     X(DELETE, "DELETE FROM entry WHERE \"index\" < ?1")                        \
+    X(SIZES, "SELECT \"index\", length(data) FROM entry"                       \
+             " WHERE \"index\" < ?1 ORDER BY \"index\"")                       \
     X(SHORTEN, "UPDATE entry SET data = substr(data, 1, ?2)"                   \
                " WHERE \"index\" = ?1")                                        \
     X(HOLDER, "SELECT max(\"index\") FROM entry WHERE \"index\" <= ?1")        \

@@ -385,25 +385,48 @@ static enum store_status round_down(struct store *s, raft_index *end)
     return st;
 }
 
+/* Lower *end to the row that follows the first STORE_COMPACT_BYTES. */
+static enum store_status limit_bytes(struct store *s, raft_index *end)
+{
+    sqlite3_stmt *sizes = s->statements[SQL_SIZES];
+    uint64_t bytes = 0;
+    bool found = true;
+    enum store_status st = store_bind_numbers(s, SQL_SIZES, end, 1);
+
+    while (st == STORE_OK &&
+           (st = store_fetch_row(s, SQL_SIZES, "read the log", &found)) ==
+               STORE_OK &&
+           found && bytes < STORE_COMPACT_BYTES) {
+        bytes += sql_column_u64(sizes, 1);
+    }
+    if (st == STORE_OK && found) {
+        *end = sql_column_u64(sizes, 0);
+    }
+    return st == STORE_OK ? store_finish_row(s, SQL_SIZES) : st;
+}
+
 /* *left gets the number of entries that remain to be deleted. */
 static enum store_status delete_rows(struct store *s, size_t n_max,
                                      size_t *left)
 {
     size_t n = n_max > STORE_RUN_ENTRIES_MAX ? n_max : STORE_RUN_ENTRIES_MAX;
     bool is_last = n_compacted_rows(s) <= n;
-    raft_index end = is_last ? s->compacted.index + 1 : s->first_row + n;
+    raft_index wanted = is_last ? s->compacted.index + 1 : s->first_row + n;
+    raft_index end;
     enum store_status st;
 
     if (n_compacted_rows(s) == 0) {
         return STORE_OK;
     }
-    if ((st = round_down(s, &end)) ||
+    st = round_down(s, &wanted);
+    end = wanted;
+    if (st != STORE_OK || (st = limit_bytes(s, &end)) ||
         (st = store_bind_numbers(s, SQL_DELETE, &end, 1)) ||
         (st = store_run(s, SQL_DELETE, "delete old entries"))) {
         return st;
     }
     s->first_row = end > s->last_index ? 0 : end;
-    *left = is_last ? 0 : (size_t)n_compacted_rows(s);
+    *left = is_last && end == wanted ? 0 : (size_t)n_compacted_rows(s);
     return STORE_OK;
 }
 

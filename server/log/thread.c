@@ -13,8 +13,9 @@
 #include "server/base/quota.h"
 #include "server/base/worker.h"
 
-/* Entries that one step of compaction deletes: bounded work between writes. */
-#define COMPACT_STEP 1000
+/* Entries that one step of compaction deletes at most. Each step has a sync of
+ * its own, and writes wait for it. */
+#define COMPACT_STEP 5000
 /* Entries that one step of scrubbing reads. */
 #define SCRUB_STEP 500
 

@@ -235,6 +235,37 @@ START_TEST(compaction_keeps_the_configuration_and_deletes_in_steps)
 }
 END_TEST
 
+START_TEST(step_of_compaction_deletes_few_large_entries)
+{
+    static const uint8_t data[STORE_COMPACT_BYTES / 3];
+    struct raft_server servers[] = {{1, RAFT_VOTER}};
+    struct raft_configuration c = {.servers = servers, .n_servers = 1};
+    size_t left;
+
+    open_ok();
+    for (raft_index i = 1; i <= 10; i++) {
+        struct raft_entry e = {.index = i,
+                               .term = 1,
+                               .type = RAFT_ENTRY_COMMAND,
+                               .data = data,
+                               .size = sizeof(data)};
+        struct store_batch b = {.entries = &e, .n_entries = 1};
+
+        ck_assert_int_eq(store_write(store, &b, 1), STORE_OK);
+    }
+    for (size_t i = 1; i <= 3; i++) {
+        ck_assert_int_eq(store_compact(store, 8, &c, 1000, &left), STORE_OK);
+        ck_assert_uint_eq(left, i < 3 ? 8 - 3 * i : 0);
+    }
+    close_store();
+    open_ok();
+    load_ok();
+    ck_assert_uint_eq(content.first_prev_index, 8);
+    ck_assert_uint_eq(content.n_entries, 2);
+    store_content_release(&content);
+}
+END_TEST
+
 /* Restore to a snapshot at index, of that term, in a batch with n entries. */
 static void restore(raft_index index, raft_term term, size_t n)
 {
@@ -846,6 +877,7 @@ int main(void)
     tcase_add_test(t, loaded_entries_equal_written_ones);
     tcase_add_test(t, batches_of_one_write_are_applied_in_order);
     tcase_add_test(t, compaction_keeps_the_configuration_and_deletes_in_steps);
+    tcase_add_test(t, step_of_compaction_deletes_few_large_entries);
     tcase_add_loop_test(t, D2_restore_deletes_the_whole_log, 0, 8);
     tcase_add_test(t, D2_second_restore_and_its_entries_share_a_transaction);
     tcase_add_test(t,
