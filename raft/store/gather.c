@@ -1,9 +1,10 @@
 /*
  * gather.c - joins adjacent writes of SQLite to one system call.
  *
- * SQLite writes each page of a commit with two calls, and a call costs more
- * than its bytes. The file gets a copy of its table of methods, in which those
- * that could notice a waiting write are replaced.
+ * SQLite writes each page of a commit with two calls and each page of a
+ * checkpoint with one, and a call costs more than its bytes. The file gets a
+ * copy of its table of methods, in which those that could notice a waiting
+ * write are replaced.
  */
 #include "raft/store/gather.h"
 
@@ -108,4 +109,35 @@ void store_gather_writes(sqlite3_file *file)
     g->methods.xFileSize = gather_size;
     g->methods.xClose = gather_close;
     file->pMethods = &g->methods;
+}
+
+/* NULL: it is not open. */
+static sqlite3_file *file_of(sqlite3 *db, int which)
+{
+    sqlite3_file *file = NULL;
+    int rc = sqlite3_file_control(db, "main", which, &file);
+
+    return rc == SQLITE_OK && file->pMethods != NULL ? file : NULL;
+}
+
+void store_gather_wal(sqlite3 *db)
+{
+    sqlite3_file *file = file_of(db, SQLITE_FCNTL_FILE_POINTER);
+    sqlite3_file *wal = file_of(db, SQLITE_FCNTL_JOURNAL_POINTER);
+
+    ASSERT(file != NULL && wal != NULL);
+    /* On other devices a commit ends with padding, written after the sync. */
+    if (file->pMethods->xDeviceCharacteristics(file) &
+        SQLITE_IOCAP_POWERSAFE_OVERWRITE) {
+        store_gather_writes(wal);
+    }
+}
+
+/* With one connection each checkpoint is complete, so it ends with a sync. */
+void store_gather_checkpoints(sqlite3 *db)
+{
+    sqlite3_file *file = file_of(db, SQLITE_FCNTL_FILE_POINTER);
+
+    ASSERT(file != NULL);
+    store_gather_writes(file);
 }

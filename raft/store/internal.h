@@ -164,8 +164,6 @@ enum store_status store_move_wal(struct store *s, int mode, int *n_frames);
 enum store_status store_settle_wal(struct store *s);
 /* Append zeros to the WAL until it has its full size, and sync. */
 enum store_status store_grow_wal(struct store *s);
-/* One system call for the frames of a commit: see gather.h. */
-enum store_status store_gather_wal_writes(struct store *s);
 
 /* ---- single rows: rows.c ------------------------------------------- */
 

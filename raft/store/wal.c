@@ -7,7 +7,6 @@
 #include <string.h>
 
 #include "raft/store/file.h"
-#include "raft/store/gather.h"
 #include "raft/store/internal.h"
 
 #define WAL_HEADER_SIZE 32
@@ -349,18 +348,6 @@ enum store_status store_grow_wal(struct store *s)
     }
     return rc == SQLITE_OK ? STORE_OK
                            : store_fail_sqlite(s, rc, "grow the WAL");
-}
-
-enum store_status store_gather_wal_writes(struct store *s)
-{
-    sqlite3_file *file;
-    sqlite3_int64 size;
-    enum store_status st = wal_file(s, &file, &size);
-
-    if (st == STORE_OK) {
-        store_gather_writes(file);
-    }
-    return st;
 }
 
 enum store_status store_checkpoint(struct store *s, bool force)
