@@ -497,6 +497,7 @@ bool daemon_round(struct daemon *d)
 {
     bool more = node_round(d->node);
 
+    more = service_round(d->service) || more;
     peers_flush(d->peers);
     rpc_loop_flush(d->start->config.loop);
     return more;

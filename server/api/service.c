@@ -787,6 +787,11 @@ static void touch_idle_calls(struct service *s)
     }
 }
 
+bool service_round(struct service *s)
+{
+    return waiters_round(s->waiters);
+}
+
 void service_tick(struct service *s)
 {
     if (s->publication == NULL && raft_leader(node_raft(s->node)) != 0 &&

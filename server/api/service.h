@@ -121,6 +121,9 @@ struct service *service_new(struct rpc_loop *loop, struct node *node,
 void service_free(struct service *s);
 /* Add all services of the client port. */
 void service_serve(struct service *s, struct rpc_server *server);
+/* Call it after each node_round(), before the responses are sent. True: it may
+ * have work for the node, so the next round must not wait for input. */
+bool service_round(struct service *s);
 /* Call it after each node_tick(). */
 void service_tick(struct service *s);
 

@@ -94,7 +94,6 @@ struct waiters {
     struct lock_queue *queues; /* by name */
     LIST_HEAD(, waiter) all;
     LIST_HEAD(, lock_queue) changed; /* since the last check */
-    struct looptimer *check;
 };
 
 static struct kv *the_kv(const struct waiters *ws)
@@ -399,6 +398,29 @@ static bool is_blocked(struct waiter *w)
     return true;
 }
 
+static void lease_query_done(struct node_lease_query *q, enum status st,
+                             int64_t ttl_s, int64_t granted_ttl_s);
+
+/* Ask the leader for the lease, or to renew it. */
+static void query_lease(struct waiter *w)
+{
+    struct node *node = w->owner->service->node;
+
+    ASSERT(w->state == WAITING && !w->querying);
+    ASSERT(w->call != NULL); /* a call that ends leaves this state */
+    w->query_ms = w->options.renew
+                      ? node_now_ms(node) + (uint64_t)w->ttl_s * 1000 / 3
+                      : UINT64_MAX;
+    w->query_sent_ms = node_boot_ms(node);
+    if (w->options.renew && !rpc_call_is_alive(w->call)) {
+        return;
+    }
+    w->querying = true;
+    w->query = (struct node_lease_query){
+        .renew = w->options.renew, .id = w->lease, .done = lease_query_done};
+    node_lease_query(node, &w->query);
+}
+
 /* Grant the lock if its key is the oldest; fail if its key was deleted. */
 static void check_waiter(struct waiter *w, const struct lock_state *ls)
 {
@@ -414,6 +436,8 @@ static void check_waiter(struct waiter *w, const struct lock_state *ls)
         if (lease_is_fresh(w)) {
             respond_state(w, true, ls);
             end_wait(w);
+        } else if (w->state == WAITING && !w->querying && !w->options.renew) {
+            query_lease(w);
         } else {
             w->query_ms = 0; /* at the next tick */
         }
@@ -445,9 +469,9 @@ static void check_queue(struct waiters *ws, struct lock_queue *q)
     }
 }
 
-static void check_changed(void *context)
+bool waiters_round(struct waiters *ws)
 {
-    struct waiters *ws = context;
+    bool has_changed = !LIST_EMPTY(&ws->changed);
     struct lock_queue *q;
 
     while ((q = LIST_FIRST(&ws->changed)) != NULL) {
@@ -455,18 +479,18 @@ static void check_changed(void *context)
         q->changed = false;
         check_queue(ws, q);
     }
+    return has_changed;
 }
 
 /*
- * Check the queue after this round, once for all changes. If thousands of
- * waiters leave together, a check of the others for each would take minutes.
+ * Check the queue at the end of this round, once for all changes. If thousands
+ * of waiters leave together, a check of the others for each would take minutes.
  */
 static void check_after_round(struct waiters *ws, struct lock_queue *q)
 {
     if (!q->changed) {
         q->changed = true;
         LIST_INSERT_HEAD(&ws->changed, q, changed_link);
-        looptimer_start(ws->check, 0);
     }
 }
 
@@ -623,21 +647,9 @@ void waiters_tick(struct waiters *ws)
 
     LIST_FOREACH(w, &ws->all, all)
     {
-        if (w->state != WAITING || w->querying || now_ms < w->query_ms) {
-            continue;
+        if (w->state == WAITING && !w->querying && now_ms >= w->query_ms) {
+            query_lease(w);
         }
-        ASSERT(w->call != NULL); /* a call that ends leaves this state */
-        w->query_ms = w->options.renew ? now_ms + (uint64_t)w->ttl_s * 1000 / 3
-                                       : UINT64_MAX;
-        w->query_sent_ms = node_boot_ms(ws->service->node);
-        if (w->options.renew && !rpc_call_is_alive(w->call)) {
-            continue;
-        }
-        w->querying = true;
-        w->query = (struct node_lease_query){.renew = w->options.renew,
-                                             .id = w->lease,
-                                             .done = lease_query_done};
-        node_lease_query(ws->service->node, &w->query);
     }
 }
 
@@ -784,7 +796,6 @@ struct waiters *waiters_new(struct service *s)
     ws->seed = (unsigned)random_u64();
     LIST_INIT(&ws->all);
     LIST_INIT(&ws->changed);
-    ws->check = looptimer_new(rpc_loop_base(s->loop), check_changed, ws);
     node_listen(s->node, on_changes, ws);
     return ws;
 }
@@ -805,6 +816,5 @@ void waiters_free(struct waiters *ws)
     }
     ASSERT(ws->queues == NULL); /* the last waiter of a queue frees it */
     node_unlisten(ws->service->node, on_changes, ws);
-    looptimer_free(ws->check);
     free(ws);
 }

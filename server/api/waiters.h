@@ -84,7 +84,8 @@ bool waiters_oldest_key(const struct service *s, struct slice name,
                         struct kv_change *pair);
 
 struct waiters *waiters_new(struct service *s);
-void waiters_free(struct waiters *ws); /* NULL is fine */
+void waiters_free(struct waiters *ws);  /* NULL is fine */
+bool waiters_round(struct waiters *ws); /* as service_round() */
 void waiters_tick(struct waiters *ws);
 void waiters_touch(struct waiters *ws); /* see rpc_call_touch() */
 /* End all waits with an error: there is no leader for a long time, or committed

@@ -138,6 +138,9 @@ void one_node_round(void)
     }
     while (node_round(one_node.node) && !one_node.in_steps) {
     }
+    if (one_node.service != NULL) {
+        (void)service_round(one_node.service); /* the tests do not wait */
+    }
     rpc_loop_flush(one_node.loop);
 }
 

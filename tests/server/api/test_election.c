@@ -94,14 +94,16 @@ START_TEST(grant_after_a_sleep_is_sent_only_if_the_lease_exists)
     elect(&a, "host1");
     start_campaign(&b, "job", 5, "host2");
     one_node_until(queued("job") == 2);
-    one_node.slept_ms = 30000;
+    one_node_pass_ms(50);
+    one_node.now_ms += 61000; /* without a tick, which would revoke it */
     resign(&x, &a);
     for (int i = 0; i < 100; i++) {
         one_node_round();
     }
     ck_assert(!b.base.closed);
-    one_node_pass_ms(50);
-    ck_assert_int_eq(end_of(&b), GRPC_OK);
+    one_node_pass_ms(200);
+    ck_assert_int_eq(end_of(&b), GRPC_UNKNOWN);
+    ck_assert(!b.base.acquired);
 }
 END_TEST
 

@@ -43,6 +43,20 @@ START_TEST(LCK3_waiters_get_the_lock_in_the_order_of_arrival)
 }
 END_TEST
 
+/* Its lease has to be confirmed again. Time stands still meanwhile. */
+START_TEST(grant_after_a_long_wait_needs_no_tick)
+{
+    start_lock(&a, "job", 0);
+    end_of(&a);
+    start_lock(&b, "job", 0);
+    one_node_until(queued("job") == 2);
+    one_node_pass_ms(5000);
+    ck_assert_int_eq(unlock(&x, a.base.key), GRPC_OK);
+    one_node_until(b.base.closed);
+    ck_assert_int_eq(b.base.code, GRPC_OK);
+}
+END_TEST
+
 /* etcd waits for every older key below the name, not only for entries. */
 START_TEST(LCK4_waiter_waits_for_older_keys_that_are_no_entries)
 {
@@ -179,6 +193,7 @@ int main(void)
     const TTest *const tests[] = {
         LCK1_key_is_the_name_and_the_lease_in_hex,
         LCK3_waiters_get_the_lock_in_the_order_of_arrival,
+        grant_after_a_long_wait_needs_no_tick,
         LCK4_waiter_waits_for_older_keys_that_are_no_entries,
         LCK4_waiter_whose_lease_is_revoked_gets_an_error,
         LCK5_lock_with_the_same_lease_returns_the_same_key,
