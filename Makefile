@@ -336,9 +336,11 @@ check-e2e: $(PROGRAMS) $(PAWL_SO) $(E2E_PROGRAMS) $(E2E_PRELOADS) ## real server
 
 check-large: $(PROGRAMS) $(addprefix $(B)/tests/,e2e/test_large_work e2e/test_leases \
 		server/kv/test_compact)
-check-large: ## very many keys, revisions and leases; prints the delays of others: three minutes
-	@KEYS=300000 VALUE_BYTES=256 REVISIONS=500000 $(B)/tests/e2e/test_large_work
-	@KEYS=150000 LEASES=100000 CK_RUN_CASE=many $(B)/tests/e2e/test_leases
+check-large: ## very many keys, revisions and leases; prints the delays of others: five minutes
+	@set -e; for n in 1 3; do export MEMBERS=$$n; echo "== MEMBERS=$$n"; \
+		KEYS=300000 VALUE_BYTES=256 REVISIONS=500000 $(B)/tests/e2e/test_large_work; \
+		KEYS=150000 LEASES=100000 CK_RUN_CASE=many $(B)/tests/e2e/test_leases; \
+	done
 	@UPDATES=1000000 $(B)/tests/server/kv/test_compact
 
 ETCD_3_7 := build/bench/etcd

@@ -2,7 +2,7 @@
  * test_large_work.c - one client reads, watches and deletes very many keys;
  * another one continues to write, and there is no election. Prints how long
  * each of its puts took, and how much memory the leader used. make check-large
- * runs it with more KEYS and REVISIONS.
+ * runs it with more KEYS and REVISIONS, and also with MEMBERS=1.
  */
 #include <pthread.h>
 #include <stdatomic.h>
@@ -231,9 +231,10 @@ static long work_run(struct work *w, const ProtobufCMessage *rq)
     other_stop(&o);
     more = peak_memory(false) - before;
     printf("%-24s %7zu keys in %6llu ms, memory +%4ld MiB; meanwhile %5zu puts,"
-           " median %5.1f ms, longest %6.1f ms\n",
+           " median %4.1f ms, 99 %% %4.1f, longest %5.1f\n",
            w->name, w->n, (unsigned long long)(clock_ms() - start_ms), more,
            o.n, o.n > 0 ? o.us[o.n >> 1] / 1e3 : 0,
+           o.n > 0 ? o.us[o.n * 99 / 100] / 1e3 : 0,
            o.n > 0 ? o.us[o.n - 1] / 1e3 : 0);
     fflush(stdout);
     free(o.us);
@@ -406,7 +407,7 @@ START_TEST(others_write_during_large_reads_watches_and_deletes)
     watch.request_union_case =
         ETCDSERVERPB__WATCH_REQUEST__REQUEST_UNION_CREATE_REQUEST;
     watch.create_request = &create;
-    start_cluster(3);
+    start_cluster(number_of("MEMBERS", 3));
     put_keys();
     ck_assert_int_lt(work_run(&stream, &range.base), STREAM_MEMORY_MIB);
     ck_assert_uint_eq(stream.n, n_keys);

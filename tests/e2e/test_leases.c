@@ -147,31 +147,37 @@ static size_t count_leases(struct client *client)
 
 /* ---- others, meanwhile --------------------------------------------------- */
 
-#define LATENCIES_MAX 1000000
+#define LATENCIES_MAX 4000000
 
 struct latencies {
-    uint64_t *ms;
+    uint64_t *us; /* of each request */
     size_t n;
 };
 
-static void put_and_get(struct client *client, struct latencies *l)
+static void add_latency(struct latencies *l, uint64_t start_us, struct answer a)
 {
-    uint64_t before_ms = boot_ms();
-    struct answer a = client_put(client, "other", "v", 0, NULL);
+    uint64_t us = clock_us() - start_us;
 
     ck_assert_msg(a.code == GRPC_OK, "%s", a.text);
     answer_release(&a);
-    a = client_get(client, "other", 0, false);
-    ck_assert_msg(a.code == GRPC_OK, "%s", a.text);
-    answer_release(&a);
-    if (l->ms == NULL) {
-        l->ms = mem_alloc(LATENCIES_MAX, sizeof(*l->ms));
+    if (l->us == NULL) {
+        l->us = mem_alloc(LATENCIES_MAX, sizeof(*l->us));
     }
-    ck_assert_uint_lt(l->n, LATENCIES_MAX);
-    l->ms[l->n++] = boot_ms() - before_ms;
+    if (l->n < LATENCIES_MAX) {
+        l->us[l->n++] = us;
+    }
 }
 
-static int compare_ms(const void *a, const void *b)
+static void put_and_get(struct client *client, struct latencies *l)
+{
+    uint64_t start_us = clock_us();
+
+    add_latency(l, start_us, client_put(client, "other", "v", 0, NULL));
+    start_us = clock_us();
+    add_latency(l, start_us, client_get(client, "other", 0, false));
+}
+
+static int compare_us(const void *a, const void *b)
 {
     const uint64_t *x = a, *y = b;
 
@@ -181,13 +187,26 @@ static int compare_ms(const void *a, const void *b)
 static void report(const char *when, struct latencies *l)
 {
     if (l->n > 0) {
-        qsort(l->ms, l->n, sizeof(*l->ms), compare_ms);
-        printf("%s: %zu times put and get: median %" PRIu64
-               " ms, 99 %% %" PRIu64 " ms, longest %" PRIu64 " ms\n",
-               when, l->n, l->ms[l->n / 2], l->ms[l->n * 99 / 100],
-               l->ms[l->n - 1]);
+        size_t half = l->n / 2, most = l->n * 99 / 100;
+
+        qsort(l->us, l->n, sizeof(*l->us), compare_us);
+        printf(
+            "%s: %zu puts and gets, median %.1f ms, 99 %% %.1f, longest %.1f\n",
+            when, l->n, (double)l->us[half] / 1e3, (double)l->us[most] / 1e3,
+            (double)l->us[l->n - 1] / 1e3);
     }
-    free(l->ms);
+    free(l->us);
+}
+
+/* Returns the leader. MEMBERS=1: members do not wait for each other's use of
+ * the processors. */
+static size_t start_cluster(void)
+{
+    const char *members = getenv("MEMBERS");
+
+    cluster = cluster_up(&(struct cluster_config){
+        .n = members != NULL ? strtoul(members, NULL, 10) : 3});
+    return cluster_leader(cluster);
 }
 
 static void write_until_they_are_gone(struct client *client,
@@ -220,10 +239,9 @@ START_TEST(I13_many_leases_that_expire_at_once_cause_no_election)
     unsigned long kb, cpu, idle;
     size_t leader;
 
-    cluster = cluster_up(&(struct cluster_config){.n = 3});
-    leader = cluster_leader(cluster);
-    client = client_at((leader + 1) % 3);
-    list = client_at((leader + 1) % 3);
+    leader = start_cluster();
+    client = client_at((leader + 1) % cluster_size(cluster));
+    list = client_at((leader + 1) % cluster_size(cluster));
     waited_ms = cluster_waited_ms(cluster);
     before = status_of(leader);
     idle = rest_ms(leader);
@@ -278,10 +296,9 @@ START_TEST(end_of_a_lease_with_many_keys_does_not_delay_others)
     size_t leader;
     struct answer a;
 
-    cluster = cluster_up(&(struct cluster_config){.n = 3});
-    leader = cluster_leader(cluster);
-    owner = client_at((leader + 1) % 3);
-    other = client_at((leader + 1) % 3);
+    leader = start_cluster();
+    owner = client_at((leader + 1) % cluster_size(cluster));
+    other = client_at((leader + 1) % cluster_size(cluster));
     waited_ms = cluster_waited_ms(cluster);
     status = status_of(leader);
     a = client_lease_grant(owner, 7, 6000);
@@ -302,7 +319,7 @@ START_TEST(end_of_a_lease_with_many_keys_does_not_delay_others)
            boot_ms() - start_ms);
     ck_assert_msg(revoke.answer.code == GRPC_OK, "%s", revoke.answer.text);
     answer_release(&revoke.answer);
-    ck_assert_uint_gt(meanwhile.n, 1);
+    ck_assert_uint_gt(meanwhile.n, 2);
     report("before", &before);
     report("meanwhile", &meanwhile);
     a = client_range(other, "leased/", "leased0", 0, 1, false);
