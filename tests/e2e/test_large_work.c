@@ -208,6 +208,7 @@ static long work_run(struct work *w, const ProtobufCMessage *rq)
     struct other o;
     struct rpc_channel *channels[LISTERS];
     size_t n_clients = w->n_clients > 0 ? w->n_clients : 1;
+    size_t most; /* the place of the 99th percentile */
     long before, more;
     uint64_t start_ms;
 
@@ -230,11 +231,12 @@ static long work_run(struct work *w, const ProtobufCMessage *rq)
     }
     other_stop(&o);
     more = peak_memory(false) - before;
+    most = o.n * 99 / 100;
     printf("%-24s %7zu keys in %6llu ms, memory +%4ld MiB; meanwhile %5zu puts,"
            " median %4.1f ms, 99 %% %4.1f, longest %5.1f\n",
            w->name, w->n, (unsigned long long)(clock_ms() - start_ms), more,
            o.n, o.n > 0 ? o.us[o.n >> 1] / 1e3 : 0,
-           o.n > 0 ? o.us[o.n * 99 / 100] / 1e3 : 0,
+           o.n > 0 ? o.us[most] / 1e3 : 0,
            o.n > 0 ? o.us[o.n - 1] / 1e3 : 0);
     fflush(stdout);
     free(o.us);
