@@ -34,7 +34,7 @@
 #define SLICE_BYTES ((size_t)16 << 10)
 /* Is read from each connection in each round, whatever the others send. */
 #define OWN_READ_BYTES ((size_t)4 << 10)
-/* Of one client in a round: a thousand small requests, about 2 ms of work. */
+/* Of one client in a round: about a thousand small requests. */
 #define CLIENT_READ_BYTES ((size_t)32 << 10)
 /* For TLS handshakes in one round. */
 #define HANDSHAKES_US 3000

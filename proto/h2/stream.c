@@ -93,9 +93,9 @@ static size_t min_size(size_t a, size_t b)
 }
 
 /*
- * The next size bytes of a complete response were copied: return each whole MiB
- * that is sent to the system. The memory limit counts it as free, and to free
- * 100 MB at the end would stop the loop for 10 ms.
+ * The next size bytes of a complete response were sent. If they end a MiB, free
+ * its pages. The memory limit counts them as free already, and to free 80 MB at
+ * the end would stop the loop for 10 ms.
  */
 static void return_sent_memory(const struct h2_stream *s, size_t size)
 {

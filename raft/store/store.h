@@ -153,15 +153,15 @@ enum store_status store_write(struct store *s,
  */
 enum store_status store_write_marker(struct store *s);
 
+/* 1.5 MiB: a step reads its pages twice, and SQLite's cache has 2 MB. */
+#define STORE_COMPACT_BYTES (3 << 19)
+
 /*
  * Log compaction: delete entries up to and including index. configuration is
  * the one as of index; it is borrowed. Each call deletes about n_max entries
  * or STORE_COMPACT_BYTES, whichever is less: the oldest first, in whole rows.
  * *left gets the number of entries that remain to be deleted.
  */
-#define STORE_COMPACT_BYTES                                                    \
-    (3 << 19) /* SQLite's page cache has room for it                           \
-               */
 enum store_status store_compact(struct store *s, raft_index index,
                                 const struct raft_configuration *configuration,
                                 size_t n_max, size_t *left);

@@ -225,7 +225,7 @@ static void apply_entry(struct node *n, const struct raft_entry *e)
 /*
  * Continue work that entries have left for later. True if more is left. The
  * step is short, because a request waits for it in each of its rounds. It grows
- * with the work of this round, so that it keeps up with any load.
+ * with the work of this round, so that it keeps up with many writes.
  */
 static bool work(struct node *n)
 {
