@@ -236,8 +236,7 @@ static long work_run(struct work *w, const ProtobufCMessage *rq)
            " median %4.1f ms, 99 %% %4.1f, longest %5.1f\n",
            w->name, w->n, (unsigned long long)(clock_ms() - start_ms), more,
            o.n, o.n > 0 ? o.us[o.n >> 1] / 1e3 : 0,
-           o.n > 0 ? o.us[most] / 1e3 : 0,
-           o.n > 0 ? o.us[o.n - 1] / 1e3 : 0);
+           o.n > 0 ? o.us[most] / 1e3 : 0, o.n > 0 ? o.us[o.n - 1] / 1e3 : 0);
     fflush(stdout);
     free(o.us);
     assert_ok(w->code, w->text);
