@@ -197,7 +197,15 @@ const char *grpc_code_name(int code);
     X(UNKNOWN_KEY, GRPC_UNAVAILABLE,                                           \
       "pawl: unknown key: no server at the peer URL of a member has it")       \
     X(COPY_TOO_LARGE, GRPC_INVALID_ARGUMENT,                                   \
-      "pawl: the puts with ignore_value of the transaction copy too much")
+      "pawl: the puts with ignore_value of the transaction copy too much")     \
+    X(LOCK_KEY_LEASE, GRPC_FAILED_PRECONDITION,                                \
+      "pawl: a put cannot add an existing key NAME/<lease in hex> to a lock "  \
+      "queue or remove it from one: use ignore_lease, or delete the key "      \
+      "first")                                                                 \
+    X(LOCK_KEY_TWICE, GRPC_INVALID_ARGUMENT,                                   \
+      "pawl: a transaction cannot put two keys of one lock queue "             \
+      "(NAME/<lease in hex>, with that lease): they would have the same "      \
+      "token")
 
 #define STATUS_ENUM(name, code, text) ST_##name,
 enum status { STATUS_TABLE(STATUS_ENUM) STATUS_COUNT };

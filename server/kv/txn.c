@@ -232,9 +232,10 @@ static enum status check_put(struct execution *x,
 {
     const struct txn *t = x->txn;
     struct kv_change pair = {0};
+    enum status st = t->check_put(t->context, rq);
 
-    if (rq->lease != 0 && !t->lease_exists(t->context, rq->lease)) {
-        return ST_LEASE_NOT_FOUND;
+    if (st != ST_OK) {
+        return st;
     }
     if ((rq->ignore_value || rq->ignore_lease) &&
         !kv_get(x->kv, (struct slice){rq->key.data, rq->key.len}, &pair)) {

@@ -73,10 +73,12 @@ struct txn {
     /* True if this member sends the response. If not, no range and no previous
      * pair is read. */
     bool is_awaited;
-    /* Unused for a read-only transaction, which needs no kv_begin(). wrote() is
+    /* Unused for a read-only transaction, which needs no kv_begin().
+     * check_put() is called for each put of the chosen lists before anything
+     * changes; a status other than ST_OK refuses the transaction. wrote() is
      * called after each operation that writes; deleted is NULL for a put. */
     void *context;
-    bool (*lease_exists)(void *context, int64_t lease);
+    enum status (*check_put)(void *context, const Etcdserverpb__PutRequest *rq);
     void (*wrote)(void *context,
                   const Etcdserverpb__DeleteRangeRequest *deleted);
 };

@@ -8,6 +8,7 @@
  */
 #include <string.h>
 
+#include "server/kv/index.h"
 #include "server/state/access.h"
 #include "server/state/internal.h"
 
@@ -22,6 +23,16 @@ enum status command_refuse(const char *why, struct arena *arena,
 
 /* ---- keys ---------------------------------------------------------------- */
 
+/* What a put must fulfil beyond the rules of the key-value store. */
+static enum status check_put(const struct applier *a,
+                             const Etcdserverpb__PutRequest *rq)
+{
+    if (rq->lease != 0 && !lease_exists(a->leases, rq->lease)) {
+        return ST_LEASE_NOT_FOUND; /* PUT1, PUT2 */
+    }
+    return lock_put_keeps_queue(a->kv, rq) ? ST_OK : ST_LOCK_KEY_LEASE;
+}
+
 static enum status apply_put(struct applier *a,
                              const Etcdserverpb__PutRequest *rq,
                              struct arena *arena, struct applied *out)
@@ -29,13 +40,10 @@ static enum status apply_put(struct applier *a,
     enum status st = kv_check_put(rq);
 
     etcdserverpb__put_response__init(&out->put);
-    if (st != ST_OK) {
-        return st;
+    if (st == ST_OK) {
+        st = check_put(a, rq);
     }
-    if (rq->lease != 0 && !lease_exists(a->leases, rq->lease)) {
-        return ST_LEASE_NOT_FOUND; /* PUT1, PUT2 */
-    }
-    return kv_put(a->kv, rq, arena, &out->put);
+    return st == ST_OK ? kv_put(a->kv, rq, arena, &out->put) : st;
 }
 
 static enum status
@@ -60,18 +68,42 @@ apply_delete_range(struct applier *a,
     return st;
 }
 
-static bool has_lease(void *context, int64_t lease)
-{
-    const struct applier *a = context;
+struct txn_context {
+    struct applier *applier;
+    struct arena *arena;
+    struct index *locks; /* names of those that get an entry; NULL: none yet */
+};
 
-    return lease_exists(a->leases, lease);
+/* All keys of a transaction have one revision, so a lock may get one entry. */
+static enum status check_put_of_txn(void *context,
+                                    const Etcdserverpb__PutRequest *rq)
+{
+    struct txn_context *t = context;
+    enum status st = check_put(t->applier, rq);
+    struct index_item *item;
+    struct slice name;
+
+    if (st != ST_OK || !lock_is_entry(slice_of(rq->key), rq->lease, &name)) {
+        return st;
+    }
+    if (t->locks == NULL) {
+        t->locks = index_new();
+    }
+    name.size++; /* with its slash, as the index has no empty key */
+    if (index_find(t->locks, name) != NULL) {
+        return ST_LOCK_KEY_TWICE;
+    }
+    item = arena_alloc(t->arena, sizeof(*item));
+    *item = (struct index_item){name.data, (uint32_t)name.size, .live = true};
+    index_insert(t->locks, item);
+    return ST_OK;
 }
 
 /* Leases and locks follow each operation, as a later one may undo it. */
 static void follow(void *context,
                    const Etcdserverpb__DeleteRangeRequest *deleted)
 {
-    struct applier *a = context;
+    struct applier *a = ((struct txn_context *)context)->applier;
 
     if (deleted != NULL) {
         locks_delete_range(a->locks, slice_of(deleted->key),
@@ -84,18 +116,20 @@ static enum status apply_txn(struct applier *a,
                              const Etcdserverpb__TxnRequest *rq,
                              struct arena *arena, struct applied *out)
 {
+    struct txn_context context = {.applier = a, .arena = arena};
     const struct txn t = {
         .kv = a->kv,
         .arena = arena,
         .is_awaited = a->self == 0 || (out->member == a->self &&
                                        out->incarnation == a->incarnation),
-        .context = a,
-        .lease_exists = has_lease,
+        .context = &context,
+        .check_put = check_put_of_txn,
         .wrote = follow,
         .compared_max = TXN_COMPARED_KEYS_MAX,
     };
     enum status st = txn_execute(&t, rq, &out->txn);
 
+    index_free(context.locks, NULL);
     out->n_compared = out->txn.n_compared;
     if (st == ST_COPY_TOO_LARGE) {
         out->text = arena_printf(

@@ -18,7 +18,7 @@
  *     size of the name | name | create_revision | key
  *
  * with both numbers big-endian. The size keeps the queues of "a" and "ab"
- * apart; the key orders entries that one transaction created.
+ * apart. The key is there for the index by key.
  */
 struct entry {
     struct index_item item;
@@ -105,6 +105,19 @@ bool lock_is_entry(struct slice key, int64_t lease, struct slice *name)
         *name = (struct slice){key.data, key.size - size};
     }
     return true;
+}
+
+bool lock_put_keeps_queue(const struct kv *kv,
+                          const Etcdserverpb__PutRequest *rq)
+{
+    struct slice key = {rq->key.data, rq->key.len};
+    struct kv_change pair;
+
+    if (rq->ignore_lease || !kv_get(kv, key, &pair)) {
+        return true;
+    }
+    return lock_is_entry(key, pair.lease, NULL) ==
+           lock_is_entry(key, rq->lease, NULL);
 }
 
 bool lock_lost_entry(const struct kv_change *change, struct slice *name)

@@ -5,8 +5,14 @@
  * fencing token (DESIGN: locks).
  *
  * No other key counts, so "db/size" and the lock "db/backup" have nothing to do
- * with the lock "db". A put that takes an entry's lease away gives its place
- * up. etcd's mutexes create the same entries, so theirs exclude ours.
+ * with the lock "db". etcd's mutexes create the same entries, so theirs exclude
+ * ours.
+ *
+ * Tokens rise, and a holder stays one until its key is deleted, because every
+ * command obeys two rules:
+ *
+ * 1. A key is an entry from its creation to its deletion, or never.
+ * 2. A revision creates at most one entry of a lock.
  *
  * Nothing is stored beside the keys. struct locks is an index of the entries,
  * built from the changes of the store as the keys of a lease are: finding a
@@ -29,6 +35,10 @@ bool lock_name_of_key(struct slice key, struct slice *name);
 /* Is a key that is attached to this lease (0: none) an entry? *name, if not
  * NULL, gets the lock's name: a part of key. */
 bool lock_is_entry(struct slice key, int64_t lease, struct slice *name);
+/* Rule 1: false if the put would turn a key of kv into an entry, or an entry
+ * into another key. */
+bool lock_put_keeps_queue(const struct kv *kv,
+                          const Etcdserverpb__PutRequest *rq);
 /* True if this change removed an entry from a lock queue. *name: the lock. */
 bool lock_lost_entry(const struct kv_change *change, struct slice *name);
 

@@ -48,6 +48,38 @@ static bool release(const char *key, int64_t token)
     return m.out.lock_release.released;
 }
 
+/* A transaction of two puts; the second one is in a nested transaction. */
+static enum status put_two(const char *key, int64_t lease, const char *key2,
+                           int64_t lease2)
+{
+    Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
+    Etcdserverpb__TxnRequest outer = ETCDSERVERPB__TXN_REQUEST__INIT;
+    Etcdserverpb__TxnRequest inner = ETCDSERVERPB__TXN_REQUEST__INIT;
+    Etcdserverpb__PutRequest puts[2];
+    Etcdserverpb__RequestOp ops[3], *list[] = {&ops[0], &ops[2], &ops[1]};
+
+    for (size_t i = 0; i < 2; i++) {
+        const char *k = i == 0 ? key : key2;
+
+        etcdserverpb__put_request__init(&puts[i]);
+        puts[i].key = (ProtobufCBinaryData){strlen(k), (uint8_t *)k};
+        puts[i].lease = i == 0 ? lease : lease2;
+        etcdserverpb__request_op__init(&ops[i]);
+        ops[i].request_case = ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_PUT;
+        ops[i].request_put = &puts[i];
+    }
+    etcdserverpb__request_op__init(&ops[2]);
+    ops[2].request_case = ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_TXN;
+    ops[2].request_txn = &inner;
+    outer.success = list;
+    outer.n_success = 2;
+    inner.success = list + 2;
+    inner.n_success = 1;
+    cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_TXN;
+    cmd.txn = &outer;
+    return state_machine_command(&m, &cmd);
+}
+
 /* ---- names --------------------------------------------------------------- */
 
 START_TEST(LCK1_the_key_is_name_and_lease_in_hex)
@@ -314,18 +346,56 @@ START_TEST(lock_is_free_before_the_changes_of_a_large_delete_are_written)
 }
 END_TEST
 
-START_TEST(an_entry_that_loses_its_lease_gives_up_its_place)
+/* Its holder would not notice, and the next waiter would get the lock. */
+START_TEST(I9_a_put_cannot_take_the_lease_of_an_entry_away)
 {
     state_machine_grant(&m, 1, 10);
     state_machine_grant(&m, 2, 10);
     ck_assert(acquire("job", 1));
     ck_assert(!acquire("job", 2));
-    state_machine_put(&m, "job/1", "owner", 1); /* still attached */
+    ck_assert_int_eq(state_machine_put(&m, "job/1", "owner", 1), ST_OK);
+    for (int64_t lease = 0; lease <= 2; lease += 2) {
+        ck_assert_int_eq(state_machine_put(&m, "job/1", "", lease),
+                         ST_LOCK_KEY_LEASE);
+        ck_assert_int_eq(put_two("data", 0, "job/1", lease), ST_LOCK_KEY_LEASE);
+    }
     ck_assert(is_holder("job/1", 2));
-    state_machine_put(&m, "job/1", "owner", 0);
-    ck_assert(!is_holder("job/1", 2));
-    ck_assert(slice_is(inspect("job").holder, "job/2"));
-    ck_assert_uint_eq(inspect("job").queued, 1);
+    ck_assert_int_eq(state_machine_revision(&m), 4);
+}
+END_TEST
+
+/* It would get ahead of the holder, with a lower token. */
+START_TEST(I9_a_put_cannot_make_an_entry_of_an_older_key)
+{
+    state_machine_grant(&m, 1, 10);
+    state_machine_grant(&m, 2, 10);
+    for (int64_t lease = 0; lease <= 2; lease += 2) {
+        ck_assert_int_eq(state_machine_put(&m, "job/1", "data", lease), ST_OK);
+        ck_assert(acquire("job", 2));
+        ck_assert_int_eq(state_machine_put(&m, "job/1", "", 1),
+                         ST_LOCK_KEY_LEASE);
+        ck_assert_int_eq(put_two("data", 0, "job/1", 1), ST_LOCK_KEY_LEASE);
+        ck_assert(is_holder("job/2", 3));
+    }
+    state_machine_delete(&m, "job/1", NULL);
+    ck_assert_int_eq(state_machine_put(&m, "job/1", "", 1), ST_OK);
+    ck_assert(is_holder("job/2", 3));
+    ck_assert_uint_eq(inspect("job").queued, 2);
+}
+END_TEST
+
+/* Both would hold the lock with one token, and etcd's mutexes at one time. */
+START_TEST(I9_a_transaction_cannot_put_two_entries_of_one_lock)
+{
+    state_machine_grant(&m, 1, 10);
+    state_machine_grant(&m, 2, 10);
+    ck_assert_int_eq(put_two("job/1", 1, "job/2", 2), ST_LOCK_KEY_TWICE);
+    ck_assert_int_eq(put_two("/1", 1, "/2", 2), ST_LOCK_KEY_TWICE);
+    ck_assert_int_eq(state_machine_revision(&m), 1);
+    ck_assert_int_eq(put_two("job/1", 1, "job/2", 1), ST_OK);
+    ck_assert_int_eq(put_two("a/1", 1, "a/b/2", 2), ST_OK);
+    ck_assert_uint_eq(locks_held(applier_locks(m.applier)), 3);
+    ck_assert_uint_eq(locks_waiting(applier_locks(m.applier)), 0);
 }
 END_TEST
 
@@ -597,7 +667,9 @@ int main(void)
         keys_below_the_name_that_are_no_entries_do_not_hold_the_lock,
         locks_in_a_tree_of_names_are_independent,
         lock_is_free_before_the_changes_of_a_large_delete_are_written,
-        an_entry_that_loses_its_lease_gives_up_its_place,
+        I9_a_put_cannot_take_the_lease_of_an_entry_away,
+        I9_a_put_cannot_make_an_entry_of_an_older_key,
+        I9_a_transaction_cannot_put_two_entries_of_one_lock,
         held_locks_and_waiters_are_counted,
         long_queues_are_served_in_order,
         many_other_keys_below_the_name_do_not_slow_the_lock_down,
