@@ -8,7 +8,6 @@
  * lets expire.
  */
 #include <stdlib.h>
-#include <string.h>
 
 #include "server/node/internal.h"
 
@@ -204,44 +203,6 @@ void node_leases_resend(struct node *n)
 
 /* ---- expiry -------------------------------------------------------------- */
 
-/* The id of the lease that an entry grants; 0: none. */
-static int64_t lease_granted_by(const struct raft_entry *e)
-{
-    struct arena arena;
-    const Pawl__Command__V1__Command *c;
-    int64_t id = 0;
-
-    if (e->type != RAFT_ENTRY_COMMAND) {
-        return 0;
-    }
-    arena_init(&arena);
-    c = pawl__command__v1__command__unpack(&arena.allocator, e->size, e->data);
-    if (c != NULL &&
-        c->change_case == PAWL__COMMAND__V1__COMMAND__CHANGE_LEASE_GRANT) {
-        id = c->lease_grant->id;
-    } else if (c != NULL &&
-               c->change_case ==
-                   PAWL__COMMAND__V1__COMMAND__CHANGE_LOCK_ACQUIRE) {
-        id = c->lock_acquire->lease;
-    }
-    arena_release(&arena);
-    return id;
-}
-
-/* An entry that is not applied yet may revoke a lease and grant it again under
- * the same id. A revoke after it would end the new lease. Such ids become 0. */
-static void skip_granted_again(const struct node *n, int64_t *ids, size_t count)
-{
-    for (raft_index i = applier_index(n->applier) + 1;
-         count > 0 && i <= raft_last_index(n->raft); i++) {
-        int64_t granted = lease_granted_by(raft_entry_at(n->raft, i));
-
-        for (size_t k = 0; granted != 0 && k < count; k++) {
-            ids[k] = ids[k] == granted ? 0 : ids[k];
-        }
-    }
-}
-
 /* No request waits for it. 0: it was not appended. */
 static raft_index propose(struct node *n, const Pawl__Command__V1__Command *cmd)
 {
@@ -266,6 +227,7 @@ static bool propose_expiry(struct node *n, int64_t id)
 
     revoke.id = id;
     revoke.expiry_term = raft_current_term(n->raft);
+    revoke.applied_index = applier_index(n->applier);
     cmd.by_member = true;
     cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_LEASE_REVOKE;
     cmd.lease_revoke = &revoke;
@@ -293,7 +255,7 @@ static bool is_expiry_under_way(const struct node *n)
 static void propose_expiries(struct node *n, uint64_t now_ms)
 {
     struct leases *ls = applier_leases(n->applier);
-    int64_t ids[EXPIRED_MAX], left[EXPIRED_MAX];
+    int64_t ids[EXPIRED_MAX];
     size_t count;
 
     if (!has_lease_clock(n) || is_expiry_under_way(n) ||
@@ -301,10 +263,8 @@ static void propose_expiries(struct node *n, uint64_t now_ms)
         return;
     }
     count = leases_expired(ls, now_ms, ids, EXPIRED_MAX, EXPIRED_KEYS_MAX);
-    memcpy(left, ids, count * sizeof(ids[0]));
-    skip_granted_again(n, left, count);
     for (size_t i = 0; i < count; i++) {
-        if (left[i] == 0 || !propose_expiry(n, left[i])) {
+        if (!propose_expiry(n, ids[i])) {
             lease_expire_again(ls, ids[i], now_ms + EXPIRED_RETRY_MS);
         }
     }
@@ -328,23 +288,14 @@ static void propose_checkpoint(struct node *n, uint64_t now_ms)
     uint64_t remaining_ms[CHECKPOINT_IDS_MAX];
     size_t count =
         leases_to_log(ls, now_ms, ids, remaining_ms, CHECKPOINT_IDS_MAX);
-    size_t left = 0;
     raft_index index;
 
-    if (count > 0 && remaining_ms[count - 1] != 0) { /* not only renewals */
-        skip_granted_again(n, ids, count); /* else the new one ends early */
-    }
-    for (size_t i = 0; i < count; i++) {
-        if (ids[i] != 0) {
-            ids[left] = ids[i];
-            remaining_ms[left++] = remaining_ms[i];
-        }
-    }
-    if (left == 0 && !leases_time_is_old(ls, now_ms)) {
+    if (count == 0 && !leases_time_is_old(ls, now_ms)) {
         return;
     }
     checkpoint.time = leases_time_now(ls, now_ms);
-    checkpoint.n_ids = checkpoint.n_remaining = left;
+    checkpoint.n_ids = checkpoint.n_remaining = count;
+    checkpoint.applied_index = applier_index(n->applier);
     checkpoint.ids = ids;
     checkpoint.remaining = remaining_ms;
     cmd.by_member = true;
@@ -356,7 +307,7 @@ static void propose_checkpoint(struct node *n, uint64_t now_ms)
     }
     n->checkpoint_index = index;
     n->checkpoint_term = raft_current_term(n->raft);
-    for (size_t i = 0; i < left; i++) {
+    for (size_t i = 0; i < count; i++) {
         lease_is_logged(ls, ids[i]);
     }
 }

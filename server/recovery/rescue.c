@@ -291,7 +291,7 @@ static char *rewriting(uint64_t cluster_id, uint64_t member_id,
         "UPDATE state SET revision = revision + 1 WHERE changes() > 0;"
         "UPDATE state SET compacted = revision;"
         "DELETE FROM leases;"
-        "DROP TABLE IF EXISTS lease_times;" /* older backups have none */
+        "DELETE FROM lease_times;"
         "DELETE FROM members;"
         "DELETE FROM removed_members;"
         "COMMIT",

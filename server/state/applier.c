@@ -362,9 +362,10 @@ void applier_persisted(struct applier *a, raft_index index)
 
 /* ---- loading ------------------------------------------------------------- */
 
-bool applier_load_lease(struct applier *a, int64_t id, int64_t ttl_s)
+bool applier_load_lease(struct applier *a, int64_t id, int64_t ttl_s,
+                        raft_index granted_index)
 {
-    if (lease_grant(a->leases, id, ttl_s) != ST_OK) {
+    if (lease_grant(a->leases, id, ttl_s, granted_index) != ST_OK) {
         return false;
     }
     if (ttl_s == 0) {

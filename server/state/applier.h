@@ -189,7 +189,8 @@ void applier_persisted(struct applier *a, raft_index index);
 
 /* In any order; then kv_load() into applier_kv(), then applier_loaded(). */
 /* False if that cannot be: id 0, twice the same, a TTL out of range. */
-bool applier_load_lease(struct applier *a, int64_t id, int64_t ttl_s);
+bool applier_load_lease(struct applier *a, int64_t id, int64_t ttl_s,
+                        raft_index granted_index);
 /* After the leases: the recorded end of one; id 0: the lease time (lease.h).
  * False if that cannot be. */
 bool applier_load_lease_time(struct applier *a, int64_t id, int64_t ms);

@@ -22,8 +22,8 @@ static const struct {
     unsigned numbers, strings;
 } shape[] = {
     [CHANGESET_KV] = {6, 2},
-    [CHANGESET_LEASE_GRANTED] = {2, 0},
-    [CHANGESET_LEASE_ENDING] = {1, 0},
+    [CHANGESET_LEASE_GRANTED] = {3, 0},
+    [CHANGESET_LEASE_ENDING] = {3, 0},
     [CHANGESET_LEASE_REVOKED] = {1, 0},
     [CHANGESET_MEMBERS_CLEARED] = {0, 0},
     [CHANGESET_MEMBER] = {5, 3},
@@ -80,6 +80,7 @@ static void take_apart(const struct changeset_row *row, struct parts *p)
     case CHANGESET_LEASE_REVOKED:
         p->number[0] = row->lease.id;
         p->number[1] = row->lease.ttl_s;
+        p->number[2] = (int64_t)row->lease.granted_index;
         break;
     case CHANGESET_MEMBERS_CLEARED:
         break;
@@ -139,6 +140,7 @@ static void put_together(const struct parts *p, struct changeset_row *row)
     case CHANGESET_LEASE_REVOKED:
         row->lease.id = p->number[0];
         row->lease.ttl_s = p->number[1];
+        row->lease.granted_index = (raft_index)p->number[2];
         break;
     case CHANGESET_MEMBERS_CLEARED:
         break;

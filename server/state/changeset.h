@@ -44,6 +44,7 @@ struct changeset_row {
         struct kv_change kv;
         struct {
             int64_t id, ttl_s;
+            raft_index granted_index;
         } lease;
         struct {
             int64_t id, ms; /* ms 0: the lease has no recorded end any more */

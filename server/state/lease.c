@@ -71,7 +71,8 @@ void leases_free(struct leases *ls)
 
 /* ---- replicated ---------------------------------------------------------- */
 
-enum status lease_grant(struct leases *ls, int64_t id, int64_t ttl_s)
+enum status lease_grant(struct leases *ls, int64_t id, int64_t ttl_s,
+                        uint64_t index)
 {
     struct lease *l;
 
@@ -87,11 +88,19 @@ enum status lease_grant(struct leases *ls, int64_t id, int64_t ttl_s)
     l = mem_alloc(1, sizeof(*l));
     l->id = id;
     l->ttl_s = ttl_s > 0 ? ttl_s : 1;
+    l->granted_index = index;
     put_id(l->id_bytes, id);
     l->item = (struct index_item){l->id_bytes, ID_BYTES, true};
     index_insert(ls->by_id, &l->item);
     leasetimer_granted(ls, l);
     return ST_OK;
+}
+
+uint64_t lease_granted_index(const struct leases *ls, int64_t id)
+{
+    const struct lease *l = lease_find(ls, id);
+
+    return l != NULL ? l->granted_index : 0;
 }
 
 enum status lease_revoke(struct leases *ls, int64_t id)

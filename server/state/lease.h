@@ -25,10 +25,15 @@ void leases_free(struct leases *ls);
 
 /*
  * ttl_s below 1 counts as 1; the minimum TTL is applied before the proposal.
+ * index: of the log entry that grants it.
  * Errors in etcd's order: ST_LEASE_NOT_FOUND (id 0), ST_LEASE_TTL_TOO_LARGE,
  * ST_LEASE_EXIST.
  */
-enum status lease_grant(struct leases *ls, int64_t id, int64_t ttl_s);
+enum status lease_grant(struct leases *ls, int64_t id, int64_t ttl_s,
+                        uint64_t index);
+/* That index, also of a lease that is ending; 0: no such lease. It tells apart
+ * leases that had the same id, which clients may choose. */
+uint64_t lease_granted_index(const struct leases *ls, int64_t id);
 /* Remove a lease. The caller deletes its keys, and detaches them before the
  * same id is used again. */
 enum status lease_revoke(struct leases *ls, int64_t id);

@@ -11,13 +11,14 @@
 
 static enum status grant(struct applier *a, int64_t id, int64_t ttl_s)
 {
-    enum status st = lease_grant(a->leases, id, ttl_s);
+    enum status st = lease_grant(a->leases, id, ttl_s, a->index + 1);
 
     if (st == ST_OK) {
         struct changeset_row row = {.kind = CHANGESET_LEASE_GRANTED};
 
         row.lease.id = id;
         row.lease.ttl_s = lease_ttl_s(a->leases, id);
+        row.lease.granted_index = a->index + 1;
         applier_note(a, &row);
         a->figures.leases_granted++;
     }
@@ -82,6 +83,7 @@ static bool revoke(struct applier *a, int64_t id, struct applied *out)
         a->figures.leases_revoked++;
     } else {
         row.kind = CHANGESET_LEASE_ENDING;
+        row.lease.granted_index = lease_granted_index(a->leases, id);
         out->ended_lease = 0;
         lease_mark_ending(a->leases, id);
     }
@@ -106,7 +108,8 @@ enum status command_lease_grant(struct applier *a,
 /*
  * A leader that was deposed may have proposed an expiry that a renewal at the
  * new leader has overtaken. Such an entry is of another term than its
- * proposer's and does not count (I1).
+ * proposer's and does not count (I1). Nor does an expiry end a lease that got
+ * the same id after the leader looked at it.
  */
 enum status command_lease_revoke(struct applier *a,
                                  const Pawl__Command__V1__LeaseRevoke *rq,
@@ -124,6 +127,10 @@ enum status command_lease_revoke(struct applier *a,
         !lease_is_ending(a->leases, rq->id)) {
         return ST_LEASE_NOT_FOUND;
     }
+    if (rq->expiry_term != 0 &&
+        lease_granted_index(a->leases, rq->id) > rq->applied_index) {
+        return ST_LEASE_NOT_FOUND;
+    }
     a->figures.leases_expired +=
         rq->expiry_term != 0 && !lease_is_ending(a->leases, rq->id);
     if (!revoke(a, rq->id, out)) {
@@ -133,7 +140,8 @@ enum status command_lease_revoke(struct applier *a,
     return ST_OK;
 }
 
-/* Leases may have been revoked since the leader proposed it. */
+/* Leases may have been revoked, or granted again, since the leader proposed it.
+ */
 enum status
 command_lease_checkpoint(struct applier *a,
                          const Pawl__Command__V1__LeaseCheckpoint *rq,
@@ -154,7 +162,9 @@ command_lease_checkpoint(struct applier *a,
                                ? rq->remaining[i]
                                : LEASE_TIME_MAX_MS;
 
-        record_end(a, rq->ids[i], left_ms != 0 ? time_ms + left_ms : 0);
+        if (lease_granted_index(a->leases, rq->ids[i]) <= rq->applied_index) {
+            record_end(a, rq->ids[i], left_ms != 0 ? time_ms + left_ms : 0);
+        }
     }
     return ST_OK;
 }

@@ -16,7 +16,8 @@ struct lease {
     struct index_item item;
     uint8_t id_bytes[LEASE_ID_BYTES]; /* the item's key */
     int64_t id, ttl_s;
-    uint64_t recorded_ms; /* its end, in lease time; 0: not recorded */
+    uint64_t granted_index; /* of the entry that granted it */
+    uint64_t recorded_ms;   /* its end, in lease time; 0: not recorded */
     bool ending;
     /* While the clock runs: */
     bool fresh;

@@ -46,7 +46,8 @@
     X(ADD_REVISION, ADD_REVISIONS ONE_REVISION)                                \
     X(ADD_SIXTEEN, ADD_REVISIONS FOUR_REVISIONS                                \
       ", " FOUR_REVISIONS ", " FOUR_REVISIONS ", " FOUR_REVISIONS)             \
-    X(ADD_LEASE, "INSERT INTO leases (id, ttl, checksum) VALUES (?, ?, ?)")    \
+    X(ADD_LEASE, "INSERT INTO leases (id, ttl, granted_index, checksum) "      \
+                 "VALUES (?, ?, ?, ?)")                                        \
     X(REMOVE_LEASE, "DELETE FROM leases WHERE id = ? RETURNING checksum")      \
     X(ADD_LEASE_TIME,                                                          \
       "INSERT INTO lease_times (id, ms, checksum) VALUES (?, ?, ?)")           \
@@ -75,7 +76,8 @@
     X(ALL_REVISIONS,                                                           \
       "SELECT mod_revision, sub, deleted, create_revision, version, lease, "   \
       "key, value, checksum FROM revisions ORDER BY mod_revision, sub")        \
-    X(ALL_LEASES, "SELECT id, ttl, checksum FROM leases ORDER BY id")          \
+    X(ALL_LEASES,                                                              \
+      "SELECT id, ttl, granted_index, checksum FROM leases ORDER BY id")       \
     X(ALL_LEASE_TIMES, "SELECT id, ms, checksum FROM lease_times ORDER BY id") \
     X(ALL_MEMBERS,                                                             \
       "SELECT id, is_learner, name, peer_urls, client_urls, auto_promote, "    \
@@ -159,7 +161,7 @@ struct slice statedb_column(sqlite3_stmt *row, int column);
 /* ---- checksums: sums.c ------------------------------------------- */
 
 int64_t statedb_revision_checksum(const struct kv_change *c);
-int64_t statedb_lease_checksum(int64_t id, int64_t ttl);
+int64_t statedb_lease_checksum(int64_t id, int64_t ttl, int64_t granted_index);
 int64_t statedb_lease_time_checksum(int64_t id, int64_t ms);
 int64_t statedb_member_checksum(const struct changeset_member *m);
 int64_t statedb_removed_checksum(uint64_t id);

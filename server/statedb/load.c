@@ -43,12 +43,14 @@ static bool load_revision(struct applier *a, sqlite3_stmt *row,
 static bool load_lease(struct applier *a, sqlite3_stmt *row,
                        struct arena *arena)
 {
+    int64_t id = sqlite3_column_int64(row, 0);
+    int64_t ttl_s = sqlite3_column_int64(row, 1);
+    int64_t index = sqlite3_column_int64(row, 2);
+
     (void)arena; /* nothing to build */
-    return sqlite3_column_int64(row, 2) ==
-               statedb_lease_checksum(sqlite3_column_int64(row, 0),
-                                      sqlite3_column_int64(row, 1)) &&
-           (a == NULL || applier_load_lease(a, sqlite3_column_int64(row, 0),
-                                            sqlite3_column_int64(row, 1)));
+    return sqlite3_column_int64(row, 3) ==
+               statedb_lease_checksum(id, ttl_s, index) &&
+           (a == NULL || applier_load_lease(a, id, ttl_s, (raft_index)index));
 }
 
 static bool load_lease_time(struct applier *a, sqlite3_stmt *row,

@@ -12,12 +12,9 @@
 #include "server/statedb/internal.h"
 
 #define APPLICATION_ID 0x7061776c /* "pawl" */
-#define SCHEMA_VERSION 1
+#define SCHEMA_VERSION 2
 #define WAL_BYTES_KEPT "67108864"
 #define WAL_PAGES 2000 /* 8 MB */
-
-/* Of a member: the SHA-256 of its public key. */
-#define PEER_KEY "peer_key BLOB NOT NULL DEFAULT x''"
 
 /* Kept by SQLite as it stands: `.schema` shows the comments. */
 static const char schema[] =
@@ -58,8 +55,25 @@ static const char schema[] =
     "    id  INTEGER PRIMARY KEY,\n"
     "    ttl INTEGER NOT NULL, -- seconds; 0: the lease has ended, and its\n"
     "                          -- keys are being deleted\n"
+    "    granted_index INTEGER NOT NULL, -- log entry that granted it\n"
     "    checksum INTEGER NOT NULL\n"
     ") STRICT;\n"
+    "CREATE TABLE lease_times (\n"
+    "    -- When leases end that are not kept alive, in lease time: the ms\n"
+    "    -- for which leases have aged so far.\n"
+    "    id       INTEGER PRIMARY KEY, -- 0: the lease time itself\n"
+    "    ms       INTEGER NOT NULL,\n"
+    "    checksum INTEGER NOT NULL\n"
+    ") STRICT;\n"
+    "CREATE TABLE auth (\n"
+    "    -- Users and roles, and whether authentication is on. The records\n"
+    "    -- have password hashes and the key that signs tokens.\n"
+    "    kind     INTEGER NOT NULL, -- 1: AuthState, 2: AuthRole, 3: AuthUser\n"
+    "    name     TEXT NOT NULL,    -- empty for AuthState\n"
+    "    record   BLOB NOT NULL,    -- that message of pawl's command.proto\n"
+    "    checksum INTEGER NOT NULL,\n"
+    "    PRIMARY KEY (kind, name)\n"
+    ") STRICT, WITHOUT ROWID;\n"
     "CREATE TABLE members (\n"
     "    id          TEXT PRIMARY KEY, -- hexadecimal\n"
     "    is_learner  INTEGER NOT NULL,\n"
@@ -70,7 +84,7 @@ static const char schema[] =
     "caught up\n"
     "    replaces    TEXT NOT NULL,    -- id of the member that it replaces\n"
     "    store_id    TEXT NOT NULL,    -- identifies its raft.db\n"
-    "    " PEER_KEY ",\n"
+    "    peer_key    BLOB NOT NULL,    -- SHA-256 of its public key, or empty\n"
     "    checksum    INTEGER NOT NULL\n"
     ") STRICT, WITHOUT ROWID;\n"
     "CREATE TABLE removed_members (\n"
@@ -160,78 +174,8 @@ static enum statedb_status identify(struct statedb *db, bool *empty)
 static const char *const statement_text[Q_COUNT] = {STATEMENTS(STATEMENT_TEXT)};
 #undef STATEMENT_TEXT
 
-/* Tables that files of earlier versions lack: their name, and the rest. */
-static const struct {
-    const char *name, *columns;
-} later_tables[] = {
-    {"lease_times",
-     "(\n"
-     "    -- When leases end that are not kept alive, in lease time: the ms\n"
-     "    -- for which leases have aged so far.\n"
-     "    id       INTEGER PRIMARY KEY, -- 0: the lease time itself\n"
-     "    ms       INTEGER NOT NULL,\n"
-     "    checksum INTEGER NOT NULL\n"
-     ") STRICT"},
-    {"auth",
-     "(\n"
-     "    -- Users and roles, and whether authentication is on. The records\n"
-     "    -- have password hashes and the key that signs tokens.\n"
-     "    kind     INTEGER NOT NULL, -- 1: AuthState, 2: AuthRole, 3: "
-     "AuthUser\n"
-     "    name     TEXT NOT NULL,    -- empty for AuthState\n"
-     "    record   BLOB NOT NULL,    -- that message of pawl's command.proto\n"
-     "    checksum INTEGER NOT NULL,\n"
-     "    PRIMARY KEY (kind, name)\n"
-     ") STRICT, WITHOUT ROWID"},
-};
-
-/* If the file may only be read, they are temporary ones. A file without any
- * tables stays as it is. */
-static bool add_missing_tables(struct statedb *db)
-{
-    bool only_read = sqlite3_db_readonly(db->writer, "main") == 1;
-    bool ok = true;
-
-    for (size_t i = 0; ok && i < ARRAY_LENGTH(later_tables); i++) {
-        const char *name = later_tables[i].name;
-        char *ask = mem_printf("SELECT count(*) FROM sqlite_schema "
-                               "WHERE name IN ('leases', '%s')",
-                               name);
-        char *create =
-            mem_printf("CREATE %sTABLE %s %s", only_read ? "TEMP " : "", name,
-                       later_tables[i].columns);
-        int64_t n;
-
-        ok = sql_get_int(db->writer, ask, &n) &&
-             (n != 1 || sql_execute(db->writer, create));
-        free(ask);
-        free(create);
-    }
-    return ok;
-}
-
-/* The same for a column of members. */
-static bool add_missing_column(struct statedb *db)
-{
-    bool only_read = sqlite3_db_readonly(db->writer, "main") == 1;
-    int64_t n;
-
-    return sql_get_int(db->writer,
-                       "SELECT count(*) FROM pragma_table_info('members') "
-                       "WHERE name IN ('id', 'peer_key')",
-                       &n) &&
-           (n != 1 ||
-            sql_execute(db->writer,
-                        only_read ? "CREATE TEMP TABLE members AS "
-                                    "SELECT *, x'' AS peer_key FROM members"
-                                  : "ALTER TABLE members ADD " PEER_KEY));
-}
-
 enum statedb_status statedb_prepare_all(struct statedb *db)
 {
-    if (!add_missing_tables(db) || !add_missing_column(db)) {
-        return statedb_fail(db, "add a table or a column");
-    }
     for (int i = 0; i < Q_COUNT; i++) {
         if (sqlite3_prepare_v3(db->writer, statement_text[i], -1,
                                SQLITE_PREPARE_PERSISTENT, &db->q[i],

@@ -39,11 +39,11 @@ int64_t statedb_revision_checksum(const struct kv_change *c)
     return row_checksum("revisions", numbers, 6, strings, c->deleted ? 1 : 2);
 }
 
-int64_t statedb_lease_checksum(int64_t id, int64_t ttl)
+int64_t statedb_lease_checksum(int64_t id, int64_t ttl, int64_t granted_index)
 {
-    const int64_t numbers[] = {id, ttl};
+    const int64_t numbers[] = {id, ttl, granted_index};
 
-    return row_checksum("leases", numbers, 2, NULL, 0);
+    return row_checksum("leases", numbers, 3, NULL, 0);
 }
 
 int64_t statedb_lease_time_checksum(int64_t id, int64_t ms)

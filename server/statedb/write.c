@@ -103,12 +103,14 @@ static bool write_removed(struct statedb *db, uint64_t id)
            add_row(db, db->q[Q_PUT_REMOVED], 2, statedb_removed_checksum(id));
 }
 
-static bool add_lease(struct statedb *db, int64_t id, int64_t ttl_s)
+static bool add_lease(struct statedb *db, int64_t id, int64_t ttl_s,
+                      int64_t granted_index)
 {
-    return sql_bind_int(db->q[Q_ADD_LEASE], 1, id) &&
-           sql_bind_int(db->q[Q_ADD_LEASE], 2, ttl_s) &&
-           add_row(db, db->q[Q_ADD_LEASE], 3,
-                   statedb_lease_checksum(id, ttl_s));
+    sqlite3_stmt *q = db->q[Q_ADD_LEASE];
+
+    return sql_bind_int(q, 1, id) && sql_bind_int(q, 2, ttl_s) &&
+           sql_bind_int(q, 3, granted_index) &&
+           add_row(db, q, 4, statedb_lease_checksum(id, ttl_s, granted_index));
 }
 
 static bool remove_lease(struct statedb *db, int64_t id)
@@ -184,10 +186,12 @@ static bool write_row(struct statedb *db, const struct changeset_row *row)
     case CHANGESET_KV:
         return write_kv(db, &row->kv);
     case CHANGESET_LEASE_GRANTED:
-        return add_lease(db, row->lease.id, row->lease.ttl_s);
+        return add_lease(db, row->lease.id, row->lease.ttl_s,
+                         (int64_t)row->lease.granted_index);
     case CHANGESET_LEASE_ENDING:
         return remove_lease(db, row->lease.id) &&
-               add_lease(db, row->lease.id, 0);
+               add_lease(db, row->lease.id, 0,
+                         (int64_t)row->lease.granted_index);
     case CHANGESET_LEASE_REVOKED:
         return remove_lease(db, row->lease.id);
     case CHANGESET_MEMBERS_CLEARED:

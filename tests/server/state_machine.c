@@ -220,6 +220,7 @@ enum status state_machine_revoke(struct state_machine *m, int64_t id,
 
     rq.id = id;
     rq.expiry_term = expiry_term;
+    rq.applied_index = applier_index(m->applier);
     c.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_LEASE_REVOKE;
     c.lease_revoke = &rq;
     return state_machine_command(m, &c);
@@ -237,6 +238,7 @@ enum status state_machine_checkpoint(struct state_machine *m, uint64_t time_ms,
     rq.ids = &id;
     rq.remaining = &remaining_ms;
     c.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_LEASE_CHECKPOINT;
+    rq.applied_index = applier_index(m->applier);
     c.lease_checkpoint = &rq;
     return state_machine_command(m, &c);
 }

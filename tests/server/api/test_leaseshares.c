@@ -35,7 +35,7 @@ static size_t grant_all(struct lease_client client, uint64_t now_ms)
     size_t n = 0;
 
     while (lease_shares_allow(shares, leases, client, now_ms)) {
-        ck_assert_int_eq(lease_grant(leases, next_id, 60), ST_OK);
+        ck_assert_int_eq(lease_grant(leases, next_id, 60, 1), ST_OK);
         lease_shares_add(shares, leases, client, next_id++);
         n++;
     }
@@ -82,7 +82,7 @@ START_TEST(lease_that_is_granted_again_counts_once)
     for (int i = 0; i < 10 * MAX; i++) {
         ck_assert(lease_shares_allow(shares, leases, GREEDY,
                                      5000 + (uint64_t)i * 1000));
-        ck_assert_int_eq(lease_grant(leases, 1, 60), ST_OK);
+        ck_assert_int_eq(lease_grant(leases, 1, 60, 1), ST_OK);
         lease_shares_add(shares, leases, GREEDY, 1);
         if (i < 10 * MAX - 1) {
             ck_assert_int_eq(lease_revoke(leases, 1), ST_OK);

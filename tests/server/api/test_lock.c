@@ -213,22 +213,6 @@ START_TEST(lock_below_another_lock_does_not_hold_it)
 }
 END_TEST
 
-START_TEST(waiter_gets_the_lock_when_the_holders_entry_loses_its_lease)
-{
-    struct one_node_call holder, waiter;
-    Pawl__V1__AcquireRequest rq = acquire_with(5, 60);
-
-    start_acquire(&holder, "job", &rq);
-    one_node_until(holder.closed);
-    rq.lease = 0;
-    start_acquire(&waiter, "job", &rq);
-    one_node_until(inspect("job").queued == 2);
-    put("job/5", 0);
-    one_node_until(waiter.closed);
-    ck_assert(waiter.acquired);
-}
-END_TEST
-
 START_TEST(try_returns_at_once_while_another_call_waits_with_its_lease)
 {
     struct one_node_call holder, waiter, try;
@@ -486,7 +470,7 @@ static void setup_with_holder(void)
     one_node_start(2);
     one_node_pass_ms(50); /* the founding entry is applied */
     a = one_node.applier;
-    ck_assert(applier_load_lease(a, holder.lease, 60));
+    ck_assert(applier_load_lease(a, holder.lease, 60, 0));
     ck_assert(kv_load(applier_kv(a), &holder));
     ck_assert(applier_loaded(a, applier_index(a), applier_term(a), 2,
                              applier_digest(a)));
@@ -781,8 +765,6 @@ int main(void)
     tcase_add_test(tc, waiter_granted_while_it_leaves_keeps_the_lock);
     tcase_add_test(tc, waiter_that_times_out_leaves_no_key);
     tcase_add_test(tc, lock_below_another_lock_does_not_hold_it);
-    tcase_add_test(tc,
-                   waiter_gets_the_lock_when_the_holders_entry_loses_its_lease);
     tcase_add_test(tc,
                    try_returns_at_once_while_another_call_waits_with_its_lease);
     tcase_add_test(tc, lease_that_the_lock_did_not_grant_outlives_the_wait);

@@ -380,6 +380,33 @@ START_TEST(lease_granted_again_outlives_the_expiry_of_the_old_one)
 }
 END_TEST
 
+/* At each tick the log has a grant of its id that is not applied yet. */
+START_TEST(I10_refused_grants_do_not_keep_a_lease_alive)
+{
+    struct three_nodes *w = three_nodes_new();
+    struct three_nodes_write grant;
+    raft_id leader;
+    int ticks = 0;
+
+    three_nodes_elect(w);
+    leader = three_nodes_leader_of(w, 1);
+    three_nodes_start_grant(w, leader, &grant, 77, 2);
+    three_nodes_settle(w);
+    ck_assert_int_eq(grant.st, ST_OK);
+    while (three_nodes_has_lease(w, leader, 77)) {
+        ck_assert_int_le(ticks++, 50); /* of 50 ms */
+        arena_release(&grant.arena);
+        three_nodes_start_grant(w, leader, &grant, 77, 2);
+        (void)three_nodes_step(w);
+        ck_assert_int_eq(grant.done, 0);
+        three_nodes_pass_ms(w, 50);
+        ck_assert_int_eq(grant.st, ST_LEASE_EXIST);
+    }
+    arena_release(&grant.arena);
+    three_nodes_free(w);
+}
+END_TEST
+
 /* Nothing is committed while the lease is revoked, granted again, and the old
  * one's TTL ends. */
 START_TEST(expiry_of_a_lease_does_not_end_the_next_one)
@@ -564,6 +591,7 @@ int main(void)
     tcase_add_test(tc, I2_remaining_ttl_survives_a_restart_of_all_members);
     tcase_add_test(tc, I2_I3_keepalive_of_a_recorded_lease_outlives_the_leader);
     tcase_add_test(tc, I2_end_of_a_lease_is_not_recorded_for_the_next_one);
+    tcase_add_test(tc, I10_refused_grants_do_not_keep_a_lease_alive);
     tcase_add_test(tc, lease_granted_again_outlives_the_expiry_of_the_old_one);
     tcase_add_test(tc, expiry_of_a_lease_does_not_end_the_next_one);
     tcase_add_test(tc,

@@ -28,7 +28,7 @@ static struct slice key(const char *text)
 
 static void grant(int64_t id, int64_t ttl_s)
 {
-    ck_assert_int_eq(lease_grant(ls, id, ttl_s), ST_OK);
+    ck_assert_int_eq(lease_grant(ls, id, ttl_s, 1), ST_OK);
 }
 
 /* How many are past their end; the first's id in *first. */
@@ -84,7 +84,7 @@ END_TEST
 START_TEST(LEA1_an_id_in_use_is_refused)
 {
     grant(5, 10);
-    ck_assert_int_eq(lease_grant(ls, 5, 20), ST_LEASE_EXIST);
+    ck_assert_int_eq(lease_grant(ls, 5, 20, 1), ST_LEASE_EXIST);
     ck_assert_int_eq(lease_ttl_s(ls, 5), 10);
     ck_assert_int_eq(lease_revoke(ls, 5), ST_OK);
     ck_assert_int_eq(lease_revoke(ls, 5), ST_LEASE_NOT_FOUND);
@@ -95,10 +95,10 @@ END_TEST
 
 START_TEST(I6_ids_and_ttls_at_the_edges)
 {
-    ck_assert_int_eq(lease_grant(ls, 0, 10), ST_LEASE_NOT_FOUND);
-    ck_assert_int_eq(lease_grant(ls, 1, LEASE_TTL_MAX_S + 1),
+    ck_assert_int_eq(lease_grant(ls, 0, 10, 1), ST_LEASE_NOT_FOUND);
+    ck_assert_int_eq(lease_grant(ls, 1, LEASE_TTL_MAX_S + 1, 1),
                      ST_LEASE_TTL_TOO_LARGE);
-    ck_assert_int_eq(lease_grant(ls, 1, INT64_MAX), ST_LEASE_TTL_TOO_LARGE);
+    ck_assert_int_eq(lease_grant(ls, 1, INT64_MAX, 1), ST_LEASE_TTL_TOO_LARGE);
     ck_assert(!lease_exists(ls, 1));
     grant(INT64_MIN, LEASE_TTL_MAX_S);
     grant(INT64_MAX, INT64_MIN);

@@ -162,6 +162,8 @@ static void same_leases(struct leases *a, struct leases *b)
 
         ck_assert_int_eq(ids[i], ids_b[i]);
         ck_assert_int_eq(lease_ttl_s(a, ids[i]), lease_ttl_s(b, ids[i]));
+        ck_assert_uint_eq(lease_granted_index(a, ids[i]),
+                          lease_granted_index(b, ids[i]));
         ck_assert_uint_eq(lease_recorded_end(a, ids[i]),
                           lease_recorded_end(b, ids[i]));
         ck_assert_uint_eq(n_keys, n_keys_b);
@@ -451,7 +453,7 @@ START_TEST(anyone_may_read_it_meanwhile)
     state_machine_delete(&m, "a", NULL);
     ck_assert_int_eq(write_all(db), STATEDB_OK);
     ck_assert_int_eq(ask("PRAGMA application_id"), 0x7061776c);
-    ck_assert_int_eq(ask("PRAGMA user_version"), 1);
+    ck_assert_int_eq(ask("PRAGMA user_version"), 2);
     ck_assert_int_eq(ask("SELECT applied_index FROM state"), 4);
     ck_assert_int_eq(ask("SELECT revision FROM state"), 4);
     ck_assert_int_eq(ask("SELECT count(*) FROM revisions"), 3);
@@ -570,46 +572,15 @@ START_TEST(another_members_file_is_refused)
 }
 END_TEST
 
-/* Earlier versions had no users, and did not record when leases end. */
-START_TEST(a_file_of_an_earlier_version_is_checked_and_loaded)
-{
-    struct statedb *db = open_db();
-    struct state_machine loaded;
-    sqlite3 *only_read;
-
-    state_machine_grant(&m, 1, 10);
-    ck_assert_int_eq(write_all(db), STATEDB_OK);
-    statedb_close(db);
-    sql("DROP TABLE lease_times; DROP TABLE auth");
-    ck_assert_int_eq(
-        sqlite3_open_v2(path, &only_read, SQLITE_OPEN_READONLY, NULL),
-        SQLITE_OK);
-    ck_assert_int_eq(statedb_verify(only_read, error, sizeof(error)),
-                     STATEDB_OK);
-    sqlite3_close(only_read);
-    db = open_db();
-    state_machine_checkpoint(&m, 5000, 1, 7000);
-    state_machine_add_user(&m, "u", "a");
-    ck_assert_int_eq(write_all(db), STATEDB_OK);
-    state_machine_init(&loaded, NULL, NULL);
-    ck_assert_int_eq(statedb_load(db, loaded.applier), STATEDB_OK);
-    same(&m, &loaded);
-    ck_assert_uint_eq(lease_recorded_end(state_machine_leases(&loaded), 1),
-                      12000);
-    state_machine_release(&loaded);
-    statedb_close(db);
-}
-END_TEST
-
 START_TEST(a_newer_schema_is_refused)
 {
     struct statedb *db = open_db();
 
     statedb_close(db);
-    sql("PRAGMA user_version = 2");
+    sql("PRAGMA user_version = 3");
     ck_assert_int_eq(open_with(NULL, &db), STATEDB_VERSION);
-    ck_assert_ptr_nonnull(strstr(error, "schema version 2"));
-    sql("PRAGMA user_version = 1");
+    ck_assert_ptr_nonnull(strstr(error, "schema version 3"));
+    sql("PRAGMA user_version = 2");
     db = open_db();
     statedb_close(db);
 }
@@ -623,7 +594,7 @@ START_TEST(a_file_of_something_else_is_left_alone)
     sql("CREATE TABLE theirs (x)");
     ck_assert_int_eq(open_with(NULL, &db), STATEDB_VERSION);
     ck_assert_ptr_nonnull(strstr(error, path));
-    sql("INSERT INTO theirs VALUES (1); PRAGMA user_version = 1");
+    sql("INSERT INTO theirs VALUES (1); PRAGMA user_version = 2");
     ck_assert_int_eq(open_with(NULL, &db), STATEDB_VERSION);
     ck_assert_ptr_nonnull(strstr(error, "not a state.db"));
     remove_files();
@@ -650,6 +621,7 @@ START_TEST(F4_F11_a_row_changed_lost_or_added_is_seen)
         "UPDATE revisions SET key = x'' WHERE mod_revision = 2",
         "UPDATE leases SET ttl = 999999999999",
         "UPDATE leases SET ttl = ttl + 1",
+        "UPDATE leases SET granted_index = granted_index + 1",
         "UPDATE lease_times SET ms = ms + 1 WHERE id = 1",
         "DELETE FROM lease_times WHERE id = 0",
         "DELETE FROM auth WHERE kind = 1",
@@ -1303,7 +1275,6 @@ int main(void)
         anyone_may_read_it_meanwhile,
         a_thread_fetches_while_the_state_thread_writes,
         another_members_file_is_refused,
-        a_file_of_an_earlier_version_is_checked_and_loaded,
         users_and_roles_are_loaded,
         a_newer_schema_is_refused,
         a_file_of_something_else_is_left_alone,

@@ -189,7 +189,8 @@ static void grant(struct model *m, int64_t id, int64_t ttl_s)
 {
     m->leases =
         grow(m->leases, &m->room_leases, m->n_leases, sizeof *m->leases);
-    m->leases[m->n_leases++] = (struct model_lease){id, ttl_s > 0 ? ttl_s : 1};
+    m->leases[m->n_leases++] =
+        (struct model_lease){id, ttl_s > 0 ? ttl_s : 1, m->index};
     m->content += model_lease_part(id, ttl_s > 0 ? ttl_s : 1);
 }
 
@@ -424,7 +425,9 @@ static void apply_revoke(struct model *m,
     out->is_own = rq->expiry_term != 0;
     if (rq->expiry_term != 0 && rq->expiry_term != m->term) {
         out->status = ST_NOT_APPLIED;
-    } else if (find_lease(m, rq->id) == NULL) {
+    } else if (find_lease(m, rq->id) == NULL ||
+               (rq->expiry_term != 0 &&
+                find_lease(m, rq->id)->granted_index > rq->applied_index)) {
         out->status = ST_LEASE_NOT_FOUND;
     } else {
         out->expired = rq->expiry_term != 0 ? rq->id : 0;

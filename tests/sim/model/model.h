@@ -47,6 +47,7 @@ struct model_outcome {
 
 struct model_lease {
     int64_t id, ttl_s;
+    raft_index granted_index;
 };
 
 /* Of one lock name: what fencing promises of it (O10). */
