@@ -152,6 +152,7 @@ apply_skip_revisions(struct applier *a,
     int64_t least = kv_revision(a->kv) + (rq->n_min > 0 ? rq->n_min : 1);
 
     kv_skip_to(a->kv, rq->revision > least ? rq->revision : least);
+    command_end_all_locks(a);
     return ST_OK;
 }
 

@@ -319,3 +319,24 @@ enum status command_lock_release(struct applier *a,
     out->lock_release.released = true;
     return ST_OK;
 }
+
+/*
+ * After a loss of entries the queues may be those of an earlier time, with
+ * holders whose tokens were overtaken (I9). The end of its lease tells a client
+ * that it has lost the lock, also one that does not watch its key.
+ */
+void command_end_all_locks(struct applier *a)
+{
+    struct applied unused;
+    struct kv_change pair;
+    struct slice key;
+
+    while (locks_first_key(a->locks, &key)) {
+        bool exists = kv_get(a->kv, key, &pair);
+
+        ASSERT(exists);
+        kv_delete(a->kv, key);
+        applier_settle(a);
+        (void)revoke(a, pair.lease, &unused); /* the rest goes by itself */
+    }
+}

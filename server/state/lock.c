@@ -277,6 +277,18 @@ void lock_inspect(const struct locks *l, struct slice name,
     buffer_release(&end);
 }
 
+bool locks_first_key(const struct locks *l, struct slice *key)
+{
+    struct index_cursor cursor;
+    const struct index_item *item =
+        index_seek(l->by_key, (struct slice){NULL, 0}, true, &cursor);
+
+    if (item != NULL) {
+        *key = (struct slice){item->key, item->key_size};
+    }
+    return item != NULL;
+}
+
 size_t locks_held(const struct locks *l)
 {
     return l->n_held;

@@ -64,6 +64,8 @@ struct lock_state {
 };
 void lock_inspect(const struct locks *l, struct slice name,
                   struct lock_state *out);
+/* The lowest key of all entries, good until the next write; false: none. */
+bool locks_first_key(const struct locks *l, struct slice *key);
 /* Locks with a holder; entries that wait. */
 size_t locks_held(const struct locks *l);
 size_t locks_waiting(const struct locks *l);

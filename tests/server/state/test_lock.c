@@ -585,6 +585,35 @@ START_TEST(I9_tokens_rise_with_every_grant)
 }
 END_TEST
 
+/* The lost entries may have passed the lock on. */
+START_TEST(I9_locks_end_when_a_new_cluster_is_forced)
+{
+    Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
+    Pawl__Command__V1__SkipRevisions skip =
+        PAWL__COMMAND__V1__SKIP_REVISIONS__INIT;
+
+    applier_set_steps(m.applier, 100, 1); /* lease 1 ends in steps */
+    for (int64_t i = 1; i <= 3; i++) {
+        state_machine_grant(&m, i, 10);
+    }
+    acquire("job", 1);
+    acquire("job", 2);
+    acquire("other", 1);
+    state_machine_put(&m, "a", "", 1);
+    state_machine_put(&m, "service", "", 3);
+    skip.revision = 1000;
+    cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_SKIP_REVISIONS;
+    cmd.skip_revisions = &skip;
+    ck_assert_int_eq(state_machine_command(&m, &cmd), ST_OK);
+    ck_assert_uint_eq(locks_held(applier_locks(m.applier)), 0);
+    ck_assert(!lease_exists(state_machine_leases(&m), 1));
+    ck_assert(!lease_exists(state_machine_leases(&m), 2));
+    ck_assert_uint_eq(kv_count(state_machine_kv(&m)), 1);
+    ck_assert(acquire("job", 3));
+    ck_assert_int_eq(m.out.lock_acquire.token, 1002);
+}
+END_TEST
+
 START_TEST(I8_a_write_under_an_old_token_is_refused)
 {
     state_machine_grant(&m, 1, 10);
@@ -679,6 +708,7 @@ int main(void)
         abandoned_lock_is_released_unless_its_lease_asked_again,
         release_can_end_the_lease_too,
         I9_tokens_rise_with_every_grant,
+        I9_locks_end_when_a_new_cluster_is_forced,
         I8_a_write_under_an_old_token_is_refused,
         I8_I9_an_old_token_of_the_same_key_is_refused,
         I8_a_waiters_token_guards_nothing,
