@@ -467,6 +467,7 @@ void options_draw_cluster(struct run_options *o, uint64_t seed)
     o->compact_keep_ms =
         rng_below(&g, 2) ? 0 : (unsigned)between(&g, 1, 100) * 100;
     o->fragment_bytes = (size_t)between(&g, 1, rng_below(&g, 2) ? 300 : 10000);
+    o->attacks_queues = rng_below(&g, 3) == 0;
 }
 
 static void show_time(uint64_t us, char *text, size_t size)

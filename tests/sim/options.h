@@ -82,6 +82,7 @@ struct run_options {
     size_t fragment_bytes;         /* of events in one response of a watch */
     int64_t ttl_max_s;
     unsigned n_keys, n_locks; /* few collide often */
+    bool attacks_queues; /* clients write the keys of lock queues themselves */
     bool compacts_history;    /* clients do, */
     unsigned compact_keep_ms; /* and members; 0: never */
 };

@@ -156,7 +156,8 @@ static const enum status results[] = {
     ST_LOCK_LOST,          ST_LOCK_KEY_TAKEN,
     ST_SESSION_EXPIRED,    ST_CANDIDATE_GONE,
     ST_LOCK_WAIT_TIMEOUT,  ST_ELECTION_NOT_LEADER,
-    ST_ELECTION_NO_LEADER,
+    ST_ELECTION_NO_LEADER, ST_KEY_NOT_FOUND,
+    ST_LOCK_KEY_LEASE,     ST_LOCK_KEY_TWICE,
 };
 
 /* Refused before it was proposed, or never proposed to a leader. */

@@ -8,10 +8,14 @@
 
 #include "tests/sim/node/cluster.h"
 
-void elections_note(struct cluster *c)
+void elections_note(struct cluster *c, const struct model_outcome *m,
+                    bool is_attack)
 {
     struct elections *e = &c->elections;
 
+    c->figures.attacks += is_attack;
+    c->figures.attacks_refused +=
+        m->status == ST_LOCK_KEY_LEASE || m->status == ST_LOCK_KEY_TWICE;
     for (size_t i = 0; i < c->model.n_locks; i++) {
         int64_t token = c->model.locks[i].holder_token;
         struct tenure *last =
@@ -22,6 +26,8 @@ void elections_note(struct cluster *c)
                 continue;
             }
             last->end_us = cluster_now(c);
+            last->broken = is_attack;
+            c->figures.locks_broken += is_attack;
         }
         if (token == 0) {
             continue;
@@ -53,6 +59,14 @@ static const struct tenure *find(const struct cluster *c, const char *name,
     return NULL;
 }
 
+bool elections_is_broken(const struct cluster *c, const char *name,
+                         int64_t token)
+{
+    const struct tenure *t = find(c, name, token);
+
+    return t != NULL && t->broken;
+}
+
 void elections_check_grant(struct cluster *c, const struct process *p,
                            const char *name, int64_t token, uint64_t fresh_ms)
 {
@@ -67,7 +81,8 @@ void elections_check_grant(struct cluster *c, const struct process *p,
                     "O10: n%" PRIu64 " grants %s with token %" PRId64
                     ", which never was the oldest",
                     p->id, name, token);
-    } else if (t->end_us != 0 && t->end_us + late_us < cluster_now(c)) {
+    } else if (t->end_us != 0 && !t->broken &&
+               t->end_us + late_us < cluster_now(c)) {
         oracle_fail(&c->oracle,
                     "I7: n%" PRIu64 " grants %s with token %" PRId64
                     " at %" PRIu64 " us, which ended at %" PRIu64 " us",

@@ -20,6 +20,7 @@ struct tenure {
     size_t lock; /* in the model's */
     int64_t token;
     uint64_t end_us; /* 0: it is the oldest now */
+    bool broken; /* a plain delete ended it, which its client cannot foresee */
 };
 
 struct elections {
@@ -28,8 +29,12 @@ struct elections {
     size_t newest[MODEL_LOCKS_MAX]; /* of each lock, + 1; 0: none */
 };
 
-/* An entry was committed. */
-void elections_note(struct cluster *c);
+/* An entry was committed. is_attack: it is a plain write to a lock queue. */
+void elections_note(struct cluster *c, const struct model_outcome *m,
+                    bool is_attack);
+/* True if a plain delete has ended this grant. */
+bool elections_is_broken(const struct cluster *c, const char *name,
+                         int64_t token);
 /*
  * A member sends a client the response that it holds the lock, or leads. That
  * must be so, or have been so until a moment ago: the member has asked for the

@@ -312,6 +312,49 @@ static void ask_for_leader(struct cluster *c, unsigned k)
     begin(c, op);
 }
 
+/* Different leases, mostly those of clients, whose keys may be in the queue. */
+static void draw_queue_leases(struct cluster *c, struct op *op)
+{
+    unsigned n = c->options.n_clients;
+    unsigned first = (unsigned)cluster_between(c, 0, n - 1), found = 0;
+
+    for (unsigned i = 0; i < n && found < QUEUE_LEASES; i++) {
+        if (c->sessions[(first + i) % n].lease != 0) {
+            op->queue_leases[found++] = c->sessions[(first + i) % n].lease;
+        }
+    }
+    for (; found < QUEUE_LEASES; found++) {
+        op->queue_leases[found] = 1 + found; /* never granted */
+    }
+}
+
+/* Write the keys of a lock queue as if they were data. */
+static void attack_queue(struct cluster *c, unsigned k)
+{
+    unsigned lock = (unsigned)cluster_between(c, 1, c->options.n_locks);
+    unsigned draw = (unsigned)cluster_between(c, 0, 99);
+    struct op *op = op_new(c, k,
+                           draw < 40   ? OP_TXN
+                           : draw < 80 ? OP_PUT
+                                       : OP_DELETE);
+
+    op->attacks_queue = true;
+    op->txn_seed = rng_next(&c->rng);
+    draw_queue_leases(c, op);
+    draw_value(c, op);
+    if (op->kind == OP_TXN) {
+        (void)snprintf(op->key, sizeof op->key, "l/%u", lock);
+    } else if (draw >= 90) {
+        (void)snprintf(op->key, sizeof op->key, "l/%u/", lock);
+        (void)snprintf(op->key_end, sizeof op->key_end, "l/%u0", lock);
+    } else {
+        (void)snprintf(op->key, sizeof op->key, "l/%u/%" PRIx64, lock,
+                       op->queue_leases[0]);
+        op->lease = draws(c, 30) ? 0 : op->queue_leases[draws(c, 20)];
+    }
+    begin(c, op);
+}
+
 static void use_lock(struct cluster *c, unsigned k)
 {
     struct session *s = &c->sessions[k];
@@ -354,6 +397,10 @@ void session_begin(struct cluster *c, unsigned client)
     /* Past the end of its lease a client may notice, or not. */
     if (s->lease != 0 && cluster_now(c) >= s->safe_until_us && draws(c, 50)) {
         forget_lease(s);
+    }
+    if (c->options.attacks_queues && draws(c, 20)) {
+        attack_queue(c, client);
+        return;
     }
     switch (s->role) {
     case 0:
@@ -465,17 +512,26 @@ void session_expired(struct cluster *c, int64_t lease)
 
 /* ---- what an answer means ------------------------------------------------ */
 
+/* A client cannot know that somebody has deleted its key. */
+static bool relies_on_lock(const struct cluster *c, const struct session *s)
+{
+    char name[MODEL_KEY_SIZE];
+
+    (void)snprintf(name, sizeof name, "l/%u", s->lock);
+    return s->holds && cluster_now(c) < s->safe_until_us &&
+           !elections_is_broken(c, name, s->token);
+}
+
 /* O10, as the clients see it: two never count on the same lock at a time. */
 static void check_holders(struct cluster *c, unsigned client)
 {
     const struct session *s = &c->sessions[client];
-    uint64_t now_us = cluster_now(c);
 
     for (unsigned k = 0; k < c->options.n_clients; k++) {
         const struct session *o = &c->sessions[k];
 
-        if (k != client && s->holds && o->holds && s->lock == o->lock &&
-            now_us < s->safe_until_us && now_us < o->safe_until_us) {
+        if (k != client && s->lock == o->lock && relies_on_lock(c, s) &&
+            relies_on_lock(c, o)) {
             oracle_fail(&c->oracle,
                         "O10: c%u and c%u hold lock l/%u with tokens %" PRId64
                         " and %" PRId64,
@@ -597,7 +653,7 @@ static void conclude(struct cluster *c, const struct op *op)
             s->holds = false;
             s->token = 0;
             c->figures.fenced += a->status == ST_FENCED;
-        } else if (a->status == ST_LEASE_NOT_FOUND) {
+        } else if (a->status == ST_LEASE_NOT_FOUND && !op->attacks_queue) {
             forget_lease(s);
         }
         break;

@@ -61,6 +61,8 @@ struct op_answer {
     int64_t token;
 };
 
+#define QUEUE_LEASES 3
+
 struct op {
     enum op_kind kind;
     enum op_end end;
@@ -77,6 +79,9 @@ struct op {
     bool fenced;   /* by fence_key and token */
     char fence_key[MODEL_KEY_SIZE];
     bool try, revoke_lease;
+    /* A put, delete or transaction of the keys KEY/<lease> of these leases. */
+    bool attacks_queue;
+    int64_t queue_leases[QUEUE_LEASES];
     enum lock_service service;
     uint64_t wait_ms;
     uint64_t txn_seed; /* see txn.h */

@@ -37,11 +37,20 @@ static ProtobufCBinaryData bytes(const char *text)
     return (ProtobufCBinaryData){strlen(text), (uint8_t *)text}; /* only read */
 }
 
+static int64_t queue_lease_at(const struct draft *d, unsigned i)
+{
+    return d->op->queue_leases[(d->first + i) % QUEUE_LEASES];
+}
+
 /* A guarded transaction has one key: that which its lock guards. */
 static ProtobufCBinaryData key_at(struct draft *d, unsigned i)
 {
     if (d->op->fenced) {
         return bytes(arena_printf(d->arena, "%s", d->op->key));
+    }
+    if (d->op->attacks_queue) {
+        return bytes(arena_printf(d->arena, "%s/%" PRIx64, d->op->key,
+                                  queue_lease_at(d, i)));
     }
     return bytes(
         arena_printf(d->arena, "k/%u", 1 + (d->first + i) % d->n_keys));
@@ -103,6 +112,12 @@ static void draw_put(struct draft *d, request_op *op, unsigned key)
     put->value =
         bytes(arena_printf(d->arena, "%s.%u", d->op->value, d->n_values++));
     put->prev_kv = draw(d, 2) == 0;
+    if (d->op->attacks_queue) { /* with its own lease, another one, or none */
+        unsigned kind = draw(d, 8);
+
+        put->lease = kind < 5 ? queue_lease_at(d, key + (kind == 0)) : 0;
+        put->ignore_lease = kind == 7;
+    }
     op->request_case = OP(PUT);
     op->request_put = put;
 }
@@ -114,6 +129,12 @@ static void draw_delete(struct draft *d, request_op *op, unsigned key)
     etcdserverpb__delete_range_request__init(del);
     del->key = key_at(d, key);
     del->prev_kv = true;
+    /* Without an end, so that the same list may put the keys again. No keys
+     * come after those of locks. */
+    if (d->op->attacks_queue && draw(d, 3) == 0) {
+        del->key = bytes(arena_printf(d->arena, "%s/", d->op->key));
+        del->range_end = (ProtobufCBinaryData){1, arena_alloc(d->arena, 1)};
+    }
     op->request_case = OP(DELETE_RANGE);
     op->request_delete_range = del;
 }
@@ -190,6 +211,9 @@ txn_request *txn_build(const struct cluster *c, const struct op *op,
 {
     struct draft d = {.op = op, .arena = arena, .n_keys = c->options.n_keys};
 
+    if (op->attacks_queue) {
+        d.n_keys = QUEUE_LEASES;
+    }
     rng_init(&d.rng, op->txn_seed);
     d.first = draw(&d, d.n_keys);
     return draw_txn(&d, 0, false);

@@ -24,6 +24,13 @@ void model_view(const struct model *m, const char *key, const char *end,
                 int64_t revision, struct model_view *v);
 void model_view_release(struct model_view *v);
 
+/* Is the key with this lease in a lock queue? name gets that of the lock. */
+bool model_would_be_entry(const char *key, int64_t lease,
+                          char name[MODEL_KEY_SIZE]);
+/* The reasons to refuse a put. */
+enum status model_check_put(const struct model *m,
+                            const Etcdserverpb__PutRequest *rq);
+
 bool model_is_in(const char *key, const char *from, const char *end);
 struct slice model_text(const char *s);
 void model_take_text(char out[MODEL_KEY_SIZE], ProtobufCBinaryData b);

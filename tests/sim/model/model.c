@@ -166,6 +166,9 @@ void model_take_text(char out[MODEL_KEY_SIZE], ProtobufCBinaryData b)
     if (b.len > 0) {
         memcpy(out, b.data, b.len);
     }
+    if (b.len == 1 && b.data[0] == 0) {
+        out[0] = 0x7f; /* the end of a range that has none */
+    }
 }
 
 /* ---- leases -------------------------------------------------------------- */
@@ -222,6 +225,39 @@ static bool is_entry(const struct model_pair *p, const char *name)
 
     (void)snprintf(key, sizeof key, "%s/%" PRIx64, name, p->lease);
     return p->lease != 0 && strcmp(p->key, key) == 0;
+}
+
+bool model_would_be_entry(const char *key, int64_t lease,
+                          char name[MODEL_KEY_SIZE])
+{
+    struct model_pair p = {.lease = lease};
+
+    (void)snprintf(p.key, sizeof p.key, "%s", key);
+    memcpy(name, p.key, MODEL_KEY_SIZE);
+    if (strrchr(name, '/') != NULL) {
+        *strrchr(name, '/') = '\0';
+    }
+    return is_entry(&p, name);
+}
+
+enum status model_check_put(const struct model *m,
+                            const Etcdserverpb__PutRequest *rq)
+{
+    char key[MODEL_KEY_SIZE], name[MODEL_KEY_SIZE];
+    const struct model_pair *p;
+
+    model_take_text(key, rq->key);
+    p = model_find(m, key);
+    if (rq->lease != 0 && find_lease(m, rq->lease) == NULL) {
+        return ST_LEASE_NOT_FOUND;
+    }
+    if (rq->ignore_lease) {
+        return p == NULL ? ST_KEY_NOT_FOUND : ST_OK;
+    }
+    return p != NULL && model_would_be_entry(key, p->lease, name) !=
+                            model_would_be_entry(key, rq->lease, name)
+               ? ST_LOCK_KEY_LEASE
+               : ST_OK;
 }
 
 /* The oldest entry of a lock. */
@@ -343,25 +379,61 @@ static struct model_lock *lock_named(struct model *m, const char *name)
     return &m->locks[m->n_locks++];
 }
 
-/* O10: each new holder of a lock has a higher token than all before. */
+/* O10: a lock passes on only when the key of its holder is deleted, and the
+ * next holder has a higher token than all before. */
+static void check_next_holder(struct model *m, struct model_lock *l,
+                              int64_t token)
+{
+    const struct model_pair *old = model_find(m, l->holder);
+
+    if (old != NULL && old->create_revision == l->holder_token) {
+        fail(m, "O10: %s with token %" PRId64 " exists, but has lost the lock",
+             l->holder, l->holder_token);
+    }
+    if (token != 0 && token <= l->highest) {
+        fail(m, "O10: lock %s goes from token %" PRId64 " to %" PRId64, l->name,
+             l->highest, token);
+    }
+}
+
 static void look_at_locks(struct model *m)
 {
+    static const struct model_pair none;
+
     for (size_t i = 0; i < m->n_locks; i++) {
         struct model_lock *l = &m->locks[i];
         const struct model_pair *holder = holder_of(m, l->name);
-        int64_t token = holder != NULL ? holder->create_revision : 0;
 
-        if (token != 0 && token != l->holder_token) {
-            if (token <= l->highest) {
-                fail(m,
-                     "O10: lock %s goes from token %" PRId64
-                     " back to %" PRId64,
-                     l->name, l->highest, token);
-            }
-            l->highest = token;
+        holder = holder != NULL ? holder : &none;
+        if (holder->create_revision != l->holder_token ||
+            strcmp(holder->key, l->holder) != 0) {
+            check_next_holder(m, l, holder->create_revision);
         }
-        l->holder_token = token;
+        l->holder_token = holder->create_revision;
+        l->highest = holder != &none ? l->holder_token : l->highest;
+        memcpy(l->holder, holder->key, sizeof l->holder);
     }
+}
+
+/* O10: an accepted token is never lower than an earlier one. */
+static enum status check_fence(struct model *m,
+                               const Pawl__Command__V1__Fence *fence)
+{
+    char key[MODEL_KEY_SIZE];
+    struct model_lock *l;
+
+    model_take_text(key, fence->key);
+    if (!is_holder(m, key, fence->token)) {
+        return ST_FENCED;
+    }
+    *strrchr(key, '/') = '\0';
+    l = lock_named(m, key);
+    if (fence->token < l->accepted) {
+        fail(m, "O10: lock %s accepts token %" PRId64 " after %" PRId64,
+             l->name, fence->token, l->accepted);
+    }
+    l->accepted = fence->token;
+    return ST_OK;
 }
 
 /* ---- commands ------------------------------------------------------------ */
@@ -373,8 +445,8 @@ static void apply_put(struct model *m, const Etcdserverpb__PutRequest *rq,
     const struct model_pair *p;
 
     model_take_text(key, rq->key);
-    if (rq->lease != 0 && find_lease(m, rq->lease) == NULL) {
-        out->status = ST_LEASE_NOT_FOUND;
+    out->status = model_check_put(m, rq);
+    if (out->status != ST_OK) {
         return;
     }
     p = model_find(m, key);
@@ -552,12 +624,7 @@ static void apply_command(struct model *m, const struct raft_entry *e,
         (void)lock_named(m, name);
     }
     if (c->fence != NULL) {
-        char key[MODEL_KEY_SIZE];
-
-        model_take_text(key, c->fence->key);
-        if (!is_holder(m, key, c->fence->token)) {
-            out->status = ST_FENCED;
-        }
+        out->status = check_fence(m, c->fence);
     }
     if (out->status == ST_OK) {
         apply_change(m, c, out, &changes);

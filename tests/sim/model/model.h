@@ -54,7 +54,9 @@ struct model_lease {
 struct model_lock {
     char name[MODEL_KEY_SIZE];
     int64_t holder_token; /* 0: the lock is free */
-    int64_t highest;      /* that ever held it */
+    char holder[MODEL_KEY_SIZE];
+    int64_t highest;  /* that ever held it */
+    int64_t accepted; /* the token of the last guarded write */
 };
 
 #define MODEL_MEMBERS_MAX 64

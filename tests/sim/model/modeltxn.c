@@ -25,6 +25,8 @@ struct execution {
     size_t n, at;
     uint64_t answer;
     size_t changes;
+    char lock[MODEL_KEY_SIZE]; /* that gets an entry; clients write one at most
+                                */
 };
 
 /* ---- the hash of a response ---------------------------------------------- */
@@ -197,17 +199,19 @@ static enum status check_range(const struct execution *x, int64_t revision)
                                                          : ST_OK;
 }
 
-static enum status check_put(const struct execution *x,
+static enum status check_put(struct execution *x,
                              const Etcdserverpb__PutRequest *rq)
 {
-    char key[MODEL_KEY_SIZE];
+    char key[MODEL_KEY_SIZE], name[MODEL_KEY_SIZE];
+    enum status st = model_check_put(x->m, rq);
 
     model_take_text(key, rq->key);
-    if (rq->lease != 0 && model_lease(x->m, rq->lease) == NULL) {
-        return ST_LEASE_NOT_FOUND;
+    if (st != ST_OK || !model_would_be_entry(key, rq->lease, name)) {
+        return st;
     }
-    return rq->ignore_lease && model_find(x->m, key) == NULL ? ST_KEY_NOT_FOUND
-                                                             : ST_OK;
+    st = strcmp(x->lock, name) == 0 ? ST_LOCK_KEY_TWICE : ST_OK;
+    memcpy(x->lock, name, sizeof x->lock);
+    return st;
 }
 
 static enum status check(struct execution *x, const txn_request *rq)
@@ -247,12 +251,11 @@ static void put(struct execution *x, const Etcdserverpb__PutRequest *rq)
 
     model_take_text(key, rq->key);
     p = model_find(x->m, key);
-    ASSERT(p != NULL || !rq->ignore_lease);
     if (rq->prev_kv && p != NULL) {
         mix_pair(&x->answer, p);
     }
     model_put(x->m, key, model_value(rq->value.data, rq->value.len),
-              rq->ignore_lease ? p->lease : rq->lease);
+              rq->ignore_lease && p != NULL ? p->lease : rq->lease);
     x->changes++;
 }
 

@@ -152,7 +152,9 @@ void cluster_answer(struct cluster *c, struct process *p, uint64_t attempt,
 
 /* ---- what is committed --------------------------------------------------- */
 
-static void note_effect(struct cluster *c, const struct model_outcome *m)
+/* Returns the operation that the entry is of; NULL: none. */
+static const struct op *note_effect(struct cluster *c,
+                                    const struct model_outcome *m)
 {
     const struct request_key *key =
         c->room_request_keys == 0 ? NULL
@@ -160,12 +162,12 @@ static void note_effect(struct cluster *c, const struct model_outcome *m)
     struct attempt *a;
 
     if (m->is_own) {
-        return; /* a member's own */
+        return NULL; /* a member's own */
     }
     if (key == NULL || key->request == 0) {
         oracle_fail(&c->oracle, "O11: entry %" PRIu64 " has no request",
                     c->model.index);
-        return;
+        return NULL;
     }
     a = &c->attempts[key->attempt];
     if (a->committed != 0) {
@@ -181,6 +183,7 @@ static void note_effect(struct cluster *c, const struct model_outcome *m)
                     op_name(c->ops[a->op].kind), a->op, c->model.index);
     }
     a->committed = c->model.index;
+    return &c->ops[a->op];
 }
 
 static bool add_part(void *context, const struct kv_change *pair)
@@ -248,6 +251,7 @@ static void note_configuration(struct cluster *c, const struct raft_entry *e)
 void cluster_commit(struct cluster *c, const struct raft_entry *e)
 {
     const struct model_outcome *m;
+    const struct op *op = NULL;
     struct applied result;
 
     if (e == NULL) {
@@ -269,14 +273,14 @@ void cluster_commit(struct cluster *c, const struct raft_entry *e)
     }
     compare(c, e, m, &result);
     if (e->type == RAFT_ENTRY_COMMAND) {
-        note_effect(c, m);
+        op = note_effect(c, m);
         TRACE(c,
               "entry %" PRIu64 " of term %" PRIu64 ": status %d revision "
               "%" PRId64 "%s",
               e->index, e->term, (int)m->status, m->revision,
               m->expired != 0 ? ", a lease ends" : "");
     }
-    elections_note(c);
+    elections_note(c, m, op != NULL && op->attacks_queue);
     if (m->granted != 0) {
         session_granted(c, m->granted);
     }

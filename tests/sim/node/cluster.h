@@ -35,6 +35,8 @@ struct cluster_figures { /* uint64_t only: they are added up as an array */
     uint64_t writes, reads, lease_ops, lock_ops, fenced, refused, unknown,
         expiries, grants_of_locks, proclaims, late_proclaims, observed, txns,
         txns_else;
+    /* Writes to lock queues: applied, refused, ended a grant. */
+    uint64_t attacks, attacks_refused, locks_broken;
     uint64_t watch_streams, events, fragments, progress, watches_compacted;
     /* Needed, sent, installed; found installed after a crash. */
     uint64_t snapshots_asked, snapshot_copies, snapshots_sent,
