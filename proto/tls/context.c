@@ -214,6 +214,31 @@ bool tls_is_ip_address(const char *host)
            inet_pton(AF_INET6, host, &a) == 1;
 }
 
+/* OpenSSL's name of a suite that etcd accepts; NULL: there is no such suite. */
+static const char *translate_suite(const char *name)
+{
+    /* Two short names of etcd, and weak suites that OpenSSL may lack. It skips
+     * these then. */
+    static const char *const others[][2] = {
+        {"TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305", "ECDHE-RSA-CHACHA20-POLY1305"},
+        {"TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305",
+         "ECDHE-ECDSA-CHACHA20-POLY1305"},
+        {"TLS_RSA_WITH_3DES_EDE_CBC_SHA", "DES-CBC3-SHA"},
+        {"TLS_ECDHE_RSA_WITH_3DES_EDE_CBC_SHA", "ECDHE-RSA-DES-CBC3-SHA"},
+        {"TLS_RSA_WITH_RC4_128_SHA", "RC4-SHA"},
+        {"TLS_ECDHE_RSA_WITH_RC4_128_SHA", "ECDHE-RSA-RC4-SHA"},
+        {"TLS_ECDHE_ECDSA_WITH_RC4_128_SHA", "ECDHE-ECDSA-RC4-SHA"},
+    };
+    const char *own = OPENSSL_cipher_name(name);
+
+    for (size_t i = 0; i < ARRAY_LENGTH(others); i++) {
+        if (strcmp(name, others[i][0]) == 0) {
+            return others[i][1];
+        }
+    }
+    return strcmp(own, "(NONE)") != 0 ? own : NULL;
+}
+
 /* "TLS_ECDHE_..., ..." -> "ECDHE-...:...". NULL: *error is set. */
 static char *translate_suites(const char *names, char **error)
 {
@@ -221,12 +246,12 @@ static char *translate_suites(const char *names, char **error)
     struct buffer b = {0};
 
     while ((name = strsep(&rest, ", ")) != NULL) {
-        const char *own = OPENSSL_cipher_name(name);
+        const char *own = translate_suite(name);
 
         if (*name == '\0') {
             continue;
         }
-        if (strcmp(own, "(NONE)") == 0) {
+        if (own == NULL) {
             *error = mem_printf("unknown cipher suite %s", name);
             buffer_release(&b);
             free(all);
@@ -240,12 +265,18 @@ static char *translate_suites(const char *names, char **error)
     return (char *)b.data;
 }
 
+/* As in etcd, a list without a suite for TLS 1.2 leaves TLS 1.3. */
 static bool use_suites(SSL_CTX *ctx, const char *suites, char **error)
 {
     if (suites == NULL || SSL_CTX_set_cipher_list(ctx, suites) == 1) {
         return true;
     }
-    *error = mem_printf("none of the cipher suites can be used: %s", suites);
+    if (SSL_CTX_get_max_proto_version(ctx) != TLS1_2_VERSION) {
+        SSL_CTX_set_min_proto_version(ctx, TLS1_3_VERSION);
+        return true;
+    }
+    *error = mem_printf(
+        "none of the cipher suites can be used with TLS 1.2: %s", suites);
     return false;
 }
 
@@ -260,6 +291,7 @@ static SSL_CTX *load(const struct tls *t, int cert, int key, int64_t *expires,
     ASSERT(ctx != NULL);
     set_options(ctx);
     set_check(ctx, t);
+    tls_set_chain_rules(ctx);
     SSL_CTX_set_min_proto_version(ctx, t->min_version);
     SSL_CTX_set_max_proto_version(ctx, t->max_version);
     if (!use_suites(ctx, t->cipher_suites, error) ||

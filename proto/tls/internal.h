@@ -59,6 +59,10 @@ bool tls_is_ip_address(const char *host);
 /* NULL if there is none, or one with a zero byte. The last one counts, as in
  * Go. */
 char *tls_common_name(X509 *cert);
+/* Which chains and keys are accepted; before certificates are loaded. */
+void tls_set_chain_rules(SSL_CTX *ctx);
+/* For a client: the server's certificate must have this name or address. */
+void tls_expect_host(SSL *ssl, const char *host);
 /* For SSL_CTX_set_cert_verify_callback(); context: the struct tls. */
 int tls_verify(X509_STORE_CTX *store, void *context);
 /* Results of it, beside those of OpenSSL. */

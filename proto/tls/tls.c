@@ -243,17 +243,11 @@ static bool continue_handshake(struct tls_session *s)
 struct tls_session *tls_connect(struct tls *t, const char *host)
 {
     struct tls_session *s = new_session(t, true);
-    X509_VERIFY_PARAM *rules = SSL_get0_param(s->ssl);
 
     SSL_set_connect_state(s->ssl);
     (void)SSL_set_alpn_protos(s->ssl, (const unsigned char *)"\x02h2", 3);
-    /* As in Go, a common name is no host name. */
-    X509_VERIFY_PARAM_set_hostflags(rules, X509_CHECK_FLAG_NEVER_CHECK_SUBJECT);
-    if (tls_is_ip_address(host) && !t->any_host) {
-        (void)X509_VERIFY_PARAM_set1_ip_asc(rules, host);
-    } else if (!t->any_host) {
-        (void)X509_VERIFY_PARAM_set1_host(rules, host, 0);
-        (void)SSL_set_tlsext_host_name(s->ssl, host);
+    if (!t->any_host) {
+        tls_expect_host(s->ssl, host);
     }
     (void)continue_handshake(s); /* the client begins */
     return s;

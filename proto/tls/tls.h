@@ -40,9 +40,10 @@ enum tls_version { TLS_VERSION_DEFAULT, TLS_VERSION_1_2, TLS_VERSION_1_3 };
  */
 struct tls_config {
     enum tls_check check;
-    const char *cert_file;  /* a certificate, then those of its CAs, if any */
-    const char *key_file;   /* its private key */
-    const char *ca_file;    /* CAs to trust; NULL: those of the system */
+    const char *cert_file; /* a certificate, then those of its CAs, if any */
+    const char *key_file;  /* its private key */
+    const char
+        *ca_file; /* CAs to trust, roots or not; NULL: those of the system */
     const char *cert, *key; /* texts, instead of cert_file and key_file */
     const char *ca;         /* the same, instead of ca_file */
     /* For tls_connect(); NULL: cert_file and key_file. */

@@ -1,12 +1,17 @@
 /*
  * verify.c - is the certificate of the other side acceptable? OpenSSL checks
- * its signatures, its dates and its use; here are revocation, and whose
- * certificates are allowed.
+ * signatures and dates. Here are revocation, the allowed names, and the rules
+ * in which Go differs from OpenSSL: certificates that work with etcd work here.
  */
+#include <openssl/err.h>
 #include <openssl/x509v3.h>
 #include <string.h>
 
 #include "proto/tls/internal.h"
+
+/* A common name is no host name. For wildcards see wildcard_of(). */
+#define HOST_FLAGS                                                             \
+    (X509_CHECK_FLAG_NEVER_CHECK_SUBJECT | X509_CHECK_FLAG_NO_WILDCARDS)
 
 char *tls_common_name(X509 *cert)
 {
@@ -28,6 +33,76 @@ char *tls_common_name(X509 *cert)
     }
     OPENSSL_free(utf8);
     return name;
+}
+
+/* ---- the chain ----------------------------------------------------------- */
+
+static bool is_valid_now(const X509 *cert)
+{
+    return X509_cmp_timeframe(NULL, X509_get0_notBefore(cert),
+                              X509_get0_notAfter(cert)) == 0;
+}
+
+/*
+ * Finds the trusted CA that has signed cert. OpenSSL takes the first one with
+ * the name, which fails while an old and a new CA are trusted; and it rejects a
+ * CA that was renewed with another serial number.
+ */
+static int find_issuer(X509 **issuer, X509_STORE_CTX *store, X509 *cert)
+{
+    STACK_OF(X509) *named =
+        X509_STORE_CTX_get1_certs(store, X509_get_issuer_name(cert));
+
+    *issuer = NULL;
+    ERR_set_mark(); /* a signature of another CA is no error */
+    for (int i = 0; i < sk_X509_num(named); i++) {
+        X509 *ca = sk_X509_value(named, i);
+
+        if ((*issuer == NULL || is_valid_now(ca)) &&
+            X509_verify(cert, X509_get0_pubkey(ca)) == 1) {
+            *issuer = ca;
+        }
+    }
+    ERR_pop_to_mark();
+    if (*issuer != NULL) {
+        X509_up_ref(*issuer);
+    }
+    sk_X509_pop_free(named, X509_free);
+    return *issuer != NULL;
+}
+
+void tls_set_chain_rules(SSL_CTX *ctx)
+{
+    X509_VERIFY_PARAM *rules = SSL_CTX_get0_param(ctx);
+
+    /* Keys of 1024 bits and more; no signatures with SHA-1. */
+    SSL_CTX_set_security_level(ctx, 1);
+    X509_STORE_set_get_issuer(SSL_CTX_get_cert_store(ctx), find_issuer);
+    /* Each certificate of the CA file is trusted, not only a root. */
+    X509_VERIFY_PARAM_set_flags(rules, X509_V_FLAG_PARTIAL_CHAIN);
+    X509_VERIFY_PARAM_set_purpose(rules, X509_PURPOSE_ANY); /* allows_use() */
+    X509_VERIFY_PARAM_set_hostflags(rules, HOST_FLAGS);
+}
+
+/* Only the extended key usage counts, if there is one. use: XKU_SSL_... */
+static bool allows_use(X509 *cert, uint32_t use)
+{
+    return (X509_get_extended_key_usage(cert) & (use | XKU_ANYEKU)) != 0;
+}
+
+static bool chain_allows_use(X509_STORE_CTX *store)
+{
+    STACK_OF(X509) *chain = X509_STORE_CTX_get0_chain(store);
+    const SSL *ssl =
+        X509_STORE_CTX_get_ex_data(store, SSL_get_ex_data_X509_STORE_CTX_idx());
+    uint32_t use = SSL_is_server(ssl) ? XKU_SSL_CLIENT : XKU_SSL_SERVER;
+
+    for (int i = 0; i < sk_X509_num(chain); i++) {
+        if (!allows_use(sk_X509_value(chain, i), use)) {
+            return false;
+        }
+    }
+    return true;
 }
 
 /* ---- revocation ---------------------------------------------------------- */
@@ -75,13 +150,50 @@ static bool has_common_name(X509 *cert, const char *name)
     return equal;
 }
 
+/* "a.b." and "a.b" are the same host. From malloc. */
+static char *without_final_dot(const char *host)
+{
+    size_t size = strlen(host);
+
+    return mem_printf("%.*s", (int)size - (size > 1 && host[size - 1] == '.'),
+                      host);
+}
+
+/* The other name with which a certificate is for "a.b": "*.b", which OpenSSL's
+ * own wildcards do not allow. From malloc. */
+static char *wildcard_of(const char *name)
+{
+    return mem_printf("*%s", name + strcspn(name, "."));
+}
+
 static bool is_for_host(X509 *cert, const char *host)
 {
-    return tls_is_ip_address(host)
-               ? X509_check_ip_asc(cert, host, 0) == 1
-               : X509_check_host(cert, host, 0,
-                                 X509_CHECK_FLAG_NEVER_CHECK_SUBJECT,
-                                 NULL) == 1;
+    char *name = without_final_dot(host), *wildcard = wildcard_of(name);
+    bool found =
+        tls_is_ip_address(host)
+            ? X509_check_ip_asc(cert, host, 0) == 1
+            : X509_check_host(cert, name, 0, HOST_FLAGS, NULL) == 1 ||
+                  X509_check_host(cert, wildcard, 0, HOST_FLAGS, NULL) == 1;
+
+    free(name);
+    free(wildcard);
+    return found;
+}
+
+void tls_expect_host(SSL *ssl, const char *host)
+{
+    X509_VERIFY_PARAM *rules = SSL_get0_param(ssl);
+    char *name = without_final_dot(host), *wildcard = wildcard_of(name);
+
+    if (tls_is_ip_address(host)) {
+        (void)X509_VERIFY_PARAM_set1_ip_asc(rules, host);
+    } else {
+        (void)X509_VERIFY_PARAM_set1_host(rules, name, 0);
+        (void)X509_VERIFY_PARAM_add1_host(rules, wildcard, 0);
+        (void)SSL_set_tlsext_host_name(ssl, name);
+    }
+    free(name);
+    free(wildcard);
 }
 
 /* list: separated by commas; NULL: any. */
@@ -107,10 +219,11 @@ int tls_verify(X509_STORE_CTX *store, void *context)
     if (X509_verify_cert(store) != 1) {
         return 0;
     }
-    if (is_revoked(store)) {
+    if (!chain_allows_use(store)) {
+        error = X509_V_ERR_INVALID_PURPOSE;
+    } else if (is_revoked(store)) {
         error = X509_V_ERR_CERT_REVOKED;
-    } else if (t->only_servers &&
-               (X509_get_extended_key_usage(cert) & XKU_SSL_SERVER) == 0) {
+    } else if (t->only_servers && !allows_use(cert, XKU_SSL_SERVER)) {
         error = TLS_ERROR_NO_SERVER;
     } else if (!matches_one(cert, t->names, has_common_name)) {
         error = TLS_ERROR_COMMON_NAME;

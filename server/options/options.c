@@ -166,6 +166,8 @@ static const struct flag flags[] = {
     FLAG(client_crl_file, "client-crl-file", "FILE", NULL,
          "certificates of clients that were revoked, in PEM or DER format; "
          "read again when it changes"),
+    FLAG(client_cert_allowed_cn, "client-cert-allowed-cn", "NAMES", NULL,
+         "common names that certificates of clients may have"),
     FLAG(client_cert_allowed_hostname, "client-cert-allowed-hostname", "HOSTS",
          NULL,
          "host names and addresses, one of which the certificate of a client "

@@ -35,7 +35,7 @@ struct options {
     char *core_dumps;
     char *cert_file, *key_file; /* NULL: none */
     char *client_cert_auth, *trusted_ca_file, *client_cert_allowed_hostname;
-    char *client_crl_file;
+    char *client_crl_file, *client_cert_allowed_cn;
     char *auto_tls, *self_signed_cert_validity;
     char *tls_min_version, *tls_max_version, *cipher_suites;
     char *audit_log;           /* NULL: none */

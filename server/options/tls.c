@@ -101,6 +101,10 @@ static bool check_client_auth(const struct options *o, bool required)
                            o->client_cert_allowed_hostname,
                            "needs --trusted-ca-file");
     }
+    if (is_set(o->client_cert_allowed_cn) && !is_set(o->trusted_ca_file)) {
+        return options_bad("client-cert-allowed-cn", o->client_cert_allowed_cn,
+                           "needs --trusted-ca-file");
+    }
     if (is_set(o->client_crl_file) && !is_set(o->trusted_ca_file)) {
         return options_bad("client-crl-file", o->client_crl_file,
                            "needs --trusted-ca-file");
@@ -218,6 +222,9 @@ struct tls *tlsoptions_load(const struct options *o)
         config.ca_file = o->trusted_ca_file;
         config.crl_file =
             is_set(o->client_crl_file) ? o->client_crl_file : NULL;
+        config.names = is_set(o->client_cert_allowed_cn)
+                           ? o->client_cert_allowed_cn
+                           : NULL;
         config.hosts = is_set(o->client_cert_allowed_hostname)
                            ? o->client_cert_allowed_hostname
                            : NULL;

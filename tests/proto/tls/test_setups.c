@@ -1,0 +1,320 @@
+/*
+ * test_setups.c - certificates and cipher lists that etcd accepts, although
+ * OpenSSL's defaults do not; and similar ones that both reject. Each result is
+ * that of Go's crypto/tls.
+ */
+#include <check.h>
+#include <openssl/pem.h>
+#include <openssl/x509v3.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "proto/tls/tls.h"
+#include "tests/suite.h"
+
+#define CA "basicConstraints=critical,CA:TRUE|"
+#define HOST "subjectAltName=DNS:a.test|"
+#define KEY_IDS "subjectKeyIdentifier=hash|"
+
+/* A certificate. */
+struct spec {
+    char id;     /* names it in a row */
+    char name;   /* its common name is this letter, then ".example" */
+    char issuer; /* an earlier id; its own: self-signed */
+    char key;    /* an earlier id, whose key it has; or a type, see new_key() */
+    const char *extensions; /* NULL: a certificate of version 1 */
+    bool has_expired;
+};
+
+/* In each row: the root R, the intermediate CAs I and J below it, and K below
+ * I. */
+static const struct spec authorities[] = {
+    {'R', 'R', 'R', 'e', CA KEY_IDS, false},
+    {'I', 'I', 'R', 'e', CA, false},
+    {'J', 'J', 'R', 'e', CA, false},
+    {'K', 'K', 'I', 'e', CA, false},
+};
+
+#define LEAF(issuer, extensions)                                               \
+    {                                                                          \
+        'L', 'L', issuer, 'e', extensions, false                               \
+    }
+
+/* L is the certificate of the server, and then that of the client. */
+static const struct setup {
+    const char *why;
+    bool server_ok, client_ok;
+    const char *sent, *trusted; /* the ids in the two files */
+    struct spec more[2];
+    const char *host; /* NULL: a.test */
+} setups[] = {
+    /* clang-format off */
+    {"only an intermediate CA is trusted", true, true, "L", "I", {LEAF('I', HOST)}, NULL},
+    {"the same, and the whole chain is sent", true, true, "LKIR", "I", {LEAF('K', HOST)}, NULL},
+    {"another intermediate CA of the root", false, false, "LJR", "I", {LEAF('J', HOST)}, NULL},
+    {"the root of a trusted intermediate CA", false, false, "LR", "I", {LEAF('R', HOST)}, NULL},
+    {"the certificate itself is trusted", true, true, "L", "L", {LEAF('I', HOST)}, NULL},
+    {"a trusted certificate that is no CA signs", false, false, "L", "X",
+     {{'X', 'X', 'R', 'e', HOST, false}, LEAF('X', HOST)}, NULL},
+    {"a certificate that is no CA signs", false, false, "LX", "R",
+     {{'X', 'X', 'R', 'e', HOST, false}, LEAF('X', HOST)}, NULL},
+    {"the trusted intermediate CA has expired", false, false, "L", "X",
+     {{'X', 'X', 'R', 'e', CA, true}, LEAF('X', HOST)}, NULL},
+    {"a chain in any order, with others", true, true, "LRJIKI", "R", {LEAF('K', HOST)}, NULL},
+    {"two CAs have the same name", true, true, "L", "RX",
+     {{'X', 'R', 'X', 'e', CA, false}, LEAF('X', HOST)}, NULL},
+    {"the same, in the other order", true, true, "L", "XR",
+     {{'X', 'R', 'X', 'e', CA, false}, LEAF('X', HOST)}, NULL},
+    {"an unknown CA has the name of ours", false, false, "LX", "R",
+     {{'X', 'R', 'X', 'e', CA, false}, LEAF('X', HOST)}, NULL},
+    {"the expired certificate of the CA is still there", true, true, "L", "XR",
+     {{'X', 'R', 'X', 'R', CA, true}, LEAF('R', HOST)}, NULL},
+    {"the CA was renewed with another serial number", true, true, "L", "X",
+     {{'X', 'R', 'X', 'R', CA KEY_IDS, false},
+      LEAF('R', HOST "authorityKeyIdentifier=keyid,issuer:always")}, NULL},
+    {"a root without extensions", true, true, "L", "X",
+     {{'X', 'X', 'X', 'e', NULL, false}, LEAF('X', HOST)}, NULL},
+    {"no extensions", false, true, "L", "R", {LEAF('R', NULL)}, NULL},
+    {"a key usage without signatures", true, true, "L", "R",
+     {LEAF('R', HOST "keyUsage=dataEncipherment")}, NULL},
+    {"Netscape's type", true, true, "L", "R", {LEAF('R', HOST "nsCertType=email")}, NULL},
+    {"any extended key usage", true, true, "L", "R",
+     {LEAF('R', HOST "extendedKeyUsage=anyExtendedKeyUsage")}, NULL},
+    {"for servers only", true, false, "L", "R",
+     {LEAF('R', HOST "extendedKeyUsage=serverAuth")}, NULL},
+    {"for clients only", false, true, "L", "R",
+     {LEAF('R', HOST "extendedKeyUsage=clientAuth")}, NULL},
+    {"a CA for clients only", false, true, "LX", "R",
+     {{'X', 'X', 'R', 'e', CA "extendedKeyUsage=clientAuth", false}, LEAF('X', HOST)}, NULL},
+    {"name constraints do not apply to a common name", false, true, "LX", "R",
+     {{'X', 'X', 'R', 'e', CA "nameConstraints=permitted;DNS:test", false},
+      LEAF('X', "extendedKeyUsage=clientAuth")}, NULL},
+    {"RSA with 1024 bits", true, true, "L", "X",
+     {{'X', 'X', 'X', 'r', CA, false}, {'L', 'L', 'X', 'r', HOST, false}}, NULL},
+    {"a CA with RSA of 512 bits", false, false, "L", "X",
+     {{'X', 'X', 'X', 's', CA, false}, LEAF('X', HOST)}, NULL},
+    {"Ed25519 and P-521", true, true, "L", "X",
+     {{'X', 'X', 'X', 'p', CA, false}, {'L', 'L', 'X', 'd', HOST, false}}, NULL},
+    {"a wildcard before one label", true, true, "L", "R",
+     {LEAF('R', "subjectAltName=DNS:*.test")}, NULL},
+    {"a wildcard is one label", false, true, "L", "R",
+     {LEAF('R', "subjectAltName=DNS:*.a.test")}, "c.b.a.test"},
+    {"a wildcard is a whole label", false, true, "L", "R",
+     {LEAF('R', "subjectAltName=DNS:b*.a.test")}, "bc.a.test"},
+    {"a host with capitals and a final dot", true, true, "L", "R", {LEAF('R', HOST)}, "A.test."},
+    /* clang-format on */
+};
+
+/* By id. */
+static X509 *certs[128];
+static EVP_PKEY *keys[128];
+
+static EVP_PKEY *new_key(char type)
+{
+    switch (type) {
+    case 'e':
+        return EVP_EC_gen("P-256");
+    case 'p':
+        return EVP_EC_gen("P-521");
+    case 'r':
+        return EVP_RSA_gen(1024);
+    case 's':
+        return EVP_RSA_gen(512);
+    case 'd':
+        return EVP_PKEY_Q_keygen(NULL, NULL, "ED25519");
+    default:
+        EVP_PKEY_up_ref(keys[(int)type]);
+        return keys[(int)type];
+    }
+}
+
+/* list: NAME=VALUE, separated by '|'. */
+static void add_extensions(X509 *x, X509 *issuer, const char *list)
+{
+    char *all = mem_strdup(list), *rest = all, *value;
+    X509V3_CTX context;
+
+    X509_set_version(x, X509_VERSION_3);
+    X509V3_set_ctx(&context, issuer, x, NULL, NULL, 0);
+    while ((value = strsep(&rest, "|")) != NULL && *value != '\0') {
+        const char *name = strsep(&value, "=");
+        X509_EXTENSION *e = X509V3_EXT_conf(NULL, &context, name, value);
+
+        ck_assert_msg(e != NULL, "%s", name);
+        X509_add_ext(x, e, -1);
+        X509_EXTENSION_free(e);
+    }
+    free(all);
+}
+
+static void create(const struct spec *s)
+{
+    X509 *x = certs[(int)s->id] = X509_new(), *issuer = certs[(int)s->issuer];
+    char *name = mem_printf("%c.example", s->name);
+
+    keys[(int)s->id] = new_key(s->key);
+    X509_set_pubkey(x, keys[(int)s->id]);
+    ASN1_INTEGER_set(X509_get_serialNumber(x), s->id);
+    X509_NAME_add_entry_by_txt(X509_get_subject_name(x), "CN", MBSTRING_ASC,
+                               (unsigned char *)name, -1, -1, 0);
+    X509_set_issuer_name(x, X509_get_subject_name(issuer));
+    X509_gmtime_adj(X509_getm_notBefore(x), -2L * 86400);
+    X509_gmtime_adj(X509_getm_notAfter(x), s->has_expired ? -86400 : 86400);
+    if (s->extensions != NULL) {
+        add_extensions(x, issuer, s->extensions);
+    }
+    ck_assert_int_gt(X509_sign(x, keys[(int)s->issuer], EVP_sha256()), 0);
+    free(name);
+}
+
+static void create_all(const struct spec more[2])
+{
+    for (size_t i = 0; i < ARRAY_LENGTH(authorities); i++) {
+        create(&authorities[i]);
+    }
+    for (size_t i = 0; i < 2 && more[i].id != 0; i++) {
+        create(&more[i]);
+    }
+}
+
+static void teardown(void)
+{
+    for (size_t i = 0; i < ARRAY_LENGTH(certs); i++) {
+        X509_free(certs[i]);
+        EVP_PKEY_free(keys[i]);
+        certs[i] = NULL;
+        keys[i] = NULL;
+    }
+}
+
+/* One file with the certificates. A key comes first, in the format of its own
+ * type (PKCS #1, SEC 1) after its parameters, or else in PKCS #8. */
+static char *pem_of(const char *ids, EVP_PKEY *key)
+{
+    BIO *out = BIO_new(BIO_s_mem());
+    char *data, *text;
+    long size;
+
+    if (key != NULL && EVP_PKEY_is_a(key, "EC")) {
+        PEM_write_bio_Parameters(out, key);
+    }
+    if (key != NULL &&
+        !PEM_write_bio_PrivateKey_traditional(out, key, NULL, NULL, 0, 0, 0)) {
+        PEM_write_bio_PrivateKey(out, key, NULL, NULL, 0, NULL, NULL);
+    }
+    for (; *ids != '\0'; ids++) {
+        BIO_puts(out, "a comment\n");
+        PEM_write_bio_X509(out, certs[(int)*ids]);
+    }
+    size = BIO_get_mem_data(out, &data);
+    text = mem_printf("%.*s", (int)size, data);
+    BIO_free(out);
+    return text;
+}
+
+static void carry(struct tls_session *from, struct tls_session *to)
+{
+    struct buffer records = {0};
+    uint8_t *data;
+
+    tls_encrypt(from, NULL, 0, &records);
+    data = mem_alloc(records.size + TLS_RECORD_BYTES, 1);
+    ck_assert_int_le(tls_decrypt(to, records.data, records.size, data), 0);
+    free(data);
+    buffer_release(&records);
+}
+
+/* False, too, if a side cannot use its configuration. */
+static bool connects(const struct tls_config *server,
+                     const struct tls_config *client, const char *host)
+{
+    char *error = NULL;
+    struct tls *s = tls_new(server, &error);
+    struct tls *c = s != NULL ? tls_new(client, &error) : NULL;
+    bool ok = c != NULL;
+
+    if (ok) {
+        struct tls_session *a = tls_connect(c, host), *b = tls_accept(s);
+
+        while (tls_has_output(a) || tls_has_output(b)) {
+            carry(a, b);
+            carry(b, a);
+        }
+        ok = tls_is_open(a) && tls_is_open(b);
+        tls_session_free(a);
+        tls_session_free(b);
+    }
+    tls_free(s);
+    tls_free(c);
+    free(error);
+    return ok;
+}
+
+START_TEST(certificates_are_accepted_as_etcd_accepts_them)
+{
+    const struct setup *row = &setups[_i];
+    const char *host = row->host != NULL ? row->host : "a.test";
+    char *own, *other, *ca;
+
+    create_all(row->more);
+    own = pem_of(row->sent, keys['L']);
+    other = pem_of("J", keys['J']);
+    ca = pem_of(row->trusted, NULL);
+    const struct tls_config shows = {.cert = own, .key = own};
+    const struct tls_config checks = {
+        .check = TLS_CHECK_CA, .ca = ca, .cert = other, .key = other};
+
+    ck_assert_msg(connects(&shows, &checks, host) == row->server_ok,
+                  "as a server: %s", row->why);
+    ck_assert_msg(connects(&checks, &shows, host) == row->client_ok,
+                  "as a client: %s", row->why);
+    free(own);
+    free(other);
+    free(ca);
+}
+END_TEST
+
+static const struct {
+    const char *suites;
+    bool with_1_2, with_1_3;
+} lists[] = {
+    {"TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305", true, true},
+    {"TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305", false, true}, /* other key */
+    {"TLS_ECDHE_RSA_WITH_AES_128_CBC_SHA", true, true},
+    {"TLS_RSA_WITH_AES_128_CBC_SHA256", true, true},
+    {"TLS_AES_128_GCM_SHA256,TLS_CHACHA20_POLY1305_SHA256", false, true},
+    {"TLS_AES_256_GCM_SHA384,TLS_RSA_WITH_AES_256_GCM_SHA384", true, true},
+    {"TLS_RSA_WITH_3DES_EDE_CBC_SHA,TLS_ECDHE_RSA_WITH_3DES_EDE_CBC_SHA,"
+     "TLS_RSA_WITH_RC4_128_SHA,TLS_ECDHE_RSA_WITH_RC4_128_SHA,"
+     "TLS_ECDHE_ECDSA_WITH_RC4_128_SHA,TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256",
+     true, true},
+    {"TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256,TLS_NO_SUCH_SUITE", false, false},
+};
+
+START_TEST(cipher_lists_are_accepted_as_etcd_accepts_them)
+{
+    const struct tls_config old = {.max_version = TLS_VERSION_1_2}, new = {0};
+    struct tls_config server = {.cipher_suites = lists[_i].suites};
+    char *own;
+
+    create_all((struct spec[2]){{'L', 'L', 'R', 'r', HOST, false}});
+    server.cert = server.key = own = pem_of("L", keys['L']);
+    ck_assert_int_eq(connects(&server, &old, "a.test"), lists[_i].with_1_2);
+    ck_assert_int_eq(connects(&server, &new, "a.test"), lists[_i].with_1_3);
+    free(own);
+}
+END_TEST
+
+int main(void)
+{
+    Suite *s = suite_create("tls setups");
+    TCase *tc = tcase_create("tls setups");
+
+    tcase_add_checked_fixture(tc, NULL, teardown);
+    tcase_add_loop_test(tc, certificates_are_accepted_as_etcd_accepts_them, 0,
+                        (int)ARRAY_LENGTH(setups));
+    tcase_add_loop_test(tc, cipher_lists_are_accepted_as_etcd_accepts_them, 0,
+                        (int)ARRAY_LENGTH(lists));
+    suite_add_tcase(s, tc);
+    return suite_main(s);
+}
