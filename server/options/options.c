@@ -143,8 +143,8 @@ static const struct flag flags[] = {
          "create a data directory from a backup ('pawlctl snapshot save'), "
          "then exit"),
     FLAG(bump_revision, "bump-revision", "N", "0",
-         "with --restore-from: number to add to the revision; 0: so many that "
-         "it is above all revisions that clients have seen"),
+         "with --restore-from: raise the revision by at least this number; "
+         "needed only after a wrong clock"),
     FLAG(auth_token, "auth-token", "simple|jwt,...", "simple",
          "what a login returns: simple, or jwt,sign-method=RS256,pub-key=FILE,"
          "priv-key=FILE,ttl=5m"),

@@ -70,7 +70,7 @@ struct options {
     bool serves_json;        /* --enable-grpc-gateway */
     bool page_writes;        /* --ui-write */
     unsigned lease_ms;       /* from --lease-reads; 0: no read lease */
-    int64_t revision_step;   /* --bump-revision; 0: see rescue_restore() */
+    int64_t revision_step;   /* --bump-revision */
     struct member *founders; /* from --initial-cluster, ascending by id. With
                                 join_existing: the members to ask */
     size_t n_founders;

@@ -638,7 +638,8 @@ static enum datadir_status force_new_cluster(struct datadir *d)
     }
     /* Else the core would begin the log anew, and lose the new voters. */
     st = rescue_force(d->store, &d->log, d->is_installed ? &d->installed : NULL,
-                      d->member_id, c->peer_urls, c->n_peer_urls);
+                      kv_revision(applier_kv(d->applier)), d->member_id,
+                      c->peer_urls, c->n_peer_urls);
     if (st == STORE_CORRUPT) {
         return wear_out(d); /* and again, in a new file */
     }

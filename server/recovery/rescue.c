@@ -22,28 +22,45 @@
 #include "server/state/membership.h"
 #include "server/statedb/statedb.h"
 
-/*
- * A revision above all that clients have seen, if the newest known one is this.
- * Revisions after it may be lost. Also, the same backup may have been restored
- * before. No store writes a change each microsecond for years, so the time in
- * microseconds is high enough; the constant is for a clock that is wrong.
- */
-#define REVISION_STEP_MIN 1000000000
+/* ---- revisions ----------------------------------------------------------- */
 
-static int64_t time_us(void)
+/* docs/recovery.md, "Revisions after a recovery", has the reasons. */
+#define CLOCK_START_S 1735689600 /* 2025-01-01 */
+#define CLOCK_REVISIONS_PER_S 50000
+#define STEP_WITHOUT_CLOCK 1000000000
+
+int64_t rescue_clock_revision(struct timespec now)
 {
-    struct timespec now;
-
-    clock_gettime(CLOCK_REALTIME, &now);
-    return (int64_t)now.tv_sec * 1000000 + now.tv_nsec / 1000;
+    return ((int64_t)now.tv_sec - CLOCK_START_S) * CLOCK_REVISIONS_PER_S +
+           now.tv_nsec / (1000000000 / CLOCK_REVISIONS_PER_S);
 }
 
-static int64_t unseen_revision(int64_t newest)
-{
-    int64_t now_us = time_us();
+/* The revision becomes the clock's, but rises by n_min at least. */
+struct skip {
+    int64_t revision, n_min;
+};
 
-    return now_us > newest + REVISION_STEP_MIN ? now_us
-                                               : newest + REVISION_STEP_MIN;
+/* newest: the last revision that is known here. */
+static struct skip plan_skip(int64_t newest, int64_t n_min)
+{
+    struct timespec now;
+    int64_t revision;
+
+    clock_gettime(CLOCK_REALTIME, &now);
+    revision = rescue_clock_revision(now);
+    if (revision <= newest && n_min < STEP_WITHOUT_CLOCK) {
+        n_min = STEP_WITHOUT_CLOCK;
+    }
+    if (newest + n_min > revision) {
+        log_line(LOG_WARN,
+                 "the new revision, %" PRId64 ", is ahead of the one that the "
+                 "clock gives, %" PRId64 ": check the clock. A later restore "
+                 "may repeat revisions and fencing tokens, unless it gets a "
+                 "large enough --bump-revision",
+                 newest + n_min, revision);
+        revision = newest + n_min;
+    }
+    return (struct skip){revision, n_min};
 }
 
 /* ---- the log ------------------------------------------------------------- */
@@ -107,14 +124,15 @@ enum store_status rescue_found(struct store *store,
 }
 
 /* Clients may have seen revisions whose entries only other members had. */
-static struct slice skip_revisions(struct buffer *b)
+static struct slice skip_revisions(int64_t newest, struct buffer *b)
 {
+    struct skip plan = plan_skip(newest, 0);
     Pawl__Command__V1__Command c = PAWL__COMMAND__V1__COMMAND__INIT;
     Pawl__Command__V1__SkipRevisions skip =
         PAWL__COMMAND__V1__SKIP_REVISIONS__INIT;
 
-    skip.n_min = REVISION_STEP_MIN;
-    skip.revision = time_us();
+    skip.n_min = plan.n_min;
+    skip.revision = plan.revision;
     c.by_member = true;
     c.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_SKIP_REVISIONS;
     c.skip_revisions = &skip;
@@ -126,8 +144,8 @@ static struct slice skip_revisions(struct buffer *b)
 enum store_status rescue_force(struct store *store,
                                const struct store_content *log,
                                const struct raft_snapshot *behind,
-                               uint64_t self, char *const *peer_urls,
-                               size_t n_peer_urls)
+                               int64_t revision, uint64_t self,
+                               char *const *peer_urls, size_t n_peer_urls)
 {
     struct member m = {
         .id = self,
@@ -145,8 +163,8 @@ enum store_status rescue_force(struct store *store,
     enum store_status st;
 
     make_configuration(&c, &m, 1);
-    st = write_voters(store, last + 1, term, self, &c, skip_revisions(&command),
-                      behind);
+    st = write_voters(store, last + 1, term, self, &c,
+                      skip_revisions(revision, &command), behind);
     membership_target_release(&c);
     buffer_release(&command);
     if (st != STORE_OK) {
@@ -315,8 +333,7 @@ static void rewrite(const char *path, uint64_t cluster_id, uint64_t member_id,
         log_die("restore: the revision of %s is too high for --bump-revision",
                 path);
     }
-    sql = rewriting(cluster_id, member_id,
-                    step > 0 ? revision + step : unseen_revision(revision));
+    sql = rewriting(cluster_id, member_id, plan_skip(revision, step).revision);
     if (!sql_execute(db, sql)) {
         fail(db, "rewrite", path);
     }

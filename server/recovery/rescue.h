@@ -5,22 +5,29 @@
 #ifndef PAWL_RESCUE_H
 #define PAWL_RESCUE_H
 
+#include <time.h>
+
 #include "raft/store/store.h"
 #include "server/options/options.h"
+
+/* The revision with which a cluster continues if it is recovered at this time
+ * (CLOCK_REALTIME). Below 10^14 until 2088; negative before 2025. Pure. */
+int64_t rescue_clock_revision(struct timespec now);
 
 /*
  * --force-new-cluster: append to the log, of which log is the content, that
  * member self alone is the cluster, in a new term, and that its revisions go on
  * above all that clients have seen. All entries stay, as any of
  * them may have been acknowledged. behind: a state that the log does not know
- * of, and begins anew behind; NULL: none, and the log is not empty. peer_urls:
- * where it is called from now on. Load the log again after it.
+ * of, and begins anew behind; NULL: none, and the log is not empty. revision:
+ * that of the state. peer_urls: where it is called from now on. Load the log
+ * again after it.
  */
 enum store_status rescue_force(struct store *store,
                                const struct store_content *log,
                                const struct raft_snapshot *behind,
-                               uint64_t self, char *const *peer_urls,
-                               size_t n_peer_urls);
+                               int64_t revision, uint64_t self,
+                               char *const *peer_urls, size_t n_peer_urls);
 
 /*
  * Is --force-new-cluster, if it is given, to be obeyed? Once only: a service
@@ -36,8 +43,8 @@ void rescue_is_done(const char *data_dir);
  * --restore-from: fill --data-dir, which exists, is locked and is empty or
  * holds an unfinished restore, from a copy of state.db. One member, with new
  * ids of cluster and member, so that nobody of the old cluster talks to it; the
- * revision moved on by --bump-revision, or if that is 0 above all that clients
- * have seen, and older ones compacted; all leases ended and their keys deleted,
+ * revision above all that clients have seen, and raised by --bump-revision at
+ * least, and older ones compacted; all leases ended and their keys deleted,
  * because other clients may have held the locks since. Returns the process's
  * exit status, or ends it. Until it returns, no member starts there.
  */

@@ -1028,28 +1028,33 @@ START_TEST(force_needs_entries)
 }
 END_TEST
 
-/* Of a new member, of which nothing else is left. */
-static void make_backup(void)
+static void remove_files_of_member(void)
 {
-    static const char *const others[] = {"raft.db", "raft.db-wal", "ballot"};
+    static const char *const names[] = {"raft.db", "raft.db-wal", "ballot",
+                                        "state.db"};
 
-    ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_OK);
-    datadir_release(&dir);
-    rename_here("state.db", ".backup.db");
-    for (size_t i = 0; i < ARRAY_LENGTH(others); i++) {
-        char *path = damaged_dir_path(others[i]);
+    for (size_t i = 0; i < ARRAY_LENGTH(names); i++) {
+        char *path = damaged_dir_path(names[i]);
 
         ck_assert_int_eq(files_remove(path), 0);
         free(path);
     }
 }
 
+/* Of a new member, of which nothing else is left. */
+static void make_backup(void)
+{
+    ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_OK);
+    datadir_release(&dir);
+    rename_here("state.db", ".backup.db");
+    remove_files_of_member();
+}
+
 static void restore_backup(void)
 {
     struct options o = {.initial_advertise_peer_urls =
                             (char *)"http://127.0.0.1:1",
-                        .initial_cluster_token = (char *)"token",
-                        .revision_step = 1};
+                        .initial_cluster_token = (char *)"token"};
 
     o.data_dir = mem_strdup(suite_directory());
     o.restore_from = damaged_dir_path(".backup.db");
@@ -1057,6 +1062,46 @@ static void restore_backup(void)
     free(o.data_dir);
     free(o.restore_from);
 }
+
+static int64_t revision_after_restore(void)
+{
+    int64_t revision;
+
+    remove_files_of_member();
+    restore_backup();
+    ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_OK);
+    revision = kv_revision(applier_kv(dir.applier));
+    datadir_release(&dir);
+    return revision;
+}
+
+/* The second backup is taken from the restored cluster. */
+START_TEST(J07_each_restore_raises_the_revision_within_14_digits)
+{
+    int64_t revisions[4];
+
+    make_backup();
+    revisions[0] = revision_after_restore();
+    rename_here(".backup.db", ".older.db");
+    rename_here("state.db", ".backup.db");
+    revisions[1] = revision_after_restore();
+    revisions[2] = revision_after_restore();
+    rename_here(".older.db", ".backup.db");
+    revisions[3] = revision_after_restore();
+    for (size_t i = 1; i < ARRAY_LENGTH(revisions); i++) {
+        ck_assert_int_gt(revisions[i], revisions[i - 1]);
+    }
+    ck_assert_int_lt(revisions[3], 100000000000000);
+}
+END_TEST
+
+START_TEST(revision_of_the_clock_has_14_digits_in_2088)
+{
+    const struct timespec january_2088 = {.tv_sec = 3723753600};
+
+    ck_assert_int_lt(rescue_clock_revision(january_2088), 100000000000000);
+}
+END_TEST
 
 /* Until its last step, whatever the one before has done. */
 START_TEST(interrupted_restore_is_refused_until_it_is_repeated)
@@ -1158,6 +1203,8 @@ int main(void)
         J08_force_leaves_a_log_alone_that_it_cannot_go_on_with,
         J08_member_whose_log_removes_it_is_not_forced,
         force_needs_entries,
+        J07_each_restore_raises_the_revision_within_14_digits,
+        revision_of_the_clock_has_14_digits_in_2088,
         interrupted_restore_is_refused_until_it_is_repeated,
         F2_restored_member_that_loses_its_state_waits_for_nobody,
         notes_that_were_cut_off_are_tidied_away,

@@ -548,7 +548,7 @@ START_TEST(J08_forced_cluster_has_exactly_one_voter)
     ck_assert_int_eq(store_open(&o, &s, error, sizeof(error)), STORE_OK);
     write_joint(s);
     ck_assert_int_eq(store_load(s, &log), STORE_OK);
-    rescue_force(s, &log, NULL, 1, urls, 1);
+    rescue_force(s, &log, NULL, 1, 1, urls, 1);
     store_content_release(&log);
     ck_assert_int_eq(store_load(s, &log), STORE_OK);
     /* The entry that nobody knew to be committed is still there. */
