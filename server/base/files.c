@@ -7,6 +7,7 @@
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <fnmatch.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -49,33 +50,37 @@ static int sync_directory(const char *path)
 int files_make_directory(const char *path)
 {
     size_t size = strlen(path);
-    char *name;
+    char *name, *slash;
     int error;
 
     while (size > 1 && path[size - 1] == '/') {
         size--;
     }
     name = mem_printf("%.*s", (int)size, path);
+    slash = strrchr(name, '/');
     error = mkdir(name, 0700) != 0 ? errno : sync_directory(name);
+    if (error == ENOENT && slash != NULL && slash != name) {
+        *slash = '\0';
+        error = files_make_directory(name);
+        *slash = '/';
+        if (error == 0) {
+            error = mkdir(name, 0700) != 0 ? errno : sync_directory(name);
+        }
+    }
     free(name);
     return error == EEXIST ? 0 : error;
 }
 
-static bool is_known(const char *name, const char *const *known, size_t n)
+static bool matches(const char *name, const char *const *patterns)
 {
-    if (name[0] == '.' || strcmp(name, "lost+found") == 0) {
-        return true;
+    while (*patterns != NULL && fnmatch(*patterns, name, FNM_PERIOD) != 0) {
+        patterns++;
     }
-    for (size_t i = 0; i < n; i++) {
-        if (strcmp(name, known[i]) == 0) {
-            return true;
-        }
-    }
-    return false;
+    return *patterns != NULL;
 }
 
-int files_find_other(const char *directory, const char *const *known, size_t n,
-                     char **name)
+int files_find(const char *directory, const char *const *wanted,
+               const char *const *except, char **name)
 {
     DIR *d = opendir(directory);
     const struct dirent *e;
@@ -89,7 +94,8 @@ int files_find_other(const char *directory, const char *const *known, size_t n,
         errno = 0;
         e = readdir(d);
         error = errno;
-    } while (e != NULL && is_known(e->d_name, known, n));
+    } while (e != NULL &&
+             (!matches(e->d_name, wanted) || matches(e->d_name, except)));
     if (e != NULL) {
         *name = mem_strdup(e->d_name);
     }

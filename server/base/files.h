@@ -16,15 +16,15 @@
 bool files_exist(const char *path);
 /* As files_exist(), but returns an errno if the check fails. */
 int files_check_exists(const char *path, bool *exists);
-/* 0, too, if it exists. A new directory is durable. */
+/* With its parents. 0, too, if it exists. New directories are durable. */
 int files_make_directory(const char *path);
 /*
- * Find an entry of a directory whose name is not one of the n known ones, nor
- * lost+found, nor hidden (".snapshot", ".nfs..."). *name is from malloc; NULL:
- * there is none, or no such directory.
+ * Find an entry of a directory whose name matches a pattern of wanted, and none
+ * of except. Patterns are the shell's; both lists end with NULL. *name is from
+ * malloc; NULL: there is none, or no such directory.
  */
-int files_find_other(const char *directory, const char *const *known, size_t n,
-                     char **name);
+int files_find(const char *directory, const char *const *wanted,
+               const char *const *except, char **name);
 /* Read at most room bytes. ENOENT: there is no such file. */
 int files_read(const char *path, char *bytes, size_t room, size_t *size);
 

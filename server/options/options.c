@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include "proto/base/url.h"
+#include "server/base/files.h"
 #include "server/options/configfile.h"
 #include "server/options/etcdflags.h"
 #include "server/options/values.h"
@@ -476,6 +477,25 @@ static void fill_defaults(struct options *o)
                                : "1h"));
 }
 
+/* etcd's default is NAME.etcd. After a move from etcd with the same flags,
+ * clients would find an empty store. */
+static bool check_default_data_dir(const struct options *o)
+{
+    char *of_etcd = mem_printf("%s.etcd", o->name);
+    bool ok = o->restore_from != NULL || files_exist(o->data_dir) ||
+              !files_exist(of_etcd);
+
+    if (!ok) {
+        fprintf(stderr,
+                "pawld: %s contains data of etcd, which pawld cannot read. To "
+                "start without this data, set --data-dir %s; 'etcdctl "
+                "make-mirror' copies keys\n",
+                of_etcd, o->data_dir);
+    }
+    free(of_etcd);
+    return ok;
+}
+
 /* As in etcd, only the file counts then. */
 static bool read_config_file(struct options *o)
 {
@@ -491,6 +511,7 @@ static bool read_config_file(struct options *o)
 enum options_result options_parse(struct options *o, int argc, char **argv)
 {
     enum options_result result;
+    bool has_data_dir;
 
     *o = (struct options){0};
     if (!read_environment(o, "ETCD_") || !read_environment(o, "PAWL_")) {
@@ -503,8 +524,11 @@ enum options_result options_parse(struct options *o, int argc, char **argv)
     if (o->config_file != NULL && !read_config_file(o)) {
         return OPTIONS_BAD;
     }
+    has_data_dir = !is_empty(o->data_dir);
     fill_defaults(o);
-    return values_parse(o) ? OPTIONS_RUN : OPTIONS_BAD;
+    return values_parse(o) && (has_data_dir || check_default_data_dir(o))
+               ? OPTIONS_RUN
+               : OPTIONS_BAD;
 }
 
 void options_release(struct options *o)

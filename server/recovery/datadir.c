@@ -98,35 +98,52 @@ static enum datadir_status refuse_unfinished_restore(struct datadir *d)
     return status;
 }
 
-/*
- * Only an empty directory may become that of a new member: whatever else lies
- * there may be all that is left of one that had data. An interrupted first
- * start leaves a reserve, a raft.db without content and a key.
- */
-static enum datadir_status refuse_leftovers(struct datadir *d)
+char *datadir_check_unused(const char *path, const char *const *allowed)
 {
-    static const char *const known[] = {"reserve",         "raft.db",
-                                        "raft.db-wal",     "raft.db-shm",
-                                        "raft.db-journal", PEER_KEY_FILES};
-    size_t n = files_exist(d->raft_path) ? ARRAY_LENGTH(known) : 1;
-    char *name;
-    int error = files_find_other(d->path, known, n, &name);
-    enum datadir_status status = DATADIR_OK;
+    /* etcd's data directory, its parent, and its subdirectory "member". */
+    static const char *const of_etcd[] = {"member", "*.etcd", "wal", NULL};
+    static const char *const of_pawl[] = {
+        "raft.db*", "state.db*", DATADIR_DRAFT "*", "ballot*",
+        "vow*",     "peerkey*",  "addresses",       "diverged*",
+        "forced*",  "rejected*", "snapshot",        "*.pawl",
+        NULL};
+    char *name, *why = NULL;
+    int error = files_find(path, of_etcd, allowed, &name);
 
-    if (error != 0) {
-        return fail(d, "cannot list the data directory %s: %s", d->path,
-                    strerror(error));
-    }
     if (name != NULL) {
-        status =
-            fail(d,
-                 "the data directory %s contains %s, but no raft.db with data: "
-                 "a new member starts only in an empty directory. If the data "
-                 "of a member was here, put all of its files back; if not, "
-                 "empty the directory or use another --data-dir",
-                 d->path, name);
+        why = mem_printf("%s contains data of etcd (%s), which pawld cannot "
+                         "read: keep it, use another --data-dir, and copy the "
+                         "keys with 'etcdctl make-mirror'",
+                         path, name);
+    } else if (error == 0) {
+        error = files_find(path, of_pawl, allowed, &name);
+    }
+    if (error != 0) {
+        why = mem_printf("cannot list the data directory %s: %s", path,
+                         strerror(error));
+    } else if (why == NULL && name != NULL) {
+        why = mem_printf("the data directory %s is not new, it contains %s: to "
+                         "start the member whose data that is, put all of its "
+                         "files back; for a new member, use another --data-dir "
+                         "or move these files away",
+                         path, name);
     }
     free(name);
+    return why;
+}
+
+/* An interrupted first start leaves a raft.db without content and a key. */
+static enum datadir_status refuse_leftovers(struct datadir *d)
+{
+    static const char *const none[] = {NULL};
+    static const char *const of_first_start[] = {
+        "raft.db",         "raft.db-wal",  "raft.db-shm",
+        "raft.db-journal", PEER_KEY_FILES, NULL};
+    char *why = datadir_check_unused(
+        d->path, files_exist(d->raft_path) ? of_first_start : none);
+    enum datadir_status status = why != NULL ? fail(d, "%s", why) : DATADIR_OK;
+
+    free(why);
     return status;
 }
 

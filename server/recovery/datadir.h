@@ -4,7 +4,7 @@
  * them (vow, ballot, diverged, raft.db.worn, state.db.worn).
  *
  *     datadir_look()      finishes an interrupted repair; is there a member's
- *                         data? If not, the directory must be empty
+ *                         data? If not, the directory must be unused
  *     datadir_open()      the log's file, and whose it is
  *     datadir_load()      all of it
  *       DATADIR_DAMAGED   nothing else happens until the log is whole:
@@ -89,6 +89,14 @@ struct datadir {
  * failed, and no member starts.
  */
 #define DATADIR_DRAFT "restoring.db"
+
+/*
+ * May path become the directory of a new member? Not if it has a file of pawl,
+ * which may be all that is left of a member, or data of etcd. Files of other
+ * programs do not count, nor the allowed names, which end with NULL.
+ * NULL: it may. Else the reason, from malloc.
+ */
+char *datadir_check_unused(const char *path, const char *const *allowed);
 
 /* Zero-initialised before. path, vfs are copied. */
 enum datadir_status datadir_look(struct datadir *d, const char *path,

@@ -435,31 +435,17 @@ static void drop(const char *path, const char *end)
     free(name);
 }
 
-/* Nothing may be there but what an earlier attempt left. */
-static void check_is_empty(const char *data_dir, bool is_begun)
+/* No data may be there but what an earlier attempt left. */
+static void check_is_unused(const char *data_dir, bool is_begun)
 {
-    static const char *const known[] = {
-        "reserve",
-        DATADIR_DRAFT ".new",
-        DATADIR_DRAFT, /* from here on: if it is begun */
-        DATADIR_DRAFT "-wal",
-        DATADIR_DRAFT "-shm",
-        DATADIR_DRAFT "-journal",
-        "raft.db",
-        "raft.db-wal",
-        "raft.db-shm",
-        "raft.db-journal"};
-    char *name;
-    int error = files_find_other(data_dir, known,
-                                 is_begun ? ARRAY_LENGTH(known) : 2, &name);
+    static const char *const before[] = {DATADIR_DRAFT ".new", NULL};
+    static const char *const begun[] = {DATADIR_DRAFT "*", "raft.db",
+                                        "raft.db-wal",     "raft.db-shm",
+                                        "raft.db-journal", NULL};
+    char *why = datadir_check_unused(data_dir, is_begun ? begun : before);
 
-    if (error != 0) {
-        log_die("restore: cannot list %s: %s", data_dir, strerror(error));
-    }
-    if (name != NULL) {
-        log_die("restore: %s is not empty, it contains %s: move that away, or "
-                "use another --data-dir",
-                data_dir, name);
+    if (why != NULL) {
+        log_die("restore: %s", why);
     }
 }
 
@@ -472,7 +458,7 @@ static void begin(const char *data_dir, const char *draft,
     bool is_begun = files_exist(draft);
     int error;
 
-    check_is_empty(data_dir, is_begun);
+    check_is_unused(data_dir, is_begun);
     for (size_t i = 0; is_begun && i < ARRAY_LENGTH(ends); i++) {
         drop(draft, ends[i]);
         drop(raft_path, ends[i]);

@@ -40,7 +40,7 @@ bool rescue_is_due(const char *data_dir, bool force);
 void rescue_is_done(const char *data_dir);
 
 /*
- * --restore-from: fill --data-dir, which exists, is locked and is empty or
+ * --restore-from: fill --data-dir, which exists, is locked and is unused or
  * holds an unfinished restore, from a copy of state.db. One member, with new
  * ids of cluster and member, so that nobody of the old cluster talks to it; the
  * revision above all that clients have seen, and raised by --bump-revision at

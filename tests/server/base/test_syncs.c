@@ -286,7 +286,7 @@ START_TEST(G4_new_data_directory_is_durable)
 {
     char path[320];
 
-    snprintf(path, sizeof(path), "%s/data/", suite_directory());
+    snprintf(path, sizeof(path), "%s/var/lib/data/", suite_directory());
     ck_assert_int_eq(files_make_directory(path), 0);
     ck_assert_uint_eq(n_unsynced, 0);
     ck_assert_int_eq(files_make_directory(path), 0);

@@ -4,23 +4,35 @@
 #include <check.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "server/options/options.h"
+#include "tests/server/suite.h"
 #include "tests/suite.h"
 
 #define ARGS_MAX 16
+
+/* What the last parse() wrote to standard error. */
+static char printed[4096];
 
 static enum options_result parse(struct options *o, const char *const *args)
 {
     char *argv[ARGS_MAX + 2] = {(char *)"pawld"};
     int argc = 1;
+    FILE *real = stderr;
+    enum options_result result;
 
     while (args[argc - 1] != NULL) {
         argv[argc] = (char *)args[argc - 1];
         argc++;
     }
-    return options_parse(o, argc, argv);
+    printed[0] = '\0';
+    stderr = fmemopen(printed, sizeof(printed), "w");
+    result = options_parse(o, argc, argv);
+    fclose(stderr);
+    stderr = real;
+    return result;
 }
 
 #define PARSE(o, ...) parse(o, (const char *const[]){__VA_ARGS__ NULL})
@@ -436,6 +448,24 @@ START_TEST(a_bad_configuration_file_is_refused)
 }
 END_TEST
 
+START_TEST(the_default_data_directory_is_not_created_beside_that_of_etcd)
+{
+    struct options o;
+
+    ck_assert_int_eq(chdir(suite_directory()), 0);
+    ck_assert_int_eq(mkdir("a.etcd", 0700), 0);
+    ck_assert_int_eq(PARSE(&o, "--name=a", ), OPTIONS_BAD);
+    ck_assert_ptr_nonnull(strstr(printed, "a.etcd contains data of etcd"));
+    options_release(&o);
+    ck_assert_int_eq(PARSE(&o, "--name=a", "--data-dir=a.pawl", ), OPTIONS_RUN);
+    options_release(&o);
+    ck_assert_int_eq(mkdir("a.pawl", 0700), 0);
+    ck_assert_int_eq(PARSE(&o, "--name=a", ), OPTIONS_RUN);
+    options_release(&o);
+    suite_cleanup();
+}
+END_TEST
+
 START_TEST(a_name_may_be_in_any_script)
 {
     struct options o;
@@ -485,6 +515,8 @@ int main(void)
     tcase_add_test(tc, a_configuration_file_counts_alone);
     tcase_add_loop_test(tc, a_bad_configuration_file_is_refused, 0,
                         (int)ARRAY_LENGTH(bad_files));
+    tcase_add_test(
+        tc, the_default_data_directory_is_not_created_beside_that_of_etcd);
     tcase_add_test(tc, a_name_may_be_in_any_script);
     tcase_add_test(tc, help_and_version_end_well);
     suite_add_tcase(s, tc);

@@ -264,9 +264,9 @@ START_TEST(F6_directory_that_is_not_empty_gets_no_new_member)
         "ballot",       "vow",
         "diverged",     "forced",
         "raft.db-wal",  "snapshot",
-        "member", /* of etcd */
+        "peerkey",      "addresses",
         "state.db-wal", "raft.db.worn",
-        "backup",       "raft.db.damaged-1",
+        "n1.pawl",      "raft.db.damaged-1",
         "restoring.db", "state.db.damaged-1"};
 
     for (size_t i = 0; i < ARRAY_LENGTH(leftovers); i++) {
@@ -281,6 +281,30 @@ START_TEST(F6_directory_that_is_not_empty_gets_no_new_member)
         datadir_release(&dir);
         suite_cleanup();
     }
+}
+END_TEST
+
+START_TEST(data_of_etcd_is_refused_and_named)
+{
+    static const char *const names[] = {"member", "new.etcd", "wal"};
+
+    for (size_t i = 0; i < ARRAY_LENGTH(names); i++) {
+        make_file(names[i]);
+        ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_FAILED);
+        ck_assert_ptr_nonnull(strstr(dir.error, "data of etcd"));
+        ck_assert_ptr_null(strstr(dir.error, "empty"));
+        datadir_release(&dir);
+        suite_cleanup();
+    }
+}
+END_TEST
+
+/* k3s writes these two before the first start. */
+START_TEST(files_of_other_programs_are_no_obstacle)
+{
+    make_file("config");
+    make_file("name");
+    ck_assert_msg(damaged_dir_start(&dir) == DATADIR_OK, "%s", dir.error);
 }
 END_TEST
 
@@ -1171,6 +1195,8 @@ int main(void)
         damaged_vow_stops_the_start,
         vow_or_ballot_that_cannot_be_read_is_not_called_damaged,
         F6_directory_that_is_not_empty_gets_no_new_member,
+        data_of_etcd_is_refused_and_named,
+        files_of_other_programs_are_no_obstacle,
         interrupted_first_start_is_repeated,
         data_that_came_while_a_new_member_waited_is_not_taken_over,
         F11_state_that_was_noted_as_diverged_is_set_aside,
