@@ -274,6 +274,15 @@ static enum start_status use_directory(struct start *s,
     case DATADIR_FAILED:
         return fail(s, "%s", s->dir.error);
     }
+    if (o->n_founders > 1 &&
+        rescue_is_restored_alone(s->dir.store, &s->dir.log)) {
+        return fail(s,
+                    "--initial-cluster lists %zu members, but %s was restored "
+                    "as a cluster of one; members that are restored separately "
+                    "never form one cluster. Start one of them without "
+                    "--initial-cluster, then use 'pawlctl member add'",
+                    o->n_founders, o->data_dir);
+    }
     if (o->force) {
         rescue_is_done(o->data_dir);
     }

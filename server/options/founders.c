@@ -127,6 +127,24 @@ static char *cluster_of_one(const struct options *o)
     return all;
 }
 
+/* The default of the flag is --listen-peer-urls, which often differs. */
+static void warn_of_unlisted_urls(const struct options *o)
+{
+    size_t n;
+    char **urls = url_list(o->initial_advertise_peer_urls, &n);
+
+    for (size_t i = 0; i < n; i++) {
+        if (strstr(o->listen_peer_urls, urls[i]) == NULL &&
+            count_url(o, urls[i]) == 0) {
+            fprintf(stderr,
+                    "pawld: warning: --initial-advertise-peer-urls '%s' is not "
+                    "in --initial-cluster, whose URLs the other members use\n",
+                    urls[i]);
+        }
+    }
+    url_list_free(urls, n);
+}
+
 bool founders_parse(struct options *o)
 {
     size_t n;
@@ -163,6 +181,7 @@ bool founders_parse(struct options *o)
         return options_bad("initial-cluster", o->initial_cluster,
                            "contains a URL twice");
     }
+    warn_of_unlisted_urls(o);
     o->cluster_id = make_cluster_id(o);
     return true;
 }

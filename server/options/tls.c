@@ -208,9 +208,10 @@ struct tls *tlsoptions_load(const struct options *o)
     struct tls *tls;
 
     if (!uses_https(o)) {
-        if (is_set(o->cert_file)) {
-            log_line(LOG_WARN, "--cert-file has no effect: no client URL "
-                               "begins with https://");
+        if (is_set(o->cert_file) || is_on(o->auto_tls)) {
+            log_line(LOG_WARN,
+                     "--%s has no effect: no client URL begins with https://",
+                     is_set(o->cert_file) ? "cert-file" : "auto-tls");
         }
         return NULL;
     }

@@ -266,6 +266,37 @@ static bool check_name(const char *name)
                        "characters");
 }
 
+/* A restore creates a cluster of one member and exits. Flags that ask for
+ * something else must not be ignored. */
+static bool check_restore(const struct options *o)
+{
+    if (o->restore_from == NULL) {
+        return o->revision_step == 0 ||
+               options_bad("bump-revision", o->bump_revision,
+                           "needs --restore-from");
+    }
+    if (o->n_founders > 1) {
+        return options_bad(
+            "initial-cluster", o->initial_cluster,
+            "--restore-from creates a cluster of one member, so each of these "
+            "would be a cluster of its own. Restore on one machine without "
+            "--initial-cluster, then use 'pawlctl member add'");
+    }
+    if (strstr(o->initial_advertise_peer_urls, o->founders[0].peer_urls[0]) ==
+        NULL) {
+        return options_bad("initial-cluster", o->initial_cluster,
+                           "--restore-from takes the URLs of the member from "
+                           "--initial-advertise-peer-urls, which has others");
+    }
+    if (o->join_existing) {
+        return options_bad("initial-cluster-state", o->initial_cluster_state,
+                           "--restore-from creates a new cluster; a member "
+                           "that joins one needs no backup");
+    }
+    return !o->force || options_bad("force-new-cluster", o->force_new_cluster,
+                                    "use either this flag or --restore-from");
+}
+
 /* ---- all flags ----------------------------------------------------------- */
 
 /* etcd has more names, and levels above error for messages that end the
@@ -321,5 +352,5 @@ bool values_parse(struct options *o)
            check_urls("listen-peer-urls", &o->listen_peer_urls) &&
            check_urls("initial-advertise-peer-urls",
                       &o->initial_advertise_peer_urls) &&
-           founders_parse(o) && options_check_tls(o);
+           founders_parse(o) && check_restore(o) && options_check_tls(o);
 }

@@ -484,6 +484,20 @@ static void put_in_place(const char *draft, const char *path)
     free(wal);
 }
 
+bool rescue_is_restored_alone(const struct store *store,
+                              const struct store_content *log)
+{
+    const struct raft_configuration *c = &log->configuration;
+    bool alone = store_joined(store) &&
+                 log->first_prev_index == RESTORED_INDEX && c->n_servers == 1 &&
+                 c->servers[0].id == store_member_id(store);
+
+    for (size_t i = 1; alone && i < log->n_entries; i++) {
+        alone = log->entries[i].type != RAFT_ENTRY_CONFIG;
+    }
+    return alone;
+}
+
 int rescue_restore(const struct options *o)
 {
     char *raft_path = mem_printf("%s/raft.db", o->data_dir);

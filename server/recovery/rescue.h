@@ -50,6 +50,11 @@ void rescue_is_done(const char *data_dir);
  */
 int rescue_restore(const struct options *o);
 
+/* Was this log created by a restore, and no member added since? False, too,
+ * after its first compaction. */
+bool rescue_is_restored_alone(const struct store *store,
+                              const struct store_content *log);
+
 /* The entry that a cluster's log begins with, for all of the founders. */
 enum store_status rescue_found(struct store *store,
                                const struct member *founders,

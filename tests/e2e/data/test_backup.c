@@ -153,7 +153,7 @@ START_TEST(backup_has_all_writes_acknowledged_before_it_began)
     ck_assert_msg(status == 0, "%s", output);
     ck_assert_ptr_nonnull(strstr(output, " keys, "));
     restore(c, file, MEMBERS, 0);
-    member_join(c, MEMBERS, MEMBERS);
+    member_join(c, MEMBERS, 0);
     members_wait(c, MEMBERS, 1);
     client = client_new(cluster_address(c, MEMBERS));
     for (size_t i = 0; i < WRITERS; i++) {

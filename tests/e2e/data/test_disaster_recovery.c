@@ -150,7 +150,7 @@ START_TEST(J07_damaged_backup_and_a_start_after_it_are_rejected)
     assert_does_not_start(c, 1);
     ck_assert_msg(restore(c, good, 1, output, sizeof(output)) == 0, "%s",
                   output);
-    member_join(c, 1, 1);
+    member_join(c, 1, 0);
     put(c, 1, "k2", "x");
     assert_value(c, 1, "k", 0, "new");
     free(good);
@@ -170,7 +170,7 @@ START_TEST(J07_new_member_of_a_restored_cluster_has_the_restored_data)
     backup = backup_of(c, 0);
     ck_assert_msg(restore(c, backup, 1, output, sizeof(output)) == 0, "%s",
                   output);
-    member_join(c, 1, 1);
+    member_join(c, 1, 0);
     put(c, 1, "k2", "x");
     assert_compacted(c, 1,
                      1000000000); /* of the same backup, restored before */
@@ -180,6 +180,29 @@ START_TEST(J07_new_member_of_a_restored_cluster_has_the_restored_data)
     members_wait(c, 1, 2);
     assert_value(c, 2, "k2", 0, "x");
     assert_value(c, 2, "k", 0, "new");
+    cluster_stop(c, 1);
+    member_found(c, 1, 3); /* it is not alone any more, so it takes a list */
+    put(c, 1, "k3", "x");
+    free(backup);
+    cluster_free(c);
+}
+END_TEST
+
+/* With the same list on each machine, each would lead a cluster of its own. */
+START_TEST(restored_member_does_not_start_with_a_list_of_other_members)
+{
+    struct cluster *c = up(2, 1);
+    char output[4096], *backup;
+
+    cluster_stop(c, 0);
+    backup = backup_of(c, 0);
+    ck_assert_msg(restore(c, backup, 1, output, sizeof(output)) == 0, "%s",
+                  output);
+    member_found(c, 1, 2);
+    ck_assert_int_eq(cluster_wait_exit(c, 1), 1);
+    ck_assert(cluster_log_has(c, 1, "restored as a cluster of one"));
+    member_join(c, 1, 1);
+    ck_assert_int_eq(cluster_wait_exit(c, 1), 1);
     free(backup);
     cluster_free(c);
 }
@@ -211,7 +234,7 @@ START_TEST(J07_leftover_wal_counts_as_existing_data)
     ck_assert_int_eq(run_program(clear, PATIENCE_MS, NULL, 0), 0);
     ck_assert_msg(restore(c, backup, 1, output, sizeof(output)) == 0, "%s",
                   output);
-    member_join(c, 1, 1);
+    member_join(c, 1, 0);
     put(c, 1, "k2", "x");
     assert_value(c, 1, "k", 0, "newest");
     free(wal);
@@ -321,7 +344,7 @@ START_TEST(J08_removed_member_rejects_force_new_cluster)
     backup = backup_of(c, 1);
     ck_assert_msg(restore(c, backup, 2, output, sizeof(output)) == 0, "%s",
                   output);
-    member_join(c, 2, 1);
+    member_join(c, 2, 0);
     put(c, 2, "k2", "x");
     assert_value(c, 2, "k", 0, "new");
     members_wait(c, 2, 1);
@@ -365,6 +388,8 @@ int main(void)
     tcase_add_test(tc, J08_removed_member_rejects_force_new_cluster);
     tcase_add_test(tc, J08_force_new_cluster_without_a_log_reports_the_state);
     tcase_add_test(tc, file_that_is_not_a_backup_is_reported);
+    tcase_add_test(tc,
+                   restored_member_does_not_start_with_a_list_of_other_members);
     suite_add_tcase(s, tc);
     return program_run(s);
 }

@@ -745,8 +745,8 @@ START_TEST(J07_restored_cluster_continues_above_all_old_revisions)
 
     cluster_stop(c, 0);
     restore(c, 0, 1, 0);
-    restore(c, 0, 1, 1);  /* nothing is ever overwritten */
-    member_join(c, 1, 1); /* flags say nothing to one that has data */
+    restore(c, 0, 1, 1); /* nothing is ever overwritten */
+    member_join(c, 1, 0);
     put(c, 1, "k", "v");
     ck_assert(cluster_status(c, 1, &s));
     ck_assert_uint_ne(s.cluster, old_cluster);

@@ -151,6 +151,13 @@ static const char *const bad[][6] = {
     {"--initial-cluster-state", "old", NULL},
     {"--log-level", "loud", NULL},
     {"--disk-reserve", "a lot", NULL},
+    /* A restore would ignore these. */
+    {"--restore-from=f",
+     "--initial-cluster=default=http://127.0.0.1:2380,b=http://h:2", NULL},
+    {"--restore-from=f", "--initial-cluster=default=http://h:1", NULL},
+    {"--restore-from=f", "--initial-cluster-state=existing", NULL},
+    {"--restore-from=f", "--force-new-cluster", NULL},
+    {"--bump-revision=5", NULL},
 };
 
 START_TEST(bad_flags_are_refused)
@@ -358,6 +365,22 @@ START_TEST(a_peer_url_that_is_given_twice_counts_once)
 }
 END_TEST
 
+START_TEST(a_peer_url_that_the_cluster_does_not_list_gets_a_warning)
+{
+    struct options o;
+
+    ck_assert_int_eq(PARSE(&o, "--initial-cluster=default=http://h:1", ),
+                     OPTIONS_RUN);
+    ck_assert_str_eq(printed, "");
+    options_release(&o);
+    ck_assert_int_eq(PARSE(&o, "--initial-cluster=default=http://h:1",
+                           "--initial-advertise-peer-urls=http://h:2", ),
+                     OPTIONS_RUN);
+    ck_assert_ptr_nonnull(strstr(printed, "is not in --initial-cluster"));
+    options_release(&o);
+}
+END_TEST
+
 static const char *const protecting[][2] = {
     {"--client-cert-auth", NULL},
     {"--cert-file=/a", NULL},
@@ -509,6 +532,8 @@ int main(void)
     tcase_add_test(tc, a_time_without_a_unit_is_refused);
     tcase_add_test(tc, an_empty_value_is_as_good_as_none);
     tcase_add_test(tc, a_peer_url_that_is_given_twice_counts_once);
+    tcase_add_test(tc,
+                   a_peer_url_that_the_cluster_does_not_list_gets_a_warning);
     tcase_add_loop_test(tc, a_flag_that_protects_is_refused, 0,
                         (int)ARRAY_LENGTH(protecting));
     tcase_add_test(tc, the_environment_is_read_as_etcd_reads_it);
