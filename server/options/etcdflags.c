@@ -161,6 +161,11 @@ const struct etcd_flag *etcd_flag_find(const char *name)
     return NULL;
 }
 
+const char *etcd_flag_name(size_t i)
+{
+    return i < ARRAY_LENGTH(flags) ? flags[i].name : NULL;
+}
+
 bool etcd_flag_is_same(const struct etcd_flag *flag, const char *value)
 {
     const char *at = flag->same;

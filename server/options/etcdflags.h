@@ -11,6 +11,7 @@
 #define PAWL_ETCDFLAGS_H
 
 #include <stdbool.h>
+#include <stddef.h>
 
 enum etcd_flag_kind {
     ETCD_FLAG_IGNORED,
@@ -30,6 +31,9 @@ struct etcd_flag {
 /* Find a flag by name, with or without "experimental-" in front; NULL: etcd has
  * no such flag, or pawld has it, too. */
 const struct etcd_flag *etcd_flag_find(const char *name);
+
+/* The name of flag number i, from 0; NULL: there are no more. */
+const char *etcd_flag_name(size_t i);
 
 /* Is value one of those of flag->same? */
 bool etcd_flag_is_same(const struct etcd_flag *flag, const char *value);

@@ -13,6 +13,7 @@
 #include "server/base/files.h"
 #include "server/options/configfile.h"
 #include "server/options/etcdflags.h"
+#include "server/options/unknown.h"
 #include "server/options/values.h"
 
 struct flag {
@@ -339,6 +340,49 @@ static bool take(void *context, const char *name, const char *value)
                : options_bad(name, value, "unknown flag; see 'pawld --help'");
 }
 
+static bool is_known(const char *name)
+{
+    return find(name) != NULL || etcd_flag_find(name) != NULL;
+}
+
+/* Among those of pawld and etcd. */
+static const char *nearest_flag(const char *name)
+{
+    const char *nearest = flags[0].name;
+
+    for (size_t i = 1;; i++) {
+        const char *flag =
+            i < N_FLAGS ? flags[i].name : etcd_flag_name(i - N_FLAGS);
+
+        if (flag == NULL) {
+            return nearest;
+        }
+        if (unknown_distance(name, flag) < unknown_distance(name, nearest)) {
+            nearest = flag;
+        }
+    }
+}
+
+static bool is_misspelled_protection(const char *name)
+{
+    const char *nearest = nearest_flag(name);
+
+    return unknown_is_close(name, nearest) &&
+           unknown_is_about_security(nearest);
+}
+
+/* Its value is not printed: it may be a password. Returns !stops. */
+static bool report_unknown(const char *setting, const char *nearest, bool stops)
+{
+    fprintf(stderr, "pawld: %s%s is unknown%s; the nearest name is %s\n",
+            stops ? "" : "warning: ", setting,
+            stops
+                ? " and looks like a setting for security: correct or remove it"
+                : " and has no effect",
+            nearest);
+    return !stops;
+}
+
 /* "ETCD_DATA_DIR=x" with prefix "ETCD_" is data-dir, from malloc; else NULL. */
 static char *flag_of_variable(const char *variable, const char *prefix)
 {
@@ -356,11 +400,25 @@ static char *flag_of_variable(const char *variable, const char *prefix)
     return name;
 }
 
-/*
- * As in etcd, an empty variable is ignored. Unknown ones are ignored too, since
- * other programs may set them: Kubernetes sets ETCD_PORT for a service with the
- * name etcd.
- */
+/* variable: NAME=VALUE. */
+static bool report_variable(const char *variable, const char *prefix,
+                            const char *name)
+{
+    char *setting = mem_printf("%.*s", (int)strcspn(variable, "="), variable);
+    char *nearest = mem_printf("%s%s", prefix, nearest_flag(name));
+    bool ok;
+
+    for (char *c = nearest; *c != '\0'; c++) {
+        *c = *c == '-' ? '_' : (char)toupper((unsigned char)*c);
+    }
+    ok = report_unknown(setting, nearest, is_misspelled_protection(name));
+    free(setting);
+    free(nearest);
+    return ok;
+}
+
+/* As in etcd, an empty variable is ignored. An unknown one may be meant for
+ * another program. */
 static bool read_environment(struct options *o, const char *prefix)
 {
     bool ok = true;
@@ -370,12 +428,10 @@ static bool read_environment(struct options *o, const char *prefix)
         char *name = flag_of_variable(*v, prefix);
 
         if (name != NULL && value != NULL && value[1] != '\0') {
-            if (find(name) != NULL || etcd_flag_find(name) != NULL) {
+            if (is_known(name)) {
                 ok = take(o, name, value + 1);
-            } else if (strcmp(prefix, "ETCD_") == 0) {
-                fprintf(stderr,
-                        "pawld: warning: %.*s has no effect: unknown flag\n",
-                        (int)(value - *v), *v);
+            } else if (!unknown_is_of_kubernetes(name, value + 1)) {
+                ok = report_variable(*v, prefix, name);
             }
         }
         free(name);

@@ -413,6 +413,48 @@ START_TEST(the_environment_is_read_as_etcd_reads_it)
 }
 END_TEST
 
+static const struct {
+    const char *name, *value;
+    enum options_result result;
+    const char *nearest; /* NULL: nothing is printed */
+} variables[] = {
+    {"PAWL_CLIENT_CERT_AUTHH", "true", OPTIONS_BAD, "PAWL_CLIENT_CERT_AUTH\n"},
+    {"ETCD_TRUSTED_CA", "hidden", OPTIONS_BAD, "ETCD_TRUSTED_CA_FILE"},
+    {"ETCD_PEER_CA_FILE", "hidden", OPTIONS_BAD, "ETCD_PEER_"},
+    {"PAWL_CLUSTER_SECRET", "hidden", OPTIONS_BAD, "PAWL_CLUSTER_SECRET_FILE"},
+    {"PAWL_DATADIR", "hidden", OPTIONS_RUN, "PAWL_DATA_DIR"},
+    {"ETCD_SNAPSHOT_CONT", "5", OPTIONS_RUN, "ETCD_SNAPSHOT_COUNT"},
+    {"ETCD_ROOT_PASSWORD", "hidden", OPTIONS_RUN, "ETCD_"},
+    {"PAWL_FENCING_TOKEN", "5", OPTIONS_RUN, "PAWL_"},
+    {"ETCD_PORT", "2379", OPTIONS_RUN, "ETCD_"},
+    {"ETCD_PORT", "tcp://10.0.0.1:2379", OPTIONS_RUN, NULL},
+    {"PAWL_SERVICE_HOST", "10.0.0.1", OPTIONS_RUN, NULL},
+    {"ETCD_CLIENT_SERVICE_PORT_TLS", "2379", OPTIONS_RUN, NULL},
+    {"ETCD_PEER_PORT_2380_TCP_ADDR", "10.0.0.1", OPTIONS_RUN, NULL},
+};
+
+START_TEST(an_unknown_variable_is_reported_with_the_nearest_name)
+{
+    const char *nearest = variables[_i].nearest;
+    const char *advice;
+    struct options o;
+
+    clearenv();
+    setenv(variables[_i].name, variables[_i].value, 1);
+    ck_assert_int_eq(PARSE(&o, "--name=a", ), variables[_i].result);
+    if (nearest == NULL) {
+        ck_assert_str_eq(printed, "");
+    } else {
+        advice = strstr(printed, "the nearest name is");
+        ck_assert_msg(advice != NULL && strstr(advice, nearest) != NULL, "%s",
+                      printed);
+        ck_assert_ptr_nonnull(strstr(printed, variables[_i].name));
+        ck_assert_ptr_null(strstr(printed, "hidden"));
+    }
+    options_release(&o);
+}
+END_TEST
+
 static enum options_result parse_file(struct options *o, const char *text)
 {
     char path[] = "/tmp/pawl-options.XXXXXX";
@@ -537,6 +579,9 @@ int main(void)
     tcase_add_loop_test(tc, a_flag_that_protects_is_refused, 0,
                         (int)ARRAY_LENGTH(protecting));
     tcase_add_test(tc, the_environment_is_read_as_etcd_reads_it);
+    tcase_add_loop_test(tc,
+                        an_unknown_variable_is_reported_with_the_nearest_name,
+                        0, (int)ARRAY_LENGTH(variables));
     tcase_add_test(tc, a_configuration_file_counts_alone);
     tcase_add_loop_test(tc, a_bad_configuration_file_is_refused, 0,
                         (int)ARRAY_LENGTH(bad_files));
