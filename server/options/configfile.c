@@ -4,6 +4,7 @@
  */
 #include "server/options/configfile.h"
 
+#include <ctype.h>
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -63,61 +64,68 @@ static char *join(struct reader *r, const yaml_node_t *list)
     return all;
 }
 
-/* In the file, etcd has this time as a number of nanoseconds. */
-static void add_unit(const char *name, char **value)
+/* What YAML means by a value without quotes: null is none, and Helm writes
+ * large numbers as 8.589934592e+09. From malloc. */
+static char *value_of(const yaml_node_t *scalar)
 {
-    if (strcmp(name, "watch-progress-notify-interval") == 0 &&
-        (*value)[strspn(*value, "0123456789")] == '\0') {
-        char *longer = mem_printf("%sns", *value);
+    const char *text = text_of(scalar);
+    char *end;
+    double number = strtod(text, &end);
 
-        free(*value);
-        *value = longer;
+    if (scalar->data.scalar.style != YAML_PLAIN_SCALAR_STYLE) {
+        return mem_strdup(text);
     }
+    if (strcasecmp(text, "null") == 0 || strcmp(text, "~") == 0) {
+        return mem_strdup("");
+    }
+    return *end == '\0' && strcasestr(text, "e+") != NULL
+               ? mem_printf("%.17g", number)
+               : mem_strdup(text);
 }
 
-static bool read_value(struct reader *r, const char *prefix, const char *key,
-                       const yaml_node_t *node)
+/* As in etcd, capitals in a key do not matter. From malloc. */
+static char *name_of(const char *prefix, const char *key)
 {
     /* allowed-cn below peer-transport-security is --peer-cert-allowed-cn. */
-    bool allowed = strncmp(key, "allowed-", 8) == 0;
+    bool allowed = strncasecmp(key, "allowed-", 8) == 0;
     bool of_client =
-        prefix[0] == '\0' && (allowed || strcmp(key, "crl-file") == 0);
-    char *name, *value;
-    bool ok;
+        prefix[0] == '\0' && (allowed || strcasecmp(key, "crl-file") == 0);
+    char *name = mem_printf("%s%s%s", of_client ? "client-" : prefix,
+                            allowed ? "cert-" : "", key);
 
-    if (node->type == YAML_SCALAR_NODE) {
-        value = mem_strdup(text_of(node));
-    } else {
-        value = node->type == YAML_SEQUENCE_NODE ? join(r, node) : NULL;
+    for (char *c = name; *c != '\0'; c++) {
+        *c = (char)tolower((unsigned char)*c);
     }
-    if (value == NULL) {
-        return bad(r, node, "expected a string, a number or a list of them");
-    }
-    name = mem_printf("%s%s%s", of_client ? "client-" : prefix,
-                      allowed ? "cert-" : "", key);
-    if (value[0] != '\0') {
-        add_unit(name, &value);
-        ok = r->set(r->context, name, value);
-    } else {
-        ok = true;
-    }
-    free(name);
-    free(value);
-    return ok;
+    return name;
 }
 
 static const char *prefix_of(const char *key)
 {
     for (size_t i = 0; i < ARRAY_LENGTH(sections); i++) {
-        if (strcmp(sections[i][0], key) == 0) {
+        if (strcasecmp(sections[i][0], key) == 0) {
             return sections[i][1];
         }
     }
     return NULL;
 }
 
-/* The settings of a mapping; below a section, prefix is that of its flags. */
-static bool read_mapping(struct reader *r, const char *prefix,
+static bool read_value(struct reader *r, const char *section, const char *key,
+                       const yaml_node_t *node)
+{
+    char *name = name_of(section != NULL ? prefix_of(section) : "", key);
+    char *value = node->type == YAML_SCALAR_NODE     ? value_of(node)
+                  : node->type == YAML_SEQUENCE_NODE ? join(r, node)
+                                                     : NULL;
+    bool ok = (value != NULL && value[0] == '\0') ||
+              r->set(r->context, section, name, value);
+
+    free(name);
+    free(value);
+    return ok;
+}
+
+/* The settings of a mapping. section: its key; NULL: it is the document. */
+static bool read_mapping(struct reader *r, const char *section,
                          const yaml_node_t *mapping)
 {
     bool ok = true;
@@ -126,17 +134,18 @@ static bool read_mapping(struct reader *r, const char *prefix,
          ok && pair < mapping->data.mapping.pairs.top; pair++) {
         yaml_node_t *key = yaml_document_get_node(&r->document, pair->key);
         yaml_node_t *node = yaml_document_get_node(&r->document, pair->value);
-        const char *below;
 
         if (key->type != YAML_SCALAR_NODE) {
             return bad(r, key, "expected the name of a flag");
         }
-        below = prefix == NULL ? prefix_of(text_of(key)) : NULL;
-        if (below != NULL && node->type == YAML_MAPPING_NODE) {
-            ok = read_mapping(r, below, node);
+        if (strcmp(text_of(key), "<<") == 0) {
+            return bad(r, key, "merge keys are not supported");
+        }
+        if (section == NULL && prefix_of(text_of(key)) != NULL &&
+            node->type == YAML_MAPPING_NODE) {
+            ok = read_mapping(r, text_of(key), node);
         } else {
-            ok =
-                read_value(r, prefix != NULL ? prefix : "", text_of(key), node);
+            ok = read_value(r, section, text_of(key), node);
         }
     }
     return ok;

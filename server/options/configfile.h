@@ -7,9 +7,13 @@
 
 #include <stdbool.h>
 
-/* name and value are borrowed for the call. False stops reading. */
-typedef bool (*configfile_set)(void *context, const char *name,
-                               const char *value);
+/*
+ * section: the key above this one, or NULL. value is never empty; NULL: it is a
+ * mapping, or a list of more than strings. All are borrowed for the call. False
+ * stops reading.
+ */
+typedef bool (*configfile_set)(void *context, const char *section,
+                               const char *name, const char *value);
 
 /*
  * Call set for each setting of the file, under the name of its flag: cert-file

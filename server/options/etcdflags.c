@@ -68,6 +68,7 @@ static const struct etcd_flag flags[] = {
     IGNORED_SWITCH("socket-reuse-port", "false",
                    "sharing ports is not supported"),
     IGNORED_SWITCH("socket-reuse-address", "true", "this is always on"),
+    IGNORED_SWITCH("next-cluster-version-compatible", NULL, OWN_STORE),
     IGNORED("feature-gates", "", "pawld has no feature gates"),
 
     /* HTTP. */
@@ -119,6 +120,8 @@ static const struct etcd_flag flags[] = {
             "pawld needs no certificate for its JSON API"),
     /* These say how TLS works, not that there has to be any. */
     IGNORED_SWITCH("peer-skip-client-san-verification", "false",
+                   "names of clients are not compared with their addresses"),
+    IGNORED_SWITCH("skip-client-san-verification", "false", /* in a file */
                    "names of clients are not compared with their addresses"),
 
     /* Logging and tracing. */

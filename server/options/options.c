@@ -293,12 +293,13 @@ static const struct flag *find(const char *name)
     return NULL;
 }
 
+/* As in etcd, an empty value is as good as none. */
 static void set(struct options *o, const struct flag *f, const char *value)
 {
     char **p = field(o, f);
 
     free(*p);
-    *p = mem_strdup(value);
+    *p = *value != '\0' ? mem_strdup(value) : NULL;
 }
 
 /* A flag of etcd that has no effect, or is rejected. */
@@ -325,9 +326,8 @@ static bool take_etcd_flag(const struct etcd_flag *f, const char *name,
 }
 
 /* Set a flag from any source; the last value counts. */
-static bool take(void *context, const char *name, const char *value)
+static bool take(struct options *o, const char *name, const char *value)
 {
-    struct options *o = context;
     const struct flag *f = find(name);
     const struct etcd_flag *other = etcd_flag_find(name);
 
@@ -498,28 +498,21 @@ static enum options_result read_flags(struct options *o, int argc, char **argv)
     return OPTIONS_RUN;
 }
 
-static bool is_empty(const char *value)
-{
-    return value == NULL || *value == '\0';
-}
-
 static void set_default(char **p, char *value)
 {
-    if (is_empty(*p)) {
-        free(*p);
+    if (*p == NULL) {
         *p = value;
     } else {
         free(value);
     }
 }
 
-/* As in etcd, an empty value is as good as none. */
 static void fill_defaults(struct options *o)
 {
-    o->cluster_given = !is_empty(o->initial_cluster);
+    o->cluster_given = o->initial_cluster != NULL;
     for (size_t i = 0; i < N_FLAGS; i++) {
-        if (flags[i].standard != NULL && is_empty(*field(o, &flags[i]))) {
-            set(o, &flags[i], flags[i].standard);
+        if (flags[i].standard != NULL && *field(o, &flags[i]) == NULL) {
+            *field(o, &flags[i]) = mem_strdup(flags[i].standard);
         }
     }
     set_default(&o->data_dir, mem_printf("%s.pawl", o->name));
@@ -552,15 +545,86 @@ static bool check_default_data_dir(const struct options *o)
     return ok;
 }
 
+/* A value that a file writes in another way than a flag. From malloc. */
+static char *as_flag_value(const char *name, const char *value)
+{
+    static const char *const words[][2] = {{"y", "true"},   {"yes", "true"},
+                                           {"on", "true"},  {"n", "false"},
+                                           {"no", "false"}, {"off", "false"}};
+    bool is_number = value[strspn(value, "0123456789")] == '\0';
+
+    for (size_t i = 0; is_switch(name) && i < ARRAY_LENGTH(words); i++) {
+        if (strcasecmp(value, words[i][0]) == 0) {
+            return mem_strdup(words[i][1]);
+        }
+    }
+    if (is_number && find(name) == find("watch-progress-notify-interval")) {
+        return mem_printf("%sns", value);
+    }
+    if (strcmp(name, "self-signed-cert-validity") == 0 &&
+        strcmp(value, "0") == 0) {
+        return mem_strdup(""); /* the default */
+    }
+    return mem_strdup(value);
+}
+
+/* etcd ignores unknown keys, and programs that write the file rely on it. */
+static bool take_key(void *context, const char *section, const char *name,
+                     const char *value)
+{
+    char *text;
+    bool ok;
+
+    if (!is_known(name)) {
+        text = mem_printf("the key %s of --config-file", name);
+        ok = report_unknown(
+            text, nearest_flag(name),
+            unknown_is_about_security(name) || is_misspelled_protection(name) ||
+                (section != NULL && unknown_is_about_security(section)));
+    } else if (value == NULL) {
+        return options_bad(name, "...",
+                           "expected a string, a number or a list of them");
+    } else {
+        text = as_flag_value(name, value);
+        ok = take(context, name, text);
+    }
+    free(text);
+    return ok;
+}
+
+/* A flag or variable beside --config-file. False: it must not be ignored. */
+static bool ignore_flag(const struct flag *f, const char *value)
+{
+    static const char why[] =
+        "only --config-file counts, which does not have this value";
+
+    if (unknown_is_about_security(f->name) || f == find("restore-from") ||
+        f == find("force-new-cluster")) {
+        return options_bad(f->name, value, why);
+    }
+    fprintf(stderr, "pawld: warning: --%s '%s' has no effect: %s\n", f->name,
+            value, why);
+    return true;
+}
+
 /* As in etcd, only the file counts then. */
 static bool read_config_file(struct options *o)
 {
-    char *path = mem_strdup(o->config_file);
+    struct options given = *o;
     bool ok;
 
-    options_release(o);
-    ok = configfile_read(path, take, o);
-    free(path);
+    *o = (struct options){0};
+    ok = configfile_read(given.config_file, take_key, o);
+    for (const struct flag *f = flags; ok && f < flags + N_FLAGS; f++) {
+        const char *value = *field(&given, f);
+        const char *used = *field(o, f) != NULL ? *field(o, f) : f->standard;
+
+        if (value != NULL && value != given.config_file &&
+            (used == NULL || strcmp(value, used) != 0)) {
+            ok = ignore_flag(f, value);
+        }
+    }
+    options_release(&given);
     return ok;
 }
 
@@ -580,7 +644,7 @@ enum options_result options_parse(struct options *o, int argc, char **argv)
     if (o->config_file != NULL && !read_config_file(o)) {
         return OPTIONS_BAD;
     }
-    has_data_dir = !is_empty(o->data_dir);
+    has_data_dir = o->data_dir != NULL;
     fill_defaults(o);
     return values_parse(o) && (has_data_dir || check_default_data_dir(o))
                ? OPTIONS_RUN

@@ -11,10 +11,13 @@
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
-static bool set(void *context, const char *name, const char *value)
+static bool set(void *context, const char *section, const char *name,
+                const char *value)
 {
     (void)context;
-    ASSERT(strlen(value) > 0); /* an empty setting is skipped */
+    (void)section;
+    ASSERT(value == NULL ||
+           strlen(value) > 0); /* an empty setting is skipped */
     return strcmp(name, "rejected") != 0;
 }
 

@@ -341,12 +341,14 @@ START_TEST(an_empty_value_is_as_good_as_none)
         PARSE(&o, "--name=", "--data-dir=", "--listen-client-urls=",
               "--listen-peer-urls=", "--initial-advertise-peer-urls=",
               "--advertise-client-urls=", "--initial-cluster=", "--log-level=",
-              "--auth-token=", "--auto-compaction-retention=", ),
+              "--auth-token=", "--auto-compaction-retention=", "--config-file=",
+              "--restore-from=", "--audit-log=", ),
         OPTIONS_RUN);
     ck_assert_str_eq(o.data_dir, "default.pawl");
     ck_assert_str_eq(o.advertise_client_urls, "http://127.0.0.1:2379");
     ck_assert_uint_eq(o.n_founders, 1);
     ck_assert(!o.cluster_given);
+    ck_assert(o.restore_from == NULL && o.audit_log == NULL);
     ck_assert_uint_eq(o.compact_keep_ms, 3600000);
     options_release(&o);
 }
@@ -491,11 +493,73 @@ START_TEST(a_configuration_file_counts_alone)
 }
 END_TEST
 
+START_TEST(a_configuration_file_is_read_as_etcd_reads_it)
+{
+    struct options o;
+
+    ck_assert_int_eq(
+        parse_file(&o, "Name: no\n"
+                       "initial-cluster-token: 'null'\n"
+                       "experimental-watch-progress-notify-interval: 5e+09\n"
+                       "quota-backend-bytes: 8.589934592e+09\n"
+                       "force-new-cluster: Yes\n"
+                       "enable-grpc-gateway: off\n"
+                       "strict-reconfig-check: yes\n"
+                       "discovery: null\n"
+                       "data-dir: ~\n"
+                       "self-signed-cert-validity: 0\n"
+                       "socket-options: {reuse-address: true}\n"
+                       "peer-transport-security: null\n"
+                       "client-transport-security:\n"
+                       "  skip-client-san-verification: false\n"
+                       "hearbeat-interval: 20\n"
+                       "of-another-program: {a: [{b: c}]}\n"),
+        OPTIONS_RUN);
+    ck_assert_str_eq(o.data_dir, "no.pawl");
+    ck_assert_str_eq(o.initial_cluster_token, "null");
+    ck_assert_uint_eq(o.progress_interval_ms, 5000);
+    ck_assert_uint_eq(o.quota_bytes, 8589934592);
+    ck_assert(o.force && !o.serves_json);
+    ck_assert_ptr_nonnull(strstr(printed, "name is heartbeat-interval"));
+    ck_assert_ptr_nonnull(strstr(printed, "of-another-program"));
+    options_release(&o);
+}
+END_TEST
+
+static const struct {
+    const char *name, *value;
+    enum options_result result;
+} beside_file[] = {
+    {"PAWL_CLIENT_CERT_AUTH", "true", OPTIONS_BAD},
+    {"PAWL_CLIENT_CERT_AUTH", "false", OPTIONS_RUN}, /* the default */
+    {"PAWL_AUDIT_LOG", "log", OPTIONS_RUN},          /* as in the file */
+    {"PAWL_RESTORE_FROM", "backup", OPTIONS_BAD},
+    {"PAWL_FORCE_NEW_CLUSTER", "true", OPTIONS_BAD},
+};
+
+START_TEST(a_flag_beside_a_configuration_file_is_not_ignored_in_silence)
+{
+    struct options o;
+
+    setenv(beside_file[_i].name, beside_file[_i].value, 1);
+    ck_assert_int_eq(parse_file(&o, "audit-log: log\n"),
+                     beside_file[_i].result);
+    ck_assert_ptr_nonnull(strstr(printed, "--name 'flag' has no effect"));
+    options_release(&o);
+}
+END_TEST
+
 static const char *const bad_files[] = {
     "peer-transport-security:\n  no-such-file: a\n",
     "client-transport-security: {crl-file: a}\n", /* needs a CA */
     "client-transport-security: {allowed-hostname: [a]}\n",
-    "no-such-flag: 1\n",
+    "client-transport-security: {allowed-cn: [a]}\n",
+    "client-transport-security: {verify: true}\n",
+    "client-transport-securty: {cert-file: a}\n",
+    "client-transport-security: [{cert-file: a}]\n",
+    "require-tls: true\n",
+    "<<: {name: a}\n",
+    "heartbeat-interval: 20.5\n",
     "name: {a: b}\n",
     "name: 'a\n",
     "- name\n",
@@ -583,6 +647,10 @@ int main(void)
                         an_unknown_variable_is_reported_with_the_nearest_name,
                         0, (int)ARRAY_LENGTH(variables));
     tcase_add_test(tc, a_configuration_file_counts_alone);
+    tcase_add_test(tc, a_configuration_file_is_read_as_etcd_reads_it);
+    tcase_add_loop_test(
+        tc, a_flag_beside_a_configuration_file_is_not_ignored_in_silence, 0,
+        (int)ARRAY_LENGTH(beside_file));
     tcase_add_loop_test(tc, a_bad_configuration_file_is_refused, 0,
                         (int)ARRAY_LENGTH(bad_files));
     tcase_add_test(
