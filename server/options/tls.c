@@ -7,6 +7,7 @@
 #include <string.h>
 #include <time.h>
 
+#include "proto/base/net.h"
 #include "proto/base/url.h"
 #include "proto/tls/cert.h"
 #include "server/base/logger.h"
@@ -87,6 +88,35 @@ static bool parse_years(const struct options *o, unsigned long *years)
                        "expected a number of years from 1 to 100");
 }
 
+/* With a trusted CA, http:// is only for local programs, beside https://. */
+static bool check_clear_text(const struct options *o, const char *flag,
+                             const char *urls)
+{
+    size_t n;
+    char **list = url_list(urls != NULL ? urls : "", &n);
+    bool has_https = has_scheme(o->listen_client_urls, "https://") ||
+                     has_scheme(o->listen_client_http_urls, "https://");
+    bool ok = true, is_https;
+
+    for (size_t i = 0; ok && i < n; i++) {
+        char *address = url_client_address(list[i], &is_https);
+
+        if (!is_https && has_https && net_is_loopback(address)) {
+            fprintf(stderr,
+                    "pawld: warning: --%s '%s': every program on this machine "
+                    "can connect there without a certificate\n",
+                    flag, list[i]);
+        } else if (!is_https) {
+            ok = options_bad(flag, list[i],
+                             "clients need no certificate on http:// URLs, but "
+                             "--trusted-ca-file is set: use https://");
+        }
+        free(address);
+    }
+    url_list_free(list, n);
+    return ok;
+}
+
 /* Flags that protect the port must have an effect. */
 static bool check_client_auth(const struct options *o, bool required)
 {
@@ -109,20 +139,10 @@ static bool check_client_auth(const struct options *o, bool required)
         return options_bad("client-crl-file", o->client_crl_file,
                            "needs --trusted-ca-file");
     }
-    if (is_set(o->trusted_ca_file) &&
-        has_scheme(o->listen_client_urls, "http://")) {
-        return options_bad("listen-client-urls", o->listen_client_urls,
-                           "clients need no certificate on http:// URLs, but "
-                           "--trusted-ca-file is set: use https://");
-    }
-    if (is_set(o->trusted_ca_file) &&
-        has_scheme(o->listen_client_http_urls, "http://")) {
-        return options_bad("listen-client-http-urls",
-                           o->listen_client_http_urls,
-                           "clients need no certificate on http:// URLs, but "
-                           "--trusted-ca-file is set: use https://");
-    }
-    return true;
+    return !is_set(o->trusted_ca_file) ||
+           (check_clear_text(o, "listen-client-urls", o->listen_client_urls) &&
+            check_clear_text(o, "listen-client-http-urls",
+                             o->listen_client_http_urls));
 }
 
 bool options_check_tls(const struct options *o)

@@ -133,8 +133,11 @@ static const char *const bad[][6] = {
     {"--client-cert-auth", NULL},      /* no CA */
     {"--trusted-ca-file", "ca", NULL}, /* has no effect on http:// */
     {"--trusted-ca-file=ca", "--listen-client-urls=https://h:1",
-     "--listen-client-http-urls=http://h:2", "--cert-file=c", "--key-file=k",
-     NULL},
+     "--listen-client-http-urls=http://10.0.0.1:2", "--cert-file=c",
+     "--key-file=k", NULL},
+    {"--trusted-ca-file=ca",
+     "--listen-client-urls=https://h:1,http://0.0.0.0:2", "--cert-file=c",
+     "--key-file=k", NULL},
     {"--tls-min-version", "TLS1.1", NULL},
     {"--tls-min-version=TLS1.3", "--tls-max-version=TLS1.2", NULL},
     {"--initial-cluster", "other=http://127.0.0.1:1", NULL}, /* not us */
@@ -379,6 +382,20 @@ START_TEST(a_peer_url_that_the_cluster_does_not_list_gets_a_warning)
                            "--initial-advertise-peer-urls=http://h:2", ),
                      OPTIONS_RUN);
     ck_assert_ptr_nonnull(strstr(printed, "is not in --initial-cluster"));
+    options_release(&o);
+}
+END_TEST
+
+START_TEST(clear_text_on_loopback_beside_a_trusted_ca_gets_a_warning)
+{
+    struct options o;
+
+    ck_assert_int_eq(
+        PARSE(&o, "--trusted-ca-file=ca", "--cert-file=c", "--key-file=k",
+              "--listen-client-urls=https://h:1,http://127.0.0.1:1", ),
+        OPTIONS_RUN);
+    ck_assert_ptr_nonnull(
+        strstr(printed, "'http://127.0.0.1:1': every program"));
     options_release(&o);
 }
 END_TEST
@@ -640,6 +657,8 @@ int main(void)
     tcase_add_test(tc, a_peer_url_that_is_given_twice_counts_once);
     tcase_add_test(tc,
                    a_peer_url_that_the_cluster_does_not_list_gets_a_warning);
+    tcase_add_test(tc,
+                   clear_text_on_loopback_beside_a_trusted_ca_gets_a_warning);
     tcase_add_loop_test(tc, a_flag_that_protects_is_refused, 0,
                         (int)ARRAY_LENGTH(protecting));
     tcase_add_test(tc, the_environment_is_read_as_etcd_reads_it);
