@@ -114,6 +114,22 @@ static void on_reload(void *context, const char *error)
     }
 }
 
+/*
+ * The CA may sign the certificates of clients, too. Without allowed names, only
+ * serverAuth distinguishes members from them. But a --peer-client-cert-file
+ * usually lacks it, so with that flag a CA that is not the clients' is enough.
+ */
+static bool needs_server_usage(const struct options *o)
+{
+    const char *ca = given(o->peer_trusted_ca_file);
+    bool is_of_clients = ca != NULL && o->trusted_ca_file != NULL &&
+                         strcmp(ca, o->trusted_ca_file) == 0;
+
+    return given(o->peer_cert_allowed_cn) == NULL &&
+           given(o->peer_cert_allowed_hostname) == NULL &&
+           (given(o->peer_client_cert_file) == NULL || is_of_clients);
+}
+
 /* Each member is both a client and a server of the others, so both sides always
  * need a certificate. */
 static bool use_certificates(struct peertls *p, const struct options *o,
@@ -130,9 +146,7 @@ static bool use_certificates(struct peertls *p, const struct options *o,
         .crl_file = given(o->peer_crl_file),
         .names = given(o->peer_cert_allowed_cn),
         .hosts = given(o->peer_cert_allowed_hostname),
-        /* The CA may sign the certificates of clients, too. */
-        .only_servers = given(o->peer_cert_allowed_cn) == NULL &&
-                        given(o->peer_cert_allowed_hostname) == NULL,
+        .only_servers = needs_server_usage(o),
         .min_version = TLS_VERSION_1_3,
         .on_reload = on_reload,
     };

@@ -71,10 +71,10 @@ check "it is back after the renewal" all_write
 cluster_stop "$dir"
 two=(--peer-cert-file server-only.crt --peer-key-file server-only.key
     --peer-client-cert-file member.crt --peer-client-key-file member.key)
-for name in n1 n2 n3; do
-    restart "$name" "${two[@]}" --peer-cert-allowed-cn member
-done
-check "members with two certificates work" all_write
+restart n1 "${two[@]}" --peer-cert-allowed-cn member
+restart n2 "${two[@]}"
+restart n3 "${two[@]}"
+check "members with two certificates work, with allowed names or without" all_write
 check "a certificate with another name" refused "common name that is not allowed" root
 
 # ---- allowed host names, and revocation ------------------------------------------------
@@ -94,3 +94,10 @@ done
 check "members with an allowed host name work" all_write
 check "a certificate without that host name" refused "not for this name" root
 check "a revoked certificate" refused "has been revoked" revoked
+
+# ---- two certificates, and the CA of clients -------------------------------------------
+cluster_stop "$dir"
+restart n1 "${two[@]}" --peer-cert-allowed-hostname= --trusted-ca-file ca.crt --auto-tls \
+    --listen-client-urls https://127.0.0.1:0
+check "the certificate of a client is still refused" \
+    until_true refused "for clients only" root
