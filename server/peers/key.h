@@ -11,7 +11,7 @@
 
 #include "server/state/applier.h"
 
-/* Two files and their temporary ones; for the check of an empty directory. */
+/* Two files and their temporary ones; for the check of an unused directory. */
 #define PEER_KEY_FILES                                                         \
     "peerkey", "peerkey.copy", "peerkey.new", "peerkey.copy.new"
 
