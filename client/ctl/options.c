@@ -11,6 +11,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "proto/base/distance.h"
+
 /* ---- the flags ----------------------------------------------------------- */
 
 static const struct flag {
@@ -542,40 +544,6 @@ static const char *set_flag(struct ctl_options *o, int flag, const char *text)
 
 #define WORD_MAX 32
 
-static size_t min3(size_t a, size_t b, size_t c)
-{
-    size_t ab = a < b ? a : b;
-
-    return ab < c ? ab : c;
-}
-
-/* How many letters must be inserted, removed or replaced. */
-static size_t distance(const char *a, const char *b)
-{
-    size_t row[WORD_MAX + 1];
-    size_t n = strlen(b);
-
-    if (n > WORD_MAX || strlen(a) > WORD_MAX) {
-        return SIZE_MAX;
-    }
-    for (size_t j = 0; j <= n; j++) {
-        row[j] = j;
-    }
-    for (size_t i = 1; a[i - 1] != '\0'; i++) {
-        size_t diagonal = row[0];
-
-        row[0] = i;
-        for (size_t j = 1; j <= n; j++) {
-            size_t above = row[j];
-
-            row[j] = min3(above + 1, row[j - 1] + 1,
-                          diagonal + (a[i - 1] != b[j - 1]));
-            diagonal = above;
-        }
-    }
-    return row[n];
-}
-
 const char *ctl_nearest(const char *word, const char *const *words, size_t n)
 {
     const char *nearest = NULL;
@@ -583,7 +551,7 @@ const char *ctl_nearest(const char *word, const char *const *words, size_t n)
         strlen(word) > 3 ? 3 : strlen(word); /* the largest distance */
 
     for (size_t i = 0; i < n; i++) {
-        size_t d = distance(word, words[i]);
+        size_t d = distance_between(word, words[i]);
 
         if (d < best) {
             best = d;

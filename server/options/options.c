@@ -9,6 +9,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "proto/base/distance.h"
 #include "proto/base/url.h"
 #include "server/base/files.h"
 #include "server/options/configfile.h"
@@ -357,7 +358,7 @@ static const char *nearest_flag(const char *name)
         if (flag == NULL) {
             return nearest;
         }
-        if (unknown_distance(name, flag) < unknown_distance(name, nearest)) {
+        if (distance_between(name, flag) < distance_between(name, nearest)) {
             nearest = flag;
         }
     }

@@ -7,11 +7,6 @@
 #define PAWL_UNKNOWN_H
 
 #include <stdbool.h>
-#include <stddef.h>
-
-/* How many characters must be inserted, deleted or replaced to turn a into b.
- */
-size_t unknown_distance(const char *a, const char *b);
 
 /* Could name be a misspelling of flag? */
 bool unknown_is_close(const char *name, const char *flag);
