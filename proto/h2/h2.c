@@ -232,7 +232,6 @@ static void release(struct h2 *c)
     }
     h2_release_rest(c);
     buffer_release(&c->held);
-    buffer_release(&c->input.payload);
     budget_count(c->config.memory, &c->counted, 0);
     count_tls(c, 0);
     evutil_closesocket(c->fd);

@@ -12,9 +12,9 @@
 #define WRITE_BYTES ((size_t)128 << 10)
 /* The most that mem_send returns. */
 #define FRAME_BYTES_MAX ((size_t)64 << 10)
-/* Beyond it the connection closes. */
-#define HEADER_BLOCK_MAX ((size_t)16 << 20)
-#define CLOSE_FACTOR 4 /* beyond this times send_bytes_max too */
+/* Beyond this times send_bytes_max the connection closes. */
+#define CLOSE_FACTOR 4
+#define FRAME_HEAD_BYTES 9
 
 enum h2_state {
     H2_CONNECTING,
@@ -24,33 +24,13 @@ enum h2_state {
     H2_LINGER,
 };
 
-/* Where in a header block we are: headers.c. */
-struct hpack_scan {
-    enum {
-        HPACK_FIELD,       /* a field begins */
-        HPACK_INDEX,       /* in its first integer */
-        HPACK_LENGTH,      /* a string begins */
-        HPACK_LONG_LENGTH, /* in its length */
-        HPACK_STRING,
-    } state;
-    unsigned strings; /* of this field, to come */
-    unsigned shift;
-    uint8_t huffman; /* the string's flag */
-    bool drop;       /* the string is too long */
-    size_t length;   /* of the string, to come */
-    size_t dropped_bytes;
-};
-
-/* What came in, as frames. */
+/* The frame that is being received: h2_feed_session(). */
 struct h2_input {
-    uint8_t head[9]; /* of the frame */
+    uint8_t head[FRAME_HEAD_BYTES];
     size_t head_size;
-    size_t left;           /* of its payload, to come */
-    bool in_block;         /* a header block goes on in the next frame */
-    bool gathers;          /* the frame is a part of such a block */
-    size_t block_bytes;    /* of the block's frames so far */
-    struct buffer payload; /* of a frame that is gathered */
-    struct hpack_scan scan;
+    size_t left; /* of its payload, to come */
+    bool is_dropped;
+    uint32_t last_opened; /* the highest stream that had HEADERS */
 };
 
 struct http1;
@@ -111,6 +91,8 @@ struct h2 {
     uint64_t round_trip_us; /* how long it took; 0: not measured yet */
     struct buffer held;     /* input that was not yet passed to the session */
     struct h2_input input;
+    unsigned n_costly_frames; /* received: GOAWAY, and SETTINGS whose
+                                 acknowledgement is not sent yet */
     size_t header_bytes;      /* of the header block that is being received */
     const char *close_reason; /* not NULL: close it at the next flush */
     struct h2_list *queue;    /* loop->dirty, loop->late; NULL: in none */
@@ -166,13 +148,10 @@ void h2_close_stream(struct h2_stream *s, uint32_t error);
 size_t h2_take_output(struct h2_stream *s, uint8_t *out, size_t size,
                       bool *more);
 
-/* ---- headers.c --------------------------------------------------------- */
+/* ---- session.c --------------------------------------------------------- */
 
 /* Negative: an error of nghttp2; close the connection. */
 ssize_t h2_feed_session(struct h2 *c, const uint8_t *data, size_t size);
-
-/* ---- session.c --------------------------------------------------------- */
-
 void h2_start_keepalive(struct h2 *c);
 /*
  * The notice of a drain has reached the peer, so every stream that it opened

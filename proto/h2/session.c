@@ -1,5 +1,5 @@
 /*
- * session.c - the nghttp2 session: callbacks, memory, options.
+ * session.c - the nghttp2 session: callbacks, memory, options, input.
  */
 #include <stdlib.h>
 #include <string.h>
@@ -7,6 +7,17 @@
 #include "proto/h2/internal.h"
 
 #define WINDOW_BYTES (1 << 20)
+
+/* A peer that exceeds one of these limits loses its connection. */
+#define HEADER_BLOCK_BYTES ((size_t)256 << 10)
+#define CONTINUATIONS_MAX (HEADER_BLOCK_BYTES / 16384) /* of full frames */
+/* Clients reset a stream when a deadline passes or a call is cancelled. In an
+ * outage that is every call, so nghttp2's 33 a second are too few. */
+#define RESETS_AT_ONCE 200000
+#define RESETS_PER_S 20000
+/* gRPC's libraries send their next SETTINGS after a round trip, and GOAWAY
+ * twice. */
+#define COSTLY_FRAMES_MAX 8
 
 /* ---- callbacks ----------------------------------------------------------- */
 
@@ -27,6 +38,8 @@ static struct h2_stream *find_stream(const struct h2 *c,
 static int on_begin_headers(nghttp2_session *session,
                             const nghttp2_frame *frame, void *context)
 {
+    /* Responses take turns. By default the oldest one would be sent first. */
+    static const nghttp2_extpri in_turns = {NGHTTP2_EXTPRI_DEFAULT_URGENCY, 1};
     struct h2 *c = context;
     struct h2_stream *s = NULL;
 
@@ -45,6 +58,8 @@ static int on_begin_headers(nghttp2_session *session,
     }
     h2_add_stream(c, s, frame->hd.stream_id);
     (void)nghttp2_session_set_stream_user_data(session, s->id, s);
+    (void)nghttp2_session_change_extpri_stream_priority(session, s->id,
+                                                        &in_turns, 1);
     return 0;
 }
 
@@ -111,10 +126,8 @@ void h2_finish_drain(struct h2 *c)
 static void on_header_frame(struct h2 *c, struct h2_stream *s,
                             const nghttp2_frame *frame)
 {
-    size_t dropped = c->input.scan.dropped_bytes;
-
-    if (dropped > 0 || c->header_bytes > c->config.header_bytes_max) {
-        s->headers_too_large = c->header_bytes + dropped;
+    if (c->header_bytes > c->config.header_bytes_max) {
+        s->headers_too_large = c->header_bytes;
     }
     c->config.events->on_headers(s, frame->headers.cat == NGHTTP2_HCAT_HEADERS);
 }
@@ -127,6 +140,16 @@ static void on_ping_response(struct h2 *c, const uint8_t *data)
     }
     if (c->drain_ping) {
         h2_finish_drain(c);
+    }
+}
+
+/* nghttp2 visits all streams for such a frame. A thousand of them fit in one
+ * read, and would stop the loop for a second. */
+static void count_costly_frame(struct h2 *c)
+{
+    if (++c->n_costly_frames > COSTLY_FRAMES_MAX) {
+        (void)nghttp2_session_terminate_session(c->session,
+                                                NGHTTP2_ENHANCE_YOUR_CALM);
     }
 }
 
@@ -153,6 +176,7 @@ static int on_frame(nghttp2_session *session, const nghttp2_frame *frame,
     case NGHTTP2_SETTINGS:
         if ((frame->hd.flags & NGHTTP2_FLAG_ACK) == 0) {
             on_settings(c);
+            count_costly_frame(c);
         }
         break;
     case NGHTTP2_PING:
@@ -165,6 +189,7 @@ static int on_frame(nghttp2_session *session, const nghttp2_frame *frame,
             c->draining = true;
         }
         c->config.events->on_goaway(c);
+        count_costly_frame(c);
         break;
     default:
         break;
@@ -202,6 +227,10 @@ static int on_frame_sent(nghttp2_session *session, const nghttp2_frame *frame,
     struct h2 *c = context;
     struct h2_stream *s;
 
+    if (frame->hd.type == NGHTTP2_SETTINGS &&
+        (frame->hd.flags & NGHTTP2_FLAG_ACK) != 0) {
+        c->n_costly_frames--;
+    }
     if (frame->hd.type != NGHTTP2_HEADERS) {
         return 0;
     }
@@ -307,16 +336,14 @@ void h2_loop_init(struct h2_loop *l, struct event_base *base)
     /* rpc/request.c and rpc/channel.c check gRPC's rules. nghttp2's checks of
      * other fields would cost a tenth of all CPU time. */
     nghttp2_option_set_no_http_messaging(option, 1);
-    /* Clients reset a stream when a deadline passes or a call is cancelled,
-     * which is often during an outage. A reset costs no more than a request. By
-     * default nghttp2 would close the connection after a thousand resets, with
-     * all calls on it. */
-    nghttp2_option_set_stream_reset_rate_limit(option, UINT64_MAX, UINT64_MAX);
-    /* headers.c limits the bytes of a header block instead. */
-    nghttp2_option_set_max_continuations(option, SIZE_MAX);
+    /* Against rapid reset (CVE-2023-44487). */
+    nghttp2_option_set_stream_reset_rate_limit(option, RESETS_AT_ONCE,
+                                               RESETS_PER_S);
+    /* Against floods of CONTINUATION frames (CVE-2024-28182). */
+    nghttp2_option_set_max_continuations(option, CONTINUATIONS_MAX);
     /* The server refuses large request headers with an error text. nghttp2
      * would fail them without one, as if a retry could help. */
-    nghttp2_option_set_max_send_header_block_length(option, HEADER_BLOCK_MAX);
+    nghttp2_option_set_max_send_header_block_length(option, HEADER_BLOCK_BYTES);
     nghttp2_option_set_no_recv_client_magic(option, 1); /* h2.c read it */
     l->option = option;
 }
@@ -345,7 +372,7 @@ void h2_open_session(struct h2 *c)
         {NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS,
          c->config.streams_max < UINT32_MAX ? (uint32_t)c->config.streams_max
                                             : UINT32_MAX},
-        {NGHTTP2_SETTINGS_ENABLE_PUSH, 0},
+        {NGHTTP2_SETTINGS_ENABLE_PUSH, 0}, /* of a client only */
     };
     nghttp2_mem memory = {.mem_user_data = c,
                           .malloc = alloc_cb,
@@ -356,7 +383,9 @@ void h2_open_session(struct h2 *c)
     int rv;
 
     if (c->server) {
-        n--; /* only a client may send ENABLE_PUSH */
+        /* With priorities, one small frame could move all streams in a tree. */
+        settings[n - 1] =
+            (nghttp2_settings_entry){NGHTTP2_SETTINGS_NO_RFC7540_PRIORITIES, 1};
         rv = nghttp2_session_server_new3(&c->session, c->loop->callbacks, c,
                                          c->loop->option, &memory);
     } else {
@@ -371,4 +400,63 @@ void h2_open_session(struct h2 *c)
     }
     c->state = H2_OPEN;
     h2_mark_dirty(c);
+}
+
+/* ---- input --------------------------------------------------------------- */
+
+/*
+ * If a deadline passes before the headers of its call are written, gRPC's C
+ * library (Python, C++, Ruby) resets a stream that it never opened. HTTP/2
+ * forbids that, and nghttp2 would close the connection with all its calls. etcd
+ * ignores such a frame, so it is dropped here.
+ */
+static void begin_frame(struct h2_input *in)
+{
+    const uint8_t *h = in->head;
+    uint32_t id = (uint32_t)(h[5] & 0x7f) << 24 | (uint32_t)h[6] << 16 |
+                  (uint32_t)h[7] << 8 | h[8];
+
+    in->head_size = 0;
+    in->left = (size_t)h[0] << 16 | (size_t)h[1] << 8 | h[2];
+    if (h[3] == NGHTTP2_HEADERS && id > in->last_opened) {
+        in->last_opened = id;
+    }
+    in->is_dropped =
+        h[3] == NGHTTP2_RST_STREAM && in->left == 4 && id > in->last_opened;
+}
+
+static ssize_t pass_on(struct h2 *c, const uint8_t *data, size_t size)
+{
+    return c->input.is_dropped
+               ? 0
+               : nghttp2_session_mem_recv(c->session, data, size);
+}
+
+ssize_t h2_feed_session(struct h2 *c, const uint8_t *data, size_t size)
+{
+    struct h2_input *in = &c->input;
+    ssize_t rv = 0;
+
+    if (!c->server) {
+        return pass_on(c, data, size);
+    }
+    while (size > 0 && rv >= 0) {
+        size_t n = in->left > 0 ? in->left : FRAME_HEAD_BYTES - in->head_size;
+
+        n = n < size ? n : size;
+        if (in->left > 0) {
+            in->left -= n;
+            rv = pass_on(c, data, n);
+        } else {
+            memcpy(in->head + in->head_size, data, n);
+            in->head_size += n;
+        }
+        if (in->head_size == FRAME_HEAD_BYTES) {
+            begin_frame(in);
+            rv = pass_on(c, in->head, FRAME_HEAD_BYTES);
+        }
+        data += n;
+        size -= n;
+    }
+    return rv;
 }

@@ -90,7 +90,7 @@ struct rpc_limits {
     uint64_t handshake_ms;      /* from accept to the HTTP/2 preface */
 };
 
-/* 2 MiB + overhead, 64 KiB, unlimited streams, 10,000 connections, ... */
+/* 2 MiB + overhead, 64 KiB, 65,536 streams, 10,000 connections, ... */
 void rpc_limits_defaults(struct rpc_limits *l);
 
 /* ---- server -------------------------------------------------------------- */

@@ -448,7 +448,7 @@ void rpc_limits_defaults(struct rpc_limits *l)
     *l = (struct rpc_limits){
         .message_bytes_max = 2097152,
         .header_bytes_max = (size_t)64 << 10,
-        .streams_max = UINT32_MAX,
+        .streams_max = 65536,
         .connections_max = 10000,
         .send_bytes_max = (size_t)64 << 20,
         .ping_interval_ms = UINT64_C(2) * 3600 * 1000,

@@ -109,9 +109,9 @@ static const struct flag flags[] = {
          "maximum size of a client request"),
     FLAG(max_txn_ops, "max-txn-ops", "N", "128",
          "maximum number of operations in a transaction"),
-    FLAG(max_concurrent_streams, "max-concurrent-streams", "N", "4294967295",
+    FLAG(max_concurrent_streams, "max-concurrent-streams", "N", "65536",
          "maximum number of concurrent requests and watch streams on one "
-         "connection"),
+         "connection; 0: no limit"),
     FLAG(memory_limit, "memory-limit", "BYTES", "1073741824",
          "memory for the requests, watches and responses of all clients; each "
          "address or user gets a share"),

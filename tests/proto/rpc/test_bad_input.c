@@ -160,7 +160,8 @@ static const struct {
     ROW("\0\0\6\4\0\0\0\0\0\0\4\xff\xff\xff\xff"), /* a window too large */
     ROW("\0\0\6\4\0\0\0\0\0\0\5\0\0\0\1"),         /* a frame size too small */
     ROW("\0\0\4\x8\0\0\0\0\0\0\0\0\0"),            /* WINDOW_UPDATE of 0 */
-    ROW("\0\0\4\3\0\0\0\0\1\0\0\0\0"),             /* RST_STREAM, idle stream */
+    ROW("\0\0\4\3\0\0\0\0\0\0\0\0\0"),             /* RST_STREAM on stream 0 */
+    ROW("\0\0\1\3\0\0\0\0\1x"),                    /* or of the wrong size */
     ROW("\0\0\0\x9\4\0\0\0\1"),                    /* CONTINUATION of nothing */
     ROW("\0\0\4\5\4\0\0\0\1\0\0\0\2"),             /* PUSH_PROMISE */
     ROW("\xff\xff\xff\0\0\0\0\0\1"),               /* a frame of 16 MB */
@@ -204,63 +205,129 @@ START_TEST(close_inside_a_frame_frees_the_connection)
 }
 END_TEST
 
-/* Small header frames for ever: the block must not grow without end. */
-START_TEST(endless_continuation_closes_the_connection)
-{
-    char frame[9 + 16000];
+#define PING "\0\0\x8\6\0\0\0\0\0pingping"
+#define RESET_OF_1 "\0\0\4\3\0\0\0\0\1\0\0\0\x8"
+/* Its stream stays open: the request has no end. */
+#define CHAT_ON_1                                                              \
+    "\0\0\x2d\1\4\0\0\0\1\x83\x86\x41\x09localhost\x44\x0c/test.T/Chat"        \
+    "\x5f\x10"                                                                 \
+    "application/grpc"
+#define write_literal(s) raw_write(&raw, s, sizeof(s) - 1)
 
-    raw_write(&raw, PREFACE SETTINGS, sizeof(PREFACE) - 1 + 9);
-    memset(frame, 0, sizeof(frame));
-    memcpy(frame, "\0\x3e\x80\1\0\0\0\0\1", 9);
-    /* a literal header field without indexing: name "a", a long value */
-    memcpy(frame + 9, "\0\1a\x7f\xf6\x7b", 6);
-    memset(frame + 15, 'v', sizeof(frame) - 15);
-    raw_write(&raw, frame, sizeof(frame));
-    frame[3] = 9;
-    for (int i = 0; i < 2000 && !raw.eof; i++) {
-        raw_write(&raw, frame, sizeof(frame));
+/* Has the server processed all input, and kept the connection? */
+static bool answers_ping(void)
+{
+    raw.input.size = 0;
+    write_literal(PING);
+    raw_until(&raw, raw.eof || input_has("pingping"));
+    return !raw.eof;
+}
+
+/* In one write, so that the server reads them together. */
+static void write_copies(const char *frame, size_t size, size_t n)
+{
+    struct buffer b = {0};
+
+    for (size_t i = 0; i < n; i++) {
+        buffer_append(&b, frame, size);
+    }
+    raw_write(&raw, b.data, b.size);
+    buffer_release(&b);
+}
+
+/* gRPC's C library sends it if a deadline passes before the headers are sent.
+ */
+START_TEST(reset_of_a_stream_that_was_never_opened_is_ignored)
+{
+    static const char input[] =
+        CHAT_ON_1 "\0\0\4\3\0\0\0\0\3\0\0\0\x8" RESET_OF_1;
+    size_t piece = (size_t)_i;
+
+    write_literal(PREFACE SETTINGS);
+    for (size_t at = 0; at < sizeof(input) - 1; at += piece) {
+        size_t left = sizeof(input) - 1 - at;
+
+        raw_write(&raw, input + at, left < piece ? left : piece);
         raw_round(&raw);
     }
-    ck_assert(raw.eof);
+    ck_assert(answers_ping());
+    ck_assert_int_eq(w.n_closed, 1); /* the other reset is not ignored */
 }
 END_TEST
 
-/* HEADERS with one field "a: v...v" of 99,990 bytes that goes into the table.
- */
-static void write_large_field(void)
+static bool has_goaway(void)
 {
-    static char block[100000];
+    const uint8_t *in = raw.input.data;
 
-    memset(block, 'v', sizeof(block));
-    memcpy(block, "\x40\1a\x7f\x9a\x8c\6", 7); /* 99,993 */
-    for (size_t at = 0; at < sizeof(block); at += 10000) {
-        char head[] = "\0\x27\x10\x9\0\0\0\0\3";
-
-        head[3] = at == 0 ? 1 : 9;
-        head[4] = at == sizeof(block) - 10000 ? 4 : 0;
-        raw_write(&raw, head, 9);
-        raw_write(&raw, block + at, 10000);
-        raw_round(&raw);
+    for (size_t at = 0; at + 9 <= raw.input.size;
+         at += 9 + (size_t)(in[at + 1] << 8 | in[at + 2])) {
+        if (in[at + 3] == NGHTTP2_GOAWAY) {
+            return true;
+        }
     }
+    return false;
 }
 
-/* A field that the dynamic table has no room for empties it (RFC 7541 §4.4), so
- * the entry of the first request may be named before it, but not after it. */
-START_TEST(large_header_keeps_the_hpack_table_consistent)
+/* A client may cancel all its calls at once, but not go on like that. */
+START_TEST(flood_of_resets_closes_the_connection)
 {
-    static const char first[] = "\0\0\5\1\5\0\0\0\1\x40\1b\1c";
-    static const char again[] = "\0\0\1\1\5\0\0\0\5\xbe"; /* entry 62 */
-    char ping[] = "\0\0\x8\6\0\0\0\0\0pingping";
-
-    raw_write(&raw, PREFACE SETTINGS, sizeof(PREFACE) - 1 + 9);
-    raw_write(&raw, first, sizeof(first) - 1);
-    if (_i == 1) {
-        write_large_field();
+    write_literal(PREFACE SETTINGS CHAT_ON_1);
+    write_copies(RESET_OF_1, 13, 2 * 65536);
+    ck_assert(answers_ping() && !has_goaway());
+    for (int i = 0; i < 100 && !raw.eof; i++) {
+        write_copies(RESET_OF_1, 13, 50000);
+        raw_round(&raw);
     }
-    raw_write(&raw, again, sizeof(again) - 1);
-    raw_write(&raw, ping, sizeof(ping) - 1);
-    raw_until(&raw, raw.eof || input_has("pingping"));
-    ck_assert_int_eq(raw.eof, _i == 1);
+    ck_assert(!answers_ping());
+}
+END_TEST
+
+/* Each is cheap for its sender. For SETTINGS and GOAWAY, nghttp2 visits all
+ * streams. */
+static const struct {
+    const char *data;
+    size_t size;
+} costly[] = {
+    ROW("\0\0\6\4\0\0\0\0\0\0\4\0\1\0\0"),      /* SETTINGS: the window */
+    ROW("\0\0\x8\7\0\0\0\0\0\0\0\0\0\0\0\0\0"), /* GOAWAY */
+};
+
+START_TEST(burst_of_costly_frames_closes_the_connection)
+{
+    write_literal(PREFACE SETTINGS CHAT_ON_1);
+    write_copies(costly[_i].data, costly[_i].size, 3);
+    ck_assert(answers_ping());
+    write_copies(costly[_i].data, costly[_i].size, 20);
+    ck_assert(!answers_ping());
+}
+END_TEST
+
+/* gRPC clients adjust their windows for as long as they are connected. */
+START_TEST(settings_that_wait_for_their_acknowledgement_have_no_limit)
+{
+    write_literal(PREFACE);
+    for (int i = 0; i < 30; i++) {
+        write_copies(costly[0].data, costly[0].size, 1);
+        ck_assert(answers_ping());
+    }
+}
+END_TEST
+
+/* A PRIORITY frame could move all streams in a tree. With such a tree, a stream
+ * that depends on itself would be an error. */
+START_TEST(priorities_are_ignored)
+{
+    write_literal(PREFACE SETTINGS CHAT_ON_1 "\0\0\5\2\0\0\0\0\1\x80\0\0\1\xf");
+    ck_assert(answers_ping());
+}
+END_TEST
+
+START_TEST(flood_of_continuations_closes_the_connection)
+{
+    write_literal(PREFACE SETTINGS "\0\0\1\1\0\0\0\0\1\x83");
+    write_copies("\0\0\0\x9\0\0\0\0\1", 9, 100);
+    write_literal("\0\0\0\x9\4\0\0\0\1");
+    ck_assert(!answers_ping());
 }
 END_TEST
 
@@ -426,9 +493,15 @@ int main(void)
     tcase_add_test(tc, first_frame_must_be_settings);
     tcase_add_test(tc, unknown_frames_are_skipped);
     tcase_add_test(tc, close_inside_a_frame_frees_the_connection);
-    tcase_add_test(tc, endless_continuation_closes_the_connection);
-    tcase_add_loop_test(tc, large_header_keeps_the_hpack_table_consistent, 0,
-                        2);
+    tcase_add_loop_test(tc, reset_of_a_stream_that_was_never_opened_is_ignored,
+                        1, 15);
+    tcase_add_test(tc, flood_of_resets_closes_the_connection);
+    tcase_add_loop_test(tc, burst_of_costly_frames_closes_the_connection, 0,
+                        (int)ARRAY_LENGTH(costly));
+    tcase_add_test(tc,
+                   settings_that_wait_for_their_acknowledgement_have_no_limit);
+    tcase_add_test(tc, priorities_are_ignored);
+    tcase_add_test(tc, flood_of_continuations_closes_the_connection);
     tcase_add_test(tc, flood_of_settings_closes_the_connection);
     tcase_add_loop_test(tc, server_survives_random_frames, 0, 8);
     tcase_add_loop_test(tc, server_survives_random_bytes, 0, 16);

@@ -412,11 +412,12 @@ static void check_other_answer(void)
 
 START_TEST(response_with_large_headers_ends_only_its_call)
 {
-    static uint8_t block[200000];
+    static uint8_t block[120000];
     uint8_t frame[9 + 10000];
 
-    /* One value: literal, not indexed, name "x", 199,993 bytes. */
-    memcpy(block, "\0\1x\x7f\xba\x99\xc", 7);
+    /* Two values: literal, not indexed, name "x", 59,993 bytes. */
+    memcpy(block, "\0\1x\x7f\xda\xd3\3", 7);
+    memcpy(block + sizeof(block) / 2, block, 7);
     start(0, 0);
     start(1, 0);
     meet(3);

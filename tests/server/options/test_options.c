@@ -279,7 +279,7 @@ START_TEST(limits_of_etcd_are_those_of_the_flags)
 
     ck_assert_int_eq(PARSE(&o, "--name", "a", ), OPTIONS_RUN);
     ck_assert_uint_eq(o.txn_ops_max, 128);
-    ck_assert_uint_eq(o.streams_max, UINT32_MAX);
+    ck_assert_uint_eq(o.streams_max, 65536);
     ck_assert_uint_eq(o.progress_interval_ms, 600000);
     options_release(&o);
     ck_assert_int_eq(
