@@ -196,6 +196,7 @@ void clients_add(struct clients *cs, struct client_link *l,
     l->client = c;
     l->memory.parent = &c->memory;
     l->idle = true;
+    l->idle_since_ms = clock_ms();
     TAILQ_INSERT_TAIL(&c->idle, l, link);
 }
 
@@ -231,6 +232,7 @@ void clients_set_idle(struct client_link *l, bool idle)
 
     unlink_connection(l);
     l->idle = idle;
+    l->idle_since_ms = idle ? clock_ms() : 0;
     TAILQ_INSERT_TAIL(idle ? &c->idle : &c->busy, l, link);
 }
 

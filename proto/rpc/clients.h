@@ -18,6 +18,7 @@
 
 #include <stdbool.h>
 #include <stddef.h>
+#include <stdint.h>
 #include <sys/queue.h>
 #include <sys/socket.h>
 
@@ -34,8 +35,9 @@ struct user_address; /* the connections of a user from one address */
 /* Embedded in a connection. */
 struct client_link {
     struct client *client;
-    struct budget memory; /* that the connection uses */
-    bool idle;
+    struct budget memory;   /* that the connection uses */
+    bool idle;              /* it has no open call; pings do not count */
+    uint64_t idle_since_ms; /* on clock_ms(), if it is idle */
     TAILQ_ENTRY(client_link) link;
     struct user_address *user; /* NULL: none */
     TAILQ_ENTRY(client_link) user_link;

@@ -88,6 +88,10 @@ struct rpc_limits {
                                    the client does not read, or whose message
                                    stays incomplete */
     uint64_t handshake_ms;      /* from accept to the HTTP/2 preface */
+    /* Server: a new connection replaces one of its own address only if that one
+     * had no call for so long. Some clients reconnect at once, and would
+     * otherwise close each other's connections without a pause. */
+    uint64_t own_idle_ms;
 };
 
 /* 2 MiB + overhead, 64 KiB, 65,536 streams, 10,000 connections, ... */

@@ -14,12 +14,6 @@
 #define ACCEPT_PAUSE_MS 100 /* after running out of file descriptors */
 #define MEMORY_BYTES ((size_t)1 << 30) /* for clients, unless it is given */
 #define TRIM_BYTES ((size_t)16 << 20)  /* return so much free memory */
-/*
- * An address gets a new connection by closing one of its own only if that one
- * has been idle for so long. Clients reconnect at once after a close, so two of
- * them would otherwise close each other's connections for ever.
- */
-#define OWN_IDLE_MS 60000
 #define SWEEPS_PER_TIMEOUT 2
 
 struct listener {
@@ -245,9 +239,10 @@ static struct client_link *choose_to_evict(const struct rpc_server *s,
     if (l == NULL) {
         l = clients_choose_to_evict(&s->clients, newcomer, &own);
     }
-    return own && h2_idle_ms(((struct server_connection *)l)->h2) < OWN_IDLE_MS
-               ? NULL
-               : l;
+    if (own && clock_ms() - l->idle_since_ms < s->limits.own_idle_ms) {
+        return NULL;
+    }
+    return l;
 }
 
 /* False: close the new connection. */
@@ -455,6 +450,7 @@ void rpc_limits_defaults(struct rpc_limits *l)
         .ping_timeout_ms = 20000,
         .client_timeout_ms = 60000,
         .handshake_ms = 10000,
+        .own_idle_ms = 1000,
     };
 }
 

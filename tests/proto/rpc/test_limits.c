@@ -6,6 +6,7 @@
 #include <errno.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
+#include <poll.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
@@ -424,6 +425,7 @@ START_TEST(J5_new_connection_replaces_an_idle_one)
 
     teardown();
     limits.connections_max = N;
+    limits.own_idle_ms = 3600000;
     start(limits);
     raw_message(&body, "k", 1, 0);
     chat = raw_post(&raw, "/test.T/Chat", body.data, body.size, false);
@@ -450,6 +452,34 @@ START_TEST(J5_new_connection_replaces_an_idle_one)
     }
     raw_close(&own);
     raw_close(&other);
+}
+END_TEST
+
+/* As the operator's pawlctl on the machine of that program. The leaked
+ * connections are alive: they send pings. */
+START_TEST(new_connection_replaces_an_idle_one_of_its_own_address)
+{
+    struct rpc_limits limits = w.limits;
+    struct raw leaked, own;
+
+    teardown();
+    limits.connections_max = 2;
+    start(limits);
+    raw_message(&body, "k", 1, 0);
+    (void)raw_post(&raw, "/test.T/Hold", body.data, body.size, true);
+    raw_until(&raw, w.n_held == 1);
+    raw_open(&leaked, &w);
+    ck_assert(is_served(&leaked));
+    for (raw_open(&own, &w); !is_served(&own); raw_open(&own, &w)) {
+        raw_close(&own);
+        nghttp2_submit_ping(leaked.session, 0, NULL);
+        raw_round(&leaked);
+        (void)poll(NULL, 0, 50); /* the backoff of a client */
+    }
+    raw_until(&leaked, leaked.eof);
+    ck_assert_int_eq(w.n_closed, 0);
+    raw_close(&leaked);
+    raw_close(&own);
 }
 END_TEST
 
@@ -849,6 +879,7 @@ int main(void)
                         ARRAY_LENGTH(incomplete));
     tcase_add_test(tc, J5_new_connection_replaces_that_with_most_memory);
     tcase_add_test(tc, J5_new_connection_replaces_an_idle_one);
+    tcase_add_test(tc, new_connection_replaces_an_idle_one_of_its_own_address);
     tcase_add_test(tc, unfinished_handshakes_leave_room_for_clients);
     tcase_add_test(tc, lost_idle_client_times_out);
     tcase_add_test(tc, idle_connection_is_closed_when_descriptors_run_out);
