@@ -99,6 +99,9 @@ struct h2_stream {
      */
     size_t (*translate)(struct h2_stream *s, uint8_t *text, size_t size,
                         bool *more);
+    /* translate may set it before the first byte of a message: so many bytes
+     * are one chunk. Otherwise each part that it returns is one. */
+    size_t chunk_bytes;
 };
 
 /* on_closed's error if the connection is gone. Others are HTTP/2's. */
@@ -164,6 +167,8 @@ void h2_stream_end(struct h2_stream *s, const struct h2_header *trailers,
                    size_t n);
 /* For translate: drop size bytes of the queued output. */
 void h2_stream_consume(struct h2_stream *s, size_t size);
+/* For translate: it has worked enough for this flush. Call it in the next. */
+void h2_stream_yield(struct h2_stream *s);
 /* Send RST_STREAM and drop queued bytes. on_closed follows, later. HTTP/1.1:
  * close the connection. */
 void h2_stream_reset(struct h2_stream *s, enum h2_error error);

@@ -37,6 +37,7 @@ struct http1 {
     bool continues;     /* the client waits for "100 Continue" */
     bool last;          /* close after this response */
     bool is_chunked;
+    size_t chunk_left;  /* bytes of the chunk that has begun */
     bool has_started;   /* the head was sent */
     bool is_unmodified; /* status 304: Content-Length would be that of 200 */
     bool is_half_closed;
@@ -345,14 +346,19 @@ static size_t put_body(struct h2 *c, uint8_t *out)
     if (h->parser.method == HTTP_HEAD) {
         size = 0;
     }
-    if (h->is_chunked && size > 0) {
-        snprintf(line, sizeof(line), "%zx\r\n", size);
+    if (h->is_chunked && size > 0 && h->chunk_left == 0) {
+        h->chunk_left =
+            h->stream->chunk_bytes > 0 ? h->stream->chunk_bytes : size;
+        h->stream->chunk_bytes = 0;
+        snprintf(line, sizeof(line), "%zx\r\n", h->chunk_left);
         n += put_text(out + n, line);
     }
     memmove(out + n, body, size);
     n += size;
     if (h->is_chunked && size > 0) {
-        n += put_text(out + n, "\r\n");
+        ASSERT(size <= h->chunk_left);
+        h->chunk_left -= size;
+        n += put_text(out + n, h->chunk_left == 0 ? "\r\n" : "");
     }
     if (h->is_chunked && !more && h->parser.method != HTTP_HEAD) {
         n += put_text(out + n, "0\r\n\r\n");

@@ -28,6 +28,13 @@ void h2_mark_dirty(struct h2 *c)
     }
 }
 
+void h2_stream_yield(struct h2_stream *s)
+{
+    if (s->h2->queue == NULL) {
+        enqueue(s->h2, &s->h2->loop->late);
+    }
+}
+
 void h2_arm_write(struct h2 *c)
 {
     if (!c->write_armed) {

@@ -113,6 +113,16 @@ void rpc_http_skip(struct rpc_call *c)
     }
 }
 
+void rpc_http_begin_chunk(struct rpc_call *c, size_t size)
+{
+    c->stream.chunk_bytes = size;
+}
+
+void rpc_http_yield(struct rpc_call *c)
+{
+    h2_stream_yield(&c->stream);
+}
+
 /* ---- calls of methods ---------------------------------------------------- */
 
 const struct rpc_method *rpc_http_called(const struct rpc_call *c)

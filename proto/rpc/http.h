@@ -93,5 +93,12 @@ void rpc_http_abort(struct rpc_call *c, enum grpc_code code, const char *text);
  */
 bool rpc_http_peek(const struct rpc_call *c, struct slice *message);
 void rpc_http_skip(struct rpc_call *c); /* drop it */
+/* For translate(), before it has written anything: the next size bytes are one
+ * chunk. It may write them in several calls, but nothing after them in the
+ * last.
+ */
+void rpc_http_begin_chunk(struct rpc_call *c, size_t size);
+/* For translate(): call it again in the next round. */
+void rpc_http_yield(struct rpc_call *c);
 
 #endif

@@ -20,6 +20,9 @@
 #include "proto/rpc/http.h"
 
 #define TEXT_BYTES ((size_t)64 << 10) /* written ahead of the socket */
+/* Around each message of a stream. */
+#define RESULT_BEGIN "{\"result\":"
+#define RESULT_END "}\n"
 /* Base64 makes a request longer by a third, and there is white space. */
 #define BODY_FACTOR 2
 /* Of a message: several times what the largest transaction has. Without a
@@ -104,6 +107,7 @@ struct json_call {
     enum grpc_code error_code;
     const char *error_text; /* to end a stream with; NULL: none */
     bool is_writing;        /* a message is being written */
+    size_t measured_bytes;  /* of the next one, so far: measure_more() */
     struct json_writer writer;
     struct buffer text; /* to be sent */
     size_t text_start;
@@ -372,13 +376,13 @@ static bool write_more(struct json_call *j)
 
     if (rpc_http_peek(j->call, &message)) {
         if (!j->is_writing) {
-            append(&j->text, is_stream ? "{\"result\":" : "");
+            append(&j->text, is_stream ? RESULT_BEGIN : "");
             json_writer_init(&j->writer, j->method->output, message.size);
         }
         j->is_writing =
             !json_write(&j->writer, message.data, &j->text, TEXT_BYTES);
         if (!j->is_writing) {
-            append(&j->text, is_stream ? "}\n" : "");
+            append(&j->text, is_stream ? RESULT_END : "");
             rpc_http_skip(j->call);
         }
         return true;
@@ -393,6 +397,34 @@ static bool write_more(struct json_call *j)
     return false;
 }
 
+/*
+ * etcd3gw and other clients parse each chunk of a stream as one message. A
+ * chunk begins with its size, and the text of a message may be too large to
+ * keep. So it is written twice, at first only to count its bytes. False: more
+ * is left to count.
+ */
+static bool measure_more(struct json_call *j)
+{
+    struct slice message;
+    bool is_complete;
+
+    if (!rpc_http_peek(j->call, &message)) {
+        return true;
+    }
+    if (j->measured_bytes == 0) {
+        json_writer_init(&j->writer, j->method->output, message.size);
+    }
+    is_complete = json_write(&j->writer, message.data, &j->text, TEXT_BYTES);
+    j->measured_bytes += j->text.size;
+    j->text.size = 0;
+    if (is_complete) {
+        rpc_http_begin_chunk(j->call, strlen(RESULT_BEGIN RESULT_END) +
+                                          j->measured_bytes);
+        j->measured_bytes = 0;
+    }
+    return is_complete;
+}
+
 size_t json_call_translate(struct json_call *j, uint8_t *text, size_t size,
                            bool *more)
 {
@@ -401,13 +433,18 @@ size_t json_call_translate(struct json_call *j, uint8_t *text, size_t size,
 
     while (n < size && has_more) {
         size_t part = j->text.size - j->text_start;
+        bool is_between_messages = part == 0 && !j->is_writing && has_stream(j);
 
-        if (part == 0 && n > 0 && !j->is_writing && has_stream(j)) {
-            break; /* some clients parse each chunk as one message */
+        if (is_between_messages && n > 0) {
+            break; /* the chunk ends here */
         }
         if (part == 0) {
             j->text.size = 0;
             j->text_start = 0;
+            if (is_between_messages && !measure_more(j)) {
+                rpc_http_yield(j->call);
+                break;
+            }
             has_more = write_more(j);
             continue;
         }
