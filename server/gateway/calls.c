@@ -116,13 +116,36 @@ struct json_call {
 
 /* ---- errors -------------------------------------------------------------- */
 
+/* For each code of gRPC. */
+static const char *http_status_line(enum grpc_code code)
+{
+    static const char *const lines[] = {
+        "200 OK",
+        "499 Client Closed Request",
+        "500 Internal Server Error",
+        "400 Bad Request",
+        "504 Gateway Timeout",
+        "404 Not Found",
+        "409 Conflict",
+        "403 Forbidden",
+        "429 Too Many Requests",
+        "400 Bad Request",
+        "409 Conflict",
+        "400 Bad Request",
+        "501 Not Implemented",
+        "500 Internal Server Error",
+        "503 Service Unavailable",
+        "500 Internal Server Error",
+        "401 Unauthorized",
+    };
+
+    ASSERT((unsigned)code < ARRAY_LENGTH(lines));
+    return lines[code];
+}
+
 static int http_status(enum grpc_code code)
 {
-    static const int statuses[] = {200, 499, 500, 400, 504, 404, 409, 403, 429,
-                                   400, 409, 400, 501, 500, 503, 500, 401};
-
-    ASSERT((unsigned)code < ARRAY_LENGTH(statuses));
-    return statuses[code];
+    return (int)strtol(http_status_line(code), NULL, 10);
 }
 
 static void append(struct buffer *b, const char *text)
@@ -130,22 +153,41 @@ static void append(struct buffer *b, const char *text)
     buffer_append(b, text, strlen(text));
 }
 
+/* The last fields of an error, and its end. */
 static void append_error(struct buffer *b, enum grpc_code code,
                          const char *text)
 {
     char digits[32];
 
-    snprintf(digits, sizeof(digits), "{\"code\":%d,\"message\":", (int)code);
+    snprintf(digits, sizeof(digits), ",\"code\":%d,\"message\":", (int)code);
     append(b, digits);
     json_write_string(b, text, strlen(text));
     append(b, "}");
 }
 
+/* The first fields are those of etcd up to 3.5. lua-resty-etcd needs them. */
+static void append_stream_error(struct buffer *b, enum grpc_code code,
+                                const char *text)
+{
+    char fields[128];
+
+    snprintf(
+        fields, sizeof(fields),
+        "{\"error\":{\"grpc_code\":%d,\"http_code\":%d,\"http_status\":\"%s\"",
+        (int)code, http_status(code), strchr(http_status_line(code), ' ') + 1);
+    append(b, fields);
+    append_error(b, code, text);
+    append(b, "}\n");
+}
+
+/* Clients of etcd up to 3.5 read the text from "error". */
 static void respond_with_error(struct page_request *r, int status,
                                enum grpc_code code, const char *text)
 {
     struct buffer body = {0};
 
+    append(&body, "{\"error\":");
+    json_write_string(&body, text, strlen(text));
     append_error(&body, code, text);
     gateway_respond(r, status, "application/json", body.data, body.size);
     buffer_release(&body);
@@ -388,9 +430,7 @@ static bool write_more(struct json_call *j)
         return true;
     }
     if (j->error_text != NULL) {
-        append(&j->text, "{\"error\":");
-        append_error(&j->text, j->error_code, j->error_text);
-        append(&j->text, "}\n");
+        append_stream_error(&j->text, j->error_code, j->error_text);
         j->error_text = NULL;
         return true;
     }

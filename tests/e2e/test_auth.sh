@@ -204,7 +204,7 @@ done
 verdict "Bearer is accepted" '["root","u"]' \
     "$(users_at "${endpoints[0]}" "Bearer $token")"
 verdict "a changed token is invalid" \
-    '{"code":16,"message":"etcdserver: invalid auth token"}' \
+    '{"error":"etcdserver: invalid auth token","code":16,"message":"etcdserver: invalid auth token"}' \
     "$(users_at "${endpoints[0]}" "x$token")"
 
 cluster_kill "$dir/three" b
@@ -218,7 +218,7 @@ verdict "the user's token is valid, too" '{"header"' \
 echo new | pawlctl --user root:rpw user passwd u --interactive=false >/dev/null
 for endpoint in "${endpoints[@]}"; do
     verdict "a new password ends the token" \
-        '{"code":16,"message":"etcdserver: invalid auth token"}' \
+        '{"error":"etcdserver: invalid auth token","code":16,"message":"etcdserver: invalid auth token"}' \
         "$(post "$endpoint" user/get '{"name":"u"}' "$user_token")"
 done
 verdict "the new password is valid" "User: u
@@ -238,7 +238,7 @@ until_true curl -sSf "http://$restored/readyz"
 verdict "a backup has the users" "root
 u" "$("$build/pawlctl" --endpoints "$restored" --user root:rpw user list)"
 verdict "a token of the old cluster is invalid in the new one" \
-    '{"code":16,"message":"etcdserver: invalid auth token"}' \
+    '{"error":"etcdserver: invalid auth token","code":16,"message":"etcdserver: invalid auth token"}' \
     "$(users_at "$restored" "$token")"
 
 echo "$passed passed, $failed failed"

@@ -83,17 +83,17 @@ responds range '{"header":{"revision":"2"},"kvs":['"$kv"'],"count":"1"} 200' \
     /v3/kv/range -d '{"key":"Zm9v"}'
 responds txn '{"header":{"revision":"2"},"succeeded":true,"responses":[{"response_range":{"header":{"revision":"2"},"kvs":['"$kv"'],"count":"1"}}]} 200' \
     /v3/kv/txn -d '{"compare":[{"key":"Zm9v","target":"VALUE","value":"YmFy"}],"success":[{"requestRange":{"key":"Zm9v"}}]}'
-responds "an error" '{"code":3,"message":"etcdserver: key is not provided"} 400' \
+responds "an error" '{"error":"etcdserver: key is not provided","code":3,"message":"etcdserver: key is not provided"} 400' \
     /v3/kv/put -d '{}'
-responds "malformed JSON" '{"code":3,"message":"unexpected EOF"} 400' \
+responds "malformed JSON" '{"error":"unexpected EOF","code":3,"message":"unexpected EOF"} 400' \
     /v3/kv/put -d '{"key":"Zm9v"'
-responds "another method" '{"code":12,"message":"Method Not Allowed"} 501' \
+responds "another method" '{"error":"Method Not Allowed","code":12,"message":"Method Not Allowed"} 501' \
     /v3/kv/put
-responds "an unknown path of the API" '{"code":5,"message":"Not Found"} 404' \
+responds "an unknown path of the API" '{"error":"Not Found","code":5,"message":"Not Found"} 404' \
     /v3/nothing -d '{}'
 responds "an unknown path" $'404 page not found\n 404' /nothing
 responds "an unknown lease" \
-    '{"code":5,"message":"etcdserver: requested lease not found"} 404' \
+    '{"error":"etcdserver: requested lease not found","code":5,"message":"etcdserver: requested lease not found"} 404' \
     /v3/lease/revoke -d '{"ID":"5"}'
 
 server=$metrics

@@ -5,6 +5,7 @@ import sys
 from concurrent.futures import ThreadPoolExecutor
 
 from etcd3 import Client
+from etcd3.errors import Etcd3Exception
 
 from facts import (CERTS, ENDPOINTS, FACTS, FAILED, cluster, fact, port_of, reported,
                    with_users)
@@ -88,7 +89,9 @@ def _():
     try:
         app.put("other", "1")
         assert False, "permitted"
-    except TypeError:  # it needs the field "error", which etcd has only up to 3.5
+    except (TypeError, Etcd3Exception) as e:
+        # It needs the field "error", which etcd has only up to 3.5.
+        assert isinstance(e, TypeError) or "permission denied" in str(e)
         assert not connect().range("other").kvs
 
 

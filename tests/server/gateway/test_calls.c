@@ -149,6 +149,78 @@ START_TEST(each_message_of_a_stream_has_its_own_chunk)
 }
 END_TEST
 
+/* Append what has arrived to all, as a string. */
+static bool has_gathered(int fd, struct buffer *all, const char *text)
+{
+    ssize_t n;
+
+    buffer_reserve(all, 65536 + 1);
+    n = recv(fd, all->data + all->size, 65536, MSG_DONTWAIT);
+    all->size += n > 0 ? (size_t)n : 0;
+    all->data[all->size] = '\0';
+    return strstr((char *)all->data, text) != NULL;
+}
+
+/* In base64: around the sizes of the parts in which a message is written. */
+static const int value_bytes[] = {65000, 65400, 131072, 1000000};
+
+START_TEST(large_message_of_a_stream_is_one_chunk)
+{
+    char *put =
+        mem_printf("{\"key\":\"YQ==\",\"value\":\"%0*d\"}", value_bytes[_i], 0);
+    struct client c = post("watch", WATCH), writer = {.fd = open_connection()};
+    struct buffer all = {0};
+    size_t sent = 0, size = strlen(put);
+    char *chunk;
+
+    one_node_until(has_received(&c, "}\n\r\n"));
+    dprintf(writer.fd,
+            "POST /v3/kv/put HTTP/1.1\r\nContent-Length: %zu\r\n\r\n", size);
+    while (sent < size) {
+        ssize_t n = send(writer.fd, put + sent, size - sent, MSG_DONTWAIT);
+
+        sent += n > 0 ? (size_t)n : 0;
+        one_node_round();
+    }
+    one_node_until(has_received(&writer, "HTTP/1.1 200"));
+    call("kv/deleterange", "{\"key\":\"YQ==\"}");
+    one_node_until(has_gathered(c.fd, &all, "\"3\"}}]}}\n\r\n"));
+    chunk = (char *)all.data;
+    for (int i = 0; i < 2; i++) { /* the put, the delete */
+        size = strtoul(chunk, &chunk, 16);
+        ck_assert_mem_eq(chunk, "\r\n{\"result\":", 12);
+        ck_assert_uint_eq(size, strcspn(chunk + 2, "\n") + 1);
+        ck_assert_mem_eq(chunk + size, "}\n\r\n", 4);
+        chunk += size + 4;
+    }
+    close(c.fd);
+    close(writer.fd);
+    buffer_release(&all);
+    free(put);
+}
+END_TEST
+
+START_TEST(errors_have_the_fields_of_all_versions_of_etcd)
+{
+    struct client c = post("kv/put", "{}");
+
+    one_node_until(has_received(&c, "}"));
+    ck_assert_str_eq(
+        strchr(c.text, '{'),
+        "{\"error\":\"etcdserver: key is not provided\",\"code\":3,"
+        "\"message\":\"etcdserver: key is not provided\"}");
+    close(c.fd);
+    c = post("watch", WATCH "{");
+    one_node_until(has_received(&c, "EOF\"}}\n"));
+    ck_assert_msg(has_received(&c,
+                               "{\"error\":{\"grpc_code\":3,\"http_code\":400,"
+                               "\"http_status\":\"Bad Request\",\"code\":3,"
+                               "\"message\":\"unexpected EOF\"}}\n"),
+                  "%s", c.text);
+    close(c.fd);
+}
+END_TEST
+
 /* They pause in the request line, in a header, and in the body. */
 START_TEST(thousand_slow_clients_do_not_block_another)
 {
@@ -192,6 +264,9 @@ int main(void)
     tcase_add_test(tc, observer_without_a_leader_gets_headers_and_a_space);
     tcase_add_test(tc, lock_that_fails_after_a_long_wait_has_an_error_status);
     tcase_add_test(tc, each_message_of_a_stream_has_its_own_chunk);
+    tcase_add_loop_test(tc, large_message_of_a_stream_is_one_chunk, 0,
+                        ARRAY_LENGTH(value_bytes));
+    tcase_add_test(tc, errors_have_the_fields_of_all_versions_of_etcd);
     tcase_add_test(tc, thousand_slow_clients_do_not_block_another);
     suite_add_tcase(suite, tc);
     return suite_main(suite);
