@@ -153,31 +153,19 @@ static uint64_t next_progress_ms(const struct watch_service *ws)
     return node_now_ms(ws->service->node) + interval_ms + jitter_ms;
 }
 
-/* The size of the first event of a packed list, with its tag. */
-static size_t event_size(struct slice events)
-{
-    size_t length = 0, at = 1;
-    unsigned shift = 0;
-
-    do {
-        length |= (size_t)(events.data[at] & 0x7f) << shift;
-        shift += 7;
-    } while (events.data[at++] >= 0x80);
-    return at + length;
-}
-
 /* As many events as fit, but at least one. */
 static struct slice take_fragment(struct slice *events, size_t bytes_max)
 {
     struct slice part = {events->data, 0};
 
     do {
-        size_t size = event_size(*events);
+        size_t size = events_first_size(*events);
 
         part.size += size;
         events->data += size;
         events->size -= size;
-    } while (events->size > 0 && part.size + event_size(*events) < bytes_max);
+    } while (events->size > 0 &&
+             part.size + events_first_size(*events) < bytes_max);
     return part;
 }
 

@@ -72,3 +72,94 @@ void events_pack(struct buffer *b, struct event_parts *parts, size_t n)
         b->size += protobuf_c_message_pack(&part.base, b->data + b->size);
     }
 }
+
+/* ---- packed events ------------------------------------------------------- */
+
+/* Of the fields in rpc.proto and kv.proto. */
+#define EVENT_KV 2
+#define KV_MOD_REVISION 3
+
+static uint64_t take_varint(const uint8_t **at)
+{
+    uint64_t value = 0;
+    unsigned shift = 0;
+
+    do {
+        value |= (uint64_t)(**at & 0x7f) << shift;
+        shift += 7;
+    } while (*(*at)++ >= 0x80);
+    return value;
+}
+
+/* Skip to a field that the message has. Returns its value, or its size.
+ */
+static uint64_t find_field(const uint8_t **at, unsigned number)
+{
+    for (;;) {
+        uint64_t tag = take_varint(at), value = take_varint(at);
+
+        if (tag >> 3 == number) {
+            return value;
+        }
+        *at += (tag & 7) == PROTOBUF_C_WIRE_TYPE_LENGTH_PREFIXED ? value : 0;
+    }
+}
+
+static int64_t revision_of(const uint8_t *event)
+{
+    (void)take_varint(&event); /* its tag */
+    (void)take_varint(&event); /* its size */
+    (void)find_field(&event, EVENT_KV);
+    return (int64_t)find_field(&event, KV_MOD_REVISION);
+}
+
+size_t events_first_size(struct slice packed)
+{
+    const uint8_t *at = packed.data + 1;
+    size_t size = take_varint(&at);
+
+    return (size_t)(at - packed.data) + size;
+}
+
+/* part is the beginning of batch. Extend it by one revision. */
+static struct event_batch add_revision(struct event_batch part,
+                                       const struct event_batch *batch)
+{
+    struct slice rest = {part.packed.data + part.packed.size,
+                         batch->packed.size - part.packed.size};
+
+    part.revision = revision_of(rest.data);
+    while (part.n < batch->n && revision_of(rest.data) == part.revision) {
+        size_t size = events_first_size(rest);
+
+        part.n++;
+        part.packed.size += size;
+        rest = (struct slice){rest.data + size, rest.size - size};
+    }
+    return part;
+}
+
+struct event_batch events_take_revisions(struct event_batch *batch,
+                                         size_t bytes_max)
+{
+    struct event_batch part = {.packed.data = batch->packed.data};
+
+    if (batch->packed.size <= bytes_max) {
+        part = *batch;
+    }
+    while (part.n < batch->n) {
+        struct event_batch more = add_revision(part, batch);
+
+        if (part.n > 0 && more.packed.size > bytes_max) {
+            break;
+        }
+        part = more;
+    }
+    if (part.n == batch->n) {
+        part.revision = batch->revision;
+    }
+    batch->n -= part.n;
+    batch->packed.data += part.packed.size;
+    batch->packed.size -= part.packed.size;
+    return part;
+}

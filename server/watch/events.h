@@ -37,5 +37,13 @@ void event_set_previous(struct event_parts *p, const Mvccpb__KeyValue *kv);
 
 /* Append n encoded events to b. */
 void events_pack(struct buffer *b, struct event_parts *parts, size_t n);
+/* The size of the first event of a packed list, with its tag. */
+size_t events_first_size(struct slice packed);
+/*
+ * Remove the first revisions from a batch that has events, and return them: as
+ * many as fit in bytes_max, but at least one.
+ */
+struct event_batch events_take_revisions(struct event_batch *batch,
+                                         size_t bytes_max);
 
 #endif

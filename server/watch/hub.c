@@ -16,6 +16,9 @@
 /* A revision may have any size. Only one batch at a time grows beyond this, and
  * no more is encoded at once for current watchers. */
 #define LARGE_BYTES ((size_t)4 << 20)
+/* Of several revisions in one response. gRPC clients refuse 4 MiB by default.
+ */
+#define JOINED_BYTES_MAX ((size_t)1 << 20)
 /* Pairs of a change and a range that are handled at once. If a revision has
  * more, all watchers fall behind, and read it in steps. */
 #define MATCHED_MAX 250000
@@ -445,8 +448,13 @@ static void start_catchup(struct watcher *w, int64_t last)
 
 static void send_missed(struct watcher *w, const struct event_batch *batch)
 {
-    if (batch->n > 0) {
-        w->hub->config.send(w->hub->config.context, w, batch);
+    struct event_batch rest = *batch;
+
+    while (rest.n > 0) {
+        struct event_batch part =
+            events_take_revisions(&rest, JOINED_BYTES_MAX);
+
+        w->hub->config.send(w->hub->config.context, w, &part);
     }
     w->next = batch->revision + 1;
 }

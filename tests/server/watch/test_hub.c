@@ -675,6 +675,78 @@ START_TEST(events_with_many_large_values_are_not_built_at_once)
 }
 END_TEST
 
+/* gRPC clients refuse a message above 4 MiB, and do so again when they resume.
+ */
+static void check_size_of_events(void *n, struct watcher *w,
+                                 const struct event_batch *batch)
+{
+    struct subject *s = (struct subject *)w;
+    Etcdserverpb__WatchResponse *rs = etcdserverpb__watch_response__unpack(
+        NULL, batch->packed.size, batch->packed.data);
+    int64_t first = rs->events[0]->kv->mod_revision;
+
+    ck_assert_uint_eq(rs->n_events, batch->n);
+    ck_assert_int_eq(first, s->covered + 1);
+    ck_assert_int_eq(rs->events[batch->n - 1]->kv->mod_revision,
+                     batch->revision);
+    ck_assert(first == batch->revision || batch->packed.size < (4 << 20) - 100);
+    s->covered = batch->revision;
+    count_events(n, w, batch);
+    etcdserverpb__watch_response__free_unpacked(rs, NULL);
+}
+
+/* Small and large revisions, and a delete whose events have more than 4 MiB. */
+START_TEST(several_revisions_in_one_batch_stay_below_4_mib)
+{
+    enum { PUTS = 11 };
+    static uint8_t large[1 << 20];
+    static struct one_node_write writes[PUTS + 1];
+    size_t n = 0;
+    const struct hub_config config = {
+        .base = one_node.base,
+        .node = one_node.node,
+        .history = one_node.history,
+        .context = &n,
+        .has_room = has_room,
+        .send = check_size_of_events,
+    };
+    Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
+    Etcdserverpb__PutRequest put = ETCDSERVERPB__PUT_REQUEST__INIT;
+    Etcdserverpb__DeleteRangeRequest erase =
+        ETCDSERVERPB__DELETE_RANGE_REQUEST__INIT;
+
+    node_unlisten(one_node.node, record_changes, NULL);
+    hub_free(hub);
+    hub = hub_new(&config);
+    subjects[0].covered = revision_now();
+    cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_PUT;
+    cmd.put = &put;
+    for (int i = 0; i < PUTS; i++) {
+        uint8_t key = (uint8_t)('a' + i);
+
+        put.key = (ProtobufCBinaryData){1, &key};
+        put.value =
+            (ProtobufCBinaryData){i % 2 == 0 ? 1 : sizeof(large), large};
+        one_node_propose(&writes[i], &cmd);
+        one_node_until(writes[i].done);
+    }
+    erase.key = (ProtobufCBinaryData){1, (uint8_t *)(uintptr_t) "a"};
+    erase.range_end = (ProtobufCBinaryData){1, (uint8_t *)(uintptr_t) "z"};
+    cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_DELETE_RANGE;
+    cmd.delete_range = &erase;
+    one_node_propose(&writes[PUTS], &cmd);
+    one_node_until(writes[PUTS].done);
+    one_node_pass_ms(1000);
+    subjects[0].has_room = true;
+    subjects[0].watcher.from = slice("a");
+    subjects[0].watcher.next = subjects[0].covered + 1;
+    subjects[0].watcher.options.prev_kv = true;
+    hub_add(hub, &subjects[0].watcher);
+    one_node_until(n == 2 * PUTS);
+    node_listen(one_node.node, record_changes, NULL);
+}
+END_TEST
+
 int main(void)
 {
     const TTest *const tests[] = {
@@ -688,6 +760,7 @@ int main(void)
         H5_waiting_watcher_catches_up_if_other_clients_do_not_read,
         events_for_very_many_watchers_take_several_rounds,
         events_with_many_large_values_are_not_built_at_once,
+        several_revisions_in_one_batch_stay_below_4_mib,
     };
 
     return suite_run_with("hub", tests, ARRAY_LENGTH(tests), setup, teardown);
