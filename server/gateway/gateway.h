@@ -15,11 +15,12 @@ struct gateway;
 
 /* Pointers are borrowed until gateway_free(), and may be NULL. */
 struct gateway_config {
-    const struct tls *tls;       /* of the client port, for the metrics */
-    const char *origins, *hosts; /* --cors, --host-whitelist; NULL: all */
-    bool serves_json;   /* and the page for operators, which needs it */
-    bool page_writes;   /* that page offers to change keys */
-    int64_t start_time; /* of the process, in seconds since 1970 */
+    const struct tls *tls; /* of the client port, for the metrics */
+    const char *origins;   /* --cors; NULL: none */
+    const char *hosts;     /* --host-whitelist; NULL: all */
+    bool serves_json;      /* and the page for operators, which needs it */
+    bool page_writes;      /* that page offers to change keys */
+    int64_t start_time;    /* of the process, in seconds since 1970 */
 };
 
 /* config is copied. */

@@ -3,17 +3,23 @@
  *
  * A browser sends a POST to any address, and only hides the response if the
  * CORS headers are missing. That is too late for a write, so the request is
- * refused by its Origin. A page can also point its own host name at this member
- * (DNS rebinding). Then only Host shows it; with TLS, the handshake fails.
+ * refused by its Origin. Browsers send one with every POST and WebSocket, and
+ * other clients send none.
+ *
+ * A page can also point its own host name at this member (DNS rebinding). Then
+ * Origin and Host agree, as they do for the page for operators. So that counts
+ * only for a host that a stranger cannot point here.
  */
 #include "server/gateway/gateway.h"
 
+#include <arpa/inet.h>
 #include <string.h>
 #include <strings.h>
 
 #include "server/state/members.h"
 
 #define SEPARATORS ", \t"
+#define LOOPBACK_HOSTS "localhost,127.0.0.1,::1"
 /* Above the longest host name. An origin is sent back in a header. */
 #define ORIGIN_BYTES_MAX 512
 
@@ -32,7 +38,7 @@ static const char *header(const struct page_request *r, const char *name)
 /* Case, and a '/' at the end of an item, do not count. */
 static bool is_listed(const char *list, const char *text, size_t size)
 {
-    while (*list != '\0') {
+    while (list != NULL && *list != '\0') {
         size_t n = strcspn(list, SEPARATORS);
 
         if (n > 0 && (list[n - 1] == '/' ? n - 1 : n) == size &&
@@ -44,21 +50,40 @@ static bool is_listed(const char *list, const char *text, size_t size)
     return false;
 }
 
-static bool allows_all(const char *list)
+/* "[::1]:2379" to "::1", in the call's arena. */
+static const char *without_port(const struct page_request *r, const char *host)
 {
-    return list == NULL || is_listed(list, "*", 1);
+    bool is_ipv6 = host[0] == '[';
+
+    host += is_ipv6 ? 1 : 0;
+    return arena_printf(rpc_call_arena(r->call), "%.*s",
+                        (int)strcspn(host, is_ipv6 ? "]" : ":"), host);
+}
+
+static bool has(const char *list, const char *item)
+{
+    return is_listed(list, item, strlen(item));
 }
 
 static bool is_host_allowed(const struct page_request *r)
 {
-    const char *hosts = r->config->hosts, *host;
+    const char *hosts = r->config->hosts;
 
-    if (allows_all(hosts) || rpc_call_tls(r->call) != NULL) {
-        return true;
-    }
-    host = header(r, "host");
-    return host[0] == '[' ? is_listed(hosts, host + 1, strcspn(host + 1, "]"))
-                          : is_listed(hosts, host, strcspn(host, ":"));
+    return hosts == NULL || has(hosts, "*") || rpc_call_tls(r->call) != NULL ||
+           has(hosts, without_port(r, header(r, "host")));
+}
+
+/* Is it certain that no stranger's DNS has led the browser here? With TLS, the
+ * handshake fails for a stranger's name. */
+static bool is_host_trusted(const struct page_request *r)
+{
+    const char *host = without_port(r, header(r, "host"));
+    struct in6_addr address;
+
+    return rpc_call_tls(r->call) != NULL || has(LOOPBACK_HOSTS, host) ||
+           has(r->config->hosts, host) ||
+           inet_pton(AF_INET, host, &address) == 1 ||
+           inet_pton(AF_INET6, host, &address) == 1;
 }
 
 /* A request in clear text may come from a proxy that serves https://. */
@@ -74,14 +99,27 @@ static bool is_same_origin(const struct page_request *r, const char *origin)
            strcasecmp(origin + 7, host) == 0;
 }
 
-/* The page for operators of one member sends requests to all. */
-static bool is_of_member(const struct service *s, const char *origin)
+/* Is origin the port of url on the browser's own machine? */
+static bool is_on_loopback(const struct page_request *r, const char *origin,
+                           const char *url)
 {
-    const struct members *ms = applier_member_set(s->applier);
+    const char *host = strstr(origin, "://"), *port = strrchr(origin, ':');
+    const char *url_port = strrchr(url, ':');
+
+    return host != NULL && url_port != NULL && has(url_port, port) &&
+           has(LOOPBACK_HOSTS, without_port(r, host + 3));
+}
+
+/* The page for operators of one member sends requests to all. */
+static bool is_of_member(const struct page_request *r, const char *origin)
+{
+    const struct members *ms = applier_member_set(r->service->applier);
 
     for (size_t i = 0; i < ms->n; i++) {
         for (size_t j = 0; j < ms->list[i].n_client_urls; j++) {
-            if (is_listed(ms->list[i].client_urls[j], origin, strlen(origin))) {
+            const char *url = ms->list[i].client_urls[j];
+
+            if (has(url, origin) || is_on_loopback(r, origin, url)) {
                 return true;
             }
         }
@@ -91,12 +129,10 @@ static bool is_of_member(const struct service *s, const char *origin)
 
 static bool is_origin_allowed(const struct page_request *r, const char *origin)
 {
-    size_t size = strlen(origin);
-
-    return size <= ORIGIN_BYTES_MAX &&
-           (is_listed(r->config->origins, origin, size) ||
-            is_same_origin(r, origin) ||
-            (r->service != NULL && is_of_member(r->service, origin)));
+    return strlen(origin) <= ORIGIN_BYTES_MAX &&
+           (has(r->config->origins, origin) ||
+            (is_same_origin(r, origin) && is_host_trusted(r)) ||
+            (r->service != NULL && is_of_member(r, origin)));
 }
 
 bool origin_admit(struct page_request *r)
@@ -107,7 +143,10 @@ bool origin_admit(struct page_request *r)
         gateway_respond_text(r, 421, "this Host is not in --host-whitelist\n");
         return false;
     }
-    if (allows_all(r->config->origins)) {
+    if (strncmp(r->path, "/ui/", 4) == 0) {
+        return true; /* without its scripts the page could give no advice */
+    }
+    if (has(r->config->origins, "*")) {
         r->origin = "*";
     } else if (origin[0] != '\0') {
         if (!is_origin_allowed(r, origin)) {

@@ -47,9 +47,10 @@ static const struct flag flags[] = {
          "all"),
     FLAG(listen_metrics_urls, "listen-metrics-urls", "URLS", NULL,
          "URLs that serve health checks and metrics only"),
-    FLAG(cors, "cors", "ORIGINS", "*",
+    FLAG(cors, "cors", "ORIGINS", "none",
          "web pages that may send requests, such as https://app.example:8443, "
-         "or none; the page for operators always may"),
+         "or * for all; the page for operators needs it only at a host name "
+         "that is in no client URL"),
     FLAG(host_whitelist, "host-whitelist", "HOSTS", "*",
          "host names and addresses by which HTTP/1.1 clients without TLS may "
          "reach this member"),

@@ -75,13 +75,21 @@ check "with TLS, the same host in clear text is another origin" \
 long=$(printf '%06000d' 0)
 check "a very long origin is refused" \
     gets 403 "$secure/version" -H "Host: $long" -H "Origin: https://$long"
+check "with TLS the page works at any name" \
+    gets 200 "$secure/version" -H 'Host: other.test' -H 'Origin: https://other.test'
 check "with TLS any host is served" gets 200 "$secure/version" -H 'Host: other.test'
 check "the port for metrics serves any host" \
     gets 200 "$metrics/metrics" -H 'Host: other.test'
 
+start --host-whitelist proxy.test,127.0.0.1
+check "the page works at a listed name, behind a proxy with TLS" \
+    put_gets 200 -H 'Origin: https://proxy.test' -H 'Host: proxy.test'
+
 # ---- without the JSON API ----------------------------------------------------
 
-start --enable-grpc-gateway=false
+start --enable-grpc-gateway=false --cors '*'
+check "--cors '*' serves all pages" gets 200 "$url/version" -H 'Origin: http://other.test'
+check "all may read the response" allows '*'
 check "the JSON API is off" put_gets 404
 check "its old prefix is off" gets 404 "$url/v3beta/kv/put" -d '{"key":"YQ=="}'
 check "the page is off" gets 404 "$url/ui/"
@@ -91,9 +99,35 @@ check "gRPC is served" test "$(ctl put a 1)" = OK
 
 begin=$(date +%s)
 start
-check "all origins and hosts are served" \
-    put_gets 200 -H 'Origin: http://other.test' -H 'Host: third.test'
-check "all may read the response" allows '*'
+port=${url##*:}
+from_page() { # STATUS ORIGIN HOST: a read, as a browser sends it without a preflight
+    gets "$1" "$url/v3/maintenance/status" -d '{}' -H 'Content-Type: text/plain' \
+        -H "Origin: $2" -H "Host: $3"
+}
+check "a program is served by any host name" put_gets 200 -H 'Host: third.test'
+check "a probe is served by any host name" gets 200 "$url/readyz" -H 'Host: third.test'
+for origin in http://other.test null http://localhost:1 "http://10.0.0.1:$port" \
+    "http://localhost.other.test:$port"; do
+    check "a page at $origin is refused" from_page 403 "$origin" "127.0.0.1:$port"
+done
+check "so is its preflight" gets 403 "$url/v3/kv/put" -X OPTIONS -H 'Origin: http://other.test'
+check "so is its WebSocket" gets 403 "$url/v3/watch" -H 'Origin: http://other.test' \
+    -H 'Connection: Upgrade' -H 'Upgrade: websocket'
+for host in other.test 127.0.0.1.other.test localhost.other.test; do
+    for protocol in http https; do
+        check "DNS rebinding of $protocol://$host is refused" \
+            from_page 403 "$protocol://$host:$port" "$host:$port"
+    done
+done
+check "at such a name, the page gets its scripts to give advice" \
+    gets 200 "$url/ui/main.js" -H 'Origin: http://other.test' -H 'Host: other.test'
+check "a GET, which has no Origin, reads no keys" gets 501 "$url/v3/kv/range"
+check "it may not be read by another page" allows ""
+for host in "127.0.0.1:$port" localhost:8080 10.0.0.1:2379 '[::1]:2379'; do
+    check "the page for operators works at $host" from_page 200 "http://$host" "$host"
+done
+check "at localhost, it reaches the client URLs of the members" \
+    from_page 200 "http://localhost:$port" "127.0.0.1:$port"
 
 # ---- values of metrics -------------------------------------------------------
 

@@ -28,7 +28,8 @@ export function findProblems() {
   }
   if (failure && members.every(m => !m.responds)) {
     return [{serious: true, title: 'No member responds to this browser',
-             advice: 'Check the network. If the members are down, start them; their data is on their disks.'}];
+             advice: 'Check the network. If the members are down, start them; their data is on their disks. ' +
+        'If they run, add the address of this page to their --cors.'}];
   }
   if (failure) {
     problems.push({serious: true, title: `Reads and writes fail: ${failure.message}`,
