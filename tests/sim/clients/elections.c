@@ -4,6 +4,7 @@
 #include "tests/sim/clients/elections.h"
 
 #include <inttypes.h>
+#include <stdio.h>
 #include <string.h>
 
 #include "tests/sim/node/cluster.h"
@@ -150,11 +151,17 @@ void elections_check_observed(struct cluster *c, struct observed *o,
                               const V3electionpb__LeaderResponse *rs)
 {
     int64_t created = rs->kv->create_revision, changed = rs->kv->mod_revision;
-    bool is_newer =
-        created > o->create_revision ||
-        (created == o->create_revision && changed > o->mod_revision);
-    bool is_same = created == o->create_revision && changed == o->mod_revision;
+    char key[MODEL_KEY_SIZE];
+    int order;
+    bool is_newer, is_same;
 
+    (void)snprintf(key, sizeof key, "%.*s", (int)rs->kv->key.len,
+                   (const char *)rs->kv->key.data);
+    order = created != o->create_revision
+                ? (created > o->create_revision) * 2 - 1
+                : strcmp(key, o->key);
+    is_newer = order > 0 || (order == 0 && changed > o->mod_revision);
+    is_same = order == 0 && changed == o->mod_revision;
     elections_check_leader(c, o->name, rs);
     if (!is_newer && !(is_same && o->is_first)) {
         oracle_fail(&c->oracle,
@@ -164,6 +171,7 @@ void elections_check_observed(struct cluster *c, struct observed *o,
                     o->mod_revision);
     }
     o->is_first = false;
+    memcpy(o->key, key, sizeof key);
     o->create_revision = created;
     o->mod_revision = changed;
     c->figures.observed++;

@@ -56,7 +56,8 @@ void elections_check_vacancy(struct cluster *c, const char *name,
 /* What a client that observes has received, from one member after the other. */
 struct observed {
     char name[MODEL_KEY_SIZE];
-    bool is_first; /* the next response is its stream's first */
+    bool is_first;            /* the next response is its stream's first */
+    char key[MODEL_KEY_SIZE]; /* orders keys that one transaction created */
     int64_t create_revision, mod_revision;
 };
 
