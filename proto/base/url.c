@@ -9,6 +9,10 @@
 
 #include "proto/base/base.h"
 
+/* DNS has no longer names. The URLs of all members are in each configuration
+ * entry, and in the first message of a snapshot, which must be small. */
+#define HOST_BYTES_MAX 255
+
 static bool is_port(const char *text, size_t size)
 {
     long port = 0;
@@ -34,7 +38,7 @@ static bool is_host(const char *text, size_t size)
             return false;
         }
     }
-    return size > 0;
+    return size > 0 && size <= HOST_BYTES_MAX;
 }
 
 char *url_client_address(const char *text, bool *is_https)

@@ -4,6 +4,7 @@
 #include <check.h>
 #include <stdlib.h>
 
+#include "proto/base/base.h"
 #include "proto/base/url.h"
 #include "tests/suite.h"
 
@@ -44,6 +45,17 @@ START_TEST(address_is_host_and_port)
 }
 END_TEST
 
+START_TEST(host_has_at_most_255_bytes)
+{
+    char *url = mem_printf("http://%0*d:1", _i, 0);
+    char *address = url_address(url);
+
+    ck_assert((address != NULL) == (_i <= 255));
+    free(address);
+    free(url);
+}
+END_TEST
+
 START_TEST(empty_parts_of_a_list_are_left_out)
 {
     size_t n;
@@ -66,6 +78,7 @@ int main(void)
     tcase_add_loop_test(tc, address_is_host_and_port, 0,
                         (int)(sizeof(rows) / sizeof(rows[0])));
     tcase_add_test(tc, empty_parts_of_a_list_are_left_out);
+    tcase_add_loop_test(tc, host_has_at_most_255_bytes, 255, 257);
     suite_add_tcase(s, tc);
     return suite_main(s);
 }
