@@ -43,6 +43,7 @@ enum raft_status raft_propose_configuration(
     struct raft *r, const struct raft_configuration *target, raft_index *index)
 {
     struct raft_configuration next;
+    size_t size;
 
     ASSERT(!r->ready_pending);
     if (r->role != RAFT_LEADER) {
@@ -63,6 +64,12 @@ enum raft_status raft_propose_configuration(
         return RAFT_BAD_CONFIGURATION;
     }
     config_step_towards(&next, raft_members(r), target);
+    /* The second entry of a joint change is not larger than the first. */
+    raft_mem_free(raft_configuration_encode(&next, &size));
+    if (size > RAFT_ENTRY_BYTES_MAX) {
+        raft_configuration_release(&next);
+        return RAFT_TOO_LARGE;
+    }
     *index = append_configuration(r, &next);
     raft_configuration_release(&next);
     check_all(r);

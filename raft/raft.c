@@ -31,6 +31,8 @@ const char *raft_status_text(enum raft_status st)
         return "stale snapshot";
     case RAFT_BAD_SNAPSHOT:
         return "bad snapshot";
+    case RAFT_TOO_LARGE:
+        return "the entry is too large";
     }
     return "unknown status";
 }
@@ -711,6 +713,9 @@ enum raft_status raft_propose(struct raft *r, const void *data, size_t size,
     ASSERT(!r->ready_pending);
     if (r->role != RAFT_LEADER) {
         return RAFT_NOT_LEADER;
+    }
+    if (size > RAFT_ENTRY_BYTES_MAX) {
+        return RAFT_TOO_LARGE;
     }
     /* A command above the limit is accepted if no other is uncommitted. */
     if (election_is_transferring(r) ||

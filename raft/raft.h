@@ -50,7 +50,15 @@ enum raft_status {
     RAFT_BAD_CONFIGURATION, /* no voter, duplicate ids, malformed, no change */
     RAFT_STALE_SNAPSHOT,    /* not newer than this member's commit index */
     RAFT_BAD_SNAPSHOT,      /* contradicts committed entries, or malformed */
+    RAFT_TOO_LARGE,         /* the entry would exceed RAFT_ENTRY_BYTES_MAX */
 };
+
+/*
+ * The data of one entry. An entry that a follower cannot receive would block
+ * the log forever. So this is a constant, the same on every member, and the
+ * driver must be able to transfer and store an entry of this size.
+ */
+#define RAFT_ENTRY_BYTES_MAX ((size_t)33 << 20)
 
 /* A short text for logs; a constant. */
 const char *raft_status_text(enum raft_status st);
@@ -332,7 +340,8 @@ enum raft_status raft_step(struct raft *r, const struct raft_message *m);
  * at that index, the command is lost. A command larger than
  * uncommitted_bytes_max is accepted when no other is uncommitted.
  *
- * RAFT_NOT_LEADER, RAFT_BUSY: nothing was appended, *index is untouched
+ * RAFT_NOT_LEADER, RAFT_TOO_LARGE, RAFT_BUSY: nothing was appended, *index is
+ * untouched
  */
 enum raft_status raft_propose(struct raft *r, const void *data, size_t size,
                               raft_index *index);
@@ -394,7 +403,7 @@ enum raft_status raft_transfer(struct raft *r, raft_id to);
  * then transfers leadership and steps down. Removed members are sent the entry
  * that removes them, if they are reachable.
  *
- * RAFT_NOT_LEADER, RAFT_BAD_CONFIGURATION
+ * RAFT_NOT_LEADER, RAFT_BAD_CONFIGURATION, RAFT_TOO_LARGE
  * RAFT_CHANGE_PENDING  the last change is not yet committed and applied here
  * RAFT_BUSY            leadership is being transferred, or nothing of this
  *                      leader's term is committed yet

@@ -30,12 +30,11 @@
 #include "server/options/options.h"
 #include "server/options/tls.h"
 #include "server/peers/addresses.h"
+#include "server/peers/peers.h"
 #include "server/peertls.h"
 #include "server/recovery/rescue.h"
 #include "server/start.h"
 
-/* Raft messages carry up to an append's worth of entries. */
-#define PEER_MESSAGE_BYTES_MAX ((size_t)64 << 20)
 /* Added to --max-request-bytes, as in etcd. */
 #define REQUEST_OVERHEAD ((size_t)512 << 10)
 
@@ -271,7 +270,7 @@ static void listen_to_members(struct pawld *p)
     }
     rpc_limits_defaults(&limits);
     connections_limit_members(&limits);
-    limits.message_bytes_max = PEER_MESSAGE_BYTES_MAX;
+    limits.message_bytes_max = PEERS_MESSAGE_BYTES_MAX;
     limits.limits_strangers = true;
     p->members = rpc_server_new(p->loop, &limits);
     rpc_server_set_refused(p->members, on_refused, p);

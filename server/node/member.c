@@ -48,7 +48,8 @@ static bool is_settled(const struct node *n)
            raft_configuration_at(n->raft, applier_index(n->applier)) == c;
 }
 
-static enum node_change propose(struct node *n, const member_change *change)
+static enum node_change propose(struct node *n, const member_change *change,
+                                enum status *why)
 {
     struct raft_configuration target;
     raft_index index; /* not needed: the request is completed when the entry is
@@ -67,6 +68,8 @@ static enum node_change propose(struct node *n, const member_change *change)
     case RAFT_CHANGE_PENDING:
         return NODE_CHANGE_LATER;
     default:
+        *why =
+            st == RAFT_TOO_LARGE ? ST_REQUEST_TOO_LARGE : ST_PROPOSAL_DROPPED;
         return NODE_CHANGE_REFUSED;
     }
 }
@@ -93,8 +96,7 @@ check_and_propose(struct node *n, const member_change *change, enum status *why)
     if (*why != ST_OK) {
         return NODE_CHANGE_REFUSED;
     }
-    *why = ST_PROPOSAL_DROPPED; /* in case the core rejects it */
-    return propose(n, change);
+    return propose(n, change, why);
 }
 
 enum node_change node_try_change(struct node *n, const uint8_t *data,
@@ -191,9 +193,10 @@ static void promote(struct node *n, const struct members *ms,
 static void publish_read_lease(struct node *n)
 {
     unsigned now_ms = raft_configuration_now(n->raft)->lease_ms;
+    enum status why;
 
     if (raft_role(n->raft) == RAFT_LEADER && now_ms != n->config.lease_ms &&
-        is_settled(n) && propose(n, NULL) == NODE_CHANGE_TAKEN) {
+        is_settled(n) && propose(n, NULL, &why) == NODE_CHANGE_TAKEN) {
         log_line(LOG_INFO, "read lease: %u ms from now on, %u ms before",
                  n->config.lease_ms, now_ms);
     }

@@ -203,8 +203,9 @@ enum proposal_state {
  * done: with a result, st is the outcome of the command; result is valid during
  * the call. With result NULL, the change was not seen to be applied. After
  * ST_TIMEOUT… it may have been applied, or be applied later; after
- * ST_NO_LEADER, ST_TOO_MANY_REQUESTS and ST_STOPPED it certainly is not. p is
- * the caller's again.
+ * ST_NO_LEADER, ST_TOO_MANY_REQUESTS, ST_REQUEST_TOO_LARGE (the command exceeds
+ * RAFT_ENTRY_BYTES_MAX) and ST_STOPPED it certainly is not. p is the caller's
+ * again.
  */
 struct node_proposal {
     TAILQ_ENTRY(node_proposal) link;

@@ -185,6 +185,9 @@ static enum status try_propose(struct node *n, struct node_proposal *p)
     if (p->data == NULL) {
         return ST_PROPOSAL_DROPPED;
     }
+    if (p->size > RAFT_ENTRY_BYTES_MAX) {
+        return ST_REQUEST_TOO_LARGE; /* the leader could not even receive it */
+    }
     if (leader == 0 || n->in_ready) {
         return ST_OK;
     }
@@ -452,8 +455,10 @@ void node_proposals_stop(struct node *n)
 
 /* ---- forwarded requests -------------------------------------------------- */
 
+/* With FORWARD_REFUSED, *why has the reason. */
 static Pawl__Peer__V1__ForwardStatus
-propose_forwarded(struct node *n, const Pawl__Peer__V1__Forward *item)
+propose_forwarded(struct node *n, const Pawl__Peer__V1__Forward *item,
+                  enum status *why)
 {
     raft_index index;
 
@@ -462,12 +467,16 @@ propose_forwarded(struct node *n, const Pawl__Peer__V1__Forward *item)
         return PAWL__PEER__V1__FORWARD_STATUS__FORWARD_NOT_LEADER;
     }
     if (node_rejects_for_space(n, item->propose.data, item->propose.len)) {
+        *why = ST_NO_SPACE;
         return PAWL__PEER__V1__FORWARD_STATUS__FORWARD_REFUSED;
     }
     switch (
         raft_propose(n->raft, item->propose.data, item->propose.len, &index)) {
     case RAFT_OK:
         return PAWL__PEER__V1__FORWARD_STATUS__FORWARD_OK;
+    case RAFT_TOO_LARGE:
+        *why = ST_REQUEST_TOO_LARGE;
+        return PAWL__PEER__V1__FORWARD_STATUS__FORWARD_REFUSED;
     case RAFT_BUSY:
         if (!raft_is_transferring(n->raft)) {
             return PAWL__PEER__V1__FORWARD_STATUS__FORWARD_BUSY;
@@ -482,14 +491,15 @@ void node_on_forward(struct node *n, raft_id from,
                      const Pawl__Peer__V1__Forward *item)
 {
     Pawl__Peer__V1__ForwardResult result = PAWL__PEER__V1__FORWARD_RESULT__INIT;
+    enum status why = ST_OK;
 
     ASSERT(!n->in_ready);
     switch (item->what_case) {
     case PAWL__PEER__V1__FORWARD__WHAT_PROPOSE:
         result.request = item->request;
         result.term = item->term;
-        result.status = propose_forwarded(n, item);
-        result.why = ST_NO_SPACE;
+        result.status = propose_forwarded(n, item, &why);
+        result.why = why;
         /* An accepted one is completed when the sender applies it. */
         if (result.status != PAWL__PEER__V1__FORWARD_STATUS__FORWARD_OK) {
             n->env.forward_reply(n->env.context, from, &result);

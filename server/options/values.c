@@ -52,8 +52,7 @@ static bool parse_etcd_number(const char *flag, const char *text,
     return true;
 }
 
-/* Half of the message size limit between members: a larger request could be
- * appended to the log, but never be replicated. */
+/* Leaves 1 MiB of RAFT_ENTRY_BYTES_MAX for the rest of the command. */
 #define REQUEST_BYTES_MAX (32ul << 20)
 
 /* The share of one connection is a quarter: enough for a large request. */

@@ -318,7 +318,7 @@ static void stream_init(struct peer_stream *s, struct link *link,
     };
 
     rpc_limits_defaults(&config.limits);
-    config.limits.message_bytes_max = (size_t)64 << 20;
+    config.limits.message_bytes_max = PEERS_MESSAGE_BYTES_MAX;
     config.limits.ping_interval_ms = 2000;
     config.limits.ping_timeout_ms = 4000;
     s->link = link;

@@ -41,6 +41,11 @@
 #include "server/node/node.h"
 #include "server/peers/trust.h"
 
+/* Of a message between members. It does not depend on any flag. */
+#define PEERS_MESSAGE_BYTES_MAX ((size_t)64 << 20)
+_Static_assert(RAFT_ENTRY_BYTES_MAX + (8 << 20) <= PEERS_MESSAGE_BYTES_MAX,
+               "the largest entry may follow a batch of others");
+
 struct peers;
 
 /* Why other members reject this one; the process must end then. */

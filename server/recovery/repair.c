@@ -69,7 +69,7 @@ static void find(struct other *o)
     free(o->address);
     o->address = address;
     rpc_limits_defaults(&config.limits);
-    config.limits.message_bytes_max = (size_t)64 << 20;
+    config.limits.message_bytes_max = PEERS_MESSAGE_BYTES_MAX;
     o->channel = rpc_channel_new(r->net.loop, &config);
 }
 

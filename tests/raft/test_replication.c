@@ -782,6 +782,30 @@ START_TEST(proposals_above_the_uncommitted_limit_are_busy)
 }
 END_TEST
 
+START_TEST(entry_above_the_size_limit_is_not_appended)
+{
+    uint8_t *data = raft_mem_alloc(RAFT_ENTRY_BYTES_MAX + 1, 1);
+    struct raft_configuration target = *raft_configuration_now(s.raft);
+    raft_index index = 77, last;
+
+    single_lead(&s);
+    single_sync(&s);
+    single_acknowledge(&s, 2, raft_last_index(s.raft));
+    last = raft_last_index(s.raft);
+    target.extra = data;
+    target.extra_size = RAFT_ENTRY_BYTES_MAX;
+    ck_assert_int_eq(raft_propose_configuration(s.raft, &target, &index),
+                     RAFT_TOO_LARGE);
+    ck_assert_int_eq(
+        raft_propose(s.raft, data, RAFT_ENTRY_BYTES_MAX + 1, &index),
+        RAFT_TOO_LARGE);
+    ck_assert_uint_eq(raft_last_index(s.raft), last);
+    ck_assert_int_eq(raft_propose(s.raft, data, RAFT_ENTRY_BYTES_MAX, &index),
+                     RAFT_OK);
+    raft_mem_free(data);
+}
+END_TEST
+
 START_TEST(B15_deposed_leader_keeps_its_entries)
 {
     raft_index i = 0;
@@ -840,6 +864,7 @@ int main(void)
     tcase_add_test(t, commit_index_is_sent_without_waiting_for_a_heartbeat);
     tcase_add_test(t, heartbeat_has_no_commit_index_above_match_index);
     tcase_add_test(t, proposals_above_the_uncommitted_limit_are_busy);
+    tcase_add_test(t, entry_above_the_size_limit_is_not_appended);
     tcase_add_test(t, B15_deposed_leader_keeps_its_entries);
     suite_add_tcase(suite, t);
 

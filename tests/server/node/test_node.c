@@ -4,6 +4,8 @@
  *
  */
 #include <check.h>
+#include <stdlib.h>
+#include <string.h>
 
 #include "tests/server/one_node.h"
 #include "tests/server/three_nodes.h"
@@ -310,6 +312,27 @@ START_TEST(unsent_write_ends_before_the_client_timeout)
 }
 END_TEST
 
+/* A follower does not forward it either: the message could end the stream. */
+START_TEST(write_above_the_size_of_an_entry_is_refused)
+{
+    struct three_nodes *w = three_nodes_new();
+    char *value = mem_alloc(RAFT_ENTRY_BYTES_MAX + 1, 1);
+    struct three_nodes_write put;
+    raft_id at = (raft_id)_i;
+
+    memset(value, 'v', RAFT_ENTRY_BYTES_MAX);
+    three_nodes_elect(w);
+    three_nodes_start_put(w, at, &put, "k", value);
+    node_round(w->members[at - 1].node);
+    ck_assert_int_eq(put.done, 1);
+    ck_assert_int_eq(put.st, ST_REQUEST_TOO_LARGE);
+    ck_assert_int_eq(three_nodes_put_at(w, at), ST_OK);
+    arena_release(&put.arena);
+    free(value);
+    three_nodes_free(w);
+}
+END_TEST
+
 /* Its caller has so little time that it should have given up already. */
 START_TEST(write_that_arrives_with_a_tick_is_proposed)
 {
@@ -538,6 +561,8 @@ int main(void)
     tcase_add_test(tc, write_that_the_dead_leader_committed_is_not_repeated);
     tcase_add_test(tc, minority_rejects_writes_and_reads);
     tcase_add_test(tc, unsent_write_ends_before_the_client_timeout);
+    tcase_add_loop_test(tc, write_above_the_size_of_an_entry_is_refused, 1,
+                        THREE_NODES + 1);
     tcase_add_test(tc, write_that_arrives_with_a_tick_is_proposed);
     tcase_add_test(tc, write_in_progress_does_not_end_early);
     tcase_add_test(tc, cancelled_requests_are_not_completed);
