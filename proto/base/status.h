@@ -54,7 +54,8 @@ const char *grpc_code_name(int code);
     X(REQUEST_TOO_LARGE, GRPC_INVALID_ARGUMENT,                                \
       "etcdserver: request is too large")                                      \
     X(NOT_CAUGHT_UP, GRPC_UNAVAILABLE,                                         \
-      "pawl: this member does not have its state yet: use another endpoint")   \
+      "pawl: not applied: this member has not caught up: use another "         \
+      "endpoint")                                                              \
     X(ANSWER_TOO_LARGE, GRPC_RESOURCE_EXHAUSTED,                               \
       "pawl: the response needs more than 256 MiB of memory: read fewer keys " \
       "per request, with limit")                                               \

@@ -90,6 +90,7 @@ struct node {
     raft_index state_index;    /* the newest one that state.db certainly has */
     bool restoring;            /* a snapshot is being installed */
     raft_index retained_after; /* see node_retain_log() */
+    raft_index incoming_index; /* see node_expect_snapshot() */
     uint64_t state_taken_ms;
 
     /* The store's revision in the past: see compact.c. */
@@ -122,6 +123,8 @@ struct node {
     void *permissions_context;
 };
 
+/* Would a request wait for a snapshot, or for a disk that hangs? */
+bool node_cannot_apply(const struct node *n);
 /* Has give_up_ms passed without a leader? */
 bool node_gives_up(const struct node *n, const struct node_read *r,
                    uint64_t now_ms);

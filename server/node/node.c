@@ -253,6 +253,17 @@ void node_retain_log(struct node *n, raft_index index)
     n->retained_after = index;
 }
 
+void node_expect_snapshot(struct node *n, raft_index index)
+{
+    n->incoming_index = index;
+}
+
+bool node_cannot_apply(const struct node *n)
+{
+    return applier_index(n->applier) < n->incoming_index ||
+           raft_disk_is_stalled(n->raft);
+}
+
 enum raft_status node_restore_begin(struct node *n,
                                     const struct raft_snapshot *s)
 {

@@ -203,7 +203,8 @@ enum proposal_state {
  * done: with a result, st is the outcome of the command; result is valid during
  * the call. With result NULL, the change was not seen to be applied. After
  * ST_TIMEOUT… it may have been applied, or be applied later; after
- * ST_NO_LEADER, ST_TOO_MANY_REQUESTS, ST_REQUEST_TOO_LARGE (the command exceeds
+ * ST_NO_LEADER, ST_TOO_MANY_REQUESTS, ST_NOT_CAUGHT_UP (this member needs a
+ * snapshot, or its disk hangs), ST_REQUEST_TOO_LARGE (the command exceeds
  * RAFT_ENTRY_BYTES_MAX) and ST_STOPPED it certainly is not. p is the caller's
  * again.
  */
@@ -264,8 +265,8 @@ void node_detach_proposal(struct node *n, struct node_proposal *p,
 
 /*
  * A linearizable read. done(ST_OK) comes when the state machine has all writes
- * that were acknowledged anywhere before node_read(). Else ST_TIMEOUT or
- * ST_NO_LEADER.
+ * that were acknowledged anywhere before node_read(). Else ST_TIMEOUT,
+ * ST_NO_LEADER or ST_NOT_CAUGHT_UP.
  */
 struct node_read {
     LIST_ENTRY(node_read) link;
@@ -316,6 +317,10 @@ void node_retain_log(struct node *n, raft_index index);
 /* Is a member with this match index so close that it lacks at most half of the
  * entries that compaction keeps? */
 bool node_is_nearly_caught_up(const struct node *n, raft_index match);
+
+/* A snapshot as of this entry is being received; 0: none. Until the entry is
+ * applied, writes and reads end with ST_NOT_CAUGHT_UP. */
+void node_expect_snapshot(struct node *n, raft_index index);
 
 /*
  * As raft_restore_begin(). After RAFT_OK the state thread gets no changes until

@@ -175,6 +175,20 @@ static enum status try_change(struct node *n, struct node_proposal *p)
     }
 }
 
+/* Such a command is proposed for its effect: no client waits for it. */
+static bool is_by_member(const uint8_t *data, size_t size)
+{
+    struct arena arena;
+    const Pawl__Command__V1__Command *c;
+    bool is;
+
+    arena_init(&arena);
+    c = pawl__command__v1__command__unpack(&arena.allocator, size, data);
+    is = c != NULL && c->by_member;
+    arena_release(&arena);
+    return is;
+}
+
 /* Propose or forward p if there is a leader. ST_OK, also if p has to wait; else
  * why it is rejected. */
 static enum status try_propose(struct node *n, struct node_proposal *p)
@@ -187,6 +201,10 @@ static enum status try_propose(struct node *n, struct node_proposal *p)
     }
     if (p->size > RAFT_ENTRY_BYTES_MAX) {
         return ST_REQUEST_TOO_LARGE; /* the leader could not even receive it */
+    }
+    if (node_cannot_apply(n) && !p->is_change &&
+        !is_by_member(p->data, p->size)) {
+        return ST_NOT_CAUGHT_UP;
     }
     if (leader == 0 || n->in_ready) {
         return ST_OK;
@@ -455,16 +473,34 @@ void node_proposals_stop(struct node *n)
 
 /* ---- forwarded requests -------------------------------------------------- */
 
+/* The member itself learns of it only when the copy is made, and arrives. */
+static bool needs_snapshot(const struct node *n, raft_id id)
+{
+    struct raft_progress p;
+
+    for (size_t i = 0; raft_progress_at(n->raft, i, &p); i++) {
+        if (p.id == id) {
+            return p.state == RAFT_PROGRESS_SNAPSHOT;
+        }
+    }
+    return false;
+}
+
 /* With FORWARD_REFUSED, *why has the reason. */
 static Pawl__Peer__V1__ForwardStatus
-propose_forwarded(struct node *n, const Pawl__Peer__V1__Forward *item,
-                  enum status *why)
+propose_forwarded(struct node *n, raft_id from,
+                  const Pawl__Peer__V1__Forward *item, enum status *why)
 {
     raft_index index;
 
     if (item->term != raft_current_term(n->raft) ||
         raft_role(n->raft) != RAFT_LEADER) {
         return PAWL__PEER__V1__FORWARD_STATUS__FORWARD_NOT_LEADER;
+    }
+    if (needs_snapshot(n, from) &&
+        !is_by_member(item->propose.data, item->propose.len)) {
+        *why = ST_NOT_CAUGHT_UP;
+        return PAWL__PEER__V1__FORWARD_STATUS__FORWARD_REFUSED;
     }
     if (node_rejects_for_space(n, item->propose.data, item->propose.len)) {
         *why = ST_NO_SPACE;
@@ -498,7 +534,7 @@ void node_on_forward(struct node *n, raft_id from,
     case PAWL__PEER__V1__FORWARD__WHAT_PROPOSE:
         result.request = item->request;
         result.term = item->term;
-        result.status = propose_forwarded(n, item, &why);
+        result.status = propose_forwarded(n, from, item, &why);
         result.why = why;
         /* An accepted one is completed when the sender applies it. */
         if (result.status != PAWL__PEER__V1__FORWARD_STATUS__FORWARD_OK) {

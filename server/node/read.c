@@ -156,6 +156,9 @@ void node_reads_tick(struct node *n, uint64_t now_ms)
 
     for (b = TAILQ_FIRST(&n->read_batches); b != NULL; b = next) {
         next = TAILQ_NEXT(b, link);
+        if (b->confirmed && node_cannot_apply(n)) {
+            end_reads(&b->reads, ST_NOT_CAUGHT_UP);
+        }
         expire_reads(n, &b->reads, now_ms, true);
         if (!b->confirmed && now_ms - b->asked_ms >= READ_RETRY_MS) {
             b->asked_ms = now_ms;

@@ -130,6 +130,7 @@ static void end(struct incoming *in, enum grpc_code code, const char *text,
         in->owner->figures.refused++;
     }
     end_call(in, code, text);
+    node_expect_snapshot(in->owner->parts.node, 0);
     in->has_ended = true;
     in->is_useless = in->is_useless || is_useless;
     if (!in->owner->stopping && !in->busy) {
@@ -412,6 +413,7 @@ static void incoming_begin(struct snapshots *s, struct rpc_call *c,
     in->call = c;
     in->from = from;
     in->header = *header; /* moved */
+    node_expect_snapshot(s->parts.node, header->index);
     rpc_call_set_context(c, in);
     snapshots_wake(s);
     submit(in, open_file, opened);

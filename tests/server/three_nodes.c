@@ -16,6 +16,7 @@
 
 size_t three_nodes_log_keep_entries = 5000,
        three_nodes_log_keep_bytes = 1 << 20;
+bool three_nodes_has_snapshots;
 uint64_t three_nodes_incarnations;
 unsigned three_nodes_lease_ms[THREE_NODES + 1];
 uint64_t three_nodes_compact_keep_ms;
@@ -150,6 +151,13 @@ static uint8_t *founding_entry(struct raft_entry *e)
     return data;
 }
 
+static void send_no_snapshots(void *context, const raft_id *to, size_t n)
+{
+    (void)context;
+    (void)to;
+    (void)n;
+}
+
 static void member_start(struct three_nodes *w, raft_id id,
                          const struct raft_start *start)
 {
@@ -165,6 +173,7 @@ static void member_start(struct three_nodes *w, raft_id id,
         .forward = forward,
         .forward_reply = forward_reply,
         .state_write = state_write,
+        .snapshots = three_nodes_has_snapshots ? send_no_snapshots : NULL,
         .members = members,
     };
 

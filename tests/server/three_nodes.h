@@ -57,6 +57,8 @@ struct three_nodes {
 
 /* The node_config of members that are started from now on. */
 extern size_t three_nodes_log_keep_entries, three_nodes_log_keep_bytes;
+/* The log is compacted for a member that is down, too. No snapshot arrives. */
+extern bool three_nodes_has_snapshots;
 extern uint64_t three_nodes_incarnations;
 extern uint64_t three_nodes_compact_keep_ms;
 extern int64_t three_nodes_compact_keep_revisions;

@@ -47,6 +47,7 @@ enum outcome outcome_of(const struct answer *a)
     /* What node.h says of these: certainly not applied. */
     if (!a->maybe_processed || a->code == GRPC_FAILED_PRECONDITION ||
         strcmp(a->text, status_text(ST_NO_LEADER)) == 0 ||
+        strcmp(a->text, status_text(ST_NOT_CAUGHT_UP)) == 0 ||
         strcmp(a->text, status_text(ST_TOO_MANY_REQUESTS)) == 0) {
         return OUTCOME_REFUSED;
     }

@@ -692,7 +692,7 @@ START_TEST(D12_member_without_a_state_serves_no_reads_until_it_is_rebuilt)
         ck_assert_msg(!served || a.range->n_kvs == 1,
                       "it shows an empty store at revision %lld",
                       served ? (long long)a.range->header->revision : 0);
-        refused += strstr(a.text, "does not have its state") != NULL;
+        refused += strstr(a.text, "has not caught up") != NULL;
         answer_release(&a);
         ck_assert_uint_lt(clock_ms(), deadline_ms);
         short_pause();

@@ -104,6 +104,86 @@ static void put_many(struct three_nodes *w, int n)
     three_nodes_pass_ms(w, 1000); /* state.db has it all */
 }
 
+/* So that its client can try another member at once. */
+static void assert_write_is_refused(struct three_nodes *w, raft_id at)
+{
+    struct three_nodes_write put;
+
+    three_nodes_start_put(w, at, &put, "refused", "v");
+    three_nodes_settle(w);
+    ck_assert_int_eq(put.done, 1);
+    ck_assert_int_eq(put.st, ST_NOT_CAUGHT_UP);
+    ck_assert_int_eq(
+        three_nodes_version_of(w, three_nodes_leader_of(w, at), "refused"), 0);
+    arena_release(&put.arena);
+}
+
+/* Such as the removal of a waiter whose client is gone. */
+static void assert_own_write_is_accepted(struct three_nodes *w, raft_id at)
+{
+    Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
+    Pawl__Command__V1__LeaseGrant grant = PAWL__COMMAND__V1__LEASE_GRANT__INIT;
+    struct three_nodes_write own = {.proposal.done = three_nodes_write_done};
+    struct node *n = w->members[at - 1].node;
+
+    grant.id = 7;
+    grant.ttl = 60;
+    cmd.by_member = true;
+    cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_LEASE_GRANT;
+    cmd.lease_grant = &grant;
+    arena_init(&own.arena);
+    node_propose(n, &own.proposal, &cmd, &own.arena, true);
+    three_nodes_settle(w);
+    ck_assert(three_nodes_has_lease(w, three_nodes_leader_of(w, at), 7));
+    node_cancel_proposal(n, &own.proposal);
+    arena_release(&own.arena);
+}
+
+START_TEST(leader_refuses_writes_of_a_member_that_needs_a_snapshot)
+{
+    struct three_nodes *w;
+
+    three_nodes_log_keep_entries = 5;
+    three_nodes_has_snapshots = true;
+    w = three_nodes_new();
+    three_nodes_isolate(w, 3, true);
+    three_nodes_pass_ms(w, 5000);
+    put_many(w, 50);
+    three_nodes_isolate(w, 3, false);
+    three_nodes_pass_ms(w, 1000);
+    assert_write_is_refused(w, 3);
+    assert_own_write_is_accepted(w, 3);
+    three_nodes_free(w);
+    three_nodes_has_snapshots = false;
+    three_nodes_log_keep_entries = 5000;
+}
+END_TEST
+
+START_TEST(member_refuses_requests_while_its_disk_hangs)
+{
+    struct three_nodes *w = three_nodes_new();
+    struct three_nodes_read read;
+    raft_id leader, slow;
+
+    three_nodes_elect(w);
+    leader = three_nodes_leader_of(w, 1);
+    slow = three_nodes_follower_of(leader);
+    w->members[slow - 1].disk_hangs = true;
+    ck_assert_int_eq(three_nodes_put_at(w, leader), ST_OK);
+    three_nodes_pass_ms(w, 5100);
+    assert_write_is_refused(w, slow);
+    assert_own_write_is_accepted(w, slow);
+    three_nodes_start_read(w, slow, &read);
+    three_nodes_settle(w);
+    three_nodes_pass_tick(w);
+    ck_assert_int_eq(read.st, ST_NOT_CAUGHT_UP);
+    w->members[slow - 1].disk_hangs = false;
+    three_nodes_settle(w);
+    ck_assert_int_eq(three_nodes_put_at(w, slow), ST_OK);
+    three_nodes_free(w);
+}
+END_TEST
+
 /* Its receiver needs what follows; but not so much that memory fills. */
 START_TEST(D1_log_is_kept_for_a_snapshot_transfer_up_to_a_limit)
 {
@@ -284,6 +364,8 @@ int main(void)
     TCase *tc = tcase_create("nodesnapshot");
 
     tcase_add_test(tc, D10_write_that_a_snapshot_contains_is_not_repeated);
+    tcase_add_test(tc, leader_refuses_writes_of_a_member_that_needs_a_snapshot);
+    tcase_add_test(tc, member_refuses_requests_while_its_disk_hangs);
     tcase_add_test(tc, D1_log_is_kept_for_a_snapshot_transfer_up_to_a_limit);
     tcase_add_test(tc, D1_log_is_compacted_by_its_size_too);
     tcase_add_test(tc,

@@ -537,6 +537,19 @@ START_TEST(D5_a_bad_chunk_ends_the_stream_and_leaves_the_state)
 END_TEST
 
 /* Every chunk's checksum is right, but the whole is not what was announced. */
+START_TEST(requests_are_refused_only_while_a_snapshot_is_received)
+{
+    ck_assert(!node_cannot_apply(node));
+    send_header();
+    ck_assert(node_cannot_apply(node));
+    send_bad(0);
+    while (!closed) {
+        turn();
+    }
+    ck_assert(!node_cannot_apply(node));
+}
+END_TEST
+
 START_TEST(D5_snapshot_that_differs_from_its_header_is_removed)
 {
     bytes[header.size / 2] ^= 1;
@@ -990,6 +1003,7 @@ int main(void)
                         0, 5);
     tcase_add_test(tc, D5_snapshot_that_differs_from_its_header_is_removed);
     tcase_add_test(tc, D8_broken_stream_is_replaced_by_the_next);
+    tcase_add_test(tc, requests_are_refused_only_while_a_snapshot_is_received);
     tcase_add_test(
         tc, F7_D6_shutdown_is_clean_while_a_snapshot_waits_for_a_full_disk);
     tcase_add_exit_test(
