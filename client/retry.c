@@ -25,6 +25,7 @@ static const struct known_error {
 } known_errors[] = {
     /* pawl sends this only if the command was not applied */
     {"pawl: not applied", true, true},
+    {"pawl: this member is overloaded", true, true},
     /* pawl and etcd send these before anything is proposed */
     {"etcdserver: no leader", true, true},
     {"etcdserver: too many requests", true, true},

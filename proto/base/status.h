@@ -3,6 +3,11 @@
  * Texts that begin with "etcdserver:" are exactly those of etcd, since its
  * clients compare them; members compare the number of the row. All functions
  * are thread-safe.
+ *
+ * A condition that passes by itself has the code UNAVAILABLE, also where etcd
+ * sends UNKNOWN: clients retry no other. etcd's Go client never retries the
+ * text of ST_TOO_MANY_REQUESTS, so that is for writes, which it does not retry
+ * anyway. Other requests get ST_OVERLOADED.
  */
 #ifndef PAWL_STATUS_H
 #define PAWL_STATUS_H
@@ -59,7 +64,7 @@ const char *grpc_code_name(int code);
     X(ANSWER_TOO_LARGE, GRPC_RESOURCE_EXHAUSTED,                               \
       "pawl: the response needs more than 256 MiB of memory: read fewer keys " \
       "per request, with limit")                                               \
-    X(TOO_MANY_REQUESTS, GRPC_UNKNOWN, "etcdserver: too many requests")        \
+    X(TOO_MANY_REQUESTS, GRPC_UNAVAILABLE, "etcdserver: too many requests")    \
     X(NO_SPACE, GRPC_RESOURCE_EXHAUSTED,                                       \
       "etcdserver: mvcc: database space exceeded")                             \
     X(NO_LEADER, GRPC_UNAVAILABLE, "etcdserver: no leader")                    \
@@ -69,9 +74,9 @@ const char *grpc_code_name(int code);
     X(TIMEOUT_LEADER_FAILED, GRPC_UNAVAILABLE,                                 \
       "etcdserver: request timed out, possibly due to previous leader "        \
       "failure")                                                               \
-    X(TRANSFER_TIMEOUT, GRPC_UNKNOWN,                                          \
+    X(TRANSFER_TIMEOUT, GRPC_UNAVAILABLE,                                      \
       "etcdserver: request timed out, leader transfer took too long")          \
-    X(PROPOSAL_DROPPED, GRPC_UNKNOWN, "raft proposal dropped")                 \
+    X(PROPOSAL_DROPPED, GRPC_UNAVAILABLE, "raft proposal dropped")             \
     X(BAD_LEADER_TRANSFEREE, GRPC_FAILED_PRECONDITION,                         \
       "etcdserver: bad leader transferee")                                     \
     X(MEMBER_EXIST, GRPC_FAILED_PRECONDITION,                                  \
@@ -206,7 +211,9 @@ const char *grpc_code_name(int code);
     X(LOCK_KEY_TWICE, GRPC_INVALID_ARGUMENT,                                   \
       "pawl: a transaction cannot put two keys of one lock queue "             \
       "(NAME/<lease in hex>, with that lease): they would have the same "      \
-      "token")
+      "token")                                                                 \
+    X(OVERLOADED, GRPC_UNAVAILABLE,                                            \
+      "pawl: this member is overloaded: try again later")
 
 #define STATUS_ENUM(name, code, text) ST_##name,
 enum status { STATUS_TABLE(STATUS_ENUM) STATUS_COUNT };

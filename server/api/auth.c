@@ -159,7 +159,7 @@ static void start_hashing(struct password_call *p,
         passwords_hash(s->passwords, login, password, p->expected, done, p);
     explicit_bzero(password, strlen(password));
     if (p->task == NULL) {
-        rpc_call_fail(p->call, ST_TOO_MANY_REQUESTS);
+        rpc_call_fail(p->call, ST_OVERLOADED);
         return;
     }
     p->context.cancel = cancel_hashing;
@@ -284,7 +284,7 @@ static void check_password(void *context, const char *hash)
 
     rpc_call_set_context(p->call, NULL);
     if (hash == NULL) {
-        st = ST_TOO_MANY_REQUESTS;
+        st = ST_OVERLOADED;
     }
     if (st == ST_OK && (hash[0] == '\0' || strcmp(hash, p->expected) != 0)) {
         st = ST_AUTH_FAILED;

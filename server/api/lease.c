@@ -204,7 +204,7 @@ static void on_keep_alive(struct rpc_call *c, const ProtobufCMessage *m)
     struct keep_alive *k;
 
     if (ks->n == KEEP_ALIVES_MAX) {
-        fail_stream(ks, ST_TOO_MANY_REQUESTS);
+        fail_stream(ks, ST_OVERLOADED);
         return;
     }
     ks->n++;

@@ -334,7 +334,7 @@ void service_fail(struct rpc_call *c, enum status st, const char *text)
     bool is_unknown =
         starts_with(path, "/v3lockpb.") || starts_with(path, "/v3electionpb.");
 
-    if (is_unknown && st != ST_STOPPED) {
+    if (is_unknown && status_code(st) != GRPC_UNAVAILABLE) {
         rpc_call_finish(c, GRPC_UNKNOWN, text != NULL ? text : status_text(st));
     } else {
         rpc_call_fail_with(c, st, text);

@@ -282,7 +282,7 @@ void service_change(struct rpc_call *c, Pawl__Command__V1__MemberChange *change,
 /*
  * End a call with an error. text has more details than status_text(), or is
  * NULL. Errors of etcd's Lock and Election services get the code Unknown, as in
- * etcd.
+ * etcd, except those that clients should retry.
  */
 void service_fail(struct rpc_call *c, enum status st, const char *text);
 

@@ -189,12 +189,11 @@ static void fail(struct txn_call *t)
 {
     const char *why = kvhistory_error(t->service->config.history, t->status);
 
-    if (t->was_applied) {
-        rpc_call_finish(t->call, GRPC_UNKNOWN,
-                        arena_printf(rpc_call_arena(t->call),
-                                     "pawl: the request was applied, but its "
-                                     "response is not complete: %s",
-                                     why));
+    if (t->was_applied) { /* not a code that clients retry */
+        rpc_call_finish(
+            t->call, GRPC_RESOURCE_EXHAUSTED,
+            arena_printf(rpc_call_arena(t->call),
+                         "pawl: done, but the response was dropped: %s", why));
     } else {
         rpc_call_fail_with(t->call, t->status, why);
     }

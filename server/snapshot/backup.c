@@ -203,7 +203,7 @@ void snapshots_send_backup(struct snapshots *s, struct rpc_call *c,
         n++;
     }
     if (s->stopping || n >= BACKUPS_MAX) {
-        rpc_call_fail(c, s->stopping ? ST_STOPPED : ST_TOO_MANY_REQUESTS);
+        rpc_call_fail(c, s->stopping ? ST_STOPPED : ST_OVERLOADED);
         return;
     }
     b = mem_alloc(1, sizeof(*b));

@@ -387,7 +387,7 @@ static enum status go_on(struct kvhistory_read *r)
         st = ST_ANSWER_TOO_LARGE;
     }
     if (st == ST_OK && is_memory_used_up(r)) {
-        st = ST_TOO_MANY_REQUESTS;
+        st = ST_OVERLOADED;
     }
     if (st == ST_OK && scan_state(r->scan) == SCAN_WALK && !has_to_wait(r)) {
         scan_walk(r->scan, applier_kv(r->owner->config.applier));
@@ -491,7 +491,7 @@ struct kvhistory_read *kvhistory_stream(struct kvhistory *a,
     struct buffer packed = {0};
 
     if (a->n_reads >= a->config.reads_max) {
-        done(context, ST_TOO_MANY_REQUESTS, NULL, 0);
+        done(context, ST_OVERLOADED, NULL, 0);
         return NULL;
     }
     return start(a, &read, &packed, piece, done, context);
@@ -517,7 +517,7 @@ struct kvhistory_read *kvhistory_range(struct kvhistory *a,
     struct buffer packed = {0};
 
     if (a->n_reads >= a->config.reads_max) {
-        done(context, ST_TOO_MANY_REQUESTS, NULL, 0);
+        done(context, ST_OVERLOADED, NULL, 0);
         return NULL;
     }
     buffer_reserve(&packed, a->config.head_bytes);

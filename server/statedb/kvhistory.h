@@ -70,7 +70,7 @@ void kvhistory_work(struct job *j);
  * it may be taken, and is released otherwise. revision, the store's when the
  * read was decided, is for the header. packed is NULL unless st is ST_OK.
  * Beside those of kv_range(): ST_ANSWER_TOO_LARGE   read_bytes_max
- * ST_TOO_MANY_REQUESTS  reads_max, or the memory is used up
+ * ST_OVERLOADED  reads_max, or the memory is used up
  */
 typedef void kvhistory_done(void *context, enum status st,
                             struct buffer *packed, int64_t revision);

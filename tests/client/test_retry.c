@@ -59,6 +59,8 @@ static const struct {
      PAWL_UNAVAILABLE, YES, "nobody to propose it to"},
     {GRPC_UNKNOWN, "etcdserver: too many requests", YES, PAWL_UNAVAILABLE, YES,
      PAWL_UNAVAILABLE, YES, "turned away at the door"},
+    {GRPC_UNAVAILABLE, "pawl: this member is overloaded: try again later", YES,
+     PAWL_UNAVAILABLE, YES, PAWL_UNAVAILABLE, YES, "refused before any change"},
     {GRPC_UNKNOWN, "raft proposal dropped", YES, PAWL_UNAVAILABLE, YES,
      PAWL_UNAVAILABLE, YES, "not in the log"},
     {GRPC_FAILED_PRECONDITION, "etcdserver: rpc not supported for learner", YES,

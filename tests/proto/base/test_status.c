@@ -23,7 +23,7 @@ static const struct {
     {ST_LEASE_NOT_FOUND, 5, "etcdserver: requested lease not found"},
     {ST_LEASE_EXIST, 9, "etcdserver: lease already exists"},
     {ST_REQUEST_TOO_LARGE, 3, "etcdserver: request is too large"},
-    {ST_TOO_MANY_REQUESTS, 2, "etcdserver: too many requests"},
+    {ST_TOO_MANY_REQUESTS, 14, "etcdserver: too many requests"}, /* etcd: 2 */
     {ST_NO_LEADER, 14, "etcdserver: no leader"},
     {ST_NOT_LEADER, 9, "etcdserver: not leader"},
     {ST_STOPPED, 14, "etcdserver: server stopped"},
@@ -36,6 +36,19 @@ START_TEST(etcd_texts_and_codes_are_exact)
 {
     ck_assert_int_eq((int)status_code(rows[_i].st), rows[_i].code);
     ck_assert_str_eq(status_text(rows[_i].st), rows[_i].text);
+}
+END_TEST
+
+/* Clients retry no other code. */
+START_TEST(passing_conditions_are_unavailable)
+{
+    static const enum status passing[] = {ST_TOO_MANY_REQUESTS, ST_OVERLOADED,
+                                          ST_NOT_CAUGHT_UP, ST_PROPOSAL_DROPPED,
+                                          ST_TRANSFER_TIMEOUT};
+
+    for (size_t i = 0; i < sizeof(passing) / sizeof(passing[0]); i++) {
+        ck_assert_int_eq(status_code(passing[i]), GRPC_UNAVAILABLE);
+    }
 }
 END_TEST
 
@@ -86,6 +99,7 @@ int main(void)
     tcase_add_loop_test(tc, etcd_texts_and_codes_are_exact, 0,
                         (int)ARRAY_LENGTH(rows));
     tcase_add_test(tc, every_failure_has_a_code_and_a_text_of_its_own);
+    tcase_add_test(tc, passing_conditions_are_unavailable);
     tcase_add_test(tc, numbers_stay_as_they_were);
     tcase_add_test(tc, codes_have_names);
     suite_add_tcase(s, tc);

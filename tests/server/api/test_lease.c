@@ -178,7 +178,8 @@ START_TEST(waiting_renewals_of_a_stream_have_a_limit)
         keep_alive(&r, 1);
     }
     one_node_until(r.closed);
-    ck_assert_str_eq(r.text, "etcdserver: too many requests");
+    ck_assert_int_eq(r.code, GRPC_UNAVAILABLE);
+    ck_assert_str_eq(r.text, status_text(ST_OVERLOADED));
 }
 END_TEST
 

@@ -171,6 +171,18 @@ START_TEST(LCK9_unlock_deletes_any_key)
 }
 END_TEST
 
+START_TEST(timeout_has_a_code_that_clients_retry)
+{
+    uint64_t batch = one_node.batch;
+
+    one_node.disk_hangs = true;
+    start_lock(&a, "job", 0);
+    one_node_until(one_node.batch > batch);
+    one_node_pass_ms(8000);
+    ck_assert_int_eq(end_of(&a), GRPC_UNAVAILABLE);
+}
+END_TEST
+
 START_TEST(pawls_locks_and_etcds_exclude_each_other)
 {
     start_acquire(&a, "job", 0);
@@ -203,6 +215,7 @@ int main(void)
         LCK7_canceled_waiter_behind_another_key_leaves_no_key,
         LCK8_revoked_lease_releases_the_lock,
         LCK9_unlock_deletes_any_key,
+        timeout_has_a_code_that_clients_retry,
         pawls_locks_and_etcds_exclude_each_other,
     };
 

@@ -407,7 +407,7 @@ START_TEST(more_reads_than_the_limit_are_refused)
         ask(&c[i], "k/000", "", revision);
     }
     ck_assert_uint_eq(c[2].answered, 0);
-    ck_assert_int_eq(c[3].status, ST_TOO_MANY_REQUESTS);
+    ck_assert_int_eq(c[3].status, ST_OVERLOADED);
     run_one();
     ask(&c[3], "k/000", "", revision);
     ck_assert_uint_eq(c[3].answered, 0);
@@ -429,7 +429,7 @@ START_TEST(a_cancelled_read_counts_until_it_is_back)
     ask(&c[0], "k/000", "", revision);
     kvhistory_cancel(c[0].read);
     ask(&c[1], "k/000", "", revision);
-    ck_assert_int_eq(c[1].status, ST_TOO_MANY_REQUESTS);
+    ck_assert_int_eq(c[1].status, ST_OVERLOADED);
     run_all();
     ask(&c[1], "k/000", "", revision);
     ck_assert_uint_eq(c[1].answered, 0);

@@ -163,7 +163,7 @@ static const enum status results[] = {
 /* Refused before it was proposed, or never proposed to a leader. */
 static const enum status refusals[] = {
     ST_NO_LEADER,     ST_TOO_MANY_REQUESTS,         ST_STOPPED,
-    ST_NOT_CAUGHT_UP, ST_NOT_SUPPORTED_FOR_LEARNER,
+    ST_NOT_CAUGHT_UP, ST_NOT_SUPPORTED_FOR_LEARNER, ST_OVERLOADED,
 };
 
 /* etcd's Lock and Election services send texts only. */
