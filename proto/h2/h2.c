@@ -711,6 +711,12 @@ bool h2_stream_has_room(const struct h2_stream *s, size_t bytes_max)
     return queued < bytes_max && budget_allows(c->config.memory, queued + 1);
 }
 
+/* For the peer to read its output. */
+static bool has_time_limit(const struct h2_stream *s)
+{
+    return s->ended || s->is_finite || is_memory_scarce(s->h2);
+}
+
 /* Does the client read nothing of a response? TCP has a timeout only for
  * clients whose host does not respond. */
 static bool is_http1_stalled(const struct h2 *c)
@@ -718,7 +724,7 @@ static bool is_http1_stalled(const struct h2 *c)
     const struct h2_stream *s = TAILQ_FIRST(&c->streams);
 
     return c->rest.size > 0 && h2_idle_ms(c) >= c->config.client_timeout_ms &&
-           (s == NULL || s->ended || is_memory_scarce(c));
+           (s == NULL || has_time_limit(s));
 }
 
 void h2_reset_stalled(struct h2 *c)
@@ -738,7 +744,7 @@ void h2_reset_stalled(struct h2 *c)
     TAILQ_FOREACH(s, &c->streams, link)
     {
         if (s->out.size - s->out_start > STALLED_BYTES) {
-            if (s->stalled && (s->ended || is_memory_scarce(c))) {
+            if (s->stalled && has_time_limit(s)) {
                 h2_stream_reset(s, H2_CANCEL);
             }
             s->stalled = true;

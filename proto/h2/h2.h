@@ -84,6 +84,7 @@ struct h2_stream {
     bool ended;             /* nothing follows what is in out */
     bool remote_ended;      /* nothing follows from the peer */
     bool reset;             /* RST_STREAM is on its way */
+    bool is_finite;         /* set by the owner: the response to one request */
     bool stalled;           /* none of out was taken since h2_reset_stalled() */
     size_t headers_too_large; /* bytes, if above header_bytes_max: some of the
                                  headers were left out; or 0 */
@@ -250,7 +251,8 @@ size_t h2_queued(const struct h2 *c); /* bytes that were not written yet */
  * Reset streams with much output if the peer has accepted none of it since the
  * last call. Streams with little output may wait only because others have used
  * up the connection's flow control window.
- * Streams that have no end are reset only if memory is scarce.
+ * Streams that have not ended and are not finite are reset only if memory is
+ * scarce.
  */
 void h2_reset_stalled(struct h2 *c);
 

@@ -439,6 +439,7 @@ static void open_call(struct rpc_call *c)
 
     c->entry->figures.started++;
     c->receives = m->request;
+    c->stream.is_finite = !m->client_streams;
     if (c->deadline_ms != 0) {
         call_set_deadline(c, c->deadline_ms);
     }

@@ -229,6 +229,10 @@ void snapshots_backup_closed(struct rpc_call *c)
     struct backup *b = rpc_call_context(c);
 
     if (b != NULL) {
+        log_line(LOG_WARN,
+                 "backup for %s ended after %" PRIu64
+                 " bytes: the client canceled it, or stopped reading",
+                 rpc_call_peer(c), b->sent);
         detach_call(b);
         snapshots_wake(b->owner);
     }

@@ -371,6 +371,33 @@ START_TEST(unread_response_times_out)
 }
 END_TEST
 
+/* Its method may hold more than memory for it: a backup has a file. A stream of
+ * requests, such as watches, holds only what is counted as memory. */
+START_TEST(unread_stream_for_a_single_request_times_out)
+{
+    static char key[100000];
+    struct rpc_limits limits = w.limits;
+    struct raw_stream *s, *chat;
+
+    teardown();
+    limits.client_timeout_ms = 200;
+    start(limits);
+    raw_message(&body, key, sizeof(key), 0);
+    chat = raw_stream(
+        &raw, raw_post(&raw, "/test.T/Chat", body.data, body.size, false));
+    raw_until(&raw, chat->data.size > 0);
+    w.held = NULL;
+    s = raw_stream(&raw,
+                   raw_post(&raw, "/test.T/Hold", body.data, body.size, true));
+    raw_until(&raw, w.held != NULL);
+    memset(rpc_call_reserve(w.held, sizeof(key)), 0, sizeof(key));
+    raw_until(&raw, s->closed);
+    ck_assert(s->reset);
+    ck_assert_ptr_null(w.held); /* the method got on_close */
+    ck_assert(!chat->closed);
+}
+END_TEST
+
 static const struct {
     const char *path;
     size_t missing; /* bytes of the message */
@@ -875,6 +902,7 @@ int main(void)
                         0, ARRAY_LENGTH(senders));
     tcase_add_test(tc, sent_part_of_a_large_response_needs_no_memory);
     tcase_add_test(tc, unread_response_times_out);
+    tcase_add_test(tc, unread_stream_for_a_single_request_times_out);
     tcase_add_loop_test(tc, incomplete_request_times_out, 0,
                         ARRAY_LENGTH(incomplete));
     tcase_add_test(tc, J5_new_connection_replaces_that_with_most_memory);
