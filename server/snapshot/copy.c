@@ -1,6 +1,6 @@
 /*
- * copy.c - the copy of state.db that is sent to members and clients. There is
- * at most one.
+ * copy.c - the copy of state.db that is sent to members and clients. One
+ * is current, and has the name outgoing.db.
  *
  *     COPYING ──last step──► DESCRIBING ──synced, hashed──► READY
  *                                │                            │
@@ -13,7 +13,12 @@
  *             useless.
  * READY       it is sent to each user at the receiver's pace
  * REMOVING    the snapshot thread removes the file; then there is no copy
+ *
+ * A READY copy that is too old for a new user may still have others, which can
+ * be slow. Then only its name is removed (UNLINKING), so that a new copy can
+ * begin. It is REPLACED until its last user ends, and then REMOVING.
  */
+#include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
 #include <stdlib.h>
@@ -34,7 +39,9 @@ static void copy_remove(struct file_job *j)
     if (c->fd >= 0) {
         close(c->fd);
     }
-    (void)unlink(c->path); /* else the next start removes it */
+    if (c->path != NULL) {
+        (void)unlink(c->path); /* else the next start removes it */
+    }
 }
 
 /* No thread uses it. */
@@ -50,8 +57,35 @@ static void copy_removed(struct file_job *j)
 {
     struct copy *c = (struct copy *)((char *)j - offsetof(struct copy, job));
 
-    c->owner->copy = NULL;
+    if (c->owner->copy == c) {
+        c->owner->copy = NULL;
+    } else {
+        LIST_REMOVE(c, link);
+    }
     copy_free(c);
+}
+
+static void copy_unlink(struct file_job *j)
+{
+    struct copy *c = (struct copy *)((char *)j - offsetof(struct copy, job));
+
+    if (unlink(c->path) == 0 || errno == ENOENT) {
+        free(c->path);
+        c->path = NULL;
+    }
+}
+
+static void copy_unlinked(struct file_job *j)
+{
+    struct copy *c = (struct copy *)((char *)j - offsetof(struct copy, job));
+
+    if (c->path != NULL) {
+        c->state = COPY_READY; /* a new copy would overwrite it */
+        return;
+    }
+    c->state = COPY_REPLACED;
+    c->owner->copy = NULL;
+    LIST_INSERT_HEAD(&c->owner->replaced_copies, c, link);
 }
 
 static void copy_failed(struct copy *c)
@@ -194,7 +228,7 @@ struct copy *snapshot_copy_acquire(struct snapshots *s, raft_index from,
         c->n_users++;
         return c;
     } else if (c->state == COPY_READY) {
-        c->unwanted = true; /* removed once it has no users */
+        c->unwanted = true; /* the tick makes way for a new one */
     }
     s->copy->is_asked_for = true;
     return NULL;
@@ -208,11 +242,31 @@ void snapshot_copy_release(struct copy *c)
     }
 }
 
+/* On the thread, because removing a large file takes time. */
+static void begin_removal(struct copy *c)
+{
+    c->state = COPY_REMOVING;
+    snapshots_submit(c->owner, &c->job, copy_remove, copy_removed);
+}
+
+static void remove_replaced(struct snapshots *s)
+{
+    struct copy *c;
+
+    LIST_FOREACH(c, &s->replaced_copies, link)
+    {
+        if (c->state == COPY_REPLACED && c->n_users == 0) {
+            begin_removal(c);
+        }
+    }
+}
+
 void snapshot_copy_tick(struct snapshots *s, bool leading)
 {
     struct copy *c = s->copy;
     bool is_asked_for;
 
+    remove_replaced(s);
     if (c == NULL || c->state == COPY_REMOVING) {
         return;
     }
@@ -228,9 +282,10 @@ void snapshot_copy_tick(struct snapshots *s, bool leading)
     }
     if (c->n_users == 0 &&
         (c->failed || (c->unwanted && c->state == COPY_READY))) {
-        c->state = COPY_REMOVING; /* on the thread, because removing a large
-                                     file takes time */
-        snapshots_submit(s, &c->job, copy_remove, copy_removed);
+        begin_removal(c);
+    } else if (c->unwanted && c->state == COPY_READY) {
+        c->state = COPY_UNLINKING;
+        snapshots_submit(s, &c->job, copy_unlink, copy_unlinked);
     }
 }
 
@@ -262,8 +317,11 @@ void snapshot_copy_stop(struct snapshots *s)
 
 void snapshot_copy_free(struct snapshots *s)
 {
-    if (s->copy != NULL) {
-        copy_remove(&s->copy->job);
-        copy_free(s->copy);
+    struct copy *c;
+
+    while ((c = s->copy) != NULL ||
+           (c = LIST_FIRST(&s->replaced_copies)) != NULL) {
+        copy_remove(&c->job);
+        copy_removed(&c->job);
     }
 }

@@ -36,9 +36,10 @@ struct snapshots {
 
     /* sender.c */
     struct transfer_list transfers;
-    LIST_HEAD(, backup) backups; /* backup.c */
-    struct copy *copy;           /* the one that they send; NULL: none */
-    unsigned n_damaged;          /* damaged copies in a row */
+    LIST_HEAD(, backup) backups;       /* backup.c */
+    struct copy *copy;                 /* the one for new users; NULL: none */
+    LIST_HEAD(, copy) replaced_copies; /* older ones that are still sent */
+    unsigned n_damaged;                /* damaged copies in a row */
     uint64_t requested_ms; /* start of the last transfer that a member requested
                               itself */
     bool request_failed;   /* that transfer failed before the member responded;
@@ -69,20 +70,28 @@ void snapshots_wake(struct snapshots *s);
 
 /* ---- copy.c -------------------------------------------------------------- */
 
-enum copy_state { COPY_COPYING, COPY_DESCRIBING, COPY_READY, COPY_REMOVING };
+enum copy_state {
+    COPY_COPYING,
+    COPY_DESCRIBING,
+    COPY_READY,
+    COPY_UNLINKING,
+    COPY_REPLACED,
+    COPY_REMOVING,
+};
 
 struct copy {
+    LIST_ENTRY(copy) link; /* in replaced_copies */
     struct snapshots *owner;
     enum copy_state state;
-    atomic_bool unwanted; /* removed as soon as it is READY and has no users */
+    atomic_bool unwanted; /* it gets no more users */
     bool is_asked_for;    /* requested since the last tick */
     raft_index log_begin; /* first log index after the last step */
     bool failed;
     bool is_damaged;  /* the copy is damaged, so state.db may be, too */
     size_t n_users;   /* see snapshot_copy_acquire() */
     uint64_t used_ms; /* last time with n_users > 0 */
-    char *path;
-    int fd;                        /* READY: for reading, on any thread */
+    char *path;       /* NULL: the file has no name any more */
+    int fd;           /* READY: for reading, on any thread */
     struct snapshot_header header; /* READY */
     struct file_job job;           /* describing, removing */
     char error[SNAPSHOT_ERROR_BYTES];

@@ -65,7 +65,8 @@ static void on_timer(void *context)
     sending = snapshot_backup_tick(s) || sending;
     snapshot_copy_tick(s, leading);
     snapshot_sender_retain_log(s);
-    if (snapshot_receiver_tick(s) || sending || s->copy != NULL) {
+    if (snapshot_receiver_tick(s) || sending || s->copy != NULL ||
+        !LIST_EMPTY(&s->replaced_copies)) {
         snapshots_wake(s);
         return;
     }
@@ -111,6 +112,7 @@ struct snapshots *snapshots_new(const struct snapshots_config *config,
     }
     LIST_INIT(&s->transfers);
     LIST_INIT(&s->backups);
+    LIST_INIT(&s->replaced_copies);
     s->worker = worker_new(base, &wc);
     s->timer = looptimer_new(base, on_timer, s);
     snapshot_receiver_start(s);

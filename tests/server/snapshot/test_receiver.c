@@ -29,6 +29,7 @@
 #include "tests/server/faulty_vfs.h"
 #include "tests/server/state_machine.h"
 #include "tests/server/suite.h"
+#include "tests/suite.h"
 
 #define CLUSTER 77
 #define SENDER 1
@@ -914,6 +915,45 @@ START_TEST(F2_unreadable_copy_does_not_count_as_damage)
 }
 END_TEST
 
+static struct copy *acquire_copy(raft_index from)
+{
+    struct copy *c;
+    bool failed = false;
+
+    snapshots_wake(snapshots);
+    wait_until((c = snapshot_copy_acquire(snapshots, from, &failed)) != NULL,
+               turn());
+    return c;
+}
+
+/* The user of the first copy stands for a backup whose client is slow. */
+START_TEST(copy_that_is_still_sent_does_not_delay_a_newer_one)
+{
+    struct copy *old, *newer;
+    uint8_t *before, *after;
+    size_t size;
+
+    node_flush_state(node);
+    old = acquire_copy(1);
+    size = old->header.size;
+    before = mem_alloc(size, 1);
+    after = mem_alloc(size, 1);
+    ck_assert_int_eq(snapshot_read(old->fd, 0, before, size), (ssize_t)size);
+    send_header(); /* so that there is a newer state */
+    send_rest();
+    newer = acquire_copy(header.index);
+    ck_assert_uint_eq(newer->header.index, header.index);
+    ck_assert_int_eq(snapshot_read(old->fd, 0, after, size), (ssize_t)size);
+    ck_assert(memcmp(before, after, size) == 0);
+    snapshot_copy_release(old);
+    wait_until(LIST_EMPTY(&snapshots->replaced_copies), turn());
+    ck_assert_int_eq(access(newer->path, F_OK), 0);
+    snapshot_copy_release(newer);
+    free(before);
+    free(after);
+}
+END_TEST
+
 static uint64_t told_state;
 
 static void on_fetched(struct rpc_call *c, const ProtobufCMessage *message)
@@ -1024,6 +1064,7 @@ int main(void)
     tcase_add_test(tc,
                    F7_member_without_space_for_a_copy_reports_that_it_has_none);
     tcase_add_test(tc, F2_unreadable_copy_does_not_count_as_damage);
+    tcase_add_test(tc, copy_that_is_still_sent_does_not_delay_a_newer_one);
     suite_add_tcase(s, tc);
     srunner_run_all(runner, CK_ENV);
     failed = srunner_ntests_failed(runner);
