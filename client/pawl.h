@@ -902,6 +902,7 @@ struct pawl_snapshot_options {
     void (*progress)(void *context, uint64_t received_bytes,
                      uint64_t remaining_bytes);
     void *context;
+    int cancel_fd; /* PAWL_TIMEOUT once it is readable; 0: none */
 };
 
 struct pawl_snapshot_result {
@@ -912,7 +913,12 @@ struct pawl_snapshot_result {
  * Save a backup of the cluster to the file at path, for 'pawld --restore-from'.
  * It has every write that was acknowledged before the call. The file is created
  * or replaced only after the data is complete, checked by its SHA-256, and
- * synced; a failed call does not change it.
+ * synced; a failed call does not change it. A new file has mode 0600, a
+ * replaced one keeps its permissions, and a symbolic link is followed.
+ *
+ * "-" is standard output. That, a pipe or a device is written as the data
+ * arrives, so after a failure it may have got a part. A pipe without a reader
+ * raises SIGPIPE.
  *
  * The server copies its state first. call_timeout_ms does not apply to this
  * call: it fails if the connection is lost. PAWL_LIMIT: the file cannot be

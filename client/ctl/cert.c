@@ -6,7 +6,6 @@
  * except a certificate by `renew`.
  */
 #include <errno.h>
-#include <fcntl.h>
 #include <inttypes.h>
 #include <json-c/json.h>
 #include <stdlib.h>
@@ -17,6 +16,7 @@
 
 #include "client/ctl/ctl.h"
 #include "proto/base/base.h"
+#include "proto/base/outfile.h"
 #include "proto/tls/cert.h"
 
 #define DAY_S 86400
@@ -67,34 +67,28 @@ static char *read_file(const char *path)
     return text;
 }
 
+static bool write_text(struct outfile *f, const char *text)
+{
+    return outfile_write(f, text, strlen(text)) && outfile_commit(f);
+}
+
 /* Creates a file; false if there is one, and errno has the reason. */
 static bool create_file(const char *path, const char *text, mode_t mode)
 {
-    int fd = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, mode);
-    size_t size = strlen(text);
-    bool ok =
-        fd >= 0 && write(fd, text, size) == (ssize_t)size && fsync(fd) == 0;
-    int error = errno;
+    struct outfile f;
+    bool ok = outfile_create(&f, path, mode) && write_text(&f, text);
 
-    if (fd >= 0) {
-        ok = close(fd) == 0 && ok;
-        if (!ok) {
-            unlink(path);
-        }
-    }
-    errno = error;
+    outfile_close(&f);
     return ok;
 }
 
 /* Replaces a certificate: readers find the old one or the new one. */
 static bool replace_file(const char *path, const char *text)
 {
-    char *temporary = path_of(path, ".new");
-    bool ok;
+    struct outfile f;
+    bool ok = outfile_open(&f, path, 0644) && write_text(&f, text);
 
-    (void)unlink(temporary); /* of an interrupted command */
-    ok = create_file(temporary, text, 0644) && rename(temporary, path) == 0;
-    free(temporary);
+    outfile_close(&f);
     return ok;
 }
 
@@ -196,6 +190,11 @@ static int create(struct ctl *ctl, const char *name, struct cert_request r)
     char *error = NULL;
     int code = CTL_FAILED;
 
+    if (strcmp(name, "-") == 0) {
+        return ctl_usage(ctl, NULL,
+                         "a certificate and its key are two files, and cannot "
+                         "go to standard output");
+    }
     r.valid_s = valid_s(ctl, r.uses);
     if (!is_free(ctl, name) || (!is_ca && !read_ca(ctl, &ca))) {
         return code;

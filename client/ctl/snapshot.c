@@ -10,6 +10,7 @@
 #include <sqlite3.h>
 
 #include "client/ctl/ctl.h"
+#include "proto/base/outfile.h"
 
 #define READ_BYTES ((size_t)1 << 16)
 
@@ -134,6 +135,20 @@ static void print_progress(void *context, uint64_t received, uint64_t remaining)
     }
 }
 
+/* A signal ends pawlctl only after the temporary file is removed. */
+static enum pawl_status save_file(struct ctl *ctl, const char *path,
+                                  struct pawl_snapshot_options o)
+{
+    enum pawl_status st;
+
+    ctl_child_block();
+    o.cancel_fd = ctl_child_ends();
+    st = pawl_snapshot_save(ctl->pawl, path, &o, NULL);
+    close(o.cancel_fd);
+    ctl_child_unblock();
+    return st;
+}
+
 static int run_save(struct ctl *ctl, int n, char **arguments)
 {
     struct progress progress = {.terminal = ctl->err, .percent = -1};
@@ -152,7 +167,11 @@ static int run_save(struct ctl *ctl, int n, char **arguments)
     if (isatty(fileno(ctl->err))) {
         o.progress = print_progress;
     }
-    st = pawl_snapshot_save(ctl->pawl, arguments[0], &o, NULL);
+    if (outfile_is_stream(arguments[0])) { /* a summary would mix with it */
+        st = pawl_snapshot_save(ctl->pawl, arguments[0], &o, NULL);
+        return st == PAWL_OK ? CTL_OK : ctl_fail(ctl, st);
+    }
+    st = save_file(ctl, arguments[0], o);
     if (st != PAWL_OK) {
         return ctl_fail(ctl, st);
     }
@@ -189,7 +208,8 @@ const struct ctl_verb ctl_snapshot_verbs[] = {
      "began, with all history. 'pawld --restore-from FILE' creates a new\n"
      "cluster from it. FILE is created, or replaced, when the backup is\n"
      "complete, checked and synced. Any member can send it. --command-timeout\n"
-     "does not apply.\n",
+     "does not apply. If FILE is -, the backup goes to standard output; it is\n"
+     "complete only if the exit code is 0.\n",
      NULL, run_save},
     {"snapshot", "status", "FILE", "verify a backup and print its revision",
      "Prints its revision, its number of keys and its size. Needs no server.\n",

@@ -3,9 +3,12 @@
  * whole, and only then.
  */
 #include <check.h>
+#include <fcntl.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/eventfd.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include <openssl/evp.h>
@@ -110,6 +113,34 @@ START_TEST(no_file_is_created_if_all_endpoints_fail)
 }
 END_TEST
 
+START_TEST(canceled_backup_leaves_no_file)
+{
+    struct pawl_snapshot_options o = {.size = sizeof(o),
+                                      .cancel_fd = eventfd(1, EFD_CLOEXEC)};
+
+    fake_respond_with(&one, FAKE_SNAPSHOT, FAKE_SILENT, GRPC_OK, NULL);
+    fake_respond_with(&two, FAKE_SNAPSHOT, FAKE_SILENT, GRPC_OK, NULL);
+    ck_assert_int_eq(pawl_snapshot_save(p, path, &o, NULL), PAWL_TIMEOUT);
+    ck_assert_int_ne(access(path, F_OK), 0);
+    close(o.cancel_fd);
+}
+END_TEST
+
+/* Without it, the reader could take the damaged data for a backup. */
+START_TEST(pipe_gets_a_wrong_hash_too)
+{
+    char bytes[256];
+    int reader;
+
+    ck_assert_int_eq(mkfifo(path, 0600), 0);
+    reader = open(path, O_RDONLY | O_NONBLOCK);
+    ck_assert_int_eq(pawl_snapshot_save(p, path, NULL, NULL), PAWL_INTERNAL);
+    ck_assert_int_eq(read(reader, bytes, sizeof(bytes)),
+                     (ssize_t)strlen(FAKE_SNAPSHOT_DATA) + 32);
+    close(reader);
+}
+END_TEST
+
 START_TEST(file_that_cannot_be_created_is_reported)
 {
     ck_assert_int_eq(pawl_snapshot_save(p, "/nowhere/backup", NULL, NULL),
@@ -130,6 +161,8 @@ int main(void)
     tcase_add_test(tc, next_endpoint_is_used_after_a_failure);
     tcase_add_test(tc, no_file_is_created_if_all_endpoints_fail);
     tcase_add_test(tc, file_that_cannot_be_created_is_reported);
+    tcase_add_test(tc, canceled_backup_leaves_no_file);
+    tcase_add_test(tc, pipe_gets_a_wrong_hash_too);
     suite_add_tcase(s, tc);
     return suite_main(s);
 }

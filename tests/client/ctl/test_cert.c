@@ -202,6 +202,20 @@ START_TEST(file_with_more_than_a_certificate_is_not_renewed)
 }
 END_TEST
 
+START_TEST(renewal_keeps_permissions_and_symbolic_links)
+{
+    struct stat link;
+
+    ck_assert_int_eq(CERT(W("all"), W("localhost")), CTL_OK);
+    ck_assert_int_eq(chmod("server.crt", 0640), 0);
+    ck_assert_int_eq(symlink("server.crt", "n2.crt"), 0);
+    ck_assert_int_eq(CERT(W("renew"), W("n2.crt")), CTL_OK);
+    ck_assert_int_eq(lstat("n2.crt", &link), 0);
+    ck_assert(S_ISLNK(link.st_mode));
+    ck_assert_uint_eq(mode_of("server.crt"), 0640);
+}
+END_TEST
+
 START_TEST(certificate_is_shown)
 {
     ck_assert_int_eq(CERT(W("all"), W("10.0.0.1")), CTL_OK);
@@ -221,6 +235,7 @@ END_TEST
 
 START_TEST(wrong_arguments_create_nothing)
 {
+    ck_assert_int_eq(CERT(W("client"), W("alice"), W("--out=-")), CTL_USAGE);
     ck_assert_int_eq(CERT(W("all")), CTL_USAGE);
     ck_assert_int_eq(CERT(W("all"), W("http://10.0.0.1:2379")), CTL_USAGE);
     ck_assert_ptr_nonnull(strstr(err, "without scheme and port"));
@@ -246,6 +261,7 @@ int main(void)
     tcase_add_test(create, each_server_can_have_its_own_certificate);
     tcase_add_test(create, wrong_arguments_create_nothing);
     tcase_add_test(renew, renewal_changes_only_the_certificate);
+    tcase_add_test(renew, renewal_keeps_permissions_and_symbolic_links);
     tcase_add_test(renew, file_with_more_than_a_certificate_is_not_renewed);
     tcase_add_test(show, certificate_is_shown);
     tcase_add_checked_fixture(create, setup, teardown);

@@ -199,6 +199,27 @@ START_TEST(damaged_backup_is_rejected_and_one_without_its_hash_is_accepted)
 }
 END_TEST
 
+START_TEST(backup_on_standard_output_can_be_restored)
+{
+    struct cluster *c = up();
+    char *file = mem_printf("%s/backup", cluster_dir(c));
+    char *line =
+        mem_printf("%.*spawlctl --endpoints %s snapshot save - | cat >%s",
+                   (int)(strlen(pawld_path()) - 5), pawld_path(),
+                   cluster_address(c, 0), file);
+    const char *argv[] = {"/bin/bash", "-o", "pipefail", "-c", line, NULL};
+    struct stat st;
+
+    ck_assert_int_eq(run_program(argv, PATIENCE_MS, NULL, 0), 0);
+    ck_assert_int_eq(stat(file, &st), 0);
+    ck_assert_int_eq(st.st_size % 512, 32); /* pages and the hash, no text */
+    restore(c, file, MEMBERS, 0);
+    free(line);
+    free(file);
+    cluster_free(c);
+}
+END_TEST
+
 START_TEST(backup_without_a_quorum_fails_and_leaves_no_file)
 {
     struct cluster *c = up();
@@ -227,6 +248,7 @@ int main(void)
     tcase_add_test(
         tc, damaged_backup_is_rejected_and_one_without_its_hash_is_accepted);
     tcase_add_test(tc, backup_without_a_quorum_fails_and_leaves_no_file);
+    tcase_add_test(tc, backup_on_standard_output_can_be_restored);
     suite_add_tcase(s, tc);
     return program_run(s);
 }

@@ -1,0 +1,157 @@
+/*
+ * outfile.c - see outfile.h.
+ */
+#include "proto/base/outfile.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "proto/base/base.h"
+
+bool outfile_is_stdout(const char *path)
+{
+    struct stat file, out;
+
+    return strcmp(path, "-") == 0 ||
+           (stat(path, &file) == 0 && fstat(STDOUT_FILENO, &out) == 0 &&
+            file.st_dev == out.st_dev && file.st_ino == out.st_ino);
+}
+
+bool outfile_is_stream(const char *path)
+{
+    struct stat st;
+
+    return outfile_is_stdout(path) ||
+           (stat(path, &st) == 0 && !S_ISREG(st.st_mode));
+}
+
+static int open_directory_of(const char *path, int flags, mode_t mode)
+{
+    const char *slash = strrchr(path, '/');
+    char *name = slash != NULL ? mem_printf("%.*s/", (int)(slash - path), path)
+                               : mem_strdup(".");
+    int fd = open(name, flags | O_CLOEXEC, mode);
+
+    free(name);
+    return fd;
+}
+
+static bool open_temporary(struct outfile *f, mode_t mode)
+{
+    if (access("/proc/self/fd", F_OK) == 0) { /* give_name() needs it */
+        f->fd = open_directory_of(f->path, O_TMPFILE | O_WRONLY, mode);
+    }
+    if (f->fd < 0) {
+        f->fd =
+            open(f->temporary, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, mode);
+        f->has_name = f->fd >= 0;
+    }
+    return f->fd >= 0;
+}
+
+bool outfile_open(struct outfile *f, const char *path, mode_t mode)
+{
+    struct stat old;
+    bool exists = lstat(path, &old) == 0;
+
+    *f = (struct outfile){.fd = -1};
+    if (outfile_is_stream(path)) {
+        f->fd = outfile_is_stdout(path)
+                    ? fcntl(STDOUT_FILENO, F_DUPFD_CLOEXEC, 0)
+                    : open(path, O_WRONLY | O_NOCTTY | O_CLOEXEC);
+        return f->fd >= 0;
+    }
+    f->path =
+        exists || path[0] == '\0' ? realpath(path, NULL) : mem_strdup(path);
+    if (f->path == NULL) {
+        return false; /* no name, or a link to nothing, as in cp */
+    }
+    f->temporary =
+        mem_printf("%s.part-%08" PRIx32, f->path, (uint32_t)random_u64());
+    if (!open_temporary(f, mode)) {
+        return false;
+    }
+    /* For another owner or group, the old permissions could reveal the data. */
+    if (stat(f->path, &old) == 0 &&
+        fchown(f->fd, old.st_uid, old.st_gid) == 0) {
+        (void)fchmod(f->fd, old.st_mode & 0777); /* not every file system can */
+    }
+    return true;
+}
+
+bool outfile_create(struct outfile *f, const char *path, mode_t mode)
+{
+    /* Neither open() nor linkat() replaces a file. */
+    *f = (struct outfile){
+        .fd = -1, .path = mem_strdup(path), .temporary = mem_strdup(path)};
+    return open_temporary(f, mode);
+}
+
+bool outfile_write(struct outfile *f, const void *data, size_t size)
+{
+    for (size_t done = 0; done < size;) {
+        ssize_t n = write(f->fd, (const char *)data + done, size - done);
+
+        if (n < 0 && errno != EINTR) {
+            return false;
+        }
+        done += n > 0 ? (size_t)n : 0;
+    }
+    return true;
+}
+
+static bool give_name(struct outfile *f)
+{
+    char link[32];
+
+    snprintf(link, sizeof(link), "/proc/self/fd/%d", f->fd);
+    f->has_name = f->has_name || linkat(AT_FDCWD, link, AT_FDCWD, f->temporary,
+                                        AT_SYMLINK_FOLLOW) == 0;
+    return f->has_name;
+}
+
+/* A directory that this user may write but not read cannot be synced. */
+static bool sync_directory_of(const char *path)
+{
+    int fd = open_directory_of(path, O_RDONLY | O_DIRECTORY, 0);
+    bool ok = fd >= 0 ? fsync(fd) == 0 || errno == EINVAL : errno == EACCES;
+
+    if (fd >= 0) {
+        close(fd);
+    }
+    return ok;
+}
+
+bool outfile_commit(struct outfile *f)
+{
+    if (f->path == NULL) {
+        return fsync(f->fd) == 0 || errno == EINVAL; /* a pipe has no sync */
+    }
+    if (fsync(f->fd) != 0 || !give_name(f) ||
+        rename(f->temporary, f->path) != 0) {
+        return false;
+    }
+    f->has_name = false;
+    return sync_directory_of(f->path);
+}
+
+void outfile_close(struct outfile *f)
+{
+    int error = errno;
+
+    if (f->fd >= 0) {
+        close(f->fd);
+    }
+    if (f->has_name) {
+        (void)unlink(f->temporary); /* the caller reports the first error */
+    }
+    free(f->path);
+    free(f->temporary);
+    errno = error;
+}

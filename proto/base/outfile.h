@@ -1,0 +1,45 @@
+/*
+ * outfile.h - a file that a program writes for its user. It appears under its
+ * name only when it is complete and synced.
+ *
+ *     outfile_open() or outfile_create(), outfile_write()..., outfile_commit()
+ *     outfile_close()      always; discards what was not committed
+ *
+ * Until the commit the file has no name (O_TMPFILE), so nothing is left however
+ * the process ends. Where that is not possible, as on NFS, it has a temporary
+ * name, and the caller should handle signals.
+ *
+ * False: errno has the reason. Any thread; the functions block.
+ */
+#ifndef PAWL_OUTFILE_H
+#define PAWL_OUTFILE_H
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <sys/types.h>
+
+struct outfile {
+    int fd;
+    char *path;      /* NULL: a stream, see outfile_is_stream() */
+    char *temporary; /* its name until the commit */
+    bool has_name;   /* temporary exists */
+};
+
+/* "-", or another name of standard output. */
+bool outfile_is_stdout(const char *path);
+/* Standard output, a pipe or a device. It is written directly. */
+bool outfile_is_stream(const char *path);
+
+/*
+ * Symbolic links are followed. An existing file is replaced by one with its
+ * owner and permissions, if this user may set them. Otherwise the file gets
+ * mode, less the umask.
+ */
+bool outfile_open(struct outfile *f, const char *path, mode_t mode);
+/* A new file. If path exists, this or the commit fails with EEXIST. */
+bool outfile_create(struct outfile *f, const char *path, mode_t mode);
+bool outfile_write(struct outfile *f, const void *data, size_t size);
+bool outfile_commit(struct outfile *f);
+void outfile_close(struct outfile *f); /* keeps errno */
+
+#endif

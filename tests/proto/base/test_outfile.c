@@ -1,0 +1,210 @@
+/*
+ * test_outfile.c - output files. Regular ones with and without O_TMPFILE.
+ */
+#include <check.h>
+#include <dirent.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <signal.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/resource.h>
+#include <sys/stat.h>
+#include <sys/syscall.h>
+#include <unistd.h>
+
+#include "proto/base/outfile.h"
+#include "tests/suite.h"
+
+static char directory[32];
+static bool has_tmpfile;
+
+/* NOLINTNEXTLINE(readability-inconsistent-declaration-parameter-name) */
+int open(const char *path, int flags, ...)
+{
+    bool is_tmpfile = (flags & O_TMPFILE) == O_TMPFILE;
+    va_list ap;
+    int mode;
+
+    va_start(ap, flags);
+    mode = is_tmpfile || (flags & O_CREAT) != 0 ? va_arg(ap, int) : 0;
+    va_end(ap);
+    if (is_tmpfile && !has_tmpfile) {
+        errno = EOPNOTSUPP;
+        return -1;
+    }
+    return (int)syscall(SYS_openat, AT_FDCWD, path, flags, mode);
+}
+
+static void setup(void)
+{
+    snprintf(directory, sizeof(directory), "/dev/shm/pawl-out-XXXXXX");
+    ck_assert_ptr_nonnull(mkdtemp(directory));
+    ck_assert_int_eq(chdir(directory), 0);
+    umask(022);
+}
+
+static void teardown(void)
+{
+    unlink("file");
+    unlink("link");
+    ck_assert_int_eq(rmdir(directory), 0); /* nothing else was left */
+}
+
+static bool save(const char *path, const char *text)
+{
+    struct outfile f;
+    bool ok = outfile_open(&f, path, 0600) &&
+              outfile_write(&f, text, strlen(text)) && outfile_commit(&f);
+
+    outfile_close(&f);
+    return ok;
+}
+
+static void assert_reads(int fd, const char *text)
+{
+    char got[32] = {0};
+
+    ck_assert_int_ge(read(fd, got, sizeof(got) - 1), 0);
+    ck_assert_str_eq(got, text);
+    close(fd);
+}
+
+static mode_t mode_of(const char *path)
+{
+    struct stat st;
+
+    ck_assert_int_eq(lstat(path, &st), 0);
+    return st.st_mode;
+}
+
+/* So a process that is killed leaves nothing. */
+START_TEST(file_has_no_name_until_it_is_complete)
+{
+    struct outfile f;
+    struct dirent **names;
+    int n;
+
+    has_tmpfile = _i;
+    ck_assert(outfile_open(&f, "file", 0600) && outfile_write(&f, "x", 1));
+    ck_assert_int_ne(access("file", F_OK), 0);
+    n = scandir(".", &names, NULL, NULL);
+    ck_assert_int_eq(n, has_tmpfile ? 2 : 3); /* with . and .. */
+    while (n > 0) {
+        free(names[--n]);
+    }
+    free(names);
+    outfile_close(&f);
+}
+END_TEST
+
+START_TEST(replaced_file_keeps_its_permissions_and_symbolic_links)
+{
+    has_tmpfile = _i;
+    ck_assert_int_eq(symlink("file", "link"), 0);
+    ck_assert(!save("link", "to nothing"));
+    ck_assert(save("file", "old"));
+    ck_assert_uint_eq(mode_of("file"), S_IFREG | 0600);
+    ck_assert_int_eq(chmod("file", 0660), 0);
+    ck_assert(save("link", "new"));
+    ck_assert(S_ISLNK(mode_of("link")));
+    ck_assert_uint_eq(mode_of("file"), S_IFREG | 0660);
+    assert_reads(open("file", O_RDONLY), "new");
+}
+END_TEST
+
+START_TEST(created_file_replaces_none)
+{
+    struct outfile f;
+
+    has_tmpfile = _i;
+    ck_assert(outfile_create(&f, "file", 0666) && outfile_write(&f, "old", 3) &&
+              outfile_commit(&f));
+    outfile_close(&f);
+    ck_assert_uint_eq(mode_of("file"), S_IFREG | 0644);
+    ck_assert(!outfile_create(&f, "file", 0666) || !outfile_commit(&f));
+    outfile_close(&f);
+    ck_assert_int_eq(errno, EEXIST);
+    assert_reads(open("file", O_RDONLY), "old");
+}
+END_TEST
+
+/* As on a full disk: the first write() is short, the next one fails. */
+START_TEST(failed_write_keeps_the_old_file)
+{
+    struct rlimit before, small;
+    bool saved;
+    int error;
+
+    has_tmpfile = _i;
+    ck_assert(save("file", "old"));
+    signal(SIGXFSZ, SIG_IGN);
+    getrlimit(RLIMIT_FSIZE, &before);
+    small = (struct rlimit){4, before.rlim_max};
+    setrlimit(RLIMIT_FSIZE, &small); /* Check writes files too */
+    saved = save("file", "too long");
+    error = errno;
+    setrlimit(RLIMIT_FSIZE, &before);
+    ck_assert(!saved);
+    ck_assert_int_eq(error, EFBIG);
+    assert_reads(open("file", O_RDONLY), "old");
+}
+END_TEST
+
+START_TEST(pipe_is_written_and_not_replaced)
+{
+    int reader;
+
+    ck_assert_int_eq(mkfifo("file", 0600), 0);
+    reader = open("file", O_RDONLY | O_NONBLOCK);
+    ck_assert(save("file", "data"));
+    assert_reads(reader, "data");
+    ck_assert(S_ISFIFO(mode_of("file")));
+}
+END_TEST
+
+/* As after >>. */
+START_TEST(standard_output_is_continued)
+{
+    int out = dup(STDOUT_FILENO), fd;
+
+    ck_assert(save("file", "1"));
+    fd = open("file", O_WRONLY | O_APPEND);
+    ck_assert_int_eq(dup2(fd, STDOUT_FILENO), STDOUT_FILENO);
+    ck_assert(save("-", "2") && save("/dev/fd/1", "3"));
+    ck_assert_int_eq(dup2(out, STDOUT_FILENO), STDOUT_FILENO);
+    close(out);
+    close(fd);
+    assert_reads(open("file", O_RDONLY), "123");
+}
+END_TEST
+
+START_TEST(directory_is_refused_before_anything_is_written)
+{
+    struct outfile f;
+
+    ck_assert(!outfile_open(&f, ".", 0600));
+    outfile_close(&f);
+    ck_assert_int_eq(errno, EISDIR);
+}
+END_TEST
+
+int main(void)
+{
+    Suite *s = suite_create("outfile");
+    TCase *tc = tcase_create("outfile");
+
+    tcase_add_checked_fixture(tc, setup, teardown);
+    tcase_add_loop_test(tc, file_has_no_name_until_it_is_complete, 0, 2);
+    tcase_add_loop_test(
+        tc, replaced_file_keeps_its_permissions_and_symbolic_links, 0, 2);
+    tcase_add_loop_test(tc, created_file_replaces_none, 0, 2);
+    tcase_add_loop_test(tc, failed_write_keeps_the_old_file, 0, 2);
+    tcase_add_test(tc, pipe_is_written_and_not_replaced);
+    tcase_add_test(tc, standard_output_is_continued);
+    tcase_add_test(tc, directory_is_refused_before_anything_is_written);
+    suite_add_tcase(s, tc);
+    return suite_main(s);
+}
