@@ -90,19 +90,29 @@ size_t login_metadata(const struct pawl *p, struct rpc_metadata *md)
     return 1;
 }
 
+/*
+ * A refused token is replaced once. But a long call, such as a wait for a lock,
+ * may outlast several restarts of members, and each ends its token. So the
+ * token is also replaced if an earlier attempt with it was not refused.
+ */
 struct reply call_run(struct pawl *p, const struct request *r)
 {
-    struct reply reply = {.status = login(p)};
+    bool maybe_applied = false;
 
-    if (reply.status != PAWL_OK) {
-        return reply;
-    }
-    reply = call_run_once(p, r);
-    if (reply.status != PAWL_OK && login_is_refused(p, p->error)) {
-        reply.status = login(p);
+    for (bool is_first = true;; is_first = false) {
+        struct reply reply = {.status = login(p)};
+        bool repeats = false;
+
         if (reply.status == PAWL_OK) {
             reply = call_run_once(p, r);
+            repeats = reply.status != PAWL_OK &&
+                      login_is_refused(p, p->error) &&
+                      (is_first || reply.maybe_applied);
+        }
+        maybe_applied = maybe_applied || reply.maybe_applied;
+        if (!repeats) {
+            reply.maybe_applied = maybe_applied;
+            return reply;
         }
     }
-    return reply;
 }

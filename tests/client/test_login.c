@@ -67,6 +67,24 @@ START_TEST(a_server_that_refuses_every_token_gets_no_third_request)
 }
 END_TEST
 
+/* Each restart of a member ends the token. */
+START_TEST(a_wait_for_a_lock_outlasts_several_restarts)
+{
+    struct pawl_lock_result *lock;
+
+    for (int i = 0; i < 3; i++) {
+        fake_respond_with(&f, FAKE_ACQUIRE, FAKE_DROP, GRPC_OK, NULL);
+        fake_respond_with(&f, FAKE_ACQUIRE, FAKE_FAIL, GRPC_UNAUTHENTICATED,
+                          INVALID);
+    }
+    fake_set_ttl(&f, 60);
+    ck_assert_msg(pawl_lock_acquire(p, pawl_text("l"), NULL, &lock) == PAWL_OK,
+                  "%s", pawl_error(p));
+    ck_assert_uint_eq(fake_calls(&f, FAKE_LOGIN), 4);
+    pawl_free(lock);
+}
+END_TEST
+
 START_TEST(a_wrong_password_is_reported)
 {
     fake_respond_with(&f, FAKE_LOGIN, FAKE_FAIL, GRPC_INVALID_ARGUMENT,
@@ -97,6 +115,7 @@ int main(void)
         one_login_is_enough_for_all_requests,
         a_refused_token_is_replaced_and_the_write_repeated,
         a_server_that_refuses_every_token_gets_no_third_request,
+        a_wait_for_a_lock_outlasts_several_restarts,
         a_wrong_password_is_reported,
         while_authentication_is_off_requests_have_no_token,
     };
