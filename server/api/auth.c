@@ -7,6 +7,7 @@
  */
 #include <stdlib.h>
 #include <string.h>
+#include <time.h>
 
 #include "server/api/service.h"
 #include "server/login/passwords.h"
@@ -16,11 +17,45 @@ typedef Pawl__Command__V1__AuthChange auth_change;
 
 /* ---- the user of a request ----------------------------------------------- */
 
+static struct tokens_time tokens_now(const struct service *s)
+{
+    return (struct tokens_time){node_now_ms(s->node), time(NULL)};
+}
+
 enum status svc_auth_identify(const struct service *s, struct slice token,
                               struct arena *arena, struct auth_subject *who)
 {
     return tokens_identify(s->tokens, applier_auth(s->applier), token,
-                           tokens_now(), arena, who);
+                           tokens_now(s), arena, who);
+}
+
+static void add_mark(struct node_read *r, enum status st)
+{
+    struct token_mark *m = (struct token_mark *)r;
+
+    m->is_reading = false;
+    if (st == ST_OK) {
+        tokens_mark(m->service->tokens, applier_index(m->service->applier),
+                    m->started_ms);
+    }
+}
+
+/* With a read index, because a member that lags would take old entries for new
+ * ones. */
+bool svc_auth_round(struct service *s)
+{
+    uint64_t now_ms = node_now_ms(s->node);
+
+    if (!auth_is_enabled(applier_auth(s->applier)) || s->mark.is_reading ||
+        !tokens_need_mark(s->tokens, now_ms)) {
+        return false;
+    }
+    s->mark = (struct token_mark){.read.done = add_mark,
+                                  .service = s,
+                                  .is_reading = true,
+                                  .started_ms = now_ms};
+    node_read(s->node, &s->mark.read);
+    return true;
 }
 
 /* ---- changes ------------------------------------------------------------- */
@@ -244,13 +279,17 @@ static void on_change_password(struct rpc_call *c, const ProtobufCMessage *m)
 
 /* ---- logins -------------------------------------------------------------- */
 
-static void reply_token(const struct service *s, struct rpc_call *c,
-                        struct auth_subject who)
+static void reply_token(struct write_call *w, const struct applied *result)
 {
+    const struct service *s = w->service;
+    struct rpc_call *c = w->call;
+    const Etcdserverpb__AuthenticateRequest *rq =
+        (const Etcdserverpb__AuthenticateRequest *)rpc_call_request(c);
     Etcdserverpb__AuthenticateResponse rs =
         ETCDSERVERPB__AUTHENTICATE_RESPONSE__INIT;
-    char *token =
-        tokens_issue(s->tokens, applier_auth(s->applier), who, tokens_now());
+    struct auth_subject who = {rq->name, result->login_revision};
+    char *token = tokens_issue(s->tokens, applier_auth(s->applier), who,
+                               applier_index(s->applier), tokens_now(s));
 
     if (token == NULL) {
         rpc_call_finish(c, GRPC_UNKNOWN,
@@ -261,6 +300,17 @@ static void reply_token(const struct service *s, struct rpc_call *c,
     rs.token = token;
     rpc_call_reply(c, &rs.base);
     free(token);
+}
+
+static void propose_login(struct rpc_call *c, uint64_t revision)
+{
+    Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
+    Pawl__Command__V1__Login login = PAWL__COMMAND__V1__LOGIN__INIT;
+
+    login.auth_revision = revision;
+    cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_LOGIN;
+    cmd.login = &login;
+    service_write(c, &cmd, reply_token);
 }
 
 /* An unknown name is not logged: it may be a password in the wrong field. */
@@ -301,7 +351,7 @@ static void check_password(void *context, const char *hash)
         rpc_call_fail(p->call, st);
         return;
     }
-    reply_token(s, p->call, p->who);
+    propose_login(p->call, p->who.revision);
 }
 
 /* An unknown user costs as much time as another one, so the time does not show

@@ -322,6 +322,13 @@ static bool creates_watch(const ProtobufCMessage *m)
                ETCDSERVERPB__WATCH_REQUEST__REQUEST_UNION_CREATE_REQUEST;
 }
 
+/* A keepalive or a new watch. Other messages need no permission. */
+static bool uses_token(const ProtobufCMessage *m)
+{
+    return m->descriptor != &etcdserverpb__watch_request__descriptor ||
+           creates_watch(m);
+}
+
 /* Is the token of a stream still valid? g is not changed, so the watches that
  * exist go on, as in etcd. */
 static enum status check_token_again(const struct caller *g)
@@ -343,7 +350,7 @@ static enum status check_token_again(const struct caller *g)
 static enum rpc_verdict decide_message(struct caller *g,
                                        const ProtobufCMessage *m)
 {
-    enum status st = creates_watch(m) ? check_token_again(g) : ST_OK;
+    enum status st = uses_token(m) ? check_token_again(g) : ST_OK;
 
     if (st == ST_OK) {
         st = check(g, m);

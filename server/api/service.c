@@ -124,6 +124,9 @@ void service_free(struct service *s)
         node_cancel_proposal(s->node, p);
         p->done(p, ST_TIMEOUT, NULL);
     }
+    if (s->mark.is_reading) {
+        node_read_cancel(&s->mark.read);
+    }
     node_on_permissions(s->node, NULL, NULL);
     svc_watch_free(s->watches);
     svc_storage_stop(s);
@@ -789,7 +792,9 @@ static void touch_idle_calls(struct service *s)
 
 bool service_round(struct service *s)
 {
-    return waiters_round(s->waiters);
+    bool more = svc_auth_round(s);
+
+    return waiters_round(s->waiters) || more;
 }
 
 void service_tick(struct service *s)

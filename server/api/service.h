@@ -81,6 +81,14 @@ struct refusals {
     uint64_t logged_ms; /* 0: never */
 };
 
+/* The read index for the next tokens_mark(): auth.c. */
+struct token_mark {
+    struct node_read read; /* first; if is_reading */
+    struct service *service;
+    bool is_reading;
+    uint64_t started_ms;
+};
+
 struct service {
     struct service_config config;
     struct rpc_loop *loop;
@@ -93,6 +101,7 @@ struct service {
     LIST_HEAD(, observer) observers; /* election.c */
     struct watch_service *watches;
     struct tokens *tokens;
+    struct token_mark mark;
     struct passwords *passwords;
     struct refusals wrong_passwords, invalid_tokens;
     /* authorize.c: the last change of permissions that was in the log at the
@@ -315,6 +324,8 @@ enum status service_check_read(struct rpc_call *c, bool serializable);
  */
 enum status svc_auth_identify(const struct service *s, struct slice token,
                               struct arena *arena, struct auth_subject *who);
+/* Its part of service_round(), with the same result. */
+bool svc_auth_round(struct service *s);
 
 /* txn.c: etcdserverpb.KV/Txn, which kv.c adds. */
 void svc_txn(struct rpc_call *c, const ProtobufCMessage *m);

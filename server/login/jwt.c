@@ -322,7 +322,7 @@ char *jwt_encode(const struct jwt_key *k, const struct jwt_claims *claims)
     json_object_object_add(json, "username",
                            json_object_new_string(claims->user));
     add(json, "revision", (int64_t)claims->revision);
-    add(json, "iat", claims->issued_s);
+    add(json, "index", (int64_t)claims->index);
     add(json, "exp", claims->expires_s);
     text = json_object_to_json_string_ext(json, JSON_C_TO_STRING_PLAIN);
     buffer_append(&b, k->head, k->head_size);
@@ -353,7 +353,7 @@ static bool read_claims(const struct jwt_key *k, struct slice head,
                         struct jwt_claims *claims)
 {
     struct json_object *header = parse(head, arena), *json = parse(body, arena);
-    struct json_object *method, *user, *revision, *time;
+    struct json_object *method, *user, *revision, *index, *time;
     bool ok = json_object_object_get_ex(header, "alg", &method) &&
               json_object_is_type(method, json_type_string) &&
               strcmp(json_object_get_string(method), k->method->name) == 0 &&
@@ -368,8 +368,8 @@ static bool read_claims(const struct jwt_key *k, struct slice head,
     if (ok) {
         claims->user = arena_printf(arena, "%s", json_object_get_string(user));
         claims->revision = (uint64_t)json_object_get_int64(revision);
-        if (json_object_object_get_ex(json, "iat", &time)) {
-            claims->issued_s = json_object_get_int64(time);
+        if (json_object_object_get_ex(json, "index", &index)) {
+            claims->index = json_object_get_uint64(index);
         }
         if (json_object_object_get_ex(json, "exp", &time)) {
             claims->expires_s = json_object_get_int64(time);

@@ -17,7 +17,8 @@ struct jwt_key;
 struct jwt_claims {
     const char *user;
     uint64_t revision;
-    int64_t issued_s, expires_s; /* Unix time; 0: the token has none */
+    uint64_t index;    /* of the login in the Raft log; 0: the token has none */
+    int64_t expires_s; /* Unix time; 0: the token has none */
 };
 
 /*

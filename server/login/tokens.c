@@ -8,7 +8,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <time.h>
 #include <xxhash.h>
 
 #include "server/base/duration.h"
@@ -21,9 +20,9 @@
 #define WAYS 4
 #define TOKEN_BYTES_MAX 4096 /* longer ones are not kept */
 
-/* After its start, a member does not know which simple tokens are in use. It
- * assumes that of those up to this age. */
-#define ASSUMED_IN_USE_S (24 * 3600)
+/* In one TTL. A token that is never used expires early by up to one of these
+ * parts. */
+#define MARKS 16
 
 #define JWT_TTL_S 300
 #define KEY_BYTES_MAX 16384
@@ -37,23 +36,20 @@ struct known {
     uint64_t used_ms;
 };
 
+struct mark {
+    uint64_t index, ms;
+};
+
 struct tokens {
     bool is_simple;
     uint64_t ttl_s, cluster_id;
-    struct jwt_key *key;    /* simple: NULL until there is a state_key */
-    struct slice state_key; /* what key was made from; owned */
-    uint64_t start_ms;
+    struct jwt_key *key;      /* simple: NULL until there is a state_key */
+    struct slice state_key;   /* what key was made from; owned */
+    struct mark marks[MARKS]; /* the newest first */
+    size_t n_marks;
     uint64_t seed; /* of the hashes, so that no client can choose the set */
     struct known *table; /* SETS * WAYS */
 };
-
-struct tokens_time tokens_now(void)
-{
-    struct timespec now;
-
-    clock_gettime(CLOCK_REALTIME, &now);
-    return (struct tokens_time){clock_ms(), now.tv_sec};
-}
 
 /* ---- the option ---------------------------------------------------------- */
 
@@ -148,7 +144,6 @@ struct tokens *tokens_new(const char *option, uint64_t ttl_s,
 
     t->ttl_s = ttl_s;
     t->cluster_id = cluster_id;
-    t->start_ms = clock_ms();
     t->seed = random_u64();
     t->is_simple = strcmp(option, "simple") == 0;
     if (strncmp(text, "jwt,", 4) == 0) {
@@ -233,6 +228,32 @@ static void keep(struct tokens *t, struct slice token,
     k->used_ms = now_ms;
 }
 
+/* ---- the age of a login -------------------------------------------------- */
+
+void tokens_mark(struct tokens *t, uint64_t index, uint64_t ms)
+{
+    memmove(&t->marks[1], &t->marks[0], (MARKS - 1) * sizeof(t->marks[0]));
+    t->marks[0] = (struct mark){index, ms};
+    t->n_marks += t->n_marks < MARKS;
+}
+
+bool tokens_need_mark(const struct tokens *t, uint64_t now_ms)
+{
+    return t->is_simple && (t->n_marks == 0 ||
+                            now_ms - t->marks[0].ms >= t->ttl_s * 1000 / MARKS);
+}
+
+/* False if the entry is older than the TTL, or if its age is not known. */
+static bool is_recent(const struct tokens *t, uint64_t index, uint64_t now_ms)
+{
+    for (size_t i = 0; i < t->n_marks; i++) {
+        if (t->marks[i].index < index) {
+            return now_ms - t->marks[i].ms < t->ttl_s * 1000;
+        }
+    }
+    return false;
+}
+
 /* ---- tokens -------------------------------------------------------------- */
 
 /* The key in the state is another one after each AuthEnable. */
@@ -260,12 +281,13 @@ static void update_key(struct tokens *t, const struct auth *a)
 }
 
 char *tokens_issue(struct tokens *t, const struct auth *a,
-                   struct auth_subject who, struct tokens_time now)
+                   struct auth_subject who, uint64_t index,
+                   struct tokens_time now)
 {
     struct jwt_claims claims = {
         .user = who.user,
         .revision = who.revision,
-        .issued_s = now.unix_s,
+        .index = t->is_simple ? index : 0,
         .expires_s = t->is_simple ? 0 : now.unix_s + (int64_t)t->ttl_s,
     };
 
@@ -273,19 +295,15 @@ char *tokens_issue(struct tokens *t, const struct auth *a,
     return jwt_encode(t->key, &claims);
 }
 
-/* used_ms 0: not since the start. */
+/* k NULL: the token is not in the table. */
 static bool has_expired(const struct tokens *t, const struct jwt_claims *claims,
-                        uint64_t used_ms, struct tokens_time now)
+                        const struct known *k, struct tokens_time now)
 {
-    uint64_t last_ms = used_ms > t->start_ms ? used_ms : t->start_ms;
-    int64_t age_s = now.unix_s - claims->issued_s;
-    bool is_in_use = now.ms - last_ms < t->ttl_s * 1000 &&
-                     (used_ms != 0 || age_s < ASSUMED_IN_USE_S);
-
-    if (claims->expires_s != 0 && now.unix_s >= claims->expires_s) {
-        return true;
+    if (!t->is_simple) {
+        return claims->expires_s != 0 && now.unix_s >= claims->expires_s;
     }
-    return t->is_simple && !is_in_use && age_s >= (int64_t)t->ttl_s;
+    return k != NULL ? now.ms - k->used_ms >= t->ttl_s * 1000
+                     : !is_recent(t, claims->index, now.ms);
 }
 
 /* A user or revision that this member has not applied yet is no reason to
@@ -312,8 +330,7 @@ enum status tokens_identify(struct tokens *t, const struct auth *a,
     } else if (t->key == NULL || !jwt_decode(t->key, token, arena, &claims)) {
         return ST_INVALID_AUTH_TOKEN;
     }
-    if (has_expired(t, &claims, k != NULL ? k->used_ms : 0, now) ||
-        !is_current(a, &claims)) {
+    if (has_expired(t, &claims, k, now) || !is_current(a, &claims)) {
         return ST_INVALID_AUTH_TOKEN;
     }
     who->user = arena_copy(arena, claims.user, strlen(claims.user) + 1);

@@ -1,11 +1,10 @@
 /*
  * tokens.h - what a client gets for its password, and sends with each request.
  *
- * A token is a signed JSON Web Token, so a login needs no entry in the log, and
- * every member accepts it, also after a restart:
+ * A token is a signed JSON Web Token, so every member can check it:
  * - simple: signed with the key that AuthEnable put into the replicated state.
- *   It expires when this member has not received it for the TTL. A restart
- *   starts this time again for tokens of the last 24 hours. Older ones end.
+ *   It expires when this member has not received it for the TTL, and a restart
+ *   ends it. It depends on no wall clock: see tokens_mark().
  * - jwt: signed with keys in files, as etcd's. It has an end.
  *
  * A token also ends with a new password of its user, or with the user. Main
@@ -28,16 +27,25 @@ struct tokens *tokens_new(const char *option, uint64_t ttl_s,
                           uint64_t cluster_id, char *error, size_t error_size);
 void tokens_free(struct tokens *t); /* NULL is fine */
 
-/* The time: for tests. tokens_now() reads both clocks. */
 struct tokens_time {
-    uint64_t ms;    /* clock_ms() */
-    int64_t unix_s; /* only the expiry of tokens depends on it */
+    uint64_t ms;    /* monotonic */
+    int64_t unix_s; /* only for jwt */
 };
-struct tokens_time tokens_now(void);
 
-/* A token for who, from malloc. NULL: this member has no key to sign with. */
+/*
+ * A mark: all entries after index were committed after the time ms (monotonic).
+ * A simple token that this member receives for the first time is valid only if
+ * its login is after a mark that is younger than the TTL. So the caller adds
+ * one whenever tokens_need_mark() is true.
+ */
+void tokens_mark(struct tokens *t, uint64_t index, uint64_t ms);
+bool tokens_need_mark(const struct tokens *t, uint64_t now_ms);
+
+/* A token for who, from malloc. index: of the entry of this login. NULL: this
+ * member has no key to sign with. */
 char *tokens_issue(struct tokens *t, const struct auth *a,
-                   struct auth_subject who, struct tokens_time now);
+                   struct auth_subject who, uint64_t index,
+                   struct tokens_time now);
 /*
  * The user of this token. The name is in the arena.
  *

@@ -383,6 +383,7 @@ static const struct row rows[] = {
     {COMMAND(lock_acquire), ACCESS_KEYS, on_acquire},
     {COMMAND(lock_release), ACCESS_KEYS, on_release},
     {COMMAND(compact), ACCESS_ROOT, NULL},
+    {COMMAND(login), ACCESS_ANYBODY, NULL},
 };
 
 static const struct row *find_row(const ProtobufCMessageDescriptor *type)

@@ -63,6 +63,7 @@ struct applied {
             bool released;
             bool holds; /* only_if_waiting, but it holds the lock by now */
         } lock_release;
+        uint64_t login_revision; /* as in the command */
     };
 };
 

@@ -374,6 +374,9 @@ static enum status apply_change(struct applier *a, const command *c,
         out->permissions_changed = true;
         return apply_auth(a, (struct auth_subject){c->user, c->auth_revision},
                           c->auth, arena);
+    case PAWL__COMMAND__V1__COMMAND__CHANGE_LOGIN:
+        out->login_revision = c->login->auth_revision;
+        return ST_OK;
     default:
         return command_refuse("this version does not support the command",
                               arena, out);

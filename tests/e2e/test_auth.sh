@@ -195,6 +195,9 @@ users_at() { # ENDPOINT TOKEN
     post "$1" user/list '{}' "$2" | sed -n 's/.*"users":\(.*\)}/\1/p; /"code"/p'
 }
 
+for endpoint in "${endpoints[@]}"; do # then it knows that authentication is on
+    until_true curl -sSf "http://$endpoint/readyz"
+done
 token=$(log_in "${endpoints[0]}" root rpw)
 user_token=$(log_in "${endpoints[1]}" u upw)
 for endpoint in "${endpoints[@]}"; do
@@ -210,9 +213,11 @@ verdict "a changed token is invalid" \
 cluster_kill "$dir/three" b
 member_restart "$dir/three" b
 until_true curl -sSf "http://${endpoints[1]}/readyz"
-verdict "a token is valid after a restart of the member" '["root","u"]' \
+verdict "a restart ends the earlier tokens on that member" \
+    '{"error":"etcdserver: invalid auth token","code":16,"message":"etcdserver: invalid auth token"}' \
     "$(users_at "${endpoints[1]}" "$token")"
-verdict "the user's token is valid, too" '{"header"' \
+user_token=$(log_in "${endpoints[0]}" u upw)
+verdict "a later token is valid there" '{"header"' \
     "$(post "${endpoints[1]}" user/get '{"name":"u"}' "$user_token" | cut -c 1-9)"
 
 echo new | pawlctl --user root:rpw user passwd u --interactive=false >/dev/null

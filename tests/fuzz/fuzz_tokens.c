@@ -115,10 +115,11 @@ static void try_simple(uint8_t kind, const uint8_t *data, size_t size)
     if (t == NULL) {
         a = new_auth();
         t = tokens_new("simple", 300, CLUSTER, error, sizeof(error));
+        tokens_mark(t, 0, now.ms);
     }
     arena_init(&arena);
     if (kind == 1) {
-        change(&b, tokens_issue(t, a, who, now), data, size);
+        change(&b, tokens_issue(t, a, who, 1, now), data, size);
     } else if (kind == 2) {
         sign_claims(&b, data, size);
     } else {

@@ -190,15 +190,20 @@ void users_send(struct users_call *x, const char *method, const char *request)
     buffer_release(&packed);
 }
 
-/* From malloc. */
+/* From malloc. As of a login with the next entry, which needs a mark before it.
+ * A member without a quorum would get none by itself. */
 static char *token_of(const char *user)
 {
+    struct tokens *t = one_node.service->tokens;
     const struct auth *a = applier_auth(one_node.applier);
     struct auth_subject who = {user, auth_revision(a)};
+    raft_index index = applier_index(one_node.applier);
 
-    return auth_is_enabled(a) && strcmp(user, "invalid") != 0
-               ? tokens_issue(one_node.service->tokens, a, who, tokens_now())
-               : strdup("invalid");
+    if (!auth_is_enabled(a) || strcmp(user, "invalid") == 0) {
+        return strdup("invalid");
+    }
+    tokens_mark(t, index, one_node.now_ms);
+    return tokens_issue(t, a, who, index + 1, (struct tokens_time){0});
 }
 
 void users_start(struct users_call *x, const char *method, const char *user,

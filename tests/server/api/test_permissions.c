@@ -5,7 +5,6 @@
 #include <string.h>
 
 #include "server/log/vow.h"
-#include "server/login/tokens.h"
 #include "server/state/lock.h"
 #include "tests/server/users.h"
 
@@ -77,17 +76,15 @@ START_TEST(other_watches_go_on)
 }
 END_TEST
 
+#define TOKEN_TTL_MS 300000
+
 START_TEST(expired_token_creates_no_watch_and_ends_none)
 {
     static struct users_call x;
-    struct service *s = one_node.service;
-    char error[100];
 
     users_start(&x, WATCH, "anna", WATCH_A);
     one_node_until(x.n_messages == 1);
-    tokens_free(s->tokens); /* with a TTL of 0, each token has expired */
-    s->tokens =
-        tokens_new("simple", 0, s->config.cluster_id, error, sizeof(error));
+    one_node_pass_ms(TOKEN_TTL_MS);
     users_send(&x, WATCH, WATCH_A);
     one_node_until(x.n_messages == 2);
     ck_assert_str_eq(x.text, "rpc error: code = Unauthenticated desc = "
@@ -97,6 +94,26 @@ START_TEST(expired_token_creates_no_watch_and_ends_none)
     users_apply("{\"put\":{\"key\":<a/1>}}");
     one_node_until(x.n_messages == 3);
     ck_assert_str_eq(x.text, "");
+}
+END_TEST
+
+START_TEST(keepalives_keep_a_token_in_use_and_end_when_it_has_expired)
+{
+    static const char method[] = "/etcdserverpb.Lease/LeaseKeepAlive";
+    static struct users_call x;
+
+    users_start(&x, method, "anna", "{\"ID\":11}");
+    for (int i = 1; i <= 2; i++) {
+        one_node_until(x.n_messages == i);
+        one_node_pass_ms(TOKEN_TTL_MS * 2 / 3);
+        users_send(&x, method, "{\"ID\":11}");
+    }
+    one_node_until(x.n_messages == 3 || x.closed);
+    ck_assert_str_eq(x.text, "");
+    one_node_pass_ms(TOKEN_TTL_MS);
+    users_send(&x, method, "{\"ID\":11}");
+    one_node_until(x.n_messages == 4 || x.closed);
+    ck_assert_str_eq(x.text, "etcdserver: invalid auth token");
 }
 END_TEST
 
@@ -243,12 +260,6 @@ static void setup_follower_without_auth(void)
     receive("{\"auth\":{\"user_add\":{\"name\":\"anna\"}}}");
 }
 
-static void setup_follower(void)
-{
-    setup_follower_without_auth();
-    receive(ENABLE);
-}
-
 static void receive_read_index(raft_index index)
 {
     struct raft_message m = {.type = RAFT_READ_INDEX_RESPONSE,
@@ -260,6 +271,14 @@ static void receive_read_index(raft_index index)
 
     ck_assert_int_eq(node_step(one_node.node, &m), RAFT_OK);
     one_node.read_index = 0;
+}
+
+static void setup_follower(void)
+{
+    setup_follower_without_auth();
+    receive(ENABLE);
+    one_node_until(one_node.read_index != 0); /* for the age of tokens */
+    receive_read_index(last_index);
 }
 
 /* The leader has told anna that she is root now. */
@@ -427,6 +446,8 @@ int main(void)
     tcase_add_test(tc, watch_counts_for_the_share_of_its_user);
     tcase_add_test(tc, other_watches_go_on);
     tcase_add_test(tc, expired_token_creates_no_watch_and_ends_none);
+    tcase_add_test(tc,
+                   keepalives_keep_a_token_in_use_and_end_when_it_has_expired);
     tcase_add_test(tc, observer_ends_with_its_permission);
     tcase_add_test(tc, waiter_leaves_the_queue_with_its_permission);
     tcase_add_test(tc, write_after_the_revocation_in_the_log_is_refused);

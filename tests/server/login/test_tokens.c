@@ -20,6 +20,7 @@
 static struct state_machine m;
 static struct tokens *tokens;
 static struct tokens_time now;
+static uint64_t last_index; /* of the log */
 static char error[256];
 
 static struct tokens *open_tokens(const char *option)
@@ -37,7 +38,9 @@ static void setup(void)
     state_machine_add_user(&m, "u", "a");
     state_machine_enable_auth(&m);
     tokens = open_tokens("simple");
-    now = tokens_now();
+    now = (struct tokens_time){1000, 1800000000};
+    last_index = 10;
+    tokens_mark(tokens, last_index, now.ms);
 }
 
 static void teardown(void)
@@ -53,15 +56,20 @@ static const struct auth *auth(void)
 
 static void pass(uint64_t s)
 {
-    now.ms += s * 1000;
-    now.unix_s += (int64_t)s;
+    for (uint64_t i = 0; i < s; i++) {
+        now.ms += 1000;
+        now.unix_s++;
+        if (tokens_need_mark(tokens, now.ms)) {
+            tokens_mark(tokens, last_index, now.ms);
+        }
+    }
 }
 
 static char *log_in(const char *user)
 {
-    char *token =
-        tokens_issue(tokens, auth(),
-                     (struct auth_subject){user, auth_revision(auth())}, now);
+    char *token = tokens_issue(
+        tokens, auth(), (struct auth_subject){user, auth_revision(auth())},
+        ++last_index, now);
 
     ck_assert_ptr_nonnull(token);
     return token;
@@ -121,35 +129,67 @@ START_TEST(a_changed_token_is_invalid)
 }
 END_TEST
 
-START_TEST(every_member_accepts_it_also_after_a_restart)
+START_TEST(every_member_of_the_cluster_accepts_it)
 {
     struct auth_subject who;
-    char *token = log_in("u");
-    struct tokens *other = open_tokens("simple"), *foreign;
+    struct tokens *other = open_tokens("simple");
+    struct tokens *foreign =
+        tokens_new("simple", TTL_S, CLUSTER + 1, error, sizeof(error));
+    char *token;
 
+    tokens_mark(other, last_index, now.ms);
+    tokens_mark(foreign, last_index, now.ms);
+    token = log_in("u");
     ck_assert_int_eq(identify_at(other, token, &who), ST_OK);
-    tokens_free(other);
-    foreign = tokens_new("simple", TTL_S, CLUSTER + 1, error, sizeof(error));
     ck_assert_int_eq(identify_at(foreign, token, &who), ST_INVALID_AUTH_TOKEN);
+    tokens_free(other);
     tokens_free(foreign);
     free(token);
 }
 END_TEST
 
-START_TEST(a_restart_revives_no_token_that_is_older_than_a_day)
+START_TEST(an_expired_token_stays_expired_after_a_restart)
 {
-    char *old = log_in("u"), *recent;
+    char *token = log_in("u");
 
-    now.unix_s += 3600; /* all this is before the start */
-    recent = log_in("u");
-    now.unix_s += 23 * 3600;
-    INVALID(old);
-    for (int i = 0; i < 100; i++) { /* in use, it may get older */
-        VALID(recent);
-        pass(TTL_S - 1);
-    }
-    free(old);
-    free(recent);
+    pass(TTL_S);
+    INVALID(token);
+    tokens_free(tokens);
+    tokens = open_tokens("simple");
+    INVALID(token); /* without a mark */
+    pass(1);
+    INVALID(token);
+    free(token);
+    token = log_in("u");
+    VALID(token);
+    free(token);
+}
+END_TEST
+
+START_TEST(a_login_during_a_long_partition_is_not_taken_for_a_new_one)
+{
+    char *token = log_in("u");
+
+    now.ms += TTL_S * 1000; /* without marks */
+    INVALID(token);
+    pass(1);
+    INVALID(token);
+    free(token);
+}
+END_TEST
+
+START_TEST(a_simple_token_does_not_depend_on_the_wall_clock)
+{
+    char *used = log_in("u"), *unused = log_in("u");
+
+    now.unix_s += 1000000;
+    VALID(used);
+    now.unix_s -= 2000000;
+    pass(TTL_S);
+    INVALID(used);
+    INVALID(unused);
+    free(used);
+    free(unused);
 }
 END_TEST
 
@@ -157,6 +197,7 @@ START_TEST(a_token_in_use_does_not_expire)
 {
     char *token = log_in("u"), *unused = log_in(AUTH_ROOT);
 
+    VALID(token);
     for (int i = 0; i < 10; i++) {
         pass(TTL_S - 1);
         VALID(token);
@@ -175,7 +216,7 @@ START_TEST(a_new_token_is_valid_on_a_member_that_runs_for_long)
 
     pass(10 * TTL_S);
     token = log_in("u");
-    pass(TTL_S - 1);
+    pass(TTL_S - TTL_S / 16 - 2); /* the time between two marks */
     VALID(token);
     free(token);
 }
@@ -215,7 +256,7 @@ START_TEST(a_member_that_lags_accepts_a_user_that_it_does_not_know_yet)
 {
     char *token = tokens_issue(
         tokens, auth(), (struct auth_subject){"new", auth_revision(auth()) + 1},
-        now);
+        last_index + 1, now);
 
     VALID(token);
     state_machine_add_user(&m, "other", "b"); /* and now it has caught up */
@@ -283,7 +324,7 @@ START_TEST(jwt_needs_the_keys_of_its_method)
         token = log_in("u");
         ck_assert_int_eq(identify_at(verifier, token, &who), ST_OK);
         ck_assert_str_eq(who.user, "u");
-        ck_assert_ptr_null(tokens_issue(verifier, auth(), who, now));
+        ck_assert_ptr_null(tokens_issue(verifier, auth(), who, 0, now));
         pass(599);
         VALID(token);
         pass(1);
@@ -374,8 +415,10 @@ int main(void)
     const TTest *const tests[] = {
         a_token_names_its_user,
         a_changed_token_is_invalid,
-        every_member_accepts_it_also_after_a_restart,
-        a_restart_revives_no_token_that_is_older_than_a_day,
+        every_member_of_the_cluster_accepts_it,
+        an_expired_token_stays_expired_after_a_restart,
+        a_login_during_a_long_partition_is_not_taken_for_a_new_one,
+        a_simple_token_does_not_depend_on_the_wall_clock,
         a_token_in_use_does_not_expire,
         a_new_token_is_valid_on_a_member_that_runs_for_long,
         new_credentials_end_a_token,
