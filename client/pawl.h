@@ -871,7 +871,7 @@ PAWL_API enum pawl_status pawl_endpoint_hash(struct pawl *p, size_t endpoint,
 
 enum pawl_alarm_kind {
     PAWL_ALARM_NOSPACE = 1, /* the member refuses puts */
-    PAWL_ALARM_CORRUPT = 2, /* of etcd */
+    PAWL_ALARM_CORRUPT = 2, /* the cluster refuses all writes */
 };
 
 struct pawl_alarm {
@@ -887,8 +887,8 @@ struct pawl_alarms_result {
 
 PAWL_API enum pawl_status pawl_alarms(struct pawl *p,
                                       struct pawl_alarms_result **result);
-/* End an alarm of an etcd server; *result has it if it was active. pawld's end
- * by themselves. */
+/* End an alarm that was activated; *result has it if it was active. The alarm
+ * of a full pawld ends by itself. */
 PAWL_API enum pawl_status pawl_disarm(struct pawl *p,
                                       const struct pawl_alarm *alarm,
                                       struct pawl_alarms_result **result);

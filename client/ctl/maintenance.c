@@ -305,11 +305,11 @@ const struct ctl_verb ctl_maintenance_verbs[] = {
      "ID is that of a voter, as 'member list' prints it. One of --endpoints\n"
      "must be the present leader; --cluster finds it.\n",
      cluster_flags, run_move_leader},
-    {"alarm", "list", "", "print the members that are out of space", NULL, NULL,
+    {"alarm", "list", "", "print the active alarms", NULL, NULL,
      run_alarm_list},
-    {"alarm", "disarm", "", "end the alarms of an etcd server",
-     "An alarm of pawld ends by itself as soon as there is space.\n", NULL,
-     run_alarm_disarm},
+    {"alarm", "disarm", "", "end the alarms that were activated",
+     "The alarm of a full pawld ends by itself as soon as there is space.\n",
+     NULL, run_alarm_disarm},
     {"endpoint", "hashkv", "", "print a hash of each endpoint's keys",
      "Members have the same hash at the same revision (--rev) if they have\n"
      "compacted the same revision.\n",

@@ -1,6 +1,6 @@
 /*
- * maintenance.c - etcdserverpb.Maintenance: the status of this member, backups,
- * and leadership transfer.
+ * maintenance.c - etcdserverpb.Maintenance: alarms, the status of this member,
+ * backups, and leadership transfer.
  */
 #include "server/api/service.h"
 
@@ -13,31 +13,74 @@
 
 /* ---- alarms -------------------------------------------------------------- */
 
-/*
- * A member raises its alarm itself, as long as it is out of space, and reports
- * it to the others. So nothing is stored: GET lists the members out of space by
- * what is known here. There is nothing to deactivate, and that is what the
- * answer says, as etcd's does of an alarm that is not active.
- */
-static void list_alarms(const struct service *s, struct rpc_call *c,
-                        Etcdserverpb__AlarmResponse *rs)
+static void add_alarm(struct rpc_call *c, Etcdserverpb__AlarmResponse *rs,
+                      struct alarm alarm)
 {
-    size_t n;
-    const struct member *members = applier_members(s->applier, &n);
-    Etcdserverpb__AlarmMember *alarms =
-        arena_alloc(rpc_call_arena(c), n * sizeof(*alarms));
+    Etcdserverpb__AlarmMember *m = arena_alloc(rpc_call_arena(c), sizeof(*m));
 
-    rs->alarms = arena_alloc(rpc_call_arena(c), n * sizeof(*rs->alarms));
+    etcdserverpb__alarm_member__init(m);
+    m->memberid = alarm.member;
+    m->alarm = alarm.type;
+    rs->alarms[rs->n_alarms++] = m;
+}
+
+static bool has_no_space_alarm(const struct alarm *alarms, size_t n,
+                               uint64_t member)
+{
     for (size_t i = 0; i < n; i++) {
-        if (node_member_is_full(s->node, members[i].id)) {
-            Etcdserverpb__AlarmMember *alarm = &alarms[rs->n_alarms];
-
-            etcdserverpb__alarm_member__init(alarm);
-            alarm->memberid = members[i].id;
-            alarm->alarm = ETCDSERVERPB__ALARM_TYPE__NOSPACE;
-            rs->alarms[rs->n_alarms++] = alarm;
+        if (alarms[i].member == member &&
+            alarms[i].type == ETCDSERVERPB__ALARM_TYPE__NOSPACE) {
+            return true;
         }
     }
+    return false;
+}
+
+/*
+ * The alarms that clients have activated, and NOSPACE for each member that
+ * reports that it is full. type NONE: all. It needs no read index, because a
+ * full member may be unable to get one.
+ */
+static void list_alarms(const struct service *s, struct rpc_call *c,
+                        Etcdserverpb__AlarmType type,
+                        Etcdserverpb__AlarmResponse *rs)
+{
+    bool is_any = type == ETCDSERVERPB__ALARM_TYPE__NONE;
+    size_t n_members, n_active;
+    const struct member *members = applier_members(s->applier, &n_members);
+    const struct alarm *active = applier_alarms(s->applier, &n_active);
+
+    rs->alarms = arena_alloc(rpc_call_arena(c),
+                             (n_members + n_active) * sizeof(*rs->alarms));
+    for (size_t i = 0; i < n_active; i++) {
+        if (is_any || type == active[i].type) {
+            add_alarm(c, rs, active[i]);
+        }
+    }
+    for (size_t i = 0; i < n_members; i++) {
+        struct alarm full = {members[i].id, ETCDSERVERPB__ALARM_TYPE__NOSPACE};
+
+        if ((is_any || type == full.type) &&
+            node_member_is_full(s->node, full.member) &&
+            !has_no_space_alarm(active, n_active, full.member)) {
+            add_alarm(c, rs, full);
+        }
+    }
+}
+
+static void reply_alarm(struct write_call *w, const struct applied *result)
+{
+    const Etcdserverpb__AlarmRequest *rq =
+        (const Etcdserverpb__AlarmRequest *)rpc_call_request(w->call);
+    Etcdserverpb__AlarmResponse rs = ETCDSERVERPB__ALARM_RESPONSE__INIT;
+    Etcdserverpb__AlarmMember *one;
+
+    rs.header = service_header(w->service, w->call, result->revision);
+    rs.alarms = &one;
+    if (result->has_alarm) {
+        add_alarm(w->call, &rs, (struct alarm){rq->memberid, rq->alarm});
+    }
+    rpc_call_reply(w->call, &rs.base);
 }
 
 static void on_alarm(struct rpc_call *c, const ProtobufCMessage *m)
@@ -46,19 +89,24 @@ static void on_alarm(struct rpc_call *c, const ProtobufCMessage *m)
         (const Etcdserverpb__AlarmRequest *)m;
     const struct service *s = rpc_call_service(c);
     Etcdserverpb__AlarmResponse rs = ETCDSERVERPB__ALARM_RESPONSE__INIT;
+    Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
+    enum status st;
 
-    if (rq->action == ETCDSERVERPB__ALARM_REQUEST__ALARM_ACTION__ACTIVATE &&
-        rq->alarm != ETCDSERVERPB__ALARM_TYPE__NONE) {
-        rpc_call_finish(c, GRPC_UNIMPLEMENTED,
-                        "pawl: a member raises its alarms itself");
+    if (rq->action != ETCDSERVERPB__ALARM_REQUEST__ALARM_ACTION__ACTIVATE &&
+        rq->action != ETCDSERVERPB__ALARM_REQUEST__ALARM_ACTION__DEACTIVATE) {
+        list_alarms(s, c, rq->alarm, &rs);
+        rs.header = service_header(s, c, kv_revision(applier_kv(s->applier)));
+        rpc_call_reply(c, &rs.base);
         return;
     }
-    if (rq->action == ETCDSERVERPB__ALARM_REQUEST__ALARM_ACTION__GET &&
-        rq->alarm != ETCDSERVERPB__ALARM_TYPE__CORRUPT) {
-        list_alarms(s, c, &rs);
+    st = service_check_write(c, rpc_call_packed_request(c).size);
+    if (st != ST_OK) {
+        rpc_call_fail(c, st);
+        return;
     }
-    rs.header = service_header(s, c, kv_revision(applier_kv(s->applier)));
-    rpc_call_reply(c, &rs.base);
+    cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_ALARM;
+    cmd.alarm = (Etcdserverpb__AlarmRequest *)rq; /* only read */
+    service_write(c, &cmd, reply_alarm);
 }
 
 /* ---- status -------------------------------------------------------------- */
@@ -91,7 +139,7 @@ static void on_status(struct rpc_call *c, const ProtobufCMessage *m)
     rs.raftappliedindex = applier_index(s->applier);
     rs.downgradeinfo = &downgrade;
     rs.islearner = service_is_learner(s);
-    list_alarms(s, c, &alarms);
+    list_alarms(s, c, ETCDSERVERPB__ALARM_TYPE__NONE, &alarms);
     rs.errors = errors = arena_alloc(rpc_call_arena(c),
                                      (2 + alarms.n_alarms) * sizeof(errors[0]));
     if (rs.leader == 0) {
@@ -101,9 +149,13 @@ static void on_status(struct rpc_call *c, const ProtobufCMessage *m)
         errors[rs.n_errors++] = (char *)(uintptr_t)problem; /* only read */
     }
     for (size_t i = 0; i < alarms.n_alarms; i++) {
-        errors[rs.n_errors++] =
-            arena_printf(rpc_call_arena(c), "memberID:%llu alarm:NOSPACE ",
-                         (unsigned long long)alarms.alarms[i]->memberid);
+        const Etcdserverpb__AlarmMember *a = alarms.alarms[i];
+
+        errors[rs.n_errors++] = arena_printf(
+            rpc_call_arena(c), "memberID:%llu alarm:%s ",
+            (unsigned long long)a->memberid,
+            a->alarm == ETCDSERVERPB__ALARM_TYPE__CORRUPT ? "CORRUPT"
+                                                          : "NOSPACE");
     }
     rpc_call_reply(c, &rs.base);
 }
@@ -269,6 +321,7 @@ static const struct rpc_method methods[] = {
         .path = "/etcdserverpb.Maintenance/Alarm",
         .request = &etcdserverpb__alarm_request__descriptor,
         .on_message = on_alarm,
+        .on_close = service_closed,
     },
     {
         .path = "/etcdserverpb.Maintenance/Downgrade",

@@ -132,8 +132,14 @@ void page_health(struct page_request *r)
     const struct service *s = r->service;
     enum status st;
 
-    if (is_a_member_full(s) && !has(r, "exclude", "NOSPACE")) {
+    if ((is_a_member_full(s) ||
+         applier_has_alarm(s->applier, ETCDSERVERPB__ALARM_TYPE__NOSPACE)) &&
+        !has(r, "exclude", "NOSPACE")) {
         respond_health(r, "ALARM NOSPACE");
+    } else if (applier_has_alarm(s->applier,
+                                 ETCDSERVERPB__ALARM_TYPE__CORRUPT) &&
+               !has(r, "exclude", "CORRUPT")) {
+        respond_health(r, "ALARM CORRUPT");
     } else if (has(r, "serializable", "true")) {
         st = service_check_local(s);
         on_health(r, st == ST_OK ? NULL : status_text(st));
@@ -146,11 +152,13 @@ void page_health(struct page_request *r)
 
 /* ---- /livez and /readyz -------------------------------------------------- */
 
-/* NULL: passed. Else why it failed. */
+/* NULL: passed. Else why it failed. A member whose data differs from the
+ * others' ends itself, so only a client activates this alarm. */
 static const char *check_data(const struct service *s)
 {
-    (void)s; /* a member whose data differs from the others' ends itself */
-    return NULL;
+    return applier_has_alarm(s->applier, ETCDSERVERPB__ALARM_TYPE__CORRUPT)
+               ? "alarm activated: CORRUPT"
+               : NULL;
 }
 
 static const char *check_serializable(const struct service *s)

@@ -258,6 +258,9 @@ static void propose_expiries(struct node *n, uint64_t now_ms)
     int64_t ids[EXPIRED_MAX];
     size_t count;
 
+    if (applier_has_alarm(n->applier, ETCDSERVERPB__ALARM_TYPE__CORRUPT)) {
+        return; /* keys stay as they are (MNT4) */
+    }
     if (!has_lease_clock(n) || is_expiry_under_way(n) ||
         raft_commit_index(n->raft) - applier_index(n->applier) > BACKLOG_MAX) {
         return;

@@ -102,6 +102,7 @@ static bool uses_space(const uint8_t *data, size_t size)
     case PAWL__COMMAND__V1__COMMAND__CHANGE_MEMBER_PUBLISH:
     case PAWL__COMMAND__V1__COMMAND__CHANGE_COMPACT:
     case PAWL__COMMAND__V1__COMMAND__CHANGE_LOGIN:
+    case PAWL__COMMAND__V1__COMMAND__CHANGE_ALARM:
         break;
     case PAWL__COMMAND__V1__COMMAND__CHANGE_TXN:
         does = txn_has_put(c->txn);

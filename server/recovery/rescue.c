@@ -310,6 +310,7 @@ static char *rewriting(uint64_t cluster_id, uint64_t member_id,
         "UPDATE state SET compacted = revision;"
         "DELETE FROM leases;"
         "DELETE FROM lease_times;"
+        "DELETE FROM alarms;"
         "DELETE FROM members;"
         "DELETE FROM removed_members;"
         "COMMIT",

@@ -58,6 +58,7 @@ void applier_free(struct applier *a)
     locks_free(a->locks);
     auth_free(a->auth);
     members_release(&a->members);
+    free(a->alarms);
     while ((c = STAILQ_FIRST(&a->changes)) != NULL) {
         STAILQ_REMOVE_HEAD(&a->changes, link);
         changeset_free(c);

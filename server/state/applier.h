@@ -63,6 +63,7 @@ struct applied {
             bool released;
             bool holds; /* only_if_waiting, but it holds the lock by now */
         } lock_release;
+        bool has_alarm;          /* it is active now, or was until now */
         uint64_t login_revision; /* as in the command */
     };
 };
@@ -83,6 +84,13 @@ struct member {
     uint64_t store_id; /* of its raft.db; 0 until published */
     /* SHA-256 of its public key (server/peers/key.h); zeros until published. */
     uint8_t peer_key[PEER_KEY_BYTES];
+};
+
+/* An alarm that a client has activated. member is only a label: an alarm
+ * restricts the whole cluster (MNT3, MNT4). */
+struct alarm {
+    uint64_t member;
+    Etcdserverpb__AlarmType type; /* NOSPACE or CORRUPT */
 };
 
 struct applier *applier_new(void);
@@ -113,6 +121,13 @@ raft_index applier_index(const struct applier *a); /* last applied */
 raft_term applier_term(const struct applier *a);   /* of that entry */
 /* Ascending by id. */
 const struct member *applier_members(const struct applier *a, size_t *n);
+
+/* Ascending by member, then by type. Good until the next entry is applied. */
+const struct alarm *applier_alarms(const struct applier *a, size_t *n);
+bool applier_has_alarm(const struct applier *a, Etcdserverpb__AlarmType type);
+/* Is it a put, a transaction with one, a lease grant or a lock request? A quota
+ * and the alarm NOSPACE refuse these. */
+bool command_adds_data(const Pawl__Command__V1__Command *c);
 
 /* The members, and the ids of removed ones: see members.h. */
 struct members;
@@ -197,6 +212,8 @@ bool applier_load_lease(struct applier *a, int64_t id, int64_t ttl_s,
 bool applier_load_lease_time(struct applier *a, int64_t id, int64_t ms);
 /* In the order of auth_load(). False if that cannot be. */
 bool applier_load_auth(struct applier *a, const struct auth_record *record);
+/* False if that cannot be: an unknown type, twice the same. */
+bool applier_load_alarm(struct applier *a, struct alarm alarm);
 void applier_load_member(struct applier *a, const struct member *m);
 void applier_load_removed(struct applier *a, uint64_t id);
 /*

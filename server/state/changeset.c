@@ -33,6 +33,7 @@ static const struct {
     [CHANGESET_LEASE_TIME] = {2, 0},
     [CHANGESET_AUTH] = {2, 2},
     [CHANGESET_MEMBER_WITH_KEY] = {5, 4},
+    [CHANGESET_ALARM] = {3, 0},
 };
 
 struct changeset *changeset_new(void)
@@ -117,6 +118,11 @@ static void take_apart(const struct changeset_row *row, struct parts *p)
         p->string[0] = row->auth.name;
         p->string[1] = row->auth.data;
         break;
+    case CHANGESET_ALARM:
+        p->number[0] = (int64_t)row->alarm.member;
+        p->number[1] = row->alarm.type;
+        p->number[2] = row->alarm.is_active;
+        break;
     }
 }
 
@@ -176,6 +182,11 @@ static void put_together(const struct parts *p, struct changeset_row *row)
         row->auth.is_deleted = p->number[1] != 0;
         row->auth.name = p->string[0];
         row->auth.data = p->string[1];
+        break;
+    case CHANGESET_ALARM:
+        row->alarm.member = (uint64_t)p->number[0];
+        row->alarm.type = p->number[1];
+        row->alarm.is_active = p->number[2] != 0;
         break;
     }
 }
@@ -299,7 +310,7 @@ bool changeset_next(const struct changeset *c, struct changeset_place *at,
         *at = (struct changeset_place){next, 0};
     }
     row->kind = (enum changeset_kind)read_number(at);
-    ASSERT(row->kind >= CHANGESET_KV && row->kind <= CHANGESET_MEMBER_WITH_KEY);
+    ASSERT(row->kind >= CHANGESET_KV && row->kind < ARRAY_LENGTH(shape));
     for (unsigned i = 0; i < shape[row->kind].numbers; i++) {
         p.number[i] = read_number(at);
     }

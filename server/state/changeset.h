@@ -27,6 +27,7 @@ enum changeset_kind {
     CHANGESET_LEASE_TIME, /* the end of a lease, or with id 0 the lease time */
     CHANGESET_AUTH,       /* a user or role, new, changed or deleted */
     CHANGESET_MEMBER_WITH_KEY, /* CHANGESET_MEMBER, and its peer_key */
+    CHANGESET_ALARM,           /* activated or deactivated */
 };
 
 struct changeset_member {
@@ -53,6 +54,11 @@ struct changeset_row {
         struct slice configuration;
         struct kv_place removed;
         struct auth_record auth;
+        struct {
+            uint64_t member;
+            int64_t type;
+            bool is_active;
+        } alarm;
     };
 };
 

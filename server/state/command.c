@@ -374,6 +374,9 @@ static enum status apply_change(struct applier *a, const command *c,
         out->permissions_changed = true;
         return apply_auth(a, (struct auth_subject){c->user, c->auth_revision},
                           c->auth, arena);
+    case PAWL__COMMAND__V1__COMMAND__CHANGE_ALARM:
+        command_alarm(a, c->alarm, out);
+        return ST_OK;
     case PAWL__COMMAND__V1__COMMAND__CHANGE_LOGIN:
         out->login_revision = c->login->auth_revision;
         return ST_OK;
@@ -398,6 +401,9 @@ void command_apply(struct applier *a, const struct raft_entry *e,
     out->incarnation = c->incarnation;
     out->request = c->request;
     out->status = access_check_command(&state, c);
+    if (out->status == ST_OK) {
+        out->status = alarms_check(a, c);
+    }
     if (out->status == ST_OK && c->fence != NULL) {
         out->status = check_fence(a, c->fence, arena, out);
     }

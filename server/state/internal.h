@@ -25,6 +25,8 @@ struct applier {
     struct locks *locks;
     struct auth *auth;
     struct members members;
+    struct alarm *alarms; /* as applier_alarms() returns them */
+    size_t n_alarms;
     raft_index index;
     raft_term term; /* of the entry at index, or of the one being applied */
     uint64_t digest;
@@ -56,6 +58,14 @@ static inline struct slice slice_of(ProtobufCBinaryData b)
 void applier_note(struct applier *a, const struct changeset_row *row);
 /* Leases and locks follow the keys; the changeset gets what changed. */
 void applier_settle(struct applier *a);
+
+/* ---- alarm.c ------------------------------------------------------------- */
+
+void command_alarm(struct applier *a, const Etcdserverpb__AlarmRequest *rq,
+                   struct applied *out);
+/* ST_CORRUPT or ST_NO_SPACE if an alarm refuses the command. */
+enum status alarms_check(const struct applier *a,
+                         const Pawl__Command__V1__Command *c);
 
 /* ---- command.c ----------------------------------------------------------- */
 

@@ -89,6 +89,11 @@
       "INSERT INTO auth (kind, name, record, checksum) VALUES (?, ?, ?, ?)")   \
     X(REMOVE_AUTH,                                                             \
       "DELETE FROM auth WHERE kind = ? AND name = ? RETURNING checksum")       \
+    X(ALL_ALARMS, "SELECT member, type, checksum FROM alarms")                 \
+    X(ADD_ALARM,                                                               \
+      "INSERT INTO alarms (member, type, checksum) VALUES (?, ?, ?)")          \
+    X(REMOVE_ALARM,                                                            \
+      "DELETE FROM alarms WHERE member = ? AND type = ? RETURNING checksum")   \
     X(SET_CONFIGURATION, "UPDATE raft SET configuration = ?")                  \
     X(GET_RAFT, "SELECT configuration, installed_index FROM raft")             \
     X(SCRUB,                                                                   \
@@ -165,6 +170,7 @@ int64_t statedb_lease_checksum(int64_t id, int64_t ttl, int64_t granted_index);
 int64_t statedb_lease_time_checksum(int64_t id, int64_t ms);
 int64_t statedb_member_checksum(const struct changeset_member *m);
 int64_t statedb_removed_checksum(uint64_t id);
+int64_t statedb_alarm_checksum(uint64_t member, int64_t type);
 int64_t statedb_auth_checksum(const struct auth_record *r);
 /* Of whose it is, what it began as, and the configuration. */
 int64_t statedb_origin_checksum(const struct statedb_origin *o,

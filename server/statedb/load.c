@@ -131,6 +131,19 @@ static bool load_auth(struct applier *a, sqlite3_stmt *row, struct arena *arena)
            (a == NULL || applier_load_auth(a, &r));
 }
 
+static bool load_alarm(struct applier *a, sqlite3_stmt *row,
+                       struct arena *arena)
+{
+    uint64_t member = sql_column_hex(row, 0);
+    int64_t type = sqlite3_column_int64(row, 1);
+    struct alarm alarm = {member, (Etcdserverpb__AlarmType)type};
+
+    (void)arena; /* nothing to build */
+    return sqlite3_column_int64(row, 2) ==
+               statedb_alarm_checksum(member, type) &&
+           (a == NULL || applier_load_alarm(a, alarm));
+}
+
 bool statedb_read_state(struct statedb *db, struct changeset *c)
 {
     sqlite3_stmt *q = db->q[Q_GET_STATE];
@@ -197,6 +210,7 @@ static enum statedb_status load_tables(struct statedb *db, struct applier *a)
         {Q_ALL_MEMBERS, load_member, "members"},
         {Q_ALL_REMOVED, load_removed, "removed_members"},
         {Q_ALL_AUTH, load_auth, "auth"},
+        {Q_ALL_ALARMS, load_alarm, "alarms"},
         {Q_ALL_REVISIONS, load_revision, "revisions"},
     };
     uint64_t sum = 0;

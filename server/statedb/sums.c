@@ -71,6 +71,13 @@ int64_t statedb_removed_checksum(uint64_t id)
     return row_checksum("removed_members", numbers, 1, NULL, 0);
 }
 
+int64_t statedb_alarm_checksum(uint64_t member, int64_t type)
+{
+    const int64_t numbers[] = {(int64_t)member, type};
+
+    return row_checksum("alarms", numbers, 2, NULL, 0);
+}
+
 int64_t statedb_auth_checksum(const struct auth_record *r)
 {
     const int64_t numbers[] = {r->kind};

@@ -142,6 +142,18 @@ static bool write_auth(struct statedb *db, const struct auth_record *r)
              add_row(db, q, 4, statedb_auth_checksum(r))));
 }
 
+static bool write_alarm(struct statedb *db, const struct changeset_row *row)
+{
+    bool is_active = row->alarm.is_active;
+    sqlite3_stmt *q = db->q[is_active ? Q_ADD_ALARM : Q_REMOVE_ALARM];
+    int64_t checksum =
+        statedb_alarm_checksum(row->alarm.member, row->alarm.type);
+
+    return sql_bind_hex(q, 1, row->alarm.member) &&
+           sql_bind_int(q, 2, row->alarm.type) &&
+           (is_active ? add_row(db, q, 3, checksum) : remove_rows(db, q));
+}
+
 static void keep_removal(struct statedb *db, struct kv_place place)
 {
     if (db->n_removals == db->removals_capacity) {
@@ -215,6 +227,8 @@ static bool write_row(struct statedb *db, const struct changeset_row *row)
         return write_lease_time(db, row->lease_time.id, row->lease_time.ms);
     case CHANGESET_AUTH:
         return write_auth(db, &row->auth);
+    case CHANGESET_ALARM:
+        return write_alarm(db, row);
     }
     return false;
 }
@@ -336,9 +350,9 @@ static bool seal_revisions(struct statedb *db)
 
 static bool seal_sums(struct statedb *db)
 {
-    static const int tables[] = {Q_ALL_REVISIONS,   Q_ALL_LEASES,
-                                 Q_ALL_LEASE_TIMES, Q_ALL_MEMBERS,
-                                 Q_ALL_REMOVED,     Q_ALL_AUTH};
+    static const int tables[] = {
+        Q_ALL_REVISIONS, Q_ALL_LEASES, Q_ALL_LEASE_TIMES, Q_ALL_MEMBERS,
+        Q_ALL_REMOVED,   Q_ALL_AUTH,   Q_ALL_ALARMS};
     struct changeset c;
 
     db->rows_sum = 0;

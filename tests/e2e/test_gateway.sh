@@ -208,6 +208,24 @@ verdict "ten megabytes" 10 "$(request /v3/kv/range \
     -d '{"key":"Ymln","range_end":"Ymlo"}' | grep -o '"value":"A*' |
     awk 'length($0) > 1333333' | wc -l)"
 
+# ---- an alarm ----------------------------------------------------------------
+
+set_alarm() { # ACTION: prints the alarms of the response
+    request /v3/maintenance/alarm -d "{\"action\":\"$1\",\"memberID\":7,\"alarm\":2}" |
+        grep -o '"alarms".*]'
+}
+active='"alarms":[{"memberID":"7","alarm":"CORRUPT"}]'
+for action in ACTIVATE ACTIVATE GET; do
+    verdict "$action returns the alarm" "$active" "$(set_alarm "$action")"
+done
+responds "it is not healthy" $'{"health":"false","reason":"ALARM CORRUPT"}\n 503' /health
+[[ $(request /readyz) == *'[-]data_corruption failed: alarm activated: CORRUPT'* ]]
+verdict "it is not ready with the alarm" 0 $?
+[[ $(request /v3/maintenance/status -d '{}') == *'"memberID:7 alarm:CORRUPT "'* ]]
+verdict "its status has the alarm" 0 $?
+verdict "DEACTIVATE returns the alarm" "$active" "$(set_alarm DEACTIVATE)"
+verdict "then it is gone" "" "$(set_alarm DEACTIVATE)"
+
 # ---- without a quorum --------------------------------------------------------
 
 responds health '{"health":"true","reason":""} 200' /health

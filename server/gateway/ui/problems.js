@@ -8,9 +8,9 @@ const LAG_MAX = 10000, WRITE_MS_MAX = 500, FREE_BYTES_MIN = 2e8, QUOTA_PART_MAX 
 const ALARMS = {
   NOSPACE: ['is out of space', 'New puts, leases and locks are refused; reads and deletes work. ' +
     'Free space on its disk, or delete keys and run "pawlctl compaction REVISION" with the newest revision. ' +
-    'Writes work again by themselves.'],
-  CORRUPT: ['has other data than the rest of the cluster', 'Do not trust its reads. ' +
-    'Stop it, and replace it with a new member that has an empty data directory.'],
+    'Writes work again by themselves. If an operator has activated the alarm, run "pawlctl alarm disarm".'],
+  CORRUPT: ['has the alarm CORRUPT', 'An operator has activated it, and the cluster refuses all writes. ' +
+    '"pawlctl alarm disarm" ends it.'],
 };
 
 // [{title, advice, serious}...]; the most important first.

@@ -233,6 +233,47 @@ static void same(struct state_machine *a, struct state_machine *b)
 
 /* ---- write and load ------------------------------------------------------ */
 
+static void set_alarm(uint64_t member, bool is_active)
+{
+    Pawl__Command__V1__Command c = PAWL__COMMAND__V1__COMMAND__INIT;
+    Etcdserverpb__AlarmRequest rq = ETCDSERVERPB__ALARM_REQUEST__INIT;
+
+    rq.action = is_active
+                    ? ETCDSERVERPB__ALARM_REQUEST__ALARM_ACTION__ACTIVATE
+                    : ETCDSERVERPB__ALARM_REQUEST__ALARM_ACTION__DEACTIVATE;
+    rq.memberid = member;
+    rq.alarm = ETCDSERVERPB__ALARM_TYPE__NOSPACE;
+    c.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_ALARM;
+    c.alarm = &rq;
+    ck_assert_int_eq(state_machine_command(&m, &c), ST_OK);
+}
+
+START_TEST(active_alarms_are_loaded)
+{
+    struct statedb *db = open_db();
+    struct state_machine loaded;
+    const struct alarm *alarms;
+    size_t n;
+
+    set_alarm(UINT64_MAX, true);
+    set_alarm(2, true);
+    set_alarm(2, true);
+    set_alarm(0, true);
+    set_alarm(2, false);
+    set_alarm(3, false);
+    ck_assert_int_eq(write_all(db), STATEDB_OK);
+    state_machine_init(&loaded, NULL, NULL);
+    ck_assert_int_eq(statedb_load(db, loaded.applier), STATEDB_OK);
+    alarms = applier_alarms(loaded.applier, &n);
+    ck_assert_uint_eq(n, 2);
+    ck_assert_uint_eq(alarms[0].member, 0);
+    ck_assert_uint_eq(alarms[1].member, UINT64_MAX);
+    ck_assert_int_eq(state_machine_put(&loaded, "a", "", 0), ST_NO_SPACE);
+    state_machine_release(&loaded);
+    statedb_close(db);
+}
+END_TEST
+
 START_TEST(what_was_written_is_loaded)
 {
     struct statedb *db = open_db();
@@ -625,6 +666,8 @@ START_TEST(F4_F11_a_row_changed_lost_or_added_is_seen)
         "UPDATE lease_times SET ms = ms + 1 WHERE id = 1",
         "DELETE FROM lease_times WHERE id = 0",
         "DELETE FROM auth WHERE kind = 1",
+        "DELETE FROM alarms",
+        "UPDATE alarms SET type = 2",
         "UPDATE auth SET record = x'' WHERE kind = 2",
         "UPDATE auth SET name = 'root' WHERE kind = 3",
         "UPDATE revisions SET value = x'00' WHERE mod_revision = 4",
@@ -659,6 +702,7 @@ START_TEST(F4_F11_a_row_changed_lost_or_added_is_seen)
         state_machine_delete(&m, "a", NULL);
         state_machine_put(&m, "b", "", 1);
         state_machine_checkpoint(&m, 5, 1, 7);
+        set_alarm(1, true);
         state_machine_add_user(&m, "u", "a");
         ck_assert_int_eq(write_all(db), STATEDB_OK);
         statedb_close(db);
@@ -1266,6 +1310,7 @@ int main(void)
 {
     const TTest *const tests[] = {
         what_was_written_is_loaded,
+        active_alarms_are_loaded,
         old_values_are_fetched_once_they_are_persisted,
         several_changesets_go_in_one_write,
         any_number_of_revisions_goes_in_one_write,

@@ -1,0 +1,97 @@
+/*
+ * Alarms that a client activates, and the quota: which requests they refuse.
+ */
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "server/statedb/statedb.h"
+#include "tests/server/users.h"
+
+#define ALARM "/etcdserverpb.Maintenance/Alarm"
+#define PUT "/etcdserverpb.KV/Put"
+#define TXN "/etcdserverpb.KV/Txn"
+#define NO_SPACE "etcdserver: mvcc: database space exceeded"
+#define CORRUPT "etcdserver: corrupt cluster"
+
+/* error "": it succeeds. */
+static void expect(const char *method, const char *request, const char *error)
+{
+    struct users_call x;
+
+    users_call(&x, method, "root", request);
+    ck_assert_str_eq(x.text, error);
+}
+
+static const struct {
+    const char *method, *request;
+    const char *errors[2]; /* with NOSPACE, with CORRUPT */
+} rows[] = {
+    {PUT, "{\"key\":<a>}", {NO_SPACE, CORRUPT}},
+    {TXN,
+     "{\"failure\":[{\"request_put\":{\"key\":<a>}}]}",
+     {NO_SPACE, CORRUPT}},
+    {"/etcdserverpb.Lease/LeaseGrant", "{\"TTL\":60}", {NO_SPACE, CORRUPT}},
+    {"/pawl.v1.Lock/Acquire", "{\"name\":<l>,\"ttl\":60}", {NO_SPACE, CORRUPT}},
+    {"/etcdserverpb.KV/DeleteRange", "{\"key\":<b>}", {"", CORRUPT}},
+    {TXN,
+     "{\"success\":[{\"request_delete_range\":{\"key\":<b>}}]}",
+     {"", CORRUPT}},
+    {"/etcdserverpb.Lease/LeaseRevoke", "{\"ID\":11}", {"", CORRUPT}},
+    {"/pawl.v1.Lock/Release", "{\"key\":<l/1>,\"token\":1}", {"", CORRUPT}},
+    {"/etcdserverpb.KV/Compact", "{\"revision\":2}", {"", CORRUPT}},
+    {"/etcdserverpb.KV/Range", "{\"key\":<b>}", {"", ""}},
+    {TXN, "{\"success\":[{\"request_range\":{\"key\":<b>}}]}", {"", ""}},
+    {"/etcdserverpb.Lease/LeaseKeepAlive", "{\"ID\":11}", {"", ""}},
+    {"/etcdserverpb.Auth/RoleAdd", "{\"name\":\"new\"}", {"", ""}},
+};
+
+static void send_alarm(const char *action, int member, const char *type)
+{
+    char request[100];
+
+    snprintf(request, sizeof(request),
+             "{\"action\":\"%s\",\"memberID\":%d,\"alarm\":\"%s\"}", action,
+             member, type);
+    expect(ALARM, request, "");
+}
+
+START_TEST(MNT3_MNT4_alarm_refuses_writes_until_it_is_deactivated)
+{
+    const char *type = _i % 2 == 0 ? "NOSPACE" : "CORRUPT";
+    const char *error = rows[_i / 2].errors[_i % 2];
+
+    send_alarm("ACTIVATE", 7, type);
+    send_alarm("DEACTIVATE", 8, type); /* another one */
+    expect(rows[_i / 2].method, rows[_i / 2].request, error);
+    send_alarm("DEACTIVATE", 7, type);
+    if (error[0] != '\0') {
+        expect(rows[_i / 2].method, rows[_i / 2].request, "");
+    }
+}
+END_TEST
+
+START_TEST(MNT4_lease_expires_only_after_the_alarm_corrupt)
+{
+    expect("/etcdserverpb.Lease/LeaseGrant", "{\"ID\":1,\"TTL\":2}", "");
+    send_alarm("ACTIVATE", 7, "CORRUPT");
+    one_node_pass_ms(10000);
+    ck_assert(lease_exists(applier_leases(one_node.applier), 1));
+    send_alarm("DEACTIVATE", 7, "CORRUPT");
+    one_node_pass_ms(500);
+    ck_assert(!lease_exists(applier_leases(one_node.applier), 1));
+}
+END_TEST
+
+int main(void)
+{
+    Suite *suite = suite_create("maintenance");
+    TCase *tc = tcase_create("maintenance");
+
+    tcase_add_checked_fixture(tc, users_setup, one_node_teardown);
+    tcase_add_loop_test(tc,
+                        MNT3_MNT4_alarm_refuses_writes_until_it_is_deactivated,
+                        0, 2 * ARRAY_LENGTH(rows));
+    tcase_add_test(tc, MNT4_lease_expires_only_after_the_alarm_corrupt);
+    suite_add_tcase(suite, tc);
+    return suite_main(suite);
+}
