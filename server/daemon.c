@@ -504,14 +504,17 @@ bool daemon_round(struct daemon *d)
 }
 
 /*
- * Is state.db larger than the quota? Deletes and a compaction make it smaller;
+ * Is state.db at its quota? Writes are refused just before it, so after such a
+ * refusal 95 % are enough. Deletes and a compaction make it smaller;
  * as with a full disk, writes are then accepted again without a command to
  * disarm an alarm.
  */
 static bool is_over_quota(struct daemon *d)
 {
     uint64_t quota = d->start->config.options->quota_bytes;
-    uint64_t limit = d->is_over_quota ? quota - quota / 20 : quota;
+    uint64_t limit = d->is_over_quota || d->service->is_at_quota
+                         ? quota - quota / 20
+                         : quota;
     uint64_t bytes = statedb_bytes_in_use(d->start->dir.statedb);
     bool is_over = quota > 0 && bytes >= limit;
 

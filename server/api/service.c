@@ -4,6 +4,7 @@
 #include "server/api/service.h"
 
 #include <errno.h>
+#include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -527,6 +528,30 @@ static bool count_write(struct write_call *w,
     return false;
 }
 
+/* As in etcd, the member that receives a write checks it (LIM2). */
+bool service_allow_data(struct rpc_call *c)
+{
+    struct service *s = rpc_call_service(c);
+    size_t size = rpc_call_packed_request(c).size;
+    uint64_t used;
+
+    if (s->config.quota_bytes == 0) {
+        return true;
+    }
+    used =
+        statedb_bytes_in_use(s->config.statedb) + node_unwritten_bytes(s->node);
+    s->is_at_quota = used + size >= s->config.quota_bytes;
+    if (s->is_at_quota) {
+        rpc_call_set_detail(c, arena_printf(rpc_call_arena(c),
+                                            "%zu bytes in addition to %" PRIu64
+                                            ", at most %" PRIu64
+                                            ": see --quota-backend-bytes",
+                                            size, used, s->config.quota_bytes));
+        service_fail(c, ST_NO_SPACE, NULL);
+    }
+    return !s->is_at_quota;
+}
+
 enum write_kind { WRITE_COMMAND, WRITE_KEYS, WRITE_ANY_OUTCOME };
 
 static void start_write(struct rpc_call *c, Pawl__Command__V1__Command *cmd,
@@ -558,7 +583,9 @@ void service_write(struct rpc_call *c, Pawl__Command__V1__Command *cmd,
                    void (*reply)(struct write_call *w,
                                  const struct applied *result))
 {
-    start_write(c, cmd, reply, WRITE_COMMAND);
+    if (!command_adds_data(cmd) || service_allow_data(c)) {
+        start_write(c, cmd, reply, WRITE_COMMAND);
+    }
 }
 
 /* protobuf-c copies the value of a field that it does not know. */
@@ -574,6 +601,9 @@ void service_write_request(struct rpc_call *c, Pawl__Command__V1__Command *cmd,
         .data = (uint8_t *)(uintptr_t)packed.data, /* only read */
     };
 
+    if (command_adds_data(cmd) && !service_allow_data(c)) {
+        return;
+    }
     cmd->change_case = PAWL__COMMAND__V1__COMMAND__CHANGE__NOT_SET;
     cmd->base.n_unknown_fields = 1;
     cmd->base.unknown_fields = &change;
@@ -584,7 +614,9 @@ void service_write_any(struct rpc_call *c, Pawl__Command__V1__Command *cmd,
                        void (*reply)(struct write_call *w,
                                      const struct applied *result))
 {
-    start_write(c, cmd, reply, WRITE_ANY_OUTCOME);
+    if (!command_adds_data(cmd) || service_allow_data(c)) {
+        start_write(c, cmd, reply, WRITE_ANY_OUTCOME);
+    }
 }
 
 /* A member change that waits for its read index; in the call's arena. */

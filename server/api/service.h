@@ -108,7 +108,8 @@ struct service {
      * start, and not applied. Index 0: none. */
     raft_index auth_change_index;
     raft_term auth_change_term;
-    bool has_permissions;            /* see has_permissions(); it stays true */
+    bool has_permissions; /* see has_permissions(); it stays true */
+    bool is_at_quota;     /* the last write that adds data did not fit */
     LIST_HEAD(, storage_task) tasks; /* storage.c */
     LIST_HEAD(, canceled_write) canceled_writes;
     /* Keepalive streams that require a leader: lease.c. */
@@ -210,6 +211,8 @@ uint64_t service_give_up_ms(const struct rpc_call *c);
 
 /* May the client have one more lease? If not, the call fails. */
 bool service_allow_lease(struct rpc_call *c);
+/* Does the request fit into the quota? If not, the call fails. */
+bool service_allow_data(struct rpc_call *c);
 /* This lease was granted for the client. */
 void service_count_lease(struct rpc_call *c, int64_t id);
 
@@ -250,7 +253,7 @@ struct write_call {
 /*
  * Propose cmd, with the fence of the request's metadata. cmd is borrowed. The
  * call fails with ST_TOO_MANY_REQUESTS if its connection has used its share of
- * the writes that wait.
+ * the writes that wait, and with ST_NO_SPACE if it would exceed the quota.
  */
 void service_write(struct rpc_call *c, Pawl__Command__V1__Command *cmd,
                    void (*reply)(struct write_call *w,

@@ -731,6 +731,9 @@ void waiter_start(struct rpc_call *c, struct service *s,
         rpc_call_fail(c, st);
         return;
     }
+    if (!service_allow_data(c)) {
+        return;
+    }
     if (!rpc_call_hold(c, WAITER_BYTES)) {
         rpc_call_finish(c, GRPC_RESOURCE_EXHAUSTED, rpc_call_over_share(c));
         return;

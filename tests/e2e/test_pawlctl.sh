@@ -174,7 +174,7 @@ has_alarm() {
     ctl alarm list | grep -q '^memberID:[0-9]* alarm:NOSPACE'
 }
 fill() {
-    printf '%0500000d' 1 | ctl put large >>"$dir/fill.log" 2>&1
+    printf '%0140000d' 1 | ctl put large >>"$dir/fill.log" 2>&1
     has_alarm
 }
 is_small_after_defrag() {

@@ -271,7 +271,8 @@ static void add_user(const char *name, const char *type, const char *key,
 void users_setup_without_auth(void)
 {
     one_node_setup_with_state();
-    one_node.service->config.quota_bytes = 1; /* there is no disk to ask */
+    one_node.service->config.quota_bytes =
+        INT64_MAX; /* there is no disk to ask */
     one_node_grant(11, 1000);
     one_node_grant(12, 1000);
     one_node_grant(13, 1000);

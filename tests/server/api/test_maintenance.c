@@ -3,6 +3,7 @@
  */
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 
 #include "server/statedb/statedb.h"
 #include "tests/server/users.h"
@@ -19,6 +20,9 @@ static void expect(const char *method, const char *request, const char *error)
     struct users_call x;
 
     users_call(&x, method, "root", request);
+    if (error[0] != '\0') {
+        x.text[strlen(error)] = '\0'; /* details may follow */
+    }
     ck_assert_str_eq(x.text, error);
 }
 
@@ -82,6 +86,27 @@ START_TEST(MNT4_lease_expires_only_after_the_alarm_corrupt)
 }
 END_TEST
 
+START_TEST(LIM2_write_that_would_exceed_the_quota_is_refused)
+{
+    char *put = mem_printf("{\"key\":<a>,\"value\":\"%01400d\"}", 0);
+    char *txn = mem_printf("{\"success\":[{\"request_put\":%s}]}", put);
+
+    one_node_pass_ms(2000); /* state.db has all changes */
+    one_node.service->config.quota_bytes =
+        statedb_bytes_in_use(one_node.statedb) +
+        node_unwritten_bytes(one_node.node) + 900;
+    expect(PUT, put, NO_SPACE);
+    expect(TXN, txn, NO_SPACE);
+    expect(PUT, "{\"key\":<a>}", "");
+    one_node.service->config.quota_bytes = 1;
+    expect("/etcdserverpb.Lease/LeaseGrant", "{\"TTL\":60}", NO_SPACE);
+    expect("/pawl.v1.Lock/Acquire", "{\"name\":<l>,\"ttl\":60}", NO_SPACE);
+    expect("/etcdserverpb.KV/DeleteRange", "{\"key\":<a>}", "");
+    free(put);
+    free(txn);
+}
+END_TEST
+
 int main(void)
 {
     Suite *suite = suite_create("maintenance");
@@ -92,6 +117,7 @@ int main(void)
                         MNT3_MNT4_alarm_refuses_writes_until_it_is_deactivated,
                         0, 2 * ARRAY_LENGTH(rows));
     tcase_add_test(tc, MNT4_lease_expires_only_after_the_alarm_corrupt);
+    tcase_add_test(tc, LIM2_write_that_would_exceed_the_quota_is_refused);
     suite_add_tcase(suite, tc);
     return suite_main(suite);
 }
