@@ -266,15 +266,22 @@ struct lease_call {
 /*
  * A list of keys or leases, built in steps, because there may be a million. A
  * lease that is granted or ends meanwhile may be listed or not.
+ *
+ * Leases are listed in the order of expiry (LEA12). They are sorted in steps,
+ * too: all go into a heap, and are then taken from it.
  */
 #define STEP_ITEMS 500
 #define STEP_BYTES ((size_t)64 << 10) /* of keys */
 
 struct listing {
-    struct job job;        /* first */
-    struct lease_call *lc; /* NULL: the call has ended */
-    int64_t lease;         /* whose keys; else the next one to list */
-    struct buffer key;     /* the next one */
+    struct job job;            /* first */
+    struct lease_call *lc;     /* NULL: the call has ended */
+    int64_t lease;             /* whose keys; else the next one for the heap */
+    struct buffer key;         /* the next one */
+    struct lease_expiry *heap; /* the earliest first */
+    size_t n_heap, heap_capacity;
+    bool has_all_leases; /* in the heap */
+    uint64_t start_ms;
     struct buffer packed;
     size_t held; /* bytes, with rpc_call_hold() */
 };
@@ -284,6 +291,7 @@ static struct listing *listing_new(struct lease_call *lc)
     struct listing *l = mem_alloc(1, sizeof(*l));
 
     l->lc = lc;
+    l->start_ms = node_now_ms(lc->service->node);
     buffer_reserve(&l->packed, RPC_HEAD_BYTES_MAX);
     l->packed.size = RPC_HEAD_BYTES_MAX;
     return l;
@@ -292,6 +300,7 @@ static struct listing *listing_new(struct lease_call *lc)
 static void listing_free(struct listing *l)
 {
     buffer_release(&l->key);
+    free(l->heap);
     buffer_release(&l->packed);
     free(l);
 }
@@ -304,7 +313,7 @@ static void append(struct listing *l, const ProtobufCMessage *part)
         protobuf_c_message_pack(part, l->packed.data + l->packed.size);
 }
 
-/* Both return true after the last part. */
+/* True after the last part. */
 static bool add_keys(struct listing *l)
 {
     Etcdserverpb__LeaseTimeToLiveResponse part =
@@ -334,26 +343,80 @@ static bool add_keys(struct listing *l)
     return i == n;
 }
 
+static bool is_before(struct lease_expiry a, struct lease_expiry b)
+{
+    return a.ms != b.ms ? a.ms < b.ms : a.number < b.number;
+}
+
+static void heap_push(struct listing *l, struct lease_expiry end)
+{
+    size_t i = l->n_heap++;
+
+    if (i == l->heap_capacity) {
+        l->heap_capacity = i > 0 ? 2 * i : 64;
+        l->heap = mem_realloc(l->heap, l->heap_capacity, sizeof(end));
+    }
+    for (; i > 0 && is_before(end, l->heap[(i - 1) / 2]); i = (i - 1) / 2) {
+        l->heap[i] = l->heap[(i - 1) / 2];
+    }
+    l->heap[i] = end;
+}
+
+static int64_t heap_pop(struct listing *l)
+{
+    int64_t id = l->heap[0].id;
+    struct lease_expiry last = l->heap[--l->n_heap];
+    size_t i = 0;
+
+    for (size_t child = 1; child < l->n_heap; child = 2 * i + 1) {
+        child += child + 1 < l->n_heap &&
+                 is_before(l->heap[child + 1], l->heap[child]);
+        if (!is_before(l->heap[child], last)) {
+            break;
+        }
+        l->heap[i] = l->heap[child];
+        i = child;
+    }
+    l->heap[i] = last;
+    return id;
+}
+
+static void collect_leases(struct listing *l)
+{
+    const struct leases *ls = applier_leases(l->lc->service->applier);
+    int64_t ids[STEP_ITEMS + 1];
+    size_t n = leases_ids_from(ls, l->lease, ids, STEP_ITEMS + 1);
+
+    for (size_t i = 0; i < n && i < STEP_ITEMS; i++) {
+        heap_push(l, lease_expiry(ls, ids[i], l->start_ms));
+    }
+    l->has_all_leases = n <= STEP_ITEMS;
+    l->lease = l->has_all_leases ? 0 : ids[STEP_ITEMS];
+}
+
+/* True after the last part. */
 static bool add_leases(struct listing *l)
 {
     Etcdserverpb__LeaseLeasesResponse part =
         ETCDSERVERPB__LEASE_LEASES_RESPONSE__INIT;
     Etcdserverpb__LeaseStatus leases[STEP_ITEMS], *list[STEP_ITEMS];
-    int64_t ids[STEP_ITEMS + 1];
-    size_t n = leases_ids_from(applier_leases(l->lc->service->applier),
-                               l->lease, ids, STEP_ITEMS + 1);
 
+    if (!l->has_all_leases) {
+        collect_leases(l);
+    }
+    if (!l->has_all_leases) {
+        return false;
+    }
     part.leases = list;
-    while (part.n_leases < n && part.n_leases < STEP_ITEMS) {
+    while (l->n_heap > 0 && part.n_leases < STEP_ITEMS) {
         Etcdserverpb__LeaseStatus *lease = &leases[part.n_leases];
 
         etcdserverpb__lease_status__init(lease);
-        lease->id = ids[part.n_leases];
+        lease->id = heap_pop(l);
         list[part.n_leases++] = lease;
     }
     append(l, &part.base);
-    l->lease = n > STEP_ITEMS ? ids[STEP_ITEMS] : 0;
-    return n <= STEP_ITEMS;
+    return l->n_heap == 0;
 }
 
 static void reply(struct lease_call *lc, struct buffer *list)
@@ -397,7 +460,7 @@ static void wait_for_turn(struct listing *l)
     struct rpc_call *c = l->lc->call;
     const char *text;
 
-    l->held = l->packed.size + l->key.size;
+    l->held = l->packed.size + l->key.size + l->n_heap * sizeof(l->heap[0]);
     if (rpc_call_hold(c, l->held)) {
         kvhistory_take_turn(l->lc->service->config.history, &l->job);
         return;

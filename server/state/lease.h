@@ -120,6 +120,15 @@ int64_t lease_renew(struct leases *ls, int64_t id, uint64_t now_ms);
 bool lease_is_renewing(const struct leases *ls, int64_t id);
 /* Whole seconds left, rounded down; -1: no such lease or clock stopped. */
 int64_t lease_remaining_s(const struct leases *ls, int64_t id, uint64_t now_ms);
+/* For the order of expiry: by ms, then by number. The lease must exist. If the
+ * clock is stopped, each lease has its full TTL from now_ms on. */
+struct lease_expiry {
+    int64_t id;
+    uint64_t ms;
+    uint64_t number; /* rises with each grant and renewal */
+};
+struct lease_expiry lease_expiry(const struct leases *ls, int64_t id,
+                                 uint64_t now_ms);
 /*
  * Up to max ids of expired leases. Each is returned once, because its revoke is
  * proposed then; a second revoke could end a new lease with the same id. The

@@ -117,6 +117,7 @@ static void enter_to_log(struct leases *ls, struct lease *l)
 
 void leasetimer_granted(struct leases *ls, struct lease *l)
 {
+    l->number = ++ls->last_number;
     if (ls->clock_runs) {
         l->fresh = true;
         heap_add(ls, l);
@@ -272,6 +273,7 @@ int64_t lease_renew(struct leases *ls, int64_t id, uint64_t now_ms)
         return 0;
     }
     l->was_renewed = true;
+    l->number = ++ls->last_number;
     if (l->in_log) {
         l->renewing = true;
         enter_to_log(ls, l);
@@ -300,6 +302,18 @@ int64_t lease_remaining_s(const struct leases *ls, int64_t id, uint64_t now_ms)
         return l->ttl_s;
     }
     return now_ms < l->end_ms ? (int64_t)((l->end_ms - now_ms) / 1000) : 0;
+}
+
+struct lease_expiry lease_expiry(const struct leases *ls, int64_t id,
+                                 uint64_t now_ms)
+{
+    const struct lease *l = lease_find_alive(ls, id);
+    bool has_end;
+
+    ASSERT(l != NULL);
+    has_end = ls->clock_runs && !l->fresh;
+    return (struct lease_expiry){id, has_end ? l->end_ms : now_ms + ttl_ms(l),
+                                 l->number};
 }
 
 size_t leases_expired(struct leases *ls, uint64_t now_ms, int64_t *ids,

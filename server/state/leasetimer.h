@@ -19,6 +19,7 @@ struct lease {
     uint64_t granted_index; /* of the entry that granted it */
     uint64_t recorded_ms;   /* its end, in lease time; 0: not recorded */
     bool ending;
+    uint64_t number; /* of its grant or last renewal on this member */
     /* While the clock runs: */
     bool fresh;
     bool was_renewed; /* or granted before this member led */
@@ -38,6 +39,7 @@ struct leases {
     size_t n_ending;
     uint64_t time_ms; /* the lease time */
     size_t n_recorded;
+    uint64_t last_number; /* of a lease */
     bool clock_runs;
     uint64_t started_ms, previous_ms; /* see leases_start_clock() */
     uint64_t started_time_ms;         /* the lease time then */

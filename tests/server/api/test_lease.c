@@ -242,6 +242,49 @@ static void start_leases(struct lease_response *a)
     rpc_call_half_close(a->r.call);
 }
 
+#define MANY_LEASES 1200 /* more than two steps */
+
+/* Lease i is granted after lease i + 1, and odd ones are shorter. */
+static void check_order(struct rpc_call *c, const ProtobufCMessage *m)
+{
+    const Etcdserverpb__LeaseLeasesResponse *rs =
+        (const Etcdserverpb__LeaseLeasesResponse *)m;
+    int64_t id = MANY_LEASES - 1;
+
+    on_list(c, m);
+    for (size_t i = 0; i + 1 < rs->n_leases; i++) {
+        ck_assert_int_eq(rs->leases[i]->id, id);
+        id = id == 1 ? MANY_LEASES - 2 : id - 2;
+    }
+    ck_assert_int_eq(rs->leases[rs->n_leases - 1]->id, MANY_LEASES);
+}
+
+START_TEST(LEA12_leases_are_listed_in_the_order_of_expiry)
+{
+    static const struct rpc_call_events events = {check_order,
+                                                  one_node_on_close};
+    Etcdserverpb__LeaseLeasesRequest rq =
+        ETCDSERVERPB__LEASE_LEASES_REQUEST__INIT;
+    struct lease_response a = {0};
+
+    for (int64_t id = MANY_LEASES; id > 0; id--) {
+        one_node_grant(id, id % 2 == 1 ? 100 : 200);
+    }
+    one_node_pass_ms(100);
+    ck_assert_int_eq(lease_renew(applier_leases(one_node.applier), MANY_LEASES,
+                                 one_node.now_ms),
+                     200);
+    a.r.call =
+        rpc_call_start(one_node.channel, "/etcdserverpb.Lease/LeaseLeases",
+                       &etcdserverpb__lease_leases_response__descriptor, NULL,
+                       0, 0, &events, &a);
+    rpc_call_send(a.r.call, &rq.base);
+    rpc_call_half_close(a.r.call);
+    one_node_until(a.r.closed);
+    ck_assert_uint_eq(a.n, MANY_LEASES);
+}
+END_TEST
+
 /* The leader's second entry: a key on lease 1. */
 static void receive_put(void)
 {
@@ -523,6 +566,10 @@ int main(void)
     tcase_add_test(tc, waiting_renewals_of_a_stream_have_a_limit);
     tcase_add_test(tc, keys_of_a_lease_include_all_acknowledged_writes);
     tcase_add_test(tc, leases_are_not_listed_without_a_leader);
+    suite_add_tcase(suite, tc);
+    tc = tcase_create("many leases");
+    tcase_add_checked_fixture(tc, one_node_setup_with_state, one_node_teardown);
+    tcase_add_test(tc, LEA12_leases_are_listed_in_the_order_of_expiry);
     suite_add_tcase(suite, tc);
     return suite_main(suite);
 }
