@@ -228,11 +228,13 @@ static void respond_hash(struct storage_task *t)
     Etcdserverpb__HashResponse all = ETCDSERVERPB__HASH_RESPONSE__INIT;
     struct service *s = t->service;
     bool of_all = t->of_all;
+    uint32_t hash = (uint32_t)(t->hash.sum ^ t->hash.sum >> 32);
     struct rpc_call *c;
 
     kv.compact_revision = t->compacted;
     kv.hash_revision = t->hash.revision;
-    kv.hash = all.hash = (uint32_t)(t->hash.sum ^ t->hash.sum >> 32);
+    /* A store without rows has the sum 0, which clients take for no hash. */
+    kv.hash = all.hash = hash != 0 ? hash : 1;
     c = task_end(t);
     kv.header = all.header =
         service_header(s, c, kv_revision(applier_kv(s->applier)));

@@ -961,6 +961,28 @@ static void await_storage(const char *method, const ProtobufCMessage *rq,
     ck_assert_int_eq(q.code, GRPC_OK);
 }
 
+static void check_hash(struct rpc_call *c, const ProtobufCMessage *m)
+{
+    (void)c;
+    ck_assert_uint_ne(((const Etcdserverpb__HashResponse *)m)->hash, 0);
+}
+
+START_TEST(MNT5_hash_of_a_new_store_is_not_zero)
+{
+    static const struct rpc_call_events events = {check_hash, on_end};
+    Etcdserverpb__HashRequest rq = ETCDSERVERPB__HASH_REQUEST__INIT;
+    struct range_call q = {0};
+
+    q.call = rpc_call_start(channel, "/etcdserverpb.Maintenance/Hash",
+                            &etcdserverpb__hash_response__descriptor, NULL, 0,
+                            0, &events, &q);
+    rpc_call_send(q.call, &rq.base);
+    rpc_call_half_close(q.call);
+    wait_for(&q);
+    ck_assert_int_eq(q.code, GRPC_OK);
+}
+END_TEST
+
 /* That would be half a second later, and time stands still. */
 START_TEST(hash_and_physical_compaction_do_not_wait_for_the_next_regular_write)
 {
@@ -1257,6 +1279,7 @@ int main(void)
     tcase_add_test(tc, DEL4_large_delete_responds_with_its_pairs);
     tcase_add_test(tc, txn_that_only_reads_is_not_in_the_log);
     tcase_add_test(tc, TXN1_error_has_the_limit_and_etcds_text);
+    tcase_add_test(tc, MNT5_hash_of_a_new_store_is_not_zero);
     tcase_add_test(
         tc,
         hash_and_physical_compaction_do_not_wait_for_the_next_regular_write);
