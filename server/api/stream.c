@@ -3,6 +3,9 @@
  * the client reads them. Memory holds one piece and what is queued for the
  * client, however large the range is. All pieces are of one revision
  * (kvhistory.h).
+ *
+ * A sort target without an order sorts the range, as in Range. Such a response
+ * is one piece, and has the limits of Range.
  */
 #include <string.h>
 
@@ -61,7 +64,8 @@ static void on_end(void *context, enum status st, struct buffer *packed,
 
     rpc_call_set_context(c, NULL);
     if (st != ST_OK) {
-        rpc_call_fail(c, st);
+        rpc_call_fail_with(c, st,
+                           kvhistory_error(sc->service->config.history, st));
         return;
     }
     send_piece(c, packed, service_header(sc->service, c, revision));
@@ -146,25 +150,21 @@ static const char *unsupported(const Etcdserverpb__RangeRequest *rq)
 
 void svc_range_stream(struct rpc_call *c, const ProtobufCMessage *m)
 {
-    const Etcdserverpb__RangeRequest *from =
+    const Etcdserverpb__RangeRequest *rq =
         (const Etcdserverpb__RangeRequest *)m;
-    Etcdserverpb__RangeRequest *rq;
-    enum status st = kv_check_range(from);
+    enum status st = kv_check_range(rq);
 
-    if (st == ST_OK && unsupported(from) != NULL) {
-        rpc_call_finish(c, GRPC_UNIMPLEMENTED, unsupported(from));
+    if (st == ST_OK && unsupported(rq) != NULL) {
+        rpc_call_finish(c, GRPC_UNIMPLEMENTED, unsupported(rq));
         return;
     }
     if (st == ST_OK) {
-        st = service_check_read(c, from->serializable); /* RST4 */
+        st = service_check_read(c, rq->serializable); /* RST4 */
     }
     if (st != ST_OK) {
         rpc_call_fail(c, st);
         return;
     }
-    rq = arena_copy(rpc_call_arena(c), from, sizeof(*from));
-    rq->sort_target = ETCDSERVERPB__RANGE_REQUEST__SORT_TARGET__KEY; /* ignored
-                                                                      */
     if (rq->serializable) {
         serve(rpc_call_service(c), c, &rq->base);
     } else {

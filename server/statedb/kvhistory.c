@@ -487,14 +487,18 @@ struct kvhistory_read *kvhistory_stream(struct kvhistory *a,
                                         kvhistory_piece *piece,
                                         kvhistory_done *done, void *context)
 {
-    const struct kv_read read = {.rq = rq, .in_pieces = true};
+    const struct kv_read read = {
+        .rq = rq,
+        .in_pieces =
+            rq->sort_target == ETCDSERVERPB__RANGE_REQUEST__SORT_TARGET__KEY};
     struct buffer packed = {0};
 
     if (a->n_reads >= a->config.reads_max) {
         done(context, ST_OVERLOADED, NULL, 0);
         return NULL;
     }
-    return start(a, &read, &packed, piece, done, context);
+    return start(a, &read, &packed, read.in_pieces ? piece : NULL, done,
+                 context);
 }
 
 void kvhistory_resume(struct kvhistory_read *r)

@@ -98,9 +98,10 @@ struct kvhistory_read *kvhistory_read_within(struct kvhistory *a,
                                              kvhistory_done *done,
                                              void *context);
 /*
- * Read a range in key order, in pieces. piece() gets each piece except the last
- * one, which done() gets. All pieces are of one revision. If piece() returns
- * false, the read pauses until kvhistory_resume(), and uses almost no memory.
+ * Read a range in pieces; in one, if it has a sort target. piece() gets each
+ * piece except the last one, which done() gets. All pieces are of one revision.
+ * If piece() returns false, the read pauses until kvhistory_resume(), and uses
+ * almost no memory.
  *
  * ST_NOT_CAUGHT_UP a snapshot was installed between two pieces
  */

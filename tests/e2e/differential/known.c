@@ -134,11 +134,17 @@ static bool is_old_hash(const struct exchange *x)
             ours->hash_revision == ours->compact_revision);
 }
 
-static bool is_stream_with_target(const struct exchange *x)
+/* etcd's first piece has ten pairs. */
+static bool is_long_stream_with_target(const struct exchange *x)
 {
+    const Etcdserverpb__RangeStreamResponse *ours =
+        (const void *)x->answers[PAWL].any;
+
     return is_call(x, "RangeStream") &&
            ((const Etcdserverpb__RangeRequest *)x->request)->sort_target != 0 &&
-           x->answers[PAWL].code == GRPC_OK && x->answers[ETCD].code == GRPC_OK;
+           x->answers[PAWL].code == GRPC_OK &&
+           x->answers[ETCD].code == GRPC_OK &&
+           (ours->range_response->count > 10 || ours->range_response->more);
 }
 
 static void remove_leases(const Etcdserverpb__RangeRequest *rq,
@@ -179,10 +185,13 @@ static const struct difference differences[] = {
      .reason = "etcd's sort is not stable; pawl's is, so pages fit together",
      .remove = remove_order},
     {.since = 307,
-     .what = "RangeStream with a sort target and without a sort order",
-     .reason = "etcd sorts each piece by itself, and can repeat or miss pairs "
-               "between pieces; pawl ignores the target",
-     .excuses = is_stream_with_target},
+     .what = "RangeStream with a sort target and without a sort order, of more "
+             "than ten pairs or than the limit",
+     .reason =
+         "etcd sorts each piece by itself, and continues and counts after "
+         "its last key, so it repeats or misses pairs; pawl responds as to "
+         "Range",
+     .excuses = is_long_stream_with_target},
     {.since = 306,
      .what = "HashKV of a revision that was compacted",
      .reason = "etcd keeps the hashes of its last ten compactions and returns "

@@ -1147,6 +1147,33 @@ START_TEST(RST2_slow_client_limits_what_is_queued)
 }
 END_TEST
 
+/* The second time the range is read in steps. */
+START_TEST(RST1_sort_target_without_an_order_sorts_the_range)
+{
+    Etcdserverpb__RangeRequest rq = ETCDSERVERPB__RANGE_REQUEST__INIT;
+    Etcdserverpb__RangeResponse *rs;
+    struct stream_call q;
+
+    put("z", "1");
+    if (_i == 1) {
+        put_many();
+    }
+    put("a", "2");
+    rq.key = bytes("a");
+    rq.range_end = bytes("zz");
+    rq.sort_target = ETCDSERVERPB__RANGE_REQUEST__SORT_TARGET__MOD;
+    start_stream(&q, &rq);
+    rs = await_stream(&q);
+    ck_assert_int_eq(rs->count, (int64_t)rs->n_kvs);
+    ck_assert_uint_ge(rs->n_kvs, _i == 1 ? 3 : 2);
+    for (size_t i = 1; i < rs->n_kvs; i++) {
+        ck_assert_int_le(rs->kvs[i - 1]->mod_revision,
+                         rs->kvs[i]->mod_revision);
+    }
+    etcdserverpb__range_response__free_unpacked(rs, NULL);
+}
+END_TEST
+
 START_TEST(RST1_unsupported_options_are_refused_as_in_etcd)
 {
     static const struct {
@@ -1156,7 +1183,7 @@ START_TEST(RST1_unsupported_options_are_refused_as_in_etcd)
     } rows[] = {
         {0, 0, 0, NULL},
         {1, 0, 0, NULL},
-        {0, 2, 0, NULL}, /* a target without an order is ignored */
+        {0, 2, 0, NULL}, /* a target without an order */
         {2, 0, 0, "RangeStream does not support custom sort orders"},
         {1, 2, 0, "RangeStream does not support custom sort orders"},
         {0, 0, 1, "RangeStream does not support revision filters"},
@@ -1286,6 +1313,8 @@ int main(void)
     tcase_add_loop_test(tc, RST2_pieces_make_one_revision_of_the_whole_range, 0,
                         2);
     tcase_add_test(tc, RST2_slow_client_limits_what_is_queued);
+    tcase_add_loop_test(tc, RST1_sort_target_without_an_order_sorts_the_range,
+                        0, 2);
     tcase_add_test(tc, RST1_unsupported_options_are_refused_as_in_etcd);
     tcase_add_loop_test(
         tc, D12_reads_after_a_restart_return_all_acknowledged_writes, 0, 2);
