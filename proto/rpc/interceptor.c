@@ -31,6 +31,17 @@ void rpc_call_pass(struct rpc_call *c)
     }
 }
 
+static void count_time(struct rpc_method_figures *f, uint64_t us)
+{
+    size_t i = 0;
+
+    while (i < RPC_TIME_LIMITS && us > rpc_time_limits_ms[i] * 1000) {
+        i++;
+    }
+    f->took[i]++;
+    f->took_us += us;
+}
+
 void server_call_note_end(struct rpc_call *c, enum grpc_code code,
                           const char *text)
 {
@@ -38,6 +49,8 @@ void server_call_note_end(struct rpc_call *c, enum grpc_code code,
 
     if (c->entry != NULL) {
         c->entry->figures.ended[code]++;
+        count_time(&c->entry->figures,
+                   c->started_us != 0 ? clock_us() - c->started_us : 0);
     }
     if (c->caller != NULL) {
         s->interceptor->on_end(s->interceptor_context, c, code,

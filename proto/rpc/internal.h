@@ -60,6 +60,7 @@ struct rpc_call {
     size_t message_bytes_max; /* to receive */
     struct timer deadline;
     uint64_t deadline_ms;
+    uint64_t started_us; /* when a server counted it as started; or 0 */
     void *context;
     enum status status;        /* rpc_call_fail()'s; ST_OK: none */
     uint64_t checked_ms;       /* rpc_call_is_alive() */

@@ -438,6 +438,7 @@ static void open_call(struct rpc_call *c)
     const struct rpc_method *m = c->entry->method;
 
     c->entry->figures.started++;
+    c->started_us = clock_us();
     c->receives = m->request;
     c->stream.is_finite = !m->client_streams;
     if (c->deadline_ms != 0) {

@@ -214,10 +214,18 @@ struct rpc_figures {
 };
 void rpc_server_get_figures(const struct rpc_server *s, struct rpc_figures *f);
 
+/* The buckets of grpc_server_handling_seconds, as in etcd. */
+#define RPC_TIME_LIMITS 11
+static const uint64_t rpc_time_limits_ms[RPC_TIME_LIMITS] = {
+    5, 10, 25, 50, 100, 250, 500, 1000, 2500, 5000, 10000};
+
 /* The calls of one method. */
 struct rpc_method_figures {
     uint64_t started;
     uint64_t ended[GRPC_CODES]; /* by enum grpc_code */
+    /* Ended calls by the first limit that they kept; the last: by none. */
+    uint64_t took[RPC_TIME_LIMITS + 1];
+    uint64_t took_us; /* all of them together */
 };
 void rpc_server_each_method(const struct rpc_server *s,
                             void (*each)(void *context,

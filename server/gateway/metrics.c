@@ -366,6 +366,31 @@ static void print_handled(void *out, const struct rpc_method *m,
     }
 }
 
+/* Methods without an ended call are left out: they would be most lines. */
+static void print_handling(void *out, const struct rpc_method *m,
+                           const struct rpc_method_figures *f)
+{
+    static const char name[] = "grpc_server_handling_seconds";
+    char labels[256];
+    uint64_t n = 0, total = 0;
+
+    for (size_t i = 0; i < ARRAY_LENGTH(f->took); i++) {
+        total += f->took[i];
+    }
+    if (total == 0) {
+        return;
+    }
+    format_labels(m, labels, sizeof(labels));
+    for (size_t i = 0; i < RPC_TIME_LIMITS; i++) {
+        n += f->took[i];
+        print(out, "%s_bucket{%s,le=\"%g\"} %" PRIu64 "\n", name, labels,
+              (double)rpc_time_limits_ms[i] / 1000, n);
+    }
+    print(out, "%s_bucket{%s,le=\"+Inf\"} %" PRIu64 "\n", name, labels, total);
+    print(out, "%s_sum{%s} %.15g\n", name, labels, (double)f->took_us / 1e6);
+    print(out, "%s_count{%s} %" PRIu64 "\n", name, labels, total);
+}
+
 /* Only the client that uses most is named: there may be very many. */
 static void print_client_memory(struct buffer *out, const struct rpc_server *s,
                                 const struct rpc_figures *f)
@@ -441,6 +466,9 @@ static void print_network(struct buffer *out, const struct page_request *r)
     describe(out, "grpc_server_handled_total", "counter",
              "Requests that ended, by status code.");
     rpc_server_each_method(clients, print_handled, out);
+    describe(out, "grpc_server_handling_seconds", "histogram",
+             "From the headers of a request to the end of its call.");
+    rpc_server_each_method(clients, print_handling, out);
 }
 
 static void print_peers(struct buffer *out, const struct service *s)

@@ -173,6 +173,10 @@ started='grpc_server_started_total{grpc_service="etcdserverpb.KV",grpc_method="P
 before=$(metrics "$started" | cut -d ' ' -f 2)
 request /v3/kv/put -d '{"key":"bQ=="}' >/dev/null
 verdict "a put is counted" "$started $((before + 1))" "$(metrics "$started")"
+handling=${started/started_total/handling_seconds_count}
+verdict "its time is counted" "$handling $((before + 1))" "$(metrics "$handling")"
+handling=${started/started_total/handling_seconds_sum}
+verdict "its time is not zero" 1 "$(metrics "$handling" | awk '{ print ($2 > 0) }')"
 verdict "alert rules" SUCCESS "$(promtool test rules tests/e2e/alerts_test.yml |
     grep -o 'SUCCESS\|FAILED')"
 
