@@ -73,7 +73,7 @@ if dumps sh -c 'echo; read -r _ </dev/zero'; then
     no_dump() { ! dumps "${command[@]}"; }
     check "there is no core dump without it" no_dump
 else
-    echo "this machine creates no core dumps"
+    echo "skipped: core dumps: this machine creates none"
 fi
 
 # ---- the unit -------------------------------------------------------------------
@@ -84,6 +84,8 @@ if command -v systemd-analyze >/dev/null; then
     check "systemd accepts each line of the unit" test ! -s "$dir/verify.log"
     check "the unit is hardened" systemd-analyze security --offline=yes \
         --threshold=20 "$unit" >"$dir/security.log"
+else
+    echo "skipped: the unit for systemd: systemd-analyze is not installed"
 fi
 
 [ "$failed" -eq 0 ]

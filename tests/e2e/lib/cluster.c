@@ -356,9 +356,9 @@ void cluster_excuse(struct cluster *c, uint64_t waited_before_ms)
     uint64_t ms = cluster_waited_ms(c) - waited_before_ms;
 
     if (ms >= EXCUSE_MS) {
-        printf("no verdict: members waited for a processor for %" PRIu64
-               " ms\n",
-               ms);
+        printf("skipped: %s: there was an election, but members waited for a "
+               "processor for %" PRIu64 " ms\n",
+               tcase_name(), ms); /* for scripts/count-tests */
         cluster_free(c);
         exit(EXIT_SUCCESS);
     }

@@ -93,7 +93,7 @@ uint64_t cluster_waited_ms(struct cluster *c);
 void cluster_assert_within(struct cluster *c, uint64_t ms, uint64_t bound_ms,
                            uint64_t waited_before_ms);
 /* There was an election. If members have waited for long since then, that says
- * nothing: the test ends here, without a verdict. */
+ * nothing: the test ends here, and counts as skipped. */
 void cluster_excuse(struct cluster *c, uint64_t waited_before_ms);
 /* The term of the leader, once all members have applied all entries. */
 uint64_t cluster_term(struct cluster *c);
