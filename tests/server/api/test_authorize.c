@@ -196,6 +196,8 @@ static const struct row {
     {MAINTENANCE "Alarm", "nina", "{}", NULL},
     {MAINTENANCE "Alarm", NULL, "{}", NOBODY},
     {MAINTENANCE "Alarm", "anna", "{\"action\":\"DEACTIVATE\"}", DENIED},
+    {MAINTENANCE "Alarm", "anna", "{\"action\":\"ACTIVATE\",\"alarm\":1}",
+     DENIED},
     {MAINTENANCE "Hash", "anna", "{}", DENIED},
     {MAINTENANCE "HashKV", "anna", "{}", DENIED},
     {MAINTENANCE "Defragment", "anna", "{}", DENIED},
@@ -234,7 +236,9 @@ static void expect(const struct row *row, const struct users_call *x)
                       row->user, row->request, x->text, row->error);
     } else {
         ck_assert_msg(strstr(x->text, DENIED) == NULL &&
-                          strstr(x->text, NOBODY) == NULL,
+                          strstr(x->text, NOBODY) == NULL &&
+                          strstr(x->text, INVALID) == NULL &&
+                          x->code != GRPC_UNIMPLEMENTED,
                       "%s as %s with %s: \"%s\"", row->method, row->user,
                       row->request, x->text);
     }
@@ -246,9 +250,8 @@ START_TEST(J4_request_is_decided_in_every_form)
     int64_t revision = kv_revision(applier_kv(one_node.applier));
     struct users_call x;
 
-    if (users_method(row->method) == NULL) {
-        return;
-    }
+    ck_assert_msg(users_method(row->method) != NULL, "no method %s",
+                  row->method);
     users_call(&x, row->method, row->user, row->request);
     expect(row, &x);
     if (row->error != NULL) {
@@ -297,6 +300,9 @@ static bool is_write(const struct row *row)
             return true;
         }
     }
+    if (strcmp(row->method, MAINTENANCE "Alarm") == 0) {
+        return strstr(row->request, "ACTIVATE") != NULL;
+    }
     return strcmp(row->method, KV "Txn") == 0 &&
            (strstr(row->request, "request_put") != NULL ||
             strstr(row->request, "request_txn") != NULL);
@@ -309,13 +315,9 @@ START_TEST(J4_write_is_decided_when_it_is_applied)
     const struct row *row = &rows[_i];
     struct users_call x;
 
-    if (is_write(row)) {
-        rpc_server_set_interceptor(one_node.server, &open, NULL);
-        users_call(&x, row->method, row->user, row->request);
-        if (row->error == NULL || strcmp(row->error, INVALID) != 0) {
-            expect(row, &x);
-        }
-    }
+    rpc_server_set_interceptor(one_node.server, &open, NULL);
+    users_call(&x, row->method, row->user, row->request);
+    expect(row, &x);
 }
 END_TEST
 
@@ -448,8 +450,12 @@ int main(void)
     tcase_add_test(tc, every_method_has_a_refused_row);
     tcase_add_loop_test(tc, J4_request_is_decided_in_every_form, 0,
                         ARRAY_LENGTH(rows));
-    tcase_add_loop_test(tc, J4_write_is_decided_when_it_is_applied, 0,
-                        ARRAY_LENGTH(rows));
+    for (int i = 0; i < (int)ARRAY_LENGTH(rows); i++) {
+        if (is_write(&rows[i])) {
+            tcase_add_loop_test(tc, J4_write_is_decided_when_it_is_applied, i,
+                                i + 1);
+        }
+    }
     suite_add_tcase(suite, tc);
     tc = tcase_create("with TLS");
     tcase_add_checked_fixture(tc, setup_with_tls, teardown_with_tls);
