@@ -279,9 +279,9 @@ check-units: $(TESTS:%=%.ran) # what `make coverage` runs
 
 # Tests tagged as slow would compute for minutes here, and the others run the same
 # code.
+ASAN := B=build/asan SAN="-fsanitize=address,undefined -fno-sanitize-recover=undefined"
 check-asan: ## the same with address and undefined sanitizers
-	+@CK_EXCLUDE_TAGS=slow $(MAKE) --no-print-directory check B=build/asan \
-		SAN="-fsanitize=address,undefined -fno-sanitize-recover=undefined"
+	+@CK_EXCLUDE_TAGS=slow $(MAKE) --no-print-directory check $(ASAN)
 
 # The core, the state machine and the simulator have one thread: nothing for it to
 # see there.
@@ -359,7 +359,10 @@ check-clients: $(PROGRAMS) ## etcd's clients in several languages, and Kubernete
 check-ui: $(PROGRAMS) ## the page for operators in a browser (needs chromium and npm): a minute
 	@B=$(B) tests/ui/run
 
-check-fuzz: $(FUZZERS) ## replay the kept inputs of every fuzz target
+check-fuzz: ## replay the kept inputs of every fuzz target, in the build of check-asan
+	+@$(MAKE) --no-print-directory replay-fuzz $(ASAN)
+
+replay-fuzz: $(FUZZERS)
 	@for f in $(FUZZERS); do \
 		$$f tests/fuzz/corpus/$${f##*/fuzz_} || exit 1; done
 
@@ -434,5 +437,5 @@ help: ## this list
 .PHONY: all bench bench-programs check check-asan check-clients \
 	check-differential check-e2e check-fuzz check-headers check-large check-layers \
 	check-mutants check-sim check-tsan check-ui check-units clean coverage demo \
-	deps dist format fuzz hazards help install lint print-cppflags FORCE
+	deps dist format fuzz hazards help install lint print-cppflags replay-fuzz FORCE
 .SECONDARY:

@@ -18,6 +18,7 @@ static bool run_file(const char *path)
 {
     struct buffer b = {0};
     FILE *f = fopen(path, "rb");
+    uint8_t *input;
     size_t n;
 
     if (f == NULL) {
@@ -30,7 +31,12 @@ static bool run_file(const char *path)
         b.size += n;
     } while (n > 0);
     fclose(f);
-    (void)LLVMFuzzerTestOneInput(b.data, b.size);
+    /* Without spare bytes, so that the sanitizer sees a read past the end. */
+    input = malloc(b.size);
+    ASSERT(input != NULL);
+    memcpy(input, b.data, b.size);
+    (void)LLVMFuzzerTestOneInput(input, b.size);
+    free(input);
     buffer_release(&b);
     n_runs++;
     return true;
