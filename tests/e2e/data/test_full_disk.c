@@ -219,7 +219,9 @@ START_TEST(F7_leader_with_a_full_disk_transfers_leadership)
     assert_all_there(&f, leader, 0);
     disk_clear(dir_of(&f, leader));
     wait_until_it_says(&f, leader, false);
-    ck_assert(cluster_log_has(f.c, leader, "disk space is available again"));
+    /* The log thread writes the line after it has changed the status. */
+    wait_until(cluster_log_has(f.c, leader, "disk space is available again"),
+               short_pause());
     ck_assert(has_reserve(&f, leader));
     cluster_settle(f.c);
     fixture_release(&f);
