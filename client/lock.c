@@ -129,11 +129,12 @@ static void end_lease(struct pawl *p, int64_t lease)
     free(error);
 }
 
-static enum pawl_status not_acquired(struct pawl *p,
+static enum pawl_status not_acquired(struct pawl *p, const struct acquire *a,
                                      const struct acquire_result *r)
 {
     return pawl_fail(
-        p, PAWL_NOT_ACQUIRED, "the lock is held by %.*s (token %" PRId64 ")",
+        p, PAWL_NOT_ACQUIRED, "%s by %.*s (token %" PRId64 ")",
+        a->message.campaign ? "the election is led" : "the lock is held",
         (int)r->holder.size, (const char *)r->holder.data, r->holder_token);
 }
 
@@ -179,7 +180,7 @@ static enum pawl_status acquire(struct pawl *p, struct acquire *a,
     a->maybe_queued = reply.maybe_applied;
     *result = reply.result;
     if (st == PAWL_OK && !(*result)->acquired) {
-        st = not_acquired(p, *result);
+        st = not_acquired(p, a, *result);
     } else if (st == PAWL_OK && a->message.ttl > 0 &&
                lease_may_be_old(a, start_ms)) {
         st = renew_lease(p, a);
@@ -278,6 +279,7 @@ static void *check_convert(const ProtobufCMessage *m)
     to->holder_token = from->holder_token;
     to->waiters = from->waiters;
     to->owner = result_bytes(to, from->owner);
+    to->older_key = result_bytes(to, from->older_key);
     return to;
 }
 

@@ -660,6 +660,10 @@ struct pawl_check_result {
     int64_t holder_token;     /* 0: none */
     int64_t waiters;          /* number of waiters */
     struct pawl_bytes owner;  /* value of the holder's key */
+    /* The oldest key below NAME/, if that is not in the queue; else empty. It
+     * does not hold the lock, but it leads the election NAME. Then a holder
+     * that is a candidate still waits. */
+    struct pawl_bytes older_key;
 };
 
 /* A linearizable read of the lock's holder. token 0: held is not used. */

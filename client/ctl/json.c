@@ -421,6 +421,9 @@ void ctl_json_check(FILE *out, const struct pawl_check_result *r, bool asked)
     if (r->owner.size > 0) {
         add_bytes(o, "owner", r->owner);
     }
+    if (r->older_key.size > 0) {
+        add_bytes(o, "older_key", r->older_key);
+    }
     print(out, o);
 }
 

@@ -16,6 +16,9 @@
 
 #define TTL_S 10
 #define LOST_TIMEOUT_MS 500
+/* After --timeout: the time for the response to a request. */
+#define RESPONSE_MS 1000
+#define OLDER_KEY_POLL_MS 250
 
 /* ---- a thread that prints the holder while this process waits -------------
  */
@@ -34,26 +37,14 @@ struct notice {
     int stop; /* an eventfd */
 };
 
-/* As in etcd, a candidate waits for every older key below NAME/. False: the
- * oldest one is a candidate's. */
-static bool print_blocking_key(const struct notice *n, int64_t holder_token)
+/* As in etcd, a candidate waits for every older key below NAME/. */
+static void print_older_key(FILE *err, const char *name, struct pawl_bytes key)
 {
-    struct pawl_leader_result *oldest;
-    bool blocks;
-
-    if (pawl_election_leader(n->pawl, pawl_text(n->name), &oldest) != PAWL_OK) {
-        return false;
-    }
-    blocks = oldest->kv.create_revision < holder_token;
-    if (blocks) {
-        fprintf(n->ctl->err, "Waiting for election '%s': the key ", n->name);
-        ctl_print_escaped(n->ctl->err, oldest->kv.key);
-        fprintf(n->ctl->err,
-                " is older than all candidates, so it counts as the leader; "
-                "move that key, or use another name\n");
-    }
-    pawl_free(oldest);
-    return blocks;
+    fprintf(err, "Election '%s': the key ", name);
+    ctl_print_escaped(err, key);
+    fprintf(err, " is older than all candidates, so it counts as the leader, "
+                 "but it does not hold the lock; to elect a candidate, move "
+                 "that key or use another name\n");
 }
 
 static void print_state(const struct notice *n)
@@ -65,8 +56,9 @@ static void print_state(const struct notice *n)
         fprintf(err, "Waiting for lock '%s': no server serves requests: %s\n",
                 n->name, pawl_error(n->pawl));
         ctl_explain_failure(n->ctl, pawl_error(n->pawl));
-    } else if (r->holder_token != 0 &&
-               !(n->is_election && print_blocking_key(n, r->holder_token))) {
+    } else if (n->is_election && r->older_key.size > 0) {
+        print_older_key(err, n->name, r->older_key);
+    } else if (r->holder_token != 0) {
         fprintf(err, "Waiting for lock '%s': held by ", n->name);
         ctl_print_escaped(err, r->holder);
         fprintf(err, " (token %" PRId64 "), %" PRId64 " waiting\n",
@@ -171,6 +163,41 @@ static enum pawl_status request(struct pawl *p, const char *name,
                                         options, lock);
 }
 
+/* The rest of --timeout, at least 1. -1: there is no limit. */
+static int64_t wait_left_ms(const struct ctl_options *o, uint64_t start_ms)
+{
+    int64_t left = o->wait_ms - (int64_t)(now_ms() - start_ms);
+
+    if (!o->has_wait) {
+        return -1;
+    }
+    return left > 0 ? left : 1;
+}
+
+/*
+ * A candidate stays out of the queue while an ordinary key leads the election.
+ * As the first in the queue it would hold the lock of that name, though it does
+ * not lead. A failure ends this wait: the campaign reports it.
+ */
+static void await_older_key(struct ctl *ctl, const char *name, int ends,
+                            uint64_t start_ms)
+{
+    struct pollfd end = {.fd = ends, .events = POLLIN};
+    struct pawl_check_result *r;
+    bool waits = true;
+
+    while (waits &&
+           pawl_lock_check(ctl->pawl, pawl_text(name), 0, &r) == PAWL_OK) {
+        int64_t left = wait_left_ms(&ctl->options, start_ms);
+        bool is_last = left > 0 && left <= OLDER_KEY_POLL_MS;
+
+        waits = r->older_key.size > 0 &&
+                poll(&end, 1, is_last ? (int)left : OLDER_KEY_POLL_MS) == 0 &&
+                !is_last;
+        pawl_free(r);
+    }
+}
+
 /*
  * The first call does not wait for the holder. So it fails within
  * --command-timeout if no server is reachable; the second may wait for hours.
@@ -186,30 +213,31 @@ static enum pawl_status acquire(struct ctl *ctl, const char *name,
     struct pawl_lock_options options = {
         .size = sizeof(options),
         .ttl_s = o->ttl_s > 0 ? o->ttl_s : TTL_S,
-        .wait_ms = -1,
         .try_only = true,
         .cancel_fd = ends,
-        .owner = pawl_text(
-            o->owner != NULL ? o->owner : default_owner(owner, sizeof(owner))),
     };
     bool waits = !o->try_only && !(o->has_wait && o->wait_ms == 0);
+    uint64_t limit_ms = (uint64_t)o->wait_ms + RESPONSE_MS;
     enum pawl_status st;
 
-    if (waits && o->has_wait && (uint64_t)o->wait_ms < o->command_timeout_ms) {
-        pawl_set_call_timeout(ctl->pawl, (uint32_t)o->wait_ms);
+    if (value == NULL) {
+        options.owner = pawl_text(
+            o->owner != NULL ? o->owner : default_owner(owner, sizeof(owner)));
+    }
+    if (waits && o->has_wait && limit_ms < o->command_timeout_ms) {
+        pawl_set_call_timeout(ctl->pawl, (uint32_t)limit_ms);
     }
     st = request(ctl->pawl, name, value, &options, lock);
+    if (st == PAWL_NOT_ACQUIRED && waits) {
+        if (value != NULL) {
+            await_older_key(ctl, name, ends, start_ms);
+        }
+        options.try_only = false;
+        options.wait_ms = wait_left_ms(o, start_ms);
+        st = request(ctl->pawl, name, value, &options, lock);
+    }
     pawl_set_call_timeout(ctl->pawl, (uint32_t)o->command_timeout_ms);
-    if (st != PAWL_NOT_ACQUIRED || !waits) {
-        return st;
-    }
-    options.try_only = false;
-    if (o->has_wait) {
-        int64_t left = o->wait_ms - (int64_t)(now_ms() - start_ms);
-
-        options.wait_ms = left > 0 ? left : 1;
-    }
-    return request(ctl->pawl, name, value, &options, lock);
+    return st;
 }
 
 /*
@@ -380,6 +408,9 @@ static int run_check(struct ctl *ctl, int n, char **arguments)
         return ctl_fail(ctl, st);
     }
     ctl_print_check(ctl->out, &ctl->options, r);
+    if (r->older_key.size > 0) {
+        print_older_key(ctl->err, arguments[0], r->older_key);
+    }
     code = check_code(r, n == 2);
     pawl_free(r);
     return code;
@@ -415,7 +446,8 @@ const struct ctl_verb ctl_lock_verbs[] = {
      NULL, run_unlock},
     {"lock-check", NULL, "NAME [TOKEN]", "print who holds a lock",
      "Prints the key and the fencing token of the holder, and its owner if\n"
-     "it has one (see 'lock --owner').\n"
+     "it has one (see 'lock --owner'). If an older key below NAME/ keeps the\n"
+     "candidates of 'elect' waiting, it names that key on standard error.\n"
      "Exit code 3: nobody holds the lock. 7: TOKEN does not hold it.\n",
      NULL, run_check},
     {0},

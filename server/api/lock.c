@@ -104,11 +104,11 @@ static void serve_check(struct service *s, struct rpc_call *c,
     const Pawl__V1__CheckRequest *rq = (const Pawl__V1__CheckRequest *)m;
     Pawl__V1__CheckResponse rs = PAWL__V1__CHECK_RESPONSE__INIT;
     struct kv *kv = applier_kv(s->applier);
+    struct slice name = {rq->name.data, rq->name.len};
     struct lock_state ls;
     struct kv_change pair;
 
-    lock_inspect(applier_locks(s->applier),
-                 (struct slice){rq->name.data, rq->name.len}, &ls);
+    lock_inspect(applier_locks(s->applier), name, &ls);
     rs.header = service_header(s, c, kv_revision(kv));
     if (ls.held) {
         rs.held = ls.token == rq->token;
@@ -120,6 +120,11 @@ static void serve_check(struct service *s, struct rpc_call *c,
     if (ls.held && kv_get(kv, ls.holder, &pair)) {
         rs.owner.data = (uint8_t *)pair.value.data; /* only read */
         rs.owner.len = pair.value.size;
+    }
+    if (waiters_oldest_key(s, name, &pair) &&
+        (!ls.held || pair.create_revision < ls.token)) {
+        rs.older_key.data = (uint8_t *)pair.key.data; /* only read */
+        rs.older_key.len = pair.key.size;
     }
     rpc_call_reply(c, &rs.base);
 }

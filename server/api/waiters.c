@@ -15,6 +15,9 @@
  * taken until the lease ends. One exception: another call with the same lease
  * has asked for the lock since. That is the same client over a new connection.
  *
+ * wait_ms counts from the start of the call. If the call has no response
+ * OVERTIME_MS later, in any state, it fails as if the client had disconnected.
+ *
  * A member that was stopped, or lags, applies a grant late: the lease may have
  * ended by then, and another client may hold the lock. So before the grant is
  * sent, the leader is asked for the lease, or to renew it, unless it confirmed
@@ -35,6 +38,8 @@
 /* If the client renews the lease: after the leader has confirmed that the lease
  * exists, a grant may be sent for this time. */
 #define FRESH_MS 1000
+/* After wait_ms: the time for the removal of the key, or for a late grant. */
+#define OVERTIME_MS 1000
 
 /* A waiter with its arena. */
 #define WAITER_BYTES ((size_t)5 << 10)
@@ -65,6 +70,7 @@ struct waiter {
     bool granted; /* this call granted the lease: revoke it if the wait fails */
     bool created; /* this call created the key */
     bool abandoned; /* LEAVING: the client had disconnected before */
+    bool timed_out; /* wait_ms has passed */
     bool querying;
     uint64_t query_ms; /* when to renew the lease next, or to ask the leader */
     /* When the last request for the lease was sent; until when its response is
@@ -334,6 +340,7 @@ static void leave(struct waiter *w)
     w->abandoned = w->call == NULL;
     release.only_if_waiting = true;
     release.abandoned = w->abandoned && w->created;
+    release.after_all_keys = w->options.after_all_keys;
     release.revoke_lease = w->granted;
     cmd.by_member = true;
     cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_LOCK_RELEASE;
@@ -347,9 +354,15 @@ static void wait_timed_out(void *context)
 {
     struct waiter *w = context;
 
+    if (w->timed_out) {
+        fail(w, ST_TIMEOUT, NULL);
+    } else {
+        w->timed_out = true;
+        looptimer_start(w->timer, OVERTIME_MS);
+    }
     if (w->state == WAITING) {
         leave(w);
-    }
+    } /* PROPOSED: acquire_applied() removes the key */
 }
 
 /* ---- waiting ------------------------------------------------------------- */
@@ -544,16 +557,10 @@ static void on_changes(void *context, const struct kv_change *changes, size_t n)
 
 static void start_waiting(struct waiter *w)
 {
-    struct rpc_loop *loop = w->owner->service->loop;
-
-    ASSERT(w->state == PROPOSED && w->timer == NULL);
+    ASSERT(w->state == PROPOSED);
     w->state = WAITING;
     w->query_ms = w->options.renew ? 0 : UINT64_MAX;
     enqueue(w->owner, w);
-    if (w->options.wait_ms > 0) {
-        w->timer = looptimer_new(rpc_loop_base(loop), wait_timed_out, w);
-        looptimer_start(w->timer, w->options.wait_ms);
-    }
 }
 
 static void acquire_applied(struct node_proposal *p, enum status st,
@@ -594,7 +601,7 @@ static void acquire_applied(struct node_proposal *p, enum status st,
         (w->call == NULL || queued || !lease_is_fresh(w) ||
          w->options.after_all_keys)) {
         start_waiting(w);
-        if (w->call == NULL) { /* disconnected meanwhile */
+        if (w->call == NULL || w->timed_out) { /* meanwhile */
             leave(w);
         } else if (!queued) {
             check_again(w);
@@ -693,6 +700,11 @@ static struct waiter *waiter_new(struct waiters *ws, struct rpc_call *c,
     w->lease = o->lease != 0 ? o->lease : service_new_lease_id(ws->service);
     w->query_sent_ms = node_boot_ms(ws->service->node);
     w->started_ms = clock_ms();
+    if (o->wait_ms > 0) {
+        w->timer =
+            looptimer_new(rpc_loop_base(ws->service->loop), wait_timed_out, w);
+        looptimer_start(w->timer, o->wait_ms);
+    }
     LIST_INSERT_HEAD(&ws->all, w, all);
     return w;
 }
@@ -752,6 +764,7 @@ void waiter_start(struct rpc_call *c, struct service *s,
     cmd.lock_acquire = &acquire;
     service_sign(s, c, &cmd);
     w->proposal.done = acquire_applied;
+    w->proposal.give_up_ms = service_give_up_ms(c);
     rpc_call_set_context(c, w);
     node_propose(s->node, &w->proposal, &cmd, &w->arena, false);
 }

@@ -361,7 +361,7 @@ static enum status apply_change(struct applier *a, const command *c,
     case PAWL__COMMAND__V1__COMMAND__CHANGE_LOCK_ACQUIRE:
         return command_lock_acquire(a, c->lock_acquire, arena, out);
     case PAWL__COMMAND__V1__COMMAND__CHANGE_LOCK_RELEASE:
-        return command_lock_release(a, c->lock_release, out);
+        return command_lock_release(a, c->lock_release, arena, out);
     case PAWL__COMMAND__V1__COMMAND__CHANGE_MEMBER_PUBLISH:
         return apply_member_publish(a, c->member_publish, arena, out);
     case PAWL__COMMAND__V1__COMMAND__CHANGE_COMPACT:

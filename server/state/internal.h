@@ -94,7 +94,7 @@ enum status command_lock_acquire(struct applier *a,
                                  struct arena *arena, struct applied *out);
 enum status command_lock_release(struct applier *a,
                                  const Pawl__Command__V1__LockRelease *rq,
-                                 struct applied *out);
+                                 struct arena *arena, struct applied *out);
 /* Delete every entry of every lock queue, and revoke its lease. */
 void command_end_all_locks(struct applier *a);
 

@@ -293,9 +293,29 @@ enum status command_lock_acquire(struct applier *a,
     return ST_OK;
 }
 
+/* Has the wait of this entry ended with a grant? */
+static bool is_granted(const struct applier *a,
+                       const Pawl__Command__V1__LockRelease *rq,
+                       struct arena *arena)
+{
+    struct slice key = slice_of(rq->key), name, from, to;
+    struct kv_change oldest;
+
+    if (!lock_is_holder(a->locks, key, rq->token)) {
+        return false;
+    }
+    if (!rq->after_all_keys) {
+        return true;
+    }
+    (void)lock_name_of_key(key, &name); /* an entry has one */
+    lock_keys_below(name, arena, &from, &to);
+    return kv_oldest(a->kv, from, to, &oldest) &&
+           oldest.create_revision == rq->token;
+}
+
 enum status command_lock_release(struct applier *a,
                                  const Pawl__Command__V1__LockRelease *rq,
-                                 struct applied *out)
+                                 struct arena *arena, struct applied *out)
 {
     struct slice key = slice_of(rq->key);
     struct kv_change pair;
@@ -305,7 +325,7 @@ enum status command_lock_release(struct applier *a,
         return ST_OK; /* an old token does not release the lock of another
                          holder (I12), and a key that is no entry is data */
     }
-    if (rq->only_if_waiting && lock_is_holder(a->locks, key, rq->token) &&
+    if (rq->only_if_waiting && is_granted(a, rq, arena) &&
         !(rq->abandoned && pair.mod_revision == pair.create_revision)) {
         out->lock_release.holds = true;
         return ST_OK;

@@ -170,6 +170,24 @@ START_TEST(pawls_campaign_that_does_not_wait_fails_if_any_key_is_older)
 }
 END_TEST
 
+/* The candidate is the first in the queue, but it does not lead. */
+START_TEST(pawls_campaign_times_out_while_an_ordinary_key_is_older)
+{
+    Pawl__V1__AcquireRequest rq = PAWL__V1__ACQUIRE_REQUEST__INIT;
+
+    put_key("job/config", "", 0);
+    rq.name = (ProtobufCBinaryData){3, (uint8_t *)"job"};
+    rq.ttl = 60;
+    rq.wait_ms = 1;
+    rq.campaign = true;
+    start_acquire_with(&a, &rq);
+    end_of(&a);
+    ck_assert_str_eq(a.base.text, status_text(ST_LOCK_WAIT_TIMEOUT));
+    ck_assert_uint_eq(queued("job"), 0);
+    ck_assert_uint_eq(leases_count(applier_leases(one_node.applier)), 0);
+}
+END_TEST
+
 START_TEST(locks_and_elections_exclude_each_other)
 {
     start_acquire(&a, "job", 0);
@@ -349,6 +367,7 @@ int main(void)
         leader_whose_key_was_deleted_campaigns_from_the_end_of_the_queue,
         candidate_waits_for_older_keys_that_have_no_lease,
         pawls_campaign_that_does_not_wait_fails_if_any_key_is_older,
+        pawls_campaign_times_out_while_an_ordinary_key_is_older,
         locks_and_elections_exclude_each_other,
         ELE4_proclaim_is_refused_unless_the_key_is_the_leaders,
         ELE4_proclaim_keeps_the_lease,

@@ -204,6 +204,45 @@ START_TEST(waiter_that_times_out_leaves_no_key)
 }
 END_TEST
 
+/* The disk hangs while the acquire is proposed (0), or the removal (1). */
+START_TEST(wait_ends_in_time_while_its_proposal_is_not_applied)
+{
+    struct one_node_call holder, waiter;
+    Pawl__V1__AcquireRequest rq = acquire_with(0, 60);
+
+    rq.wait_ms = 100;
+    hold(&holder, "job");
+    one_node.disk_hangs = _i == 0;
+    start_acquire(&waiter, "job", &rq);
+    one_node_until(one_node.disk_hangs || inspect("job").queued == 2);
+    one_node.disk_hangs = true;
+    one_node_until(waiter.closed);
+    ck_assert_str_eq(waiter.text, status_text(ST_TIMEOUT));
+    one_node.disk_hangs = false;
+    put("after the acquire", 0);
+    one_node_until(inspect("job").queued == 1);
+}
+END_TEST
+
+/* Without a tick, the lease is not renewed. */
+START_TEST(wait_ends_in_time_while_its_lease_is_not_confirmed)
+{
+    struct one_node_call holder, waiter;
+    struct one_node_write release;
+    Pawl__V1__AcquireRequest rq = acquire_with(0, 60);
+
+    rq.wait_ms = 300;
+    hold(&holder, "job");
+    start_acquire(&waiter, "job", &rq);
+    one_node_until(inspect("job").queued == 2);
+    one_node.slept_ms = 30000;
+    propose_release(&release, &holder);
+    one_node_until(waiter.closed);
+    ck_assert(!waiter.acquired);
+    one_node_until(inspect("job").queued == 0);
+}
+END_TEST
+
 START_TEST(lock_below_another_lock_does_not_hold_it)
 {
     struct one_node_call below, above;
@@ -764,6 +803,9 @@ int main(void)
     tcase_add_test(tc, grant_after_a_sleep_is_sent_when_the_lease_is_renewed);
     tcase_add_test(tc, waiter_granted_while_it_leaves_keeps_the_lock);
     tcase_add_test(tc, waiter_that_times_out_leaves_no_key);
+    tcase_add_loop_test(tc, wait_ends_in_time_while_its_proposal_is_not_applied,
+                        0, 2);
+    tcase_add_test(tc, wait_ends_in_time_while_its_lease_is_not_confirmed);
     tcase_add_test(tc, lock_below_another_lock_does_not_hold_it);
     tcase_add_test(tc,
                    try_returns_at_once_while_another_call_waits_with_its_lease);

@@ -338,6 +338,22 @@ static void acquire(struct model *m, const Pawl__Command__V1__LockAcquire *rq,
     }
 }
 
+static bool has_older_key(const struct model *m, const char *name,
+                          int64_t token)
+{
+    size_t size = strlen(name);
+
+    for (size_t i = 0; i < m->n_pairs; i++) {
+        const struct model_pair *p = &m->pairs[i];
+
+        if (strncmp(p->key, name, size) == 0 && p->key[size] == '/' &&
+            p->create_revision < token) {
+            return true;
+        }
+    }
+    return false;
+}
+
 static void release(struct model *m, const Pawl__Command__V1__LockRelease *rq,
                     struct model_outcome *out, size_t *changes)
 {
@@ -354,6 +370,7 @@ static void release(struct model *m, const Pawl__Command__V1__LockRelease *rq,
         return;
     }
     if (rq->only_if_waiting && is_holder(m, key, rq->token) &&
+        !(rq->after_all_keys && has_older_key(m, name, rq->token)) &&
         !(rq->abandoned && p->mod_revision == p->create_revision)) {
         out->holds = true;
         return;
