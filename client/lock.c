@@ -192,6 +192,25 @@ static enum pawl_status acquire(struct pawl *p, struct acquire *a,
     return st;
 }
 
+/* Why an option would have no effect; NULL: all have one. */
+static const char *options_error(const struct pawl_lock_options *o,
+                                 bool is_campaign)
+{
+    if (o->ttl_s < 0) {
+        return "ttl_s must not be negative";
+    }
+    if (o->ttl_s != 0 && o->lease != 0) {
+        return "lease excludes ttl_s: the lease has its own TTL";
+    }
+    if (o->try_only && o->wait_ms != 0) {
+        return "try_only excludes wait_ms";
+    }
+    if (is_campaign && o->owner.size > 0) {
+        return "a campaign excludes owner: its key has the value";
+    }
+    return NULL;
+}
+
 enum pawl_status lock_acquire(struct pawl *p, struct pawl_bytes name,
                               const struct pawl_bytes *value,
                               const struct pawl_lock_options *options,
@@ -200,11 +219,16 @@ enum pawl_status lock_acquire(struct pawl *p, struct pawl_bytes name,
     struct pawl_lock_options o;
     struct acquire a;
     struct acquire_result *r;
+    const char *error;
     enum pawl_status st;
 
     result_give(NULL, result);
     if (!options_copy(&o, sizeof(o), options)) {
         return pawl_fail_options(p);
+    }
+    error = options_error(&o, value != NULL);
+    if (error != NULL) {
+        return pawl_fail(p, PAWL_INVALID, "%s", error);
     }
     acquire_init(p, &a, name, value, &o);
     st = acquire(p, &a, &r);

@@ -177,6 +177,10 @@ struct pawl *pawl_open(const struct pawl_options *options, char *error)
         snprintf(error, PAWL_ERROR_BYTES, "%s", OPTIONS_UNKNOWN);
         return NULL;
     }
+    if (is_set(o.password) && o.user == NULL) {
+        snprintf(error, PAWL_ERROR_BYTES, "a password needs a user");
+        return NULL;
+    }
     if (!endpoints_parse(o.endpoints != NULL ? o.endpoints : ENDPOINTS_DEFAULT,
                          wants_tls(&o), &endpoints, error)) {
         return NULL;

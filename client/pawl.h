@@ -361,7 +361,8 @@ PAWL_API void pawl_txn_if_value(struct pawl_txn *t, struct pawl_bytes key,
 /*
  * Add an operation. It is executed if the comparisons hold; after
  * pawl_txn_else(), if they do not. Each sees what those before it wrote. A key
- * can be written once. options->fence is not used: see pawl_txn_commit().
+ * can be written once. options->fence must be NULL, or the commit fails with
+ * PAWL_INVALID: a fence is an argument of pawl_txn_commit().
  */
 PAWL_API void pawl_txn_get(struct pawl_txn *t, struct pawl_bytes key,
                            const struct pawl_get_options *options);
@@ -585,9 +586,9 @@ struct pawl_lock_options {
      * pawl_lease_revoke() ends it and releases the lock.
      */
     int64_t lease;
-    int64_t ttl_s;   /* 0: 60 */
+    int64_t ttl_s;   /* 0: 60; must be 0 with a lease */
     int64_t wait_ms; /* 0: call_timeout_ms; -1: as long as it takes */
-    bool try_only;   /* do not wait at all */
+    bool try_only;   /* do not wait at all; wait_ms must be 0 */
     /*
      * The wait ends once this descriptor (a signalfd, an eventfd) is readable:
      * PAWL_TIMEOUT, or PAWL_MAYBE_APPLIED with a lease of the caller's. Nothing
@@ -597,7 +598,7 @@ struct pawl_lock_options {
      */
     int cancel_fd;
     /* The value of the lock's key, for operators: "ann@host1, pid 7". Borrowed
-     * for the call; may be empty. Not used in a campaign. */
+     * for the call; may be empty, and must be in a campaign. */
     struct pawl_bytes owner;
 };
 

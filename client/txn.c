@@ -5,6 +5,9 @@
 
 #include <stdlib.h>
 
+#define FENCE_ERROR                                                            \
+    "a transaction is guarded as a whole: give the fence to pawl_txn_commit()"
+
 struct list {
     Etcdserverpb__RequestOp **ops;
     size_t n;
@@ -161,6 +164,10 @@ void pawl_txn_put(struct pawl_txn *t, struct pawl_bytes key,
         t->bad_size = true;
         return;
     }
+    if (o.fence != NULL) {
+        t->error = FENCE_ERROR;
+        return;
+    }
     m = put_message(key, value, &o);
     m.key = keep(t, m.key);
     m.value = keep(t, m.value);
@@ -178,6 +185,8 @@ void pawl_txn_delete(struct pawl_txn *t, struct pawl_bytes key,
     t->writes = true;
     if (!options_copy(&o, sizeof(o), options)) {
         t->bad_size = true;
+    } else if (o.fence != NULL) {
+        t->error = FENCE_ERROR;
     } else if (keep_range(t, &range, key, o.end, o.prefix, o.from_key)) {
         m = delete_message(&range, &o);
         add_op(t, ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_DELETE_RANGE,

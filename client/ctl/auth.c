@@ -233,6 +233,10 @@ static int run_user_add(struct ctl *ctl, int n, char **arguments)
     if (n != 1) {
         return wrong_arguments(ctl, "user", "add");
     }
+    if (o->no_password && o->new_password != NULL) {
+        return ctl_usage(ctl, NULL,
+                         "--no-password excludes --new-user-password");
+    }
     colon = o->no_password || o->new_password != NULL
                 ? NULL
                 : strchr(arguments[0], ':');

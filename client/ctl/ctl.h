@@ -169,6 +169,8 @@ struct ctl {
     struct pawl *pawl;     /* opened by ctl_open() */
     FILE *out;             /* stdout, or a test's */
     FILE *err;
+    bool
+        is_txn_line; /* a command in a transaction: it has only its own flags */
 };
 
 struct ctl_verb {

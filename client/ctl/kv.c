@@ -365,7 +365,7 @@ const struct ctl_verb ctl_kv_verbs[] = {
      "\n"
      "    get colour\n"
      "\n"
-     "Commands take the flags that they have on the command line. The command\n"
+     "Commands take their own flags, as on the command line. The command\n"
      "txn begins a nested transaction: its three lists follow.\n",
      txn_flags, ctl_run_txn},
     {0},

@@ -505,6 +505,13 @@ static int run_elect(struct ctl *ctl, int n, char **arguments)
                          "expected the name of an election, maybe a value, and "
                          "a command only after --");
     }
+    if (o->listen && (o->has_wait || o->try_only || o->ttl_s > 0)) {
+        return ctl_usage(ctl, v,
+                         "--listen excludes --timeout, --try and --ttl");
+    }
+    if (!o->listen && o->print_value_only) {
+        return ctl_usage(ctl, v, "--print-value-only needs --listen");
+    }
     if (o->listen) {
         return n == 1 ? listen_to(ctl, arguments[0])
                       : ctl_usage(ctl, v, "--listen needs only a name");

@@ -173,11 +173,15 @@ static const char *variable(const char *name)
     return value;
 }
 
-static bool variable_is(const char *name, const char *value)
+/* For the variables that turn a protection off: any other text keeps it on. */
+static bool variable_is_true(const char *name, bool if_unset)
 {
     const char *text = variable(name);
 
-    return text != NULL && strcasecmp(text, value) == 0;
+    if (text == NULL || text[0] == '\0') {
+        return if_unset;
+    }
+    return strcasecmp(text, "true") == 0 || strcmp(text, "1") == 0;
 }
 
 void ctl_options_init(struct ctl_options *o)
@@ -193,8 +197,8 @@ void ctl_options_init(struct ctl_options *o)
     o->cacert = variable("CACERT");
     o->cert = variable("CERT");
     o->key = variable("KEY");
-    o->skip_verify = variable_is("INSECURE_SKIP_TLS_VERIFY", "true");
-    o->insecure_transport = !variable_is("INSECURE_TRANSPORT", "false");
+    o->skip_verify = variable_is_true("INSECURE_SKIP_TLS_VERIFY", false);
+    o->insecure_transport = variable_is_true("INSECURE_TRANSPORT", true);
 }
 
 void ctl_use_tls(const struct ctl_options *o, struct pawl_options *out)
@@ -599,7 +603,7 @@ static void parser_init(struct parser *p, struct ctl *ctl,
     *p = (struct parser){.ctl = ctl, .verb = verb};
     /* '+': stop at the first word; ':': tell missing values apart */
     snprintf(p->letters, sizeof(p->letters), "%s", verb == NULL ? "+:" : ":");
-    add_flags(p, global_flags);
+    add_flags(p, ctl->is_txn_line ? NULL : global_flags);
     add_flags(p, verb != NULL ? verb->flags : NULL);
 }
 

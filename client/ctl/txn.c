@@ -215,7 +215,7 @@ static bool add_operation(struct ctl *line, struct pawl_txn *t,
 /* Its flags hold for it alone. False: an error was printed. */
 static bool add_command(struct ctl *ctl, struct pawl_txn *t, char *text)
 {
-    struct ctl line = {.out = ctl->out, .err = ctl->err};
+    struct ctl line = {.out = ctl->out, .err = ctl->err, .is_txn_line = true};
     const struct ctl_verb *v;
     char *words[WORDS_MAX + 1] = {NULL}, *at = text;
     bool bad = false;
@@ -242,13 +242,14 @@ static bool add_command(struct ctl *ctl, struct pawl_txn *t, char *text)
         return false;
     }
     if (line.options.fenced || line.options.fence_key != NULL ||
-        line.options.has_fence_token || line.options.help) {
+        line.options.has_fence_token) {
         fprintf(ctl->err, "pawlctl: txn: a transaction is guarded as a whole: "
                           "pawlctl txn --fenced\n");
         return false;
     }
-    if (line.options.stream) {
-        fprintf(ctl->err, "pawlctl: txn: a transaction excludes --stream\n");
+    if (line.options.stream || line.options.print_value_only) {
+        fprintf(ctl->err, "pawlctl: txn: a transaction excludes --stream and "
+                          "--print-value-only\n");
         return false;
     }
     return add_operation(&line, t, v, n - rest, words + rest);

@@ -113,7 +113,7 @@ const char *grpc_code_name(int code);
       "pawl: pawl-fence-key-bin and pawl-fence-token must come together, the " \
       "token as a decimal number")                                             \
     X(CANNOT_FENCE, GRPC_FAILED_PRECONDITION,                                  \
-      "pawl: a membership change cannot be guarded by a fencing token")        \
+      "pawl: this request cannot be guarded by a fencing token")               \
     X(LOCK_LOST, GRPC_FAILED_PRECONDITION,                                     \
       "pawl: the lease ended while waiting for the lock")                      \
     X(LOCK_WAIT_TIMEOUT, GRPC_DEADLINE_EXCEEDED,                               \

@@ -405,6 +405,36 @@ static enum rpc_verdict postpone(struct caller *g, const ProtobufCMessage *m)
     return RPC_STOP;
 }
 
+/* The methods that propose their command with the fence of the request. */
+static bool takes_fence(const struct rpc_call *c)
+{
+    static const char *const paths[] = {
+        "/pawl.v1.KV/Put",
+        "/pawl.v1.KV/DeleteRange",
+        "/pawl.v1.KV/Txn",
+        "/pawl.v1.Lock/Acquire",
+        "/pawl.v1.Lock/Release",
+        "/etcdserverpb.KV/Put",
+        "/etcdserverpb.KV/DeleteRange",
+        "/etcdserverpb.KV/Txn",
+        "/etcdserverpb.KV/Compact",
+        "/etcdserverpb.Lease/LeaseGrant",
+        "/etcdserverpb.Lease/LeaseRevoke",
+        "/v3lockpb.Lock/Lock",
+        "/v3lockpb.Lock/Unlock",
+        "/v3electionpb.Election/Campaign",
+        "/v3electionpb.Election/Proclaim",
+        "/v3electionpb.Election/Resign",
+    };
+
+    for (size_t i = 0; i < ARRAY_LENGTH(paths); i++) {
+        if (strcmp(rpc_call_path(c), paths[i]) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
 static enum rpc_verdict decide(void *context, struct rpc_call *c,
                                const ProtobufCMessage *m)
 {
@@ -412,6 +442,10 @@ static enum rpc_verdict decide(void *context, struct rpc_call *c,
     struct caller *g;
     enum status st;
 
+    if (service_has_fence(c) && !takes_fence(c)) {
+        rpc_call_fail(c, ST_CANNOT_FENCE);
+        return RPC_STOP;
+    }
     if (!has_permissions(s) && needs_permissions(c)) {
         return postpone(caller_of(s, c), m);
     }

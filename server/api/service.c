@@ -245,6 +245,14 @@ static bool parse_token(struct slice text, int64_t *token)
     return errno == 0 && *end == '\0' && *token > 0;
 }
 
+bool service_has_fence(const struct rpc_call *c)
+{
+    struct slice value;
+
+    return rpc_call_metadata(c, "pawl-fence-token", &value) ||
+           rpc_call_metadata(c, "pawl-fence-key-bin", &value);
+}
+
 enum status service_fence(struct rpc_call *c, Pawl__Command__V1__Fence **fence)
 {
     struct slice key, token;
@@ -641,15 +649,8 @@ void service_change(struct rpc_call *c, Pawl__Command__V1__MemberChange *change,
                     void (*reply)(struct write_call *w,
                                   const struct applied *result))
 {
-    Pawl__Command__V1__Fence *fence;
-    enum status st = service_fence(c, &fence);
-    struct change_call *cc;
+    struct change_call *cc = arena_alloc(rpc_call_arena(c), sizeof(*cc));
 
-    if (st != ST_OK || fence != NULL) {
-        rpc_call_fail(c, st != ST_OK ? st : ST_CANNOT_FENCE);
-        return;
-    }
-    cc = arena_alloc(rpc_call_arena(c), sizeof(*cc));
     *cc = (struct change_call){*change, reply};
     service_read(c, &cc->change.base, propose_change);
 }

@@ -203,6 +203,8 @@ enum status service_check_local(const struct service *s);
  * none. It lives in the call's arena. ST_BAD_FENCE: it is incomplete.
  */
 enum status service_fence(struct rpc_call *c, Pawl__Command__V1__Fence **fence);
+/* Does the request have a fence, or a part of one? */
+bool service_has_fence(const struct rpc_call *c);
 
 /* The time (clock_ms()) at which a waiting call fails. It is shortly before
  * the client's deadline, so that the client still receives the reason. 0: the

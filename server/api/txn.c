@@ -398,16 +398,7 @@ static void read_only(struct rpc_call *c, const Etcdserverpb__TxnRequest *rq)
     }
 }
 
-/* A fence is checked at apply. So a transaction with one goes through the log.
- */
-static bool has_fence(const struct rpc_call *c)
-{
-    struct slice value;
-
-    return rpc_call_metadata(c, "pawl-fence-token", &value) ||
-           rpc_call_metadata(c, "pawl-fence-key-bin", &value);
-}
-
+/* A fence is checked at apply, so a guarded read goes through the log. */
 void svc_txn(struct rpc_call *c, const ProtobufCMessage *m)
 {
     const Etcdserverpb__TxnRequest *rq = (const Etcdserverpb__TxnRequest *)m;
@@ -423,7 +414,7 @@ void svc_txn(struct rpc_call *c, const ProtobufCMessage *m)
     }
     if (st != ST_OK) {
         rpc_call_fail(c, st);
-    } else if (txn_is_read_only(rq) && !has_fence(c)) {
+    } else if (txn_is_read_only(rq) && !service_has_fence(c)) {
         read_only(c, rq);
     } else {
         write(c, rq);

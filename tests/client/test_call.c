@@ -259,6 +259,37 @@ START_TEST(wrong_transaction_is_refused_when_it_is_committed)
 }
 END_TEST
 
+/* In a put, in a delete; and both in a nested transaction. */
+START_TEST(I8_fence_of_an_operation_makes_its_transaction_invalid)
+{
+    struct pawl_fence fence = {{"n/1", 3}, 17};
+    struct pawl_put_options o = {.size = sizeof(o), .fence = &fence};
+    struct pawl_delete_options d = {.size = sizeof(d), .fence = &fence};
+    struct pawl_txn *t = pawl_txn_new(), *outer = pawl_txn_new();
+
+    if (_i == 0) {
+        pawl_txn_put(t, pawl_text("a"), pawl_text("1"), &o);
+    } else {
+        pawl_txn_delete(t, pawl_text("a"), &d);
+    }
+    ck_assert_int_eq(pawl_txn_commit(p, t, NULL, NULL), PAWL_INVALID);
+    ck_assert_says("fence");
+    pawl_txn_nest(outer, t);
+    ck_assert_int_eq(pawl_txn_commit(p, outer, NULL, NULL), PAWL_INVALID);
+    ck_assert_uint_eq(fake_calls(&one, FAKE_TXN), 0);
+    pawl_txn_free(t);
+    pawl_txn_free(outer);
+}
+END_TEST
+
+START_TEST(password_without_a_user_is_rejected)
+{
+    struct pawl_options o = {.size = sizeof(o), .password = "secret"};
+
+    ck_assert_ptr_null(pawl_open(&o, NULL));
+}
+END_TEST
+
 START_TEST(transaction_with_a_nested_write_is_not_repeated)
 {
     struct pawl_txn *t = pawl_txn_new(), *nested = pawl_txn_new();
@@ -621,6 +652,9 @@ int main(void)
     tcase_add_test(t, guarded_write_never_reaches_a_server_without_fences);
     tcase_add_test(t, transaction_is_built_step_by_step);
     tcase_add_test(t, wrong_transaction_is_refused_when_it_is_committed);
+    tcase_add_loop_test(
+        t, I8_fence_of_an_operation_makes_its_transaction_invalid, 0, 2);
+    tcase_add_test(t, password_without_a_user_is_rejected);
     tcase_add_test(t, transaction_with_a_nested_write_is_not_repeated);
     tcase_add_test(t, transaction_is_repeated_only_if_it_reads);
     tcase_add_test(t, error_text_is_that_of_the_server);

@@ -467,6 +467,25 @@ START_TEST(unlimited_wait_is_unlimited_at_the_server)
 }
 END_TEST
 
+static const struct pawl_lock_options without_effect[] = {
+    {.ttl_s = -1},
+    {.lease = 7, .ttl_s = 5},
+    {.try_only = true, .wait_ms = 100},
+    {.owner = {"ann", 3}},
+};
+
+START_TEST(campaign_with_an_option_that_has_no_effect_is_invalid)
+{
+    struct pawl_lock_options o = without_effect[_i];
+
+    o.size = sizeof(o);
+    ck_assert_int_eq(
+        pawl_election_campaign(p, pawl_text("n"), pawl_text("v"), &o, NULL),
+        PAWL_INVALID);
+    ck_assert_uint_eq(fake_calls(&one, FAKE_ACQUIRE), 0);
+}
+END_TEST
+
 START_TEST(lock_with_another_holder_leaves_no_lease)
 {
     struct pawl_lock_options o = {.size = sizeof(o), .try_only = true};
@@ -633,6 +652,9 @@ int main(void)
     tcase_add_test(t, lock_with_a_late_response_has_its_whole_ttl);
     tcase_add_test(t, repeated_acquire_waits_for_the_remaining_time);
     tcase_add_test(t, unlimited_wait_is_unlimited_at_the_server);
+    tcase_add_loop_test(t,
+                        campaign_with_an_option_that_has_no_effect_is_invalid,
+                        0, ARRAY_LENGTH(without_effect));
     tcase_add_test(t, lock_with_another_holder_leaves_no_lease);
     tcase_add_test(t, lock_wait_timeout_leaves_no_lease);
     tcase_add_test(t, cancelled_wait_revokes_its_lease);

@@ -136,6 +136,8 @@ static const struct {
     {"\nput a \"b\n\n\n", "a quoted word does not end"},
     {"\nput a \"\\q\"\n\n\n", "a quoted word does not end, or"},
     {"\nput a b --fence-key=x\n\n\n", "guarded as a whole"},
+    {"\nput a b --endpoints=other\n\n\n", "unknown flag --endpoints"},
+    {"\nget a --print-value-only\n\n\n", "a transaction excludes"},
     {"\nput a b\n\n", "an empty line must follow"},
 };
 
@@ -262,6 +264,29 @@ START_TEST(elect_campaigns_with_a_value_and_runs_the_command_after_dashes)
     ck_assert_int_eq(RUN(W("elect"), W("--"), W("true")), CTL_USAGE);
     ck_assert_int_eq(RUN(W("elect"), W("--listen"), W("n"), W("host1")),
                      CTL_USAGE);
+}
+END_TEST
+
+START_TEST(flag_that_would_have_no_effect_is_rejected)
+{
+    ck_assert_int_eq(RUN(W("elect"), W("-l"), W("n"), W("--timeout=1s")),
+                     CTL_USAGE);
+    ck_assert_int_eq(
+        RUN(W("elect"), W("n"), W("--print-value-only"), W("--"), W("true")),
+        CTL_USAGE);
+    ck_assert_int_eq(RUN(W("user"), W("add"), W("ann"), W("--no-password"),
+                         W("--new-user-password=x")),
+                     CTL_USAGE);
+}
+END_TEST
+
+START_TEST(only_true_in_a_variable_allows_clear_text)
+{
+    struct ctl_options o;
+
+    setenv("PAWLCTL_INSECURE_TRANSPORT", "0", 1);
+    ctl_options_init(&o);
+    ck_assert(!o.insecure_transport);
 }
 END_TEST
 
@@ -839,6 +864,8 @@ static int run_tests(void)
     tcase_add_test(t, keep_alive_continues_after_a_short_outage);
     tcase_add_test(
         t, elect_campaigns_with_a_value_and_runs_the_command_after_dashes);
+    tcase_add_test(t, flag_that_would_have_no_effect_is_rejected);
+    tcase_add_test(t, only_true_in_a_variable_allows_clear_text);
     tcase_add_test(t, lock_with_another_holder_is_not_acquired);
     tcase_add_test(t, lock_without_a_server_ends_with_the_command_timeout);
     tcase_add_test(t, waiting_lock_prints_the_holder);

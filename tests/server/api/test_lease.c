@@ -539,6 +539,38 @@ START_TEST(I8_change_of_the_members_cannot_be_guarded)
 }
 END_TEST
 
+/* The request is empty, so some methods reject it before they read the fence.
+ */
+static void call_guarded(void *context, const struct rpc_method *m,
+                         const struct rpc_method_figures *f)
+{
+    static const struct rpc_call_events events = {NULL, one_node_on_close};
+    const struct rpc_metadata md[] = {
+        {"pawl-fence-key-bin", {(const uint8_t *)"job/1", 5}},
+        {"pawl-fence-token", {(const uint8_t *)"2", 1}},
+    };
+    ProtobufCMessage *rq = protobuf_c_message_unpack(m->request, NULL, 0, NULL);
+    struct one_node_call r = {0};
+
+    (void)context;
+    (void)f;
+    r.call = rpc_call_start(one_node.channel, m->path, m->request, md,
+                            ARRAY_LENGTH(md), 0, &events, &r);
+    rpc_call_send(r.call, rq);
+    rpc_call_half_close(r.call);
+    one_node_until(r.closed);
+    ck_assert_msg(strstr(r.text, "fencing token") != NULL ||
+                      r.code == GRPC_INVALID_ARGUMENT || r.code == GRPC_UNKNOWN,
+                  "%s: %d %s", m->path, r.code, r.text);
+    protobuf_c_message_free_unpacked(rq, NULL);
+}
+
+START_TEST(I8_no_method_serves_a_request_with_an_old_token)
+{
+    rpc_server_each_method(one_node.server, call_guarded, NULL);
+}
+END_TEST
+
 int main(void)
 {
     Suite *suite = suite_create("svc_lease");
@@ -552,6 +584,7 @@ int main(void)
     tcase_add_test(tc, I8_pawls_own_writes_need_the_holders_token);
     tcase_add_test(tc, I8_old_token_writes_neither_leases_nor_locks);
     tcase_add_test(tc, I8_change_of_the_members_cannot_be_guarded);
+    tcase_add_test(tc, I8_no_method_serves_a_request_with_an_old_token);
     suite_add_tcase(suite, tc);
     tc = tcase_create("a leader that begins");
     tcase_add_test(tc,
