@@ -73,6 +73,9 @@ static void on_message(struct rpc_call *rpc, const ProtobufCMessage *m)
 {
     struct call *c = rpc_call_context(rpc);
 
+    if (c->request->endpoint == ANY_ENDPOINT) {
+        identity_learn(c->p, m);
+    }
     if (c->request->take != NULL) {
         if (!c->request->take(c->request->context, m)) {
             finish(c, PAWL_INTERNAL);
@@ -252,11 +255,12 @@ static void attempt(struct call *c)
     if (r->prepare != NULL) {
         r->prepare(r->context, remaining);
     }
-    ASSERT(n < METADATA_MAX);
+    ASSERT(n + 2 <= METADATA_MAX);
     if (n > 0) {
         memcpy(metadata, r->metadata, n * sizeof(metadata[0]));
     }
     n += login_metadata(c->p, &metadata[n]);
+    n += identity_metadata(c->p, &metadata[n]);
     c->rpc = rpc_call_start(pawl_channel(c->p, c->endpoint), r->path,
                             r->response, metadata, n, timeout, &call_events, c);
     rpc_call_send(c->rpc, r->message);

@@ -7,6 +7,7 @@
  *     failures.c   the last failure of each endpoint, for the error text (pure)
  *     call.c       one call: attempts, failover, deadline
  *     login.c      the token of the handle's user
+ *     identity.c   the cluster that the endpoints belong to
  *     result.c     the memory of results
  *     kv.c txn.c lease.c lock.c auth.c cluster.c member.c   the requests
  *     snapshot.c   saves a snapshot stream to a file
@@ -130,6 +131,8 @@ struct pawl {
     char *user, *password; /* NULL: none */
     char *token; /* of the user; "": authentication is off; NULL: log in */
     char *error; /* pawl_error() */
+    bool endpoints_agree; /* pawl_compare_endpoints() has succeeded */
+    char cluster_id[17];  /* in hex; "": unknown, or there is one endpoint */
 };
 
 /* Stores the text for pawl_error() and returns status. */
@@ -197,7 +200,7 @@ struct reply {
 /* Runs the event loop until the call is done. On failure pawl_error() has the
  * text. */
 struct reply call_run_once(struct pawl *p, const struct request *r);
-/* The same, with a login if that is needed: login.c. */
+/* The same, after identity_check() and a login if they are needed: login.c. */
 struct reply call_run(struct pawl *p, const struct request *r);
 /* The same; *(void **)result gets the result. If result is NULL, it is freed.
  */
@@ -213,6 +216,15 @@ enum pawl_status login(struct pawl *p);
 bool login_is_refused(struct pawl *p, const char *error);
 /* The token as metadata of a request. Returns how many: 0 or 1. */
 size_t login_metadata(const struct pawl *p, struct rpc_metadata *md);
+
+/* ---- identity.c ---------------------------------------------------------- */
+
+/* pawl_compare_endpoints(), unless it has succeeded before. */
+enum pawl_status identity_check(struct pawl *p);
+/* If the cluster is still unknown, it is that of this response. */
+void identity_learn(struct pawl *p, const ProtobufCMessage *response);
+/* The cluster id as metadata of a request. Returns how many: 0 or 1. */
+size_t identity_metadata(const struct pawl *p, struct rpc_metadata *md);
 
 /* ---- kv.c, for txn.c and watch.c ---------------------------------------- */
 

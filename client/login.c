@@ -99,6 +99,9 @@ struct reply call_run(struct pawl *p, const struct request *r)
 {
     bool maybe_applied = false;
 
+    if (r->endpoint == ANY_ENDPOINT && identity_check(p) != PAWL_OK) {
+        return (struct reply){.status = PAWL_REFUSED};
+    }
     for (bool is_first = true;; is_first = false) {
         struct reply reply = {.status = login(p)};
         bool repeats = false;

@@ -225,6 +225,8 @@ struct pawl *pawl_clone(const struct pawl *p)
         ASSERT(clone->tls != NULL);
     }
     clone->current = p->current;
+    clone->endpoints_agree = p->endpoints_agree;
+    memcpy(clone->cluster_id, p->cluster_id, sizeof(p->cluster_id));
     clone->token = p->token != NULL ? mem_strdup(p->token) : NULL;
     known = dns_cache_format(rpc_loop_dns_cache(p->loop));
     dns_cache_parse(rpc_loop_dns_cache(clone->loop), known);

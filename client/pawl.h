@@ -171,6 +171,18 @@ PAWL_API void pawl_set_call_timeout(struct pawl *p, uint32_t ms);
 PAWL_API size_t pawl_endpoint_count(const struct pawl *p);
 PAWL_API const char *pawl_endpoint(const struct pawl *p, size_t index);
 
+/*
+ * PAWL_REFUSED if two endpoints belong to different clusters. A handle with
+ * several endpoints does this by itself before its first call, except for the
+ * calls to one endpoint. It waits for an eighth of connect_timeout_ms, or of
+ * call_timeout_ms if that is less; endpoints that do not respond are left out.
+ *
+ * Such a handle stays with its first cluster: a pawld of another one rejects
+ * its calls, with PAWL_REFUSED. A restored backup is another cluster: then open
+ * a new handle.
+ */
+PAWL_API enum pawl_status pawl_compare_endpoints(struct pawl *p);
+
 /* ---- parts of results ---------------------------------------------------- */
 
 struct pawl_header {

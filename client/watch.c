@@ -238,6 +238,7 @@ static void on_message(struct rpc_call *rpc, const ProtobufCMessage *message)
     int64_t revision = m->header != NULL ? m->header->revision : 0;
 
     w->attempts = 0;
+    identity_learn(w->p, message);
     if (m->canceled && may_log_in_again(w, m->cancel_reason)) {
         rpc_call_cancel(rpc); /* the next stream has another token */
     } else if (m->compact_revision != 0 && w->options.current_keys) {
@@ -415,16 +416,22 @@ static bool read_keys(struct pawl_watch *w)
 static void watch_once(struct pawl_watch *w)
 {
     static const struct rpc_call_events events = {on_message, on_close};
-    struct rpc_metadata md[2] = {{"hasleader", {(const uint8_t *)"true", 4}}};
+    struct rpc_metadata md[3] = {{"hasleader", {(const uint8_t *)"true", 4}}};
+    size_t n = 1;
 
+    if (identity_check(w->p) != PAWL_OK) {
+        end(w, PAWL_REFUSED, pawl_error(w->p));
+        return;
+    }
     if (!log_in(w) ||
         (w->options.current_keys && w->next == 0 && !read_keys(w))) {
         return;
     }
-    w->rpc = rpc_call_start(pawl_channel(w->p, w->p->current),
-                            "/etcdserverpb.Watch/Watch",
-                            &etcdserverpb__watch_response__descriptor, md,
-                            1 + login_metadata(w->p, &md[1]), 0, &events, w);
+    n += login_metadata(w->p, &md[n]);
+    n += identity_metadata(w->p, &md[n]);
+    w->rpc = rpc_call_start(
+        pawl_channel(w->p, w->p->current), "/etcdserverpb.Watch/Watch",
+        &etcdserverpb__watch_response__descriptor, md, n, 0, &events, w);
     send_create(w);
     while (w->rpc != NULL && !w->p->interrupted) {
         turn(w);

@@ -40,6 +40,14 @@ static int run_member_list(struct ctl *ctl, int n, char **arguments)
     return CTL_OK;
 }
 
+/* Each endpoint may work while together they are not one cluster. */
+static int compare_endpoints(struct ctl *ctl, int code)
+{
+    enum pawl_status st = pawl_compare_endpoints(ctl->pawl);
+
+    return st == PAWL_OK ? code : ctl_fail(ctl, st);
+}
+
 static int run_status(struct ctl *ctl, int n, char **arguments)
 {
     struct ctl_endpoint_status *all;
@@ -60,7 +68,7 @@ static int run_status(struct ctl *ctl, int n, char **arguments)
     }
     ctl_print_statuses(ctl->out, &ctl->options, all, count);
     ctl_endpoint_statuses_free(all, count);
-    return code;
+    return compare_endpoints(ctl, code);
 }
 
 static int run_health(struct ctl *ctl, int n, char **arguments)
@@ -80,7 +88,7 @@ static int run_health(struct ctl *ctl, int n, char **arguments)
         code = all[i].code != CTL_OK ? all[i].code : code;
     }
     ctl_endpoint_healths_free(all, count);
-    return code;
+    return compare_endpoints(ctl, code);
 }
 
 static int run_version(struct ctl *ctl, int n, char **arguments)

@@ -7,6 +7,7 @@
  * refused only after a read index.
  */
 #include <inttypes.h>
+#include <stdio.h>
 #include <string.h>
 
 #include "server/api/service.h"
@@ -435,6 +436,30 @@ static bool takes_fence(const struct rpc_call *c)
     return false;
 }
 
+/* libpawl sends the id that the other endpoints of its handle have. True: the
+ * call has ended. */
+static bool refuse_other_cluster(const struct service *s, struct rpc_call *c)
+{
+    struct slice wanted;
+    char own[17];
+
+    if (!rpc_call_metadata(c, "pawl-cluster-id", &wanted)) {
+        return false;
+    }
+    snprintf(own, sizeof(own), "%" PRIx64, s->config.cluster_id);
+    if (slice_equal(wanted, (struct slice){(uint8_t *)own, strlen(own)})) {
+        return false;
+    }
+    rpc_call_fail_with(
+        c, ST_OTHER_CLUSTER,
+        arena_printf(rpc_call_arena(c),
+                     "%s: member %s belongs to cluster %s, and the client has "
+                     "used another one: check its endpoints, or restart it "
+                     "after a restore",
+                     status_text(ST_OTHER_CLUSTER), s->config.self->name, own));
+    return true;
+}
+
 static enum rpc_verdict decide(void *context, struct rpc_call *c,
                                const ProtobufCMessage *m)
 {
@@ -442,6 +467,9 @@ static enum rpc_verdict decide(void *context, struct rpc_call *c,
     struct caller *g;
     enum status st;
 
+    if (refuse_other_cluster(s, c)) {
+        return RPC_STOP;
+    }
     if (service_has_fence(c) && !takes_fence(c)) {
         rpc_call_fail(c, ST_CANNOT_FENCE);
         return RPC_STOP;

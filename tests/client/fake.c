@@ -533,7 +533,22 @@ static void on_login(struct rpc_call *c, const ProtobufCMessage *m)
     }
 }
 
+static void on_auth_status(struct rpc_call *c, const ProtobufCMessage *m)
+{
+    Etcdserverpb__AuthStatusResponse to =
+        ETCDSERVERPB__AUTH_STATUS_RESPONSE__INIT;
+    Etcdserverpb__ResponseHeader h = header();
+    struct fake *f = rpc_call_service(c);
+
+    (void)m;
+    h.cluster_id = f->cluster_id;
+    to.header = &h;
+    rpc_call_reply(c, &to.base);
+}
+
 static const struct rpc_method etcd_methods[] = {
+    UNARY("/etcdserverpb.Auth/AuthStatus", etcdserverpb__auth_status_request,
+          on_auth_status),
     UNARY("/etcdserverpb.KV/Range", etcdserverpb__range_request, on_range),
     UNARY("/etcdserverpb.KV/Put", etcdserverpb__put_request, on_put),
     UNARY("/etcdserverpb.KV/DeleteRange", etcdserverpb__delete_range_request,
@@ -625,7 +640,8 @@ static void start_thread(struct fake *f)
 
 static void start(struct fake *f, bool is_etcd)
 {
-    *f = (struct fake){.ttl_s = 60, .is_etcd = is_etcd};
+    *f = (struct fake){
+        .ttl_s = 60, .is_etcd = is_etcd, .cluster_id = header().cluster_id};
     f->base = event_base_new();
     f->loop = rpc_loop_new(f->base);
     f->stop_fd = eventfd(0, EFD_CLOEXEC);

@@ -80,16 +80,17 @@ struct fake {
      * commands of the two lists. */
     char txn[256];
 
-    int64_t ttl_s;              /* in keepalive responses; 0: no such lease */
-    int64_t leases[FAKE_STEPS]; /* of each Acquire */
-    int64_t waits[FAKE_STEPS];  /* wait_ms of each */
-    char candidate[FAKE_BYTES]; /* value of the last one; "-": no campaign */
-    int64_t revoked;            /* the last lease that was */
-    bool held_by_other;         /* a try does not get the lock */
-    _Atomic bool lists_itself;  /* its address is in the member list */
-    const char *no_leader;      /* NULL, or why: an error of Status */
-    uint8_t snapshot_hash[32];  /* that ends the stream */
-    bool without_hash;          /* it ends early */
+    int64_t ttl_s;               /* in keepalive responses; 0: no such lease */
+    int64_t leases[FAKE_STEPS];  /* of each Acquire */
+    int64_t waits[FAKE_STEPS];   /* wait_ms of each */
+    char candidate[FAKE_BYTES];  /* value of the last one; "-": no campaign */
+    int64_t revoked;             /* the last lease that was */
+    bool held_by_other;          /* a try does not get the lock */
+    _Atomic bool lists_itself;   /* its address is in the member list */
+    const char *no_leader;       /* NULL, or why: an error of Status */
+    uint8_t snapshot_hash[32];   /* that ends the stream */
+    _Atomic uint64_t cluster_id; /* in the response to AuthStatus */
+    bool without_hash;           /* it ends early */
 };
 
 /* What a snapshot holds. */

@@ -621,6 +621,36 @@ START_TEST(forbidden_key_is_healthy_and_no_leader_is_not)
 }
 END_TEST
 
+START_TEST(endpoints_of_different_clusters_get_no_request)
+{
+    char list[120], dead[32];
+    struct pawl_options o = {.size = sizeof(o),
+                             .endpoints = list,
+                             .connect_timeout_ms = 600000,
+                             .call_timeout_ms = 600000};
+    struct pawl_watch *w;
+    int fd;
+
+    dead_address(dead, &fd);
+    snprintf(list, sizeof(list), "%s,%s,%s", dead, one.address, two.address);
+    two.cluster_id = 0xb;
+    pawl_close(p);
+    p = pawl_open(&o, NULL);
+    ck_assert_int_eq(put("k", "v"), PAWL_REFUSED);
+    ck_assert_says("different clusters");
+    ck_assert_says(two.address);
+    ck_assert_int_eq(get("k"), PAWL_REFUSED);
+    ck_assert_int_eq(pawl_watch_start(p, pawl_text("k"), NULL, &w), PAWL_OK);
+    ck_assert_int_eq(pawl_watch_next(w, -1, NULL), PAWL_REFUSED);
+    pawl_watch_stop(w);
+    ck_assert_uint_eq(fake_calls(&one, FAKE_PUT) + fake_calls(&two, FAKE_PUT),
+                      0);
+    two.cluster_id = one.cluster_id;
+    ck_assert_int_eq(put("k", "v"), PAWL_OK);
+    close(fd);
+}
+END_TEST
+
 START_TEST(members_are_listed)
 {
     struct pawl_member_list_result *r;
@@ -682,6 +712,7 @@ int main(void)
     tcase_add_test(t, read_ends_at_its_deadline);
     tcase_add_test(t, endpoint_status_uses_only_that_endpoint);
     tcase_add_test(t, forbidden_key_is_healthy_and_no_leader_is_not);
+    tcase_add_test(t, endpoints_of_different_clusters_get_no_request);
     tcase_add_test(t, members_are_listed);
     suite_add_tcase(s, t);
     return suite_main(s);

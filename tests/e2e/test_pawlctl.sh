@@ -149,6 +149,38 @@ for action in VALIDATE ENABLE; do
 done
 check "CANCEL of a downgrade succeeds" downgrade CANCEL '' '"version":"3.7"'
 
+# ---- endpoints of two clusters ------------------------------------------------
+other_cluster() { # NAME
+    mapfile -t ports < <(free_ports 2)
+    printf '%s\n' pawld --name "$1" --data-dir "$dir/$1.data" \
+        --listen-client-urls "http://127.0.0.1:${ports[0]}" \
+        --listen-peer-urls "http://127.0.0.1:${ports[1]}" \
+        --initial-cluster "$1=http://127.0.0.1:${ports[1]}" >"$dir/$1.command"
+    member_restart "$dir" "$1"
+    until_true pawlctl --endpoints "127.0.0.1:${ports[0]}" put k "$1" >>"$dir/start.log" 2>&1
+    endpoint=127.0.0.1:${ports[0]}
+}
+other_cluster x
+both=$endpoint
+other_cluster y
+both+=,$endpoint
+is_refused() {
+    ! ctl --endpoints "$both" --dial-timeout 100s "$@" >"$dir/both.log" 2>&1 &&
+        grep -q 'different clusters' "$dir/both.log"
+}
+check "a lock is refused with endpoints of two clusters" is_refused lock job -- true
+check "such endpoints are not healthy" is_refused endpoint health
+cluster_kill "$dir" y
+ctl --endpoints "$both" watch k --rev 1 >"$dir/both.log" 2>&1 &
+watch=$!
+until_true grep -qx x "$dir/both.log"
+cluster_kill "$dir" x
+member_restart "$dir" y
+wait "$watch"
+check "a watch does not continue in a cluster that was down at its start" \
+    grep -q 'cluster ID mismatch: member y' "$dir/both.log"
+cluster_kill "$dir" y
+
 # ---- a new member -------------------------------------------------------------
 mapfile -t ports < <(free_ports 2)
 pawlctl member add n4 --peer-urls "http://127.0.0.1:${ports[0]}" >"$dir/n4.added"

@@ -1,0 +1,149 @@
+/*
+ * identity.c - all endpoints of a handle must belong to one cluster. Otherwise
+ * a failover would give a lock a second holder.
+ *
+ * Before its first call, a handle with several endpoints requests the cluster
+ * id from all of them at once. One that is down cannot be compared then. So
+ * each later request carries the id, and a pawld of another cluster rejects it.
+ */
+#include "client/internal.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+/* The comparison gets this part of the shorter timeout of the handle. */
+#define TIMEOUT_PART 8
+
+struct probe {
+    struct rpc_call *rpc; /* NULL: it has ended */
+    uint64_t cluster_id;  /* 0: unknown */
+};
+
+/* 0: the message has no header. */
+static uint64_t cluster_of(const ProtobufCMessage *m)
+{
+    const ProtobufCFieldDescriptor *field =
+        protobuf_c_message_descriptor_get_field_by_name(m->descriptor,
+                                                        "header");
+    const Etcdserverpb__ResponseHeader *header = NULL;
+
+    if (field != NULL &&
+        field->descriptor == &etcdserverpb__response_header__descriptor) {
+        memcpy(&header, (const char *)m + field->offset, sizeof(void *));
+    }
+    return header_from(header).cluster_id;
+}
+
+static void set_cluster(struct pawl *p, uint64_t id)
+{
+    if (p->cluster_id[0] == '\0' && id != 0) {
+        snprintf(p->cluster_id, sizeof(p->cluster_id), "%" PRIx64, id);
+    }
+}
+
+static void on_message(struct rpc_call *rpc, const ProtobufCMessage *m)
+{
+    struct probe *probe = rpc_call_context(rpc);
+
+    probe->cluster_id = cluster_of(m);
+}
+
+static void on_close(struct rpc_call *rpc, enum grpc_code code,
+                     const char *text, bool maybe_processed)
+{
+    struct probe *probe = rpc_call_context(rpc);
+
+    (void)code;
+    (void)text;
+    (void)maybe_processed;
+    probe->rpc = NULL;
+}
+
+/* AuthStatus is the request that needs no user. */
+static void run_probes(struct pawl *p, struct probe *probes)
+{
+    static const struct rpc_call_events events = {on_message, on_close};
+    Etcdserverpb__AuthStatusRequest m = ETCDSERVERPB__AUTH_STATUS_REQUEST__INIT;
+    uint64_t timeout_ms = p->connect_timeout_ms < p->call_timeout_ms
+                              ? p->connect_timeout_ms
+                              : p->call_timeout_ms;
+
+    for (size_t i = 0; i < p->endpoints.n; i++) {
+        struct rpc_call *rpc = rpc_call_start(
+            pawl_channel(p, i), "/etcdserverpb.Auth/AuthStatus",
+            &etcdserverpb__auth_status_response__descriptor, NULL, 0,
+            timeout_ms / TIMEOUT_PART + 1, &events, &probes[i]);
+
+        probes[i].rpc = rpc;
+        rpc_call_send(rpc, &m.base);
+        rpc_call_half_close(rpc);
+    }
+    rpc_loop_flush(p->loop);
+    for (size_t i = 0; i < p->endpoints.n; i++) {
+        while (probes[i].rpc != NULL) {
+            event_base_loop(p->base, EVLOOP_ONCE);
+            rpc_loop_flush(p->loop);
+        }
+        if (i != p->current) {
+            pawl_reconnect(p, i); /* a handle keeps only what it uses */
+        }
+    }
+}
+
+static enum pawl_status compare(struct pawl *p, const struct probe *probes)
+{
+    size_t first = 0; /* that has responded, if any has */
+
+    for (size_t i = 1; i < p->endpoints.n; i++) {
+        if (probes[first].cluster_id == 0) {
+            first = i;
+        } else if (probes[i].cluster_id != 0 &&
+                   probes[i].cluster_id != probes[first].cluster_id) {
+            return pawl_fail(p, PAWL_REFUSED,
+                             "the endpoints belong to different clusters: %s "
+                             "to %" PRIx64 ", %s to %" PRIx64,
+                             pawl_endpoint(p, first), probes[first].cluster_id,
+                             pawl_endpoint(p, i), probes[i].cluster_id);
+        }
+    }
+    set_cluster(p, probes[first].cluster_id);
+    return pawl_fail(p, PAWL_OK, "%s", "");
+}
+
+enum pawl_status pawl_compare_endpoints(struct pawl *p)
+{
+    struct probe *probes = mem_alloc(p->endpoints.n, sizeof(*probes));
+    enum pawl_status st;
+
+    if (p->endpoints.n > 1) {
+        run_probes(p, probes);
+    }
+    st = compare(p, probes);
+    p->endpoints_agree = st == PAWL_OK;
+    free(probes);
+    return st;
+}
+
+enum pawl_status identity_check(struct pawl *p)
+{
+    return p->endpoints_agree ? PAWL_OK : pawl_compare_endpoints(p);
+}
+
+void identity_learn(struct pawl *p, const ProtobufCMessage *response)
+{
+    if (p->endpoints.n > 1 && p->cluster_id[0] == '\0') {
+        set_cluster(p, cluster_of(response));
+    }
+}
+
+size_t identity_metadata(const struct pawl *p, struct rpc_metadata *md)
+{
+    if (p->cluster_id[0] == '\0') {
+        return 0;
+    }
+    *md = (struct rpc_metadata){"pawl-cluster-id",
+                                slice_from(pawl_text(p->cluster_id))};
+    return 1;
+}
