@@ -211,6 +211,9 @@ void ctl_global_help(FILE *out);
 /* ---- options.c ------------------------------------------------------- */
 
 void ctl_options_init(struct ctl_options *o);
+/* Sets the variables for endpoints and TLS, so that a pawlctl in a command uses
+ * the same servers. Call it before a thread is started. */
+void ctl_export_options(const struct ctl_options *o);
 /* Copies the flags for TLS. */
 void ctl_use_tls(const struct ctl_options *o, struct pawl_options *out);
 /*

@@ -302,6 +302,7 @@ int ctl_hold_lock(struct ctl *ctl, const char *name, const char *value,
     enum pawl_status st;
     int code, ends;
 
+    ctl_export_options(&ctl->options);
     if (!ctl_open(ctl, &code)) {
         return code;
     }
@@ -428,7 +429,8 @@ const struct ctl_verb ctl_lock_verbs[] = {
      "code (128 + N if signal N ended it). The lock's key and token are in\n"
      "its environment as PAWL_LOCK_KEY and PAWL_FENCING_TOKEN. 'put --fenced'\n"
      "and 'del --fenced' use them: the server refuses such a write if\n"
-     "another client holds the lock by then.\n\n"
+     "another client holds the lock by then. A pawlctl in COMMAND inherits\n"
+     "the endpoints and the flags for TLS, but not --user and --password.\n\n"
      "If the lease cannot be renewed, the command gets SIGTERM while the lock\n"
      "is still held. When the lease ends, when the lock's key is deleted, or\n"
      "when pawlctl is killed, the command and all its children get SIGKILL.\n"

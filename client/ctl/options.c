@@ -10,6 +10,9 @@
 #include <stdarg.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
+
+#include "proto/base/base.h"
 
 #include "proto/base/distance.h"
 
@@ -199,6 +202,37 @@ void ctl_options_init(struct ctl_options *o)
     o->key = variable("KEY");
     o->skip_verify = variable_is_true("INSECURE_SKIP_TLS_VERIFY", false);
     o->insecure_transport = variable_is_true("INSECURE_TRANSPORT", true);
+}
+
+/* The command may change its directory. */
+static void export_file(const char *name, const char *path)
+{
+    char *directory;
+    char *absolute;
+
+    if (path == NULL) {
+        return;
+    }
+    directory = path[0] != '/' && path[0] != '\0' ? getcwd(NULL, 0) : NULL;
+    absolute = directory != NULL ? mem_printf("%s/%s", directory, path)
+                                 : mem_strdup(path);
+    setenv(name, absolute, 1);
+    free(absolute);
+    free(directory);
+}
+
+void ctl_export_options(const struct ctl_options *o)
+{
+    if (o->endpoints != NULL) {
+        setenv("PAWLCTL_ENDPOINTS", o->endpoints, 1);
+    }
+    export_file("PAWLCTL_CACERT", o->cacert);
+    export_file("PAWLCTL_CERT", o->cert);
+    export_file("PAWLCTL_KEY", o->key);
+    setenv("PAWLCTL_INSECURE_SKIP_TLS_VERIFY",
+           o->skip_verify ? "true" : "false", 1);
+    setenv("PAWLCTL_INSECURE_TRANSPORT",
+           o->insecure_transport ? "true" : "false", 1);
 }
 
 void ctl_use_tls(const struct ctl_options *o, struct pawl_options *out)

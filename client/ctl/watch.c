@@ -249,6 +249,7 @@ static int run_watch(struct ctl *ctl, int n, char **arguments)
                        &options.end)) {
         return CTL_USAGE;
     }
+    ctl_export_options(o);
     if (!ctl_open(ctl, &code)) {
         return code;
     }

@@ -1,9 +1,11 @@
 #!/usr/bin/env bash
-# test_examples.sh - the examples in C and the commands of README.md do what is
-# said there, also after a host and the leader of the cluster are killed.
+# test_examples.sh - the examples in C and the recipes of the documents do what is
+# said there, also after a host and the leader of the cluster are killed. A recipe
+# whose command fails destroys nothing.
 #
-# The shell commands are read from README.md. The C programs are compiled like
-# those of a user, with pkg-config and the installed library.
+# The recipes are read from the documents. Each must be run here, or be listed with
+# the reason why it cannot. The C programs are compiled like those of a user, with
+# pkg-config and the installed library.
 #
 # B says where pawld was built (build/release).
 set -u
@@ -12,7 +14,6 @@ cd "$(dirname "$0")/../.." || exit
 . scripts/cluster.bash
 test_begin
 
-root=$PWD
 pids=()
 
 clean_up() {
@@ -22,12 +23,49 @@ clean_up() {
     [ "$failed" -eq 0 ] || tail -n 20 "$dir"/*/output
 }
 
-# readme HEADING: the commands of that section of README.md
-readme() {
-    awk -v heading="### $1" '
-        /^```/ { inside = here && /sh$/; next }
-        /^#/ && !inside { here = $0 == heading }
-        inside' "$root/README.md"
+# Each recipe becomes a file "DOCUMENT: HEADING", with " 2" for the second one of a
+# section. A recipe is a block marked as sh, or an indented block or .nf block in
+# which a line has one of these programs.
+mkdir "$dir/recipes" "$dir/used"
+awk -v to="$dir/recipes" '
+    function end_block() {
+        if (is_sh || text ~ /(^|\n|\| ) *(pawlctl|pawld|etcdctl|curl|sqlite3|openssl|systemctl) /) {
+            name = FILENAME ": " heading
+            sub(".*/", "", name)
+            name = name (count[name]++ ? " " count[name] : "")
+            printf "%s", text >(to "/" name)
+        }
+        text = fenced = is_sh = ""
+    }
+    fenced && /^( *```|\.fi)/ { end_block(); next }
+    /^( *```|\.nf)/ { fenced = 1; is_sh = /sh$/; next }
+    fenced && FILENAME !~ /md$/ { gsub(/\\-/, "-"); gsub(/\\\(aq/, "\047"); gsub(/\\e/, "\\") }
+    fenced || (/^    / && (text != "" || previous == "")) { text = text $0 "\n"; next }
+    text != "" { end_block() }
+    /^(#+|\.SH) / { heading = substr($0, length($1) + 2); gsub("/", " ", heading) }
+    { previous = $0 }
+    END { end_block() }
+' README.md OPERATING.md SECURITY.md docs/*.md client/README.md client/*.1 server/*.8
+
+# recipe NAME [SED_SCRIPT]: its text; the script fills in placeholders
+recipe() {
+    touch "$dir/used/$1"
+    sed -e "${2:-}" "$dir/recipes/$1" || echo false
+}
+
+cannot_run() { # NAME REASON
+    touch "$dir/used/$1"
+    check "$1 exists" test -e "$dir/recipes/$1"
+}
+
+# run HOST NAME [SED_SCRIPT]: in the directory of that host, until a command fails
+run() {
+    mkdir -p "$dir/$1"
+    env -C "$dir/$1" bash -ec "$(recipe "${@:2}")" >"$dir/$1/output" 2>&1
+}
+
+fails() {
+    ! "$@"
 }
 
 # start HOST COMMAND...: in a directory and a process group of its own
@@ -86,14 +124,17 @@ until_true pawlctl put app/config 'workers = 4' >"$dir/start.log" 2>&1 || exit
 for host in host1 host2; do
     script "$host/serve-as-primary" <<'END'
 #!/bin/sh
+mkdir ../has-failed 2>/dev/null && exit 1 # the first one in the cluster
 echo "$HOSTNAME" >>../primaries
 exec sleep 1000
 END
     script "$host/follow" <<'END'
 #!/bin/sh
 echo "$1" >>followed
+cat # it must not get the next leaders
+exit 1
 END
-    start "$host" bash -c "$(readme 'Leader election for any service')"
+    start "$host" bash -c "$(recipe 'README.md: Leader election for any service')"
 done
 script reload/app <<'END'
 #!/bin/bash
@@ -104,7 +145,8 @@ while :; do
     wait
 done
 END
-start reload bash -c "$(readme 'Configuration with live reload')"
+reload=$(recipe 'README.md: Configuration with live reload')
+start reload bash -c "$reload"
 start config stdbuf -oL config "$PAWLCTL_ENDPOINTS"
 start leader1 leader "$PAWLCTL_ENDPOINTS" leader1
 until_true value_is worker leader1
@@ -122,7 +164,8 @@ check "config.c reads the configuration" \
     until_true has_line config/output 'app/config = workers = 4'
 
 # ---- the leader of the cluster is killed, and those of both elections ---------
-cluster_kill "$dir" "$(leading_member)"
+dead=$(leading_member)
+cluster_kill "$dir" "$dead"
 kill -9 -- "-$(cat "$dir/$first/pid")" "-$(cat "$dir/leader1/pid")"
 until_true pawlctl put app/config 'workers = 8' >>"$dir/start.log" 2>&1
 check "README: the program reads its configuration again" \
@@ -141,12 +184,140 @@ check "README: it is announced" \
     until_true last_line_is "$second/followed" "$second"
 check "leader.c: the next one works" until_true value_is worker leader2
 
+# ---- a missing key, or no server, leaves the configuration --------------------
+keeps_configuration() { # VARIABLE=VALUE
+    script stale/app <<<'#!/bin/sh'
+    echo old >"$dir/stale/app.conf"
+    env -C "$dir/stale" "$1" timeout 100 bash -c "$reload" >"$dir/stale/output" 2>&1
+    last_line_is stale/app.conf old
+}
+no_server=PAWLCTL_ENDPOINTS=not:valid # pawlctl fails at once
+ln "$dir/reload/app.conf" "$dir/reload/before"
+until_true pawlctl del app/config >>"$dir/start.log" 2>&1
+check "README: app.conf stays if the key is missing" keeps_configuration A=
+check "README: app.conf stays if pawlctl fails" keeps_configuration "$no_server"
+check "README: app.conf stays when the key is deleted" last_line_is reload/app.conf "$large"
+until_true pawlctl put app/config 'workers = 2' >>"$dir/start.log" 2>&1
+until_true last_line_is reload/applied 'workers = 2'
+check "README: the program never read an empty app.conf" fails has_line reload/applied ''
+check "README: app.conf is replaced in one step" last_line_is reload/before "$large"
+
 # ---- commands that end --------------------------------------------------------
+export STATUS=0
 script usr/bin/make-report <<'END'
 #!/bin/sh
-echo all is well
+[ "$STATUS" -ne 0 ] || echo all is well
+exit "$STATUS"
 END
-(cd "$dir" && bash -ec "$(readme 'Locks with fencing tokens')") >"$dir/lock.log" 2>&1
-check "README: a guarded write" value_is report 'all is well'
-(cd "$dir" && bash -ec "$(readme Backups)") >"$dir/backup.log" 2>&1
-check "README: a backup is restored" test -s "$dir/restored.pawl/state.db"
+ln "$dir/usr/bin/make-report" "$dir/usr/bin/run-backup"
+guarded='README.md: Locks with fencing tokens'
+check "README: a guarded write, with the endpoints as a flag" run job "$guarded" \
+    "s/^pawlctl/$no_server pawlctl --endpoints $PAWLCTL_ENDPOINTS/"
+check "README: it stores the report" value_is report 'all is well'
+STATUS=1 check "README: it fails with make-report" fails run job "$guarded"
+check "README: then the report stays" value_is report 'all is well'
+guarded='pawlctl.1: GUARDED WRITES'
+STATUS=1 check "$guarded fails with run-backup" fails run job "$guarded"
+check "$guarded writes nothing then" value_is backup/last ''
+check "$guarded" run job "$guarded"
+check "$guarded writes the date" fails value_is backup/last ''
+check "pawlctl.1: a transaction" run job 'pawlctl.1: COMMANDS'
+check "pawlctl.1: it creates the key" value_is colour blue
+
+check "README: a backup" run backup 'README.md: Backups'
+check "README: it is restored" test -s "$dir/backup/restored.pawl/state.db"
+cp "$dir/backup/backup.db" "$dir/backup/before"
+check "OPERATING: a backup fails without a server" fails run backup \
+    'OPERATING.md: Backups' "s/10.0.0.1[^ ]*/127.0.0.1:$(free_ports 1)/"
+check "OPERATING: then the old one stays" cmp "$dir/backup/backup.db" "$dir/backup/before"
+check "OPERATING: a backup" run backup 'OPERATING.md: Backups' \
+    "s/10.0.0.1[^ ]*/$PAWLCTL_ENDPOINTS/"
+
+# ---- maintenance and members --------------------------------------------------
+kill -9 -- "-$(cat "$dir/$second/pid")" "-$(cat "$dir/leader2/pid")"
+member_restart "$dir" "$dead"
+until_true pawlctl endpoint health >>"$dir/start.log" 2>&1
+at="s/REVISION/$(pawlctl get a -w json | jq .header.revision)/"
+check "compaction.md: hashes" until_true run job 'compaction.md: Compare the members' "$at"
+check "compaction.md: by hand" run job 'compaction.md: By hand' "$at"
+
+id_of() { # WORD of its line
+    pawlctl member list | grep -F "$1" | cut -d, -f1
+}
+peer=127.0.0.1:$(free_ports 1)
+check "members.md: add" until_true run job 'members.md: Add a member' "s/10.0.0.4:2380/$peer/"
+check "members.md: remove" run job 'members.md: Remove a member' "s/ID/$(id_of "$peer")/"
+cluster_kill "$dir" "$dead"
+check "members.md: replace" until_true run job 'members.md: Replace a dead member' \
+    "s/ID/$(id_of ", $dead, ")/; s/10.0.0.3:2380/$peer/"
+
+# ---- recipes that start servers -----------------------------------------------
+# Their ports are free ones, and the machines 10.0.0.N are 127.0.0.N.
+mapfile -t ports < <(free_ports 2)
+machines="s/10\.0\.0\./127.0.0./g; s/:2379/:${ports[0]}/g; s/:2380/:${ports[1]}/g"
+serves() {
+    pawlctl --command-timeout 100s put a b >>"$dir/start.log" 2>&1
+}
+stop() { # HOST...
+    local host
+    for host in "$@"; do
+        kill -9 -- "-$(cat "$dir/$host/pid")"
+        while kill -0 -- "-$(cat "$dir/$host/pid")" 2>/dev/null; do
+            sleep 0.02
+        done
+    done
+}
+start_three() { # NAME
+    for n in 1 2 3; do
+        rm -rf "$dir/three/data$n"
+        start three bash -c "$(recipe "$1" \
+            "s/name n1/name n$n/; /listen/s/10.0.0.1/10.0.0.$n/; s,/var/lib/pawl,data$n,; $machines")"
+        mkdir -p "$dir/n$n" && mv "$dir/three/pid" "$dir/n$n/pid"
+    done
+}
+export PAWLCTL_ENDPOINTS=127.0.0.1:${ports[0]}
+start_three 'pawld.8: EXAMPLES'
+check "pawld.8: three members" until_true serves
+stop n1 n2 n3
+
+check "pawlctl.1: certificates" run job 'pawlctl.1: CERTIFICATES'
+three='README.md: A cluster of three members'
+check "README: certificates" run three "$three" "$machines"
+start_three "$three 2"
+check "README: three members with TLS" until_true run three "$three 3" "$machines"
+stop n1 n2 n3
+
+# One member with the default flags, but for its ports.
+export PAWL_LISTEN_CLIENT_URLS=http://$PAWLCTL_ENDPOINTS
+export PAWL_LISTEN_PEER_URLS=http://127.0.0.1:${ports[1]} PAWL_BCRYPT_COST=4
+mkdir -p "$dir/quick/build"
+ln -s "$dir/usr/bin" "$dir/quick/build/release"
+# shellcheck disable=SC2016 # for the other shell
+start quick bash -ec "$(recipe 'README.md: Quick start' '
+    /^make$/d
+    s/^export PATH.*/&; until pawlctl get a; do sleep 0.1; done/
+    s/^pawlctl lease grant 30/id=$(& | cut -d" " -f2)/
+    s/--lease ID/--lease $id/')"
+check "README: quick start" until_true last_line_is quick/output locked
+check "README: etcdctl" run job 'README.md: Quick start 2' "$machines"
+check "README: it reads the key" last_line_is job/output blue
+check "README: sqlite3" run quick 'README.md: Read the data with SQLite'
+check "README: it prints the tables" grep -q 'CREATE TABLE' "$dir/quick/output"
+users='OPERATING.md: Users and passwords'
+check "OPERATING: users need passwords" fails run job "$users" </dev/null
+check "OPERATING: authentication stays off then" serves
+# Each pawlctl reads all of its input, so each gets its own.
+check "OPERATING: users" run job "$users" 's/^pawlctl/yes secret | &/'
+check "OPERATING: app may write" pawlctl --user app:secret put app/a b >>"$dir/start.log"
+check "OPERATING: others may not" fails serves
+stop quick
+start quick bash -ec "$(recipe 'OPERATING.md: Tokens')"
+check "OPERATING: a login with JWT" \
+    until_true pawlctl --user app:secret put app/a b >>"$dir/start.log" 2>&1
+
+# ---- all recipes --------------------------------------------------------------
+cannot_run 'README.md: Try it' 'test_demo.sh runs the demo; make check runs for minutes'
+cannot_run 'README.md: Install' 'it writes to /usr/local; this test installs elsewhere'
+cannot_run 'OPERATING.md: As a service' 'it needs root, systemd and an editor'
+check "each recipe of the documents is run here" \
+    diff <(ls "$dir/recipes") <(ls "$dir/used")

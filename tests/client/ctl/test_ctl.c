@@ -339,6 +339,24 @@ START_TEST(command_runs_under_the_lock_and_gives_the_exit_code)
 }
 END_TEST
 
+START_TEST(command_inherits_endpoints_and_certificates)
+{
+    char endpoints[64];
+
+    snprintf(endpoints, sizeof(endpoints), "--endpoints=http://%s",
+             fake.address);
+    setenv("PAWLCTL_ENDPOINTS", "other", 1);
+    ck_assert_int_eq(chdir("/usr"), 0);
+    ck_assert_int_eq(RUN(W("lock"), W("n"), endpoints, W("--cacert=ca"),
+                         W("--cert=/crt"), W("--key=key"), W("--"), W("sh"),
+                         W("-c"),
+                         W("test ${PAWLCTL_ENDPOINTS%:*} = http://127.0.0.1 && "
+                           "test $PAWLCTL_CACERT,$PAWLCTL_CERT,$PAWLCTL_KEY = "
+                           "/usr/ca,/crt,/usr/key")),
+                     CTL_OK);
+}
+END_TEST
+
 START_TEST(command_killed_by_a_signal_gives_128_and_its_number)
 {
     ck_assert_int_eq(
@@ -871,6 +889,7 @@ static int run_tests(void)
     tcase_add_test(t, waiting_lock_prints_the_holder);
     tcase_add_test(t, waiting_lock_prints_that_no_server_is_reachable);
     tcase_add_test(t, command_runs_under_the_lock_and_gives_the_exit_code);
+    tcase_add_test(t, command_inherits_endpoints_and_certificates);
     tcase_add_test(t, command_killed_by_a_signal_gives_128_and_its_number);
     tcase_add_test(t, command_that_cannot_be_run_gives_127_or_126);
     tcase_add_test(t, end_of_the_command_is_detected_with_sigchld_ignored);
