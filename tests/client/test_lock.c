@@ -290,6 +290,41 @@ START_TEST(loss_is_reported_in_time_even_if_the_thread_does_not_run)
 }
 END_TEST
 
+/* Only CLOCK_BOOTTIME counts that time. */
+START_TEST(I5_lease_is_lost_when_the_machine_sleeps_for_its_ttl)
+{
+    struct pawl_keepalive *k;
+
+    tester = pthread_self();
+    k = pawl_keepalive_start(p, 7, 1000);
+    forward_s = 1000;
+    ck_assert_int_eq(pawl_keepalive_status(k), PAWL_LOST);
+    pawl_keepalive_stop(k);
+}
+END_TEST
+
+/* The server may have renewed it long before its response arrives. */
+START_TEST(I5_ttl_counts_from_when_the_renewal_was_sent)
+{
+    struct pawl_keepalive *k;
+    uint64_t sent_by_ms, now_ms;
+
+    test_clock_use_real();
+    fake_set_ttl(&two, 2000);
+    fake_respond_with(&one, FAKE_RENEW, FAKE_DROP, GRPC_OK, NULL);
+    pthread_mutex_lock(&two.mutex); /* so it cannot respond */
+    k = pawl_keepalive_start(p, 7, 1000);
+    fake_await_calls(&one, FAKE_RENEW, 1);
+    sent_by_ms = clock_boot_ms();
+    ck_assert(!fd_is_readable(pawl_keepalive_fd(k), 100));
+    pthread_mutex_unlock(&two.mutex);
+    wait_until(pawl_keepalive_left_ms(k) > 1000000, poll(NULL, 0, 1));
+    now_ms = clock_boot_ms();
+    ck_assert_uint_le(now_ms + pawl_keepalive_left_ms(k), sent_by_ms + 2000000);
+    pawl_keepalive_stop(k);
+}
+END_TEST
+
 START_TEST(keepalive_survives_the_loss_of_a_server)
 {
     struct pawl_keepalive *k;
@@ -640,6 +675,8 @@ int main(void)
     tcase_add_test(t, keepalive_reports_an_ended_lease_as_lost);
     tcase_add_test(t, lease_is_lost_after_a_ttl_without_a_renewal);
     tcase_add_test(t, loss_is_reported_in_time_even_if_the_thread_does_not_run);
+    tcase_add_test(t, I5_lease_is_lost_when_the_machine_sleeps_for_its_ttl);
+    tcase_add_test(t, I5_ttl_counts_from_when_the_renewal_was_sent);
     tcase_add_test(t, keepalive_survives_the_loss_of_a_server);
     tcase_add_test(t, keepalive_survives_a_silently_lost_connection);
     tcase_add_test(
