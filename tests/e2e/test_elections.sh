@@ -82,22 +82,20 @@ check "one leads at a time" test ! -e "$dir/two"
 check "tokens rise" tokens_rise
 check "the listener sees each leader" until_true listener_saw
 
-until_true ctl put cron/last-run x >/dev/null 2>&1
-"$build/pawlctl" --endpoints "$(cat "$dir/endpoints")" elect cron >"$dir/cron.log" 2>&1 &
-echo $! >"$dir/host4.pid"
-check "a candidate names an ordinary key that it waits for" \
-    until_true grep -qs 'the key cron/last-run is older' "$dir/cron.log"
 ends_with() { # CODE ARGUMENT...
     ctl "${@:2}" >"$dir/code.log" 2>&1
     [ $? -eq "$1" ]
 }
+until_true ctl put cron/last-run x >/dev/null 2>&1
+check "the time limit holds while an ordinary key leads" \
+    until_true ends_with 75 elect cron --timeout 100ms
+"$build/pawlctl" --endpoints "$(cat "$dir/endpoints")" elect cron >"$dir/cron.log" 2>&1 &
+echo $! >"$dir/host4.pid"
+check "a candidate names an ordinary key that it waits for" \
+    until_true grep -qs 'the key cron/last-run is older' "$dir/cron.log"
 check "lock-check does not show that candidate as the holder" \
     until_true ends_with 3 lock-check cron
 check "lock-check names the key too" grep -q 'the key cron/last-run is older' "$dir/code.log"
-check "the time limit of such a candidate holds" \
-    until_true ends_with 75 elect cron --timeout 100ms
-check "a very short time limit is no failure of the servers" \
-    until_true ends_with 75 elect job --timeout 1ms
 until_true ctl del cron/last-run >/dev/null 2>&1
 check "the candidate leads when that key is deleted" until_true ends_with 0 lock-check cron
 

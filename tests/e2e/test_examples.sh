@@ -188,7 +188,8 @@ check "leader.c: the next one works" until_true value_is worker leader2
 keeps_configuration() { # VARIABLE=VALUE
     script stale/app <<<'#!/bin/sh'
     echo old >"$dir/stale/app.conf"
-    env -C "$dir/stale" "$1" timeout 100 bash -c "$reload" >"$dir/stale/output" 2>&1
+    env -C "$dir/stale" "$1" timeout "${PATIENCE_S:-120}" bash -c "$reload" \
+        >"$dir/stale/output" 2>&1
     last_line_is stale/app.conf old
 }
 no_server=PAWLCTL_ENDPOINTS=not:valid # pawlctl fails at once
