@@ -299,6 +299,7 @@ START_TEST(keepalive_of_a_lock_is_lost_with_its_key)
     assert_ok(pawl_lock_acquire(p, pawl_text("l"), &o, &first));
     assert_ok(pawl_lock_release(p, first->key, first->token, NULL));
     o.lease = first->lease; /* so it is the same key */
+    o.ttl_s = 0;
     assert_ok(pawl_lock_acquire(p, pawl_text("l"), &o, &again));
     again->ttl_s = first->ttl_s;
     put("other", "1");
