@@ -304,6 +304,9 @@ check "README: etcdctl" run job 'README.md: Quick start 2' "$machines"
 check "README: it reads the key" last_line_is job/output blue
 check "README: sqlite3" run quick 'README.md: Read the data with SQLite'
 check "README: it prints the tables" grep -q 'CREATE TABLE' "$dir/quick/output"
+check "compaction.md: an alarm" run job 'compaction.md: Alarms' "$machines"
+check "compaction.md: it makes the cluster read-only" fails serves
+pawlctl --command-timeout 100s alarm disarm >>"$dir/start.log" 2>&1
 users='OPERATING.md: Users and passwords'
 check "OPERATING: users need passwords" fails run job "$users" </dev/null
 check "OPERATING: authentication stays off then" serves
