@@ -500,7 +500,7 @@ bool daemon_round(struct daemon *d)
     more = service_round(d->service) || more;
     peers_flush(d->peers);
     rpc_loop_flush(d->start->config.loop);
-    return more;
+    return more || tasks_are_ready(node_tasks(d->node));
 }
 
 /*

@@ -18,6 +18,9 @@
 #define ASSERT(claim) assert(claim)
 
 #define ARRAY_LENGTH(a) (sizeof(a) / sizeof((a)[0]))
+/* The struct of this type that has *pointer as its member. */
+#define CONTAINER_OF(pointer, type, member)                                    \
+    ((type *)(void *)((char *)(pointer)-offsetof(type, member)))
 
 /* Never NULL: out of memory aborts the process. Free with free(). mem_alloc()
  * zeroes the memory, mem_realloc() does not. */

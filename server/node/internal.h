@@ -39,7 +39,8 @@ struct node {
     struct applier *applier;
     struct arena arena; /* for the entry that is being applied */
     bool in_ready;      /* between raft_ready() and raft_advance() */
-    size_t work;        /* in this round; see round_work_max */
+    struct tasks tasks;
+    struct task upkeep; /* applier_work() */
 
     /* As of the last notice_role(). */
     enum raft_role role;

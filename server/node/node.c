@@ -91,6 +91,8 @@ static uint64_t spread(uint64_t x)
     return x * UINT64_C(0x9e3779b97f4a7c15);
 }
 
+static size_t upkeep_step(struct task *t, size_t work_max);
+
 struct node *node_new(const struct node_config *config,
                       const struct node_env *env,
                       const struct raft_start *start, struct applier *applier)
@@ -116,6 +118,8 @@ struct node *node_new(const struct node_config *config,
     n->generation = numbers_from >> (NODE_SLOT_BITS + 2);
     n->lease_request = numbers_from >> 2;
     n->read_context = numbers_from;
+    tasks_init(&n->tasks, config->round_work_max);
+    n->upkeep.step = upkeep_step;
     arena_init(&n->arena);
     TAILQ_INIT(&n->queued);
     TAILQ_INIT(&n->waiting);
@@ -175,7 +179,7 @@ static void notify_of_changes(struct node *n)
     const struct kv_change *changes =
         kv_changes(applier_kv(n->applier), &n_changes);
 
-    n->work += n_changes;
+    tasks_spend(&n->tasks, n_changes);
     if (n_changes > 0) {
         notify_listeners(n, changes, n_changes);
     }
@@ -193,7 +197,7 @@ static void count_copied(struct node *n, const struct raft_entry *e)
     }
     if (bytes > e->size) {
         n->copied_bytes += bytes - e->size;
-        n->work += (bytes - e->size) / 1024;
+        tasks_spend(&n->tasks, (bytes - e->size) / WORK_UNIT_BYTES);
     }
 }
 
@@ -208,7 +212,8 @@ static void apply_entry(struct node *n, const struct raft_entry *e)
     }
     node_digest_applied(n);
     n->figures.fenced_writes += result.status == ST_FENCED;
-    n->work += 1 + e->size / 1024 + result.n_compared / 16;
+    tasks_spend(&n->tasks,
+                1 + e->size / WORK_UNIT_BYTES + result.n_compared / 16);
     count_copied(n, e);
     node_proposal_applied(n, &result);
     notify_of_changes(n);
@@ -222,22 +227,21 @@ static void apply_entry(struct node *n, const struct raft_entry *e)
     }
 }
 
-/*
- * Continue work that entries have left for later. True if more is left. The
- * step is short, because a request waits for it in each of its rounds. It grows
- * with the work of this round, so that it keeps up with many writes.
- */
-static bool work(struct node *n)
+/* Continue work that entries have left for later. */
+static size_t upkeep_step(struct task *t, size_t work_max)
 {
+    struct node *n = CONTAINER_OF(t, struct node, upkeep);
     bool was_settled = applier_is_settled(n->applier);
-    size_t step = 1 + n->config.round_work_max / 16 + n->work;
-    bool more = applier_work(n->applier, step);
+    bool more = applier_work(n->applier, work_max);
 
     if (!was_settled && applier_is_settled(n->applier)) {
         node_digest_applied(n);
     }
     notify_of_changes(n);
-    return more;
+    if (more) {
+        task_wake(&n->tasks, t);
+    }
+    return more ? work_max : 0;
 }
 
 /* ---- snapshots ----------------------------------------------------------- */
@@ -355,7 +359,7 @@ static void notice_settled(struct node *n)
 
 static bool may_apply(const struct node *n)
 {
-    return n->work < n->config.round_work_max && !node_state_is_behind(n);
+    return tasks_work_left(&n->tasks) > 0 && !node_state_is_behind(n);
 }
 
 static void apply_committed(struct node *n, const struct raft_ready *rd)
@@ -411,9 +415,9 @@ static bool is_left_for_next_round(const struct node *n,
 bool node_round(struct node *n)
 {
     struct raft_ready rd;
-    bool more = false, has_work;
+    bool more = false;
 
-    n->work = 0;
+    tasks_begin_round(&n->tasks);
     start_work(n);
     while (!more && raft_ready(n->raft, &rd)) {
         more = is_left_for_next_round(n, &rd);
@@ -429,11 +433,12 @@ bool node_round(struct node *n)
         }
     }
     notice_role(n);
-    has_work = work(n);
+    task_wake(&n->tasks, &n->upkeep);
+    tasks_run(&n->tasks);
     node_digest_round(n);
     node_lags_round(n);
     node_state_round(n);
-    return has_work || (more && !node_state_is_behind(n));
+    return tasks_are_ready(&n->tasks) || (more && !node_state_is_behind(n));
 }
 
 /* ---- inputs -------------------------------------------------------------- */
@@ -522,9 +527,9 @@ void node_listen(struct node *n, node_listener *fn, void *context)
     n->listeners[n->n_listeners++].context = context;
 }
 
-void node_add_work(struct node *n, size_t n_entries)
+struct tasks *node_tasks(struct node *n)
 {
-    n->work += n_entries;
+    return &n->tasks;
 }
 
 void node_unlisten(struct node *n, node_listener *fn, void *context)

@@ -22,6 +22,7 @@
 #include "command.pb-c.h"
 #include "peer.pb-c.h"
 #include "raft/raft.h"
+#include "server/base/task.h"
 #include "server/state/applier.h"
 
 struct node;
@@ -90,8 +91,7 @@ struct node_config {
                                       leadership (F8); 0: never */
     unsigned lease_ms; /* length of the leader's read lease; 0: no lease, each
                           read asks a quorum */
-    size_t round_work_max; /* limit for one round of the main loop: applied
-                              entries + changed keys + kilobytes */
+    size_t round_work_max; /* the allowance of a round: task.h */
     /* Bulk proposals stay QUEUED while so many bytes of them are in progress.
      */
     size_t bulk_bytes_max;
@@ -377,9 +377,9 @@ typedef void node_listener(void *context, const struct kv_change *changes,
                            size_t n);
 void node_listen(struct node *n, node_listener *fn, void *context);
 void node_unlisten(struct node *n, node_listener *fn, void *context);
-/* A listener took as long as so many small entries. They count for
- * round_work_max. */
-void node_add_work(struct node *n, size_t n_entries);
+/* The allowance of each round, and the tasks that node_round() runs. They must
+ * be stopped before node_free(). */
+struct tasks *node_tasks(struct node *n);
 
 /*
  * fn is called after each applied entry that may have changed permissions, and

@@ -363,7 +363,7 @@ static void send_matches(struct hub *h, bool is_next, int64_t revision)
             }
         }
     }
-    node_add_work(h->config.node, n_visits / VISITS_PER_ENTRY);
+    tasks_spend(node_tasks(h->config.node), n_visits / VISITS_PER_ENTRY);
 }
 
 static void range_falls_behind(void *context, struct interval_node *node)

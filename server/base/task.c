@@ -1,0 +1,69 @@
+/*
+ * task.c - see task.h.
+ */
+#include "server/base/task.h"
+
+#include "proto/base/base.h"
+
+void tasks_init(struct tasks *ts, size_t allowance)
+{
+    ASSERT(allowance > 0);
+    *ts = (struct tasks){.allowance = allowance};
+    TAILQ_INIT(&ts->ready);
+}
+
+void task_wake(struct tasks *ts, struct task *t)
+{
+    ASSERT(t->step != NULL);
+    ASSERT(t->ready_in == NULL || t->ready_in == ts);
+    if (t->ready_in == NULL) {
+        t->ready_in = ts;
+        TAILQ_INSERT_TAIL(&ts->ready, t, link);
+    }
+}
+
+void task_stop(struct task *t)
+{
+    if (t->ready_in != NULL) {
+        TAILQ_REMOVE(&t->ready_in->ready, t, link);
+        t->ready_in = NULL;
+    }
+}
+
+void tasks_begin_round(struct tasks *ts)
+{
+    ts->spent = 0;
+}
+
+void tasks_spend(struct tasks *ts, size_t work)
+{
+    ts->spent += work;
+    if (ts->spent > ts->spent_max) {
+        ts->spent_max = ts->spent;
+    }
+}
+
+size_t tasks_work_left(const struct tasks *ts)
+{
+    return ts->spent < ts->allowance ? ts->allowance - ts->spent : 0;
+}
+
+void tasks_run(struct tasks *ts)
+{
+    size_t applied = ts->allowance - tasks_work_left(ts);
+    size_t end = ts->spent + 1 + ts->allowance / 16 + applied;
+    struct task *t;
+
+    while (ts->spent < end && (t = TAILQ_FIRST(&ts->ready)) != NULL) {
+        size_t work;
+
+        task_stop(t);
+        work = t->step(t, end - ts->spent);
+        tasks_spend(ts, work > 0 ? work : 1); /* so that the loop ends */
+    }
+}
+
+bool tasks_are_ready(const struct tasks *ts)
+{
+    return !TAILQ_EMPTY(&ts->ready);
+}

@@ -1,0 +1,67 @@
+/*
+ * task.h - long work on the main thread is done in steps, and each round of the
+ * main loop has one allowance for all work.
+ *
+ * Work is counted, not timed, so the simulator and the tests see the rounds
+ * that pawld has. One unit is a key or an entry that is visited, or a KiB that
+ * is copied: about a microsecond.
+ *
+ * A round first applies entries, until the allowance is spent. Then the tasks
+ * that are ready take turns. They get a sixteenth of the allowance, because a
+ * small request waits for them in each of its rounds; and as much again as the
+ * entries have cost, so that they keep up with many writes.
+ *
+ *      task_wake()          its turn
+ *   idle -------> ready -----------------> idle, and step() runs
+ *     ^-------------' task_stop()
+ *
+ * A step that has more to do wakes its task again. A task that waits for a
+ * thread, a client or memory stays idle, and that event wakes it. Main thread.
+ */
+#ifndef PAWL_TASK_H
+#define PAWL_TASK_H
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <sys/queue.h>
+
+#define WORK_UNIT_BYTES 1024
+
+struct tasks;
+
+/* A member of the struct that has the state of the work. Zero but for step. */
+struct task {
+    /*
+     * Do about work_max units of work, at least some, and return how many. One
+     * item that is larger than that may be done whole. It may free the task.
+     */
+    size_t (*step)(struct task *t, size_t work_max);
+    struct tasks *ready_in; /* NULL: idle */
+    TAILQ_ENTRY(task) link;
+};
+
+struct tasks {
+    size_t allowance; /* units in a round */
+    size_t spent;     /* in this round */
+    size_t spent_max; /* in any round so far; the owner may lower it */
+    TAILQ_HEAD(, task) ready;
+};
+
+void tasks_init(struct tasks *ts, size_t allowance);
+
+/* No effect if it is ready already. t is borrowed while it is ready. */
+void task_wake(struct tasks *ts, struct task *t);
+/* Call it before t is freed. No effect if it is idle. */
+void task_stop(struct task *t);
+
+void tasks_begin_round(struct tasks *ts);
+/* Count work of this round that is no step of a task. */
+void tasks_spend(struct tasks *ts, size_t work);
+/* What is left of the allowance of this round. */
+size_t tasks_work_left(const struct tasks *ts);
+/* The turns of this round. */
+void tasks_run(struct tasks *ts);
+/* True: the next round must not wait for input. */
+bool tasks_are_ready(const struct tasks *ts);
+
+#endif

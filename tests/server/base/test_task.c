@@ -1,0 +1,99 @@
+/*
+ * Tasks: turns, and the work of one round.
+ */
+#include "proto/base/base.h"
+#include "server/base/task.h"
+#include "tests/server/suite.h"
+
+#define ALLOWANCE 1600
+#define SHARE (1 + ALLOWANCE / 16) /* of tasks, if nothing was applied */
+
+static struct tasks tasks;
+
+struct counter {
+    struct task task; /* first */
+    size_t left, steps;
+};
+
+static size_t count_down(struct task *t, size_t work_max)
+{
+    struct counter *c = (struct counter *)t;
+    size_t work = c->left < work_max ? c->left : work_max;
+
+    c->left -= work;
+    c->steps++;
+    if (c->left > 0) {
+        task_wake(&tasks, t);
+    }
+    return work;
+}
+
+static void start(struct counter *c, size_t work)
+{
+    *c = (struct counter){.task.step = count_down, .left = work};
+    task_wake(&tasks, &c->task);
+}
+
+static void round_after(size_t applied)
+{
+    tasks_begin_round(&tasks);
+    tasks_spend(&tasks, applied);
+    tasks_run(&tasks);
+}
+
+START_TEST(small_task_waits_for_one_step_of_a_large_one)
+{
+    struct counter large, small;
+
+    tasks_init(&tasks, ALLOWANCE);
+    start(&large, 1000000);
+    start(&small, 5);
+    round_after(0);
+    round_after(0);
+    ck_assert_uint_eq(small.left, 0);
+    ck_assert_uint_eq(large.left, 1000000 - 2 * SHARE + 5);
+    ck_assert_uint_eq(tasks.spent_max, SHARE);
+    ck_assert(tasks_are_ready(&tasks));
+}
+END_TEST
+
+START_TEST(tasks_get_as_much_more_as_entries_cost_up_to_the_allowance)
+{
+    struct counter c;
+
+    tasks_init(&tasks, ALLOWANCE);
+    start(&c, 1000000);
+    round_after(300);
+    ck_assert_uint_eq(c.left, 1000000 - SHARE - 300);
+    c.left = 1000000;
+    round_after(100 * ALLOWANCE);
+    ck_assert_uint_eq(c.left, 1000000 - SHARE - ALLOWANCE);
+}
+END_TEST
+
+START_TEST(task_has_one_step_for_all_wakes_and_none_after_a_stop)
+{
+    struct counter woken, stopped;
+
+    tasks_init(&tasks, ALLOWANCE);
+    start(&woken, 0);
+    start(&stopped, 5);
+    task_wake(&tasks, &woken.task);
+    task_stop(&stopped.task);
+    round_after(0);
+    ck_assert_uint_eq(woken.steps, 1);
+    ck_assert_uint_eq(stopped.steps, 0);
+    ck_assert(!tasks_are_ready(&tasks));
+}
+END_TEST
+
+int main(void)
+{
+    const TTest *const tests[] = {
+        small_task_waits_for_one_step_of_a_large_one,
+        tasks_get_as_much_more_as_entries_cost_up_to_the_allowance,
+        task_has_one_step_for_all_wakes_and_none_after_a_stop,
+    };
+
+    return suite_run("task", tests, ARRAY_LENGTH(tests));
+}
