@@ -10,7 +10,7 @@
 #include <string.h>
 #include <xxhash.h>
 
-#include "server/base/duration.h"
+#include "proto/base/duration.h"
 #include "server/base/files.h"
 #include "server/login/jwt.h"
 
@@ -111,7 +111,8 @@ static bool read_jwt_options(struct tokens *t, char *text, char *error,
                  "ttl=TIME");
         return false;
     }
-    if (o.ttl != NULL && (!duration_parse(o.ttl, &ttl_ms) || ttl_ms < 1000)) {
+    if (o.ttl != NULL &&
+        (!duration_parse(o.ttl, HOUR_MS, &ttl_ms) || ttl_ms < 1000)) {
         snprintf(error, error_size,
                  "ttl: expected a time of at least 1s, such as 10m");
         return false;

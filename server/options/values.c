@@ -6,8 +6,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "proto/base/duration.h"
 #include "proto/base/url.h"
-#include "server/base/duration.h"
 #include "server/base/utf8.h"
 #include "server/login/passwords.h"
 #include "server/login/tokens.h"
@@ -128,7 +128,7 @@ static bool parse_retention(struct options *o)
         return options_bad("auto-compaction-mode", o->auto_compaction_mode,
                            "periodic or revision is needed");
     }
-    if (!duration_parse(text, &ms) || ms > RETENTION_MS_MAX) {
+    if (!duration_parse(text, HOUR_MS, &ms) || ms > RETENTION_MS_MAX) {
         return options_bad(name, text, "a time such as 90m or 24h is needed");
     }
     if (ms > 0 && ms < RETENTION_MS_MIN) {
@@ -147,7 +147,7 @@ static bool parse_progress_interval(struct options *o)
     double ms;
 
     /* A number without a unit is an error in etcd, but not 0. */
-    if (!duration_parse(text, &ms) || ms > RETENTION_MS_MAX ||
+    if (!duration_parse(text, HOUR_MS, &ms) || ms > RETENTION_MS_MAX ||
         (gonumber_parse(text, &number) && number > 0)) {
         return options_bad(name, text, "expected a time such as 30s or 10m");
     }

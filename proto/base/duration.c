@@ -1,14 +1,14 @@
 /*
  * duration.c - times in flags, as Go writes them.
  */
-#include "server/base/duration.h"
+#include "proto/base/duration.h"
 
 #include <stdlib.h>
 #include <string.h>
 
 #include "proto/base/base.h"
 
-bool duration_parse(const char *text, double *ms)
+bool duration_parse(const char *text, double unit_ms, double *ms)
 {
     static const struct {
         const char *name;
@@ -27,7 +27,7 @@ bool duration_parse(const char *text, double *ms)
         size_t i = 0, size = strcspn(unit, ".0123456789");
 
         if (*unit == '\0' && at == text) {
-            *ms = number * 3.6e6;
+            *ms = number * unit_ms;
             return true;
         }
         while (i < ARRAY_LENGTH(units) &&

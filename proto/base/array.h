@@ -1,0 +1,45 @@
+/*
+ * array.h - arrays that grow. An array is a pointer and a count, both zero at
+ * first; free() releases it. Growing may move it, so pointers to its items
+ * become invalid. The macros evaluate their arguments more than once, except
+ * the new item, which is their last argument.
+ */
+#ifndef PAWL_ARRAY_H
+#define PAWL_ARRAY_H
+
+#include <string.h>
+
+#include "proto/base/base.h"
+
+/* Append to an array that may be long: its capacity doubles. */
+#define ARRAY_PUSH(items, n, capacity, ...)                                    \
+    do {                                                                       \
+        if ((n) == (capacity)) {                                               \
+            (capacity) = (n) > 0 ? 2 * (n) : 16;                               \
+            (items) = mem_realloc((items), (capacity), sizeof((items)[0]));    \
+        }                                                                      \
+        (items)[n] = (__VA_ARGS__);                                            \
+        (n)++;                                                                 \
+    } while (0)
+
+/* For a short array, which needs no capacity: the item gets this place. */
+#define ARRAY_INSERT(items, n, place, ...)                                     \
+    do {                                                                       \
+        (items) = mem_realloc((items), (n) + 1, sizeof((items)[0]));           \
+        memmove((items) + (place) + 1, (items) + (place),                      \
+                ((n) - (place)) * sizeof((items)[0]));                         \
+        (items)[place] = (__VA_ARGS__);                                        \
+        (n)++;                                                                 \
+    } while (0)
+
+#define ARRAY_APPEND(items, n, ...) ARRAY_INSERT(items, n, n, __VA_ARGS__)
+
+/* The other items keep their order. */
+#define ARRAY_REMOVE(items, n, place)                                          \
+    do {                                                                       \
+        (n)--;                                                                 \
+        memmove((items) + (place), (items) + (place) + 1,                      \
+                ((n) - (place)) * sizeof((items)[0]));                         \
+    } while (0)
+
+#endif

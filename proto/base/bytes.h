@@ -1,0 +1,41 @@
+/*
+ * bytes.h - the same bytes as a slice, as a field of a protobuf message, or as
+ * a string. Nothing is copied: the result borrows from the argument.
+ */
+#ifndef PAWL_BYTES_H
+#define PAWL_BYTES_H
+
+#include <protobuf-c/protobuf-c.h>
+#include <string.h>
+
+#include "proto/base/base.h"
+
+static inline struct slice slice_of(ProtobufCBinaryData b)
+{
+    return (struct slice){b.data, b.len};
+}
+
+/* protobuf-c has no const fields. The message must only be read or packed. */
+static inline ProtobufCBinaryData bytes_of(struct slice s)
+{
+    return (ProtobufCBinaryData){s.size, (uint8_t *)s.data};
+}
+
+/* Valid until b changes. */
+static inline struct slice slice_of_buffer(const struct buffer *b)
+{
+    return (struct slice){b->data, b->size};
+}
+
+/* Without the final zero. */
+static inline struct slice slice_of_text(const char *text)
+{
+    return (struct slice){(const uint8_t *)text, strlen(text)};
+}
+
+static inline bool slice_is(struct slice s, const char *text)
+{
+    return slice_equal(s, slice_of_text(text));
+}
+
+#endif

@@ -1,0 +1,17 @@
+/*
+ * duration.h - times in flags, as Go writes them: 90m, 1h30m, 1.5s.
+ * Thread-safe.
+ */
+#ifndef PAWL_DURATION_H
+#define PAWL_DURATION_H
+
+#include <stdbool.h>
+
+#define SECOND_MS 1e3
+#define HOUR_MS 3.6e6
+
+/* A number without a unit is multiplied by unit_ms. *ms is not negative, and
+ * has no upper bound. False: text is invalid. */
+bool duration_parse(const char *text, double unit_ms, double *ms);
+
+#endif
