@@ -9,7 +9,9 @@
 #include <string.h>
 #include <time.h>
 
-#include "server/api/service.h"
+#include "server/api/authorize.h"
+#include "server/api/services.h"
+#include "server/api/write.h"
 #include "server/login/passwords.h"
 #include "server/login/tokens.h"
 
@@ -66,48 +68,13 @@ struct header_response {
     Etcdserverpb__ResponseHeader *header;
 };
 
-#define CHANGE(name, response_name, CASE)                                      \
-    {                                                                          \
-        "/etcdserverpb.Auth/" name,                                            \
-            &etcdserverpb__##response_name##__descriptor,                      \
-            PAWL__COMMAND__V1__AUTH_CHANGE__CHANGE_##CASE                      \
-    }
-
-static const struct change {
-    const char *path;
-    const ProtobufCMessageDescriptor *response;
-    Pawl__Command__V1__AuthChange__ChangeCase change_case;
-} changes[] = {
-    CHANGE("AuthEnable", auth_enable_response, ENABLE),
-    CHANGE("AuthDisable", auth_disable_response, DISABLE),
-    CHANGE("UserAdd", auth_user_add_response, USER_ADD),
-    CHANGE("UserDelete", auth_user_delete_response, USER_DELETE),
-    CHANGE("UserChangePassword", auth_user_change_password_response,
-           USER_CHANGE_PASSWORD),
-    CHANGE("UserGrantRole", auth_user_grant_role_response, USER_GRANT_ROLE),
-    CHANGE("UserRevokeRole", auth_user_revoke_role_response, USER_REVOKE_ROLE),
-    CHANGE("RoleAdd", auth_role_add_response, ROLE_ADD),
-    CHANGE("RoleDelete", auth_role_delete_response, ROLE_DELETE),
-    CHANGE("RoleGrantPermission", auth_role_grant_permission_response,
-           ROLE_GRANT_PERMISSION),
-    CHANGE("RoleRevokePermission", auth_role_revoke_permission_response,
-           ROLE_REVOKE_PERMISSION),
-};
-
-static const struct change *change_of(const struct rpc_call *c)
-{
-    size_t i = 0;
-
-    while (strcmp(changes[i].path, rpc_call_path(c)) != 0) {
-        i++;
-        ASSERT(i < ARRAY_LENGTH(changes));
-    }
-    return &changes[i];
-}
-
 static void reply_change(struct write_call *w, const struct applied *result)
 {
-    const ProtobufCMessageDescriptor *type = change_of(w->call)->response;
+    const char *method = strrchr(rpc_call_path(w->call), '/') + 1;
+    const ProtobufCMessageDescriptor *type =
+        protobuf_c_service_descriptor_get_method_by_name(
+            &etcdserverpb__auth__descriptor, method)
+            ->output;
     struct header_response *rs =
         arena_alloc(rpc_call_arena(w->call), type->sizeof_message);
 
@@ -116,40 +83,28 @@ static void reply_change(struct write_call *w, const struct applied *result)
     rpc_call_reply(w->call, &rs->base);
 }
 
-/* m: what the command gets; the request itself, but for AuthEnable. */
-static void propose(struct rpc_call *c, const ProtobufCMessage *m)
+/* m: the request itself, but for AuthEnable. AuthChange has one field of each
+ * such type. */
+static void propose(struct rpc_call *c, const void *m)
 {
     Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
     auth_change change = PAWL__COMMAND__V1__AUTH_CHANGE__INIT;
+    const ProtobufCMessageDescriptor *type = change.base.descriptor;
+    const ProtobufCFieldDescriptor *field = type->fields;
 
+    while (field->descriptor != ((const ProtobufCMessage *)m)->descriptor) {
+        field++;
+        ASSERT(field < type->fields + type->n_fields);
+    }
     cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_AUTH;
     cmd.auth = &change;
-    change.change_case = change_of(c)->change_case;
+    change.change_case = (Pawl__Command__V1__AuthChange__ChangeCase)field->id;
     /* All members of the union are pointers to messages. */
-    change.user_add =
-        (Etcdserverpb__AuthUserAddRequest *)(uintptr_t)m; /* only read */
+    change.user_add = (Etcdserverpb__AuthUserAddRequest *)m; /* only read */
     service_write(c, &cmd, reply_change);
 }
 
-/* False: the call has ended with an error. */
-static bool check_change(struct rpc_call *c)
-{
-    enum status st = service_check_write(c, rpc_call_packed_request(c).size);
-
-    if (st != ST_OK) {
-        rpc_call_fail(c, st);
-    }
-    return st == ST_OK;
-}
-
-static void on_change(struct rpc_call *c, const ProtobufCMessage *m)
-{
-    if (check_change(c)) {
-        propose(c, m);
-    }
-}
-
-static void on_enable(struct rpc_call *c, const ProtobufCMessage *m)
+static void on_enable(struct rpc_call *c, const void *m)
 {
     Pawl__Command__V1__AuthEnable rq = PAWL__COMMAND__V1__AUTH_ENABLE__INIT;
     uint64_t key[4];
@@ -159,9 +114,7 @@ static void on_enable(struct rpc_call *c, const ProtobufCMessage *m)
         key[i] = random_u64();
     }
     rq.token_key = (ProtobufCBinaryData){sizeof(key), (uint8_t *)key};
-    if (check_change(c)) {
-        propose(c, &rq.base);
-    }
+    propose(c, &rq);
 }
 
 /* ---- passwords ----------------------------------------------------------- */
@@ -240,14 +193,10 @@ static void hash_new(struct rpc_call *c, const ProtobufCMessage *m,
 }
 
 /* As in etcd, a hash in the request has no effect here. */
-static void on_user_add(struct rpc_call *c, const ProtobufCMessage *m)
+static void on_user_add(struct rpc_call *c, const void *m)
 {
-    const Etcdserverpb__AuthUserAddRequest *rq =
-        (const Etcdserverpb__AuthUserAddRequest *)m;
+    const Etcdserverpb__AuthUserAddRequest *rq = m;
 
-    if (!check_change(c)) {
-        return;
-    }
     if (rq->options != NULL && rq->options->no_password) {
         explicit_bzero(rq->password, strlen(rq->password));
         propose(c, m);
@@ -256,14 +205,11 @@ static void on_user_add(struct rpc_call *c, const ProtobufCMessage *m)
     }
 }
 
-static void on_change_password(struct rpc_call *c, const ProtobufCMessage *m)
+static void on_change_password(struct rpc_call *c, const void *m)
 {
     Etcdserverpb__AuthUserChangePasswordRequest *rq =
-        (Etcdserverpb__AuthUserChangePasswordRequest *)(uintptr_t)m;
+        (Etcdserverpb__AuthUserChangePasswordRequest *)m;
 
-    if (!check_change(c)) {
-        return;
-    }
     if (rq->password[0] != '\0') {
         hash_new(c, m, rq->password);
         return;
@@ -356,11 +302,10 @@ static void check_password(void *context, const char *hash)
 
 /* An unknown user costs as much time as another one, so the time does not show
  * which names exist. */
-static void serve_authenticate(struct service *s, struct rpc_call *c,
-                               const ProtobufCMessage *m)
+static void serve_authenticate(struct rpc_call *c, const void *m)
 {
-    const Etcdserverpb__AuthenticateRequest *rq =
-        (const Etcdserverpb__AuthenticateRequest *)m;
+    struct service *s = rpc_call_service(c);
+    const Etcdserverpb__AuthenticateRequest *rq = m;
     const struct auth *a = applier_auth(s->applier);
     const struct auth_user *u = auth_find_user(a, rq->name);
     const struct password_login login = {rpc_call_peer(c), rq->name};
@@ -384,9 +329,9 @@ static void serve_authenticate(struct service *s, struct rpc_call *c,
 
 /* ---- reads --------------------------------------------------------------- */
 
-static void serve_status(struct service *s, struct rpc_call *c,
-                         const ProtobufCMessage *m)
+static void serve_status(struct rpc_call *c, const void *m)
 {
+    struct service *s = rpc_call_service(c);
     const struct auth *a = applier_auth(s->applier);
     Etcdserverpb__AuthStatusResponse rs =
         ETCDSERVERPB__AUTH_STATUS_RESPONSE__INIT;
@@ -420,9 +365,9 @@ static bool may_see(struct service *s, struct rpc_call *c, const char *user,
     return st == ST_OK;
 }
 
-static void serve_user_get(struct service *s, struct rpc_call *c,
-                           const ProtobufCMessage *m)
+static void serve_user_get(struct rpc_call *c, const void *m)
 {
+    struct service *s = rpc_call_service(c);
     const char *name = ((const Etcdserverpb__AuthUserGetRequest *)m)->name;
     const struct auth_user *u = auth_find_user(applier_auth(s->applier), name);
     Etcdserverpb__AuthUserGetResponse rs =
@@ -441,9 +386,9 @@ static void serve_user_get(struct service *s, struct rpc_call *c,
     rpc_call_reply(c, &rs.base);
 }
 
-static void serve_user_list(struct service *s, struct rpc_call *c,
-                            const ProtobufCMessage *m)
+static void serve_user_list(struct rpc_call *c, const void *m)
 {
+    struct service *s = rpc_call_service(c);
     Etcdserverpb__AuthUserListResponse rs =
         ETCDSERVERPB__AUTH_USER_LIST_RESPONSE__INIT;
     const struct auth_user *users =
@@ -461,9 +406,9 @@ static void serve_user_list(struct service *s, struct rpc_call *c,
     rpc_call_reply(c, &rs.base);
 }
 
-static void serve_role_get(struct service *s, struct rpc_call *c,
-                           const ProtobufCMessage *m)
+static void serve_role_get(struct rpc_call *c, const void *m)
 {
+    struct service *s = rpc_call_service(c);
     static const struct auth_permission everything = {
         {NULL, 0}, {(const uint8_t *)"", 1}, AUTH_READ | AUTH_WRITE};
     const char *name = ((const Etcdserverpb__AuthRoleGetRequest *)m)->role;
@@ -489,9 +434,9 @@ static void serve_role_get(struct service *s, struct rpc_call *c,
     rpc_call_reply(c, &rs.base);
 }
 
-static void serve_role_list(struct service *s, struct rpc_call *c,
-                            const ProtobufCMessage *m)
+static void serve_role_list(struct rpc_call *c, const void *m)
 {
+    struct service *s = rpc_call_service(c);
     Etcdserverpb__AuthRoleListResponse rs =
         ETCDSERVERPB__AUTH_ROLE_LIST_RESPONSE__INIT;
     const struct auth_role *roles =
@@ -509,66 +454,34 @@ static void serve_role_list(struct service *s, struct rpc_call *c,
     rpc_call_reply(c, &rs.base);
 }
 
-/* All of them are linearizable, as in etcd. */
-static void on_read(struct rpc_call *c, const ProtobufCMessage *m)
-{
-    static const struct {
-        const ProtobufCMessageDescriptor *request;
-        void (*serve)(struct service *s, struct rpc_call *c,
-                      const ProtobufCMessage *request);
-    } reads[] = {
-        {&etcdserverpb__authenticate_request__descriptor, serve_authenticate},
-        {&etcdserverpb__auth_status_request__descriptor, serve_status},
-        {&etcdserverpb__auth_user_get_request__descriptor, serve_user_get},
-        {&etcdserverpb__auth_user_list_request__descriptor, serve_user_list},
-        {&etcdserverpb__auth_role_get_request__descriptor, serve_role_get},
-        {&etcdserverpb__auth_role_list_request__descriptor, serve_role_list},
-    };
-    enum status st = service_check(rpc_call_service(c), c);
-    size_t i = 0;
+/* A change has no fence. All reads are linearizable, as in etcd. */
+#define CHANGE(name, type, handler)                                            \
+    ETCD_METHOD("Auth/" name, auth_##type##_request, METHOD_VOTER,             \
+                service_check_request_size, handler)
+#define READ(name, type, handler)                                              \
+    ETCD_METHOD("Auth/" name, type##_request, METHOD_READ, NULL, handler)
 
-    if (st != ST_OK) {
-        rpc_call_fail(c, st);
-        return;
-    }
-    while (reads[i].request != m->descriptor) {
-        i++;
-        ASSERT(i < ARRAY_LENGTH(reads));
-    }
-    service_read(c, m, reads[i].serve);
-}
-
-#define METHOD(name, request_name, handler)                                    \
-    {                                                                          \
-        .path = "/etcdserverpb.Auth/" name,                                    \
-        .request = &etcdserverpb__##request_name##__descriptor,                \
-        .on_message = (handler), .on_close = service_closed,                   \
-    }
-
-static const struct rpc_method methods[] = {
-    METHOD("AuthEnable", auth_enable_request, on_enable),
-    METHOD("AuthDisable", auth_disable_request, on_change),
-    METHOD("AuthStatus", auth_status_request, on_read),
-    METHOD("Authenticate", authenticate_request, on_read),
-    METHOD("UserAdd", auth_user_add_request, on_user_add),
-    METHOD("UserGet", auth_user_get_request, on_read),
-    METHOD("UserList", auth_user_list_request, on_read),
-    METHOD("UserDelete", auth_user_delete_request, on_change),
-    METHOD("UserChangePassword", auth_user_change_password_request,
-           on_change_password),
-    METHOD("UserGrantRole", auth_user_grant_role_request, on_change),
-    METHOD("UserRevokeRole", auth_user_revoke_role_request, on_change),
-    METHOD("RoleAdd", auth_role_add_request, on_change),
-    METHOD("RoleGet", auth_role_get_request, on_read),
-    METHOD("RoleList", auth_role_list_request, on_read),
-    METHOD("RoleDelete", auth_role_delete_request, on_change),
-    METHOD("RoleGrantPermission", auth_role_grant_permission_request,
-           on_change),
-    METHOD("RoleRevokePermission", auth_role_revoke_permission_request,
-           on_change),
+static const struct method methods[] = {
+    CHANGE("AuthEnable", enable, on_enable),
+    CHANGE("AuthDisable", disable, propose),
+    CHANGE("UserAdd", user_add, on_user_add),
+    CHANGE("UserDelete", user_delete, propose),
+    CHANGE("UserChangePassword", user_change_password, on_change_password),
+    CHANGE("UserGrantRole", user_grant_role, propose),
+    CHANGE("UserRevokeRole", user_revoke_role, propose),
+    CHANGE("RoleAdd", role_add, propose),
+    CHANGE("RoleDelete", role_delete, propose),
+    CHANGE("RoleGrantPermission", role_grant_permission, propose),
+    CHANGE("RoleRevokePermission", role_revoke_permission, propose),
+    READ("Authenticate", authenticate, serve_authenticate),
+    READ("AuthStatus", auth_status, serve_status),
+    READ("UserGet", auth_user_get, serve_user_get),
+    READ("UserList", auth_user_list, serve_user_list),
+    READ("RoleGet", auth_role_get, serve_role_get),
+    READ("RoleList", auth_role_list, serve_role_list),
 };
 
 void svc_auth_serve(struct service *s, struct rpc_server *server)
 {
-    rpc_server_add(server, methods, ARRAY_LENGTH(methods), s);
+    service_add(s, server, methods, ARRAY_LENGTH(methods));
 }

@@ -6,11 +6,14 @@
  * already told the client that the permission was granted. So a request is
  * refused only after a read index.
  */
+#include "server/api/authorize.h"
+
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 
-#include "server/api/service.h"
+#include "server/api/services.h"
+#include "server/api/write.h"
 #include "server/audit/audit.h"
 #include "server/base/logger.h"
 #include "server/log/vow.h"
@@ -383,12 +386,6 @@ static bool needs_permissions(const struct rpc_call *c)
            type != &etcdserverpb__status_request__descriptor;
 }
 
-static bool is_serializable(const ProtobufCMessage *m)
-{
-    return m->descriptor == &etcdserverpb__range_request__descriptor &&
-           ((const Etcdserverpb__RangeRequest *)m)->serializable;
-}
-
 /* Until has_permissions(). A stream of requests cannot be held. */
 static enum rpc_verdict postpone(struct caller *g, const ProtobufCMessage *m)
 {
@@ -397,43 +394,13 @@ static enum rpc_verdict postpone(struct caller *g, const ProtobufCMessage *m)
     if (service_check(g->service, g->call) == ST_NO_LEADER) {
         st = ST_NO_LEADER;
     } else if (m != NULL) {
-        return hold(g, is_serializable(m) ? st : ST_OK);
+        return hold(g, service_is_serializable(m) ? st : ST_OK);
     }
     if (m == NULL) {
         record(g, NULL, status_code(st), status_text(st));
     }
     rpc_call_fail(g->call, st);
     return RPC_STOP;
-}
-
-/* The methods that propose their command with the fence of the request. */
-static bool takes_fence(const struct rpc_call *c)
-{
-    static const char *const paths[] = {
-        "/pawl.v1.KV/Put",
-        "/pawl.v1.KV/DeleteRange",
-        "/pawl.v1.KV/Txn",
-        "/pawl.v1.Lock/Acquire",
-        "/pawl.v1.Lock/Release",
-        "/etcdserverpb.KV/Put",
-        "/etcdserverpb.KV/DeleteRange",
-        "/etcdserverpb.KV/Txn",
-        "/etcdserverpb.KV/Compact",
-        "/etcdserverpb.Lease/LeaseGrant",
-        "/etcdserverpb.Lease/LeaseRevoke",
-        "/v3lockpb.Lock/Lock",
-        "/v3lockpb.Lock/Unlock",
-        "/v3electionpb.Election/Campaign",
-        "/v3electionpb.Election/Proclaim",
-        "/v3electionpb.Election/Resign",
-    };
-
-    for (size_t i = 0; i < ARRAY_LENGTH(paths); i++) {
-        if (strcmp(rpc_call_path(c), paths[i]) == 0) {
-            return true;
-        }
-    }
-    return false;
 }
 
 /* libpawl sends the id that the other endpoints of its handle have. True: the
@@ -468,10 +435,6 @@ static enum rpc_verdict decide(void *context, struct rpc_call *c,
     enum status st;
 
     if (refuse_other_cluster(s, c)) {
-        return RPC_STOP;
-    }
-    if (service_has_fence(c) && !takes_fence(c)) {
-        rpc_call_fail(c, ST_CANNOT_FENCE);
         return RPC_STOP;
     }
     if (!has_permissions(s) && needs_permissions(c)) {

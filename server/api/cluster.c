@@ -7,7 +7,8 @@
  * is checked here.
  */
 #include "pawl.pb-c.h"
-#include "server/api/service.h"
+#include "server/api/services.h"
+#include "server/api/write.h"
 #include "server/state/members.h"
 #include "server/state/membership.h"
 
@@ -62,30 +63,25 @@ static Etcdserverpb__Member *one_member(const struct service *s, uint64_t id,
 
 /* ---- List ---------------------------------------------------------------- */
 
-static void serve_list(struct service *s, struct rpc_call *c,
-                       const ProtobufCMessage *request)
+static void serve_list(struct rpc_call *c, const void *m)
 {
+    struct service *s = rpc_call_service(c);
     Etcdserverpb__MemberListResponse rs =
         ETCDSERVERPB__MEMBER_LIST_RESPONSE__INIT;
 
-    (void)request; /* on_list() has read its only field */
+    (void)m; /* on_list() has read its only field */
     FILL_RESPONSE(&rs, s, c);
     rpc_call_reply(c, &rs.base);
 }
 
-static void on_list(struct rpc_call *c, const ProtobufCMessage *m)
+static void on_list(struct rpc_call *c, const void *m)
 {
-    const Etcdserverpb__MemberListRequest *rq =
-        (const Etcdserverpb__MemberListRequest *)m;
-    struct service *s = rpc_call_service(c);
-    enum status st = service_check(s, c);
+    const Etcdserverpb__MemberListRequest *rq = m;
 
-    if (st != ST_OK) {
-        rpc_call_fail(c, st);
-    } else if (rq->linearizable) {
-        service_read(c, m, serve_list);
+    if (rq->linearizable) {
+        service_read(c, m, false, serve_list);
     } else {
-        serve_list(s, c, m);
+        serve_list(c, m);
     }
 }
 
@@ -98,24 +94,14 @@ static raft_id new_id(const struct rpc_call *c, char *const *urls, size_t n)
     return node_new_member_id(s->node, urls, n);
 }
 
-/* False: the call has ended with an error. */
-static bool check_change(struct rpc_call *c, char *const *urls, size_t n,
-                         bool needs_urls)
+static enum status check_urls(struct rpc_call *c, char *const *urls, size_t n)
 {
-    enum status st = service_check(rpc_call_service(c), c);
-
-    if (st == ST_OK && needs_urls && !membership_urls_are_good(urls, n)) {
-        st = ST_MEMBER_BAD_URLS;
-    }
-    if (st == ST_MEMBER_BAD_URLS && n > MEMBERSHIP_URLS_MAX) {
+    if (n > MEMBERSHIP_URLS_MAX) {
         rpc_call_set_detail(c, arena_printf(rpc_call_arena(c),
                                             "%zu URLs, at most %d", n,
                                             MEMBERSHIP_URLS_MAX));
     }
-    if (st != ST_OK) {
-        rpc_call_fail(c, st);
-    }
-    return st == ST_OK;
+    return membership_urls_are_good(urls, n) ? ST_OK : ST_MEMBER_BAD_URLS;
 }
 
 static void reply_add(struct write_call *w, const struct applied *result)
@@ -129,20 +115,24 @@ static void reply_add(struct write_call *w, const struct applied *result)
     rpc_call_reply(w->call, &rs.base);
 }
 
-static void on_add(struct rpc_call *c, const ProtobufCMessage *m)
+static enum status check_add(struct rpc_call *c, const void *m)
 {
-    const Etcdserverpb__MemberAddRequest *rq =
-        (const Etcdserverpb__MemberAddRequest *)m;
+    const Etcdserverpb__MemberAddRequest *rq = m;
+
+    return check_urls(c, rq->peerurls, rq->n_peerurls);
+}
+
+static void on_add(struct rpc_call *c, const void *m)
+{
+    const Etcdserverpb__MemberAddRequest *rq = m;
     member_change change = PAWL__COMMAND__V1__MEMBER_CHANGE__INIT;
 
-    if (check_change(c, rq->peerurls, rq->n_peerurls, true)) {
-        change.kind = PAWL__COMMAND__V1__MEMBER_CHANGE__KIND__ADD;
-        change.id = new_id(c, rq->peerurls, rq->n_peerurls);
-        change.peer_urls = rq->peerurls;
-        change.n_peer_urls = rq->n_peerurls;
-        change.is_learner = rq->islearner;
-        service_change(c, &change, reply_add);
-    }
+    change.kind = PAWL__COMMAND__V1__MEMBER_CHANGE__KIND__ADD;
+    change.id = new_id(c, rq->peerurls, rq->n_peerurls);
+    change.peer_urls = rq->peerurls;
+    change.n_peer_urls = rq->n_peerurls;
+    change.is_learner = rq->islearner;
+    service_change(c, &change, reply_add);
 }
 
 static void reply_remove(struct write_call *w, const struct applied *result)
@@ -155,15 +145,13 @@ static void reply_remove(struct write_call *w, const struct applied *result)
     rpc_call_reply(w->call, &rs.base);
 }
 
-static void on_remove(struct rpc_call *c, const ProtobufCMessage *m)
+static void on_remove(struct rpc_call *c, const void *m)
 {
     member_change change = PAWL__COMMAND__V1__MEMBER_CHANGE__INIT;
 
-    if (check_change(c, NULL, 0, false)) {
-        change.kind = PAWL__COMMAND__V1__MEMBER_CHANGE__KIND__REMOVE;
-        change.id = ((const Etcdserverpb__MemberRemoveRequest *)m)->id;
-        service_change(c, &change, reply_remove);
-    }
+    change.kind = PAWL__COMMAND__V1__MEMBER_CHANGE__KIND__REMOVE;
+    change.id = ((const Etcdserverpb__MemberRemoveRequest *)m)->id;
+    service_change(c, &change, reply_remove);
 }
 
 static void reply_update(struct write_call *w, const struct applied *result)
@@ -178,19 +166,23 @@ static void reply_update(struct write_call *w, const struct applied *result)
 
 /* etcd does not check the URLs here (CLU6). With wrong ones, the other members
  * cannot connect to this member any more. */
-static void on_update(struct rpc_call *c, const ProtobufCMessage *m)
+static enum status check_update(struct rpc_call *c, const void *m)
 {
-    const Etcdserverpb__MemberUpdateRequest *rq =
-        (const Etcdserverpb__MemberUpdateRequest *)m;
+    const Etcdserverpb__MemberUpdateRequest *rq = m;
+
+    return check_urls(c, rq->peerurls, rq->n_peerurls);
+}
+
+static void on_update(struct rpc_call *c, const void *m)
+{
+    const Etcdserverpb__MemberUpdateRequest *rq = m;
     member_change change = PAWL__COMMAND__V1__MEMBER_CHANGE__INIT;
 
-    if (check_change(c, rq->peerurls, rq->n_peerurls, true)) {
-        change.kind = PAWL__COMMAND__V1__MEMBER_CHANGE__KIND__UPDATE;
-        change.id = rq->id;
-        change.peer_urls = rq->peerurls;
-        change.n_peer_urls = rq->n_peerurls;
-        service_change(c, &change, reply_update);
-    }
+    change.kind = PAWL__COMMAND__V1__MEMBER_CHANGE__KIND__UPDATE;
+    change.id = rq->id;
+    change.peer_urls = rq->peerurls;
+    change.n_peer_urls = rq->n_peerurls;
+    service_change(c, &change, reply_update);
 }
 
 static void reply_promote(struct write_call *w, const struct applied *result)
@@ -205,7 +197,7 @@ static void reply_promote(struct write_call *w, const struct applied *result)
 
 /* If the learner was added to replace a member, its promotion removes that one.
  */
-static void on_promote(struct rpc_call *c, const ProtobufCMessage *m)
+static void on_promote(struct rpc_call *c, const void *m)
 {
     uint64_t id = ((const Etcdserverpb__MemberPromoteRequest *)m)->id;
     struct service *s = rpc_call_service(c);
@@ -213,14 +205,12 @@ static void on_promote(struct rpc_call *c, const ProtobufCMessage *m)
     const struct member *known = members_find(ms, id);
     member_change change = PAWL__COMMAND__V1__MEMBER_CHANGE__INIT;
 
-    if (check_change(c, NULL, 0, false)) {
-        change.kind = PAWL__COMMAND__V1__MEMBER_CHANGE__KIND__PROMOTE;
-        change.id = id;
-        if (known != NULL) {
-            membership_promotion(ms, known, &change);
-        }
-        service_change(c, &change, reply_promote);
+    change.kind = PAWL__COMMAND__V1__MEMBER_CHANGE__KIND__PROMOTE;
+    change.id = id;
+    if (known != NULL) {
+        membership_promotion(ms, known, &change);
     }
+    service_change(c, &change, reply_promote);
 }
 
 /* ---- pawl.v1.Cluster ----------------------------------------------------- */
@@ -235,65 +225,66 @@ static void reply_pawl_add(struct write_call *w, const struct applied *result)
     rpc_call_reply(w->call, &rs.base);
 }
 
-static void on_pawl_add(struct rpc_call *c, const ProtobufCMessage *m)
+static enum status check_pawl_add(struct rpc_call *c, const void *m)
 {
-    const Pawl__V1__AddRequest *rq = (const Pawl__V1__AddRequest *)m;
-    member_change change = PAWL__COMMAND__V1__MEMBER_CHANGE__INIT;
+    const Pawl__V1__AddRequest *rq = m;
 
-    if (check_change(c, rq->peer_urls, rq->n_peer_urls, true)) {
-        change.kind = PAWL__COMMAND__V1__MEMBER_CHANGE__KIND__ADD;
-        change.id = new_id(c, rq->peer_urls, rq->n_peer_urls);
-        change.peer_urls = rq->peer_urls;
-        change.n_peer_urls = rq->n_peer_urls;
-        change.is_learner = rq->is_learner;
-        change.auto_promote = rq->auto_promote;
-        service_change(c, &change, reply_pawl_add);
-    }
+    return check_urls(c, rq->peer_urls, rq->n_peer_urls);
 }
 
-static void on_replace(struct rpc_call *c, const ProtobufCMessage *m)
+static void on_pawl_add(struct rpc_call *c, const void *m)
 {
-    const Pawl__V1__ReplaceRequest *rq = (const Pawl__V1__ReplaceRequest *)m;
+    const Pawl__V1__AddRequest *rq = m;
     member_change change = PAWL__COMMAND__V1__MEMBER_CHANGE__INIT;
 
-    if (check_change(c, rq->peer_urls, rq->n_peer_urls, true)) {
-        change.kind = PAWL__COMMAND__V1__MEMBER_CHANGE__KIND__REPLACE;
-        change.id = rq->id;
-        change.new_id = new_id(c, rq->peer_urls, rq->n_peer_urls);
-        change.peer_urls = rq->peer_urls;
-        change.n_peer_urls = rq->n_peer_urls;
-        service_change(c, &change, reply_pawl_add);
-    }
+    change.kind = PAWL__COMMAND__V1__MEMBER_CHANGE__KIND__ADD;
+    change.id = new_id(c, rq->peer_urls, rq->n_peer_urls);
+    change.peer_urls = rq->peer_urls;
+    change.n_peer_urls = rq->n_peer_urls;
+    change.is_learner = rq->is_learner;
+    change.auto_promote = rq->auto_promote;
+    service_change(c, &change, reply_pawl_add);
 }
 
-#define CHANGE(name, message, handler)                                         \
-    {                                                                          \
-        .path = (name), .request = &(message), .on_message = (handler),        \
-        .on_close = service_closed,                                            \
-    }
+static enum status check_replace(struct rpc_call *c, const void *m)
+{
+    const Pawl__V1__ReplaceRequest *rq = m;
 
-static const struct rpc_method methods[] = {
-    {
-        .path = "/etcdserverpb.Cluster/MemberList",
-        .request = &etcdserverpb__member_list_request__descriptor,
-        .on_message = on_list,
-        .on_close = service_closed,
-    },
-    CHANGE("/etcdserverpb.Cluster/MemberAdd",
-           etcdserverpb__member_add_request__descriptor, on_add),
-    CHANGE("/etcdserverpb.Cluster/MemberRemove",
-           etcdserverpb__member_remove_request__descriptor, on_remove),
-    CHANGE("/etcdserverpb.Cluster/MemberUpdate",
-           etcdserverpb__member_update_request__descriptor, on_update),
-    CHANGE("/etcdserverpb.Cluster/MemberPromote",
-           etcdserverpb__member_promote_request__descriptor, on_promote),
-    CHANGE("/pawl.v1.Cluster/Add", pawl__v1__add_request__descriptor,
-           on_pawl_add),
-    CHANGE("/pawl.v1.Cluster/Replace", pawl__v1__replace_request__descriptor,
-           on_replace),
+    return check_urls(c, rq->peer_urls, rq->n_peer_urls);
+}
+
+static void on_replace(struct rpc_call *c, const void *m)
+{
+    const Pawl__V1__ReplaceRequest *rq = m;
+    member_change change = PAWL__COMMAND__V1__MEMBER_CHANGE__INIT;
+
+    change.kind = PAWL__COMMAND__V1__MEMBER_CHANGE__KIND__REPLACE;
+    change.id = rq->id;
+    change.new_id = new_id(c, rq->peer_urls, rq->n_peer_urls);
+    change.peer_urls = rq->peer_urls;
+    change.n_peer_urls = rq->n_peer_urls;
+    service_change(c, &change, reply_pawl_add);
+}
+
+/* A change is proposed after a read index: see service_change(). */
+static const struct method methods[] = {
+    ETCD_METHOD("Cluster/MemberList", member_list_request, METHOD_VOTER, NULL,
+                on_list),
+    ETCD_METHOD("Cluster/MemberAdd", member_add_request, METHOD_READ, check_add,
+                on_add),
+    ETCD_METHOD("Cluster/MemberRemove", member_remove_request, METHOD_READ,
+                NULL, on_remove),
+    ETCD_METHOD("Cluster/MemberUpdate", member_update_request, METHOD_READ,
+                check_update, on_update),
+    ETCD_METHOD("Cluster/MemberPromote", member_promote_request, METHOD_READ,
+                NULL, on_promote),
+    METHOD("/pawl.v1.Cluster/Add", pawl__v1__add_request, METHOD_READ,
+           check_pawl_add, on_pawl_add),
+    METHOD("/pawl.v1.Cluster/Replace", pawl__v1__replace_request, METHOD_READ,
+           check_replace, on_replace),
 };
 
 void svc_cluster_serve(struct service *s, struct rpc_server *server)
 {
-    rpc_server_add(server, methods, ARRAY_LENGTH(methods), s);
+    service_add(s, server, methods, ARRAY_LENGTH(methods));
 }

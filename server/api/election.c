@@ -5,21 +5,13 @@
 #include <stdlib.h>
 
 #include "etcd/v3election.pb-c.h"
+#include "proto/base/bytes.h"
+#include "server/api/services.h"
 #include "server/api/waiters.h"
+#include "server/api/write.h"
 
 /* While more than this is queued for an observer, nothing more is sent. */
 #define WINDOW_BYTES ((size_t)64 << 10)
-
-static struct slice slice_of(ProtobufCBinaryData b)
-{
-    return (struct slice){b.data, b.len};
-}
-
-/* Only to be read. */
-static ProtobufCBinaryData bytes_of(struct slice s)
-{
-    return (ProtobufCBinaryData){s.size, (uint8_t *)s.data};
-}
 
 /* ---- Campaign ------------------------------------------------------------ */
 
@@ -51,10 +43,9 @@ static void respond_campaign(struct service *s, struct rpc_call *c,
     rpc_call_reply(c, &rs.base);
 }
 
-static void on_campaign(struct rpc_call *c, const ProtobufCMessage *m)
+static void on_campaign(struct rpc_call *c, const void *m)
 {
-    const V3electionpb__CampaignRequest *rq =
-        (const V3electionpb__CampaignRequest *)m;
+    const V3electionpb__CampaignRequest *rq = m;
 
     waiter_start_as_etcd(c, &(struct waiter_options){
                                 .name = slice_of(rq->name),
@@ -94,25 +85,28 @@ static void write_as_leader(struct rpc_call *c,
     service_write(c, &cmd, reply);
 }
 
-/* False: the call has ended. */
-static bool check_leader_key(struct rpc_call *c,
-                             const V3electionpb__LeaderKey *leader,
-                             size_t value_bytes)
+static enum status check_leader_key(struct rpc_call *c,
+                                    const V3electionpb__LeaderKey *leader,
+                                    size_t value_bytes)
 {
-    enum status st;
-
     if (leader == NULL || leader->key.len == 0) {
-        service_fail(c, leader == NULL ? ST_LEADER_MISSING : ST_EMPTY_KEY,
-                     NULL);
-        return false;
+        return leader == NULL ? ST_LEADER_MISSING : ST_EMPTY_KEY;
     }
-    st = service_check_write(c, leader->key.len + value_bytes);
-    if (st == ST_REQUEST_TOO_LARGE) {
-        service_fail(c, st, NULL);
-    } else if (st != ST_OK) {
-        rpc_call_fail(c, st);
-    }
-    return st == ST_OK;
+    return service_check_size(c, leader->key.len + value_bytes);
+}
+
+static enum status check_proclaim(struct rpc_call *c, const void *m)
+{
+    const V3electionpb__ProclaimRequest *rq = m;
+
+    return check_leader_key(c, rq->leader, rq->value.len);
+}
+
+static enum status check_resign(struct rpc_call *c, const void *m)
+{
+    const V3electionpb__ResignRequest *rq = m;
+
+    return check_leader_key(c, rq->leader, 0);
 }
 
 static void reply_proclaim(struct write_call *w, const struct applied *result)
@@ -127,21 +121,18 @@ static void reply_proclaim(struct write_call *w, const struct applied *result)
     rpc_call_reply(w->call, &rs.base);
 }
 
-static void on_proclaim(struct rpc_call *c, const ProtobufCMessage *m)
+static void on_proclaim(struct rpc_call *c, const void *m)
 {
-    const V3electionpb__ProclaimRequest *rq =
-        (const V3electionpb__ProclaimRequest *)m;
+    const V3electionpb__ProclaimRequest *rq = m;
     Etcdserverpb__PutRequest put = ETCDSERVERPB__PUT_REQUEST__INIT;
     Etcdserverpb__RequestOp op = ETCDSERVERPB__REQUEST_OP__INIT;
 
-    if (check_leader_key(c, rq->leader, rq->value.len)) {
-        put.key = rq->leader->key;
-        put.value = rq->value;
-        put.ignore_lease = true; /* the key keeps it */
-        op.request_case = ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_PUT;
-        op.request_put = &put;
-        write_as_leader(c, rq->leader, &op, reply_proclaim);
-    }
+    put.key = rq->leader->key;
+    put.value = rq->value;
+    put.ignore_lease = true; /* the key keeps it */
+    op.request_case = ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_PUT;
+    op.request_put = &put;
+    write_as_leader(c, rq->leader, &op, reply_proclaim);
 }
 
 static void reply_resign(struct write_call *w, const struct applied *result)
@@ -152,21 +143,17 @@ static void reply_resign(struct write_call *w, const struct applied *result)
     rpc_call_reply(w->call, &rs.base);
 }
 
-static void on_resign(struct rpc_call *c, const ProtobufCMessage *m)
+static void on_resign(struct rpc_call *c, const void *m)
 {
-    const V3electionpb__ResignRequest *rq =
-        (const V3electionpb__ResignRequest *)m;
+    const V3electionpb__ResignRequest *rq = m;
     Etcdserverpb__DeleteRangeRequest delete =
         ETCDSERVERPB__DELETE_RANGE_REQUEST__INIT;
     Etcdserverpb__RequestOp op = ETCDSERVERPB__REQUEST_OP__INIT;
 
-    if (check_leader_key(c, rq->leader, 0)) {
-        delete.key = rq->leader->key;
-        op.request_case =
-            ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_DELETE_RANGE;
-        op.request_delete_range = &delete;
-        write_as_leader(c, rq->leader, &op, reply_resign);
-    }
+    delete.key = rq->leader->key;
+    op.request_case = ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_DELETE_RANGE;
+    op.request_delete_range = &delete;
+    write_as_leader(c, rq->leader, &op, reply_resign);
 }
 
 /* ---- Leader, Observe ----------------------------------------------------- */
@@ -193,11 +180,10 @@ static void make_response(struct leader_response *rs, const struct service *s,
     rs->kv.lease = leader->lease;
 }
 
-static void serve_leader(struct service *s, struct rpc_call *c,
-                         const ProtobufCMessage *m)
+static void serve_leader(struct rpc_call *c, const void *m)
 {
-    const V3electionpb__LeaderRequest *rq =
-        (const V3electionpb__LeaderRequest *)m;
+    struct service *s = rpc_call_service(c);
+    const V3electionpb__LeaderRequest *rq = m;
     struct leader_response rs;
     struct kv_change leader;
 
@@ -207,17 +193,6 @@ static void serve_leader(struct service *s, struct rpc_call *c,
     }
     make_response(&rs, s, &leader);
     rpc_call_reply(c, &rs.response.base);
-}
-
-static void on_leader(struct rpc_call *c, const ProtobufCMessage *m)
-{
-    enum status st = service_check(rpc_call_service(c), c);
-
-    if (st != ST_OK) {
-        rpc_call_fail(c, st);
-    } else {
-        service_read(c, m, serve_leader);
-    }
 }
 
 /*
@@ -289,19 +264,12 @@ static void start_observing(struct node_read *r, enum status st)
     send_leader(&o->changes);
 }
 
-static void on_observe(struct rpc_call *c, const ProtobufCMessage *m)
+static void on_observe(struct rpc_call *c, const void *m)
 {
-    const V3electionpb__LeaderRequest *rq =
-        (const V3electionpb__LeaderRequest *)m;
+    const V3electionpb__LeaderRequest *rq = m;
     struct service *s = rpc_call_service(c);
-    enum status st = service_check(s, c);
-    struct observer *o;
+    struct observer *o = mem_alloc(1, sizeof(*o));
 
-    if (st != ST_OK) {
-        rpc_call_fail(c, st);
-        return;
-    }
-    o = mem_alloc(1, sizeof(*o));
     o->changes.check = send_leader;
     o->service = s;
     o->call = c;
@@ -358,41 +326,22 @@ void svc_election_tick(struct service *s)
     }
 }
 
-static const struct rpc_method methods[] = {
-    {
-        .path = "/v3electionpb.Election/Campaign",
-        .request = &v3electionpb__campaign_request__descriptor,
-        .on_message = on_campaign,
-        .on_close = waiter_closed,
-    },
-    {
-        .path = "/v3electionpb.Election/Proclaim",
-        .request = &v3electionpb__proclaim_request__descriptor,
-        .on_message = on_proclaim,
-        .on_close = service_closed,
-    },
-    {
-        .path = "/v3electionpb.Election/Resign",
-        .request = &v3electionpb__resign_request__descriptor,
-        .on_message = on_resign,
-        .on_close = service_closed,
-    },
-    {
-        .path = "/v3electionpb.Election/Leader",
-        .request = &v3electionpb__leader_request__descriptor,
-        .on_message = on_leader,
-        .on_close = service_closed,
-    },
-    {
-        .path = "/v3electionpb.Election/Observe",
-        .server_streams = true,
-        .request = &v3electionpb__leader_request__descriptor,
-        .on_message = on_observe,
-        .on_close = on_observe_closed,
-    },
+static const struct method methods[] = {
+    METHOD_WITH("/v3electionpb.Election/Campaign",
+                v3electionpb__campaign_request, METHOD_WRITE, NULL, on_campaign,
+                .on_message = service_dispatch, .on_close = waiter_closed),
+    METHOD("/v3electionpb.Election/Proclaim", v3electionpb__proclaim_request,
+           METHOD_WRITE, check_proclaim, on_proclaim),
+    METHOD("/v3electionpb.Election/Resign", v3electionpb__resign_request,
+           METHOD_WRITE, check_resign, on_resign),
+    METHOD("/v3electionpb.Election/Leader", v3electionpb__leader_request,
+           METHOD_READ, NULL, serve_leader),
+    METHOD_WITH("/v3electionpb.Election/Observe", v3electionpb__leader_request,
+                METHOD_VOTER, NULL, on_observe, .server_streams = true,
+                .on_message = service_dispatch, .on_close = on_observe_closed),
 };
 
 void svc_election_serve(struct service *s, struct rpc_server *server)
 {
-    rpc_server_add(server, methods, ARRAY_LENGTH(methods), s);
+    service_add(s, server, methods, ARRAY_LENGTH(methods));
 }

@@ -5,7 +5,7 @@
  * balancers send an empty service name; single services have no status.
  */
 #include "etcd/health.pb-c.h"
-#include "server/api/service.h"
+#include "server/api/services.h"
 #include "server/base/looptimer.h"
 
 #define WATCH_MS 500 /* how often the status is checked for a Watch */
@@ -30,16 +30,22 @@ static Grpc__Health__V1__HealthCheckResponse health_of(const struct service *s)
     return rs;
 }
 
-static void on_check(struct rpc_call *c, const ProtobufCMessage *m)
+/* Not service_check(): without a leader the status is the response. */
+static enum status check_voter(struct rpc_call *c, const void *m)
 {
-    const Grpc__Health__V1__HealthCheckRequest *rq =
-        (const Grpc__Health__V1__HealthCheckRequest *)m;
+    (void)m;
+    return service_is_learner(rpc_call_service(c))
+               ? ST_NOT_SUPPORTED_FOR_LEARNER
+               : ST_OK;
+}
+
+static void on_check(struct rpc_call *c, const void *m)
+{
+    const Grpc__Health__V1__HealthCheckRequest *rq = m;
     struct service *s = rpc_call_service(c);
     Grpc__Health__V1__HealthCheckResponse rs = health_of(s);
 
-    if (service_is_learner(s)) {
-        rpc_call_fail(c, ST_NOT_SUPPORTED_FOR_LEARNER);
-    } else if (rq->service[0] != '\0') {
+    if (rq->service[0] != '\0') {
         rpc_call_finish(c, GRPC_NOT_FOUND, "unknown service");
     } else {
         rpc_call_reply(c, &rs.base);
@@ -64,18 +70,12 @@ static void send_if_changed(void *context)
     }
 }
 
-static void on_watch(struct rpc_call *c, const ProtobufCMessage *m)
+static void on_watch(struct rpc_call *c, const void *m)
 {
-    const Grpc__Health__V1__HealthCheckRequest *rq =
-        (const Grpc__Health__V1__HealthCheckRequest *)m;
+    const Grpc__Health__V1__HealthCheckRequest *rq = m;
     struct service *s = rpc_call_service(c);
-    struct watch *w;
+    struct watch *w = arena_alloc(rpc_call_arena(c), sizeof(*w));
 
-    if (service_is_learner(s)) {
-        rpc_call_fail(c, ST_NOT_SUPPORTED_FOR_LEARNER);
-        return;
-    }
-    w = arena_alloc(rpc_call_arena(c), sizeof(*w));
     *w = (struct watch){.call = c, .known = rq->service[0] == '\0'};
     w->timer = looptimer_new(rpc_loop_base(s->loop), send_if_changed, w);
     rpc_call_set_context(c, w);
@@ -92,22 +92,17 @@ static void on_watch_close(struct rpc_call *c)
     }
 }
 
-static const struct rpc_method methods[] = {
-    {
-        .path = "/grpc.health.v1.Health/Check",
-        .request = &grpc__health__v1__health_check_request__descriptor,
-        .on_message = on_check,
-    },
-    {
-        .path = "/grpc.health.v1.Health/Watch",
-        .server_streams = true,
-        .request = &grpc__health__v1__health_check_request__descriptor,
-        .on_message = on_watch,
-        .on_close = on_watch_close,
-    },
+static const struct method methods[] = {
+    METHOD("/grpc.health.v1.Health/Check",
+           grpc__health__v1__health_check_request, METHOD_ANY_MEMBER,
+           check_voter, on_check),
+    METHOD_WITH("/grpc.health.v1.Health/Watch",
+                grpc__health__v1__health_check_request, METHOD_ANY_MEMBER,
+                check_voter, on_watch, .server_streams = true,
+                .on_message = service_dispatch, .on_close = on_watch_close),
 };
 
 void svc_health_serve(struct service *s, struct rpc_server *server)
 {
-    rpc_server_add(server, methods, ARRAY_LENGTH(methods), s);
+    service_add(s, server, methods, ARRAY_LENGTH(methods));
 }

@@ -1,8 +1,17 @@
 /*
  * kv.c - etcdserverpb.KV, and the guarded writes of pawl.v1.KV.
  */
-#include "server/api/service.h"
+#include "server/api/services.h"
+#include "server/api/write.h"
 #include "server/statedb/kvhistory.h"
+
+/* A range that is read in steps. In the call's arena. */
+struct read_call {
+    struct call_context context;
+    struct kvhistory_read *range;
+    struct service *service;
+    struct rpc_call *call;
+};
 
 static void range_done(void *context, enum status st, struct buffer *packed,
                        int64_t revision)
@@ -44,11 +53,10 @@ static void serve_in_steps(struct service *s, struct rpc_call *c,
 }
 
 /* The state of this member may be read now. */
-static void serve_range(struct service *s, struct rpc_call *c,
-                        const ProtobufCMessage *request)
+static void serve_range(struct rpc_call *c, const void *m)
 {
-    const Etcdserverpb__RangeRequest *rq =
-        (const Etcdserverpb__RangeRequest *)request;
+    struct service *s = rpc_call_service(c);
+    const Etcdserverpb__RangeRequest *rq = m;
     Etcdserverpb__RangeResponse rs = ETCDSERVERPB__RANGE_RESPONSE__INIT;
     struct kv *kv = applier_kv(s->applier);
     enum status st;
@@ -66,25 +74,10 @@ static void serve_range(struct service *s, struct rpc_call *c,
     rpc_call_reply(c, &rs.base);
 }
 
-static void on_range(struct rpc_call *c, const ProtobufCMessage *m)
+static enum status check_range(struct rpc_call *c, const void *m)
 {
-    const Etcdserverpb__RangeRequest *rq =
-        (const Etcdserverpb__RangeRequest *)m;
-    struct service *s = rpc_call_service(c);
-    enum status st = kv_check_range(rq);
-
-    if (st == ST_OK && rq->serializable && service_is_learner(s)) {
-        st = service_check_local(s); /* CLU10: this alone */
-    } else if (st == ST_OK) {
-        st = service_check_read(c, rq->serializable);
-    }
-    if (st != ST_OK) {
-        rpc_call_fail(c, st);
-    } else if (rq->serializable) {
-        serve_range(s, c, m);
-    } else {
-        service_read(c, m, serve_range);
-    }
+    (void)c;
+    return kv_check_range(m);
 }
 
 static void reply_put(struct write_call *w, const struct applied *result)
@@ -95,21 +88,21 @@ static void reply_put(struct write_call *w, const struct applied *result)
     rpc_call_reply(w->call, &rs.base);
 }
 
-static void on_put(struct rpc_call *c, const ProtobufCMessage *m)
+static enum status check_put(struct rpc_call *c, const void *m)
 {
-    const Etcdserverpb__PutRequest *rq = (const Etcdserverpb__PutRequest *)m;
-    Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
+    const Etcdserverpb__PutRequest *rq = m;
     enum status st = kv_check_put(rq);
 
-    if (st == ST_OK) {
-        st = service_check_write(c, rq->key.len + rq->value.len);
-    }
-    if (st != ST_OK) {
-        rpc_call_fail(c, st);
-        return;
-    }
+    return st != ST_OK ? st
+                       : service_check_size(c, rq->key.len + rq->value.len);
+}
+
+static void on_put(struct rpc_call *c, const void *m)
+{
+    Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
+
     cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_PUT;
-    cmd.put = (Etcdserverpb__PutRequest *)rq; /* only read */
+    cmd.put = (Etcdserverpb__PutRequest *)m; /* only read */
     service_write_request(c, &cmd, reply_put);
 }
 
@@ -126,116 +119,44 @@ static void reply_delete_range(struct write_call *w,
     rpc_call_reply(w->call, &rs.base);
 }
 
-static void on_delete_range(struct rpc_call *c, const ProtobufCMessage *m)
+static enum status check_delete_range(struct rpc_call *c, const void *m)
 {
-    const Etcdserverpb__DeleteRangeRequest *rq =
-        (const Etcdserverpb__DeleteRangeRequest *)m;
-    Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
+    const Etcdserverpb__DeleteRangeRequest *rq = m;
     enum status st = kv_check_delete_range(rq);
 
-    if (st == ST_OK) {
-        st = service_check_write(c, rq->key.len + rq->range_end.len);
-    }
-    if (st != ST_OK) {
-        rpc_call_fail(c, st);
-        return;
-    }
+    return st != ST_OK ? st
+                       : service_check_size(c, rq->key.len + rq->range_end.len);
+}
+
+static void on_delete_range(struct rpc_call *c, const void *m)
+{
+    Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
+
     cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_DELETE_RANGE;
-    cmd.delete_range = (Etcdserverpb__DeleteRangeRequest *)rq; /* only read */
+    cmd.delete_range = (Etcdserverpb__DeleteRangeRequest *)m; /* only read */
     service_write_request(c, &cmd, reply_delete_range);
 }
 
-/* ---- pawl.v1.KV ---------------------------------------------------------- */
-
-/* False: the call has ended. service_write() checks the content of the fence.
- */
-static bool require_fence(struct rpc_call *c)
-{
-    struct slice token;
-    bool has_fence = rpc_call_metadata(c, "pawl-fence-token", &token);
-
-    if (!has_fence) {
-        rpc_call_fail(c, ST_BAD_FENCE);
-    }
-    return has_fence;
-}
-
-static void on_guarded_put(struct rpc_call *c, const ProtobufCMessage *m)
-{
-    if (require_fence(c)) {
-        on_put(c, m);
-    }
-}
-
-static void on_guarded_delete_range(struct rpc_call *c,
-                                    const ProtobufCMessage *m)
-{
-    if (require_fence(c)) {
-        on_delete_range(c, m);
-    }
-}
-
-static void on_guarded_txn(struct rpc_call *c, const ProtobufCMessage *m)
-{
-    if (require_fence(c)) {
-        svc_txn(c, m);
-    }
-}
-
-static const struct rpc_method methods[] = {
-    {
-        .path = "/etcdserverpb.KV/Range",
-        .request = &etcdserverpb__range_request__descriptor,
-        .on_message = on_range,
-        .on_close = service_closed,
-    },
-    {
-        .path = "/etcdserverpb.KV/RangeStream",
-        .server_streams = true,
-        .request = &etcdserverpb__range_request__descriptor,
-        .on_message = svc_range_stream,
-        .on_sent = svc_range_stream_sent,
-        .on_close = service_closed,
-    },
-    {
-        .path = "/etcdserverpb.KV/Put",
-        .request = &etcdserverpb__put_request__descriptor,
-        .on_message = on_put,
-        .on_close = service_closed,
-    },
-    {
-        .path = "/etcdserverpb.KV/DeleteRange",
-        .request = &etcdserverpb__delete_range_request__descriptor,
-        .on_message = on_delete_range,
-        .on_close = service_closed,
-    },
-    {
-        .path = "/etcdserverpb.KV/Txn",
-        .request = &etcdserverpb__txn_request__descriptor,
-        .on_message = svc_txn,
-        .on_close = service_closed,
-    },
-    {
-        .path = "/pawl.v1.KV/Put",
-        .request = &etcdserverpb__put_request__descriptor,
-        .on_message = on_guarded_put,
-        .on_close = service_closed,
-    },
-    {
-        .path = "/pawl.v1.KV/DeleteRange",
-        .request = &etcdserverpb__delete_range_request__descriptor,
-        .on_message = on_guarded_delete_range,
-        .on_close = service_closed,
-    },
-    {
-        .path = "/pawl.v1.KV/Txn",
-        .request = &etcdserverpb__txn_request__descriptor,
-        .on_message = on_guarded_txn,
-        .on_close = service_closed,
-    },
+static const struct method methods[] = {
+    ETCD_METHOD("KV/Range", range_request, METHOD_READ, check_range,
+                serve_range),
+    ETCD_METHOD("KV/Put", put_request, METHOD_WRITE, check_put, on_put),
+    ETCD_METHOD("KV/DeleteRange", delete_range_request, METHOD_WRITE,
+                check_delete_range, on_delete_range),
+    ETCD_METHOD("KV/Txn", txn_request, METHOD_WRITE, svc_txn_check, svc_txn),
+    METHOD_WITH("/etcdserverpb.KV/RangeStream", etcdserverpb__range_request,
+                METHOD_VOTER, check_range, svc_range_stream,
+                .server_streams = true, .on_message = service_dispatch,
+                .on_sent = svc_range_stream_sent, .on_close = service_closed),
+    METHOD("/pawl.v1.KV/Put", etcdserverpb__put_request, METHOD_GUARDED,
+           check_put, on_put),
+    METHOD("/pawl.v1.KV/DeleteRange", etcdserverpb__delete_range_request,
+           METHOD_GUARDED, check_delete_range, on_delete_range),
+    METHOD("/pawl.v1.KV/Txn", etcdserverpb__txn_request, METHOD_GUARDED,
+           svc_txn_check, svc_txn),
 };
 
 void svc_kv_serve(struct service *s, struct rpc_server *server)
 {
-    rpc_server_add(server, methods, ARRAY_LENGTH(methods), s);
+    service_add(s, server, methods, ARRAY_LENGTH(methods));
 }

@@ -4,7 +4,9 @@
 #include <stdlib.h>
 #include <sys/queue.h>
 
-#include "server/api/service.h"
+#include "server/api/authorize.h"
+#include "server/api/services.h"
+#include "server/api/write.h"
 #include "server/statedb/kvhistory.h"
 
 /* ---- grant, revoke ------------------------------------------------------- */
@@ -21,20 +23,15 @@ static void reply_grant(struct write_call *w, const struct applied *result)
     rpc_call_reply(w->call, &rs.base);
 }
 
-static void on_grant(struct rpc_call *c, const ProtobufCMessage *m)
+static void on_grant(struct rpc_call *c, const void *m)
 {
-    const Etcdserverpb__LeaseGrantRequest *rq =
-        (const Etcdserverpb__LeaseGrantRequest *)m;
+    const Etcdserverpb__LeaseGrantRequest *rq = m;
     struct service *s = rpc_call_service(c);
     Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
     Pawl__Command__V1__LeaseGrant grant = PAWL__COMMAND__V1__LEASE_GRANT__INIT;
-    enum status st = service_check(s, c);
 
-    if (st == ST_OK && rq->ttl > LEASE_TTL_MAX_S) {
-        st = ST_LEASE_TTL_TOO_LARGE;
-    }
-    if (st != ST_OK) {
-        rpc_call_fail(c, st);
+    if (rq->ttl > LEASE_TTL_MAX_S) {
+        rpc_call_fail(c, ST_LEASE_TTL_TOO_LARGE);
         return;
     }
     if (!service_allow_lease(c)) {
@@ -56,19 +53,13 @@ static void reply_revoke(struct write_call *w, const struct applied *result)
     rpc_call_reply(w->call, &rs.base);
 }
 
-static void on_revoke(struct rpc_call *c, const ProtobufCMessage *m)
+static void on_revoke(struct rpc_call *c, const void *m)
 {
-    const Etcdserverpb__LeaseRevokeRequest *rq =
-        (const Etcdserverpb__LeaseRevokeRequest *)m;
+    const Etcdserverpb__LeaseRevokeRequest *rq = m;
     Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
     Pawl__Command__V1__LeaseRevoke revoke =
         PAWL__COMMAND__V1__LEASE_REVOKE__INIT;
-    enum status st = service_check(rpc_call_service(c), c);
 
-    if (st != ST_OK) {
-        rpc_call_fail(c, st);
-        return;
-    }
     revoke.id = rq->id;
     cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_LEASE_REVOKE;
     cmd.lease_revoke = &revoke;
@@ -176,16 +167,12 @@ static void keep_alive_done(struct node_lease_query *q, enum status st,
     send_in_order(ks);
 }
 
-static void on_keep_alive_open(struct rpc_call *c)
+static void on_keep_alive_open(struct rpc_call *c, const void *m)
 {
     struct keep_alive_stream *ks = arena_alloc(rpc_call_arena(c), sizeof(*ks));
     struct service *s = rpc_call_service(c);
-    enum status st = service_check(s, c);
 
-    if (st != ST_OK) {
-        rpc_call_fail(c, st);
-        return;
-    }
+    (void)m;
     ks->service = s;
     ks->call = c;
     ks->requires_leader = service_requires_leader(c);
@@ -537,48 +524,35 @@ static void time_to_live_done(struct node_lease_query *query, enum status st,
     }
 }
 
-/* NULL: the call has ended with an error. */
 static struct lease_call *lease_call_new(struct rpc_call *c)
 {
-    struct service *s = rpc_call_service(c);
-    enum status st = service_check(s, c);
-    struct lease_call *lc;
+    struct lease_call *lc = arena_alloc(rpc_call_arena(c), sizeof(*lc));
 
-    if (st != ST_OK) {
-        rpc_call_fail(c, st);
-        return NULL;
-    }
-    lc = arena_alloc(rpc_call_arena(c), sizeof(*lc));
-    lc->service = s;
+    lc->service = rpc_call_service(c);
     lc->call = c;
     lc->query.read.give_up_ms = lc->read.give_up_ms = service_give_up_ms(c);
     rpc_call_set_context(c, lc);
     return lc;
 }
 
-static void on_time_to_live(struct rpc_call *c, const ProtobufCMessage *m)
+static void on_time_to_live(struct rpc_call *c, const void *m)
 {
-    const Etcdserverpb__LeaseTimeToLiveRequest *rq =
-        (const Etcdserverpb__LeaseTimeToLiveRequest *)m;
+    const Etcdserverpb__LeaseTimeToLiveRequest *rq = m;
     struct lease_call *lc = lease_call_new(c);
 
-    if (lc != NULL) {
-        lc->keys = rq->keys;
-        lc->query.id = rq->id;
-        lc->query.done = time_to_live_done;
-        node_lease_query(lc->service->node, &lc->query);
-    }
+    lc->keys = rq->keys;
+    lc->query.id = rq->id;
+    lc->query.done = time_to_live_done;
+    node_lease_query(lc->service->node, &lc->query);
 }
 
-static void on_leases(struct rpc_call *c, const ProtobufCMessage *m)
+static void on_leases(struct rpc_call *c, const void *m)
 {
     struct lease_call *lc = lease_call_new(c);
 
     (void)m; /* has no fields */
-    if (lc != NULL) {
-        lc->all = true;
-        read_state(lc);
-    }
+    lc->all = true;
+    read_state(lc);
 }
 
 static void on_lease_call_close(struct rpc_call *c)
@@ -601,43 +575,28 @@ static void on_lease_call_close(struct rpc_call *c)
     }
 }
 
-static const struct rpc_method methods[] = {
-    {
-        .path = "/etcdserverpb.Lease/LeaseGrant",
-        .request = &etcdserverpb__lease_grant_request__descriptor,
-        .on_message = on_grant,
-        .on_close = service_closed,
-    },
-    {
-        .path = "/etcdserverpb.Lease/LeaseRevoke",
-        .request = &etcdserverpb__lease_revoke_request__descriptor,
-        .on_message = on_revoke,
-        .on_close = service_closed,
-    },
-    {
-        .path = "/etcdserverpb.Lease/LeaseKeepAlive",
-        .client_streams = true,
-        .request = &etcdserverpb__lease_keep_alive_request__descriptor,
-        .on_open = on_keep_alive_open,
-        .on_message = on_keep_alive,
-        .on_half_close = on_keep_alive_half_close,
-        .on_close = on_keep_alive_close,
-    },
-    {
-        .path = "/etcdserverpb.Lease/LeaseTimeToLive",
-        .request = &etcdserverpb__lease_time_to_live_request__descriptor,
-        .on_message = on_time_to_live,
-        .on_close = on_lease_call_close,
-    },
-    {
-        .path = "/etcdserverpb.Lease/LeaseLeases",
-        .request = &etcdserverpb__lease_leases_request__descriptor,
-        .on_message = on_leases,
-        .on_close = on_lease_call_close,
-    },
+static const struct method methods[] = {
+    ETCD_METHOD("Lease/LeaseGrant", lease_grant_request, METHOD_WRITE, NULL,
+                on_grant),
+    ETCD_METHOD("Lease/LeaseRevoke", lease_revoke_request, METHOD_WRITE, NULL,
+                on_revoke),
+    METHOD_WITH("/etcdserverpb.Lease/LeaseKeepAlive",
+                etcdserverpb__lease_keep_alive_request, METHOD_VOTER, NULL,
+                on_keep_alive_open, .client_streams = true,
+                .on_open = service_dispatch_stream, .on_message = on_keep_alive,
+                .on_half_close = on_keep_alive_half_close,
+                .on_close = on_keep_alive_close),
+    METHOD_WITH("/etcdserverpb.Lease/LeaseTimeToLive",
+                etcdserverpb__lease_time_to_live_request, METHOD_VOTER, NULL,
+                on_time_to_live, .on_message = service_dispatch,
+                .on_close = on_lease_call_close),
+    METHOD_WITH("/etcdserverpb.Lease/LeaseLeases",
+                etcdserverpb__lease_leases_request, METHOD_VOTER, NULL,
+                on_leases, .on_message = service_dispatch,
+                .on_close = on_lease_call_close),
 };
 
 void svc_lease_serve(struct service *s, struct rpc_server *server)
 {
-    rpc_server_add(server, methods, ARRAY_LENGTH(methods), s);
+    service_add(s, server, methods, ARRAY_LENGTH(methods));
 }

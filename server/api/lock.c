@@ -3,11 +3,14 @@
  * waiters.c.
  */
 #include "pawl.pb-c.h"
+#include "server/api/services.h"
 #include "server/api/waiters.h"
+#include "server/api/write.h"
 
-static enum status check_acquire(struct rpc_call *c,
-                                 const Pawl__V1__AcquireRequest *rq)
+static enum status check_acquire(struct rpc_call *c, const void *m)
 {
+    const Pawl__V1__AcquireRequest *rq = m;
+
     if (rq->name.len == 0 || rq->ttl < 0 || rq->wait_ms < 0 ||
         (rq->lease == 0 && rq->ttl == 0)) {
         return ST_BAD_LOCK_NAME;
@@ -15,7 +18,7 @@ static enum status check_acquire(struct rpc_call *c,
     if (rq->ttl > LEASE_TTL_MAX_S) {
         return ST_LEASE_TTL_TOO_LARGE;
     }
-    return service_check_write(c, rq->name.len + rq->value.len);
+    return service_check_size(c, rq->name.len + rq->value.len);
 }
 
 static void respond_acquire(struct service *s, struct rpc_call *c,
@@ -44,16 +47,11 @@ static void respond_acquire(struct service *s, struct rpc_call *c,
     rpc_call_reply(c, &rs.base);
 }
 
-static void on_acquire(struct rpc_call *c, const ProtobufCMessage *m)
+static void on_acquire(struct rpc_call *c, const void *m)
 {
-    const Pawl__V1__AcquireRequest *rq = (const Pawl__V1__AcquireRequest *)m;
+    const Pawl__V1__AcquireRequest *rq = m;
     struct service *s = rpc_call_service(c);
-    enum status st = check_acquire(c, rq);
 
-    if (st != ST_OK) {
-        rpc_call_fail(c, st);
-        return;
-    }
     waiter_start(c, s,
                  &(struct waiter_options){
                      .name = {rq->name.data, rq->name.len},
@@ -78,17 +76,15 @@ static void reply_release(struct write_call *w, const struct applied *result)
     rpc_call_reply(w->call, &rs.base);
 }
 
-static void on_release(struct rpc_call *c, const ProtobufCMessage *m)
+static void on_release(struct rpc_call *c, const void *m)
 {
-    const Pawl__V1__ReleaseRequest *rq = (const Pawl__V1__ReleaseRequest *)m;
-    struct service *s = rpc_call_service(c);
+    const Pawl__V1__ReleaseRequest *rq = m;
     Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
     Pawl__Command__V1__LockRelease release =
         PAWL__COMMAND__V1__LOCK_RELEASE__INIT;
-    enum status st = rq->key.len == 0 ? ST_EMPTY_KEY : service_check(s, c);
 
-    if (st != ST_OK) {
-        rpc_call_fail(c, st);
+    if (rq->key.len == 0) {
+        rpc_call_fail(c, ST_EMPTY_KEY);
         return;
     }
     release.key = rq->key;
@@ -98,10 +94,10 @@ static void on_release(struct rpc_call *c, const ProtobufCMessage *m)
     service_write(c, &cmd, reply_release);
 }
 
-static void serve_check(struct service *s, struct rpc_call *c,
-                        const ProtobufCMessage *m)
+static void serve_check(struct rpc_call *c, const void *m)
 {
-    const Pawl__V1__CheckRequest *rq = (const Pawl__V1__CheckRequest *)m;
+    struct service *s = rpc_call_service(c);
+    const Pawl__V1__CheckRequest *rq = m;
     Pawl__V1__CheckResponse rs = PAWL__V1__CHECK_RESPONSE__INIT;
     struct kv *kv = applier_kv(s->applier);
     struct slice name = {rq->name.data, rq->name.len};
@@ -129,41 +125,25 @@ static void serve_check(struct service *s, struct rpc_call *c,
     rpc_call_reply(c, &rs.base);
 }
 
-static void on_check(struct rpc_call *c, const ProtobufCMessage *m)
+static enum status check_name(struct rpc_call *c, const void *m)
 {
-    const Pawl__V1__CheckRequest *rq = (const Pawl__V1__CheckRequest *)m;
-    enum status st = rq->name.len == 0 ? ST_BAD_LOCK_NAME
-                                       : service_check(rpc_call_service(c), c);
+    const Pawl__V1__CheckRequest *rq = m;
 
-    if (st != ST_OK) {
-        rpc_call_fail(c, st);
-        return;
-    }
-    service_read(c, m, serve_check);
+    (void)c;
+    return rq->name.len == 0 ? ST_BAD_LOCK_NAME : ST_OK;
 }
 
-static const struct rpc_method methods[] = {
-    {
-        .path = "/pawl.v1.Lock/Acquire",
-        .request = &pawl__v1__acquire_request__descriptor,
-        .on_message = on_acquire,
-        .on_close = waiter_closed,
-    },
-    {
-        .path = "/pawl.v1.Lock/Release",
-        .request = &pawl__v1__release_request__descriptor,
-        .on_message = on_release,
-        .on_close = service_closed,
-    },
-    {
-        .path = "/pawl.v1.Lock/Check",
-        .request = &pawl__v1__check_request__descriptor,
-        .on_message = on_check,
-        .on_close = service_closed,
-    },
+static const struct method methods[] = {
+    METHOD_WITH("/pawl.v1.Lock/Acquire", pawl__v1__acquire_request,
+                METHOD_WRITE, check_acquire, on_acquire,
+                .on_message = service_dispatch, .on_close = waiter_closed),
+    METHOD("/pawl.v1.Lock/Release", pawl__v1__release_request, METHOD_WRITE,
+           NULL, on_release),
+    METHOD("/pawl.v1.Lock/Check", pawl__v1__check_request, METHOD_READ,
+           check_name, serve_check),
 };
 
 void svc_lock_serve(struct service *s, struct rpc_server *server)
 {
-    rpc_server_add(server, methods, ARRAY_LENGTH(methods), s);
+    service_add(s, server, methods, ARRAY_LENGTH(methods));
 }

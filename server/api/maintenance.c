@@ -2,11 +2,12 @@
  * maintenance.c - etcdserverpb.Maintenance: alarms, the status of this member,
  * backups, and leadership transfer.
  */
-#include "server/api/service.h"
+#include "server/api/services.h"
 
 #include <stdio.h>
 #include <string.h>
 
+#include "server/api/write.h"
 #include "server/log/space.h"
 #include "server/peers/quorum.h"
 #include "server/snapshot/snapshot.h"
@@ -83,10 +84,9 @@ static void reply_alarm(struct write_call *w, const struct applied *result)
     rpc_call_reply(w->call, &rs.base);
 }
 
-static void on_alarm(struct rpc_call *c, const ProtobufCMessage *m)
+static void on_alarm(struct rpc_call *c, const void *m)
 {
-    const Etcdserverpb__AlarmRequest *rq =
-        (const Etcdserverpb__AlarmRequest *)m;
+    const Etcdserverpb__AlarmRequest *rq = m;
     const struct service *s = rpc_call_service(c);
     Etcdserverpb__AlarmResponse rs = ETCDSERVERPB__ALARM_RESPONSE__INIT;
     Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
@@ -99,7 +99,10 @@ static void on_alarm(struct rpc_call *c, const ProtobufCMessage *m)
         rpc_call_reply(c, &rs.base);
         return;
     }
-    st = service_check_write(c, rpc_call_packed_request(c).size);
+    st = service_check_request_size(c, m);
+    if (st == ST_OK) {
+        st = service_check(s, c);
+    }
     if (st != ST_OK) {
         rpc_call_fail(c, st);
         return;
@@ -111,7 +114,7 @@ static void on_alarm(struct rpc_call *c, const ProtobufCMessage *m)
 
 /* ---- status -------------------------------------------------------------- */
 
-static void on_status(struct rpc_call *c, const ProtobufCMessage *m)
+static void on_status(struct rpc_call *c, const void *m)
 {
     struct service *s = rpc_call_service(c);
     struct raft *raft = node_raft(s->node);
@@ -178,10 +181,12 @@ static bool parse_version(const char *text, int *major, int *minor)
  * one minor version less is a valid target, as in etcd, but none can be enabled
  * (MNT9).
  */
-static enum status check_downgrade(const Etcdserverpb__DowngradeRequest *rq)
+static enum status check_downgrade(struct rpc_call *c, const void *m)
 {
+    const Etcdserverpb__DowngradeRequest *rq = m;
     int major, minor, our_major = 0, our_minor = 0;
 
+    (void)c;
     if (rq->action ==
         ETCDSERVERPB__DOWNGRADE_REQUEST__DOWNGRADE_ACTION__CANCEL) {
         return ST_OK; /* nothing is under way */
@@ -197,16 +202,12 @@ static enum status check_downgrade(const Etcdserverpb__DowngradeRequest *rq)
                : ST_DOWNGRADE_TARGET;
 }
 
-static void on_downgrade(struct rpc_call *c, const ProtobufCMessage *m)
+static void on_downgrade(struct rpc_call *c, const void *m)
 {
     const struct service *s = rpc_call_service(c);
     Etcdserverpb__DowngradeResponse rs = ETCDSERVERPB__DOWNGRADE_RESPONSE__INIT;
-    enum status st = check_downgrade((const Etcdserverpb__DowngradeRequest *)m);
 
-    if (st != ST_OK) {
-        rpc_call_fail(c, st);
-        return;
-    }
+    (void)m; /* see check_downgrade() */
     rs.header = service_header(s, c, kv_revision(applier_kv(s->applier)));
     rs.version = arena_printf(rpc_call_arena(c), "%.*s",
                               (int)strcspn(&SERVICE_ETCD_VERSION[2], ".") + 2,
@@ -217,7 +218,7 @@ static void on_downgrade(struct rpc_call *c, const ProtobufCMessage *m)
 /* ---- backups, leadership ------------------------------------------------- */
 
 /* Learners serve it too, as in etcd. */
-static void on_snapshot(struct rpc_call *c, const ProtobufCMessage *m)
+static void on_snapshot(struct rpc_call *c, const void *m)
 {
     struct service *s = rpc_call_service(c);
 
@@ -244,10 +245,11 @@ static void cancel_move(struct call_context *context)
     LIST_REMOVE((struct move_call *)context, link);
 }
 
-/* The core accepts no input while reads are served. */
-static void queue_move(struct service *s, struct rpc_call *c,
-                       const ProtobufCMessage *m)
+/* After a read index, so all earlier changes of permissions are applied. The
+ * core accepts no input while reads are served. */
+static void queue_move(struct rpc_call *c, const void *m)
 {
+    struct service *s = rpc_call_service(c);
     struct move_call *mc = arena_alloc(rpc_call_arena(c), sizeof(*mc));
 
     mc->context.cancel = cancel_move;
@@ -257,18 +259,12 @@ static void queue_move(struct service *s, struct rpc_call *c,
     LIST_INSERT_HEAD(&s->moves, mc, link);
 }
 
-/* After a read index, all earlier changes of permissions are applied. */
-static void on_move_leader(struct rpc_call *c, const ProtobufCMessage *m)
+static enum status check_move(struct rpc_call *c, const void *m)
 {
-    struct service *s = rpc_call_service(c);
+    const struct service *s = rpc_call_service(c);
 
-    if (service_is_learner(s)) {
-        rpc_call_fail(c, ST_NOT_SUPPORTED_FOR_LEARNER);
-    } else if (raft_role(node_raft(s->node)) != RAFT_LEADER) {
-        rpc_call_fail(c, ST_NOT_LEADER);
-    } else {
-        service_read(c, m, queue_move);
-    }
+    (void)m; /* the core checks the target */
+    return raft_role(node_raft(s->node)) == RAFT_LEADER ? ST_OK : ST_NOT_LEADER;
 }
 
 static enum status start_move(struct service *s, struct move_call *mc)
@@ -311,39 +307,22 @@ void svc_maintenance_tick(struct service *s)
     }
 }
 
-static const struct rpc_method methods[] = {
-    {
-        .path = "/etcdserverpb.Maintenance/Status",
-        .request = &etcdserverpb__status_request__descriptor,
-        .on_message = on_status,
-    },
-    {
-        .path = "/etcdserverpb.Maintenance/Alarm",
-        .request = &etcdserverpb__alarm_request__descriptor,
-        .on_message = on_alarm,
-        .on_close = service_closed,
-    },
-    {
-        .path = "/etcdserverpb.Maintenance/Downgrade",
-        .request = &etcdserverpb__downgrade_request__descriptor,
-        .on_message = on_downgrade,
-    },
-    {
-        .path = "/etcdserverpb.Maintenance/Snapshot",
-        .server_streams = true,
-        .request = &etcdserverpb__snapshot_request__descriptor,
-        .on_message = on_snapshot,
-        .on_close = snapshots_backup_closed,
-    },
-    {
-        .path = "/etcdserverpb.Maintenance/MoveLeader",
-        .request = &etcdserverpb__move_leader_request__descriptor,
-        .on_message = on_move_leader,
-        .on_close = service_closed,
-    },
+static const struct method methods[] = {
+    ETCD_METHOD("Maintenance/Status", status_request, METHOD_ANY_MEMBER, NULL,
+                on_status),
+    ETCD_METHOD("Maintenance/Alarm", alarm_request, METHOD_ANY_MEMBER, NULL,
+                on_alarm),
+    ETCD_METHOD("Maintenance/Downgrade", downgrade_request, METHOD_ANY_MEMBER,
+                check_downgrade, on_downgrade),
+    ETCD_METHOD("Maintenance/MoveLeader", move_leader_request, METHOD_READ,
+                check_move, queue_move),
+    METHOD_WITH(
+        "/etcdserverpb.Maintenance/Snapshot", etcdserverpb__snapshot_request,
+        METHOD_ANY_MEMBER, NULL, on_snapshot, .server_streams = true,
+        .on_message = service_dispatch, .on_close = snapshots_backup_closed),
 };
 
 void svc_maintenance_serve(struct service *s, struct rpc_server *server)
 {
-    rpc_server_add(server, methods, ARRAY_LENGTH(methods), s);
+    service_add(s, server, methods, ARRAY_LENGTH(methods));
 }

@@ -8,8 +8,11 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "server/api/authorize.h"
 #include "server/api/leaseshares.h"
+#include "server/api/services.h"
 #include "server/api/waiters.h"
+#include "server/api/write.h"
 #include "server/audit/audit.h"
 #include "server/base/logger.h"
 #include "server/kv/txn.h"
@@ -19,10 +22,6 @@
 #include "server/peers/quorum.h"
 #include "server/state/members.h"
 #include "server/statedb/kvhistory.h"
-
-/* A call that finds no leader fails this long before its deadline. So the
- * client still receives the reason, and learns that a write was not applied. */
-#define RESPONSE_MS 200
 
 #define STALLED_ELECTIONS 3
 #define TOUCH_MS 20000
@@ -156,31 +155,6 @@ void service_serve(struct service *s, struct rpc_server *server)
     service_guard(s, server);
 }
 
-Etcdserverpb__ResponseHeader *
-service_header(const struct service *s, struct rpc_call *c, int64_t revision)
-{
-    Etcdserverpb__ResponseHeader *h =
-        arena_alloc(rpc_call_arena(c), sizeof(*h));
-
-    service_fill_header(s, h, revision);
-    return h;
-}
-
-void service_fill_header(const struct service *s,
-                         Etcdserverpb__ResponseHeader *h, int64_t revision)
-{
-    etcdserverpb__response_header__init(h);
-    h->cluster_id = s->config.cluster_id;
-    h->member_id = s->config.member_id;
-    h->revision = revision;
-    h->raft_term = raft_current_term(node_raft(s->node));
-}
-
-static bool slice_is(struct slice s, const char *text)
-{
-    return s.size == strlen(text) && memcmp(s.data, text, s.size) == 0;
-}
-
 bool service_is_learner(const struct service *s)
 {
     const struct members *ms = applier_member_set(s->applier);
@@ -190,36 +164,18 @@ bool service_is_learner(const struct service *s)
     return ms->n > 0 && (m == NULL || m->is_learner);
 }
 
-bool service_requires_leader(const struct rpc_call *c)
-{
-    struct slice value;
-
-    return rpc_call_metadata(c, "hasleader", &value) && slice_is(value, "true");
-}
-
 /*
  * A new leader is normally elected soon. A client whose watch was at a killed
  * leader opens it again at once, here: refused, it would have to read all its
  * keys again. etcd's followers, too, assume a leader until an election timeout
  * is over.
  */
-static bool is_leaderless(const struct service *s)
+bool service_is_leaderless(const struct service *s)
 {
     uint64_t stalled_ms = STALLED_ELECTIONS * (uint64_t)s->config.election_ms;
 
     return raft_leader(node_raft(s->node)) == 0 &&
            node_now_ms(s->node) - s->leader_seen_ms >= stalled_ms;
-}
-
-enum status service_check(const struct service *s, struct rpc_call *c)
-{
-    if (service_is_learner(s)) {
-        return ST_NOT_SUPPORTED_FOR_LEARNER;
-    }
-    if (service_requires_leader(c) && is_leaderless(s)) {
-        return ST_NO_LEADER;
-    }
-    return ST_OK;
 }
 
 enum status service_check_local(const struct service *s)
@@ -326,56 +282,7 @@ int64_t service_new_lease_id(const struct service *s)
     return id;
 }
 
-void service_closed(struct rpc_call *c)
-{
-    struct call_context *w = rpc_call_context(c);
-
-    if (w != NULL) {
-        w->cancel(w);
-    }
-}
-
-static bool starts_with(const char *text, const char *start)
-{
-    return strncmp(text, start, strlen(start)) == 0;
-}
-
-void service_fail(struct rpc_call *c, enum status st, const char *text)
-{
-    const char *path = rpc_call_path(c);
-    bool is_unknown =
-        starts_with(path, "/v3lockpb.") || starts_with(path, "/v3electionpb.");
-
-    if (is_unknown && status_code(st) != GRPC_UNAVAILABLE) {
-        rpc_call_finish(c, GRPC_UNKNOWN, text != NULL ? text : status_text(st));
-    } else {
-        rpc_call_fail_with(c, st, text);
-    }
-}
-
 /* ---- writes -------------------------------------------------------------- */
-
-enum status service_check_size(struct rpc_call *c, size_t request_bytes)
-{
-    const struct service *s = rpc_call_service(c);
-    size_t bytes_max = s->config.request_bytes_max;
-
-    if (request_bytes <= bytes_max) {
-        return ST_OK;
-    }
-    rpc_call_set_detail(
-        c, arena_printf(rpc_call_arena(c),
-                        "%zu bytes, at most %zu: see --max-request-bytes",
-                        request_bytes, bytes_max));
-    return ST_REQUEST_TOO_LARGE;
-}
-
-enum status service_check_write(struct rpc_call *c, size_t request_bytes)
-{
-    enum status st = service_check_size(c, request_bytes);
-
-    return st == ST_OK ? service_check(rpc_call_service(c), c) : st;
-}
 
 static void record_canceled(const struct canceled_write *x, enum status st)
 {
@@ -486,13 +393,6 @@ static void write_done(struct node_proposal *p, enum status st,
         return;
     }
     w->reply(w, result);
-}
-
-uint64_t service_give_up_ms(const struct rpc_call *c)
-{
-    uint64_t deadline_ms = rpc_call_deadline(c);
-
-    return deadline_ms > RESPONSE_MS ? deadline_ms - RESPONSE_MS : 0;
 }
 
 static struct write_call *
@@ -627,78 +527,16 @@ void service_write_any(struct rpc_call *c, Pawl__Command__V1__Command *cmd,
     }
 }
 
-/* A member change that waits for its read index; in the call's arena. */
-struct change_call {
-    Pawl__Command__V1__MemberChange change; /* first */
-    void (*reply)(struct write_call *w, const struct applied *result);
-};
-
-static void propose_change(struct service *s, struct rpc_call *c,
-                           const ProtobufCMessage *m)
-{
-    const struct change_call *cc = (const struct change_call *)m;
-    Pawl__Command__V1__MemberChange change = cc->change;
-    struct write_call *w = write_call_new(c, cc->reply);
-
-    w->user = service_subject(s, c).user;
-    w->new_member = change.new_id != 0 ? change.new_id : change.id;
-    node_change_members(s->node, &w->proposal, &change, rpc_call_arena(c));
-}
-
 void service_change(struct rpc_call *c, Pawl__Command__V1__MemberChange *change,
                     void (*reply)(struct write_call *w,
                                   const struct applied *result))
 {
-    struct change_call *cc = arena_alloc(rpc_call_arena(c), sizeof(*cc));
+    struct write_call *w = write_call_new(c, reply);
 
-    *cc = (struct change_call){*change, reply};
-    service_read(c, &cc->change.base, propose_change);
-}
-
-/* ---- reads --------------------------------------------------------------- */
-
-enum status service_check_read(struct rpc_call *c, bool serializable)
-{
-    const struct service *s = rpc_call_service(c);
-    enum status st = service_check(s, c);
-
-    return st == ST_OK && serializable ? service_check_local(s) : st;
-}
-
-static void cancel_read(struct call_context *context)
-{
-    node_read_cancel(&((struct read_call *)context)->read);
-}
-
-static void read_done(struct node_read *r, enum status st)
-{
-    struct read_call *rc =
-        (struct read_call *)((char *)r - offsetof(struct read_call, read));
-
-    rpc_call_set_context(rc->call, NULL);
-    if (st != ST_OK) {
-        service_fail(rc->call, st, NULL);
-        return;
-    }
-    rc->serve(rc->service, rc->call, rc->request);
-}
-
-void service_read(struct rpc_call *c, const ProtobufCMessage *request,
-                  void (*serve)(struct service *s, struct rpc_call *c,
-                                const ProtobufCMessage *request))
-{
-    struct service *s = rpc_call_service(c);
-    struct read_call *rc = arena_alloc(rpc_call_arena(c), sizeof(*rc));
-
-    rc->context.cancel = cancel_read;
-    rc->read.done = read_done;
-    rc->read.give_up_ms = service_give_up_ms(c);
-    rc->service = s;
-    rc->call = c;
-    rc->request = request;
-    rc->serve = serve;
-    rpc_call_set_context(c, rc);
-    node_read(s->node, &rc->read);
+    w->user = service_subject(w->service, c).user;
+    w->new_member = change->new_id != 0 ? change->new_id : change->id;
+    node_change_members(w->service->node, &w->proposal, change,
+                        rpc_call_arena(c));
 }
 
 /* ---- publishing this member's name and client URLs ----------------------- */
@@ -799,7 +637,7 @@ static void fail_stalled_calls(struct service *s)
         s->committed = raft_commit_index(raft);
         s->caught_up_ms = now_ms;
     }
-    if (is_leaderless(s)) {
+    if (service_is_leaderless(s)) {
         svc_lease_fail_without_leader(s);
         svc_election_fail_without_leader(s);
         waiters_fail_all(s->waiters);

@@ -1,12 +1,9 @@
 /*
- * service.h - what the gRPC methods of all services share: permissions, checks,
- * response headers, and calls that wait for a proposal or for a read index.
+ * service.h - the gRPC services of the client port, as the rest of pawld sees
+ * them, and the state that they share. Main thread.
  *
- * A method gets a request only if its user may send it (authorize.c).
- * A method checks its request (service_check_write(), service_check_read()),
- * then calls service_write() or service_read() and returns. The callback that
- * it passes sends the response. Errors are sent here. Each service has a file
- * of its name. Main thread.
+ * Inside this folder, a request passes authorize.h, then its row of the method
+ * table (method.h), whose handler may propose a command (write.h).
  */
 #ifndef PAWL_SERVICE_H
 #define PAWL_SERVICE_H
@@ -25,7 +22,6 @@
 
 struct audit;
 struct kvhistory;
-struct kvhistory_read;
 struct lease_shares;
 struct logthread;
 struct passwords;
@@ -137,59 +133,10 @@ bool service_round(struct service *s);
 /* Call it after each node_tick(). */
 void service_tick(struct service *s);
 
-/* ---- authorize.c: users and permissions ---------------------------------- */
-
-/*
- * Each request is authorized before its method gets it. The user comes from
- * the request's metadata, and the table in server/state/access.c says what a
- * message needs; service_serve() ends the process if a method's message is not
- * in it.
- *
- * Permissions can change while a call is open. A write is decided again when it
- * is applied: service_sign() puts its user into the command. All other calls
- * are decided again with each change, before this member serves anything from
- * the state after it. So a read that waited for a read index is decided on the
- * state that it reads.
- */
-void service_guard(struct service *s, struct rpc_server *server);
-/* The user of the request of c. All zero while authentication is off, or if
- * there are no credentials. */
-struct auth_subject service_subject(struct service *s, struct rpc_call *c);
-/* For every command that a client causes. */
-void service_sign(struct service *s, struct rpc_call *c,
-                  Pawl__Command__V1__Command *cmd);
-/* May the user of c still send its request? For what depends on more than
- * permissions: the keys of a lease change, too. */
-enum status service_permits(struct service *s, struct rpc_call *c);
-/* May the user of c read these keys? As in auth_check(). */
-enum status service_may_read(struct service *s, struct rpc_call *c,
-                             struct slice key, struct slice range_end);
-/* Count the call in r, and log it; at most one line a minute for each r. */
-void service_log_refusal(struct refusals *r, const struct rpc_call *c,
-                         const char *reason);
-
-/* ---- for the files of the services --------------------------------------- */
-
-/* A response header in the call's arena. revision: of the store. */
-Etcdserverpb__ResponseHeader *
-service_header(const struct service *s, struct rpc_call *c, int64_t revision);
-/* The same in memory of the caller, for streams: their arena is freed late. */
-void service_fill_header(const struct service *s,
-                         Etcdserverpb__ResponseHeader *h, int64_t revision);
-
+/* There was no leader for three election timeouts. */
+bool service_is_leaderless(const struct service *s);
 /* True if this member has no vote, or is not a member (yet). */
 bool service_is_learner(const struct service *s);
-/* The request's metadata have hasleader: fail the call if there is no leader.
- */
-bool service_requires_leader(const struct rpc_call *c);
-/*
- * Every method calls this first, directly or through service_check_...().
- *
- * ST_NOT_SUPPORTED_FOR_LEARNER  a learner serves few methods (CLU10)
- * ST_NO_LEADER                  for three election timeouts, and the call
- * requires one
- */
-enum status service_check(const struct service *s, struct rpc_call *c);
 /*
  * For serializable reads: may this member serve its own state?
  *
@@ -198,185 +145,10 @@ enum status service_check(const struct service *s, struct rpc_call *c);
  *                   state than before the restart (D12).
  */
 enum status service_check_local(const struct service *s);
-/*
- * The fence of a guarded write, from the request's metadata; NULL if there is
- * none. It lives in the call's arena. ST_BAD_FENCE: it is incomplete.
- */
-enum status service_fence(struct rpc_call *c, Pawl__Command__V1__Fence **fence);
-/* Does the request have a fence, or a part of one? */
-bool service_has_fence(const struct rpc_call *c);
-
-/* The time (clock_ms()) at which a waiting call fails. It is shortly before
- * the client's deadline, so that the client still receives the reason. 0: the
- * call has no deadline. */
-uint64_t service_give_up_ms(const struct rpc_call *c);
-
-/* May the client have one more lease? If not, the call fails. */
-bool service_allow_lease(struct rpc_call *c);
-/* Does the request fit into the quota? If not, the call fails. */
-bool service_allow_data(struct rpc_call *c);
-/* This lease was granted for the client. */
-void service_count_lease(struct rpc_call *c, int64_t id);
-
-/* ttl_s, or 1.5 election timeouts if that is longer (LEA2). */
-int64_t service_clamp_ttl(const struct service *s, int64_t ttl_s);
-/* A random positive id that no lease has (LEA1). */
-int64_t service_new_lease_id(const struct service *s);
-
-/*
- * The first member of a waiting call's context. If the call ends before it has
- * a response, service_closed() calls cancel().
- */
-struct call_context {
-    void (*cancel)(struct call_context *w);
-    bool is_decided; /* by the log: a change of permissions does not end it */
-};
-/* The rpc_method.on_close of such methods. */
-void service_closed(struct rpc_call *c);
-
-/*
- * A unary call that waits until its command is applied. With ST_OK, reply()
- * sends the response or an error. All other errors are sent before that. In the
- * call's arena.
- */
-struct write_call {
-    struct call_context context;
-    struct node_proposal proposal;
-    struct service *service;
-    struct rpc_call *call;
-    void (*reply)(struct write_call *w, const struct applied *result);
-    const char *user;      /* NULL or empty: none */
-    struct budget *writer; /* in service.writers */
-    size_t bytes;          /* counted there */
-    bool takes_all;        /* service_write_any() */
-    uint64_t new_member;   /* cluster.c */
-};
-
-/*
- * Propose cmd, with the fence of the request's metadata. cmd is borrowed. The
- * call fails with ST_TOO_MANY_REQUESTS if its connection has used its share of
- * the writes that wait, and with ST_NO_SPACE if it would exceed the quota.
- */
-void service_write(struct rpc_call *c, Pawl__Command__V1__Command *cmd,
-                   void (*reply)(struct write_call *w,
-                                 const struct applied *result));
-/*
- * The same, where the change in cmd is the request of c itself. It is not
- * packed again: the command gets the bytes that were received. For writes of
- * keys: they are bulk proposals if their connection writes much.
- */
-void service_write_request(struct rpc_call *c, Pawl__Command__V1__Command *cmd,
-                           void (*reply)(struct write_call *w,
-                                         const struct applied *result));
-/* As service_write(), but reply() gets every outcome of the command:
- * result->status. */
-void service_write_any(struct rpc_call *c, Pawl__Command__V1__Command *cmd,
-                       void (*reply)(struct write_call *w,
-                                     const struct applied *result));
-/* Does c wait for a write that may be in the log? If such a call ends, the
- * write keeps its shares until its outcome is known, and the audit log gets
- * that. */
-bool service_write_is_sent(const struct rpc_call *c);
-/* ST_REQUEST_TOO_LARGE, with details for the client, or ST_OK. */
-enum status service_check_size(struct rpc_call *c, size_t request_bytes);
-/* For every write: service_check_size() and service_check(). */
-enum status service_check_write(struct rpc_call *c, size_t request_bytes);
-
-/*
- * Propose a change of the members. It has no fence: a configuration takes
- * effect when it is in the log, not when it is applied. So a guarded request
- * fails with ST_CANNOT_FENCE. Nor are permissions checked when it is applied,
- * so it waits for a read index first. change is copied; its URLs must live as
- * long as the call.
- */
-void service_change(struct rpc_call *c, Pawl__Command__V1__MemberChange *change,
-                    void (*reply)(struct write_call *w,
-                                  const struct applied *result));
-
-/*
- * End a call with an error. text has more details than status_text(), or is
- * NULL. Errors of etcd's Lock and Election services get the code Unknown, as in
- * etcd, except those that clients should retry.
- */
-void service_fail(struct rpc_call *c, enum status st, const char *text);
-
-/* A unary call that waits for a read index, or for a range that is read in
- * steps. In the call's arena. */
-struct read_call {
-    struct call_context context;
-    struct node_read read;
-    struct kvhistory_read *range; /* NULL: waiting for a read index */
-    struct service *service;
-    struct rpc_call *call;
-    const ProtobufCMessage *request;
-    void (*serve)(struct service *s, struct rpc_call *c,
-                  const ProtobufCMessage *request);
-};
-
-/* Call serve() when a linearizable read may use the state of this member.
- * request is borrowed until the call ends. */
-void service_read(struct rpc_call *c, const ProtobufCMessage *request,
-                  void (*serve)(struct service *s, struct rpc_call *c,
-                                const ProtobufCMessage *request));
-/* For every read of keys: service_check(), and service_check_local() if it is
- * serializable. */
-enum status service_check_read(struct rpc_call *c, bool serializable);
-
-/*
- * auth.c: the user of this token. The name is in the arena.
- *
- * ST_INVALID_AUTH_TOKEN  see tokens_identify()
- */
-enum status svc_auth_identify(const struct service *s, struct slice token,
-                              struct arena *arena, struct auth_subject *who);
-/* Its part of service_round(), with the same result. */
-bool svc_auth_round(struct service *s);
-
-/* txn.c: etcdserverpb.KV/Txn, which kv.c adds. */
-void svc_txn(struct rpc_call *c, const ProtobufCMessage *m);
-/* Also txn.c: the response to a DeleteRange whose prev_kvs are many. */
-void svc_txn_reply_deleted(struct service *s, struct rpc_call *c,
-                           const struct applied *result);
-/* stream.c: etcdserverpb.KV/RangeStream, likewise. */
-void svc_range_stream(struct rpc_call *c, const ProtobufCMessage *m);
-void svc_range_stream_sent(struct rpc_call *c);
-
-/*
- * The services of the client port: NAME.c has a svc_NAME_serve(), which adds
- * its methods. A new service needs no other registration.
- */
-#define SERVICES(X)                                                            \
-    X(auth)                                                                    \
-    X(kv)                                                                      \
-    X(lease)                                                                   \
-    X(cluster)                                                                 \
-    X(maintenance) X(storage) X(lock) X(v3lock) X(election) X(health) X(watch)
-#define SERVICES_DECLARE(name)                                                 \
-    void svc_##name##_serve(struct service *s, struct rpc_server *server);
-SERVICES(SERVICES_DECLARE)
-
-/* Fail streams that require a leader, after a long time without one. */
-void svc_lease_fail_without_leader(struct service *s);
-void svc_maintenance_tick(struct service *s);
-void svc_election_fail_without_leader(struct service *s);
-void svc_election_tick(struct service *s);
-void svc_election_touch(struct service *s); /* see rpc_call_touch() */
-void svc_storage_tick(struct service *s);
-void svc_storage_stop(struct service *s);
-
-struct watch_service *svc_watch_new(struct service *s);
-void svc_watch_free(struct watch_service *ws);
-void svc_watch_tick(struct watch_service *ws);
-void svc_watch_touch(struct watch_service *ws);
 struct watch_figures {
     size_t streams, watches;
     size_t behind; /* watches that lack events */
 };
 struct watch_figures svc_watch_figures(const struct watch_service *ws);
-void svc_watch_fail_without_leader(struct watch_service *ws);
-/* The user may not create this watch. */
-void svc_watch_refuse(struct rpc_call *c, enum status why);
-/* Permissions have changed: cancel the watches that are not permitted now. */
-void svc_watch_check(struct watch_service *ws);
 
 #endif

@@ -15,7 +15,8 @@
  */
 #include <stdlib.h>
 
-#include "server/api/service.h"
+#include "server/api/services.h"
+#include "server/api/write.h"
 #include "server/statedb/statedb.h"
 #include "server/statedb/thread.h"
 
@@ -195,18 +196,12 @@ static void reply_removed(struct write_call *w, const struct applied *result)
     task_new(w->call, removal_done)->result = result->status;
 }
 
-static void on_compact(struct rpc_call *c, const ProtobufCMessage *m)
+static void on_compact(struct rpc_call *c, const void *m)
 {
-    const Etcdserverpb__CompactionRequest *rq =
-        (const Etcdserverpb__CompactionRequest *)m;
+    const Etcdserverpb__CompactionRequest *rq = m;
     Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
     Pawl__Command__V1__Compact compact = PAWL__COMMAND__V1__COMPACT__INIT;
-    enum status st = service_check(rpc_call_service(c), c);
 
-    if (st != ST_OK) {
-        rpc_call_fail(c, st);
-        return;
-    }
     compact.revision = rq->revision;
     cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_COMPACT;
     cmd.compact = &compact;
@@ -299,12 +294,12 @@ static void start_hash(struct rpc_call *c, int64_t revision, bool of_all)
     resume_or_write(t);
 }
 
-static void on_hash_kv(struct rpc_call *c, const ProtobufCMessage *m)
+static void on_hash_kv(struct rpc_call *c, const void *m)
 {
     start_hash(c, ((const Etcdserverpb__HashKVRequest *)m)->revision, false);
 }
 
-static void on_hash(struct rpc_call *c, const ProtobufCMessage *m)
+static void on_hash(struct rpc_call *c, const void *m)
 {
     (void)m; /* has no fields */
     start_hash(c, 0, true);
@@ -332,7 +327,7 @@ static void resume_defragment(struct storage_task *t)
     }
 }
 
-static void on_defragment(struct rpc_call *c, const ProtobufCMessage *m)
+static void on_defragment(struct rpc_call *c, const void *m)
 {
     struct storage_task *t = task_new(c, resume_defragment);
 
@@ -341,34 +336,18 @@ static void on_defragment(struct rpc_call *c, const ProtobufCMessage *m)
     t->end_ms = node_now_ms(t->service->node) + DEFRAGMENT_MS;
 }
 
-static const struct rpc_method methods[] = {
-    {
-        .path = "/etcdserverpb.KV/Compact",
-        .request = &etcdserverpb__compaction_request__descriptor,
-        .on_message = on_compact,
-        .on_close = service_closed,
-    },
-    {
-        .path = "/etcdserverpb.Maintenance/Hash",
-        .request = &etcdserverpb__hash_request__descriptor,
-        .on_message = on_hash,
-        .on_close = service_closed,
-    },
-    {
-        .path = "/etcdserverpb.Maintenance/HashKV",
-        .request = &etcdserverpb__hash_kvrequest__descriptor,
-        .on_message = on_hash_kv,
-        .on_close = service_closed,
-    },
-    {
-        .path = "/etcdserverpb.Maintenance/Defragment",
-        .request = &etcdserverpb__defragment_request__descriptor,
-        .on_message = on_defragment,
-        .on_close = service_closed,
-    },
+static const struct method methods[] = {
+    ETCD_METHOD("KV/Compact", compaction_request, METHOD_WRITE, NULL,
+                on_compact),
+    ETCD_METHOD("Maintenance/Hash", hash_request, METHOD_ANY_MEMBER, NULL,
+                on_hash),
+    ETCD_METHOD("Maintenance/HashKV", hash_kvrequest, METHOD_ANY_MEMBER, NULL,
+                on_hash_kv),
+    ETCD_METHOD("Maintenance/Defragment", defragment_request, METHOD_ANY_MEMBER,
+                NULL, on_defragment),
 };
 
 void svc_storage_serve(struct service *s, struct rpc_server *server)
 {
-    rpc_server_add(server, methods, ARRAY_LENGTH(methods), s);
+    service_add(s, server, methods, ARRAY_LENGTH(methods));
 }

@@ -9,7 +9,7 @@
  */
 #include <string.h>
 
-#include "server/api/service.h"
+#include "server/api/services.h"
 #include "server/statedb/kvhistory.h"
 
 /* While more than this is queued for the client, nothing more is read. */
@@ -107,11 +107,10 @@ static void reply(struct service *s, struct rpc_call *c,
     rpc_call_reply(c, &all.base);
 }
 
-static void serve(struct service *s, struct rpc_call *c,
-                  const ProtobufCMessage *m)
+static void serve(struct rpc_call *c, const void *m)
 {
-    const Etcdserverpb__RangeRequest *rq =
-        (const Etcdserverpb__RangeRequest *)m;
+    struct service *s = rpc_call_service(c);
+    const Etcdserverpb__RangeRequest *rq = m;
     struct stream_call *sc;
     struct kvhistory_read *read;
 
@@ -148,26 +147,13 @@ static const char *unsupported(const Etcdserverpb__RangeRequest *rq)
     return NULL;
 }
 
-void svc_range_stream(struct rpc_call *c, const ProtobufCMessage *m)
+void svc_range_stream(struct rpc_call *c, const void *m)
 {
-    const Etcdserverpb__RangeRequest *rq =
-        (const Etcdserverpb__RangeRequest *)m;
-    enum status st = kv_check_range(rq);
+    const Etcdserverpb__RangeRequest *rq = m;
 
-    if (st == ST_OK && unsupported(rq) != NULL) {
+    if (unsupported(rq) != NULL) {
         rpc_call_finish(c, GRPC_UNIMPLEMENTED, unsupported(rq));
-        return;
-    }
-    if (st == ST_OK) {
-        st = service_check_read(c, rq->serializable); /* RST4 */
-    }
-    if (st != ST_OK) {
-        rpc_call_fail(c, st);
-        return;
-    }
-    if (rq->serializable) {
-        serve(rpc_call_service(c), c, &rq->base);
     } else {
-        service_read(c, &rq->base, serve);
+        service_read(c, m, rq->serializable, serve);
     }
 }

@@ -12,7 +12,8 @@
  */
 #include <string.h>
 
-#include "server/api/service.h"
+#include "server/api/services.h"
+#include "server/api/write.h"
 #include "server/statedb/kvhistory.h"
 
 /* A read-only transaction that compares more goes through the log: a round
@@ -351,7 +352,7 @@ static void reply(struct write_call *w, const struct applied *result)
 static void write(struct rpc_call *c, const Etcdserverpb__TxnRequest *rq)
 {
     Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
-    enum status st = service_check_write(c, rpc_call_packed_request(c).size);
+    enum status st = service_check_request_size(c, rq);
 
     if (st != ST_OK) {
         rpc_call_fail(c, st);
@@ -362,9 +363,9 @@ static void write(struct rpc_call *c, const Etcdserverpb__TxnRequest *rq)
     service_write_request(c, &cmd, reply);
 }
 
-static void serve(struct service *s, struct rpc_call *c,
-                  const ProtobufCMessage *m)
+static void serve(struct rpc_call *c, const void *m)
 {
+    struct service *s = rpc_call_service(c);
     const struct txn t = {
         .kv = applier_kv(s->applier),
         .arena = rpc_call_arena(c),
@@ -372,11 +373,10 @@ static void serve(struct service *s, struct rpc_call *c,
         .compared_max = READ_COMPARED_KEYS_MAX,
     };
     struct txn_result result;
-    enum status st =
-        txn_execute(&t, (const Etcdserverpb__TxnRequest *)m, &result);
+    enum status st = txn_execute(&t, m, &result);
 
     if (st == ST_COMPARE_TOO_LARGE) {
-        write(c, (const Etcdserverpb__TxnRequest *)m);
+        write(c, m);
     } else if (st != ST_OK) {
         rpc_call_fail(c, st);
     } else {
@@ -384,27 +384,11 @@ static void serve(struct service *s, struct rpc_call *c,
     }
 }
 
-static void read_only(struct rpc_call *c, const Etcdserverpb__TxnRequest *rq)
+enum status svc_txn_check(struct rpc_call *c, const void *m)
 {
-    bool serializable = txn_is_serializable(rq);
-    enum status st = service_check_read(c, serializable);
-
-    if (st != ST_OK) {
-        rpc_call_fail(c, st);
-    } else if (serializable) {
-        serve(rpc_call_service(c), c, &rq->base);
-    } else {
-        service_read(c, &rq->base, serve);
-    }
-}
-
-/* A fence is checked at apply, so a guarded read goes through the log. */
-void svc_txn(struct rpc_call *c, const ProtobufCMessage *m)
-{
-    const Etcdserverpb__TxnRequest *rq = (const Etcdserverpb__TxnRequest *)m;
     const struct service *s = rpc_call_service(c);
     struct txn_excess excess = {0};
-    enum status st = txn_check(rq, s->config.txn_ops_max, &excess);
+    enum status st = txn_check(m, s->config.txn_ops_max, &excess);
 
     if (st == ST_TOO_MANY_OPS) {
         rpc_call_set_detail(
@@ -412,11 +396,15 @@ void svc_txn(struct rpc_call *c, const ProtobufCMessage *m)
                             "%zu operations, at most %zu: see --max-txn-ops",
                             excess.found, excess.allowed));
     }
-    if (st != ST_OK) {
-        rpc_call_fail(c, st);
-    } else if (txn_is_read_only(rq) && !service_has_fence(c)) {
-        read_only(c, rq);
+    return st;
+}
+
+/* A fence is checked at apply, so a guarded read goes through the log. */
+void svc_txn(struct rpc_call *c, const void *m)
+{
+    if (txn_is_read_only(m) && !service_has_fence(c)) {
+        service_read(c, m, txn_is_serializable(m), serve);
     } else {
-        write(c, rq);
+        write(c, m);
     }
 }

@@ -5,7 +5,9 @@
  * id is in the key (LCK6). Unlock deletes any key (LCK9).
  */
 #include "etcd/v3lock.pb-c.h"
+#include "server/api/services.h"
 #include "server/api/waiters.h"
+#include "server/api/write.h"
 
 static void respond_lock(struct service *s, struct rpc_call *c,
                          const struct waiter_outcome *o)
@@ -24,9 +26,9 @@ static void respond_lock(struct service *s, struct rpc_call *c,
     rpc_call_reply(c, &rs.base);
 }
 
-static void on_lock(struct rpc_call *c, const ProtobufCMessage *m)
+static void on_lock(struct rpc_call *c, const void *m)
 {
-    const V3lockpb__LockRequest *rq = (const V3lockpb__LockRequest *)m;
+    const V3lockpb__LockRequest *rq = m;
 
     waiter_start_as_etcd(c, &(struct waiter_options){
                                 .name = {rq->name.data, rq->name.len},
@@ -43,18 +45,13 @@ static void reply_unlock(struct write_call *w, const struct applied *result)
     rpc_call_reply(w->call, &rs.base);
 }
 
-static void on_unlock(struct rpc_call *c, const ProtobufCMessage *m)
+static void on_unlock(struct rpc_call *c, const void *m)
 {
-    const V3lockpb__UnlockRequest *rq = (const V3lockpb__UnlockRequest *)m;
+    const V3lockpb__UnlockRequest *rq = m;
     Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
     Etcdserverpb__DeleteRangeRequest delete =
         ETCDSERVERPB__DELETE_RANGE_REQUEST__INIT;
-    enum status st = service_check(rpc_call_service(c), c);
 
-    if (st != ST_OK) {
-        rpc_call_fail(c, st);
-        return;
-    }
     if (rq->key.len == 0) {
         service_fail(c, ST_EMPTY_KEY, NULL);
         return;
@@ -65,22 +62,15 @@ static void on_unlock(struct rpc_call *c, const ProtobufCMessage *m)
     service_write(c, &cmd, reply_unlock);
 }
 
-static const struct rpc_method methods[] = {
-    {
-        .path = "/v3lockpb.Lock/Lock",
-        .request = &v3lockpb__lock_request__descriptor,
-        .on_message = on_lock,
-        .on_close = waiter_closed,
-    },
-    {
-        .path = "/v3lockpb.Lock/Unlock",
-        .request = &v3lockpb__unlock_request__descriptor,
-        .on_message = on_unlock,
-        .on_close = service_closed,
-    },
+static const struct method methods[] = {
+    METHOD_WITH("/v3lockpb.Lock/Lock", v3lockpb__lock_request, METHOD_WRITE,
+                NULL, on_lock, .on_message = service_dispatch,
+                .on_close = waiter_closed),
+    METHOD("/v3lockpb.Lock/Unlock", v3lockpb__unlock_request, METHOD_WRITE,
+           NULL, on_unlock),
 };
 
 void svc_v3lock_serve(struct service *s, struct rpc_server *server)
 {
-    rpc_server_add(server, methods, ARRAY_LENGTH(methods), s);
+    service_add(s, server, methods, ARRAY_LENGTH(methods));
 }

@@ -31,7 +31,9 @@
 #define uthash_fatal(text) abort()
 #include <uthash.h>
 
+#include "server/api/authorize.h"
 #include "server/api/waiters.h"
+#include "server/api/write.h"
 #include "server/base/looptimer.h"
 
 #define ETCD_TTL_S 60
@@ -774,13 +776,8 @@ void waiter_start_as_etcd(struct rpc_call *c,
 {
     struct service *s = rpc_call_service(c);
     struct waiter_options o = *options;
-    enum status st = service_check(s, c);
+    enum status st = service_check_size(c, o.name.size + o.value.size);
 
-    if (st != ST_OK) {
-        rpc_call_fail(c, st);
-        return;
-    }
-    st = service_check_size(c, o.name.size + o.value.size);
     if (st != ST_OK) {
         service_fail(c, st, NULL);
         return;

@@ -14,7 +14,8 @@
 #define uthash_fatal(text) abort()
 #include <uthash.h>
 
-#include "server/api/service.h"
+#include "server/api/authorize.h"
+#include "server/api/services.h"
 #include "server/base/looptimer.h"
 #include "server/watch/hub.h"
 
@@ -569,15 +570,14 @@ static void on_request(struct rpc_call *c, const ProtobufCMessage *m)
 
 /* ---- streams ------------------------------------------------------------- */
 
-static void on_open(struct rpc_call *c)
+static void on_open(struct rpc_call *c, const void *m)
 {
-    struct watch_service *ws = rpc_call_service(c);
-    enum status status = service_check(ws->service, c);
+    struct service *s = rpc_call_service(c);
+    struct watch_service *ws = s->watches;
+    enum status status = service_check_local(s);
     struct watch_stream *st;
 
-    if (status == ST_OK) {
-        status = service_check_local(ws->service);
-    }
+    (void)m;
     if (status != ST_OK) {
         rpc_call_fail(c, status);
         return;
@@ -709,16 +709,11 @@ void svc_watch_fail_without_leader(struct watch_service *ws)
 
 /* ---- new, free ----------------------------------------------------------- */
 
-static const struct rpc_method methods[] = {
-    {
-        .path = "/etcdserverpb.Watch/Watch",
-        .client_streams = true,
-        .request = &etcdserverpb__watch_request__descriptor,
-        .on_open = on_open,
-        .on_message = on_request,
-        .on_sent = on_sent,
-        .on_close = on_close,
-    },
+static const struct method methods[] = {
+    METHOD_WITH("/etcdserverpb.Watch/Watch", etcdserverpb__watch_request,
+                METHOD_VOTER, NULL, on_open, .client_streams = true,
+                .on_open = service_dispatch_stream, .on_message = on_request,
+                .on_sent = on_sent, .on_close = on_close),
 };
 
 struct watch_service *svc_watch_new(struct service *s)
@@ -760,5 +755,5 @@ void svc_watch_free(struct watch_service *ws)
 
 void svc_watch_serve(struct service *s, struct rpc_server *server)
 {
-    rpc_server_add(server, methods, ARRAY_LENGTH(methods), s->watches);
+    service_add(s, server, methods, ARRAY_LENGTH(methods));
 }

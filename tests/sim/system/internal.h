@@ -6,7 +6,7 @@
 
 #include "tests/sim/system/calls.h"
 
-#define METHOD_SETS_MAX 16
+#define METHOD_SETS_MAX 96
 
 struct rpc_server {
     struct process *process;

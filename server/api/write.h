@@ -1,0 +1,84 @@
+/*
+ * write.h - calls that propose a command and wait until it is applied, and
+ * what a client may add to the store. Main thread.
+ */
+#ifndef PAWL_WRITE_H
+#define PAWL_WRITE_H
+
+#include "server/api/method.h"
+
+/*
+ * The fence of a guarded write, from the request's metadata; NULL if there is
+ * none. It lives in the call's arena. ST_BAD_FENCE: it is incomplete.
+ */
+enum status service_fence(struct rpc_call *c, Pawl__Command__V1__Fence **fence);
+/* Does the request have a fence, or a part of one? */
+bool service_has_fence(const struct rpc_call *c);
+
+/*
+ * A unary call that waits until its command is applied. With ST_OK, reply()
+ * sends the response or an error. All other errors are sent before that. In the
+ * call's arena.
+ */
+struct write_call {
+    struct call_context context;
+    struct node_proposal proposal;
+    struct service *service;
+    struct rpc_call *call;
+    void (*reply)(struct write_call *w, const struct applied *result);
+    const char *user;      /* NULL or empty: none */
+    struct budget *writer; /* in service.writers */
+    size_t bytes;          /* counted there */
+    bool takes_all;        /* service_write_any() */
+    uint64_t new_member;   /* cluster.c */
+};
+
+/*
+ * Propose cmd, with the fence of the request's metadata. cmd is borrowed. The
+ * call fails with ST_TOO_MANY_REQUESTS if its connection has used its share of
+ * the writes that wait, and with ST_NO_SPACE if it would exceed the quota.
+ */
+void service_write(struct rpc_call *c, Pawl__Command__V1__Command *cmd,
+                   void (*reply)(struct write_call *w,
+                                 const struct applied *result));
+/*
+ * The same, where the change in cmd is the request of c itself. It is not
+ * packed again: the command gets the bytes that were received. For writes of
+ * keys: they are bulk proposals if their connection writes much.
+ */
+void service_write_request(struct rpc_call *c, Pawl__Command__V1__Command *cmd,
+                           void (*reply)(struct write_call *w,
+                                         const struct applied *result));
+/* As service_write(), but reply() gets every outcome of the command:
+ * result->status. */
+void service_write_any(struct rpc_call *c, Pawl__Command__V1__Command *cmd,
+                       void (*reply)(struct write_call *w,
+                                     const struct applied *result));
+/* Does c wait for a write that may be in the log? If such a call ends, the
+ * write keeps its shares until its outcome is known, and the audit log gets
+ * that. */
+bool service_write_is_sent(const struct rpc_call *c);
+
+/*
+ * Propose a change of the members. It has no fence: a configuration takes
+ * effect when it is in the log, not when it is applied. So a guarded request
+ * fails with ST_CANNOT_FENCE. Nor are permissions checked when it is applied,
+ * so its method is a METHOD_READ. change is borrowed.
+ */
+void service_change(struct rpc_call *c, Pawl__Command__V1__MemberChange *change,
+                    void (*reply)(struct write_call *w,
+                                  const struct applied *result));
+
+/* May the client have one more lease? If not, the call fails. */
+bool service_allow_lease(struct rpc_call *c);
+/* Does the request fit into the quota? If not, the call fails. */
+bool service_allow_data(struct rpc_call *c);
+/* This lease was granted for the client. */
+void service_count_lease(struct rpc_call *c, int64_t id);
+
+/* ttl_s, or 1.5 election timeouts if that is longer (LEA2). */
+int64_t service_clamp_ttl(const struct service *s, int64_t ttl_s);
+/* A random positive id that no lease has (LEA1). */
+int64_t service_new_lease_id(const struct service *s);
+
+#endif
