@@ -209,7 +209,10 @@ bool service_has_fence(const struct rpc_call *c)
            rpc_call_metadata(c, "pawl-fence-key-bin", &value);
 }
 
-enum status service_fence(struct rpc_call *c, Pawl__Command__V1__Fence **fence)
+/* From the request's metadata, in the call's arena; NULL if there is none.
+ * ST_BAD_FENCE: it is incomplete. */
+static enum status read_fence(struct rpc_call *c,
+                              Pawl__Command__V1__Fence **fence)
 {
     struct slice key, token;
     bool has_key = rpc_call_metadata(c, "pawl-fence-key-bin", &key);
@@ -460,6 +463,19 @@ bool service_allow_data(struct rpc_call *c)
     return !s->is_at_quota;
 }
 
+bool service_prepare_command(struct rpc_call *c,
+                             Pawl__Command__V1__Command *cmd)
+{
+    enum status st = read_fence(c, &cmd->fence);
+
+    if (st != ST_OK) {
+        rpc_call_fail(c, st);
+        return false;
+    }
+    service_sign(rpc_call_service(c), c, cmd);
+    return true;
+}
+
 enum write_kind { WRITE_COMMAND, WRITE_KEYS, WRITE_ANY_OUTCOME };
 
 static void start_write(struct rpc_call *c, Pawl__Command__V1__Command *cmd,
@@ -468,14 +484,11 @@ static void start_write(struct rpc_call *c, Pawl__Command__V1__Command *cmd,
                         enum write_kind kind)
 {
     struct service *s = rpc_call_service(c);
-    enum status st = service_fence(c, &cmd->fence);
     struct write_call *w;
 
-    if (st != ST_OK) {
-        rpc_call_fail(c, st);
+    if (!service_prepare_command(c, cmd)) {
         return;
     }
-    service_sign(s, c, cmd);
     w = write_call_new(c, reply);
     if (!count_write(w, cmd->fence)) {
         return;

@@ -1,27 +1,35 @@
 /*
  * waiters.c - the calls that wait for a lock, on the member that received them.
- * The states of a waiter:
  *
- *     PROPOSED ──applied──► WAITING ──its key is the oldest──► granted
- *         │                    │
- *         │ client left        │ client left, or wait_ms passed
- *         ▼                    ▼
- *     PROPOSED, no call ──► LEAVING ──applied──► freed
+ * A waiter joins one call to one key in the lock queue. The store decides who
+ * holds the lock. The waiter only proposes the key, sends the grant when the
+ * key is the holder's, and removes the key if the call ends without a grant. So
+ * it may live longer than its call.
  *
- * A waiter in LEAVING has proposed the removal of its key. The log decides
- * whether it left without the lock. If its key became the holder's before the
- * removal, a client that is still connected gets the lock. If the client has
- * disconnected, the key is removed all the same; otherwise the lock would stay
- * taken until the lease ends. One exception: another call with the same lease
- * has asked for the lock since. That is the same client over a new connection.
+ *                applied            its key is
+ *     PROPOSED ----------> WAITING  the holder's  CONFIRMING ----> granted
+ *                           |   ^  -------------->    |
+ *         the call ended,   |   | the key held the    | the call ended
+ *         or wait_ms passed v   | lock already        |
+ *                          LEAVING <------------------'
+ *
+ *     PROPOSED    LockAcquire is proposed. The call may have ended.
+ *     WAITING     Its key waits for an older one. The call is open.
+ *     CONFIRMING  The leader is asked for the lease, or to renew it, unless it
+ *                 confirmed the lease a moment ago. A member that was stopped,
+ *                 or lags, applies a grant late: the lease may have ended by
+ *                 then, and another client may hold the lock. The call is open.
+ *     LEAVING     LockRelease is proposed. The call may have ended.
+ *
+ * In LEAVING, the log decides whether the waiter left without the lock. If its
+ * key became the holder's before the removal, a client that is still connected
+ * gets the lock. If the client has disconnected, the key is removed all the
+ * same; otherwise the lock would stay taken until the lease ends. One
+ * exception: another call with the same lease has asked for the lock since.
+ * That is the same client over a new connection.
  *
  * wait_ms counts from the start of the call. If the call has no response
  * OVERTIME_MS later, in any state, it fails as if the client had disconnected.
- *
- * A member that was stopped, or lags, applies a grant late: the lease may have
- * ended by then, and another client may hold the lock. So before the grant is
- * sent, the leader is asked for the lease, or to renew it, unless it confirmed
- * the lease a moment ago.
  */
 #include <stdlib.h>
 #include <string.h>
@@ -46,38 +54,36 @@
 /* A waiter with its arena. */
 #define WAITER_BYTES ((size_t)5 << 10)
 
-enum waiter_state { PROPOSED, WAITING, LEAVING };
-
-struct lock_queue;
+enum waiter_state { PROPOSED, WAITING, CONFIRMING, LEAVING };
 
 struct waiter {
-    struct node_proposal proposal; /* LockAcquire, then LockRelease */
-    struct node_lease_query query;
-    uint64_t started_ms;
-    TAILQ_ENTRY(waiter) link; /* in its queue; WAITING and LEAVING only */
-    LIST_ENTRY(waiter) all;
+    enum waiter_state state; /* only set_state() changes it */
     struct waiters *owner;
-    struct rpc_call *call; /* NULL: the client disconnected */
-    struct lock_queue *queue;
-    struct looptimer *timer; /* wait_ms; NULL: none */
-    struct arena arena;      /* name, key, commands */
-    enum waiter_state state;
-    struct slice key;
-    int64_t token;
-    int64_t lease, ttl_s;
-    int64_t queued_revision;
+    LIST_ENTRY(waiter) all;
+    struct rpc_call *call;         /* NULL: it has ended */
     struct waiter_options options; /* name and value are in the arena */
-    bool client_chose_lease; /* the client chose its id, so it can use it again
-                              */
-    bool granted; /* this call granted the lease: revoke it if the wait fails */
-    bool created; /* this call created the key */
-    bool abandoned; /* LEAVING: the client had disconnected before */
-    bool timed_out; /* wait_ms has passed */
-    bool querying;
-    uint64_t query_ms; /* when to renew the lease next, or to ask the leader */
-    /* When the last request for the lease was sent; until when its response is
-     * recent enough to send a grant. Of node_boot_ms(). */
-    uint64_t query_sent_ms, fresh_until_ms;
+    struct arena arena;            /* name, key, commands */
+    uint64_t started_ms;
+    struct looptimer *timer; /* wait_ms, then OVERTIME_MS; NULL: none */
+    bool is_overtime;        /* wait_ms has passed */
+
+    /* PROPOSED and LEAVING. */
+    struct node_proposal proposal;
+    Pawl__Command__V1__LockRelease release; /* the last one */
+
+    /* What LockAcquire has done. */
+    struct slice key;
+    int64_t token, lease, ttl_s, queued_revision;
+    bool created_lease, created_key; /* they go if the wait fails */
+
+    /* WAITING and CONFIRMING. The times are of node_boot_ms(). */
+    struct lock_queue *queue;
+    TAILQ_ENTRY(waiter) link;
+    struct node_lease_query query;
+    bool is_querying;
+    uint64_t query_sent_ms;  /* of the last request for the lease */
+    uint64_t fresh_until_ms; /* so long its response allows a grant */
+    uint64_t renew_ms;       /* the next renewal, with options.renew */
 };
 
 TAILQ_HEAD(waiter_list, waiter);
@@ -112,6 +118,11 @@ static struct kv *the_kv(const struct waiters *ws)
 static const struct locks *the_locks(const struct waiters *ws)
 {
     return applier_locks(ws->service->applier);
+}
+
+static ProtobufCBinaryData bytes_of(struct slice s)
+{
+    return (ProtobufCBinaryData){s.size, (uint8_t *)s.data}; /* only read */
 }
 
 /* ---- queues -------------------------------------------------------------- */
@@ -174,24 +185,6 @@ static void free_if_unused(struct waiters *ws, struct lock_queue *q)
     free(q);
 }
 
-static void enqueue(struct waiters *ws, struct waiter *w)
-{
-    ASSERT(w->queue == NULL && w->options.name.size > 0);
-    w->queue = get_queue(ws, w->options.name);
-    TAILQ_INSERT_TAIL(&w->queue->waiters, w, link);
-}
-
-static void dequeue(struct waiter *w)
-{
-    struct lock_queue *q = w->queue;
-
-    if (q != NULL) {
-        w->queue = NULL;
-        TAILQ_REMOVE(&q->waiters, w, link);
-        free_if_unused(w->owner, q);
-    }
-}
-
 void waiters_observe(struct waiters *ws, struct slice name,
                      struct lock_observer *o)
 {
@@ -209,15 +202,47 @@ void waiters_unobserve(struct lock_observer *o)
     }
 }
 
+/* ---- states -------------------------------------------------------------- */
+
+static void dequeue(struct waiter *w)
+{
+    if (w->is_querying) {
+        node_lease_cancel(&w->query);
+        w->is_querying = false;
+    }
+    TAILQ_REMOVE(&w->queue->waiters, w, link);
+    free_if_unused(w->owner, w->queue);
+    w->queue = NULL;
+}
+
+static void set_state(struct waiter *w, enum waiter_state state)
+{
+    ASSERT(w->key.size > 0 && w->token > 0); /* LockAcquire was applied */
+    ASSERT(state != PROPOSED);
+    if (state == WAITING) {
+        ASSERT(w->state == PROPOSED || w->state == LEAVING);
+        ASSERT(w->queue == NULL && !w->is_querying);
+        w->queue = get_queue(w->owner, w->options.name);
+        TAILQ_INSERT_TAIL(&w->queue->waiters, w, link);
+    } else if (state == CONFIRMING) {
+        ASSERT(w->state == WAITING || w->state == CONFIRMING);
+    } else if (w->queue != NULL) {
+        dequeue(w);
+    }
+    ASSERT((w->queue != NULL) == (state != LEAVING));
+    ASSERT(w->call != NULL || state == LEAVING);
+    w->state = state;
+}
+
+/* No proposal of w is in progress. */
 static void waiter_free(struct waiter *w)
 {
     ASSERT(w->call == NULL); /* it has its response, or it has ended */
-    dequeue(w);
+    if (w->queue != NULL) {
+        dequeue(w);
+    }
     LIST_REMOVE(w, all);
     looptimer_free(w->timer);
-    if (w->querying) {
-        node_lease_cancel(&w->query);
-    }
     arena_release(&w->arena);
     free(w);
 }
@@ -245,153 +270,6 @@ static bool has_older_key(const struct waiter *w, struct kv_change *oldest)
            oldest->create_revision < w->token;
 }
 
-/* ---- responses ----------------------------------------------------------- */
-
-static void respond(struct waiter *w, const struct waiter_outcome *o)
-{
-    struct rpc_call *c = w->call;
-
-    ASSERT(c != NULL);
-    w->call = NULL;
-    rpc_call_set_context(c, NULL);
-    w->options.respond(w->owner->service, c, o);
-}
-
-static void respond_state(struct waiter *w, bool acquired,
-                          const struct lock_state *ls)
-{
-    struct waiter_outcome o = {
-        .acquired = acquired,
-        .name = w->options.name,
-        .lease = w->lease,
-        .queued_revision = w->queued_revision,
-        .holder = *ls,
-    };
-    struct kv_change oldest;
-
-    ASSERT(!acquired || (ls->held && ls->token == w->token)); /* it holds it */
-    if (!acquired && w->options.after_all_keys &&
-        waiters_oldest_key(w->owner->service, w->options.name, &oldest)) {
-        o.holder.held = true;
-        o.holder.holder = oldest.key;
-        o.holder.token = oldest.create_revision;
-    }
-    if (acquired) {
-        o.key = w->key;
-        o.token = w->token;
-        o.ttl_s = w->ttl_s;
-    }
-    respond(w, &o);
-}
-
-static void fail(struct waiter *w, enum status st, const char *text)
-{
-    if (w->call != NULL) {
-        respond(w, &(struct waiter_outcome){
-                       .status = st, .text = text, .lease = w->lease});
-    }
-}
-
-/* ---- leaving ------------------------------------------------------------- */
-
-static void leave(struct waiter *w);
-static void check_again(struct waiter *w);
-
-static void leave_done(struct node_proposal *p, enum status st,
-                       const struct applied *result)
-{
-    struct waiter *w = (struct waiter *)p;
-    bool holds = result != NULL && st == ST_OK && result->lock_release.holds;
-
-    ASSERT(w->state == LEAVING);
-    if (holds && w->call != NULL) { /* it became the holder before */
-        w->state = WAITING;
-        check_again(w);
-        return;
-    }
-    if (holds && !w->abandoned) {
-        leave(w); /* the client has disconnected meanwhile */
-        return;
-    }
-    if (result == NULL && st == ST_TIMEOUT) {
-        /* The proposal was lost, or a snapshot was installed. Repeat it: a key
-         * without a waiter would become the holder. The removal is idempotent,
-         * because it has the key's token. */
-        leave(w);
-        return;
-    }
-    fail(w, result != NULL ? ST_LOCK_WAIT_TIMEOUT : st, NULL);
-    waiter_free(w);
-}
-
-/*
- * Remove the waiter's key. The proposal has no deadline: it is repeated until
- * it is applied, or until this process ends.
- */
-static void leave(struct waiter *w)
-{
-    Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
-    Pawl__Command__V1__LockRelease release =
-        PAWL__COMMAND__V1__LOCK_RELEASE__INIT;
-
-    ASSERT(w->state != PROPOSED);              /* one proposal at a time */
-    ASSERT(w->key.size > 0 && w->token > 0);   /* as they were applied */
-    release.key.data = (uint8_t *)w->key.data; /* only read */
-    release.key.len = w->key.size;
-    release.token = w->token;
-    w->abandoned = w->call == NULL;
-    release.only_if_waiting = true;
-    release.abandoned = w->abandoned && w->created;
-    release.after_all_keys = w->options.after_all_keys;
-    release.revoke_lease = w->granted;
-    cmd.by_member = true;
-    cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_LOCK_RELEASE;
-    cmd.lock_release = &release;
-    w->state = LEAVING;
-    w->proposal.done = leave_done;
-    node_propose(w->owner->service->node, &w->proposal, &cmd, &w->arena, true);
-}
-
-static void wait_timed_out(void *context)
-{
-    struct waiter *w = context;
-
-    if (w->timed_out) {
-        fail(w, ST_TIMEOUT, NULL);
-    } else {
-        w->timed_out = true;
-        looptimer_start(w->timer, OVERTIME_MS);
-    }
-    if (w->state == WAITING) {
-        leave(w);
-    } /* PROPOSED: acquire_applied() removes the key */
-}
-
-/* ---- waiting ------------------------------------------------------------- */
-
-/* The call has ended. A proposed removal does no harm: it removes a waiter, not
- * a holder. */
-static void end_wait(struct waiter *w)
-{
-    if (w->state == LEAVING) {
-        node_cancel_proposal(w->owner->service->node, &w->proposal);
-    }
-    waiter_free(w);
-}
-
-/* The leader confirmed the lease as of query_sent_ms. */
-static void lease_confirmed(struct waiter *w)
-{
-    w->fresh_until_ms =
-        w->query_sent_ms +
-        (w->options.renew ? (uint64_t)w->ttl_s * 1000 / 2 : FRESH_MS);
-}
-
-static bool lease_is_fresh(const struct waiter *w)
-{
-    return node_boot_ms(w->owner->service->node) < w->fresh_until_ms;
-}
-
 /* With etcd's rule, for the first waiter: is there an older key below the name?
  */
 static bool is_blocked(struct waiter *w)
@@ -413,50 +291,206 @@ static bool is_blocked(struct waiter *w)
     return true;
 }
 
-static void lease_query_done(struct node_lease_query *q, enum status st,
-                             int64_t ttl_s, int64_t granted_ttl_s);
+/* ---- responses ----------------------------------------------------------- */
 
-/* Ask the leader for the lease, or to renew it. */
+static void respond(struct waiter *w, const struct waiter_outcome *o)
+{
+    struct rpc_call *c = w->call;
+
+    ASSERT(c != NULL);
+    w->call = NULL;
+    rpc_call_set_context(c, NULL);
+    w->options.respond(w->owner->service, c, o);
+}
+
+/* The option try has found the lock held. */
+static void respond_held(struct waiter *w)
+{
+    struct waiter_outcome o = {
+        .name = w->options.name,
+        .lease = w->lease,
+        .queued_revision = w->queued_revision,
+    };
+    struct kv_change oldest;
+
+    lock_inspect(the_locks(w->owner), w->options.name, &o.holder);
+    if (w->options.after_all_keys &&
+        waiters_oldest_key(w->owner->service, w->options.name, &oldest)) {
+        o.holder.held = true;
+        o.holder.holder = oldest.key;
+        o.holder.token = oldest.create_revision;
+    }
+    respond(w, &o);
+}
+
+/* Every grant is sent here. Frees w. */
+static void grant(struct waiter *w, const struct lock_state *ls)
+{
+    ASSERT(w->state == CONFIRMING);
+    ASSERT(ls->held && ls->token == w->token && ls->lease == w->lease);
+    respond(w, &(struct waiter_outcome){
+                   .acquired = true,
+                   .name = w->options.name,
+                   .key = w->key,
+                   .token = w->token,
+                   .lease = w->lease,
+                   .ttl_s = w->ttl_s,
+                   .queued_revision = w->queued_revision,
+                   .holder = *ls,
+               });
+    waiter_free(w);
+}
+
+static void fail(struct waiter *w, enum status st, const char *text)
+{
+    if (w->call != NULL) {
+        respond(w, &(struct waiter_outcome){
+                       .status = st, .text = text, .lease = w->lease});
+    }
+}
+
+/* ---- leaving ------------------------------------------------------------- */
+
+static void leave(struct waiter *w);
+static void check_again(struct waiter *w);
+
+static void release_applied(struct node_proposal *p, enum status st,
+                            const struct applied *result)
+{
+    struct waiter *w = CONTAINER_OF(p, struct waiter, proposal);
+    bool holds = result != NULL && st == ST_OK && result->lock_release.holds;
+
+    ASSERT(w->state == LEAVING);
+    if (holds && w->call != NULL) { /* it became the holder before */
+        set_state(w, WAITING);
+        check_again(w);
+    } else if (holds && w->created_key && !w->release.abandoned) {
+        leave(w); /* the client has disconnected meanwhile */
+    } else if (result == NULL && st == ST_TIMEOUT) {
+        /* The proposal was lost, or a snapshot was installed. Repeat it: a key
+         * without a waiter would become the holder. The removal is idempotent,
+         * because it has the key's token. */
+        leave(w);
+    } else {
+        fail(w, result != NULL ? ST_LOCK_WAIT_TIMEOUT : st, NULL);
+        waiter_free(w);
+    }
+}
+
+/*
+ * Remove the waiter's key. The proposal has no deadline: it is repeated until
+ * it is applied, or until this process ends.
+ */
+static void leave(struct waiter *w)
+{
+    Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
+
+    set_state(w, LEAVING);
+    pawl__command__v1__lock_release__init(&w->release);
+    w->release.key = bytes_of(w->key);
+    w->release.token = w->token;
+    w->release.only_if_waiting = true;
+    w->release.abandoned = w->call == NULL && w->created_key;
+    w->release.after_all_keys = w->options.after_all_keys;
+    w->release.revoke_lease = w->created_lease;
+    cmd.by_member = true;
+    cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_LOCK_RELEASE;
+    cmd.lock_release = &w->release;
+    w->proposal.done = release_applied;
+    node_propose(w->owner->service->node, &w->proposal, &cmd, &w->arena, true);
+}
+
+/* In CONFIRMING, the grant may still be sent in overtime. In PROPOSED and
+ * LEAVING, the result of the proposal decides what happens to the key. */
+static void on_time_limit(void *context)
+{
+    struct waiter *w = context;
+
+    if (w->is_overtime) {
+        fail(w, ST_TIMEOUT, NULL);
+    } else {
+        w->is_overtime = true;
+        looptimer_start(w->timer, OVERTIME_MS);
+    }
+    if (w->state == WAITING || (w->state == CONFIRMING && w->call == NULL)) {
+        leave(w);
+    }
+}
+
+/* ---- the lease ----------------------------------------------------------- */
+
+/* The leader confirmed the lease as of query_sent_ms. */
+static void lease_confirmed(struct waiter *w)
+{
+    w->fresh_until_ms =
+        w->query_sent_ms +
+        (w->options.renew ? (uint64_t)w->ttl_s * 1000 / 2 : FRESH_MS);
+}
+
+/* After a failure, waiters_tick() asks again. */
+static void lease_query_done(struct node_lease_query *q, enum status st,
+                             int64_t ttl_s, int64_t granted_ttl_s)
+{
+    struct waiter *w = CONTAINER_OF(q, struct waiter, query);
+
+    (void)granted_ttl_s;
+    ASSERT(w->is_querying);
+    w->is_querying = false;
+    if (st == ST_OK && ttl_s > 0) {
+        lease_confirmed(w);
+        check_again(w);
+    }
+}
+
+/*
+ * Ask the leader for the lease, or to renew it. Only this member renews a lease
+ * that was granted for a waiting call. It stops when the client's connection
+ * does not respond. Otherwise a client that has crashed could become the
+ * holder.
+ */
 static void query_lease(struct waiter *w)
 {
     struct node *node = w->owner->service->node;
 
-    ASSERT(w->state == WAITING && !w->querying);
-    ASSERT(w->call != NULL); /* a call that ends leaves this state */
-    w->query_ms = w->options.renew
-                      ? node_now_ms(node) + (uint64_t)w->ttl_s * 1000 / 3
-                      : UINT64_MAX;
+    ASSERT(w->state == WAITING || w->state == CONFIRMING);
+    ASSERT(w->call != NULL && !w->is_querying);
     w->query_sent_ms = node_boot_ms(node);
+    w->renew_ms = w->query_sent_ms + (uint64_t)w->ttl_s * 1000 / 3;
     if (w->options.renew && !rpc_call_is_alive(w->call)) {
         return;
     }
-    w->querying = true;
+    w->is_querying = true;
     w->query = (struct node_lease_query){
         .renew = w->options.renew, .id = w->lease, .done = lease_query_done};
     node_lease_query(node, &w->query);
 }
 
-/* Grant the lock if its key is the oldest; fail if its key was deleted. */
+/* ---- waiting ------------------------------------------------------------- */
+
+/* Move w on as far as the store allows. It may be freed. */
 static void check_waiter(struct waiter *w, const struct lock_state *ls)
 {
     struct kv_change pair;
 
-    ASSERT(w->state != PROPOSED && w->queue != NULL);
+    ASSERT(w->state == WAITING || w->state == CONFIRMING);
     if (!kv_get(the_kv(w->owner), w->key, &pair) ||
-        pair.create_revision != w->token || pair.lease != w->lease) {
+        pair.create_revision != w->token) {
         fail(w, ST_LOCK_LOST, NULL);
-        end_wait(w);
-    } else if (ls->token == w->token && w->call != NULL &&
-               !(w->options.after_all_keys && is_blocked(w))) {
-        if (lease_is_fresh(w)) {
-            respond_state(w, true, ls);
-            end_wait(w);
-        } else if (w->state == WAITING && !w->querying && !w->options.renew) {
-            query_lease(w);
-        } else {
-            w->query_ms = 0; /* at the next tick */
+        waiter_free(w);
+        return;
+    }
+    if (ls->token != w->token || (w->options.after_all_keys && is_blocked(w))) {
+        if (w->is_overtime) {
+            leave(w);
         }
-    } /* else it waits; or the client disconnected and the removal follows */
+        return;
+    }
+    set_state(w, CONFIRMING);
+    if (node_boot_ms(w->owner->service->node) < w->fresh_until_ms) {
+        grant(w, ls);
+    } else if (!w->is_querying && !w->options.renew) {
+        query_lease(w);
+    } /* a renewal follows at the next tick */
 }
 
 static void check_again(struct waiter *w)
@@ -557,21 +591,11 @@ static void on_changes(void *context, const struct kv_change *changes, size_t n)
     }
 }
 
-static void start_waiting(struct waiter *w)
-{
-    ASSERT(w->state == PROPOSED);
-    w->state = WAITING;
-    w->query_ms = w->options.renew ? 0 : UINT64_MAX;
-    enqueue(w->owner, w);
-}
-
 static void acquire_applied(struct node_proposal *p, enum status st,
                             const struct applied *result)
 {
-    struct waiter *w = (struct waiter *)p;
-    struct lock_state ls;
+    struct waiter *w = CONTAINER_OF(p, struct waiter, proposal);
     struct kv_change older;
-    bool acquired, queued;
 
     ASSERT(w->state == PROPOSED);
     if (st != ST_OK) {
@@ -579,64 +603,36 @@ static void acquire_applied(struct node_proposal *p, enum status st,
         waiter_free(w);
         return;
     }
-    w->lease = result->lock_acquire.lease;
     w->ttl_s = result->lock_acquire.ttl;
     w->token = result->lock_acquire.token;
     w->key.data = arena_copy(&w->arena, result->lock_acquire.key.data,
                              result->lock_acquire.key.size);
     w->key.size = result->lock_acquire.key.size;
     w->queued_revision = result->revision;
-    w->granted = result->lock_acquire.granted;
-    w->created = result->lock_acquire.created;
-    if (w->granted && w->call != NULL) {
+    w->created_lease = result->lock_acquire.granted;
+    w->created_key = result->lock_acquire.created;
+    if (w->created_lease && w->call != NULL) {
         service_count_lease(w->call, w->lease);
     }
-    if (w->granted || !w->options.renew) {
+    if (w->created_lease || !w->options.renew) {
         lease_confirmed(w);
     }
-    /* If a try finds a waiting key, another call with its lease created it. */
-    queued = result->lock_acquire.queued && !w->options.try;
-    acquired = result->lock_acquire.acquired &&
-               !(w->options.try && w->options.after_all_keys &&
-                 has_older_key(w, &older));
-    if ((acquired || queued) &&
-        (w->call == NULL || queued || !lease_is_fresh(w) ||
-         w->options.after_all_keys)) {
-        start_waiting(w);
-        if (w->call == NULL || w->timed_out) { /* meanwhile */
-            leave(w);
-        } else if (!queued) {
-            check_again(w);
+    if (w->options.try &&
+        (!result->lock_acquire.acquired ||
+         (w->options.after_all_keys && has_older_key(w, &older)))) {
+        /* If it has found a key, another call with its lease created it. */
+        if (w->call != NULL) {
+            respond_held(w);
         }
-        return;
-    }
-    if (w->call != NULL) {
-        lock_inspect(the_locks(w->owner), w->options.name, &ls);
-        respond_state(w, acquired, &ls);
-    }
-    waiter_free(w);
-}
-
-static void lease_query_done(struct node_lease_query *q, enum status st,
-                             int64_t ttl_s, int64_t granted_ttl_s)
-{
-    struct waiter *w =
-        (struct waiter *)((char *)q - offsetof(struct waiter, query));
-
-    (void)granted_ttl_s;
-    ASSERT(w->querying);
-    w->querying = false;
-    if (st == ST_OK && ttl_s > 0) {
-        lease_confirmed(w);
+        waiter_free(w);
+    } else if (w->call == NULL) {
+        leave(w);
+    } else {
+        set_state(w, WAITING);
         check_again(w);
-    } else if (!w->options.renew) {
-        w->query_ms = 0;
-    } /* else the next renewal follows */
+    }
 }
 
-/* Only this member renews a lease that was granted for a waiting call. It stops
- * when the client's connection does not respond. Otherwise a client that has
- * crashed could become the holder. */
 void waiters_touch(struct waiters *ws)
 {
     struct waiter *w;
@@ -651,12 +647,16 @@ void waiters_touch(struct waiters *ws)
 
 void waiters_tick(struct waiters *ws)
 {
-    uint64_t now_ms = node_now_ms(ws->service->node);
-    struct waiter *w;
+    uint64_t now_ms = node_boot_ms(ws->service->node);
+    struct waiter *w, *next;
 
-    LIST_FOREACH(w, &ws->all, all)
-    {
-        if (w->state == WAITING && !w->querying && now_ms >= w->query_ms) {
+    for (w = LIST_FIRST(&ws->all); w != NULL; w = next) {
+        bool is_due =
+            w->state == CONFIRMING ||
+            (w->state == WAITING && w->options.renew && now_ms >= w->renew_ms);
+
+        next = LIST_NEXT(w, all);
+        if (is_due && !w->is_querying) {
             query_lease(w);
         }
     }
@@ -676,9 +676,12 @@ void waiters_fail_all(struct waiters *ws)
             continue; /* the proposal has a deadline */
         }
         fail(w, ST_TIMEOUT, NULL);
-        if (w->state == WAITING && w->options.renew && w->client_chose_lease) {
+        if (w->state == LEAVING) {
+            continue;
+        }
+        if (w->options.renew && w->options.lease != 0) {
             waiter_free(w);
-        } else if (w->state == WAITING) {
+        } else {
             leave(w);
         }
     }
@@ -698,13 +701,12 @@ static struct waiter *waiter_new(struct waiters *ws, struct rpc_call *c,
     w->options = *options;
     o->name.data = arena_copy(&w->arena, o->name.data, o->name.size);
     o->value.data = arena_copy(&w->arena, o->value.data, o->value.size);
-    w->client_chose_lease = o->lease != 0;
     w->lease = o->lease != 0 ? o->lease : service_new_lease_id(ws->service);
     w->query_sent_ms = node_boot_ms(ws->service->node);
     w->started_ms = clock_ms();
     if (o->wait_ms > 0) {
         w->timer =
-            looptimer_new(rpc_loop_base(ws->service->loop), wait_timed_out, w);
+            looptimer_new(rpc_loop_base(ws->service->loop), on_time_limit, w);
         looptimer_start(w->timer, o->wait_ms);
     }
     LIST_INSERT_HEAD(&ws->all, w, all);
@@ -719,17 +721,12 @@ uint64_t waiters_oldest_ms(const struct waiters *ws, size_t *n)
     *n = 0;
     LIST_FOREACH(w, &ws->all, all)
     {
-        if (w->state == WAITING && w->call != NULL) {
+        if (w->state == WAITING || w->state == CONFIRMING) {
             oldest_ms = w->started_ms < oldest_ms ? w->started_ms : oldest_ms;
             (*n)++;
         }
     }
     return now_ms - oldest_ms;
-}
-
-static ProtobufCBinaryData bytes_of(struct slice s)
-{
-    return (ProtobufCBinaryData){s.size, (uint8_t *)s.data}; /* only read */
 }
 
 void waiter_start(struct rpc_call *c, struct service *s,
@@ -738,14 +735,9 @@ void waiter_start(struct rpc_call *c, struct service *s,
     Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
     Pawl__Command__V1__LockAcquire acquire =
         PAWL__COMMAND__V1__LOCK_ACQUIRE__INIT;
-    enum status st = service_fence(c, &cmd.fence);
     struct waiter *w;
 
-    if (st != ST_OK) {
-        rpc_call_fail(c, st);
-        return;
-    }
-    if (!service_allow_data(c)) {
+    if (!service_prepare_command(c, &cmd) || !service_allow_data(c)) {
         return;
     }
     if (!rpc_call_hold(c, WAITER_BYTES)) {
@@ -764,7 +756,6 @@ void waiter_start(struct rpc_call *c, struct service *s,
     acquire.value = bytes_of(w->options.value);
     cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_LOCK_ACQUIRE;
     cmd.lock_acquire = &acquire;
-    service_sign(s, c, &cmd);
     w->proposal.done = acquire_applied;
     w->proposal.give_up_ms = service_give_up_ms(c);
     rpc_call_set_context(c, w);
@@ -796,9 +787,9 @@ void waiter_closed(struct rpc_call *c)
     }
     ASSERT(w->call == c);
     w->call = NULL;
-    if (w->state == WAITING) {
+    if (w->state == WAITING || w->state == CONFIRMING) {
         leave(w);
-    } /* PROPOSED: acquire_applied() removes the key */
+    } /* else that follows when the proposal is applied */
 }
 
 struct waiters *waiters_new(struct service *s)
@@ -821,7 +812,7 @@ void waiters_free(struct waiters *ws)
         return;
     }
     while ((w = LIST_FIRST(&ws->all)) != NULL) {
-        if (w->state != WAITING) {
+        if (w->state == PROPOSED || w->state == LEAVING) {
             node_cancel_proposal(ws->service->node, &w->proposal);
         }
         fail(w, ST_STOPPED, NULL);

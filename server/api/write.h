@@ -8,10 +8,11 @@
 #include "server/api/method.h"
 
 /*
- * The fence of a guarded write, from the request's metadata; NULL if there is
- * none. It lives in the call's arena. ST_BAD_FENCE: it is incomplete.
+ * Put the caller's user and the fence of a guarded write into cmd. They live in
+ * the call's arena. False: the fence is incomplete, and the call has failed.
  */
-enum status service_fence(struct rpc_call *c, Pawl__Command__V1__Fence **fence);
+bool service_prepare_command(struct rpc_call *c,
+                             Pawl__Command__V1__Command *cmd);
 /* Does the request have a fence, or a part of one? */
 bool service_has_fence(const struct rpc_call *c);
 
