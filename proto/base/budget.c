@@ -3,7 +3,90 @@
  */
 #include "proto/base/budget.h"
 
+#include <stdint.h>
+#include <stdlib.h>
+#include <string.h>
+
 #include "proto/base/base.h"
+
+/* Out of memory ends the process, as everywhere. */
+#define uthash_fatal(text) abort()
+#include <uthash.h>
+
+struct budget_name {
+    UT_hash_handle hh;
+    struct budget *level;
+    char text[];
+};
+
+struct budget *budget_open(struct budget *parent, const char *name)
+{
+    struct budget_name *found = NULL;
+    struct budget *b;
+
+    if (parent != NULL && name != NULL) {
+        HASH_FIND_STR(parent->parts, name, found);
+    }
+    if (found != NULL) {
+        found->level->n_open++;
+        return found->level;
+    }
+    b = mem_alloc(1, sizeof(*b));
+    b->parent = parent;
+    b->max = SIZE_MAX / 2;
+    b->is_allocated = true;
+    b->n_open = 1;
+    if (parent != NULL && name != NULL) {
+        b->name = mem_alloc(1, sizeof(*b->name) + strlen(name) + 1);
+        b->name->level = b;
+        memcpy(b->name->text, name, strlen(name));
+        HASH_ADD_STR(parent->parts, text, b->name);
+    }
+    return b;
+}
+
+struct budget *budget_open_client(struct budget *whole, const char *user,
+                                  const char *peer)
+{
+    char *address = mem_strdup(peer), *port = strrchr(address, ':');
+    char *name = user != NULL ? mem_printf("user %s", user) : NULL;
+    struct budget *parent = name != NULL ? budget_open(whole, name) : whole;
+    struct budget *b;
+
+    if (port != NULL) {
+        *port = '\0';
+    }
+    b = budget_open(parent, address);
+    if (parent != whole) {
+        budget_close(parent);
+    }
+    free(name);
+    free(address);
+    return b;
+}
+
+/* Free b if nothing needs it; then its parent, and so on. */
+static void free_unused(struct budget *b)
+{
+    while (b != NULL && b->is_allocated && b->n_open == 0 && b->used == 0 &&
+           b->parts == NULL) {
+        struct budget *parent = b->parent;
+
+        if (b->name != NULL) {
+            HASH_DEL(parent->parts, b->name);
+            free(b->name);
+        }
+        free(b);
+        b = parent;
+    }
+}
+
+void budget_close(struct budget *b)
+{
+    ASSERT(b->n_open > 0);
+    b->n_open--;
+    free_unused(b);
+}
 
 void budget_add(struct budget *b, size_t bytes)
 {
@@ -15,10 +98,11 @@ void budget_add(struct budget *b, size_t bytes)
 
 void budget_subtract(struct budget *b, size_t bytes)
 {
-    for (; b != NULL; b = b->parent) {
-        ASSERT(b->used >= bytes);
-        b->used -= bytes;
+    for (struct budget *level = b; level != NULL; level = level->parent) {
+        ASSERT(level->used >= bytes);
+        level->used -= bytes;
     }
+    free_unused(b);
 }
 
 void budget_count(struct budget *b, size_t *counted, size_t bytes)
@@ -33,6 +117,7 @@ void budget_count(struct budget *b, size_t *counted, size_t bytes)
 
 void budget_move(struct budget *b, struct budget *parent)
 {
+    ASSERT(b->name == NULL);
     budget_subtract(b->parent, b->used);
     b->parent = parent;
     budget_add(parent, b->used);

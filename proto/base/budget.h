@@ -15,7 +15,11 @@
  * allowed on each connection: a keepalive, a lock or a small read is served
  * whatever others hold.
  *
- * One thread.
+ * Some things outlive the connection that made them: a write that is in the log
+ * when its client disconnects, for example. So a level exists while it is open
+ * or counts anything, and a client that comes back finds its level by name.
+ *
+ * The unit need not be bytes: leases are divided by the same rule. One thread.
  */
 #ifndef PAWL_BUDGET_H
 #define PAWL_BUDGET_H
@@ -25,20 +29,41 @@
 
 #define BUDGET_OWN_BYTES ((size_t)64 << 10)
 
-/* Zero-initialised, but for parent or max. */
+struct budget_name;
+
+/* From budget_open(); or a member of its owner, zero but for parent or max. */
 struct budget {
     struct budget *parent; /* borrowed; NULL: this is the whole */
     size_t used;           /* bytes, also those of the levels below */
     size_t peak;           /* the most that was used; the owner may lower it */
     size_t max;            /* of the whole */
+    /* Private: */
+    struct budget_name *parts; /* the levels below it that have names */
+    struct budget_name *name;  /* in the parts of its parent; NULL: none */
+    bool is_allocated;         /* by budget_open() */
+    size_t n_open;
 };
+
+/*
+ * The level of that name below parent; it is created if there is none. name is
+ * copied; NULL: a new level, whose parent must stay open as long as it does.
+ * parent NULL: a new whole, which has no limit until max is set.
+ */
+struct budget *budget_open(struct budget *parent, const char *name);
+/* The level of a client: peer is "10.0.0.7:51234"; user may be NULL. */
+struct budget *budget_open_client(struct budget *whole, const char *user,
+                                  const char *peer);
+/* b stays valid for each caller that has counted something in it, until that is
+ * subtracted. */
+void budget_close(struct budget *b);
 
 /* More or less is held at this level. Always possible: see budget_allows(). */
 void budget_add(struct budget *b, size_t bytes);
 void budget_subtract(struct budget *b, size_t bytes);
 /* So much is held now; *counted is what was counted for it before. */
 void budget_count(struct budget *b, size_t *counted, size_t bytes);
-/* b, with all that it holds, becomes a part of another level. */
+/* b, with all that it holds, becomes a part of another level. It has no name.
+ */
 void budget_move(struct budget *b, struct budget *parent);
 
 /* How much more this level may hold. */

@@ -19,9 +19,10 @@ TAILQ_HEAD(link_list, client_link);
 
 struct client {
     UT_hash_handle hh;
-    struct in6_addr address; /* of IPv4 as well: ::ffff:127.0.0.1 */
+    struct in6_addr address;     /* of IPv4 as well: ::ffff:127.0.0.1 */
+    char name[INET6_ADDRSTRLEN]; /* the same as text */
     size_t n;
-    struct budget memory;
+    struct budget *memory;
     struct link_list idle; /* the one that has been idle for longest is first */
     struct link_list busy; /* with open calls; the newest is last */
 };
@@ -30,7 +31,7 @@ struct user {
     UT_hash_handle hh;
     char *name;
     size_t n;
-    struct budget memory;
+    struct budget *memory;
     struct user_address *addresses; /* never empty */
 };
 
@@ -39,7 +40,7 @@ struct user_address {
     const struct client *client; /* the key */
     struct user *user;
     size_t n;
-    struct budget memory;
+    struct budget *memory;
     struct link_list links; /* the newest is last */
 };
 
@@ -51,9 +52,12 @@ static struct user *add_user(struct clients *cs, const char *name)
 
     HASH_FIND_STR(cs->by_user, name, u);
     if (u == NULL) {
+        char *level = mem_printf("user %s", name);
+
         u = mem_alloc(1, sizeof(*u));
         u->name = mem_strdup(name);
-        u->memory.parent = cs->memory;
+        u->memory = budget_open(cs->memory, level);
+        free(level);
         HASH_ADD_KEYPTR(hh, cs->by_user, u->name, strlen(name), u);
     }
     return u;
@@ -77,7 +81,7 @@ static struct user_address *add_user_address(struct user *u,
         a = mem_alloc(1, sizeof(*a));
         a->client = c;
         a->user = u;
-        a->memory.parent = &u->memory;
+        a->memory = budget_open(u->memory, c->name);
         TAILQ_INIT(&a->links);
         HASH_ADD_PTR(u->addresses, client, a);
     }
@@ -94,14 +98,15 @@ static void clear_user(struct clients *cs, struct client_link *l)
     }
     u = a->user;
     l->user = NULL;
-    budget_move(&l->memory, &l->client->memory);
     TAILQ_REMOVE(&a->links, l, user_link);
     if (--a->n == 0) {
         HASH_DEL(u->addresses, a);
+        budget_close(a->memory);
         free(a);
     }
     if (--u->n == 0) {
         HASH_DEL(cs->by_user, u);
+        budget_close(u->memory);
         free(u->name);
         free(u);
     }
@@ -115,12 +120,13 @@ void clients_set_user(struct clients *cs, struct client_link *l,
     if (a != NULL && strcmp(a->user->name, name) == 0) {
         return;
     }
+    budget_move(l->memory, l->client->memory); /* its user may be freed */
     clear_user(cs, l);
     a = add_user_address(add_user(cs, name), l->client);
     a->n++;
     a->user->n++;
     TAILQ_INSERT_TAIL(&a->links, l, user_link);
-    budget_move(&l->memory, &a->memory);
+    budget_move(l->memory, a->memory);
     l->user = a;
 }
 
@@ -142,7 +148,7 @@ static struct user_address *largest_address(const struct user *u,
     struct user_address *best = u->addresses;
 
     for (struct user_address *a = best; a != NULL; a = a->hh.next) {
-        if (by_memory ? a->memory.used > best->memory.used : a->n > best->n) {
+        if (by_memory ? a->memory->used > best->memory->used : a->n > best->n) {
             best = a;
         }
     }
@@ -186,7 +192,13 @@ void clients_add(struct clients *cs, struct client_link *l,
     if (c == NULL) {
         c = mem_alloc(1, sizeof(*c));
         c->address = key_of(address);
-        c->memory.parent = cs->memory;
+        if (IN6_IS_ADDR_V4MAPPED(&c->address)) {
+            inet_ntop(AF_INET, &c->address.s6_addr[12], c->name,
+                      sizeof(c->name));
+        } else {
+            inet_ntop(AF_INET6, &c->address, c->name, sizeof(c->name));
+        }
+        c->memory = budget_open(cs->memory, c->name);
         TAILQ_INIT(&c->idle);
         TAILQ_INIT(&c->busy);
         HASH_ADD(hh, cs->by_address, address, sizeof(c->address), c);
@@ -194,7 +206,7 @@ void clients_add(struct clients *cs, struct client_link *l,
     c->n++;
     cs->n++;
     l->client = c;
-    l->memory.parent = &c->memory;
+    l->memory = budget_open(c->memory, NULL);
     l->idle = true;
     l->idle_since_ms = clock_ms();
     TAILQ_INSERT_TAIL(&c->idle, l, link);
@@ -211,19 +223,20 @@ void clients_remove(struct clients *cs, struct client_link *l)
 {
     struct client *c = l->client;
 
-    ASSERT(l->memory.used == 0);
+    budget_close(l->memory);
     clear_user(cs, l);
     cs->n--;
     unlink_connection(l);
     if (--c->n == 0) {
         HASH_DEL(cs->by_address, c);
+        budget_close(c->memory);
         free(c);
     }
 }
 
 struct budget *clients_address_memory(const struct client_link *l)
 {
-    return &l->client->memory;
+    return l->client->memory;
 }
 
 void clients_set_idle(struct client_link *l, bool idle)
@@ -289,14 +302,14 @@ struct client_link *clients_choose_to_evict(const struct clients *cs,
 /* Of its user; without one, of its address. */
 static size_t owner_bytes(const struct client_link *l)
 {
-    return l->user != NULL ? l->user->user->memory.used
-                           : l->client->memory.used;
+    return l->user != NULL ? l->user->user->memory->used
+                           : l->client->memory->used;
 }
 
 bool clients_uses_more(const struct client_link *a, const struct client_link *b)
 {
     return owner_bytes(a) != owner_bytes(b) ? owner_bytes(a) > owner_bytes(b)
-                                            : a->memory.used > b->memory.used;
+                                            : a->memory->used > b->memory->used;
 }
 
 bool clients_is_from(const struct client_link *l,
@@ -309,22 +322,10 @@ bool clients_is_from(const struct client_link *l,
 
 /* ---- names --------------------------------------------------------------- */
 
-static void format_address(const struct client *c, char *text)
-{
-    if (IN6_IS_ADDR_V4MAPPED(&c->address)) {
-        inet_ntop(AF_INET, &c->address.s6_addr[12], text, INET6_ADDRSTRLEN);
-    } else {
-        inet_ntop(AF_INET6, &c->address, text, INET6_ADDRSTRLEN);
-    }
-}
-
 static void format_user(const struct user_address *a, char *name)
 {
-    char address[INET6_ADDRSTRLEN];
-
-    format_address(a->client, address);
     snprintf(name, CLIENT_NAME_BYTES, "user %.64s at %s", a->user->name,
-             address);
+             a->client->name);
     for (; *name != '\0'; name++) {
         if (*name < ' ' || *name > '~' || *name == '"' || *name == '\\') {
             *name = '?';
@@ -344,7 +345,7 @@ size_t clients_largest(const struct clients *cs, char *name)
         format_user(largest_address(u, false), name);
         return u->n;
     }
-    format_address(c, name);
+    snprintf(name, CLIENT_NAME_BYTES, "%s", c->name);
     return c->n;
 }
 
@@ -353,14 +354,14 @@ size_t clients_largest_memory(const struct clients *cs, char *name)
     size_t most = 0;
 
     for (const struct client *c = cs->by_address; c != NULL; c = c->hh.next) {
-        if (c->memory.used > most) {
-            most = c->memory.used;
-            format_address(c, name);
+        if (c->memory->used > most) {
+            most = c->memory->used;
+            snprintf(name, CLIENT_NAME_BYTES, "%s", c->name);
         }
     }
     for (const struct user *u = cs->by_user; u != NULL; u = u->hh.next) {
-        if (u->memory.used > most) {
-            most = u->memory.used;
+        if (u->memory->used > most) {
+            most = u->memory->used;
             format_user(largest_address(u, true), name);
         }
     }
@@ -372,7 +373,7 @@ size_t clients_memory(const struct client_link *l, char *name)
     if (l->user != NULL) {
         format_user(l->user, name);
     } else {
-        format_address(l->client, name);
+        snprintf(name, CLIENT_NAME_BYTES, "%s", l->client->name);
     }
     return owner_bytes(l);
 }

@@ -35,7 +35,7 @@ struct user_address; /* the connections of a user from one address */
 /* Embedded in a connection. */
 struct client_link {
     struct client *client;
-    struct budget memory;   /* that the connection uses */
+    struct budget *memory;  /* that the connection uses */
     bool idle;              /* it has no open call; pings do not count */
     uint64_t idle_since_ms; /* on clock_ms(), if it is idle */
     TAILQ_ENTRY(client_link) link;
@@ -54,7 +54,7 @@ struct clients {
 /* A new connection: it is idle. */
 void clients_add(struct clients *cs, struct client_link *l,
                  const struct sockaddr *address);
-/* Its memory is not used any more. */
+/* Memory that is still counted for it stays in the share of its client. */
 void clients_remove(struct clients *cs, struct client_link *l);
 /* The connection counts for this user from now on. name is copied. */
 void clients_set_user(struct clients *cs, struct client_link *l,

@@ -18,7 +18,7 @@
 
 void server_call_count(struct rpc_call *c)
 {
-    budget_count(&c->connection->client.memory, &c->counted,
+    budget_count(c->connection->client.memory, &c->counted,
                  sizeof(*c) + c->arena.bytes + c->in.size + c->held_bytes);
 }
 
@@ -87,7 +87,7 @@ static bool refuse_at_once(const struct server_connection *connection)
     char text[SHARE_TEXT_BYTES];
 
     if (connection->n_calls < FEW_CALLS ||
-        budget_allows(&connection->client.memory, 1)) {
+        budget_allows(connection->client.memory, 1)) {
         return false;
     }
     report_over_share(connection, text);
@@ -96,7 +96,7 @@ static bool refuse_at_once(const struct server_connection *connection)
 
 static bool exceeds_share(const struct rpc_call *c)
 {
-    return !budget_allows(&c->connection->client.memory, 1);
+    return !budget_allows(c->connection->client.memory, 1);
 }
 
 void rpc_call_set_user(struct rpc_call *c, const char *name)
@@ -112,9 +112,14 @@ void rpc_call_admit(struct rpc_call *c)
     c->message_bytes_max = connection->server->limits.message_bytes_max;
     if (connection->is_stranger) {
         connection->is_stranger = false;
-        budget_move(&connection->client.memory,
+        budget_move(connection->client.memory,
                     clients_address_memory(&connection->client));
     }
+}
+
+struct budget *rpc_call_memory(struct rpc_call *c)
+{
+    return c->connection->client.memory;
 }
 
 bool rpc_call_hold(struct rpc_call *c, size_t bytes)
@@ -605,7 +610,7 @@ static void on_closed(struct h2_stream *stream, uint32_t error)
     if (c->http_passed) {
         c->http->on_close(c);
     }
-    budget_count(&c->connection->client.memory, &c->counted, 0);
+    budget_count(c->connection->client.memory, &c->counted, 0);
     if (--c->connection->n_calls == 0) {
         clients_set_idle(&c->connection->client, true);
     }

@@ -442,6 +442,8 @@ bool rpc_call_peer_key(const struct rpc_call *c, uint8_t hash[32]);
  */
 bool rpc_call_hold(struct rpc_call *c, size_t bytes);
 void rpc_call_drop(struct rpc_call *c, size_t bytes);
+/* The level of the call's connection. Count there what may outlive the call. */
+struct budget *rpc_call_memory(struct rpc_call *c);
 /* A request is refused for that reason. Returns the text for the client, in the
  * call's arena; counts it for the metrics and the log. */
 const char *rpc_call_over_share(struct rpc_call *c);

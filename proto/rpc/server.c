@@ -365,7 +365,7 @@ void server_accept(struct rpc_server *s, evutil_socket_t fd,
     net_format(connection->peer, address);
     clients_add(&s->clients, &connection->client, address);
     config.owner = connection;
-    config.memory = &connection->client.memory;
+    config.memory = connection->client.memory;
     config.tls_memory = config.memory->parent; /* that of the address */
     if (s->limits.limits_strangers) {
         connection->is_stranger = true;
@@ -461,9 +461,10 @@ struct rpc_server *rpc_server_new(struct rpc_loop *l,
 
     s->loop = l;
     s->limits = *limits;
-    s->memory.max = MEMORY_BYTES;
+    s->memory = budget_open(NULL, NULL);
+    s->memory->max = MEMORY_BYTES;
     s->strangers.max = RPC_STRANGERS_BYTES;
-    s->clients.memory = limits->memory != NULL ? limits->memory : &s->memory;
+    s->clients.memory = limits->memory != NULL ? limits->memory : s->memory;
     s->accept_pause.fire = on_accept_pause;
     s->sweep.fire = on_sweep;
     LIST_INIT(&s->listeners);
@@ -578,6 +579,7 @@ void rpc_server_free(struct rpc_server *s)
         h2_free(connection->h2);
         remove_connection(connection);
     }
+    budget_close(s->memory);
     free(s->methods);
     free(s);
 }

@@ -39,7 +39,7 @@ struct rpc_server {
     TAILQ_HEAD(, server_connection) newcomers;
     size_t n_newcomers;
     struct clients clients;  /* the same by address, and their memory */
-    struct budget memory;    /* if the limits have none */
+    struct budget *memory;   /* if the limits have none */
     struct budget strangers; /* not a part of the clients' memory */
     struct timer sweep;
     struct rpc_figures figures;

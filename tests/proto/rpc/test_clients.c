@@ -27,12 +27,13 @@ static void teardown(void)
 {
     for (size_t i = 0; i < 8; i++) {
         if (links[i].client != NULL) {
-            budget_subtract(&links[i].memory, links[i].memory.used);
+            budget_subtract(links[i].memory, links[i].memory->used);
             clients_remove(&cs, &links[i]);
         }
     }
     ck_assert_ptr_null(cs.by_address);
     ck_assert_ptr_null(cs.by_user);
+    ck_assert_ptr_null(memory.parts);
 }
 
 /* 127.0.0.host */
@@ -125,8 +126,10 @@ static struct budget *add_busy(int i, int host, const char *user)
 {
     clients_add(&cs, &links[i], from(host));
     clients_set_idle(&links[i], false);
-    clients_set_user(&cs, &links[i], user);
-    return &links[i].memory;
+    if (user != NULL) {
+        clients_set_user(&cs, &links[i], user);
+    }
+    return links[i].memory;
 }
 
 START_TEST(user_gets_one_share_of_memory_for_all_its_addresses)
@@ -141,6 +144,20 @@ START_TEST(user_gets_one_share_of_memory_for_all_its_addresses)
     ck_assert_uint_eq(clients_largest_memory(&cs, name), memory.used);
     ck_assert_str_eq(name, "user anna at 127.0.0.1");
     ck_assert_uint_ge(budget_room(add_busy(7, 1, "rita")), memory.max / 16);
+}
+END_TEST
+
+START_TEST(memory_that_outlives_a_connection_counts_for_its_client)
+{
+    const char *user = _i == 0 ? NULL : "anna";
+    struct budget *left = add_busy(0, 1, user);
+
+    budget_add(left, 100);
+    clients_remove(&cs, &links[0]);
+    (void)add_busy(0, 1, user);
+    ck_assert_uint_eq(clients_memory(&links[0], name), 100);
+    budget_subtract(left, 100);
+    ck_assert_uint_eq(memory.used, 0);
 }
 END_TEST
 
@@ -184,6 +201,8 @@ int main(void)
     tcase_add_test(tc, connection_is_idle_since_its_last_call);
     tcase_add_test(tc, largest_client_is_returned);
     tcase_add_test(tc, user_gets_one_share_of_memory_for_all_its_addresses);
+    tcase_add_loop_test(
+        tc, memory_that_outlives_a_connection_counts_for_its_client, 0, 2);
     tcase_add_test(tc, memory_of_a_connection_counts_for_its_last_user);
     tcase_add_test(tc, user_with_most_connections_makes_room);
     suite_add_tcase(s, tc);

@@ -733,6 +733,7 @@ struct rpc_server *rpc_server_new(struct rpc_loop *l,
 
     (void)limits;
     server->process = l->process;
+    server->memory = budget_open(NULL, NULL);
     return server;
 }
 
@@ -740,6 +741,11 @@ struct budget *rpc_server_memory(struct rpc_server *s)
 {
     (void)s;
     return NULL; /* there is enough */
+}
+
+struct budget *rpc_call_memory(struct rpc_call *c)
+{
+    return c->process->clients->memory;
 }
 
 void rpc_call_report_refused(struct rpc_call *c, const char *text)
@@ -807,6 +813,7 @@ void rpc_server_free(struct rpc_server *server)
     if (server == server->process->clients) {
         asks_end_all(server->process);
     }
+    budget_close(server->memory);
     raft_mem_free(server);
 }
 

@@ -16,6 +16,7 @@ struct rpc_server {
         void *service;
     } sets[METHOD_SETS_MAX];
     size_t n_sets;
+    struct budget *memory; /* all clients are one connection, without a limit */
 };
 
 struct rpc_call {
