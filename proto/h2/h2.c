@@ -307,7 +307,9 @@ static void keep_input(struct h2 *c, const uint8_t *data, size_t size)
 {
     buffer_append(&c->held, data, size);
     h2_count_memory(c);
-    if (size > 0 && !budget_allows(c->config.memory, 1)) {
+    /* Only few connections can be congested, and each keeps little input. */
+    if (size > 0 && !h2_is_congested(c) &&
+        !budget_allows(c->config.memory, 1)) {
         c->close_reason = "too many requests wait on this connection";
         h2_mark_dirty(c);
     }
@@ -671,22 +673,12 @@ uint64_t h2_idle_ms(const struct h2 *c)
 
 bool h2_is_congested(const struct h2 *c)
 {
-    return c->queued > c->config.send_bytes_max;
+    return c->queued > budget_share_max(c->config.memory) / CONGESTED_PART;
 }
 
-bool h2_exceeds_limit(const struct h2 *c, size_t more)
+bool h2_is_unread(const struct h2 *c)
 {
-    return (c->queued + more) / CLOSE_FACTOR > c->config.send_bytes_max ||
-           !budget_allows(c->config.memory, more);
-}
-
-size_t h2_queue_max(const struct h2 *c)
-{
-    size_t share = budget_share_max(c->config.memory);
-
-    return share / CLOSE_FACTOR < c->config.send_bytes_max
-               ? share
-               : c->config.send_bytes_max * CLOSE_FACTOR;
+    return c->unread > BUDGET_OWN_BYTES;
 }
 
 size_t h2_queued(const struct h2 *c)
@@ -705,9 +697,6 @@ bool h2_stream_has_room(const struct h2_stream *s, size_t bytes_max)
     const struct h2 *c = s->h2;
     size_t queued = s->out.size - s->out_start;
 
-    if (c->queued / 2 > c->config.send_bytes_max) {
-        return false;
-    }
     return queued < bytes_max && budget_allows(c->config.memory, queued + 1);
 }
 

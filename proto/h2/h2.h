@@ -66,6 +66,9 @@ struct h2_header {
 };
 
 #define H2_TRAILERS_MAX 4
+/* A stream may always have a buffer of this size. That is bounded, because each
+ * call counts for as much. */
+#define H2_STREAM_OWN_BYTES ((size_t)4 << 10)
 
 /*
  * Embedded in the owner's struct of a request. Zero-initialised: on no
@@ -202,7 +205,6 @@ struct h2_config {
     const struct h2_http1 *http1; /* server; NULL: such requests get 400 */
     size_t streams_max;           /* that the peer may open */
     size_t header_bytes_max;
-    size_t send_bytes_max;
     bool shares_input; /* see struct rpc_limits */
     uint64_t ping_interval_ms, ping_timeout_ms;
     uint64_t handshake_ms;      /* with that of TLS.
@@ -237,15 +239,8 @@ bool h2_is_rejected(const struct h2 *c);
 /* Server: has the first request, or HTTP/2's preface, begun to arrive? */
 bool h2_is_open(const struct h2 *c);
 bool h2_is_http1(const struct h2 *c);
-bool h2_is_congested(const struct h2 *c); /* over send_bytes_max */
-/*
- * Would so many more bytes exceed a limit? Either the connection would be so
- * far above send_bytes_max that it is closed, or its share of the memory would
- * be exceeded.
- */
-bool h2_exceeds_limit(const struct h2 *c, size_t more);
-/* The most that these limits allow, if no other connection needs memory. */
-size_t h2_queue_max(const struct h2 *c);
+/* Has the peer left much output unread in the last flush? */
+bool h2_is_unread(const struct h2 *c);
 size_t h2_queued(const struct h2 *c); /* bytes that were not written yet */
 /*
  * Reset streams with much output if the peer has accepted none of it since the

@@ -12,8 +12,8 @@
 #define WRITE_BYTES ((size_t)128 << 10)
 /* The most that mem_send returns. */
 #define FRAME_BYTES_MAX ((size_t)64 << 10)
-/* Beyond this times send_bytes_max the connection closes. */
-#define CLOSE_FACTOR 4
+/* A connection with a quarter of its largest share queued is congested. */
+#define CONGESTED_PART 4
 #define FRAME_HEAD_BYTES 9
 
 enum h2_state {
@@ -82,6 +82,7 @@ struct h2 {
     TAILQ_HEAD(h2_streams, h2_stream) streams;
     size_t n_streams;
     size_t queued;      /* bytes in the streams' out */
+    size_t unread;      /* the same after the last flush */
     struct buffer rest; /* output that the socket did not accept; with TLS it is
                            encrypted */
     size_t rest_start;
@@ -122,14 +123,9 @@ void h2_mark_dirty(struct h2 *c);
 void h2_arm_write(struct h2 *c);
 /* Send a ping, unless nothing has arrived since the last one. */
 void h2_probe(struct h2 *c);
+bool h2_is_congested(const struct h2 *c);
 /* Is so much output queued that no more input should be handled? */
 bool h2_is_backed_up(const struct h2 *c);
-/*
- * Server: accept a new request? Not if too much is queued, or after the GOAWAY
- * that names the last stream. nghttp2 itself refuses streams above streams_max,
- * and new ones after a GOAWAY that was written.
- */
-bool h2_takes_requests(const struct h2 *c);
 /* Take frames from the session: their bytes; 0: none; -1: the session failed.
  */
 ssize_t h2_gather(struct h2 *c, uint8_t *out);

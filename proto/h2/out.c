@@ -10,7 +10,6 @@
 /* Written by one flush, beside what is small: about a millisecond. */
 #define FLUSH_BYTES ((size_t)1 << 20)
 #define SHORT_BYTES ((size_t)4 << 10)
-#define REFUSE_FACTOR 2 /* times send_bytes_max queued: nothing new */
 /* That wait in the session: answers without a body are not in queued, but hold
  * their calls. */
 #define FRAMES_MAX 1000
@@ -54,9 +53,9 @@ bool h2_is_backed_up(const struct h2 *c)
  * Back-pressure. If a limit is exceeded and the socket is full, a server does
  * not read the connection: more requests would only queue more responses. If
  * the socket is not full, the flow control windows are closed. WINDOW_UPDATE
- * frames open them, so we must go on reading; new requests are refused instead
- * (window_blocked). A client always reads: if both sides stopped reading, they
- * would wait for ever.
+ * frames open them, so we must go on reading; requests are refused when the
+ * share is used (window_blocked). A client always reads: if both sides stopped
+ * reading, they would wait for ever.
  */
 static void update_pause(struct h2 *c)
 {
@@ -64,6 +63,7 @@ static void update_pause(struct h2 *c)
     bool socket_is_full = c->write_armed || c->queue != NULL;
     bool pause = c->server && socket_is_full && h2_is_backed_up(c);
 
+    c->unread = c->queued;
     c->window_blocked = h2_is_congested(c) && !socket_is_full;
     if (pause == c->paused) {
         return;
@@ -74,12 +74,6 @@ static void update_pause(struct h2 *c)
         return;
     }
     h2_resume_input(c);
-}
-
-bool h2_takes_requests(const struct h2 *c)
-{
-    return !c->last_named && !(c->window_blocked && h2_is_congested(c)) &&
-           c->queued / REFUSE_FACTOR <= c->config.send_bytes_max;
 }
 
 ssize_t h2_gather(struct h2 *c, uint8_t *out)

@@ -47,7 +47,7 @@ static int on_begin_headers(nghttp2_session *session,
     if (!c->server || frame->headers.cat != NGHTTP2_HCAT_REQUEST) {
         return 0;
     }
-    if (h2_takes_requests(c)) {
+    if (!c->last_named) {
         s = c->config.events->on_request(c);
     }
     if (s == NULL) {

@@ -82,6 +82,9 @@ void h2_stream_consume(struct h2_stream *s, size_t size)
     }
     s->out.size = 0;
     s->out_start = 0;
+    if (s->h2->server && !s->ended && s->out.capacity > H2_STREAM_OWN_BYTES) {
+        buffer_release(&s->out); /* the stream may be idle for long */
+    }
     if (!s->ended && size > 0 && s->h2->config.events->on_sent != NULL) {
         s->h2->config.events->on_sent(s);
     }
@@ -204,9 +207,6 @@ static void added(struct h2_stream *s, size_t size)
         return;
     }
     add_queued(s->h2, size);
-    if (h2_exceeds_limit(s->h2, 0)) {
-        s->h2->close_reason = "too much data is queued for the peer";
-    }
     wake(s);
 }
 

@@ -76,11 +76,6 @@ size_t rpc_call_queued(const struct rpc_call *c)
     return c->stream.out.size - c->stream.out_start;
 }
 
-size_t rpc_call_queue_max(const struct rpc_call *c)
-{
-    return c->stream.h2 != NULL ? h2_queue_max(c->stream.h2) : 0;
-}
-
 void rpc_call_touch(struct rpc_call *c)
 {
     if (c->http != NULL && !c->over) {
@@ -181,7 +176,6 @@ void call_set_deadline(struct rpc_call *c, uint64_t deadline_ms)
  * size. */
 #define DECODE_BYTES ((size_t)32 << 20)
 #define DECODE_FACTOR 4
-#define KEPT_BYTES_MAX ((size_t)64 << 10) /* of in, between messages */
 
 ProtobufCMessage *call_decode(const struct rpc_call *c, struct arena *a,
                               const uint8_t *data, size_t size)
@@ -284,7 +278,7 @@ static void keep_rest(struct rpc_call *c, const uint8_t *data, size_t size)
 static void empty_in(struct rpc_call *c)
 {
     c->in.size = 0;
-    if (c->in.capacity > KEPT_BYTES_MAX) {
+    if (c->in.capacity > H2_STREAM_OWN_BYTES) {
         buffer_release(&c->in);
     }
 }

@@ -117,6 +117,13 @@ void rpc_call_admit(struct rpc_call *c)
     }
 }
 
+size_t rpc_call_queue_max(const struct rpc_call *c)
+{
+    size_t share = budget_share_max(c->connection->client.memory);
+
+    return share < INT32_MAX ? share : INT32_MAX; /* protobuf's limit */
+}
+
 struct budget *rpc_call_memory(struct rpc_call *c)
 {
     return c->connection->client.memory;
@@ -552,6 +559,12 @@ void server_call_deliver(struct rpc_call *c, const uint8_t *data, size_t size)
         } else {
             c->packed_request = packed_field(&c->arena, data, size);
         }
+        return;
+    }
+    /* Else a client that does not read could queue responses without end. */
+    if (rpc_call_queued(c) > H2_STREAM_OWN_BYTES &&
+        h2_is_unread(c->stream.h2) && exceeds_share(c)) {
+        call_abort(c, GRPC_RESOURCE_EXHAUSTED, rpc_call_over_share(c));
         return;
     }
     c->n_sweeps = 0;

@@ -138,7 +138,8 @@ void rpc_call_finish(struct rpc_call *c, enum grpc_code code,
 static bool check_room(struct rpc_call *c, size_t size)
 {
     if (c->stream.h2 == NULL ||
-        !h2_exceeds_limit(c->stream.h2, GRPC_PREFIX_BYTES + size)) {
+        (size <= INT32_MAX && budget_allows(c->connection->client.memory,
+                                            GRPC_PREFIX_BYTES + size))) {
         return true;
     }
     rpc_call_finish(

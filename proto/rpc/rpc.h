@@ -71,8 +71,6 @@ struct rpc_limits {
     size_t streams_max;       /* concurrent, on one connection */
     size_t connections_max;   /* beyond it a connection is closed: clients.h
                                  chooses which */
-    size_t send_bytes_max;    /* queued on one connection; beyond it the
-                                 connection is not read */
     struct budget *memory;    /* server: for all that clients make it hold;
                                  each gets a share. Borrowed; NULL: 1 GiB for
                                  this server */

@@ -229,6 +229,7 @@ static void converse(struct rpc_loop *loop, int fd, const struct buffer *b)
 static void attack_server(struct rpc_loop *loop, int fd, int peer,
                           const struct buffer *b)
 {
+    struct budget memory = {.max = 1600000};
     struct rpc_limits limits;
     struct rpc_server *s;
     struct sockaddr address = {.sa_family = AF_UNIX};
@@ -237,7 +238,7 @@ static void attack_server(struct rpc_loop *loop, int fd, int peer,
     limits.message_bytes_max = 1000;
     limits.header_bytes_max = 1000;
     limits.streams_max = 8;
-    limits.send_bytes_max = 100000;
+    limits.memory = &memory;
     s = rpc_server_new(loop, &limits);
     rpc_server_add(s, methods, ARRAY_LENGTH(methods), NULL);
     server_accept(s, fd, &address, NULL);

@@ -177,7 +177,6 @@ static void run_readers(size_t n, uint64_t seconds)
             .events = &events,
             .owner = &readers[i],
             .header_bytes_max = 65536,
-            .send_bytes_max = 1 << 20,
             .handshake_ms = 60000,
         };
 

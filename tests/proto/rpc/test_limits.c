@@ -109,10 +109,11 @@ START_TEST(dropped_response_tells_that_the_request_was_processed)
     struct rpc_call *small;
 
     teardown();
-    limits.send_bytes_max = 100000;
+    memory.max = 1700000; /* a quarter for one connection */
+    limits.memory = &memory;
     start(limits);
     memset(key, 'k', sizeof(key));
-    raw_message(&body, key, sizeof(key), 390); /* less than four times */
+    raw_message(&body, key, sizeof(key), 390);
     (void)raw_post(&raw, "/test.T/Hold", body.data, body.size, true);
     raw_until(&raw, w.held != NULL);
     small = w.held;

@@ -479,58 +479,35 @@ START_TEST(stalled_connection_does_not_block_another)
 }
 END_TEST
 
-static void restart_with_send_limit(size_t bytes)
+/* One connection may have so many bytes. */
+static void restart_with_share(size_t bytes)
 {
     struct rpc_limits limits = w.limits;
 
-    limits.send_bytes_max = bytes;
+    memory.max = 4 * bytes;
+    limits.memory = &memory;
     restart(limits);
     body.size = 0;
 }
 
-START_TEST(requests_on_a_congested_connection_are_refused)
-{
-    char key[1000];
-    struct raw_stream *stuck, *s;
-
-    restart_with_send_limit(300000);
-    memset(key, 'k', sizeof(key));
-    raw_message(&body, key, sizeof(key), 400);
-    stuck = raw_stream(
-        &raw, raw_post(&raw, "/test.T/List", body.data, body.size, true));
-    raw_until(&raw, stuck->data.size == 65535);
-    s = raw_stream(&raw,
-                   raw_post(&raw, "/test.T/Echo", body.data, body.size, true));
-    raw_until(&raw, s->closed);
-    ck_assert(s->reset);
-    ck_assert_uint_eq(s->reset_code, NGHTTP2_REFUSED_STREAM);
-    nghttp2_session_set_local_window_size(raw.session, 0, 0, 1 << 24);
-    nghttp2_session_set_local_window_size(raw.session, 0, 1, 1 << 24);
-    raw_until(&raw, stuck->closed);
-    s = raw_stream(&raw,
-                   raw_post(&raw, "/test.T/Echo", body.data, body.size, true));
-    raw_until(&raw, s->closed);
-    ck_assert_int_eq(s->grpc_status, 0);
-}
-END_TEST
-
-START_TEST(reset_of_the_stalled_stream_ends_the_congestion)
+START_TEST(requests_are_refused_while_unread_responses_fill_the_share)
 {
     char key[1000];
     int32_t id;
     struct raw_stream *s;
 
-    restart_with_send_limit(300000);
+    restart_with_share(300000);
     memset(key, 'k', sizeof(key));
     raw_message(&body, key, sizeof(key), 400);
     id = raw_post(&raw, "/test.T/List", body.data, body.size, true);
     raw_until(&raw, raw_stream(&raw, id)->data.size == 65535);
+    s = raw_stream(&raw,
+                   raw_post(&raw, "/test.T/Echo", body.data, body.size, true));
+    raw_until(&raw, s->closed);
+    ck_assert_int_eq(s->grpc_status, GRPC_RESOURCE_EXHAUSTED);
     nghttp2_submit_rst_stream(raw.session, 0, id, NGHTTP2_CANCEL);
     nghttp2_session_set_local_window_size(raw.session, 0, 0, 1 << 24);
     raw_until(&raw, raw_stream(&raw, id)->closed);
-    for (int i = 0; i < 3; i++) {
-        raw_round(&raw);
-    }
     s = raw_stream(&raw,
                    raw_post(&raw, "/test.T/Echo", body.data, body.size, true));
     raw_until(&raw, s->closed);
@@ -538,20 +515,22 @@ START_TEST(reset_of_the_stalled_stream_ends_the_congestion)
 }
 END_TEST
 
-START_TEST(connection_far_above_the_limit_is_closed)
+START_TEST(stream_whose_responses_are_not_read_ends_at_the_share)
 {
+    enum { SHARE = 300000 };
     char key[1000];
-    struct raw_stream *s;
+    int32_t id;
 
-    restart_with_send_limit(10000);
+    restart_with_share(SHARE);
     memset(key, 'k', sizeof(key));
-    raw_message(&body, key, sizeof(key), 1000);
-    s = raw_stream(&raw,
-                   raw_post(&raw, "/test.T/Chat", body.data, body.size, false));
-    raw_until(&raw, s->data.size > 0 || raw.eof);
-    (void)raw_post(&raw, "/test.T/List", body.data, body.size, true);
-    raw_until(&raw, raw.eof);
-    ck_assert_int_eq(w.n_closed, 1); /* the other stream's handler */
+    raw_message(&body, key, sizeof(key), 1);
+    id = raw_post(&raw, "/test.T/Chat", NULL, 0, false);
+    for (int i = 0; i < 2000 && w.n_closed == 0; i++) {
+        raw_send_data(&raw, id, body.data, body.size, false);
+        raw_round(&raw);
+    }
+    raw_until(&raw, w.n_closed == 1);
+    ck_assert_uint_lt(memory.peak, 2 * SHARE);
 }
 END_TEST
 
@@ -567,7 +546,7 @@ START_TEST(reading_pauses_while_the_peer_does_not_read)
     struct rpc_figures f;
     size_t n_done = 0;
 
-    restart_with_send_limit(3000000);
+    restart_with_share(12000000);
     nghttp2_session_set_local_window_size(raw.session, 0, 0, 1 << 30);
     {
         nghttp2_settings_entry large = {NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE,
@@ -775,9 +754,9 @@ int main(void)
     tcase_add_test(tc, small_response_does_not_wait_for_a_large_one);
     tcase_add_test(tc, stalled_stream_does_not_block_another);
     tcase_add_test(tc, stalled_connection_does_not_block_another);
-    tcase_add_test(tc, requests_on_a_congested_connection_are_refused);
-    tcase_add_test(tc, reset_of_the_stalled_stream_ends_the_congestion);
-    tcase_add_test(tc, connection_far_above_the_limit_is_closed);
+    tcase_add_test(tc,
+                   requests_are_refused_while_unread_responses_fill_the_share);
+    tcase_add_test(tc, stream_whose_responses_are_not_read_ends_at_the_share);
     tcase_add_test(tc, reading_pauses_while_the_peer_does_not_read);
     tcase_add_test(tc, incomplete_requests_are_bounded_on_a_connection);
     tcase_add_test(tc, complete_requests_do_not_count_as_incomplete);
