@@ -9,7 +9,6 @@
 
 #include "raft/base.h"
 #include "raft/store/file.h"
-#include "raft/store/gather.h"
 #include "raft/store/internal.h"
 
 /* "pwlr": what file(1) and the sqlite3 shell see. Never changes. */
@@ -263,8 +262,6 @@ static enum store_status open_or_create(struct store *s,
         (st = check_settings(s)) || (st = store_grow_wal(s))) {
         return st;
     }
-    store_gather_wal(s->db);
-    store_gather_checkpoints(s->db);
     return store_checkpoint(s, true);
 }
 

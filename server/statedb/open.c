@@ -8,7 +8,6 @@
 #include <string.h>
 
 #include "raft/store/file.h"
-#include "raft/store/gather.h"
 #include "server/statedb/internal.h"
 
 #define APPLICATION_ID 0x7061776c /* "pawl" */
@@ -340,7 +339,6 @@ enum statedb_status statedb_open_files(struct statedb *db,
     if (st == STATEDB_OK) {
         /* Also turns SQLite's own checkpoints off: they drop their errors. */
         (void)sqlite3_wal_hook(db->writer, note_wal_frames, db);
-        store_gather_wal(db->writer);
     }
     return st;
 }

@@ -955,14 +955,14 @@ START_TEST(F7_a_full_disk_refuses_a_write_that_can_be_repeated)
     char *value = mem_alloc(20000001, 1);
     long n = 0;
 
-    memset(value, 'x', 1000000); /* one write has up to 96 KiB */
+    memset(value, 'x', 100000);
     while (try_full(FAULT_WRITE, n, SQLITE_FULL, value)) {
         n++;
     }
-    ck_assert_int_gt(n, 10);
+    ck_assert_int_gt(n, 50);
     /* In the middle of a write that does not fit in memory. */
     memset(value, 'x', 20000000);
-    for (n = 2; n < 200; n *= 3) {
+    for (n = 10; n < 9000; n *= 3) {
         ck_assert(try_full(FAULT_WRITE, n, SQLITE_FULL, value));
     }
     /* The index of a WAL that long. */

@@ -361,13 +361,11 @@ START_TEST(G7_every_disk_error_is_reported)
 END_TEST
 
 /*
- * F7: the n-th write finds no space, after a part that depends on the seed.
- * Nothing of that call counts, neither then nor after a crash, and repeated it
- * is done.
+ * F7: the n-th write finds no space. Nothing of that call counts, neither then
+ * nor after a crash, and repeated it is done.
  */
 START_TEST(F7_write_rejected_by_a_full_disk_can_be_retried)
 {
-    enum { SEEDS_PER_WRITE = 12 };
     static struct wanted before, after;
     uint64_t n = 0;
     bool failed = true;
@@ -382,8 +380,7 @@ START_TEST(F7_write_rejected_by_a_full_disk_can_be_retried)
             ck_assert_int_eq(write_entries(s, &before, 0, 9, 1), STORE_OK);
         }
         after = before;
-        disk_fail_operation(d, DISK_WRITE, 1 + n++ / SEEDS_PER_WRITE,
-                            SQLITE_FULL);
+        disk_fail_operation(d, DISK_WRITE, ++n, SQLITE_FULL);
         st = write_entries(s, &after, 40, 60, 2); /* several pages */
         failed = disk_errors(d) > 0;
         disk_fail_operation(d, 0, 1, SQLITE_OK); /* no more */
@@ -433,17 +430,11 @@ static uint64_t count_writes(size_t n_entries)
     return n - 1;
 }
 
-START_TEST(frames_of_a_commit_are_one_write)
-{
-    ck_assert_uint_eq(count_writes(63), 2); /* with the header of the WAL */
-}
-END_TEST
-
 /*
- * F7, F2: a long write is refused; with some seeds in its last page, so that
- * the head of the frame that would have ended it is in the WAL. A short write
- * then takes the place of its beginning, and the one after that is torn. What
- * is left of the first is no sign of damage.
+ * F7, F2: a long write is refused at its very last page, so that the head of
+ * the frame that would have ended it is in the WAL. A short write then takes
+ * the place of its beginning, and the one after that is torn. What is left of
+ * the first is no sign of damage.
  */
 START_TEST(F7_remains_of_a_rejected_write_are_not_damage)
 {
@@ -601,7 +592,6 @@ int main(void)
     tcase_add_loop_test(t, F7_write_rejected_by_a_full_disk_can_be_retried, 0,
                         24);
     tcase_add_test(t, F7_remains_of_a_rejected_write_are_not_damage);
-    tcase_add_test(t, frames_of_a_commit_are_one_write);
     tcase_add_test(
         t, F7_rejected_write_of_the_wal_header_leaves_its_frames_unchanged);
     tcase_add_test(t, F7_sync_without_space_is_not_retried);
