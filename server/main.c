@@ -655,7 +655,6 @@ int main(int argc, char **argv)
     signal(SIGPIPE, SIG_IGN);
     raise_file_limit();
     configure_malloc();
-    (void)tls_use_direct_cipher(); /* only for speed */
     configure_sqlite();
     p.base = new_event_base();
     p.loop = rpc_loop_new(p.base);

@@ -71,13 +71,6 @@ struct tls_config {
     void *context;
 };
 
-/*
- * Make short records cheaper with OpenSSL 3.0. It affects the whole process, so
- * only main() calls it, once, before tls_new(). False: nothing was changed,
- * since this is another version, or its configuration has chosen a cipher.
- */
-bool tls_use_direct_cipher(void);
-
 /* NULL: a file cannot be used; the caller frees *error. */
 struct tls *tls_new(const struct tls_config *config, char **error);
 void tls_free(struct tls *t); /* after its sessions; NULL is fine */

@@ -51,7 +51,6 @@ int main(int argc, char **argv)
 
     options_parse(&o, argc, argv);
     if (o.tls) {
-        (void)tls_use_direct_cipher(); /* it shares the server's processors */
         tls = tls_new(&any, &no_tls);
     }
     w = workload_new(&o.workload);

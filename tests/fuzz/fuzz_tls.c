@@ -123,7 +123,6 @@ static void set_up(void)
     config.ca_file = path;
     config.cert = setup.cert.certificate;
     config.key = setup.cert.key;
-    (void)tls_use_direct_cipher(); /* as pawld */
     setup.tls = tls_new(&config, &error);
     ASSERT(setup.tls != NULL);
     setup.peer[0] = new_peer_context(NULL);

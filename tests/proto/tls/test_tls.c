@@ -743,7 +743,7 @@ static ssize_t send_text(struct tls_session *from, struct tls_session *to,
 }
 
 /* The end-to-end tests have clients with other implementations. */
-START_TEST(direct_cipher_exchanges_data_and_rejects_a_changed_record)
+START_TEST(changed_record_is_rejected)
 {
     struct cert a = new_identity("a");
     struct tls *client = new_tls(&(struct tls_config){
@@ -753,9 +753,6 @@ START_TEST(direct_cipher_exchanges_data_and_rejects_a_changed_record)
     struct tls *server;
     struct pair p;
 
-    ck_assert(tls_use_direct_cipher() ==
-              (OPENSSL_version_major() == 3 && OPENSSL_version_minor() == 0));
-    ck_assert(!tls_use_direct_cipher()); /* there is an engine now */
     server = new_tls(&(struct tls_config){.cert = a.certificate, .key = a.key});
     shake_hands(&p, server, client, "a");
     ck_assert_int_eq(send_text(p.client, p.server, 0), 5);
@@ -789,8 +786,7 @@ int main(void)
     tcase_add_test(tc, renegotiation_ends_the_session);
     tcase_add_test(tc, answers_to_new_keys_do_not_pile_up);
     tcase_add_test(tc, other_side_learns_of_the_end);
-    tcase_add_loop_test(
-        tc, direct_cipher_exchanges_data_and_rejects_a_changed_record, 0, 2);
+    tcase_add_loop_test(tc, changed_record_is_rejected, 0, 2);
     suite_add_tcase(s, tc);
     return suite_main(s);
 }
