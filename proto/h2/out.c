@@ -9,7 +9,6 @@
 
 /* Written by one flush, beside what is small: about a millisecond. */
 #define FLUSH_BYTES ((size_t)1 << 20)
-#define SHORT_BYTES ((size_t)4 << 10)
 /* That wait in the session: answers without a body are not in queued, but hold
  * their calls. */
 #define FRAMES_MAX 1000
@@ -169,22 +168,6 @@ static bool is_over(const struct h2 *c)
            !nghttp2_session_want_write(c->session);
 }
 
-/*
- * Short responses are encrypted for all connections first, and written later in
- * the same flush. A system call after each would push OpenSSL's code out of the
- * processor's caches. False: write them now.
- */
-static bool encrypt_ahead(struct h2 *c, size_t size)
-{
-    if (c->tls == NULL || !c->server || c->session == NULL || size == 0 ||
-        size > SHORT_BYTES || tls_has_output(c->tls)) {
-        return false;
-    }
-    tls_queue(c->tls, c->loop->write_buffer, size);
-    h2_mark_dirty(c);
-    return true;
-}
-
 /* Write once; if there is more, queue the connection again. Returns the bytes
  * written. */
 static size_t flush(struct h2 *c)
@@ -200,9 +183,6 @@ static size_t flush(struct h2 *c)
         if (n < 0) {
             h2_fail(c, "the HTTP/2 session failed");
             return 0;
-        }
-        if (encrypt_ahead(c, (size_t)n)) {
-            return (size_t)n;
         }
         if ((n > 0 || has_tls_output(c)) &&
             !h2_write(c, c->loop->write_buffer, (size_t)n)) {

@@ -320,7 +320,8 @@ ssize_t tls_decrypt(struct tls_session *s, const void *received, size_t size,
     return (ssize_t)n_data;
 }
 
-void tls_queue(struct tls_session *s, const void *data, size_t size)
+void tls_encrypt(struct tls_session *s, const void *data, size_t size,
+                 struct buffer *out)
 {
     ASSERT(size == 0 || s->is_open);
     ASSERT(size < INT_MAX);
@@ -333,12 +334,6 @@ void tls_queue(struct tls_session *s, const void *data, size_t size)
             s->error = describe_error(s);
         }
     }
-}
-
-void tls_encrypt(struct tls_session *s, const void *data, size_t size,
-                 struct buffer *out)
-{
-    tls_queue(s, data, size);
     if (out->size == 0) {
         buffer_release(out);
         *out = s->out;

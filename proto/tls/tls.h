@@ -102,8 +102,6 @@ ssize_t tls_decrypt(struct tls_session *s, const void *received, size_t size,
  */
 void tls_encrypt(struct tls_session *s, const void *data, size_t size,
                  struct buffer *out);
-/* The same, but the session keeps the records for the next tls_encrypt(). */
-void tls_queue(struct tls_session *s, const void *data, size_t size);
 /* Is there output without data, such as that of the handshake? */
 bool tls_has_output(const struct tls_session *s);
 /* Tell the other side that nothing follows: this is output. Otherwise it cannot
