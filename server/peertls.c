@@ -61,8 +61,7 @@ static void free_secret(char *text)
 static void certify(struct peertls *p, const char *secret, char **error)
 {
     struct tls_config config = {.check = TLS_CHECK_KEY,
-                                .min_version = TLS_VERSION_1_3,
-                                .keeps_buffers = true};
+                                .min_version = TLS_VERSION_1_3};
     char *certificate, *key, *ca;
 
     peer_key_certify(p->key, secret, &certificate, &key, &ca);
@@ -137,7 +136,6 @@ static bool use_certificates(struct peertls *p, const struct options *o,
 {
     const struct tls_config config = {
         .check = TLS_CHECK_CA,
-        .keeps_buffers = true,
         .cert_file = given(o->peer_cert_file),
         .key_file = given(o->peer_key_file),
         .client_cert_file = given(o->peer_client_cert_file),

@@ -190,6 +190,7 @@ static void set_options(SSL_CTX *ctx)
                              "TLS_CHACHA20_POLY1305_SHA256");
     SSL_CTX_set_session_cache_mode(ctx, SSL_SESS_CACHE_OFF);
     SSL_CTX_set_num_tickets(ctx, 0);
+    SSL_CTX_set_mode(ctx, SSL_MODE_RELEASE_BUFFERS);
     SSL_CTX_set_alpn_select_cb(ctx, choose_protocol, NULL);
 }
 
@@ -424,7 +425,6 @@ struct tls *tls_new(const struct tls_config *config, char **error)
     t->ca = copy(config->ca);
     t->any_host = config->any_host;
     t->only_servers = config->only_servers;
-    t->keeps_buffers = config->keeps_buffers;
     t->names = copy(config->names);
     t->hosts = copy(config->hosts);
     t->on_reload = config->on_reload;

@@ -32,7 +32,7 @@ struct tls {
     enum tls_check check;
     char *files[N_FILES];  /* NULL: none */
     char *cert, *key, *ca; /* instead of these */
-    bool any_host, only_servers, keeps_buffers;
+    bool any_host, only_servers;
     char *names, *hosts;
     int min_version, max_version; /* OpenSSL's; 0: any */
     char *cipher_suites;          /* with OpenSSL's names; NULL: all */

@@ -103,9 +103,6 @@ static struct tls_session *new_session(struct tls *t, bool is_client)
     BIO_set_init(bio, 1);
     SSL_set_bio(s->ssl, bio, bio);
     SSL_set_app_data(s->ssl, s);
-    if (!t->keeps_buffers) {
-        SSL_set_mode(s->ssl, SSL_MODE_RELEASE_BUFFERS);
-    }
     SSL_set_info_callback(s->ssl, on_alert);
     return s;
 }

@@ -53,9 +53,6 @@ struct tls_config {
     bool only_servers;
     /* Revocation lists, in PEM or DER format, for TLS_CHECK_CA. NULL: none. */
     const char *crl_file;
-    /* For few, busy connections: each keeps 33 KiB, instead of allocating them
-     * for each record. */
-    bool keeps_buffers;
     bool any_host; /* a client accepts a certificate for another name */
     /* Common names, and host names or IP addresses, separated by commas: the
      * other side's certificate must have one of each. NULL: any. For
