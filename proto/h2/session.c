@@ -1,6 +1,7 @@
 /*
  * session.c - the nghttp2 session: callbacks, memory, options, input.
  */
+#include <malloc.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -268,21 +269,21 @@ static nghttp2_session_callbacks *new_callbacks(void)
 
 /* ---- memory -------------------------------------------------------------- */
 
-static void *alloc_cb(size_t size, void *connection)
+/* nghttp2 allocates through these, so that its memory counts for the client. */
+
+static void *realloc_cb(void *block, size_t size, void *connection)
 {
     struct h2 *c = connection;
-    void *block = pool_alloc(&c->loop->pool, size);
 
-    c->session_bytes += pool_bytes(block);
+    c->session_bytes -= malloc_usable_size(block);
+    block = mem_realloc(block, size, 1);
+    c->session_bytes += malloc_usable_size(block);
     return block;
 }
 
-static void free_cb(void *block, void *connection)
+static void *alloc_cb(size_t size, void *connection)
 {
-    struct h2 *c = connection;
-
-    c->session_bytes -= pool_bytes(block);
-    pool_free(&c->loop->pool, block);
+    return realloc_cb(NULL, size, connection);
 }
 
 static void *calloc_cb(size_t n, size_t size, void *connection)
@@ -291,14 +292,12 @@ static void *calloc_cb(size_t n, size_t size, void *connection)
     return memset(alloc_cb(n * size, connection), 0, n * size);
 }
 
-static void *realloc_cb(void *block, size_t size, void *connection)
+static void free_cb(void *block, void *connection)
 {
     struct h2 *c = connection;
 
-    c->session_bytes -= pool_bytes(block);
-    block = pool_realloc(&c->loop->pool, block, size);
-    c->session_bytes += pool_bytes(block);
-    return block;
+    c->session_bytes -= malloc_usable_size(block);
+    free(block);
 }
 
 /* ---- shared by all sessions ---------------------------------------------- */
@@ -327,7 +326,6 @@ void h2_loop_init(struct h2_loop *l, struct event_base *base)
     l->tls_buffer = mem_alloc(READ_BYTES, 1);
     l->write_buffer = mem_alloc(WRITE_BYTES + FRAME_BYTES_MAX, 1);
     l->callbacks = new_callbacks();
-    pool_init(&l->pool);
     if (nghttp2_option_new(&option) != 0) {
         abort();
     }
@@ -358,7 +356,6 @@ void h2_loop_release(struct h2_loop *l)
     free(l->write_buffer);
     nghttp2_session_callbacks_del(l->callbacks);
     nghttp2_option_del(l->option);
-    pool_release(&l->pool);
 }
 
 /* ---- a session ----------------------------------------------------------- */

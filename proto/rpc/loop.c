@@ -10,7 +10,7 @@
 #include "proto/rpc/internal.h"
 
 /* Pooled calls: about as many as are open under load. */
-#define POOL_MAX (1024 * POOL_KEEPS)
+#define POOL_MAX 1024
 #define POOLED_BUFFER_BYTES_MAX ((size_t)16 << 10)
 
 struct rpc_loop *rpc_loop_new(struct event_base *base)
@@ -66,7 +66,6 @@ static void empty_pool(struct rpc_loop *l)
 void loop_trim(struct rpc_loop *l)
 {
     empty_pool(l);
-    pool_trim(&l->h2.pool);
     (void)malloc_trim(0);
 }
 
