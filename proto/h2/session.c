@@ -22,20 +22,6 @@
 
 /* ---- callbacks ----------------------------------------------------------- */
 
-/* Most callbacks are about the newest stream, or about the oldest. */
-static struct h2_stream *find_stream(const struct h2 *c,
-                                     nghttp2_session *session, int32_t id)
-{
-    struct h2_stream *newest = TAILQ_LAST(&c->streams, h2_streams);
-    struct h2_stream *oldest = TAILQ_FIRST(&c->streams);
-
-    if (newest == NULL || newest->id == id) {
-        return newest;
-    }
-    return oldest->id == id ? oldest
-                            : nghttp2_session_get_stream_user_data(session, id);
-}
-
 static int on_begin_headers(nghttp2_session *session,
                             const nghttp2_frame *frame, void *context)
 {
@@ -70,7 +56,8 @@ static int on_header(nghttp2_session *session, const nghttp2_frame *frame,
                      void *context)
 {
     struct h2 *c = context;
-    struct h2_stream *s = find_stream(context, session, frame->hd.stream_id);
+    struct h2_stream *s =
+        nghttp2_session_get_stream_user_data(session, frame->hd.stream_id);
 
     (void)flags;
     if (s == NULL) {
@@ -163,7 +150,7 @@ static int on_frame(nghttp2_session *session, const nghttp2_frame *frame,
     switch (frame->hd.type) {
     case NGHTTP2_HEADERS:
     case NGHTTP2_DATA:
-        s = find_stream(context, session, frame->hd.stream_id);
+        s = nghttp2_session_get_stream_user_data(session, frame->hd.stream_id);
         if (s == NULL) {
             break;
         }
@@ -202,7 +189,7 @@ static int on_data(nghttp2_session *session, uint8_t flags, int32_t id,
                    const uint8_t *data, size_t size, void *context)
 {
     struct h2 *c = context;
-    struct h2_stream *s = find_stream(context, session, id);
+    struct h2_stream *s = nghttp2_session_get_stream_user_data(session, id);
 
     (void)flags;
     if (s != NULL) {
@@ -214,8 +201,9 @@ static int on_data(nghttp2_session *session, uint8_t flags, int32_t id,
 static int on_stream_close(nghttp2_session *session, int32_t id, uint32_t error,
                            void *context)
 {
-    struct h2_stream *s = find_stream(context, session, id);
+    struct h2_stream *s = nghttp2_session_get_stream_user_data(session, id);
 
+    (void)context;
     if (s != NULL) {
         h2_close_stream(s, error);
     }
@@ -235,7 +223,7 @@ static int on_frame_sent(nghttp2_session *session, const nghttp2_frame *frame,
     if (frame->hd.type != NGHTTP2_HEADERS) {
         return 0;
     }
-    s = find_stream(context, session, frame->hd.stream_id);
+    s = nghttp2_session_get_stream_user_data(session, frame->hd.stream_id);
     if (s == NULL) {
         return 0;
     }
