@@ -2,6 +2,7 @@
  * call.c - what calls of both sides share: messages and deadlines.
  */
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "proto/rpc/internal.h"
@@ -9,6 +10,25 @@
 struct slice slice_of(const char *text)
 {
     return (struct slice){(const uint8_t *)text, strlen(text)};
+}
+
+struct rpc_call *call_new(struct rpc_loop *l)
+{
+    struct rpc_call *c = mem_alloc(1, sizeof(*c));
+
+    c->loop = l;
+    arena_init(&c->arena);
+    return c;
+}
+
+void call_free(struct rpc_call *c)
+{
+    ASSERT(c->over && c->stream.h2 == NULL && !c->waiting);
+    timers_cancel(&c->loop->h2.timers, &c->deadline);
+    h2_stream_release(&c->stream);
+    buffer_release(&c->in);
+    arena_release(&c->arena);
+    free(c);
 }
 
 struct rpc_call *call_of(struct h2_stream *s)

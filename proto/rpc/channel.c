@@ -77,7 +77,7 @@ static void end_call(struct rpc_call *c, enum grpc_code code, const char *text,
         c->events->on_close(c, code, text, maybe_processed);
     }
     if (c->stream.h2 == NULL) {
-        call_release(c);
+        call_free(c);
     }
 }
 
@@ -283,7 +283,7 @@ static void on_closed(struct h2_stream *stream, uint32_t error)
     struct rpc_channel *ch = c->channel;
 
     if (c->over) {
-        call_release(c);
+        call_free(c);
     } else {
         report_closed(c, error);
     }

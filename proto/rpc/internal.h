@@ -1,7 +1,7 @@
 /*
  * internal.h - what the files of the RPC layer share.
  *
- *     loop.c     the pool of calls, the flush
+ *     loop.c     what the connections of one thread share
  *     call.c     messages and deadlines, for both sides
  *     server.h   the server's side: server.c, request.c, response.c
  *     channel.c  connecting, sending requests
@@ -23,8 +23,6 @@ TAILQ_HEAD(call_list, rpc_call);
 struct rpc_loop {
     struct h2_loop h2;
     struct net_traffic channels; /* of all of them */
-    struct call_list pool;       /* calls to use again */
-    size_t n_pool;
     struct arena scratch;        /* a stream's message, during its handler */
     struct dns_cache *dns_cache; /* last known addresses */
 };
@@ -45,16 +43,15 @@ struct method_entry {
 
 /*
  * One call. It is freed when the owner does not need it any more (over) and its
- * stream is closed. Calls are pooled: call_release() zeroes the fields after
- * arena.
+ * stream is closed.
  */
 struct rpc_call {
     struct h2_stream stream; /* first: a stream's pointer is its call's */
     struct buffer in;        /* an incomplete received message */
     struct arena arena;
 
-    struct rpc_loop *loop;      /* the first of what is zeroed */
-    TAILQ_ENTRY(rpc_call) link; /* pool, or the channel's waiting calls */
+    struct rpc_loop *loop;
+    TAILQ_ENTRY(rpc_call) link; /* the channel's waiting calls */
     bool over;                  /* ended, by the owner or by on_close */
     const ProtobufCMessageDescriptor *receives;
     size_t message_bytes_max; /* to receive */
@@ -101,16 +98,9 @@ struct rpc_call {
     const char *detail; /* the same; of a server: to send, or NULL */
 };
 
-/* From the pool. */
 struct rpc_call *call_new(struct rpc_loop *l);
-/* Back into it. It is on no connection and in no list. */
-void call_release(struct rpc_call *c);
-
-/*
- * Return free memory to the system. First frees the pools: their blocks are
- * scattered over pages that are otherwise free.
- */
-void loop_trim(struct rpc_loop *l);
+/* It is on no connection and in no list. */
+void call_free(struct rpc_call *c);
 
 struct rpc_call *call_of(struct h2_stream *s);
 

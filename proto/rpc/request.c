@@ -628,7 +628,7 @@ static void on_closed(struct h2_stream *stream, uint32_t error)
         clients_set_idle(&c->connection->client, true);
     }
     c->connection->server->figures.calls_now--;
-    call_release(c);
+    call_free(c);
 }
 
 static void on_goaway(struct h2 *h2)

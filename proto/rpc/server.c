@@ -3,6 +3,7 @@
  */
 #include <errno.h>
 #include <event2/listener.h>
+#include <malloc.h>
 #include <poll.h>
 #include <stdlib.h>
 #include <string.h>
@@ -327,7 +328,7 @@ static void on_sweep(struct timer *t)
     }
     if (memory->peak - memory->used >= TRIM_BYTES) {
         memory->peak = memory->used;
-        loop_trim(s->loop);
+        (void)malloc_trim(0);
     }
     if (!TAILQ_EMPTY(&s->connections)) {
         set_sweep(s);
