@@ -60,9 +60,9 @@ void rpc_call_set_context(struct rpc_call *c, void *context)
     c->context = context;
 }
 
-struct slice rpc_call_packed_request(const struct rpc_call *c)
+size_t rpc_call_request_bytes(const struct rpc_call *c)
 {
-    return c->packed_request;
+    return c->request_bytes;
 }
 
 struct arena *rpc_call_arena(struct rpc_call *c)

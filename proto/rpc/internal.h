@@ -77,7 +77,7 @@ struct rpc_call {
     const char *bad_text;        /* what is wrong */
     struct slice encoding;       /* unless identity */
     ProtobufCMessage *request;   /* of a unary request */
-    struct slice packed_request; /* rpc_call_packed_request() */
+    size_t request_bytes;        /* of it, as it was received */
     void *caller;                /* the interceptor's */
     const struct rpc_http *http; /* NULL: gRPC */
     bool http_passed;            /* on_request() was called */

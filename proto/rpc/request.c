@@ -529,17 +529,6 @@ static void fail_unmarshal(struct rpc_call *c)
                "parse invalid wire-format data");
 }
 
-/* A copy of data, with its length before it. */
-static struct slice packed_field(struct arena *a, const uint8_t *data,
-                                 size_t size)
-{
-    uint8_t *field = arena_alloc(a, VARINT_BYTES_MAX + size);
-    size_t n = pack_varint(field, size);
-
-    memcpy(field + n, data, size);
-    return (struct slice){field, n + size};
-}
-
 void server_call_deliver(struct rpc_call *c, const uint8_t *data, size_t size)
 {
     const struct rpc_method *m = c->entry->method;
@@ -554,10 +543,9 @@ void server_call_deliver(struct rpc_call *c, const uint8_t *data, size_t size)
             return;
         }
         c->request = call_decode(c, &c->arena, data, size);
+        c->request_bytes = size;
         if (c->request == NULL) {
             fail_unmarshal(c);
-        } else {
-            c->packed_request = packed_field(&c->arena, data, size);
         }
         return;
     }

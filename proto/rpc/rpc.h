@@ -414,11 +414,8 @@ bool rpc_call_is_alive(struct rpc_call *c);
 void *rpc_call_context(const struct rpc_call *c);
 void rpc_call_set_context(struct rpc_call *c, void *context);
 
-/*
- * The request of a unary call as it was received, with its length before it: as
- * the value of a field in another message. Valid as long as the call.
- */
-struct slice rpc_call_packed_request(const struct rpc_call *c);
+/* Server: the size of the request of a unary call, as it was received. */
+size_t rpc_call_request_bytes(const struct rpc_call *c);
 
 /* Server: the common name of the client's certificate, if it was verified with
  * TLS_CHECK_CA; or NULL, also for HTTP/1.1. Valid as long as the connection. */

@@ -103,7 +103,7 @@ static void on_put(struct rpc_call *c, const void *m)
 
     cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_PUT;
     cmd.put = (Etcdserverpb__PutRequest *)m; /* only read */
-    service_write_request(c, &cmd, reply_put);
+    service_write_keys(c, &cmd, reply_put);
 }
 
 static void reply_delete_range(struct write_call *w,
@@ -134,7 +134,7 @@ static void on_delete_range(struct rpc_call *c, const void *m)
 
     cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_DELETE_RANGE;
     cmd.delete_range = (Etcdserverpb__DeleteRangeRequest *)m; /* only read */
-    service_write_request(c, &cmd, reply_delete_range);
+    service_write_keys(c, &cmd, reply_delete_range);
 }
 
 static const struct method methods[] = {

@@ -119,7 +119,7 @@ enum status service_check_size(struct rpc_call *c, size_t request_bytes)
 enum status service_check_request_size(struct rpc_call *c, const void *request)
 {
     (void)request; /* as it was received */
-    return service_check_size(c, rpc_call_packed_request(c).size);
+    return service_check_size(c, rpc_call_request_bytes(c));
 }
 
 /* ---- responses ----------------------------------------------------------- */

@@ -328,18 +328,6 @@ static void canceled_write_done(struct node_proposal *p, enum status st,
     free(x);
 }
 
-/* Without the length before it, which is a varint. */
-static void copy_request(struct buffer *to, const struct rpc_call *c)
-{
-    struct slice packed = rpc_call_packed_request(c);
-    size_t start = 1;
-
-    while (packed.data[start - 1] >= 0x80) {
-        start++;
-    }
-    buffer_append(to, packed.data + start, packed.size - start);
-}
-
 static void detach_write(struct write_call *w)
 {
     struct service *s = w->service;
@@ -352,7 +340,10 @@ static void detach_write(struct write_call *w)
         x->user = mem_strdup(w->user);
     }
     if (s->config.audit != NULL) {
-        copy_request(&x->request, w->call);
+        const ProtobufCMessage *m = rpc_call_request(w->call);
+
+        buffer_reserve(&x->request, protobuf_c_message_get_packed_size(m));
+        x->request.size = protobuf_c_message_pack(m, x->request.data);
     }
     x->writer = w->writer;
     x->bytes = w->bytes;
@@ -421,7 +412,7 @@ write_call_new(struct rpc_call *c, void (*reply)(struct write_call *w,
 static bool count_write(struct write_call *w,
                         const Pawl__Command__V1__Fence *fence)
 {
-    size_t bytes = WRITE_OVERHEAD + rpc_call_packed_request(w->call).size +
+    size_t bytes = WRITE_OVERHEAD + rpc_call_request_bytes(w->call) +
                    (fence != NULL ? fence->key.len : 0);
     const char *text;
 
@@ -443,7 +434,7 @@ static bool count_write(struct write_call *w,
 bool service_allow_data(struct rpc_call *c)
 {
     struct service *s = rpc_call_service(c);
-    size_t size = rpc_call_packed_request(c).size;
+    size_t size = rpc_call_request_bytes(c);
     uint64_t used;
 
     if (s->config.quota_bytes == 0) {
@@ -509,26 +500,13 @@ void service_write(struct rpc_call *c, Pawl__Command__V1__Command *cmd,
     }
 }
 
-/* protobuf-c copies the value of a field that it does not know. */
-void service_write_request(struct rpc_call *c, Pawl__Command__V1__Command *cmd,
-                           void (*reply)(struct write_call *w,
-                                         const struct applied *result))
+void service_write_keys(struct rpc_call *c, Pawl__Command__V1__Command *cmd,
+                        void (*reply)(struct write_call *w,
+                                      const struct applied *result))
 {
-    struct slice packed = rpc_call_packed_request(c);
-    ProtobufCMessageUnknownField change = {
-        .tag = (uint32_t)cmd->change_case, /* the number of the field */
-        .wire_type = PROTOBUF_C_WIRE_TYPE_LENGTH_PREFIXED,
-        .len = packed.size,
-        .data = (uint8_t *)(uintptr_t)packed.data, /* only read */
-    };
-
-    if (command_adds_data(cmd) && !service_allow_data(c)) {
-        return;
+    if (!command_adds_data(cmd) || service_allow_data(c)) {
+        start_write(c, cmd, reply, WRITE_KEYS);
     }
-    cmd->change_case = PAWL__COMMAND__V1__COMMAND__CHANGE__NOT_SET;
-    cmd->base.n_unknown_fields = 1;
-    cmd->base.unknown_fields = &change;
-    start_write(c, cmd, reply, WRITE_KEYS);
 }
 
 void service_write_any(struct rpc_call *c, Pawl__Command__V1__Command *cmd,

@@ -360,7 +360,7 @@ static void write(struct rpc_call *c, const Etcdserverpb__TxnRequest *rq)
     }
     cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_TXN;
     cmd.txn = (Etcdserverpb__TxnRequest *)rq; /* only read */
-    service_write_request(c, &cmd, reply);
+    service_write_keys(c, &cmd, reply);
 }
 
 static void serve(struct rpc_call *c, const void *m)

@@ -42,14 +42,11 @@ struct write_call {
 void service_write(struct rpc_call *c, Pawl__Command__V1__Command *cmd,
                    void (*reply)(struct write_call *w,
                                  const struct applied *result));
-/*
- * The same, where the change in cmd is the request of c itself. It is not
- * packed again: the command gets the bytes that were received. For writes of
- * keys: they are bulk proposals if their connection writes much.
- */
-void service_write_request(struct rpc_call *c, Pawl__Command__V1__Command *cmd,
-                           void (*reply)(struct write_call *w,
-                                         const struct applied *result));
+/* The same for writes of keys: they are bulk proposals if their connection
+ * writes much. */
+void service_write_keys(struct rpc_call *c, Pawl__Command__V1__Command *cmd,
+                        void (*reply)(struct write_call *w,
+                                      const struct applied *result));
 /* As service_write(), but reply() gets every outcome of the command:
  * result->status. */
 void service_write_any(struct rpc_call *c, Pawl__Command__V1__Command *cmd,

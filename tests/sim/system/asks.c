@@ -78,18 +78,16 @@ void calls_cancel(struct ask *a)
     }
 }
 
-/* As it is received: packed, with its length before it. */
+/* As it is received: packed, and unpacked again. */
 static const ProtobufCMessage *
 receive(struct rpc_call *c, const ProtobufCMessage *m, struct arena *arena)
 {
     size_t size = protobuf_c_message_get_packed_size(m);
-    uint8_t *bytes = arena_alloc(arena, VARINT_BYTES_MAX + size);
-    size_t n = pack_varint(bytes, size);
+    uint8_t *bytes = arena_alloc(arena, size);
 
-    protobuf_c_message_pack(m, bytes + n);
-    c->packed_request = (struct slice){bytes, n + size};
+    c->request_bytes = protobuf_c_message_pack(m, bytes);
     return protobuf_c_message_unpack(c->method->request, &arena->allocator,
-                                     size, bytes + n);
+                                     size, bytes);
 }
 
 void calls_send_request(struct process *p, const char *path,

@@ -1220,9 +1220,9 @@ uint64_t rpc_call_connection(const struct rpc_call *c)
     return c->pair != NULL ? c->pair->generation : 0; /* 0: all clients */
 }
 
-struct slice rpc_call_packed_request(const struct rpc_call *c)
+size_t rpc_call_request_bytes(const struct rpc_call *c)
 {
-    return c->packed_request;
+    return c->request_bytes;
 }
 
 struct arena *rpc_call_arena(struct rpc_call *c)

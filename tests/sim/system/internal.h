@@ -37,7 +37,7 @@ struct rpc_call {
     size_t reply_size;
     void *context;
     struct arena arena;
-    struct slice packed_request;
+    size_t request_bytes;
 };
 
 /* NULL: the server has no such method. */
