@@ -216,7 +216,7 @@ static void release(struct h2 *c)
     if (c->state != H2_CONNECTING) {
         shut_down_tls(c);
     }
-    timers_cancel(&c->loop->timers, &c->timer);
+    timer_cancel(&c->timer);
     c->draining = true;
     while ((s = TAILQ_FIRST(&c->streams)) != NULL) {
         h2_close_stream(s, H2_LOST);
@@ -294,9 +294,8 @@ void h2_linger(struct h2 *c)
     (void)shutdown(c->fd, SHUT_WR);
     c->state = H2_LINGER;
     event_add(c->readable, NULL);
-    timers_cancel(&c->loop->timers, &c->timer);
-    timers_set(&c->loop->timers, &c->timer,
-               clock_ms() + c->config.handshake_ms);
+    timer_cancel(&c->timer);
+    timer_set(c->loop->base, &c->timer, clock_ms() + c->config.handshake_ms);
 }
 
 /* ---- input --------------------------------------------------------------- */
@@ -583,7 +582,7 @@ static void on_timer(struct timer *t)
     c->pinged = true;
     (void)nghttp2_submit_ping(c->session, NGHTTP2_FLAG_NONE, NULL);
     h2_mark_dirty(c);
-    timers_set(&c->loop->timers, &c->timer, now + c->config.ping_timeout_ms);
+    timer_set(c->loop->base, &c->timer, now + c->config.ping_timeout_ms);
 }
 
 /* ---- connections of both sides ------------------------------------------- */
@@ -606,7 +605,7 @@ static struct h2 *new_connection(struct h2_loop *l,
         abort();
     }
     if (config->handshake_ms > 0) {
-        timers_set(&l->timers, &c->timer, c->active_ms + config->handshake_ms);
+        timer_set(l->base, &c->timer, c->active_ms + config->handshake_ms);
     }
     h2_count_memory(c);
     return c;
@@ -809,6 +808,5 @@ void h2_drain(struct h2 *c)
     (void)nghttp2_submit_shutdown_notice(c->session);
     (void)nghttp2_submit_ping(c->session, NGHTTP2_FLAG_NONE, NULL);
     c->drain_ping = true;
-    timers_set(&c->loop->timers, &c->timer,
-               clock_ms() + c->config.ping_timeout_ms);
+    timer_set(c->loop->base, &c->timer, clock_ms() + c->config.ping_timeout_ms);
 }

@@ -32,7 +32,6 @@ TAILQ_HEAD(h2_list, h2);
 
 struct h2_loop {
     struct event_base *base;
-    struct timers timers;
     struct h2_list dirty;  /* have output, or must be closed */
     struct h2_list late;   /* the same, for the next flush */
     struct event *again;   /* wakes the base for that flush */

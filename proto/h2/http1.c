@@ -60,9 +60,9 @@ static void append_text(struct buffer *b, const char *text)
 
 static void set_timer(struct h2 *c, uint64_t ms)
 {
-    timers_cancel(&c->loop->timers, &c->timer);
+    timer_cancel(&c->timer);
     if (ms > 0) {
-        timers_set(&c->loop->timers, &c->timer, clock_ms() + ms);
+        timer_set(c->loop->base, &c->timer, clock_ms() + ms);
     }
 }
 

@@ -82,10 +82,10 @@ static void end_remote(struct h2 *c, struct h2_stream *s)
 
 void h2_start_keepalive(struct h2 *c)
 {
-    timers_cancel(&c->loop->timers, &c->timer);
+    timer_cancel(&c->timer);
     if (c->config.ping_interval_ms > 0) {
-        timers_set(&c->loop->timers, &c->timer,
-                   c->active_ms + c->config.ping_interval_ms);
+        timer_set(c->loop->base, &c->timer,
+                  c->active_ms + c->config.ping_interval_ms);
     }
 }
 
@@ -303,7 +303,6 @@ void h2_loop_init(struct h2_loop *l, struct event_base *base)
     nghttp2_option *option;
 
     *l = (struct h2_loop){.base = base};
-    timers_init(&l->timers, base);
     TAILQ_INIT(&l->dirty);
     TAILQ_INIT(&l->late);
     l->again = evtimer_new(base, on_again, l);
@@ -338,7 +337,6 @@ void h2_loop_release(struct h2_loop *l)
 {
     ASSERT(TAILQ_EMPTY(&l->dirty) && TAILQ_EMPTY(&l->late));
     event_free(l->again);
-    timers_release(&l->timers);
     free(l->read_buffer);
     free(l->tls_buffer);
     free(l->write_buffer);

@@ -310,7 +310,7 @@ bool h2_request(struct h2 *c, struct h2_stream *s,
     }
     s->headers_submitted = true;
     h2_add_stream(c, s, id);
-    if (c->timer.place == 0) {
+    if (!c->timer.is_set) {
         h2_start_keepalive(c); /* pings stop while there is no call */
     }
     add_queued(c, s->out.size - s->out_start);

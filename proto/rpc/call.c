@@ -24,7 +24,7 @@ struct rpc_call *call_new(struct rpc_loop *l)
 void call_free(struct rpc_call *c)
 {
     ASSERT(c->over && c->stream.h2 == NULL && !c->waiting);
-    timers_cancel(&c->loop->h2.timers, &c->deadline);
+    timer_cancel(&c->deadline);
     h2_stream_release(&c->stream);
     buffer_release(&c->in);
     arena_release(&c->arena);
@@ -187,7 +187,7 @@ void call_set_deadline(struct rpc_call *c, uint64_t deadline_ms)
 {
     c->deadline_ms = deadline_ms;
     c->deadline.fire = on_deadline;
-    timers_set(&c->loop->h2.timers, &c->deadline, deadline_ms);
+    timer_set(c->loop->h2.base, &c->deadline, deadline_ms);
 }
 
 /* ---- received messages --------------------------------------------------- */

@@ -72,7 +72,7 @@ static void end_call(struct rpc_call *c, enum grpc_code code, const char *text,
     ASSERT(!c->over);
     c->over = true;
     stop_waiting(c);
-    timers_cancel(&c->loop->h2.timers, &c->deadline);
+    timer_cancel(&c->deadline);
     if (c->events->on_close != NULL) {
         c->events->on_close(c, code, text, maybe_processed);
     }
@@ -415,7 +415,7 @@ static void on_fail(struct timer *t)
  * starting. */
 static void fail_soon(struct rpc_channel *ch, uint64_t wait_ms)
 {
-    timers_set(&ch->loop->h2.timers, &ch->fail, clock_ms() + wait_ms);
+    timer_set(ch->loop->h2.base, &ch->fail, clock_ms() + wait_ms);
 }
 
 /* Use the current connection for no new calls. */
@@ -559,7 +559,7 @@ static void on_lookup(void *context, int error, struct addrinfo *result)
     if (!ch->resolving) {
         return; /* late: for the next attempt */
     }
-    timers_cancel(&ch->loop->h2.timers, &ch->fail);
+    timer_cancel(&ch->fail);
     known = dns_cache_find(ch->loop->dns_cache, ch->config.address);
     if (known != NULL) {
         ch->unresolved = error != 0;
@@ -599,7 +599,7 @@ static void connect_if_needed(struct rpc_channel *ch)
     int error;
 
     if (ch->freeing || ch->current != NULL || ch->resolving ||
-        ch->fail.place != 0) {
+        ch->fail.is_set) {
         return; /* connecting already, or a failure is still to be reported */
     }
     error = net_resolve(ch->config.address, NET_NUMERIC, &ai);
@@ -665,7 +665,7 @@ void rpc_channel_free(struct rpc_channel *ch)
         free(connection);
     }
     fail_waiting(ch, UINT64_MAX, "the channel was closed");
-    timers_cancel(&ch->loop->h2.timers, &ch->fail);
+    timer_cancel(&ch->fail);
     stop_lookup(ch);
     forget_addresses(ch);
     free((char *)(uintptr_t)ch->config.address);

@@ -289,8 +289,8 @@ static void limit_handshakes(struct rpc_server *s)
 
 static void set_sweep(struct rpc_server *s)
 {
-    timers_set(&s->loop->h2.timers, &s->sweep,
-               clock_ms() + s->limits.client_timeout_ms / SWEEPS_PER_TIMEOUT);
+    timer_set(s->loop->h2.base, &s->sweep,
+              clock_ms() + s->limits.client_timeout_ms / SWEEPS_PER_TIMEOUT);
 }
 
 /* Else its memory would stay in use for as long as the client likes. HTTP/1 has
@@ -376,7 +376,7 @@ void server_accept(struct rpc_server *s, evutil_socket_t fd,
     TAILQ_INSERT_TAIL(&s->newcomers, connection, newcomer_link);
     connection->is_newcomer = true;
     s->n_newcomers++;
-    if (s->sweep.place == 0) {
+    if (!s->sweep.is_set) {
         set_sweep(s);
     }
     connection->number = ++s->figures.connections;
@@ -423,8 +423,7 @@ static void on_accept_error(struct evconnlistener *ev, void *context)
         evict(s, idle);
     }
     evconnlistener_disable(ev);
-    timers_set(&s->loop->h2.timers, &s->accept_pause,
-               clock_ms() + ACCEPT_PAUSE_MS);
+    timer_set(s->loop->h2.base, &s->accept_pause, clock_ms() + ACCEPT_PAUSE_MS);
 }
 
 static void on_accept_pause(struct timer *t)
@@ -541,7 +540,7 @@ static void stop_listening(struct rpc_server *s)
 {
     struct listener *l;
 
-    timers_cancel(&s->loop->h2.timers, &s->accept_pause);
+    timer_cancel(&s->accept_pause);
     while ((l = LIST_FIRST(&s->listeners)) != NULL) {
         LIST_REMOVE(l, link);
         evconnlistener_free(l->ev);
@@ -573,7 +572,7 @@ void rpc_server_free(struct rpc_server *s)
         return;
     }
     stop_listening(s);
-    timers_cancel(&s->loop->h2.timers, &s->sweep);
+    timer_cancel(&s->sweep);
     while ((connection = TAILQ_FIRST(&s->connections)) != NULL) {
         h2_free(connection->h2);
         remove_connection(connection);
