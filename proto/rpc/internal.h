@@ -32,15 +32,6 @@ struct metadata {
     struct slice name, value;
 };
 
-/* A server's method as it is looked up. */
-struct method_entry {
-    const struct rpc_method *method;
-    void *service;
-    size_t path_size;
-    uint64_t hash;
-    struct rpc_method_figures figures;
-};
-
 /*
  * One call. It is freed when the owner does not need it any more (over) and its
  * stream is closed.

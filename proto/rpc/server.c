@@ -1,5 +1,5 @@
 /*
- * server.c - listeners, connections, methods.
+ * server.c - listeners and connections.
  */
 #include <errno.h>
 #include <event2/listener.h>
@@ -24,102 +24,7 @@ struct listener {
     struct tls *tls; /* NULL: clear text */
 };
 
-/* ---- methods ------------------------------------------------------------- */
-
-static uint64_t hash_path(const uint8_t *data, size_t size)
-{
-    uint64_t h = size * UINT64_C(0x9e3779b97f4a7c15), word;
-
-    while (size >= 8) {
-        memcpy(&word, data, 8);
-        h = (h ^ word) * UINT64_C(0xff51afd7ed558ccd);
-        h ^= h >> 32;
-        data += 8;
-        size -= 8;
-    }
-    word = 0;
-    memcpy(&word, data, size);
-    h = (h ^ word) * UINT64_C(0xff51afd7ed558ccd);
-    return h ^ h >> 32;
-}
-
-/* The entry with that path, or the free entry for it. */
-static struct method_entry *find_slot(const struct rpc_server *s,
-                                      struct slice path, uint64_t hash)
-{
-    size_t i = hash & (s->n_slots - 1);
-
-    while (s->methods[i].method != NULL) {
-        struct method_entry *e = &s->methods[i];
-
-        if (e->hash == hash && e->path_size == path.size &&
-            memcmp(e->method->path, path.data, path.size) == 0) {
-            return e;
-        }
-        i = (i + 1) & (s->n_slots - 1);
-    }
-    return &s->methods[i];
-}
-
-struct method_entry *server_find_method(const struct rpc_server *s,
-                                        struct slice path)
-{
-    struct method_entry *e =
-        find_slot(s, path, hash_path(path.data, path.size));
-
-    return e->method != NULL ? e : NULL;
-}
-
-bool server_knows_service(const struct rpc_server *s, struct slice prefix)
-{
-    for (size_t i = 0; i < s->n_slots; i++) {
-        const struct rpc_method *m = s->methods[i].method;
-
-        if (m != NULL && strlen(m->path) > prefix.size &&
-            memcmp(m->path, prefix.data, prefix.size) == 0) {
-            return true;
-        }
-    }
-    return false;
-}
-
-static void grow_slots(struct rpc_server *s)
-{
-    struct method_entry *old = s->methods;
-    size_t n_old = s->n_slots;
-
-    s->n_slots = n_old > 0 ? 2 * n_old : 64;
-    s->methods = mem_alloc(s->n_slots, sizeof(*s->methods));
-    for (size_t i = 0; i < n_old; i++) {
-        if (old[i].method != NULL) {
-            *find_slot(s, slice_of(old[i].method->path), old[i].hash) = old[i];
-        }
-    }
-    free(old);
-}
-
-void rpc_server_add(struct rpc_server *s, const struct rpc_method *methods,
-                    size_t n, void *service)
-{
-    for (size_t i = 0; i < n; i++) {
-        struct slice path = slice_of(methods[i].path);
-        uint64_t hash = hash_path(path.data, path.size);
-        struct method_entry *e;
-
-        if (2 * (s->n_methods + 1) > s->n_slots) {
-            grow_slots(s);
-        }
-        e = find_slot(s, path, hash);
-        ASSERT(e->method == NULL); /* each path once */
-        *e = (struct method_entry){
-            .method = &methods[i],
-            .service = service,
-            .path_size = path.size,
-            .hash = hash,
-        };
-        s->n_methods++;
-    }
-}
+/* ---- what the owner sets ------------------------------------------------- */
 
 void rpc_server_set_starting(struct rpc_server *s, const char *text)
 {
@@ -468,7 +373,6 @@ struct rpc_server *rpc_server_new(struct rpc_loop *l,
     LIST_INIT(&s->listeners);
     TAILQ_INIT(&s->connections);
     TAILQ_INIT(&s->newcomers);
-    grow_slots(s);
     return s;
 }
 
@@ -578,7 +482,7 @@ void rpc_server_free(struct rpc_server *s)
         remove_connection(connection);
     }
     budget_close(s->memory);
-    free(s->methods);
+    server_free_methods(s);
     free(s);
 }
 
@@ -591,21 +495,6 @@ void rpc_server_get_figures(const struct rpc_server *s, struct rpc_figures *f)
     TAILQ_FOREACH(connection, &s->connections, link)
     {
         f->queued_bytes += h2_queued(connection->h2);
-    }
-}
-
-void rpc_server_each_method(const struct rpc_server *s,
-                            void (*each)(void *context,
-                                         const struct rpc_method *m,
-                                         const struct rpc_method_figures *f),
-                            void *context)
-{
-    for (size_t i = 0; i < s->n_slots; i++) {
-        const struct method_entry *e = &s->methods[i];
-
-        if (e->method != NULL) {
-            each(context, e->method, &e->figures);
-        }
     }
 }
 

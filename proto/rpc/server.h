@@ -1,7 +1,8 @@
 /*
  * server.h - what the files of the server's side share.
  *
- *     server.c    listeners, connections, methods
+ *     server.c    listeners, connections
+ *     methods.c   the methods, by their paths
  *     request.c   received requests
  *     response.c  what is sent back
  *     interceptor.c      which requests the methods get
@@ -11,7 +12,18 @@
 
 #include "proto/rpc/internal.h"
 
+#define uthash_fatal(text) abort()
+#include <uthash.h>
+
 struct listener;
+
+/* A method of a server. */
+struct method_entry {
+    UT_hash_handle hh; /* by method->path */
+    const struct rpc_method *method;
+    void *service;
+    struct rpc_method_figures figures;
+};
 
 struct server_connection {
     struct client_link client; /* first */
@@ -30,8 +42,7 @@ struct server_connection {
 struct rpc_server {
     struct rpc_loop *loop;
     struct rpc_limits limits;
-    struct method_entry *methods; /* open addressing; .method NULL: free */
-    size_t n_methods, n_slots;    /* n_slots: a power of two */
+    struct method_entry *methods;
     LIST_HEAD(, listener) listeners;
     TAILQ_HEAD(, server_connection) connections;
     /* All that were accepted since the oldest one whose handshake is not
@@ -61,13 +72,17 @@ struct rpc_server {
     void *drain_context;
 };
 
-/* ---- server.c ------------------------------------------------------------ */
+/* ---- methods.c ----------------------------------------------------------- */
 
 /* NULL: there is no such method. */
 struct method_entry *server_find_method(const struct rpc_server *s,
                                         struct slice path);
 /* Is there a method with that prefix: "/etcdserverpb.KV/"? */
 bool server_knows_service(const struct rpc_server *s, struct slice prefix);
+void server_free_methods(struct rpc_server *s);
+
+/* ---- server.c ------------------------------------------------------------ */
+
 void server_on_lost(struct h2 *h2, const char *reason);
 
 /* ---- request.c ----------------------------------------------------------- */
