@@ -12,11 +12,12 @@ struct slice slice_of(const char *text)
     return (struct slice){(const uint8_t *)text, strlen(text)};
 }
 
-struct rpc_call *call_new(struct rpc_loop *l)
+struct rpc_call *call_new(struct rpc_loop *l, const struct call_side *side)
 {
     struct rpc_call *c = mem_alloc(1, sizeof(*c));
 
     c->loop = l;
+    c->side = side;
     arena_init(&c->arena);
     return c;
 }
@@ -38,13 +39,8 @@ struct rpc_call *call_of(struct h2_stream *s)
 
 void call_abort(struct rpc_call *c, enum grpc_code code, const char *text)
 {
-    if (c->over) {
-        return;
-    }
-    if (c->connection != NULL) {
-        server_call_abort(c, code, text);
-    } else {
-        channel_call_abort(c, code, text);
+    if (!c->over) {
+        c->side->abort(c, code, text);
     }
 }
 
@@ -96,17 +92,6 @@ size_t rpc_call_queued(const struct rpc_call *c)
     return c->stream.out.size - c->stream.out_start;
 }
 
-void rpc_call_touch(struct rpc_call *c)
-{
-    if (c->http != NULL && !c->over) {
-        c->http->on_touch(c);
-    } else if (c->connection != NULL && !c->over &&
-               !c->stream.headers_submitted) {
-        server_call_send_headers(c);
-    }
-    h2_stream_touch(&c->stream);
-}
-
 bool rpc_call_has_room(const struct rpc_call *c, size_t bytes_max)
 {
     return c->stream.h2 != NULL && h2_stream_has_room(&c->stream, bytes_max);
@@ -154,8 +139,8 @@ uint8_t *rpc_call_reserve(struct rpc_call *c, size_t size)
     ASSERT(size <= UINT32_MAX);
     out = h2_stream_reserve(&c->stream, GRPC_PREFIX_BYTES + size);
     grpc_put_prefix(out, size);
-    if (c->connection != NULL && !c->stream.headers_submitted) {
-        server_call_send_headers(c);
+    if (c->side->send_headers != NULL && !c->stream.headers_submitted) {
+        c->side->send_headers(c);
     }
     return out + GRPC_PREFIX_BYTES;
 }
@@ -173,14 +158,9 @@ void call_send(struct rpc_call *c, const ProtobufCMessage *m, size_t size)
 
 static void on_deadline(struct timer *t)
 {
-    struct rpc_call *c =
-        (struct rpc_call *)((char *)t - offsetof(struct rpc_call, deadline));
+    struct rpc_call *c = CONTAINER_OF(t, struct rpc_call, deadline);
 
-    if (c->connection != NULL) {
-        server_call_deadline(c);
-    } else {
-        call_abort(c, GRPC_DEADLINE_EXCEEDED, "context deadline exceeded");
-    }
+    c->side->on_deadline(c);
 }
 
 void call_set_deadline(struct rpc_call *c, uint64_t deadline_ms)
@@ -211,15 +191,6 @@ ProtobufCMessage *call_decode(const struct rpc_call *c, struct arena *a,
     return message;
 }
 
-static void deliver(struct rpc_call *c, const uint8_t *data, size_t size)
-{
-    if (c->connection != NULL) {
-        server_call_deliver(c, data, size);
-    } else {
-        channel_call_deliver(c, data, size);
-    }
-}
-
 /* False: a message with this prefix is not accepted, and the call has ended. */
 static bool check_prefix(struct rpc_call *c, const uint8_t *prefix,
                          size_t *size)
@@ -240,14 +211,7 @@ static bool check_prefix(struct rpc_call *c, const uint8_t *prefix,
         return false;
     }
     if (*size > c->message_bytes_max) {
-        snprintf(text, sizeof(text), "%s larger than max (%zu vs. %zu)",
-                 c->connection != NULL ? "grpc: received message"
-                                       : "the response is",
-                 *size, c->message_bytes_max);
-        if (c->connection != NULL) {
-            server_call_report_too_large(c, text);
-        }
-        call_abort(c, GRPC_RESOURCE_EXHAUSTED, text);
+        c->side->refuse_size(c, *size);
         return false;
     }
     return true;
@@ -268,7 +232,7 @@ static size_t take_messages(struct rpc_call *c, const uint8_t *data,
         if (size - used - GRPC_PREFIX_BYTES < n) {
             break;
         }
-        deliver(c, data + used + GRPC_PREFIX_BYTES, n);
+        c->side->deliver(c, data + used + GRPC_PREFIX_BYTES, n);
         used += GRPC_PREFIX_BYTES + n;
     }
     return used;
@@ -285,12 +249,6 @@ static size_t missing(const struct rpc_call *c)
     }
     grpc_get_prefix(c->in.data, &flag, &n);
     return GRPC_PREFIX_BYTES + n - c->in.size;
-}
-
-/* Keep an incomplete message until the rest arrives. */
-static void keep_rest(struct rpc_call *c, const uint8_t *data, size_t size)
-{
-    buffer_append(&c->in, data, size);
 }
 
 /* Free a large buffer: there may be many streams, and they may be long-lived.
@@ -314,7 +272,7 @@ void call_receive(struct rpc_call *c, const uint8_t *data, size_t size)
         size_t n = missing(c);
 
         n = n < size ? n : size;
-        keep_rest(c, data, n);
+        buffer_append(&c->in, data, n);
         data += n;
         size -= n;
         if (!c->over && take_messages(c, c->in.data, c->in.size) > 0) {
@@ -325,7 +283,7 @@ void call_receive(struct rpc_call *c, const uint8_t *data, size_t size)
         size_t used = take_messages(c, data, size);
 
         if (!c->over && used < size) {
-            keep_rest(c, data + used, size - used);
+            buffer_append(&c->in, data + used, size - used);
         }
     }
 }

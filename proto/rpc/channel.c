@@ -82,8 +82,8 @@ static void end_call(struct rpc_call *c, enum grpc_code code, const char *text,
 }
 
 /* Ended on this side: reset the stream, so that the server can stop. */
-void channel_call_abort(struct rpc_call *c, enum grpc_code code,
-                        const char *text)
+static void abort_call(struct rpc_call *c, enum grpc_code code,
+                       const char *text)
 {
     bool sent = c->stream.headers_sent;
 
@@ -173,7 +173,7 @@ static void on_headers(struct h2_stream *stream, bool trailers)
                  "bytes)",
                  stream->headers_too_large,
                  c->channel->config.limits.header_bytes_max);
-        channel_call_abort(c, GRPC_RESOURCE_EXHAUSTED, text);
+        abort_call(c, GRPC_RESOURCE_EXHAUSTED, text);
         return;
     }
     if (trailers || c->grpc_status >= 0 ||
@@ -185,7 +185,7 @@ static void on_headers(struct h2_stream *stream, bool trailers)
     }
     snprintf(text, sizeof(text), "not a gRPC response: HTTP status %d",
              c->http_status);
-    channel_call_abort(c, GRPC_UNKNOWN, text);
+    abort_call(c, GRPC_UNKNOWN, text);
 }
 
 static void on_data(struct h2_stream *stream, const uint8_t *data, size_t size)
@@ -197,14 +197,14 @@ static void on_data(struct h2_stream *stream, const uint8_t *data, size_t size)
     }
 }
 
-void channel_call_deliver(struct rpc_call *c, const uint8_t *data, size_t size)
+static void deliver(struct rpc_call *c, const uint8_t *data, size_t size)
 {
     struct arena *scratch = &c->loop->scratch;
     ProtobufCMessage *message = call_decode(c, scratch, data, size);
 
     if (message == NULL) {
-        channel_call_abort(c, GRPC_INTERNAL,
-                           "grpc: failed to unmarshal the received message");
+        abort_call(c, GRPC_INTERNAL,
+                   "grpc: failed to unmarshal the received message");
     } else if (c->events->on_message != NULL) {
         c->events->on_message(c, message);
     }
@@ -721,6 +721,26 @@ static void copy_metadata(struct rpc_call *c, const struct rpc_metadata *from,
     }
 }
 
+static void refuse_size(struct rpc_call *c, size_t size)
+{
+    call_abort(c, GRPC_RESOURCE_EXHAUSTED,
+               arena_printf(&c->arena,
+                            "the response is larger than max (%zu vs. %zu)",
+                            size, c->message_bytes_max));
+}
+
+static void on_deadline(struct rpc_call *c)
+{
+    call_abort(c, GRPC_DEADLINE_EXCEEDED, "context deadline exceeded");
+}
+
+static const struct call_side side = {
+    .deliver = deliver,
+    .refuse_size = refuse_size,
+    .abort = abort_call,
+    .on_deadline = on_deadline,
+};
+
 struct rpc_call *rpc_call_start(struct rpc_channel *ch, const char *path,
                                 const ProtobufCMessageDescriptor *response,
                                 const struct rpc_metadata *metadata,
@@ -728,7 +748,7 @@ struct rpc_call *rpc_call_start(struct rpc_channel *ch, const char *path,
                                 const struct rpc_call_events *call_events,
                                 void *context)
 {
-    struct rpc_call *c = call_new(ch->loop);
+    struct rpc_call *c = call_new(ch->loop, &side);
 
     c->channel = ch;
     c->request_path = path;

@@ -6,7 +6,7 @@
 #include <string.h>
 
 #include "proto/rpc/http.h"
-#include "proto/rpc/internal.h"
+#include "proto/rpc/server.h"
 
 #define HEADERS_MAX 12
 
@@ -18,6 +18,11 @@ const char *rpc_http_method(const struct rpc_call *c)
 const char *rpc_http_target(const struct rpc_call *c)
 {
     return c->http_target;
+}
+
+void *rpc_http_context(const struct rpc_call *c)
+{
+    return c->connection->server->http_context;
 }
 
 void *rpc_http_state(const struct rpc_call *c)
@@ -135,13 +140,6 @@ void rpc_http_message(struct rpc_call *c, uint8_t *message, size_t size)
     if (!c->over) {
         grpc_put_prefix(message, size - GRPC_PREFIX_BYTES);
         call_receive(c, message, size);
-    }
-}
-
-void rpc_http_half_close(struct rpc_call *c)
-{
-    if (!c->over) {
-        server_call_half_close(c);
     }
 }
 

@@ -1,12 +1,11 @@
 /*
  * internal.h - what the files of the RPC layer share.
  *
- *     loop.c     what the connections of one thread share
- *     call.c     messages and deadlines, for both sides
- *     server.h   the server's side: server.c, request.c, response.c
- *     channel.c  connecting, sending requests
- *     clients.c  connections by client address
- *     http.c     requests of HTTP/1.1
+ * Each file calls only those in the lines after it:
+ *
+ *     server.h, channel.c  the side of a server; that of a client
+ *     call.c               messages and deadlines, for both sides
+ *     loop.c               what the connections of one thread share
  */
 #ifndef PAWL_RPC_INTERNAL_H
 #define PAWL_RPC_INTERNAL_H
@@ -32,6 +31,19 @@ struct metadata {
     struct slice name, value;
 };
 
+/* What differs between the calls of a server and those of a channel. */
+struct call_side {
+    /* A complete message was received. */
+    void (*deliver)(struct rpc_call *c, const uint8_t *data, size_t size);
+    /* End the call, since a message of this size is above message_bytes_max. */
+    void (*refuse_size)(struct rpc_call *c, size_t size);
+    /* call_abort(), for a call that has not ended. */
+    void (*abort)(struct rpc_call *c, enum grpc_code code, const char *text);
+    void (*on_deadline)(struct rpc_call *c);
+    /* Before the first message. NULL: headers are sent when the call starts. */
+    void (*send_headers)(struct rpc_call *c);
+};
+
 /*
  * One call. It is freed when the owner does not need it any more (over) and its
  * stream is closed.
@@ -40,7 +52,7 @@ struct rpc_call {
     struct h2_stream stream; /* first: a stream's pointer is its call's */
     struct buffer in;        /* an incomplete received message */
     struct arena arena;
-
+    const struct call_side *side;
     struct rpc_loop *loop;
     TAILQ_ENTRY(rpc_call) link; /* the channel's waiting calls */
     bool over;                  /* ended, by the owner or by on_close */
@@ -89,7 +101,7 @@ struct rpc_call {
     const char *detail; /* the same; of a server: to send, or NULL */
 };
 
-struct rpc_call *call_new(struct rpc_loop *l);
+struct rpc_call *call_new(struct rpc_loop *l, const struct call_side *side);
 /* It is on no connection and in no list. */
 void call_free(struct rpc_call *c);
 
@@ -107,28 +119,12 @@ void call_receive(struct rpc_call *c, const uint8_t *data, size_t size);
  * if it has ended already. */
 void call_abort(struct rpc_call *c, enum grpc_code code, const char *text);
 
-/* request.c, response.c: what call.c needs of a server's call. */
-void server_call_deliver(struct rpc_call *c, const uint8_t *data, size_t size);
-/* A message is refused for its size. That of a stranger is logged. */
-void server_call_report_too_large(struct rpc_call *c, const char *text);
-void server_call_abort(struct rpc_call *c, enum grpc_code code,
-                       const char *text);
-void server_call_deadline(struct rpc_call *c);
-/* The request is complete. */
-void server_call_half_close(struct rpc_call *c);
-void server_call_send_headers(struct rpc_call *c);
-
 /* server.c: a new connection, from a listener or a test. Takes over fd. */
 void server_accept(struct rpc_server *s, evutil_socket_t fd,
                    const struct sockaddr *address, struct tls *tls);
 
-/* channel.c: likewise. */
-void channel_call_deliver(struct rpc_call *c, const uint8_t *data, size_t size);
-void channel_call_abort(struct rpc_call *c, enum grpc_code code,
-                        const char *text);
-
-/* Use fd, which is connected or connecting, as the channel's connection. Takes
- * over fd.
+/* channel.c: use fd, which is connected or connecting, as the channel's
+ * connection. Takes over fd.
  */
 void channel_adopt(struct rpc_channel *ch, evutil_socket_t fd);
 

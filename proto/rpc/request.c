@@ -11,168 +11,31 @@
 
 #include "proto/rpc/server.h"
 
-#define FEW_CALLS 20         /* on a connection */
 #define SUBTYPE_BYTES_MAX 64 /* of a content type that is sent back */
 
-/* ---- memory -------------------------------------------------------------- */
+/* ---- the interceptor ----------------------------------------------------- */
 
-void server_call_count(struct rpc_call *c)
+/* May the method have this message? m is NULL when a stream is opened. */
+static bool may_pass(struct rpc_call *c, const ProtobufCMessage *m)
 {
-    budget_count(c->connection->client.memory, &c->counted,
-                 sizeof(*c) + c->arena.bytes + c->in.size + c->held_bytes);
+    const struct rpc_server *s = c->connection->server;
+
+    return s->interceptor == NULL ||
+           s->interceptor->decide(s->interceptor_context, c, m) == RPC_PASS;
 }
 
-/* For the metrics and the log. */
-static void report_refused(const struct server_connection *connection,
-                           const char *text)
+void rpc_call_pass(struct rpc_call *c)
 {
-    struct rpc_server *s = connection->server;
-    char *client = s->figures.last_over_share;
+    const struct rpc_method *m = c->entry->method;
 
-    s->figures.over_share++;
-    (void)clients_memory(&connection->client, client);
-    if (s->on_refused != NULL) {
-        s->on_refused(s->refused_context, client, text);
+    ASSERT(!c->started && !c->over);
+    c->started = true;
+    if (m->on_message != NULL) {
+        m->on_message(c, c->request);
     }
-}
-
-void rpc_call_report_refused(struct rpc_call *c, const char *text)
-{
-    report_refused(c->connection, text);
-}
-
-void server_call_report_too_large(struct rpc_call *c, const char *text)
-{
-    if (c->connection->is_stranger) {
-        report_refused(c->connection, text);
-    }
-}
-
-#define SHARE_TEXT_BYTES (192 + CLIENT_NAME_BYTES)
-
-static void report_over_share(const struct server_connection *connection,
-                              char *text)
-{
-    char client[CLIENT_NAME_BYTES];
-    size_t bytes = clients_memory(&connection->client, client);
-
-    if (connection->is_stranger) {
-        snprintf(text, SHARE_TEXT_BYTES,
-                 "pawl: too many requests before authentication");
-    } else {
-        snprintf(
-            text, SHARE_TEXT_BYTES,
-            "pawl: too many requests, watches or unread responses: "
-            "%s uses %zu of the %zu bytes that this member has for all clients "
-            "(--memory-limit)",
-            client, bytes, connection->server->clients.memory->max);
-    }
-    report_refused(connection, text);
-}
-
-const char *rpc_call_over_share(struct rpc_call *c)
-{
-    char text[SHARE_TEXT_BYTES];
-
-    report_over_share(c->connection, text);
-    return arena_printf(&c->arena, "%s", text);
-}
-
-/*
- * An error text needs memory until it is sent. So a connection with many open
- * calls gets only REFUSED_STREAM.
- */
-static bool refuse_at_once(const struct server_connection *connection)
-{
-    char text[SHARE_TEXT_BYTES];
-
-    if (connection->n_calls < FEW_CALLS ||
-        budget_allows(connection->client.memory, 1)) {
-        return false;
-    }
-    report_over_share(connection, text);
-    return true;
-}
-
-static bool exceeds_share(const struct rpc_call *c)
-{
-    return !budget_allows(c->connection->client.memory, 1);
-}
-
-void rpc_call_set_user(struct rpc_call *c, const char *name)
-{
-    clients_set_user(&c->connection->server->clients, &c->connection->client,
-                     name);
-}
-
-void rpc_call_admit(struct rpc_call *c)
-{
-    struct server_connection *connection = c->connection;
-
-    c->message_bytes_max = connection->server->limits.message_bytes_max;
-    if (connection->is_stranger) {
-        connection->is_stranger = false;
-        budget_move(connection->client.memory,
-                    clients_address_memory(&connection->client));
-    }
-}
-
-size_t rpc_call_queue_max(const struct rpc_call *c)
-{
-    size_t share = budget_share_max(c->connection->client.memory);
-
-    return share < INT32_MAX ? share : INT32_MAX; /* protobuf's limit */
-}
-
-struct budget *rpc_call_memory(struct rpc_call *c)
-{
-    return c->connection->client.memory;
-}
-
-bool rpc_call_hold(struct rpc_call *c, size_t bytes)
-{
-    c->held_bytes += bytes;
-    server_call_count(c);
-    return !exceeds_share(c);
-}
-
-void rpc_call_drop(struct rpc_call *c, size_t bytes)
-{
-    ASSERT(c->held_bytes >= bytes);
-    c->held_bytes -= bytes;
-    server_call_count(c);
 }
 
 /* ---- headers ------------------------------------------------------------- */
-
-static struct h2_stream *on_request(struct h2 *h2)
-{
-    struct server_connection *connection = h2_owner(h2);
-    struct rpc_server *s = connection->server;
-    struct rpc_call *c;
-
-    if (!h2_is_http1(h2) && refuse_at_once(connection)) {
-        return NULL;
-    }
-    c = call_new(s->loop);
-    c->connection = connection;
-    c->http = h2_is_http1(h2) ? s->http : NULL;
-    c->message_bytes_max = connection->is_stranger
-                               ? RPC_STRANGER_MESSAGE_BYTES
-                               : s->limits.message_bytes_max;
-    if (connection->n_calls++ == 0) {
-        clients_set_idle(&connection->client, false);
-    }
-    if (connection->n_calls == s->limits.streams_max && !h2_is_http1(h2)) {
-        s->figures.at_streams_max++;
-        memcpy(s->figures.last_at_streams_max, connection->peer,
-               NET_NAME_BYTES);
-    }
-    s->figures.calls++;
-    s->figures.calls_now++;
-    server_call_count(c);
-    return &c->stream;
-}
 
 static void set_bad(struct rpc_call *c, int http_status, const char *text)
 {
@@ -438,7 +301,7 @@ static bool refuse_headers(struct rpc_call *c)
                             quote(c, c->encoding)));
     } else if (c->deadline_ms != 0 && c->deadline_ms <= clock_ms()) {
         refuse(c, 200, GRPC_DEADLINE_EXCEEDED, "context deadline exceeded");
-    } else if (exceeds_share(c)) {
+    } else if (server_call_exceeds_share(c)) {
         refuse(c, 200, GRPC_RESOURCE_EXHAUSTED, rpc_call_over_share(c));
     }
     return c->over;
@@ -456,7 +319,7 @@ static void open_call(struct rpc_call *c)
     if (c->deadline_ms != 0) {
         call_set_deadline(c, c->deadline_ms);
     }
-    if (m->client_streams && server_call_may_pass(c, NULL)) {
+    if (m->client_streams && may_pass(c, NULL)) {
         c->started = true;
         if (m->on_open != NULL) {
             m->on_open(c);
@@ -491,7 +354,7 @@ static void on_headers(struct h2_stream *stream, bool trailers)
             respond_with_text(c, 431, "the headers are too large\n");
         } else if (c->bad_status != 0) {
             respond_with_text(c, 400, c->bad_text);
-        } else if (exceeds_share(c)) {
+        } else if (server_call_exceeds_share(c)) {
             respond_with_text(c, 429, rpc_call_over_share(c));
         } else {
             c->http_passed = true;
@@ -502,6 +365,8 @@ static void on_headers(struct h2_stream *stream, bool trailers)
     }
     server_call_count(c); /* also what the handler of a stream needs */
 }
+
+/* ---- messages ------------------------------------------------------------ */
 
 static void on_data(struct h2_stream *stream, const uint8_t *data, size_t size)
 {
@@ -517,7 +382,7 @@ static void on_data(struct h2_stream *stream, const uint8_t *data, size_t size)
         call_receive(c, data, size);
     }
     server_call_count(c);
-    if (c->counted > before && !c->over && exceeds_share(c)) {
+    if (c->counted > before && !c->over && server_call_exceeds_share(c)) {
         call_abort(c, GRPC_RESOURCE_EXHAUSTED, rpc_call_over_share(c));
     }
 }
@@ -529,7 +394,7 @@ static void fail_unmarshal(struct rpc_call *c)
                "parse invalid wire-format data");
 }
 
-void server_call_deliver(struct rpc_call *c, const uint8_t *data, size_t size)
+static void deliver(struct rpc_call *c, const uint8_t *data, size_t size)
 {
     const struct rpc_method *m = c->entry->method;
     struct arena *scratch = &c->loop->scratch;
@@ -551,7 +416,7 @@ void server_call_deliver(struct rpc_call *c, const uint8_t *data, size_t size)
     }
     /* Else a client that does not read could queue responses without end. */
     if (rpc_call_queued(c) > H2_STREAM_OWN_BYTES &&
-        h2_is_unread(c->stream.h2) && exceeds_share(c)) {
+        h2_is_unread(c->stream.h2) && server_call_exceeds_share(c)) {
         call_abort(c, GRPC_RESOURCE_EXHAUSTED, rpc_call_over_share(c));
         return;
     }
@@ -559,13 +424,14 @@ void server_call_deliver(struct rpc_call *c, const uint8_t *data, size_t size)
     message = call_decode(c, scratch, data, size);
     if (message == NULL) {
         fail_unmarshal(c);
-    } else if (server_call_may_pass(c, message) && m->on_message != NULL) {
+    } else if (may_pass(c, message) && m->on_message != NULL) {
         m->on_message(c, message);
     }
     arena_reset(scratch);
 }
 
-void server_call_half_close(struct rpc_call *c)
+/* The request is complete. */
+static void half_close(struct rpc_call *c)
 {
     const struct rpc_method *m = c->entry->method;
 
@@ -579,8 +445,15 @@ void server_call_half_close(struct rpc_call *c)
         call_abort(c, GRPC_INTERNAL,
                    "cardinality violation: received no request message from "
                    "non-client-streaming RPC");
-    } else if (server_call_may_pass(c, c->request)) {
+    } else if (may_pass(c, c->request)) {
         rpc_call_pass(c);
+    }
+}
+
+void rpc_http_half_close(struct rpc_call *c)
+{
+    if (!c->over) {
+        half_close(c);
     }
 }
 
@@ -594,9 +467,60 @@ static void on_end(struct h2_stream *stream)
     if (c->http != NULL) {
         c->http->on_end(c);
     } else {
-        server_call_half_close(c);
+        half_close(c);
     }
     server_call_count(c); /* a command was encoded, for example */
+}
+
+static void refuse_size(struct rpc_call *c, size_t size)
+{
+    const char *text = arena_printf(
+        &c->arena, "grpc: received message larger than max (%zu vs. %zu)", size,
+        c->message_bytes_max);
+
+    if (c->connection->is_stranger) {
+        rpc_call_report_refused(c, text);
+    }
+    call_abort(c, GRPC_RESOURCE_EXHAUSTED, text);
+}
+
+/* ---- the start and the end of a call ------------------------------------- */
+
+static const struct call_side side = {
+    .deliver = deliver,
+    .refuse_size = refuse_size,
+    .abort = server_call_abort,
+    .on_deadline = server_call_deadline,
+    .send_headers = server_call_send_headers,
+};
+
+static struct h2_stream *on_request(struct h2 *h2)
+{
+    struct server_connection *connection = h2_owner(h2);
+    struct rpc_server *s = connection->server;
+    struct rpc_call *c;
+
+    if (!h2_is_http1(h2) && server_refuses_at_once(connection)) {
+        return NULL;
+    }
+    c = call_new(s->loop, &side);
+    c->connection = connection;
+    c->http = h2_is_http1(h2) ? s->http : NULL;
+    c->message_bytes_max = connection->is_stranger
+                               ? RPC_STRANGER_MESSAGE_BYTES
+                               : s->limits.message_bytes_max;
+    if (connection->n_calls++ == 0) {
+        clients_set_idle(&connection->client, false);
+    }
+    if (connection->n_calls == s->limits.streams_max && !h2_is_http1(h2)) {
+        s->figures.at_streams_max++;
+        memcpy(s->figures.last_at_streams_max, connection->peer,
+               NET_NAME_BYTES);
+    }
+    s->figures.calls++;
+    s->figures.calls_now++;
+    server_call_count(c);
+    return &c->stream;
 }
 
 static void on_closed(struct h2_stream *stream, uint32_t error)
@@ -633,7 +557,7 @@ static void on_sent(struct h2_stream *stream)
     }
 }
 
-const struct h2_events server_events = {
+const struct h2_events request_events = {
     .on_request = on_request,
     .on_header = on_header,
     .on_headers = on_headers,
@@ -642,7 +566,6 @@ const struct h2_events server_events = {
     .on_sent = on_sent,
     .on_closed = on_closed,
     .on_goaway = on_goaway,
-    .on_lost = server_on_lost,
 };
 
 void *rpc_call_service(const struct rpc_call *c)
@@ -663,4 +586,24 @@ const char *rpc_call_peer(const struct rpc_call *c)
 uint64_t rpc_call_connection(const struct rpc_call *c)
 {
     return c->connection->number;
+}
+
+void *rpc_call_get_caller(const struct rpc_call *c)
+{
+    return c->caller;
+}
+
+void rpc_call_set_caller(struct rpc_call *c, void *caller)
+{
+    c->caller = caller;
+}
+
+const ProtobufCMessage *rpc_call_request(const struct rpc_call *c)
+{
+    return c->request;
+}
+
+const struct rpc_method *rpc_call_method(const struct rpc_call *c)
+{
+    return c->entry->method;
 }

@@ -95,6 +95,17 @@ void server_call_send_headers(struct rpc_call *c)
                       false);
 }
 
+void rpc_call_touch(struct rpc_call *c)
+{
+    if (c->http != NULL && !c->over) {
+        c->http->on_touch(c);
+    } else if (c->connection != NULL && !c->over &&
+               !c->stream.headers_submitted) {
+        server_call_send_headers(c);
+    }
+    h2_stream_touch(&c->stream);
+}
+
 /* A response without a message, in one HEADERS frame. */
 void server_call_send_trailers_only(struct rpc_call *c, int http_status,
                                     enum grpc_code code, const char *text)
@@ -104,6 +115,34 @@ void server_call_send_trailers_only(struct rpc_call *c, int http_status,
 
     n += make_trailers(c, headers + n, code, text);
     h2_stream_headers(&c->stream, headers, n, true);
+}
+
+static void count_time(struct rpc_method_figures *f, uint64_t us)
+{
+    size_t i = 0;
+
+    while (i < RPC_TIME_LIMITS && us > rpc_time_limits_ms[i] * 1000) {
+        i++;
+    }
+    f->took[i]++;
+    f->took_us += us;
+}
+
+void server_call_note_end(struct rpc_call *c, enum grpc_code code,
+                          const char *text)
+{
+    const struct rpc_server *s = c->connection->server;
+
+    if (c->entry != NULL) {
+        c->entry->figures.ended[code]++;
+        count_time(&c->entry->figures,
+                   c->started_us != 0 ? clock_us() - c->started_us : 0);
+    }
+    if (c->caller != NULL) {
+        s->interceptor->on_end(s->interceptor_context, c, code,
+                               text != NULL ? text : "");
+        c->caller = NULL;
+    }
 }
 
 /* End the response, whether or not it has started. */
@@ -223,6 +262,13 @@ void server_call_report_closed(struct rpc_call *c)
     if (c->started && c->entry->method->on_close != NULL) {
         c->entry->method->on_close(c);
     }
+}
+
+void rpc_call_withdraw(struct rpc_call *c)
+{
+    ASSERT(!c->over);
+    server_call_report_closed(c);
+    c->over = false; /* it has no response yet */
 }
 
 void server_call_abort(struct rpc_call *c, enum grpc_code code,

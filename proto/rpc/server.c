@@ -26,6 +26,14 @@ struct listener {
 
 /* ---- what the owner sets ------------------------------------------------- */
 
+void rpc_server_set_interceptor(struct rpc_server *s,
+                                const struct rpc_interceptor *interceptor,
+                                void *context)
+{
+    s->interceptor = interceptor;
+    s->interceptor_context = context;
+}
+
 void rpc_server_set_starting(struct rpc_server *s, const char *text)
 {
     s->starting = text;
@@ -38,18 +46,11 @@ void rpc_server_set_detail(struct rpc_server *s,
     s->detail_context = context;
 }
 
-/* ---- HTTP/1: http.h ------------------------------------------------------ */
-
 void rpc_server_set_http(struct rpc_server *s, const struct rpc_http *http,
                          void *context)
 {
     s->http = http;
     s->http_context = context;
-}
-
-void *rpc_http_context(const struct rpc_call *c)
-{
-    return c->connection->server->http_context;
 }
 
 /* ---- connections --------------------------------------------------------- */
@@ -86,7 +87,7 @@ static void report_drained(struct rpc_server *s)
     }
 }
 
-void server_on_lost(struct h2 *h2, const char *reason)
+static void on_lost(struct h2 *h2, const char *reason)
 {
     struct server_connection *connection = h2_owner(h2);
     struct rpc_server *s = connection->server;
@@ -216,8 +217,7 @@ static void end_if_incomplete(void *context, struct h2_stream *stream)
 /* Runs twice in client_timeout_ms, while there are connections. */
 static void on_sweep(struct timer *t)
 {
-    struct rpc_server *s =
-        (struct rpc_server *)((char *)t - offsetof(struct rpc_server, sweep));
+    struct rpc_server *s = CONTAINER_OF(t, struct rpc_server, sweep);
     struct budget *memory = s->clients.memory;
     struct server_connection *connection, *next;
 
@@ -245,7 +245,7 @@ void server_accept(struct rpc_server *s, evutil_socket_t fd,
 {
     struct server_connection *connection;
     struct h2_config config = {
-        .events = &server_events,
+        .events = &s->events,
         .tls = tls,
         .traffic = &s->figures.traffic,
         .http1 = s->http != NULL ? s->http->protocol : NULL,
@@ -333,9 +333,7 @@ static void on_accept_error(struct evconnlistener *ev, void *context)
 
 static void on_accept_pause(struct timer *t)
 {
-    struct rpc_server *s =
-        (struct rpc_server *)((char *)t -
-                              offsetof(struct rpc_server, accept_pause));
+    struct rpc_server *s = CONTAINER_OF(t, struct rpc_server, accept_pause);
 
     rpc_server_set_accepting(s, true);
 }
@@ -364,6 +362,8 @@ struct rpc_server *rpc_server_new(struct rpc_loop *l,
 
     s->loop = l;
     s->limits = *limits;
+    s->events = request_events;
+    s->events.on_lost = on_lost;
     s->memory = budget_open(NULL, NULL);
     s->memory->max = MEMORY_BYTES;
     s->strangers.max = RPC_STRANGERS_BYTES;
@@ -521,4 +521,34 @@ void rpc_server_set_refused(struct rpc_server *s,
 struct budget *rpc_server_memory(struct rpc_server *s)
 {
     return s->clients.memory;
+}
+
+/* ---- all calls ----------------------------------------------------------- */
+
+struct each_call {
+    void (*each)(void *context, struct rpc_call *c);
+    void *context;
+};
+
+static void visit(void *context, struct h2_stream *s)
+{
+    const struct each_call *e = context;
+    struct rpc_call *c = call_of(s);
+
+    if (c->started && !c->over) {
+        e->each(e->context, c);
+    }
+}
+
+void rpc_server_each_call(const struct rpc_server *s,
+                          void (*each)(void *context, struct rpc_call *c),
+                          void *context)
+{
+    struct each_call e = {each, context};
+    struct server_connection *connection;
+
+    TAILQ_FOREACH(connection, &s->connections, link)
+    {
+        h2_each_stream(connection->h2, visit, &e);
+    }
 }

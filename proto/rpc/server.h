@@ -1,11 +1,15 @@
 /*
  * server.h - what the files of the server's side share.
  *
+ * Each file calls only those in the lines after it:
+ *
  *     server.c    listeners, connections
+ *     request.c   received requests, until their method has them
+ *     http.c      responses of HTTP/1.1
+ *     response.c  what is sent back; the end of a call
+ *     share.c     the memory of calls
+ *     clients.c   connections by client address and user
  *     methods.c   the methods, by their paths
- *     request.c   received requests
- *     response.c  what is sent back
- *     interceptor.c      which requests the methods get
  */
 #ifndef PAWL_RPC_SERVER_H
 #define PAWL_RPC_SERVER_H
@@ -42,6 +46,7 @@ struct server_connection {
 struct rpc_server {
     struct rpc_loop *loop;
     struct rpc_limits limits;
+    struct h2_events events; /* of its connections */
     struct method_entry *methods;
     LIST_HEAD(, listener) listeners;
     TAILQ_HEAD(, server_connection) connections;
@@ -81,31 +86,32 @@ struct method_entry *server_find_method(const struct rpc_server *s,
 bool server_knows_service(const struct rpc_server *s, struct slice prefix);
 void server_free_methods(struct rpc_server *s);
 
-/* ---- server.c ------------------------------------------------------------ */
-
-void server_on_lost(struct h2 *h2, const char *reason);
-
 /* ---- request.c ----------------------------------------------------------- */
 
-extern const struct h2_events server_events;
+/* All but on_lost. */
+extern const struct h2_events request_events;
+
+/* ---- share.c ------------------------------------------------------------- */
 
 /* Count the memory that the call uses now, beside its queued response. */
 void server_call_count(struct rpc_call *c);
-
-/* ---- interceptor.c
- * -------------------------------------------------------------- */
-
-/* May the method have this message? m is NULL when a stream is opened. */
-bool server_call_may_pass(struct rpc_call *c, const ProtobufCMessage *m);
-/* The call ends: for the figures of its method, and the interceptor. */
-void server_call_note_end(struct rpc_call *c, enum grpc_code code,
-                          const char *text);
+bool server_call_exceeds_share(const struct rpc_call *c);
+/* Is a new call refused without an error text? Then that is reported. */
+bool server_refuses_at_once(const struct server_connection *connection);
 
 /* ---- response.c ---------------------------------------------------------- */
 
+void server_call_send_headers(struct rpc_call *c);
 /* A response without a message, in one HEADERS frame. */
 void server_call_send_trailers_only(struct rpc_call *c, int http_status,
                                     enum grpc_code code, const char *text);
+/* The call ends: for the figures of its method, and the interceptor. */
+void server_call_note_end(struct rpc_call *c, enum grpc_code code,
+                          const char *text);
+/* See struct call_side. */
+void server_call_abort(struct rpc_call *c, enum grpc_code code,
+                       const char *text);
+void server_call_deadline(struct rpc_call *c);
 /* Call on_close, if another handler was called before. */
 void server_call_report_closed(struct rpc_call *c);
 

@@ -1,0 +1,128 @@
+/*
+ * share.c - the memory of a server's calls, as a part of their client's share.
+ */
+#include <stdio.h>
+
+#include "proto/rpc/server.h"
+
+#define FEW_CALLS 20 /* on a connection */
+
+void server_call_count(struct rpc_call *c)
+{
+    budget_count(c->connection->client.memory, &c->counted,
+                 sizeof(*c) + c->arena.bytes + c->in.size + c->held_bytes);
+}
+
+/* For the metrics and the log. */
+static void report_refused(const struct server_connection *connection,
+                           const char *text)
+{
+    struct rpc_server *s = connection->server;
+    char *client = s->figures.last_over_share;
+
+    s->figures.over_share++;
+    (void)clients_memory(&connection->client, client);
+    if (s->on_refused != NULL) {
+        s->on_refused(s->refused_context, client, text);
+    }
+}
+
+void rpc_call_report_refused(struct rpc_call *c, const char *text)
+{
+    report_refused(c->connection, text);
+}
+
+#define SHARE_TEXT_BYTES (192 + CLIENT_NAME_BYTES)
+
+static void report_over_share(const struct server_connection *connection,
+                              char *text)
+{
+    char client[CLIENT_NAME_BYTES];
+    size_t bytes = clients_memory(&connection->client, client);
+
+    if (connection->is_stranger) {
+        snprintf(text, SHARE_TEXT_BYTES,
+                 "pawl: too many requests before authentication");
+    } else {
+        snprintf(
+            text, SHARE_TEXT_BYTES,
+            "pawl: too many requests, watches or unread responses: "
+            "%s uses %zu of the %zu bytes that this member has for all clients "
+            "(--memory-limit)",
+            client, bytes, connection->server->clients.memory->max);
+    }
+    report_refused(connection, text);
+}
+
+const char *rpc_call_over_share(struct rpc_call *c)
+{
+    char text[SHARE_TEXT_BYTES];
+
+    report_over_share(c->connection, text);
+    return arena_printf(&c->arena, "%s", text);
+}
+
+/*
+ * An error text needs memory until it is sent. So a connection with many open
+ * calls gets only REFUSED_STREAM.
+ */
+bool server_refuses_at_once(const struct server_connection *connection)
+{
+    char text[SHARE_TEXT_BYTES];
+
+    if (connection->n_calls < FEW_CALLS ||
+        budget_allows(connection->client.memory, 1)) {
+        return false;
+    }
+    report_over_share(connection, text);
+    return true;
+}
+
+bool server_call_exceeds_share(const struct rpc_call *c)
+{
+    return !budget_allows(c->connection->client.memory, 1);
+}
+
+void rpc_call_set_user(struct rpc_call *c, const char *name)
+{
+    clients_set_user(&c->connection->server->clients, &c->connection->client,
+                     name);
+}
+
+void rpc_call_admit(struct rpc_call *c)
+{
+    struct server_connection *connection = c->connection;
+
+    c->message_bytes_max = connection->server->limits.message_bytes_max;
+    if (connection->is_stranger) {
+        connection->is_stranger = false;
+        budget_move(connection->client.memory,
+                    clients_address_memory(&connection->client));
+    }
+}
+
+size_t rpc_call_queue_max(const struct rpc_call *c)
+{
+    size_t share = budget_share_max(c->connection->client.memory);
+
+    return share < INT32_MAX ? share : INT32_MAX; /* protobuf's limit */
+}
+
+struct budget *rpc_call_memory(struct rpc_call *c)
+{
+    return c->connection->client.memory;
+}
+
+bool rpc_call_hold(struct rpc_call *c, size_t bytes)
+{
+    c->held_bytes += bytes;
+    server_call_count(c);
+    return !server_call_exceeds_share(c);
+}
+
+void rpc_call_drop(struct rpc_call *c, size_t bytes)
+{
+    ASSERT(c->held_bytes >= bytes);
+    c->held_bytes -= bytes;
+    server_call_count(c);
+}
