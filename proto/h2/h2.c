@@ -1,6 +1,6 @@
 /*
  * h2.c - an HTTP/2 connection on a non-blocking socket: handshake, input,
- * keepalive, close. Output: out.c. Streams: stream.c. nghttp2: session.c.
+ * keepalive, close.
  *
  *   server: [HANDSHAKE ->] PREFACE --24 right bytes--> OPEN ---> gone
  *                             |------HTTP/1 request--> OPEN, with http1
@@ -32,15 +32,7 @@
 
 /* Of input between checks of the limits. */
 #define SLICE_BYTES ((size_t)16 << 10)
-/* Is read from each connection in each round, whatever the others send. */
-#define OWN_READ_BYTES ((size_t)4 << 10)
-/* Of one client in a round: about a thousand small requests. */
-#define CLIENT_READ_BYTES ((size_t)32 << 10)
-/* For TLS handshakes in one round. */
-#define HANDSHAKES_US 3000
 #define TLS_BYTES ((size_t)24 << 10) /* of a session, about */
-/* Less may wait for the connection's window. */
-#define STALLED_BYTES ((size_t)16 << 10)
 /* Of pipelined HTTP/1 requests; then the connection is not read. */
 #define HELD_BYTES_MAX ((size_t)64 << 10)
 
@@ -57,151 +49,7 @@ static const char http1_answer[] =
     "\r\n"
     "This port speaks gRPC (HTTP/2 in clear text).\n";
 
-/* ---- the socket ---------------------------------------------------------- */
-
-/*
- * One full read can be thousands of requests. If hundreds of clients got one in
- * each round, heartbeats and small requests would wait for seconds. So clients
- * that send much divide one read among them. The rest stays in their sockets.
- */
-static size_t read_bytes_max(const struct h2 *c)
-{
-    const struct h2_loop *l = c->loop;
-    size_t n = l->n_bulk_readers < l->n_bulk_readers_before
-                   ? l->n_bulk_readers_before
-                   : l->n_bulk_readers + 1;
-    size_t share = READ_BYTES / n;
-
-    if (!c->config.shares_input) {
-        return READ_BYTES;
-    }
-    share = share < CLIENT_READ_BYTES ? share : CLIENT_READ_BYTES;
-    return share > OWN_READ_BYTES ? share : OWN_READ_BYTES;
-}
-
-/* Bytes read; 0: none now; -1: errno has the error, or 0 if the peer closed. */
-static ssize_t socket_read(struct h2 *c, uint8_t *data)
-{
-    ssize_t n;
-
-    do {
-        n = recv(c->fd, data, read_bytes_max(c), 0);
-    } while (n < 0 && errno == EINTR);
-    if (n > 0) {
-        c->config.traffic->received += (uint64_t)n;
-        c->loop->n_bulk_readers +=
-            c->config.shares_input && (size_t)n >= OWN_READ_BYTES;
-        return n;
-    }
-    if (n < 0 && (errno == EAGAIN || errno == EWOULDBLOCK)) {
-        return 0;
-    }
-    if (n == 0) {
-        errno = 0;
-    }
-    return -1;
-}
-
-/* The same with TLS. Its buffers are those of the loop. */
-static ssize_t tls_socket_read(struct h2 *c)
-{
-    ssize_t n;
-
-    if (tls_is_ended(c->tls)) {
-        errno = 0;
-        return -1;
-    }
-    n = socket_read(c, c->loop->tls_buffer);
-    if (n <= 0) {
-        return n;
-    }
-    n = tls_decrypt(c->tls, c->loop->tls_buffer, (size_t)n,
-                    c->loop->read_buffer);
-    if (tls_has_output(c->tls)) {
-        h2_mark_dirty(c);
-    }
-    if (tls_is_ended(c->tls)) {
-        event_active(c->readable, EV_READ, 0);
-    }
-    errno = EPROTO;
-    return n;
-}
-
-/*
- * A handshake costs a server up to several milliseconds, and a client that
- * repeats its first message nothing. So a round has a limited time for
- * handshakes. The input of further ones stays in their sockets.
- */
-static ssize_t handshake_read(struct h2 *c)
-{
-    uint64_t *used_us = &c->loop->handshakes_us[c->config.shares_input];
-    uint64_t start_us;
-    ssize_t n;
-    int error;
-
-    if (*used_us >= HANDSHAKES_US) {
-        return 0;
-    }
-    start_us = clock_us();
-    n = tls_socket_read(c);
-    error = errno;
-    *used_us += clock_us() - start_us;
-    errno = error;
-    return n;
-}
-
-/* Into the loop's read_buffer; returns as socket_read(). */
-static ssize_t read_input(struct h2 *c)
-{
-    if (c->tls == NULL || c->state == H2_LINGER) {
-        return socket_read(c, c->loop->read_buffer);
-    }
-    return c->server && c->state == H2_HANDSHAKE ? handshake_read(c)
-                                                 : tls_socket_read(c);
-}
-
-ssize_t h2_socket_write(struct h2 *c, const uint8_t *data, size_t size)
-{
-    ssize_t n;
-
-    do {
-        n = send(c->fd, data, size, MSG_NOSIGNAL);
-    } while (n < 0 && errno == EINTR);
-    if (n < 0 && (errno == EAGAIN || errno == EWOULDBLOCK)) {
-        return 0;
-    }
-    if (n > 0) {
-        c->config.traffic->sent += (uint64_t)n;
-    }
-    return n;
-}
-
-void h2_resume_input(struct h2 *c)
-{
-    event_add(c->readable, NULL);
-    if (c->held.size > 0 || (c->tls != NULL && tls_is_ended(c->tls))) {
-        event_active(c->readable, EV_READ, 0);
-    }
-}
-
 /* ---- connections --------------------------------------------------------- */
-
-/* Our last bytes, if the socket accepts them at once. */
-static void shut_down_tls(struct h2 *c)
-{
-    if (c->tls != NULL && c->rest.size == 0) {
-        tls_shutdown(c->tls);
-        if (tls_has_output(c->tls)) {
-            (void)h2_write(c, NULL, 0);
-        }
-    }
-}
-
-void h2_count_memory(struct h2 *c)
-{
-    budget_count(c->config.memory, &c->counted,
-                 sizeof(*c) + c->session_bytes + c->held.size + c->rest.size);
-}
 
 /* Not as the connection's own: it would leave nothing of BUDGET_OWN_BYTES. */
 static void count_tls(struct h2 *c, size_t bytes)
@@ -214,7 +62,7 @@ static void release(struct h2 *c)
     struct h2_stream *s;
 
     if (c->state != H2_CONNECTING) {
-        shut_down_tls(c);
+        h2_shut_down_tls(c);
     }
     timer_cancel(&c->timer);
     c->draining = true;
@@ -286,16 +134,6 @@ static bool looks_like_http1(const uint8_t *data, size_t size)
         i++;
     }
     return i > 0 && (i == size || data[i] == ' ');
-}
-
-void h2_linger(struct h2 *c)
-{
-    shut_down_tls(c);
-    (void)shutdown(c->fd, SHUT_WR);
-    c->state = H2_LINGER;
-    event_add(c->readable, NULL);
-    timer_cancel(&c->timer);
-    timer_set(c->loop->base, &c->timer, clock_ms() + c->config.handshake_ms);
 }
 
 /* ---- input --------------------------------------------------------------- */
@@ -470,7 +308,7 @@ static void on_readable(evutil_socket_t fd, short what, void *context)
         feed_held(c);
         return;
     }
-    n = read_input(c);
+    n = h2_read(c);
     if (c->state == H2_HANDSHAKE && !continue_handshake(c, n >= 0)) {
         return;
     }
@@ -549,7 +387,7 @@ static void on_writable(evutil_socket_t fd, short what, void *context)
 /* The handshake has timed out, or it is time for a ping or its timeout. */
 static void on_timer(struct timer *t)
 {
-    struct h2 *c = (struct h2 *)((char *)t - offsetof(struct h2, timer));
+    struct h2 *c = CONTAINER_OF(t, struct h2, timer);
     uint64_t now = clock_ms();
     uint64_t silent_ms = now - c->active_ms;
 
@@ -663,150 +501,4 @@ bool h2_is_http1(const struct h2 *c)
 bool h2_is_open(const struct h2 *c)
 {
     return c->state == H2_OPEN;
-}
-
-uint64_t h2_idle_ms(const struct h2 *c)
-{
-    return clock_ms() - c->active_ms;
-}
-
-bool h2_is_congested(const struct h2 *c)
-{
-    return c->queued > budget_share_max(c->config.memory) / CONGESTED_PART;
-}
-
-bool h2_is_unread(const struct h2 *c)
-{
-    return c->unread > BUDGET_OWN_BYTES;
-}
-
-size_t h2_queued(const struct h2 *c)
-{
-    return c->queued + c->rest.size;
-}
-
-/* Could the connection not hold twice as much? */
-static bool is_memory_scarce(const struct h2 *c)
-{
-    return budget_room(c->config.memory) < c->config.memory->used;
-}
-
-bool h2_stream_has_room(const struct h2_stream *s, size_t bytes_max)
-{
-    const struct h2 *c = s->h2;
-    size_t queued = s->out.size - s->out_start;
-
-    return queued < bytes_max && budget_allows(c->config.memory, queued + 1);
-}
-
-/* For the peer to read its output. */
-static bool has_time_limit(const struct h2_stream *s)
-{
-    return s->ended || s->is_finite || is_memory_scarce(s->h2);
-}
-
-/* Does the client read nothing of a response? TCP has a timeout only for
- * clients whose host does not respond. */
-static bool is_http1_stalled(const struct h2 *c)
-{
-    const struct h2_stream *s = TAILQ_FIRST(&c->streams);
-
-    return c->rest.size > 0 && h2_idle_ms(c) >= c->config.client_timeout_ms &&
-           (s == NULL || has_time_limit(s));
-}
-
-void h2_reset_stalled(struct h2 *c)
-{
-    struct h2_stream *s;
-
-    if (c->http1 != NULL) {
-        if (is_http1_stalled(c)) {
-            c->close_reason = "the client does not read the response";
-            h2_mark_dirty(c);
-        }
-        return;
-    }
-    if (c->queued == 0 || c->rest.size > 0) {
-        return; /* if the socket accepts nothing, TCP has its own timeout */
-    }
-    TAILQ_FOREACH(s, &c->streams, link)
-    {
-        if (s->out.size - s->out_start > STALLED_BYTES) {
-            if (s->stalled && has_time_limit(s)) {
-                h2_stream_reset(s, H2_CANCEL);
-            }
-            s->stalled = true;
-        }
-    }
-}
-
-void h2_each_stream(const struct h2 *c,
-                    void (*each)(void *context, struct h2_stream *s),
-                    void *context)
-{
-    struct h2_stream *s;
-
-    TAILQ_FOREACH(s, &c->streams, link)
-    {
-        each(context, s);
-    }
-}
-
-void h2_probe(struct h2 *c)
-{
-    if (!c->probed) { /* one ping for all calls of the connection */
-        c->probed = true;
-        (void)nghttp2_submit_ping(c->session, NGHTTP2_FLAG_NONE, NULL);
-        h2_mark_dirty(c);
-    }
-}
-
-bool h2_is_active_since(struct h2 *c, uint64_t ms)
-{
-    if (c->http1 != NULL) {
-        return true; /* it has no pings; but TCP has (net_set_timeout()) */
-    }
-    h2_probe(c);
-    return c->active_ms >= ms;
-}
-
-uint64_t h2_round_trip_us(struct h2 *c)
-{
-    uint64_t us = c->round_trip_us;
-    uint8_t sent[8];
-
-    c->round_trip_us = 0;
-    c->timed_us = clock_us();
-    memcpy(sent, &c->timed_us, sizeof(sent));
-    (void)nghttp2_submit_ping(c->session, NGHTTP2_FLAG_NONE, sent);
-    h2_mark_dirty(c);
-    return us;
-}
-
-bool h2_has_room(const struct h2 *c)
-{
-    return c->n_streams <
-           nghttp2_session_get_remote_settings(
-               c->session, NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS);
-}
-
-void h2_drain(struct h2 *c)
-{
-    if (c->draining) {
-        return;
-    }
-    c->draining = true;
-    h2_mark_dirty(c);
-    if (c->http1 != NULL) {
-        c->config.http1->drain(c);
-        return;
-    }
-    if (c->session == NULL) {
-        c->close_reason = "drained";
-        return;
-    }
-    (void)nghttp2_submit_shutdown_notice(c->session);
-    (void)nghttp2_submit_ping(c->session, NGHTTP2_FLAG_NONE, NULL);
-    c->drain_ping = true;
-    timer_set(c->loop->base, &c->timer, clock_ms() + c->config.ping_timeout_ms);
 }

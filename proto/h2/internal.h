@@ -1,5 +1,14 @@
 /*
- * internal.h - what the files of this folder share.
+ * internal.h - what the files of this folder share. Each file calls only those
+ * in the lines after it:
+ *
+ *     http1.c    HTTP/1.1; the others reach it through struct h2_http1
+ *     loop.c     the flush of all connections
+ *     h2.c       a connection: handshake, input, timeouts, close
+ *     session.c  nghttp2's session
+ *     stream.c   streams and their output
+ *     ping.c     keepalive, drain
+ *     socket.c   reads and writes, with or without TLS
  */
 #ifndef PAWL_H2_INTERNAL_H
 #define PAWL_H2_INTERNAL_H
@@ -12,8 +21,6 @@
 #define WRITE_BYTES ((size_t)128 << 10)
 /* The most that mem_send returns. */
 #define FRAME_BYTES_MAX ((size_t)64 << 10)
-/* A connection with a quarter of its largest share queued is congested. */
-#define CONGESTED_PART 4
 #define FRAME_HEAD_BYTES 9
 
 enum h2_state {
@@ -35,7 +42,7 @@ struct h2_input {
 
 struct http1;
 
-/* What h2.c, out.c and stream.c call on a connection with HTTP/1. */
+/* What the other files call on a connection with HTTP/1. */
 struct h2_http1 {
     void (*open)(struct h2 *c);
     void (*close)(struct h2 *c); /* frees c->http1 */
@@ -102,40 +109,21 @@ struct h2 {
 
 /* ---- h2.c ---------------------------------------------------------------- */
 
-/* The bytes written, which may be 0; -1: errno has the error. */
-ssize_t h2_socket_write(struct h2 *c, const uint8_t *data, size_t size);
-/* Read the socket again, and what was received before. */
-void h2_resume_input(struct h2 *c);
-/* Close our side. The rest of the input is discarded, because a close now could
- * discard what was sent. */
-void h2_linger(struct h2 *c);
-/*
- * Count the memory of the connection itself. That of its streams is counted
- * when it is allocated.
- */
-void h2_count_memory(struct h2 *c);
 /* The connection is lost: closes its streams, calls on_lost, frees c. */
 void h2_fail(struct h2 *c, const char *reason);
 
-/* ---- out.c ------------------------------------------------------------- */
+/* ---- session.c ----------------------------------------------------------- */
 
-void h2_mark_dirty(struct h2 *c);
-void h2_arm_write(struct h2 *c);
-/* Send a ping, unless nothing has arrived since the last one. */
-void h2_probe(struct h2 *c);
-bool h2_is_congested(const struct h2 *c);
-/* Is so much output queued that no more input should be handled? */
-bool h2_is_backed_up(const struct h2 *c);
+/* Create the callbacks and options of the loop. */
+void h2_sessions_init(struct h2_loop *l);
+void h2_open_session(struct h2 *c);
+/* Negative: an error of nghttp2; close the connection. */
+ssize_t h2_feed_session(struct h2 *c, const uint8_t *data, size_t size);
 /* Take frames from the session: their bytes; 0: none; -1: the session failed.
  */
 ssize_t h2_gather(struct h2 *c, uint8_t *out);
-/* Write, with what TLS has to send. What the socket does not accept becomes
- * rest, which was empty. False: the connection was lost. */
-bool h2_write(struct h2 *c, const uint8_t *data, size_t size);
-bool h2_write_rest(struct h2 *c);
-void h2_release_rest(struct h2 *c);
 
-/* ---- stream.c ---------------------------------------------------------- */
+/* ---- stream.c ------------------------------------------------------------ */
 
 void h2_add_stream(struct h2 *c, struct h2_stream *s, int32_t id);
 /* The stream has ended. The owner may reuse s in on_closed. */
@@ -143,17 +131,48 @@ void h2_close_stream(struct h2_stream *s, uint32_t error);
 /* Take queued output: at most size bytes. *more: see translate. */
 size_t h2_take_output(struct h2_stream *s, uint8_t *out, size_t size,
                       bool *more);
+bool h2_is_congested(const struct h2 *c);
+/* Is so much output queued that no more input should be handled? */
+bool h2_is_backed_up(const struct h2 *c);
 
-/* ---- session.c --------------------------------------------------------- */
+/* ---- ping.c -------------------------------------------------------------- */
 
-/* Negative: an error of nghttp2; close the connection. */
-ssize_t h2_feed_session(struct h2 *c, const uint8_t *data, size_t size);
 void h2_start_keepalive(struct h2 *c);
+/* Send a ping, unless nothing has arrived since the last one. */
+void h2_probe(struct h2 *c);
+/* The 8 bytes of a ping come back with its response. */
+void h2_on_ping_response(struct h2 *c, const uint8_t *data);
 /*
  * The notice of a drain has reached the peer, so every stream that it opened
  * before it knew is here: name the last one.
  */
 void h2_finish_drain(struct h2 *c);
-void h2_open_session(struct h2 *c);
+
+/* ---- socket.c ------------------------------------------------------------ */
+
+/* Add c to the loop's dirty or late, unless it is in one of them. */
+void h2_enqueue(struct h2 *c, struct h2_list *queue);
+void h2_mark_dirty(struct h2 *c);
+/*
+ * Count the memory of the connection itself. That of its streams is counted
+ * when it is allocated.
+ */
+void h2_count_memory(struct h2 *c);
+/* Read into the loop's read_buffer. Returns the bytes; 0: none now; -1: errno
+ * has the error, or 0 if the peer closed. */
+ssize_t h2_read(struct h2 *c);
+/* Read the socket again, and what was received before. */
+void h2_resume_input(struct h2 *c);
+void h2_arm_write(struct h2 *c);
+/* Write, with what TLS has to send. What the socket does not accept becomes
+ * rest, which was empty. False: the connection was lost. */
+bool h2_write(struct h2 *c, const uint8_t *data, size_t size);
+bool h2_write_rest(struct h2 *c);
+void h2_release_rest(struct h2 *c);
+/* Send the last bytes of TLS, if the socket accepts them at once. */
+void h2_shut_down_tls(struct h2 *c);
+/* Close our side. The rest of the input is discarded, because a close now could
+ * discard what was sent. */
+void h2_linger(struct h2 *c);
 
 #endif

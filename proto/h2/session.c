@@ -1,5 +1,6 @@
 /*
- * session.c - the nghttp2 session: callbacks, memory, options, input.
+ * session.c - the nghttp2 session: callbacks, memory, options, and the bytes
+ * that go in and out.
  */
 #include <malloc.h>
 #include <stdlib.h>
@@ -80,15 +81,6 @@ static void end_remote(struct h2 *c, struct h2_stream *s)
     }
 }
 
-void h2_start_keepalive(struct h2 *c)
-{
-    timer_cancel(&c->timer);
-    if (c->config.ping_interval_ms > 0) {
-        timer_set(c->loop->base, &c->timer,
-                  c->active_ms + c->config.ping_interval_ms);
-    }
-}
-
 static void on_settings(struct h2 *c)
 {
     if (c->server) {
@@ -101,16 +93,6 @@ static void on_settings(struct h2 *c)
     c->config.events->on_up(c);
 }
 
-void h2_finish_drain(struct h2 *c)
-{
-    c->drain_ping = false;
-    c->last_named = true;
-    (void)nghttp2_submit_goaway(
-        c->session, NGHTTP2_FLAG_NONE,
-        nghttp2_session_get_last_proc_stream_id(c->session), NGHTTP2_NO_ERROR,
-        NULL, 0);
-}
-
 static void on_header_frame(struct h2 *c, struct h2_stream *s,
                             const nghttp2_frame *frame)
 {
@@ -118,17 +100,6 @@ static void on_header_frame(struct h2 *c, struct h2_stream *s,
         s->headers_too_large = c->header_bytes;
     }
     c->config.events->on_headers(s, frame->headers.cat == NGHTTP2_HCAT_HEADERS);
-}
-
-/* The data of a ping comes back with its response. */
-static void on_ping_response(struct h2 *c, const uint8_t *data)
-{
-    if (c->timed_us != 0 && memcmp(data, &c->timed_us, 8) == 0) {
-        c->round_trip_us = clock_us() - c->timed_us;
-    }
-    if (c->drain_ping) {
-        h2_finish_drain(c);
-    }
 }
 
 /* nghttp2 visits all streams for such a frame. A thousand of them fit in one
@@ -169,7 +140,7 @@ static int on_frame(nghttp2_session *session, const nghttp2_frame *frame,
         break;
     case NGHTTP2_PING:
         if ((frame->hd.flags & NGHTTP2_FLAG_ACK) != 0) {
-            on_ping_response(c, frame->ping.opaque_data);
+            h2_on_ping_response(c, frame->ping.opaque_data);
         }
         break;
     case NGHTTP2_GOAWAY:
@@ -290,28 +261,10 @@ static void free_cb(void *block, void *connection)
 
 /* ---- shared by all sessions ---------------------------------------------- */
 
-/* Only wakes the event base: the flush after each round does the work. */
-static void on_again(evutil_socket_t fd, short what, void *context)
-{
-    (void)fd;
-    (void)what;
-    (void)context;
-}
-
-void h2_loop_init(struct h2_loop *l, struct event_base *base)
+void h2_sessions_init(struct h2_loop *l)
 {
     nghttp2_option *option;
 
-    *l = (struct h2_loop){.base = base};
-    TAILQ_INIT(&l->dirty);
-    TAILQ_INIT(&l->late);
-    l->again = evtimer_new(base, on_again, l);
-    if (l->again == NULL) {
-        abort();
-    }
-    l->read_buffer = mem_alloc(READ_BYTES + TLS_RECORD_BYTES, 1);
-    l->tls_buffer = mem_alloc(READ_BYTES, 1);
-    l->write_buffer = mem_alloc(WRITE_BYTES + FRAME_BYTES_MAX, 1);
     l->callbacks = new_callbacks();
     if (nghttp2_option_new(&option) != 0) {
         abort();
@@ -331,17 +284,6 @@ void h2_loop_init(struct h2_loop *l, struct event_base *base)
     nghttp2_option_set_max_send_header_block_length(option, HEADER_BLOCK_BYTES);
     nghttp2_option_set_no_recv_client_magic(option, 1); /* h2.c read it */
     l->option = option;
-}
-
-void h2_loop_release(struct h2_loop *l)
-{
-    ASSERT(TAILQ_EMPTY(&l->dirty) && TAILQ_EMPTY(&l->late));
-    event_free(l->again);
-    free(l->read_buffer);
-    free(l->tls_buffer);
-    free(l->write_buffer);
-    nghttp2_session_callbacks_del(l->callbacks);
-    nghttp2_option_del(l->option);
 }
 
 /* ---- a session ----------------------------------------------------------- */
@@ -442,4 +384,30 @@ ssize_t h2_feed_session(struct h2 *c, const uint8_t *data, size_t size)
         size -= n;
     }
     return rv;
+}
+
+/* ---- output -------------------------------------------------------------- */
+
+ssize_t h2_gather(struct h2 *c, uint8_t *out)
+{
+    size_t n = 0;
+
+    if (c->http1 != NULL) {
+        return (ssize_t)c->config.http1->gather(c, out);
+    }
+    while (c->session != NULL && n < WRITE_BYTES) {
+        const uint8_t *data;
+        ssize_t size = nghttp2_session_mem_send(c->session, &data);
+
+        if (size < 0) {
+            return -1;
+        }
+        if (size == 0) {
+            break;
+        }
+        ASSERT((size_t)size <= FRAME_BYTES_MAX);
+        memcpy(out + n, data, (size_t)size);
+        n += (size_t)size;
+    }
+    return (ssize_t)n;
 }

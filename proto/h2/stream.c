@@ -9,6 +9,13 @@
 #define STREAM_ID_MAX 0x7ffffff0u /* and then a new connection */
 #define RESPONSE_HEADERS_MAX 12
 #define REQUEST_HEADERS_FEW 24
+/* That wait in the session: answers without a body are not in queued, but hold
+ * their calls. */
+#define FRAMES_MAX 1000
+/* A connection with a quarter of its largest share queued is congested. */
+#define CONGESTED_PART 4
+/* Less may wait for the connection's window. */
+#define STALLED_BYTES ((size_t)16 << 10)
 #define RETURN_BYTES ((uintptr_t)1 << 20) /* a multiple of any page size */
 
 void h2_add_stream(struct h2 *c, struct h2_stream *s, int32_t id)
@@ -245,6 +252,11 @@ void h2_stream_touch(struct h2_stream *s)
     }
 }
 
+void h2_stream_yield(struct h2_stream *s)
+{
+    h2_enqueue(s->h2, &s->h2->loop->late);
+}
+
 void h2_stream_end(struct h2_stream *s, const struct h2_header *trailers,
                    size_t n)
 {
@@ -316,4 +328,104 @@ bool h2_request(struct h2 *c, struct h2_stream *s,
     add_queued(c, s->out.size - s->out_start);
     h2_mark_dirty(c);
     return true;
+}
+
+/* ---- how much is queued -------------------------------------------------- */
+
+bool h2_is_congested(const struct h2 *c)
+{
+    return c->queued > budget_share_max(c->config.memory) / CONGESTED_PART;
+}
+
+bool h2_is_backed_up(const struct h2 *c)
+{
+    return h2_is_congested(c) ||
+           (c->session != NULL &&
+            nghttp2_session_get_outbound_queue_size(c->session) > FRAMES_MAX);
+}
+
+bool h2_is_unread(const struct h2 *c)
+{
+    return c->unread > BUDGET_OWN_BYTES;
+}
+
+size_t h2_queued(const struct h2 *c)
+{
+    return c->queued + c->rest.size;
+}
+
+bool h2_stream_has_room(const struct h2_stream *s, size_t bytes_max)
+{
+    const struct h2 *c = s->h2;
+    size_t queued = s->out.size - s->out_start;
+
+    return queued < bytes_max && budget_allows(c->config.memory, queued + 1);
+}
+
+bool h2_has_room(const struct h2 *c)
+{
+    return c->n_streams <
+           nghttp2_session_get_remote_settings(
+               c->session, NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS);
+}
+
+void h2_each_stream(const struct h2 *c,
+                    void (*each)(void *context, struct h2_stream *s),
+                    void *context)
+{
+    struct h2_stream *s;
+
+    TAILQ_FOREACH(s, &c->streams, link)
+    {
+        each(context, s);
+    }
+}
+
+/* ---- streams whose output is not read ------------------------------------ */
+
+/* Could the connection not hold twice as much? */
+static bool is_memory_scarce(const struct h2 *c)
+{
+    return budget_room(c->config.memory) < c->config.memory->used;
+}
+
+/* For the peer to read its output. */
+static bool has_time_limit(const struct h2_stream *s)
+{
+    return s->ended || s->is_finite || is_memory_scarce(s->h2);
+}
+
+/* Does the client read nothing of a response? TCP has a timeout only for
+ * clients whose host does not respond. */
+static bool is_http1_stalled(const struct h2 *c)
+{
+    const struct h2_stream *s = TAILQ_FIRST(&c->streams);
+
+    return c->rest.size > 0 && h2_idle_ms(c) >= c->config.client_timeout_ms &&
+           (s == NULL || has_time_limit(s));
+}
+
+void h2_reset_stalled(struct h2 *c)
+{
+    struct h2_stream *s;
+
+    if (c->http1 != NULL) {
+        if (is_http1_stalled(c)) {
+            c->close_reason = "the client does not read the response";
+            h2_mark_dirty(c);
+        }
+        return;
+    }
+    if (c->queued == 0 || c->rest.size > 0) {
+        return; /* if the socket accepts nothing, TCP has its own timeout */
+    }
+    TAILQ_FOREACH(s, &c->streams, link)
+    {
+        if (s->out.size - s->out_start > STALLED_BYTES) {
+            if (s->stalled && has_time_limit(s)) {
+                h2_stream_reset(s, H2_CANCEL);
+            }
+            s->stalled = true;
+        }
+    }
 }

@@ -1,52 +1,15 @@
 /*
- * out.c - output: takes frames from the session and writes them; and stops
- * reading a connection whose peer does not read.
+ * loop.c - what the connections of one thread share, and their flush: it writes
+ * their frames, and stops reading a connection whose peer does not read.
  */
 #include <errno.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "proto/h2/internal.h"
 
 /* Written by one flush, beside what is small: about a millisecond. */
 #define FLUSH_BYTES ((size_t)1 << 20)
-/* That wait in the session: answers without a body are not in queued, but hold
- * their calls. */
-#define FRAMES_MAX 1000
-
-static void enqueue(struct h2 *c, struct h2_list *queue)
-{
-    c->queue = queue;
-    TAILQ_INSERT_TAIL(queue, c, queue_link);
-}
-
-void h2_mark_dirty(struct h2 *c)
-{
-    if (c->queue == NULL) {
-        enqueue(c, &c->loop->dirty);
-    }
-}
-
-void h2_stream_yield(struct h2_stream *s)
-{
-    if (s->h2->queue == NULL) {
-        enqueue(s->h2, &s->h2->loop->late);
-    }
-}
-
-void h2_arm_write(struct h2 *c)
-{
-    if (!c->write_armed) {
-        c->write_armed = true;
-        event_add(c->writable, NULL);
-    }
-}
-
-bool h2_is_backed_up(const struct h2 *c)
-{
-    return h2_is_congested(c) ||
-           (c->session != NULL &&
-            nghttp2_session_get_outbound_queue_size(c->session) > FRAMES_MAX);
-}
 
 /*
  * Back-pressure. If a limit is exceeded and the socket is full, a server does
@@ -75,90 +38,10 @@ static void update_pause(struct h2 *c)
     h2_resume_input(c);
 }
 
-ssize_t h2_gather(struct h2 *c, uint8_t *out)
-{
-    size_t n = 0;
-
-    if (c->http1 != NULL) {
-        return (ssize_t)c->config.http1->gather(c, out);
-    }
-    while (c->session != NULL && n < WRITE_BYTES) {
-        const uint8_t *data;
-        ssize_t size = nghttp2_session_mem_send(c->session, &data);
-
-        if (size < 0) {
-            return -1;
-        }
-        if (size == 0) {
-            break;
-        }
-        ASSERT((size_t)size <= FRAME_BYTES_MAX);
-        memcpy(out + n, data, (size_t)size);
-        n += (size_t)size;
-    }
-    return (ssize_t)n;
-}
-
-static bool write_or_keep(struct h2 *c, const uint8_t *data, size_t size)
-{
-    ssize_t n = h2_socket_write(c, data, size);
-
-    if (n < 0) {
-        return false;
-    }
-    if ((size_t)n < size) {
-        buffer_append(&c->rest, data + n, size - (size_t)n);
-        h2_arm_write(c);
-    }
-    return true;
-}
-
-bool h2_write(struct h2 *c, const uint8_t *data, size_t size)
-{
-    struct buffer records = {0};
-    bool ok;
-
-    if (c->tls == NULL) {
-        return write_or_keep(c, data, size);
-    }
-    tls_encrypt(c->tls, data, size, &records);
-    ok = write_or_keep(c, records.data, records.size);
-    buffer_release(&records);
-    return ok;
-}
-
 static bool has_tls_output(const struct h2 *c)
 {
     return c->tls != NULL && c->state != H2_CONNECTING &&
            tls_has_output(c->tls);
-}
-
-void h2_release_rest(struct h2 *c)
-{
-    buffer_release(&c->rest);
-    c->rest_start = 0;
-}
-
-bool h2_write_rest(struct h2 *c)
-{
-    ssize_t n = h2_socket_write(c, c->rest.data + c->rest_start,
-                                c->rest.size - c->rest_start);
-
-    if (n < 0) {
-        return false;
-    }
-    if (n > 0) {
-        c->active_ms = clock_ms(); /* a peer that reads is active too */
-    }
-    c->rest_start += (size_t)n;
-    if (c->rest_start < c->rest.size) {
-        h2_arm_write(c);
-        return true;
-    }
-    /* This is rare, so the buffer is not kept. */
-    h2_release_rest(c);
-    h2_mark_dirty(c);
-    return true;
 }
 
 static bool is_over(const struct h2 *c)
@@ -226,17 +109,52 @@ void h2_loop_flush(struct h2_loop *l)
         TAILQ_REMOVE(&l->dirty, c, queue_link);
         c->queue = NULL;
         if (written >= FLUSH_BYTES && c->queued > WRITE_BYTES) {
-            enqueue(c, &l->late);
+            h2_enqueue(c, &l->late);
         } else {
             written += flush(c);
         }
     }
     while ((c = TAILQ_FIRST(&l->late)) != NULL) {
         TAILQ_REMOVE(&l->late, c, queue_link);
-        enqueue(c, &l->dirty);
+        c->queue = NULL;
+        h2_mark_dirty(c);
     }
     if (!TAILQ_EMPTY(&l->dirty)) {
         event_add(l->again, &now);
     }
     l->busy = false;
+}
+
+/* Only wakes the event base: the flush after each round does the work. */
+static void on_again(evutil_socket_t fd, short what, void *context)
+{
+    (void)fd;
+    (void)what;
+    (void)context;
+}
+
+void h2_loop_init(struct h2_loop *l, struct event_base *base)
+{
+    *l = (struct h2_loop){.base = base};
+    TAILQ_INIT(&l->dirty);
+    TAILQ_INIT(&l->late);
+    l->again = evtimer_new(base, on_again, l);
+    if (l->again == NULL) {
+        abort();
+    }
+    l->read_buffer = mem_alloc(READ_BYTES + TLS_RECORD_BYTES, 1);
+    l->tls_buffer = mem_alloc(READ_BYTES, 1);
+    l->write_buffer = mem_alloc(WRITE_BYTES + FRAME_BYTES_MAX, 1);
+    h2_sessions_init(l);
+}
+
+void h2_loop_release(struct h2_loop *l)
+{
+    ASSERT(TAILQ_EMPTY(&l->dirty) && TAILQ_EMPTY(&l->late));
+    event_free(l->again);
+    free(l->read_buffer);
+    free(l->tls_buffer);
+    free(l->write_buffer);
+    nghttp2_session_callbacks_del(l->callbacks);
+    nghttp2_option_del(l->option);
 }

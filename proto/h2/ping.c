@@ -1,0 +1,93 @@
+/*
+ * ping.c - pings: is the peer alive, how long is a round trip, and has the
+ * notice of a drain reached it?
+ */
+#include <string.h>
+
+#include "proto/h2/internal.h"
+
+void h2_start_keepalive(struct h2 *c)
+{
+    timer_cancel(&c->timer);
+    if (c->config.ping_interval_ms > 0) {
+        timer_set(c->loop->base, &c->timer,
+                  c->active_ms + c->config.ping_interval_ms);
+    }
+}
+
+uint64_t h2_idle_ms(const struct h2 *c)
+{
+    return clock_ms() - c->active_ms;
+}
+
+void h2_probe(struct h2 *c)
+{
+    if (!c->probed) { /* one ping for all calls of the connection */
+        c->probed = true;
+        (void)nghttp2_submit_ping(c->session, NGHTTP2_FLAG_NONE, NULL);
+        h2_mark_dirty(c);
+    }
+}
+
+bool h2_is_active_since(struct h2 *c, uint64_t ms)
+{
+    if (c->http1 != NULL) {
+        return true; /* it has no pings; but TCP has (net_set_timeout()) */
+    }
+    h2_probe(c);
+    return c->active_ms >= ms;
+}
+
+uint64_t h2_round_trip_us(struct h2 *c)
+{
+    uint64_t us = c->round_trip_us;
+    uint8_t sent[8];
+
+    c->round_trip_us = 0;
+    c->timed_us = clock_us();
+    memcpy(sent, &c->timed_us, sizeof(sent));
+    (void)nghttp2_submit_ping(c->session, NGHTTP2_FLAG_NONE, sent);
+    h2_mark_dirty(c);
+    return us;
+}
+
+void h2_drain(struct h2 *c)
+{
+    if (c->draining) {
+        return;
+    }
+    c->draining = true;
+    h2_mark_dirty(c);
+    if (c->http1 != NULL) {
+        c->config.http1->drain(c);
+        return;
+    }
+    if (c->session == NULL) {
+        c->close_reason = "drained";
+        return;
+    }
+    (void)nghttp2_submit_shutdown_notice(c->session);
+    (void)nghttp2_submit_ping(c->session, NGHTTP2_FLAG_NONE, NULL);
+    c->drain_ping = true;
+    timer_set(c->loop->base, &c->timer, clock_ms() + c->config.ping_timeout_ms);
+}
+
+void h2_finish_drain(struct h2 *c)
+{
+    c->drain_ping = false;
+    c->last_named = true;
+    (void)nghttp2_submit_goaway(
+        c->session, NGHTTP2_FLAG_NONE,
+        nghttp2_session_get_last_proc_stream_id(c->session), NGHTTP2_NO_ERROR,
+        NULL, 0);
+}
+
+void h2_on_ping_response(struct h2 *c, const uint8_t *data)
+{
+    if (c->timed_us != 0 && memcmp(data, &c->timed_us, 8) == 0) {
+        c->round_trip_us = clock_us() - c->timed_us;
+    }
+    if (c->drain_ping) {
+        h2_finish_drain(c);
+    }
+}

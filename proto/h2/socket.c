@@ -1,0 +1,247 @@
+/*
+ * socket.c - the socket of a connection, with or without TLS: reads, writes,
+ * and the list of connections that have something to write.
+ */
+#include <errno.h>
+#include <sys/socket.h>
+
+#include "proto/h2/internal.h"
+
+/* Is read from each connection in each round, whatever the others send. */
+#define OWN_READ_BYTES ((size_t)4 << 10)
+/* Of one client in a round: about a thousand small requests. */
+#define CLIENT_READ_BYTES ((size_t)32 << 10)
+/* For TLS handshakes in one round. */
+#define HANDSHAKES_US 3000
+
+void h2_enqueue(struct h2 *c, struct h2_list *queue)
+{
+    if (c->queue == NULL) {
+        c->queue = queue;
+        TAILQ_INSERT_TAIL(queue, c, queue_link);
+    }
+}
+
+void h2_mark_dirty(struct h2 *c)
+{
+    h2_enqueue(c, &c->loop->dirty);
+}
+
+void h2_count_memory(struct h2 *c)
+{
+    budget_count(c->config.memory, &c->counted,
+                 sizeof(*c) + c->session_bytes + c->held.size + c->rest.size);
+}
+
+/* ---- input --------------------------------------------------------------- */
+
+/*
+ * One full read can be thousands of requests. If hundreds of clients got one in
+ * each round, heartbeats and small requests would wait for seconds. So clients
+ * that send much divide one read among them. The rest stays in their sockets.
+ */
+static size_t read_bytes_max(const struct h2 *c)
+{
+    const struct h2_loop *l = c->loop;
+    size_t n = l->n_bulk_readers < l->n_bulk_readers_before
+                   ? l->n_bulk_readers_before
+                   : l->n_bulk_readers + 1;
+    size_t share = READ_BYTES / n;
+
+    if (!c->config.shares_input) {
+        return READ_BYTES;
+    }
+    share = share < CLIENT_READ_BYTES ? share : CLIENT_READ_BYTES;
+    return share > OWN_READ_BYTES ? share : OWN_READ_BYTES;
+}
+
+/* Bytes read; 0: none now; -1: errno has the error, or 0 if the peer closed. */
+static ssize_t socket_read(struct h2 *c, uint8_t *data)
+{
+    ssize_t n;
+
+    do {
+        n = recv(c->fd, data, read_bytes_max(c), 0);
+    } while (n < 0 && errno == EINTR);
+    if (n > 0) {
+        c->config.traffic->received += (uint64_t)n;
+        c->loop->n_bulk_readers +=
+            c->config.shares_input && (size_t)n >= OWN_READ_BYTES;
+        return n;
+    }
+    if (n < 0 && (errno == EAGAIN || errno == EWOULDBLOCK)) {
+        return 0;
+    }
+    if (n == 0) {
+        errno = 0;
+    }
+    return -1;
+}
+
+/* The same with TLS. Its buffers are those of the loop. */
+static ssize_t tls_socket_read(struct h2 *c)
+{
+    ssize_t n;
+
+    if (tls_is_ended(c->tls)) {
+        errno = 0;
+        return -1;
+    }
+    n = socket_read(c, c->loop->tls_buffer);
+    if (n <= 0) {
+        return n;
+    }
+    n = tls_decrypt(c->tls, c->loop->tls_buffer, (size_t)n,
+                    c->loop->read_buffer);
+    if (tls_has_output(c->tls)) {
+        h2_mark_dirty(c);
+    }
+    if (tls_is_ended(c->tls)) {
+        event_active(c->readable, EV_READ, 0);
+    }
+    errno = EPROTO;
+    return n;
+}
+
+/*
+ * A handshake costs a server up to several milliseconds, and a client that
+ * repeats its first message nothing. So a round has a limited time for
+ * handshakes. The input of further ones stays in their sockets.
+ */
+static ssize_t handshake_read(struct h2 *c)
+{
+    uint64_t *used_us = &c->loop->handshakes_us[c->config.shares_input];
+    uint64_t start_us;
+    ssize_t n;
+    int error;
+
+    if (*used_us >= HANDSHAKES_US) {
+        return 0;
+    }
+    start_us = clock_us();
+    n = tls_socket_read(c);
+    error = errno;
+    *used_us += clock_us() - start_us;
+    errno = error;
+    return n;
+}
+
+ssize_t h2_read(struct h2 *c)
+{
+    if (c->tls == NULL || c->state == H2_LINGER) {
+        return socket_read(c, c->loop->read_buffer);
+    }
+    return c->server && c->state == H2_HANDSHAKE ? handshake_read(c)
+                                                 : tls_socket_read(c);
+}
+
+void h2_resume_input(struct h2 *c)
+{
+    event_add(c->readable, NULL);
+    if (c->held.size > 0 || (c->tls != NULL && tls_is_ended(c->tls))) {
+        event_active(c->readable, EV_READ, 0);
+    }
+}
+
+/* ---- output -------------------------------------------------------------- */
+
+void h2_arm_write(struct h2 *c)
+{
+    if (!c->write_armed) {
+        c->write_armed = true;
+        event_add(c->writable, NULL);
+    }
+}
+
+/* The bytes written, which may be 0; -1: errno has the error. */
+static ssize_t socket_write(struct h2 *c, const uint8_t *data, size_t size)
+{
+    ssize_t n;
+
+    do {
+        n = send(c->fd, data, size, MSG_NOSIGNAL);
+    } while (n < 0 && errno == EINTR);
+    if (n < 0 && (errno == EAGAIN || errno == EWOULDBLOCK)) {
+        return 0;
+    }
+    if (n > 0) {
+        c->config.traffic->sent += (uint64_t)n;
+    }
+    return n;
+}
+
+static bool write_or_keep(struct h2 *c, const uint8_t *data, size_t size)
+{
+    ssize_t n = socket_write(c, data, size);
+
+    if (n < 0) {
+        return false;
+    }
+    if ((size_t)n < size) {
+        buffer_append(&c->rest, data + n, size - (size_t)n);
+        h2_arm_write(c);
+    }
+    return true;
+}
+
+bool h2_write(struct h2 *c, const uint8_t *data, size_t size)
+{
+    struct buffer records = {0};
+    bool ok;
+
+    if (c->tls == NULL) {
+        return write_or_keep(c, data, size);
+    }
+    tls_encrypt(c->tls, data, size, &records);
+    ok = write_or_keep(c, records.data, records.size);
+    buffer_release(&records);
+    return ok;
+}
+
+void h2_release_rest(struct h2 *c)
+{
+    buffer_release(&c->rest);
+    c->rest_start = 0;
+}
+
+bool h2_write_rest(struct h2 *c)
+{
+    ssize_t n = socket_write(c, c->rest.data + c->rest_start,
+                             c->rest.size - c->rest_start);
+
+    if (n < 0) {
+        return false;
+    }
+    if (n > 0) {
+        c->active_ms = clock_ms(); /* a peer that reads is active too */
+    }
+    c->rest_start += (size_t)n;
+    if (c->rest_start < c->rest.size) {
+        h2_arm_write(c);
+        return true;
+    }
+    /* This is rare, so the buffer is not kept. */
+    h2_release_rest(c);
+    h2_mark_dirty(c);
+    return true;
+}
+
+void h2_shut_down_tls(struct h2 *c)
+{
+    if (c->tls != NULL && c->rest.size == 0) {
+        tls_shutdown(c->tls);
+        if (tls_has_output(c->tls)) {
+            (void)h2_write(c, NULL, 0);
+        }
+    }
+}
+
+void h2_linger(struct h2 *c)
+{
+    h2_shut_down_tls(c);
+    (void)shutdown(c->fd, SHUT_WR);
+    c->state = H2_LINGER;
+    event_add(c->readable, NULL);
+    timer_cancel(&c->timer);
+    timer_set(c->loop->base, &c->timer, clock_ms() + c->config.handshake_ms);
+}
