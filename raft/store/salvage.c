@@ -28,9 +28,9 @@ static bool next_row(sqlite3_stmt *q, unsigned blobs)
 /* NULL: the schema is damaged, so the table cannot be read. */
 static sqlite3_stmt *prepare(sqlite3 *db, const char *sql)
 {
-    sqlite3_stmt *q = NULL;
+    sqlite3_stmt *q;
 
-    return sqlite3_prepare_v2(db, sql, -1, &q, NULL) == SQLITE_OK ? q : NULL;
+    return sql_prepare(db, sql, &q) ? q : NULL;
 }
 
 static void read_meta(sqlite3 *db, struct store_salvage *s)

@@ -8,6 +8,13 @@
 
 /* ---- a statement that is kept -------------------------------------------- */
 
+bool sql_prepare(sqlite3 *db, const char *sql, sqlite3_stmt **stmt)
+{
+    *stmt = NULL;
+    return sqlite3_prepare_v3(db, sql, -1, SQLITE_PREPARE_PERSISTENT, stmt,
+                              NULL) == SQLITE_OK;
+}
+
 bool sql_bind_int(sqlite3_stmt *stmt, int place, int64_t number)
 {
     return sqlite3_bind_int64(stmt, place, number) == SQLITE_OK;
@@ -81,31 +88,24 @@ bool sql_execute(sqlite3 *db, const char *sql)
     return sqlite3_exec(db, sql, NULL, NULL, NULL) == SQLITE_OK;
 }
 
-/* At its first row; NULL if there is none. *stmt is to be finalized, which
- * returns a failed step's code again. */
-static sqlite3_stmt *first_row(sqlite3 *db, const char *sql,
-                               sqlite3_stmt **stmt)
+bool sql_first_row(sqlite3 *db, const char *sql, sqlite3_stmt **stmt)
 {
-    *stmt = NULL;
-    return sqlite3_prepare_v2(db, sql, -1, stmt, NULL) == SQLITE_OK &&
-                   sqlite3_step(*stmt) == SQLITE_ROW
-               ? *stmt
-               : NULL;
+    return sql_prepare(db, sql, stmt) && sqlite3_step(*stmt) == SQLITE_ROW;
 }
 
 bool sql_get_int(sqlite3 *db, const char *sql, int64_t *out)
 {
-    sqlite3_stmt *stmt, *row = first_row(db, sql, &stmt);
+    sqlite3_stmt *stmt;
 
-    *out = row != NULL ? sqlite3_column_int64(row, 0) : 0;
+    *out = sql_first_row(db, sql, &stmt) ? sqlite3_column_int64(stmt, 0) : 0;
     return stmt != NULL && sqlite3_finalize(stmt) == SQLITE_OK;
 }
 
 bool sql_get_text(sqlite3 *db, const char *sql, char *out, size_t size)
 {
-    sqlite3_stmt *stmt, *row = first_row(db, sql, &stmt);
+    sqlite3_stmt *stmt;
     const unsigned char *text =
-        row != NULL ? sqlite3_column_text(row, 0) : NULL;
+        sql_first_row(db, sql, &stmt) ? sqlite3_column_text(stmt, 0) : NULL;
 
     (void)snprintf(out, size, "%s", text != NULL ? (const char *)text : "");
     return stmt != NULL && sqlite3_finalize(stmt) == SQLITE_OK;

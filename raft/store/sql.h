@@ -14,6 +14,9 @@
 
 /* ---- a statement that is kept -------------------------------------------- */
 
+/* *stmt is to be finalized; it is NULL after a failure. */
+bool sql_prepare(sqlite3 *db, const char *sql, sqlite3_stmt **stmt);
+
 /* Places count from 1. Bytes and text are borrowed until the next bind. */
 bool sql_bind_int(sqlite3_stmt *stmt, int place, int64_t number);
 bool sql_bind_u64(sqlite3_stmt *stmt, int place, uint64_t number);
@@ -37,6 +40,9 @@ bool sql_row_is_well_typed(sqlite3_stmt *stmt, unsigned blobs);
 /* ---- one that is run once ------------------------------------------------ */
 
 bool sql_execute(sqlite3 *db, const char *sql);
+/* *stmt is at its first row; false if there is none. It is to be finalized in
+ * any case, which returns the code of a failed step again. */
+bool sql_first_row(sqlite3 *db, const char *sql, sqlite3_stmt **stmt);
 /* The first column of the first row; 0 if there is no row. */
 bool sql_get_int(sqlite3 *db, const char *sql, int64_t *out);
 /* The same as a text, as much of it as there is room for; or "". */

@@ -264,9 +264,8 @@ static bool read_content(sqlite3 *db, struct content *c)
     static const char text[] =
         "SELECT s.cluster_id, s.applied_index, s.applied_term, r.configuration "
         "FROM state s, raft r WHERE s.one = 1 AND r.one = 1";
-    sqlite3_stmt *stmt = NULL;
-    bool ok = sqlite3_prepare_v2(db, text, -1, &stmt, NULL) == SQLITE_OK &&
-              sqlite3_step(stmt) == SQLITE_ROW;
+    sqlite3_stmt *stmt;
+    bool ok = sql_first_row(db, text, &stmt);
 
     *c = (struct content){0};
     if (ok) {

@@ -1,6 +1,7 @@
 /*
- * changeset.c - rows in pages: the kind, the numbers, the byte strings, each
- * row padded to eight bytes so that the digest reads whole words.
+ * changeset.c - rows in pages: the kind, then each field as a number, and the
+ * bytes of a string after its size. These are padded to eight, so that the
+ * digest reads whole words.
  */
 #include "server/state/changeset.h"
 
@@ -9,31 +10,43 @@
 #include <string.h>
 
 #define PAGE_BYTES ((size_t)64 << 10)
-#define NUMBERS_MAX 6
-#define STRINGS_MAX 4
 
-/* What every row is made of. */
-struct parts {
-    int64_t number[NUMBERS_MAX];
-    struct slice string[STRINGS_MAX];
-};
+#define FIELD(type, member)                                                    \
+    {                                                                          \
+        type, offsetof(struct changeset_row, member),                          \
+            sizeof(((struct changeset_row *)NULL)->member)                     \
+    }
+#define NUMBER(member) FIELD(FIELD_NUMBER, member)
+#define ID(member) FIELD(FIELD_ID, member)
+#define TEXT(member) FIELD(FIELD_TEXT, member)
+#define BYTES(member) FIELD(FIELD_BYTES, member)
 
-static const struct {
-    unsigned numbers, strings;
-} shape[] = {
-    [CHANGESET_KV] = {6, 2},
-    [CHANGESET_LEASE_GRANTED] = {3, 0},
-    [CHANGESET_LEASE_ENDING] = {3, 0},
-    [CHANGESET_LEASE_REVOKED] = {1, 0},
-    [CHANGESET_MEMBERS_CLEARED] = {0, 0},
-    [CHANGESET_MEMBER] = {5, 3},
-    [CHANGESET_CONFIGURATION] = {0, 1},
-    [CHANGESET_MEMBER_REMOVED] = {1, 0},
-    [CHANGESET_KV_REMOVED] = {2, 0},
-    [CHANGESET_LEASE_TIME] = {2, 0},
-    [CHANGESET_AUTH] = {2, 2},
-    [CHANGESET_MEMBER_WITH_KEY] = {5, 4},
-    [CHANGESET_ALARM] = {3, 0},
+/* In the order of the columns in statedb/rows.c. */
+static const struct changeset_field fields[][CHANGESET_FIELDS_MAX + 1] = {
+    [CHANGESET_KV] = {NUMBER(kv.mod_revision), NUMBER(kv.sub),
+                      NUMBER(kv.deleted), NUMBER(kv.create_revision),
+                      NUMBER(kv.version), NUMBER(kv.lease), BYTES(kv.key),
+                      BYTES(kv.value)},
+    [CHANGESET_LEASE_GRANTED] = {NUMBER(lease.id), NUMBER(lease.ttl_s),
+                                 NUMBER(lease.granted_index)},
+    [CHANGESET_LEASE_ENDING] = {NUMBER(lease.id), NUMBER(lease.ttl_s),
+                                NUMBER(lease.granted_index)},
+    [CHANGESET_LEASE_REVOKED] = {NUMBER(lease.id)},
+    [CHANGESET_MEMBERS_CLEARED] = {{0}},
+    [CHANGESET_MEMBER] = {ID(member.id), NUMBER(member.is_learner),
+                          NUMBER(member.auto_promote), ID(member.replaces),
+                          ID(member.store_id), TEXT(member.name),
+                          TEXT(member.peer_urls), TEXT(member.client_urls),
+                          BYTES(member.peer_key)},
+    [CHANGESET_CONFIGURATION] = {BYTES(configuration)},
+    [CHANGESET_MEMBER_REMOVED] = {ID(member.id)},
+    [CHANGESET_KV_REMOVED] = {NUMBER(removed.mod_revision),
+                              NUMBER(removed.sub)},
+    [CHANGESET_LEASE_TIME] = {NUMBER(lease_time.id), NUMBER(lease_time.ms)},
+    [CHANGESET_AUTH] = {NUMBER(auth.kind), TEXT(auth.name), BYTES(auth.data),
+                        NUMBER(auth.is_deleted)},
+    [CHANGESET_ALARM] = {ID(alarm.member), NUMBER(alarm.type),
+                         NUMBER(alarm.is_active)},
 };
 
 struct changeset *changeset_new(void)
@@ -63,131 +76,61 @@ raft_index changeset_index(const struct changeset *c)
     return c->index;
 }
 
-static void take_apart(const struct changeset_row *row, struct parts *p)
+const struct changeset_field *changeset_fields(enum changeset_kind kind)
 {
-    switch (row->kind) {
-    case CHANGESET_KV:
-        p->number[0] = row->kv.mod_revision;
-        p->number[1] = row->kv.sub;
-        p->number[2] = row->kv.deleted;
-        p->number[3] = row->kv.create_revision;
-        p->number[4] = row->kv.version;
-        p->number[5] = row->kv.lease;
-        p->string[0] = row->kv.key;
-        p->string[1] = row->kv.value;
-        break;
-    case CHANGESET_LEASE_GRANTED:
-    case CHANGESET_LEASE_ENDING:
-    case CHANGESET_LEASE_REVOKED:
-        p->number[0] = row->lease.id;
-        p->number[1] = row->lease.ttl_s;
-        p->number[2] = (int64_t)row->lease.granted_index;
-        break;
-    case CHANGESET_MEMBERS_CLEARED:
-        break;
-    case CHANGESET_MEMBER_WITH_KEY:
-        p->string[3] = row->member.peer_key;
-        /* fall through */
-    case CHANGESET_MEMBER:
-        p->number[0] = (int64_t)row->member.id;
-        p->number[1] = row->member.is_learner;
-        p->number[2] = row->member.auto_promote;
-        p->number[3] = (int64_t)row->member.replaces;
-        p->number[4] = (int64_t)row->member.store_id;
-        p->string[0] = row->member.name;
-        p->string[1] = row->member.peer_urls;
-        p->string[2] = row->member.client_urls;
-        break;
-    case CHANGESET_CONFIGURATION:
-        p->string[0] = row->configuration;
-        break;
-    case CHANGESET_MEMBER_REMOVED:
-        p->number[0] = (int64_t)row->member.id;
-        break;
-    case CHANGESET_KV_REMOVED:
-        p->number[0] = row->removed.mod_revision;
-        p->number[1] = row->removed.sub;
-        break;
-    case CHANGESET_LEASE_TIME:
-        p->number[0] = row->lease_time.id;
-        p->number[1] = row->lease_time.ms;
-        break;
-    case CHANGESET_AUTH:
-        p->number[0] = row->auth.kind;
-        p->number[1] = row->auth.is_deleted;
-        p->string[0] = row->auth.name;
-        p->string[1] = row->auth.data;
-        break;
-    case CHANGESET_ALARM:
-        p->number[0] = (int64_t)row->alarm.member;
-        p->number[1] = row->alarm.type;
-        p->number[2] = row->alarm.is_active;
-        break;
-    }
+    ASSERT(kind >= CHANGESET_KV && kind < ARRAY_LENGTH(fields));
+    return fields[kind];
 }
 
-static void put_together(const struct parts *p, struct changeset_row *row)
+static bool is_string(const struct changeset_field *f)
 {
-    switch (row->kind) {
-    case CHANGESET_KV:
-        row->kv = (struct kv_change){
-            .mod_revision = p->number[0],
-            .sub = p->number[1],
-            .deleted = p->number[2] != 0,
-            .create_revision = p->number[3],
-            .version = p->number[4],
-            .lease = p->number[5],
-            .key = p->string[0],
-            .value = p->string[1],
-        };
-        break;
-    case CHANGESET_LEASE_GRANTED:
-    case CHANGESET_LEASE_ENDING:
-    case CHANGESET_LEASE_REVOKED:
-        row->lease.id = p->number[0];
-        row->lease.ttl_s = p->number[1];
-        row->lease.granted_index = (raft_index)p->number[2];
-        break;
-    case CHANGESET_MEMBERS_CLEARED:
-        break;
-    case CHANGESET_MEMBER:
-    case CHANGESET_MEMBER_WITH_KEY:
-        row->member.peer_key = row->kind == CHANGESET_MEMBER_WITH_KEY
-                                   ? p->string[3]
-                                   : (struct slice){0};
-        row->member.id = (uint64_t)p->number[0];
-        row->member.is_learner = p->number[1] != 0;
-        row->member.auto_promote = p->number[2] != 0;
-        row->member.replaces = (uint64_t)p->number[3];
-        row->member.store_id = (uint64_t)p->number[4];
-        row->member.name = p->string[0];
-        row->member.peer_urls = p->string[1];
-        row->member.client_urls = p->string[2];
-        break;
-    case CHANGESET_CONFIGURATION:
-        row->configuration = p->string[0];
-        break;
-    case CHANGESET_MEMBER_REMOVED:
-        row->member.id = (uint64_t)p->number[0];
-        break;
-    case CHANGESET_KV_REMOVED:
-        row->removed = (struct kv_place){p->number[0], p->number[1]};
-        break;
-    case CHANGESET_LEASE_TIME:
-        row->lease_time.id = p->number[0];
-        row->lease_time.ms = p->number[1];
-        break;
-    case CHANGESET_AUTH:
-        row->auth.kind = (enum auth_record_kind)p->number[0];
-        row->auth.is_deleted = p->number[1] != 0;
-        row->auth.name = p->string[0];
-        row->auth.data = p->string[1];
-        break;
-    case CHANGESET_ALARM:
-        row->alarm.member = (uint64_t)p->number[0];
-        row->alarm.type = p->number[1];
-        row->alarm.is_active = p->number[2] != 0;
-        break;
+    return f->type == FIELD_TEXT || f->type == FIELD_BYTES;
+}
+
+/* A number is a bool, an enum, or has 64 bits. */
+size_t changeset_get_values(const struct changeset_row *row,
+                            struct changeset_value *values)
+{
+    struct changeset_value *v = values;
+
+    for (const struct changeset_field *f = changeset_fields(row->kind);
+         f->size > 0; f++, v++) {
+        const void *from = (const char *)row + f->offset;
+
+        *v = (struct changeset_value){0};
+        if (is_string(f)) {
+            v->string = *(const struct slice *)from;
+            v->number = (int64_t)v->string.size;
+        } else if (f->size == sizeof(bool)) {
+            v->number = *(const bool *)from;
+        } else if (f->size == sizeof(unsigned)) {
+            v->number = *(const unsigned *)from;
+        } else {
+            v->number = *(const int64_t *)from;
+        }
+    }
+    return (size_t)(v - values);
+}
+
+void changeset_set_values(struct changeset_row *row, enum changeset_kind kind,
+                          const struct changeset_value *values)
+{
+    const struct changeset_value *v = values;
+
+    *row = (struct changeset_row){.kind = kind};
+    for (const struct changeset_field *f = changeset_fields(kind); f->size > 0;
+         f++, v++) {
+        void *to = (char *)row + f->offset;
+
+        if (is_string(f)) {
+            *(struct slice *)to = v->string;
+        } else if (f->size == sizeof(bool)) {
+            *(bool *)to = v->number != 0;
+        } else if (f->size == sizeof(unsigned)) {
+            *(unsigned *)to = (unsigned)v->number;
+        } else {
+            *(int64_t *)to = v->number;
+        }
     }
 }
 
@@ -224,23 +167,11 @@ static uint8_t *write_number(uint8_t *at, int64_t number)
 
 static uint8_t *write_string(uint8_t *at, struct slice s)
 {
-    at = write_number(at, (int64_t)s.size);
     if (s.size > 0) {
         memset(at + padded(s.size) - 8, 0, 8); /* what pads it */
         memcpy(at, s.data, s.size);
     }
     return at + padded(s.size);
-}
-
-/* The kind, numbers and strings of a row, in bytes. */
-static size_t row_size(enum changeset_kind kind, const struct parts *p)
-{
-    size_t size = 8 * (1 + (size_t)shape[kind].numbers);
-
-    for (unsigned i = 0; i < shape[kind].strings; i++) {
-        size += 8 + padded(p->string[i].size);
-    }
-    return size;
 }
 
 /* Room for a row, in the last page or in a new one. */
@@ -266,19 +197,18 @@ static uint8_t *take_room(struct changeset *c, size_t size)
 uint64_t changeset_append(struct changeset *c, const struct changeset_row *row,
                           raft_index entry)
 {
-    struct parts p = {0};
-    size_t size;
+    struct changeset_value values[CHANGESET_FIELDS_MAX];
+    size_t n = changeset_get_values(row, values), size = 8 * (1 + n);
     uint8_t *start, *at;
 
-    take_apart(row, &p);
-    size = row_size(row->kind, &p);
+    for (size_t i = 0; i < n; i++) {
+        size += padded(values[i].string.size);
+    }
     start = take_room(c, size);
     at = write_number(start, row->kind);
-    for (unsigned i = 0; i < shape[row->kind].numbers; i++) {
-        at = write_number(at, p.number[i]);
-    }
-    for (unsigned i = 0; i < shape[row->kind].strings; i++) {
-        at = write_string(at, p.string[i]);
+    for (size_t i = 0; i < n; i++) {
+        at = write_number(at, values[i].number);
+        at = write_string(at, values[i].string);
     }
     ASSERT(at == start + size);
     return mix(entry, start, size);
@@ -297,7 +227,8 @@ static int64_t read_number(struct changeset_place *p)
 bool changeset_next(const struct changeset *c, struct changeset_place *at,
                     struct changeset_row *row)
 {
-    struct parts p = {0};
+    struct changeset_value values[CHANGESET_FIELDS_MAX] = {0}, *v = values;
+    enum changeset_kind kind;
 
     if (at->page == NULL || at->at == at->page->size) {
         const struct changeset_page *next = at->page == NULL
@@ -309,18 +240,17 @@ bool changeset_next(const struct changeset *c, struct changeset_place *at,
         }
         *at = (struct changeset_place){next, 0};
     }
-    row->kind = (enum changeset_kind)read_number(at);
-    ASSERT(row->kind >= CHANGESET_KV && row->kind < ARRAY_LENGTH(shape));
-    for (unsigned i = 0; i < shape[row->kind].numbers; i++) {
-        p.number[i] = read_number(at);
+    kind = (enum changeset_kind)read_number(at);
+    for (const struct changeset_field *f = changeset_fields(kind); f->size > 0;
+         f++, v++) {
+        v->number = read_number(at);
+        if (is_string(f)) {
+            v->string =
+                (struct slice){at->page->data + at->at, (size_t)v->number};
+            at->at += padded(v->string.size);
+            ASSERT(at->at <= at->page->size);
+        }
     }
-    for (unsigned i = 0; i < shape[row->kind].strings; i++) {
-        size_t size = (size_t)read_number(at);
-
-        ASSERT(padded(size) <= at->page->size - at->at);
-        p.string[i] = (struct slice){at->page->data + at->at, size};
-        at->at += padded(size);
-    }
-    put_together(&p, row);
+    changeset_set_values(row, kind, values);
     return true;
 }

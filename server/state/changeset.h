@@ -26,8 +26,7 @@ enum changeset_kind {
                                   member removes in its own time */
     CHANGESET_LEASE_TIME, /* the end of a lease, or with id 0 the lease time */
     CHANGESET_AUTH,       /* a user or role, new, changed or deleted */
-    CHANGESET_MEMBER_WITH_KEY, /* CHANGESET_MEMBER, and its peer_key */
-    CHANGESET_ALARM,           /* activated or deactivated */
+    CHANGESET_ALARM,      /* activated or deactivated */
 };
 
 struct changeset_member {
@@ -61,6 +60,30 @@ struct changeset_row {
         } alarm;
     };
 };
+
+/*
+ * Each kind of row is a list of fields. Code that copies, stores or sums rows
+ * goes through that list, and so needs no case for each kind.
+ */
+#define CHANGESET_FIELDS_MAX 9
+
+struct changeset_field {
+    /* An id is a number that people know in hexadecimal. */
+    enum { FIELD_NUMBER, FIELD_ID, FIELD_TEXT, FIELD_BYTES } type;
+    size_t offset, size; /* in struct changeset_row; size 0 ends the list */
+};
+
+struct changeset_value {
+    int64_t number;      /* of a text or bytes: the size */
+    struct slice string; /* of a number or id: empty */
+};
+
+const struct changeset_field *changeset_fields(enum changeset_kind kind);
+/* One value for each field; returns how many. Strings are borrowed. */
+size_t changeset_get_values(const struct changeset_row *row,
+                            struct changeset_value *values);
+void changeset_set_values(struct changeset_row *row, enum changeset_kind kind,
+                          const struct changeset_value *values);
 
 struct changeset {
     STAILQ_ENTRY(changeset) link; /* the applier's */

@@ -186,9 +186,6 @@ static void note_member(struct applier *a, const struct member *m,
     row.member.replaces = m->replaces;
     row.member.store_id = m->store_id;
     row.member.peer_key = member_key(m);
-    if (row.member.peer_key.size > 0) {
-        row.kind = CHANGESET_MEMBER_WITH_KEY;
-    }
     row.member.name = (struct slice){(uint8_t *)m->name, strlen(m->name)};
     row.member.peer_urls = urls_join(m->peer_urls, m->n_peer_urls, arena);
     row.member.client_urls = urls_join(m->client_urls, m->n_client_urls, arena);

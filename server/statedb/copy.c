@@ -145,10 +145,8 @@ enum statedb_status statedb_rewrite(struct statedb *db, const char *path)
     sqlite3_stmt *q = NULL;
     enum statedb_status st = STATEDB_OK;
 
-    if (sqlite3_prepare_v2(db->writer, "VACUUM INTO ?", -1, &q, NULL) !=
-            SQLITE_OK ||
-        sqlite3_bind_text(q, 1, path, -1, SQLITE_STATIC) != SQLITE_OK ||
-        !sql_run(q)) {
+    if (!sql_prepare(db->writer, "VACUUM INTO ?", &q) ||
+        !sql_bind_text(q, 1, path, strlen(path)) || !sql_run(q)) {
         st = statedb_fail(db, "write its rows to a new file");
     }
     (void)sqlite3_finalize(q); /* says the same again */

@@ -11,8 +11,7 @@
 #include "server/statedb/internal.h"
 
 static const char fetch_text[] =
-    "SELECT key, value, create_revision, version, lease, checksum "
-    "FROM revisions "
+    "SELECT " REVISION_NAMES ", checksum FROM revisions "
     "WHERE mod_revision = ? AND sub = ? AND deleted = 0";
 
 enum statedb_status statedb_open_reader(struct statedb *db, struct reader **out)
@@ -53,34 +52,22 @@ void statedb_close_readers(struct reader *r)
     }
 }
 
-static void copy_row(sqlite3_stmt *row, struct arena *arena,
-                     Mvccpb__KeyValue *kv)
+/* False: the row is not what was written. */
+static bool copy_row(sqlite3_stmt *q, struct arena *arena, Mvccpb__KeyValue *kv)
 {
-    struct slice key = statedb_column(row, 0), value = statedb_column(row, 1);
+    struct changeset_row row;
+    bool ok = statedb_read_row(q, T_REVISIONS, &row);
+    struct slice key = row.kv.key, value = row.kv.value;
 
     kv->key.len = key.size;
     kv->key.data = arena_copy(arena, key.data, key.size);
     kv->value.len = value.size;
     kv->value.data = arena_copy(arena, value.data, value.size);
-    kv->create_revision = sqlite3_column_int64(row, 2);
-    kv->version = sqlite3_column_int64(row, 3);
-    kv->lease = sqlite3_column_int64(row, 4);
-}
-
-/* What was read is what was written there. */
-static bool row_fits(sqlite3_stmt *row, const Mvccpb__KeyValue *kv, int64_t sub)
-{
-    const struct kv_change c = {
-        .mod_revision = kv->mod_revision,
-        .sub = sub,
-        .create_revision = kv->create_revision,
-        .version = kv->version,
-        .lease = kv->lease,
-        .key = {kv->key.data, kv->key.len},
-        .value = {kv->value.data, kv->value.len},
-    };
-
-    return sqlite3_column_int64(row, 5) == statedb_revision_checksum(&c);
+    kv->mod_revision = row.kv.mod_revision;
+    kv->create_revision = row.kv.create_revision;
+    kv->version = row.kv.version;
+    kv->lease = row.kv.lease;
+    return ok;
 }
 
 /* The file that was put in place last, as far as the main thread has announced.
@@ -120,9 +107,7 @@ bool statedb_fetch(struct statedb *db, int64_t mod_revision, int64_t sub,
         !sql_bind_int(r->fetch, 2, sub)) {
         why = sqlite3_errmsg(r->db);
     } else if (step(db, r->fetch) == SQLITE_ROW) {
-        copy_row(r->fetch, arena, kv);
-        kv->mod_revision = mod_revision;
-        if (!row_fits(r->fetch, kv, sub)) {
+        if (!copy_row(r->fetch, arena, kv)) {
             why = "the checksum of the row is wrong";
         }
     } else {

@@ -2,7 +2,7 @@
  * internal.h - what the files of state.db share. For these only:
  *
  *     statedb.c         what it is, and how it fails
- *     sums.c    the checksums of rows
+ *     rows.c    rows as columns, and their checksums
  *     open.c    tables and settings; open and close
  *     write.c   changesets into it; checksums anew
  *     load.c    all of it into an applier
@@ -32,80 +32,75 @@
  */
 #define REVISIONS_AT_ONCE 16
 #define REVISION_COLUMNS 9
-#define ADD_REVISIONS                                                          \
-    "INSERT OR FAIL INTO revisions (mod_revision, sub, deleted, "              \
-    "create_revision, version, lease, key, value, checksum) VALUES "
+#define REVISION_NAMES                                                         \
+    "mod_revision, sub, deleted, create_revision, version, lease, key, value"
 #define ONE_REVISION "(?, ?, ?, ?, ?, ?, ?, ?, ?)"
 #define FOUR_REVISIONS                                                         \
     ONE_REVISION ", " ONE_REVISION ", " ONE_REVISION ", " ONE_REVISION
 
-/* X(name, text): what the writer has prepared. */
+/* In the order in which they are loaded. */
+enum table_id {
+    T_LEASES,
+    T_LEASE_TIMES,
+    T_MEMBERS,
+    T_REMOVED,
+    T_AUTH,
+    T_ALARMS,
+    T_REVISIONS,
+    T_COUNT
+};
+
+/*
+ * A table with many rows. Its columns are the first fields of one kind of
+ * changeset row, in their order, and then a checksum of these. The first of the
+ * columns are its primary key.
+ */
+struct table {
+    const char *name;
+    enum changeset_kind kind;
+    const char *key, *columns; /* names for SQL; without the checksum */
+    int n_key, n_columns;
+};
+
+extern const struct table statedb_tables[T_COUNT];
+
+/* X(name, text): what the writer has prepared besides. */
 #define STATEMENTS(X)                                                          \
     X(BEGIN, "BEGIN IMMEDIATE")                                                \
     X(COMMIT, "COMMIT")                                                        \
-    X(ADD_REVISION, ADD_REVISIONS ONE_REVISION)                                \
-    X(ADD_SIXTEEN, ADD_REVISIONS FOUR_REVISIONS                                \
-      ", " FOUR_REVISIONS ", " FOUR_REVISIONS ", " FOUR_REVISIONS)             \
-    X(ADD_LEASE, "INSERT INTO leases (id, ttl, granted_index, checksum) "      \
-                 "VALUES (?, ?, ?, ?)")                                        \
-    X(REMOVE_LEASE, "DELETE FROM leases WHERE id = ? RETURNING checksum")      \
-    X(ADD_LEASE_TIME,                                                          \
-      "INSERT INTO lease_times (id, ms, checksum) VALUES (?, ?, ?)")           \
-    X(REMOVE_LEASE_TIME,                                                       \
-      "DELETE FROM lease_times WHERE id = ? RETURNING checksum")               \
+    X(ADD_SIXTEEN, "INSERT OR FAIL INTO revisions (" REVISION_NAMES            \
+                   ", checksum) VALUES " FOUR_REVISIONS ", " FOUR_REVISIONS    \
+                   ", " FOUR_REVISIONS ", " FOUR_REVISIONS)                    \
     X(CLEAR_MEMBERS, "DELETE FROM members RETURNING checksum")                 \
-    X(REMOVE_MEMBER, "DELETE FROM members WHERE id = ? RETURNING checksum")    \
-    X(PUT_MEMBER,                                                              \
-      "INSERT INTO members (id, is_learner, name, peer_urls, client_urls, "    \
-      "auto_promote, replaces, store_id, peer_key, checksum) "                 \
-      "VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?)")                                 \
-    X(FORGET_REMOVED,                                                          \
-      "DELETE FROM removed_members WHERE id = ? RETURNING checksum")           \
-    X(PUT_REMOVED, "INSERT INTO removed_members (id, checksum) VALUES (?, ?)") \
     X(SET_CHECKS, "UPDATE checks SET rows = ?, state = ?")                     \
     X(GET_CHECKS, "SELECT rows, state FROM checks")                            \
-    X(REMOVE_REVISION,                                                         \
-      "DELETE FROM revisions WHERE mod_revision = ? AND sub = ? "              \
-      "RETURNING checksum")                                                    \
     X(SET_STATE,                                                               \
       "UPDATE state SET applied_index = ?, applied_term = ?, revision = ?, "   \
       "digest = ?, compacted = ?")                                             \
     X(GET_STATE,                                                               \
       "SELECT cluster_id, member_id, applied_index, applied_term, revision, "  \
       "digest, compacted FROM state")                                          \
-    X(ALL_REVISIONS,                                                           \
-      "SELECT mod_revision, sub, deleted, create_revision, version, lease, "   \
-      "key, value, checksum FROM revisions ORDER BY mod_revision, sub")        \
-    X(ALL_LEASES,                                                              \
-      "SELECT id, ttl, granted_index, checksum FROM leases ORDER BY id")       \
-    X(ALL_LEASE_TIMES, "SELECT id, ms, checksum FROM lease_times ORDER BY id") \
-    X(ALL_MEMBERS,                                                             \
-      "SELECT id, is_learner, name, peer_urls, client_urls, auto_promote, "    \
-      "replaces, store_id, peer_key, checksum FROM members ORDER BY id")       \
-    X(ALL_REMOVED, "SELECT id, checksum FROM removed_members ORDER BY id")     \
-    X(ALL_AUTH,                                                                \
-      "SELECT kind, name, record, checksum FROM auth ORDER BY kind, name")     \
-    X(ADD_AUTH,                                                                \
-      "INSERT INTO auth (kind, name, record, checksum) VALUES (?, ?, ?, ?)")   \
-    X(REMOVE_AUTH,                                                             \
-      "DELETE FROM auth WHERE kind = ? AND name = ? RETURNING checksum")       \
-    X(ALL_ALARMS, "SELECT member, type, checksum FROM alarms")                 \
-    X(ADD_ALARM,                                                               \
-      "INSERT INTO alarms (member, type, checksum) VALUES (?, ?, ?)")          \
-    X(REMOVE_ALARM,                                                            \
-      "DELETE FROM alarms WHERE member = ? AND type = ? RETURNING checksum")   \
+    X(SET_MEMBER, "UPDATE state SET member_id = ?")                            \
+    X(SET_INSTALLED, "UPDATE raft SET installed_index = ?")                    \
     X(SET_CONFIGURATION, "UPDATE raft SET configuration = ?")                  \
     X(GET_RAFT, "SELECT configuration, installed_index FROM raft")             \
-    X(SCRUB,                                                                   \
-      "SELECT mod_revision, sub, deleted, create_revision, version, lease, "   \
-      "key, value, checksum FROM revisions "                                   \
-      "WHERE (mod_revision, sub) > (?, ?) AND mod_revision <= ? "              \
-      "ORDER BY mod_revision, sub LIMIT ?")                                    \
+    X(SEAL,                                                                    \
+      "UPDATE revisions SET checksum = ? WHERE mod_revision = ? AND sub = ?")  \
+    X(SCRUB, "SELECT " REVISION_NAMES ", checksum FROM revisions "             \
+             "WHERE (mod_revision, sub) > (?, ?) AND mod_revision <= ? "       \
+             "ORDER BY mod_revision, sub LIMIT ?")                             \
     X(PAGES, "PRAGMA page_count")                                              \
     X(FREE_PAGES, "PRAGMA freelist_count")
 
 #define STATEMENT_ENUM(name, text) Q_##name,
-enum { STATEMENTS(STATEMENT_ENUM) Q_COUNT };
+enum {
+    STATEMENTS(STATEMENT_ENUM)
+    /* With a table_id added to them: */
+    Q_ADD,                      /* one row */
+    Q_REMOVE = Q_ADD + T_COUNT, /* one row, by its key; returns its checksum */
+    Q_ALL = Q_REMOVE + T_COUNT, /* all rows, by their keys */
+    Q_COUNT = Q_ALL + T_COUNT
+};
 #undef STATEMENT_ENUM
 
 /* A connection of the thread that fetches. */
@@ -140,7 +135,7 @@ struct statedb {
     uint64_t page_bytes;
     struct statedb_hash scrub; /* this round */
     uint64_t rows_sum;         /* as in checks; the writer's */
-    struct kv_change waiting[REVISIONS_AT_ONCE]; /* of write_all() */
+    struct changeset_row waiting[REVISIONS_AT_ONCE]; /* of write_all() */
     size_t n_waiting;
     struct kv_place *removals; /* of write_all() */
     size_t n_removals, removals_capacity;
@@ -163,15 +158,17 @@ statedb_fail_with(struct statedb *db, enum statedb_status st,
 /* Good until the statement goes on. */
 struct slice statedb_column(sqlite3_stmt *row, int column);
 
-/* ---- checksums: sums.c ------------------------------------------- */
+/* ---- rows and checksums: rows.c ------------------------------------------ */
 
-int64_t statedb_revision_checksum(const struct kv_change *c);
-int64_t statedb_lease_checksum(int64_t id, int64_t ttl, int64_t granted_index);
-int64_t statedb_lease_time_checksum(int64_t id, int64_t ms);
-int64_t statedb_member_checksum(const struct changeset_member *m);
-int64_t statedb_removed_checksum(uint64_t id);
-int64_t statedb_alarm_checksum(uint64_t member, int64_t type);
-int64_t statedb_auth_checksum(const struct auth_record *r);
+bool statedb_prepare_table(struct statedb *db, enum table_id id);
+/* Bind the first n fields of row, the first of them at place. */
+bool statedb_bind_row(sqlite3_stmt *q, int place,
+                      const struct changeset_row *row, int n);
+/* The row at which q is, which selects all columns of the table. Its strings
+ * are valid until q goes on. False: its checksum is wrong. */
+bool statedb_read_row(sqlite3_stmt *q, enum table_id id,
+                      struct changeset_row *row);
+int64_t statedb_row_checksum(enum table_id t, const struct changeset_row *row);
 /* Of whose it is, what it began as, and the configuration. */
 int64_t statedb_origin_checksum(const struct statedb_origin *o,
                                 struct slice configuration);
@@ -210,7 +207,5 @@ bool statedb_read_origin(struct statedb *db);
 enum statedb_status statedb_checkpoint(struct statedb *db);
 /* For statedb_bytes(). */
 enum statedb_status statedb_measure(struct statedb *db);
-/* A row of revisions. False if it is not what was written. */
-bool statedb_read_revision(sqlite3_stmt *row, struct kv_change *c);
 
 #endif

@@ -10,138 +10,55 @@
 #include "server/state/members.h"
 #include "server/statedb/internal.h"
 
-/* Load one row; false: it cannot be. Without an applier: only look at it. */
-typedef bool load_row(struct applier *a, sqlite3_stmt *row,
-                      struct arena *arena);
-
-/* False if it is not what was written. */
-bool statedb_read_revision(sqlite3_stmt *row, struct kv_change *c)
+static void load_member(struct applier *a,
+                        const struct changeset_member *stored)
 {
-    *c = (struct kv_change){
-        .mod_revision = sqlite3_column_int64(row, 0),
-        .sub = sqlite3_column_int64(row, 1),
-        .deleted = sqlite3_column_int64(row, 2) != 0,
-        .create_revision = sqlite3_column_int64(row, 3),
-        .version = sqlite3_column_int64(row, 4),
-        .lease = sqlite3_column_int64(row, 5),
-        .key = statedb_column(row, 6),
-        .value = statedb_column(row, 7),
-    };
-    return sqlite3_column_int64(row, 8) == statedb_revision_checksum(c);
-}
-
-static bool load_revision(struct applier *a, sqlite3_stmt *row,
-                          struct arena *arena)
-{
-    struct kv_change c;
-
-    (void)arena; /* nothing to build */
-    return statedb_read_revision(row, &c) &&
-           (a == NULL || kv_load(applier_kv(a), &c));
-}
-
-static bool load_lease(struct applier *a, sqlite3_stmt *row,
-                       struct arena *arena)
-{
-    int64_t id = sqlite3_column_int64(row, 0);
-    int64_t ttl_s = sqlite3_column_int64(row, 1);
-    int64_t index = sqlite3_column_int64(row, 2);
-
-    (void)arena; /* nothing to build */
-    return sqlite3_column_int64(row, 3) ==
-               statedb_lease_checksum(id, ttl_s, index) &&
-           (a == NULL || applier_load_lease(a, id, ttl_s, (raft_index)index));
-}
-
-static bool load_lease_time(struct applier *a, sqlite3_stmt *row,
-                            struct arena *arena)
-{
-    int64_t id = sqlite3_column_int64(row, 0);
-    int64_t ms = sqlite3_column_int64(row, 1);
-
-    (void)arena; /* nothing to build */
-    return sqlite3_column_int64(row, 2) ==
-               statedb_lease_time_checksum(id, ms) &&
-           (a == NULL || applier_load_lease_time(a, id, ms));
-}
-
-static bool load_member(struct applier *a, sqlite3_stmt *row,
-                        struct arena *arena)
-{
-    const struct changeset_member stored = {
-        .id = sql_column_hex(row, 0),
-        .is_learner = sqlite3_column_int64(row, 1) != 0,
-        .name = statedb_column(row, 2),
-        .peer_urls = statedb_column(row, 3),
-        .client_urls = statedb_column(row, 4),
-        .auto_promote = sqlite3_column_int64(row, 5) != 0,
-        .replaces = sql_column_hex(row, 6),
-        .store_id = sql_column_hex(row, 7),
-        .peer_key = statedb_column(row, 8),
-    };
     struct member m = {
-        .id = stored.id,
-        .is_learner = stored.is_learner,
-        .auto_promote = stored.auto_promote,
-        .replaces = stored.replaces,
-        .store_id = stored.store_id,
+        .id = stored->id,
+        .is_learner = stored->is_learner,
+        .auto_promote = stored->auto_promote,
+        .replaces = stored->replaces,
+        .store_id = stored->store_id,
     };
+    struct slice name = stored->name;
+    struct arena arena;
 
-    if (sqlite3_column_int64(row, 9) != statedb_member_checksum(&stored)) {
-        return false;
-    }
-    if (a == NULL) {
-        return true;
-    }
-    m.name = arena_printf(arena, "%.*s", (int)stored.name.size,
-                          stored.name.size > 0 ? (const char *)stored.name.data
-                                               : "");
-    m.peer_urls = urls_split(stored.peer_urls, arena, &m.n_peer_urls);
-    m.client_urls = urls_split(stored.client_urls, arena, &m.n_client_urls);
-    member_set_key(&m, stored.peer_key);
+    arena_init(&arena);
+    m.name = arena_printf(&arena, "%.*s", (int)name.size,
+                          name.size > 0 ? (const char *)name.data : "");
+    m.peer_urls = urls_split(stored->peer_urls, &arena, &m.n_peer_urls);
+    m.client_urls = urls_split(stored->client_urls, &arena, &m.n_client_urls);
+    member_set_key(&m, stored->peer_key);
     applier_load_member(a, &m);
-    return true;
+    arena_release(&arena);
 }
 
-static bool load_removed(struct applier *a, sqlite3_stmt *row,
-                         struct arena *arena)
+/* False: the row contradicts those before it. */
+static bool load_row(struct applier *a, enum table_id t,
+                     const struct changeset_row *row)
 {
-    uint64_t id = sql_column_hex(row, 0);
-
-    (void)arena; /* nothing to build */
-    if (sqlite3_column_int64(row, 1) != statedb_removed_checksum(id)) {
-        return false;
+    switch (t) {
+    case T_LEASES:
+        return applier_load_lease(a, row->lease.id, row->lease.ttl_s,
+                                  row->lease.granted_index);
+    case T_LEASE_TIMES:
+        return applier_load_lease_time(a, row->lease_time.id,
+                                       row->lease_time.ms);
+    case T_MEMBERS:
+        load_member(a, &row->member);
+        return true;
+    case T_REMOVED:
+        applier_load_removed(a, row->member.id);
+        return true;
+    case T_AUTH:
+        return applier_load_auth(a, &row->auth);
+    case T_ALARMS:
+        return applier_load_alarm(
+            a, (struct alarm){row->alarm.member,
+                              (Etcdserverpb__AlarmType)row->alarm.type});
+    default:
+        return kv_load(applier_kv(a), &row->kv);
     }
-    if (a != NULL) {
-        applier_load_removed(a, id);
-    }
-    return true;
-}
-
-static bool load_auth(struct applier *a, sqlite3_stmt *row, struct arena *arena)
-{
-    const struct auth_record r = {
-        .kind = (enum auth_record_kind)sqlite3_column_int64(row, 0),
-        .name = statedb_column(row, 1),
-        .data = statedb_column(row, 2),
-    };
-
-    (void)arena; /* nothing to build */
-    return sqlite3_column_int64(row, 3) == statedb_auth_checksum(&r) &&
-           (a == NULL || applier_load_auth(a, &r));
-}
-
-static bool load_alarm(struct applier *a, sqlite3_stmt *row,
-                       struct arena *arena)
-{
-    uint64_t member = sql_column_hex(row, 0);
-    int64_t type = sqlite3_column_int64(row, 1);
-    struct alarm alarm = {member, (Etcdserverpb__AlarmType)type};
-
-    (void)arena; /* nothing to build */
-    return sqlite3_column_int64(row, 2) ==
-               statedb_alarm_checksum(member, type) &&
-           (a == NULL || applier_load_alarm(a, alarm));
 }
 
 bool statedb_read_state(struct statedb *db, struct changeset *c)
@@ -175,49 +92,34 @@ bool statedb_read_origin(struct statedb *db)
     return sqlite3_reset(q) == SQLITE_OK && ok;
 }
 
-static enum statedb_status load_table(struct statedb *db, int query,
-                                      load_row *load, struct applier *a,
-                                      const char *table, uint64_t *sum)
+/* a NULL: the rows are only checked. */
+static enum statedb_status load_table(struct statedb *db, enum table_id t,
+                                      struct applier *a, uint64_t *sum)
 {
-    sqlite3_stmt *q = db->q[query];
-    struct arena arena;
+    sqlite3_stmt *q = db->q[Q_ALL + t];
+    struct changeset_row row;
     bool ok = true;
 
-    arena_init(&arena);
     while (ok && sqlite3_step(q) == SQLITE_ROW) {
-        *sum += (uint64_t)sqlite3_column_int64(q, sqlite3_column_count(q) - 1);
-        ok = load(a, q, &arena);
+        *sum += (uint64_t)sqlite3_column_int64(q, statedb_tables[t].n_columns);
+        ok =
+            statedb_read_row(q, t, &row) && (a == NULL || load_row(a, t, &row));
     }
-    arena_release(&arena);
     if (sqlite3_reset(q) != SQLITE_OK) {
         return statedb_fail(db, "load");
     }
     return ok ? STATEDB_OK
               : statedb_fail_with(db, STATEDB_CORRUPT,
                                   "the table %s contains an invalid row",
-                                  table);
+                                  statedb_tables[t].name);
 }
 
 static enum statedb_status load_tables(struct statedb *db, struct applier *a)
 {
-    static const struct {
-        int query;
-        load_row *load;
-        const char *table;
-    } tables[] = {
-        {Q_ALL_LEASES, load_lease, "leases"},
-        {Q_ALL_LEASE_TIMES, load_lease_time, "lease_times"},
-        {Q_ALL_MEMBERS, load_member, "members"},
-        {Q_ALL_REMOVED, load_removed, "removed_members"},
-        {Q_ALL_AUTH, load_auth, "auth"},
-        {Q_ALL_ALARMS, load_alarm, "alarms"},
-        {Q_ALL_REVISIONS, load_revision, "revisions"},
-    };
     uint64_t sum = 0;
 
-    for (size_t i = 0; i < ARRAY_LENGTH(tables); i++) {
-        enum statedb_status st = load_table(db, tables[i].query, tables[i].load,
-                                            a, tables[i].table, &sum);
+    for (enum table_id t = 0; t < T_COUNT; t++) {
+        enum statedb_status st = load_table(db, t, a, &sum);
 
         if (st != STATEDB_OK) {
             return st;

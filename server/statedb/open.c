@@ -11,7 +11,7 @@
 #include "server/statedb/internal.h"
 
 #define APPLICATION_ID 0x7061776c /* "pawl" */
-#define SCHEMA_VERSION 2
+#define SCHEMA_VERSION 3
 #define WAL_BYTES_KEPT "67108864"
 #define WAL_PAGES 2000 /* 8 MB */
 
@@ -177,19 +177,20 @@ static enum statedb_status identify(struct statedb *db, bool *empty)
 }
 
 #define STATEMENT_TEXT(name, text) text,
-static const char *const statement_text[Q_COUNT] = {STATEMENTS(STATEMENT_TEXT)};
+static const char *const statement_text[Q_ADD] = {STATEMENTS(STATEMENT_TEXT)};
 #undef STATEMENT_TEXT
 
 enum statedb_status statedb_prepare_all(struct statedb *db)
 {
-    for (int i = 0; i < Q_COUNT; i++) {
-        if (sqlite3_prepare_v3(db->writer, statement_text[i], -1,
-                               SQLITE_PREPARE_PERSISTENT, &db->q[i],
-                               NULL) != SQLITE_OK) {
-            return statedb_fail(db, "prepare a statement");
-        }
+    bool ok = true;
+
+    for (int i = 0; ok && i < Q_ADD; i++) {
+        ok = sql_prepare(db->writer, statement_text[i], &db->q[i]);
     }
-    return STATEDB_OK;
+    for (enum table_id t = 0; ok && t < T_COUNT; t++) {
+        ok = statedb_prepare_table(db, t);
+    }
+    return ok ? STATEDB_OK : statedb_fail(db, "prepare a statement");
 }
 
 /* The settings that durability hangs on are read back (G2). */

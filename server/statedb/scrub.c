@@ -13,7 +13,7 @@ enum statedb_status statedb_hash(struct statedb *db, struct statedb_hash *h,
                                  size_t n_max)
 {
     sqlite3_stmt *q = db->q[Q_SCRUB];
-    struct kv_change c = {0};
+    struct changeset_row row = {0};
     size_t n = 0, bytes = 0;
     /* Not from memory: what the disk holds is asked. */
     bool ok = sqlite3_db_release_memory(db->writer) == SQLITE_OK &&
@@ -23,9 +23,9 @@ enum statedb_status statedb_hash(struct statedb *db, struct statedb_hash *h,
               sql_bind_int(q, 4, (int64_t)n_max);
 
     while (ok && bytes < STEP_BYTES && sqlite3_step(q) == SQLITE_ROW) {
-        ok = statedb_read_revision(q, &c);
+        ok = statedb_read_row(q, T_REVISIONS, &row);
         h->sum += (uint64_t)sqlite3_column_int64(q, 8);
-        bytes += c.value.size;
+        bytes += row.kv.value.size;
         n++;
     }
     if (sqlite3_reset(q) != SQLITE_OK) {
@@ -35,12 +35,12 @@ enum statedb_status statedb_hash(struct statedb *db, struct statedb_hash *h,
         return statedb_fail_with(
             db, STATEDB_CORRUPT,
             "revision %lld.%lld is damaged: its checksum is wrong",
-            (long long)c.mod_revision, (long long)c.sub);
+            (long long)row.kv.mod_revision, (long long)row.kv.sub);
     }
     h->n_rows += n;
     h->done = n < n_max && bytes < STEP_BYTES;
     if (n > 0) {
-        h->at = (struct kv_place){c.mod_revision, c.sub};
+        h->at = (struct kv_place){row.kv.mod_revision, row.kv.sub};
     }
     return STATEDB_OK;
 }

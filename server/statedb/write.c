@@ -6,16 +6,28 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "proto/base/array.h"
 #include "raft/store/file.h"
 #include "server/base/lockwait.h"
 #include "server/statedb/internal.h"
 
-/* Run the statement that adds a row, with its checksum at that place. */
-static bool add_row(struct statedb *db, sqlite3_stmt *q, int place,
-                    int64_t checksum)
+/* Bind a row that q adds, with its checksum; the first column is at place. */
+static bool bind_new_row(struct statedb *db, sqlite3_stmt *q, int place,
+                         enum table_id t, const struct changeset_row *row)
 {
+    int n = statedb_tables[t].n_columns;
+    int64_t checksum = statedb_row_checksum(t, row);
+
     db->rows_sum += (uint64_t)checksum;
-    return sql_bind_int(q, place, checksum) && sql_run(q);
+    return statedb_bind_row(q, place, row, n) &&
+           sql_bind_int(q, place + n, checksum);
+}
+
+static bool add_row(struct statedb *db, enum table_id t,
+                    const struct changeset_row *row)
+{
+    return bind_new_row(db, db->q[Q_ADD + t], 1, t, row) &&
+           sql_run(db->q[Q_ADD + t]);
 }
 
 /* Run one that deletes rows and returns their checksums. */
@@ -27,24 +39,26 @@ static bool remove_rows(struct statedb *db, sqlite3_stmt *q)
     return sqlite3_reset(q) == SQLITE_OK;
 }
 
-/* The columns of one of the rows that q adds, the first of them at place. */
-static bool bind_revision(struct statedb *db, sqlite3_stmt *q, int place,
-                          const struct kv_change *c)
+/* The row with the same key, if there is one. */
+static bool remove_row(struct statedb *db, enum table_id t,
+                       const struct changeset_row *row)
 {
-    int64_t checksum = statedb_revision_checksum(c);
+    sqlite3_stmt *q = db->q[Q_REMOVE + t];
 
-    db->rows_sum += (uint64_t)checksum;
-    return sql_bind_int(q, place, c->mod_revision) &&
-           sql_bind_int(q, place + 1, c->sub) &&
-           sql_bind_int(q, place + 2, c->deleted) &&
-           sql_bind_int(q, place + 3, c->create_revision) &&
-           sql_bind_int(q, place + 4, c->version) &&
-           sql_bind_int(q, place + 5, c->lease) &&
-           sql_bind_bytes(q, place + 6, c->key.data, c->key.size) &&
-           (c->deleted
-                ? sqlite3_bind_null(q, place + 7) == SQLITE_OK
-                : sql_bind_bytes(q, place + 7, c->value.data, c->value.size)) &&
-           sql_bind_int(q, place + 8, checksum);
+    return statedb_bind_row(q, 1, row, statedb_tables[t].n_key) &&
+           remove_rows(db, q);
+}
+
+/* The value of a deleted key, the last column, is NULL. */
+static bool bind_revision(struct statedb *db, sqlite3_stmt *q, int place,
+                          struct changeset_row *row)
+{
+    if (row->kv.deleted) {
+        row->kv.value = (struct slice){0};
+    }
+    return bind_new_row(db, q, place, T_REVISIONS, row) &&
+           (!row->kv.deleted ||
+            sqlite3_bind_null(q, place + REVISION_COLUMNS - 2) == SQLITE_OK);
 }
 
 /* Add n_a_run of the waiting revisions with each run of q. */
@@ -63,105 +77,12 @@ static bool add_revisions(struct statedb *db, sqlite3_stmt *q, size_t n_a_run)
     return true;
 }
 
-static bool write_kv(struct statedb *db, const struct kv_change *c)
+static bool write_kv(struct statedb *db, const struct changeset_row *row)
 {
     ASSERT(db->n_waiting < REVISIONS_AT_ONCE);
-    db->waiting[db->n_waiting++] = *c; /* its strings are the changeset's */
+    db->waiting[db->n_waiting++] = *row; /* its strings are the changeset's */
     return db->n_waiting < REVISIONS_AT_ONCE ||
            add_revisions(db, db->q[Q_ADD_SIXTEEN], REVISIONS_AT_ONCE);
-}
-
-static bool bind_text(sqlite3_stmt *q, int place, struct slice text)
-{
-    return sql_bind_text(q, place, text.data, text.size);
-}
-
-static bool write_member(struct statedb *db, const struct changeset_row *row)
-{
-    sqlite3_stmt *q = db->q[Q_PUT_MEMBER], *old = db->q[Q_REMOVE_MEMBER];
-
-    return sql_bind_hex(old, 1, row->member.id) && remove_rows(db, old) &&
-           sql_bind_hex(q, 1, row->member.id) &&
-           sql_bind_int(q, 2, row->member.is_learner) &&
-           bind_text(q, 3, row->member.name) &&
-           bind_text(q, 4, row->member.peer_urls) &&
-           bind_text(q, 5, row->member.client_urls) &&
-           sql_bind_int(q, 6, row->member.auto_promote) &&
-           sql_bind_hex(q, 7, row->member.replaces) &&
-           sql_bind_hex(q, 8, row->member.store_id) &&
-           sql_bind_bytes(q, 9, row->member.peer_key.data,
-                          row->member.peer_key.size) &&
-           add_row(db, q, 10, statedb_member_checksum(&row->member));
-}
-
-/* Again and again is fine. */
-static bool write_removed(struct statedb *db, uint64_t id)
-{
-    return sql_bind_hex(db->q[Q_FORGET_REMOVED], 1, id) &&
-           remove_rows(db, db->q[Q_FORGET_REMOVED]) &&
-           sql_bind_hex(db->q[Q_PUT_REMOVED], 1, id) &&
-           add_row(db, db->q[Q_PUT_REMOVED], 2, statedb_removed_checksum(id));
-}
-
-static bool add_lease(struct statedb *db, int64_t id, int64_t ttl_s,
-                      int64_t granted_index)
-{
-    sqlite3_stmt *q = db->q[Q_ADD_LEASE];
-
-    return sql_bind_int(q, 1, id) && sql_bind_int(q, 2, ttl_s) &&
-           sql_bind_int(q, 3, granted_index) &&
-           add_row(db, q, 4, statedb_lease_checksum(id, ttl_s, granted_index));
-}
-
-static bool remove_lease(struct statedb *db, int64_t id)
-{
-    return sql_bind_int(db->q[Q_REMOVE_LEASE], 1, id) &&
-           remove_rows(db, db->q[Q_REMOVE_LEASE]);
-}
-
-static bool write_lease_time(struct statedb *db, int64_t id, int64_t ms)
-{
-    sqlite3_stmt *q = db->q[Q_ADD_LEASE_TIME];
-
-    return sql_bind_int(db->q[Q_REMOVE_LEASE_TIME], 1, id) &&
-           remove_rows(db, db->q[Q_REMOVE_LEASE_TIME]) &&
-           (ms == 0 ||
-            (sql_bind_int(q, 1, id) && sql_bind_int(q, 2, ms) &&
-             add_row(db, q, 3, statedb_lease_time_checksum(id, ms))));
-}
-
-static bool write_auth(struct statedb *db, const struct auth_record *r)
-{
-    sqlite3_stmt *old = db->q[Q_REMOVE_AUTH], *q = db->q[Q_ADD_AUTH];
-
-    return sql_bind_int(old, 1, r->kind) && bind_text(old, 2, r->name) &&
-           remove_rows(db, old) &&
-           (r->is_deleted ||
-            (sql_bind_int(q, 1, r->kind) && bind_text(q, 2, r->name) &&
-             sql_bind_bytes(q, 3, r->data.data, r->data.size) &&
-             add_row(db, q, 4, statedb_auth_checksum(r))));
-}
-
-static bool write_alarm(struct statedb *db, const struct changeset_row *row)
-{
-    bool is_active = row->alarm.is_active;
-    sqlite3_stmt *q = db->q[is_active ? Q_ADD_ALARM : Q_REMOVE_ALARM];
-    int64_t checksum =
-        statedb_alarm_checksum(row->alarm.member, row->alarm.type);
-
-    return sql_bind_hex(q, 1, row->alarm.member) &&
-           sql_bind_int(q, 2, row->alarm.type) &&
-           (is_active ? add_row(db, q, 3, checksum) : remove_rows(db, q));
-}
-
-static void keep_removal(struct statedb *db, struct kv_place place)
-{
-    if (db->n_removals == db->removals_capacity) {
-        db->removals_capacity = db->n_removals > 0 ? db->n_removals * 2 : 64;
-        db->removals = mem_realloc(db->removals, db->removals_capacity,
-                                   sizeof(db->removals[0]));
-    }
-    db->removals[db->n_removals++] = place;
 }
 
 static int compare_places(const void *a, const void *b)
@@ -177,7 +98,7 @@ static int compare_places(const void *a, const void *b)
 /* In the order of the file, so that each page is changed once. */
 static bool remove_compacted(struct statedb *db)
 {
-    sqlite3_stmt *q = db->q[Q_REMOVE_REVISION];
+    sqlite3_stmt *q = db->q[Q_REMOVE + T_REVISIONS];
 
     if (db->n_removals > 0) {
         qsort(db->removals, db->n_removals, sizeof(db->removals[0]),
@@ -192,43 +113,46 @@ static bool remove_compacted(struct statedb *db)
     return true;
 }
 
+static bool write_configuration(struct statedb *db, struct slice encoded)
+{
+    sqlite3_stmt *q = db->q[Q_SET_CONFIGURATION];
+
+    db->origin_sum = statedb_origin_checksum(&db->origin, encoded);
+    return sql_bind_bytes(q, 1, encoded.data, encoded.size) && sql_run(q);
+}
+
 static bool write_row(struct statedb *db, const struct changeset_row *row)
 {
     switch (row->kind) {
     case CHANGESET_KV:
-        return write_kv(db, &row->kv);
+        return write_kv(db, row);
+    case CHANGESET_KV_REMOVED:
+        ARRAY_PUSH(db->removals, db->n_removals, db->removals_capacity,
+                   row->removed);
+        return true;
     case CHANGESET_LEASE_GRANTED:
-        return add_lease(db, row->lease.id, row->lease.ttl_s,
-                         (int64_t)row->lease.granted_index);
+        return add_row(db, T_LEASES, row);
     case CHANGESET_LEASE_ENDING:
-        return remove_lease(db, row->lease.id) &&
-               add_lease(db, row->lease.id, 0,
-                         (int64_t)row->lease.granted_index);
+        return remove_row(db, T_LEASES, row) && add_row(db, T_LEASES, row);
     case CHANGESET_LEASE_REVOKED:
-        return remove_lease(db, row->lease.id);
+        return remove_row(db, T_LEASES, row);
+    case CHANGESET_LEASE_TIME:
+        return remove_row(db, T_LEASE_TIMES, row) &&
+               (row->lease_time.ms == 0 || add_row(db, T_LEASE_TIMES, row));
     case CHANGESET_MEMBERS_CLEARED:
         return remove_rows(db, db->q[Q_CLEAR_MEMBERS]);
     case CHANGESET_MEMBER:
-    case CHANGESET_MEMBER_WITH_KEY:
-        return write_member(db, row);
-    case CHANGESET_CONFIGURATION:
-        db->origin_sum =
-            statedb_origin_checksum(&db->origin, row->configuration);
-        return sql_bind_bytes(db->q[Q_SET_CONFIGURATION], 1,
-                              row->configuration.data,
-                              row->configuration.size) &&
-               sql_run(db->q[Q_SET_CONFIGURATION]);
+        return remove_row(db, T_MEMBERS, row) && add_row(db, T_MEMBERS, row);
     case CHANGESET_MEMBER_REMOVED:
-        return write_removed(db, row->member.id);
-    case CHANGESET_KV_REMOVED:
-        keep_removal(db, row->removed);
-        return true;
-    case CHANGESET_LEASE_TIME:
-        return write_lease_time(db, row->lease_time.id, row->lease_time.ms);
+        return remove_row(db, T_REMOVED, row) && add_row(db, T_REMOVED, row);
+    case CHANGESET_CONFIGURATION:
+        return write_configuration(db, row->configuration);
     case CHANGESET_AUTH:
-        return write_auth(db, &row->auth);
+        return remove_row(db, T_AUTH, row) &&
+               (row->auth.is_deleted || add_row(db, T_AUTH, row));
     case CHANGESET_ALARM:
-        return write_alarm(db, row);
+        return row->alarm.is_active ? add_row(db, T_ALARMS, row)
+                                    : remove_row(db, T_ALARMS, row);
     }
     return false;
 }
@@ -266,7 +190,7 @@ static bool write_all(struct statedb *db, struct changeset *const *changes,
             }
         }
     }
-    return add_revisions(db, db->q[Q_ADD_REVISION], 1) &&
+    return add_revisions(db, db->q[Q_ADD + T_REVISIONS], 1) &&
            remove_compacted(db) && statedb_write_state(db, changes[n - 1]) &&
            sql_run(db->q[Q_COMMIT]);
 }
@@ -324,40 +248,31 @@ enum statedb_status statedb_write(struct statedb *db,
 
 /* ---- sealing ------------------------------------------------------------- */
 
-#define ADD_CHECKSUM                                                           \
-    "UPDATE revisions SET checksum = ? WHERE mod_revision = ? AND sub = ?"
-
 /* Rows that were added without a checksum get theirs. */
 static bool seal_revisions(struct statedb *db)
 {
-    sqlite3_stmt *q = db->q[Q_ALL_REVISIONS], *put = NULL;
-    bool ok = sqlite3_prepare_v2(db->writer, ADD_CHECKSUM, -1, &put, NULL) ==
-              SQLITE_OK;
+    sqlite3_stmt *q = db->q[Q_ALL + T_REVISIONS], *put = db->q[Q_SEAL];
+    struct changeset_row row;
+    bool ok = true;
 
     while (ok && sqlite3_step(q) == SQLITE_ROW) {
-        struct kv_change c;
-
-        if (!statedb_read_revision(q, &c) && sqlite3_column_int64(q, 8) == 0) {
-            ok = sql_bind_int(put, 1, statedb_revision_checksum(&c)) &&
-                 sql_bind_int(put, 2, c.mod_revision) &&
-                 sql_bind_int(put, 3, c.sub) && sql_run(put);
+        if (!statedb_read_row(q, T_REVISIONS, &row) &&
+            sqlite3_column_int64(q, REVISION_COLUMNS - 1) == 0) {
+            ok =
+                sql_bind_int(put, 1, statedb_row_checksum(T_REVISIONS, &row)) &&
+                statedb_bind_row(put, 2, &row, 2) && sql_run(put);
         }
     }
-    ok = sqlite3_reset(q) == SQLITE_OK && ok;
-    (void)sqlite3_finalize(put); /* what failed was looked at */
-    return ok;
+    return sqlite3_reset(q) == SQLITE_OK && ok;
 }
 
 static bool seal_sums(struct statedb *db)
 {
-    static const int tables[] = {
-        Q_ALL_REVISIONS, Q_ALL_LEASES, Q_ALL_LEASE_TIMES, Q_ALL_MEMBERS,
-        Q_ALL_REMOVED,   Q_ALL_AUTH,   Q_ALL_ALARMS};
     struct changeset c;
 
     db->rows_sum = 0;
-    for (size_t i = 0; i < ARRAY_LENGTH(tables); i++) {
-        sqlite3_stmt *q = db->q[tables[i]];
+    for (enum table_id t = 0; t < T_COUNT; t++) {
+        sqlite3_stmt *q = db->q[Q_ALL + t];
         int last = sqlite3_column_count(q) - 1;
 
         while (sqlite3_step(q) == SQLITE_ROW) {
@@ -407,35 +322,19 @@ enum statedb_status statedb_seal(const char *path, char *error,
 
 /* ---- whose it is --------------------------------------------------------- */
 
-#define SET_MEMBER "UPDATE state SET member_id = ?"
-#define SET_INSTALLED "UPDATE raft SET installed_index = ?"
-
-static bool run_once(struct statedb *db, const char *sql, bool is_hex,
-                     uint64_t number)
-{
-    sqlite3_stmt *q = NULL;
-    bool ok = sqlite3_prepare_v2(db->writer, sql, -1, &q, NULL) == SQLITE_OK &&
-              (is_hex ? sql_bind_hex(q, 1, number)
-                      : sql_bind_int(q, 1, (int64_t)number)) &&
-              sql_run(q);
-
-    (void)sqlite3_finalize(q); /* what failed was looked at */
-    return ok;
-}
-
 static bool change_owner(struct statedb *db, uint64_t member_id,
                          raft_index index, struct slice configuration)
 {
     struct changeset c;
 
     return sql_run(db->q[Q_BEGIN]) &&
-           run_once(db, SET_MEMBER, true, member_id) &&
-           run_once(db, SET_INSTALLED, false, index) &&
-           sql_bind_bytes(db->q[Q_SET_CONFIGURATION], 1, configuration.data,
-                          configuration.size) &&
-           sql_run(db->q[Q_SET_CONFIGURATION]) && statedb_read_state(db, &c) &&
-           statedb_read_origin(db) && statedb_write_state(db, &c) &&
-           sql_run(db->q[Q_COMMIT]);
+           sql_bind_hex(db->q[Q_SET_MEMBER], 1, member_id) &&
+           sql_run(db->q[Q_SET_MEMBER]) &&
+           sql_bind_u64(db->q[Q_SET_INSTALLED], 1, index) &&
+           sql_run(db->q[Q_SET_INSTALLED]) &&
+           write_configuration(db, configuration) &&
+           statedb_read_state(db, &c) && statedb_read_origin(db) &&
+           statedb_write_state(db, &c) && sql_run(db->q[Q_COMMIT]);
 }
 
 enum statedb_status statedb_adopt(const char *path, uint64_t member_id,
