@@ -191,7 +191,7 @@ static void put_many(struct run *r, int n, size_t value_size)
     rq.value = (ProtobufCBinaryData){value_size, value};
     for (int i = 0; i < n; i++) {
         struct exchange x;
-        char key[8];
+        char key[16];
 
         snprintf(key, sizeof(key), "m%03d", i);
         rq.key = (ProtobufCBinaryData){strlen(key), (uint8_t *)key};
