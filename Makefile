@@ -1,6 +1,9 @@
 # pawl. A plain `make` works right after checkout; `./configure` is optional
 # and only writes config.mk. `make help` lists the targets.
 #
+# This file has the products and their installation. scripts/rules.mk says how
+# they are compiled, and tests/tests.mk has the tests and their targets.
+#
 # Everything is found by wildcard: a new raft/x.c, proto/x.c, server/x.c,
 # client/x.c or tests/<dir>/test_x.c needs no line here. Each flavour builds in
 # a directory of its own:
@@ -41,58 +44,15 @@ HTTP_PARSER := -lhttp_parser
 LIBPAWL_PKGS := libevent_core libevent_extra libnghttp2 libprotobuf-c libssl libcrypto
 CTL_PKGS := smartcols
 
-# What is missing: `make check` installs it, as `make demo` does; other targets say
-# so in one line, instead of a page of errors.
-GOALS := $(or $(MAKECMDGOALS),all)
-SELF_SUFFICIENT := bench clean coverage demo deps dist format hazards help lint
-ifneq ($(filter-out $(SELF_SUFFICIENT),$(GOALS)),)
-TESTS_WANTED := $(if $(filter check%,$(GOALS)),--test)
-missing = $(if $(shell pkg-config --exists $(PKGS) $(CTL_PKGS) \
-	$(if $(TESTS_WANTED),check) && \
-	$(CC) -E -include http_parser.h -xc /dev/null 2>&1 >/dev/null && \
-	command -v protoc-c),,yes)
-ifneq ($(and $(TESTS_WANTED),$(missing)),)
-INSTALLED := $(shell scripts/deps --test >&2)
-endif
-ifneq ($(missing),)
-$(error $(shell scripts/deps --dry-run $(TESTS_WANTED)))
-endif
-endif
-
-ifndef PKG_LIBS
-PKG_CFLAGS := $(shell pkg-config --cflags $(PKGS) 2>/dev/null)
-PKG_LIBS := $(shell pkg-config --libs $(PKGS) 2>/dev/null) -lpthread
-endif
-ifndef CHECK_LIBS
-CHECK_CFLAGS := $(shell pkg-config --cflags check 2>/dev/null)
-CHECK_LIBS := $(shell pkg-config --libs check 2>/dev/null)
-endif
-PKG_LIBS += $(HTTP_PARSER) -lcrypt
-LIBPAWL_LIBS := $(shell pkg-config --libs $(LIBPAWL_PKGS) 2>/dev/null)
-CTL_LIBS := $(shell pkg-config --libs $(CTL_PKGS) 2>/dev/null)
-
-# ---- flags ------------------------------------------------------------------
-WARN := -Wall -Wextra -Wconversion -Wshadow -Wstrict-prototypes \
-	-Wmissing-prototypes -Wvla
-CPPFLAGS_ALL := -D_GNU_SOURCE -DPAWL_VERSION=\"$(VERSION)\" \
-	-I. -isystem $(B)/gen $(PKG_CFLAGS) $(CPPFLAGS)
-CFLAGS_ALL := -std=c11 -fno-plt $(WARN) $(CFLAGS) $(SAN)
-LDFLAGS_ALL := -Wl,--as-needed $(LDFLAGS) $(SAN)
-# For what libpawl.so takes in; PAWL_API in pawl.h says what it shows.
-PIC := -fPIC -fvisibility=hidden
-
 # ---- what there is ----------------------------------------------------------
 PROTOS := $(wildcard proto/*.proto proto/etcd/*.proto)
 GEN_C := $(PROTOS:proto/%.proto=$(B)/gen/%.pb-c.c)
 GEN_H := $(GEN_C:.c=.h)
 sources = $(wildcard $(foreach d,$(1),$(d)/*.$(2) $(d)/*/*.$(2) $(d)/*/*/*.$(2)))
-HEADERS := $(call sources,raft proto server client tests,h)
 
-CORE_SRC := $(wildcard raft/*.c)
 RAFT_SRC := $(call sources,raft,c)
 PROTO_SRC := $(call sources,proto,c)
 SERVER_SRC := $(filter-out server/main.c,$(call sources,server,c))
-STATE_SRC := $(wildcard server/auth/*.c server/kv/*.c server/state/*.c)
 CTL_SRC := $(filter-out client/ctl/pawlctl.c,$(wildcard client/ctl/*.c))
 # Only servers have HTTP/1 and JSON.
 LIBPAWL_SRC := $(wildcard client/*.c) \
@@ -100,8 +60,6 @@ LIBPAWL_SRC := $(wildcard client/*.c) \
 objects = $(patsubst %.c,$(B)/%.o,$(1))
 
 RAFT_A := $(B)/libraft.a
-# The same code with the claims that cost a scan (ASSERT_SLOW), for its tests.
-RAFT_SLOW_A := $(B)/slow/libraft.a
 PROTO_A := $(B)/libproto.a
 SERVER_A := $(B)/libserver.a
 CLIENT_A := $(B)/libclient.a
@@ -110,92 +68,20 @@ CTL_A := $(B)/libctl.a
 PAWL_A := $(B)/libpawl.a
 PAWL_SO := $(B)/$(SONAME)
 
-# Each test_*.c below tests/<dir>/ is a program of its own; other .c files there
-# are helpers that all tests of that directory link, but for main*.c and bench_*.c.
-# Those that take longest come first, so that no processor waits for them.
-TEST_SRC := $(foreach d,sim raft proto server client bench,\
-	$(wildcard tests/$(d)/test_*.c tests/$(d)/*/test_*.c))
-TESTS := $(TEST_SRC:%.c=$(B)/%)
-test_helpers = $(call objects,$(foreach f,\
-	$(filter-out tests/$(1)/preload/%,$(call sources,tests/$(1),c)),\
-	$(if $(filter test_% main% bench_%,$(notdir $(f))),,$(f))))
-# What a test program of that directory links besides.
-test_objects = $(B)/tests/clock.o $(test_helpers)
-FUZZERS := $(patsubst %.c,$(B)/%,$(wildcard tests/fuzz/fuzz_*.c))
-SIM := $(if $(wildcard tests/sim/main.c),$(B)/sim)
-# Programs with the rpc client side; they find pawld two directories up, and
-# what they put in front of its C library in preload/.
-E2E_PRELOADS := $(patsubst %.c,$(B)/%.so,$(wildcard tests/e2e/preload/*.c))
-E2E_PROGRAMS := $(patsubst %.c,$(B)/%,$(wildcard tests/e2e/test_*.c tests/e2e/*/test_*.c))
-E2E_TESTS := $(E2E_PROGRAMS) $(wildcard tests/e2e/test_*.sh tests/e2e/*/test_*.sh)
-# Most of them wait, for timers and disks, so three run side by side; those whose
-# figures docs/failures.md gives have the machine to themselves.
-E2E_JOBS ?= 3
-E2E_ALONE := $(filter %/test_failover %/test_stalls,$(E2E_TESTS))
-
 PROGRAMS := $(B)/pawld $(B)/pawlctl
 LIBRARIES := $(PAWL_A) $(PAWL_SO)
 
 all: $(PROGRAMS) $(LIBRARIES) ## pawld, pawlctl, libpawl
 
-# ---- rules ------------------------------------------------------------------
-# One short line a command; V=1 shows the commands.
-ifeq ($(V),)
-say = @printf '  %-7s%s\n' $(1) $@;
-endif
+include scripts/rules.mk
 
-# Files that change when what they hold does: no object outlives its flags, no
-# simulator its commit.
-$(B)/flags: HELD = $(CC) $(CPPFLAGS_ALL) $(CFLAGS_ALL) $(LDFLAGS_ALL)
-$(B)/lto/flags: HELD = $(LTO)
-$(B)/commit: HELD = $(COMMIT)
-$(B)/flags $(B)/lto/flags $(B)/commit: FORCE
-	@mkdir -p $(@D)
-	@printf '%s\n' '$(HELD)' | cmp -s - $@ || printf '%s\n' '$(HELD)' >$@
-
-$(B)/gen/%.pb-c.c $(B)/gen/%.pb-c.h: proto/%.proto
-	@mkdir -p $(B)/gen
-	$(call say,PROTOC)protoc-c -Iproto --c_out=$(B)/gen $<
-
-$(B)/gen/%.o: $(B)/gen/%.c $(B)/flags | $(GEN_H)
-	$(call say,CC)$(CC) -std=c11 -w $(CPPFLAGS_ALL) $(CFLAGS) $(SAN) $(PIC) -MD -MP \
-		-c -o $@ $<
-
-COMPILE = $(call say,CC)$(CC) $(CPPFLAGS_ALL) $(CFLAGS_ALL) $(WERROR) \
-	$(EXTRA_CFLAGS) -MD -MP -c -o $@ $<
-
-$(B)/%.o: %.c $(B)/flags | $(GEN_H)
-	@mkdir -p $(@D)
-	$(COMPILE)
-
-# ui.c includes the files of the page.
-$(B)/server/gateway/ui.o $(B)/lto/server/gateway/ui.o: $(wildcard server/gateway/ui/*)
-
-$(B)/slow/%.o: %.c $(B)/flags
-	@mkdir -p $(@D)
-	$(COMPILE)
-
-# For pawld only: each test would need as long for its link.
-$(B)/lto/%.o: %.c $(B)/flags $(B)/lto/flags | $(GEN_H)
-	@mkdir -p $(@D)
-	$(COMPILE)
-
-$(B)/lto/%.o: EXTRA_CFLAGS = $(LTO)
-$(B)/proto/%.o $(B)/client/%.o: EXTRA_CFLAGS = $(PIC)
-$(B)/slow/%.o: EXTRA_CFLAGS = -DPAWL_SLOW_ASSERTS
-$(B)/tests/%.o: EXTRA_CFLAGS = $(CHECK_CFLAGS)
-
+# ---- the products ------------------------------------------------------------
 $(RAFT_A): $(call objects,$(RAFT_SRC))
-$(RAFT_SLOW_A): $(RAFT_SRC:%.c=$(B)/slow/%.o)
 $(PROTO_A): $(call objects,$(PROTO_SRC)) $(GEN_C:.c=.o)
 $(SERVER_A): $(call objects,$(SERVER_SRC))
 $(CLIENT_A): $(call objects,$(wildcard client/*.c))
 $(CTL_A): $(call objects,$(CTL_SRC))
 $(PAWL_A): $(B)/libpawl.o
-# Folders have files of the same name: q adds them all, r would keep the last.
-%.a:
-	@rm -f $@
-	$(call say,AR)$(AR) qcs $@ $^
 
 $(B)/libpawl.o: $(call objects,$(LIBPAWL_SRC)) $(GEN_C:.c=.o)
 	$(call say,LD)$(CC) -r -nostdlib -o $@ $^
@@ -203,193 +89,17 @@ $(B)/libpawl.o: $(call objects,$(LIBPAWL_SRC)) $(GEN_C:.c=.o)
 $(PAWL_SO): $(B)/libpawl.o
 	$(call say,LD)$(CC) $(LDFLAGS_ALL) -shared -Wl,-soname,$(SONAME) -o $@ $^ $(LIBPAWL_LIBS)
 
-COMMA := ,
-LINK = $(call say,LD)$(CC) $(LDFLAGS_ALL) -o $@ $^ $(PKG_LIBS)
-
 PAWLD_OBJ := $(patsubst %.c,$(B)/$(if $(LTO),lto/)%.o,\
 	server/main.c $(SERVER_SRC) $(RAFT_SRC) $(PROTO_SRC)) $(GEN_C:.c=.o)
 $(B)/pawld: $(PAWLD_OBJ) $(B)/lto/flags
 	$(call say,LD)$(CC) $(CFLAGS) $(LTO) $(LDFLAGS_ALL) -o $@ $(PAWLD_OBJ) $(PKG_LIBS)
 $(B)/pawlctl: $(B)/client/ctl/pawlctl.o $(CTL_A) $(CLIENT_A) $(PROTO_A)
 	$(LINK) $(CTL_LIBS)
-# Without the clock of tests, which stands still while the program waits for a processor.
-$(B)/pawl-bench: $(B)/tests/bench/main.o $(call test_helpers,bench) $(PROTO_A)
-	$(LINK) -lm
 
-# tests/bench/micro/bench_x.c measures one part alone.
-bench-programs: $(B)/pawl-bench $(patsubst tests/bench/micro/%.c,$(B)/%,\
-	$(wildcard tests/bench/micro/bench_*.c))
-$(B)/bench_%: $(B)/tests/bench/micro/bench_%.o $(SERVER_A) $(RAFT_A) $(PROTO_A)
-	$(LINK) -lm
-# The simulator has these system calls go to simulated disks and clocks. Nothing
-# of pawl is replaced by its name: what has another implementation there is left
-# out of the archive, so a function that is missing fails the link.
-SIM_WRAP := $(patsubst %,-Wl$(COMMA)--wrap=%,open close read write pread pwrite \
-	fsync fdatasync ftruncate fstat stat sync_file_range access rename unlink \
-	mkdir statvfs flock clock_gettime getrandom pthread_cond_timedwait)
-SIM_OWN := server/base/worker.c server/base/looptimer.c \
-	$(wildcard proto/rpc/*.c proto/h2/*.c)
-SIM_A := $(B)/libsim.a
-$(SIM_A): $(call objects,$(filter-out $(SIM_OWN),$(SERVER_SRC) $(PROTO_SRC))) $(GEN_C:.c=.o)
-$(B)/tests/sim/main.o: EXTRA_CFLAGS = -DPAWL_COMMIT=\"$(COMMIT)\"
-$(B)/tests/sim/main.o: $(B)/commit
-$(B)/sim: $(B)/tests/sim/main.o $(call test_objects,sim) $(SIM_A) $(RAFT_SLOW_A)
-	$(LINK) $(SIM_WRAP)
+# ---- tests: check, check-e2e, check-sim, fuzz, bench, ... --------------------
+include tests/tests.mk
 
-# What each kind of test links: tests_of DIRECTORY.
-tests_of = $(filter $(B)/tests/$(1)/%,$(TESTS))
-$(call tests_of,raft): $(B)/%: $(B)/%.o $(call test_objects,raft) $(RAFT_SLOW_A)
-	$(LINK) $(CHECK_LIBS)
-$(call tests_of,proto): $(B)/%: $(B)/%.o $(call test_objects,proto) $(PROTO_A)
-	$(LINK) $(CHECK_LIBS)
-$(call tests_of,server): $(B)/%: $(B)/%.o $(call test_objects,server) $(SERVER_A) $(RAFT_A) $(PROTO_A)
-	$(LINK) $(CHECK_LIBS)
-$(call tests_of,client): $(B)/%: $(B)/%.o $(call test_objects,client) $(CTL_A) $(CLIENT_A) $(PROTO_A)
-	$(LINK) $(CTL_LIBS) $(CHECK_LIBS)
-$(call tests_of,sim): $(B)/%: $(B)/%.o $(call test_objects,sim) $(SIM_A) $(RAFT_SLOW_A)
-	$(LINK) $(SIM_WRAP) $(CHECK_LIBS)
-$(E2E_PROGRAMS): $(B)/%: $(B)/%.o $(call test_objects,e2e) $(CLIENT_A) $(PROTO_A)
-	$(LINK) $(CHECK_LIBS)
-$(B)/tests/%.so: tests/%.c $(B)/flags
-	@mkdir -p $(@D)
-	$(call say,LD)$(CC) $(CPPFLAGS_ALL) -std=c11 $(WARN) $(CFLAGS) $(WERROR) \
-		-fPIC -shared -MD -MP -o $@ $<
-$(E2E_PROGRAMS): | $(E2E_PRELOADS)
-$(call tests_of,bench): $(B)/%: $(B)/%.o $(call test_objects,bench) $(PROTO_A)
-	$(LINK) $(CHECK_LIBS)
-# tests/fuzz/replay.c runs kept inputs; with CC=clang SAN=-fsanitize=fuzzer,address
-# the fuzzer's own main takes its place.
-$(B)/tests/fuzz/fuzz_%: $(B)/tests/fuzz/fuzz_%.o \
-		$(if $(findstring fuzzer,$(SAN)),,$(B)/tests/fuzz/replay.o) \
-		$(SERVER_A) $(CTL_A) $(CLIENT_A) $(RAFT_A) $(PROTO_A)
-	$(LINK) $(CTL_LIBS)
-
--include $(shell find $(B) -name '*.d' 2>/dev/null)
-
-# ---- checks -----------------------------------------------------------------
-# Every test runs, whatever the others do; count-tests then adds up and fails
-# if one failed. Its line of counts comes last.
-check: check-units check-layers check-headers ## unit tests, layers, headers: two minutes on two cores
-	@scripts/count-tests $(TESTS:%=%.log)
-
-check-units: $(TESTS:%=%.ran) # what `make coverage` runs
-
-%.ran: %
-	@scripts/run-test $<.log $<
-
-# Tests tagged as slow would compute for minutes here, and the others run the same
-# code.
-ASAN := B=build/asan SAN="-fsanitize=address,undefined -fno-sanitize-recover=undefined"
-check-asan: ## the same with address and undefined sanitizers
-	+@CK_EXCLUDE_TAGS=slow $(MAKE) --no-print-directory check $(ASAN)
-
-# The core, the state machine and the simulator have one thread: nothing for it to
-# see there.
-check-tsan: ## tests of what has threads, with the thread sanitizer
-	+@$(MAKE) --no-print-directory check B=build/tsan SAN=-fsanitize=thread \
-		TEST_SRC="$(filter-out $(addprefix tests/,raft/% sim/% server/kv/% \
-			server/state/%),$(TEST_SRC))"
-
-coverage: ## lines and branches that the unit tests reach, by folder: five minutes
-	@find build/coverage -name '*.gcda' -delete 2>/dev/null || true
-	+@$(MAKE) --no-print-directory check-units B=build/coverage SAN=--coverage
-	@scripts/coverage build/coverage
-
-check-layers: $(call objects,$(CORE_SRC) $(STATE_SRC)) ## who includes whom, and what pure code links to
-	@scripts/check-layers $(if $(SAN),--san) --core $(call objects,$(CORE_SRC)) \
-		--state $(call objects,$(STATE_SRC))
-
-check-headers: $(HEADERS:%=$(B)/%.ok) $(B)/pawl.h.alone.ok ## each header compiles on its own
-
-$(B)/%.h.ok: %.h $(B)/flags | $(GEN_H)
-	@mkdir -p $(@D)
-	@printf '#include "%s"\n' $< | $(CC) $(CPPFLAGS_ALL) $(CFLAGS_ALL) \
-		$(WERROR) $(CHECK_CFLAGS) -MD -MP -MT $@ -MF $@.d -fsyntax-only -x c -
-	@touch $@
-
-# What is installed must do without our flags and directories, and for C++.
-$(B)/pawl.h.alone.ok: client/pawl.h
-	@echo '#include "client/pawl.h"' | \
-		$(CC) -std=c99 -Wall -Wextra -pedantic -Werror -fsyntax-only -x c -
-	@if command -v $(CXX) >/dev/null; then echo '#include "client/pawl.h"' | \
-		$(CXX) -Wall -Wextra -pedantic -Werror -fsyntax-only -x c++ -; fi
-	@touch $@
-
-check-sim: $(SIM) ## simulated clusters: two minutes; TIME=8h JOBS=2; SEED=0x5eed RUNS=1: one again
-	@for sim in $(SIM); do \
-		$$sim $(if $(TARGET),--target $(TARGET)) $(if $(SEED),--seed $(SEED)) \
-			$(if $(RUNS),--runs $(RUNS)) $(if $(TIME),--time $(TIME)) \
-			$(if $(JOBS),--jobs $(JOBS)); done
-
-# Tests with leases of a second cannot wait for a disk that other programs keep busy.
-# So the data is in memory if 4 GiB are free there, and programs can run from there.
-TEST_TMPDIR = $(shell findmnt -bno AVAIL,OPTIONS /dev/shm 2>/dev/null | \
-	awk '{ ok = $$1 >= 2^32 && !/noexec/ } END { print ok ? "/dev/shm" : "/tmp" }')
-check-differential check-e2e check-large check-mutants: export TMPDIR ?= $(TEST_TMPDIR)
-
-check-e2e: $(PROGRAMS) $(PAWL_SO) $(E2E_PROGRAMS) $(E2E_PRELOADS) ## real servers, real sockets, kill -9: minutes
-	@run() { printf '%s\n' "$$@" | B=$(B) xargs -P "$$jobs" -I{} sh -c \
-		't={}; exec scripts/run-test $(B)/$${t#$(B)/}.log $$t'; }; \
-	jobs=1; run $(E2E_ALONE); \
-	jobs=$(E2E_JOBS); run $(filter-out $(E2E_ALONE),$(E2E_TESTS))
-	@scripts/count-tests $(foreach t,$(E2E_TESTS),$(B)/$(t:$(B)/%=%).log)
-
-check-large: $(PROGRAMS) $(addprefix $(B)/tests/,e2e/test_large_work e2e/test_leases \
-		server/kv/test_compact)
-check-large: ## very many keys, revisions and leases; prints the delays of others: five minutes
-	@set -e; for n in 1 3; do export MEMBERS=$$n; echo "== MEMBERS=$$n"; \
-		KEYS=300000 VALUE_BYTES=256 REVISIONS=500000 $(B)/tests/e2e/test_large_work; \
-		KEYS=150000 LEASES=100000 CK_RUN_CASE=many $(B)/tests/e2e/test_leases; \
-	done
-	@UPDATES=1000000 $(B)/tests/server/kv/test_compact
-
-ETCD_3_7 := build/bench/etcd
-$(ETCD_3_7): tests/bench/etcd/go.mod
-	go -C tests/bench/etcd build -o $(CURDIR)/$@ go.etcd.io/etcd/server/v3
-
-check-differential: $(PROGRAMS) $(B)/tests/e2e/differential/test_differential \
-		$(if $(ETCD),,$(ETCD_3_7))
-check-differential: ## 10,000 random sequences to pawld and etcd 3.7 (needs Go): half an hour; ROUNDS=100
-	@ETCD=$(or $(ETCD),$(CURDIR)/$(ETCD_3_7)) ROUNDS=$(or $(ROUNDS),10000) \
-		$(B)/tests/e2e/differential/test_differential
-
-check-clients: $(PROGRAMS) ## etcd's clients in several languages, and Kubernetes; CLIENTS="go java": some
-	@B=$(B) tests/clients/run $(CLIENTS)
-
-check-ui: $(PROGRAMS) ## the page for operators in a browser (needs chromium and npm): a minute
-	@B=$(B) tests/ui/run
-
-check-fuzz: ## replay the kept inputs of every fuzz target, in the build of check-asan
-	+@$(MAKE) --no-print-directory replay-fuzz $(ASAN)
-
-replay-fuzz: $(FUZZERS)
-	@for f in $(FUZZERS); do \
-		$$f tests/fuzz/corpus/$${f##*/fuzz_} || exit 1; done
-
-FUZZ = $(patsubst tests/fuzz/fuzz_%.c,%,$(wildcard tests/fuzz/fuzz_*.c))
-FUZZ_SECONDS = $(shell echo '$(or $(TIME),10m)' | sed 's/h/*3600/; s/m/*60/; s/s//')
-
-fuzz: ## each fuzz target with address and undefined sanitizers (needs clang); TIME=10m each; FUZZ="h2 json": some
-	+@$(MAKE) --no-print-directory CC=clang B=build/fuzz \
-		SAN="-fsanitize=fuzzer,address,undefined -fno-sanitize-recover=undefined" \
-		$(FUZZ:%=build/fuzz/tests/fuzz/fuzz_%)
-	@for f in $(FUZZ); do \
-		found=build/fuzz/found/$$f; mkdir -p $$found; \
-		build/fuzz/tests/fuzz/fuzz_$$f -max_total_time=$$(($(FUZZ_SECONDS))) \
-			-artifact_prefix=$$found- $$found tests/fuzz/corpus/$$f \
-			>$$found.log 2>&1 || { tail -n 60 $$found.log; exit 1; }; \
-		echo "$$f: $$(tail -n 1 $$found.log)"; done
-
-check-mutants: ## known bugs, planted one by one: do the tests see them? MUTANT=A01: one
-	@MUTANT="$(MUTANT)" SAMPLE="$(SAMPLE)" scripts/check-mutants
-
-hazards: ## known bugs of such stores: which tests and planted bugs show each
-	@scripts/hazards
-
-bench: ## pawl and etcd side by side; QUICK=1: three minutes
-	@scripts/bench
-
-# ---- the rest ---------------------------------------------------------------
+# ---- the rest ----------------------------------------------------------------
 demo: ## three servers, a killed leader, a lock with its token
 	@scripts/demo
 
@@ -432,10 +142,7 @@ clean: ## remove everything that was built
 	rm -rf build
 
 help: ## this list
-	@sed -n 's/^\([a-z0-9-]*\):.*## /\1	/p' Makefile | expand -t 16
+	@sed -n 's/^\([a-z0-9-]*\):.*## /\1	/p' Makefile tests/tests.mk | expand -t 16
 
-.PHONY: all bench bench-programs check check-asan check-clients \
-	check-differential check-e2e check-fuzz check-headers check-large check-layers \
-	check-mutants check-sim check-tsan check-ui check-units clean coverage demo \
-	deps dist format fuzz hazards help install lint print-cppflags replay-fuzz FORCE
+.PHONY: all clean demo deps dist format help install lint print-cppflags FORCE
 .SECONDARY:

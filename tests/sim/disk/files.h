@@ -2,7 +2,7 @@
  * files.h - simulated disks in the file system: what lies below "/sim/NAME/" is
  * on a simulated disk, for SQLite (a default VFS) as for open(), rename() and
  * their like. So the shipping code runs as it is, down to its system calls:
- * they are replaced when the simulator is linked (SIM_WRAP in the Makefile) and
+ * they are replaced when the simulator is linked (SIM_WRAP in tests.mk) and
  * pass on what is not below "/sim/".
  *
  * The one table of mounts is global, as a file system is.
