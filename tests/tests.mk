@@ -191,7 +191,8 @@ check-fuzz: ## replay the kept inputs of every fuzz target, in the build of chec
 
 replay-fuzz: $(FUZZERS)
 	@for f in $(FUZZERS); do \
-		$$f tests/fuzz/corpus/$${f##*/fuzz_} || exit 1; done
+		name=$${f##*/fuzz_}; scripts/corpus unpack $$name $(B)/corpus/$$name && \
+		$$f $(B)/corpus/$$name || exit 1; done
 
 FUZZ = $(patsubst tests/fuzz/fuzz_%.c,%,$(wildcard tests/fuzz/fuzz_*.c))
 FUZZ_SECONDS = $(shell echo '$(or $(TIME),10m)' | sed 's/h/*3600/; s/m/*60/; s/s//')
@@ -202,8 +203,9 @@ fuzz: ## each fuzz target with address and undefined sanitizers (needs clang); T
 		$(FUZZ:%=build/fuzz/tests/fuzz/fuzz_%)
 	@for f in $(FUZZ); do \
 		found=build/fuzz/found/$$f; mkdir -p $$found; \
+		scripts/corpus unpack $$f build/fuzz/corpus/$$f || exit 1; \
 		build/fuzz/tests/fuzz/fuzz_$$f -max_total_time=$$(($(FUZZ_SECONDS))) \
-			-artifact_prefix=$$found- $$found tests/fuzz/corpus/$$f \
+			-artifact_prefix=$$found- $$found build/fuzz/corpus/$$f \
 			>$$found.log 2>&1 || { tail -n 60 $$found.log; exit 1; }; \
 		echo "$$f: $$(tail -n 1 $$found.log)"; done
 
