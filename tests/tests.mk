@@ -96,7 +96,7 @@ $(B)/tests/fuzz/fuzz_%: $(B)/tests/fuzz/fuzz_%.o \
 # ---- checks -----------------------------------------------------------------
 # Every test runs, whatever the others do; count-tests then adds up and fails
 # if one failed. Its line of counts comes last.
-check: check-units check-layers check-headers ## unit tests, layers, headers: two minutes on two cores
+check: check-units check-layers check-headers check-rules ## unit tests, layers, headers: two minutes on two cores
 	@scripts/count-tests $(TESTS:%=%.log)
 
 check-units: $(TESTS:%=%.ran) # what `make coverage` runs
@@ -125,6 +125,9 @@ coverage: ## lines and branches that the unit tests reach, by folder: five minut
 check-layers: $(call objects,$(CORE_SRC) $(STATE_SRC)) ## who includes whom, and what pure code links to
 	@scripts/check-layers $(if $(SAN),--san) --core $(call objects,$(CORE_SRC)) \
 		--state $(call objects,$(STATE_SRC))
+
+check-rules: ## each rule of etcd that is cited is in docs/etcd-behaviour.md
+	@scripts/check-rules
 
 check-headers: $(HEADERS:%=$(B)/%.ok) $(B)/pawl.h.alone.ok ## each header compiles on its own
 
@@ -220,4 +223,4 @@ bench: ## pawl and etcd side by side; QUICK=1: three minutes
 
 .PHONY: bench bench-programs check check-asan check-clients check-differential \
 	check-e2e check-fuzz check-headers check-large check-layers check-mutants \
-	check-sim check-tsan check-ui check-units coverage fuzz hazards replay-fuzz
+	check-rules check-sim check-tsan check-ui check-units coverage fuzz hazards replay-fuzz
