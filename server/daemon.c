@@ -381,19 +381,6 @@ static void build_snapshots(struct daemon *d)
     snapshots_serve(d->snapshots, s->config.members);
 }
 
-static void build_history(struct daemon *d)
-{
-    struct kvhistory_config config;
-
-    kvhistory_config_defaults(&config);
-    config.statedb = d->start->dir.statedb;
-    config.applier = d->start->dir.applier;
-    config.base = rpc_loop_base(d->start->config.loop);
-    config.head_bytes = RPC_HEAD_BYTES_MAX;
-    config.memory = rpc_server_memory(d->clients);
-    d->history = kvhistory_new(&config);
-}
-
 static void build_service(struct daemon *d)
 {
     struct start *s = d->start;
@@ -482,7 +469,8 @@ struct daemon *daemon_new(const struct daemon_config *config, struct start *s,
     peers_believe_callers(d->peers,
                           founder_believes_callers(&d->founder, d->node));
     build_snapshots(d);
-    build_history(d);
+    d->history = kvhistory_new(rpc_loop_base(s->config.loop), s->dir.statedb,
+                               node_tasks(d->node));
     build_service(d);
     serve_repairs(d);
     d->introduction = introduction_new(s->config.loop, s->config.options,
@@ -620,8 +608,8 @@ void daemon_free(struct daemon *d)
 {
     introduction_free(d->introduction);
     snapshots_free(d->snapshots);
-    node_free(d->node);
     kvhistory_free(d->history);
+    node_free(d->node);
     quorum_free(d->quorum);
     peers_free(d->peers);
     url_list_free(d->self.client_urls, d->self.n_client_urls);

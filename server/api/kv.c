@@ -1,83 +1,44 @@
 /*
  * kv.c - etcdserverpb.KV, and the guarded writes of pawl.v1.KV.
  */
+#include "server/api/response.h"
 #include "server/api/services.h"
 #include "server/api/write.h"
-#include "server/statedb/kvhistory.h"
-
-/* A range that is read in steps. In the call's arena. */
-struct read_call {
-    struct call_context context;
-    struct kvhistory_read *range;
-    struct service *service;
-    struct rpc_call *call;
-};
-
-static void range_done(void *context, enum status st, struct buffer *packed,
-                       int64_t revision)
-{
-    struct read_call *rc = context;
-    struct rpc_call *c = rc->call;
-    Etcdserverpb__RangeResponse head = ETCDSERVERPB__RANGE_RESPONSE__INIT;
-
-    rpc_call_set_context(c, NULL);
-    if (st != ST_OK) {
-        rpc_call_fail_with(c, st,
-                           kvhistory_error(rc->service->config.history, st));
-        return;
-    }
-    head.header = service_header(rc->service, c, revision);
-    rpc_call_reply_packed(c, &head.base, packed);
-}
-
-static void cancel_range(struct call_context *w)
-{
-    kvhistory_cancel(((struct read_call *)w)->range);
-}
-
-/* The call may have ended when this returns. */
-static void serve_in_steps(struct service *s, struct rpc_call *c,
-                           const Etcdserverpb__RangeRequest *rq)
-{
-    struct read_call *rc = arena_alloc(rpc_call_arena(c), sizeof(*rc));
-    struct kvhistory_read *read;
-
-    rc->context.cancel = cancel_range;
-    rc->service = s;
-    rc->call = c;
-    read = kvhistory_range(s->config.history, rq, range_done, rc);
-    if (read != NULL) {
-        rc->range = read;
-        rpc_call_set_context(c, rc);
-    }
-}
-
-/* The state of this member may be read now. */
-static void serve_range(struct rpc_call *c, const void *m)
-{
-    struct service *s = rpc_call_service(c);
-    const Etcdserverpb__RangeRequest *rq = m;
-    Etcdserverpb__RangeResponse rs = ETCDSERVERPB__RANGE_RESPONSE__INIT;
-    struct kv *kv = applier_kv(s->applier);
-    enum status st;
-
-    if (!kv_is_quick(kv, rq)) {
-        serve_in_steps(s, c, rq);
-        return;
-    }
-    st = kv_range(kv, rq, rpc_call_arena(c), &rs);
-    if (st != ST_OK) {
-        rpc_call_fail(c, st);
-        return;
-    }
-    rs.header = service_header(s, c, kv_revision(kv));
-    rpc_call_reply(c, &rs.base);
-}
 
 static enum status check_range(struct rpc_call *c, const void *m)
 {
     (void)c;
     return kv_check_range(m);
+}
+
+/* etcd's error text for options that RangeStream does not support; NULL: none.
+ */
+static const char *unsupported_in_stream(const Etcdserverpb__RangeRequest *rq)
+{
+    bool by_key =
+        rq->sort_target == ETCDSERVERPB__RANGE_REQUEST__SORT_TARGET__KEY;
+
+    if (rq->sort_order == ETCDSERVERPB__RANGE_REQUEST__SORT_ORDER__DESCEND ||
+        (rq->sort_order == ETCDSERVERPB__RANGE_REQUEST__SORT_ORDER__ASCEND &&
+         !by_key)) {
+        return "RangeStream does not support custom sort orders";
+    }
+    if (rq->min_mod_revision != 0 || rq->max_mod_revision != 0 ||
+        rq->min_create_revision != 0 || rq->max_create_revision != 0) {
+        return "RangeStream does not support revision filters";
+    }
+    return NULL;
+}
+
+static void on_range_stream(struct rpc_call *c, const void *m)
+{
+    const Etcdserverpb__RangeRequest *rq = m;
+
+    if (unsupported_in_stream(rq) != NULL) {
+        rpc_call_finish(c, GRPC_UNIMPLEMENTED, unsupported_in_stream(rq));
+    } else {
+        service_read(c, m, rq->serializable, response_send_range);
+    }
 }
 
 static void reply_put(struct write_call *w, const struct applied *result)
@@ -112,7 +73,12 @@ static void reply_delete_range(struct write_call *w,
     Etcdserverpb__DeleteRangeResponse rs = result->delete_range;
 
     if (result->prev_kvs.rq != NULL) {
-        svc_txn_reply_deleted(w->service, w->call, result);
+        Etcdserverpb__DeleteRangeResponse *head =
+            arena_copy(rpc_call_arena(w->call), &rs, sizeof(rs));
+
+        cursor_add_range(response_start(w->call, &head->base, &head->header,
+                                        result->revision, true),
+                         &result->prev_kvs);
         return;
     }
     rs.header = service_header(w->service, w->call, result->revision);
@@ -139,15 +105,15 @@ static void on_delete_range(struct rpc_call *c, const void *m)
 
 static const struct method methods[] = {
     ETCD_METHOD("KV/Range", range_request, METHOD_READ, check_range,
-                serve_range),
+                response_send_range),
     ETCD_METHOD("KV/Put", put_request, METHOD_WRITE, check_put, on_put),
     ETCD_METHOD("KV/DeleteRange", delete_range_request, METHOD_WRITE,
                 check_delete_range, on_delete_range),
     ETCD_METHOD("KV/Txn", txn_request, METHOD_WRITE, svc_txn_check, svc_txn),
     METHOD_WITH("/etcdserverpb.KV/RangeStream", etcdserverpb__range_request,
-                METHOD_VOTER, check_range, svc_range_stream,
+                METHOD_VOTER, check_range, on_range_stream,
                 .server_streams = true, .on_message = service_dispatch,
-                .on_sent = svc_range_stream_sent, .on_close = service_closed),
+                .on_sent = response_on_sent, .on_close = service_closed),
     METHOD("/pawl.v1.KV/Put", etcdserverpb__put_request, METHOD_GUARDED,
            check_put, on_put),
     METHOD("/pawl.v1.KV/DeleteRange", etcdserverpb__delete_range_request,

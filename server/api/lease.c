@@ -4,10 +4,12 @@
 #include <stdlib.h>
 #include <sys/queue.h>
 
+#include "proto/base/bytes.h"
 #include "server/api/authorize.h"
+#include "server/api/response.h"
 #include "server/api/services.h"
 #include "server/api/write.h"
-#include "server/statedb/kvhistory.h"
+#include "server/kv/pack.h"
 
 /* ---- grant, revoke ------------------------------------------------------- */
 
@@ -230,349 +232,180 @@ void svc_lease_fail_without_leader(struct service *s)
 /* ---- LeaseTimeToLive, LeaseLeases ---------------------------------------- */
 
 /*
- * LeaseTimeToLive: the leader returns the remaining TTL. The keys are read from
- * the state of this member, after a read index.
- *
- * LeaseLeases: etcd reads the state of the member as it is (LEA12). The request
- * has no field "serializable", so here it is a linearizable read.
- *
- *     QUERYING the leader --> READING: waits for a read index --> LISTING
- */
-struct lease_call {
-    enum { QUERYING, READING, LISTING } state;
-    struct node_lease_query query; /* QUERYING */
-    struct node_read read;         /* READING */
-    struct listing *listing;       /* LISTING */
-    struct service *service;
-    struct rpc_call *call;
-    bool all;  /* LeaseLeases */
-    bool keys; /* the response has the keys */
-    int64_t ttl_s, granted_ttl_s;
-};
-
-/*
- * A list of keys or leases, built in steps, because there may be a million. A
+ * There may be a million leases, or keys of a lease, so a cursor lists them. A
  * lease that is granted or ends meanwhile may be listed or not.
- *
- * Leases are listed in the order of expiry (LEA12). They are sorted in steps,
- * too: all go into a heap, and are then taken from it.
  */
-#define STEP_ITEMS 500
-#define STEP_BYTES ((size_t)64 << 10) /* of keys */
+#define STEP_ITEMS 128
+#define FIELD_LEASES 2 /* of a LeaseLeasesResponse: etcd/rpc.proto */
 
-struct listing {
-    struct job job;            /* first */
-    struct lease_call *lc;     /* NULL: the call has ended */
-    int64_t lease;             /* whose keys; else the next one for the heap */
-    struct buffer key;         /* the next one */
-    struct lease_expiry *heap; /* the earliest first */
-    size_t n_heap, heap_capacity;
-    bool has_all_leases; /* in the heap */
-    uint64_t start_ms;
-    struct buffer packed;
-    size_t held; /* bytes, with rpc_call_hold() */
+/* The leader returns the remaining TTL. The keys are read from the state of
+ * this member, after a read index. In the call's arena. */
+struct ttl_call {
+    struct call_context context; /* first; while it waits for the leader */
+    struct node_lease_query query;
+    struct rpc_call *call;
+    Etcdserverpb__LeaseTimeToLiveResponse head;
+    struct cursor_list keys;
 };
 
-static struct listing *listing_new(struct lease_call *lc)
+static size_t list_keys(struct cursor_list *l, struct buffer *out,
+                        size_t work_max)
 {
-    struct listing *l = mem_alloc(1, sizeof(*l));
-
-    l->lc = lc;
-    l->start_ms = node_now_ms(lc->service->node);
-    buffer_reserve(&l->packed, RPC_HEAD_BYTES_MAX);
-    l->packed.size = RPC_HEAD_BYTES_MAX;
-    return l;
-}
-
-static void listing_free(struct listing *l)
-{
-    buffer_release(&l->key);
-    free(l->heap);
-    buffer_release(&l->packed);
-    free(l);
-}
-
-/* A repeated field is the concatenation of its parts. */
-static void append(struct listing *l, const ProtobufCMessage *part)
-{
-    buffer_reserve(&l->packed, protobuf_c_message_get_packed_size(part));
-    l->packed.size +=
-        protobuf_c_message_pack(part, l->packed.data + l->packed.size);
-}
-
-/* True after the last part. */
-static bool add_keys(struct listing *l)
-{
+    struct ttl_call *t = CONTAINER_OF(l, struct ttl_call, keys);
+    struct service *s = rpc_call_service(t->call);
     Etcdserverpb__LeaseTimeToLiveResponse part =
         ETCDSERVERPB__LEASE_TIME_TO_LIVE_RESPONSE__INIT;
     ProtobufCBinaryData list[STEP_ITEMS];
     struct slice keys[STEP_ITEMS + 1];
-    const struct kv *kv = applier_kv(l->lc->service->applier);
+    size_t n = lease_keys_from(applier_leases(s->applier), t->head.id,
+                               slice_of_buffer(&l->next), keys, STEP_ITEMS + 1);
+    size_t i = 0, work = 0;
     struct kv_change pair;
-    size_t n = lease_keys_from(
-        applier_leases(l->lc->service->applier), l->lease,
-        (struct slice){l->key.data, l->key.size}, keys, STEP_ITEMS + 1);
-    size_t i = 0;
 
+    l->status = service_permits(s, t->call); /* it may have other keys now */
     part.keys = list;
-    for (size_t bytes = 0; i < n && i < STEP_ITEMS && bytes < STEP_BYTES; i++) {
-        bytes += keys[i].size;
-        if (kv_get(kv, keys[i], &pair)) { /* else its delete is pending */
-            list[part.n_keys++] = (ProtobufCBinaryData){
-                keys[i].size, (uint8_t *)keys[i].data}; /* only read */
+    for (; i < n && i < STEP_ITEMS && work < work_max; i++) {
+        work += 1 + keys[i].size / WORK_UNIT_BYTES;
+        if (kv_get(applier_kv(s->applier), keys[i], &pair)) { /* not pending */
+            list[part.n_keys++] = bytes_of(keys[i]);
         }
     }
-    append(l, &part.base);
-    l->key.size = 0;
-    if (i < n) {
-        buffer_append(&l->key, keys[i].data, keys[i].size);
+    pack_fields(out, &part.base);
+    l->is_done = i == n;
+    l->next.size = 0;
+    if (!l->is_done) {
+        buffer_append(&l->next, keys[i].data, keys[i].size);
     }
-    return i == n;
+    return work;
 }
 
-static bool is_before(struct lease_expiry a, struct lease_expiry b)
+static void serve_keys(struct rpc_call *c, const void *call)
 {
-    return a.ms != b.ms ? a.ms < b.ms : a.number < b.number;
-}
+    struct ttl_call *t = (struct ttl_call *)call;
 
-static void heap_push(struct listing *l, struct lease_expiry end)
-{
-    size_t i = l->n_heap++;
-
-    if (i == l->heap_capacity) {
-        l->heap_capacity = i > 0 ? 2 * i : 64;
-        l->heap = mem_realloc(l->heap, l->heap_capacity, sizeof(end));
-    }
-    for (; i > 0 && is_before(end, l->heap[(i - 1) / 2]); i = (i - 1) / 2) {
-        l->heap[i] = l->heap[(i - 1) / 2];
-    }
-    l->heap[i] = end;
-}
-
-static int64_t heap_pop(struct listing *l)
-{
-    int64_t id = l->heap[0].id;
-    struct lease_expiry last = l->heap[--l->n_heap];
-    size_t i = 0;
-
-    for (size_t child = 1; child < l->n_heap; child = 2 * i + 1) {
-        child += child + 1 < l->n_heap &&
-                 is_before(l->heap[child + 1], l->heap[child]);
-        if (!is_before(l->heap[child], last)) {
-            break;
-        }
-        l->heap[i] = l->heap[child];
-        i = child;
-    }
-    l->heap[i] = last;
-    return id;
-}
-
-static void collect_leases(struct listing *l)
-{
-    const struct leases *ls = applier_leases(l->lc->service->applier);
-    int64_t ids[STEP_ITEMS + 1];
-    size_t n = leases_ids_from(ls, l->lease, ids, STEP_ITEMS + 1);
-
-    for (size_t i = 0; i < n && i < STEP_ITEMS; i++) {
-        heap_push(l, lease_expiry(ls, ids[i], l->start_ms));
-    }
-    l->has_all_leases = n <= STEP_ITEMS;
-    l->lease = l->has_all_leases ? 0 : ids[STEP_ITEMS];
-}
-
-/* True after the last part. */
-static bool add_leases(struct listing *l)
-{
-    Etcdserverpb__LeaseLeasesResponse part =
-        ETCDSERVERPB__LEASE_LEASES_RESPONSE__INIT;
-    Etcdserverpb__LeaseStatus leases[STEP_ITEMS], *list[STEP_ITEMS];
-
-    if (!l->has_all_leases) {
-        collect_leases(l);
-    }
-    if (!l->has_all_leases) {
-        return false;
-    }
-    part.leases = list;
-    while (l->n_heap > 0 && part.n_leases < STEP_ITEMS) {
-        Etcdserverpb__LeaseStatus *lease = &leases[part.n_leases];
-
-        etcdserverpb__lease_status__init(lease);
-        lease->id = heap_pop(l);
-        list[part.n_leases++] = lease;
-    }
-    append(l, &part.base);
-    return l->n_heap == 0;
-}
-
-static void reply(struct lease_call *lc, struct buffer *list)
-{
-    struct service *s = lc->service;
-    struct rpc_call *c = lc->call;
-    Etcdserverpb__LeaseTimeToLiveResponse left =
-        ETCDSERVERPB__LEASE_TIME_TO_LIVE_RESPONSE__INIT;
-    Etcdserverpb__LeaseLeasesResponse leases =
-        ETCDSERVERPB__LEASE_LEASES_RESPONSE__INIT;
-
-    left.header = leases.header =
-        service_header(s, c, kv_revision(applier_kv(s->applier)));
-    left.id = lc->query.id;
-    left.ttl = lc->ttl_s;
-    left.grantedttl = lc->granted_ttl_s;
-    rpc_call_set_context(c, NULL);
-    rpc_call_reply_packed(c, lc->all ? &leases.base : &left.base, list);
-}
-
-static void fail_call(struct lease_call *lc, enum status st)
-{
-    rpc_call_set_context(lc->call, NULL);
-    rpc_call_fail(lc->call, st);
-}
-
-/* The lease may have other keys now. False: the call has ended. */
-static bool is_permitted(struct lease_call *lc)
-{
-    enum status st = service_permits(lc->service, lc->call);
-
-    if (st != ST_OK) {
-        fail_call(lc, st);
-    }
-    return st == ST_OK;
-}
-
-/* Until the next step, the list counts for the client's share of memory. */
-static void wait_for_turn(struct listing *l)
-{
-    struct rpc_call *c = l->lc->call;
-    const char *text;
-
-    l->held = l->packed.size + l->key.size + l->n_heap * sizeof(l->heap[0]);
-    if (rpc_call_hold(c, l->held)) {
-        kvhistory_take_turn(l->lc->service->config.history, &l->job);
-        return;
-    }
-    text = rpc_call_over_share(c);
-    rpc_call_drop(c, l->held);
-    listing_free(l);
-    rpc_call_set_context(c, NULL);
-    rpc_call_finish(c, GRPC_RESOURCE_EXHAUSTED, text);
-}
-
-static void next_step(struct job *j)
-{
-    struct listing *l = (struct listing *)j;
-    struct lease_call *lc = l->lc;
-
-    if (lc != NULL) {
-        rpc_call_drop(lc->call, l->held);
-    }
-    if (lc != NULL && !is_permitted(lc)) {
-        lc = NULL;
-    }
-    if (lc != NULL && !(lc->all ? add_leases(l) : add_keys(l))) {
-        wait_for_turn(l);
-        return;
-    }
-    if (lc != NULL) {
-        reply(lc, &l->packed);
-    }
-    listing_free(l);
-}
-
-static void read_index_done(struct node_read *r, enum status st)
-{
-    struct lease_call *lc =
-        (struct lease_call *)((char *)r - offsetof(struct lease_call, read));
-
-    if (st != ST_OK) {
-        fail_call(lc, st);
-        return;
-    }
-    lc->state = LISTING;
-    lc->listing = listing_new(lc);
-    lc->listing->job.done = next_step;
-    lc->listing->lease = lc->all ? INT64_MIN : lc->query.id;
-    next_step(&lc->listing->job);
-}
-
-static void read_state(struct lease_call *lc)
-{
-    lc->state = READING;
-    lc->read.done = read_index_done;
-    node_read(lc->service->node, &lc->read);
+    t->keys.step = list_keys;
+    cursor_add_list(response_start(c, &t->head.base, &t->head.header, 0, false),
+                    &t->keys);
 }
 
 static void time_to_live_done(struct node_lease_query *query, enum status st,
                               int64_t ttl_s, int64_t granted_ttl_s)
 {
-    struct lease_call *lc =
-        (struct lease_call *)((char *)query -
-                              offsetof(struct lease_call, query));
+    struct ttl_call *t = CONTAINER_OF(query, struct ttl_call, query);
+    struct rpc_call *c = t->call;
+    const struct service *s = rpc_call_service(c);
+    const Etcdserverpb__LeaseTimeToLiveRequest *rq =
+        (const Etcdserverpb__LeaseTimeToLiveRequest *)rpc_call_request(c);
 
-    lc->ttl_s = ttl_s;
-    lc->granted_ttl_s = granted_ttl_s;
+    rpc_call_set_context(c, NULL);
+    etcdserverpb__lease_time_to_live_response__init(&t->head);
+    t->head.id = rq->id;
+    t->head.ttl = ttl_s;
+    t->head.grantedttl = granted_ttl_s;
     if (st != ST_OK) {
-        fail_call(lc, st);
-    } else if (lc->keys && ttl_s >= 0) {
-        read_state(lc);
+        rpc_call_fail(c, st);
+    } else if (rq->keys && ttl_s >= 0) {
+        service_read(c, t, false, serve_keys);
     } else {
-        struct listing *l = listing_new(lc);
-
-        reply(lc, &l->packed);
-        listing_free(l);
+        t->head.header =
+            service_header(s, c, kv_revision(applier_kv(s->applier)));
+        rpc_call_reply(c, &t->head.base);
     }
 }
 
-static struct lease_call *lease_call_new(struct rpc_call *c)
+static void cancel_time_to_live(struct call_context *context)
 {
-    struct lease_call *lc = arena_alloc(rpc_call_arena(c), sizeof(*lc));
-
-    lc->service = rpc_call_service(c);
-    lc->call = c;
-    lc->query.read.give_up_ms = lc->read.give_up_ms = service_give_up_ms(c);
-    rpc_call_set_context(c, lc);
-    return lc;
+    node_lease_cancel(&((struct ttl_call *)context)->query);
 }
 
 static void on_time_to_live(struct rpc_call *c, const void *m)
 {
     const Etcdserverpb__LeaseTimeToLiveRequest *rq = m;
-    struct lease_call *lc = lease_call_new(c);
+    const struct service *s = rpc_call_service(c);
+    struct ttl_call *t = arena_alloc(rpc_call_arena(c), sizeof(*t));
 
-    lc->keys = rq->keys;
-    lc->query.id = rq->id;
-    lc->query.done = time_to_live_done;
-    node_lease_query(lc->service->node, &lc->query);
+    t->context.cancel = cancel_time_to_live;
+    t->call = c;
+    t->query.id = rq->id;
+    t->query.read.give_up_ms = service_give_up_ms(c);
+    t->query.done = time_to_live_done;
+    rpc_call_set_context(c, t);
+    node_lease_query(s->node, &t->query);
+}
+
+/* etcd reads the state of the member as it is (LEA12). The request has no field
+ * "serializable", so here it is a linearizable read. In the call's arena. */
+struct leases_call {
+    struct cursor_list leases; /* first */
+    struct rpc_call *call;
+    Etcdserverpb__LeaseLeasesResponse head;
+    uint64_t start_ms;
+    int64_t next_id; /* for the sorter */
+    bool has_all;    /* in the sorter */
+};
+
+/* Leases are listed in the order of expiry (LEA12). */
+static int compare_expiry(const void *a, const void *b, void *context)
+{
+    const struct lease_expiry *x = *(void *const *)a, *y = *(void *const *)b;
+
+    (void)context;
+    if (x->ms != y->ms) {
+        return x->ms < y->ms ? -1 : 1;
+    }
+    return x->number < y->number ? -1 : x->number > y->number;
+}
+
+static size_t list_leases(struct cursor_list *l, struct buffer *out,
+                          size_t work_max)
+{
+    struct leases_call *lc = (struct leases_call *)l;
+    const struct service *s = rpc_call_service(lc->call);
+    const struct leases *ls = applier_leases(s->applier);
+    Etcdserverpb__LeaseStatus lease = ETCDSERVERPB__LEASE_STATUS__INIT;
+    size_t work = 0;
+
+    for (; !lc->has_all && work < work_max; work += SORTER_WORK) {
+        int64_t ids[2]; /* this one and the next */
+        size_t n = leases_ids_from(ls, lc->next_id, ids, 2);
+
+        if (n > 0) {
+            struct lease_expiry e = lease_expiry(ls, ids[0], lc->start_ms);
+
+            sorter_add(&l->sorter,
+                       arena_copy(rpc_call_arena(lc->call), &e, sizeof(e)));
+            lc->next_id = ids[n - 1];
+        }
+        lc->has_all = n < 2;
+    }
+    while (sorter_count(&l->sorter) > 0 && work < work_max) {
+        const struct lease_expiry *e = sorter_next(&l->sorter);
+
+        work += e != NULL ? 1 : SORTER_WORK;
+        if (e != NULL) {
+            lease.id = e->id;
+            pack_item(out, FIELD_LEASES, &lease.base);
+        }
+    }
+    l->is_done = lc->has_all && sorter_count(&l->sorter) == 0;
+    return work;
 }
 
 static void on_leases(struct rpc_call *c, const void *m)
 {
-    struct lease_call *lc = lease_call_new(c);
+    const struct service *s = rpc_call_service(c);
+    struct leases_call *lc = arena_alloc(rpc_call_arena(c), sizeof(*lc));
 
     (void)m; /* has no fields */
-    lc->all = true;
-    read_state(lc);
-}
-
-static void on_lease_call_close(struct rpc_call *c)
-{
-    struct lease_call *lc = rpc_call_context(c);
-
-    if (lc == NULL) {
-        return;
-    }
-    switch (lc->state) {
-    case QUERYING:
-        node_lease_cancel(&lc->query);
-        break;
-    case READING:
-        node_read_cancel(&lc->read);
-        break;
-    case LISTING:
-        lc->listing->lc = NULL;
-        break;
-    }
+    lc->leases.step = list_leases;
+    lc->leases.sorter.compare = compare_expiry;
+    lc->call = c;
+    lc->start_ms = node_now_ms(s->node);
+    lc->next_id = INT64_MIN;
+    etcdserverpb__lease_leases_response__init(&lc->head);
+    cursor_add_list(
+        response_start(c, &lc->head.base, &lc->head.header, 0, false),
+        &lc->leases);
 }
 
 static const struct method methods[] = {
@@ -586,14 +419,10 @@ static const struct method methods[] = {
                 .on_open = service_dispatch_stream, .on_message = on_keep_alive,
                 .on_half_close = on_keep_alive_half_close,
                 .on_close = on_keep_alive_close),
-    METHOD_WITH("/etcdserverpb.Lease/LeaseTimeToLive",
-                etcdserverpb__lease_time_to_live_request, METHOD_VOTER, NULL,
-                on_time_to_live, .on_message = service_dispatch,
-                .on_close = on_lease_call_close),
-    METHOD_WITH("/etcdserverpb.Lease/LeaseLeases",
-                etcdserverpb__lease_leases_request, METHOD_VOTER, NULL,
-                on_leases, .on_message = service_dispatch,
-                .on_close = on_lease_call_close),
+    ETCD_METHOD("Lease/LeaseTimeToLive", lease_time_to_live_request,
+                METHOD_VOTER, NULL, on_time_to_live),
+    ETCD_METHOD("Lease/LeaseLeases", lease_leases_request, METHOD_READ, NULL,
+                on_leases),
 };
 
 void svc_lease_serve(struct service *s, struct rpc_server *server)

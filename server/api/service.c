@@ -21,7 +21,6 @@
 #include "server/login/tokens.h"
 #include "server/peers/quorum.h"
 #include "server/state/members.h"
-#include "server/statedb/kvhistory.h"
 
 #define STALLED_ELECTIONS 3
 #define TOUCH_MS 20000
@@ -82,6 +81,10 @@ struct service *service_new(struct rpc_loop *loop, struct node *node,
     s->writes.max = WRITE_BYTES_MAX;
     s->node = node;
     s->applier = node_applier(node);
+    s->cursors = (struct cursors){.tasks = node_tasks(node),
+                                  .applier = s->applier,
+                                  .history = config->history};
+    TAILQ_INIT(&s->large_responses);
     s->leader_seen_ms =
         node_now_ms(node); /* one is found soon after the start */
     s->tokens =
@@ -130,6 +133,7 @@ void service_free(struct service *s)
     node_on_permissions(s->node, NULL, NULL);
     svc_watch_free(s->watches);
     svc_storage_stop(s);
+    cursors_release(&s->cursors);
     waiters_free(s->waiters);
     passwords_free(s->passwords);
     tokens_free(s->tokens);

@@ -10,6 +10,7 @@
 
 #include "proto/rpc/rpc.h"
 #include "server/node/node.h"
+#include "server/statedb/cursor.h"
 
 /* The versions in Status responses: of the etcd that pawl behaves like, and of
  * its files and of a cluster. Clients enable features by the first one. */
@@ -21,7 +22,6 @@
 #define LEASE_SHARE_BYTES 1024
 
 struct audit;
-struct kvhistory;
 struct lease_shares;
 struct logthread;
 struct passwords;
@@ -95,6 +95,8 @@ struct service {
     struct lease_shares *lease_shares;
     LIST_HEAD(, move_call) moves;    /* maintenance.c */
     LIST_HEAD(, observer) observers; /* election.c */
+    struct cursors cursors;
+    TAILQ_HEAD(, response) large_responses; /* response.c; the oldest first */
     struct watch_service *watches;
     struct tokens *tokens;
     struct token_mark mark;

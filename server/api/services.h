@@ -20,12 +20,6 @@ bool svc_auth_round(struct service *s);
 /* txn.c: etcdserverpb.KV/Txn, which kv.c adds. */
 enum status svc_txn_check(struct rpc_call *c, const void *m);
 void svc_txn(struct rpc_call *c, const void *m);
-/* Also txn.c: the response to a DeleteRange whose prev_kvs are many. */
-void svc_txn_reply_deleted(struct service *s, struct rpc_call *c,
-                           const struct applied *result);
-/* stream.c: etcdserverpb.KV/RangeStream, likewise. */
-void svc_range_stream(struct rpc_call *c, const void *m);
-void svc_range_stream_sent(struct rpc_call *c);
 
 /*
  * The services of the client port: NAME.c has a svc_NAME_serve(), which adds

@@ -12,10 +12,6 @@
 
 #include "server/base/logger.h"
 
-/* Time for done callbacks in one round of the main loop, with
- * one_job_per_batch. */
-#define TURN_US 250
-
 struct worker {
     struct worker_config config;
     pthread_t owner; /* the main thread: it submits, and runs done callbacks */
@@ -68,19 +64,6 @@ static bool run_background(struct worker *w)
            w->config.background(w->config.context);
 }
 
-/* Take the next batch. The mutex is held. */
-static void take_batch(struct worker *w, struct job_list *jobs)
-{
-    struct job *first = STAILQ_FIRST(&w->todo);
-
-    if (!w->config.one_job_per_batch) {
-        STAILQ_CONCAT(jobs, &w->todo);
-        return;
-    }
-    STAILQ_REMOVE_HEAD(&w->todo, link);
-    STAILQ_INSERT_TAIL(jobs, first, link);
-}
-
 static void *worker_main(void *arg)
 {
     struct worker *w = arg;
@@ -90,7 +73,7 @@ static void *worker_main(void *arg)
     pthread_mutex_lock(&w->mutex);
     for (;;) {
         if (!STAILQ_EMPTY(&w->todo)) {
-            take_batch(w, &jobs);
+            STAILQ_CONCAT(&jobs, &w->todo);
             pthread_mutex_unlock(&w->mutex);
             run_batch(w, &jobs);
             more_in_background = run_background(w);
@@ -109,17 +92,7 @@ static void *worker_main(void *arg)
     return NULL;
 }
 
-/* Back to the front of the queue, for the next round. */
-static void put_back(struct worker *w, struct job_list *done)
-{
-    pthread_mutex_lock(&w->mutex);
-    STAILQ_CONCAT(done, &w->done);
-    STAILQ_CONCAT(&w->done, done);
-    pthread_mutex_unlock(&w->mutex);
-    wake_main_loop(w);
-}
-
-static void run_done(struct worker *w, uint64_t until_us)
+static void run_done(struct worker *w)
 {
     struct job_list done = STAILQ_HEAD_INITIALIZER(done);
     struct job *j;
@@ -131,10 +104,6 @@ static void run_done(struct worker *w, uint64_t until_us)
     while ((j = STAILQ_FIRST(&done)) != NULL) {
         STAILQ_REMOVE_HEAD(&done, link);
         j->done(j);
-        if (!STAILQ_EMPTY(&done) && clock_us() >= until_us) {
-            put_back(w, &done);
-            return;
-        }
     }
 }
 
@@ -147,8 +116,7 @@ static void on_event(evutil_socket_t fd, short what, void *arg)
     if (read(fd, &count, sizeof(count)) < 0) {
         return; /* EAGAIN: already taken */
     }
-    run_done(w,
-             w->config.one_job_per_batch ? clock_us() + TURN_US : UINT64_MAX);
+    run_done(w);
 }
 
 struct worker *worker_new(struct event_base *base,
@@ -204,7 +172,7 @@ void worker_free(struct worker *w)
     pthread_mutex_unlock(&w->mutex);
     pthread_cond_signal(&w->wake);
     pthread_join(w->thread, NULL);
-    run_done(w, UINT64_MAX);
+    run_done(w);
     event_free(w->event);
     close(w->eventfd);
     pthread_cond_destroy(&w->wake);

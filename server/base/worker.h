@@ -37,13 +37,6 @@ struct worker_config {
      */
     bool (*background)(void *context);
     void *context;
-    /*
-     * Each job is a batch of its own, for jobs that gain nothing from batching:
-     * the first is returned before the second is begun. Their done callbacks
-     * may take long, so the main loop runs them for a quarter of a
-     * millisecond, and the rest in its next round.
-     */
-    bool one_job_per_batch;
 };
 
 struct worker;

@@ -195,48 +195,40 @@ bool changes_walk(struct changes *c, const struct kv *kv)
 
 /* ---- the pair of a change ------------------------------------------------ */
 
-static void describe_replaced(const struct replaced *p, Mvccpb__KeyValue *pair)
+bool record_find_put(const struct kv *kv, const struct record *r, uint32_t i,
+                     Mvccpb__KeyValue *pair)
 {
-    pair->create_revision = p->create_revision;
-    pair->version = p->version;
-    pair->lease = p->lease;
-    pair->value = (ProtobufCBinaryData){p->value_size, p->value};
+    const struct replaced *p;
+    struct revision by;
+
+    if (i == record_n_older(r)) {
+        record_pair(r, pair);
+        return true;
+    }
+    mvccpb__key_value__init(pair);
+    pair->key = (ProtobufCBinaryData){r->item.key_size, (uint8_t *)r->key};
+    pair->mod_revision = record_change(r, i).mod_revision;
+    by = record_change(r, i + 1);
+    p = replaced_find(kv, by.mod_revision, by.sub);
+    if (p != NULL) {
+        pair->create_revision = p->create_revision;
+        pair->version = p->version;
+        pair->lease = p->lease;
+        pair->value = (ProtobufCBinaryData){p->value_size, p->value};
+    }
+    return p != NULL;
 }
 
 bool kv_find_put(const struct kv *kv, struct slice key, int64_t mod_revision,
                  uint32_t sub, Mvccpb__KeyValue *pair)
 {
     const struct record *r = (struct record *)index_find(kv->index, key);
-    const struct replaced *p;
-    struct revision by;
-    uint32_t i;
+    uint32_t i = r != NULL ? first_from(r, mod_revision, sub) : 0;
 
-    if (r == NULL) {
-        return false; /* compacted meanwhile */
-    }
-    i = first_from(r, mod_revision, sub);
-    if (i >= record_n_older(r)) {
-        bool is_newest = r->mod_revision == mod_revision && r->sub == sub;
-
-        if (is_newest) {
-            record_pair(r, pair);
-        }
-        return is_newest;
-    }
-    by = record_change(r, i);
-    if (by.mod_revision != mod_revision || by.sub != sub) {
-        return false; /* likewise */
-    }
-    by = record_change(r, i + 1);
-    p = replaced_find(kv, by.mod_revision, by.sub);
-    if (p == NULL) {
-        return false;
-    }
-    mvccpb__key_value__init(pair);
-    pair->key = (ProtobufCBinaryData){r->item.key_size, (uint8_t *)r->key};
-    pair->mod_revision = mod_revision;
-    describe_replaced(p, pair);
-    return true;
+    /* The change may have been compacted meanwhile. */
+    return r != NULL && i <= record_n_older(r) &&
+           record_change(r, i).mod_revision == mod_revision &&
+           record_change(r, i).sub == sub && record_find_put(kv, r, i, pair);
 }
 
 bool kv_find_previous(const struct kv *kv, struct slice key,

@@ -170,15 +170,22 @@ bool range_is_in_order(const Etcdserverpb__RangeRequest *rq); /* of keys */
  * sort_order NONE the limit counts even with another target (RNG11).
  */
 size_t range_take(const Etcdserverpb__RangeRequest *rq);
-/* Move the pairs that pass the filters to the front; return their number. */
-size_t range_filter(const Etcdserverpb__RangeRequest *rq,
-                    Mvccpb__KeyValue **pairs, size_t n);
+/* True if the filters of revisions let the pair pass. */
+bool range_passes(const Etcdserverpb__RangeRequest *rq,
+                  const Mvccpb__KeyValue *pair);
 /* For qsort_r() of pointers to pairs; context is the request. Equal pairs are
  * in key order, so the response is the same on all members. */
 int range_compare(const void *a, const void *b, void *context);
 
 /* The pair of a live record; its bytes are in the store. */
 void record_pair(const struct record *r, Mvccpb__KeyValue *kv);
+/*
+ * changes.c: the pair that change i of r has put (see record_change()); its
+ * bytes are in the store. False: its value is only in state.db, and only key
+ * and mod_revision are set.
+ */
+bool record_find_put(const struct kv *kv, const struct record *r, uint32_t i,
+                     Mvccpb__KeyValue *pair);
 /* Write the tombstone of r, and add it to the changes. */
 void record_delete(struct kv *kv, struct record *r, int64_t mod_revision,
                    uint32_t sub);

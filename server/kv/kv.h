@@ -54,9 +54,14 @@ struct kv_read {
         KV_AS_PREV_KV,  /* the prev_kv of a PutResponse */
         KV_AS_PREV_KVS, /* the prev_kvs of a DeleteRangeResponse */
     } encoding;
-    bool in_pieces; /* see scan_take_piece() */
 };
 #define KV_WHOLE_REVISION UINT32_MAX /* as sub: no change is left out */
+
+/* The work (task.h) of copying a pair: one unit, and one for each KiB. */
+static inline size_t kv_pair_work(const Mvccpb__KeyValue *pair)
+{
+    return 1 + (pair->key.len + pair->value.len) / 1024;
+}
 
 struct kv *kv_new(void);
 void kv_free(struct kv *kv);

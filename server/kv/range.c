@@ -122,8 +122,8 @@ static void range_one(struct kv *kv, const Etcdserverpb__RangeRequest *rq,
 
 /* ---- filter, sort, limit ------------------------------------------------- */
 
-static bool passes(const Etcdserverpb__RangeRequest *rq,
-                   const Mvccpb__KeyValue *p)
+bool range_passes(const Etcdserverpb__RangeRequest *rq,
+                  const Mvccpb__KeyValue *p)
 {
     return (rq->max_mod_revision == 0 ||
             p->mod_revision <= rq->max_mod_revision) &&
@@ -133,22 +133,6 @@ static bool passes(const Etcdserverpb__RangeRequest *rq,
             p->create_revision <= rq->max_create_revision) &&
            (rq->min_create_revision == 0 ||
             p->create_revision >= rq->min_create_revision);
-}
-
-size_t range_filter(const Etcdserverpb__RangeRequest *rq,
-                    Mvccpb__KeyValue **pairs, size_t n)
-{
-    size_t kept = 0;
-
-    if (!has_filters(rq)) {
-        return n;
-    }
-    for (size_t i = 0; i < n; i++) {
-        if (passes(rq, pairs[i])) {
-            pairs[kept++] = pairs[i];
-        }
-    }
-    return kept;
 }
 
 static int compare_bytes(ProtobufCBinaryData a, ProtobufCBinaryData b)
@@ -201,7 +185,14 @@ static void cut(struct selection *s, Etcdserverpb__RangeResponse *rs)
 
 static void answer(struct selection *s, Etcdserverpb__RangeResponse *rs)
 {
-    s->n = range_filter(s->rq, s->kvs, s->n);
+    size_t n_read = s->n;
+
+    s->n = 0;
+    for (size_t i = 0; i < n_read; i++) {
+        if (range_passes(s->rq, s->kvs[i])) {
+            s->kvs[s->n++] = s->kvs[i];
+        }
+    }
     if (!range_is_in_order(s->rq) && s->n > 1) {
         qsort_r(s->kvs, s->n, sizeof(s->kvs[0]), range_compare, (void *)s->rq);
     }

@@ -1,8 +1,7 @@
 /*
  * scan.c - reads a range in steps. In key order, pairs are encoded batch by
  * batch, so memory holds only the response and one batch. For another order,
- * each batch is a sorted run, and at the end the runs are merged, some pairs in
- * each step.
+ * they go into a sorter, and are encoded after the walk.
  */
 #include "server/kv/scan.h"
 
@@ -10,58 +9,34 @@
 #include <string.h>
 
 #include "server/kv/internal.h"
+#include "server/kv/pack.h"
+#include "server/kv/sorter.h"
 
-/* A step ends at the first of these limits: a fraction of a millisecond. */
-#define STEP_RECORDS 512
-#define STEP_BYTES ((size_t)256 << 10)
-#define STEP_COUNTED 2048 /* records that are only counted */
-/* For a scan in pieces: pairs in a batch. Each may have more than a
- * megabyte. */
-#define PIECE_ABSENT 32
-/* With a limit, at most about this many times the limit of pairs is kept. */
-#define PRUNE_FACTOR 2
-#define PRUNE_LIMIT_MAX 10000 /* for larger limits, all pairs are kept */
+/* In one unit of work: records that are only counted, pairs that are freed. */
+#define COUNTED_PER_UNIT 8
+#define FREED_PER_UNIT 8
 
-/* Sorted pairs, from at to n. */
-struct run {
-    Mvccpb__KeyValue **pairs;
-    size_t at, n;
-};
+/* Numbers of fields in etcd/rpc.proto. */
+#define FIELD_KVS 2      /* of RangeResponse; also prev_kv of PutResponse */
+#define FIELD_PREV_KVS 3 /* of DeleteRangeResponse */
 
 struct scan {
-    Etcdserverpb__RangeRequest own;       /* its key and end are in keys */
-    const Etcdserverpb__RangeRequest *rq; /* own */
-    enum scan_state state;
+    const Etcdserverpb__RangeRequest *rq;
     struct moment shown;
     enum kv_encoding encoding;
     bool is_pinned;     /* see struct kv_pin */
-    size_t absent_max;  /* of one batch */
-    int64_t newest;     /* of the store when the scan started */
-    bool in_order;      /* pairs are packed as they come */
     bool walked;        /* to the end */
     bool counted;       /* count is final: the walk may end early */
     size_t count;       /* RNG7 */
     size_t take;        /* how many more pairs, at most */
     struct buffer next; /* the key where the walk continues; empty: the start */
 
-    /* The batch; if not in_order, arena has those of all runs. */
-    struct arena arena;
-    size_t held; /* bytes in arena, about */
-    Mvccpb__KeyValue *pairs[STEP_RECORDS];
-    size_t n_pairs;
-    struct scan_absent absent[STEP_RECORDS];
-    size_t n_absent, fetched;
+    struct sorter sorter; /* each pair is one allocation, with its bytes */
+    size_t sorter_bytes;
 
-    struct run *runs; /* a heap once merging: the least pair is first */
-    size_t n_runs, runs_capacity;
-    size_t n_kept; /* pairs in runs */
-    bool merging;
-
-    struct buffer packed;
-    size_t given; /* bytes in packed before the response */
     size_t n_packed;
     bool more; /* than the limit */
-    uint8_t keys[];
+    bool is_done;
 };
 
 /* ---- new, free ----------------------------------------------------------- */
@@ -101,21 +76,8 @@ static bool is_compacted(const struct moment *m, bool is_pinned,
                                        : m->revision <= compacted;
 }
 
-/* A thread may be at work when the call that asked ends, and its memory. */
-static void copy_request(struct scan *s, const Etcdserverpb__RangeRequest *rq)
-{
-    s->own = *rq;
-    s->own.key.data = s->keys;
-    s->own.range_end.data = s->keys + rq->key.len;
-    memcpy(s->own.key.data, rq->key.data, rq->key.len);
-    if (rq->range_end.len > 0) {
-        memcpy(s->own.range_end.data, rq->range_end.data, rq->range_end.len);
-    }
-    s->rq = &s->own;
-}
-
 struct scan *scan_new(const struct kv *kv, const struct kv_read *read,
-                      struct buffer *packed, enum status *st)
+                      enum status *st)
 {
     const Etcdserverpb__RangeRequest *rq = read->rq;
     struct interval interval = interval_of(rq->key, rq->range_end);
@@ -130,49 +92,35 @@ struct scan *scan_new(const struct kv *kv, const struct kv_read *read,
         *st = ST_COMPACTED;
     }
     if (*st != ST_OK) {
-        buffer_release(packed);
         return NULL;
     }
-    s = mem_alloc(1, sizeof(*s) + rq->key.len + rq->range_end.len);
-    copy_request(s, rq);
-    s->newest = kv->revision;
+    s = mem_alloc(1, sizeof(*s));
+    s->rq = rq;
     s->shown = shown;
     s->encoding = read->encoding;
     s->is_pinned = read->revision != 0;
-    s->absent_max = read->in_pieces ? PIECE_ABSENT : STEP_RECORDS;
-    s->in_order = range_is_in_order(rq);
+    s->sorter.compare = range_compare;
+    s->sorter.context = (void *)rq; /* only read */
     s->take = rq->count_only ? 0 : range_take(rq);
     if (shows_the_present(s, kv)) {
         s->count = interval_count(kv, &interval);
         s->counted = true;
     }
-    arena_init(&s->arena);
-    s->given = packed->size;
-    s->packed = *packed;
-    *packed = (struct buffer){0};
     return s;
 }
 
-void scan_free(struct scan *s)
+bool scan_free(struct scan *s, size_t work_max)
 {
-    if (s == NULL) {
-        return;
+    for (size_t n = 0; sorter_count(&s->sorter) > 0; n++) {
+        if (n / FREED_PER_UNIT >= work_max) {
+            return false;
+        }
+        free(sorter_discard(&s->sorter));
     }
-    arena_release(&s->arena);
+    sorter_release(&s->sorter);
     buffer_release(&s->next);
-    buffer_release(&s->packed);
-    free(s->runs);
     free(s);
-}
-
-enum scan_state scan_state(const struct scan *s)
-{
-    return s->state;
-}
-
-int64_t scan_revision(const struct scan *s)
-{
-    return s->newest;
+    return true;
 }
 
 bool scan_is_compacted(const struct scan *s, const struct kv *kv)
@@ -180,14 +128,25 @@ bool scan_is_compacted(const struct scan *s, const struct kv *kv)
     return is_compacted(&s->shown, s->is_pinned, kv);
 }
 
+bool scan_has_walked(const struct scan *s)
+{
+    return s->walked;
+}
+
+bool scan_is_done(const struct scan *s)
+{
+    return s->is_done;
+}
+
 size_t scan_bytes(const struct scan *s)
 {
-    return sizeof(*s) + s->held + s->packed.size;
+    return sizeof(*s) + s->next.capacity + s->sorter_bytes +
+           s->sorter.capacity * sizeof(void *);
 }
 
 size_t scan_count_collected(const struct scan *s)
 {
-    return s->n_kept > s->n_packed ? s->n_kept : s->n_packed;
+    return s->n_packed + sorter_count(&s->sorter);
 }
 
 /* ---- walking ------------------------------------------------------------- */
@@ -212,14 +171,6 @@ static uint32_t older_at(const struct record *r, const struct moment *m)
     return low > 0 ? low - 1 : record_n_older(r);
 }
 
-/* A copy that stays valid after the next change of the store. */
-static ProtobufCBinaryData keep(struct scan *s, const uint8_t *data,
-                                size_t size)
-{
-    s->held += size;
-    return (ProtobufCBinaryData){size, arena_copy(&s->arena, data, size)};
-}
-
 /* True if the value is needed: for the response, or to sort by it. */
 static bool needs_value(const Etcdserverpb__RangeRequest *rq)
 {
@@ -227,72 +178,33 @@ static bool needs_value(const Etcdserverpb__RangeRequest *rq)
            rq->sort_target == ETCDSERVERPB__RANGE_REQUEST__SORT_TARGET__VALUE;
 }
 
-/* pair is what r's older change i stored: from memory, or absent. */
-static void describe_older(struct scan *s, const struct kv *kv,
-                           const struct record *r, uint32_t i,
-                           Mvccpb__KeyValue *pair)
-{
-    const struct revision *change = record_older(r, i);
-    bool last = i + 1 == record_n_older(r);
-    int64_t by = last ? r->mod_revision : change[1].mod_revision;
-    uint32_t by_sub = last ? r->sub : change[1].sub;
-    const struct replaced *old = replaced_find(kv, by, by_sub);
-
-    pair->mod_revision = change->mod_revision;
-    if (old == NULL) {
-        s->absent[s->n_absent++] =
-            (struct scan_absent){change->mod_revision, change->sub, pair};
-        return;
-    }
-    pair->create_revision = old->create_revision;
-    pair->version = old->version;
-    pair->lease = old->lease;
-    if (needs_value(s->rq)) {
-        pair->value = keep(s, old->value, old->value_size);
-    }
-}
-
-static void describe_newest(struct scan *s, const struct record *r,
-                            Mvccpb__KeyValue *pair)
-{
-    pair->mod_revision = r->mod_revision;
-    pair->create_revision = r->create_revision;
-    pair->version = r->version;
-    pair->lease = r->lease;
-    if (needs_value(s->rq)) {
-        pair->value = keep(s, r->value, r->value_size);
-    }
-}
-
-/* Add the pair of r at s->shown to the batch, if it existed then. */
-static void select_record(struct scan *s, const struct kv *kv,
-                          const struct record *r)
+/* Add the pair of r at s->shown to the batch, if it existed then. Returns the
+ * work. */
+static size_t select_record(struct scan *s, const struct kv *kv,
+                            const struct record *r, struct batch *b)
 {
     bool newest = is_before(r->mod_revision, r->sub, &s->shown);
     uint32_t i = newest ? record_n_older(r) : older_at(r, &s->shown);
-    Mvccpb__KeyValue *pair;
+    Mvccpb__KeyValue pair;
+    bool is_absent;
 
     if (newest ? !record_is_live_at(kv, r, &s->shown)
                : i == record_n_older(r) || record_older(r, i)->deleted) {
-        return;
+        return 1;
     }
     if (!s->counted) {
         s->count++;
     }
     if (s->take == 0) {
-        return;
+        return 1;
     }
     s->take--;
-    pair = arena_alloc(&s->arena, sizeof(*pair));
-    mvccpb__key_value__init(pair);
-    pair->key = keep(s, r->key, r->item.key_size);
-    if (newest) {
-        describe_newest(s, r, pair);
-    } else {
-        describe_older(s, kv, r, i, pair);
+    is_absent = !record_find_put(kv, r, i, &pair);
+    if (!needs_value(s->rq)) {
+        pair.value.len = 0;
     }
-    s->held += sizeof(*pair) + sizeof(pair);
-    s->pairs[s->n_pairs++] = pair;
+    batch_add(b, &pair, is_absent, record_change(r, i).sub);
+    return kv_pair_work(&pair);
 }
 
 /* For a record that has changed since m. */
@@ -307,11 +219,12 @@ static bool existed_at(const struct record *r, const struct moment *m)
  * Count the keys of the next part of rest, from first on: those that exist now,
  * corrected by what has changed since s->shown. A part is counted in one step,
  * so writes between steps do no harm. Returns the start of the next part; NULL
- * after the last one.
+ * after the last one. *work rises up to work_max.
  */
 static struct record *count_part(struct scan *s, const struct kv *kv,
                                  struct interval part,
-                                 const struct record *first)
+                                 const struct record *first, size_t *work,
+                                 size_t work_max)
 {
     const struct moment *m = &s->shown;
     int64_t since = m->revision + (m->sub == KV_WHOLE_REVISION);
@@ -321,7 +234,8 @@ static struct record *count_part(struct scan *s, const struct kv *kv,
 
     part.from = (struct slice){first->key, first->item.key_size};
     r = interval_first_touched(kv, &part, since, &cursor);
-    for (size_t n = 0; r != NULL && n < STEP_COUNTED; n++) {
+    for (size_t n = 1; r != NULL && *work < work_max; n++) {
+        *work += n % COUNTED_PER_UNIT == 0;
         if (!is_before(r->mod_revision, r->sub, m)) {
             existed += existed_at(r, m);
             exist += r->item.live;
@@ -345,294 +259,151 @@ static bool has_enough(const struct scan *s)
     return s->counted && s->take == 0;
 }
 
-static void go_on_from(struct scan *s, const struct record *r)
-{
-    s->next.size = 0;
-    buffer_append(&s->next, r->key, r->item.key_size);
-}
-
-void scan_walk(struct scan *s, const struct kv *kv)
+/* Fill the batch with the next pairs in key order. Returns the work. */
+static size_t walk(struct scan *s, const struct kv *kv, struct batch *b,
+                   size_t work_max)
 {
     struct interval rest = interval_of(s->rq->key, s->rq->range_end);
-    size_t records = 0, start = s->held;
     struct index_cursor cursor;
     struct record *r = NULL;
+    size_t work = 0;
 
-    ASSERT(s->state == SCAN_WALK && s->n_pairs == 0 && s->n_absent == 0);
     if (s->next.size > 0) {
         rest.from = (struct slice){s->next.data, s->next.size};
     }
     if (!has_enough(s)) {
         r = interval_first(kv, &rest, shows_the_present(s, kv), &cursor);
     }
-    while (r != NULL && (s->take > 0 || rest.single) &&
-           records < STEP_RECORDS && s->n_absent < s->absent_max &&
-           s->held - start < STEP_BYTES) {
-        select_record(s, kv, r);
-        records++;
+    while (r != NULL && (s->take > 0 || rest.single) && work < work_max &&
+           batch_count(b) < BATCH_PAIRS_MAX) {
+        work += select_record(s, kv, r, b);
         r = has_enough(s) ? NULL : interval_next(kv, &rest, &cursor);
     }
-    if (r != NULL && s->take == 0) {
-        r = count_part(s, kv, rest, r);
+    if (r != NULL && s->take == 0 && work < work_max) {
+        r = count_part(s, kv, rest, r, &work, work_max);
     }
     s->walked = r == NULL;
     if (r != NULL) {
-        go_on_from(s, r);
+        s->next.size = 0;
+        buffer_append(&s->next, r->key, r->item.key_size);
     }
-    s->state = s->n_absent > 0 ? SCAN_FETCH : SCAN_PACK;
+    return work;
 }
 
-/* ---- values from state.db ------------------------------------------------ */
+/* ---- sorting and encoding ------------------------------------------------ */
 
-const struct scan_absent *scan_absent(const struct scan *s)
+/* Encode the next pair of the response, unless the limit is reached. */
+static void encode(struct scan *s, Mvccpb__KeyValue pair, struct buffer *out)
 {
-    return s->state == SCAN_FETCH ? &s->absent[s->fetched] : NULL;
-}
-
-void scan_fetched(struct scan *s)
-{
-    const Mvccpb__KeyValue *pair = s->absent[s->fetched].pair;
-
-    ASSERT(s->state == SCAN_FETCH);
-    s->held += pair->key.len + pair->value.len;
-    if (++s->fetched == s->n_absent) {
-        s->n_absent = s->fetched = 0;
-        s->state = SCAN_PACK;
-    }
-}
-
-struct arena *scan_arena(struct scan *s)
-{
-    return &s->arena;
-}
-
-/* ---- packing ------------------------------------------------------------- */
-
-/* A repeated field is the concatenation of its parts. */
-static void append(struct scan *s, const ProtobufCMessage *part)
-{
-    size_t size = protobuf_c_message_get_packed_size(part);
-
-    buffer_reserve(&s->packed, size);
-    protobuf_c_message_pack(part, s->packed.data + s->packed.size);
-    s->packed.size += size;
-}
-
-/* Encode the next pairs, up to the limit. */
-static void append_pairs(struct scan *s, Mvccpb__KeyValue **pairs, size_t n)
-{
-    Etcdserverpb__RangeResponse part = ETCDSERVERPB__RANGE_RESPONSE__INIT;
-    Etcdserverpb__DeleteRangeResponse deleted =
-        ETCDSERVERPB__DELETE_RANGE_RESPONSE__INIT;
-
-    if (s->rq->limit > 0 && n > (uint64_t)s->rq->limit - s->n_packed) {
-        n = (size_t)s->rq->limit - s->n_packed;
+    if (s->rq->limit > 0 && s->n_packed == (uint64_t)s->rq->limit) {
         s->more = true;
         s->take = 0;
+        return;
     }
-    for (size_t i = 0; s->rq->keys_only && i < n; i++) {
-        pairs[i]->value = (ProtobufCBinaryData){0, NULL};
+    if (s->rq->keys_only) {
+        pair.value = (ProtobufCBinaryData){0, NULL};
     }
-    part.kvs = deleted.prev_kvs = pairs;
-    part.n_kvs = deleted.n_prev_kvs = n;
-    /* The prev_kv of a PutResponse has the same field number as kvs. */
-    append(s, s->encoding == KV_AS_PREV_KVS ? &deleted.base : &part.base);
-    s->n_packed += n;
+    pack_item(out, s->encoding == KV_AS_PREV_KVS ? FIELD_PREV_KVS : FIELD_KVS,
+              &pair.base);
+    s->n_packed++;
 }
 
-static void append_end(struct scan *s)
+static size_t size_of_copy(const Mvccpb__KeyValue *pair)
 {
-    Etcdserverpb__RangeResponse part = ETCDSERVERPB__RANGE_RESPONSE__INIT;
+    return sizeof(*pair) + pair->key.len + pair->value.len;
+}
 
-    if (s->encoding == KV_AS_RANGE) {
-        part.more = s->more;
-        part.count = (int64_t)s->count;
-        append(s, &part.base);
+static void free_copy(struct scan *s, Mvccpb__KeyValue *copy)
+{
+    s->sorter_bytes -= size_of_copy(copy);
+    free(copy);
+}
+
+/* With a limit, the sorter keeps one pair more, to know that there are more. */
+static void add_to_sorter(struct scan *s, const Mvccpb__KeyValue *pair)
+{
+    Mvccpb__KeyValue *copy = mem_realloc(NULL, size_of_copy(pair), 1);
+    uint8_t *key = (uint8_t *)(copy + 1), *value = key + pair->key.len;
+
+    *copy = *pair;
+    copy->key.data = memcpy(key, pair->key.data, pair->key.len);
+    copy->value.data = value;
+    if (pair->value.len > 0) {
+        memcpy(value, pair->value.data, pair->value.len);
+    }
+    s->sorter_bytes += size_of_copy(copy);
+    sorter_add(&s->sorter, copy);
+    if (s->rq->limit > 0 &&
+        sorter_count(&s->sorter) > (uint64_t)s->rq->limit + 1) {
+        free_copy(s, sorter_drop(&s->sorter));
     }
 }
 
-static void drop_pairs(struct scan *s)
+/* Take the pairs of the batch up to the first absent one. Returns the work. */
+static size_t take_pairs(struct scan *s, struct batch *b, struct buffer *out)
 {
-    arena_reset(&s->arena);
-    s->held = 0;
-}
+    bool in_order = range_is_in_order(s->rq);
+    size_t work = 0;
 
-/* ---- sorting ------------------------------------------------------------- */
+    while (batch_has(b, 1)) {
+        const Mvccpb__KeyValue *pair = batch_take(b);
 
-static bool is_less(const struct scan *s, const struct run *a,
-                    const struct run *b)
-{
-    return range_compare(&a->pairs[a->at], &b->pairs[b->at], (void *)s->rq) < 0;
-}
-
-static void sift_down(struct scan *s, size_t i)
-{
-    for (;;) {
-        size_t least = i;
-
-        for (size_t child = 2 * i + 1; child <= 2 * i + 2; child++) {
-            if (child < s->n_runs &&
-                is_less(s, &s->runs[child], &s->runs[least])) {
-                least = child;
-            }
+        work += kv_pair_work(pair) * (in_order ? 1 : SORTER_WORK);
+        if (!range_passes(s->rq, pair)) {
+            continue;
         }
-        if (least == i) {
-            return;
-        }
-        struct run swap = s->runs[i];
-        s->runs[i] = s->runs[least];
-        s->runs[least] = swap;
-        i = least;
-    }
-}
-
-static void make_heap(struct scan *s)
-{
-    for (size_t i = s->n_runs / 2; i > 0; i--) {
-        sift_down(s, i - 1);
-    }
-}
-
-static Mvccpb__KeyValue *take_least(struct scan *s)
-{
-    struct run *first = &s->runs[0];
-    Mvccpb__KeyValue *pair = first->pairs[first->at++];
-
-    if (first->at == first->n) {
-        *first = s->runs[--s->n_runs];
-    }
-    sift_down(s, 0);
-    s->n_kept--;
-    return pair;
-}
-
-static void add_run(struct scan *s, Mvccpb__KeyValue **pairs, size_t n)
-{
-    if (s->n_runs == s->runs_capacity) {
-        s->runs_capacity = s->n_runs > 0 ? 2 * s->n_runs : 8;
-        s->runs = mem_realloc(s->runs, s->runs_capacity, sizeof(*s->runs));
-    }
-    s->runs[s->n_runs++] = (struct run){
-        .pairs = arena_copy(&s->arena, pairs, n * sizeof(pairs[0])), .n = n};
-    s->n_kept += n;
-}
-
-static Mvccpb__KeyValue *copy_pair(struct scan *s, const Mvccpb__KeyValue *from)
-{
-    Mvccpb__KeyValue *pair = arena_copy(&s->arena, from, sizeof(*from));
-
-    pair->key = keep(s, from->key.data, from->key.len);
-    pair->value = keep(s, from->value.data, from->value.len);
-    s->held += sizeof(*pair) + sizeof(pair);
-    return pair;
-}
-
-/* For example the first ten of a million pairs by version: the others are
- * dropped. */
-static void prune(struct scan *s)
-{
-    size_t enough = (size_t)s->rq->limit + 1, n = 0;
-    struct arena old = s->arena;
-    Mvccpb__KeyValue **first;
-
-    make_heap(s);
-    arena_init(&s->arena);
-    s->held = 0;
-    first = mem_alloc(enough, sizeof(first[0]));
-    while (n < enough) {
-        first[n++] = copy_pair(s, take_least(s));
-    }
-    s->n_runs = s->n_kept = 0;
-    add_run(s, first, n);
-    free(first);
-    arena_release(&old);
-}
-
-static bool can_prune(const struct scan *s)
-{
-    int64_t limit = s->rq->limit;
-
-    return limit > 0 && limit <= PRUNE_LIMIT_MAX &&
-           s->n_kept > PRUNE_FACTOR * (size_t)limit + STEP_RECORDS;
-}
-
-/* Encode some of the least pairs. False: these were the last. */
-static bool merge(struct scan *s)
-{
-    size_t bytes = 0;
-
-    if (!s->merging) {
-        s->merging = true;
-        make_heap(s);
-    }
-    while (s->n_runs > 0 && s->n_pairs < STEP_RECORDS && bytes < STEP_BYTES) {
-        Mvccpb__KeyValue *pair = take_least(s);
-
-        bytes += pair->key.len + pair->value.len;
-        s->pairs[s->n_pairs++] = pair;
-    }
-    append_pairs(s, s->pairs, s->n_pairs);
-    s->n_pairs = 0;
-    return s->n_runs > 0 && !s->more;
-}
-
-/* ---- a batch ------------------------------------------------------------- */
-
-static void take_batch(struct scan *s)
-{
-    size_t n = range_filter(s->rq, s->pairs, s->n_pairs);
-
-    s->n_pairs = 0;
-    if (s->in_order) {
-        append_pairs(s, s->pairs, n);
-        drop_pairs(s);
-    } else if (n > 0) {
-        qsort_r(s->pairs, n, sizeof(s->pairs[0]), range_compare, (void *)s->rq);
-        add_run(s, s->pairs, n);
-        if (can_prune(s)) {
-            prune(s);
+        if (in_order) {
+            encode(s, *pair, out);
+        } else {
+            add_to_sorter(s, pair);
         }
     }
+    return work;
 }
 
-void scan_pack(struct scan *s)
+/* After the walk: sort, encode the sorted pairs, and end the response. */
+static size_t finish(struct scan *s, struct buffer *out, size_t work_max)
 {
-    ASSERT(s->state == SCAN_PACK);
-    if (s->n_pairs > 0) {
-        take_batch(s);
+    Etcdserverpb__RangeResponse end = ETCDSERVERPB__RANGE_RESPONSE__INIT;
+    size_t work = 0;
+
+    while (sorter_count(&s->sorter) > 0 && work < work_max) {
+        /* The top of the heap shows what a comparison of keys or values costs.
+         */
+        size_t cost = kv_pair_work(s->sorter.items[s->sorter.n_taken]);
+        Mvccpb__KeyValue *pair = sorter_next(&s->sorter);
+
+        work += pair != NULL ? cost : SORTER_WORK * cost;
+        if (pair != NULL) {
+            encode(s, *pair, out);
+            free_copy(s, pair);
+        }
     }
-    if (!s->walked) {
-        s->state = SCAN_WALK;
-    } else if (s->in_order || !merge(s)) {
-        append_end(s);
-        drop_pairs(s);
-        s->state = SCAN_DONE;
+    s->is_done = sorter_count(&s->sorter) == 0;
+    if (s->is_done && s->encoding == KV_AS_RANGE) {
+        end.more = s->more;
+        end.count = (int64_t)s->count;
+        pack_fields(out, &end.base);
     }
+    return work;
 }
 
-struct buffer scan_take_packed(struct scan *s)
+size_t scan_step(struct scan *s, const struct kv *kv, struct batch *b,
+                 struct buffer *out, size_t work_max)
 {
-    struct buffer packed = s->packed;
+    size_t walked = 0, work;
 
-    ASSERT(s->state == SCAN_DONE);
-    s->packed = (struct buffer){0};
-    return packed;
-}
-
-struct buffer scan_take_piece(struct scan *s)
-{
-    struct buffer packed = s->packed;
-
-    ASSERT(s->state == SCAN_WALK);
-    s->packed = (struct buffer){0};
-    return packed;
-}
-
-struct buffer scan_give_up(struct scan *s)
-{
-    struct buffer packed = s->packed;
-
-    packed.size = s->given;
-    s->packed = (struct buffer){0};
-    return packed;
+    ASSERT(!s->is_done && work_max > 0);
+    if (!s->walked && batch_count(b) == 0) {
+        walked = walk(s, kv, b, work_max);
+    }
+    work = take_pairs(s, b, out);
+    work = work > walked ? work : walked; /* a pair counts once in a step */
+    if (batch_count(b) == 0) {
+        batch_reset(b);
+        if (s->walked) {
+            work += finish(s, out, work < work_max ? work_max - work : 0);
+        }
+    }
+    return work;
 }

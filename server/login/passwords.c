@@ -78,7 +78,6 @@ struct passwords *passwords_new(struct event_base *base, unsigned cost)
         .name = "passwords",
         .run = run,
         .context = p,
-        .one_job_per_batch = true,
     };
 
     p->cost = cost;

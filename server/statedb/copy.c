@@ -241,7 +241,7 @@ void statedb_installed(struct statedb *db)
 
     ASSERT(r != NULL); /* of the install that the state thread has done */
     db->next_reader = NULL;
-    r->generation = ++db->generation;
+    db->generation++;
     r->former = atomic_exchange(&db->arrived, NULL); /* never used */
     atomic_store(&db->arrived, r);
 }

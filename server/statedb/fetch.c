@@ -96,13 +96,11 @@ static int step(const struct statedb *db, sqlite3_stmt *fetch)
 }
 
 bool statedb_fetch(struct statedb *db, int64_t mod_revision, int64_t sub,
-                   struct arena *arena, Mvccpb__KeyValue *kv,
-                   uint64_t *generation)
+                   struct arena *arena, Mvccpb__KeyValue *kv)
 {
     struct reader *r = newest_reader(db);
     const char *why = NULL;
 
-    *generation = r->generation;
     if (!sql_bind_int(r->fetch, 1, mod_revision) ||
         !sql_bind_int(r->fetch, 2, sub)) {
         why = sqlite3_errmsg(r->db);

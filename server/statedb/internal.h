@@ -107,7 +107,6 @@ enum {
 struct reader {
     sqlite3 *db;
     sqlite3_stmt *fetch;
-    uint64_t generation;   /* which file in this process: the first is 0 */
     struct reader *former; /* of the file before, not closed yet; or NULL */
 };
 

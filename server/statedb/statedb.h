@@ -173,14 +173,13 @@ enum statedb_status statedb_rewrite(struct statedb *db, const char *path);
 /*
  * Fill kv (memory from the arena) with the pair that was put at that place,
  * which must be there: false means a broken file or disk, statedb_fetch_error()
- * says why, and the process should end. *generation: the file that was read.
+ * says why, and the process should end.
  *
  * One thread at a time, which may wait for the disk and so is not the main
  * thread. No transaction stays open, and this never checkpoints (G1, G3).
  */
 bool statedb_fetch(struct statedb *db, int64_t mod_revision, int64_t sub,
-                   struct arena *arena, Mvccpb__KeyValue *kv,
-                   uint64_t *generation);
+                   struct arena *arena, Mvccpb__KeyValue *kv);
 
 /* One line about the last failure of load or write: the thread's that called.
  */

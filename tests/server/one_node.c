@@ -157,19 +157,14 @@ void one_node_pass_ms(unsigned ms)
 
 static void open_state(void)
 {
-    struct kvhistory_config config;
     char path[300], error[256];
 
     snprintf(path, sizeof(path), "%s/state.db", suite_directory());
     ck_assert_int_eq(
         statedb_open(path, NULL, 1, 1, &one_node.statedb, error, sizeof(error)),
         STATEDB_OK);
-    kvhistory_config_defaults(&config);
-    config.head_bytes = RPC_HEAD_BYTES_MAX;
-    config.statedb = one_node.statedb;
-    config.applier = one_node.applier;
-    config.base = one_node.base;
-    one_node.history = kvhistory_new(&config);
+    one_node.history = kvhistory_new(one_node.base, one_node.statedb,
+                                     node_tasks(one_node.node));
 }
 
 static void start_service(void)

@@ -338,9 +338,7 @@ bool state_machine_fetch_statedb(void *statedb, int64_t mod_revision,
                                  int64_t sub, struct arena *arena,
                                  Mvccpb__KeyValue *kv)
 {
-    uint64_t generation;
-
-    return statedb_fetch(statedb, mod_revision, sub, arena, kv, &generation);
+    return statedb_fetch(statedb, mod_revision, sub, arena, kv);
 }
 
 /* The answer as a client gets it, but for the header. */
@@ -363,31 +361,48 @@ enum status scan_all(const struct kv *kv, const Etcdserverpb__RangeRequest *rq,
                        rs);
 }
 
+struct fetcher {
+    state_machine_fetch *fetch;
+    void *context;
+};
+
+static bool read_pair(void *context, int64_t sub, struct arena *arena,
+                      Mvccpb__KeyValue *pair)
+{
+    const struct fetcher *f = context;
+
+    return f->fetch != NULL &&
+           f->fetch(f->context, pair->mod_revision, sub, arena, pair);
+}
+
 enum status scan_within(const struct kv *kv, const struct kv_read *read,
                         state_machine_fetch *fetch, void *context,
                         struct arena *arena, Etcdserverpb__RangeResponse *rs)
 {
     enum status st;
     struct buffer packed = {0};
-    struct scan *s = scan_new(kv, read, &packed, &st);
-    const struct scan_absent *a;
+    struct scan *s = scan_new(kv, read, &st);
+    struct fetcher f = {fetch, context};
+    struct batch b;
+    size_t work = 0;
 
-    while (st == ST_OK && scan_state(s) != SCAN_DONE) {
-        if (scan_state(s) == SCAN_WALK) {
-            scan_walk(s, kv);
-        } else if ((a = scan_absent(s)) == NULL) {
-            scan_pack(s);
-        } else if (fetch != NULL && fetch(context, a->mod_revision, a->sub,
-                                          scan_arena(s), a->pair)) {
-            scan_fetched(s);
-        } else {
+    if (s == NULL) {
+        return st;
+    }
+    batch_init(&b);
+    while (st == ST_OK && !scan_is_done(s)) {
+        scan_step(s, kv, &b, &packed, 100);
+        if (!batch_fetch(&b, read_pair, &f, &work)) {
             st = ST_COMPACTED;
         }
     }
     if (st == ST_OK) {
-        unpack(scan_take_packed(s), arena, rs);
+        unpack(packed, arena, rs);
+    } else {
+        buffer_release(&packed);
     }
-    scan_free(s);
+    batch_release(&b);
+    ck_assert(scan_free(s, SIZE_MAX));
     return st;
 }
 

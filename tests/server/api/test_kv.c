@@ -169,7 +169,9 @@ static void run_round(void)
     }
     node_round(node);
     rpc_loop_flush(loop);
-    event_base_loop(base, EVLOOP_ONCE);
+    event_base_loop(base, tasks_are_ready(node_tasks(node))
+                              ? EVLOOP_ONCE | EVLOOP_NONBLOCK
+                              : EVLOOP_ONCE);
 }
 
 /* The first log of a founding member. */
@@ -217,18 +219,6 @@ static void build_node(void)
     config.election_ms = 10 * TICK_MS;
     config.request_timeout_ms = 500;
     node = node_new(&config, &env, &begin, applier);
-}
-
-static void build_history(void)
-{
-    struct kvhistory_config config;
-
-    kvhistory_config_defaults(&config);
-    config.head_bytes = RPC_HEAD_BYTES_MAX;
-    config.statedb = statedb;
-    config.applier = applier;
-    config.base = base;
-    history = kvhistory_new(&config);
 }
 
 static const char *state_path(void)
@@ -287,7 +277,7 @@ static void start(void)
     batch = 0;
     statethread = statethread_new(base, statedb, on_persisted, NULL);
     build_node();
-    build_history();
+    history = kvhistory_new(base, statedb, node_tasks(node));
     serve();
     tick = event_new(base, -1, EV_PERSIST, on_tick, NULL);
     event_add(tick, &tick_time);
@@ -344,7 +334,7 @@ struct range_call {
     bool done;
     enum grpc_code code;
     int64_t revision, count;
-    char value[64];
+    char value[64], text[256];
 };
 
 static void on_range_response(struct rpc_call *c,
@@ -375,10 +365,10 @@ static void on_end(struct rpc_call *c, enum grpc_code code, const char *text,
 {
     struct range_call *q = rpc_call_context(c);
 
-    (void)text;
     (void)maybe_processed;
     q->done = true;
     q->code = code;
+    snprintf(q->text, sizeof(q->text), "%s", text != NULL ? text : "");
 }
 
 static ProtobufCBinaryData bytes(const char *s)
@@ -548,6 +538,59 @@ START_TEST(large_read_returns_one_revision_without_the_disk)
     ck_assert(!old.done);
     release_disk();
     wait_for(&old);
+}
+END_TEST
+
+/* Keys of 100 KB, and a request for all of them. */
+static Etcdserverpb__RangeRequest put_large_values(int n)
+{
+    static char value[100001];
+    Etcdserverpb__RangeRequest rq = ETCDSERVERPB__RANGE_REQUEST__INIT;
+    char key[16];
+
+    memset(value, 'v', sizeof(value) - 1);
+    for (int i = 0; i < n; i++) {
+        snprintf(key, sizeof(key), "k%02d", i);
+        put(key, value);
+    }
+    rq.key = bytes("k");
+    rq.range_end = bytes("l");
+    rq.serializable = true;
+    return rq;
+}
+
+START_TEST(J06_a_response_stops_at_the_share_of_its_connection)
+{
+    Etcdserverpb__RangeRequest rq = put_large_values(40);
+    struct budget *memory = rpc_server_memory(server);
+    struct range_call q;
+
+    memory->max = 8 << 20; /* a quarter for this connection */
+    memory->peak = 0;
+    start_range(&q, channel, &rq);
+    wait_for(&q);
+    ck_assert_int_eq(q.code, GRPC_RESOURCE_EXHAUSTED);
+    ck_assert_msg(strstr(q.text, "the response needs") != NULL, "%s", q.text);
+    ck_assert_uint_gt(memory->peak, 1 << 20);
+    ck_assert_uint_lt(memory->peak, 3 << 20);
+}
+END_TEST
+
+/* All at once, they would need more than the share. */
+START_TEST(large_responses_of_a_connection_are_built_one_after_the_other)
+{
+    Etcdserverpb__RangeRequest rq = put_large_values(12);
+    struct range_call q[4];
+
+    rpc_server_memory(server)->max = 16 << 20;
+    for (size_t i = 0; i < ARRAY_LENGTH(q); i++) {
+        start_range(&q[i], channel, &rq);
+    }
+    for (size_t i = 0; i < ARRAY_LENGTH(q); i++) {
+        wait_for(&q[i]);
+        ck_assert_msg(q[i].code == GRPC_OK, "%s", q[i].text);
+        ck_assert_int_eq(q[i].count, 12);
+    }
 }
 END_TEST
 
@@ -1297,6 +1340,9 @@ int main(void)
     tcase_add_test(tc, old_values_are_served_from_memory_and_from_state_db);
     tcase_add_test(tc, only_reads_from_disk_wait_for_the_disk);
     tcase_add_test(tc, large_read_returns_one_revision_without_the_disk);
+    tcase_add_test(tc, J06_a_response_stops_at_the_share_of_its_connection);
+    tcase_add_test(
+        tc, large_responses_of_a_connection_are_built_one_after_the_other);
     tcase_add_test(tc, canceled_reads_are_dropped);
     tcase_add_test(tc, txn_with_large_reads_has_a_complete_response);
     tcase_add_loop_test(tc, txn_responds_with_large_previous_pairs, 0, 2);

@@ -5,7 +5,6 @@
 #include <check.h>
 #include <string.h>
 
-#include "server/statedb/kvhistory.h"
 #include "tests/server/one_node.h"
 #include "tests/suite.h"
 
@@ -388,18 +387,13 @@ static void put_key(const char *key)
                      ST_OK);
 }
 
-/* More than one step lists, so the history thread takes part. */
+/* More than one step lists. */
 START_TEST(long_lists_are_complete)
 {
-    struct kvhistory_config config;
     struct lease_response a;
     struct rpc_call *gone;
     char key[8];
 
-    kvhistory_config_defaults(&config);
-    config.head_bytes = RPC_HEAD_BYTES_MAX;
-    config.base = one_node.base;
-    one_node.service->config.history = kvhistory_new(&config);
     for (int64_t id = 2; id <= 1700; id++) {
         ck_assert(applier_load_lease(one_node.applier, id, 60, 0));
     }
@@ -432,7 +426,6 @@ START_TEST(long_lists_are_complete)
     start_leases(&a);
     one_node_until(a.r.closed);
     ck_assert_uint_eq(a.n, 1700);
-    kvhistory_free(one_node.service->config.history);
 }
 END_TEST
 

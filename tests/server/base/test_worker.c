@@ -22,7 +22,6 @@ struct world {
     int batches, seen, back;
     int tidied;
     int tidy_steps;
-    uint64_t done_us; /* that each callback takes */
 };
 
 static struct world *the_world; /* done() has no context of its own */
@@ -51,10 +50,6 @@ static bool run_background(void *context)
 
 static void done(struct job *j)
 {
-    uint64_t end_us = clock_us() + the_world->done_us;
-
-    while (clock_us() < end_us) {
-    }
     ck_assert_int_eq(((struct numbered *)j)->number, the_world->back++);
     free(j);
     if (the_world->back == JOBS) {
@@ -71,13 +66,10 @@ static void submit(struct worker *worker, int number)
     worker_submit(worker, &n->job);
 }
 
-static struct worker *start(struct world *w, bool singly)
+static struct worker *start(struct world *w)
 {
-    struct worker_config config = {.name = "test",
-                                   .run = run,
-                                   .background = run_background,
-                                   .context = w,
-                                   .one_job_per_batch = singly};
+    struct worker_config config = {
+        .name = "test", .run = run, .background = run_background, .context = w};
 
     w->base = event_base_new();
     pthread_mutex_init(&w->gate, NULL);
@@ -88,7 +80,7 @@ static struct worker *start(struct world *w, bool singly)
 START_TEST(order_is_kept_both_ways)
 {
     struct world w = {0};
-    struct worker *worker = start(&w, false);
+    struct worker *worker = start(&w);
 
     for (int i = 0; i < JOBS; i++) {
         submit(worker, i);
@@ -103,7 +95,7 @@ END_TEST
 START_TEST(jobs_queued_during_a_batch_are_one_batch)
 {
     struct world w = {0};
-    struct worker *worker = start(&w, false);
+    struct worker *worker = start(&w);
 
     pthread_mutex_lock(&w.gate);
     for (int i = 0; i < JOBS; i++) {
@@ -117,45 +109,10 @@ START_TEST(jobs_queued_during_a_batch_are_one_batch)
 }
 END_TEST
 
-START_TEST(single_jobs_come_back_one_by_one)
-{
-    struct world w = {0};
-    struct worker *worker = start(&w, true);
-
-    for (int i = 0; i < JOBS; i++) {
-        submit(worker, i);
-    }
-    event_base_dispatch(w.base);
-    ck_assert_int_eq(w.batches, JOBS);
-    ck_assert_int_eq(w.back, JOBS);
-    worker_free(worker);
-    event_base_free(w.base);
-}
-END_TEST
-
-START_TEST(long_callbacks_of_single_jobs_take_several_turns)
-{
-    struct world w = {.done_us = 400};
-    struct worker *worker = start(&w, true);
-    int turns = 0;
-
-    for (int i = 0; i < 40; i++) {
-        submit(worker, i);
-    }
-    while (w.back < 40) {
-        event_base_loop(w.base, EVLOOP_ONCE);
-        turns++;
-    }
-    ck_assert_int_ge(turns, 10); /* a millisecond's worth in each */
-    worker_free(worker);
-    event_base_free(w.base);
-}
-END_TEST
-
 START_TEST(freeing_finishes_queued_jobs_and_background_steps)
 {
     struct world w = {.tidy_steps = 3};
-    struct worker *worker = start(&w, false);
+    struct worker *worker = start(&w);
 
     for (int i = 0; i < 10; i++) {
         submit(worker, i);
@@ -174,8 +131,6 @@ int main(void)
 
     tcase_add_test(tc, order_is_kept_both_ways);
     tcase_add_test(tc, jobs_queued_during_a_batch_are_one_batch);
-    tcase_add_test(tc, single_jobs_come_back_one_by_one);
-    tcase_add_test(tc, long_callbacks_of_single_jobs_take_several_turns);
     tcase_add_test(tc, freeing_finishes_queued_jobs_and_background_steps);
     suite_add_tcase(s, tc);
     return suite_main(s);

@@ -13,6 +13,7 @@
 /* Several steps' worth. */
 #define KEYS 2000
 #define ROUNDS 200
+#define STEP_WORK 256
 
 static struct kv *kv;
 static struct arena arena;
@@ -161,36 +162,39 @@ static void go_on(void)
 
 /* ---- reading ------------------------------------------------------------- */
 
-static void fetch(const struct scan_absent *absent)
+static struct {
+    size_t steps, fetched, bytes_max, work_max;
+} seen;
+
+static bool fetch(void *context, int64_t sub, struct arena *memory,
+                  Mvccpb__KeyValue *pair)
 {
-    Mvccpb__KeyValue *pair = absent->pair;
     size_t low = 0, high = n_rows;
 
+    (void)context;
+    (void)memory; /* the rows stay */
+    seen.fetched++;
     while (high - low > 1) {
         size_t middle = (low + high) / 2;
         const struct kv_change *c = &rows[middle];
 
-        if (c->mod_revision < absent->mod_revision ||
-            (c->mod_revision == absent->mod_revision &&
-             c->sub <= absent->sub)) {
+        if (c->mod_revision < pair->mod_revision ||
+            (c->mod_revision == pair->mod_revision && c->sub <= sub)) {
             low = middle;
         } else {
             high = middle;
         }
     }
-    ck_assert_int_eq(rows[low].mod_revision, absent->mod_revision);
-    ck_assert_int_eq(rows[low].sub, absent->sub);
+    ck_assert_int_eq(rows[low].mod_revision, pair->mod_revision);
+    ck_assert_int_eq(rows[low].sub, sub);
     ck_assert(!rows[low].deleted);
     pair->create_revision = rows[low].create_revision;
     pair->version = rows[low].version;
     pair->lease = rows[low].lease;
     pair->value.len = rows[low].value.size;
     pair->value.data = (uint8_t *)(uintptr_t)rows[low].value.data;
+    return true;
 }
-
-static struct {
-    size_t walks, fetched, bytes_max;
-} seen;
 
 /* between, if not NULL, happens between two steps. */
 static struct buffer scan_read(const struct kv_read *read,
@@ -198,30 +202,26 @@ static struct buffer scan_read(const struct kv_read *read,
 {
     enum status st;
     struct buffer packed = {0};
-    struct scan *s = scan_new(kv, read, &packed, &st);
+    struct scan *s = scan_new(kv, read, &st);
+    struct batch b;
 
     ck_assert_int_eq(st, ST_OK);
     memset(&seen, 0, sizeof(seen));
-    while (scan_state(s) != SCAN_DONE) {
-        if (scan_state(s) == SCAN_WALK) {
-            scan_walk(s, kv);
-            seen.walks++;
-        } else if (scan_absent(s) != NULL) {
-            fetch(scan_absent(s));
-            scan_fetched(s);
-            seen.fetched++;
-        } else {
-            scan_pack(s);
-        }
-        if (scan_bytes(s) > seen.bytes_max) {
-            seen.bytes_max = scan_bytes(s);
-        }
-        if (between != NULL && scan_state(s) != SCAN_FETCH) {
+    batch_init(&b);
+    while (!scan_is_done(s)) {
+        size_t work = scan_step(s, kv, &b, &packed, STEP_WORK);
+        size_t bytes = scan_bytes(s) + batch_bytes(&b) + packed.size;
+
+        seen.steps++;
+        seen.work_max = work > seen.work_max ? work : seen.work_max;
+        seen.bytes_max = bytes > seen.bytes_max ? bytes : seen.bytes_max;
+        ck_assert(batch_fetch(&b, fetch, NULL, &work));
+        if (between != NULL) {
             between();
         }
     }
-    packed = scan_take_packed(s);
-    scan_free(s);
+    batch_release(&b);
+    ck_assert(scan_free(s, 1));
     return packed;
 }
 
@@ -302,7 +302,7 @@ START_TEST(read_in_steps_returns_the_same_bytes)
 
         got = scan(&rq, go_on);
         check_equal(&got, &expected);
-        long_ones += seen.walks > 2;
+        long_ones += seen.steps > 2;
         rq.revision = revision; /* by now of the past */
         got = scan(&rq, go_on);
         check_equal(&got, &expected);
@@ -329,7 +329,7 @@ START_TEST(count_at_an_old_revision_visits_only_changed_keys)
     erase(2 * KEYS, 5 * KEYS); /* pending */
     got = scan(&rq, NULL);
     check_equal(&got, &expected);
-    ck_assert_uint_eq(seen.walks, 1);
+    ck_assert_uint_eq(seen.steps, 1);
     buffer_release(&expected);
 }
 END_TEST
@@ -407,7 +407,7 @@ START_TEST(count_at_an_old_revision_is_that_of_the_model)
                                                      got.data);
 
             ck_assert_int_eq(rs->count, past[which].count);
-            long_ones += seen.walks > 1;
+            long_ones += seen.steps > 1;
             buffer_release(&got);
         }
     }
@@ -512,7 +512,23 @@ START_TEST(a_sorted_read_with_a_limit_keeps_few_pairs)
     expected = in_one_go(&rq);
     got = scan(&rq, NULL);
     check_equal(&got, &expected);
-    ck_assert_uint_lt(seen.bytes_max, 1200000);
+    ck_assert_uint_lt(seen.bytes_max, 200000);
+    buffer_release(&expected);
+}
+END_TEST
+
+START_TEST(each_step_of_a_sort_does_little_work)
+{
+    Etcdserverpb__RangeRequest rq = everything();
+    struct buffer expected, got;
+
+    fill(10 * KEYS, 8);
+    rq.sort_target = ETCDSERVERPB__RANGE_REQUEST__SORT_TARGET__VALUE;
+    expected = in_one_go(&rq);
+    got = scan(&rq, NULL);
+    check_equal(&got, &expected);
+    ck_assert_uint_le(seen.work_max, 2 * STEP_WORK);
+    ck_assert_uint_ge(seen.steps, 4 * 10 * KEYS / STEP_WORK);
     buffer_release(&expected);
 }
 END_TEST
@@ -520,16 +536,13 @@ END_TEST
 START_TEST(read_in_steps_returns_the_same_errors)
 {
     Etcdserverpb__RangeRequest rq = everything();
-    struct buffer packed = {0};
     enum status st;
 
     rq.revision = 2;
-    ck_assert_ptr_null(
-        scan_new(kv, &(struct kv_read){.rq = &rq}, &packed, &st));
+    ck_assert_ptr_null(scan_new(kv, &(struct kv_read){.rq = &rq}, &st));
     ck_assert_int_eq(st, ST_FUTURE_REVISION);
     rq.key.len = 0;
-    ck_assert_ptr_null(
-        scan_new(kv, &(struct kv_read){.rq = &rq}, &packed, &st));
+    ck_assert_ptr_null(scan_new(kv, &(struct kv_read){.rq = &rq}, &st));
     ck_assert_int_eq(st, ST_EMPTY_KEY);
 }
 END_TEST
@@ -544,6 +557,7 @@ int main(void)
         incomplete_revision_is_not_read,
         large_ranges_are_read_in_steps,
         a_sorted_read_with_a_limit_keeps_few_pairs,
+        each_step_of_a_sort_does_little_work,
         read_in_steps_returns_the_same_errors,
     };
 

@@ -8,7 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "server/statedb/kvhistory.h"
+#include "server/statedb/cursor.h"
 #include "tests/sim/clients/call.h"
 #include "tests/sim/node/cluster.h"
 #include "tests/sim/node/observe.h"
@@ -19,7 +19,8 @@ struct request {
     struct node_proposal proposal; /* first: done() gets this */
     struct node_read read;
     struct node_lease_query query;
-    struct kvhistory_read *past; /* FETCHING */
+    struct cursor *cursor;       /* FETCHING */
+    struct buffer packed;        /* FETCHING */
     struct ask ask;              /* CALLING */
     Etcdserverpb__RangeRequest range;
     struct arena arena;
@@ -61,6 +62,7 @@ static void request_free(struct request *rq)
     if (rq->next != NULL) {
         rq->next->previous = rq->previous;
     }
+    buffer_release(&rq->packed);
     arena_release(&rq->arena);
     free(rq);
 }
@@ -342,18 +344,22 @@ static struct op_answer serve(struct process *p, const struct op *op,
     return check_range(p, op, &rs, kv_revision(kv));
 }
 
-static void history_responds(void *context, enum status st,
-                             struct buffer *packed, int64_t revision)
+static void on_step(void *context, enum status st, bool is_done)
 {
     struct request *rq = context;
+    int64_t revision = st == ST_OK ? cursor_revision(rq->cursor) : 0;
     struct op_answer a = {.status = st, .revision = revision};
 
+    if (st == ST_OK && !is_done) {
+        cursor_continue(rq->cursor);
+        return;
+    }
+    cursor_free(rq->cursor);
     if (!rq->process->dying) {
         if (st == ST_OK) {
             const Etcdserverpb__RangeResponse *rs =
                 etcdserverpb__range_response__unpack(
-                    &rq->arena.allocator, packed->size - RPC_HEAD_BYTES_MAX,
-                    packed->data + RPC_HEAD_BYTES_MAX);
+                    &rq->arena.allocator, rq->packed.size, rq->packed.data);
 
             ASSERT(rs != NULL);
             a = check_range(rq->process, op_of(rq), rs, revision);
@@ -399,7 +405,6 @@ static void query_done(struct node_lease_query *q, enum status st,
 static void serve_locally(struct process *p, uint64_t attempt)
 {
     struct request *rq = request_new(p, attempt);
-    struct kvhistory_read *past;
     struct op_answer a;
 
     rq->range = range_of(op_of(rq), &rq->arena);
@@ -412,11 +417,11 @@ static void serve_locally(struct process *p, uint64_t attempt)
         return;
     }
     rq->state = FETCHING;
-    past =
-        kvhistory_range(p->daemon->history, &rq->range, history_responds, rq);
-    if (past != NULL) { /* else the request is gone */
-        rq->past = past;
-    }
+    rq->cursor = cursor_new(&p->daemon->service->cursors, &rq->arena,
+                            &rq->packed, on_step, rq);
+    cursor_add_range(rq->cursor, &(struct kv_read){.rq = &rq->range});
+    cursor_continue(rq->cursor);
+    process_wake(p);
 }
 
 /* ---- start and end ------------------------------------------------------- */
@@ -515,7 +520,7 @@ void request_close(struct process *p, uint64_t attempt)
         node_read_cancel(&rq->read);
         break;
     case FETCHING:
-        kvhistory_cancel(rq->past);
+        cursor_free(rq->cursor);
         break;
     case ASKING:
         node_lease_cancel(&rq->query);
@@ -526,6 +531,16 @@ void request_close(struct process *p, uint64_t attempt)
         break;
     }
     request_free(rq);
+}
+
+void requests_stop_cursors(struct process *p)
+{
+    for (struct request *rq = p->requests, *next; rq != NULL; rq = next) {
+        next = rq->next;
+        if (rq->state == FETCHING) {
+            on_step(rq, ST_STOPPED, false);
+        }
+    }
 }
 
 void requests_drop(struct process *p)

@@ -14,5 +14,7 @@ void request_start(struct process *p, uint64_t attempt);
 void request_close(struct process *p, uint64_t attempt);
 /* The process is gone, its node as well. */
 void requests_drop(struct process *p);
+/* Before the service is freed: reads in steps end with ST_STOPPED. */
+void requests_stop_cursors(struct process *p);
 
 #endif

@@ -57,6 +57,7 @@ static void stop_parts(struct process *p)
     rpc_server_free(p->server);
     p->server = NULL;
     if (p->daemon != NULL) {
+        requests_stop_cursors(p);
         daemon_stop(p->daemon, !p->dying);
     }
 }

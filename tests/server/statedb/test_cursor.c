@@ -1,16 +1,16 @@
 /*
- * test_kvhistory.c - reads of the past: what they show while the store,
- * state.db and the callers go on, and that nobody waits for the disk but they.
+ * test_cursor.c - ranges that a cursor reads while the store and state.db
+ * change. The test is the history thread: it has its own worker.h.
  */
 #include <sqlite3.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
-#include "proto/rpc/rpc.h"
 #include "raft/base.h"
+#include "server/base/worker.h"
 #include "server/state/changeset.h"
-#include "server/statedb/kvhistory.h"
+#include "server/statedb/cursor.h"
 #include "tests/server/faulty_vfs.h"
 #include "tests/server/state_machine.h"
 #include "tests/server/suite.h"
@@ -18,31 +18,91 @@
 
 #define CLUSTER 77
 #define MEMBER 1
-/* More rows than a slice takes. */
+/* More rows than one fetch reads. */
 #define MANY 300
 
 static struct state_machine m;
 static struct statedb *db;
-static struct kvhistory *history;
-static struct kvhistory_config config;
-static struct job_list jobs; /* submitted and not run yet */
-static unsigned n_jobs;      /* submitted so far */
+static struct tasks tasks;
+static struct cursors cursors;
 static char path[300], copy_path[320], error[300];
-static const char *broken; /* why; NULL: it is not */
 
-/* ---- the world ----------------------------------------------------------- */
+/* ---- the history thread -------------------------------------------------- */
 
-static void submit(void *context, struct job *j)
+static struct worker {
+    struct worker_config config;
+    struct job_list jobs; /* submitted and not done yet: one at most */
+    unsigned n_jobs;      /* submitted so far */
+} thread;
+
+struct worker *worker_new(struct event_base *base,
+                          const struct worker_config *config)
 {
-    (void)context;
-    n_jobs++;
-    STAILQ_INSERT_TAIL(&jobs, j, link);
+    (void)base;
+    thread = (struct worker){.config = *config};
+    STAILQ_INIT(&thread.jobs);
+    return &thread;
 }
 
-static void on_broken(void *context, const char *why)
+void worker_submit(struct worker *w, struct job *j)
 {
-    (void)context;
-    broken = arena_printf(&m.arena, "%s", why);
+    ck_assert(STAILQ_EMPTY(&w->jobs));
+    w->n_jobs++;
+    STAILQ_INSERT_TAIL(&w->jobs, j, link);
+}
+
+/* The thread does its job; the main thread does not know yet. */
+static void work(void)
+{
+    ck_assert(!STAILQ_EMPTY(&thread.jobs));
+    thread.config.run(thread.config.context, &thread.jobs);
+}
+
+static void return_job(void)
+{
+    struct job *j = STAILQ_FIRST(&thread.jobs);
+
+    STAILQ_INIT(&thread.jobs);
+    j->done(j);
+}
+
+void worker_free(struct worker *w)
+{
+    if (!STAILQ_EMPTY(&w->jobs)) {
+        work();
+        return_job();
+    }
+}
+
+/* ---- the main thread ----------------------------------------------------- */
+
+static void one_round(void)
+{
+    tasks_begin_round(&tasks);
+    tasks_run(&tasks);
+}
+
+/* Until all cursors have ended or wait for the thread. */
+static void run_tasks(void)
+{
+    while (tasks_are_ready(&tasks)) {
+        one_round();
+    }
+}
+
+static void run_one_job(void)
+{
+    work();
+    return_job();
+    run_tasks();
+}
+
+static void run_all(void)
+{
+    run_tasks();
+    while (!STAILQ_EMPTY(&thread.jobs)) {
+        run_one_job();
+    }
 }
 
 static void setup(void)
@@ -54,30 +114,19 @@ static void setup(void)
     ck_assert_int_eq(statedb_open(path, FAULTY_VFS, CLUSTER, MEMBER, &db, error,
                                   sizeof(error)),
                      STATEDB_OK);
-    STAILQ_INIT(&jobs);
-    n_jobs = 0;
-    broken = NULL;
-    kvhistory_config_defaults(&config);
-    config.head_bytes = RPC_HEAD_BYTES_MAX;
-    config.statedb = db;
-    config.applier = m.applier;
-    config.submit = submit;
-    config.broken = on_broken;
-    history = kvhistory_new(&config);
+    tasks_init(&tasks, 2000);
+    cursors = (struct cursors){.tasks = &tasks,
+                               .applier = m.applier,
+                               .history = kvhistory_new(NULL, db, &tasks)};
 }
 
 static void teardown(void)
 {
-    kvhistory_free(history);
+    cursors_release(&cursors);
+    kvhistory_free(cursors.history);
+    ck_assert(!tasks_are_ready(&tasks));
     statedb_close(db);
     state_machine_release(&m);
-}
-
-/* With other limits, or other hands. */
-static void restart_history(void)
-{
-    kvhistory_free(history);
-    history = kvhistory_new(&config);
 }
 
 static void persist(void)
@@ -95,38 +144,14 @@ static void put(const char *key, const char *value)
     ck_assert_int_eq(state_machine_put(&m, key, value, 0), ST_OK);
 }
 
-/* The thread does the next job; the main thread does not know yet. */
-static struct job *work(void)
-{
-    struct job *j = STAILQ_FIRST(&jobs);
-
-    ck_assert_ptr_nonnull(j);
-    STAILQ_REMOVE_HEAD(&jobs, link);
-    kvhistory_work(j);
-    return j;
-}
-
-static void run_one(void)
-{
-    struct job *j = work();
-
-    j->done(j);
-}
-
-static void run_all(void)
-{
-    while (!STAILQ_EMPTY(&jobs)) {
-        run_one();
-    }
-}
-
 /* ---- callers ------------------------------------------------------------- */
 
 struct caller {
     Etcdserverpb__RangeRequest rq;
-    struct kvhistory_read *read;
-    unsigned answered; /* how often; place tells when */
-    unsigned place;
+    struct cursor *cursor;
+    struct buffer packed;
+    unsigned answered; /* how often */
+    unsigned place;    /* among all responses */
     enum status status;
     int64_t revision;
     size_t n;
@@ -160,23 +185,28 @@ static void look_at(struct caller *c, const Etcdserverpb__RangeResponse *rs)
     }
 }
 
-static void on_done(void *context, enum status st, struct buffer *packed,
-                    int64_t revision)
+static void cancel(struct caller *c)
+{
+    cursor_free(c->cursor);
+    buffer_release(&c->packed);
+}
+
+static void on_step(void *context, enum status st, bool is_done)
 {
     struct caller *c = context;
     Etcdserverpb__RangeResponse *rs;
 
+    if (st == ST_OK && !is_done) {
+        cursor_continue(c->cursor);
+        return;
+    }
     c->answered++;
     c->place = ++n_answers;
     c->status = st;
-    c->revision = revision;
-    ck_assert_int_eq(packed != NULL, st == ST_OK);
-    if (packed == NULL) {
-        return;
-    }
-    rs = etcdserverpb__range_response__unpack(
-        NULL, packed->size - RPC_HEAD_BYTES_MAX,
-        packed->data + RPC_HEAD_BYTES_MAX);
+    c->revision = cursor_revision(c->cursor);
+    rs = etcdserverpb__range_response__unpack(NULL, c->packed.size,
+                                              c->packed.data);
+    cancel(c);
     ck_assert_ptr_nonnull(rs);
     look_at(c, rs);
     etcdserverpb__range_response__free_unpacked(rs, NULL);
@@ -188,19 +218,30 @@ static ProtobufCBinaryData bytes(const char *s)
 }
 
 /* Keys from .. to (one, if to is "") at revision. */
-static void ask(struct caller *c, const char *from, const char *to,
-                int64_t revision)
+static void prepare(struct caller *c, const char *from, const char *to,
+                    int64_t revision)
 {
-    struct kvhistory_read *read;
-
     *c = (struct caller){0};
     etcdserverpb__range_request__init(&c->rq);
     c->rq.key = bytes(from);
     c->rq.range_end = bytes(to);
     c->rq.revision = revision;
-    read = kvhistory_range(history, &c->rq, on_done, c);
-    c->read = read;
-    ck_assert_int_eq(read == NULL, c->answered == 1);
+}
+
+static void start(struct caller *c)
+{
+    c->cursor = cursor_new(&cursors, &m.arena, &c->packed, on_step, c);
+    cursor_add_range(c->cursor, &(struct kv_read){.rq = &c->rq});
+    cursor_continue(c->cursor);
+}
+
+/* The same, until it ends or waits for the thread. */
+static void ask(struct caller *c, const char *from, const char *to,
+                int64_t revision)
+{
+    prepare(c, from, to, revision);
+    start(c);
+    run_tasks();
 }
 
 /* MANY keys, twice: those at the revision returned are in state.db alone. */
@@ -222,9 +263,9 @@ static int64_t put_many(const char *old, const char *new)
     return revision;
 }
 
-/* ---- what is told -------------------------------------------------------- */
+/* ---- responses ----------------------------------------------------------- */
 
-START_TEST(what_memory_has_is_answered_at_once)
+START_TEST(values_in_memory_need_no_thread)
 {
     struct caller c;
 
@@ -239,7 +280,7 @@ START_TEST(what_memory_has_is_answered_at_once)
     ck_assert_int_eq(c.revision, 4);
     ask(&c, "c", "", 3);
     ck_assert_uint_eq(c.n, 0);
-    ck_assert_uint_eq(n_jobs, 0);
+    ck_assert_uint_eq(thread.n_jobs, 0);
 }
 END_TEST
 
@@ -314,7 +355,7 @@ END_TEST
 
 START_TEST(sorting_and_cutting_know_what_was_fetched)
 {
-    struct caller c = {0};
+    struct caller c;
 
     put("a", "3");
     put("b", "1");
@@ -323,14 +364,11 @@ START_TEST(sorting_and_cutting_know_what_was_fetched)
     put("b", "x");
     put("c", "x");
     persist();
-    etcdserverpb__range_request__init(&c.rq);
-    c.rq.key = bytes("a");
-    c.rq.range_end = bytes("z");
-    c.rq.revision = 4;
+    prepare(&c, "a", "z", 4);
     c.rq.limit = 2;
     c.rq.sort_target = ETCDSERVERPB__RANGE_REQUEST__SORT_TARGET__VALUE;
     c.rq.sort_order = ETCDSERVERPB__RANGE_REQUEST__SORT_ORDER__DESCEND;
-    ck_assert_ptr_nonnull(kvhistory_range(history, &c.rq, on_done, &c));
+    start(&c);
     run_all();
     ck_assert_uint_eq(c.n, 2);
     ck_assert_str_eq(c.first, "a=3");
@@ -350,7 +388,6 @@ START_TEST(a_long_read_lets_short_ones_through)
     ask(&one, "k/000", "", revision);
     ask(&two, "k/001", "", revision);
     run_all();
-    ck_assert_uint_gt(n_jobs, 3);
     ck_assert_uint_eq(one.place, 1);
     ck_assert_uint_eq(two.place, 2);
     ck_assert_uint_eq(all.place, 3);
@@ -360,145 +397,89 @@ START_TEST(a_long_read_lets_short_ones_through)
 }
 END_TEST
 
-START_TEST(who_has_gone_is_not_answered_and_costs_no_disk)
+START_TEST(a_freed_cursor_fetches_nothing_more)
 {
-    struct caller c;
+    struct caller lent, waiting;
     int64_t revision = put_many("old", "new");
 
-    ask(&c, "k/", "k0", revision);
-    kvhistory_cancel(c.read);
-    fault = (struct fault){.kinds = FAULT_READ, .after = -1};
+    ask(&lent, "k/", "k0", revision);
+    ask(&waiting, "k/", "k0", revision);
+    cancel(&lent);
+    cancel(&waiting);
     run_all();
-    ck_assert_uint_eq(c.answered, 0);
-    ck_assert_int_eq(fault.calls, 0);
-    ck_assert_uint_eq(n_jobs, 1);
-    ask(&c, "k/", "k0", revision); /* gives up after a slice */
-    run_one();
-    kvhistory_cancel(c.read);
-    run_all();
-    ck_assert_uint_eq(c.answered, 0);
-    ck_assert_uint_eq(n_jobs, 3);
+    ck_assert_uint_eq(lent.answered + waiting.answered, 0);
+    ck_assert_uint_eq(thread.n_jobs, 1);
 }
 END_TEST
 
-START_TEST(the_end_tells_those_who_wait)
+/* The job has too little room for all of them. */
+START_TEST(many_reads_are_served_in_order)
 {
-    struct caller c;
-    int64_t revision = put_many("old", "new");
-
-    ask(&c, "k/", "k0", revision);
-    run_one();
-    restart_history();
-    ck_assert_uint_eq(c.answered, 1);
-    ck_assert_int_eq(c.status, ST_STOPPED);
-}
-END_TEST
-
-/* ---- limits -------------------------------------------------------------- */
-
-START_TEST(more_reads_than_the_limit_are_refused)
-{
-    struct caller c[4];
-    int64_t revision = put_many("old", "new");
-
-    config.reads_max = 3;
-    restart_history();
-    for (size_t i = 0; i < 4; i++) {
-        ask(&c[i], "k/000", "", revision);
-    }
-    ck_assert_uint_eq(c[2].answered, 0);
-    ck_assert_int_eq(c[3].status, ST_OVERLOADED);
-    run_one();
-    ask(&c[3], "k/000", "", revision);
-    ck_assert_uint_eq(c[3].answered, 0);
-    run_all();
-    for (size_t i = 0; i < 4; i++) {
-        ck_assert_int_eq(c[i].status, ST_OK);
-    }
-}
-END_TEST
-
-/* Cancelled ones count until the thread has let go of them. */
-START_TEST(a_cancelled_read_counts_until_it_is_back)
-{
-    struct caller c[2];
-    int64_t revision = put_many("old", "new");
-
-    config.reads_max = 1;
-    restart_history();
-    ask(&c[0], "k/000", "", revision);
-    kvhistory_cancel(c[0].read);
-    ask(&c[1], "k/000", "", revision);
-    ck_assert_int_eq(c[1].status, ST_OVERLOADED);
-    run_all();
-    ask(&c[1], "k/000", "", revision);
-    ck_assert_uint_eq(c[1].answered, 0);
-    run_all();
-}
-END_TEST
-
-START_TEST(J06_an_answer_beyond_the_limit_is_refused)
-{
-    size_t bytes, n_keys, limit;
-    struct caller c;
-    char value[2001];
+    static struct caller c[2 * MANY];
+    static char value[20001];
     int64_t revision;
 
     memset(value, 'v', sizeof(value) - 1);
-    value[sizeof(value) - 1] = '\0';
     revision = put_many(value, "new");
-    config.read_bytes_max = 200000;
-    restart_history();
-    ask(&c, "k/", "k0", revision); /* 600,000: the disk tells */
-    ck_assert_uint_eq(c.answered, 0);
+    n_answers = 0;
+    for (size_t i = 0; i < ARRAY_LENGTH(c); i++) {
+        ask(&c[i], "k/000", "", revision);
+    }
     run_all();
-    ck_assert_int_eq(c.status, ST_ANSWER_TOO_LARGE);
-    ck_assert_uint_lt(n_jobs, 4); /* it was not read to the end */
-    ck_assert_int_eq(sscanf(kvhistory_error(history, c.status),
-                            "pawl: the response needs %zu bytes of memory "
-                            "after %zu keys, and the limit is %zu",
-                            &bytes, &n_keys, &limit),
-                     3);
-    ck_assert_uint_eq(limit, 200000);
-    ck_assert_uint_gt(bytes, limit);
-    put("x", value);
-    config.read_bytes_max = 1000; /* the newest values alone are too much */
-    restart_history();
-    ask(&c, "k/", "k0", state_machine_revision(&m) - 1);
-    run_all();
-    ck_assert_int_eq(c.status, ST_ANSWER_TOO_LARGE);
-    ask(&c, "k/000", "", revision - 1); /* a small one is served */
-    ck_assert_uint_eq(c.answered, 0);
-    kvhistory_cancel(c.read);
-    run_all();
+    for (size_t i = 0; i < ARRAY_LENGTH(c); i++) {
+        ck_assert_uint_eq(c[i].place, i + 1);
+    }
 }
 END_TEST
 
-/* Else the second one, which is shorter, would be the first to end. */
-START_TEST(large_reads_go_on_in_order_when_memory_is_short)
+START_TEST(the_main_thread_does_not_wait_for_the_disk)
 {
-    struct caller first, second, small;
-    char value[2001];
+    struct caller held, other;
+    int64_t revision = put_many("old", "new");
+
+    fault = (struct fault){.kinds = FAULT_READ, .after = -1};
+    ask(&held, "k/000", "", revision);
+    ask(&other, "k/", "k0", 0);
+    ck_assert_uint_eq(other.n, MANY);
+    ck_assert_int_eq(fault.calls, 0);
+    run_all();
+    ck_assert_str_eq(held.first, "k/000=old");
+    ck_assert_int_gt(fault.calls, 0);
+}
+END_TEST
+
+/* 30 MB in state.db; each round may encode what one fetch has read. */
+START_TEST(large_old_values_are_fetched_a_few_at_a_time)
+{
+    static char value[100001];
+    struct caller c;
+    int64_t revision;
 
     memset(value, 'v', sizeof(value) - 1);
-    value[sizeof(value) - 1] = '\0';
-    put_many("old", value);
-    config.bytes_max = 200000;
-    config.reads_max = 4;
-    restart_history();
-    n_answers = 0;
-    ask(&first, "k/", "k0", 0);
-    ask(&second, "k/000", "k/200", 0);
-    ask(&small, "k/000", "k/010", 0);
+    revision = put_many(value, "new");
+    ask(&c, "k/", "k0", revision);
     run_all();
-    ck_assert_int_eq(first.status, ST_OK);
-    ck_assert_uint_eq(first.n, MANY);
-    ck_assert_uint_eq(first.place, 2);
-    ck_assert_int_eq(second.status, ST_OK);
-    ck_assert_uint_eq(second.n, 200);
-    ck_assert_uint_eq(second.place, 3);
-    ck_assert_int_eq(small.status, ST_OK);
-    ck_assert_uint_eq(small.place, 1);
+    ck_assert_uint_eq(c.n, MANY);
+    ck_assert(c.same);
+    ck_assert_uint_lt(tasks.spent_max, 1000);
+}
+END_TEST
+
+START_TEST(a_sort_that_is_given_up_is_freed_in_steps)
+{
+    struct caller c;
+
+    (void)put_many("old", "new");
+    prepare(&c, "k/", "k0", 0);
+    c.rq.sort_target = ETCDSERVERPB__RANGE_REQUEST__SORT_TARGET__MOD;
+    start(&c);
+    while (cursor_count_collected(c.cursor) < MANY) {
+        one_round();
+    }
+    cancel(&c);
+    ck_assert(!LIST_EMPTY(&cursors.freed));
+    run_tasks();
+    ck_assert(LIST_EMPTY(&cursors.freed));
 }
 END_TEST
 
@@ -577,13 +558,15 @@ START_TEST(CMP2_a_read_of_what_is_compacted_meanwhile_is_refused)
 }
 END_TEST
 
-/* Its caller named no revision, so it is no business of his. */
+/* Its request names no revision, so any new one will do. */
 START_TEST(CMP2_a_read_of_the_present_begins_again_after_a_compaction)
 {
     struct caller c;
 
     (void)put_many("old", "old");
-    ask(&c, "k/", "k0", 0);
+    prepare(&c, "k/", "k0", 0);
+    start(&c);
+    one_round();
     (void)put_many("new", "new");
     compact_and_remove();
     run_all();
@@ -595,7 +578,7 @@ START_TEST(CMP2_a_read_of_the_present_begins_again_after_a_compaction)
 }
 END_TEST
 
-/* Where the exchange falls: i slices of three were read before. */
+/* Where the exchange falls: i fetches of three were read before. */
 START_TEST(D06_values_of_two_states_are_never_mixed)
 {
     struct caller c;
@@ -604,12 +587,12 @@ START_TEST(D06_values_of_two_states_are_never_mixed)
 
     ask(&c, "k/", "k0", revision);
     for (int i = 0; i < _i; i++) {
-        run_one();
+        run_one_job();
     }
     ck_assert_uint_eq(c.answered, 0);
     install();
-    if (_i == 1) { /* a slice between the rename and the exchange: old */
-        run_one();
+    if (_i == 1) { /* a fetch between the rename and the exchange: old */
+        run_one_job();
     }
     exchange(loaded);
     run_all();
@@ -622,48 +605,22 @@ START_TEST(D06_values_of_two_states_are_never_mixed)
 }
 END_TEST
 
-/* All that was asked for was read from the old file before the exchange. */
-START_TEST(D06_what_was_read_before_is_of_the_old_state)
+START_TEST(D06_an_old_file_that_fails_does_not_end_the_process)
 {
     struct caller c;
     int64_t revision = put_many("mine", "new");
     struct applier *loaded = make_other("other", "new");
-    struct job *j;
-
-    ask(&c, "k/000", "k/010", revision);
-    run_one();
-    install();
-    j = work();
-    exchange(loaded);
-    j->done(j);
-    ck_assert_uint_eq(c.answered, 1);
-    ck_assert(c.same);
-    ck_assert_str_eq(c.first, "k/000=mine");
-    ck_assert_int_eq(c.revision, 1 + 2 * MANY);
-    ask(&c, "k/000", "k/010", revision);
-    run_all();
-    ck_assert_str_eq(c.first, "k/000=other");
-}
-END_TEST
-
-START_TEST(D06_an_old_file_that_fails_is_of_no_matter_any_more)
-{
-    struct caller c;
-    int64_t revision = put_many("mine", "new");
-    struct applier *loaded = make_other("other", "new");
-    struct job *j;
 
     ask(&c, "k/000", "", revision);
     install();
     fault = (struct fault){
         .kinds = FAULT_READ, .code = SQLITE_IOERR_READ, .always = true};
-    j = work();
+    work();
     ck_assert_int_gt(fault.failed, 0);
     fault = (struct fault){.after = -1};
     exchange(loaded);
-    j->done(j);
+    return_job();
     run_all();
-    ck_assert_ptr_null(broken);
     ck_assert_str_eq(c.first, "k/000=other");
 }
 END_TEST
@@ -683,7 +640,7 @@ START_TEST(D06_two_snapshots_with_no_read_between)
     ask(&c, "k/000", "", revision);
     run_all();
     ck_assert_str_eq(c.first, "k/000=second");
-    ck_assert_uint_eq(n_jobs, 1);
+    ck_assert_uint_eq(thread.n_jobs, 1);
 }
 END_TEST
 
@@ -707,12 +664,7 @@ START_TEST(F02_a_damaged_value_ends_the_process)
     persist();
     sql("UPDATE revisions SET value = x'00' WHERE mod_revision = 2");
     ask(&c, "a", "", 2);
-    run_one();
-    ck_assert_uint_eq(c.answered, 0);
-    ck_assert_ptr_nonnull(strstr(broken, "checksum"));
-    kvhistory_free(history); /* ends the read with an error */
-    history = NULL;
-    ck_assert_int_eq(c.status, ST_STOPPED);
+    run_one_job(); /* does not return */
 }
 END_TEST
 
@@ -724,10 +676,8 @@ START_TEST(F02_a_value_that_is_gone_ends_the_process)
     put("a", "2");
     persist();
     sql("DELETE FROM revisions WHERE mod_revision = 2");
-    config.broken = NULL;
-    restart_history();
     ask(&c, "a", "", 2);
-    run_one(); /* does not come back: else we end with 0 */
+    run_one_job(); /* does not return */
 }
 END_TEST
 
@@ -748,65 +698,7 @@ START_TEST(F04_a_row_of_another_key_ends_the_process)
     ck_assert(!applier_work(other.applier, SIZE_MAX));
     applier_swap(m.applier, other.applier);
     ask(&c, "a", "", 2);
-    run_one();
-    ck_assert_uint_eq(c.answered, 0);
-    ck_assert_ptr_nonnull(strstr(broken, "another key"));
-    kvhistory_free(history);
-    history = NULL;
-    state_machine_release(&other);
-}
-END_TEST
-
-/* ---- the thread ---------------------------------------------------------- */
-
-static unsigned n_ticks;
-
-static void on_tick(evutil_socket_t fd, short what, void *arg)
-{
-    (void)fd;
-    (void)what;
-    (void)arg;
-    n_ticks++;
-}
-
-/* The disk does not answer; the main thread does. */
-START_TEST(the_main_thread_does_not_wait_for_the_disk)
-{
-    struct event_base *base = event_base_new();
-    struct event *tick = event_new(base, -1, EV_PERSIST, on_tick, NULL);
-    struct timeval ms = {.tv_usec = 1000};
-    struct caller held, other;
-    int64_t revision = put_many("old", "new");
-
-    config.submit = NULL;
-    config.base = base;
-    restart_history();
-    event_add(tick, &ms);
-    faulty_vfs_hold_all_but("");
-    ask(&held, "k/000", "", revision);
-    while (!faulty_vfs_is_held()) {
-        event_base_loop(base, EVLOOP_ONCE);
-    }
-    n_ticks = 0;
-    while (n_ticks < 20) {
-        event_base_loop(base, EVLOOP_ONCE);
-    }
-    put("x", "1"); /* what needs no disk goes on */
-    put("x", "2");
-    ask(&other, "x", "", state_machine_revision(&m) - 1);
-    ck_assert_uint_eq(other.answered, 1);
-    ask(&other, "k/001", "", revision); /* waits behind the first */
-    kvhistory_cancel(other.read);
-    ck_assert_uint_eq(held.answered, 0);
-    faulty_vfs_let_go();
-    while (held.answered == 0) {
-        event_base_loop(base, EVLOOP_ONCE);
-    }
-    ck_assert_str_eq(held.first, "k/000=old");
-    kvhistory_free(history);
-    history = NULL;
-    event_free(tick);
-    event_base_free(base);
+    run_one_job(); /* does not return */
 }
 END_TEST
 
@@ -822,36 +714,31 @@ static TCase *part(Suite *s, const char *name)
 
 int main(void)
 {
-    Suite *s = suite_create("history");
-    TCase *tc = part(s, "told");
+    Suite *s = suite_create("cursor");
+    TCase *tc = part(s, "responses");
 
-    tcase_add_test(tc, what_memory_has_is_answered_at_once);
+    tcase_add_test(tc, values_in_memory_need_no_thread);
     tcase_add_test(tc, what_state_db_has_alone_comes_from_there);
     tcase_add_test(tc, the_store_goes_on_while_the_disk_is_asked);
     tcase_add_test(tc, values_that_leave_memory_meanwhile_are_there);
     tcase_add_test(tc, sorting_and_cutting_know_what_was_fetched);
     tcase_add_test(tc, a_long_read_lets_short_ones_through);
-    tcase_add_test(tc, who_has_gone_is_not_answered_and_costs_no_disk);
-    tcase_add_test(tc, the_end_tells_those_who_wait);
-    tc = part(s, "limits");
-    tcase_add_test(tc, more_reads_than_the_limit_are_refused);
-    tcase_add_test(tc, a_cancelled_read_counts_until_it_is_back);
-    tcase_add_test(tc, J06_an_answer_beyond_the_limit_is_refused);
-    tcase_add_test(tc, large_reads_go_on_in_order_when_memory_is_short);
+    tcase_add_test(tc, a_freed_cursor_fetches_nothing_more);
+    tcase_add_test(tc, many_reads_are_served_in_order);
+    tcase_add_test(tc, the_main_thread_does_not_wait_for_the_disk);
+    tcase_add_test(tc, large_old_values_are_fetched_a_few_at_a_time);
+    tcase_add_test(tc, a_sort_that_is_given_up_is_freed_in_steps);
     tc = part(s, "installed");
     tcase_add_loop_test(tc, D06_values_of_two_states_are_never_mixed, 0, 3);
-    tcase_add_test(tc, D06_what_was_read_before_is_of_the_old_state);
-    tcase_add_test(tc, D06_an_old_file_that_fails_is_of_no_matter_any_more);
+    tcase_add_test(tc, D06_an_old_file_that_fails_does_not_end_the_process);
     tcase_add_test(tc, D06_two_snapshots_with_no_read_between);
     tc = part(s, "compacted");
     tcase_add_test(tc, CMP2_a_read_of_what_is_compacted_meanwhile_is_refused);
     tcase_add_test(tc,
                    CMP2_a_read_of_the_present_begins_again_after_a_compaction);
     tc = part(s, "damage");
-    tcase_add_test(tc, F02_a_damaged_value_ends_the_process);
+    tcase_add_exit_test(tc, F02_a_damaged_value_ends_the_process, 1);
     tcase_add_exit_test(tc, F02_a_value_that_is_gone_ends_the_process, 1);
-    tcase_add_test(tc, F04_a_row_of_another_key_ends_the_process);
-    tc = part(s, "thread");
-    tcase_add_test(tc, the_main_thread_does_not_wait_for_the_disk);
+    tcase_add_exit_test(tc, F04_a_row_of_another_key_ends_the_process, 1);
     return suite_main(s);
 }

@@ -1,0 +1,248 @@
+/*
+ * response.c - see response.h.
+ */
+#include "server/api/response.h"
+
+#include <string.h>
+
+#include "server/kv/pack.h"
+
+#define RESPONSE_BYTES_MAX ((size_t)256 << 20) /* see ST_ANSWER_TOO_LARGE */
+/* A response that holds more waits for earlier ones of its connection. */
+#define LARGE_BYTES ((size_t)256 << 10)
+/* While more than this is queued for its client, a stream reads nothing. */
+#define WINDOW_BYTES ((size_t)1 << 20)
+
+/* In the call's arena. */
+struct response {
+    struct call_context context; /* first */
+    struct rpc_call *call;
+    uint64_t connection; /* its number */
+    struct cursor *cursor;
+    const ProtobufCMessage *head;
+    Etcdserverpb__ResponseHeader *header; /* revision 0: not known yet */
+    struct buffer packed; /* unary: begins with RPC_HEAD_BYTES_MAX for head */
+    size_t held;          /* bytes, with rpc_call_hold() */
+    struct kv_pin pin;    /* if the header has a revision from the start */
+    bool is_waiting;      /* for an earlier response, or a stream's client */
+    bool is_large;        /* it is in service.large_responses */
+    TAILQ_ENTRY(response) link;
+};
+
+static bool is_stream(const struct rpc_call *c)
+{
+    return rpc_call_method(c)->server_streams;
+}
+
+/* The oldest large response on a connection; NULL: there is none. */
+static struct response *first_large(const struct service *s,
+                                    uint64_t connection)
+{
+    struct response *r;
+
+    TAILQ_FOREACH(r, &s->large_responses, link)
+    {
+        if (r->connection == connection) {
+            break;
+        }
+    }
+    return r;
+}
+
+static void resume(struct response *r)
+{
+    if (r != NULL && r->is_waiting) {
+        r->is_waiting = false;
+        cursor_continue(r->cursor);
+    }
+}
+
+/* Release all but the buffer. The call has not ended yet. */
+static void stop(struct response *r)
+{
+    struct service *s = rpc_call_service(r->call);
+
+    rpc_call_set_context(r->call, NULL);
+    cursor_free(r->cursor);
+    kv_unpin(&r->pin);
+    if (r->is_large) {
+        TAILQ_REMOVE(&s->large_responses, r, link);
+        resume(first_large(s, r->connection));
+    }
+}
+
+static void cancel(struct call_context *context)
+{
+    struct response *r = (struct response *)context;
+
+    stop(r);
+    buffer_release(&r->packed);
+}
+
+static void fail(struct response *r, enum status st, const char *text)
+{
+    struct rpc_call *c = r->call;
+
+    cancel(&r->context);
+    if (r->context.is_decided) { /* not a code that clients retry */
+        rpc_call_finish(
+            c, GRPC_RESOURCE_EXHAUSTED,
+            arena_printf(rpc_call_arena(c),
+                         "pawl: done, but the response was dropped: %s", text));
+    } else {
+        rpc_call_fail_with(c, st, text);
+    }
+}
+
+/* Count the cursor's memory for the connection. False: the call has failed. */
+static bool hold_memory(struct response *r)
+{
+    struct rpc_call *c = r->call;
+    size_t limit = budget_share_max(rpc_call_memory(c));
+    const char *text;
+    bool fits;
+
+    r->held = cursor_bytes(r->cursor);
+    fits = rpc_call_hold(c, r->held);
+    if (fits && r->held <= RESPONSE_BYTES_MAX) {
+        return true;
+    }
+    text = fits ? NULL : rpc_call_over_share(c);
+    limit = limit < RESPONSE_BYTES_MAX ? limit : RESPONSE_BYTES_MAX;
+    if (r->held >
+        limit / 2) { /* else other memory of the client is the reason */
+        text = arena_printf(
+            rpc_call_arena(c),
+            "pawl: the response needs more than %zu bytes of memory after %zu "
+            "keys, and a connection may have %zu at most: read fewer keys per "
+            "request, with limit, or use RangeStream (pawlctl get --stream)",
+            r->held, cursor_count_collected(r->cursor), limit);
+    }
+    fail(r, ST_ANSWER_TOO_LARGE, text);
+    return false;
+}
+
+/* Send the buffer, fields of a RangeResponse, as a RangeStreamResponse. */
+static void send_piece(struct rpc_call *c, const struct buffer *packed)
+{
+    uint8_t head[1 + VARINT_BYTES_MAX] = {PACK_TAG(1)}; /* range_response */
+    size_t n = 1 + pack_varint(head + 1, packed->size);
+    uint8_t *out = rpc_call_reserve(c, n + packed->size);
+
+    if (out != NULL) {
+        memcpy(out, head, n);
+        memcpy(out + n, packed->data, packed->size);
+    }
+}
+
+static void finish(struct response *r)
+{
+    struct rpc_call *c = r->call;
+    struct buffer packed = r->packed; /* r is freed with the call */
+
+    if (r->header->revision == 0) {
+        r->header->revision = cursor_revision(r->cursor);
+    }
+    stop(r);
+    if (is_stream(c)) {
+        pack_fields(&packed, r->head); /* only the last piece has a header */
+        send_piece(c, &packed);
+        rpc_call_finish(c, GRPC_OK, NULL);
+    } else {
+        rpc_call_reply_packed(c, r->head, &packed);
+    }
+    buffer_release(&packed);
+}
+
+static void on_step(void *context, enum status st, bool is_done)
+{
+    struct response *r = context;
+    struct rpc_call *c = r->call;
+    struct service *s = rpc_call_service(c);
+
+    ASSERT(!r->is_waiting);
+    rpc_call_drop(c, r->held);
+    if (st != ST_OK) {
+        fail(r, st, status_text(st));
+        return;
+    }
+    if (is_done) {
+        finish(r);
+        return;
+    }
+    if (is_stream(c) && r->packed.size > 0) {
+        send_piece(c, &r->packed);
+        cursor_sent(r->cursor);
+    }
+    if (!hold_memory(r)) {
+        return;
+    }
+    if (is_stream(c)) {
+        r->is_waiting = rpc_call_queued(c) > WINDOW_BYTES;
+    } else if (r->held > LARGE_BYTES && !r->is_large) {
+        r->is_waiting = first_large(s, r->connection) != NULL;
+        r->is_large = true;
+        TAILQ_INSERT_TAIL(&s->large_responses, r, link);
+    }
+    if (!r->is_waiting) {
+        cursor_continue(r->cursor);
+    }
+}
+
+/* Nothing was sent before the call has a struct response. */
+void response_on_sent(struct rpc_call *c)
+{
+    resume(rpc_call_context(c));
+}
+
+struct cursor *response_start(struct rpc_call *c, const ProtobufCMessage *head,
+                              Etcdserverpb__ResponseHeader **header,
+                              int64_t revision, bool was_applied)
+{
+    static const uint8_t room_for_head[RPC_HEAD_BYTES_MAX];
+    struct service *s = rpc_call_service(c);
+    struct response *r = arena_alloc(rpc_call_arena(c), sizeof(*r));
+
+    r->context = (struct call_context){cancel, was_applied};
+    r->call = c;
+    r->connection = rpc_call_connection(c);
+    r->head = head;
+    r->header = *header = service_header(s, c, revision);
+    if (!is_stream(c)) {
+        buffer_append(&r->packed, room_for_head, sizeof(room_for_head));
+    }
+    if (revision != 0) {
+        kv_pin(applier_kv(s->applier), &r->pin);
+    }
+    r->cursor =
+        cursor_new(&s->cursors, rpc_call_arena(c), &r->packed, on_step, r);
+    rpc_call_set_context(c, r);
+    cursor_continue(r->cursor);
+    return r->cursor;
+}
+
+void response_send_range(struct rpc_call *c, const void *request)
+{
+    struct service *s = rpc_call_service(c);
+    struct kv *kv = applier_kv(s->applier);
+    Etcdserverpb__RangeResponse rs = ETCDSERVERPB__RANGE_RESPONSE__INIT, *head;
+    Etcdserverpb__RangeStreamResponse piece =
+        ETCDSERVERPB__RANGE_STREAM_RESPONSE__INIT;
+    enum status st;
+
+    if (!kv_is_quick(kv, request)) {
+        head = arena_copy(rpc_call_arena(c), &rs, sizeof(rs));
+        cursor_add_range(
+            response_start(c, &head->base, &head->header, 0, false),
+            &(struct kv_read){.rq = request});
+        return;
+    }
+    st = kv_range(kv, request, rpc_call_arena(c), &rs);
+    if (st != ST_OK) {
+        rpc_call_fail(c, st);
+        return;
+    }
+    rs.header = service_header(s, c, kv_revision(kv));
+    piece.range_response = &rs;
+    rpc_call_reply(c, is_stream(c) ? &piece.base : &rs.base);
+}

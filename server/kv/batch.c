@@ -1,0 +1,92 @@
+/*
+ * batch.c - see batch.h.
+ */
+#include "server/kv/batch.h"
+
+#define FETCH_BYTES ((size_t)256 << 10)
+
+struct batch_pair {
+    Mvccpb__KeyValue pair;
+    uint32_t sub;
+    bool is_absent;
+};
+
+void batch_init(struct batch *b)
+{
+    b->n = b->n_taken = 0;
+    arena_init(&b->copied);
+    arena_init(&b->fetched);
+}
+
+void batch_release(struct batch *b)
+{
+    arena_release(&b->copied);
+    arena_release(&b->fetched);
+}
+
+size_t batch_bytes(const struct batch *b)
+{
+    return sizeof(*b) + b->copied.bytes + b->fetched.bytes;
+}
+
+size_t batch_count(const struct batch *b)
+{
+    return b->n - b->n_taken;
+}
+
+void batch_reset(struct batch *b)
+{
+    ASSERT(batch_count(b) == 0);
+    b->n = b->n_taken = 0;
+    arena_reset(&b->copied);
+    arena_reset(&b->fetched);
+}
+
+void batch_add(struct batch *b, const Mvccpb__KeyValue *pair, bool is_absent,
+               uint32_t sub)
+{
+    struct batch_pair *p = arena_alloc(&b->copied, sizeof(*p));
+
+    ASSERT(b->n < BATCH_PAIRS_MAX && b->n_taken == 0);
+    *p = (struct batch_pair){*pair, sub, is_absent};
+    p->pair.key.data = arena_copy(&b->copied, pair->key.data, pair->key.len);
+    p->pair.value.data =
+        arena_copy(&b->copied, pair->value.data, pair->value.len);
+    b->pairs[b->n++] = p;
+}
+
+bool batch_has(const struct batch *b, size_t n)
+{
+    for (size_t i = b->n_taken; i < b->n_taken + n; i++) {
+        if (i >= b->n || b->pairs[i]->is_absent) {
+            return false;
+        }
+    }
+    return true;
+}
+
+Mvccpb__KeyValue *batch_take(struct batch *b)
+{
+    ASSERT(batch_has(b, 1));
+    return &b->pairs[b->n_taken++]->pair;
+}
+
+bool batch_fetch(struct batch *b, batch_reader *read, void *context,
+                 size_t *work)
+{
+    arena_reset(&b->fetched);
+    for (size_t i = b->n_taken;
+         i < b->n && (b->fetched.bytes < FETCH_BYTES || i % 2 == 1); i++) {
+        struct batch_pair *p = b->pairs[i];
+
+        if (!p->is_absent) {
+            continue;
+        }
+        if (!read(context, p->sub, &b->fetched, &p->pair)) {
+            return false;
+        }
+        p->is_absent = false;
+        *work += kv_pair_work(&p->pair);
+    }
+    return true;
+}

@@ -1,0 +1,60 @@
+/*
+ * batch.h - the pairs that one step has read from the store, until they are
+ * encoded. Ranges (scan.h) and watches that catch up read them this way.
+ *
+ * A pair whose value is in memory is copied, because the store goes on. Of any
+ * other one, only key and position are known: it is absent until it is fetched
+ * from state.db. Pairs are taken in the order in which they were added.
+ *
+ *     batch_add() ... --> batch_take() ... --> empty
+ *                           |        ^
+ *                           v        |
+ *                          batch_fetch()     if the next pair is absent
+ *
+ * The size of a value in state.db is not known before it is read. So one fetch
+ * may complete only some pairs, and its memory is reused by the next one. One
+ * thread uses a batch at a time.
+ */
+#ifndef PAWL_BATCH_H
+#define PAWL_BATCH_H
+
+#include "server/kv/kv.h"
+
+#define BATCH_PAIRS_MAX 128
+
+struct batch {
+    struct batch_pair *pairs[BATCH_PAIRS_MAX];
+    size_t n, n_taken;
+    struct arena copied, fetched; /* by batch_add(), and by the last fetch */
+};
+
+void batch_init(struct batch *b);
+void batch_release(struct batch *b);
+size_t batch_bytes(const struct batch *b);
+
+/* The pairs that were not taken yet. */
+size_t batch_count(const struct batch *b);
+/* Before pairs are added: free those that were taken, which must be all. */
+void batch_reset(struct batch *b);
+/* Add a copy of pair. If it is absent, only its key and mod_revision are set,
+ * and sub is the rest of its position. */
+void batch_add(struct batch *b, const Mvccpb__KeyValue *pair, bool is_absent,
+               uint32_t sub);
+/* True if the next n pairs are there, and none of them is absent. */
+bool batch_has(const struct batch *b, size_t n);
+/* The next pair, which must not be absent; valid until a reset or a fetch. */
+Mvccpb__KeyValue *batch_take(struct batch *b);
+
+/* Fills in the pair that was put at pair->mod_revision and sub, with memory of
+ * the arena. False: it has failed. */
+typedef bool batch_reader(void *context, int64_t sub, struct arena *arena,
+                          Mvccpb__KeyValue *pair);
+/*
+ * Read absent pairs, about 256 KiB of them, and add the work (task.h) to *work.
+ * A fetch ends after an even number of pairs, because an event may have two.
+ * The pairs of the last fetch must have been taken. False: read() has failed.
+ */
+bool batch_fetch(struct batch *b, batch_reader *read, void *context,
+                 size_t *work);
+
+#endif

@@ -1,0 +1,329 @@
+/*
+ * cursor.c - see cursor.h.
+ */
+#include "server/statedb/cursor.h"
+
+#include <stdlib.h>
+
+#include "server/kv/pack.h"
+#include "server/kv/scan.h"
+
+/* The length of a field is written after its value, into five bytes: a varint
+ * may be longer than necessary. */
+#define LENGTH_BYTES 5
+/* A cursor that is freed releases so much at once, in units of work. */
+#define FREE_WORK 16
+
+struct cursor_part {
+    STAILQ_ENTRY(cursor_part) link;
+    enum part_kind { BYTES, BEGIN, END, RANGE, LIST } kind;
+    struct slice bytes;            /* BYTES */
+    unsigned field;                /* BEGIN */
+    size_t start;                  /* BEGIN, RANGE: of its value in out */
+    struct cursor_part *beginning; /* END */
+    struct kv_read read;           /* RANGE */
+};
+
+struct cursor {
+    struct task task;
+    struct cursors *cursors;
+    LIST_ENTRY(cursor) link; /* in cursors->freed */
+    struct arena *arena;
+    struct buffer *out;
+    cursor_on_step *on_step; /* NULL: it was freed */
+    void *context;
+    STAILQ_HEAD(, cursor_part) parts; /* that are not complete in out */
+    struct cursor_list *list;         /* NULL: it has none */
+    bool has_sent;
+    int64_t revision;
+    enum status status;
+
+    /* If the first part is a range that has begun. A scan without a batch was
+     * given up, and is freed in steps. */
+    struct scan *scan;
+    struct history_batch *batch;
+};
+
+/* ---- parts --------------------------------------------------------------- */
+
+static struct cursor_part *add_part(struct cursor *c, enum part_kind kind)
+{
+    struct cursor_part *p = arena_alloc(c->arena, sizeof(*p));
+
+    ASSERT(c->list == NULL);
+    p->kind = kind;
+    STAILQ_INSERT_TAIL(&c->parts, p, link);
+    return p;
+}
+
+void cursor_add_fields(struct cursor *c, const ProtobufCMessage *m)
+{
+    size_t size = protobuf_c_message_get_packed_size(m);
+    uint8_t *data = arena_alloc(c->arena, size);
+
+    protobuf_c_message_pack(m, data);
+    add_part(c, BYTES)->bytes = (struct slice){data, size};
+}
+
+struct cursor_part *cursor_begin_field(struct cursor *c, unsigned field)
+{
+    struct cursor_part *p = add_part(c, BEGIN);
+
+    p->field = field;
+    return p;
+}
+
+void cursor_end_field(struct cursor *c, struct cursor_part *beginning)
+{
+    add_part(c, END)->beginning = beginning;
+}
+
+void cursor_add_range(struct cursor *c, const struct kv_read *read)
+{
+    struct arena *a = c->arena;
+    Etcdserverpb__RangeRequest *rq = arena_copy(a, read->rq, sizeof(*rq));
+    struct cursor_part *p = add_part(c, RANGE);
+
+    rq->key.data = arena_copy(a, rq->key.data, rq->key.len);
+    rq->range_end.data = arena_copy(a, rq->range_end.data, rq->range_end.len);
+    p->read = *read;
+    p->read.rq = rq;
+}
+
+void cursor_add_list(struct cursor *c, struct cursor_list *l)
+{
+    ASSERT(STAILQ_EMPTY(&c->parts));
+    add_part(c, LIST);
+    c->list = l;
+}
+
+/* ---- ranges -------------------------------------------------------------- */
+
+static void on_fetched(void *context)
+{
+    struct cursor *c = context;
+
+    task_wake(c->cursors->tasks, &c->task);
+}
+
+static void begin_range(struct cursor *c, struct cursor_part *p)
+{
+    const struct kv *kv = applier_kv(c->cursors->applier);
+
+    c->scan = scan_new(kv, &p->read, &c->status);
+    c->revision = kv_revision(kv);
+    p->start = c->out->size;
+    if (c->scan != NULL) {
+        c->batch = history_batch_new(c->cursors->history, on_fetched, c);
+    } else if (c->status == ST_COMPACTED && p->read.revision != 0) {
+        /* The revision was pinned, so a snapshot has replaced the store. The
+         * transaction may have been applied: it must not seem refused. */
+        c->status = ST_TIMEOUT;
+    }
+}
+
+/* False while the scan holds memory. */
+static bool end_range(struct cursor *c, size_t work_max)
+{
+    history_batch_free(c->batch);
+    c->batch = NULL;
+    if (c->scan != NULL && scan_free(c->scan, work_max)) {
+        c->scan = NULL;
+    }
+    return c->scan == NULL;
+}
+
+/* True if the range needs a state or a revision that is gone. */
+static bool is_outdated(const struct cursor *c, bool is_compacted)
+{
+    if (scan_has_walked(c->scan) &&
+        batch_count(history_batch_pairs(c->batch)) == 0) {
+        return false; /* it only sorts what it has read */
+    }
+    return !history_batch_is_valid(c->batch, is_compacted) || is_compacted;
+}
+
+/* Adds to *work. True: the range is complete. */
+static bool step_range(struct cursor *c, struct cursor_part *p, size_t *work,
+                       size_t work_max)
+{
+    const struct kv *kv = applier_kv(c->cursors->applier);
+    bool is_compacted = c->batch != NULL && scan_is_compacted(c->scan, kv);
+
+    if (c->scan != NULL && (c->batch == NULL || is_outdated(c, is_compacted))) {
+        if (c->has_sent) {
+            c->status = is_compacted ? ST_COMPACTED : ST_NOT_CAUGHT_UP;
+            return false;
+        }
+        c->out->size = p->start;
+        if (!end_range(c, work_max)) {
+            *work += work_max;
+            return false;
+        }
+    }
+    if (c->scan == NULL) {
+        begin_range(c, p);
+    }
+    if (c->status != ST_OK) {
+        return false;
+    }
+    *work +=
+        scan_step(c->scan, kv, history_batch_pairs(c->batch), c->out, work_max);
+    return scan_is_done(c->scan) && end_range(c, work_max);
+}
+
+/* ---- steps --------------------------------------------------------------- */
+
+static void write_length(struct buffer *out, size_t start)
+{
+    uint8_t *at = out->data + start - LENGTH_BYTES;
+    size_t length = out->size - start;
+
+    for (int i = 0; i < LENGTH_BYTES; i++) {
+        at[i] = (uint8_t)((length & 0x7f) | (i < LENGTH_BYTES - 1 ? 0x80 : 0));
+        length >>= 7;
+    }
+    ASSERT(length == 0);
+}
+
+/* Adds to *work. True: the part is complete. */
+static bool step_part(struct cursor *c, struct cursor_part *p, size_t *work,
+                      size_t work_max)
+{
+    const uint8_t tag_and_length[1 + LENGTH_BYTES] = {PACK_TAG(p->field)};
+
+    switch (p->kind) {
+    case BYTES:
+        buffer_append(c->out, p->bytes.data, p->bytes.size);
+        *work += p->bytes.size / WORK_UNIT_BYTES;
+        break;
+    case BEGIN:
+        buffer_append(c->out, tag_and_length, sizeof(tag_and_length));
+        p->start = c->out->size;
+        break;
+    case END:
+        write_length(c->out, p->beginning->start);
+        break;
+    case RANGE:
+        return step_range(c, p, work, work_max);
+    case LIST:
+        *work += c->list->step(c->list, c->out, work_max);
+        c->status = c->list->status;
+        c->revision = kv_revision(applier_kv(c->cursors->applier));
+        return c->list->is_done;
+    }
+    return true;
+}
+
+/* Of a cursor that was freed. */
+static void release(struct cursor *c, size_t work_max)
+{
+    if (!end_range(c, work_max)) {
+        task_wake(c->cursors->tasks, &c->task);
+        return;
+    }
+    task_stop(&c->task);
+    LIST_REMOVE(c, link);
+    free(c);
+}
+
+static size_t step(struct task *t, size_t work_max)
+{
+    struct cursor *c = CONTAINER_OF(t, struct cursor, task);
+    struct cursor_part *p;
+    size_t work = 0;
+
+    if (c->on_step == NULL) {
+        release(c, work_max);
+        return work_max;
+    }
+    while (work < work_max && (p = STAILQ_FIRST(&c->parts)) != NULL &&
+           step_part(c, p, &work, work_max - work)) {
+        STAILQ_REMOVE_HEAD(&c->parts, link);
+        work++;
+    }
+    c->on_step(c->context, c->status, STAILQ_EMPTY(&c->parts)); /* may free c */
+    return work;
+}
+
+/* ---- the owner ----------------------------------------------------------- */
+
+struct cursor *cursor_new(struct cursors *cs, struct arena *arena,
+                          struct buffer *out, cursor_on_step *on_step,
+                          void *context)
+{
+    struct cursor *c = mem_alloc(1, sizeof(*c));
+
+    c->task.step = step;
+    c->cursors = cs;
+    c->arena = arena;
+    c->out = out;
+    c->on_step = on_step;
+    c->context = context;
+    STAILQ_INIT(&c->parts);
+    return c;
+}
+
+void cursor_free(struct cursor *c)
+{
+    ASSERT(c->on_step != NULL);
+    if (c->list != NULL) {
+        buffer_release(&c->list->next);
+        sorter_release(&c->list->sorter);
+    }
+    c->on_step = NULL;
+    LIST_INSERT_HEAD(&c->cursors->freed, c, link);
+    release(c, FREE_WORK);
+}
+
+void cursors_release(struct cursors *cs)
+{
+    struct cursor *c, *next;
+
+    for (c = LIST_FIRST(&cs->freed); c != NULL; c = next) {
+        next = LIST_NEXT(c, link);
+        release(c, SIZE_MAX);
+    }
+}
+
+void cursor_continue(struct cursor *c)
+{
+    ASSERT(c->status == ST_OK && c->task.ready_in == NULL);
+    if (c->batch != NULL && batch_count(history_batch_pairs(c->batch)) > 0) {
+        history_batch_fetch(c->batch);
+    } else {
+        task_wake(c->cursors->tasks, &c->task);
+    }
+}
+
+void cursor_sent(struct cursor *c)
+{
+    c->has_sent = true;
+    c->out->size = 0;
+}
+
+size_t cursor_bytes(const struct cursor *c)
+{
+    size_t bytes = sizeof(*c) + c->out->size;
+
+    if (c->scan != NULL) {
+        bytes += scan_bytes(c->scan);
+    }
+    if (c->batch != NULL) {
+        bytes += batch_bytes(history_batch_pairs(c->batch));
+    }
+    if (c->list != NULL) {
+        bytes += c->list->next.capacity + c->list->sorter.n * sizeof(void *);
+    }
+    return bytes;
+}
+
+size_t cursor_count_collected(const struct cursor *c)
+{
+    return c->scan != NULL ? scan_count_collected(c->scan) : 0;
+}
+
+int64_t cursor_revision(const struct cursor *c)
+{
+    return c->revision;
+}
