@@ -5,6 +5,9 @@
 
 #include <string.h>
 
+#include "client/figures.h"
+#include "pawl.pb-c.h"
+
 static void *members_convert(const ProtobufCMessage *m)
 {
     const Etcdserverpb__MemberListResponse *from =
@@ -121,6 +124,49 @@ pawl_endpoint_status(struct pawl *p, size_t endpoint,
             .endpoint = endpoint,
             .attempts_max = ENDPOINT_ATTEMPTS,
             .convert = status_convert,
+        },
+        result);
+}
+
+static void *figures_convert(const ProtobufCMessage *m)
+{
+    const Pawl__V1__FiguresResponse *from =
+        (const Pawl__V1__FiguresResponse *)m;
+    struct pawl_figures *to = result_new(sizeof(*to));
+    struct pawl_lag *lags = result_alloc(to, from->n_lags, sizeof(*lags));
+
+    for (size_t i = 0; i < from->n_lags; i++) {
+        lags[i] = (struct pawl_lag){from->lags[i]->member, from->lags[i]->ms};
+    }
+    to->requests = from->requests;
+    to->disk_free_bytes = from->disk_free_bytes;
+    to->locks_held = from->locks_held;
+    to->locks_waiting = from->locks_waiting;
+    to->oldest_wait_ms = from->oldest_wait_ms;
+    to->lags = lags;
+    to->n_lags = from->n_lags;
+    return to;
+}
+
+enum pawl_status pawl_endpoint_figures(struct pawl *p, size_t endpoint,
+                                       struct pawl_figures **result)
+{
+    Etcdserverpb__StatusRequest m = ETCDSERVERPB__STATUS_REQUEST__INIT;
+
+    result_give(NULL, result);
+    if (endpoint >= p->endpoints.n) {
+        return bad_endpoint(p, endpoint);
+    }
+    return call_run_into(
+        p,
+        &(struct request){
+            .path = "/pawl.v1.Maintenance/Figures",
+            .message = &m.base,
+            .response = &pawl__v1__figures_response__descriptor,
+            .retry = RETRY_IDEMPOTENT,
+            .endpoint = endpoint,
+            .attempts_max = ENDPOINT_ATTEMPTS,
+            .convert = figures_convert,
         },
         result);
 }

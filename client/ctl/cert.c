@@ -7,14 +7,14 @@
  */
 #include <errno.h>
 #include <inttypes.h>
-#include <json-c/json.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <time.h>
 #include <unistd.h>
 
-#include "client/ctl/ctl.h"
+#include "client/ctl/print.h"
+#include "client/ctl/verbs.h"
 #include "proto/base/base.h"
 #include "proto/base/outfile.h"
 #include "proto/tls/cert.h"
@@ -22,6 +22,7 @@
 #define DAY_S 86400
 #define CA_DAYS 3650
 #define DAYS 365
+#define DATE_BYTES 32
 #define FILE_BYTES_MAX (1 << 20)
 
 /* So that a client on the server's own machine can use them. */
@@ -115,15 +116,15 @@ static bool is_free(struct ctl *ctl, const char *name)
 
 /* ---- create -------------------------------------------------------------- */
 
-static void print_date(FILE *out, int64_t time_s)
+/* Returns text. */
+static const char *date_text(char text[DATE_BYTES], int64_t time_s)
 {
     time_t time = (time_t)time_s;
     struct tm tm;
-    char text[32];
 
     gmtime_r(&time, &tm);
-    strftime(text, sizeof(text), "%Y-%m-%d", &tm);
-    fputs(text, out);
+    strftime(text, DATE_BYTES, "%Y-%m-%d", &tm);
+    return text;
 }
 
 /* "created server.crt and server.key: for 10.0.0.1, valid until 2027-12-21" */
@@ -131,15 +132,14 @@ static void print_created(struct ctl *ctl, const char *name,
                           const char *certificate)
 {
     struct cert_info info;
-    char *error = NULL;
+    char *error = NULL, date[DATE_BYTES];
 
     if (!cert_read(certificate, &info, &error)) {
         abort(); /* it was just written */
     }
-    fprintf(ctl->out, "created %s.crt and %s.key: %s, valid until ", name, name,
-            info.hosts[0] != '\0' ? info.hosts : info.subject);
-    print_date(ctl->out, info.ends);
-    fputc('\n', ctl->out);
+    fprintf(ctl->out, "created %s.crt and %s.key: %s, valid until %s\n", name,
+            name, info.hosts[0] != '\0' ? info.hosts : info.subject,
+            date_text(date, info.ends));
     cert_info_release(&info);
 }
 
@@ -267,75 +267,53 @@ static int create_client(struct ctl *ctl, const char *name, const char *user)
 
 /* ---- the verbs that create ----------------------------------------------- */
 
-static bool are_hosts(struct ctl *ctl, const char *subname, int n, char **hosts)
+static int check_hosts(struct ctl *ctl)
 {
-    const struct ctl_verb *verb = ctl_find_verb("cert", subname);
-
-    if (n == 0) {
-        ctl_usage(ctl, verb, "expected the names or addresses of the servers");
-        return false;
-    }
-    for (int i = 0; i < n; i++) {
-        if (!cert_is_host(hosts[i])) {
-            ctl_usage(ctl, verb,
-                      "'%s' is not a host name or IP address; give it without "
-                      "scheme and port",
-                      hosts[i]);
-            return false;
+    for (int i = 0; i < ctl->n; i++) {
+        if (!cert_is_host(ctl->arguments[i])) {
+            return ctl_usage(
+                ctl, ctl->verb,
+                "'%s' is not a host name or IP address; give it without "
+                "scheme and port",
+                ctl->arguments[i]);
         }
     }
-    return true;
+    return CTL_OK;
 }
 
-static int run_ca(struct ctl *ctl, int n, char **arguments)
-{
-    (void)arguments;
-    if (n != 0) {
-        return ctl_usage(ctl, ctl_find_verb("cert", "ca"),
-                         "expected no argument");
-    }
-    return create_ca(ctl);
-}
-
-static int run_server(struct ctl *ctl, int n, char **hosts)
+static int run_server(struct ctl *ctl)
 {
     const char *name = ctl->options.out != NULL ? ctl->options.out : "server";
 
-    return are_hosts(ctl, "server", n, hosts)
-               ? create_server(ctl, name, n, hosts)
-               : CTL_USAGE;
+    return create_server(ctl, name, ctl->n, ctl->arguments);
 }
 
-static int run_client(struct ctl *ctl, int n, char **arguments)
+static int run_client(struct ctl *ctl)
 {
-    const struct ctl_verb *verb = ctl_find_verb("cert", "client");
+    const char *user = ctl->arguments[0], *out = ctl->options.out;
 
-    if (n != 1 || arguments[0][0] == '\0') {
-        return ctl_usage(ctl, verb, "expected the name of one user");
+    if (user[0] == '\0') {
+        return ctl_wrong_arguments(ctl);
     }
-    if (ctl->options.out == NULL && strchr(arguments[0], '/') != NULL) {
-        return ctl_usage(ctl, verb,
+    if (out == NULL && strchr(user, '/') != NULL) {
+        return ctl_usage(ctl, ctl->verb,
                          "no file can be named '%s': choose one with --out",
-                         arguments[0]);
+                         user);
     }
-    return create_client(
-        ctl, ctl->options.out != NULL ? ctl->options.out : arguments[0],
-        arguments[0]);
+    return create_client(ctl, out != NULL ? out : user, user);
 }
 
-static int run_all(struct ctl *ctl, int n, char **hosts)
+static int run_all(struct ctl *ctl)
 {
     int code;
 
-    if (!are_hosts(ctl, "all", n, hosts)) {
-        return CTL_USAGE;
-    }
     if (!is_free(ctl, "ca") || !is_free(ctl, "server") ||
         !is_free(ctl, "root")) {
         return CTL_FAILED;
     }
     code = create_ca(ctl);
-    code = code == CTL_OK ? create_server(ctl, "server", n, hosts) : code;
+    code = code == CTL_OK ? create_server(ctl, "server", ctl->n, ctl->arguments)
+                          : code;
     return code == CTL_OK ? create_client(ctl, "root", "root") : code;
 }
 
@@ -377,9 +355,10 @@ static int renew_by(struct ctl *ctl, const char *path, const struct cert *ca)
     } else if (!replace_file(path, renewed)) {
         fail_file(ctl, path);
     } else if (cert_read(renewed, &info, &error)) {
-        fprintf(ctl->out, "renewed %s: valid until ", path);
-        print_date(ctl->out, info.ends);
-        fputc('\n', ctl->out);
+        char date[DATE_BYTES];
+
+        fprintf(ctl->out, "renewed %s: valid until %s\n", path,
+                date_text(date, info.ends));
         cert_info_release(&info);
         code = CTL_OK;
     }
@@ -402,20 +381,23 @@ static int renew(struct ctl *ctl, const char *path)
     return code;
 }
 
-static int run_renew(struct ctl *ctl, int n, char **files)
+/* The exit code is that of the last file that failed. */
+static int each_file(struct ctl *ctl,
+                     int (*run)(struct ctl *ctl, const char *path))
 {
     int code = CTL_OK;
 
-    if (n == 0) {
-        return ctl_usage(ctl, ctl_find_verb("cert", "renew"),
-                         "expected the certificates to renew");
-    }
-    for (int i = 0; i < n; i++) {
-        int one = renew(ctl, files[i]);
+    for (int i = 0; i < ctl->n; i++) {
+        int one = run(ctl, ctl->arguments[i]);
 
         code = one != CTL_OK ? one : code;
     }
     return code;
+}
+
+static int run_renew(struct ctl *ctl)
+{
+    return each_file(ctl, renew);
 }
 
 /* ---- show ---------------------------------------------------------------- */
@@ -429,79 +411,85 @@ static const char *uses_text(unsigned uses)
                                                  : "other";
 }
 
-/* As `openssl x509 -fingerprint` prints it. */
-static void fingerprint_text(char text[96], const uint8_t hash[32])
+/* As `openssl x509 -fingerprint` prints it. Returns text. */
+static const char *fingerprint_text(char text[96], const uint8_t hash[32])
 {
     for (size_t i = 0; i < 32; i++) {
         snprintf(text + 3 * i, 4, i < 31 ? "%02X:" : "%02X", hash[i]);
     }
+    return text;
 }
 
-static void show_text(FILE *out, const char *path, const struct cert_info *i)
-{
-    int64_t days = (i->ends - (int64_t)time(NULL)) / DAY_S;
-    char fingerprint[96];
+struct shown {
+    const char *path;
+    struct cert_info info;
+    const char **hosts; /* those of info, one by one */
+    size_t n_hosts;
+};
 
-    fingerprint_text(fingerprint, i->fingerprint);
-    fprintf(out, "%s\n  subject  %s\n", path, i->subject);
-    if (i->hosts[0] != '\0') {
-        fprintf(out, "  hosts    %s\n", i->hosts);
-    }
-    fprintf(out, "  use      %s\n  issuer   %s\n  %s  ", uses_text(i->uses),
-            i->issuer, i->ends < (int64_t)time(NULL) ? "EXPIRED" : "expires");
-    print_date(out, i->ends);
-    fprintf(out, " (%" PRId64 " days %s)\n  SHA-256  %s\n",
-            days < 0 ? -days : days,
-            i->ends < (int64_t)time(NULL) ? "ago" : "left", fingerprint);
+#define SHOWN_NAME "{file}\n  subject  {subject}\n"
+#define SHOWN_REST                                                             \
+    "  use      {use}\n  issuer   {issuer}\n  {expiry}\n  SHA-256  {sha256}\n"
+
+static void describe_certificate(struct ctl_printer *p, const void *result)
+{
+    const struct shown *s = result;
+    const struct cert_info *i = &s->info;
+    int64_t left_s = i->ends - (int64_t)time(NULL);
+    char fingerprint[96], date[DATE_BYTES];
+    char *expiry = mem_printf(
+        "%s  %s (%" PRId64 " days %s)", left_s < 0 ? "EXPIRED" : "expires",
+        date_text(date, i->ends), (left_s < 0 ? -left_s : left_s) / DAY_S,
+        left_s < 0 ? "ago" : "left");
+    const struct ctl_field fields[] = {
+        {"file", NULL, CTL_TEXT(s->path)},
+        {"subject", NULL, CTL_TEXT(i->subject), .json = CTL_ALWAYS},
+        {"hosts", NULL, CTL_TEXTS(s->hosts, s->n_hosts, NULL),
+         .json = CTL_ALWAYS},
+        {"all_hosts", NULL, CTL_TEXT(i->hosts), .json = CTL_NEVER},
+        {"use", NULL, CTL_TEXT(uses_text(i->uses))},
+        {"issuer", NULL, CTL_TEXT(i->issuer), .json = CTL_ALWAYS},
+        {"serial", NULL, CTL_TEXT(i->serial), .json = CTL_ALWAYS},
+        {"begins", NULL, CTL_NUMBER(i->begins), .json = CTL_ALWAYS},
+        {"expires", NULL, CTL_NUMBER(i->ends), .json = CTL_ALWAYS},
+        {"expiry", NULL, CTL_TEXT(expiry), .json = CTL_NEVER},
+        {"sha256", NULL,
+         CTL_TEXT(fingerprint_text(fingerprint, i->fingerprint))},
+        {0},
+    };
+
+    ctl_record(p, fields,
+               i->hosts[0] != '\0' ? SHOWN_NAME
+                   "  hosts    {all_hosts}\n" SHOWN_REST
+                                   : SHOWN_NAME SHOWN_REST);
+    free(expiry);
 }
 
-static struct json_object *hosts_array(const char *hosts)
+static void print_certificate(struct ctl *ctl, struct shown *s)
 {
-    struct json_object *array = json_object_new_array();
-    char *copy = mem_strdup(hosts), *rest = NULL;
+    char *copy = mem_strdup(s->info.hosts), *rest = NULL;
 
+    s->hosts = mem_alloc(strlen(copy) + 1, sizeof(*s->hosts));
     for (char *host = strtok_r(copy, ", ", &rest); host != NULL;
          host = strtok_r(NULL, ", ", &rest)) {
-        json_object_array_add(array, json_object_new_string(host));
+        s->hosts[s->n_hosts++] = host;
     }
+    ctl_print(ctl->out, &ctl->options, describe_certificate, s);
+    free(s->hosts);
     free(copy);
-    return array;
-}
-
-static void show_json(FILE *out, const char *path, const struct cert_info *i)
-{
-    struct json_object *o = json_object_new_object();
-    char fingerprint[96];
-
-    fingerprint_text(fingerprint, i->fingerprint);
-    json_object_object_add(o, "file", json_object_new_string(path));
-    json_object_object_add(o, "subject", json_object_new_string(i->subject));
-    json_object_object_add(o, "hosts", hosts_array(i->hosts));
-    json_object_object_add(o, "use",
-                           json_object_new_string(uses_text(i->uses)));
-    json_object_object_add(o, "issuer", json_object_new_string(i->issuer));
-    json_object_object_add(o, "serial", json_object_new_string(i->serial));
-    json_object_object_add(o, "begins", json_object_new_int64(i->begins));
-    json_object_object_add(o, "expires", json_object_new_int64(i->ends));
-    json_object_object_add(o, "sha256", json_object_new_string(fingerprint));
-    fprintf(out, "%s\n",
-            json_object_to_json_string_ext(
-                o, JSON_C_TO_STRING_PLAIN | JSON_C_TO_STRING_NOSLASHESCAPE));
-    json_object_put(o);
 }
 
 static int show(struct ctl *ctl, const char *path)
 {
     char *text = read_file(path), *error = NULL;
-    struct cert_info info;
+    struct shown s = {.path = path};
 
     if (text == NULL) {
         return fail_file(ctl, path);
     }
-    if (cert_read(text, &info, &error)) {
-        (ctl->options.format == CTL_JSON ? show_json : show_text)(ctl->out,
-                                                                  path, &info);
-        cert_info_release(&info);
+    if (cert_read(text, &s.info, &error)) {
+        print_certificate(ctl, &s);
+        cert_info_release(&s.info);
     } else {
         fprintf(ctl->err, "Error: %s: %s\n", path, error);
     }
@@ -510,24 +498,10 @@ static int show(struct ctl *ctl, const char *path)
     return error == NULL ? CTL_OK : CTL_FAILED;
 }
 
-static int run_show(struct ctl *ctl, int n, char **files)
+static int run_show(struct ctl *ctl)
 {
-    int code = CTL_OK;
-
-    if (n == 0) {
-        return ctl_usage(ctl, ctl_find_verb("cert", "show"),
-                         "expected a file with a certificate");
-    }
-    for (int i = 0; i < n; i++) {
-        int one = show(ctl, files[i]);
-
-        code = one != CTL_OK ? one : code;
-    }
-    return code;
+    return each_file(ctl, show);
 }
-
-static const int days_flags[] = {FLAG_DAYS, 0};
-static const int create_flags[] = {FLAG_DAYS, FLAG_OUT, 0};
 
 const struct ctl_verb ctl_cert_verbs[] = {
     {"cert", "all", "HOST...", "create all certificates of a cluster",
@@ -535,24 +509,32 @@ const struct ctl_verb ctl_cert_verbs[] = {
      "Each server needs ca.crt, server.crt and server.key; each client needs\n"
      "ca.crt, root.crt and root.key. Keep ca.key off the servers: with it,\n"
      "anybody can create certificates that they accept.\n",
-     NULL, run_all},
+     .min = 1, .max = CTL_ANY,
+     .expected = "the names or addresses of the servers", .is_local = true,
+     .prepare = check_hosts, .run = run_all},
     {"cert", "ca", "", "create a CA: ca.crt and ca.key",
      "It signs the certificates of servers and clients. Keep ca.key secret.\n",
-     days_flags, run_ca},
+     .is_local = true, .flags = {CTL_FLAG(days)}, .run = create_ca},
     {"cert", "server", "HOST...", "create a certificate for servers",
      "HOST is a name or an IP address that clients or members connect to. The\n"
      "certificate is for all of them, and for localhost. To give each server\n"
      "its own, run this once for each, with --out. Needs ca.crt and ca.key.\n",
-     create_flags, run_server},
+     .min = 1, .max = CTL_ANY,
+     .expected = "the names or addresses of the servers", .is_local = true,
+     .prepare = check_hosts, .flags = {CTL_FLAG(days), CTL_FLAG(out)},
+     .run = run_server},
     {"cert", "client", "USER", "create a certificate for a client",
      "USER is its common name, and so its user if users are enabled. Creates\n"
      "USER.crt and USER.key. Needs ca.crt and ca.key.\n",
-     create_flags, run_client},
+     .min = 1, .max = 1, .expected = "the name of one user", .is_local = true,
+     .flags = {CTL_FLAG(days), CTL_FLAG(out)}, .run = run_client},
     {"cert", "renew", "FILE...", "extend certificates, or the CA",
      "Key, names and uses stay the same, so only FILE has to be copied to its\n"
      "server or client. Needs ca.crt and ca.key.\n",
-     days_flags, run_renew},
-    {"cert", "show", "FILE...", "print names, expiry and fingerprint", NULL,
-     NULL, run_show},
+     .min = 1, .max = CTL_ANY, .expected = "the certificates to renew",
+     .is_local = true, .flags = {CTL_FLAG(days)}, .run = run_renew},
+    {"cert", "show", "FILE...", "print names, expiry and fingerprint", .min = 1,
+     .max = CTL_ANY, .expected = "a file with a certificate", .is_local = true,
+     .run = run_show},
     {0},
 };

@@ -23,7 +23,8 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "client/ctl/ctl.h"
+#include "client/ctl/child.h"
+#include "client/ctl/supervisor.h"
 
 #define GRACE_MAX_MS 2000
 #define GRACE_PART 5 /* of the TTL */

@@ -9,10 +9,12 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/eventfd.h>
-#include <time.h>
 #include <unistd.h>
 
-#include "client/ctl/ctl.h"
+#include "client/ctl/child.h"
+#include "client/ctl/connect.h"
+#include "client/ctl/verbs.h"
+#include "proto/base/base.h"
 
 #define TTL_S 10
 #define LOST_TIMEOUT_MS 500
@@ -97,13 +99,10 @@ static struct notice *notice_start(const struct ctl *ctl, const char *name,
                                    bool is_election)
 {
     struct pawl_options o = ctl_pawl_options(ctl, ctl->options.endpoints);
-    struct notice *n = calloc(1, sizeof(*n));
+    struct notice *n = mem_alloc(1, sizeof(*n));
 
     o.connect_timeout_ms = o.call_timeout_ms = NOTICE_CHECK_MS;
     o.in_order = false;
-    if (n == NULL) {
-        abort(); /* no memory */
-    }
     *n = (struct notice){
         .ctl = ctl,
         .name = name,
@@ -132,14 +131,6 @@ static void notice_stop(struct notice *n)
 
 /* ---- lock ---------------------------------------------------------------- */
 
-static uint64_t now_ms(void)
-{
-    struct timespec ts;
-
-    clock_gettime(CLOCK_MONOTONIC, &ts);
-    return (uint64_t)ts.tv_sec * 1000 + (uint64_t)ts.tv_nsec / 1000000;
-}
-
 /* "ann@host1, pid 7". Returns text. */
 static const char *default_owner(char *text, size_t size)
 {
@@ -166,9 +157,9 @@ static enum pawl_status request(struct pawl *p, const char *name,
 /* The rest of --timeout, at least 1. -1: there is no limit. */
 static int64_t wait_left_ms(const struct ctl_options *o, uint64_t start_ms)
 {
-    int64_t left = o->wait_ms - (int64_t)(now_ms() - start_ms);
+    int64_t left = o->wait_ms - (int64_t)(clock_ms() - start_ms);
 
-    if (!o->has_wait) {
+    if (o->wait_ms < 0) {
         return -1;
     }
     return left > 0 ? left : 1;
@@ -208,7 +199,7 @@ static enum pawl_status acquire(struct ctl *ctl, const char *name,
                                 struct pawl_lock_result **lock)
 {
     const struct ctl_options *o = &ctl->options;
-    uint64_t start_ms = now_ms();
+    uint64_t start_ms = clock_ms();
     char owner[512];
     struct pawl_lock_options options = {
         .size = sizeof(options),
@@ -216,7 +207,7 @@ static enum pawl_status acquire(struct ctl *ctl, const char *name,
         .try_only = true,
         .cancel_fd = ends,
     };
-    bool waits = !o->try_only && !(o->has_wait && o->wait_ms == 0);
+    bool waits = !o->try_only && o->wait_ms != 0;
     uint64_t limit_ms = (uint64_t)o->wait_ms + RESPONSE_MS;
     enum pawl_status st;
 
@@ -224,7 +215,7 @@ static enum pawl_status acquire(struct ctl *ctl, const char *name,
         options.owner = pawl_text(
             o->owner != NULL ? o->owner : default_owner(owner, sizeof(owner)));
     }
-    if (waits && o->has_wait && limit_ms < o->command_timeout_ms) {
+    if (waits && o->wait_ms > 0 && limit_ms < o->command_timeout_ms) {
         pawl_set_call_timeout(ctl->pawl, (uint32_t)limit_ms);
     }
     st = request(ctl->pawl, name, value, &options, lock);
@@ -276,7 +267,7 @@ static int report_lost(struct ctl *ctl, struct pawl_keepalive *keepalive)
 static int hold(struct ctl *ctl, struct pawl_keepalive *keepalive,
                 const struct pawl_lock_result *lock)
 {
-    ctl_print_lock(ctl->out, &ctl->options, lock);
+    ctl_print(ctl->out, &ctl->options, ctl_lock_result, lock);
     if (fflush(ctl->out) != 0) {
         return CTL_FAILED; /* the token could not be printed */
     }
@@ -293,8 +284,10 @@ static int run_command(struct ctl *ctl, struct pawl_keepalive *keepalive,
     return lost ? CTL_LOST : code;
 }
 
-int ctl_hold_lock(struct ctl *ctl, const char *name, const char *value,
-                  int n_command, char **command)
+/* Acquires the lock; runs the command, or holds the lock until a signal
+ * arrives; releases it. value: NULL, or that of a campaign. */
+static int hold_lock(struct ctl *ctl, const char *name, const char *value,
+                     char **command)
 {
     struct pawl_lock_result *lock;
     struct pawl_keepalive *keepalive;
@@ -302,10 +295,6 @@ int ctl_hold_lock(struct ctl *ctl, const char *name, const char *value,
     enum pawl_status st;
     int code, ends;
 
-    ctl_export_options(&ctl->options);
-    if (!ctl_open(ctl, &code)) {
-        return code;
-    }
     notice = ctl->options.quiet || ctl->options.try_only
                  ? NULL
                  : notice_start(ctl, name, value != NULL);
@@ -324,101 +313,136 @@ int ctl_hold_lock(struct ctl *ctl, const char *name, const char *value,
     }
     keepalive = pawl_keepalive_start_lock(ctl->pawl, lock);
     notice_stop(notice);
-    code = n_command > 0 ? run_command(ctl, keepalive, lock, command)
-                         : hold(ctl, keepalive, lock);
+    code = command[0] != NULL ? run_command(ctl, keepalive, lock, command)
+                              : hold(ctl, keepalive, lock);
     pawl_keepalive_stop(keepalive);
     release_lock(ctl, lock, code == CTL_LOST);
     pawl_free(lock);
     return code;
 }
 
-static int run_lock(struct ctl *ctl, int n, char **arguments)
+static int prepare_lock(struct ctl *ctl)
 {
-    const struct ctl_verb *v = &ctl_lock_verbs[0];
-
-    if (n < 1) {
-        return ctl_usage(ctl, v, "expected the name of a lock");
+    if (ctl->options.try_only && ctl->options.wait_ms >= 0) {
+        return ctl_usage(ctl, ctl->verb, "--try excludes --timeout");
     }
-    if (ctl->options.try_only && ctl->options.has_wait) {
-        return ctl_usage(ctl, v, "--try excludes --timeout");
-    }
-    return ctl_hold_lock(ctl, arguments[0], NULL, n - 1, arguments + 1);
+    ctl_export_options(&ctl->options);
+    return CTL_OK;
 }
 
-/* ---- unlock -------------------------------------------------------------- */
-
-static int run_unlock(struct ctl *ctl, int n, char **arguments)
+/* As in etcdctl, its command needs no "--". */
+static int run_lock(struct ctl *ctl)
 {
-    const struct ctl_verb *v = &ctl_lock_verbs[1];
+    return hold_lock(ctl, ctl->arguments[0], NULL, ctl->arguments + 1);
+}
+
+/* ---- unlock and lock-check ----------------------------------------------- */
+
+static int parse_token(struct ctl *ctl)
+{
+    if (ctl->n == 2 &&
+        !ctl_parse_int(ctl->arguments[1], 1, INT64_MAX, &ctl->options.token)) {
+        return ctl_usage(ctl, ctl->verb, "'%s' is not a fencing token",
+                         ctl->arguments[1]);
+    }
+    return CTL_OK;
+}
+
+static int run_unlock(struct ctl *ctl)
+{
     struct pawl_release_result *r;
-    int64_t token;
-    enum pawl_status st;
-    int code;
+    enum pawl_status st = pawl_lock_release(
+        ctl->pawl, pawl_text(ctl->arguments[0]), ctl->options.token, &r);
+    bool was_not_held = st == PAWL_OK && !r->released;
+    int code = ctl_report(ctl, st, ctl_release_result, r);
 
-    if (n != 2) {
-        return ctl_usage(ctl, v,
-                         "expected the key and the fencing token of a lock");
-    }
-    if (!ctl_parse_int(arguments[1], 1, INT64_MAX, &token)) {
-        return ctl_usage(ctl, v, "'%s' is not a fencing token", arguments[1]);
-    }
-    if (!ctl_open(ctl, &code)) {
-        return code;
-    }
-    st = pawl_lock_release(ctl->pawl, pawl_text(arguments[0]), token, &r);
-    if (st != PAWL_OK) {
-        return ctl_fail(ctl, st);
-    }
-    ctl_print_release(ctl->out, &ctl->options, r);
-    code = r->released ? CTL_OK : CTL_NOT_FOUND;
-    pawl_free(r);
-    return code;
+    return was_not_held ? CTL_NOT_FOUND : code;
 }
 
-/* ---- lock-check ---------------------------------------------------------- */
-
-static int check_code(const struct pawl_check_result *r, bool asked)
+static int run_check(struct ctl *ctl)
 {
-    if (r->holder_token == 0) {
-        return CTL_NOT_FOUND;
-    }
-    return asked && !r->held ? CTL_FENCED : CTL_OK;
-}
-
-static int run_check(struct ctl *ctl, int n, char **arguments)
-{
-    const struct ctl_verb *v = &ctl_lock_verbs[2];
+    const char *name = ctl->arguments[0];
+    int64_t token = ctl->options.token;
     struct pawl_check_result *r;
-    int64_t *token = &ctl->options.token;
-    enum pawl_status st;
+    enum pawl_status st =
+        pawl_lock_check(ctl->pawl, pawl_text(name), token, &r);
     int code;
 
-    if (n < 1 || n > 2) {
-        return ctl_usage(
-            ctl, v,
-            "expected the name of a lock, or a name and a fencing token");
-    }
-    if (n == 2 && !ctl_parse_int(arguments[1], 1, INT64_MAX, token)) {
-        return ctl_usage(ctl, v, "'%s' is not a fencing token", arguments[1]);
-    }
-    if (!ctl_open(ctl, &code)) {
-        return code;
-    }
-    st = pawl_lock_check(ctl->pawl, pawl_text(arguments[0]), *token, &r);
     if (st != PAWL_OK) {
         return ctl_fail(ctl, st);
     }
-    ctl_print_check(ctl->out, &ctl->options, r);
+    ctl_print(ctl->out, &ctl->options, ctl_check_result, r);
     if (r->older_key.size > 0) {
-        print_older_key(ctl->err, arguments[0], r->older_key);
+        print_older_key(ctl->err, name, r->older_key);
     }
-    code = check_code(r, n == 2);
+    code = r->holder_token == 0     ? CTL_NOT_FOUND
+           : token != 0 && !r->held ? CTL_FENCED
+                                    : CTL_OK;
     pawl_free(r);
     return code;
 }
 
-static const int lock_flags[] = {FLAG_TTL,   FLAG_TIMEOUT, FLAG_TRY,
-                                 FLAG_QUIET, FLAG_OWNER,   0};
+/* ---- elect --------------------------------------------------------------- */
+
+static bool print_leader(void *context, const struct pawl_leader_result *leader)
+{
+    struct ctl *ctl = context;
+    const struct pawl_get_result r = {
+        .header = leader->header, .kvs = &leader->kv, .n_kvs = 1, .count = 1};
+
+    ctl_print(ctl->out, &ctl->options, ctl_get_result, &r);
+    return fflush(ctl->out) == 0;
+}
+
+static int listen_to(struct ctl *ctl, const char *name)
+{
+    struct pawl_observe_options options = {.size = sizeof(options),
+                                           .context = ctl};
+    struct pawl_leader_result *leader;
+    enum pawl_status st;
+
+    /* This one ends within --command-timeout if no server is reachable. */
+    st = pawl_election_leader(ctl->pawl, pawl_text(name), &leader);
+    pawl_free(leader);
+    if (st == PAWL_OK || st == PAWL_NOT_FOUND) {
+        ctl_child_block();
+        options.cancel_fd = ctl_child_ends();
+        st = pawl_election_observe(ctl->pawl, pawl_text(name), print_leader,
+                                   &options);
+        close(options.cancel_fd);
+        if (st == PAWL_TIMEOUT) { /* a signal: ends pawlctl here */
+            ctl_child_unblock();
+            return CTL_OK;
+        }
+    }
+    return st == PAWL_OK ? CTL_FAILED : ctl_fail(ctl, st);
+}
+
+static int prepare_elect(struct ctl *ctl)
+{
+    const struct ctl_options *o = &ctl->options;
+
+    if (o->listen && (o->wait_ms >= 0 || o->try_only || o->ttl_s > 0)) {
+        return ctl_usage(ctl, ctl->verb,
+                         "--listen excludes --timeout, --try and --ttl");
+    }
+    if (!o->listen && o->print_value_only) {
+        return ctl_usage(ctl, ctl->verb, "--print-value-only needs --listen");
+    }
+    if (o->listen && ctl->arguments[1] != NULL) {
+        return ctl_usage(ctl, ctl->verb, "--listen needs only a name");
+    }
+    return prepare_lock(ctl);
+}
+
+static int run_elect(struct ctl *ctl)
+{
+    if (ctl->options.listen) {
+        return listen_to(ctl, ctl->arguments[0]);
+    }
+    return hold_lock(ctl, ctl->arguments[0],
+                     ctl->n == 2 ? ctl->arguments[1] : "", ctl->command);
+}
 
 const struct ctl_verb ctl_lock_verbs[] = {
     {"lock", NULL, "NAME [-- COMMAND ...]",
@@ -441,99 +465,24 @@ const struct ctl_verb ctl_lock_verbs[] = {
      "queue it waits for --timeout, even if no server can be reached.\n\n"
      "Exit code 75: another client holds the lock, with --try or after\n"
      "--timeout.\n",
-     lock_flags, run_lock},
+     .min = 1, .max = CTL_ANY, .expected = "the name of a lock",
+     .prepare = prepare_lock,
+     .flags = {CTL_FLAG(ttl_s), CTL_FLAG(wait_ms), CTL_FLAG(try_only),
+               CTL_FLAG(quiet), CTL_FLAG(owner)},
+     .run = run_lock},
     {"unlock", NULL, "KEY TOKEN", "release a lock",
      "KEY and TOKEN are the two lines that 'pawlctl lock' prints.\n"
      "Exit code 3: they do not hold a lock any more.\n",
-     NULL, run_unlock},
+     .min = 2, .max = 2, .expected = "the key and the fencing token of a lock",
+     .prepare = parse_token, .run = run_unlock},
     {"lock-check", NULL, "NAME [TOKEN]", "print who holds a lock",
      "Prints the key and the fencing token of the holder, and its owner if\n"
      "it has one (see 'lock --owner'). If an older key below NAME/ keeps the\n"
      "candidates of 'elect' waiting, it names that key on standard error.\n"
      "Exit code 3: nobody holds the lock. 7: TOKEN does not hold it.\n",
-     NULL, run_check},
-    {0},
-};
-
-/* ---- elect ----------------------------------------------------------------
- */
-
-static bool print_leader(void *context, const struct pawl_leader_result *leader)
-{
-    struct ctl *ctl = context;
-    const struct pawl_get_result r = {
-        .header = leader->header, .kvs = &leader->kv, .n_kvs = 1, .count = 1};
-
-    ctl_print_get(ctl->out, &ctl->options, &r);
-    return fflush(ctl->out) == 0;
-}
-
-static int listen_to(struct ctl *ctl, const char *name)
-{
-    struct pawl_observe_options options = {.size = sizeof(options),
-                                           .context = ctl};
-    struct pawl_leader_result *leader;
-    enum pawl_status st;
-    int code;
-
-    if (!ctl_open(ctl, &code)) {
-        return code;
-    }
-    /* This one ends within --command-timeout if no server is reachable. */
-    st = pawl_election_leader(ctl->pawl, pawl_text(name), &leader);
-    pawl_free(leader);
-    if (st == PAWL_OK || st == PAWL_NOT_FOUND) {
-        ctl_child_block();
-        options.cancel_fd = ctl_child_ends();
-        st = pawl_election_observe(ctl->pawl, pawl_text(name), print_leader,
-                                   &options);
-        close(options.cancel_fd);
-        if (st == PAWL_TIMEOUT) { /* a signal: ends pawlctl here */
-            ctl_child_unblock();
-            return CTL_OK;
-        }
-    }
-    return st == PAWL_OK ? CTL_FAILED : ctl_fail(ctl, st);
-}
-
-static int run_elect(struct ctl *ctl, int n, char **arguments)
-{
-    const struct ctl_verb *v = &ctl_election_verbs[0];
-    const struct ctl_options *o = &ctl->options;
-    int n_own = n - o->n_command;
-
-    if (n_own < 1 || n_own > 2) {
-        return ctl_usage(ctl, v,
-                         "expected the name of an election, maybe a value, and "
-                         "a command only after --");
-    }
-    if (o->listen && (o->has_wait || o->try_only || o->ttl_s > 0)) {
-        return ctl_usage(ctl, v,
-                         "--listen excludes --timeout, --try and --ttl");
-    }
-    if (!o->listen && o->print_value_only) {
-        return ctl_usage(ctl, v, "--print-value-only needs --listen");
-    }
-    if (o->listen) {
-        return n == 1 ? listen_to(ctl, arguments[0])
-                      : ctl_usage(ctl, v, "--listen needs only a name");
-    }
-    if (o->try_only && o->has_wait) {
-        return ctl_usage(ctl, v, "--try excludes --timeout");
-    }
-    return ctl_hold_lock(ctl, arguments[0], n_own == 2 ? arguments[1] : "",
-                         o->n_command, arguments + n_own);
-}
-
-static const int elect_flags[] = {FLAG_LISTEN,
-                                  FLAG_PRINT_VALUE_ONLY,
-                                  FLAG_TTL,
-                                  FLAG_TIMEOUT,
-                                  FLAG_TRY,
-                                  FLAG_QUIET,
-                                  0};
-
-const struct ctl_verb ctl_election_verbs[] = {
+     .min = 1, .max = 2,
+     .expected = "the name of a lock, or a name and a fencing token",
+     .prepare = parse_token, .run = run_check},
     {"elect", NULL, "NAME [VALUE] [-- COMMAND ...]",
      "become the leader, run COMMAND",
      "Waits until this candidate leads the election NAME. Then it runs "
@@ -547,6 +496,12 @@ const struct ctl_verb ctl_election_verbs[] = {
      "As in etcd, every key below NAME/ counts: keep other keys elsewhere.\n\n"
      "With --listen, prints the present leader's key and value, and then each\n"
      "new leader or value. It continues if a server fails.\n",
-     elect_flags, run_elect},
+     .min = 1, .max = 2,
+     .expected =
+         "the name of an election, maybe a value, and a command only after --",
+     .takes_command = true, .prepare = prepare_elect,
+     .flags = {CTL_FLAG(listen), CTL_FLAG(print_value_only), CTL_FLAG(ttl_s),
+               CTL_FLAG(wait_ms), CTL_FLAG(try_only), CTL_FLAG(quiet)},
+     .run = run_elect},
     {0},
 };

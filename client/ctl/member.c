@@ -1,21 +1,13 @@
 /*
- * member.c - member add, remove, update, promote, replace.
+ * member.c - member add, remove, update, promote, replace, list.
  */
-#include <ctype.h>
-#include <errno.h>
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
 
-#include "client/ctl/ctl.h"
-
-static void *need(void *p)
-{
-    if (p == NULL) {
-        abort();
-    }
-    return p;
-}
+#include "client/ctl/connect.h"
+#include "client/ctl/verbs.h"
+#include "proto/base/base.h"
 
 /* --peer-urls, taken apart. */
 struct urls {
@@ -28,8 +20,8 @@ static void urls_split(struct urls *u, const char *text)
 {
     char *rest, *one;
 
-    *u = (struct urls){.text = need(strdup(text))};
-    u->list = need(calloc(strlen(text) + 1, sizeof(*u->list)));
+    *u = (struct urls){.text = mem_strdup(text)};
+    u->list = mem_alloc(strlen(text) + 1, sizeof(*u->list));
     for (one = strtok_r(u->text, ",", &rest); one != NULL;
          one = strtok_r(NULL, ",", &rest)) {
         u->list[u->n++] = one;
@@ -42,79 +34,34 @@ static void urls_free(struct urls *u)
     free(u->text);
 }
 
-/* False: an error was printed. */
-static bool check_urls(struct ctl *ctl, const struct ctl_verb *verb)
+static int check_urls(struct ctl *ctl)
 {
     const char *urls = ctl->options.peer_urls;
 
     if (urls == NULL) {
-        ctl_usage(ctl, verb, "--peer-urls is needed");
-        return false;
+        return ctl_usage(ctl, ctl->verb, "--peer-urls is needed");
     }
     if (strncmp(urls, "http://", 7) != 0 && strncmp(urls, "https://", 8) != 0) {
-        ctl_usage(ctl, verb, "--peer-urls '%s': expected http://HOST:PORT",
-                  urls);
-        return false;
+        return ctl_usage(ctl, ctl->verb,
+                         "--peer-urls '%s': expected http://HOST:PORT", urls);
     }
-    return true;
+    return CTL_OK;
 }
 
-bool ctl_parse_member_id(const char *text, uint64_t *id)
+static int parse_id(struct ctl *ctl)
 {
-    char *end;
-
-    errno = 0;
-    *id = strtoull(text, &end, 16);
-    return isxdigit((unsigned char)text[0]) && errno == 0 && *end == '\0' &&
-           *id != 0;
+    if (!ctl_parse_id(ctl->arguments[0], &ctl->number)) {
+        return ctl_usage(ctl, ctl->verb,
+                         "'%s' is not a member id (in hex, as "
+                         "'member list' prints it)",
+                         ctl->arguments[0]);
+    }
+    return CTL_OK;
 }
 
-/*
- * Parses the only argument, a member id in hex, and opens the handle. False: an
- * error was printed; *code gets the exit code.
- */
-static bool begin(struct ctl *ctl, const char *subname, int n, char **arguments,
-                  uint64_t *id, bool needs_urls, int *code)
+static int parse_id_and_urls(struct ctl *ctl)
 {
-    const struct ctl_verb *verb = ctl_find_verb("member", subname);
-
-    if (n != 1) {
-        *code = ctl_usage(ctl, verb, "expected one member id");
-        return false;
-    }
-    if (!ctl_parse_member_id(arguments[0], id)) {
-        *code = ctl_usage(ctl, verb,
-                          "'%s' is not a member id (in hex, as "
-                          "'member list' prints it)",
-                          arguments[0]);
-        return false;
-    }
-    if (needs_urls && !check_urls(ctl, verb)) {
-        *code = CTL_USAGE;
-        return false;
-    }
-    return ctl_open(ctl, code);
-}
-
-/* Members have no revision; json prints the header and the members. */
-static void print_json(struct ctl *ctl,
-                       const struct pawl_member_change_result *r)
-{
-    const struct pawl_member_list_result list = {
-        .header = r->header, .members = r->members, .n_members = r->n_members};
-
-    ctl_json_members(ctl->out, &list);
-}
-
-static void print_changed(struct ctl *ctl, uint64_t id, const char *what,
-                          const struct pawl_member_change_result *r)
-{
-    if (ctl->options.format == CTL_JSON) {
-        print_json(ctl, r);
-        return;
-    }
-    fprintf(ctl->out, "Member %16" PRIx64 " %s %16" PRIx64 "\n", id, what,
-            r->header.cluster_id);
+    return parse_id(ctl) == CTL_OK ? check_urls(ctl) : CTL_USAGE;
 }
 
 /* ---- the flags for starting the new member ------------------------------- */
@@ -136,165 +83,123 @@ static void print_urls(FILE *out, const struct pawl_member *m)
 }
 
 /* As etcdctl prints it, so that both can be sourced by a shell. */
-static void print_environment(FILE *out, const char *prefix, const char *name,
+static void print_environment(FILE *out, const char *name,
                               const struct pawl_member_change_result *r)
 {
     bool first = true;
 
-    fprintf(out, "%s_NAME=\"%s\"\n%s_INITIAL_CLUSTER=\"", prefix, name, prefix);
+    fprintf(out, "\nPAWL_NAME=\"%s\"\nPAWL_INITIAL_CLUSTER=\"", name);
     for (size_t i = 0; i < r->n_members; i++) {
         const struct pawl_member *m = &r->members[i];
 
         print_members_of(out, m, m->id == r->member.id ? name : m->name,
                          &first);
     }
-    fprintf(out, "\"\n%s_INITIAL_ADVERTISE_PEER_URLS=\"", prefix);
+    fprintf(out, "\"\nPAWL_INITIAL_ADVERTISE_PEER_URLS=\"");
     print_urls(out, &r->member);
     /* Not in etcdctl's output. Without it the member would start, but listen on
      * the default URL, where no other one connects. */
-    fprintf(out, "\"\n%s_LISTEN_PEER_URLS=\"", prefix);
+    fprintf(out, "\"\nPAWL_LISTEN_PEER_URLS=\"");
     print_urls(out, &r->member);
-    fprintf(out, "\"\n%s_INITIAL_CLUSTER_STATE=\"existing\"\n", prefix);
-}
-
-static void print_new(struct ctl *ctl, const char *name,
-                      const struct pawl_member_change_result *r)
-{
-    if (ctl->options.format == CTL_JSON) {
-        print_json(ctl, r);
-        return;
-    }
-    print_changed(ctl, r->member.id, "added to cluster", r);
-    fprintf(ctl->out, "\n");
-    print_environment(ctl->out, "PAWL", name, r);
+    fprintf(out, "\"\nPAWL_INITIAL_CLUSTER_STATE=\"existing\"\n");
 }
 
 /* ---- the verbs ----------------------------------------------------------- */
 
-static int run_add(struct ctl *ctl, int n, char **arguments)
+/* JSON has the members after the change. name: of a new member, or NULL. */
+static int report(struct ctl *ctl, enum pawl_status st,
+                  struct pawl_member_change_result *r, const char *what,
+                  const char *name)
 {
-    const struct ctl_verb *verb = ctl_find_verb("member", "add");
+    if (st != PAWL_OK) {
+        return ctl_fail(ctl, st);
+    }
+    if (ctl->options.format == CTL_JSON) {
+        ctl_print(ctl->out, &ctl->options, ctl_member_list_result,
+                  &(struct pawl_member_list_result){r->header, r->members,
+                                                    r->n_members});
+    } else {
+        fprintf(ctl->out, "Member %16" PRIx64 " %s cluster %16" PRIx64 "\n",
+                name != NULL ? r->member.id : (uint64_t)ctl->number, what,
+                r->header.cluster_id);
+        if (name != NULL) {
+            print_environment(ctl->out, name, r);
+        }
+    }
+    pawl_free(r);
+    return CTL_OK;
+}
+
+static int run_add(struct ctl *ctl)
+{
     struct pawl_member_add_options o = {
         .size = sizeof(o),
         .learner = ctl->options.learner,
         .auto_promote = ctl->options.auto_promote,
     };
-    const char *name = n > 0 ? arguments[0] : "new";
     struct pawl_member_change_result *r;
     struct urls urls;
     enum pawl_status st;
-    int code;
 
-    if (n > 1) {
-        return ctl_usage(ctl, verb, "expected at most one name");
-    }
-    if (!check_urls(ctl, verb)) {
-        return CTL_USAGE;
-    }
-    if (!ctl_open(ctl, &code)) {
-        return code;
-    }
     urls_split(&urls, ctl->options.peer_urls);
     st = pawl_member_add(ctl->pawl, urls.list, urls.n, &o, &r);
     urls_free(&urls);
-    if (st != PAWL_OK) {
-        return ctl_fail(ctl, st);
-    }
-    print_new(ctl, name, r);
-    pawl_free(r);
-    return CTL_OK;
+    return report(ctl, st, r, "added to",
+                  ctl->n > 0 ? ctl->arguments[0] : "new");
 }
 
-static int run_remove(struct ctl *ctl, int n, char **arguments)
+static int run_remove(struct ctl *ctl)
 {
     struct pawl_member_change_result *r;
-    enum pawl_status st;
-    uint64_t id;
-    int code;
+    enum pawl_status st =
+        pawl_member_remove(ctl->pawl, (uint64_t)ctl->number, &r);
 
-    if (!begin(ctl, "remove", n, arguments, &id, false, &code)) {
-        return code;
-    }
-    st = pawl_member_remove(ctl->pawl, id, &r);
-    if (st != PAWL_OK) {
-        return ctl_fail(ctl, st);
-    }
-    print_changed(ctl, id, "removed from cluster", r);
-    pawl_free(r);
-    return CTL_OK;
+    return report(ctl, st, r, "removed from", NULL);
 }
 
-static int run_promote(struct ctl *ctl, int n, char **arguments)
+static int run_promote(struct ctl *ctl)
 {
     struct pawl_member_change_result *r;
-    enum pawl_status st;
-    uint64_t id;
-    int code;
+    enum pawl_status st =
+        pawl_member_promote(ctl->pawl, (uint64_t)ctl->number, &r);
 
-    if (!begin(ctl, "promote", n, arguments, &id, false, &code)) {
-        return code;
-    }
-    st = pawl_member_promote(ctl->pawl, id, &r);
-    if (st != PAWL_OK) {
-        return ctl_fail(ctl, st);
-    }
-    print_changed(ctl, id, "promoted in cluster", r);
-    pawl_free(r);
-    return CTL_OK;
+    return report(ctl, st, r, "promoted in", NULL);
 }
 
-static int run_update(struct ctl *ctl, int n, char **arguments)
+static int run_update(struct ctl *ctl)
 {
     struct pawl_member_change_result *r;
     struct urls urls;
     enum pawl_status st;
-    uint64_t id;
-    int code;
 
-    if (!begin(ctl, "update", n, arguments, &id, true, &code)) {
-        return code;
-    }
     urls_split(&urls, ctl->options.peer_urls);
-    st = pawl_member_update(ctl->pawl, id, urls.list, urls.n, &r);
+    st = pawl_member_update(ctl->pawl, (uint64_t)ctl->number, urls.list, urls.n,
+                            &r);
     urls_free(&urls);
-    if (st != PAWL_OK) {
-        return ctl_fail(ctl, st);
-    }
-    print_changed(ctl, id, "updated in cluster", r);
-    pawl_free(r);
-    return CTL_OK;
+    return report(ctl, st, r, "updated in", NULL);
 }
 
-static int run_replace(struct ctl *ctl, int n, char **arguments)
+static int run_replace(struct ctl *ctl)
 {
     struct pawl_member_change_result *r;
     struct urls urls;
     enum pawl_status st;
-    uint64_t id;
-    int code;
 
-    if (n < 1 || n > 2) {
-        return ctl_usage(
-            ctl, ctl_find_verb("member", "replace"),
-            "expected the id of the old member, or that and a name");
-    }
-    if (!begin(ctl, "replace", 1, arguments, &id, true, &code)) {
-        return code;
-    }
     urls_split(&urls, ctl->options.peer_urls);
-    st = pawl_member_replace(ctl->pawl, id, urls.list, urls.n, &r);
+    st = pawl_member_replace(ctl->pawl, (uint64_t)ctl->number, urls.list,
+                             urls.n, &r);
     urls_free(&urls);
-    if (st != PAWL_OK) {
-        return ctl_fail(ctl, st);
-    }
-    print_new(ctl, n > 1 ? arguments[1] : "new", r);
-    pawl_free(r);
-    return CTL_OK;
+    return report(ctl, st, r, "added to",
+                  ctl->n > 1 ? ctl->arguments[1] : "new");
 }
 
-static const int add_flags[] = {FLAG_PEER_URLS, FLAG_LEARNER, FLAG_AUTO_PROMOTE,
-                                0};
-static const int url_flags[] = {FLAG_PEER_URLS, 0};
+static int run_list(struct ctl *ctl)
+{
+    struct pawl_member_list_result *r;
+    enum pawl_status st = pawl_member_list(ctl->pawl, &r);
+
+    return ctl_report(ctl, st, ctl_member_list_result, r);
+}
 
 const struct ctl_verb ctl_member_verbs[] = {
     {"member", "add", "[NAME]", "add a member and print how to start it",
@@ -302,19 +207,28 @@ const struct ctl_verb ctl_member_verbs[] = {
      "its\n"
      "--listen-client-urls and an empty data directory. It votes once it has\n"
      "caught up, so a wrong URL does not endanger the quorum.\n",
-     add_flags, run_add},
+     .max = 1, .expected = "at most one name", .prepare = check_urls,
+     .flags = {CTL_FLAG(peer_urls), CTL_FLAG(learner), CTL_FLAG(auto_promote)},
+     .run = run_add},
     {"member", "remove", "ID", "remove a member",
      "The member stops by itself. To let it join again, empty its data\n"
      "directory and use 'member add': it gets a new id.\n",
-     NULL, run_remove},
-    {"member", "update", "ID", "change the peer URLs of a member", NULL,
-     url_flags, run_update},
-    {"member", "promote", "ID", "turn a learner into a voter", NULL, NULL,
-     run_promote},
+     .min = 1, .max = 1, .expected = "one member id", .prepare = parse_id,
+     .run = run_remove},
+    {"member", "update", "ID", "change the peer URLs of a member", .min = 1,
+     .max = 1, .expected = "one member id", .prepare = parse_id_and_urls,
+     .flags = {CTL_FLAG(peer_urls)}, .run = run_update},
+    {"member", "promote", "ID", "turn a learner into a voter", .min = 1,
+     .max = 1, .expected = "one member id", .prepare = parse_id,
+     .run = run_promote},
     {"member", "replace", "ID [NAME]", "replace a member with a new one",
      "The new member joins as a learner. Once it has caught up, it becomes a\n"
      "voter and member ID is removed, in one step. Start it as after 'member\n"
      "add'. Use this for a member that is dead or has lost its data.\n",
-     url_flags, run_replace},
+     .min = 1, .max = 2,
+     .expected = "the id of the old member, or that and a name",
+     .prepare = parse_id_and_urls, .flags = {CTL_FLAG(peer_urls)},
+     .run = run_replace},
+    {"member", "list", "", "print the members of the cluster", .run = run_list},
     {0},
 };

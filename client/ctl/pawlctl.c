@@ -5,7 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "client/ctl/ctl.h"
+#include "client/ctl/main.h"
 
 int main(int argc, char **argv)
 {

@@ -9,7 +9,9 @@
 #include <openssl/evp.h>
 #include <sqlite3.h>
 
-#include "client/ctl/ctl.h"
+#include "client/ctl/child.h"
+#include "client/ctl/connect.h"
+#include "client/ctl/verbs.h"
 #include "proto/base/outfile.h"
 
 #define READ_BYTES ((size_t)1 << 16)
@@ -149,56 +151,45 @@ static enum pawl_status save_file(struct ctl *ctl, const char *path,
     return st;
 }
 
-static int run_save(struct ctl *ctl, int n, char **arguments)
+static int run_save(struct ctl *ctl)
 {
+    const char *path = ctl->arguments[0];
     struct progress progress = {.terminal = ctl->err, .percent = -1};
     struct pawl_snapshot_options o = {.size = sizeof(o), .context = &progress};
     struct ctl_backup c;
     enum pawl_status st;
-    int code;
 
-    if (n != 1) {
-        return ctl_usage(ctl, ctl_find_verb("snapshot", "save"),
-                         "expected one FILE");
-    }
-    if (!ctl_open(ctl, &code)) {
-        return code;
-    }
     if (isatty(fileno(ctl->err))) {
         o.progress = print_progress;
     }
-    if (outfile_is_stream(arguments[0])) { /* a summary would mix with it */
-        st = pawl_snapshot_save(ctl->pawl, arguments[0], &o, NULL);
+    if (outfile_is_stream(path)) { /* a summary would mix with it */
+        st = pawl_snapshot_save(ctl->pawl, path, &o, NULL);
         return st == PAWL_OK ? CTL_OK : ctl_fail(ctl, st);
     }
-    st = save_file(ctl, arguments[0], o);
+    st = save_file(ctl, path, o);
     if (st != PAWL_OK) {
         return ctl_fail(ctl, st);
     }
     if (ctl->options.format != CTL_JSON) {
-        fprintf(ctl->out, "Snapshot saved at %s\n", arguments[0]);
+        fprintf(ctl->out, "Snapshot saved at %s\n", path);
     }
-    if (look_into(arguments[0], &c) == NULL) { /* else it is one of etcd */
-        ctl_print_backup(ctl->out, &ctl->options, &c);
+    if (look_into(path, &c) == NULL) { /* else it is one of etcd */
+        ctl_print(ctl->out, &ctl->options, ctl_backup_result, &c);
     }
     return CTL_OK;
 }
 
-static int run_status(struct ctl *ctl, int n, char **arguments)
+static int run_status(struct ctl *ctl)
 {
+    const char *path = ctl->arguments[0];
     struct ctl_backup c;
-    const char *wrong;
+    const char *wrong = look_into(path, &c);
 
-    if (n != 1) {
-        return ctl_usage(ctl, ctl_find_verb("snapshot", "status"),
-                         "expected one FILE");
-    }
-    wrong = look_into(arguments[0], &c);
     if (wrong != NULL) {
-        fprintf(ctl->err, "Error: %s: %s\n", arguments[0], wrong);
+        fprintf(ctl->err, "Error: %s: %s\n", path, wrong);
         return CTL_FAILED;
     }
-    ctl_print_backup(ctl->out, &ctl->options, &c);
+    ctl_print(ctl->out, &ctl->options, ctl_backup_result, &c);
     return CTL_OK;
 }
 
@@ -210,9 +201,10 @@ const struct ctl_verb ctl_snapshot_verbs[] = {
      "complete, checked and synced. Any member can send it. --command-timeout\n"
      "does not apply. If FILE is -, the backup goes to standard output; it is\n"
      "complete only if the exit code is 0.\n",
-     NULL, run_save},
+     .min = 1, .max = 1, .expected = "one FILE", .run = run_save},
     {"snapshot", "status", "FILE", "verify a backup and print its revision",
      "Prints its revision, its number of keys and its size. Needs no server.\n",
-     NULL, run_status},
+     .min = 1, .max = 1, .expected = "one FILE", .is_local = true,
+     .run = run_status},
     {0},
 };

@@ -28,6 +28,7 @@
 #include <unistd.h>
 
 #include "client/ctl/ctl.h"
+#include "client/ctl/supervisor.h"
 
 /* All below up to ctl_supervisor_start() runs in a process that was forked from
  * one with threads: only what signal-safety(7) allows. */

@@ -7,7 +7,10 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "client/ctl/ctl.h"
+#include "client/ctl/connect.h"
+#include "client/ctl/kv.h"
+#include "client/ctl/txn.h"
+#include "client/ctl/verbs.h"
 
 /* ---- words --------------------------------------------------------------- */
 
@@ -130,7 +133,7 @@ static bool find_comparison(const char *text, enum pawl_comparison *is)
 /* A lease is in hex; 0 is none. */
 static bool parse_number(const char *text, bool is_lease, int64_t *n)
 {
-    return (is_lease && ctl_parse_lease(text, n)) ||
+    return (is_lease && ctl_parse_id(text, n)) ||
            ((!is_lease || strcmp(text, "0") == 0) &&
             ctl_parse_int(text, 0, INT64_MAX, n));
 }
@@ -180,46 +183,41 @@ static const char *add_comparison(struct pawl_txn *t, char *line)
 
 #define WORDS_MAX 32
 
-static bool add_operation(struct ctl *line, struct pawl_txn *t,
-                          const struct ctl_verb *v, int n, char **arguments)
+static bool add_operation(struct ctl *line, struct pawl_txn *t)
 {
-    struct pawl_get_options get;
-    struct pawl_delete_options del;
-    struct pawl_put_options put;
+    const struct ctl_verb *v = line->verb;
 
-    if (strcmp(v->name, "get") == 0) {
-        if (!ctl_get_options(line, v, n, arguments, &get)) {
+    if (strcmp(v->name, "put") == 0) { /* its value is never read from input */
+        struct pawl_put_options put = ctl_put_options(line);
+
+        if (line->n != (put.ignore_value ? 1 : 2)) {
+            ctl_wrong_arguments(line);
             return false;
         }
-        pawl_txn_get(t, pawl_text(arguments[0]), &get);
-        return true;
-    }
-    if (strcmp(v->name, "del") == 0) {
-        if (!ctl_delete_options(line, v, n, arguments, &del)) {
-            return false;
-        }
-        pawl_txn_delete(t, pawl_text(arguments[0]), &del);
-        return true;
-    }
-    if (n != (line->options.ignore_value ? 1 : 2)) {
-        ctl_usage(line, v, "expected a key and a value");
+        pawl_txn_put(t, pawl_text(line->arguments[0]),
+                     pawl_text(line->n == 2 ? line->arguments[1] : ""), &put);
+    } else if (ctl_count_arguments(line) != CTL_OK ||
+               v->prepare(line) != CTL_OK) {
         return false;
+    } else if (strcmp(v->name, "get") == 0) {
+        struct pawl_get_options get = ctl_get_options(line);
+
+        pawl_txn_get(t, pawl_text(line->arguments[0]), &get);
+    } else {
+        struct pawl_delete_options del = ctl_delete_options(line);
+
+        pawl_txn_delete(t, pawl_text(line->arguments[0]), &del);
     }
-    put = ctl_put_options(&line->options);
-    pawl_txn_put(t, pawl_text(arguments[0]),
-                 n == 2 ? pawl_text(arguments[1]) : pawl_bytes_of(NULL, 0),
-                 &put);
     return true;
 }
 
 /* Its flags hold for it alone. False: an error was printed. */
 static bool add_command(struct ctl *ctl, struct pawl_txn *t, char *text)
 {
-    struct ctl line = {.out = ctl->out, .err = ctl->err, .is_txn_line = true};
-    const struct ctl_verb *v;
+    struct ctl line = {.out = ctl->out, .err = ctl->err, .verb = ctl_kv_verbs};
     char *words[WORDS_MAX + 1] = {NULL}, *at = text;
     bool bad = false;
-    int n = 0, rest;
+    int n = 0;
 
     while (n < WORDS_MAX && (words[n] = take_word(&at, &bad)) != NULL) {
         n++;
@@ -230,19 +228,21 @@ static bool add_command(struct ctl *ctl, struct pawl_txn *t, char *text)
                     : "too many words");
         return false;
     }
-    v = ctl_find_verb(words[0], NULL);
-    if (v < &ctl_kv_verbs[0] || v > &ctl_kv_verbs[2]) {
+    while (line.verb->name != NULL && strcmp(line.verb->name, words[0]) != 0) {
+        line.verb++;
+    }
+    if (line.verb->name == NULL) {
         fprintf(ctl->err,
                 "pawlctl: txn: %s: expected get, put, del, or txn alone\n",
                 words[0]);
         return false;
     }
     ctl_options_init(&line.options);
-    if (!ctl_parse_verb(&line, v, n, words, &rest)) {
+    if (ctl_parse(&line, false, n, words) != CTL_OK) {
         return false;
     }
     if (line.options.fenced || line.options.fence_key != NULL ||
-        line.options.has_fence_token) {
+        line.options.fence_token != 0) {
         fprintf(ctl->err, "pawlctl: txn: a transaction is guarded as a whole: "
                           "pawlctl txn --fenced\n");
         return false;
@@ -252,7 +252,7 @@ static bool add_command(struct ctl *ctl, struct pawl_txn *t, char *text)
                           "--print-value-only\n");
         return false;
     }
-    return add_operation(&line, t, v, n - rest, words + rest);
+    return add_operation(&line, t);
 }
 
 /* ---- the lists ----------------------------------------------------------- */
@@ -351,46 +351,42 @@ bool ctl_read_txn(struct ctl *ctl, FILE *in, struct pawl_txn *t)
     return read_txn(ctl, in, t, 0);
 }
 
-static int commit(struct ctl *ctl, const struct pawl_txn *t,
-                  const struct pawl_fence *fence)
+static int prepare_txn(struct ctl *ctl)
+{
+    ctl->txn = pawl_txn_new();
+    return ctl_prepare_fence(ctl) == CTL_OK &&
+                   ctl_read_txn(ctl, stdin, ctl->txn)
+               ? CTL_OK
+               : CTL_USAGE;
+}
+
+static int run_txn(struct ctl *ctl)
 {
     struct pawl_txn_result *r;
-    enum pawl_status st;
-    int code;
+    enum pawl_status st =
+        pawl_txn_commit(ctl->pawl, ctl->txn, ctl_fence(ctl), &r);
 
-    if (!ctl_open(ctl, &code)) {
-        return code;
-    }
-    st = pawl_txn_commit(ctl->pawl, t, fence, &r);
-    if (st != PAWL_OK) {
-        return ctl_fail(ctl, st);
-    }
-    ctl_print_txn(ctl->out, &ctl->options, r);
-    pawl_free(r);
-    return CTL_OK;
+    return ctl_report(ctl, st, ctl_txn_result, r);
 }
 
-int ctl_run_txn(struct ctl *ctl, int n, char **arguments)
-{
-    const struct ctl_verb *v = ctl_find_verb("txn", NULL);
-    struct pawl_fence fence;
-    const struct pawl_fence *use;
-    struct pawl_txn *t;
-    int code = CTL_USAGE;
-
-    (void)arguments;
-    if (n > 0) {
-        return ctl_usage(ctl, v,
-                         "expected no arguments: standard input is "
-                         "read");
-    }
-    if (!ctl_fence_of(ctl, v, &fence, &use)) {
-        return CTL_USAGE;
-    }
-    t = pawl_txn_new();
-    if (ctl_read_txn(ctl, stdin, t)) {
-        code = commit(ctl, t, use);
-    }
-    pawl_txn_free(t);
-    return code;
-}
+const struct ctl_verb ctl_txn_verbs[] = {
+    {"txn", NULL, "", "compare, read and write in one step",
+     "Reads three lists from standard input, each ended by an empty line:\n"
+     "comparisons, the commands if all of them hold, the commands if not.\n"
+     "\n"
+     "    mod(\"colour\") = \"7\"      create, mod, ver or lease: a number\n"
+     "    value(\"shape\") != \"round\"  = != < >\n"
+     "\n"
+     "    put colour \"dark red\"\n"
+     "    del shape\n"
+     "\n"
+     "    get colour\n"
+     "\n"
+     "Commands take their own flags, as on the command line. The command\n"
+     "txn begins a nested transaction: its three lists follow.\n",
+     .expected = "no arguments: standard input is read", .prepare = prepare_txn,
+     .run = run_txn,
+     .flags = {CTL_FLAG(interactive), CTL_FLAG(fence_key),
+               CTL_FLAG(fence_token), CTL_FLAG(fenced)}},
+    {0},
+};

@@ -9,7 +9,9 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "client/ctl/ctl.h"
+#include "client/ctl/connect.h"
+#include "client/ctl/kv.h"
+#include "client/ctl/verbs.h"
 #include "proto/base/base.h"
 
 /* Linux runs no program with a longer "NAME=value", zero byte included. */
@@ -103,11 +105,8 @@ static void set_quoted(struct environment *env, const char *name,
 {
     char *text = NULL;
     size_t size;
-    FILE *out = open_memstream(&text, &size);
+    FILE *out = ctl_memstream(&text, &size);
 
-    if (out == NULL) {
-        abort(); /* as when memory runs out */
-    }
     print_quoted(out, b);
     fclose(out);
     set_plain(env, name, pawl_text(text));
@@ -219,7 +218,7 @@ static int follow(struct ctl *ctl, struct pawl_watch *w, char **command)
         if (command[0] != NULL && r->n_events > 0) {
             code = run_commands(ctl, r, command);
         } else {
-            ctl_print_events(ctl->out, &ctl->options, r);
+            ctl_print(ctl->out, &ctl->options, ctl_watch_result, r);
             code = fflush(ctl->out) == 0 ? CTL_OK : CTL_FAILED;
         }
         pawl_free(r);
@@ -227,11 +226,18 @@ static int follow(struct ctl *ctl, struct pawl_watch *w, char **command)
     return code;
 }
 
-static int run_watch(struct ctl *ctl, int n, char **arguments)
+static int prepare_watch(struct ctl *ctl)
+{
+    ctl_export_options(&ctl->options);
+    return ctl_check_range(ctl);
+}
+
+static int run_watch(struct ctl *ctl)
 {
     const struct ctl_options *o = &ctl->options;
     struct pawl_watch_options options = {
         .size = sizeof(options),
+        .end = ctl_range_end(ctl),
         .prefix = o->prefix,
         .from_key = o->from_key,
         .revision = o->revision,
@@ -240,31 +246,19 @@ static int run_watch(struct ctl *ctl, int n, char **arguments)
         .no_deletes = o->no_deletes,
         .progress = o->progress_notify,
     };
-    int n_keys = n - o->n_command;
     struct pawl_watch *w;
     enum pawl_status status;
     int code;
 
-    if (!ctl_range_end(ctl, &ctl_watch_verbs[0], n_keys, arguments,
-                       &options.end)) {
-        return CTL_USAGE;
-    }
-    ctl_export_options(o);
-    if (!ctl_open(ctl, &code)) {
-        return code;
-    }
-    status = pawl_watch_start(ctl->pawl, pawl_text(arguments[0]), &options, &w);
+    status =
+        pawl_watch_start(ctl->pawl, pawl_text(ctl->arguments[0]), &options, &w);
     if (status != PAWL_OK) {
         return ctl_fail(ctl, status);
     }
-    code = follow(ctl, w, arguments + n_keys);
+    code = follow(ctl, w, ctl->command);
     pawl_watch_stop(w);
     return code;
 }
-
-static const int watch_flags[] = {
-    FLAG_PREFIX,     FLAG_FROM_KEY,        FLAG_REV, FLAG_PREV_KV, FLAG_NO_PUTS,
-    FLAG_NO_DELETES, FLAG_PROGRESS_NOTIFY, 0};
 
 const struct ctl_verb ctl_watch_verbs[] = {
     {"watch", NULL, "KEY [END] [-- COMMAND ...]", "print the changes of keys",
@@ -280,6 +274,11 @@ const struct ctl_verb ctl_watch_verbs[] = {
      "may\n"
      "have about 128 KiB or more, or a zero byte: then PAWL_VALUE is not "
      "set.\n",
-     watch_flags, run_watch},
+     .min = 1, .max = 2, .expected = CTL_RANGE_EXPECTED, .takes_command = true,
+     .prepare = prepare_watch,
+     .flags = {CTL_FLAG(prefix), CTL_FLAG(from_key), CTL_FLAG(revision),
+               CTL_FLAG(prev_kv), CTL_FLAG(no_puts), CTL_FLAG(no_deletes),
+               CTL_FLAG(progress_notify)},
+     .run = run_watch},
     {0},
 };

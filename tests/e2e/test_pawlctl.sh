@@ -45,8 +45,12 @@ page_has_all() {
 check "pawld.8 has each flag" page_has_all server/pawld.8 \
     < <(pawld --help | grep -oE '^  --[a-z-]+' | tr -d ' ')
 check "pawld --help has at most 80 columns" test "$(pawld --help | wc -L)" -le 80
-check "pawlctl.1 has each command" page_has_all client/pawlctl.1 \
-    < <(pawlctl --help | sed '/^flags/,$d' | grep -oE '^  [a-z-]+( [a-z-]+)*')
+commands=$(pawlctl --help | sed '/^flags/,$d' | grep -oE '^  [a-z-]+( [a-z-]+)*' | cut -c3-)
+flags=$(xargs -L1 pawlctl help <<<"$commands" | grep -oE '^  (-., |    )--[a-z-]+' | cut -c7- | sort -u)
+check "pawlctl.1 has each command" page_has_all client/pawlctl.1 <<<"$commands"
+# grep -v: --restore-from is pawld's
+check "pawlctl.1 has each flag, and no others" diff <(echo "$flags") \
+    <(sed 's/\\-/-/g' client/pawlctl.1 | grep -oE -e '--[a-z][a-z-]*' | grep -vx -e --restore-from | sort -u)
 
 # ---- a cluster ----------------------------------------------------------------
 export ETCD_WATCH_PROGRESS_NOTIFY_INTERVAL=100ms ETCD_QUOTA_BACKEND_BYTES=3000000

@@ -3,7 +3,7 @@
  */
 #include <stdlib.h>
 
-#include "client/ctl/ctl.h"
+#include "client/ctl/txn.h"
 #include "proto/base/base.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);

@@ -117,6 +117,7 @@ static const ProtobufCMessageDescriptor *response_of(const char *path)
         &pawl__v1__lock__descriptor,
         &pawl__v1__kv__descriptor,
         &pawl__v1__cluster__descriptor,
+        &pawl__v1__maintenance__descriptor,
     };
 
     for (size_t i = 0; i < ARRAY_LENGTH(services); i++) {

@@ -8,7 +8,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "client/ctl/ctl.h"
+#include "client/ctl/main.h"
 #include "proto/base/base.h"
 #include "proto/tls/cert.h"
 #include "tests/suite.h"

@@ -14,7 +14,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "client/ctl/ctl.h"
+#include "client/ctl/main.h"
 #include "tests/client/fake.h"
 #include "tests/suite.h"
 

@@ -6,7 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "client/ctl/ctl.h"
+#include "client/ctl/main.h"
 #include "proto/base/base.h"
 #include "tests/suite.h"
 
@@ -34,7 +34,9 @@ static const struct {
     {"-5s", -1},
     {"5s ", -1},
     {" 5s", -1},
-    {"1.5s", -1},
+    {"1.5s", 1500},
+    {"1.1s", 1100},
+    {"500us", 1},
     {"5sm", -1},
     {"99999999999999h", -1},
     {"999999999999h", -1},
@@ -73,15 +75,15 @@ START_TEST(lease_id_is_hex_and_not_zero)
 {
     int64_t id;
 
-    ck_assert(ctl_parse_lease("2040a1f87048e315", &id));
+    ck_assert(ctl_parse_id("2040a1f87048e315", &id));
     ck_assert_int_eq(id, 0x2040a1f87048e315);
-    ck_assert(ctl_parse_lease("ffffffffffffffff", &id));
+    ck_assert(ctl_parse_id("ffffffffffffffff", &id));
     ck_assert_int_eq(id, -1);
-    ck_assert(!ctl_parse_lease("0", &id));
-    ck_assert(!ctl_parse_lease("", &id));
-    ck_assert(!ctl_parse_lease("-1", &id));
-    ck_assert(!ctl_parse_lease("12g", &id));
-    ck_assert(!ctl_parse_lease("10000000000000000", &id));
+    ck_assert(!ctl_parse_id("0", &id));
+    ck_assert(!ctl_parse_id("", &id));
+    ck_assert(!ctl_parse_id("-1", &id));
+    ck_assert(!ctl_parse_id("12g", &id));
+    ck_assert(!ctl_parse_id("10000000000000000", &id));
 }
 END_TEST
 
@@ -123,12 +125,11 @@ static struct ctl_options parse(const char *line, int *n_arguments)
     static char copy[LINE]; /* options point into it */
     char *argv[WORDS];
     int argc = split(line, copy, argv);
-    int rest;
 
     ctl_options_init(&ctl.options);
-    ck_assert(ctl_parse_verb(&ctl, ctl_find_verb(argv[0], argv[1]), argc, argv,
-                             &rest));
-    *n_arguments = argc - rest;
+    ctl.verb = ctl_find_verb(argv[0], argv[1]);
+    ck_assert_int_eq(ctl_parse(&ctl, true, argc, argv), CTL_OK);
+    *n_arguments = ctl.n;
     return ctl.options;
 }
 
@@ -178,7 +179,7 @@ START_TEST(part_of_a_second_is_rounded_up)
 
     ck_assert_int_eq(parse("lock n --ttl 1500ms", &n).ttl_s, 2);
     ck_assert_int_eq(parse("lock n --timeout 0", &n).wait_ms, 0);
-    ck_assert(parse("lock n --timeout 0", &n).has_wait);
+    ck_assert_int_eq(parse("lock n", &n).wait_ms, -1);
 }
 END_TEST
 

@@ -5,7 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "client/ctl/ctl.h"
+#include "client/ctl/results.h"
 #include "proto/base/base.h"
 #include "tests/suite.h"
 
@@ -54,13 +54,13 @@ START_TEST(get_prints_key_and_value_lines)
 {
     struct pawl_get_result r = {header, kvs, 1, 7, true};
 
-    ctl_print_get(out, &simple, &r);
+    ctl_print(out, &simple, ctl_get_result, &r);
     ck_assert_printed("foo\nbar\n");
     simple.print_value_only = true;
-    ctl_print_get(out, &simple, &r);
+    ctl_print(out, &simple, ctl_get_result, &r);
     ck_assert_printed("bar\n");
     simple.count_only = true;
-    ctl_print_get(out, &simple, &r);
+    ctl_print(out, &simple, ctl_get_result, &r);
     ck_assert_printed("7\n");
 }
 END_TEST
@@ -69,9 +69,9 @@ START_TEST(get_of_nothing_prints_nothing)
 {
     struct pawl_get_result r = {.header = header};
 
-    ctl_print_get(out, &simple, &r);
+    ctl_print(out, &simple, ctl_get_result, &r);
     ck_assert_printed("");
-    ctl_print_get(out, &json, &r);
+    ctl_print(out, &json, ctl_get_result, &r);
     ck_assert_printed("{\"header\":{" HEADER "}}\n");
 }
 END_TEST
@@ -80,7 +80,7 @@ START_TEST(get_in_json_is_base64_and_leaves_out_what_is_zero)
 {
     struct pawl_get_result r = {header, kvs, 2, 7, true};
 
-    ctl_print_get(out, &json, &r);
+    ctl_print(out, &json, ctl_get_result, &r);
     ck_assert_printed(
         "{\"header\":{" HEADER "},\"kvs\":["
         "{\"key\":\"Zm9v\",\"create_revision\":2,\"mod_revision\":4,"
@@ -107,7 +107,7 @@ START_TEST(base64_is_padded)
     snprintf(expected, sizeof(expected),
              "{\"header\":{},\"kvs\":[{\"key\":\"%s\"}]}\n",
              encodings[_i].base64);
-    ctl_print_get(out, &json, &r);
+    ctl_print(out, &json, ctl_get_result, &r);
     ck_assert_printed(expected);
 }
 END_TEST
@@ -116,7 +116,7 @@ START_TEST(get_in_a_table_has_the_metadata)
 {
     struct pawl_get_result r = {header, kvs, 1, 1, false};
 
-    ctl_print_get(out, &table, &r);
+    ctl_print(out, &table, ctl_get_result, &r);
     ck_assert_printed("KEY VALUE CREATE MOD VERSION LEASE\n"
                       "foo bar        2   4       3 \n");
 }
@@ -139,7 +139,7 @@ START_TEST(table_has_all_bytes_of_a_value_and_utf8_as_it_is)
     struct pawl_kv kv = {{"k", 1}, values[_i].value, 2, 4, 3, 0};
     struct pawl_get_result r = {header, &kv, 1, 1, false};
 
-    ctl_print_get(out, &table, &r);
+    ctl_print(out, &table, ctl_get_result, &r);
     fflush(out);
     ck_assert_msg(strstr(text, values[_i].printed) != NULL, "%s", text);
 }
@@ -150,18 +150,18 @@ START_TEST(put_and_del_print_the_previous_pairs)
     struct pawl_put_result put = {header, kvs};
     struct pawl_delete_result del = {header, 1, kvs, 1};
 
-    ctl_print_put(out, &simple, &put);
+    ctl_print(out, &simple, ctl_put_result, &put);
     ck_assert_printed("OK\nfoo\nbar\n");
-    ctl_print_put(out, &json, &put);
+    ctl_print(out, &json, ctl_put_result, &put);
     ck_assert_printed("{\"header\":{" HEADER "},\"prev_kv\":{\"key\":\"Zm9v\","
                       "\"create_revision\":2,\"mod_revision\":4,\"version\":3,"
                       "\"value\":\"YmFy\"}}\n");
     put.prev_kv = NULL;
-    ctl_print_put(out, &simple, &put);
+    ctl_print(out, &simple, ctl_put_result, &put);
     ck_assert_printed("OK\n");
-    ctl_print_delete(out, &simple, &del);
+    ctl_print(out, &simple, ctl_delete_result, &del);
     ck_assert_printed("1\nfoo\nbar\n");
-    ctl_print_delete(out, &json, &del);
+    ctl_print(out, &json, ctl_delete_result, &del);
     ck_assert_printed("{\"header\":{" HEADER "},\"deleted\":1,\"prev_kvs\":[{"
                       "\"key\":\"Zm9v\",\"create_revision\":2,"
                       "\"mod_revision\":4,\"version\":3,\"value\":\"YmFy\"}]}"
@@ -177,32 +177,30 @@ START_TEST(leases_are_printed_as_etcdctl_does)
     const int64_t ids[] = {0xabc, -1};
     struct pawl_lease_list_result list = {header, ids, 2};
 
-    ctl_print_grant(out, &simple, &lease);
+    ctl_print(out, &simple, ctl_grant_result, &lease);
     ck_assert_printed("lease 0000000000000abc granted with TTL(60s)\n");
-    ctl_print_grant(out, &json, &lease);
+    ctl_print(out, &json, ctl_grant_result, &lease);
     ck_assert_printed("{" HEADER ",\"ID\":2748,\"TTL\":60,\"Error\":\"\"}\n");
-    ctl_print_renewal(out, &simple, &lease);
+    ctl_print(out, &simple, ctl_renewal_result, &lease);
     ck_assert_printed("lease 0000000000000abc keepalived with TTL(60)\n");
-    ctl_print_revoke(out, &simple, 0xabc, &header);
-    ck_assert_printed("lease 0000000000000abc revoked\n");
-    ctl_print_revoke(out, &json, 0xabc, &header);
+    ctl_print(out, &json, ctl_header_result, &header);
     ck_assert_printed("{\"header\":{" HEADER "}}\n");
-    ctl_print_lease(out, &simple, &info);
+    ctl_print(out, &simple, ctl_lease_info, &info);
     ck_assert_printed("lease 0000000000000abc granted with TTL(60s), "
                       "remaining(59s)\n");
     simple.keys = true;
-    ctl_print_lease(out, &simple, &info);
+    ctl_print(out, &simple, ctl_lease_info, &info);
     ck_assert_printed("lease 0000000000000abc granted with TTL(60s), "
                       "remaining(59s), attached keys([a b])\n");
-    ctl_print_lease(out, &json, &info);
+    ctl_print(out, &json, ctl_lease_info, &info);
     ck_assert_printed("{" HEADER ",\"id\":2748,\"ttl\":59,\"granted-ttl\":60,"
                       "\"keys\":[\"YQ==\",\"Yg==\"]}\n");
     info.ttl_s = -1;
-    ctl_print_lease(out, &simple, &info);
+    ctl_print(out, &simple, ctl_lease_info, &info);
     ck_assert_printed("lease 0000000000000abc already expired\n");
-    ctl_print_leases(out, &simple, &list);
+    ctl_print(out, &simple, ctl_lease_list_result, &list);
     ck_assert_printed("found 2 leases\n0000000000000abc\nffffffffffffffff\n");
-    ctl_print_leases(out, &json, &list);
+    ctl_print(out, &json, ctl_lease_list_result, &list);
     ck_assert_printed("{" HEADER ",\"leases\":[{\"id\":2748},{\"id\":-1}]}\n");
 }
 END_TEST
@@ -211,39 +209,39 @@ START_TEST(locks_are_printed_with_their_tokens)
 {
     struct pawl_lock_result lock = {header, {"n/abc", 5}, 17, 0xabc, 10};
     struct pawl_check_result check = {header, true, {"n/abc", 5},
-                                      17,     2,    {"ann", 3}};
+                                      17,     2,    .owner = {"ann", 3}};
     struct pawl_release_result release = {header, true};
 
-    ctl_print_lock(out, &simple, &lock);
+    ctl_print(out, &simple, ctl_lock_result, &lock);
     ck_assert_printed("n/abc\n17\n");
-    ctl_print_lock(out, &json, &lock);
+    ctl_print(out, &json, ctl_lock_result, &lock);
     ck_assert_printed("{\"header\":{" HEADER "},\"key\":\"bi9hYmM=\","
                       "\"token\":17,\"lease\":2748,\"ttl\":10}\n");
-    ctl_print_check(out, &simple, &check);
+    ctl_print(out, &simple, ctl_check_result, &check);
     ck_assert_printed("n/abc\n17\nann\n");
-    ctl_print_check(out, &json, &check);
+    ctl_print(out, &json, ctl_check_result, &check);
     ck_assert_printed("{\"header\":{" HEADER "},"
                       "\"holder\":\"bi9hYmM=\",\"holder_token\":17,"
                       "\"waiters\":2,\"owner\":\"YW5u\"}\n");
-    ctl_print_check(out, &table, &check);
+    ctl_print(out, &table, ctl_check_result, &check);
     ck_assert_printed("HOLDER TOKEN WAITERS OWNER\n"
                       "n/abc     17       2 ann\n");
     /* Whether a token holds the lock is told only if one was given. */
     json.token = table.token = 17;
-    ctl_print_check(out, &json, &check);
+    ctl_print(out, &json, ctl_check_result, &check);
     ck_assert_printed("{\"header\":{" HEADER "},\"held\":true,"
                       "\"holder\":\"bi9hYmM=\",\"holder_token\":17,"
                       "\"waiters\":2,\"owner\":\"YW5u\"}\n");
-    ctl_print_check(out, &table, &check);
+    ctl_print(out, &table, ctl_check_result, &check);
     ck_assert_printed("HOLDER TOKEN WAITERS OWNER GIVEN TOKEN HOLDS\n"
                       "n/abc     17       2 ann   true\n");
-    ctl_print_lock(out, &table, &lock);
+    ctl_print(out, &table, ctl_lock_result, &lock);
     ck_assert_printed("KEY   TOKEN LEASE            TTL\n"
                       "n/abc    17 0000000000000abc  10\n");
     check = (struct pawl_check_result){.header = header};
-    ctl_print_check(out, &simple, &check);
+    ctl_print(out, &simple, ctl_check_result, &check);
     ck_assert_printed("not held\n");
-    ctl_print_release(out, &simple, &release);
+    ctl_print(out, &simple, ctl_release_result, &release);
     ck_assert_printed("released\n");
 }
 END_TEST
@@ -263,31 +261,35 @@ START_TEST(members_and_endpoints_are_printed_as_etcdctl_does)
         .raft_term = 2,
         .raft_applied_index = 16,
     };
-    struct ctl_endpoint_status statuses[] = {
-        {"h:1", NULL, "down", CTL_UNAVAILABLE}, {"h:2", &status, NULL, CTL_OK}};
-    struct ctl_endpoint_health healths[] = {
-        {"h:1", "down", 2000000, CTL_UNAVAILABLE}, {"h:2", NULL, 1293, CTL_OK}};
+    struct ctl_answer statuses[] = {{.endpoint = "h:1"},
+                                    {.endpoint = "h:2", .status = &status}};
+    struct ctl_answer healths[] = {
+        {.endpoint = "h:1", .error = (char[]){"down"}, .took_us = 2000000},
+        {.endpoint = "h:2", .took_us = 1293}};
 
-    ctl_print_members(out, &simple, &members);
+    ctl_print(out, &simple, ctl_member_list_result, &members);
     ck_assert_printed("abc, started, n1, http://a:1,http://b:2, http://a:1, "
                       "false\n");
-    ctl_print_members(out, &json, &members);
+    ctl_print(out, &json, ctl_member_list_result, &members);
     ck_assert_printed("{\"header\":{" HEADER "},\"members\":[{\"ID\":2748,"
                       "\"name\":\"n1\",\"peerURLs\":[\"http://a:1\","
                       "\"http://b:2\"],\"clientURLs\":[\"http://a:1\"]}]}\n");
-    ctl_print_statuses(out, &simple, statuses, 2);
+    ctl_print(out, &simple, ctl_status_result,
+              &(struct ctl_answers){statuses, 2});
     ck_assert_printed("h:2, 2e1259d415f2a040, 3.5.0, 25 kB, true, false, 2, "
                       "17, 16, \n");
-    ctl_print_statuses(out, &json, statuses, 2);
+    ctl_print(out, &json, ctl_status_result,
+              &(struct ctl_answers){statuses, 2});
     ck_assert_printed("[{\"Endpoint\":\"h:2\",\"Status\":{\"header\":{" HEADER
                       "},\"version\":\"3.5.0\",\"dbSize\":24576,"
                       "\"leader\":3319814642761637952,\"raftIndex\":17,"
                       "\"raftTerm\":2,\"raftAppliedIndex\":16}}]\n");
-    ctl_print_healths(out, &simple, healths, 2);
+    ctl_print(out, &simple, ctl_health_result,
+              &(struct ctl_answers){healths, 2});
     ck_assert_printed("h:1 is unhealthy: down\n"
                       "h:2 is healthy: successfully committed proposal: took "
                       "= 1.293ms\n");
-    ctl_print_healths(out, &json, healths, 2);
+    ctl_print(out, &json, ctl_health_result, &(struct ctl_answers){healths, 2});
     ck_assert_printed("[{\"endpoint\":\"h:1\",\"health\":false,"
                       "\"took\":\"2.000s\",\"error\":\"down\"},"
                       "{\"endpoint\":\"h:2\",\"health\":true,"
@@ -300,24 +302,24 @@ START_TEST(alarms_hashes_and_backups_have_each_format)
     const struct pawl_alarm alarm = {26, PAWL_ALARM_NOSPACE};
     struct pawl_alarms_result alarms = {header, &alarm, 1};
     struct pawl_hash_result hash = {.hash = 77, .hash_revision = 9};
-    const struct ctl_endpoint_hash hashes[] = {
-        {.endpoint = "h:1"}, {.endpoint = "h:2", .hash = &hash}};
+    struct ctl_answer hashes[] = {{.endpoint = "h:1"},
+                                  {.endpoint = "h:2", .hash = &hash}};
     const struct ctl_backup backup = {
         .hash = "ab12", .revision = 9, .keys = 3, .bytes = 1000};
 
-    ctl_print_alarms(out, &simple, &alarms);
+    ctl_print(out, &simple, ctl_alarms_result, &alarms);
     ck_assert_printed("memberID:26 alarm:NOSPACE \n");
-    ctl_print_alarms(out, &table, &alarms);
+    ctl_print(out, &table, ctl_alarms_result, &alarms);
     ck_assert_printed("MEMBER ALARM\n1a     NOSPACE\n");
-    ctl_print_alarms(out, &json, &alarms);
+    ctl_print(out, &json, ctl_alarms_result, &alarms);
     ck_assert_printed("{\"header\":{" HEADER "},"
                       "\"alarms\":[{\"memberID\":26,\"alarm\":1}]}\n");
     alarms.n_alarms = 0;
-    ctl_print_alarms(out, &json, &alarms);
+    ctl_print(out, &json, ctl_alarms_result, &alarms);
     ck_assert_printed("{\"header\":{" HEADER "}}\n");
-    ctl_print_hashes(out, &table, hashes, 2);
+    ctl_print(out, &table, ctl_hash_result, &(struct ctl_answers){hashes, 2});
     ck_assert_printed("ENDPOINT HASH REVISION\nh:2        77        9\n");
-    ctl_print_backup(out, &table, &backup);
+    ctl_print(out, &table, ctl_backup_result, &backup);
     ck_assert_printed("HASH REVISION KEYS   SIZE\nab12        9    3 1.0 kB\n");
 }
 END_TEST

@@ -193,6 +193,8 @@ static const struct row {
 
     {MAINTENANCE "Status", "nina", "{}", NULL},
     {MAINTENANCE "Status", NULL, "{}", NOBODY},
+    {"/pawl.v1.Maintenance/Figures", "nina", "{}", NULL},
+    {"/pawl.v1.Maintenance/Figures", NULL, "{}", NOBODY},
     {MAINTENANCE "Alarm", "nina", "{}", NULL},
     {MAINTENANCE "Alarm", NULL, "{}", NOBODY},
     {MAINTENANCE "Alarm", "anna", "{\"action\":\"DEACTIVATE\"}", DENIED},

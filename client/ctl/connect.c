@@ -1,0 +1,297 @@
+/*
+ * connect.c - opens the handle, asks all endpoints at the same time, and
+ * reports results and failures.
+ */
+#include "client/ctl/connect.h"
+
+#include <pthread.h>
+#include <stdarg.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "proto/base/base.h"
+
+#define EXPLAIN_TIMEOUT_MS 1000
+
+/* ---- the handle ---------------------------------------------------------- */
+
+struct pawl_options ctl_pawl_options(const struct ctl *ctl,
+                                     const char *endpoints)
+{
+    const struct ctl_options *o = &ctl->options;
+
+    return (struct pawl_options){
+        .size = sizeof(struct pawl_options),
+        .endpoints = endpoints,
+        .connect_timeout_ms = (uint32_t)o->dial_timeout_ms,
+        .call_timeout_ms = (uint32_t)o->command_timeout_ms,
+        .in_order = true,
+        .user = ctl->user,
+        .password = ctl->password,
+        .ca_file = o->cacert,
+        .cert_file = o->cert,
+        .key_file = o->key,
+        .tls = !o->insecure_transport,
+        .tls_skip_verify = o->skip_verify,
+    };
+}
+
+/* Splits --user into name and password. False: there is no password. */
+static bool complete_user(struct ctl *ctl)
+{
+    const char *user = ctl->options.user, *password = ctl->options.password;
+    char *colon;
+
+    if (user == NULL || user[0] == '\0') {
+        return true;
+    }
+    ctl->user = mem_strdup(user);
+    colon = password == NULL ? strchr(ctl->user, ':') : NULL;
+    if (colon != NULL) {
+        *colon = '\0';
+        password = colon + 1;
+    }
+    ctl->password = password != NULL ? mem_strdup(password)
+                                     : ctl_read_password(ctl, "Password: ");
+    return ctl->password != NULL;
+}
+
+static int open_endpoints(struct ctl *ctl, const char *endpoints)
+{
+    struct pawl_options o = ctl_pawl_options(ctl, endpoints);
+    char error[PAWL_ERROR_BYTES];
+
+    pawl_close(ctl->pawl);
+    ctl->pawl = pawl_open(&o, error);
+    return ctl->pawl != NULL ? CTL_OK : ctl_usage(ctl, NULL, "%s", error);
+}
+
+int ctl_open_members(struct ctl *ctl, const struct pawl_member_list_result *r)
+{
+    char *text;
+    size_t size;
+    FILE *list = ctl_memstream(&text, &size);
+    int code;
+
+    for (size_t i = 0; i < r->n_members; i++) {
+        if (r->members[i].n_client_urls > 0) {
+            fprintf(list, "%s%s", ftell(list) > 0 ? "," : "",
+                    r->members[i].client_urls[0]);
+        }
+    }
+    fclose(list);
+    code = open_endpoints(ctl, text);
+    free(text);
+    return code;
+}
+
+int ctl_open(struct ctl *ctl)
+{
+    struct pawl_member_list_result *r;
+    enum pawl_status st;
+    int code;
+
+    if (!complete_user(ctl)) {
+        return ctl_usage(ctl, NULL, "no password for --user '%s'", ctl->user);
+    }
+    code = open_endpoints(ctl, ctl->options.endpoints);
+    if (code != CTL_OK || !ctl->options.cluster) {
+        return code;
+    }
+    st = pawl_member_list(ctl->pawl, &r);
+    code = st == PAWL_OK ? ctl_open_members(ctl, r) : ctl_fail(ctl, st);
+    pawl_free(r);
+    return code;
+}
+
+/* ---- all endpoints ------------------------------------------------------- */
+
+struct asker {
+    pthread_t thread;
+    const struct ctl *ctl;
+    uint64_t timeout_ms;
+    ctl_ask *ask;
+    struct ctl_answer *answer;
+};
+
+static void *run_asker(void *context)
+{
+    struct asker *asker = context;
+    struct ctl_answer *a = asker->answer;
+    char *url = mem_printf(
+        "%s%s", strncmp(a->endpoint, "https://", 8) == 0 ? "" : "http://",
+        a->endpoint);
+    struct pawl_options o = ctl_pawl_options(asker->ctl, url);
+    struct pawl *p;
+
+    o.call_timeout_ms = (uint32_t)asker->timeout_ms;
+    p = pawl_open(&o, NULL);
+    ASSERT(p != NULL); /* ctl->pawl has the same options */
+    a->code = asker->ask(asker->ctl, p, a);
+    a->end_ms = clock_ms();
+    if (a->code != PAWL_OK && a->error == NULL) {
+        a->error = mem_strdup(pawl_error(p));
+    }
+    pawl_close(p);
+    free(url);
+    return NULL;
+}
+
+struct ctl_answers ctl_ask_all(const struct ctl *ctl, uint64_t timeout_ms,
+                               ctl_ask *ask)
+{
+    size_t n = pawl_endpoint_count(ctl->pawl);
+    struct ctl_answers all = {mem_alloc(n, sizeof(*all.list)), n};
+    struct asker *askers = mem_alloc(n, sizeof(*askers));
+
+    for (size_t i = 0; i < n; i++) {
+        all.list[i].endpoint = pawl_endpoint(ctl->pawl, i);
+        askers[i] = (struct asker){
+            .ctl = ctl,
+            .timeout_ms = timeout_ms,
+            .ask = ask,
+            .answer = &all.list[i],
+        };
+        if (pthread_create(&askers[i].thread, NULL, run_asker, &askers[i]) !=
+            0) {
+            abort(); /* as when memory runs out */
+        }
+    }
+    for (size_t i = 0; i < n; i++) {
+        pthread_join(askers[i].thread, NULL);
+    }
+    free(askers);
+    return all;
+}
+
+void ctl_answers_release(struct ctl_answers *all)
+{
+    for (size_t i = 0; i < all->n; i++) {
+        free(all->list[i].error);
+        pawl_free(all->list[i].status);
+        pawl_free(all->list[i].hash);
+        pawl_free(all->list[i].members);
+        pawl_free(all->list[i].figures);
+    }
+    free(all->list);
+    *all = (struct ctl_answers){0};
+}
+
+enum pawl_status ctl_ask_status(const struct ctl *ctl, struct pawl *p,
+                                struct ctl_answer *a)
+{
+    (void)ctl;
+    return pawl_endpoint_status(p, 0, &a->status);
+}
+
+/* "no leader; ...", to free; NULL if it has one. */
+static char *leaderless_text(const struct pawl_endpoint_status_result *s)
+{
+    char *text = NULL;
+    size_t size;
+    FILE *f;
+
+    if (s == NULL || s->leader != 0) {
+        return NULL;
+    }
+    f = ctl_memstream(&text, &size);
+    fputs("no leader", f);
+    for (size_t i = 0; i < s->n_errors; i++) {
+        if (strcmp(s->errors[i], "etcdserver: no leader") != 0) {
+            fprintf(f, "; %s", s->errors[i]);
+        }
+    }
+    fclose(f);
+    return text;
+}
+
+/* The error is that of its status if it has no leader, and has no "HOST:PORT: "
+ * before it. */
+enum pawl_status ctl_ask_health(const struct ctl *ctl, struct pawl *p,
+                                struct ctl_answer *a)
+{
+    enum pawl_status st = pawl_endpoint_health(p, 0, &a->took_us);
+    const char *error = pawl_error(p);
+    size_t size = strlen(a->endpoint);
+    char *leaderless;
+
+    if (st == PAWL_OK) {
+        return st;
+    }
+    if (strncmp(error, a->endpoint, size) == 0 &&
+        strncmp(error + size, ": ", 2) == 0) {
+        error += size + 2;
+    }
+    a->error = mem_strdup(error);
+    pawl_set_call_timeout(p, EXPLAIN_TIMEOUT_MS);
+    (void)ctl_ask_status(ctl, p, a); /* a->status is NULL if it fails */
+    leaderless = leaderless_text(a->status);
+    if (leaderless != NULL) {
+        free(a->error);
+        a->error = leaderless;
+    }
+    return st;
+}
+
+/* ---- reports ------------------------------------------------------------- */
+
+void ctl_explain_failure(const struct ctl *ctl, const char *error)
+{
+    uint64_t ms = ctl->options.command_timeout_ms;
+    struct ctl_answers all;
+
+    if (strstr(error, "no leader") != NULL) {
+        return; /* the server's own error has it */
+    }
+    if (strstr(error, "unknown CA") != NULL) {
+        fprintf(ctl->err, "Set --cacert to the file with the certificate of "
+                          "that CA.\n");
+        return;
+    }
+    all = ctl_ask_all(ctl, ms < EXPLAIN_TIMEOUT_MS ? ms : EXPLAIN_TIMEOUT_MS,
+                      ctl_ask_status);
+    for (size_t i = 0; i < all.n; i++) {
+        char *text = leaderless_text(all.list[i].status);
+
+        if (text != NULL) {
+            fprintf(ctl->err, "%s: %s\n", all.list[i].endpoint, text);
+        }
+        free(text);
+    }
+    ctl_answers_release(&all);
+}
+
+int ctl_fail(struct ctl *ctl, enum pawl_status status)
+{
+    fprintf(ctl->err, "Error: %s\n", pawl_error(ctl->pawl));
+    if (status == PAWL_UNAVAILABLE || status == PAWL_TIMEOUT ||
+        status == PAWL_MAYBE_APPLIED) {
+        ctl_explain_failure(ctl, pawl_error(ctl->pawl));
+    }
+    return ctl_exit_of(status);
+}
+
+int ctl_report(struct ctl *ctl, enum pawl_status status, ctl_describe *describe,
+               void *result)
+{
+    if (status != PAWL_OK) {
+        return ctl_fail(ctl, status);
+    }
+    ctl_print(ctl->out, &ctl->options, describe, result);
+    pawl_free(result);
+    return CTL_OK;
+}
+
+int ctl_report_change(struct ctl *ctl, enum pawl_status status,
+                      struct pawl_header *header, const char *format, ...)
+{
+    va_list ap;
+
+    if (status == PAWL_OK && ctl->options.format != CTL_JSON) {
+        va_start(ap, format);
+        vfprintf(ctl->out, format, ap);
+        va_end(ap);
+        fputc('\n', ctl->out);
+    }
+    return ctl_report(ctl, status, ctl_header_result, header);
+}

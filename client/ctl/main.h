@@ -1,0 +1,15 @@
+/*
+ * main.h - pawlctl, the command line client. ../README.md lists its files.
+ */
+#ifndef PAWL_CTL_MAIN_H
+#define PAWL_CTL_MAIN_H
+
+#include "client/ctl/ctl.h"
+
+/* Runs a command line; argv ends with NULL. ctl needs only out and err. Returns
+ * the exit code. */
+int ctl_main(struct ctl *ctl, int argc, char **argv);
+/* For example "lease", "grant"; subname may be NULL. NULL: there is none. */
+const struct ctl_verb *ctl_find_verb(const char *name, const char *subname);
+
+#endif

@@ -1,0 +1,99 @@
+/*
+ * options.h - the flags of pawlctl, and the values that flags and arguments
+ * can have. Nothing here prints an error.
+ */
+#ifndef PAWL_CTL_OPTIONS_H
+#define PAWL_CTL_OPTIONS_H
+
+#include <stdio.h>
+
+#include "client/pawl.h"
+
+enum ctl_format { CTL_SIMPLE, CTL_JSON, CTL_TABLE };
+
+/* The values of all flags. Texts are borrowed from argv or the environment. */
+struct ctl_options {
+    /* all verbs */
+    const char *endpoints;
+    const char *user;     /* NAME or NAME:PASSWORD; NULL: none */
+    const char *password; /* NULL: not given */
+    uint64_t command_timeout_ms;
+    uint64_t dial_timeout_ms;
+    const char *cacert, *cert, *key; /* files; NULL: none */
+    bool skip_verify, insecure_transport;
+    enum ctl_format format;
+    bool help;
+    /* get, put, del */
+    bool prefix, from_key, count_only, keys_only, print_value_only, prev_kv;
+    bool ignore_value, ignore_lease;
+    int serializable; /* true or false */
+    int64_t limit, revision;
+    int64_t min_mod_revision, max_mod_revision;
+    int64_t min_create_revision, max_create_revision;
+    bool stream;
+    enum pawl_order order;
+    enum pawl_sort_by sort_by;
+    int64_t lease;
+    /* watch */
+    bool no_puts, no_deletes, progress_notify;
+    /* guarded writes */
+    bool fenced;
+    const char *fence_key; /* NULL: not given */
+    int64_t fence_token;   /* 0: not given */
+    /* lock, lease */
+    int64_t ttl_s;   /* 0: not given */
+    int64_t wait_ms; /* -1: not given */
+    bool try_only, quiet;
+    const char *owner; /* of lock; NULL: user, host and process id */
+    int64_t token;     /* of lock-check; 0: none */
+    bool listen;
+    bool once, keys;
+    bool interactive; /* txn */
+    /* member */
+    const char *peer_urls; /* NULL: not given */
+    bool learner, auto_promote;
+    bool cluster; /* all members instead of the endpoints */
+    /* user */
+    bool ask; /* for a password, on the terminal */
+    bool no_password, detail;
+    const char *new_password; /* NULL: not given */
+    /* compaction */
+    bool physical;
+    /* cert */
+    int64_t days;    /* 0: not given */
+    const char *out; /* likewise NULL */
+};
+
+/* Names a flag by its field. A list of flags ends with 0, which is the offset
+ * of a flag that all verbs have, and so is in no list. */
+#define CTL_FLAG(field) offsetof(struct ctl_options, field)
+
+/* The defaults, and the values of the environment. */
+void ctl_options_init(struct ctl_options *o);
+/* Sets the variables for endpoints and TLS, so that a pawlctl in a command uses
+ * the same servers. Call it before a thread is started. */
+void ctl_export_options(const struct ctl_options *o);
+
+/*
+ * Parses the flags in a list, and with is_global those of all verbs, up to
+ * "--". argv[0] is skipped. Flags are moved before the arguments, and *rest
+ * gets the index of the first argument. If the list is NULL, the first argument
+ * is the verb, and ends the flags. Returns NULL, or an error from malloc.
+ */
+char *ctl_parse_flags(struct ctl_options *o, const size_t *list, bool is_global,
+                      int argc, char **argv, int *rest);
+/* A line of help for each flag in a list. NULL: for those of all verbs. */
+void ctl_flags_help(FILE *out, const size_t *list);
+
+/* The one of n words that is most similar to a mistyped word; NULL: none is. */
+const char *ctl_nearest(const char *word, const char *const *words, size_t n);
+
+bool ctl_parse_int(const char *text, int64_t min, int64_t max, int64_t *out);
+/* Of a lease or a member: hex, and not 0. */
+bool ctl_parse_id(const char *text, int64_t *out);
+/* "5s", "1.5s", "100ms", "1m30s", "2h"; a bare number is seconds. */
+bool ctl_parse_duration(const char *text, uint64_t *ms);
+/* A duration above 0, rounded up. */
+bool ctl_parse_seconds(const char *text, int64_t *seconds);
+
+#endif

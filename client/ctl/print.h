@@ -1,0 +1,110 @@
+/*
+ * print.h - prints a result as text, as a table or as JSON.
+ *
+ * A result is described once, by a function that passes its fields and its text
+ * to ctl_record(). For example:
+ *
+ *     const struct ctl_field fields[] = {
+ *         {"ID", "LEASE", CTL_LEASE(r->lease)},
+ *         {"TTL", "TTL", CTL_NUMBER(r->ttl_s)},
+ *         {0},
+ *     };
+ *
+ *     ctl_record(p, fields, "lease {ID} granted with TTL({TTL}s)\n");
+ *
+ * JSON has the fields that have a name, in etcdctl's format: one line, bytes in
+ * base64. A table has those with a column; the records of a list are its rows.
+ * A record without columns is printed as text instead.
+ */
+#ifndef PAWL_CTL_PRINT_H
+#define PAWL_CTL_PRINT_H
+
+#include <stdio.h>
+
+#include "client/ctl/options.h"
+
+struct ctl_printer {
+    FILE *out;
+    const struct ctl_options *options;
+    enum ctl_format format; /* a result may change CTL_TABLE to CTL_SIMPLE */
+    struct libscols_table *table; /* rows that are not printed yet; NULL */
+    bool needs_comma;             /* before the next name or value of JSON */
+};
+
+/* Calls ctl_record() or ctl_list() for a result. If it does not, a list leaves
+ * that item out. */
+typedef void ctl_describe(struct ctl_printer *p, const void *result);
+
+enum ctl_type {
+    CTL_TYPE_END, /* of an array of fields */
+    CTL_TYPE_NUMBER,
+    CTL_TYPE_UNSIGNED,
+    CTL_TYPE_SIZE,     /* "25 kB"; a number in JSON */
+    CTL_TYPE_DURATION, /* of microseconds: "1.293ms", also in JSON */
+    CTL_TYPE_LEASE,    /* 16 hex digits, none for 0; a number in JSON */
+    CTL_TYPE_MEMBER,   /* hex; a number in JSON */
+    CTL_TYPE_BOOL,
+    CTL_TYPE_TEXT,
+    CTL_TYPE_BYTES,
+    CTL_TYPE_FIELDS, /* an object in JSON; their columns are the record's */
+    CTL_TYPE_RECORD,
+    CTL_TYPE_LIST, /* of records */
+    CTL_TYPE_TEXTS,
+    CTL_TYPE_KEYS, /* struct pawl_bytes; null in JSON if there are none */
+};
+
+/* All pointers are borrowed. The macros below set the type and its value. */
+struct ctl_field {
+    const char *name;   /* NULL: it is only a column */
+    const char *column; /* NULL: tables do not have it */
+    enum ctl_type type;
+    enum { CTL_UNLESS_EMPTY, CTL_ALWAYS, CTL_NEVER } json;
+    bool is_escaped; /* in text, as it is in any table */
+    uint64_t number;
+    struct pawl_bytes bytes;
+    const struct ctl_field *fields;
+    const void *items;
+    size_t n, item_size;
+    ctl_describe *describe; /* of an item */
+    const char *separator;  /* between items, except in JSON; NULL: none */
+};
+
+#define CTL_NUMBER(x) CTL_TYPE_NUMBER, .number = (uint64_t)(x)
+#define CTL_UNSIGNED(x) CTL_TYPE_UNSIGNED, .number = (x)
+#define CTL_SIZE(x) CTL_TYPE_SIZE, .number = (uint64_t)(x)
+#define CTL_DURATION(x) CTL_TYPE_DURATION, .number = (x)
+#define CTL_LEASE(x) CTL_TYPE_LEASE, .number = (uint64_t)(x)
+#define CTL_MEMBER(x) CTL_TYPE_MEMBER, .number = (x)
+#define CTL_BOOL(x) CTL_TYPE_BOOL, .number = (x)
+#define CTL_TEXT(x) CTL_TYPE_TEXT, .bytes = pawl_text(x)
+#define CTL_BYTES(x) CTL_TYPE_BYTES, .bytes = (x)
+#define CTL_FIELDS(x) CTL_TYPE_FIELDS, .fields = (x)
+/* x may be NULL. */
+#define CTL_RECORD(x, function)                                                \
+    CTL_TYPE_RECORD, .items = (x), .n = (x) != NULL, .describe = (function)
+#define CTL_LIST(x, count, function)                                           \
+    CTL_TYPE_LIST, .items = (x), .n = (count), .item_size = sizeof(*(x)),      \
+                   .describe = (function)
+#define CTL_TEXTS(x, count, between)                                           \
+    CTL_TYPE_TEXTS, .items = (x), .n = (count), .separator = (between)
+#define CTL_KEYS(x, count, between)                                            \
+    CTL_TYPE_KEYS, .items = (x), .n = (count), .separator = (between)
+
+/* Prints a result in the format of the options. */
+void ctl_print(FILE *out, const struct ctl_options *options,
+               ctl_describe *describe, const void *result);
+
+/* In text, {X} stands for the field with that name or column. If text is NULL,
+ * it is a line of all columns with commas between them. */
+void ctl_record(struct ctl_printer *p, const struct ctl_field *fields,
+                const char *text);
+/* For a result that is a list, not a record. */
+void ctl_list(struct ctl_printer *p, const struct ctl_field *list);
+
+/* Printable UTF-8 unchanged; control characters and other bytes as \x1f. */
+void ctl_print_escaped(FILE *out, struct pawl_bytes b);
+void ctl_bytes(char *text, size_t size, int64_t bytes); /* "25 kB" */
+/* open_memstream() that does not fail. */
+FILE *ctl_memstream(char **text, size_t *size);
+
+#endif

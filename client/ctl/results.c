@@ -1,0 +1,474 @@
+/*
+ * results.c - the fields and the text of each result.
+ */
+#include "client/ctl/results.h"
+
+/* Leases have these beside their own fields. */
+/* clang-format off */
+#define HEADER_FIELDS(h)                                                       \
+    {"cluster_id", NULL, CTL_UNSIGNED((h)->cluster_id)},                       \
+    {"member_id", NULL, CTL_UNSIGNED((h)->member_id)},                         \
+    {"revision", NULL, CTL_NUMBER((h)->revision)},                             \
+    {"raft_term", NULL, CTL_UNSIGNED((h)->raft_term)}
+/* clang-format on */
+
+void ctl_header_fields(struct ctl_printer *p, const void *result)
+{
+    const struct pawl_header *h = result;
+    const struct ctl_field fields[] = {HEADER_FIELDS(h), {0}};
+
+    ctl_record(p, fields, "");
+}
+
+void ctl_header_result(struct ctl_printer *p, const void *result)
+{
+    const struct ctl_field fields[] = {
+        {"header", NULL, CTL_RECORD(result, ctl_header_fields)}, {0}};
+
+    ctl_record(p, fields, "");
+}
+
+/* ---- keys ---------------------------------------------------------------- */
+
+static void describe_kv(struct ctl_printer *p, const void *result)
+{
+    const struct pawl_kv *kv = result;
+    const struct ctl_field fields[] = {
+        {"key", "KEY", CTL_BYTES(kv->key)},
+        {NULL, "VALUE", CTL_BYTES(kv->value)},
+        {"create_revision", "CREATE", CTL_NUMBER(kv->create_revision)},
+        {"mod_revision", "MOD", CTL_NUMBER(kv->mod_revision)},
+        {"version", "VERSION", CTL_NUMBER(kv->version)},
+        {"value", NULL, CTL_BYTES(kv->value)},
+        {"lease", "LEASE", CTL_LEASE(kv->lease)},
+        {0},
+    };
+
+    ctl_record(p, fields,
+               p->options->print_value_only ? "{VALUE}\n" : "{KEY}\n{VALUE}\n");
+}
+
+void ctl_get_result(struct ctl_printer *p, const void *result)
+{
+    const struct pawl_get_result *r = result;
+    const struct ctl_field fields[] = {
+        {CTL_HEADER(r)},
+        {"kvs", NULL, CTL_LIST(r->kvs, r->n_kvs, describe_kv)},
+        {"more", NULL, CTL_BOOL(r->more)},
+        {"count", NULL, CTL_NUMBER(r->count)},
+        {0},
+    };
+
+    ctl_record(p, fields, p->options->count_only ? "{count}\n" : "{kvs}");
+}
+
+void ctl_put_result(struct ctl_printer *p, const void *result)
+{
+    const struct pawl_put_result *r = result;
+    const struct ctl_field fields[] = {
+        {CTL_HEADER(r)},
+        {"prev_kv", NULL, CTL_RECORD(r->prev_kv, describe_kv)},
+        {0},
+    };
+
+    ctl_record(p, fields, "OK\n{prev_kv}");
+}
+
+void ctl_delete_result(struct ctl_printer *p, const void *result)
+{
+    const struct pawl_delete_result *r = result;
+    const struct ctl_field fields[] = {
+        {CTL_HEADER(r)},
+        {"deleted", NULL, CTL_NUMBER(r->deleted)},
+        {"prev_kvs", NULL, CTL_LIST(r->prev_kvs, r->n_prev_kvs, describe_kv)},
+        {0},
+    };
+
+    ctl_record(p, fields, "{deleted}\n{prev_kvs}");
+}
+
+static void describe_response(struct ctl_printer *p, const void *result)
+{
+    const struct pawl_txn_response *r = result;
+    const struct ctl_field one_of[] = {
+        {"ResponseRange", NULL, CTL_RECORD(r->get, ctl_get_result)},
+        {"ResponsePut", NULL, CTL_RECORD(r->put, ctl_put_result)},
+        {"ResponseDeleteRange", NULL,
+         CTL_RECORD(r->deleted, ctl_delete_result)},
+        {"ResponseTxn", NULL, CTL_RECORD(r->nested, ctl_txn_result)},
+        {0},
+    };
+    const struct ctl_field fields[] = {{"Response", NULL, CTL_FIELDS(one_of)},
+                                       {0}};
+
+    ctl_record(p, fields, "\n{Response}");
+}
+
+void ctl_txn_result(struct ctl_printer *p, const void *result)
+{
+    const struct pawl_txn_result *r = result;
+    const struct ctl_field fields[] = {
+        {CTL_HEADER(r)},
+        {"succeeded", NULL, CTL_BOOL(r->succeeded)},
+        {"responses", NULL,
+         CTL_LIST(r->responses, r->n_responses, describe_response)},
+        {0},
+    };
+
+    ctl_record(p, fields,
+               r->succeeded ? "SUCCESS\n{responses}" : "FAILURE\n{responses}");
+}
+
+/* As in etcdctl, a delete has no value, so its line is empty. */
+static void describe_event(struct ctl_printer *p, const void *result)
+{
+    const struct pawl_event *e = result;
+    const struct pawl_kv *kv = &e->kv;
+    const struct ctl_field fields[] = {
+        {"type", NULL, CTL_NUMBER(e->deleted)},
+        {"kv", NULL, CTL_RECORD(kv, describe_kv)},
+        {"prev_kv", NULL, CTL_RECORD(e->prev_kv, describe_kv)},
+        {0},
+    };
+
+    ctl_record(p, fields,
+               e->deleted ? "DELETE\n{prev_kv}{kv}" : "PUT\n{prev_kv}{kv}");
+}
+
+void ctl_watch_result(struct ctl_printer *p, const void *result)
+{
+    const struct pawl_watch_result *r = result;
+    const struct ctl_field header[] = {HEADER_FIELDS(&r->header), {0}};
+    const struct ctl_field fields[] = {
+        {"Header", NULL, CTL_FIELDS(header)},
+        {"Events", NULL, CTL_LIST(r->events, r->n_events, describe_event),
+         .json = CTL_ALWAYS},
+        {"CompactRevision", NULL, CTL_NUMBER(0), .json = CTL_ALWAYS},
+        {"Canceled", NULL, CTL_BOOL(false), .json = CTL_ALWAYS},
+        {"Created", NULL, CTL_BOOL(false), .json = CTL_ALWAYS},
+        {"revision", NULL, CTL_NUMBER(r->header.revision), .json = CTL_NEVER},
+        {0},
+    };
+
+    if (p->format == CTL_TABLE) {
+        p->format = CTL_SIMPLE;
+    }
+    ctl_record(p, fields,
+               r->n_events > 0 ? "{Events}" : "progress notify: {revision}\n");
+}
+
+/* ---- leases -------------------------------------------------------------- */
+
+static void describe_lease(struct ctl_printer *p,
+                           const struct pawl_lease_result *r, bool is_grant,
+                           const char *text)
+{
+    const struct ctl_field fields[] = {
+        HEADER_FIELDS(&r->header),
+        {"ID", "LEASE", CTL_LEASE(r->lease), .json = CTL_ALWAYS},
+        {"TTL", "TTL", CTL_NUMBER(r->ttl_s), .json = CTL_ALWAYS},
+        {"Error", NULL, CTL_TEXT(""),
+         .json = is_grant ? CTL_ALWAYS : CTL_NEVER},
+        {0},
+    };
+
+    ctl_record(p, fields, text);
+}
+
+void ctl_grant_result(struct ctl_printer *p, const void *result)
+{
+    describe_lease(p, result, true, "lease {ID} granted with TTL({TTL}s)\n");
+}
+
+void ctl_renewal_result(struct ctl_printer *p, const void *result)
+{
+    describe_lease(p, result, false, "lease {ID} keepalived with TTL({TTL})\n");
+}
+
+#define LEASE_INFO "lease {id} granted with TTL({TTL}s), remaining({LEFT}s)"
+
+/* A table has a row for each key. */
+void ctl_lease_info(struct ctl_printer *p, const void *result)
+{
+    const struct pawl_lease_info *r = result;
+    const char *text = r->ttl_s < 0       ? "lease {id} already expired\n"
+                       : p->options->keys ? LEASE_INFO
+                           ", attached keys([{keys}])\n"
+                                          : LEASE_INFO "\n";
+
+    if (r->ttl_s < 0 && p->format == CTL_TABLE) {
+        p->format = CTL_SIMPLE;
+    }
+    for (size_t i = 0; i == 0 || (p->format == CTL_TABLE && i < r->n_keys);
+         i++) {
+        const struct ctl_field fields[] = {
+            HEADER_FIELDS(&r->header),
+            {"id", "LEASE", CTL_LEASE(r->lease), .json = CTL_ALWAYS},
+            {"ttl", NULL, CTL_NUMBER(r->ttl_s), .json = CTL_ALWAYS},
+            {"granted-ttl", "TTL", CTL_NUMBER(r->granted_ttl_s),
+             .json = CTL_ALWAYS},
+            {NULL, "LEFT", CTL_NUMBER(r->ttl_s)},
+            {"keys", NULL, CTL_KEYS(r->keys, r->n_keys, " "),
+             .json = CTL_ALWAYS},
+            {NULL, "KEY",
+             CTL_BYTES(i < r->n_keys ? r->keys[i] : pawl_text(""))},
+            {0},
+        };
+
+        ctl_record(p, fields, text);
+    }
+}
+
+static void describe_lease_id(struct ctl_printer *p, const void *result)
+{
+    const int64_t *id = result;
+    const struct ctl_field fields[] = {{"id", "LEASE", CTL_LEASE(*id)}, {0}};
+
+    ctl_record(p, fields, NULL);
+}
+
+void ctl_lease_list_result(struct ctl_printer *p, const void *result)
+{
+    const struct pawl_lease_list_result *r = result;
+    const struct ctl_field fields[] = {
+        HEADER_FIELDS(&r->header),
+        {"leases", NULL, CTL_LIST(r->leases, r->n_leases, describe_lease_id),
+         .json = CTL_ALWAYS},
+        {"n", NULL, CTL_NUMBER(r->n_leases), .json = CTL_NEVER},
+        {0},
+    };
+
+    ctl_record(p, fields,
+               p->format == CTL_TABLE ? "{leases}"
+                                      : "found {n} leases\n{leases}");
+}
+
+/* ---- locks --------------------------------------------------------------- */
+
+void ctl_lock_result(struct ctl_printer *p, const void *result)
+{
+    const struct pawl_lock_result *r = result;
+    const struct ctl_field fields[] = {
+        {CTL_HEADER(r)},
+        {"key", "KEY", CTL_BYTES(r->key)},
+        {"token", "TOKEN", CTL_NUMBER(r->token)},
+        {"lease", "LEASE", CTL_LEASE(r->lease)},
+        {"ttl", "TTL", CTL_NUMBER(r->ttl_s)},
+        {0},
+    };
+
+    ctl_record(p, fields, "{key}\n{token}\n");
+}
+
+void ctl_release_result(struct ctl_printer *p, const void *result)
+{
+    const struct pawl_release_result *r = result;
+    const struct ctl_field fields[] = {
+        {CTL_HEADER(r)},
+        {"released", NULL, CTL_BOOL(r->released), .json = CTL_ALWAYS},
+        {0},
+    };
+
+    ctl_record(p, fields, r->released ? "released\n" : "not held\n");
+}
+
+/* Whether a token holds the lock is printed only if one was given. */
+void ctl_check_result(struct ctl_printer *p, const void *result)
+{
+    const struct pawl_check_result *r = result;
+    bool has_token = p->options->token != 0;
+    const struct ctl_field fields[] = {
+        {CTL_HEADER(r)},
+        {"held", NULL, CTL_BOOL(r->held),
+         .json = has_token ? CTL_ALWAYS : CTL_NEVER},
+        {"holder", "HOLDER", CTL_BYTES(r->holder)},
+        {"holder_token", "TOKEN", CTL_NUMBER(r->holder_token)},
+        {"waiters", "WAITERS", CTL_NUMBER(r->waiters)},
+        {"owner", "OWNER", CTL_BYTES(r->owner), .is_escaped = true},
+        {"older_key", NULL, CTL_BYTES(r->older_key)},
+        {NULL, has_token ? "GIVEN TOKEN HOLDS" : NULL, CTL_BOOL(r->held)},
+        {0},
+    };
+
+    ctl_record(p, fields,
+               r->holder_token == 0 ? "not held\n"
+               : r->owner.size > 0  ? "{HOLDER}\n{TOKEN}\n{OWNER}\n"
+                                    : "{HOLDER}\n{TOKEN}\n");
+}
+
+/* ---- the cluster --------------------------------------------------------- */
+
+static void describe_member(struct ctl_printer *p, const void *result)
+{
+    const struct pawl_member *m = result;
+    const struct ctl_field fields[] = {
+        {"ID", "ID", CTL_MEMBER(m->id)},
+        {NULL, "STATUS",
+         CTL_TEXT(m->name[0] != '\0' ? "started" : "unstarted")},
+        {"name", "NAME", CTL_TEXT(m->name)},
+        {"peerURLs", "PEER ADDRS",
+         CTL_TEXTS(m->peer_urls, m->n_peer_urls, ",")},
+        {"clientURLs", "CLIENT ADDRS",
+         CTL_TEXTS(m->client_urls, m->n_client_urls, ",")},
+        {"isLearner", "IS LEARNER", CTL_BOOL(m->is_learner)},
+        {0},
+    };
+
+    ctl_record(p, fields, NULL);
+}
+
+void ctl_member_list_result(struct ctl_printer *p, const void *result)
+{
+    const struct pawl_member_list_result *r = result;
+    const struct ctl_field fields[] = {
+        {CTL_HEADER(r)},
+        {"members", NULL, CTL_LIST(r->members, r->n_members, describe_member),
+         .json = CTL_ALWAYS},
+        {0},
+    };
+
+    ctl_record(p, fields, "{members}");
+}
+
+static void describe_alarm(struct ctl_printer *p, const void *result)
+{
+    const struct pawl_alarm *a = result;
+    const struct ctl_field fields[] = {
+        {"memberID", NULL, CTL_UNSIGNED(a->member_id)},
+        {"alarm", NULL, CTL_NUMBER(a->kind)},
+        {NULL, "MEMBER", CTL_MEMBER(a->member_id)},
+        {NULL, "ALARM",
+         CTL_TEXT(a->kind == PAWL_ALARM_NOSPACE ? "NOSPACE" : "CORRUPT")},
+        {0},
+    };
+
+    ctl_record(p, fields, "memberID:{memberID} alarm:{ALARM} \n");
+}
+
+void ctl_alarms_result(struct ctl_printer *p, const void *result)
+{
+    const struct pawl_alarms_result *r = result;
+    const struct ctl_field fields[] = {
+        {CTL_HEADER(r)},
+        {"alarms", NULL, CTL_LIST(r->alarms, r->n_alarms, describe_alarm)},
+        {0},
+    };
+
+    ctl_record(p, fields, "{alarms}");
+}
+
+void ctl_backup_result(struct ctl_printer *p, const void *result)
+{
+    const struct ctl_backup *b = result;
+    const struct ctl_field fields[] = {
+        {"hash", "HASH", CTL_TEXT(b->hash), .json = CTL_ALWAYS},
+        {"revision", "REVISION", CTL_NUMBER(b->revision), .json = CTL_ALWAYS},
+        {"totalKey", "KEYS", CTL_NUMBER(b->keys), .json = CTL_ALWAYS},
+        {"totalSize", "SIZE", CTL_SIZE(b->bytes), .json = CTL_ALWAYS},
+        {0},
+    };
+
+    ctl_record(p, fields, "revision {REVISION}, {KEYS} keys, {SIZE}\n");
+}
+
+/* ---- endpoints ----------------------------------------------------------- */
+
+static void describe_status(struct ctl_printer *p, const void *result)
+{
+    const struct ctl_answer *a = result;
+    const struct pawl_endpoint_status_result *r = a->status;
+
+    if (r != NULL) {
+        uint64_t id = r->header.member_id;
+        const struct ctl_field status[] = {
+            {CTL_HEADER(r)},
+            {NULL, "ID", CTL_MEMBER(id)},
+            {"version", "VERSION", CTL_TEXT(r->version)},
+            {"dbSize", "DB SIZE", CTL_SIZE(r->db_bytes)},
+            {"leader", NULL, CTL_MEMBER(r->leader)},
+            {NULL, "IS LEADER", CTL_BOOL(r->leader != 0 && r->leader == id)},
+            {NULL, "IS LEARNER", CTL_BOOL(r->is_learner)},
+            {NULL, "RAFT TERM", CTL_UNSIGNED(r->raft_term)},
+            {"raftIndex", "RAFT INDEX", CTL_UNSIGNED(r->raft_index)},
+            {"raftTerm", NULL, CTL_UNSIGNED(r->raft_term)},
+            {"raftAppliedIndex", "APPLIED",
+             CTL_UNSIGNED(r->raft_applied_index)},
+            {"errors", "ERRORS", CTL_TEXTS(r->errors, r->n_errors, ",")},
+            {"dbSizeInUse", NULL, CTL_SIZE(r->db_bytes_in_use)},
+            {"isLearner", NULL, CTL_BOOL(r->is_learner)},
+            {"storageVersion", NULL, CTL_TEXT(r->storage_version)},
+            {"dbSizeQuota", NULL, CTL_SIZE(r->db_bytes_quota)},
+            {0},
+        };
+        const struct ctl_field fields[] = {
+            {"Endpoint", "ENDPOINT", CTL_TEXT(a->endpoint)},
+            {"Status", NULL, CTL_FIELDS(status)},
+            {0},
+        };
+
+        ctl_record(p, fields, NULL);
+    }
+}
+
+static void describe_hash(struct ctl_printer *p, const void *result)
+{
+    const struct ctl_answer *a = result;
+    const struct pawl_hash_result *r = a->hash;
+
+    if (r != NULL) {
+        const struct ctl_field hash[] = {
+            {CTL_HEADER(r)},
+            {"hash", "HASH", CTL_UNSIGNED(r->hash)},
+            {"compact_revision", NULL, CTL_NUMBER(r->compact_revision)},
+            {"hash_revision", "REVISION", CTL_NUMBER(r->hash_revision)},
+            {0},
+        };
+        const struct ctl_field fields[] = {
+            {"Endpoint", "ENDPOINT", CTL_TEXT(a->endpoint)},
+            {"HashKV", NULL, CTL_FIELDS(hash)},
+            {0},
+        };
+
+        ctl_record(p, fields, NULL);
+    }
+}
+
+static void describe_health(struct ctl_printer *p, const void *result)
+{
+    const struct ctl_answer *a = result;
+    const struct ctl_field fields[] = {
+        {"endpoint", "ENDPOINT", CTL_TEXT(a->endpoint)},
+        {"health", "HEALTH", CTL_BOOL(a->error == NULL), .json = CTL_ALWAYS},
+        {"took", "TOOK", CTL_DURATION(a->took_us), .json = CTL_ALWAYS},
+        {"error", "ERROR", CTL_TEXT(a->error != NULL ? a->error : "")},
+        {0},
+    };
+
+    ctl_record(p, fields,
+               a->error != NULL ? "{endpoint} is unhealthy: {error}\n"
+                                : "{endpoint} is healthy: successfully "
+                                  "committed proposal: took = {took}\n");
+}
+
+static void describe_answers(struct ctl_printer *p,
+                             const struct ctl_answers *all,
+                             ctl_describe *describe)
+{
+    ctl_list(p, &(struct ctl_field){NULL, NULL,
+                                    CTL_LIST(all->list, all->n, describe)});
+}
+
+void ctl_status_result(struct ctl_printer *p, const void *result)
+{
+    describe_answers(p, result, describe_status);
+}
+
+void ctl_hash_result(struct ctl_printer *p, const void *result)
+{
+    describe_answers(p, result, describe_hash);
+}
+
+void ctl_health_result(struct ctl_printer *p, const void *result)
+{
+    describe_answers(p, result, describe_health);
+}

@@ -1,0 +1,27 @@
+/*
+ * figures.h - what `pawlctl top` shows of a member beside its status. Not part
+ * of the interface of libpawl, and not installed.
+ */
+#ifndef PAWL_CLIENT_FIGURES_H
+#define PAWL_CLIENT_FIGURES_H
+
+#include "client/pawl.h"
+
+struct pawl_lag {
+    uint64_t member, ms;
+};
+
+/* FiguresResponse of proto/pawl.proto explains them. */
+struct pawl_figures {
+    uint64_t requests;
+    uint64_t disk_free_bytes;
+    uint64_t locks_held, locks_waiting, oldest_wait_ms;
+    const struct pawl_lag *lags;
+    size_t n_lags;
+};
+
+/* As pawl_endpoint_status(). PAWL_UNSUPPORTED: the server is not pawld. */
+enum pawl_status pawl_endpoint_figures(struct pawl *p, size_t endpoint,
+                                       struct pawl_figures **result);
+
+#endif
