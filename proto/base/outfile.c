@@ -13,6 +13,7 @@
 #include <unistd.h>
 
 #include "proto/base/base.h"
+#include "proto/base/fdwrite.h"
 
 bool outfile_is_stdout(const char *path)
 {
@@ -95,15 +96,7 @@ bool outfile_create(struct outfile *f, const char *path, mode_t mode)
 
 bool outfile_write(struct outfile *f, const void *data, size_t size)
 {
-    for (size_t done = 0; done < size;) {
-        ssize_t n = write(f->fd, (const char *)data + done, size - done);
-
-        if (n < 0 && errno != EINTR) {
-            return false;
-        }
-        done += n > 0 ? (size_t)n : 0;
-    }
-    return true;
+    return fdwrite_all(f->fd, data, size) == 0;
 }
 
 static bool give_name(struct outfile *f)

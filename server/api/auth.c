@@ -62,27 +62,6 @@ bool svc_auth_round(struct service *s)
 
 /* ---- changes ------------------------------------------------------------- */
 
-/* The responses to changes have a header and nothing else. */
-struct header_response {
-    ProtobufCMessage base;
-    Etcdserverpb__ResponseHeader *header;
-};
-
-static void reply_change(struct write_call *w, const struct applied *result)
-{
-    const char *method = strrchr(rpc_call_path(w->call), '/') + 1;
-    const ProtobufCMessageDescriptor *type =
-        protobuf_c_service_descriptor_get_method_by_name(
-            &etcdserverpb__auth__descriptor, method)
-            ->output;
-    struct header_response *rs =
-        arena_alloc(rpc_call_arena(w->call), type->sizeof_message);
-
-    protobuf_c_message_init(type, rs);
-    rs->header = service_header(w->service, w->call, result->revision);
-    rpc_call_reply(w->call, &rs->base);
-}
-
 /* m: the request itself, but for AuthEnable. AuthChange has one field of each
  * such type. */
 static void propose(struct rpc_call *c, const void *m)
@@ -101,7 +80,7 @@ static void propose(struct rpc_call *c, const void *m)
     change.change_case = (Pawl__Command__V1__AuthChange__ChangeCase)field->id;
     /* All members of the union are pointers to messages. */
     change.user_add = (Etcdserverpb__AuthUserAddRequest *)m; /* only read */
-    service_write(c, &cmd, reply_change);
+    service_write(c, &cmd, service_reply_header);
 }
 
 static void on_enable(struct rpc_call *c, const void *m)

@@ -12,6 +12,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "proto/base/bytes.h"
 #include "server/api/services.h"
 #include "server/api/write.h"
 #include "server/audit/audit.h"
@@ -414,7 +415,7 @@ static bool refuse_other_cluster(const struct service *s, struct rpc_call *c)
         return false;
     }
     snprintf(own, sizeof(own), "%" PRIx64, s->config.cluster_id);
-    if (slice_equal(wanted, (struct slice){(uint8_t *)own, strlen(own)})) {
+    if (slice_equal(wanted, slice_of_text(own))) {
         return false;
     }
     rpc_call_fail_with(

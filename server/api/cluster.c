@@ -45,34 +45,46 @@ static Etcdserverpb__Member **all_members(const struct service *s,
     return list;
 }
 
-static Etcdserverpb__Member *one_member(const struct service *s, uint64_t id,
-                                        struct arena *arena)
-{
-    const struct member *m = members_find(applier_member_set(s->applier), id);
-
-    return m != NULL ? member_message(m, arena) : NULL;
-}
-
-/* Responses of these services have no revision. A macro, because each response
- * has a type of its own. */
-#define FILL_RESPONSE(rs, s, c)                                                \
-    do {                                                                       \
-        (rs)->header = service_header((s), (c), 0);                            \
-        (rs)->members = all_members((s), rpc_call_arena(c), &(rs)->n_members); \
-    } while (0)
-
-/* ---- List ---------------------------------------------------------------- */
-
+/* Responses of these services have no revision. */
 static void serve_list(struct rpc_call *c, const void *m)
 {
-    struct service *s = rpc_call_service(c);
+    const struct service *s = rpc_call_service(c);
     Etcdserverpb__MemberListResponse rs =
         ETCDSERVERPB__MEMBER_LIST_RESPONSE__INIT;
 
-    (void)m; /* on_list() has read its only field */
-    FILL_RESPONSE(&rs, s, c);
+    (void)m; /* it selects nothing */
+    rs.header = service_header(s, c, 0);
+    rs.members = all_members(s, rpc_call_arena(c), &rs.n_members);
     rpc_call_reply(c, &rs.base);
 }
+
+/* On the wire, the responses to MemberRemove, MemberUpdate and MemberPromote
+ * are that to MemberList. */
+static void reply_list(struct write_call *w, const struct applied *result)
+{
+    (void)result; /* the response lists the members */
+    serve_list(w->call, NULL);
+}
+
+/* Likewise, pawl's AddResponse is a MemberAddResponse. */
+static void reply_add(struct write_call *w, const struct applied *result)
+{
+    Etcdserverpb__MemberAddResponse rs =
+        ETCDSERVERPB__MEMBER_ADD_RESPONSE__INIT;
+
+    (void)result; /* the response lists the members */
+    rs.header = service_header(w->service, w->call, 0);
+    rs.members =
+        all_members(w->service, rpc_call_arena(w->call), &rs.n_members);
+    for (size_t i = 0; i < rs.n_members; i++) {
+        if (rs.members[i]->id == w->new_member) {
+            rs.member = rs.members[i];
+        }
+    }
+    rpc_call_reply(w->call, &rs.base);
+}
+
+/* ---- List ---------------------------------------------------------------- */
 
 static void on_list(struct rpc_call *c, const void *m)
 {
@@ -104,17 +116,6 @@ static enum status check_urls(struct rpc_call *c, char *const *urls, size_t n)
     return membership_urls_are_good(urls, n) ? ST_OK : ST_MEMBER_BAD_URLS;
 }
 
-static void reply_add(struct write_call *w, const struct applied *result)
-{
-    Etcdserverpb__MemberAddResponse rs =
-        ETCDSERVERPB__MEMBER_ADD_RESPONSE__INIT;
-
-    (void)result; /* the response lists the members */
-    FILL_RESPONSE(&rs, w->service, w->call);
-    rs.member = one_member(w->service, w->new_member, rpc_call_arena(w->call));
-    rpc_call_reply(w->call, &rs.base);
-}
-
 static enum status check_add(struct rpc_call *c, const void *m)
 {
     const Etcdserverpb__MemberAddRequest *rq = m;
@@ -135,33 +136,13 @@ static void on_add(struct rpc_call *c, const void *m)
     service_change(c, &change, reply_add);
 }
 
-static void reply_remove(struct write_call *w, const struct applied *result)
-{
-    Etcdserverpb__MemberRemoveResponse rs =
-        ETCDSERVERPB__MEMBER_REMOVE_RESPONSE__INIT;
-
-    (void)result; /* the response lists the members */
-    FILL_RESPONSE(&rs, w->service, w->call);
-    rpc_call_reply(w->call, &rs.base);
-}
-
 static void on_remove(struct rpc_call *c, const void *m)
 {
     member_change change = PAWL__COMMAND__V1__MEMBER_CHANGE__INIT;
 
     change.kind = PAWL__COMMAND__V1__MEMBER_CHANGE__KIND__REMOVE;
     change.id = ((const Etcdserverpb__MemberRemoveRequest *)m)->id;
-    service_change(c, &change, reply_remove);
-}
-
-static void reply_update(struct write_call *w, const struct applied *result)
-{
-    Etcdserverpb__MemberUpdateResponse rs =
-        ETCDSERVERPB__MEMBER_UPDATE_RESPONSE__INIT;
-
-    (void)result; /* the response lists the members */
-    FILL_RESPONSE(&rs, w->service, w->call);
-    rpc_call_reply(w->call, &rs.base);
+    service_change(c, &change, reply_list);
 }
 
 /* etcd does not check the URLs here (CLU6). With wrong ones, the other members
@@ -182,17 +163,7 @@ static void on_update(struct rpc_call *c, const void *m)
     change.id = rq->id;
     change.peer_urls = rq->peerurls;
     change.n_peer_urls = rq->n_peerurls;
-    service_change(c, &change, reply_update);
-}
-
-static void reply_promote(struct write_call *w, const struct applied *result)
-{
-    Etcdserverpb__MemberPromoteResponse rs =
-        ETCDSERVERPB__MEMBER_PROMOTE_RESPONSE__INIT;
-
-    (void)result; /* the response lists the members */
-    FILL_RESPONSE(&rs, w->service, w->call);
-    rpc_call_reply(w->call, &rs.base);
+    service_change(c, &change, reply_list);
 }
 
 /* If the learner was added to replace a member, its promotion removes that one.
@@ -210,20 +181,10 @@ static void on_promote(struct rpc_call *c, const void *m)
     if (known != NULL) {
         membership_promotion(ms, known, &change);
     }
-    service_change(c, &change, reply_promote);
+    service_change(c, &change, reply_list);
 }
 
 /* ---- pawl.v1.Cluster ----------------------------------------------------- */
-
-static void reply_pawl_add(struct write_call *w, const struct applied *result)
-{
-    Pawl__V1__AddResponse rs = PAWL__V1__ADD_RESPONSE__INIT;
-
-    (void)result; /* the response lists the members */
-    FILL_RESPONSE(&rs, w->service, w->call);
-    rs.member = one_member(w->service, w->new_member, rpc_call_arena(w->call));
-    rpc_call_reply(w->call, &rs.base);
-}
 
 static enum status check_pawl_add(struct rpc_call *c, const void *m)
 {
@@ -243,7 +204,7 @@ static void on_pawl_add(struct rpc_call *c, const void *m)
     change.n_peer_urls = rq->n_peer_urls;
     change.is_learner = rq->is_learner;
     change.auto_promote = rq->auto_promote;
-    service_change(c, &change, reply_pawl_add);
+    service_change(c, &change, reply_add);
 }
 
 static enum status check_replace(struct rpc_call *c, const void *m)
@@ -263,7 +224,7 @@ static void on_replace(struct rpc_call *c, const void *m)
     change.new_id = new_id(c, rq->peer_urls, rq->n_peer_urls);
     change.peer_urls = rq->peer_urls;
     change.n_peer_urls = rq->n_peer_urls;
-    service_change(c, &change, reply_pawl_add);
+    service_change(c, &change, reply_add);
 }
 
 /* A change is proposed after a read index: see service_change(). */

@@ -111,14 +111,11 @@ static enum status check_resign(struct rpc_call *c, const void *m)
 
 static void reply_proclaim(struct write_call *w, const struct applied *result)
 {
-    V3electionpb__ProclaimResponse rs = V3ELECTIONPB__PROCLAIM_RESPONSE__INIT;
-
-    if (!result->txn.response.succeeded) {
+    if (result->txn.response.succeeded) {
+        service_reply_header(w, result);
+    } else {
         service_fail(w->call, ST_ELECTION_NOT_LEADER, NULL);
-        return;
     }
-    rs.header = service_header(w->service, w->call, result->revision);
-    rpc_call_reply(w->call, &rs.base);
 }
 
 static void on_proclaim(struct rpc_call *c, const void *m)
@@ -135,14 +132,6 @@ static void on_proclaim(struct rpc_call *c, const void *m)
     write_as_leader(c, rq->leader, &op, reply_proclaim);
 }
 
-static void reply_resign(struct write_call *w, const struct applied *result)
-{
-    V3electionpb__ResignResponse rs = V3ELECTIONPB__RESIGN_RESPONSE__INIT;
-
-    rs.header = service_header(w->service, w->call, result->revision);
-    rpc_call_reply(w->call, &rs.base);
-}
-
 static void on_resign(struct rpc_call *c, const void *m)
 {
     const V3electionpb__ResignRequest *rq = m;
@@ -153,7 +142,7 @@ static void on_resign(struct rpc_call *c, const void *m)
     delete.key = rq->leader->key;
     op.request_case = ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_DELETE_RANGE;
     op.request_delete_range = &delete;
-    write_as_leader(c, rq->leader, &op, reply_resign);
+    write_as_leader(c, rq->leader, &op, service_reply_header);
 }
 
 /* ---- Leader, Observe ----------------------------------------------------- */
@@ -252,8 +241,7 @@ static void send_leader(struct lock_observer *changes)
 
 static void start_observing(struct node_read *r, enum status st)
 {
-    struct observer *o =
-        (struct observer *)((char *)r - offsetof(struct observer, read));
+    struct observer *o = CONTAINER_OF(r, struct observer, read);
 
     o->is_reading = false;
     if (st != ST_OK) {

@@ -46,15 +46,6 @@ static void on_grant(struct rpc_call *c, const void *m)
     service_write(c, &cmd, reply_grant);
 }
 
-static void reply_revoke(struct write_call *w, const struct applied *result)
-{
-    Etcdserverpb__LeaseRevokeResponse rs =
-        ETCDSERVERPB__LEASE_REVOKE_RESPONSE__INIT;
-
-    rs.header = service_header(w->service, w->call, result->revision);
-    rpc_call_reply(w->call, &rs.base);
-}
-
 static void on_revoke(struct rpc_call *c, const void *m)
 {
     const Etcdserverpb__LeaseRevokeRequest *rq = m;
@@ -65,7 +56,7 @@ static void on_revoke(struct rpc_call *c, const void *m)
     revoke.id = rq->id;
     cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_LEASE_REVOKE;
     cmd.lease_revoke = &revoke;
-    service_write(c, &cmd, reply_revoke);
+    service_write(c, &cmd, service_reply_header);
 }
 
 /* ---- LeaseKeepAlive: a stream; responses are in the order of requests ---- */

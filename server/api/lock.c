@@ -3,6 +3,7 @@
  * waiters.c.
  */
 #include "pawl.pb-c.h"
+#include "proto/base/bytes.h"
 #include "server/api/services.h"
 #include "server/api/waiters.h"
 #include "server/api/write.h"
@@ -33,15 +34,13 @@ static void respond_acquire(struct service *s, struct rpc_call *c,
     rs.header = service_header(s, c, kv_revision(applier_kv(s->applier)));
     rs.acquired = o->acquired;
     if (o->acquired) {
-        rs.key.data = (uint8_t *)o->key.data; /* only read */
-        rs.key.len = o->key.size;
+        rs.key = bytes_of(o->key);
         rs.token = o->token;
         rs.lease = o->lease;
         rs.ttl = o->ttl_s;
     }
     if (o->holder.held) {
-        rs.holder.data = (uint8_t *)o->holder.holder.data; /* only read */
-        rs.holder.len = o->holder.holder.size;
+        rs.holder = bytes_of(o->holder.holder);
         rs.holder_token = o->holder.token;
     }
     rpc_call_reply(c, &rs.base);
@@ -54,7 +53,7 @@ static void on_acquire(struct rpc_call *c, const void *m)
 
     waiter_start(c, s,
                  &(struct waiter_options){
-                     .name = {rq->name.data, rq->name.len},
+                     .name = slice_of(rq->name),
                      .lease = rq->lease,
                      .ttl_s = rq->ttl,
                      .wait_ms = (uint64_t)rq->wait_ms,
@@ -62,7 +61,7 @@ static void on_acquire(struct rpc_call *c, const void *m)
                      .renew = rq->ttl > 0,
                      .after_all_keys = rq->campaign,
                      .campaign = rq->campaign,
-                     .value = {rq->value.data, rq->value.len},
+                     .value = slice_of(rq->value),
                      .respond = respond_acquire,
                  });
 }
@@ -100,7 +99,7 @@ static void serve_check(struct rpc_call *c, const void *m)
     const Pawl__V1__CheckRequest *rq = m;
     Pawl__V1__CheckResponse rs = PAWL__V1__CHECK_RESPONSE__INIT;
     struct kv *kv = applier_kv(s->applier);
-    struct slice name = {rq->name.data, rq->name.len};
+    struct slice name = slice_of(rq->name);
     struct lock_state ls;
     struct kv_change pair;
 
@@ -108,19 +107,16 @@ static void serve_check(struct rpc_call *c, const void *m)
     rs.header = service_header(s, c, kv_revision(kv));
     if (ls.held) {
         rs.held = ls.token == rq->token;
-        rs.holder.data = (uint8_t *)ls.holder.data; /* only read */
-        rs.holder.len = ls.holder.size;
+        rs.holder = bytes_of(ls.holder);
         rs.holder_token = ls.token;
         rs.waiters = (int64_t)ls.queued - 1;
     }
     if (ls.held && kv_get(kv, ls.holder, &pair)) {
-        rs.owner.data = (uint8_t *)pair.value.data; /* only read */
-        rs.owner.len = pair.value.size;
+        rs.owner = bytes_of(pair.value);
     }
     if (waiters_oldest_key(s, name, &pair) &&
         (!ls.held || pair.create_revision < ls.token)) {
-        rs.older_key.data = (uint8_t *)pair.key.data; /* only read */
-        rs.older_key.len = pair.key.size;
+        rs.older_key = bytes_of(pair.key);
     }
     rpc_call_reply(c, &rs.base);
 }

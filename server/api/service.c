@@ -522,6 +522,15 @@ void service_write_any(struct rpc_call *c, Pawl__Command__V1__Command *cmd,
     }
 }
 
+void service_reply_header(struct write_call *w, const struct applied *result)
+{
+    Etcdserverpb__LeaseRevokeResponse rs =
+        ETCDSERVERPB__LEASE_REVOKE_RESPONSE__INIT;
+
+    rs.header = service_header(w->service, w->call, result->revision);
+    rpc_call_reply(w->call, &rs.base);
+}
+
 void service_change(struct rpc_call *c, Pawl__Command__V1__MemberChange *change,
                     void (*reply)(struct write_call *w,
                                   const struct applied *result))

@@ -5,6 +5,7 @@
  * id is in the key (LCK6). Unlock deletes any key (LCK9).
  */
 #include "etcd/v3lock.pb-c.h"
+#include "proto/base/bytes.h"
 #include "server/api/services.h"
 #include "server/api/waiters.h"
 #include "server/api/write.h"
@@ -21,8 +22,7 @@ static void respond_lock(struct service *s, struct rpc_call *c,
         return;
     }
     rs.header = service_header(s, c, kv_revision(applier_kv(s->applier)));
-    rs.key.data = (uint8_t *)o->key.data; /* only read */
-    rs.key.len = o->key.size;
+    rs.key = bytes_of(o->key);
     rpc_call_reply(c, &rs.base);
 }
 
@@ -31,18 +31,10 @@ static void on_lock(struct rpc_call *c, const void *m)
     const V3lockpb__LockRequest *rq = m;
 
     waiter_start_as_etcd(c, &(struct waiter_options){
-                                .name = {rq->name.data, rq->name.len},
+                                .name = slice_of(rq->name),
                                 .lease = rq->lease,
                                 .respond = respond_lock,
                             });
-}
-
-static void reply_unlock(struct write_call *w, const struct applied *result)
-{
-    V3lockpb__UnlockResponse rs = V3LOCKPB__UNLOCK_RESPONSE__INIT;
-
-    rs.header = service_header(w->service, w->call, result->revision);
-    rpc_call_reply(w->call, &rs.base);
 }
 
 static void on_unlock(struct rpc_call *c, const void *m)
@@ -59,7 +51,7 @@ static void on_unlock(struct rpc_call *c, const void *m)
     delete.key = rq->key;
     cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_DELETE_RANGE;
     cmd.delete_range = &delete;
-    service_write(c, &cmd, reply_unlock);
+    service_write(c, &cmd, service_reply_header);
 }
 
 static const struct method methods[] = {

@@ -52,6 +52,9 @@ void service_write_keys(struct rpc_call *c, Pawl__Command__V1__Command *cmd,
 void service_write_any(struct rpc_call *c, Pawl__Command__V1__Command *cmd,
                        void (*reply)(struct write_call *w,
                                      const struct applied *result));
+/* A reply() for all responses that have a header and nothing else: they are the
+ * same on the wire. */
+void service_reply_header(struct write_call *w, const struct applied *result);
 /* Does c wait for a write that may be in the log? If such a call ends, the
  * write keeps its shares until its outcome is known, and the audit log gets
  * that. */

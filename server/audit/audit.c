@@ -15,6 +15,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "proto/base/fdwrite.h"
 #include "server/base/logger.h"
 #include "server/base/worker.h"
 #include "server/state/access.h"
@@ -56,28 +57,12 @@ static int open_file(const char *path)
     return open(path, O_WRONLY | O_APPEND | O_CREAT | O_CLOEXEC, 0600);
 }
 
-static int write_all(int fd, const uint8_t *data, size_t size)
-{
-    while (size > 0) {
-        ssize_t n = write(fd, data, size);
-
-        if (n < 0 && errno != EINTR) {
-            return errno;
-        }
-        if (n > 0) {
-            data += n;
-            size -= (size_t)n;
-        }
-    }
-    return 0;
-}
-
 /* All of the lines, or none. */
 static int write_batch(int fd, const struct buffer *text)
 {
     struct stat before;
     bool is_file = fstat(fd, &before) == 0 && S_ISREG(before.st_mode);
-    int error = write_all(fd, text->data, text->size);
+    int error = fdwrite_all(fd, text->data, text->size);
 
     if (error != 0 && is_file && ftruncate(fd, before.st_size) != 0) {
         return error; /* then the file has a part of a line */

@@ -7,6 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "proto/base/array.h"
 #include "server/auth/internal.h"
 
 /* Every key is at or after this one. */
@@ -65,8 +66,7 @@ static void merge(struct auth_ranges *rs)
 
 static void add_range(struct auth_ranges *rs, struct auth_range r)
 {
-    rs->list = mem_realloc(rs->list, rs->n + 1, sizeof(rs->list[0]));
-    rs->list[rs->n++] = r;
+    ARRAY_APPEND(rs->list, rs->n, r);
 }
 
 void auth_update_ranges(const struct auth *a, struct auth_user *u)

@@ -5,6 +5,7 @@
  */
 #include <string.h>
 
+#include "proto/base/bytes.h"
 #include "server/auth/internal.h"
 
 struct changed {
@@ -13,11 +14,6 @@ struct changed {
     struct auth_record *records;
     size_t n, capacity;
 };
-
-static struct slice slice_of(ProtobufCBinaryData b)
-{
-    return (struct slice){b.data, b.len};
-}
 
 /* ---- notes --------------------------------------------------------------- */
 

@@ -12,9 +12,9 @@ struct auth {
     uint64_t revision;
     struct slice token_key;  /* owned */
     struct auth_user *users; /* ascending by name, as roles */
-    size_t n_users, users_capacity;
+    size_t n_users;
     struct auth_role *roles;
-    size_t n_roles, roles_capacity;
+    size_t n_roles;
 };
 
 /* For what is about to change. NULL: there is none. */

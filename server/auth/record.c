@@ -5,17 +5,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "proto/base/bytes.h"
 #include "server/auth/internal.h"
-
-static struct slice slice_of(ProtobufCBinaryData b)
-{
-    return (struct slice){b.data, b.len};
-}
-
-static ProtobufCBinaryData bytes_of(struct slice s)
-{
-    return (ProtobufCBinaryData){s.size, (uint8_t *)s.data};
-}
 
 static struct slice encode(const ProtobufCMessage *m, struct arena *arena)
 {

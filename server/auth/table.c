@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "proto/base/array.h"
 #include "server/auth/internal.h"
 
 /* ---- life ---------------------------------------------------------------- */
@@ -164,23 +165,6 @@ bool auth_user_has_role(const struct auth_user *u, const char *role)
 
 /* ---- changes ------------------------------------------------------------- */
 
-/* Room for a zeroed item at place. */
-static void *insert(void *list, size_t *n, size_t *capacity, size_t item_size,
-                    size_t place)
-{
-    char *items = list;
-
-    if (*n == *capacity) {
-        *capacity = *n > 0 ? *n * 2 : 8;
-        items = mem_realloc(items, *capacity, item_size);
-    }
-    memmove(items + (place + 1) * item_size, items + place * item_size,
-            (*n - place) * item_size);
-    memset(items + place * item_size, 0, item_size);
-    (*n)++;
-    return items;
-}
-
 struct auth_user *auth_add_user(struct auth *a, const char *name)
 {
     bool found;
@@ -188,10 +172,9 @@ struct auth_user *auth_add_user(struct auth *a, const char *name)
         place_of(a->users, a->n_users, sizeof(a->users[0]), name, &found);
 
     ASSERT(!found);
-    a->users = insert(a->users, &a->n_users, &a->users_capacity,
-                      sizeof(a->users[0]), i);
-    a->users[i].name = mem_strdup(name);
-    a->users[i].password = mem_strdup("");
+    ARRAY_INSERT(a->users, a->n_users, i,
+                 (struct auth_user){.name = mem_strdup(name),
+                                    .password = mem_strdup("")});
     return &a->users[i];
 }
 
@@ -202,28 +185,21 @@ struct auth_role *auth_add_role(struct auth *a, const char *name)
         place_of(a->roles, a->n_roles, sizeof(a->roles[0]), name, &found);
 
     ASSERT(!found);
-    a->roles = insert(a->roles, &a->n_roles, &a->roles_capacity,
-                      sizeof(a->roles[0]), i);
-    a->roles[i].name = mem_strdup(name);
+    ARRAY_INSERT(a->roles, a->n_roles, i,
+                 (struct auth_role){.name = mem_strdup(name)});
     return &a->roles[i];
 }
 
 void auth_remove_user(struct auth *a, struct auth_user *u)
 {
-    size_t n_after = a->n_users - (size_t)(u - a->users) - 1;
-
     release_user(u);
-    memmove(u, u + 1, n_after * sizeof(*u));
-    a->n_users--;
+    ARRAY_REMOVE(a->users, a->n_users, (size_t)(u - a->users));
 }
 
 void auth_remove_role(struct auth *a, struct auth_role *r)
 {
-    size_t n_after = a->n_roles - (size_t)(r - a->roles) - 1;
-
     release_role(r);
-    memmove(r, r + 1, n_after * sizeof(*r));
-    a->n_roles--;
+    ARRAY_REMOVE(a->roles, a->n_roles, (size_t)(r - a->roles));
 }
 
 void auth_set_password(struct auth_user *u, const char *hash)
@@ -255,11 +231,7 @@ void auth_user_add_role(struct auth_user *u, const char *role)
     size_t i = role_place(u, role, &found);
 
     ASSERT(!found);
-    u->roles = mem_realloc(u->roles, u->n_roles + 1, sizeof(u->roles[0]));
-    memmove(u->roles + i + 1, u->roles + i,
-            (u->n_roles - i) * sizeof(u->roles[0]));
-    u->roles[i] = mem_strdup(role);
-    u->n_roles++;
+    ARRAY_INSERT(u->roles, u->n_roles, i, mem_strdup(role));
 }
 
 void auth_user_remove_role(struct auth_user *u, const char *role)
@@ -269,9 +241,7 @@ void auth_user_remove_role(struct auth_user *u, const char *role)
 
     ASSERT(found);
     free(u->roles[i]);
-    u->n_roles--;
-    memmove(u->roles + i, u->roles + i + 1,
-            (u->n_roles - i) * sizeof(u->roles[0]));
+    ARRAY_REMOVE(u->roles, u->n_roles, i);
 }
 
 struct auth_permission *auth_permission(const struct auth_role *r,
@@ -295,13 +265,8 @@ void auth_role_add_permission(struct auth_role *r, struct slice key,
     while (i > 0 && slice_compare(key, r->permissions[i - 1].key) < 0) {
         i--;
     }
-    r->permissions = mem_realloc(r->permissions, r->n_permissions + 1,
-                                 sizeof(r->permissions[0]));
-    memmove(r->permissions + i + 1, r->permissions + i,
-            (r->n_permissions - i) * sizeof(r->permissions[0]));
-    r->permissions[i] =
-        (struct auth_permission){copy(key), copy(range_end), access};
-    r->n_permissions++;
+    ARRAY_INSERT(r->permissions, r->n_permissions, i,
+                 (struct auth_permission){copy(key), copy(range_end), access});
 }
 
 void auth_update_ranges_of_role(struct auth *a, const char *role)
@@ -317,10 +282,9 @@ void auth_role_remove_permission(struct auth *a, struct auth_role *r,
                                  struct auth_permission *p)
 {
     struct auth_permission removed = *p;
-    size_t n_after = r->n_permissions - (size_t)(p - r->permissions) - 1;
 
-    memmove(p, p + 1, n_after * sizeof(*p));
-    r->n_permissions--;
+    ARRAY_REMOVE(r->permissions, r->n_permissions,
+                 (size_t)(p - r->permissions));
     auth_update_ranges_of_role(a, r->name);
     release_permission(&removed);
 }

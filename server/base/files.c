@@ -15,6 +15,7 @@
 #include <unistd.h>
 
 #include "proto/base/base.h"
+#include "proto/base/fdwrite.h"
 
 bool files_exist(const char *path)
 {
@@ -127,27 +128,13 @@ int files_rename(const char *from, const char *to)
     return rename(from, to) == 0 ? sync_directory(to) : errno;
 }
 
-static int write_whole(int fd, const char *bytes, size_t size)
-{
-    while (size > 0) {
-        ssize_t n = write(fd, bytes, size);
-
-        if (n < 0 && errno != EINTR) {
-            return errno;
-        }
-        if (n > 0) {
-            bytes += n;
-            size -= (size_t)n;
-        }
-    }
-    return fsync(fd) == 0 ? 0 : errno;
-}
-
 int files_replace(const char *path, const char *bytes, size_t size)
 {
     char *fresh = mem_printf("%s.new", path);
     int fd = open(fresh, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
-    int error = fd < 0 ? errno : write_whole(fd, bytes, size);
+    int error = fd < 0 || fdwrite_all(fd, bytes, size) != 0 || fsync(fd) != 0
+                    ? errno
+                    : 0;
 
     if (fd >= 0 && close(fd) != 0 && error == 0) {
         error = errno;

@@ -15,6 +15,8 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "proto/base/fdwrite.h"
+
 #define TEXT_BYTES_MAX 2000
 #define LINE_BYTES_MAX (TEXT_BYTES_MAX + 48) /* with time and level */
 
@@ -55,21 +57,6 @@ static struct {
     char waiting[WAITING_BYTES_MAX];
 } out = {.mutex = PTHREAD_MUTEX_INITIALIZER};
 
-static void write_all(const char *text, size_t size)
-{
-    while (size > 0) {
-        ssize_t n = write(STDERR_FILENO, text, size);
-
-        if (n < 0 && errno != EINTR) {
-            return; /* the error cannot be logged */
-        }
-        if (n > 0) {
-            text += n;
-            size -= (size_t)n;
-        }
-    }
-}
-
 static void *write_on(void *arg)
 {
     static char leaving[WAITING_BYTES_MAX];
@@ -92,11 +79,12 @@ static void *write_on(void *arg)
         out.lost = 0;
         out.writing = true;
         pthread_mutex_unlock(&out.mutex);
-        write_all(leaving, n);
+        (void)fdwrite_all(STDERR_FILENO, leaving, n);
         if (lost > 0) {
-            write_all(text, (size_t)snprintf(
-                                text, sizeof(text),
-                                "%lu log lines were dropped here\n", lost));
+            (void)fdwrite_all(
+                STDERR_FILENO, text,
+                (size_t)snprintf(text, sizeof(text),
+                                 "%lu log lines were dropped here\n", lost));
         }
         pthread_mutex_lock(&out.mutex);
     }
@@ -165,7 +153,7 @@ static void put(const char *line, size_t n, bool is_last)
     }
     pthread_mutex_unlock(&out.mutex);
     if (!running) {
-        write_all(line, n);
+        (void)fdwrite_all(STDERR_FILENO, line, n);
     }
 }
 

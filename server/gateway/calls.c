@@ -15,6 +15,7 @@
 #include "etcd/rpc.pb-c.h"
 #include "etcd/v3election.pb-c.h"
 #include "etcd/v3lock.pb-c.h"
+#include "proto/base/bytes.h"
 #include "proto/h2/grpc.h"
 #include "proto/json/json.h"
 #include "proto/rpc/http.h"
@@ -279,8 +280,7 @@ static void pass_message(struct json_call *j)
     buffer_reserve(&message, GRPC_PREFIX_BYTES);
     message.size = GRPC_PREFIX_BYTES;
     j->has_request = true;
-    if (json_read(j->method->input,
-                  (struct slice){j->value.data, j->value.size}, &message,
+    if (json_read(j->method->input, slice_of_buffer(&j->value), &message,
                   error)) {
         rpc_http_message(j->call, message.data, message.size);
     } else {

@@ -8,6 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "proto/base/array.h"
 #include "raft/base.h"
 #include "server/base/logger.h"
 #include "server/base/quota.h"
@@ -160,12 +161,7 @@ static void run(void *context, const struct job_list *jobs)
             lj->configuration = (struct raft_configuration){0};
             continue;
         }
-        if (n == t->batches_capacity) {
-            t->batches_capacity = n > 0 ? n * 2 : 64;
-            t->batches = mem_realloc(t->batches, t->batches_capacity,
-                                     sizeof(*t->batches));
-        }
-        t->batches[n++] = lj->write;
+        ARRAY_PUSH(t->batches, n, t->batches_capacity, lj->write);
         if (lj->write.restore != NULL) {
             compact_before_restore(t, lj->write.restore);
         }

@@ -10,6 +10,7 @@
 #include <string.h>
 #include <xxhash.h>
 
+#include "proto/base/bytes.h"
 #include "proto/base/duration.h"
 #include "server/base/files.h"
 #include "server/login/jwt.h"
@@ -271,12 +272,12 @@ static void update_key(struct tokens *t, const struct auth *a)
     jwt_key_free(t->key);
     free((void *)t->state_key.data);
     buffer_append(&b, of_state.data, of_state.size);
-    t->state_key = (struct slice){b.data, b.size};
+    t->state_key = slice_of_buffer(&b);
     b = (struct buffer){0};
     buffer_append(&b, of_state.data, of_state.size);
     buffer_append(&b, &t->cluster_id, sizeof(t->cluster_id));
-    t->key = jwt_key_new("HS256", (struct slice){b.data, b.size},
-                         (struct slice){0}, &error);
+    t->key =
+        jwt_key_new("HS256", slice_of_buffer(&b), (struct slice){0}, &error);
     ASSERT(t->key != NULL);
     buffer_release(&b);
 }

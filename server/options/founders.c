@@ -7,6 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "proto/base/array.h"
 #include "proto/base/url.h"
 #include "server/state/membership.h"
 
@@ -56,10 +57,9 @@ static struct member *founder(struct options *o, const char *name, size_t size)
             return m;
         }
     }
-    o->founders =
-        mem_realloc(o->founders, o->n_founders + 1, sizeof(*o->founders));
-    m = &o->founders[o->n_founders++];
-    *m = (struct member){.name = mem_printf("%.*s", (int)size, name)};
+    ARRAY_APPEND(o->founders, o->n_founders,
+                 (struct member){.name = mem_printf("%.*s", (int)size, name)});
+    m = &o->founders[o->n_founders - 1];
     return m;
 }
 
@@ -77,9 +77,7 @@ static bool add_founder(struct options *o, const char *text)
     }
     free(address);
     m = founder(o, text, (size_t)(equals - text));
-    m->peer_urls =
-        mem_realloc(m->peer_urls, m->n_peer_urls + 1, sizeof(*m->peer_urls));
-    m->peer_urls[m->n_peer_urls++] = mem_strdup(equals + 1);
+    ARRAY_APPEND(m->peer_urls, m->n_peer_urls, mem_strdup(equals + 1));
     return true;
 }
 

@@ -2,6 +2,8 @@
  * hello.c - the checks of a Hello: cluster, member ids, store ids, and whether
  * the member was removed or runs twice.
  */
+#include "proto/base/array.h"
+#include "proto/base/bytes.h"
 #include "server/peers/internal.h"
 
 /* Time for the response to a ping. */
@@ -51,7 +53,7 @@ void peers_introduce_members(struct peers *p, struct rpc_call *c, raft_id to)
 
         pawl__command__v1__member__init(&each[i]);
         each[i].id = list[i].id;
-        each[i].peer_key = (ProtobufCBinaryData){key.size, (uint8_t *)key.data};
+        each[i].peer_key = bytes_of(key);
         hello.members[i] = &each[i];
     }
     hello.n_members = n;
@@ -107,10 +109,8 @@ static void expect(struct peers *p, raft_id id, uint64_t store_id,
     struct member *m = find_expected(p, id);
 
     if (m == NULL) {
-        p->expected =
-            mem_realloc(p->expected, p->n_expected + 1, sizeof(*p->expected));
-        m = &p->expected[p->n_expected++];
-        *m = (struct member){.id = id};
+        ARRAY_APPEND(p->expected, p->n_expected, (struct member){.id = id});
+        m = &p->expected[p->n_expected - 1];
     }
     if (m->store_id == 0) {
         m->store_id = store_id;
@@ -148,8 +148,7 @@ void peers_meet_members(struct peers *p, const Pawl__Peer__V1__Hello *h)
     for (size_t i = 0; i < h->n_members; i++) {
         struct member m = {.id = h->members[i]->id};
 
-        member_set_key(&m, (struct slice){h->members[i]->peer_key.data,
-                                          h->members[i]->peer_key.len});
+        member_set_key(&m, slice_of(h->members[i]->peer_key));
         peers_expect_members(p, &m, 1);
     }
 }
@@ -175,8 +174,7 @@ void peers_expect_stores(struct peers *p, const struct raft_entry *entries,
                 PAWL__COMMAND__V1__COMMAND__CHANGE_MEMBER_PUBLISH &&
             c->member_publish->store_id != 0) {
             expect(p, c->member_publish->id, c->member_publish->store_id,
-                   (struct slice){c->member_publish->peer_key.data,
-                                  c->member_publish->peer_key.len});
+                   slice_of(c->member_publish->peer_key));
         }
     }
     arena_release(&arena);

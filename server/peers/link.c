@@ -7,6 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "proto/base/array.h"
 #include "server/base/logger.h"
 #include "server/peers/internal.h"
 #include "server/peers/wire.h"
@@ -25,11 +26,7 @@
 
 static void batch_add(struct batch_buffer *g, void *item)
 {
-    if (g->n == g->capacity) {
-        g->capacity = g->n > 0 ? g->n * 2 : 64;
-        g->items = mem_realloc(g->items, g->capacity, sizeof(*g->items));
-    }
-    g->items[g->n++] = item;
+    ARRAY_PUSH(g->items, g->n, g->capacity, item);
 }
 
 static void batch_reset(struct batch_buffer *g)

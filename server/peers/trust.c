@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "proto/base/array.h"
 #include "proto/base/url.h"
 
 struct seen {
@@ -79,9 +80,9 @@ void trust_note_server(struct trust *t, const char *address,
     }
     s = find(t, address);
     if (s == NULL) {
-        t->seen = mem_realloc(t->seen, t->n + 1, sizeof(*t->seen));
-        s = &t->seen[t->n++];
-        s->address = mem_strdup(address);
+        ARRAY_APPEND(t->seen, t->n,
+                     (struct seen){.address = mem_strdup(address)});
+        s = &t->seen[t->n - 1];
     }
     memcpy(s->key, key, sizeof(key));
 }

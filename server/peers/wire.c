@@ -5,6 +5,8 @@
 
 #include <string.h>
 
+#include "proto/base/bytes.h"
+
 _Static_assert((int)RAFT_READ_INDEX_RESPONSE ==
                    (int)PAWL__PEER__V1__MESSAGE_TYPE__READ_INDEX_RESPONSE,
                "raft.h and peer.proto number message types alike");
@@ -27,8 +29,7 @@ static Pawl__Peer__V1__Entry **encode_entries(const struct raft_message *m,
         entries[i].index = e->index;
         entries[i].term = e->term;
         entries[i].type = (uint32_t)e->type;
-        entries[i].data.len = e->size;
-        entries[i].data.data = (uint8_t *)e->data; /* only read */
+        entries[i].data = bytes_of((struct slice){e->data, e->size});
         list[i] = &entries[i];
     }
     return list;

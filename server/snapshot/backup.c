@@ -104,7 +104,7 @@ static void finish(struct backup *b)
 
 static struct backup *backup_of(struct file_job *j)
 {
-    return (struct backup *)((char *)j - offsetof(struct backup, job));
+    return CONTAINER_OF(j, struct backup, job);
 }
 
 static void read_chunk(struct file_job *j)
@@ -178,8 +178,7 @@ static void find_copy(struct backup *b)
 
 static void index_applied(struct node_read *r, enum status st)
 {
-    struct backup *b =
-        (struct backup *)((char *)r - offsetof(struct backup, read));
+    struct backup *b = CONTAINER_OF(r, struct backup, read);
     struct node *n = b->owner->parts.node;
 
     b->is_reading_index = false;

@@ -34,7 +34,7 @@
 
 static void copy_remove(struct file_job *j)
 {
-    struct copy *c = (struct copy *)((char *)j - offsetof(struct copy, job));
+    struct copy *c = CONTAINER_OF(j, struct copy, job);
 
     if (c->fd >= 0) {
         close(c->fd);
@@ -55,7 +55,7 @@ static void copy_free(struct copy *c)
 
 static void copy_removed(struct file_job *j)
 {
-    struct copy *c = (struct copy *)((char *)j - offsetof(struct copy, job));
+    struct copy *c = CONTAINER_OF(j, struct copy, job);
 
     if (c->owner->copy == c) {
         c->owner->copy = NULL;
@@ -67,7 +67,7 @@ static void copy_removed(struct file_job *j)
 
 static void copy_unlink(struct file_job *j)
 {
-    struct copy *c = (struct copy *)((char *)j - offsetof(struct copy, job));
+    struct copy *c = CONTAINER_OF(j, struct copy, job);
 
     if (unlink(c->path) == 0 || errno == ENOENT) {
         free(c->path);
@@ -77,7 +77,7 @@ static void copy_unlink(struct file_job *j)
 
 static void copy_unlinked(struct file_job *j)
 {
-    struct copy *c = (struct copy *)((char *)j - offsetof(struct copy, job));
+    struct copy *c = CONTAINER_OF(j, struct copy, job);
 
     if (c->path != NULL) {
         c->state = COPY_READY; /* a new copy would overwrite it */
@@ -107,7 +107,7 @@ static void report_damaged(struct copy *c)
 
 static void described(struct file_job *j)
 {
-    struct copy *c = (struct copy *)((char *)j - offsetof(struct copy, job));
+    struct copy *c = CONTAINER_OF(j, struct copy, job);
 
     if (c->fd < 0) {
         copy_failed(c);
@@ -126,7 +126,7 @@ static void described(struct file_job *j)
 
 static void describe(struct file_job *j)
 {
-    struct copy *c = (struct copy *)((char *)j - offsetof(struct copy, job));
+    struct copy *c = CONTAINER_OF(j, struct copy, job);
 
     enum statedb_status st =
         snapshot_verify(c->path, c->error, sizeof(c->error));

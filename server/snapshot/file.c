@@ -20,6 +20,7 @@
 #include <openssl/evp.h>
 #include <xxhash.h>
 
+#include "proto/base/bytes.h"
 #include "raft/store/sql.h"
 #include "server/statedb/statedb.h"
 
@@ -40,17 +41,13 @@ void snapshot_header_release(struct snapshot_header *h)
     *h = (struct snapshot_header){0};
 }
 
-static struct slice configuration_of(const struct snapshot_header *h)
-{
-    return (struct slice){h->configuration.data, h->configuration.size};
-}
-
 bool snapshot_header_equal(const struct snapshot_header *a,
                            const struct snapshot_header *b)
 {
     return a->index == b->index && a->term == b->term && a->size == b->size &&
            memcmp(a->hash, b->hash, sizeof(a->hash)) == 0 &&
-           slice_equal(configuration_of(a), configuration_of(b));
+           slice_equal(slice_of_buffer(&a->configuration),
+                       slice_of_buffer(&b->configuration));
 }
 
 void snapshot_header_encode(const struct snapshot_header *h,
@@ -59,11 +56,9 @@ void snapshot_header_encode(const struct snapshot_header *h,
     pawl__peer__v1__snapshot_header__init(m);
     m->index = h->index;
     m->term = h->term;
-    m->configuration.data = h->configuration.data;
-    m->configuration.len = h->configuration.size;
+    m->configuration = bytes_of(slice_of_buffer(&h->configuration));
     m->size = h->size;
-    m->hash.data = (uint8_t *)h->hash; /* only read */
-    m->hash.len = sizeof(h->hash);
+    m->hash = bytes_of((struct slice){h->hash, sizeof(h->hash)});
 }
 
 bool snapshot_header_decode(const Pawl__Peer__V1__SnapshotHeader *m,
@@ -532,19 +527,18 @@ static bool check_content(sqlite3 *db, const char *path,
                           char *error, size_t error_size)
 {
     struct content c;
-    struct slice configuration;
     bool ok = true;
 
     if (!read_content(db, &c)) {
         return FAIL("%s: it is not a state.db of this version of pawl: %s",
                     path, sqlite3_errmsg(db));
     }
-    configuration = (struct slice){c.configuration.data, c.configuration.size};
     if (c.cluster_id != cluster_id) {
         ok = FAIL("%s: it belongs to cluster %" PRIx64 ", not to %" PRIx64,
                   path, c.cluster_id, cluster_id);
     } else if (c.index != h->index || c.term != h->term ||
-               !slice_equal(configuration, configuration_of(h))) {
+               !slice_equal(slice_of_buffer(&c.configuration),
+                            slice_of_buffer(&h->configuration))) {
         ok = FAIL("%s: it is at entry %" PRIu64 " of term %" PRIu64
                   ", not at the entry that the sender announced",
                   path, c.index, c.term);
@@ -618,7 +612,8 @@ bool snapshot_adopt(const char *path, const struct snapshot_header *h,
                     struct applier *into, char *error, size_t error_size)
 {
     return check_file(path, h, cluster_id, error, error_size) &&
-           statedb_adopt(path, member_id, h->index, configuration_of(h), error,
+           statedb_adopt(path, member_id, h->index,
+                         slice_of_buffer(&h->configuration), error,
                          error_size) == STATEDB_OK &&
            load(path, cluster_id, member_id, into, error, error_size) &&
            close_wal(path, error, error_size);

@@ -55,7 +55,7 @@ struct incoming {
 
 static struct incoming *incoming_of(struct file_job *j)
 {
-    return (struct incoming *)((char *)j - offsetof(struct incoming, job));
+    return CONTAINER_OF(j, struct incoming, job);
 }
 
 static void submit(struct incoming *in, void (*work)(struct file_job *j),

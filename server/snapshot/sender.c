@@ -110,8 +110,7 @@ static void send_next_chunk(struct transfer *t);
 
 static void read_chunk(struct file_job *j)
 {
-    struct transfer *t =
-        (struct transfer *)((char *)j - offsetof(struct transfer, job));
+    struct transfer *t = CONTAINER_OF(j, struct transfer, job);
 
     t->read_ok = snapshot_read(t->copy->fd, t->sent, t->chunk, t->chunk_size) ==
                  (ssize_t)t->chunk_size;
@@ -119,8 +118,7 @@ static void read_chunk(struct file_job *j)
 
 static void chunk_read(struct file_job *j)
 {
-    struct transfer *t =
-        (struct transfer *)((char *)j - offsetof(struct transfer, job));
+    struct transfer *t = CONTAINER_OF(j, struct transfer, job);
     Pawl__Peer__V1__SnapshotChunk m = PAWL__PEER__V1__SNAPSHOT_CHUNK__INIT;
 
     t->reading = false;

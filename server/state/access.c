@@ -8,6 +8,7 @@
 #include "etcd/v3election.pb-c.h"
 #include "etcd/v3lock.pb-c.h"
 #include "pawl.pb-c.h"
+#include "proto/base/bytes.h"
 #include "server/state/lock.h"
 
 struct walk {
@@ -32,8 +33,8 @@ static void touch(struct walk *w, enum auth_access kind,
 {
     visit(w, &(struct access){
                  .kind = kind,
-                 .key = {key.data, key.len},
-                 .range_end = {range_end.data, range_end.len},
+                 .key = slice_of(key),
+                 .range_end = slice_of(range_end),
              });
 }
 
@@ -46,19 +47,18 @@ static void touch_lease(struct walk *w, enum auth_access kind, int64_t lease)
 
 /* ---- keys ---------------------------------------------------------------- */
 
-static void on_range(struct walk *w, const ProtobufCMessage *m)
+static void on_range(struct walk *w, const void *m)
 {
-    const Etcdserverpb__RangeRequest *rq =
-        (const Etcdserverpb__RangeRequest *)m;
+    const Etcdserverpb__RangeRequest *rq = m;
 
     touch(w, AUTH_READ, rq->key, rq->range_end);
 }
 
 /* Who attaches a key to a lease could be the reason that its other keys are
  * deleted, or renewed. */
-static void on_put(struct walk *w, const ProtobufCMessage *m)
+static void on_put(struct walk *w, const void *m)
 {
-    const Etcdserverpb__PutRequest *rq = (const Etcdserverpb__PutRequest *)m;
+    const Etcdserverpb__PutRequest *rq = m;
 
     touch(w, AUTH_WRITE, rq->key, none);
     if (rq->prev_kv) {
@@ -67,10 +67,9 @@ static void on_put(struct walk *w, const ProtobufCMessage *m)
     touch_lease(w, AUTH_WRITE, rq->lease);
 }
 
-static void on_delete_range(struct walk *w, const ProtobufCMessage *m)
+static void on_delete_range(struct walk *w, const void *m)
 {
-    const Etcdserverpb__DeleteRangeRequest *rq =
-        (const Etcdserverpb__DeleteRangeRequest *)m;
+    const Etcdserverpb__DeleteRangeRequest *rq = m;
 
     touch(w, AUTH_WRITE, rq->key, rq->range_end);
     if (rq->prev_kv) {
@@ -78,7 +77,7 @@ static void on_delete_range(struct walk *w, const ProtobufCMessage *m)
     }
 }
 
-static void on_txn(struct walk *w, const ProtobufCMessage *m);
+static void on_txn(struct walk *w, const void *m);
 
 static void on_operations(struct walk *w, Etcdserverpb__RequestOp *const *ops,
                           size_t n)
@@ -88,16 +87,16 @@ static void on_operations(struct walk *w, Etcdserverpb__RequestOp *const *ops,
 
         switch (op->request_case) {
         case ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_RANGE:
-            on_range(w, &op->request_range->base);
+            on_range(w, op->request_range);
             break;
         case ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_PUT:
-            on_put(w, &op->request_put->base);
+            on_put(w, op->request_put);
             break;
         case ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_DELETE_RANGE:
-            on_delete_range(w, &op->request_delete_range->base);
+            on_delete_range(w, op->request_delete_range);
             break;
         case ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_TXN:
-            on_txn(w, &op->request_txn->base);
+            on_txn(w, op->request_txn);
             break;
         default: /* of a later version: it is executed as nothing */
             break;
@@ -110,9 +109,9 @@ static void on_operations(struct walk *w, Etcdserverpb__RequestOp *const *ops,
  * count, whichever is executed: else the outcome of the comparisons would show
  * in the error.
  */
-static void on_txn(struct walk *w, const ProtobufCMessage *m)
+static void on_txn(struct walk *w, const void *m)
 {
-    const Etcdserverpb__TxnRequest *rq = (const Etcdserverpb__TxnRequest *)m;
+    const Etcdserverpb__TxnRequest *rq = m;
 
     for (size_t i = 0; i < rq->n_compare && w->status == ST_OK; i++) {
         touch(w, AUTH_READ, rq->compare[i]->key, rq->compare[i]->range_end);
@@ -121,10 +120,9 @@ static void on_txn(struct walk *w, const ProtobufCMessage *m)
     on_operations(w, rq->failure, rq->n_failure);
 }
 
-static void on_watch(struct walk *w, const ProtobufCMessage *m)
+static void on_watch(struct walk *w, const void *m)
 {
-    const Etcdserverpb__WatchRequest *rq =
-        (const Etcdserverpb__WatchRequest *)m;
+    const Etcdserverpb__WatchRequest *rq = m;
     uint8_t zero = 0;
     ProtobufCBinaryData first = {1, &zero};
 
@@ -138,33 +136,32 @@ static void on_watch(struct walk *w, const ProtobufCMessage *m)
 
 /* ---- leases -------------------------------------------------------------- */
 
-static void on_revoke_request(struct walk *w, const ProtobufCMessage *m)
+static void on_revoke_request(struct walk *w, const void *m)
 {
     touch_lease(w, AUTH_WRITE,
                 ((const Etcdserverpb__LeaseRevokeRequest *)m)->id);
 }
 
-static void on_revoke(struct walk *w, const ProtobufCMessage *m)
+static void on_revoke(struct walk *w, const void *m)
 {
     touch_lease(w, AUTH_WRITE, ((const Pawl__Command__V1__LeaseRevoke *)m)->id);
 }
 
-static void on_keep_alive(struct walk *w, const ProtobufCMessage *m)
+static void on_keep_alive(struct walk *w, const void *m)
 {
     touch_lease(w, AUTH_WRITE,
                 ((const Etcdserverpb__LeaseKeepAliveRequest *)m)->id);
 }
 
-static void on_time_to_live(struct walk *w, const ProtobufCMessage *m)
+static void on_time_to_live(struct walk *w, const void *m)
 {
-    const Etcdserverpb__LeaseTimeToLiveRequest *rq =
-        (const Etcdserverpb__LeaseTimeToLiveRequest *)m;
+    const Etcdserverpb__LeaseTimeToLiveRequest *rq = m;
 
     touch_lease(w, AUTH_READ, rq->keys ? rq->id : 0);
 }
 
 /* etcd permits it to who may read the keys of all leases. */
-static void on_leases(struct walk *w, const ProtobufCMessage *m)
+static void on_leases(struct walk *w, const void *m)
 {
     uint8_t zero = 0;
     ProtobufCBinaryData all = {1, &zero};
@@ -175,11 +172,6 @@ static void on_leases(struct walk *w, const ProtobufCMessage *m)
 
 /* ---- locks and elections ------------------------------------------------- */
 
-static ProtobufCBinaryData bytes_of(struct slice s)
-{
-    return (ProtobufCBinaryData){s.size, (uint8_t *)s.data}; /* only read */
-}
-
 static void touch_queue(struct walk *w, enum auth_access kind,
                         ProtobufCBinaryData name)
 {
@@ -187,7 +179,7 @@ static void touch_queue(struct walk *w, enum auth_access kind,
     struct arena arena;
 
     arena_init(&arena);
-    lock_keys_below((struct slice){name.data, name.len}, &arena, &from, &to);
+    lock_keys_below(slice_of(name), &arena, &from, &to);
     touch(w, kind, bytes_of(from), bytes_of(to));
     arena_release(&arena);
 }
@@ -206,66 +198,62 @@ static void on_wait(struct walk *w, ProtobufCBinaryData name, int64_t lease)
         return;
     }
     arena_init(&arena);
-    touch(
-        w, AUTH_WRITE,
-        bytes_of(lock_key((struct slice){name.data, name.len}, lease, &arena)),
-        none);
+    touch(w, AUTH_WRITE, bytes_of(lock_key(slice_of(name), lease, &arena)),
+          none);
     touch_lease(w, AUTH_WRITE, lease);
     arena_release(&arena);
 }
 
-static void on_acquire_request(struct walk *w, const ProtobufCMessage *m)
+static void on_acquire_request(struct walk *w, const void *m)
 {
-    const Pawl__V1__AcquireRequest *rq = (const Pawl__V1__AcquireRequest *)m;
+    const Pawl__V1__AcquireRequest *rq = m;
 
     on_wait(w, rq->name, rq->lease);
 }
 
-static void on_acquire(struct walk *w, const ProtobufCMessage *m)
+static void on_acquire(struct walk *w, const void *m)
 {
-    const Pawl__Command__V1__LockAcquire *rq =
-        (const Pawl__Command__V1__LockAcquire *)m;
+    const Pawl__Command__V1__LockAcquire *rq = m;
 
     on_wait(w, rq->name, rq->lease);
 }
 
-static void on_lock(struct walk *w, const ProtobufCMessage *m)
+static void on_lock(struct walk *w, const void *m)
 {
-    const V3lockpb__LockRequest *rq = (const V3lockpb__LockRequest *)m;
+    const V3lockpb__LockRequest *rq = m;
 
     on_wait(w, rq->name, rq->lease);
 }
 
-static void on_campaign(struct walk *w, const ProtobufCMessage *m)
+static void on_campaign(struct walk *w, const void *m)
 {
-    const V3electionpb__CampaignRequest *rq =
-        (const V3electionpb__CampaignRequest *)m;
+    const V3electionpb__CampaignRequest *rq = m;
 
     on_wait(w, rq->name, rq->lease);
 }
 
-static void on_release_request(struct walk *w, const ProtobufCMessage *m)
+static void on_release_request(struct walk *w, const void *m)
 {
     touch(w, AUTH_WRITE, ((const Pawl__V1__ReleaseRequest *)m)->key, none);
 }
 
-static void on_release(struct walk *w, const ProtobufCMessage *m)
+static void on_release(struct walk *w, const void *m)
 {
     touch(w, AUTH_WRITE, ((const Pawl__Command__V1__LockRelease *)m)->key,
           none);
 }
 
-static void on_unlock(struct walk *w, const ProtobufCMessage *m)
+static void on_unlock(struct walk *w, const void *m)
 {
     touch(w, AUTH_WRITE, ((const V3lockpb__UnlockRequest *)m)->key, none);
 }
 
-static void on_check(struct walk *w, const ProtobufCMessage *m)
+static void on_check(struct walk *w, const void *m)
 {
     touch_queue(w, AUTH_READ, ((const Pawl__V1__CheckRequest *)m)->name);
 }
 
-static void on_leader(struct walk *w, const ProtobufCMessage *m)
+static void on_leader(struct walk *w, const void *m)
 {
     touch_queue(w, AUTH_READ, ((const V3electionpb__LeaderRequest *)m)->name);
 }
@@ -279,22 +267,21 @@ static void write_as_leader(struct walk *w, const V3electionpb__LeaderKey *l)
     }
 }
 
-static void on_proclaim(struct walk *w, const ProtobufCMessage *m)
+static void on_proclaim(struct walk *w, const void *m)
 {
     write_as_leader(w, ((const V3electionpb__ProclaimRequest *)m)->leader);
 }
 
-static void on_resign(struct walk *w, const ProtobufCMessage *m)
+static void on_resign(struct walk *w, const void *m)
 {
     write_as_leader(w, ((const V3electionpb__ResignRequest *)m)->leader);
 }
 
 /* ---- maintenance --------------------------------------------------------- */
 
-static void on_alarm(struct walk *w, const ProtobufCMessage *m)
+static void on_alarm(struct walk *w, const void *m)
 {
-    const Etcdserverpb__AlarmRequest *rq =
-        (const Etcdserverpb__AlarmRequest *)m;
+    const Etcdserverpb__AlarmRequest *rq = m;
 
     if (rq->action != ETCDSERVERPB__ALARM_REQUEST__ALARM_ACTION__GET) {
         visit(w, &(struct access){.kind = 0});
@@ -306,7 +293,7 @@ static void on_alarm(struct walk *w, const ProtobufCMessage *m)
 struct row {
     const ProtobufCMessageDescriptor *type;
     enum access_rule rule;
-    void (*each)(struct walk *w, const ProtobufCMessage *m); /* ACCESS_KEYS */
+    void (*each)(struct walk *w, const void *m); /* ACCESS_KEYS */
 };
 
 #define ETCD(name) &etcdserverpb__##name##__descriptor
@@ -508,8 +495,7 @@ enum status access_check_command(const struct access_state *s,
         return ST_OK; /* the applier, or auth_apply(), refuses it */
     }
     if (c->fence != NULL) { /* its error has the token of the holder */
-        st = auth_check(s->auth, who,
-                        (struct slice){c->fence->key.data, c->fence->key.len},
+        st = auth_check(s->auth, who, slice_of(c->fence->key),
                         (struct slice){NULL, 0}, AUTH_READ);
     }
     /* All members of the union are pointers to messages. */

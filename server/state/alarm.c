@@ -5,6 +5,7 @@
  */
 #include <string.h>
 
+#include "proto/base/array.h"
 #include "server/state/internal.h"
 
 const struct alarm *applier_alarms(const struct applier *a, size_t *n)
@@ -47,15 +48,9 @@ static bool set_alarm(struct applier *a, struct alarm x, bool is_active)
     }
     was_active = i < a->n_alarms && !is_before(x, a->alarms[i]);
     if (is_active && !was_active) {
-        a->alarms = mem_realloc(a->alarms, a->n_alarms + 1, sizeof(x));
-        memmove(&a->alarms[i + 1], &a->alarms[i],
-                (a->n_alarms - i) * sizeof(x));
-        a->alarms[i] = x;
-        a->n_alarms++;
+        ARRAY_INSERT(a->alarms, a->n_alarms, i, x);
     } else if (was_active && !is_active) {
-        a->n_alarms--;
-        memmove(&a->alarms[i], &a->alarms[i + 1],
-                (a->n_alarms - i) * sizeof(x));
+        ARRAY_REMOVE(a->alarms, a->n_alarms, i);
     }
     return is_active != was_active;
 }

@@ -8,6 +8,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "proto/base/array.h"
+
 static void free_urls(char **urls, size_t n)
 {
     for (size_t i = 0; i < n; i++) {
@@ -112,13 +114,10 @@ void members_put(struct members *ms, const struct member *m)
 
     if (i < ms->n && ms->list[i].id == copy.id) {
         member_release(&ms->list[i]);
+        ms->list[i] = copy;
     } else {
-        ms->list = mem_realloc(ms->list, ms->n + 1, sizeof(ms->list[0]));
-        memmove(ms->list + i + 1, ms->list + i,
-                (ms->n - i) * sizeof(ms->list[0]));
-        ms->n++;
+        ARRAY_INSERT(ms->list, ms->n, i, copy);
     }
-    ms->list[i] = copy;
 }
 
 static size_t removed_place(const struct members *ms, uint64_t id)
@@ -145,12 +144,7 @@ void members_put_removed(struct members *ms, uint64_t id)
     if (members_is_removed(ms, id)) {
         return;
     }
-    ms->removed =
-        mem_realloc(ms->removed, ms->n_removed + 1, sizeof(ms->removed[0]));
-    memmove(ms->removed + i + 1, ms->removed + i,
-            (ms->n_removed - i) * sizeof(ms->removed[0]));
-    ms->removed[i] = id;
-    ms->n_removed++;
+    ARRAY_INSERT(ms->removed, ms->n_removed, i, id);
 }
 
 static const Pawl__Command__V1__Member *

@@ -9,6 +9,7 @@
 #include <stdlib.h>
 #include <time.h>
 
+#include "proto/base/array.h"
 #include "server/base/lockwait.h"
 #include "server/base/logger.h"
 #include "server/base/worker.h"
@@ -137,12 +138,7 @@ static void run(void *context, const struct job_list *jobs)
             sj->call(sj->context, t->db);
             continue;
         }
-        if (n == t->changes_capacity) {
-            t->changes_capacity = n > 0 ? n * 2 : 16;
-            t->changes = mem_realloc(t->changes, t->changes_capacity,
-                                     sizeof(*t->changes));
-        }
-        t->changes[n++] = sj->changes;
+        ARRAY_PUSH(t->changes, n, t->changes_capacity, sj->changes);
     }
     write_gathered(t, n);
     STAILQ_FOREACH(j, jobs, link)

@@ -1,0 +1,13 @@
+/*
+ * fdwrite.h - write() without short writes and interruptions. Any thread.
+ */
+#ifndef PAWL_FDWRITE_H
+#define PAWL_FDWRITE_H
+
+#include <stddef.h>
+
+/* fd must block. Returns 0, or an errno, which is then also in errno; a part of
+ * the data may have been written. */
+int fdwrite_all(int fd, const void *data, size_t size);
+
+#endif
