@@ -3,41 +3,24 @@
  */
 #include "client/internal.h"
 
-/* Responses to changes have nothing else. */
-struct header_response {
-    ProtobufCMessage base;
-    Etcdserverpb__ResponseHeader *header;
-};
-
-static void *header_convert(const ProtobufCMessage *m)
-{
-    struct pawl_header *to = result_new(sizeof(*to));
-
-    *to = header_from(((const struct header_response *)m)->header);
-    return to;
-}
-
 /* A change is not repeated if it may have been applied: the second response
  * would be an error. */
 static enum pawl_status run(struct pawl *p, const char *path,
                             const ProtobufCMessage *m,
                             const ProtobufCMessageDescriptor *response,
-                            void *(*convert)(const ProtobufCMessage *m),
-                            void *result)
+                            void *(*convert)(const void *m), void *result)
 {
-    return call_run_into(p,
-                         &(struct request){
-                             .path = path,
-                             .message = m,
-                             .response = response,
-                             .retry = convert != header_convert
-                                          ? RETRY_IDEMPOTENT
-                                          : RETRY_IF_NOT_APPLIED,
-                             .has_effect = convert == header_convert,
-                             .endpoint = ANY_ENDPOINT,
-                             .convert = convert,
-                         },
-                         result);
+    const struct request r = {
+        .path = path,
+        .message = m,
+        .response = response,
+        .retry =
+            convert != header_convert ? RETRY_IDEMPOTENT : RETRY_IF_NOT_APPLIED,
+        .has_effect = convert == header_convert,
+        .convert = convert,
+    };
+
+    return call_run_into(p, &r, result);
 }
 
 #define READ(p, name, m, response_name, convert, result)                       \
@@ -63,13 +46,11 @@ enum pawl_status pawl_auth_disable(struct pawl *p, struct pawl_header **result)
     return CHANGE(p, "AuthDisable", &m, auth_disable_response, result);
 }
 
-static void *status_convert(const ProtobufCMessage *m)
+static void *status_convert(const void *m)
 {
-    const Etcdserverpb__AuthStatusResponse *from =
-        (const Etcdserverpb__AuthStatusResponse *)m;
-    struct pawl_auth_status_result *to = result_new(sizeof(*to));
+    const Etcdserverpb__AuthStatusResponse *from = m;
+    struct pawl_auth_status_result *to = result_for(m, sizeof(*to));
 
-    to->header = header_from(from->header);
     to->enabled = from->enabled;
     to->revision = from->authrevision;
     return to;
@@ -152,39 +133,34 @@ enum pawl_status pawl_user_revoke_role(struct pawl *p, const char *user,
 
 /* ---- lists --------------------------------------------------------------- */
 
-static void *names_new(const Etcdserverpb__ResponseHeader *header,
-                       char *const *names, size_t n)
+static void *names_new(const void *m, char *const *names, size_t n)
 {
-    struct pawl_names_result *to = result_new(sizeof(*to));
+    struct pawl_names_result *to = result_for(m, sizeof(*to));
 
-    to->header = header_from(header);
     to->names = result_texts(to, names, n);
     to->n_names = n;
     return to;
 }
 
-static void *user_convert(const ProtobufCMessage *m)
+static void *user_convert(const void *m)
 {
-    const Etcdserverpb__AuthUserGetResponse *from =
-        (const Etcdserverpb__AuthUserGetResponse *)m;
+    const Etcdserverpb__AuthUserGetResponse *from = m;
 
-    return names_new(from->header, from->roles, from->n_roles);
+    return names_new(m, from->roles, from->n_roles);
 }
 
-static void *users_convert(const ProtobufCMessage *m)
+static void *users_convert(const void *m)
 {
-    const Etcdserverpb__AuthUserListResponse *from =
-        (const Etcdserverpb__AuthUserListResponse *)m;
+    const Etcdserverpb__AuthUserListResponse *from = m;
 
-    return names_new(from->header, from->users, from->n_users);
+    return names_new(m, from->users, from->n_users);
 }
 
-static void *roles_convert(const ProtobufCMessage *m)
+static void *roles_convert(const void *m)
 {
-    const Etcdserverpb__AuthRoleListResponse *from =
-        (const Etcdserverpb__AuthRoleListResponse *)m;
+    const Etcdserverpb__AuthRoleListResponse *from = m;
 
-    return names_new(from->header, from->roles, from->n_roles);
+    return names_new(m, from->roles, from->n_roles);
 }
 
 enum pawl_status pawl_user_get(struct pawl *p, const char *user,
@@ -239,15 +215,13 @@ enum pawl_status pawl_role_delete(struct pawl *p, const char *role,
     return CHANGE(p, "RoleDelete", &m, auth_role_delete_response, result);
 }
 
-static void *role_convert(const ProtobufCMessage *m)
+static void *role_convert(const void *m)
 {
-    const Etcdserverpb__AuthRoleGetResponse *from =
-        (const Etcdserverpb__AuthRoleGetResponse *)m;
-    struct pawl_role_result *to = result_new(sizeof(*to));
+    const Etcdserverpb__AuthRoleGetResponse *from = m;
+    struct pawl_role_result *to = result_for(m, sizeof(*to));
     struct pawl_permission *list =
         result_alloc(to, from->n_perm, sizeof(*list));
 
-    to->header = header_from(from->header);
     to->permissions = list;
     to->n_permissions = from->n_perm;
     for (size_t i = 0; i < from->n_perm; i++) {
@@ -279,6 +253,7 @@ enum pawl_status pawl_role_grant(struct pawl *p, const char *role,
         ETCDSERVERPB__AUTH_ROLE_GRANT_PERMISSION_REQUEST__INIT;
     Authpb__Permission perm = AUTHPB__PERMISSION__INIT;
 
+    result_give(NULL, result);
     if (!permission->read && !permission->write) {
         return pawl_fail(p, PAWL_INVALID,
                          "a permission must be to read, to write, or both");

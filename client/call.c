@@ -27,6 +27,7 @@
 #include <string.h>
 
 #define METADATA_MAX 8
+#define NO_ENDPOINT SIZE_MAX
 #define OUR_DEADLINE "context deadline exceeded" /* the text of proto/rpc */
 
 struct call {
@@ -42,7 +43,7 @@ struct call {
     uint64_t idle_timeout_ms;       /* of this attempt; 0: none */
     bool pinged;                    /* this attempt has sent its ping */
     bool is_unresponsive;           /* cancelled by its idle timeout */
-    size_t stale; /* endpoint whose connection timed out; or ANY_ENDPOINT */
+    size_t stale; /* endpoint whose connection timed out; or NO_ENDPOINT */
     bool done;
     bool cancelled; /* cancel_fd is readable */
     struct failures failures;
@@ -73,7 +74,7 @@ static void on_message(struct rpc_call *rpc, const ProtobufCMessage *m)
 {
     struct call *c = rpc_call_context(rpc);
 
-    if (c->request->endpoint == ANY_ENDPOINT) {
+    if (c->request->endpoint == NULL) {
         identity_learn(c->p, m);
     }
     if (c->request->take != NULL) {
@@ -222,9 +223,9 @@ static const struct rpc_call_events call_events = {on_message, on_close};
 
 static void drop_stale_connection(struct call *c)
 {
-    if (c->stale != ANY_ENDPOINT) {
+    if (c->stale != NO_ENDPOINT) {
         pawl_reconnect(c->p, c->stale);
-        c->stale = ANY_ENDPOINT;
+        c->stale = NO_ENDPOINT;
     }
 }
 
@@ -249,7 +250,7 @@ static void attempt(struct call *c)
 
     drop_stale_connection(c);
     c->attempts++;
-    if (r->endpoint == ANY_ENDPOINT) {
+    if (r->endpoint == NULL) {
         c->p->current = c->endpoint;
     }
     if (r->prepare != NULL) {
@@ -311,15 +312,15 @@ static void on_cancel(evutil_socket_t fd, short what, void *context)
 static void call_init(struct call *c, struct pawl *p, const struct request *r)
 {
     uint64_t timeout = r->timeout_ms > 0 ? r->timeout_ms : p->call_timeout_ms;
-    bool any = r->endpoint == ANY_ENDPOINT;
+    bool any = r->endpoint == NULL;
 
     *c = (struct call){
         .p = p,
         .request = r,
         .start_ms = clock_ms(),
-        .endpoint = any ? p->current : r->endpoint,
+        .endpoint = any ? p->current : *r->endpoint,
         .n_endpoints = any ? p->endpoints.n : 1,
-        .stale = ANY_ENDPOINT,
+        .stale = NO_ENDPOINT,
     };
     c->deadline_ms =
         timeout == NO_DEADLINE ? NO_DEADLINE : c->start_ms + timeout;

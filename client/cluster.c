@@ -1,5 +1,5 @@
 /*
- * cluster.c - the member list; status and health of single endpoints.
+ * cluster.c - status, figures and health of single endpoints.
  */
 #include "client/internal.h"
 
@@ -8,78 +8,11 @@
 #include "client/figures.h"
 #include "pawl.pb-c.h"
 
-static void *members_convert(const ProtobufCMessage *m)
+static void *status_convert(const void *m)
 {
-    const Etcdserverpb__MemberListResponse *from =
-        (const Etcdserverpb__MemberListResponse *)m;
-    struct pawl_member_list_result *to = result_new(sizeof(*to));
-    struct pawl_member *members =
-        result_alloc(to, from->n_members, sizeof(*members));
+    const Etcdserverpb__StatusResponse *from = m;
+    struct pawl_endpoint_status_result *to = result_for(m, sizeof(*to));
 
-    for (size_t i = 0; i < from->n_members; i++) {
-        const Etcdserverpb__Member *member = from->members[i];
-
-        members[i] = (struct pawl_member){
-            .id = member->id,
-            .name = result_text(to, member->name),
-            .peer_urls = result_texts(to, member->peerurls, member->n_peerurls),
-            .n_peer_urls = member->n_peerurls,
-            .client_urls =
-                result_texts(to, member->clienturls, member->n_clienturls),
-            .n_client_urls = member->n_clienturls,
-            .is_learner = member->islearner,
-        };
-    }
-    to->header = header_from(from->header);
-    to->members = members;
-    to->n_members = from->n_members;
-    return to;
-}
-
-enum pawl_status pawl_member_list(struct pawl *p,
-                                  struct pawl_member_list_result **result)
-{
-    Etcdserverpb__MemberListRequest m = ETCDSERVERPB__MEMBER_LIST_REQUEST__INIT;
-
-    m.linearizable = true;
-    return call_run_into(
-        p,
-        &(struct request){
-            .path = "/etcdserverpb.Cluster/MemberList",
-            .message = &m.base,
-            .response = &etcdserverpb__member_list_response__descriptor,
-            .retry = RETRY_IDEMPOTENT,
-            .endpoint = ANY_ENDPOINT,
-            .convert = members_convert,
-        },
-        result);
-}
-
-enum pawl_status pawl_endpoint_members(struct pawl *p, size_t endpoint,
-                                       struct pawl_member_list_result **result)
-{
-    Etcdserverpb__MemberListRequest m = ETCDSERVERPB__MEMBER_LIST_REQUEST__INIT;
-
-    return call_run_into(
-        p,
-        &(struct request){
-            .path = "/etcdserverpb.Cluster/MemberList",
-            .message = &m.base,
-            .response = &etcdserverpb__member_list_response__descriptor,
-            .retry = RETRY_IDEMPOTENT,
-            .endpoint = endpoint,
-            .convert = members_convert,
-        },
-        result);
-}
-
-static void *status_convert(const ProtobufCMessage *m)
-{
-    const Etcdserverpb__StatusResponse *from =
-        (const Etcdserverpb__StatusResponse *)m;
-    struct pawl_endpoint_status_result *to = result_new(sizeof(*to));
-
-    to->header = header_from(from->header);
     to->version = result_text(to, from->version);
     to->storage_version = result_text(to, from->storageversion);
     to->db_bytes = from->dbsize;
@@ -99,39 +32,25 @@ static void *status_convert(const ProtobufCMessage *m)
  * The second attempt is for a connection that broke since the last call. */
 #define ENDPOINT_ATTEMPTS 2
 
-static enum pawl_status bad_endpoint(struct pawl *p, size_t endpoint)
-{
-    return pawl_fail(p, PAWL_INVALID, "there is no endpoint %zu", endpoint);
-}
-
 enum pawl_status
 pawl_endpoint_status(struct pawl *p, size_t endpoint,
                      struct pawl_endpoint_status_result **result)
 {
     Etcdserverpb__StatusRequest m = ETCDSERVERPB__STATUS_REQUEST__INIT;
+    const struct request r = {
+        ETCD_REQUEST("Maintenance/Status", &m, status),
+        .retry = RETRY_IDEMPOTENT,
+        .endpoint = &endpoint,
+        .attempts_max = ENDPOINT_ATTEMPTS,
+        .convert = status_convert,
+    };
 
-    result_give(NULL, result);
-    if (endpoint >= p->endpoints.n) {
-        return bad_endpoint(p, endpoint);
-    }
-    return call_run_into(
-        p,
-        &(struct request){
-            .path = "/etcdserverpb.Maintenance/Status",
-            .message = &m.base,
-            .response = &etcdserverpb__status_response__descriptor,
-            .retry = RETRY_IDEMPOTENT,
-            .endpoint = endpoint,
-            .attempts_max = ENDPOINT_ATTEMPTS,
-            .convert = status_convert,
-        },
-        result);
+    return call_run_into(p, &r, result);
 }
 
-static void *figures_convert(const ProtobufCMessage *m)
+static void *figures_convert(const void *m)
 {
-    const Pawl__V1__FiguresResponse *from =
-        (const Pawl__V1__FiguresResponse *)m;
+    const Pawl__V1__FiguresResponse *from = m;
     struct pawl_figures *to = result_new(sizeof(*to));
     struct pawl_lag *lags = result_alloc(to, from->n_lags, sizeof(*lags));
 
@@ -152,23 +71,15 @@ enum pawl_status pawl_endpoint_figures(struct pawl *p, size_t endpoint,
                                        struct pawl_figures **result)
 {
     Etcdserverpb__StatusRequest m = ETCDSERVERPB__STATUS_REQUEST__INIT;
+    const struct request r = {
+        REQUEST("/pawl.v1.Maintenance/Figures", &m, pawl__v1, figures),
+        .retry = RETRY_IDEMPOTENT,
+        .endpoint = &endpoint,
+        .attempts_max = ENDPOINT_ATTEMPTS,
+        .convert = figures_convert,
+    };
 
-    result_give(NULL, result);
-    if (endpoint >= p->endpoints.n) {
-        return bad_endpoint(p, endpoint);
-    }
-    return call_run_into(
-        p,
-        &(struct request){
-            .path = "/pawl.v1.Maintenance/Figures",
-            .message = &m.base,
-            .response = &pawl__v1__figures_response__descriptor,
-            .retry = RETRY_IDEMPOTENT,
-            .endpoint = endpoint,
-            .attempts_max = ENDPOINT_ATTEMPTS,
-            .convert = figures_convert,
-        },
-        result);
+    return call_run_into(p, &r, result);
 }
 
 enum pawl_status pawl_endpoint_health(struct pawl *p, size_t endpoint,
@@ -177,27 +88,17 @@ enum pawl_status pawl_endpoint_health(struct pawl *p, size_t endpoint,
     Etcdserverpb__RangeRequest m = ETCDSERVERPB__RANGE_REQUEST__INIT;
     uint64_t start = clock_us();
     enum pawl_status st;
+    const struct request r = {
+        ETCD_REQUEST("KV/Range", &m, range),
+        .retry = RETRY_IDEMPOTENT,
+        .endpoint = &endpoint,
+        .attempts_max = ENDPOINT_ATTEMPTS,
+    };
 
-    if (took_us != NULL) {
-        *took_us = 0;
-    }
-    if (endpoint >= p->endpoints.n) {
-        return bad_endpoint(p, endpoint);
-    }
     m.key = bytes_to(pawl_text("health"));
-    st =
-        call_run_into(p,
-                      &(struct request){
-                          .path = "/etcdserverpb.KV/Range",
-                          .message = &m.base,
-                          .response = &etcdserverpb__range_response__descriptor,
-                          .retry = RETRY_IDEMPOTENT,
-                          .endpoint = endpoint,
-                          .attempts_max = ENDPOINT_ATTEMPTS,
-                      },
-                      NULL);
+    st = call_run_into(p, &r, NULL);
     if (took_us != NULL) {
-        *took_us = clock_us() - start;
+        *took_us = endpoint < p->endpoints.n ? clock_us() - start : 0;
     }
     /* "Permission denied" needs a quorum as well, so the endpoint is healthy.
      */

@@ -29,13 +29,11 @@ enum pawl_status pawl_election_proclaim(struct pawl *p,
     return pawl_put(p, leader->key, value, &options, NULL);
 }
 
-static void *leader_convert(const ProtobufCMessage *m)
+static void *leader_convert(const void *m)
 {
-    const V3electionpb__LeaderResponse *from =
-        (const V3electionpb__LeaderResponse *)m;
-    struct pawl_leader_result *to = result_new(sizeof(*to));
+    const V3electionpb__LeaderResponse *from = m;
+    struct pawl_leader_result *to = result_for(m, sizeof(*to));
 
-    to->header = header_from(from->header);
     if (from->kv != NULL) {
         to->kv = kv_from(to, from->kv);
     }
@@ -47,19 +45,14 @@ enum pawl_status pawl_election_leader(struct pawl *p, struct pawl_bytes name,
 {
     V3electionpb__LeaderRequest m = V3ELECTIONPB__LEADER_REQUEST__INIT;
     enum pawl_status st;
+    const struct request r = {
+        REQUEST("/v3electionpb.Election/Leader", &m, v3electionpb, leader),
+        .retry = RETRY_IDEMPOTENT,
+        .convert = leader_convert,
+    };
 
     m.name = bytes_to(name);
-    st = call_run_into(
-        p,
-        &(struct request){
-            .path = "/v3electionpb.Election/Leader",
-            .message = &m.base,
-            .response = &v3electionpb__leader_response__descriptor,
-            .retry = RETRY_IDEMPOTENT,
-            .endpoint = ANY_ENDPOINT,
-            .convert = leader_convert,
-        },
-        result);
+    st = call_run_into(p, &r, result);
     /* All errors of this service have the same code. */
     return st == PAWL_INTERNAL && strstr(pawl_error(p), NO_LEADER) != NULL
                ? pawl_fail(p, PAWL_NOT_FOUND, "%s", NO_LEADER)
@@ -110,20 +103,17 @@ enum pawl_status pawl_election_observe(
     }
     observer.context = o.context;
     m.name = bytes_to(name);
-    reply =
-        call_run(p, &(struct request){
-                        .path = "/v3electionpb.Election/Observe",
-                        .message = &m.base,
-                        .response = &v3electionpb__leader_response__descriptor,
-                        .retry = RETRY_IDEMPOTENT,
-                        .may_block = true,
-                        .endpoint = ANY_ENDPOINT,
-                        .timeout_ms = NO_DEADLINE,
-                        .cancel_fd = o.cancel_fd,
-                        .metadata = &wants_leader,
-                        .n_metadata = 1,
-                        .take = take,
-                        .context = &observer,
-                    });
+    reply = call_run(p, &(struct request){
+                            REQUEST("/v3electionpb.Election/Observe", &m,
+                                    v3electionpb, leader),
+                            .retry = RETRY_IDEMPOTENT,
+                            .may_block = true,
+                            .timeout_ms = NO_DEADLINE,
+                            .cancel_fd = o.cancel_fd,
+                            .metadata = &wants_leader,
+                            .n_metadata = 1,
+                            .take = take,
+                            .context = &observer,
+                        });
     return observer.is_over ? PAWL_OK : reply.status;
 }

@@ -21,21 +21,6 @@ struct probe {
     uint64_t cluster_id;  /* 0: unknown */
 };
 
-/* 0: the message has no header. */
-static uint64_t cluster_of(const ProtobufCMessage *m)
-{
-    const ProtobufCFieldDescriptor *field =
-        protobuf_c_message_descriptor_get_field_by_name(m->descriptor,
-                                                        "header");
-    const Etcdserverpb__ResponseHeader *header = NULL;
-
-    if (field != NULL &&
-        field->descriptor == &etcdserverpb__response_header__descriptor) {
-        memcpy(&header, (const char *)m + field->offset, sizeof(void *));
-    }
-    return header_from(header).cluster_id;
-}
-
 static void set_cluster(struct pawl *p, uint64_t id)
 {
     if (p->cluster_id[0] == '\0' && id != 0) {
@@ -47,7 +32,7 @@ static void on_message(struct rpc_call *rpc, const ProtobufCMessage *m)
 {
     struct probe *probe = rpc_call_context(rpc);
 
-    probe->cluster_id = cluster_of(m);
+    probe->cluster_id = header_of(m).cluster_id;
 }
 
 static void on_close(struct rpc_call *rpc, enum grpc_code code,
@@ -134,7 +119,7 @@ enum pawl_status identity_check(struct pawl *p)
 void identity_learn(struct pawl *p, const ProtobufCMessage *response)
 {
     if (p->endpoints.n > 1 && p->cluster_id[0] == '\0') {
-        set_cluster(p, cluster_of(response));
+        set_cluster(p, header_of(response).cluster_id);
     }
 }
 

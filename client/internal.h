@@ -158,7 +158,6 @@ bool options_copy(void *to, size_t to_size, const void *from);
 
 /* ---- call.c -------------------------------------------------------------- */
 
-#define ANY_ENDPOINT SIZE_MAX
 #define NO_DEADLINE UINT64_MAX
 
 struct request {
@@ -166,29 +165,37 @@ struct request {
     const ProtobufCMessage *message;
     const ProtobufCMessageDescriptor *response;
     enum retry_class retry;
-    bool has_effect;     /* changes something at the server. An idempotent call
-                            without a response then ends as PAWL_MAYBE_APPLIED */
-    bool no_retry;       /* no further attempt; take() may set it */
-    bool may_block;      /* the server may respond as late as the deadline: an
-                            attempt gets all of the remaining time */
-    bool is_fast;        /* idempotent, and the server responds at once: after
-                            the idle timeout use another connection, even if
-                            this one answers pings */
-    size_t endpoint;     /* or ANY_ENDPOINT */
-    uint64_t timeout_ms; /* 0: the handle's; or NO_DEADLINE */
-    unsigned attempts_max; /* 0: no limit but the timeout */
-    int cancel_fd;         /* the call ends once it is readable; 0: none */
+    bool has_effect; /* changes something at the server. An idempotent call
+                        without a response then ends as PAWL_MAYBE_APPLIED */
+    bool no_retry;   /* no further attempt; take() may set it */
+    bool may_block;  /* the server may respond as late as the deadline: an
+                        attempt gets all of the remaining time */
+    bool is_fast;    /* idempotent, and the server responds at once: after
+                        the idle timeout use another connection, even if
+                        this one answers pings */
+    const size_t *endpoint; /* the only one to ask; NULL: any */
+    uint64_t timeout_ms;    /* 0: the handle's; or NO_DEADLINE */
+    unsigned attempts_max;  /* 0: no limit but the timeout */
+    int cancel_fd;          /* the call ends once it is readable; 0: none */
     const struct rpc_metadata *metadata;
     size_t n_metadata;
     /* Before each attempt: update the message. May be NULL. */
     void (*prepare)(void *context, uint64_t remaining_ms);
     /* Converts the response to a result, see result.c. NULL: no result. */
-    void *(*convert)(const ProtobufCMessage *m);
+    void *(*convert)(const void *response);
     /* Instead of convert, for a stream: called with each message. False ends
      * the call; the caller stores the reason. */
     bool (*take)(void *context, const ProtobufCMessage *m);
     void *context;
 };
+
+/* The first three fields. package and name are those of protobuf-c's functions
+ * for the response, without "_response". */
+#define REQUEST(method, m, package, name)                                      \
+    .path = (method), .message = &(m)->base,                                   \
+    .response = &package##__##name##_response__descriptor
+#define ETCD_REQUEST(method, m, name)                                          \
+    REQUEST("/etcdserverpb." method, m, etcdserverpb, name)
 
 struct reply {
     enum pawl_status status;
@@ -280,7 +287,14 @@ const char *const *result_texts(void *result, char *const *from, size_t n);
 /* Stores result in *(void **)to, or frees it if to is NULL. */
 void result_give(void *result, void *to);
 
-struct pawl_header header_from(const Etcdserverpb__ResponseHeader *h);
+/* Zero if the response has none. */
+struct pawl_header header_of(const ProtobufCMessage *response);
+/* result_new() for a struct whose first field is a header: that of the
+ * response.
+ */
+void *result_for(const void *response, size_t size);
+/* For a result that is only a header. */
+void *header_convert(const void *response);
 struct pawl_kv kv_from(void *result, const Mvccpb__KeyValue *from);
 const struct pawl_kv *kvs_from(void *result, Mvccpb__KeyValue *const *from,
                                size_t n);

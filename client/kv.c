@@ -57,18 +57,18 @@ bool range_init(struct range *r, struct pawl_bytes key, struct pawl_bytes end,
 void get_fill(void *result, struct pawl_get_result *to,
               const Etcdserverpb__RangeResponse *from)
 {
-    to->header = header_from(from->header);
+    to->header = header_of(&from->base);
     to->kvs = kvs_from(result, from->kvs, from->n_kvs);
     to->n_kvs = from->n_kvs;
     to->count = from->count;
     to->more = from->more;
 }
 
-static void *get_convert(const ProtobufCMessage *m)
+static void *get_convert(const void *m)
 {
     struct pawl_get_result *to = result_new(sizeof(*to));
 
-    get_fill(to, to, (const Etcdserverpb__RangeResponse *)m);
+    get_fill(to, to, m);
     return to;
 }
 
@@ -101,6 +101,11 @@ enum pawl_status pawl_get(struct pawl *p, struct pawl_bytes key,
     struct range range;
     Etcdserverpb__RangeRequest m;
     enum pawl_status st;
+    const struct request r = {
+        ETCD_REQUEST("KV/Range", &m, range),
+        .retry = RETRY_IDEMPOTENT,
+        .convert = get_convert,
+    };
 
     result_give(NULL, result);
     if (!options_copy(&o, sizeof(o), options)) {
@@ -110,17 +115,7 @@ enum pawl_status pawl_get(struct pawl *p, struct pawl_bytes key,
         return pawl_fail(p, PAWL_INVALID, RANGE_ERROR);
     }
     m = get_message(&range, &o);
-    st =
-        call_run_into(p,
-                      &(struct request){
-                          .path = "/etcdserverpb.KV/Range",
-                          .message = &m.base,
-                          .response = &etcdserverpb__range_response__descriptor,
-                          .retry = RETRY_IDEMPOTENT,
-                          .endpoint = ANY_ENDPOINT,
-                          .convert = get_convert,
-                      },
-                      result);
+    st = call_run_into(p, &r, result);
     free(range.own);
     return st;
 }
@@ -170,12 +165,9 @@ enum pawl_status pawl_get_stream(
     }
     m = get_message(&range, &o);
     s.request = (struct request){
-        .path = "/etcdserverpb.KV/RangeStream",
-        .message = &m.base,
-        .response = &etcdserverpb__range_stream_response__descriptor,
+        ETCD_REQUEST("KV/RangeStream", &m, range_stream),
         .retry = RETRY_IDEMPOTENT,
         .may_block = true,
-        .endpoint = ANY_ENDPOINT,
         .timeout_ms = NO_DEADLINE,
         .attempts_max = (unsigned)p->endpoints.n,
         .take = take_piece,
@@ -244,15 +236,15 @@ void put_fill(void *result, struct pawl_put_result *to,
 {
     Mvccpb__KeyValue *const prev_kv = from->prev_kv;
 
-    to->header = header_from(from->header);
+    to->header = header_of(&from->base);
     to->prev_kv = prev_kv != NULL ? kvs_from(result, &prev_kv, 1) : NULL;
 }
 
-static void *put_convert(const ProtobufCMessage *m)
+static void *put_convert(const void *m)
 {
     struct pawl_put_result *to = result_new(sizeof(*to));
 
-    put_fill(to, to, (const Etcdserverpb__PutResponse *)m);
+    put_fill(to, to, m);
     return to;
 }
 
@@ -278,22 +270,18 @@ enum pawl_status pawl_put(struct pawl *p, struct pawl_bytes key,
 {
     Etcdserverpb__PutRequest m;
     struct pawl_put_options o;
+    struct request r = {
+        ETCD_REQUEST("KV/Put", &m, put),
+        .retry = RETRY_IF_NOT_APPLIED,
+        .convert = put_convert,
+    };
 
     result_give(NULL, result);
     if (!options_copy(&o, sizeof(o), options)) {
         return pawl_fail_options(p);
     }
     m = put_message(key, value, &o);
-    return write_run(p,
-                     &(struct request){
-                         .path = "/etcdserverpb.KV/Put",
-                         .message = &m.base,
-                         .response = &etcdserverpb__put_response__descriptor,
-                         .retry = RETRY_IF_NOT_APPLIED,
-                         .endpoint = ANY_ENDPOINT,
-                         .convert = put_convert,
-                     },
-                     o.fence, "/pawl.v1.KV/Put", result);
+    return write_run(p, &r, o.fence, "/pawl.v1.KV/Put", result);
 }
 
 /* ---- delete -------------------------------------------------------------- */
@@ -301,17 +289,17 @@ enum pawl_status pawl_put(struct pawl *p, struct pawl_bytes key,
 void delete_fill(void *result, struct pawl_delete_result *to,
                  const Etcdserverpb__DeleteRangeResponse *from)
 {
-    to->header = header_from(from->header);
+    to->header = header_of(&from->base);
     to->deleted = from->deleted;
     to->prev_kvs = kvs_from(result, from->prev_kvs, from->n_prev_kvs);
     to->n_prev_kvs = from->n_prev_kvs;
 }
 
-static void *delete_convert(const ProtobufCMessage *m)
+static void *delete_convert(const void *m)
 {
     struct pawl_delete_result *to = result_new(sizeof(*to));
 
-    delete_fill(to, to, (const Etcdserverpb__DeleteRangeResponse *)m);
+    delete_fill(to, to, m);
     return to;
 }
 
@@ -335,6 +323,11 @@ enum pawl_status pawl_delete(struct pawl *p, struct pawl_bytes key,
     struct pawl_delete_options o;
     struct range range;
     enum pawl_status st;
+    struct request r = {
+        ETCD_REQUEST("KV/DeleteRange", &m, delete_range),
+        .retry = RETRY_IF_NOT_APPLIED,
+        .convert = delete_convert,
+    };
 
     result_give(NULL, result);
     if (!options_copy(&o, sizeof(o), options)) {
@@ -344,17 +337,7 @@ enum pawl_status pawl_delete(struct pawl *p, struct pawl_bytes key,
         return pawl_fail(p, PAWL_INVALID, RANGE_ERROR);
     }
     m = delete_message(&range, &o);
-    st = write_run(
-        p,
-        &(struct request){
-            .path = "/etcdserverpb.KV/DeleteRange",
-            .message = &m.base,
-            .response = &etcdserverpb__delete_range_response__descriptor,
-            .retry = RETRY_IF_NOT_APPLIED,
-            .endpoint = ANY_ENDPOINT,
-            .convert = delete_convert,
-        },
-        o.fence, "/pawl.v1.KV/DeleteRange", result);
+    st = write_run(p, &r, o.fence, "/pawl.v1.KV/DeleteRange", result);
     free(range.own);
     return st;
 }

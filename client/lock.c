@@ -32,13 +32,11 @@ struct acquire_result {
     int64_t holder_token;
 };
 
-static void *acquire_convert(const ProtobufCMessage *m)
+static void *acquire_convert(const void *m)
 {
-    const Pawl__V1__AcquireResponse *from =
-        (const Pawl__V1__AcquireResponse *)m;
-    struct acquire_result *to = result_new(sizeof(*to));
+    const Pawl__V1__AcquireResponse *from = m;
+    struct acquire_result *to = result_for(m, sizeof(*to));
 
-    to->given.header = header_from(from->header);
     to->given.key = result_bytes(to, from->key);
     to->given.token = from->token;
     to->given.lease = from->lease;
@@ -159,22 +157,19 @@ static enum pawl_status acquire(struct pawl *p, struct acquire *a,
                                 struct acquire_result **result)
 {
     uint64_t start_ms = clock_boot_ms();
-    struct reply reply =
-        call_run(p, &(struct request){
-                        .path = "/pawl.v1.Lock/Acquire",
-                        .message = &a->message.base,
-                        .response = &pawl__v1__acquire_response__descriptor,
-                        .retry = RETRY_IDEMPOTENT,
-                        /* If we chose the lease it is revoked on failure. */
-                        .has_effect = a->message.ttl == 0,
-                        .may_block = !a->message.try_,
-                        .endpoint = ANY_ENDPOINT,
-                        .timeout_ms = acquire_timeout_ms(p, a),
-                        .cancel_fd = a->cancel_fd,
-                        .prepare = acquire_prepare,
-                        .convert = acquire_convert,
-                        .context = a,
-                    });
+    const struct request r = {
+        REQUEST("/pawl.v1.Lock/Acquire", &a->message, pawl__v1, acquire),
+        .retry = RETRY_IDEMPOTENT,
+        /* If we chose the lease it is revoked on failure. */
+        .has_effect = a->message.ttl == 0,
+        .may_block = !a->message.try_,
+        .timeout_ms = acquire_timeout_ms(p, a),
+        .cancel_fd = a->cancel_fd,
+        .prepare = acquire_prepare,
+        .convert = acquire_convert,
+        .context = a,
+    };
+    struct reply reply = call_run(p, &r);
     enum pawl_status st = reply.status;
 
     a->maybe_queued = reply.maybe_applied;
@@ -259,13 +254,11 @@ enum pawl_status pawl_lock_acquire(struct pawl *p, struct pawl_bytes name,
     return lock_acquire(p, name, NULL, options, result);
 }
 
-static void *release_convert(const ProtobufCMessage *m)
+static void *release_convert(const void *m)
 {
-    const Pawl__V1__ReleaseResponse *from =
-        (const Pawl__V1__ReleaseResponse *)m;
-    struct pawl_release_result *to = result_new(sizeof(*to));
+    const Pawl__V1__ReleaseResponse *from = m;
+    struct pawl_release_result *to = result_for(m, sizeof(*to));
 
-    to->header = header_from(from->header);
     to->released = from->released;
     return to;
 }
@@ -275,29 +268,23 @@ enum pawl_status pawl_lock_release(struct pawl *p, struct pawl_bytes key,
                                    struct pawl_release_result **result)
 {
     Pawl__V1__ReleaseRequest m = PAWL__V1__RELEASE_REQUEST__INIT;
+    const struct request r = {
+        REQUEST("/pawl.v1.Lock/Release", &m, pawl__v1, release),
+        .retry = RETRY_IDEMPOTENT,
+        .has_effect = true,
+        .convert = release_convert,
+    };
 
     m.key = bytes_to(key);
     m.token = token;
-    return call_run_into(
-        p,
-        &(struct request){
-            .path = "/pawl.v1.Lock/Release",
-            .message = &m.base,
-            .response = &pawl__v1__release_response__descriptor,
-            .retry = RETRY_IDEMPOTENT,
-            .has_effect = true,
-            .endpoint = ANY_ENDPOINT,
-            .convert = release_convert,
-        },
-        result);
+    return call_run_into(p, &r, result);
 }
 
-static void *check_convert(const ProtobufCMessage *m)
+static void *check_convert(const void *m)
 {
-    const Pawl__V1__CheckResponse *from = (const Pawl__V1__CheckResponse *)m;
-    struct pawl_check_result *to = result_new(sizeof(*to));
+    const Pawl__V1__CheckResponse *from = m;
+    struct pawl_check_result *to = result_for(m, sizeof(*to));
 
-    to->header = header_from(from->header);
     to->held = from->held;
     to->holder = result_bytes(to, from->holder);
     to->holder_token = from->holder_token;
@@ -312,17 +299,13 @@ enum pawl_status pawl_lock_check(struct pawl *p, struct pawl_bytes name,
                                  struct pawl_check_result **result)
 {
     Pawl__V1__CheckRequest m = PAWL__V1__CHECK_REQUEST__INIT;
+    const struct request r = {
+        REQUEST("/pawl.v1.Lock/Check", &m, pawl__v1, check),
+        .retry = RETRY_IDEMPOTENT,
+        .convert = check_convert,
+    };
 
     m.name = bytes_to(name);
     m.token = token;
-    return call_run_into(p,
-                         &(struct request){
-                             .path = "/pawl.v1.Lock/Check",
-                             .message = &m.base,
-                             .response = &pawl__v1__check_response__descriptor,
-                             .retry = RETRY_IDEMPOTENT,
-                             .endpoint = ANY_ENDPOINT,
-                             .convert = check_convert,
-                         },
-                         result);
+    return call_run_into(p, &r, result);
 }

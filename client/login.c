@@ -11,10 +11,9 @@
 #include <stdlib.h>
 #include <string.h>
 
-static void *token_convert(const ProtobufCMessage *m)
+static void *token_convert(const void *m)
 {
-    const Etcdserverpb__AuthenticateResponse *from =
-        (const Etcdserverpb__AuthenticateResponse *)m;
+    const Etcdserverpb__AuthenticateResponse *from = m;
     const char **to = result_new(sizeof(*to));
 
     *to = result_text(to, from->token);
@@ -37,11 +36,8 @@ enum pawl_status login(struct pawl *p)
     Etcdserverpb__AuthenticateRequest m =
         ETCDSERVERPB__AUTHENTICATE_REQUEST__INIT;
     const struct request r = {
-        .path = "/etcdserverpb.Auth/Authenticate",
-        .message = &m.base,
-        .response = &etcdserverpb__authenticate_response__descriptor,
+        ETCD_REQUEST("Auth/Authenticate", &m, authenticate),
         .retry = RETRY_IDEMPOTENT,
-        .endpoint = ANY_ENDPOINT,
         .convert = token_convert,
     };
     struct reply reply;
@@ -99,7 +95,12 @@ struct reply call_run(struct pawl *p, const struct request *r)
 {
     bool maybe_applied = false;
 
-    if (r->endpoint == ANY_ENDPOINT && identity_check(p) != PAWL_OK) {
+    if (r->endpoint != NULL && *r->endpoint >= p->endpoints.n) {
+        return (struct reply){.status = pawl_fail(p, PAWL_INVALID,
+                                                  "there is no endpoint %zu",
+                                                  *r->endpoint)};
+    }
+    if (r->endpoint == NULL && identity_check(p) != PAWL_OK) {
         return (struct reply){.status = PAWL_REFUSED};
     }
     for (bool is_first = true;; is_first = false) {

@@ -5,35 +5,22 @@
 
 #include <string.h>
 
-static void *compact_convert(const ProtobufCMessage *m)
-{
-    const Etcdserverpb__CompactionResponse *from =
-        (const Etcdserverpb__CompactionResponse *)m;
-    struct pawl_header *to = result_new(sizeof(*to));
-
-    *to = header_from(from->header);
-    return to;
-}
-
 enum pawl_status pawl_compact(struct pawl *p, int64_t revision, bool physical,
                               struct pawl_header **result)
 {
     Etcdserverpb__CompactionRequest m = ETCDSERVERPB__COMPACTION_REQUEST__INIT;
     struct reply reply;
+    const struct request r = {
+        ETCD_REQUEST("KV/Compact", &m, compaction),
+        .retry = RETRY_IDEMPOTENT,
+        .has_effect = true,
+        .may_block = physical,
+        .convert = header_convert,
+    };
 
     m.revision = revision;
     m.physical = physical;
-    reply = call_run(
-        p, &(struct request){
-               .path = "/etcdserverpb.KV/Compact",
-               .message = &m.base,
-               .response = &etcdserverpb__compaction_response__descriptor,
-               .retry = RETRY_IDEMPOTENT,
-               .has_effect = true,
-               .may_block = physical,
-               .endpoint = ANY_ENDPOINT,
-               .convert = compact_convert,
-           });
+    reply = call_run(p, &r);
     if (reply.status == PAWL_OUT_OF_RANGE && reply.maybe_applied &&
         strcmp(pawl_error(p), status_text(ST_COMPACTED)) == 0) {
         /* An earlier attempt, whose response was lost, did it. */
@@ -44,27 +31,25 @@ enum pawl_status pawl_compact(struct pawl *p, int64_t revision, bool physical,
     return reply.status;
 }
 
-static enum pawl_status
-ask_endpoint(struct pawl *p, size_t endpoint, const char *path,
-             const ProtobufCMessage *message,
-             const ProtobufCMessageDescriptor *response,
-             void *(*convert)(const ProtobufCMessage *m), void *result)
+static enum pawl_status ask_endpoint(struct pawl *p, size_t endpoint,
+                                     const char *path,
+                                     const ProtobufCMessage *message,
+                                     const ProtobufCMessageDescriptor *response,
+                                     void *(*convert)(const void *m),
+                                     void *result)
 {
-    if (endpoint >= p->endpoints.n) {
-        return pawl_fail(p, PAWL_INVALID, "there is no endpoint %zu", endpoint);
-    }
-    return call_run_into(p,
-                         &(struct request){
-                             .path = path,
-                             .message = message,
-                             .response = response,
-                             .retry = RETRY_IDEMPOTENT,
-                             .endpoint = endpoint,
-                             .may_block = true,
-                             .attempts_max = 2, /* as for its status */
-                             .convert = convert,
-                         },
-                         result);
+    const struct request r = {
+        .path = path,
+        .message = message,
+        .response = response,
+        .retry = RETRY_IDEMPOTENT,
+        .endpoint = &endpoint,
+        .may_block = true,
+        .attempts_max = 2, /* as for its status */
+        .convert = convert,
+    };
+
+    return call_run_into(p, &r, result);
 }
 
 enum pawl_status pawl_endpoint_defragment(struct pawl *p, size_t endpoint)
@@ -95,13 +80,11 @@ enum pawl_status pawl_move_leader(struct pawl *p, uint64_t member_id)
     return st;
 }
 
-static void *hash_convert(const ProtobufCMessage *m)
+static void *hash_convert(const void *m)
 {
-    const Etcdserverpb__HashKVResponse *from =
-        (const Etcdserverpb__HashKVResponse *)m;
-    struct pawl_hash_result *to = result_new(sizeof(*to));
+    const Etcdserverpb__HashKVResponse *from = m;
+    struct pawl_hash_result *to = result_for(m, sizeof(*to));
 
-    to->header = header_from(from->header);
     to->hash = from->hash;
     to->compact_revision = from->compact_revision;
     to->hash_revision = from->hash_revision;
@@ -114,22 +97,19 @@ enum pawl_status pawl_endpoint_hash(struct pawl *p, size_t endpoint,
 {
     Etcdserverpb__HashKVRequest m = ETCDSERVERPB__HASH_KVREQUEST__INIT;
 
-    result_give(NULL, result);
     m.revision = revision;
     return ask_endpoint(p, endpoint, "/etcdserverpb.Maintenance/HashKV",
                         &m.base, &etcdserverpb__hash_kvresponse__descriptor,
                         hash_convert, result);
 }
 
-static void *alarms_convert(const ProtobufCMessage *m)
+static void *alarms_convert(const void *m)
 {
-    const Etcdserverpb__AlarmResponse *from =
-        (const Etcdserverpb__AlarmResponse *)m;
-    struct pawl_alarms_result *to = result_new(sizeof(*to));
+    const Etcdserverpb__AlarmResponse *from = m;
+    struct pawl_alarms_result *to = result_for(m, sizeof(*to));
     struct pawl_alarm *alarms =
         result_alloc(to, from->n_alarms, sizeof(*alarms));
 
-    to->header = header_from(from->header);
     for (size_t i = 0; i < from->n_alarms; i++) {
         alarms[i].member_id = from->alarms[i]->memberid;
         alarms[i].kind = (enum pawl_alarm_kind)from->alarms[i]->alarm;
@@ -143,18 +123,13 @@ static enum pawl_status ask_alarm(struct pawl *p,
                                   const Etcdserverpb__AlarmRequest *m,
                                   struct pawl_alarms_result **result)
 {
-    result_give(NULL, result);
-    return call_run_into(
-        p,
-        &(struct request){
-            .path = "/etcdserverpb.Maintenance/Alarm",
-            .message = &m->base,
-            .response = &etcdserverpb__alarm_response__descriptor,
-            .retry = RETRY_IDEMPOTENT,
-            .endpoint = ANY_ENDPOINT,
-            .convert = alarms_convert,
-        },
-        result);
+    const struct request r = {
+        ETCD_REQUEST("Maintenance/Alarm", m, alarm),
+        .retry = RETRY_IDEMPOTENT,
+        .convert = alarms_convert,
+    };
+
+    return call_run_into(p, &r, result);
 }
 
 enum pawl_status pawl_alarms(struct pawl *p, struct pawl_alarms_result **result)

@@ -1,6 +1,6 @@
 /*
- * member.c - membership changes. They use etcd's own requests where there are
- * any, so that they work with etcd too.
+ * member.c - the member list, and membership changes. They use etcd's own
+ * requests where there are any, so that they work with etcd too.
  */
 #include "client/internal.h"
 
@@ -20,81 +20,123 @@ static struct pawl_member member_from(void *result,
     };
 }
 
-static void *change_convert(const Etcdserverpb__ResponseHeader *header,
-                            const Etcdserverpb__Member *member,
+static const struct pawl_member *
+members_from(void *result, Etcdserverpb__Member *const *from, size_t n)
+{
+    struct pawl_member *members = result_alloc(result, n, sizeof(*members));
+
+    for (size_t i = 0; i < n; i++) {
+        members[i] = member_from(result, from[i]);
+    }
+    return members;
+}
+
+/* ---- the list ------------------------------------------------------------ */
+
+static void *list_convert(const void *m)
+{
+    const Etcdserverpb__MemberListResponse *from = m;
+    struct pawl_member_list_result *to = result_for(m, sizeof(*to));
+
+    to->members = members_from(to, from->members, from->n_members);
+    to->n_members = from->n_members;
+    return to;
+}
+
+/* One endpoint has its own list. That of the cluster is linearizable. */
+static enum pawl_status list(struct pawl *p, const size_t *endpoint,
+                             struct pawl_member_list_result **result)
+{
+    Etcdserverpb__MemberListRequest m = ETCDSERVERPB__MEMBER_LIST_REQUEST__INIT;
+    const struct request r = {
+        ETCD_REQUEST("Cluster/MemberList", &m, member_list),
+        .retry = RETRY_IDEMPOTENT,
+        .endpoint = endpoint,
+        .convert = list_convert,
+    };
+
+    m.linearizable = endpoint == NULL;
+    return call_run_into(p, &r, result);
+}
+
+enum pawl_status pawl_member_list(struct pawl *p,
+                                  struct pawl_member_list_result **result)
+{
+    return list(p, NULL, result);
+}
+
+enum pawl_status pawl_endpoint_members(struct pawl *p, size_t endpoint,
+                                       struct pawl_member_list_result **result)
+{
+    return list(p, &endpoint, result);
+}
+
+/* ---- changes ------------------------------------------------------------- */
+
+static void *change_convert(const void *m, const Etcdserverpb__Member *member,
                             Etcdserverpb__Member *const *from, size_t n)
 {
-    struct pawl_member_change_result *to = result_new(sizeof(*to));
-    struct pawl_member *members = result_alloc(to, n, sizeof(*members));
+    struct pawl_member_change_result *to = result_for(m, sizeof(*to));
 
-    to->header = header_from(header);
     if (member != NULL) {
         to->member = member_from(to, member);
     }
-    for (size_t i = 0; i < n; i++) {
-        members[i] = member_from(to, from[i]);
-    }
-    to->members = members;
+    to->members = members_from(to, from, n);
     to->n_members = n;
     return to;
 }
 
-static void *add_convert(const ProtobufCMessage *m)
+static void *add_convert(const void *m)
 {
-    const Etcdserverpb__MemberAddResponse *r =
-        (const Etcdserverpb__MemberAddResponse *)m;
+    const Etcdserverpb__MemberAddResponse *r = m;
 
-    return change_convert(r->header, r->member, r->members, r->n_members);
+    return change_convert(m, r->member, r->members, r->n_members);
 }
 
-static void *new_convert(const ProtobufCMessage *m)
+static void *new_convert(const void *m)
 {
-    const Pawl__V1__AddResponse *r = (const Pawl__V1__AddResponse *)m;
+    const Pawl__V1__AddResponse *r = m;
 
-    return change_convert(r->header, r->member, r->members, r->n_members);
+    return change_convert(m, r->member, r->members, r->n_members);
 }
 
-static void *remove_convert(const ProtobufCMessage *m)
+static void *remove_convert(const void *m)
 {
-    const Etcdserverpb__MemberRemoveResponse *r =
-        (const Etcdserverpb__MemberRemoveResponse *)m;
+    const Etcdserverpb__MemberRemoveResponse *r = m;
 
-    return change_convert(r->header, NULL, r->members, r->n_members);
+    return change_convert(m, NULL, r->members, r->n_members);
 }
 
-static void *update_convert(const ProtobufCMessage *m)
+static void *update_convert(const void *m)
 {
-    const Etcdserverpb__MemberUpdateResponse *r =
-        (const Etcdserverpb__MemberUpdateResponse *)m;
+    const Etcdserverpb__MemberUpdateResponse *r = m;
 
-    return change_convert(r->header, NULL, r->members, r->n_members);
+    return change_convert(m, NULL, r->members, r->n_members);
 }
 
-static void *promote_convert(const ProtobufCMessage *m)
+static void *promote_convert(const void *m)
 {
-    const Etcdserverpb__MemberPromoteResponse *r =
-        (const Etcdserverpb__MemberPromoteResponse *)m;
+    const Etcdserverpb__MemberPromoteResponse *r = m;
 
-    return change_convert(r->header, NULL, r->members, r->n_members);
+    return change_convert(m, NULL, r->members, r->n_members);
 }
 
 /* Not idempotent: a repeated add adds another member. */
 static enum pawl_status change(struct pawl *p, const char *path,
                                const ProtobufCMessage *message,
                                const ProtobufCMessageDescriptor *response,
-                               void *(*convert)(const ProtobufCMessage *m),
+                               void *(*convert)(const void *m),
                                struct pawl_member_change_result **result)
 {
-    return call_run_into(p,
-                         &(struct request){
-                             .path = path,
-                             .message = message,
-                             .response = response,
-                             .retry = RETRY_IF_NOT_APPLIED,
-                             .endpoint = ANY_ENDPOINT,
-                             .convert = convert,
-                         },
-                         result);
+    const struct request r = {
+        .path = path,
+        .message = message,
+        .response = response,
+        .retry = RETRY_IF_NOT_APPLIED,
+        .convert = convert,
+    };
+
+    return call_run_into(p, &r, result);
 }
 
 enum pawl_status pawl_member_add(struct pawl *p, const char *const *peer_urls,

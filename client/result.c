@@ -81,8 +81,17 @@ void result_give(void *result, void *to)
     memcpy(to, &result, sizeof(result)); /* to is a pointer to any pointer */
 }
 
-struct pawl_header header_from(const Etcdserverpb__ResponseHeader *h)
+struct pawl_header header_of(const ProtobufCMessage *response)
 {
+    const ProtobufCFieldDescriptor *field =
+        protobuf_c_message_descriptor_get_field_by_name(response->descriptor,
+                                                        "header");
+    const Etcdserverpb__ResponseHeader *h = NULL;
+
+    if (field != NULL &&
+        field->descriptor == &etcdserverpb__response_header__descriptor) {
+        memcpy(&h, (const char *)response + field->offset, sizeof(void *));
+    }
     if (h == NULL) {
         return (struct pawl_header){0};
     }
@@ -92,6 +101,20 @@ struct pawl_header header_from(const Etcdserverpb__ResponseHeader *h)
         .revision = h->revision,
         .raft_term = h->raft_term,
     };
+}
+
+void *result_for(const void *response, size_t size)
+{
+    struct pawl_header *first = result_new(size);
+
+    ASSERT(size >= sizeof(*first));
+    *first = header_of(response);
+    return first;
+}
+
+void *header_convert(const void *response)
+{
+    return result_for(response, sizeof(struct pawl_header));
 }
 
 struct pawl_kv kv_from(void *result, const Mvccpb__KeyValue *from)

@@ -84,12 +84,10 @@ static enum pawl_status receive(struct save *s, size_t endpoint)
 {
     Etcdserverpb__SnapshotRequest m = ETCDSERVERPB__SNAPSHOT_REQUEST__INIT;
     const struct request r = {
-        .path = "/etcdserverpb.Maintenance/Snapshot",
-        .message = &m.base,
-        .response = &etcdserverpb__snapshot_response__descriptor,
+        ETCD_REQUEST("Maintenance/Snapshot", &m, snapshot),
         .retry = RETRY_IDEMPOTENT,
         .no_retry = true,
-        .endpoint = endpoint,
+        .endpoint = &endpoint,
         .timeout_ms = NO_DEADLINE,
         .cancel_fd = s->options->cancel_fd,
         .take = take,

@@ -270,7 +270,7 @@ static void txn_fill(void *result, struct pawl_txn_result *to,
     struct pawl_txn_response *responses =
         result_alloc(result, from->n_responses + 1, sizeof(*responses));
 
-    to->header = header_from(from->header);
+    to->header = header_of(&from->base);
     to->succeeded = from->succeeded;
     to->responses = responses;
     to->n_responses = from->n_responses;
@@ -279,11 +279,11 @@ static void txn_fill(void *result, struct pawl_txn_result *to,
     }
 }
 
-static void *convert(const ProtobufCMessage *m)
+static void *convert(const void *m)
 {
     struct pawl_txn_result *to = result_new(sizeof(*to));
 
-    txn_fill(to, to, (const Etcdserverpb__TxnResponse *)m);
+    txn_fill(to, to, m);
     return to;
 }
 
@@ -293,11 +293,8 @@ enum pawl_status pawl_txn_commit(struct pawl *p, const struct pawl_txn *t,
 {
     Etcdserverpb__TxnRequest m = txn_message(t);
     struct request r = {
-        .path = "/etcdserverpb.KV/Txn",
-        .message = &m.base,
-        .response = &etcdserverpb__txn_response__descriptor,
+        ETCD_REQUEST("KV/Txn", &m, txn),
         .retry = t->writes ? RETRY_IF_NOT_APPLIED : RETRY_IDEMPOTENT,
-        .endpoint = ANY_ENDPOINT,
         .convert = convert,
     };
 

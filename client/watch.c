@@ -146,14 +146,12 @@ static void end(struct pawl_watch *w, enum pawl_status status, const char *text)
 /* ---- responses ----------------------------------------------------------- */
 
 /* The keys of a RangeResponse, as if they had just been put. */
-static void *keys_convert(const ProtobufCMessage *m)
+static void *keys_convert(const void *m)
 {
-    const Etcdserverpb__RangeResponse *from =
-        (const Etcdserverpb__RangeResponse *)m;
-    struct pawl_watch_result *to = result_new(sizeof(*to));
+    const Etcdserverpb__RangeResponse *from = m;
+    struct pawl_watch_result *to = result_for(m, sizeof(*to));
     struct pawl_event *events = result_alloc(to, from->n_kvs, sizeof(*events));
 
-    to->header = header_from(from->header);
     to->events = events;
     to->n_events = from->n_kvs;
     to->current_keys = true;
@@ -170,7 +168,7 @@ result_from(const Etcdserverpb__WatchResponse *from)
     struct pawl_event *events =
         result_alloc(to, from->n_events, sizeof(*events));
 
-    to->header = header_from(from->header);
+    to->header = header_of(&from->base);
     to->events = events;
     to->n_events = from->n_events;
     for (size_t i = 0; i < from->n_events; i++) {
@@ -389,11 +387,8 @@ static bool read_keys(struct pawl_watch *w)
     const struct pawl_get_options all = {0};
     Etcdserverpb__RangeRequest m = get_message(&w->range, &all);
     const struct request request = {
-        .path = "/etcdserverpb.KV/Range",
-        .message = &m.base,
-        .response = &etcdserverpb__range_response__descriptor,
+        ETCD_REQUEST("KV/Range", &m, range),
         .retry = RETRY_IDEMPOTENT,
-        .endpoint = ANY_ENDPOINT,
         .convert = keys_convert,
     };
     struct pawl_watch_result *keys;

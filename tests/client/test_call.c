@@ -599,6 +599,7 @@ START_TEST(endpoint_status_uses_only_that_endpoint)
     ck_assert_uint_eq(fake_calls(&two, FAKE_STATUS), 1);
     ck_assert_uint_eq(fake_calls(&two, FAKE_RANGE), 1);
     ck_assert_int_eq(pawl_endpoint_status(p, 2, &r), PAWL_INVALID);
+    ck_assert_int_eq(pawl_endpoint_members(p, 2, NULL), PAWL_INVALID);
     ck_assert_str_eq(pawl_endpoint(p, 1), two.address);
     ck_assert_ptr_null(pawl_endpoint(p, 2));
 }
