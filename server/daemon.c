@@ -353,6 +353,7 @@ static void build_node(struct daemon *d)
     struct node_env env = effects(d);
     struct raft_start from = datadir_start(&s->dir);
 
+    d->config.node.memory = rpc_server_memory(d->clients);
     d->node = node_new(&d->config.node, &env, &from, s->dir.applier);
     peers_set_node(d->peers, d->node);
     peers_expect_stores(d->peers, s->dir.log.entries, s->dir.log.n_entries);

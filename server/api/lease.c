@@ -61,9 +61,9 @@ static void on_revoke(struct rpc_call *c, const void *m)
 
 /* ---- LeaseKeepAlive: a stream; responses are in the order of requests ---- */
 
-/* Waiting requests of one stream. Without a leader they wait for a limited
- * time, and a client with 5000 leases sends fewer in that time. */
-#define KEEP_ALIVES_MAX 100000
+/* So many waiting requests of a stream need less memory than the stream itself.
+ * They are not counted, so they are served whatever other clients hold. */
+#define OWN_KEEP_ALIVES 16
 
 struct keep_alive {
     struct node_lease_query query;
@@ -86,23 +86,24 @@ struct keep_alive_stream {
     bool half_closed;
 };
 
-static void drop_keep_alives(struct keep_alive_stream *ks)
+static void keep_alive_free(struct keep_alive_stream *ks, struct keep_alive *k)
 {
-    struct keep_alive *k;
-
-    while ((k = TAILQ_FIRST(&ks->list)) != NULL) {
-        TAILQ_REMOVE(&ks->list, k, link);
-        if (!k->is_done) {
-            node_lease_cancel(&k->query);
-        }
-        free(k);
+    TAILQ_REMOVE(&ks->list, k, link);
+    if (ks->n-- > OWN_KEEP_ALIVES) {
+        rpc_call_drop(ks->call, sizeof(*k));
     }
+    if (!k->is_done) {
+        node_lease_cancel(&k->query);
+    }
+    free(k);
 }
 
 /* Called however the stream ends. */
 static void release_stream(struct keep_alive_stream *ks)
 {
-    drop_keep_alives(ks);
+    while (!TAILQ_EMPTY(&ks->list)) {
+        keep_alive_free(ks, TAILQ_FIRST(&ks->list));
+    }
     if (ks->requires_leader) {
         LIST_REMOVE(ks, link);
     }
@@ -133,10 +134,8 @@ static void send_in_order(struct keep_alive_stream *ks)
     struct keep_alive *k;
 
     while ((k = TAILQ_FIRST(&ks->list)) != NULL && k->is_done) {
-        TAILQ_REMOVE(&ks->list, k, link);
-        ks->n--;
         send_keep_alive(ks, k);
-        free(k);
+        keep_alive_free(ks, k);
     }
     if (ks->half_closed && TAILQ_EMPTY(&ks->list)) {
         release_stream(ks);
@@ -183,8 +182,10 @@ static void on_keep_alive(struct rpc_call *c, const ProtobufCMessage *m)
     struct keep_alive_stream *ks = rpc_call_context(c);
     struct keep_alive *k;
 
-    if (ks->n == KEEP_ALIVES_MAX) {
-        fail_stream(ks, ST_OVERLOADED);
+    if (ks->n >= OWN_KEEP_ALIVES && !rpc_call_hold(c, sizeof(*k))) {
+        rpc_call_set_detail(c, rpc_call_over_share(c));
+        rpc_call_drop(c, sizeof(*k));
+        fail_stream(ks, ST_OVERLOADED); /* another member may have a leader */
         return;
     }
     ks->n++;

@@ -7,6 +7,8 @@
  * leads. Otherwise a deposed leader could extend a lease that its successor
  * lets expire.
  */
+#include <inttypes.h>
+#include <stdio.h>
 #include <stdlib.h>
 
 #include "server/node/internal.h"
@@ -24,6 +26,7 @@
 struct remote_query {
     struct node_lease_query query;
     uint64_t remote_request;
+    struct budget *memory; /* of that member; the query is counted there */
 };
 
 static bool leads(const struct node *n)
@@ -157,6 +160,7 @@ static void respond_to_remote(struct node_lease_query *q, enum status st,
         result.granted_ttl = granted_ttl_s;
         q->node->env.forward_reply(q->node->env.context, q->origin, &result);
     }
+    budget_subtract(rq->memory, sizeof(*rq));
     free(rq);
 }
 
@@ -164,11 +168,22 @@ void node_lease_query_for(struct node *n, raft_id from, uint64_t request,
                           bool renew, int64_t id)
 {
     struct remote_query *rq;
+    struct budget *memory;
+    char name[32];
 
     if (!leads(n)) {
         return;
     }
+    snprintf(name, sizeof(name), "member %" PRIx64, from);
+    memory = budget_open(n->config.memory, name);
+    if (!budget_allows(memory, sizeof(*rq))) {
+        budget_close(memory);
+        return; /* the sender repeats it */
+    }
+    budget_add(memory, sizeof(*rq));
+    budget_close(memory);
     rq = mem_alloc(1, sizeof(*rq));
+    rq->memory = memory;
     rq->remote_request = request;
     rq->query.renew = renew;
     rq->query.id = id;

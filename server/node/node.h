@@ -21,6 +21,7 @@
 
 #include "command.pb-c.h"
 #include "peer.pb-c.h"
+#include "proto/base/budget.h"
 #include "raft/raft.h"
 #include "server/base/task.h"
 #include "server/state/applier.h"
@@ -95,6 +96,9 @@ struct node_config {
     /* Bulk proposals stay QUEUED while so many bytes of them are in progress.
      */
     size_t bulk_bytes_max;
+    /* Of clients; borrowed. For the lease requests that it forwards, another
+     * member has a share like a client's address. NULL: no limit. */
+    struct budget *memory;
     /* Automatic compaction: how long, or how many revisions, history is kept.
      * Both 0: there is none. */
     uint64_t compact_keep_ms;

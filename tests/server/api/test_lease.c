@@ -5,6 +5,7 @@
 #include <check.h>
 #include <string.h>
 
+#include "server/node/internal.h"
 #include "tests/server/one_node.h"
 #include "tests/suite.h"
 
@@ -168,17 +169,59 @@ START_TEST(renewals_of_a_stream_time_out_together)
 END_TEST
 
 /* They are small, and a client could send them without a limit. */
-START_TEST(waiting_renewals_of_a_stream_have_a_limit)
+START_TEST(waiting_renewals_count_for_the_share_of_memory)
 {
+    struct budget *memory = rpc_server_memory(one_node.server);
     struct one_node_call r;
 
+    memory->max = 4 << 20;
     open_keep_alive(&r, false);
-    for (int i = 0; i < 100001; i++) {
+    for (int i = 0; i < 20000; i++) {
         keep_alive(&r, 1);
     }
     one_node_until(r.closed);
     ck_assert_int_eq(r.code, GRPC_UNAVAILABLE);
-    ck_assert_str_eq(r.text, status_text(ST_OVERLOADED));
+    ck_assert_ptr_nonnull(strstr(r.text, "too many requests"));
+    ck_assert_uint_gt(memory->peak, memory->max / 5);
+    one_node_until(memory->used < BUDGET_OWN_BYTES);
+}
+END_TEST
+
+START_TEST(forwarded_renewals_have_a_share_for_each_member)
+{
+    static struct budget memory = {.max = 1 << 20};
+    size_t first;
+
+    one_node.node->config.memory = &memory;
+    for (uint64_t i = 0; i < 20000; i++) {
+        node_lease_query_for(one_node.node, 2, i, true, 1);
+    }
+    first = memory.used;
+    ck_assert_uint_gt(first, memory.max / 3);
+    ck_assert_uint_le(first, memory.max / 2);
+    node_lease_query_for(one_node.node, 3, 1, true, 1);
+    ck_assert_uint_gt(memory.used, first);
+    node_leases_stop(one_node.node);
+    ck_assert_uint_eq(memory.used, 0);
+}
+END_TEST
+
+START_TEST(renewal_is_served_when_the_memory_is_used_up)
+{
+    struct budget *memory = rpc_server_memory(one_node.server);
+    static struct one_node_call r[20]; /* more than BUDGET_OWN_BYTES */
+
+    one_node_grant(1, 60);
+    for (size_t i = 0; i < ARRAY_LENGTH(r); i++) {
+        open_keep_alive(&r[i], false);
+        keep_alive(&r[i], 1);
+        one_node_until(r[i].n_messages == 1);
+    }
+    ck_assert_uint_gt(memory->used, BUDGET_OWN_BYTES);
+    memory->max = 0;
+    keep_alive(&r[0], 1);
+    one_node_until(r[0].n_messages == 2 || r[0].closed);
+    ck_assert(!r[0].closed);
 }
 END_TEST
 
@@ -572,6 +615,8 @@ int main(void)
     tc = tcase_create("with a leader");
     tcase_add_checked_fixture(tc, one_node_setup, one_node_teardown);
     tcase_add_test(tc, LEA3_keepalive_responses_are_in_order);
+    tcase_add_test(tc, forwarded_renewals_have_a_share_for_each_member);
+    tcase_add_test(tc, renewal_is_served_when_the_memory_is_used_up);
     tcase_add_test(tc, leases_are_listed);
     tcase_add_test(tc, long_lists_are_complete);
     tcase_add_test(tc, I8_pawls_own_writes_need_the_holders_token);
@@ -589,7 +634,7 @@ int main(void)
     tcase_add_test(
         tc, stream_with_hasleader_ends_after_a_long_time_without_a_leader);
     tcase_add_test(tc, renewals_of_a_stream_time_out_together);
-    tcase_add_test(tc, waiting_renewals_of_a_stream_have_a_limit);
+    tcase_add_test(tc, waiting_renewals_count_for_the_share_of_memory);
     tcase_add_test(tc, keys_of_a_lease_include_all_acknowledged_writes);
     tcase_add_test(tc, leases_are_not_listed_without_a_leader);
     suite_add_tcase(suite, tc);
