@@ -30,9 +30,6 @@
 #define AUTH_TOKEN_TTL_S 300
 #define BCRYPT_COST 10
 
-/* Of all writes that wait. A connection has a share (budget.h), and its first
- * write is always accepted. */
-#define WRITE_BYTES_MAX ((size_t)96 << 20)
 #define BULK_BYTES ((size_t)4 << 10)
 #define WRITE_OVERHEAD                                                         \
     256 /* counted for each write, so that small ones count */
@@ -78,7 +75,6 @@ struct service *service_new(struct rpc_loop *loop, struct node *node,
             config->request_bytes_max + FRAGMENT_OVERHEAD - RPC_HEAD_BYTES_MAX;
     }
     s->loop = loop;
-    s->writes.max = WRITE_BYTES_MAX;
     s->node = node;
     s->applier = node_applier(node);
     s->cursors = (struct cursors){.tasks = node_tasks(node),
@@ -406,13 +402,15 @@ write_call_new(struct rpc_call *c, void (*reply)(struct write_call *w,
     w->service = rpc_call_service(c);
     w->call = c;
     w->reply = reply;
-    w->writer = &w->service->writers[rpc_call_connection(c) % WRITERS];
-    w->writer->parent = &w->service->writes;
     rpc_call_set_context(c, w);
     return w;
 }
 
-/* False: its connection has used its share, and the call has failed. */
+/*
+ * Count the entry of a write, which may outlive the call. The writes of a
+ * connection are a level of its memory, so they leave room for its other
+ * requests. Its first write is always accepted. False: the call has failed.
+ */
 static bool count_write(struct write_call *w,
                         const Pawl__Command__V1__Fence *fence)
 {
@@ -420,13 +418,16 @@ static bool count_write(struct write_call *w,
                    (fence != NULL ? fence->key.len : 0);
     const char *text;
 
+    w->writer = budget_open(rpc_call_memory(w->call), "writes");
     if (w->writer->used == 0 || budget_allows(w->writer, bytes)) {
         budget_count(w->writer, &w->bytes, bytes);
+        budget_close(w->writer);
         return true;
     }
     text = arena_printf(rpc_call_arena(w->call),
                         "%zu bytes of writes wait on this connection",
                         w->writer->used);
+    budget_close(w->writer);
     rpc_call_report_refused(w->call, text);
     rpc_call_set_detail(w->call, text);
     rpc_call_set_context(w->call, NULL);
@@ -537,6 +538,9 @@ void service_change(struct rpc_call *c, Pawl__Command__V1__MemberChange *change,
 {
     struct write_call *w = write_call_new(c, reply);
 
+    if (!count_write(w, NULL)) {
+        return;
+    }
     w->user = service_subject(w->service, c).user;
     w->new_member = change->new_id != 0 ? change->new_id : change->id;
     node_change_members(w->service->node, &w->proposal, change,

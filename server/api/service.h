@@ -68,9 +68,6 @@ struct service_config {
     struct audit *audit;       /* borrowed; NULL: requests are not recorded */
 };
 
-/* Connections whose numbers differ by this have one share of the writes. */
-#define WRITERS 1024
-
 /* Requests with one kind of wrong credentials. */
 struct refusals {
     uint64_t n;
@@ -119,9 +116,6 @@ struct service {
     raft_index committed;
     struct publication
         *publication; /* the MemberPublish in progress, or NULL */
-    /* Bytes of the writes that wait: all, and by the number of the connection.
-     */
-    struct budget writes, writers[WRITERS];
 };
 
 struct service *service_new(struct rpc_loop *loop, struct node *node,

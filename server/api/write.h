@@ -28,7 +28,7 @@ struct write_call {
     struct rpc_call *call;
     void (*reply)(struct write_call *w, const struct applied *result);
     const char *user;      /* NULL or empty: none */
-    struct budget *writer; /* in service.writers */
+    struct budget *writer; /* the writes that wait on its connection */
     size_t bytes;          /* counted there */
     bool takes_all;        /* service_write_any() */
     uint64_t new_member;   /* cluster.c */

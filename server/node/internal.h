@@ -62,8 +62,8 @@ struct node {
     struct proposal_list queued;  /* PROPOSAL_QUEUED */
     struct proposal_list waiting; /* PROPOSAL_WAITING */
     struct proposal_list sent;    /* all other states */
-    size_t bulk_bytes;            /* of bulk proposals in waiting and sent */
-    bool propose_soon; /* there is a new reason to try those in waiting */
+    struct budget bulk; /* bytes of the bulk proposals in waiting and sent */
+    bool propose_soon;  /* there is a new reason to try those in waiting */
 
     /* Reads: new ones, then batches in order of their start. */
     struct read_list new_reads;

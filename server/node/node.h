@@ -224,6 +224,7 @@ struct node_proposal {
     uint64_t lost_ms;     /* with no_deadline: SENT and REVOKING end then */
     int64_t ending_lease; /* REVOKING: the lease */
     bool is_bulk;         /* set by the caller: others may overtake it */
+    size_t bulk_bytes;    /* counted for it since it left QUEUED */
     bool is_change;       /* data is a MemberChange, not a command */
     const uint8_t *data;  /* the encoded command; valid as long as p. NULL: see
                              node_detach_proposal() */

@@ -57,14 +57,6 @@ static bool is_unsent(const struct node_proposal *p)
     return p->state == PROPOSAL_QUEUED || p->state == PROPOSAL_WAITING;
 }
 
-/* Its part of node.bulk_bytes. */
-static size_t bulk_bytes_of(const struct node_proposal *p)
-{
-    return p->is_bulk && p->state != PROPOSAL_QUEUED
-               ? p->size + ENTRY_COST_BYTES
-               : 0;
-}
-
 void node_cancel_proposal(struct node *n, struct node_proposal *p)
 {
     size_t slot = p->request & (((uint64_t)1 << NODE_SLOT_BITS) - 1);
@@ -72,8 +64,7 @@ void node_cancel_proposal(struct node *n, struct node_proposal *p)
     ASSERT(slot < n->n_slots && n->slots[slot] == p);
     n->slots[slot] = NULL;
     n->free_slots[n->n_free_slots++] = (uint32_t)slot;
-    ASSERT(n->bulk_bytes >= bulk_bytes_of(p));
-    n->bulk_bytes -= bulk_bytes_of(p);
+    budget_count(&n->bulk, &p->bulk_bytes, 0);
     TAILQ_REMOVE(list_of(n, p), p, link);
 }
 
@@ -128,9 +119,7 @@ static void move_proposal(struct node *n, struct node_proposal *p,
 {
     ASSERT(may_become(p->state, to));
     TAILQ_REMOVE(list_of(n, p), p, link);
-    n->bulk_bytes -= bulk_bytes_of(p);
     p->state = to;
-    n->bulk_bytes += bulk_bytes_of(p);
     TAILQ_INSERT_TAIL(list_of(n, p), p, link);
 }
 
@@ -234,9 +223,12 @@ static enum status try_propose(struct node *n, struct node_proposal *p)
  * So bulk proposals wait here, and only a few of them are there. */
 static void admit_bulk(struct node *n)
 {
-    while (!TAILQ_EMPTY(&n->queued) &&
-           n->bulk_bytes < n->config.bulk_bytes_max) {
-        move_proposal(n, TAILQ_FIRST(&n->queued), PROPOSAL_WAITING);
+    struct node_proposal *p;
+
+    while ((p = TAILQ_FIRST(&n->queued)) != NULL &&
+           n->bulk.used < n->config.bulk_bytes_max) {
+        budget_count(&n->bulk, &p->bulk_bytes, p->size + ENTRY_COST_BYTES);
+        move_proposal(n, p, PROPOSAL_WAITING);
         n->propose_soon = true;
     }
 }
@@ -293,6 +285,7 @@ void node_queue_proposal(struct node *n, struct node_proposal *p,
                          bool no_deadline)
 {
     p->state = p->is_bulk ? PROPOSAL_QUEUED : PROPOSAL_WAITING;
+    p->bulk_bytes = 0;
     p->no_deadline = no_deadline;
     p->deadline_ms = node_now_ms(n) + n->config.request_timeout_ms;
     TAILQ_INSERT_TAIL(list_of(n, p), p, link);

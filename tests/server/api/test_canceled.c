@@ -13,12 +13,12 @@
 #define PUT "/etcdserverpb.KV/Put"
 #define GRANT "/etcdserverpb.Lease/LeaseGrant"
 
-static bool has_calls(void)
+static struct rpc_figures figures(void)
 {
     struct rpc_figures f;
 
     rpc_server_get_figures(one_node.server, &f);
-    return f.calls_now > 0;
+    return f;
 }
 
 /* The next round completes the write. */
@@ -31,20 +31,36 @@ static void send_and_cancel(const char *method, const char *user,
     users_start(&x, method, user, request);
     one_node_until(!TAILQ_EMPTY(&one_node.node->sent));
     rpc_call_cancel(x.call);
-    one_node_until(!has_calls());
+    one_node_until(figures().calls_now == 0);
     one_node.disk_hangs = false;
 }
 
 START_TEST(canceled_write_counts_until_it_is_applied)
 {
+    const struct budget *memory;
+
     users_setup();
+    memory = rpc_server_memory(one_node.server);
     one_node.service->config.bulk_bytes = 1;
     send_and_cancel(PUT, "anna", "{\"key\":<a/1>}");
-    ck_assert_uint_gt(one_node.service->writes.used, 0);
-    ck_assert_uint_gt(one_node.node->bulk_bytes, 0);
-    one_node_until(one_node.service->writes.used == 0);
-    ck_assert_uint_eq(one_node.node->bulk_bytes, 0);
-    send_and_cancel(PUT, "anna", "{\"key\":<a/1>}"); /* ends with the service */
+    one_node.disk_hangs = true;
+    rpc_channel_free(one_node.channel);
+    one_node.channel = NULL;
+    one_node_until(figures().connections_now == 0);
+    ck_assert_uint_gt(memory->used, 0);
+    ck_assert_uint_gt(one_node.node->bulk.used, 0);
+    one_node.disk_hangs = false;
+    one_node_until(memory->used == 0);
+    ck_assert_uint_eq(one_node.node->bulk.used, 0);
+}
+END_TEST
+
+START_TEST(canceled_write_ends_with_the_service)
+{
+    users_setup();
+    send_and_cancel(PUT, "anna", "{\"key\":<a/1>}");
+    one_node_restart_service();
+    ck_assert_uint_eq(node_pending_proposals(one_node.node), 0);
 }
 END_TEST
 
@@ -106,7 +122,7 @@ START_TEST(canceled_write_is_not_forwarded_again)
     one_node.forwarded = 0;
     one_node_pass_ms(100);
     ck_assert_uint_eq(one_node.forwarded, 0);
-    ck_assert_uint_eq(one_node.service->writes.used, 0);
+    ck_assert_uint_eq(node_pending_proposals(one_node.node), 0);
 }
 END_TEST
 
@@ -117,6 +133,7 @@ int main(void)
 
     tcase_add_checked_fixture(tc, NULL, one_node_teardown);
     tcase_add_test(tc, canceled_write_counts_until_it_is_applied);
+    tcase_add_test(tc, canceled_write_ends_with_the_service);
     tcase_add_test(tc, canceled_grant_counts_for_the_share_of_its_user);
     tcase_add_test(tc, audit_log_has_the_outcome_of_a_canceled_write);
     tcase_add_test(tc, canceled_write_is_not_forwarded_again);

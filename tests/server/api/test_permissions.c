@@ -176,7 +176,7 @@ START_TEST(write_after_the_revocation_in_the_log_is_refused)
     one_node.disk_hangs = true;
     users_propose(&revocation, REVOKE_FROM_ANNA);
     users_start(&x, "/etcdserverpb.KV/Put", "anna", "{\"key\":<a/1>}");
-    one_node_until(one_node.service->writes.used > 0);
+    one_node_until(node_pending_proposals(one_node.node) == 2);
     one_node.disk_hangs = false;
     one_node_until(x.closed);
     ck_assert_str_eq(x.text, DENIED);
@@ -198,7 +198,7 @@ START_TEST(write_in_the_log_is_not_ended_by_a_revocation_before_it)
                           "{\"name\":\"anna\",\"perm\":{\"permType\":\"WRITE\","
                           "\"key\":<a/1>}}}}");
     users_start(&x, "/etcdserverpb.KV/Put", "anna", "{\"key\":<a/1>}");
-    one_node_until(one_node.service->writes.used > 0);
+    one_node_until(node_pending_proposals(one_node.node) == 3);
     one_node.disk_hangs = false;
     one_node_until(x.closed);
     ck_assert_str_eq(x.text, "");

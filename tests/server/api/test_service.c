@@ -25,6 +25,11 @@ static void start_put(struct one_node_call *r, size_t size)
     rpc_call_half_close(r->call);
 }
 
+static size_t memory_used(void)
+{
+    return rpc_server_memory(one_node.server)->used;
+}
+
 static void setup_without_leader(void)
 {
     one_node_start(2);
@@ -34,17 +39,17 @@ static void setup_without_leader(void)
 /* Without a leader writes wait, and their total size has a limit. */
 START_TEST(writes_that_wait_for_a_leader_have_a_size_limit)
 {
-    enum { N = 60, FIT = 50 }; /* of 1 MB in 48 MiB */
+    enum { N = 70, FIT = 67 }; /* of 1 MB in a sixteenth of the memory */
     struct one_node_call r[N];
     int refused = 0;
 
     for (int i = 0; i < N; i++) {
         start_put(&r[i], 1000000);
-        one_node_until(one_node.service->writes.used / 1000000 > (size_t)i ||
+        one_node_until(node_pending_proposals(one_node.node) > (size_t)i ||
                        r[i].closed);
         if (r[i].closed) {
             ck_assert_ptr_eq(
-                strstr(r[i].text, "etcdserver: too many requests: 50"),
+                strstr(r[i].text, "etcdserver: too many requests: 67"),
                 r[i].text);
             refused++;
         }
@@ -54,16 +59,16 @@ START_TEST(writes_that_wait_for_a_leader_have_a_size_limit)
     for (int i = 0; i < N; i++) {
         one_node_until(r[i].closed);
     }
-    ck_assert_uint_eq(one_node.service->writes.used, 0);
-    start_put(&r[0], 10);
-    one_node_until(one_node.service->writes.used > 0);
+    one_node_until(memory_used() < 1000000);
+    start_put(&r[0], 1000000);
+    one_node_until(node_pending_proposals(one_node.node) > 0);
     rpc_call_cancel(r[0].call);
-    one_node_until(one_node.service->writes.used == 0);
+    one_node_until(memory_used() < 1000000);
 }
 END_TEST
 
 /* Large writes of one connection, while the disk hangs. The last is refused. */
-#define FLOOD 51
+#define FLOOD 68
 
 static void flood(struct one_node_call *r)
 {
@@ -149,10 +154,10 @@ START_TEST(applied_writes_do_not_count)
     struct one_node_call r;
 
     for (int i = 0; i < 3; i++) {
-        start_put(&r, 10);
+        start_put(&r, 1000000);
         one_node_until(r.closed);
         ck_assert_int_eq(r.code, GRPC_OK);
-        ck_assert_uint_eq(one_node.service->writes.used, 0);
+        ck_assert_uint_lt(memory_used(), 1000000);
     }
 }
 END_TEST
