@@ -9,7 +9,6 @@
 #include <string.h>
 
 #include "server/api/authorize.h"
-#include "server/api/leaseshares.h"
 #include "server/api/services.h"
 #include "server/api/waiters.h"
 #include "server/api/write.h"
@@ -67,6 +66,9 @@ struct service *service_new(struct rpc_loop *loop, struct node *node,
     if (s->config.progress_interval_ms == 0) {
         s->config.progress_interval_ms = PROGRESS_INTERVAL_MS;
     }
+    if (s->config.leases_max == 0) {
+        s->config.leases_max = SIZE_MAX;
+    }
     if (s->config.bulk_bytes == 0) {
         s->config.bulk_bytes = BULK_BYTES;
     }
@@ -95,8 +97,6 @@ struct service *service_new(struct rpc_loop *loop, struct node *node,
                                                           ? config->bcrypt_cost
                                                           : BCRYPT_COST);
     s->waiters = waiters_new(s);
-    s->lease_shares = lease_shares_new(
-        config->leases_max > 0 ? config->leases_max : SIZE_MAX);
     s->watches = svc_watch_new(s);
     return s;
 }
@@ -133,7 +133,6 @@ void service_free(struct service *s)
     waiters_free(s->waiters);
     passwords_free(s->passwords);
     tokens_free(s->tokens);
-    lease_shares_free(s->lease_shares);
     free(s);
 }
 
@@ -242,19 +241,13 @@ int64_t service_clamp_ttl(const struct service *s, int64_t ttl_s)
     return ttl_s < minimum ? minimum : ttl_s;
 }
 
-static struct lease_client lease_client_of(struct rpc_call *c)
-{
-    return (struct lease_client){rpc_call_peer(c),
-                                 service_subject(rpc_call_service(c), c).user};
-}
-
 bool service_allow_lease(struct rpc_call *c)
 {
-    const struct service *s = rpc_call_service(c);
+    struct service *s = rpc_call_service(c);
     const char *text;
 
-    if (lease_shares_allow(s->lease_shares, applier_leases(s->applier),
-                           lease_client_of(c), node_now_ms(s->node))) {
+    if (leases_allow(applier_leases(s->applier), s->config.leases_max,
+                     service_subject(s, c).user, rpc_call_peer(c))) {
         return true;
     }
     text = arena_printf(
@@ -269,10 +262,10 @@ bool service_allow_lease(struct rpc_call *c)
 
 void service_count_lease(struct rpc_call *c, int64_t id)
 {
-    const struct service *s = rpc_call_service(c);
+    struct service *s = rpc_call_service(c);
 
-    lease_shares_add(s->lease_shares, applier_leases(s->applier),
-                     lease_client_of(c), id);
+    lease_count_for(applier_leases(s->applier), id, service_subject(s, c).user,
+                    rpc_call_peer(c));
 }
 
 int64_t service_new_lease_id(const struct service *s)
@@ -313,9 +306,8 @@ static void canceled_write_done(struct node_proposal *p, enum status st,
 
     if (st == ST_OK &&
         x->method->request == &etcdserverpb__lease_grant_request__descriptor) {
-        lease_shares_add(s->lease_shares, applier_leases(s->applier),
-                         (struct lease_client){x->peer, x->user},
-                         result->lease_grant.id);
+        lease_count_for(applier_leases(s->applier), result->lease_grant.id,
+                        x->user, x->peer);
     }
     if (s->config.audit != NULL) {
         record_canceled(x, st);

@@ -22,7 +22,6 @@
 #define LEASE_SHARE_BYTES 1024
 
 struct audit;
-struct lease_shares;
 struct logthread;
 struct passwords;
 struct publication;
@@ -87,9 +86,8 @@ struct service {
     struct rpc_loop *loop;
     struct node *node;
     struct applier *applier;
-    struct rpc_server *server; /* the client port; NULL: not served yet */
-    struct waiters *waiters;   /* calls that wait for locks */
-    struct lease_shares *lease_shares;
+    struct rpc_server *server;       /* the client port; NULL: not served yet */
+    struct waiters *waiters;         /* calls that wait for locks */
     LIST_HEAD(, move_call) moves;    /* maintenance.c */
     LIST_HEAD(, observer) observers; /* election.c */
     struct cursors cursors;

@@ -58,15 +58,49 @@ static void free_item(struct index_item *item)
     free(item);
 }
 
+static void free_lease(struct index_item *item)
+{
+    struct lease *l = (struct lease *)item;
+
+    budget_subtract(l->share, 1);
+    free(l);
+}
+
 void leases_free(struct leases *ls)
 {
     if (ls == NULL) {
         return;
     }
-    index_free(ls->by_id, free_item);
+    index_free(ls->by_id, free_lease);
     index_free(ls->attachments, free_item);
     free(ls->heap);
     free(ls);
+}
+
+/* ---- shares -------------------------------------------------------------- */
+
+bool leases_allow(struct leases *ls, size_t max, const char *user,
+                  const char *peer)
+{
+    struct budget *share = budget_open_client(&ls->shares, user, peer);
+    size_t room;
+
+    ls->shares.max = max;
+    room = budget_room(share);
+    budget_close(share);
+    return room > 0;
+}
+
+void lease_count_for(struct leases *ls, int64_t id, const char *user,
+                     const char *peer)
+{
+    struct lease *l = lease_find(ls, id);
+
+    ASSERT(l != NULL);
+    budget_subtract(l->share, 1);
+    l->share = budget_open_client(&ls->shares, user, peer);
+    budget_add(l->share, 1);
+    budget_close(l->share);
 }
 
 /* ---- replicated ---------------------------------------------------------- */
@@ -89,6 +123,8 @@ enum status lease_grant(struct leases *ls, int64_t id, int64_t ttl_s,
     l->id = id;
     l->ttl_s = ttl_s > 0 ? ttl_s : 1;
     l->granted_index = index;
+    l->share = &ls->shares;
+    budget_add(l->share, 1);
     put_id(l->id_bytes, id);
     l->item = (struct index_item){l->id_bytes, ID_BYTES, true};
     index_insert(ls->by_id, &l->item);
@@ -114,7 +150,7 @@ enum status lease_revoke(struct leases *ls, int64_t id)
     ls->n_recorded -= l->recorded_ms != 0;
     leasetimer_revoked(ls, l);
     index_remove(ls->by_id, &l->item);
-    free(l);
+    free_lease(&l->item);
     return ST_OK;
 }
 

@@ -21,6 +21,22 @@ struct leases;
 struct leases *leases_new(void);
 void leases_free(struct leases *ls);
 
+/* ---- shares -------------------------------------------------------------- */
+
+/*
+ * Leases outlive connections, and every member holds all of them. Their number
+ * is divided among the clients by the rule of proto/base/budget.h. A member
+ * knows the client only of those that it has granted since its start or its
+ * last snapshot. user and peer: see budget_open_client().
+ */
+
+/* May this client have one more? max: of all leases. */
+bool leases_allow(struct leases *ls, size_t max, const char *user,
+                  const char *peer);
+/* The lease was just granted for this client. */
+void lease_count_for(struct leases *ls, int64_t id, const char *user,
+                     const char *peer);
+
 /* ---- replicated ---------------------------------------------------------- */
 
 /*

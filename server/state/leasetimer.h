@@ -7,6 +7,7 @@
 
 #include <sys/queue.h>
 
+#include "proto/base/budget.h"
 #include "server/kv/index.h"
 #include "server/state/lease.h"
 
@@ -19,7 +20,8 @@ struct lease {
     uint64_t granted_index; /* of the entry that granted it */
     uint64_t recorded_ms;   /* its end, in lease time; 0: not recorded */
     bool ending;
-    uint64_t number; /* of its grant or last renewal on this member */
+    struct budget *share; /* a level of leases.shares; it counts 1 there */
+    uint64_t number;      /* of its grant or last renewal on this member */
     /* While the clock runs: */
     bool fresh;
     bool was_renewed; /* or granted before this member led */
@@ -36,6 +38,7 @@ TAILQ_HEAD(lease_list, lease);
 struct leases {
     struct index *by_id;
     struct index *attachments;
+    struct budget shares; /* in leases; not replicated */
     size_t n_ending;
     uint64_t time_ms; /* the lease time */
     size_t n_recorded;

@@ -4,7 +4,6 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "server/api/leaseshares.h"
 #include "server/audit/audit.h"
 #include "server/node/internal.h"
 #include "tests/server/suite.h"
@@ -71,8 +70,7 @@ START_TEST(canceled_grant_counts_for_the_share_of_its_user)
 
     users_setup();
     leases = applier_leases(one_node.applier);
-    lease_shares_free(one_node.service->lease_shares);
-    one_node.service->lease_shares = lease_shares_new(leases_count(leases) + 2);
+    one_node.service->config.leases_max = leases_count(leases) + 5;
     send_and_cancel(GRANT, "anna", "{\"ID\":99,\"TTL\":9999}");
     one_node_until(lease_exists(leases, 99));
     users_call(&x, GRANT, "anna", "{\"TTL\":60}");

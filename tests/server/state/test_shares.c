@@ -1,0 +1,94 @@
+/*
+ * test_shares.c - how many leases one address or user may have.
+ */
+#include "server/state/lease.h"
+
+#include <check.h>
+#include <stdio.h>
+
+#include "tests/suite.h"
+
+#define MAX 100
+#define GREEDY "10.0.0.7:1000"
+
+static struct leases *leases;
+static int64_t next_id;
+
+static void setup(void)
+{
+    leases = leases_new();
+    next_id = 1;
+}
+
+static void teardown(void)
+{
+    leases_free(leases);
+}
+
+static size_t grant_all(const char *user, const char *peer)
+{
+    size_t n = 0;
+
+    while (leases_allow(leases, MAX, user, peer)) {
+        ck_assert_int_eq(lease_grant(leases, next_id, 60, 1), ST_OK);
+        lease_count_for(leases, next_id++, user, peer);
+        n++;
+    }
+    return n;
+}
+
+START_TEST(J5_address_with_many_leases_leaves_some_for_others)
+{
+    ck_assert_uint_eq(grant_all(NULL, GREEDY), MAX / 2);
+    ck_assert_uint_eq(grant_all(NULL, "10.0.0.7:2000"), 0);
+    ck_assert_uint_eq(grant_all(NULL, "10.0.0.8:1000"), MAX / 4);
+    ck_assert_uint_ge(grant_all(NULL, "[2001:db8::1]:1000"), MAX / 8);
+}
+END_TEST
+
+START_TEST(user_gets_one_share_for_all_its_addresses)
+{
+    ck_assert_uint_eq(grant_all("anna", "10.0.0.1:1"), MAX / 4);
+    for (int i = 2; i < 20; i++) {
+        char peer[32];
+
+        snprintf(peer, sizeof(peer), "10.0.0.%d:1", i);
+        (void)grant_all("anna", peer);
+    }
+    ck_assert_uint_le(leases_count(leases), MAX / 2);
+    ck_assert_uint_ge(grant_all("rita", "10.0.0.1:1"), MAX / 8);
+}
+END_TEST
+
+START_TEST(ended_leases_do_not_count)
+{
+    (void)grant_all(NULL, GREEDY);
+    for (int64_t id = 1; id <= 20; id++) {
+        ck_assert_int_eq(lease_revoke(leases, id), ST_OK);
+    }
+    ck_assert_uint_eq(grant_all(NULL, GREEDY), 20);
+}
+END_TEST
+
+START_TEST(leases_of_other_members_leave_less_for_all)
+{
+    while (next_id <= MAX / 2) {
+        ck_assert_int_eq(lease_grant(leases, next_id++, 60, 1), ST_OK);
+    }
+    ck_assert_uint_eq(grant_all(NULL, GREEDY), MAX / 4);
+}
+END_TEST
+
+int main(void)
+{
+    Suite *s = suite_create("lease shares");
+    TCase *tc = tcase_create("lease shares");
+
+    tcase_add_checked_fixture(tc, setup, teardown);
+    tcase_add_test(tc, J5_address_with_many_leases_leaves_some_for_others);
+    tcase_add_test(tc, user_gets_one_share_for_all_its_addresses);
+    tcase_add_test(tc, ended_leases_do_not_count);
+    tcase_add_test(tc, leases_of_other_members_leave_less_for_all);
+    suite_add_tcase(s, tc);
+    return suite_main(s);
+}
