@@ -51,8 +51,11 @@
 /* After wait_ms: the time for the removal of the key, or for a late grant. */
 #define OVERTIME_MS 1000
 
-/* A waiter with its arena. */
+/* A waiter with its arena has so much, and copies of its name and value: in its
+ * options, its key, its queue and its commands. */
 #define WAITER_BYTES ((size_t)5 << 10)
+#define NAME_COPIES 5
+#define VALUE_COPIES 2
 
 enum waiter_state { PROPOSED, WAITING, CONFIRMING, LEAVING };
 
@@ -63,6 +66,8 @@ struct waiter {
     struct rpc_call *call;         /* NULL: it has ended */
     struct waiter_options options; /* name and value are in the arena */
     struct arena arena;            /* name, key, commands */
+    struct budget *memory;         /* of its connection, which it may outlive */
+    size_t bytes;                  /* counted there */
     uint64_t started_ms;
     struct looptimer *timer; /* wait_ms, then OVERTIME_MS; NULL: none */
     bool is_overtime;        /* wait_ms has passed */
@@ -244,6 +249,7 @@ static void waiter_free(struct waiter *w)
     LIST_REMOVE(w, all);
     looptimer_free(w->timer);
     arena_release(&w->arena);
+    budget_subtract(w->memory, w->bytes);
     free(w);
 }
 
@@ -735,12 +741,14 @@ void waiter_start(struct rpc_call *c, struct service *s,
     Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
     Pawl__Command__V1__LockAcquire acquire =
         PAWL__COMMAND__V1__LOCK_ACQUIRE__INIT;
+    size_t bytes = WAITER_BYTES + NAME_COPIES * options->name.size +
+                   VALUE_COPIES * options->value.size;
     struct waiter *w;
 
     if (!service_prepare_command(c, &cmd) || !service_allow_data(c)) {
         return;
     }
-    if (!rpc_call_hold(c, WAITER_BYTES)) {
+    if (!budget_allows(rpc_call_memory(c), bytes)) {
         rpc_call_finish(c, GRPC_RESOURCE_EXHAUSTED, rpc_call_over_share(c));
         return;
     }
@@ -748,6 +756,8 @@ void waiter_start(struct rpc_call *c, struct service *s,
         return;
     }
     w = waiter_new(s->waiters, c, options);
+    w->memory = rpc_call_memory(c);
+    budget_count(w->memory, &w->bytes, bytes);
     acquire.name = bytes_of(w->options.name);
     acquire.lease = w->lease;
     acquire.ttl = options->ttl_s > 0 ? service_clamp_ttl(s, options->ttl_s) : 0;

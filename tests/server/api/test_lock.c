@@ -316,6 +316,28 @@ START_TEST(client_that_disconnects_while_its_acquire_is_proposed_leaves_no_key)
 }
 END_TEST
 
+START_TEST(waiter_counts_for_its_client_until_its_key_is_removed)
+{
+    static char name[100000];
+    const struct budget *memory = rpc_server_memory(one_node.server);
+    struct one_node_call holder, gone;
+    Pawl__V1__AcquireRequest rq = acquire_with(0, 60);
+    uint64_t batch;
+
+    memset(name, 'n', sizeof(name) - 1);
+    hold(&holder, name);
+    start_acquire(&gone, name, &rq);
+    one_node_until(inspect(name).queued == 2);
+    batch = one_node.batch;
+    one_node.disk_hangs = true;
+    rpc_call_cancel(gone.call);
+    one_node_until(one_node.batch > batch);
+    ck_assert_uint_gt(memory->used, 3 * sizeof(name));
+    one_node.disk_hangs = false;
+    one_node_until(memory->used < sizeof(name));
+}
+END_TEST
+
 START_TEST(client_that_disconnects_while_it_waits_leaves_no_key)
 {
     struct one_node_call holder, gone;
@@ -813,6 +835,7 @@ int main(void)
     tcase_add_test(
         tc,
         client_that_disconnects_while_its_acquire_is_proposed_leaves_no_key);
+    tcase_add_test(tc, waiter_counts_for_its_client_until_its_key_is_removed);
     tcase_add_test(tc, client_that_disconnects_while_it_waits_leaves_no_key);
     tcase_add_test(tc, lock_of_a_disconnected_client_goes_to_the_next_waiter);
     tcase_add_test(tc, client_that_connects_again_keeps_the_lock);
