@@ -16,13 +16,11 @@
 #include "server/base/logger.h"
 #include "server/snapshot/internal.h"
 
-/* Each needs a window of memory. */
-#define BACKUPS_MAX 8
-
 struct backup {
     LIST_ENTRY(backup) link;
     struct snapshots *owner;
     struct rpc_call *call; /* NULL: ended; freed when no thread uses it */
+    struct budget *share;  /* it counts 1 there */
     const char *version;
     struct node_read read;
     bool is_reading_index;
@@ -43,6 +41,7 @@ static void backup_free(struct backup *b)
     snapshot_copy_release(b->copy);
     EVP_MD_CTX_free(b->hash);
     LIST_REMOVE(b, link);
+    budget_subtract(b->share, 1);
     free(b->chunk);
     free(b);
 }
@@ -194,18 +193,19 @@ static void index_applied(struct node_read *r, enum status st)
 void snapshots_send_backup(struct snapshots *s, struct rpc_call *c,
                            const char *version)
 {
+    struct budget *share =
+        budget_open_client(&s->backup_shares, NULL, rpc_call_peer(c));
     struct backup *b;
-    size_t n = 0;
 
-    LIST_FOREACH(b, &s->backups, link)
-    {
-        n++;
-    }
-    if (s->stopping || n >= BACKUPS_MAX) {
+    if (s->stopping || budget_room(share) == 0) {
+        budget_close(share);
         rpc_call_fail(c, s->stopping ? ST_STOPPED : ST_OVERLOADED);
         return;
     }
+    budget_add(share, 1);
+    budget_close(share);
     b = mem_alloc(1, sizeof(*b));
+    b->share = share;
     b->owner = s;
     b->call = c;
     b->version = version;

@@ -18,6 +18,8 @@
 /* 4 MiB per step: a write to state.db waits for a few milliseconds. */
 #define SNAPSHOT_COPY_STEP_PAGES 1024
 #define SNAPSHOT_CHUNK_BYTES ((size_t)256 << 10)
+/* Each has a chunk in memory, and may keep a replaced copy on the disk. */
+#define SNAPSHOT_BACKUPS_MAX 8
 #define SNAPSHOT_ERROR_BYTES 512
 
 struct transfer;
@@ -36,6 +38,7 @@ struct snapshots {
 
     /* sender.c */
     struct transfer_list transfers;
+    struct budget backup_shares;       /* in backups, by client address */
     LIST_HEAD(, backup) backups;       /* backup.c */
     struct copy *copy;                 /* the one for new users; NULL: none */
     LIST_HEAD(, copy) replaced_copies; /* older ones that are still sent */

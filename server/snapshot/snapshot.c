@@ -112,6 +112,7 @@ struct snapshots *snapshots_new(const struct snapshots_config *config,
     }
     LIST_INIT(&s->transfers);
     LIST_INIT(&s->backups);
+    s->backup_shares.max = SNAPSHOT_BACKUPS_MAX;
     LIST_INIT(&s->replaced_copies);
     s->worker = worker_new(base, &wc);
     s->timer = looptimer_new(base, on_timer, s);
