@@ -28,6 +28,7 @@ static void *allocator_alloc(void *data, size_t size)
     struct arena *a = data;
 
     if (size > a->allocator_left) {
+        a->was_refused = true;
         return NULL;
     }
     a->allocator_left -= size;
@@ -150,6 +151,7 @@ void arena_reset(struct arena *a)
         }
     }
     a->allocator_left = SIZE_MAX;
+    a->was_refused = false;
     a->next = a->end = NULL;
     if (kept != NULL) {
         kept->older = NULL;

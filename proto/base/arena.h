@@ -10,6 +10,7 @@
 #define PAWL_ARENA_H
 
 #include <protobuf-c/protobuf-c.h>
+#include <stdbool.h>
 #include <stddef.h>
 
 struct arena_block;
@@ -21,6 +22,7 @@ struct arena {
                                      frees do nothing */
     size_t bytes;                 /* of all blocks */
     size_t allocator_left;        /* bytes until it returns NULL */
+    bool was_refused; /* it has returned NULL since the last reset */
 };
 
 void arena_init(struct arena *a);

@@ -172,11 +172,6 @@ void call_set_deadline(struct rpc_call *c, uint64_t deadline_ms)
 
 /* ---- received messages --------------------------------------------------- */
 
-/* The memory limit for a decoded message: DECODE_BYTES + DECODE_FACTOR * its
- * size. */
-#define DECODE_BYTES ((size_t)32 << 20)
-#define DECODE_FACTOR 4
-
 ProtobufCMessage *call_decode(const struct rpc_call *c, struct arena *a,
                               const uint8_t *data, size_t size)
 {
@@ -185,7 +180,9 @@ ProtobufCMessage *call_decode(const struct rpc_call *c, struct arena *a,
     if (!message_is_sane(c->receives, data, size)) {
         return NULL;
     }
-    arena_limit_allocator(a, DECODE_BYTES + DECODE_FACTOR * size);
+    if (a->allocator_left > DECODE_BYTES + DECODE_FACTOR * size) {
+        arena_limit_allocator(a, DECODE_BYTES + DECODE_FACTOR * size);
+    }
     message = protobuf_c_message_unpack(c->receives, &a->allocator, size, data);
     arena_limit_allocator(a, SIZE_MAX); /* no limit for the owner */
     return message;

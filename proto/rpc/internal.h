@@ -128,6 +128,11 @@ void server_accept(struct rpc_server *s, evutil_socket_t fd,
  */
 void channel_adopt(struct rpc_channel *ch, evutil_socket_t fd);
 
+/* The memory limit for a decoded message: DECODE_BYTES + DECODE_FACTOR * its
+ * size, or the limit that the arena has if that is less. */
+#define DECODE_BYTES ((size_t)32 << 20)
+#define DECODE_FACTOR 4
+
 /* Decode. NULL: not a message of that type. Lives in the arena. */
 ProtobufCMessage *call_decode(const struct rpc_call *c, struct arena *a,
                               const uint8_t *data, size_t size);

@@ -394,6 +394,24 @@ static void fail_unmarshal(struct rpc_call *c)
                "parse invalid wire-format data");
 }
 
+/* Decoded, it can be fifty times as large. So decoding stops at the share. */
+static void keep_request(struct rpc_call *c, const uint8_t *data, size_t size)
+{
+    size_t room = budget_room(rpc_call_memory(c)) + BUDGET_OWN_BYTES;
+
+    arena_limit_allocator(&c->arena, room + DECODE_FACTOR * size);
+    c->request = call_decode(c, &c->arena, data, size);
+    c->request_bytes = size;
+    if (c->request != NULL) {
+        return;
+    }
+    if (c->arena.was_refused && room < DECODE_BYTES) {
+        call_abort(c, GRPC_RESOURCE_EXHAUSTED, rpc_call_over_share(c));
+    } else {
+        fail_unmarshal(c);
+    }
+}
+
 static void deliver(struct rpc_call *c, const uint8_t *data, size_t size)
 {
     const struct rpc_method *m = c->entry->method;
@@ -407,11 +425,7 @@ static void deliver(struct rpc_call *c, const uint8_t *data, size_t size)
                        "messages for non-client-streaming RPC");
             return;
         }
-        c->request = call_decode(c, &c->arena, data, size);
-        c->request_bytes = size;
-        if (c->request == NULL) {
-            fail_unmarshal(c);
-        }
+        keep_request(c, data, size);
         return;
     }
     /* Else a client that does not read could queue responses without end. */

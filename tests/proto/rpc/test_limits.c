@@ -729,6 +729,30 @@ START_TEST(J5_requests_count_as_large_as_they_are_decoded)
 }
 END_TEST
 
+START_TEST(decoding_stops_at_the_share)
+{
+    enum { FIELDS = 100000 };
+    struct rpc_limits limits = w.limits;
+    struct raw_stream *s;
+
+    teardown();
+    memory.max = 2000000;
+    limits.memory = &memory;
+    start(limits);
+    buffer_reserve(&body, GRPC_PREFIX_BYTES);
+    grpc_put_prefix(body.data, 2 * FIELDS);
+    body.size = GRPC_PREFIX_BYTES;
+    for (int i = 0; i < FIELDS; i++) {
+        buffer_append(&body, "\x78\x00", 2);
+    }
+    s = raw_stream(&raw,
+                   raw_post(&raw, "/test.T/Echo", body.data, body.size, true));
+    raw_until(&raw, s->closed);
+    ck_assert_int_eq(s->grpc_status, GRPC_RESOURCE_EXHAUSTED);
+    ck_assert_uint_lt(memory.peak, memory.max);
+}
+END_TEST
+
 START_TEST(stream_frees_the_buffer_of_a_large_message)
 {
     static char key[500000];
@@ -887,6 +911,7 @@ int main(void)
     tcase_add_test(tc, client_that_does_not_read_is_not_read);
     tcase_add_test(tc, client_that_accepts_no_bytes_times_out);
     tcase_add_test(tc, J5_requests_count_as_large_as_they_are_decoded);
+    tcase_add_test(tc, decoding_stops_at_the_share);
     tcase_add_test(tc, stream_frees_the_buffer_of_a_large_message);
     tcase_add_test(tc, stranger_gets_little_memory_until_it_is_admitted);
     tcase_add_test(tc,
