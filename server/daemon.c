@@ -392,7 +392,6 @@ static void build_service(struct daemon *d)
         .request_bytes_max = o->request_bytes_max,
         .txn_ops_max = o->txn_ops_max,
         .progress_interval_ms = o->progress_interval_ms,
-        .catchups_max = d->config.catchups_max,
         .quota_bytes = o->quota_bytes,
         .leases_max = o->memory_bytes_max / LEASE_SHARE_BYTES,
         .election_ms = d->config.node.election_ms,

@@ -37,7 +37,6 @@ struct daemon_config {
     struct snapshots_config snapshots;
     struct founder_config founder;
     struct audit *audit; /* borrowed; NULL: none */
-    size_t catchups_max; /* as in struct hub_config */
 
     void *context;
     /*

@@ -41,7 +41,6 @@ struct service_config {
                                       minutes */
     size_t fragment_bytes; /* of events in one response, if the watch allows
                               fragments; 0: request_bytes_max and 512 KiB */
-    size_t catchups_max;   /* as in struct hub_config */
     size_t bulk_bytes;    /* if more waits of one connection, its writes of keys
                              are bulk proposals; 0: 4 KiB */
     uint64_t quota_bytes; /* 0: as much as the disk has */

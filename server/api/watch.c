@@ -25,11 +25,10 @@
 
 /* More often if progress is reported every few seconds. */
 #define CHECK_MS 1000
-/* Queued for a client that reads slowly. A burst of events for each of many
- * watches should fit: it is much faster than to read the events again. */
-#define STREAM_BYTES ((size_t)256 << 10)
-#define STREAM_BYTES_PER_WATCH ((size_t)64 << 10)
-#define STREAM_BYTES_MAX ((size_t)16 << 20)
+/* A stream queues at most this part of its connection's share. A burst of
+ * events for each of many watches should fit: that is much faster than to read
+ * the events again. The rest is left for the client's other calls. */
+#define STREAM_PARTS 16
 /* With more watches on a stream, its progress requests of one round share one
  * check of them. */
 #define FEW_WATCHES 100
@@ -52,6 +51,7 @@ struct watch {
 };
 
 struct watch_stream {
+    struct hub_stream hub_stream; /* first */
     LIST_ENTRY(watch_stream) link;
     struct watch_service *owner;
     struct rpc_call *call;
@@ -59,7 +59,6 @@ struct watch_stream {
     int64_t next_id;
     size_t n_progress_requests; /* that wait for the end of the round */
     bool requires_leader;
-    bool is_blocked; /* a watch has no room to send: see on_sent() */
 };
 
 /* An event is sent to many watches: what they have in common is packed once. */
@@ -232,17 +231,12 @@ static void send_events(void *context, struct watcher *watcher,
     send_all(w, batch->revision, events);
 }
 
-static bool has_room(void *context, struct watcher *watcher)
+static bool has_room(void *context, struct hub_stream *s)
 {
-    struct watch_stream *st = ((struct watch *)watcher)->stream;
-    size_t bytes_max =
-        STREAM_BYTES + HASH_COUNT(st->watches) * STREAM_BYTES_PER_WATCH;
-    bool room = rpc_call_has_room(
-        st->call, bytes_max < STREAM_BYTES_MAX ? bytes_max : STREAM_BYTES_MAX);
+    const struct rpc_call *c = ((struct watch_stream *)s)->call;
 
     (void)context;
-    st->is_blocked = st->is_blocked || !room;
-    return room;
+    return rpc_call_has_room(c, rpc_call_queue_max(c) / STREAM_PARTS);
 }
 
 /* Without a reason and with revision 0, as in etcd (WAT13). */
@@ -369,7 +363,7 @@ static void add_watch(struct watch_stream *st,
     rs.watch_id = w->id;
     rs.created = true;
     send_plain(st, &rs, now); /* before any event */
-    hub_add(ws->hub, &w->watcher);
+    hub_add(&st->hub_stream, &w->watcher);
 }
 
 static void create(struct watch_stream *st,
@@ -418,28 +412,28 @@ static void cancel(struct watch_stream *st, int64_t id)
 }
 
 /*
- * The events of a revision are queued together, also as fragments. With more
- * than its share the connection would be closed, and the client would ask for
- * the same revision again.
+ * The events of a revision are queued together, also as fragments. If they need
+ * most of the connection's share, and do not fit although the stream has
+ * nothing queued, then to wait for memory is useless.
  */
-static bool check_size(void *context, struct watcher *watcher, size_t bytes)
+static void on_refused(void *context, struct watcher *watcher, size_t bytes)
 {
     struct watch *w = (struct watch *)watcher;
     size_t bytes_max = rpc_call_queue_max(w->stream->call);
     char *reason;
 
     (void)context;
-    if (bytes <= bytes_max) {
-        return true;
+    if (bytes <= bytes_max / 2 || rpc_call_queued(w->stream->call) > 0) {
+        return;
     }
     reason = mem_printf(
         "pawl: the events of one revision, %" PRId64 " or a later one, need at "
-        "least %zu bytes, and the limit is %zu: read the keys and watch from "
-        "the current revision, or watch without prev_kv",
+        "least %zu bytes, and the limit is %zu for all that the connection "
+        "holds: read the keys and watch from the current revision, or watch "
+        "without prev_kv",
         watcher->next, bytes, bytes_max);
     end_watch(w, reason);
     free(reason);
-    return false;
 }
 
 /* True if it received all events up to revision, and does not start later. */
@@ -583,6 +577,7 @@ static void on_open(struct rpc_call *c, const void *m)
         return;
     }
     st = arena_alloc(rpc_call_arena(c), sizeof(*st));
+    hub_stream_init(ws->hub, &st->hub_stream, rpc_call_memory(c));
     st->owner = ws;
     st->call = c;
     st->requires_leader = service_requires_leader(c);
@@ -614,15 +609,7 @@ static void on_sent(struct rpc_call *c)
 {
     struct watch_stream *st = rpc_call_context(c);
 
-    if (!st->is_blocked) {
-        return;
-    }
-    st->is_blocked = false;
-    for (struct watch *w = st->watches; w != NULL; w = w->hh.next) {
-        if (!w->is_compacted) {
-            hub_resume(&w->watcher);
-        }
-    }
+    hub_resume(&st->hub_stream);
 }
 
 static void fail_stream(struct watch_stream *st, enum status status)
@@ -684,9 +671,9 @@ void svc_watch_tick(struct watch_service *ws)
         return;
     }
     ws->checked_ms = now_ms;
-    hub_resume_all(ws->hub);
     LIST_FOREACH(st, &ws->streams, link)
     {
+        hub_resume(&st->hub_stream); /* other calls may have freed memory */
         for (struct watch *w = st->watches; w != NULL; w = w->hh.next) {
             if (w->progress_notify) {
                 report_progress(w, now_ms);
@@ -720,21 +707,20 @@ struct watch_service *svc_watch_new(struct service *s)
 {
     struct watch_service *ws = mem_alloc(1, sizeof(*ws));
     const struct hub_config config = {
-        .base = rpc_loop_base(s->loop),
         .node = s->node,
         .history = s->config.history,
-        .catchups_max = s->config.catchups_max,
         .context = ws,
         .has_room = has_room,
         .send = send_events,
         .on_compacted = on_compacted,
-        .check_size = check_size,
+        .on_refused = on_refused,
     };
 
     ws->service = s;
     ws->seed = random_u64();
     ws->hub = hub_new(&config);
-    ws->progress = looptimer_new(config.base, respond_all_progress, ws);
+    ws->progress =
+        looptimer_new(rpc_loop_base(s->loop), respond_all_progress, ws);
     return ws;
 }
 

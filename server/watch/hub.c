@@ -5,17 +5,14 @@
 
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 
-#include "server/base/looptimer.h"
 #include "server/watch/catchup.h"
 #include "server/watch/intervals.h"
 
-/* Time for watchers that are behind, in one round. */
-#define TURN_US 250
-#define CATCHUPS_MAX 32 /* by default */
-/* A revision may have any size. Only one batch at a time grows beyond this, and
- * no more is encoded at once for current watchers. */
-#define LARGE_BYTES ((size_t)4 << 20)
+/* No more is encoded at once for current watchers. The others fall behind, and
+ * their events are encoded in steps. */
+#define PACKED_BYTES_MAX ((size_t)4 << 20)
 /* Of several revisions in one response. gRPC clients refuse 4 MiB by default.
  */
 #define JOINED_BYTES_MAX ((size_t)1 << 20)
@@ -24,15 +21,39 @@
 #define MATCHED_MAX 250000
 /* So many matches or watchers are as much work as a small entry. */
 #define VISITS_PER_ENTRY 32
-
-TAILQ_HEAD(watcher_list, watcher);
+/* The work of a step of a catch-up, and its memory beside the batch. */
+#define CATCHUP_STEP_WORK 40
+#define CATCHUP_BYTES ((size_t)48 << 10)
 
 /* All watchers of one range of keys. */
 struct watch_range {
     struct interval_node node; /* first; its keys are in bytes */
-    struct watcher_list watchers;
-    struct match *match; /* its changes in this round, or NULL */
+    TAILQ_HEAD(, watcher) watchers;
+    int64_t changed;         /* no key of it has changed after this revision */
+    struct match *match;     /* its changes in this round, or NULL */
+    struct reading *reading; /* the newest one, or NULL */
     uint8_t bytes[];
+};
+
+/*
+ * The next batch of the events that a watcher has missed. Thousands of watchers
+ * of one key fall behind together, so those that miss the same events share a
+ * reading, within a stream and among streams. Each of these streams counts all
+ * its memory, and takes its next step when it has a turn. The last one frees
+ * it.
+ *
+ *     FETCHING <----> BUILDING ----> COMPLETE
+ *                        ^--------------' the next batch, if it is not shared
+ */
+struct reading {
+    enum reading_state { BUILDING, FETCHING, COMPLETE } state;
+    struct watch_range *range;
+    struct event_options options;
+    int64_t first; /* revision */
+    LIST_HEAD(, hub_stream) streams;
+    bool is_shared;           /* more than one watcher has used it */
+    struct catchup *catchup;  /* NULL: the next step starts it */
+    struct event_batch batch; /* if COMPLETE */
 };
 
 /* The changes of one revision in one range. */
@@ -52,12 +73,8 @@ struct match {
 struct hub {
     struct hub_config config;
     struct intervals intervals;
-    struct watcher_list ready, waiting, deferred, blocked, pending;
-    struct watcher *large; /* its batch may exceed LARGE_BYTES; or NULL */
-    size_t n_catchups;
-    struct looptimer *work;
-    bool working;
-    int64_t seen; /* hub_revision() at the end of the last on_changes() */
+    int64_t seen;   /* hub_revision() at the end of the last on_changes() */
+    int64_t newest; /* of any change; above seen while it is written in steps */
     /* Used only during on_changes(). */
     struct arena arena;
     struct match *matches;
@@ -82,99 +99,69 @@ int64_t hub_revision(const struct hub *h)
 
 /* ---- states -------------------------------------------------------------- */
 
-static struct watcher_list *queue_of(struct watcher *w)
+static bool is_reading_for(const struct reading *r, const struct watcher *w)
 {
-    switch (w->state) {
-    case WATCHER_READY:
-        return &w->hub->ready;
-    case WATCHER_WAITING:
-        return &w->hub->waiting;
-    case WATCHER_DEFERRED:
-        return &w->hub->deferred;
-    case WATCHER_BLOCKED:
-        return &w->hub->blocked;
-    case WATCHER_PENDING:
-        return &w->hub->pending;
-    case WATCHER_CURRENT:
-    case WATCHER_FETCHING:
-        break;
-    }
-    return NULL;
+    return w != NULL && w->range == r->range && w->next == r->first &&
+           event_options_number(w->options) == event_options_number(r->options);
 }
 
-static void start_work(struct hub *h)
+static void leave_reading(struct hub_stream *s)
 {
-    ASSERT(h != NULL);
-    if (!h->working) {
-        h->working = true;
-        looptimer_start(h->work, 0);
-    }
-}
+    struct reading *r = s->reading;
 
-static void set_state(struct watcher *w, enum watcher_state state)
-{
-    struct watcher_list *queue = queue_of(w);
-
-    if (queue != NULL) {
-        TAILQ_REMOVE(queue, w, queue);
-    }
-    w->state = state;
-    queue = queue_of(w);
-    if (queue != NULL) {
-        TAILQ_INSERT_TAIL(queue, w, queue);
-    }
-    if (state == WATCHER_READY) {
-        start_work(w->hub);
-    }
-}
-
-static void resume_all(struct watcher_list *queue)
-{
-    struct watcher *w;
-
-    while ((w = TAILQ_FIRST(queue)) != NULL) {
-        set_state(w, WATCHER_READY);
-    }
-}
-
-static void stop_catchup(struct watcher *w)
-{
-    struct hub *h = w->hub;
-
-    if (w->catchup == NULL) {
+    if (r == NULL) {
         return;
     }
-    catchup_free(w->catchup);
-    w->catchup = NULL;
-    h->n_catchups--;
-    if (h->large == w) {
-        h->large = NULL;
-        resume_all(&h->deferred);
+    s->reading = NULL;
+    LIST_REMOVE(s, reading_link);
+    budget_count(s->memory, &s->counted, 0);
+    if (LIST_EMPTY(&r->streams)) {
+        if (r->range->reading == r) {
+            r->range->reading = NULL;
+        }
+        catchup_free(r->catchup);
+        free(r);
     }
-    if (!TAILQ_EMPTY(&h->waiting)) {
-        start_work(h); /* see next_watcher() */
+}
+
+void hub_resume(struct hub_stream *s)
+{
+    if (!TAILQ_EMPTY(&s->behind)) {
+        task_wake(node_tasks(s->hub->config.node), &s->task);
+    }
+}
+
+/* From BEHIND to BEHIND: its turn ends. The task of a stream is ready only
+ * while a watcher is behind, and a reading is always for the first one. */
+static void set_state(struct watcher *w, enum watcher_state state)
+{
+    struct hub_stream *s = w->stream;
+
+    if (w->state == WATCHER_BEHIND) {
+        TAILQ_REMOVE(&s->behind, w, behind_link);
+    }
+    w->state = state;
+    if (state == WATCHER_BEHIND) {
+        TAILQ_INSERT_TAIL(&s->behind, w, behind_link);
+    }
+    if (s->reading != NULL &&
+        !is_reading_for(s->reading, TAILQ_FIRST(&s->behind))) {
+        leave_reading(s);
+    }
+    if (TAILQ_EMPTY(&s->behind)) {
+        task_stop(&s->task);
     }
 }
 
 /* w received all events up to revision, and misses the later ones. */
 static void fall_behind(struct watcher *w, int64_t revision)
 {
+    ASSERT(w->state == WATCHER_CURRENT);
     if (w->next <= revision) {
         w->next = revision + 1;
     }
-    set_state(w, WATCHER_READY);
-}
-
-void hub_resume_all(struct hub *h)
-{
-    resume_all(&h->blocked);
-}
-
-void hub_resume(struct watcher *w)
-{
-    if (w->state == WATCHER_BLOCKED) {
-        set_state(w, WATCHER_READY);
-    }
+    set_state(w, WATCHER_BEHIND);
+    hub_resume(w->stream);
 }
 
 /* ---- current watchers ---------------------------------------------------- */
@@ -190,6 +177,7 @@ static void add_match(void *context, struct interval_node *node)
         m->range = range;
         m->next = h->matches;
         range->match = h->matches = m;
+        range->changed = h->newest;
     }
     if (m->n == m->capacity) {
         const struct kv_change **old = m->changes;
@@ -285,7 +273,7 @@ static bool is_too_large(const struct hub *h, const struct match *m,
     size_t bytes = m->bytes + (o.prev_kv ? m->previous_bytes : 0);
 
     return !m->packed[event_options_number(o)].is_packed &&
-           h->packed_bytes + bytes > LARGE_BYTES;
+           h->packed_bytes + bytes > PACKED_BYTES_MAX;
 }
 
 static void send_match(struct hub *h, struct match *m, struct watcher *w,
@@ -298,7 +286,7 @@ static void send_match(struct hub *h, struct match *m, struct watcher *w,
         return; /* it starts later */
     }
     if (is_too_large(h, m, w->options) ||
-        !h->config.has_room(h->config.context, w)) {
+        !h->config.has_room(h->config.context, w->stream)) {
         fall_behind(w, revision - 1);
         return;
     }
@@ -312,66 +300,61 @@ static void send_match(struct hub *h, struct match *m, struct watcher *w,
     }
 }
 
-/*
- * True if these are all changes of the next revision. While a large delete is
- * pending, its events are mixed with those of later revisions. Then watchers of
- * these keys fall behind, and read the events when the delete is complete.
- */
-static bool is_next_revision(const struct hub *h,
-                             const struct kv_change *changes, size_t n,
-                             int64_t complete)
-{
-    return complete == h->seen + 1 && changes[0].mod_revision == complete &&
-           changes[n - 1].mod_revision == complete;
-}
-
 /* False: there are too many, and some are missing. */
 static bool find_matches(struct hub *h, const struct kv_change *changes,
                          size_t n)
 {
+    size_t i;
+
     arena_reset(&h->arena);
     h->matches = NULL;
     h->n_matched = h->packed_bytes = 0;
-    for (size_t i = 0; i < n; i++) {
-        if (h->n_matched > MATCHED_MAX) {
-            return false;
-        }
+    for (i = 0; i < n && h->n_matched <= MATCHED_MAX; i++) {
         h->change = &changes[i];
         intervals_visit(&h->intervals, changes[i].key, add_match, h);
     }
-    return true;
+    for (struct match *m = h->matches; m != NULL; m = m->next) {
+        m->range->match = NULL;
+    }
+    tasks_spend(node_tasks(h->config.node), h->n_matched / VISITS_PER_ENTRY);
+    return i == n;
 }
 
-static void send_matches(struct hub *h, bool is_next, int64_t revision)
+static void send_matches(struct hub *h, int64_t revision)
 {
-    size_t n_visits = h->n_matched;
+    size_t n_visits = 0;
 
     for (struct match *m = h->matches; m != NULL; m = m->next) {
         struct watcher *w;
 
-        m->range->match = NULL;
         TAILQ_FOREACH(w, &m->range->watchers, range_link)
         {
             n_visits++;
-            if (w->state != WATCHER_CURRENT) {
-                continue;
-            }
-            if (is_next) {
+            if (w->state == WATCHER_CURRENT) {
                 send_match(h, m, w, revision);
-            } else {
-                fall_behind(w, h->seen);
             }
         }
     }
     tasks_spend(node_tasks(h->config.node), n_visits / VISITS_PER_ENTRY);
 }
 
-static void range_falls_behind(void *context, struct interval_node *node)
+static void mark_changed(void *context, struct interval_node *node)
 {
-    struct hub *h = context;
+    const struct hub *h = context;
+
+    ((struct watch_range *)node)->changed = h->newest;
+}
+
+static void fall_behind_if_changed(void *context, struct interval_node *node)
+{
+    const struct hub *h = context;
+    struct watch_range *range = (struct watch_range *)node;
     struct watcher *w;
 
-    TAILQ_FOREACH(w, &((struct watch_range *)node)->watchers, range_link)
+    if (range->changed <= h->seen) {
+        return;
+    }
+    TAILQ_FOREACH(w, &range->watchers, range_link)
     {
         if (w->state == WATCHER_CURRENT) {
             fall_behind(w, h->seen);
@@ -379,236 +362,200 @@ static void range_falls_behind(void *context, struct interval_node *node)
     }
 }
 
+/*
+ * Changes are sent at once only if they are the whole next revision. Otherwise
+ * they only mark their ranges. When the revision is complete, the watchers of
+ * these ranges fall behind, and read it.
+ */
 static void on_changes(void *context, const struct kv_change *changes, size_t n)
 {
     struct hub *h = context;
     int64_t complete = hub_revision(h);
-    bool has_all = n > 0; /* else a snapshot was installed */
+    bool is_whole = n > 0 && h->newest == h->seen && complete == h->seen + 1 &&
+                    changes[0].mod_revision == complete &&
+                    changes[n - 1].mod_revision == complete;
 
-    if (has_all && h->intervals.root != NULL) {
-        has_all = find_matches(h, changes, n);
-        send_matches(h, has_all && is_next_revision(h, changes, n, complete),
-                     complete);
+    h->newest = MAX(h->newest, kv_revision(the_kv(h)));
+    if (n > 0) { /* else a snapshot was installed */
+        h->newest = MAX(h->newest, changes[n - 1].mod_revision);
     }
-    if (!has_all) {
-        intervals_visit_all(&h->intervals, range_falls_behind, h);
+    if (n == 0 || !find_matches(h, changes, n)) {
+        is_whole = false;
+        intervals_visit_all(&h->intervals, mark_changed, h);
+    }
+    if (is_whole) {
+        send_matches(h, complete);
+    } else if (complete > h->seen) {
+        intervals_visit_all(&h->intervals, fall_behind_if_changed, h);
     }
     h->seen = complete;
-    if (complete == kv_revision(the_kv(h))) {
-        resume_all(&h->pending);
-    }
 }
 
 /* ---- watchers that are behind -------------------------------------------- */
 
-static void on_fetched(void *context)
+static void join_reading(struct hub_stream *s, const struct watcher *w)
 {
-    set_state(context, WATCHER_READY);
+    struct reading *r = w->range->reading;
+
+    if (r != NULL && is_reading_for(r, w)) {
+        r->is_shared = true;
+    } else {
+        r = w->range->reading = mem_alloc(1, sizeof(*r));
+        r->state = BUILDING;
+        r->range = w->range;
+        r->options = w->options;
+        r->first = w->next;
+        LIST_INIT(&r->streams);
+    }
+    s->reading = r;
+    LIST_INSERT_HEAD(&r->streams, s, reading_link);
 }
 
-/*
- * If catchups_max are in progress, stop one whose watcher has no room to send.
- * It starts again later, after the last batch that was sent.
- */
-static bool free_a_catchup(struct hub *h)
+/* Count the reading of s as its client's memory. False: that is too much. The
+ * reading was dropped, and the next watcher has its turn after hub_resume(). */
+static bool hold_reading(struct hub_stream *s)
 {
-    struct watcher *w;
+    const struct hub_config *c = &s->hub->config;
+    struct watcher *w = TAILQ_FIRST(&s->behind);
+    const struct reading *r = s->reading;
+    size_t bytes;
 
-    if (h->n_catchups < h->config.catchups_max) {
+    if (r == NULL || r->catchup == NULL) {
         return true;
     }
-    TAILQ_FOREACH(w, &h->blocked, queue)
-    {
-        if (w->catchup != NULL) {
-            stop_catchup(w);
-            return true;
-        }
+    bytes = CATCHUP_BYTES + (r->state == COMPLETE ? r->batch.packed.size
+                                                  : catchup_bytes(r->catchup));
+    budget_count(s->memory, &s->counted, bytes);
+    if (budget_allows(s->memory, 1) && bytes <= INT32_MAX) { /* of protobuf */
+        return true;
     }
+    leave_reading(s);
+    set_state(w, WATCHER_BEHIND);
+    c->on_refused(c->context, w, bytes);
     return false;
 }
 
-static void start_catchup(struct watcher *w, int64_t last)
+static void on_fetched(void *context)
 {
-    struct hub *h = w->hub;
-    const struct catchup_config config = {
-        .history = h->config.history,
-        .applier = node_applier(h->config.node),
-        .from = w->range->node.from,
-        .to = w->range->node.to,
-        .first = w->next,
-        .last = last,
-        .options = w->options,
-        .on_fetched = on_fetched,
-        .context = w,
-    };
+    struct reading *r = context;
+    struct hub_stream *s;
 
-    w->catchup = catchup_new(&config);
-    h->n_catchups++;
+    ASSERT(r->state == FETCHING);
+    r->state = BUILDING;
+    LIST_FOREACH(s, &r->streams, reading_link)
+    {
+        hub_resume(s);
+    }
 }
 
-static void send_missed(struct watcher *w, const struct event_batch *batch)
+/* Returns the units of work. */
+static size_t build_batch(const struct hub *h, struct reading *r)
 {
-    struct event_batch rest = *batch;
+    ASSERT(r->state == BUILDING);
+    if (r->catchup == NULL) {
+        r->catchup = catchup_new(&(struct catchup_config){
+            .history = h->config.history,
+            .applier = node_applier(h->config.node),
+            .from = r->range->node.from,
+            .to = r->range->node.to,
+            .first = r->first,
+            .last = hub_revision(h),
+            .options = r->options,
+            .on_fetched = on_fetched,
+            .context = r,
+        });
+    }
+    switch (catchup_step(r->catchup, &r->batch)) {
+    case CATCHUP_MORE:
+        break;
+    case CATCHUP_FETCHING:
+        r->state = FETCHING;
+        break;
+    case CATCHUP_OUTDATED:
+        catchup_free(r->catchup);
+        r->catchup = NULL;
+        break;
+    case CATCHUP_BATCH:
+        r->state = COMPLETE;
+        break;
+    }
+    return CATCHUP_STEP_WORK;
+}
 
+static bool has_all_events(const struct hub *h, const struct watcher *w)
+{
+    return w->next > hub_revision(h) || w->next > w->range->changed;
+}
+
+/*
+ * Send the batch to the first watcher, and end its turn. But if no other
+ * watcher needs the batch, the catch-up goes on: it has found more changes than
+ * fit in one. Returns the units of work.
+ */
+static size_t send_batch(const struct hub *h, struct watcher *w)
+{
+    const struct hub_config *c = &h->config;
+    struct reading *r = w->stream->reading;
+    struct event_batch rest = r->batch;
+    size_t work = 1 + rest.packed.size / WORK_UNIT_BYTES;
+
+    ASSERT(r->state == COMPLETE && r->batch.revision >= w->next);
     while (rest.n > 0) {
         struct event_batch part =
             events_take_revisions(&rest, JOINED_BYTES_MAX);
 
-        w->hub->config.send(w->hub->config.context, w, &part);
+        c->send(c->context, w, &part);
     }
-    w->next = batch->revision + 1;
-}
-
-static bool wants_the_same(const struct watcher *a, const struct watcher *b)
-{
-    return a->range == b->range &&
-           event_options_number(a->options) == event_options_number(b->options);
-}
-
-/*
- * Thousands of watchers of one key fall behind together if a client is slow.
- * So what was read for w, from revision first on, is also sent to those that
- * wait for their turn to read it.
- */
-static void send_to_waiting(struct watcher *w, int64_t first,
-                            const struct event_batch *batch)
-{
-    struct hub *h = w->hub;
-    uint64_t end_us = clock_us() + TURN_US;
-    struct watcher *other;
-
-    while ((other = TAILQ_FIRST(&h->waiting)) != NULL && other->next == first &&
-           wants_the_same(other, w) && clock_us() < end_us) {
-        if (h->config.has_room(h->config.context, other)) {
-            send_missed(other, batch);
-        }
-        set_state(other, WATCHER_READY);
-    }
-}
-
-/* False: w was removed. */
-static bool check_size(struct watcher *w, size_t bytes)
-{
-    const struct hub_config *c = &w->hub->config;
-
-    return bytes <= LARGE_BYTES || c->check_size == NULL ||
-           c->check_size(c->context, w, bytes);
-}
-
-static void catch_up(struct watcher *w)
-{
-    int64_t first = w->next;
-    struct event_batch batch;
-    enum catchup_result result = catchup_step(w->catchup, &batch);
-
-    if (!check_size(w, result == CATCHUP_BATCH ? batch.packed.size
-                                               : catchup_bytes(w->catchup))) {
-        return;
-    }
-    switch (result) {
-    case CATCHUP_MORE:
-        set_state(w, WATCHER_READY);
-        break;
-    case CATCHUP_FETCHING:
-        set_state(w, WATCHER_FETCHING);
-        break;
-    case CATCHUP_OUTDATED:
-        stop_catchup(w);
-        set_state(w, WATCHER_READY);
-        break;
-    case CATCHUP_BATCH:
-        send_missed(w, &batch);
-        send_to_waiting(w, first, &batch);
-        if (catchup_is_done(w->catchup) || w->hub->large == w) {
-            stop_catchup(w);
-        }
-        set_state(w, WATCHER_READY);
-        break;
-    }
-}
-
-static void remove_compacted(struct watcher *w, int64_t compacted)
-{
-    struct hub *h = w->hub;
-
-    hub_remove(w);
-    h->config.on_compacted(h->config.context, w, compacted);
-}
-
-/* False: w must wait for another large batch. It does not wait for a client
- * that has no room. */
-static bool claim_memory(struct watcher *w)
-{
-    struct hub *h = w->hub;
-
-    if (catchup_bytes(w->catchup) <= LARGE_BYTES) {
-        return true;
-    }
-    if (h->large != NULL && h->large->state == WATCHER_BLOCKED) {
-        stop_catchup(h->large);
-    }
-    if (h->large == NULL) {
-        h->large = w;
-    }
-    return h->large == w;
-}
-
-/* One step for a watcher that is READY or WAITING. */
-static void step(struct watcher *w)
-{
-    struct hub *h = w->hub;
-    const struct kv *kv = the_kv(h);
-
-    if (w->next < kv_compacted(kv)) {
-        remove_compacted(w, kv_compacted(kv));
-    } else if (w->next > kv_revision(kv)) {
+    w->next = r->batch.revision + 1;
+    r->is_shared =
+        r->is_shared || is_reading_for(r, TAILQ_NEXT(w, behind_link));
+    if (has_all_events(h, w)) {
         set_state(w, WATCHER_CURRENT);
-    } else if (w->next > hub_revision(h)) {
-        set_state(w, WATCHER_PENDING);
-    } else if (!h->config.has_room(h->config.context, w)) {
-        set_state(w, WATCHER_BLOCKED);
-        if (h->large == w) {
-            resume_all(&h->deferred);
-        }
-        if (!TAILQ_EMPTY(&h->waiting)) {
-            stop_catchup(w); /* none waits for a client that does not read */
-        }
-    } else if (w->catchup == NULL && !free_a_catchup(h)) {
-        set_state(w, WATCHER_WAITING);
-    } else if (w->catchup != NULL && !claim_memory(w)) {
-        set_state(w, WATCHER_DEFERRED);
+    } else if (r->is_shared || catchup_is_done(r->catchup) ||
+               !c->has_room(c->context, w->stream)) {
+        set_state(w, WATCHER_BEHIND);
     } else {
-        if (w->catchup == NULL) {
-            start_catchup(w, hub_revision(h));
-        }
-        catch_up(w);
+        r->state = BUILDING;
+        r->first = w->next;
     }
+    return work;
 }
 
-/* Those that wait come first, as long as a catch-up can start. Not each of them
- * starts one: it may be compacted by now, or have no room. NULL: no work. */
-static struct watcher *next_watcher(struct hub *h)
+/* One step for the first watcher of a stream that is behind. */
+static size_t catch_up(struct task *t, size_t work_max)
 {
-    if (h->n_catchups < h->config.catchups_max && !TAILQ_EMPTY(&h->waiting)) {
-        return TAILQ_FIRST(&h->waiting);
-    }
-    return TAILQ_FIRST(&h->ready);
-}
+    struct hub_stream *s = CONTAINER_OF(t, struct hub_stream, task);
+    struct watcher *w = TAILQ_FIRST(&s->behind);
+    const struct hub *h = s->hub;
+    int64_t compacted = kv_compacted(the_kv(h));
+    size_t work = 1;
 
-static void on_work(void *context)
-{
-    struct hub *h = context;
-    uint64_t end_us = clock_us() + TURN_US;
-    struct watcher *w;
-
-    h->working = true; /* set_state() does not start the timer meanwhile */
-    while ((w = next_watcher(h)) != NULL && clock_us() < end_us) {
-        step(w);
+    (void)work_max;
+    ASSERT(w != NULL && w->state == WATCHER_BEHIND);
+    ASSERT(s->reading == NULL || is_reading_for(s->reading, w));
+    if (w->next < compacted) {
+        hub_remove(w);
+        h->config.on_compacted(h->config.context, w, compacted);
+        return work;
     }
-    h->working = false;
-    if (w != NULL) {
-        start_work(h);
+    if (has_all_events(h, w)) {
+        set_state(w, WATCHER_CURRENT);
+    } else if (!h->config.has_room(h->config.context, s)) {
+        leave_reading(s); /* a client that does not read holds none */
+        return work;
+    } else if (s->reading == NULL) {
+        join_reading(s, w);
+    } else if (!hold_reading(s) || s->reading->state == FETCHING) {
+        return work; /* other streams may have changed it since the last step */
+    } else if (s->reading->state == BUILDING) {
+        work = build_batch(h, s->reading);
+    } else {
+        work = send_batch(h, w);
     }
+    if (hold_reading(s)) {
+        hub_resume(s);
+    }
+    return work;
 }
 
 /* ---- adding and removing ------------------------------------------------- */
@@ -632,22 +579,30 @@ static struct watch_range *range_new(struct hub *h, const struct watcher *w)
 
     copy_key(end, w->to, &range->node.to);
     TAILQ_INIT(&range->watchers);
+    range->changed = h->newest;
     intervals_insert(&h->intervals, &range->node);
     return range;
 }
 
-void hub_add(struct hub *h, struct watcher *w)
+void hub_stream_init(struct hub *h, struct hub_stream *s, struct budget *memory)
 {
+    *s = (struct hub_stream){.hub = h, .memory = memory, .task.step = catch_up};
+    TAILQ_INIT(&s->behind);
+}
+
+void hub_add(struct hub_stream *s, struct watcher *w)
+{
+    struct hub *h = s->hub;
     struct interval_node *node = intervals_find(&h->intervals, w->from, w->to);
 
-    w->hub = h;
+    w->stream = s;
     w->range = node != NULL ? (struct watch_range *)node : range_new(h, w);
     w->from = w->range->node.from;
     w->to = w->range->node.to;
     TAILQ_INSERT_TAIL(&w->range->watchers, w, range_link);
     w->state = WATCHER_CURRENT;
     if (w->next <= kv_revision(the_kv(h))) {
-        set_state(w, WATCHER_READY);
+        fall_behind(w, w->next - 1);
     }
 }
 
@@ -655,11 +610,12 @@ void hub_remove(struct watcher *w)
 {
     struct watch_range *range = w->range;
 
-    stop_catchup(w);
     set_state(w, WATCHER_CURRENT);
+    hub_resume(w->stream); /* the next watcher may not have to wait */
     TAILQ_REMOVE(&range->watchers, w, range_link);
     if (TAILQ_EMPTY(&range->watchers)) {
-        intervals_remove(&w->hub->intervals, &range->node);
+        ASSERT(range->reading == NULL);
+        intervals_remove(&w->stream->hub->intervals, &range->node);
         free(range);
     }
     w->range = NULL;
@@ -672,17 +628,9 @@ struct hub *hub_new(const struct hub_config *config)
     struct hub *h = mem_alloc(1, sizeof(*h));
 
     h->config = *config;
-    if (h->config.catchups_max == 0) {
-        h->config.catchups_max = CATCHUPS_MAX;
-    }
-    TAILQ_INIT(&h->ready);
-    TAILQ_INIT(&h->waiting);
-    TAILQ_INIT(&h->deferred);
-    TAILQ_INIT(&h->blocked);
-    TAILQ_INIT(&h->pending);
     arena_init(&h->arena);
-    h->work = looptimer_new(config->base, on_work, h);
     h->seen = hub_revision(h);
+    h->newest = kv_revision(the_kv(h));
     node_listen(config->node, on_changes, h);
     return h;
 }
@@ -698,7 +646,6 @@ void hub_free(struct hub *h)
 
         hub_remove(TAILQ_FIRST(&range->watchers));
     }
-    looptimer_free(h->work);
     arena_release(&h->arena);
     buffer_release(&h->buffer);
     free(h);

@@ -13,76 +13,91 @@
  *                 v        all events up to now were sent        v
  *              BEHIND --------------------------------------> CURRENT
  *                    <--------------------------------------
- *                      no room to send; a large delete is being written;
- *                      large events; a snapshot was installed
+ *                      no room to send; large events; a revision that was
+ *                      written in steps; a snapshot was installed
  *
  * So nothing is queued for a slow client. Main thread.
  */
 #ifndef PAWL_HUB_H
 #define PAWL_HUB_H
 
-#include <event2/event.h>
 #include <sys/queue.h>
 
+#include "proto/base/budget.h"
 #include "server/node/node.h"
 #include "server/watch/events.h"
 
 struct kvhistory;
 struct hub;
 
+/*
+ * The watchers that send to one client through one queue. Those that are behind
+ * take turns: the stream's task reads a batch of missed events for the first
+ * one, sends it, and moves that watcher to the end. So a stream needs memory
+ * for one batch however many watchers it has, and a client that does not read
+ * delays no other. The task is idle while the stream has no room or no memory.
+ *
+ * The owner embeds it and calls hub_stream_init(). It must exist as long as it
+ * has watchers. The fields are private to the hub.
+ */
+struct hub_stream {
+    struct hub *hub;
+    struct task task;
+    TAILQ_HEAD(, watcher) behind;
+    struct reading *reading; /* for the first of them; or NULL */
+    LIST_ENTRY(hub_stream) reading_link;
+    struct budget *memory; /* of the client's connection */
+    size_t counted;        /* bytes of the reading, in memory */
+};
+
 /* The owner embeds it, sets the first part and leaves the rest zero. It must
  * exist until hub_remove() or on_compacted. */
 struct watcher {
     struct slice from, to; /* keys, as in struct interval_node; hub_add()
                               replaces them by copies of its own */
-    int64_t next;          /* the next revision to send */
+    int64_t next;          /* the next revision to send; the hub does not
+                              advance it while the watcher is CURRENT */
     struct event_options options;
 
-    /* Private to the hub. */
-    enum watcher_state {
-        WATCHER_CURRENT,
-        WATCHER_READY,    /* behind: its next step is scheduled */
-        WATCHER_WAITING,  /* behind: too many others are catching up */
-        WATCHER_DEFERRED, /* behind: another one builds a large batch */
-        WATCHER_FETCHING, /* behind: state.db is being read */
-        WATCHER_BLOCKED,  /* behind: no room to send */
-        WATCHER_PENDING,  /* behind: a large delete is still being written */
-    } state;
-    struct hub *hub;
+    /* Only the hub changes these. */
+    enum watcher_state { WATCHER_CURRENT, WATCHER_BEHIND } state;
+    struct hub_stream *stream;
     struct watch_range *range;
-    struct catchup *catchup; /* NULL: none in progress */
-    TAILQ_ENTRY(watcher) range_link, queue;
+    TAILQ_ENTRY(watcher) range_link, behind_link;
 };
 
 struct hub_config {
-    struct event_base *base;   /* borrowed */
     struct node *node;         /* borrowed */
     struct kvhistory *history; /* borrowed */
-    /* How many watchers catch up at the same time; 0: 32. This limits memory:
-     * see catchup.h. */
-    size_t catchups_max;
     void *context;
-    /* Only on_compacted and check_size may add or remove watchers. */
-    bool (*has_room)(void *context, struct watcher *w);
+    /* May more be sent? After false, the owner calls hub_resume(). */
+    bool (*has_room)(void *context, struct hub_stream *s);
     /* batch is borrowed for the call. */
     void (*send)(void *context, struct watcher *w,
                  const struct event_batch *batch);
+
+    /* Only the following two may add or remove watchers. */
+
+    /* The next batch of w needs at least so many bytes. The client's share has
+     * no room for them, so it was dropped. It is read again after hub_resume().
+     */
+    void (*on_refused)(void *context, struct watcher *w, size_t bytes);
     /* The next revision of w is compacted. The hub has removed w. */
     void (*on_compacted)(void *context, struct watcher *w, int64_t compacted);
-    /* The next batch of w has at least so many bytes, which are several MiB.
-     * False: that is too much, and the owner has removed w. NULL: no limit. */
-    bool (*check_size)(void *context, struct watcher *w, size_t bytes);
 };
 
 /* config is copied. */
 struct hub *hub_new(const struct hub_config *config);
 void hub_free(struct hub *h); /* removes all watchers. NULL is fine. */
 
-void hub_add(struct hub *h, struct watcher *w);
+/* memory is borrowed as long as s has watchers. */
+void hub_stream_init(struct hub *h, struct hub_stream *s,
+                     struct budget *memory);
+/* The stream may have room or memory again. */
+void hub_resume(struct hub_stream *s);
+
+void hub_add(struct hub_stream *s, struct watcher *w);
 void hub_remove(struct watcher *w);
-/* There is room to send again. Does nothing unless the watcher is BLOCKED. */
-void hub_resume(struct watcher *w);
-void hub_resume_all(struct hub *h);
 /* The revision up to which CURRENT watchers have all events. */
 int64_t hub_revision(const struct hub *h);
 

@@ -804,8 +804,8 @@ static void slow_round(void)
     one_node_round();
 }
 
-/* While the client does not read, the server queues little for it. Then the
- * client receives everything. */
+/* While the client does not read, the server queues a small part of its share.
+ * Then the client receives everything. */
 START_TEST(WAT23_H5_slow_client_uses_little_memory_and_misses_nothing)
 {
     enum { N = 400, VALUE_BYTES = 100000 };
@@ -816,6 +816,7 @@ START_TEST(WAT23_H5_slow_client_uses_little_memory_and_misses_nothing)
     struct rpc_channel *channel;
     struct rpc_figures f;
 
+    rpc_server_memory(one_node.server)->max = 32 << 20;
     slow_base = event_base_new();
     slow_loop = rpc_loop_new(slow_base);
     rpc_limits_defaults(&config.limits);

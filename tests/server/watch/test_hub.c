@@ -16,6 +16,8 @@
 
 #define KEYS 60u
 #define WATCHERS 40u
+#define CLIENTS 8u
+#define PLENTY ((size_t)1 << 30)
 #define CHANGES_MAX 40000
 
 struct seen {
@@ -24,24 +26,30 @@ struct seen {
     char key[8], value[12], previous[12];
 };
 
+struct client {
+    struct hub_stream stream; /* first */
+    bool is_full;
+    struct budget memory;
+    size_t others; /* bytes in it that are not the hub's */
+    unsigned n_refused;
+};
+
 struct subject {
     struct watcher watcher; /* first */
-    bool is_in, has_room;
+    bool is_in;
     int64_t start, covered; /* revisions; it received all up to covered */
     int64_t compacted;
     char from[8], to[12];
     struct seen *seen;
     size_t n;
-    unsigned place; /* order of the first batches; 0: none yet */
 };
 
 static struct seen *all_changes;
 static size_t n_all_changes;
-static unsigned n_places;
+static struct client clients[CLIENTS];
 static struct subject subjects[WATCHERS];
 static struct hub *hub;
 static struct rng rng;
-static void (*after_compacted)(void); /* called once; or NULL */
 
 static struct slice slice(const char *text)
 {
@@ -88,10 +96,27 @@ static int compare_seen(const void *a, const void *b)
 
 /* ---- the events of each watcher ------------------------------------------ */
 
-static bool has_room(void *context, struct watcher *w)
+static bool has_room(void *context, struct hub_stream *s)
 {
     (void)context;
-    return ((struct subject *)w)->has_room;
+    return !((struct client *)s)->is_full;
+}
+
+static void on_refused(void *context, struct watcher *w, size_t bytes)
+{
+    struct client *c = (struct client *)w->stream;
+
+    (void)context;
+    (void)bytes;
+    ck_assert_uint_eq(w->stream->counted, 0);
+    c->n_refused++;
+}
+
+/* Other calls of the client hold all that it may have but so many bytes. */
+static void set_room(struct client *c, size_t bytes)
+{
+    budget_count(&c->memory, &c->others, BUDGET_OWN_BYTES);
+    c->memory.max = BUDGET_OWN_BYTES + bytes;
 }
 
 static void record_event(struct subject *s, const Mvccpb__Event *e)
@@ -118,7 +143,7 @@ static void send_events(void *context, struct watcher *w,
         NULL, batch->packed.size, batch->packed.data);
 
     (void)context;
-    ck_assert(s->is_in && s->has_room);
+    ck_assert(s->is_in && has_room(NULL, w->stream));
     ck_assert_ptr_nonnull(rs);
     ck_assert_uint_eq(rs->n_events, batch->n);
     for (size_t i = 0; i < rs->n_events; i++) {
@@ -129,21 +154,14 @@ static void send_events(void *context, struct watcher *w,
         record_event(s, rs->events[i]);
     }
     s->covered = batch->revision;
-    s->place = s->place > 0 ? s->place : ++n_places;
     etcdserverpb__watch_response__free_unpacked(rs, NULL);
 }
 
 static void on_compacted(void *context, struct watcher *w, int64_t compacted)
 {
-    void (*after)(void) = after_compacted;
-
     (void)context;
     ((struct subject *)w)->is_in = false;
     ((struct subject *)w)->compacted = compacted;
-    after_compacted = NULL;
-    if (after != NULL) {
-        after();
-    }
 }
 
 /* s received exactly the events of its keys up to revision to. */
@@ -195,10 +213,12 @@ static void add_subject(struct subject *s)
 {
     struct seen *seen = s->seen;
     unsigned kind = below(4);
+    bool is_common = below(3) == 0; /* many watchers miss the same events */
 
-    *s = (struct subject){.seen = seen, .is_in = true, .has_room = true};
+    *s = (struct subject){.seen = seen, .is_in = true};
     random_key(s->from);
-    snprintf(s->to, sizeof(s->to), "%s!", s->from); /* the key alone */
+    memcpy(s->to, s->from, 2);
+    s->to[2] = '!'; /* the key alone */
     if (kind == 1) {
         s->to[0] = '\0';
     } else if (kind == 2) {
@@ -214,13 +234,19 @@ static void add_subject(struct subject *s)
     if (below(2) == 0) {
         s->start = 1 + below((unsigned)revision_now() + 20);
     }
+    if (is_common) {
+        s->from[0] = s->to[0] = '\0';
+        s->watcher = (struct watcher){.from = slice(s->from)};
+        s->start = 1 + revision_now() / 500 * 500;
+    }
     s->watcher.next = s->start;
-    hub_add(hub, &s->watcher);
+    hub_add(&clients[below(CLIENTS)].stream, &s->watcher);
 }
 
 static void change_a_subject(void)
 {
     struct subject *s = &subjects[below(WATCHERS)];
+    struct client *c = &clients[below(CLIENTS)];
 
     if (!s->is_in) {
         add_subject(s);
@@ -228,10 +254,9 @@ static void change_a_subject(void)
         hub_remove(&s->watcher);
         s->is_in = false;
     } else {
-        s->has_room = !s->has_room;
-        if (s->has_room) {
-            hub_resume(&s->watcher);
-        }
+        c->is_full = below(2) == 0;
+        set_room(c, below(4) == 0 ? below(60000) : PLENTY);
+        hub_resume(&c->stream);
     }
 }
 
@@ -275,12 +300,16 @@ static bool all_are_current(void)
 
 static void settle(void)
 {
-    for (size_t i = 0; i < WATCHERS; i++) {
-        subjects[i].has_room = true;
+    for (size_t i = 0; i < CLIENTS; i++) {
+        clients[i].is_full = false;
+        set_room(&clients[i], PLENTY);
+        hub_resume(&clients[i].stream);
     }
-    hub_resume_all(hub);
     one_node_pass_ms(200);
     one_node_until(all_are_current());
+    for (size_t i = 0; i < CLIENTS; i++) {
+        ck_assert_uint_eq(clients[i].memory.used, clients[i].others);
+    }
     qsort(all_changes, n_all_changes, sizeof(*all_changes), compare_seen);
     for (size_t i = 0; i < WATCHERS; i++) {
         if (subjects[i].is_in) {
@@ -289,25 +318,35 @@ static void settle(void)
     }
 }
 
-static struct hub *new_hub(size_t catchups_max)
+/* In place of the hub before. */
+static void new_hub(struct node *node,
+                    void (*send)(void *context, struct watcher *w,
+                                 const struct event_batch *batch),
+                    void *context)
 {
     const struct hub_config config = {
-        .base = one_node.base,
-        .node = one_node.node,
-        .history = one_node.history,
-        .catchups_max = catchups_max,
+        .node = node,
+        .history = node == one_node.node ? one_node.history : NULL,
+        .context = context,
         .has_room = has_room,
-        .send = send_events,
+        .send = send,
+        .on_refused = on_refused,
         .on_compacted = on_compacted,
     };
 
-    return hub_new(&config);
+    hub_free(hub);
+    hub = hub_new(&config);
+    for (size_t i = 0; i < CLIENTS; i++) {
+        clients[i] = (struct client){.memory.max = SIZE_MAX};
+        hub_stream_init(hub, &clients[i].stream, &clients[i].memory);
+    }
 }
 
 static void setup(void)
 {
     one_node_setup_with_state();
-    hub = new_hub(0);
+    hub = NULL;
+    new_hub(one_node.node, send_events, NULL);
     all_changes = mem_alloc(CHANGES_MAX, sizeof(*all_changes));
     n_all_changes = 0;
     node_listen(one_node.node, record_changes, NULL);
@@ -364,132 +403,137 @@ START_TEST(H5_H8_events_are_complete_while_deletes_are_pending)
 }
 END_TEST
 
+/* ---- watchers that are behind -------------------------------------------- */
+
+static void write_history(int n_writes)
+{
+    rng_init(&rng, 3);
+    for (int i = 0; i < n_writes; i++) {
+        change_a_key();
+    }
+    one_node_pass_ms(1000);
+}
+
+static void watch_all(struct client *c, struct subject *s, int64_t start)
+{
+    s->is_in = true;
+    s->start = s->watcher.next = start;
+    s->watcher.from = slice(s->from);
+    hub_add(&c->stream, &s->watcher);
+}
+
 START_TEST(H5_watcher_of_compacted_revisions_is_removed)
 {
     struct subject *s = &subjects[0];
 
-    rng_init(&rng, 3);
-    for (int i = 0; i < 100; i++) {
-        change_a_key();
-    }
-    one_node_pass_ms(200);
-    add_subject(s);
-    hub_remove(&s->watcher);
-    s->watcher = (struct watcher){.from = slice("0"), .next = 5};
-    hub_add(hub, &s->watcher);
-    s->has_room = false;
+    write_history(100);
+    clients[0].is_full = true;
+    watch_all(&clients[0], s, 5);
+    watch_all(&clients[0], &subjects[1], 30);
     one_node_round();
-    ck_assert_int_eq(s->watcher.state, WATCHER_BLOCKED);
+    ck_assert_int_eq(s->watcher.state, WATCHER_BEHIND);
     kv_load_compacted(applier_kv(one_node.applier), 20);
-    s->has_room = true;
-    hub_resume(&s->watcher);
-    one_node_until(!s->is_in);
+    settle();
     ck_assert_int_eq(s->compacted, 20);
     ck_assert_uint_eq(s->n, 0);
 }
 END_TEST
 
-/* 32 of them read. Others receive what one of these has read, before all have.
- */
-START_TEST(watchers_of_one_key_receive_missed_events_together)
-{
-    unsigned first = WATCHERS;
+static size_t n_batches;
 
-    rng_init(&rng, 4);
-    n_places = 0;
-    for (int i = 0; i < 100; i++) {
-        change_a_key();
-    }
-    one_node_pass_ms(1000);
+/* A batch is marked when it is sent first. Its last byte is part of a value. */
+static void count_batches(void *n, struct watcher *w,
+                          const struct event_batch *batch)
+{
+    uint8_t *last =
+        (uint8_t *)(uintptr_t)batch->packed.data + batch->packed.size - 1;
+
+    (void)w;
+    n_batches += *last != 0x7f;
+    *last = 0x7f;
+    ++*(size_t *)n;
+}
+
+START_TEST(watchers_that_miss_the_same_events_share_one_batch)
+{
+    size_t n = 0;
+
+    write_history(100);
+    new_hub(one_node.node, count_batches, &n);
     for (size_t i = 0; i < WATCHERS; i++) {
-        struct subject *s = &subjects[i];
-
-        s->is_in = s->has_room = true;
-        s->start = s->watcher.next = 5;
-        snprintf(s->from, sizeof(s->from), "0");
-        s->watcher.from = slice(s->from);
-        hub_add(hub, &s->watcher);
+        watch_all(&clients[i % CLIENTS], &subjects[i], 5);
     }
+    one_node_until(all_are_current());
+    ck_assert_uint_eq(n, WATCHERS);
+    ck_assert_uint_eq(n_batches, 1);
+}
+END_TEST
+
+/* Two clients share a reading, and nothing is sent yet. */
+static void share_a_reading(void)
+{
+    write_history(100);
+    one_node.in_steps = true;
+    watch_all(&clients[0], &subjects[0], 5);
+    watch_all(&clients[1], &subjects[1], 5);
+    one_node_until(clients[1].stream.reading != NULL);
+    ck_assert_ptr_eq(clients[0].stream.reading, clients[1].stream.reading);
+}
+
+static void expect_events_for_the_second_only(void)
+{
+    one_node_until(subjects[1].covered == revision_now() &&
+                   clients[0].stream.reading == NULL);
+    ck_assert_uint_eq(subjects[0].n, 0);
+    ck_assert_uint_eq(clients[0].memory.used, clients[0].others);
+}
+
+START_TEST(H5_watcher_catches_up_if_the_first_of_its_reading_is_removed)
+{
+    share_a_reading();
+    hub_remove(&subjects[0].watcher);
+    expect_events_for_the_second_only();
+}
+END_TEST
+
+START_TEST(H5_watcher_catches_up_if_the_first_of_its_reading_has_no_room)
+{
+    share_a_reading();
+    clients[0].is_full = true;
+    expect_events_for_the_second_only();
+}
+END_TEST
+
+START_TEST(H5_watcher_catches_up_if_the_first_of_its_reading_has_no_memory)
+{
+    share_a_reading();
+    set_room(&clients[0], 0);
+    expect_events_for_the_second_only();
+}
+END_TEST
+
+START_TEST(H5_batch_above_the_share_is_dropped_and_read_again_later)
+{
+    write_history(100);
+    set_room(&clients[0], 100);
+    watch_all(&clients[0], &subjects[0], 5);
+    one_node_until(clients[0].n_refused > 0);
+    one_node_pass_ms(200);
+    ck_assert_uint_eq(clients[0].n_refused, 1); /* it does not spin */
+    ck_assert_uint_eq(subjects[0].n, 0);
     settle();
-    for (size_t i = 32; i < WATCHERS; i++) {
-        first = subjects[i].place < first ? subjects[i].place : first;
-    }
-    ck_assert_uint_lt(first, subjects[31].place);
 }
 END_TEST
 
-/* ---- watchers that wait for a catch-up ----------------------------------- */
-
-/* Each has its own range, so none receives what another one has read. */
-static void watch_all_from(struct subject *s, int64_t start)
+START_TEST(watcher_of_unchanged_keys_becomes_current_without_a_reading)
 {
-    s->is_in = s->has_room = true;
-    s->start = s->watcher.next = start;
-    snprintf(s->to, sizeof(s->to), "z%d", (int)(s - subjects));
-    s->watcher.from = slice(s->from);
-    s->watcher.to = slice(s->to);
-    hub_add(hub, &s->watcher);
-}
-
-static struct subject *const reader = &subjects[0],
-                             *const second = &subjects[1],
-                             *const third = &subjects[2];
-
-/* One watcher reads, and two wait. The fourth is compacted: its callback is
- * called just then. */
-static void check_third_catches_up(void (*disturb)(void))
-{
-    hub_free(hub);
-    hub = new_hub(1);
-    rng_init(&rng, 5);
-    for (int i = 0; i < 100; i++) {
-        change_a_key();
-    }
-    one_node_pass_ms(1000);
-    kv_load_compacted(applier_kv(one_node.applier), 3);
-    watch_all_from(reader, 20);
-    watch_all_from(second, 5);
-    watch_all_from(third, 20);
-    watch_all_from(&subjects[3], 2);
-    after_compacted = disturb;
-    one_node_until(third->watcher.state == WATCHER_CURRENT);
-    ck_assert_int_eq(third->covered, revision_now());
-}
-
-static void remove_both(void)
-{
-    ck_assert_int_eq(third->watcher.state, WATCHER_WAITING);
-    hub_remove(&reader->watcher);
-    hub_remove(&second->watcher);
-}
-
-static void compact_second(void)
-{
-    ck_assert_int_eq(third->watcher.state, WATCHER_WAITING);
-    kv_load_compacted(applier_kv(one_node.applier), 10);
-}
-
-static void stall_both(void)
-{
-    ck_assert_int_eq(third->watcher.state, WATCHER_WAITING);
-    reader->has_room = second->has_room = false;
-}
-
-START_TEST(H5_waiting_watcher_catches_up_if_those_before_it_are_removed)
-{
-    check_third_catches_up(remove_both);
-}
-END_TEST
-
-START_TEST(H5_waiting_watcher_catches_up_if_the_one_before_it_is_compacted)
-{
-    check_third_catches_up(compact_second);
-}
-END_TEST
-
-START_TEST(H5_waiting_watcher_catches_up_if_other_clients_do_not_read)
-{
-    check_third_catches_up(stall_both);
+    snprintf(subjects[0].from, sizeof(subjects[0].from), "x");
+    snprintf(subjects[1].from, sizeof(subjects[1].from), "x");
+    watch_all(&clients[0], &subjects[0], revision_now() + 1);
+    write_history(100);
+    clients[1].is_full = true;
+    watch_all(&clients[1], &subjects[1], 5);
+    one_node_until(all_are_current());
 }
 END_TEST
 
@@ -527,47 +571,42 @@ static void install(struct three_nodes *w, raft_id from, raft_id to)
     applier_free(loaded);
 }
 
-static void watch_k(struct hub *h, struct subject *s, int64_t next)
+static void watch_k(struct subject *s, int64_t next)
 {
-    s->is_in = s->has_room = true;
+    s->is_in = true;
     s->watcher.from = slice("k");
     s->watcher.to = slice("l");
     s->watcher.next = next;
-    hub_add(h, &s->watcher);
+    hub_add(&clients[0].stream, &s->watcher);
 }
 
 START_TEST(H6_changes_in_an_installed_snapshot_are_sent)
 {
     struct three_nodes *w = three_nodes_new();
-    struct hub_config config = {.base = one_node.base,
-                                .has_room = has_room,
-                                .send = send_events,
-                                .on_compacted = on_compacted};
     struct subject *now = &subjects[0], *later = &subjects[1];
-    struct hub *h;
     raft_id leader, asker;
 
     three_nodes_elect(w);
     leader = three_nodes_leader_of(w, 1);
     asker = three_nodes_follower_of(leader);
-    config.node = w->members[asker - 1].node;
-    h = hub_new(&config);
+    new_hub(w->members[asker - 1].node, send_events, NULL);
     put_at(w, leader, "2");
-    watch_k(h, now, 3);
-    watch_k(h, later, 5);
+    watch_k(now, 3);
+    watch_k(later, 5);
     three_nodes_isolate(w, asker, true);
     put_at(w, leader, "3");
     put_at(w, leader, "4");
     install(w, leader, asker);
-    one_node_until(now->n == 2);
+    three_nodes_settle(w);
+    ck_assert_uint_eq(now->n, 2);
     ck_assert_str_eq(now->seen[0].value, "3");
     ck_assert_str_eq(now->seen[1].value, "4");
     three_nodes_isolate(w, asker, false);
     three_nodes_pass_ms(w, 3000);
     put_at(w, three_nodes_leader_of(w, asker), "5");
-    one_node_until(now->n == 3 && later->n == 1);
+    ck_assert(now->n == 3 && later->n == 1);
     ck_assert_int_eq(later->seen[0].mod_revision, 5);
-    hub_free(h);
+    new_hub(one_node.node, send_events, NULL);
     three_nodes_free(w);
 }
 END_TEST
@@ -585,24 +624,14 @@ START_TEST(events_for_very_many_watchers_take_several_rounds)
     static struct subject many[MANY];
     static struct one_node_write writes[PUTS];
     size_t n = 0;
-    const struct hub_config config = {
-        .base = one_node.base,
-        .node = one_node.node,
-        .history = one_node.history,
-        .context = &n,
-        .has_room = has_room,
-        .send = count_events,
-    };
     Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
     Etcdserverpb__PutRequest put = ETCDSERVERPB__PUT_REQUEST__INIT;
 
-    hub_free(hub);
-    hub = hub_new(&config);
+    new_hub(one_node.node, count_events, &n);
     for (size_t i = 0; i < MANY; i++) {
-        many[i].has_room = true;
         many[i].watcher.from = slice("k");
         many[i].watcher.next = revision_now() + 1;
-        hub_add(hub, &many[i].watcher);
+        hub_add(&clients[0].stream, &many[i].watcher);
     }
     put.key = (ProtobufCBinaryData){1, (uint8_t *)(uintptr_t) "k"};
     cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_PUT;
@@ -617,8 +646,7 @@ START_TEST(events_for_very_many_watchers_take_several_rounds)
 }
 END_TEST
 
-/* A watcher that is behind reads in steps, and only one builds a large batch.
- */
+/* A watcher that is behind reads in steps. */
 static void count_missed_events(void *n, struct watcher *w,
                                 const struct event_batch *batch)
 {
@@ -632,22 +660,13 @@ START_TEST(events_with_many_large_values_are_not_built_at_once)
     static uint8_t large[1 << 20];
     static struct one_node_write writes[LARGE_KEYS + 1];
     size_t n = 0;
-    const struct hub_config config = {
-        .base = one_node.base,
-        .node = one_node.node,
-        .history = one_node.history,
-        .context = &n,
-        .has_room = has_room,
-        .send = count_missed_events,
-    };
     Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
     Etcdserverpb__PutRequest put = ETCDSERVERPB__PUT_REQUEST__INIT;
     Etcdserverpb__DeleteRangeRequest erase =
         ETCDSERVERPB__DELETE_RANGE_REQUEST__INIT;
 
     node_unlisten(one_node.node, record_changes, NULL);
-    hub_free(hub);
-    hub = hub_new(&config);
+    new_hub(one_node.node, count_missed_events, &n);
     cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_PUT;
     cmd.put = &put;
     put.value = (ProtobufCBinaryData){sizeof(large), large};
@@ -659,11 +678,10 @@ START_TEST(events_with_many_large_values_are_not_built_at_once)
         one_node_until(writes[i].done);
     }
     for (size_t i = 0; i < 2; i++) {
-        subjects[i].has_room = true;
         subjects[i].watcher.from = slice("a");
         subjects[i].watcher.next = revision_now() + 1;
         subjects[i].watcher.options.prev_kv = i == 0;
-        hub_add(hub, &subjects[i].watcher);
+        hub_add(&clients[0].stream, &subjects[i].watcher);
     }
     erase.key = (ProtobufCBinaryData){1, (uint8_t *)(uintptr_t) "a"};
     erase.range_end = (ProtobufCBinaryData){1, (uint8_t *)(uintptr_t) "z"};
@@ -702,22 +720,13 @@ START_TEST(several_revisions_in_one_batch_stay_below_4_mib)
     static uint8_t large[1 << 20];
     static struct one_node_write writes[PUTS + 1];
     size_t n = 0;
-    const struct hub_config config = {
-        .base = one_node.base,
-        .node = one_node.node,
-        .history = one_node.history,
-        .context = &n,
-        .has_room = has_room,
-        .send = check_size_of_events,
-    };
     Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
     Etcdserverpb__PutRequest put = ETCDSERVERPB__PUT_REQUEST__INIT;
     Etcdserverpb__DeleteRangeRequest erase =
         ETCDSERVERPB__DELETE_RANGE_REQUEST__INIT;
 
     node_unlisten(one_node.node, record_changes, NULL);
-    hub_free(hub);
-    hub = hub_new(&config);
+    new_hub(one_node.node, check_size_of_events, &n);
     subjects[0].covered = revision_now();
     cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_PUT;
     cmd.put = &put;
@@ -737,11 +746,10 @@ START_TEST(several_revisions_in_one_batch_stay_below_4_mib)
     one_node_propose(&writes[PUTS], &cmd);
     one_node_until(writes[PUTS].done);
     one_node_pass_ms(1000);
-    subjects[0].has_room = true;
     subjects[0].watcher.from = slice("a");
     subjects[0].watcher.next = subjects[0].covered + 1;
     subjects[0].watcher.options.prev_kv = true;
-    hub_add(hub, &subjects[0].watcher);
+    hub_add(&clients[0].stream, &subjects[0].watcher);
     one_node_until(n == 2 * PUTS);
     node_listen(one_node.node, record_changes, NULL);
 }
@@ -754,10 +762,12 @@ int main(void)
         H5_each_watcher_receives_its_events_once_and_in_order,
         H5_H8_events_are_complete_while_deletes_are_pending,
         H5_watcher_of_compacted_revisions_is_removed,
-        watchers_of_one_key_receive_missed_events_together,
-        H5_waiting_watcher_catches_up_if_those_before_it_are_removed,
-        H5_waiting_watcher_catches_up_if_the_one_before_it_is_compacted,
-        H5_waiting_watcher_catches_up_if_other_clients_do_not_read,
+        watchers_that_miss_the_same_events_share_one_batch,
+        H5_watcher_catches_up_if_the_first_of_its_reading_is_removed,
+        H5_watcher_catches_up_if_the_first_of_its_reading_has_no_room,
+        H5_watcher_catches_up_if_the_first_of_its_reading_has_no_memory,
+        H5_batch_above_the_share_is_dropped_and_read_again_later,
+        watcher_of_unchanged_keys_becomes_current_without_a_reading,
         events_for_very_many_watchers_take_several_rounds,
         events_with_many_large_values_are_not_built_at_once,
         several_revisions_in_one_batch_stay_below_4_mib,

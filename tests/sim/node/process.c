@@ -344,7 +344,6 @@ static void configure(struct process *p, struct daemon_config *config)
     config->snapshots.bytes_per_second = o->snapshot_rate;
     config->snapshots.window_bytes = o->snapshot_window;
     config->snapshots.copy_step_pages = o->copy_step_pages;
-    config->catchups_max = 1 + p->id % 3; /* so that watchers wait */
     config->context = p;
     config->on_diverged = on_diverged;
     config->on_state_damaged = on_state_damaged;
