@@ -17,6 +17,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "proto/base/text.h"
 #include "proto/h2/internal.h"
 
 #define FIELD_BYTES 32 /* counted for each header, as in HTTP/2 */
@@ -51,11 +52,6 @@ static struct h2 *connection_of(http_parser *parser)
 static struct slice slice_of_text(const char *text)
 {
     return (struct slice){(const uint8_t *)text, strlen(text)};
-}
-
-static void append_text(struct buffer *b, const char *text)
-{
-    buffer_append(b, text, strlen(text));
 }
 
 static void set_timer(struct h2 *c, uint64_t ms)
@@ -224,7 +220,7 @@ static void refuse(struct h2 *c, const char *status)
                  "Content-Length: %zu\r\nConnection: close\r\n\r\n%s\n",
                  status, strlen(status) + 1, status);
         h->head.size = 0;
-        append_text(&h->head, text);
+        text_add(&h->head, text);
     }
     c->closing = true;
     h2_mark_dirty(c);
@@ -237,11 +233,11 @@ static void append_status(struct buffer *head, struct slice digits)
                  digits.data[2] - '0';
     const char *reason = http_status_str((enum http_status)status);
 
-    append_text(head, "HTTP/1.1 ");
+    text_add(head, "HTTP/1.1 ");
     buffer_append(head, digits.data, 3);
-    append_text(head, " ");
-    append_text(head, reason[0] != '<' ? reason : ""); /* "<unknown>" */
-    append_text(head, "\r\n");
+    text_add(head, " ");
+    text_add(head, reason[0] != '<' ? reason : ""); /* "<unknown>" */
+    text_add(head, "\r\n");
 }
 
 static void send_headers(struct h2 *c, const struct h2_header *headers,
@@ -259,9 +255,9 @@ static void send_headers(struct h2 *c, const struct h2_header *headers,
             continue;
         }
         buffer_append(&h->head, headers[i].name.data, headers[i].name.size);
-        append_text(&h->head, ": ");
+        text_add(&h->head, ": ");
         buffer_append(&h->head, value.data, value.size);
-        append_text(&h->head, "\r\n");
+        text_add(&h->head, "\r\n");
     }
     ASSERT(h->head.size < FRAME_BYTES_MAX / 2);
 }

@@ -50,8 +50,8 @@ static void set_openssl_error(char **error, const char *what)
     ERR_clear_error();
 }
 
-/* Text that the caller frees. The BIO's own copy is overwritten: it may be a
- * key. */
+/* Text that the caller frees. The BIO is overwritten, since it may have a key,
+ * and freed. */
 static char *text_of(BIO *bio)
 {
     char *data;
@@ -61,6 +61,7 @@ static char *text_of(BIO *bio)
     if (size > 0) {
         OPENSSL_cleanse(data, (size_t)size);
     }
+    BIO_free(bio);
     return text;
 }
 
@@ -74,25 +75,27 @@ static BIO *bio_new(void)
     return bio;
 }
 
-static char *write_certificate(X509 *x)
+char *cert_pem_of_certificate(const X509 *x)
 {
     BIO *bio = bio_new();
-    char *text = PEM_write_bio_X509(bio, x) == 1 ? text_of(bio) : NULL;
 
-    BIO_free(bio);
-    return text;
+    if (PEM_write_bio_X509(bio, x) != 1) {
+        BIO_free(bio);
+        return NULL;
+    }
+    return text_of(bio);
 }
 
-static char *write_key(const EVP_PKEY *key)
+char *cert_pem_of_key(const EVP_PKEY *key)
 {
     BIO *bio = bio_new();
-    char *text =
-        PEM_write_bio_PKCS8PrivateKey(bio, key, NULL, NULL, 0, NULL, NULL) == 1
-            ? text_of(bio)
-            : NULL;
 
-    BIO_free(bio);
-    return text;
+    if (PEM_write_bio_PKCS8PrivateKey(bio, key, NULL, NULL, 0, NULL, NULL) !=
+        1) {
+        BIO_free(bio);
+        return NULL;
+    }
+    return text_of(bio);
 }
 
 static X509 *read_certificate(const char *text, char **error)
@@ -364,8 +367,8 @@ bool cert_create(const struct cert_request *request, const struct cert *issuer,
     key = EVP_EC_gen("P-256");
     x = key != NULL ? sign_request(request, key, &by) : NULL;
     if (x != NULL) {
-        out->certificate = write_certificate(x);
-        out->key = write_key(key);
+        out->certificate = cert_pem_of_certificate(x);
+        out->key = cert_pem_of_key(key);
     }
     if (out->certificate == NULL || out->key == NULL) {
         set_openssl_error(error, "cannot create a certificate");
@@ -402,7 +405,7 @@ char *cert_renew(const char *certificate, const struct cert *issuer,
     if (set_serial(x) &&
         set_times(x, is_own_issuer ? x : by.certificate, valid_s) &&
         X509_sign(x, by.key, EVP_sha256()) > 0) {
-        text = write_certificate(x);
+        text = cert_pem_of_certificate(x);
     }
     if (text == NULL) {
         set_openssl_error(error, "cannot renew the certificate");
@@ -418,15 +421,12 @@ out:
 static char *name_text(const X509_NAME *name)
 {
     BIO *bio = bio_new();
-    char *text;
 
     /* in the order of the certificate, control characters escaped */
     X509_NAME_print_ex(bio, name, 0,
                        (XN_FLAG_ONELINE & ~XN_FLAG_SPC_EQ &
                         ~(unsigned long)ASN1_STRFLGS_ESC_MSB));
-    text = text_of(bio);
-    BIO_free(bio);
-    return text;
+    return text_of(bio);
 }
 
 static void print_host(BIO *bio, const GENERAL_NAME *name)
@@ -455,27 +455,21 @@ static char *hosts_text(const X509 *x)
     GENERAL_NAMES *names =
         X509_get_ext_d2i(x, NID_subject_alt_name, NULL, NULL);
     BIO *bio = bio_new();
-    char *text;
 
     for (int i = 0; i < sk_GENERAL_NAME_num(names); i++) { /* -1 for NULL */
         BIO_puts(bio, i > 0 ? ", " : "");
         print_host(bio, sk_GENERAL_NAME_value(names, i));
     }
-    text = text_of(bio);
-    BIO_free(bio);
     GENERAL_NAMES_free(names);
-    return text;
+    return text_of(bio);
 }
 
 static char *serial_text(const X509 *x)
 {
     BIO *bio = bio_new();
-    char *text;
 
     i2a_ASN1_INTEGER(bio, X509_get0_serialNumber(x));
-    text = text_of(bio);
-    BIO_free(bio);
-    return text;
+    return text_of(bio);
 }
 
 static int64_t seconds_of(const ASN1_TIME *time)

@@ -8,6 +8,7 @@
 #ifndef PAWL_CERT_H
 #define PAWL_CERT_H
 
+#include <openssl/types.h>
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
@@ -19,6 +20,10 @@ struct cert {
 
 /* Overwrites the key in memory, and frees both. Zeroes: nothing to do. */
 void cert_release(struct cert *c);
+
+/* PEM text that the caller frees. NULL: OpenSSL has failed. */
+char *cert_pem_of_certificate(const X509 *x);
+char *cert_pem_of_key(const EVP_PKEY *key);
 
 /* What a certificate may be used for. */
 enum cert_use {

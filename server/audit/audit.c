@@ -16,6 +16,7 @@
 #include <unistd.h>
 
 #include "proto/base/fdwrite.h"
+#include "proto/base/text.h"
 #include "server/base/logger.h"
 #include "server/base/worker.h"
 #include "server/state/access.h"
@@ -215,19 +216,6 @@ struct audit_figures audit_figures(const struct audit *a)
 
 /* ---- lines --------------------------------------------------------------- */
 
-static void add(struct buffer *b, const char *text)
-{
-    buffer_append(b, text, strlen(text));
-}
-
-static void add_number(struct buffer *b, const char *format, uint64_t number)
-{
-    char text[64];
-
-    snprintf(text, sizeof(text), format, number);
-    add(b, text);
-}
-
 /* As in log lines: what is not plain ASCII becomes \xNN. So does a backslash,
  * so no client can imitate the mark of a truncated string. */
 static void add_string(struct buffer *b, const void *data, size_t size)
@@ -235,7 +223,7 @@ static void add_string(struct buffer *b, const void *data, size_t size)
     static const char hex[] = "0123456789abcdef";
     const uint8_t *bytes = data;
 
-    add(b, "\"");
+    text_add(b, "\"");
     for (size_t i = 0; i < size && i < STRING_BYTES_MAX; i++) {
         uint8_t c = bytes[i];
 
@@ -248,14 +236,14 @@ static void add_string(struct buffer *b, const void *data, size_t size)
         }
     }
     if (size > STRING_BYTES_MAX) {
-        add_number(b, "\\\\...(%" PRIu64 " bytes)", size);
+        text_printf(b, "\\\\...(%" PRIu64 " bytes)", size);
     }
-    add(b, "\"");
+    text_add(b, "\"");
 }
 
 static void add_text(struct buffer *b, const char *name, const char *text)
 {
-    add(b, name);
+    text_add(b, name);
     add_string(b, text, strlen(text));
 }
 
@@ -268,8 +256,8 @@ static void add_time(struct buffer *b)
     clock_gettime(CLOCK_REALTIME, &now); /* for readers of the log only */
     gmtime_r(&now.tv_sec, &utc);
     strftime(text, sizeof(text), "{\"time\":\"%Y-%m-%dT%H:%M:%S", &utc);
-    add(b, text);
-    add_number(b, ".%03" PRIu64 "Z\"", (uint64_t)now.tv_nsec / 1000000);
+    text_add(b, text);
+    text_printf(b, ".%03" PRIu64 "Z\"", (uint64_t)now.tv_nsec / 1000000);
 }
 
 /* Reads and writes have a limit each, so that reads cannot hide writes. */
@@ -295,19 +283,19 @@ static enum status add_access(void *context, const struct access *a)
         list->n_omitted++;
         return ST_OK;
     }
-    add(b, list->n++ == 0 ? ",\"keys\":[" : ",");
-    add(b, is_read ? "{\"access\":\"read\"" : "{\"access\":\"write\"");
+    text_add(b, list->n++ == 0 ? ",\"keys\":[" : ",");
+    text_add(b, is_read ? "{\"access\":\"read\"" : "{\"access\":\"write\"");
     if (a->lease != 0) {
-        add_number(b, ",\"lease\":\"%" PRIx64 "\"", (uint64_t)a->lease);
+        text_printf(b, ",\"lease\":\"%" PRIx64 "\"", (uint64_t)a->lease);
     } else {
-        add(b, ",\"key\":");
+        text_add(b, ",\"key\":");
         add_string(b, a->key.data, a->key.size);
     }
     if (a->range_end.size > 0) {
-        add(b, ",\"range_end\":");
+        text_add(b, ",\"range_end\":");
         add_string(b, a->range_end.data, a->range_end.size);
     }
-    add(b, "}");
+    text_add(b, "}");
     *bytes += b->size - start;
     return ST_OK;
 }
@@ -321,9 +309,9 @@ static bool add_keys(struct buffer *b, const struct audit_entry *e)
     };
 
     (void)access_each(e->request, add_access, &keys); /* never fails */
-    add(b, keys.n > 0 ? "]" : "");
+    text_add(b, keys.n > 0 ? "]" : "");
     if (keys.n_omitted > 0) {
-        add_number(b, ",\"keys_omitted\":%" PRIu64, keys.n_omitted);
+        text_printf(b, ",\"keys_omitted\":%" PRIu64, keys.n_omitted);
     }
     return keys.n > 0;
 }
@@ -368,16 +356,16 @@ static void add_value(struct buffer *b, const ProtobufCFieldDescriptor *f,
     case PROTOBUF_C_TYPE_INT64:
     case PROTOBUF_C_TYPE_UINT64:
         if (strcmp(f->name, "revision") == 0) {
-            add_number(b, "%" PRIu64, *(const uint64_t *)at);
+            text_printf(b, "%" PRIu64, *(const uint64_t *)at);
             break;
         } /* else an id, in hex as everywhere */
-        add_number(b, "\"%" PRIx64 "\"", *(const uint64_t *)at);
+        text_printf(b, "\"%" PRIx64 "\"", *(const uint64_t *)at);
         break;
     case PROTOBUF_C_TYPE_BOOL:
-        add(b, *(const protobuf_c_boolean *)at ? "true" : "false");
+        text_add(b, *(const protobuf_c_boolean *)at ? "true" : "false");
         break;
     default: /* an enum */
-        add_number(b, "%" PRIu64, *(const uint32_t *)at);
+        text_printf(b, "%" PRIu32, *(const uint32_t *)at);
         break;
     }
 }
@@ -393,16 +381,16 @@ static void add_field(struct buffer *b, const ProtobufCMessage *m,
         return;
     }
     memcpy(&n, (const uint8_t *)m + f->quantifier_offset, sizeof(n));
-    add(b, "[");
+    text_add(b, "[");
     for (size_t i = 0; i < n; i++) { /* of strings: the lists of URLs */
-        add(b, i > 0 ? "," : "");
+        text_add(b, i > 0 ? "," : "");
         if (b->size - start >= LIST_BYTES_MAX) {
-            add_number(b, "\"\\\\...(%" PRIu64 " items)\"", n);
+            text_printf(b, "\"\\\\...(%" PRIu64 " items)\"", n);
             break;
         }
         add_text(b, "", (*(char **const *)at)[i]);
     }
-    add(b, "]");
+    text_add(b, "]");
 }
 
 static void add_fields(struct buffer *b, const char *begin,
@@ -414,14 +402,14 @@ static void add_fields(struct buffer *b, const char *begin,
         const ProtobufCFieldDescriptor *f = &m->descriptor->fields[i];
 
         if (is_shown(f->name)) {
-            add(b, n++ == 0 ? begin : ",");
-            add(b, n == 1 ? "{" : "");
+            text_add(b, n++ == 0 ? begin : ",");
+            text_add(b, n == 1 ? "{" : "");
             add_text(b, "", f->name);
-            add(b, ":");
+            text_add(b, ":");
             add_field(b, m, f);
         }
     }
-    add(b, n > 0 ? "}" : *begin == '\0' ? "null" : "");
+    text_add(b, n > 0 ? "}" : *begin == '\0' ? "null" : "");
 }
 
 static void add_line(struct buffer *b, const struct audit_entry *e)
@@ -439,7 +427,7 @@ static void add_line(struct buffer *b, const struct audit_entry *e)
     if (e->code != GRPC_OK) {
         add_text(b, ",\"error\":", e->text);
     }
-    add(b, "}\n");
+    text_add(b, "}\n");
 }
 
 void audit_record(struct audit *a, const struct audit_entry *e)
@@ -450,7 +438,7 @@ void audit_record(struct audit *a, const struct audit_entry *e)
     }
     if (a->missing > 0) {
         add_time(&a->text);
-        add_number(&a->text, ",\"missing\":%" PRIu64 "}\n", a->missing);
+        text_printf(&a->text, ",\"missing\":%" PRIu64 "}\n", a->missing);
         a->reported += a->missing;
         a->missing = 0;
     }

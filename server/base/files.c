@@ -32,8 +32,7 @@ int files_check_exists(const char *path, bool *exists)
     return *exists || errno == ENOENT ? 0 : errno;
 }
 
-/* Make renames, new files and removals in the directory of path durable. */
-static int sync_directory(const char *path)
+int files_sync_directory(const char *path)
 {
     const char *slash = strrchr(path, '/');
     int size = slash == NULL || slash == path ? 1 : (int)(slash - path);
@@ -59,13 +58,13 @@ int files_make_directory(const char *path)
     }
     name = mem_printf("%.*s", (int)size, path);
     slash = strrchr(name, '/');
-    error = mkdir(name, 0700) != 0 ? errno : sync_directory(name);
+    error = mkdir(name, 0700) != 0 ? errno : files_sync_directory(name);
     if (error == ENOENT && slash != NULL && slash != name) {
         *slash = '\0';
         error = files_make_directory(name);
         *slash = '/';
         if (error == 0) {
-            error = mkdir(name, 0700) != 0 ? errno : sync_directory(name);
+            error = mkdir(name, 0700) != 0 ? errno : files_sync_directory(name);
         }
     }
     free(name);
@@ -125,7 +124,7 @@ int files_read(const char *path, char *bytes, size_t room, size_t *size)
 
 int files_rename(const char *from, const char *to)
 {
-    return rename(from, to) == 0 ? sync_directory(to) : errno;
+    return rename(from, to) == 0 ? files_sync_directory(to) : errno;
 }
 
 int files_replace(const char *path, const char *bytes, size_t size)
@@ -151,7 +150,7 @@ int files_remove(const char *path)
     if (unlink(path) != 0) {
         return errno == ENOENT ? 0 : errno;
     }
-    return sync_directory(path);
+    return files_sync_directory(path);
 }
 
 void files_remove_unsynced(const char *path)

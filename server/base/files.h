@@ -1,6 +1,6 @@
 /*
  * files.h - operations on whole files. What SQLite does within its files is not
- * here. The simulator has another implementation, with simulated disks
+ * here. In the simulator, the system calls go to simulated disks
  * (tests/sim/disk/files.c).
  *
  * Functions that return int return 0 or an errno. After an error it is unknown
@@ -27,6 +27,9 @@ int files_find(const char *directory, const char *const *wanted,
                const char *const *except, char **name);
 /* Read at most room bytes. ENOENT: there is no such file. */
 int files_read(const char *path, char *bytes, size_t room, size_t *size);
+
+/* Make renames, new files and removals in the directory of path durable. */
+int files_sync_directory(const char *path);
 
 /* These are durable when they return. */
 int files_rename(const char *from, const char *to);

@@ -16,6 +16,7 @@
 #include "etcd/v3election.pb-c.h"
 #include "etcd/v3lock.pb-c.h"
 #include "proto/base/bytes.h"
+#include "proto/base/text.h"
 #include "proto/h2/grpc.h"
 #include "proto/json/json.h"
 #include "proto/rpc/http.h"
@@ -149,36 +150,25 @@ static int http_status(enum grpc_code code)
     return (int)strtol(http_status_line(code), NULL, 10);
 }
 
-static void append(struct buffer *b, const char *text)
-{
-    buffer_append(b, text, strlen(text));
-}
-
 /* The last fields of an error, and its end. */
 static void append_error(struct buffer *b, enum grpc_code code,
                          const char *text)
 {
-    char digits[32];
-
-    snprintf(digits, sizeof(digits), ",\"code\":%d,\"message\":", (int)code);
-    append(b, digits);
+    text_printf(b, ",\"code\":%d,\"message\":", (int)code);
     json_write_string(b, text, strlen(text));
-    append(b, "}");
+    text_add(b, "}");
 }
 
 /* The first fields are those of etcd up to 3.5. lua-resty-etcd needs them. */
 static void append_stream_error(struct buffer *b, enum grpc_code code,
                                 const char *text)
 {
-    char fields[128];
-
-    snprintf(
-        fields, sizeof(fields),
+    text_printf(
+        b,
         "{\"error\":{\"grpc_code\":%d,\"http_code\":%d,\"http_status\":\"%s\"",
         (int)code, http_status(code), strchr(http_status_line(code), ' ') + 1);
-    append(b, fields);
     append_error(b, code, text);
-    append(b, "}\n");
+    text_add(b, "}\n");
 }
 
 /* Clients of etcd up to 3.5 read the text from "error". */
@@ -187,7 +177,7 @@ static void respond_with_error(struct page_request *r, int status,
 {
     struct buffer body = {0};
 
-    append(&body, "{\"error\":");
+    text_add(&body, "{\"error\":");
     json_write_string(&body, text, strlen(text));
     append_error(&body, code, text);
     gateway_respond(r, status, "application/json", body.data, body.size);
@@ -333,7 +323,7 @@ void json_call_end(struct json_call *j)
     }
     if (!m->client_streams && !j->has_request) { /* no body: no fields */
         j->value.size = 0;
-        append(&j->value, "{}");
+        text_add(&j->value, "{}");
         pass_message(j);
     }
     buffer_release(&j->value);
@@ -387,7 +377,7 @@ void json_call_touch(struct json_call *j)
         json_call_start(j);
     }
     if (!j->is_writing && j->text.size == 0) {
-        append(&j->text, " ");
+        text_add(&j->text, " ");
     }
 }
 
@@ -418,13 +408,13 @@ static bool write_more(struct json_call *j)
 
     if (rpc_http_peek(j->call, &message)) {
         if (!j->is_writing) {
-            append(&j->text, is_stream ? RESULT_BEGIN : "");
+            text_add(&j->text, is_stream ? RESULT_BEGIN : "");
             json_writer_init(&j->writer, j->method->output, message.size);
         }
         j->is_writing =
             !json_write(&j->writer, message.data, &j->text, TEXT_BYTES);
         if (!j->is_writing) {
-            append(&j->text, is_stream ? RESULT_END : "");
+            text_add(&j->text, is_stream ? RESULT_END : "");
             rpc_http_skip(j->call);
         }
         return true;

@@ -21,8 +21,8 @@ static const struct page {
     void (*serve)(struct page_request *r);
 } pages[] = {
     {"/version", page_version}, {"/health", page_health},
-    {"/livez", page_livez},     {"/livez/", page_livez},
-    {"/readyz", page_readyz},   {"/readyz/", page_readyz},
+    {"/livez", page_checks},    {"/livez/", page_checks},
+    {"/readyz", page_checks},   {"/readyz/", page_checks},
     {"/metrics", page_metrics}, {"/", page_home},
     {"/ui", page_home},         {"/ui/", page_ui},
 };

@@ -77,8 +77,7 @@ bool origin_admit(struct page_request *r);
 
 void page_version(struct page_request *r);
 void page_health(struct page_request *r);
-void page_livez(struct page_request *r);
-void page_readyz(struct page_request *r);
+void page_checks(struct page_request *r); /* /livez and /readyz */
 void page_metrics(struct page_request *r);
 void page_ui(struct page_request *r);   /* a file of the page for operators */
 void page_home(struct page_request *r); /* redirects to that page */

@@ -228,7 +228,7 @@ static void respond_checks(struct page_request *r, const char *quorum)
     gateway_respond_text(r, failed ? 503 : 200, lines);
 }
 
-static void serve_checks(struct page_request *r)
+void page_checks(struct page_request *r)
 {
     bool is_known = strchr(r->path + 1, '/') == NULL;
     bool needs_quorum = false;
@@ -248,14 +248,4 @@ static void serve_checks(struct page_request *r)
     } else {
         respond_checks(r, NULL);
     }
-}
-
-void page_livez(struct page_request *r)
-{
-    serve_checks(r);
-}
-
-void page_readyz(struct page_request *r)
-{
-    serve_checks(r);
 }

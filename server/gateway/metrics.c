@@ -9,12 +9,12 @@
 
 #include <dirent.h>
 #include <inttypes.h>
-#include <stdarg.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/resource.h>
 #include <unistd.h>
 
+#include "proto/base/text.h"
 #include "server/api/waiters.h"
 #include "server/audit/audit.h"
 #include "server/log/space.h"
@@ -23,40 +23,24 @@
 #include "server/snapshot/snapshot.h"
 #include "server/statedb/thread.h"
 
-#define LINE_BYTES 1024
-
-__attribute__((format(printf, 2, 3))) static void print(struct buffer *out,
-                                                        const char *format, ...)
-{
-    char line[LINE_BYTES];
-    va_list arguments;
-    int size;
-
-    va_start(arguments, format);
-    size = vsnprintf(line, sizeof(line), format, arguments);
-    va_end(arguments);
-    ASSERT(size >= 0 && (size_t)size < sizeof(line));
-    buffer_append(out, line, (size_t)size);
-}
-
 static void describe(struct buffer *out, const char *name, const char *type,
                      const char *help)
 {
-    print(out, "# HELP %s %s\n# TYPE %s %s\n", name, help, name, type);
+    text_printf(out, "# HELP %s %s\n# TYPE %s %s\n", name, help, name, type);
 }
 
 static void gauge(struct buffer *out, const char *name, const char *help,
                   double value)
 {
     describe(out, name, "gauge", help);
-    print(out, "%s %.15g\n", name, value);
+    text_printf(out, "%s %.15g\n", name, value);
 }
 
 static void counter(struct buffer *out, const char *name, const char *help,
                     uint64_t value)
 {
     describe(out, name, "counter", help);
-    print(out, "%s %" PRIu64 "\n", name, value);
+    text_printf(out, "%s %" PRIu64 "\n", name, value);
 }
 
 /* label is NAME="VALUE", or "": none. */
@@ -70,15 +54,16 @@ static void print_times(struct buffer *out, const char *name, const char *label,
 
     for (size_t i = 0; i < HISTOGRAM_BUCKETS - 1; i++) {
         n += h->buckets[i];
-        print(out, "%s_bucket{%s%sle=\"%g\"} %" PRIu64 "\n", name, label, comma,
-              (double)histogram_limit_us(h, i) / 1e6, n);
+        text_printf(out, "%s_bucket{%s%sle=\"%g\"} %" PRIu64 "\n", name, label,
+                    comma, (double)histogram_limit_us(h, i) / 1e6, n);
     }
     n += h->buckets[HISTOGRAM_BUCKETS - 1];
-    print(out, "%s_bucket{%s%sle=\"+Inf\"} %" PRIu64 "\n", name, label, comma,
-          n);
-    print(out, "%s_sum%s%s%s %.15g\n", name, open, label, close,
-          (double)h->sum_us / 1e6);
-    print(out, "%s_count%s%s%s %" PRIu64 "\n", name, open, label, close, n);
+    text_printf(out, "%s_bucket{%s%sle=\"+Inf\"} %" PRIu64 "\n", name, label,
+                comma, n);
+    text_printf(out, "%s_sum%s%s%s %.15g\n", name, open, label, close,
+                (double)h->sum_us / 1e6);
+    text_printf(out, "%s_count%s%s%s %" PRIu64 "\n", name, open, label, close,
+                n);
 }
 
 static void histogram(struct buffer *out, const char *name, const char *help,
@@ -103,16 +88,16 @@ static void print_server(struct buffer *out, const struct service *s)
     gauge(out, "etcd_server_is_learner", "1 if this member is a learner.",
           service_is_learner(s));
     describe(out, "etcd_server_id", "gauge", "The member ID, in hexadecimal.");
-    print(out, "etcd_server_id{server_id=\"%" PRIx64 "\"} 1\n",
-          s->config.member_id);
+    text_printf(out, "etcd_server_id{server_id=\"%" PRIx64 "\"} 1\n",
+                s->config.member_id);
     describe(out, "etcd_server_version", "gauge",
              "The version of etcd whose API this member serves.");
-    print(out, "etcd_server_version{server_version=\"%s\"} 1\n",
-          SERVICE_ETCD_VERSION);
+    text_printf(out, "etcd_server_version{server_version=\"%s\"} 1\n",
+                SERVICE_ETCD_VERSION);
     describe(out, "etcd_cluster_version", "gauge",
              "The first two numbers of that version.");
-    print(out, "etcd_cluster_version{cluster_version=\"%.*s\"} 1\n",
-          (int)(strrchr(version, '.') - version), version);
+    text_printf(out, "etcd_cluster_version{cluster_version=\"%.*s\"} 1\n",
+                (int)(strrchr(version, '.') - version), version);
     counter(out, "etcd_server_leader_changes_seen_total",
             "Leaders that this member has seen.", f.leader_changes);
     gauge(out, "etcd_server_proposals_committed_total",
@@ -156,8 +141,8 @@ static void print_progress(struct buffer *out, const struct service *s,
     describe(out, name, "gauge", help);
     for (size_t i = 0; raft_progress_at(raft, i, &p); i++) {
         if (p.id != s->config.member_id) {
-            print(out, "%s{member=\"%" PRIx64 "\"} %.15g\n", name, p.id,
-                  value(s, &p));
+            text_printf(out, "%s{member=\"%" PRIx64 "\"} %.15g\n", name, p.id,
+                        value(s, &p));
         }
     }
 }
@@ -342,8 +327,8 @@ static void print_started(void *out, const struct rpc_method *m,
     char labels[256];
 
     format_labels(m, labels, sizeof(labels));
-    print(out, "grpc_server_started_total{%s} %" PRIu64 "\n", labels,
-          f->started);
+    text_printf(out, "grpc_server_started_total{%s} %" PRIu64 "\n", labels,
+                f->started);
 }
 
 /*
@@ -358,10 +343,10 @@ static void print_handled(void *out, const struct rpc_method *m,
     format_labels(m, labels, sizeof(labels));
     for (size_t i = 0; i < GRPC_CODES; i++) {
         if (i == GRPC_OK || i == GRPC_UNAVAILABLE || f->ended[i] > 0) {
-            print(out,
-                  "grpc_server_handled_total{%s,grpc_code=\"%s\"} %" PRIu64
-                  "\n",
-                  labels, code_names[i], f->ended[i]);
+            text_printf(
+                out,
+                "grpc_server_handled_total{%s,grpc_code=\"%s\"} %" PRIu64 "\n",
+                labels, code_names[i], f->ended[i]);
         }
     }
 }
@@ -383,12 +368,14 @@ static void print_handling(void *out, const struct rpc_method *m,
     format_labels(m, labels, sizeof(labels));
     for (size_t i = 0; i < RPC_TIME_LIMITS; i++) {
         n += f->took[i];
-        print(out, "%s_bucket{%s,le=\"%g\"} %" PRIu64 "\n", name, labels,
-              (double)rpc_time_limits_ms[i] / 1000, n);
+        text_printf(out, "%s_bucket{%s,le=\"%g\"} %" PRIu64 "\n", name, labels,
+                    (double)rpc_time_limits_ms[i] / 1000, n);
     }
-    print(out, "%s_bucket{%s,le=\"+Inf\"} %" PRIu64 "\n", name, labels, total);
-    print(out, "%s_sum{%s} %.15g\n", name, labels, (double)f->took_us / 1e6);
-    print(out, "%s_count{%s} %" PRIu64 "\n", name, labels, total);
+    text_printf(out, "%s_bucket{%s,le=\"+Inf\"} %" PRIu64 "\n", name, labels,
+                total);
+    text_printf(out, "%s_sum{%s} %.15g\n", name, labels,
+                (double)f->took_us / 1e6);
+    text_printf(out, "%s_count{%s} %" PRIu64 "\n", name, labels, total);
 }
 
 /* Only the client that uses most is named: there may be very many. */
@@ -404,8 +391,9 @@ static void print_client_memory(struct buffer *out, const struct rpc_server *s,
     if (bytes > 0) {
         describe(out, "pawl_client_largest_memory_bytes", "gauge",
                  "The part of the address or user that uses most.");
-        print(out, "pawl_client_largest_memory_bytes{client=\"%s\"} %zu\n",
-              client, bytes);
+        text_printf(out,
+                    "pawl_client_largest_memory_bytes{client=\"%s\"} %zu\n",
+                    client, bytes);
     }
     counter(out, "pawl_client_requests_refused_total",
             "Requests and responses that exceeded their client's share of the "
@@ -414,8 +402,8 @@ static void print_client_memory(struct buffer *out, const struct rpc_server *s,
     if (f->over_share > 0) {
         describe(out, "pawl_client_last_refused", "gauge",
                  "The address or user of the last of these requests.");
-        print(out, "pawl_client_last_refused{client=\"%s\"} 1\n",
-              f->last_over_share);
+        text_printf(out, "pawl_client_last_refused{client=\"%s\"} 1\n",
+                    f->last_over_share);
     }
 }
 
@@ -428,8 +416,8 @@ static void print_largest_connections(struct buffer *out,
     if (n > 0) {
         describe(out, "pawl_client_largest_connections", "gauge",
                  "Connections of the address or user that has most.");
-        print(out, "pawl_client_largest_connections{client=\"%s\"} %zu\n",
-              client, n);
+        text_printf(out, "pawl_client_largest_connections{client=\"%s\"} %zu\n",
+                    client, n);
     }
 }
 
@@ -480,18 +468,18 @@ static void print_peers(struct buffer *out, const struct service *s)
     describe(out, "etcd_network_active_peers", "gauge",
              "1 if this member is connected to the other one.");
     for (size_t i = 0; peers_state_at(s->config.peers, i, &p); i++) {
-        print(out,
-              "etcd_network_active_peers{Local=\"%" PRIx64
-              "\",Remote=\"%" PRIx64 "\"} %d\n",
-              s->config.member_id, p.id, p.up);
+        text_printf(out,
+                    "etcd_network_active_peers{Local=\"%" PRIx64
+                    "\",Remote=\"%" PRIx64 "\"} %d\n",
+                    s->config.member_id, p.id, p.up);
     }
     describe(out, "etcd_network_peer_sent_failures_total", "counter",
              "Raft messages that were dropped for lack of a connection.");
     for (size_t i = 0; peers_state_at(s->config.peers, i, &p); i++) {
-        print(out,
-              "etcd_network_peer_sent_failures_total{To=\"%" PRIx64
-              "\"} %" PRIu64 "\n",
-              p.id, p.n_unsent);
+        text_printf(out,
+                    "etcd_network_peer_sent_failures_total{To=\"%" PRIx64
+                    "\"} %" PRIu64 "\n",
+                    p.id, p.n_unsent);
     }
     describe(out, name, "histogram",
              "From a ping to another member to its response.");
@@ -534,9 +522,10 @@ static void print_process(struct buffer *out, int64_t start_time)
     getrlimit(RLIMIT_NOFILE, &files);
     describe(out, "process_cpu_seconds_total", "counter",
              "Processor time of this process.");
-    print(out, "process_cpu_seconds_total %.6f\n",
-          (double)(used.ru_utime.tv_sec + used.ru_stime.tv_sec) +
-              (double)(used.ru_utime.tv_usec + used.ru_stime.tv_usec) / 1e6);
+    text_printf(out, "process_cpu_seconds_total %.6f\n",
+                (double)(used.ru_utime.tv_sec + used.ru_stime.tv_sec) +
+                    (double)(used.ru_utime.tv_usec + used.ru_stime.tv_usec) /
+                        1e6);
     gauge(out, "process_resident_memory_bytes", "Memory of this process.",
           (double)resident * (double)sysconf(_SC_PAGESIZE));
     gauge(out, "process_start_time_seconds",
@@ -557,12 +546,13 @@ static void print_expiry(void *context, const char *file, int64_t expires)
 {
     const struct expiry_context *e = context;
 
-    print(e->out, "pawl_tls_certificate_expiry_seconds{port=\"%s\",file=\"",
-          e->port);
+    text_printf(e->out,
+                "pawl_tls_certificate_expiry_seconds{port=\"%s\",file=\"",
+                e->port);
     for (const char *c = file; *c != '\0'; c++) {
-        print(e->out, *c == '"' || *c == '\\' ? "\\%c" : "%c", *c);
+        text_printf(e->out, *c == '"' || *c == '\\' ? "\\%c" : "%c", *c);
     }
-    print(e->out, "\"} %" PRId64 "\n", expires);
+    text_printf(e->out, "\"} %" PRId64 "\n", expires);
 }
 
 static void print_certificates(struct buffer *out, const struct tls *clients,

@@ -10,6 +10,7 @@
 #include <string.h>
 #include <xxhash.h>
 
+#include "proto/base/text.h"
 #include "server/state/members.h"
 
 /* The assembler includes the file, from the root of the sources. The symbols
@@ -77,11 +78,10 @@ static void append_addresses(const struct members *ms, struct buffer *out)
             if (!is_source(url) ||
                 out->size - begin + strlen(url) > ADDRESS_BYTES_MAX) {
                 out->size = begin;
-                buffer_append(out, " http: https:", 13);
+                text_add(out, " http: https:");
                 return;
             }
-            buffer_append(out, " ", 1);
-            buffer_append(out, url, strlen(url));
+            text_printf(out, " %s", url);
         }
     }
 }
@@ -99,7 +99,7 @@ static const char *make_policy(const struct page_request *r)
     struct buffer value = {0};
     const char *copy;
 
-    buffer_append(&value, policy, strlen(policy));
+    text_add(&value, policy);
     append_addresses(applier_member_set(r->service->applier), &value);
     copy = arena_printf(rpc_call_arena(r->call), "%.*s", (int)value.size,
                         (char *)value.data);

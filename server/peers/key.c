@@ -7,12 +7,12 @@
 #include <errno.h>
 #include <openssl/evp.h>
 #include <openssl/hmac.h>
-#include <openssl/pem.h>
 #include <openssl/sha.h>
 #include <openssl/x509v3.h>
 #include <stdlib.h>
 #include <string.h>
 
+#include "proto/tls/cert.h"
 #include "server/base/logger.h"
 #include "server/base/smallfile.h"
 
@@ -120,14 +120,16 @@ static void set_name(X509_NAME *name, const char *text)
                                       0) == 1);
 }
 
-/* Valid at all times, because the clocks of members may be wrong. */
-static X509 *sign(const char *subject, EVP_PKEY *key, const char *issuer,
+/* A certificate in PEM. It is valid at all times, because the clocks of members
+ * may be wrong. */
+static char *sign(const char *subject, EVP_PKEY *key, const char *issuer,
                   EVP_PKEY *issuer_key, bool is_ca)
 {
     X509 *cert = X509_new();
     X509_EXTENSION *kind =
         X509V3_EXT_conf_nid(NULL, NULL, NID_basic_constraints,
                             is_ca ? "critical,CA:TRUE" : "critical,CA:FALSE");
+    char *text;
 
     ASSERT(cert != NULL && kind != NULL);
     set_name(X509_get_subject_name(cert), subject);
@@ -141,38 +143,11 @@ static X509 *sign(const char *subject, EVP_PKEY *key, const char *issuer,
            X509_set_pubkey(cert, key) == 1 &&
            X509_add_ext(cert, kind, -1) == 1 &&
            X509_sign(cert, issuer_key, NULL) > 0);
+    text = cert_pem_of_certificate(cert);
+    ASSERT(text != NULL);
     X509_EXTENSION_free(kind);
-    return cert;
-}
-
-/* What was written to it, as a text; frees it. */
-static char *text_of(BIO *memory)
-{
-    char *data, *text;
-    long size = BIO_get_mem_data(memory, &data);
-
-    text = mem_printf("%.*s", (int)size, data);
-    OPENSSL_cleanse(data, (size_t)size);
-    BIO_free(memory);
-    return text;
-}
-
-static char *certificate_text(X509 *cert)
-{
-    BIO *memory = BIO_new(BIO_s_mem());
-
-    ASSERT(memory != NULL && PEM_write_bio_X509(memory, cert) == 1);
     X509_free(cert);
-    return text_of(memory);
-}
-
-static char *key_text(EVP_PKEY *key)
-{
-    BIO *memory = BIO_new(BIO_s_mem());
-
-    ASSERT(memory != NULL && PEM_write_bio_PrivateKey(memory, key, NULL, NULL,
-                                                      0, NULL, NULL) == 1);
-    return text_of(memory);
+    return text;
 }
 
 static EVP_PKEY *key_of_secret(const char *cluster_secret)
@@ -195,16 +170,16 @@ void peer_key_certify(const struct peer_key *k, const char *cluster_secret,
     static const char member[] = "pawl member", issuer[] = "pawl cluster";
     EVP_PKEY *key = key_of(k->secret);
 
-    *private_key = key_text(key);
+    *private_key = cert_pem_of_key(key);
+    ASSERT(*private_key != NULL);
     *ca = NULL;
     if (cluster_secret == NULL) {
-        *certificate = certificate_text(sign(member, key, member, key, false));
+        *certificate = sign(member, key, member, key, false);
     } else {
         EVP_PKEY *ca_key = key_of_secret(cluster_secret);
 
-        *certificate =
-            certificate_text(sign(member, key, issuer, ca_key, false));
-        *ca = certificate_text(sign(issuer, ca_key, issuer, ca_key, true));
+        *certificate = sign(member, key, issuer, ca_key, false);
+        *ca = sign(issuer, ca_key, issuer, ca_key, true);
         EVP_PKEY_free(ca_key);
     }
     EVP_PKEY_free(key);

@@ -22,6 +22,7 @@
 
 #include "proto/base/bytes.h"
 #include "raft/store/sql.h"
+#include "server/base/files.h"
 #include "server/statedb/statedb.h"
 
 #define READ_BYTES ((size_t)1 << 20)
@@ -312,7 +313,7 @@ bool snapshot_describe(const char *path, struct snapshot_header *h, char *error,
     int fd = open(path, O_RDONLY | O_CLOEXEC);
     sqlite3 *db = NULL;
     struct content c = {0};
-    bool ok = fd >= 0 && fsync(fd) == 0 && sync_directory_of(path) &&
+    bool ok = fd >= 0 && fsync(fd) == 0 && files_sync_directory(path) == 0 &&
               hash_file(fd, &h->size, h->hash);
 
     if (!ok) {
@@ -335,20 +336,6 @@ bool snapshot_describe(const char *path, struct snapshot_header *h, char *error,
 
 /* ---- receiving ----------------------------------------------------------- */
 
-static bool write_file(const char *path, const uint8_t *data, size_t size)
-{
-    char *temporary = mem_printf("%s.new", path);
-    int fd = open(temporary, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
-    bool ok = fd >= 0 && write_all(fd, 0, data, size) && fsync(fd) == 0 &&
-              rename(temporary, path) == 0 && sync_directory_of(path);
-
-    if (fd >= 0) {
-        close(fd);
-    }
-    free(temporary);
-    return ok;
-}
-
 /* PATH.header: a checksum, then the header's message. */
 static bool save_header(const char *path, const struct snapshot_header *h)
 {
@@ -356,7 +343,7 @@ static bool save_header(const char *path, const struct snapshot_header *h)
     uint8_t *bytes;
     size_t size;
     uint64_t checksum;
-    bool ok;
+    int error;
 
     snapshot_header_encode(h, &m);
     size = pawl__peer__v1__snapshot_header__get_packed_size(&m);
@@ -364,9 +351,10 @@ static bool save_header(const char *path, const struct snapshot_header *h)
     pawl__peer__v1__snapshot_header__pack(&m, bytes + sizeof(checksum));
     checksum = snapshot_checksum(0, bytes + sizeof(checksum), size);
     memcpy(bytes, &checksum, sizeof(checksum));
-    ok = write_file(path, bytes, size + sizeof(checksum));
+    error = files_replace(path, (char *)bytes, size + sizeof(checksum));
     free(bytes);
-    return ok;
+    errno = error;
+    return error == 0;
 }
 
 static bool parse_header(const uint8_t *bytes, size_t size,
@@ -393,19 +381,12 @@ static bool parse_header(const uint8_t *bytes, size_t size,
 
 static bool load_header(const char *path, struct snapshot_header *h)
 {
-    int fd = open(path, O_RDONLY | O_CLOEXEC);
-    uint8_t *bytes;
-    ssize_t n;
-    bool ok;
+    char *bytes = mem_alloc(HEADER_FILE_BYTES_MAX, 1);
+    size_t size;
+    bool ok = files_read(path, bytes, HEADER_FILE_BYTES_MAX, &size) == 0 &&
+              parse_header((uint8_t *)bytes, size, h);
 
-    if (fd < 0) {
-        return false;
-    }
-    bytes = mem_alloc(HEADER_FILE_BYTES_MAX, 1);
-    n = snapshot_read(fd, 0, bytes, HEADER_FILE_BYTES_MAX);
-    ok = n > 0 && parse_header(bytes, (size_t)n, h);
     free(bytes);
-    close(fd);
     return ok;
 }
 
@@ -474,7 +455,8 @@ int snapshot_receive_open(const char *path, const struct snapshot_header *h,
         (uint64_t)st.st_size <= h->size) {
         *offset = (uint64_t)st.st_size - unsynced;
     }
-    ok = ok && ftruncate(fd, (off_t)*offset) == 0 && sync_directory_of(path);
+    ok = ok && ftruncate(fd, (off_t)*offset) == 0 &&
+         files_sync_directory(path) == 0;
     if (!ok) {
         (void)FAIL("%s: cannot create the file for a snapshot: %s", path,
                    strerror(errno));
@@ -603,7 +585,7 @@ static bool close_wal(const char *path, char *error, size_t error_size)
     }
     remove_with(path, "-wal");
     remove_with(path, "-shm");
-    return sync_directory_of(path) ||
+    return files_sync_directory(path) == 0 ||
            FAIL("%s: cannot sync its directory: %s", path, strerror(errno));
 }
 

@@ -13,6 +13,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "server/base/files.h"
 #include "server/base/lockwait.h"
 #include "server/statedb/internal.h"
 
@@ -156,22 +157,6 @@ enum statedb_status statedb_rewrite(struct statedb *db, const char *path)
     return st;
 }
 
-/* What a name in a directory says is durable after this. */
-bool sync_directory_of(const char *path)
-{
-    const char *slash = strrchr(path, '/');
-    char *name = slash != NULL ? mem_printf("%.*s/", (int)(slash - path), path)
-                               : mem_strdup(".");
-    int fd = open(name, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    bool ok = fd >= 0 && fsync(fd) == 0;
-
-    if (fd >= 0) {
-        close(fd);
-    }
-    free(name);
-    return ok;
-}
-
 /* The files beside a database that was closed with an empty WAL. */
 static bool remove_beside(const char *path)
 {
@@ -218,9 +203,9 @@ enum statedb_status statedb_install(struct statedb *db, const char *path)
                             &off); /* there is nothing left to move */
     statedb_close_writer(db);
     /* The reader has the old files open and may go on with them. */
-    if (!remove_beside(db->path) || !sync_directory_of(db->path) ||
-        rename(path, db->path) != 0 || !sync_directory_of(path) ||
-        !sync_directory_of(db->path)) {
+    if (!remove_beside(db->path) || files_sync_directory(db->path) != 0 ||
+        rename(path, db->path) != 0 || files_sync_directory(path) != 0 ||
+        files_sync_directory(db->path) != 0) {
         return statedb_fail_with(db, STATEDB_IO, "cannot replace it by %s: %s",
                                  path, strerror(errno));
     }

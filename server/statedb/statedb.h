@@ -160,9 +160,6 @@ void statedb_installed(struct statedb *db);
 /* How many files were put in place so far. Main thread. */
 uint64_t statedb_generation(const struct statedb *db);
 
-/* Sync the directory of path. */
-bool sync_directory_of(const char *path);
-
 /*
  * Before the state thread starts: copy all rows into a new file at path, and
  * sync it. Used if only writes detect the damage in the old file. The new file
