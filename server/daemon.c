@@ -523,7 +523,7 @@ static bool is_over_quota(struct daemon *d)
 /* Is there space for more changes, on disk and in memory? */
 static bool is_out_of_space(struct daemon *d)
 {
-    size_t bytes = node_unwritten_bytes(d->node);
+    size_t bytes = node_unwritten_entry_bytes(d->node);
 
     if (bytes >= UNWRITTEN_BYTES_MAX) {
         log_die("state.db cannot be written, and %zu MiB of changes wait in "
@@ -533,7 +533,7 @@ static bool is_out_of_space(struct daemon *d)
                 bytes >> 20);
     }
     return is_over_quota(d) || space_is_low(d->start->space) ||
-           bytes >= UNWRITTEN_BYTES_LOW;
+           bytes >= UNWRITTEN_BYTES_LOW || node_state_is_stuck(d->node);
 }
 
 enum standing_verdict daemon_tick(struct daemon *d)

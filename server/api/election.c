@@ -198,7 +198,8 @@ struct observer {
     struct rpc_call *call;
     struct slice name; /* in the call's arena */
     bool is_reading, requires_leader;
-    bool is_paused; /* until the client has read what was sent */
+    bool is_paused; /* until the client has read what was sent, or a long entry
+                       is applied */
     int64_t create_revision, mod_revision; /* of the last pair that was sent */
 };
 
@@ -227,7 +228,8 @@ static void send_leader(struct lock_observer *changes)
     struct leader_response rs;
     struct kv_change leader;
 
-    o->is_paused = !rpc_call_has_room(o->call, WINDOW_BYTES);
+    o->is_paused = !rpc_call_has_room(o->call, WINDOW_BYTES) ||
+                   !applier_is_settled(o->service->applier);
     if (o->is_paused || !waiters_oldest_key(o->service, o->name, &leader) ||
         (leader.create_revision == o->create_revision &&
          leader.mod_revision == o->mod_revision)) {

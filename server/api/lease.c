@@ -252,15 +252,15 @@ static size_t list_keys(struct cursor_list *l, struct buffer *out,
     size_t n = lease_keys_from(applier_leases(s->applier), t->head.id,
                                slice_of_buffer(&l->next), keys, STEP_ITEMS + 1);
     size_t i = 0, work = 0;
-    struct kv_change pair;
 
+    if (!applier_is_settled(s->applier)) {
+        return work_max; /* the lease may have a part of its keys: try again */
+    }
     l->status = service_permits(s, t->call); /* it may have other keys now */
     part.keys = list;
     for (; i < n && i < STEP_ITEMS && work < work_max; i++) {
         work += 1 + keys[i].size / WORK_UNIT_BYTES;
-        if (kv_get(applier_kv(s->applier), keys[i], &pair)) { /* not pending */
-            list[part.n_keys++] = bytes_of(keys[i]);
-        }
+        list[part.n_keys++] = bytes_of(keys[i]);
     }
     pack_fields(out, &part.base);
     l->is_done = i == n;

@@ -135,8 +135,14 @@ enum status svc_txn_check(struct rpc_call *c, const void *m)
 /* A fence is checked at apply, so a guarded read goes through the log. */
 void svc_txn(struct rpc_call *c, const void *m)
 {
+    const struct service *s = rpc_call_service(c);
+    const Etcdserverpb__TxnRequest *rq = m;
+    /* Comparisons look at the newest pairs. During a long entry they wait for
+     * its end, as a linearizable read does. */
+    bool waits = rq->n_compare > 0 && !applier_is_settled(s->applier);
+
     if (txn_is_read_only(m) && !service_has_fence(c)) {
-        service_read(c, m, txn_is_serializable(m), serve);
+        service_read(c, m, txn_is_serializable(m) && !waits, serve);
     } else {
         write(c, m);
     }

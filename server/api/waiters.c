@@ -499,10 +499,17 @@ static void check_waiter(struct waiter *w, const struct lock_state *ls)
     } /* a renewal follows at the next tick */
 }
 
+static void check_after_round(struct waiters *ws, struct lock_queue *q);
+
+/* Between the steps of an entry, a queue shows only a part of it. */
 static void check_again(struct waiter *w)
 {
     struct lock_state ls;
 
+    if (!applier_is_settled(w->owner->service->applier)) {
+        check_after_round(w->owner, w->queue);
+        return;
+    }
     lock_inspect(the_locks(w->owner), w->options.name, &ls);
     check_waiter(w, &ls);
 }
@@ -529,6 +536,9 @@ bool waiters_round(struct waiters *ws)
     bool has_changed = !LIST_EMPTY(&ws->changed);
     struct lock_queue *q;
 
+    if (!applier_is_settled(ws->service->applier)) {
+        return false;
+    }
     while ((q = LIST_FIRST(&ws->changed)) != NULL) {
         LIST_REMOVE(q, changed_link);
         q->changed = false;

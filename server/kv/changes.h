@@ -36,8 +36,8 @@ struct changes {
     struct arena arena;
 };
 
-/* [key, end), or from key to the last key if open. No revision up to to may be
- * pending: see kv_pending(). */
+/* [key, end), or from key to the last key if open. to is at most
+ * kv_revision(). */
 void changes_init(struct changes *c, struct slice key, struct slice end,
                   bool open, int64_t from, int64_t to);
 void changes_release(struct changes *c);

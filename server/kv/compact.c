@@ -233,7 +233,7 @@ bool kv_trim(struct kv *kv, size_t n_max)
 {
     size_t n = 0;
 
-    ASSERT(!kv->writing && TAILQ_EMPTY(&kv->pending));
+    ASSERT(!kv->writing);
     kv->n_changes = kv->n_removed = 0;
     while (n < n_max && (kv->n_untrimmed > 0 || start_walk(kv))) {
         size_t before = kv->n_removed;

@@ -41,9 +41,8 @@ struct key_history {
 
 /*
  * A key, its newest change, and the positions of its older ones. item.live: the
- * newest change that was written here is a put. If it is a delete,
- * create_revision, version, lease and value are 0. Use record_is_live() to
- * check whether the key exists: its delete may be pending.
+ * newest change is a put, so the key exists. If it is a delete,
+ * create_revision, version, lease and value are 0.
  */
 struct record {
     struct index_item item;
@@ -84,33 +83,28 @@ struct replaced {
     uint8_t *value;
 };
 
-/* A large delete, or a part of one, whose changes are not written yet: see
- * pending.c. */
-struct pending_delete {
-    struct index_item item; /* by the key of last; it counts as n items */
-    TAILQ_ENTRY(pending_delete) link;
-    struct record *first, *last;
-    size_t n; /* number of keys: all live ones from first to last */
-    int64_t revision;
-    uint32_t
-        sub; /* the position of the tombstone of first; the others follow */
+/* From the fields key and range_end of a request (RNG1, RNG2, RNG4). */
+struct interval {
+    struct slice from, to;
+    bool single; /* from alone */
+    bool open;   /* no end; to is unused */
 };
 
 struct kv {
     struct index *index;
-    TAILQ_HEAD(pending_list, pending_delete)
-    pending; /* in the order of their revisions */
-    struct index *pending_by_key;
-    size_t delete_at_once_max; /* keys; further deletes become pending */
-    size_t n_deleted_at_once;  /* by deletes of ranges since kv_begin() */
     int64_t revision;
-    int64_t persisted; /* state.db holds all changes up to here */
-    bool writing;      /* between kv_begin() and kv_end() */
-    struct kv_change *changes;
+    int64_t persisted;     /* state.db holds all changes up to here */
+    bool writing;          /* between kv_begin() and kv_end() */
+    size_t work, work_max; /* of this step */
+    /* The range of a delete that the next step continues; its keys are borrowed
+     * from the request. */
+    struct interval deleting;
+    bool is_deleting;
+    struct kv_change *changes; /* of this step */
     size_t n_changes, changes_capacity;
     uint32_t n_subs;  /* number of changes in the revision being written */
-    uint8_t **unused; /* values that only `changes` points to; kv_begin() frees
-                         them */
+    uint8_t **unused; /* values that only `changes` points to; the next step
+                         frees them */
     size_t n_unused, unused_capacity;
 
     /* replaced.c */
@@ -132,13 +126,6 @@ struct kv {
         next_trim; /* a compaction below this revision removes nothing more */
     struct kv_place *removed; /* by the last step */
     size_t n_removed, removed_capacity;
-};
-
-/* From the fields key and range_end of a request (RNG1, RNG2, RNG4). */
-struct interval {
-    struct slice from, to;
-    bool single; /* from alone */
-    bool open;   /* no end; to is unused */
 };
 
 struct interval interval_of(ProtobufCBinaryData key,
@@ -177,6 +164,8 @@ bool range_passes(const Etcdserverpb__RangeRequest *rq,
  * in key order, so the response is the same on all members. */
 int range_compare(const void *a, const void *b, void *context);
 
+/* Free kv->unused. It invalidates kv_changes(). */
+void kv_free_unused(struct kv *kv);
 /* The pair of a live record; its bytes are in the store. */
 void record_pair(const struct record *r, Mvccpb__KeyValue *kv);
 /*
@@ -186,9 +175,6 @@ void record_pair(const struct record *r, Mvccpb__KeyValue *kv);
  */
 bool record_find_put(const struct kv *kv, const struct record *r, uint32_t i,
                      Mvccpb__KeyValue *pair);
-/* Write the tombstone of r, and add it to the changes. */
-void record_delete(struct kv *kv, struct record *r, int64_t mod_revision,
-                   uint32_t sub);
 
 /* ---- compact.c ----------------------------------------------------------- */
 
@@ -199,39 +185,6 @@ int64_t kv_removable(const struct kv *kv);
  * kv->compactable. */
 void record_add_history(struct kv *kv, struct record *r);
 
-/* ---- pending.c ----------------------------------------------------------- */
-
-/* True if the key exists: its newest change is a put, and it has no pending
- * delete. */
-bool record_is_live(const struct kv *kv, const struct record *r);
-/* The same at a moment after the newest change of r. */
-bool record_is_live_at(const struct kv *kv, const struct record *r,
-                       const struct moment *m);
-/* The pending delete whose range has the key; NULL if there is none. */
-struct pending_delete *pending_of(const struct kv *kv, struct slice key);
-/* The first pending delete that ends at key or after it; NULL if there is none.
- */
-struct pending_delete *pending_after(const struct kv *kv, struct slice key);
-/* The number of keys in [from, to) with a pending delete. to NULL: no end. */
-size_t pending_count(const struct kv *kv, struct slice from,
-                     const struct slice *to);
-/* Of these, the ones that still existed at m. It visits each pending delete. */
-size_t pending_count_after(const struct kv *kv, struct slice from,
-                           const struct slice *to, const struct moment *m);
-/* In a walk over live items that is at r: the first one from r on without a
- * pending delete. */
-struct record *pending_skip(const struct kv *kv, struct record *r,
-                            struct index_cursor *c);
-/* Delete the live keys of the interval; the first tombstone is at this
- * position. */
-void pending_add(struct kv *kv, const struct interval *interval,
-                 int64_t revision, uint32_t sub);
-/* Before a put to key: write its tombstone if it has a pending delete. */
-void pending_split(struct kv *kv, struct slice key);
-/* Write up to n_max tombstones, the oldest delete first. Return their
- * number. */
-size_t pending_write(struct kv *kv, size_t n_max);
-
 /* ---- replaced.c ---------------------------------------------------------- */
 
 /* Keep r's live pair, which the change at (mod_revision, sub) replaces. Its
@@ -241,8 +194,6 @@ void replaced_keep(struct kv *kv, const struct record *r, int64_t mod_revision,
 /* The pair that this change replaced; NULL: it is not in memory. */
 const struct replaced *replaced_find(const struct kv *kv, int64_t mod_revision,
                                      uint32_t sub);
-/* Free about n_max pairs that state.db has. True if there may be more. */
-bool replaced_release(struct kv *kv, size_t n_max);
 void replaced_free_all(struct kv *kv);
 
 #endif

@@ -1,17 +1,16 @@
 /*
  * kv.c - the store: records, changes, and old values that state.db does not
- * have yet. Reading a range: range.c. Large deletes: pending.c. Compaction:
- * compact.c.
+ * have yet. Reading a range: range.c. Compaction: compact.c.
  */
 #include "server/kv/kv.h"
 
 #include <stdlib.h>
 #include <string.h>
 
+#include "server/base/task.h"
 #include "server/kv/internal.h"
 
 #define CHANGES_KEPT 4096
-#define DELETE_AT_ONCE_MAX 100 /* keys: about 0.1 ms */
 
 static struct slice slice_of(ProtobufCBinaryData b)
 {
@@ -37,7 +36,7 @@ static struct record *find_live(const struct kv *kv, struct slice key)
 {
     struct record *r = find(kv, key);
 
-    return r != NULL && record_is_live(kv, r) ? r : NULL;
+    return r != NULL && r->item.live ? r : NULL;
 }
 
 /* ---- new, free ----------------------------------------------------------- */
@@ -53,25 +52,12 @@ struct kv *kv_new(void)
 
     kv->index = index_new();
     index_set_created(kv->index, created);
-    kv->pending_by_key = index_new();
     kv->replaced = index_new();
-    TAILQ_INIT(&kv->pending);
-    kv->delete_at_once_max = DELETE_AT_ONCE_MAX;
     kv->revision = 1; /* REV1 */
     kv->persisted = 1;
     kv->compacted = kv->trimmed = -1;
     kv->next_trim = INT64_MAX;
     return kv;
-}
-
-void kv_set_delete_at_once_max(struct kv *kv, size_t n_keys)
-{
-    kv->delete_at_once_max = n_keys;
-}
-
-size_t kv_delete_at_once_max(const struct kv *kv)
-{
-    return kv->delete_at_once_max;
 }
 
 static void free_record(struct index_item *item)
@@ -83,12 +69,7 @@ static void free_record(struct index_item *item)
     free(r);
 }
 
-static void free_pending(struct index_item *item)
-{
-    free(item); /* its first member */
-}
-
-static void free_unused(struct kv *kv)
+void kv_free_unused(struct kv *kv)
 {
     while (kv->n_unused > 0) {
         free(kv->unused[--kv->n_unused]);
@@ -103,10 +84,9 @@ void kv_free(struct kv *kv)
     while (!LIST_EMPTY(&kv->pins)) {
         kv_unpin(LIST_FIRST(&kv->pins));
     }
-    index_free(kv->pending_by_key, free_pending);
     replaced_free_all(kv);
     index_free(kv->index, free_record);
-    free_unused(kv);
+    kv_free_unused(kv);
     free(kv->unused);
     free(kv->changes);
     free(kv->compactable);
@@ -121,8 +101,7 @@ int64_t kv_revision(const struct kv *kv)
 
 size_t kv_count(const struct kv *kv)
 {
-    return index_count(kv->index) -
-           pending_count(kv, (struct slice){NULL, 0}, NULL);
+    return index_count(kv->index);
 }
 
 /* ---- intervals ----------------------------------------------------------- */
@@ -160,9 +139,7 @@ static struct record *within(const struct interval *i, struct record *r)
 struct record *interval_first(const struct kv *kv, const struct interval *i,
                               bool live_only, struct index_cursor *c)
 {
-    struct record *r = record_of(index_seek(kv->index, i->from, live_only, c));
-
-    return within(i, live_only ? pending_skip(kv, r, c) : r);
+    return within(i, record_of(index_seek(kv->index, i->from, live_only, c)));
 }
 
 struct record *interval_first_touched(const struct kv *kv,
@@ -176,9 +153,8 @@ struct record *interval_first_touched(const struct kv *kv,
 struct record *interval_next(const struct kv *kv, const struct interval *i,
                              struct index_cursor *c)
 {
-    struct record *r = i->single ? NULL : record_of(index_next(c));
-
-    return within(i, c->live_only ? pending_skip(kv, r, c) : r);
+    (void)kv; /* the cursor has its index */
+    return i->single ? NULL : within(i, record_of(index_next(c)));
 }
 
 size_t interval_count(const struct kv *kv, const struct interval *i)
@@ -190,10 +166,7 @@ size_t interval_count(const struct kv *kv, const struct interval *i)
     }
     below = index_rank(kv->index, i->from);
     all = i->open ? index_count(kv->index) : index_rank(kv->index, i->to);
-    if (all <= below) {
-        return 0; /* RNG4: to <= from */
-    }
-    return all - below - pending_count(kv, i->from, i->open ? NULL : &i->to);
+    return all > below ? all - below : 0; /* RNG4: to <= from */
 }
 
 /* ---- older changes ------------------------------------------------------- */
@@ -230,7 +203,6 @@ static void push_older(struct kv *kv, struct record *r)
 
 void kv_persisted(struct kv *kv, int64_t revision)
 {
-    ASSERT(!kv->writing);
     ASSERT(revision <= kv->revision);
     if (revision > kv->persisted) {
         kv->persisted = revision;
@@ -383,20 +355,18 @@ void kv_begin(struct kv *kv)
 {
     ASSERT(!kv->writing);
     kv->writing = true;
-    free_unused(kv);
-    kv->n_changes = 0;
     kv->n_subs = 0;
-    kv->n_deleted_at_once = 0;
-    if (kv->changes_capacity > CHANGES_KEPT) { /* after a large delete */
-        free(kv->changes);
-        kv->changes = NULL;
-        kv->changes_capacity = 0;
-    }
+    kv_step(kv, SIZE_MAX);
+}
+
+bool kv_is_writing(const struct kv *kv)
+{
+    return kv->writing;
 }
 
 int64_t kv_end(struct kv *kv)
 {
-    ASSERT(kv->writing);
+    ASSERT(kv->writing && !kv->is_deleting);
     kv->writing = false;
     if (kv->n_subs > 0) {
         kv->revision++;
@@ -410,11 +380,13 @@ const struct kv_change *kv_changes(const struct kv *kv, size_t *n)
     return kv->changes;
 }
 
-/* Write a change whose position is set, and add it to the changes. */
+/* Write a change at the next position of this revision. */
 static void write_change(struct kv *kv, struct record *r,
                          struct kv_change *change)
 {
-    ASSERT(kv->writing);
+    ASSERT(kv->writing && kv->n_subs < UINT32_MAX);
+    change->mod_revision = kv->revision + 1;
+    change->sub = kv->n_subs++;
     if (kv->n_changes == kv->changes_capacity) {
         kv->changes_capacity = kv->n_changes > 0 ? kv->n_changes * 2 : 16;
         kv->changes = mem_realloc(kv->changes, kv->changes_capacity,
@@ -434,28 +406,19 @@ static void write_change(struct kv *kv, struct record *r,
     change->key = record_key(r);
     change->value = (struct slice){r->value, r->value_size};
     kv->changes[kv->n_changes++] = *change;
+    /* The key of a lease is in a second index. To free a value costs less than
+     * to copy it. */
+    kv->work += (change->lease != change->previous_lease ? 2u : 1u) +
+                (change->key.size + change->value.size +
+                 change->replaced.value.size / 16) /
+                    WORK_UNIT_BYTES;
 }
 
-/* Write a change at the next position of this revision. */
-static void apply_change(struct kv *kv, struct record *r,
-                         struct kv_change *change)
+static void record_delete(struct kv *kv, struct record *r)
 {
-    ASSERT(kv->n_subs < UINT32_MAX);
-    change->mod_revision = kv->revision + 1;
-    change->sub = kv->n_subs++;
-    write_change(kv, r, change);
-}
+    struct kv_change change = {.deleted = true, .key = record_key(r)};
 
-void record_delete(struct kv *kv, struct record *r, int64_t mod_revision,
-                   uint32_t sub)
-{
-    struct kv_change change = {
-        .mod_revision = mod_revision,
-        .sub = sub,
-        .deleted = true,
-        .key = record_key(r),
-    };
-
+    ASSERT(r != NULL && r->item.live);
     write_change(kv, r, &change);
 }
 
@@ -507,7 +470,7 @@ enum status kv_put(struct kv *kv, const Etcdserverpb__PutRequest *rq,
         return st;
     }
     r = find(kv, change.key);
-    live = r != NULL && record_is_live(kv, r) ? r : NULL;
+    live = r != NULL && r->item.live ? r : NULL;
     if ((rq->ignore_value || rq->ignore_lease) && live == NULL) {
         return ST_KEY_NOT_FOUND;
     }
@@ -528,28 +491,31 @@ enum status kv_put(struct kv *kv, const Etcdserverpb__PutRequest *rq,
     if (rq->ignore_lease) {
         change.lease = live->lease;
     }
-    pending_split(kv, change.key);
-    apply_change(kv, r, &change);
+    ASSERT(!kv->is_deleting);
+    write_change(kv, r, &change);
     return ST_OK;
 }
 
 void kv_delete(struct kv *kv, struct slice key)
 {
-    struct record *r = find_live(kv, key);
-
-    ASSERT(r != NULL);
-    record_delete(kv, r, kv->revision + 1, kv->n_subs++);
+    ASSERT(!kv->is_deleting);
+    record_delete(kv, find(kv, key));
 }
 
-static void delete_now(struct kv *kv, const struct interval *interval)
+/* Delete the first live keys of kv->deleting, at least one, until the step is
+ * full. The search skips those of earlier steps by whole subtrees. */
+static void continue_delete(struct kv *kv)
 {
     struct index_cursor cursor;
-    struct record *r = interval_first(kv, interval, true, &cursor), *next;
+    struct record *r = interval_first(kv, &kv->deleting, true, &cursor);
 
-    for (; r != NULL; r = next) {
-        next = interval_next(kv, interval, &cursor);
-        record_delete(kv, r, kv->revision + 1, kv->n_subs++);
-    }
+    do {
+        struct record *next = interval_next(kv, &kv->deleting, &cursor);
+
+        record_delete(kv, r);
+        r = next;
+    } while (r != NULL && !kv_step_is_full(kv));
+    kv->is_deleting = r != NULL;
 }
 
 enum status kv_delete_range(struct kv *kv,
@@ -566,50 +532,50 @@ enum status kv_delete_range(struct kv *kv,
     }
     count = interval_count(kv, &interval);
     rs->deleted = (int64_t)count;
-    ASSERT(count < UINT32_MAX - kv->n_subs);
+    ASSERT(!kv->is_deleting);
     if (count == 0) {
         return ST_OK;
     }
-    if (!interval.single &&
-        kv->n_deleted_at_once + count > kv->delete_at_once_max) {
-        pending_add(kv, &interval, kv->revision + 1, kv->n_subs);
-        kv->n_subs += (uint32_t)count;
-        return ST_OK;
-    }
-    kv->n_deleted_at_once += interval.single ? 0 : count;
     if (rq->prev_kv && (count == 1 || range_is_short(kv, &interval, count))) {
         copy_pairs(kv, &interval, count, arena, rs);
     }
-    delete_now(kv, &interval);
+    kv->deleting = interval;
+    continue_delete(kv);
     return ST_OK;
 }
 
-bool kv_pending(const struct kv *kv, int64_t *oldest, int64_t *newest)
+/* ---- steps --------------------------------------------------------------- */
+
+void kv_step(struct kv *kv, size_t work_max)
 {
-    if (TAILQ_EMPTY(&kv->pending)) {
-        return false;
+    ASSERT(kv->writing && work_max > 0);
+    kv_free_unused(kv);
+    kv->n_changes = 0;
+    if (kv->changes_capacity > CHANGES_KEPT) {
+        free(kv->changes);
+        kv->changes = NULL;
+        kv->changes_capacity = 0;
     }
-    *oldest = TAILQ_FIRST(&kv->pending)->revision;
-    *newest = TAILQ_LAST(&kv->pending, pending_list)->revision;
-    return true;
+    kv->work = 0;
+    kv->work_max = work_max;
+    if (kv->is_deleting) {
+        continue_delete(kv);
+    }
 }
 
-bool kv_is_pending(const struct kv *kv, struct slice key, struct slice *last)
+size_t kv_step_work(const struct kv *kv)
 {
-    const struct pending_delete *p = pending_of(kv, key);
-
-    if (p == NULL) {
-        return false;
-    }
-    *last = record_key(p->last);
-    return true;
+    return kv->work;
 }
 
-bool kv_work(struct kv *kv, size_t n_max)
+bool kv_step_is_full(const struct kv *kv)
 {
-    size_t n = pending_write(kv, n_max);
+    return kv->work >= kv->work_max;
+}
 
-    return replaced_release(kv, n_max - n) || !TAILQ_EMPTY(&kv->pending);
+bool kv_is_deleting(const struct kv *kv)
+{
+    return kv->is_deleting;
 }
 
 /* ---- reading ------------------------------------------------------------- */
@@ -646,33 +612,16 @@ size_t kv_count_range(const struct kv *kv, struct slice key,
     return interval_count(kv, &i);
 }
 
-/* The keys of a pending delete are still live in the index, so the search is
- * repeated for each part between such deletes. */
 bool kv_oldest(const struct kv *kv, struct slice key, struct slice range_end,
                struct kv_change *out)
 {
-    struct interval rest = {.from = key, .to = range_end};
-    const struct record *oldest = NULL, *r;
-    struct index_cursor c;
+    const struct record *r =
+        record_of(index_oldest(kv->index, key, &range_end));
 
-    while ((r = interval_first(kv, &rest, true, &c)) != NULL) {
-        const struct pending_delete *p = pending_after(kv, record_key(r));
-
-        if (p != NULL && slice_compare(record_key(p->first), range_end) < 0) {
-            rest.to = record_key(p->first);
-        }
-        r = (const struct record *)index_oldest(kv->index, record_key(r),
-                                                &rest.to);
-        if (oldest == NULL || r->create_revision < oldest->create_revision) {
-            oldest = r;
-        }
-        rest.from = rest.to;
-        rest.to = range_end;
+    if (r != NULL) {
+        describe(r, out);
     }
-    if (oldest != NULL) {
-        describe(oldest, out);
-    }
-    return oldest != NULL;
+    return r != NULL;
 }
 
 bool kv_each(const struct kv *kv,

@@ -7,7 +7,10 @@
  * apply the same commands have the same store.
  *
  * All writes are between kv_begin() and kv_end(). Together they are one
- * revision, or none if nothing changed (REV2, REV4). Main thread.
+ * revision, or none if nothing changed (REV2, REV4). A large revision is
+ * written in steps, with other work of the main thread between them. Until
+ * kv_end(), kv_revision() stays the one before, and a read at that revision
+ * (scan.h) shows nothing of the new one. Main thread.
  */
 #ifndef PAWL_KV_H
 #define PAWL_KV_H
@@ -86,10 +89,12 @@ void kv_loaded(struct kv *kv, int64_t revision);
 
 /*
  * state.db has all changes up to revision. So values that were replaced before
- * are no longer needed in memory; kv_work() frees them. Not between kv_begin()
- * and kv_end().
+ * are no longer needed in memory; kv_release() frees them.
  */
 void kv_persisted(struct kv *kv, int64_t revision);
+/* Free about n_max of these values. True if there may be more. It
+ * invalidates kv_changes(). */
+bool kv_release(struct kv *kv, size_t n_max);
 
 /*
  * Checks of the request alone. A service calls them before it proposes a
@@ -134,31 +139,25 @@ void kv_delete(struct kv *kv, struct slice key); /* key must exist */
 /* Returns the revision of the store: a new one if anything changed. */
 int64_t kv_end(struct kv *kv);
 
-/*
- * The changes of the last kv_begin() ... kv_end(), valid until the next one.
- * The changes of a large delete follow later: see kv_work().
- */
-const struct kv_change *kv_changes(const struct kv *kv, size_t *n);
+/* True between kv_begin() and kv_end(). Then kv_get(), the counts and
+ * kv_oldest() see the writes so far: they are for the writer alone. */
+bool kv_is_writing(const struct kv *kv);
 
 /*
- * A delete of many keys takes effect at once for all reads and writes. Its
- * changes, one for each key, are written later: by kv_work(), or by a put to
- * that key. Their positions (mod_revision, sub) do not depend on when they are
- * written. The delete is pending until the last one is written. The limit is
- * for all deletes of ranges between kv_begin() and kv_end() together.
+ * Between kv_begin() and kv_end(): begin a step of about work_max units
+ * (task.h). Without this call, the revision is one step without a limit.
+ *
+ * kv_delete_range() stops when the step is full, and the next steps continue
+ * it: its request is borrowed, and nothing else is written, until
+ * kv_is_deleting() is false. All other writes are done whole.
  */
-void kv_set_delete_at_once_max(struct kv *kv, size_t n_keys); /* 100 */
-size_t kv_delete_at_once_max(const struct kv *kv);
-/* The revisions of the pending deletes; false if there are none. */
-bool kv_pending(const struct kv *kv, int64_t *oldest, int64_t *newest);
-/* True if the key has a pending delete. *last gets the last key of the range
- * that this delete covers without a gap. */
-bool kv_is_pending(const struct kv *kv, struct slice key, struct slice *last);
-/*
- * Between kv_begin() and kv_end(): write up to n_max changes of pending
- * deletes, and free old values. True if more is left to do.
- */
-bool kv_work(struct kv *kv, size_t n_max);
+void kv_step(struct kv *kv, size_t work_max);
+size_t kv_step_work(const struct kv *kv); /* units so far */
+bool kv_step_is_full(const struct kv *kv);
+bool kv_is_deleting(const struct kv *kv);
+
+/* The changes of the last step, valid until the next one. */
+const struct kv_change *kv_changes(const struct kv *kv, size_t *n);
 
 /*
  * Compaction takes effect at once for all reads, with the same result on all
@@ -188,8 +187,7 @@ void kv_skip_to(struct kv *kv, int64_t revision);
  * Remove what was compacted, in steps: up to about n_max changes that no
  * revision from kv_compacted() on needs. kv_removed() has their positions until
  * the next call, for state.db. True if more can be removed now. Not between
- * kv_begin() and kv_end(), and not while a delete is pending. It invalidates
- * kv_changes().
+ * kv_begin() and kv_end(). It invalidates kv_changes().
  */
 struct kv_place {
     int64_t mod_revision, sub;
@@ -198,8 +196,7 @@ bool kv_trim(struct kv *kv, size_t n_max);
 const struct kv_place *kv_removed(const struct kv *kv, size_t *n);
 bool kv_is_trimmed(const struct kv *kv); /* nothing is left to remove */
 
-/* The live pair of a key; false if there is none. Slices as in kv_change.
- * Between kv_begin() and kv_end(), it sees the writes so far. */
+/* The live pair of a key; false if there is none. Slices as in kv_change. */
 bool kv_get(const struct kv *kv, struct slice key, struct kv_change *out);
 /* The number of live keys in [key, range_end), in O(log n). */
 size_t kv_count_range(const struct kv *kv, struct slice key,

@@ -103,7 +103,7 @@ static void range_one(struct kv *kv, const Etcdserverpb__RangeRequest *rq,
         Mvccpb__KeyValue pair;
     } * one;
 
-    if (r == NULL || !record_is_live(kv, r)) {
+    if (r == NULL || !r->item.live) {
         return;
     }
     rs->count = 1;

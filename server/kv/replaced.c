@@ -2,9 +2,7 @@
  * replaced.c - pairs that were replaced or deleted before state.db had them.
  *
  * A pair is found by the position of the change that replaced it. Positions
- * usually arrive in order, so the index has runs of pairs, which do not
- * overlap. Only a pending delete writes changes before the newest one. While
- * there is one, each pair gets a run of its own.
+ * arrive in order, so the index has runs of pairs, which do not overlap.
  */
 #include <endian.h>
 #include <stdlib.h>
@@ -18,9 +16,9 @@
 struct replaced_run {
     struct index_item item;
     uint8_t place[PLACE_BYTES]; /* of the first pair */
-    uint8_t n, room;
+    uint8_t n;
     uint8_t n_freed; /* the first pairs */
-    struct replaced pairs[];
+    struct replaced pairs[RUN_PAIRS];
 };
 
 /* Big-endian: the order of the bytes is the order of positions. */
@@ -33,34 +31,19 @@ static void put_place(uint8_t *to, int64_t mod_revision, uint32_t sub)
     memcpy(to + sizeof(revision), &sub, sizeof(sub));
 }
 
-static bool ends_before(const struct replaced_run *run, int64_t mod_revision,
-                        uint32_t sub)
-{
-    const struct replaced *last = &run->pairs[run->n - 1];
-
-    return last->by_mod_revision < mod_revision ||
-           (last->by_mod_revision == mod_revision && last->by_sub < sub);
-}
-
 static struct replaced_run *run_for(struct kv *kv, int64_t mod_revision,
                                     uint32_t sub)
 {
     struct replaced_run *run = kv->newest_run;
-    bool is_newest = run == NULL || ends_before(run, mod_revision, sub);
-    bool is_in_order = is_newest && TAILQ_EMPTY(&kv->pending);
-    uint8_t room = is_in_order ? RUN_PAIRS : 1;
 
-    if (is_in_order && run != NULL && run->n < run->room) {
+    if (run != NULL && run->n < RUN_PAIRS) {
         return run;
     }
-    run = mem_alloc(1, sizeof(*run) + room * sizeof(run->pairs[0]));
-    run->room = room;
+    run = mem_alloc(1, sizeof(*run));
     put_place(run->place, mod_revision, sub);
     run->item = (struct index_item){run->place, PLACE_BYTES, .live = true};
     index_insert(kv->replaced, &run->item);
-    if (is_newest) {
-        kv->newest_run = run;
-    }
+    kv->newest_run = run;
     return run;
 }
 
@@ -102,8 +85,7 @@ const struct replaced *replaced_find(const struct kv *kv, int64_t mod_revision,
     return NULL;
 }
 
-/* A read with a pin is faster if it finds the values in memory: above all that
- * of a large delete, whose pairs are replaced while they are read. */
+/* A read with a pin is faster if it finds the values in memory. */
 static bool can_release(const struct kv *kv)
 {
     return kv->releases && LIST_EMPTY(&kv->pins);
@@ -137,8 +119,9 @@ static size_t release_run(struct kv *kv, struct replaced_run *run)
     return n;
 }
 
-bool replaced_release(struct kv *kv, size_t n_max)
+bool kv_release(struct kv *kv, size_t n_max)
 {
+    kv_free_unused(kv);
     for (size_t n = 0; can_release(kv) && n < n_max;) {
         struct index_cursor c;
         struct replaced_run *run = (struct replaced_run *)index_seek(

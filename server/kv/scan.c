@@ -59,7 +59,8 @@ static struct moment moment_of(const struct kv_read *read, const struct kv *kv)
                                                       : kv->revision,
                                KV_WHOLE_REVISION};
     }
-    if (read->revision == kv->revision && read->sub == kv->n_subs) {
+    if (!kv->writing && read->revision == kv->revision &&
+        read->sub == kv->n_subs) {
         /* The last operation that changed anything is complete. */
         return (struct moment){kv->revision, KV_WHOLE_REVISION};
     }
@@ -188,7 +189,7 @@ static size_t select_record(struct scan *s, const struct kv *kv,
     Mvccpb__KeyValue pair;
     bool is_absent;
 
-    if (newest ? !record_is_live_at(kv, r, &s->shown)
+    if (newest ? !r->item.live
                : i == record_n_older(r) || record_older(r, i)->deleted) {
         return 1;
     }
@@ -246,10 +247,7 @@ static struct record *count_part(struct scan *s, const struct kv *kv,
         part.to = (struct slice){r->key, r->item.key_size};
         part.open = false;
     }
-    s->count +=
-        interval_count(kv, &part) +
-        pending_count_after(kv, part.from, part.open ? NULL : &part.to, m) +
-        existed - exist;
+    s->count += interval_count(kv, &part) + existed - exist;
     return r;
 }
 

@@ -24,9 +24,20 @@ typedef Etcdserverpb__TxnRequest txn_request;
 typedef Etcdserverpb__RequestOp request_op;
 typedef Etcdserverpb__ResponseOp response_op;
 
-struct execution {
-    const struct txn *txn;
+/* An operation of the chosen lists, other than a nested transaction. */
+struct operation {
+    struct operation *next;
+    const request_op *request;
+    response_op *response;
+};
+
+/* A transaction in progress, in the arena. check() lists its operations in
+ * their order, and each step executes the first ones of those that are left. */
+struct txn_execution {
+    struct txn txn;
     struct kv *kv;
+    bool writes;
+    struct operation *left, **last;  /* last: where check() adds the next one */
     struct txn_deferred **deferred;  /* where the next one goes */
     size_t pairs, bytes;             /* that were read at once */
     size_t n_compared, copied_bytes; /* see struct txn_result */
@@ -123,9 +134,9 @@ static int64_t changes_since(const Etcdserverpb__Compare *c)
                : 0;
 }
 
-static bool may_compare(const struct execution *x)
+static bool may_compare(const struct txn_execution *x)
 {
-    return x->n_compared < x->txn->compared_max;
+    return x->n_compared < x->txn.compared_max;
 }
 
 /*
@@ -134,7 +145,7 @@ static bool may_compare(const struct execution *x)
  * All members must count the same, so the keys that a search visits do not
  * count: they depend on the shape of the tree.
  */
-static bool holds(struct execution *x, const Etcdserverpb__Compare *c)
+static bool holds(struct txn_execution *x, const Etcdserverpb__Compare *c)
 {
     const struct kv *kv = x->kv;
     size_t step = 1;
@@ -144,7 +155,7 @@ static bool holds(struct execution *x, const Etcdserverpb__Compare *c)
 
     if (i.single) {
         r = (const struct record *)index_find(kv->index, i.from);
-        return holds_for(c, r != NULL && record_is_live(kv, r) ? r : NULL);
+        return holds_for(c, r != NULL && r->item.live ? r : NULL);
     }
     r = interval_first(kv, &i, true, &cursor);
     if (r == NULL || is_about_existence(c)) {
@@ -162,7 +173,7 @@ static bool holds(struct execution *x, const Etcdserverpb__Compare *c)
     return r == NULL;
 }
 
-static bool all_hold(struct execution *x, const txn_request *rq)
+static bool all_hold(struct txn_execution *x, const txn_request *rq)
 {
     for (size_t i = 0; i < rq->n_compare; i++) {
         if (!holds(x, rq->compare[i])) {
@@ -183,10 +194,10 @@ static request_op *const *chosen(const txn_request *rq,
 
 /* Evaluate all comparisons. The results are stored in the response, which gets
  * one part for each operation. */
-static void choose(struct execution *x, const txn_request *rq,
+static void choose(struct txn_execution *x, const txn_request *rq,
                    Etcdserverpb__TxnResponse *rs)
 {
-    struct arena *arena = x->txn->arena;
+    struct arena *arena = x->txn.arena;
     request_op *const *ops;
     response_op *parts;
     size_t n;
@@ -209,6 +220,9 @@ static void choose(struct execution *x, const txn_request *rq,
             parts[i].response_txn =
                 arena_alloc(arena, sizeof(*parts[i].response_txn));
             choose(x, ops[i]->request_txn, parts[i].response_txn);
+            parts[i].response_txn->header =
+                arena_alloc(arena, sizeof(*parts[i].response_txn->header));
+            etcdserverpb__response_header__init(parts[i].response_txn->header);
         }
     }
 }
@@ -227,10 +241,10 @@ static enum status check_range(const struct kv *kv,
     return kv_check_range(rq);
 }
 
-static enum status check_put(struct execution *x,
+static enum status check_put(struct txn_execution *x,
                              const Etcdserverpb__PutRequest *rq)
 {
-    const struct txn *t = x->txn;
+    const struct txn *t = &x->txn;
     struct kv_change pair = {0};
     enum status st = t->check_put(t->context, rq);
 
@@ -247,8 +261,8 @@ static enum status check_put(struct execution *x,
     return kv_check_put(rq);
 }
 
-/* Check the lists that will be executed (TXN12, TXN13). */
-static enum status check(struct execution *x, const txn_request *rq,
+/* Check the operations that will be executed (TXN12, TXN13), and list them. */
+static enum status check(struct txn_execution *x, const txn_request *rq,
                          const Etcdserverpb__TxnResponse *rs)
 {
     enum status st = ST_OK;
@@ -256,6 +270,13 @@ static enum status check(struct execution *x, const txn_request *rq,
     request_op *const *ops = chosen(rq, rs, &n);
 
     for (size_t i = 0; i < n && st == ST_OK; i++) {
+        if (ops[i]->request_case != OP(TXN)) {
+            struct operation *op = arena_alloc(x->txn.arena, sizeof(*op));
+
+            *op = (struct operation){NULL, ops[i], rs->responses[i]};
+            *x->last = op;
+            x->last = &op->next;
+        }
         switch (ops[i]->request_case) {
         case OP(RANGE):
             st = check_range(x->kv, ops[i]->request_range);
@@ -280,20 +301,20 @@ static enum status check(struct execution *x, const txn_request *rq,
 /* ---- execution ----------------------------------------------------------- */
 
 /* In the parts of a response, only the revision of the header is set. */
-static Etcdserverpb__ResponseHeader *header(const struct execution *x)
+static Etcdserverpb__ResponseHeader *header(const struct txn_execution *x)
 {
-    Etcdserverpb__ResponseHeader *h = arena_alloc(x->txn->arena, sizeof(*h));
+    Etcdserverpb__ResponseHeader *h = arena_alloc(x->txn.arena, sizeof(*h));
 
     etcdserverpb__response_header__init(h);
-    h->revision = x->kv->revision + (x->kv->writing && x->kv->n_subs > 0);
+    h->revision = x->kv->revision + (x->writes && x->kv->n_subs > 0);
     return h;
 }
 
 /* The point within the revision that the next operation sees. */
-static struct kv_read read_now(const struct execution *x,
+static struct kv_read read_now(const struct txn_execution *x,
                                const Etcdserverpb__RangeRequest *rq)
 {
-    bool has_written = x->kv->writing && x->kv->n_subs > 0;
+    bool has_written = x->writes && x->kv->n_subs > 0;
 
     return (struct kv_read){
         .rq = rq,
@@ -302,15 +323,15 @@ static struct kv_read read_now(const struct execution *x,
     };
 }
 
-static void read_later(struct execution *x, const void *response,
+static void read_later(struct txn_execution *x, const void *response,
                        struct kv_read read)
 {
     struct txn_deferred *u;
 
-    if (!x->txn->is_awaited) {
+    if (!x->txn.is_awaited) {
         return;
     }
-    u = arena_alloc(x->txn->arena, sizeof(*u));
+    u = arena_alloc(x->txn.arena, sizeof(*u));
     u->response = response;
     u->read = read;
     *x->deferred = u;
@@ -318,24 +339,24 @@ static void read_later(struct execution *x, const void *response,
 }
 
 /* A copy, because later operations may free what the pair points to. */
-static void keep_pairs(struct execution *x, Etcdserverpb__RangeResponse *rs)
+static void keep_pairs(struct txn_execution *x, Etcdserverpb__RangeResponse *rs)
 {
     x->pairs += rs->n_kvs;
     for (size_t i = 0; i < rs->n_kvs; i++) {
         ProtobufCBinaryData *value = &rs->kvs[i]->value;
 
         x->bytes += rs->kvs[i]->key.len + value->len;
-        if (x->kv->writing) {
-            value->data = arena_copy(x->txn->arena, value->data, value->len);
+        if (x->writes) {
+            value->data = arena_copy(x->txn.arena, value->data, value->len);
         }
     }
 }
 
-static void execute_range(struct execution *x,
+static void execute_range(struct txn_execution *x,
                           const Etcdserverpb__RangeRequest *rq,
                           response_op *part)
 {
-    Etcdserverpb__RangeResponse *rs = arena_alloc(x->txn->arena, sizeof(*rs));
+    Etcdserverpb__RangeResponse *rs = arena_alloc(x->txn.arena, sizeof(*rs));
     struct kv_read read = read_now(x, rq);
     bool is_past = rq->revision > 0 && rq->revision < read.revision;
     enum status st;
@@ -343,7 +364,7 @@ static void execute_range(struct execution *x,
     etcdserverpb__range_response__init(rs);
     part->response_case = ETCDSERVERPB__RESPONSE_OP__RESPONSE_RESPONSE_RANGE;
     part->response_range = rs;
-    if (!x->txn->is_awaited) {
+    if (!x->txn.is_awaited) {
         return;
     }
     rs->header = header(x);
@@ -351,22 +372,24 @@ static void execute_range(struct execution *x,
         read.revision = rq->revision;
         read.sub = KV_WHOLE_REVISION;
     }
-    if (is_past || x->pairs >= QUICK_PAIRS || x->bytes >= QUICK_BYTES ||
-        !range_is_quick(x->kv, rq)) {
+    /* The newest pairs are not for a reader while another one writes. */
+    if (is_past || x->kv->writing != x->writes || x->pairs >= QUICK_PAIRS ||
+        x->bytes >= QUICK_BYTES || !range_is_quick(x->kv, rq)) {
         read_later(x, rs, read);
         return;
     }
-    st = kv_range(x->kv, rq, x->txn->arena, rs);
+    st = kv_range(x->kv, rq, x->txn.arena, rs);
     ASSERT(st == ST_OK); /* see check() */
     keep_pairs(x, rs);
 }
 
-static bool may_copy_previous(const struct execution *x)
+static bool may_copy_previous(const struct txn_execution *x)
 {
-    return x->txn->is_awaited && x->bytes < QUICK_BYTES;
+    return x->txn.is_awaited && x->bytes < QUICK_BYTES;
 }
 
-static void count_previous(struct execution *x, const Mvccpb__KeyValue *pair)
+static void count_previous(struct txn_execution *x,
+                           const Mvccpb__KeyValue *pair)
 {
     x->bytes += pair->key.len + pair->value.len;
 }
@@ -383,10 +406,10 @@ static Etcdserverpb__RangeRequest *range_of(ProtobufCBinaryData key,
     return rq;
 }
 
-static void execute_put(struct execution *x, const Etcdserverpb__PutRequest *rq,
-                        response_op *part)
+static void execute_put(struct txn_execution *x,
+                        const Etcdserverpb__PutRequest *rq, response_op *part)
 {
-    Etcdserverpb__PutResponse *rs = arena_alloc(x->txn->arena, sizeof(*rs));
+    Etcdserverpb__PutResponse *rs = arena_alloc(x->txn.arena, sizeof(*rs));
     Etcdserverpb__PutRequest put = *rq;
     struct kv_read before = read_now(x, NULL);
     struct kv_change pair;
@@ -402,14 +425,13 @@ static void execute_put(struct execution *x, const Etcdserverpb__PutRequest *rq,
         put.ignore_value = put.ignore_lease = false;
     }
     put.prev_kv = rq->prev_kv && may_copy_previous(x);
-    st = kv_put(x->kv, &put, x->txn->arena, rs);
+    st = kv_put(x->kv, &put, x->txn.arena, rs);
     ASSERT(st == ST_OK);
-    x->txn->wrote(x->txn->context, NULL);
     rs->header = header(x);
     if (rs->prev_kv != NULL) {
         count_previous(x, rs->prev_kv);
     } else if (rq->prev_kv && !put.prev_kv) {
-        before.rq = range_of(rq->key, (ProtobufCBinaryData){0}, x->txn->arena);
+        before.rq = range_of(rq->key, (ProtobufCBinaryData){0}, x->txn.arena);
         before.encoding = KV_AS_PREV_KV;
         read_later(x, rs, before);
     }
@@ -422,11 +444,11 @@ void txn_read_deleted(const Etcdserverpb__DeleteRangeRequest *rq,
     before->encoding = KV_AS_PREV_KVS;
 }
 
-static void execute_delete(struct execution *x,
+static void execute_delete(struct txn_execution *x,
                            const Etcdserverpb__DeleteRangeRequest *rq,
                            response_op *part)
 {
-    struct arena *arena = x->txn->arena;
+    struct arena *arena = x->txn.arena;
     Etcdserverpb__DeleteRangeResponse *rs = arena_alloc(arena, sizeof(*rs));
     Etcdserverpb__DeleteRangeRequest del = *rq;
     struct kv_read before = read_now(x, NULL);
@@ -439,7 +461,6 @@ static void execute_delete(struct execution *x,
     del.prev_kv = rq->prev_kv && may_copy_previous(x);
     st = kv_delete_range(x->kv, &del, arena, rs);
     ASSERT(st == ST_OK);
-    x->txn->wrote(x->txn->context, rq);
     rs->header = header(x);
     for (size_t i = 0; i < rs->n_prev_kvs; i++) {
         count_previous(x, rs->prev_kvs[i]);
@@ -450,51 +471,50 @@ static void execute_delete(struct execution *x,
     }
 }
 
-static void execute(struct execution *x, const txn_request *rq,
-                    Etcdserverpb__TxnResponse *rs)
+void txn_continue(struct txn_result *out)
 {
-    size_t n;
-    request_op *const *ops = chosen(rq, rs, &n);
+    struct txn_execution *x = out->rest;
 
-    for (size_t i = 0; i < n; i++) {
-        response_op *part = rs->responses[i];
+    while (x->left != NULL && !(x->writes && kv_step_is_full(x->kv))) {
+        const struct operation *op = x->left;
 
-        switch (ops[i]->request_case) {
-        case OP(RANGE):
-            execute_range(x, ops[i]->request_range, part);
-            break;
-        case OP(PUT):
-            execute_put(x, ops[i]->request_put, part);
-            break;
-        case OP(DELETE_RANGE):
-            execute_delete(x, ops[i]->request_delete_range, part);
-            break;
-        default:
-            part->response_txn->header =
-                arena_alloc(x->txn->arena, sizeof(*part->response_txn->header));
-            etcdserverpb__response_header__init(part->response_txn->header);
-            execute(x, ops[i]->request_txn, part->response_txn);
-            break;
+        x->left = op->next;
+        if (op->request->request_case == OP(RANGE)) {
+            execute_range(x, op->request->request_range, op->response);
+        } else if (op->request->request_case == OP(PUT)) {
+            execute_put(x, op->request->request_put, op->response);
+        } else {
+            execute_delete(x, op->request->request_delete_range, op->response);
         }
     }
+    out->rest = x->left != NULL ? x : NULL;
 }
 
 enum status txn_execute(const struct txn *t, const txn_request *rq,
                         struct txn_result *out)
 {
-    struct execution x = {.txn = t, .kv = t->kv, .deferred = &out->deferred};
+    struct txn_execution *x = arena_alloc(t->arena, sizeof(*x));
     enum status st;
 
-    out->deferred = NULL;
-    choose(&x, rq, &out->response);
-    out->n_compared = x.n_compared;
-    st = may_compare(&x) ? check(&x, rq, &out->response) : ST_COMPARE_TOO_LARGE;
-    out->copied_bytes = x.copied_bytes;
-    if (st == ST_OK && x.copied_bytes > TXN_COPIED_BYTES_MAX) {
+    *x = (struct txn_execution){
+        .txn = *t,
+        .kv = t->kv,
+        .writes = t->check_put != NULL,
+        .last = &x->left,
+        .deferred = &out->deferred,
+    };
+    ASSERT(x->writes ? t->kv->writing : !t->kv->writing || rq->n_compare == 0);
+    *out = (struct txn_result){0};
+    choose(x, rq, &out->response);
+    out->n_compared = x->n_compared;
+    st = may_compare(x) ? check(x, rq, &out->response) : ST_COMPARE_TOO_LARGE;
+    out->copied_bytes = x->copied_bytes;
+    if (st == ST_OK && x->copied_bytes > TXN_COPIED_BYTES_MAX) {
         st = ST_COPY_TOO_LARGE;
     }
     if (st == ST_OK) {
-        execute(&x, rq, &out->response);
+        out->rest = x;
+        txn_continue(out);
     }
     return st;
 }

@@ -60,6 +60,7 @@ struct txn_deferred {
 struct txn_result {
     Etcdserverpb__TxnResponse response;
     struct txn_deferred *deferred; /* NULL: it is complete */
+    struct txn_execution *rest;    /* for txn_continue(); NULL: all is done */
     size_t n_compared;   /* keys, by comparisons of ranges; with any status */
     size_t copied_bytes; /* by ignore_value; also with ST_COPY_TOO_LARGE */
 };
@@ -73,23 +74,26 @@ struct txn {
     /* True if this member sends the response. If not, no range and no previous
      * pair is read. */
     bool is_awaited;
-    /* Unused for a read-only transaction, which needs no kv_begin().
-     * check_put() is called for each put of the chosen lists before anything
-     * changes; a status other than ST_OK refuses the transaction. wrote() is
-     * called after each operation that writes; deleted is NULL for a put. */
-    void *context;
+    /* Called for each put of the chosen lists before anything changes; a status
+     * other than ST_OK refuses the transaction. NULL: the transaction is
+     * read-only. It needs no kv_begin() then, and may run while another one is
+     * being written if it has no comparisons. */
     enum status (*check_put)(void *context, const Etcdserverpb__PutRequest *rq);
-    void (*wrote)(void *context,
-                  const Etcdserverpb__DeleteRangeRequest *deleted);
+    void *context;
 };
 
 /*
  * The result's memory is in the arena; for a read-only transaction, also in the
  * store until the next write. The caller sets the outer header. With a status
  * other than ST_OK, nothing changed (TXN12, TXN13).
+ *
+ * A transaction that writes stops when the step of the store is full. While
+ * out->rest is set, call kv_step() and txn_continue(); rq and out are borrowed
+ * until then. Its last delete may need further steps: see kv_is_deleting().
  */
 enum status txn_execute(const struct txn *t, const Etcdserverpb__TxnRequest *rq,
                         struct txn_result *out);
+void txn_continue(struct txn_result *out);
 
 /* *before has the moment before a large delete: add how to read the pairs that
  * it deleted. */

@@ -32,14 +32,6 @@ static void judge(struct node *n)
     }
 }
 
-void node_digest_applied(struct node *n)
-{
-    if (applier_is_settled(n->applier)) {
-        digests_applied(n->digests, applier_index(n->applier),
-                        applier_digest(n->applier));
-    }
-}
-
 void node_on_digest(struct node *n, raft_id from,
                     const Pawl__Peer__V1__Forward *item)
 {

@@ -37,8 +37,9 @@ struct node {
     struct node_env env;
     struct raft *raft;
     struct applier *applier;
-    struct arena arena; /* for the entry that is being applied */
-    bool in_ready;      /* between raft_ready() and raft_advance() */
+    struct arena arena;    /* for the entry that is being applied */
+    struct applied result; /* of that entry */
+    bool in_ready;         /* between raft_ready() and raft_advance() */
     struct tasks tasks;
     struct task upkeep; /* applier_work() */
 
@@ -77,6 +78,7 @@ struct node {
     struct lease_query_list lease_queries;
     struct lease_query_list lease_slots[LEASE_SLOTS];
     uint64_t lease_request;
+    size_t foresee_work; /* of applier_foresee(), in this round */
 
     /* The newest revoke of an expired lease that we proposed, and its term. */
     raft_index expiry_index;
@@ -84,6 +86,7 @@ struct node {
     /* The same for the newest lease checkpoint. */
     raft_index checkpoint_index;
     raft_term checkpoint_term;
+    bool renewals_wait; /* perhaps, until it is committed */
 
     /* state.db */
     size_t copied_bytes;       /* see node_state_is_behind() */
@@ -150,9 +153,9 @@ enum status node_timeout_status(const struct node *n, bool under_way);
 /* state.c */
 void node_state_round(struct node *n); /* write it to state.db if it is time */
 /*
- * A put with ignore_value is a small entry that may copy a large value, so the
- * Raft log does not slow such puts down. True: too many copies wait for
- * state.db, and no entry is applied until the state thread has taken them.
+ * A delete or a put with ignore_value is a small entry that may copy many
+ * bytes, so the Raft log does not slow it down. True: too many copies wait for
+ * state.db, and no entry begins until the state thread has taken them.
  */
 bool node_state_is_behind(const struct node *n);
 
@@ -170,8 +173,7 @@ void node_lease_result(struct node *n,
                        const Pawl__Peer__V1__ForwardResult *item);
 void node_leases_resend(struct node *n);
 void node_leases_tick(struct node *n, uint64_t now_ms);
-/* Once per round: continue to revoke leases with many keys, and to renew leases
- * whose end is recorded in the log. */
+/* Once per round: continue to renew leases whose end is recorded in the log. */
 void node_leases_round(struct node *n);
 void node_leases_stop(struct node *n);
 
@@ -203,7 +205,6 @@ void node_lags_round(struct node *n);
 void node_compaction_tick(struct node *n);
 
 /* digest.c */
-void node_digest_applied(struct node *n); /* after each entry */
 void node_on_digest(struct node *n, raft_id from,
                     const Pawl__Peer__V1__Forward *item);
 void node_digest_round(struct node *n);

@@ -5,7 +5,8 @@
  *
  * A renewal counts only after a read index has confirmed that this member still
  * leads. Otherwise a deposed leader could extend a lease that its successor
- * lets expire.
+ * lets expire. It does not wait until that index is applied, which may take
+ * longer than a TTL, unless one of the entries may grant or end its lease.
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -61,6 +62,56 @@ static void end_query(struct node_lease_query *q, enum status st, int64_t ttl_s,
     q->done(q, st, ttl_s, granted_ttl_s);
 }
 
+/* True if it is certain that the lease exists after the committed entry at
+ * index. A round looks at one allowance of entries. */
+static bool keeps_lease(struct node *n, int64_t id, raft_index index)
+{
+    while (applier_foreseen(n->applier) < index &&
+           n->foresee_work < n->tasks.allowance) {
+        const struct raft_entry *e =
+            raft_entry_at(n->raft, applier_foreseen(n->applier) + 1);
+
+        applier_foresee(n->applier, e);
+        n->foresee_work += 1 + e->size / WORK_UNIT_BYTES;
+    }
+    return applier_keeps_lease(n->applier, id, index);
+}
+
+/* Once it is committed, a checkpoint holds for every later leader. */
+static bool is_checkpoint_under_way(const struct node *n)
+{
+    return n->checkpoint_term == raft_current_term(n->raft) &&
+           n->checkpoint_index > raft_commit_index(n->raft);
+}
+
+/* Does the renewal of this lease wait for a checkpoint? */
+static bool needs_checkpoint(const struct node *n, int64_t id)
+{
+    const struct leases *ls = applier_leases(n->applier);
+
+    return lease_is_renewing(ls, id) &&
+           (!lease_renewal_is_logged(ls, id) || is_checkpoint_under_way(n));
+}
+
+static void renew(struct node *n, struct node_lease_query *q)
+{
+    struct leases *ls = applier_leases(n->applier);
+    bool is_renewed = lease_renew(ls, q->id, node_now_ms(n)) != 0;
+    int64_t ttl_s = lease_ttl_s(ls, q->id);
+
+    if (q->index == 0) {
+        q->index = q->read.index;
+    }
+    if (needs_checkpoint(n, q->id)) {
+        q->awaits_log = true;
+    } else if (applier_index(n->applier) >= q->index ||
+               (is_renewed && keeps_lease(n, q->id, q->index))) {
+        end_query(q, ST_OK, is_renewed ? ttl_s : 0, ttl_s);
+    } else {
+        q->sent_ms = 0; /* each tick renews it again, so it does not expire */
+    }
+}
+
 static void on_leadership_confirmed(struct node_read *r, enum status st)
 {
     struct node_lease_query *q =
@@ -68,21 +119,16 @@ static void on_leadership_confirmed(struct node_read *r, enum status st)
                                     offsetof(struct node_lease_query, read));
     struct node *n = q->node;
     struct leases *ls = applier_leases(n->applier);
-    uint64_t now_ms = node_now_ms(n);
-    int64_t ttl;
 
     q->reading = false;
     if (st != ST_OK || !has_lease_clock(n)) {
         q->sent_ms = 0; /* send it again, to the leader of that time */
-        return;
+    } else if (q->renew) {
+        renew(n, q);
+    } else {
+        end_query(q, ST_OK, lease_remaining_s(ls, q->id, node_now_ms(n)),
+                  lease_ttl_s(ls, q->id));
     }
-    ttl = q->renew ? lease_renew(ls, q->id, now_ms)
-                   : lease_remaining_s(ls, q->id, now_ms);
-    if (q->renew && ttl == LEASE_RENEWS_LATER) {
-        q->awaits_log = true;
-        return;
-    }
-    end_query(q, ST_OK, ttl, lease_ttl_s(ls, q->id));
 }
 
 static void forward_query(struct node *n, struct node_lease_query *q,
@@ -101,12 +147,12 @@ static void forward_query(struct node *n, struct node_lease_query *q,
     n->env.forward(n->env.context, leader, &item);
 }
 
-/* A renewal that waits for a checkpoint goes on when that is applied, or when
+/* A renewal that waits for a checkpoint goes on when that is committed, or when
  * this member leads no more. */
 static bool awaits_log(const struct node *n, struct node_lease_query *q)
 {
-    q->awaits_log = q->awaits_log && has_lease_clock(n) &&
-                    lease_is_renewing(applier_leases(n->applier), q->id);
+    q->awaits_log =
+        q->awaits_log && has_lease_clock(n) && needs_checkpoint(n, q->id);
     return q->awaits_log;
 }
 
@@ -119,6 +165,7 @@ static void send_query(struct node *n, struct node_lease_query *q)
     }
     if (leader == n->config.id) {
         q->reading = true;
+        q->read.needs_only_index = q->renew;
         q->read.done = on_leadership_confirmed;
         node_read(n, &q->read);
     } else if (q->origin == 0) { /* forwarded queries are not forwarded again */
@@ -132,7 +179,7 @@ void node_lease_query(struct node *n, struct node_lease_query *q)
     q->node = n;
     q->reading = q->awaits_log = false;
     q->request = QUERY_BIT | ++n->lease_request;
-    q->sent_ms = 0;
+    q->sent_ms = q->index = 0;
     q->deadline_ms = node_now_ms(n) + n->config.request_timeout_ms;
     LIST_INSERT_HEAD(&n->lease_queries, q, link);
     LIST_INSERT_HEAD(slot_of(n, q->request), q, same_slot);
@@ -290,12 +337,6 @@ static void propose_expiries(struct node *n, uint64_t now_ms)
 
 /* ---- checkpoints --------------------------------------------------------- */
 
-static bool is_checkpoint_under_way(const struct node *n)
-{
-    return n->checkpoint_term == raft_current_term(n->raft) &&
-           n->checkpoint_index > applier_index(n->applier);
-}
-
 static void propose_checkpoint(struct node *n, uint64_t now_ms)
 {
     struct leases *ls = applier_leases(n->applier);
@@ -308,7 +349,10 @@ static void propose_checkpoint(struct node *n, uint64_t now_ms)
         leases_to_log(ls, now_ms, ids, remaining_ms, CHECKPOINT_IDS_MAX);
     raft_index index;
 
-    if (count == 0 && !leases_time_is_old(ls, now_ms)) {
+    /* The lease time stays old until the last checkpoint is applied. */
+    if (count == 0 && (!leases_time_is_old(ls, now_ms) ||
+                       (n->checkpoint_term == raft_current_term(n->raft) &&
+                        n->checkpoint_index > applier_index(n->applier)))) {
         return;
     }
     checkpoint.time = leases_time_now(ls, now_ms);
@@ -324,18 +368,19 @@ static void propose_checkpoint(struct node *n, uint64_t now_ms)
         return; /* too much is under way: the next tick tries again */
     }
     n->checkpoint_index = index;
+    n->renewals_wait = true;
     n->checkpoint_term = raft_current_term(n->raft);
     for (size_t i = 0; i < count; i++) {
         lease_is_logged(ls, ids[i]);
     }
 }
 
-/* The newest checkpoint is applied: send the renewals that waited for it. */
+/* The newest checkpoint is committed: send the renewals that waited for it. */
 static void continue_renewals(struct node *n)
 {
     struct node_lease_query *q;
 
-    n->checkpoint_index = 0;
+    n->renewals_wait = false;
     LIST_FOREACH(q, &n->lease_queries, link)
     {
         if (q->awaits_log) {
@@ -384,13 +429,10 @@ void node_leases_round(struct node *n)
 {
     struct leases *ls = applier_leases(n->applier);
 
-    if (leases_have_ending(ls)) {
-        propose_expiries(n, node_now_ms(n));
-    }
     if (!has_lease_clock(n) || is_checkpoint_under_way(n)) {
         return;
     }
-    if (n->checkpoint_index != 0) {
+    if (n->renewals_wait) {
         continue_renewals(n);
     }
     if (leases_have_renewals(ls)) {

@@ -23,6 +23,10 @@
  */
 #define CLOCK_DRIFT_PERMILLE 250
 
+/* The rows of an entry may be so much larger than the entry without any copy:
+ * each has its revision, version and lease. */
+#define ROW_OVERHEAD_BYTES ((size_t)16 << 10)
+
 void node_config_defaults(struct node_config *c)
 {
     *c = (struct node_config){
@@ -173,71 +177,68 @@ static void notify_of_permissions(struct node *n)
     }
 }
 
-static void notify_of_changes(struct node *n)
+/* After the last step of an entry, before the listeners are called. */
+static void complete_entry(struct node *n)
 {
-    size_t n_changes;
-    const struct kv_change *changes =
-        kv_changes(applier_kv(n->applier), &n_changes);
-
-    tasks_spend(&n->tasks, n_changes);
-    if (n_changes > 0) {
-        notify_listeners(n, changes, n_changes);
-    }
-}
-
-/* The values that e has written, as far as they exceed its own size. */
-static void count_copied(struct node *n, const struct raft_entry *e)
-{
-    size_t n_changes, bytes = 0;
-    const struct kv_change *changes =
-        kv_changes(applier_kv(n->applier), &n_changes);
-
-    for (size_t i = 0; i < n_changes; i++) {
-        bytes += changes[i].value.size;
-    }
-    if (bytes > e->size) {
-        n->copied_bytes += bytes - e->size;
-        tasks_spend(&n->tasks, (bytes - e->size) / WORK_UNIT_BYTES);
-    }
-}
-
-static void apply_entry(struct node *n, const struct raft_entry *e)
-{
-    struct applied result;
-
-    arena_reset(&n->arena);
-    applier_apply(n->applier, e, &n->arena, &result);
-    if (result.permissions_changed) {
+    if (n->result.permissions_changed) {
         notify_of_permissions(n);
     }
-    node_digest_applied(n);
-    n->figures.fenced_writes += result.status == ST_FENCED;
-    tasks_spend(&n->tasks,
-                1 + e->size / WORK_UNIT_BYTES + result.n_compared / 16);
-    count_copied(n, e);
-    node_proposal_applied(n, &result);
-    notify_of_changes(n);
+    digests_applied(n->digests, applier_index(n->applier),
+                    applier_digest(n->applier));
+    n->figures.fenced_writes += n->result.status == ST_FENCED;
+    node_proposal_applied(n, &n->result);
+}
+
+/*
+ * One step of e; true if it was the last. Each step may take a whole allowance,
+ * so an entry that fits in one is never divided. Each step of a divided entry
+ * ends the applying of its round, the last one too: so what waits for a settled
+ * state is served before the next such entry begins.
+ */
+static bool apply_step(struct node *n, const struct raft_entry *e)
+{
+    const struct kv *kv = applier_kv(n->applier);
+    bool is_first = applier_is_settled(n->applier), is_last;
+    size_t uncopied = node_unwritten_bytes(n), n_changes;
+    const struct kv_change *changes;
+
+    if (is_first) {
+        arena_reset(&n->arena);
+        uncopied += e->size + ROW_OVERHEAD_BYTES;
+    }
+    is_last =
+        applier_step(n->applier, e, n->tasks.allowance, &n->arena, &n->result);
+    tasks_spend(&n->tasks, n->result.work);
+    if (!is_first) {
+        tasks_spend(&n->tasks, tasks_work_left(&n->tasks));
+    }
+    if (node_unwritten_bytes(n) > uncopied) {
+        n->copied_bytes += node_unwritten_bytes(n) - uncopied;
+    }
+    if (is_last) {
+        complete_entry(n);
+    }
+    changes = kv_changes(kv, &n_changes);
+    if (n_changes > 0 || !is_first) {
+        notify_listeners(n, changes, n_changes);
+    }
     if (e->type == RAFT_ENTRY_CONFIG && is_newest_committed(n, e)) {
         node_members_applied(n);
         report_members(n);
     }
-    if (e->term > n->applied_term) {
+    if (is_last && e->term > n->applied_term) {
         n->applied_term = e->term;
         node_proposals_requeue(n, e->term);
     }
+    return is_last;
 }
 
-/* Continue work that entries have left for later. */
+/* Free old values, and remove what was compacted. */
 static size_t upkeep_step(struct task *t, size_t work_max)
 {
     struct node *n = CONTAINER_OF(t, struct node, upkeep);
-    bool was_settled = applier_is_settled(n->applier);
     bool more = applier_work(n->applier, work_max);
 
-    if (!was_settled && applier_is_settled(n->applier)) {
-        node_digest_applied(n);
-    }
-    notify_of_changes(n);
     if (more) {
         task_wake(&n->tasks, t);
     }
@@ -292,6 +293,7 @@ void node_restore_end(struct node *n, bool ok, struct applier *loaded)
     }
     ASSERT(n->state_writes == 0);
     applier_swap(n->applier, loaded);
+    n->copied_bytes = 0;
     n->applied_term = applier_term(n->applier);
     n->state_index = applier_index(n->applier);
     n->in_ready = true; /* requests from callbacks wait for the next round */
@@ -367,7 +369,7 @@ static void apply_committed(struct node *n, const struct raft_ready *rd)
     size_t i = 0;
 
     while (i < rd->n_committed && may_apply(n)) {
-        apply_entry(n, &rd->committed[i++]);
+        i += apply_step(n, &rd->committed[i]);
     }
     raft_applied_only(n->raft, i);
 }
@@ -418,6 +420,7 @@ bool node_round(struct node *n)
     bool more = false;
 
     tasks_begin_round(&n->tasks);
+    n->foresee_work = 0;
     start_work(n);
     while (!more && raft_ready(n->raft, &rd)) {
         more = is_left_for_next_round(n, &rd);

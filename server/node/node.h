@@ -131,6 +131,15 @@ void node_persisted(struct node *n, raft_index index);
 raft_index node_state_index(const struct node *n);
 /* Size of the changes that are not yet given to state_write(). */
 size_t node_unwritten_bytes(const struct node *n);
+/*
+ * The part of them that came with the entries. The rest was copied from the
+ * store, by deletes and ignore_value; if that is much, further entries wait.
+ * So only this part grows without a limit while state.db cannot be written.
+ */
+size_t node_unwritten_entry_bytes(const struct node *n);
+/* True if entries wait for a write of state.db that has taken longer than a
+ * request may. */
+bool node_state_is_stuck(const struct node *n);
 /* Another member reported this commit index: see raft_learn_committed(). */
 void node_learn_committed(struct node *n, raft_index index, raft_term term);
 /* The connection to this member was lost. If it is the leader, it may be
@@ -176,18 +185,16 @@ void node_flush_state(struct node *n);
  *        |
  *        v  proposed, or forwarded
  *     WAITING ----------------------> SENT -----------------> UNKNOWN
- *        ^                            |  |    a snapshot         |
- *        +----------------------------+  |    was installed      |
- *           rejected, not sent, or lost  |                       |
- *                                        +----> REVOKING <-------+
- *                                       applied, some keys are left
+ *        ^                            |       a snapshot
+ *        +----------------------------+       was installed
+ *           rejected, not sent, or lost
  *
  * QUEUED    A bulk proposal waits for earlier ones. Others begin as WAITING.
  * WAITING   It is certain that no member will apply it: it may be proposed.
  * SENT      In one term. It may be applied until an entry of a later term is:
  *           terms only rise along the log, so then it was lost.
- * UNKNOWN   The snapshot may contain it. It is never proposed again.
- * REVOKING  It was applied and revokes a lease with many keys, step by step.
+ * UNKNOWN   The snapshot may contain it, or the first entry of its joint change
+ *           was applied. It is never proposed again.
  *
  * Every state ends with done() or node_cancel_proposal().
  */
@@ -196,7 +203,6 @@ enum proposal_state {
     PROPOSAL_WAITING,
     PROPOSAL_SENT,
     PROPOSAL_UNKNOWN,
-    PROPOSAL_REVOKING,
 };
 
 /*
@@ -221,8 +227,7 @@ struct node_proposal {
     uint64_t deadline_ms; /* it ends then, in any state */
     uint64_t give_up_ms;  /* set by the caller; 0: none. If it is WAITING then,
                              it ends with ST_NO_LEADER */
-    uint64_t lost_ms;     /* with no_deadline: SENT and REVOKING end then */
-    int64_t ending_lease; /* REVOKING: the lease */
+    uint64_t lost_ms;     /* with no_deadline: SENT ends then */
     bool is_bulk;         /* set by the caller: others may overtake it */
     size_t bulk_bytes;    /* counted for it since it left QUEUED */
     bool is_change;       /* data is a MemberChange, not a command */
@@ -270,14 +275,18 @@ void node_detach_proposal(struct node *n, struct node_proposal *p,
 
 /*
  * A linearizable read. done(ST_OK) comes when the state machine has all writes
- * that were acknowledged anywhere before node_read(). Else ST_TIMEOUT,
- * ST_NO_LEADER or ST_NOT_CAUGHT_UP.
+ * that were acknowledged anywhere before node_read(), and no entry is in
+ * progress. Else ST_TIMEOUT, ST_NO_LEADER or ST_NOT_CAUGHT_UP.
  */
 struct node_read {
     LIST_ENTRY(node_read) link;
     uint64_t deadline_ms;
     uint64_t give_up_ms; /* set by the caller; 0: none. The read ends then if
                             there is no leader */
+    /* Set by the caller: done(ST_OK) comes as soon as index is known, whether
+     * it is applied or not. */
+    bool needs_only_index;
+    raft_index index; /* the read index, if needs_only_index */
     void (*done)(struct node_read *r, enum status st);
 };
 
@@ -302,6 +311,7 @@ struct node_lease_query {
     bool awaits_log; /* see LEASE_RENEWS_LATER */
     bool renew;      /* else: get the remaining TTL */
     int64_t id;
+    raft_index index; /* of a renewal: its first read index; 0: none yet */
     uint64_t request;
     uint64_t deadline_ms, sent_ms;
     raft_id origin; /* the member that forwarded it; 0: this one */
@@ -373,9 +383,10 @@ uint64_t node_now_ms(const struct node *n);
 uint64_t node_boot_ms(const struct node *n); /* see struct node_env */
 
 /*
- * A listener is called after each applied entry that changed keys; changes are
- * valid during the call. n is 0 if anything may have changed, because a
- * snapshot was installed.
+ * A listener is called after each step of an entry that changed keys; changes
+ * are valid during the call. They are a whole revision if the first has sub 0
+ * and applier_is_settled(), which is false before the last step. n is 0 if
+ * anything may have changed, as when a snapshot was installed.
  */
 #define NODE_LISTENERS_MAX 4
 typedef void node_listener(void *context, const struct kv_change *changes,

@@ -96,7 +96,7 @@ static void end_proposal(struct node *n, struct node_proposal *p,
 }
 
 /* See the diagram in node.h. An applied entry is a fact, whatever other members
- * responded before, so any state may become REVOKING. */
+ * responded before, so any state may become UNKNOWN. */
 static bool may_become(enum proposal_state from, enum proposal_state to)
 {
     switch (to) {
@@ -107,8 +107,6 @@ static bool may_become(enum proposal_state from, enum proposal_state to)
     case PROPOSAL_SENT:
         return from == PROPOSAL_WAITING;
     case PROPOSAL_UNKNOWN:
-        return from == PROPOSAL_SENT;
-    case PROPOSAL_REVOKING:
         return true;
     }
     return false;
@@ -338,6 +336,14 @@ static enum status overdue_status(const struct node *n,
     return node_timeout_status(n, !waits);
 }
 
+/* Its outcome is certain, however many keys it has to delete. */
+static bool is_being_applied(const struct node *n,
+                             const struct node_proposal *p)
+{
+    return !applier_is_settled(n->applier) && n->result.request == p->request &&
+           n->result.incarnation == n->config.incarnation;
+}
+
 /* End one overdue proposal of the list; false: there is none. */
 static bool expire_one(struct node *n, struct proposal_list *list,
                        uint64_t now_ms)
@@ -346,7 +352,7 @@ static bool expire_one(struct node *n, struct proposal_list *list,
 
     TAILQ_FOREACH(p, list, link)
     {
-        if (is_overdue(p, now_ms)) {
+        if (is_overdue(p, now_ms) && !is_being_applied(n, p)) {
             end_proposal(n, p, overdue_status(n, p), NULL);
             return true;
         }
@@ -373,37 +379,6 @@ enum status node_timeout_status(const struct node *n, bool under_way)
 
 /* ---- applied entries ----------------------------------------------------- */
 
-/* Some keys of a large lease were deleted: a revoke in progress has no time
- * limit. */
-static void extend_revokes(struct node *n, int64_t lease)
-{
-    struct node_proposal *p;
-
-    TAILQ_FOREACH(p, &n->sent, link)
-    {
-        if (p->state == PROPOSAL_REVOKING && p->ending_lease == lease &&
-            !p->no_deadline) {
-            p->deadline_ms = node_now_ms(n) + n->config.request_timeout_ms;
-        }
-    }
-}
-
-/* A lease with many keys is fully revoked. False: no request waits for it. */
-static bool end_revoke(struct node *n, const struct applied *result)
-{
-    struct node_proposal *p;
-
-    TAILQ_FOREACH(p, &n->sent, link)
-    {
-        if (p->state == PROPOSAL_REVOKING &&
-            p->ending_lease == result->ended_lease) {
-            end_proposal(n, p, ST_OK, result);
-            return true;
-        }
-    }
-    return false;
-}
-
 void node_proposal_applied(struct node *n, const struct applied *result)
 {
     struct node_proposal *p = NULL;
@@ -413,15 +388,9 @@ void node_proposal_applied(struct node *n, const struct applied *result)
         p = find_proposal(n, result->request);
     }
     if (p != NULL && result->half_done) {
-        move_proposal(n, p, PROPOSAL_REVOKING); /* the rest follows in steps */
-        p->ending_lease = result->ending_lease;
+        move_proposal(n, p, PROPOSAL_UNKNOWN); /* its second entry follows */
     } else if (p != NULL) {
         end_proposal(n, p, result->status, result);
-    }
-    if (result->ending_lease != 0) {
-        extend_revokes(n, result->ending_lease);
-    }
-    while (result->ended_lease != 0 && end_revoke(n, result)) {
     }
 }
 

@@ -93,6 +93,23 @@ void node_reads_start(struct node *n)
     TAILQ_INSERT_TAIL(&n->read_batches, b, link);
 }
 
+/* Collect them first: a done() callback may cancel other reads. */
+static void serve_index(struct read_batch *b)
+{
+    struct read_list served = LIST_HEAD_INITIALIZER(served);
+    struct node_read *r, *next;
+
+    for (r = LIST_FIRST(&b->reads); r != NULL; r = next) {
+        next = LIST_NEXT(r, link);
+        if (r->needs_only_index) {
+            r->index = b->index;
+            LIST_REMOVE(r, link);
+            LIST_INSERT_HEAD(&served, r, link);
+        }
+    }
+    end_reads(&served, ST_OK);
+}
+
 /* A read index that was requested after a read arrived is valid for it. So a
  * result confirms all batches up to its number. */
 void node_read_result(struct node *n, const struct raft_read_result *result)
@@ -108,6 +125,7 @@ void node_read_result(struct node *n, const struct raft_read_result *result)
             b->confirmed = true;
             b->index = result->index;
             n->read_batches_unconfirmed--;
+            serve_index(b);
         } else if (b->context == result->context) {
             give_up_batch(n, b);
         }
@@ -119,6 +137,9 @@ void node_reads_serve(struct node *n)
     raft_index applied = applier_index(n->applier);
     struct read_batch *b, *next;
 
+    if (!applier_is_settled(n->applier)) {
+        return;
+    }
     for (b = TAILQ_FIRST(&n->read_batches); b != NULL; b = next) {
         next = TAILQ_NEXT(b, link);
         if (b->confirmed && b->index <= applied) {

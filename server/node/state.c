@@ -11,8 +11,7 @@
  * limits. */
 #define STATE_BYTES_MAX ((size_t)4 << 20)
 #define STATE_DELAY_MS 500
-/* Not below UNWRITTEN_BYTES_LOW of daemon.c: a member that applies nothing must
- * reject new writes. */
+/* See node_state_is_behind(). */
 #define COPIED_BYTES_MAX ((size_t)256 << 20)
 
 /* During a snapshot transfer the log keeps at most this many times its usual
@@ -27,13 +26,11 @@ static void take_state(struct node *n)
     if (n->restoring) {
         return; /* the snapshot is newer */
     }
-    n->state_taken_ms = node_now_ms(n);
-    while ((c = applier_take_changes(n->applier)) != NULL) {
+    if ((c = applier_take_changes(n->applier)) != NULL) {
+        n->state_taken_ms = node_now_ms(n);
+        n->copied_bytes = 0;
         n->state_writes++;
         n->env.state_write(n->env.context, c);
-    }
-    if (n->copied_bytes > node_unwritten_bytes(n)) {
-        n->copied_bytes = node_unwritten_bytes(n);
     }
 }
 
@@ -50,10 +47,17 @@ void node_state_round(struct node *n)
     }
 }
 
+/* An entry in progress goes on: its changes cannot be taken before its end. */
 bool node_state_is_behind(const struct node *n)
 {
     return n->copied_bytes >= COPIED_BYTES_MAX &&
-           node_unwritten_bytes(n) >= COPIED_BYTES_MAX;
+           applier_is_settled(n->applier);
+}
+
+bool node_state_is_stuck(const struct node *n)
+{
+    return node_state_is_behind(n) && n->state_writes > 0 &&
+           node_now_ms(n) - n->state_taken_ms >= n->config.request_timeout_ms;
 }
 
 void node_flush_state(struct node *n)
@@ -131,6 +135,12 @@ raft_index node_state_index(const struct node *n)
 size_t node_unwritten_bytes(const struct node *n)
 {
     return applier_changes_bytes(n->applier);
+}
+
+size_t node_unwritten_entry_bytes(const struct node *n)
+{
+    ASSERT(n->copied_bytes <= node_unwritten_bytes(n));
+    return node_unwritten_bytes(n) - n->copied_bytes;
 }
 
 void node_learn_committed(struct node *n, raft_index index, raft_term term)

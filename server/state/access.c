@@ -408,19 +408,6 @@ struct decision {
     struct auth_subject who;
 };
 
-/* The first key of the lease that is not below from and not deleted. When a
- * large delete detaches its keys, is another time on each member. */
-static bool next_key(const struct access_state *s, int64_t lease,
-                     struct slice from, struct slice *key)
-{
-    bool found = lease_keys_from(s->leases, lease, from, key, 1) > 0;
-
-    while (found && kv_is_pending(s->kv, *key, key)) {
-        found = lease_next_key(s->leases, lease, *key, key);
-    }
-    return found;
-}
-
 /* From one permitted range to the next, because a lease may have a million
  * keys. */
 static enum status check_lease(const struct decision *d, const struct access *a)
@@ -431,7 +418,8 @@ static enum status check_lease(const struct decision *d, const struct access *a)
     struct slice key = {(const uint8_t *)"", 0};
     size_t i = 0;
 
-    while (!u->is_root && next_key(d->state, a->lease, key, &key)) {
+    while (!u->is_root &&
+           lease_keys_from(d->state->leases, a->lease, key, &key, 1) > 0) {
         while (i < ranges->n && ranges->list[i].end.data != NULL &&
                slice_compare(ranges->list[i].end, key) <= 0) {
             i++;

@@ -7,11 +7,10 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "server/base/task.h"
 #include "server/state/access.h"
 #include "server/state/internal.h"
 
-/* Deleted by one entry that ends a lease. All members must have the same. */
-#define REVOKE_KEYS_MAX 500
 /* Compaction: rows that state.db deletes in one transaction, in order. The more
  * they are, the more of them share a page. */
 #define REMOVALS_MAX 32768
@@ -26,10 +25,7 @@ struct applier *applier_new(void)
     a->leases = leases_new();
     a->locks = locks_new();
     a->auth = auth_new();
-    a->revoke_keys_max = REVOKE_KEYS_MAX;
-    STAILQ_INIT(&a->changes);
-    a->newest = changeset_new();
-    STAILQ_INSERT_TAIL(&a->changes, a->newest, link);
+    a->changes = changeset_new();
     return a;
 }
 
@@ -39,17 +35,8 @@ void applier_set_self(struct applier *a, uint64_t member, uint64_t incarnation)
     a->incarnation = incarnation;
 }
 
-void applier_set_steps(struct applier *a, size_t delete_at_once_max,
-                       size_t revoke_keys_max)
-{
-    kv_set_delete_at_once_max(a->kv, delete_at_once_max);
-    a->revoke_keys_max = revoke_keys_max;
-}
-
 void applier_free(struct applier *a)
 {
-    struct changeset *c;
-
     if (a == NULL) {
         return;
     }
@@ -59,10 +46,7 @@ void applier_free(struct applier *a)
     auth_free(a->auth);
     members_release(&a->members);
     free(a->alarms);
-    while ((c = STAILQ_FIRST(&a->changes)) != NULL) {
-        STAILQ_REMOVE_HEAD(&a->changes, link);
-        changeset_free(c);
-    }
+    changeset_free(a->changes);
     free(a->marks);
     free(a);
 }
@@ -133,30 +117,12 @@ const struct members *applier_member_set(const struct applier *a)
 
 /* ---- noting what changed ------------------------------------------------- */
 
-static void add_row(struct applier *a, struct changeset *c,
-                    const struct changeset_row *row, raft_index entry)
-{
-    uint64_t sum = changeset_append(c, row, entry);
-
-    c->digest += sum;
-    a->digest += sum;
-}
-
 void applier_note(struct applier *a, const struct changeset_row *row)
 {
-    add_row(a, a->newest, row, a->index + 1);
-}
+    /* The revision of a key's change names its entry. */
+    raft_index entry = row->kind == CHANGESET_KV ? 0 : a->index + 1;
 
-/* Into the changeset that its revision belongs to. */
-static void note_key(struct applier *a, const struct kv_change *change)
-{
-    const struct changeset_row row = {.kind = CHANGESET_KV, .kv = *change};
-    struct changeset *c = STAILQ_FIRST(&a->changes);
-
-    while (c != a->newest && c->revision < change->mod_revision) {
-        c = STAILQ_NEXT(c, link);
-    }
-    add_row(a, c, &row, 0);
+    a->changes->digest += changeset_append(a->changes, row, entry);
 }
 
 /* Leases and locks follow the keys; the changeset gets what changed. */
@@ -173,36 +139,21 @@ void applier_settle(struct applier *a)
             lease_attach(a->leases, c->lease, c->key);
             locks_update(a->locks, c);
         }
-        note_key(a, c);
+        applier_note(a,
+                     &(struct changeset_row){.kind = CHANGESET_KV, .kv = *c});
         a->figures.keys_put += !c->deleted;
         a->figures.keys_deleted += c->deleted;
     }
 }
 
-/* What follows goes into a new changeset. */
-static void close_changes(struct applier *a)
+/* ---- applying ------------------------------------------------------------ */
+
+static void first_step(struct applier *a, const struct raft_entry *e,
+                       struct arena *arena, struct applied *out)
 {
-    struct changeset *c = a->newest;
-
-    c->index = a->index;
-    c->term = a->term;
-    c->revision = kv_revision(a->kv);
-    c->compacted = kv_compacted(a->kv);
-    a->newest = changeset_new();
-    STAILQ_INSERT_TAIL(&a->changes, a->newest, link);
-}
-
-void applier_apply(struct applier *a, const struct raft_entry *e,
-                   struct arena *arena, struct applied *out)
-{
-    int64_t revision = kv_revision(a->kv), oldest, newest;
-
-    ASSERT(e->index == a->index + 1);
     ASSERT(e->term >= a->term);
-    *out = (struct applied){0};
+    *out = (struct applied){.work = 1 + e->size / WORK_UNIT_BYTES};
     a->term = e->term;
-    a->n_settled = 0;
-    kv_begin(a->kv);
     switch (e->type) {
     case RAFT_ENTRY_COMMAND:
         command_apply(a, e, arena, out);
@@ -213,19 +164,57 @@ void applier_apply(struct applier *a, const struct raft_entry *e,
     case RAFT_ENTRY_NOOP:
         break;
     }
-    applier_settle(a);
-    a->index = e->index;
-    out->revision = kv_end(a->kv);
-    if (out->revision != revision && kv_pending(a->kv, &oldest, &newest) &&
-        newest == out->revision) {
-        close_changes(a);
+}
+
+bool applier_step(struct applier *a, const struct raft_entry *e,
+                  size_t work_max, struct arena *arena, struct applied *out)
+{
+    bool is_first = applier_is_settled(a);
+
+    ASSERT(e->index == a->index + 1);
+    if (is_first) {
+        kv_begin(a->kv);
     }
+    a->n_settled = 0;
+    out->work = 0;
+    kv_step(a->kv, work_max);
+    if (is_first) {
+        first_step(a, e, arena, out);
+    } else if (a->txn != NULL) {
+        txn_continue(a->txn);
+        a->txn = a->txn->rest != NULL ? a->txn : NULL;
+    } else if (a->revoking != 0) {
+        command_continue_revoke(a);
+    }
+    applier_settle(a);
+    out->work += kv_step_work(a->kv);
+    if (kv_is_deleting(a->kv) || a->txn != NULL || a->revoking != 0) {
+        ASSERT(out->status == ST_OK && kv_step_is_full(a->kv));
+        return false;
+    }
+    a->index = e->index;
+    a->digest = a->changes->digest;
+    out->revision = kv_end(a->kv);
+    return true;
+}
+
+void applier_apply(struct applier *a, const struct raft_entry *e,
+                   struct arena *arena, struct applied *out)
+{
+    bool is_applied = applier_step(a, e, SIZE_MAX, arena, out);
+
+    ASSERT(is_applied);
+}
+
+bool applier_is_settled(const struct applier *a)
+{
+    return !kv_is_writing(a->kv);
 }
 
 /* ---- what was left for later --------------------------------------------- */
 
 /*
- * Remove what was compacted: from memory now, from state.db with the newest
+ * Remove what was compacted: from memory now, from state.db with the next
  * changeset, which has the compaction or comes after it. True if more can be
  * removed before that is taken.
  */
@@ -242,7 +231,7 @@ static bool trim(struct applier *a, size_t n_max)
     places = kv_removed(a->kv, &n);
     for (size_t i = 0; i < n; i++) {
         (void)changeset_append(
-            a->newest,
+            a->changes,
             &(struct changeset_row){.kind = CHANGESET_KV_REMOVED,
                                     .removed = places[i]},
             0);
@@ -256,32 +245,16 @@ bool applier_is_compacted(const struct applier *a)
     return kv_is_trimmed(a->kv) && a->n_removals_persisted == a->n_removals;
 }
 
+/* An entry in progress points to the keys of records, so none is removed. */
 bool applier_work(struct applier *a, size_t n_max)
 {
-    bool was_settled = applier_is_settled(a);
-    bool more;
+    bool more = kv_release(a->kv, n_max);
 
-    a->n_settled = 0;
-    kv_begin(a->kv);
-    more = kv_work(a->kv, n_max);
-    applier_settle(a);
-    (void)kv_end(a->kv); /* no new revision */
-    if (!was_settled) {  /* kv_changes() has something */
-        return more || !kv_is_trimmed(a->kv);
-    }
-    return trim(a, n_max) || more;
-}
-
-bool applier_is_settled(const struct applier *a)
-{
-    int64_t oldest, newest;
-
-    return !kv_pending(a->kv, &oldest, &newest);
+    return (applier_is_settled(a) && trim(a, n_max)) || more;
 }
 
 /* ---- another state ------------------------------------------------------- */
 
-/* The lists of changes are never empty, so nothing points to their heads. */
 void applier_swap(struct applier *a, struct applier *other)
 {
     struct applier was = *a;
@@ -289,7 +262,6 @@ void applier_swap(struct applier *a, struct applier *other)
     *a = *other;
     *other = was;
     a->figures = was.figures;
-    applier_set_steps(a, kv_delete_at_once_max(was.kv), was.revoke_keys_max);
     applier_set_self(other, a->self, a->incarnation);
     applier_set_self(a, was.self, was.incarnation);
 }
@@ -298,18 +270,18 @@ void applier_swap(struct applier *a, struct applier *other)
 
 struct changeset *applier_take_changes(struct applier *a)
 {
-    struct changeset *taken = STAILQ_FIRST(&a->changes);
+    struct changeset *taken = a->changes;
 
     if (!applier_has_changes(a)) {
         return NULL;
     }
-    if (taken == a->newest) {
-        a->n_removals_taken = a->n_removals;
-        close_changes(a);
-    }
-    STAILQ_REMOVE_HEAD(&a->changes, link);
-    a->taken = taken->index;
-    a->taken_digest = taken->digest += a->taken_digest;
+    taken->index = a->taken = a->index;
+    taken->term = a->term;
+    taken->revision = kv_revision(a->kv);
+    taken->compacted = kv_compacted(a->kv);
+    a->n_removals_taken = a->n_removals;
+    a->changes = changeset_new();
+    a->changes->digest = a->digest;
     if (a->n_marks == a->marks_capacity) {
         a->marks_capacity = a->n_marks > 0 ? a->n_marks * 2 : 16;
         a->marks = mem_realloc(a->marks, a->marks_capacity, sizeof(*a->marks));
@@ -321,25 +293,13 @@ struct changeset *applier_take_changes(struct applier *a)
 
 bool applier_has_changes(const struct applier *a)
 {
-    const struct changeset *c = STAILQ_FIRST(&a->changes);
-    int64_t oldest, newest;
-
-    if (c == a->newest) {
-        return a->index != a->taken || a->n_removals != a->n_removals_taken;
-    }
-    return !kv_pending(a->kv, &oldest, &newest) || c->revision < oldest;
+    return applier_is_settled(a) &&
+           (a->index != a->taken || a->n_removals != a->n_removals_taken);
 }
 
 size_t applier_changes_bytes(const struct applier *a)
 {
-    const struct changeset *c;
-    size_t n = 0;
-
-    STAILQ_FOREACH(c, &a->changes, link)
-    {
-        n += c->bytes;
-    }
-    return n;
+    return a->changes->bytes;
 }
 
 void applier_persisted(struct applier *a, raft_index index)
@@ -366,13 +326,7 @@ void applier_persisted(struct applier *a, raft_index index)
 bool applier_load_lease(struct applier *a, int64_t id, int64_t ttl_s,
                         raft_index granted_index)
 {
-    if (lease_grant(a->leases, id, ttl_s, granted_index) != ST_OK) {
-        return false;
-    }
-    if (ttl_s == 0) {
-        lease_mark_ending(a->leases, id);
-    }
-    return true;
+    return lease_grant(a->leases, id, ttl_s, granted_index) == ST_OK;
 }
 
 bool applier_load_lease_time(struct applier *a, int64_t id, int64_t ms)
@@ -401,8 +355,7 @@ static bool attach_loaded(void *context, const struct kv_change *pair)
 {
     struct applier *a = context;
 
-    if (pair->lease != 0 && !lease_exists(a->leases, pair->lease) &&
-        !lease_is_ending(a->leases, pair->lease)) {
+    if (pair->lease != 0 && !lease_exists(a->leases, pair->lease)) {
         return false;
     }
     lease_attach(a->leases, pair->lease, pair->key);
@@ -424,6 +377,6 @@ bool applier_loaded(struct applier *a, raft_index index, raft_term term,
     kv_loaded(a->kv, revision);
     a->index = a->taken = index;
     a->term = term;
-    a->digest = a->taken_digest = digest;
+    a->digest = a->changes->digest = digest;
     return true;
 }

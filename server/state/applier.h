@@ -28,16 +28,11 @@ struct applied {
     const char
         *text; /* more details than status_text(), from the arena; or NULL */
     int64_t revision; /* the store's after this entry: for the header */
-    /*
-     * The result follows with a later entry: this is the first of the two
-     * entries of a joint configuration change, or a revoke of a lease with many
-     * keys. The latter is complete with the entry that has ending_lease as its
-     * ended_lease.
-     */
+    /* The result follows with a later entry: this is the first of the two
+     * entries of a joint configuration change. */
     bool half_done;
-    int64_t ending_lease, ended_lease; /* 0: none */
-    bool permissions_changed;          /* perhaps */
-    size_t n_compared;                 /* of a transaction: struct txn_result */
+    bool permissions_changed; /* perhaps */
+    size_t work;              /* of the last step, in the units of task.h */
     /* delete_range lacks its prev_kvs, which are large: read them in steps,
      * with a struct kv_pin. rq is from the arena; NULL: it has them. */
     struct kv_read prev_kvs;
@@ -137,20 +132,28 @@ bool applier_is_removed(const struct applier *a, uint64_t id);
 
 /*
  * A digest of all changes so far. If two members have different digests at the
- * same applied index, and both are settled, their states have diverged.
+ * same applied index, their states have diverged.
  * state.db has the digest, so it survives a restart.
  */
 uint64_t applier_digest(const struct applier *a);
-/* No delete is pending (kv.h). */
+/*
+ * False between the steps of an entry. Then the index, the revision, the digest
+ * and the set of leases are those before the entry, and so is a read in steps
+ * (scan.h). But kv_get(), lock queues and the keys of leases show a part of the
+ * entry: a response that depends on them must wait.
+ */
 bool applier_is_settled(const struct applier *a);
 /* All changes that compaction removes were removed, also from state.db. */
 bool applier_is_compacted(const struct applier *a);
 
 /*
- * Apply one entry of any type. out is filled for commands (else zeroed, with
- * revision); memory from the arena, which is the caller's. e->index must be
- * applier_index() + 1. What it changed in the store is in kv_changes() until
- * the next one; nothing there if it changed nothing.
+ * One step of applying an entry of any type: about work_max units (task.h).
+ * e->index must be applier_index() + 1. False: more steps are needed, with the
+ * same e, arena and out. Their size makes no difference to any outcome. What a
+ * step changed in the store is in kv_changes() until the next one.
+ *
+ * After the last step, out is filled for commands (else zeroed, with revision);
+ * memory from the arena, which is the caller's.
  *
  * A status other than ST_OK means that nothing changed. The permission is
  * checked first (access.h). Beside etcd's statuses:
@@ -169,28 +172,35 @@ bool applier_is_compacted(const struct applier *a);
  * A configuration entry that a request led to fills member, incarnation and
  * request as a command does.
  */
+bool applier_step(struct applier *a, const struct raft_entry *e,
+                  size_t work_max, struct arena *arena, struct applied *out);
+/* The whole entry in one step. */
 void applier_apply(struct applier *a, const struct raft_entry *e,
                    struct arena *arena, struct applied *out);
 
 /*
- * Up to n_max steps of work that entries left for later: see kv_work() and
- * kv_trim(). True if more can be done now. When it is done, and in steps of
- * what size, makes no difference to any outcome. What changed is in
- * kv_changes().
+ * A look at committed entries that wait to be applied, so that a keepalive need
+ * not wait for them. It changes no state. Pass the entry after
+ * applier_foreseen(), which is at least applier_index().
  */
-bool applier_work(struct applier *a, size_t n_max);
-/* Right after applier_new(), for tests: how many keys a delete may have not to
- * be left for later, and how many keys one entry deletes of a lease that ends;
- * the second is the same on all members. */
-void applier_set_steps(struct applier *a, size_t delete_at_once_max,
-                       size_t revoke_keys_max);
+void applier_foresee(struct applier *a, const struct raft_entry *e);
+raft_index applier_foreseen(const struct applier *a);
+/* True if the lease exists, and it is certain that no entry up to index ends
+ * it. */
+bool applier_keeps_lease(const struct applier *a, int64_t id, raft_index index);
 
 /*
- * The changes since the last call, or NULL if there are none, or if a delete of
- * that time is still pending. Call it until it returns NULL. The applied index
- * alone is a change too: the log can be compacted only up to the index in
- * state.db. The caller owns the changeset: pass it to the state thread, or call
- * changeset_free().
+ * Free about n_max old values, and remove as many compacted changes: see
+ * kv_release() and kv_trim(). True if more can be done now. No outcome depends
+ * on when it is done. It invalidates kv_changes().
+ */
+bool applier_work(struct applier *a, size_t n_max);
+
+/*
+ * The changes since the last call, or NULL if there are none, or if an entry is
+ * in progress. The applied index alone is a change too: the log can be
+ * compacted only up to the index in state.db. The caller owns the changeset:
+ * pass it to the state thread, or call changeset_free().
  */
 struct changeset *applier_take_changes(struct applier *a);
 bool applier_has_changes(const struct applier *a); /* it would not be NULL */
@@ -226,8 +236,8 @@ bool applier_loaded(struct applier *a, raft_index index, raft_term term,
 /*
  * Swap the states of a and other: so an installed snapshot replaces the state,
  * and pointers to a stay valid. Pointers from applier_kv() and similar
- * functions belong to other afterwards. The settings of applier_set_steps() and
- * applier_set_self() are not swapped.
+ * functions belong to other afterwards. So does an entry in progress. The
+ * settings of applier_set_self() are not swapped.
  */
 void applier_swap(struct applier *a, struct applier *other);
 

@@ -29,8 +29,6 @@ static const struct changeset_field fields[][CHANGESET_FIELDS_MAX + 1] = {
                       BYTES(kv.value)},
     [CHANGESET_LEASE_GRANTED] = {NUMBER(lease.id), NUMBER(lease.ttl_s),
                                  NUMBER(lease.granted_index)},
-    [CHANGESET_LEASE_ENDING] = {NUMBER(lease.id), NUMBER(lease.ttl_s),
-                                NUMBER(lease.granted_index)},
     [CHANGESET_LEASE_REVOKED] = {NUMBER(lease.id)},
     [CHANGESET_MEMBERS_CLEARED] = {{0}},
     [CHANGESET_MEMBER] = {ID(member.id), NUMBER(member.is_learner),

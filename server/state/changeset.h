@@ -16,14 +16,13 @@
 enum changeset_kind {
     CHANGESET_KV = 1,
     CHANGESET_LEASE_GRANTED,
-    CHANGESET_LEASE_ENDING, /* its keys are being deleted */
-    CHANGESET_LEASE_REVOKED,
-    CHANGESET_MEMBERS_CLEARED, /* the rows of the new list follow */
-    CHANGESET_MEMBER,          /* new or changed */
-    CHANGESET_CONFIGURATION,   /* Raft's, encoded; not in the digest */
-    CHANGESET_MEMBER_REMOVED,  /* member.id alone; it may be known already */
-    CHANGESET_KV_REMOVED,      /* by compaction; not in the digest, since each
-                                  member removes in its own time */
+    CHANGESET_LEASE_REVOKED = 4, /* the numbers are part of the digest */
+    CHANGESET_MEMBERS_CLEARED,   /* the rows of the new list follow */
+    CHANGESET_MEMBER,            /* new or changed */
+    CHANGESET_CONFIGURATION,     /* Raft's, encoded; not in the digest */
+    CHANGESET_MEMBER_REMOVED,    /* member.id alone; it may be known already */
+    CHANGESET_KV_REMOVED,        /* by compaction; not in the digest, since each
+                                    member removes in its own time */
     CHANGESET_LEASE_TIME, /* the end of a lease, or with id 0 the lease time */
     CHANGESET_AUTH,       /* a user or role, new, changed or deleted */
     CHANGESET_ALARM,      /* activated or deactivated */
@@ -86,12 +85,11 @@ void changeset_set_values(struct changeset_row *row, enum changeset_kind kind,
                           const struct changeset_value *values);
 
 struct changeset {
-    STAILQ_ENTRY(changeset) link; /* the applier's */
-    raft_index index;             /* applied up to here ... */
-    raft_term term;               /* ... the term of that entry */
-    int64_t revision;             /* the store's after it */
-    int64_t compacted;            /* kv_compacted() after it */
-    uint64_t digest;              /* applier_digest() after it */
+    raft_index index;  /* applied up to here ... */
+    raft_term term;    /* ... the term of that entry */
+    int64_t revision;  /* the store's after it */
+    int64_t compacted; /* kv_compacted() after it */
+    uint64_t digest;   /* applier_digest() after it */
     STAILQ_HEAD(changeset_pages, changeset_page) pages;
     struct changeset_page *last;
     size_t bytes; /* of all rows */

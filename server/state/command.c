@@ -12,6 +12,9 @@
 #include "server/state/access.h"
 #include "server/state/internal.h"
 
+/* So many compared keys are one unit of work. */
+#define COMPARED_KEYS_PER_UNIT 16
+
 typedef Pawl__Command__V1__Command command;
 
 enum status command_refuse(const char *why, struct arena *arena,
@@ -55,10 +58,6 @@ apply_delete_range(struct applier *a,
 
     etcdserverpb__delete_range_response__init(&out->delete_range);
     st = kv_delete_range(a->kv, rq, arena, &out->delete_range);
-    if (st == ST_OK) { /* the changes may come later, at other members too */
-        locks_delete_range(a->locks, slice_of(rq->key),
-                           slice_of(rq->range_end));
-    }
     if (rq->prev_kv && out->delete_range.deleted > 0 &&
         out->delete_range.n_prev_kvs == 0) {
         out->prev_kvs.revision = kv_revision(a->kv); /* it rises in kv_end() */
@@ -99,19 +98,6 @@ static enum status check_put_of_txn(void *context,
     return ST_OK;
 }
 
-/* Leases and locks follow each operation, as a later one may undo it. */
-static void follow(void *context,
-                   const Etcdserverpb__DeleteRangeRequest *deleted)
-{
-    struct applier *a = ((struct txn_context *)context)->applier;
-
-    if (deleted != NULL) {
-        locks_delete_range(a->locks, slice_of(deleted->key),
-                           slice_of(deleted->range_end));
-    }
-    applier_settle(a);
-}
-
 static enum status apply_txn(struct applier *a,
                              const Etcdserverpb__TxnRequest *rq,
                              struct arena *arena, struct applied *out)
@@ -124,13 +110,13 @@ static enum status apply_txn(struct applier *a,
                                        out->incarnation == a->incarnation),
         .context = &context,
         .check_put = check_put_of_txn,
-        .wrote = follow,
         .compared_max = TXN_COMPARED_KEYS_MAX,
     };
     enum status st = txn_execute(&t, rq, &out->txn);
 
     index_free(context.locks, NULL);
-    out->n_compared = out->txn.n_compared;
+    a->txn = out->txn.rest != NULL ? &out->txn : NULL;
+    out->work += out->txn.n_compared / COMPARED_KEYS_PER_UNIT;
     if (st == ST_COPY_TOO_LARGE) {
         out->text = arena_printf(
             arena, "%s: %zu bytes, at most %zu: use several transactions",
@@ -152,6 +138,7 @@ apply_skip_revisions(struct applier *a,
     int64_t least = kv_revision(a->kv) + (rq->n_min > 0 ? rq->n_min : 1);
 
     kv_skip_to(a->kv, rq->revision > least ? rq->revision : least);
+    kv_step(a->kv, SIZE_MAX); /* once after a rescue: one step will do */
     command_end_all_locks(a);
     return ST_OK;
 }
@@ -272,7 +259,7 @@ void configuration_apply(struct applier *a, const struct raft_entry *e,
     /* For a copy of state.db, which must suffice to begin a log with. The
      * digest has the members that follow. */
     (void)changeset_append(
-        a->newest,
+        a->changes,
         &(struct changeset_row){.kind = CHANGESET_CONFIGURATION,
                                 .configuration = {e->data, e->size}},
         0);

@@ -9,8 +9,6 @@
 #include "server/state/changeset.h"
 #include "server/state/members.h"
 
-STAILQ_HEAD(changeset_list, changeset);
-
 /* A changeset that was taken: the store's revision at its index. */
 struct mark {
     raft_index index;
@@ -28,17 +26,18 @@ struct applier {
     struct alarm *alarms; /* as applier_alarms() returns them */
     size_t n_alarms;
     raft_index index;
-    raft_term term; /* of the entry at index, or of the one being applied */
-    uint64_t digest;
-    /* Gathered since the last take. The last one, newest, gets the changes of
-     * the next entry. Each before it ends with an entry that left a delete
-     * pending, and gets the rest of its changes when they are written. */
-    struct changeset_list changes;
-    struct changeset *newest;
-    raft_index taken;      /* index at the last take */
-    uint64_t taken_digest; /* of the state then */
-    size_t n_settled;      /* kv_changes() that were noted already */
-    size_t revoke_keys_max;
+    raft_term term;  /* of the entry at index, or of the one being applied */
+    uint64_t digest; /* of the state at index */
+    /* Gathered since the last take; its digest includes the entry in progress.
+     */
+    struct changeset *changes;
+    raft_index taken; /* index at the last take */
+    size_t n_settled; /* kv_changes() that were noted already */
+    /* What the next step of the entry in progress continues, beside a delete of
+     * the store. At most one is set. */
+    struct txn_result *txn; /* it has operations left */
+    int64_t revoking;       /* this lease has keys left */
+    raft_index foreseen;    /* see applier_foresee() */
     /* Of compaction, since the start: given to changesets, taken with them, and
      * deleted in state.db. */
     uint64_t n_removals, n_removals_taken, n_removals_persisted;
@@ -95,6 +94,9 @@ enum status command_lock_acquire(struct applier *a,
 enum status command_lock_release(struct applier *a,
                                  const Pawl__Command__V1__LockRelease *rq,
                                  struct arena *arena, struct applied *out);
+/* Delete keys of a->revoking until the step is full. The lease ends with its
+ * last key. */
+void command_continue_revoke(struct applier *a);
 /* Delete every entry of every lock queue, and revoke its lease. */
 void command_end_all_locks(struct applier *a);
 

@@ -36,13 +36,6 @@ struct lease *lease_find(const struct leases *ls, int64_t id)
                                       (struct slice){bytes, sizeof(bytes)});
 }
 
-struct lease *lease_find_alive(const struct leases *ls, int64_t id)
-{
-    struct lease *l = lease_find(ls, id);
-
-    return l != NULL && !l->ending ? l : NULL;
-}
-
 struct leases *leases_new(void)
 {
     struct leases *ls = mem_alloc(1, sizeof(*ls));
@@ -146,7 +139,6 @@ enum status lease_revoke(struct leases *ls, int64_t id)
     if (l == NULL) {
         return ST_LEASE_NOT_FOUND;
     }
-    ls->n_ending -= l->ending;
     ls->n_recorded -= l->recorded_ms != 0;
     leasetimer_revoked(ls, l);
     index_remove(ls->by_id, &l->item);
@@ -154,31 +146,14 @@ enum status lease_revoke(struct leases *ls, int64_t id)
     return ST_OK;
 }
 
-void lease_mark_ending(struct leases *ls, int64_t id)
-{
-    struct lease *l = lease_find(ls, id);
-
-    ASSERT(l != NULL);
-    ls->n_ending += !l->ending;
-    l->ending = true;
-    leasetimer_ending(ls, l);
-}
-
-bool lease_is_ending(const struct leases *ls, int64_t id)
-{
-    const struct lease *l = lease_find(ls, id);
-
-    return l != NULL && l->ending;
-}
-
 bool lease_exists(const struct leases *ls, int64_t id)
 {
-    return lease_find_alive(ls, id) != NULL;
+    return lease_find(ls, id) != NULL;
 }
 
 int64_t lease_ttl_s(const struct leases *ls, int64_t id)
 {
-    const struct lease *l = lease_find_alive(ls, id);
+    const struct lease *l = lease_find(ls, id);
 
     return l != NULL ? l->ttl_s : 0;
 }
@@ -195,7 +170,7 @@ uint64_t leases_time(const struct leases *ls)
 
 bool lease_record_end(struct leases *ls, int64_t id, uint64_t end_ms)
 {
-    struct lease *l = lease_find_alive(ls, id);
+    struct lease *l = lease_find(ls, id);
 
     if (l == NULL) {
         return false;
@@ -307,7 +282,7 @@ bool lease_next_key(const struct leases *ls, int64_t id, struct slice after,
 
 struct slice *lease_keys(const struct leases *ls, int64_t id, size_t *n)
 {
-    const struct lease *l = lease_find_alive(ls, id);
+    const struct lease *l = lease_find(ls, id);
     size_t count = l != NULL ? lease_key_count(ls, id) : 0;
     struct index_cursor cursor;
     struct index_item *item;
@@ -330,7 +305,7 @@ struct slice *lease_keys(const struct leases *ls, int64_t id, size_t *n)
 
 size_t leases_count(const struct leases *ls)
 {
-    return index_count(ls->by_id) - ls->n_ending;
+    return index_count(ls->by_id);
 }
 
 int64_t *leases_ids(const struct leases *ls, size_t *n)
@@ -343,11 +318,7 @@ int64_t *leases_ids(const struct leases *ls, size_t *n)
     for (struct index_item *item =
              index_seek(ls->by_id, (struct slice){NULL, 0}, true, &cursor);
          item != NULL; item = index_next(&cursor)) {
-        const struct lease *l = (struct lease *)item;
-
-        if (!l->ending) {
-            ids[(*n)++] = l->id;
-        }
+        ids[(*n)++] = ((struct lease *)item)->id;
     }
     ASSERT(*n == count);
     return ids;
@@ -361,7 +332,7 @@ size_t lease_keys_from(const struct leases *ls, int64_t id, struct slice from,
     struct index_item *item;
     size_t n = 0;
 
-    if (lease_find_alive(ls, id) == NULL) {
+    if (lease_find(ls, id) == NULL) {
         return 0;
     }
     buffer_reserve(&start, ID_BYTES + from.size);
@@ -392,8 +363,7 @@ size_t leases_ids_from(const struct leases *ls, int64_t from, int64_t *ids,
     item = index_seek(ls->by_id, (struct slice){start, sizeof(start)}, true,
                       &cursor);
     while (n < n_max && item != NULL) {
-        ids[n] = ((struct lease *)item)->id;
-        n += !((struct lease *)item)->ending;
+        ids[n++] = ((struct lease *)item)->id;
         item = index_next(&cursor);
     }
     return n;

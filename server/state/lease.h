@@ -47,22 +47,12 @@ void lease_count_for(struct leases *ls, int64_t id, const char *user,
  */
 enum status lease_grant(struct leases *ls, int64_t id, int64_t ttl_s,
                         uint64_t index);
-/* That index, also of a lease that is ending; 0: no such lease. It tells apart
- * leases that had the same id, which clients may choose. */
+/* That index; 0: no such lease. It tells apart leases that had the same id,
+ * which clients may choose. */
 uint64_t lease_granted_index(const struct leases *ls, int64_t id);
 /* Remove a lease. The caller deletes its keys, and detaches them before the
  * same id is used again. */
 enum status lease_revoke(struct leases *ls, int64_t id);
-/*
- * A lease with many keys is ending until the last key is deleted. Its id stays
- * in use, and it has keys. For all other functions, unless they say otherwise,
- * it does not exist any more.
- *
- * Each call makes leases_expired() return it again, so that the next keys are
- * deleted.
- */
-void lease_mark_ending(struct leases *ls, int64_t id);
-bool lease_is_ending(const struct leases *ls, int64_t id);
 bool lease_exists(const struct leases *ls, int64_t id);
 int64_t lease_ttl_s(const struct leases *ls, int64_t id); /* granted; 0: none */
 /*
@@ -76,8 +66,8 @@ void lease_detach(struct leases *ls, int64_t id, struct slice key);
  * point into the lease. NULL and 0 if none.
  */
 struct slice *lease_keys(const struct leases *ls, int64_t id, size_t *n);
-/* The first one after that key, also of a lease that is ending; false if none.
- * Good until it is detached. */
+size_t lease_key_count(const struct leases *ls, int64_t id);
+/* The first one after that key; false if none. Good until it is detached. */
 bool lease_next_key(const struct leases *ls, int64_t id, struct slice after,
                     struct slice *key);
 /*
@@ -134,6 +124,13 @@ void leases_stop_clock(struct leases *ls);
 #define LEASE_RENEWS_LATER INT64_C(-1)
 int64_t lease_renew(struct leases *ls, int64_t id, uint64_t now_ms);
 bool lease_is_renewing(const struct leases *ls, int64_t id);
+/* True if it is renewing, and its checkpoint was proposed. Its full TTL starts
+ * when that is applied, here or at any later leader. */
+bool lease_renewal_is_logged(const struct leases *ls, int64_t id);
+/* The committed entry at index may end the lease. No effect if there is no such
+ * lease. The second function returns the newest such index, or 0. */
+void lease_expect_revoke(struct leases *ls, int64_t id, uint64_t index);
+uint64_t lease_expected_revoke(const struct leases *ls, int64_t id);
 /* Whole seconds left, rounded down; -1: no such lease or clock stopped. */
 int64_t lease_remaining_s(const struct leases *ls, int64_t id, uint64_t now_ms);
 /* For the order of expiry: by ms, then by number. The lease must exist. If the
@@ -153,8 +150,6 @@ struct lease_expiry lease_expiry(const struct leases *ls, int64_t id,
  */
 size_t leases_expired(struct leases *ls, uint64_t now_ms, int64_t *ids,
                       size_t max, size_t keys_max);
-/* True if leases_expired() would return a lease that is ending. */
-bool leases_have_ending(const struct leases *ls);
 /* The proposed revoke will not be applied: return the lease again from due_ms
  * on. No effect on a lease that leases_expired() has not returned. */
 void lease_expire_again(struct leases *ls, int64_t id, uint64_t due_ms);

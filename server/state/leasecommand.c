@@ -21,6 +21,7 @@ static enum status grant(struct applier *a, int64_t id, int64_t ttl_s)
         row.lease.granted_index = a->index + 1;
         applier_note(a, &row);
         a->figures.leases_granted++;
+        a->foreseen = 0; /* entries that end this lease have not marked it */
     }
     return st;
 }
@@ -44,52 +45,35 @@ static void record_end(struct applier *a, int64_t id, uint64_t end_ms)
     }
 }
 
-/* The first keys of a lease, in byte order (REV5). True if those were all. */
-static bool delete_lease_keys(struct applier *a, int64_t id)
-{
-    struct slice key = {NULL, 0};
-    size_t n = 0;
-
-    while (lease_next_key(a->leases, id, key, &key)) {
-        if (kv_is_pending(a->kv, key, &key)) {
-            continue; /* deleted, and detached when that is written */
-        }
-        if (n == a->revoke_keys_max) {
-            return false;
-        }
-        kv_delete(a->kv, key);
-        n++;
-    }
-    return true;
-}
-
-/*
- * End a lease, which must be there. False: it has more keys than one entry
- * deletes, and is ending from now on; the leader proposes its revoke again
- * until it is gone (node/lease.c).
- */
-static bool revoke(struct applier *a, int64_t id, struct applied *out)
+/* In byte order (REV5). */
+void command_continue_revoke(struct applier *a)
 {
     struct changeset_row row = {.kind = CHANGESET_LEASE_REVOKED};
-    bool is_over = delete_lease_keys(a, id);
+    struct slice key = {NULL, 0};
+    enum status st;
 
-    record_end(a, id, 0);
-    applier_settle(a); /* detaches them */
-    out->ended_lease = lease_is_ending(a->leases, id) ? id : 0;
-    if (is_over) {
-        enum status st = lease_revoke(a->leases, id);
-
-        ASSERT(st == ST_OK);
-        a->figures.leases_revoked++;
-    } else {
-        row.kind = CHANGESET_LEASE_ENDING;
-        row.lease.granted_index = lease_granted_index(a->leases, id);
-        out->ended_lease = 0;
-        lease_mark_ending(a->leases, id);
+    while (lease_next_key(a->leases, a->revoking, key, &key)) {
+        if (kv_step_is_full(a->kv)) {
+            return;
+        }
+        kv_delete(a->kv, key);
     }
-    row.lease.id = id;
+    applier_settle(a); /* detaches them */
+    record_end(a, a->revoking, 0);
+    st = lease_revoke(a->leases, a->revoking);
+    ASSERT(st == ST_OK);
+    a->figures.leases_revoked++;
+    row.lease.id = a->revoking;
     applier_note(a, &row);
-    return is_over;
+    a->revoking = 0;
+}
+
+/* End a lease, which must exist, in this step or a later one. */
+static void revoke(struct applier *a, int64_t id)
+{
+    ASSERT(a->revoking == 0 && lease_exists(a->leases, id));
+    a->revoking = id;
+    command_continue_revoke(a);
 }
 
 enum status command_lease_grant(struct applier *a,
@@ -123,20 +107,15 @@ enum status command_lease_revoke(struct applier *a,
             (unsigned long long)rq->expiry_term, (unsigned long long)a->term);
         return ST_NOT_APPLIED;
     }
-    if (!lease_exists(a->leases, rq->id) &&
-        !lease_is_ending(a->leases, rq->id)) {
+    if (!lease_exists(a->leases, rq->id)) {
         return ST_LEASE_NOT_FOUND;
     }
     if (rq->expiry_term != 0 &&
         lease_granted_index(a->leases, rq->id) > rq->applied_index) {
         return ST_LEASE_NOT_FOUND;
     }
-    a->figures.leases_expired +=
-        rq->expiry_term != 0 && !lease_is_ending(a->leases, rq->id);
-    if (!revoke(a, rq->id, out)) {
-        out->half_done = true;
-        out->ending_lease = rq->id;
-    }
+    a->figures.leases_expired += rq->expiry_term != 0;
+    revoke(a, rq->id);
     return ST_OK;
 }
 
@@ -183,8 +162,7 @@ static enum status check_acquire(const struct applier *a,
     if (rq->ttl > LEASE_TTL_MAX_S) {
         return ST_LEASE_TTL_TOO_LARGE;
     }
-    if (lease_is_ending(a->leases, rq->lease) ||
-        (rq->ttl == 0 && !lease_exists(a->leases, rq->lease))) {
+    if (rq->ttl == 0 && !lease_exists(a->leases, rq->lease)) {
         return ST_LEASE_NOT_FOUND;
     }
     /* A lock must not outlive its lease (I7, I10), and a key that becomes an
@@ -331,9 +309,8 @@ enum status command_lock_release(struct applier *a,
         return ST_OK;
     }
     if (rq->revoke_lease) {
-        (void)revoke(a, pair.lease, out); /* the rest goes by itself */
-    }
-    if (kv_get(a->kv, key, &pair)) { /* it did not go with the lease */
+        revoke(a, pair.lease); /* the entry is one of its keys */
+    } else {
         kv_delete(a->kv, key);
     }
     out->lock_release.released = true;
@@ -347,7 +324,6 @@ enum status command_lock_release(struct applier *a,
  */
 void command_end_all_locks(struct applier *a)
 {
-    struct applied unused;
     struct kv_change pair;
     struct slice key;
 
@@ -355,8 +331,54 @@ void command_end_all_locks(struct applier *a)
         bool exists = kv_get(a->kv, key, &pair);
 
         ASSERT(exists);
-        kv_delete(a->kv, key);
-        applier_settle(a);
-        (void)revoke(a, pair.lease, &unused); /* the rest goes by itself */
+        revoke(a, pair.lease);
     }
+}
+
+/* ---- entries that wait --------------------------------------------------- */
+
+raft_index applier_foreseen(const struct applier *a)
+{
+    return a->foreseen > a->index ? a->foreseen : a->index;
+}
+
+/* It does not matter whether the command will be refused: then a keepalive
+ * waits in vain until it is applied. */
+void applier_foresee(struct applier *a, const struct raft_entry *e)
+{
+    const Pawl__Command__V1__Command *c = NULL;
+    struct arena arena;
+
+    ASSERT(e->index == applier_foreseen(a) + 1);
+    a->foreseen = e->index;
+    arena_init(&arena);
+    if (e->type == RAFT_ENTRY_COMMAND) {
+        c = pawl__command__v1__command__unpack(&arena.allocator, e->size,
+                                               e->data);
+    }
+    switch (c != NULL ? c->change_case
+                      : PAWL__COMMAND__V1__COMMAND__CHANGE__NOT_SET) {
+    case PAWL__COMMAND__V1__COMMAND__CHANGE_LEASE_REVOKE:
+        lease_expect_revoke(a->leases, c->lease_revoke->id, e->index);
+        break;
+    case PAWL__COMMAND__V1__COMMAND__CHANGE_LOCK_RELEASE:
+        if (c->lock_release->revoke_lease) {
+            lease_expect_revoke(
+                a->leases, lock_lease_of_key(slice_of(c->lock_release->key)),
+                e->index);
+        }
+        break;
+    case PAWL__COMMAND__V1__COMMAND__CHANGE_SKIP_REVISIONS:
+        a->foreseen--; /* it may end any lease */
+        break;
+    default:
+        break;
+    }
+    arena_release(&arena);
+}
+
+bool applier_keeps_lease(const struct applier *a, int64_t id, raft_index index)
+{
+    return applier_foreseen(a) >= index && lease_exists(a->leases, id) &&
+           lease_expected_revoke(a->leases, id) <= a->index;
 }

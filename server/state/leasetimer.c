@@ -9,7 +9,6 @@
  *     past its end and reported --> due = NEVER, or when to report it again
  *     renewed --> runs; if its end is recorded, only after the next checkpoint,
  *                 and until then due = NEVER
- *     ending: due = AT_ONCE each time that some of its keys were deleted
  *
  * A lease with regular keepalives needs nothing in the log. One without needs a
  * single record, however long it lives, because then the lease time alone
@@ -20,7 +19,6 @@
 #include <stdlib.h>
 
 #define NEVER UINT64_MAX
-#define AT_ONCE 1 /* after the fresh ones, whose 0 must not be hidden */
 
 /* Clients that renew a new lease at all usually do so at once. */
 #define FIRST_KEEPALIVE_MS 5000
@@ -138,15 +136,6 @@ void leasetimer_recorded(struct leases *ls, struct lease *l)
     }
 }
 
-void leasetimer_ending(struct leases *ls, struct lease *l)
-{
-    if (ls->clock_runs) {
-        leave_to_log(ls, l);
-        l->fresh = l->renewing = false;
-        set_due(ls, l, AT_ONCE);
-    }
-}
-
 void leasetimer_revoked(struct leases *ls, struct lease *l)
 {
     if (ls->clock_runs) {
@@ -223,13 +212,9 @@ static void start_lease(struct leases *ls, struct lease *l, uint64_t now_ms,
             l->recorded_ms > ls->time_ms ? l->recorded_ms - ls->time_ms : 0;
     }
     l->end_ms = now_ms + left_ms + extra_ms;
-    if (l->ending) {
-        l->due_ms = AT_ONCE;
-    } else {
-        l->due_ms =
-            l->in_log ? l->end_ms
-                      : smaller(l->end_ms, now_ms + patience_ms(ls, l, now_ms));
-    }
+    l->due_ms = l->in_log
+                    ? l->end_ms
+                    : smaller(l->end_ms, now_ms + patience_ms(ls, l, now_ms));
     heap_add(ls, l);
 }
 
@@ -260,7 +245,7 @@ void leases_stop_clock(struct leases *ls)
 
 int64_t lease_renew(struct leases *ls, int64_t id, uint64_t now_ms)
 {
-    struct lease *l = lease_find_alive(ls, id);
+    struct lease *l = lease_find(ls, id);
 
     if (l == NULL || !ls->clock_runs) {
         return 0;
@@ -286,14 +271,35 @@ int64_t lease_renew(struct leases *ls, int64_t id, uint64_t now_ms)
 
 bool lease_is_renewing(const struct leases *ls, int64_t id)
 {
-    const struct lease *l = lease_find_alive(ls, id);
+    const struct lease *l = lease_find(ls, id);
 
     return l != NULL && ls->clock_runs && l->renewing;
 }
 
+bool lease_renewal_is_logged(const struct leases *ls, int64_t id)
+{
+    return lease_is_renewing(ls, id) && !lease_find(ls, id)->to_log;
+}
+
+void lease_expect_revoke(struct leases *ls, int64_t id, uint64_t index)
+{
+    struct lease *l = lease_find(ls, id);
+
+    if (l != NULL) {
+        l->expected_revoke = larger(l->expected_revoke, index);
+    }
+}
+
+uint64_t lease_expected_revoke(const struct leases *ls, int64_t id)
+{
+    const struct lease *l = lease_find(ls, id);
+
+    return l != NULL ? l->expected_revoke : 0;
+}
+
 int64_t lease_remaining_s(const struct leases *ls, int64_t id, uint64_t now_ms)
 {
-    const struct lease *l = lease_find_alive(ls, id);
+    const struct lease *l = lease_find(ls, id);
 
     if (l == NULL || !ls->clock_runs) {
         return -1;
@@ -307,7 +313,7 @@ int64_t lease_remaining_s(const struct leases *ls, int64_t id, uint64_t now_ms)
 struct lease_expiry lease_expiry(const struct leases *ls, int64_t id,
                                  uint64_t now_ms)
 {
-    const struct lease *l = lease_find_alive(ls, id);
+    const struct lease *l = lease_find(ls, id);
     bool has_end;
 
     ASSERT(l != NULL);
@@ -326,7 +332,7 @@ size_t leases_expired(struct leases *ls, uint64_t now_ms, int64_t *ids,
            ls->n_heap > 0 && ls->heap[0]->due_ms <= now_ms) {
         struct lease *l = ls->heap[0];
 
-        if (!l->ending && l->due_ms < l->end_ms) { /* no keepalive came */
+        if (l->due_ms < l->end_ms) { /* no keepalive came */
             enter_to_log(ls, l);
             set_due(ls, l, l->end_ms);
             n_overdue++;
@@ -338,11 +344,6 @@ size_t leases_expired(struct leases *ls, uint64_t now_ms, int64_t *ids,
         set_due(ls, l, NEVER);
     }
     return n;
-}
-
-bool leases_have_ending(const struct leases *ls)
-{
-    return ls->n_ending > 0 && ls->n_heap > 0 && ls->heap[0]->due_ms <= AT_ONCE;
 }
 
 void lease_expire_again(struct leases *ls, int64_t id, uint64_t due_ms)

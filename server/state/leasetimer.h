@@ -17,11 +17,11 @@ struct lease {
     struct index_item item;
     uint8_t id_bytes[LEASE_ID_BYTES]; /* the item's key */
     int64_t id, ttl_s;
-    uint64_t granted_index; /* of the entry that granted it */
-    uint64_t recorded_ms;   /* its end, in lease time; 0: not recorded */
-    bool ending;
-    struct budget *share; /* a level of leases.shares; it counts 1 there */
-    uint64_t number;      /* of its grant or last renewal on this member */
+    uint64_t granted_index;   /* of the entry that granted it */
+    uint64_t recorded_ms;     /* its end, in lease time; 0: not recorded */
+    struct budget *share;     /* a level of leases.shares; it counts 1 there */
+    uint64_t number;          /* of its grant or last renewal on this member */
+    uint64_t expected_revoke; /* see lease_expect_revoke() */
     /* While the clock runs: */
     bool fresh;
     bool was_renewed; /* or granted before this member led */
@@ -39,8 +39,7 @@ struct leases {
     struct index *by_id;
     struct index *attachments;
     struct budget shares; /* in leases; not replicated */
-    size_t n_ending;
-    uint64_t time_ms; /* the lease time */
+    uint64_t time_ms;     /* the lease time */
     size_t n_recorded;
     uint64_t last_number; /* of a lease */
     bool clock_runs;
@@ -53,14 +52,10 @@ struct leases {
 
 /* In lease.c. NULL: there is none. */
 struct lease *lease_find(const struct leases *ls, int64_t id);
-struct lease *lease_find_alive(const struct leases *ls, int64_t id);
-/* Of its keys. */
-size_t lease_key_count(const struct leases *ls, int64_t id);
 
 /* In leasetimer.c. No effect unless this member leads. */
 void leasetimer_granted(struct leases *ls, struct lease *l);
 void leasetimer_recorded(struct leases *ls, struct lease *l);
-void leasetimer_ending(struct leases *ls, struct lease *l);
 void leasetimer_revoked(struct leases *ls, struct lease *l);
 
 #endif

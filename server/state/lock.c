@@ -88,6 +88,17 @@ bool lock_name_of_key(struct slice key, struct slice *name)
     return true;
 }
 
+int64_t lock_lease_of_key(struct slice key)
+{
+    char digits[SUFFIX_BYTES] = "";
+    struct slice name;
+
+    if (lock_name_of_key(key, &name) && key.size - name.size < SUFFIX_BYTES) {
+        memcpy(digits, key.data + name.size + 1, key.size - name.size - 1);
+    }
+    return strtoll(digits, NULL, 16);
+}
+
 bool lock_is_entry(struct slice key, int64_t lease, struct slice *name)
 {
     char suffix[SUFFIX_BYTES];
@@ -231,23 +242,6 @@ void locks_update(struct locks *l, const struct kv_change *change)
     }
     if (lock_is_entry(change->key, change->lease, &name)) {
         add(l, change, name);
-    }
-}
-
-void locks_delete_range(struct locks *l, struct slice key,
-                        struct slice range_end)
-{
-    bool open = range_end.size == 1 && range_end.data[0] == 0;
-    struct index_cursor cursor;
-    struct index_item *item;
-
-    if (range_end.size == 0) {
-        return; /* a single key is deleted at once */
-    }
-    while ((item = index_seek(l->by_key, key, true, &cursor)) != NULL &&
-           (open || slice_compare((struct slice){item->key, item->key_size},
-                                  range_end) < 0)) {
-        drop(l, item);
     }
 }
 

@@ -32,6 +32,8 @@ void lock_keys_below(struct slice name, struct arena *arena, struct slice *from,
 /* The lock that such a key belongs to, if it is an entry: what comes before the
  * last '/'. False if there is none. */
 bool lock_name_of_key(struct slice key, struct slice *name);
+/* The lease that such a key is attached to, if it is an entry. Else any id. */
+int64_t lock_lease_of_key(struct slice key);
 /* Is a key that is attached to this lease (0: none) an entry? *name, if not
  * NULL, gets the lock's name: a part of key. */
 bool lock_is_entry(struct slice key, int64_t lease, struct slice *name);
@@ -49,11 +51,6 @@ void locks_free(struct locks *l); /* NULL is fine */
 /* A change of the store, in order; or at start, each live pair. Keys that are
  * no entries are skipped. */
 void locks_update(struct locks *l, const struct kv_change *change);
-/* A DeleteRange took effect. Its changes may be written later (kv_work()), at
- * another time on each member, but the holder of a lock may not depend on that.
- */
-void locks_delete_range(struct locks *l, struct slice key,
-                        struct slice range_end);
 
 struct lock_state {
     bool held;

@@ -132,8 +132,6 @@ static bool write_row(struct statedb *db, const struct changeset_row *row)
         return true;
     case CHANGESET_LEASE_GRANTED:
         return add_row(db, T_LEASES, row);
-    case CHANGESET_LEASE_ENDING:
-        return remove_row(db, T_LEASES, row) && add_row(db, T_LEASES, row);
     case CHANGESET_LEASE_REVOKED:
         return remove_row(db, T_LEASES, row);
     case CHANGESET_LEASE_TIME:

@@ -28,8 +28,7 @@ struct catchup_config {
     struct kvhistory *history; /* borrowed */
     struct applier *applier;   /* borrowed */
     struct slice from, to;     /* keys, as in struct interval_node; borrowed */
-    int64_t first, last; /* revisions; none of them is pending (kv_pending)
-                          */
+    int64_t first, last;       /* revisions */
     struct event_options options;
     void (*on_fetched)(void *context); /* the next step can be taken */
     void *context;

@@ -91,10 +91,7 @@ static const struct kv *the_kv(const struct hub *h)
 
 int64_t hub_revision(const struct hub *h)
 {
-    int64_t oldest, newest;
-
-    return kv_pending(the_kv(h), &oldest, &newest) ? oldest - 1
-                                                   : kv_revision(the_kv(h));
+    return kv_revision(the_kv(h));
 }
 
 /* ---- states -------------------------------------------------------------- */
@@ -371,9 +368,7 @@ static void on_changes(void *context, const struct kv_change *changes, size_t n)
 {
     struct hub *h = context;
     int64_t complete = hub_revision(h);
-    bool is_whole = n > 0 && h->newest == h->seen && complete == h->seen + 1 &&
-                    changes[0].mod_revision == complete &&
-                    changes[n - 1].mod_revision == complete;
+    bool is_whole = n > 0 && h->newest == h->seen && complete == h->seen + 1;
 
     h->newest = MAX(h->newest, kv_revision(the_kv(h)));
     if (n > 0) { /* else a snapshot was installed */

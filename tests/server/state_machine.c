@@ -29,8 +29,10 @@ bool slice_is(struct slice s, const char *text)
 void state_machine_init(struct state_machine *m, state_machine_fetch *fetch,
                         void *context)
 {
-    *m = (struct state_machine){
-        .term = 1, .fetch = fetch, .fetch_context = context};
+    *m = (struct state_machine){.term = 1,
+                                .work_max = SIZE_MAX,
+                                .fetch = fetch,
+                                .fetch_context = context};
     m->applier = applier_new();
     arena_init(&m->arena);
 }
@@ -63,7 +65,11 @@ enum status state_machine_entry(struct state_machine *m,
         .data = size > 0 ? data : NULL,
     };
 
-    applier_apply(m->applier, &e, &m->arena, &m->out);
+    while (!applier_step(m->applier, &e, m->work_max, &m->arena, &m->out)) {
+        if (m->between_steps != NULL) {
+            m->between_steps();
+        }
+    }
     return m->out.status;
 }
 

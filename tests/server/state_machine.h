@@ -20,6 +20,8 @@ struct state_machine {
     struct arena arena; /* lives as long as the machine */
     raft_term term;
     struct applied out; /* result of the last entry */
+    size_t work_max;    /* of a step; SIZE_MAX unless the test lowers it */
+    void (*between_steps)(void); /* of one entry; or NULL */
     /* The fencing token of all further commands. */
     const char *fence_key; /* NULL: none */
     int64_t fence_token;

@@ -243,10 +243,8 @@ START_TEST(put_pairs_are_found_by_their_revision)
     ck_assert_int_eq(previous, 3);
     ck_assert(!kv_find_previous(kv, slice("007"), 5, &previous, &sub));
     kv_persisted(kv, 5);
-    kv_begin(kv);
-    while (kv_work(kv, 10)) {
+    while (kv_release(kv, 10)) {
     }
-    kv_end(kv);
     ck_assert(!kv_find_put(kv, slice("007"), 2, 0, &pair));
     ck_assert(kv_find_put(kv, slice("007"), 5, 0, &pair));
 }

@@ -34,8 +34,7 @@ static void setup(void)
     open_db();
     state_machine_init(&all, NULL, NULL);
     state_machine_init(&m, state_machine_fetch_statedb, db);
-    applier_set_steps(all.applier, SIZE_MAX, 3);
-    applier_set_steps(m.applier, 3, 3); /* deletes are often pending */
+    m.work_max = 3;
 }
 
 static void teardown(void)
@@ -50,9 +49,6 @@ static void save(void)
 {
     struct changeset *c;
 
-    while (!applier_is_settled(m.applier)) {
-        (void)applier_work(m.applier, 5);
-    }
     while ((c = applier_take_changes(m.applier)) != NULL) {
         ck_assert_int_eq(statedb_write(db, &c, 1), STATEDB_OK);
         applier_persisted(m.applier, changeset_index(c));
@@ -87,7 +83,7 @@ static size_t restart(void)
     statedb_close(db);
     open_db();
     state_machine_init(&m, state_machine_fetch_statedb, db);
-    applier_set_steps(m.applier, 3, 3);
+    m.work_max = 3;
     ck_assert_int_eq(statedb_load(db, m.applier), STATEDB_OK);
     return bytes;
 }

@@ -90,9 +90,7 @@ static void sync_to(int64_t revision)
 {
     disk.synced = revision > disk.synced ? revision : disk.synced;
     kv_persisted(kv, revision);
-    kv_begin(kv);
-    ck_assert(!kv_work(kv, SIZE_MAX));
-    kv_end(kv);
+    ck_assert(!kv_release(kv, SIZE_MAX));
 }
 
 static ProtobufCBinaryData bytes(const char *s)
@@ -1028,32 +1026,6 @@ START_TEST(oldest_is_the_live_pair_with_the_lowest_create_revision)
 }
 END_TEST
 
-START_TEST(oldest_is_not_a_key_whose_delete_is_pending)
-{
-    const struct slice from = text_slice("b/"), to = text_slice("b0");
-    struct kv_change pair;
-
-    kv_set_delete_at_once_max(kv, 0);
-    put("b/d", "1");
-    put("b/c", "1");
-    put("b/b", "1");
-    put("b/z", "1");
-    put("b/a", "1");
-    erase("b/b", "b/e");
-    ck_assert(kv_oldest(kv, from, to, &pair));
-    ck_assert(slice_is(pair.key, "b/z"));
-    put("b/c", "2"); /* leaves two parts */
-    erase("b/z", "b/~");
-    ck_assert(kv_oldest(kv, from, to, &pair));
-    ck_assert(slice_is(pair.key, "b/a"));
-    erase("b/a", "");
-    ck_assert(kv_oldest(kv, from, to, &pair));
-    ck_assert(slice_is(pair.key, "b/c"));
-    erase("b/", "b/~");
-    ck_assert(!kv_oldest(kv, from, to, &pair));
-}
-END_TEST
-
 int main(void)
 {
     const TTest *const tests[] = {
@@ -1097,7 +1069,6 @@ int main(void)
         DEL2_prev_kvs_in_key_order,
         DEL3_deletes_name_the_lease_to_detach,
         oldest_is_the_live_pair_with_the_lowest_create_revision,
-        oldest_is_not_a_key_whose_delete_is_pending,
         invalid_rows_are_refused_at_load,
         random_history_agrees_with_the_model,
     };

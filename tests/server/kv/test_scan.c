@@ -123,25 +123,6 @@ static void fill(uint64_t n, size_t value_size)
     }
 }
 
-/* Write some of the pending deletes, and free old values. */
-static void work(size_t n_max)
-{
-    kv_begin(kv);
-    (void)kv_work(kv, n_max);
-    end();
-}
-
-/* state.db has everything up to revision, but never a part of a delete. */
-static void persist(int64_t revision)
-{
-    int64_t oldest, newest;
-
-    if (kv_pending(kv, &oldest, &newest) && revision >= oldest) {
-        revision = oldest - 1;
-    }
-    kv_persisted(kv, revision);
-}
-
 /* What may happen between two steps. */
 static void go_on(void)
 {
@@ -155,9 +136,9 @@ static void go_on(void)
         }
     }
     if (below(3) == 0) {
-        persist(kv_revision(kv) - (int64_t)below(10));
+        kv_persisted(kv, kv_revision(kv) - (int64_t)below(10));
     }
-    work(below(50));
+    (void)kv_release(kv, below(50));
 }
 
 /* ---- reading ------------------------------------------------------------- */
@@ -293,7 +274,6 @@ START_TEST(read_in_steps_returns_the_same_bytes)
 {
     size_t long_ones = 0, fetched = 0;
 
-    kv_set_delete_at_once_max(kv, 5);
     fill(KEYS, 20);
     for (int i = 0; i < ROUNDS; i++) {
         Etcdserverpb__RangeRequest rq = random_request();
@@ -326,7 +306,6 @@ START_TEST(count_at_an_old_revision_visits_only_changed_keys)
     expected = in_one_go(&rq);
     put(10 * KEYS, 1);
     erase(KEYS, 3);
-    erase(2 * KEYS, 5 * KEYS); /* pending */
     got = scan(&rq, NULL);
     check_equal(&got, &expected);
     ck_assert_uint_eq(seen.steps, 1);
@@ -352,7 +331,7 @@ static void change_model(void)
         erase(key, n);
         memset(exists + key, 0, n);
     }
-    work(below(40));
+    (void)kv_release(kv, below(40));
 }
 
 /* Also of a moment within a revision, and with writes between the steps. */
@@ -365,7 +344,6 @@ START_TEST(count_at_an_old_revision_is_that_of_the_model)
     } past[ROUNDS];
     size_t long_ones = 0;
 
-    kv_set_delete_at_once_max(kv, 5);
     for (uint64_t i = 0; i < MODEL_KEYS; i++) {
         put(i, 1);
         exists[i] = true;
@@ -427,8 +405,8 @@ START_TEST(E06_old_revisions_depend_only_on_applied_entries)
     erase(1, 2);
     fill(3, 10);
     for (int64_t persisted = 1; persisted <= kv_revision(kv); persisted++) {
-        persist(persisted);
-        work(SIZE_MAX);
+        kv_persisted(kv, persisted);
+        (void)kv_release(kv, SIZE_MAX);
         for (rq.revision = 2; rq.revision < kv_revision(kv); rq.revision++) {
             struct buffer got = scan(&rq, NULL);
 

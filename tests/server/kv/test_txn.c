@@ -501,7 +501,7 @@ START_TEST(TXN10_comparison_with_the_last_change_of_many_keys)
     int64_t last, deleted;
     char key[8];
 
-    applier_set_steps(m.applier, 0, 500); /* deletes are written later */
+    m.work_max = 1;
     for (int i = 0; i < 1000; i++) {
         snprintf(key, sizeof(key), "k%03d", i);
         state_machine_put(&m, key, "", 0);
@@ -537,7 +537,7 @@ START_TEST(comparison_that_visits_too_many_keys_is_refused)
     }
     check_refused(unequal, ST_COMPARE_TOO_LARGE);
     ck_assert_int_eq(apply(unchanged), ST_OK);
-    ck_assert_uint_eq(m.out.n_compared, 1 + TXN_COMPARED_KEYS_MAX / 64);
+    ck_assert_uint_eq(m.out.txn.n_compared, 1 + TXN_COMPARED_KEYS_MAX / 64);
     state_machine_put(&m, "k00001", "x", 0); /* found soon */
     ck_assert_int_eq(apply(unequal), ST_OK);
 }
@@ -667,7 +667,7 @@ START_TEST(LCK2_a_lock_follows_each_operation)
     txn *t = new_txn(WHEN(number(CREATE, "l/7", EQUAL, 0)),
                      DO(entry, get_range("l/", "l0", 0)), DO(get("l/7")));
 
-    applier_set_steps(m.applier, 0, 500); /* deletes are written later */
+    m.work_max = 1;
     state_machine_grant(&m, 7, 100);
     check_response(t, "yes; put@2; get@2 l/7= @2");
     lock_inspect(applier_locks(m.applier), text_slice("l"), &lock);
@@ -676,7 +676,7 @@ START_TEST(LCK2_a_lock_follows_each_operation)
     check_response(t, "no; get@2 l/7= @2");
     state_machine_delete(&m, "l/7", NULL);
     t = new_txn(WHEN(), DO(in(entry, NULL), in(del("l/", "l0"), NULL)), DO());
-    check_response(t, "yes; [yes; put@4]; [yes; del@4] @4");
+    check_response(t, "yes; [yes; put@4]; [yes; del@4 l/7=] @4");
     lock_inspect(applier_locks(m.applier), text_slice("l"), &lock);
     ck_assert(!lock.held);
     ck_assert_int_eq(state_machine_revoke(&m, 7, 0), ST_OK);
@@ -696,7 +696,7 @@ static void check_unread(void)
         const char *key, *value;
     } rows[] = {
         {KEYS, "k000", "1"}, {KEYS, "k000", "2"},       {1, "k000", "1"},
-        {200, "k000", "2"},  {KEYS - 199, "k200", "1"},
+        {300, "k000", "2"},  {KEYS - 299, "k300", "1"},
     };
     const struct txn_deferred *u = m.out.txn.deferred;
 
@@ -722,7 +722,7 @@ START_TEST(TXN7_range_read_later_has_only_the_writes_before_it)
 {
     op *all = get_range("k", "l", 0), *old = get_range("k", "l", 2);
     txn *t = new_txn(WHEN(),
-                     DO(all, put("k000", "2"), all, old, del("k", "k2"),
+                     DO(all, put("k000", "2"), all, old, del("k", "k3"),
                         put("kz", "1"), all),
                      DO());
     char key[8];
@@ -731,11 +731,9 @@ START_TEST(TXN7_range_read_later_has_only_the_writes_before_it)
         snprintf(key, sizeof(key), "k%03d", i);
         state_machine_put(&m, key, "1", 0);
     }
+    m.work_max = 50;
     ck_assert_int_eq(apply(t), ST_OK);
     check_unread();
-    while (applier_work(m.applier, 50)) {
-        check_unread(); /* the delete is half written */
-    }
 }
 END_TEST
 
@@ -768,8 +766,10 @@ START_TEST(many_small_deletes_of_one_transaction_are_written_in_steps)
 {
     struct kv *kv = applier_kv(m.applier);
     op *ops[KEYS / 50 + 1] = {NULL};
+    const struct kv_change *changes;
     size_t n;
 
+    m.work_max = 70;
     for (int i = 0; i < KEYS; i++) {
         state_machine_put(&m, arena_printf(&m.arena, "k%03d", i), "1", 0);
     }
@@ -784,18 +784,9 @@ START_TEST(many_small_deletes_of_one_transaction_are_written_in_steps)
             50);
     }
     ck_assert_uint_eq(kv_count(kv), 0);
-    (void)kv_changes(kv, &n);
-    ck_assert_uint_eq(n, kv_delete_at_once_max(kv));
-    while (!applier_is_settled(m.applier)) {
-        const struct kv_change *changes;
-        size_t more;
-
-        (void)applier_work(m.applier, 70);
-        changes = kv_changes(kv, &more);
-        ck_assert_int_eq(changes[0].sub, (int64_t)n);
-        n += more;
-    }
-    ck_assert_uint_eq(n, KEYS);
+    changes = kv_changes(kv, &n); /* of the last step */
+    ck_assert_uint_eq(n, KEYS % 70);
+    ck_assert_int_eq(changes[n - 1].sub, KEYS - 1);
 }
 END_TEST
 

@@ -452,8 +452,7 @@ END_TEST
 
 /* ---- leases with many keys ----------------------------------------------- */
 
-#define STEP 3
-#define KEYS (4 * STEP + 1)
+#define KEYS 200
 
 static void propose(struct three_nodes *w, raft_id at,
                     struct three_nodes_write *out,
@@ -479,15 +478,13 @@ static void start_revoke(struct three_nodes *w, raft_id at,
     propose(w, at, out, &cmd);
 }
 
-/* A lease of a minute with KEYS keys, which takes several entries to end. */
+/* A lease of a minute with KEYS keys, which takes a round for each key to end.
+ */
 static struct three_nodes *three_nodes_with_large_lease(int64_t id)
 {
     struct three_nodes *w = three_nodes_new();
     struct three_nodes_write write;
 
-    for (int i = 0; i < THREE_NODES; i++) {
-        applier_set_steps(w->members[i].applier, 100, STEP);
-    }
     three_nodes_elect(w);
     three_nodes_start_grant(w, 1, &write, id, 60);
     three_nodes_settle(w);
@@ -495,7 +492,7 @@ static struct three_nodes *three_nodes_with_large_lease(int64_t id)
     for (unsigned i = 0; i < KEYS; i++) {
         Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
         Etcdserverpb__PutRequest put = ETCDSERVERPB__PUT_REQUEST__INIT;
-        uint8_t key = (uint8_t)('a' + i);
+        uint8_t key = (uint8_t)(1 + i);
 
         put.key = (ProtobufCBinaryData){1, &key};
         put.lease = id;
@@ -505,6 +502,9 @@ static struct three_nodes *three_nodes_with_large_lease(int64_t id)
         three_nodes_settle(w);
         ck_assert_int_eq(write.st, ST_OK);
         arena_release(&write.arena);
+    }
+    for (int i = 0; i < THREE_NODES; i++) {
+        node_tasks(w->members[i].node)->allowance = 2;
     }
     return w;
 }
@@ -536,28 +536,113 @@ START_TEST(LEA8_a_revoke_returns_when_the_last_of_many_keys_is_gone)
 }
 END_TEST
 
-START_TEST(LEA8_a_new_leader_deletes_the_rest_of_the_keys)
+static bool is_settled(const struct three_nodes *w, raft_id at)
+{
+    return applier_is_settled(w->members[at - 1].applier);
+}
+
+/* One round for each tick, so the entry takes ten seconds. */
+static void pass_round(struct three_nodes *w)
+{
+    three_nodes_pass_tick(w);
+    (void)three_nodes_step(w);
+}
+
+START_TEST(LEA8_a_revoke_in_progress_survives_a_change_of_the_leader)
 {
     struct three_nodes *w = three_nodes_with_large_lease(7);
     raft_id leader = three_nodes_leader_of(w, 1),
             other = three_nodes_follower_of(leader);
     struct three_nodes_write revoke;
 
-    start_revoke(w, leader, &revoke, 7);
-    while (keys_at(w, other) == KEYS) {
+    start_revoke(w, other, &revoke, 7);
+    while (is_settled(w, other)) {
         (void)three_nodes_step(w);
     }
     three_nodes_isolate(w, leader, true);
-    three_nodes_settle(w);
-    ck_assert_uint_gt(keys_at(w, other), 0);
-    three_nodes_pass_ms(w, 5000);
+    while (revoke.done == 0) {
+        pass_round(w);
+    }
+    ck_assert_int_eq(revoke.st, ST_OK); /* later than a request may take */
     ck_assert_uint_eq(keys_at(w, other), 0);
-    ck_assert_int_eq(revoke.done, 0);
-    three_nodes_isolate(w, leader, false);
     three_nodes_pass_ms(w, 1000);
-    ck_assert_int_eq(revoke.done, 1);
-    ck_assert_int_eq(revoke.st, ST_OK);
+    ck_assert_int_eq(three_nodes_put_at(w, other), ST_OK);
     arena_release(&revoke.arena);
+    three_nodes_free(w);
+}
+END_TEST
+
+/* With _i the keepalives come so late that the end of the lease is recorded. */
+START_TEST(keepalives_are_served_while_a_long_entry_is_applied)
+{
+    struct three_nodes *w = three_nodes_with_large_lease(7);
+    raft_id leader = three_nodes_leader_of(w, 1),
+            other = three_nodes_follower_of(leader);
+    struct three_nodes_write grant, revoke;
+    struct three_nodes_query renew;
+    struct three_nodes_read read;
+
+    three_nodes_start_grant(w, leader, &grant, 8, 3);
+    three_nodes_settle(w);
+    start_revoke(w, leader, &revoke, 7);
+    while (is_settled(w, leader)) {
+        (void)three_nodes_step(w);
+    }
+    three_nodes_start_read(w, leader, &read);
+    for (int i = 0; i < 3; i++) {
+        for (int round = 0; round < (_i ? 42 : 5); round++) {
+            pass_round(w);
+        }
+        three_nodes_start_renew(w, other, &renew, 8);
+        while (renew.done == 0) {
+            (void)three_nodes_step(w);
+        }
+        ck_assert(!is_settled(w, leader));
+        ck_assert_int_eq(renew.ttl_s, 3);
+    }
+    ck_assert_int_eq(read.done, 0);
+    three_nodes_settle(w);
+    ck_assert_int_eq(read.st, ST_OK);
+    ck_assert_int_eq(read.done, 1);
+    ck_assert(three_nodes_has_lease(w, leader, 8));
+    arena_release(&grant.arena);
+    arena_release(&revoke.arena);
+    three_nodes_free(w);
+}
+END_TEST
+
+/* A faster member may have responded to them already. */
+START_TEST(keepalive_waits_for_a_committed_grant_or_revoke_of_its_lease)
+{
+    struct three_nodes *w = three_nodes_with_large_lease(7);
+    raft_id leader = three_nodes_leader_of(w, 1),
+            fast = three_nodes_follower_of(leader);
+    struct three_nodes_write writes[4];
+    struct three_nodes_query revoked, granted;
+
+    node_tasks(w->members[fast - 1].node)->allowance = 2000;
+    three_nodes_start_grant(w, fast, &writes[0], 8, 60);
+    three_nodes_settle(w);
+    start_revoke(w, fast, &writes[1], 7);
+    start_revoke(w, fast, &writes[2], 8);
+    three_nodes_start_grant(w, fast, &writes[3], 9, 60);
+    while (writes[3].done == 0) {
+        (void)three_nodes_step(w);
+    }
+    ck_assert(three_nodes_has_lease(w, leader, 8));
+    three_nodes_start_renew(w, leader, &revoked, 8);
+    three_nodes_start_renew(w, leader, &granted, 9);
+    for (int round = 0; round < 30; round++) {
+        pass_round(w);
+    }
+    ck_assert_int_eq(revoked.done + granted.done, 0);
+    three_nodes_pass_ms(w, 200);
+    ck_assert_int_eq(revoked.done + granted.done, 2);
+    ck_assert_int_eq(revoked.ttl_s, 0);
+    ck_assert_int_eq(granted.ttl_s, 60);
+    for (size_t i = 0; i < ARRAY_LENGTH(writes); i++) {
+        arena_release(&writes[i].arena);
+    }
     three_nodes_free(w);
 }
 END_TEST
@@ -596,7 +681,12 @@ int main(void)
     tcase_add_test(tc, expiry_of_a_lease_does_not_end_the_next_one);
     tcase_add_test(tc,
                    LEA8_a_revoke_returns_when_the_last_of_many_keys_is_gone);
-    tcase_add_test(tc, LEA8_a_new_leader_deletes_the_rest_of_the_keys);
+    tcase_add_test(tc,
+                   LEA8_a_revoke_in_progress_survives_a_change_of_the_leader);
+    tcase_add_loop_test(tc, keepalives_are_served_while_a_long_entry_is_applied,
+                        0, 2);
+    tcase_add_test(
+        tc, keepalive_waits_for_a_committed_grant_or_revoke_of_its_lease);
     tcase_add_test(tc, a_lease_with_many_keys_expires);
     suite_add_tcase(s, tc);
     return suite_main(s);

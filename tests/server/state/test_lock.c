@@ -320,32 +320,6 @@ START_TEST(locks_in_a_tree_of_names_are_independent)
 }
 END_TEST
 
-/* A large delete: its changes are written one by one, later. */
-START_TEST(lock_is_free_before_the_changes_of_a_large_delete_are_written)
-{
-    applier_set_steps(m.applier, 0, 500);
-    for (int64_t i = 1; i <= 3; i++) {
-        state_machine_grant(&m, i, 10);
-        acquire("job", i);
-    }
-    ck_assert(acquire("other", 1));
-    state_machine_delete(&m, "job/", "job0");
-    ck_assert(!applier_is_settled(m.applier));
-    ck_assert(!inspect("job").held);
-    ck_assert(!is_holder("job/1", 2));
-    ck_assert(acquire("job", 2)); /* writes the old key's change first */
-    ck_assert_uint_eq(inspect("job").queued, 1);
-    while (applier_work(m.applier, 1)) {
-    }
-    ck_assert(applier_is_settled(m.applier));
-    ck_assert(slice_is(inspect("job").holder, "job/2"));
-    ck_assert_uint_eq(inspect("job").queued, 1);
-    ck_assert(inspect("other").held);
-    state_machine_delete(&m, "a", "\xff");
-    ck_assert(!inspect("job").held && !inspect("other").held);
-}
-END_TEST
-
 /* Its holder would not notice, and the next waiter would get the lock. */
 START_TEST(I9_a_put_cannot_take_the_lease_of_an_entry_away)
 {
@@ -592,7 +566,7 @@ START_TEST(I9_locks_end_when_a_new_cluster_is_forced)
     Pawl__Command__V1__SkipRevisions skip =
         PAWL__COMMAND__V1__SKIP_REVISIONS__INIT;
 
-    applier_set_steps(m.applier, 100, 1); /* lease 1 ends in steps */
+    m.work_max = 1;
     for (int64_t i = 1; i <= 3; i++) {
         state_machine_grant(&m, i, 10);
     }
@@ -695,7 +669,6 @@ int main(void)
         I10_a_key_of_another_lease_or_none_is_not_taken_for_the_lock,
         keys_below_the_name_that_are_no_entries_do_not_hold_the_lock,
         locks_in_a_tree_of_names_are_independent,
-        lock_is_free_before_the_changes_of_a_large_delete_are_written,
         I9_a_put_cannot_take_the_lease_of_an_entry_away,
         I9_a_put_cannot_make_an_entry_of_an_older_key,
         I9_a_transaction_cannot_put_two_entries_of_one_lock,

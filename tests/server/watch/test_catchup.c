@@ -103,7 +103,6 @@ START_TEST(H8_a_revision_larger_than_a_batch_is_not_split)
     struct catchup *cu;
     char key[16];
 
-    applier_set_steps(machine.applier, SIZE_MAX, 1000);
     for (int i = 0; i < PUTS; i++) {
         snprintf(key, sizeof(key), "k%d", i);
         state_machine_put(&machine, key, "value", 0);

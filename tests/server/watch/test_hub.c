@@ -306,7 +306,8 @@ static void settle(void)
         hub_resume(&clients[i].stream);
     }
     one_node_pass_ms(200);
-    one_node_until(all_are_current());
+    one_node_until(node_pending_proposals(one_node.node) == 0 &&
+                   all_are_current());
     for (size_t i = 0; i < CLIENTS; i++) {
         ck_assert_uint_eq(clients[i].memory.used, clients[i].others);
     }
@@ -367,10 +368,11 @@ static void teardown(void)
     one_node_teardown();
 }
 
-static void run(uint64_t seed, size_t delete_at_once_max)
+static void run(uint64_t seed, size_t allowance)
 {
     rng_init(&rng, seed);
-    applier_set_steps(one_node.applier, delete_at_once_max, 1000);
+    node_tasks(one_node.node)->allowance = allowance;
+    one_node.in_steps = allowance < 10;
     for (unsigned i = 0; i < 6000; i++) {
         change_a_key();
         if (below(3) == 0) {
@@ -391,15 +393,14 @@ static void run(uint64_t seed, size_t delete_at_once_max)
 
 START_TEST(H5_each_watcher_receives_its_events_once_and_in_order)
 {
-    run(1, 100);
+    run(1, 2000);
 }
 END_TEST
 
-/* Every delete of a range is written in steps, while newer revisions are
- * applied. */
-START_TEST(H5_H8_events_are_complete_while_deletes_are_pending)
+/* Every delete of a range is applied in steps, while watchers come and go. */
+START_TEST(H5_H8_events_are_complete_if_deletes_take_several_steps)
 {
-    run(2, 0);
+    run(2, 2);
 }
 END_TEST
 
@@ -760,7 +761,7 @@ int main(void)
     const TTest *const tests[] = {
         H6_changes_in_an_installed_snapshot_are_sent,
         H5_each_watcher_receives_its_events_once_and_in_order,
-        H5_H8_events_are_complete_while_deletes_are_pending,
+        H5_H8_events_are_complete_if_deletes_take_several_steps,
         H5_watcher_of_compacted_revisions_is_removed,
         watchers_that_miss_the_same_events_share_one_batch,
         H5_watcher_catches_up_if_the_first_of_its_reading_is_removed,

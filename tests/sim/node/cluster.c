@@ -528,7 +528,6 @@ static bool nobody_diverges(const struct cluster *c)
         const struct process *p = &c->processes[i];
 
         if (process_is_up(p) && applier_index(p->applier) > 0 &&
-            applier_is_settled(p->applier) &&
             applier_digest(p->applier) !=
                 c->digests[applier_index(p->applier)]) {
             return false;
@@ -844,7 +843,6 @@ struct cluster *cluster_new(const struct run_options *o)
     model_init(&c->model);
     arena_init(&c->arena);
     c->reference = applier_new();
-    applier_set_steps(c->reference, SIZE_MAX, CLUSTER_REVOKE_KEYS);
     c->n_ops = c->n_attempts = 1;
     c->room_ops = c->room_attempts = 64;
     c->ops = raft_mem_alloc(64, sizeof *c->ops);

@@ -54,8 +54,6 @@ struct cluster_figures { /* uint64_t only: they are added up as an array */
     uint64_t checked_keys, checked_ops, undecided;
 };
 
-/* Members leave all that they may for later; the reference does it at once. */
-#define CLUSTER_REVOKE_KEYS 1000
 #define PAUSE_US 4000000 /* at most, of a process */
 
 struct cluster {

@@ -532,8 +532,9 @@ static void diverge(struct process *p)
     uint8_t key[] = "x";
 
     if (!is_one_of_three(c, p) || !process_is_up(p) || p->damaged.state ||
-        p->damaged.diverged || !snapshots_are_at_rest(p) ||
-        !may_harm_state(c, p) || raft_role(node_raft(p->node)) == RAFT_LEADER) {
+        p->damaged.diverged || !applier_is_settled(p->applier) ||
+        !snapshots_are_at_rest(p) || !may_harm_state(c, p) ||
+        raft_role(node_raft(p->node)) == RAFT_LEADER) {
         return;
     }
     put.key = (ProtobufCBinaryData){sizeof key - 1, key};

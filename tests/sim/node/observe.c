@@ -280,16 +280,6 @@ static void look_at_commit(struct process *p)
     }
 }
 
-/* While a delete is pending the digest says nothing, but what is read does. */
-static bool state_differs(const struct process *p, raft_index applied)
-{
-    const struct cluster *c = p->cluster;
-
-    return applier_is_settled(p->applier)
-               ? applier_digest(p->applier) != c->digests[applied]
-               : process_content(p) != c->model.outcomes[applied].content;
-}
-
 /* O5, O7. */
 void observe_state(struct process *p)
 {
@@ -301,10 +291,10 @@ void observe_state(struct process *p)
         return;
     }
     if (p->damaged.diverged) { /* unless a snapshot has come */
-        p->damaged.diverged = applied > c->model.index ||
-                              !applier_is_settled(p->applier) ||
-                              state_differs(p, applied) ||
-                              revision != c->model.outcomes[applied].revision;
+        p->damaged.diverged =
+            applied > c->model.index ||
+            applier_digest(p->applier) != c->digests[applied] ||
+            revision != c->model.outcomes[applied].revision;
         p->applied = applied;
         p->revision = revision;
         return;
@@ -320,7 +310,7 @@ void observe_state(struct process *p)
                     "O6: n%" PRIu64 " applies %" PRIu64 ", it synced %" PRIu64
                     ", committed is %" PRIu64,
                     p->id, applied, p->durable.last, c->model.index);
-    } else if (state_differs(p, applied) ||
+    } else if (applier_digest(p->applier) != c->digests[applied] ||
                revision != c->model.outcomes[applied].revision) {
         oracle_fail(&c->oracle,
                     "O5: n%" PRIu64 " has another state at %" PRIu64, p->id,

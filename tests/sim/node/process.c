@@ -376,7 +376,6 @@ void process_begin(struct process *p)
           p->id, p->durable.hard_state.term, dir->log.first_prev_index + 1,
           p->durable.last, p->applied, dir->vow.held ? ", under a vow" : "");
     configure(p, &config);
-    applier_set_steps(p->applier, 0, CLUSTER_REVOKE_KEYS);
     p->clients = rpc_server_new(p->loop, &limits);
     p->daemon = daemon_new(&config, p->start, p->clients);
     p->daemon->service->config.fragment_bytes =
