@@ -483,8 +483,10 @@ static void start_write(struct rpc_call *c, Pawl__Command__V1__Command *cmd,
     }
     w->user = cmd->user;
     w->takes_all = kind == WRITE_ANY_OUTCOME;
-    w->proposal.is_bulk = (kind == WRITE_KEYS ? w->writer->used : w->bytes) >
-                          s->config.bulk_bytes;
+    w->proposal.cost = command_cost(s->applier, cmd);
+    w->proposal.is_bulk =
+        w->proposal.cost + (kind == WRITE_KEYS ? w->writer->used : w->bytes) >
+        s->config.bulk_bytes;
     node_propose(s->node, &w->proposal, cmd, rpc_call_arena(c), false);
 }
 

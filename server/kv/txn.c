@@ -518,3 +518,58 @@ enum status txn_execute(const struct txn *t, const txn_request *rq,
     }
     return st;
 }
+
+/* ---- cost ---------------------------------------------------------------- */
+
+size_t txn_cost_of_put(const struct kv *kv, const Etcdserverpb__PutRequest *rq)
+{
+    struct kv_change pair;
+
+    return rq->ignore_value &&
+                   kv_get(kv, (struct slice){rq->key.data, rq->key.len}, &pair)
+               ? pair.value.size
+               : 0;
+}
+
+size_t txn_cost_of_delete(const struct kv *kv,
+                          const Etcdserverpb__DeleteRangeRequest *rq)
+{
+    const struct interval i = interval_of(rq->key, rq->range_end);
+
+    return i.single ? 0 : interval_count(kv, &i) * TXN_DELETED_KEY_BYTES;
+}
+
+/* As holds() counts the keys. A value may be compared to its end. */
+static size_t cost_of_comparison(const struct kv *kv,
+                                 const Etcdserverpb__Compare *c)
+{
+    const struct interval i = interval_of(c->key, c->range_end);
+    size_t n = i.single || is_about_existence(c) ? 0 : interval_count(kv, &i);
+
+    if (c->target_union_case == ETCDSERVERPB__COMPARE__TARGET_UNION_VALUE) {
+        return n * (TXN_COMPARED_KEY_BYTES + c->value.len);
+    }
+    return (changes_since(c) > 0 ? n / SINCE_KEYS : n) * TXN_COMPARED_KEY_BYTES;
+}
+
+size_t txn_cost(const struct kv *kv, const txn_request *rq)
+{
+    size_t cost = 0;
+
+    for (size_t i = 0; i < rq->n_compare; i++) {
+        cost += cost_of_comparison(kv, rq->compare[i]);
+    }
+    for (size_t i = 0; i < rq->n_success + rq->n_failure; i++) {
+        const request_op *op =
+            i < rq->n_success ? rq->success[i] : rq->failure[i - rq->n_success];
+
+        if (op->request_case == OP(PUT)) {
+            cost += txn_cost_of_put(kv, op->request_put);
+        } else if (op->request_case == OP(DELETE_RANGE)) {
+            cost += txn_cost_of_delete(kv, op->request_delete_range);
+        } else if (op->request_case == OP(TXN)) {
+            cost += txn_cost(kv, op->request_txn);
+        }
+    }
+    return cost;
+}

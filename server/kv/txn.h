@@ -49,6 +49,18 @@ bool txn_is_serializable(const Etcdserverpb__TxnRequest *rq);
 /* True if any list has a put. */
 bool txn_has_put(const Etcdserverpb__TxnRequest *rq);
 
+/*
+ * What a request would cost beyond its own size, for the store as it is now: in
+ * bytes that take as long to copy. It is an estimate, in O(log n) for each
+ * comparison and operation, and both lists count.
+ */
+size_t txn_cost(const struct kv *kv, const Etcdserverpb__TxnRequest *rq);
+size_t txn_cost_of_put(const struct kv *kv, const Etcdserverpb__PutRequest *rq);
+size_t txn_cost_of_delete(const struct kv *kv,
+                          const Etcdserverpb__DeleteRangeRequest *rq);
+#define TXN_DELETED_KEY_BYTES 256
+#define TXN_COMPARED_KEY_BYTES 64
+
 /* Ranges that the response does not have yet, in the order of the
  * operations. */
 struct txn_deferred {

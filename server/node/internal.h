@@ -13,6 +13,8 @@ LIST_HEAD(lease_query_list, node_lease_query);
 
 #define LEASE_SLOTS 1024
 #define NODE_SAMPLES 10
+/* See node_state_is_behind(). */
+#define COPIED_BYTES_MAX ((size_t)256 << 20)
 
 /* Reads that share one read index. */
 struct read_batch {

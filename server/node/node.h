@@ -229,6 +229,7 @@ struct node_proposal {
                              it ends with ST_NO_LEADER */
     uint64_t lost_ms;     /* with no_deadline: SENT ends then */
     bool is_bulk;         /* set by the caller: others may overtake it */
+    size_t cost;          /* set by the caller with is_bulk: command_cost() */
     size_t bulk_bytes;    /* counted for it since it left QUEUED */
     bool is_change;       /* data is a MemberChange, not a command */
     const uint8_t *data;  /* the encoded command; valid as long as p. NULL: see

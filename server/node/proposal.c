@@ -218,14 +218,17 @@ static enum status try_propose(struct node *n, struct node_proposal *p)
 }
 
 /* Nothing overtakes an entry in the log, or a request on its way to the leader.
- * So bulk proposals wait here, and only a few of them are there. */
+ * So bulk proposals wait here, and only a few of them are there. They
+ * also wait for state.db long before entries have to. */
 static void admit_bulk(struct node *n)
 {
     struct node_proposal *p;
 
     while ((p = TAILQ_FIRST(&n->queued)) != NULL &&
-           n->bulk.used < n->config.bulk_bytes_max) {
-        budget_count(&n->bulk, &p->bulk_bytes, p->size + ENTRY_COST_BYTES);
+           n->bulk.used < n->config.bulk_bytes_max &&
+           n->copied_bytes < COPIED_BYTES_MAX / 8) {
+        budget_count(&n->bulk, &p->bulk_bytes,
+                     p->size + p->cost + ENTRY_COST_BYTES);
         move_proposal(n, p, PROPOSAL_WAITING);
         n->propose_soon = true;
     }

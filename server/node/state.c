@@ -11,8 +11,6 @@
  * limits. */
 #define STATE_BYTES_MAX ((size_t)4 << 20)
 #define STATE_DELAY_MS 500
-/* See node_state_is_behind(). */
-#define COPIED_BYTES_MAX ((size_t)256 << 20)
 
 /* During a snapshot transfer the log keeps at most this many times its usual
  * tail, plus some entries. */

@@ -124,6 +124,10 @@ bool applier_has_alarm(const struct applier *a, Etcdserverpb__AlarmType type);
  * and the alarm NOSPACE refuse these. */
 bool command_adds_data(const Pawl__Command__V1__Command *c);
 
+/* What it would cost now, beyond its own size: see txn_cost(). */
+size_t command_cost(const struct applier *a,
+                    const Pawl__Command__V1__Command *c);
+
 /* The members, and the ids of removed ones: see members.h. */
 struct members;
 const struct members *applier_member_set(const struct applier *a);

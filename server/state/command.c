@@ -8,12 +8,10 @@
  */
 #include <string.h>
 
+#include "server/base/task.h"
 #include "server/kv/index.h"
 #include "server/state/access.h"
 #include "server/state/internal.h"
-
-/* So many compared keys are one unit of work. */
-#define COMPARED_KEYS_PER_UNIT 16
 
 typedef Pawl__Command__V1__Command command;
 
@@ -116,7 +114,7 @@ static enum status apply_txn(struct applier *a,
 
     index_free(context.locks, NULL);
     a->txn = out->txn.rest != NULL ? &out->txn : NULL;
-    out->work += out->txn.n_compared / COMPARED_KEYS_PER_UNIT;
+    out->work += out->txn.n_compared * TXN_COMPARED_KEY_BYTES / WORK_UNIT_BYTES;
     if (st == ST_COPY_TOO_LARGE) {
         out->text = arena_printf(
             arena, "%s: %zu bytes, at most %zu: use several transactions",
@@ -367,6 +365,23 @@ static enum status apply_change(struct applier *a, const command *c,
     default:
         return command_refuse("this version does not support the command",
                               arena, out);
+    }
+}
+
+size_t command_cost(const struct applier *a, const command *c)
+{
+    switch (c->change_case) {
+    case PAWL__COMMAND__V1__COMMAND__CHANGE_PUT:
+        return txn_cost_of_put(a->kv, c->put);
+    case PAWL__COMMAND__V1__COMMAND__CHANGE_DELETE_RANGE:
+        return txn_cost_of_delete(a->kv, c->delete_range);
+    case PAWL__COMMAND__V1__COMMAND__CHANGE_TXN:
+        return txn_cost(a->kv, c->txn);
+    case PAWL__COMMAND__V1__COMMAND__CHANGE_LEASE_REVOKE:
+        return lease_key_count(a->leases, c->lease_revoke->id) *
+               TXN_DELETED_KEY_BYTES;
+    default:
+        return 0;
     }
 }
 
