@@ -74,11 +74,14 @@ static inline struct revision record_change(const struct record *r, uint32_t i)
                : (struct revision){r->mod_revision, r->sub, !r->item.live};
 }
 
+#define PLACE_BYTES 12 /* a revision and a sub-revision */
+
 /* A pair that was replaced before state.db had it. */
 struct replaced {
-    int64_t by_mod_revision; /* with by_sub: the change that replaced it */
-    uint32_t by_sub;
+    struct index_item item;     /* first */
+    uint8_t place[PLACE_BYTES]; /* of the change that replaced it */
     uint32_t value_size;
+    int64_t by_mod_revision; /* of that change */
     int64_t create_revision, version, lease;
     uint8_t *value;
 };
@@ -109,7 +112,6 @@ struct kv {
 
     /* replaced.c */
     struct index *replaced;
-    struct replaced_run *newest_run; /* the last of them; NULL: none */
     bool releases; /* some of them are in state.db and can be freed */
 
     /* compact.c */
