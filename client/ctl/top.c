@@ -2,8 +2,8 @@
  * top.c - an overview of the cluster, updated every second.
  *
  * Each round asks all members at the same time, for their status, the member
- * list and their figures. The member list of
- * one round has the addresses for the next.
+ * list and their figures. The member list of one round has the addresses for
+ * the next.
  */
 #include <inttypes.h>
 #include <poll.h>

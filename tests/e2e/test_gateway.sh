@@ -199,7 +199,9 @@ top_shows() { # ROLES: the first word of each, sorted
     [ "$(awk '/^m[1-3] / { print $2 }' "$dir/top" | sort | xargs)" = "$1" ]
 }
 holds "top finds all members by one" top_shows "follower follower leader"
-verdict "top reads the metrics" 1 "$(grep -c '^locks: 0 held, 0 waiting$' "$dir/top")"
+verdict "top has the locks" 1 "$(grep -c '^locks: 0 held, 0 waiting$' "$dir/top")"
+verdict "top has lag, free space and requests" 2 \
+    "$(grep -cE '^m[1-3] +follower +[0-9]+ms( +[0-9.]+ .?B){2} +[0-9]+ ' "$dir/top")"
 
 # ---- a large response --------------------------------------------------------
 
