@@ -12,6 +12,8 @@
 #define LARGE_BYTES ((size_t)256 << 10)
 /* While more than this is queued for its client, a stream reads nothing. */
 #define WINDOW_BYTES ((size_t)1 << 20)
+/* A read of so many units costs no more than to receive its request. */
+#define SMALL_WORK 8
 
 /* In the call's arena. */
 struct response {
@@ -221,28 +223,43 @@ struct cursor *response_start(struct rpc_call *c, const ProtobufCMessage *head,
     return r->cursor;
 }
 
+size_t response_work_at_once(const struct service *s)
+{
+    size_t left = tasks_work_left(s->cursors.tasks);
+
+    return left > SMALL_WORK ? left : SMALL_WORK;
+}
+
+void response_count_work(const struct service *s, size_t work)
+{
+    if (work > SMALL_WORK) {
+        tasks_spend(s->cursors.tasks, work);
+    }
+}
+
 void response_send_range(struct rpc_call *c, const void *request)
 {
+    const Etcdserverpb__RangeRequest *rq = request;
     struct service *s = rpc_call_service(c);
     struct kv *kv = applier_kv(s->applier);
     Etcdserverpb__RangeResponse rs = ETCDSERVERPB__RANGE_RESPONSE__INIT, *head;
     Etcdserverpb__RangeStreamResponse piece =
         ETCDSERVERPB__RANGE_STREAM_RESPONSE__INIT;
-    enum status st;
+    size_t work = 0, work_max = response_work_at_once(s);
 
-    if (!kv_is_quick(kv, request)) {
-        head = arena_copy(rpc_call_arena(c), &rs, sizeof(rs));
-        cursor_add_range(
-            response_start(c, &head->base, &head->header, 0, false),
-            &(struct kv_read){.rq = request});
+    if (rq->range_end.len > 0 && work_max > KV_QUICK_WORK) {
+        work_max = KV_QUICK_WORK; /* a single pair is one step anyway */
+    }
+    if (!kv_is_writing(kv) &&
+        kv_range(kv, rq, rpc_call_arena(c), &rs, &work, work_max)) {
+        response_count_work(s, work);
+        rs.header = service_header(s, c, kv_revision(kv));
+        piece.range_response = &rs;
+        rpc_call_reply(c, is_stream(c) ? &piece.base : &rs.base);
         return;
     }
-    st = kv_range(kv, request, rpc_call_arena(c), &rs);
-    if (st != ST_OK) {
-        rpc_call_fail(c, st);
-        return;
-    }
-    rs.header = service_header(s, c, kv_revision(kv));
-    piece.range_response = &rs;
-    rpc_call_reply(c, is_stream(c) ? &piece.base : &rs.base);
+    response_count_work(s, work < work_max ? work : work_max); /* in vain */
+    head = arena_copy(rpc_call_arena(c), &rs, sizeof(rs));
+    cursor_add_range(response_start(c, &head->base, &head->header, 0, false),
+                     &(struct kv_read){.rq = rq});
 }

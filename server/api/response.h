@@ -26,6 +26,14 @@ struct cursor *response_start(struct rpc_call *c, const ProtobufCMessage *head,
                               Etcdserverpb__ResponseHeader **header,
                               int64_t revision, bool was_applied);
 
+/*
+ * A read that needs no cursor is work of the round, too. It may do what is left
+ * of the allowance; beyond that, a cursor serves it. A small get is always
+ * served at once, and is not counted.
+ */
+size_t response_work_at_once(const struct service *s);
+void response_count_work(const struct service *s, size_t work);
+
 /* The handler of Range and of RangeStream, when the state may be read. A small
  * range is sent at once, from the store. */
 void response_send_range(struct rpc_call *c, const void *request);

@@ -99,15 +99,18 @@ static void write(struct rpc_call *c, const Etcdserverpb__TxnRequest *rq)
 static void serve(struct rpc_call *c, const void *m)
 {
     struct service *s = rpc_call_service(c);
+    size_t work_max = response_work_at_once(s);
     const struct txn t = {
         .kv = applier_kv(s->applier),
         .arena = rpc_call_arena(c),
         .is_awaited = true,
         .compared_max = READ_COMPARED_KEYS_MAX,
+        .read_work_max = work_max < KV_QUICK_WORK ? work_max : KV_QUICK_WORK,
     };
     struct txn_result result;
     enum status st = txn_execute(&t, m, &result);
 
+    response_count_work(s, txn_work(&result));
     if (st == ST_COMPARE_TOO_LARGE) {
         write(c, m);
     } else if (st != ST_OK) {

@@ -145,14 +145,13 @@ struct record *interval_next(const struct kv *kv, const struct interval *i,
                              struct index_cursor *c);
 size_t interval_count(const struct kv *kv, const struct interval *i);
 
-/* range.c: true if the first `take` pairs of the interval are few and small. */
-bool range_is_short(const struct kv *kv, const struct interval *i, size_t take);
-/* range.c, also for txn.c: true if few pairs of the newest revision have to be
- * read. */
-bool range_is_quick(const struct kv *kv, const Etcdserverpb__RangeRequest *rq);
+/* range.c: copy the bytes of a response of kv_range() before the next write. */
+void range_keep(Etcdserverpb__RangeResponse *rs, struct arena *arena);
 
 /* range.c, also for scan.c: the options of a RangeRequest. */
 bool range_is_in_order(const Etcdserverpb__RangeRequest *rq); /* of keys */
+/* For the response, or to sort by them. */
+bool range_needs_values(const Etcdserverpb__RangeRequest *rq);
 /*
  * How many pairs to read in key order. All, if they must be filtered or sorted
  * first; else the limit plus one, to know whether there are more. With

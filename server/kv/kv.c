@@ -445,18 +445,24 @@ static Mvccpb__KeyValue *copy_pair(const struct record *r, struct arena *arena)
 }
 
 /* Copy the pairs of the interval before they are deleted. */
-static void copy_pairs(const struct kv *kv, const struct interval *interval,
-                       size_t count, struct arena *arena,
+static void copy_pairs(const struct kv *kv,
+                       const Etcdserverpb__DeleteRangeRequest *rq,
+                       struct arena *arena,
                        Etcdserverpb__DeleteRangeResponse *rs)
 {
-    struct index_cursor cursor;
+    Etcdserverpb__RangeRequest range = ETCDSERVERPB__RANGE_REQUEST__INIT;
+    Etcdserverpb__RangeResponse pairs = ETCDSERVERPB__RANGE_RESPONSE__INIT;
+    size_t work = 0;
 
-    rs->prev_kvs = arena_alloc(arena, count * sizeof(rs->prev_kvs[0]));
-    for (struct record *r = interval_first(kv, interval, true, &cursor);
-         r != NULL; r = interval_next(kv, interval, &cursor)) {
-        ASSERT(rs->n_prev_kvs < count);
-        rs->prev_kvs[rs->n_prev_kvs++] = copy_pair(r, arena);
+    range.key = rq->key;
+    range.range_end = rq->range_end;
+    if (!kv_range(kv, &range, arena, &pairs, &work,
+                  rs->deleted == 1 ? SIZE_MAX : KV_QUICK_WORK)) {
+        return; /* they are read in steps */
     }
+    range_keep(&pairs, arena);
+    rs->prev_kvs = pairs.kvs;
+    rs->n_prev_kvs = pairs.n_kvs;
 }
 
 enum status kv_put(struct kv *kv, const Etcdserverpb__PutRequest *rq,
@@ -536,8 +542,8 @@ enum status kv_delete_range(struct kv *kv,
     if (count == 0) {
         return ST_OK;
     }
-    if (rq->prev_kv && (count == 1 || range_is_short(kv, &interval, count))) {
-        copy_pairs(kv, &interval, count, arena, rs);
+    if (rq->prev_kv) {
+        copy_pairs(kv, rq, arena, rs);
     }
     kv->deleting = interval;
     continue_delete(kv);

@@ -106,20 +106,20 @@ enum status kv_check_put(const Etcdserverpb__PutRequest *rq);
 enum status kv_check_delete_range(const Etcdserverpb__DeleteRangeRequest *rq);
 
 /*
- * Read the newest revision: rq->revision is 0, negative, or kv_revision(). The
- * caller initialises *rs and sets its header. Its pairs are in the arena, or in
- * the store until the next write.
+ * Read a small range of the newest revision at once. The caller initialises *rs
+ * and sets its header. Its pairs are in the arena, or in the store until the
+ * next write. Between kv_begin() and kv_end() it sees the writes so far, so it
+ * is for the writer alone.
  *
- * ST_FUTURE_REVISION rq->revision is above kv_revision()
- * ST_COMPACTED it is below kv_compacted(); only scan_new() returns it
+ * The work (task.h) is added to *work. False, and *rs is unchanged: that would
+ * exceed work_max, the revision is another one, or the request is invalid. Then
+ * a scan (scan.h) reads the range, or returns the error.
  */
-enum status kv_range(struct kv *kv, const Etcdserverpb__RangeRequest *rq,
-                     struct arena *arena, Etcdserverpb__RangeResponse *rs);
-/*
- * May kv_range() be used? False if the range is large, of an old revision, or
- * if the store is within a change. Then read it in steps: see scan.h.
- */
-bool kv_is_quick(const struct kv *kv, const Etcdserverpb__RangeRequest *rq);
+bool kv_range(const struct kv *kv, const Etcdserverpb__RangeRequest *rq,
+              struct arena *arena, Etcdserverpb__RangeResponse *rs,
+              size_t *work, size_t work_max);
+/* So much may one request read at once: some ten microseconds. */
+#define KV_QUICK_WORK 256
 
 /*
  * Write. With a status other than ST_OK, nothing changed. rs as for kv_range().

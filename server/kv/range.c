@@ -8,21 +8,6 @@
 
 #include "server/kv/internal.h"
 
-/* Limits for a read in one step: about ten microseconds. */
-#define QUICK_PAIRS 256
-#define QUICK_BYTES ((size_t)256 << 10)
-
-struct selection {
-    const struct kv *kv;
-    const Etcdserverpb__RangeRequest *rq;
-    struct interval interval;
-    struct arena *arena;
-    size_t take; /* at most so many pairs */
-    Mvccpb__KeyValue **kvs;
-    size_t n;
-    size_t count; /* RNG7 */
-};
-
 enum status kv_check_range(const Etcdserverpb__RangeRequest *rq)
 {
     if (rq->key.len == 0) {
@@ -54,6 +39,12 @@ bool range_is_in_order(const Etcdserverpb__RangeRequest *rq)
            rq->sort_order != ETCDSERVERPB__RANGE_REQUEST__SORT_ORDER__DESCEND;
 }
 
+bool range_needs_values(const Etcdserverpb__RangeRequest *rq)
+{
+    return !rq->keys_only ||
+           rq->sort_target == ETCDSERVERPB__RANGE_REQUEST__SORT_TARGET__VALUE;
+}
+
 size_t range_take(const Etcdserverpb__RangeRequest *rq)
 {
     if (rq->limit <= 0 || has_filters(rq)) {
@@ -64,60 +55,6 @@ size_t range_take(const Etcdserverpb__RangeRequest *rq)
         return SIZE_MAX;
     }
     return (size_t)rq->limit + 1;
-}
-
-/* ---- newest revision ----------------------------------------------------- */
-
-static void select_present(struct selection *s)
-{
-    struct index_cursor cursor;
-    Mvccpb__KeyValue *pairs;
-    struct record *r;
-    size_t n;
-
-    s->count = interval_count(s->kv, &s->interval);
-    if (s->rq->count_only || s->count == 0) {
-        return;
-    }
-    n = s->count < s->take ? s->count : s->take;
-    s->kvs = arena_alloc(s->arena, n * sizeof(s->kvs[0]));
-    pairs = arena_alloc(s->arena, n * sizeof(pairs[0]));
-    for (r = interval_first(s->kv, &s->interval, true, &cursor);
-         r != NULL && s->n < n;
-         r = interval_next(s->kv, &s->interval, &cursor)) {
-        record_pair(r, &pairs[s->n]);
-        s->kvs[s->n] = &pairs[s->n];
-        s->n++;
-    }
-    ASSERT(s->n == n);
-}
-
-/* A single key: most reads are of this kind. */
-static void range_one(struct kv *kv, const Etcdserverpb__RangeRequest *rq,
-                      struct arena *arena, Etcdserverpb__RangeResponse *rs)
-{
-    struct slice key = {rq->key.data, rq->key.len};
-    struct record *r = (struct record *)index_find(kv->index, key);
-    struct {
-        Mvccpb__KeyValue *kvs[1];
-        Mvccpb__KeyValue pair;
-    } * one;
-
-    if (r == NULL || !r->item.live) {
-        return;
-    }
-    rs->count = 1;
-    if (rq->count_only) {
-        return;
-    }
-    one = arena_alloc(arena, sizeof(*one));
-    record_pair(r, &one->pair);
-    one->kvs[0] = &one->pair;
-    if (rq->keys_only) {
-        one->pair.value = (ProtobufCBinaryData){0, NULL};
-    }
-    rs->kvs = one->kvs;
-    rs->n_kvs = 1;
 }
 
 /* ---- filter, sort, limit ------------------------------------------------- */
@@ -175,89 +112,81 @@ int range_compare(const void *a, const void *b, void *context)
     return order != 0 ? order : compare_bytes((*x)->key, (*y)->key);
 }
 
-static void cut(struct selection *s, Etcdserverpb__RangeResponse *rs)
+/* ---- small reads --------------------------------------------------------- */
+
+/* Memory for n pairs in rs, in one piece. */
+static void add_pairs(Etcdserverpb__RangeResponse *rs, size_t n,
+                      struct arena *arena)
 {
-    if (s->rq->limit > 0 && (uint64_t)s->n > (uint64_t)s->rq->limit) {
-        s->n = (size_t)s->rq->limit;
-        rs->more = true;
+    Mvccpb__KeyValue *pairs =
+        arena_alloc(arena, n * (sizeof(*pairs) + sizeof(pairs)));
+
+    rs->kvs = (Mvccpb__KeyValue **)(pairs + n);
+    for (size_t i = 0; i < n; i++) {
+        rs->kvs[i] = &pairs[i];
     }
 }
 
-static void answer(struct selection *s, Etcdserverpb__RangeResponse *rs)
+bool kv_range(const struct kv *kv, const Etcdserverpb__RangeRequest *rq,
+              struct arena *arena, Etcdserverpb__RangeResponse *rs,
+              size_t *work, size_t work_max)
 {
-    size_t n_read = s->n;
-
-    s->n = 0;
-    for (size_t i = 0; i < n_read; i++) {
-        if (range_passes(s->rq, s->kvs[i])) {
-            s->kvs[s->n++] = s->kvs[i];
-        }
-    }
-    if (!range_is_in_order(s->rq) && s->n > 1) {
-        qsort_r(s->kvs, s->n, sizeof(s->kvs[0]), range_compare, (void *)s->rq);
-    }
-    cut(s, rs);
-    for (size_t i = 0; s->rq->keys_only && i < s->n; i++) {
-        s->kvs[i]->value = (ProtobufCBinaryData){0, NULL};
-    }
-    rs->count = (int64_t)s->count;
-    rs->n_kvs = s->n;
-    rs->kvs = s->kvs;
-}
-
-/* ---- requests ------------------------------------------------------------ */
-
-enum status kv_range(struct kv *kv, const Etcdserverpb__RangeRequest *rq,
-                     struct arena *arena, Etcdserverpb__RangeResponse *rs)
-{
-    struct selection s = {.kv = kv, .rq = rq, .arena = arena};
-    enum status st = kv_check_range(rq);
-
-    if (st != ST_OK) {
-        return st;
-    }
-    if (rq->revision > kv->revision) {
-        return ST_FUTURE_REVISION;
-    }
-    ASSERT(rq->revision <= 0 || rq->revision == kv->revision);
-    s.interval = interval_of(rq->key, rq->range_end);
-    if (s.interval.single && !has_filters(rq)) {
-        range_one(kv, rq, arena, rs);
-        return ST_OK;
-    }
-    s.take = range_take(rq);
-    select_present(&s);
-    answer(&s, rs);
-    return ST_OK;
-}
-
-bool range_is_short(const struct kv *kv, const struct interval *i, size_t take)
-{
+    const struct interval interval = interval_of(rq->key, rq->range_end);
+    bool needs_values = range_needs_values(rq);
+    Etcdserverpb__RangeResponse result = *rs;
+    size_t n = rq->count_only ? 0 : range_take(rq);
     struct index_cursor cursor;
-    size_t bytes = 0, n = interval_count(kv, i);
+    const struct record *r;
 
-    n = n < take ? n : take;
-    if (n > QUICK_PAIRS) {
+    if (kv_check_range(rq) != ST_OK ||
+        (rq->revision > 0 && rq->revision != kv->revision)) {
         return false;
     }
-    for (struct record *r = interval_first(kv, i, true, &cursor);
-         r != NULL && n > 0; r = interval_next(kv, i, &cursor)) {
-        bytes += (size_t)r->item.key_size + r->value_size;
-        n--;
+    if (interval.single) { /* most reads are of this kind */
+        r = (const struct record *)index_find(kv->index, interval.from);
+        result.count = r != NULL && r->item.live;
+    } else {
+        r = interval_first(kv, &interval, true, &cursor);
+        result.count = (int64_t)interval_count(kv, &interval); /* RNG7 */
     }
-    return bytes <= QUICK_BYTES;
+    n = n < (size_t)result.count ? n : (size_t)result.count;
+    if (*work + n > work_max) {
+        return false;
+    }
+    add_pairs(&result, n, arena);
+    for (size_t i = 0; i < n; i++) {
+        Mvccpb__KeyValue *pair = result.kvs[result.n_kvs];
+
+        r = i == 0 ? r : interval_next(kv, &interval, &cursor);
+        record_pair(r, pair);
+        pair->value.len = needs_values ? pair->value.len : 0;
+        *work += kv_pair_work(pair);
+        if (*work > work_max) {
+            return false;
+        }
+        result.n_kvs += range_passes(rq, pair);
+    }
+    if (result.n_kvs > 1 && !range_is_in_order(rq)) {
+        qsort_r(result.kvs, result.n_kvs, sizeof(result.kvs[0]), range_compare,
+                (void *)rq);
+    }
+    if (rq->limit > 0 && result.n_kvs > (uint64_t)rq->limit) {
+        result.n_kvs = (size_t)rq->limit;
+        result.more = true;
+    }
+    for (size_t i = 0; rq->keys_only && i < result.n_kvs; i++) {
+        result.kvs[i]->value = (ProtobufCBinaryData){0, NULL};
+    }
+    *rs = result;
+    return true;
 }
 
-bool range_is_quick(const struct kv *kv, const Etcdserverpb__RangeRequest *rq)
+void range_keep(Etcdserverpb__RangeResponse *rs, struct arena *arena)
 {
-    struct interval i = interval_of(rq->key, rq->range_end);
+    for (size_t i = 0; i < rs->n_kvs; i++) {
+        Mvccpb__KeyValue *p = rs->kvs[i];
 
-    return i.single || rq->count_only || range_is_short(kv, &i, range_take(rq));
-}
-
-bool kv_is_quick(const struct kv *kv, const Etcdserverpb__RangeRequest *rq)
-{
-    bool is_past = rq->revision > 0 && rq->revision < kv->revision;
-
-    return !kv->writing && !is_past && range_is_quick(kv, rq);
+        p->key.data = arena_copy(arena, p->key.data, p->key.len);
+        p->value.data = arena_copy(arena, p->value.data, p->value.len);
+    }
 }

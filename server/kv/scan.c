@@ -172,13 +172,6 @@ static uint32_t older_at(const struct record *r, const struct moment *m)
     return low > 0 ? low - 1 : record_n_older(r);
 }
 
-/* True if the value is needed: for the response, or to sort by it. */
-static bool needs_value(const Etcdserverpb__RangeRequest *rq)
-{
-    return !rq->keys_only ||
-           rq->sort_target == ETCDSERVERPB__RANGE_REQUEST__SORT_TARGET__VALUE;
-}
-
 /* Add the pair of r at s->shown to the batch, if it existed then. Returns the
  * work. */
 static size_t select_record(struct scan *s, const struct kv *kv,
@@ -201,7 +194,7 @@ static size_t select_record(struct scan *s, const struct kv *kv,
     }
     s->take--;
     is_absent = !record_find_put(kv, r, i, &pair);
-    if (!needs_value(s->rq)) {
+    if (!range_needs_values(s->rq)) {
         pair.value.len = 0;
     }
     batch_add(b, &pair, is_absent, record_change(r, i).sub);

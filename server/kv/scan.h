@@ -15,8 +15,8 @@
 
 struct scan;
 
-/* read->rq is borrowed until the last step. NULL: the request is refused; *st
- * is the error, as for kv_range(). */
+/* read->rq is borrowed until the last step. NULL: the request is refused, with
+ * an error of kv_check_range(), ST_FUTURE_REVISION or ST_COMPACTED in *st. */
 struct scan *scan_new(const struct kv *kv, const struct kv_read *read,
                       enum status *st);
 /* A scan that sorts may hold a million pairs. False: only some of them were

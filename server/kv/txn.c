@@ -9,11 +9,6 @@
 
 #include "server/kv/internal.h"
 
-/* Limits for what is read at once in one transaction. Beyond them, ranges are
- * read in steps; beyond the bytes, previous pairs too. */
-#define QUICK_PAIRS 256
-#define QUICK_BYTES ((size_t)256 << 10)
-
 /* A search for changes since a revision counts one of so many keys. */
 #define SINCE_KEYS 64
 
@@ -37,10 +32,9 @@ struct txn_execution {
     struct txn txn;
     struct kv *kv;
     bool writes;
-    struct operation *left, **last;  /* last: where check() adds the next one */
-    struct txn_deferred **deferred;  /* where the next one goes */
-    size_t pairs, bytes;             /* that were read at once */
-    size_t n_compared, copied_bytes; /* see struct txn_result */
+    struct operation *left, **last; /* last: where check() adds the next one */
+    struct txn_deferred **deferred; /* where the next one goes */
+    size_t n_compared, copied_bytes, read_work; /* see struct txn_result */
 };
 
 /* ---- comparisons --------------------------------------------------------- */
@@ -338,20 +332,6 @@ static void read_later(struct txn_execution *x, const void *response,
     x->deferred = &u->next;
 }
 
-/* A copy, because later operations may free what the pair points to. */
-static void keep_pairs(struct txn_execution *x, Etcdserverpb__RangeResponse *rs)
-{
-    x->pairs += rs->n_kvs;
-    for (size_t i = 0; i < rs->n_kvs; i++) {
-        ProtobufCBinaryData *value = &rs->kvs[i]->value;
-
-        x->bytes += rs->kvs[i]->key.len + value->len;
-        if (x->writes) {
-            value->data = arena_copy(x->txn.arena, value->data, value->len);
-        }
-    }
-}
-
 static void execute_range(struct txn_execution *x,
                           const Etcdserverpb__RangeRequest *rq,
                           response_op *part)
@@ -359,7 +339,6 @@ static void execute_range(struct txn_execution *x,
     Etcdserverpb__RangeResponse *rs = arena_alloc(x->txn.arena, sizeof(*rs));
     struct kv_read read = read_now(x, rq);
     bool is_past = rq->revision > 0 && rq->revision < read.revision;
-    enum status st;
 
     etcdserverpb__range_response__init(rs);
     part->response_case = ETCDSERVERPB__RESPONSE_OP__RESPONSE_RESPONSE_RANGE;
@@ -373,25 +352,18 @@ static void execute_range(struct txn_execution *x,
         read.sub = KV_WHOLE_REVISION;
     }
     /* The newest pairs are not for a reader while another one writes. */
-    if (is_past || x->kv->writing != x->writes || x->pairs >= QUICK_PAIRS ||
-        x->bytes >= QUICK_BYTES || !range_is_quick(x->kv, rq)) {
+    if (is_past || x->kv->writing != x->writes ||
+        !kv_range(x->kv, rq, x->txn.arena, rs, &x->read_work,
+                  x->txn.read_work_max)) {
         read_later(x, rs, read);
-        return;
+    } else if (x->writes) {
+        range_keep(rs, x->txn.arena);
     }
-    st = kv_range(x->kv, rq, x->txn.arena, rs);
-    ASSERT(st == ST_OK); /* see check() */
-    keep_pairs(x, rs);
 }
 
 static bool may_copy_previous(const struct txn_execution *x)
 {
-    return x->txn.is_awaited && x->bytes < QUICK_BYTES;
-}
-
-static void count_previous(struct txn_execution *x,
-                           const Mvccpb__KeyValue *pair)
-{
-    x->bytes += pair->key.len + pair->value.len;
+    return x->txn.is_awaited && x->read_work < x->txn.read_work_max;
 }
 
 static Etcdserverpb__RangeRequest *range_of(ProtobufCBinaryData key,
@@ -429,7 +401,7 @@ static void execute_put(struct txn_execution *x,
     ASSERT(st == ST_OK);
     rs->header = header(x);
     if (rs->prev_kv != NULL) {
-        count_previous(x, rs->prev_kv);
+        x->read_work += kv_pair_work(rs->prev_kv);
     } else if (rq->prev_kv && !put.prev_kv) {
         before.rq = range_of(rq->key, (ProtobufCBinaryData){0}, x->txn.arena);
         before.encoding = KV_AS_PREV_KV;
@@ -463,7 +435,7 @@ static void execute_delete(struct txn_execution *x,
     ASSERT(st == ST_OK);
     rs->header = header(x);
     for (size_t i = 0; i < rs->n_prev_kvs; i++) {
-        count_previous(x, rs->prev_kvs[i]);
+        x->read_work += kv_pair_work(rs->prev_kvs[i]);
     }
     if (rq->prev_kv && rs->deleted > 0 && rs->n_prev_kvs == 0) {
         txn_read_deleted(rq, arena, &before);
@@ -488,6 +460,7 @@ void txn_continue(struct txn_result *out)
         }
     }
     out->rest = x->left != NULL ? x : NULL;
+    out->read_work = x->read_work;
 }
 
 enum status txn_execute(const struct txn *t, const txn_request *rq,
@@ -520,6 +493,11 @@ enum status txn_execute(const struct txn *t, const txn_request *rq,
 }
 
 /* ---- cost ---------------------------------------------------------------- */
+
+size_t txn_work(const struct txn_result *out)
+{
+    return out->read_work + out->n_compared * TXN_COMPARED_KEY_BYTES / 1024;
+}
 
 size_t txn_cost_of_put(const struct kv *kv, const Etcdserverpb__PutRequest *rq)
 {

@@ -74,6 +74,7 @@ struct txn_result {
     struct txn_deferred *deferred; /* NULL: it is complete */
     struct txn_execution *rest;    /* for txn_continue(); NULL: all is done */
     size_t n_compared;   /* keys, by comparisons of ranges; with any status */
+    size_t read_work;    /* of the pairs that were read at once (task.h) */
     size_t copied_bytes; /* by ignore_value; also with ST_COPY_TOO_LARGE */
 };
 
@@ -83,6 +84,8 @@ struct txn {
     /* Comparisons are evaluated in one go. If n_compared reaches this:
      * ST_COMPARE_TOO_LARGE. */
     size_t compared_max;
+    /* After this much work, ranges and previous pairs are deferred. */
+    size_t read_work_max;
     /* True if this member sends the response. If not, no range and no previous
      * pair is read. */
     bool is_awaited;
@@ -106,6 +109,8 @@ struct txn {
 enum status txn_execute(const struct txn *t, const Etcdserverpb__TxnRequest *rq,
                         struct txn_result *out);
 void txn_continue(struct txn_result *out);
+/* The work (task.h) of its comparisons and reads so far. */
+size_t txn_work(const struct txn_result *out);
 
 /* *before has the moment before a large delete: add how to read the pairs that
  * it deleted. */

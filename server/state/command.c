@@ -109,12 +109,13 @@ static enum status apply_txn(struct applier *a,
         .context = &context,
         .check_put = check_put_of_txn,
         .compared_max = TXN_COMPARED_KEYS_MAX,
+        .read_work_max = KV_QUICK_WORK,
     };
     enum status st = txn_execute(&t, rq, &out->txn);
 
     index_free(context.locks, NULL);
     a->txn = out->txn.rest != NULL ? &out->txn : NULL;
-    out->work += out->txn.n_compared * TXN_COMPARED_KEY_BYTES / WORK_UNIT_BYTES;
+    out->work += txn_work(&out->txn);
     if (st == ST_COPY_TOO_LARGE) {
         out->text = arena_printf(
             arena, "%s: %zu bytes, at most %zu: use several transactions",

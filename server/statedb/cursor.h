@@ -43,7 +43,7 @@ void cursors_release(struct cursors *cs);
 
 /*
  * With ST_OK, the response is complete if is_done. Other errors than those of
- * kv_range() and of a list:
+ * scan_new() and of a list:
  *
  * ST_NOT_CAUGHT_UP  a snapshot was installed after cursor_sent()
  * ST_TIMEOUT        one was installed, and the range is part of a transaction

@@ -418,8 +418,9 @@ enum status state_machine_range(struct state_machine *m,
 {
     const struct kv *kv = state_machine_kv(m);
 
-    return kv_is_quick(kv, rq)
-               ? kv_range(state_machine_kv(m), rq, &m->arena, rs)
+    return !kv_is_writing(kv) &&
+                   kv_range(kv, rq, &m->arena, rs, &(size_t){0}, KV_QUICK_WORK)
+               ? ST_OK
                : scan_all(kv, rq, m->fetch, m->fetch_context, &m->arena, rs);
 }
 

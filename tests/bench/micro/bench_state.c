@@ -103,7 +103,8 @@ static void range(const char *what, unsigned n, unsigned span, bool count_only,
         }
         rq.count_only = count_only;
         rq.revision = revision;
-        ASSERT(kv_range(applier_kv(applier), &rq, &arena, &rs) == ST_OK);
+        ASSERT(kv_range(applier_kv(applier), &rq, &arena, &rs, &(size_t){0},
+                        SIZE_MAX));
         ASSERT(rs.count == (revision == 0 ? span : 1));
         arena_reset(&arena);
     }

@@ -594,6 +594,35 @@ START_TEST(large_responses_of_a_connection_are_built_one_after_the_other)
 }
 END_TEST
 
+/* Each is small enough to be read at once, but not all of them. */
+START_TEST(reads_beyond_the_allowance_of_a_round_wait_for_the_next)
+{
+    Etcdserverpb__RangeRequest rq = put_large_values(2);
+    struct tasks *tasks = node_tasks(node);
+    struct range_call q[100];
+    bool has_waited = false;
+
+    if (_i == 1) {
+        rq.key = bytes("k00");
+        rq.range_end = bytes("");
+    }
+    tasks->spent_max = 0;
+    for (size_t i = 0; i < ARRAY_LENGTH(q); i++) {
+        start_range(&q[i], channel, &rq);
+    }
+    for (size_t i = 0; i < ARRAY_LENGTH(q); i++) {
+        while (!q[i].done) {
+            run_round();
+            has_waited = has_waited || tasks_are_ready(tasks);
+        }
+        ck_assert_int_eq(q[i].count, 2 - _i);
+    }
+    ck_assert(has_waited);
+    ck_assert_uint_gt(tasks->spent_max, tasks->allowance / 2);
+    ck_assert_uint_lt(tasks->spent_max, 2 * tasks->allowance);
+}
+END_TEST
+
 START_TEST(canceled_reads_are_dropped)
 {
     struct rpc_channel *another = connect_to_it();
@@ -1343,6 +1372,8 @@ int main(void)
     tcase_add_test(tc, J06_a_response_stops_at_the_share_of_its_connection);
     tcase_add_test(
         tc, large_responses_of_a_connection_are_built_one_after_the_other);
+    tcase_add_loop_test(
+        tc, reads_beyond_the_allowance_of_a_round_wait_for_the_next, 0, 2);
     tcase_add_test(tc, canceled_reads_are_dropped);
     tcase_add_test(tc, txn_with_large_reads_has_a_complete_response);
     tcase_add_loop_test(tc, txn_responds_with_large_previous_pairs, 0, 2);

@@ -217,10 +217,18 @@ static struct buffer in_one_go(const Etcdserverpb__RangeRequest *rq)
     Etcdserverpb__RangeResponse rs = ETCDSERVERPB__RANGE_RESPONSE__INIT;
     struct buffer packed = {0};
 
-    ck_assert_int_eq(kv_range(kv, rq, &arena, &rs), ST_OK);
+    ck_assert(kv_range(kv, rq, &arena, &rs, &(size_t){0}, SIZE_MAX));
     buffer_reserve(&packed, protobuf_c_message_get_packed_size(&rs.base));
     packed.size = protobuf_c_message_pack(&rs.base, packed.data);
     return packed;
+}
+
+static bool is_quick(const Etcdserverpb__RangeRequest *rq)
+{
+    Etcdserverpb__RangeResponse rs = ETCDSERVERPB__RANGE_RESPONSE__INIT;
+
+    return !kv_is_writing(kv) &&
+           kv_range(kv, rq, &arena, &rs, &(size_t){0}, KV_QUICK_WORK);
 }
 
 static void check_equal(struct buffer *got, const struct buffer *expected)
@@ -434,10 +442,10 @@ START_TEST(incomplete_revision_is_not_read)
 
     fill(100, 20);
     expected = in_one_go(&rq);
-    ck_assert(kv_is_quick(kv, &rq));
+    ck_assert(is_quick(&rq));
     kv_begin(kv);
     delete_some(0, 50);
-    ck_assert(!kv_is_quick(kv, &rq));
+    ck_assert(!is_quick(&rq));
     got = scan(&rq, NULL);
     check_equal(&got, &expected);
     delete_some(50, 50);
@@ -455,25 +463,25 @@ START_TEST(large_ranges_are_read_in_steps)
     Etcdserverpb__RangeRequest rq = everything();
 
     fill(KEYS, 20);
-    ck_assert(!kv_is_quick(kv, &rq));
+    ck_assert(!is_quick(&rq));
     rq.limit = 100;
-    ck_assert(kv_is_quick(kv, &rq));
+    ck_assert(is_quick(&rq));
     rq.sort_order = ETCDSERVERPB__RANGE_REQUEST__SORT_ORDER__DESCEND;
-    ck_assert(!kv_is_quick(kv, &rq)); /* all pairs must be read */
+    ck_assert(!is_quick(&rq)); /* all pairs must be read */
     rq = everything();
     rq.count_only = true;
-    ck_assert(kv_is_quick(kv, &rq));
+    ck_assert(is_quick(&rq));
     rq = everything();
     rq.range_end.len = 0;
-    ck_assert(kv_is_quick(kv, &rq));
+    ck_assert(is_quick(&rq));
     rq.revision = 5;
-    ck_assert(!kv_is_quick(kv, &rq));
+    ck_assert(!is_quick(&rq));
     for (uint64_t i = 0; i < 10; i++) {
         put(i, 100000);
     }
     rq = everything();
     rq.limit = 5;
-    ck_assert(!kv_is_quick(kv, &rq)); /* few, but large */
+    ck_assert(!is_quick(&rq)); /* few, but large */
 }
 END_TEST
 

@@ -19,9 +19,9 @@ struct request {
     struct node_proposal proposal; /* first: done() gets this */
     struct node_read read;
     struct node_lease_query query;
-    struct cursor *cursor;       /* FETCHING */
-    struct buffer packed;        /* FETCHING */
-    struct ask ask;              /* CALLING */
+    struct cursor *cursor; /* FETCHING */
+    struct buffer packed;  /* FETCHING */
+    struct ask ask;        /* CALLING */
     Etcdserverpb__RangeRequest range;
     struct arena arena;
     struct process *process;
@@ -336,11 +336,9 @@ static struct op_answer serve(struct process *p, const struct op *op,
 {
     struct kv *kv = applier_kv(p->applier);
     Etcdserverpb__RangeResponse rs = ETCDSERVERPB__RANGE_RESPONSE__INIT;
-    enum status st = kv_range(kv, rq, arena, &rs);
+    bool is_read = kv_range(kv, rq, arena, &rs, &(size_t){0}, SIZE_MAX);
 
-    if (st != ST_OK) {
-        return (struct op_answer){.status = st, .revision = kv_revision(kv)};
-    }
+    ASSERT(is_read && !kv_is_writing(kv));
     return check_range(p, op, &rs, kv_revision(kv));
 }
 
@@ -409,7 +407,7 @@ static void serve_locally(struct process *p, uint64_t attempt)
 
     rq->range = range_of(op_of(rq), &rq->arena);
     /* In steps too what would be quick, as ranges here are small. */
-    if (kv_is_quick(applier_kv(p->applier), &rq->range) &&
+    if (rq->range.revision == 0 && !kv_is_writing(applier_kv(p->applier)) &&
         cluster_chance(p->cluster, 500000)) {
         a = serve(p, op_of(rq), &rq->range, &rq->arena);
         answer(rq, &a);
