@@ -360,6 +360,7 @@ static void on_step(void *context, enum status st, bool is_done)
                     &rq->arena.allocator, rq->packed.size, rq->packed.data);
 
             ASSERT(rs != NULL);
+            observe_response(rq->process);
             a = check_range(rq->process, op_of(rq), rs, revision);
         }
         answer(rq, &a);
