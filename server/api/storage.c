@@ -29,7 +29,8 @@ struct storage_task {
     LIST_ENTRY(storage_task) link;
     struct service *service; /* NULL: it has ended */
     struct rpc_call *call;   /* NULL: it has ended */
-    bool in_step;            /* the state thread is executing a step */
+    struct budget *memory; /* of the connection: a step may outlive the call */
+    bool in_step;          /* the state thread is executing a step */
     /* Continue when state.db is ready; also called after each step. */
     void (*resume)(struct storage_task *t);
     raft_index index;   /* state.db must have this entry */
@@ -51,6 +52,7 @@ static void task_free(struct storage_task *t)
     if (t->service != NULL) {
         LIST_REMOVE(t, link);
     }
+    budget_subtract(t->memory, sizeof(*t));
     free(t);
 }
 
@@ -72,6 +74,8 @@ static struct storage_task *task_new(struct rpc_call *c,
 
     t->service = rpc_call_service(c);
     t->call = c;
+    t->memory = rpc_call_memory(c);
+    budget_add(t->memory, sizeof(*t));
     t->resume = resume;
     t->index = applier_index(t->service->applier);
     t->context.cancel = task_cancel;
@@ -157,7 +161,7 @@ void svc_storage_stop(struct service *s)
         LIST_REMOVE(t, link);
         t->service = NULL;
         if (!t->in_step) {
-            free(t);
+            task_free(t);
         }
     }
 }
