@@ -54,7 +54,6 @@ void kv_unpin(struct kv_pin *pin)
 {
     if (pin->kv != NULL) {
         LIST_REMOVE(pin, link);
-        pin->kv->releases = true;
         pin->kv = NULL;
     }
 }

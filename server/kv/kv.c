@@ -251,8 +251,7 @@ static void retire_newest(struct kv *kv, struct record *r,
 {
     ASSERT(r->mod_revision <= by_mod_revision);
     push_older(kv, r);
-    if (r->item.live &&
-        (r->mod_revision > kv->persisted || !LIST_EMPTY(&kv->pins))) {
+    if (r->item.live && r->mod_revision > kv->persisted) {
         replaced_keep(kv, r, by_mod_revision, by_sub);
     } else {
         free_later(kv, r->value);

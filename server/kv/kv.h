@@ -169,9 +169,9 @@ const struct kv_change *kv_changes(const struct kv *kv, size_t *n);
 enum status kv_compact(struct kv *kv, int64_t revision);
 /*
  * For the response to a write, which must not fail because of a compaction that
- * comes after it: what can be read now is not removed before kv_unpin(), and
- * values that are replaced meanwhile stay in memory. With a snapshot in the
- * place of this store, the pin has no effect any more.
+ * comes after it: what can be read now is not removed before kv_unpin(). It
+ * keeps no values in memory: state.db has them. With a snapshot in the place of
+ * this store, the pin has no effect any more.
  */
 struct kv_pin {
     LIST_ENTRY(kv_pin) link;

@@ -48,12 +48,6 @@ const struct replaced *replaced_find(const struct kv *kv, int64_t mod_revision,
         kv->replaced, (struct slice){place, sizeof(place)});
 }
 
-/* A read with a pin is faster if it finds the values in memory. */
-static bool can_release(const struct kv *kv)
-{
-    return kv->releases && LIST_EMPTY(&kv->pins);
-}
-
 static void free_pair(struct index_item *item)
 {
     free(((struct replaced *)item)->value);
@@ -63,7 +57,7 @@ static void free_pair(struct index_item *item)
 bool kv_release(struct kv *kv, size_t n_max)
 {
     kv_free_unused(kv);
-    for (size_t n = 0; can_release(kv) && n < n_max; n++) {
+    for (size_t n = 0; kv->releases && n < n_max; n++) {
         struct index_cursor c;
         struct replaced *oldest = (struct replaced *)index_seek(
             kv->replaced, (struct slice){NULL, 0}, false, &c);
@@ -75,7 +69,7 @@ bool kv_release(struct kv *kv, size_t n_max)
             free_pair(&oldest->item);
         }
     }
-    return can_release(kv);
+    return kv->releases;
 }
 
 void replaced_free_all(struct kv *kv)

@@ -7,7 +7,7 @@
 #include <string.h>
 
 #include "raft/base.h"
-#include "server/kv/kv.h"
+#include "server/kv/internal.h"
 #include "tests/server/state_machine.h"
 #include "tests/server/suite.h"
 
@@ -1028,6 +1028,23 @@ START_TEST(oldest_is_the_live_pair_with_the_lowest_create_revision)
 }
 END_TEST
 
+/* Clients can make pins overlap without end. */
+START_TEST(pin_keeps_no_replaced_values_in_memory)
+{
+    struct kv_pin pin;
+
+    kv_pin(kv, &pin);
+    put("a", "1");
+    put("a", "2");
+    ck_assert_ptr_nonnull(replaced_find(kv, kv_revision(kv), 0));
+    sync_to(kv_revision(kv));
+    ck_assert_ptr_null(replaced_find(kv, kv_revision(kv), 0));
+    put("a", "3");
+    ck_assert_ptr_null(replaced_find(kv, kv_revision(kv), 0));
+    kv_unpin(&pin);
+}
+END_TEST
+
 int main(void)
 {
     const TTest *const tests[] = {
@@ -1036,6 +1053,7 @@ int main(void)
         REV3_an_equal_put_is_a_change,
         REV4_write_without_a_change_has_no_revision,
         REV7_a_refused_put_changes_nothing,
+        pin_keeps_no_replaced_values_in_memory,
         KEY1_create_mod_and_version,
         KEY2_deleted_key_restarts_at_version_1,
         KEY4_a_delete_carries_the_key_alone,
