@@ -344,6 +344,7 @@ static bool is_being_applied(const struct node *n,
                              const struct node_proposal *p)
 {
     return !applier_is_settled(n->applier) && n->result.request == p->request &&
+           n->result.member == n->config.id &&
            n->result.incarnation == n->config.incarnation;
 }
 

@@ -209,11 +209,6 @@ static const struct difference differences[] = {
     {.what = "more than 4096 operations at all levels of a transaction",
      .reason = "pawl refuses them, see --max-txn-ops; etcd has no such limit",
      .id = KNOWN_LIMIT},
-    {.what = "the end of a lease with more than 500 keys",
-     .reason =
-         "pawl deletes them in steps, each with a revision, so that other "
-         "requests do not wait",
-     .id = KNOWN_LIMIT},
     {.what = "a put with ignore_value or ignore_lease, in one transaction with "
              "a delete without an end that has deleted its key",
      .reason = "it ends etcd's process; pawl puts an empty value and no lease",

@@ -814,6 +814,35 @@ START_TEST(random_clients_leave_no_keys)
 }
 END_TEST
 
+/* The delete takes the holder's key in one round, the waiter's in the next. */
+START_TEST(waiter_gets_no_lock_between_the_steps_of_a_delete)
+{
+    Pawl__V1__AcquireRequest first = acquire_with(1, 60),
+                             second = acquire_with(2, 60);
+    Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
+    Etcdserverpb__DeleteRangeRequest all =
+        ETCDSERVERPB__DELETE_RANGE_REQUEST__INIT;
+    struct one_node_call holder, waiter;
+    struct one_node_write x;
+    uint8_t zero = 0;
+
+    start_acquire(&holder, "job", &first);
+    one_node_until(holder.closed);
+    start_acquire(&waiter, "job", &second);
+    one_node_until(exists("job/2"));
+    node_tasks(one_node.node)->allowance = 1;
+    one_node.in_steps = true;
+    all.key = all.range_end = (ProtobufCBinaryData){1, &zero};
+    cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_DELETE_RANGE;
+    cmd.delete_range = &all;
+    one_node_propose(&x, &cmd);
+    one_node_until(!applier_is_settled(one_node.applier));
+    one_node_until(x.done && waiter.closed);
+    ck_assert(!waiter.acquired);
+    ck_assert_int_ne(waiter.code, GRPC_OK);
+}
+END_TEST
+
 int main(void)
 {
     Suite *suite = suite_create("svc_lock");
@@ -822,6 +851,7 @@ int main(void)
     tc = tcase_create("svc_lock");
     tcase_add_checked_fixture(tc, one_node_setup, one_node_teardown);
     tcase_add_test(tc, waiter_gets_the_lock_when_it_is_released);
+    tcase_add_test(tc, waiter_gets_no_lock_between_the_steps_of_a_delete);
     tcase_add_test(tc, grant_after_a_sleep_is_sent_when_the_lease_is_renewed);
     tcase_add_test(tc, waiter_granted_while_it_leaves_keeps_the_lock);
     tcase_add_test(tc, waiter_that_times_out_leaves_no_key);

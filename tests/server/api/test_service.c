@@ -7,6 +7,7 @@
 
 /* ---- writes -------------------------------------------------------------- */
 
+/* size 0: with ignore_value. */
 static void start_put(struct one_node_call *r, size_t size)
 {
     static const struct rpc_call_events events = {NULL, one_node_on_close};
@@ -21,6 +22,7 @@ static void start_put(struct one_node_call *r, size_t size)
     rq.key.len = 1;
     rq.value.data = value;
     rq.value.len = size;
+    rq.ignore_value = size == 0;
     rpc_call_send(r->call, &rq.base);
     rpc_call_half_close(r->call);
 }
@@ -136,6 +138,30 @@ START_TEST(lease_overtakes_bulk_writes_of_its_own_connection)
 }
 END_TEST
 
+START_TEST(small_write_overtakes_small_writes_that_copy_much)
+{
+    static struct one_node_call r[6], small;
+    const struct raft *raft = node_raft(one_node.node);
+    raft_index before;
+
+    start_put(&small, 1000000);
+    one_node_until(small.closed);
+    before = raft_last_index(raft);
+    one_node.disk_hangs = true;
+    for (size_t i = 0; i < ARRAY_LENGTH(r); i++) {
+        start_put(&r[i], 0);
+    }
+    one_node_until(node_pending_proposals(one_node.node) == ARRAY_LENGTH(r));
+    one_node_round();
+    ck_assert_uint_eq(raft_last_index(raft), before + 3); /* 2 MiB are full */
+    start_put(&small, 10);
+    one_node_until(raft_last_index(raft) == before + 4);
+    one_node.disk_hangs = false;
+    one_node_until(small.closed && r[5].closed);
+    ck_assert_int_eq(r[5].code, GRPC_OK);
+}
+END_TEST
+
 START_TEST(queued_write_that_times_out_is_not_applied)
 {
     static struct one_node_call r[FLOOD];
@@ -219,6 +245,7 @@ int main(void)
     tcase_add_test(tc,
                    I13_small_write_overtakes_bulk_writes_of_another_connection);
     tcase_add_test(tc, lease_overtakes_bulk_writes_of_its_own_connection);
+    tcase_add_test(tc, small_write_overtakes_small_writes_that_copy_much);
     tcase_add_test(tc, queued_write_that_times_out_is_not_applied);
     tcase_add_test(tc, error_of_a_large_request_names_size_and_limit);
     tcase_add_test(tc, max_txn_ops_limits_a_transaction_and_is_named);

@@ -543,6 +543,24 @@ START_TEST(comparison_that_visits_too_many_keys_is_refused)
 }
 END_TEST
 
+START_TEST(cost_counts_compared_and_deleted_keys_and_copied_values)
+{
+    const struct kv *kv = state_machine_kv(&m);
+    txn *copy = new_txn(WHEN(), DO(), DO(put_again("k1")));
+
+    state_machine_put(&m, "k1", "12345", 0);
+    state_machine_put(&m, "k2", "", 0);
+    ck_assert_uint_eq(
+        txn_cost(kv, new_txn(WHEN(in_range(number(CREATE, "k", EQUAL, 0), "l")),
+                             DO(put("k1", "x"), del("k2", NULL)), DO())),
+        0);
+    ck_assert_uint_eq(
+        txn_cost(kv, new_txn(WHEN(in_range(value("k", EQUAL, "abc"), "l")),
+                             DO(del("k", "l")), DO(nested(copy)))),
+        2 * (TXN_COMPARED_KEY_BYTES + 3) + 2 * TXN_DELETED_KEY_BYTES + 5);
+}
+END_TEST
+
 START_TEST(TXN11_operators_read_stored_then_given)
 {
     compare *c;
@@ -871,6 +889,7 @@ int main(void)
         TXN10_a_comparison_of_a_range_holds_for_each_key,
         TXN10_comparison_with_the_last_change_of_many_keys,
         comparison_that_visits_too_many_keys_is_refused,
+        cost_counts_compared_and_deleted_keys_and_copied_values,
         TXN11_operators_read_stored_then_given,
         TXN12_a_future_revision_refuses_all,
         TXN12_a_compacted_revision_refuses_all,

@@ -546,6 +546,45 @@ START_TEST(puts_that_keep_a_large_value_wait_for_state_db)
 }
 END_TEST
 
+START_TEST(bulk_copies_wait_for_state_db_and_other_writes_do_not)
+{
+    enum { PUTS = 50, MIB = 1 << 20 };
+    static char value[MIB];
+    static struct three_nodes_write writes[PUTS];
+    Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
+    Etcdserverpb__PutRequest put = ETCDSERVERPB__PUT_REQUEST__INIT;
+    struct three_nodes *w = three_nodes_new();
+
+    three_nodes_elect(w);
+    memset(value, 'v', MIB - 1);
+    three_nodes_start_put(w, 1, &writes[0], "v", value);
+    three_nodes_settle(w);
+    w->members[0].state_hangs = true;
+    cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_PUT;
+    cmd.put = &put;
+    put.key = (ProtobufCBinaryData){1, (uint8_t *)value};
+    put.ignore_value = true;
+    for (size_t i = 1; i < PUTS; i++) {
+        arena_init(&writes[i].arena);
+        writes[i].proposal = (struct node_proposal){
+            .is_bulk = true, .cost = MIB, .done = three_nodes_write_done};
+        node_propose(w->members[0].node, &writes[i].proposal, &cmd,
+                     &writes[i].arena, false);
+    }
+    three_nodes_pass_ms(w, 1000);
+    ck_assert_int_eq(writes[PUTS - 1].done, 0);
+    ck_assert_int_eq(three_nodes_put_at(w, 1), ST_OK);
+    w->members[0].state_hangs = false;
+    three_nodes_pass_ms(w, 1000);
+    for (size_t i = 0; i < PUTS; i++) {
+        ck_assert_int_eq(writes[i].done, 1);
+        ck_assert_int_eq(writes[i].st, ST_OK);
+        arena_release(&writes[i].arena);
+    }
+    three_nodes_free(w);
+}
+END_TEST
+
 /* The limits of daemon.c are for what a member cannot slow down. */
 START_TEST(keys_of_a_large_delete_do_not_count_as_unwritten_entries)
 {
@@ -612,6 +651,7 @@ int main(void)
     tcase_add_test(tc, puts_that_keep_a_large_value_wait_for_state_db);
     tcase_add_test(tc,
                    keys_of_a_large_delete_do_not_count_as_unwritten_entries);
+    tcase_add_test(tc, bulk_copies_wait_for_state_db_and_other_writes_do_not);
     suite_add_tcase(s, tc);
     return suite_main(s);
 }
