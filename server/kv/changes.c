@@ -12,9 +12,13 @@
 
 #include "server/kv/internal.h"
 
-#define LIST_MAX 8192    /* changes */
-#define STEP_RECORDS 512 /* or so many changes: a fraction of a millisecond */
-#define STEP_CHANGES 4096
+/* The list has about so many changes; fewer if their keys are long. */
+#define LIST_MAX 8192
+#define LIST_MIN 8
+#define LIST_KEY_BYTES ((size_t)4 << 20)
+/* A step moves much of the list, so it is longer than those of other tasks. */
+#define STEP_WORK 512
+#define CHANGES_PER_UNIT 8
 
 void changes_init(struct changes *c, struct slice key, struct slice end,
                   bool open, int64_t from, int64_t to)
@@ -110,6 +114,9 @@ static void free_removed_keys(struct changes *c)
 /* Keep the lowest revisions, each of them complete. */
 static void prune(struct changes *c)
 {
+    if (c->arena.bytes > LIST_KEY_BYTES && c->n / 2 < c->max) {
+        c->max = c->n / 2 > LIST_MIN ? c->n / 2 : LIST_MIN;
+    }
     if (c->n >= 2 * c->max && c->list[c->max - 1].mod_revision < c->to) {
         c->to = c->list[c->max - 1].mod_revision;
     }
@@ -136,10 +143,12 @@ static void add(struct changes *c, struct revision change, struct slice key)
     };
 }
 
-static void add_changes(struct changes *c, const struct record *r)
+/* Returns the work. */
+static size_t add_changes(struct changes *c, const struct record *r)
 {
     uint32_t n = record_n_older(r) + 1, first = first_from(r, c->from, 0);
     struct slice key = {NULL, 0};
+    size_t n_before = c->n;
 
     for (uint32_t i = first; i < n && record_change(r, i).mod_revision <= c->to;
          i++) {
@@ -153,6 +162,7 @@ static void add_changes(struct changes *c, const struct record *r)
         }
         add(c, record_change(r, i), key);
     }
+    return 1 + key.size / 1024 + (c->n - n_before) / CHANGES_PER_UNIT;
 }
 
 /* ---- the walk ------------------------------------------------------------ */
@@ -169,18 +179,16 @@ static bool is_within(const struct changes *c, const struct record *r)
                                      slice_of(&c->end)) < 0);
 }
 
-bool changes_walk(struct changes *c, const struct kv *kv)
+bool changes_walk(struct changes *c, const struct kv *kv, size_t *work)
 {
     struct index_cursor cursor;
     struct record *r = (struct record *)index_seek_touched(
         kv->index, slice_of(c->next.size > 0 ? &c->next : &c->key), c->from,
         &cursor);
-    size_t n_before = c->n;
+    size_t n_before = c->n, end = *work + STEP_WORK;
 
-    for (size_t records = 0; is_within(c, r) && records < STEP_RECORDS &&
-                             c->n - n_before < STEP_CHANGES;
-         records++) {
-        add_changes(c, r);
+    while (is_within(c, r) && *work < end) {
+        *work += add_changes(c, r);
         r = (struct record *)index_next(&cursor);
     }
     merge(c, n_before);

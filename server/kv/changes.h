@@ -41,7 +41,8 @@ struct changes {
 void changes_init(struct changes *c, struct slice key, struct slice end,
                   bool open, int64_t from, int64_t to);
 void changes_release(struct changes *c);
-bool changes_walk(struct changes *c, const struct kv *kv);
+/* The work (task.h) is added to *work. */
+bool changes_walk(struct changes *c, const struct kv *kv, size_t *work);
 
 /*
  * Set *pair to the pair that the change at (mod_revision, sub) wrote. Its bytes

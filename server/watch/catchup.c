@@ -22,6 +22,7 @@ struct catchup {
      * from there to gathered are in the batch. */
     size_t at, gathered;
     struct history_batch *batch;
+    size_t batch_bytes; /* of it, before it was lent */
 
     struct buffer packed; /* the events for the caller */
     size_t n_packed;
@@ -82,16 +83,17 @@ static size_t gather_put(struct catchup *cu, struct slice key,
 /*
  * An event has one pair in the batch, or two with prev_kv. The second is the
  * pair as of the revision before, unless that is compacted (WAT20); if there is
- * none, its mod_revision is 0.
+ * none, its mod_revision is 0. Returns the work.
  */
-static void gather(struct catchup *cu)
+static size_t gather(struct catchup *cu)
 {
     const struct kv *kv = applier_kv(cu->config.applier);
     struct batch *b = history_batch_pairs(cu->batch);
+    size_t work = 0;
 
     batch_reset(b);
-    for (size_t work = 0; cu->gathered < cu->found.n && work < STEP_WORK &&
-                          batch_count(b) + 2 <= BATCH_PAIRS_MAX;) {
+    while (cu->gathered < cu->found.n && work < STEP_WORK &&
+           batch_count(b) + 2 <= BATCH_PAIRS_MAX) {
         const struct change *c = &cu->found.list[cu->gathered++];
         int64_t revision = 0;
         uint32_t sub = 0;
@@ -109,6 +111,7 @@ static void gather(struct catchup *cu)
             work += gather_put(cu, c->key, exists ? revision : 0, sub, exists);
         }
     }
+    return work;
 }
 
 /* The events reached a limit, and their last revision is complete. */
@@ -185,22 +188,31 @@ static bool is_compacted(const struct catchup *cu)
     return cu->found.from <= kv_compacted(applier_kv(cu->config.applier));
 }
 
-enum catchup_result catchup_step(struct catchup *cu, struct event_batch *batch)
+enum catchup_result catchup_step(struct catchup *cu, struct event_batch *batch,
+                                 size_t *work)
 {
+    size_t size_before;
+    bool has_values;
+
     if (cu->returned) {
         drop_batch(cu);
     }
     if (cu->finding) {
-        cu->finding = changes_walk(&cu->found, applier_kv(cu->config.applier));
+        cu->finding =
+            changes_walk(&cu->found, applier_kv(cu->config.applier), work);
         return CATCHUP_MORE;
     }
     if (!history_batch_is_valid(cu->batch, is_compacted(cu))) {
         return CATCHUP_OUTDATED;
     }
     if (cu->at == cu->gathered) {
-        gather(cu);
+        *work += gather(cu);
     }
-    if (!pack(cu)) {
+    size_before = cu->packed.size;
+    has_values = pack(cu);
+    *work += 1 + (cu->packed.size - size_before) / WORK_UNIT_BYTES;
+    cu->batch_bytes = batch_bytes(history_batch_pairs(cu->batch));
+    if (!has_values) {
         history_batch_fetch(cu->batch);
         return CATCHUP_FETCHING;
     }
@@ -213,7 +225,8 @@ enum catchup_result catchup_step(struct catchup *cu, struct event_batch *batch)
 
 size_t catchup_bytes(const struct catchup *cu)
 {
-    return cu->returned ? 0 : cu->packed.size;
+    return sizeof(*cu) + cu->found.capacity * sizeof(cu->found.list[0]) +
+           cu->found.arena.bytes + cu->batch_bytes + cu->packed.size;
 }
 
 bool catchup_is_done(const struct catchup *cu)

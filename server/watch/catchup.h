@@ -4,7 +4,7 @@
  *
  *      .-> FIND    the next changes, in the index (kv/changes.h)
  *      |     v
- *      |   GATHER  their values, from memory; or, if they are not there,
+ *      |   GATHER  their values, as a cursor does (kv/batch.h): from memory; or
  *      |     |  ^
  *      |     v  |
  *      |   FETCH   from state.db, on the history thread
@@ -47,8 +47,10 @@ enum catchup_result {
      * object and start again after the last batch. */
     CATCHUP_OUTDATED,
 };
-enum catchup_result catchup_step(struct catchup *cu, struct event_batch *batch);
-/* The size of the batch that is not complete yet. */
+/* The work (task.h) is added to *work. */
+enum catchup_result catchup_step(struct catchup *cu, struct event_batch *batch,
+                                 size_t *work);
+/* The memory that it uses, with the batch. */
 size_t catchup_bytes(const struct catchup *cu);
 /* True if the last batch reached config.last. */
 bool catchup_is_done(const struct catchup *cu);

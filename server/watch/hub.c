@@ -21,9 +21,6 @@
 #define MATCHED_MAX 250000
 /* So many matches or watchers are as much work as a small entry. */
 #define VISITS_PER_ENTRY 32
-/* The work of a step of a catch-up, and its memory beside the batch. */
-#define CATCHUP_STEP_WORK 40
-#define CATCHUP_BYTES ((size_t)48 << 10)
 
 /* All watchers of one range of keys. */
 struct watch_range {
@@ -418,8 +415,7 @@ static bool hold_reading(struct hub_stream *s)
     if (r == NULL || r->catchup == NULL) {
         return true;
     }
-    bytes = CATCHUP_BYTES + (r->state == COMPLETE ? r->batch.packed.size
-                                                  : catchup_bytes(r->catchup));
+    bytes = catchup_bytes(r->catchup);
     budget_count(s->memory, &s->counted, bytes);
     if (budget_allows(s->memory, 1) && bytes <= INT32_MAX) { /* of protobuf */
         return true;
@@ -446,6 +442,8 @@ static void on_fetched(void *context)
 /* Returns the units of work. */
 static size_t build_batch(const struct hub *h, struct reading *r)
 {
+    size_t work = 1;
+
     ASSERT(r->state == BUILDING);
     if (r->catchup == NULL) {
         r->catchup = catchup_new(&(struct catchup_config){
@@ -460,7 +458,7 @@ static size_t build_batch(const struct hub *h, struct reading *r)
             .context = r,
         });
     }
-    switch (catchup_step(r->catchup, &r->batch)) {
+    switch (catchup_step(r->catchup, &r->batch, &work)) {
     case CATCHUP_MORE:
         break;
     case CATCHUP_FETCHING:
@@ -474,7 +472,7 @@ static size_t build_batch(const struct hub *h, struct reading *r)
         r->state = COMPLETE;
         break;
     }
-    return CATCHUP_STEP_WORK;
+    return work;
 }
 
 static bool has_all_events(const struct hub *h, const struct watcher *w)

@@ -177,7 +177,7 @@ static void compare(const char *key, const char *end, bool open, int64_t from,
 
         changes_init(&c, slice(key), slice(end), open, from, to);
         c.max = max;
-        while (changes_walk(&c, kv)) {
+        while (changes_walk(&c, kv, &(size_t){0})) {
             check_sorted(&c);
             change_some(1); /* later than to: of no matter */
         }

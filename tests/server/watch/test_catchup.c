@@ -43,7 +43,7 @@ static unsigned next_batch(struct catchup *cu, struct event_batch *batch)
     unsigned steps = 1;
 
     for (;; steps++) {
-        enum catchup_result result = catchup_step(cu, batch);
+        enum catchup_result result = catchup_step(cu, batch, &(size_t){0});
 
         if (result == CATCHUP_BATCH) {
             return steps;
@@ -119,9 +119,38 @@ START_TEST(H8_a_revision_larger_than_a_batch_is_not_split)
 }
 END_TEST
 
+/* 40 MB of keys. */
+START_TEST(long_keys_are_listed_a_few_at_a_time)
+{
+    static char key[100001];
+    struct event_batch batch;
+    struct catchup *cu;
+    size_t n = 0;
+
+    memset(key, 'k', sizeof(key) - 1);
+    for (int i = 0; i < 400; i++) {
+        snprintf(key + sizeof(key) - 4, 4, "%03d", i);
+        ck_assert_int_eq(state_machine_put(&machine, key, "", 0), ST_OK);
+    }
+    cu = start_catchup("k", "l", 2);
+    while (!catchup_is_done(cu)) {
+        size_t work = 0;
+
+        if (catchup_step(cu, &batch, &work) == CATCHUP_BATCH) {
+            n += batch.n;
+        }
+        ck_assert_uint_lt(work, 1000);
+        ck_assert_uint_lt(catchup_bytes(cu), 10 << 20);
+    }
+    ck_assert_uint_eq(n, 400);
+    catchup_free(cu);
+}
+END_TEST
+
 int main(void)
 {
     const TTest *const tests[] = {
+        long_keys_are_listed_a_few_at_a_time,
         H5_batches_are_bounded_and_have_every_event,
         one_event_among_many_revisions_takes_few_steps,
         H8_a_revision_larger_than_a_batch_is_not_split,
