@@ -102,7 +102,7 @@ struct service {
     raft_term auth_change_term;
     bool has_permissions; /* see has_permissions(); it stays true */
     bool is_at_quota;     /* the last write that adds data did not fit */
-    LIST_HEAD(, storage_task) tasks; /* storage.c */
+    LIST_HEAD(, storage_call) storage_calls; /* storage.c */
     LIST_HEAD(, canceled_write) canceled_writes;
     /* Keepalive streams that require a leader: lease.c. */
     LIST_HEAD(, keep_alive_stream) leader_streams;

@@ -2,8 +2,9 @@
  * storage.c - calls that work on state.db: KV/Compact, and Hash, HashKV and
  * Defragment of the Maintenance service.
  *
- * A call that waits for state.db is a task. Each tick checks whether it can
- * continue. The work is done in steps on the state thread, between its writes:
+ * These calls wait for a disk, so they are no tasks of the main thread. Each
+ * tick checks whether one can continue. The work is done in steps on the state
+ * thread, between its writes:
  *
  * 1. Wait until state.db has all entries that were applied when the call
  * arrived, and until compacted changes are removed. A physical compaction is
@@ -24,15 +25,15 @@
 #define SHRINK_PAGES 1000
 #define DEFRAGMENT_MS 3000 /* the rest is done after the response */
 
-struct storage_task {
+struct storage_call {
     struct call_context context;
-    LIST_ENTRY(storage_task) link;
+    LIST_ENTRY(storage_call) link;
     struct service *service; /* NULL: it has ended */
     struct rpc_call *call;   /* NULL: it has ended */
     struct budget *memory; /* of the connection: a step may outlive the call */
     bool in_step;          /* the state thread is executing a step */
     /* Continue when state.db is ready; also called after each step. */
-    void (*resume)(struct storage_task *t);
+    void (*resume)(struct storage_call *t);
     raft_index index;   /* state.db must have this entry */
     enum status result; /* physical: of the compaction */
 
@@ -47,7 +48,7 @@ struct storage_task {
     enum statedb_status status; /* of the last step */
 };
 
-static void task_free(struct storage_task *t)
+static void call_free(struct storage_call *t)
 {
     if (t->service != NULL) {
         LIST_REMOVE(t, link);
@@ -56,21 +57,21 @@ static void task_free(struct storage_task *t)
     free(t);
 }
 
-static void task_cancel(struct call_context *w)
+static void call_cancel(struct call_context *w)
 {
-    struct storage_task *t = (struct storage_task *)w;
+    struct storage_call *t = (struct storage_call *)w;
 
     if (t->in_step) {
         t->call = NULL; /* step_done() frees it */
     } else {
-        task_free(t);
+        call_free(t);
     }
 }
 
-static struct storage_task *task_new(struct rpc_call *c,
-                                     void (*resume)(struct storage_task *t))
+static struct storage_call *call_new(struct rpc_call *c,
+                                     void (*resume)(struct storage_call *t))
 {
-    struct storage_task *t = mem_alloc(1, sizeof(*t));
+    struct storage_call *t = mem_alloc(1, sizeof(*t));
 
     t->service = rpc_call_service(c);
     t->call = c;
@@ -78,23 +79,23 @@ static struct storage_task *task_new(struct rpc_call *c,
     budget_add(t->memory, sizeof(*t));
     t->resume = resume;
     t->index = applier_index(t->service->applier);
-    t->context.cancel = task_cancel;
+    t->context.cancel = call_cancel;
     rpc_call_set_context(c, &t->context);
-    LIST_INSERT_HEAD(&t->service->tasks, t, link);
+    LIST_INSERT_HEAD(&t->service->storage_calls, t, link);
     return t;
 }
 
-/* End the task and return its call, which has no response yet. */
-static struct rpc_call *task_end(struct storage_task *t)
+/* Free t and return its call, which has no response yet. */
+static struct rpc_call *call_end(struct storage_call *t)
 {
     struct rpc_call *c = t->call;
 
     rpc_call_set_context(c, NULL);
-    task_free(t);
+    call_free(t);
     return c;
 }
 
-static bool is_ready(const struct storage_task *t)
+static bool is_ready(const struct storage_call *t)
 {
     const struct service *s = t->service;
 
@@ -105,11 +106,11 @@ static bool is_ready(const struct storage_task *t)
 /* On the main thread. */
 static void step_done(void *context)
 {
-    struct storage_task *t = context;
+    struct storage_call *t = context;
 
     t->in_step = false;
     if (t->service == NULL || t->call == NULL) {
-        task_free(t);
+        call_free(t);
         return;
     }
     if (is_ready(t)) {
@@ -117,7 +118,7 @@ static void step_done(void *context)
     }
 }
 
-static void start_step(struct storage_task *t,
+static void start_step(struct storage_call *t,
                        void (*step)(void *context, struct statedb *db))
 {
     t->in_step = true;
@@ -131,7 +132,7 @@ static void no_step(void *context, struct statedb *db)
 }
 
 /* If it has to wait, write what it waits for; the step comes after that. */
-static void resume_or_write(struct storage_task *t)
+static void resume_or_write(struct storage_call *t)
 {
     if (is_ready(t)) {
         t->resume(t);
@@ -143,9 +144,9 @@ static void resume_or_write(struct storage_task *t)
 
 void svc_storage_tick(struct service *s)
 {
-    struct storage_task *t, *next;
+    struct storage_call *t, *next;
 
-    for (t = LIST_FIRST(&s->tasks); t != NULL; t = next) {
+    for (t = LIST_FIRST(&s->storage_calls); t != NULL; t = next) {
         next = LIST_NEXT(t, link);
         if (!t->in_step) {
             resume_or_write(t);
@@ -155,13 +156,13 @@ void svc_storage_tick(struct service *s)
 
 void svc_storage_stop(struct service *s)
 {
-    struct storage_task *t;
+    struct storage_call *t;
 
-    while ((t = LIST_FIRST(&s->tasks)) != NULL) {
+    while ((t = LIST_FIRST(&s->storage_calls)) != NULL) {
         LIST_REMOVE(t, link);
         t->service = NULL;
         if (!t->in_step) {
-            task_free(t);
+            call_free(t);
         }
     }
 }
@@ -182,12 +183,12 @@ static void respond_compact(struct service *s, struct rpc_call *c,
     rpc_call_reply(c, &rs.base);
 }
 
-static void removal_done(struct storage_task *t)
+static void removal_done(struct storage_call *t)
 {
     struct service *s = t->service;
     enum status st = t->result;
 
-    respond_compact(s, task_end(t), st);
+    respond_compact(s, call_end(t), st);
 }
 
 static void reply_compact(struct write_call *w, const struct applied *result)
@@ -197,7 +198,7 @@ static void reply_compact(struct write_call *w, const struct applied *result)
 
 static void reply_removed(struct write_call *w, const struct applied *result)
 {
-    task_new(w->call, removal_done)->result = result->status;
+    call_new(w->call, removal_done)->result = result->status;
 }
 
 static void on_compact(struct rpc_call *c, const void *m)
@@ -216,12 +217,12 @@ static void on_compact(struct rpc_call *c, const void *m)
 
 static void hash_step(void *context, struct statedb *db)
 {
-    struct storage_task *t = context;
+    struct storage_call *t = context;
 
     t->status = statedb_hash(db, &t->hash, HASH_ROWS);
 }
 
-static void respond_hash(struct storage_task *t)
+static void respond_hash(struct storage_call *t)
 {
     Etcdserverpb__HashKVResponse kv = ETCDSERVERPB__HASH_KVRESPONSE__INIT;
     Etcdserverpb__HashResponse all = ETCDSERVERPB__HASH_RESPONSE__INIT;
@@ -234,7 +235,7 @@ static void respond_hash(struct storage_task *t)
     kv.hash_revision = t->hash.revision;
     /* A store without rows has the sum 0, which clients take for no hash. */
     kv.hash = all.hash = hash != 0 ? hash : 1;
-    c = task_end(t);
+    c = call_end(t);
     kv.header = all.header =
         service_header(s, c, kv_revision(applier_kv(s->applier)));
     rpc_call_reply(c, of_all ? &all.base : &kv.base);
@@ -244,14 +245,14 @@ static void respond_hash(struct storage_task *t)
  * After a compaction or an installed snapshot, counted rows may have been
  * removed: start again. False: the call has ended.
  */
-static bool check_hash(struct storage_task *t)
+static bool check_hash(struct storage_call *t)
 {
     const struct service *s = t->service;
     int64_t compacted = kv_compacted(applier_kv(s->applier));
     uint64_t generation = statedb_generation(s->config.statedb);
 
     if (t->hash.revision < compacted) {
-        rpc_call_fail(task_end(t), ST_COMPACTED);
+        rpc_call_fail(call_end(t), ST_COMPACTED);
         return false;
     }
     if (t->compacted != compacted || t->generation != generation) {
@@ -262,13 +263,13 @@ static bool check_hash(struct storage_task *t)
     return true;
 }
 
-static void resume_hash(struct storage_task *t)
+static void resume_hash(struct storage_call *t)
 {
     if (!check_hash(t)) {
         return;
     }
     if (t->status != STATEDB_OK && t->status != STATEDB_LOCKED) {
-        rpc_call_fail(task_end(t), ST_CORRUPT); /* a scrub ends the process */
+        rpc_call_fail(call_end(t), ST_CORRUPT); /* a scrub ends the process */
     } else if (t->hash.done) {
         respond_hash(t);
     } else {
@@ -281,7 +282,7 @@ static void start_hash(struct rpc_call *c, int64_t revision, bool of_all)
     const struct service *s = rpc_call_service(c);
     int64_t newest = kv_revision(applier_kv(s->applier));
     enum status st = service_check_local(s);
-    struct storage_task *t;
+    struct storage_call *t;
 
     if (st == ST_OK && revision > newest) {
         st = ST_FUTURE_REVISION;
@@ -290,7 +291,7 @@ static void start_hash(struct rpc_call *c, int64_t revision, bool of_all)
         rpc_call_fail(c, st);
         return;
     }
-    t = task_new(c, resume_hash);
+    t = call_new(c, resume_hash);
     t->of_all = of_all;
     t->hash.revision = revision > 0 ? revision : newest;
     t->compacted = kv_compacted(applier_kv(s->applier));
@@ -313,13 +314,13 @@ static void on_hash(struct rpc_call *c, const void *m)
 
 static void shrink_step(void *context, struct statedb *db)
 {
-    struct storage_task *t = context;
+    struct storage_call *t = context;
 
     t->status = statedb_shrink(db, SHRINK_PAGES, true, &t->has_free_pages);
 }
 
 /* In steps, so that no other request waits for it. */
-static void resume_defragment(struct storage_task *t)
+static void resume_defragment(struct storage_call *t)
 {
     Etcdserverpb__DefragmentResponse rs =
         ETCDSERVERPB__DEFRAGMENT_RESPONSE__INIT;
@@ -327,13 +328,13 @@ static void resume_defragment(struct storage_task *t)
     if (t->has_free_pages && node_now_ms(t->service->node) < t->end_ms) {
         start_step(t, shrink_step);
     } else {
-        rpc_call_reply(task_end(t), &rs.base);
+        rpc_call_reply(call_end(t), &rs.base);
     }
 }
 
 static void on_defragment(struct rpc_call *c, const void *m)
 {
-    struct storage_task *t = task_new(c, resume_defragment);
+    struct storage_call *t = call_new(c, resume_defragment);
 
     (void)m; /* has no fields */
     t->has_free_pages = true;
