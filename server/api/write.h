@@ -16,6 +16,9 @@ bool service_prepare_command(struct rpc_call *c,
 /* Does the request have a fence, or a part of one? */
 bool service_has_fence(const struct rpc_call *c);
 
+struct write_call;
+typedef void write_reply(struct write_call *w, const struct applied *result);
+
 /*
  * A unary call that waits until its command is applied. With ST_OK, reply()
  * sends the response or an error. All other errors are sent before that. In the
@@ -26,7 +29,7 @@ struct write_call {
     struct node_proposal proposal;
     struct service *service;
     struct rpc_call *call;
-    void (*reply)(struct write_call *w, const struct applied *result);
+    write_reply *reply;
     const char *user;      /* NULL or empty: none */
     struct budget *writer; /* the writes that wait on its connection */
     size_t bytes;          /* counted there */
@@ -40,18 +43,15 @@ struct write_call {
  * the writes that wait, and with ST_NO_SPACE if it would exceed the quota.
  */
 void service_write(struct rpc_call *c, Pawl__Command__V1__Command *cmd,
-                   void (*reply)(struct write_call *w,
-                                 const struct applied *result));
+                   write_reply *reply);
 /* The same for writes of keys: they are bulk proposals if their connection
  * writes much. */
 void service_write_keys(struct rpc_call *c, Pawl__Command__V1__Command *cmd,
-                        void (*reply)(struct write_call *w,
-                                      const struct applied *result));
+                        write_reply *reply);
 /* As service_write(), but reply() gets every outcome of the command:
  * result->status. */
 void service_write_any(struct rpc_call *c, Pawl__Command__V1__Command *cmd,
-                       void (*reply)(struct write_call *w,
-                                     const struct applied *result));
+                       write_reply *reply);
 /* A reply() for all responses that have a header and nothing else: they are the
  * same on the wire. */
 void service_reply_header(struct write_call *w, const struct applied *result);
@@ -59,6 +59,8 @@ void service_reply_header(struct write_call *w, const struct applied *result);
  * write keeps its shares until its outcome is known, and the audit log gets
  * that. */
 bool service_write_is_sent(const struct rpc_call *c);
+/* Give up the writes that have outlived their calls. */
+void service_stop_writes(struct service *s);
 
 /*
  * Propose a change of the members. It has no fence: a configuration takes
@@ -67,8 +69,7 @@ bool service_write_is_sent(const struct rpc_call *c);
  * so its method is a METHOD_READ. change is borrowed.
  */
 void service_change(struct rpc_call *c, Pawl__Command__V1__MemberChange *change,
-                    void (*reply)(struct write_call *w,
-                                  const struct applied *result));
+                    write_reply *reply);
 
 /* May the client have one more lease? If not, the call fails. */
 bool service_allow_lease(struct rpc_call *c);

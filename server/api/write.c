@@ -1,0 +1,380 @@
+/*
+ * write.c - from a request to a proposal, and from its outcome to the response.
+ */
+#include "server/api/write.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "proto/base/bytes.h"
+#include "server/api/authorize.h"
+#include "server/audit/audit.h"
+
+/* Counted for each write, so that small ones count. */
+#define WRITE_OVERHEAD 256
+
+/* A write that was sent, and whose call has ended. */
+struct canceled_write {
+    struct node_proposal proposal; /* first */
+    LIST_ENTRY(canceled_write) link;
+    struct service *service;
+    const struct rpc_method *method;
+    char *peer, *user;     /* user NULL: none */
+    struct buffer request; /* packed; only with an audit log */
+    struct budget *writer; /* as in struct write_call */
+    size_t bytes;
+};
+
+/* ---- fences and leases --------------------------------------------------- */
+
+static bool parse_token(struct slice text, int64_t *token)
+{
+    char digits[24];
+    char *end;
+
+    if (text.size == 0 || text.size >= sizeof(digits)) {
+        return false;
+    }
+    memcpy(digits, text.data, text.size);
+    digits[text.size] = '\0';
+    errno = 0;
+    *token = strtoll(digits, &end, 10);
+    return errno == 0 && *end == '\0' && *token > 0;
+}
+
+bool service_has_fence(const struct rpc_call *c)
+{
+    struct slice value;
+
+    return rpc_call_metadata(c, "pawl-fence-token", &value) ||
+           rpc_call_metadata(c, "pawl-fence-key-bin", &value);
+}
+
+/* From the request's metadata, in the call's arena; NULL if there is none.
+ * ST_BAD_FENCE: it is incomplete. */
+static enum status read_fence(struct rpc_call *c,
+                              Pawl__Command__V1__Fence **fence)
+{
+    struct slice key, token;
+    bool has_key = rpc_call_metadata(c, "pawl-fence-key-bin", &key);
+    bool has_token = rpc_call_metadata(c, "pawl-fence-token", &token);
+    Pawl__Command__V1__Fence *f;
+
+    *fence = NULL;
+    if (!has_key && !has_token) {
+        return ST_OK;
+    }
+    f = arena_alloc(rpc_call_arena(c), sizeof(*f));
+    pawl__command__v1__fence__init(f);
+    if (!has_key || !has_token || key.size == 0 ||
+        !parse_token(token, &f->token)) {
+        return ST_BAD_FENCE;
+    }
+    f->key = bytes_of(key);
+    *fence = f;
+    return ST_OK;
+}
+
+int64_t service_clamp_ttl(const struct service *s, int64_t ttl_s)
+{
+    int64_t minimum = (3 * (int64_t)s->config.election_ms / 2 + 999) / 1000;
+
+    return ttl_s < minimum ? minimum : ttl_s;
+}
+
+bool service_allow_lease(struct rpc_call *c)
+{
+    struct service *s = rpc_call_service(c);
+    const char *text;
+
+    if (leases_allow(applier_leases(s->applier), s->config.leases_max,
+                     service_subject(s, c).user, rpc_call_peer(c))) {
+        return true;
+    }
+    text = arena_printf(
+        rpc_call_arena(c),
+        "pawl: too many leases: there are %zu of at most %zu, and this address "
+        "or user has used its share: see --memory-limit",
+        leases_count(applier_leases(s->applier)), s->config.leases_max);
+    rpc_call_report_refused(c, text);
+    rpc_call_finish(c, GRPC_RESOURCE_EXHAUSTED, text);
+    return false;
+}
+
+void service_count_lease(struct rpc_call *c, int64_t id)
+{
+    struct service *s = rpc_call_service(c);
+
+    lease_count_for(applier_leases(s->applier), id, service_subject(s, c).user,
+                    rpc_call_peer(c));
+}
+
+int64_t service_new_lease_id(const struct service *s)
+{
+    int64_t id;
+
+    do {
+        id = (int64_t)(random_u64() & INT64_MAX);
+    } while (id == 0 || lease_exists(applier_leases(s->applier), id));
+    return id;
+}
+
+/* ---- writes -------------------------------------------------------------- */
+
+static void record_canceled(const struct canceled_write *x, enum status st)
+{
+    struct audit_entry e = {
+        .user = x->user,
+        .client = x->peer,
+        .method = x->method->path,
+        .code = status_code(st),
+        .text = status_text(st),
+    };
+    struct arena arena;
+
+    arena_init(&arena);
+    e.request = protobuf_c_message_unpack(x->method->request, &arena.allocator,
+                                          x->request.size, x->request.data);
+    audit_record(x->service->config.audit, &e);
+    arena_release(&arena);
+}
+
+static void canceled_write_done(struct node_proposal *p, enum status st,
+                                const struct applied *result)
+{
+    struct canceled_write *x = (struct canceled_write *)p;
+    struct service *s = x->service;
+
+    if (st == ST_OK &&
+        x->method->request == &etcdserverpb__lease_grant_request__descriptor) {
+        lease_count_for(applier_leases(s->applier), result->lease_grant.id,
+                        x->user, x->peer);
+    }
+    if (s->config.audit != NULL) {
+        record_canceled(x, st);
+    }
+    budget_subtract(x->writer, x->bytes);
+    LIST_REMOVE(x, link);
+    buffer_release(&x->request);
+    free(x->peer);
+    free(x->user);
+    free(x);
+}
+
+static void detach_write(struct write_call *w)
+{
+    struct service *s = w->service;
+    struct canceled_write *x = mem_alloc(1, sizeof(*x));
+
+    x->service = s;
+    x->method = rpc_call_method(w->call);
+    x->peer = mem_strdup(rpc_call_peer(w->call));
+    if (w->user != NULL && w->user[0] != '\0') {
+        x->user = mem_strdup(w->user);
+    }
+    if (s->config.audit != NULL) {
+        const ProtobufCMessage *m = rpc_call_request(w->call);
+
+        buffer_reserve(&x->request, protobuf_c_message_get_packed_size(m));
+        x->request.size = protobuf_c_message_pack(m, x->request.data);
+    }
+    x->writer = w->writer;
+    x->bytes = w->bytes;
+    x->proposal.done = canceled_write_done;
+    node_detach_proposal(s->node, &w->proposal, &x->proposal);
+    LIST_INSERT_HEAD(&s->canceled_writes, x, link);
+}
+
+static void cancel_write(struct call_context *context)
+{
+    struct write_call *w = (struct write_call *)context;
+
+    if (node_proposal_is_sent(&w->proposal)) {
+        detach_write(w);
+        return;
+    }
+    budget_subtract(w->writer, w->bytes);
+    node_cancel_proposal(w->service->node, &w->proposal);
+}
+
+void service_stop_writes(struct service *s)
+{
+    while (!LIST_EMPTY(&s->canceled_writes)) {
+        struct node_proposal *p = &LIST_FIRST(&s->canceled_writes)->proposal;
+
+        node_cancel_proposal(s->node, p);
+        p->done(p, ST_TIMEOUT, NULL);
+    }
+}
+
+bool service_write_is_sent(const struct rpc_call *c)
+{
+    const struct call_context *w = rpc_call_context(c);
+
+    return rpc_call_method(c)->on_close == service_closed && w != NULL &&
+           w->cancel == cancel_write &&
+           node_proposal_is_sent(&((const struct write_call *)w)->proposal);
+}
+
+static void write_done(struct node_proposal *p, enum status st,
+                       const struct applied *result)
+{
+    struct write_call *w = CONTAINER_OF(p, struct write_call, proposal);
+
+    rpc_call_set_context(w->call, NULL);
+    budget_subtract(w->writer, w->bytes);
+    if (st != ST_OK && (result == NULL || !w->takes_all)) {
+        service_fail(w->call, st, result != NULL ? result->text : NULL);
+        return;
+    }
+    w->reply(w, result);
+}
+
+static struct write_call *write_call_new(struct rpc_call *c, write_reply *reply)
+{
+    struct write_call *w = arena_alloc(rpc_call_arena(c), sizeof(*w));
+
+    w->context.cancel = cancel_write;
+    w->context.is_decided = true;
+    w->proposal.done = write_done;
+    w->proposal.give_up_ms = service_give_up_ms(c);
+    w->service = rpc_call_service(c);
+    w->call = c;
+    w->reply = reply;
+    rpc_call_set_context(c, w);
+    return w;
+}
+
+/*
+ * Count the entry of a write, which may outlive the call. The writes of a
+ * connection are a level of its memory, so they leave room for its other
+ * requests. Its first write is always accepted. False: the call has failed.
+ */
+static bool count_write(struct write_call *w,
+                        const Pawl__Command__V1__Fence *fence)
+{
+    size_t bytes = WRITE_OVERHEAD + rpc_call_request_bytes(w->call) +
+                   (fence != NULL ? fence->key.len : 0);
+    const char *text;
+
+    w->writer = budget_open(rpc_call_memory(w->call), "writes");
+    if (w->writer->used == 0 || budget_allows(w->writer, bytes)) {
+        budget_count(w->writer, &w->bytes, bytes);
+        budget_close(w->writer);
+        return true;
+    }
+    text = arena_printf(rpc_call_arena(w->call),
+                        "%zu bytes of writes wait on this connection",
+                        w->writer->used);
+    budget_close(w->writer);
+    rpc_call_report_refused(w->call, text);
+    rpc_call_set_detail(w->call, text);
+    rpc_call_set_context(w->call, NULL);
+    service_fail(w->call, ST_TOO_MANY_REQUESTS, NULL);
+    return false;
+}
+
+/* As in etcd, the member that receives a write checks it (LIM2). */
+bool service_allow_data(struct rpc_call *c)
+{
+    struct service *s = rpc_call_service(c);
+    size_t size = rpc_call_request_bytes(c);
+    uint64_t used;
+
+    if (s->config.quota_bytes == 0) {
+        return true;
+    }
+    used =
+        statedb_bytes_in_use(s->config.statedb) + node_unwritten_bytes(s->node);
+    s->is_at_quota = used + size >= s->config.quota_bytes;
+    if (s->is_at_quota) {
+        rpc_call_set_detail(c, arena_printf(rpc_call_arena(c),
+                                            "%zu bytes in addition to %" PRIu64
+                                            ", at most %" PRIu64
+                                            ": see --quota-backend-bytes",
+                                            size, used, s->config.quota_bytes));
+        service_fail(c, ST_NO_SPACE, NULL);
+    }
+    return !s->is_at_quota;
+}
+
+bool service_prepare_command(struct rpc_call *c,
+                             Pawl__Command__V1__Command *cmd)
+{
+    enum status st = read_fence(c, &cmd->fence);
+
+    if (st != ST_OK) {
+        rpc_call_fail(c, st);
+        return false;
+    }
+    service_sign(rpc_call_service(c), c, cmd);
+    return true;
+}
+
+enum write_kind { WRITE_COMMAND, WRITE_KEYS, WRITE_ANY_OUTCOME };
+
+static void start_write(struct rpc_call *c, Pawl__Command__V1__Command *cmd,
+                        write_reply *reply, enum write_kind kind)
+{
+    struct service *s = rpc_call_service(c);
+    struct write_call *w;
+
+    if ((command_adds_data(cmd) && !service_allow_data(c)) ||
+        !service_prepare_command(c, cmd)) {
+        return;
+    }
+    w = write_call_new(c, reply);
+    if (!count_write(w, cmd->fence)) {
+        return;
+    }
+    w->user = cmd->user;
+    w->takes_all = kind == WRITE_ANY_OUTCOME;
+    w->proposal.cost = command_cost(s->applier, cmd);
+    w->proposal.is_bulk =
+        w->proposal.cost + (kind == WRITE_KEYS ? w->writer->used : w->bytes) >
+        s->config.bulk_bytes;
+    node_propose(s->node, &w->proposal, cmd, rpc_call_arena(c), false);
+}
+
+void service_write(struct rpc_call *c, Pawl__Command__V1__Command *cmd,
+                   write_reply *reply)
+{
+    start_write(c, cmd, reply, WRITE_COMMAND);
+}
+
+void service_write_keys(struct rpc_call *c, Pawl__Command__V1__Command *cmd,
+                        write_reply *reply)
+{
+    start_write(c, cmd, reply, WRITE_KEYS);
+}
+
+void service_write_any(struct rpc_call *c, Pawl__Command__V1__Command *cmd,
+                       write_reply *reply)
+{
+    start_write(c, cmd, reply, WRITE_ANY_OUTCOME);
+}
+
+void service_reply_header(struct write_call *w, const struct applied *result)
+{
+    Etcdserverpb__LeaseRevokeResponse rs =
+        ETCDSERVERPB__LEASE_REVOKE_RESPONSE__INIT;
+
+    rs.header = service_header(w->service, w->call, result->revision);
+    rpc_call_reply(w->call, &rs.base);
+}
+
+void service_change(struct rpc_call *c, Pawl__Command__V1__MemberChange *change,
+                    write_reply *reply)
+{
+    struct write_call *w = write_call_new(c, reply);
+
+    if (!count_write(w, NULL)) {
+        return;
+    }
+    w->user = service_subject(w->service, c).user;
+    w->new_member = change->new_id != 0 ? change->new_id : change->id;
+    node_change_members(w->service->node, &w->proposal, change,
+                        rpc_call_arena(c));
+}
