@@ -7,6 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "proto/base/array.h"
 #include "proto/base/base.h"
 
 /* DNS has no longer names. The URLs of all members are in each configuration
@@ -96,8 +97,7 @@ char **url_list(const char *text, size_t *n)
             size--;
         }
         if (size > 0) {
-            list = mem_realloc(list, *n + 1, sizeof(*list));
-            list[(*n)++] = mem_printf("%.*s", (int)size, text);
+            ARRAY_APPEND(list, *n, mem_printf("%.*s", (int)size, text));
         }
         text += end + (text[end] == ',');
     }

@@ -17,6 +17,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "proto/base/bytes.h"
 #include "proto/base/text.h"
 #include "proto/h2/internal.h"
 
@@ -47,11 +48,6 @@ struct http1 {
 static struct h2 *connection_of(http_parser *parser)
 {
     return parser->data;
-}
-
-static struct slice slice_of_text(const char *text)
-{
-    return (struct slice){(const uint8_t *)text, strlen(text)};
 }
 
 static void set_timer(struct h2 *c, uint64_t ms)
@@ -95,7 +91,7 @@ static void open_stream(struct h2 *c)
     events->on_header(h->stream, slice_of_text(":method"),
                       slice_of_text(http_method_str(h->parser.method)));
     events->on_header(h->stream, slice_of_text(":path"),
-                      (struct slice){h->target.data, h->target.size});
+                      slice_of_buffer(&h->target));
 }
 
 /* A header is complete. */
@@ -107,9 +103,8 @@ static void pass_header(struct h2 *c)
         open_stream(c);
     }
     if (h->name.size > 0 && c->header_bytes <= c->config.header_bytes_max) {
-        c->config.events->on_header(
-            h->stream, (struct slice){h->name.data, h->name.size},
-            (struct slice){h->value.data, h->value.size});
+        c->config.events->on_header(h->stream, slice_of_buffer(&h->name),
+                                    slice_of_buffer(&h->value));
     }
     if (h->name.size == 6 && memcmp(h->name.data, "expect", 6) == 0) {
         h->continues = h->parser.http_minor > 0;

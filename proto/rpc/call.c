@@ -5,12 +5,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "proto/base/bytes.h"
 #include "proto/rpc/internal.h"
-
-struct slice slice_of(const char *text)
-{
-    return (struct slice){(const uint8_t *)text, strlen(text)};
-}
 
 struct rpc_call *call_new(struct rpc_loop *l, const struct call_side *side)
 {
@@ -108,7 +104,7 @@ bool rpc_call_is_alive(struct rpc_call *c)
 bool rpc_call_metadata(const struct rpc_call *c, const char *name,
                        struct slice *value)
 {
-    struct slice wanted = slice_of(name);
+    struct slice wanted = slice_of_text(name);
 
     for (struct metadata *m = c->metadata; m != NULL; m = m->next) {
         if (slice_equal(m->name, wanted)) {

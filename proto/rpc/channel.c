@@ -17,6 +17,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "proto/base/bytes.h"
 #include "proto/base/dns_cache.h"
 #include "proto/base/lookup.h"
 #include "proto/base/net.h"
@@ -298,7 +299,7 @@ static void on_closed(struct h2_stream *stream, uint32_t error)
 
 static struct h2_header header(const char *name, const char *value)
 {
-    return (struct h2_header){slice_of(name), slice_of(value)};
+    return (struct h2_header){slice_of_text(name), slice_of_text(value)};
 }
 
 /* False: the connection takes no more requests. */
@@ -395,8 +396,7 @@ static void use_addresses(struct rpc_channel *ch, const char *addresses);
 
 static void on_fail(struct timer *t)
 {
-    struct rpc_channel *ch =
-        (struct rpc_channel *)((char *)t - offsetof(struct rpc_channel, fail));
+    struct rpc_channel *ch = CONTAINER_OF(t, struct rpc_channel, fail);
     const char *known = dns_cache_find(ch->loop->dns_cache, ch->config.address);
 
     if (ch->resolving && known != NULL) {
@@ -703,7 +703,7 @@ static void copy_metadata(struct rpc_call *c, const struct rpc_metadata *from,
     c->n_request_metadata = n;
     c->request_metadata = arena_alloc(a, n * sizeof(*c->request_metadata));
     for (size_t i = 0; i < n; i++) {
-        struct slice name = slice_of(from[i].name), value = from[i].value;
+        struct slice name = slice_of_text(from[i].name), value = from[i].value;
         struct h2_header *h = &c->request_metadata[i];
 
         h->name.data = arena_copy(a, name.data, name.size);

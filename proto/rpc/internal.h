@@ -12,6 +12,7 @@
 
 #include <string.h>
 
+#include "proto/base/bytes.h"
 #include "proto/h2/grpc.h"
 #include "proto/h2/h2.h"
 #include "proto/rpc/http.h"
@@ -154,6 +155,5 @@ bool message_is_sane(const ProtobufCMessageDescriptor *type,
 /* A comparison with a literal, which the compiler makes a few instructions. */
 #define SLICE_IS(a, s)                                                         \
     ((a).size == sizeof(s) - 1 && memcmp((a).data, s, sizeof(s) - 1) == 0)
-struct slice slice_of(const char *text);
 
 #endif

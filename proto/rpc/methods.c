@@ -32,7 +32,7 @@ void rpc_server_add(struct rpc_server *s, const struct rpc_method *methods,
                     size_t n, void *service)
 {
     for (size_t i = 0; i < n; i++) {
-        struct slice path = slice_of(methods[i].path);
+        struct slice path = slice_of_text(methods[i].path);
         struct method_entry *e = mem_alloc(1, sizeof(*e));
 
         ASSERT(server_find_method(s, path) == NULL); /* each path once */

@@ -329,7 +329,7 @@ static void open_call(struct rpc_call *c)
 
 bool rpc_http_call(struct rpc_call *c, const char *method)
 {
-    c->entry = server_find_method(c->connection->server, slice_of(method));
+    c->entry = server_find_method(c->connection->server, slice_of_text(method));
     if (c->entry != NULL) {
         open_call(c);
     }

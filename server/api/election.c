@@ -62,9 +62,7 @@ static void on_campaign(struct rpc_call *c, const void *m)
  * it became the leader's. */
 static void write_as_leader(struct rpc_call *c,
                             const V3electionpb__LeaderKey *leader,
-                            Etcdserverpb__RequestOp *op,
-                            void (*reply)(struct write_call *w,
-                                          const struct applied *result))
+                            Etcdserverpb__RequestOp *op, write_reply *reply)
 {
     Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
     Etcdserverpb__TxnRequest txn = ETCDSERVERPB__TXN_REQUEST__INIT;

@@ -39,6 +39,7 @@
 #define uthash_fatal(text) abort()
 #include <uthash.h>
 
+#include "proto/base/bytes.h"
 #include "server/api/authorize.h"
 #include "server/api/waiters.h"
 #include "server/api/write.h"
@@ -123,11 +124,6 @@ static struct kv *the_kv(const struct waiters *ws)
 static const struct locks *the_locks(const struct waiters *ws)
 {
     return applier_locks(ws->service->applier);
-}
-
-static ProtobufCBinaryData bytes_of(struct slice s)
-{
-    return (ProtobufCBinaryData){s.size, (uint8_t *)s.data}; /* only read */
 }
 
 /* ---- queues -------------------------------------------------------------- */
@@ -284,8 +280,7 @@ static bool is_blocked(struct waiter *w)
     struct kv_change pair;
 
     if (blocker->size > 0 &&
-        kv_get(the_kv(w->owner), (struct slice){blocker->data, blocker->size},
-               &pair) &&
+        kv_get(the_kv(w->owner), slice_of_buffer(blocker), &pair) &&
         pair.create_revision < w->token) {
         return true;
     }

@@ -14,6 +14,7 @@
 #define uthash_fatal(text) abort()
 #include <uthash.h>
 
+#include "proto/base/bytes.h"
 #include "server/api/authorize.h"
 #include "server/api/services.h"
 #include "server/base/looptimer.h"
@@ -306,8 +307,7 @@ static bool set_range(struct watcher *w,
     static const uint8_t zero[] = {0};
     const ProtobufCBinaryData *end = &rq->range_end;
 
-    w->from = rq->key.len > 0 ? (struct slice){rq->key.data, rq->key.len}
-                              : (struct slice){zero, 1};
+    w->from = rq->key.len > 0 ? slice_of(rq->key) : (struct slice){zero, 1};
     if (end->len == 0) {
         memcpy(storage, w->from.data, w->from.size);
         storage[w->from.size] = 0;

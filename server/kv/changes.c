@@ -10,6 +10,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "proto/base/array.h"
+#include "proto/base/bytes.h"
 #include "server/kv/internal.h"
 
 /* The list has about so many changes; fewer if their keys are long. */
@@ -131,16 +133,13 @@ static void prune(struct changes *c)
 
 static void add(struct changes *c, struct revision change, struct slice key)
 {
-    if (c->n == c->capacity) {
-        c->capacity = c->capacity > 0 ? 2 * c->capacity : 16;
-        c->list = mem_realloc(c->list, c->capacity, sizeof(c->list[0]));
-    }
-    c->list[c->n++] = (struct change){
-        .mod_revision = change.mod_revision,
-        .sub = change.sub,
-        .deleted = change.deleted,
-        .key = key,
-    };
+    ARRAY_PUSH(c->list, c->n, c->capacity,
+               (struct change){
+                   .mod_revision = change.mod_revision,
+                   .sub = change.sub,
+                   .deleted = change.deleted,
+                   .key = key,
+               });
 }
 
 /* Returns the work. */
@@ -167,24 +166,19 @@ static size_t add_changes(struct changes *c, const struct record *r)
 
 /* ---- the walk ------------------------------------------------------------ */
 
-static struct slice slice_of(const struct buffer *b)
-{
-    return (struct slice){b->data, b->size};
-}
-
 static bool is_within(const struct changes *c, const struct record *r)
 {
     return r != NULL &&
            (c->open || slice_compare((struct slice){r->key, r->item.key_size},
-                                     slice_of(&c->end)) < 0);
+                                     slice_of_buffer(&c->end)) < 0);
 }
 
 bool changes_walk(struct changes *c, const struct kv *kv, size_t *work)
 {
     struct index_cursor cursor;
     struct record *r = (struct record *)index_seek_touched(
-        kv->index, slice_of(c->next.size > 0 ? &c->next : &c->key), c->from,
-        &cursor);
+        kv->index, slice_of_buffer(c->next.size > 0 ? &c->next : &c->key),
+        c->from, &cursor);
     size_t n_before = c->n, end = *work + STEP_WORK;
 
     while (is_within(c, r) && *work < end) {

@@ -21,6 +21,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "proto/base/array.h"
 #include "server/kv/internal.h"
 
 #define WALK_REVISIONS 32768
@@ -94,13 +95,7 @@ void record_add_history(struct kv *kv, struct record *r)
     r->history =
         mem_alloc(1, sizeof(*r->history) + sizeof(r->history->change[0]));
     r->history->room = 1;
-    if (kv->n_compactable == kv->compactable_capacity) {
-        kv->compactable_capacity =
-            kv->n_compactable > 0 ? kv->n_compactable * 2 : 16;
-        kv->compactable = mem_realloc(kv->compactable, kv->compactable_capacity,
-                                      sizeof(kv->compactable[0]));
-    }
-    kv->compactable[kv->n_compactable++] = r;
+    ARRAY_PUSH(kv->compactable, kv->n_compactable, kv->compactable_capacity, r);
     note_next_trim(kv, r->mod_revision + 1);
 }
 
@@ -141,13 +136,8 @@ static int64_t next_trim_of(const struct record *r)
 
 static void note_removed(struct kv *kv, struct revision change)
 {
-    if (kv->n_removed == kv->removed_capacity) {
-        kv->removed_capacity = kv->n_removed > 0 ? kv->n_removed * 2 : 64;
-        kv->removed = mem_realloc(kv->removed, kv->removed_capacity,
-                                  sizeof(kv->removed[0]));
-    }
-    kv->removed[kv->n_removed++] =
-        (struct kv_place){change.mod_revision, change.sub};
+    ARRAY_PUSH(kv->removed, kv->n_removed, kv->removed_capacity,
+               (struct kv_place){change.mod_revision, change.sub});
 }
 
 /* Shrink the array after most of its changes were removed. */

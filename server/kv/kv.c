@@ -7,15 +7,12 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "proto/base/array.h"
+#include "proto/base/bytes.h"
 #include "server/base/task.h"
 #include "server/kv/internal.h"
 
 #define CHANGES_KEPT 4096
-
-static struct slice slice_of(ProtobufCBinaryData b)
-{
-    return (struct slice){b.data, b.len};
-}
 
 static struct slice record_key(const struct record *r)
 {
@@ -237,12 +234,7 @@ static void free_later(struct kv *kv, uint8_t *value)
         free(value);
         return;
     }
-    if (kv->n_unused == kv->unused_capacity) {
-        kv->unused_capacity = kv->n_unused > 0 ? kv->n_unused * 2 : 16;
-        kv->unused =
-            mem_realloc(kv->unused, kv->unused_capacity, sizeof(kv->unused[0]));
-    }
-    kv->unused[kv->n_unused++] = value;
+    ARRAY_PUSH(kv->unused, kv->n_unused, kv->unused_capacity, value);
 }
 
 /* The newest change of r becomes a part of its history. */
@@ -386,11 +378,6 @@ static void write_change(struct kv *kv, struct record *r,
     ASSERT(kv->writing && kv->n_subs < UINT32_MAX);
     change->mod_revision = kv->revision + 1;
     change->sub = kv->n_subs++;
-    if (kv->n_changes == kv->changes_capacity) {
-        kv->changes_capacity = kv->n_changes > 0 ? kv->n_changes * 2 : 16;
-        kv->changes = mem_realloc(kv->changes, kv->changes_capacity,
-                                  sizeof(kv->changes[0]));
-    }
     change->previous_lease = r != NULL ? r->lease : 0;
     if (r != NULL && r->item.live) {
         change->replaced = (struct kv_replaced){
@@ -404,7 +391,7 @@ static void write_change(struct kv *kv, struct record *r,
     r = record_write(kv, r, change);
     change->key = record_key(r);
     change->value = (struct slice){r->value, r->value_size};
-    kv->changes[kv->n_changes++] = *change;
+    ARRAY_PUSH(kv->changes, kv->n_changes, kv->changes_capacity, *change);
     /* The key of a lease is in a second index. To free a value costs less than
      * to copy it. */
     kv->work += (change->lease != change->previous_lease ? 2u : 1u) +

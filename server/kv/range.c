@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "proto/base/bytes.h"
 #include "server/kv/internal.h"
 
 enum status kv_check_range(const Etcdserverpb__RangeRequest *rq)
@@ -74,8 +75,7 @@ bool range_passes(const Etcdserverpb__RangeRequest *rq,
 
 static int compare_bytes(ProtobufCBinaryData a, ProtobufCBinaryData b)
 {
-    return slice_compare((struct slice){a.data, a.len},
-                         (struct slice){b.data, b.len});
+    return slice_compare(slice_of(a), slice_of(b));
 }
 
 static int compare_numbers(int64_t a, int64_t b)

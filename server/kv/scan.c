@@ -8,6 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "proto/base/bytes.h"
 #include "server/kv/internal.h"
 #include "server/kv/pack.h"
 #include "server/kv/sorter.h"
@@ -260,7 +261,7 @@ static size_t walk(struct scan *s, const struct kv *kv, struct batch *b,
     size_t work = 0;
 
     if (s->next.size > 0) {
-        rest.from = (struct slice){s->next.data, s->next.size};
+        rest.from = slice_of_buffer(&s->next);
     }
     if (!has_enough(s)) {
         r = interval_first(kv, &rest, shows_the_present(s, kv), &cursor);

@@ -7,6 +7,7 @@
 
 #include <string.h>
 
+#include "proto/base/bytes.h"
 #include "server/kv/internal.h"
 
 /* A search for changes since a revision counts one of so many keys. */
@@ -68,7 +69,7 @@ static int compare_target(const Etcdserverpb__Compare *c,
         return order_of(r != NULL ? r->lease : 0, GIVEN(LEASE, lease));
     case COMPARE(COMPARE_TARGET__VALUE):
         if (c->target_union_case == ETCDSERVERPB__COMPARE__TARGET_UNION_VALUE) {
-            given = (struct slice){c->value.data, c->value.len};
+            given = slice_of(c->value);
         }
         return slice_compare((struct slice){r->value, r->value_size}, given);
     default:
@@ -246,7 +247,7 @@ static enum status check_put(struct txn_execution *x,
         return st;
     }
     if ((rq->ignore_value || rq->ignore_lease) &&
-        !kv_get(x->kv, (struct slice){rq->key.data, rq->key.len}, &pair)) {
+        !kv_get(x->kv, slice_of(rq->key), &pair)) {
         return ST_KEY_NOT_FOUND;
     }
     if (rq->ignore_value) {
@@ -391,7 +392,7 @@ static void execute_put(struct txn_execution *x,
     part->response_case = ETCDSERVERPB__RESPONSE_OP__RESPONSE_RESPONSE_PUT;
     part->response_put = rs;
     if ((rq->ignore_value || rq->ignore_lease) &&
-        !kv_get(x->kv, (struct slice){rq->key.data, rq->key.len}, &pair)) {
+        !kv_get(x->kv, slice_of(rq->key), &pair)) {
         /* An earlier delete without an end, in the same list, has deleted the
          * key: no lease or value is left to keep. */
         put.ignore_value = put.ignore_lease = false;
@@ -503,8 +504,7 @@ size_t txn_cost_of_put(const struct kv *kv, const Etcdserverpb__PutRequest *rq)
 {
     struct kv_change pair;
 
-    return rq->ignore_value &&
-                   kv_get(kv, (struct slice){rq->key.data, rq->key.len}, &pair)
+    return rq->ignore_value && kv_get(kv, slice_of(rq->key), &pair)
                ? pair.value.size
                : 0;
 }

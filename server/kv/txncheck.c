@@ -2,6 +2,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "proto/base/bytes.h"
 #include "server/kv/internal.h"
 #include "server/kv/txn.h"
 
@@ -169,7 +170,7 @@ static void add_key(struct writes *w, struct slice key)
 static bool add_put(struct writes *w, const Etcdserverpb__PutRequest *rq,
                     const struct hidden *h)
 {
-    struct slice key = {rq->key.data, rq->key.len};
+    struct slice key = slice_of(rq->key);
 
     if (is_written(w, key, h) || is_in_range(w, key, h)) {
         return false;
@@ -186,7 +187,7 @@ static void add_delete(struct writes *w,
     struct interval i = interval_of(rq->key, rq->range_end);
 
     if (i.single) {
-        add_key(w, (struct slice){rq->key.data, rq->key.len});
+        add_key(w, slice_of(rq->key));
     } else if (!i.open) {
         w->ranges[w->n_ranges++] = i;
     }

@@ -7,6 +7,7 @@
  */
 #include <stdlib.h>
 
+#include "proto/base/array.h"
 #include "server/node/internal.h"
 
 struct member_lag {
@@ -20,8 +21,7 @@ struct member_lag {
 static struct member_lag *lag_at(struct node *n, size_t i, raft_id id)
 {
     if (i == n->n_lags) {
-        n->lags = mem_realloc(n->lags, ++n->n_lags, sizeof(*n->lags));
-        n->lags[i].id = 0;
+        ARRAY_APPEND(n->lags, n->n_lags, (struct member_lag){0});
     }
     if (n->lags[i].id != id) {
         n->lags[i] = (struct member_lag){id, raft_last_index(n->raft),

@@ -114,9 +114,7 @@ static void renew(struct node *n, struct node_lease_query *q)
 
 static void on_leadership_confirmed(struct node_read *r, enum status st)
 {
-    struct node_lease_query *q =
-        (struct node_lease_query *)((char *)r -
-                                    offsetof(struct node_lease_query, read));
+    struct node_lease_query *q = CONTAINER_OF(r, struct node_lease_query, read);
     struct node *n = q->node;
     struct leases *ls = applier_leases(n->applier);
 

@@ -4,6 +4,7 @@
  */
 #include <inttypes.h>
 
+#include "proto/base/array.h"
 #include "server/base/logger.h"
 #include "server/kv/txn.h"
 #include "server/node/internal.h"
@@ -38,7 +39,7 @@ void node_on_out_of_space(struct node *n, raft_id from, bool out_of_space)
         return;
     }
     if (i == n->n_full) {
-        n->full = mem_realloc(n->full, ++n->n_full, sizeof(*n->full));
+        ARRAY_APPEND(n->full, n->n_full, (struct full_member){0});
     }
     n->full[i] = (struct full_member){from, node_now_ms(n)};
 }

@@ -7,6 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "proto/base/array.h"
 #include "server/base/task.h"
 #include "server/state/access.h"
 #include "server/state/internal.h"
@@ -282,12 +283,9 @@ struct changeset *applier_take_changes(struct applier *a)
     a->n_removals_taken = a->n_removals;
     a->changes = changeset_new();
     a->changes->digest = a->digest;
-    if (a->n_marks == a->marks_capacity) {
-        a->marks_capacity = a->n_marks > 0 ? a->n_marks * 2 : 16;
-        a->marks = mem_realloc(a->marks, a->marks_capacity, sizeof(*a->marks));
-    }
-    a->marks[a->n_marks++] =
-        (struct mark){taken->index, taken->revision, a->n_removals_taken};
+    ARRAY_PUSH(
+        a->marks, a->n_marks, a->marks_capacity,
+        (struct mark){taken->index, taken->revision, a->n_removals_taken});
     return taken;
 }
 

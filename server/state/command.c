@@ -8,6 +8,7 @@
  */
 #include <string.h>
 
+#include "proto/base/bytes.h"
 #include "server/base/task.h"
 #include "server/kv/index.h"
 #include "server/state/access.h"
@@ -172,7 +173,7 @@ static void note_member(struct applier *a, const struct member *m,
     row.member.replaces = m->replaces;
     row.member.store_id = m->store_id;
     row.member.peer_key = member_key(m);
-    row.member.name = (struct slice){(uint8_t *)m->name, strlen(m->name)};
+    row.member.name = slice_of_text(m->name);
     row.member.peer_urls = urls_join(m->peer_urls, m->n_peer_urls, arena);
     row.member.client_urls = urls_join(m->client_urls, m->n_client_urls, arena);
     applier_note(a, &row);
@@ -220,7 +221,7 @@ apply_member_publish(struct applier *a,
     }
     m = *known;
     m.name = rq->name;
-    member_set_key(&m, (struct slice){rq->peer_key.data, rq->peer_key.len});
+    member_set_key(&m, slice_of(rq->peer_key));
     m.store_id = rq->store_id != 0 ? rq->store_id : known->store_id;
     m.client_urls = rq->client_urls;
     m.n_client_urls = rq->n_client_urls;

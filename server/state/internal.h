@@ -5,6 +5,7 @@
 #ifndef PAWL_STATE_INTERNAL_H
 #define PAWL_STATE_INTERNAL_H
 
+#include "proto/base/bytes.h"
 #include "server/state/applier.h"
 #include "server/state/changeset.h"
 #include "server/state/members.h"
@@ -45,11 +46,6 @@ struct applier {
     size_t n_marks, marks_capacity;
     struct applier_figures figures;
 };
-
-static inline struct slice slice_of(ProtobufCBinaryData b)
-{
-    return (struct slice){b.data, b.len};
-}
 
 /* ---- applier.c ----------------------------------------------------------- */
 

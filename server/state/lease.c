@@ -7,6 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "proto/base/bytes.h"
 #include "server/state/leasetimer.h"
 
 #define ID_BYTES LEASE_ID_BYTES
@@ -339,8 +340,7 @@ size_t lease_keys_from(const struct leases *ls, int64_t id, struct slice from,
     put_id(start.data, id);
     start.size = ID_BYTES;
     buffer_append(&start, from.data, from.size);
-    item = index_seek(ls->attachments, (struct slice){start.data, start.size},
-                      true, &cursor);
+    item = index_seek(ls->attachments, slice_of_buffer(&start), true, &cursor);
     while (n < n_max && item != NULL &&
            memcmp(item->key, start.data, ID_BYTES) == 0) {
         keys[n++] =

@@ -2,6 +2,7 @@
  * leasecommand.c - the commands about leases and locks: a lock is a key that is
  * attached to a lease.
  */
+#include "proto/base/bytes.h"
 #include "server/state/internal.h"
 
 /* The sum of two fits in a column of state.db. */
@@ -196,7 +197,7 @@ static bool enqueue(struct applier *a,
     if (exists && !has_value && pair.mod_revision != pair.create_revision) {
         return false;
     }
-    rq.key = (ProtobufCBinaryData){key.size, (uint8_t *)key.data};
+    rq.key = bytes_of(key);
     rq.lease = acquire->lease;
     if (has_value || !exists) {
         rq.value = acquire->value;

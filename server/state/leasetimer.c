@@ -18,6 +18,8 @@
 
 #include <stdlib.h>
 
+#include "proto/base/array.h"
+
 #define NEVER UINT64_MAX
 
 /* Clients that renew a new lease at all usually do so at once. */
@@ -64,12 +66,7 @@ static void heap_sift(struct leases *ls, size_t place, struct lease *l)
 
 static void heap_add(struct leases *ls, struct lease *l)
 {
-    if (ls->n_heap == ls->heap_capacity) {
-        ls->heap_capacity = ls->n_heap > 0 ? ls->n_heap * 2 : 64;
-        ls->heap =
-            mem_realloc(ls->heap, ls->heap_capacity, sizeof(ls->heap[0]));
-    }
-    ls->n_heap++;
+    ARRAY_PUSH(ls->heap, ls->n_heap, ls->heap_capacity, l);
     heap_sift(ls, ls->n_heap - 1, l);
 }
 

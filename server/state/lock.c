@@ -8,6 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "proto/base/bytes.h"
 #include "server/kv/index.h"
 
 #define SUFFIX_BYTES 20 /* "/-" and 16 digits, with the end of the string */
@@ -121,7 +122,7 @@ bool lock_is_entry(struct slice key, int64_t lease, struct slice *name)
 bool lock_put_keeps_queue(const struct kv *kv,
                           const Etcdserverpb__PutRequest *rq)
 {
-    struct slice key = {rq->key.data, rq->key.len};
+    struct slice key = slice_of(rq->key);
     struct kv_change pair;
 
     if (rq->ignore_lease || !kv_get(kv, key, &pair)) {
@@ -156,7 +157,7 @@ static struct slice place_of(struct buffer *b, struct slice name,
     append_number(b, name.size);
     buffer_append(b, name.data, name.size);
     append_number(b, create_revision);
-    return (struct slice){b->data, b->size};
+    return slice_of_buffer(b);
 }
 
 struct locks *locks_new(void)
@@ -216,8 +217,7 @@ static void add(struct locks *l, const struct kv_change *c, struct slice name)
 
 static void drop(struct locks *l, struct index_item *by_key)
 {
-    struct entry *e =
-        (struct entry *)((char *)by_key - offsetof(struct entry, by_key));
+    struct entry *e = CONTAINER_OF(by_key, struct entry, by_key);
     struct slice name;
 
     index_remove(l->by_key, by_key);

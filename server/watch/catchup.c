@@ -164,7 +164,7 @@ static void return_batch(struct catchup *cu, struct event_batch *batch)
                           ? cu->found.to
                           : cu->found.list[cu->at - 1].mod_revision;
     batch->n = cu->n_packed;
-    batch->packed = (struct slice){cu->packed.data, cu->packed.size};
+    batch->packed = slice_of_buffer(&cu->packed);
     cu->returned = true;
 }
 

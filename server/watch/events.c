@@ -3,6 +3,8 @@
  */
 #include "server/watch/events.h"
 
+#include "proto/base/bytes.h"
+
 #define PACK_AT_ONCE 128
 
 unsigned event_options_number(struct event_options o)
@@ -34,8 +36,7 @@ void event_delete(struct event_parts *p, struct slice key, int64_t mod_revision)
     start(p);
     p->event.type = MVCCPB__EVENT__EVENT_TYPE__DELETE;
     mvccpb__key_value__init(&p->kv);
-    p->kv.key.data = (uint8_t *)(uintptr_t)key.data; /* only read */
-    p->kv.key.len = key.size;
+    p->kv.key = bytes_of(key);
     p->kv.mod_revision = mod_revision;
 }
 

@@ -7,6 +7,7 @@
 #include <string.h>
 #include <sys/param.h>
 
+#include "proto/base/bytes.h"
 #include "server/watch/catchup.h"
 #include "server/watch/intervals.h"
 
@@ -193,10 +194,8 @@ static Mvccpb__KeyValue pair_of(struct slice key, struct slice value)
 {
     Mvccpb__KeyValue pair = MVCCPB__KEY_VALUE__INIT;
 
-    pair.key.data = (uint8_t *)(uintptr_t)key.data; /* only read */
-    pair.key.len = key.size;
-    pair.value.data = (uint8_t *)(uintptr_t)value.data;
-    pair.value.len = value.size;
+    pair.key = bytes_of(key);
+    pair.value = bytes_of(value);
     return pair;
 }
 
