@@ -140,7 +140,7 @@ static void send_progress(struct watch_stream *st, int64_t id)
     Etcdserverpb__WatchResponse rs = ETCDSERVERPB__WATCH_RESPONSE__INIT;
 
     rs.watch_id = id;
-    send_plain(st, &rs, hub_revision(st->owner->hub));
+    send_plain(st, &rs, revision_now(st->owner));
 }
 
 /* ---- events -------------------------------------------------------------- */
@@ -447,7 +447,7 @@ static bool is_in_sync(const struct watch *w, int64_t revision)
  * stream. */
 static void respond_progress(struct watch_stream *st)
 {
-    int64_t revision = hub_revision(st->owner->hub);
+    int64_t revision = revision_now(st->owner);
     size_t n = st->n_progress_requests;
 
     st->n_progress_requests = 0;
@@ -628,7 +628,7 @@ static void report_progress(struct watch *w, uint64_t now_ms)
     if (w->progress_ms > now_ms) {
         return;
     }
-    if (w->progress_ms > 0 && is_in_sync(w, hub_revision(ws->hub))) {
+    if (w->progress_ms > 0 && is_in_sync(w, revision_now(ws))) {
         send_progress(w->stream, w->id);
     }
     w->progress_ms = next_progress_ms(ws);

@@ -5,7 +5,6 @@
 
 #include <stdlib.h>
 #include <string.h>
-#include <sys/param.h>
 
 #include "proto/base/bytes.h"
 #include "server/watch/catchup.h"
@@ -71,8 +70,9 @@ struct match {
 struct hub {
     struct hub_config config;
     struct intervals intervals;
-    int64_t seen;   /* hub_revision() at the end of the last on_changes() */
-    int64_t newest; /* of any change; above seen while it is written in steps */
+    int64_t seen; /* kv_revision() at the end of the last on_changes() */
+    int64_t
+        newest; /* seen + 1 while a revision is written in steps; else seen */
     /* Used only during on_changes(). */
     struct arena arena;
     struct match *matches;
@@ -85,11 +85,6 @@ struct hub {
 static const struct kv *the_kv(const struct hub *h)
 {
     return applier_kv(node_applier(h->config.node));
-}
-
-int64_t hub_revision(const struct hub *h)
-{
-    return kv_revision(the_kv(h));
 }
 
 /* ---- states -------------------------------------------------------------- */
@@ -363,14 +358,11 @@ static void fall_behind_if_changed(void *context, struct interval_node *node)
 static void on_changes(void *context, const struct kv_change *changes, size_t n)
 {
     struct hub *h = context;
-    int64_t complete = hub_revision(h);
+    int64_t complete = kv_revision(the_kv(h));
     bool is_whole = n > 0 && h->newest == h->seen && complete == h->seen + 1;
 
-    h->newest = MAX(h->newest, kv_revision(the_kv(h)));
-    if (n > 0) { /* else a snapshot was installed */
-        h->newest = MAX(h->newest, changes[n - 1].mod_revision);
-    }
-    if (n == 0 || !find_matches(h, changes, n)) {
+    h->newest = kv_is_writing(the_kv(h)) ? complete + 1 : complete;
+    if (n == 0 || !find_matches(h, changes, n)) { /* any key may have changed */
         is_whole = false;
         intervals_visit_all(&h->intervals, mark_changed, h);
     }
@@ -451,7 +443,7 @@ static size_t build_batch(const struct hub *h, struct reading *r)
             .from = r->range->node.from,
             .to = r->range->node.to,
             .first = r->first,
-            .last = hub_revision(h),
+            .last = kv_revision(the_kv(h)),
             .options = r->options,
             .on_fetched = on_fetched,
             .context = r,
@@ -476,7 +468,7 @@ static size_t build_batch(const struct hub *h, struct reading *r)
 
 static bool has_all_events(const struct hub *h, const struct watcher *w)
 {
-    return w->next > hub_revision(h) || w->next > w->range->changed;
+    return w->next > kv_revision(the_kv(h)) || w->next > w->range->changed;
 }
 
 /*
@@ -621,8 +613,7 @@ struct hub *hub_new(const struct hub_config *config)
 
     h->config = *config;
     arena_init(&h->arena);
-    h->seen = hub_revision(h);
-    h->newest = kv_revision(the_kv(h));
+    h->seen = h->newest = kv_revision(the_kv(h));
     node_listen(config->node, on_changes, h);
     return h;
 }

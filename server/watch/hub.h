@@ -98,7 +98,5 @@ void hub_resume(struct hub_stream *s);
 
 void hub_add(struct hub_stream *s, struct watcher *w);
 void hub_remove(struct watcher *w);
-/* The revision up to which CURRENT watchers have all events. */
-int64_t hub_revision(const struct hub *h);
 
 #endif

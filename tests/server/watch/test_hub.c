@@ -314,7 +314,7 @@ static void settle(void)
     qsort(all_changes, n_all_changes, sizeof(*all_changes), compare_seen);
     for (size_t i = 0; i < WATCHERS; i++) {
         if (subjects[i].is_in) {
-            check_subject(&subjects[i], hub_revision(hub));
+            check_subject(&subjects[i], revision_now());
         }
     }
 }
@@ -434,7 +434,10 @@ START_TEST(H5_watcher_of_compacted_revisions_is_removed)
     one_node_round();
     ck_assert_int_eq(s->watcher.state, WATCHER_BEHIND);
     kv_load_compacted(applier_kv(one_node.applier), 20);
-    settle();
+    clients[0].is_full = false;
+    hub_resume(&clients[0].stream);
+    one_node_round();
+    ck_assert(subjects[1].n > 0 || clients[0].stream.reading != NULL);
     ck_assert_int_eq(s->compacted, 20);
     ck_assert_uint_eq(s->n, 0);
 }
