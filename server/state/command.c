@@ -9,7 +9,6 @@
 #include <string.h>
 
 #include "proto/base/bytes.h"
-#include "server/base/task.h"
 #include "server/kv/index.h"
 #include "server/state/access.h"
 #include "server/state/internal.h"
