@@ -27,7 +27,9 @@ extern uint64_t patience_ms;
         uint64_t end_ = clock_ms() + PATIENCE_MS;                              \
         while (!(x)) {                                                         \
             turn;                                                              \
-            ck_assert_msg(clock_ms() < end_, "never: %s", #x);                 \
+            if (clock_ms() >= end_) {                                          \
+                ck_abort_msg("never: %s", #x);                                 \
+            }                                                                  \
         }                                                                      \
     } while (0)
 

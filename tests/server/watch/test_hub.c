@@ -58,7 +58,7 @@ static struct slice slice(const char *text)
 
 static void copy_text(char *to, size_t size, const void *data, size_t n)
 {
-    ck_assert_uint_lt(n, size);
+    ASSERT(n < size);
     if (n > 0) {
         memcpy(to, data, n);
     }
@@ -75,7 +75,7 @@ static void record_changes(void *context, const struct kv_change *changes,
         const struct kv_change *c = &changes[i];
         struct seen *s = &all_changes[n_all_changes++];
 
-        ck_assert_uint_lt(n_all_changes, CHANGES_MAX);
+        ASSERT(n_all_changes < CHANGES_MAX);
         *s = (struct seen){c->mod_revision, c->sub, .deleted = c->deleted};
         copy_text(s->key, sizeof(s->key), c->key.data, c->key.size);
         copy_text(s->value, sizeof(s->value), c->value.data, c->value.size);
@@ -123,7 +123,7 @@ static void record_event(struct subject *s, const Mvccpb__Event *e)
 {
     struct seen *seen = &s->seen[s->n++];
 
-    ck_assert_uint_lt(s->n, CHANGES_MAX);
+    ASSERT(s->n < CHANGES_MAX);
     *seen = (struct seen){.mod_revision = e->kv->mod_revision};
     seen->deleted = e->type == MVCCPB__EVENT__EVENT_TYPE__DELETE;
     copy_text(seen->key, sizeof(seen->key), e->kv->key.data, e->kv->key.len);
@@ -149,8 +149,9 @@ static void send_events(void *context, struct watcher *w,
     for (size_t i = 0; i < rs->n_events; i++) {
         int64_t revision = rs->events[i]->kv->mod_revision;
 
-        ck_assert_int_gt(revision, s->covered); /* no revision is split */
-        ck_assert_int_le(revision, batch->revision);
+        if (revision <= s->covered || revision > batch->revision) {
+            ck_abort_msg("revision %lld is split", (long long)revision);
+        }
         record_event(s, rs->events[i]);
     }
     s->covered = batch->revision;
@@ -178,15 +179,16 @@ static void check_subject(const struct subject *s, int64_t to)
             !event_is_wanted(s->watcher.options, h->deleted)) {
             continue;
         }
-        ck_assert_msg(at < s->n, "%lld is missing in [%s, %s) from %lld on",
-                      (long long)h->mod_revision, s->from, s->to,
-                      (long long)s->start);
-        ck_assert_int_eq(got->mod_revision, h->mod_revision);
-        ck_assert_str_eq(got->key, h->key);
-        ck_assert_str_eq(got->value, h->value);
-        ck_assert(got->deleted == h->deleted);
-        ck_assert_str_eq(got->previous,
-                         s->watcher.options.prev_kv ? h->previous : "");
+        /* Check writes to a file for each of its assertions that holds. */
+        if (at == s->n || got->mod_revision != h->mod_revision ||
+            got->deleted != h->deleted || strcmp(got->key, h->key) != 0 ||
+            strcmp(got->value, h->value) != 0 ||
+            strcmp(got->previous,
+                   s->watcher.options.prev_kv ? h->previous : "") != 0) {
+            ck_abort_msg("%s@%lld is missing or wrong in [%s, %s) from %lld on",
+                         h->key, (long long)h->mod_revision, s->from, s->to,
+                         (long long)s->start);
+        }
         at++;
     }
     ck_assert_uint_eq(at, s->n);
