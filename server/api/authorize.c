@@ -486,6 +486,7 @@ static void check_again(void *context, struct rpc_call *c)
     struct service *s = context;
     enum status st;
 
+    tasks_spend(node_tasks(s->node), 1);
     if (rpc_call_method(c)->client_streams || is_decided(c)) {
         return; /* each message of a stream is decided when it arrives */
     }
@@ -500,8 +501,10 @@ static void on_permissions(void *context)
 {
     struct service *s = context;
 
-    rpc_server_each_call(s->server, check_again, s);
-    svc_watch_check(s->watches);
+    if (auth_is_enabled(applier_auth(s->applier))) {
+        rpc_server_each_call(s->server, check_again, s);
+        svc_watch_check(s->watches);
+    }
 }
 
 /* ---- start --------------------------------------------------------------- */

@@ -532,6 +532,7 @@ void svc_watch_check(struct watch_service *ws)
 
     LIST_FOREACH(st, &ws->streams, link)
     {
+        tasks_spend(node_tasks(ws->service->node), HASH_COUNT(st->watches));
         HASH_ITER(hh, st->watches, w, next)
         {
             if (!w->is_compacted) {

@@ -146,7 +146,7 @@ apply_skip_revisions(struct applier *a,
 
 static enum status apply_auth(struct applier *a, struct auth_subject who,
                               const Pawl__Command__V1__AuthChange *rq,
-                              struct arena *arena)
+                              struct arena *arena, struct applied *out)
 {
     struct auth_record *records;
     size_t n;
@@ -156,6 +156,7 @@ static enum status apply_auth(struct applier *a, struct auth_subject who,
         applier_note(a, &(struct changeset_row){.kind = CHANGESET_AUTH,
                                                 .auth = records[i]});
     }
+    out->permissions_changed = n > 0;
     return st;
 }
 
@@ -354,9 +355,8 @@ static enum status apply_change(struct applier *a, const command *c,
     case PAWL__COMMAND__V1__COMMAND__CHANGE_LEASE_CHECKPOINT:
         return command_lease_checkpoint(a, c->lease_checkpoint, arena, out);
     case PAWL__COMMAND__V1__COMMAND__CHANGE_AUTH:
-        out->permissions_changed = true;
         return apply_auth(a, (struct auth_subject){c->user, c->auth_revision},
-                          c->auth, arena);
+                          c->auth, arena, out);
     case PAWL__COMMAND__V1__COMMAND__CHANGE_ALARM:
         command_alarm(a, c->alarm, out);
         return ST_OK;
