@@ -103,6 +103,7 @@ struct service {
     bool has_permissions; /* see has_permissions(); it stays true */
     bool is_at_quota;     /* the last write that adds data did not fit */
     LIST_HEAD(, storage_call) storage_calls; /* storage.c */
+    bool has_storage_step; /* one of them is on the state thread */
     LIST_HEAD(, canceled_write) canceled_writes;
     /* Keepalive streams that require a leader: lease.c. */
     LIST_HEAD(, keep_alive_stream) leader_streams;

@@ -12,7 +12,8 @@
  * later.
  *
  * 2. Take one step on the state thread, then the next one, until the response
- * can be sent.
+ * can be sent. Only one call at a time has a step there, or many calls would
+ * keep the thread from its writes. The others try again at the next tick.
  */
 #include <stdlib.h>
 
@@ -109,6 +110,9 @@ static void step_done(void *context)
     struct storage_call *t = context;
 
     t->in_step = false;
+    if (t->service != NULL) {
+        t->service->has_storage_step = false;
+    }
     if (t->service == NULL || t->call == NULL) {
         call_free(t);
         return;
@@ -121,8 +125,10 @@ static void step_done(void *context)
 static void start_step(struct storage_call *t,
                        void (*step)(void *context, struct statedb *db))
 {
-    t->in_step = true;
-    statethread_call(t->service->config.statethread, step, step_done, t);
+    if (!t->service->has_storage_step) {
+        t->service->has_storage_step = t->in_step = true;
+        statethread_call(t->service->config.statethread, step, step_done, t);
+    }
 }
 
 static void no_step(void *context, struct statedb *db)
