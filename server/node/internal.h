@@ -11,7 +11,6 @@ TAILQ_HEAD(proposal_list, node_proposal);
 LIST_HEAD(read_list, node_read);
 LIST_HEAD(lease_query_list, node_lease_query);
 
-#define LEASE_SLOTS 1024
 #define NODE_SAMPLES 10
 /* See node_state_is_behind(). */
 #define COPIED_BYTES_MAX ((size_t)256 << 20)
@@ -78,7 +77,7 @@ struct node {
     /* Lease requests that wait for the leader; also hashed by number, because
      * there are many after a time without a leader. */
     struct lease_query_list lease_queries;
-    struct lease_query_list lease_slots[LEASE_SLOTS];
+    struct node_lease_query *queries_by_request; /* the same; uthash */
     uint64_t lease_request;
     size_t foresee_work; /* of applier_foresee(), in this round */
 

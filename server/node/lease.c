@@ -35,11 +35,6 @@ static bool leads(const struct node *n)
     return raft_role(n->raft) == RAFT_LEADER;
 }
 
-static struct lease_query_list *slot_of(struct node *n, uint64_t request)
-{
-    return &n->lease_slots[request % LEASE_SLOTS];
-}
-
 /*
  * The lease clock is valid from notice_settled() on, which gives all leases a
  * new TTL: until then no client could renew. The core may have committed an
@@ -54,7 +49,7 @@ static void end_query(struct node_lease_query *q, enum status st, int64_t ttl_s,
                       int64_t granted_ttl_s)
 {
     LIST_REMOVE(q, link);
-    LIST_REMOVE(q, same_slot);
+    HASH_DEL(q->node->queries_by_request, q);
     if (q->reading) {
         node_read_cancel(&q->read);
         q->reading = false;
@@ -180,14 +175,14 @@ void node_lease_query(struct node *n, struct node_lease_query *q)
     q->sent_ms = q->index = 0;
     q->deadline_ms = node_now_ms(n) + n->config.request_timeout_ms;
     LIST_INSERT_HEAD(&n->lease_queries, q, link);
-    LIST_INSERT_HEAD(slot_of(n, q->request), q, same_slot);
+    HASH_ADD(hh, n->queries_by_request, request, sizeof(q->request), q);
     send_query(n, q);
 }
 
 void node_lease_cancel(struct node_lease_query *q)
 {
     LIST_REMOVE(q, link);
-    LIST_REMOVE(q, same_slot);
+    HASH_DEL(q->node->queries_by_request, q);
     if (q->reading) {
         node_read_cancel(&q->read);
     }
@@ -242,12 +237,10 @@ void node_lease_result(struct node *n,
 {
     struct node_lease_query *q;
 
-    LIST_FOREACH(q, slot_of(n, item->request), same_slot)
-    {
-        if (q->origin == 0 && q->request == item->request) {
-            end_query(q, ST_OK, item->ttl, item->granted_ttl);
-            return;
-        }
+    HASH_FIND(hh, n->queries_by_request, &item->request, sizeof(item->request),
+              q);
+    if (q != NULL && q->origin == 0) {
+        end_query(q, ST_OK, item->ttl, item->granted_ttl);
     }
 }
 

@@ -18,6 +18,8 @@
 #define PAWL_NODE_H
 
 #include <sys/queue.h>
+#define uthash_fatal(text) abort()
+#include <uthash.h>
 
 #include "command.pb-c.h"
 #include "peer.pb-c.h"
@@ -305,7 +307,7 @@ bool node_has_caught_up(const struct node *n);
  */
 struct node_lease_query {
     LIST_ENTRY(node_lease_query) link;
-    LIST_ENTRY(node_lease_query) same_slot; /* by request number */
+    UT_hash_handle hh; /* by request number */
     struct node *node;
     struct node_read read;
     bool reading;    /* read is in progress */
