@@ -14,6 +14,7 @@
 /* A read-only transaction that compares more goes through the log: a round
  * serves all reads that wait, but applies only a limited amount of work. */
 #define READ_COMPARED_KEYS_MAX 1000
+#define LATE_COMPARED_KEYS_MAX 64 /* if the round has little work left */
 
 #define FIELD_RESPONSES 3 /* of a TxnResponse: etcd/rpc.proto */
 
@@ -104,7 +105,8 @@ static void serve(struct rpc_call *c, const void *m)
         .kv = applier_kv(s->applier),
         .arena = rpc_call_arena(c),
         .is_awaited = true,
-        .compared_max = READ_COMPARED_KEYS_MAX,
+        .compared_max = work_max < KV_QUICK_WORK ? LATE_COMPARED_KEYS_MAX
+                                                 : READ_COMPARED_KEYS_MAX,
         .read_work_max = work_max < KV_QUICK_WORK ? work_max : KV_QUICK_WORK,
     };
     struct txn_result result;
