@@ -10,7 +10,8 @@ RAFT_SLOW_A := $(B)/slow/libraft.a
 # Each test_*.c below tests/<dir>/ is a program of its own; other .c files there
 # are helpers that all tests of that directory link, but for main*.c and bench_*.c.
 # Those that take longest come first, so that no processor waits for them.
-TEST_SRC := $(foreach d,sim raft proto server client bench,\
+# Sanitizers would falsify the work and the memory that hostile/ counts.
+TEST_SRC := $(foreach d,sim $(if $(SAN),,hostile) raft proto server client bench,\
 	$(wildcard tests/$(d)/test_*.c tests/$(d)/*/test_*.c))
 TESTS := $(TEST_SRC:%.c=$(B)/%)
 test_helpers = $(call objects,$(foreach f,\
@@ -65,6 +66,17 @@ $(B)/tests/sim/main.o: $(B)/commit
 $(B)/sim: $(B)/tests/sim/main.o $(call test_objects,sim) $(SIM_A) $(RAFT_SLOW_A)
 	$(LINK) $(SIM_WRAP)
 
+# The search for hostile requests counts the basic blocks of these folders, and the
+# calls of these functions. Its objects come first, so they replace the archives'.
+COUNTED := proto/h2 proto/rpc $(addprefix server/,api auth kv node state statedb watch)
+COUNTED_OBJ := $(patsubst %.c,$(B)/counted/%.o,$(wildcard $(COUNTED:=/*.c)))
+COUNTED_WRAP := $(patsubst %,-Wl$(COMMA)--wrap=%,memcpy memmove memcmp \
+	protobuf_c_message_pack sqlite3_step)
+$(B)/counted/%.o: EXTRA_CFLAGS = -fsanitize-coverage=trace-pc -U_FORTIFY_SOURCE
+$(B)/counted/%.o: %.c $(B)/flags | $(GEN_H)
+	@mkdir -p $(@D)
+	$(COMPILE)
+
 # What each kind of test links: tests_of DIRECTORY.
 tests_of = $(filter $(B)/tests/$(1)/%,$(TESTS))
 $(call tests_of,raft): $(B)/%: $(B)/%.o $(call test_objects,raft) $(RAFT_SLOW_A)
@@ -77,6 +89,9 @@ $(call tests_of,client): $(B)/%: $(B)/%.o $(call test_objects,client) $(CTL_A) $
 	$(LINK) $(CTL_LIBS) $(CHECK_LIBS)
 $(call tests_of,sim): $(B)/%: $(B)/%.o $(call test_objects,sim) $(SIM_A) $(RAFT_SLOW_A)
 	$(LINK) $(SIM_WRAP) $(CHECK_LIBS)
+$(call tests_of,hostile): $(B)/%: $(B)/%.o $(call test_helpers,hostile) $(COUNTED_OBJ) \
+		$(SERVER_A) $(RAFT_A) $(PROTO_A)
+	$(LINK) $(COUNTED_WRAP)
 $(E2E_PROGRAMS): $(B)/%: $(B)/%.o $(call test_objects,e2e) $(CLIENT_A) $(PROTO_A)
 	$(LINK) $(CHECK_LIBS)
 $(B)/tests/%.so: tests/%.c $(B)/flags
@@ -197,14 +212,21 @@ replay-fuzz: $(FUZZERS)
 		name=$${f##*/fuzz_}; scripts/corpus unpack $$name $(B)/corpus/$$name && \
 		$$f $(B)/corpus/$$name || exit 1; done
 
-FUZZ = $(patsubst tests/fuzz/fuzz_%.c,%,$(wildcard tests/fuzz/fuzz_*.c))
+FUZZ = hostile $(patsubst tests/fuzz/fuzz_%.c,%,$(wildcard tests/fuzz/fuzz_*.c))
+FUZZ_PARSERS = $(filter-out hostile,$(FUZZ))
 FUZZ_SECONDS = $(shell echo '$(or $(TIME),10m)' | sed 's/h/*3600/; s/m/*60/; s/s//')
 
-fuzz: ## each fuzz target with address and undefined sanitizers (needs clang); TIME=10m each; FUZZ="h2 json": some
+fuzz: $(if $(filter hostile,$(FUZZ)),fuzz-hostile) $(if $(FUZZ_PARSERS),fuzz-parsers)
+fuzz: ## hostile requests, and each fuzz target with sanitizers (needs clang); TIME=10m each; FUZZ="h2 hostile": some
+
+fuzz-hostile: $(call tests_of,hostile)
+	@$< $(or $(SEED),$$(date +%s)000) $$(($(FUZZ_SECONDS)))
+
+fuzz-parsers:
 	+@$(MAKE) --no-print-directory CC=clang B=build/fuzz \
 		SAN="-fsanitize=fuzzer,address,undefined -fno-sanitize-recover=undefined" \
-		$(FUZZ:%=build/fuzz/tests/fuzz/fuzz_%)
-	@for f in $(FUZZ); do \
+		$(FUZZ_PARSERS:%=build/fuzz/tests/fuzz/fuzz_%)
+	@for f in $(FUZZ_PARSERS); do \
 		found=build/fuzz/found/$$f; mkdir -p $$found; \
 		scripts/corpus unpack $$f build/fuzz/corpus/$$f || exit 1; \
 		build/fuzz/tests/fuzz/fuzz_$$f -max_total_time=$$(($(FUZZ_SECONDS))) \
@@ -223,4 +245,5 @@ bench: ## pawl and etcd side by side; QUICK=1: three minutes
 
 .PHONY: bench bench-programs check check-asan check-clients check-differential \
 	check-e2e check-fuzz check-headers check-large check-layers check-mutants \
-	check-rules check-sim check-tsan check-ui check-units coverage fuzz hazards replay-fuzz
+	check-rules check-sim check-tsan check-ui check-units coverage fuzz fuzz-hostile \
+	fuzz-parsers hazards replay-fuzz

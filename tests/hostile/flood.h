@@ -1,0 +1,38 @@
+/*
+ * flood.h - hostile clients: connections that all send the same requests. They
+ * write HTTP/2 by hand, so they allocate nothing while they run.
+ */
+#ifndef TESTS_HOSTILE_FLOOD_H
+#define TESTS_HOSTILE_FLOOD_H
+
+#include "proto/rpc/rpc.h"
+#include "tests/hostile/request.h"
+
+#define FLOOD_CONNECTIONS_MAX 40
+
+struct flood {
+    const struct rpc_method *method;
+    struct pattern pattern;
+    const char *token; /* or NULL */
+    size_t n_requests; /* on each connection, as far as its window allows */
+    size_t n_streams;  /* that share them, if the method takes a stream */
+    size_t n_connections, n_addresses;
+    size_t read_bytes; /* by each connection in a round; 0: it never reads */
+
+    /* Set by flood_start(). */
+    size_t n_bytes; /* that each connection sends */
+    struct buffer frames;
+    struct {
+        int fd;
+        size_t sent;
+    } connections[FLOOD_CONNECTIONS_MAX];
+};
+
+/* Connect, from addresses other than 127.0.0.1. */
+void flood_start(struct flood *f, int port);
+/* Send and read. True: something was sent or read. */
+bool flood_round(struct flood *f);
+void flood_stop(struct flood *f);
+void flood_print(const struct flood *f);
+
+#endif

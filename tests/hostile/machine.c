@@ -1,0 +1,247 @@
+/*
+ * machine.c - counted work, the clock, random numbers and worker threads.
+ */
+#include "tests/hostile/machine.h"
+
+#include <malloc.h>
+#include <protobuf-c/protobuf-c.h>
+#include <sqlite3.h>
+#include <stdlib.h>
+#include <sys/random.h>
+#include <sys/syscall.h>
+#include <time.h>
+#include <unistd.h>
+
+#include "server/base/worker.h"
+
+/* What things cost, in nanoseconds. The disk writes 100 MB in a second, and
+ * reads 400. */
+#define BLOCK_NS 2
+#define BYTE_NS 1
+#define DISK_BYTE_NS 10
+#define ROW_NS 1000 /* a step of an SQL statement */
+
+static uint64_t main_ns, workers_ns, slept_ns;
+static uint64_t limit_ns = UINT64_MAX;
+static void (*on_limit)(void);
+
+uint64_t draw(uint64_t *state, uint64_t n)
+{
+    uint64_t x = *state += UINT64_C(0x9e3779b97f4a7c15); /* SplitMix64 */
+
+    x = (x ^ (x >> 30)) * UINT64_C(0xbf58476d1ce4e5b9);
+    x = (x ^ (x >> 27)) * UINT64_C(0x94d049bb133111eb);
+    return (x ^ (x >> 31)) % n;
+}
+
+uint64_t machine_work(void)
+{
+    return main_ns / 1000;
+}
+
+uint64_t machine_total_work(void)
+{
+    return (main_ns + workers_ns) / 1000;
+}
+
+void machine_limit_work(uint64_t units, void (*exceeded)(void))
+{
+    limit_ns = units > 0 ? main_ns + units * 1000 : UINT64_MAX;
+    on_limit = exceeded;
+}
+
+void machine_sleep(uint64_t us)
+{
+    slept_ns += us * 1000;
+}
+
+size_t machine_held_bytes(void)
+{
+    struct mallinfo2 info = mallinfo2();
+
+    return info.uordblks + info.hblkhd;
+}
+
+/* ---- what the compiler and the linker call ------------------------------- */
+
+/* NOLINTBEGIN: the names are given. */
+
+void __sanitizer_cov_trace_pc(void);
+void __sanitizer_cov_trace_pc(void)
+{
+    main_ns += BLOCK_NS;
+    if (main_ns > limit_ns) {
+        machine_limit_work(0, on_limit);
+        on_limit();
+    }
+}
+
+/* A function of a library whose work is its last argument, in bytes. */
+#define COUNT_BYTES(result, name, first)                                       \
+    result __real_##name(first a, const void *b, size_t size);                 \
+    result __wrap_##name(first a, const void *b, size_t size);                 \
+    result __wrap_##name(first a, const void *b, size_t size)                  \
+    {                                                                          \
+        main_ns += size * BYTE_NS;                                             \
+        return __real_##name(a, b, size);                                      \
+    }
+
+COUNT_BYTES(void *, memcpy, void *)
+COUNT_BYTES(void *, memmove, void *)
+
+/* A comparison is many times faster than a copy to new memory. */
+int __real_memcmp(const void *a, const void *b, size_t size);
+int __wrap_memcmp(const void *a, const void *b, size_t size);
+int __wrap_memcmp(const void *a, const void *b, size_t size)
+{
+    main_ns += size * BYTE_NS / 16;
+    return __real_memcmp(a, b, size);
+}
+
+size_t __real_protobuf_c_message_pack(const ProtobufCMessage *m, uint8_t *to);
+size_t __wrap_protobuf_c_message_pack(const ProtobufCMessage *m, uint8_t *to);
+size_t __wrap_protobuf_c_message_pack(const ProtobufCMessage *m, uint8_t *to)
+{
+    size_t size = __real_protobuf_c_message_pack(m, to);
+
+    main_ns += size * BYTE_NS;
+    return size;
+}
+
+int __real_sqlite3_step(sqlite3_stmt *statement);
+int __wrap_sqlite3_step(sqlite3_stmt *statement);
+int __wrap_sqlite3_step(sqlite3_stmt *statement)
+{
+    main_ns += ROW_NS;
+    return __real_sqlite3_step(statement);
+}
+
+/* These replace the C library's, for SQLite and libevent too. */
+
+ssize_t pwrite64(int fd, const void *data, size_t size, off64_t offset)
+{
+    main_ns += size * DISK_BYTE_NS;
+    return syscall(SYS_pwrite64, fd, data, size, offset);
+}
+
+ssize_t pread64(int fd, void *data, size_t size, off64_t offset)
+{
+    main_ns += size * DISK_BYTE_NS / 4;
+    return syscall(SYS_pread64, fd, data, size, offset);
+}
+
+int clock_gettime(clockid_t id, struct timespec *out)
+{
+    uint64_t ns = main_ns + slept_ns;
+
+    (void)id;
+    out->tv_sec = (time_t)(1000000 + ns / 1000000000);
+    out->tv_nsec = (long)(ns % 1000000000);
+    return 0;
+}
+
+ssize_t getrandom(void *data, size_t size, unsigned flags)
+{
+    static uint64_t state;
+
+    (void)flags;
+    for (size_t i = 0; i < size; i++) {
+        ((uint8_t *)data)[i] = (uint8_t)draw(&state, 256);
+    }
+    return (ssize_t)size;
+}
+
+/* NOLINTEND */
+
+/* ---- workers ------------------------------------------------------------- */
+
+struct worker {
+    struct worker_config config;
+    const struct event_base *base;
+    struct job_list todo, batch; /* batch has run, and returns at busy_until */
+    uint64_t busy_until_us;
+    bool has_background;
+    LIST_ENTRY(worker) link;
+};
+
+static LIST_HEAD(, worker) workers;
+
+struct worker *worker_new(struct event_base *base,
+                          const struct worker_config *config)
+{
+    struct worker *w = mem_alloc(1, sizeof(*w));
+
+    w->config = *config;
+    w->base = base;
+    STAILQ_INIT(&w->todo);
+    STAILQ_INIT(&w->batch);
+    LIST_INSERT_HEAD(&workers, w, link);
+    return w;
+}
+
+void worker_submit(struct worker *w, struct job *j)
+{
+    STAILQ_INSERT_TAIL(&w->todo, j, link);
+}
+
+static bool has_work(const struct worker *w)
+{
+    return !STAILQ_EMPTY(&w->todo) || !STAILQ_EMPTY(&w->batch) ||
+           w->has_background;
+}
+
+/* Return the batch, and run the next one. Its work is not the main thread's. */
+static void take_turn(struct worker *w)
+{
+    struct job *j;
+    uint64_t before_ns, cost_ns, main_limit_ns = limit_ns;
+
+    while ((j = STAILQ_FIRST(&w->batch)) != NULL) {
+        STAILQ_REMOVE_HEAD(&w->batch, link);
+        j->done(j);
+    }
+    before_ns = main_ns;
+    limit_ns = UINT64_MAX;
+    if (w->has_background) {
+        w->has_background = w->config.background(w->config.context);
+    }
+    STAILQ_CONCAT(&w->batch, &w->todo);
+    if (!STAILQ_EMPTY(&w->batch)) {
+        w->config.run(w->config.context, &w->batch);
+        w->has_background = w->config.background != NULL;
+    }
+    cost_ns = main_ns - before_ns;
+    main_ns = before_ns;
+    limit_ns = main_limit_ns;
+    workers_ns += cost_ns;
+    w->busy_until_us = clock_us() + cost_ns / 1000;
+}
+
+bool machine_run_workers(const struct event_base *base)
+{
+    struct worker *w;
+    bool is_busy = false;
+
+    LIST_FOREACH(w, &workers, link)
+    {
+        if (w->base == base && has_work(w)) {
+            is_busy = true;
+            if (clock_us() >= w->busy_until_us) {
+                take_turn(w);
+            }
+        }
+    }
+    return is_busy;
+}
+
+void worker_free(struct worker *w)
+{
+    if (w == NULL) {
+        return;
+    }
+    while (has_work(w)) {
+        take_turn(w);
+    }
+    LIST_REMOVE(w, link);
+    free(w);
+}

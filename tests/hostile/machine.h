@@ -1,0 +1,41 @@
+/*
+ * machine.h - the machine of the search. It counts work, and its clock is that
+ * count. So a seed gives the same rounds on a fast computer and on a busy one.
+ *
+ * The count does not depend on what pawl counts for itself. The compiler
+ * reports each basic block, and the linker each byte that is copied, compared
+ * or encoded. A unit is that of server/base/task.h: about a microsecond.
+ *
+ * There is one thread. This file implements server/base/worker.h: a batch runs
+ * between two rounds, and returns when the time for its work has passed.
+ */
+#ifndef TESTS_HOSTILE_MACHINE_H
+#define TESTS_HOSTILE_MACHINE_H
+
+#include <event2/event.h>
+
+#include "proto/base/base.h"
+
+/* The next number below n from the generator with this state. */
+uint64_t draw(uint64_t *state, uint64_t n);
+/* One of the numbers after state. */
+#define PICK(state, ...)                                                       \
+    ((const int64_t[]){__VA_ARGS__})[draw(                                     \
+        state, ARRAY_LENGTH(((const int64_t[]){__VA_ARGS__})))]
+
+/* Units so far: of the main thread; of all threads and the disk. */
+uint64_t machine_work(void);
+uint64_t machine_total_work(void);
+/* Call exceeded() from within the code that makes the main thread do more than
+ * so many further units. 0: no limit. */
+void machine_limit_work(uint64_t units, void (*exceeded)(void));
+void machine_sleep(uint64_t us);
+
+/* What malloc() has handed out, also to libraries. */
+size_t machine_held_bytes(void);
+
+/* Return the finished batches of the workers of this loop, and start the next
+ * ones. True: a worker has something to do. */
+bool machine_run_workers(const struct event_base *base);
+
+#endif

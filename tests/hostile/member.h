@@ -1,0 +1,29 @@
+/*
+ * member.h - members in this process: the parts of pawld with its real ports on
+ * loopback. The caller runs their rounds.
+ */
+#ifndef TESTS_HOSTILE_MEMBER_H
+#define TESTS_HOSTILE_MEMBER_H
+
+#include "server/daemon.h"
+
+#define MEMORY_LIMIT ((size_t)32 << 20) /* --memory-limit */
+
+struct pawld {
+    struct options options;
+    struct rpc_loop *loop;
+    struct rpc_server *clients, *peers;
+    int client_port, peer_port;
+    struct budget memory;
+    struct start *start;
+    struct daemon *daemon; /* NULL: it is starting */
+    uint64_t tick_ms;      /* when the next tick is due */
+};
+
+/* Begin to found a cluster of n, with its data below this directory. The
+ * members last as long as the process. */
+void members_found(struct pawld *members, size_t n, const char *directory);
+/* One round of the main loop. True: it or a worker has more to do. */
+bool member_round(struct pawld *m);
+
+#endif

@@ -1,0 +1,47 @@
+/*
+ * request.h - the shapes of stores, and small requests that aim at them. A
+ * request is made from its protobuf descriptor, so new methods and fields are
+ * covered without a change here.
+ */
+#ifndef TESTS_HOSTILE_REQUEST_H
+#define TESTS_HOSTILE_REQUEST_H
+
+#include <protobuf-c/protobuf-c.h>
+
+#include "proto/base/base.h"
+
+struct shape {
+    const char *name;
+    size_t n_keys;
+    size_t padding_bytes; /* in each key, before the part that differs */
+    size_t value_bytes;
+    size_t n_old_versions; /* of each key */
+    size_t n_leases;     /* with ids from 1; the keys are divided among them */
+    size_t queue_length; /* keys of one lock; 0: they are no locks */
+};
+
+/* Append key i of such a store. */
+void shape_key(const struct shape *s, size_t i, struct buffer *key);
+int64_t shape_lease(const struct shape *s, size_t i); /* of that key, or 0 */
+
+/* All requests of a pattern have the same fields. */
+struct pattern {
+    uint64_t seed;
+    const ProtobufCMessageDescriptor *type;
+    const struct shape *shape;
+    int64_t revision; /* of the store */
+    bool may_remove;  /* false: deletes, revokes and compactions are empty */
+    /* Not NULL: nothing is drawn. The request is this, n_parts times; it is a
+     * format for printf() with the number of the part, and has no zero byte. */
+    const char *part;
+    size_t n_parts;
+};
+
+/* Append the request with this number, which chooses its keys and leases. text,
+ * if not NULL, gets a description. */
+void request_pack(const struct pattern *p, size_t number, struct buffer *out,
+                  struct buffer *text);
+/* How many fields a request of this type can have: a measure of its shapes. */
+size_t request_count_fields(const ProtobufCMessageDescriptor *type);
+
+#endif

@@ -1,0 +1,687 @@
+/*
+ * search.c - fills a store, attacks it in waves, and checks the oracles after
+ * each round.
+ */
+#include "tests/hostile/search.h"
+
+#include <execinfo.h>
+#include <inttypes.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "tests/hostile/flood.h"
+#include "tests/hostile/machine.h"
+#include "tests/hostile/member.h"
+
+/*
+ * The oracles. A round has an allowance of 2,000 units, but one item or entry
+ * is done whole. And it serves its input: 256 KiB, and the reads of the round
+ * before. Five bytes can be a request.
+ */
+#define ROUND_WORK_MAX 40000
+#define INPUT_BYTES_MAX ((size_t)512 << 10)
+#define INPUT_UNIT_BYTES 5
+#define HELD_BYTES_MAX (2 * MEMORY_LIMIT)
+#define QUIET_WAIT_MS_MAX 1000
+#define BUSY_MS_MAX 5000
+
+#define RUN_WORK 3000000   /* a run ends after so many units of attacks */
+#define PROBES_WORK 300000 /* the single requests before a wave */
+#define WAVE_MS 150        /* most faults show at once */
+#define LONG_WAVE_MS 2500  /* longer than the quiet client's lease */
+#define QUIET_LEASE 777777777
+#define QUIET_TTL_S 2
+#define QUIET_PAUSE_MS 200
+
+static const struct shape shapes[] = {
+    /* keys, padding, value, old versions, leases, queue */
+    {"many keys", 60000, 0, 10, 0, 0, 0},
+    {"long keys", 1500, 8000, 10, 0, 1, 0},
+    {"large values", 40, 0, 1000000, 0, 0, 0},
+    {"many values", 3000, 0, 4000, 1, 10, 0},
+    {"long history", 20, 0, 100, 2000, 0, 0},
+    {"a large lease", 40000, 0, 10, 0, 1, 0},
+    {"many leases", 10000, 0, 10, 0, 10000, 0},
+    {"many locks", 30000, 0, 10, 0, 1, 1},
+    {"a long lock queue", 5000, 0, 10, 0, 5000, 5000},
+};
+
+/* Calls of the quiet client, of one kind. */
+struct calls {
+    const char *path;
+    const ProtobufCMessageDescriptor *response;
+    size_t n_open;
+    uint64_t started_ms; /* the last one */
+};
+
+static struct {
+    uint64_t dice;
+    const struct shape *shape;
+    struct pawld members[2], *target;
+    size_t n_members;
+    bool is_alone;   /* only the target runs */
+    bool has_quorum; /* and the quiet client has its lease */
+    bool is_set_up;  /* it has had one */
+
+    const struct rpc_method *methods[200];
+    size_t n_methods;
+    struct flood floods[2]; /* of this wave */
+    size_t n_floods;
+    bool wave_lacks_quorum;
+
+    struct rpc_loop *loop; /* of the quiet client */
+    struct rpc_channel *channel;
+    struct calls keepalives, reads, puts, others;
+    char *token, *hostile_token; /* NULL: authentication is off */
+
+    uint64_t sampled_work; /* when the memory was measured */
+    size_t wave_peak_bytes;
+    struct {
+        uint64_t round_work, wait_ms;
+        size_t held_bytes;
+    } worst;
+} run;
+
+__attribute__((format(printf, 1, 2), noreturn)) static void
+fail(const char *format, ...)
+{
+    va_list arguments;
+
+    va_start(arguments, format);
+    vprintf(format, arguments);
+    va_end(arguments);
+    printf("\n  %s, %zu members, %s users, %s a quorum\n", run.shape->name,
+           run.n_members, run.token != NULL ? "with" : "without",
+           !run.wave_lacks_quorum ? "with" : "without");
+    for (size_t i = 0; i < run.n_floods; i++) {
+        flood_print(&run.floods[i]);
+    }
+    fflush(stdout);
+    _exit(1);
+}
+
+static struct applier *state(void)
+{
+    return node_applier(run.target->daemon->node);
+}
+
+/* ---- the quiet client ---------------------------------------------------- */
+
+static void on_message(struct rpc_call *c, const ProtobufCMessage *m)
+{
+    if (m->descriptor == &etcdserverpb__authenticate_response__descriptor &&
+        run.hostile_token == NULL) {
+        run.hostile_token =
+            mem_strdup(((const Etcdserverpb__AuthenticateResponse *)m)->token);
+    } else if (m->descriptor ==
+               &etcdserverpb__authenticate_response__descriptor) {
+        run.token =
+            mem_strdup(((const Etcdserverpb__AuthenticateResponse *)m)->token);
+    } else if (rpc_call_context(c) == &run.keepalives && run.has_quorum &&
+               ((const Etcdserverpb__LeaseKeepAliveResponse *)m)->ttl <= 0) {
+        fail("the lease of the quiet client has expired");
+    }
+}
+
+/* An alarm is an operator's way to refuse writes. Without a quorum, only reads
+ * are served. */
+static void on_close(struct rpc_call *c, enum grpc_code code, const char *text,
+                     bool maybe_processed)
+{
+    struct calls *calls = rpc_call_context(c);
+    uint64_t waited_ms = clock_ms() - calls->started_ms;
+    size_t n_alarms;
+
+    (void)maybe_processed;
+    (void)applier_alarms(state(), &n_alarms);
+    calls->n_open--;
+    if ((calls != &run.reads && !run.has_quorum) ||
+        (calls == &run.puts && n_alarms > 0) ||
+        rpc_call_status(c) == ST_LEASE_EXIST) {
+        return;
+    }
+    if (code != GRPC_OK) {
+        fail("%s of the quiet client failed: %s", calls->path, text);
+    }
+    /* Writes wait for earlier entries, until their timeout. */
+    if (calls == &run.keepalives || calls == &run.reads) {
+        if (waited_ms > QUIET_WAIT_MS_MAX) {
+            fail("%s of the quiet client waited %" PRIu64 " ms", calls->path,
+                 waited_ms);
+        }
+        run.worst.wait_ms =
+            waited_ms > run.worst.wait_ms ? waited_ms : run.worst.wait_ms;
+    }
+}
+
+static void call(struct calls *calls, const char *path,
+                 const ProtobufCMessage *m,
+                 const ProtobufCMessageDescriptor *response)
+{
+    static const struct rpc_call_events events = {on_message, on_close};
+    const char *token = run.token != NULL ? run.token : "";
+    const struct rpc_metadata user = {"token",
+                                      {(const uint8_t *)token, strlen(token)}};
+    struct rpc_call *c =
+        rpc_call_start(run.channel, path, response, &user, run.token != NULL,
+                       10000, &events, calls);
+
+    calls->path = path;
+    calls->n_open++;
+    calls->started_ms = clock_ms();
+    rpc_call_send(c, m);
+    rpc_call_half_close(c);
+}
+
+static bool is_due(const struct calls *calls)
+{
+    return calls->n_open == 0 &&
+           clock_ms() >= calls->started_ms + QUIET_PAUSE_MS;
+}
+
+static void quiet_round(void)
+{
+    static uint8_t key[] = "a";
+    Etcdserverpb__LeaseKeepAliveRequest keepalive =
+        ETCDSERVERPB__LEASE_KEEP_ALIVE_REQUEST__INIT;
+    Etcdserverpb__RangeRequest range = ETCDSERVERPB__RANGE_REQUEST__INIT;
+    Etcdserverpb__PutRequest put = ETCDSERVERPB__PUT_REQUEST__INIT;
+
+    keepalive.id = QUIET_LEASE;
+    range.key = put.key = (ProtobufCBinaryData){1, key};
+    range.serializable = true;
+    if (run.is_set_up && is_due(&run.reads)) {
+        call(&run.reads, "/etcdserverpb.KV/Range", &range.base,
+             &etcdserverpb__range_response__descriptor);
+    }
+    if (run.has_quorum && is_due(&run.keepalives)) {
+        call(&run.keepalives, "/etcdserverpb.Lease/LeaseKeepAlive",
+             &keepalive.base,
+             &etcdserverpb__lease_keep_alive_response__descriptor);
+    }
+    if (run.has_quorum && is_due(&run.puts)) {
+        call(&run.puts, "/etcdserverpb.KV/Put", &put.base,
+             &etcdserverpb__put_response__descriptor);
+    }
+    rpc_loop_flush(run.loop);
+    event_base_loop(rpc_loop_base(run.loop), EVLOOP_ONCE | EVLOOP_NONBLOCK);
+}
+
+/* ---- rounds -------------------------------------------------------------- */
+
+/* Changes that wait for state.db have a limit of their own, at which the puts
+ * of the quiet client fail. */
+static size_t held_bytes(void)
+{
+    size_t held = machine_held_bytes(), unwritten = 0;
+
+    for (size_t i = 0; i < run.n_members; i++) {
+        unwritten += node_unwritten_bytes(run.members[i].daemon->node);
+    }
+    return held > unwritten ? held - unwritten : 0;
+}
+
+static size_t round_work_max(void)
+{
+    size_t bytes = 0;
+
+    for (size_t i = 0; i < run.n_floods; i++) {
+        bytes += run.floods[i].n_connections * run.floods[i].n_bytes;
+    }
+    return ROUND_WORK_MAX +
+           (bytes < INPUT_BYTES_MAX ? bytes : INPUT_BYTES_MAX) /
+               INPUT_UNIT_BYTES;
+}
+
+/* The stack shows what the round is doing; addr2line names its functions. */
+static void on_long_round(void)
+{
+    void *stack[16];
+
+    backtrace_symbols_fd(stack, backtrace(stack, ARRAY_LENGTH(stack)),
+                         STDOUT_FILENO);
+    fail("a round has done more than %zu units of work", round_work_max());
+}
+
+/* One round of each member and of the quiet client. True: a member is busy. */
+static bool step(void)
+{
+    bool is_busy = false;
+
+    for (size_t i = 0; i < run.n_members; i++) {
+        struct pawld *m = &run.members[i];
+        bool has_started = m->daemon != NULL;
+        uint64_t before = machine_work(), work;
+
+        if (run.is_alone && m != run.target) {
+            continue;
+        }
+        machine_limit_work(has_started ? round_work_max() : 0, on_long_round);
+        is_busy |= member_round(m);
+        machine_limit_work(0, NULL);
+        work = has_started ? machine_work() - before : 0;
+        is_busy |= work > 100;
+        run.worst.round_work =
+            work > run.worst.round_work ? work : run.worst.round_work;
+    }
+    if (run.channel != NULL) {
+        quiet_round();
+    }
+    machine_sleep(is_busy ? 200 : 2000);
+    return is_busy;
+}
+
+/* Until the members and the floods are idle, but for min_ms to max_ms. False:
+ * they are not idle. */
+static bool run_rounds(size_t n_floods, uint64_t min_ms, uint64_t max_ms)
+{
+    uint64_t start_ms = clock_ms();
+    int n_idle = 0;
+
+    while ((n_idle < 3 || clock_ms() < start_ms + min_ms) &&
+           clock_ms() < start_ms + max_ms) {
+        bool is_busy = false;
+
+        for (size_t i = 0; i < n_floods; i++) {
+            is_busy |= flood_round(&run.floods[i]);
+        }
+        n_idle = step() || is_busy ? 0 : n_idle + 1;
+        if (machine_total_work() > run.sampled_work + 5000) { /* it is slow */
+            size_t held = held_bytes();
+
+            run.sampled_work = machine_total_work();
+            run.wave_peak_bytes =
+                held > run.wave_peak_bytes ? held : run.wave_peak_bytes;
+        }
+    }
+    return n_idle >= 3;
+}
+
+/* Work for clients that have gone must end soon. */
+static void wait_until_idle(uint64_t min_ms)
+{
+    if (!run_rounds(0, min_ms, BUSY_MS_MAX)) {
+        fail("the members are still busy after %d ms", BUSY_MS_MAX);
+    }
+}
+
+static void wait_for_calls(size_t n_open)
+{
+    while (run.others.n_open > n_open) {
+        (void)step();
+    }
+}
+
+/* ---- the store ----------------------------------------------------------- */
+
+static void grant(int64_t id, int64_t ttl_s)
+{
+    Etcdserverpb__LeaseGrantRequest m = ETCDSERVERPB__LEASE_GRANT_REQUEST__INIT;
+
+    m.id = id;
+    m.ttl = ttl_s;
+    call(&run.others, "/etcdserverpb.Lease/LeaseGrant", &m.base,
+         &etcdserverpb__lease_grant_response__descriptor);
+}
+
+/* One transaction that puts the keys from first to before end. */
+static void put_keys(size_t first, size_t end, uint8_t *value)
+{
+    Etcdserverpb__TxnRequest txn = ETCDSERVERPB__TXN_REQUEST__INIT;
+    struct buffer key = {0};
+    struct arena arena;
+
+    arena_init(&arena);
+    txn.success = arena_alloc(&arena, (end - first) * sizeof(void *));
+    for (size_t i = first; i < end; i++) {
+        Etcdserverpb__RequestOp *op = arena_alloc(&arena, sizeof(*op));
+        Etcdserverpb__PutRequest *put = arena_alloc(&arena, sizeof(*put));
+
+        key.size = 0;
+        shape_key(run.shape, i, &key);
+        etcdserverpb__put_request__init(put);
+        put->key.data = arena_copy(&arena, key.data, key.size);
+        put->key.len = key.size;
+        put->value = (ProtobufCBinaryData){run.shape->value_bytes, value};
+        put->lease = shape_lease(run.shape, i);
+        etcdserverpb__request_op__init(op);
+        op->request_case = ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_PUT;
+        op->request_put = put;
+        txn.success[txn.n_success++] = op;
+    }
+    call(&run.others, "/etcdserverpb.KV/Txn", &txn.base,
+         &etcdserverpb__txn_response__descriptor);
+    arena_release(&arena);
+    buffer_release(&key);
+}
+
+static void fill_store(void)
+{
+    const struct shape *s = run.shape;
+    bool is_large = s->value_bytes > 10000; /* a client's share is small */
+    size_t batch = s->queue_length > 1 || is_large ? 1 : 30;
+    uint8_t *value = mem_alloc(1, s->value_bytes);
+
+    for (size_t id = 1; id <= s->n_leases; id++) {
+        grant((int64_t)id, 100000);
+        wait_for_calls(100);
+    }
+    wait_for_calls(0);
+    for (size_t version = 0; version <= s->n_old_versions; version++) {
+        for (size_t i = 0; i < s->n_keys; i += batch) {
+            put_keys(i, i + batch < s->n_keys ? i + batch : s->n_keys, value);
+            wait_for_calls(is_large || s->padding_bytes > 0 ? 0 : 4);
+        }
+    }
+    wait_for_calls(0);
+    free(value);
+    wait_until_idle(0);
+}
+
+/* Have the attacks left the key in the middle as it was? */
+static bool has_its_shape(void)
+{
+    size_t i = run.shape->n_keys / 2;
+    struct buffer key = {0};
+    struct kv_change pair;
+    bool has;
+
+    shape_key(run.shape, i, &key);
+    has = kv_get(applier_kv(state()), (struct slice){key.data, key.size},
+                 &pair) &&
+          pair.value.size >= run.shape->value_bytes / 100;
+    buffer_release(&key);
+    return has;
+}
+
+static void end_alarms(void)
+{
+    Etcdserverpb__AlarmRequest m = ETCDSERVERPB__ALARM_REQUEST__INIT;
+    size_t n;
+    const struct alarm *alarms = applier_alarms(state(), &n);
+
+    m.action = ETCDSERVERPB__ALARM_REQUEST__ALARM_ACTION__DEACTIVATE;
+    while (n > 0) {
+        m.memberid = alarms[0].member;
+        m.alarm = alarms[0].type;
+        call(&run.others, "/etcdserverpb.Maintenance/Alarm", &m.base,
+             &etcdserverpb__alarm_response__descriptor);
+        wait_for_calls(0);
+        alarms = applier_alarms(state(), &n);
+    }
+}
+
+/* All members run, and the quiet client has its lease. */
+static void await_quorum(void)
+{
+    uint64_t end_ms = clock_ms() + 30000;
+
+    run.is_alone = false;
+    (void)run_rounds(0, 500, 500);
+    while (raft_leader(node_raft(run.target->daemon->node)) == 0 ||
+           run.keepalives.n_open + run.puts.n_open > 0) {
+        (void)step();
+        if (clock_ms() > end_ms) {
+            fail("the cluster has not recovered");
+        }
+    }
+    wait_until_idle(500);
+    end_alarms();
+    grant(QUIET_LEASE, QUIET_TTL_S);
+    wait_for_calls(0);
+    run.has_quorum = true;
+}
+
+/* ---- users --------------------------------------------------------------- */
+
+/* name: "KV/Txn" */
+static const struct rpc_method *find_method(const char *name)
+{
+    char path[100];
+    size_t i = 0;
+
+    snprintf(path, sizeof(path), "/etcdserverpb.%s", name);
+    while (strcmp(run.methods[i]->path, path) != 0) {
+        i++;
+        ASSERT(i < run.n_methods);
+    }
+    return run.methods[i];
+}
+
+/* packed: the request, without zero bytes. */
+static void call_auth(const char *name, const char *packed,
+                      const ProtobufCMessageDescriptor *response)
+{
+    const struct rpc_method *m = find_method(name);
+    ProtobufCMessage *request = protobuf_c_message_unpack(
+        m->request, NULL, strlen(packed), (const uint8_t *)packed);
+
+    call(&run.others, m->path, request, response);
+    wait_for_calls(0);
+    protobuf_c_message_free_unpacked(request, NULL);
+}
+
+/* The quiet client is root. The floods are of the user u, who may read and
+ * write the keys from k to l. */
+static void enable_users(void)
+{
+    const ProtobufCMessageDescriptor *header =
+        &etcdserverpb__auth_enable_response__descriptor;
+    const ProtobufCMessageDescriptor *login =
+        &etcdserverpb__authenticate_response__descriptor;
+
+    call_auth("Auth/UserAdd", "\n\4root\22\1p", header);
+    call_auth("Auth/UserGrantRole", "\n\4root\22\4root", header);
+    call_auth("Auth/UserAdd", "\n\1u\22\1p", header);
+    call_auth("Auth/RoleAdd", "\n\1r", header);
+    call_auth("Auth/RoleGrantPermission", "\n\1r\22\10\10\2\22\1k\32\1l",
+              header);
+    call_auth("Auth/UserGrantRole", "\n\1u\22\1r", header);
+    call_auth("Auth/AuthEnable", "", header);
+    call_auth("Auth/Authenticate", "\n\1u\22\1p", login);
+    call_auth("Auth/Authenticate", "\n\4root\22\1p", login);
+}
+
+/* ---- attacks ------------------------------------------------------------- */
+
+/* Methods with many fields have more shapes. A stream has state of its own. */
+static size_t weight_of(const struct rpc_method *m)
+{
+    return 1 + request_count_fields(m->request) + (m->client_streams ? 40 : 0);
+}
+
+/* One request on one connection. */
+static struct flood draw_request(bool may_remove)
+{
+    struct flood f = {.token = run.hostile_token,
+                      .n_requests = 1,
+                      .n_streams = 1,
+                      .n_connections = 1,
+                      .n_addresses = 1,
+                      .read_bytes = 1 << 20};
+    size_t sum = 0;
+
+    for (size_t i = 0; i < run.n_methods; i++) {
+        size_t weight = weight_of(run.methods[i]);
+
+        sum += weight;
+        if (draw(&run.dice, sum) < weight) {
+            f.method = run.methods[i];
+        }
+    }
+    f.pattern = (struct pattern){
+        .seed = draw(&run.dice, UINT64_MAX),
+        .type = f.method->request,
+        .shape = run.shape,
+        .revision = kv_revision(applier_kv(state())),
+        .may_remove = may_remove,
+    };
+    return f;
+}
+
+/*
+ * Run the floods; min_ms is 0 for a single request. Memory that stays after
+ * their clients have gone is data. The rest of the peak was held for these
+ * clients.
+ */
+static void run_wave(uint64_t min_ms, uint64_t max_ms, bool has_quorum)
+{
+    size_t before, after, held;
+
+    for (size_t i = 0; i < run.n_floods; i++) {
+        flood_start(&run.floods[i], run.target->client_port);
+    }
+    run.wave_peak_bytes = before = min_ms > 0 ? held_bytes() : SIZE_MAX;
+    run.has_quorum = has_quorum;
+    run.is_alone = run.wave_lacks_quorum = !has_quorum;
+    (void)run_rounds(run.n_floods, min_ms, max_ms);
+    for (size_t i = 0; i < run.n_floods; i++) {
+        flood_stop(&run.floods[i]);
+    }
+    if (!has_quorum) {
+        await_quorum();
+    }
+    wait_until_idle(0);
+    end_alarms();
+    if (min_ms == 0) {
+        return;
+    }
+    after = held_bytes();
+    before = after > before ? after : before;
+    held = run.wave_peak_bytes > before ? run.wave_peak_bytes - before : 0;
+    if (held > HELD_BYTES_MAX) {
+        fail("clients held %zu MiB, with a limit of %zu MiB", held >> 20,
+             MEMORY_LIMIT >> 20);
+    }
+    run.worst.held_bytes =
+        held > run.worst.held_bytes ? held : run.worst.held_bytes;
+}
+
+/* Send n single requests, and return the one that cost most. */
+static struct flood find_costly_request(int64_t n, bool may_remove)
+{
+    struct flood costliest = draw_request(may_remove);
+    uint64_t most = 0, end = machine_total_work() + PROBES_WORK;
+
+    for (int64_t i = 0; i < n && machine_total_work() < end && has_its_shape();
+         i++) {
+        uint64_t before = machine_total_work();
+
+        run.floods[0] = draw_request(may_remove);
+        run.n_floods = 1;
+        run_wave(0, WAVE_MS, true);
+        if (machine_total_work() - before > most) {
+            most = machine_total_work() - before;
+            costliest = run.floods[0];
+        }
+    }
+    return costliest;
+}
+
+/* Two floods, so that watches and waiters meet writes. */
+static void attack(bool may_remove)
+{
+    struct flood floods[] = {
+        draw_request(may_remove),
+        find_costly_request(PICK(&run.dice, 0, 10, 100), may_remove),
+    };
+
+    run.n_floods = ARRAY_LENGTH(floods);
+    for (size_t i = 0; i < run.n_floods; i++) {
+        struct flood *f = &run.floods[i];
+
+        *f = floods[i];
+        f->n_requests = (size_t)PICK(&run.dice, 1, 12, 300, 100000);
+        f->n_streams = (size_t)PICK(&run.dice, 1, 1, 1000);
+        f->n_connections = (size_t)PICK(&run.dice, 1, 4, FLOOD_CONNECTIONS_MAX);
+        f->n_addresses = (size_t)PICK(&run.dice, 1, 1, 4);
+        f->read_bytes = (size_t)PICK(&run.dice, 0, 1000, 1 << 20);
+    }
+    run_wave(100, draw(&run.dice, 8) == 0 ? LONG_WAVE_MS : WAVE_MS,
+             run.n_members == 1 || draw(&run.dice, 2) == 0);
+}
+
+/* ---- a run --------------------------------------------------------------- */
+
+static void add_method(void *context, const struct rpc_method *m,
+                       const struct rpc_method_figures *figures)
+{
+    (void)context;
+    (void)figures;
+    ASSERT(run.n_methods < ARRAY_LENGTH(run.methods));
+    run.methods[run.n_methods++] = m;
+}
+
+static void start_cluster(const char *directory, bool has_users)
+{
+    struct rpc_channel_config config = {.connect_timeout_ms = 10000};
+    char address[32];
+
+    members_found(run.members, run.n_members, directory);
+    for (size_t i = 0; i < run.n_members; i++) {
+        while (run.members[i].daemon == NULL) {
+            (void)step();
+        }
+    }
+    rpc_server_each_method(run.target->clients, add_method, NULL);
+    snprintf(address, sizeof(address), "127.0.0.1:%d", run.target->client_port);
+    config.address = address;
+    rpc_limits_defaults(&config.limits);
+    run.loop = rpc_loop_new(event_base_new());
+    run.channel = rpc_channel_new(run.loop, &config);
+    if (has_users) {
+        enable_users();
+    }
+    await_quorum();
+    run.is_set_up = true;
+}
+
+static void print_worst(size_t n_waves)
+{
+    printf("%s, %zu members, %zu waves: at most %" PRIu64 " units in a round, "
+           "%zu MiB held, %" PRIu64 " ms waited\n",
+           run.shape->name, run.n_members, n_waves, run.worst.round_work,
+           run.worst.held_bytes >> 20, run.worst.wait_ms);
+}
+
+void search_run(uint64_t seed, const char *directory)
+{
+    uint64_t start_work, work = 0;
+    size_t n_waves = 0;
+
+    run.dice = seed;
+    run.shape = &shapes[seed % ARRAY_LENGTH(shapes)];
+    run.n_members = 1 + draw(&run.dice, 2);
+    run.target = &run.members[draw(&run.dice, run.n_members)];
+    start_cluster(directory, draw(&run.dice, 3) == 0);
+    fill_store();
+    start_work = machine_total_work();
+    for (; work < RUN_WORK && has_its_shape(); n_waves++) {
+        attack(work > RUN_WORK / 2);
+        work = machine_total_work() - start_work;
+    }
+    print_worst(n_waves);
+}
+
+void search_repeat(const struct attack *a, const char *directory)
+{
+    run.shape = &a->shape;
+    run.n_members = a->lacks_quorum ? 2 : 1;
+    run.target = &run.members[0];
+    start_cluster(directory, false);
+    fill_store();
+    run.floods[run.n_floods++] = (struct flood){
+        .method = find_method(a->method),
+        .pattern = {.part = a->part, .n_parts = a->n_parts},
+        .n_requests = a->n_requests,
+        .n_streams = 1,
+        .n_connections = a->n_connections,
+        .n_addresses = 1,
+        .read_bytes = 1 << 20,
+    };
+    run_wave(100, WAVE_MS, !a->lacks_quorum);
+    print_worst(1);
+}

@@ -1,0 +1,25 @@
+/*
+ * search.h - one run of the search for requests that cost too much: README.md.
+ */
+#ifndef TESTS_HOSTILE_SEARCH_H
+#define TESTS_HOSTILE_SEARCH_H
+
+#include "tests/hostile/request.h"
+
+/* Once in a process. If an oracle fails, it prints the requests, and the
+ * process ends with status 1. directory: empty, for the data of the members. */
+void search_run(uint64_t seed, const char *directory);
+
+/* One flood that is not drawn. */
+struct attack {
+    struct shape shape; /* its name is that of the attack */
+    const char *method; /* "KV/Txn" */
+    const char *part;   /* as in struct pattern */
+    size_t n_parts, n_requests, n_connections;
+    bool lacks_quorum;
+};
+
+/* As search_run(), with the same oracles. */
+void search_repeat(const struct attack *a, const char *directory);
+
+#endif
