@@ -183,26 +183,6 @@ size_t index_rank(const struct index *ix, struct slice key)
     return rank;
 }
 
-struct index_item *index_at(const struct index *ix, size_t rank)
-{
-    const struct index_node *n = ix->root;
-
-    ASSERT(rank < ix->live);
-    for (;;) {
-        unsigned slot = 0;
-
-        while (rank >= slot_live(n, slot)) {
-            rank -= slot_live(n, slot);
-            slot++;
-            ASSERT(slot < n->n);
-        }
-        if (n->leaf) {
-            return n->item[slot];
-        }
-        n = inner_of_const(n)->child[slot];
-    }
-}
-
 /* ---- walking ------------------------------------------------------------- */
 
 /* True if the walk skips slot and all below it. */

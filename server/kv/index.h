@@ -20,8 +20,7 @@ struct index_node;
 struct index_item {
     const uint8_t *key;
     uint32_t key_size;
-    /* 0: dead. Else it counts as so many live items, usually one. Set before
-     * index_insert(), then by index_set_live() alone. */
+    /* 0 or 1. Set before index_insert(), then by index_set_live() alone. */
     uint32_t live;
 };
 
@@ -46,8 +45,6 @@ void index_touch(struct index *ix, const struct index_item *item, int64_t time);
 
 size_t index_count(const struct index *ix);                  /* live items */
 size_t index_rank(const struct index *ix, struct slice key); /* live, < key */
-/* The live item with so many live items before it. It must exist. */
-struct index_item *index_at(const struct index *ix, size_t rank);
 
 /* A walk in key order. Any change to the index invalidates it, except
  * index_set_live(). */

@@ -141,8 +141,7 @@ struct record *interval_first(const struct kv *kv, const struct interval *i,
 struct record *interval_first_touched(const struct kv *kv,
                                       const struct interval *i, int64_t since,
                                       struct index_cursor *c);
-struct record *interval_next(const struct kv *kv, const struct interval *i,
-                             struct index_cursor *c);
+struct record *interval_next(const struct interval *i, struct index_cursor *c);
 size_t interval_count(const struct kv *kv, const struct interval *i);
 
 /* range.c: copy the bytes of a response of kv_range() before the next write. */

@@ -147,10 +147,8 @@ struct record *interval_first_touched(const struct kv *kv,
                   record_of(index_seek_touched(kv->index, i->from, since, c)));
 }
 
-struct record *interval_next(const struct kv *kv, const struct interval *i,
-                             struct index_cursor *c)
+struct record *interval_next(const struct interval *i, struct index_cursor *c)
 {
-    (void)kv; /* the cursor has its index */
     return i->single ? NULL : within(i, record_of(index_next(c)));
 }
 
@@ -502,7 +500,7 @@ static void continue_delete(struct kv *kv)
     struct record *r = interval_first(kv, &kv->deleting, true, &cursor);
 
     do {
-        struct record *next = interval_next(kv, &kv->deleting, &cursor);
+        struct record *next = interval_next(&kv->deleting, &cursor);
 
         record_delete(kv, r);
         r = next;
@@ -624,7 +622,7 @@ bool kv_each(const struct kv *kv,
     struct index_cursor cursor;
 
     for (const struct record *r = interval_first(kv, &all, true, &cursor);
-         r != NULL; r = interval_next(kv, &all, &cursor)) {
+         r != NULL; r = interval_next(&all, &cursor)) {
         struct kv_change pair;
 
         describe(r, &pair);

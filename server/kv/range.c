@@ -157,7 +157,7 @@ bool kv_range(const struct kv *kv, const Etcdserverpb__RangeRequest *rq,
     for (size_t i = 0; i < n; i++) {
         Mvccpb__KeyValue *pair = result.kvs[result.n_kvs];
 
-        r = i == 0 ? r : interval_next(kv, &interval, &cursor);
+        r = i == 0 ? r : interval_next(&interval, &cursor);
         record_pair(r, pair);
         pair->value.len = needs_values ? pair->value.len : 0;
         *work += kv_pair_work(pair);

@@ -235,7 +235,7 @@ static struct record *count_part(struct scan *s, const struct kv *kv,
             existed += existed_at(r, m);
             exist += r->item.live;
         }
-        r = interval_next(kv, &part, &cursor);
+        r = interval_next(&part, &cursor);
     }
     if (r != NULL) {
         part.to = (struct slice){r->key, r->item.key_size};
@@ -269,7 +269,7 @@ static size_t walk(struct scan *s, const struct kv *kv, struct batch *b,
     while (r != NULL && (s->take > 0 || rest.single) && work < work_max &&
            batch_count(b) < BATCH_PAIRS_MAX) {
         work += select_record(s, kv, r, b);
-        r = has_enough(s) ? NULL : interval_next(kv, &rest, &cursor);
+        r = has_enough(s) ? NULL : interval_next(&rest, &cursor);
     }
     if (r != NULL && s->take == 0 && work < work_max) {
         r = count_part(s, kv, rest, r, &work, work_max);

@@ -163,7 +163,7 @@ static bool holds(struct txn_execution *x, const Etcdserverpb__Compare *c)
     }
     while (r != NULL && may_compare(x) && holds_for(c, r)) {
         x->n_compared += step;
-        r = interval_next(kv, &i, &cursor);
+        r = interval_next(&i, &cursor);
     }
     return r == NULL;
 }

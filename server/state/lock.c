@@ -19,18 +19,18 @@
  *     size of the name | name | create_revision | key
  *
  * with both numbers big-endian. The size keeps the queues of "a" and "ab"
- * apart. The key is there for the index by key.
+ * apart.
  */
 struct entry {
     struct index_item item;
-    struct index_item by_key; /* within place */
+    struct slice key; /* within place */
     int64_t create_revision, lease;
     uint8_t place[];
 };
 
 struct locks {
-    struct index *entries, *by_key; /* the same ones */
-    size_t n_held;                  /* locks with an entry */
+    struct index *entries;
+    size_t n_held; /* locks with an entry */
 };
 
 /* ---- names --------------------------------------------------------------- */
@@ -165,7 +165,6 @@ struct locks *locks_new(void)
     struct locks *l = mem_alloc(1, sizeof(*l));
 
     l->entries = index_new();
-    l->by_key = index_new();
     return l;
 }
 
@@ -177,7 +176,6 @@ static void free_entry(struct index_item *item)
 void locks_free(struct locks *l)
 {
     if (l != NULL) {
-        index_free(l->by_key, NULL);
         index_free(l->entries, free_entry);
         free(l);
     }
@@ -202,8 +200,7 @@ static void add(struct locks *l, const struct kv_change *c, struct slice name)
 
     memcpy(e->place, place.data, place.size);
     memcpy(e->place + place.size, c->key.data, c->key.size);
-    e->by_key = (struct index_item){e->place + place.size,
-                                    (uint32_t)c->key.size, .live = true};
+    e->key = (struct slice){e->place + place.size, c->key.size};
     e->create_revision = c->create_revision;
     e->lease = c->lease;
     e->item.key = e->place;
@@ -211,34 +208,33 @@ static void add(struct locks *l, const struct kv_change *c, struct slice name)
     e->item.live = true;
     l->n_held += count_entries(l, name) == 0;
     index_insert(l->entries, &e->item);
-    index_insert(l->by_key, &e->by_key);
     buffer_release(&b);
 }
 
-static void drop(struct locks *l, struct index_item *by_key)
+static void drop(struct locks *l, const struct kv_change *c, struct slice name)
 {
-    struct entry *e = CONTAINER_OF(by_key, struct entry, by_key);
-    struct slice name;
+    struct buffer b = {0};
+    struct index_item *item;
 
-    index_remove(l->by_key, by_key);
-    index_remove(l->entries, &e->item);
-    (void)lock_name_of_key((struct slice){by_key->key, by_key->key_size},
-                           &name); /* an entry has one */
+    (void)place_of(&b, name, (uint64_t)c->replaced.create_revision);
+    buffer_append(&b, c->key.data, c->key.size);
+    item = index_find(l->entries, (struct slice){b.data, b.size});
+    ASSERT(item != NULL);
+    index_remove(l->entries, item);
     l->n_held -= count_entries(l, name) == 0;
-    free(e);
+    free(item);
+    buffer_release(&b);
 }
 
 void locks_update(struct locks *l, const struct kv_change *change)
 {
-    struct index_item *item;
     struct slice name;
 
     if (change->lease == change->previous_lease) {
         return; /* a key that is deleted loses its lease */
     }
-    item = index_find(l->by_key, change->key);
-    if (item != NULL) {
-        drop(l, item);
+    if (lock_is_entry(change->key, change->previous_lease, &name)) {
+        drop(l, change, name);
     }
     if (lock_is_entry(change->key, change->lease, &name)) {
         add(l, change, name);
@@ -263,7 +259,7 @@ void lock_inspect(const struct locks *l, struct slice name,
             (const struct entry *)index_seek(l->entries, first, true, &cursor);
 
         out->held = true;
-        out->holder = (struct slice){e->by_key.key, e->by_key.key_size};
+        out->holder = e->key;
         out->token = e->create_revision;
         out->lease = e->lease;
     }
@@ -275,10 +271,10 @@ bool locks_first_key(const struct locks *l, struct slice *key)
 {
     struct index_cursor cursor;
     const struct index_item *item =
-        index_seek(l->by_key, (struct slice){NULL, 0}, true, &cursor);
+        index_seek(l->entries, (struct slice){NULL, 0}, true, &cursor);
 
     if (item != NULL) {
-        *key = (struct slice){item->key, item->key_size};
+        *key = ((const struct entry *)item)->key;
     }
     return item != NULL;
 }

@@ -61,7 +61,8 @@ struct lock_state {
 };
 void lock_inspect(const struct locks *l, struct slice name,
                   struct lock_state *out);
-/* The lowest key of all entries, good until the next write; false: none. */
+/* The key of the index's first entry, good until the next write; false: none.
+ */
 bool locks_first_key(const struct locks *l, struct slice *key);
 /* Locks with a holder; entries that wait. */
 size_t locks_held(const struct locks *l);

@@ -150,9 +150,6 @@ static void compare(struct rng *g)
     ck_assert_uint_eq(index_rank(ix, key_of(i)), model_rank(i));
     ck_assert_ptr_eq(index_find(ix, key_of(i)),
                      things[i].is_in ? &things[i].item : NULL);
-    if (things[i].is_in && things[i].item.live) {
-        ck_assert_ptr_eq(index_at(ix, model_rank(i)), &things[i].item);
-    }
     compare_walk(i, false);
     compare_walk(i, true);
     (void)compare_touched(i, now - (int64_t)rng_below(g, 500));
