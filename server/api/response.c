@@ -223,6 +223,11 @@ struct cursor *response_start(struct rpc_call *c, const ProtobufCMessage *head,
     return r->cursor;
 }
 
+void response_count_parts(struct rpc_call *c)
+{
+    (void)hold_memory(rpc_call_context(c)); /* it has failed the call */
+}
+
 size_t response_work_at_once(const struct service *s)
 {
     size_t left = tasks_work_left(s->cursors.tasks);

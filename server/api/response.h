@@ -25,6 +25,9 @@
 struct cursor *response_start(struct rpc_call *c, const ProtobufCMessage *head,
                               Etcdserverpb__ResponseHeader **header,
                               int64_t revision, bool was_applied);
+/* After many parts were added: count their memory now, and not at the first
+ * step. The call fails if that is above its client's share. */
+void response_count_parts(struct rpc_call *c);
 
 /*
  * A read that needs no cursor is work of the round, too. It may do what is left

@@ -76,6 +76,7 @@ static void respond(struct rpc_call *c, const struct txn_result *result,
         response_start(c, &head->base, &head->header, revision, was_applied),
         &rs, &deferred);
     ASSERT(deferred == NULL);
+    response_count_parts(c);
 }
 
 static void reply(struct write_call *w, const struct applied *result)
