@@ -36,6 +36,7 @@
 #define QUIET_TTL_S 2
 #define QUIET_PAUSE_MS 200
 
+/* The leases must fit into the share of the quiet client. */
 static const struct shape shapes[] = {
     /* keys, padding, value, old versions, leases, queue */
     {"many keys", 60000, 0, 10, 0, 0, 0},
@@ -44,9 +45,9 @@ static const struct shape shapes[] = {
     {"many values", 3000, 0, 4000, 1, 10, 0},
     {"long history", 20, 0, 100, 2000, 0, 0},
     {"a large lease", 40000, 0, 10, 0, 1, 0},
-    {"many leases", 10000, 0, 10, 0, 10000, 0},
+    {"many leases", 4000, 0, 10, 0, 4000, 0},
     {"many locks", 30000, 0, 10, 0, 1, 1},
-    {"a long lock queue", 5000, 0, 10, 0, 5000, 5000},
+    {"a long lock queue", 4000, 0, 10, 0, 4000, 4000},
 };
 
 /* Calls of the quiet client, of one kind. */
@@ -496,7 +497,8 @@ static size_t weight_of(const struct rpc_method *m)
 /* One request on one connection. */
 static struct flood draw_request(bool may_remove)
 {
-    struct flood f = {.token = run.hostile_token,
+    struct flood f = {.method = run.methods[0],
+                      .token = run.hostile_token,
                       .n_requests = 1,
                       .n_streams = 1,
                       .n_connections = 1,
@@ -679,7 +681,7 @@ void search_repeat(const struct attack *a, const char *directory)
         .n_requests = a->n_requests,
         .n_streams = 1,
         .n_connections = a->n_connections,
-        .n_addresses = 1,
+        .n_addresses = 4,
         .read_bytes = 1 << 20,
     };
     run_wave(100, WAVE_MS, !a->lacks_quorum);

@@ -18,7 +18,7 @@
 #include "tests/hostile/search.h"
 
 /* Parts of requests. The filter of the range drops all keys. */
-#define TXN_RANGE "\22\14\n\12\n\1k\22\1l\70\1\140\177"
+#define TXN_RANGE "\22\12\n\10\n\1k\22\1l\140\177"
 #define TXN_COMPARE "\n\14\10\3\32\1k\40\11\202\4\2lx" /* version != 9 */
 #define TXN_COPY "\22\16\22\14\n\10k/%06zu\50\1"       /* ignore_value */
 
@@ -36,6 +36,8 @@ static const struct attack attacks[] = {
      "Maintenance/Hash", "", 0, .n_requests = 5000, .n_connections = 4},
     {{"short ranges in transactions", .n_keys = 250},
      "KV/Txn", TXN_RANGE, 10, .n_requests = 500, .n_connections = 8},
+    {{"many ranges in transactions", .n_keys = 3000},
+     "KV/Txn", TXN_RANGE, 128, .n_requests = 200, .n_connections = 40},
     {{"short comparisons", .n_keys = 990},
      "KV/Txn", TXN_COMPARE, 1, .n_requests = 2000, .n_connections = 8},
 };
