@@ -594,7 +594,7 @@ START_TEST(keepalives_are_served_while_a_long_entry_is_applied)
             pass_round(w);
         }
         three_nodes_start_renew(w, other, &renew, 8);
-        while (renew.done == 0) {
+        while (renew.done == 0 && !is_settled(w, leader)) {
             (void)three_nodes_step(w);
         }
         ck_assert(!is_settled(w, leader));
