@@ -19,7 +19,7 @@ int64_t rescue_clock_revision(struct timespec now);
  * member self alone is the cluster, in a new term, and that its revisions go on
  * above all that clients have seen. All entries stay, as any of
  * them may have been acknowledged. behind: a state that the log does not know
- * of, and begins anew behind; NULL: none, and the log is not empty. revision:
+ * of, and restarts after it; NULL: none, and the log is not empty. revision:
  * that of the state. peer_urls: where it is called from now on. Load the log
  * again after it.
  */
