@@ -86,8 +86,9 @@ $(PAWL_A): $(B)/libpawl.o
 $(B)/libpawl.o: $(call objects,$(LIBPAWL_SRC)) $(GEN_C:.c=.o)
 	$(call say,LD)$(CC) -r -nostdlib -o $@ $^
 	@$(OBJCOPY) --localize-hidden $@
-$(PAWL_SO): $(B)/libpawl.o
-	$(call say,LD)$(CC) $(LDFLAGS_ALL) -shared -Wl,-soname,$(SONAME) -o $@ $^ $(LIBPAWL_LIBS)
+$(PAWL_SO): $(B)/libpawl.o client/libpawl.map
+	$(call say,LD)$(CC) $(LDFLAGS_ALL) -shared -Wl,-soname,$(SONAME) \
+		-Wl,--version-script=client/libpawl.map -o $@ $< $(LIBPAWL_LIBS)
 
 PAWLD_OBJ := $(patsubst %.c,$(B)/$(if $(LTO),lto/)%.o,\
 	server/main.c $(SERVER_SRC) $(RAFT_SRC) $(PROTO_SRC)) $(GEN_C:.c=.o)

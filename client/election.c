@@ -23,8 +23,8 @@ enum pawl_status pawl_election_proclaim(struct pawl *p,
 {
     const struct pawl_fence fence = {.key = leader->key,
                                      .token = leader->token};
-    const struct pawl_put_options options = {
-        .size = sizeof(options), .ignore_lease = true, .fence = &fence};
+    const struct pawl_put_options options = {.ignore_lease = true,
+                                             .fence = &fence};
 
     return pawl_put(p, leader->key, value, &options, NULL);
 }
@@ -98,9 +98,7 @@ enum pawl_status pawl_election_observe(
     struct observer observer = {.on_leader = on_leader};
     struct reply reply;
 
-    if (!options_copy(&o, sizeof(o), options)) {
-        return pawl_fail_options(p);
-    }
+    options_copy(&o, sizeof(o), options);
     observer.context = o.context;
     m.name = bytes_to(name);
     reply = call_run(p, &(struct request){

@@ -139,8 +139,6 @@ struct pawl {
 enum pawl_status pawl_fail(struct pawl *p, enum pawl_status status,
                            const char *format, ...)
     __attribute__((format(printf, 3, 4)));
-/* The failure after options_copy() returned false. */
-enum pawl_status pawl_fail_options(struct pawl *p);
 /* The channel to an endpoint; the handle owns it. */
 struct rpc_channel *pawl_channel(struct pawl *p, size_t endpoint);
 /* Closes the connection to that endpoint; the next call opens another. Not to
@@ -149,12 +147,8 @@ void pawl_reconnect(struct pawl *p, size_t endpoint);
 /* A new handle with the same endpoints and timeouts, for another thread. */
 struct pawl *pawl_clone(const struct pawl *p);
 
-/*
- * Copies an option struct of the caller, whose first field is its size, to one
- * of to_size bytes. Missing fields become zero. False if size is not set, or
- * if fields that this version does not have are not zero.
- */
-bool options_copy(void *to, size_t to_size, const void *from);
+/* Copies an option struct of the caller. If from is NULL, all is zero. */
+void options_copy(void *to, size_t size, const void *from);
 
 /* ---- call.c -------------------------------------------------------------- */
 

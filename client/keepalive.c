@@ -139,7 +139,6 @@ static void on_key_changed(evutil_socket_t fd, short what, void *context);
 static void watch_key(struct pawl_keepalive *k)
 {
     const struct pawl_watch_options o = {
-        .size = sizeof(o),
         .revision = k->token + 1,
         .no_puts = true,
         .current_keys = true, /* in case that revision is compacted */

@@ -108,9 +108,7 @@ enum pawl_status pawl_get(struct pawl *p, struct pawl_bytes key,
     };
 
     result_give(NULL, result);
-    if (!options_copy(&o, sizeof(o), options)) {
-        return pawl_fail_options(p);
-    }
+    options_copy(&o, sizeof(o), options);
     if (!range_init(&range, key, o.end, o.prefix, o.from_key)) {
         return pawl_fail(p, PAWL_INVALID, RANGE_ERROR);
     }
@@ -157,9 +155,7 @@ enum pawl_status pawl_get_stream(
     Etcdserverpb__RangeRequest m;
     enum pawl_status st;
 
-    if (!options_copy(&o, sizeof(o), options)) {
-        return pawl_fail_options(p);
-    }
+    options_copy(&o, sizeof(o), options);
     if (!range_init(&range, key, o.end, o.prefix, o.from_key)) {
         return pawl_fail(p, PAWL_INVALID, RANGE_ERROR);
     }
@@ -277,9 +273,7 @@ enum pawl_status pawl_put(struct pawl *p, struct pawl_bytes key,
     };
 
     result_give(NULL, result);
-    if (!options_copy(&o, sizeof(o), options)) {
-        return pawl_fail_options(p);
-    }
+    options_copy(&o, sizeof(o), options);
     m = put_message(key, value, &o);
     return write_run(p, &r, o.fence, "/pawl.v1.KV/Put", result);
 }
@@ -330,9 +324,7 @@ enum pawl_status pawl_delete(struct pawl *p, struct pawl_bytes key,
     };
 
     result_give(NULL, result);
-    if (!options_copy(&o, sizeof(o), options)) {
-        return pawl_fail_options(p);
-    }
+    options_copy(&o, sizeof(o), options);
     if (!range_init(&range, key, o.end, o.prefix, o.from_key)) {
         return pawl_fail(p, PAWL_INVALID, RANGE_ERROR);
     }

@@ -218,9 +218,7 @@ enum pawl_status lock_acquire(struct pawl *p, struct pawl_bytes name,
     enum pawl_status st;
 
     result_give(NULL, result);
-    if (!options_copy(&o, sizeof(o), options)) {
-        return pawl_fail_options(p);
-    }
+    options_copy(&o, sizeof(o), options);
     error = options_error(&o, value != NULL);
     if (error != NULL) {
         return pawl_fail(p, PAWL_INVALID, "%s", error);

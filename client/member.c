@@ -149,9 +149,7 @@ enum pawl_status pawl_member_add(struct pawl *p, const char *const *peer_urls,
     Pawl__V1__AddRequest own = PAWL__V1__ADD_REQUEST__INIT;
 
     result_give(NULL, result);
-    if (!options_copy(&o, sizeof(o), options)) {
-        return pawl_fail_options(p);
-    }
+    options_copy(&o, sizeof(o), options);
     if (o.learner && o.auto_promote) {
         own.peer_urls = (char **)(uintptr_t)peer_urls; /* only read */
         own.n_peer_urls = n_peer_urls;

@@ -16,8 +16,6 @@
 /* A connection with open calls is closed if nothing arrives for their sum. */
 #define PING_INTERVAL_MS 3000
 #define PING_TIMEOUT_MS 3000
-#define OPTIONS_UNKNOWN                                                        \
-    "options.size is not set, or the options need a newer version of libpawl"
 /* The largest response that is accepted, for large ranges. */
 #define MESSAGE_BYTES_MAX ((size_t)256 << 20)
 
@@ -65,26 +63,13 @@ const char *pawl_status_text(enum pawl_status status)
     return "unknown status";
 }
 
-bool options_copy(void *to, size_t to_size, const void *from)
+void options_copy(void *to, size_t size, const void *from)
 {
-    const unsigned char *bytes = from;
-    size_t size;
-
-    memset(to, 0, to_size);
-    if (from == NULL) {
-        return true;
+    if (from != NULL) {
+        memcpy(to, from, size);
+    } else {
+        memset(to, 0, size);
     }
-    memcpy(&size, from, sizeof(size));
-    if (size < sizeof(size)) {
-        return false; /* the caller forgot to set it */
-    }
-    for (size_t i = to_size; i < size; i++) {
-        if (bytes[i] != 0) {
-            return false;
-        }
-    }
-    memcpy(to, from, size < to_size ? size : to_size);
-    return true;
 }
 
 static char *copy(const char *text)
@@ -173,10 +158,7 @@ struct pawl *pawl_open(const struct pawl_options *options, char *error)
         error = unwanted;
     }
     error[0] = '\0';
-    if (!options_copy(&o, sizeof(o), options)) {
-        snprintf(error, PAWL_ERROR_BYTES, "%s", OPTIONS_UNKNOWN);
-        return NULL;
-    }
+    options_copy(&o, sizeof(o), options);
     if (is_set(o.password) && o.user == NULL) {
         snprintf(error, PAWL_ERROR_BYTES, "a password needs a user");
         return NULL;
@@ -300,11 +282,6 @@ enum pawl_status pawl_fail(struct pawl *p, enum pawl_status status,
     free(p->error);
     p->error = text;
     return status;
-}
-
-enum pawl_status pawl_fail_options(struct pawl *p)
-{
-    return pawl_fail(p, PAWL_UNSUPPORTED, "%s", OPTIONS_UNKNOWN);
 }
 
 const char *pawl_error(const struct pawl *p)

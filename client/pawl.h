@@ -2,8 +2,7 @@
  * pawl.h - the C client of pawl, and of any server of the etcd v3 API.
  *
  *     char error[PAWL_ERROR_BYTES];
- *     struct pawl_options options = {.size = sizeof(options),
- *                                    .endpoints = "10.0.0.1:2379,10.0.0.2"};
+ *     struct pawl_options options = {.endpoints = "10.0.0.1:2379,10.0.0.2"};
  *     struct pawl *p = pawl_open(&options, error);
  *     struct pawl_get_result *got;
  *
@@ -28,9 +27,9 @@
  * idempotent too, but return PAWL_MAYBE_APPLIED if there was no response in
  * time; it is always safe to repeat them.
  *
- * Option structs: NULL means all defaults. The first field, size, is
- * sizeof(the struct); zero is the default of all other fields. So a program
- * works with a later version of the library, whose structs are longer.
+ * Option structs: NULL means all defaults, and zero is the default of every
+ * field. So an initializer names only the fields that it needs. A program works
+ * with later versions of the shared library: its symbols are versioned.
  *
  * Results: a call returns one result struct through its last argument. The
  * caller owns it: pawl_free() frees it with all that it points to. The argument
@@ -121,7 +120,6 @@ struct pawl;
 #define PAWL_ERROR_BYTES 256
 
 struct pawl_options {
-    size_t size;
     /*
      * "host:port,host:port"; each may begin with http:// or https://, a missing
      * port is 2379. NULL: 127.0.0.1:2379. Copied.
@@ -222,7 +220,6 @@ enum pawl_order {
  * is, only key itself. An empty key with prefix or from_key means all keys.
  */
 struct pawl_get_options {
-    size_t size;
     struct pawl_bytes end; /* the range [key, end) */
     bool prefix;           /* all keys that begin with key */
     bool from_key;         /* all keys >= key */
@@ -282,7 +279,6 @@ struct pawl_fence {
 };
 
 struct pawl_put_options {
-    size_t size;
     int64_t lease;     /* the key is deleted when this lease ends; 0: none */
     bool prev_kv;      /* return the previous key-value pair */
     bool ignore_value; /* keep the key's value; the argument must be empty */
@@ -301,7 +297,6 @@ PAWL_API enum pawl_status pawl_put(struct pawl *p, struct pawl_bytes key,
                                    struct pawl_put_result **result);
 
 struct pawl_delete_options {
-    size_t size;
     struct pawl_bytes end; /* as in pawl_get_options */
     bool prefix;
     bool from_key;
@@ -511,7 +506,6 @@ PAWL_API void pawl_keepalive_stop(struct pawl_keepalive *k);
 struct pawl_watch;
 
 struct pawl_watch_options {
-    size_t size;
     struct pawl_bytes end; /* as in pawl_get_options */
     bool prefix;
     bool from_key;
@@ -590,7 +584,6 @@ PAWL_API void pawl_watch_stop(struct pawl_watch *w);
  * concurrency.Mutex waits for them.
  */
 struct pawl_lock_options {
-    size_t size;
     /*
      * The lock is released when this lease ends. 0: grant a lease of ttl_s
      * seconds. The server keeps that lease alive while the call waits. Then the
@@ -694,7 +687,6 @@ PAWL_API enum pawl_status pawl_lock_check(struct pawl *p,
  *
  *     st = pawl_election_campaign(p, pawl_text("db"), pawl_text("host1:5432"),
  *                                 &(struct pawl_lock_options){
- *                                     .size = sizeof(struct pawl_lock_options),
  *                                     .ttl_s = 5, .wait_ms = -1}, &leader);
  *     k = pawl_keepalive_start_lock(p, leader);
  *     ... lead until pawl_keepalive_status(k) is PAWL_LOST
@@ -725,7 +717,6 @@ pawl_election_leader(struct pawl *p, struct pawl_bytes name,
                      struct pawl_leader_result **result);
 
 struct pawl_observe_options {
-    size_t size;
     int cancel_fd; /* the call ends once it is readable; 0: none */
     void *context; /* for on_leader() */
 };
@@ -773,7 +764,6 @@ struct pawl_member_change_result {
 };
 
 struct pawl_member_add_options {
-    size_t size;
     bool learner; /* add a learner: it has no vote until it is promoted */
     /* With learner: the leader promotes it as soon as it has caught up. This is
      * always so for a member that is added as a voter. */
@@ -913,7 +903,6 @@ PAWL_API enum pawl_status pawl_disarm(struct pawl *p,
 /* ---- backups ------------------------------------------------------------- */
 
 struct pawl_snapshot_options {
-    size_t size;
     /* Called after each received message, in the caller's thread; may be NULL.
      */
     void (*progress)(void *context, uint64_t received_bytes,

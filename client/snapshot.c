@@ -150,9 +150,7 @@ enum pawl_status pawl_snapshot_save(struct pawl *p, const char *path,
     enum pawl_status status;
 
     result_give(NULL, result);
-    if (!options_copy(&o, sizeof(o), options)) {
-        return pawl_fail_options(p);
-    }
+    options_copy(&o, sizeof(o), options);
     if (!outfile_open(&s.file, path, 0600)) {
         outfile_close(&s.file);
         return pawl_fail(p, PAWL_INVALID, "cannot create %s: %s", path,

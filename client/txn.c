@@ -20,8 +20,7 @@ struct pawl_txn {
     struct list success, failure;
     bool is_else;      /* operations are added to failure */
     bool writes;       /* there is a put or a delete */
-    bool bad_size;     /* of an option struct */
-    const char *error; /* what else was wrong first; NULL: nothing */
+    const char *error; /* what was wrong first; NULL: nothing */
 };
 
 struct pawl_txn *pawl_txn_new(void)
@@ -143,9 +142,8 @@ void pawl_txn_get(struct pawl_txn *t, struct pawl_bytes key,
     Etcdserverpb__RangeRequest m;
     struct range range;
 
-    if (!options_copy(&o, sizeof(o), options)) {
-        t->bad_size = true;
-    } else if (keep_range(t, &range, key, o.end, o.prefix, o.from_key)) {
+    options_copy(&o, sizeof(o), options);
+    if (keep_range(t, &range, key, o.end, o.prefix, o.from_key)) {
         m = get_message(&range, &o);
         add_op(t, ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_RANGE,
                arena_copy(&t->arena, &m, sizeof(m)));
@@ -160,10 +158,7 @@ void pawl_txn_put(struct pawl_txn *t, struct pawl_bytes key,
     Etcdserverpb__PutRequest m;
 
     t->writes = true;
-    if (!options_copy(&o, sizeof(o), options)) {
-        t->bad_size = true;
-        return;
-    }
+    options_copy(&o, sizeof(o), options);
     if (o.fence != NULL) {
         t->error = FENCE_ERROR;
         return;
@@ -183,9 +178,8 @@ void pawl_txn_delete(struct pawl_txn *t, struct pawl_bytes key,
     struct range range;
 
     t->writes = true;
-    if (!options_copy(&o, sizeof(o), options)) {
-        t->bad_size = true;
-    } else if (o.fence != NULL) {
+    options_copy(&o, sizeof(o), options);
+    if (o.fence != NULL) {
         t->error = FENCE_ERROR;
     } else if (keep_range(t, &range, key, o.end, o.prefix, o.from_key)) {
         m = delete_message(&range, &o);
@@ -220,7 +214,6 @@ void pawl_txn_nest(struct pawl_txn *t, const struct pawl_txn *nested)
     ASSERT(copy != NULL);
     add_op(t, ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_TXN, copy);
     t->writes |= nested->writes;
-    t->bad_size |= nested->bad_size;
     t->error = t->error != NULL ? t->error : nested->error;
 }
 
@@ -299,9 +292,6 @@ enum pawl_status pawl_txn_commit(struct pawl *p, const struct pawl_txn *t,
     };
 
     result_give(NULL, result);
-    if (t->bad_size) {
-        return pawl_fail_options(p);
-    }
     if (t->error != NULL) {
         return pawl_fail(p, PAWL_INVALID, "%s", t->error);
     }

@@ -546,9 +546,7 @@ enum pawl_status pawl_watch_start(struct pawl *p, struct pawl_bytes key,
     struct range range;
 
     *watch = NULL;
-    if (!options_copy(&o, sizeof(o), options)) {
-        return pawl_fail_options(p);
-    }
+    options_copy(&o, sizeof(o), options);
     if (o.revision < 0) {
         return pawl_fail(p, PAWL_INVALID, "revision must not be negative");
     }

@@ -14,10 +14,9 @@
 
 int main(int argc, char **argv)
 {
-    struct pawl_options o = {.size = sizeof(o), .endpoints = argv[1]};
+    struct pawl_options o = {.endpoints = argv[1]};
     struct pawl *p = argc == 2 ? pawl_open(&o, NULL) : NULL;
-    struct pawl_watch_options all = {
-        .size = sizeof(all), .prefix = true, .current_keys = true};
+    struct pawl_watch_options all = {.prefix = true, .current_keys = true};
     struct pawl_watch *w;
     struct pawl_watch_result *r;
 

@@ -12,10 +12,9 @@
 
 int main(int argc, char **argv)
 {
-    struct pawl_options o = {.size = sizeof(o), .endpoints = argv[1]};
+    struct pawl_options o = {.endpoints = argv[1]};
     struct pawl *p = argc == 3 ? pawl_open(&o, NULL) : NULL;
-    struct pawl_lock_options wait = {
-        .size = sizeof(wait), .ttl_s = 5, .wait_ms = -1};
+    struct pawl_lock_options wait = {.ttl_s = 5, .wait_ms = -1};
     struct pawl_lock_result *me;
 
     if (p == NULL || pawl_election_campaign(p, pawl_text("service"),
@@ -24,7 +23,7 @@ int main(int argc, char **argv)
     }
     struct pawl_keepalive *leading = pawl_keepalive_start_lock(p, me);
     struct pawl_fence fence = {me->key, me->token};
-    struct pawl_put_options guard = {.size = sizeof(guard), .fence = &fence};
+    struct pawl_put_options guard = {.fence = &fence};
 
     while (pawl_keepalive_status(leading) == PAWL_OK) {
         pawl_put(p, pawl_text("worker"), pawl_text(argv[2]), &guard, NULL);

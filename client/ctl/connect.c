@@ -21,7 +21,6 @@ struct pawl_options ctl_pawl_options(const struct ctl *ctl,
     const struct ctl_options *o = &ctl->options;
 
     return (struct pawl_options){
-        .size = sizeof(struct pawl_options),
         .endpoints = endpoints,
         .connect_timeout_ms = (uint32_t)o->dial_timeout_ms,
         .call_timeout_ms = (uint32_t)o->command_timeout_ms,

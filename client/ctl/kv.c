@@ -85,7 +85,6 @@ struct pawl_put_options ctl_put_options(const struct ctl *ctl)
     const struct ctl_options *o = &ctl->options;
 
     return (struct pawl_put_options){
-        .size = sizeof(struct pawl_put_options),
         .lease = o->lease,
         .prev_kv = o->prev_kv,
         .ignore_value = o->ignore_value,
@@ -146,7 +145,6 @@ struct pawl_get_options ctl_get_options(const struct ctl *ctl)
         o->sort_by != PAWL_SORT_BY_KEY && o->order == PAWL_ORDER_DEFAULT;
 
     return (struct pawl_get_options){
-        .size = sizeof(struct pawl_get_options),
         .end = ctl_range_end(ctl),
         .prefix = o->prefix,
         .from_key = o->from_key,
@@ -207,7 +205,6 @@ static int run_get(struct ctl *ctl)
 struct pawl_delete_options ctl_delete_options(const struct ctl *ctl)
 {
     return (struct pawl_delete_options){
-        .size = sizeof(struct pawl_delete_options),
         .end = ctl_range_end(ctl),
         .prefix = ctl->options.prefix,
         .from_key = ctl->options.from_key,

@@ -202,7 +202,6 @@ static enum pawl_status acquire(struct ctl *ctl, const char *name,
     uint64_t start_ms = clock_ms();
     char owner[512];
     struct pawl_lock_options options = {
-        .size = sizeof(options),
         .ttl_s = o->ttl_s > 0 ? o->ttl_s : TTL_S,
         .try_only = true,
         .cancel_fd = ends,
@@ -396,8 +395,7 @@ static bool print_leader(void *context, const struct pawl_leader_result *leader)
 
 static int listen_to(struct ctl *ctl, const char *name)
 {
-    struct pawl_observe_options options = {.size = sizeof(options),
-                                           .context = ctl};
+    struct pawl_observe_options options = {.context = ctl};
     struct pawl_leader_result *leader;
     enum pawl_status st;
 

@@ -133,7 +133,6 @@ static int report(struct ctl *ctl, enum pawl_status st,
 static int run_add(struct ctl *ctl)
 {
     struct pawl_member_add_options o = {
-        .size = sizeof(o),
         .learner = ctl->options.learner,
         .auto_promote = ctl->options.auto_promote,
     };

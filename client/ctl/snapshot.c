@@ -155,7 +155,7 @@ static int run_save(struct ctl *ctl)
 {
     const char *path = ctl->arguments[0];
     struct progress progress = {.terminal = ctl->err, .percent = -1};
-    struct pawl_snapshot_options o = {.size = sizeof(o), .context = &progress};
+    struct pawl_snapshot_options o = {.context = &progress};
     struct ctl_backup c;
     enum pawl_status st;
 

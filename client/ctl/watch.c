@@ -236,7 +236,6 @@ static int run_watch(struct ctl *ctl)
 {
     const struct ctl_options *o = &ctl->options;
     struct pawl_watch_options options = {
-        .size = sizeof(options),
         .end = ctl_range_end(ctl),
         .prefix = o->prefix,
         .from_key = o->from_key,

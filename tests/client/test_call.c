@@ -18,7 +18,6 @@ static struct pawl *open_at(const char *endpoints, uint32_t timeout_ms)
 {
     char error[PAWL_ERROR_BYTES];
     struct pawl_options o = {
-        .size = sizeof(o),
         .endpoints = endpoints,
         .call_timeout_ms = timeout_ms,
         .connect_timeout_ms = 300,
@@ -137,12 +136,10 @@ static const struct {
 START_TEST(range_options_set_the_range_end)
 {
     struct pawl_get_options o = {
-        .size = sizeof(o),
         .prefix = ranges[_i].prefix,
         .from_key = ranges[_i].from_key,
     };
     struct pawl_delete_options d = {
-        .size = sizeof(d),
         .prefix = ranges[_i].prefix,
         .from_key = ranges[_i].from_key,
     };
@@ -160,10 +157,8 @@ END_TEST
 
 START_TEST(two_range_options_are_rejected_by_the_library)
 {
-    struct pawl_get_options o = {
-        .size = sizeof(o), .prefix = true, .from_key = true};
-    struct pawl_delete_options d = {
-        .size = sizeof(d), .prefix = true, .end = {"z", 1}};
+    struct pawl_get_options o = {.prefix = true, .from_key = true};
+    struct pawl_delete_options d = {.prefix = true, .end = {"z", 1}};
 
     ck_assert_int_eq(pawl_get(p, pawl_text("a"), &o, NULL), PAWL_INVALID);
     ck_assert_int_eq(pawl_delete(p, pawl_text("a"), &d, NULL), PAWL_INVALID);
@@ -176,7 +171,7 @@ END_TEST
 START_TEST(fence_is_sent_as_metadata)
 {
     struct pawl_fence fence = {{"n/\x01", 3}, INT64_MAX};
-    struct pawl_put_options o = {.size = sizeof(o), .fence = &fence};
+    struct pawl_put_options o = {.fence = &fence};
 
     ck_assert_int_eq(pawl_put(p, pawl_text("k"), pawl_text("v"), &o, NULL),
                      PAWL_OK);
@@ -191,10 +186,8 @@ END_TEST
 START_TEST(guarded_write_never_reaches_a_server_without_fences)
 {
     struct pawl_fence fence = {{"n/1", 3}, 17};
-    struct pawl_put_options put_options = {.size = sizeof(put_options),
-                                           .fence = &fence};
-    struct pawl_delete_options delete_options = {.size = sizeof(delete_options),
-                                                 .fence = &fence};
+    struct pawl_put_options put_options = {.fence = &fence};
+    struct pawl_delete_options delete_options = {.fence = &fence};
 
     fake_stop(&one);
     fake_start_etcd(&one);
@@ -216,8 +209,7 @@ START_TEST(transaction_is_built_step_by_step)
 {
     struct pawl_txn *t = pawl_txn_new();
     struct pawl_fence fence = {{"n/1", 3}, 17};
-    struct pawl_delete_options prefix = {.size = sizeof(prefix),
-                                         .prefix = true};
+    struct pawl_delete_options prefix = {.prefix = true};
     struct pawl_txn_result *r;
 
     ck_assert_int_eq(put("k", "v"), PAWL_OK);
@@ -247,8 +239,7 @@ END_TEST
 
 START_TEST(wrong_transaction_is_refused_when_it_is_committed)
 {
-    struct pawl_get_options both = {
-        .size = sizeof(both), .prefix = true, .from_key = true};
+    struct pawl_get_options both = {.prefix = true, .from_key = true};
     struct pawl_txn *t = pawl_txn_new();
 
     pawl_txn_get(t, pawl_text("a"), &both);
@@ -263,8 +254,8 @@ END_TEST
 START_TEST(I8_fence_of_an_operation_makes_its_transaction_invalid)
 {
     struct pawl_fence fence = {{"n/1", 3}, 17};
-    struct pawl_put_options o = {.size = sizeof(o), .fence = &fence};
-    struct pawl_delete_options d = {.size = sizeof(d), .fence = &fence};
+    struct pawl_put_options o = {.fence = &fence};
+    struct pawl_delete_options d = {.fence = &fence};
     struct pawl_txn *t = pawl_txn_new(), *outer = pawl_txn_new();
 
     if (_i == 0) {
@@ -284,7 +275,7 @@ END_TEST
 
 START_TEST(password_without_a_user_is_rejected)
 {
-    struct pawl_options o = {.size = sizeof(o), .password = "secret"};
+    struct pawl_options o = {.password = "secret"};
 
     ck_assert_ptr_null(pawl_open(&o, NULL));
 }
@@ -340,37 +331,6 @@ START_TEST(result_is_null_after_a_failure)
     ck_assert_int_eq(pawl_get(p, pawl_text("k"), NULL, &got),
                      PAWL_OUT_OF_RANGE);
     ck_assert_ptr_null(got);
-}
-END_TEST
-
-/* ---- options from other times -------------------------------------------- */
-
-START_TEST(options_of_a_newer_program_work_as_long_as_they_are_zero)
-{
-    struct {
-        struct pawl_get_options o;
-        uint64_t more;
-    } future = {.o.size = sizeof(future)};
-
-    ck_assert_int_eq(pawl_get(p, pawl_text("k"), &future.o, NULL), PAWL_OK);
-    future.more = 1;
-    ck_assert_int_eq(pawl_get(p, pawl_text("k"), &future.o, NULL),
-                     PAWL_UNSUPPORTED);
-}
-END_TEST
-
-START_TEST(options_of_an_older_program_are_completed_with_defaults)
-{
-    struct pawl_get_options o = {.serializable = true};
-
-    memset(&o.keys_only, 0xff,
-           sizeof(o) - offsetof(struct pawl_get_options, keys_only));
-    o.size = offsetof(struct pawl_get_options, keys_only);
-    ck_assert_int_eq(pawl_get(p, pawl_text("k"), &o, NULL), PAWL_OK);
-    ck_assert(one.serializable);
-    o.size = 0; /* forgotten */
-    ck_assert_int_eq(pawl_get(p, pawl_text("k"), &o, NULL), PAWL_UNSUPPORTED);
-    ck_assert_says("size");
 }
 END_TEST
 
@@ -625,8 +585,7 @@ END_TEST
 START_TEST(endpoints_of_different_clusters_get_no_request)
 {
     char list[120], dead[32];
-    struct pawl_options o = {.size = sizeof(o),
-                             .endpoints = list,
+    struct pawl_options o = {.endpoints = list,
                              .connect_timeout_ms = 600000,
                              .call_timeout_ms = 600000};
     struct pawl_watch *w;
@@ -690,8 +649,6 @@ int main(void)
     tcase_add_test(t, transaction_is_repeated_only_if_it_reads);
     tcase_add_test(t, error_text_is_that_of_the_server);
     tcase_add_test(t, result_is_null_after_a_failure);
-    tcase_add_test(t, options_of_a_newer_program_work_as_long_as_they_are_zero);
-    tcase_add_test(t, options_of_an_older_program_are_completed_with_defaults);
     tcase_add_test(t, unreachable_endpoint_is_skipped);
     tcase_add_test(t,
                    unresponsive_endpoint_delays_a_write_by_the_connect_timeout);

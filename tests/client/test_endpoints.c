@@ -114,8 +114,7 @@ END_TEST
 /* A keepalive's thread must renew while the resolver fails (keepalive.c). */
 START_TEST(clone_has_the_last_known_addresses)
 {
-    const struct pawl_options options = {.size = sizeof(options),
-                                         .endpoints = "member.test:2379"};
+    const struct pawl_options options = {.endpoints = "member.test:2379"};
     struct pawl *p = pawl_open(&options, NULL), *clone;
 
     dns_cache_set(rpc_loop_dns_cache(p->loop), "member.test:2379",
@@ -137,8 +136,8 @@ START_TEST(copy_of_a_handle_uses_tls_even_if_the_files_are_gone)
         .uses = CERT_CA, .common_name = "ca", .valid_s = 3600};
     char name[] = "/tmp/test-endpoints-XXXXXX";
     int fd = mkstemp(name);
-    struct pawl_options o = {
-        .size = sizeof(o), .endpoints = "https://127.0.0.1:1", .ca_file = name};
+    struct pawl_options o = {.endpoints = "https://127.0.0.1:1",
+                             .ca_file = name};
     char error[PAWL_ERROR_BYTES], *text = NULL;
     struct pawl *p, *copy;
     struct cert ca;

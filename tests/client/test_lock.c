@@ -20,8 +20,7 @@ static struct pawl *p;
 static void setup(void)
 {
     char list[80];
-    struct pawl_options o = {
-        .size = sizeof(o), .endpoints = list, .in_order = true};
+    struct pawl_options o = {.endpoints = list, .in_order = true};
 
     fake_start(&one);
     fake_start(&two);
@@ -116,8 +115,7 @@ static enum pawl_status grant(void)
 
 static enum pawl_status acquire_with_a_lease(void)
 {
-    struct pawl_lock_options o = {
-        .size = sizeof(o), .lease = 7, .try_only = true};
+    struct pawl_lock_options o = {.lease = 7, .try_only = true};
 
     return pawl_lock_acquire(p, pawl_text("n"), &o, NULL);
 }
@@ -343,7 +341,7 @@ END_TEST
 /* With one endpoint a new connection is all that helps. */
 static struct pawl *open_single(void)
 {
-    struct pawl_options o = {.size = sizeof(o), .endpoints = one.address};
+    struct pawl_options o = {.endpoints = one.address};
 
     return pawl_open(&o, NULL);
 }
@@ -383,7 +381,7 @@ END_TEST
 
 START_TEST(lock_is_acquired_after_a_silently_lost_connection)
 {
-    struct pawl_lock_options o = {.size = sizeof(o), .wait_ms = 4000};
+    struct pawl_lock_options o = {.wait_ms = 4000};
 
     pawl_set_call_timeout(p, 4000);
     ck_assert_int_eq(pawl_lease_keepalive(p, 7, NULL), PAWL_OK);
@@ -409,7 +407,7 @@ END_TEST
 
 START_TEST(lock_is_acquired_with_a_new_lease)
 {
-    struct pawl_lock_options o = {.size = sizeof(o), .ttl_s = 5};
+    struct pawl_lock_options o = {.ttl_s = 5};
     struct pawl_lock_result *lock;
     char key[64];
 
@@ -463,7 +461,7 @@ END_TEST
 
 START_TEST(lock_with_a_late_response_has_its_whole_ttl)
 {
-    struct pawl_lock_options o = {.size = sizeof(o), .ttl_s = 10};
+    struct pawl_lock_options o = {.ttl_s = 10};
 
     tester = pthread_self();
     ck_assert_int_eq(pawl_lock_acquire(p, pawl_text("n"), &o, NULL), PAWL_OK);
@@ -477,7 +475,7 @@ END_TEST
 
 START_TEST(repeated_acquire_waits_for_the_remaining_time)
 {
-    struct pawl_lock_options o = {.size = sizeof(o), .wait_ms = 30000};
+    struct pawl_lock_options o = {.wait_ms = 30000};
 
     fake_respond_with(&one, FAKE_ACQUIRE, FAKE_FAIL, status_code(ST_NO_LEADER),
                       status_text(ST_NO_LEADER));
@@ -495,7 +493,7 @@ END_TEST
 
 START_TEST(unlimited_wait_is_unlimited_at_the_server)
 {
-    struct pawl_lock_options o = {.size = sizeof(o), .wait_ms = -1};
+    struct pawl_lock_options o = {.wait_ms = -1};
 
     ck_assert_int_eq(pawl_lock_acquire(p, pawl_text("n"), &o, NULL), PAWL_OK);
     ck_assert_int_eq(one.waits[0], 0);
@@ -513,7 +511,6 @@ START_TEST(campaign_with_an_option_that_has_no_effect_is_invalid)
 {
     struct pawl_lock_options o = without_effect[_i];
 
-    o.size = sizeof(o);
     ck_assert_int_eq(
         pawl_election_campaign(p, pawl_text("n"), pawl_text("v"), &o, NULL),
         PAWL_INVALID);
@@ -523,7 +520,7 @@ END_TEST
 
 START_TEST(lock_with_another_holder_leaves_no_lease)
 {
-    struct pawl_lock_options o = {.size = sizeof(o), .try_only = true};
+    struct pawl_lock_options o = {.try_only = true};
     struct pawl_lock_result *lock = (struct pawl_lock_result *)&one;
 
     one.held_by_other = true;
@@ -551,8 +548,8 @@ END_TEST
 
 START_TEST(cancelled_wait_revokes_its_lease)
 {
-    struct pawl_lock_options o = {
-        .size = sizeof(o), .wait_ms = -1, .cancel_fd = eventfd(1, EFD_CLOEXEC)};
+    struct pawl_lock_options o = {.wait_ms = -1,
+                                  .cancel_fd = eventfd(1, EFD_CLOEXEC)};
 
     fake_respond_with(&one, FAKE_ACQUIRE, FAKE_SILENT, GRPC_OK, NULL);
     ck_assert_int_eq(pawl_lock_acquire(p, pawl_text("n"), &o, NULL),
@@ -570,8 +567,7 @@ END_TEST
 
 START_TEST(lease_of_the_caller_is_used_and_not_revoked)
 {
-    struct pawl_lock_options o = {
-        .size = sizeof(o), .lease = 0x55, .try_only = true};
+    struct pawl_lock_options o = {.lease = 0x55, .try_only = true};
 
     one.held_by_other = true;
     ck_assert_int_eq(pawl_lock_acquire(p, pawl_text("n"), &o, NULL),
@@ -583,7 +579,7 @@ END_TEST
 
 START_TEST(lease_that_ended_in_the_queue_is_replaced)
 {
-    struct pawl_lock_options o = {.size = sizeof(o), .lease = 0x55};
+    struct pawl_lock_options o = {.lease = 0x55};
     struct pawl_lock_result *lock;
 
     fake_respond_with(&one, FAKE_ACQUIRE, FAKE_FAIL, status_code(ST_LOCK_LOST),
@@ -605,7 +601,7 @@ END_TEST
  */
 START_TEST(waiter_removed_with_its_connection_queues_again)
 {
-    struct pawl_lock_options o = {.size = sizeof(o), .lease = 0x55};
+    struct pawl_lock_options o = {.lease = 0x55};
     struct pawl_lock_result *lock;
 
     fake_respond_with(&one, FAKE_ACQUIRE, FAKE_DROP, GRPC_OK, NULL);
@@ -621,8 +617,7 @@ END_TEST
 /* It may be had, or come, as long as the lease lives: nobody else ends that. */
 START_TEST(lock_without_a_response_is_maybe_applied_with_a_lease_of_the_caller)
 {
-    struct pawl_lock_options o = {
-        .size = sizeof(o), .lease = 0x55, .wait_ms = 1};
+    struct pawl_lock_options o = {.lease = 0x55, .wait_ms = 1};
 
     for (int i = 0; i < FAKE_STEPS; i++) {
         fake_respond_with(&one, FAKE_ACQUIRE, FAKE_SILENT, GRPC_OK, NULL);

@@ -16,7 +16,7 @@ static struct pawl *p;
 
 static void setup(void)
 {
-    struct pawl_options o = {.size = sizeof(o), .user = "u", .password = "pw"};
+    struct pawl_options o = {.user = "u", .password = "pw"};
 
     fake_start(&f);
     o.endpoints = f.address;

@@ -24,8 +24,7 @@ static char directory[64], path[80];
 static void setup(void)
 {
     char error[PAWL_ERROR_BYTES], list[80];
-    struct pawl_options o = {
-        .size = sizeof(o), .endpoints = list, .in_order = true};
+    struct pawl_options o = {.endpoints = list, .in_order = true};
 
     fake_start(&one);
     fake_start(&two);
@@ -115,8 +114,7 @@ END_TEST
 
 START_TEST(canceled_backup_leaves_no_file)
 {
-    struct pawl_snapshot_options o = {.size = sizeof(o),
-                                      .cancel_fd = eventfd(1, EFD_CLOEXEC)};
+    struct pawl_snapshot_options o = {.cancel_fd = eventfd(1, EFD_CLOEXEC)};
 
     fake_respond_with(&one, FAKE_SNAPSHOT, FAKE_SILENT, GRPC_OK, NULL);
     fake_respond_with(&two, FAKE_SNAPSHOT, FAKE_SILENT, GRPC_OK, NULL);

@@ -114,6 +114,11 @@ for example in examples/*.c; do
     check "$example has at most 20 lines of code" \
         test "$(grep -cvE '^(/\*| \*|#include|$)' "$example")" -le 20
 done
+check "libpawl.so exports the functions of pawl.h, each with a version" \
+    diff <(nm -D --defined-only "$dir/usr/lib/libpawl.so" |
+        awk '$2 != "A" { sub(/@@PAWL_.*/, " versioned", $3); print $3 }' | sort) \
+    <(tr '\n' ' ' <client/pawl.h | grep -oE 'PAWL_API [a-z][^;(]*\(' |
+        sed -E 's/.*(pawl_[a-z0-9_]+)\($/\1 versioned/' | sort)
 
 cluster_start "$dir" pawld n1 n2 n3
 until_true cluster_is_listed "$dir" "$build/pawlctl" 2>/dev/null || exit 1

@@ -24,8 +24,7 @@ static void open_handle(void)
 {
     const char *address = cluster_address(cluster, 0);
     char *list = mem_printf("127.0.0.1:1,%s,%s", address, address);
-    struct pawl_options o = {.size = sizeof(o),
-                             .endpoints = list,
+    struct pawl_options o = {.endpoints = list,
                              .connect_timeout_ms = (uint32_t)PATIENCE_MS,
                              .call_timeout_ms = (uint32_t)PATIENCE_MS,
                              .in_order = true};
@@ -79,7 +78,7 @@ static bool on_piece(void *context, const struct pawl_get_result *piece)
 
 static enum pawl_status read_stream(struct reader *r)
 {
-    struct pawl_get_options o = {.size = sizeof(o), .prefix = true};
+    struct pawl_get_options o = {.prefix = true};
 
     pawl_close(p);
     open_handle();
@@ -167,7 +166,7 @@ static void put(const char *key, const char *value)
 /* The server drops the request, as it does for a watch that is behind. */
 START_TEST(progress_that_is_requested_too_early_is_reported_later)
 {
-    struct pawl_watch_options o = {.size = sizeof(o), .revision = 3};
+    struct pawl_watch_options o = {.revision = 3};
     struct pawl_watch_result *r;
     struct pawl_watch *w;
 
@@ -203,8 +202,7 @@ static void expect(struct pawl_watch *w, const char *expected)
 
 START_TEST(watch_with_current_keys_reads_them_first_and_after_a_compaction)
 {
-    struct pawl_watch_options o = {
-        .size = sizeof(o), .prefix = true, .current_keys = true};
+    struct pawl_watch_options o = {.prefix = true, .current_keys = true};
     struct pawl_watch *none, *some, *late;
 
     assert_ok(pawl_watch_start(p, pawl_text("k"), &o, &none));
@@ -239,7 +237,7 @@ static size_t allocated_bytes(void)
 START_TEST(watch_that_is_not_read_holds_few_large_values)
 {
     static char value[VALUE_BYTES + 1];
-    struct pawl_watch_options o = {.size = sizeof(o), .revision = 1};
+    struct pawl_watch_options o = {.revision = 1};
     size_t before = allocated_bytes(), n = 0;
     struct pawl_watch *w;
 
@@ -262,7 +260,7 @@ END_TEST
 
 START_TEST(proclaim_changes_the_value_only_while_the_candidate_leads)
 {
-    struct pawl_lock_options o = {.size = sizeof(o), .ttl_s = 600};
+    struct pawl_lock_options o = {.ttl_s = 600};
     struct pawl_lock_result *won;
     struct pawl_leader_result *leader;
 
@@ -292,7 +290,7 @@ static void await_loss(struct pawl_keepalive *k)
 /* The revision after the token is compacted, as after a long wait. */
 START_TEST(keepalive_of_a_lock_is_lost_with_its_key)
 {
-    struct pawl_lock_options o = {.size = sizeof(o), .ttl_s = 3600};
+    struct pawl_lock_options o = {.ttl_s = 3600};
     struct pawl_lock_result *first, *again;
     struct pawl_keepalive *k;
 
