@@ -137,6 +137,15 @@ static uint64_t env_boot_ms(void *context)
     return clock_boot_ms();
 }
 
+static uint32_t env_wall_s(void *context)
+{
+    struct timespec now;
+
+    (void)context;
+    clock_gettime(CLOCK_REALTIME, &now);
+    return (uint32_t)now.tv_sec;
+}
+
 static void env_log_append(void *context, const struct raft_ready *rd)
 {
     logthread_append(((struct daemon *)context)->logthread, rd);
@@ -213,6 +222,7 @@ static struct node_env effects(struct daemon *d)
         .context = d,
         .now_ms = env_now_ms,
         .boot_ms = env_boot_ms,
+        .wall_s = env_wall_s,
         .log_append = env_log_append,
         .log_compact = env_log_compact,
         .send = env_send,

@@ -15,6 +15,7 @@
 #include "etcd/rpc.pb-c.h"
 #include "etcd/v3election.pb-c.h"
 #include "etcd/v3lock.pb-c.h"
+#include "pawl.pb-c.h"
 #include "proto/base/bytes.h"
 #include "proto/base/text.h"
 #include "proto/h2/grpc.h"
@@ -42,6 +43,8 @@ static const struct path {
     {"/kv/deleterange", KV, "DeleteRange"},
     {"/kv/txn", KV, "Txn"},
     {"/kv/compaction", KV, "Compact"},
+    {"/pawl/history/changes", &pawl__v1__history__descriptor, "Changes"},
+    {"/pawl/history/revisionat", &pawl__v1__history__descriptor, "RevisionAt"},
     {"/watch", &etcdserverpb__watch__descriptor, "Watch"},
 #define LEASE &etcdserverpb__lease__descriptor
     {"/lease/grant", LEASE, "LeaseGrant"},

@@ -1,73 +1,85 @@
 /*
- * compact.c - automatic compaction. The leader proposes it; every member keeps
- * the samples for it.
+ * compact.c - automatic compaction, which the leader proposes.
  *
- *     now - keep_ms                                  now
- *         |----|----|----|----|----|----|----|----|----|    a sample of the
- *         oldest sample: compacted up to its revision       revision each
- *
- * Each member records the revision of the store ten times in keep_ms, by a
- * monotonic clock. So a new leader continues the schedule of the last one. A
- * leader whose process has just started keeps the history for longer, never for
- * less.
+ * The age of a revision is measured in the cluster's uptime (stamps.h), and not
+ * by its wall clock time. So it continues after elections and restarts, and no
+ * wrong clock makes a revision seem old. Time without a leader does not count.
  */
 #include <inttypes.h>
 
 #include "server/base/logger.h"
 #include "server/node/internal.h"
 
-/* The interval with compact_keep_revisions, as in etcd. */
-#define REVISIONS_EVERY_MS 300000
+/* The interval: a tenth of the time to keep, at most as long as etcd's for a
+ * number of revisions. Uptimes are whole seconds. */
+#define EVERY_MS_MIN 1000
+#define EVERY_MS_MAX 300000
+
+static uint64_t interval_ms(const struct node_config *c)
+{
+    uint64_t ms = c->compact_keep_ms / 10;
+
+    if (c->compact_keep_revisions > 0 || ms > EVERY_MS_MAX) {
+        return EVERY_MS_MAX;
+    }
+    return ms > EVERY_MS_MIN ? ms : EVERY_MS_MIN;
+}
+
+/* The revision up to which the history may be compacted. */
+static int64_t oldest_to_keep(const struct node *n, uint64_t unrecorded_ms)
+{
+    int64_t newest = kv_revision(applier_kv(n->applier)), found;
+    int64_t now_s =
+        applier_uptime_s(n->applier) + (int64_t)(unrecorded_ms / 1000);
+    /* The uptime of a revision is rounded down: it may be a second younger. */
+    int64_t keep_s = (int64_t)((n->config.compact_keep_ms + 999) / 1000) + 1;
+
+    if (n->config.compact_keep_revisions > 0) {
+        return newest - n->config.compact_keep_revisions;
+    }
+    found =
+        stamps_revision_at_uptime(applier_stamps(n->applier), now_s - keep_s);
+    return now_s < keep_s ? 0 : found < newest ? found : newest;
+}
 
 static void propose(struct node *n, int64_t revision)
 {
     Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
     Pawl__Command__V1__Compact compact = PAWL__COMMAND__V1__COMPACT__INIT;
-    uint8_t data[32];
-    raft_index index;
 
     compact.revision = revision;
     cmd.by_member = true;
     cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_COMPACT;
     cmd.compact = &compact;
-    ASSERT(protobuf_c_message_get_packed_size(&cmd.base) <= sizeof(data));
-    if (raft_propose(n->raft, data, protobuf_c_message_pack(&cmd.base, data),
-                     &index) == RAFT_OK) {
-        log_line(LOG_DEBUG, "automatic compaction at revision %" PRId64,
-                 revision);
-    } /* else the next sample tries again */
-}
-
-/* The revision up to which the history may be compacted; 0: none. */
-static int64_t take_sample(struct node *n)
-{
-    int64_t revision = kv_revision(applier_kv(n->applier));
-    int64_t *place = &n->samples[n->n_samples % NODE_SAMPLES];
-    int64_t oldest = n->n_samples >= NODE_SAMPLES ? *place : 0;
-
-    if (n->config.compact_keep_revisions > 0) {
-        return revision - n->config.compact_keep_revisions;
-    }
-    *place = revision;
-    n->n_samples++;
-    return oldest;
+    (void)node_append_own(n, &cmd); /* or it is repeated after the interval */
 }
 
 void node_compaction_tick(struct node *n)
 {
-    uint64_t now_ms = node_boot_ms(n);
-    uint64_t every_ms = n->config.compact_keep_revisions > 0
-                            ? REVISIONS_EVERY_MS
-                            : n->config.compact_keep_ms / NODE_SAMPLES;
-    int64_t revision;
+    const struct node_config *c = &n->config;
+    const struct kv *kv = applier_kv(n->applier);
+    int64_t compacted = kv_compacted(kv), revision;
+    uint64_t unrecorded_ms;
 
-    if (every_ms == 0 || now_ms - n->sampled_ms < every_ms) {
+    if (raft_role(n->raft) != RAFT_LEADER) {
         return;
     }
-    n->sampled_ms = now_ms;
-    revision = take_sample(n);
-    if (revision > 1 && revision > kv_compacted(applier_kv(n->applier)) &&
-        raft_role(n->raft) == RAFT_LEADER) {
+    unrecorded_ms = node_unrecorded_uptime_ms(n);
+    if ((c->compact_keep_ms == 0 && c->compact_keep_revisions == 0) ||
+        n->settled_term != raft_current_term(n->raft) ||
+        node_boot_ms(n) < n->next_compaction_ms) {
+        return;
+    }
+    n->next_compaction_ms = node_boot_ms(n) + interval_ms(c);
+    revision = oldest_to_keep(n, unrecorded_ms);
+    if (revision > 1 && revision > compacted) {
+        log_line(LOG_DEBUG, "automatic compaction at revision %" PRId64,
+                 revision);
         propose(n, revision);
+    } else if (c->compact_keep_ms > 0 && unrecorded_ms >= interval_ms(c) &&
+               kv_revision(kv) > 1 && kv_revision(kv) > compacted) {
+        /* It removes nothing, but records the uptime of an idle cluster, which
+         * the next restart or election would lose. */
+        propose(n, compacted);
     }
 }

@@ -11,7 +11,6 @@ TAILQ_HEAD(proposal_list, node_proposal);
 LIST_HEAD(read_list, node_read);
 LIST_HEAD(lease_query_list, node_lease_query);
 
-#define NODE_SAMPLES 10
 /* See node_state_is_behind(). */
 #define COPIED_BYTES_MAX ((size_t)256 << 20)
 
@@ -98,10 +97,13 @@ struct node {
     raft_index incoming_index; /* see node_expect_snapshot() */
     uint64_t state_taken_ms;
 
-    /* The store's revision in the past: see compact.c. */
-    int64_t samples[NODE_SAMPLES];
-    size_t n_samples; /* ever taken */
-    uint64_t sampled_ms;
+    /* append.c: the log has the uptime of this leader up to that time of
+     * node_boot_ms(), if it is still the same term. */
+    raft_term uptime_term;
+    uint64_t uptime_recorded_ms;
+    struct buffer appended; /* the last command, with its times */
+
+    uint64_t next_compaction_ms; /* of node_boot_ms() */
 
     struct digests *digests;
     struct node_figures figures;
@@ -133,6 +135,18 @@ bool node_cannot_apply(const struct node *n);
 /* Has give_up_ms passed without a leader? */
 bool node_gives_up(const struct node *n, const struct node_read *r,
                    uint64_t now_ms);
+
+/* append.c */
+/* As raft_propose(), but the entry has up to so many more bytes. */
+#define NODE_TIMES_BYTES_MAX 14
+enum raft_status node_append(struct node *n, const uint8_t *command,
+                             size_t size, raft_index *index);
+/* A command for which no request waits. 0: it was not appended. */
+raft_index node_append_own(struct node *n,
+                           const Pawl__Command__V1__Command *cmd);
+/* Leader: for how long it has led since the uptime of its last command. The
+ * first call in a term starts the count. */
+uint64_t node_unrecorded_uptime_ms(struct node *n);
 
 /* proposal.c */
 /* The low bits of a request's number are its slot. */

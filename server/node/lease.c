@@ -256,21 +256,6 @@ void node_leases_resend(struct node *n)
 
 /* ---- expiry -------------------------------------------------------------- */
 
-/* No request waits for it. 0: it was not appended. */
-static raft_index propose(struct node *n, const Pawl__Command__V1__Command *cmd)
-{
-    size_t size = protobuf_c_message_get_packed_size(&cmd->base);
-    uint8_t *data = mem_alloc(size, 1);
-    raft_index index;
-
-    protobuf_c_message_pack(&cmd->base, data);
-    if (raft_propose(n->raft, data, size, &index) != RAFT_OK) {
-        index = 0;
-    }
-    free(data);
-    return index;
-}
-
 static bool propose_expiry(struct node *n, int64_t id)
 {
     Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
@@ -284,7 +269,7 @@ static bool propose_expiry(struct node *n, int64_t id)
     cmd.by_member = true;
     cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_LEASE_REVOKE;
     cmd.lease_revoke = &revoke;
-    index = propose(n, &cmd);
+    index = node_append_own(n, &cmd);
     if (index == 0) {
         return false;
     }
@@ -354,7 +339,7 @@ static void propose_checkpoint(struct node *n, uint64_t now_ms)
     cmd.by_member = true;
     cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_LEASE_CHECKPOINT;
     cmd.lease_checkpoint = &checkpoint;
-    index = propose(n, &cmd);
+    index = node_append_own(n, &cmd);
     if (index == 0) {
         return; /* too much is under way: the next tick tries again */
     }

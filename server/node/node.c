@@ -116,7 +116,6 @@ struct node *node_new(const struct node_config *config,
     n->digests = digests_new();
     n->state_taken_ms = n->leader_ms = env->now_ms(env->context);
     n->clock_ticks = boot_ticks(n);
-    n->sampled_ms = node_boot_ms(n);
     /* A response to an earlier process of this member must not match a request
      * of this one, so each process begins with other numbers. */
     n->generation = numbers_from >> (NODE_SLOT_BITS + 2);
@@ -145,6 +144,7 @@ void node_free(struct node *n)
     digests_free(n->digests);
     free(n->full);
     free(n->lags);
+    buffer_release(&n->appended);
     arena_release(&n->arena);
     free(n->slots);
     free(n->free_slots);

@@ -51,6 +51,9 @@ struct node_env {
     /* The same clock, including the time in which the machine was suspended:
      * leases and elections at other members continue then. NULL: use now_ms. */
     uint64_t (*boot_ms)(void *context);
+    /* The wall clock, in seconds since 1970. It is recorded, and decides
+     * nothing. NULL: there is none. */
+    uint32_t (*wall_s)(void *context);
     /* rd.batch is not 0; node_stable() follows when it is synced. */
     void (*log_append)(void *context, const struct raft_ready *rd);
     void (*log_compact)(void *context, raft_index index,

@@ -186,7 +186,7 @@ static enum status try_propose(struct node *n, struct node_proposal *p)
     if (p->data == NULL) {
         return ST_PROPOSAL_DROPPED;
     }
-    if (p->size > RAFT_ENTRY_BYTES_MAX) {
+    if (p->size > RAFT_ENTRY_BYTES_MAX - NODE_TIMES_BYTES_MAX) {
         return ST_REQUEST_TOO_LARGE; /* the leader could not even receive it */
     }
     if (node_cannot_apply(n) && !p->is_change &&
@@ -206,7 +206,7 @@ static enum status try_propose(struct node *n, struct node_proposal *p)
     if (node_rejects_for_space(n, p->data, p->size)) {
         return ST_NO_SPACE;
     }
-    switch (raft_propose(n->raft, p->data, p->size, &index)) {
+    switch (node_append(n, p->data, p->size, &index)) {
     case RAFT_OK:
         set_sent(n, p);
         return ST_OK;
@@ -472,8 +472,7 @@ propose_forwarded(struct node *n, raft_id from,
         *why = ST_NO_SPACE;
         return PAWL__PEER__V1__FORWARD_STATUS__FORWARD_REFUSED;
     }
-    switch (
-        raft_propose(n->raft, item->propose.data, item->propose.len, &index)) {
+    switch (node_append(n, item->propose.data, item->propose.len, &index)) {
     case RAFT_OK:
         return PAWL__PEER__V1__FORWARD_STATUS__FORWARD_OK;
     case RAFT_TOO_LARGE:

@@ -54,6 +54,11 @@ static void on_range(struct walk *w, const void *m)
     touch(w, AUTH_READ, rq->key, rq->range_end);
 }
 
+static void on_changes(struct walk *w, const void *m)
+{
+    touch(w, AUTH_READ, ((const Pawl__V1__ChangesRequest *)m)->key, none);
+}
+
 /* Who attaches a key to a lease could be the reason that its other keys are
  * deleted, or renewed. */
 static void on_put(struct walk *w, const void *m)
@@ -309,6 +314,8 @@ static const struct row rows[] = {
     {ETCD(delete_range_request), ACCESS_KEYS, on_delete_range},
     {ETCD(watch_request), ACCESS_KEYS, on_watch},
     {ETCD(compaction_request), ACCESS_ROOT, NULL},
+    {PAWL(changes_request), ACCESS_KEYS, on_changes},
+    {PAWL(revision_at_request), ACCESS_USER, NULL},
 
     {ETCD(lease_grant_request), ACCESS_USER, NULL},
     {ETCD(lease_revoke_request), ACCESS_KEYS, on_revoke_request},

@@ -26,6 +26,7 @@ struct applier *applier_new(void)
     a->leases = leases_new();
     a->locks = locks_new();
     a->auth = auth_new();
+    a->stamps = stamps_new();
     a->changes = changeset_new();
     return a;
 }
@@ -45,6 +46,7 @@ void applier_free(struct applier *a)
     leases_free(a->leases);
     locks_free(a->locks);
     auth_free(a->auth);
+    stamps_free(a->stamps);
     members_release(&a->members);
     free(a->alarms);
     changeset_free(a->changes);
@@ -75,6 +77,16 @@ const struct locks *applier_locks(const struct applier *a)
 const struct auth *applier_auth(const struct applier *a)
 {
     return a->auth;
+}
+
+const struct stamps *applier_stamps(const struct applier *a)
+{
+    return a->stamps;
+}
+
+int64_t applier_uptime_s(const struct applier *a)
+{
+    return a->stamp.uptime_s;
 }
 
 enum status applier_permits(const struct applier *a, struct auth_subject who,
@@ -126,12 +138,41 @@ void applier_note(struct applier *a, const struct changeset_row *row)
     a->changes->digest += changeset_append(a->changes, row, entry);
 }
 
+static void note_stamp(struct applier *a, struct stamp stamp)
+{
+    applier_note(
+        a, &(struct changeset_row){.kind = CHANGESET_STAMP, .stamp = stamp});
+}
+
+void applier_stamp(struct applier *a, const Pawl__Command__V1__Command *c)
+{
+    a->stamp.time_s = c->time;
+    a->stamp.user = slice_of_text(c->user);
+    if (c->uptime_added > 0) {
+        a->stamp.uptime_s = (uint32_t)(a->stamp.uptime_s + c->uptime_added);
+        note_stamp(a, (struct stamp){.uptime_s = a->stamp.uptime_s});
+    }
+}
+
+static void stamp_changes(struct applier *a, int64_t revision, size_t n)
+{
+    a->stamp.revision = revision;
+    if (!stamps_newest_is(a->stamps, &a->stamp)) {
+        stamps_append(a->stamps, &a->stamp);
+        note_stamp(a, a->stamp);
+    }
+    stamps_count(a->stamps, revision, (int64_t)n);
+}
+
 /* Leases and locks follow the keys; the changeset gets what changed. */
 void applier_settle(struct applier *a)
 {
     size_t n;
     const struct kv_change *changes = kv_changes(a->kv, &n);
 
+    if (a->n_settled < n) {
+        stamp_changes(a, changes[n - 1].mod_revision, n - a->n_settled);
+    }
     for (; a->n_settled < n; a->n_settled++) {
         const struct kv_change *c = &changes[a->n_settled];
 
@@ -214,6 +255,16 @@ bool applier_is_settled(const struct applier *a)
 
 /* ---- what was left for later --------------------------------------------- */
 
+static void note_removed_stamp(void *context, int64_t revision)
+{
+    struct applier *a = context;
+    const struct changeset_row row = {.kind = CHANGESET_STAMP_REMOVED,
+                                      .stamp.revision = revision};
+
+    (void)changeset_append(a->changes, &row, 0); /* not in the digest */
+    a->n_removals++;
+}
+
 /*
  * Remove what was compacted: from memory now, from state.db with the next
  * changeset, which has the compaction or comes after it. True if more can be
@@ -236,14 +287,19 @@ static bool trim(struct applier *a, size_t n_max)
             &(struct changeset_row){.kind = CHANGESET_KV_REMOVED,
                                     .removed = places[i]},
             0);
+        stamps_count(a->stamps, places[i].mod_revision, -1);
     }
     a->n_removals += n;
-    return more;
+    return more ||
+           (kv_is_trimmed(a->kv) && stamps_trim(a->stamps, kv_compacted(a->kv),
+                                                n_max, note_removed_stamp, a));
 }
 
 bool applier_is_compacted(const struct applier *a)
 {
-    return kv_is_trimmed(a->kv) && a->n_removals_persisted == a->n_removals;
+    return kv_is_trimmed(a->kv) &&
+           stamps_are_trimmed(a->stamps, kv_compacted(a->kv)) &&
+           a->n_removals_persisted == a->n_removals;
 }
 
 /* An entry in progress points to the keys of records, so none is removed. */
@@ -364,6 +420,25 @@ static bool attach_loaded(void *context, const struct kv_change *pair)
 void applier_load_removed(struct applier *a, uint64_t id)
 {
     members_put_removed(&a->members, id);
+}
+
+bool applier_load_stamp(struct applier *a, const struct stamp *stamp)
+{
+    if (stamp->revision == 0) {
+        a->stamp.uptime_s = stamp->uptime_s;
+        return true;
+    }
+    if (stamp->revision <= stamps_find(a->stamps, INT64_MAX).revision) {
+        return false;
+    }
+    stamps_append(a->stamps, stamp);
+    return true;
+}
+
+bool applier_load_change(struct applier *a, const struct kv_change *change)
+{
+    stamps_count(a->stamps, change->mod_revision, 1);
+    return kv_load(a->kv, change);
 }
 
 bool applier_loaded(struct applier *a, raft_index index, raft_term term,

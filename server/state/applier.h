@@ -17,6 +17,7 @@
 #include "server/kv/txn.h"
 #include "server/state/lease.h"
 #include "server/state/lock.h"
+#include "server/state/stamps.h"
 
 struct applier;
 
@@ -109,6 +110,9 @@ struct kv *applier_kv(struct applier *a);
 struct leases *applier_leases(struct applier *a);
 const struct locks *applier_locks(const struct applier *a);
 const struct auth *applier_auth(const struct applier *a);
+const struct stamps *applier_stamps(const struct applier *a);
+/* As in struct stamp, at the last applied command. */
+int64_t applier_uptime_s(const struct applier *a);
 /* May who send this request, as of now? See access_check(). */
 enum status applier_permits(const struct applier *a, struct auth_subject who,
                             const ProtobufCMessage *request);
@@ -159,7 +163,8 @@ bool applier_is_compacted(const struct applier *a);
  * After the last step, out is filled for commands (else zeroed, with revision);
  * memory from the arena, which is the caller's.
  *
- * A status other than ST_OK means that nothing changed. The permission is
+ * A status other than ST_OK means that nothing changed but the uptime.
+ * The permission is
  * checked first (access.h). Beside etcd's statuses:
  * ST_FENCED           the command's fence is not the holder's; text names the
  *                     holder's
@@ -217,7 +222,7 @@ void applier_persisted(struct applier *a, raft_index index);
 
 /* ---- loading at start: statedb_load() ------------------------------------ */
 
-/* In any order; then kv_load() into applier_kv(), then applier_loaded(). */
+/* In any order; then applier_load_change(), then applier_loaded(). */
 /* False if that cannot be: id 0, twice the same, a TTL out of range. */
 bool applier_load_lease(struct applier *a, int64_t id, int64_t ttl_s,
                         raft_index granted_index);
@@ -230,6 +235,10 @@ bool applier_load_auth(struct applier *a, const struct auth_record *record);
 bool applier_load_alarm(struct applier *a, struct alarm alarm);
 void applier_load_member(struct applier *a, const struct member *m);
 void applier_load_removed(struct applier *a, uint64_t id);
+/* Ascending by revision; 0: the uptime. False if it is out of order. */
+bool applier_load_stamp(struct applier *a, const struct stamp *stamp);
+/* As kv_load(). */
+bool applier_load_change(struct applier *a, const struct kv_change *change);
 /*
  * Everything up to index is loaded. False if it is invalid: a key is attached
  * to a lease that does not exist.

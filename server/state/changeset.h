@@ -12,6 +12,7 @@
 #include "raft/raft.h"
 #include "server/auth/auth.h"
 #include "server/kv/kv.h"
+#include "server/state/stamps.h"
 
 enum changeset_kind {
     CHANGESET_KV = 1,
@@ -26,6 +27,8 @@ enum changeset_kind {
     CHANGESET_LEASE_TIME, /* the end of a lease, or with id 0 the lease time */
     CHANGESET_AUTH,       /* a user or role, new, changed or deleted */
     CHANGESET_ALARM,      /* activated or deactivated */
+    CHANGESET_STAMP,      /* a new one, or with revision 0 the uptime */
+    CHANGESET_STAMP_REMOVED, /* stamp.revision alone; as CHANGESET_KV_REMOVED */
 };
 
 struct changeset_member {
@@ -51,6 +54,7 @@ struct changeset_row {
         struct changeset_member member;
         struct slice configuration;
         struct kv_place removed;
+        struct stamp stamp;
         struct auth_record auth;
         struct {
             uint64_t member;

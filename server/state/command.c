@@ -400,6 +400,7 @@ void command_apply(struct applier *a, const struct raft_entry *e,
     out->member = c->member;
     out->incarnation = c->incarnation;
     out->request = c->request;
+    applier_stamp(a, c);
     out->status = access_check_command(&state, c);
     if (out->status == ST_OK) {
         out->status = alarms_check(a, c);

@@ -23,6 +23,10 @@ struct applier {
     struct leases *leases;
     struct locks *locks;
     struct auth *auth;
+    struct stamps *stamps;
+    /* For the changes of the entry in progress; the user is in its arena. The
+     * uptime continues from entry to entry. */
+    struct stamp stamp;
     struct members members;
     struct alarm *alarms; /* as applier_alarms() returns them */
     size_t n_alarms;
@@ -51,6 +55,8 @@ struct applier {
 
 /* The row is of the entry that is being applied. */
 void applier_note(struct applier *a, const struct changeset_row *row);
+/* Take the times and the user of a command, before it changes anything. */
+void applier_stamp(struct applier *a, const Pawl__Command__V1__Command *c);
 /* Leases and locks follow the keys; the changeset gets what changed. */
 void applier_settle(struct applier *a);
 

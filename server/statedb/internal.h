@@ -46,6 +46,7 @@ enum table_id {
     T_REMOVED,
     T_AUTH,
     T_ALARMS,
+    T_STAMPS,
     T_REVISIONS,
     T_COUNT
 };

@@ -56,8 +56,10 @@ static bool load_row(struct applier *a, enum table_id t,
         return applier_load_alarm(
             a, (struct alarm){row->alarm.member,
                               (Etcdserverpb__AlarmType)row->alarm.type});
+    case T_STAMPS:
+        return applier_load_stamp(a, &row->stamp);
     default:
-        return kv_load(applier_kv(a), &row->kv);
+        return applier_load_change(a, &row->kv);
     }
 }
 

@@ -11,7 +11,7 @@
 #include "server/statedb/internal.h"
 
 #define APPLICATION_ID 0x7061776c /* "pawl" */
-#define SCHEMA_VERSION 3
+#define SCHEMA_VERSION 5
 #define WAL_BYTES_KEPT "67108864"
 #define WAL_PAGES 2000 /* 8 MB */
 
@@ -48,6 +48,15 @@ static const char schema[] =
     "    checksum        INTEGER NOT NULL, -- of the row; see table checks\n"
     "    PRIMARY KEY (mod_revision, sub)\n"
     ") STRICT, WITHOUT ROWID;\n"
+    "CREATE TABLE stamps (\n"
+    "    -- When and by which user revisions were written. A row holds for\n"
+    "    -- all revisions up to that of the next row.\n"
+    "    revision INTEGER PRIMARY KEY, -- 0: only the present uptime\n"
+    "    time     INTEGER NOT NULL, -- the leader's, in seconds since 1970\n"
+    "    uptime   INTEGER NOT NULL, -- seconds that the cluster had a leader\n"
+    "    user     TEXT NOT NULL,    -- empty: none\n"
+    "    checksum INTEGER NOT NULL\n"
+    ") STRICT;\n"
     "CREATE TABLE leases (\n"
     "    -- Current leases; revisions.lease refers to them. Only the leader\n"
     "    -- knows when they expire.\n"
@@ -112,7 +121,7 @@ static const char schema[] =
     "    one   INTEGER PRIMARY KEY CHECK (one = 1),\n"
     "    rows  INTEGER NOT NULL, -- sum of the checksums of all rows of\n"
     "                            -- revisions, leases, lease_times, members,\n"
-    "                            -- removed_members, auth and alarms\n"
+    "                            -- removed_members, auth, alarms, stamps\n"
     "    state INTEGER NOT NULL  -- of rows, and the tables state and raft\n"
     ") STRICT;\n"
     "INSERT INTO raft VALUES (1, x'', 0);\n";

@@ -151,6 +151,11 @@ static bool write_row(struct statedb *db, const struct changeset_row *row)
     case CHANGESET_ALARM:
         return row->alarm.is_active ? add_row(db, T_ALARMS, row)
                                     : remove_row(db, T_ALARMS, row);
+    case CHANGESET_STAMP:
+        return (row->stamp.revision != 0 || remove_row(db, T_STAMPS, row)) &&
+               add_row(db, T_STAMPS, row);
+    case CHANGESET_STAMP_REMOVED:
+        return remove_row(db, T_STAMPS, row);
     }
     return false;
 }

@@ -439,12 +439,14 @@ static void await_quorum(void)
 /* ---- users --------------------------------------------------------------- */
 
 /* name: "KV/Txn" */
+/* name: a whole path, or its end after etcd's package. */
 static const struct rpc_method *find_method(const char *name)
 {
     char path[100];
     size_t i = 0;
 
-    snprintf(path, sizeof(path), "/etcdserverpb.%s", name);
+    snprintf(path, sizeof(path), name[0] == '/' ? "%s" : "/etcdserverpb.%s",
+             name);
     while (strcmp(run.methods[i]->path, path) != 0) {
         i++;
         ASSERT(i < run.n_methods);

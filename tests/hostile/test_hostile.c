@@ -22,7 +22,7 @@
 #define TXN_COMPARE "\n\14\10\3\32\1k\40\11\202\4\2lx" /* version != 9 */
 #define TXN_COPY "\22\16\22\14\n\10k/%06zu\50\1"       /* ignore_value */
 
-/* Each has once failed an oracle. */
+/* Each has once failed an oracle, or would without a bound of its own. */
 /* clang-format off */
 static const struct attack attacks[] = {
     {{"copies of large values", .n_keys = 40, .value_bytes = 1000000},
@@ -40,6 +40,9 @@ static const struct attack attacks[] = {
      "KV/Txn", TXN_RANGE, 128, .n_requests = 200, .n_connections = 40},
     {{"short comparisons", .n_keys = 990},
      "KV/Txn", TXN_COMPARE, 1, .n_requests = 2000, .n_connections = 8},
+    {{"long histories", 1, 0, 4000, 300, 0, 0},
+     "/pawl.v1.History/Changes", "\n\10k/%06zu", 1, .n_requests = 400,
+     .n_connections = 8},
 };
 /* clang-format on */
 static const uint64_t seeds[] = {1001};

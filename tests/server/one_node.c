@@ -27,6 +27,11 @@ static uint64_t boot_ms(void *context)
     return now_ms(context) + ((struct one_node *)context)->slept_ms;
 }
 
+static uint32_t wall_s(void *context)
+{
+    return ((struct one_node *)context)->wall_s;
+}
+
 static void log_append(void *context, const struct raft_ready *rd)
 {
     ((struct one_node *)context)->batch = rd->batch;
@@ -100,6 +105,7 @@ static void start_node(void)
         .context = &one_node,
         .now_ms = now_ms,
         .boot_ms = boot_ms,
+        .wall_s = wall_s,
         .log_append = log_append,
         .log_compact = log_compact,
         .send = send_messages,

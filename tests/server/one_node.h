@@ -32,6 +32,7 @@ struct one_node {
     uint64_t now_ms;
     uint64_t slept_ms; /* time in which the machine was suspended, not part of
                           now_ms */
+    uint32_t wall_s;
     uint64_t batch, stable; /* batches of the log: given to the disk, synced */
     bool disk_hangs;
     bool in_steps; /* postponed work waits for the next round */

@@ -34,6 +34,11 @@ static uint64_t boot_ms(void *context)
     return ((struct three_nodes_member *)context)->boot_ms;
 }
 
+static uint32_t wall_s(void *context)
+{
+    return ((struct three_nodes_member *)context)->wall_s;
+}
+
 static void log_append(void *context, const struct raft_ready *rd)
 {
     ((struct three_nodes_member *)context)->batch = rd->batch;
@@ -167,6 +172,7 @@ static void member_start(struct three_nodes *w, raft_id id,
         .context = s,
         .now_ms = now_ms,
         .boot_ms = boot_ms,
+        .wall_s = wall_s,
         .log_append = log_append,
         .log_compact = log_compact,
         .send = send_messages,

@@ -41,6 +41,7 @@ struct three_nodes_member {
     size_t state_writes;
     uint64_t boot_ms;  /* its own clock, as node_env.boot_ms */
     unsigned clock_ms; /* by how much boot_ms advances in a tick */
+    uint32_t wall_s;   /* its wall clock; only the test changes it */
     bool stopped;      /* neither runs nor receives, as after SIGSTOP */
     unsigned restarts;
     unsigned lists; /* number of member lists that the node reported */

@@ -116,6 +116,7 @@ static const ProtobufCMessageDescriptor *response_of(const char *path)
         &grpc__health__v1__health__descriptor,
         &pawl__v1__lock__descriptor,
         &pawl__v1__kv__descriptor,
+        &pawl__v1__history__descriptor,
         &pawl__v1__cluster__descriptor,
         &pawl__v1__maintenance__descriptor,
     };
@@ -155,11 +156,16 @@ const struct rpc_method *users_method(const char *path)
     return s.found;
 }
 
+void (*users_on_response)(const ProtobufCMessage *m);
+
 static void on_message(struct rpc_call *c, const ProtobufCMessage *m)
 {
     struct users_call *x = rpc_call_context(c);
 
     x->n_messages++;
+    if (users_on_response != NULL) {
+        users_on_response(m);
+    }
     if (m->descriptor == &etcdserverpb__watch_response__descriptor) {
         snprintf(x->text, sizeof(x->text), "%s",
                  ((const Etcdserverpb__WatchResponse *)m)->cancel_reason);

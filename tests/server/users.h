@@ -49,6 +49,9 @@ struct users_call {
     char text[200];
 };
 
+/* Called with each message that a call receives; may be NULL. */
+extern void (*users_on_response)(const ProtobufCMessage *m);
+
 /* Send a request with a token of that user; NULL: without one; "invalid": with
  * a wrong one. Streams of requests stay open. */
 void users_start(struct users_call *x, const char *method, const char *user,

@@ -113,6 +113,10 @@ static const struct row {
      DENIED},
     {KV "Txn", NULL, "{}", NOBODY},
     {KV "Compact", "anna", "{\"revision\":2}", DENIED},
+    {"/pawl.v1.History/Changes", "solo", "{\"key\":<a/1>}", NULL},
+    {"/pawl.v1.History/Changes", "willy", "{\"key\":<a/1>}", DENIED},
+    {"/pawl.v1.History/RevisionAt", "nina", "{}", NULL},
+    {"/pawl.v1.History/RevisionAt", NULL, "{}", NOBODY},
 
     {WATCH, "anna", "{\"create_request\":{\"key\":<a/>,\"range_end\":<a0>}}",
      NULL},

@@ -1,6 +1,6 @@
 /*
  * Automatic compaction: the leader proposes it, history is kept as long as was
- * asked for at least, and a change of leader does not start it over.
+ * asked for at least, and neither elections nor restarts start it over.
  */
 #include <check.h>
 
@@ -68,6 +68,43 @@ START_TEST(a_new_leader_goes_on_where_the_last_one_was)
 }
 END_TEST
 
+START_TEST(I05_wall_clocks_do_not_change_what_is_kept)
+{
+    struct three_nodes *w = start(KEEP_MS, 0);
+
+    for (uint32_t i = 0; i < 15; i++) {
+        for (size_t k = 0; k < THREE_NODES; k++) {
+            w->members[k].wall_s = i % 3 * 1000000000u;
+        }
+        write_for(w, 10);
+        ck_assert_int_le(compacted(w, 1), i < 9 ? -1 : 10 * (int)i - 88);
+    }
+    ck_assert_int_ge(compacted(w, 1), 30);
+    three_nodes_free(w);
+}
+END_TEST
+
+/* No process lives for half of the time to keep, and nothing is written. */
+START_TEST(revisions_age_across_restarts_but_not_while_all_are_down)
+{
+    struct three_nodes *w = start(KEEP_MS, 0);
+
+    write_for(w, 5);
+    for (int life = 0; life < 4; life++) {
+        three_nodes_pass_ms(w, KEEP_MS / 3);
+        ck_assert(life == 3 || compacted(w, 1) == -1);
+        for (raft_id id = 1; id <= THREE_NODES; id++) {
+            w->members[id - 1].boot_ms += 10 * KEEP_MS;
+            w->members[id - 1].state_writes = 0; /* it replays its log */
+            three_nodes_restart(w, id);
+        }
+    }
+    three_nodes_pass_ms(w, 5000);
+    ck_assert_int_eq(compacted(w, 1), 6);
+    three_nodes_free(w);
+}
+END_TEST
+
 START_TEST(a_number_of_revisions_is_kept)
 {
     struct three_nodes *w = start(0, 50);
@@ -102,6 +139,9 @@ int main(void)
 
     tcase_add_test(tc, history_is_kept_for_the_time_that_was_asked_for);
     tcase_add_test(tc, a_new_leader_goes_on_where_the_last_one_was);
+    tcase_add_test(tc, I05_wall_clocks_do_not_change_what_is_kept);
+    tcase_add_test(tc,
+                   revisions_age_across_restarts_but_not_while_all_are_down);
     tcase_add_test(tc, a_number_of_revisions_is_kept);
     tcase_add_test(tc, an_idle_store_is_not_compacted_again);
     suite_add_tcase(suite, tc);

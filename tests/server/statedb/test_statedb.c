@@ -494,7 +494,7 @@ START_TEST(anyone_may_read_it_meanwhile)
     state_machine_delete(&m, "a", NULL);
     ck_assert_int_eq(write_all(db), STATEDB_OK);
     ck_assert_int_eq(ask("PRAGMA application_id"), 0x7061776c);
-    ck_assert_int_eq(ask("PRAGMA user_version"), 3);
+    ck_assert_int_eq(ask("PRAGMA user_version"), 5);
     ck_assert_int_eq(ask("SELECT applied_index FROM state"), 4);
     ck_assert_int_eq(ask("SELECT revision FROM state"), 4);
     ck_assert_int_eq(ask("SELECT count(*) FROM revisions"), 3);
@@ -618,10 +618,10 @@ START_TEST(a_newer_schema_is_refused)
     struct statedb *db = open_db();
 
     statedb_close(db);
-    sql("PRAGMA user_version = 4");
+    sql("PRAGMA user_version = 99");
     ck_assert_int_eq(open_with(NULL, &db), STATEDB_VERSION);
-    ck_assert_ptr_nonnull(strstr(error, "schema version 4"));
-    sql("PRAGMA user_version = 3");
+    ck_assert_ptr_nonnull(strstr(error, "schema version 99"));
+    sql("PRAGMA user_version = 5");
     db = open_db();
     statedb_close(db);
 }
@@ -635,7 +635,7 @@ START_TEST(a_file_of_something_else_is_left_alone)
     sql("CREATE TABLE theirs (x)");
     ck_assert_int_eq(open_with(NULL, &db), STATEDB_VERSION);
     ck_assert_ptr_nonnull(strstr(error, path));
-    sql("INSERT INTO theirs VALUES (1); PRAGMA user_version = 3");
+    sql("INSERT INTO theirs VALUES (1); PRAGMA user_version = 5");
     ck_assert_int_eq(open_with(NULL, &db), STATEDB_VERSION);
     ck_assert_ptr_nonnull(strstr(error, "not a state.db"));
     remove_files();

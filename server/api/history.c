@@ -1,0 +1,155 @@
+/*
+ * history.c - pawl.v1.History: the changes of a key with their times and users,
+ * and the revision at a time.
+ */
+#include <inttypes.h>
+#include <time.h>
+
+#include "pawl.pb-c.h"
+#include "proto/base/bytes.h"
+#include "server/api/response.h"
+#include "server/api/services.h"
+#include "server/kv/changes.h"
+
+/* A page is listed at once; only its values are read in steps. Each change
+ * copies the key and a user's name. */
+#define PAGE_CHANGES_MAX 100
+#define PAGE_BYTES_MAX ((size_t)64 << 10)
+
+#define FIELD_CHANGES 2 /* of ChangesResponse */
+
+/* ---- Changes ------------------------------------------------------------- */
+
+/*
+ * Sets *change to the last change of key before that revision. False: there is
+ * none, or it is compacted. Of the changes up to the compacted revision, only a
+ * put that this revision still shows is left.
+ */
+static bool find_change(const struct service *s, struct slice key,
+                        int64_t before, Pawl__V1__Change *change)
+{
+    const struct kv *kv = applier_kv(s->applier);
+    struct stamp stamp;
+    uint32_t sub;
+
+    pawl__v1__change__init(change);
+    change->deleted =
+        !kv_find_previous(kv, key, before, &change->revision, &sub);
+    if (change->revision == 0 || before <= kv_compacted(kv) ||
+        (change->deleted && change->revision <= kv_compacted(kv))) {
+        return false;
+    }
+    stamp = stamps_find(applier_stamps(s->applier), change->revision);
+    change->time = stamp.time_s;
+    change->user = (char *)(uintptr_t)stamp.user.data; /* only read */
+    return true;
+}
+
+/* Change.kv has the number of PutResponse.prev_kv, and so its encoding. */
+static void add_change(struct cursor *cursor, const Pawl__V1__Change *change,
+                       const Pawl__V1__ChangesRequest *rq, int64_t compacted)
+{
+    Etcdserverpb__RangeRequest range = ETCDSERVERPB__RANGE_REQUEST__INIT;
+    const struct kv_read read = {
+        .rq = &range,
+        .revision = change->revision > compacted ? change->revision : compacted,
+        .sub = KV_WHOLE_REVISION,
+        .encoding = KV_AS_PREV_KV,
+    };
+    struct cursor_part *field = cursor_begin_field(cursor, FIELD_CHANGES);
+
+    range.key = rq->key;
+    cursor_add_fields(cursor, &change->base);
+    if (!change->deleted) {
+        cursor_add_range(cursor, &read);
+    }
+    cursor_end_field(cursor, field);
+}
+
+static void on_changes(struct rpc_call *c, const void *m)
+{
+    const Pawl__V1__ChangesRequest *rq = m;
+    const struct service *s = rpc_call_service(c);
+    const struct kv *kv = applier_kv(s->applier);
+    Pawl__V1__ChangesResponse *head =
+        arena_alloc(rpc_call_arena(c), sizeof(*head));
+    int64_t newest = kv_revision(kv), n = 0;
+    int64_t before =
+        rq->before > 0 && rq->before <= newest ? rq->before : newest + 1;
+    int64_t limit = rq->limit > 0 && rq->limit < PAGE_CHANGES_MAX
+                        ? rq->limit
+                        : PAGE_CHANGES_MAX;
+    struct cursor *cursor;
+    Pawl__V1__Change change;
+    size_t bytes = 0;
+
+    pawl__v1__changes_response__init(head);
+    head->compact_revision = kv_compacted(kv) > 0 ? kv_compacted(kv) : 0;
+    cursor = response_start(c, &head->base, &head->header, newest, false);
+    for (; find_change(s, slice_of(rq->key), before, &change); n++) {
+        if (n == limit || bytes >= PAGE_BYTES_MAX) {
+            head->more = true;
+            break;
+        }
+        add_change(cursor, &change, rq, kv_compacted(kv));
+        bytes += rq->key.len + strlen(change.user);
+        before = change.revision;
+    }
+    response_count_work(s, (size_t)n + bytes / WORK_UNIT_BYTES);
+    response_count_parts(c);
+}
+
+static enum status check_changes(struct rpc_call *c, const void *m)
+{
+    const Pawl__V1__ChangesRequest *rq = m;
+
+    (void)c;
+    return rq->key.len > 0 ? ST_OK : ST_EMPTY_KEY;
+}
+
+/* ---- RevisionAt ---------------------------------------------------------- */
+
+static void fail_as_compacted(struct rpc_call *c, int64_t oldest, time_t time_s)
+{
+    char text[32];
+    struct tm utc;
+
+    strftime(text, sizeof(text), "%FT%TZ", gmtime_r(&time_s, &utc));
+    service_fail(c, ST_COMPACTED,
+                 arena_printf(rpc_call_arena(c),
+                              "pawl: that time has been compacted: the oldest "
+                              "available time is %s (revision %" PRId64 ")",
+                              text, oldest));
+}
+
+static void on_revision_at(struct rpc_call *c, const void *m)
+{
+    const Pawl__V1__RevisionAtRequest *rq = m;
+    const struct service *s = rpc_call_service(c);
+    const struct stamps *stamps = applier_stamps(s->applier);
+    const struct kv *kv = applier_kv(s->applier);
+    Pawl__V1__RevisionAtResponse rs = PAWL__V1__REVISION_AT_RESPONSE__INIT;
+    int64_t oldest = kv_compacted(kv);
+    int64_t found = stamps_revision_at_time(stamps, oldest, rq->time);
+
+    if (found < oldest) {
+        fail_as_compacted(c, oldest, stamps_find(stamps, oldest).time_s);
+        return;
+    }
+    rs.header = service_header(s, c, kv_revision(kv));
+    rs.revision = found < kv_revision(kv) ? found : kv_revision(kv);
+    rs.time = stamps_find(stamps, rs.revision).time_s;
+    rpc_call_reply(c, &rs.base);
+}
+
+static const struct method methods[] = {
+    METHOD("/pawl.v1.History/Changes", pawl__v1__changes_request, METHOD_READ,
+           check_changes, on_changes),
+    METHOD("/pawl.v1.History/RevisionAt", pawl__v1__revision_at_request,
+           METHOD_READ, NULL, on_revision_at),
+};
+
+void svc_history_serve(struct service *s, struct rpc_server *server)
+{
+    service_add(s, server, methods, ARRAY_LENGTH(methods));
+}

@@ -1,0 +1,261 @@
+/*
+ * stamps.c - an array of stamps, ascending by revision.
+ *
+ * After a compaction, one pass removes the unused ones, in steps. Between two
+ * steps the array has a gap, which moves towards its end:
+ *
+ *     | kept ... | gap | not visited yet ... |
+ *     0       n_kept                      n_items
+ */
+#include "server/state/stamps.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "proto/base/array.h"
+#include "proto/base/bytes.h"
+#include "server/kv/index.h"
+
+#define MOVES_PER_UNIT 16
+
+/* A stamp in memory. If users alternate, each revision has one. */
+struct item {
+    int64_t revision;
+    uint32_t time_s, uptime_s;
+    uint32_t n_changes; /* that the store has of its revisions */
+    uint32_t user;      /* in users[], plus 1; 0: none */
+};
+
+/* Each name is kept once, until the next start. */
+struct user {
+    struct index_item item; /* first */
+    uint32_t number;        /* as in struct item */
+    uint8_t name[];
+};
+
+struct stamps {
+    struct item *items;
+    size_t n_items, capacity; /* with the gap */
+    size_t n_kept, n_gap;     /* of the pass; both 0 if there is none */
+    int64_t trimmed;          /* the compacted revision of the last pass */
+    struct index *names;      /* of struct user; it owns them */
+    struct user **users;
+    size_t n_users, users_capacity;
+};
+
+struct stamps *stamps_new(void)
+{
+    struct stamps *s = mem_alloc(1, sizeof(*s));
+
+    s->trimmed = -1;
+    s->names = index_new();
+    return s;
+}
+
+static void free_user(struct index_item *item)
+{
+    free(item);
+}
+
+void stamps_free(struct stamps *s)
+{
+    index_free(s->names, free_user);
+    free(s->users);
+    free(s->items);
+    free(s);
+}
+
+/* ---- reading ------------------------------------------------------------- */
+
+static size_t length(const struct stamps *s)
+{
+    return s->n_items - s->n_gap;
+}
+
+static struct item *item_at(const struct stamps *s, size_t i)
+{
+    ASSERT(i < length(s));
+    return &s->items[i < s->n_kept ? i : i + s->n_gap];
+}
+
+enum order { BY_REVISION, BY_TIME, BY_UPTIME };
+
+static bool is_after(const struct item *item, enum order by, int64_t value)
+{
+    if (by == BY_REVISION) {
+        return item->revision > value;
+    }
+    return (by == BY_TIME ? item->time_s : item->uptime_s) > value;
+}
+
+/* The first place from low on whose stamp is after value; or length(). */
+static size_t first_after(const struct stamps *s, size_t low, enum order by,
+                          int64_t value)
+{
+    size_t high = length(s);
+
+    while (low < high) {
+        size_t middle = low + (high - low) / 2;
+
+        if (is_after(item_at(s, middle), by, value)) {
+            high = middle;
+        } else {
+            low = middle + 1;
+        }
+    }
+    return low;
+}
+
+/* NULL: the revision is older than all stamps. */
+static struct item *item_of(const struct stamps *s, int64_t revision)
+{
+    size_t end = length(s);
+
+    if (end > 0 && item_at(s, end - 1)->revision > revision) {
+        end = first_after(s, 0, BY_REVISION, revision); /* not for a write */
+    }
+    return end > 0 ? item_at(s, end - 1) : NULL;
+}
+
+struct stamp stamps_find(const struct stamps *s, int64_t revision)
+{
+    const struct item *item = item_of(s, revision);
+    struct stamp stamp = {.user = slice_of_text("")};
+
+    if (item == NULL) {
+        return stamp;
+    }
+    stamp.revision = item->revision;
+    stamp.time_s = item->time_s;
+    stamp.uptime_s = item->uptime_s;
+    if (item->user != 0) {
+        const struct user *u = s->users[item->user - 1];
+
+        stamp.user = (struct slice){u->name, u->item.key_size};
+    }
+    return stamp;
+}
+
+static int64_t revision_before(const struct stamps *s, size_t i)
+{
+    return i < length(s) ? item_at(s, i)->revision - 1 : INT64_MAX;
+}
+
+int64_t stamps_revision_at_time(const struct stamps *s, int64_t oldest,
+                                int64_t time_s)
+{
+    size_t next = first_after(s, 0, BY_REVISION, oldest);
+
+    return revision_before(
+        s, first_after(s, next > 0 ? next - 1 : 0, BY_TIME, time_s));
+}
+
+int64_t stamps_revision_at_uptime(const struct stamps *s, int64_t uptime_s)
+{
+    return revision_before(s, first_after(s, 0, BY_UPTIME, uptime_s));
+}
+
+/* ---- changing ------------------------------------------------------------ */
+
+static uint32_t number_of_user(struct stamps *s, struct slice name)
+{
+    struct user *u;
+
+    if (name.size == 0) {
+        return 0;
+    }
+    u = (struct user *)index_find(s->names, name);
+    if (u == NULL) {
+        u = mem_alloc(1, sizeof(*u) + name.size + 1);
+        memcpy(u->name, name.data, name.size);
+        u->item = (struct index_item){u->name, (uint32_t)name.size, .live = 1};
+        index_insert(s->names, &u->item);
+        ARRAY_PUSH(s->users, s->n_users, s->users_capacity, u);
+        u->number = (uint32_t)s->n_users;
+    }
+    return u->number;
+}
+
+bool stamps_newest_is(const struct stamps *s, const struct stamp *stamp)
+{
+    const struct stamp newest = stamps_find(s, INT64_MAX);
+
+    return stamp->time_s == newest.time_s &&
+           stamp->uptime_s == newest.uptime_s &&
+           slice_equal(stamp->user, newest.user);
+}
+
+void stamps_append(struct stamps *s, const struct stamp *stamp)
+{
+    ASSERT(stamp->revision > stamps_find(s, INT64_MAX).revision);
+    ARRAY_PUSH(s->items, s->n_items, s->capacity,
+               (struct item){
+                   .revision = stamp->revision,
+                   .time_s = (uint32_t)stamp->time_s,
+                   .uptime_s = (uint32_t)stamp->uptime_s,
+                   .user = number_of_user(s, stamp->user),
+               });
+}
+
+void stamps_count(struct stamps *s, int64_t revision, int64_t n)
+{
+    struct item *item = item_of(s, revision);
+
+    if (item != NULL) {
+        ASSERT(item->n_changes + n >= 0);
+        item->n_changes = (uint32_t)(item->n_changes + n);
+    }
+}
+
+/* ---- trimming ------------------------------------------------------------ */
+
+/* The stamp of the compacted revision stays: that revision can be read, also if
+ * it has no change. */
+static bool is_unused(const struct stamps *s, size_t i)
+{
+    return item_at(s, i)->n_changes == 0 && i + 1 < length(s) &&
+           item_at(s, i + 1)->revision <= s->trimmed;
+}
+
+static void end_pass(struct stamps *s)
+{
+    s->n_items -= s->n_gap;
+    s->n_kept = s->n_gap = 0;
+    if (s->n_items > 0 && s->n_items < s->capacity / 4) {
+        s->capacity = 2 * s->n_items;
+        s->items = mem_realloc(s->items, s->capacity, sizeof(s->items[0]));
+    }
+}
+
+bool stamps_trim(struct stamps *s, int64_t compacted, size_t work_max,
+                 void (*on_removed)(void *context, int64_t revision),
+                 void *context)
+{
+    if (stamps_are_trimmed(s, compacted)) {
+        return false;
+    }
+    if (s->n_kept + s->n_gap == 0) {
+        s->trimmed = compacted; /* a pass begins */
+    }
+    do {
+        if (s->n_kept == length(s)) {
+            end_pass(s);
+            return s->trimmed != compacted;
+        }
+        if (is_unused(s, s->n_kept)) {
+            on_removed(context, item_at(s, s->n_kept)->revision);
+            s->n_gap++;
+            work_max -= work_max > 0;
+        } else {
+            s->items[s->n_kept] = *item_at(s, s->n_kept);
+            s->n_kept++;
+            work_max -= work_max > 0 && s->n_kept % MOVES_PER_UNIT == 0;
+        }
+    } while (work_max > 0);
+    return true;
+}
+
+bool stamps_are_trimmed(const struct stamps *s, int64_t compacted)
+{
+    return s->trimmed == compacted && s->n_kept + s->n_gap == 0;
+}

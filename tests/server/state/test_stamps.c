@@ -1,0 +1,179 @@
+/*
+ * The time and the user of each revision, through compactions and restarts.
+ */
+#include <stdio.h>
+
+#include "raft/base.h"
+#include "server/state/changeset.h"
+#include "server/statedb/statedb.h"
+#include "tests/server/state_machine.h"
+#include "tests/server/suite.h"
+#include "tests/suite.h"
+
+#define COMMANDS 3000
+#define KEYS 30
+
+static struct state_machine m;
+static struct statedb *db;
+static struct rng g;
+static struct stamp now, written[COMMANDS + 3]; /* by revision */
+
+static void setup(void)
+{
+    char path[300], error[300];
+
+    snprintf(path, sizeof(path), "%s/state.db", suite_directory());
+    ck_assert_int_eq(statedb_open(path, NULL, 1, 1, &db, error, sizeof(error)),
+                     STATEDB_OK);
+    state_machine_init(&m, NULL, NULL);
+    now = (struct stamp){.time_s = 1000000, .user = text_slice("")};
+}
+
+static void teardown(void)
+{
+    state_machine_release(&m);
+    statedb_close(db);
+    suite_cleanup();
+}
+
+/* A put, or a delete of one or two keys. Keys with low numbers change often. */
+static void write_at_random(void)
+{
+    static const char *const users[] = {"", "anna", "willy"};
+    Pawl__Command__V1__Command c = PAWL__COMMAND__V1__COMMAND__INIT;
+    Etcdserverpb__PutRequest put = ETCDSERVERPB__PUT_REQUEST__INIT;
+    Etcdserverpb__DeleteRangeRequest del =
+        ETCDSERVERPB__DELETE_RANGE_REQUEST__INIT;
+    uint8_t key = (uint8_t)(1 + rng_below(&g, 1 + rng_below(&g, KEYS)));
+    uint8_t end = key + 2;
+    int64_t before = state_machine_revision(&m);
+
+    if (rng_below(&g, 3) == 0) {
+        now.user = text_slice(users[rng_below(&g, 3)]);
+    }
+    now.time_s += rng_below(&g, 4) == 0 ? (int64_t)rng_below(&g, 5) - 2 : 0;
+    c.uptime_added = rng_below(&g, 5) == 0;
+    now.uptime_s += c.uptime_added;
+    c.time = (uint32_t)now.time_s;
+    c.user = (char *)(uintptr_t)now.user.data;
+    put.key = del.key = (ProtobufCBinaryData){1, &key};
+    del.range_end = (ProtobufCBinaryData){1, &end};
+    if (rng_below(&g, 5) > 0) {
+        c.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_PUT;
+        c.put = &put;
+    } else {
+        c.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_DELETE_RANGE;
+        c.delete_range = &del;
+    }
+    ck_assert_int_eq(state_machine_command(&m, &c), ST_OK);
+    if (state_machine_revision(&m) > before) {
+        written[before + 1] = now;
+    }
+}
+
+static void check_revision(int64_t revision)
+{
+    struct stamp got = stamps_find(applier_stamps(m.applier), revision);
+
+    if (got.time_s != written[revision].time_s ||
+        got.uptime_s != written[revision].uptime_s ||
+        !slice_equal(got.user, written[revision].user)) {
+        ck_abort_msg("revision %lld has another stamp", (long long)revision);
+    }
+}
+
+static bool check_key(void *context, const struct kv_change *pair)
+{
+    (void)context;
+    check_revision(pair->mod_revision);
+    return true;
+}
+
+static void check_all(void)
+{
+    const struct kv *kv = state_machine_kv(&m);
+
+    ck_assert_int_eq(applier_uptime_s(m.applier), now.uptime_s);
+    (void)kv_each(kv, check_key, NULL);
+    for (int64_t r = kv_revision(kv); r > 1 && r >= kv_compacted(kv); r--) {
+        check_revision(r);
+    }
+}
+
+static void restart(void)
+{
+    struct changeset *c = applier_take_changes(m.applier);
+
+    ck_assert_int_eq(statedb_write(db, &c, c != NULL), STATEDB_OK);
+    changeset_free(c);
+    state_machine_release(&m);
+    state_machine_init(&m, NULL, NULL);
+    ck_assert_int_eq(statedb_load(db, m.applier), STATEDB_OK);
+}
+
+static size_t count_stamps(void)
+{
+    const struct stamps *s = applier_stamps(m.applier);
+    size_t n = 0;
+
+    for (int64_t r = stamps_find(s, INT64_MAX).revision; r > 0; n++) {
+        r = stamps_find(s, r - 1).revision;
+    }
+    return n;
+}
+
+START_TEST(stamps_stay_as_long_as_their_changes_and_no_longer)
+{
+    rng_init(&g, (uint64_t)_i + 1);
+    m.work_max = 1; /* a delete takes several steps */
+    for (int i = 0; i < COMMANDS; i++) {
+        write_at_random();
+        if (rng_below(&g, 150) == 0) {
+            (void)state_machine_compact(&m, state_machine_revision(&m) -
+                                                (int64_t)rng_below(&g, 100));
+        }
+        (void)applier_work(m.applier, 1 + rng_below(&g, 8));
+        if (rng_below(&g, 400) == 0) {
+            restart();
+        }
+        check_all();
+    }
+    write_at_random();
+    (void)state_machine_compact(&m, state_machine_revision(&m));
+    while (applier_work(m.applier, 10)) {
+    }
+    restart();
+    check_all();
+    ck_assert_uint_le(count_stamps(), kv_count(state_machine_kv(&m)) + 1);
+}
+END_TEST
+
+START_TEST(writes_of_one_user_within_a_second_share_a_stamp)
+{
+    Pawl__Command__V1__Command c = PAWL__COMMAND__V1__COMMAND__INIT;
+    Etcdserverpb__PutRequest put = ETCDSERVERPB__PUT_REQUEST__INIT;
+
+    put.key = (ProtobufCBinaryData){1, (uint8_t[]){1}};
+    c.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_PUT;
+    c.put = &put;
+    c.user = AUTH_ROOT;
+    for (uint32_t i = 0; i < 100; i++) {
+        c.time = 1 + i / 50;
+        ck_assert_int_eq(state_machine_command(&m, &c), ST_OK);
+    }
+    ck_assert_uint_eq(count_stamps(), 2);
+}
+END_TEST
+
+int main(void)
+{
+    Suite *suite = suite_create("stamps");
+    TCase *tc = tcase_create("stamps");
+
+    tcase_add_checked_fixture(tc, setup, teardown);
+    tcase_add_loop_test(tc, stamps_stay_as_long_as_their_changes_and_no_longer,
+                        0, 4);
+    tcase_add_test(tc, writes_of_one_user_within_a_second_share_a_stamp);
+    suite_add_tcase(suite, tc);
+    return suite_main(suite);
+}
