@@ -34,6 +34,7 @@
 #include "server/peertls.h"
 #include "server/recovery/rescue.h"
 #include "server/start.h"
+#include "server/waiting.h"
 
 /* Added to --max-request-bytes, as in etcd. */
 #define REQUEST_OVERHEAD ((size_t)512 << 10)
@@ -59,9 +60,10 @@ struct pawld {
     struct gateway *gateway, *metrics_gateway; /* HTTP of clients, metrics */
     struct peertls peertls;
     struct start *start;
-    struct daemon *daemon; /* NULL: not started yet */
-    struct audit *audit;   /* NULL: no --audit-log */
-    struct event *hangup;  /* the same */
+    struct waiting *waiting; /* serves the clients until the start ends */
+    struct daemon *daemon;   /* NULL: not started yet */
+    struct audit *audit;     /* NULL: no --audit-log */
+    struct event *hangup;    /* the same */
     struct addressfile *addresses;
     struct tls *tls;                    /* of https:// URLs; or NULL */
     uint64_t expiry_warned_ms[2];       /* tlsoptions_warn() */
@@ -127,20 +129,16 @@ static void on_signal(evutil_socket_t number, short what, void *arg)
 
     (void)what;
     log_line(LOG_INFO, "stopping: signal %d", (int)number);
-    if (p->daemon == NULL || p->stop_requested_ms != 0) {
-        p->stopping = true; /* not started yet, or a second signal */
+    if (p->stop_requested_ms != 0) {
+        p->stopping = true; /* a second signal */
     } else {
         begin_shutdown(p);
     }
 }
 
-/* Called as soon as the start waits for other members; before that a signal
- * ends the process at once. */
+/* Signals during the start: waiting.h. */
 static void listen_to_signals(struct pawld *p)
 {
-    if (p->interrupt != NULL) {
-        return;
-    }
     p->interrupt = evsignal_new(p->base, SIGINT, on_signal, p);
     p->terminate = evsignal_new(p->base, SIGTERM, on_signal, p);
     event_add(p->interrupt, NULL);
@@ -210,9 +208,9 @@ static void on_refused(void *context, const char *client, const char *text)
     }
 }
 
-static void serve_http(struct pawld *p)
+static void serve_ports(struct pawld *p, const struct rpc_limits *limits)
 {
-    struct gateway_config config = {
+    const struct gateway_config config = {
         .tls = p->tls,
         .origins = p->options.cors,
         .hosts = p->options.host_whitelist,
@@ -220,12 +218,14 @@ static void serve_http(struct pawld *p)
         .page_writes = p->options.page_writes,
         .start_time = p->start_time,
     };
+    struct waiting_port ports[] = {{p->clients, config}, {p->metrics, config}};
 
-    p->gateway = gateway_new(&config);
+    ports[1].gateway.hosts = NULL; /* as in etcd: probes may use any address */
+    p->gateway = gateway_new(&ports[0].gateway);
     gateway_serve(p->gateway, p->clients);
-    config.hosts = NULL; /* as in etcd: probes may use any address */
-    p->metrics_gateway = gateway_new(&config);
+    p->metrics_gateway = gateway_new(&ports[1].gateway);
     gateway_serve(p->metrics_gateway, p->metrics);
+    p->waiting = waiting_new(p->base, ports, limits);
 }
 
 static void listen_to_clients(struct pawld *p)
@@ -240,9 +240,6 @@ static void listen_to_clients(struct pawld *p)
     limits.memory = &p->memory;
     limits.shares_input = true;
     p->clients = rpc_server_new(p->loop, &limits);
-    rpc_server_set_starting(p->clients,
-                            "pawl: not applied: this member is starting, or "
-                            "repairing its data");
     rpc_server_set_refused(p->clients, on_refused, p);
     p->tls = tlsoptions_load(&p->options);
     rpc_server_on_rejected(p->clients, on_rejected, p);
@@ -255,7 +252,7 @@ static void listen_to_clients(struct pawld *p)
     rpc_server_on_rejected(p->metrics, on_rejected, p);
     listen_on(p->metrics, p->tls, false, p->options.listen_metrics_urls,
               "listen-metrics-urls");
-    serve_http(p);
+    serve_ports(p, &limits);
 }
 
 /* Before all other steps: founding members that start at the same time ask each
@@ -303,8 +300,7 @@ static enum start_status wait_for_members(struct pawld *p)
     enum start_status status;
 
     looptimer_repeat(timer, START_STEP_MS);
-    while ((status = start_step(p->start)) == START_WAITING && !p->stopping) {
-        listen_to_signals(p);
+    while ((status = start_step(p->start)) == START_WAITING) {
         rpc_loop_flush(p->loop);
         event_base_loop(p->base, EVLOOP_ONCE);
     }
@@ -313,8 +309,8 @@ static enum start_status wait_for_members(struct pawld *p)
     return status;
 }
 
-/* False: a signal came before it was ready. */
-static bool start(struct pawld *p)
+/* Ends the process if the member cannot start. */
+static void start(struct pawld *p)
 {
     const struct start_config config = {
         .options = &p->options,
@@ -331,8 +327,10 @@ static bool start(struct pawld *p)
     if (status == START_IDENTIFIED) {
         p->addresses =
             addressfile_new(p->options.data_dir, rpc_loop_dns_cache(p->loop));
-        listen_to_clients(p); /* before any file is created */
         status = wait_for_members(p);
+    }
+    if (status != START_READY) {
+        waiting_free(p->waiting); /* exit() frees what its thread uses */
     }
     switch (status) {
     case START_READY:
@@ -351,7 +349,6 @@ static bool start(struct pawld *p)
         log_line(LOG_ERROR, "%s", start_error(p->start));
         exit(EXIT_BEYOND_REPAIR);
     }
-    return status == START_READY;
 }
 
 /* The process ends at once, so it serves no request and gives no vote. A note
@@ -410,7 +407,7 @@ static void begin(struct pawld *p)
     config.on_diverged = on_diverged;
     config.on_state_damaged = on_state_damaged;
     p->daemon = daemon_new(&config, p->start, p->clients);
-    rpc_server_set_starting(p->clients, NULL);
+    waiting_free(p->waiting);
     p->holds_clients = founder_is_waiting(&p->daemon->founder);
     rpc_server_set_accepting(p->clients, !p->holds_clients);
     gateway_set_service(p->gateway, p->daemon->service);
@@ -539,10 +536,8 @@ static void shut_down(struct pawld *p)
     tls_free(p->tls);
     gateway_free(p->gateway);
     gateway_free(p->metrics_gateway);
-    if (p->daemon != NULL) {
-        daemon_stop(p->daemon, true);
-        daemon_free(p->daemon);
-    }
+    daemon_stop(p->daemon, true);
+    daemon_free(p->daemon);
     if (p->audit != NULL) {
         event_free(p->hangup);
         audit_free(p->audit);
@@ -659,11 +654,11 @@ int main(int argc, char **argv)
     p.base = new_event_base();
     p.loop = rpc_loop_new(p.base);
     listen_to_members(&p);
-    if (start(&p)) {
-        listen_to_signals(&p);
-        begin(&p);
-        run(&p);
-    }
+    listen_to_clients(&p);
+    start(&p);
+    listen_to_signals(&p);
+    begin(&p);
+    run(&p);
     shut_down(&p);
     options_release(&p.options);
     if (p.exit_status == EXIT_REMOVED) {

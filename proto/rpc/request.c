@@ -157,6 +157,13 @@ static bool is_reserved(struct slice name)
            SLICE_IS(name, "grpc-message-type");
 }
 
+/* For user-agent, see rpc_server_set_starting(). */
+static bool is_metadata(const struct rpc_call *c, struct slice name)
+{
+    return !is_reserved(name) || (c->connection->server->starting != NULL &&
+                                  SLICE_IS(name, "user-agent"));
+}
+
 /*
  * A header of HTTP/1. As in etcd, "Grpc-Metadata-" may precede the name of
  * metadata. But not that of Host or Origin: the script of a web page could
@@ -208,7 +215,7 @@ static void on_header(struct h2_stream *stream, struct slice name,
     } else if (SLICE_IS(name, "grpc-encoding") &&
                !SLICE_IS(value, "identity")) {
         c->encoding = keep(c, value);
-    } else if (name.size > 0 && !is_reserved(name)) {
+    } else if (name.size > 0 && is_metadata(c, name)) {
         add_metadata(c, name, value);
     }
 }
@@ -257,11 +264,12 @@ static void refuse_path(struct rpc_call *c)
         refuse(c, 200, GRPC_UNIMPLEMENTED, text);
         return;
     }
+    path = keep_text(c, c->path);
     if (c->connection->server->starting != NULL) {
-        refuse(c, 200, GRPC_UNAVAILABLE, c->connection->server->starting);
+        refuse(c, 200, GRPC_UNAVAILABLE,
+               c->connection->server->starting(c, path));
         return;
     }
-    path = keep_text(c, c->path);
     service_size = (int)last - 2;
     if (server_knows_service(c->connection->server,
                              (struct slice){c->path.data, last})) {

@@ -150,12 +150,13 @@ struct rpc_server *rpc_server_new(struct rpc_loop *l,
 void rpc_server_add(struct rpc_server *s, const struct rpc_method *methods,
                     size_t n, void *service);
 /*
- * Services are added later, when the process is ready. Until then a call of an
- * unknown method ends with UNAVAILABLE and this text, so that the client tries
- * another server, and not with UNIMPLEMENTED. NULL: all are added. text is
- * borrowed.
+ * The process is not ready. A call of an unknown method ends with UNAVAILABLE,
+ * so that the client tries another server, and not with UNIMPLEMENTED. text()
+ * returns the error for it; its metadata includes user-agent.
  */
-void rpc_server_set_starting(struct rpc_server *s, const char *text);
+void rpc_server_set_starting(struct rpc_server *s,
+                             const char *(*text)(struct rpc_call *c,
+                                                 const char *path));
 /* interceptor is borrowed. Before the first connection. */
 void rpc_server_set_interceptor(struct rpc_server *s,
                                 const struct rpc_interceptor *interceptor,
@@ -165,6 +166,10 @@ void rpc_server_set_interceptor(struct rpc_server *s,
  * times. Returns 0, or an errno; *port gets the bound port if not NULL.
  */
 int rpc_server_listen(struct rpc_server *s, const char *address, int *port);
+/* Also listen on the ports of other, with its TLS. The two servers may have
+ * different threads, if only one accepts connections at a time. */
+void rpc_server_share_ports(struct rpc_server *s,
+                            const struct rpc_server *other);
 /* The ports that are opened from now on use TLS; NULL: clear text. tls is
  * borrowed until the server is freed. */
 void rpc_server_use_tls(struct rpc_server *s, struct tls *tls);

@@ -3,6 +3,7 @@
  */
 #include <errno.h>
 #include <event2/listener.h>
+#include <fcntl.h>
 #include <malloc.h>
 #include <poll.h>
 #include <stdlib.h>
@@ -34,7 +35,9 @@ void rpc_server_set_interceptor(struct rpc_server *s,
     s->interceptor_context = context;
 }
 
-void rpc_server_set_starting(struct rpc_server *s, const char *text)
+void rpc_server_set_starting(struct rpc_server *s,
+                             const char *(*text)(struct rpc_call *c,
+                                                 const char *path))
 {
     s->starting = text;
 }
@@ -376,18 +379,14 @@ struct rpc_server *rpc_server_new(struct rpc_loop *l,
     return s;
 }
 
-static int listen_on(struct rpc_server *s, const struct addrinfo *ai, int *port)
+/* fd is given. */
+static void add_listener(struct rpc_server *s, evutil_socket_t fd,
+                         struct tls *tls)
 {
-    evutil_socket_t fd;
-    struct listener *l;
-    int error = net_listen(ai, BACKLOG, &fd, port);
+    struct listener *l = mem_alloc(1, sizeof(*l));
 
-    if (error != 0) {
-        return error;
-    }
-    l = mem_alloc(1, sizeof(*l));
     l->server = s;
-    l->tls = s->tls;
+    l->tls = tls;
     l->ev = evconnlistener_new(rpc_loop_base(s->loop), on_accept, l,
                                LEV_OPT_CLOSE_ON_FREE | LEV_OPT_CLOSE_ON_EXEC, 0,
                                fd);
@@ -396,19 +395,37 @@ static int listen_on(struct rpc_server *s, const struct addrinfo *ai, int *port)
     }
     evconnlistener_set_error_cb(l->ev, on_accept_error);
     LIST_INSERT_HEAD(&s->listeners, l, link);
-    return 0;
 }
 
 int rpc_server_listen(struct rpc_server *s, const char *address, int *port)
 {
     struct addrinfo *ai = NULL;
     int error = net_resolve(address, NET_LISTEN, &ai);
+    evutil_socket_t fd;
 
     if (error == 0) {
-        error = listen_on(s, ai, port);
+        error = net_listen(ai, BACKLOG, &fd, port);
+    }
+    if (error == 0) {
+        add_listener(s, fd, s->tls);
     }
     net_free(ai);
     return error;
+}
+
+void rpc_server_share_ports(struct rpc_server *s,
+                            const struct rpc_server *other)
+{
+    const struct listener *l;
+
+    LIST_FOREACH(l, &other->listeners, link)
+    {
+        int fd = fcntl(evconnlistener_get_fd(l->ev), F_DUPFD_CLOEXEC, 0);
+
+        if (fd >= 0) { /* else the clients wait until other accepts them */
+            add_listener(s, fd, l->tls);
+        }
+    }
 }
 
 void rpc_server_set_accepting(struct rpc_server *s, bool accepts)

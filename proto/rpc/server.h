@@ -69,7 +69,8 @@ struct rpc_server {
     void *http_context;
     void (*on_refused)(void *context, const char *client, const char *text);
     void *refused_context;
-    const char *starting;                 /* NULL: all services are added */
+    /* NULL: the process is ready */
+    const char *(*starting)(struct rpc_call *c, const char *path);
     const char *(*detail)(void *context); /* NULL: not set */
     void *detail_context;
     bool draining;

@@ -16,6 +16,7 @@
 
 #include "proto/base/base.h"
 #include "server/base/logger.h"
+#include "server/base/startup.h"
 
 #define SLEEP_MS_MAX 50
 #define LOG_AFTER_MS 1000
@@ -100,6 +101,7 @@ static void log_wait(const char *path)
              "%s is locked by %s; waiting until the lock is released, no data "
              "is lost",
              path, holder);
+    startup_report("waiting until another process unlocks %s", basename(path));
     current.path = mem_strdup(path);
 }
 

@@ -20,6 +20,7 @@
 #include "proto/h2/grpc.h"
 #include "proto/json/json.h"
 #include "proto/rpc/http.h"
+#include "server/base/startup.h"
 
 #define TEXT_BYTES ((size_t)64 << 10) /* written ahead of the socket */
 /* Around each message of a stream. */
@@ -251,8 +252,9 @@ void json_call_open(struct page_request *r)
         return;
     }
     if (r->service == NULL) {
-        respond_with_error(r, 503, GRPC_UNAVAILABLE,
-                           "pawl: this member has not started yet");
+        respond_with_error(
+            r, 503, GRPC_UNAVAILABLE,
+            arena_printf(arena, "pawl: not applied: %s", startup_text().text));
     } else {
         respond_with_error(r, 501, GRPC_UNIMPLEMENTED,
                            arena_printf(arena,

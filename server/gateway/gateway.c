@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "proto/rpc/http.h"
+#include "server/base/startup.h"
 #include "server/gateway/calls.h"
 
 struct gateway {
@@ -19,12 +20,13 @@ struct gateway {
 static const struct page {
     const char *path;
     void (*serve)(struct page_request *r);
+    bool needs_service;
 } pages[] = {
-    {"/version", page_version}, {"/health", page_health},
-    {"/livez", page_checks},    {"/livez/", page_checks},
-    {"/readyz", page_checks},   {"/readyz/", page_checks},
-    {"/metrics", page_metrics}, {"/", page_home},
-    {"/ui", page_home},         {"/ui/", page_ui},
+    {"/version", page_version, false}, {"/health", page_health, false},
+    {"/livez", page_checks, false},    {"/livez/", page_checks, false},
+    {"/readyz", page_checks, false},   {"/readyz/", page_checks, false},
+    {"/metrics", page_metrics, true},  {"/", page_home, true},
+    {"/ui", page_home, true},          {"/ui/", page_ui, true},
 };
 
 /* ---- responses ----------------------------------------------------------- */
@@ -145,8 +147,10 @@ static void serve_page(struct page_request *r)
         gateway_respond_text(r, 404, "404 page not found\n");
     } else if (!is_method(r->call, "GET") && !is_method(r->call, "HEAD")) {
         gateway_respond_text(r, 405, "Method Not Allowed\n");
-    } else if (r->service == NULL) {
-        gateway_respond_text(r, 503, "this member has not started yet\n");
+    } else if (r->service == NULL && page->needs_service) {
+        gateway_respond_text(
+            r, 503,
+            arena_printf(rpc_call_arena(r->call), "%s\n", startup_text().text));
     } else {
         page->serve(r);
     }

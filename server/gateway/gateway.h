@@ -28,7 +28,8 @@ struct gateway *gateway_new(const struct gateway_config *config);
 /* Serve HTTP/1.1 on all connections of server from now on. The JSON API calls
  * the methods of this server. Free the gateway after it. */
 void gateway_serve(struct gateway *g, struct rpc_server *server);
-/* The member has started. Before this, requests get 503. */
+/* The member has started. Before this, requests get 503 with startup_text(),
+ * except /livez and /version. */
 void gateway_set_service(struct gateway *g, struct service *s);
 void gateway_free(struct gateway *g); /* NULL is fine */
 
@@ -39,7 +40,7 @@ void gateway_free(struct gateway *g); /* NULL is fine */
 /* In the call's arena: rpc_call_arena(). */
 struct page_request {
     struct rpc_call *call;
-    struct service *service;
+    struct service *service; /* NULL: the member has not started yet */
     const struct gateway_config *config;
     const char *origin; /* that may read the response, or "*"; NULL: none */
     const char *path;   /* "/livez/serializable_read" */

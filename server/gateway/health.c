@@ -11,6 +11,7 @@
 #include <string.h>
 
 #include "server/base/looptimer.h"
+#include "server/base/startup.h"
 
 #define READ_MS 1500 /* a read that takes longer has failed */
 
@@ -132,9 +133,12 @@ void page_health(struct page_request *r)
     const struct service *s = r->service;
     enum status st;
 
-    if ((is_a_member_full(s) ||
-         applier_has_alarm(s->applier, ETCDSERVERPB__ALARM_TYPE__NOSPACE)) &&
-        !has(r, "exclude", "NOSPACE")) {
+    if (s == NULL) {
+        respond_health(r, startup_text().text);
+    } else if ((is_a_member_full(s) ||
+                applier_has_alarm(s->applier,
+                                  ETCDSERVERPB__ALARM_TYPE__NOSPACE)) &&
+               !has(r, "exclude", "NOSPACE")) {
         respond_health(r, "ALARM NOSPACE");
     } else if (applier_has_alarm(s->applier,
                                  ETCDSERVERPB__ALARM_TYPE__CORRUPT) &&
@@ -228,6 +232,19 @@ static void respond_checks(struct page_request *r, const char *quorum)
     gateway_respond_text(r, failed ? 503 : 200, lines);
 }
 
+/* A member that starts is alive: a restart would only begin its work again. */
+static void respond_starting(struct page_request *r)
+{
+    if (r->path[1] == 'l') {
+        gateway_respond_text(r, 200, "ok\n");
+        return;
+    }
+    gateway_respond_text(r, 503,
+                         arena_printf(rpc_call_arena(r->call),
+                                      "[-]started failed: %s\n",
+                                      startup_text().text));
+}
+
 void page_checks(struct page_request *r)
 {
     bool is_known = strchr(r->path + 1, '/') == NULL;
@@ -243,6 +260,8 @@ void page_checks(struct page_request *r)
     }
     if (!is_known) {
         gateway_respond_text(r, 404, "404 page not found\n");
+    } else if (r->service == NULL) {
+        respond_starting(r);
     } else if (needs_quorum) {
         probe_quorum(r, respond_checks);
     } else {

@@ -9,6 +9,7 @@
 
 #include "proto/base/url.h"
 #include "server/base/logger.h"
+#include "server/base/startup.h"
 #include "server/recovery/identify.h"
 
 /* Others who start just now answer much sooner. */
@@ -160,6 +161,10 @@ static bool is_certainly_new(const struct joiner *j,
 static void say_waiting_to_found(struct joiner *j,
                                  const struct identity *answer)
 {
+    startup_report(
+        "waiting for the other founding members: %zu of %zu have responded; %s",
+        answer->n_knowing + answer->n_empty, j->options->n_founders - 1,
+        answer->error);
     if (may_log(&j->logged_ms)) {
         log_line(LOG_WARN,
                  "waiting for the other founding members: %zu of %zu have "
@@ -171,6 +176,9 @@ static void say_waiting_to_found(struct joiner *j,
 
 static void say_waiting(struct joiner *j, const struct identity *answer)
 {
+    startup_report("waiting to join the cluster: %s",
+                   answer->found ? "no member has its peer URL yet"
+                                 : answer->error);
     if (!may_log(&j->logged_ms)) {
         return;
     }

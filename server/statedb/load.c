@@ -3,12 +3,16 @@
  */
 #include "server/statedb/statedb.h"
 
+#include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "server/base/startup.h"
 #include "server/state/applier.h"
 #include "server/state/members.h"
 #include "server/statedb/internal.h"
+
+#define REPORT_ROWS 256
 
 static void load_member(struct applier *a,
                         const struct changeset_member *stored)
@@ -92,18 +96,23 @@ bool statedb_read_origin(struct statedb *db)
     return sqlite3_reset(q) == SQLITE_OK && ok;
 }
 
-/* a NULL: the rows are only checked. */
+/* a NULL: the rows are only checked. revision: the newest one. */
 static enum statedb_status load_table(struct statedb *db, enum table_id t,
-                                      struct applier *a, uint64_t *sum)
+                                      struct applier *a, int64_t revision,
+                                      uint64_t *sum)
 {
     sqlite3_stmt *q = db->q[Q_ALL + t];
     struct changeset_row row;
     bool ok = true;
 
-    while (ok && sqlite3_step(q) == SQLITE_ROW) {
+    for (size_t n = 0; ok && sqlite3_step(q) == SQLITE_ROW; n++) {
         *sum += (uint64_t)sqlite3_column_int64(q, statedb_tables[t].n_columns);
         ok =
             statedb_read_row(q, t, &row) && (a == NULL || load_row(a, t, &row));
+        if (ok && a != NULL && t == T_REVISIONS && n % REPORT_ROWS == 0) {
+            startup_report("loading state.db: revision %" PRId64 " of %" PRId64,
+                           row.kv.mod_revision, revision);
+        }
     }
     if (sqlite3_reset(q) != SQLITE_OK) {
         return statedb_fail(db, "load");
@@ -114,12 +123,13 @@ static enum statedb_status load_table(struct statedb *db, enum table_id t,
                                   statedb_tables[t].name);
 }
 
-static enum statedb_status load_tables(struct statedb *db, struct applier *a)
+static enum statedb_status load_tables(struct statedb *db, struct applier *a,
+                                       int64_t revision)
 {
     uint64_t sum = 0;
 
     for (enum table_id t = 0; t < T_COUNT; t++) {
-        enum statedb_status st = load_table(db, t, a, &sum);
+        enum statedb_status st = load_table(db, t, a, revision, &sum);
 
         if (st != STATEDB_OK) {
             return st;
@@ -142,7 +152,8 @@ enum statedb_status statedb_load(struct statedb *db, struct applier *a)
         return statedb_fail(db, "load");
     }
     kv_load_compacted(applier_kv(a), c.compacted);
-    st = load_tables(db, a);
+    st = load_tables(db, a, c.revision);
+    startup_report("state.db is loaded; reading the Raft log");
     if (st == STATEDB_OK &&
         !applier_loaded(a, c.index, c.term, c.revision, c.digest)) {
         st = statedb_fail_with(db, STATEDB_CORRUPT,
@@ -164,7 +175,7 @@ enum statedb_status statedb_verify(sqlite3 *connection, char *error,
         st = statedb_read_checks(db);
     }
     if (st == STATEDB_OK) {
-        st = load_tables(db, NULL);
+        st = load_tables(db, NULL, 0);
     }
     snprintf(error, error_size, "%s", db->error);
     for (int i = 0; i < Q_COUNT; i++) {

@@ -178,12 +178,17 @@ START_TEST(unknown_names_are_unimplemented)
 }
 END_TEST
 
+static const char *starting_text(struct rpc_call *c, const char *path)
+{
+    return arena_printf(rpc_call_arena(c), "starting: %s", path);
+}
+
 START_TEST(unknown_names_are_unavailable_while_services_are_added)
 {
-    rpc_server_set_starting(w.server, "starting");
+    rpc_server_set_starting(w.server, starting_text);
     world_unary(&w, &r, "/test.Other/Echo", "x", 0);
     ck_assert_int_eq(r.code, GRPC_UNAVAILABLE);
-    ck_assert_str_eq(r.text, "starting");
+    ck_assert_str_eq(r.text, "starting: /test.Other/Echo");
     result_release(&r);
     memset(&r, 0, sizeof(r));
     rpc_server_set_starting(w.server, NULL);

@@ -1,0 +1,30 @@
+/*
+ * startup.h - what a member that has not started yet is doing, or waits for.
+ * Clients and health checks get this text (server/waiting.h). Any thread.
+ *
+ * Call startup_report() when a step of the start begins that may take long, and
+ * as often as its progress changes. Nothing is logged, and after the start a
+ * call has no effect.
+ */
+#ifndef PAWL_STARTUP_H
+#define PAWL_STARTUP_H
+
+#include "proto/base/base.h"
+
+/* Printable ASCII without '"' and '\', so that it fits into any response. */
+struct startup_text {
+    char text[512];
+};
+
+/*
+ * "waiting for the other founding members: 1 of 2 have responded". Clients get
+ * it without authentication: it may have names and addresses of members, but no
+ * keys, values, users or paths of files.
+ */
+void startup_report(const char *format, ...)
+    __attribute__((format(printf, 1, 2)));
+
+/* "this member is starting: ", and the last report. */
+struct startup_text startup_text(void);
+
+#endif

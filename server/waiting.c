@@ -1,0 +1,241 @@
+/*
+ * waiting.c - the thread that serves the client ports during a start.
+ */
+#include "server/waiting.h"
+
+#include <signal.h>
+#include <stdatomic.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "server/base/logger.h"
+#include "server/base/looptimer.h"
+#include "server/base/startup.h"
+#include "server/base/worker.h"
+#include "server/connections.h"
+
+/* Most starts are shorter. Their clients wait in the queue of the system, and
+ * get no error. */
+#define ACCEPT_AFTER_MS 250
+#define DRAIN_MS 200 /* for the clients to confirm the end of a connection */
+#define TICK_MS 10   /* how soon a signal or the end of the start is noticed */
+#define LOG_MS 10000
+
+struct waiting {
+    struct job job; /* first; it lasts for the whole start */
+    struct worker *worker;
+    struct rpc_server *successors[WAITING_PORTS]; /* of the main loop */
+    atomic_bool has_started;
+
+    /* Only for the thread, while it runs. */
+    struct event_base *base;
+    struct rpc_loop *loop;
+    struct rpc_server *servers[WAITING_PORTS];
+    struct gateway *gateways[WAITING_PORTS];
+    struct budget memory;
+    struct rejections rejected;
+    size_t n_drained;
+    uint64_t logged_ms;
+    struct startup_text logged;
+};
+
+/* ---- signals ------------------------------------------------------------- */
+
+static atomic_int caught_signal;
+
+static void on_signal(int number)
+{
+    atomic_store(&caught_signal, number);
+}
+
+static void exit_if_signaled(void)
+{
+    int number = atomic_load(&caught_signal);
+
+    if (number != 0) {
+        log_line(LOG_INFO, "stopping: signal %d", number);
+        logger_flush();
+        _exit(0);
+    }
+}
+
+/* ---- clients ------------------------------------------------------------- */
+
+static bool is_go_client(const struct rpc_call *c)
+{
+    static const char name[] = "grpc-go/";
+    struct slice agent;
+
+    return rpc_call_metadata(c, "user-agent", &agent) &&
+           memmem(agent.data, agent.size, name, strlen(name)) != NULL;
+}
+
+/*
+ * etcd's Go client spreads its calls over all members that accept a connection.
+ * After UNAVAILABLE it repeats a read at the next member, but a write only if
+ * the error has exactly this text. Without it, a part of all writes would fail
+ * whenever a member restarts.
+ */
+static const char *refusal_text(struct rpc_call *c, const char *path)
+{
+    if (is_go_client(c) && strstr(path, ".Maintenance/") == NULL &&
+        strstr(path, ".KV/Range") == NULL) {
+        return "there is no connection available";
+    }
+    return arena_printf(rpc_call_arena(c), "pawl: not applied: %s",
+                        startup_text().text);
+}
+
+static void on_rejected(void *context, const char *client, const char *reason)
+{
+    struct waiting *w = context;
+    char text[512];
+
+    if (connections_report_rejected(&w->rejected, client, reason, clock_ms(),
+                                    text, sizeof(text))) {
+        log_line(LOG_WARN, "%s", text);
+    }
+}
+
+/* ---- the thread ---------------------------------------------------------- */
+
+static void log_progress(struct waiting *w)
+{
+    struct startup_text now = startup_text();
+
+    if (strcmp(now.text, w->logged.text) != 0) {
+        log_line(LOG_INFO, "%s", now.text);
+    }
+    w->logged = now;
+    w->logged_ms = clock_ms();
+}
+
+static void on_tick(void *context)
+{
+    struct waiting *w = context;
+
+    exit_if_signaled();
+    if (clock_ms() - w->logged_ms >= LOG_MS) {
+        log_progress(w);
+    }
+}
+
+static void start_accepting(void *context)
+{
+    struct waiting *w = context;
+
+    for (size_t i = 0; i < WAITING_PORTS; i++) {
+        rpc_server_set_accepting(w->servers[i], true);
+    }
+}
+
+static void on_drained(void *context)
+{
+    ((struct waiting *)context)->n_drained++;
+}
+
+static void run_round(struct waiting *w)
+{
+    event_base_loop(w->base, EVLOOP_ONCE);
+    rpc_loop_flush(w->loop);
+}
+
+/* With GOAWAY, a client learns that its last requests were not applied. */
+static void drain(struct waiting *w)
+{
+    uint64_t end_ms = clock_ms() + DRAIN_MS;
+
+    for (size_t i = 0; i < WAITING_PORTS; i++) {
+        rpc_server_drain(w->servers[i], on_drained, w);
+    }
+    rpc_loop_flush(w->loop);
+    while (w->n_drained < WAITING_PORTS && clock_ms() < end_ms) {
+        run_round(w);
+    }
+}
+
+static void serve(void *context, const struct job_list *jobs)
+{
+    struct waiting *w = context;
+    struct looptimer *tick = looptimer_new(w->base, on_tick, w);
+    struct looptimer *delay = looptimer_new(w->base, start_accepting, w);
+
+    (void)jobs; /* only w->job */
+    w->logged_ms = clock_ms();
+    looptimer_repeat(tick, TICK_MS);
+    looptimer_start(delay, ACCEPT_AFTER_MS);
+    while (!atomic_load(&w->has_started)) {
+        run_round(w);
+    }
+    looptimer_free(delay);
+    drain(w);
+    looptimer_free(tick);
+}
+
+/* ---- the main thread ----------------------------------------------------- */
+
+static void hand_over(struct job *j)
+{
+    struct waiting *w = (struct waiting *)j;
+
+    for (size_t i = 0; i < WAITING_PORTS; i++) {
+        rpc_server_free(w->servers[i]);
+        gateway_free(w->gateways[i]);
+        rpc_server_set_accepting(w->successors[i], true);
+    }
+}
+
+static void take_over(struct waiting *w, size_t i,
+                      const struct waiting_port *port,
+                      const struct rpc_limits *limits)
+{
+    struct rpc_server *s = rpc_server_new(w->loop, limits);
+
+    rpc_server_set_starting(s, refusal_text);
+    rpc_server_on_rejected(s, on_rejected, w);
+    rpc_server_share_ports(s, port->server);
+    rpc_server_set_accepting(s, false);
+    rpc_server_set_accepting(port->server, false);
+    w->servers[i] = s;
+    w->successors[i] = port->server;
+    w->gateways[i] = gateway_new(&port->gateway);
+    gateway_serve(w->gateways[i], s);
+}
+
+struct waiting *waiting_new(struct event_base *main_base,
+                            const struct waiting_port ports[WAITING_PORTS],
+                            const struct rpc_limits *limits)
+{
+    struct waiting *w = mem_alloc(1, sizeof(*w));
+    struct rpc_limits own_limits = *limits;
+    const struct worker_config config = {
+        .name = "waiting", .run = serve, .context = w};
+
+    w->base = event_base_new();
+    if (w->base == NULL) {
+        log_die("libevent cannot wait for sockets on this system");
+    }
+    w->loop = rpc_loop_new(w->base);
+    w->memory.max = limits->memory->max;
+    own_limits.memory = &w->memory;
+    for (size_t i = 0; i < WAITING_PORTS; i++) {
+        take_over(w, i, &ports[i], &own_limits);
+    }
+    signal(SIGINT, on_signal);
+    signal(SIGTERM, on_signal);
+    w->job.done = hand_over;
+    w->worker = worker_new(main_base, &config);
+    worker_submit(w->worker, &w->job);
+    return w;
+}
+
+void waiting_free(struct waiting *w)
+{
+    atomic_store(&w->has_started, true);
+    worker_free(w->worker);
+    exit_if_signaled(); /* after the thread's last tick */
+    rpc_loop_free(w->loop);
+    event_base_free(w->base);
+    free(w);
+}

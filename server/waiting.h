@@ -1,0 +1,43 @@
+/*
+ * waiting.h - serves the client ports until the member has started.
+ *
+ * During a start the main thread waits for disks, for minutes if state.db is
+ * large. So another thread accepts the connections, with an event loop and
+ * servers of its own. These have no methods and no access to the state: /livez
+ * succeeds, and all else fails with startup_text().
+ *
+ * SIGINT and SIGTERM end the process at once, with status 0. A start may be
+ * interrupted at any point, as by a crash. Main thread.
+ */
+#ifndef PAWL_WAITING_H
+#define PAWL_WAITING_H
+
+#include "proto/rpc/rpc.h"
+#include "server/gateway/gateway.h"
+
+/* A server of the main loop that listens already, and how it is set up. */
+struct waiting_port {
+    struct rpc_server *server;
+    struct gateway_config gateway;
+};
+
+#define WAITING_PORTS 2 /* for clients, and for metrics */
+
+struct waiting;
+
+/*
+ * The servers stop accepting connections. Until waiting_free(), the main thread
+ * must not use their TLS configuration. ports and limits are copied.
+ */
+struct waiting *waiting_new(struct event_base *main_base,
+                            const struct waiting_port ports[WAITING_PORTS],
+                            const struct rpc_limits *limits);
+
+/*
+ * Close the connections, so that the clients connect again; the servers of the
+ * main loop accept them from now on. Install other handlers for the two signals
+ * before this call.
+ */
+void waiting_free(struct waiting *w);
+
+#endif
