@@ -11,10 +11,10 @@
 #include "server/api/services.h"
 #include "server/kv/changes.h"
 
-/* A page is listed at once; only its values are read in steps. Each change
- * copies the key and a user's name. */
+/* A page is listed at once; only its values are read in steps. So it is shorter
+ * if the round has little of its allowance left. */
 #define PAGE_CHANGES_MAX 100
-#define PAGE_BYTES_MAX ((size_t)64 << 10)
+#define CHANGE_WORK 2 /* task.h; it also copies the key and a user's name */
 
 #define FIELD_CHANGES 2 /* of ChangesResponse */
 
@@ -81,21 +81,22 @@ static void on_changes(struct rpc_call *c, const void *m)
                         : PAGE_CHANGES_MAX;
     struct cursor *cursor;
     Pawl__V1__Change change;
-    size_t bytes = 0;
+    size_t work = 0, work_max = response_work_at_once(s);
 
     pawl__v1__changes_response__init(head);
     head->compact_revision = kv_compacted(kv) > 0 ? kv_compacted(kv) : 0;
     cursor = response_start(c, &head->base, &head->header, newest, false);
     for (; find_change(s, slice_of(rq->key), before, &change); n++) {
-        if (n == limit || bytes >= PAGE_BYTES_MAX) {
+        if (n == limit || work >= work_max) {
             head->more = true;
             break;
         }
         add_change(cursor, &change, rq, kv_compacted(kv));
-        bytes += rq->key.len + strlen(change.user);
+        work +=
+            CHANGE_WORK + (rq->key.len + strlen(change.user)) / WORK_UNIT_BYTES;
         before = change.revision;
     }
-    response_count_work(s, (size_t)n + bytes / WORK_UNIT_BYTES);
+    response_count_work(s, work);
     response_count_parts(c);
 }
 

@@ -22,7 +22,7 @@
 #define TXN_COMPARE "\n\14\10\3\32\1k\40\11\202\4\2lx" /* version != 9 */
 #define TXN_COPY "\22\16\22\14\n\10k/%06zu\50\1"       /* ignore_value */
 
-/* Each has once failed an oracle, or would without a bound of its own. */
+/* Each has once failed an oracle. */
 /* clang-format off */
 static const struct attack attacks[] = {
     {{"copies of large values", .n_keys = 40, .value_bytes = 1000000},
