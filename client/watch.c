@@ -193,12 +193,20 @@ static void end_as_canceled(struct pawl_watch *w,
                  "revision %lld was compacted; the oldest one is %lld",
                  (long long)w->next, (long long)m->compact_revision);
         end(w, PAWL_OUT_OF_RANGE, text);
+    } else if (strstr(m->cancel_reason, "permission denied") != NULL) {
+        struct arena arena; /* a watch response has no field for details */
+
+        arena_init(&arena);
+        end(w, PAWL_DENIED,
+            arena_printf(&arena, "%s: %s may not watch \"%s\"",
+                         m->cancel_reason,
+                         w->p->user != NULL
+                             ? arena_printf(&arena, "user \"%s\"", w->p->user)
+                             : "the user of the certificate",
+                         arena_printable(&arena, slice_from(w->range.key))));
+        arena_release(&arena);
     } else {
-        end(w,
-            strstr(m->cancel_reason, "permission denied") != NULL
-                ? PAWL_DENIED
-                : PAWL_INVALID,
-            m->cancel_reason);
+        end(w, PAWL_INVALID, m->cancel_reason);
     }
 }
 

@@ -50,6 +50,29 @@ void arena_init(struct arena *a)
     a->allocator_left = SIZE_MAX;
 }
 
+const char *arena_printable(struct arena *a, struct slice bytes)
+{
+    size_t shown = bytes.size < 64 ? bytes.size : 64, n = 0;
+    char *text = arena_alloc(a, shown * 4 + 4);
+
+    for (size_t i = 0; i < shown; i++) {
+        uint8_t c = bytes.data[i];
+
+        if (c >= 0x20 && c < 0x7f && c != '\\' && c != '"') {
+            text[n++] = (char)c;
+        } else {
+            text[n++] = '\\';
+            text[n++] = 'x';
+            text[n++] = "0123456789abcdef"[c >> 4];
+            text[n++] = "0123456789abcdef"[c & 15];
+        }
+    }
+    if (shown < bytes.size) {
+        memcpy(text + n, "...", 4);
+    }
+    return text;
+}
+
 void arena_limit_allocator(struct arena *a, size_t bytes)
 {
     a->allocator_left = bytes;

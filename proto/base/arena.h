@@ -13,6 +13,8 @@
 #include <stdbool.h>
 #include <stddef.h>
 
+#include "proto/base/base.h"
+
 struct arena_block;
 
 struct arena {
@@ -31,6 +33,8 @@ void *arena_alloc(struct arena *a, size_t size);
 void *arena_copy(struct arena *a, const void *data, size_t size);
 char *arena_printf(struct arena *a, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
+/* For a message: bytes that are not plain ASCII as \xNN, and at most 64. */
+const char *arena_printable(struct arena *a, struct slice bytes);
 /*
  * Limit the memory that a->allocator returns from now on; then it returns NULL,
  * and unpacking fails. So a client cannot make the server allocate much more

@@ -148,6 +148,11 @@ size_t rpc_http_message_bytes_max(const struct rpc_call *c)
     return c->message_bytes_max;
 }
 
+const char *rpc_http_detail(const struct rpc_call *c)
+{
+    return c->detail;
+}
+
 void rpc_http_abort(struct rpc_call *c, enum grpc_code code, const char *text)
 {
     call_abort(c, code, text);

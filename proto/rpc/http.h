@@ -86,6 +86,8 @@ const struct rpc_method *rpc_http_called(const struct rpc_call *c);
 void rpc_http_message(struct rpc_call *c, uint8_t *message, size_t size);
 void rpc_http_half_close(struct rpc_call *c);
 size_t rpc_http_message_bytes_max(const struct rpc_call *c);
+/* For on_finish: the text of rpc_call_set_detail(); NULL: there is none. */
+const char *rpc_http_detail(const struct rpc_call *c);
 /* The request is invalid: the method's on_close is called, then on_finish. */
 void rpc_http_abort(struct rpc_call *c, enum grpc_code code, const char *text);
 

@@ -265,10 +265,65 @@ static void log_if_invalid_token(const struct caller *g, enum status why)
     }
 }
 
+/* ---- the reason of a refusal --------------------------------------------- */
+
+struct denial {
+    const struct caller *caller;
+    const char *what; /* "read the key ..."; in the call's arena */
+};
+
+/* The keys of a lease are not named: the user may not know them. */
+static enum status find_denied(void *context, const struct access *a)
+{
+    struct denial *d = context;
+    const struct caller *g = d->caller;
+    struct arena *arena = rpc_call_arena(g->call);
+    const char *verb = a->kind == AUTH_READ ? "read" : "write";
+
+    if (a->lease != 0) {
+        d->what = a->kind == AUTH_READ ? "read all keys of the lease"
+                                       : "write all keys of the lease";
+    }
+    if (a->kind == 0 || a->lease != 0 ||
+        auth_check(applier_auth(g->service->applier), g->who, a->key,
+                   a->range_end, a->kind) == ST_OK) {
+        return ST_OK;
+    }
+    d->what = a->range_end.size == 0
+                  ? arena_printf(arena, "%s the key \"%s\"", verb,
+                                 arena_printable(arena, a->key))
+                  : arena_printf(arena, "%s all keys from \"%s\" to \"%s\"",
+                                 verb, arena_printable(arena, a->key),
+                                 arena_printable(arena, a->range_end));
+    return ST_PERMISSION_DENIED;
+}
+
+/* etcd's clients compare the text of the error, so this is its detail. */
+static void explain_denial(const struct caller *g, const ProtobufCMessage *m)
+{
+    struct arena *arena = rpc_call_arena(g->call);
+    const char *user = g->who.user != NULL ? g->who.user : "";
+    struct denial d = {g, "do this: it needs the role root"};
+    const char *name = arena_printable(arena, slice_of_text(user));
+
+    if (auth_find_user(applier_auth(g->service->applier), user) == NULL) {
+        rpc_call_set_detail(
+            g->call, arena_printf(arena, "there is no user \"%s\"", name));
+        return;
+    }
+    (void)access_each(m, find_denied, &d); /* d has the result */
+    rpc_call_set_detail(
+        g->call, arena_printf(arena, "user \"%s\" may not %s", name, d.what));
+}
+
 /* ---- requests ------------------------------------------------------------ */
 
-static void refuse(struct caller *g, enum status why)
+/* m NULL: a stream of requests is opened. */
+static void refuse(struct caller *g, const ProtobufCMessage *m, enum status why)
 {
+    if (why == ST_PERMISSION_DENIED && m != NULL) {
+        explain_denial(g, m);
+    }
     log_if_invalid_token(g, why);
     service_fail(g->call, why, NULL);
 }
@@ -289,7 +344,7 @@ static void read_index_reached(struct node_read *r, enum status st)
     if (g->refusal == ST_OK) {
         rpc_call_pass(g->call);
     } else {
-        refuse(g, g->refusal);
+        refuse(g, m, g->refusal);
     }
 }
 
@@ -298,7 +353,7 @@ static enum rpc_verdict hold(struct caller *g, enum status refusal)
 {
     g->refusal = refusal;
     if (refusal != ST_OK && raft_leader(node_raft(g->service->node)) == 0) {
-        refuse(g, refusal);
+        refuse(g, rpc_call_request(g->call), refusal);
         return RPC_STOP;
     }
     g->is_held = true;
@@ -316,7 +371,7 @@ static enum rpc_verdict decide_stream(struct caller *g)
         return RPC_PASS;
     }
     record(g, NULL, status_code(g->identity), status_text(g->identity));
-    refuse(g, g->identity);
+    refuse(g, NULL, g->identity);
     return RPC_STOP;
 }
 
@@ -373,7 +428,7 @@ static enum rpc_verdict decide_message(struct caller *g,
         svc_watch_refuse(g->call, st);
     } else {
         rpc_call_withdraw(g->call);
-        refuse(g, st);
+        refuse(g, m, st);
     }
     return RPC_STOP;
 }
@@ -493,7 +548,7 @@ static void check_again(void *context, struct rpc_call *c)
     st = service_permits(s, c);
     if (st != ST_OK) {
         rpc_call_withdraw(c);
-        service_fail(c, st, NULL);
+        refuse(caller_of(s, c), rpc_call_request(c), st);
     }
 }
 

@@ -179,10 +179,15 @@ static void append_stream_error(struct buffer *b, enum grpc_code code,
 static void respond_with_error(struct page_request *r, int status,
                                enum grpc_code code, const char *text)
 {
+    const char *detail = rpc_http_detail(r->call);
     struct buffer body = {0};
 
     text_add(&body, "{\"error\":");
     json_write_string(&body, text, strlen(text));
+    if (detail != NULL) {
+        text_add(&body, ",\"detail\":");
+        json_write_string(&body, detail, strlen(detail));
+    }
     append_error(&body, code, text);
     gateway_respond(r, status, "application/json", body.data, body.size);
     buffer_release(&body);

@@ -275,30 +275,6 @@ void configuration_apply(struct applier *a, const struct raft_entry *e,
 
 /* ---- commands ------------------------------------------------------------ */
 
-/* For a text: what is not plain ASCII as \xNN, and not without end. */
-static const char *printable(struct slice bytes, struct arena *arena)
-{
-    size_t shown = bytes.size < 64 ? bytes.size : 64, n = 0;
-    char *text = arena_alloc(arena, shown * 4 + 4);
-
-    for (size_t i = 0; i < shown; i++) {
-        uint8_t c = bytes.data[i];
-
-        if (c >= 0x20 && c < 0x7f && c != '\\' && c != '"') {
-            text[n++] = (char)c;
-        } else {
-            text[n++] = '\\';
-            text[n++] = 'x';
-            text[n++] = "0123456789abcdef"[c >> 4];
-            text[n++] = "0123456789abcdef"[c & 15];
-        }
-    }
-    if (shown < bytes.size) {
-        memcpy(text + n, "...", 4);
-    }
-    return text;
-}
-
 static enum status check_fence(const struct applier *a,
                                const Pawl__Command__V1__Fence *fence,
                                struct arena *arena, struct applied *out)
@@ -317,12 +293,12 @@ static enum status check_fence(const struct applier *a,
     if (state.held) {
         out->text = arena_printf(
             arena, "%s: lock \"%s\", token %lld, the holder's token is %lld",
-            status_text(ST_FENCED), printable(name, arena),
+            status_text(ST_FENCED), arena_printable(arena, name),
             (long long)fence->token, (long long)state.token);
     } else {
         out->text =
             arena_printf(arena, "%s: lock \"%s\", token %lld, the lock is free",
-                         status_text(ST_FENCED), printable(name, arena),
+                         status_text(ST_FENCED), arena_printable(arena, name),
                          (long long)fence->token);
     }
     return ST_FENCED;

@@ -266,6 +266,31 @@ START_TEST(J4_request_is_decided_in_every_form)
 }
 END_TEST
 
+static const struct row denials[] = {
+    {KV "Txn", "rita",
+     "{\"compare\":[{\"key\":<a/1>}],"
+     "\"success\":[{\"request_put\":{\"key\":<a/2>}}]}",
+     "user \"rita\" may not write the key \"a/2\""},
+    {KV "Range", "anna", "{\"key\":<a/>,\"range_end\":<\\0>}",
+     "user \"anna\" may not read all keys from \"a/\" to \"\\x00\""},
+    {KV "Put", "anna", "{\"key\":<a/1>,\"lease\":12}",
+     "user \"anna\" may not write all keys of the lease"},
+    {KV "Compact", "anna", "{}",
+     "user \"anna\" may not do this: it needs the role root"},
+};
+
+/* A channel appends the detail to etcd's text. */
+START_TEST(denial_names_the_user_and_the_key)
+{
+    const struct row *row = &denials[_i];
+    struct users_call x;
+
+    users_call(&x, row->method, row->user, row->request);
+    ck_assert_ptr_eq(strstr(x.text, DENIED ": "), x.text);
+    ck_assert_str_eq(x.text + strlen(DENIED ": "), row->error);
+}
+END_TEST
+
 static enum rpc_verdict pass(void *context, struct rpc_call *c,
                              const ProtobufCMessage *m)
 {
@@ -454,6 +479,8 @@ int main(void)
     tc = tcase_create("with users");
     tcase_add_checked_fixture(tc, users_setup, one_node_teardown);
     tcase_add_test(tc, every_method_has_a_refused_row);
+    tcase_add_loop_test(tc, denial_names_the_user_and_the_key, 0,
+                        ARRAY_LENGTH(denials));
     tcase_add_loop_test(tc, J4_request_is_decided_in_every_form, 0,
                         ARRAY_LENGTH(rows));
     for (int i = 0; i < (int)ARRAY_LENGTH(rows); i++) {

@@ -137,7 +137,7 @@ START_TEST(observer_ends_with_its_permission)
     one_node_until(x.n_messages == 1);
     users_apply(REVOKE_FROM_ANNA);
     one_node_until(x.closed);
-    ck_assert_str_eq(x.text, DENIED);
+    ck_assert_ptr_eq(strstr(x.text, DENIED), x.text);
 }
 END_TEST
 
@@ -157,7 +157,7 @@ START_TEST(waiter_leaves_the_queue_with_its_permission)
     } while (state.queued < 2);
     users_apply(REVOKE_FROM_ANNA);
     one_node_until(waits.closed);
-    ck_assert_str_eq(waits.text, DENIED);
+    ck_assert_ptr_eq(strstr(waits.text, DENIED), waits.text);
     do {
         one_node_round();
         lock_inspect(applier_locks(one_node.applier), name, &state);
@@ -179,7 +179,7 @@ START_TEST(write_after_the_revocation_in_the_log_is_refused)
     one_node_until(node_pending_proposals(one_node.node) == 2);
     one_node.disk_hangs = false;
     one_node_until(x.closed);
-    ck_assert_str_eq(x.text, DENIED);
+    ck_assert_ptr_eq(strstr(x.text, DENIED), x.text);
     ck_assert_int_eq(revision(), before);
 }
 END_TEST
@@ -291,7 +291,7 @@ START_TEST(request_is_refused_only_after_a_read_index)
     ck_assert(!refused.closed);
     receive_read_index(last_index);
     one_node_until(refused.closed);
-    ck_assert_str_eq(refused.text, DENIED);
+    ck_assert_ptr_eq(strstr(refused.text, DENIED), refused.text);
 
     users_start(&permitted, "/etcdserverpb.KV/Range", "anna", "{\"key\":<b>}");
     one_node_until(one_node.read_index != 0);
@@ -318,7 +318,7 @@ START_TEST(read_is_decided_on_the_state_that_it_reads)
     receive("{\"user\":\"root\",\"auth_revision\":9,\"auth\":{"
             "\"user_revoke_role\":{\"name\":\"anna\",\"role\":\"root\"}}}");
     one_node_until(x.closed);
-    ck_assert_str_eq(x.text, DENIED);
+    ck_assert_ptr_eq(strstr(x.text, DENIED), x.text);
 }
 END_TEST
 
