@@ -260,7 +260,7 @@ static int get_role(struct ctl *ctl, const char *name)
     struct pawl_role_result *r;
     enum pawl_status st = pawl_role_get(ctl->pawl, name, &r);
 
-    if (st == PAWL_OK && ctl->options.format != CTL_JSON) {
+    if (st == PAWL_OK && ctl_is_for_people(&ctl->options)) {
         fprintf(ctl->out, "Role %s\n", name);
     }
     return ctl_report(ctl, st, describe_role, r);
@@ -290,7 +290,7 @@ static int run_user_get(struct ctl *ctl)
     enum pawl_status st = pawl_user_get(ctl->pawl, ctl->arguments[0], &r);
     int code = CTL_OK;
 
-    if (st == PAWL_OK && (o->detail || o->format != CTL_JSON)) {
+    if (st == PAWL_OK && (o->detail || ctl_is_for_people(o))) {
         fprintf(ctl->out, "User: %s\n", ctl->arguments[0]);
     }
     if (st != PAWL_OK || !o->detail) {

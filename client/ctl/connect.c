@@ -4,6 +4,7 @@
  */
 #include "client/ctl/connect.h"
 
+#include <inttypes.h>
 #include <pthread.h>
 #include <stdarg.h>
 #include <stdlib.h>
@@ -101,6 +102,45 @@ int ctl_open(struct ctl *ctl)
     code = st == PAWL_OK ? ctl_open_members(ctl, r) : ctl_fail(ctl, st);
     pawl_free(r);
     return code;
+}
+
+/* A name such as "db1" is a number in hex too, so the list decides. An unknown
+ * id is left to the server. */
+int ctl_find_member(struct ctl *ctl)
+{
+    const char *word = ctl->arguments[0];
+    struct pawl_member_list_result *r;
+    enum pawl_status st = pawl_member_list(ctl->pawl, &r);
+    int64_t id = 0;
+    bool is_id = ctl_parse_id(word, &id);
+    size_t n_found = 0;
+
+    if (st != PAWL_OK) {
+        return ctl_fail(ctl, st);
+    }
+    ctl->number = id;
+    for (size_t i = 0; i < r->n_members; i++) {
+        const struct pawl_member *m = &r->members[i];
+
+        if (m->id == (uint64_t)id ||
+            (word[0] != '\0' && strcmp(m->name, word) == 0)) {
+            ctl->number = (int64_t)m->id;
+            n_found++;
+        }
+    }
+    if (n_found == 1 || (n_found == 0 && is_id)) {
+        pawl_free(r);
+        return CTL_OK;
+    }
+    fprintf(ctl->err, "Error: %s '%s'; use an id:\n",
+            n_found == 0 ? "no member has the name" : "several members match",
+            word);
+    for (size_t i = 0; i < r->n_members; i++) {
+        fprintf(ctl->err, "  %" PRIx64 " %s\n", r->members[i].id,
+                r->members[i].name);
+    }
+    pawl_free(r);
+    return n_found == 0 ? CTL_NOT_FOUND : CTL_FAILED;
 }
 
 /* ---- all endpoints ------------------------------------------------------- */
@@ -286,7 +326,7 @@ int ctl_report_change(struct ctl *ctl, enum pawl_status status,
 {
     va_list ap;
 
-    if (status == PAWL_OK && ctl->options.format != CTL_JSON) {
+    if (status == PAWL_OK && ctl_is_for_people(&ctl->options)) {
         va_start(ap, format);
         vfprintf(ctl->out, format, ap);
         va_end(ap);

@@ -13,6 +13,9 @@
 int ctl_open(struct ctl *ctl);
 /* Opens it again, for the first client URL of each member that has one. */
 int ctl_open_members(struct ctl *ctl, const struct pawl_member_list_result *r);
+/* Sets ctl->number to the id of the member that the first argument names, by
+ * its name or by its id in hex. */
+int ctl_find_member(struct ctl *ctl);
 /* For a handle of the same user; endpoints is borrowed. */
 struct pawl_options ctl_pawl_options(const struct ctl *ctl,
                                      const char *endpoints);

@@ -52,8 +52,9 @@ struct ctl {
 /*
  * A verb is a row of a table, from which its help and its errors come, too.
  * ctl_main() parses its flags, counts its arguments, calls prepare(), opens
- * ctl->pawl, and calls run(). It stops at the first step that fails. So a wrong
- * command line is refused before a password is read or a server is asked.
+ * ctl->pawl, finds the member, and calls run(). It stops at the first step that
+ * fails. So a wrong command line is refused before a password is read or a
+ * server is asked.
  */
 struct ctl_verb {
     const char *name;      /* "lease"; NULL ends the table */
@@ -65,6 +66,7 @@ struct ctl_verb {
     const char *expected; /* in the error about them; NULL: as in the usage */
     bool takes_command;   /* the words after "--" are no arguments */
     bool is_local;        /* needs no connection */
+    bool names_member;    /* the first argument does: see ctl->number */
     size_t flags[CTL_FLAGS_MAX + 1]; /* its own: CTL_FLAG() */
     int (*prepare)(struct ctl *ctl); /* checks, reads input; may be NULL */
     int (*run)(struct ctl *ctl);

@@ -48,7 +48,7 @@ static void print_help(FILE *out)
         "   0  done\n"
         "   1  failed; the message says why\n"
         "   2  the command line is wrong\n"
-        "   3  not found: no such lease, lock or holder\n"
+        "   3  not found: no such lease, lock, holder or member\n"
         "   5  no server could serve the request in time; nothing was changed\n"
         "   6  no response to a write: it may have been applied\n"
         "   7  refused: the fencing token is not the holder's\n"
@@ -203,6 +203,9 @@ static int run_verb(struct ctl *ctl, const struct ctl_verb *v, int argc,
     }
     if (code == CTL_OK && !v->is_local) {
         code = ctl_open(ctl);
+    }
+    if (code == CTL_OK && v->names_member) {
+        code = ctl_find_member(ctl);
     }
     if (code == CTL_OK) {
         code = v->run(ctl);

@@ -109,13 +109,6 @@ static int run_defrag(struct ctl *ctl)
     return code;
 }
 
-static int parse_member(struct ctl *ctl)
-{
-    return ctl_parse_id(ctl->arguments[0], &ctl->number)
-               ? CTL_OK
-               : ctl_wrong_arguments(ctl);
-}
-
 static int run_move_leader(struct ctl *ctl)
 {
     uint64_t id = (uint64_t)ctl->number;
@@ -193,11 +186,11 @@ const struct ctl_verb ctl_maintenance_verbs[] = {
      "Asks each of --endpoints, one after the other. pawld serves requests\n"
      "meanwhile, and returns space by itself once half of the file is free.\n",
      .flags = {CTL_FLAG(cluster)}, .run = run_defrag},
-    {"move-leader", NULL, "ID", "make another member the leader",
-     "ID is that of a voter, as 'member list' prints it. One of --endpoints\n"
-     "must be the present leader; --cluster finds it.\n",
-     .min = 1, .max = 1, .expected = "a member id, as 'member list' prints it",
-     .prepare = parse_member, .flags = {CTL_FLAG(cluster)},
+    {"move-leader", NULL, "MEMBER", "make another member the leader",
+     "MEMBER is the name or id of a voter. One of --endpoints must be the\n"
+     "present leader; --cluster finds it.\n",
+     .min = 1, .max = 1, .expected = "the name or id of a member",
+     .names_member = true, .flags = {CTL_FLAG(cluster)},
      .run = run_move_leader},
     {"alarm", "list", "", "print the active alarms", .run = run_alarm_list},
     {"alarm", "disarm", "", "end the alarms that were activated",

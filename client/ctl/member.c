@@ -9,6 +9,8 @@
 #include "client/ctl/verbs.h"
 #include "proto/base/base.h"
 
+#define RESPONSE_TIMEOUT_MS 1000 /* member list */
+
 /* --peer-urls, taken apart. */
 struct urls {
     char *text;
@@ -46,22 +48,6 @@ static int check_urls(struct ctl *ctl)
                          "--peer-urls '%s': expected http://HOST:PORT", urls);
     }
     return CTL_OK;
-}
-
-static int parse_id(struct ctl *ctl)
-{
-    if (!ctl_parse_id(ctl->arguments[0], &ctl->number)) {
-        return ctl_usage(ctl, ctl->verb,
-                         "'%s' is not a member id (in hex, as "
-                         "'member list' prints it)",
-                         ctl->arguments[0]);
-    }
-    return CTL_OK;
-}
-
-static int parse_id_and_urls(struct ctl *ctl)
-{
-    return parse_id(ctl) == CTL_OK ? check_urls(ctl) : CTL_USAGE;
 }
 
 /* ---- the flags for starting the new member ------------------------------- */
@@ -114,7 +100,7 @@ static int report(struct ctl *ctl, enum pawl_status st,
     if (st != PAWL_OK) {
         return ctl_fail(ctl, st);
     }
-    if (ctl->options.format == CTL_JSON) {
+    if (!ctl_is_for_people(&ctl->options)) {
         ctl_print(ctl->out, &ctl->options, ctl_member_list_result,
                   &(struct pawl_member_list_result){r->header, r->members,
                                                     r->n_members});
@@ -192,12 +178,55 @@ static int run_replace(struct ctl *ctl)
                   ctl->n > 1 ? ctl->arguments[1] : "new");
 }
 
+static void print_members(struct ctl *ctl,
+                          const struct pawl_member_list_result *r)
+{
+    struct ctl_members members = {
+        r->header, mem_alloc(r->n_members + 1, sizeof(*members.list)),
+        r->n_members};
+    struct ctl_answers all = {0};
+    bool has_urls = false;
+
+    for (size_t i = 0; i < r->n_members; i++) {
+        has_urls = has_urls || r->members[i].n_client_urls > 0;
+    }
+    if (has_urls && ctl_open_members(ctl, r) == CTL_OK) {
+        all = ctl_ask_all(ctl, RESPONSE_TIMEOUT_MS, ctl_ask_status);
+    }
+    for (size_t i = 0; i < r->n_members; i++) {
+        members.list[i].member = &r->members[i];
+        for (size_t k = 0; k < all.n; k++) {
+            members.list[i].responds |=
+                all.list[k].status != NULL &&
+                all.list[k].status->header.member_id == r->members[i].id;
+        }
+    }
+    ctl_print(ctl->out, &ctl->options, ctl_members_result, &members);
+    ctl_answers_release(&all);
+    free(members.list);
+}
+
+/* Without a quorum the list is needed most: then it is that of one member. */
 static int run_list(struct ctl *ctl)
 {
     struct pawl_member_list_result *r;
     enum pawl_status st = pawl_member_list(ctl->pawl, &r);
+    int code = st == PAWL_OK ? CTL_OK : ctl_fail(ctl, st);
 
-    return ctl_report(ctl, st, ctl_member_list_result, r);
+    pawl_set_call_timeout(ctl->pawl, RESPONSE_TIMEOUT_MS);
+    for (size_t i = 0; code == CTL_UNAVAILABLE && r == NULL &&
+                       i < pawl_endpoint_count(ctl->pawl);
+         i++) {
+        if (pawl_endpoint_members(ctl->pawl, i, &r) == PAWL_OK) {
+            fprintf(ctl->err, "This list of %s may be stale:\n",
+                    pawl_endpoint(ctl->pawl, i));
+        }
+    }
+    if (r != NULL) {
+        print_members(ctl, r);
+    }
+    pawl_free(r);
+    return code;
 }
 
 const struct ctl_verb ctl_member_verbs[] = {
@@ -209,25 +238,30 @@ const struct ctl_verb ctl_member_verbs[] = {
      .max = 1, .expected = "at most one name", .prepare = check_urls,
      .flags = {CTL_FLAG(peer_urls), CTL_FLAG(learner), CTL_FLAG(auto_promote)},
      .run = run_add},
-    {"member", "remove", "ID", "remove a member",
+    {"member", "remove", "MEMBER", "remove a member",
      "The member stops by itself. To let it join again, empty its data\n"
      "directory and use 'member add': it gets a new id.\n",
-     .min = 1, .max = 1, .expected = "one member id", .prepare = parse_id,
-     .run = run_remove},
-    {"member", "update", "ID", "change the peer URLs of a member", .min = 1,
-     .max = 1, .expected = "one member id", .prepare = parse_id_and_urls,
-     .flags = {CTL_FLAG(peer_urls)}, .run = run_update},
-    {"member", "promote", "ID", "turn a learner into a voter", .min = 1,
-     .max = 1, .expected = "one member id", .prepare = parse_id,
+     .min = 1, .max = 1, .expected = "the name or id of a member",
+     .names_member = true, .run = run_remove},
+    {"member", "update", "MEMBER", "change the peer URLs of a member", .min = 1,
+     .max = 1, .expected = "the name or id of a member", .names_member = true,
+     .prepare = check_urls, .flags = {CTL_FLAG(peer_urls)}, .run = run_update},
+    {"member", "promote", "MEMBER", "turn a learner into a voter", .min = 1,
+     .max = 1, .expected = "the name or id of a member", .names_member = true,
      .run = run_promote},
-    {"member", "replace", "ID [NAME]", "replace a member with a new one",
+    {"member", "replace", "MEMBER [NAME]", "replace a member with a new one",
      "The new member joins as a learner. Once it has caught up, it becomes a\n"
-     "voter and member ID is removed, in one step. Start it as after 'member\n"
+     "voter and MEMBER is removed, in one step. Start it as after 'member\n"
      "add'. Use this for a member that is dead or has lost its data.\n",
      .min = 1, .max = 2,
-     .expected = "the id of the old member, or that and a name",
-     .prepare = parse_id_and_urls, .flags = {CTL_FLAG(peer_urls)},
-     .run = run_replace},
-    {"member", "list", "", "print the members of the cluster", .run = run_list},
+     .expected = "the old member, or that and a name for the new one",
+     .names_member = true, .prepare = check_urls,
+     .flags = {CTL_FLAG(peer_urls)}, .run = run_replace},
+    {"member", "list", "", "print the members, and which respond",
+     "The status is 'unreachable' if a member does not respond at its client\n"
+     "URL within a second. Without a quorum, it prints the list of one "
+     "member,\n"
+     "and the exit code is 5.\n",
+     .run = run_list},
     {0},
 };

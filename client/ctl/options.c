@@ -158,10 +158,12 @@ static const struct kind a_wait = {parse_ms, "a duration such as 30s",
                                    .max = INT64_MAX};
 static const struct kind a_ttl = {
     parse_ttl, .expected = "a duration above 0, such as 10s"};
-static const struct kind a_format = {parse_word, "simple, json or table",
+static const struct kind a_format = {parse_word,
+                                     "simple, json, table or fields",
                                      .words = {{"simple", CTL_SIMPLE},
                                                {"json", CTL_JSON},
-                                               {"table", CTL_TABLE}}};
+                                               {"table", CTL_TABLE},
+                                               {"fields", CTL_FIELD_LINES}}};
 static const struct kind a_consistency = {parse_word, "l or s",
                                           .words = {{"l", false}, {"s", true}}};
 static const struct kind an_order = {
@@ -208,7 +210,9 @@ static const struct flag global_flags[] = {
     {"password", "PASSWORD", &a_text, CTL_FLAG(password),
      .help = "the password of --user"},
     {"write-out", "FORMAT", &a_format, CTL_FLAG(format),
-     .help = "simple, json or table (simple)", .letter = 'w'},
+     .help = "simple, json, table or fields (simple)", .letter = 'w'},
+    {"hex", NULL, &a_switch, CTL_FLAG(hex),
+     .help = "bytes in hex; with json or fields: ids in hex"},
     {"help", NULL, &a_switch, CTL_FLAG(help), .help = "this text",
      .letter = 'h'},
 };
@@ -390,6 +394,11 @@ void ctl_options_init(struct ctl_options *o)
     o->key = variable("KEY");
     o->skip_verify = variable_is_true("INSECURE_SKIP_TLS_VERIFY", false);
     o->insecure_transport = variable_is_true("INSECURE_TRANSPORT", true);
+}
+
+bool ctl_is_for_people(const struct ctl_options *o)
+{
+    return o->format == CTL_SIMPLE || o->format == CTL_TABLE;
 }
 
 /* The command may change its directory. */

@@ -9,7 +9,7 @@
 
 #include "client/pawl.h"
 
-enum ctl_format { CTL_SIMPLE, CTL_JSON, CTL_TABLE };
+enum ctl_format { CTL_SIMPLE, CTL_JSON, CTL_TABLE, CTL_FIELD_LINES };
 
 /* The values of all flags. Texts are borrowed from argv or the environment. */
 struct ctl_options {
@@ -22,6 +22,7 @@ struct ctl_options {
     const char *cacert, *cert, *key; /* files; NULL: none */
     bool skip_verify, insecure_transport;
     enum ctl_format format;
+    bool hex;
     bool help;
     /* get, put, del */
     bool prefix, from_key, count_only, keys_only, print_value_only, prev_kv;
@@ -70,6 +71,8 @@ struct ctl_options {
 
 /* The defaults, and the values of the environment. */
 void ctl_options_init(struct ctl_options *o);
+/* True if the output is for people: a verb may add lines of its own. */
+bool ctl_is_for_people(const struct ctl_options *o);
 /* Sets the variables for endpoints and TLS, so that a pawlctl in a command uses
  * the same servers. Call it before a thread is started. */
 void ctl_export_options(const struct ctl_options *o);

@@ -1,8 +1,9 @@
 /*
- * print.c - prints the fields of a result as text, as a table or as JSON.
+ * print.c - prints the fields of a result in each format.
  */
 #include "client/ctl/print.h"
 
+#include <ctype.h>
 #include <inttypes.h>
 #include <json-c/json.h>
 #include <libsmartcols/libsmartcols.h>
@@ -99,6 +100,32 @@ static void print_duration(FILE *out, uint64_t us)
     }
 }
 
+static void print_bytes(struct ctl_printer *p, const struct ctl_field *f)
+{
+    const unsigned char *data = f->bytes.data;
+
+    if (f->type == CTL_TYPE_BYTES && p->format == CTL_SIMPLE &&
+        p->options != NULL && p->options->hex) {
+        for (size_t i = 0; i < f->bytes.size; i++) {
+            fprintf(p->out, "\\x%02x", data[i]);
+        }
+    } else if (f->bytes.size > 0) {
+        fwrite(data, 1, f->bytes.size, p->out);
+    }
+}
+
+/* For programs. With --hex, as the arguments of pawlctl have it. */
+static void print_id(struct ctl_printer *p, const struct ctl_field *f)
+{
+    if (p->options->hex) {
+        fprintf(p->out, "%" PRIx64, f->number);
+    } else if (f->type == CTL_TYPE_LEASE) {
+        fprintf(p->out, "%" PRId64, (int64_t)f->number);
+    } else {
+        fprintf(p->out, "%" PRIu64, f->number);
+    }
+}
+
 /* Item i of a list, as a field of its own. */
 static struct ctl_field item_of(const struct ctl_field *list, size_t i)
 {
@@ -151,9 +178,7 @@ static void print_value(struct ctl_printer *p, const struct ctl_field *f)
         break;
     case CTL_TYPE_TEXT:
     case CTL_TYPE_BYTES:
-        if (f->bytes.size > 0) {
-            fwrite(f->bytes.data, 1, f->bytes.size, p->out);
-        }
+        print_bytes(p, f);
         break;
     case CTL_TYPE_FIELDS:
         for (f = f->fields; f->type != CTL_TYPE_END; f++) {
@@ -218,11 +243,13 @@ static void json_value(struct ctl_printer *p, const struct ctl_field *f)
     p->needs_comma = false;
     switch (f->type) {
     case CTL_TYPE_SIZE:
-    case CTL_TYPE_LEASE:
         fprintf(p->out, "%" PRId64, (int64_t)f->number);
         break;
+    case CTL_TYPE_LEASE:
     case CTL_TYPE_MEMBER:
-        fprintf(p->out, "%" PRIu64, f->number);
+        fputc('"', p->out);
+        print_id(p, f);
+        fputc('"', p->out);
         break;
     case CTL_TYPE_DURATION:
         fputc('"', p->out);
@@ -266,6 +293,104 @@ static void json_value(struct ctl_printer *p, const struct ctl_field *f)
         print_value(p, f);
     }
     p->needs_comma = true;
+}
+
+/* ---- a line for each field ----------------------------------------------- */
+
+/* Where etcdctl's name is not that of JSON with capitals. */
+static const char *const line_names[][2] = {
+    {"cluster_id", "ClusterID"},
+    {"member_id", "MemberID"},
+    {"id", "ID"},
+    {"ttl", "TTL"},
+    {"granted-ttl", "GrantedTTL"},
+    {"keys", "Key"},
+    {"peerURLs", "PeerURL"},
+    {"clientURLs", "ClientURL"},
+    {"dbSize", "DBSize"},
+    {"dbSizeInUse", "DBSizeInUse"},
+    {"dbSizeQuota", "DBSizeQuota"},
+    {"alarm", "AlarmType"},
+};
+
+/* "mod_revision" becomes "ModRevision". */
+static void print_line_name(struct ctl_printer *p, const char *name)
+{
+    for (size_t i = 0; i < ARRAY_LENGTH(line_names); i++) {
+        name = strcmp(name, line_names[i][0]) == 0 ? line_names[i][1] : name;
+    }
+    fputs(p->is_previous ? "\"Prev" : "\"", p->out);
+    for (const char *c = name; *c != '\0'; c++) {
+        if (*c != '_') {
+            fputc(c == name || c[-1] == '_' ? toupper(*c) : *c, p->out);
+        }
+    }
+    fputs("\" : ", p->out);
+}
+
+/* As Go quotes a string. */
+static void print_quoted(FILE *out, struct pawl_bytes b)
+{
+    static const char special[] = "\"\\\a\b\f\n\r\t\v", names[] = "\"\\abfnrtv";
+    const char *data = b.data;
+    locale_t before = locale_use_utf8();
+
+    fputc('"', out);
+    for (size_t i = 0, n; i<b.size; i += n> 0 ? n : 1) {
+        const char *found = memchr(special, data[i], sizeof(special) - 1);
+
+        n = printable_size(data + i, b.size - i);
+        if (found != NULL) {
+            fprintf(out, "\\%c", names[found - special]);
+        } else if (n == 0) {
+            fprintf(out, "\\x%02x", (unsigned char)data[i]);
+        } else {
+            fwrite(data + i, 1, n, out);
+        }
+    }
+    fputc('"', out);
+    locale_restore(before);
+}
+
+static void print_line(struct ctl_printer *p, const char *name,
+                       const struct ctl_field *f)
+{
+    print_line_name(p, name);
+    if (f->type == CTL_TYPE_LEASE || f->type == CTL_TYPE_MEMBER) {
+        print_id(p, f);
+    } else if (f->type == CTL_TYPE_SIZE) {
+        fprintf(p->out, "%" PRId64, (int64_t)f->number);
+    } else if (f->type == CTL_TYPE_TEXT || f->type == CTL_TYPE_BYTES) {
+        print_quoted(p->out, f->bytes);
+    } else {
+        print_value(p, f);
+    }
+    fputc('\n', p->out);
+}
+
+/* Records and lists have no line of their own. */
+static void print_lines(struct ctl_printer *p, const struct ctl_field *f)
+{
+    for (; f->type != CTL_TYPE_END; f++) {
+        if (f->name == NULL || f->json == CTL_NEVER) {
+            continue;
+        }
+        if (f->type == CTL_TYPE_FIELDS) {
+            print_lines(p, f->fields);
+        } else if (f->type == CTL_TYPE_RECORD || f->type == CTL_TYPE_LIST) {
+            p->is_previous = strncmp(f->name, "prev_", 5) == 0;
+            print_value(p, f);
+            p->is_previous = false;
+        } else if (f->type == CTL_TYPE_TEXTS || f->type == CTL_TYPE_KEYS) {
+            for (size_t i = 0; i < f->n; i++) {
+                struct ctl_field item = item_of(f, i);
+
+                print_line(p, f->name, &item);
+            }
+        } else {
+            print_line(p, f->name, f);
+        }
+    }
 }
 
 /* ---- tables -------------------------------------------------------------- */
@@ -398,6 +523,8 @@ void ctl_record(struct ctl_printer *p, const struct ctl_field *fields,
     find_columns(fields, &columns);
     if (p->format == CTL_JSON) {
         json_value(p, &(struct ctl_field){NULL, NULL, CTL_FIELDS(fields)});
+    } else if (p->format == CTL_FIELD_LINES) {
+        print_lines(p, fields);
     } else if (p->format == CTL_TABLE && columns.n > 0) {
         add_row(p, &columns);
     } else if (text != NULL) {

@@ -1,5 +1,6 @@
 /*
- * print.h - prints a result as text, as a table or as JSON.
+ * print.h - prints a result as text, as a table, as JSON, or as a line for each
+ * field.
  *
  * A result is described once, by a function that passes its fields and its text
  * to ctl_record(). For example:
@@ -13,7 +14,9 @@
  *     ctl_record(p, fields, "lease {ID} granted with TTL({TTL}s)\n");
  *
  * JSON has the fields that have a name, in etcdctl's format: one line, bytes in
- * base64. A table has those with a column; the records of a list are its rows.
+ * base64. But ids are strings, since jq and JavaScript round numbers of 64
+ * bits. The lines of fields are the same, with the names that etcdctl has
+ * there. A table has those with a column; the records of a list are its rows.
  * A record without columns is printed as text instead.
  */
 #ifndef PAWL_CTL_PRINT_H
@@ -29,6 +32,7 @@ struct ctl_printer {
     enum ctl_format format; /* a result may change CTL_TABLE to CTL_SIMPLE */
     struct libscols_table *table; /* rows that are not printed yet; NULL */
     bool needs_comma;             /* before the next name or value of JSON */
+    bool is_previous; /* the lines of fields are those of a previous pair */
 };
 
 /* Calls ctl_record() or ctl_list() for a result. If it does not, a list leaves
@@ -41,8 +45,8 @@ enum ctl_type {
     CTL_TYPE_UNSIGNED,
     CTL_TYPE_SIZE,     /* "25 kB"; a number in JSON */
     CTL_TYPE_DURATION, /* of microseconds: "1.293ms", also in JSON */
-    CTL_TYPE_LEASE,    /* 16 hex digits, none for 0; a number in JSON */
-    CTL_TYPE_MEMBER,   /* hex; a number in JSON */
+    CTL_TYPE_LEASE,    /* 16 hex digits, none for 0; decimal in JSON */
+    CTL_TYPE_MEMBER,   /* or a cluster: hex; decimal in JSON */
     CTL_TYPE_BOOL,
     CTL_TYPE_TEXT,
     CTL_TYPE_BYTES,

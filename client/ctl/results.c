@@ -6,8 +6,8 @@
 /* Leases have these beside their own fields. */
 /* clang-format off */
 #define HEADER_FIELDS(h)                                                       \
-    {"cluster_id", NULL, CTL_UNSIGNED((h)->cluster_id)},                       \
-    {"member_id", NULL, CTL_UNSIGNED((h)->member_id)},                         \
+    {"cluster_id", NULL, CTL_MEMBER((h)->cluster_id)},                         \
+    {"member_id", NULL, CTL_MEMBER((h)->member_id)},                           \
     {"revision", NULL, CTL_NUMBER((h)->revision)},                             \
     {"raft_term", NULL, CTL_UNSIGNED((h)->raft_term)}
 /* clang-format on */
@@ -131,7 +131,10 @@ static void describe_event(struct ctl_printer *p, const void *result)
         {0},
     };
 
-    ctl_record(p, fields,
+    if (p->format == CTL_FIELD_LINES) { /* etcdctl has a name there */
+        fprintf(p->out, "\"Type\" : %s\n", e->deleted ? "DELETE" : "PUT");
+    }
+    ctl_record(p, fields + (p->format == CTL_FIELD_LINES),
                e->deleted ? "DELETE\n{prev_kv}{kv}" : "PUT\n{prev_kv}{kv}");
 }
 
@@ -298,23 +301,54 @@ void ctl_check_result(struct ctl_printer *p, const void *result)
 
 /* ---- the cluster --------------------------------------------------------- */
 
-static void describe_member(struct ctl_printer *p, const void *result)
+/* responds NULL: the member was not asked. */
+static void describe_member_as(struct ctl_printer *p,
+                               const struct pawl_member *m,
+                               const bool *responds)
 {
-    const struct pawl_member *m = result;
+    const char *status = m->name[0] == '\0'              ? "unstarted"
+                         : responds == NULL || *responds ? "started"
+                                                         : "unreachable";
     const struct ctl_field fields[] = {
         {"ID", "ID", CTL_MEMBER(m->id)},
-        {NULL, "STATUS",
-         CTL_TEXT(m->name[0] != '\0' ? "started" : "unstarted")},
+        {NULL, "STATUS", CTL_TEXT(status)},
         {"name", "NAME", CTL_TEXT(m->name)},
         {"peerURLs", "PEER ADDRS",
          CTL_TEXTS(m->peer_urls, m->n_peer_urls, ",")},
         {"clientURLs", "CLIENT ADDRS",
          CTL_TEXTS(m->client_urls, m->n_client_urls, ",")},
         {"isLearner", "IS LEARNER", CTL_BOOL(m->is_learner)},
+        {"responds", NULL, CTL_BOOL(responds != NULL && *responds),
+         .json = responds != NULL ? CTL_ALWAYS : CTL_NEVER},
         {0},
     };
 
     ctl_record(p, fields, NULL);
+}
+
+static void describe_member(struct ctl_printer *p, const void *result)
+{
+    describe_member_as(p, result, NULL);
+}
+
+static void describe_asked_member(struct ctl_printer *p, const void *result)
+{
+    const struct ctl_member *m = result;
+
+    describe_member_as(p, m->member, &m->responds);
+}
+
+void ctl_members_result(struct ctl_printer *p, const void *result)
+{
+    const struct ctl_members *r = result;
+    const struct ctl_field fields[] = {
+        {CTL_HEADER(r)},
+        {"members", NULL, CTL_LIST(r->list, r->n, describe_asked_member),
+         .json = CTL_ALWAYS},
+        {0},
+    };
+
+    ctl_record(p, fields, "{members}");
 }
 
 void ctl_member_list_result(struct ctl_printer *p, const void *result)
@@ -334,7 +368,8 @@ static void describe_alarm(struct ctl_printer *p, const void *result)
 {
     const struct pawl_alarm *a = result;
     const struct ctl_field fields[] = {
-        {"memberID", NULL, CTL_UNSIGNED(a->member_id)},
+        {"memberID", NULL, CTL_MEMBER(a->member_id)},
+        {"decimal", NULL, CTL_UNSIGNED(a->member_id), .json = CTL_NEVER},
         {"alarm", NULL, CTL_NUMBER(a->kind)},
         {NULL, "MEMBER", CTL_MEMBER(a->member_id)},
         {NULL, "ALARM",
@@ -342,7 +377,7 @@ static void describe_alarm(struct ctl_printer *p, const void *result)
         {0},
     };
 
-    ctl_record(p, fields, "memberID:{memberID} alarm:{ALARM} \n");
+    ctl_record(p, fields, "memberID:{decimal} alarm:{ALARM} \n");
 }
 
 void ctl_alarms_result(struct ctl_printer *p, const void *result)

@@ -26,6 +26,16 @@ struct ctl_answers {
     size_t n;
 };
 
+/* The members, after each was asked for its status. */
+struct ctl_members {
+    struct pawl_header header;
+    struct ctl_member {
+        const struct pawl_member *member;
+        bool responds;
+    } * list;
+    size_t n;
+};
+
 #define SHA256_BYTES 32
 
 /* What a backup file holds. */
@@ -49,6 +59,7 @@ ctl_describe ctl_lock_result;
 ctl_describe ctl_release_result;
 ctl_describe ctl_check_result;
 ctl_describe ctl_member_list_result;
+ctl_describe ctl_members_result; /* struct ctl_members */
 ctl_describe ctl_alarms_result;
 ctl_describe ctl_status_result; /* struct ctl_answers, without the errors */
 ctl_describe ctl_hash_result;   /* likewise */

@@ -170,7 +170,7 @@ static int run_save(struct ctl *ctl)
     if (st != PAWL_OK) {
         return ctl_fail(ctl, st);
     }
-    if (ctl->options.format != CTL_JSON) {
+    if (ctl_is_for_people(&ctl->options)) {
         fprintf(ctl->out, "Snapshot saved at %s\n", path);
     }
     if (look_into(path, &c) == NULL) { /* else it is one of etcd */

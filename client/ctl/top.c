@@ -26,6 +26,7 @@
 
 struct top {
     struct ctl *ctl;
+    int columns; /* of the output */
     struct pawl_member_list_result *members;
     struct ctl_answers now, before; /* of those members that have an address */
 };
@@ -93,6 +94,9 @@ static bool take_members(struct top *t, const struct ctl_answers *r)
 /* ---- the screen ---------------------------------------------------------- */
 
 #define CELL_BYTES 32
+#define COLUMNS 80 /* unless a terminal has more */
+#define NAME_COLUMNS_MAX 16
+#define ROW "%-*.*s  %-11s %7s %7s %7s %6s  %-7s "
 
 /* Requests per second since the last round; -1: unknown. */
 static double request_rate(const struct ctl_answers *before,
@@ -135,6 +139,20 @@ static void print_lag(char *text, const struct ctl_answer *leader,
     }
 }
 
+/* Without its scheme. "~" ends one that is longer than room. */
+static void print_address(FILE *out, const struct pawl_member *m, int room)
+{
+    const char *url = m->n_client_urls > 0 ? m->client_urls[0] : "-";
+    const char *scheme_end = strstr(url, "://");
+    const char *address = scheme_end != NULL ? scheme_end + 3 : url;
+
+    if ((int)strlen(address) <= room) {
+        fprintf(out, "%s\n", address);
+    } else {
+        fprintf(out, "%.*s~\n", room > 1 ? room - 1 : 0, address);
+    }
+}
+
 /* a: NULL if the member has no address yet. */
 static void print_member(FILE *out, const struct top *t, int name_width,
                          const struct pawl_member *m,
@@ -142,6 +160,7 @@ static void print_member(FILE *out, const struct top *t, int name_width,
 {
     char lag[CELL_BYTES] = "-", size[CELL_BYTES] = "-", space[CELL_BYTES] = "-";
     char rate[CELL_BYTES] = "-";
+    int used;
 
     print_lag(lag, find_leader(&t->now), m->id);
     if (a != NULL && a->status != NULL) {
@@ -156,10 +175,10 @@ static void print_member(FILE *out, const struct top *t, int name_width,
             snprintf(rate, sizeof(rate), "%.0f", per_second);
         }
     }
-    fprintf(out, "%-*s  %-11s %7s %7s %7s %7s  %-7s  %s\n", name_width, m->name,
-            role(a), lag, size, space, rate,
-            a != NULL && a->status != NULL ? a->status->version : "-",
-            m->n_client_urls > 0 ? m->client_urls[0] : "-");
+    used = fprintf(out, ROW, name_width, name_width, m->name, role(a), lag,
+                   size, space, rate,
+                   a != NULL && a->status != NULL ? a->status->version : "-");
+    print_address(out, m, t->columns - used);
 }
 
 static void print_locks(FILE *out, const struct ctl_answers *r)
@@ -239,8 +258,9 @@ static void print_text(FILE *out, const struct top *t)
 
         width = size > width ? size : width;
     }
-    fprintf(out, "%-*s  %-11s %7s %7s %7s %7s  %-7s  %s\n", width, "MEMBER",
-            "ROLE", "LAG", "DB", "FREE", "REQ/S", "VERSION", "ADDRESS");
+    width = width < NAME_COLUMNS_MAX ? width : NAME_COLUMNS_MAX;
+    fprintf(out, ROW "ADDRESS\n", width, width, "MEMBER", "ROLE", "LAG", "DB",
+            "FREE", "REQ/S", "VERSION");
     for (size_t i = 0, next = 0; i < list->n_members; i++) {
         print_member(out, t, width, &list->members[i],
                      next_answer(t, i, &next));
@@ -322,25 +342,45 @@ static bool terminal_wait(const struct terminal *t)
     return true;
 }
 
+/* Breaks long lines: at a space if there is one. */
+static void print_wrapped(FILE *out, const char *text, size_t columns)
+{
+    while (*text != '\0') {
+        size_t size = strcspn(text, "\n");
+
+        if (size > columns) {
+            const char *space = memrchr(text + 1, ' ', columns);
+
+            size = space != NULL ? (size_t)(space - text) : columns;
+        }
+        fprintf(out, "%.*s\n", (int)size, text);
+        text += size + (text[size] == ' ' || text[size] == '\n');
+    }
+}
+
 /* Control characters in names and errors are escaped. The last lines are left
  * out if the terminal is too small. */
-static void draw(const struct top *t, bool in_place)
+static void draw(struct top *t, bool in_place)
 {
     FILE *out = t->ctl->out;
     struct winsize window = {0};
-    char *text = NULL, *rest, *line;
+    char *long_lines = NULL, *text = NULL, *rest, *line;
     size_t size;
-    FILE *f = ctl_memstream(&text, &size);
+    FILE *f = ctl_memstream(&long_lines, &size);
 
+    (void)ioctl(fileno(out), TIOCGWINSZ, &window); /* 0: unknown */
+    t->columns = window.ws_col > COLUMNS ? window.ws_col : COLUMNS;
     print_text(f, t);
     fclose(f);
+    f = ctl_memstream(&text, &size);
+    print_wrapped(f, long_lines, (size_t)t->columns);
+    fclose(f);
+    free(long_lines);
     rest = text;
-    if (in_place) {
-        (void)ioctl(fileno(out), TIOCGWINSZ, &window); /* 0: unknown */
-        fputs(HOME, out);
-    }
-    for (size_t row = 1; (line = strsep(&rest, "\n")) != NULL && rest != NULL &&
-                         (window.ws_row == 0 || row < window.ws_row);
+    fputs(in_place ? HOME : "", out);
+    for (size_t row = 1;
+         (line = strsep(&rest, "\n")) != NULL && rest != NULL &&
+         (!in_place || window.ws_row == 0 || row < window.ws_row);
          row++) {
         ctl_print_escaped(out, pawl_text(line));
         fputs(in_place ? CLEAR_LINE "\n" : "\n", out);
@@ -387,6 +427,23 @@ static bool next_round(struct top *t, int *code)
     return true;
 }
 
+/* A member may report a leader that has lost its quorum. A linearizable read
+ * decides. */
+static int check_quorum(struct top *t)
+{
+    for (size_t i = 0; i < t->now.n; i++) {
+        const struct ctl_answer *a = &t->now.list[i];
+
+        if (a->status != NULL && a->status->leader != 0) {
+            enum pawl_status st = pawl_member_list(t->ctl->pawl, NULL);
+
+            return st == PAWL_OK ? CTL_OK : ctl_fail(t->ctl, st);
+        }
+    }
+    fprintf(t->ctl->err, "Error: no member has a leader\n");
+    return CTL_UNAVAILABLE;
+}
+
 /* The rates need two rounds. */
 static int print_once(struct top *t)
 {
@@ -396,6 +453,7 @@ static int print_once(struct top *t)
         poll(NULL, 0, PERIOD_MS);
         if (next_round(t, &code)) {
             draw(t, false);
+            code = check_quorum(t);
         }
     }
     return code;
@@ -441,7 +499,8 @@ const struct ctl_verb ctl_top_verbs[] = {
      "size of its database. FREE: space on its disk. REQ/S: requests of "
      "clients.\n\n"
      "q or Ctrl-C ends it. With --once, or if the output is not a terminal,\n"
-     "it measures for a second, prints one overview, and exits.\n",
+     "it measures for a second, prints one overview, and exits: with 5 if\n"
+     "the cluster has no quorum.\n",
      .flags = {CTL_FLAG(once)}, .run = run_top},
     {0},
 };

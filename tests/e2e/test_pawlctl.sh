@@ -139,6 +139,12 @@ for endpoint in ${PAWLCTL_ENDPOINTS//,/ }; do
     check "the leader moves to $endpoint" \
         until_true move_leader "$endpoint" "$id"
 done
+check "a member's name is as good as its id" \
+    until_true move_leader "${PAWLCTL_ENDPOINTS%%,*}" n1
+check "an unknown name gets the list" \
+    grep -qx '  [0-9a-f]* n2' <(ctl member remove n9 2>&1)
+lease=$(ctl lease grant 600 -w json --hex | jq -r .ID)
+check "an id goes through jq" ctl lease revoke "$lease"
 
 # ---- calls without a command --------------------------------------------------
 downgrade() { # ACTION VERSION TEXT: the response has the text
@@ -200,6 +206,8 @@ check "a member starts with what 'member add' prints, and votes" \
 
 # ---- limits -------------------------------------------------------------------
 cluster_kill "$dir" n4
+check "member list shows that it does not respond" \
+    grep -q ", unreachable, n4, " <(ctl member list)
 echo --max-concurrent-streams=1 >>"$dir/n4.command"
 member_restart "$dir" n4
 until_true pawlctl --endpoints "127.0.0.1:${ports[1]}" get a >>"$dir/start.log" 2>&1
@@ -227,3 +235,17 @@ check "older revisions are compacted" grep -q compacted <(ctl get a --rev $((las
 check "defrag returns the free space" until_true is_small_after_defrag
 check "defrag names each endpoint" test "$(grep -c ^Finished "$dir/defrag.log")" -eq 3
 check "the alarm ends" until_true eval '! has_alarm'
+
+# ---- no quorum ----------------------------------------------------------------
+check "top --once succeeds with a quorum" ctl top --once
+cluster_kill "$dir" n3
+cluster_kill "$dir" n4
+pawlctl --command-timeout 1s top --once >"$dir/top" 2>"$dir/top.log"
+check "top --once fails without one" test $? -eq 5
+check "top fits 80 columns, with its errors" test "$(wc -L <"$dir/top")" -le 80
+has_stale_list() {
+    pawlctl --command-timeout 200ms member list >"$dir/list" 2>"$dir/list.log"
+    [ $? -eq 5 ] && [ "$(cut -d, -f2 "$dir/list" | sort | xargs)" = \
+        "started started unreachable unreachable" ]
+}
+check "member list works without a quorum, and fails" until_true has_stale_list

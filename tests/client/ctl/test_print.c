@@ -42,7 +42,8 @@ static const struct pawl_header header = {UINT64_C(0xfedcba9876543210),
                                           0x2e1259d415f2a040, 9, 2};
 /* The first is above INT64_MAX: unsigned. */
 #define HEADER                                                                 \
-    "\"cluster_id\":18364758544493064720,\"member_id\":3319814642761637952,"   \
+    "\"cluster_id\":\"18364758544493064720\",\"member_id\":"                   \
+    "\"3319814642761637952\","                                                 \
     "\"revision\":9,\"raft_term\":2"
 
 static const struct pawl_kv kvs[] = {
@@ -86,7 +87,7 @@ START_TEST(get_in_json_is_base64_and_leaves_out_what_is_zero)
         "{\"key\":\"Zm9v\",\"create_revision\":2,\"mod_revision\":4,"
         "\"version\":3,\"value\":\"YmFy\"},"
         "{\"key\":\"AP8=\",\"create_revision\":5,\"mod_revision\":5,"
-        "\"version\":1,\"lease\":-1}],\"more\":true,\"count\":7}\n");
+        "\"version\":1,\"lease\":\"-1\"}],\"more\":true,\"count\":7}\n");
 }
 END_TEST
 
@@ -180,7 +181,8 @@ START_TEST(leases_are_printed_as_etcdctl_does)
     ctl_print(out, &simple, ctl_grant_result, &lease);
     ck_assert_printed("lease 0000000000000abc granted with TTL(60s)\n");
     ctl_print(out, &json, ctl_grant_result, &lease);
-    ck_assert_printed("{" HEADER ",\"ID\":2748,\"TTL\":60,\"Error\":\"\"}\n");
+    ck_assert_printed("{" HEADER
+                      ",\"ID\":\"2748\",\"TTL\":60,\"Error\":\"\"}\n");
     ctl_print(out, &simple, ctl_renewal_result, &lease);
     ck_assert_printed("lease 0000000000000abc keepalived with TTL(60)\n");
     ctl_print(out, &json, ctl_header_result, &header);
@@ -193,7 +195,8 @@ START_TEST(leases_are_printed_as_etcdctl_does)
     ck_assert_printed("lease 0000000000000abc granted with TTL(60s), "
                       "remaining(59s), attached keys([a b])\n");
     ctl_print(out, &json, ctl_lease_info, &info);
-    ck_assert_printed("{" HEADER ",\"id\":2748,\"ttl\":59,\"granted-ttl\":60,"
+    ck_assert_printed("{" HEADER
+                      ",\"id\":\"2748\",\"ttl\":59,\"granted-ttl\":60,"
                       "\"keys\":[\"YQ==\",\"Yg==\"]}\n");
     info.ttl_s = -1;
     ctl_print(out, &simple, ctl_lease_info, &info);
@@ -201,7 +204,8 @@ START_TEST(leases_are_printed_as_etcdctl_does)
     ctl_print(out, &simple, ctl_lease_list_result, &list);
     ck_assert_printed("found 2 leases\n0000000000000abc\nffffffffffffffff\n");
     ctl_print(out, &json, ctl_lease_list_result, &list);
-    ck_assert_printed("{" HEADER ",\"leases\":[{\"id\":2748},{\"id\":-1}]}\n");
+    ck_assert_printed("{" HEADER
+                      ",\"leases\":[{\"id\":\"2748\"},{\"id\":\"-1\"}]}\n");
 }
 END_TEST
 
@@ -216,7 +220,7 @@ START_TEST(locks_are_printed_with_their_tokens)
     ck_assert_printed("n/abc\n17\n");
     ctl_print(out, &json, ctl_lock_result, &lock);
     ck_assert_printed("{\"header\":{" HEADER "},\"key\":\"bi9hYmM=\","
-                      "\"token\":17,\"lease\":2748,\"ttl\":10}\n");
+                      "\"token\":17,\"lease\":\"2748\",\"ttl\":10}\n");
     ctl_print(out, &simple, ctl_check_result, &check);
     ck_assert_printed("n/abc\n17\nann\n");
     ctl_print(out, &json, ctl_check_result, &check);
@@ -271,7 +275,7 @@ START_TEST(members_and_endpoints_are_printed_as_etcdctl_does)
     ck_assert_printed("abc, started, n1, http://a:1,http://b:2, http://a:1, "
                       "false\n");
     ctl_print(out, &json, ctl_member_list_result, &members);
-    ck_assert_printed("{\"header\":{" HEADER "},\"members\":[{\"ID\":2748,"
+    ck_assert_printed("{\"header\":{" HEADER "},\"members\":[{\"ID\":\"2748\","
                       "\"name\":\"n1\",\"peerURLs\":[\"http://a:1\","
                       "\"http://b:2\"],\"clientURLs\":[\"http://a:1\"]}]}\n");
     ctl_print(out, &simple, ctl_status_result,
@@ -282,7 +286,7 @@ START_TEST(members_and_endpoints_are_printed_as_etcdctl_does)
               &(struct ctl_answers){statuses, 2});
     ck_assert_printed("[{\"Endpoint\":\"h:2\",\"Status\":{\"header\":{" HEADER
                       "},\"version\":\"3.5.0\",\"dbSize\":24576,"
-                      "\"leader\":3319814642761637952,\"raftIndex\":17,"
+                      "\"leader\":\"3319814642761637952\",\"raftIndex\":17,"
                       "\"raftTerm\":2,\"raftAppliedIndex\":16}}]\n");
     ctl_print(out, &simple, ctl_health_result,
               &(struct ctl_answers){healths, 2});
@@ -313,7 +317,7 @@ START_TEST(alarms_hashes_and_backups_have_each_format)
     ck_assert_printed("MEMBER ALARM\n1a     NOSPACE\n");
     ctl_print(out, &json, ctl_alarms_result, &alarms);
     ck_assert_printed("{\"header\":{" HEADER "},"
-                      "\"alarms\":[{\"memberID\":26,\"alarm\":1}]}\n");
+                      "\"alarms\":[{\"memberID\":\"26\",\"alarm\":1}]}\n");
     alarms.n_alarms = 0;
     ctl_print(out, &json, ctl_alarms_result, &alarms);
     ck_assert_printed("{\"header\":{" HEADER "}}\n");
@@ -321,6 +325,37 @@ START_TEST(alarms_hashes_and_backups_have_each_format)
     ck_assert_printed("ENDPOINT HASH REVISION\nh:2        77        9\n");
     ctl_print(out, &table, ctl_backup_result, &backup);
     ck_assert_printed("HASH REVISION KEYS   SIZE\nab12        9    3 1.0 kB\n");
+}
+END_TEST
+
+START_TEST(fields_are_lines_as_etcdctl_prints_them)
+{
+    const struct pawl_kv kv = {{"k", 1}, {"\"\n\xff\u00e9", 5}, 2, 4, 3, 0};
+    struct pawl_put_result put = {header, &kv};
+
+    simple.format = CTL_FIELD_LINES;
+    ctl_print(out, &simple, ctl_put_result, &put);
+    ck_assert_printed("\"ClusterID\" : 18364758544493064720\n"
+                      "\"MemberID\" : 3319814642761637952\n"
+                      "\"Revision\" : 9\n\"RaftTerm\" : 2\n"
+                      "\"PrevKey\" : \"k\"\n\"PrevCreateRevision\" : 2\n"
+                      "\"PrevModRevision\" : 4\n\"PrevVersion\" : 3\n"
+                      "\"PrevValue\" : \"\\\"\\n\\xff\u00e9\"\n"
+                      "\"PrevLease\" : 0\n");
+}
+END_TEST
+
+START_TEST(hex_is_for_bytes_in_text_and_for_ids_in_json)
+{
+    struct pawl_get_result r = {.kvs = &kvs[1], .n_kvs = 1};
+
+    simple.hex = json.hex = true;
+    ctl_print(out, &simple, ctl_get_result, &r);
+    ck_assert_printed("\\x00\\xff\n\n");
+    ctl_print(out, &json, ctl_get_result, &r);
+    ck_assert_printed("{\"header\":{},\"kvs\":[{\"key\":\"AP8=\","
+                      "\"create_revision\":5,\"mod_revision\":5,"
+                      "\"version\":1,\"lease\":\"ffffffffffffffff\"}]}\n");
 }
 END_TEST
 
@@ -363,6 +398,8 @@ int main(void)
     tcase_add_test(t, locks_are_printed_with_their_tokens);
     tcase_add_test(t, members_and_endpoints_are_printed_as_etcdctl_does);
     tcase_add_test(t, alarms_hashes_and_backups_have_each_format);
+    tcase_add_test(t, fields_are_lines_as_etcdctl_prints_them);
+    tcase_add_test(t, hex_is_for_bytes_in_text_and_for_ids_in_json);
     tcase_add_test(t, sizes_are_short);
     suite_add_tcase(s, t);
     return suite_main(s);
