@@ -10,6 +10,7 @@
  *     identity.c   the cluster that the endpoints belong to
  *     result.c     the memory of results
  *     kv.c txn.c lease.c lock.c auth.c cluster.c member.c   the requests
+ *     history.c    changes of a key, times, diff and revert
  *     snapshot.c   saves a snapshot stream to a file
  *     keepalive.c  keeps a lease alive from a thread
  *     watch.c      receives events in a thread
@@ -259,6 +260,12 @@ void delete_fill(void *result, struct pawl_delete_result *to,
 enum pawl_status write_run(struct pawl *p, struct request *r,
                            const struct pawl_fence *fence,
                            const char *guarded_path, void *result);
+
+/* ---- txn.c --------------------------------------------------------------- */
+
+/* Add a comparison: no key of the range has a mod_revision above this one. */
+void txn_if_not_put_after(struct pawl_txn *t, const struct range *range,
+                          int64_t revision);
 
 /* ---- lock.c -------------------------------------------------------------- */
 

@@ -408,6 +408,90 @@ PAWL_API enum pawl_status pawl_txn_commit(struct pawl *p,
                                           const struct pawl_fence *fence,
                                           struct pawl_txn_result **result);
 
+/* ---- the history of keys ------------------------------------------------- */
+
+/*
+ * Revisions can be read until they are compacted; then these calls return
+ * PAWL_OUT_OF_RANGE. A time is in seconds since 1970, by the clock of the
+ * member that was the leader. An etcd keeps no times: PAWL_UNSUPPORTED.
+ */
+struct pawl_change {
+    int64_t revision;
+    int64_t time_s;
+    const char *user;         /* "": none, as for the expiry of a lease */
+    const struct pawl_kv *kv; /* what was put; NULL: the key was deleted */
+};
+
+struct pawl_history_options {
+    int64_t before; /* only changes below this revision; 0: all */
+    int64_t limit;  /* at most so many; a result never has more than 100 */
+};
+
+struct pawl_history_result {
+    struct pawl_header header;
+    const struct pawl_change *changes; /* n_changes; the newest first */
+    size_t n_changes;
+    bool more; /* call it again, with the last revision as before */
+    int64_t compact_revision; /* older changes may be missing; 0: none is */
+};
+
+/* The changes of one key. */
+PAWL_API enum pawl_status
+pawl_history(struct pawl *p, struct pawl_bytes key,
+             const struct pawl_history_options *options,
+             struct pawl_history_result **result);
+
+struct pawl_revision_result {
+    struct pawl_header header;
+    int64_t revision; /* for pawl_get_options, a diff or a revert */
+    int64_t time_s;   /* when it was written; 0: the store was empty */
+};
+
+/* The revision of the store at the end of that second. If it is compacted,
+ * pawl_error() names the oldest available time. */
+PAWL_API enum pawl_status
+pawl_revision_at(struct pawl *p, int64_t time_s,
+                 struct pawl_revision_result **result);
+
+/* The pairs are borrowed for the call; NULL: the key does not exist at that
+ * revision. If it returns false, pawl_diff() ends with PAWL_OK. */
+typedef bool pawl_on_difference(void *context, const struct pawl_kv *before,
+                                const struct pawl_kv *after);
+
+/*
+ * Call on_difference() for each key with that prefix whose value differs
+ * between two revisions, in key order. A revision 0 is the newest. It reads all
+ * of these keys twice, in pages; call_timeout_ms applies to each page.
+ */
+PAWL_API enum pawl_status pawl_diff(struct pawl *p, struct pawl_bytes prefix,
+                                    int64_t from, int64_t to,
+                                    pawl_on_difference *on_difference,
+                                    void *context);
+
+struct pawl_revert_options {
+    bool prefix; /* all keys that begin with key */
+    const struct pawl_fence *fence;
+};
+
+struct pawl_revert_result {
+    struct pawl_header header;
+    int64_t put, deleted; /* numbers of keys */
+};
+
+/*
+ * Give keys the values that they had at revision to, and delete those that did
+ * not exist then. It reads the keys, and writes those that differ in one
+ * transaction. An existing key keeps its lease; a deleted one gets its old one.
+ *
+ * PAWL_REFUSED    a key was changed between the read and the write
+ * PAWL_NOT_FOUND  such an old lease has ended
+ * PAWL_INVALID    the transaction is too large: by default, above 127 keys
+ */
+PAWL_API enum pawl_status pawl_revert(struct pawl *p, struct pawl_bytes key,
+                                      int64_t to,
+                                      const struct pawl_revert_options *options,
+                                      struct pawl_revert_result **result);
+
 /* ---- leases -------------------------------------------------------------- */
 
 struct pawl_lease_result {

@@ -101,6 +101,13 @@ void pawl_txn_if_value(struct pawl_txn *t, struct pawl_bytes key,
     c->value = keep(t, bytes_to(value));
 }
 
+void txn_if_not_put_after(struct pawl_txn *t, const struct range *range,
+                          int64_t revision)
+{
+    pawl_txn_if(t, PAWL_KEY_MOD_REVISION, range->key, PAWL_LESS, revision + 1);
+    t->compares[t->n_compares - 1]->range_end = keep(t, bytes_to(range->end));
+}
+
 /* ---- operations ---------------------------------------------------------- */
 
 /* request: in the arena, of the type that belongs to request_case. */

@@ -55,25 +55,25 @@ const struct pawl_fence *ctl_fence(const struct ctl *ctl)
 
 /* ---- put ----------------------------------------------------------------- */
 
-/* All of standard input becomes ctl->input. */
-static int read_value(struct ctl *ctl)
+int ctl_read_input(struct ctl *ctl, FILE *in, const char *name,
+                   size_t bytes_max)
 {
     struct buffer b = {0};
     size_t n;
 
-    if (isatty(STDIN_FILENO)) {
-        fprintf(ctl->err, "Type the value; Ctrl-D at the beginning of a "
+    if (isatty(fileno(in))) {
+        fprintf(ctl->err, "Type the input; Ctrl-D at the beginning of a "
                           "line ends it.\n");
     }
     do {
         buffer_reserve(&b, BUFSIZ);
-        n = fread(b.data + b.size, 1, BUFSIZ, stdin);
+        n = fread(b.data + b.size, 1, BUFSIZ, in);
         b.size += n;
-    } while (n == BUFSIZ && b.size < STDIN_BYTES_MAX);
+    } while (n == BUFSIZ && b.size < bytes_max);
     ctl->input = (char *)b.data;
     ctl->input_size = b.size;
-    if (n == BUFSIZ || ferror(stdin)) {
-        fprintf(ctl->err, "Error: standard input: %s\n",
+    if (n == BUFSIZ || ferror(in)) {
+        fprintf(ctl->err, "Error: %s: %s\n", name,
                 strerror(n == BUFSIZ ? EFBIG : errno));
         return CTL_FAILED;
     }
@@ -106,7 +106,9 @@ static int prepare_put(struct ctl *ctl)
         ctl->input_size = strlen(ctl->input);
         return CTL_OK;
     }
-    return ctl->options.ignore_value ? CTL_OK : read_value(ctl);
+    return ctl->options.ignore_value
+               ? CTL_OK
+               : ctl_read_input(ctl, stdin, "standard input", STDIN_BYTES_MAX);
 }
 
 static int run_put(struct ctl *ctl)
@@ -137,6 +139,18 @@ struct pawl_bytes ctl_range_end(const struct ctl *ctl)
     return pawl_text(ctl->n == 2 ? ctl->arguments[1] : "");
 }
 
+enum pawl_status ctl_find_revision(struct ctl *ctl, struct ctl_moment *moment)
+{
+    struct pawl_revision_result *r = NULL;
+    enum pawl_status st = moment->time_s != 0
+                              ? pawl_revision_at(ctl->pawl, moment->time_s, &r)
+                              : PAWL_OK;
+
+    moment->revision = r != NULL ? r->revision : moment->revision;
+    pawl_free(r);
+    return st;
+}
+
 struct pawl_get_options ctl_get_options(const struct ctl *ctl)
 {
     const struct ctl_options *o = &ctl->options;
@@ -152,7 +166,7 @@ struct pawl_get_options ctl_get_options(const struct ctl *ctl)
         .keys_only = o->keys_only,
         .count_only = o->count_only,
         .limit = o->limit,
-        .revision = o->revision,
+        .revision = o->at.revision != 0 ? o->at.revision : o->revision,
         .order = needs_order ? PAWL_ORDER_ASCEND : o->order,
         .sort_by = o->sort_by,
         .min_mod_revision = o->min_mod_revision,
@@ -166,6 +180,10 @@ static int prepare_get(struct ctl *ctl)
 {
     if (ctl_check_range(ctl) != CTL_OK) {
         return CTL_USAGE;
+    }
+    if (ctl->options.revision != 0 &&
+        (ctl->options.at.revision != 0 || ctl->options.at.time_s != 0)) {
+        return ctl_usage(ctl, ctl->verb, "--at excludes --rev");
     }
     if (ctl->options.keys_only && ctl->options.print_value_only) {
         return ctl_usage(ctl, ctl->verb,
@@ -184,11 +202,14 @@ static bool print_piece(void *context, const struct pawl_get_result *piece)
 
 static int run_get(struct ctl *ctl)
 {
+    enum pawl_status st = ctl_find_revision(ctl, &ctl->options.at);
     struct pawl_get_options options = ctl_get_options(ctl);
     struct pawl_bytes key = pawl_text(ctl->arguments[0]);
     struct pawl_get_result *r;
-    enum pawl_status st;
 
+    if (st != PAWL_OK) {
+        return ctl_fail(ctl, st);
+    }
     if (!ctl->options.stream) {
         st = pawl_get(ctl->pawl, key, &options, &r);
         return ctl_report(ctl, st, ctl_get_result, r);
@@ -250,10 +271,10 @@ const struct ctl_verb ctl_kv_verbs[] = {
      .flags = {CTL_FLAG(prefix), CTL_FLAG(from_key), CTL_FLAG(limit),
                CTL_FLAG(count_only), CTL_FLAG(keys_only),
                CTL_FLAG(print_value_only), CTL_FLAG(serializable),
-               CTL_FLAG(revision), CTL_FLAG(order), CTL_FLAG(sort_by),
-               CTL_FLAG(min_mod_revision), CTL_FLAG(max_mod_revision),
-               CTL_FLAG(min_create_revision), CTL_FLAG(max_create_revision),
-               CTL_FLAG(stream)},
+               CTL_FLAG(revision), CTL_FLAG(at), CTL_FLAG(order),
+               CTL_FLAG(sort_by), CTL_FLAG(min_mod_revision),
+               CTL_FLAG(max_mod_revision), CTL_FLAG(min_create_revision),
+               CTL_FLAG(max_create_revision), CTL_FLAG(stream)},
      .run = run_get},
     {"del", NULL, "KEY [END]", "delete keys and print their number",
      "With END, all keys from KEY up to, but not including, END.\n", .min = 1,

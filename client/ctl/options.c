@@ -9,6 +9,7 @@
 #include <getopt.h>
 #include <stdlib.h>
 #include <string.h>
+#include <time.h>
 #include <unistd.h>
 
 #include "proto/base/base.h"
@@ -74,6 +75,54 @@ bool ctl_parse_seconds(const char *text, int64_t *seconds)
     return true;
 }
 
+/* Without a zone it is local time. -1: it is no date. */
+static time_t parse_date(const char *text)
+{
+    static const char *const formats[] = {"%F %T", "%FT%T", "%F %R", "%FT%R",
+                                          "%F"};
+    const char *rest = NULL;
+    struct tm tm, normal;
+    time_t utc;
+
+    for (size_t i = 0; rest == NULL && i < ARRAY_LENGTH(formats); i++) {
+        tm = (struct tm){.tm_isdst = -1};
+        rest = strptime(text, formats[i], &tm);
+    }
+    normal = tm;
+    utc = timegm(&normal);
+    if (rest == NULL || normal.tm_mon != tm.tm_mon) { /* February 30 */
+        return -1;
+    }
+    if (*rest == '.') { /* revisions have whole seconds */
+        rest += 1 + strspn(rest + 1, "0123456789");
+    }
+    if (*rest == '\0') {
+        return mktime(&tm);
+    }
+    rest = strptime(rest, "%z", &tm);
+    return rest != NULL && *rest == '\0' ? utc - tm.tm_gmtoff : -1;
+}
+
+bool ctl_parse_moment(const char *text, struct ctl_moment *moment)
+{
+    size_t size = strlen(text);
+    struct timespec now;
+    uint64_t ago_ms;
+
+    *moment = (struct ctl_moment){0};
+    if (ctl_parse_int(text, 1, INT64_MAX, &moment->revision)) {
+        return true;
+    }
+    if (size > 0 && isalpha((unsigned char)text[size - 1]) &&
+        ctl_parse_duration(text, &ago_ms)) {
+        clock_gettime(CLOCK_REALTIME, &now);
+        moment->time_s = now.tv_sec - (int64_t)(ago_ms / 1000);
+    } else {
+        moment->time_s = parse_date(text);
+    }
+    return moment->time_s > 0;
+}
+
 /* What the value of a flag can be, and so the type of its field. */
 struct kind {
     bool (*parse)(const struct kind *k, const char *text, void *field);
@@ -114,6 +163,12 @@ static bool parse_ttl(const struct kind *k, const char *text, void *field)
 {
     (void)k;
     return ctl_parse_seconds(text, field);
+}
+
+static bool parse_moment(const struct kind *k, const char *text, void *field)
+{
+    (void)k;
+    return ctl_parse_moment(text, field);
 }
 
 /* The field is an int or an enum. */
@@ -158,6 +213,7 @@ static const struct kind a_wait = {parse_ms, "a duration such as 30s",
                                    .max = INT64_MAX};
 static const struct kind a_ttl = {
     parse_ttl, .expected = "a duration above 0, such as 10s"};
+static const struct kind a_moment = {parse_moment, .expected = CTL_A_MOMENT};
 static const struct kind a_format = {parse_word,
                                      "simple, json, table or fields",
                                      .words = {{"simple", CTL_SIMPLE},
@@ -238,9 +294,13 @@ static const struct flag verb_flags[] = {
     {"consistency", "l|s", &a_consistency, CTL_FLAG(serializable),
      .help = "linearizable, or serializable: may be stale (l)"},
     {"limit", "N", &a_number, CTL_FLAG(limit),
-     .help = "print at most N keys (all)"},
+     .help = "print at most N keys or changes (all)"},
     {"rev", "N", &a_revision, CTL_FLAG(revision),
      .help = "revision to read, or to watch from (latest)"},
+    {"at", "WHEN", &a_moment, CTL_FLAG(at),
+     .help = "as of 10m ago, '2026-01-31 14:05', or a revision"},
+    {"to", "WHEN", &a_moment, CTL_FLAG(to),
+     .help = "a revision, 10m ago, or '2026-01-31 14:05'"},
     {"order", "ORDER", &an_order, CTL_FLAG(order),
      .help = "ascend or descend (ascend)"},
     {"sort-by", "WHAT", &a_sort, CTL_FLAG(sort_by),

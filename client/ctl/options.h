@@ -11,6 +11,12 @@
 
 enum ctl_format { CTL_SIMPLE, CTL_JSON, CTL_TABLE, CTL_FIELD_LINES };
 
+/* A point in the history. One of the two is given; both 0: none. */
+struct ctl_moment {
+    int64_t revision;
+    int64_t time_s; /* since 1970 */
+};
+
 /* The values of all flags. Texts are borrowed from argv or the environment. */
 struct ctl_options {
     /* all verbs */
@@ -31,6 +37,7 @@ struct ctl_options {
     int64_t limit, revision;
     int64_t min_mod_revision, max_mod_revision;
     int64_t min_create_revision, max_create_revision;
+    struct ctl_moment at, to; /* also FROM and TO of diff */
     bool stream;
     enum pawl_order order;
     enum pawl_sort_by sort_by;
@@ -96,6 +103,10 @@ bool ctl_parse_int(const char *text, int64_t min, int64_t max, int64_t *out);
 bool ctl_parse_id(const char *text, int64_t *out);
 /* "5s", "1.5s", "100ms", "1m30s", "2h"; a bare number is seconds. */
 bool ctl_parse_duration(const char *text, uint64_t *ms);
+/* A revision; a time ago with its unit: "10m"; or a date, maybe with a time of
+ * day and a zone: "2026-01-31", "2026-01-31 14:05", "2026-01-31T14:05:09Z". */
+bool ctl_parse_moment(const char *text, struct ctl_moment *moment);
+#define CTL_A_MOMENT "a revision, a time ago such as 10m, or '2026-01-31 14:05'"
 /* A duration above 0, rounded up. */
 bool ctl_parse_seconds(const char *text, int64_t *seconds);
 

@@ -49,7 +49,7 @@ static size_t printable_size(const char *data, size_t size)
     wchar_t c;
     size_t n = mbrtowc(&c, data, size, &state);
 
-    return n <= size && n > 0 && !iswcntrl((wint_t)c) ? n : 0;
+    return n <= size && n > 0 && c <= 0x10ffff && !iswcntrl((wint_t)c) ? n : 0;
 }
 
 void ctl_print_escaped(FILE *out, struct pawl_bytes b)
@@ -70,6 +70,21 @@ void ctl_print_escaped(FILE *out, struct pawl_bytes b)
         }
     }
     locale_restore(before);
+}
+
+bool ctl_is_text(struct pawl_bytes b)
+{
+    const char *data = b.data;
+    locale_t before = locale_use_utf8();
+    size_t i = 0, n = 1;
+
+    for (; i < b.size && n > 0; i += n) {
+        n = data[i] == '\n' || data[i] == '\r' || data[i] == '\t'
+                ? 1
+                : printable_size(data + i, b.size - i);
+    }
+    locale_restore(before);
+    return i == b.size;
 }
 
 /* "25 kB", "1.2 MB" */
@@ -205,7 +220,7 @@ static void print_value(struct ctl_printer *p, const struct ctl_field *f)
 
 /* ---- JSON ---------------------------------------------------------------- */
 
-static void json_text(FILE *out, struct pawl_bytes b)
+void ctl_json_text(FILE *out, struct pawl_bytes b)
 {
     struct json_object *s = json_object_new_string_len(b.data, (int)b.size);
 
@@ -215,7 +230,7 @@ static void json_text(FILE *out, struct pawl_bytes b)
     json_object_put(s);
 }
 
-static void json_base64(FILE *out, struct pawl_bytes b)
+void ctl_json_base64(FILE *out, struct pawl_bytes b)
 {
     unsigned char *text = mem_alloc(b.size / 3 + 2, 4);
 
@@ -257,10 +272,10 @@ static void json_value(struct ctl_printer *p, const struct ctl_field *f)
         fputc('"', p->out);
         break;
     case CTL_TYPE_TEXT:
-        json_text(p->out, f->bytes);
+        ctl_json_text(p->out, f->bytes);
         break;
     case CTL_TYPE_BYTES:
-        json_base64(p->out, f->bytes);
+        ctl_json_base64(p->out, f->bytes);
         break;
     case CTL_TYPE_FIELDS:
         fputc('{', p->out);

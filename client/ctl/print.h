@@ -107,6 +107,11 @@ void ctl_list(struct ctl_printer *p, const struct ctl_field *list);
 
 /* Printable UTF-8 unchanged; control characters and other bytes as \x1f. */
 void ctl_print_escaped(FILE *out, struct pawl_bytes b);
+/* True if it is all printable UTF-8, line ends and tabs. */
+bool ctl_is_text(struct pawl_bytes b);
+/* A string of JSON. */
+void ctl_json_text(FILE *out, struct pawl_bytes b);
+void ctl_json_base64(FILE *out, struct pawl_bytes b);
 void ctl_bytes(char *text, size_t size, int64_t bytes); /* "25 kB" */
 /* open_memstream() that does not fail. */
 FILE *ctl_memstream(char **text, size_t *size);

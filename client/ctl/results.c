@@ -30,7 +30,7 @@ void ctl_header_result(struct ctl_printer *p, const void *result)
 
 /* ---- keys ---------------------------------------------------------------- */
 
-static void describe_kv(struct ctl_printer *p, const void *result)
+void ctl_kv(struct ctl_printer *p, const void *result)
 {
     const struct pawl_kv *kv = result;
     const struct ctl_field fields[] = {
@@ -53,7 +53,7 @@ void ctl_get_result(struct ctl_printer *p, const void *result)
     const struct pawl_get_result *r = result;
     const struct ctl_field fields[] = {
         {CTL_HEADER(r)},
-        {"kvs", NULL, CTL_LIST(r->kvs, r->n_kvs, describe_kv)},
+        {"kvs", NULL, CTL_LIST(r->kvs, r->n_kvs, ctl_kv)},
         {"more", NULL, CTL_BOOL(r->more)},
         {"count", NULL, CTL_NUMBER(r->count)},
         {0},
@@ -67,7 +67,7 @@ void ctl_put_result(struct ctl_printer *p, const void *result)
     const struct pawl_put_result *r = result;
     const struct ctl_field fields[] = {
         {CTL_HEADER(r)},
-        {"prev_kv", NULL, CTL_RECORD(r->prev_kv, describe_kv)},
+        {"prev_kv", NULL, CTL_RECORD(r->prev_kv, ctl_kv)},
         {0},
     };
 
@@ -80,7 +80,7 @@ void ctl_delete_result(struct ctl_printer *p, const void *result)
     const struct ctl_field fields[] = {
         {CTL_HEADER(r)},
         {"deleted", NULL, CTL_NUMBER(r->deleted)},
-        {"prev_kvs", NULL, CTL_LIST(r->prev_kvs, r->n_prev_kvs, describe_kv)},
+        {"prev_kvs", NULL, CTL_LIST(r->prev_kvs, r->n_prev_kvs, ctl_kv)},
         {0},
     };
 
@@ -126,8 +126,8 @@ static void describe_event(struct ctl_printer *p, const void *result)
     const struct pawl_kv *kv = &e->kv;
     const struct ctl_field fields[] = {
         {"type", NULL, CTL_NUMBER(e->deleted)},
-        {"kv", NULL, CTL_RECORD(kv, describe_kv)},
-        {"prev_kv", NULL, CTL_RECORD(e->prev_kv, describe_kv)},
+        {"kv", NULL, CTL_RECORD(kv, ctl_kv)},
+        {"prev_kv", NULL, CTL_RECORD(e->prev_kv, ctl_kv)},
         {0},
     };
 

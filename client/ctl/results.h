@@ -46,6 +46,7 @@ struct ctl_backup {
 
 ctl_describe ctl_header_fields; /* struct pawl_header; no text */
 ctl_describe ctl_header_result; /* the same, as the only field of a result */
+ctl_describe ctl_kv;            /* struct pawl_kv */
 ctl_describe ctl_get_result;    /* struct pawl_get_result, and so on */
 ctl_describe ctl_put_result;
 ctl_describe ctl_delete_result;

@@ -247,6 +247,11 @@ static bool add_command(struct ctl *ctl, struct pawl_txn *t, char *text)
                           "pawlctl txn --fenced\n");
         return false;
     }
+    if (line.options.at.time_s != 0) {
+        fprintf(ctl->err, "pawlctl: txn: a transaction excludes --at with a "
+                          "time\n");
+        return false;
+    }
     if (line.options.stream || line.options.print_value_only) {
         fprintf(ctl->err, "pawlctl: txn: a transaction excludes --stream and "
                           "--print-value-only\n");

@@ -8,6 +8,8 @@
 
 extern const struct ctl_verb ctl_kv_verbs[];
 extern const struct ctl_verb ctl_txn_verbs[];
+extern const struct ctl_verb ctl_history_verbs[];
+extern const struct ctl_verb ctl_export_verbs[];
 extern const struct ctl_verb ctl_lock_verbs[];
 extern const struct ctl_verb ctl_lease_verbs[];
 extern const struct ctl_verb ctl_member_verbs[];

@@ -1,0 +1,130 @@
+#!/usr/bin/env bash
+# test_history.sh - the past of keys with pawlctl: history, get --at, diff, revert,
+# export and import.
+#
+# B says where pawld was built (build/release).
+set -u
+cd "$(dirname "$0")/../.." || exit
+# shellcheck source=scripts/cluster.bash
+. scripts/cluster.bash
+test_begin
+
+PATH=$build:$PATH
+
+ctl() {
+    timeout 120 pawlctl --command-timeout 100s "$@"
+}
+
+# prints TEXT COMMAND...: that is its output and its errors
+prints() {
+    local got
+    got=$("${@:2}" 2>&1)
+    [ "$got" = "$1" ] || { echo "${*:2}: $got" && false; }
+}
+
+# fails_with PART COMMAND...: its exit code is 1, and its error has that part
+fails_with() {
+    "${@:2}" >"$dir/failure" 2>&1
+    { [ $? -eq 1 ] && grep -qF -e "$1" "$dir/failure"; } || { cat "$dir/failure" && false; }
+}
+
+put() { ctl put "$@" -w json | jq .header.revision; }
+changes() { ctl history "$1" -w json | jq -r ".changes[] | $2" | xargs; }
+
+cluster_start "$dir" pawld n1
+PAWLCTL_ENDPOINTS=$(cat "$dir/endpoints")
+export PAWLCTL_ENDPOINTS
+until_true pawlctl put start 1 >"$dir/start.log" 2>&1 || exit
+
+# ---- times --------------------------------------------------------------------
+put app/same 0 >/dev/null
+put app/gone 0 >/dev/null
+first=$(put app/colour blue)
+blue_time=$(ctl history app/colour -w json | jq -r '.changes[0].time')
+is_later() { [ "$(date +%s)" -gt $(($(date -d "$blue_time" +%s) + 1)) ]; }
+until_true is_later
+put app/colour red >/dev/null
+ctl del app/gone >/dev/null
+put app/new 1 >/dev/null
+
+check "get --at a time" prints blue ctl get app/colour --at "$blue_time" --print-value-only
+check "get --at a local time" prints blue env TZ=XYZ-5:30 pawlctl get app/colour \
+    --print-value-only --at "$(TZ=XYZ-5:30 date -d "$blue_time" '+%F %T')"
+check "get --at 0s ago" prints red ctl get app/colour --at 0s --print-value-only
+check "get --at a time before the first write" prints "" ctl get app/colour --at 48h
+check "history is a table" prints "REVISION TIME USER CHANGE VALUE
+$((first + 2)) - deleted
+$((first - 1)) - created 0" \
+    sh -c "pawlctl history app/gone | sed -E 's/[0-9-]+T[0-9:]+Z//; s/ +/ /g; s/^ | $//g'"
+
+# ---- diff and revert ----------------------------------------------------------
+check "diff" prints "- app/colour = blue
++ app/colour = red
+- app/gone = 0
++ app/new = 1" ctl diff app/ "$first"
+check "diff of a time and a revision" prints "- app/colour = blue
++ app/colour = red" ctl diff app/ "$blue_time" $((first + 1))
+check "revert of one key" prints "reverted to revision $first: 1 put, 0 deleted" \
+    ctl revert app/colour --to "$first"
+check "revert of a tree" prints "reverted to revision $first: 1 put, 1 deleted" \
+    ctl revert app/ --prefix --to "$blue_time"
+check "nothing differs afterwards" prints "" ctl diff app/ "$first"
+
+lease=$(ctl lease grant 600 -w json --hex | jq -r .ID)
+leased=$(put leased 1 --lease "$lease")
+put leased 2 --ignore-lease >/dev/null
+ctl revert leased --to "$leased" >/dev/null
+check "an export has no keys with a lease" prints "[]
+Keys with a lease were left out: 1." ctl export leased
+ctl lease revoke "$lease" >/dev/null
+check "a key does not return without its lease" \
+    fails_with "lease that has ended" ctl revert leased --to "$leased"
+
+# ---- export and import --------------------------------------------------------
+printf 'a "b"\n\303\274' | ctl put x/text >/dev/null
+printf '\0\377' | ctl put "x/$(printf '\377')" >/dev/null
+ctl export x/ >"$dir/export"
+check "an export has text as it is, and other bytes in base64" prints '[
+  {"key": "x/text", "value": "a \"b\"\nü"},
+  {"key_base64": "eC//", "value_base64": "AP8="}
+]' cat "$dir/export"
+ctl del x/ --prefix >/dev/null
+check "an incomplete file imports nothing" \
+    fails_with "incomplete" ctl import <(head -n 3 "$dir/export")
+check "nor does one with a wrong item" \
+    fails_with "item 2" ctl import <(sed 's/AP8=/AP8/' "$dir/export")
+check "no key was written" prints "[]" ctl export x/
+check "import" prints "imported 2 keys" ctl import "$dir/export"
+check "the next export is the same" cmp <(ctl export x/) "$dir/export"
+
+before=$(put start 2)
+jq -n '[range(2100) | {key: "many/\(.)", value: "v"}]' >"$dir/many"
+check "a large import" prints "imported 2100 keys" ctl import <"$dir/many"
+check "a diff of several pages" test "$(ctl diff many/ "$before" | sort -u | wc -l)" -eq 2100
+check "a revert that is too large changes nothing" \
+    fails_with "change 2100 keys" ctl revert many/ --prefix --to "$before"
+for _ in {1..110}; do
+    echo '{"key":"bG9uZw=="}'
+done | xargs -d '\n' -I{} echo --next -s -d "'{}'" "http://$PAWLCTL_ENDPOINTS/v3/kv/put" |
+    xargs curl -s "http://$PAWLCTL_ENDPOINTS/version" >/dev/null
+check "a history of several pages" prints "$(seq 110 -1 1 | xargs)" changes long .kv.version
+check "history --limit" test "$(ctl history long --limit 103 | wc -l)" -eq 104
+
+# ---- users, a restart, a compaction -------------------------------------------
+cluster_enable_auth pawlctl "$PAWLCTL_ENDPOINTS" >"$dir/users.log" || exit
+export PAWLCTL_USER=root:root
+put /app/k 1 >/dev/null
+last=$(put /app/k 2 --user app:app)
+times=$(changes /app/k .time)
+check "a denial names user and key" fails_with 'user "app" may not read the key "start"' \
+    ctl history start --user app:app
+cluster_kill "$dir" n1
+member_restart "$dir" n1
+until_true pawlctl get start >>"$dir/start.log" 2>&1
+check "users survive a restart" prints "app root" changes /app/k .user
+check "times survive a restart" prints "$times" changes /app/k .time
+ctl compaction "$last" --physical >/dev/null
+check "a compacted time names the oldest one" \
+    fails_with "the oldest available time is ${times% *} (revision $last)" \
+    ctl get app/colour --at "$blue_time"
+check "an old key keeps its time" test "$(changes app/same .time)" '<' "${times% *}"
