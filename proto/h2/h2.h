@@ -21,6 +21,7 @@
 #include "proto/base/base.h"
 #include "proto/base/budget.h"
 #include "proto/base/net.h"
+#include "proto/base/pool.h"
 #include "proto/base/timers.h"
 #include "proto/tls/tls.h"
 
@@ -45,6 +46,7 @@ struct h2_loop {
     /* Used for handshakes of servers since the last flush, by shares_input. So
      * the handshakes of members do not wait for those of clients. */
     uint64_t handshakes_us[2];
+    struct pool pool;         /* memory of nghttp2 */
     void *callbacks, *option; /* of nghttp2 */
 };
 

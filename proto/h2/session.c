@@ -2,7 +2,6 @@
  * session.c - the nghttp2 session: callbacks, memory, options, and the bytes
  * that go in and out.
  */
-#include <malloc.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -234,9 +233,9 @@ static void *realloc_cb(void *block, size_t size, void *connection)
 {
     struct h2 *c = connection;
 
-    c->session_bytes -= malloc_usable_size(block);
-    block = mem_realloc(block, size, 1);
-    c->session_bytes += malloc_usable_size(block);
+    c->session_bytes -= pool_bytes(block);
+    block = pool_realloc(&c->loop->pool, block, size);
+    c->session_bytes += pool_bytes(block);
     return block;
 }
 
@@ -255,8 +254,8 @@ static void free_cb(void *block, void *connection)
 {
     struct h2 *c = connection;
 
-    c->session_bytes -= malloc_usable_size(block);
-    free(block);
+    c->session_bytes -= pool_bytes(block);
+    pool_free(&c->loop->pool, block);
 }
 
 /* ---- shared by all sessions ---------------------------------------------- */

@@ -8,24 +8,60 @@
 #include "proto/base/bytes.h"
 #include "proto/rpc/internal.h"
 
+/* About as many as are open under load. */
+#define SPARE_CALLS_MAX ((size_t)1024 * POOL_KEEPS)
+
 struct rpc_call *call_new(struct rpc_loop *l, const struct call_side *side)
 {
-    struct rpc_call *c = mem_alloc(1, sizeof(*c));
+    struct rpc_call *c = TAILQ_FIRST(&l->spare_calls);
 
+    if (c != NULL) {
+        TAILQ_REMOVE(&l->spare_calls, c, link);
+        l->n_spare_calls--;
+    } else {
+        c = mem_alloc(1, sizeof(*c));
+        arena_init(&c->arena);
+    }
     c->loop = l;
     c->side = side;
-    arena_init(&c->arena);
     return c;
+}
+
+static void destroy(struct rpc_call *c)
+{
+    h2_stream_release(&c->stream);
+    arena_release(&c->arena);
+    free(c);
 }
 
 void call_free(struct rpc_call *c)
 {
+    struct rpc_loop *l = c->loop;
+
     ASSERT(c->over && c->stream.h2 == NULL && !c->waiting);
     timer_cancel(&c->deadline);
-    h2_stream_release(&c->stream);
     buffer_release(&c->in);
-    arena_release(&c->arena);
-    free(c);
+    if (l->n_spare_calls == SPARE_CALLS_MAX ||
+        c->stream.out.capacity > H2_STREAM_OWN_BYTES) {
+        destroy(c);
+        return;
+    }
+    arena_reset(&c->arena);
+    c->stream.out.size = 0;
+    *c = (struct rpc_call){.arena = c->arena, .stream.out = c->stream.out};
+    TAILQ_INSERT_HEAD(&l->spare_calls, c, link);
+    l->n_spare_calls++;
+}
+
+void call_free_spares(struct rpc_loop *l)
+{
+    struct rpc_call *c;
+
+    while ((c = TAILQ_FIRST(&l->spare_calls)) != NULL) {
+        TAILQ_REMOVE(&l->spare_calls, c, link);
+        destroy(c);
+    }
+    l->n_spare_calls = 0;
 }
 
 struct rpc_call *call_of(struct h2_stream *s)

@@ -25,6 +25,9 @@ struct rpc_loop {
     struct net_traffic channels; /* of all of them */
     struct arena scratch;        /* a stream's message, during its handler */
     struct dns_cache *dns_cache; /* last known addresses */
+    /* Ended calls, to be used again with their arena and output buffer. */
+    struct call_list spare_calls;
+    size_t n_spare_calls;
 };
 
 struct metadata {
@@ -105,6 +108,7 @@ struct rpc_call {
 struct rpc_call *call_new(struct rpc_loop *l, const struct call_side *side);
 /* It is on no connection and in no list. */
 void call_free(struct rpc_call *c);
+void call_free_spares(struct rpc_loop *l);
 
 struct rpc_call *call_of(struct h2_stream *s);
 

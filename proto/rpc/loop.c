@@ -12,6 +12,7 @@ struct rpc_loop *rpc_loop_new(struct event_base *base)
 
     h2_loop_init(&l->h2, base);
     arena_init(&l->scratch);
+    TAILQ_INIT(&l->spare_calls);
     l->dns_cache = dns_cache_new();
     return l;
 }
@@ -38,6 +39,7 @@ void rpc_loop_flush(struct rpc_loop *l)
 
 void rpc_loop_free(struct rpc_loop *l)
 {
+    call_free_spares(l);
     h2_loop_release(&l->h2);
     arena_release(&l->scratch);
     dns_cache_free(l->dns_cache);

@@ -236,6 +236,9 @@ static void on_sweep(struct timer *t)
     }
     if (memory->peak - memory->used >= TRIM_BYTES) {
         memory->peak = memory->used;
+        /* Their blocks are scattered, and would keep many pages in use. */
+        call_free_spares(s->loop);
+        pool_trim(&s->loop->h2.pool);
         (void)malloc_trim(0);
     }
     if (!TAILQ_EMPTY(&s->connections)) {

@@ -321,6 +321,33 @@ START_TEST(sent_part_of_a_large_response_needs_no_memory)
 }
 END_TEST
 
+/* Once much less is held for clients than before, nothing is kept for reuse. */
+START_TEST(memory_is_returned_after_many_clients)
+{
+    enum { N = 50 };
+    static char key[1000000];
+    struct rpc_limits limits = w.limits;
+    struct raw_stream *s;
+    int32_t id = 0;
+
+    teardown();
+    limits.client_timeout_ms = 200;
+    start(limits);
+    raw_message(&body, "k", 1, 0);
+    for (int i = 0; i < N; i++) {
+        id = raw_post(&raw, "/test.T/Echo", body.data, body.size, true);
+    }
+    raw_until(&raw, raw_stream(&raw, id)->closed);
+    ck_assert_uint_ge(w.loop->n_spare_calls, POOL_KEEPS * N);
+    body.size = 0;
+    raw_message(&body, key, sizeof(key), 20);
+    s = raw_stream(&raw,
+                   raw_post(&raw, "/test.T/List", body.data, body.size, true));
+    raw_until(&raw, s->closed); /* it was not read */
+    raw_until(&raw, w.loop->n_spare_calls < N / 2);
+}
+END_TEST
+
 /* The connection lives, and its other calls go on: an answer that nobody reads
  * must not stay for ever. */
 START_TEST(unread_response_times_out)
@@ -895,6 +922,7 @@ int main(void)
     tcase_add_loop_test(tc, only_the_too_large_response_is_dropped, 0,
                         ARRAY_LENGTH(too_large));
     tcase_add_test(tc, J5_client_that_does_not_read_leaves_memory_for_others);
+    tcase_add_test(tc, memory_is_returned_after_many_clients);
     tcase_add_loop_test(tc, clients_that_send_much_divide_the_input_of_a_round,
                         0, ARRAY_LENGTH(senders));
     tcase_add_test(tc, sent_part_of_a_large_response_needs_no_memory);
