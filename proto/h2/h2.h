@@ -94,6 +94,7 @@ struct h2_stream {
     struct h2_header trailers[H2_TRAILERS_MAX]; /* borrowed until closed */
     struct buffer out;                          /* to send */
     size_t out_start;                           /* of out: sent already */
+    size_t idle_bytes; /* the capacity of out while it is empty and counted */
     /*
      * HTTP/1.1: sends out in another form. Writes at most size bytes to text,
      * and drops what it needs no more with h2_stream_consume(). 0: nothing more

@@ -39,8 +39,34 @@ static void take_queued(struct h2 *c, size_t size)
     budget_subtract(c->config.memory, size);
 }
 
+/* The buffer of a server's stream that has sent everything. */
+static void release_idle_buffer(struct h2_stream *s)
+{
+    if (s->idle_bytes > 0) {
+        budget_count(s->h2->config.memory, &s->idle_bytes, 0);
+        buffer_release(&s->out);
+    }
+}
+
+/*
+ * A stream that sends much in each round needs its large buffer again at once,
+ * and new pages would halve its rate. But the stream may be idle for long. So
+ * the buffer is counted, stays only until h2_reset_stalled(), and only if the
+ * connection still has most of its largest share.
+ */
+static void keep_idle_buffer(struct h2_stream *s)
+{
+    struct budget *memory = s->h2->config.memory;
+
+    budget_count(memory, &s->idle_bytes, s->out.capacity);
+    if (budget_room(memory) < budget_share_max(memory) / 4 * 3) {
+        release_idle_buffer(s);
+    }
+}
+
 static void drop_output(struct h2_stream *s)
 {
+    release_idle_buffer(s);
     take_queued(s->h2, s->out.size - s->out_start);
     s->out.size = 0;
     s->out_start = 0;
@@ -90,7 +116,7 @@ void h2_stream_consume(struct h2_stream *s, size_t size)
     s->out.size = 0;
     s->out_start = 0;
     if (s->h2->server && !s->ended && s->out.capacity > H2_STREAM_OWN_BYTES) {
-        buffer_release(&s->out); /* the stream may be idle for long */
+        keep_idle_buffer(s);
     }
     if (!s->ended && size > 0 && s->h2->config.events->on_sent != NULL) {
         s->h2->config.events->on_sent(s);
@@ -214,6 +240,7 @@ static void added(struct h2_stream *s, size_t size)
         return;
     }
     add_queued(s->h2, size);
+    budget_count(s->h2->config.memory, &s->idle_bytes, 0);
     wake(s);
 }
 
@@ -409,6 +436,10 @@ void h2_reset_stalled(struct h2 *c)
 {
     struct h2_stream *s;
 
+    TAILQ_FOREACH(s, &c->streams, link)
+    {
+        release_idle_buffer(s);
+    }
     if (c->http1 != NULL) {
         if (is_http1_stalled(c)) {
             c->close_reason = "the client does not read the response";

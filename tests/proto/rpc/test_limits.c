@@ -794,6 +794,36 @@ START_TEST(stream_frees_the_buffer_of_a_large_message)
 }
 END_TEST
 
+/* Row 0: the client has much memory left. Row 1: it has little. */
+START_TEST(idle_stream_keeps_its_output_buffer_for_a_short_time)
+{
+    static uint8_t value[500000];
+    Mvccpb__KeyValue pair = MVCCPB__KEY_VALUE__INIT;
+    struct rpc_limits limits = w.limits;
+    struct raw_stream *s;
+    int32_t id;
+
+    teardown();
+    memory = (struct budget){.max = (size_t)(_i == 0 ? 64 : 4) << 20};
+    limits.memory = &memory;
+    limits.client_timeout_ms = 1000;
+    start(limits);
+    id = raw_post(&raw, "/test.T/Chat", NULL, 0, false);
+    s = raw_stream(&raw, id);
+    raw_message(&body, "k", 1, 0);
+    raw_send_data(&raw, id, body.data, body.size, false);
+    raw_until(&raw, s->data.size > 0);
+    open_windows(id, 1 << 20);
+    pair.value = (ProtobufCBinaryData){sizeof(value), value};
+    rpc_call_send(w.held, &pair.base);
+    raw_until(&raw, rpc_call_queued(w.held) == 0);
+    ck_assert((w.held->stream.out.capacity > sizeof(value)) == (_i == 0));
+    ck_assert((memory.used > sizeof(value)) == (_i == 0));
+    raw_until(&raw, w.held->stream.out.capacity == 0);
+    ck_assert_uint_lt(memory.used, sizeof(value));
+}
+END_TEST
+
 /* ---- strangers ----------------------------------------------------------- */
 
 static uint64_t n_over_share(void)
@@ -941,6 +971,8 @@ int main(void)
     tcase_add_test(tc, J5_requests_count_as_large_as_they_are_decoded);
     tcase_add_test(tc, decoding_stops_at_the_share);
     tcase_add_test(tc, stream_frees_the_buffer_of_a_large_message);
+    tcase_add_loop_test(
+        tc, idle_stream_keeps_its_output_buffer_for_a_short_time, 0, 2);
     tcase_add_test(tc, stranger_gets_little_memory_until_it_is_admitted);
     tcase_add_test(tc,
                    new_connection_replaces_the_oldest_stranger_and_no_other);
