@@ -64,12 +64,19 @@ static void on_revoke(struct rpc_call *c, const void *m)
 /* So many waiting requests of a stream need less memory than the stream itself.
  * They are not counted, so they are served whatever other clients hold. */
 #define OWN_KEEP_ALIVES 16
+/*
+ * The node serves keepalives in the order of their arrival, and many in one
+ * round. So it gets only about this many at a time: a stream may have one
+ * there, and as many as are left for other streams. The rest wait in their
+ * stream.
+ */
+#define STARTED_KEEP_ALIVES_MAX 16384
 
 struct keep_alive {
     struct node_lease_query query;
     TAILQ_ENTRY(keep_alive) link;
     struct keep_alive_stream *stream;
-    bool is_done;
+    enum { KEEP_ALIVE_WAITING, KEEP_ALIVE_STARTED, KEEP_ALIVE_DONE } state;
     int64_t ttl_s;
     int64_t revision; /* before the renewal */
 };
@@ -82,9 +89,54 @@ struct keep_alive_stream {
     struct service *service;
     struct rpc_call *call;
     struct keep_alive_list list;
-    size_t n; /* in the list */
+    size_t n, n_started;              /* in the list */
+    struct keep_alive *first_waiting; /* all later ones wait too; or NULL */
+    struct task starter;              /* starts those that had to wait */
     bool half_closed;
 };
+
+static bool can_start(const struct keep_alive_stream *ks)
+{
+    return ks->first_waiting != NULL &&
+           (ks->n_started == 0 ||
+            ks->n_started + ks->service->n_started_keep_alives <
+                STARTED_KEEP_ALIVES_MAX);
+}
+
+static void start_keep_alive(struct keep_alive_stream *ks)
+{
+    struct keep_alive *k = ks->first_waiting;
+
+    ASSERT(k->state == KEEP_ALIVE_WAITING);
+    k->state = KEEP_ALIVE_STARTED;
+    ks->first_waiting = TAILQ_NEXT(k, link);
+    ks->n_started++;
+    ks->service->n_started_keep_alives++;
+    node_lease_query(ks->service->node, &k->query);
+}
+
+static void end_keep_alive(struct keep_alive_stream *ks, struct keep_alive *k)
+{
+    ASSERT(k->state == KEEP_ALIVE_STARTED);
+    k->state = KEEP_ALIVE_DONE;
+    ks->n_started--;
+    ks->service->n_started_keep_alives--;
+}
+
+static size_t start_waiting(struct task *t, size_t work_max)
+{
+    struct keep_alive_stream *ks =
+        CONTAINER_OF(t, struct keep_alive_stream, starter);
+    size_t work = 0;
+
+    for (; work < work_max && can_start(ks); work++) {
+        start_keep_alive(ks);
+    }
+    if (work > 0) { /* also if all are started: the node needs another round */
+        task_wake(node_tasks(ks->service->node), t);
+    }
+    return work;
+}
 
 static void keep_alive_free(struct keep_alive_stream *ks, struct keep_alive *k)
 {
@@ -92,8 +144,9 @@ static void keep_alive_free(struct keep_alive_stream *ks, struct keep_alive *k)
     if (ks->n-- > OWN_KEEP_ALIVES) {
         rpc_call_drop(ks->call, sizeof(*k));
     }
-    if (!k->is_done) {
+    if (k->state == KEEP_ALIVE_STARTED) {
         node_lease_cancel(&k->query);
+        end_keep_alive(ks, k);
     }
     free(k);
 }
@@ -101,6 +154,7 @@ static void keep_alive_free(struct keep_alive_stream *ks, struct keep_alive *k)
 /* Called however the stream ends. */
 static void release_stream(struct keep_alive_stream *ks)
 {
+    task_stop(&ks->starter);
     while (!TAILQ_EMPTY(&ks->list)) {
         keep_alive_free(ks, TAILQ_FIRST(&ks->list));
     }
@@ -133,7 +187,8 @@ static void send_in_order(struct keep_alive_stream *ks)
 {
     struct keep_alive *k;
 
-    while ((k = TAILQ_FIRST(&ks->list)) != NULL && k->is_done) {
+    while ((k = TAILQ_FIRST(&ks->list)) != NULL &&
+           k->state == KEEP_ALIVE_DONE) {
         send_keep_alive(ks, k);
         keep_alive_free(ks, k);
     }
@@ -150,11 +205,14 @@ static void keep_alive_done(struct node_lease_query *q, enum status st,
     struct keep_alive_stream *ks = k->stream;
 
     (void)granted_ttl_s;
-    k->is_done = true;
+    end_keep_alive(ks, k);
     k->ttl_s = ttl_s;
     if (st != ST_OK) {
         fail_stream(ks, st);
         return;
+    }
+    if (can_start(ks)) {
+        task_wake(node_tasks(ks->service->node), &ks->starter);
     }
     send_in_order(ks);
 }
@@ -167,6 +225,7 @@ static void on_keep_alive_open(struct rpc_call *c, const void *m)
     (void)m;
     ks->service = s;
     ks->call = c;
+    ks->starter.step = start_waiting;
     ks->requires_leader = service_requires_leader(c);
     if (ks->requires_leader) {
         LIST_INSERT_HEAD(&s->leader_streams, ks, link);
@@ -196,7 +255,12 @@ static void on_keep_alive(struct rpc_call *c, const ProtobufCMessage *m)
     k->query.id = rq->id;
     k->query.done = keep_alive_done;
     TAILQ_INSERT_TAIL(&ks->list, k, link);
-    node_lease_query(ks->service->node, &k->query);
+    if (ks->first_waiting == NULL) {
+        ks->first_waiting = k;
+    }
+    if (can_start(ks)) {
+        start_keep_alive(ks);
+    }
 }
 
 static void on_keep_alive_half_close(struct rpc_call *c)

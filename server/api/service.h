@@ -107,6 +107,7 @@ struct service {
     LIST_HEAD(, canceled_write) canceled_writes;
     /* Keepalive streams that require a leader: lease.c. */
     LIST_HEAD(, keep_alive_stream) leader_streams;
+    size_t n_started_keep_alives; /* of all streams: lease.c */
     /* Of node_now_ms(): when there was a leader, and when all of committed was
      * applied. committed is the commit index at that time. */
     uint64_t leader_seen_ms, caught_up_ms;

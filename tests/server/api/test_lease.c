@@ -96,6 +96,39 @@ START_TEST(I4_lease_gets_a_new_ttl_after_a_slow_start_of_a_sole_member)
 }
 END_TEST
 
+/* The keepalives wait, because the first write of the term is not synced. */
+START_TEST(flood_of_keepalives_does_not_delay_another_stream)
+{
+    enum { FLOOD = 60000 };
+    struct one_node_call flood, quiet;
+
+    one_node_start(1);
+    while (raft_role(node_raft(one_node.node)) != RAFT_LEADER) {
+        one_node_pass_ms(50);
+        one_node.disk_hangs = one_node.batch > 1;
+    }
+    one_node.in_steps = true;
+    open_keep_alive(&flood, false);
+    for (int i = 0; i < FLOOD; i++) {
+        keep_alive(&flood, 1);
+    }
+    one_node_until(rpc_call_queued(flood.call) == 0);
+    open_keep_alive(&quiet, false);
+    keep_alive(&quiet, 2);
+    one_node_until(!LIST_EMPTY(&one_node.node->lease_queries) &&
+                   LIST_FIRST(&one_node.node->lease_queries)->id == 2);
+    ck_assert_uint_lt(HASH_COUNT(one_node.node->queries_by_request), FLOOD / 4);
+    one_node.disk_hangs = false;
+    one_node_round();
+    one_node_pass_ms(600);
+    one_node_until(quiet.n_messages == 1 && flood.n_messages == FLOOD);
+    ck_assert_uint_eq(one_node.service->n_started_keep_alives, 0);
+    rpc_call_cancel(flood.call);
+    rpc_call_cancel(quiet.call);
+    one_node_teardown();
+}
+END_TEST
+
 static void setup_without_leader(void)
 {
     one_node_start(2);
@@ -627,6 +660,7 @@ int main(void)
     tc = tcase_create("a leader that begins");
     tcase_add_test(tc,
                    I4_lease_gets_a_new_ttl_after_a_slow_start_of_a_sole_member);
+    tcase_add_test(tc, flood_of_keepalives_does_not_delay_another_stream);
     suite_add_tcase(suite, tc);
     tc = tcase_create("without a leader");
     tcase_add_checked_fixture(tc, setup_without_leader, one_node_teardown);
