@@ -15,13 +15,16 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "proto/base/array.h"
+#include "proto/base/budget.h"
 #include "proto/base/fdwrite.h"
 #include "proto/base/text.h"
 #include "server/base/logger.h"
 #include "server/base/worker.h"
 #include "server/state/access.h"
 
-#define WAITING_BYTES_MAX ((size_t)16 << 20) /* more lines are lost */
+/* Clients divide it, so one of them cannot push the lines of others out. */
+#define WAITING_BYTES_MAX ((size_t)32 << 20)
 #define COMPLAIN_MS 60000
 
 /* Any client can cause a line, and the main thread formats it. */
@@ -38,12 +41,19 @@ struct batch {
     int error, reopen_error; /* errno; 0: none */
 };
 
+struct line {
+    struct budget *client;
+    size_t size;
+};
+
 struct audit {
     struct worker *worker;
     char *path; /* NULL: standard error */
     int fd;     /* of the worker thread */
     struct buffer text;
-    uint64_t n_lines; /* in text */
+    struct budget waiting; /* the bytes of text, by client */
+    struct line *lines;    /* in text */
+    size_t n_lines, lines_capacity;
     bool is_writing, is_stopping, reopen;
     uint64_t missing;       /* lost, and not reported in the audit log yet */
     uint64_t reported;      /* in text */
@@ -162,6 +172,9 @@ static void submit(struct audit *a)
     b->n_lines = a->n_lines;
     b->missing = a->reported;
     b->reopen = a->reopen && a->path != NULL;
+    for (size_t i = 0; i < a->n_lines; i++) {
+        budget_subtract(a->lines[i].client, a->lines[i].size);
+    }
     a->text = (struct buffer){0};
     a->n_lines = a->reported = 0;
     a->reopen = false;
@@ -182,6 +195,7 @@ struct audit *audit_new(struct event_base *base, const char *path)
     a = mem_alloc(1, sizeof(*a));
     a->path = is_file ? mem_strdup(path) : NULL;
     a->fd = fd;
+    a->waiting.max = WAITING_BYTES_MAX;
     config.context = a;
     a->worker = worker_new(base, &config);
     return a;
@@ -205,6 +219,7 @@ void audit_free(struct audit *a)
     if (a->path != NULL) {
         close(a->fd);
     }
+    free(a->lines);
     free(a->path);
     free(a);
 }
@@ -432,7 +447,11 @@ static void add_line(struct buffer *b, const struct audit_entry *e)
 
 void audit_record(struct audit *a, const struct audit_entry *e)
 {
-    if (a->text.size > WAITING_BYTES_MAX) {
+    struct line line = {budget_open_client(&a->waiting, e->user, e->client), 0};
+    size_t start = a->text.size;
+
+    if (budget_room(line.client) == 0) {
+        budget_close(line.client);
         lose(a, 1, "the disk is too slow");
         return;
     }
@@ -443,6 +462,8 @@ void audit_record(struct audit *a, const struct audit_entry *e)
         a->missing = 0;
     }
     add_line(&a->text, e);
-    a->n_lines++;
+    budget_count(line.client, &line.size, a->text.size - start);
+    budget_close(line.client);
+    ARRAY_PUSH(a->lines, a->n_lines, a->lines_capacity, line);
     submit(a);
 }

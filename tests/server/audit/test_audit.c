@@ -247,6 +247,20 @@ START_TEST(writes_of_a_refused_request_are_limited)
 }
 END_TEST
 
+/* Without a round of the main loop, only the first line is written. */
+START_TEST(flood_of_lines_does_not_push_out_those_of_another_client)
+{
+    struct audit_entry e = {.client = "10.0.0.1:1", .method = "m", .text = ""};
+
+    while (audit_figures(audit).lost == 0) {
+        audit_record(audit, &e);
+    }
+    e.client = "10.0.0.2:1";
+    audit_record(audit, &e);
+    ck_assert_uint_eq(audit_figures(audit).lost, 1);
+}
+END_TEST
+
 START_TEST(many_urls_are_counted)
 {
     static char *list[10000];
@@ -332,6 +346,8 @@ int main(void)
     tcase_add_test(tc, no_write_is_omitted);
     tcase_add_test(tc, writes_of_a_refused_request_are_limited);
     tcase_add_test(tc, many_urls_are_counted);
+    tcase_add_test(tc,
+                   flood_of_lines_does_not_push_out_those_of_another_client);
     tcase_add_test(tc, file_is_opened_again_after_it_was_renamed);
     tcase_add_test(
         tc, requests_are_served_and_counted_while_the_log_cannot_be_written);
