@@ -332,6 +332,7 @@ static void start_write(struct rpc_call *c, Pawl__Command__V1__Command *cmd,
     w->user = cmd->user;
     w->takes_all = kind == WRITE_ANY_OUTCOME;
     w->proposal.cost = command_cost(s->applier, cmd);
+    w->proposal.writer = w->writer;
     w->proposal.is_bulk =
         w->proposal.cost + (kind == WRITE_KEYS ? w->writer->used : w->bytes) >
         s->config.bulk_bytes;

@@ -62,6 +62,8 @@ struct node {
     size_t n_slots, n_free_slots;
     uint64_t generation;
     struct proposal_list queued;  /* PROPOSAL_QUEUED */
+    struct writer *writers;       /* that have some of these; uthash */
+    TAILQ_HEAD(, writer) turns;   /* the same; the first one is next */
     struct proposal_list waiting; /* PROPOSAL_WAITING */
     struct proposal_list sent;    /* all other states */
     struct budget bulk; /* bytes of the bulk proposals in waiting and sent */

@@ -126,6 +126,7 @@ struct node *node_new(const struct node_config *config,
     n->upkeep.step = upkeep_step;
     arena_init(&n->arena);
     TAILQ_INIT(&n->queued);
+    TAILQ_INIT(&n->turns);
     TAILQ_INIT(&n->waiting);
     TAILQ_INIT(&n->sent);
     TAILQ_INIT(&n->read_batches);

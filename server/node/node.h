@@ -191,7 +191,8 @@ void node_flush_state(struct node *n);
  *        +----------------------------+       was installed
  *           rejected, not sent, or lost
  *
- * QUEUED    A bulk proposal waits for earlier ones. Others begin as WAITING.
+ * QUEUED    A bulk proposal waits for earlier ones of its writer, and writers
+ *           take turns. Others begin as WAITING.
  * WAITING   It is certain that no member will apply it: it may be proposed.
  * SENT      In one term. It may be applied until an entry of a later term is:
  *           terms only rise along the log, so then it was lost.
@@ -232,10 +233,12 @@ struct node_proposal {
     uint64_t lost_ms;     /* with no_deadline: SENT ends then */
     bool is_bulk;         /* set by the caller: others may overtake it */
     size_t cost;          /* set by the caller with is_bulk: command_cost() */
-    size_t bulk_bytes;    /* counted for it since it left QUEUED */
-    bool is_change;       /* data is a MemberChange, not a command */
-    const uint8_t *data;  /* the encoded command; valid as long as p. NULL: see
-                             node_detach_proposal() */
+    const void *writer;   /* the same: any address that identifies it */
+    TAILQ_ENTRY(node_proposal) writer_link; /* QUEUED */
+    size_t bulk_bytes;   /* counted for it since it left QUEUED */
+    bool is_change;      /* data is a MemberChange, not a command */
+    const uint8_t *data; /* the encoded command; valid as long as p. NULL: see
+                            node_detach_proposal() */
     size_t size;
     void (*done)(struct node_proposal *p, enum status st,
                  const struct applied *result);

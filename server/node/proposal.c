@@ -9,6 +9,14 @@
 /* An entry takes as long as so many bytes of its data, about. */
 #define ENTRY_COST_BYTES 512
 
+/* The QUEUED proposals of one writer; there is at least one. */
+struct writer {
+    const void *id;
+    struct proposal_list queued;
+    TAILQ_ENTRY(writer) link;
+    UT_hash_handle hh;
+};
+
 static void take_slot(struct node *n, struct node_proposal *p)
 {
     size_t slot;
@@ -51,6 +59,39 @@ static struct proposal_list *list_of(struct node *n,
     return p->state == PROPOSAL_WAITING ? &n->waiting : &n->sent;
 }
 
+static void add_to_writer(struct node *n, struct node_proposal *p)
+{
+    struct writer *w;
+
+    HASH_FIND_PTR(n->writers, &p->writer, w);
+    if (w == NULL) {
+        w = mem_alloc(1, sizeof(*w));
+        w->id = p->writer;
+        TAILQ_INIT(&w->queued);
+        HASH_ADD_PTR(n->writers, id, w);
+        TAILQ_INSERT_TAIL(&n->turns, w, link);
+    }
+    TAILQ_INSERT_TAIL(&w->queued, p, writer_link);
+}
+
+static void remove_from_lists(struct node *n, struct node_proposal *p)
+{
+    struct writer *w;
+
+    TAILQ_REMOVE(list_of(n, p), p, link);
+    if (p->state != PROPOSAL_QUEUED) {
+        return;
+    }
+    HASH_FIND_PTR(n->writers, &p->writer, w);
+    ASSERT(w != NULL);
+    TAILQ_REMOVE(&w->queued, p, writer_link);
+    if (TAILQ_EMPTY(&w->queued)) {
+        TAILQ_REMOVE(&n->turns, w, link);
+        HASH_DEL(n->writers, w);
+        free(w);
+    }
+}
+
 /* Is it certain that no member will apply it? */
 static bool is_unsent(const struct node_proposal *p)
 {
@@ -65,7 +106,7 @@ void node_cancel_proposal(struct node *n, struct node_proposal *p)
     n->slots[slot] = NULL;
     n->free_slots[n->n_free_slots++] = (uint32_t)slot;
     budget_count(&n->bulk, &p->bulk_bytes, 0);
-    TAILQ_REMOVE(list_of(n, p), p, link);
+    remove_from_lists(n, p);
 }
 
 bool node_proposal_is_sent(const struct node_proposal *p)
@@ -116,7 +157,7 @@ static void move_proposal(struct node *n, struct node_proposal *p,
                           enum proposal_state to)
 {
     ASSERT(may_become(p->state, to));
-    TAILQ_REMOVE(list_of(n, p), p, link);
+    remove_from_lists(n, p);
     p->state = to;
     TAILQ_INSERT_TAIL(list_of(n, p), p, link);
 }
@@ -222,11 +263,15 @@ static enum status try_propose(struct node *n, struct node_proposal *p)
  * also wait for state.db long before entries have to. */
 static void admit_bulk(struct node *n)
 {
-    struct node_proposal *p;
+    struct writer *w;
 
-    while ((p = TAILQ_FIRST(&n->queued)) != NULL &&
+    while ((w = TAILQ_FIRST(&n->turns)) != NULL &&
            n->bulk.used < n->config.bulk_bytes_max &&
            n->copied_bytes < COPIED_BYTES_MAX / 8) {
+        struct node_proposal *p = TAILQ_FIRST(&w->queued);
+
+        TAILQ_REMOVE(&n->turns, w, link);
+        TAILQ_INSERT_TAIL(&n->turns, w, link);
         budget_count(&n->bulk, &p->bulk_bytes,
                      p->size + p->cost + ENTRY_COST_BYTES);
         move_proposal(n, p, PROPOSAL_WAITING);
@@ -290,6 +335,9 @@ void node_queue_proposal(struct node *n, struct node_proposal *p,
     p->no_deadline = no_deadline;
     p->deadline_ms = node_now_ms(n) + n->config.request_timeout_ms;
     TAILQ_INSERT_TAIL(list_of(n, p), p, link);
+    if (p->is_bulk) {
+        add_to_writer(n, p);
+    }
     n->propose_soon = true; /* see node_round() */
 }
 
@@ -420,21 +468,21 @@ void node_proposals_restored(struct node *n)
     }
 }
 
-static void stop_list(struct proposal_list *list)
+static void stop_list(struct node *n, struct proposal_list *list)
 {
     struct node_proposal *p;
 
     while ((p = TAILQ_FIRST(list)) != NULL) {
-        TAILQ_REMOVE(list, p, link);
+        remove_from_lists(n, p);
         p->done(p, is_unsent(p) ? ST_STOPPED : ST_TIMEOUT, NULL);
     }
 }
 
 void node_proposals_stop(struct node *n)
 {
-    stop_list(&n->queued);
-    stop_list(&n->waiting);
-    stop_list(&n->sent);
+    stop_list(n, &n->queued);
+    stop_list(n, &n->waiting);
+    stop_list(n, &n->sent);
 }
 
 /* ---- forwarded requests -------------------------------------------------- */

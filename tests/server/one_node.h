@@ -75,6 +75,8 @@ struct one_node_call {
     bool acquired;
     int64_t token, lease;
     char key[64];
+    /* of a put */
+    int64_t revision;
     /* of a renewal */
     int64_t ttl;
 };

@@ -7,10 +7,17 @@
 
 /* ---- writes -------------------------------------------------------------- */
 
+static void on_put(struct rpc_call *c, const ProtobufCMessage *m)
+{
+    struct one_node_call *r = rpc_call_context(c);
+
+    r->revision = ((const Etcdserverpb__PutResponse *)m)->header->revision;
+}
+
 /* size 0: with ignore_value. */
 static void start_put(struct one_node_call *r, size_t size)
 {
-    static const struct rpc_call_events events = {NULL, one_node_on_close};
+    static const struct rpc_call_events events = {on_put, one_node_on_close};
     static uint8_t value[1000000];
     Etcdserverpb__PutRequest rq = ETCDSERVERPB__PUT_REQUEST__INIT;
 
@@ -108,6 +115,7 @@ START_TEST(I13_small_write_overtakes_bulk_writes_of_another_connection)
                    large.closed);
     one_node.disk_hangs = false;
     one_node_until(small.closed && large.closed && r[FLOOD - 2].closed);
+    ck_assert_int_lt(large.revision, r[10].revision); /* they took turns */
     ck_assert_int_eq(small.code, GRPC_OK);
     ck_assert_int_eq(large.code, GRPC_OK);
     ck_assert_int_eq(r[FLOOD - 2].code, GRPC_OK);
