@@ -920,6 +920,10 @@ struct pawl_snapshot_options {
                      uint64_t remaining_bytes);
     void *context;
     int cancel_fd; /* PAWL_TIMEOUT once it is readable; 0: none */
+    /* Needs no quorum: the backup has what one member has applied, and is
+     * marked as possibly stale. A login with a password still needs a quorum.
+     */
+    bool stale;
 };
 
 struct pawl_snapshot_result {

@@ -11,6 +11,8 @@
 
 #include <openssl/evp.h>
 
+#include "proto/base/backup.h"
+#include "proto/base/bytes.h"
 #include "proto/base/outfile.h"
 
 #define SHA256_BYTES 32
@@ -83,6 +85,8 @@ static bool take(void *context, const ProtobufCMessage *message)
 static enum pawl_status receive(struct save *s, size_t endpoint)
 {
     Etcdserverpb__SnapshotRequest m = ETCDSERVERPB__SNAPSHOT_REQUEST__INIT;
+    const struct rpc_metadata stale = {BACKUP_STALE_METADATA,
+                                       slice_of_text("true")};
     const struct request r = {
         ETCD_REQUEST("Maintenance/Snapshot", &m, snapshot),
         .retry = RETRY_IDEMPOTENT,
@@ -90,6 +94,8 @@ static enum pawl_status receive(struct save *s, size_t endpoint)
         .endpoint = &endpoint,
         .timeout_ms = NO_DEADLINE,
         .cancel_fd = s->options->cancel_fd,
+        .metadata = &stale,
+        .n_metadata = s->options->stale ? 1 : 0,
         .take = take,
         .context = s,
     };

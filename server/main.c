@@ -16,6 +16,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "proto/base/backup.h"
 #include "proto/base/net.h"
 #include "proto/base/url.h"
 #include "proto/rpc/rpc.h"
@@ -612,6 +613,15 @@ static void configure_sqlite(void)
     lockwait_install();
 }
 
+static void warn_if_stale(const char *backup)
+{
+    struct stat st;
+
+    if (stat(backup, &st) == 0 && backup_is_stale(st.st_size)) {
+        log_line(LOG_WARN, "%s: " BACKUP_NOTE, backup);
+    }
+}
+
 static int restore(struct options *o)
 {
     char error[DATADIR_ERROR_BYTES];
@@ -621,6 +631,7 @@ static int restore(struct options *o)
     if (start_lock_directory(o->data_dir, true, error, sizeof(error)) < 0) {
         log_die("%s", error); /* the lock is held until the process ends */
     }
+    warn_if_stale(o->restore_from);
     status = rescue_restore(o);
     options_release(o);
     return status;

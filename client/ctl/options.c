@@ -283,6 +283,8 @@ static const struct flag verb_flags[] = {
      .help = "print the keys that are attached to the lease"},
     {"cluster", NULL, &a_switch, CTL_FLAG(cluster),
      .help = "all members of the cluster, not only --endpoints"},
+    {"stale", NULL, &a_switch, CTL_FLAG(stale),
+     .help = "needs no quorum; the backup may lack acknowledged writes"},
     {"physical", NULL, &a_switch, CTL_FLAG(physical),
      .help = "wait until the revisions are removed from disk"},
     {"peer-urls", "URLS", &a_text, CTL_FLAG(peer_urls),

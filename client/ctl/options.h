@@ -57,6 +57,8 @@ struct ctl_options {
     bool ask; /* for a password, on the terminal */
     bool no_password, detail;
     const char *new_password; /* NULL: not given */
+    /* snapshot save */
+    bool stale;
     /* compaction */
     bool physical;
     /* cert */

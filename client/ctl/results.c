@@ -3,6 +3,8 @@
  */
 #include "client/ctl/results.h"
 
+#include "proto/base/backup.h"
+
 /* Leases have these beside their own fields. */
 /* clang-format off */
 #define HEADER_FIELDS(h)                                                       \
@@ -365,10 +367,15 @@ void ctl_backup_result(struct ctl_printer *p, const void *result)
         {"revision", "REVISION", CTL_NUMBER(b->revision), .json = CTL_ALWAYS},
         {"totalKey", "KEYS", CTL_NUMBER(b->keys), .json = CTL_ALWAYS},
         {"totalSize", "SIZE", CTL_SIZE(b->bytes), .json = CTL_ALWAYS},
+        {"stale", "STALE", CTL_BOOL(b->is_stale)},
         {0},
     };
 
-    ctl_record(p, fields, "revision {REVISION}, {KEYS} keys, {SIZE}\n");
+    ctl_record(p, fields,
+               b->is_stale
+                   ? "revision {REVISION}, {KEYS} keys, {SIZE}; " BACKUP_NOTE
+                     "\n"
+                   : "revision {REVISION}, {KEYS} keys, {SIZE}\n");
 }
 
 /* ---- endpoints ----------------------------------------------------------- */

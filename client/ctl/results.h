@@ -31,6 +31,7 @@ struct ctl_answers {
 /* What a backup file holds. */
 struct ctl_backup {
     int64_t revision, keys, bytes;
+    bool is_stale;
     char hash[2 * SHA256_BYTES + 1]; /* empty: the file has none */
 };
 

@@ -12,6 +12,7 @@
 #include "client/ctl/child.h"
 #include "client/ctl/connect.h"
 #include "client/ctl/verbs.h"
+#include "proto/base/backup.h"
 #include "proto/base/outfile.h"
 
 #define READ_BYTES ((size_t)1 << 16)
@@ -103,6 +104,7 @@ static const char *look_into(const char *path, struct ctl_backup *c)
         return "cannot open it";
     }
     c->bytes = lseek(fd, 0, SEEK_END);
+    c->is_stale = backup_is_stale(c->bytes);
     if (lseek(fd, 0, SEEK_SET) != 0) {
         wrong = "cannot read it";
     } else if (has_hash(c->bytes) && !check_hash(fd, c)) {
@@ -151,11 +153,31 @@ static enum pawl_status save_file(struct ctl *ctl, const char *path,
     return st;
 }
 
+static int fail_to_save(struct ctl *ctl, enum pawl_status st)
+{
+    int code = ctl_fail(ctl, st);
+
+    if (st != PAWL_UNAVAILABLE && st != PAWL_TIMEOUT) {
+        return code;
+    }
+    if (!ctl->options.stale) {
+        fprintf(ctl->err, "If there is no quorum, --stale saves what one "
+                          "member has; it may lack acknowledged writes.\n");
+    } else if (ctl->options.user != NULL) {
+        fprintf(
+            ctl->err,
+            "A login with --user needs a quorum. Use a client certificate for "
+            "root, or stop the member and restore from its state.db.\n");
+    }
+    return code;
+}
+
 static int run_save(struct ctl *ctl)
 {
     const char *path = ctl->arguments[0];
     struct progress progress = {.terminal = ctl->err, .percent = -1};
-    struct pawl_snapshot_options o = {.size = sizeof(o), .context = &progress};
+    struct pawl_snapshot_options o = {
+        .size = sizeof(o), .context = &progress, .stale = ctl->options.stale};
     struct ctl_backup c;
     enum pawl_status st;
 
@@ -164,11 +186,11 @@ static int run_save(struct ctl *ctl)
     }
     if (outfile_is_stream(path)) { /* a summary would mix with it */
         st = pawl_snapshot_save(ctl->pawl, path, &o, NULL);
-        return st == PAWL_OK ? CTL_OK : ctl_fail(ctl, st);
+        return st == PAWL_OK ? CTL_OK : fail_to_save(ctl, st);
     }
     st = save_file(ctl, path, o);
     if (st != PAWL_OK) {
-        return ctl_fail(ctl, st);
+        return fail_to_save(ctl, st);
     }
     if (ctl->options.format != CTL_JSON) {
         fprintf(ctl->out, "Snapshot saved at %s\n", path);
@@ -201,7 +223,8 @@ const struct ctl_verb ctl_snapshot_verbs[] = {
      "complete, checked and synced. Any member can send it. --command-timeout\n"
      "does not apply. If FILE is -, the backup goes to standard output; it is\n"
      "complete only if the exit code is 0.\n",
-     .min = 1, .max = 1, .expected = "one FILE", .run = run_save},
+     .min = 1, .max = 1, .expected = "one FILE", .flags = {CTL_FLAG(stale)},
+     .run = run_save},
     {"snapshot", "status", "FILE", "verify a backup and print its revision",
      "Prints its revision, its number of keys and its size. Needs no server.\n",
      .min = 1, .max = 1, .expected = "one FILE", .is_local = true,

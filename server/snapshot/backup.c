@@ -4,7 +4,8 @@
  *     INDEX ──applied──► COPY ──it has that entry──► SENDING ──► SHA-256, end
  *
  * INDEX    a linearizable read: its index covers every write that was
- *          acknowledged before the request arrived
+ *          acknowledged before the request arrived. For a backup that may be
+ *          stale, the applied index of this member is enough
  * COPY     use the existing copy if it has that entry, or make a new one
  * SENDING  chunks, at the client's pace; then the SHA-256 of all of them
  */
@@ -13,6 +14,8 @@
 
 #include <openssl/evp.h>
 
+#include "proto/base/backup.h"
+#include "proto/base/bytes.h"
 #include "server/base/logger.h"
 #include "server/snapshot/internal.h"
 
@@ -22,10 +25,12 @@ struct backup {
     struct rpc_call *call; /* NULL: ended; freed when no thread uses it */
     struct budget *share;  /* it counts 1 there */
     const char *version;
+    bool is_stale;
     struct node_read read;
     bool is_reading_index;
     raft_index wanted; /* 0: not known yet */
     struct copy *copy; /* NULL: not yet */
+    uint64_t size;     /* of the copy and the note */
     uint64_t sent, started_ms;
     /* One chunk being read, and hashed. */
     struct file_job job;
@@ -72,11 +77,21 @@ static void send_message(struct backup *b, uint8_t *data, size_t size)
 {
     Etcdserverpb__SnapshotResponse m = ETCDSERVERPB__SNAPSHOT_RESPONSE__INIT;
 
-    m.remaining_bytes = b->copy->header.size - b->sent;
+    m.remaining_bytes = b->size - b->sent;
     m.blob.data = data;
     m.blob.len = size;
     m.version = (char *)b->version; /* only read */
     rpc_call_send(b->call, &m.base);
+}
+
+/* False: it could not be added to the hash. */
+static bool send_note(struct backup *b)
+{
+    uint8_t note[BACKUP_NOTE_BYTES] = "\n" BACKUP_NOTE "\n";
+
+    b->sent += sizeof(note);
+    send_message(b, note, sizeof(note));
+    return EVP_DigestUpdate(b->hash, note, sizeof(note)) == 1;
 }
 
 static void finish(struct backup *b)
@@ -85,18 +100,21 @@ static void finish(struct backup *b)
     uint8_t digest[EVP_MAX_MD_SIZE];
     unsigned size = 0;
 
-    if (EVP_DigestFinal_ex(b->hash, digest, &size) != 1) {
+    if ((b->is_stale && !send_note(b)) ||
+        EVP_DigestFinal_ex(b->hash, digest, &size) != 1) {
         fail(b, GRPC_INTERNAL, "pawl: SHA-256 failed");
         return;
     }
     send_message(b, digest, size);
     log_line(LOG_INFO,
-             "backup for %s sent: entry %" PRIu64 ", %" PRIu64
+             "%sbackup for %s sent: entry %" PRIu64 ", %" PRIu64
              " bytes in %" PRIu64 " ms",
-             rpc_call_peer(c), b->copy->header.index, b->sent,
-             clock_ms() - b->started_ms);
+             b->is_stale ? "possibly stale " : "", rpc_call_peer(c),
+             b->copy->header.index, b->sent, clock_ms() - b->started_ms);
     b->owner->figures.backups++;
-    b->owner->figures.backup_time = time(NULL);
+    if (!b->is_stale) { /* else an alert on old backups would stay silent */
+        b->owner->figures.backup_time = time(NULL);
+    }
     detach_call(b);
     rpc_call_finish(c, GRPC_OK, NULL);
 }
@@ -163,6 +181,7 @@ static void find_copy(struct backup *b)
 
     b->copy = snapshot_copy_acquire(b->owner, b->wanted, &failed);
     if (b->copy != NULL) {
+        b->size = b->copy->header.size + (b->is_stale ? BACKUP_NOTE_BYTES : 0);
         b->chunk = mem_alloc(SNAPSHOT_CHUNK_BYTES, 1);
         send_next_chunk(b);
     } else if (failed) {
@@ -188,6 +207,24 @@ static void index_applied(struct node_read *r, enum status st)
     b->wanted = applier_index(node_applier(n));
     node_flush_state(n); /* else it would be written half a second later */
     snapshots_wake(b->owner);
+}
+
+static void find_index(struct backup *b)
+{
+    struct node *n = b->owner->parts.node;
+    struct slice value;
+
+    b->is_stale = rpc_call_metadata(b->call, BACKUP_STALE_METADATA, &value) &&
+                  slice_is(value, "true");
+    if (b->is_stale) {
+        index_applied(&b->read, applier_index(node_applier(n)) > 0
+                                    ? ST_OK
+                                    : ST_NOT_CAUGHT_UP);
+        return;
+    }
+    b->read.done = index_applied;
+    b->is_reading_index = true;
+    node_read(n, &b->read);
 }
 
 void snapshots_send_backup(struct snapshots *s, struct rpc_call *c,
@@ -218,9 +255,7 @@ void snapshots_send_backup(struct snapshots *s, struct rpc_call *c,
         fail(b, GRPC_INTERNAL, "pawl: SHA-256 is not available");
         return;
     }
-    b->read.done = index_applied;
-    b->is_reading_index = true;
-    node_read(s->parts.node, &b->read);
+    find_index(b);
 }
 
 void snapshots_backup_closed(struct rpc_call *c)

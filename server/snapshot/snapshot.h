@@ -71,8 +71,9 @@ bool snapshots_send_requested(void *context, raft_id to, raft_index from);
 
 /*
  * Respond to Maintenance/Snapshot with a copy of the state that has every write
- * that was acknowledged before this call. version is borrowed until the call
- * ends. snapshots_backup_closed() must be the on_close of the method.
+ * that was acknowledged before this call; with BACKUP_STALE_METADATA, every
+ * write that this member has applied. version is borrowed until the call ends.
+ * snapshots_backup_closed() must be the on_close of the method.
  */
 void snapshots_send_backup(struct snapshots *s, struct rpc_call *c,
                            const char *version);

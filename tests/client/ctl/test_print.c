@@ -320,7 +320,8 @@ START_TEST(alarms_hashes_and_backups_have_each_format)
     ctl_print(out, &table, ctl_hash_result, &(struct ctl_answers){hashes, 2});
     ck_assert_printed("ENDPOINT HASH REVISION\nh:2        77        9\n");
     ctl_print(out, &table, ctl_backup_result, &backup);
-    ck_assert_printed("HASH REVISION KEYS   SIZE\nab12        9    3 1.0 kB\n");
+    ck_assert_printed(
+        "HASH REVISION KEYS   SIZE STALE\nab12        9    3 1.0 kB false\n");
 }
 END_TEST
 
