@@ -25,7 +25,8 @@
 #define UNWRITTEN_BYTES_MAX ((size_t)1 << 30)
 /* Rows of state.db per step of the scrub. */
 #define SCRUB_ROWS 500
-#define SHRINK_PAGES 250 /* pages returned to the file system per step */
+#define SHRINK_PAGES                                                           \
+    STATEDB_PAGES_PER_MIB /* returned to the file system per step */
 
 void daemon_config_defaults(struct daemon_config *c, const struct start *s)
 {
@@ -69,8 +70,8 @@ static void check_note(int error)
     }
 }
 
-/* A write may find damage in a page that no read uses. Without this note the
- * next start would find no damage, and end in the same way. */
+/* A start reads neither the free space of pages nor long old values. Without
+ * this note it would not find such damage, and end in the same way. */
 static void note_damage(const struct daemon *d, enum datadir_file file)
 {
     const char *path = d->start->config.options->data_dir;
@@ -471,6 +472,7 @@ struct daemon *daemon_new(const struct daemon_config *config, struct start *s,
     build_snapshots(d);
     d->history = kvhistory_new(rpc_loop_base(s->config.loop), s->dir.statedb,
                                node_tasks(d->node));
+    kvhistory_set_on_damage(d->history, on_statedb_damage, d);
     build_service(d);
     serve_repairs(d);
     d->introduction = introduction_new(s->config.loop, s->config.options,
@@ -503,7 +505,7 @@ static bool is_over_quota(struct daemon *d)
     uint64_t limit = d->is_over_quota || d->service->is_at_quota
                          ? quota - quota / 20
                          : quota;
-    uint64_t bytes = statedb_bytes_in_use(d->start->dir.statedb);
+    uint64_t bytes = statedb_data_bytes(d->start->dir.statedb);
     bool is_over = quota > 0 && bytes >= limit;
 
     if (is_over && !d->is_over_quota) {
@@ -566,6 +568,9 @@ static void scrub_state(void *context, struct statedb *db)
     st = statedb_scrub(db, SCRUB_ROWS);
     if (st == STATEDB_OK) {
         st = statedb_shrink(db, SHRINK_PAGES, false, &more);
+    }
+    if (st == STATEDB_CORRUPT) {
+        on_statedb_damage(context);
     }
     if (st != STATEDB_OK && st != STATEDB_LOCKED) { /* repeated in a second */
         log_die("checking state.db failed: %s; exiting, so that no damaged "

@@ -23,7 +23,7 @@
 #include "server/statedb/thread.h"
 
 #define HASH_ROWS 5000 /* rows in one step: a few milliseconds */
-#define SHRINK_PAGES 1000
+#define SHRINK_PAGES (4 * STATEDB_PAGES_PER_MIB)
 #define DEFRAGMENT_MS 3000 /* the rest is done after the response */
 
 struct storage_call {

@@ -287,7 +287,7 @@ bool service_allow_data(struct rpc_call *c)
         return true;
     }
     used =
-        statedb_bytes_in_use(s->config.statedb) + node_unwritten_bytes(s->node);
+        statedb_data_bytes(s->config.statedb) + node_unwritten_bytes(s->node);
     s->is_at_quota = used + size >= s->config.quota_bytes;
     if (s->is_at_quota) {
         rpc_call_set_detail(c, arena_printf(rpc_call_arena(c),

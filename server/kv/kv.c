@@ -311,6 +311,16 @@ bool kv_load(struct kv *kv, const struct kv_change *change)
     return true;
 }
 
+void kv_load_value(struct kv *kv, struct slice key, struct slice value)
+{
+    struct record *r = find_live(kv, key);
+
+    ASSERT(r != NULL && !kv->writing);
+    free(r->value); /* NULL, unless a damaged file has the row twice */
+    r->value = copy_bytes(value);
+    r->value_size = (uint32_t)value.size;
+}
+
 void kv_loaded(struct kv *kv, int64_t revision)
 {
     ASSERT(revision >= kv->revision);

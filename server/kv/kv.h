@@ -82,6 +82,9 @@ int64_t kv_compacted(const struct kv *kv);
  * invalid: out of order, or a delete of a key that does not exist.
  */
 bool kv_load(struct kv *kv, const struct kv_change *change);
+/* After the last kv_load(): set the value of a live key that was loaded with an
+ * empty one. The value is copied. */
+void kv_load_value(struct kv *kv, struct slice key, struct slice value);
 /* Before the first kv_load(): the compacted revision. */
 void kv_load_compacted(struct kv *kv, int64_t revision);
 /* After the last kv_load(): the revision of the store, as in state.db. */

@@ -144,8 +144,11 @@ static bool sync_file(const char *path, const char *vfs)
 enum statedb_status statedb_rewrite(struct statedb *db, const char *path)
 {
     sqlite3_stmt *q = NULL;
-    enum statedb_status st = STATEDB_OK;
+    enum statedb_status st = statedb_check_all(db);
 
+    if (st != STATEDB_OK) {
+        return st;
+    }
     if (!sql_prepare(db->writer, "VACUUM INTO ?", &q) ||
         !sql_bind_text(q, 1, path, strlen(path)) || !sql_run(q)) {
         st = statedb_fail(db, "write its rows to a new file");

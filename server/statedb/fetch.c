@@ -11,7 +11,7 @@
 #include "server/statedb/internal.h"
 
 static const char fetch_text[] =
-    "SELECT " REVISION_NAMES ", checksum FROM revisions "
+    "SELECT " STORED_NAMES " FROM revisions "
     "WHERE mod_revision = ? AND sub = ? AND deleted = 0";
 
 enum statedb_status statedb_open_reader(struct statedb *db, struct reader **out)
@@ -28,6 +28,11 @@ enum statedb_status statedb_open_reader(struct statedb *db, struct reader **out)
     if (code == SQLITE_OK) {
         code = sqlite3_prepare_v3(r->db, fetch_text, -1,
                                   SQLITE_PREPARE_PERSISTENT, &r->fetch, NULL);
+    }
+    if (code == SQLITE_OK) {
+        code =
+            sqlite3_prepare_v3(r->db, GET_PARTS_TEXT, -1,
+                               SQLITE_PREPARE_PERSISTENT, &r->get_parts, NULL);
     }
     *out = r;
     if (code != SQLITE_OK) {
@@ -46,28 +51,33 @@ void statedb_close_readers(struct reader *r)
 
         /* These return errors that were handled when they occurred. */
         (void)sqlite3_finalize(r->fetch);
+        (void)sqlite3_finalize(r->get_parts);
         (void)sqlite3_close(r->db);
         free(r);
         r = former;
     }
 }
 
-/* False: the row is not what was written. */
-static bool copy_row(sqlite3_stmt *q, struct arena *arena, Mvccpb__KeyValue *kv)
+/* The row at which r->fetch is. Returns a code of SQLite; SQLITE_CORRUPT also
+ * if the row is not what was written. */
+static int copy_row(struct reader *r, struct arena *arena, Mvccpb__KeyValue *kv)
 {
     struct changeset_row row;
-    bool ok = statedb_read_row(q, T_REVISIONS, &row);
-    struct slice key = row.kv.key, value = row.kv.value;
+    struct buffer value = {0};
+    int code = statedb_read_row(r->fetch, T_REVISIONS, &row)
+                   ? statedb_read_parts(r->fetch, r->get_parts, &value, &row)
+                   : SQLITE_CORRUPT;
 
-    kv->key.len = key.size;
-    kv->key.data = arena_copy(arena, key.data, key.size);
-    kv->value.len = value.size;
-    kv->value.data = arena_copy(arena, value.data, value.size);
+    kv->key.len = row.kv.key.size;
+    kv->key.data = arena_copy(arena, row.kv.key.data, row.kv.key.size);
+    kv->value.len = row.kv.value.size;
+    kv->value.data = arena_copy(arena, row.kv.value.data, row.kv.value.size);
     kv->mod_revision = row.kv.mod_revision;
     kv->create_revision = row.kv.create_revision;
     kv->version = row.kv.version;
     kv->lease = row.kv.lease;
-    return ok;
+    buffer_release(&value);
+    return code;
 }
 
 /* The file that was put in place last, as far as the main thread has announced.
@@ -99,26 +109,31 @@ bool statedb_fetch(struct statedb *db, int64_t mod_revision, int64_t sub,
                    struct arena *arena, Mvccpb__KeyValue *kv)
 {
     struct reader *r = newest_reader(db);
-    const char *why = NULL;
+    const char *why;
+    int code;
 
     if (!sql_bind_int(r->fetch, 1, mod_revision) ||
         !sql_bind_int(r->fetch, 2, sub)) {
+        code = SQLITE_MISUSE;
         why = sqlite3_errmsg(r->db);
     } else if (step(db, r->fetch) == SQLITE_ROW) {
-        if (!copy_row(r->fetch, arena, kv)) {
-            why = "the checksum of the row is wrong";
-        }
+        code = copy_row(r, arena, kv);
+        why = code == SQLITE_CORRUPT ? "the checksum of the row is wrong"
+                                     : sqlite3_errstr(code);
     } else {
+        code = SQLITE_CORRUPT;
         why = "the row is missing";
     }
     /* Also ends the read transaction, which would hold the WAL up. */
     if (sqlite3_reset(r->fetch) != SQLITE_OK) {
+        code = sqlite3_extended_errcode(r->db);
         why = sqlite3_errmsg(r->db);
     }
-    if (why != NULL) {
+    db->fetch_status = statedb_status_of(code);
+    if (code != SQLITE_OK) {
         snprintf(db->fetch_error, sizeof(db->fetch_error),
                  "%s: cannot read revision %lld.%lld: %s", db->path,
                  (long long)mod_revision, (long long)sub, why);
     }
-    return why == NULL;
+    return code == SQLITE_OK;
 }

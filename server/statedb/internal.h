@@ -3,6 +3,7 @@
  *
  *     statedb.c         what it is, and how it fails
  *     rows.c    rows as columns, and their checksums
+ *     parts.c   long values, in a table of their own
  *     open.c    tables and settings; open and close
  *     write.c   changesets into it; checksums anew
  *     load.c    all of it into an applier
@@ -34,9 +35,16 @@
 #define REVISION_COLUMNS 9
 #define REVISION_NAMES                                                         \
     "mod_revision, sub, deleted, create_revision, version, lease, key, value"
-#define ONE_REVISION "(?, ?, ?, ?, ?, ?, ?, ?, ?)"
+/* These follow the checksum of a revision; see parts.c. */
+#define PART_COLUMNS 3
+#define PART_NAMES "first_part, last_part, head_checksum"
+#define STORED_NAMES REVISION_NAMES ", checksum, " PART_NAMES
+#define ONE_REVISION "(?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)"
 #define FOUR_REVISIONS                                                         \
     ONE_REVISION ", " ONE_REVISION ", " ONE_REVISION ", " ONE_REVISION
+
+#define GET_PARTS_TEXT                                                         \
+    "SELECT bytes FROM value_parts WHERE id BETWEEN ? AND ? ORDER BY id"
 
 /* In the order in which they are loaded. */
 enum table_id {
@@ -68,9 +76,14 @@ extern const struct table statedb_tables[T_COUNT];
 #define STATEMENTS(X)                                                          \
     X(BEGIN, "BEGIN IMMEDIATE")                                                \
     X(COMMIT, "COMMIT")                                                        \
-    X(ADD_SIXTEEN, "INSERT OR FAIL INTO revisions (" REVISION_NAMES            \
-                   ", checksum) VALUES " FOUR_REVISIONS ", " FOUR_REVISIONS    \
+    X(ADD_SIXTEEN, "INSERT OR FAIL INTO revisions (" STORED_NAMES              \
+                   ") VALUES " FOUR_REVISIONS ", " FOUR_REVISIONS              \
                    ", " FOUR_REVISIONS ", " FOUR_REVISIONS)                    \
+    X(ADD_PART, "INSERT OR FAIL INTO value_parts (bytes) VALUES (?)")          \
+    X(GET_PARTS, GET_PARTS_TEXT)                                               \
+    X(REMOVE_PARTS, "DELETE FROM value_parts WHERE id BETWEEN ? AND ?")        \
+    X(WITH_PARTS, "SELECT " STORED_NAMES " FROM revisions "                    \
+                  "WHERE first_part IS NOT NULL")                              \
     X(CLEAR_MEMBERS, "DELETE FROM members RETURNING checksum")                 \
     X(SET_CHECKS, "UPDATE checks SET rows = ?, state = ?")                     \
     X(GET_CHECKS, "SELECT rows, state FROM checks")                            \
@@ -86,7 +99,7 @@ extern const struct table statedb_tables[T_COUNT];
     X(GET_RAFT, "SELECT configuration, installed_index FROM raft")             \
     X(SEAL,                                                                    \
       "UPDATE revisions SET checksum = ? WHERE mod_revision = ? AND sub = ?")  \
-    X(SCRUB, "SELECT " REVISION_NAMES ", checksum FROM revisions "             \
+    X(SCRUB, "SELECT " STORED_NAMES " FROM revisions "                         \
              "WHERE (mod_revision, sub) > (?, ?) AND mod_revision <= ? "       \
              "ORDER BY mod_revision, sub LIMIT ?")                             \
     X(PAGES, "PRAGMA page_count")                                              \
@@ -97,7 +110,8 @@ enum {
     STATEMENTS(STATEMENT_ENUM)
     /* With a table_id added to them: */
     Q_ADD,                      /* one row */
-    Q_REMOVE = Q_ADD + T_COUNT, /* one row, by its key; returns its checksum */
+    Q_REMOVE = Q_ADD + T_COUNT, /* one row, by its key; returns its checksum, or
+                                   all of a revision */
     Q_ALL = Q_REMOVE + T_COUNT, /* all rows, by their keys */
     Q_COUNT = Q_ALL + T_COUNT
 };
@@ -106,7 +120,7 @@ enum {
 /* A connection of the thread that fetches. */
 struct reader {
     sqlite3 *db;
-    sqlite3_stmt *fetch;
+    sqlite3_stmt *fetch, *get_parts;
     struct reader *former; /* of the file before, not closed yet; or NULL */
 };
 
@@ -138,11 +152,13 @@ struct statedb {
     size_t n_waiting;
     struct kv_place *removals; /* of write_all() */
     size_t n_removals, removals_capacity;
+    struct buffer value;          /* of statedb_read_value() */
     struct statedb_origin origin; /* as in the file */
     int64_t origin_sum;           /* of that and the configuration */
     _Atomic uint64_t bytes, bytes_in_use;
-    char error[512];       /* the writer's */
-    char fetch_error[512]; /* the reader's; empty: none */
+    char error[512];                  /* the writer's */
+    char fetch_error[512];            /* the reader's; empty: none */
+    enum statedb_status fetch_status; /* of its last fetch */
 };
 
 /* ---- errors: statedb.c --------------------------------------------------- */
@@ -164,10 +180,18 @@ bool statedb_prepare_table(struct statedb *db, enum table_id id);
 bool statedb_bind_row(sqlite3_stmt *q, int place,
                       const struct changeset_row *row, int n);
 /* The row at which q is, which selects all columns of the table. Its strings
- * are valid until q goes on. False: its checksum is wrong. */
+ * are valid until q goes on. False: its checksum is wrong. A long value is
+ * empty, and not checked yet. */
 bool statedb_read_row(sqlite3_stmt *q, enum table_id id,
                       struct changeset_row *row);
 int64_t statedb_row_checksum(enum table_id t, const struct changeset_row *row);
+/* The ids of the rows that have one long value. */
+struct parts {
+    int64_t first, last;
+};
+/* Of a revision without its long value, and the parts of that. */
+int64_t statedb_head_checksum(const struct changeset_row *head,
+                              struct parts parts);
 /* Of whose it is, what it began as, and the configuration. */
 int64_t statedb_origin_checksum(const struct statedb_origin *o,
                                 struct slice configuration);
@@ -175,6 +199,29 @@ int64_t statedb_origin_checksum(const struct statedb_origin *o,
  * that. */
 int64_t statedb_state_checksum(const struct changeset *c, uint64_t rows_sum,
                                int64_t origin);
+
+/* ---- long values: parts.c ------------------------------------------------ */
+
+/* q adds row, whose fields are bound from place on. Bind the other columns; a
+ * long value is added to value_parts instead. */
+bool statedb_bind_value(struct statedb *db, sqlite3_stmt *q, int place,
+                        const struct changeset_row *row);
+/* In all of these, revision is at a row with the columns STORED_NAMES. */
+bool statedb_has_parts(sqlite3_stmt *revision);
+struct parts statedb_parts_of(sqlite3_stmt *revision);
+bool statedb_head_is_intact(sqlite3_stmt *revision,
+                            const struct changeset_row *head);
+/*
+ * After statedb_read_row(): if the value of row is long, read it into the
+ * buffer and set it. Returns a code of SQLite; SQLITE_CORRUPT also if the
+ * checksum is wrong.
+ */
+int statedb_read_parts(sqlite3_stmt *revision, sqlite3_stmt *get_parts,
+                       struct buffer *value, struct changeset_row *row);
+/* The same for the writer. The value is valid until the next call. */
+enum statedb_status statedb_read_value(struct statedb *db,
+                                       sqlite3_stmt *revision,
+                                       struct changeset_row *row);
 
 /* ---- opening: open.c, the reader's: fetch.c -------------- */
 
@@ -197,6 +244,8 @@ void statedb_close_readers(struct reader *r);
 /* ---- rows: write.c, load.c ------------------------------- */
 
 bool statedb_write_state(struct statedb *db, const struct changeset *c);
+/* Check all rows and all values against their checksums. */
+enum statedb_status statedb_check_all(struct statedb *db);
 /* The row of state, and db->origin; false: it failed, or there is none. */
 bool statedb_read_state(struct statedb *db, struct changeset *c);
 /* Whose it is, and db->origin_sum. */

@@ -32,6 +32,7 @@ struct history_batch {
     void *context;
     uint64_t generation; /* of state.db, when it was created */
     const char *error;   /* of a fetch, in the batch's memory; NULL: none */
+    bool is_damaged;     /* the error is damage in the file */
 };
 
 struct kvhistory {
@@ -39,6 +40,8 @@ struct kvhistory {
     struct tasks *tasks;
     struct worker *worker;
     struct task starter;
+    void (*on_damage)(void *context); /* may be NULL */
+    void *damage_context;
     TAILQ_HEAD(, history_batch) waiting;
     /* While n_lent is above 0, these belong to the thread. */
     struct job job;
@@ -57,6 +60,7 @@ static bool read_pair(void *context, int64_t sub, struct arena *arena,
 
     if (!statedb_fetch(db, pair->mod_revision, sub, arena, pair)) {
         b->error = arena_printf(arena, "%s", statedb_fetch_error(db));
+        b->is_damaged = statedb_fetch_status(db) == STATEDB_CORRUPT;
     } else if (!slice_equal(key, slice_of(pair->key))) {
         b->error =
             arena_printf(arena, "revision %lld.%lld belongs to another key",
@@ -143,6 +147,13 @@ struct kvhistory *kvhistory_new(struct event_base *base, struct statedb *db,
     return h;
 }
 
+void kvhistory_set_on_damage(struct kvhistory *h,
+                             void (*on_damage)(void *context), void *context)
+{
+    h->on_damage = on_damage;
+    h->damage_context = context;
+}
+
 void kvhistory_free(struct kvhistory *h)
 {
     if (h == NULL) {
@@ -216,6 +227,9 @@ bool history_batch_is_valid(const struct history_batch *b, bool is_compacted)
         return false;
     }
     if (b->error != NULL && !is_compacted) {
+        if (b->is_damaged && b->history->on_damage != NULL) {
+            b->history->on_damage(b->history->damage_context);
+        }
         log_die("cannot read an old revision from state.db: %s; exiting, so "
                 "that no client gets wrong data; start again, and the next "
                 "start repairs or rebuilds the file",

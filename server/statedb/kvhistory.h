@@ -25,6 +25,9 @@ struct history_batch; /* a struct batch that can be lent to the thread */
 /* All arguments are borrowed. */
 struct kvhistory *kvhistory_new(struct event_base *base, struct statedb *db,
                                 struct tasks *tasks);
+/* Called before the process ends because a value is damaged or missing. */
+void kvhistory_set_on_damage(struct kvhistory *h,
+                             void (*on_damage)(void *context), void *context);
 /* After all of its batches. NULL is fine. */
 void kvhistory_free(struct kvhistory *h);
 

@@ -1,5 +1,9 @@
 /*
- * load.c - all of state.db into an applier at the start.
+ * load.c - state.db into an applier at the start.
+ *
+ * The first pass reads all rows, without long values. Only then is it known
+ * which revisions are the newest of their keys; the second pass reads the long
+ * values of these.
  */
 #include "server/statedb/statedb.h"
 
@@ -96,10 +100,18 @@ bool statedb_read_origin(struct statedb *db)
     return sqlite3_reset(q) == SQLITE_OK && ok;
 }
 
-/* a NULL: the rows are only checked. revision: the newest one. */
+static enum statedb_status invalid_row(struct statedb *db, enum table_id t)
+{
+    return statedb_fail_with(db, STATEDB_CORRUPT,
+                             "the table %s contains an invalid row",
+                             statedb_tables[t].name);
+}
+
+/* a NULL: the rows are only checked. revision: the newest one. Long values are
+ * counted, not read. */
 static enum statedb_status load_table(struct statedb *db, enum table_id t,
                                       struct applier *a, int64_t revision,
-                                      uint64_t *sum)
+                                      uint64_t *sum, size_t *n_long)
 {
     sqlite3_stmt *q = db->q[Q_ALL + t];
     struct changeset_row row;
@@ -107,6 +119,7 @@ static enum statedb_status load_table(struct statedb *db, enum table_id t,
 
     for (size_t n = 0; ok && sqlite3_step(q) == SQLITE_ROW; n++) {
         *sum += (uint64_t)sqlite3_column_int64(q, statedb_tables[t].n_columns);
+        *n_long += t == T_REVISIONS && statedb_has_parts(q);
         ok =
             statedb_read_row(q, t, &row) && (a == NULL || load_row(a, t, &row));
         if (ok && a != NULL && t == T_REVISIONS && n % REPORT_ROWS == 0) {
@@ -117,19 +130,59 @@ static enum statedb_status load_table(struct statedb *db, enum table_id t,
     if (sqlite3_reset(q) != SQLITE_OK) {
         return statedb_fail(db, "load");
     }
-    return ok ? STATEDB_OK
-              : statedb_fail_with(db, STATEDB_CORRUPT,
-                                  "the table %s contains an invalid row",
-                                  statedb_tables[t].name);
+    return ok ? STATEDB_OK : invalid_row(db, t);
+}
+
+static bool is_newest(const struct kv *kv, const struct kv_change *change)
+{
+    struct kv_change newest;
+
+    return kv_get(kv, change->key, &newest) &&
+           newest.mod_revision == change->mod_revision &&
+           newest.sub == change->sub;
+}
+
+/*
+ * Load the long values of the live keys; kv NULL: check all long values. The
+ * first pass has counted n_long of them. A key whose row this pass misses would
+ * keep an empty value.
+ */
+static enum statedb_status load_long_values(struct statedb *db, struct kv *kv,
+                                            size_t n_long)
+{
+    sqlite3_stmt *q = db->q[Q_WITH_PARTS];
+    enum statedb_status st = STATEDB_OK;
+    struct changeset_row row;
+    size_t n = 0;
+
+    while (st == STATEDB_OK && sqlite3_step(q) == SQLITE_ROW) {
+        if (n++ % REPORT_ROWS == 0 && kv != NULL) {
+            startup_report("loading state.db: long value %zu of %zu", n,
+                           n_long);
+        }
+        if (!statedb_read_row(q, T_REVISIONS, &row)) {
+            st = invalid_row(db, T_REVISIONS);
+        } else if (kv == NULL || is_newest(kv, &row.kv)) {
+            st = statedb_read_value(db, q, &row);
+            if (st == STATEDB_OK && kv != NULL) {
+                kv_load_value(kv, row.kv.key, row.kv.value);
+            }
+        }
+    }
+    if (sqlite3_reset(q) != SQLITE_OK) {
+        return statedb_fail(db, "load");
+    }
+    return st == STATEDB_OK && n != n_long ? invalid_row(db, T_REVISIONS) : st;
 }
 
 static enum statedb_status load_tables(struct statedb *db, struct applier *a,
                                        int64_t revision)
 {
     uint64_t sum = 0;
+    size_t n_long = 0;
 
     for (enum table_id t = 0; t < T_COUNT; t++) {
-        enum statedb_status st = load_table(db, t, a, revision, &sum);
+        enum statedb_status st = load_table(db, t, a, revision, &sum, &n_long);
 
         if (st != STATEDB_OK) {
             return st;
@@ -139,7 +192,12 @@ static enum statedb_status load_tables(struct statedb *db, struct applier *a,
         return statedb_fail_with(db, STATEDB_CORRUPT,
                                  "a row is missing, or there is one too many");
     }
-    return STATEDB_OK;
+    return load_long_values(db, a != NULL ? applier_kv(a) : NULL, n_long);
+}
+
+enum statedb_status statedb_check_all(struct statedb *db)
+{
+    return load_tables(db, NULL, 0);
 }
 
 enum statedb_status statedb_load(struct statedb *db, struct applier *a)
@@ -175,12 +233,13 @@ enum statedb_status statedb_verify(sqlite3 *connection, char *error,
         st = statedb_read_checks(db);
     }
     if (st == STATEDB_OK) {
-        st = load_tables(db, NULL, 0);
+        st = statedb_check_all(db);
     }
     snprintf(error, error_size, "%s", db->error);
     for (int i = 0; i < Q_COUNT; i++) {
         (void)sqlite3_finalize(db->q[i]); /* says old errors again */
     }
+    buffer_release(&db->value);
     free(db->path);
     free(db);
     return st;

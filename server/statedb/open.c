@@ -11,9 +11,9 @@
 #include "server/statedb/internal.h"
 
 #define APPLICATION_ID 0x7061776c /* "pawl" */
-#define SCHEMA_VERSION 3
+#define SCHEMA_VERSION 4
 #define WAL_BYTES_KEPT "67108864"
-#define WAL_PAGES 2000 /* 8 MB */
+#define WAL_PAGES (8 * STATEDB_PAGES_PER_MIB)
 
 /* Kept by SQLite as it stands: `.schema` shows the comments. */
 static const char schema[] =
@@ -44,10 +44,25 @@ static const char schema[] =
     "    version         INTEGER NOT NULL, -- puts since it was created\n"
     "    lease           INTEGER NOT NULL, -- it is attached to; 0: none\n"
     "    key             BLOB NOT NULL,\n"
-    "    value           BLOB,             -- NULL if deleted\n"
+    "    value           BLOB,             -- NULL if deleted, or in "
+    "value_parts\n"
     "    checksum        INTEGER NOT NULL, -- of the row; see table checks\n"
+    "    first_part      INTEGER,          -- ids in value_parts; NULL if\n"
+    "    last_part       INTEGER,          -- the value is in this row\n"
+    "    head_checksum   INTEGER,          -- of the row without its parts\n"
     "    PRIMARY KEY (mod_revision, sub)\n"
     ") STRICT, WITHOUT ROWID;\n"
+    "CREATE TABLE value_parts (\n"
+    "    -- Values of more than 512 bytes, each in consecutive rows.\n"
+    "    id    INTEGER PRIMARY KEY,\n"
+    "    bytes BLOB NOT NULL\n"
+    ") STRICT;\n"
+    "CREATE VIEW revisions_with_values AS\n"
+    "    -- For people: whole_value is the value, short or long.\n"
+    "    SELECT *, coalesce(value, (\n"
+    "        SELECT CAST(group_concat(bytes, '') AS BLOB) FROM value_parts\n"
+    "        WHERE id BETWEEN first_part AND last_part)) AS whole_value\n"
+    "    FROM revisions;\n"
     "CREATE TABLE leases (\n"
     "    -- Current leases; revisions.lease refers to them. Only the leader\n"
     "    -- knows when they expire.\n"
@@ -293,6 +308,18 @@ static enum statedb_status settle_wal(struct statedb *db)
                : statedb_fail(db, "recover its write-ahead log");
 }
 
+/* Before the first page is written. */
+static enum statedb_status set_format(struct statedb *db)
+{
+    char *sql =
+        mem_printf("PRAGMA page_size = %d; PRAGMA auto_vacuum = INCREMENTAL",
+                   STATEDB_PAGE_BYTES);
+    bool ok = sql_execute(db->writer, sql);
+
+    free(sql);
+    return ok ? STATEDB_OK : statedb_fail(db, "prepare it");
+}
+
 enum statedb_status statedb_open_files(struct statedb *db,
                                        struct reader **reader)
 {
@@ -309,9 +336,8 @@ enum statedb_status statedb_open_files(struct statedb *db,
                    : statedb_fail_with(db, STATEDB_IO, "cannot open it");
     }
     st = identify(db, &empty);
-    if (st == STATEDB_OK && empty && /* before its first page is written */
-        !sql_execute(db->writer, "PRAGMA auto_vacuum = INCREMENTAL")) {
-        st = statedb_fail(db, "prepare it");
+    if (st == STATEDB_OK && empty) {
+        st = set_format(db);
     }
     if (st == STATEDB_OK) {
         st = statedb_configure(db);
@@ -391,6 +417,7 @@ void statedb_close(struct statedb *db)
     statedb_close_readers(db->next_reader);
     statedb_close_readers(atomic_load(&db->arrived));
     statedb_close_writer(db);
+    buffer_release(&db->value);
     free(db->removals);
     free(db->path);
     free(db);

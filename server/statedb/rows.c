@@ -61,6 +61,18 @@ int64_t statedb_row_checksum(enum table_id t, const struct changeset_row *row)
                     (size_t)statedb_tables[t].n_columns);
 }
 
+int64_t statedb_head_checksum(const struct changeset_row *head,
+                              struct parts parts)
+{
+    const struct changeset_value values[] = {
+        {.number = statedb_row_checksum(T_REVISIONS, head)},
+        {.number = parts.first},
+        {.number = parts.last},
+    };
+
+    return checksum("value_parts", values, ARRAY_LENGTH(values));
+}
+
 int64_t statedb_origin_checksum(const struct statedb_origin *o,
                                 struct slice configuration)
 {
@@ -94,20 +106,23 @@ int64_t statedb_state_checksum(const struct changeset *c, uint64_t rows_sum,
 
 bool statedb_prepare_table(struct statedb *db, enum table_id id)
 {
-    static const char marks[] = "?,?,?,?,?,?,?,?,?,?";
+    static const char marks[] = "?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?";
     const struct table *t = &statedb_tables[id];
-    char *add =
-        mem_printf("INSERT OR FAIL INTO %s (%s, checksum) VALUES (%.*s)",
-                   t->name, t->columns, 2 * t->n_columns + 1, marks);
-    char *remove =
-        mem_printf("DELETE FROM %s WHERE (%s) = (%.*s) RETURNING checksum",
-                   t->name, t->key, 2 * t->n_key - 1, marks);
-    char *all = mem_printf("SELECT %s, checksum FROM %s ORDER BY %s",
-                           t->columns, t->name, t->key);
+    int n = t->n_columns + 1 + (id == T_REVISIONS ? PART_COLUMNS : 0);
+    char *names = mem_printf("%s, checksum%s", t->columns,
+                             id == T_REVISIONS ? ", " PART_NAMES : "");
+    char *add = mem_printf("INSERT OR FAIL INTO %s (%s) VALUES (%.*s)", t->name,
+                           names, 2 * n - 1, marks);
+    char *remove = mem_printf("DELETE FROM %s WHERE (%s) = (%.*s) RETURNING %s",
+                              t->name, t->key, 2 * t->n_key - 1, marks,
+                              id == T_REVISIONS ? names : "checksum");
+    char *all =
+        mem_printf("SELECT %s FROM %s ORDER BY %s", names, t->name, t->key);
     bool ok = sql_prepare(db->writer, add, &db->q[Q_ADD + id]) &&
               sql_prepare(db->writer, remove, &db->q[Q_REMOVE + id]) &&
               sql_prepare(db->writer, all, &db->q[Q_ALL + id]);
 
+    free(names);
     free(add);
     free(remove);
     free(all);
@@ -161,6 +176,9 @@ bool statedb_read_row(sqlite3_stmt *q, enum table_id id,
         }
     }
     changeset_set_values(row, t->kind, values);
+    if (id == T_REVISIONS && statedb_has_parts(q)) {
+        return statedb_head_is_intact(q, row);
+    }
     return sqlite3_column_int64(q, t->n_columns) ==
            statedb_row_checksum(id, row);
 }

@@ -14,6 +14,7 @@ enum statedb_status statedb_hash(struct statedb *db, struct statedb_hash *h,
 {
     sqlite3_stmt *q = db->q[Q_SCRUB];
     struct changeset_row row = {0};
+    enum statedb_status st = STATEDB_OK;
     size_t n = 0, bytes = 0;
     /* Not from memory: what the disk holds is asked. */
     bool ok = sqlite3_db_release_memory(db->writer) == SQLITE_OK &&
@@ -22,14 +23,19 @@ enum statedb_status statedb_hash(struct statedb *db, struct statedb_hash *h,
               sql_bind_int(q, 3, h->revision) &&
               sql_bind_int(q, 4, (int64_t)n_max);
 
-    while (ok && bytes < STEP_BYTES && sqlite3_step(q) == SQLITE_ROW) {
+    while (ok && st == STATEDB_OK && bytes < STEP_BYTES &&
+           sqlite3_step(q) == SQLITE_ROW) {
         ok = statedb_read_row(q, T_REVISIONS, &row);
-        h->sum += (uint64_t)sqlite3_column_int64(q, 8);
+        st = ok ? statedb_read_value(db, q, &row) : st;
+        h->sum += (uint64_t)sqlite3_column_int64(q, REVISION_COLUMNS - 1);
         bytes += row.kv.value.size;
         n++;
     }
     if (sqlite3_reset(q) != SQLITE_OK) {
         return statedb_fail(db, "check its revisions");
+    }
+    if (st != STATEDB_OK) {
+        return st;
     }
     if (!ok) {
         return statedb_fail_with(

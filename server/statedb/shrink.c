@@ -9,7 +9,7 @@
 #include "server/base/lockwait.h"
 #include "server/statedb/internal.h"
 
-#define PAGES_KEPT 1000 /* 4 MB: not worth the work */
+#define PAGES_KEPT (4 * STATEDB_PAGES_PER_MIB) /* not worth the work */
 
 /* False: it failed; SQLite has the code. */
 static bool read_number(sqlite3_stmt *q, int64_t *out)

@@ -14,6 +14,10 @@
 #include "server/base/lockwait.h"
 #include "server/statedb/internal.h"
 
+/* The first page of each table with checksums, and of state, raft, checks and
+ * value_parts; the schema; SQLite's map of pages. */
+#define EMPTY_BYTES ((uint64_t)(T_COUNT + 6) * STATEDB_PAGE_BYTES)
+
 enum statedb_status statedb_status_of(int code)
 {
     if (code == SQLITE_IOERR_SHMSIZE) {
@@ -82,6 +86,11 @@ const char *statedb_fetch_error(const struct statedb *db)
     return db->fetch_error[0] != '\0' ? db->fetch_error : NULL;
 }
 
+enum statedb_status statedb_fetch_status(const struct statedb *db)
+{
+    return db->fetch_status;
+}
+
 uint64_t statedb_bytes(const struct statedb *db)
 {
     return atomic_load(&db->bytes);
@@ -90,4 +99,11 @@ uint64_t statedb_bytes(const struct statedb *db)
 uint64_t statedb_bytes_in_use(const struct statedb *db)
 {
     return atomic_load(&db->bytes_in_use);
+}
+
+uint64_t statedb_data_bytes(const struct statedb *db)
+{
+    uint64_t bytes = statedb_bytes_in_use(db);
+
+    return bytes > EMPTY_BYTES ? bytes - EMPTY_BYTES : 0;
 }

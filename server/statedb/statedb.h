@@ -15,6 +15,11 @@
 #include "raft/raft.h"
 #include "server/kv/kv.h"
 
+/* Larger pages need fewer system calls for much data. Smaller ones make an
+ * empty file smaller, and a transaction with few changes. */
+#define STATEDB_PAGE_BYTES 16384
+#define STATEDB_PAGES_PER_MIB ((1 << 20) / STATEDB_PAGE_BYTES)
+
 struct statedb;
 struct applier;
 
@@ -40,11 +45,14 @@ enum statedb_status statedb_open(const char *path, const char *vfs,
                                  size_t error_size);
 void statedb_close(struct statedb *db);
 /* After a commit its WAL, of so many pages or more, is moved into the file;
- * 0: 2000. Before the state thread starts. */
+ * 0: 8 MB. Before the state thread starts. */
 void statedb_set_wal_pages(struct statedb *db, unsigned pages);
 
-/* Fill a fresh applier with all that is stored. Main thread, before the state
- * thread starts. */
+/*
+ * Fill a fresh applier from the file, and check all that it gets. Long values
+ * of old revisions are not read: a fetch and the scrub check them. Main thread,
+ * before the state thread starts.
+ */
 enum statedb_status statedb_load(struct statedb *db, struct applier *a);
 
 /*
@@ -87,8 +95,8 @@ enum statedb_status statedb_shrink(struct statedb *db, int64_t n_max, bool all,
 
 /*
  * For a closed file whose rows were changed by SQL: compute the checksums of
- * added revisions, which have checksum 0, and the sums. Rows that do not match
- * their checksum are not changed, so the damage is still found.
+ * added revisions, which have checksum 0, and the sums. Then all rows and
+ * values are checked.
  */
 enum statedb_status statedb_seal(const char *path, char *error,
                                  size_t error_size);
@@ -161,9 +169,10 @@ void statedb_installed(struct statedb *db);
 uint64_t statedb_generation(const struct statedb *db);
 
 /*
- * Before the state thread starts: copy all rows into a new file at path, and
- * sync it. Used if only writes detect the damage in the old file. The new file
- * is not checked here.
+ * Before the state thread starts, if the last process found damage that
+ * statedb_load() does not: check all rows and values, copy them into a new file
+ * at path, and sync it. CORRUPT: a row or value is damaged, not only a page's
+ * free space. The new file is not checked here.
  */
 enum statedb_status statedb_rewrite(struct statedb *db, const char *path);
 
@@ -183,8 +192,11 @@ bool statedb_fetch(struct statedb *db, int64_t mod_revision, int64_t sub,
 const char *statedb_error(const struct statedb *db);
 /* The same for statedb_fetch(), in its thread; NULL if it never failed. */
 const char *statedb_fetch_error(const struct statedb *db);
+enum statedb_status statedb_fetch_status(const struct statedb *db);
 /* Any thread: of the file, and of its pages that are in use. */
 uint64_t statedb_bytes(const struct statedb *db);
 uint64_t statedb_bytes_in_use(const struct statedb *db);
+/* What a quota counts: the pages in use, less those of an empty file. */
+uint64_t statedb_data_bytes(const struct statedb *db);
 
 #endif

@@ -49,7 +49,6 @@ static bool remove_row(struct statedb *db, enum table_id t,
            remove_rows(db, q);
 }
 
-/* The value of a deleted key, the last column, is NULL. */
 static bool bind_revision(struct statedb *db, sqlite3_stmt *q, int place,
                           struct changeset_row *row)
 {
@@ -57,8 +56,7 @@ static bool bind_revision(struct statedb *db, sqlite3_stmt *q, int place,
         row->kv.value = (struct slice){0};
     }
     return bind_new_row(db, q, place, T_REVISIONS, row) &&
-           (!row->kv.deleted ||
-            sqlite3_bind_null(q, place + REVISION_COLUMNS - 2) == SQLITE_OK);
+           statedb_bind_value(db, q, place, row);
 }
 
 /* Add n_a_run of the waiting revisions with each run of q. */
@@ -66,7 +64,7 @@ static bool add_revisions(struct statedb *db, sqlite3_stmt *q, size_t n_a_run)
 {
     ASSERT(db->n_waiting % n_a_run == 0); /* else the last would not run */
     for (size_t i = 0; i < db->n_waiting; i++) {
-        int place = 1 + REVISION_COLUMNS * (int)(i % n_a_run);
+        int place = 1 + (REVISION_COLUMNS + PART_COLUMNS) * (int)(i % n_a_run);
 
         if (!bind_revision(db, q, place, &db->waiting[i]) ||
             ((i + 1) % n_a_run == 0 && !sql_run(q))) {
@@ -95,18 +93,44 @@ static int compare_places(const void *a, const void *b)
     return x->sub < y->sub ? -1 : x->sub > y->sub;
 }
 
+static bool remove_parts(struct statedb *db, struct parts parts)
+{
+    sqlite3_stmt *q = db->q[Q_REMOVE_PARTS];
+
+    return sql_bind_int(q, 1, parts.first) && sql_bind_int(q, 2, parts.last) &&
+           sql_run(q);
+}
+
+/* A damaged row may name the parts of other values, so it leaves its own. */
+static bool remove_revision(struct statedb *db, struct kv_place place)
+{
+    sqlite3_stmt *q = db->q[Q_REMOVE + T_REVISIONS];
+    struct changeset_row row;
+    struct parts parts = {0};
+
+    if (!sql_bind_int(q, 1, place.mod_revision) ||
+        !sql_bind_int(q, 2, place.sub)) {
+        return false;
+    }
+    while (sqlite3_step(q) == SQLITE_ROW) {
+        db->rows_sum -= (uint64_t)sqlite3_column_int64(q, REVISION_COLUMNS - 1);
+        if (statedb_has_parts(q) && statedb_read_row(q, T_REVISIONS, &row)) {
+            parts = statedb_parts_of(q);
+        }
+    }
+    return sqlite3_reset(q) == SQLITE_OK &&
+           (parts.first == 0 || remove_parts(db, parts));
+}
+
 /* In the order of the file, so that each page is changed once. */
 static bool remove_compacted(struct statedb *db)
 {
-    sqlite3_stmt *q = db->q[Q_REMOVE + T_REVISIONS];
-
     if (db->n_removals > 0) {
         qsort(db->removals, db->n_removals, sizeof(db->removals[0]),
               compare_places);
     }
     for (size_t i = 0; i < db->n_removals; i++) {
-        if (!sql_bind_int(q, 1, db->removals[i].mod_revision) ||
-            !sql_bind_int(q, 2, db->removals[i].sub) || !remove_rows(db, q)) {
+        if (!remove_revision(db, db->removals[i])) {
             return false;
         }
     }
@@ -271,10 +295,10 @@ static bool seal_sums(struct statedb *db)
     db->rows_sum = 0;
     for (enum table_id t = 0; t < T_COUNT; t++) {
         sqlite3_stmt *q = db->q[Q_ALL + t];
-        int last = sqlite3_column_count(q) - 1;
+        int column = statedb_tables[t].n_columns;
 
         while (sqlite3_step(q) == SQLITE_ROW) {
-            db->rows_sum += (uint64_t)sqlite3_column_int64(q, last);
+            db->rows_sum += (uint64_t)sqlite3_column_int64(q, column);
         }
         if (sqlite3_reset(q) != SQLITE_OK) {
             return false;
@@ -312,6 +336,9 @@ enum statedb_status statedb_seal(const char *path, char *error,
     if (st == STATEDB_OK && !(sql_run(db->q[Q_BEGIN]) && seal_revisions(db) &&
                               seal_sums(db) && sql_run(db->q[Q_COMMIT]))) {
         st = statedb_fail(db, "write its checksums");
+    }
+    if (st == STATEDB_OK) {
+        st = statedb_check_all(db);
     }
     snprintf(error, error_size, "%s", db->error);
     statedb_close(db);

@@ -94,27 +94,27 @@ static int64_t number(sqlite3 *db, const char *sql)
 }
 
 /* All is in the file then, and nothing in a WAL. */
-static int64_t last_page(const char *path, const char *table)
+static int64_t last_page_offset(const char *path, const char *table)
 {
     char *sql = mem_printf("SELECT pageno FROM dbstat WHERE name = '%s' AND "
                            "pagetype = 'leaf' ORDER BY path DESC LIMIT 1",
                            table);
     sqlite3 *db;
-    int64_t page;
+    int64_t offset;
 
     ck_assert_int_eq(sqlite3_open(path, &db), SQLITE_OK);
     ck_assert_int_eq(number(db, "PRAGMA wal_checkpoint(TRUNCATE)"), 0);
-    page = number(db, sql);
+    offset = (number(db, sql) - 1) * number(db, "PRAGMA page_size");
     ck_assert_int_eq(sqlite3_close(db), SQLITE_OK);
     free(sql);
-    return page;
+    return offset;
 }
 
 void damaged_dir_wear(const char *name, const char *table)
 {
     static const uint8_t first_free[2] = {0, 3};
     char *path = damaged_dir_path(name);
-    off_t at = (off_t)(last_page(path, table) - 1) * 4096 + 1;
+    off_t at = (off_t)last_page_offset(path, table) + 1;
     int fd = open(path, O_RDWR | O_CLOEXEC);
 
     ck_assert_int_eq(pwrite(fd, first_free, sizeof(first_free), at), 2);

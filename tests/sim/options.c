@@ -432,16 +432,16 @@ void options_draw_cluster(struct run_options *o, uint64_t seed)
     o->request_timeout_ms = (unsigned)between(&g, 500, 7000);
     o->log_keep_entries =
         rng_below(&g, 4) ? between(&g, 0, rng_below(&g, 2) ? 5 : 100) : 5000;
-    o->state_wal_pages = rng_below(&g, 4) ? (unsigned)between(&g, 8, 100) : 0;
+    o->state_wal_pages = rng_below(&g, 4) ? (unsigned)between(&g, 4, 50) : 0;
     o->n_places = o->n_nodes;
     o->change_every_us = 0;
     if (rng_below(&g, 2)) {
         o->n_places += (unsigned)between(&g, 1, NODES_MAX - o->n_nodes);
         o->change_every_us = between(&g, 100, 3000) * 1000;
     }
-    o->snapshot_rate = between(&g, 1, rng_below(&g, 2) ? 50 : 20000) * 10000;
+    o->snapshot_rate = between(&g, 1, rng_below(&g, 2) ? 50 : 20000) * 40000;
     o->snapshot_window =
-        rng_below(&g, 2) ? 0 : 1024 * (size_t)between(&g, 1, 32);
+        rng_below(&g, 2) ? 0 : 4096 * (size_t)between(&g, 1, 32);
     o->copy_step_pages = rng_below(&g, 2) ? 0 : (int)between(&g, 1, 4);
     o->chunk_corruption =
         rng_below(&g, 3) ? 0 : (uint32_t)between(&g, 1, 50000);

@@ -551,6 +551,53 @@ START_TEST(F2_scrub_detects_damage_on_a_running_member)
 }
 END_TEST
 
+/*
+ * F2: a start does not read long old values. A read (_i 0) or the scrub finds
+ * the damage, and the next start must not miss it again.
+ */
+START_TEST(F2_damaged_old_value_is_repaired_after_it_is_found)
+{
+    struct cluster *c = up(1);
+    struct client *client = client_new(cluster_address(c, 0));
+    char *old = mem_printf("%03000d", 7);
+    int64_t revision = 0;
+    struct answer a;
+
+    /* The scrub needs seconds for these, so that the read comes first. */
+    put_keys(c, 0, _i == 0 ? 2000 : 0);
+    for (int i = 0; i < 2; i++) {
+        a = client_put(client, "key", i == 0 ? old : "new", 0, NULL);
+        ck_assert_msg(a.code == GRPC_OK, "%s", a.text);
+        revision = a.put->header->revision - 1;
+        answer_release(&a);
+    }
+    client_free(client);
+    cluster_stop(c, 0);
+    sql(c, 0, "state.db", "UPDATE value_parts SET bytes = x'00' WHERE id = 1");
+    cluster_start(c, 0);
+    if (_i == 0) {
+        cluster_settle(c);
+        client = client_new(cluster_address(c, 0));
+        a = client_get(client, "key", revision, true);
+        ck_assert_int_ne(a.code, GRPC_OK);
+        answer_release(&a);
+        client_free(client);
+    }
+    ck_assert_int_eq(cluster_wait_exit(c, 0), 1);
+    cluster_start(c, 0);
+    cluster_settle(c);
+    ck_assert(cluster_log_has(c, 0, "set aside"));
+    client = client_new(cluster_address(c, 0));
+    a = client_get(client, "key", revision, false);
+    ck_assert_msg(a.code == GRPC_OK, "%s", a.text);
+    ck_assert_uint_eq(a.range->kvs[0]->value.len, strlen(old));
+    answer_release(&a);
+    client_free(client);
+    free(old);
+    cluster_free(c);
+}
+END_TEST
+
 /* ---- nothing but a snapshot helps ---------------------------------------- */
 
 static void stop_and_start_cut(struct cluster *c, size_t i, const char *text,
@@ -763,6 +810,8 @@ int main(void)
     tcase_add_loop_test(tc, F2_F4_damaged_state_is_rebuilt, 0,
                         ARRAY_LENGTH(state_damages));
     tcase_add_test(tc, F2_bits_flipped_in_state_are_detected);
+    tcase_add_loop_test(tc, F2_damaged_old_value_is_repaired_after_it_is_found,
+                        0, 2);
     tcase_add_loop_test(tc, F2_scrub_detects_damage_on_a_running_member, 0,
                         ARRAY_LENGTH(rots));
     tcase_add_loop_test(

@@ -15,7 +15,6 @@
 #include "tests/e2e/lib/program.h"
 
 #define N_KEYS 300
-#define PAGE_BYTES 4096
 #define BEYOND_REPAIR 6
 #define MALFORMED "database disk image is malformed"
 
@@ -115,14 +114,14 @@ static off_t find_page(const char *path, const struct wear *w)
                            w->table, w->where == ROOT ? "internal" : "leaf",
                            w->where == FIRST_LEAF ? "ASC" : "DESC");
     sqlite3 *db;
-    int64_t page;
+    int64_t offset;
 
     ck_assert_int_eq(sqlite3_open(path, &db), SQLITE_OK);
     ck_assert_int_eq(number(db, "PRAGMA wal_checkpoint(TRUNCATE)"), 0);
-    page = number(db, sql);
+    offset = (number(db, sql) - 1) * number(db, "PRAGMA page_size");
     ck_assert_int_eq(sqlite3_close(db), SQLITE_OK);
     free(sql);
-    return (off_t)(page - 1) * PAGE_BYTES;
+    return (off_t)offset;
 }
 
 static void wear_out(struct cluster *c, size_t i, const struct wear *w)

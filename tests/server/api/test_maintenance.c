@@ -93,7 +93,7 @@ START_TEST(LIM2_write_that_would_exceed_the_quota_is_refused)
 
     one_node_pass_ms(2000); /* state.db has all changes */
     one_node.service->config.quota_bytes =
-        statedb_bytes_in_use(one_node.statedb) +
+        statedb_data_bytes(one_node.statedb) +
         node_unwritten_bytes(one_node.node) + 900;
     expect(PUT, put, NO_SPACE);
     expect(TXN, txn, NO_SPACE);

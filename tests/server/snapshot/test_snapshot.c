@@ -211,9 +211,10 @@ START_TEST(G3_D6_a_copy_needs_no_pause_of_the_writer_and_holds_no_wal)
         write_changes(db, &m);
     }
     /* A write before each step: it never catches its breath. */
-    steps = copy_all(db, 4, 100000);
+    steps = copy_all(db, 1, 100000);
     ck_assert_uint_gt(steps, 500);
-    ck_assert_uint_le(steps, (unsigned)(size_of(copy_path) / 4096 / 4 + 2));
+    ck_assert_uint_le(steps,
+                      (unsigned)(size_of(copy_path) / STATEDB_PAGE_BYTES + 2));
     ck_assert_int_lt(size_of(wal), 24 << 20);
     ck_assert_msg(snapshot_describe(copy_path, &h, error, sizeof(error)), "%s",
                   error);
@@ -269,9 +270,10 @@ START_TEST(F2_sender_finds_damage_that_a_receiver_would_reject)
         snapshot_header_release(&h);
     }
     fd = open(copy_path, O_RDWR); /* a page's head, whatever is on it */
-    ck_assert_int_eq(pread(fd, page, sizeof(page), 3 * 4096), 64);
+    ck_assert_int_eq(pread(fd, page, sizeof(page), 3 * STATEDB_PAGE_BYTES), 64);
     page[3] ^= 0x40;
-    ck_assert_int_eq(pwrite(fd, page, sizeof(page), 3 * 4096), 64);
+    ck_assert_int_eq(pwrite(fd, page, sizeof(page), 3 * STATEDB_PAGE_BYTES),
+                     64);
     close(fd);
     ck_assert_int_eq(snapshot_verify(copy_path, error, sizeof(error)),
                      STATEDB_CORRUPT);
@@ -425,7 +427,8 @@ static void damage_a_page(struct snapshot_header *h)
     static const uint8_t zeros[2048];
     int fd = open(copy_path, O_RDWR);
 
-    ck_assert_int_eq(pwrite(fd, zeros, sizeof(zeros), 4096 * 9), sizeof(zeros));
+    ck_assert_int_eq(pwrite(fd, zeros, sizeof(zeros), STATEDB_PAGE_BYTES * 9),
+                     sizeof(zeros));
     close(fd);
     describe_anew(h);
 }

@@ -494,7 +494,7 @@ START_TEST(anyone_may_read_it_meanwhile)
     state_machine_delete(&m, "a", NULL);
     ck_assert_int_eq(write_all(db), STATEDB_OK);
     ck_assert_int_eq(ask("PRAGMA application_id"), 0x7061776c);
-    ck_assert_int_eq(ask("PRAGMA user_version"), 3);
+    ck_assert_int_eq(ask("PRAGMA user_version"), 4);
     ck_assert_int_eq(ask("SELECT applied_index FROM state"), 4);
     ck_assert_int_eq(ask("SELECT revision FROM state"), 4);
     ck_assert_int_eq(ask("SELECT count(*) FROM revisions"), 3);
@@ -618,10 +618,10 @@ START_TEST(a_newer_schema_is_refused)
     struct statedb *db = open_db();
 
     statedb_close(db);
-    sql("PRAGMA user_version = 4");
+    sql("PRAGMA user_version = 99");
     ck_assert_int_eq(open_with(NULL, &db), STATEDB_VERSION);
-    ck_assert_ptr_nonnull(strstr(error, "schema version 4"));
-    sql("PRAGMA user_version = 3");
+    ck_assert_ptr_nonnull(strstr(error, "schema version 99"));
+    sql("PRAGMA user_version = 4");
     db = open_db();
     statedb_close(db);
 }
@@ -676,7 +676,7 @@ START_TEST(F4_F11_a_row_changed_lost_or_added_is_seen)
         "UPDATE revisions SET checksum = 0 WHERE mod_revision = 2",
         "DELETE FROM revisions WHERE mod_revision = 4",
         ("INSERT INTO revisions SELECT 5, sub, deleted, create_revision,"
-         " version, lease, key, value, 0 FROM revisions"
+         " version, lease, key, value, 0, NULL, NULL, NULL FROM revisions"
          " WHERE mod_revision = 4; UPDATE state SET revision = 5"),
         "UPDATE state SET applied_index = applied_index + 1",
         "UPDATE state SET digest = '0000000000000001'",
@@ -952,20 +952,21 @@ static bool try_full(unsigned kind, long n, int code, const char *value)
 
 START_TEST(F7_a_full_disk_refuses_a_write_that_can_be_repeated)
 {
-    char *value = mem_alloc(20000001, 1);
+    char *value = mem_alloc(68000001, 1);
     long n = 0;
 
     memset(value, 'x', 100000);
     while (try_full(FAULT_WRITE, n, SQLITE_FULL, value)) {
         n++;
     }
-    ck_assert_int_gt(n, 50);
+    ck_assert_int_gt(n, 2 * 100000 / STATEDB_PAGE_BYTES);
     /* In the middle of a write that does not fit in memory. */
     memset(value, 'x', 20000000);
-    for (n = 10; n < 9000; n *= 3) {
+    for (n = 10; n < 2000; n *= 3) {
         ck_assert(try_full(FAULT_WRITE, n, SQLITE_FULL, value));
     }
-    /* The index of a WAL that long. */
+    /* The index of the WAL grows after about 4,000 pages. */
+    memset(value, 'x', 68000000);
     ck_assert(try_full(FAULT_MAP, 0, SQLITE_IOERR_SHMSIZE, value));
     free(value);
 }
@@ -1194,6 +1195,138 @@ START_TEST(F2_a_scrub_finds_a_row_that_rots)
 }
 END_TEST
 
+/* ---- long values --------------------------------------------------------- */
+
+/* No two parts of the value are equal. */
+static void put_long(const char *key, size_t size)
+{
+    char *value = mem_alloc(size + 1, 1);
+
+    for (size_t i = 0; i < size; i++) {
+        value[i] = (char)(1 + (i + size) % 251);
+    }
+    ck_assert_int_eq(state_machine_put(&m, key, value, 0), ST_OK);
+    free(value);
+}
+
+START_TEST(values_of_any_size_are_loaded_fetched_and_shown)
+{
+    static const size_t sizes[] = {0, 512, 513, 2700, 2701, 5400, 100000};
+    struct statedb *db = open_db();
+    struct state_machine loaded;
+    int64_t bytes = 0;
+
+    for (size_t i = 0; i < 3 * ARRAY_LENGTH(sizes); i++) {
+        char key[] = {(char)('a' + i % 8), '\0'};
+
+        put_long(key, sizes[i % ARRAY_LENGTH(sizes)]);
+        bytes += (int64_t)sizes[i % ARRAY_LENGTH(sizes)];
+    }
+    state_machine_delete(&m, "d", NULL);
+    ck_assert_int_eq(write_all(db), STATEDB_OK);
+    state_machine_init(&loaded, state_machine_fetch_statedb, db);
+    ck_assert_int_eq(statedb_load(db, loaded.applier), STATEDB_OK);
+    for (int64_t revision = 1; revision <= state_machine_revision(&m);
+         revision++) {
+        same_pairs(&m, &loaded, revision);
+    }
+    ck_assert_int_eq(
+        ask("SELECT sum(length(whole_value)) FROM revisions_with_values"),
+        bytes);
+    state_machine_release(&loaded);
+    statedb_close(db);
+}
+END_TEST
+
+/* Sizes just above a fraction of a page waste most if each is one row. */
+START_TEST(file_is_not_much_larger_than_its_data)
+{
+    static const size_t sizes[] = {256,  512,  513,   2048,  2400,
+                                   5500, 8200, 24000, 100000};
+    struct statedb *db = open_db();
+
+    ck_assert_uint_eq(statedb_data_bytes(db), 0);
+    for (size_t i = 0; i < ARRAY_LENGTH(sizes); i++) {
+        uint64_t before = statedb_data_bytes(db), data = 0;
+
+        for (; data < 1000000; data += 16 + sizes[i]) {
+            put_long("key of 16 bytes.", sizes[i]);
+        }
+        ck_assert_int_eq(write_all(db), STATEDB_OK);
+        ck_assert_msg(statedb_data_bytes(db) - before <= data * 13 / 10,
+                      "values of %zu bytes", sizes[i]);
+    }
+    statedb_close(db);
+}
+END_TEST
+
+START_TEST(compaction_removes_the_parts_of_old_values_only)
+{
+    struct statedb *db = open_db();
+
+    put_long("a", 6000);
+    put_long("b", 7000);
+    put_long("a", 8000);
+    ck_assert_int_eq(write_all(db), STATEDB_OK);
+    ck_assert_int_eq(state_machine_compact(&m, 4), ST_OK);
+    while (applier_work(m.applier, 100)) {
+    }
+    ck_assert_int_eq(write_all(db), STATEDB_OK);
+    ck_assert_int_eq(ask("SELECT sum(length(bytes)) FROM value_parts"), 15000);
+    ck_assert_int_eq(statedb_scrub(db, 7), STATEDB_OK);
+    statedb_close(db);
+}
+END_TEST
+
+/* Parts 1 to 3 have the old value of a key, 4 to 6 its newest one. */
+static const struct {
+    const char *sql;
+    bool is_of_old_value, is_found_at_start;
+} long_damages[] = {
+    {"UPDATE value_parts SET bytes = zeroblob(2700) WHERE id = 2", true, false},
+    {"DELETE FROM value_parts WHERE id = 3", true, false},
+    {"UPDATE revisions SET version = 9 WHERE mod_revision = 2", true, true},
+    {"UPDATE revisions SET last_part = 6 WHERE mod_revision = 2", true, true},
+    {"UPDATE revisions SET first_part = NULL WHERE mod_revision = 2", true,
+     true},
+    {"UPDATE value_parts SET bytes = zeroblob(2700) WHERE id = 5", false, true},
+    {"DELETE FROM value_parts WHERE id > 3", false, true},
+};
+
+START_TEST(F2_damaged_long_value_is_found_before_it_is_used)
+{
+    char *copy = mem_printf("%s.new", path);
+
+    for (size_t i = 0; i < ARRAY_LENGTH(long_damages); i++) {
+        Mvccpb__KeyValue pair = MVCCPB__KEY_VALUE__INIT;
+        struct statedb *db = open_db();
+
+        put_long("a", 6000);
+        put_long("a", 6001);
+        ck_assert_int_eq(write_all(db), STATEDB_OK);
+        sql(long_damages[i].sql);
+        state_machine_release(&m);
+        state_machine_init(&m, NULL, NULL);
+        ck_assert_int_eq(statedb_load(db, m.applier),
+                         long_damages[i].is_found_at_start ? STATEDB_CORRUPT
+                                                           : STATEDB_OK);
+        ck_assert_int_eq(statedb_fetch(db, 2, 0, &m.arena, &pair),
+                         !long_damages[i].is_of_old_value);
+        ck_assert_int_eq(statedb_scrub(db, 7), STATEDB_CORRUPT);
+        ck_assert_int_eq(statedb_rewrite(db, copy), STATEDB_CORRUPT);
+        statedb_close(db);
+        ck_assert_int_eq(statedb_seal(path, error, sizeof(error)),
+                         STATEDB_CORRUPT);
+        remove_files();
+        state_machine_release(&m);
+        state_machine_init(&m, NULL, NULL);
+    }
+    free(copy);
+}
+END_TEST
+
+/* ---- failures ------------------------------------------------------------ */
+
 /* Alone, and the first of many. */
 START_TEST(G7_a_row_that_is_there_already_is_refused)
 {
@@ -1225,10 +1358,10 @@ START_TEST(G7_a_failed_read_is_no_empty_table)
     bool failed = true;
 
     for (int i = 0; i < 300; i++) {
-        char key[16], value[500] = {0};
+        char key[16], value[600] = {0};
 
         snprintf(key, sizeof(key), "k%d", i);
-        memset(value, 'x', sizeof(value) - 1);
+        memset(value, 'x', i % 2 == 0 ? 500 : 599); /* short and long */
         state_machine_put(&m, key, value, 0);
     }
     ck_assert_int_eq(write_all(db), STATEDB_OK);
@@ -1338,6 +1471,10 @@ int main(void)
         a_copy_ends_though_more_is_written_than_a_step_takes,
         a_scrub_reads_little_at_a_time,
         F2_a_scrub_finds_a_row_that_rots,
+        values_of_any_size_are_loaded_fetched_and_shown,
+        file_is_not_much_larger_than_its_data,
+        compaction_removes_the_parts_of_old_values_only,
+        F2_damaged_long_value_is_found_before_it_is_used,
         G7_a_row_that_is_there_already_is_refused,
         G7_a_failed_read_is_no_empty_table,
         G7_a_failed_fetch_says_so,

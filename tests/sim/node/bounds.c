@@ -16,12 +16,12 @@
 #define RETAIN_ENTRIES_MAX 10000
 /* and questions for a read index at once. */
 #define READ_BATCHES_MAX 2
-#define STATE_WAL_PAGES 2000 /* if the options do not say */
+#define STATE_WAL_PAGES 512 /* if the options do not say */
 
-#define PAGE_SIZE 4096
-#define FRAME_SIZE (24 + PAGE_SIZE)
+#define LOG_PAGE_SIZE 4096
+#define FRAME_HEADER_SIZE 24
 /* What an empty database takes, and what is in the way of being removed. */
-#define FILE_BYTES (32 * PAGE_SIZE)
+#define FILE_PAGES 32
 /* Pages that are half full, and compacted entries that are not deleted yet. */
 #define WASTE 3
 /* Of a row, beside what the entry brought. */
@@ -51,7 +51,7 @@ void bounds_note_log(struct process *p)
 
 static uint64_t log_bytes_max(const struct process *p)
 {
-    return FILE_BYTES +
+    return FILE_PAGES * LOG_PAGE_SIZE +
            WASTE * (p->log_peak.bytes + LOG_ROW_BYTES * p->log_peak.entries);
 }
 
@@ -60,14 +60,16 @@ static uint64_t state_bytes_max(const struct process *p)
 {
     const struct history *h = &p->cluster->oracle.committed;
 
-    return FILE_BYTES +
+    return FILE_PAGES * STATEDB_PAGE_BYTES +
            WASTE * (h->places[h->last].bytes + STATE_ROW_BYTES * h->last);
 }
 
 /* Full, when a transaction that may change all of the file comes on top. */
-static uint64_t wal_bytes_max(uint64_t pages, uint64_t file_bytes_max)
+static uint64_t wal_bytes_max(uint64_t page_size, uint64_t pages,
+                              uint64_t file_bytes_max)
 {
-    return FRAME_SIZE * (1 + pages + file_bytes_max / PAGE_SIZE);
+    return (FRAME_HEADER_SIZE + page_size) *
+           (1 + pages + file_bytes_max / page_size);
 }
 
 static void look_at_size(struct process *p, const char *name, uint64_t most)
@@ -88,10 +90,12 @@ static void look_at_sizes(struct process *p)
     uint64_t log = log_bytes_max(p), state = state_bytes_max(p);
 
     look_at_size(p, "raft.db", log);
-    look_at_size(p, "raft.db-wal", wal_bytes_max(o->wal_pages * 5 / 4, log));
+    look_at_size(p, "raft.db-wal",
+                 wal_bytes_max(LOG_PAGE_SIZE, o->wal_pages * 5 / 4, log));
     look_at_size(p, "state.db", state);
     look_at_size(p, "state.db-wal",
-                 wal_bytes_max(o->state_wal_pages > 0 ? o->state_wal_pages
+                 wal_bytes_max(STATEDB_PAGE_BYTES,
+                               o->state_wal_pages > 0 ? o->state_wal_pages
                                                       : STATE_WAL_PAGES,
                                state));
     look_at_size(p, "snapshot/incoming.db", state);
@@ -127,7 +131,7 @@ static bool is_of_use(const struct process *p, const char *name)
     }
     if (is_unfinished(name)) { /* one that the disk did not let go: the next
                                   start tries again */
-        return disk_file_size(p->disk, name) < PAGE_SIZE;
+        return disk_file_size(p->disk, name) < STATEDB_PAGE_BYTES;
     }
     return strcmp(name, "vow") == 0 && p->start->dir.vow.held;
 }

@@ -17,6 +17,7 @@
 #define WAL_HEADER_SIZE 32
 #define FRAME_HEADER_SIZE 24
 #define FRAME_SIZE (FRAME_HEADER_SIZE + PAGE_SIZE)
+#define STATE_FRAME_SIZE (FRAME_HEADER_SIZE + STATEDB_PAGE_BYTES)
 #define TRIES 20
 /* No run has so many entries that it compacts its log then. */
 #define LOG_IS_KEPT 5000
@@ -120,12 +121,13 @@ static uint32_t load_be32(const uint8_t *p)
 
 /* Where the last transactions of a WAL begin, the last one first; 0: there are
  * not so many. Returns where it ends. */
-static size_t find_last(const uint8_t *wal, size_t size, size_t begins[3])
+static size_t find_last(const uint8_t *wal, size_t size, size_t frame_size,
+                        size_t begins[3])
 {
     size_t next = WAL_HEADER_SIZE;
 
-    for (size_t at = WAL_HEADER_SIZE; at + FRAME_SIZE <= size;
-         at += FRAME_SIZE) {
+    for (size_t at = WAL_HEADER_SIZE; at + frame_size <= size;
+         at += frame_size) {
         if (memcmp(wal + at + 8, wal + 16, 8) != 0) {
             break; /* of an earlier generation */
         }
@@ -133,7 +135,7 @@ static size_t find_last(const uint8_t *wal, size_t size, size_t begins[3])
             begins[2] = begins[1];
             begins[1] = begins[0];
             begins[0] = next;
-            next = at + FRAME_SIZE;
+            next = at + frame_size;
         }
     }
     return next;
@@ -145,11 +147,12 @@ static size_t find_last(const uint8_t *wal, size_t size, size_t begins[3])
  * (server/recovery/README.md, "What is not detected"); state.db has no such
  * check.
  */
-static size_t end_of_promised(const uint8_t *wal, size_t size)
+static size_t end_of_promised(const uint8_t *wal, size_t size,
+                              size_t frame_size)
 {
     size_t begins[3] = {0};
 
-    find_last(wal, size, begins);
+    find_last(wal, size, frame_size, begins);
     return begins[2] > WAL_HEADER_SIZE ? begins[2] : 0;
 }
 
@@ -164,8 +167,8 @@ static size_t size_to_harm(const struct process *p, enum file f)
         return 0; /* of two copies, one is undamaged */
     }
     if (f == RAFT_WAL || f == STATE_WAL) {
-        return end_of_promised(disk_file_bytes(p->disk, names[f]),
-                               (size_t)size);
+        return end_of_promised(disk_file_bytes(p->disk, names[f]), (size_t)size,
+                               f == RAFT_WAL ? FRAME_SIZE : STATE_FRAME_SIZE);
     }
     return (size_t)size;
 }
@@ -206,6 +209,20 @@ static void note(struct process *p, enum file f)
 
 /* ---- bits ---------------------------------------------------------------- */
 
+/* Most of a small state.db is free space, so bytes that are not 0 are
+ * preferred. */
+static size_t draw_byte(struct process *p, enum file f, size_t size)
+{
+    const uint8_t *bytes = disk_file_bytes(p->disk, names[f]);
+    int tries = is_log(f) ? 1 : TRIES;
+    size_t at;
+
+    do {
+        at = (size_t)cluster_between(p->cluster, 0, size - 1);
+    } while (bytes[at] == 0 && --tries > 0);
+    return at;
+}
+
 static void rot_anywhere(struct process *p)
 {
     struct cluster *c = p->cluster;
@@ -218,7 +235,7 @@ static void rot_anywhere(struct process *p)
     }
     size = size_to_harm(p, f);
     for (unsigned i = 0; i < n; i++) {
-        size_t at = (size_t)cluster_between(c, 0, size - 1);
+        size_t at = draw_byte(p, f, size);
 
         if (!is_spared(f, at, 1)) {
             disk_flip_bit(p->disk, names[f], at,
@@ -323,7 +340,7 @@ static bool forget_vote(struct process *p)
         return false; /* it wrote something more */
     }
     end = find_last(disk_file_bytes(p->disk, name),
-                    (size_t)disk_file_size(p->disk, name), begins);
+                    (size_t)disk_file_size(p->disk, name), FRAME_SIZE, begins);
     if (begins[0] == 0) {
         return false; /* it is in the file already */
     }

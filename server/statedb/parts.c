@@ -1,0 +1,141 @@
+/*
+ * parts.c - long values, which are not in the row of their revision.
+ *
+ *     revisions     ... key, value NULL, first_part 7, last_part 9
+ *     value_parts   7: 2700 bytes | 8: 2700 bytes | 9: the rest
+ *
+ * So a start reads all revisions without the long values that were replaced.
+ * And pages are nearly full for values of any size: SQLite would give a whole
+ * page to a row of a little more than half a page.
+ *
+ * Such a row has two checksums. The column checksum includes the value, as in
+ * any other row, and is the same on all members. The column head_checksum can
+ * be checked without the value, and includes the ids of the parts.
+ */
+#include "server/statedb/internal.h"
+
+#define SHORT_VALUE_BYTES_MAX 512
+/* Six parts fill a page, with SQLite's bytes for each. */
+#define PART_BYTES_MAX (STATEDB_PAGE_BYTES / 6 - 30)
+
+/* Columns count from 0. */
+enum {
+    COLUMN_VALUE = REVISION_COLUMNS - 2,
+    COLUMN_CHECKSUM,
+    COLUMN_FIRST_PART,
+    COLUMN_LAST_PART,
+    COLUMN_HEAD_CHECKSUM,
+};
+
+/* ---- writing ------------------------------------------------------------- */
+
+static bool add_parts(struct statedb *db, struct slice value, struct parts *out)
+{
+    sqlite3_stmt *q = db->q[Q_ADD_PART];
+
+    ASSERT(value.size > 0);
+    for (size_t at = 0; at < value.size; at += PART_BYTES_MAX) {
+        size_t left = value.size - at;
+
+        if (!sql_bind_bytes(q, 1, value.data + at,
+                            left < PART_BYTES_MAX ? left : PART_BYTES_MAX) ||
+            !sql_run(q)) {
+            return false;
+        }
+        out->last = sqlite3_last_insert_rowid(db->writer);
+        out->first = at == 0 ? out->last : out->first;
+    }
+    return true;
+}
+
+static bool bind_null(sqlite3_stmt *q, int place)
+{
+    return sqlite3_bind_null(q, place) == SQLITE_OK;
+}
+
+bool statedb_bind_value(struct statedb *db, sqlite3_stmt *q, int place,
+                        const struct changeset_row *row)
+{
+    struct changeset_row head = *row;
+    struct parts parts = {0};
+
+    if (row->kv.value.size <= SHORT_VALUE_BYTES_MAX) {
+        return (!row->kv.deleted || bind_null(q, place + COLUMN_VALUE)) &&
+               bind_null(q, place + COLUMN_FIRST_PART) &&
+               bind_null(q, place + COLUMN_LAST_PART) &&
+               bind_null(q, place + COLUMN_HEAD_CHECKSUM);
+    }
+    head.kv.value = (struct slice){0};
+    return add_parts(db, row->kv.value, &parts) &&
+           bind_null(q, place + COLUMN_VALUE) &&
+           sql_bind_int(q, place + COLUMN_FIRST_PART, parts.first) &&
+           sql_bind_int(q, place + COLUMN_LAST_PART, parts.last) &&
+           sql_bind_int(q, place + COLUMN_HEAD_CHECKSUM,
+                        statedb_head_checksum(&head, parts));
+}
+
+/* ---- reading ------------------------------------------------------------- */
+
+bool statedb_has_parts(sqlite3_stmt *revision)
+{
+    return sqlite3_column_type(revision, COLUMN_FIRST_PART) != SQLITE_NULL;
+}
+
+struct parts statedb_parts_of(sqlite3_stmt *revision)
+{
+    return (struct parts){sqlite3_column_int64(revision, COLUMN_FIRST_PART),
+                          sqlite3_column_int64(revision, COLUMN_LAST_PART)};
+}
+
+bool statedb_head_is_intact(sqlite3_stmt *revision,
+                            const struct changeset_row *head)
+{
+    return sqlite3_column_int64(revision, COLUMN_HEAD_CHECKSUM) ==
+           statedb_head_checksum(head, statedb_parts_of(revision));
+}
+
+int statedb_read_parts(sqlite3_stmt *revision, sqlite3_stmt *get_parts,
+                       struct buffer *value, struct changeset_row *row)
+{
+    struct parts parts;
+    int code;
+
+    if (!statedb_has_parts(revision)) {
+        return SQLITE_OK;
+    }
+    parts = statedb_parts_of(revision);
+    if (!sql_bind_int(get_parts, 1, parts.first) ||
+        !sql_bind_int(get_parts, 2, parts.last)) {
+        return SQLITE_MISUSE;
+    }
+    value->size = 0;
+    while (sqlite3_step(get_parts) == SQLITE_ROW) {
+        struct slice part = statedb_column(get_parts, 0);
+
+        buffer_append(value, part.data, part.size);
+    }
+    code = sqlite3_reset(get_parts);
+    row->kv.value = (struct slice){value->data, value->size};
+    if (code == SQLITE_OK && sqlite3_column_int64(revision, COLUMN_CHECKSUM) !=
+                                 statedb_row_checksum(T_REVISIONS, row)) {
+        code = SQLITE_CORRUPT;
+    }
+    return code;
+}
+
+enum statedb_status statedb_read_value(struct statedb *db,
+                                       sqlite3_stmt *revision,
+                                       struct changeset_row *row)
+{
+    int code =
+        statedb_read_parts(revision, db->q[Q_GET_PARTS], &db->value, row);
+
+    if (code == SQLITE_OK) {
+        return STATEDB_OK;
+    }
+    return statedb_fail_with(
+        db, statedb_status_of(code),
+        "cannot load the value of revision %lld.%lld: %s (SQLite %d)",
+        (long long)row->kv.mod_revision, (long long)row->kv.sub,
+        sqlite3_errstr(code), code);
+}
