@@ -122,8 +122,8 @@ static const struct flag flags[] = {
     FLAG(snapshot_catchup_entries, "snapshot-catchup-entries", "N", "5000",
          "entries that log compaction keeps for slow followers, at most 128 "
          "MiB"),
-    FLAG(snapshot_bytes_per_second, "snapshot-bytes-per-second", "BYTES",
-         "67108864", "rate limit for all snapshots and backups together"),
+    FLAG(snapshot_bytes_per_second, "snapshot-bytes-per-second", "BYTES", "0",
+         "rate limit for all snapshots and backups together; 0: none"),
     FLAG(disk_reserve, "disk-reserve", "MIB", "32",
          "size of the disk reserve, a file that is released when the disk is "
          "full; 0: none"),

@@ -56,6 +56,7 @@ static bool parse_etcd_number(const char *flag, const char *text,
 #define REQUEST_BYTES_MAX (32ul << 20)
 
 /* The share of one connection is a quarter: enough for a large request. */
+#define SNAPSHOT_RATE_MAX (1ul << 40) /* no network reaches it */
 #define MEMORY_BYTES_MIN (32ul << 20)
 
 /* More operations would delay other requests while they are executed. */
@@ -82,7 +83,7 @@ static bool parse_numbers(struct options *o)
                            o->snapshot_catchup_entries, 1, 100000000,
                            &entries) ||
         !parse_number("snapshot-bytes-per-second", o->snapshot_bytes_per_second,
-                      1024, 1ul << 40, &rate) ||
+                      0, SNAPSHOT_RATE_MAX, &rate) ||
         !parse_number("disk-reserve", o->disk_reserve, 0, 1ul << 20,
                       &reserve) ||
         !parse_number("bump-revision", o->bump_revision, 0, 1ul << 60, &bump)) {
@@ -99,7 +100,7 @@ static bool parse_numbers(struct options *o)
     o->txn_ops_max = ops;
     o->streams_max = streams > 0 ? streams : UINT32_MAX; /* as in etcd */
     o->memory_bytes_max = memory;
-    o->snapshot_rate = rate;
+    o->snapshot_rate = rate > 0 ? rate : SNAPSHOT_RATE_MAX;
     o->disk_reserve_bytes = (uint64_t)reserve << 20;
     o->revision_step = (int64_t)bump;
     return true;
