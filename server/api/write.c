@@ -287,7 +287,7 @@ bool service_allow_data(struct rpc_call *c)
         return true;
     }
     used =
-        statedb_bytes_in_use(s->config.statedb) + node_unwritten_bytes(s->node);
+        statedb_data_bytes(s->config.statedb) + node_unwritten_bytes(s->node);
     s->is_at_quota = used + size >= s->config.quota_bytes;
     if (s->is_at_quota) {
         rpc_call_set_detail(c, arena_printf(rpc_call_arena(c),
@@ -332,6 +332,7 @@ static void start_write(struct rpc_call *c, Pawl__Command__V1__Command *cmd,
     w->user = cmd->user;
     w->takes_all = kind == WRITE_ANY_OUTCOME;
     w->proposal.cost = command_cost(s->applier, cmd);
+    w->proposal.writer = w->writer;
     w->proposal.is_bulk =
         w->proposal.cost + (kind == WRITE_KEYS ? w->writer->used : w->bytes) >
         s->config.bulk_bytes;
