@@ -274,7 +274,7 @@ static int run_import(struct ctl *ctl)
 }
 
 const struct ctl_verb ctl_export_verbs[] = {
-    {"export", NULL, "PREFIX", "print keys and values as JSON, for import",
+    {"export", NULL, "PREFIX", "print keys as JSON, for import",
      "One line for each key, in key order, all of one revision. What is not\n"
      "text is in base64. Keys with a lease, such as locks, are left out.\n",
      .min = 1, .max = 1, .expected = "a prefix; '' for all keys",

@@ -232,7 +232,7 @@ static int run_revert(struct ctl *ctl)
 }
 
 const struct ctl_verb ctl_history_verbs[] = {
-    {"history", NULL, "KEY", "print when and by whom a key was changed",
+    {"history", NULL, "KEY", "print the changes of a key",
      "The newest change is first. Times are those of the leader's clock, in\n"
      "UTC. Changes are kept until they are compacted, by default for an "
      "hour.\n",

@@ -109,6 +109,9 @@ static void on_range(struct rpc_call *c, const ProtobufCMessage *m)
     f->serializable = r->serializable;
     f->range_end_size = keep(f->range_end, r->range_end);
     kv = pair(f);
+    if (r->revision != 0) {
+        kv.value = (ProtobufCBinaryData){3, (uint8_t *)"old"};
+    }
     to.header = &h;
     to.kvs = kvs;
     to.n_kvs = f->has_pair;
@@ -247,7 +250,7 @@ static void on_txn(struct rpc_call *c, const ProtobufCMessage *m)
     get.kvs = kvs;
     get.n_kvs = f->has_pair;
     deleted.deleted = 1;
-    to.succeeded = true;
+    to.succeeded = !f->comparisons_fail;
     to.responses = list;
     to.n_responses = r->n_success;
     for (size_t i = 0; i < r->n_success && i < FAKE_STEPS; i++) {

@@ -79,6 +79,7 @@ struct fake {
     /* "mod a = 0; value b != x: put a 1; get b: del a c": comparisons, and the
      * commands of the two lists. */
     char txn[256];
+    bool comparisons_fail; /* of all transactions */
 
     int64_t ttl_s;               /* in keepalive responses; 0: no such lease */
     int64_t leases[FAKE_STEPS];  /* of each Acquire */

@@ -237,6 +237,18 @@ START_TEST(transaction_is_built_step_by_step)
 }
 END_TEST
 
+START_TEST(revert_fails_if_a_key_has_changed_since_its_read)
+{
+    struct pawl_revert_result *r;
+
+    ck_assert_int_eq(put("k", "v"), PAWL_OK);
+    one.comparisons_fail = true;
+    ck_assert_int_eq(pawl_revert(p, pawl_text("k"), 2, NULL, &r), PAWL_REFUSED);
+    ck_assert_ptr_null(r);
+    ck_assert_str_eq(one.txn, "mod k = 3; mod k < 43: put k old:");
+}
+END_TEST
+
 START_TEST(wrong_transaction_is_refused_when_it_is_committed)
 {
     struct pawl_get_options both = {.prefix = true, .from_key = true};
@@ -641,6 +653,7 @@ int main(void)
     tcase_add_test(t, fence_is_sent_as_metadata);
     tcase_add_test(t, guarded_write_never_reaches_a_server_without_fences);
     tcase_add_test(t, transaction_is_built_step_by_step);
+    tcase_add_test(t, revert_fails_if_a_key_has_changed_since_its_read);
     tcase_add_test(t, wrong_transaction_is_refused_when_it_is_committed);
     tcase_add_loop_test(
         t, I8_fence_of_an_operation_makes_its_transaction_invalid, 0, 2);

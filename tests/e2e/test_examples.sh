@@ -247,6 +247,9 @@ at="s/REVISION/$(pawlctl get a -w json | jq .header.revision)/"
 check "compaction.md: hashes" until_true run job 'compaction.md: Compare the members' "$at"
 check "compaction.md: by hand" run job 'compaction.md: By hand' "$at"
 
+check "history.md: look back" run job 'history.md: Look back, and undo' "s/--at 10m/--at 0s/"
+check "history.md: the change is undone" value_is app/workers 4
+
 id_of() { # WORD of its line
     pawlctl member list | grep -F "$1" | cut -d, -f1
 }

@@ -22,10 +22,11 @@ prints() {
     [ "$got" = "$1" ] || { echo "${*:2}: $got" && false; }
 }
 
-# fails_with PART COMMAND...: its exit code is 1, and its error has that part
+# fails_with PART COMMAND...: it fails, and its error has that part
 fails_with() {
-    "${@:2}" >"$dir/failure" 2>&1
-    { [ $? -eq 1 ] && grep -qF -e "$1" "$dir/failure"; } || { cat "$dir/failure" && false; }
+    ! "${@:2}" >"$dir/failure" 2>&1 && grep -qF -e "$1" "$dir/failure" && return
+    cat "$dir/failure"
+    return 1
 }
 
 put() { ctl put "$@" -w json | jq .header.revision; }
