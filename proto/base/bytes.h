@@ -38,4 +38,10 @@ static inline bool slice_is(struct slice s, const char *text)
     return slice_equal(s, slice_of_text(text));
 }
 
+static inline bool slice_begins_with(struct slice s, struct slice prefix)
+{
+    return s.size >= prefix.size &&
+           slice_equal((struct slice){s.data, prefix.size}, prefix);
+}
+
 #endif

@@ -213,7 +213,26 @@ const char *grpc_code_name(int code);
       "(NAME/<lease in hex>, with that lease): they would have the same "      \
       "token")                                                                 \
     X(OVERLOADED, GRPC_UNAVAILABLE,                                            \
-      "pawl: this member is overloaded: try again later")
+      "pawl: this member is overloaded: try again later")                      \
+    X(BAD_LOCK_MODE, GRPC_INVALID_ARGUMENT,                                    \
+      "pawl: a lock is shared or has up to 1000000 permits; a campaign has "   \
+      "neither, and its value must not begin with \"pawl-lock: \"")            \
+    X(LOCK_MODE, GRPC_FAILED_PRECONDITION,                                     \
+      "pawl: this lease is in the queue of the lock with another mode: "       \
+      "release the lock first, or use another lease")                          \
+    X(SHARED_TOKEN, GRPC_FAILED_PRECONDITION,                                  \
+      "pawl: the token of a shared lock guards only reads: write refused")     \
+    X(BAD_REASON, GRPC_INVALID_ARGUMENT,                                       \
+      "pawl: a break needs a reason of 1 to 1024 bytes")                       \
+    X(GUARDED, GRPC_FAILED_PRECONDITION,                                       \
+      "pawl: the key is below a guarded prefix: write refused")                \
+    X(BAD_GUARD, GRPC_INVALID_ARGUMENT,                                        \
+      "pawl: a guard needs a prefix and a lock name of 1 to 1024 bytes each, " \
+      "and the prefix must not overlap the keys below NAME/")                  \
+    X(GUARD_OVERLAP, GRPC_FAILED_PRECONDITION,                                 \
+      "pawl: the prefix overlaps a guarded prefix")                            \
+    X(TOO_MANY_GUARDS, GRPC_FAILED_PRECONDITION,                               \
+      "pawl: there are 1000 guards already")
 
 #define STATUS_ENUM(name, code, text) ST_##name,
 enum status { STATUS_TABLE(STATUS_ENUM) STATUS_COUNT };

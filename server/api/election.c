@@ -186,6 +186,8 @@ static void serve_leader(struct rpc_call *c, const void *m)
  * A stream that sends the leader's pair whenever it has changed. It may skip
  * pairs, so nothing is queued for a slow client. Leaders are sent in the order
  * of create_revision, and the pairs of one leader in the order of mod_revision.
+ * With the metadata "pawl-report-vacancy: true", a response without a pair
+ * means that there is no leader. etcd's clients do not expect such a response.
  */
 struct observer {
     struct lock_observer changes; /* first */
@@ -195,10 +197,11 @@ struct observer {
     struct service *service;
     struct rpc_call *call;
     struct slice name; /* in the call's arena */
-    bool is_reading, requires_leader;
+    bool is_reading, requires_leader, reports_vacancy;
     bool is_paused; /* until the client has read what was sent, or a long entry
                        is applied */
-    int64_t create_revision, mod_revision; /* of the last pair that was sent */
+    /* Of the last pair that was sent; 0: no leader; -1: nothing was sent. */
+    int64_t create_revision, mod_revision;
 };
 
 static void observer_free(struct observer *o)
@@ -224,11 +227,16 @@ static void send_leader(struct lock_observer *changes)
 {
     struct observer *o = (struct observer *)changes;
     struct leader_response rs;
-    struct kv_change leader;
+    struct kv_change leader = {0};
+    bool has_leader;
 
     o->is_paused = !rpc_call_has_room(o->call, WINDOW_BYTES) ||
                    !applier_is_settled(o->service->applier);
-    if (o->is_paused || !waiters_oldest_key(o->service, o->name, &leader) ||
+    if (o->is_paused) {
+        return;
+    }
+    has_leader = waiters_oldest_key(o->service, o->name, &leader);
+    if ((!has_leader && !o->reports_vacancy) ||
         (leader.create_revision == o->create_revision &&
          leader.mod_revision == o->mod_revision)) {
         return;
@@ -236,6 +244,9 @@ static void send_leader(struct lock_observer *changes)
     o->create_revision = leader.create_revision;
     o->mod_revision = leader.mod_revision;
     make_response(&rs, o->service, &leader);
+    if (!has_leader) {
+        rs.response.kv = NULL;
+    }
     rpc_call_send(o->call, &rs.response.base);
 }
 
@@ -257,12 +268,16 @@ static void on_observe(struct rpc_call *c, const void *m)
     const V3electionpb__LeaderRequest *rq = m;
     struct service *s = rpc_call_service(c);
     struct observer *o = mem_alloc(1, sizeof(*o));
+    struct slice value;
 
     o->changes.check = send_leader;
     o->service = s;
     o->call = c;
     o->name = slice_of(rq->name);
     o->requires_leader = service_requires_leader(c);
+    o->reports_vacancy = rpc_call_metadata(c, "pawl-report-vacancy", &value) &&
+                         slice_is(value, "true");
+    o->create_revision = -1;
     LIST_INSERT_HEAD(&s->observers, o, link);
     o->is_reading = true;
     o->read.done = start_observing;

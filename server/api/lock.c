@@ -1,12 +1,27 @@
 /*
- * lock.c - pawl.v1.Lock: Acquire, Release, Check. The calls that wait are in
- * waiters.c.
+ * lock.c - pawl.v1.Lock. The calls that wait are in waiters.c.
  */
 #include "pawl.pb-c.h"
 #include "proto/base/bytes.h"
+#include "server/api/authorize.h"
+#include "server/api/response.h"
 #include "server/api/services.h"
 #include "server/api/waiters.h"
 #include "server/api/write.h"
+#include "server/kv/pack.h"
+
+#define REASON_BYTES_MAX 1024 /* also in the text of ST_BAD_REASON */
+#define FIELD_ITEMS 2         /* of an InspectResponse and of a ListResponse */
+#define ITEM_WORK 4           /* each item takes a few searches */
+
+/* ---- Acquire ------------------------------------------------------------- */
+
+static uint32_t mode_of(const Pawl__V1__AcquireRequest *rq)
+{
+    return rq->shared        ? LOCK_SHARED
+           : rq->permits > 1 ? (uint32_t)rq->permits
+                             : LOCK_EXCLUSIVE;
+}
 
 static enum status check_acquire(struct rpc_call *c, const void *m)
 {
@@ -15,6 +30,11 @@ static enum status check_acquire(struct rpc_call *c, const void *m)
     if (rq->name.len == 0 || rq->ttl < 0 || rq->wait_ms < 0 ||
         (rq->lease == 0 && rq->ttl == 0)) {
         return ST_BAD_LOCK_NAME;
+    }
+    if (rq->permits < 0 || rq->permits > LOCK_PERMITS_MAX ||
+        (rq->shared && rq->permits != 0) ||
+        (rq->campaign && mode_of(rq) != LOCK_EXCLUSIVE)) {
+        return ST_BAD_LOCK_MODE;
     }
     if (rq->ttl > LEASE_TTL_MAX_S) {
         return ST_LEASE_TTL_TOO_LARGE;
@@ -50,7 +70,11 @@ static void on_acquire(struct rpc_call *c, const void *m)
 {
     const Pawl__V1__AcquireRequest *rq = m;
     struct service *s = rpc_call_service(c);
+    struct slice value = slice_of(rq->value);
 
+    if (!rq->campaign) {
+        value = lock_make_value(mode_of(rq), value, rpc_call_arena(c));
+    }
     waiter_start(c, s,
                  &(struct waiter_options){
                      .name = slice_of(rq->name),
@@ -61,10 +85,12 @@ static void on_acquire(struct rpc_call *c, const void *m)
                      .renew = rq->ttl > 0,
                      .after_all_keys = rq->campaign,
                      .campaign = rq->campaign,
-                     .value = slice_of(rq->value),
+                     .value = value,
                      .respond = respond_acquire,
                  });
 }
+
+/* ---- Release, Break ------------------------------------------------------ */
 
 static void reply_release(struct write_call *w, const struct applied *result)
 {
@@ -75,23 +101,53 @@ static void reply_release(struct write_call *w, const struct applied *result)
     rpc_call_reply(w->call, &rs.base);
 }
 
-static void on_release(struct rpc_call *c, const void *m)
+static void release(struct rpc_call *c, ProtobufCBinaryData key, int64_t token,
+                    const char *last_value)
 {
-    const Pawl__V1__ReleaseRequest *rq = m;
     Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
-    Pawl__Command__V1__LockRelease release =
-        PAWL__COMMAND__V1__LOCK_RELEASE__INIT;
+    Pawl__Command__V1__LockRelease rq = PAWL__COMMAND__V1__LOCK_RELEASE__INIT;
 
-    if (rq->key.len == 0) {
+    if (key.len == 0) {
         rpc_call_fail(c, ST_EMPTY_KEY);
         return;
     }
-    release.key = rq->key;
-    release.token = rq->token;
+    rq.key = key;
+    rq.token = token;
+    rq.last_value = bytes_of(slice_of_text(last_value));
     cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_LOCK_RELEASE;
-    cmd.lock_release = &release;
+    cmd.lock_release = &rq;
     service_write(c, &cmd, reply_release);
 }
+
+static void on_release(struct rpc_call *c, const void *m)
+{
+    const Pawl__V1__ReleaseRequest *rq = m;
+
+    release(c, rq->key, rq->token, "");
+}
+
+static enum status check_break(struct rpc_call *c, const void *m)
+{
+    const Pawl__V1__BreakRequest *rq = m;
+
+    if (rq->reason[0] == '\0' || strlen(rq->reason) > REASON_BYTES_MAX) {
+        return ST_BAD_REASON;
+    }
+    return service_check_size(c, rq->key.len);
+}
+
+static void on_break(struct rpc_call *c, const void *m)
+{
+    const Pawl__V1__BreakRequest *rq = m;
+    const char *user = service_subject(rpc_call_service(c), c).user;
+
+    release(c, rq->key, rq->token,
+            arena_printf(rpc_call_arena(c),
+                         LOCK_VALUE_PREFIX "broken by %s: %s",
+                         user != NULL ? user : rpc_call_peer(c), rq->reason));
+}
+
+/* ---- Check --------------------------------------------------------------- */
 
 static void serve_check(struct rpc_call *c, const void *m)
 {
@@ -100,19 +156,22 @@ static void serve_check(struct rpc_call *c, const void *m)
     Pawl__V1__CheckResponse rs = PAWL__V1__CHECK_RESPONSE__INIT;
     struct kv *kv = applier_kv(s->applier);
     struct slice name = slice_of(rq->name);
+    const struct locks *locks = applier_locks(s->applier);
     struct lock_state ls;
+    struct lock_entry e;
     struct kv_change pair;
 
-    lock_inspect(applier_locks(s->applier), name, &ls);
+    lock_inspect(locks, name, &ls);
     rs.header = service_header(s, c, kv_revision(kv));
     if (ls.held) {
-        rs.held = ls.token == rq->token;
+        rs.held = lock_seek_entry(locks, name, rq->token, &e) &&
+                  e.token == rq->token && e.holds;
         rs.holder = bytes_of(ls.holder);
         rs.holder_token = ls.token;
-        rs.waiters = (int64_t)ls.queued - 1;
+        rs.waiters = (int64_t)(ls.queued - ls.holders);
     }
     if (ls.held && kv_get(kv, ls.holder, &pair)) {
-        rs.owner = bytes_of(pair.value);
+        rs.owner = bytes_of(lock_parse_value(pair.value).owner);
     }
     if (waiters_oldest_key(s, name, &pair) &&
         (!ls.held || pair.create_revision < ls.token)) {
@@ -129,6 +188,174 @@ static enum status check_name(struct rpc_call *c, const void *m)
     return rq->name.len == 0 ? ST_BAD_LOCK_NAME : ST_OK;
 }
 
+/* ---- Inspect, List ------------------------------------------------------- */
+
+/* A queue may have any length, so a cursor lists it. In the call's arena. */
+struct list_call {
+    struct cursor_list list; /* first */
+    struct rpc_call *call;
+    /* Adds the next item to out, or sets list.is_done. Returns the work. */
+    size_t (*add_item)(struct list_call *lc, struct buffer *out);
+    struct slice name; /* of the lock; or the prefix of the names */
+    int64_t left;      /* of the limit */
+    int64_t next_token;
+    /* Of both kinds of response: they differ in their items only. */
+    Pawl__V1__ListResponse head;
+};
+
+/* The result borrows from the store. */
+static Pawl__V1__LockEntry describe(const struct service *s,
+                                    const struct lock_entry *e)
+{
+    Pawl__V1__LockEntry m = PAWL__V1__LOCK_ENTRY__INIT;
+    struct kv_change pair;
+    bool exists = kv_get(applier_kv(s->applier), e->key, &pair);
+    struct lock_value value;
+
+    ASSERT(exists);
+    value = lock_parse_value(pair.value);
+    m.key = bytes_of(e->key);
+    m.token = e->token;
+    m.lease = e->lease;
+    m.holds = e->holds;
+    m.shared = e->mode == LOCK_SHARED;
+    m.permits = m.shared || e->mode == LOCK_EXCLUSIVE ? 0 : e->mode;
+    m.campaign = value.is_campaign;
+    m.owner = bytes_of(value.owner);
+    return m;
+}
+
+/* Returns the work. */
+static size_t add_within_limit(struct list_call *lc, struct buffer *out,
+                               const ProtobufCMessage *item)
+{
+    Pawl__V1__ListResponse end = PAWL__V1__LIST_RESPONSE__INIT;
+    size_t before = out->size;
+
+    if (lc->left-- > 0) {
+        pack_item(out, FIELD_ITEMS, item);
+    } else {
+        end.more = lc->list.is_done = true;
+        pack_fields(out, &end.base);
+    }
+    return (out->size - before) / WORK_UNIT_BYTES;
+}
+
+static size_t add_entry(struct list_call *lc, struct buffer *out)
+{
+    const struct service *s = rpc_call_service(lc->call);
+    Pawl__V1__LockEntry item;
+    struct lock_entry e;
+
+    if (!lock_seek_entry(applier_locks(s->applier), lc->name, lc->next_token,
+                         &e)) {
+        lc->list.is_done = true;
+        return 0;
+    }
+    lc->next_token = e.token + 1;
+    item = describe(s, &e);
+    return add_within_limit(lc, out, &item.base);
+}
+
+static bool may_read_queue(struct rpc_call *c, struct slice name)
+{
+    struct slice from, to;
+    struct arena arena;
+    enum status st;
+
+    arena_init(&arena);
+    lock_keys_below(name, &arena, &from, &to);
+    st = service_may_read(rpc_call_service(c), c, from, to);
+    arena_release(&arena);
+    return st == ST_OK;
+}
+
+static size_t add_lock(struct list_call *lc, struct buffer *out)
+{
+    const struct service *s = rpc_call_service(lc->call);
+    const struct locks *locks = applier_locks(s->applier);
+    struct buffer *next = &lc->list.next;
+    Pawl__V1__LockSummary item = PAWL__V1__LOCK_SUMMARY__INIT;
+    Pawl__V1__LockEntry holder;
+    struct lock_state ls;
+    struct lock_entry e;
+
+    if (!locks_seek(locks, next->size > 0 ? slice_of_buffer(next) : lc->name,
+                    &ls) ||
+        !slice_begins_with(ls.name, lc->name)) {
+        lc->list.is_done = true;
+        return 0;
+    }
+    next->size = 0;
+    buffer_append(next, ls.name.data, ls.name.size);
+    buffer_append(next, "", 1);
+    if (!may_read_queue(lc->call, ls.name)) {
+        return ls.name.size / WORK_UNIT_BYTES;
+    }
+    (void)lock_seek_entry(locks, ls.name, 0, &e); /* it has a holder */
+    holder = describe(s, &e);
+    item.name = bytes_of(ls.name);
+    item.holder = &holder;
+    item.holders = (int64_t)ls.holders;
+    item.waiters = (int64_t)(ls.queued - ls.holders);
+    return add_within_limit(lc, out, &item.base);
+}
+
+static size_t list_step(struct cursor_list *l, struct buffer *out,
+                        size_t work_max)
+{
+    struct list_call *lc = (struct list_call *)l;
+    const struct service *s = rpc_call_service(lc->call);
+    size_t work = 0;
+
+    if (!applier_is_settled(s->applier)) {
+        return work_max; /* the queues show a part of an entry: try again */
+    }
+    while (!l->is_done && work < work_max) {
+        work += ITEM_WORK + lc->add_item(lc, out);
+    }
+    return work;
+}
+
+static void start_list(struct rpc_call *c, ProtobufCBinaryData name,
+                       int64_t limit,
+                       size_t (*add_item)(struct list_call *, struct buffer *))
+{
+    struct list_call *lc = arena_alloc(rpc_call_arena(c), sizeof(*lc));
+
+    lc->list.step = list_step;
+    lc->call = c;
+    lc->add_item = add_item;
+    lc->name = slice_of(name);
+    lc->left = limit > 0 ? limit : INT64_MAX;
+    pawl__v1__list_response__init(&lc->head);
+    cursor_add_list(
+        response_start(c, &lc->head.base, &lc->head.header, 0, false),
+        &lc->list);
+}
+
+static enum status check_inspect(struct rpc_call *c, const void *m)
+{
+    const Pawl__V1__InspectRequest *rq = m;
+
+    (void)c;
+    return rq->name.len == 0 ? ST_BAD_LOCK_NAME : ST_OK;
+}
+
+static void serve_inspect(struct rpc_call *c, const void *m)
+{
+    const Pawl__V1__InspectRequest *rq = m;
+
+    start_list(c, rq->name, rq->limit, add_entry);
+}
+
+static void serve_list(struct rpc_call *c, const void *m)
+{
+    const Pawl__V1__ListRequest *rq = m;
+
+    start_list(c, rq->prefix, rq->limit, add_lock);
+}
+
 static const struct method methods[] = {
     METHOD_WITH("/pawl.v1.Lock/Acquire", pawl__v1__acquire_request,
                 METHOD_WRITE, check_acquire, on_acquire,
@@ -137,6 +364,12 @@ static const struct method methods[] = {
            NULL, on_release),
     METHOD("/pawl.v1.Lock/Check", pawl__v1__check_request, METHOD_READ,
            check_name, serve_check),
+    METHOD("/pawl.v1.Lock/BreakLock", pawl__v1__break_request, METHOD_WRITE,
+           check_break, on_break),
+    METHOD("/pawl.v1.Lock/Inspect", pawl__v1__inspect_request, METHOD_READ,
+           check_inspect, serve_inspect),
+    METHOD("/pawl.v1.Lock/List", pawl__v1__list_request, METHOD_READ, NULL,
+           serve_list),
 };
 
 void svc_lock_serve(struct service *s, struct rpc_server *server)

@@ -328,7 +328,7 @@ static void respond_held(struct waiter *w)
 static void grant(struct waiter *w, const struct lock_state *ls)
 {
     ASSERT(w->state == CONFIRMING);
-    ASSERT(ls->held && ls->token == w->token && ls->lease == w->lease);
+    ASSERT(ls->held && ls->token <= w->token && w->token < ls->waiter_token);
     respond(w, &(struct waiter_outcome){
                    .acquired = true,
                    .name = w->options.name,
@@ -480,7 +480,8 @@ static void check_waiter(struct waiter *w, const struct lock_state *ls)
         waiter_free(w);
         return;
     }
-    if (ls->token != w->token || (w->options.after_all_keys && is_blocked(w))) {
+    if (w->token >= ls->waiter_token ||
+        (w->options.after_all_keys && is_blocked(w))) {
         if (w->is_overtime) {
             leave(w);
         }
@@ -738,6 +739,19 @@ uint64_t waiters_oldest_ms(const struct waiters *ws, size_t *n)
         }
     }
     return now_ms - oldest_ms;
+}
+
+void waiters_each_waiting(const struct waiters *ws, waiter_visit *visit,
+                          void *context)
+{
+    const struct waiter *w;
+
+    LIST_FOREACH(w, &ws->all, all)
+    {
+        if (w->state == WAITING && !w->queue->changed) {
+            visit(context, &w->options, w->key, w->token);
+        }
+    }
 }
 
 void waiter_start(struct rpc_call *c, struct service *s,

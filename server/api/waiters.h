@@ -5,7 +5,7 @@
  * queue is in the store (lock.h).
  *
  * waiter_start() proposes the call's key. options.respond() sends the response
- * when the key is the oldest, or when the wait has failed. Main thread.
+ * when the key holds the lock, or when the wait has failed. Main thread.
  */
 #ifndef PAWL_WAITERS_H
 #define PAWL_WAITERS_H
@@ -39,7 +39,7 @@ struct waiter_options {
     bool after_all_keys; /* etcd's rule: wait for all older keys below NAME/,
                             not only for those of the lock */
     bool campaign;       /* write value to the key, even if the key exists */
-    struct slice value;
+    struct slice value;  /* of the key: it has the mode (lock.h) */
     /* It must end the call. */
     void (*respond)(struct service *s, struct rpc_call *c,
                     const struct waiter_outcome *o);
@@ -48,6 +48,13 @@ struct waiter_options {
 /* The calls that wait on this member. Returns for how long the oldest one has
  * waited. */
 uint64_t waiters_oldest_ms(const struct waiters *ws, size_t *n);
+
+/* For the simulator: the calls that will not look at their keys before their
+ * queue changes. */
+typedef void waiter_visit(void *context, const struct waiter_options *options,
+                          struct slice key, int64_t token);
+void waiters_each_waiting(const struct waiters *ws, waiter_visit *visit,
+                          void *context);
 
 /* Start to wait. The on_close of the method must be waiter_closed(). */
 void waiter_start(struct rpc_call *c, struct service *s,

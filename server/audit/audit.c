@@ -324,7 +324,7 @@ static bool is_shown(const char *field)
         "name",      "user",      "role",  "perm",      "permType",
         "key",       "range_end", "ID",    "id",        "peerURLs",
         "peer_urls", "action",    "alarm", "isLearner", "is_learner",
-        "targetID",  "revision",  "time",
+        "targetID",  "revision",  "time",  "prefix",    "lock",
     };
 
     for (size_t i = 0; i < ARRAY_LENGTH(shown); i++) {

@@ -97,6 +97,13 @@ static const struct path {
     {"/election/leader", ELECTION, "Leader"},
     {"/election/observe", ELECTION, "Observe"},
     {"/election/resign", ELECTION, "Resign"},
+#define PAWL_LOCK &pawl__v1__lock__descriptor
+    {"/pawl/lock/acquire", PAWL_LOCK, "Acquire"},
+    {"/pawl/lock/release", PAWL_LOCK, "Release"},
+    {"/pawl/lock/break", PAWL_LOCK, "BreakLock"},
+    {"/pawl/lock/check", PAWL_LOCK, "Check"},
+    {"/pawl/lock/inspect", PAWL_LOCK, "Inspect"},
+    {"/pawl/lock/list", PAWL_LOCK, "List"},
 };
 
 struct json_call {

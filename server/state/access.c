@@ -248,6 +248,11 @@ static void on_release(struct walk *w, const void *m)
           none);
 }
 
+static void on_break(struct walk *w, const void *m)
+{
+    touch(w, AUTH_WRITE, ((const Pawl__V1__BreakRequest *)m)->key, none);
+}
+
 static void on_unlock(struct walk *w, const void *m)
 {
     touch(w, AUTH_WRITE, ((const V3lockpb__UnlockRequest *)m)->key, none);
@@ -256,6 +261,11 @@ static void on_unlock(struct walk *w, const void *m)
 static void on_check(struct walk *w, const void *m)
 {
     touch_queue(w, AUTH_READ, ((const Pawl__V1__CheckRequest *)m)->name);
+}
+
+static void on_inspect(struct walk *w, const void *m)
+{
+    touch_queue(w, AUTH_READ, ((const Pawl__V1__InspectRequest *)m)->name);
 }
 
 static void on_leader(struct walk *w, const void *m)
@@ -325,7 +335,11 @@ static const struct row rows[] = {
 
     {PAWL(acquire_request), ACCESS_KEYS, on_acquire_request},
     {PAWL(release_request), ACCESS_KEYS, on_release_request},
+    {PAWL(break_request), ACCESS_KEYS, on_break},
     {PAWL(check_request), ACCESS_KEYS, on_check},
+    {PAWL(inspect_request), ACCESS_KEYS, on_inspect},
+    /* It leaves out what the user may not read: server/api/lock.c. */
+    {PAWL(list_request), ACCESS_USER, NULL},
     {LOCK(lock_request), ACCESS_KEYS, on_lock},
     {LOCK(unlock_request), ACCESS_KEYS, on_unlock},
     {ELECTION(campaign_request), ACCESS_KEYS, on_campaign},

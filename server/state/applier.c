@@ -413,7 +413,7 @@ static bool attach_loaded(void *context, const struct kv_change *pair)
         return false;
     }
     lease_attach(a->leases, pair->lease, pair->key);
-    locks_update(a->locks, pair);
+    locks_load(a->locks, pair);
     return true;
 }
 
@@ -448,6 +448,7 @@ bool applier_loaded(struct applier *a, raft_index index, raft_term term,
         return false;
     }
     kv_loaded(a->kv, revision);
+    locks_loaded(a->locks);
     a->index = a->taken = index;
     a->term = term;
     a->digest = a->changes->digest = digest;

@@ -168,9 +168,12 @@ bool applier_is_compacted(const struct applier *a);
  * checked first (access.h). Beside etcd's statuses:
  * ST_FENCED           the command's fence is not the holder's; text names the
  *                     holder's
+ * ST_SHARED_TOKEN     the fence is a shared holder's, and the command is not a
+ *                     transaction that only reads
  * ST_BAD_LOCK_NAME    LockAcquire without a name or a lease id
- * ST_LOCK_KEY_LEASE, ST_LOCK_KEY_TWICE
- *                     a put would break a rule of lock queues (lock.h)
+ * ST_BAD_LOCK_MODE    a campaign whose value begins like a mode
+ * ST_LOCK_KEY_LEASE, ST_LOCK_MODE, ST_LOCK_KEY_TWICE
+ *                     it would break a rule of lock queues (lock.h)
  * ST_LOCK_KEY_TAKEN   LockAcquire whose key exists and is no entry (lock.h)
  * ST_NOT_APPLIED      text says why: the command does not parse, is of a
  *                     kind that this version does not know, publishes for a

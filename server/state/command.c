@@ -31,7 +31,7 @@ static enum status check_put(const struct applier *a,
     if (rq->lease != 0 && !lease_exists(a->leases, rq->lease)) {
         return ST_LEASE_NOT_FOUND; /* PUT1, PUT2 */
     }
-    return lock_put_keeps_queue(a->kv, rq) ? ST_OK : ST_LOCK_KEY_LEASE;
+    return lock_check_put(a->kv, rq);
 }
 
 static enum status apply_put(struct applier *a,
@@ -299,20 +299,27 @@ static const char *printable(struct slice bytes, struct arena *arena)
     return text;
 }
 
-static enum status check_fence(const struct applier *a,
-                               const Pawl__Command__V1__Fence *fence,
+static bool only_reads(const command *c)
+{
+    return c->change_case == PAWL__COMMAND__V1__COMMAND__CHANGE_TXN &&
+           txn_is_read_only(c->txn);
+}
+
+static enum status check_fence(const struct applier *a, const command *c,
                                struct arena *arena, struct applied *out)
 {
+    const Pawl__Command__V1__Fence *fence = c->fence;
     struct slice key = slice_of(fence->key), name;
     struct lock_state state = {0};
 
-    if (lock_is_holder(a->locks, key, fence->token)) {
-        return ST_OK;
-    }
     if (lock_name_of_key(key, &name)) {
         lock_inspect(a->locks, name, &state);
     } else {
         name = key;
+    }
+    if (lock_is_holder(a->locks, key, fence->token)) {
+        return state.mode != LOCK_SHARED || only_reads(c) ? ST_OK
+                                                          : ST_SHARED_TOKEN;
     }
     if (state.held) {
         out->text = arena_printf(
@@ -406,7 +413,7 @@ void command_apply(struct applier *a, const struct raft_entry *e,
         out->status = alarms_check(a, c);
     }
     if (out->status == ST_OK && c->fence != NULL) {
-        out->status = check_fence(a, c->fence, arena, out);
+        out->status = check_fence(a, c, arena, out);
     }
     if (out->status == ST_OK) {
         out->status = apply_change(a, c, arena, out);

@@ -151,6 +151,11 @@ command_lease_checkpoint(struct applier *a,
 
 /* ---- locks --------------------------------------------------------------- */
 
+static uint32_t mode_of(const Pawl__Command__V1__LockAcquire *rq)
+{
+    return lock_parse_value(slice_of(rq->value)).mode;
+}
+
 static enum status check_acquire(const struct applier *a,
                                  const Pawl__Command__V1__LockAcquire *rq,
                                  struct slice key)
@@ -160,18 +165,27 @@ static enum status check_acquire(const struct applier *a,
     if (rq->name.len == 0 || rq->lease == 0) {
         return ST_BAD_LOCK_NAME;
     }
+    if (rq->campaign && slice_begins_with(slice_of(rq->value),
+                                          slice_of_text(LOCK_VALUE_PREFIX))) {
+        return ST_BAD_LOCK_MODE;
+    }
     if (rq->ttl > LEASE_TTL_MAX_S) {
         return ST_LEASE_TTL_TOO_LARGE;
     }
     if (rq->ttl == 0 && !lease_exists(a->leases, rq->lease)) {
         return ST_LEASE_NOT_FOUND;
     }
+    if (!kv_get(a->kv, key, &pair)) {
+        return ST_OK;
+    }
     /* A lock must not outlive its lease (I7, I10), and a key that becomes an
      * entry late has a token below those that were given out meanwhile (I9). */
-    if (kv_get(a->kv, key, &pair) && pair.lease != rq->lease) {
+    if (pair.lease != rq->lease) {
         return ST_LOCK_KEY_TAKEN;
     }
-    return ST_OK;
+    /* A lease has one entry. As a shared one it must not pass for exclusive. */
+    return lock_parse_value(pair.value).mode == mode_of(rq) ? ST_OK
+                                                            : ST_LOCK_MODE;
 }
 
 /*
@@ -225,24 +239,23 @@ static void answer_acquire(const struct applier *a, struct slice name,
     out->lock_acquire.holder_token = state.token;
     if (kv_get(a->kv, key, &mine)) {
         out->lock_acquire.token = mine.create_revision;
-        out->lock_acquire.acquired = slice_equal(state.holder, key);
+        out->lock_acquire.acquired = mine.create_revision < state.waiter_token;
         out->lock_acquire.queued = !out->lock_acquire.acquired;
     }
 }
 
 /* May a try have it? A leader must be older than all keys below the name. */
-static bool is_free(const struct applier *a, struct slice name, bool campaign,
+static bool is_free(const struct applier *a,
+                    const Pawl__Command__V1__LockAcquire *rq,
                     struct arena *arena)
 {
-    struct lock_state state;
-    struct slice from, to;
+    struct slice name = slice_of(rq->name), from, to;
 
-    if (campaign) {
+    if (rq->campaign) {
         lock_keys_below(name, arena, &from, &to);
         return kv_count_range(a->kv, from, to) == 0;
     }
-    lock_inspect(a->locks, name, &state);
-    return !state.held;
+    return lock_has_room(a->locks, name, mode_of(rq));
 }
 
 enum status command_lock_acquire(struct applier *a,
@@ -258,8 +271,7 @@ enum status command_lock_acquire(struct applier *a,
         return st;
     }
     out->lock_acquire.lease = rq->lease;
-    if (!rq->try_ || kv_get(a->kv, key, &pair) ||
-        is_free(a, name, rq->campaign, arena)) {
+    if (!rq->try_ || kv_get(a->kv, key, &pair) || is_free(a, rq, arena)) {
         if (!lease_exists(a->leases, rq->lease)) {
             st = grant(a, rq->lease, rq->ttl);
             ASSERT(st == ST_OK); /* a retried call finds it there (I11) */
@@ -292,6 +304,25 @@ static bool is_granted(const struct applier *a,
            oldest.create_revision == rq->token;
 }
 
+/*
+ * The last value of a broken entry. It is deleted in the same revision, so only
+ * watches and the history show it, and its mode does not matter.
+ */
+static void write_reason(struct applier *a,
+                         const Pawl__Command__V1__LockRelease *release,
+                         struct arena *arena)
+{
+    Etcdserverpb__PutRequest rq = ETCDSERVERPB__PUT_REQUEST__INIT;
+    Etcdserverpb__PutResponse rs = ETCDSERVERPB__PUT_RESPONSE__INIT;
+    enum status st;
+
+    rq.key = release->key;
+    rq.value = release->last_value;
+    rq.ignore_lease = true;
+    st = kv_put(a->kv, &rq, arena, &rs);
+    ASSERT(st == ST_OK);
+}
+
 enum status command_lock_release(struct applier *a,
                                  const Pawl__Command__V1__LockRelease *rq,
                                  struct arena *arena, struct applied *out)
@@ -309,6 +340,9 @@ enum status command_lock_release(struct applier *a,
         out->lock_release.holds = true;
         return ST_OK;
     }
+    if (rq->last_value.len > 0) {
+        write_reason(a, rq, arena);
+    }
     if (rq->revoke_lease) {
         revoke(a, pair.lease); /* the entry is one of its keys */
     } else {
@@ -325,14 +359,10 @@ enum status command_lock_release(struct applier *a,
  */
 void command_end_all_locks(struct applier *a)
 {
-    struct kv_change pair;
-    struct slice key;
+    struct lock_state first;
 
-    while (locks_first_key(a->locks, &key)) {
-        bool exists = kv_get(a->kv, key, &pair);
-
-        ASSERT(exists);
-        revoke(a, pair.lease);
+    while (locks_seek(a->locks, (struct slice){NULL, 0}, &first)) {
+        revoke(a, first.lease);
     }
 }
 

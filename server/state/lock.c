@@ -1,6 +1,5 @@
 /*
- * lock.c - the queues of all locks in one index, ordered by name and within a
- * name by create_revision.
+ * lock.c - an index of the locks by name, and one of the entries of all queues.
  */
 #include "server/state/lock.h"
 
@@ -13,24 +12,33 @@
 
 #define SUFFIX_BYTES 20 /* "/-" and 16 digits, with the end of the string */
 
-/*
- * An entry of a queue. Its place in the index is
- *
- *     size of the name | name | create_revision | key
- *
- * with both numbers big-endian. The size keeps the queues of "a" and "ab"
- * apart.
- */
+#define PLACE_BYTES 24
+
+/* A lock with at least one entry. */
+struct lock {
+    struct index_item item; /* by name, with a zero byte at its end */
+    uint64_t number;        /* unique in this process */
+    uint32_t mode;          /* of the holders */
+    size_t n_entries, n_holders;
+    const struct entry *first_waiter; /* NULL: all entries hold it */
+    uint8_t name[];
+};
+
 struct entry {
-    struct index_item item;
-    struct slice key; /* within place */
-    int64_t create_revision, lease;
-    uint8_t place[];
+    struct index_item item; /* by place */
+    /* The number of its lock, its token and its lease, each big-endian. */
+    uint8_t place[PLACE_BYTES];
+    const struct lock *lock;
+    int64_t token, lease;
+    uint32_t mode;
+    size_t key_size;
+    uint8_t key[];
 };
 
 struct locks {
-    struct index *entries;
-    size_t n_held; /* locks with an entry */
+    struct index *locks, *entries;
+    uint64_t last_number;
+    size_t n_holders; /* of all locks */
 };
 
 /* ---- names --------------------------------------------------------------- */
@@ -119,56 +127,117 @@ bool lock_is_entry(struct slice key, int64_t lease, struct slice *name)
     return true;
 }
 
-bool lock_put_keeps_queue(const struct kv *kv,
-                          const Etcdserverpb__PutRequest *rq)
-{
-    struct slice key = slice_of(rq->key);
-    struct kv_change pair;
-
-    if (rq->ignore_lease || !kv_get(kv, key, &pair)) {
-        return true;
-    }
-    return lock_is_entry(key, pair.lease, NULL) ==
-           lock_is_entry(key, rq->lease, NULL);
-}
-
 bool lock_lost_entry(const struct kv_change *change, struct slice *name)
 {
     return change->lease != change->previous_lease &&
            lock_is_entry(change->key, change->previous_lease, name);
 }
 
-/* ---- the index ----------------------------------------------------------- */
+/* ---- modes --------------------------------------------------------------- */
 
-static void append_number(struct buffer *b, uint64_t n)
+/* If *s begins with text, remove that. */
+static bool skip(struct slice *s, const char *text)
 {
-    uint8_t bytes[8];
+    size_t size = strlen(text);
 
-    for (size_t i = 0; i < sizeof(bytes); i++) {
-        bytes[i] = (uint8_t)(n >> (56 - 8 * i));
+    if (s->size < size || memcmp(s->data, text, size) != 0) {
+        return false;
     }
-    buffer_append(b, bytes, sizeof(bytes));
+    *s = (struct slice){s->data + size, s->size - size};
+    return true;
 }
 
-/* Where the entries of a lock begin that are not older than create_revision. */
-static struct slice place_of(struct buffer *b, struct slice name,
-                             uint64_t create_revision)
+/* Remove the mode from the beginning of *s. 0: there is none. */
+static uint32_t parse_mode(struct slice *s)
 {
-    append_number(b, name.size);
-    buffer_append(b, name.data, name.size);
-    append_number(b, create_revision);
-    return slice_of_buffer(b);
+    uint32_t n = 0;
+
+    if (skip(s, "exclusive")) {
+        return LOCK_EXCLUSIVE;
+    }
+    if (skip(s, "shared")) {
+        return LOCK_SHARED;
+    }
+    if (!skip(s, "permits=")) {
+        return 0;
+    }
+    for (; s->size > 0 && s->data[0] >= '0' && s->data[0] <= '9'; s->size--) {
+        n = 10 * n + (uint32_t)(*s->data++ - '0');
+        if (n == 0 || n > LOCK_PERMITS_MAX) {
+            return 0;
+        }
+    }
+    return n;
 }
+
+struct lock_value lock_parse_value(struct slice value)
+{
+    struct slice rest = value;
+    uint32_t mode = skip(&rest, LOCK_VALUE_PREFIX) ? parse_mode(&rest) : 0;
+
+    if (mode != 0 && (rest.size == 0 || skip(&rest, "\n"))) {
+        return (struct lock_value){.mode = mode, .owner = rest};
+    }
+    return (struct lock_value){
+        .mode = LOCK_EXCLUSIVE, .owner = value, .is_campaign = value.size > 0};
+}
+
+struct slice lock_make_value(uint32_t mode, struct slice owner,
+                             struct arena *arena)
+{
+    struct slice line;
+    uint8_t *value;
+
+    if (mode == LOCK_EXCLUSIVE && owner.size == 0) {
+        return owner;
+    }
+    line = slice_of_text(
+        mode == LOCK_EXCLUSIVE ? LOCK_VALUE_PREFIX "exclusive\n"
+        : mode == LOCK_SHARED
+            ? LOCK_VALUE_PREFIX "shared\n"
+            : arena_printf(arena, LOCK_VALUE_PREFIX "permits=%u\n", mode));
+    value = arena_alloc(arena, line.size + owner.size);
+    memcpy(value, line.data, line.size);
+    if (owner.size > 0) {
+        memcpy(value + line.size, owner.data, owner.size);
+    }
+    return (struct slice){value, line.size + owner.size};
+}
+
+enum status lock_check_put(const struct kv *kv,
+                           const Etcdserverpb__PutRequest *rq)
+{
+    struct slice key = slice_of(rq->key);
+    struct kv_change pair;
+    bool is_entry;
+
+    if (!kv_get(kv, key, &pair)) {
+        return ST_OK;
+    }
+    is_entry = lock_is_entry(key, pair.lease, NULL);
+    if (!rq->ignore_lease && lock_is_entry(key, rq->lease, NULL) != is_entry) {
+        return ST_LOCK_KEY_LEASE;
+    }
+    if (is_entry && !rq->ignore_value &&
+        lock_parse_value(slice_of(rq->value)).mode !=
+            lock_parse_value(pair.value).mode) {
+        return ST_LOCK_MODE;
+    }
+    return ST_OK;
+}
+
+/* ---- the index ----------------------------------------------------------- */
 
 struct locks *locks_new(void)
 {
     struct locks *l = mem_alloc(1, sizeof(*l));
 
+    l->locks = index_new();
     l->entries = index_new();
     return l;
 }
 
-static void free_entry(struct index_item *item)
+static void free_item(struct index_item *item)
 {
     free(item);
 }
@@ -176,54 +245,169 @@ static void free_entry(struct index_item *item)
 void locks_free(struct locks *l)
 {
     if (l != NULL) {
-        index_free(l->entries, free_entry);
+        index_free(l->entries, free_item);
+        index_free(l->locks, free_item);
         free(l);
     }
 }
 
-static size_t count_entries(const struct locks *l, struct slice name)
+static struct slice name_of(const struct lock *lock)
 {
-    struct buffer first = {0}, last = {0};
-    size_t n = index_rank(l->entries, place_of(&last, name, UINT64_MAX)) -
-               index_rank(l->entries, place_of(&first, name, 0));
-
-    buffer_release(&first);
-    buffer_release(&last);
-    return n;
+    return (struct slice){lock->name, lock->item.key_size - 1};
 }
 
+/* The index has no empty key, so each has a zero byte after the name. That
+ * keeps the order of names. */
+static struct lock *seek_lock(const struct locks *l, struct slice from)
+{
+    struct index_cursor cursor;
+    struct lock *lock =
+        (struct lock *)index_seek(l->locks, from, true, &cursor);
+
+    if (lock != NULL && slice_compare(name_of(lock), from) < 0) {
+        lock = (struct lock *)index_next(&cursor); /* from ends with a zero */
+    }
+    return lock;
+}
+
+static struct lock *find_lock(const struct locks *l, struct slice name)
+{
+    struct lock *lock = seek_lock(l, name);
+
+    return lock != NULL && slice_equal(name_of(lock), name) ? lock : NULL;
+}
+
+static struct slice make_place(uint8_t place[PLACE_BYTES],
+                               const struct lock *lock, int64_t token,
+                               int64_t lease)
+{
+    const uint64_t numbers[] = {lock->number, (uint64_t)token, (uint64_t)lease};
+
+    for (size_t i = 0; i < PLACE_BYTES; i++) {
+        place[i] = (uint8_t)(numbers[i / 8] >> (56 - 8 * (i % 8)));
+    }
+    return (struct slice){place, PLACE_BYTES};
+}
+
+/* NULL if the item is no entry of this lock. */
+static struct entry *entry_of(const struct lock *lock, struct index_item *item)
+{
+    struct entry *e = (struct entry *)item;
+
+    return e != NULL && e->lock == lock ? e : NULL;
+}
+
+/* The first entry whose token is not below from, or NULL. */
+static struct entry *seek_entry(const struct locks *l, const struct lock *lock,
+                                int64_t from, struct index_cursor *cursor)
+{
+    uint8_t place[PLACE_BYTES];
+
+    return entry_of(
+        lock,
+        index_seek(l->entries, make_place(place, lock, from, 0), true, cursor));
+}
+
+static int64_t waiter_token(const struct lock *lock)
+{
+    return lock->first_waiter != NULL ? lock->first_waiter->token : INT64_MAX;
+}
+
+/* May the entry after the holders hold the lock too? */
+static bool has_room(const struct lock *lock, uint32_t mode)
+{
+    return lock->n_holders == 0 ||
+           (mode == lock->mode && lock->n_holders < mode);
+}
+
+/* The entries with a token below from are the holders. Add those that follow,
+ * as far as the modes allow. */
+static void admit(struct locks *l, struct lock *lock, int64_t from)
+{
+    struct index_cursor cursor;
+    const struct entry *e = seek_entry(l, lock, from, &cursor);
+
+    while (e != NULL && has_room(lock, e->mode)) {
+        lock->mode = e->mode;
+        lock->n_holders++;
+        l->n_holders++;
+        e = entry_of(lock, index_next(&cursor));
+    }
+    lock->first_waiter = e;
+    ASSERT(lock->n_holders > 0 && lock->n_holders <= lock->mode);
+    ASSERT((e == NULL) == (lock->n_holders == lock->n_entries));
+}
+
+static struct lock *get_lock(struct locks *l, struct slice name)
+{
+    struct lock *lock = find_lock(l, name);
+
+    if (lock == NULL) {
+        lock = mem_alloc(1, sizeof(*lock) + name.size + 1);
+        memcpy(lock->name, name.data, name.size);
+        lock->item = (struct index_item){lock->name, (uint32_t)name.size + 1,
+                                         .live = true};
+        lock->number = ++l->last_number;
+        index_insert(l->locks, &lock->item);
+    }
+    return lock;
+}
+
+/* It is neither a holder nor a waiter yet. */
+static struct lock *insert(struct locks *l, const struct kv_change *c,
+                           struct slice name)
+{
+    struct lock *lock = get_lock(l, name);
+    struct entry *e = mem_alloc(1, sizeof(*e) + c->key.size);
+
+    (void)make_place(e->place, lock, c->create_revision, c->lease);
+    e->item = (struct index_item){e->place, PLACE_BYTES, .live = true};
+    e->lock = lock;
+    e->token = c->create_revision;
+    e->lease = c->lease;
+    e->mode = lock_parse_value(c->value).mode;
+    e->key_size = c->key.size;
+    memcpy(e->key, c->key.data, c->key.size);
+    index_insert(l->entries, &e->item);
+    lock->n_entries++;
+    return lock;
+}
+
+/* The new entry is the last one of its queue (rule 1). */
 static void add(struct locks *l, const struct kv_change *c, struct slice name)
 {
-    struct buffer b = {0};
-    struct slice place = place_of(&b, name, (uint64_t)c->create_revision);
-    struct entry *e = mem_alloc(1, sizeof(*e) + place.size + c->key.size);
+    struct lock *lock = insert(l, c, name);
 
-    memcpy(e->place, place.data, place.size);
-    memcpy(e->place + place.size, c->key.data, c->key.size);
-    e->key = (struct slice){e->place + place.size, c->key.size};
-    e->create_revision = c->create_revision;
-    e->lease = c->lease;
-    e->item.key = e->place;
-    e->item.key_size = (uint32_t)(place.size + c->key.size);
-    e->item.live = true;
-    l->n_held += count_entries(l, name) == 0;
-    index_insert(l->entries, &e->item);
-    buffer_release(&b);
+    if (lock->first_waiter == NULL) {
+        admit(l, lock, c->create_revision);
+    }
 }
 
 static void drop(struct locks *l, const struct kv_change *c, struct slice name)
 {
-    struct buffer b = {0};
+    struct lock *lock = find_lock(l, name);
+    uint8_t place[PLACE_BYTES];
     struct index_item *item;
+    int64_t from;
 
-    (void)place_of(&b, name, (uint64_t)c->replaced.create_revision);
-    buffer_append(&b, c->key.data, c->key.size);
-    item = index_find(l->entries, (struct slice){b.data, b.size});
+    ASSERT(lock != NULL);
+    item = index_find(l->entries,
+                      make_place(place, lock, c->replaced.create_revision,
+                                 c->previous_lease));
     ASSERT(item != NULL);
+    from = waiter_token(lock);
+    if (c->replaced.create_revision < from) {
+        lock->n_holders--;
+        l->n_holders--;
+    }
     index_remove(l->entries, item);
-    l->n_held -= count_entries(l, name) == 0;
     free(item);
-    buffer_release(&b);
+    if (--lock->n_entries > 0) {
+        admit(l, lock, from);
+    } else {
+        index_remove(l->locks, &lock->item);
+        free(lock);
+    }
 }
 
 void locks_update(struct locks *l, const struct kv_change *change)
@@ -241,61 +425,109 @@ void locks_update(struct locks *l, const struct kv_change *change)
     }
 }
 
+void locks_load(struct locks *l, const struct kv_change *pair)
+{
+    struct slice name;
+
+    if (lock_is_entry(pair->key, pair->lease, &name)) {
+        (void)insert(l, pair, name);
+    }
+}
+
+void locks_loaded(struct locks *l)
+{
+    struct index_cursor cursor;
+    struct index_item *item =
+        index_seek(l->locks, (struct slice){NULL, 0}, true, &cursor);
+
+    for (; item != NULL; item = index_next(&cursor)) {
+        admit(l, (struct lock *)item, 0);
+    }
+}
+
 /* ---- questions ----------------------------------------------------------- */
+
+/* lock may be NULL. */
+static bool describe(const struct locks *l, const struct lock *lock,
+                     struct lock_state *out)
+{
+    struct index_cursor cursor;
+    const struct entry *e;
+
+    if (lock == NULL) {
+        *out = (struct lock_state){0};
+        return false;
+    }
+    e = seek_entry(l, lock, 0, &cursor);
+    *out = (struct lock_state){
+        .held = true,
+        .name = name_of(lock),
+        .holder = {e->key, e->key_size},
+        .token = e->token,
+        .lease = e->lease,
+        .mode = lock->mode,
+        .holders = lock->n_holders,
+        .queued = lock->n_entries,
+        .waiter_token = waiter_token(lock),
+    };
+    return true;
+}
 
 void lock_inspect(const struct locks *l, struct slice name,
                   struct lock_state *out)
 {
-    struct buffer b = {0}, end = {0};
-    struct slice first = place_of(&b, name, 0);
-    struct slice last = place_of(&end, name, UINT64_MAX);
-    size_t before = index_rank(l->entries, first);
+    (void)describe(l, find_lock(l, name), out);
+}
+
+bool locks_seek(const struct locks *l, struct slice from,
+                struct lock_state *out)
+{
+    return describe(l, seek_lock(l, from), out);
+}
+
+bool lock_seek_entry(const struct locks *l, struct slice name, int64_t from,
+                     struct lock_entry *out)
+{
+    const struct lock *lock = find_lock(l, name);
     struct index_cursor cursor;
+    const struct entry *e =
+        lock != NULL ? seek_entry(l, lock, from > 0 ? from : 0, &cursor) : NULL;
 
-    *out = (struct lock_state){0};
-    out->queued = index_rank(l->entries, last) - before;
-    if (out->queued > 0) {
-        const struct entry *e =
-            (const struct entry *)index_seek(l->entries, first, true, &cursor);
-
-        out->held = true;
-        out->holder = e->key;
-        out->token = e->create_revision;
-        out->lease = e->lease;
+    if (e != NULL) {
+        *out = (struct lock_entry){
+            .key = {e->key, e->key_size},
+            .token = e->token,
+            .lease = e->lease,
+            .mode = e->mode,
+            .holds = e->token < waiter_token(lock),
+        };
     }
-    buffer_release(&b);
-    buffer_release(&end);
-}
-
-bool locks_first_key(const struct locks *l, struct slice *key)
-{
-    struct index_cursor cursor;
-    const struct index_item *item =
-        index_seek(l->entries, (struct slice){NULL, 0}, true, &cursor);
-
-    if (item != NULL) {
-        *key = ((const struct entry *)item)->key;
-    }
-    return item != NULL;
-}
-
-size_t locks_held(const struct locks *l)
-{
-    return l->n_held;
-}
-
-size_t locks_waiting(const struct locks *l)
-{
-    return index_count(l->entries) - l->n_held;
+    return e != NULL;
 }
 
 bool lock_is_holder(const struct locks *l, struct slice key, int64_t token)
 {
-    struct lock_state state = {0};
+    struct lock_entry e;
     struct slice name;
 
-    if (lock_name_of_key(key, &name)) {
-        lock_inspect(l, name, &state);
-    }
-    return state.held && state.token == token && slice_equal(state.holder, key);
+    return lock_name_of_key(key, &name) &&
+           lock_seek_entry(l, name, token, &e) && e.holds && e.token == token &&
+           slice_equal(e.key, key);
+}
+
+bool lock_has_room(const struct locks *l, struct slice name, uint32_t mode)
+{
+    const struct lock *lock = find_lock(l, name);
+
+    return lock == NULL || (lock->first_waiter == NULL && has_room(lock, mode));
+}
+
+size_t locks_held(const struct locks *l)
+{
+    return index_count(l->locks);
+}
+
+size_t locks_waiting(const struct locks *l)
+{
+    return index_count(l->entries) - l->n_holders;
 }

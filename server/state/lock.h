@@ -1,8 +1,11 @@
 /*
  * lock.h - locks as keys. The lock NAME is a queue of entries: the keys
- * NAME/<lease id in hex> that are attached to that very lease. The entry with
- * the lowest create_revision holds the lock, and that create_revision is the
- * fencing token (DESIGN: locks).
+ * NAME/<lease id in hex> that are attached to that very lease, in the order of
+ * their create_revision. That revision is an entry's fencing token.
+ *
+ * The value of an entry begins with its mode: exclusive, N permits, or shared.
+ * An entry holds the lock if all older entries have the same mode, and there
+ * are fewer of them than its limit. So the holders are the front of the queue.
  *
  * No other key counts, so "db/size" and the lock "db/backup" have nothing to do
  * with the lock "db". etcd's mutexes create the same entries, so theirs exclude
@@ -11,7 +14,7 @@
  * Tokens rise, and a holder stays one until its key is deleted, because every
  * command obeys two rules:
  *
- * 1. A key is an entry from its creation to its deletion, or never.
+ * 1. A key is an entry of one mode from its creation to its deletion, or never.
  * 2. A revision creates at most one entry of a lock.
  *
  * Nothing is stored beside the keys. struct locks is an index of the entries,
@@ -37,37 +40,93 @@ int64_t lock_lease_of_key(struct slice key);
 /* Is a key that is attached to this lease (0: none) an entry? *name, if not
  * NULL, gets the lock's name: a part of key. */
 bool lock_is_entry(struct slice key, int64_t lease, struct slice *name);
-/* Rule 1: false if the put would turn a key of kv into an entry, or an entry
- * into another key. */
-bool lock_put_keeps_queue(const struct kv *kv,
-                          const Etcdserverpb__PutRequest *rq);
 /* True if this change removed an entry from a lock queue. *name: the lock. */
 bool lock_lost_entry(const struct kv_change *change, struct slice *name);
+
+/* ---- modes --------------------------------------------------------------- */
+
+/* A mode is its limit on holders. Those between these two are permits. */
+#define LOCK_EXCLUSIVE 1U
+#define LOCK_SHARED UINT32_MAX
+#define LOCK_PERMITS_MAX 1000000
+
+/* A value that begins with this has a mode, or the reason of a break. */
+#define LOCK_VALUE_PREFIX "pawl-lock: "
+
+/*
+ * The value of an entry: a line "pawl-lock: exclusive", "pawl-lock: permits=N"
+ * or "pawl-lock: shared", and then the owner. Any other value is exclusive, so
+ * those of etcd's clients are.
+ */
+struct lock_value {
+    uint32_t mode;
+    struct slice owner; /* a part of the value */
+    /* It has text and no mode, as only a candidate of an election writes it. */
+    bool is_campaign;
+};
+struct lock_value lock_parse_value(struct slice value);
+/* From the arena. Empty for an exclusive entry without an owner. */
+struct slice lock_make_value(uint32_t mode, struct slice owner,
+                             struct arena *arena);
+
+/*
+ * Rule 1, for a put into kv.
+ *
+ * ST_LOCK_KEY_LEASE  it would turn a key into an entry, or an entry into
+ *                    another key
+ * ST_LOCK_MODE       it would change the mode of an entry
+ */
+enum status lock_check_put(const struct kv *kv,
+                           const Etcdserverpb__PutRequest *rq);
+
+/* ---- the index ----------------------------------------------------------- */
 
 struct locks;
 
 struct locks *locks_new(void);
 void locks_free(struct locks *l); /* NULL is fine */
-/* A change of the store, in order; or at start, each live pair. Keys that are
- * no entries are skipped. */
+/* A change of the store, in order. Keys that are no entries are skipped. */
 void locks_update(struct locks *l, const struct kv_change *change);
+/* At the start: each live pair in any order, then locks_loaded(). */
+void locks_load(struct locks *l, const struct kv_change *pair);
+void locks_loaded(struct locks *l);
 
+/* The slices of these two structs are good until the next write. */
 struct lock_state {
     bool held;
-    struct slice holder; /* key; good until the next write */
-    int64_t token;       /* the holder's create_revision */
-    int64_t lease;       /* the holder's */
-    size_t queued;       /* entries, the holder's included */
+    struct slice name;
+    struct slice holder; /* key of the oldest entry */
+    int64_t token;       /* its create_revision */
+    int64_t lease;       /* its lease */
+    uint32_t mode;       /* of all holders */
+    size_t holders;
+    size_t queued;        /* entries, the holders included */
+    int64_t waiter_token; /* of the first waiter; INT64_MAX: there is none */
 };
+
+struct lock_entry {
+    struct slice key;
+    int64_t token, lease;
+    uint32_t mode;
+    bool holds;
+};
+
+/* All zero if the lock is free. */
 void lock_inspect(const struct locks *l, struct slice name,
                   struct lock_state *out);
-/* The key of the index's first entry, good until the next write; false: none.
- */
-bool locks_first_key(const struct locks *l, struct slice *key);
+/* The first lock whose name is not below from. False: there is none. */
+bool locks_seek(const struct locks *l, struct slice from,
+                struct lock_state *out);
+/* The first entry of a lock whose token is not below from. False: there is
+ * none. */
+bool lock_seek_entry(const struct locks *l, struct slice name, int64_t from,
+                     struct lock_entry *out);
+/* Whether (key, token) holds its lock now: the check of fenced writes. */
+bool lock_is_holder(const struct locks *l, struct slice key, int64_t token);
+/* Whether a new entry of this mode would hold the lock at once. */
+bool lock_has_room(const struct locks *l, struct slice name, uint32_t mode);
 /* Locks with a holder; entries that wait. */
 size_t locks_held(const struct locks *l);
 size_t locks_waiting(const struct locks *l);
-/* Whether (key, token) holds its lock now: the guard of fenced writes. */
-bool lock_is_holder(const struct locks *l, struct slice key, int64_t token);
 
 #endif

@@ -208,8 +208,12 @@ static void show_node(const struct cluster_figures *f)
                  f->fragments, f->progress, f->watches_compacted, f->proclaims,
                  f->late_proclaims, f->observed);
     (void)printf("node: %" PRIu64 " plain writes to lock queues, %" PRIu64
-                 " refused by their rules, %" PRIu64 " deleted a holder\n",
-                 f->attacks, f->attacks_refused, f->locks_broken);
+                 " refused by their rules, %" PRIu64
+                 " deleted a holder; %" PRIu64
+                 " grants beside another holder, %" PRIu64
+                 " commands refused for their mode\n",
+                 f->attacks, f->attacks_refused, f->locks_broken,
+                 f->joint_grants, f->modes_refused);
     (void)printf(
         "node: %" PRIu64 " membership changes requested: %" PRIu64
         " added, %" PRIu64 " removed, %" PRIu64 " promoted, %" PRIu64

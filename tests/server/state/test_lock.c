@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "proto/base/bytes.h"
 #include "server/state/lock.h"
 #include "tests/server/state_machine.h"
 #include "tests/server/suite.h"
@@ -452,6 +453,197 @@ START_TEST(keys_put_by_etcd_clients_are_in_the_same_queue)
 }
 END_TEST
 
+/* ---- modes --------------------------------------------------------------- */
+
+static const struct slice ann = {(const uint8_t *)"ann", 3};
+
+/* 'x', 's', or a digit for the permits. */
+static struct slice value_of(char mode)
+{
+    return lock_make_value(mode == 'x'   ? LOCK_EXCLUSIVE
+                           : mode == 's' ? LOCK_SHARED
+                                         : (uint32_t)(mode - '0'),
+                           ann, &m.arena);
+}
+
+static enum status ask(int64_t lease, struct slice value, bool try,
+                       bool campaign)
+{
+    Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
+    Pawl__Command__V1__LockAcquire rq = PAWL__COMMAND__V1__LOCK_ACQUIRE__INIT;
+
+    rq.name = bytes_of(text_slice("job"));
+    rq.lease = lease;
+    rq.ttl = 10;
+    rq.value = bytes_of(value);
+    rq.try_ = try;
+    rq.campaign = campaign;
+    cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_LOCK_ACQUIRE;
+    cmd.lock_acquire = &rq;
+    return state_machine_command(&m, &cmd);
+}
+
+/* Entry i gets the lease 9 - i, so keys are not in the order of the queue. */
+static void enqueue(const char *modes)
+{
+    for (int i = 0; modes[i] != '\0'; i++) {
+        ck_assert_int_eq(ask(9 - i, value_of(modes[i]), false, false), ST_OK);
+    }
+}
+
+/* 'H' for each holder and 'w' for each waiter. */
+static void assert_queue(const struct locks *locks, const char *wanted)
+{
+    struct lock_entry e = {0};
+    char found[16] = "";
+    size_t n = 0;
+
+    while (lock_seek_entry(locks, text_slice("job"), e.token + 1, &e)) {
+        found[n++] = lock_is_holder(locks, e.key, e.token) ? 'H' : 'w';
+    }
+    ck_assert_str_eq(found, wanted);
+    ck_assert_uint_eq(locks_waiting(locks), n - strspn(wanted, "H"));
+}
+
+static bool load_pair(void *locks, const struct kv_change *pair)
+{
+    locks_load(locks, pair);
+    return true;
+}
+
+static const struct {
+    const char *modes, *before;
+    int leaves;
+    const char *after;
+} queues[] = {
+    {"sssx", "HHHw", 1, "HHw"},
+    {"sxs", "Hww", 0, "Hw"},       /* a reader overtakes no writer */
+    {"sxssx", "Hwwww", 1, "HHHw"}, /* that writer gives up */
+    {"xsssx", "Hwwww", 0, "HHHw"}, /* readers get it together */
+    {"2222", "HHww", 1, "HHw"},    /* any holder frees a permit */
+    {"2222", "HHww", 2, "HHw"},    /* a waiter frees none */
+    {"23333", "Hwwww", 0, "HHHw"}, /* another number is another mode */
+    {"s2s", "Hww", 0, "Hw"},
+    {"xx", "Hw", 1, "H"},
+};
+
+START_TEST(holders_are_the_front_of_the_queue_also_after_a_restart)
+{
+    for (size_t i = 0; i < ARRAY_LENGTH(queues); i++) {
+        struct locks *loaded = locks_new();
+
+        enqueue(queues[i].modes);
+        assert_queue(applier_locks(m.applier), queues[i].before);
+        state_machine_revoke(&m, 9 - queues[i].leaves, 0);
+        assert_queue(applier_locks(m.applier), queues[i].after);
+        kv_each(state_machine_kv(&m), load_pair, loaded);
+        locks_loaded(loaded);
+        assert_queue(loaded, queues[i].after);
+        locks_free(loaded);
+        state_machine_delete(&m, "job/", "job0");
+    }
+}
+END_TEST
+
+START_TEST(try_joins_holders_of_its_mode_but_overtakes_no_waiter)
+{
+    enqueue("s");
+    ck_assert_int_eq(ask(1, value_of('2'), true, false), ST_OK);
+    ck_assert(!m.out.lock_acquire.acquired);
+    ck_assert_int_eq(ask(2, value_of('s'), true, false), ST_OK);
+    ck_assert(m.out.lock_acquire.acquired);
+    ck_assert_int_eq(m.out.lock_acquire.holder_token, 2);
+    ck_assert_int_eq(ask(3, value_of('x'), false, false), ST_OK);
+    ck_assert_int_eq(ask(4, value_of('s'), true, false), ST_OK);
+    assert_queue(applier_locks(m.applier), "HHw");
+}
+END_TEST
+
+START_TEST(lease_has_one_mode_and_one_permit)
+{
+    enqueue("2");
+    ck_assert_int_eq(ask(9, value_of('2'), false, false), ST_OK);
+    ck_assert_int_eq(m.out.lock_acquire.token, 2);
+    ck_assert_int_eq(ask(9, value_of('s'), false, false), ST_LOCK_MODE);
+    /* As etcd's Lock and Campaign ask. */
+    ck_assert_int_eq(ask(9, text_slice(""), false, false), ST_LOCK_MODE);
+    ck_assert_int_eq(ask(9, ann, false, true), ST_LOCK_MODE);
+    ck_assert_int_eq(ask(1, value_of('2'), false, true), ST_BAD_LOCK_MODE);
+    assert_queue(applier_locks(m.applier), "H");
+}
+END_TEST
+
+/* The index would differ from the one that a restart builds. */
+START_TEST(put_cannot_change_the_mode_of_an_entry)
+{
+    enqueue("ss");
+    ck_assert_int_eq(state_machine_put(&m, "job/9", "", 9), ST_LOCK_MODE);
+    ck_assert_int_eq(put_two("data", 0, "job/8", 8), ST_LOCK_MODE);
+    ck_assert_int_eq(
+        state_machine_put(&m, "job/9", "pawl-lock: shared\nbob", 9), ST_OK);
+}
+END_TEST
+
+START_TEST(only_an_exact_first_line_is_a_mode)
+{
+    static const struct {
+        const char *value;
+        uint32_t mode;
+        const char *owner; /* NULL: all of it, and it is a campaign */
+    } rows[] = {
+        {"", LOCK_EXCLUSIVE, ""},
+        {"pawl-lock: exclusive\na\nb", LOCK_EXCLUSIVE, "a\nb"},
+        {"pawl-lock: shared", LOCK_SHARED, ""},
+        {"pawl-lock: permits=1000000\nann", 1000000, "ann"},
+        {"host1:5432", LOCK_EXCLUSIVE, NULL},
+        {"pawl-lock: shared!", LOCK_EXCLUSIVE, NULL},
+        {"pawl-lock: permits=", LOCK_EXCLUSIVE, NULL},
+        {"pawl-lock: permits=02", LOCK_EXCLUSIVE, NULL},
+        {"pawl-lock: permits=4294967295", LOCK_EXCLUSIVE, NULL},
+    };
+
+    for (size_t i = 0; i < ARRAY_LENGTH(rows); i++) {
+        struct lock_value v = lock_parse_value(text_slice(rows[i].value));
+
+        ck_assert_uint_eq(v.mode, rows[i].mode);
+        ck_assert(v.is_campaign == (rows[i].owner == NULL));
+        ck_assert(
+            slice_is(v.owner, v.is_campaign ? rows[i].value : rows[i].owner));
+    }
+}
+END_TEST
+
+START_TEST(each_permit_may_write_and_a_shared_token_may_only_read)
+{
+    Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
+    Etcdserverpb__TxnRequest reads = ETCDSERVERPB__TXN_REQUEST__INIT;
+
+    enqueue("22s");
+    m.fence_key = "job/8";
+    m.fence_token = 3;
+    ck_assert_int_eq(state_machine_put(&m, "data", "", 0), ST_OK);
+    state_machine_revoke(&m, 9, 0);
+    state_machine_revoke(&m, 8, 0);
+    m.fence_key = "job/7";
+    m.fence_token = 4;
+    ck_assert_int_eq(state_machine_put(&m, "data", "", 0), ST_SHARED_TOKEN);
+    ck_assert_int_eq(put_two("a", 0, "b", 0), ST_SHARED_TOKEN);
+    cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_TXN;
+    cmd.txn = &reads;
+    ck_assert_int_eq(state_machine_command(&m, &cmd), ST_OK);
+}
+END_TEST
+
+/* So the two kinds of read-write locks must not be mixed. */
+START_TEST(keys_of_etcds_rwmutex_are_no_entries)
+{
+    state_machine_grant(&m, 1, 10);
+    state_machine_put(&m, "job/write/1700000000", "", 1);
+    enqueue("s");
+    assert_queue(applier_locks(m.applier), "H");
+}
+END_TEST
+
 /* ---- giving -------------------------------------------------------------- */
 
 START_TEST(I12_an_old_token_frees_nobody)
@@ -676,6 +868,13 @@ int main(void)
         long_queues_are_served_in_order,
         many_other_keys_below_the_name_do_not_slow_the_lock_down,
         keys_put_by_etcd_clients_are_in_the_same_queue,
+        holders_are_the_front_of_the_queue_also_after_a_restart,
+        try_joins_holders_of_its_mode_but_overtakes_no_waiter,
+        lease_has_one_mode_and_one_permit,
+        put_cannot_change_the_mode_of_an_entry,
+        only_an_exact_first_line_is_a_mode,
+        each_permit_may_write_and_a_shared_token_may_only_read,
+        keys_of_etcds_rwmutex_are_no_entries,
         I12_an_old_token_frees_nobody,
         a_waiter_that_gives_up_keeps_a_lock_it_got_meanwhile,
         abandoned_lock_is_released_unless_its_lease_asked_again,

@@ -48,6 +48,8 @@ static void acquire(struct process *p, const struct op *op, struct ask *a,
         rq.ttl = op->ttl_s;
         rq.wait_ms = (int64_t)op->wait_ms;
         rq.try_ = op->try;
+        rq.shared = op->mode == MODE_SHARED;
+        rq.permits = rq.shared ? 0 : (int64_t)model_modes[op->mode].limit;
         calls_send_request(p, "/pawl.v1.Lock/Acquire", &rq.base, a);
         break;
     case LOCKS_ETCD:
@@ -158,6 +160,7 @@ static const enum status results[] = {
     ST_LOCK_WAIT_TIMEOUT,  ST_ELECTION_NOT_LEADER,
     ST_ELECTION_NO_LEADER, ST_KEY_NOT_FOUND,
     ST_LOCK_KEY_LEASE,     ST_LOCK_KEY_TWICE,
+    ST_LOCK_MODE,          ST_SHARED_TOKEN,
 };
 
 /* Refused before it was proposed, or never proposed to a leader. */

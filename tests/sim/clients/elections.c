@@ -7,40 +7,71 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "proto/base/bytes.h"
+#include "server/api/waiters.h"
 #include "tests/sim/node/cluster.h"
+
+static bool holds(const struct model_lock *l, int64_t token)
+{
+    for (size_t i = 0; i < l->n_holders; i++) {
+        if (l->holders[i].create_revision == token) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static void end_tenures(struct cluster *c, bool is_attack)
+{
+    struct elections *e = &c->elections;
+
+    for (size_t i = e->first_open; i < e->n; i++) {
+        struct tenure *t = &e->tenures[i];
+
+        if (t->last == 0 && !holds(&c->model.locks[t->lock], t->token)) {
+            t->last = c->model.index;
+            t->end_us = cluster_now(c);
+            t->broken = is_attack;
+            c->figures.locks_broken += is_attack;
+        }
+        e->first_open += i == e->first_open && t->last != 0;
+    }
+}
+
+static void begin_tenure(struct cluster *c, size_t lock, int64_t token)
+{
+    struct elections *e = &c->elections;
+
+    for (size_t i = e->first_open; i < e->n; i++) {
+        if (e->tenures[i].lock == lock && e->tenures[i].token == token) {
+            return;
+        }
+    }
+    if (e->n == e->room) {
+        e->room = 2 * e->room + 16;
+        e->tenures = raft_mem_realloc(e->tenures, e->room, sizeof *e->tenures);
+    }
+    ASSERT(e->tenures != NULL);
+    e->tenures[e->n++] =
+        (struct tenure){.lock = lock, .token = token, .first = c->model.index};
+    c->figures.joint_grants += c->model.locks[lock].n_holders > 1;
+}
 
 void elections_note(struct cluster *c, const struct model_outcome *m,
                     bool is_attack)
 {
-    struct elections *e = &c->elections;
-
     c->figures.attacks += is_attack;
     c->figures.attacks_refused +=
         m->status == ST_LOCK_KEY_LEASE || m->status == ST_LOCK_KEY_TWICE;
+    c->figures.modes_refused +=
+        m->status == ST_LOCK_MODE || m->status == ST_SHARED_TOKEN;
+    end_tenures(c, is_attack);
     for (size_t i = 0; i < c->model.n_locks; i++) {
-        int64_t token = c->model.locks[i].holder_token;
-        struct tenure *last =
-            e->newest[i] > 0 ? &e->tenures[e->newest[i] - 1] : NULL;
+        const struct model_lock *l = &c->model.locks[i];
 
-        if (last != NULL && last->end_us == 0) {
-            if (last->token == token) {
-                continue;
-            }
-            last->end_us = cluster_now(c);
-            last->broken = is_attack;
-            c->figures.locks_broken += is_attack;
+        for (size_t k = 0; k < l->n_holders; k++) {
+            begin_tenure(c, i, l->holders[k].create_revision);
         }
-        if (token == 0) {
-            continue;
-        }
-        if (e->n == e->room) {
-            e->room = 2 * e->room + 16;
-            e->tenures =
-                raft_mem_realloc(e->tenures, e->room, sizeof *e->tenures);
-        }
-        ASSERT(e->tenures != NULL);
-        e->tenures[e->n++] = (struct tenure){.lock = i, .token = token};
-        e->newest[i] = e->n;
     }
 }
 
@@ -58,6 +89,74 @@ static const struct tenure *find(const struct cluster *c, const char *name,
         }
     }
     return NULL;
+}
+
+static bool is_open_at(const struct tenure *t, raft_index index)
+{
+    return t != NULL && t->first <= index && (t->last == 0 || t->last > index);
+}
+
+static void check_holders(const struct process *p, size_t lock)
+{
+    struct cluster *c = p->cluster;
+    const char *name = c->model.locks[lock].name;
+    raft_index index = applier_index(p->applier);
+    struct lock_state state;
+    size_t n = 0;
+
+    for (size_t i = 0; i < c->elections.n; i++) {
+        const struct tenure *t = &c->elections.tenures[i];
+
+        n += t->lock == lock && is_open_at(t, index);
+    }
+    lock_inspect(applier_locks(p->applier), slice_of_text(name), &state);
+    if (state.holders != n) {
+        oracle_fail(&c->oracle,
+                    "O10: at entry %" PRIu64 ", %s has %zu holders at n%" PRIu64
+                    ", and %zu in the model",
+                    index, name, state.holders, p->id, n);
+    }
+}
+
+static void check_waiter(void *context, const struct waiter_options *options,
+                         struct slice key, int64_t token)
+{
+    const struct process *p = context;
+    struct cluster *c = p->cluster;
+    int64_t revision = kv_revision(applier_kv(p->applier));
+    char name[MODEL_KEY_SIZE];
+    struct model_pair oldest;
+    struct kv_change pair;
+
+    (void)snprintf(name, sizeof name, "%.*s", (int)options->name.size,
+                   (const char *)options->name.data);
+    if (!kv_get(applier_kv(p->applier), key, &pair) ||
+        pair.create_revision != token ||
+        (is_open_at(find(c, name, token), applier_index(p->applier)) &&
+         (!options->after_all_keys ||
+          (model_oldest(&c->model, name, revision, &oldest) &&
+           oldest.create_revision == token)))) {
+        oracle_fail(&c->oracle,
+                    "O12: a call at n%" PRIu64
+                    " waits for ever for %s: token %" PRId64
+                    " holds it or is gone",
+                    p->id, name, token);
+    }
+}
+
+void elections_check_member(struct process *p)
+{
+    raft_index index = applier_index(p->applier);
+
+    if (p->damaged.diverged || !applier_is_settled(p->applier) ||
+        index > p->cluster->model.index || index == p->locks_checked) {
+        return;
+    }
+    p->locks_checked = index;
+    for (size_t i = 0; i < p->cluster->model.n_locks; i++) {
+        check_holders(p, i);
+    }
+    waiters_each_waiting(p->daemon->service->waiters, check_waiter, p);
 }
 
 bool elections_is_broken(const struct cluster *c, const char *name,
@@ -80,7 +179,7 @@ void elections_check_grant(struct cluster *c, const struct process *p,
     if (t == NULL) {
         oracle_fail(&c->oracle,
                     "O10: n%" PRIu64 " grants %s with token %" PRId64
-                    ", which never was the oldest",
+                    ", which never held it",
                     p->id, name, token);
     } else if (t->end_us != 0 && !t->broken &&
                t->end_us + late_us < cluster_now(c)) {

@@ -15,24 +15,33 @@ struct cluster;
 struct op;
 struct process;
 
-/* The time in which one key was the oldest of a lock. */
+/* The time in which one key held a lock. */
 struct tenure {
     size_t lock; /* in the model's */
     int64_t token;
-    uint64_t end_us; /* 0: it is the oldest now */
-    bool broken; /* a plain delete ended it, which its client cannot foresee */
+    raft_index first, last; /* entries that began and ended it; last 0: none */
+    uint64_t end_us;        /* 0: it holds the lock now */
+    /* A plain delete or a break ended it, which its client cannot foresee. */
+    bool broken;
 };
 
 struct elections {
     struct tenure *tenures;
     size_t n, room;
-    size_t newest[MODEL_LOCKS_MAX]; /* of each lock, + 1; 0: none */
+    size_t first_open; /* all tenures before it have ended */
 };
 
-/* An entry was committed. is_attack: it is a plain write to a lock queue. */
+/* An entry was committed. is_attack: it is a plain write to a lock queue, or a
+ * break. */
 void elections_note(struct cluster *c, const struct model_outcome *m,
                     bool is_attack);
-/* True if a plain delete has ended this grant. */
+/*
+ * After a round of a member. O10: its locks have the holders of the model, so
+ * never more than their modes allow. O12: none of its calls waits on although
+ * its key holds the lock or is gone.
+ */
+void elections_check_member(struct process *p);
+/* True if a plain delete or a break has ended this grant. */
 bool elections_is_broken(const struct cluster *c, const char *name,
                          int64_t token);
 /*

@@ -234,6 +234,15 @@ static void use_lease(struct cluster *c, unsigned k)
     begin(c, op);
 }
 
+/* Each lock has a usual mode, so that several clients hold it at a time. */
+static enum model_mode draw_mode(struct cluster *c, unsigned lock)
+{
+    uint64_t n = draws(c, 70) ? (uint64_t)c->options.ttl_max_s + lock
+                              : cluster_between(c, 0, MODEL_MODES - 1);
+
+    return (enum model_mode)(n % MODEL_MODES);
+}
+
 static void acquire(struct cluster *c, unsigned k)
 {
     struct session *s = &c->sessions[k];
@@ -252,6 +261,7 @@ static void acquire(struct cluster *c, unsigned k)
         (void)snprintf(op->value, sizeof op->value, "c%u", k);
     }
     if (op->service == LOCKS_PAWL) {
+        op->mode = draw_mode(c, s->lock);
         op->try = draws(c, 30);
         op->wait_ms = draws(c, 50) ? cluster_between(c, 1, 3000) : 0;
     }
@@ -328,6 +338,20 @@ static void draw_queue_leases(struct cluster *c, struct op *op)
     }
 }
 
+/* Of a client that has the lock, or had it. */
+static void break_lock(struct cluster *c, unsigned k)
+{
+    const struct session *s =
+        &c->sessions[cluster_between(c, 0, c->options.n_clients - 1)];
+    struct op *op = op_new(c, k, OP_RELEASE);
+
+    op->attacks_queue = true;
+    (void)snprintf(op->key, sizeof op->key, "%s",
+                   s->token != 0 ? s->lock_key : "l/1/1");
+    op->token = s->token;
+    begin(c, op);
+}
+
 /* Write the keys of a lock queue as if they were data. */
 static void attack_queue(struct cluster *c, unsigned k)
 {
@@ -351,6 +375,11 @@ static void attack_queue(struct cluster *c, unsigned k)
         (void)snprintf(op->key, sizeof op->key, "l/%u/%" PRIx64, lock,
                        op->queue_leases[0]);
         op->lease = draws(c, 30) ? 0 : op->queue_leases[draws(c, 20)];
+        if (draws(c, 30)) {
+            (void)snprintf(op->value, sizeof op->value, "%s",
+                           model_modes[draw_mode(c, lock)].value);
+            op->value_padding = 0;
+        }
     }
     begin(c, op);
 }
@@ -399,7 +428,7 @@ void session_begin(struct cluster *c, unsigned client)
         forget_lease(s);
     }
     if (c->options.attacks_queues && draws(c, 20)) {
-        attack_queue(c, client);
+        (draws(c, 15) ? break_lock : attack_queue)(c, client);
         return;
     }
     switch (s->role) {
@@ -522,20 +551,24 @@ static bool relies_on_lock(const struct cluster *c, const struct session *s)
            !elections_is_broken(c, name, s->token);
 }
 
-/* O10, as the clients see it: two never count on the same lock at a time. */
+/* O10, as the clients see it: all that count on a lock at a time have one mode,
+ * and are no more than it allows. */
 static void check_holders(struct cluster *c, unsigned client)
 {
     const struct session *s = &c->sessions[client];
+    size_t n = 0;
 
     for (unsigned k = 0; k < c->options.n_clients; k++) {
         const struct session *o = &c->sessions[k];
 
-        if (k != client && s->lock == o->lock && relies_on_lock(c, s) &&
-            relies_on_lock(c, o)) {
+        if (s->lock == o->lock && relies_on_lock(c, s) &&
+            relies_on_lock(c, o) &&
+            (o->mode != s->mode || ++n > model_modes[s->mode].limit)) {
             oracle_fail(&c->oracle,
-                        "O10: c%u and c%u hold lock l/%u with tokens %" PRId64
-                        " and %" PRId64,
-                        client, k, s->lock, s->token, o->token);
+                        "O10: c%u holds lock l/%u with token %" PRId64
+                        " and mode %d; c%u with token %" PRId64
+                        " is one too many",
+                        client, s->lock, s->token, (int)s->mode, k, o->token);
         }
     }
 }
@@ -571,6 +604,7 @@ static void take_lock(struct cluster *c, const struct op *op)
     c->figures.grants_of_locks++;
     s->holds = true;
     s->service = op->service;
+    s->mode = op->mode;
     s->token = op->answer.token;
     ASSERT((size_t)snprintf(key, sizeof key, "%s/%" PRIx64, op->key,
                             op->lease) < sizeof s->lock_key);

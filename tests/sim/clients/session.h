@@ -79,10 +79,12 @@ struct op {
     bool fenced;   /* by fence_key and token */
     char fence_key[MODEL_KEY_SIZE];
     bool try, revoke_lease;
-    /* A put, delete or transaction of the keys KEY/<lease> of these leases. */
+    /* A put, delete or transaction of the keys KEY/<lease> of these leases; or
+     * a release that breaks the lock of another client. */
     bool attacks_queue;
     int64_t queue_leases[QUEUE_LEASES];
     enum lock_service service;
+    enum model_mode mode;
     uint64_t wait_ms;
     uint64_t txn_seed; /* see txn.h */
     int64_t revision;  /* asked for */
@@ -108,6 +110,7 @@ struct session {
     bool keepalive_due;     /* an event for the next one exists */
     unsigned lock;
     enum lock_service service; /* that gave it */
+    enum model_mode mode;
     char lock_key[MODEL_KEY_SIZE];
     int64_t token; /* 0: has no lock, nor had */
     bool holds;    /* and did not let go */

@@ -35,6 +35,11 @@ bool model_is_in(const char *key, const char *from, const char *end);
 struct slice model_text(const char *s);
 void model_take_text(char out[MODEL_KEY_SIZE], ProtobufCBinaryData b);
 
+/* True if a put or delete of the command, in any list of a transaction, names a
+ * key from `from` up to end. */
+bool model_may_write(const Pawl__Command__V1__Command *c, const char *from,
+                     const char *end);
+
 /* *answer gets what model_txn_answer() makes of the response. */
 enum status model_txn(struct model *m, const Etcdserverpb__TxnRequest *rq,
                       uint64_t *answer, size_t *changes);

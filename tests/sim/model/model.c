@@ -130,10 +130,16 @@ struct model_pair *model_insert(struct model *m, const char *key)
     return &m->pairs[i];
 }
 
+static struct model_lock *lock_named(struct model *m, const char *name);
+
 void model_put(struct model *m, const char *key, uint64_t value, int64_t lease)
 {
     struct model_pair *p = model_find(m, key);
+    char name[MODEL_KEY_SIZE];
 
+    if (model_would_be_entry(key, lease, name)) {
+        (void)lock_named(m, name);
+    }
     if (p == NULL) {
         p = model_insert(m, key);
         p->create_revision = m->revision + 1;
@@ -218,13 +224,41 @@ static size_t revoke(struct model *m, int64_t id)
 
 /* ---- locks --------------------------------------------------------------- */
 
+const struct model_mode_row model_modes[MODEL_MODES] = {
+    [MODE_EXCLUSIVE] = {"", 1},
+    [MODE_SHARED] = {"pawl-lock: shared\n", SIZE_MAX},
+    [MODE_TWO] = {"pawl-lock: permits=2\n", 2},
+    [MODE_THREE] = {"pawl-lock: permits=3\n", 3},
+};
+
+enum model_mode model_mode_of(uint64_t value)
+{
+    for (unsigned i = 0; i < MODEL_MODES; i++) {
+        const char *text = model_modes[i].value;
+
+        if (value == model_value(text, strlen(text))) {
+            return (enum model_mode)i;
+        }
+    }
+    return MODE_EXCLUSIVE;
+}
+
+static bool has_mode_of(const struct model_pair *p, ProtobufCBinaryData value)
+{
+    return model_mode_of(p->value) ==
+           model_mode_of(model_value(value.data, value.len));
+}
+
 /* Is it NAME/<its own lease in hex>? */
 static bool is_entry(const struct model_pair *p, const char *name)
 {
     char key[2 * MODEL_KEY_SIZE];
 
+    if (p->lease == 0 || strncmp(p->key, name, strlen(name)) != 0) {
+        return false;
+    }
     (void)snprintf(key, sizeof key, "%s/%" PRIx64, name, p->lease);
-    return p->lease != 0 && strcmp(p->key, key) == 0;
+    return strcmp(p->key, key) == 0;
 }
 
 bool model_would_be_entry(const char *key, int64_t lease,
@@ -245,19 +279,41 @@ enum status model_check_put(const struct model *m,
 {
     char key[MODEL_KEY_SIZE], name[MODEL_KEY_SIZE];
     const struct model_pair *p;
+    bool was_entry;
 
     model_take_text(key, rq->key);
     p = model_find(m, key);
     if (rq->lease != 0 && find_lease(m, rq->lease) == NULL) {
         return ST_LEASE_NOT_FOUND;
     }
-    if (rq->ignore_lease) {
-        return p == NULL ? ST_KEY_NOT_FOUND : ST_OK;
+    if (p == NULL) {
+        return rq->ignore_lease ? ST_KEY_NOT_FOUND : ST_OK;
     }
-    return p != NULL && model_would_be_entry(key, p->lease, name) !=
-                            model_would_be_entry(key, rq->lease, name)
-               ? ST_LOCK_KEY_LEASE
-               : ST_OK;
+    was_entry = model_would_be_entry(key, p->lease, name);
+    if (!rq->ignore_lease &&
+        was_entry != model_would_be_entry(key, rq->lease, name)) {
+        return ST_LOCK_KEY_LEASE;
+    }
+    return was_entry && !has_mode_of(p, rq->value) ? ST_LOCK_MODE : ST_OK;
+}
+
+/* Does an entry with this token and value hold the lock, or would it? */
+static bool may_hold(const struct model *m, const char *name, int64_t token,
+                     uint64_t value)
+{
+    enum model_mode mode = model_mode_of(value);
+    size_t older = 0;
+
+    for (size_t i = 0; i < m->n_pairs; i++) {
+        const struct model_pair *p = &m->pairs[i];
+
+        if (p->create_revision < token && is_entry(p, name) &&
+            (model_mode_of(p->value) != mode ||
+             ++older == model_modes[mode].limit)) {
+            return false;
+        }
+    }
+    return true;
 }
 
 /* The oldest entry of a lock. */
@@ -280,25 +336,18 @@ static const struct model_pair *holder_of(const struct model *m,
 static bool is_holder(const struct model *m, const char *key, int64_t token)
 {
     char name[MODEL_KEY_SIZE];
-    char *slash;
-    const struct model_pair *holder;
+    const struct model_pair *p = model_find(m, key);
 
-    (void)snprintf(name, sizeof name, "%s", key);
-    slash = strrchr(name, '/');
-    if (slash == NULL) {
-        return false;
-    }
-    *slash = '\0';
-    holder = holder_of(m, name);
-    return holder != NULL && strcmp(holder->key, key) == 0 &&
-           holder->create_revision == token;
+    return p != NULL && p->create_revision == token &&
+           model_would_be_entry(key, p->lease, name) &&
+           may_hold(m, name, token, p->value);
 }
 
 static void acquire(struct model *m, const Pawl__Command__V1__LockAcquire *rq,
                     struct model_outcome *out, size_t *changes)
 {
     char name[MODEL_KEY_SIZE], key[2 * MODEL_KEY_SIZE];
-    const struct model_pair *holder, *mine;
+    const struct model_pair *mine;
     uint64_t value = model_value(rq->value.data, rq->value.len);
 
     model_take_text(name, rq->name);
@@ -307,13 +356,16 @@ static void acquire(struct model *m, const Pawl__Command__V1__LockAcquire *rq,
         return;
     }
     (void)snprintf(key, sizeof key, "%s/%" PRIx64, name, rq->lease);
-    holder = holder_of(m, name);
     mine = model_find(m, key);
     if (mine != NULL && mine->lease != rq->lease) {
         out->status = ST_LOCK_KEY_TAKEN;
         return;
     }
-    if (!rq->try_ || holder == NULL || mine != NULL) {
+    if (mine != NULL && !has_mode_of(mine, rq->value)) {
+        out->status = ST_LOCK_MODE;
+        return;
+    }
+    if (!rq->try_ || mine != NULL || may_hold(m, name, INT64_MAX, value)) {
         if (find_lease(m, rq->lease) == NULL) {
             grant(m, rq->lease, rq->ttl);
             out->granted = rq->lease;
@@ -321,20 +373,17 @@ static void acquire(struct model *m, const Pawl__Command__V1__LockAcquire *rq,
         if (mine == NULL || mine->mod_revision == mine->create_revision ||
             (rq->campaign && mine->value != value)) {
             model_put(m, key,
-                      rq->campaign   ? value
-                      : mine != NULL ? mine->value
-                                     : model_value("", 0),
+                      rq->campaign || mine == NULL ? value : mine->value,
                       rq->lease);
             *changes += 1;
         }
     }
-    holder = holder_of(m, name);
     mine = model_find(m, key);
-    out->holder_token = holder->create_revision;
+    out->holder_token = holder_of(m, name)->create_revision;
     if (mine != NULL) {
         out->token = mine->create_revision;
-        out->acquired = mine == holder;
-        out->queued = mine != holder;
+        out->acquired = is_holder(m, key, out->token);
+        out->queued = !out->acquired;
     }
 }
 
@@ -375,6 +424,10 @@ static void release(struct model *m, const Pawl__Command__V1__LockRelease *rq,
         out->holds = true;
         return;
     }
+    if (rq->last_value.len > 0) {
+        model_put(m, key, model_value(rq->last_value.data, rq->last_value.len),
+                  p->lease);
+    }
     if (rq->revoke_lease) {
         *changes += revoke(m, p->lease);
     } else {
@@ -396,61 +449,102 @@ static struct model_lock *lock_named(struct model *m, const char *name)
     return &m->locks[m->n_locks++];
 }
 
-/* O10: a lock passes on only when the key of its holder is deleted, and the
- * next holder has a higher token than all before. */
-static void check_next_holder(struct model *m, struct model_lock *l,
-                              int64_t token)
+/* O10: a holder stays one until its key is deleted. */
+static void check_old_holders(struct model *m, const struct model_lock *l)
 {
-    const struct model_pair *old = model_find(m, l->holder);
+    for (size_t i = 0; i < l->n_holders; i++) {
+        const struct model_pair *old = &l->holders[i];
+        const struct model_pair *p = model_find(m, old->key);
 
-    if (old != NULL && old->create_revision == l->holder_token) {
-        fail(m, "O10: %s with token %" PRId64 " exists, but has lost the lock",
-             l->holder, l->holder_token);
+        if (p != NULL && p->create_revision == old->create_revision &&
+            !is_holder(m, p->key, p->create_revision)) {
+            fail(m,
+                 "O10: %s with token %" PRId64 " exists, but has lost the lock",
+                 p->key, p->create_revision);
+        }
     }
-    if (token != 0 && token <= l->highest) {
-        fail(m, "O10: lock %s goes from token %" PRId64 " to %" PRId64, l->name,
-             l->highest, token);
+}
+
+static bool was_holder(const struct model_lock *l, const struct model_pair *p)
+{
+    for (size_t i = 0; i < l->n_holders; i++) {
+        if (l->holders[i].create_revision == p->create_revision &&
+            strcmp(l->holders[i].key, p->key) == 0) {
+            return true;
+        }
     }
+    return false;
+}
+
+static int compare_tokens(const void *a, const void *b)
+{
+    const struct model_pair *x = a, *y = b;
+
+    return (x->create_revision > y->create_revision) -
+           (x->create_revision < y->create_revision);
+}
+
+/* O10: a new holder has a higher token than all before. */
+static void note_holders(struct model *m, struct model_lock *l)
+{
+    struct model_pair now[MODEL_HOLDERS_MAX];
+    size_t n = 0;
+
+    for (size_t i = 0; i < m->n_pairs; i++) {
+        const struct model_pair *p = &m->pairs[i];
+
+        if (is_entry(p, l->name) &&
+            may_hold(m, l->name, p->create_revision, p->value)) {
+            ASSERT(n < MODEL_HOLDERS_MAX);
+            now[n++] = *p;
+        }
+    }
+    qsort(now, n, sizeof now[0], compare_tokens);
+    for (size_t i = 0; i < n; i++) {
+        if (was_holder(l, &now[i])) {
+            continue;
+        }
+        if (now[i].create_revision <= l->highest) {
+            fail(m, "O10: lock %s goes from token %" PRId64 " to %" PRId64,
+                 l->name, l->highest, now[i].create_revision);
+        }
+        l->highest = now[i].create_revision;
+    }
+    memcpy(l->holders, now, n * sizeof now[0]);
+    l->n_holders = n;
 }
 
 static void look_at_locks(struct model *m)
 {
-    static const struct model_pair none;
-
     for (size_t i = 0; i < m->n_locks; i++) {
-        struct model_lock *l = &m->locks[i];
-        const struct model_pair *holder = holder_of(m, l->name);
-
-        holder = holder != NULL ? holder : &none;
-        if (holder->create_revision != l->holder_token ||
-            strcmp(holder->key, l->holder) != 0) {
-            check_next_holder(m, l, holder->create_revision);
-        }
-        l->holder_token = holder->create_revision;
-        l->highest = holder != &none ? l->holder_token : l->highest;
-        memcpy(l->holder, holder->key, sizeof l->holder);
+        check_old_holders(m, &m->locks[i]);
+        note_holders(m, &m->locks[i]);
     }
 }
 
-/* O10: an accepted token is never lower than an earlier one. */
-static enum status check_fence(struct model *m,
-                               const Pawl__Command__V1__Fence *fence)
+/* O10: a resource outside, which refuses tokens below that of the oldest
+ * holder, refuses no holder. */
+static enum status check_fence(struct model *m, const command *c)
 {
     char key[MODEL_KEY_SIZE];
+    int64_t token = c->fence->token;
     struct model_lock *l;
 
-    model_take_text(key, fence->key);
-    if (!is_holder(m, key, fence->token)) {
+    model_take_text(key, c->fence->key);
+    if (!is_holder(m, key, token)) {
         return ST_FENCED;
     }
     *strrchr(key, '/') = '\0';
     l = lock_named(m, key);
-    if (fence->token < l->accepted) {
+    if (token < l->accepted) {
         fail(m, "O10: lock %s accepts token %" PRId64 " after %" PRId64,
-             l->name, fence->token, l->accepted);
+             l->name, token, l->accepted);
     }
-    l->accepted = fence->token;
-    return ST_OK;
+    l->accepted = l->holders[0].create_revision;
+    return model_mode_of(l->holders[0].value) == MODE_SHARED &&
+                   model_may_write(c, "", "\x7f")
+               ? ST_SHARED_TOKEN
+               : ST_OK;
 }
 
 /* ---- commands ------------------------------------------------------------ */
@@ -634,14 +728,8 @@ static void apply_command(struct model *m, const struct raft_entry *e,
     out->member = c->member;
     out->incarnation = c->incarnation;
     out->request = c->request;
-    if (c->change_case == PAWL__COMMAND__V1__COMMAND__CHANGE_LOCK_ACQUIRE) {
-        char name[MODEL_KEY_SIZE];
-
-        model_take_text(name, c->lock_acquire->name);
-        (void)lock_named(m, name);
-    }
     if (c->fence != NULL) {
-        out->status = check_fence(m, c->fence);
+        out->status = check_fence(m, c);
     }
     if (out->status == ST_OK) {
         apply_change(m, c, out, &changes);

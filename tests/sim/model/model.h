@@ -16,6 +16,15 @@
 
 #define MODEL_KEY_SIZE 48
 #define MODEL_LOCKS_MAX 16
+#define MODEL_HOLDERS_MAX 256
+
+/* The modes that clients use. Only their values are known, without an owner. */
+enum model_mode { MODE_EXCLUSIVE, MODE_SHARED, MODE_TWO, MODE_THREE };
+#define MODEL_MODES 4
+extern const struct model_mode_row {
+    const char *value;
+    size_t limit; /* of holders */
+} model_modes[MODEL_MODES];
 
 /* A key's newest change, or one of its past. */
 struct model_pair {
@@ -53,10 +62,12 @@ struct model_lease {
 /* Of one lock name: what fencing promises of it (O10). */
 struct model_lock {
     char name[MODEL_KEY_SIZE];
-    int64_t holder_token; /* 0: the lock is free */
-    char holder[MODEL_KEY_SIZE];
-    int64_t highest;  /* that ever held it */
-    int64_t accepted; /* the token of the last guarded write */
+    struct model_pair holders[MODEL_HOLDERS_MAX]; /* the oldest first */
+    size_t n_holders;
+    int64_t highest; /* token that ever held it */
+    /* The highest token of an oldest holder at a guarded command: what a
+     * resource outside would keep. */
+    int64_t accepted;
 };
 
 #define MODEL_MEMBERS_MAX 64
@@ -124,6 +135,8 @@ uint64_t model_pair_part(struct slice key, uint64_t value,
                          int64_t create_revision, int64_t mod_revision,
                          int64_t version, int64_t lease);
 uint64_t model_lease_part(int64_t id, int64_t ttl_s);
+
+enum model_mode model_mode_of(uint64_t value);
 
 /* Did that member say which store is its own? */
 bool model_has_store(const struct model *m, raft_id id);

@@ -342,3 +342,55 @@ enum status model_read(struct model *m, const txn_request *rq, int64_t revision,
     *answer = x.answer;
     return st;
 }
+
+/* ---- what a command may write -------------------------------------------- */
+
+struct span {
+    const char *from, *end;
+};
+
+static bool touches(struct span s, ProtobufCBinaryData key,
+                    ProtobufCBinaryData range_end)
+{
+    char first[MODEL_KEY_SIZE], end[MODEL_KEY_SIZE];
+
+    model_take_text(first, key);
+    model_take_text(end, range_end);
+    return model_is_in(first, s.from, s.end) ||
+           (end[0] != '\0' && model_is_in(s.from, first, end));
+}
+
+static bool txn_touches(struct span s, const txn_request *rq)
+{
+    for (size_t i = 0; i < rq->n_success + rq->n_failure; i++) {
+        const request_op *op =
+            i < rq->n_success ? rq->success[i] : rq->failure[i - rq->n_success];
+
+        if ((op->request_case == OP(PUT) &&
+             touches(s, op->request_put->key, (ProtobufCBinaryData){0})) ||
+            (op->request_case == OP(DELETE_RANGE) &&
+             touches(s, op->request_delete_range->key,
+                     op->request_delete_range->range_end)) ||
+            (op->request_case == OP(TXN) && txn_touches(s, op->request_txn))) {
+            return true;
+        }
+    }
+    return false;
+}
+
+bool model_may_write(const Pawl__Command__V1__Command *c, const char *from,
+                     const char *end)
+{
+    struct span s = {from, end};
+
+    switch (c->change_case) {
+    case PAWL__COMMAND__V1__COMMAND__CHANGE_PUT:
+        return touches(s, c->put->key, (ProtobufCBinaryData){0});
+    case PAWL__COMMAND__V1__COMMAND__CHANGE_DELETE_RANGE:
+        return touches(s, c->delete_range->key, c->delete_range->range_end);
+    case PAWL__COMMAND__V1__COMMAND__CHANGE_TXN:
+        return txn_touches(s, c->txn);
+    default:
+        return false;
+    }
+}

@@ -526,6 +526,7 @@ void process_round(struct process *p)
     if (!p->cluster->oracle.failed) {
         observe_state(p);
         bounds_check(p);
+        elections_check_member(p);
     }
     if (p->is_over) {
         die_of_disk(p, "its state is of no use", true, disk_errors(p->disk));

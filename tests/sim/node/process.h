@@ -77,7 +77,8 @@ struct process {
     bool round_due;
     bool is_over; /* it found that its state is of no use */
 
-    unsigned stalled_ticks; /* leading, since its log was written last */
+    raft_index locks_checked; /* see elections_check_member() */
+    unsigned stalled_ticks;   /* leading, since its log was written last */
     uint64_t paused_until_us;
     uint64_t bad_disk_until_us;
     /* Its clock shows clock_us at since_us, and stands still until then. */
