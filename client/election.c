@@ -17,6 +17,14 @@ enum pawl_status pawl_election_campaign(struct pawl *p, struct pawl_bytes name,
     return lock_acquire(p, name, &value, options, result);
 }
 
+enum pawl_status pawl_election_hold(struct pawl *p, struct pawl_bytes name,
+                                    struct pawl_bytes value,
+                                    const struct pawl_lock_options *options,
+                                    struct pawl_hold **hold)
+{
+    return lock_hold(p, name, &value, options, hold);
+}
+
 enum pawl_status pawl_election_proclaim(struct pawl *p,
                                         const struct pawl_lock_result *leader,
                                         struct pawl_bytes value)
@@ -65,6 +73,7 @@ struct observer {
     bool (*on_leader)(void *context, const struct pawl_leader_result *leader);
     void *context;
     int64_t create_revision, mod_revision; /* of the newest pair */
+    bool is_vacant; /* the last call of on_leader() reported no leader */
     bool is_over;
 };
 
@@ -75,11 +84,15 @@ static bool take(void *context, const ProtobufCMessage *m)
     struct pawl_leader_result *leader = leader_convert(m);
     const struct pawl_kv *kv = &leader->kv;
 
-    if (kv->create_revision > o->create_revision ||
-        (kv->create_revision == o->create_revision &&
-         kv->mod_revision > o->mod_revision)) {
+    if (kv->create_revision == 0 && !o->is_vacant) {
+        o->is_vacant = true;
+        o->is_over = !o->on_leader(o->context, leader);
+    } else if (kv->create_revision > o->create_revision ||
+               (kv->create_revision == o->create_revision &&
+                kv->mod_revision > o->mod_revision)) {
         o->create_revision = kv->create_revision;
         o->mod_revision = kv->mod_revision;
+        o->is_vacant = false;
         o->is_over = !o->on_leader(o->context, leader);
     }
     pawl_free(leader);
@@ -91,8 +104,10 @@ enum pawl_status pawl_election_observe(
     bool (*on_leader)(void *context, const struct pawl_leader_result *leader),
     const struct pawl_observe_options *options)
 {
-    static const struct rpc_metadata wants_leader = {
-        "hasleader", {(const uint8_t *)"true", 4}};
+    static const struct rpc_metadata metadata[] = {
+        {"hasleader", {(const uint8_t *)"true", 4}},
+        {"pawl-report-vacancy", {(const uint8_t *)"true", 4}},
+    };
     V3electionpb__LeaderRequest m = V3ELECTIONPB__LEADER_REQUEST__INIT;
     struct pawl_observe_options o;
     struct observer observer = {.on_leader = on_leader};
@@ -108,8 +123,8 @@ enum pawl_status pawl_election_observe(
                             .may_block = true,
                             .timeout_ms = NO_DEADLINE,
                             .cancel_fd = o.cancel_fd,
-                            .metadata = &wants_leader,
-                            .n_metadata = 1,
+                            .metadata = metadata,
+                            .n_metadata = o.report_vacancy ? 2 : 1,
                             .take = take,
                             .context = &observer,
                         });

@@ -267,6 +267,11 @@ enum pawl_status lock_acquire(struct pawl *p, struct pawl_bytes name,
                               const struct pawl_bytes *value,
                               const struct pawl_lock_options *options,
                               struct pawl_lock_result **result);
+/* pawl_lock_hold(); value as above. */
+enum pawl_status lock_hold(struct pawl *p, struct pawl_bytes name,
+                           const struct pawl_bytes *value,
+                           const struct pawl_lock_options *options,
+                           struct pawl_hold **hold);
 
 /* ---- result.c ------------------------------------------------------------ */
 

@@ -19,6 +19,7 @@
  */
 #include "client/internal.h"
 
+#include <ctype.h>
 #include <errno.h>
 #include <pthread.h>
 #include <signal.h>
@@ -32,11 +33,16 @@
 #define RENEWALS_PER_TTL 3
 /* Between failed keepalive calls; each of them has tried all endpoints. */
 #define PAUSE_MAX_MS 250
+/* The last value of a key that was broken: pawl.proto. */
+#define VALUE_PREFIX "pawl-lock: "
+#define BROKEN_PREFIX VALUE_PREFIX "broken by "
 
 struct pawl_keepalive {
     struct pawl *p;
     int64_t lease;
-    uint64_t ttl_ms; /* as last granted; used by the thread only */
+    /* As last granted, less delay_s; used by the thread only. */
+    uint64_t ttl_ms;
+    int64_t delay_s; /* the end of the lease that the holder does not count */
     pthread_t thread;
     struct event *stop_event; /* stop_fd on p's loop */
     struct event *timer;      /* for the next keepalive request */
@@ -140,7 +146,6 @@ static void watch_key(struct pawl_keepalive *k)
 {
     const struct pawl_watch_options o = {
         .revision = k->token + 1,
-        .no_puts = true,
         .current_keys = true, /* in case that revision is compacted */
     };
     struct pawl_bytes key = pawl_bytes_of(k->key.data, k->key.size);
@@ -161,12 +166,42 @@ static void unwatch_key(struct pawl_keepalive *k)
     }
 }
 
-static bool is_deleted(const struct pawl_watch_result *r, int64_t token)
+/* A break writes its reason just before the delete, in the same revision. */
+static void explain_delete(struct pawl_keepalive *k, const struct pawl_kv *put,
+                           int64_t revision)
 {
-    if (r->current_keys) {
-        return r->n_events == 0 || r->events[0].kv.create_revision != token;
+    char text[PAWL_ERROR_BYTES];
+
+    if (put == NULL || put->mod_revision != revision ||
+        strncmp(put->value.data, BROKEN_PREFIX, strlen(BROKEN_PREFIX)) != 0) {
+        set_error(k, "its key was deleted");
+        return;
     }
-    return r->n_events > 0;
+    snprintf(text, sizeof(text), "it was %s",
+             (const char *)put->value.data + strlen(VALUE_PREFIX));
+    for (char *c = text; *c != '\0'; c++) {
+        *c = iscntrl((unsigned char)*c) ? ' ' : *c; /* an error is one line */
+    }
+    set_error(k, text);
+}
+
+/* If it is, the error gets the reason. */
+static bool is_deleted(struct pawl_keepalive *k,
+                       const struct pawl_watch_result *r)
+{
+    if (r->current_keys &&
+        (r->n_events == 0 || r->events[0].kv.create_revision != k->token)) {
+        explain_delete(k, NULL, 0);
+        return true;
+    }
+    for (size_t i = 0; i < r->n_events; i++) {
+        if (r->events[i].deleted) {
+            explain_delete(k, i > 0 ? &r->events[i - 1].kv : NULL,
+                           r->events[i].kv.mod_revision);
+            return true;
+        }
+    }
+    return false;
 }
 
 /* If the watch is refused, as without the permission, only the lease counts. */
@@ -178,8 +213,7 @@ static void on_key_changed(evutil_socket_t fd, short what, void *context)
 
     (void)fd;
     (void)what;
-    if (st == PAWL_OK && is_deleted(r, k->token)) {
-        set_error(k, "its key was deleted");
+    if (st == PAWL_OK && is_deleted(k, r)) {
         set_lost(k);
         k->p->interrupted = true;
     } else if (st == PAWL_UNAVAILABLE) {
@@ -204,7 +238,7 @@ static bool renew(struct pawl_keepalive *k, uint64_t time_ms)
         k->p, (uint32_t)(time_ms < UINT32_MAX ? time_ms : UINT32_MAX));
     switch (pawl_lease_keepalive(k->p, k->lease, &renewed)) {
     case PAWL_OK:
-        k->ttl_ms = (uint64_t)renewed->ttl_s * 1000;
+        k->ttl_ms = (uint64_t)(renewed->ttl_s - k->delay_s) * 1000;
         in_time = set_valid(k, sent_ms + k->ttl_ms);
         pawl_free(renewed);
         return in_time;
@@ -336,6 +370,7 @@ pawl_keepalive_start_lock(const struct pawl *p,
 
     buffer_append(&k->key, lock->key.data, lock->key.size);
     k->token = lock->token;
+    k->delay_s = lock->delay_s;
     watch_key(k);
     start_thread(k);
     return k;

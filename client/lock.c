@@ -21,6 +21,7 @@ struct acquire {
     Pawl__V1__AcquireRequest message;
     uint64_t wait_until_ms; /* of clock_ms(), or NO_DEADLINE */
     int cancel_fd;
+    int64_t delay_s;   /* a part of message.ttl */
     bool maybe_queued; /* an attempt without a response may have queued a key */
 };
 
@@ -29,7 +30,6 @@ struct acquire_result {
     struct pawl_lock_result given;
     bool acquired;
     struct pawl_bytes holder;
-    int64_t holder_token;
 };
 
 static void *acquire_convert(const void *m)
@@ -43,7 +43,7 @@ static void *acquire_convert(const void *m)
     to->given.ttl_s = from->ttl;
     to->acquired = from->acquired;
     to->holder = result_bytes(to, from->holder);
-    to->holder_token = from->holder_token;
+    to->given.holder_token = from->holder_token;
     return to;
 }
 
@@ -82,8 +82,11 @@ static void acquire_init(const struct pawl *p, struct acquire *a,
     a->message.try_ = o->try_only;
     a->message.campaign = value != NULL;
     a->message.value = bytes_to(value != NULL ? *value : o->owner);
+    a->message.shared = o->shared;
+    a->message.permits = o->permits;
     if (o->lease == 0) {
-        a->message.ttl = o->ttl_s > 0 ? o->ttl_s : TTL_S;
+        a->delay_s = o->delay_s;
+        a->message.ttl = (o->ttl_s > 0 ? o->ttl_s : TTL_S) + o->delay_s;
         choose_lease_id(a);
     }
     a->wait_until_ms = o->wait_ms < 0 || wait > NO_DEADLINE / 2
@@ -130,10 +133,11 @@ static void end_lease(struct pawl *p, int64_t lease)
 static enum pawl_status not_acquired(struct pawl *p, const struct acquire *a,
                                      const struct acquire_result *r)
 {
-    return pawl_fail(
-        p, PAWL_NOT_ACQUIRED, "%s by %.*s (token %" PRId64 ")",
-        a->message.campaign ? "the election is led" : "the lock is held",
-        (int)r->holder.size, (const char *)r->holder.data, r->holder_token);
+    return pawl_fail(p, PAWL_NOT_ACQUIRED, "%s by %.*s (token %" PRId64 ")",
+                     a->message.campaign ? "the election is led"
+                                         : "the lock is held",
+                     (int)r->holder.size, (const char *)r->holder.data,
+                     r->given.holder_token);
 }
 
 /*
@@ -142,8 +146,9 @@ static enum pawl_status not_acquired(struct pawl *p, const struct acquire *a,
  */
 static bool lease_may_be_old(const struct acquire *a, uint64_t start_ms)
 {
-    return a->maybe_queued ||
-           clock_boot_ms() - start_ms >= (uint64_t)a->message.ttl * 1000 / 2;
+    uint64_t ttl_ms = (uint64_t)(a->message.ttl - a->delay_s) * 1000;
+
+    return a->maybe_queued || clock_boot_ms() - start_ms >= ttl_ms / 2;
 }
 
 static enum pawl_status renew_lease(struct pawl *p, const struct acquire *a)
@@ -191,8 +196,14 @@ static enum pawl_status acquire(struct pawl *p, struct acquire *a,
 static const char *options_error(const struct pawl_lock_options *o,
                                  bool is_campaign)
 {
-    if (o->ttl_s < 0) {
-        return "ttl_s must not be negative";
+    if (o->ttl_s < 0 || o->delay_s < 0) {
+        return "ttl_s and delay_s must not be negative";
+    }
+    if (o->delay_s > INT64_MAX - TTL_S - o->ttl_s) {
+        return "ttl_s and delay_s are too large";
+    }
+    if (o->delay_s != 0 && o->lease != 0) {
+        return "lease excludes delay_s: the delay is a part of the lease's TTL";
     }
     if (o->ttl_s != 0 && o->lease != 0) {
         return "lease excludes ttl_s: the lease has its own TTL";
@@ -238,6 +249,8 @@ enum pawl_status lock_acquire(struct pawl *p, struct pawl_bytes name,
         st = acquire(p, &a, &r);
     }
     if (st == PAWL_OK) {
+        r->given.ttl_s -= o.delay_s;
+        r->given.delay_s = o.delay_s;
         result_give(r, result);
     } else if (o.lease == 0) {
         end_lease(p, a.message.lease);
@@ -278,6 +291,98 @@ enum pawl_status pawl_lock_release(struct pawl *p, struct pawl_bytes key,
     return call_run_into(p, &r, result);
 }
 
+enum pawl_status pawl_lock_break(struct pawl *p, struct pawl_bytes key,
+                                 int64_t token, const char *reason,
+                                 struct pawl_release_result **result)
+{
+    Pawl__V1__BreakRequest m = PAWL__V1__BREAK_REQUEST__INIT;
+    const struct request r = {
+        REQUEST("/pawl.v1.Lock/BreakLock", &m, pawl__v1, release),
+        .retry = RETRY_IDEMPOTENT,
+        .has_effect = true,
+        .convert = release_convert,
+    };
+
+    m.key = bytes_to(key);
+    m.token = token;
+    m.reason = (char *)(uintptr_t)reason; /* only read */
+    return call_run_into(p, &r, result);
+}
+
+/* ---- holds --------------------------------------------------------------- */
+
+enum pawl_status lock_hold(struct pawl *p, struct pawl_bytes name,
+                           const struct pawl_bytes *value,
+                           const struct pawl_lock_options *options,
+                           struct pawl_hold **hold)
+{
+    struct pawl_lock_result *lock;
+    struct pawl_hold *h;
+    enum pawl_status st;
+
+    *hold = NULL;
+    if (options != NULL && options->lease != 0) {
+        return pawl_fail(p, PAWL_INVALID,
+                         "a hold excludes lease: it has one of its own");
+    }
+    st = lock_acquire(p, name, value, options, &lock);
+    if (st != PAWL_OK) {
+        return st;
+    }
+    h = result_alloc(lock, 1, sizeof(*h));
+    h->lock = lock;
+    h->fence = (struct pawl_fence){lock->key, lock->token};
+    h->keepalive = pawl_keepalive_start_lock(p, lock);
+    h->lost_fd = pawl_keepalive_fd(h->keepalive);
+    *hold = h;
+    return PAWL_OK;
+}
+
+enum pawl_status pawl_lock_hold(struct pawl *p, struct pawl_bytes name,
+                                const struct pawl_lock_options *options,
+                                struct pawl_hold **hold)
+{
+    return lock_hold(p, name, NULL, options, hold);
+}
+
+/* The release comes first: a revoke needs the permission for all keys that the
+ * program has attached to the lease. */
+static enum pawl_status release_with_lease(struct pawl *p,
+                                           const struct pawl_lock_result *lock)
+{
+    enum pawl_status st = pawl_lock_release(p, lock->key, lock->token, NULL);
+
+    if (st == PAWL_OK) {
+        st = pawl_lease_revoke(p, lock->lease, NULL);
+    }
+    return st == PAWL_NOT_FOUND ? pawl_fail(p, PAWL_OK, "%s", "") : st;
+}
+
+enum pawl_status pawl_hold_release(struct pawl *p, struct pawl_hold *hold)
+{
+    char why[PAWL_ERROR_BYTES];
+    enum pawl_status st;
+
+    if (hold == NULL) {
+        return PAWL_OK;
+    }
+    st = pawl_keepalive_status(hold->keepalive);
+    pawl_keepalive_error(hold->keepalive, why, sizeof(why));
+    pawl_keepalive_stop(hold->keepalive);
+    if (st == PAWL_OK) {
+        st = release_with_lease(p, hold->lock);
+    } else {
+        (void)pawl_fail(p, st, "the lock is lost: %s", why);
+        if (hold->lock->delay_s == 0) {
+            end_lease(p, hold->lock->lease);
+        }
+    }
+    pawl_free((void *)(uintptr_t)hold->lock); /* hold is a part of it */
+    return st;
+}
+
+/* ---- reading queues ------------------------------------------------------ */
+
 static void *check_convert(const void *m)
 {
     const Pawl__V1__CheckResponse *from = m;
@@ -305,5 +410,91 @@ enum pawl_status pawl_lock_check(struct pawl *p, struct pawl_bytes name,
 
     m.name = bytes_to(name);
     m.token = token;
+    return call_run_into(p, &r, result);
+}
+
+static struct pawl_lock_entry entry_from(void *result,
+                                         const Pawl__V1__LockEntry *from)
+{
+    return (struct pawl_lock_entry){
+        .key = result_bytes(result, from->key),
+        .token = from->token,
+        .lease = from->lease,
+        .holds = from->holds,
+        .shared = from->shared,
+        .permits = from->permits,
+        .campaign = from->campaign,
+        .owner = result_bytes(result, from->owner),
+    };
+}
+
+static void *queue_convert(const void *m)
+{
+    const Pawl__V1__InspectResponse *from = m;
+    struct pawl_queue_result *to = result_for(m, sizeof(*to));
+    struct pawl_lock_entry *entries =
+        result_alloc(to, from->n_entries, sizeof(*entries));
+
+    for (size_t i = 0; i < from->n_entries; i++) {
+        entries[i] = entry_from(to, from->entries[i]);
+    }
+    to->entries = entries;
+    to->n_entries = from->n_entries;
+    to->more = from->more;
+    return to;
+}
+
+enum pawl_status pawl_lock_inspect(struct pawl *p, struct pawl_bytes name,
+                                   int64_t limit,
+                                   struct pawl_queue_result **result)
+{
+    Pawl__V1__InspectRequest m = PAWL__V1__INSPECT_REQUEST__INIT;
+    const struct request r = {
+        REQUEST("/pawl.v1.Lock/Inspect", &m, pawl__v1, inspect),
+        .retry = RETRY_IDEMPOTENT,
+        .convert = queue_convert,
+    };
+
+    m.name = bytes_to(name);
+    m.limit = limit;
+    return call_run_into(p, &r, result);
+}
+
+static void *list_convert(const void *m)
+{
+    const Pawl__V1__ListResponse *from = m;
+    struct pawl_lock_list_result *to = result_for(m, sizeof(*to));
+    struct pawl_lock_summary *locks =
+        result_alloc(to, from->n_locks, sizeof(*locks));
+
+    for (size_t i = 0; i < from->n_locks; i++) {
+        const Pawl__V1__LockSummary *lock = from->locks[i];
+
+        locks[i].name = result_bytes(to, lock->name);
+        if (lock->holder != NULL) {
+            locks[i].holder = entry_from(to, lock->holder);
+        }
+        locks[i].holders = lock->holders;
+        locks[i].waiters = lock->waiters;
+    }
+    to->locks = locks;
+    to->n_locks = from->n_locks;
+    to->more = from->more;
+    return to;
+}
+
+enum pawl_status pawl_lock_list(struct pawl *p, struct pawl_bytes prefix,
+                                int64_t limit,
+                                struct pawl_lock_list_result **result)
+{
+    Pawl__V1__ListRequest m = PAWL__V1__LIST_REQUEST__INIT;
+    const struct request r = {
+        REQUEST("/pawl.v1.Lock/List", &m, pawl__v1, list),
+        .retry = RETRY_IDEMPOTENT,
+        .convert = list_convert,
+    };
+
+    m.prefix = bytes_to(prefix);
+    m.limit = limit;
     return call_run_into(p, &r, result);
 }

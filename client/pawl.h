@@ -582,6 +582,13 @@ PAWL_API void pawl_watch_stop(struct pawl_watch *w);
  * is higher for each new holder. etcd's concurrency.Mutex with the same name
  * uses the same queue. Other keys below NAME/ never hold the lock; but
  * concurrency.Mutex waits for them.
+ *
+ * Shared locks and semaphores use the same queue. A key holds the lock if all
+ * older keys have the same mode, and there are fewer of them than the mode
+ * allows. So no waiter is overtaken. A holder that asks again with another
+ * lease may wait for itself.
+ *
+ * Most programs need only pawl_lock_hold() and pawl_hold_release().
  */
 struct pawl_lock_options {
     /*
@@ -602,9 +609,23 @@ struct pawl_lock_options {
      * until the lease ends.
      */
     int cancel_fd;
-    /* The value of the lock's key, for operators: "ann@host1, pid 7". Borrowed
-     * for the call; may be empty, and must be in a campaign. */
+    /* Stored in the lock's key, for operators: "ann@host1, pid 7". Borrowed for
+     * the call; may be empty, and must be in a campaign. */
     struct pawl_bytes owner;
+    /*
+     * The mode: at most one of these two, and none in a campaign. By default it
+     * is exclusive. A lease has one key in a queue: calls with the same lease
+     * get the same permit, and one with another mode gets PAWL_REFUSED.
+     */
+    bool shared;     /* any number of holders; their tokens guard only reads */
+    int64_t permits; /* so many holders; another number is another mode */
+    /*
+     * Lock-delay: if the holder fails, the lock stays taken for so long after
+     * its TTL. That is time for its last requests to arrive at a resource that
+     * checks no token. A release or a break frees the lock at once. Must be 0
+     * with a lease.
+     */
+    int64_t delay_s;
 };
 
 struct pawl_lock_result {
@@ -612,7 +633,14 @@ struct pawl_lock_result {
     struct pawl_bytes key; /* NAME/<lease in hex> */
     int64_t token;         /* the fencing token */
     int64_t lease;
-    int64_t ttl_s; /* of the lease, as granted; 0: unknown */
+    int64_t ttl_s;   /* of the lease, as granted, less delay_s; 0: unknown */
+    int64_t delay_s; /* as in the options */
+    /*
+     * The token of the oldest holder; of an exclusive lock, token itself. A
+     * resource outside of pawl keeps the highest holder_token that it has seen,
+     * and refuses tokens below that.
+     */
+    int64_t holder_token;
 };
 
 /*
@@ -637,9 +665,9 @@ pawl_lock_acquire(struct pawl *p, struct pawl_bytes name,
 /*
  * As pawl_keepalive_start() for the lease of lock, which is borrowed for the
  * call. It also watches the key of the lock, and reports the loss when that is
- * deleted: by a release, a resign or a delete of any client. Another client may
- * hold the lock by then. Without the permission to read the key, only the lease
- * counts.
+ * deleted: by a release, a break, a resign or a delete of any client. Another
+ * client may hold the lock by then. Without the permission to read the key,
+ * only the lease counts.
  */
 PAWL_API struct pawl_keepalive *
 pawl_keepalive_start_lock(const struct pawl *p,
@@ -659,13 +687,59 @@ PAWL_API enum pawl_status
 pawl_lock_release(struct pawl *p, struct pawl_bytes key, int64_t token,
                   struct pawl_release_result **result);
 
+/*
+ * Release the lock of another client. pawl_keepalive_error() gives that client
+ * the reason and the caller's user. Its token is refused from now on, but it
+ * may learn of that late. Its lease stays.
+ */
+PAWL_API enum pawl_status pawl_lock_break(struct pawl *p, struct pawl_bytes key,
+                                          int64_t token, const char *reason,
+                                          struct pawl_release_result **result);
+
+/*
+ * A lock or a leadership, with a lease of its own and a keepalive:
+ *
+ *     struct pawl_hold *h;
+ *
+ *     if (pawl_lock_hold(p, pawl_text("job"), NULL, &h) == PAWL_OK) {
+ *         ... work with h->fence until h->lost_fd is readable
+ *         pawl_hold_release(p, h);
+ *     }
+ *
+ * The hold owns all that its fields point to.
+ */
+struct pawl_hold {
+    const struct pawl_lock_result *lock;
+    struct pawl_fence fence; /* for guarded writes */
+    int lost_fd;             /* for poll(): readable once the lock is lost */
+    /* For pawl_keepalive_status(), _left_ms() and _error(). */
+    struct pawl_keepalive *keepalive;
+};
+
+/* pawl_lock_acquire() and pawl_keepalive_start_lock(). options->lease must be
+ * 0. *hold gets NULL on failure. */
+PAWL_API enum pawl_status
+pawl_lock_hold(struct pawl *p, struct pawl_bytes name,
+               const struct pawl_lock_options *options,
+               struct pawl_hold **hold);
+
+/*
+ * Stop the keepalive, release the lock, revoke its lease, and free hold. NULL
+ * is fine. If no server responds, the lock stays until its lease ends.
+ *
+ * PAWL_LOST  the keepalive had reported the loss; pawl_error() has the reason.
+ *            A lock-delay is not shortened then
+ */
+PAWL_API enum pawl_status pawl_hold_release(struct pawl *p,
+                                            struct pawl_hold *hold);
+
 struct pawl_check_result {
     struct pawl_header header;
-    bool held;                /* the token of the call is the holder's */
-    struct pawl_bytes holder; /* key of the holder; empty: none */
+    bool held;                /* the token of the call is a holder's */
+    struct pawl_bytes holder; /* key of the oldest holder; empty: none */
     int64_t holder_token;     /* 0: none */
     int64_t waiters;          /* number of waiters */
-    struct pawl_bytes owner;  /* value of the holder's key */
+    struct pawl_bytes owner;  /* of the oldest holder */
     /* The oldest key below NAME/, if that is not in the queue; else empty. It
      * does not hold the lock, but it leads the election NAME. Then a holder
      * that is a candidate still waits. */
@@ -677,6 +751,55 @@ PAWL_API enum pawl_status pawl_lock_check(struct pawl *p,
                                           struct pawl_bytes name, int64_t token,
                                           struct pawl_check_result **result);
 
+/* A key in the queue of a lock. */
+struct pawl_lock_entry {
+    struct pawl_bytes key;
+    int64_t token;
+    int64_t lease;
+    bool holds;
+    bool shared;
+    int64_t permits; /* 0: exclusive or shared */
+    bool campaign;   /* a candidate of an election, unless its value is empty */
+    struct pawl_bytes owner; /* or the value of the candidate */
+};
+
+struct pawl_queue_result {
+    struct pawl_header header;
+    const struct pawl_lock_entry *entries; /* the holders, then the waiters */
+    size_t n_entries;
+    bool more; /* there are more than limit */
+};
+
+/*
+ * The queue of a lock: at most limit entries; 0: all. This list and the next
+ * one are at least as new as a linearizable read. A long one may show changes
+ * that were made while it was read.
+ */
+PAWL_API enum pawl_status pawl_lock_inspect(struct pawl *p,
+                                            struct pawl_bytes name,
+                                            int64_t limit,
+                                            struct pawl_queue_result **result);
+
+struct pawl_lock_summary {
+    struct pawl_bytes name;
+    struct pawl_lock_entry holder; /* the oldest one */
+    int64_t holders, waiters;
+};
+
+struct pawl_lock_list_result {
+    struct pawl_header header;
+    const struct pawl_lock_summary *locks; /* by name */
+    size_t n_locks;
+    bool more; /* there are more than limit */
+};
+
+/* The locks and elections that have a holder, whose names begin with prefix,
+ * and that the user may read: at most limit; 0: all. */
+PAWL_API enum pawl_status pawl_lock_list(struct pawl *p,
+                                         struct pawl_bytes prefix,
+                                         int64_t limit,
+                                         struct pawl_lock_list_result **result);
+
 /* ---- elections ----------------------------------------------------------- */
 
 /*
@@ -685,12 +808,10 @@ PAWL_API enum pawl_status pawl_lock_check(struct pawl *p,
  * etcd's clients with the same name take part. So does every other key below
  * NAME/: nothing else may be there.
  *
- *     st = pawl_election_campaign(p, pawl_text("db"), pawl_text("host1:5432"),
- *                                 &(struct pawl_lock_options){
- *                                     .ttl_s = 5, .wait_ms = -1}, &leader);
- *     k = pawl_keepalive_start_lock(p, leader);
- *     ... lead until pawl_keepalive_status(k) is PAWL_LOST
- *     pawl_lock_release(p, leader->key, leader->token, NULL);
+ *     st = pawl_election_hold(p, pawl_text("db"), pawl_text("host1:5432"),
+ *                             &(struct pawl_lock_options){.wait_ms = -1}, &h);
+ *     ... lead until h->lost_fd is readable
+ *     pawl_hold_release(p, h);
  *
  * As with locks, only a write with the fence (key, token) is certain to be
  * refused once another one leads.
@@ -700,6 +821,11 @@ PAWL_API enum pawl_status pawl_lock_check(struct pawl *p,
 PAWL_API enum pawl_status pawl_election_campaign(
     struct pawl *p, struct pawl_bytes name, struct pawl_bytes value,
     const struct pawl_lock_options *options, struct pawl_lock_result **result);
+
+/* The same with a lease and a keepalive, as pawl_lock_hold(). */
+PAWL_API enum pawl_status pawl_election_hold(
+    struct pawl *p, struct pawl_bytes name, struct pawl_bytes value,
+    const struct pawl_lock_options *options, struct pawl_hold **hold);
 
 /* The leader changes its value. PAWL_FENCED: it is not the leader any more. */
 PAWL_API enum pawl_status
@@ -719,6 +845,9 @@ pawl_election_leader(struct pawl *p, struct pawl_bytes name,
 struct pawl_observe_options {
     int cancel_fd; /* the call ends once it is readable; 0: none */
     void *context; /* for on_leader() */
+    /* Also call on_leader() if there is no leader: its kv is zero then. An etcd
+     * server does not report that. */
+    bool report_vacancy;
 };
 
 /*

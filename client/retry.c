@@ -61,6 +61,7 @@ static const struct {
     enum pawl_status status;
 } names[] = {
     {"pawl: fencing token is not the holder's", PAWL_FENCED},
+    {"pawl: the key is below a guarded prefix", PAWL_FENCED},
     {"pawl: the lease ended while waiting", PAWL_LOST},
     {"pawl: the lock was not free within", PAWL_NOT_ACQUIRED},
     {"etcdserver: key not found", PAWL_NOT_FOUND},

@@ -8,26 +8,25 @@
  */
 #include <err.h>
 #include <pawl.h>
-#include <unistd.h>
+#include <poll.h>
 
 int main(int argc, char **argv)
 {
     struct pawl_options o = {.endpoints = argv[1]};
     struct pawl *p = argc == 3 ? pawl_open(&o, NULL) : NULL;
     struct pawl_lock_options wait = {.ttl_s = 5, .wait_ms = -1};
-    struct pawl_lock_result *me;
+    struct pawl_hold *me;
 
-    if (p == NULL || pawl_election_campaign(p, pawl_text("service"),
-                                            pawl_text(argv[2]), &wait, &me)) {
+    if (p == NULL || pawl_election_hold(p, pawl_text("service"),
+                                        pawl_text(argv[2]), &wait, &me)) {
         errx(1, "%s", p ? pawl_error(p) : "usage: leader SERVERS NAME");
     }
-    struct pawl_keepalive *leading = pawl_keepalive_start_lock(p, me);
-    struct pawl_fence fence = {me->key, me->token};
-    struct pawl_put_options guard = {.fence = &fence};
+    struct pawl_put_options guard = {.fence = &me->fence};
+    struct pollfd lost = {.fd = me->lost_fd, .events = POLLIN};
 
-    while (pawl_keepalive_status(leading) == PAWL_OK) {
+    do { /* the work, once a second */
         pawl_put(p, pawl_text("worker"), pawl_text(argv[2]), &guard, NULL);
-        sleep(1); /* the work */
-    }
+    } while (poll(&lost, 1, 1000) == 0);
+    pawl_hold_release(p, me);
     errx(1, "the leadership is lost");
 }

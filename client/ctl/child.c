@@ -225,13 +225,19 @@ static void run_until_end(struct child *c)
     }
 }
 
+static void set_number(const char *name, int64_t number)
+{
+    char text[24];
+
+    snprintf(text, sizeof(text), "%" PRId64, number);
+    setenv(name, text, 1);
+}
+
 static void set_environment(const struct pawl_lock_result *lock)
 {
-    char token[24];
-
-    snprintf(token, sizeof(token), "%" PRId64, lock->token);
     setenv("PAWL_LOCK_KEY", lock->key.data, 1);
-    setenv("PAWL_FENCING_TOKEN", token, 1);
+    set_number("PAWL_FENCING_TOKEN", lock->token);
+    set_number("PAWL_HOLDER_TOKEN", lock->holder_token);
 }
 
 static uint64_t grace_of(const struct pawl_lock_result *lock)
@@ -257,15 +263,14 @@ static void explain_end(struct child *c)
     c->code = 128 + SIGKILL;
 }
 
-int ctl_child_run(struct ctl *ctl, struct pawl_keepalive *keepalive,
-                  const struct pawl_lock_result *lock, char **command,
+int ctl_child_run(struct ctl *ctl, const struct pawl_hold *hold, char **command,
                   bool *lost)
 {
     struct child c = {
         .ctl = ctl,
-        .keepalive = keepalive,
+        .keepalive = hold->keepalive,
         .terminal = open("/dev/tty", O_RDWR | O_CLOEXEC),
-        .grace_ms = grace_of(lock),
+        .grace_ms = grace_of(hold->lock),
     };
     sigset_t set, before;
 
@@ -276,9 +281,8 @@ int ctl_child_run(struct ctl *ctl, struct pawl_keepalive *keepalive,
     c.signals = open_signals(&set);
     sigaddset(&set, SIGTTOU); /* we give the terminal away and take it back */
     sigprocmask(SIG_BLOCK, &set, &before);
-    set_environment(lock);
-    if (ctl_supervisor_start(&c.supervisor, command,
-                             pawl_keepalive_fd(keepalive))) {
+    set_environment(hold->lock);
+    if (ctl_supervisor_start(&c.supervisor, command, hold->lost_fd)) {
         c.has_terminal = c.supervisor.foreground;
         run_until_end(&c);
         if (!c.ended) {

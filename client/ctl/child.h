@@ -18,17 +18,16 @@ int ctl_child_ends(void);
 void ctl_child_unblock(void);
 
 /*
- * Runs a command in a process group of its own, with PAWL_LOCK_KEY and
- * PAWL_FENCING_TOKEN in its environment. SIGINT, SIGTERM and SIGHUP are passed
- * on to the group. If the lease is not renewed, the group gets SIGTERM shortly
- * before the lease expires, and all remaining descendants get SIGKILL when it
- * does. They also get SIGKILL if pawlctl is killed.
+ * Runs a command in a process group of its own, with PAWL_LOCK_KEY,
+ * PAWL_FENCING_TOKEN and PAWL_HOLDER_TOKEN in its environment. SIGINT, SIGTERM
+ * and SIGHUP are passed on to the group. If the lease is not renewed, the group
+ * gets SIGTERM shortly before the lease expires, and all remaining descendants
+ * get SIGKILL when it does. They also get SIGKILL if pawlctl is killed.
  *
  * Returns the command's exit code, 128 + n if signal n ended it, 126 or 127 if
  * it could not be run. *lost: the command was ended because of the lease.
  */
-int ctl_child_run(struct ctl *ctl, struct pawl_keepalive *keepalive,
-                  const struct pawl_lock_result *lock, char **command,
+int ctl_child_run(struct ctl *ctl, const struct pawl_hold *hold, char **command,
                   bool *lost);
 
 /* Waits for such a signal, or until the lease is lost. Returns the signal; 0:

@@ -1,5 +1,6 @@
 /*
- * lock.c - lock, unlock, lock-check, elect. An election is a lock with a value.
+ * lock.c - lock, unlock, lock-check, lock-break, locks, elect. An election is a
+ * lock with a value.
  */
 #include <inttypes.h>
 #include <poll.h>
@@ -146,12 +147,11 @@ static const char *default_owner(char *text, size_t size)
 static enum pawl_status request(struct pawl *p, const char *name,
                                 const char *value,
                                 const struct pawl_lock_options *options,
-                                struct pawl_lock_result **lock)
+                                struct pawl_hold **hold)
 {
-    return value == NULL
-               ? pawl_lock_acquire(p, pawl_text(name), options, lock)
-               : pawl_election_campaign(p, pawl_text(name), pawl_text(value),
-                                        options, lock);
+    return value == NULL ? pawl_lock_hold(p, pawl_text(name), options, hold)
+                         : pawl_election_hold(p, pawl_text(name),
+                                              pawl_text(value), options, hold);
 }
 
 /* The rest of --timeout, at least 1. -1: there is no limit. */
@@ -196,7 +196,7 @@ static void await_older_key(struct ctl *ctl, const char *name, int ends,
  */
 static enum pawl_status acquire(struct ctl *ctl, const char *name,
                                 const char *value, int ends,
-                                struct pawl_lock_result **lock)
+                                struct pawl_hold **hold)
 {
     const struct ctl_options *o = &ctl->options;
     uint64_t start_ms = clock_ms();
@@ -205,6 +205,9 @@ static enum pawl_status acquire(struct ctl *ctl, const char *name,
         .ttl_s = o->ttl_s > 0 ? o->ttl_s : TTL_S,
         .try_only = true,
         .cancel_fd = ends,
+        .shared = o->shared,
+        .permits = o->permits,
+        .delay_s = o->delay_s,
     };
     bool waits = !o->try_only && o->wait_ms != 0;
     uint64_t limit_ms = (uint64_t)o->wait_ms + RESPONSE_MS;
@@ -217,68 +220,60 @@ static enum pawl_status acquire(struct ctl *ctl, const char *name,
     if (waits && o->wait_ms > 0 && limit_ms < o->command_timeout_ms) {
         pawl_set_call_timeout(ctl->pawl, (uint32_t)limit_ms);
     }
-    st = request(ctl->pawl, name, value, &options, lock);
+    st = request(ctl->pawl, name, value, &options, hold);
     if (st == PAWL_NOT_ACQUIRED && waits) {
         if (value != NULL) {
             await_older_key(ctl, name, ends, start_ms);
         }
         options.try_only = false;
         options.wait_ms = wait_left_ms(o, start_ms);
-        st = request(ctl->pawl, name, value, &options, lock);
+        st = request(ctl->pawl, name, value, &options, hold);
     }
     pawl_set_call_timeout(ctl->pawl, (uint32_t)o->command_timeout_ms);
     return st;
 }
 
 /*
- * Release the lock by revoking its lease. A failure is printed but does not
- * change the exit code: the lease expires. The timeout is short if the lease is
- * lost: it has probably expired, or no server is reachable.
+ * A failure is printed but does not change the exit code: the lease expires.
+ * The timeout is short if the lock is lost: its lease has probably expired, or
+ * no server is reachable.
  */
-static void release_lock(struct ctl *ctl, const struct pawl_lock_result *lock,
-                         bool lost)
+static void release_lock(struct ctl *ctl, struct pawl_hold *hold, bool lost)
 {
     enum pawl_status st;
 
     if (lost) {
         pawl_set_call_timeout(ctl->pawl, LOST_TIMEOUT_MS);
     }
-    st = pawl_lock_release(ctl->pawl, lock->key, lock->token, NULL);
-    if (st == PAWL_OK) {
-        st = pawl_lease_revoke(ctl->pawl, lock->lease, NULL);
-    }
-    if (st != PAWL_OK && st != PAWL_NOT_FOUND) {
+    st = pawl_hold_release(ctl->pawl, hold);
+    if (st != PAWL_OK && st != PAWL_LOST) {
         fprintf(ctl->err, "Warning: the lock stays until its lease ends: %s\n",
                 pawl_error(ctl->pawl));
     }
 }
 
-static int report_lost(struct ctl *ctl, struct pawl_keepalive *keepalive)
+/* Without a command: hold the lock until a signal arrives. */
+static int await_signal(struct ctl *ctl, const struct pawl_hold *hold)
 {
     char why[PAWL_ERROR_BYTES];
 
-    pawl_keepalive_error(keepalive, why, sizeof(why));
+    ctl_print(ctl->out, &ctl->options, ctl_lock_result, hold->lock);
+    if (fflush(ctl->out) != 0) {
+        return CTL_FAILED; /* the token could not be printed */
+    }
+    if (ctl_child_hold(hold->keepalive) != 0) {
+        return CTL_OK;
+    }
+    pawl_keepalive_error(hold->keepalive, why, sizeof(why));
     fprintf(ctl->err, "Error: the lock is lost: %s\n", why);
     return CTL_LOST;
 }
 
-/* Without a command: hold the lock until a signal arrives. */
-static int hold(struct ctl *ctl, struct pawl_keepalive *keepalive,
-                const struct pawl_lock_result *lock)
-{
-    ctl_print(ctl->out, &ctl->options, ctl_lock_result, lock);
-    if (fflush(ctl->out) != 0) {
-        return CTL_FAILED; /* the token could not be printed */
-    }
-    return ctl_child_hold(keepalive) != 0 ? CTL_OK
-                                          : report_lost(ctl, keepalive);
-}
-
-static int run_command(struct ctl *ctl, struct pawl_keepalive *keepalive,
-                       const struct pawl_lock_result *lock, char **command)
+static int run_command(struct ctl *ctl, const struct pawl_hold *hold,
+                       char **command)
 {
     bool lost;
-    int code = ctl_child_run(ctl, keepalive, lock, command, &lost);
+    int code = ctl_child_run(ctl, hold, command, &lost);
 
     return lost ? CTL_LOST : code;
 }
@@ -288,8 +283,7 @@ static int run_command(struct ctl *ctl, struct pawl_keepalive *keepalive,
 static int hold_lock(struct ctl *ctl, const char *name, const char *value,
                      char **command)
 {
-    struct pawl_lock_result *lock;
-    struct pawl_keepalive *keepalive;
+    struct pawl_hold *hold;
     struct notice *notice;
     enum pawl_status st;
     int code, ends;
@@ -301,7 +295,7 @@ static int hold_lock(struct ctl *ctl, const char *name, const char *value,
      * lock. */
     ctl_child_block();
     ends = ctl_child_ends();
-    st = acquire(ctl, name, value, ends, &lock);
+    st = acquire(ctl, name, value, ends, &hold);
     close(ends);
     if (st != PAWL_OK) {
         ctl_child_unblock();
@@ -310,13 +304,10 @@ static int hold_lock(struct ctl *ctl, const char *name, const char *value,
                    ? CTL_NOT_ACQUIRED
                    : ctl_fail(ctl, st);
     }
-    keepalive = pawl_keepalive_start_lock(ctl->pawl, lock);
     notice_stop(notice);
-    code = command[0] != NULL ? run_command(ctl, keepalive, lock, command)
-                              : hold(ctl, keepalive, lock);
-    pawl_keepalive_stop(keepalive);
-    release_lock(ctl, lock, code == CTL_LOST);
-    pawl_free(lock);
+    code = command[0] != NULL ? run_command(ctl, hold, command)
+                              : await_signal(ctl, hold);
+    release_lock(ctl, hold, code == CTL_LOST);
     return code;
 }
 
@@ -324,6 +315,9 @@ static int prepare_lock(struct ctl *ctl)
 {
     if (ctl->options.try_only && ctl->options.wait_ms >= 0) {
         return ctl_usage(ctl, ctl->verb, "--try excludes --timeout");
+    }
+    if (ctl->options.shared && ctl->options.permits != 0) {
+        return ctl_usage(ctl, ctl->verb, "--shared excludes --permits");
     }
     ctl_export_options(&ctl->options);
     return CTL_OK;
@@ -335,7 +329,7 @@ static int run_lock(struct ctl *ctl)
     return hold_lock(ctl, ctl->arguments[0], NULL, ctl->arguments + 1);
 }
 
-/* ---- unlock and lock-check ----------------------------------------------- */
+/* ---- unlock, lock-check, lock-break, locks ------------------------------- */
 
 static int parse_token(struct ctl *ctl)
 {
@@ -358,44 +352,115 @@ static int run_unlock(struct ctl *ctl)
     return was_not_held ? CTL_NOT_FOUND : code;
 }
 
+static void warn_of_older_key(struct ctl *ctl, const char *name)
+{
+    struct pawl_check_result *r;
+
+    if (pawl_lock_check(ctl->pawl, pawl_text(name), 0, &r) == PAWL_OK &&
+        r->older_key.size > 0) {
+        print_older_key(ctl->err, name, r->older_key);
+    }
+    pawl_free(r);
+}
+
 static int run_check(struct ctl *ctl)
 {
     const char *name = ctl->arguments[0];
     int64_t token = ctl->options.token;
-    struct pawl_check_result *r;
-    enum pawl_status st =
-        pawl_lock_check(ctl->pawl, pawl_text(name), token, &r);
+    struct pawl_queue_result *r;
+    enum pawl_status st = pawl_lock_inspect(ctl->pawl, pawl_text(name), 0, &r);
     int code;
 
     if (st != PAWL_OK) {
         return ctl_fail(ctl, st);
     }
-    ctl_print(ctl->out, &ctl->options, ctl_check_result, r);
-    if (r->older_key.size > 0) {
-        print_older_key(ctl->err, name, r->older_key);
-    }
-    code = r->holder_token == 0     ? CTL_NOT_FOUND
-           : token != 0 && !r->held ? CTL_FENCED
-                                    : CTL_OK;
+    ctl_print(ctl->out, &ctl->options, ctl_queue_result, r);
+    warn_of_older_key(ctl, name);
+    code = r->n_entries == 0                        ? CTL_NOT_FOUND
+           : token != 0 && !ctl_is_holder(r, token) ? CTL_FENCED
+                                                    : CTL_OK;
     pawl_free(r);
     return code;
 }
 
+static int prepare_break(struct ctl *ctl)
+{
+    if (ctl->options.reason == NULL || ctl->options.reason[0] == '\0') {
+        return ctl_usage(ctl, ctl->verb,
+                         "--reason is missing: the holder is told why");
+    }
+    return parse_token(ctl);
+}
+
+/* Each holder is named by its token, so a client that gets the lock meanwhile
+ * keeps it. */
+static int run_break(struct ctl *ctl)
+{
+    const struct ctl_options *o = &ctl->options;
+    struct pawl_queue_result *r;
+    enum pawl_status st =
+        pawl_lock_inspect(ctl->pawl, pawl_text(ctl->arguments[0]), 0, &r);
+    int code = CTL_NOT_FOUND;
+
+    for (size_t i = 0; st == PAWL_OK && i < r->n_entries; i++) {
+        const struct pawl_lock_entry *e = &r->entries[i];
+
+        if (!e->holds || (o->token != 0 && e->token != o->token)) {
+            continue;
+        }
+        st = pawl_lock_break(ctl->pawl, e->key, e->token, o->reason, NULL);
+        if (st == PAWL_OK) {
+            ctl_print(ctl->out, o, ctl_broken_result, e);
+            code = CTL_OK;
+        }
+    }
+    pawl_free(r);
+    if (st != PAWL_OK) {
+        return ctl_fail(ctl, st);
+    }
+    if (code == CTL_NOT_FOUND) {
+        fprintf(ctl->err, "Error: the lock is not held%s\n",
+                o->token != 0 ? " with this token" : "");
+    }
+    return code;
+}
+
+static int run_list(struct ctl *ctl)
+{
+    struct pawl_lock_list_result *r;
+    enum pawl_status st = pawl_lock_list(
+        ctl->pawl, pawl_text(ctl->n > 0 ? ctl->arguments[0] : ""),
+        ctl->options.limit, &r);
+
+    return ctl_report(ctl, st, ctl_lock_list_result, r);
+}
+
 /* ---- elect --------------------------------------------------------------- */
 
+/* Without a leader, key and value are empty lines: any word could be a value.
+ */
 static bool print_leader(void *context, const struct pawl_leader_result *leader)
 {
     struct ctl *ctl = context;
+    bool exists = leader->kv.create_revision != 0;
     const struct pawl_get_result r = {
-        .header = leader->header, .kvs = &leader->kv, .n_kvs = 1, .count = 1};
+        .header = leader->header,
+        .kvs = &leader->kv,
+        .n_kvs = exists || ctl->options.format != CTL_JSON,
+        .count = exists,
+    };
 
+    if (!exists) {
+        fprintf(ctl->err, "Election '%s' has no leader\n", ctl->arguments[0]);
+    }
     ctl_print(ctl->out, &ctl->options, ctl_get_result, &r);
     return fflush(ctl->out) == 0;
 }
 
 static int listen_to(struct ctl *ctl, const char *name)
 {
-    struct pawl_observe_options options = {.context = ctl};
+    struct pawl_observe_options options = {.context = ctl,
+                                           .report_vacancy = true};
     struct pawl_leader_result *leader;
     enum pawl_status st;
 
@@ -420,9 +485,11 @@ static int prepare_elect(struct ctl *ctl)
 {
     const struct ctl_options *o = &ctl->options;
 
-    if (o->listen && (o->wait_ms >= 0 || o->try_only || o->ttl_s > 0)) {
-        return ctl_usage(ctl, ctl->verb,
-                         "--listen excludes --timeout, --try and --ttl");
+    if (o->listen &&
+        (o->wait_ms >= 0 || o->try_only || o->ttl_s > 0 || o->delay_s > 0)) {
+        return ctl_usage(
+            ctl, ctl->verb,
+            "--listen excludes --timeout, --try, --ttl and --delay");
     }
     if (!o->listen && o->print_value_only) {
         return ctl_usage(ctl, ctl->verb, "--print-value-only needs --listen");
@@ -461,26 +528,54 @@ const struct ctl_verb ctl_lock_verbs[] = {
      "holder to standard error. If no server can serve the first request\n"
      "within --command-timeout, it ends with exit code 5. Once it is in the\n"
      "queue it waits for --timeout, even if no server can be reached.\n\n"
+     "With --shared, any number of clients hold the lock together, and their\n"
+     "tokens guard only reads. With --permits N, up to N do. Clients get the\n"
+     "lock in the order in which they asked, whatever their modes are.\n"
+     "PAWL_HOLDER_TOKEN is the token of the oldest holder: all lower tokens\n"
+     "have lost the lock.\n\n"
+     "With --delay, the lock of a holder that has failed stays taken for so\n"
+     "long after --ttl. A release or 'lock-break' frees it at once.\n\n"
      "Exit code 75: another client holds the lock, with --try or after\n"
      "--timeout.\n",
      .min = 1, .max = CTL_ANY, .expected = "the name of a lock",
      .prepare = prepare_lock,
      .flags = {CTL_FLAG(ttl_s), CTL_FLAG(wait_ms), CTL_FLAG(try_only),
-               CTL_FLAG(quiet), CTL_FLAG(owner)},
+               CTL_FLAG(quiet), CTL_FLAG(owner), CTL_FLAG(shared),
+               CTL_FLAG(permits), CTL_FLAG(delay_s)},
      .run = run_lock},
     {"unlock", NULL, "KEY TOKEN", "release a lock",
      "KEY and TOKEN are the two lines that 'pawlctl lock' prints.\n"
      "Exit code 3: they do not hold a lock any more.\n",
      .min = 2, .max = 2, .expected = "the key and the fencing token of a lock",
      .prepare = parse_token, .run = run_unlock},
-    {"lock-check", NULL, "NAME [TOKEN]", "print who holds a lock",
-     "Prints the key and the fencing token of the holder, and its owner if\n"
-     "it has one (see 'lock --owner'). If an older key below NAME/ keeps the\n"
-     "candidates of 'elect' waiting, it names that key on standard error.\n"
+    {"lock-check", NULL, "NAME [TOKEN]", "print the holder and queue of a lock",
+     "Prints the key and the fencing token of the oldest holder, and its "
+     "owner\n"
+     "if it has one (see 'lock --owner'). If there are other holders or\n"
+     "waiters, a table of the whole queue follows; -w table prints only that.\n"
+     "If an older key below NAME/ keeps the candidates of 'elect' waiting, it\n"
+     "names that key on standard error.\n"
      "Exit code 3: nobody holds the lock. 7: TOKEN does not hold it.\n",
      .min = 1, .max = 2,
      .expected = "the name of a lock, or a name and a fencing token",
      .prepare = parse_token, .run = run_check},
+    {"lock-break", NULL, "NAME [TOKEN]", "take a lock from its holder",
+     "Removes all present holders of the lock, or only the one with TOKEN. "
+     "The\n"
+     "next waiter gets the lock at once. The old holder is told --reason, but\n"
+     "may work on for a moment: only its token is refused at once. Its lease\n"
+     "and the other keys of that lease stay.\n"
+     "Exit code 3: the lock is not held, or not with TOKEN.\n",
+     .min = 1, .max = 2,
+     .expected = "the name of a lock, or a name and a fencing token",
+     .prepare = prepare_break, .flags = {CTL_FLAG(reason)}, .run = run_break},
+    {"locks", NULL, "[PREFIX]", "list locks and elections",
+     "Prints a table of the locks and elections that have a holder, whose "
+     "names\n"
+     "begin with PREFIX, and that the user may read. TOKEN and HOLDER are "
+     "those\n"
+     "of the oldest holder: its owner, its value in an election, or its key.\n",
+     .min = 0, .max = 1, .flags = {CTL_FLAG(limit)}, .run = run_list},
     {"elect", NULL, "NAME [VALUE] [-- COMMAND ...]",
      "become the leader, run COMMAND",
      "Waits until this candidate leads the election NAME. Then it runs "
@@ -493,13 +588,15 @@ const struct ctl_verb ctl_lock_verbs[] = {
      "what happens when the lease is lost are those of 'pawlctl lock'.\n"
      "As in etcd, every key below NAME/ counts: keep other keys elsewhere.\n\n"
      "With --listen, prints the present leader's key and value, and then each\n"
-     "new leader or value. It continues if a server fails.\n",
+     "new leader or value. When there is no leader, both lines are empty, and\n"
+     "standard error says so. It continues if a server fails.\n",
      .min = 1, .max = 2,
      .expected =
          "the name of an election, maybe a value, and a command only after --",
      .takes_command = true, .prepare = prepare_elect,
      .flags = {CTL_FLAG(listen), CTL_FLAG(print_value_only), CTL_FLAG(ttl_s),
-               CTL_FLAG(wait_ms), CTL_FLAG(try_only), CTL_FLAG(quiet)},
+               CTL_FLAG(wait_ms), CTL_FLAG(try_only), CTL_FLAG(quiet),
+               CTL_FLAG(delay_s)},
      .run = run_elect},
     {0},
 };

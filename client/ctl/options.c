@@ -146,6 +146,8 @@ static const struct kind a_revision = {parse_number, "a revision",
                                        .max = INT64_MAX};
 static const struct kind a_token = {parse_number, "a fencing token", .min = 1,
                                     .max = INT64_MAX};
+static const struct kind a_count = {parse_number, "a number from 1 to 1000000",
+                                    .min = 1, .max = 1000000};
 /* A century: some clients cannot read later dates. */
 static const struct kind a_period = {
     parse_number, "a number of days, up to 36500", .min = 1, .max = 36500};
@@ -234,7 +236,7 @@ static const struct flag verb_flags[] = {
     {"consistency", "l|s", &a_consistency, CTL_FLAG(serializable),
      .help = "linearizable, or serializable: may be stale (l)"},
     {"limit", "N", &a_number, CTL_FLAG(limit),
-     .help = "print at most N keys (all)"},
+     .help = "print at most N of them (all)"},
     {"rev", "N", &a_revision, CTL_FLAG(revision),
      .help = "revision to read, or to watch from (latest)"},
     {"order", "ORDER", &an_order, CTL_FLAG(order),
@@ -272,6 +274,14 @@ static const struct flag verb_flags[] = {
      .help = "fail at once if another holds the lock"},
     {"owner", "TEXT", &a_text, CTL_FLAG(owner),
      .help = "shown as the holder (USER@HOST, pid N)"},
+    {"shared", NULL, &a_switch, CTL_FLAG(shared),
+     .help = "hold it together with other readers"},
+    {"permits", "N", &a_count, CTL_FLAG(permits),
+     .help = "a semaphore: N clients may hold it (1)"},
+    {"delay", "TIME", &a_ttl, CTL_FLAG(delay_s),
+     .help = "keep it taken for so long after a failure (none)"},
+    {"reason", "TEXT", &a_text, CTL_FLAG(reason),
+     .help = "why the lock is broken; the holder is told"},
     {"quiet", NULL, &a_switch, CTL_FLAG(quiet),
      .help = "do not print who holds the lock", .letter = 'q'},
     {"listen", NULL, &a_switch, CTL_FLAG(listen),

@@ -46,6 +46,9 @@ struct ctl_options {
     bool try_only, quiet;
     const char *owner; /* of lock; NULL: user, host and process id */
     int64_t token;     /* of lock-check; 0: none */
+    bool shared;
+    int64_t permits, delay_s; /* 0: not given */
+    const char *reason;       /* of lock-break; NULL: not given */
     bool listen;
     bool once, keys;
     bool interactive; /* txn */

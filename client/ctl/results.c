@@ -3,6 +3,8 @@
  */
 #include "client/ctl/results.h"
 
+#include <inttypes.h>
+
 /* Leases have these beside their own fields. */
 /* clang-format off */
 #define HEADER_FIELDS(h)                                                       \
@@ -254,6 +256,7 @@ void ctl_lock_result(struct ctl_printer *p, const void *result)
         {"token", "TOKEN", CTL_NUMBER(r->token)},
         {"lease", "LEASE", CTL_LEASE(r->lease)},
         {"ttl", "TTL", CTL_NUMBER(r->ttl_s)},
+        {"holder_token", NULL, CTL_NUMBER(r->holder_token)},
         {0},
     };
 
@@ -272,28 +275,141 @@ void ctl_release_result(struct ctl_printer *p, const void *result)
     ctl_record(p, fields, r->released ? "released\n" : "not held\n");
 }
 
-/* Whether a token holds the lock is printed only if one was given. */
-void ctl_check_result(struct ctl_printer *p, const void *result)
+#define MODE_BYTES 32
+
+static const char *mode_of(const struct pawl_lock_entry *e,
+                           char text[MODE_BYTES])
 {
-    const struct pawl_check_result *r = result;
-    bool has_token = p->options->token != 0;
+    snprintf(text, MODE_BYTES, "permits=%" PRId64, e->permits);
+    return e->campaign      ? "election"
+           : e->shared      ? "shared"
+           : e->permits > 0 ? text
+                            : "exclusive";
+}
+
+static void describe_entry(struct ctl_printer *p, const void *result)
+{
+    const struct pawl_lock_entry *e = result;
+    char mode[MODE_BYTES];
     const struct ctl_field fields[] = {
-        {CTL_HEADER(r)},
-        {"held", NULL, CTL_BOOL(r->held),
-         .json = has_token ? CTL_ALWAYS : CTL_NEVER},
-        {"holder", "HOLDER", CTL_BYTES(r->holder)},
-        {"holder_token", "TOKEN", CTL_NUMBER(r->holder_token)},
-        {"waiters", "WAITERS", CTL_NUMBER(r->waiters)},
-        {"owner", "OWNER", CTL_BYTES(r->owner), .is_escaped = true},
-        {"older_key", NULL, CTL_BYTES(r->older_key)},
-        {NULL, has_token ? "GIVEN TOKEN HOLDS" : NULL, CTL_BOOL(r->held)},
+        {NULL, "STATE", CTL_TEXT(e->holds ? "holds" : "waits")},
+        {"holds", NULL, CTL_BOOL(e->holds), .json = CTL_ALWAYS},
+        {"mode", "MODE", CTL_TEXT(mode_of(e, mode))},
+        {"token", "TOKEN", CTL_NUMBER(e->token)},
+        {"key", "KEY", CTL_BYTES(e->key)},
+        {"lease", NULL, CTL_LEASE(e->lease)},
+        {"owner", "OWNER", CTL_BYTES(e->owner)},
         {0},
     };
 
-    ctl_record(p, fields,
-               r->holder_token == 0 ? "not held\n"
-               : r->owner.size > 0  ? "{HOLDER}\n{TOKEN}\n{OWNER}\n"
-                                    : "{HOLDER}\n{TOKEN}\n");
+    p->format = p->format == CTL_JSON ? CTL_JSON : CTL_TABLE;
+    ctl_record(p, fields, NULL);
+}
+
+bool ctl_is_holder(const struct pawl_queue_result *r, int64_t token)
+{
+    for (size_t i = 0; i < r->n_entries; i++) {
+        if (r->entries[i].token == token) {
+            return r->entries[i].holds;
+        }
+    }
+    return false;
+}
+
+/* The first lines of the text are for scripts. Whether a token holds the lock
+ * is printed only if one was given. */
+static const char *queue_text(const struct ctl_printer *p,
+                              const struct pawl_queue_result *r)
+{
+    if (r->n_entries == 0) {
+        return "not held\n";
+    }
+    if (p->format == CTL_TABLE) {
+        return "{queue}";
+    }
+    if (r->n_entries > 1) {
+        return "{holder}\n{holder_token}\n{owner}\n\n{queue}";
+    }
+    return r->entries[0].owner.size > 0 ? "{holder}\n{holder_token}\n{owner}\n"
+                                        : "{holder}\n{holder_token}\n";
+}
+
+static size_t count_waiters(const struct pawl_queue_result *r)
+{
+    size_t n = 0;
+
+    for (size_t i = 0; i < r->n_entries; i++) {
+        n += !r->entries[i].holds;
+    }
+    return n;
+}
+
+void ctl_queue_result(struct ctl_printer *p, const void *result)
+{
+    static const struct pawl_lock_entry none;
+    const struct pawl_queue_result *r = result;
+    const struct pawl_lock_entry *first = r->n_entries > 0 ? r->entries : &none;
+    int64_t token = p->options->token;
+    const struct ctl_field fields[] = {
+        {CTL_HEADER(r)},
+        {"held", NULL, CTL_BOOL(ctl_is_holder(r, token)),
+         .json = token != 0 ? CTL_ALWAYS : CTL_NEVER},
+        {"holder", NULL, CTL_BYTES(first->key)},
+        {"holder_token", NULL, CTL_NUMBER(first->token)},
+        {"waiters", NULL, CTL_NUMBER(count_waiters(r))},
+        {"owner", NULL, CTL_BYTES(first->owner), .is_escaped = true},
+        {"queue", NULL, CTL_LIST(r->entries, r->n_entries, describe_entry)},
+        {0},
+    };
+
+    ctl_record(p, fields, queue_text(p, r));
+}
+
+void ctl_broken_result(struct ctl_printer *p, const void *result)
+{
+    const struct pawl_lock_entry *e = result;
+    const struct ctl_field fields[] = {
+        {"key", NULL, CTL_BYTES(e->key), .is_escaped = true},
+        {"token", NULL, CTL_NUMBER(e->token)},
+        {0},
+    };
+
+    ctl_record(p, fields, "broken: {key} (token {token})\n");
+}
+
+static void describe_lock(struct ctl_printer *p, const void *result)
+{
+    const struct pawl_lock_summary *l = result;
+    char mode[MODE_BYTES];
+    const struct ctl_field fields[] = {
+        {"name", "NAME", CTL_BYTES(l->name)},
+        {"mode", "MODE", CTL_TEXT(mode_of(&l->holder, mode))},
+        {"holder", NULL, CTL_BYTES(l->holder.key)},
+        {"holder_token", "TOKEN", CTL_NUMBER(l->holder.token)},
+        {"holders", "HOLDERS", CTL_NUMBER(l->holders)},
+        {"waiters", "WAITERS", CTL_NUMBER(l->waiters), .json = CTL_ALWAYS},
+        {"owner", NULL, CTL_BYTES(l->holder.owner)},
+        {NULL, "HOLDER",
+         CTL_BYTES(l->holder.owner.size > 0 ? l->holder.owner : l->holder.key)},
+        {0},
+    };
+
+    p->format = p->format == CTL_JSON ? CTL_JSON : CTL_TABLE;
+    ctl_record(p, fields, NULL);
+}
+
+void ctl_lock_list_result(struct ctl_printer *p, const void *result)
+{
+    const struct pawl_lock_list_result *r = result;
+    const struct ctl_field fields[] = {
+        {CTL_HEADER(r)},
+        {"locks", NULL, CTL_LIST(r->locks, r->n_locks, describe_lock),
+         .json = CTL_ALWAYS},
+        {"more", NULL, CTL_BOOL(r->more)},
+        {0},
+    };
+
+    ctl_record(p, fields, "{locks}");
 }
 
 /* ---- the cluster --------------------------------------------------------- */

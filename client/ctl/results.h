@@ -47,13 +47,17 @@ ctl_describe ctl_lease_info;
 ctl_describe ctl_lease_list_result;
 ctl_describe ctl_lock_result;
 ctl_describe ctl_release_result;
-ctl_describe ctl_check_result;
+ctl_describe ctl_queue_result;
+ctl_describe ctl_broken_result; /* struct pawl_lock_entry */
+ctl_describe ctl_lock_list_result;
 ctl_describe ctl_member_list_result;
 ctl_describe ctl_alarms_result;
 ctl_describe ctl_status_result; /* struct ctl_answers, without the errors */
 ctl_describe ctl_hash_result;   /* likewise */
 ctl_describe ctl_health_result; /* struct ctl_answers */
 ctl_describe ctl_backup_result; /* struct ctl_backup */
+
+bool ctl_is_holder(const struct pawl_queue_result *r, int64_t token);
 
 /* The first field of most results. */
 #define CTL_HEADER(r)                                                          \

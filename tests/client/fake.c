@@ -507,6 +507,22 @@ static void on_check(struct rpc_call *c, const ProtobufCMessage *m)
     }
 }
 
+static void on_queue(struct rpc_call *c, const ProtobufCMessage *m)
+{
+    Pawl__V1__InspectResponse to = PAWL__V1__INSPECT_RESPONSE__INIT;
+    Pawl__V1__LockEntry holder = PAWL__V1__LOCK_ENTRY__INIT, *list = &holder;
+
+    (void)m;
+    if (begin(c, FAKE_CHECK)) {
+        holder.key = (ProtobufCBinaryData){3, (uint8_t *)"n/1"};
+        holder.token = 17;
+        holder.holds = true;
+        to.entries = &list;
+        to.n_entries = 1;
+        rpc_call_reply(c, &to.base);
+    }
+}
+
 /* ---- the server ---------------------------------------------------------- */
 
 #define UNARY(name, type, handler)                                             \
@@ -585,6 +601,7 @@ static const struct rpc_method pawl_methods[] = {
     UNARY("/pawl.v1.Lock/Acquire", pawl__v1__acquire_request, on_acquire),
     UNARY("/pawl.v1.Lock/Release", pawl__v1__release_request, on_release),
     UNARY("/pawl.v1.Lock/Check", pawl__v1__check_request, on_check),
+    UNARY("/pawl.v1.Lock/Inspect", pawl__v1__inspect_request, on_queue),
 };
 
 static void serve(struct fake *f)

@@ -422,7 +422,7 @@ START_TEST(lock_is_acquired_with_a_new_lease)
 }
 END_TEST
 
-START_TEST(repeated_acquire_has_the_same_lease)
+START_TEST(J1_repeated_acquire_has_the_same_lease)
 {
     struct pawl_lock_result *lock;
 
@@ -469,6 +469,9 @@ START_TEST(lock_with_a_late_response_has_its_whole_ttl)
     stopped_s = 5;
     ck_assert_int_eq(pawl_lock_acquire(p, pawl_text("n"), &o, NULL), PAWL_OK);
     ck_assert_uint_eq(fake_calls(&one, FAKE_RENEW), 1);
+    o.delay_s = 100; /* and its whole delay */
+    ck_assert_int_eq(pawl_lock_acquire(p, pawl_text("n"), &o, NULL), PAWL_OK);
+    ck_assert_uint_eq(fake_calls(&one, FAKE_RENEW), 2);
     stopped_s = 0;
 }
 END_TEST
@@ -679,7 +682,7 @@ int main(void)
     tcase_add_test(t, lock_is_acquired_after_a_silently_lost_connection);
     tcase_add_test(t, keepalive_stops_during_a_renewal);
     tcase_add_test(t, lock_is_acquired_with_a_new_lease);
-    tcase_add_test(t, repeated_acquire_has_the_same_lease);
+    tcase_add_test(t, J1_repeated_acquire_has_the_same_lease);
     tcase_add_test(t, lock_acquired_by_an_earlier_attempt_has_its_whole_ttl);
     tcase_add_test(t, lock_with_a_late_response_has_its_whole_ttl);
     tcase_add_test(t, repeated_acquire_waits_for_the_remaining_time);

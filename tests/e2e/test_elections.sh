@@ -51,7 +51,7 @@ tokens_rise() {
 }
 
 listener_saw() { # the same leaders in the same order
-    [ "$(cut -d' ' -f2 "$dir/leaders")" = "$(cat "$dir/seen")" ]
+    [ "$(cut -d' ' -f2 "$dir/leaders")" = "$(grep . "$dir/seen")" ]
 }
 
 cluster_start "$dir" "$build/pawld" n1 n2 n3

@@ -314,6 +314,157 @@ START_TEST(keepalive_of_a_lock_is_lost_with_its_key)
 }
 END_TEST
 
+static struct pawl_hold *hold(const char *name, struct pawl_lock_options o)
+{
+    struct pawl_hold *h;
+
+    o.ttl_s = o.ttl_s > 0 ? o.ttl_s : 3600;
+    assert_ok(pawl_lock_hold(p, pawl_text(name), &o, &h));
+    return h;
+}
+
+static void await_loss_of(const struct pawl_hold *h)
+{
+    struct pollfd lost = {.fd = h->lost_fd, .events = POLLIN};
+
+    ck_assert_int_eq(poll(&lost, 1, (int)PATIENCE_MS), 1);
+}
+
+/* -1: it has ended. */
+static int64_t ttl_of(int64_t lease)
+{
+    struct pawl_lease_info *info;
+    int64_t ttl_s;
+
+    assert_ok(pawl_lease_time_to_live(p, lease, false, &info));
+    ttl_s = info->ttl_s;
+    pawl_free(info);
+    return ttl_s;
+}
+
+START_TEST(release_of_a_hold_leaves_neither_key_nor_lease)
+{
+    struct pawl_lock_options o = {.delay_s = 3600};
+    struct pawl_hold *h = hold("l", o);
+    int64_t lease = h->lock->lease;
+
+    assert_ok(pawl_put(p, pawl_text("k"), pawl_text(""),
+                       &(struct pawl_put_options){.fence = &h->fence}, NULL));
+    assert_ok(pawl_hold_release(p, h));
+    ck_assert_int_eq(ttl_of(lease), -1);
+    o.try_only = true; /* the delay is for failures only */
+    assert_ok(pawl_hold_release(p, hold("l", o)));
+}
+END_TEST
+
+/* The member is gone for longer than the TTL, and is back for the release. */
+START_TEST(lock_with_a_delay_stays_taken_after_its_holder_has_lost_it)
+{
+    struct pawl_hold *h =
+        hold("l", (struct pawl_lock_options){.ttl_s = 1, .delay_s = 3600});
+    struct pawl_lock_options try = {.try_only = true};
+
+    cluster_kill(cluster, 0);
+    await_loss_of(h);
+    cluster_start(cluster, 0);
+    ck_assert_int_eq(pawl_lock_acquire(p, pawl_text("l"), &try, NULL),
+                     PAWL_NOT_ACQUIRED);
+    ck_assert_int_eq(pawl_hold_release(p, h), PAWL_LOST);
+    ck_assert_int_eq(pawl_lock_acquire(p, pawl_text("l"), &try, NULL),
+                     PAWL_NOT_ACQUIRED);
+}
+END_TEST
+
+START_TEST(J1_break_ends_one_grant_however_often_it_is_repeated)
+{
+    struct pawl_hold *h = hold("l", (struct pawl_lock_options){0});
+    struct pawl_lock_options same_key = {.lease = h->lock->lease};
+    struct pawl_release_result *r;
+
+    assert_ok(pawl_lock_break(p, h->fence.key, h->fence.token, "a\nb", NULL));
+    ck_assert_int_eq(pawl_put(p, pawl_text("k"), pawl_text(""),
+                              &(struct pawl_put_options){.fence = &h->fence},
+                              NULL),
+                     PAWL_FENCED);
+    await_loss_of(h);
+    /* The lease is still there. */
+    assert_ok(pawl_lock_acquire(p, pawl_text("l"), &same_key, NULL));
+    assert_ok(pawl_lock_break(p, h->fence.key, h->fence.token, "again", &r));
+    ck_assert(!r->released);
+    pawl_free(r);
+    ck_assert_int_eq(pawl_hold_release(p, h), PAWL_LOST);
+    ck_assert_ptr_nonnull(strstr(pawl_error(p), "was broken by 127.0.0.1:"));
+    ck_assert_ptr_nonnull(strstr(pawl_error(p), ": a b"));
+}
+END_TEST
+
+START_TEST(J2_lock_call_does_not_grant_an_ended_lease_again)
+{
+    struct pawl_lock_options o = {.lease = 7};
+
+    assert_ok(pawl_lease_grant(p, 3600, o.lease, NULL));
+    assert_ok(pawl_lock_acquire(p, pawl_text("l"), &o, NULL));
+    assert_ok(pawl_lease_revoke(p, o.lease, NULL));
+    ck_assert_int_eq(pawl_lock_acquire(p, pawl_text("l"), &o, NULL),
+                     PAWL_NOT_FOUND);
+}
+END_TEST
+
+/* A resource that refused all but the highest token would refuse the first. */
+START_TEST(holder_token_is_that_of_the_oldest_holder)
+{
+    const struct pawl_lock_options o = {.permits = 2, .try_only = true};
+    struct pawl_hold *first = hold("l", o), *second = hold("l", o), *third;
+
+    ck_assert_int_eq(second->lock->holder_token, first->lock->token);
+    ck_assert_int_eq(pawl_lock_hold(p, pawl_text("l"), &o, &third),
+                     PAWL_NOT_ACQUIRED);
+    assert_ok(pawl_hold_release(p, second));
+    third = hold("l", o); /* so outside, the second one still passes */
+    ck_assert_int_eq(third->lock->holder_token, first->lock->token);
+    assert_ok(pawl_hold_release(p, first));
+    first = hold("l", o);
+    ck_assert_int_eq(first->lock->holder_token, third->lock->token);
+    assert_ok(pawl_hold_release(p, first));
+    assert_ok(pawl_hold_release(p, third));
+}
+END_TEST
+
+#define LOCKS 3000 /* more than one step of a list has */
+
+START_TEST(lists_have_each_lock_once_up_to_their_limit)
+{
+    struct pawl_put_options o = {.lease = 1};
+    struct pawl_lock_list_result *r;
+    char key[32];
+
+    assert_ok(pawl_lease_grant(p, 3600, o.lease, NULL));
+    for (int i = 0; i < LOCKS; i += 100) {
+        struct pawl_txn *t = pawl_txn_new();
+
+        for (int k = i; k < i + 100; k++) {
+            snprintf(key, sizeof(key), "l%04d/1", k);
+            pawl_txn_put(t, pawl_text(key), pawl_text(""), &o);
+        }
+        assert_ok(pawl_txn_commit(p, t, NULL, NULL));
+        pawl_txn_free(t);
+    }
+    assert_ok(pawl_lock_list(p, pawl_text(""), LOCKS, &r));
+    ck_assert(r->n_locks == LOCKS && !r->more);
+    for (int i = 0; i < LOCKS; i++) {
+        snprintf(key, sizeof(key), "l%04d", i);
+        ck_assert_str_eq(r->locks[i].name.data, key);
+    }
+    pawl_free(r);
+    assert_ok(pawl_lock_list(p, pawl_text("l001"), 0, &r));
+    ck_assert_uint_eq(r->n_locks, 10);
+    pawl_free(r);
+    assert_ok(pawl_lock_list(p, pawl_text("l001"), 9, &r));
+    ck_assert(r->n_locks == 9 && r->more);
+    pawl_free(r);
+}
+END_TEST
+
 int main(void)
 {
     Suite *s = suite_create("libpawl");
@@ -330,6 +481,13 @@ int main(void)
     tcase_add_test(tc,
                    proclaim_changes_the_value_only_while_the_candidate_leads);
     tcase_add_test(tc, keepalive_of_a_lock_is_lost_with_its_key);
+    tcase_add_test(tc, release_of_a_hold_leaves_neither_key_nor_lease);
+    tcase_add_test(tc,
+                   lock_with_a_delay_stays_taken_after_its_holder_has_lost_it);
+    tcase_add_test(tc, J1_break_ends_one_grant_however_often_it_is_repeated);
+    tcase_add_test(tc, J2_lock_call_does_not_grant_an_ended_lease_again);
+    tcase_add_test(tc, holder_token_is_that_of_the_oldest_holder);
+    tcase_add_test(tc, lists_have_each_lock_once_up_to_their_limit);
     suite_add_tcase(s, tc);
     return program_run(s);
 }

@@ -207,39 +207,41 @@ END_TEST
 
 START_TEST(locks_are_printed_with_their_tokens)
 {
-    struct pawl_lock_result lock = {header, {"n/abc", 5}, 17, 0xabc, 10};
-    struct pawl_check_result check = {header, true, {"n/abc", 5},
-                                      17,     2,    .owner = {"ann", 3}};
+    struct pawl_lock_result lock = {header, {"n/abc", 5}, 17, 0xabc, 10, 0, 16};
+    const struct pawl_lock_entry entries[] = {
+        {{"n/abc", 5}, 17, .holds = true, .permits = 2, .owner = {"ann", 3}},
+        {{"n/d", 3}, 18, .shared = true},
+    };
+    struct pawl_queue_result queue = {header, entries, 1, false};
     struct pawl_release_result release = {header, true};
 
     ctl_print(out, &simple, ctl_lock_result, &lock);
     ck_assert_printed("n/abc\n17\n");
     ctl_print(out, &json, ctl_lock_result, &lock);
     ck_assert_printed("{\"header\":{" HEADER "},\"key\":\"bi9hYmM=\","
-                      "\"token\":17,\"lease\":2748,\"ttl\":10}\n");
-    ctl_print(out, &simple, ctl_check_result, &check);
-    ck_assert_printed("n/abc\n17\nann\n");
-    ctl_print(out, &json, ctl_check_result, &check);
-    ck_assert_printed("{\"header\":{" HEADER "},"
-                      "\"holder\":\"bi9hYmM=\",\"holder_token\":17,"
-                      "\"waiters\":2,\"owner\":\"YW5u\"}\n");
-    ctl_print(out, &table, ctl_check_result, &check);
-    ck_assert_printed("HOLDER TOKEN WAITERS OWNER\n"
-                      "n/abc     17       2 ann\n");
-    /* Whether a token holds the lock is told only if one was given. */
-    json.token = table.token = 17;
-    ctl_print(out, &json, ctl_check_result, &check);
-    ck_assert_printed("{\"header\":{" HEADER "},\"held\":true,"
-                      "\"holder\":\"bi9hYmM=\",\"holder_token\":17,"
-                      "\"waiters\":2,\"owner\":\"YW5u\"}\n");
-    ctl_print(out, &table, ctl_check_result, &check);
-    ck_assert_printed("HOLDER TOKEN WAITERS OWNER GIVEN TOKEN HOLDS\n"
-                      "n/abc     17       2 ann   true\n");
+                      "\"token\":17,\"lease\":2748,\"ttl\":10,"
+                      "\"holder_token\":16}\n");
     ctl_print(out, &table, ctl_lock_result, &lock);
     ck_assert_printed("KEY   TOKEN LEASE            TTL\n"
                       "n/abc    17 0000000000000abc  10\n");
-    check = (struct pawl_check_result){.header = header};
-    ctl_print(out, &simple, ctl_check_result, &check);
+    ctl_print(out, &simple, ctl_queue_result, &queue);
+    ck_assert_printed("n/abc\n17\nann\n");
+    queue.n_entries = 2;
+    ctl_print(out, &simple, ctl_queue_result, &queue);
+    ck_assert_printed("n/abc\n17\nann\n\n"
+                      "STATE MODE      TOKEN KEY   OWNER\n"
+                      "holds permits=2    17 n/abc ann\n"
+                      "waits shared       18 n/d   \n");
+    json.token = 18; /* "held" is printed only if a token was given */
+    ctl_print(out, &json, ctl_queue_result, &queue);
+    ck_assert_printed(
+        "{\"header\":{" HEADER "},\"held\":false,\"holder\":\"bi9hYmM=\","
+        "\"holder_token\":17,\"waiters\":1,\"owner\":\"YW5u\",\"queue\":["
+        "{\"holds\":true,\"mode\":\"permits=2\",\"token\":17,"
+        "\"key\":\"bi9hYmM=\",\"owner\":\"YW5u\"},{\"holds\":false,"
+        "\"mode\":\"shared\",\"token\":18,\"key\":\"bi9k\"}]}\n");
+    queue.n_entries = 0;
+    ctl_print(out, &simple, ctl_queue_result, &queue);
     ck_assert_printed("not held\n");
     ctl_print(out, &simple, ctl_release_result, &release);
     ck_assert_printed("released\n");
