@@ -307,7 +307,7 @@ static void describe_entry(struct ctl_printer *p, const void *result)
         {0},
     };
 
-    p->format = p->format == CTL_JSON ? CTL_JSON : CTL_TABLE;
+    p->format = p->format == CTL_SIMPLE ? CTL_TABLE : p->format;
     ctl_record(p, fields, NULL);
 }
 
@@ -399,7 +399,7 @@ static void describe_lock(struct ctl_printer *p, const void *result)
         {0},
     };
 
-    p->format = p->format == CTL_JSON ? CTL_JSON : CTL_TABLE;
+    p->format = p->format == CTL_SIMPLE ? CTL_TABLE : p->format;
     ctl_record(p, fields, NULL);
 }
 

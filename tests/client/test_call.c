@@ -245,7 +245,7 @@ START_TEST(revert_fails_if_a_key_has_changed_since_its_read)
     one.comparisons_fail = true;
     ck_assert_int_eq(pawl_revert(p, pawl_text("k"), 2, NULL, &r), PAWL_REFUSED);
     ck_assert_ptr_null(r);
-    ck_assert_str_eq(one.txn, "mod k = 3; mod k < 43: put k old:");
+    ck_assert_str_eq(one.txn, "mod k = 3; mod k < 4: put k old:");
 }
 END_TEST
 
