@@ -58,6 +58,14 @@ groups:
         annotations:
           summary: "state.db of {{ $labels.instance }} is nearly full"
           description: "At the limit, only reads and deletes work. Delete keys, compact, or raise --quota-backend-bytes."
+      - alert: PawlMemoryNearlyFull
+        expr: pawl_data_memory_bytes{job="pawl"} / pawl_data_memory_quota_bytes{job="pawl"} > 0.9
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The data of {{ $labels.instance }} nearly fills its memory quota"
+          description: "At the limit, only reads and deletes work. Delete keys and compact, or give the members more memory."
       - alert: PawlFilesNearlyUsedUp
         expr: process_open_fds{job="pawl"} / process_max_fds{job="pawl"} > 0.9
         for: 5m

@@ -43,6 +43,12 @@ void daemon_config_defaults(struct daemon_config *c, const struct start *s)
     c->node.request_timeout_ms = 5000 + 2 * o->election_ms;
     c->node.lease_ms = o->lease_ms;
     c->node.log_keep_entries = o->log_keep_entries;
+    c->node.memory_quota_bytes = o->memory_quota_bytes;
+    /* The log is in memory too, with up to twice the tail that it keeps. */
+    if (o->memory_quota_bytes > 0 &&
+        o->memory_quota_bytes / 4 < c->node.log_keep_bytes) {
+        c->node.log_keep_bytes = o->memory_quota_bytes / 4 + 1;
+    }
     c->node.compact_keep_ms = o->compact_keep_ms;
     c->node.compact_keep_revisions = o->compact_keep_revisions;
     c->snapshots.data_dir = o->data_dir;

@@ -25,6 +25,7 @@
 #include "server/base/logger.h"
 #include "server/base/looptimer.h"
 #include "server/base/quota.h"
+#include "server/base/ram.h"
 #include "server/connections.h"
 #include "server/daemon.h"
 #include "server/gateway/gateway.h"
@@ -73,6 +74,7 @@ struct pawld {
     struct rejections rejected; /* the same */
     struct budget memory;       /* for clients: --memory-limit */
     struct memory_reports memory_reports;
+    uint64_t ram_bytes;
     struct event *interrupt, *terminate;
     bool holds_clients; /* their connections are not accepted yet */
     bool stopping;
@@ -226,7 +228,7 @@ static void serve_ports(struct pawld *p, const struct rpc_limits *limits)
     gateway_serve(p->gateway, p->clients);
     p->metrics_gateway = gateway_new(&ports[1].gateway);
     gateway_serve(p->metrics_gateway, p->metrics);
-    p->waiting = waiting_new(p->base, ports, limits);
+    p->waiting = waiting_new(p->base, ports, limits, p->ram_bytes);
 }
 
 static void listen_to_clients(struct pawld *p)
@@ -498,6 +500,7 @@ static void on_tick(void *context)
     }
     addressfile_update(p->addresses, p->daemon->statethread);
     report_connections(p);
+    ram_warn_if_low(p->ram_bytes);
     tlsoptions_warn(p->tls, &p->expiry_warned_ms[0]);
     tlsoptions_warn(p->peertls.tls, &p->expiry_warned_ms[1]);
 }
@@ -588,6 +591,24 @@ static void configure_malloc(void)
     (void)mallopt(M_MMAP_THRESHOLD, 256 << 10);
 }
 
+static void divide_memory(struct pawld *p)
+{
+    struct options *o = &p->options;
+
+    p->ram_bytes = ram_bytes("");
+    if (o->memory_quota_bytes == 0) {
+        o->memory_quota_bytes =
+            ram_data_quota(p->ram_bytes, o->memory_bytes_max);
+    }
+    log_line(o->memory_quota_bytes > p->ram_bytes / 2 ? LOG_WARN : LOG_INFO,
+             "the machine or cgroup has %" PRIu64
+             " MiB of memory; the data may use %" PRIu64
+             " MiB (--quota-memory-bytes), twice that while a snapshot is "
+             "installed, and clients %zu MiB (--memory-limit)",
+             p->ram_bytes >> 20, o->memory_quota_bytes >> 20,
+             o->memory_bytes_max >> 20);
+}
+
 /* libevent's default clock is coarse: waits would end up to 4 ms early. */
 static struct event_base *new_event_base(void)
 {
@@ -661,6 +682,7 @@ int main(int argc, char **argv)
     signal(SIGPIPE, SIG_IGN);
     raise_file_limit();
     configure_malloc();
+    divide_memory(&p);
     configure_sqlite();
     p.base = new_event_base();
     p.loop = rpc_loop_new(p.base);

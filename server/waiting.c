@@ -11,6 +11,7 @@
 
 #include "server/base/logger.h"
 #include "server/base/looptimer.h"
+#include "server/base/ram.h"
 #include "server/base/startup.h"
 #include "server/base/worker.h"
 #include "server/connections.h"
@@ -36,6 +37,7 @@ struct waiting {
     struct budget memory;
     struct rejections rejected;
     size_t n_drained;
+    uint64_t ram_bytes;
     uint64_t logged_ms;
     struct startup_text logged;
 };
@@ -116,6 +118,7 @@ static void on_tick(void *context)
     struct waiting *w = context;
 
     exit_if_signaled();
+    ram_warn_if_low(w->ram_bytes); /* state.db may be too large to load */
     if (clock_ms() - w->logged_ms >= LOG_MS) {
         log_progress(w);
     }
@@ -205,7 +208,7 @@ static void take_over(struct waiting *w, size_t i,
 
 struct waiting *waiting_new(struct event_base *main_base,
                             const struct waiting_port ports[WAITING_PORTS],
-                            const struct rpc_limits *limits)
+                            const struct rpc_limits *limits, uint64_t ram_bytes)
 {
     struct waiting *w = mem_alloc(1, sizeof(*w));
     struct rpc_limits own_limits = *limits;
@@ -218,6 +221,7 @@ struct waiting *waiting_new(struct event_base *main_base,
     }
     w->loop = rpc_loop_new(w->base);
     w->memory.max = limits->memory->max;
+    w->ram_bytes = ram_bytes;
     own_limits.memory = &w->memory;
     for (size_t i = 0; i < WAITING_PORTS; i++) {
         take_over(w, i, &ports[i], &own_limits);

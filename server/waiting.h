@@ -27,11 +27,13 @@ struct waiting;
 
 /*
  * The servers stop accepting connections. Until waiting_free(), the main thread
- * must not use their TLS configuration. ports and limits are copied.
+ * must not use their TLS configuration. ports and limits are copied. ram_bytes:
+ * for ram_warn_if_low().
  */
 struct waiting *waiting_new(struct event_base *main_base,
                             const struct waiting_port ports[WAITING_PORTS],
-                            const struct rpc_limits *limits);
+                            const struct rpc_limits *limits,
+                            uint64_t ram_bytes);
 
 /*
  * Close the connections, so that the clients connect again; the servers of the

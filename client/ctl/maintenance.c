@@ -199,7 +199,10 @@ const struct ctl_verb ctl_maintenance_verbs[] = {
      .min = 1, .max = 1, .expected = "a member id, as 'member list' prints it",
      .prepare = parse_member, .flags = {CTL_FLAG(cluster)},
      .run = run_move_leader},
-    {"alarm", "list", "", "print the active alarms", .run = run_alarm_list},
+    {"alarm", "list", "", "print the active alarms",
+     "NOSPACE: the disk, --quota-backend-bytes or --quota-memory-bytes of a\n"
+     "member is used up. Its log says which, and what to do.\n",
+     .run = run_alarm_list},
     {"alarm", "disarm", "", "end the alarms that were activated",
      "The alarm of a full pawld ends by itself as soon as there is space.\n",
      .run = run_alarm_disarm},

@@ -64,7 +64,7 @@ static void list_alarms(const struct service *s, struct rpc_call *c,
         struct alarm full = {members[i].id, ETCDSERVERPB__ALARM_TYPE__NOSPACE};
 
         if ((is_any || type == full.type) &&
-            node_member_is_full(s->node, full.member) &&
+            service_member_is_full(s, full.member) &&
             !has_no_space_alarm(active, n_active, full.member)) {
             add_alarm(c, rs, full);
         }
@@ -125,6 +125,7 @@ static void on_status(struct rpc_call *c, const void *m)
     const char *problem =
         s->config.quorum != NULL ? quorum_problem(s->config.quorum) : NULL;
     Etcdserverpb__AlarmResponse alarms = ETCDSERVERPB__ALARM_RESPONSE__INIT;
+    const char *memory = node_memory_problem(s->node, rpc_call_arena(c));
     char **errors;
 
     (void)m; /* has no fields */
@@ -146,7 +147,7 @@ static void on_status(struct rpc_call *c, const void *m)
     rs.islearner = service_is_learner(s);
     list_alarms(s, c, ETCDSERVERPB__ALARM_TYPE__NONE, &alarms);
     rs.errors = errors = arena_alloc(rpc_call_arena(c),
-                                     (2 + alarms.n_alarms) * sizeof(errors[0]));
+                                     (3 + alarms.n_alarms) * sizeof(errors[0]));
     if (rs.leader == 0) {
         errors[rs.n_errors++] = (char *)status_text(ST_NO_LEADER);
     }
@@ -161,6 +162,9 @@ static void on_status(struct rpc_call *c, const void *m)
             (unsigned long long)a->memberid,
             a->alarm == ETCDSERVERPB__ALARM_TYPE__CORRUPT ? "CORRUPT"
                                                           : "NOSPACE");
+    }
+    if (memory != NULL) {
+        errors[rs.n_errors++] = (char *)(uintptr_t)memory; /* only read */
     }
     rpc_call_reply(c, &rs.base);
 }

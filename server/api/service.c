@@ -157,6 +157,14 @@ bool service_is_leaderless(const struct service *s)
            node_now_ms(s->node) - s->leader_seen_ms >= stalled_ms;
 }
 
+bool service_member_is_full(const struct service *s, raft_id id)
+{
+    struct node_memory memory = node_memory(s->node);
+
+    return node_member_is_full(s->node, id) ||
+           (memory.is_full && memory.member == id);
+}
+
 enum status service_check_local(const struct service *s)
 {
     bool behind = applier_index(s->applier) == 0 ||

@@ -140,6 +140,8 @@ bool service_is_learner(const struct service *s);
  *                   state than before the restart (D12).
  */
 enum status service_check_local(const struct service *s);
+/* Has this member the alarm NOSPACE, because of its disk or of a quota? */
+bool service_member_is_full(const struct service *s, raft_id id);
 struct watch_figures {
     size_t streams, watches;
     size_t behind; /* watches that lack events */

@@ -281,8 +281,14 @@ bool service_allow_data(struct rpc_call *c)
 {
     struct service *s = rpc_call_service(c);
     size_t size = rpc_call_request_bytes(c);
+    const char *problem = node_memory_problem(s->node, rpc_call_arena(c));
     uint64_t used;
 
+    if (problem != NULL) {
+        rpc_call_set_detail(c, problem);
+        service_fail(c, ST_NO_SPACE, NULL);
+        return false;
+    }
     if (s->config.quota_bytes == 0) {
         return true;
     }

@@ -40,7 +40,7 @@ struct write_call {
 /*
  * Propose cmd, with the fence of the request's metadata. cmd is borrowed. The
  * call fails with ST_TOO_MANY_REQUESTS if its connection has used its share of
- * the writes that wait, and with ST_NO_SPACE if it would exceed the quota.
+ * the writes that wait, and with ST_NO_SPACE if it would exceed a quota.
  */
 void service_write(struct rpc_call *c, Pawl__Command__V1__Command *cmd,
                    write_reply *reply);

@@ -121,7 +121,7 @@ static bool is_a_member_full(const struct service *s)
     const struct member *members = applier_members(s->applier, &n);
 
     for (size_t i = 0; i < n; i++) {
-        if (node_member_is_full(s->node, members[i].id)) {
+        if (service_member_is_full(s, members[i].id)) {
             return true;
         }
     }

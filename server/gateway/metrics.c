@@ -180,6 +180,12 @@ static void print_store(struct buffer *out, const struct service *s)
               ? (double)s->config.quota_bytes
               : (double)(statedb_bytes(s->config.statedb) +
                          space_free_bytes(s->config.space)));
+    gauge(out, "pawl_data_memory_bytes",
+          "Memory for keys, their newest values, leases and locks.",
+          (double)node_memory(s->node).used_bytes);
+    gauge(out, "pawl_data_memory_quota_bytes",
+          "The lowest --quota-memory-bytes of all members.",
+          (double)node_memory(s->node).quota_bytes);
     gauge(out, "etcd_debugging_mvcc_keys_total", "Keys in the store.",
           (double)kv_count(kv));
     gauge(out, "etcd_debugging_mvcc_current_revision",

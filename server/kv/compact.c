@@ -95,6 +95,7 @@ void record_add_history(struct kv *kv, struct record *r)
     r->history =
         mem_alloc(1, sizeof(*r->history) + sizeof(r->history->change[0]));
     r->history->room = 1;
+    kv->owned_bytes += history_bytes(r->history);
     ARRAY_PUSH(kv->compactable, kv->n_compactable, kv->compactable_capacity, r);
     note_next_trim(kv, r->mod_revision + 1);
 }
@@ -162,6 +163,7 @@ static void leave_aged(struct kv *kv, size_t i)
 {
     struct record *r = kv->compactable[i];
 
+    kv->owned_bytes -= history_bytes(r->history);
     free(r->history);
     r->history = NULL;
     kv->compactable[i] = kv->compactable[--kv->n_compactable];
@@ -193,7 +195,9 @@ static bool trim(struct kv *kv, size_t i, size_t n_max)
     if (n == n_older && r->item.live) {
         leave_aged(kv, i);
     } else {
+        kv->owned_bytes -= history_bytes(r->history);
         r->history = past_shrink(r->history);
+        kv->owned_bytes += history_bytes(r->history);
         note_next_trim(kv, next_trim_of(r));
     }
     return true;

@@ -25,6 +25,7 @@
 #include "server/kv/indexnode.h"
 
 #define SLOTS_MIN (SLOTS / 4) /* fewer: merge or borrow; the root may */
+#define MALLOC_OVERHEAD 16    /* of a block, on average: header and alignment */
 
 static struct index_node *node_new(bool leaf)
 {
@@ -489,6 +490,8 @@ void index_insert(struct index *ix, struct index_item *item)
         ix->root = root;
     }
     ix->live += item->live;
+    ix->n_items++;
+    ix->key_bytes += item->key_size;
 }
 
 /* The child at slot is too small: move items from a neighbour, or merge
@@ -563,12 +566,23 @@ void index_remove(struct index *ix, struct index_item *item)
 {
     remove_below(ix->root, item);
     ix->live -= item->live;
+    ix->n_items--;
+    ix->key_bytes -= item->key_size;
     if (!ix->root->leaf && ix->root->n == 1) {
         struct index_node *root = ix->root;
 
         ix->root = inner_of(root)->child[0];
         free(root);
     }
+}
+
+/* Nodes are two thirds full on average. */
+size_t index_memory_bytes(const struct index *ix, size_t item_bytes)
+{
+    size_t share_of_nodes = sizeof(struct index_node) / (2 * SLOTS / 3);
+
+    return ix->key_bytes +
+           ix->n_items * (item_bytes + MALLOC_OVERHEAD + share_of_nodes);
 }
 
 void index_set_live(struct index *ix, struct index_item *item, uint32_t live)

@@ -46,6 +46,12 @@ void index_touch(struct index *ix, const struct index_item *item, int64_t time);
 size_t index_count(const struct index *ix);                  /* live items */
 size_t index_rank(const struct index *ix, struct slice key); /* live, < key */
 
+/*
+ * An estimate of the memory of the index and its items, if each item is a block
+ * of item_bytes and its key. It does not depend on the order of insertions.
+ */
+size_t index_memory_bytes(const struct index *ix, size_t item_bytes);
+
 /* A walk in key order. Any change to the index invalidates it, except
  * index_set_live(). */
 #define INDEX_HEIGHT_MAX 16

@@ -33,7 +33,8 @@ struct inner {
 struct index {
     struct index_node *root;
     size_t live;
-    struct bounds bounds;                              /* of all items */
+    size_t n_items, key_bytes; /* of all items, live or not */
+    struct bounds bounds;      /* of all items */
     int64_t (*created)(const struct index_item *item); /* NULL: unused */
 };
 

@@ -55,6 +55,17 @@ struct record {
     uint8_t key[];
 };
 
+/* The memory that glibc uses for a block of this size; 0: there is none. */
+static inline size_t block_bytes(size_t size)
+{
+    return size == 0 ? 0 : size <= 24 ? 32 : (size + 8 + 15) / 16 * 16;
+}
+
+static inline size_t history_bytes(const struct key_history *p)
+{
+    return block_bytes(sizeof(*p) + (size_t)p->room * sizeof(p->change[0]));
+}
+
 static inline uint32_t record_n_older(const struct record *r)
 {
     return r->history != NULL ? r->history->end - r->history->first : 0;
@@ -96,6 +107,7 @@ struct interval {
 struct kv {
     struct index *index;
     int64_t revision;
+    size_t owned_bytes;    /* of the values and histories of all records */
     int64_t persisted;     /* state.db holds all changes up to here */
     bool writing;          /* between kv_begin() and kv_end() */
     size_t work, work_max; /* of this step */

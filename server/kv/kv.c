@@ -96,6 +96,12 @@ int64_t kv_revision(const struct kv *kv)
     return kv->revision;
 }
 
+size_t kv_memory_bytes(const struct kv *kv)
+{
+    return index_memory_bytes(kv->index, sizeof(struct record)) +
+           kv->owned_bytes + kv->n_compactable * sizeof(kv->compactable[0]);
+}
+
 size_t kv_count(const struct kv *kv)
 {
     return index_count(kv->index);
@@ -191,7 +197,9 @@ static void push_older(struct kv *kv, struct record *r)
     if (r->history == NULL) {
         record_add_history(kv, r);
     }
+    kv->owned_bytes -= history_bytes(r->history);
     r->history = past_reserve(r->history);
+    kv->owned_bytes += history_bytes(r->history);
     r->history->change[r->history->end++] =
         (struct revision){r->mod_revision, r->sub, .deleted = !r->item.live};
 }
@@ -235,6 +243,17 @@ static void free_later(struct kv *kv, uint8_t *value)
     ARRAY_PUSH(kv->unused, kv->n_unused, kv->unused_capacity, value);
 }
 
+/* value is given. The caller has freed or moved the old one. */
+static void set_value(struct kv *kv, struct record *r, uint8_t *value,
+                      size_t size)
+{
+    ASSERT(kv->owned_bytes >= block_bytes(r->value_size));
+    kv->owned_bytes -= block_bytes(r->value_size);
+    kv->owned_bytes += block_bytes(size);
+    r->value = value;
+    r->value_size = (uint32_t)size;
+}
+
 /* The newest change of r becomes a part of its history. */
 static void retire_newest(struct kv *kv, struct record *r,
                           int64_t by_mod_revision, uint32_t by_sub)
@@ -246,8 +265,7 @@ static void retire_newest(struct kv *kv, struct record *r,
     } else {
         free_later(kv, r->value);
     }
-    r->value = NULL;
-    r->value_size = 0;
+    set_value(kv, r, NULL, 0);
 }
 
 /* A copy from malloc; NULL if size is 0. */
@@ -283,8 +301,7 @@ static struct record *record_write(struct kv *kv, struct record *r,
     r->sub = (uint32_t)change->sub;
     r->version = change->version;
     r->lease = change->lease;
-    r->value = value;
-    r->value_size = (uint32_t)change->value.size;
+    set_value(kv, r, value, change->value.size);
     index_touch(kv->index, &r->item, r->mod_revision);
     return r;
 }
@@ -317,8 +334,7 @@ void kv_load_value(struct kv *kv, struct slice key, struct slice value)
 
     ASSERT(r != NULL && !kv->writing);
     free(r->value); /* NULL, unless a damaged file has the row twice */
-    r->value = copy_bytes(value);
-    r->value_size = (uint32_t)value.size;
+    set_value(kv, r, copy_bytes(value), value.size);
 }
 
 void kv_loaded(struct kv *kv, int64_t revision)

@@ -72,6 +72,9 @@ void kv_free(struct kv *kv);
 /* The revision of the newest change; 1 in a new store (REV1). */
 int64_t kv_revision(const struct kv *kv);
 size_t kv_count(const struct kv *kv); /* live keys */
+/* The memory for keys, newest values and the positions of older revisions; not
+ * that for old values that wait for state.db. */
+size_t kv_memory_bytes(const struct kv *kv);
 
 /* The compacted revision: lower ones cannot be read any more. -1: nothing was
  * compacted yet (CMP1, CMP2). */

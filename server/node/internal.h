@@ -15,6 +15,11 @@ LIST_HEAD(lease_query_list, node_lease_query);
 /* See node_state_is_behind(). */
 #define COPIED_BYTES_MAX ((size_t)256 << 20)
 
+struct memory_quota {
+    raft_id member;
+    uint64_t bytes;
+};
+
 /* Reads that share one read index. */
 struct read_batch {
     TAILQ_ENTRY(read_batch) link;
@@ -117,6 +122,12 @@ struct node {
     struct full_member *full;
     size_t n_full;
 
+    /* memory.c */
+    struct memory_quota *quotas; /* as reported by other members */
+    size_t n_quotas;
+    uint64_t quota_reported_ms;
+    bool memory_was_full; /* at the last tick */
+
     /* lag.c; on the leader: one for each member, as in the configuration. */
     struct member_lag *lags;
     size_t n_lags;
@@ -195,10 +206,18 @@ void node_forwarded_change(struct node *n, raft_id from,
 void node_members_tick(struct node *n);
 void node_members_applied(struct node *n); /* logs the new list */
 
+/* memory.c */
+void node_on_memory_quota(struct node *n, raft_id from, uint64_t bytes);
+void node_memory_tick(struct node *n, uint64_t now_ms);
+
 /* space.c */
+/* Send an item that gets no response to all other members. */
+void node_report_to_members(struct node *n,
+                            const Pawl__Peer__V1__Forward *item);
 void node_on_out_of_space(struct node *n, raft_id from, bool out_of_space);
 void node_space_tick(struct node *n, uint64_t now_ms);
-/* Leader: must this encoded command be rejected, because disks are full? */
+/* Leader: must this encoded command be rejected, because disks or the memory
+ * are full? */
 bool node_rejects_for_space(struct node *n, const uint8_t *data, size_t size);
 
 /* lag.c: once per round. */

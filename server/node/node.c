@@ -145,6 +145,7 @@ void node_free(struct node *n)
     raft_free(n->raft);
     digests_free(n->digests);
     free(n->full);
+    free(n->quotas);
     free(n->lags);
     arena_release(&n->arena);
     free(n->slots);
@@ -458,6 +459,7 @@ void node_tick(struct node *n)
     node_leases_tick(n, now_ms);
     node_members_tick(n);
     node_space_tick(n, now_ms);
+    node_memory_tick(n, now_ms);
     node_compaction_tick(n);
     n->propose_soon = !TAILQ_EMPTY(&n->waiting);
 }

@@ -107,6 +107,7 @@ struct node_config {
     int64_t compact_keep_revisions;
     /* Kept when the log is compacted, for slow followers: whichever is less. */
     size_t log_keep_entries, log_keep_bytes;
+    uint64_t memory_quota_bytes; /* see node_memory(); 0: none */
 };
 
 /*
@@ -168,6 +169,18 @@ void node_set_out_of_space(struct node *n, bool out_of_space);
 /* Did this member report a full disk within the last seconds? Also for the own
  * id. */
 bool node_member_is_full(const struct node *n, raft_id id);
+
+/* The data in memory, and the lowest quota that a member has for it. While it
+ * is full, a leader rejects commands that add data (ST_NO_SPACE). */
+struct node_memory {
+    uint64_t used_bytes;
+    uint64_t quota_bytes; /* 0: none */
+    raft_id member;       /* with that quota */
+    bool is_full; /* from the quota on, until 5 % of it are free again */
+};
+struct node_memory node_memory(const struct node *n);
+/* If it is full: the figures and what to do, in the arena. Else NULL. */
+const char *node_memory_problem(const struct node *n, struct arena *arena);
 
 /*
  * One round: once per pass of the main loop, after all inputs. Its work is

@@ -564,6 +564,9 @@ void node_on_forward(struct node *n, raft_id from,
     case PAWL__PEER__V1__FORWARD__WHAT_OUT_OF_SPACE:
         node_on_out_of_space(n, from, item->out_of_space);
         break;
+    case PAWL__PEER__V1__FORWARD__WHAT_MEMORY_QUOTA:
+        node_on_memory_quota(n, from, item->memory_quota);
+        break;
     case PAWL__PEER__V1__FORWARD__WHAT_LEASE_KEEP_ALIVE:
         node_lease_query_for(n, from, item->request, true,
                              item->lease_keep_alive);

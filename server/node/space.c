@@ -86,16 +86,9 @@ static bool majority_has_space(const struct node *n)
 }
 
 /* Commands that free space, or must not wait, are accepted with a full disk. */
-static bool uses_space(const uint8_t *data, size_t size)
+static bool uses_space(const Pawl__Command__V1__Command *c)
 {
-    struct arena arena;
-    const Pawl__Command__V1__Command *c;
-    bool does = false;
-
-    arena_init(&arena);
-    c = pawl__command__v1__command__unpack(&arena.allocator, size, data);
-    switch (c != NULL ? c->change_case
-                      : PAWL__COMMAND__V1__COMMAND__CHANGE__NOT_SET) {
+    switch (c->change_case) {
     case PAWL__COMMAND__V1__COMMAND__CHANGE__NOT_SET:
     case PAWL__COMMAND__V1__COMMAND__CHANGE_DELETE_RANGE:
     case PAWL__COMMAND__V1__COMMAND__CHANGE_LEASE_REVOKE:
@@ -104,21 +97,33 @@ static bool uses_space(const uint8_t *data, size_t size)
     case PAWL__COMMAND__V1__COMMAND__CHANGE_COMPACT:
     case PAWL__COMMAND__V1__COMMAND__CHANGE_LOGIN:
     case PAWL__COMMAND__V1__COMMAND__CHANGE_ALARM:
-        break;
+        return false;
     case PAWL__COMMAND__V1__COMMAND__CHANGE_TXN:
-        does = txn_has_put(c->txn);
-        break;
+        return txn_has_put(c->txn);
     default:
-        does = true;
+        return true;
     }
-    arena_release(&arena);
-    return does;
 }
 
+/* The member that received a write has checked the memory, but many writes may
+ * have waited there since. */
 bool node_rejects_for_space(struct node *n, const uint8_t *data, size_t size)
 {
-    return (n->out_of_space || (n->n_full > 0 && !majority_has_space(n))) &&
-           uses_space(data, size);
+    bool is_disk_full =
+        n->out_of_space || (n->n_full > 0 && !majority_has_space(n));
+    const Pawl__Command__V1__Command *c;
+    struct arena arena;
+    bool rejects;
+
+    if (!is_disk_full && !node_memory(n).is_full) {
+        return false;
+    }
+    arena_init(&arena);
+    c = pawl__command__v1__command__unpack(&arena.allocator, size, data);
+    rejects =
+        c != NULL && (is_disk_full ? uses_space(c) : command_adds_data(c));
+    arena_release(&arena);
+    return rejects;
 }
 
 /* ---- leadership and reports ---------------------------------------------- */
@@ -139,29 +144,30 @@ static void transfer_leadership(struct node *n, uint64_t now_ms)
     }
 }
 
-static void report_to_members(struct node *n)
+void node_report_to_members(struct node *n, const Pawl__Peer__V1__Forward *item)
 {
-    Pawl__Peer__V1__Forward item = PAWL__PEER__V1__FORWARD__INIT;
     size_t n_members;
     const struct member *members = applier_members(n->applier, &n_members);
 
-    item.what_case = PAWL__PEER__V1__FORWARD__WHAT_OUT_OF_SPACE;
-    item.out_of_space = n->out_of_space;
     for (size_t i = 0; i < n_members; i++) {
         if (members[i].id != n->config.id) {
-            n->env.forward(n->env.context, members[i].id, &item);
+            n->env.forward(n->env.context, members[i].id, item);
         }
     }
 }
 
 void node_space_tick(struct node *n, uint64_t now_ms)
 {
+    Pawl__Peer__V1__Forward item = PAWL__PEER__V1__FORWARD__INIT;
+
     forget(n, now_ms);
     if (n->out_of_space != n->space_reported ||
         (n->out_of_space && now_ms - n->space_reported_ms >= REPORT_MS)) {
         n->space_reported = n->out_of_space;
         n->space_reported_ms = now_ms;
-        report_to_members(n);
+        item.what_case = PAWL__PEER__V1__FORWARD__WHAT_OUT_OF_SPACE;
+        item.out_of_space = n->out_of_space;
+        node_report_to_members(n, &item);
     }
     if (n->out_of_space && raft_role(n->raft) == RAFT_LEADER) {
         transfer_leadership(n, now_ms);

@@ -136,6 +136,9 @@ static const struct flag flags[] = {
     FLAG(quota_backend_bytes, "quota-backend-bytes", "BYTES", "0",
          "puts are refused while state.db has more data than this; 0: no "
          "limit but the disk"),
+    FLAG(quota_memory_bytes, "quota-memory-bytes", "BYTES", "0",
+         "puts are refused while the data needs more memory than this; 0: a "
+         "part of the memory of the machine or cgroup"),
     SWITCH(
         lease_reads, "lease-reads",
         "the leader serves linearizable reads without asking a quorum; relies "

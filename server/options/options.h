@@ -29,7 +29,7 @@ struct options {
     char *snapshot_bytes_per_second;
     char *disk_reserve; /* MiB */
     char *auto_compaction_mode, *auto_compaction_retention;
-    char *quota_backend_bytes;
+    char *quota_backend_bytes, *quota_memory_bytes;
     char *lease_reads;
     char *force_new_cluster, *restore_from, *bump_revision;
     char *core_dumps;
@@ -60,6 +60,7 @@ struct options {
     uint64_t compact_keep_ms;       /* one of the two is 0, or both: */
     int64_t compact_keep_revisions; /* no automatic compaction */
     uint64_t quota_bytes;           /* 0: none */
+    uint64_t memory_quota_bytes;    /* 0: main.c derives it from the machine */
     uint64_t auth_token_ttl_s;
     unsigned bcrypt_cost;
     enum log_level level;

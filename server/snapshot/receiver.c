@@ -20,6 +20,7 @@
  * header on disk, so the next transfer of the same copy is resumed.
  */
 #include <inttypes.h>
+#include <malloc.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -29,6 +30,7 @@
 
 /* Between two acknowledgements; less than the SILENCE_MS of the sender. */
 #define ALIVE_MS 1000
+#define TRIM_BYTES ((size_t)16 << 20)
 
 enum incoming_state { OPENING, RECEIVING, VERIFYING, VERIFIED, INSTALLING };
 
@@ -95,9 +97,16 @@ static void incoming_free(struct incoming *in)
 static void clean_up(struct file_job *j)
 {
     struct incoming *in = incoming_of(j);
+    bool is_large =
+        in->loaded != NULL && applier_memory_bytes(in->loaded) >= TRIM_BYTES;
 
     applier_free(in->loaded);
     in->loaded = NULL;
+    /* Each thread has its own heap. If that of the old state stayed, the next
+     * snapshot would need memory for a third state. */
+    if (is_large) {
+        (void)malloc_trim(0);
+    }
     if (in->is_useless) {
         snapshot_receive_drop(in->path);
     }

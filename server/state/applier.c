@@ -295,6 +295,12 @@ bool applier_has_changes(const struct applier *a)
            (a->index != a->taken || a->n_removals != a->n_removals_taken);
 }
 
+size_t applier_memory_bytes(const struct applier *a)
+{
+    return kv_memory_bytes(a->kv) + leases_memory_bytes(a->leases) +
+           locks_memory_bytes(a->locks);
+}
+
 size_t applier_changes_bytes(const struct applier *a)
 {
     return a->changes->bytes;

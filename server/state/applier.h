@@ -209,6 +209,8 @@ bool applier_work(struct applier *a, size_t n_max);
 struct changeset *applier_take_changes(struct applier *a);
 bool applier_has_changes(const struct applier *a); /* it would not be NULL */
 size_t applier_changes_bytes(const struct applier *a); /* waiting to be taken */
+/* The memory for keys, leases and locks; it does not include those changes. */
+size_t applier_memory_bytes(const struct applier *a);
 /*
  * state.db has everything up to index. Until then, old values are kept in
  * memory for reads.

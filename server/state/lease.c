@@ -309,6 +309,12 @@ size_t leases_count(const struct leases *ls)
     return index_count(ls->by_id);
 }
 
+size_t leases_memory_bytes(const struct leases *ls)
+{
+    return index_memory_bytes(ls->by_id, sizeof(struct lease)) +
+           index_memory_bytes(ls->attachments, sizeof(struct attachment));
+}
+
 int64_t *leases_ids(const struct leases *ls, size_t *n)
 {
     size_t count = leases_count(ls);

@@ -86,6 +86,7 @@ uint64_t leases_time(const struct leases *ls);
 bool lease_record_end(struct leases *ls, int64_t id, uint64_t end_ms);
 uint64_t lease_recorded_end(const struct leases *ls, int64_t id); /* 0: none */
 size_t leases_count(const struct leases *ls);
+size_t leases_memory_bytes(const struct leases *ls); /* with attached keys */
 /* Ids, ascending; an array of *n from malloc. */
 int64_t *leases_ids(const struct leases *ls, size_t *n);
 /*

@@ -284,6 +284,11 @@ size_t locks_held(const struct locks *l)
     return l->n_held;
 }
 
+size_t locks_memory_bytes(const struct locks *l)
+{
+    return index_memory_bytes(l->entries, sizeof(struct entry));
+}
+
 size_t locks_waiting(const struct locks *l)
 {
     return index_count(l->entries) - l->n_held;

@@ -67,6 +67,7 @@ bool locks_first_key(const struct locks *l, struct slice *key);
 /* Locks with a holder; entries that wait. */
 size_t locks_held(const struct locks *l);
 size_t locks_waiting(const struct locks *l);
+size_t locks_memory_bytes(const struct locks *l);
 /* Whether (key, token) holds its lock now: the guard of fenced writes. */
 bool lock_is_holder(const struct locks *l, struct slice key, int64_t token);
 

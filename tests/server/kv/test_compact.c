@@ -318,6 +318,60 @@ START_TEST(compacted_key_costs_no_more_than_a_new_one)
 }
 END_TEST
 
+static const struct {
+    int n_keys, n_puts;
+    size_t value_size;
+    int64_t lease;
+} shapes[] = {
+    {20000, 20000, 1, 0},   /* small values */
+    {2000, 2000, 2048, 0},  /* larger ones */
+    {20, 40, 300000, 0},    /* with pages of their own */
+    {100, 50000, 16, 0},    /* a long history */
+    {20000, 20000, 1, 0xa}, /* entries of locks, attached to a lease */
+};
+
+static void fill(size_t shape)
+{
+    char *value = mem_alloc(shapes[shape].value_size + 1, 1), key[32];
+
+    memset(value, 'v', shapes[shape].value_size);
+    for (int i = 0; i < shapes[shape].n_puts; i++) {
+        snprintf(key, sizeof(key), "key/%08d/a", i % shapes[shape].n_keys);
+        ck_assert_int_eq(state_machine_put(&m, key, value, shapes[shape].lease),
+                         ST_OK);
+        arena_reset(&m.arena);
+    }
+    free(value);
+    save();
+}
+
+START_TEST(counted_memory_is_within_a_tenth_of_the_heap_and_is_released)
+{
+    size_t empty, counted, held;
+
+    ck_assert_int_eq(state_machine_grant(&m, 0xa, 100), ST_OK);
+    empty = applier_memory_bytes(m.applier);
+    fill((size_t)_i);
+    counted = applier_memory_bytes(m.applier);
+    (void)restart();
+    ck_assert_uint_eq(applier_memory_bytes(m.applier), counted);
+    held = restart(); /* of a state without the buffers of writes */
+    printf("%zu bytes are counted, the heap has %zu\n", counted, held);
+    if (held > 0) { /* see heap_bytes() */
+        ck_assert_double_eq_tol((double)counted / (double)held, 1.0, 0.1);
+    }
+    m.work_max = SIZE_MAX;
+    ck_assert_int_eq(state_machine_delete(&m, "key/", "key0"), ST_OK);
+    state_machine_put(&m, "other", NULL, 0); /* the delete is not the newest */
+    ck_assert_int_eq(state_machine_compact(&m, state_machine_revision(&m)),
+                     ST_OK);
+    while (applier_work(m.applier, 10000) || !applier_is_compacted(m.applier)) {
+        save();
+    }
+    ck_assert_uint_lt(applier_memory_bytes(m.applier), empty + 200);
+}
+END_TEST
+
 int main(void)
 {
     Suite *suite = suite_create("compact");
@@ -331,6 +385,13 @@ int main(void)
     tcase_add_test(tc, CMP3_delete_at_the_compacted_revision_is_kept);
     tcase_add_test(tc, CMP7_interrupted_removal_continues_after_a_restart);
     tcase_add_test(tc, compacted_key_costs_no_more_than_a_new_one);
+    suite_add_tcase(suite, tc);
+    tc = tcase_create("memory");
+    tcase_add_checked_fixture(tc, NULL, suite_cleanup);
+    tcase_add_checked_fixture(tc, setup, teardown);
+    tcase_add_loop_test(
+        tc, counted_memory_is_within_a_tenth_of_the_heap_and_is_released, 0,
+        ARRAY_LENGTH(shapes));
     suite_add_tcase(suite, tc);
     return suite_main(suite);
 }

@@ -1,0 +1,114 @@
+/*
+ * memory.c - the quota for the data in memory.
+ *
+ * Every member must apply what is committed, so the member with the least
+ * memory decides how much data the cluster can have. Each member reports its
+ * quota to the others, and compares the lowest one with the size of its own
+ * state, which is about the same on all of them.
+ *
+ * The quota of a member that is down still counts: it has to load all data when
+ * it returns.
+ */
+#include <inttypes.h>
+
+#include "proto/base/array.h"
+#include "server/base/logger.h"
+#include "server/node/internal.h"
+#include "server/state/members.h"
+
+#define REPORT_MS 1000
+
+void node_on_memory_quota(struct node *n, raft_id from, uint64_t bytes)
+{
+    size_t i = 0;
+
+    while (i < n->n_quotas && n->quotas[i].member != from) {
+        i++;
+    }
+    if (i == n->n_quotas) {
+        ARRAY_APPEND(n->quotas, n->n_quotas, (struct memory_quota){0});
+    }
+    n->quotas[i] = (struct memory_quota){from, bytes};
+}
+
+/* Of equal quotas the lowest id counts, so all members name the same one. */
+static struct memory_quota lowest_quota(const struct node *n)
+{
+    struct memory_quota lowest = {n->config.id, n->config.memory_quota_bytes};
+
+    for (size_t i = 0; i < n->n_quotas; i++) {
+        struct memory_quota q = n->quotas[i];
+
+        if ((q.bytes < lowest.bytes ||
+             (q.bytes == lowest.bytes && q.member < lowest.member)) &&
+            members_find(applier_member_set(n->applier), q.member) != NULL) {
+            lowest = q;
+        }
+    }
+    return lowest;
+}
+
+struct node_memory node_memory(const struct node *n)
+{
+    struct memory_quota q = lowest_quota(n);
+    uint64_t used = applier_memory_bytes(n->applier);
+    uint64_t limit = n->memory_was_full ? q.bytes - q.bytes / 20 : q.bytes;
+
+    return (struct node_memory){
+        .used_bytes = used,
+        .quota_bytes = q.bytes,
+        .member = q.member,
+        .is_full = q.bytes > 0 && used >= limit,
+    };
+}
+
+const char *node_memory_problem(const struct node *n, struct arena *arena)
+{
+    struct node_memory m = node_memory(n);
+
+    if (!m.is_full) {
+        return NULL;
+    }
+    return arena_printf(
+        arena,
+        "the data uses %" PRIu64 " bytes of memory, and --quota-memory-bytes "
+        "of member %s allows %" PRIu64 ": delete keys and run 'pawlctl "
+        "compaction REVISION' until 5 %% are free, or give that member more "
+        "memory",
+        m.used_bytes,
+        members_label(applier_member_set(n->applier), m.member).text,
+        m.quota_bytes);
+}
+
+static void log_change(const struct node *n)
+{
+    struct arena arena;
+    const char *problem;
+
+    arena_init(&arena);
+    problem = node_memory_problem(n, &arena);
+    if (problem != NULL) {
+        log_line(LOG_ERROR, "new puts, leases and locks are refused: %s",
+                 problem);
+    } else {
+        log_line(LOG_INFO, "the data is below --quota-memory-bytes again");
+    }
+    arena_release(&arena);
+}
+
+void node_memory_tick(struct node *n, uint64_t now_ms)
+{
+    Pawl__Peer__V1__Forward item = PAWL__PEER__V1__FORWARD__INIT;
+
+    if (node_memory(n).is_full != n->memory_was_full) {
+        log_change(n);
+        n->memory_was_full = !n->memory_was_full;
+    }
+    if (n->config.memory_quota_bytes > 0 &&
+        now_ms - n->quota_reported_ms >= REPORT_MS) {
+        n->quota_reported_ms = now_ms;
+        item.what_case = PAWL__PEER__V1__FORWARD__WHAT_MEMORY_QUOTA;
+        item.memory_quota = n->config.memory_quota_bytes;
+        node_report_to_members(n, &item);
+    }
+}

@@ -1,0 +1,81 @@
+/*
+ * test_ram.c - the limits of cgroups, in a directory that imitates /proc and
+ * /sys.
+ */
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+
+#include "server/base/ram.h"
+#include "tests/server/suite.h"
+#include "tests/suite.h"
+
+#define MIB ((uint64_t)1 << 20)
+
+static void write_file(const char *name, const char *text)
+{
+    char *path = mem_printf("%s/%s", suite_directory(), name);
+    FILE *file;
+
+    for (char *slash = path; (slash = strchr(slash + 1, '/')) != NULL;) {
+        *slash = '\0';
+        (void)mkdir(path, 0700); /* it may exist */
+        *slash = '/';
+    }
+    file = fopen(path, "w");
+    ck_assert_ptr_nonnull(file);
+    fputs(text, file);
+    ck_assert_int_eq(fclose(file), 0);
+    free(path);
+}
+
+/* In each row, `lowest` has the limit that counts. */
+static const struct {
+    const char *cgroup, *lowest, *other, *other_text;
+} groups[] = {
+    {"0::/a/b\n", "a/b/memory.max", "a/memory.max", "9000000\n"},
+    {"0::/a/b\n", "a/memory.max", "a/b/memory.max", "max\n"},
+    {"0::/\n", "memory.high", "memory.max", "9000000\n"},
+    {"5:cpu:/c\n4:memory:/a/b\n0::/\n", "memory/a/memory.limit_in_bytes",
+     "memory/c/memory.limit_in_bytes", "1\n"},
+    /* A container whose own group is mounted as the top one. */
+    {"nonsense\n4:memory:/docker/1\n", "memory/memory.limit_in_bytes",
+     "memory.max", "1\n"},
+};
+
+START_TEST(lowest_limit_of_a_group_and_its_parents_counts)
+{
+    char *lowest = mem_printf("sys/fs/cgroup/%s", groups[_i].lowest);
+    char *other = mem_printf("sys/fs/cgroup/%s", groups[_i].other);
+
+    ck_assert_uint_gt(ram_bytes(suite_directory()), 64 * MIB); /* the machine */
+    write_file("proc/self/cgroup", groups[_i].cgroup);
+    write_file(lowest, "5000000\n");
+    write_file(other, groups[_i].other_text);
+    ck_assert_uint_eq(ram_bytes(suite_directory()), 5000000);
+    free(lowest);
+    free(other);
+}
+END_TEST
+
+START_TEST(default_quota_leaves_room_for_clients_and_a_second_state)
+{
+    ck_assert_uint_eq(ram_data_quota(512 * MIB, 1024 * MIB), 128 * MIB);
+    ck_assert_uint_eq(ram_data_quota(8192 * MIB, 1024 * MIB), 3328 * MIB);
+}
+END_TEST
+
+int main(void)
+{
+    Suite *suite = suite_create("ram");
+    TCase *tc = tcase_create("ram");
+
+    tcase_add_checked_fixture(tc, NULL, suite_cleanup);
+    tcase_add_loop_test(tc, lowest_limit_of_a_group_and_its_parents_counts, 0,
+                        ARRAY_LENGTH(groups));
+    tcase_add_test(tc,
+                   default_quota_leaves_room_for_clients_and_a_second_state);
+    suite_add_tcase(suite, tc);
+    return suite_main(suite);
+}
