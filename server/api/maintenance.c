@@ -126,6 +126,7 @@ static void on_status(struct rpc_call *c, const void *m)
         s->config.quorum != NULL ? quorum_problem(s->config.quorum) : NULL;
     Etcdserverpb__AlarmResponse alarms = ETCDSERVERPB__ALARM_RESPONSE__INIT;
     const char *memory = node_memory_problem(s->node, rpc_call_arena(c));
+    const char *awaited = service_waits_for(s, rpc_call_arena(c));
     char **errors;
 
     (void)m; /* has no fields */
@@ -147,12 +148,15 @@ static void on_status(struct rpc_call *c, const void *m)
     rs.islearner = service_is_learner(s);
     list_alarms(s, c, ETCDSERVERPB__ALARM_TYPE__NONE, &alarms);
     rs.errors = errors = arena_alloc(rpc_call_arena(c),
-                                     (3 + alarms.n_alarms) * sizeof(errors[0]));
+                                     (4 + alarms.n_alarms) * sizeof(errors[0]));
     if (rs.leader == 0) {
         errors[rs.n_errors++] = (char *)status_text(ST_NO_LEADER);
     }
     if (problem != NULL) {
         errors[rs.n_errors++] = (char *)(uintptr_t)problem; /* only read */
+    }
+    if (awaited != NULL) {
+        errors[rs.n_errors++] = (char *)(uintptr_t)awaited; /* only read */
     }
     for (size_t i = 0; i < alarms.n_alarms; i++) {
         const Etcdserverpb__AlarmMember *a = alarms.alarms[i];

@@ -4,6 +4,7 @@
  */
 #include "server/api/service.h"
 
+#include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -18,6 +19,7 @@
 #include "server/login/passwords.h"
 #include "server/login/tokens.h"
 #include "server/peers/quorum.h"
+#include "server/snapshot/snapshot.h"
 #include "server/state/members.h"
 
 #define STALLED_ELECTIONS 3
@@ -155,6 +157,21 @@ bool service_is_leaderless(const struct service *s)
 
     return raft_leader(node_raft(s->node)) == 0 &&
            node_now_ms(s->node) - s->leader_seen_ms >= stalled_ms;
+}
+
+const char *service_waits_for(const struct service *s, struct arena *arena)
+{
+    const char *snapshot = s->config.snapshots != NULL
+                               ? snapshots_progress(s->config.snapshots, arena)
+                               : NULL;
+
+    if (snapshot != NULL || service_check_local(s) == ST_OK) {
+        return snapshot;
+    }
+    return arena_printf(arena,
+                        "catching up with the other members: entry %" PRIu64
+                        " is applied",
+                        applier_index(s->applier));
 }
 
 bool service_member_is_full(const struct service *s, raft_id id)

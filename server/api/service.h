@@ -140,6 +140,9 @@ bool service_is_learner(const struct service *s);
  *                   state than before the restart (D12).
  */
 enum status service_check_local(const struct service *s);
+/* What this member waits for before it can serve reads, and how far it is; in
+ * the arena. NULL: nothing, or only a quorum. */
+const char *service_waits_for(const struct service *s, struct arena *arena);
 /* Has this member the alarm NOSPACE, because of its disk or of a quota? */
 bool service_member_is_full(const struct service *s, raft_id id);
 struct watch_figures {

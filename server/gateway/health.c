@@ -208,6 +208,8 @@ static bool is_wanted(struct page_request *r, const struct check *check)
 /* quorum: why the linearizable read failed; NULL: it did not. */
 static void respond_checks(struct page_request *r, const char *quorum)
 {
+    const char *awaited =
+        service_waits_for(r->service, rpc_call_arena(r->call));
     const char *lines = "";
     bool failed = false;
 
@@ -218,13 +220,18 @@ static void respond_checks(struct page_request *r, const char *quorum)
             continue;
         }
         why = checks[i].run != NULL ? checks[i].run(r->service) : quorum;
+        if (r->path[1] == 'l') {
+            why = NULL; /* a member that catches up is alive */
+        }
         lines = arena_printf(
             rpc_call_arena(r->call), "%s[%c]%s %s%s\n", lines,
             why == NULL ? '+' : '-', checks[i].name,
             why == NULL ? "ok" : "failed: ", why == NULL ? "" : why);
         failed = failed || why != NULL;
     }
-    if (!failed) {
+    if (failed && awaited != NULL) {
+        lines = arena_printf(rpc_call_arena(r->call), "%s%s\n", lines, awaited);
+    } else if (!failed) {
         lines = arena_printf(rpc_call_arena(r->call), "%sok\n",
                              gateway_parameter(r, "verbose", 0) != NULL ? lines
                                                                         : "");

@@ -598,6 +598,21 @@ bool snapshot_receiver_tick(struct snapshots *s)
     return true;
 }
 
+const char *snapshots_progress(const struct snapshots *s, struct arena *arena)
+{
+    const struct incoming *in = s->incoming;
+
+    if (in == NULL || in->has_ended || in->state == OPENING) {
+        return NULL;
+    }
+    if (in->state != RECEIVING) {
+        return "checking and loading a snapshot";
+    }
+    return arena_printf(
+        arena, "receiving a snapshot: %" PRIu64 " of %" PRIu64 " bytes",
+        in->received, in->header.size);
+}
+
 void snapshot_receiver_stop(struct snapshots *s)
 {
     if (s->incoming != NULL) {

@@ -88,6 +88,10 @@ void snapshots_stop(struct snapshots *s);
 void snapshots_free(struct snapshots *s); /* NULL is fine */
 
 /* Counters, for status and tests. */
+/* How far the snapshot is that this member receives, in the arena; NULL: there
+ * is none. */
+const char *snapshots_progress(const struct snapshots *s, struct arena *arena);
+
 struct snapshots_figures {
     uint64_t copies, sent, installed, refused;
     uint64_t resumed;        /* received from an offset above 0 */

@@ -37,7 +37,7 @@ ends_by_signal() {
 
 # etcdctl sends its put to any member that accepts its connection.
 writes_succeed() {
-    for _ in {1..12}; do
+    for _ in {1..24}; do
         "$@" put key value &>/dev/null || return
     done
 }
@@ -45,6 +45,7 @@ writes_succeed() {
 # ---- it waits for the other founding members ---------------------------------
 
 cluster_use_tls "$dir" "$build/pawlctl"
+member_flags+=(--snapshot-catchup-entries 15 --snapshot-bytes-per-second 1024)
 cluster_start "$dir" true n1 n2 n3 # only writes the flags
 sed -i "1c $build/pawld" "$dir"/n?.command
 IFS=, read -r n1 n2 n3 <"$dir/endpoints"
@@ -81,3 +82,15 @@ check "a leader remains" until_true is_healthy "$n2,$n3"
 check "pawlctl uses another member" writes_succeed ctl "$n1,$n2"
 check "etcdctl uses another member" writes_succeed etcdctl --endpoints "$n1,$n2"
 check "signal while it waits for the file" ends_by_signal
+
+# ---- it has no data, and receives a snapshot slowly --------------------------
+
+status_has() { [[ $(ctl "$n1" endpoint status 2>&1) == *"$1"* ]]; }
+
+ctl "$n2,$n3" endpoint hashkv >/dev/null # writes state.db: the logs are compacted
+rm -r "$dir/n1.data"
+member_restart "$dir" n1
+
+check "status has the progress" until_true status_has "receiving a snapshot: "
+check "so has /readyz" until_true responds /readyz '*receiving a snapshot: * 503'
+check "alive without data" responds /livez 'ok? 200'
