@@ -39,6 +39,7 @@ struct locks {
     struct index *locks, *entries;
     uint64_t last_number;
     size_t n_holders; /* of all locks */
+    size_t key_bytes; /* of all entries */
 };
 
 /* ---- names --------------------------------------------------------------- */
@@ -369,6 +370,7 @@ static struct lock *insert(struct locks *l, const struct kv_change *c,
     e->key_size = c->key.size;
     memcpy(e->key, c->key.data, c->key.size);
     index_insert(l->entries, &e->item);
+    l->key_bytes += e->key_size;
     lock->n_entries++;
     return lock;
 }
@@ -401,6 +403,7 @@ static void drop(struct locks *l, const struct kv_change *c, struct slice name)
         l->n_holders--;
     }
     index_remove(l->entries, item);
+    l->key_bytes -= c->key.size;
     free(item);
     if (--lock->n_entries > 0) {
         admit(l, lock, from);
@@ -525,6 +528,12 @@ bool lock_has_room(const struct locks *l, struct slice name, uint32_t mode)
 size_t locks_held(const struct locks *l)
 {
     return index_count(l->locks);
+}
+
+size_t locks_memory_bytes(const struct locks *l)
+{
+    return index_memory_bytes(l->locks, sizeof(struct lock)) +
+           index_memory_bytes(l->entries, sizeof(struct entry)) + l->key_bytes;
 }
 
 size_t locks_waiting(const struct locks *l)

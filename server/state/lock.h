@@ -128,5 +128,6 @@ bool lock_has_room(const struct locks *l, struct slice name, uint32_t mode);
 /* Locks with a holder; entries that wait. */
 size_t locks_held(const struct locks *l);
 size_t locks_waiting(const struct locks *l);
+size_t locks_memory_bytes(const struct locks *l);
 
 #endif

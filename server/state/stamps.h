@@ -44,6 +44,8 @@ int64_t stamps_revision_at_time(const struct stamps *s, int64_t oldest,
 /* The same by the uptime. */
 int64_t stamps_revision_at_uptime(const struct stamps *s, int64_t uptime_s);
 
+size_t stamps_memory_bytes(const struct stamps *s); /* without names */
+
 /* ---- changing ------------------------------------------------------------ */
 
 /* True if the newest stamp differs only in its revision. Then it serves that
