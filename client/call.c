@@ -19,7 +19,8 @@
  * its table, or a cable was pulled. So an idempotent attempt has an idle
  * timeout of a third of the remaining time. After half of it the attempt sends
  * a ping; if nothing arrives before the timeout, the next attempt uses a new
- * connection. A write waits until its deadline, since it must not be repeated.
+ * connection. A write without a sequence (session.c) waits until its deadline,
+ * since it must not be repeated.
  */
 #include "client/internal.h"
 
@@ -178,6 +179,7 @@ static void on_close(struct rpc_call *rpc, enum grpc_code code,
     struct call *c = rpc_call_context(rpc);
     struct outcome o = {code, text, maybe_processed};
     struct retry_decision v;
+    struct slice recorded;
 
     c->rpc = NULL;
     c->reply.code = code;
@@ -201,6 +203,10 @@ static void on_close(struct rpc_call *rpc, enum grpc_code code,
         failures_add(&c->failures, c->endpoint, &o);
     }
     v = retry_decide(c->request->retry, &o);
+    c->reply.is_recorded = rpc_call_metadata(rpc, "pawl-recorded", &recorded);
+    if (c->reply.is_recorded) {
+        v.retry = v.maybe_applied = false;
+    }
     c->reply.maybe_applied |= v.maybe_applied;
     if (v.retry && !c->request->no_retry) {
         pawl_free(c->reply.result); /* the response was incomplete */

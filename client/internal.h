@@ -7,6 +7,7 @@
  *     failures.c   the last failure of each endpoint, for the error text (pure)
  *     call.c       one call: attempts, failover, deadline
  *     login.c      the token of the handle's user
+ *     session.c    the session of the handle, for exactly-once writes
  *     identity.c   the cluster that the endpoints belong to
  *     result.c     the memory of results
  *     kv.c txn.c lease.c lock.c auth.c cluster.c member.c   the requests
@@ -117,6 +118,16 @@ char *failures_text(const struct failures *f, const struct endpoints *e);
 
 /* ---- pawl.c -------------------------------------------------------------- */
 
+/* For session.c. */
+struct session {
+    int64_t lease;           /* 0: the handle has no session */
+    char *text;              /* the value of pawl-session */
+    uint64_t ttl_ms;         /* of the lease */
+    uint64_t valid_until_ms; /* of clock_boot_ms(): it does not expire before */
+    uint64_t sequence;       /* the last one that was used */
+    bool is_unsupported;     /* the servers are not pawld */
+};
+
 struct pawl {
     struct event_base *base;
     struct rpc_loop *loop;
@@ -131,6 +142,7 @@ struct pawl {
     char *user, *password; /* NULL: none */
     char *token; /* of the user; "": authentication is off; NULL: log in */
     char *error; /* pawl_error() */
+    struct session session;
     bool endpoints_agree; /* pawl_compare_endpoints() has succeeded */
     char cluster_id[17];  /* in hex; "": unknown, or there is one endpoint */
 };
@@ -196,6 +208,8 @@ struct reply {
     enum grpc_code code; /* of the last attempt */
     void *result;        /* from convert(), if status is PAWL_OK */
     bool maybe_applied;  /* one of the attempts may have taken effect */
+    bool is_recorded;    /* the error is the outcome of all attempts: the
+                            session of the request has recorded it */
 };
 
 /* Runs the event loop until the call is done. On failure pawl_error() has the
@@ -217,6 +231,23 @@ enum pawl_status login(struct pawl *p);
 bool login_is_refused(struct pawl *p, const char *error);
 /* The token as metadata of a request. Returns how many: 0 or 1. */
 size_t login_metadata(const struct pawl *p, struct rpc_metadata *md);
+
+/* ---- session.c ----------------------------------------------------------- */
+
+/*
+ * call_run() for a write that is not idempotent. It gets a sequence, so it is
+ * repeated like a read. If the server gives no session, it goes without one.
+ */
+struct reply session_write(struct pawl *p, const struct request *r);
+/*
+ * call_run() for an idempotent write that must not be applied after the next
+ * one with a sequence. Without may_open, it gets a sequence only if the handle
+ * has a session.
+ */
+struct reply session_order(struct pawl *p, const struct request *r,
+                           bool may_open);
+/* Revoke the lease of the session, if a server responds at once. */
+void session_close(struct pawl *p);
 
 /* ---- identity.c ---------------------------------------------------------- */
 
@@ -255,7 +286,8 @@ void put_fill(void *result, struct pawl_put_result *to,
               const Etcdserverpb__PutResponse *from);
 void delete_fill(void *result, struct pawl_delete_result *to,
                  const Etcdserverpb__DeleteRangeResponse *from);
-/* call_run_into(), guarded if fence is not NULL. */
+/* call_run_into(), guarded if fence is not NULL, and with a sequence unless it
+ * is idempotent. */
 enum pawl_status write_run(struct pawl *p, struct request *r,
                            const struct pawl_fence *fence,
                            const char *guarded_path, void *result);

@@ -208,7 +208,7 @@ enum pawl_status write_run(struct pawl *p, struct request *r,
                            const char *guarded_path, void *result)
 {
     struct fence_metadata metadata;
-    enum pawl_status st;
+    struct reply reply;
 
     if (fence != NULL) {
         fence_metadata_init(&metadata, fence);
@@ -216,13 +216,14 @@ enum pawl_status write_run(struct pawl *p, struct request *r,
         r->metadata = metadata.items;
         r->n_metadata = FENCE_METADATA;
     }
-    st = call_run_into(p, r, result);
-    if (fence != NULL && st == PAWL_UNSUPPORTED) {
-        return pawl_fail(p, st,
+    reply = r->retry == RETRY_IDEMPOTENT ? call_run(p, r) : session_write(p, r);
+    result_give(reply.result, result);
+    if (fence != NULL && reply.status == PAWL_UNSUPPORTED) {
+        return pawl_fail(p, reply.status,
                          "nothing was written: this server does not support "
                          "fencing tokens; guarded writes need pawld");
     }
-    return st;
+    return reply.status;
 }
 
 /* ---- put ----------------------------------------------------------------- */

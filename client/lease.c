@@ -28,10 +28,13 @@ enum pawl_status pawl_lease_grant(struct pawl *p, int64_t ttl_s, int64_t lease,
         .has_effect = true,
         .convert = grant_convert,
     };
+    struct reply reply;
 
     m.ttl = ttl_s;
     m.id = lease;
-    return call_run_into(p, &r, result);
+    reply = lease == 0 ? call_run(p, &r) : session_write(p, &r);
+    result_give(reply.result, result);
+    return reply.status;
 }
 
 static void *renew_convert(const void *m)

@@ -169,7 +169,10 @@ static enum pawl_status acquire(struct pawl *p, struct acquire *a,
         .convert = acquire_convert,
         .context = a,
     };
-    struct reply reply = call_run(p, &r);
+    /* A late attempt would take the lock again after its release, for as long
+     * as the caller keeps its lease alive. */
+    struct reply reply =
+        a->message.ttl == 0 ? session_order(p, &r, true) : call_run(p, &r);
     enum pawl_status st = reply.status;
 
     a->maybe_queued = reply.maybe_applied;
@@ -272,10 +275,13 @@ enum pawl_status pawl_lock_release(struct pawl *p, struct pawl_bytes key,
         .has_effect = true,
         .convert = release_convert,
     };
+    struct reply reply;
 
     m.key = bytes_to(key);
     m.token = token;
-    return call_run_into(p, &r, result);
+    reply = session_order(p, &r, false);
+    result_give(reply.result, result);
+    return reply.status;
 }
 
 static void *check_convert(const void *m)

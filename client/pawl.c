@@ -57,6 +57,8 @@ const char *pawl_status_text(enum pawl_status status)
         return "timed out";
     case PAWL_MAYBE_APPLIED:
         return "maybe applied";
+    case PAWL_RESULT_LOST:
+        return "applied, but the result is lost";
     case PAWL_INTERNAL:
         return "internal error";
     }
@@ -221,6 +223,7 @@ void pawl_close(struct pawl *p)
     if (p == NULL) {
         return;
     }
+    session_close(p);
     for (size_t i = 0; i < p->endpoints.n; i++) {
         rpc_channel_free(p->channels[i]);
     }

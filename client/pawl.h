@@ -20,12 +20,17 @@
  * Calls block until the server responds, or until call_timeout_ms have passed
  * unless the function says otherwise. Signals do not end them.
  *
- * Retries: idempotent calls (reads, lease keepalives, locks) are repeated at
- * other endpoints until the timeout. A write is repeated only if it certainly
- * was not applied; otherwise it returns PAWL_MAYBE_APPLIED, and the caller
- * decides whether to repeat it. pawl_lock_release() and pawl_lease_revoke() are
- * idempotent too, but return PAWL_MAYBE_APPLIED if there was no response in
- * time; it is always safe to repeat them.
+ * Retries: calls are repeated at other endpoints until the timeout. A write of
+ * keys takes effect once, however often it is repeated. It returns
+ * PAWL_MAYBE_APPLIED only if no server has responded until the timeout, or if a
+ * retry was refused. For that the handle has a lease, from its first write
+ * until it is closed or has been idle for twice call_timeout_ms and 10 s.
+ *
+ * With etcd, in a cluster that grants no more leases, and for changes of users,
+ * roles and members, a write is repeated only if it certainly was not applied.
+ * Otherwise it returns PAWL_MAYBE_APPLIED at once. pawl_lock_release() and
+ * pawl_lease_revoke() are idempotent too, but return PAWL_MAYBE_APPLIED if
+ * there was no response in time; it is always safe to repeat them.
  *
  * Option structs: NULL means all defaults, and zero is the default of every
  * field. So an initializer names only the fields that it needs. A program works
@@ -80,6 +85,8 @@ enum pawl_status {
                                 applied, or may still be */
     PAWL_INTERNAL = 15,      /* the server or the connection violated the
                                 protocol */
+    PAWL_RESULT_LOST = 16, /* the write was applied, but its response was lost,
+                              and the pairs that it had are compacted */
 };
 
 /* "not found" and so on, for every number. */
@@ -155,7 +162,9 @@ struct pawl_options {
  */
 PAWL_API struct pawl *pawl_open(const struct pawl_options *options,
                                 char *error);
-PAWL_API void pawl_close(struct pawl *p); /* NULL is fine */
+/* After a write it revokes the handle's lease, and waits up to 0.5 s for that.
+ * NULL is fine. */
+PAWL_API void pawl_close(struct pawl *p);
 
 /* Why the last call failed, one line; "" if it did not. Valid until the next
  * call. */

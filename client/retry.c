@@ -2,10 +2,10 @@
  * retry.c - the retry policy: the status of a failed attempt, whether to repeat
  * it, and when. Pure.
  *
- * Idempotent requests are repeated. A write that is not idempotent is repeated
- * only if it certainly was not applied: the server never received it, rejected
- * it, or responded with one of the texts below. After any other failure without
- * a response the write ends as "maybe applied".
+ * Idempotent requests are repeated; a write with a sequence is one. Any other
+ * write is repeated only if it certainly was not applied: the server never
+ * received it, rejected it, or responded with one of the texts below. After any
+ * other failure without a response the write ends as "maybe applied".
  */
 #include "client/internal.h"
 
@@ -63,6 +63,7 @@ static const struct {
     {"pawl: fencing token is not the holder's", PAWL_FENCED},
     {"pawl: the lease ended while waiting", PAWL_LOST},
     {"pawl: the lock was not free within", PAWL_NOT_ACQUIRED},
+    {"pawl: the write was applied, but", PAWL_RESULT_LOST},
     {"etcdserver: key not found", PAWL_NOT_FOUND},
     {"etcdserver: requested lease not found", PAWL_NOT_FOUND},
     {"etcdserver: lease already exists", PAWL_EXISTS},

@@ -28,6 +28,7 @@ int ctl_exit_of(enum pawl_status status)
         return CTL_FENCED;
     case PAWL_LOST:
         return CTL_LOST;
+    case PAWL_RESULT_LOST:
     case PAWL_INVALID:
     case PAWL_EXISTS:
     case PAWL_REFUSED:

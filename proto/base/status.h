@@ -213,7 +213,20 @@ const char *grpc_code_name(int code);
       "(NAME/<lease in hex>, with that lease): they would have the same "      \
       "token")                                                                 \
     X(OVERLOADED, GRPC_UNAVAILABLE,                                            \
-      "pawl: this member is overloaded: try again later")
+      "pawl: this member is overloaded: try again later")                      \
+    X(BAD_SEQUENCE, GRPC_INVALID_ARGUMENT,                                     \
+      "pawl: pawl-session and pawl-sequence must come together, the session "  \
+      "as LeaseGrant has returned it, the sequence as a decimal number")       \
+    X(CANNOT_SEQUENCE, GRPC_FAILED_PRECONDITION,                               \
+      "pawl: this request cannot have pawl-session and pawl-sequence")         \
+    X(UNKNOWN_SESSION, GRPC_FAILED_PRECONDITION,                               \
+      "pawl: unknown session: its lease has ended")                            \
+    X(OLD_SEQUENCE, GRPC_FAILED_PRECONDITION,                                  \
+      "pawl: the session has used a higher sequence in this slot")             \
+    X(REUSED_SEQUENCE, GRPC_FAILED_PRECONDITION,                               \
+      "pawl: the session has used this sequence for another request")          \
+    X(RESPONSE_LOST, GRPC_ALREADY_EXISTS,                                      \
+      "pawl: the write was applied, but its response cannot be repeated")
 
 #define STATUS_ENUM(name, code, text) ST_##name,
 enum status { STATUS_TABLE(STATUS_ENUM) STATUS_COUNT };

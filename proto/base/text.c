@@ -26,3 +26,20 @@ void text_printf(struct buffer *b, const char *format, ...)
     buffer_append(b, text, (size_t)size);
     free(text);
 }
+
+bool text_to_number(struct slice text, unsigned base, uint64_t *number)
+{
+    uint64_t n = 0;
+
+    for (size_t i = 0; i < text.size; i++) {
+        unsigned c = text.data[i];
+        unsigned digit = c <= '9' ? c - '0' : c >= 'a' ? c - 'a' + 10 : base;
+
+        if (digit >= base || __builtin_mul_overflow(n, base, &n) ||
+            __builtin_add_overflow(n, digit, &n)) {
+            return false;
+        }
+    }
+    *number = n;
+    return text.size > 0;
+}

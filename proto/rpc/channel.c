@@ -133,6 +133,17 @@ static const char *decode_text(struct rpc_call *c, struct slice value)
     return text;
 }
 
+static void keep_metadata(struct rpc_call *c, struct slice name,
+                          struct slice value)
+{
+    struct metadata *m = arena_alloc(&c->arena, sizeof(*m));
+
+    name.data = arena_copy(&c->arena, name.data, name.size);
+    value.data = arena_copy(&c->arena, value.data, value.size);
+    *m = (struct metadata){c->metadata, name, value};
+    c->metadata = m;
+}
+
 static void on_header(struct h2_stream *stream, struct slice name,
                       struct slice value)
 {
@@ -157,6 +168,8 @@ static void on_header(struct h2_stream *stream, struct slice name,
         c->content_type = grpc_is_content_type(value)
                               ? SLICE_LITERAL("application/grpc")
                               : (struct slice){0};
+    } else if (name.size > 5 && memcmp(name.data, "pawl-", 5) == 0) {
+        keep_metadata(c, name, value);
     }
 }
 

@@ -49,13 +49,20 @@ static void send_headers(struct rpc_call *c, int status,
 {
     struct h2_header all[HEADERS_MAX];
 
-    ASSERT(n < HEADERS_MAX && status >= 100 && status <= 999);
+    ASSERT(n + (c->reply_name != NULL) < HEADERS_MAX && status >= 100 &&
+           status <= 999);
     all[0] =
         (struct h2_header){SLICE_LITERAL(":status"),
                            keep_text(c, arena_printf(&c->arena, "%d", status))};
     for (size_t i = 0; i < n; i++) {
         all[i + 1] = (struct h2_header){keep_text(c, headers[i].name),
                                         keep_text(c, headers[i].value)};
+    }
+    if (c->reply_name != NULL) { /* with the prefix that etcd's JSON API has */
+        all[++n] = (struct h2_header){
+            slice_of_text(
+                arena_printf(&c->arena, "grpc-metadata-%s", c->reply_name)),
+            slice_of_text(c->reply_value)};
     }
     h2_stream_headers(&c->stream, all, n + 1, false);
 }

@@ -87,6 +87,7 @@ struct rpc_call {
     bool http_passed;            /* on_request() was called */
     void *http_state;
     const char *http_method, *http_target;
+    const char *reply_name, *reply_value; /* rpc_call_set_metadata(); NULL */
 
     /* of a client */
     struct rpc_channel *channel;

@@ -8,6 +8,8 @@
 /* Of a grpc-message: clients accept no more, and nghttp2 sends no header block
  * above 64 KiB. */
 #define TEXT_BYTES_MAX 4096
+/* Status, content type and metadata. */
+#define HEADERS_MAX 3
 
 static struct slice status_digits(enum grpc_code code)
 {
@@ -80,12 +82,24 @@ static size_t make_headers(const struct rpc_call *c, struct h2_header *headers,
                                     c->content_type.size > 0
                                         ? c->content_type
                                         : SLICE_LITERAL("application/grpc")};
-    return 2;
+    if (c->reply_name == NULL) {
+        return 2;
+    }
+    headers[2] = (struct h2_header){slice_of_text(c->reply_name),
+                                    slice_of_text(c->reply_value)};
+    return 3;
+}
+
+void rpc_call_set_metadata(struct rpc_call *c, const char *name,
+                           const char *value)
+{
+    c->reply_name = name;
+    c->reply_value = value;
 }
 
 void server_call_send_headers(struct rpc_call *c)
 {
-    struct h2_header headers[2];
+    struct h2_header headers[HEADERS_MAX];
 
     if (c->http != NULL) {
         c->http->on_start(c);
@@ -110,7 +124,7 @@ void rpc_call_touch(struct rpc_call *c)
 void server_call_send_trailers_only(struct rpc_call *c, int http_status,
                                     enum grpc_code code, const char *text)
 {
-    struct h2_header headers[2 + H2_TRAILERS_MAX];
+    struct h2_header headers[HEADERS_MAX + H2_TRAILERS_MAX];
     size_t n = make_headers(c, headers, http_status);
 
     n += make_trailers(c, headers + n, code, text);
@@ -192,12 +206,13 @@ static bool check_room(struct rpc_call *c, size_t size)
 
 /*
  * Free the memory that the response was built from, since the packed response
- * may be queued for long. Only the client's content type may still be needed
- * from the arena.
+ * may be queued for long. Only the client's content type and the metadata of
+ * the response may still be needed from the arena.
  */
 static void forget_message(struct rpc_call *c)
 {
-    if (c->stream.h2 != NULL && SLICE_IS(c->content_type, "application/grpc")) {
+    if (c->stream.h2 != NULL && c->reply_name == NULL &&
+        SLICE_IS(c->content_type, "application/grpc")) {
         arena_reset(&c->arena);
         server_call_count(c);
     }

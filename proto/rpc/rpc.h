@@ -57,10 +57,15 @@ struct rpc_metadata {
     struct slice value;
 };
 
-/* Server: a value from the request's metadata. False: it has none of that name.
- * Valid as long as the call. */
+/* A value from the metadata that was received. False: there is none of that
+ * name. Valid as long as the call. A client gets only names that begin with
+ * "pawl-". */
 bool rpc_call_metadata(const struct rpc_call *c, const char *name,
                        struct slice *value);
+/* Server: the response gets this one item of metadata, in its headers. Call it
+ * before anything is sent. Both strings must live as long as the call. */
+void rpc_call_set_metadata(struct rpc_call *c, const char *name,
+                           const char *value);
 
 /* ---- limits -------------------------------------------------------------- */
 

@@ -14,6 +14,7 @@
 
 #include "proto/base/bytes.h"
 #include "server/api/services.h"
+#include "server/api/session.h"
 #include "server/api/write.h"
 #include "server/audit/audit.h"
 #include "server/base/logger.h"
@@ -224,7 +225,8 @@ enum status service_may_read(struct service *s, struct rpc_call *c,
 static void record(const struct caller *g, const ProtobufCMessage *m,
                    enum grpc_code code, const char *text)
 {
-    const struct audit_entry e = {
+    Pawl__Command__V1__Sequence sequence;
+    struct audit_entry e = {
         .user = g->who.user,
         .client = rpc_call_peer(g->call),
         .method = rpc_call_path(g->call),
@@ -235,9 +237,14 @@ static void record(const struct caller *g, const ProtobufCMessage *m,
         .text = text,
     };
 
-    if (g->service->config.audit != NULL) {
-        audit_record(g->service->config.audit, &e);
+    if (g->service->config.audit == NULL) {
+        return;
     }
+    if (service_parse_sequence(g->call, &sequence)) {
+        e.session = sequence.lease;
+        e.sequence = sequence.number;
+    }
+    audit_record(g->service->config.audit, &e);
 }
 
 /* ---- the log ------------------------------------------------------------- */

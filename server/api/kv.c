@@ -45,6 +45,15 @@ static void reply_put(struct write_call *w, const struct applied *result)
 {
     Etcdserverpb__PutResponse rs = result->put;
 
+    if (result->prev_kvs.rq != NULL) {
+        Etcdserverpb__PutResponse *head =
+            arena_copy(rpc_call_arena(w->call), &rs, sizeof(rs));
+
+        cursor_add_range(response_start(w->call, &head->base, &head->header,
+                                        result->revision, true),
+                         &result->prev_kvs);
+        return;
+    }
     rs.header = service_header(w->service, w->call, result->revision);
     rpc_call_reply(w->call, &rs.base);
 }

@@ -1,33 +1,58 @@
 /*
- * lease.c - etcdserverpb.Lease.
+ * lease.c - etcdserverpb.Lease, and pawl.v1.Session.
  */
 #include <stdlib.h>
 #include <sys/queue.h>
 
+#include "pawl.pb-c.h"
 #include "proto/base/bytes.h"
 #include "server/api/authorize.h"
 #include "server/api/response.h"
 #include "server/api/services.h"
+#include "server/api/session.h"
 #include "server/api/write.h"
 #include "server/kv/pack.h"
 
 /* ---- grant, revoke ------------------------------------------------------- */
+
+/* The lease of a replayed grant was counted before, and may have ended. */
+static void count_grant(struct write_call *w, const struct applied *result)
+{
+    if (!result->is_replay) {
+        service_count_lease(w->call, result->lease_grant.id);
+    }
+}
 
 static void reply_grant(struct write_call *w, const struct applied *result)
 {
     Etcdserverpb__LeaseGrantResponse rs =
         ETCDSERVERPB__LEASE_GRANT_RESPONSE__INIT;
 
-    service_count_lease(w->call, result->lease_grant.id);
+    count_grant(w, result);
+    rpc_call_set_metadata(w->call, "pawl-session",
+                          service_session_text(w->call, result));
     rs.header = service_header(w->service, w->call, result->revision);
     rs.id = result->lease_grant.id;
     rs.ttl = result->lease_grant.ttl;
     rpc_call_reply(w->call, &rs.base);
 }
 
-static void on_grant(struct rpc_call *c, const void *m)
+static void reply_open(struct write_call *w, const struct applied *result)
 {
-    const Etcdserverpb__LeaseGrantRequest *rq = m;
+    Pawl__V1__OpenResponse rs = PAWL__V1__OPEN_RESPONSE__INIT;
+
+    count_grant(w, result);
+    rs.header = service_header(w->service, w->call, result->revision);
+    rs.lease = result->lease_grant.id;
+    rs.ttl = result->lease_grant.ttl;
+    rs.session = service_session_text(w->call, result);
+    rpc_call_reply(w->call, &rs.base);
+}
+
+static void propose_grant(struct rpc_call *c,
+                          const Etcdserverpb__LeaseGrantRequest *rq,
+                          write_reply *reply)
+{
     struct service *s = rpc_call_service(c);
     Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
     Pawl__Command__V1__LeaseGrant grant = PAWL__COMMAND__V1__LEASE_GRANT__INIT;
@@ -43,7 +68,17 @@ static void on_grant(struct rpc_call *c, const void *m)
     grant.ttl = service_clamp_ttl(s, rq->ttl);
     cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_LEASE_GRANT;
     cmd.lease_grant = &grant;
-    service_write(c, &cmd, reply_grant);
+    service_write(c, &cmd, reply);
+}
+
+static void on_grant(struct rpc_call *c, const void *m)
+{
+    propose_grant(c, m, reply_grant);
+}
+
+static void on_open_session(struct rpc_call *c, const void *m)
+{
+    propose_grant(c, m, reply_open);
 }
 
 static void on_revoke(struct rpc_call *c, const void *m)
@@ -403,6 +438,8 @@ static void on_leases(struct rpc_call *c, const void *m)
 static const struct method methods[] = {
     ETCD_METHOD("Lease/LeaseGrant", lease_grant_request, METHOD_WRITE, NULL,
                 on_grant),
+    METHOD("/pawl.v1.Session/Open", etcdserverpb__lease_grant_request,
+           METHOD_WRITE, NULL, on_open_session),
     ETCD_METHOD("Lease/LeaseRevoke", lease_revoke_request, METHOD_WRITE, NULL,
                 on_revoke),
     METHOD_WITH("/etcdserverpb.Lease/LeaseKeepAlive",

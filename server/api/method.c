@@ -4,6 +4,7 @@
 #include "server/api/method.h"
 
 #include "proto/base/bytes.h"
+#include "server/api/session.h"
 #include "server/api/write.h"
 
 /* A call that finds no leader fails this long before its deadline. So the
@@ -38,6 +39,10 @@ static enum status check_kind(const struct method *m, struct rpc_call *c,
 
     if (has_fence && m->kind != METHOD_WRITE && m->kind != METHOD_GUARDED) {
         return ST_CANNOT_FENCE;
+    }
+    if (m->kind != METHOD_WRITE && m->kind != METHOD_GUARDED &&
+        service_has_sequence(c)) {
+        return ST_CANNOT_SEQUENCE;
     }
     if (!has_fence && m->kind == METHOD_GUARDED) {
         return ST_BAD_FENCE;

@@ -23,8 +23,8 @@ enum method_kind {
     /* The handler runs after a read index. For a serializable range it runs at
      * once, after service_check_local(). */
     METHOD_READ,
-    /* The handler proposes a command, with the fence of the request if there is
-     * one. The kinds above refuse a fence, because they would ignore it. */
+    /* The handler proposes a command, with the fence and the sequence of the
+     * request. The kinds above refuse these, because they would ignore them. */
     METHOD_WRITE,
     /* The same, and the request must have a fence. */
     METHOD_GUARDED,

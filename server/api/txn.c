@@ -9,6 +9,7 @@
  */
 #include "server/api/response.h"
 #include "server/api/services.h"
+#include "server/api/session.h"
 #include "server/api/write.h"
 
 /* A read-only transaction that compares more goes through the log: a round
@@ -138,7 +139,8 @@ enum status svc_txn_check(struct rpc_call *c, const void *m)
     return st;
 }
 
-/* A fence is checked at apply, so a guarded read goes through the log. */
+/* A fence and a sequence are checked at apply, so a read that has one goes
+ * through the log. */
 void svc_txn(struct rpc_call *c, const void *m)
 {
     const struct service *s = rpc_call_service(c);
@@ -147,7 +149,8 @@ void svc_txn(struct rpc_call *c, const void *m)
      * its end, as a linearizable read does. */
     bool waits = rq->n_compare > 0 && !applier_is_settled(s->applier);
 
-    if (txn_is_read_only(m) && !service_has_fence(c)) {
+    if (txn_is_read_only(m) && !service_has_fence(c) &&
+        !service_has_sequence(c)) {
         service_read(c, m, txn_is_serializable(m) && !waits, serve);
     } else {
         write(c, m);

@@ -750,6 +750,7 @@ void waiter_start(struct rpc_call *c, struct service *s,
                    VALUE_COPIES * options->value.size;
     struct waiter *w;
 
+    cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_LOCK_ACQUIRE;
     if (!service_prepare_command(c, &cmd) || !service_allow_data(c)) {
         return;
     }
@@ -769,7 +770,6 @@ void waiter_start(struct rpc_call *c, struct service *s,
     acquire.try_ = options->try;
     acquire.campaign = options->campaign;
     acquire.value = bytes_of(w->options.value);
-    cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_LOCK_ACQUIRE;
     cmd.lock_acquire = &acquire;
     w->proposal.done = acquire_applied;
     w->proposal.give_up_ms = service_give_up_ms(c);

@@ -10,6 +10,7 @@
 
 #include "proto/base/bytes.h"
 #include "server/api/authorize.h"
+#include "server/api/session.h"
 #include "server/audit/audit.h"
 
 /* Counted for each write, so that small ones count. */
@@ -21,9 +22,10 @@ struct canceled_write {
     LIST_ENTRY(canceled_write) link;
     struct service *service;
     const struct rpc_method *method;
-    char *peer, *user;     /* user NULL: none */
-    struct buffer request; /* packed; only with an audit log */
-    struct budget *writer; /* as in struct write_call */
+    char *peer, *user;                    /* user NULL: none */
+    struct buffer request;                /* packed; only with an audit log */
+    Pawl__Command__V1__Sequence sequence; /* lease 0: it has none */
+    struct budget *writer;                /* as in struct write_call */
     size_t bytes;
 };
 
@@ -129,6 +131,8 @@ static void record_canceled(const struct canceled_write *x, enum status st)
         .user = x->user,
         .client = x->peer,
         .method = x->method->path,
+        .session = x->sequence.lease,
+        .sequence = x->sequence.number,
         .code = status_code(st),
         .text = status_text(st),
     };
@@ -147,7 +151,7 @@ static void canceled_write_done(struct node_proposal *p, enum status st,
     struct canceled_write *x = (struct canceled_write *)p;
     struct service *s = x->service;
 
-    if (st == ST_OK &&
+    if (st == ST_OK && !result->is_replay &&
         x->method->request == &etcdserverpb__lease_grant_request__descriptor) {
         lease_count_for(applier_leases(s->applier), result->lease_grant.id,
                         x->user, x->peer);
@@ -179,6 +183,7 @@ static void detach_write(struct write_call *w)
 
         buffer_reserve(&x->request, protobuf_c_message_get_packed_size(m));
         x->request.size = protobuf_c_message_pack(m, x->request.data);
+        (void)service_parse_sequence(w->call, &x->sequence);
     }
     x->writer = w->writer;
     x->bytes = w->bytes;
@@ -225,6 +230,10 @@ static void write_done(struct node_proposal *p, enum status st,
 
     rpc_call_set_context(w->call, NULL);
     budget_subtract(w->writer, w->bytes);
+    if (st != ST_OK && result != NULL && result->is_recorded) {
+        /* Any other error says nothing about earlier attempts. */
+        rpc_call_set_metadata(w->call, "pawl-recorded", "true");
+    }
     if (st != ST_OK && (result == NULL || !w->takes_all)) {
         service_fail(w->call, st, result != NULL ? result->text : NULL);
         return;
@@ -300,6 +309,32 @@ bool service_allow_data(struct rpc_call *c)
     return !s->is_at_quota;
 }
 
+/* Each slot of a session after the first counts as a lease, for the client that
+ * uses it. False: the call has failed. */
+static bool allow_slot(struct rpc_call *c, const Pawl__Command__V1__Sequence *q)
+{
+    const struct service *s = rpc_call_service(c);
+    uint64_t used = lease_used_slots(applier_leases(s->applier), q->lease);
+
+    if (used == 0 || (used >> q->number % LEASE_SLOTS & 1) != 0) {
+        return true;
+    }
+    service_count_lease(c, q->lease);
+    return service_allow_lease(c);
+}
+
+/* False: the call has failed. */
+static bool add_sequence(struct rpc_call *c, Pawl__Command__V1__Command *cmd)
+{
+    cmd->sequence = arena_alloc(rpc_call_arena(c), sizeof(*cmd->sequence));
+    if (!service_parse_sequence(c, cmd->sequence)) {
+        rpc_call_fail(c, ST_BAD_SEQUENCE);
+        return false;
+    }
+    cmd->sequence->request_hash = service_hash_request(c, cmd->change_case);
+    return allow_slot(c, cmd->sequence);
+}
+
 bool service_prepare_command(struct rpc_call *c,
                              Pawl__Command__V1__Command *cmd)
 {
@@ -310,7 +345,7 @@ bool service_prepare_command(struct rpc_call *c,
         return false;
     }
     service_sign(rpc_call_service(c), c, cmd);
-    return true;
+    return !service_has_sequence(c) || add_sequence(c, cmd);
 }
 
 enum write_kind { WRITE_COMMAND, WRITE_KEYS, WRITE_ANY_OUTCOME };

@@ -8,8 +8,9 @@
 #include "server/api/method.h"
 
 /*
- * Put the caller's user and the fence of a guarded write into cmd. They live in
- * the call's arena. False: the fence is incomplete, and the call has failed.
+ * Put the caller's user, the fence of a guarded write and the sequence of an
+ * exactly-once write into cmd, which has its change_case. They live in the
+ * call's arena. False: the call has failed.
  */
 bool service_prepare_command(struct rpc_call *c,
                              Pawl__Command__V1__Command *cmd);

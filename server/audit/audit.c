@@ -423,6 +423,10 @@ static void add_line(struct buffer *b, const struct audit_entry *e)
     if (e->request != NULL && !add_keys(b, e)) {
         add_fields(b, ",\"request\":", e->request);
     }
+    if (e->session != 0) {
+        text_printf(b, ",\"session\":\"%" PRIx64 "\",\"sequence\":%" PRId64,
+                    (uint64_t)e->session, e->sequence);
+    }
     add_text(b, ",\"result\":", grpc_code_name((int)e->code));
     if (e->code != GRPC_OK) {
         add_text(b, ",\"error\":", e->text);

@@ -31,6 +31,9 @@ struct audit_entry {
     const char *client;
     const char *method;
     const ProtobufCMessage *request; /* NULL: a stream of them was refused */
+    /* Of an exactly-once write, whose attempts all have the same: the lease of
+     * its session (0: none) and its sequence. */
+    int64_t session, sequence;
     bool is_refused; /* certainly none of its writes was applied */
     enum grpc_code code;
     const char *text; /* of the error; or "" */

@@ -379,6 +379,13 @@ static Etcdserverpb__RangeRequest *range_of(ProtobufCBinaryData key,
     return rq;
 }
 
+void txn_read_replaced(const Etcdserverpb__PutRequest *rq, struct arena *arena,
+                       struct kv_read *before)
+{
+    before->rq = range_of(rq->key, (ProtobufCBinaryData){0}, arena);
+    before->encoding = KV_AS_PREV_KV;
+}
+
 static void execute_put(struct txn_execution *x,
                         const Etcdserverpb__PutRequest *rq, response_op *part)
 {
@@ -404,8 +411,7 @@ static void execute_put(struct txn_execution *x,
     if (rs->prev_kv != NULL) {
         x->read_work += kv_pair_work(rs->prev_kv);
     } else if (rq->prev_kv && !put.prev_kv) {
-        before.rq = range_of(rq->key, (ProtobufCBinaryData){0}, x->txn.arena);
-        before.encoding = KV_AS_PREV_KV;
+        txn_read_replaced(rq, x->txn.arena, &before);
         read_later(x, rs, before);
     }
 }

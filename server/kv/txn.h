@@ -116,5 +116,35 @@ size_t txn_work(const struct txn_result *out);
  * it deleted. */
 void txn_read_deleted(const Etcdserverpb__DeleteRangeRequest *rq,
                       struct arena *arena, struct kv_read *before);
+/* The same for the pair that a put has replaced. */
+void txn_read_replaced(const Etcdserverpb__PutRequest *rq, struct arena *arena,
+                       struct kv_read *before);
+
+/* ---- txnreplay.c --------------------------------------------------------- */
+
+/*
+ * What a response has beyond the request and the history of the store: whether
+ * the comparisons held, and one number for each delete and nested transaction
+ * that was executed. Returns how many there are; at most n_max are stored.
+ */
+size_t txn_summarize(const Etcdserverpb__TxnResponse *rs, int64_t *numbers,
+                     size_t n_max);
+
+/* A transaction that was executed earlier. */
+struct txn_summary {
+    int64_t revision_before, revision_after; /* of the store */
+    const int64_t *numbers;                  /* of txn_summarize() */
+    size_t n_numbers;
+};
+/*
+ * Its result once more, in the arena. Nothing is changed or read: all ranges
+ * and previous pairs are deferred.
+ *
+ * ST_COMPACTED        one of them cannot be read any more
+ * ST_REUSED_SEQUENCE  the summary is of another request
+ */
+enum status txn_replay(const struct kv *kv, const Etcdserverpb__TxnRequest *rq,
+                       const struct txn_summary *summary, struct arena *arena,
+                       struct txn_result *out);
 
 #endif

@@ -478,6 +478,17 @@ enum status access_check(const struct access_state *s, struct auth_subject who,
     return auth_check_root(s->auth, who);
 }
 
+/* A user that may revoke the lease may use it as a session. */
+static enum status check_session(const struct access_state *s,
+                                 struct auth_subject who, int64_t lease)
+{
+    const struct decision d = {s, who};
+    const struct access write = {.kind = AUTH_WRITE, .lease = lease};
+    enum status st = auth_check_user(s->auth, who);
+
+    return st == ST_OK ? check_lease(&d, &write) : st;
+}
+
 enum status access_check_command(const struct access_state *s,
                                  const Pawl__Command__V1__Command *c)
 {
@@ -492,6 +503,9 @@ enum status access_check_command(const struct access_state *s,
     if (c->fence != NULL) { /* its error has the token of the holder */
         st = auth_check(s->auth, who, slice_of(c->fence->key),
                         (struct slice){NULL, 0}, AUTH_READ);
+    }
+    if (st == ST_OK && c->sequence != NULL) {
+        st = check_session(s, who, c->sequence->lease);
     }
     /* All members of the union are pointers to messages. */
     return st == ST_OK ? access_check(s, who, &c->put->base) : st;

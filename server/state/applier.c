@@ -208,6 +208,19 @@ static void first_step(struct applier *a, const struct raft_entry *e,
     }
 }
 
+static void end_revision(struct applier *a, struct arena *arena,
+                         struct applied *out)
+{
+    int64_t before = kv_revision(a->kv), after = kv_end(a->kv);
+
+    if (!out->is_replay) {
+        out->revision = after;
+    }
+    if (a->sequenced != NULL) {
+        session_record(a, before, arena, out);
+    }
+}
+
 bool applier_step(struct applier *a, const struct raft_entry *e,
                   size_t work_max, struct arena *arena, struct applied *out)
 {
@@ -234,9 +247,9 @@ bool applier_step(struct applier *a, const struct raft_entry *e,
         ASSERT(out->status == ST_OK && kv_step_is_full(a->kv));
         return false;
     }
+    end_revision(a, arena, out);
     a->index = e->index;
     a->digest = a->changes->digest;
-    out->revision = kv_end(a->kv);
     return true;
 }
 
@@ -332,6 +345,7 @@ struct changeset *applier_take_changes(struct applier *a)
     if (!applier_has_changes(a)) {
         return NULL;
     }
+    sessions_store(a);
     taken->index = a->taken = a->index;
     taken->term = a->term;
     taken->revision = kv_revision(a->kv);
@@ -393,6 +407,13 @@ bool applier_load_lease_time(struct applier *a, int64_t id, int64_t ms)
         return true;
     }
     return lease_record_end(a->leases, id, (uint64_t)ms);
+}
+
+bool applier_load_slot(struct applier *a, const struct lease_slot *slot)
+{
+    return slot->sequence >= 0 && slot->slot == slot->sequence % LEASE_SLOTS &&
+           (unsigned)slot->status < STATUS_COUNT &&
+           lease_set_slot(a->leases, slot, true);
 }
 
 bool applier_load_auth(struct applier *a, const struct auth_record *record)

@@ -29,13 +29,20 @@ struct applied {
     const char
         *text; /* more details than status_text(), from the arena; or NULL */
     int64_t revision; /* the store's after this entry: for the header */
+    /* The command has a sequence, and status is the outcome of every attempt
+     * with that sequence. */
+    bool is_recorded;
+    /* An earlier entry has executed it. This one has changed nothing, and has
+     * the result and the revision of that one. */
+    bool is_replay;
     /* The result follows with a later entry: this is the first of the two
      * entries of a joint configuration change. */
     bool half_done;
     bool permissions_changed; /* perhaps */
     size_t work;              /* of the last step, in the units of task.h */
-    /* delete_range lacks its prev_kvs, which are large: read them in steps,
-     * with a struct kv_pin. rq is from the arena; NULL: it has them. */
+    /* put or delete_range lacks its previous pairs, which are large or old:
+     * read them in steps, with a struct kv_pin. rq is from the arena; NULL: it
+     * has them. */
     struct kv_read prev_kvs;
     /* By the command's kind; from the arena; headers are left to the caller. */
     union {
@@ -44,6 +51,7 @@ struct applied {
         struct txn_result txn;
         struct {
             int64_t id, ttl;
+            raft_index granted_index;
         } lease_grant;
         struct {
             bool acquired; /* holds it now */
@@ -163,12 +171,14 @@ bool applier_is_compacted(const struct applier *a);
  * After the last step, out is filled for commands (else zeroed, with revision);
  * memory from the arena, which is the caller's.
  *
- * A status other than ST_OK means that nothing changed but the uptime.
- * The permission is
- * checked first (access.h). Beside etcd's statuses:
+ * A status other than ST_OK means that nothing changed but the uptime and the
+ * slot of a session. The permission is checked first (access.h). Beside etcd's
+ * statuses:
  * ST_FENCED           the command's fence is not the holder's; text names the
  *                     holder's
  * ST_BAD_LOCK_NAME    LockAcquire without a name or a lease id
+ * ST_UNKNOWN_SESSION, ST_OLD_SEQUENCE, ST_REUSED_SEQUENCE, ST_RESPONSE_LOST
+ *                     for a command with a sequence: see session.c
  * ST_LOCK_KEY_LEASE, ST_LOCK_KEY_TWICE
  *                     a put would break a rule of lock queues (lock.h)
  * ST_LOCK_KEY_TAKEN   LockAcquire whose key exists and is no entry (lock.h)
@@ -229,6 +239,8 @@ bool applier_load_lease(struct applier *a, int64_t id, int64_t ttl_s,
 /* After the leases: the recorded end of one; id 0: the lease time (lease.h).
  * False if that cannot be. */
 bool applier_load_lease_time(struct applier *a, int64_t id, int64_t ms);
+/* After the leases. False if that cannot be. */
+bool applier_load_slot(struct applier *a, const struct lease_slot *slot);
 /* In the order of auth_load(). False if that cannot be. */
 bool applier_load_auth(struct applier *a, const struct auth_record *record);
 /* False if that cannot be: an unknown type, twice the same. */

@@ -48,6 +48,11 @@ static const struct changeset_field fields[][CHANGESET_FIELDS_MAX + 1] = {
     [CHANGESET_STAMP] = {NUMBER(stamp.revision), NUMBER(stamp.time_s),
                          NUMBER(stamp.uptime_s), TEXT(stamp.user)},
     [CHANGESET_STAMP_REMOVED] = {NUMBER(stamp.revision)},
+    [CHANGESET_SLOT] = {NUMBER(slot.lease), NUMBER(slot.slot),
+                        NUMBER(slot.sequence), NUMBER(slot.request_hash),
+                        NUMBER(slot.status), NUMBER(slot.revision),
+                        BYTES(slot.outcome)},
+    [CHANGESET_SLOT_REMOVED] = {NUMBER(slot.lease), NUMBER(slot.slot)},
 };
 
 struct changeset *changeset_new(void)
@@ -140,6 +145,22 @@ void changeset_set_values(struct changeset_row *row, enum changeset_kind kind,
  * detects accidents, not attackers, and must not cost more than the copy: a
  * word at a time, spread by splitmix64's finaliser.
  */
+static uint64_t mix_word(uint64_t digest, uint64_t word)
+{
+    digest = (digest ^ word) * UINT64_C(0xbf58476d1ce4e5b9);
+    return digest ^ digest >> 29;
+}
+
+uint64_t changeset_digest(const uint64_t *numbers, size_t n, raft_index entry)
+{
+    uint64_t digest = entry;
+
+    for (size_t i = 0; i < n; i++) {
+        digest = mix_word(digest, numbers[i]);
+    }
+    return digest;
+}
+
 static uint64_t mix(uint64_t digest, const uint8_t *data, size_t size)
 {
     ASSERT(size % 8 == 0);
@@ -147,8 +168,7 @@ static uint64_t mix(uint64_t digest, const uint8_t *data, size_t size)
         uint64_t word;
 
         memcpy(&word, data + i, 8);
-        digest = (digest ^ le64toh(word)) * UINT64_C(0xbf58476d1ce4e5b9);
-        digest ^= digest >> 29;
+        digest = mix_word(digest, le64toh(word));
     }
     return digest;
 }

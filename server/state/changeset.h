@@ -12,6 +12,7 @@
 #include "raft/raft.h"
 #include "server/auth/auth.h"
 #include "server/kv/kv.h"
+#include "server/state/lease.h"
 #include "server/state/stamps.h"
 
 enum changeset_kind {
@@ -29,6 +30,9 @@ enum changeset_kind {
     CHANGESET_ALARM,      /* activated or deactivated */
     CHANGESET_STAMP,      /* a new one, or with revision 0 the uptime */
     CHANGESET_STAMP_REMOVED, /* stamp.revision alone; as CHANGESET_KV_REMOVED */
+    CHANGESET_SLOT, /* of a session, as of the end of the changeset; not in the
+                       digest, which has each write in it instead */
+    CHANGESET_SLOT_REMOVED, /* slot.lease and slot.slot alone */
 };
 
 struct changeset_member {
@@ -56,6 +60,7 @@ struct changeset_row {
         struct kv_place removed;
         struct stamp stamp;
         struct auth_record auth;
+        struct lease_slot slot;
         struct {
             uint64_t member;
             int64_t type;
@@ -117,6 +122,8 @@ raft_index changeset_index(const struct changeset *c);
  */
 uint64_t changeset_append(struct changeset *c, const struct changeset_row *row,
                           raft_index entry);
+/* What n numbers of that entry add to the digest, without a row. */
+uint64_t changeset_digest(const uint64_t *numbers, size_t n, raft_index entry);
 /*
  * Rows in order: *at starts as all zero. False at the end. Slices point into
  * the changeset.

@@ -402,6 +402,12 @@ void command_apply(struct applier *a, const struct raft_entry *e,
     out->request = c->request;
     applier_stamp(a, c);
     out->status = access_check_command(&state, c);
+    /* Before the token: a write that has succeeded is replayed, even if its
+     * lock is lost by now. */
+    if (out->status == ST_OK && c->sequence != NULL &&
+        !session_admit(a, c, arena, out)) {
+        return;
+    }
     if (out->status == ST_OK) {
         out->status = alarms_check(a, c);
     }

@@ -42,7 +42,9 @@ struct applier {
      * the store. At most one is set. */
     struct txn_result *txn; /* it has operations left */
     int64_t revoking;       /* this lease has keys left */
-    raft_index foreseen;    /* see applier_foresee() */
+    /* The command in progress, if its outcome is to be recorded; or NULL. */
+    const Pawl__Command__V1__Command *sequenced;
+    raft_index foreseen; /* see applier_foresee() */
     /* Of compaction, since the start: given to changesets, taken with them, and
      * deleted in state.db. */
     uint64_t n_removals, n_removals_taken, n_removals_persisted;
@@ -101,5 +103,19 @@ enum status command_lock_release(struct applier *a,
 void command_continue_revoke(struct applier *a);
 /* Delete every entry of every lock queue, and revoke its lease. */
 void command_end_all_locks(struct applier *a);
+
+/* ---- session.c ----------------------------------------------------------- */
+
+/* For a command with a sequence. True: execute it. False: out has its result.
+ */
+bool session_admit(struct applier *a, const Pawl__Command__V1__Command *c,
+                   struct arena *arena, struct applied *out);
+/* After the last step of a->sequenced. revision_before: of the store. */
+void session_record(struct applier *a, int64_t revision_before,
+                    struct arena *arena, struct applied *out);
+/* Before a lease ends: note the removal of its slots. */
+void session_end(struct applier *a, int64_t lease);
+/* Before the changeset is taken: add the slots that have changed. */
+void sessions_store(struct applier *a);
 
 #endif

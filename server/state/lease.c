@@ -4,6 +4,7 @@
  */
 #include "server/state/lease.h"
 
+#include <endian.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -18,14 +19,19 @@ struct attachment {
     uint8_t bytes[]; /* the lease's id, then the key */
 };
 
+struct slot {
+    struct lease_slot kept; /* the bytes of its outcome are from malloc */
+    SLIST_ENTRY(slot) link;
+    bool is_unstored; /* then it is in that list of struct leases */
+    LIST_ENTRY(slot) unstored_link;
+};
+
 /* Big-endian with the sign turned: bytewise order is order by value. */
 static void put_id(uint8_t *to, int64_t id)
 {
-    uint64_t u = (uint64_t)id ^ (UINT64_C(1) << 63);
+    uint64_t u = htobe64((uint64_t)id ^ (UINT64_C(1) << 63));
 
-    for (int i = 0; i < ID_BYTES; i++) {
-        to[i] = (uint8_t)(u >> (56 - 8 * i));
-    }
+    memcpy(to, &u, ID_BYTES);
 }
 
 struct lease *lease_find(const struct leases *ls, int64_t id)
@@ -52,11 +58,26 @@ static void free_item(struct index_item *item)
     free(item);
 }
 
+/* What it counts in its share. */
+static size_t weight(const struct lease *l)
+{
+    return l->used_slots != 0 ? (size_t)__builtin_popcountll(l->used_slots) : 1;
+}
+
 static void free_lease(struct index_item *item)
 {
     struct lease *l = (struct lease *)item;
+    struct slot *s;
 
-    budget_subtract(l->share, 1);
+    while ((s = SLIST_FIRST(&l->slots)) != NULL) {
+        SLIST_REMOVE_HEAD(&l->slots, link);
+        if (s->is_unstored) {
+            LIST_REMOVE(s, unstored_link);
+        }
+        free((void *)s->kept.outcome.data);
+        free(s);
+    }
+    budget_subtract(l->share, weight(l));
     free(l);
 }
 
@@ -91,9 +112,9 @@ void lease_count_for(struct leases *ls, int64_t id, const char *user,
     struct lease *l = lease_find(ls, id);
 
     ASSERT(l != NULL);
-    budget_subtract(l->share, 1);
+    budget_subtract(l->share, weight(l));
     l->share = budget_open_client(&ls->shares, user, peer);
-    budget_add(l->share, 1);
+    budget_add(l->share, weight(l));
     budget_close(l->share);
 }
 
@@ -367,4 +388,82 @@ size_t leases_ids_from(const struct leases *ls, int64_t from, int64_t *ids,
         item = index_next(&cursor);
     }
     return n;
+}
+
+/* ---- slots --------------------------------------------------------------- */
+
+uint64_t lease_used_slots(const struct leases *ls, int64_t id)
+{
+    const struct lease *l = lease_find(ls, id);
+
+    return l != NULL ? l->used_slots : 0;
+}
+
+static struct slot *find_slot(const struct lease *l, int64_t slot)
+{
+    struct slot *s = SLIST_FIRST(&l->slots);
+
+    while (s != NULL && s->kept.slot != slot) {
+        s = SLIST_NEXT(s, link);
+    }
+    return s;
+}
+
+const struct lease_slot *lease_find_slot(const struct leases *ls, int64_t id,
+                                         int64_t slot)
+{
+    const struct lease *l = lease_find(ls, id);
+    const struct slot *s = l != NULL ? find_slot(l, slot) : NULL;
+
+    return s != NULL ? &s->kept : NULL;
+}
+
+static struct slot *add_slot(struct lease *l, int64_t slot)
+{
+    struct slot *s = mem_alloc(1, sizeof(*s));
+
+    ASSERT(slot >= 0 && slot < LEASE_SLOTS);
+    if (l->used_slots != 0) {
+        budget_add(l->share, 1);
+    }
+    l->used_slots |= UINT64_C(1) << slot;
+    SLIST_INSERT_HEAD(&l->slots, s, link);
+    return s;
+}
+
+bool lease_set_slot(struct leases *ls, const struct lease_slot *to,
+                    bool is_stored)
+{
+    struct lease *l = lease_find(ls, to->lease);
+    size_t size = to->outcome.size;
+    struct slot *s;
+
+    if (l == NULL) {
+        return false;
+    }
+    s = find_slot(l, to->slot);
+    if (s == NULL) {
+        s = add_slot(l, to->slot);
+    }
+    free((void *)s->kept.outcome.data);
+    s->kept = *to;
+    s->kept.outcome.data =
+        size > 0 ? memcpy(mem_alloc(size, 1), to->outcome.data, size) : NULL;
+    if (!is_stored && !s->is_unstored) {
+        s->is_unstored = true;
+        LIST_INSERT_HEAD(&ls->unstored_slots, s, unstored_link);
+    }
+    return true;
+}
+
+const struct lease_slot *leases_take_unstored_slot(struct leases *ls)
+{
+    struct slot *s = LIST_FIRST(&ls->unstored_slots);
+
+    if (s == NULL) {
+        return NULL;
+    }
+    LIST_REMOVE(s, unstored_link);
+    s->is_unstored = false;
+    return &s->kept;
 }

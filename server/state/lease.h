@@ -97,6 +97,37 @@ size_t lease_keys_from(const struct leases *ls, int64_t id, struct slice from,
 size_t leases_ids_from(const struct leases *ls, int64_t from, int64_t *ids,
                        size_t n_max);
 
+/* ---- replicated: the slots of a session ---------------------------------- */
+
+/*
+ * A lease is also a session for exactly-once writes (session.c). The sequence
+ * of a write chooses a slot, which keeps the outcome of its last write until
+ * the lease ends. A slot needs about as much memory as a lease, so each one
+ * after the first counts as a lease in the shares.
+ */
+#define LEASE_SLOTS 64
+
+struct lease_slot {
+    int64_t lease;
+    int64_t slot; /* sequence % LEASE_SLOTS */
+    int64_t sequence;
+    uint64_t request_hash;
+    enum status status;
+    int64_t revision;     /* of the store after the write */
+    struct slice outcome; /* a packed Outcome of command.proto */
+};
+
+/* Bit i is set if slot i is in use. 0: none is, or there is no such lease. */
+uint64_t lease_used_slots(const struct leases *ls, int64_t id);
+/* NULL: it is not in use. Good until it is set, or the lease ends. */
+const struct lease_slot *lease_find_slot(const struct leases *ls, int64_t id,
+                                         int64_t slot);
+/* s is copied. is_stored: state.db has it. False: there is no such lease. */
+bool lease_set_slot(struct leases *ls, const struct lease_slot *s,
+                    bool is_stored);
+/* A slot that state.db lacks; from now on it counts as stored. NULL: none. */
+const struct lease_slot *leases_take_unstored_slot(struct leases *ls);
+
 /* ---- timed: the leader's clock ------------------------------------------- */
 
 /*

@@ -61,6 +61,7 @@ void command_continue_revoke(struct applier *a)
     }
     applier_settle(a); /* detaches them */
     record_end(a, a->revoking, 0);
+    session_end(a, a->revoking);
     st = lease_revoke(a->leases, a->revoking);
     ASSERT(st == ST_OK);
     a->figures.leases_revoked++;
@@ -86,6 +87,7 @@ enum status command_lease_grant(struct applier *a,
     if (st == ST_OK) {
         out->lease_grant.id = rq->id;
         out->lease_grant.ttl = lease_ttl_s(a->leases, rq->id);
+        out->lease_grant.granted_index = a->index + 1;
     }
     return st;
 }

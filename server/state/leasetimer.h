@@ -19,9 +19,11 @@ struct lease {
     int64_t id, ttl_s;
     uint64_t granted_index;   /* of the entry that granted it */
     uint64_t recorded_ms;     /* its end, in lease time; 0: not recorded */
-    struct budget *share;     /* a level of leases.shares; it counts 1 there */
+    struct budget *share;     /* a level of leases.shares; it counts there */
     uint64_t number;          /* of its grant or last renewal on this member */
     uint64_t expected_revoke; /* see lease_expect_revoke() */
+    uint64_t used_slots;      /* see lease_used_slots() */
+    SLIST_HEAD(, slot) slots;
     /* While the clock runs: */
     bool fresh;
     bool was_renewed; /* or granted before this member led */
@@ -38,6 +40,7 @@ TAILQ_HEAD(lease_list, lease);
 struct leases {
     struct index *by_id;
     struct index *attachments;
+    LIST_HEAD(, slot) unstored_slots;
     struct budget shares; /* in leases; not replicated */
     uint64_t time_ms;     /* the lease time */
     size_t n_recorded;

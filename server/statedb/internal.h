@@ -42,6 +42,7 @@
 enum table_id {
     T_LEASES,
     T_LEASE_TIMES,
+    T_SLOTS,
     T_MEMBERS,
     T_REMOVED,
     T_AUTH,
@@ -73,6 +74,9 @@ extern const struct table statedb_tables[T_COUNT];
                    ", checksum) VALUES " FOUR_REVISIONS ", " FOUR_REVISIONS    \
                    ", " FOUR_REVISIONS ", " FOUR_REVISIONS)                    \
     X(CLEAR_MEMBERS, "DELETE FROM members RETURNING checksum")                 \
+    X(GET_SLOT,                                                                \
+      "SELECT checksum FROM session_slots WHERE lease = ? AND slot = ?")       \
+    X(SET_SLOT, "REPLACE INTO session_slots VALUES (?, ?, ?, ?, ?, ?, ?, ?)")  \
     X(SET_CHECKS, "UPDATE checks SET rows = ?, state = ?")                     \
     X(GET_CHECKS, "SELECT rows, state FROM checks")                            \
     X(SET_STATE,                                                               \

@@ -48,6 +48,8 @@ static bool load_row(struct applier *a, enum table_id t,
     case T_LEASE_TIMES:
         return applier_load_lease_time(a, row->lease_time.id,
                                        row->lease_time.ms);
+    case T_SLOTS:
+        return applier_load_slot(a, &row->slot);
     case T_MEMBERS:
         load_member(a, &row->member);
         return true;

@@ -14,6 +14,10 @@ const struct table statedb_tables[T_COUNT] = {
                   "id, ttl, granted_index", 1, 3},
     [T_LEASE_TIMES] = {"lease_times", CHANGESET_LEASE_TIME, "id", "id, ms", 1,
                        2},
+    [T_SLOTS] = {"session_slots", CHANGESET_SLOT, "lease, slot",
+                 "lease, slot, sequence, request_hash, status, revision, "
+                 "outcome",
+                 2, 7},
     [T_MEMBERS] = {"members", CHANGESET_MEMBER, "id",
                    "id, is_learner, auto_promote, replaces, store_id, name, "
                    "peer_urls, client_urls, peer_key",

@@ -30,7 +30,7 @@ static bool add_row(struct statedb *db, enum table_id t,
            sql_run(db->q[Q_ADD + t]);
 }
 
-/* Run one that deletes rows and returns their checksums. */
+/* Run one that returns the checksums of rows that go away. */
 static bool remove_rows(struct statedb *db, sqlite3_stmt *q)
 {
     while (sqlite3_step(q) == SQLITE_ROW) {
@@ -113,6 +113,16 @@ static bool remove_compacted(struct statedb *db)
     return true;
 }
 
+/* There may be one for each write of a client. DELETE with RETURNING would cost
+ * twice as much as these two statements. */
+static bool write_slot(struct statedb *db, const struct changeset_row *row)
+{
+    return statedb_bind_row(db->q[Q_GET_SLOT], 1, row, 2) &&
+           remove_rows(db, db->q[Q_GET_SLOT]) &&
+           bind_new_row(db, db->q[Q_SET_SLOT], 1, T_SLOTS, row) &&
+           sql_run(db->q[Q_SET_SLOT]);
+}
+
 static bool write_configuration(struct statedb *db, struct slice encoded)
 {
     sqlite3_stmt *q = db->q[Q_SET_CONFIGURATION];
@@ -137,6 +147,10 @@ static bool write_row(struct statedb *db, const struct changeset_row *row)
     case CHANGESET_LEASE_TIME:
         return remove_row(db, T_LEASE_TIMES, row) &&
                (row->lease_time.ms == 0 || add_row(db, T_LEASE_TIMES, row));
+    case CHANGESET_SLOT:
+        return write_slot(db, row);
+    case CHANGESET_SLOT_REMOVED:
+        return remove_row(db, T_SLOTS, row);
     case CHANGESET_MEMBERS_CLEARED:
         return remove_rows(db, db->q[Q_CLEAR_MEMBERS]);
     case CHANGESET_MEMBER:

@@ -22,6 +22,19 @@
 
 /* ---- what to do with a call ---------------------------------------------- */
 
+static void note_sequence(struct fake *f, struct rpc_call *c)
+{
+    size_t used = strlen(f->sequences);
+    struct slice session, sequence;
+
+    if (rpc_call_metadata(c, "pawl-session", &session) &&
+        rpc_call_metadata(c, "pawl-sequence", &sequence)) {
+        snprintf(f->sequences + used, sizeof(f->sequences) - used, "%.*s/%.*s ",
+                 (int)session.size, (const char *)session.data,
+                 (int)sequence.size, (const char *)sequence.data);
+    }
+}
+
 /* True: send the normal response. False: the call was handled. */
 static bool begin(struct rpc_call *c, enum fake_method m)
 {
@@ -30,6 +43,7 @@ static bool begin(struct rpc_call *c, enum fake_method m)
 
     pthread_mutex_lock(&f->mutex);
     f->calls[m]++;
+    note_sequence(f, c);
     if (rpc_call_deadline(c) != 0) {
         f->time_left_ms = rpc_call_deadline(c) - clock_ms();
     }
@@ -38,7 +52,10 @@ static bool begin(struct rpc_call *c, enum fake_method m)
         step = f->steps[m][f->next_step[m]++];
     }
     pthread_mutex_unlock(&f->mutex);
-    if (step.how == FAKE_FAIL) {
+    if (step.how == FAKE_RECORDED) {
+        rpc_call_set_metadata(c, "pawl-recorded", "true");
+    }
+    if (step.how == FAKE_FAIL || step.how == FAKE_RECORDED) {
         rpc_call_finish(c, step.code, step.text);
     }
     if (step.how == FAKE_DROP) {
@@ -280,6 +297,22 @@ static void on_grant(struct rpc_call *c, const ProtobufCMessage *m)
         to.header = &h;
         to.id = r->id != 0 ? r->id : 0x77;
         to.ttl = r->ttl;
+        rpc_call_reply(c, &to.base);
+    }
+}
+
+/* The sessions are "s1", "s2", ... with the leases 1, 2, ... */
+static void on_open(struct rpc_call *c, const ProtobufCMessage *m)
+{
+    struct fake *f = rpc_call_service(c);
+    Pawl__V1__OpenResponse to = PAWL__V1__OPEN_RESPONSE__INIT;
+
+    if (!f->has_sessions) {
+        rpc_call_finish(c, GRPC_UNIMPLEMENTED, "unknown service");
+    } else if (begin(c, FAKE_OPEN)) {
+        to.lease = fake_calls(f, FAKE_OPEN);
+        to.ttl = ((const Etcdserverpb__LeaseGrantRequest *)m)->ttl;
+        to.session = arena_printf(rpc_call_arena(c), "s%d", (int)to.lease);
         rpc_call_reply(c, &to.base);
     }
 }
@@ -582,6 +615,7 @@ static const struct rpc_method pawl_methods[] = {
     UNARY("/pawl.v1.KV/DeleteRange", etcdserverpb__delete_range_request,
           on_delete),
     UNARY("/pawl.v1.KV/Txn", etcdserverpb__txn_request, on_txn),
+    UNARY("/pawl.v1.Session/Open", etcdserverpb__lease_grant_request, on_open),
     UNARY("/pawl.v1.Lock/Acquire", pawl__v1__acquire_request, on_acquire),
     UNARY("/pawl.v1.Lock/Release", pawl__v1__release_request, on_release),
     UNARY("/pawl.v1.Lock/Check", pawl__v1__check_request, on_check),

@@ -27,14 +27,16 @@ enum fake_method {
     FAKE_CHECK,
     FAKE_SNAPSHOT,
     FAKE_LOGIN,
+    FAKE_OPEN,
     FAKE_METHODS
 };
 
 enum fake_response {
     FAKE_RESPOND,
-    FAKE_FAIL,   /* with code and text */
-    FAKE_DROP,   /* lose all connections, listen again on the same port */
-    FAKE_SILENT, /* never respond */
+    FAKE_FAIL,     /* with code and text */
+    FAKE_DROP,     /* lose all connections, listen again on the same port */
+    FAKE_SILENT,   /* never respond */
+    FAKE_RECORDED, /* as FAKE_FAIL, and the session has recorded that */
 };
 
 struct fake_step {
@@ -64,6 +66,9 @@ struct fake {
     size_t n_steps[FAKE_METHODS], next_step[FAKE_METHODS];
     unsigned calls[FAKE_METHODS];
     uint64_t time_left_ms; /* that the last call with a deadline had */
+    /* "SESSION/SEQUENCE " for each request that had them. */
+    char sequences[FAKE_BYTES];
+    _Atomic bool has_sessions; /* else Open is not implemented */
 
     /* the one pair that it stores */
     uint8_t key[FAKE_BYTES], value[FAKE_BYTES];

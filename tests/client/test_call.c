@@ -510,13 +510,13 @@ END_TEST
 
 START_TEST(write_after_one_without_a_response_uses_a_new_connection)
 {
-    ck_assert_int_eq(get("k"), PAWL_OK);
+    ck_assert_int_eq(put("k", "first"), PAWL_OK);
     ck_assert_uint_eq(fake_lose_silently(&one), 1);
     pawl_set_call_timeout(p, 100);
     ck_assert_int_eq(put("k", "lost"), PAWL_MAYBE_APPLIED);
     pawl_set_call_timeout(p, 5000);
     ck_assert_int_eq(put("k", "v"), PAWL_OK);
-    ck_assert_uint_eq(fake_calls(&one, FAKE_PUT), 1);
+    ck_assert_uint_eq(fake_calls(&one, FAKE_PUT), 2);
 }
 END_TEST
 

@@ -10,6 +10,7 @@
 #include "etcd/health.pb-c.h"
 #include "etcd/v3election.pb-c.h"
 #include "etcd/v3lock.pb-c.h"
+#include "proto/base/bytes.h"
 #include "proto/json/json.h"
 #include "server/login/tokens.h"
 
@@ -117,6 +118,7 @@ static const ProtobufCMessageDescriptor *response_of(const char *path)
         &pawl__v1__lock__descriptor,
         &pawl__v1__kv__descriptor,
         &pawl__v1__history__descriptor,
+        &pawl__v1__session__descriptor,
         &pawl__v1__cluster__descriptor,
         &pawl__v1__maintenance__descriptor,
     };
@@ -161,10 +163,18 @@ void (*users_on_response)(const ProtobufCMessage *m);
 static void on_message(struct rpc_call *c, const ProtobufCMessage *m)
 {
     struct users_call *x = rpc_call_context(c);
+    struct slice session;
 
     x->n_messages++;
     if (users_on_response != NULL) {
         users_on_response(m);
+    }
+    if (protobuf_c_message_get_packed_size(m) <= sizeof(x->response)) {
+        x->response_size = protobuf_c_message_pack(m, x->response);
+    }
+    if (rpc_call_metadata(c, "pawl-session", &session)) {
+        snprintf(x->session, sizeof(x->session), "%.*s", (int)session.size,
+                 (const char *)session.data);
     }
     if (m->descriptor == &etcdserverpb__watch_response__descriptor) {
         snprintf(x->text, sizeof(x->text), "%s",
@@ -180,6 +190,7 @@ static void on_close(struct rpc_call *c, enum grpc_code code, const char *text,
     (void)maybe_processed;
     x->closed = true;
     x->code = code;
+    x->is_recorded = rpc_call_metadata(c, "pawl-recorded", &(struct slice){0});
     snprintf(x->text, sizeof(x->text), "%s", text);
 }
 
@@ -213,19 +224,25 @@ static char *token_of(const char *user)
     return tokens_issue(t, a, who, index + 1, (struct tokens_time){0});
 }
 
+const char *users_metadata[9];
+
 void users_start(struct users_call *x, const char *method, const char *user,
                  const char *request)
 {
     static const struct rpc_call_events events = {on_message, on_close};
-    struct rpc_metadata metadata = {.name = "token"};
+    struct rpc_metadata metadata[5];
     char *token = user != NULL ? token_of(user) : NULL;
+    size_t n = 0;
 
+    for (const char **m = users_metadata; *m != NULL; m += 2) {
+        metadata[n++] = (struct rpc_metadata){m[0], slice_of_text(m[1])};
+    }
     if (token != NULL) {
-        metadata.value = (struct slice){(const uint8_t *)token, strlen(token)};
+        metadata[n++] = (struct rpc_metadata){"token", slice_of_text(token)};
     }
     *x = (struct users_call){0};
     x->call = rpc_call_start(one_node.channel, method, response_of(method),
-                             &metadata, token != NULL ? 1 : 0, 0, &events, x);
+                             metadata, n, 0, &events, x);
     free(token);
     users_send(x, method, request);
     if (!users_method(method)->client_streams) {

@@ -47,10 +47,17 @@ struct users_call {
     enum grpc_code code;
     /* Of the error; or why a watch was canceled. */
     char text[200];
+    /* The last message, packed again; empty if it is larger. */
+    uint8_t response[1024];
+    size_t response_size;
+    char session[40]; /* the metadata pawl-session of the response */
+    bool is_recorded; /* it has the metadata pawl-recorded */
 };
 
 /* Called with each message that a call receives; may be NULL. */
 extern void (*users_on_response)(const ProtobufCMessage *m);
+/* More metadata of all further requests: names and values, up to a NULL. */
+extern const char *users_metadata[9];
 
 /* Send a request with a token of that user; NULL: without one; "invalid": with
  * a wrong one. Streams of requests stay open. */

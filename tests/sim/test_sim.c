@@ -204,6 +204,8 @@ START_TEST(sample_of_whole_nodes_has_every_kind_of_fault)
         {&sum.unknown, 16},
         {&sum.txns, 50},
         {&sum.txns_else, 10},
+        {&sum.increments, 50},
+        {&sum.replays, 10},
         {&sum.watch_streams, 20},
         {&sum.events, 100},
         {&sum.fragments, 20},

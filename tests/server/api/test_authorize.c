@@ -133,6 +133,8 @@ static const struct row {
 
     {LEASE "LeaseGrant", "nina", "{\"TTL\":10}", NULL},
     {LEASE "LeaseGrant", NULL, "{\"TTL\":10}", NOBODY},
+    {"/pawl.v1.Session/Open", "nina", "{\"TTL\":10}", NULL},
+    {"/pawl.v1.Session/Open", NULL, "{\"TTL\":10}", NOBODY},
     {LEASE "LeaseRevoke", "anna", "{\"ID\":11}", NULL},
     {LEASE "LeaseRevoke", "anna", "{\"ID\":12}", DENIED},
     {LEASE "LeaseRevoke", "anna", "{\"ID\":13}", DENIED},

@@ -20,7 +20,7 @@ bool call_is_for(const struct op *op)
 {
     return op->kind == OP_TXN || op->kind == OP_COMPACT ||
            op->kind == OP_ACQUIRE || op->kind == OP_PROCLAIM ||
-           op->kind == OP_LEADER ||
+           op->kind == OP_LEADER || op->kind == OP_INCREMENT ||
            (op->kind == OP_RELEASE && op->service != LOCKS_PAWL);
 }
 
@@ -127,6 +127,9 @@ void call_start(struct process *p, const struct op *op, struct ask *a,
         calls_send_request(p, "/etcdserverpb.KV/Txn",
                            &txn_build(p->cluster, op, arena)->base, a);
         break;
+    case OP_INCREMENT:
+        counter_increment(p, op, a, arena);
+        break;
     case OP_COMPACT:
         compact.revision = op->revision;
         compact.physical = op->wait_ms > 0;
@@ -158,6 +161,8 @@ static const enum status results[] = {
     ST_LOCK_WAIT_TIMEOUT,  ST_ELECTION_NOT_LEADER,
     ST_ELECTION_NO_LEADER, ST_KEY_NOT_FOUND,
     ST_LOCK_KEY_LEASE,     ST_LOCK_KEY_TWICE,
+    ST_UNKNOWN_SESSION,    ST_OLD_SEQUENCE,
+    ST_RESPONSE_LOST,
 };
 
 /* Refused before it was proposed, or never proposed to a leader. */
@@ -420,6 +425,8 @@ struct op_answer call_answer(struct process *p, uint64_t attempt,
     observe_response(p);
     if (op.kind == OP_TXN) {
         read_txn(p, attempt, &op, &arena, reply, size, &a);
+    } else if (op.kind == OP_INCREMENT) {
+        a = counter_check_response(p, attempt, &arena, reply, size);
     } else if (op.kind == OP_ACQUIRE) {
         read_grant(p, &op, &arena, reply, size, &a);
     } else if (op.kind == OP_PROCLAIM) {

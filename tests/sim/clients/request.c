@@ -135,6 +135,7 @@ static void take_outcome(const struct request *rq, const struct applied *r,
         break;
     case OP_GRANT:
         a->ttl_s = r->lease_grant.ttl;
+        a->granted_index = r->lease_grant.granted_index;
         break;
     default:
         break;

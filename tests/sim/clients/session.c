@@ -33,6 +33,7 @@ static const struct {
     [OP_LEADER] = {"leader", false, true},
     [OP_TXN] = {"txn", true, false},
     [OP_COMPACT] = {"compaction", true, true},
+    [OP_INCREMENT] = {"increment", true, true},
 };
 
 const char *op_name(enum op_kind kind)
@@ -189,7 +190,7 @@ static void grant(struct cluster *c, unsigned k)
 {
     struct op *op = op_new(c, k, OP_GRANT);
 
-    op->lease = c->sessions[k].role == 1 && draws(c, 50)
+    op->lease = c->sessions[k].role != 2 && draws(c, 50)
                     ? own_lease(k)
                     : 0x1000 + (int64_t)c->n_ops;
     op->ttl_s = (int64_t)cluster_between(c, 1, (uint64_t)c->options.ttl_max_s);
@@ -387,6 +388,22 @@ static void use_lock(struct cluster *c, unsigned k)
     }
 }
 
+static void use_counter(struct cluster *c, unsigned k)
+{
+    struct session *s = &c->sessions[k];
+    struct op *op;
+
+    if (s->lease == 0 || draws(c, 3)) {
+        forget_lease(s);
+        grant(c, k);
+        return;
+    }
+    op = op_new(c, k, OP_INCREMENT);
+    op->lease = s->lease;
+    op->granted_index = s->granted_index;
+    begin(c, op);
+}
+
 void session_begin(struct cluster *c, unsigned client)
 {
     struct session *s = &c->sessions[client];
@@ -408,6 +425,9 @@ void session_begin(struct cluster *c, unsigned client)
         break;
     case 1:
         use_lease(c, client);
+        break;
+    case 3:
+        use_counter(c, client);
         break;
     default:
         use_lock(c, client);
@@ -633,7 +653,13 @@ static void conclude(struct cluster *c, const struct op *op)
     case OP_GRANT:
         if (a->status == ST_OK) {
             s->lease = 0;
+            s->granted_index = a->granted_index;
             take_lease(c, op, a->ttl_s);
+        }
+        break;
+    case OP_INCREMENT:
+        if (a->status == ST_UNKNOWN_SESSION) {
+            forget_lease(s);
         }
         break;
     case OP_KEEP_ALIVE:
@@ -721,6 +747,7 @@ static void count(struct cluster *c, const struct op *op)
     switch (op->kind) {
     case OP_PUT:
     case OP_DELETE:
+    case OP_INCREMENT:
         c->figures.writes++;
         break;
     case OP_ACQUIRE:

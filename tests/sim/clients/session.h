@@ -2,7 +2,8 @@
  * session.h - the clients of a cluster of whole nodes, their operations and the
  * responses. Each client has one operation at a time, and beside it keeps its
  * lease alive. Clients retry as libpawl does: operations that certainly had no
- * effect, reads, and what is idempotent; never a write with an unknown outcome.
+ * effect, reads, and what is idempotent. A write with an unknown outcome is
+ * repeated only if it has a sequence.
  */
 #ifndef TESTS_SIM_SESSION_H
 #define TESTS_SIM_SESSION_H
@@ -31,6 +32,7 @@ enum op_kind {
     OP_LEADER,
     OP_TXN,
     OP_COMPACT,
+    OP_INCREMENT, /* an exactly-once write: counter.h */
 };
 
 /* Of locks and elections; all use the same queue. */
@@ -59,6 +61,7 @@ struct op_answer {
     bool acquired;
     bool changed; /* of a transaction: something */
     int64_t token;
+    raft_index granted_index; /* of a lease */
 };
 
 #define QUEUE_LEASES 3
@@ -86,7 +89,10 @@ struct op {
     uint64_t wait_ms;
     uint64_t txn_seed; /* see txn.h */
     int64_t revision;  /* asked for */
-    uint64_t attempt;  /* the newest; see struct attempt */
+    /* Of an increment: its session with lease, and the entry that executed it
+     * (0: none so far). Its sequence follows from the number of the op. */
+    raft_index granted_index, executed;
+    uint64_t attempt; /* the newest; see struct attempt */
     unsigned tries;
     struct op_answer answer;
 };
@@ -102,10 +108,11 @@ struct attempt {
 struct session {
     uint64_t op, keepalive; /* under way; 0: none */
     unsigned hint;
-    unsigned role;          /* 0 keys, 1 leases, 2 locks */
-    int64_t lease, ttl_s;   /* 0: has none */
-    uint64_t safe_until_us; /* it may count on its lease until then */
-    bool keepalive_due;     /* an event for the next one exists */
+    unsigned role;            /* 0 keys, 1 leases, 2 locks, 3 the counter */
+    int64_t lease, ttl_s;     /* 0: has none */
+    raft_index granted_index; /* of that lease, if it came from OP_GRANT */
+    uint64_t safe_until_us;   /* it may count on its lease until then */
+    bool keepalive_due;       /* an event for the next one exists */
     unsigned lock;
     enum lock_service service; /* that gave it */
     char lock_key[MODEL_KEY_SIZE];

@@ -192,8 +192,8 @@ static void grant(struct model *m, int64_t id, int64_t ttl_s)
 {
     m->leases =
         grow(m->leases, &m->room_leases, m->n_leases, sizeof *m->leases);
-    m->leases[m->n_leases++] =
-        (struct model_lease){id, ttl_s > 0 ? ttl_s : 1, m->index};
+    m->leases[m->n_leases++] = (struct model_lease){
+        .id = id, .ttl_s = ttl_s > 0 ? ttl_s : 1, .granted_index = m->index};
     m->content += model_lease_part(id, ttl_s > 0 ? ttl_s : 1);
 }
 
@@ -624,6 +624,27 @@ static void apply_change(struct model *m, const command *c,
     }
 }
 
+/* False: it is not executed. Each such command is a transaction that reads. */
+static bool admit_sequence(struct model *m,
+                           const Pawl__Command__V1__Sequence *s,
+                           struct model_outcome *out)
+{
+    struct model_lease *l = find_lease(m, s->lease);
+
+    if (l == NULL || l->granted_index != s->granted_index) {
+        out->status = ST_UNKNOWN_SESSION;
+    } else if (s->number < l->sequence) {
+        out->status = ST_OLD_SEQUENCE;
+    } else if (s->number > l->sequence) {
+        l->sequence = s->number;
+        l->written_index = m->index;
+        return true;
+    } else if (m->outcomes[l->written_index].revision <= m->compacted) {
+        out->status = ST_RESPONSE_LOST;
+    }
+    return false;
+}
+
 static void apply_command(struct model *m, const struct raft_entry *e,
                           struct model_outcome *out)
 {
@@ -643,7 +664,8 @@ static void apply_command(struct model *m, const struct raft_entry *e,
     if (c->fence != NULL) {
         out->status = check_fence(m, c->fence);
     }
-    if (out->status == ST_OK) {
+    if (out->status == ST_OK &&
+        (c->sequence == NULL || admit_sequence(m, c->sequence, out))) {
         apply_change(m, c, out, &changes);
     }
     m->revision += changes > 0;

@@ -48,6 +48,9 @@ struct model_outcome {
 struct model_lease {
     int64_t id, ttl_s;
     raft_index granted_index;
+    /* The last write of its session. Clients use one slot. */
+    int64_t sequence;
+    raft_index written_index;
 };
 
 /* Of one lock name: what fencing promises of it (O10). */

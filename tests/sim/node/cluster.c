@@ -215,8 +215,9 @@ static uint64_t reference_content(struct cluster *c)
 static void compare(struct cluster *c, const struct raft_entry *e,
                     const struct model_outcome *m, const struct applied *r)
 {
-    const char *what = m->status != r->status               ? "status"
-                       : m->revision != r->revision         ? "revision"
+    const char *what = m->status != r->status ? "status"
+                       : m->revision != r->revision && !r->is_replay
+                           ? "revision"
                        : m->content != reference_content(c) ? "content"
                                                             : NULL;
 
@@ -280,6 +281,7 @@ void cluster_commit(struct cluster *c, const struct raft_entry *e)
               e->index, e->term, (int)m->status, m->revision,
               m->expired != 0 ? ", a lease ends" : "");
     }
+    counter_note(c, op);
     elections_note(c, m, op != NULL && op->attacks_queue);
     if (m->granted != 0) {
         session_granted(c, m->granted);
@@ -757,6 +759,7 @@ bool cluster_run(struct cluster *c)
     }
     if (!c->oracle.failed) {
         histories_check(c);
+        counter_check(c);
     }
     sum_up(c);
     return !c->oracle.failed;
@@ -853,7 +856,7 @@ struct cluster *cluster_new(const struct run_options *o)
     }
     found(c);
     for (unsigned k = 0; k < o->n_clients; k++) {
-        c->sessions[k].role = (unsigned)cluster_between(c, 0, 2);
+        c->sessions[k].role = (unsigned)cluster_between(c, 0, 3);
     }
     return c;
 }

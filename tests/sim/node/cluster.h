@@ -12,6 +12,7 @@
 #define TESTS_SIM_CLUSTER_H
 
 #include "tests/sim/check/oracle.h"
+#include "tests/sim/clients/counter.h"
 #include "tests/sim/clients/elections.h"
 #include "tests/sim/clients/request.h"
 #include "tests/sim/clients/session.h"
@@ -37,6 +38,7 @@ struct cluster_figures { /* uint64_t only: they are added up as an array */
         txns_else;
     /* Writes to lock queues: applied, refused, ended a grant. */
     uint64_t attacks, attacks_refused, locks_broken;
+    uint64_t increments, replays; /* executed; responses that were repeated */
     uint64_t watch_streams, events, fragments, progress, watches_compacted;
     /* Needed, sent, installed; found installed after a crash. */
     uint64_t snapshots_asked, snapshot_copies, snapshots_sent,

@@ -95,7 +95,8 @@ void calls_send_request(struct process *p, const char *path,
 {
     struct rpc_call *c = call_new(p, path, a);
 
-    c->method->on_message(c, receive(c, m, &c->arena));
+    c->request = receive(c, m, &c->arena);
+    c->method->on_message(c, c->request);
 }
 
 void calls_open_stream(struct process *p, const char *path, struct ask *a)

@@ -904,8 +904,7 @@ void rpc_call_set_caller(struct rpc_call *c, void *caller)
 
 const ProtobufCMessage *rpc_call_request(const struct rpc_call *c)
 {
-    (void)c;
-    return NULL;
+    return c->request;
 }
 
 /* Texts for log lines, which are not used here. */
@@ -991,6 +990,14 @@ bool rpc_call_metadata(const struct rpc_call *c, const char *name,
 {
     *value = (struct slice){0};
     return ask_metadata(c, name, value);
+}
+
+void rpc_call_set_metadata(struct rpc_call *c, const char *name,
+                           const char *value)
+{
+    (void)c;
+    (void)name;
+    (void)value;
 }
 
 /* None has a deadline. */

@@ -38,6 +38,7 @@ struct rpc_call {
     void *context;
     struct arena arena;
     size_t request_bytes;
+    const ProtobufCMessage *request; /* of a unary call of a client */
 };
 
 /* NULL: the server has no such method. */

@@ -1,0 +1,83 @@
+/*
+ * session.c - see session.h. A session is written as the id of its lease in
+ * hexadecimal, a dot, and the index of the grant.
+ */
+#include "server/api/session.h"
+
+#include <inttypes.h>
+#include <string.h>
+#include <xxhash.h>
+
+#include "proto/base/text.h"
+
+bool service_has_sequence(const struct rpc_call *c)
+{
+    struct slice value;
+
+    return rpc_call_metadata(c, "pawl-sequence", &value) ||
+           rpc_call_metadata(c, "pawl-session", &value);
+}
+
+static bool parse_session(struct slice text, Pawl__Command__V1__Sequence *s)
+{
+    const uint8_t *dot =
+        text.size > 0 ? memchr(text.data, '.', text.size) : NULL;
+    struct slice id = {text.data, dot != NULL ? (size_t)(dot - text.data) : 0};
+    uint64_t lease;
+
+    if (!text_to_number(id, 16, &lease)) {
+        return false;
+    }
+    s->lease = (int64_t)lease;
+    return text_to_number((struct slice){dot + 1, text.size - id.size - 1}, 10,
+                          &s->granted_index);
+}
+
+bool service_parse_sequence(const struct rpc_call *c,
+                            Pawl__Command__V1__Sequence *s)
+{
+    struct slice session, sequence;
+    uint64_t number;
+
+    pawl__command__v1__sequence__init(s);
+    if (!rpc_call_metadata(c, "pawl-sequence", &sequence) ||
+        !rpc_call_metadata(c, "pawl-session", &session) ||
+        !text_to_number(sequence, 10, &number) || number > INT64_MAX) {
+        return false;
+    }
+    s->number = (int64_t)number;
+    return parse_session(session, s);
+}
+
+struct hasher {
+    ProtobufCBuffer buffer; /* first */
+    uint64_t hash;
+};
+
+static void hash_piece(ProtobufCBuffer *b, size_t size, const uint8_t *data)
+{
+    struct hasher *h = (struct hasher *)b;
+
+    h->hash = XXH64(data, size, h->hash);
+}
+
+/* The command would not do: the member chooses a part of it, such as the id of
+ * a lease. */
+uint64_t service_hash_request(const struct rpc_call *c,
+                              Pawl__Command__V1__Command__ChangeCase kind)
+{
+    struct hasher h = {.buffer = {hash_piece}};
+
+    /* Each attempt to acquire has another wait_ms, and none is replayed. */
+    if (kind != PAWL__COMMAND__V1__COMMAND__CHANGE_LOCK_ACQUIRE) {
+        protobuf_c_message_pack_to_buffer(rpc_call_request(c), &h.buffer);
+    }
+    return h.hash;
+}
+
+char *service_session_text(struct rpc_call *c, const struct applied *grant)
+{
+    return arena_printf(rpc_call_arena(c), "%" PRIx64 ".%" PRIu64,
+                        (uint64_t)grant->lease_grant.id,
+                        grant->lease_grant.granted_index);
+}

@@ -1,0 +1,271 @@
+/*
+ * session.c - commands with a sequence are executed once (§6.3).
+ *
+ * A session is a lease, together with the index of its grant: clients choose
+ * ids, so an id may return with empty slots. The sequence of a command is
+ * compared with the last one of its slot (lease.h):
+ *
+ *     higher  the command is executed, and its outcome is recorded, even if it
+ *             is an error
+ *     equal   the outcome is replayed
+ *     lower   refused: so a later write stops an abandoned one for good
+ *
+ * A slot keeps no response, which may have any size. The repeated command
+ * brings the request again, and the history has the pairs that it has read.
+ */
+#include <inttypes.h>
+
+#include "server/state/internal.h"
+
+/* Of an outcome. A transaction with TXN_OPS_MAX deletes fits. */
+#define NUMBERS_MAX 160
+
+#define CHANGE(name) PAWL__COMMAND__V1__COMMAND__CHANGE_##name
+
+typedef Pawl__Command__V1__Command command;
+
+/* With the kind of the command, so that no collision replays another kind. */
+static uint64_t hash_of(const command *c)
+{
+    return c->sequence->request_hash << 8 | (uint8_t)c->change_case;
+}
+
+/* ---- recording ----------------------------------------------------------- */
+
+/* What replay() needs of a command that has succeeded. Returns how many numbers
+ * that are; it may be more than NUMBERS_MAX. */
+static size_t summarize(const command *c, const struct applied *result,
+                        int64_t revision_before, int64_t numbers[NUMBERS_MAX])
+{
+    switch (c->change_case) {
+    case CHANGE(DELETE_RANGE):
+        numbers[0] = result->delete_range.deleted;
+        return 1;
+    case CHANGE(TXN):
+        numbers[0] = revision_before;
+        return 1 + txn_summarize(&result->txn.response, numbers + 1,
+                                 NUMBERS_MAX - 1);
+    case CHANGE(LEASE_GRANT):
+        numbers[0] = result->lease_grant.id;
+        numbers[1] = result->lease_grant.ttl;
+        numbers[2] = (int64_t)result->lease_grant.granted_index;
+        return 3;
+    case CHANGE(LOCK_RELEASE):
+        numbers[0] = result->lock_release.released;
+        return 1;
+    default:
+        return 0;
+    }
+}
+
+static struct slice pack_outcome(int64_t *numbers, size_t n,
+                                 struct arena *arena)
+{
+    Pawl__Command__V1__Outcome m = PAWL__COMMAND__V1__OUTCOME__INIT;
+    uint8_t *data;
+
+    m.numbers = numbers;
+    m.n_numbers = n;
+    data = arena_alloc(arena, protobuf_c_message_get_packed_size(&m.base));
+    return (struct slice){data, protobuf_c_message_pack(&m.base, data)};
+}
+
+static void add_to_digest(struct applier *a, const struct lease_slot *s)
+{
+    const uint64_t numbers[] = {(uint64_t)s->lease, (uint64_t)s->sequence,
+                                s->request_hash, s->status,
+                                (uint64_t)s->revision};
+
+    a->changes->digest +=
+        changeset_digest(numbers, ARRAY_LENGTH(numbers), a->index + 1);
+}
+
+void session_record(struct applier *a, int64_t revision_before,
+                    struct arena *arena, struct applied *out)
+{
+    const command *c = a->sequenced;
+    int64_t numbers[NUMBERS_MAX];
+    size_t n =
+        out->status == ST_OK ? summarize(c, out, revision_before, numbers) : 0;
+    struct lease_slot s = {
+        .lease = c->sequence->lease,
+        .slot = c->sequence->number % LEASE_SLOTS,
+        .sequence = c->sequence->number,
+        .request_hash = hash_of(c),
+        .status = n <= NUMBERS_MAX ? out->status : ST_RESPONSE_LOST,
+        .revision = out->revision,
+    };
+
+    if (n > 0 && n <= NUMBERS_MAX) {
+        s.outcome = pack_outcome(numbers, n, arena);
+    }
+    /* The command may have revoked the lease of its own session. */
+    if (lease_set_slot(a->leases, &s, false)) {
+        add_to_digest(a, &s);
+    }
+    out->is_recorded = true;
+    a->sequenced = NULL;
+}
+
+/* A slot gets one row, however many writes it had since the last changeset. A
+ * row for each would cost as much as the write itself. */
+void sessions_store(struct applier *a)
+{
+    const struct lease_slot *s;
+
+    while ((s = leases_take_unstored_slot(a->leases)) != NULL) {
+        const struct changeset_row row = {.kind = CHANGESET_SLOT, .slot = *s};
+
+        (void)changeset_append(a->changes, &row, 0);
+    }
+}
+
+void session_end(struct applier *a, int64_t lease)
+{
+    struct changeset_row row = {.kind = CHANGESET_SLOT_REMOVED};
+
+    row.slot.lease = lease;
+    for (uint64_t used = lease_used_slots(a->leases, lease); used != 0;
+         used >>= 1, row.slot.slot++) {
+        if ((used & 1) != 0) {
+            applier_note(a, &row);
+        }
+    }
+}
+
+/* ---- replaying ----------------------------------------------------------- */
+
+/* The previous pairs of a put or a delete are those of the revision before. */
+static enum status read_previous(const struct applier *a, struct applied *out)
+{
+    out->prev_kvs.revision = out->revision - 1;
+    out->prev_kvs.sub = KV_WHOLE_REVISION;
+    return out->prev_kvs.revision < kv_compacted(a->kv) ? ST_COMPACTED : ST_OK;
+}
+
+static enum status replay_put(const struct applier *a,
+                              const Etcdserverpb__PutRequest *rq,
+                              struct arena *arena, struct applied *out)
+{
+    etcdserverpb__put_response__init(&out->put);
+    if (!rq->prev_kv) {
+        return ST_OK;
+    }
+    txn_read_replaced(rq, arena, &out->prev_kvs);
+    return read_previous(a, out);
+}
+
+static enum status replay_delete(const struct applier *a,
+                                 const Etcdserverpb__DeleteRangeRequest *rq,
+                                 int64_t deleted, struct arena *arena,
+                                 struct applied *out)
+{
+    etcdserverpb__delete_range_response__init(&out->delete_range);
+    out->delete_range.deleted = deleted;
+    if (!rq->prev_kv || deleted == 0) {
+        return ST_OK;
+    }
+    txn_read_deleted(rq, arena, &out->prev_kvs);
+    return read_previous(a, out);
+}
+
+/* The result of a command that has succeeded, from what summarize() gave. */
+static enum status replay_result(const struct applier *a, const command *c,
+                                 const int64_t *numbers, size_t n,
+                                 struct arena *arena, struct applied *out)
+{
+    switch (c->change_case) {
+    case CHANGE(PUT):
+        return replay_put(a, c->put, arena, out);
+    case CHANGE(DELETE_RANGE):
+        ASSERT(n == 1);
+        return replay_delete(a, c->delete_range, numbers[0], arena, out);
+    case CHANGE(TXN):
+        ASSERT(n >= 2);
+        return txn_replay(a->kv, c->txn,
+                          &(struct txn_summary){numbers[0], out->revision,
+                                                numbers + 1, n - 1},
+                          arena, &out->txn);
+    case CHANGE(LEASE_GRANT):
+        ASSERT(n == 3);
+        out->lease_grant.id = numbers[0];
+        out->lease_grant.ttl = numbers[1];
+        out->lease_grant.granted_index = (raft_index)numbers[2];
+        return ST_OK;
+    case CHANGE(LOCK_RELEASE):
+        ASSERT(n == 1);
+        out->lock_release.released = numbers[0] != 0;
+        return ST_OK;
+    default:
+        return ST_OK;
+    }
+}
+
+static enum status replay(const struct applier *a, const command *c,
+                          const struct lease_slot *last, struct arena *arena,
+                          struct applied *out)
+{
+    const Pawl__Command__V1__Outcome *m = pawl__command__v1__outcome__unpack(
+        &arena->allocator, last->outcome.size, last->outcome.data);
+    enum status st = last->status;
+
+    ASSERT(m != NULL);
+    out->is_replay = true;
+    out->revision = last->revision;
+    if (st == ST_OK) {
+        st = replay_result(a, c, m->numbers, m->n_numbers, arena, out);
+        st = st == ST_COMPACTED ? ST_RESPONSE_LOST : st;
+    }
+    if (st == ST_RESPONSE_LOST) {
+        out->text = arena_printf(arena, "%s: applied at revision %" PRId64,
+                                 status_text(st), last->revision);
+    }
+    out->is_recorded = st != ST_REUSED_SEQUENCE;
+    return st;
+}
+
+/* ---- admission ----------------------------------------------------------- */
+
+/* last: the slot of the command; NULL: it is not in use. */
+static enum status check(const struct applier *a, const command *c,
+                         const struct lease_slot *last)
+{
+    const Pawl__Command__V1__Sequence *s = c->sequence;
+
+    if (s->number < 0 || s->granted_index == 0) {
+        return ST_BAD_SEQUENCE;
+    }
+    if (lease_granted_index(a->leases, s->lease) != s->granted_index) {
+        return ST_UNKNOWN_SESSION;
+    }
+    if (last != NULL && s->number < last->sequence) {
+        return ST_OLD_SEQUENCE;
+    }
+    if (last != NULL && s->number == last->sequence &&
+        hash_of(c) != last->request_hash) {
+        return ST_REUSED_SEQUENCE;
+    }
+    return ST_OK;
+}
+
+bool session_admit(struct applier *a, const command *c, struct arena *arena,
+                   struct applied *out)
+{
+    const struct lease_slot *last = lease_find_slot(
+        a->leases, c->sequence->lease, c->sequence->number % LEASE_SLOTS);
+
+    ASSERT(a->sequenced == NULL);
+    out->status = check(a, c, last);
+    if (out->status != ST_OK) {
+        return false;
+    }
+    /* LockAcquire is idempotent, and its result depends on the queue now. Its
+     * sequence only stops a copy that arrives after the release. */
+    if (last != NULL && c->sequence->number == last->sequence &&
+        c->change_case != CHANGE(LOCK_ACQUIRE)) {
+        out->status = replay(a, c, last, arena, out);
+        return false;
+    }
+    a->sequenced = c;
+    return true;
+}

@@ -1,0 +1,163 @@
+/*
+ * test_session.c - the sessions and sequences that the library sends, and what
+ * it concludes from the responses.
+ */
+#include <check.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "client/internal.h"
+#include "tests/client/fake.h"
+#include "tests/suite.h"
+
+static struct fake one, two;
+static struct pawl *p;
+
+static void setup(void)
+{
+    char list[80];
+
+    fake_start(&one);
+    fake_start(&two);
+    one.has_sessions = two.has_sessions = true;
+    snprintf(list, sizeof(list), "%s,%s", one.address, two.address);
+    p = pawl_open(&(struct pawl_options){.endpoints = list, .in_order = true},
+                  NULL);
+}
+
+static void teardown(void)
+{
+    pawl_close(p);
+    fake_stop(&one);
+    fake_stop(&two);
+}
+
+static enum pawl_status put(void)
+{
+    return pawl_put(p, pawl_text("k"), pawl_text("v"), NULL, NULL);
+}
+
+static void fail_with(struct fake *f, enum fake_method m,
+                      enum fake_response how, enum status st)
+{
+    fake_respond_with(f, m, how, status_code(st), status_text(st));
+}
+
+static void ck_assert_sequences(struct fake *f, const char *expected)
+{
+    pthread_mutex_lock(&f->mutex);
+    ck_assert_str_eq(f->sequences, expected);
+    pthread_mutex_unlock(&f->mutex);
+}
+
+START_TEST(J1_write_is_repeated_with_its_sequence)
+{
+    fake_respond_with(&one, FAKE_PUT, FAKE_DROP, GRPC_OK, NULL);
+    ck_assert_int_eq(put(), PAWL_OK);
+    ck_assert_int_eq(put(), PAWL_OK);
+    ck_assert_sequences(&one, "s1/64 ");
+    ck_assert_sequences(&two, "s1/64 s1/128 ");
+    ck_assert_uint_eq(fake_calls(&two, FAKE_RENEW), 0);
+}
+END_TEST
+
+START_TEST(only_a_handle_that_writes_has_a_lease_until_it_is_closed)
+{
+    ck_assert_int_eq(pawl_get(p, pawl_text("k"), NULL, NULL), PAWL_OK);
+    ck_assert_uint_eq(fake_calls(&one, FAKE_OPEN), 0);
+    ck_assert_int_eq(put(), PAWL_OK);
+    pawl_close(p);
+    p = NULL;
+    ck_assert_uint_eq(fake_calls(&one, FAKE_REVOKE), 1);
+}
+END_TEST
+
+static const struct {
+    enum fake_response how;
+    enum status status;
+    enum pawl_status result;
+} retries[] = {
+    {FAKE_FAIL, ST_UNKNOWN_SESSION, PAWL_MAYBE_APPLIED},
+    {FAKE_FAIL, ST_PERMISSION_DENIED, PAWL_MAYBE_APPLIED},
+    {FAKE_FAIL, ST_OTHER_CLUSTER, PAWL_MAYBE_APPLIED},
+    {FAKE_RECORDED, ST_FENCED, PAWL_FENCED},
+    {FAKE_RECORDED, ST_NO_SPACE, PAWL_LIMIT},
+    {FAKE_RECORDED, ST_RESPONSE_LOST, PAWL_RESULT_LOST},
+};
+
+START_TEST(J2_only_a_recorded_error_decides_on_an_earlier_attempt)
+{
+    fake_respond_with(&one, FAKE_PUT, FAKE_DROP, GRPC_OK, NULL);
+    fail_with(&two, FAKE_PUT, retries[_i].how, retries[_i].status);
+    ck_assert_int_eq(put(), retries[_i].result);
+    ck_assert_ptr_nonnull(
+        strstr(pawl_error(p), status_text(retries[_i].status)));
+    ck_assert_sequences(&two, "s1/64 ");
+}
+END_TEST
+
+START_TEST(write_that_was_only_refused_gets_a_new_session)
+{
+    fail_with(&one, FAKE_PUT, FAKE_FAIL, ST_UNKNOWN_SESSION);
+    ck_assert_int_eq(put(), PAWL_OK);
+    ck_assert_sequences(&one, "s1/64 s2/128 ");
+}
+END_TEST
+
+START_TEST(session_outlasts_the_deadline_of_each_write)
+{
+    ck_assert_int_eq(put(), PAWL_OK);
+    fake_set_ttl(&one, 20);
+    p->session.valid_until_ms = clock_boot_ms() + 5000;
+    ck_assert_int_eq(put(), PAWL_OK);
+    ck_assert_uint_eq(fake_calls(&one, FAKE_RENEW), 1);
+    fake_set_ttl(&one, 0);
+    p->session.valid_until_ms = 0;
+    ck_assert_int_eq(put(), PAWL_OK);
+    pawl_set_call_timeout(p, 60000);
+    ck_assert_int_eq(put(), PAWL_OK);
+    ck_assert_sequences(&one, "s1/64 s1/128 s2/192 s3/256 ");
+}
+END_TEST
+
+START_TEST(J1_write_without_a_session_is_not_repeated)
+{
+    fail_with(&one, FAKE_OPEN, FAKE_FAIL, ST_NO_SPACE);
+    fake_respond_with(&one, FAKE_PUT, FAKE_DROP, GRPC_OK, NULL);
+    ck_assert_int_eq(put(), PAWL_MAYBE_APPLIED);
+    ck_assert_uint_eq(fake_calls(&two, FAKE_PUT), 0);
+}
+END_TEST
+
+START_TEST(acquire_with_a_lease_of_the_caller_and_release_share_a_slot)
+{
+    const struct pawl_lock_options o = {.lease = 7};
+
+    ck_assert_int_eq(pawl_lock_acquire(p, pawl_text("l"), &o, NULL), PAWL_OK);
+    fail_with(&one, FAKE_RELEASE, FAKE_FAIL, ST_UNKNOWN_SESSION);
+    ck_assert_int_eq(pawl_lock_release(p, pawl_text("l/7"), 2, NULL), PAWL_OK);
+    ck_assert_sequences(&one, "s1/64 s1/128 ");
+    ck_assert_uint_eq(fake_calls(&one, FAKE_RELEASE), 2);
+}
+END_TEST
+
+int main(void)
+{
+    Suite *s = suite_create("session");
+    TCase *tc = tcase_create("session");
+
+    tcase_add_checked_fixture(tc, setup, teardown);
+    tcase_add_test(tc, J1_write_is_repeated_with_its_sequence);
+    tcase_add_test(tc,
+                   only_a_handle_that_writes_has_a_lease_until_it_is_closed);
+    tcase_add_loop_test(tc,
+                        J2_only_a_recorded_error_decides_on_an_earlier_attempt,
+                        0, ARRAY_LENGTH(retries));
+    tcase_add_test(tc, write_that_was_only_refused_gets_a_new_session);
+    tcase_add_test(tc, session_outlasts_the_deadline_of_each_write);
+    tcase_add_test(tc, J1_write_without_a_session_is_not_repeated);
+    tcase_add_test(tc,
+                   acquire_with_a_lease_of_the_caller_and_release_share_a_slot);
+    suite_add_tcase(s, tc);
+    return suite_main(s);
+}

@@ -1,0 +1,420 @@
+/*
+ * test_session.c - exactly-once writes at one member. The simulator has them
+ * under faults: tests/sim/clients/counter.h.
+ */
+#include <stdio.h>
+#include <string.h>
+
+#include "proto/base/bytes.h"
+#include "proto/base/text.h"
+#include "server/audit/audit.h"
+#include "server/statedb/statedb.h"
+#include "tests/server/suite.h"
+#include "tests/server/users.h"
+
+#define KV "/etcdserverpb.KV/"
+#define LEASE "/etcdserverpb.Lease/"
+#define LOCK "/pawl.v1.Lock/"
+#define PUT_1 "{\"key\":<a/1>,\"value\":<new>}"
+#define PUT_1_PREVIOUS "{\"key\":<a/1>,\"value\":<new>,\"prev_kv\":true}"
+#define ALL_A "\"key\":<a/>,\"range_end\":<a0>"
+#define GET_ALL "{\"request_range\":{" ALL_A "}}"
+#define ACQUIRE "{\"name\":<a/lock>,\"lease\":11}"
+#define RELEASE "{\"key\":<a/lock/b>,\"token\":10}"
+
+static char session[40]; /* that requests use */
+static const char *user;
+
+static int64_t revision(void)
+{
+    return kv_revision(applier_kv(one_node.applier));
+}
+
+static void open_session(void)
+{
+    struct users_call x;
+
+    users_metadata[0] = NULL;
+    users_call(&x, LEASE "LeaseGrant", user, "{\"ID\":77,\"TTL\":1000}");
+    ck_assert_str_eq(x.text, "");
+    snprintf(session, sizeof(session), "%s", x.session);
+}
+
+static struct users_call send_with(const char *sequence, const char *method,
+                                   const char *request)
+{
+    struct users_call x;
+
+    users_metadata[0] = "pawl-session";
+    users_metadata[1] = session;
+    users_metadata[2] = "pawl-sequence";
+    users_metadata[3] = sequence;
+    users_start(&x, method, user, request);
+    wait_until(x.closed, one_node_pass_ms(50));
+    return x;
+}
+
+#define ck_assert_status(call, st)                                             \
+    do {                                                                       \
+        struct users_call x_ = (call);                                         \
+        ck_assert_msg(x_.code == status_code(st) &&                            \
+                          strncmp(x_.text, status_text(st),                    \
+                                  strlen(status_text(st))) == 0,               \
+                      "%s: %s", grpc_code_name(x_.code), x_.text);             \
+    } while (0)
+
+static void compact_all(void)
+{
+    char command[80];
+
+    snprintf(command, sizeof(command), "{\"compact\":{\"revision\":%lld}}",
+             (long long)revision());
+    users_apply(command);
+}
+
+static void setup(void)
+{
+    users_setup_without_auth(); /* the revision is 9 */
+    open_session();
+}
+
+/* ---- replays ------------------------------------------------------------- */
+
+static const struct {
+    const char *method, *request;
+    enum status status;
+} writes[] = {
+    {KV "Put", PUT_1, ST_OK},
+    {KV "Put", PUT_1_PREVIOUS, ST_OK},
+    {KV "Put", "{\"key\":<a/new>,\"prev_kv\":true}", ST_OK},
+    {KV "DeleteRange", "{" ALL_A ",\"prev_kv\":true}", ST_OK},
+    {KV "DeleteRange", "{\"key\":<a/new>,\"prev_kv\":true}", ST_OK},
+    /* Each read shows the writes before it. */
+    {KV "Txn",
+     "{\"success\":[" GET_ALL ",{\"request_put\":" PUT_1_PREVIOUS "}," GET_ALL
+     ",{\"request_delete_range\":{\"key\":<a/2>,\"range_end\":<a/c>,"
+     "\"prev_kv\":true}}," GET_ALL ",{\"request_put\":{\"key\":<a/new>}},"
+     "{\"request_range\":{\"key\":<a/2>,\"revision\":3}}]}",
+     ST_OK},
+    /* Both comparisons have another result at the retry. */
+    {KV "Txn",
+     "{\"compare\":[{\"key\":<a/new>,\"version\":1}],\"failure\":["
+     "{\"request_txn\":{\"compare\":[{\"key\":<a/1>,\"version\":1}],"
+     "\"success\":[{\"request_put\":" PUT_1 "}," GET_ALL "]}}]}",
+     ST_OK},
+    {KV "Txn", "{\"success\":[" GET_ALL "]}", ST_OK},
+    {LEASE "LeaseGrant", "{\"TTL\":500}", ST_OK},
+    {LEASE "LeaseGrant", "{\"ID\":5,\"TTL\":500}", ST_OK},
+    {LEASE "LeaseRevoke", "{\"ID\":11}", ST_OK},
+    /* It would succeed at the retry. */
+    {KV "Put", "{\"key\":<a/new>,\"ignore_value\":true}", ST_KEY_NOT_FOUND},
+};
+
+START_TEST(J1_repeated_write_changes_nothing_and_gets_the_first_response)
+{
+    struct users_call first, again;
+    int64_t before;
+
+    first = send_with("64", writes[_i].method, writes[_i].request);
+    ck_assert_status(first, writes[_i].status);
+    users_apply("{\"put\":{\"key\":<a/1>,\"value\":<later>}}");
+    users_apply("{\"put\":{\"key\":<a/2>,\"value\":<later>}}");
+    users_apply("{\"put\":{\"key\":<a/new>,\"value\":<later>}}");
+    one_node_pass_ms(1000); /* only state.db has the old values */
+    before = revision();
+    again = send_with("64", writes[_i].method, writes[_i].request);
+    ck_assert_status(again, writes[_i].status);
+    ck_assert_int_eq(revision(), before);
+    ck_assert(again.is_recorded == (writes[_i].status != ST_OK));
+    ck_assert(first.response_size > 0 || again.is_recorded);
+    ck_assert_uint_eq(again.response_size, first.response_size);
+    ck_assert_mem_eq(again.response, first.response, first.response_size);
+    ck_assert_str_eq(again.session, first.session);
+}
+END_TEST
+
+START_TEST(repeated_compaction_succeeds)
+{
+    ck_assert_status(send_with("1", KV "Compact", "{\"revision\":3}"), ST_OK);
+    ck_assert_status(send_with("1", KV "Compact", "{\"revision\":3}"), ST_OK);
+}
+END_TEST
+
+START_TEST(grant_is_replayed_after_its_lease_has_ended)
+{
+    const char *grant = "{\"ID\":5,\"TTL\":500}";
+
+    ck_assert_status(send_with("1", LEASE "LeaseGrant", grant), ST_OK);
+    users_apply("{\"lease_revoke\":{\"id\":5}}");
+    ck_assert_status(send_with("1", LEASE "LeaseGrant", grant), ST_OK);
+    ck_assert(!lease_exists(applier_leases(one_node.applier), 5));
+}
+END_TEST
+
+START_TEST(J1_guarded_write_is_replayed_after_its_lock_is_lost)
+{
+    ck_assert_status(send_with("1", LOCK "Acquire", ACQUIRE), ST_OK);
+    users_metadata[4] = "pawl-fence-key-bin";
+    users_metadata[5] = "a/lock/b";
+    users_metadata[6] = "pawl-fence-token";
+    users_metadata[7] = "10";
+    ck_assert_status(send_with("2", KV "Put", PUT_1), ST_OK);
+    users_apply("{\"lease_revoke\":{\"id\":11}}");
+    ck_assert_status(send_with("2", KV "Put", PUT_1), ST_OK);
+    ck_assert_status(send_with("3", KV "Put", PUT_1), ST_FENCED);
+}
+END_TEST
+
+START_TEST(replay_of_compacted_pairs_reports_the_revision)
+{
+    const char *txn = "{\"success\":[{\"request_put\":" PUT_1 "}," GET_ALL "]}";
+    struct users_call x;
+
+    ck_assert_status(send_with("1", KV "Put", PUT_1), ST_OK);
+    ck_assert_status(send_with("2", KV "Put", PUT_1_PREVIOUS), ST_OK);
+    ck_assert_status(send_with("3", KV "Txn", txn), ST_OK);
+    compact_all();
+    ck_assert_status(send_with("1", KV "Put", PUT_1), ST_OK);
+    ck_assert_status(send_with("3", KV "Txn", txn), ST_RESPONSE_LOST);
+    x = send_with("2", KV "Put", PUT_1_PREVIOUS);
+    ck_assert_status(x, ST_RESPONSE_LOST);
+    ck_assert_ptr_nonnull(strstr(x.text, "applied at revision 11"));
+    ck_assert(x.is_recorded);
+}
+END_TEST
+
+/* A transaction of n_lists nested ones, each with as many deletes. */
+static char *many_deletes(int n_lists, int n_deletes)
+{
+    struct buffer b = {0};
+
+    text_add(&b, "{\"success\":[{\"request_put\":" PUT_1 "}");
+    for (int i = 0; i < n_lists; i++) {
+        text_add(&b, ",{\"request_txn\":{\"success\":[");
+        for (int k = 0; k < n_deletes; k++) {
+            text_printf(&b, "%s{\"request_delete_range\":{\"key\":<x>}}",
+                        k > 0 ? "," : "");
+        }
+        text_add(&b, "]}}");
+    }
+    buffer_append(&b, "]}", 3);
+    return (char *)b.data;
+}
+
+START_TEST(outcome_of_a_huge_transaction_is_not_kept)
+{
+    char *fits = many_deletes(1, 120), *huge = many_deletes(2, 120);
+
+    ck_assert_status(send_with("1", KV "Txn", fits), ST_OK);
+    ck_assert_status(send_with("2", KV "Txn", huge), ST_OK);
+    ck_assert_status(send_with("1", KV "Txn", fits), ST_OK);
+    ck_assert_status(send_with("2", KV "Txn", huge), ST_RESPONSE_LOST);
+    ck_assert_int_eq(revision(), 11);
+    free(fits);
+    free(huge);
+}
+END_TEST
+
+/* ---- refusals ------------------------------------------------------------ */
+
+START_TEST(J1_later_write_stops_an_earlier_one_in_its_slot_only)
+{
+    struct users_call x;
+
+    ck_assert_status(send_with("129", KV "Put", PUT_1), ST_OK);
+    x = send_with("65", KV "Put", PUT_1);
+    ck_assert_status(x, ST_OLD_SEQUENCE);
+    ck_assert(!x.is_recorded);
+    ck_assert_status(send_with("66", KV "Put", PUT_1), ST_OK);
+    ck_assert_int_eq(revision(), 11);
+}
+END_TEST
+
+START_TEST(sequence_of_another_request_is_refused)
+{
+    ck_assert_status(send_with("1", KV "Put", "{\"key\":<b>}"), ST_OK);
+    ck_assert_status(send_with("1", KV "Put", PUT_1), ST_REUSED_SEQUENCE);
+    /* The same bytes. */
+    ck_assert_status(send_with("1", KV "DeleteRange", "{\"key\":<b>}"),
+                     ST_REUSED_SEQUENCE);
+}
+END_TEST
+
+START_TEST(J2_ended_session_is_refused_even_if_its_id_returns)
+{
+    ck_assert_status(send_with("1", KV "Put", PUT_1), ST_OK);
+    users_apply("{\"lease_revoke\":{\"id\":77}}");
+    ck_assert_status(send_with("1", KV "Put", PUT_1), ST_UNKNOWN_SESSION);
+    one_node_grant(77, 1000);
+    ck_assert_status(send_with("1", KV "Put", PUT_1), ST_UNKNOWN_SESSION);
+    ck_assert_int_eq(revision(), 10);
+}
+END_TEST
+
+START_TEST(J1_late_acquire_does_not_take_a_released_lock)
+{
+    struct users_call first, again;
+
+    ck_assert_status(send_with("64", LOCK "Acquire", ACQUIRE), ST_OK);
+    ck_assert_status(
+        send_with("64", LOCK "Acquire",
+                  "{\"name\":<a/lock>,\"lease\":11,\"wait_ms\":9}"),
+        ST_OK);
+    first = send_with("128", LOCK "Release", RELEASE);
+    again = send_with("128", LOCK "Release", RELEASE);
+    ck_assert_mem_eq(again.response, first.response, first.response_size);
+    ck_assert_status(send_with("64", LOCK "Acquire", ACQUIRE), ST_OLD_SEQUENCE);
+    ck_assert(!kv_get(applier_kv(one_node.applier), slice_of_text("a/lock/b"),
+                      &(struct kv_change){0}));
+}
+END_TEST
+
+static const char *const malformed[][2] = {
+    {"4d.9", ""},
+    {"4d.9", "-1"},
+    {"4d.9", "1f"},
+    {"4d", "1"},
+    {".9", "1"},
+    {"4d.", "1"},
+    {"4d.0", "1"},
+    {"4x.9", "1"},
+    {"4d.9", "9223372036854775808"},
+    {"1000000000000004d.9", "1"},
+};
+
+START_TEST(malformed_metadata_are_refused)
+{
+    for (size_t i = 0; i < ARRAY_LENGTH(malformed); i++) {
+        snprintf(session, sizeof(session), "%s", malformed[i][0]);
+        ck_assert_status(send_with(malformed[i][1], KV "Put", PUT_1),
+                         ST_BAD_SEQUENCE);
+    }
+}
+END_TEST
+
+START_TEST(method_that_would_ignore_a_sequence_refuses_it)
+{
+    ck_assert_status(
+        send_with("1", "/etcdserverpb.Auth/RoleAdd", "{\"name\":\"x\"}"),
+        ST_CANNOT_SEQUENCE);
+}
+END_TEST
+
+/* ---- permissions, shares, audit log -------------------------------------- */
+
+START_TEST(J4_session_needs_the_permission_for_its_lease)
+{
+    users_apply("{\"auth\":{\"enable\":{\"token_key\":<key>}}}");
+    user = "anna";
+    ck_assert_status(send_with("1", KV "Put", PUT_1), ST_OK);
+    users_apply("{\"put\":{\"key\":<b>,\"lease\":77}}");
+    ck_assert_status(send_with("2", KV "Put", PUT_1), ST_PERMISSION_DENIED);
+    /* A refusal is not the outcome of the sequence. */
+    ck_assert(!send_with("1", KV "Put", PUT_1).is_recorded);
+    user = "root";
+    ck_assert_status(send_with("2", KV "Put", PUT_1), ST_OK);
+}
+END_TEST
+
+START_TEST(J5_further_slots_count_as_leases)
+{
+    const struct leases *leases = applier_leases(one_node.applier);
+    struct users_call x = {0};
+    char sequence[8];
+    int n = 0;
+
+    /* An address may have half of what the three other leases leave. */
+    one_node.service->config.leases_max = 3 + 20;
+    while (n < 64 && x.code == GRPC_OK) {
+        snprintf(sequence, sizeof(sequence), "%d", n++);
+        x = send_with(sequence, KV "Put", PUT_1);
+    }
+    ck_assert_int_eq(x.code, GRPC_RESOURCE_EXHAUSTED);
+    ck_assert_uint_eq(lease_used_slots(leases, 77), (1 << 10) - 1);
+    ck_assert_status(send_with("64", KV "Put", PUT_1), ST_OK);
+    users_apply("{\"lease_revoke\":{\"id\":77}}");
+    open_session();
+}
+END_TEST
+
+START_TEST(audit_log_has_session_and_sequence)
+{
+    char path[300], line[1000];
+    struct audit *audit;
+    FILE *f;
+
+    snprintf(path, sizeof(path), "%s/audit", suite_directory());
+    one_node.service->config.audit = audit = audit_new(one_node.base, path);
+    ck_assert_status(send_with("65", KV "Put", PUT_1), ST_OK);
+    one_node.service->config.audit = NULL;
+    audit_free(audit);
+    f = fopen(path, "r");
+    ck_assert_ptr_nonnull(f);
+    ck_assert_ptr_nonnull(fgets(line, sizeof(line), f));
+    ck_assert_ptr_nonnull(strstr(line, "\"session\":\"4d\",\"sequence\":65,"));
+    fclose(f);
+}
+END_TEST
+
+/* ---- state.db ------------------------------------------------------------ */
+
+static struct applier *load_state(void)
+{
+    struct applier *a = applier_new();
+
+    one_node_pass_ms(1000);
+    ck_assert_int_eq(statedb_load(one_node.statedb, a), STATEDB_OK);
+    return a;
+}
+
+START_TEST(J2_state_db_has_the_last_write_of_each_slot_until_the_lease_ends)
+{
+    const char *delete = "{" ALL_A "}";
+    struct users_call first, again;
+    struct applier *loaded;
+
+    ck_assert_status(send_with("1", KV "Put", PUT_1), ST_OK);
+    one_node_pass_ms(1000);
+    ck_assert_status(send_with("63", KV "Put", PUT_1), ST_OK);
+    first = send_with("65", KV "DeleteRange", delete);
+    loaded = load_state();
+    applier_swap(one_node.applier, loaded);
+    applier_free(loaded);
+    again = send_with("65", KV "DeleteRange", delete);
+    ck_assert_mem_eq(again.response, first.response, first.response_size);
+    ck_assert_status(send_with("63", KV "Put", PUT_1), ST_OK);
+    ck_assert_int_eq(revision(), 12);
+
+    ck_assert_status(send_with("2", LEASE "LeaseRevoke", "{\"ID\":77}"), ST_OK);
+    applier_free(load_state()); /* a slot without its lease would be refused */
+}
+END_TEST
+
+int main(void)
+{
+    Suite *suite = suite_create("session");
+    TCase *tc = tcase_create("session");
+
+    tcase_add_checked_fixture(tc, setup, one_node_teardown);
+    tcase_add_loop_test(
+        tc, J1_repeated_write_changes_nothing_and_gets_the_first_response, 0,
+        ARRAY_LENGTH(writes));
+    tcase_add_test(tc, repeated_compaction_succeeds);
+    tcase_add_test(tc, grant_is_replayed_after_its_lease_has_ended);
+    tcase_add_test(tc, J1_guarded_write_is_replayed_after_its_lock_is_lost);
+    tcase_add_test(tc, replay_of_compacted_pairs_reports_the_revision);
+    tcase_add_test(tc, outcome_of_a_huge_transaction_is_not_kept);
+    tcase_add_test(tc, J1_later_write_stops_an_earlier_one_in_its_slot_only);
+    tcase_add_test(tc, sequence_of_another_request_is_refused);
+    tcase_add_test(tc, J2_ended_session_is_refused_even_if_its_id_returns);
+    tcase_add_test(tc, J1_late_acquire_does_not_take_a_released_lock);
+    tcase_add_test(tc, malformed_metadata_are_refused);
+    tcase_add_test(tc, method_that_would_ignore_a_sequence_refuses_it);
+    tcase_add_test(tc, J4_session_needs_the_permission_for_its_lease);
+    tcase_add_test(tc, J5_further_slots_count_as_leases);
+    tcase_add_test(tc, audit_log_has_session_and_sequence);
+    tcase_add_test(
+        tc, J2_state_db_has_the_last_write_of_each_slot_until_the_lease_ends);
+    suite_add_tcase(suite, tc);
+    return suite_main(suite);
+}

@@ -1,0 +1,143 @@
+/*
+ * counter.c - see counter.h.
+ */
+#include "tests/sim/clients/counter.h"
+
+#include <inttypes.h>
+#include <string.h>
+
+#include "proto/base/bytes.h"
+#include "tests/sim/node/cluster.h"
+
+#define COUNTER "c/n"
+#define OP(name) ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_##name
+
+static ProtobufCBinaryData bytes(const char *text)
+{
+    return bytes_of(slice_of_text(text));
+}
+
+static void add_sequence(const struct op *op, size_t number, struct ask *a,
+                         struct arena *arena)
+{
+    struct rpc_metadata *m = arena_alloc(arena, 2 * sizeof *m);
+    const char *session = arena_printf(arena, "%" PRIx64 ".%" PRIu64,
+                                       (uint64_t)op->lease, op->granted_index);
+    const char *sequence = arena_printf(arena, "%zu", 64 * number);
+
+    m[0] = (struct rpc_metadata){"pawl-session", slice_of_text(session)};
+    m[1] = (struct rpc_metadata){"pawl-sequence", slice_of_text(sequence)};
+    a->metadata = m;
+    a->n_metadata = 2;
+}
+
+/* Beside the counter it writes or deletes other keys, and reads all of them
+ * before and after that: so a replay needs the history. */
+void counter_increment(struct process *p, const struct op *op, struct ask *a,
+                       struct arena *arena)
+{
+    size_t number = (size_t)(op - p->cluster->ops);
+    Etcdserverpb__TxnRequest rq = ETCDSERVERPB__TXN_REQUEST__INIT;
+    Etcdserverpb__RangeRequest all = ETCDSERVERPB__RANGE_REQUEST__INIT;
+    Etcdserverpb__PutRequest count = ETCDSERVERPB__PUT_REQUEST__INIT, other;
+    Etcdserverpb__DeleteRangeRequest others =
+        ETCDSERVERPB__DELETE_RANGE_REQUEST__INIT;
+    Etcdserverpb__RequestOp read = ETCDSERVERPB__REQUEST_OP__INIT;
+    Etcdserverpb__RequestOp increment = read, change = read;
+    Etcdserverpb__RequestOp *ops[] = {&read, &change, &read, &increment};
+
+    all.key = bytes("c/");
+    all.range_end = others.range_end = bytes("c0");
+    read.request_case = OP(RANGE);
+    read.request_range = &all;
+    count.key = bytes(COUNTER);
+    count.value = bytes(arena_printf(arena, "v%zu", number));
+    count.prev_kv = others.prev_kv = true;
+    increment.request_case = OP(PUT);
+    increment.request_put = &count;
+    if (number % 4 == 0) {
+        others.key = bytes("c/x");
+        change.request_case = OP(DELETE_RANGE);
+        change.request_delete_range = &others;
+    } else {
+        other = count;
+        other.key = bytes(arena_printf(arena, "c/x%zu", number % 4));
+        change.request_case = OP(PUT);
+        change.request_put = &other;
+    }
+    rq.success = ops;
+    rq.n_success = ARRAY_LENGTH(ops);
+    add_sequence(op, number, a, arena);
+    calls_send_request(p, "/etcdserverpb.KV/Txn", &rq.base, a);
+}
+
+struct op_answer counter_check_response(struct process *p, uint64_t attempt,
+                                        struct arena *arena,
+                                        const uint8_t *reply, size_t size)
+{
+    struct cluster *c = p->cluster;
+    const struct attempt *at = &c->attempts[attempt];
+    raft_index executed = c->ops[at->op].executed;
+    const Etcdserverpb__TxnResponse *rs =
+        etcdserverpb__txn_response__unpack(&arena->allocator, size, reply);
+
+    if (executed == 0 ||
+        c->model.outcomes[executed].revision != rs->header->revision ||
+        c->model.outcomes[executed].answer != model_txn_answer(rs)) {
+        oracle_fail(&c->oracle,
+                    "J1: n%" PRIu64 " responds to increment #%" PRIu64
+                    " otherwise than entry %" PRIu64 ", which executed it",
+                    p->id, at->op, executed);
+    }
+    c->figures.replays += at->committed != executed;
+    /* Faults alone lose few responses. */
+    return (struct op_answer){.unknown = cluster_chance(c, 250000),
+                              .revision = rs->header->revision,
+                              .changed = true};
+}
+
+void counter_note(struct cluster *c, const struct op *op)
+{
+    const struct model_outcome *m = &c->model.outcomes[c->model.index];
+
+    if (op == NULL || op->kind != OP_INCREMENT ||
+        m->revision == m[-1].revision) {
+        return;
+    }
+    if (op->executed != 0) {
+        oracle_fail(&c->oracle,
+                    "J1: entries %" PRIu64 " and %" PRIu64
+                    " execute the same increment",
+                    op->executed, c->model.index);
+    }
+    c->ops[op - c->ops].executed = c->model.index;
+    c->figures.increments++;
+}
+
+void counter_check(struct cluster *c)
+{
+    struct kv_change counter = {0};
+    int64_t acknowledged = 0, unknown = 0;
+
+    (void)kv_get(applier_kv(c->reference), slice_of_text(COUNTER), &counter);
+    for (size_t i = 1; i < c->n_ops; i++) {
+        const struct op *op = &c->ops[i];
+
+        if (op->kind != OP_INCREMENT) {
+            continue;
+        }
+        if (op->end == OP_DONE && (op->answer.status == ST_OK ||
+                                   op->answer.status == ST_RESPONSE_LOST)) {
+            acknowledged++;
+        } else {
+            unknown += op->executed != 0;
+        }
+    }
+    if (counter.version != acknowledged + unknown) {
+        oracle_fail(&c->oracle,
+                    "J1: the counter is %" PRId64 " after %" PRId64
+                    " acknowledged increments, and %" PRId64
+                    " that were executed without a response",
+                    counter.version, acknowledged, unknown);
+    }
+}

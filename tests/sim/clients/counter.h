@@ -1,0 +1,25 @@
+/*
+ * counter.h - a counter that clients increment with exactly-once writes. It is
+ * the version of the key c/n. A client repeats an increment at any member until
+ * it has a response.
+ */
+#ifndef TESTS_SIM_COUNTER_H
+#define TESTS_SIM_COUNTER_H
+
+#include "tests/sim/clients/session.h"
+#include "tests/sim/system/calls.h"
+
+/* As call_start(). */
+void counter_increment(struct process *p, const struct op *op, struct ask *a,
+                       struct arena *arena);
+/* The response must be that of the one entry that has executed it. */
+struct op_answer counter_check_response(struct process *p, uint64_t attempt,
+                                        struct arena *arena,
+                                        const uint8_t *reply, size_t size);
+/* The newest entry of the model is of this operation; NULL: of none. */
+void counter_note(struct cluster *c, const struct op *op);
+/* At the end: the counter equals the increments that were acknowledged, and
+ * some of those whose outcome is unknown. */
+void counter_check(struct cluster *c);
+
+#endif
