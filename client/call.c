@@ -77,6 +77,7 @@ static void on_message(struct rpc_call *rpc, const ProtobufCMessage *m)
 
     if (c->request->endpoint == NULL) {
         identity_learn(c->p, m);
+        newest_note(c->p->newest, header_of(m));
     }
     if (c->request->take != NULL) {
         if (!c->request->take(c->request->context, m)) {

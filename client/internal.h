@@ -9,6 +9,7 @@
  *     login.c      the token of the handle's user
  *     session.c    the session of the handle, for exactly-once writes
  *     identity.c   the cluster that the endpoints belong to
+ *     monotonic.c  the highest revision that the handle has received
  *     result.c     the memory of results
  *     kv.c txn.c lease.c lock.c auth.c cluster.c member.c   the requests
  *     snapshot.c   saves a snapshot stream to a file
@@ -143,8 +144,9 @@ struct pawl {
     char *token; /* of the user; "": authentication is off; NULL: log in */
     char *error; /* pawl_error() */
     struct session session;
-    bool endpoints_agree; /* pawl_compare_endpoints() has succeeded */
-    char cluster_id[17];  /* in hex; "": unknown, or there is one endpoint */
+    struct newest *newest; /* shared with its clones */
+    bool endpoints_agree;  /* pawl_compare_endpoints() has succeeded */
+    char cluster_id[17];   /* in hex; "": unknown, or there is one endpoint */
 };
 
 /* Stores the text for pawl_error() and returns status. */
@@ -257,6 +259,24 @@ enum pawl_status identity_check(struct pawl *p);
 void identity_learn(struct pawl *p, const ProtobufCMessage *response);
 /* The cluster id as metadata of a request. Returns how many: 0 or 1. */
 size_t identity_metadata(const struct pawl *p, struct rpc_metadata *md);
+
+/* ---- monotonic.c --------------------------------------------------------- */
+
+/* The highest revision that a handle or one of its clones has received, in the
+ * first cluster that has responded. Thread-safe; the last release frees it. */
+struct newest *newest_new(void);
+struct newest *newest_share(struct newest *n);
+void newest_release(struct newest *n);
+void newest_note(struct newest *n, struct pawl_header header);
+
+/* The metadata of a read, and the text that they point to. */
+struct monotonic_metadata {
+    struct rpc_metadata items[2];
+    char revision[24], cluster_id[17];
+};
+/* If the options ask for a minimum revision, r gets metadata that are in m. */
+void monotonic_prepare(const struct pawl *p, const struct pawl_get_options *o,
+                       struct monotonic_metadata *m, struct request *r);
 
 /* ---- kv.c, for txn.c and watch.c ---------------------------------------- */
 

@@ -100,8 +100,9 @@ enum pawl_status pawl_get(struct pawl *p, struct pawl_bytes key,
     struct pawl_get_options o;
     struct range range;
     Etcdserverpb__RangeRequest m;
+    struct monotonic_metadata metadata;
     enum pawl_status st;
-    const struct request r = {
+    struct request r = {
         ETCD_REQUEST("KV/Range", &m, range),
         .retry = RETRY_IDEMPOTENT,
         .convert = get_convert,
@@ -113,12 +114,14 @@ enum pawl_status pawl_get(struct pawl *p, struct pawl_bytes key,
         return pawl_fail(p, PAWL_INVALID, RANGE_ERROR);
     }
     m = get_message(&range, &o);
+    monotonic_prepare(p, &o, &metadata, &r);
     st = call_run_into(p, &r, result);
     free(range.own);
     return st;
 }
 
 struct stream {
+    struct pawl *p;
     struct request request;
     bool (*on_piece)(void *context, const struct pawl_get_result *piece);
     void *context;
@@ -137,6 +140,7 @@ static bool take_piece(void *context, const ProtobufCMessage *m)
         /* Only the last piece has the revision, so another server could not
          * continue the range. */
         s->request.no_retry = true;
+        newest_note(s->p->newest, piece->header);
         s->is_stopped = !s->on_piece(s->context, piece);
         pawl_free(piece);
     }
@@ -149,7 +153,8 @@ enum pawl_status pawl_get_stream(
     bool (*on_piece)(void *context, const struct pawl_get_result *piece),
     void *context)
 {
-    struct stream s = {.on_piece = on_piece, .context = context};
+    struct stream s = {.p = p, .on_piece = on_piece, .context = context};
+    struct monotonic_metadata metadata;
     struct pawl_get_options o;
     struct range range;
     Etcdserverpb__RangeRequest m;
@@ -169,6 +174,7 @@ enum pawl_status pawl_get_stream(
         .take = take_piece,
         .context = &s,
     };
+    monotonic_prepare(p, &o, &metadata, &s.request);
     st = call_run(p, &s.request).status;
     free(range.own);
     return s.is_stopped ? PAWL_OK : st;

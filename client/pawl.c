@@ -145,6 +145,7 @@ static struct pawl *handle_new(struct endpoints endpoints,
         p->password = mem_strdup(o->password != NULL ? o->password : "");
     }
     p->error = mem_strdup("");
+    p->newest = newest_new();
     copy_tls(p, o);
     return p;
 }
@@ -208,6 +209,8 @@ struct pawl *pawl_clone(const struct pawl *p)
         clone->tls = tls_new(&none, &text);
         ASSERT(clone->tls != NULL);
     }
+    newest_release(clone->newest);
+    clone->newest = newest_share(p->newest);
     clone->current = p->current;
     clone->endpoints_agree = p->endpoints_agree;
     memcpy(clone->cluster_id, p->cluster_id, sizeof(p->cluster_id));
@@ -234,6 +237,7 @@ void pawl_close(struct pawl *p)
     free((char *)(uintptr_t)p->tls_config.ca_file);
     free((char *)(uintptr_t)p->tls_config.cert_file);
     free((char *)(uintptr_t)p->tls_config.key_file);
+    newest_release(p->newest);
     free(p->channels);
     free(p->user);
     if (p->password != NULL) {

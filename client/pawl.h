@@ -245,6 +245,19 @@ struct pawl_get_options {
      * of the result ignores them. */
     int64_t min_mod_revision, max_mod_revision;
     int64_t min_create_revision, max_create_revision;
+    /*
+     * Between linearizable and serializable: any member responds from its own
+     * state, without the leader, once that has reached a revision. With
+     * monotonic, this is the highest one of all responses to the handle and to
+     * its watches: so the program reads its own writes, and never goes back.
+     * The latest writes of others may be missing. min_revision can raise it,
+     * for example to a revision that another program has sent.
+     *
+     * PAWL_REFUSED if the cluster was restored from a backup meanwhile: open a
+     * new handle. Transactions and etcd servers ignore both fields.
+     */
+    bool monotonic;
+    int64_t min_revision;
 };
 
 struct pawl_get_result {

@@ -237,6 +237,7 @@ static void on_message(struct rpc_call *rpc, const ProtobufCMessage *message)
 
     w->attempts = 0;
     identity_learn(w->p, message);
+    newest_note(w->p->newest, header_of(message));
     if (m->canceled && may_log_in_again(w, m->cancel_reason)) {
         rpc_call_cancel(rpc); /* the next stream has another token */
     } else if (m->compact_revision != 0 && w->options.current_keys) {

@@ -46,7 +46,7 @@ struct ctl {
     struct pawl *pawl;
 };
 
-#define CTL_FLAGS_MAX 15
+#define CTL_FLAGS_MAX 20
 #define CTL_ANY INT_MAX
 
 /*

@@ -159,6 +159,7 @@ struct pawl_get_options ctl_get_options(const struct ctl *ctl)
         .max_mod_revision = o->max_mod_revision,
         .min_create_revision = o->min_create_revision,
         .max_create_revision = o->max_create_revision,
+        .min_revision = o->min_revision,
     };
 }
 
@@ -253,7 +254,7 @@ const struct ctl_verb ctl_kv_verbs[] = {
                CTL_FLAG(revision), CTL_FLAG(order), CTL_FLAG(sort_by),
                CTL_FLAG(min_mod_revision), CTL_FLAG(max_mod_revision),
                CTL_FLAG(min_create_revision), CTL_FLAG(max_create_revision),
-               CTL_FLAG(stream)},
+               CTL_FLAG(min_revision), CTL_FLAG(stream)},
      .run = run_get},
     {"del", NULL, "KEY [END]", "delete keys and print their number",
      "With END, all keys from KEY up to, but not including, END.\n", .min = 1,

@@ -233,6 +233,8 @@ static const struct flag verb_flags[] = {
      .help = "keep the key's lease"},
     {"consistency", "l|s", &a_consistency, CTL_FLAG(serializable),
      .help = "linearizable, or serializable: may be stale (l)"},
+    {"min-revision", "N", &a_revision, CTL_FLAG(min_revision),
+     .help = "read without the leader, at revision N or later"},
     {"limit", "N", &a_number, CTL_FLAG(limit),
      .help = "print at most N keys (all)"},
     {"rev", "N", &a_revision, CTL_FLAG(revision),

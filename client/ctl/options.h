@@ -27,7 +27,7 @@ struct ctl_options {
     bool prefix, from_key, count_only, keys_only, print_value_only, prev_kv;
     bool ignore_value, ignore_lease;
     int serializable; /* true or false */
-    int64_t limit, revision;
+    int64_t limit, revision, min_revision;
     int64_t min_mod_revision, max_mod_revision;
     int64_t min_create_revision, max_create_revision;
     bool stream;

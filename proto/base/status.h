@@ -226,7 +226,9 @@ const char *grpc_code_name(int code);
     X(REUSED_SEQUENCE, GRPC_FAILED_PRECONDITION,                               \
       "pawl: the session has used this sequence for another request")          \
     X(RESPONSE_LOST, GRPC_ALREADY_EXISTS,                                      \
-      "pawl: the write was applied, but its response cannot be repeated")
+      "pawl: the write was applied, but its response cannot be repeated")      \
+    X(BAD_MIN_REVISION, GRPC_INVALID_ARGUMENT,                                 \
+      "pawl: pawl-min-revision must be a decimal number")
 
 #define STATUS_ENUM(name, code, text) ST_##name,
 enum status { STATUS_TABLE(STATUS_ENUM) STATUS_COUNT };

@@ -37,7 +37,7 @@ static void on_range_stream(struct rpc_call *c, const void *m)
     if (unsupported_in_stream(rq) != NULL) {
         rpc_call_finish(c, GRPC_UNIMPLEMENTED, unsupported_in_stream(rq));
     } else {
-        service_read(c, m, rq->serializable, response_send_range);
+        service_read_keys(c, m, rq->serializable, response_send_range);
     }
 }
 

@@ -4,6 +4,7 @@
 #include "server/api/method.h"
 
 #include "proto/base/bytes.h"
+#include "proto/base/text.h"
 #include "server/api/session.h"
 #include "server/api/write.h"
 
@@ -11,7 +12,9 @@
  * client still receives the reason, and learns that a write was not applied. */
 #define RESPONSE_MS 200
 
-/* A call that waits for a read index. In the call's arena. */
+#define MIN_REVISION "pawl-min-revision"
+
+/* A call that waits for a read index or a revision. In the call's arena. */
 struct read_call {
     struct call_context context; /* first */
     struct node_read read;
@@ -31,6 +34,11 @@ void service_add(struct service *s, struct rpc_server *server,
     }
 }
 
+static bool is_range(const struct method *m)
+{
+    return m->rpc.request == &etcdserverpb__range_request__descriptor;
+}
+
 static enum status check_kind(const struct method *m, struct rpc_call *c,
                               bool serializable)
 {
@@ -47,9 +55,12 @@ static enum status check_kind(const struct method *m, struct rpc_call *c,
     if (!has_fence && m->kind == METHOD_GUARDED) {
         return ST_BAD_FENCE;
     }
-    /* A learner serves a serializable Range (CLU10), but no RangeStream (RST4).
-     */
-    if (serializable && !m->rpc.server_streams && service_is_learner(s)) {
+    /* A learner serves a Range that needs no read index (CLU10), but no
+     * RangeStream (RST4). */
+    if (is_range(m) && !m->rpc.server_streams &&
+        (serializable ||
+         rpc_call_metadata(c, MIN_REVISION, &(struct slice){0})) &&
+        service_is_learner(s)) {
         return ST_OK;
     }
     return m->kind == METHOD_ANY_MEMBER ? ST_OK : service_check(s, c);
@@ -74,8 +85,10 @@ void service_dispatch(struct rpc_call *c, const ProtobufCMessage *request)
     st = m->check != NULL ? m->check(c, request) : ST_OK;
     if (st != ST_OK) {
         service_fail(c, st, NULL);
+    } else if (m->kind == METHOD_READ && is_range(m)) {
+        service_read_keys(c, request, serializable, m->handler);
     } else if (m->kind == METHOD_READ) {
-        service_read(c, request, serializable, m->handler);
+        service_read(c, request, false, m->handler);
     } else {
         m->handler(c, request);
     }
@@ -208,18 +221,11 @@ static void read_done(struct node_read *r, enum status st)
     serve_or_fail(rc->call, rc->request, st, rc->serve);
 }
 
-void service_read(struct rpc_call *c, const void *request, bool serializable,
-                  method_handler *serve)
+static struct node_read *read_call_new(struct rpc_call *c, const void *request,
+                                       method_handler *serve)
 {
-    struct service *s = rpc_call_service(c);
-    struct read_call *rc;
+    struct read_call *rc = arena_alloc(rpc_call_arena(c), sizeof(*rc));
 
-    ASSERT(!rpc_call_method(c)->client_streams);
-    if (serializable) {
-        serve_or_fail(c, request, service_check_local(s), serve);
-        return;
-    }
-    rc = arena_alloc(rpc_call_arena(c), sizeof(*rc));
     rc->context.cancel = cancel_read;
     rc->read.done = read_done;
     rc->read.give_up_ms = service_give_up_ms(c);
@@ -227,5 +233,38 @@ void service_read(struct rpc_call *c, const void *request, bool serializable,
     rc->request = request;
     rc->serve = serve;
     rpc_call_set_context(c, rc);
-    node_read(s->node, &rc->read);
+    return &rc->read;
+}
+
+void service_read(struct rpc_call *c, const void *request, bool serializable,
+                  method_handler *serve)
+{
+    struct service *s = rpc_call_service(c);
+
+    ASSERT(!rpc_call_method(c)->client_streams);
+    if (serializable) {
+        serve_or_fail(c, request, service_check_local(s), serve);
+        return;
+    }
+    node_read(s->node, read_call_new(c, request, serve));
+}
+
+void service_read_keys(struct rpc_call *c, const void *request,
+                       bool serializable, method_handler *serve)
+{
+    struct service *s = rpc_call_service(c);
+    struct slice text;
+    uint64_t revision;
+
+    if (!rpc_call_metadata(c, MIN_REVISION, &text)) {
+        service_read(c, request, serializable, serve);
+    } else if (!text_to_number(text, 10, &revision) || revision > INT64_MAX) {
+        rpc_call_fail(c, ST_BAD_MIN_REVISION);
+    } else if (kv_revision(applier_kv(s->applier)) >= (int64_t)revision &&
+               applier_is_settled(s->applier)) {
+        service_read(c, request, true, serve);
+    } else {
+        node_read_revision(s->node, read_call_new(c, request, serve),
+                           (int64_t)revision);
+    }
 }

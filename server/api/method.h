@@ -20,8 +20,8 @@ enum method_kind {
     METHOD_ANY_MEMBER,
     /* This kind and those below need service_check(). */
     METHOD_VOTER,
-    /* The handler runs after a read index. For a serializable range it runs at
-     * once, after service_check_local(). */
+    /* The handler runs after a read index; for a range, see
+     * service_read_keys(). */
     METHOD_READ,
     /* The handler proposes a command, with the fence and the sequence of the
      * request. The kinds above refuse these, because they would ignore them. */
@@ -124,5 +124,9 @@ void service_closed(struct rpc_call *c);
  */
 void service_read(struct rpc_call *c, const void *request, bool serializable,
                   method_handler *serve);
+/* The same for ranges and transactions. With the metadata pawl-min-revision,
+ * they wait for that revision instead of a read index. */
+void service_read_keys(struct rpc_call *c, const void *request,
+                       bool serializable, method_handler *serve);
 
 #endif

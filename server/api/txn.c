@@ -151,7 +151,7 @@ void svc_txn(struct rpc_call *c, const void *m)
 
     if (txn_is_read_only(m) && !service_has_fence(c) &&
         !service_has_sequence(c)) {
-        service_read(c, m, txn_is_serializable(m) && !waits, serve);
+        service_read_keys(c, m, txn_is_serializable(m) && !waits, serve);
     } else {
         write(c, m);
     }

@@ -68,6 +68,7 @@ struct node {
 
     /* Reads: new ones, then batches in order of their start. */
     struct read_list new_reads;
+    struct read_list revision_reads; /* node_read_revision() */
     struct read_batch_list read_batches;
     uint64_t read_context;
     size_t read_batches_unconfirmed;

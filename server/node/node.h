@@ -293,10 +293,17 @@ struct node_read {
      * it is applied or not. */
     bool needs_only_index;
     raft_index index; /* the read index, if needs_only_index */
+    int64_t revision; /* of node_read_revision() */
     void (*done)(struct node_read *r, enum status st);
 };
 
 void node_read(struct node *n, struct node_read *r);
+/*
+ * A read that needs no leader. done(ST_OK) comes when the store has reached the
+ * revision, and no entry is in progress; it must not be so yet. Else
+ * ST_NOT_CAUGHT_UP, after a second: another member may have it.
+ */
+void node_read_revision(struct node *n, struct node_read *r, int64_t revision);
 void node_read_cancel(struct node_read *r);
 /* Has a read index been applied since the start? */
 bool node_has_caught_up(const struct node *n);

@@ -1,7 +1,7 @@
 /*
  * read.c - linearizable reads: all reads that arrived in a round share one read
- * index (6.4). They are completed when it is applied.
- *
+ * index (6.4). They are completed when it is applied. Reads with a minimum
+ * revision wait only for this member.
  */
 #include <stdlib.h>
 
@@ -12,6 +12,7 @@
 #define READ_RETRY_MS 500
 /* Unconfirmed batches at a time; further reads wait for the next one. */
 #define READ_BATCHES_MAX 2
+#define REVISION_WAIT_MS 1000
 
 static void move_reads(struct read_list *from, struct read_list *to)
 {
@@ -37,6 +38,13 @@ void node_read(struct node *n, struct node_read *r)
 {
     r->deadline_ms = node_now_ms(n) + n->config.request_timeout_ms;
     LIST_INSERT_HEAD(&n->new_reads, r, link);
+}
+
+void node_read_revision(struct node *n, struct node_read *r, int64_t revision)
+{
+    r->revision = revision;
+    r->deadline_ms = node_now_ms(n) + REVISION_WAIT_MS;
+    LIST_INSERT_HEAD(&n->revision_reads, r, link);
 }
 
 void node_read_cancel(struct node_read *r)
@@ -132,6 +140,24 @@ void node_read_result(struct node *n, const struct raft_read_result *result)
     }
 }
 
+/* End those that need at most this revision, or whose deadline is at most this
+ * time. Collect them first, as above. */
+static void end_revision_reads(struct node *n, int64_t revision,
+                               uint64_t deadline_ms, enum status st)
+{
+    struct read_list ended = LIST_HEAD_INITIALIZER(ended);
+    struct node_read *r, *next;
+
+    for (r = LIST_FIRST(&n->revision_reads); r != NULL; r = next) {
+        next = LIST_NEXT(r, link);
+        if (r->revision <= revision || r->deadline_ms <= deadline_ms) {
+            LIST_REMOVE(r, link);
+            LIST_INSERT_HEAD(&ended, r, link);
+        }
+    }
+    end_reads(&ended, st);
+}
+
 void node_reads_serve(struct node *n)
 {
     raft_index applied = applier_index(n->applier);
@@ -148,6 +174,7 @@ void node_reads_serve(struct node *n)
             remove_batch(n, b);
         }
     }
+    end_revision_reads(n, kv_revision(applier_kv(n->applier)), 0, ST_OK);
 }
 
 bool node_gives_up(const struct node *n, const struct node_read *r,
@@ -187,6 +214,7 @@ void node_reads_tick(struct node *n, uint64_t now_ms)
         }
     }
     expire_reads(n, &n->new_reads, now_ms, raft_leader(n->raft) != 0);
+    end_revision_reads(n, -1, now_ms, ST_NOT_CAUGHT_UP);
 }
 
 void node_reads_stop(struct node *n)
@@ -197,4 +225,5 @@ void node_reads_stop(struct node *n)
         give_up_batch(n, b);
     }
     end_reads(&n->new_reads, ST_STOPPED);
+    end_reads(&n->revision_reads, ST_STOPPED);
 }

@@ -124,6 +124,8 @@ static void on_range(struct rpc_call *c, const ProtobufCMessage *m)
     }
     pthread_mutex_lock(&f->mutex);
     f->serializable = r->serializable;
+    keep_metadata(c, "pawl-min-revision", f->min_revision);
+    keep_metadata(c, "pawl-cluster-id", f->wanted_cluster);
     f->range_end_size = keep(f->range_end, r->range_end);
     kv = pair(f);
     to.header = &h;

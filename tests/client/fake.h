@@ -80,6 +80,7 @@ struct fake {
     size_t range_end_size;
     char fence_key[FAKE_BYTES], fence_token[FAKE_BYTES];
     bool serializable;
+    char min_revision[FAKE_BYTES], wanted_cluster[FAKE_BYTES]; /* "": none */
     char token[FAKE_BYTES]; /* of the last put; "": none */
     /* "mod a = 0; value b != x: put a 1; get b: del a c": comparisons, and the
      * commands of the two lists. */

@@ -109,6 +109,32 @@ START_TEST(bytes_of_any_kind_pass_unchanged)
 }
 END_TEST
 
+static void ck_assert_min_revision(struct pawl_get_options o, const char *sent)
+{
+    ck_assert_int_eq(pawl_get(p, pawl_text("k"), &o, NULL), PAWL_OK);
+    ck_assert_str_eq(one.min_revision, sent);
+    ck_assert(!one.serializable); /* an etcd would ignore the revision */
+}
+
+START_TEST(monotonic_read_asks_for_the_highest_revision_of_its_cluster)
+{
+    const struct pawl_get_options monotonic = {.monotonic = true};
+    struct pawl_header header = {.cluster_id = 1, .revision = 20};
+    struct pawl *of_watch = pawl_clone(p);
+
+    ck_assert_int_eq(put("k", "v"), PAWL_OK);
+    ck_assert_min_revision(monotonic, "3");
+    ck_assert_str_eq(one.wanted_cluster, "fedcba9876543210");
+    newest_note(of_watch->newest, header);
+    header = (struct pawl_header){0xfedcba9876543210, .revision = 10};
+    newest_note(of_watch->newest, header);
+    pawl_close(of_watch);
+    ck_assert_min_revision((struct pawl_get_options){.min_revision = 2}, "2");
+    ck_assert_min_revision(monotonic, "10");
+    ck_assert_min_revision((struct pawl_get_options){0}, "");
+}
+END_TEST
+
 START_TEST(absent_key_is_no_error)
 {
     struct pawl_get_result *got;
@@ -635,6 +661,8 @@ int main(void)
     tcase_add_test(t, get_returns_the_put_value);
     tcase_add_test(t, bytes_of_any_kind_pass_unchanged);
     tcase_add_test(t, absent_key_is_no_error);
+    tcase_add_test(t,
+                   monotonic_read_asks_for_the_highest_revision_of_its_cluster);
     tcase_add_loop_test(t, range_options_set_the_range_end, 0,
                         ARRAY_LENGTH(ranges));
     tcase_add_test(t, two_range_options_are_rejected_by_the_library);

@@ -208,8 +208,9 @@ static void show_node(const struct cluster_figures *f)
                  f->fragments, f->progress, f->watches_compacted, f->proclaims,
                  f->late_proclaims, f->observed);
     (void)printf("node: %" PRIu64 " exactly-once increments, %" PRIu64
-                 " responses replayed\n",
-                 f->increments, f->replays);
+                 " responses replayed, %" PRIu64
+                 " reads with a minimum revision\n",
+                 f->increments, f->replays, f->monotonic_reads);
     (void)printf("node: %" PRIu64 " plain writes to lock queues, %" PRIu64
                  " refused by their rules, %" PRIu64 " deleted a holder\n",
                  f->attacks, f->attacks_refused, f->locks_broken);

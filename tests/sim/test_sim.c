@@ -206,6 +206,7 @@ START_TEST(sample_of_whole_nodes_has_every_kind_of_fault)
         {&sum.txns_else, 10},
         {&sum.increments, 50},
         {&sum.replays, 10},
+        {&sum.monotonic_reads, 30},
         {&sum.watch_streams, 20},
         {&sum.events, 100},
         {&sum.fragments, 20},

@@ -21,6 +21,7 @@ bool call_is_for(const struct op *op)
     return op->kind == OP_TXN || op->kind == OP_COMPACT ||
            op->kind == OP_ACQUIRE || op->kind == OP_PROCLAIM ||
            op->kind == OP_LEADER || op->kind == OP_INCREMENT ||
+           op->kind == OP_MONOTONIC ||
            (op->kind == OP_RELEASE && op->service != LOCKS_PAWL);
 }
 
@@ -129,6 +130,9 @@ void call_start(struct process *p, const struct op *op, struct ask *a,
         break;
     case OP_INCREMENT:
         counter_increment(p, op, a, arena);
+        break;
+    case OP_MONOTONIC:
+        counter_read(p, op, a, arena);
         break;
     case OP_COMPACT:
         compact.revision = op->revision;
@@ -427,6 +431,8 @@ struct op_answer call_answer(struct process *p, uint64_t attempt,
         read_txn(p, attempt, &op, &arena, reply, size, &a);
     } else if (op.kind == OP_INCREMENT) {
         a = counter_check_response(p, attempt, &arena, reply, size);
+    } else if (op.kind == OP_MONOTONIC) {
+        a = counter_check_read(p, &op, &arena, reply, size);
     } else if (op.kind == OP_ACQUIRE) {
         read_grant(p, &op, &arena, reply, size, &a);
     } else if (op.kind == OP_PROCLAIM) {

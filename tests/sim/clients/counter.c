@@ -96,6 +96,41 @@ struct op_answer counter_check_response(struct process *p, uint64_t attempt,
                               .changed = true};
 }
 
+void counter_read(struct process *p, const struct op *op, struct ask *a,
+                  struct arena *arena)
+{
+    Etcdserverpb__RangeRequest rq = ETCDSERVERPB__RANGE_REQUEST__INIT;
+    struct rpc_metadata *m = arena_alloc(arena, sizeof *m);
+
+    m->name = "pawl-min-revision";
+    m->value = slice_of_text(arena_printf(arena, "%" PRId64, op->floor));
+    a->metadata = m;
+    a->n_metadata = 1;
+    rq.key = bytes(COUNTER);
+    calls_send_request(p, "/etcdserverpb.KV/Range", &rq.base, a);
+}
+
+struct op_answer counter_check_read(struct process *p, const struct op *op,
+                                    struct arena *arena, const uint8_t *reply,
+                                    size_t size)
+{
+    struct cluster *c = p->cluster;
+    const Etcdserverpb__RangeResponse *rs =
+        etcdserverpb__range_response__unpack(&arena->allocator, size, reply);
+    int64_t revision = rs->header->revision;
+    const struct model_pair *pair = model_at(&c->model, COUNTER, revision);
+
+    if (revision < op->floor || rs->n_kvs != (pair != NULL) ||
+        (pair != NULL && !model_is_pair(pair, rs->kvs[0]))) {
+        oracle_fail(&c->oracle,
+                    "E5: n%" PRIu64 " responds with revision %" PRId64
+                    " to a read that needs %" PRId64 ", or with another pair",
+                    p->id, revision, op->floor);
+    }
+    c->figures.monotonic_reads++;
+    return (struct op_answer){.revision = revision};
+}
+
 void counter_note(struct cluster *c, const struct op *op)
 {
     const struct model_outcome *m = &c->model.outcomes[c->model.index];

@@ -16,6 +16,13 @@ void counter_increment(struct process *p, const struct op *op, struct ask *a,
 struct op_answer counter_check_response(struct process *p, uint64_t attempt,
                                         struct arena *arena,
                                         const uint8_t *reply, size_t size);
+/* A read of the counter whose minimum revision is the highest that any client
+ * has seen. The response must be the state at that revision or a later one. */
+void counter_read(struct process *p, const struct op *op, struct ask *a,
+                  struct arena *arena);
+struct op_answer counter_check_read(struct process *p, const struct op *op,
+                                    struct arena *arena, const uint8_t *reply,
+                                    size_t size);
 /* The newest entry of the model is of this operation; NULL: of none. */
 void counter_note(struct cluster *c, const struct op *op);
 /* At the end: the counter equals the increments that were acknowledged, and

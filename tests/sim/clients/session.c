@@ -34,6 +34,7 @@ static const struct {
     [OP_TXN] = {"txn", true, false},
     [OP_COMPACT] = {"compaction", true, true},
     [OP_INCREMENT] = {"increment", true, true},
+    [OP_MONOTONIC] = {"monotonic range", false, true},
 };
 
 const char *op_name(enum op_kind kind)
@@ -398,7 +399,7 @@ static void use_counter(struct cluster *c, unsigned k)
         grant(c, k);
         return;
     }
-    op = op_new(c, k, OP_INCREMENT);
+    op = op_new(c, k, draws(c, 60) ? OP_INCREMENT : OP_MONOTONIC);
     op->lease = s->lease;
     op->granted_index = s->granted_index;
     begin(c, op);
@@ -760,6 +761,7 @@ static void count(struct cluster *c, const struct op *op)
     case OP_RANGE:
     case OP_LOCAL_RANGE:
     case OP_OLD_RANGE:
+    case OP_MONOTONIC:
         c->figures.reads++;
         break;
     default:

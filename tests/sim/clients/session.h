@@ -33,6 +33,7 @@ enum op_kind {
     OP_TXN,
     OP_COMPACT,
     OP_INCREMENT, /* an exactly-once write: counter.h */
+    OP_MONOTONIC, /* a range with a minimum revision: counter.h */
 };
 
 /* Of locks and elections; all use the same queue. */

@@ -248,7 +248,7 @@ static const char *what_waits(const struct process *p)
         return "a proposal";
     }
     if (!LIST_EMPTY(&n->new_reads) || !TAILQ_EMPTY(&n->read_batches) ||
-        n->read_batches_unconfirmed > 0) {
+        n->read_batches_unconfirmed > 0 || !LIST_EMPTY(&n->revision_reads)) {
         return "a read";
     }
     if (!LIST_EMPTY(&n->lease_queries)) {

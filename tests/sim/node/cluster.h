@@ -39,6 +39,7 @@ struct cluster_figures { /* uint64_t only: they are added up as an array */
     /* Writes to lock queues: applied, refused, ended a grant. */
     uint64_t attacks, attacks_refused, locks_broken;
     uint64_t increments, replays; /* executed; responses that were repeated */
+    uint64_t monotonic_reads;
     uint64_t watch_streams, events, fragments, progress, watches_compacted;
     /* Needed, sent, installed; found installed after a crash. */
     uint64_t snapshots_asked, snapshot_copies, snapshots_sent,

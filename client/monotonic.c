@@ -1,0 +1,72 @@
+/*
+ * monotonic.c - reads with a minimum revision: any member serves them from its
+ * own state, once that is as new as all that the handle has received.
+ */
+#include "client/internal.h"
+
+#include <inttypes.h>
+#include <stdatomic.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "proto/base/bytes.h"
+
+struct newest {
+    atomic_uint n_handles;
+    _Atomic uint64_t cluster_id; /* 0: nothing was received yet */
+    _Atomic int64_t revision;
+};
+
+struct newest *newest_new(void)
+{
+    return newest_share(mem_alloc(1, sizeof(struct newest)));
+}
+
+struct newest *newest_share(struct newest *n)
+{
+    n->n_handles++;
+    return n;
+}
+
+void newest_release(struct newest *n)
+{
+    if (--n->n_handles == 0) {
+        free(n);
+    }
+}
+
+void newest_note(struct newest *n, struct pawl_header header)
+{
+    uint64_t none = 0;
+    int64_t known = n->revision;
+
+    atomic_compare_exchange_strong(&n->cluster_id, &none, header.cluster_id);
+    while (
+        header.cluster_id == n->cluster_id && known < header.revision &&
+        !atomic_compare_exchange_weak(&n->revision, &known, header.revision)) {
+    }
+}
+
+/* A restored cluster has high revisions, but lacks writes. It has another id,
+ * so it rejects the read. serializable stays as the caller has set it: an etcd
+ * ignores the metadata, and then reads linearizably. */
+void monotonic_prepare(const struct pawl *p, const struct pawl_get_options *o,
+                       struct monotonic_metadata *m, struct request *r)
+{
+    int64_t revision = o->monotonic ? p->newest->revision : 0;
+    uint64_t cluster_id = p->newest->cluster_id;
+
+    if (!o->monotonic && o->min_revision == 0) {
+        return;
+    }
+    snprintf(m->revision, sizeof(m->revision), "%" PRId64,
+             revision > o->min_revision ? revision : o->min_revision);
+    snprintf(m->cluster_id, sizeof(m->cluster_id), "%" PRIx64, cluster_id);
+    m->items[0] =
+        (struct rpc_metadata){"pawl-min-revision", slice_of_text(m->revision)};
+    m->items[1] =
+        (struct rpc_metadata){"pawl-cluster-id", slice_of_text(m->cluster_id)};
+    r->metadata = m->items;
+    /* identity_metadata() sends the id of a handle with several endpoints. */
+    r->n_metadata = cluster_id != 0 && p->cluster_id[0] == '\0' ? 2 : 1;
+}

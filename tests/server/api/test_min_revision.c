@@ -1,0 +1,86 @@
+/*
+ * test_min_revision.c - reads with the metadata pawl-min-revision.
+ */
+#include <string.h>
+
+#include "server/node/internal.h"
+#include "tests/server/users.h"
+
+#define KV "/etcdserverpb.KV/"
+#define GET "{\"key\":<a/1>}"
+
+static void start_read(struct users_call *x, const char *revision,
+                       const char *method, const char *request)
+{
+    users_metadata[0] = "pawl-min-revision";
+    users_metadata[1] = revision;
+    users_start(x, method, NULL, request);
+    one_node_until(x->closed || !LIST_EMPTY(&one_node.node->revision_reads));
+}
+
+static const struct {
+    const char *method, *request;
+} reads[] = {
+    {KV "Range", GET},
+    {KV "Range", "{\"key\":<a/1>,\"serializable\":true}"},
+    {KV "RangeStream", GET},
+    {KV "Txn", "{\"success\":[{\"request_range\":" GET "}]}"},
+};
+
+START_TEST(E5_read_waits_for_its_revision)
+{
+    struct users_call x;
+
+    users_setup_without_auth(); /* the revision is 9 */
+    start_read(&x, "11", reads[_i].method, reads[_i].request);
+    users_apply("{\"put\":{\"key\":<a/1>,\"value\":<early>}}");
+    users_apply("{\"put\":{\"key\":<a/1>,\"value\":<wanted>}}");
+    one_node_until(x.closed);
+    ck_assert_int_eq(x.code, GRPC_OK);
+    ck_assert_ptr_nonnull(memmem(x.response, x.response_size, "wanted", 6));
+}
+END_TEST
+
+START_TEST(J3_member_that_lacks_the_revision_gives_up_after_a_second)
+{
+    struct users_call x;
+
+    one_node_setup();
+    start_read(&x, "2", KV "Range", GET);
+    one_node_pass_ms(1000);
+    ck_assert(LIST_EMPTY(&one_node.node->revision_reads));
+    one_node_until(x.closed);
+    ck_assert_int_eq(x.code, GRPC_UNAVAILABLE);
+    start_read(&x, "-2", KV "Range", GET);
+    ck_assert_int_eq(x.code, GRPC_INVALID_ARGUMENT);
+}
+END_TEST
+
+START_TEST(only_reads_of_keys_need_no_leader)
+{
+    struct users_call x;
+
+    one_node_start(2);
+    one_node_pass_ms(50);
+    one_node.service->has_permissions = true;
+    start_read(&x, "1", KV "Range", GET);
+    ck_assert_int_eq(x.code, GRPC_OK);
+    users_call(&x, "/pawl.v1.Lock/Check", NULL, "{\"name\":<l>}");
+    ck_assert_int_eq(x.code, GRPC_UNAVAILABLE);
+}
+END_TEST
+
+int main(void)
+{
+    Suite *suite = suite_create("min revision");
+    TCase *tc = tcase_create("min revision");
+
+    tcase_add_checked_fixture(tc, NULL, one_node_teardown);
+    tcase_add_loop_test(tc, E5_read_waits_for_its_revision, 0,
+                        ARRAY_LENGTH(reads));
+    tcase_add_test(tc,
+                   J3_member_that_lacks_the_revision_gives_up_after_a_second);
+    tcase_add_test(tc, only_reads_of_keys_need_no_leader);
+    suite_add_tcase(suite, tc);
+    return suite_main(suite);
+}
