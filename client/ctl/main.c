@@ -10,10 +10,11 @@
 #include "client/ctl/verbs.h"
 
 static const struct ctl_verb *const tables[] = {
-    ctl_kv_verbs,          ctl_txn_verbs,      ctl_watch_verbs,
-    ctl_lock_verbs,        ctl_lease_verbs,    ctl_member_verbs,
-    ctl_maintenance_verbs, ctl_snapshot_verbs, ctl_top_verbs,
-    ctl_cert_verbs,        ctl_auth_verbs};
+    ctl_kv_verbs,       ctl_txn_verbs,    ctl_watch_verbs,
+    ctl_history_verbs,  ctl_export_verbs, ctl_lock_verbs,
+    ctl_lease_verbs,    ctl_member_verbs, ctl_maintenance_verbs,
+    ctl_snapshot_verbs, ctl_top_verbs,    ctl_cert_verbs,
+    ctl_auth_verbs};
 
 #define N_TABLES (sizeof(tables) / sizeof(tables[0]))
 #define VERBS_MAX 128
@@ -48,7 +49,7 @@ static void print_help(FILE *out)
         "   0  done\n"
         "   1  failed; the message says why\n"
         "   2  the command line is wrong\n"
-        "   3  not found: no such lease, lock or holder\n"
+        "   3  not found: no such lease, lock, holder or member\n"
         "   5  no server could serve the request in time; nothing was changed\n"
         "   6  no response to a write: it may have been applied\n"
         "   7  refused: the fencing token is not the holder's\n"
@@ -203,6 +204,9 @@ static int run_verb(struct ctl *ctl, const struct ctl_verb *v, int argc,
     }
     if (code == CTL_OK && !v->is_local) {
         code = ctl_open(ctl);
+    }
+    if (code == CTL_OK && v->names_member) {
+        code = ctl_find_member(ctl);
     }
     if (code == CTL_OK) {
         code = v->run(ctl);

@@ -10,8 +10,8 @@
 /* Leases have these beside their own fields. */
 /* clang-format off */
 #define HEADER_FIELDS(h)                                                       \
-    {"cluster_id", NULL, CTL_UNSIGNED((h)->cluster_id)},                       \
-    {"member_id", NULL, CTL_UNSIGNED((h)->member_id)},                         \
+    {"cluster_id", NULL, CTL_MEMBER((h)->cluster_id)},                         \
+    {"member_id", NULL, CTL_MEMBER((h)->member_id)},                           \
     {"revision", NULL, CTL_NUMBER((h)->revision)},                             \
     {"raft_term", NULL, CTL_UNSIGNED((h)->raft_term)}
 /* clang-format on */
@@ -34,7 +34,7 @@ void ctl_header_result(struct ctl_printer *p, const void *result)
 
 /* ---- keys ---------------------------------------------------------------- */
 
-static void describe_kv(struct ctl_printer *p, const void *result)
+void ctl_kv(struct ctl_printer *p, const void *result)
 {
     const struct pawl_kv *kv = result;
     const struct ctl_field fields[] = {
@@ -57,7 +57,7 @@ void ctl_get_result(struct ctl_printer *p, const void *result)
     const struct pawl_get_result *r = result;
     const struct ctl_field fields[] = {
         {CTL_HEADER(r)},
-        {"kvs", NULL, CTL_LIST(r->kvs, r->n_kvs, describe_kv)},
+        {"kvs", NULL, CTL_LIST(r->kvs, r->n_kvs, ctl_kv)},
         {"more", NULL, CTL_BOOL(r->more)},
         {"count", NULL, CTL_NUMBER(r->count)},
         {0},
@@ -71,7 +71,7 @@ void ctl_put_result(struct ctl_printer *p, const void *result)
     const struct pawl_put_result *r = result;
     const struct ctl_field fields[] = {
         {CTL_HEADER(r)},
-        {"prev_kv", NULL, CTL_RECORD(r->prev_kv, describe_kv)},
+        {"prev_kv", NULL, CTL_RECORD(r->prev_kv, ctl_kv)},
         {0},
     };
 
@@ -84,7 +84,7 @@ void ctl_delete_result(struct ctl_printer *p, const void *result)
     const struct ctl_field fields[] = {
         {CTL_HEADER(r)},
         {"deleted", NULL, CTL_NUMBER(r->deleted)},
-        {"prev_kvs", NULL, CTL_LIST(r->prev_kvs, r->n_prev_kvs, describe_kv)},
+        {"prev_kvs", NULL, CTL_LIST(r->prev_kvs, r->n_prev_kvs, ctl_kv)},
         {0},
     };
 
@@ -130,12 +130,15 @@ static void describe_event(struct ctl_printer *p, const void *result)
     const struct pawl_kv *kv = &e->kv;
     const struct ctl_field fields[] = {
         {"type", NULL, CTL_NUMBER(e->deleted)},
-        {"kv", NULL, CTL_RECORD(kv, describe_kv)},
-        {"prev_kv", NULL, CTL_RECORD(e->prev_kv, describe_kv)},
+        {"kv", NULL, CTL_RECORD(kv, ctl_kv)},
+        {"prev_kv", NULL, CTL_RECORD(e->prev_kv, ctl_kv)},
         {0},
     };
 
-    ctl_record(p, fields,
+    if (p->format == CTL_FIELD_LINES) { /* etcdctl has a name there */
+        fprintf(p->out, "\"Type\" : %s\n", e->deleted ? "DELETE" : "PUT");
+    }
+    ctl_record(p, fields + (p->format == CTL_FIELD_LINES),
                e->deleted ? "DELETE\n{prev_kv}{kv}" : "PUT\n{prev_kv}{kv}");
 }
 
@@ -304,7 +307,7 @@ static void describe_entry(struct ctl_printer *p, const void *result)
         {0},
     };
 
-    p->format = p->format == CTL_JSON ? CTL_JSON : CTL_TABLE;
+    p->format = p->format == CTL_SIMPLE ? CTL_TABLE : p->format;
     ctl_record(p, fields, NULL);
 }
 
@@ -396,7 +399,7 @@ static void describe_lock(struct ctl_printer *p, const void *result)
         {0},
     };
 
-    p->format = p->format == CTL_JSON ? CTL_JSON : CTL_TABLE;
+    p->format = p->format == CTL_SIMPLE ? CTL_TABLE : p->format;
     ctl_record(p, fields, NULL);
 }
 
@@ -416,23 +419,54 @@ void ctl_lock_list_result(struct ctl_printer *p, const void *result)
 
 /* ---- the cluster --------------------------------------------------------- */
 
-static void describe_member(struct ctl_printer *p, const void *result)
+/* responds NULL: the member was not asked. */
+static void describe_member_as(struct ctl_printer *p,
+                               const struct pawl_member *m,
+                               const bool *responds)
 {
-    const struct pawl_member *m = result;
+    const char *status = m->name[0] == '\0'              ? "unstarted"
+                         : responds == NULL || *responds ? "started"
+                                                         : "unreachable";
     const struct ctl_field fields[] = {
         {"ID", "ID", CTL_MEMBER(m->id)},
-        {NULL, "STATUS",
-         CTL_TEXT(m->name[0] != '\0' ? "started" : "unstarted")},
+        {NULL, "STATUS", CTL_TEXT(status)},
         {"name", "NAME", CTL_TEXT(m->name)},
         {"peerURLs", "PEER ADDRS",
          CTL_TEXTS(m->peer_urls, m->n_peer_urls, ",")},
         {"clientURLs", "CLIENT ADDRS",
          CTL_TEXTS(m->client_urls, m->n_client_urls, ",")},
         {"isLearner", "IS LEARNER", CTL_BOOL(m->is_learner)},
+        {"responds", NULL, CTL_BOOL(responds != NULL && *responds),
+         .json = responds != NULL ? CTL_ALWAYS : CTL_NEVER},
         {0},
     };
 
     ctl_record(p, fields, NULL);
+}
+
+static void describe_member(struct ctl_printer *p, const void *result)
+{
+    describe_member_as(p, result, NULL);
+}
+
+static void describe_asked_member(struct ctl_printer *p, const void *result)
+{
+    const struct ctl_member *m = result;
+
+    describe_member_as(p, m->member, &m->responds);
+}
+
+void ctl_members_result(struct ctl_printer *p, const void *result)
+{
+    const struct ctl_members *r = result;
+    const struct ctl_field fields[] = {
+        {CTL_HEADER(r)},
+        {"members", NULL, CTL_LIST(r->list, r->n, describe_asked_member),
+         .json = CTL_ALWAYS},
+        {0},
+    };
+
+    ctl_record(p, fields, "{members}");
 }
 
 void ctl_member_list_result(struct ctl_printer *p, const void *result)
@@ -452,7 +486,8 @@ static void describe_alarm(struct ctl_printer *p, const void *result)
 {
     const struct pawl_alarm *a = result;
     const struct ctl_field fields[] = {
-        {"memberID", NULL, CTL_UNSIGNED(a->member_id)},
+        {"memberID", NULL, CTL_MEMBER(a->member_id)},
+        {"decimal", NULL, CTL_UNSIGNED(a->member_id), .json = CTL_NEVER},
         {"alarm", NULL, CTL_NUMBER(a->kind)},
         {NULL, "MEMBER", CTL_MEMBER(a->member_id)},
         {NULL, "ALARM",
@@ -460,7 +495,7 @@ static void describe_alarm(struct ctl_printer *p, const void *result)
         {0},
     };
 
-    ctl_record(p, fields, "memberID:{memberID} alarm:{ALARM} \n");
+    ctl_record(p, fields, "memberID:{decimal} alarm:{ALARM} \n");
 }
 
 void ctl_alarms_result(struct ctl_printer *p, const void *result)

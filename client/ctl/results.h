@@ -26,6 +26,16 @@ struct ctl_answers {
     size_t n;
 };
 
+/* The members, after each was asked for its status. */
+struct ctl_members {
+    struct pawl_header header;
+    struct ctl_member {
+        const struct pawl_member *member;
+        bool responds;
+    } * list;
+    size_t n;
+};
+
 #define SHA256_BYTES 32
 
 /* What a backup file holds. */
@@ -37,6 +47,7 @@ struct ctl_backup {
 
 ctl_describe ctl_header_fields; /* struct pawl_header; no text */
 ctl_describe ctl_header_result; /* the same, as the only field of a result */
+ctl_describe ctl_kv;            /* struct pawl_kv */
 ctl_describe ctl_get_result;    /* struct pawl_get_result, and so on */
 ctl_describe ctl_put_result;
 ctl_describe ctl_delete_result;
@@ -52,6 +63,7 @@ ctl_describe ctl_queue_result;
 ctl_describe ctl_broken_result; /* struct pawl_lock_entry */
 ctl_describe ctl_lock_list_result;
 ctl_describe ctl_member_list_result;
+ctl_describe ctl_members_result; /* struct ctl_members */
 ctl_describe ctl_alarms_result;
 ctl_describe ctl_status_result; /* struct ctl_answers, without the errors */
 ctl_describe ctl_hash_result;   /* likewise */
