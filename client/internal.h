@@ -7,7 +7,9 @@
  *     failures.c   the last failure of each endpoint, for the error text (pure)
  *     call.c       one call: attempts, failover, deadline
  *     login.c      the token of the handle's user
+ *     session.c    the session of the handle, for exactly-once writes
  *     identity.c   the cluster that the endpoints belong to
+ *     monotonic.c  the highest revision that the handle has received
  *     result.c     the memory of results
  *     kv.c txn.c lease.c lock.c auth.c cluster.c member.c   the requests
  *     history.c    changes of a key, times, diff and revert
@@ -118,6 +120,16 @@ char *failures_text(const struct failures *f, const struct endpoints *e);
 
 /* ---- pawl.c -------------------------------------------------------------- */
 
+/* For session.c. */
+struct session {
+    int64_t lease;           /* 0: the handle has no session */
+    char *text;              /* the value of pawl-session */
+    uint64_t ttl_ms;         /* of the lease */
+    uint64_t valid_until_ms; /* of clock_boot_ms(): it does not expire before */
+    uint64_t sequence;       /* the last one that was used */
+    bool is_unsupported;     /* the servers are not pawld */
+};
+
 struct pawl {
     struct event_base *base;
     struct rpc_loop *loop;
@@ -132,8 +144,10 @@ struct pawl {
     char *user, *password; /* NULL: none */
     char *token; /* of the user; "": authentication is off; NULL: log in */
     char *error; /* pawl_error() */
-    bool endpoints_agree; /* pawl_compare_endpoints() has succeeded */
-    char cluster_id[17];  /* in hex; "": unknown, or there is one endpoint */
+    struct session session;
+    struct newest *newest; /* shared with its clones */
+    bool endpoints_agree;  /* pawl_compare_endpoints() has succeeded */
+    char cluster_id[17];   /* in hex; "": unknown, or there is one endpoint */
 };
 
 /* Stores the text for pawl_error() and returns status. */
@@ -197,6 +211,8 @@ struct reply {
     enum grpc_code code; /* of the last attempt */
     void *result;        /* from convert(), if status is PAWL_OK */
     bool maybe_applied;  /* one of the attempts may have taken effect */
+    bool is_recorded;    /* the error is the outcome of all attempts: the
+                            session of the request has recorded it */
 };
 
 /* Runs the event loop until the call is done. On failure pawl_error() has the
@@ -219,6 +235,23 @@ bool login_is_refused(struct pawl *p, const char *error);
 /* The token as metadata of a request. Returns how many: 0 or 1. */
 size_t login_metadata(const struct pawl *p, struct rpc_metadata *md);
 
+/* ---- session.c ----------------------------------------------------------- */
+
+/*
+ * call_run() for a write that is not idempotent. It gets a sequence, so it is
+ * repeated like a read. If the server gives no session, it goes without one.
+ */
+struct reply session_write(struct pawl *p, const struct request *r);
+/*
+ * call_run() for an idempotent write that must not be applied after the next
+ * one with a sequence. Without may_open, it gets a sequence only if the handle
+ * has a session.
+ */
+struct reply session_order(struct pawl *p, const struct request *r,
+                           bool may_open);
+/* Revoke the lease of the session, if a server responds at once. */
+void session_close(struct pawl *p);
+
 /* ---- identity.c ---------------------------------------------------------- */
 
 /* pawl_compare_endpoints(), unless it has succeeded before. */
@@ -227,6 +260,24 @@ enum pawl_status identity_check(struct pawl *p);
 void identity_learn(struct pawl *p, const ProtobufCMessage *response);
 /* The cluster id as metadata of a request. Returns how many: 0 or 1. */
 size_t identity_metadata(const struct pawl *p, struct rpc_metadata *md);
+
+/* ---- monotonic.c --------------------------------------------------------- */
+
+/* The highest revision that a handle or one of its clones has received, in the
+ * first cluster that has responded. Thread-safe; the last release frees it. */
+struct newest *newest_new(void);
+struct newest *newest_share(struct newest *n);
+void newest_release(struct newest *n);
+void newest_note(struct newest *n, struct pawl_header header);
+
+/* The metadata of a read, and the text that they point to. */
+struct monotonic_metadata {
+    struct rpc_metadata items[2];
+    char revision[24], cluster_id[17];
+};
+/* If the options ask for a minimum revision, r gets metadata that are in m. */
+void monotonic_prepare(const struct pawl *p, const struct pawl_get_options *o,
+                       struct monotonic_metadata *m, struct request *r);
 
 /* ---- kv.c, for txn.c and watch.c ---------------------------------------- */
 
@@ -256,7 +307,8 @@ void put_fill(void *result, struct pawl_put_result *to,
               const Etcdserverpb__PutResponse *from);
 void delete_fill(void *result, struct pawl_delete_result *to,
                  const Etcdserverpb__DeleteRangeResponse *from);
-/* call_run_into(), guarded if fence is not NULL. */
+/* call_run_into(), guarded if fence is not NULL, and with a sequence unless it
+ * is idempotent. */
 enum pawl_status write_run(struct pawl *p, struct request *r,
                            const struct pawl_fence *fence,
                            const char *guarded_path, void *result);

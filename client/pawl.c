@@ -57,6 +57,8 @@ const char *pawl_status_text(enum pawl_status status)
         return "timed out";
     case PAWL_MAYBE_APPLIED:
         return "maybe applied";
+    case PAWL_RESULT_LOST:
+        return "applied, but the result is lost";
     case PAWL_INTERNAL:
         return "internal error";
     }
@@ -143,6 +145,7 @@ static struct pawl *handle_new(struct endpoints endpoints,
         p->password = mem_strdup(o->password != NULL ? o->password : "");
     }
     p->error = mem_strdup("");
+    p->newest = newest_new();
     copy_tls(p, o);
     return p;
 }
@@ -206,6 +209,8 @@ struct pawl *pawl_clone(const struct pawl *p)
         clone->tls = tls_new(&none, &text);
         ASSERT(clone->tls != NULL);
     }
+    newest_release(clone->newest);
+    clone->newest = newest_share(p->newest);
     clone->current = p->current;
     clone->endpoints_agree = p->endpoints_agree;
     memcpy(clone->cluster_id, p->cluster_id, sizeof(p->cluster_id));
@@ -221,6 +226,7 @@ void pawl_close(struct pawl *p)
     if (p == NULL) {
         return;
     }
+    session_close(p);
     for (size_t i = 0; i < p->endpoints.n; i++) {
         rpc_channel_free(p->channels[i]);
     }
@@ -231,6 +237,7 @@ void pawl_close(struct pawl *p)
     free((char *)(uintptr_t)p->tls_config.ca_file);
     free((char *)(uintptr_t)p->tls_config.cert_file);
     free((char *)(uintptr_t)p->tls_config.key_file);
+    newest_release(p->newest);
     free(p->channels);
     free(p->user);
     if (p->password != NULL) {

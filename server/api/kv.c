@@ -37,7 +37,7 @@ static void on_range_stream(struct rpc_call *c, const void *m)
     if (unsupported_in_stream(rq) != NULL) {
         rpc_call_finish(c, GRPC_UNIMPLEMENTED, unsupported_in_stream(rq));
     } else {
-        service_read(c, m, rq->serializable, response_send_range);
+        service_read_keys(c, m, rq->serializable, response_send_range);
     }
 }
 
@@ -45,6 +45,15 @@ static void reply_put(struct write_call *w, const struct applied *result)
 {
     Etcdserverpb__PutResponse rs = result->put;
 
+    if (result->prev_kvs.rq != NULL) {
+        Etcdserverpb__PutResponse *head =
+            arena_copy(rpc_call_arena(w->call), &rs, sizeof(rs));
+
+        cursor_add_range(response_start(w->call, &head->base, &head->header,
+                                        result->revision, true),
+                         &result->prev_kvs);
+        return;
+    }
     rs.header = service_header(w->service, w->call, result->revision);
     rpc_call_reply(w->call, &rs.base);
 }

@@ -50,6 +50,7 @@
 enum table_id {
     T_LEASES,
     T_LEASE_TIMES,
+    T_SLOTS,
     T_MEMBERS,
     T_REMOVED,
     T_AUTH,
@@ -86,6 +87,9 @@ extern const struct table statedb_tables[T_COUNT];
     X(WITH_PARTS, "SELECT " STORED_NAMES " FROM revisions "                    \
                   "WHERE first_part IS NOT NULL")                              \
     X(CLEAR_MEMBERS, "DELETE FROM members RETURNING checksum")                 \
+    X(GET_SLOT,                                                                \
+      "SELECT checksum FROM session_slots WHERE lease = ? AND slot = ?")       \
+    X(SET_SLOT, "REPLACE INTO session_slots VALUES (?, ?, ?, ?, ?, ?, ?, ?)")  \
     X(SET_CHECKS, "UPDATE checks SET rows = ?, state = ?")                     \
     X(GET_CHECKS, "SELECT rows, state FROM checks")                            \
     X(SET_STATE,                                                               \

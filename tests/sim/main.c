@@ -207,6 +207,10 @@ static void show_node(const struct cluster_figures *f)
                  f->txns, f->txns_else, f->watch_streams, f->events,
                  f->fragments, f->progress, f->watches_compacted, f->proclaims,
                  f->late_proclaims, f->observed);
+    (void)printf("node: %" PRIu64 " exactly-once increments, %" PRIu64
+                 " responses replayed, %" PRIu64
+                 " reads with a minimum revision\n",
+                 f->increments, f->replays, f->monotonic_reads);
     (void)printf("node: %" PRIu64 " plain writes to lock queues, %" PRIu64
                  " refused by their rules, %" PRIu64
                  " deleted a holder; %" PRIu64

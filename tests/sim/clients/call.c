@@ -20,7 +20,8 @@ bool call_is_for(const struct op *op)
 {
     return op->kind == OP_TXN || op->kind == OP_COMPACT ||
            op->kind == OP_ACQUIRE || op->kind == OP_PROCLAIM ||
-           op->kind == OP_LEADER ||
+           op->kind == OP_LEADER || op->kind == OP_INCREMENT ||
+           op->kind == OP_MONOTONIC ||
            (op->kind == OP_RELEASE && op->service != LOCKS_PAWL);
 }
 
@@ -129,6 +130,12 @@ void call_start(struct process *p, const struct op *op, struct ask *a,
         calls_send_request(p, "/etcdserverpb.KV/Txn",
                            &txn_build(p->cluster, op, arena)->base, a);
         break;
+    case OP_INCREMENT:
+        counter_increment(p, op, a, arena);
+        break;
+    case OP_MONOTONIC:
+        counter_read(p, op, a, arena);
+        break;
     case OP_COMPACT:
         compact.revision = op->revision;
         compact.physical = op->wait_ms > 0;
@@ -160,7 +167,9 @@ static const enum status results[] = {
     ST_LOCK_WAIT_TIMEOUT,  ST_ELECTION_NOT_LEADER,
     ST_ELECTION_NO_LEADER, ST_KEY_NOT_FOUND,
     ST_LOCK_KEY_LEASE,     ST_LOCK_KEY_TWICE,
-    ST_LOCK_MODE,          ST_SHARED_TOKEN,
+    ST_UNKNOWN_SESSION,    ST_OLD_SEQUENCE,
+    ST_RESPONSE_LOST,      ST_LOCK_MODE,
+    ST_SHARED_TOKEN,
 };
 
 /* Refused before it was proposed, or never proposed to a leader. */
@@ -423,6 +432,10 @@ struct op_answer call_answer(struct process *p, uint64_t attempt,
     observe_response(p);
     if (op.kind == OP_TXN) {
         read_txn(p, attempt, &op, &arena, reply, size, &a);
+    } else if (op.kind == OP_INCREMENT) {
+        a = counter_check_response(p, attempt, &arena, reply, size);
+    } else if (op.kind == OP_MONOTONIC) {
+        a = counter_check_read(p, &op, &arena, reply, size);
     } else if (op.kind == OP_ACQUIRE) {
         read_grant(p, &op, &arena, reply, size, &a);
     } else if (op.kind == OP_PROCLAIM) {
