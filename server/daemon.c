@@ -290,6 +290,15 @@ static void on_refused(void *context, enum peers_refusal why)
     ((struct daemon *)context)->standing.refused = why; /* see daemon_tick() */
 }
 
+static void on_figures(void *context, raft_id from, struct slice encoded)
+{
+    const struct daemon *d = context;
+
+    if (d->service != NULL) { /* else it is stopping */
+        service_on_figures(d->service, from, encoded);
+    }
+}
+
 /* ---- building ------------------------------------------------------------ */
 
 static void describe_self(struct daemon *d)
@@ -321,6 +330,7 @@ static void build_peers(struct daemon *d)
         .removed_contact_ms = 3 * (uint64_t)nc->election_ms,
         .reconnect_ms = nc->election_ms,
         .on_refused = on_refused,
+        .on_figures = on_figures,
         .context = d,
         .vow = &s->dir.vow,
     };

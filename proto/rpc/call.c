@@ -104,12 +104,22 @@ const struct tls_session *rpc_call_tls(const struct rpc_call *c)
 }
 
 /* A browser also presents its certificate with requests that a page of another
- * site makes. */
+ * site makes. It marks the others, with a header that no script can set. */
+static bool is_from_own_page(const struct rpc_call *c)
+{
+    struct slice site;
+
+    return rpc_call_metadata(c, "sec-fetch-site", &site) &&
+           SLICE_IS(site, "same-origin");
+}
+
 const char *rpc_call_tls_name(const struct rpc_call *c)
 {
     const struct tls_session *tls = rpc_call_tls(c);
 
-    return tls != NULL && c->http == NULL ? tls_peer_name(tls) : NULL;
+    return tls != NULL && (c->http == NULL || is_from_own_page(c))
+               ? tls_peer_name(tls)
+               : NULL;
 }
 
 bool rpc_call_peer_key(const struct rpc_call *c, uint8_t hash[32])

@@ -7,8 +7,6 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "pawl.pb-c.h"
-#include "server/api/waiters.h"
 #include "server/api/write.h"
 #include "server/log/space.h"
 #include "server/peers/quorum.h"
@@ -173,51 +171,6 @@ static void on_status(struct rpc_call *c, const void *m)
     rpc_call_reply(c, &rs.base);
 }
 
-static void count_requests(void *context, const struct rpc_method *m,
-                           const struct rpc_method_figures *f)
-{
-    Pawl__V1__FiguresResponse *rs = context;
-
-    if (strstr(m->path, ".Maintenance/") == NULL &&
-        strstr(m->path, ".Cluster/") == NULL) {
-        rs->requests += f->started;
-    }
-}
-
-static void on_figures(struct rpc_call *c, const void *m)
-{
-    struct service *s = rpc_call_service(c);
-    const struct raft *raft = node_raft(s->node);
-    Pawl__V1__FiguresResponse rs = PAWL__V1__FIGURES_RESPONSE__INIT;
-    struct arena *arena = rpc_call_arena(c);
-    struct raft_progress p;
-    size_t n_waiters, n = 0;
-
-    (void)m; /* has no fields */
-    rs.header = service_header(s, c, kv_revision(applier_kv(s->applier)));
-    rpc_server_each_method(s->server, count_requests, &rs);
-    rs.disk_free_bytes = space_free_bytes(s->config.space);
-    rs.locks_held = locks_held(applier_locks(s->applier));
-    rs.locks_waiting = locks_waiting(applier_locks(s->applier));
-    rs.oldest_wait_ms = waiters_oldest_ms(s->waiters, &n_waiters);
-    while (raft_progress_at(raft, n, &p)) { /* none unless this member leads */
-        n++;
-    }
-    rs.lags = arena_alloc(arena, n * sizeof(rs.lags[0]));
-    for (size_t i = 0; raft_progress_at(raft, i, &p); i++) {
-        if (p.id != s->config.member_id) {
-            Pawl__V1__FiguresResponse__Lag *lag =
-                arena_alloc(arena, sizeof(*lag));
-
-            pawl__v1__figures_response__lag__init(lag);
-            lag->member = p.id;
-            lag->ms = node_lag_ms(s->node, &p);
-            rs.lags[rs.n_lags++] = lag;
-        }
-    }
-    rpc_call_reply(c, &rs.base);
-}
-
 /* ---- downgrades ---------------------------------------------------------- */
 
 /* "3.5" or "3.5.0". */
@@ -365,9 +318,6 @@ void svc_maintenance_tick(struct service *s)
 static const struct method methods[] = {
     ETCD_METHOD("Maintenance/Status", status_request, METHOD_ANY_MEMBER, NULL,
                 on_status),
-    /* Permissions go by the type of the request, so it has those of Status. */
-    METHOD("/pawl.v1.Maintenance/Figures", etcdserverpb__status_request,
-           METHOD_ANY_MEMBER, NULL, on_figures),
     ETCD_METHOD("Maintenance/Alarm", alarm_request, METHOD_ANY_MEMBER, NULL,
                 on_alarm),
     ETCD_METHOD("Maintenance/Downgrade", downgrade_request, METHOD_ANY_MEMBER,

@@ -111,6 +111,7 @@ void service_free(struct service *s)
     node_on_permissions(s->node, NULL, NULL);
     svc_watch_free(s->watches);
     svc_storage_stop(s);
+    svc_figures_stop(s);
     cursors_release(&s->cursors);
     waiters_free(s->waiters);
     passwords_free(s->passwords);
@@ -327,6 +328,7 @@ void service_tick(struct service *s)
     }
     fail_stalled_calls(s);
     svc_maintenance_tick(s);
+    svc_figures_tick(s);
     svc_storage_tick(s);
     waiters_tick(s->waiters);
     svc_election_tick(s);

@@ -57,7 +57,7 @@ struct service_config {
     struct kvhistory *history; /* borrowed */
     const struct vow *vow;     /* borrowed; NULL: there is none */
     struct quorum *quorum;     /* borrowed; NULL: no details in errors */
-    const struct peers *peers; /* for metrics; borrowed */
+    struct peers *peers;       /* for metrics and figures; borrowed */
     /* For backups; borrowed. NULL: they are refused. */
     struct snapshots *snapshots;
     const char *auth_token;    /* see tokens_new(); NULL: "simple" */
@@ -89,6 +89,9 @@ struct service {
     struct waiters *waiters;         /* calls that wait for locks */
     LIST_HEAD(, move_call) moves;    /* maintenance.c */
     LIST_HEAD(, observer) observers; /* election.c */
+    struct member_report *reports;   /* figures.c: of the other members */
+    size_t n_reports;
+    uint64_t reported_ms; /* when this member sent its own */
     struct cursors cursors;
     TAILQ_HEAD(, response) large_responses; /* response.c; the oldest first */
     struct watch_service *watches;
@@ -127,6 +130,13 @@ void service_serve(struct service *s, struct rpc_server *server);
 bool service_round(struct service *s);
 /* Call it after each node_tick(). */
 void service_tick(struct service *s);
+
+/* The figures that another member has sent; borrowed. */
+void service_on_figures(struct service *s, raft_id from, struct slice encoded);
+/* Leader: how many entries of its log another member lacks. False: it is
+ * unknown, because that member has been down since this one started. */
+bool service_lag_entries(const struct service *s, const struct raft_progress *p,
+                         uint64_t *entries);
 
 /* There was no leader for three election timeouts. */
 bool service_is_leaderless(const struct service *s);

@@ -29,7 +29,8 @@ void svc_txn(struct rpc_call *c, const void *m);
     X(auth)                                                                    \
     X(kv)                                                                      \
     X(history)                                                                 \
-    X(lease) X(cluster) X(maintenance) X(storage) X(lock) X(v3lock)            \
+    X(lease)                                                                   \
+    X(cluster) X(figures) X(maintenance) X(storage) X(lock) X(v3lock)          \
         X(election) X(health) X(watch)
 #define SERVICES_DECLARE(name)                                                 \
     void svc_##name##_serve(struct service *s, struct rpc_server *server);
@@ -37,6 +38,8 @@ SERVICES(SERVICES_DECLARE)
 
 /* Fail streams that require a leader, after a long time without one. */
 void svc_lease_fail_without_leader(struct service *s);
+void svc_figures_tick(struct service *s);
+void svc_figures_stop(struct service *s);
 void svc_maintenance_tick(struct service *s);
 void svc_election_fail_without_leader(struct service *s);
 void svc_election_tick(struct service *s);

@@ -71,6 +71,8 @@ static const struct path {
     {"/maintenance/snapshot", MAINTENANCE, "Snapshot"},
     {"/maintenance/transfer-leadership", MAINTENANCE, "MoveLeader"},
     {"/maintenance/downgrade", MAINTENANCE, "Downgrade"},
+    {"/pawl/maintenance/clusterfigures", &pawl__v1__maintenance__descriptor,
+     "ClusterFigures"},
 #define AUTH &etcdserverpb__auth__descriptor
     {"/auth/enable", AUTH, "AuthEnable"},
     {"/auth/disable", AUTH, "AuthDisable"},

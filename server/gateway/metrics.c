@@ -114,10 +114,13 @@ static void print_server(struct buffer *out, const struct service *s)
             f.failed_proposals);
 }
 
+/* Negative: unknown. */
 static double lag_entries(const struct service *s,
                           const struct raft_progress *p)
 {
-    return (double)(raft_last_index(node_raft(s->node)) - p->match_index);
+    uint64_t n;
+
+    return service_lag_entries(s, p, &n) ? (double)n : -1;
 }
 
 static double lag_seconds(const struct service *s,
@@ -140,7 +143,7 @@ static void print_progress(struct buffer *out, const struct service *s,
     }
     describe(out, name, "gauge", help);
     for (size_t i = 0; raft_progress_at(raft, i, &p); i++) {
-        if (p.id != s->config.member_id) {
+        if (p.id != s->config.member_id && value(s, &p) >= 0) {
             text_printf(out, "%s{member=\"%" PRIx64 "\"} %.15g\n", name, p.id,
                         value(s, &p));
         }

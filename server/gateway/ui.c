@@ -1,7 +1,7 @@
 /*
  * ui.c - the page for operators: the files of ui/, as parts of the program.
  *
- * The page reads the cluster through the JSON API and /metrics, as any client
+ * The page reads the cluster through the JSON API, as any client
  * does, so it shows only what its user may read.
  */
 #include "server/gateway/gateway.h"
@@ -11,6 +11,7 @@
 #include <xxhash.h>
 
 #include "proto/base/text.h"
+#include "proto/json/json.h"
 #include "server/state/members.h"
 
 /* The assembler includes the file, from the root of the sources. The symbols
@@ -136,13 +137,31 @@ static void respond(struct page_request *r, const struct file *f)
     }
 }
 
+/* The user that the browser's certificate names; "": none. */
+static const char *certificate_user(const struct page_request *r)
+{
+    const struct auth *auth = applier_auth(r->service->applier);
+    const char *name = rpc_call_tls_name(r->call);
+
+    return name != NULL && auth_is_enabled(auth) &&
+                   auth_find_user(auth, name) != NULL
+               ? name
+               : "";
+}
+
 static void respond_with_flags(struct page_request *r)
 {
-    const char *text = r->config->page_writes
-                           ? "export const mayWrite = true;\n"
-                           : "export const mayWrite = false;\n";
+    const char *user = certificate_user(r);
+    struct buffer b = {0};
 
-    respond(r, &(struct file){r->path, JAVASCRIPT, text, text + strlen(text)});
+    text_printf(&b,
+                "export const mayWrite = %s;\nexport const certificateUser = ",
+                r->config->page_writes ? "true" : "false");
+    json_write_string(&b, user, strlen(user));
+    text_add(&b, ";\n");
+    respond(r, &(struct file){r->path, JAVASCRIPT, (const char *)b.data,
+                              (const char *)b.data + b.size});
+    buffer_release(&b);
 }
 
 void page_ui(struct page_request *r)

@@ -544,6 +544,9 @@ void peers_forward(void *context, raft_id to,
     } else if (copy->what_case == PAWL__PEER__V1__FORWARD__WHAT_MEMBER_CHANGE) {
         copy->member_change.data = arena_copy(
             &batch->arena, item->member_change.data, item->member_change.len);
+    } else if (copy->what_case == PAWL__PEER__V1__FORWARD__WHAT_FIGURES) {
+        copy->figures.data =
+            arena_copy(&batch->arena, item->figures.data, item->figures.len);
     }
     batch_add(batch, copy);
 }

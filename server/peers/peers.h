@@ -80,6 +80,8 @@ struct peers_config {
     uint64_t reconnect_ms; /* between two attempts to connect while there is
                               nothing to send */
     void (*on_refused)(void *context, enum peers_refusal why); /* may be NULL */
+    /* The field figures of a Forward; borrowed. May be NULL. */
+    void (*on_figures)(void *context, raft_id from, struct slice encoded);
     void *context;
     const struct vow *vow; /* borrowed; messages that it forbids are dropped */
 };

@@ -205,7 +205,19 @@ check "a member starts with what 'member add' prints, and votes" \
     until_true is_voter
 
 # ---- limits -------------------------------------------------------------------
+figures() { # FILTER: of the figures of all members, at n2
+    curl -s "http://$(cut -d, -f2 <<<"$PAWLCTL_ENDPOINTS")/v3/pawl/maintenance/clusterfigures" -d '' |
+        jq -e "[.members[].figures] | $1" >/dev/null
+}
+check "one member has the figures of all" until_true figures \
+    'length == 4 and all and (map(.applied_index) | unique | length == 1)'
 cluster_kill "$dir" n4
+until_true move_leader "$(cut -d, -f2 <<<"$PAWLCTL_ENDPOINTS")" n2
+# shellcheck disable=SC2016 # for jq
+check "a new leader knows which entries a dead member has" until_true figures \
+    'map(select(.lags)) | length == 1 and (.[0] | (.applied_index | tonumber) as $all |
+        .leader == .header.member_id and
+        (.lags | map(.entries // 0 | tonumber) | max | . > 0 and . < $all / 2))'
 check "member list shows that it does not respond" \
     grep -q ", unreachable, n4, " <(ctl member list)
 echo --max-concurrent-streams=1 >>"$dir/n4.command"

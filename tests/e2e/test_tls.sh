@@ -145,4 +145,10 @@ check "the JSON API does not take the user from a certificate" \
     has "user name is empty" \
     curl -sS --cacert "$ca" --cert "$dir/root.crt" --key "$dir/root.key" \
     -d '{"key":"aw=="}' "$url/v3/kv/range"
+from_site() { # SITE: the value of a browser's header
+    curl -sS --cacert "$ca" --cert "$dir/root.crt" --key "$dir/root.key" \
+        -H "Sec-Fetch-Site: $1" -d '{"key":"aw=="}' "$url/v3/kv/range"
+}
+check "nor for a page of another site" has "user name is empty" from_site same-site
+check "but for its own page" has '"kvs"' from_site same-origin
 check "root reads all" has v2 root_ctl get k

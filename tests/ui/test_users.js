@@ -12,13 +12,13 @@ const certificates = process.env.PAWL_CERTS;
 const ctl = (words, input) =>
   execFileSync(process.env.PAWLCTL, ['--endpoints', addresses.join(), ...words.split(' ')], {encoding: 'utf8', input});
 
-// The driver presents the certificate only to these members.
-const withCertificateFor = members => ({
+// As browsers do, the driver presents the certificate only to the address of the page.
+const withCertificateOf = name => ({
   ignoreHTTPSErrors: true,
-  clientCertificates: members.map(address => ({
+  clientCertificates: addresses.slice(0, 1).map(address => ({
     origin: `https://${address}`,
-    certPath: `${certificates}/app.crt`,
-    keyPath: `${certificates}/app.key`,
+    certPath: `${certificates}/${name}.crt`,
+    keyPath: `${certificates}/${name}.key`,
   })),
 });
 
@@ -117,17 +117,32 @@ async function testNewToken(page) {
   });
 }
 
-// As browsers do: they present a certificate only to the address of the page.
-async function testUnreachable(page) {
-  await test('members that only this browser cannot reach are no problem', async () => {
-    await page.goto(`https://${addresses[0]}/`);
-    await signIn(page, 'root', 'root');
-    await untilTrue('two members are up, but do not respond', async () =>
-      await page.locator('.card:has-text("this browser cannot connect")').count() === 2);
-    equal(await page.locator('.leader, .follower').count(), 3);
+async function testCertificate(page) {
+  await test('a certificate that names a user needs no password', async () => {
+    await page.goto(`https://${addresses[0]}/ui/#/keys/%2Fapp/config`);
+    await page.waitForSelector('.value:has-text("green")');
+    await page.waitForSelector('.tree summary:has-text("/ 2 keys")');
+    equal(await page.locator('#sign-in:visible').count(), 0);
+  });
+  await test('the history has the time and the user of each change', async () => {
+    const [text] = await texts(page.locator('.history summary'));
+    check(text, text.includes(`${new Date().getFullYear()}`) && text.endsWith(' by root'));
+    await takeScreenshot(page, 'history-with-users');
+  });
+  await test('all members have their figures, though the browser reaches one', async () => {
+    await goTo(page, '#/cluster');
+    await untilTrue('three members with figures', async () =>
+      await page.locator('.members .card:has-text("Free disk"):has-text("/s")').count() === 3);
     equal(await texts(page.locator('.problem')), []);
-    await takeScreenshot(page, 'unreachable');
+    await takeScreenshot(page, 'mutual-tls');
     check(await page.innerText('#summary'), /^3 of 3 members · leader n/.test(await page.innerText('#summary')));
+  });
+  await test('the user of a certificate can sign in as another one', async () => {
+    await page.click('#sign-out');
+    await signIn(page, 'root', 'root');
+    await page.waitForSelector('#sign-out:text-is("Sign out root")');
+    await goTo(page, '#/keys');
+    await page.waitForSelector('.tree >> text="other"');
   });
 }
 
@@ -138,9 +153,10 @@ runTests(async (browser, openPage) => {
     const [, lease] = ctl('lease grant 600').match(/lease 0*(\S+)/);
     ctl(`put ${lock}/${lease} host1 --lease ${lease}`);
   }
-  const page = await openPage(withCertificateFor(addresses));
+  execFileSync(process.env.PAWLCTL, ['cert', 'client', 'visitor'], {cwd: certificates}); // no user
+  const page = await openPage(withCertificateOf('visitor'));
   await testLogin(page);
   await testUser(page);
   await testNewToken(page);
-  await testUnreachable(await openPage(withCertificateFor(addresses.slice(0, 1))));
+  await testCertificate(await openPage(withCertificateOf('app')));
 });

@@ -1,4 +1,6 @@
-// api.js - the JSON API of etcd, and /metrics, of the members of this cluster.
+// api.js - the JSON API of the members of this cluster.
+
+import {certificateUser} from './flags.js';
 
 const TIMEOUT_MS = 4000;
 
@@ -20,7 +22,7 @@ export class Failure extends Error {
   constructor(message, code) {
     super(message);
     this.code = code;
-    this.needsUser = code === 16 || /user name is empty|revision of auth store/.test(message);
+    this.needsUser = code === 16 || /user name is empty|revision of auth store|there is no user/.test(message);
   }
 }
 
@@ -33,8 +35,8 @@ async function send(url, options, signal) {
     throw new Failure(error.name === 'TimeoutError' ? 'no response in time' : 'cannot connect');
   }
   if (!response.ok) {
-    const {code = 2, message = response.statusText} = await response.json().catch(() => ({}));
-    throw new Failure(message, code);
+    const {code = 2, message = response.statusText, detail} = await response.json().catch(() => ({}));
+    throw new Failure(detail ? `${message}: ${detail}` : message, code);
   }
   return response;
 }
@@ -67,8 +69,9 @@ export async function call(path, message = {}, at = member) {
 // ---- the user --------------------------------------------------------------
 
 // Only in memory: they end with the page. The password is for the next token.
-export let user;
+export let user = certificateUser || undefined;
 let password, token, renewal;
+export const hasPassword = () => password !== undefined;
 export let loginTime = 0;
 let askForUser; // resolves after signIn()
 export const onUserNeeded = callback => { askForUser = callback; };
@@ -82,7 +85,7 @@ export async function signIn(name, secret) {
 
 async function logIn() {
   try {
-    await (user === undefined ? askForUser() : signIn(user, password));
+    await (hasPassword() ? signIn(user, password) : askForUser());
   } catch (failure) {
     if (failure.code !== 3) {
       throw failure;
@@ -126,13 +129,6 @@ export const intersect = (ranges, from, end) => ranges
 
 // ---- requests --------------------------------------------------------------
 
-// A Map from `name{labels}` to the value.
-export async function metrics(at) {
-  const text = await (await request(`${at || '..'}/metrics`, {}, soon)).text();
-  return new Map([...text.matchAll(/^([a-z]\S*) (\S+)$/gm)].map(([, name, value]) =>
-    [name, Number(value)]));
-}
-
 // The keys of [key, end); without an end, the one key. Old: at a revision.
 export async function range(key, end, options = {}) {
   const response = await call('kv/range', {
@@ -166,6 +162,19 @@ export const pairOf = kv => ({
   version: Number(kv.version ?? 0),
   lease: kv.lease ?? '0',
 });
+
+// A page of the changes of a key before a revision (0: all), the newest first: each is a
+// pair or has `deleted`, with its time and user.
+export async function changes(key, before) {
+  const response = await call('pawl/history/changes', {key: btoa(key), before, limit: 25});
+  return {
+    revision: Number(response.header.revision),
+    compacted: Number(response.compact_revision ?? 0),
+    more: response.more ?? false,
+    list: (response.changes ?? []).map(({revision, kv, deleted, time, user: by}) =>
+      ({...kv && pairOf(kv), revision: Number(revision), deleted, time: new Date(1000 * time), user: by})),
+  };
+}
 
 // The responses of one watch, until the signal or the end of the connection.
 export async function* watch(key, end, revision, signal) {

@@ -1,14 +1,13 @@
 // cluster.js - reads the members all the time, and shows them.
 
-import {call, loadPageAgain, loginTime, member as server, metrics, repeat, useMember} from './api.js';
+import {call, loadPageAgain, loginTime, member as server, repeat, useMember} from './api.js';
 import {h} from './dom.js';
 import {count, idOf, milliseconds, number, size} from './text.js';
 
 const HISTORY_MS = 5 * 60 * 1000;
 
 export const cluster = {
-  members: [], // as the API has them, and what readMember() adds
-  home: undefined, // the ID of the member that served this page
+  members: [], // as the API has them, and what readFigures() adds
   alarms: [],
   reads: [], // {time, ms}: linearizable reads; ms is NaN if one failed
   writes: [], // {time, ms}: writes to the Raft log of the leader
@@ -18,10 +17,12 @@ export const cluster = {
 // Read everything until the page is closed. changed() is called after each response.
 export function readCluster(changed) {
   const forever = new AbortController().signal;
-  repeat(forever, async () => {
-    await readMembers(changed);
-    changed();
-  });
+  for (const read of [readMembers, readFigures]) { // the first one waits for a quorum
+    repeat(forever, async () => {
+      await read();
+      changed();
+    });
+  }
 }
 
 function keepRecent(list, entry) {
@@ -32,7 +33,7 @@ function keepRecent(list, entry) {
 }
 
 // The list comes from a linearizable read, so it also measures the quorum.
-async function readMembers(changed) {
+async function readMembers() {
   const start = performance.now();
   let list;
   try {
@@ -44,133 +45,106 @@ async function readMembers(changed) {
   } catch (failure) {
     cluster.failure = failure;
     keepRecent(cluster.reads, {time: Date.now(), ms: NaN});
-    if (failure.code === undefined) {
-      useMember(cluster.members.find(m => m.responds)?.url ?? '');
-    }
     list = await call('cluster/member/list').catch(() => undefined);
   }
-  if (list && server === '') {
-    cluster.home = list.header.member_id;
-  }
   if (list) {
-    setMembers(list.members ?? [], changed);
+    setMembers(list.members ?? []);
   }
   cluster.alarms = (await call('maintenance/alarm').catch(() => ({}))).alarms ?? [];
 }
 
-function setMembers(list, changed) {
+function setMembers(list) {
   const addresses = members => members.flatMap(m => m.clientURLs ?? []);
   const known = addresses(cluster.members);
   if (known.length > 0 && addresses(list).some(url => !known.includes(url))) {
     loadPageAgain(); // the browser may connect only to addresses that the page came with
   }
-  for (const member of cluster.members.filter(old => !list.some(m => m.ID === old.ID))) {
-    member.stop.abort();
+  cluster.members = list.map(m => // the API leaves out what is false
+    Object.assign(cluster.members.find(({ID}) => ID === m.ID) ?? {}, {isLearner: false}, m),
+  ).sort((a, b) => (a.name ?? '').localeCompare(b.name ?? '', 'en', {numeric: true}));
+  applyReports();
+}
+
+let reports = []; // of the last readFigures()
+
+// One member has the figures of all. If it does not respond, the page uses another one.
+async function readFigures() {
+  const urls = cluster.members.flatMap(m => m.clientURLs ?? []);
+  for (const url of new Set([server, '', ...urls])) {
+    try {
+      reports = (await call('pawl/maintenance/clusterfigures', {}, url)).members ?? [];
+      useMember(url);
+      break;
+    } catch (failure) {
+      reports = cluster.members.map(({ID}) => ({id: ID, failure: failure.message}));
+    }
   }
-  cluster.members = list.map(m => {
-    const old = cluster.members.find(({ID}) => ID === m.ID);
-    return Object.assign(old ?? {stop: new AbortController(), turn: 0}, m);
-  }).sort((a, b) => (a.name ?? '').localeCompare(b.name ?? '', 'en', {numeric: true}));
-  for (const member of cluster.members.filter(m => m.turn === 0)) {
-    member.turn = 1;
-    repeat(member.stop.signal, async () => {
-      await readMember(member);
-      changed();
-    });
+  applyReports();
+}
+
+function applyReports() {
+  for (const member of cluster.members) {
+    const report = reports.find(({id}) => id === member.ID);
+    member.failure = member.clientURLs ? report?.failure : 'it has not started yet';
+    member.isUp = report !== undefined && !member.failure;
+    member.figures = report?.figures;
+    if (member.figures) {
+      findRates(member);
+    }
   }
 }
 
-async function readMember(member) {
-  const urls = [...(member.clientURLs ?? [])];
-  if (member.ID === cluster.home) {
-    urls.unshift(''); // perhaps the browser can use only the page's address
-  } else if (urls.length === 0) {
-    member.failure = 'it has not started yet';
+const RATE_MS = 2000;
+
+function findRates(member) {
+  const {figures: now, measured: before} = member;
+  const added = name => (now[name] ?? 0) - (before[name] ?? 0);
+  if (before && added('clock_ms') >= 0 && added('clock_ms') < RATE_MS) {
     return;
   }
-  member.url ??= urls[0];
-  try {
-    const status = await call('maintenance/status', {}, member.url);
-    if (status.header.member_id !== member.ID) {
-      throw new Error('another member has this address');
-    }
-    member.status = status;
-    member.responds = true;
-    if (member.turn++ % 3 === 1) {
-      readFigures(member, await metrics(member.url));
-    }
-  } catch (failure) {
-    member.responds = false;
-    member.failure = failure.message;
-    member.url = urls[(urls.indexOf(member.url) + 1) % urls.length];
+  member.measured = now;
+  if (!before || added('clock_ms') < 0 || added('log_writes') < 0 || added('requests') < 0) {
+    return; // it has just started
   }
-}
-
-const LOG_WRITES = 'etcd_disk_wal_fsync_duration_seconds';
-
-function readFigures(member, now) {
-  const before = member.figures;
-  const passed = (performance.now() - member.figuresTime) / 1000;
-  const sum = (figures, name) => [...figures].reduce((total, [key, value]) =>
-    key.startsWith(name) ? total + value : total, 0);
-  member.figures = now;
-  member.figuresTime = performance.now();
-  if (!before) {
-    return;
-  }
-  const added = name => Math.max(sum(now, name) - sum(before, name), 0);
-  const writes = added(`${LOG_WRITES}_count`);
-  member.requestRate = added('grpc_server_started_total') / passed;
-  member.entryRate = added('etcd_server_proposals_applied_total') / passed;
-  member.writeMs = writes > 0 ? 1000 * added(`${LOG_WRITES}_sum`) / writes : undefined;
-  if (member === leader() && writes > 0) {
+  member.requestRate = 1000 * added('requests') / added('clock_ms');
+  member.entryRate = 1000 * Math.max(added('applied_index'), 0) / added('clock_ms');
+  member.writeMs = added('log_writes') > 0 ? added('log_writes_us') / added('log_writes') / 1000 : undefined;
+  if (member === leader() && member.writeMs !== undefined) {
     keepRecent(cluster.writes, {time: Date.now(), ms: member.writeMs});
   }
 }
 
-// Of members that respond, one in the newest term.
-const newest = () => cluster.members.filter(m => m.responds)
-  .sort((a, b) => b.status.raftTerm - a.status.raftTerm)[0];
+// Of members that respond, one in the newest term that has a leader.
+const newest = () => cluster.members.filter(m => m.figures).sort(({figures: a}, {figures: b}) =>
+  b.header.raft_term - a.header.raft_term || Boolean(b.leader) - Boolean(a.leader))[0];
 
-// Other members are connected to it, also if this browser cannot connect: browsers
-// present a client's certificate only to the address of the page.
-const isConnected = member => cluster.members.some(m => m.responds &&
-  m.figures?.get(`etcd_network_active_peers{Local="${idOf(m.ID)}",Remote="${idOf(member.ID)}"}`) === 1);
+export const isUp = member => member.isUp; // also before its first figures
 
-export const isUp = member => member.responds || isConnected(member);
+export const leader = () => cluster.members.find(m => m.ID === newest()?.figures.leader && isUp(m));
 
-export const leader = () => cluster.members.find(m => m.ID === newest()?.status.leader && isUp(m));
+const lagOf = member => leader()?.figures?.lags?.find(({member: id}) => id === member.ID);
 
-// Entries that a member has not confirmed. Only the leader knows the exact number.
-export function lag(member) {
-  const first = leader();
-  const exact = first?.figures?.get(`pawl_member_lag_entries{member="${idOf(member.ID)}"}`);
-  if (!first || member === first) {
-    return undefined;
-  }
-  return exact ?? (member.responds && first.responds
-    ? Math.max(first.status.raftIndex - member.status.raftAppliedIndex, 0) : undefined);
-}
+// Entries that a member lacks; undefined if the leader does not know.
+export const lag = member => lagOf(member) && !lagOf(member).is_unknown ? Number(lagOf(member).entries ?? 0) : undefined;
 
 function lagText(member) {
-  const entries = lag(member);
-  const seconds = leader()?.figures?.get(`pawl_member_lag_seconds{member="${idOf(member.ID)}"}`);
-  return entries === undefined ? '–' : entries === 0 ? 'none'
-    : count(entries, 'entry', 'entries') + (seconds > 0 ? `, ${milliseconds(seconds * 1000)}` : '');
+  const entries = lag(member), ms = Number(lagOf(member)?.ms ?? 0);
+  return entries === undefined ? (lagOf(member) ? 'unknown' : '–') : entries === 0 ? 'none'
+    : count(entries, 'entry', 'entries') + (ms > 0 ? `, ${milliseconds(ms)}` : '');
 }
 
 // ---- the view --------------------------------------------------------------
 
 export function clusterView() {
-  const first = leader()?.responds ? leader() : newest();
-  const figure = name => first?.figures?.get(name);
+  const first = leader()?.figures ? leader() : newest();
+  const figure = name => number(first ? Number(first.figures[name] ?? 0) : NaN);
   const facts = [
-    ['Keys', number(figure('etcd_debugging_mvcc_keys_total') ?? NaN)],
-    ['Revision', first?.status.header.revision ?? '?'],
+    ['Keys', figure('keys')],
+    ['Revision', first?.figures.header.revision ?? '?'],
     ['Changes', `${number(first?.entryRate ?? NaN)}/s`],
-    ['Locks held', number(figure('pawl_locks_held') ?? NaN)],
-    ['Waiting for locks', number(figure('pawl_locks_waiting') ?? NaN)],
-    ['Leases', number(figure('pawl_leases') ?? NaN)],
+    ['Locks held', figure('locks_held')],
+    ['Waiting for locks', figure('locks_waiting')],
+    ['Leases', figure('leases')],
   ].map(([name, value]) => [name, /NaN/.test(value) ? '–' : value]);
   return [
     h('h2', {}, 'Members'),
@@ -188,27 +162,25 @@ export function clusterView() {
 const fact = ([name, value]) => h('div', {}, h('dt', {}, name), h('dd', {}, value));
 
 function roleOf(member) {
-  return !isUp(member) ? (member.turn > 1 || member.failure ? 'no response' : 'connecting')
+  return !isUp(member) ? (member.failure ? 'no response' : 'connecting')
     : member === leader() ? 'leader' : member.isLearner ? 'learner' : 'follower';
 }
 
 function memberCard(member) {
-  const {status, figures} = member;
+  const {figures} = member;
   const facts = [['Lag', lagText(member)]];
-  if (member.responds) {
+  if (figures) {
     facts.push(
       ['Requests', member.requestRate === undefined ? '–' : `${number(member.requestRate)}/s`],
       ['Disk write', member.writeMs === undefined ? '–' : milliseconds(member.writeMs)],
-      ['Data', size(status.dbSizeInUse ?? 0)],
-      ['Free disk', figures?.has('pawl_disk_free_bytes') ? size(figures.get('pawl_disk_free_bytes')) : '–'],
-      ['API version', status.version]);
+      ['Data', size(Number(figures.db_bytes_in_use ?? 0))],
+      ['Free disk', size(Number(figures.disk_free_bytes ?? 0))],
+      ['API version', figures.version]);
   }
   const role = roleOf(member);
   return h('li', {key: member.ID, class: `card ${role.replace(' ', '-')}`, 'data-member': member.name},
     h('h3', {}, member.name || idOf(member.ID), h('span', {class: 'role'}, role)),
     h('p', {class: 'address'}, (member.clientURLs ?? ['not started yet']).join(' ')),
-    !member.responds && isUp(member) && h('p', {class: 'hint'}, 'It works, but this browser cannot connect to it. ',
-      h('a', {href: `${member.url}/ui/`}, 'Its own page')),
     h('dl', {class: 'facts'}, facts.map(fact)));
 }
 

@@ -1,6 +1,6 @@
 // history.js - a key: its value, and how that changed, as long as the view is open.
 
-import {pairOf, range, sleep, watch} from './api.js';
+import {changes, sleep, watch} from './api.js';
 import {h, perFrame, update} from './dom.js';
 import {changeButtons} from './edit.js';
 import {count, difference, idOf, lines, size, textOf} from './text.js';
@@ -17,52 +17,49 @@ export function showHistory(element, key, viewSignal, max = PAGE_VERSIONS) {
     showHistory(element, key, viewSignal, max + PAGE_VERSIONS);
   };
   const draw = perFrame(() => signal.aborted || update(element, describe(key, state, draw)));
-  const add = version => {
-    versions.unshift(version);
-    if (versions.length > max) {
-      versions.pop();
-      state.isComplete = false;
-    }
-  };
 
-  follow(key, signal, state, add, draw);
+  follow(key, signal, state, max, draw);
   draw();
 }
 
-// One watch from the first revision that exists gives all of the history, also of
-// keys that were deleted, and then each change as it happens.
-async function follow(key, signal, state, add, draw) {
-  let next = 1;
+// Adds the changes that are newer than state.versions. Returns the revision of the store.
+async function readNewChanges(key, state, max) {
+  const {versions} = state, known = versions[0]?.revision ?? 0;
+  let page = await changes(key, 0);
+  const {revision, list} = page;
+  while (page.more && list.at(-1).revision > known && list.length < max) {
+    page = await changes(key, list.at(-1).revision);
+    list.push(...page.list);
+  }
+  versions.unshift(...list.filter(version => version.revision > known));
+  if (versions.length > max || page.more && list.at(-1).revision > known) {
+    versions.length = Math.min(versions.length, max);
+    state.isComplete = false;
+  }
+  Object.assign(state, {first: page.compacted, known: revision, failure: undefined});
+  return revision;
+}
+
+// Events have no time and no user, so the watch only shows when to read again.
+async function follow(key, signal, state, max, draw) {
   while (!signal.aborted) {
-    let pause = 1000;
     try {
-      for await (const response of watch(key, undefined, next, signal)) {
-        if (response.compact_revision) { // begin with the oldest value that exists
-          state.first = Number(response.compact_revision);
-          state.versions.length = 0;
-          (await range(key, undefined, {revision: state.first})).pairs.forEach(add);
-          next = state.first + 1;
-          pause = 0;
-          break;
-        }
+      let revision = await readNewChanges(key, state, max);
+      draw();
+      for await (const response of watch(key, undefined, revision + 1, signal)) {
         if (response.canceled) {
-          throw new Error(response.cancel_reason);
+          break; // the next read has the reason
         }
-        state.failure = undefined;
-        state.known ??= Number(response.header.revision);
-        for (const event of response.events ?? []) {
-          const pair = pairOf(event.kv);
-          add({...pair, deleted: event.type === 'DELETE',
-               time: pair.revision > state.known ? new Date() : undefined});
-          next = pair.revision + 1;
+        if (response.events?.at(-1).kv.mod_revision > revision) {
+          revision = await readNewChanges(key, state, max);
+          draw();
         }
-        draw();
       }
     } catch (failure) {
       state.failure = failure;
       draw();
     }
-    await sleep(pause);
+    await sleep(1000);
   }
 }
 
@@ -102,7 +99,7 @@ function describe(key, state, draw) {
         h('option', {value: 'none'}, 'the whole value'))),
     h('ol', {class: 'history'}, versions.map((version, i) => drawVersion(state, version, i, draw))),
     !state.isComplete ? h('button', {onclick: state.showMore}, 'Show older changes')
-      : first && h('p', {class: 'hint'}, `Revisions before ${first} were compacted.`),
+      : first > 0 && h('p', {class: 'hint'}, `Revisions before ${first} were compacted.`),
   ];
 }
 
@@ -118,15 +115,15 @@ function drawVersion(state, version, i, draw) {
   const what = version.deleted ? 'deleted' : version.version === 1 ? 'created' : 'changed';
   return h('li', {key: version.revision}, h('details', {ontoggle: toggle},
     h('summary', {}, `Revision ${version.revision}`, ' ', h('span', {class: `change ${what}`}, what),
-      version.time && h('span', {class: 'count'}, ` at ${version.time.toLocaleTimeString()}`)),
+      h('span', {class: 'count'}, ` ${version.time.toLocaleString()}${version.user ? ` by ${version.user}` : ''}`)),
     isOpen && drawDifference(state.base, version, versions[i + 1], versions[0])));
 }
 
 function drawDifference(base, version, before, now) {
-  const changes = base === 'none' ? difference(shown(version), shown(version))
+  const edits = base === 'none' ? difference(shown(version), shown(version))
     : base === 'now' ? difference(shown(version), shown(now))
       : difference(shown(before), shown(version));
   const tags = {' ': 'span', '-': 'del', '+': 'ins'};
-  return h('pre', {class: 'difference'}, changes.map(([sign, line]) =>
+  return h('pre', {class: 'difference'}, edits.map(([sign, line]) =>
     h(tags[sign], {}, `${sign} ${line}`)));
 }

@@ -1,6 +1,6 @@
 // main.js - chooses the view by the address, and shows problems above it.
 
-import {onUserNeeded, signIn, user} from './api.js';
+import {hasPassword, onUserNeeded, signIn, user} from './api.js';
 import {cluster, clusterView, isUp, leader, readCluster} from './cluster.js';
 import {h, perFrame, update} from './dom.js';
 import {showKeys} from './keys.js';
@@ -69,11 +69,11 @@ function showForm(isShown) {
   form.hidden = !isShown;
   view.hidden = isShown;
   signOut.hidden = isShown || user === undefined;
-  signOut.textContent = `Sign out ${user}`;
+  signOut.textContent = hasPassword() ? `Sign out ${user}` : `${user} · Change user`;
   error.textContent = '';
 }
 
-onUserNeeded(() => new Promise(resolve => {
+const askForUser = () => new Promise(resolve => {
   document.querySelector('dialog')?.close(); // it would block the form
   showForm(true);
   form.elements.name.focus();
@@ -91,8 +91,11 @@ onUserNeeded(() => new Promise(resolve => {
     showForm(false);
     resolve();
   };
-}));
-signOut.onclick = () => location.reload();
+});
+onUserNeeded(askForUser);
+// The user of a certificate cannot sign out, but a password has precedence.
+signOut.onclick = () => hasPassword() ? location.reload() : askForUser().then(route);
+showForm(false);
 
 window.addEventListener('hashchange', route);
 route();

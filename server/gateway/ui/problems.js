@@ -26,7 +26,7 @@ export function findProblems() {
     return [{serious: true, title: 'This address serves only health checks and metrics',
              advice: 'Open the client address of a member instead.'}];
   }
-  if (failure && members.every(m => !m.responds)) {
+  if (failure && members.every(m => !isUp(m))) {
     return [{serious: true, title: 'No member responds to this browser',
              advice: 'Check the network. If the members are down, start them; their data is on their disks. ' +
         'If they run, add the address of this page to their --cors.'}];
@@ -41,23 +41,22 @@ export function findProblems() {
   }
   for (const member of silent) {
     problems.push({title: `${member.name || idOf(member.ID)} does not respond: ${member.failure}`,
-      advice: 'Start it if it is down. If it runs, this browser cannot connect to ' +
-        `${(member.clientURLs ?? []).join(' ')}.`});
+      advice: `Start it if it is down. If it runs, check the network to ${(member.peerURLs ?? []).join(' ')}.`});
   }
   for (const {memberID, alarm} of alarms) {
     const [what, advice] = ALARMS[alarm] ?? [`has the alarm ${alarm}`, '"pawlctl alarm list" shows it.'];
     problems.push({serious: true, title: `${nameOf(memberID)} ${what}`, advice});
   }
-  for (const member of members.filter(m => m.responds)) {
+  for (const member of members.filter(m => m.figures)) {
     problems.push(...findMemberProblems(member));
   }
   return problems;
 }
 
 function findMemberProblems(member) {
-  const {name, status, writeMs} = member;
-  const free = member.figures?.get('pawl_disk_free_bytes');
-  const part = Number(status.dbSizeInUse ?? 0) / Number(status.dbSizeQuota ?? Infinity);
+  const {name, figures, writeMs} = member;
+  const free = Number(figures.disk_free_bytes ?? 0);
+  const part = Number(figures.db_bytes_in_use ?? 0) / Number(figures.db_bytes_quota ?? Infinity);
   const problems = [];
 
   if (lag(member) > LAG_MAX) {

@@ -207,6 +207,7 @@ static const struct row {
     {MAINTENANCE "Status", NULL, "{}", NOBODY},
     {"/pawl.v1.Maintenance/Figures", "nina", "{}", NULL},
     {"/pawl.v1.Maintenance/Figures", NULL, "{}", NOBODY},
+    {"/pawl.v1.Maintenance/ClusterFigures", NULL, "{}", NOBODY},
     {MAINTENANCE "Alarm", "nina", "{}", NULL},
     {MAINTENANCE "Alarm", NULL, "{}", NOBODY},
     {MAINTENANCE "Alarm", "anna", "{\"action\":\"DEACTIVATE\"}", DENIED},
