@@ -312,10 +312,11 @@ static void on_progress_due(evutil_socket_t fd, short what, void *context)
     send_progress_request(context);
 }
 
+/* The flush is last: it may end the stream, and then no event would follow. */
 static void turn(struct pawl_watch *w)
 {
-    rpc_loop_flush(w->p->loop);
     event_base_loop(w->p->base, EVLOOP_ONCE);
+    rpc_loop_flush(w->p->loop);
 }
 
 static void sleep_ms(struct pawl_watch *w, uint64_t ms)
@@ -327,6 +328,7 @@ static void sleep_ms(struct pawl_watch *w, uint64_t ms)
 
     w->due = false;
     evtimer_add(w->timer, &tv);
+    rpc_loop_flush(w->p->loop);
     while (!w->due && !w->p->interrupted) {
         turn(w);
     }
@@ -428,6 +430,7 @@ static void watch_once(struct pawl_watch *w)
         pawl_channel(w->p, w->p->current), "/etcdserverpb.Watch/Watch",
         &etcdserverpb__watch_response__descriptor, md, n, 0, &events, w);
     send_create(w);
+    rpc_loop_flush(w->p->loop);
     while (w->rpc != NULL && !w->p->interrupted) {
         turn(w);
     }

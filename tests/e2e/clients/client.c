@@ -207,12 +207,12 @@ bool call_wait(struct call *call, uint64_t timeout_ms)
     struct client *c = call->client;
 
     set_alarm(c, timeout_ms);
+    rpc_loop_flush(c->loop); /* a flush may end the call too */
     while (call->rpc != NULL && !c->alarmed) {
-        rpc_loop_flush(c->loop);
         event_base_loop(c->base, EVLOOP_ONCE);
+        rpc_loop_flush(c->loop);
     }
     event_del(c->alarm);
-    rpc_loop_flush(c->loop);
     return call->rpc == NULL;
 }
 
