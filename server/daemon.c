@@ -277,7 +277,13 @@ static void on_persisted(void *context, raft_index index)
 
 static void on_refused(void *context, enum peers_refusal why)
 {
-    ((struct daemon *)context)->standing.refused = why; /* see daemon_tick() */
+    struct daemon *d = context; /* see daemon_tick() */
+
+    if (why == PEERS_REMOVED) {
+        d->removal.is_reported = true;
+    } else {
+        d->refusal = why;
+    }
 }
 
 /* ---- building ------------------------------------------------------------ */
@@ -288,7 +294,6 @@ static void describe_self(struct daemon *d)
 
     d->self.id = o->member_id;
     d->self.name = o->name;
-    d->self.store_id = store_id(d->start->dir.store);
     d->self.client_urls =
         url_list(o->advertise_client_urls, &d->self.n_client_urls);
     d->self.peer_urls = d->start->peer_urls;
@@ -304,7 +309,7 @@ static void build_peers(struct daemon *d)
         .cluster_id = s->config.options->cluster_id,
         .self = nc->id,
         .incarnation = nc->incarnation,
-        .store_id = d->self.store_id,
+        .is_from_flags = s->flags_cluster_id == s->config.options->cluster_id,
         .trust = s->config.trust,
         .peer_urls = d->self.peer_urls,
         .n_peer_urls = d->self.n_peer_urls,
@@ -332,24 +337,17 @@ static void build_threads(struct daemon *d)
     statethread_set_on_damage(d->statethread, on_statedb_damage, d);
 }
 
-/* The members to connect to until the log or a snapshot has a configuration. */
+/* The members to connect to until the log or a snapshot has a configuration.
+ * Without any, see introduce.h. */
 static void set_bootstrap_peers(struct daemon *d)
 {
     const struct start *s = d->start;
-    const struct options *o = s->config.options;
-    size_t n;
+    const struct members *ms =
+        s->joined.members.n > 0 ? &s->joined.members : &s->dir.known;
 
-    (void)applier_members(s->dir.applier, &n);
-    if (n > 0) {
-        return; /* the node has set them */
-    }
-    if (s->joined) {
-        peers_set_members(d->peers, s->bootstrap_peers.list,
-                          s->bootstrap_peers.n);
-    } else if (s->dir.known.n > 0) {
-        peers_set_members(d->peers, s->dir.known.list, s->dir.known.n);
-    } else if (!store_joined(s->dir.store)) {
-        peers_set_members(d->peers, o->founders, o->n_founders);
+    peers_expect_members(d->peers, ms->list, ms->n);
+    if (!peers_has_list(d->peers)) {
+        peers_set_members(d->peers, ms->list, ms->n);
     }
 }
 
@@ -363,13 +361,10 @@ static void build_node(struct daemon *d)
     d->config.node.memory = rpc_server_memory(d->clients);
     d->node = node_new(&d->config.node, &env, &from, s->dir.applier);
     peers_set_node(d->peers, d->node);
-    peers_expect_stores(d->peers, s->dir.log.entries, s->dir.log.n_entries);
-    peers_expect_members(d->peers, s->bootstrap_peers.list,
-                         s->bootstrap_peers.n);
-    peers_expect_members(d->peers, s->dir.known.list, s->dir.known.n);
     set_bootstrap_peers(d);
-    identify_set_node(s->identify, d->node, d->peers, o->cluster_id,
-                      &s->dir.vow);
+    s->identify.cluster_id = o->cluster_id;
+    s->identify.node = d->node;
+    s->identify.peers = d->peers;
 }
 
 static void build_snapshots(struct daemon *d)
@@ -430,18 +425,13 @@ static void build_service(struct daemon *d)
 static enum status accept_repair(void *context, const struct rpc_call *c,
                                  const Pawl__Peer__V1__Hello *h)
 {
-    enum status fault = peers_check_key(context, h->from, c);
+    enum status fault = peers_check_key(context, h, c);
 
     if (fault != ST_OK) {
         peers_log_refusal(context, c, h, fault, status_text(fault));
         return fault;
     }
     return peers_accept_repair(context, rpc_call_connection(c), h);
-}
-
-static uint64_t store_of(void *context, raft_id id)
-{
-    return peers_store_of(context, id);
 }
 
 /* Serve log entries and the state to members that are being repaired. */
@@ -454,7 +444,7 @@ static void serve_repairs(struct daemon *d)
     d->running =
         (struct fetch_running){node_raft(d->node), &s->dir.vow, d->node};
     source = fetch_from_raft(&d->running);
-    fetch_set_judge(s->fetch, accept_repair, store_of, d->peers);
+    fetch_set_judge(s->fetch, accept_repair, d->peers);
     fetch_set_giver(s->fetch, snapshots_send_requested, d->snapshots);
     fetch_set_source(s->fetch, o->cluster_id, o->member_id, &source);
 }
@@ -481,8 +471,12 @@ struct daemon *daemon_new(const struct daemon_config *config, struct start *s,
     kvhistory_set_on_damage(d->history, on_statedb_damage, d);
     build_service(d);
     serve_repairs(d);
-    d->introduction = introduction_new(s->config.loop, s->config.options,
-                                       d->peers, s->config.trust);
+    d->introduction = (struct introduction){.loop = s->config.loop,
+                                            .trust = s->config.trust,
+                                            .options = s->config.options,
+                                            .peers = d->peers};
+    /* A simulated member listens on no address. */
+    d->advertise.is_done = s->config.options->listen_peer_urls == NULL;
     datadir_loaded(&s->dir);
     return d;
 }
@@ -491,8 +485,13 @@ struct daemon *daemon_new(const struct daemon_config *config, struct start *s,
 
 bool daemon_round(struct daemon *d)
 {
-    bool more = node_round(d->node);
+    bool more;
 
+    if (!d->advertise.is_done) {
+        advertise_check(&d->advertise, d->node, d->start->config.options,
+                        &d->self);
+    }
+    more = node_round(d->node);
     more = service_round(d->service) || more;
     peers_flush(d->peers);
     rpc_loop_flush(d->start->config.loop);
@@ -544,24 +543,23 @@ static bool is_out_of_space(struct daemon *d)
            bytes >= UNWRITTEN_BYTES_LOW || node_state_is_stuck(d->node);
 }
 
-enum standing_verdict daemon_tick(struct daemon *d)
+enum peers_refusal daemon_tick(struct daemon *d)
 {
-    enum standing_verdict verdict;
-
     node_set_out_of_space(d->node, is_out_of_space(d));
     node_tick(d->node);
     quorum_tick(d->quorum);
-    introduction_tick(d->introduction);
+    introduction_tick(&d->introduction);
     service_tick(d->service);
     founder_tick(&d->founder);
     peers_believe_callers(d->peers,
                           founder_believes_callers(&d->founder, d->node));
-    verdict = standing_look(&d->standing, node_raft(d->node), clock_ms(),
-                            d->config.node.election_ms);
-    if (verdict == STANDING_OTHER_STORE && peers_is_sole_member(d->peers)) {
+    if (d->refusal == PEERS_LOST_DATA && peers_is_sole_member(d->peers)) {
         note_rejection(d);
     }
-    return verdict;
+    return removal_is_due(&d->removal, node_raft(d->node), clock_ms(),
+                          d->config.node.election_ms)
+               ? PEERS_REMOVED
+               : d->refusal;
 }
 
 /* On the state thread. */
@@ -617,7 +615,7 @@ void daemon_stop(struct daemon *d, bool write)
 
 void daemon_free(struct daemon *d)
 {
-    introduction_free(d->introduction);
+    introduction_release(&d->introduction);
     snapshots_free(d->snapshots);
     kvhistory_free(d->history);
     node_free(d->node);

@@ -21,9 +21,10 @@
 #include "server/node/node.h"
 #include "server/peers/peers.h"
 #include "server/peers/quorum.h"
+#include "server/recovery/advertise.h"
 #include "server/recovery/founder.h"
 #include "server/recovery/introduce.h"
-#include "server/recovery/standing.h"
+#include "server/recovery/removal.h"
 #include "server/snapshot/snapshot.h"
 #include "server/start.h"
 #include "server/statedb/kvhistory.h"
@@ -66,10 +67,12 @@ struct daemon {
     struct snapshots *snapshots;
     struct kvhistory *history;
     struct quorum *quorum;
-    struct introduction *introduction;
+    struct introduction introduction;
+    struct advertise advertise;
     struct service *service;
     struct fetch_running running;
-    struct standing standing;
+    struct removal removal;
+    enum peers_refusal refusal; /* that ends the process; 0: none */
     struct founder founder;
     bool scrubbing; /* a step is in progress */
     bool is_over_quota;
@@ -84,8 +87,8 @@ struct daemon *daemon_new(const struct daemon_config *config, struct start *s,
 
 /* True: more work is left, so do not wait before the next round. */
 bool daemon_round(struct daemon *d);
-/* A result other than STANDING_GOOD: the process has to end. */
-enum standing_verdict daemon_tick(struct daemon *d);
+/* Not 0: the process has to end, for that reason. */
+enum peers_refusal daemon_tick(struct daemon *d);
 /* Check some stored rows, so that damage is found while the other members can
  * still repair it. */
 void daemon_scrub(struct daemon *d);

@@ -34,7 +34,7 @@
 #include "server/peers/addresses.h"
 #include "server/peers/peers.h"
 #include "server/peertls.h"
-#include "server/recovery/rescue.h"
+#include "server/recovery/restore.h"
 #include "server/start.h"
 #include "server/waiting.h"
 
@@ -48,7 +48,7 @@
  */
 enum {
     EXIT_REMOVED = 3,
-    EXIT_OTHER_STORE = 4,
+    EXIT_OTHER_DATA = 4,
     EXIT_DIVERGED = 5,
     EXIT_BEYOND_REPAIR = 6,
 };
@@ -320,7 +320,7 @@ static void start(struct pawld *p)
         .loop = p->loop,
         .members = p->members,
         .incarnation = random_u64() | 1,
-        .key = p->peertls.key,
+        .key = &p->peertls.key,
         .trust = p->peertls.trust,
     };
     enum start_status status;
@@ -347,7 +347,7 @@ static void start(struct pawld *p)
         break;
     case START_REJECTED:
         founder_log_rejection(p->options.data_dir);
-        exit(EXIT_OTHER_STORE);
+        exit(EXIT_OTHER_DATA);
     case START_BEYOND_REPAIR:
         log_line(LOG_ERROR, "%s", start_error(p->start));
         exit(EXIT_BEYOND_REPAIR);
@@ -425,7 +425,7 @@ static void begin(struct pawld *p)
 
 /* ---- the loop ------------------------------------------------------------ */
 
-static void log_other_store(const struct pawld *p)
+static void log_lost_data(const struct pawld *p)
 {
     if (peers_is_sole_member(p->daemon->peers)) {
         founder_log_rejection(p->options.data_dir);
@@ -440,28 +440,26 @@ static void log_other_store(const struct pawld *p)
 }
 
 /* End if the other members reject this one for good. */
-static void act_on_verdict(struct pawld *p, enum standing_verdict verdict)
+static void act_on_refusal(struct pawld *p, enum peers_refusal why)
 {
-    switch (verdict) {
-    case STANDING_GOOD:
-        break;
-    case STANDING_REMOVED:
+    switch (why) {
+    case PEERS_REMOVED:
         p->exit_status = EXIT_REMOVED;
         p->stopping = true;
         break;
-    case STANDING_OTHER_STORE:
-        log_other_store(p);
-        p->exit_status = EXIT_OTHER_STORE;
+    case PEERS_LOST_DATA:
+        log_lost_data(p);
+        p->exit_status = EXIT_OTHER_DATA;
         p->stopping = true;
         break;
-    case STANDING_RUNS_TWICE:
+    case PEERS_RUNS_TWICE:
         log_line(LOG_ERROR,
                  "another process runs as this member, %" PRIx64
                  ": one of the two has a copy of the other's data directory. "
                  "Exiting. If %s is the copy, never start it again; if not, "
                  "stop the other process before you start this one",
                  p->options.member_id, p->options.data_dir);
-        p->exit_status = EXIT_OTHER_STORE;
+        p->exit_status = EXIT_OTHER_DATA;
         p->stopping = true;
         break;
     }
@@ -492,7 +490,7 @@ static void on_tick(void *context)
 {
     struct pawld *p = context;
 
-    act_on_verdict(p, daemon_tick(p->daemon));
+    act_on_refusal(p, daemon_tick(p->daemon));
     if (p->holds_clients && !p->stopping &&
         !founder_is_waiting(&p->daemon->founder)) {
         p->holds_clients = false;
@@ -646,16 +644,15 @@ static void warn_if_stale(const char *backup)
 static int restore(struct options *o)
 {
     char error[DATADIR_ERROR_BYTES];
-    int status;
 
     configure_sqlite();
     if (start_lock_directory(o->data_dir, true, error, sizeof(error)) < 0) {
         log_die("%s", error); /* the lock is held until the process ends */
     }
     warn_if_stale(o->restore_from);
-    status = rescue_restore(o);
+    restore_backup(o);
     options_release(o);
-    return status;
+    return 0;
 }
 
 int main(int argc, char **argv)

@@ -64,7 +64,7 @@ static void certify(struct peertls *p, const char *secret, char **error)
                                 .min_version = TLS_VERSION_1_3};
     char *certificate, *key, *ca;
 
-    peer_key_certify(p->key, secret, &certificate, &key, &ca);
+    peer_key_certify(&p->key, secret, &certificate, &key, &ca);
     config.cert = certificate;
     config.key = key;
     if (ca != NULL) {
@@ -81,18 +81,11 @@ static void certify(struct peertls *p, const char *secret, char **error)
 static bool use_own_key(struct peertls *p, const struct options *o,
                         char **error)
 {
-    int failed = peer_key_load(&p->own_key, o->data_dir);
     char *secret;
 
-    if (failed != 0) {
-        *error = mem_printf("cannot read this member's key in %s: %s",
-                            o->data_dir, strerror(failed));
-        return false;
-    }
     if (!read_secret(given(o->cluster_secret_file), &secret, error)) {
         return false;
     }
-    p->key = &p->own_key;
     certify(p, secret, error);
     free_secret(secret);
     return p->tls != NULL;
@@ -181,15 +174,22 @@ bool peertls_init(struct peertls *p, const struct options *o, char **error)
                             given(o->peer_crl_file) != NULL ||
                             given(o->peer_cert_allowed_cn) != NULL ||
                             given(o->peer_cert_allowed_hostname) != NULL;
+    int failed;
 
     *p = (struct peertls){0};
+    failed = peer_key_load(&p->key, o->data_dir);
+    if (failed != 0) {
+        *error = mem_printf("cannot read this member's key in %s: %s",
+                            o->data_dir, strerror(failed));
+        return false;
+    }
     if (has_certificates ? !use_certificates(p, o, error)
                          : !use_own_key(p, o, error)) {
         return false;
     }
     p->rejects_strangers =
         has_certificates || given(o->cluster_secret_file) != NULL;
-    p->trust = trust_new(p->tls, p->key);
+    p->trust = trust_new(p->tls, &p->key, has_certificates);
     return true;
 }
 
@@ -197,5 +197,5 @@ void peertls_release(struct peertls *p)
 {
     trust_free(p->trust);
     tls_free(p->tls);
-    explicit_bzero(&p->own_key, sizeof(p->own_key));
+    explicit_bzero(&p->key, sizeof(p->key));
 }

@@ -20,8 +20,8 @@
 
 struct peertls {
     struct tls *tls;
-    struct peer_key own_key;
-    struct peer_key *key; /* own_key; NULL: certificates decide */
+    struct peer_key
+        key; /* of the data directory; not saved yet, if it is new */
     struct trust *trust;
     bool rejects_strangers; /* in the handshake: by the secret, or by a CA */
 };

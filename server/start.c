@@ -18,8 +18,10 @@
 #include "server/base/files.h"
 #include "server/base/lockwait.h"
 #include "server/base/logger.h"
+#include "server/options/founders.h"
+#include "server/recovery/advertise.h"
+#include "server/recovery/force.h"
 #include "server/recovery/founder.h"
-#include "server/recovery/rescue.h"
 #include "server/snapshot/snapshot.h"
 
 struct start *start_new(const struct start_config *config)
@@ -32,8 +34,8 @@ struct start *start_new(const struct start_config *config)
         url_list(config->options->initial_advertise_peer_urls, &s->n_peer_urls);
     s->fetch = fetch_new(config->members);
     s->statereceiver = statereceiver_new(config->members);
-    s->identify = identify_new();
-    identify_serve(s->identify, config->members);
+    s->flags_cluster_id = config->options->cluster_id;
+    identify_serve(&s->identify, config->members);
     return s;
 }
 
@@ -56,11 +58,11 @@ void start_free(struct start *s)
     }
     fetch_free(s->fetch);
     statereceiver_free(s->statereceiver);
-    identify_free(s->identify);
     datadir_release(&s->dir);
     url_list_free(s->peer_urls, s->n_peer_urls);
     space_free(s->space);
-    members_release(&s->bootstrap_peers);
+    join_result_release(&s->joined);
+    restored_release(&s->restored);
     if (s->dir_fd >= 0) {
         close(s->dir_fd);
     }
@@ -81,6 +83,17 @@ fail(struct start *s, const char *format, ...)
     (void)vsnprintf(s->error, sizeof(s->error), format, args);
     va_end(args);
     return START_FAILED;
+}
+
+/* error is from malloc, and is freed; NULL: there is none. */
+static bool succeeds(struct start *s, char *error)
+{
+    if (error != NULL) {
+        (void)fail(s, "%s", error);
+        free(error);
+        return false;
+    }
+    return true;
 }
 
 void start_note_removal(struct start *s)
@@ -129,19 +142,130 @@ static bool lock_dir(struct start *s, bool create)
 
 /* ---- the member id ------------------------------------------------------- */
 
-/* past_id: as joiner_new(). */
-static enum start_status begin_asking(struct start *s, raft_id past_id)
+/* Read the names of the files again. */
+static bool look(struct start *s)
 {
-    s->past_id = past_id;
-    s->joiner =
-        joiner_new(s->config.loop, s->config.options, past_id, s->config.trust);
+    datadir_release(&s->dir);
+    return datadir_look(&s->dir, s->config.options->data_dir, NULL) ==
+               DATADIR_OK ||
+           succeeds(s, mem_strdup(s->dir.error));
+}
+
+static bool save_key(struct start *s)
+{
+    const char *data_dir = s->config.options->data_dir;
+    int error = peer_key_save(s->config.key, data_dir);
+
+    return error == 0 ||
+           succeeds(s, mem_printf("cannot write this member's key to %s: %s",
+                                  data_dir, strerror(error)));
+}
+
+/* As the flags describe this member. */
+static struct member describe_self(const struct start *s)
+{
+    struct member self = {.id = s->config.options->member_id,
+                          .name = s->config.options->name,
+                          .peer_urls = s->peer_urls,
+                          .n_peer_urls = s->n_peer_urls};
+
+    member_set_key(&self, trust_own_key(s->config.trust));
+    return self;
+}
+
+static char *plan_from_flags(const struct start *s, struct join_config *c)
+{
+    const struct options *o = s->config.options;
+
+    c->servers = o->founders;
+    c->n_servers = o->n_founders;
+    c->cluster_id = o->cluster_id;
+    c->self = describe_self(s);
+    c->is_founder = !o->join_existing;
+    if (o->member_id == 0 || (c->is_founder && !founders_have_own_urls(o))) {
+        return mem_printf("the peer URLs of %s in --initial-cluster differ "
+                          "from --initial-advertise-peer-urls %s: they must be "
+                          "the same",
+                          o->name, o->initial_advertise_peer_urls);
+    }
+    return o->join_existing && o->n_founders == 1
+               ? mem_strdup("--initial-cluster-state existing needs an "
+                            "--initial-cluster that names the members to join")
+               : NULL;
+}
+
+/* The flags of the restore count, not those of this start. */
+static char *plan_from_restore(struct start *s, struct join_config *c)
+{
+    const struct options *o = s->config.options;
+    const struct members *founders = &s->restored.founders;
+    char *error = restored_read(&s->restored, o->data_dir);
+
+    if (error != NULL) {
+        return error;
+    }
+    if (founders->n == 1 && o->n_founders > 1) {
+        return mem_printf("--initial-cluster lists %zu members, but %s was "
+                          "restored as a cluster of one. Restore each member "
+                          "with this --initial-cluster; or start one without "
+                          "it, then use 'pawlctl member add'",
+                          o->n_founders, o->data_dir);
+    }
+    c->servers = founders->list;
+    c->n_servers = founders->n;
+    c->cluster_id = s->restored.cluster_id;
+    c->self = *members_find(founders, s->restored.member_id);
+    member_set_key(&c->self, trust_own_key(s->config.trust));
+    c->is_founder = true;
+    if (founders->n > 1) { /* a single member: advertise_check() */
+        advertise_warn_unless_listening(o, &c->self);
+    }
+    return NULL;
+}
+
+static enum start_status continue_asking(struct start *s)
+{
+    enum join_outcome outcome = joiner_step(s->joiner, &s->joined);
+
+    if (outcome == JOIN_WAITING) {
+        return START_WAITING;
+    }
+    joiner_free(s->joiner);
+    s->joiner = NULL;
+    if (outcome != JOIN_DONE) {
+        return outcome == JOIN_REMOVED ? START_REMOVED
+                                       : fail(s, "%s", s->joined.text);
+    }
+    s->config.options->cluster_id = s->joined.cluster_id;
+    s->config.options->member_id = s->joined.member_id;
+    s->state = STATE_IDENTIFIED;
+    return START_IDENTIFIED;
+}
+
+/* revision: of a restored state.db; 0: there is none. */
+static enum start_status begin_asking(struct start *s, int64_t revision)
+{
+    struct join_config c = {.loop = s->config.loop,
+                            .trust = s->config.trust,
+                            .identify = &s->identify,
+                            .restored_revision = revision};
+
+    if (!succeeds(s, revision != 0 ? plan_from_restore(s, &c)
+                                   : plan_from_flags(s, &c)) ||
+        (s->dir_fd < 0 && !lock_dir(s, true)) ||
+        !succeeds(s, founding_begin(s->config.options->data_dir, revision)) ||
+        !save_key(s)) {
+        return START_FAILED;
+    }
+    s->joiner = joiner_new(&c);
     s->state = STATE_ASKING;
-    return START_WAITING;
+    return continue_asking(s);
 }
 
 static enum start_status inspect_directory(struct start *s)
 {
-    const struct options *o = s->config.options;
+    struct options *o = s->config.options;
+    int64_t revision = 0;
 
     if (files_exist(o->data_dir) && !lock_dir(s, false)) {
         return START_FAILED;
@@ -149,82 +273,45 @@ static enum start_status inspect_directory(struct start *s)
     if (founder_is_rejected(o->data_dir)) {
         return START_REJECTED;
     }
-    if (datadir_look(&s->dir, o->data_dir, NULL) != DATADIR_OK) {
-        return fail(s, "%s", s->dir.error);
+    if (!succeeds(s, force_finish(o->data_dir)) || !look(s) ||
+        (!s->dir.has_log &&
+         !succeeds(s, founding_read_note(o->data_dir, &revision)))) {
+        return START_FAILED;
     }
-    if (s->dir.has_log ||
-        s->dir.has_state) { /* a state without a log is no first start: see
-                               datadir_load() */
-        identify_expect_node(s->identify);
+    o->force = force_is_due(o->data_dir, o->force);
+    /* Unless it was restored, a state without a log has lost its log. */
+    if (s->dir.has_log || (s->dir.has_state && revision == 0)) {
         s->state = STATE_IDENTIFIED;
         return START_IDENTIFIED;
     }
-    if (o->force) {
+    if (o->force && revision == 0) {
         return fail(
             s, "--force-new-cluster: the data directory %s contains no data",
             o->data_dir);
     }
-    return begin_asking(s, 0);
+    return begin_asking(s, revision);
 }
 
-/* It had joined in an earlier start, and asked only for the members of its
- * cluster. */
-static enum start_status check_past(struct start *s, raft_id past_id,
-                                    uint64_t past_cluster)
+static bool create_log(struct start *s)
 {
-    const struct options *o = s->config.options;
+    const char *data_dir = s->config.options->data_dir;
+    const struct store_options options = {.cluster_id = s->joined.cluster_id,
+                                          .member_id = s->joined.member_id,
+                                          .observer = s->config.log_observer};
+    bool had_state = s->dir.has_state;
 
-    if (o->cluster_id != past_cluster || o->member_id != past_id) {
-        return fail(s,
-                    "the data directory %s belongs to member %" PRIx64
-                    ", which was replaced before it received any data; empty "
-                    "the directory and start again",
-                    o->data_dir, past_id);
+    if (!look(s)) { /* the other members may have taken hours */
+        return false;
     }
-    s->state = STATE_READY;
-    return START_READY;
-}
-
-static void take_identity(struct start *s, struct join_result *r)
-{
-    s->joined = true;
-    s->config.options->cluster_id = r->cluster_id;
-    s->config.options->member_id = r->member_id;
-    members_release(&s->bootstrap_peers);
-    s->bootstrap_peers = r->members;
-    log_line(LOG_INFO, "joining cluster %" PRIx64 " as member %" PRIx64,
-             r->cluster_id, r->member_id);
-}
-
-static enum start_status continue_asking(struct start *s)
-{
-    uint64_t past_cluster = s->config.options->cluster_id;
-    struct join_result r;
-    enum join_outcome outcome = joiner_step(s->joiner, &r);
-
-    if (outcome == JOIN_UNDECIDED) {
-        return START_WAITING;
+    if (s->dir.has_log || s->dir.has_state != had_state) {
+        return succeeds(s, mem_printf("the data directory %s was empty when "
+                                      "this member started, but contains data "
+                                      "now: start it again",
+                                      data_dir));
     }
-    joiner_free(s->joiner);
-    s->joiner = NULL;
-    if (outcome == JOIN_FAILED) {
-        return fail(s, "%s", r.error);
-    }
-    if (outcome == JOIN_REMOVED) {
-        if (s->past_id != 0) {
-            start_note_removal(s); /* else there is no file to note it in, and
-                                      each start asks */
-        }
-        return START_REMOVED;
-    }
-    if (outcome == JOIN_JOINED) {
-        take_identity(s, &r);
-    }
-    if (s->past_id != 0) {
-        return check_past(s, s->past_id, past_cluster);
-    }
-    s->state = STATE_IDENTIFIED;
-    return START_IDENTIFIED;
+    return succeeds(s, founding_write_log(data_dir, options, &s->restored.log,
+                                          &s->joined.founding)) &&
+           succeeds(s, founding_use_log(data_dir)) && look(s);
 }
 
 /* ---- the data directory -------------------------------------------------- */
@@ -248,7 +335,6 @@ static enum start_status begin_repair(struct start *s)
         (void)fail(s, "%s", s->dir.error);
         return s->dir.is_alone ? START_BEYOND_REPAIR : START_FAILED;
     }
-    net.store_id = s->dir.repair.store_id;
     net.applier = s->dir.applier;
     net.members = s->dir.repair.members;
     net.n_members = s->dir.repair.n_members;
@@ -257,12 +343,55 @@ static enum start_status begin_repair(struct start *s)
     return START_WAITING;
 }
 
+static enum datadir_status load_directory(struct start *s)
+{
+    struct options *o = s->config.options;
+    const struct datadir_config config = {
+        .cluster_id = o->cluster_id,
+        .member_id = o->member_id,
+        .founders = o->founders,
+        .n_founders = o->n_founders,
+        .force = o->force,
+        .wal_pages = s->config.log_wal_pages,
+        .state_wal_pages = s->config.state_wal_pages,
+        .observer = s->config.log_observer,
+    };
+    enum datadir_status status = datadir_open(&s->dir, &config);
+
+    if (status == DATADIR_OK) {
+        o->cluster_id = s->dir.cluster_id;
+        o->member_id = s->dir.member_id;
+        status = datadir_load(&s->dir);
+    }
+    return status;
+}
+
+/* Afterwards the data directory is closed again. */
+static bool force_new_cluster(struct start *s)
+{
+    struct options *o = s->config.options;
+    char *error = force_prepare(&s->dir, describe_self(s));
+
+    if (error != NULL) {
+        (void)fail(s, "--force-new-cluster: %s", error);
+        free(error);
+        return false;
+    }
+    o->force = false;
+    datadir_release(&s->dir);
+    return succeeds(s, force_finish(o->data_dir)) && look(s);
+}
+
 /* Continue after an attempt to load the data directory. */
 static enum start_status use_directory(struct start *s,
                                        enum datadir_status status)
 {
-    struct options *o = s->config.options;
-
+    if (status == DATADIR_OK && s->config.options->force) {
+        if (!force_new_cluster(s)) {
+            return START_FAILED;
+        }
+        status = load_directory(s);
+    }
     lockwait_end();
     switch (status) {
     case DATADIR_OK:
@@ -274,89 +403,23 @@ static enum start_status use_directory(struct start *s,
     case DATADIR_FAILED:
         return fail(s, "%s", s->dir.error);
     }
-    if (o->n_founders > 1 &&
-        rescue_is_restored_alone(s->dir.store, &s->dir.log)) {
-        return fail(s,
-                    "--initial-cluster lists %zu members, but %s was restored "
-                    "as a cluster of one; members that are restored separately "
-                    "never form one cluster. Start one of them without "
-                    "--initial-cluster, then use 'pawlctl member add'",
-                    o->n_founders, o->data_dir);
-    }
-    if (o->force) {
-        rescue_is_done(o->data_dir);
-    }
-    if (!s->joined && datadir_knows_nobody(&s->dir)) {
-        o->join_existing = true; /* whatever the flags are now */
-        return begin_asking(s, o->member_id);
-    }
     s->state = STATE_READY;
     return START_READY;
-}
-
-static uint64_t draw_u64(void *context)
-{
-    (void)context;
-    return random_u64();
-}
-
-/* After raft.db exists, so that a first start that is interrupted leaves no key
- * alone; and before another member has accepted a Hello with it. */
-static enum datadir_status save_key(struct start *s)
-{
-    struct peer_key *key = s->config.key;
-    const char *data_dir = s->config.options->data_dir;
-    int error = key != NULL ? peer_key_save(key, data_dir) : 0;
-
-    if (error != 0) {
-        (void)snprintf(s->dir.error, sizeof(s->dir.error),
-                       "cannot write this member's key to %s: %s", data_dir,
-                       strerror(error));
-    }
-    return error == 0 ? DATADIR_OK : DATADIR_FAILED;
-}
-
-static enum datadir_status load_directory(struct start *s)
-{
-    struct options *o = s->config.options;
-    const struct datadir_config config = {
-        .cluster_id = o->cluster_id,
-        .member_id = o->member_id,
-        .must_match = o->cluster_given && !o->join_existing,
-        .joined = s->joined,
-        .founders = o->founders,
-        .n_founders = o->n_founders,
-        .force = o->force,
-        .peer_urls = s->peer_urls,
-        .n_peer_urls = s->n_peer_urls,
-        .wal_pages = s->config.log_wal_pages,
-        .state_wal_pages = s->config.state_wal_pages,
-        .observer = s->config.log_observer,
-        .random_u64 = draw_u64,
-    };
-    enum datadir_status status = datadir_open(&s->dir, &config);
-
-    if (status == DATADIR_OK) {
-        status = save_key(s);
-    }
-    if (status == DATADIR_OK) {
-        o->cluster_id = s->dir.cluster_id;
-        o->member_id = s->dir.member_id;
-        status = datadir_load(&s->dir);
-    }
-    return status;
 }
 
 static enum start_status open_directory(struct start *s)
 {
     struct options *o = s->config.options;
 
-    if (s->dir_fd < 0 && !lock_dir(s, true)) {
+    ASSERT(s->identify.founder == NULL); /* it no longer reports "no data" */
+    if (s->joined.member_id != 0 && !create_log(s)) {
         return START_FAILED;
     }
     s->space = space_new(o->data_dir, o->disk_reserve_bytes);
     snapshots_clean(o->data_dir, space_is_low(s->space));
-    o->force = rescue_is_due(o->data_dir, o->force);
+    if (!succeeds(s, founding_end(o->data_dir)) || !save_key(s)) {
+        return START_FAILED;
+    }
     return use_directory(s, load_directory(s));
 }
 

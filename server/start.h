@@ -5,8 +5,8 @@
  *     start_new()               the peer port is open already
  *     start_step()              repeated; the loop runs in between
  *         START_WAITING             for other members
- *         START_IDENTIFIED          once: the member id is known, and no file
- *                                   was created yet
+ *         START_IDENTIFIED          once: the member id is known, and no
+ *                                   database was opened yet
  *         START_READY               the data directory is loaded: daemon_new()
  *         anything else             the start has failed: start_error()
  *     start_free()              after daemon_free()
@@ -14,9 +14,6 @@
  *     LOOKING ── has data ──────► IDENTIFIED ── loaded ──► READY
  *        │                         ▲      │                 ▲
  *        └─ no data ──► ASKING ────┘      └─ damaged ──► REPAIRING
- *
- * A member that joined, and stopped before it received an entry, knows no
- * address of another member. It asks again before it is ready.
  *
  * No function here ends the process or waits for anything but a disk, so the
  * simulator starts its members with the same code. Main thread.
@@ -33,6 +30,7 @@
 #include "server/recovery/identify.h"
 #include "server/recovery/join.h"
 #include "server/recovery/repair.h"
+#include "server/recovery/restore.h"
 #include "server/snapshot/statereceiver.h"
 
 /* Call start_step() at least this often. */
@@ -55,8 +53,7 @@ struct start_config {
     uint64_t incarnation;       /* of this process; never 0 */
     struct peer_key *key;       /* of this data directory; see peer_key_load().
                                    Borrowed */
-    struct trust *trust;        /* borrowed. Both NULL: the members do not
-                                   compare keys */
+    struct trust *trust;        /* borrowed */
     /* For a simulator: see struct datadir_config. */
     unsigned log_wal_pages, state_wal_pages;
     const struct store_observer *log_observer;
@@ -83,14 +80,15 @@ struct start {
     size_t n_peer_urls;
 
     /* Services for other members that start at the same time. */
-    struct identify *identify;
+    struct identify identify;
     struct fetch *fetch;
     struct statereceiver *statereceiver;
 
-    struct joiner *joiner;          /* while ASKING */
-    raft_id past_id;                /* while ASKING: see joiner_new() */
-    bool joined;                    /* joined a running cluster in this start */
-    struct members bootstrap_peers; /* the members of that cluster */
+    uint64_t flags_cluster_id; /* of --initial-cluster */
+    /* Of a first start; else empty. */
+    struct restored restored;
+    struct joiner *joiner; /* while ASKING */
+    struct join_result joined;
 
     struct repair_plan *repair_plan; /* both: while REPAIRING */
     struct repair *repair;

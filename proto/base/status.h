@@ -104,9 +104,6 @@ const char *grpc_code_name(int code);
       "pawl: the member with these peer URLs runs and has its data")           \
     X(REMOVED, GRPC_FAILED_PRECONDITION,                                       \
       "pawl: this member was removed from the cluster")                        \
-    X(FORCED_OUT, GRPC_FAILED_PRECONDITION,                                    \
-      "pawl: this member was removed from the cluster by a member that was "   \
-      "started with --force-new-cluster")                                      \
     X(FENCED, GRPC_FAILED_PRECONDITION,                                        \
       "pawl: fencing token is not the holder's: write refused")                \
     X(BAD_FENCE, GRPC_INVALID_ARGUMENT,                                        \
@@ -138,8 +135,7 @@ const char *grpc_code_name(int code);
     X(NOT_A_MEMBER, GRPC_FAILED_PRECONDITION,                                  \
       "pawl: the caller is not a member of this cluster")                      \
     X(LOST_DATA, GRPC_FAILED_PRECONDITION,                                     \
-      "pawl: store ID mismatch: the member's data directory was lost or "      \
-      "replaced")                                                              \
+      "pawl: the data directory of the member was lost or replaced")           \
     X(LOST_LOG, GRPC_FAILED_PRECONDITION,                                      \
       "pawl: the caller has lost its log since it opened this connection")     \
     X(RUNS_TWICE, GRPC_FAILED_PRECONDITION,                                    \

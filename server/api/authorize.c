@@ -83,14 +83,16 @@ static bool is_unapplied(const struct service *s, raft_index index,
            applier_term(s->applier) <= term;
 }
 
-/* A member publishes its store id after its first start. A state without it may
- * be of any age, also after a restart in the middle of the first replay. */
+/* A member publishes its client URLs after its first start. A state without
+ * them may be of any age, also after a restart in the middle of the first
+ * replay. */
 static bool is_new_member(const struct service *s)
 {
     const struct member *m =
         members_find(applier_member_set(s->applier), s->config.member_id);
 
-    return m == NULL || m->store_id != s->config.self->store_id;
+    return m == NULL ||
+           (m->n_client_urls == 0 && s->config.self->n_client_urls > 0);
 }
 
 /* The vow ends when they are synced again, which is before they are applied. */

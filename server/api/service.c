@@ -192,14 +192,6 @@ enum status service_check_local(const struct service *s)
 
 /* ---- publishing this member's name and client URLs ----------------------- */
 
-static bool has_other_key(const struct member *m, const struct member *self)
-{
-    struct slice published = member_key(m), own = member_key(self);
-
-    return published.size > 0 && own.size > 0 &&
-           memcmp(published.data, own.data, own.size) != 0;
-}
-
 static bool is_published(const struct service *s)
 {
     const struct member *self = s->config.self;
@@ -212,16 +204,9 @@ static bool is_published(const struct service *s)
         if (m->id != self->id) {
             continue;
         }
-        if (m->store_id == 0 && self->store_id != 0) {
-            return false;
-        }
-        if (m->store_id != self->store_id ||
-            (n > 1 && has_other_key(m, self))) {
-            return true; /* it would be refused: server/peers reports it (F6) */
-        }
-        if (has_other_key(m, self) ||
-            member_key(m).size < member_key(self).size) {
-            return false;
+        if (member_key(self).size > 0 && !member_has_key(m, member_key(self))) {
+            /* A second key would be refused: server/peers reports it (F6). */
+            return n > 1 && member_key(m).size > 0;
         }
         if (strcmp(m->name, self->name) != 0 ||
             m->n_client_urls != self->n_client_urls) {
@@ -258,7 +243,6 @@ static void publish(struct service *s)
     m.name = self->name;
     m.client_urls = self->client_urls;
     m.n_client_urls = self->n_client_urls;
-    m.store_id = self->store_id;
     m.peer_key = bytes_of(key);
     cmd.by_member = true;
     cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_MEMBER_PUBLISH;

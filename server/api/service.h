@@ -47,7 +47,7 @@ struct service_config {
     size_t leases_max;    /* of all clients; 0: no limit */
     unsigned election_ms; /* election timeout; the shortest lease TTL depends on
                              it */
-    /* Name, client URLs and store id, which are published; borrowed. */
+    /* Name, client URLs and key, which are published; borrowed. */
     const struct member *self;
     struct statedb *statedb;           /* borrowed */
     struct statethread *statethread;   /* borrowed */

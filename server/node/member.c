@@ -14,6 +14,13 @@ typedef Pawl__Command__V1__MemberChange member_change;
 
 /* ---- the leader's checks ------------------------------------------------- */
 
+/* Each voter has a key. Without one it could lose its data, and return with the
+ * same id (F6). */
+static bool may_promote(const struct node *n, const struct member *m)
+{
+    return member_key(m).size > 0 && raft_may_promote(n->raft, m->id);
+}
+
 /* Read which members are active and have caught up. False: some may be active
  * but have not responded yet. */
 static bool read_progress(const struct node *n, const struct members *ms,
@@ -26,7 +33,7 @@ static bool read_progress(const struct node *n, const struct members *ms,
         for (size_t j = 0; j < ms->n; j++) {
             if (ms->list[j].id == p.id) {
                 active[j] = p.recently_active || p.id == n->config.id;
-                caught_up[j] = raft_may_promote(n->raft, p.id);
+                caught_up[j] = may_promote(n, &ms->list[j]);
                 is_complete = is_complete && (active[j] || !p.may_be_active);
             }
         }
@@ -117,6 +124,12 @@ enum node_change node_try_change(struct node *n, const uint8_t *data,
                              : NODE_CHANGE_REFUSED;
     arena_release(&arena);
     return outcome;
+}
+
+bool node_leads_and_has_applied(const struct node *n)
+{
+    return raft_role(n->raft) == RAFT_LEADER &&
+           applier_term(n->applier) == raft_current_term(n->raft);
 }
 
 raft_id node_new_member_id(const struct node *n, char *const *peer_urls,
@@ -210,10 +223,8 @@ void node_members_tick(struct node *n)
     for (size_t i = 0; i < ms->n; i++) {
         const struct member *m = &ms->list[i];
 
-        /* A member without a known store id could later not be distinguished
-         * from one that lost its data (F6). */
-        if (m->is_learner && m->auto_promote && m->store_id != 0 &&
-            raft_may_promote(n->raft, m->id) && is_settled(n)) {
+        if (m->is_learner && m->auto_promote && may_promote(n, m) &&
+            is_settled(n)) {
             promote(n, ms, m);
             return;
         }

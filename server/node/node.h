@@ -277,6 +277,8 @@ void node_change_members(struct node *n, struct node_proposal *p,
                          struct arena *arena);
 raft_id node_new_member_id(const struct node *n, char *const *peer_urls,
                            size_t n_peer_urls);
+/* Is it the leader, and has it applied all entries of earlier terms? */
+bool node_leads_and_has_applied(const struct node *n);
 /* Stop waiting: done will not be called, but the change may still take
  * effect. */
 void node_cancel_proposal(struct node *n, struct node_proposal *p);

@@ -9,6 +9,7 @@
 
 #include "proto/base/array.h"
 #include "proto/base/url.h"
+#include "server/base/files.h"
 #include "server/state/membership.h"
 
 static int compare_strings(const void *a, const void *b)
@@ -143,6 +144,32 @@ static void warn_of_unlisted_urls(const struct options *o)
     url_list_free(urls, n);
 }
 
+static bool has_data(const struct options *o)
+{
+    char *log = mem_printf("%s/raft.db", o->data_dir);
+    char *state = mem_printf("%s/state.db", o->data_dir);
+    bool exists = files_exist(log) || files_exist(state);
+
+    free(log);
+    free(state);
+    return exists;
+}
+
+static bool check_for_first_start(const struct options *o)
+{
+    if (o->member_id == 0) {
+        return options_bad(
+            "initial-cluster", o->initial_cluster,
+            "does not contain this member: --name must be one of the names");
+    }
+    if (!o->join_existing && has_url_twice(o)) {
+        return options_bad("initial-cluster", o->initial_cluster,
+                           "contains a URL twice");
+    }
+    warn_of_unlisted_urls(o);
+    return true;
+}
+
 bool founders_parse(struct options *o)
 {
     size_t n;
@@ -169,17 +196,22 @@ bool founders_parse(struct options *o)
             o->member_id = m->id;
         }
     }
-    if (o->member_id == 0) {
-        return options_bad(
-            "initial-cluster", o->initial_cluster,
-            "does not contain this member: --name must be one of the names");
-    }
     qsort(o->founders, o->n_founders, sizeof(*o->founders), compare_members);
-    if (!o->join_existing && has_url_twice(o)) {
-        return options_bad("initial-cluster", o->initial_cluster,
-                           "contains a URL twice");
-    }
-    warn_of_unlisted_urls(o);
     o->cluster_id = make_cluster_id(o);
-    return true;
+    return (o->restore_from == NULL && has_data(o)) || check_for_first_start(o);
+}
+
+bool founders_have_own_urls(const struct options *o)
+{
+    const struct members all = {.list = o->founders, .n = o->n_founders};
+    const struct member *self = members_find(&all, o->member_id);
+    size_t n;
+    char **urls = url_list(o->initial_advertise_peer_urls, &n);
+    bool is_same = self != NULL && self->n_peer_urls == n;
+
+    for (size_t i = 0; is_same && i < n; i++) {
+        is_same = member_has_url(self, urls[i]);
+    }
+    url_list_free(urls, n);
+    return is_same;
 }

@@ -6,7 +6,11 @@
 
 #include "server/options/options.h"
 
-/* Sets founders, member_id and cluster_id. False: options_bad() was called. */
+/* Sets founders, member_id and cluster_id. False: options_bad() was called.
+ * If the data directory has data, the list need not contain this member; then
+ * member_id is 0. */
 bool founders_parse(struct options *o);
+/* Does --initial-cluster list this member with the URLs that it advertises? */
+bool founders_have_own_urls(const struct options *o);
 
 #endif

@@ -515,6 +515,7 @@ static void set_default(char **p, char *value)
 static void fill_defaults(struct options *o)
 {
     o->cluster_given = o->initial_cluster != NULL;
+    o->peer_urls_given = o->initial_advertise_peer_urls != NULL;
     for (size_t i = 0; i < N_FLAGS; i++) {
         if (flags[i].standard != NULL && *field(o, &flags[i]) == NULL) {
             *field(o, &flags[i]) = mem_strdup(flags[i].standard);

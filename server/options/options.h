@@ -65,6 +65,7 @@ struct options {
     unsigned bcrypt_cost;
     enum log_level level;
     bool cluster_given;      /* --initial-cluster was set by the user */
+    bool peer_urls_given;    /* and --initial-advertise-peer-urls */
     bool join_existing;      /* --initial-cluster-state existing */
     bool force;              /* --force-new-cluster */
     bool dumpable;           /* --core-dumps */

@@ -278,18 +278,10 @@ static bool check_restore(const struct options *o)
                options_bad("bump-revision", o->bump_revision,
                            "needs --restore-from");
     }
-    if (o->n_founders > 1) {
-        return options_bad(
-            "initial-cluster", o->initial_cluster,
-            "--restore-from creates a cluster of one member, so each of these "
-            "would be a cluster of its own. Restore on one machine without "
-            "--initial-cluster, then use 'pawlctl member add'");
-    }
-    if (strstr(o->initial_advertise_peer_urls, o->founders[0].peer_urls[0]) ==
-        NULL) {
+    if (!founders_have_own_urls(o)) {
         return options_bad("initial-cluster", o->initial_cluster,
-                           "--restore-from takes the URLs of the member from "
-                           "--initial-advertise-peer-urls, which has others");
+                           "must have the URLs of "
+                           "--initial-advertise-peer-urls for this member");
     }
     if (o->join_existing) {
         return options_bad("initial-cluster-state", o->initial_cluster_state,

@@ -1,8 +1,7 @@
 /*
- * hello.c - the checks of a Hello: cluster, member ids, store ids, and whether
+ * hello.c - the checks of a Hello: cluster, member ids, keys, and whether
  * the member was removed or runs twice.
  */
-#include "proto/base/array.h"
 #include "proto/base/bytes.h"
 #include "server/peers/internal.h"
 
@@ -14,14 +13,6 @@ const struct members *peers_known_members(const struct peers *p)
     return applier_member_set(node_applier(p->node));
 }
 
-void peers_hello_set_commit(const struct applier *a, Pawl__Peer__V1__Hello *h)
-{
-    if (!applier_is_removed(a, h->from)) {
-        h->commit = applier_index(a);
-        h->commit_term = applier_term(a);
-    }
-}
-
 void peers_hello(const struct peers *p, raft_id to, Pawl__Peer__V1__Hello *h)
 {
     pawl__peer__v1__hello__init(h);
@@ -29,177 +20,106 @@ void peers_hello(const struct peers *p, raft_id to, Pawl__Peer__V1__Hello *h)
     h->from = p->config.self;
     h->to = to;
     h->version = PROTOCOL_VERSION;
-    h->store = p->config.store_id;
+    h->key = bytes_of(trust_own_key(p->config.trust));
     h->incarnation = p->config.incarnation;
     h->peer_urls = (char **)p->config.peer_urls; /* only read */
     h->n_peer_urls = p->config.n_peer_urls;
-    peers_hello_set_commit(node_applier(p->node), h);
+}
+
+Pawl__Command__V1__Member **peers_list_members(const struct peers *p,
+                                               struct arena *arena, size_t *n)
+{
+    const struct member *members = applier_members(node_applier(p->node), n);
+    Pawl__Command__V1__Member **list = arena_alloc(arena, *n * sizeof(*list));
+
+    for (size_t i = 0; i < *n; i++) {
+        list[i] = arena_alloc(arena, sizeof(**list));
+        member_fill(list[i], &members[i]);
+        list[i]->peer_key = bytes_of(peers_key_of(p, members[i].id));
+    }
+    return list;
 }
 
 /* So a member with an old list accepts newer members. */
 void peers_introduce_members(struct peers *p, struct rpc_call *c, raft_id to)
 {
     Pawl__Peer__V1__Hello hello;
-    size_t n;
-    const struct member *list = applier_members(node_applier(p->node), &n);
-    Pawl__Command__V1__Member *each;
 
     arena_reset(&p->arena);
-    each = arena_alloc(&p->arena, n * sizeof(*each));
     peers_hello(p, to, &hello);
-    hello.members = arena_alloc(&p->arena, n * sizeof(*hello.members));
-    for (size_t i = 0; i < n; i++) {
-        struct slice key = peers_key_of(p, list[i].id);
-
-        pawl__command__v1__member__init(&each[i]);
-        each[i].id = list[i].id;
-        each[i].peer_key = bytes_of(key);
-        hello.members[i] = &each[i];
-    }
-    hello.n_members = n;
+    hello.members = peers_list_members(p, &p->arena, &hello.n_members);
     rpc_call_send(c, &hello.base);
 }
 
-/* ---- stores and keys ----------------------------------------------------- */
+/* ---- keys ---------------------------------------------------------------- */
 
-static struct member *find_expected(const struct peers *p, raft_id id)
-{
-    for (size_t i = 0; i < p->n_expected; i++) {
-        if (p->expected[i].id == id) {
-            return &p->expected[i];
-        }
-    }
-    return NULL;
-}
-
-uint64_t peers_store_of(const struct peers *p, raft_id id)
+/* NULL: its key is unknown. */
+static const struct member *find_key(const struct peers *p, raft_id id)
 {
     const struct member *m = members_find(peers_known_members(p), id);
 
-    if (m == NULL || m->store_id == 0) {
-        m = find_expected(p, id);
-    }
-    return m != NULL ? m->store_id : 0;
+    return m != NULL && member_key(m).size > 0 ? m
+                                               : members_find(&p->expected, id);
 }
 
 struct slice peers_key_of(const struct peers *p, raft_id id)
 {
-    const struct member *m = members_find(peers_known_members(p), id);
+    const struct member *m = find_key(p, id);
 
-    if (m == NULL || member_key(m).size == 0) {
-        if (id == p->config.self) { /* a member without a list asks for it */
-            return trust_own_key(p->config.trust);
-        }
-        m = find_expected(p, id);
+    if (m != NULL) {
+        return member_key(m);
     }
-    return m != NULL ? member_key(m) : (struct slice){0};
+    return id == p->config.self ? trust_own_key(p->config.trust)
+                                : (struct slice){0};
 }
 
-bool peers_has_other_store(const struct peers *p, raft_id id, uint64_t store)
+/* The first key counts. */
+static void expect(struct peers *p, raft_id id, struct slice key)
 {
-    uint64_t known = peers_store_of(p, id);
+    struct member m = {.id = id, .name = (char *)""};
 
-    return known != 0 && known != store;
-}
-
-/* Of each, the first one counts. store_id 0, or an empty key: unknown. */
-static void expect(struct peers *p, raft_id id, uint64_t store_id,
-                   struct slice key)
-{
-    struct member *m = find_expected(p, id);
-
-    if (m == NULL) {
-        ARRAY_APPEND(p->expected, p->n_expected, (struct member){.id = id});
-        m = &p->expected[p->n_expected - 1];
-    }
-    if (m->store_id == 0) {
-        m->store_id = store_id;
-    }
-    if (member_key(m).size == 0) {
-        member_set_key(m, key);
+    member_set_key(&m, key);
+    if (id != p->config.self && member_key(&m).size > 0 &&
+        members_find(&p->expected, id) == NULL) {
+        members_put(&p->expected, &m);
     }
 }
 
-void peers_remember(struct peers *p, raft_id id, uint64_t store,
+void peers_remember(struct peers *p, const Pawl__Peer__V1__Hello *h,
                     const uint8_t *key)
 {
-    bool is_listed = members_find(peers_known_members(p), id) != NULL;
-    bool has_key = trust_compares_keys(p->config.trust) && key != NULL;
-
-    if (is_listed || has_key) {
-        expect(p, id, is_listed ? store : 0,
-               (struct slice){key, has_key ? PEER_KEY_BYTES : 0});
-    }
+    expect(p, h->from,
+           trust_compares_keys(p->config.trust)
+               ? (struct slice){key, key != NULL ? PEER_KEY_BYTES : 0}
+               : slice_of(h->key));
 }
 
 void peers_expect_members(struct peers *p, const struct member *members,
                           size_t n)
 {
     for (size_t i = 0; i < n; i++) {
-        if (members[i].id != p->config.self &&
-            member_key(&members[i]).size > 0) {
-            expect(p, members[i].id, 0, member_key(&members[i]));
-        }
+        expect(p, members[i].id, member_key(&members[i]));
     }
 }
 
-void peers_meet_members(struct peers *p, const Pawl__Peer__V1__Hello *h)
+void peers_meet_members(struct peers *p, Pawl__Command__V1__Member *const *list,
+                        size_t n)
 {
-    for (size_t i = 0; i < h->n_members; i++) {
-        struct member m = {.id = h->members[i]->id};
-
-        member_set_key(&m, slice_of(h->members[i]->peer_key));
-        peers_expect_members(p, &m, 1);
-    }
-}
-
-void peers_expect_stores(struct peers *p, const struct raft_entry *entries,
-                         size_t n)
-{
-    raft_index applied = applier_index(node_applier(p->node));
-    struct arena arena;
-
-    arena_init(&arena);
     for (size_t i = 0; i < n; i++) {
-        const struct raft_entry *e = &entries[i];
-        const Pawl__Command__V1__Command *c = NULL;
-
-        arena_reset(&arena);
-        if (e->type == RAFT_ENTRY_COMMAND && e->index > applied) {
-            c = pawl__command__v1__command__unpack(&arena.allocator, e->size,
-                                                   e->data);
-        }
-        if (c != NULL &&
-            c->change_case ==
-                PAWL__COMMAND__V1__COMMAND__CHANGE_MEMBER_PUBLISH &&
-            c->member_publish->store_id != 0) {
-            expect(p, c->member_publish->id, c->member_publish->store_id,
-                   slice_of(c->member_publish->peer_key));
-        }
+        expect(p, list[i]->id, slice_of(list[i]->peer_key));
     }
-    arena_release(&arena);
+}
+
+bool peers_names_other_key(const struct peers *p,
+                           const Pawl__Peer__V1__Hello *h)
+{
+    const struct member *m = find_key(p, h->from);
+
+    return !trust_compares_keys(p->config.trust) && m != NULL &&
+           !member_has_key(m, slice_of(h->key));
 }
 
 /* ---- faults -------------------------------------------------------------- */
-
-/*
- * This member's log has removed the sender. Did it do so by
- * --force-new-cluster, while the other members continued with their own log?
- * Yes, if the sender has committed the index of that removal and still takes
- * part: its log has another entry there. Yes, too, if the two logs have
- * different terms at the sender's commit index.
- */
-static bool was_forced_out(const struct peers *p,
-                           const Pawl__Peer__V1__Hello *h)
-{
-    const struct raft *r = node_raft(p->node);
-    raft_index without = raft_removal_index(r, h->from);
-    raft_term ours =
-        raft_term_at(r, h->commit); /* 0: that entry is compacted */
-
-    return without != 0 &&
-           (h->commit >= without || (ours != 0 && ours != h->commit_term));
-}
 
 /* NULL: the member is not in the list. */
 static const char *listed_address(const struct peers *p, raft_id id)
@@ -216,20 +136,22 @@ enum status peers_check_address(const struct peers *p, raft_id id,
                               listed_address(p, id), c);
 }
 
-enum status peers_check_key(const struct peers *p, raft_id id,
+enum status peers_check_key(const struct peers *p,
+                            const Pawl__Peer__V1__Hello *h,
                             const struct rpc_call *c)
 {
-    return members_is_removed(peers_known_members(p), id)
-               ? ST_OK
-               : trust_check_caller(p->config.trust, peers_key_of(p, id),
-                                    listed_address(p, id), c);
+    if (members_is_removed(peers_known_members(p), h->from)) {
+        return ST_OK;
+    }
+    return peers_names_other_key(p, h)
+               ? ST_OTHER_KEY
+               : trust_check_caller(p->config.trust, peers_key_of(p, h->from),
+                                    listed_address(p, h->from), c);
 }
 
 enum status peers_check_hello(const struct peers *p, const struct rpc_call *c,
                               const Pawl__Peer__V1__Hello *h)
 {
-    enum status fault;
-
     if (h == NULL) {
         return ST_NO_HELLO;
     }
@@ -237,7 +159,7 @@ enum status peers_check_hello(const struct peers *p, const struct rpc_call *c,
         return ST_OTHER_CLUSTER;
     }
     if (members_is_removed(peers_known_members(p), h->from)) {
-        return was_forced_out(p, h) ? ST_FORCED_OUT : ST_REMOVED;
+        return ST_REMOVED;
     }
     if (h->to != p->config.self) {
         return ST_OTHER_MEMBER;
@@ -248,10 +170,7 @@ enum status peers_check_hello(const struct peers *p, const struct rpc_call *c,
     if (h->version != PROTOCOL_VERSION) {
         return ST_PEER_PROTOCOL;
     }
-    fault = peers_check_key(p, h->from, c);
-    return fault == ST_OK && peers_has_other_store(p, h->from, h->store)
-               ? ST_LOST_DATA
-               : fault;
+    return peers_check_key(p, h, c);
 }
 
 bool peers_runs_twice(struct link *k, uint64_t incarnation)
@@ -327,13 +246,10 @@ enum status peers_accept_repair(struct peers *p, uint64_t connection,
     struct link *k = peers_find_link(p, h->from);
 
     if (members_is_removed(peers_known_members(p), h->from)) {
-        return was_forced_out(p, h) ? ST_FORCED_OUT : ST_REMOVED;
+        return ST_REMOVED;
     }
     if (k != NULL && peers_runs_twice(k, h->incarnation)) {
         return ST_RUNS_TWICE;
-    }
-    if (h->store != 0 && peers_has_other_store(p, h->from, h->store)) {
-        return ST_LOST_DATA;
     }
     end_connections_before_repair(p, h->from, k, connection);
     return ST_OK;
@@ -346,9 +262,7 @@ void peers_check_refusal(const struct peers *p, enum status st)
     if (st == ST_REMOVED) {
         why = PEERS_REMOVED;
     } else if (st == ST_LOST_DATA || st == ST_OTHER_KEY) {
-        why = PEERS_OTHER_STORE;
-    } else if (st == ST_FORCED_OUT) {
-        why = PEERS_FORCED_OUT;
+        why = PEERS_LOST_DATA;
     }
     if (why != 0 && p->config.on_refused != NULL) {
         p->config.on_refused(p->config.context, why);

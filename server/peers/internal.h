@@ -87,8 +87,7 @@ struct peers {
     struct node *node;
     struct link **links; /* ascending by id */
     size_t n_links;
-    struct member *expected; /* only id, store_id and peer_key are set */
-    size_t n_expected;
+    struct members expected; /* keys that the state machine may not have yet */
     bool believes_callers;
     uint64_t introduced_ms; /* when the list of members was last compared ... */
     uint64_t introduced;    /* ... with the one that others have: its sum */
@@ -140,15 +139,17 @@ void link_flush_replies(struct link *k);
 /* ---- hello.c ------------------------------------------------------------- */
 
 const struct members *peers_known_members(const struct peers *p);
-/* Is this member known with another store id? */
-bool peers_has_other_store(const struct peers *p, raft_id id, uint64_t store);
-/* The store id from a member's Hello, and the key of its connection (NULL:
- * none), until the state machine has them. */
-void peers_remember(struct peers *p, raft_id id, uint64_t store,
+/* With certificates of a CA: does h name another key than the known one? */
+bool peers_names_other_key(const struct peers *p,
+                           const Pawl__Peer__V1__Hello *h);
+/* Keep the key of the sender of an accepted Hello, until the state machine has
+ * one. key is that of the connection; NULL: it has none. */
+void peers_remember(struct peers *p, const Pawl__Peer__V1__Hello *h,
                     const uint8_t *key);
-/* Send a Hello with the keys of all members, and receive one. */
+/* Send a Hello with the keys of all members; keep the keys of such a list. */
 void peers_introduce_members(struct peers *p, struct rpc_call *c, raft_id to);
-void peers_meet_members(struct peers *p, const Pawl__Peer__V1__Hello *h);
+void peers_meet_members(struct peers *p, Pawl__Command__V1__Member *const *list,
+                        size_t n);
 /* Check a Hello: ST_OK, or why it is rejected. h may be NULL. */
 enum status peers_check_hello(const struct peers *p, const struct rpc_call *c,
                               const Pawl__Peer__V1__Hello *h);

@@ -1,6 +1,6 @@
 /*
- * key.h - the key pair of a data directory, with which a member authenticates
- * itself to the others (recovery/IDENTITY.md, "Keys"). Ed25519.
+ * key.h - the key pair of a data directory, which identifies a member
+ * to the others (README.md, "Authentication"). Ed25519.
  *
  * The private key is in two files, DATA-DIR/peerkey and peerkey.copy, because
  * without it the member has to be replaced. One of them is enough, and the

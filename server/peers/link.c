@@ -141,7 +141,7 @@ static void return_unsent(struct peer_stream *s)
 
 /* Only a member may stop this one by a rejection. But whoever is at the address
  * of a former member may report that this one was removed: all that knew it may
- * be gone. That counts only while there is no leader (standing.h). */
+ * be gone. That counts only while there is no leader (recovery/removal.h). */
 static enum status believed_refusal(const struct peer_stream *s,
                                     enum status why)
 {
@@ -200,11 +200,8 @@ static enum status find_fault(const struct peer_stream *s,
     if (h->from != k->id) {
         return ST_OTHER_MEMBER;
     }
-    if (!is_expected_server(s)) {
+    if (!is_expected_server(s) || peers_names_other_key(k->peers, h)) {
         return ST_OTHER_KEY;
-    }
-    if (peers_has_other_store(k->peers, k->id, h->store)) {
-        return ST_LOST_DATA;
     }
     return peers_runs_twice(k, h->incarnation) ? ST_RUNS_TWICE : ST_OK;
 }
@@ -215,9 +212,8 @@ static void remember_server(const struct peer_stream *s,
     struct peers *p = s->link->peers;
     uint8_t key[PEER_KEY_BYTES];
 
-    peers_remember(p, s->link->id, h->store,
-                   rpc_channel_peer_key(s->channel, key) ? key : NULL);
-    peers_meet_members(p, h);
+    peers_remember(p, h, rpc_channel_peer_key(s->channel, key) ? key : NULL);
+    peers_meet_members(p, h->members, h->n_members);
 }
 
 /* Is this the expected member? If not, end the stream. h may be NULL: only the

@@ -37,8 +37,14 @@ bool peers_is_sole_member(const struct peers *p)
 
 void peers_set_node(struct peers *p, struct node *node)
 {
-    ASSERT(p->node == NULL && node != NULL);
+    const Pawl__Command__V1__MemberList *newest =
+        members_decode(raft_configuration_now(node_raft(node)), &p->arena);
+
+    ASSERT(p->node == NULL);
     p->node = node;
+    if (newest != NULL) { /* it has the key of each voter, applied or not */
+        peers_meet_members(p, newest->members, newest->n_members);
+    }
 }
 
 struct link *peers_find_link(const struct peers *p, raft_id id)
@@ -221,7 +227,7 @@ void peers_free(struct peers *p)
         link_free(p->links[i], ST_STOPPED);
     }
     free(p->links);
-    free(p->expected);
+    members_release(&p->expected);
     arena_release(&p->arena);
     free(p);
 }
@@ -236,6 +242,12 @@ void peers_connect_soon(struct peers *p)
     p->hurry_until_ms = clock_ms() + HURRY_MS;
 }
 
+bool peers_has_list(const struct peers *p)
+{
+    return peers_known_members(p)->n > 0 ||
+           raft_configuration_now(node_raft(p->node))->n_servers > 0;
+}
+
 bool peers_needs_introduction(const struct peers *p)
 {
     for (size_t i = 0; i < p->n_links; i++) {
@@ -243,7 +255,7 @@ bool peers_needs_introduction(const struct peers *p)
             return false;
         }
     }
-    return clock_ms() < p->hurry_until_ms;
+    return !peers_has_list(p) || clock_ms() < p->hurry_until_ms;
 }
 
 /* Changes with each new member and key. */

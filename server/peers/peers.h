@@ -51,9 +51,7 @@ struct peers;
 /* Why other members reject this one; the process must end then. */
 enum peers_refusal {
     PEERS_REMOVED = 1, /* this member was removed from the cluster */
-    PEERS_OTHER_STORE, /* this member id belongs to another raft.db */
-    PEERS_FORCED_OUT,  /* not removed: the other member left the cluster with
-                          --force-new-cluster */
+    PEERS_LOST_DATA,   /* its id belongs to another data directory */
     PEERS_RUNS_TWICE,  /* another process has been connected with this member id
                           for PEERS_TWICE_MS */
 };
@@ -70,8 +68,8 @@ enum peers_refusal {
 struct peers_config {
     uint64_t cluster_id;
     raft_id self;
-    uint64_t incarnation; /* of this process; see peer.proto */
-    uint64_t store_id;
+    uint64_t incarnation;   /* of this process; see peer.proto */
+    bool is_from_flags;     /* the flags give this cluster id */
     struct trust *trust;    /* borrowed; see trust.h */
     char *const *peer_urls; /* of this member; borrowed */
     size_t n_peer_urls;
@@ -96,27 +94,21 @@ void peers_set_node(struct peers *p, struct node *node);
 /* Is this the only member that its cluster ever had? */
 bool peers_is_sole_member(const struct peers *p);
 /* Then a Hello of the same cluster means that this member has lost its data, or
- * it is forged. If callers are believed, on_refused gets PEERS_OTHER_STORE. If
+ * it is forged. If callers are believed, on_refused gets PEERS_LOST_DATA. If
  * not, as at first, it is only logged. */
 void peers_believe_callers(struct peers *p, bool believes);
 /* Add the Peer service to the server of the peer port. */
 void peers_serve(struct peers *p, struct rpc_server *server);
 /*
- * Read the members' store ids from entries that are not applied yet, so that a
- * member that lost its data is rejected from the start on (F6). entries are
- * borrowed for the call.
+ * The key of a member; empty: unknown. It comes from the state machine; else
+ * from the newest configuration at the start, from another member, or from the
+ * member's first Hello to this process.
  */
-void peers_expect_stores(struct peers *p, const struct raft_entry *entries,
-                         size_t n);
-/*
- * The store id of a member; 0: unknown. It comes from the state machine; else
- * from the log; else from the member's first Hello to this process. The last
- * one covers the time between a member's first vote and the commit of the entry
- * that publishes its store id.
- */
-uint64_t peers_store_of(const struct peers *p, raft_id id);
-/* Its key, from the same places, or from another member. Empty: unknown. */
 struct slice peers_key_of(const struct peers *p, raft_id id);
+/* The applied members with these keys, for a message. It is from the arena, and
+ * borrows from the state machine. */
+Pawl__Command__V1__Member **peers_list_members(const struct peers *p,
+                                               struct arena *arena, size_t *n);
 /* The keys of members from another member's list. Copied. */
 void peers_expect_members(struct peers *p, const struct member *members,
                           size_t n);
@@ -127,8 +119,10 @@ void peers_set_members(struct peers *p, const struct member *members, size_t n);
 /* Connect to all members again without the usual pause, to learn the key of one
  * that has just started. */
 void peers_connect_soon(struct peers *p);
-/* Was a member rejected just now because its key is unknown, while no other
- * member is connected that could have it? */
+/* Has this member a list of members, in its state machine or its log? */
+bool peers_has_list(const struct peers *p);
+/* Is no member connected, while this one has no list, or has just rejected a
+ * member whose key is unknown? */
 bool peers_needs_introduction(const struct peers *p);
 
 /* Is the Raft connection to this member up? It is once the member's Hello was
@@ -160,9 +154,6 @@ bool peers_state_at(const struct peers *p, size_t i, struct peers_state *s);
  * it was rejected, and the call is finished.
  */
 void peers_hello(const struct peers *p, raft_id to, Pawl__Peer__V1__Hello *h);
-/* Fill commit and commit_term of a Hello from the state machine; h->from must
- * be set. */
-void peers_hello_set_commit(const struct applier *a, Pawl__Peer__V1__Hello *h);
 /* Has the caller the key of the server at the address of this member, whatever
  * key is published? ST_OK or ST_UNKNOWN_KEY. */
 enum status peers_check_address(const struct peers *p, raft_id id,
@@ -172,13 +163,13 @@ enum status peers_check_address(const struct peers *p, raft_id id,
 void peers_log_refusal(struct peers *p, const struct rpc_call *c,
                        const Pawl__Peer__V1__Hello *h, enum status why,
                        const char *text);
-/* Has the caller proved that it is this member? ST_OK if that was removed, too:
+/* Has the caller the key of the sender of h? ST_OK if that was removed, too:
  * it may learn of it. */
-enum status peers_check_key(const struct peers *p, raft_id id,
+enum status peers_check_key(const struct peers *p,
+                            const Pawl__Peer__V1__Hello *h,
                             const struct rpc_call *c);
 /*
  * A member that repairs its log asks for entries. ST_OK, or why it is rejected.
- * Its h->store may be 0: it does not know its store id any more.
  *
  * On ST_OK all that it acknowledged before is forgotten, and its streams on
  * connections older than this one are rejected: what it acknowledged may be

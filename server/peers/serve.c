@@ -10,6 +10,7 @@
 #include "server/base/logger.h"
 #include "server/peers/internal.h"
 #include "server/peers/wire.h"
+#include "server/state/membership.h"
 
 #define UNLISTED_MAX 16
 
@@ -82,12 +83,17 @@ void peers_log_refusal(struct peers *p, const struct rpc_call *c,
 }
 
 /* Has this member lost its data, and created its cluster again? Then the
- * members of the former one still connect to it (F6). */
+ * members of the former one still connect to it (F6). That may have been
+ * recovered since its founding. */
 static bool is_of_former_cluster(struct peers *p, const struct rpc_call *c,
                                  const Pawl__Peer__V1__Hello *h)
 {
-    if (h == NULL || h->cluster != p->config.cluster_id ||
-        h->from == p->config.self || !peers_is_sole_member(p)) {
+    const struct peers_config *own = &p->config;
+
+    if (h == NULL || h->from == own->self || !peers_is_sole_member(p) ||
+        (own->is_from_flags
+             ? !membership_is_related(h->cluster, own->cluster_id)
+             : h->cluster != own->cluster_id)) {
         return false;
     }
     peers_log_refusal(p, c, h, ST_LOST_DATA,
@@ -135,7 +141,7 @@ static struct link *check_hello(struct peers *p, struct rpc_call *c,
         link_end_inbounds(k, ST_STOPPED);
         k->incarnation = h->incarnation;
     }
-    peers_remember(p, k->id, h->store, rpc_call_peer_key(c, key) ? key : NULL);
+    peers_remember(p, h, rpc_call_peer_key(c, key) ? key : NULL);
     note_address(k, h);
     rpc_call_admit(c);
     return k;

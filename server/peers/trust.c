@@ -18,16 +18,19 @@ struct seen {
 struct trust {
     struct tls *tls;
     const struct peer_key *key;
+    bool has_ca;
     struct seen *seen; /* they are few: one for each address of a member */
     size_t n;
 };
 
-struct trust *trust_new(struct tls *tls, const struct peer_key *key)
+struct trust *trust_new(struct tls *tls, const struct peer_key *key,
+                        bool has_ca)
 {
     struct trust *t = mem_alloc(1, sizeof(*t));
 
     t->tls = tls;
     t->key = key;
+    t->has_ca = has_ca;
     return t;
 }
 
@@ -49,14 +52,13 @@ struct tls *trust_tls(const struct trust *t)
 
 bool trust_compares_keys(const struct trust *t)
 {
-    return t != NULL && t->key != NULL;
+    return t != NULL && !t->has_ca;
 }
 
 struct slice trust_own_key(const struct trust *t)
 {
-    return trust_compares_keys(t)
-               ? (struct slice){t->key->hash, sizeof(t->key->hash)}
-               : (struct slice){0};
+    return t != NULL ? (struct slice){t->key->hash, sizeof(t->key->hash)}
+                     : (struct slice){0};
 }
 
 static struct seen *find(const struct trust *t, const char *address)

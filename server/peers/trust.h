@@ -1,7 +1,7 @@
 /*
  * trust.h - the keys of servers at the addresses of members. So a member whose
  * key is not published yet can authenticate itself: its key is that of the
- * server at its address. The rules: recovery/IDENTITY.md, "Keys".
+ * server at its address. The rules: README.md, "Authentication".
  *
  * It exists before the node does: the first keys are those of the servers that
  * --initial-cluster names. Main thread.
@@ -16,10 +16,11 @@ struct trust;
 
 /*
  * key is this member's, and borrowed; so is tls, for connections to other
- * members. key NULL: keys are not compared, because certificates of a CA
- * decide which servers may connect.
+ * members. has_ca: certificates of a CA decide which servers may connect, so a
+ * connection does not show the key of a data directory.
  */
-struct trust *trust_new(struct tls *tls, const struct peer_key *key);
+struct trust *trust_new(struct tls *tls, const struct peer_key *key,
+                        bool has_ca);
 void trust_free(struct trust *t); /* NULL is fine */
 
 /* In all functions t may be NULL: no TLS, and no key (only in tests). */

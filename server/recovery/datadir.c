@@ -16,8 +16,8 @@
 #include "server/base/logger.h"
 #include "server/base/smallfile.h"
 #include "server/peers/key.h"
+#include "server/recovery/founding.h"
 #include "server/recovery/repairfile.h"
-#include "server/recovery/rescue.h"
 #include "server/snapshot/file.h"
 #include "server/snapshot/statereceiver.h"
 
@@ -39,11 +39,6 @@ static enum datadir_status fail(struct datadir *d, const char *format, ...)
     (void)vsnprintf(d->error, sizeof(d->error), format, args);
     va_end(args);
     return DATADIR_FAILED;
-}
-
-static uint64_t draw(const struct datadir *d)
-{
-    return d->config.random_u64(d->config.context) | 1;
 }
 
 /* ---- a first look -------------------------------------------------------- */
@@ -132,17 +127,17 @@ char *datadir_check_unused(const char *path, const char *const *allowed)
     return why;
 }
 
-/* An interrupted first start leaves a raft.db without content and a key. */
+/* An interrupted first start leaves a key that has never voted. Any other key
+ * is all that is left of a member (F6). */
 static enum datadir_status refuse_leftovers(struct datadir *d)
 {
     static const char *const none[] = {NULL};
-    static const char *const of_first_start[] = {
-        "raft.db",         "raft.db-wal",  "raft.db-shm",
-        "raft.db-journal", PEER_KEY_FILES, NULL};
-    char *why = datadir_check_unused(
-        d->path, files_exist(d->raft_path) ? of_first_start : none);
+    static const char *const keys[] = {PEER_KEY_FILES, NULL};
+    char *note = mem_printf("%s/" FOUNDING_NOTE, d->path);
+    char *why = datadir_check_unused(d->path, files_exist(note) ? keys : none);
     enum datadir_status status = why != NULL ? fail(d, "%s", why) : DATADIR_OK;
 
+    free(note);
     free(why);
     return status;
 }
@@ -261,28 +256,6 @@ static enum datadir_status forget_wear(struct datadir *d,
 /* ---- the log's file ------------------------------------------------------ */
 
 /*
- * The file says who we are, unless the flags say that it is the wrong one. A
- * member that was given its id by a cluster has flags that know nothing of it.
- */
-static enum datadir_status check_whose_data(struct datadir *d)
-{
-    const struct datadir_config *c = &d->config;
-
-    if (!c->must_match || store_joined(d->store) ||
-        (store_cluster_id(d->store) == c->cluster_id &&
-         store_member_id(d->store) == c->member_id)) {
-        return DATADIR_OK;
-    }
-    return fail(d,
-                "%s: it is the log of member %" PRIx64 " of cluster %" PRIx64
-                ", not of member %" PRIx64 " of cluster %" PRIx64
-                " (belongs to another member or cluster); check --data-dir and "
-                "--initial-cluster, or omit --initial-cluster",
-                d->raft_path, store_member_id(d->store),
-                store_cluster_id(d->store), c->member_id, c->cluster_id);
-}
-
-/*
  * raft.db has no ids: take them from state.db, or else from the ballot. The
  * flags of a member that joined give other ids, so a file that cannot be read
  * stops the start.
@@ -321,8 +294,6 @@ static enum datadir_status open_store(struct datadir *d)
         .member_id = d->member_id,
         .ids_from_file = true,
         .create = true,
-        .joined = d->config.joined,
-        .store_id = draw(d),
         .wal_pages = d->config.wal_pages,
         .observer = d->config.observer,
     };
@@ -338,10 +309,6 @@ static enum datadir_status open_store(struct datadir *d)
     }
     if (d->opened != STORE_OK) {
         return DATADIR_FAILED;
-    }
-    status = check_whose_data(d);
-    if (status != DATADIR_OK) {
-        return status;
     }
     d->cluster_id = store_cluster_id(d->store);
     d->member_id = store_member_id(d->store);
@@ -374,40 +341,17 @@ static enum datadir_status load_vow(struct datadir *d)
     }
 }
 
-/* To found or to join may have taken hours, in which somebody brought data. */
-static enum datadir_status look_again(struct datadir *d)
-{
-    enum datadir_status status;
-
-    if (d->has_log || d->has_state) {
-        return DATADIR_OK;
-    }
-    status = look(d);
-    return status == DATADIR_OK && (d->has_log || d->has_state)
-               ? fail(d,
-                      "the data directory %s was empty when this member "
-                      "started, but contains data now: start it again",
-                      d->path)
-               : status;
-}
-
 enum datadir_status datadir_open(struct datadir *d,
                                  const struct datadir_config *config)
 {
     enum datadir_status status;
-    int error = files_make_directory(d->path);
 
+    if (!d->has_log && !d->has_state) { /* it was removed just now */
+        return fail(d, "%s is missing", d->raft_path);
+    }
     d->config = *config;
     d->cluster_id = config->cluster_id;
     d->member_id = config->member_id;
-    if (error != 0) {
-        return fail(d, "cannot create the data directory %s: %s", d->path,
-                    strerror(error));
-    }
-    status = look_again(d);
-    if (status != DATADIR_OK) {
-        return status;
-    }
     status = load_vow(d);
     if (status != DATADIR_OK) {
         return status;
@@ -421,34 +365,6 @@ enum datadir_status datadir_open(struct datadir *d,
         status = open_store(d);
     }
     return status == DATADIR_DAMAGED ? DATADIR_OK : status; /* load() tells */
-}
-
-/* It may have heard of a term, and that is all. One that lost its log to damage
- * is another matter: others may wait for its vote. */
-bool datadir_knows_nobody(const struct datadir *d)
-{
-    return store_joined(d->store) && applier_index(d->applier) == 0 &&
-           d->log.first_prev_index + d->log.n_entries == 0 && !d->vow.held;
-}
-
-/*
- * A first start writes to raft.db before there is a state.db, so that one cut
- * short leaves nothing that looks like a lost log.
- */
-static enum datadir_status found_if_new(struct datadir *d)
-{
-    const struct datadir_config *c = &d->config;
-
-    if (d->opened != STORE_OK || !store_is_new(d->store) ||
-        store_joined(d->store) || d->has_state) {
-        return DATADIR_OK;
-    }
-    if (rescue_found(d->store, c->founders, c->n_founders) != STORE_OK) {
-        return fail(d, "cannot create the cluster: %s", store_error(d->store));
-    }
-    log_line(LOG_INFO, "created cluster %" PRIx64 " with %zu member(s)",
-             d->cluster_id, c->n_founders);
-    return DATADIR_OK;
 }
 
 /* ---- the state ----------------------------------------------------------- */
@@ -591,92 +507,6 @@ static enum datadir_status wear_out(struct datadir *d)
     return DATADIR_DAMAGED;
 }
 
-static bool names_us(const struct datadir *d, const struct raft_entry *e)
-{
-    struct raft_configuration c;
-    bool found = false;
-
-    if (!raft_configuration_decode(&c, e->data, e->size)) {
-        return false;
-    }
-    for (size_t i = 0; i < c.n_servers; i++) {
-        found = found || c.servers[i].id == d->member_id;
-    }
-    raft_configuration_release(&c);
-    return found;
-}
-
-/* As raft.db may not know yet. Whoever reads this log later takes us for
- * removed, whatever is said behind that. */
-static bool is_removed(const struct datadir *d)
-{
-    const struct members *applied = applier_member_set(d->applier);
-    bool was_named = members_find(applied, d->member_id) != NULL;
-    bool removed = members_is_removed(applied, d->member_id);
-
-    for (size_t i = 0; !d->is_installed && i < d->log.n_entries; i++) {
-        const struct raft_entry *e = &d->log.entries[i];
-
-        if (e->type == RAFT_ENTRY_CONFIG &&
-            e->index > applier_index(d->applier)) {
-            bool is_named = names_us(d, e);
-
-            removed = removed || (was_named && !is_named);
-            was_named = is_named;
-        }
-    }
-    return removed;
-}
-
-/*
- * Nobody is left whom votes and promises of before concern: what stands for
- * them beside raft.db goes; renew_ballot() sees to the ballot.
- */
-static enum datadir_status force_new_cluster(struct datadir *d)
-{
-    const struct datadir_config *c = &d->config;
-    enum datadir_status status = find_installed(d);
-    enum store_status st;
-    int failed;
-
-    if (status != DATADIR_OK) {
-        return status;
-    }
-    if (d->log.first_prev_index + d->log.n_entries == 0 && !d->is_installed) {
-        return fail(
-            d, "--force-new-cluster: this data directory contains no data");
-    }
-    if (is_removed(d)) {
-        return fail(d,
-                    "--force-new-cluster: this member was removed from its "
-                    "cluster; to use its data, restore %s with --restore-from "
-                    "into another --data-dir",
-                    d->state_path);
-    }
-    /* Else the core would begin the log anew, and lose the new voters. */
-    st = rescue_force(d->store, &d->log, d->is_installed ? &d->installed : NULL,
-                      kv_revision(applier_kv(d->applier)), d->member_id,
-                      c->peer_urls, c->n_peer_urls);
-    if (st == STORE_CORRUPT) {
-        return wear_out(d); /* and again, in a new file */
-    }
-    if (st != STORE_OK) {
-        return fail(d, "--force-new-cluster: %s", store_error(d->store));
-    }
-    store_content_release(&d->log);
-    status = load_entries(d);
-    if (status != DATADIR_OK) {
-        return status;
-    }
-    failed = vow_drop(&d->vow);
-    if (failed != 0) {
-        return fail(d, "--force-new-cluster: cannot remove %s: %s", d->vow.path,
-                    strerror(failed));
-    }
-    d->config.force = false; /* done, should the log be loaded again */
-    return DATADIR_OK;
-}
-
 static enum datadir_status read_log(struct datadir *d)
 {
     enum datadir_status status;
@@ -775,10 +605,7 @@ static enum datadir_status load_log(struct datadir *d)
     if (status == DATADIR_OK) {
         status = judge_log(d);
     }
-    if (status == DATADIR_OK && d->config.force) {
-        status = force_new_cluster(d);
-    }
-    if (status == DATADIR_OK) {
+    if (status == DATADIR_OK && !d->config.force) {
         status = renew_ballot(d);
     }
     if (status != DATADIR_OK) {
@@ -801,10 +628,7 @@ enum datadir_status datadir_load(struct datadir *d)
     int error;
 
     memcpy(why, d->error, sizeof(why)); /* of raft.db, if it is damaged */
-    status = found_if_new(d);
-    if (status == DATADIR_OK) {
-        status = open_statedb(d);
-    }
+    status = open_statedb(d);
     if (status != DATADIR_OK) {
         return status;
     }
@@ -821,20 +645,6 @@ enum datadir_status datadir_load(struct datadir *d)
 
 /* ---- repair -------------------------------------------------------------- */
 
-/* By which the others know this member's raft.db; 0: it is not known here. */
-static uint64_t published_store(const struct datadir *d)
-{
-    size_t n;
-    const struct member *list = applier_members(d->applier, &n);
-
-    for (size_t i = 0; i < n; i++) {
-        if (list[i].id == d->member_id) {
-            return list[i].store_id;
-        }
-    }
-    return 0;
-}
-
 static void gather_what_is_known(struct datadir *d)
 {
     size_t n_known;
@@ -849,8 +659,6 @@ static void gather_what_is_known(struct datadir *d)
         .applied_term = applier_term(d->applier),
         .configuration = {d->log_start.configuration.data,
                           d->log_start.configuration.size},
-        .store_id = published_store(d),
-        .new_store_id = draw(d),
         .term = d->ballot.term,
         .vow_term = d->vow.held ? d->vow.term : 0,
         .vow_index = d->vow.held ? d->vow.index : 0,
@@ -1067,6 +875,23 @@ void datadir_loaded(struct datadir *d)
     buffer_release(&d->log_start.configuration);
     raft_configuration_release(&d->installed.configuration);
     d->is_installed = false;
+}
+
+char *datadir_forget_votes(const char *path)
+{
+    static const char *const names[] = {"ballot", "vow"};
+    char *error = NULL;
+
+    for (size_t i = 0; error == NULL && i < ARRAY_LENGTH(names); i++) {
+        char *name = mem_printf("%s/%s", path, names[i]);
+        int failed = files_remove(name);
+
+        if (failed != 0) {
+            error = mem_printf("cannot remove %s: %s", name, strerror(failed));
+        }
+        free(name);
+    }
+    return error;
 }
 
 void datadir_release(struct datadir *d)

@@ -5,6 +5,7 @@
  *
  *     datadir_look()      finishes an interrupted repair; is there a member's
  *                         data? If not, the directory must be unused
+ *                         (founding.h creates the first log)
  *     datadir_open()      the log's file, and whose it is
  *     datadir_load()      all of it
  *       DATADIR_DAMAGED   nothing else happens until the log is whole:
@@ -38,20 +39,14 @@ enum datadir_status {
 
 /* Who is to be found there; borrowed until datadir_loaded(). */
 struct datadir_config {
-    uint64_t cluster_id, member_id; /* of a new one */
-    bool must_match;                /* ... and of one that is there already,
-                                       unless its id was given by a cluster */
-    bool joined;                    /* a new one: by a running cluster */
+    /* From the flags; they count only if the files have lost them. */
+    uint64_t cluster_id, member_id;
     const struct member *founders;
     size_t n_founders;
-    bool force;             /* --force-new-cluster: once */
-    char *const *peer_urls; /* for that: where we are called */
-    size_t n_peer_urls;
+    bool force; /* for force.h: no other member is asked, and no vote counts */
     unsigned wal_pages;                    /* of raft.db; 0: the default */
     unsigned state_wal_pages;              /* of state.db; likewise */
     const struct store_observer *observer; /* of raft.db; NULL: none */
-    uint64_t (*random_u64)(void *);        /* with context */
-    void *context;
 };
 
 struct datadir {
@@ -103,9 +98,6 @@ enum datadir_status datadir_look(struct datadir *d, const char *path,
                                  const char *vfs);
 enum datadir_status datadir_open(struct datadir *d,
                                  const struct datadir_config *config);
-/* Loaded: it joined and was stopped before it got an entry: it knows nobody.
- */
-bool datadir_knows_nobody(const struct datadir *d);
 enum datadir_status datadir_load(struct datadir *d);
 
 /* NULL: it failed. The plan is the caller's, and borrows from d. */
@@ -127,6 +119,10 @@ int datadir_note_divergence(const char *path, raft_index index);
 /* A write met damage that no read meets: it writes that file anew. */
 enum datadir_file { DATADIR_LOG, DATADIR_STATE };
 int datadir_note_damage(const char *path, enum datadir_file file);
+
+/* Remove the files beside raft.db that restrict the votes of the member, which
+ * is in a new cluster now. NULL, or an error, from malloc. */
+char *datadir_forget_votes(const char *path);
 
 /* Closes what is still there: who takes a part away sets it to NULL. */
 void datadir_release(struct datadir *d);

@@ -19,7 +19,6 @@ struct fetch {
     bool is_set;
     struct fetch_source source;
     fetch_judge *judge; /* NULL: none yet */
-    fetch_store_of *store_of;
     void *judge_context;
     fetch_give *give; /* NULL: nobody yet */
     void *give_context;
@@ -122,9 +121,6 @@ static void on_fetch(struct rpc_call *c, const ProtobufCMessage *m)
         f->source.learn(f->source.context, rq->committed, rq->committed_term);
     }
     fetch_answer(&f->source, rq->first, rq->last, arena, &reply);
-    if (f->store_of != NULL) {
-        reply.store = f->store_of(f->judge_context, rq->hello->from);
-    }
     if (f->give != NULL && rq->state_from != 0 &&
         !f->give(f->give_context, rq->hello->from, rq->state_from)) {
         reply.state = 0;
@@ -165,11 +161,9 @@ void fetch_set_source(struct fetch *f, uint64_t cluster_id, raft_id self,
     }
 }
 
-void fetch_set_judge(struct fetch *f, fetch_judge *judge,
-                     fetch_store_of *store_of, void *context)
+void fetch_set_judge(struct fetch *f, fetch_judge *judge, void *context)
 {
     f->judge = judge;
-    f->store_of = store_of;
     f->judge_context = context;
 }
 

@@ -50,10 +50,7 @@ void fetch_set_source(struct fetch *f, uint64_t cluster_id, raft_id self,
  */
 typedef enum status fetch_judge(void *context, const struct rpc_call *c,
                                 const Pawl__Peer__V1__Hello *h);
-/* By which raft.db a running member knows that one; 0: by none. May be NULL. */
-typedef uint64_t fetch_store_of(void *context, raft_id id);
-void fetch_set_judge(struct fetch *f, fetch_judge *judge,
-                     fetch_store_of *store_of, void *context);
+void fetch_set_judge(struct fetch *f, fetch_judge *judge, void *context);
 
 /*
  * A running member sends a copy of its state.db, of that entry or a later one,

@@ -72,19 +72,12 @@ void founder_tick(struct founder *f)
     }
 }
 
-/* Before that, it may not know yet that the caller was added and removed. */
-static bool has_applied_its_log(struct node *n)
-{
-    const struct raft *r = node_raft(n);
-
-    return raft_role(r) == RAFT_LEADER &&
-           applier_term(node_applier(n)) == raft_current_term(r);
-}
-
+/* Until it has applied its log, the caller may be a member that was added and
+ * removed. */
 bool founder_believes_callers(const struct founder *f, struct node *n)
 {
     return f->ticks_left > 0 ||
-           (f->config.authenticates && has_applied_its_log(n));
+           (f->config.authenticates && node_leads_and_has_applied(n));
 }
 
 bool founder_is_waiting(const struct founder *f)

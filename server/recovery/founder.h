@@ -2,7 +2,7 @@
  * founder.h - a member that founds a cluster alone has no member to ask whether
  * it had data before. Only a call from a member of its former cluster shows
  * that. This decides when such a caller is believed, and stores the result:
- * IDENTITY.md, "A sole founding member that is wiped". Main thread.
+ * SECURITY.md, "A sole founding member". Main thread.
  */
 #ifndef PAWL_FOUNDER_H
 #define PAWL_FOUNDER_H

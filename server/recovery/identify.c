@@ -1,5 +1,5 @@
 /*
- * identify.c - who has these peer URLs?
+ * identify.c - responds to Identify, and sends it.
  */
 #include "server/recovery/identify.h"
 
@@ -7,544 +7,282 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "proto/base/array.h"
+#include "proto/base/bytes.h"
+#include "proto/base/url.h"
 #include "server/base/logger.h"
+#include "server/recovery/founding.h"
 #include "server/state/membership.h"
 
-struct identify {
-    struct node *node; /* NULL: nothing to tell yet */
-    bool has_data;
-    struct peers *peers;
-    const struct vow *vow;
-    uint64_t cluster_id;
-};
+#define PATH "/pawl.peer.v1.Peer/Identify"
+#define ASK_MS 2000
+#define REJOIN_MS 10000
 
-struct identify *identify_new(void)
+typedef Pawl__Peer__V1__IdentifyRequest request;
+typedef Pawl__Peer__V1__IdentifyResponse response;
+
+/* ---- the service --------------------------------------------------------- */
+
+static const struct members *applied_members(const struct identify *s)
 {
-    return mem_alloc(1, sizeof(struct identify));
+    return applier_member_set(node_applier(s->node));
 }
 
-void identify_free(struct identify *s)
+/* The member with the caller's URLs; 0: none. A member and its replacement may
+ * share them: then the replacement. */
+static raft_id find_caller(const struct identify *s, const request *rq)
 {
-    free(s);
-}
-
-void identify_expect_node(struct identify *s)
-{
-    s->has_data = true;
-}
-
-void identify_set_node(struct identify *s, struct node *node,
-                       struct peers *peers, uint64_t cluster_id,
-                       const struct vow *vow)
-{
-    s->has_data = true;
-    s->node = node;
-    s->vow = vow;
-    s->peers = peers;
-    s->cluster_id = cluster_id;
-}
-
-/* ---- answering ----------------------------------------------------------- */
-
-static bool has_one_of(const struct member *m, char *const *urls, size_t n)
-{
-    for (size_t i = 0; i < m->n_peer_urls; i++) {
-        for (size_t j = 0; j < n; j++) {
-            if (strcmp(m->peer_urls[i], urls[j]) == 0) {
-                return true;
-            }
-        }
-    }
-    return false;
-}
-
-/* A member and the one that replaces it may share URLs: the newer is meant,
- * whatever we know of what the older one has promised. */
-static const struct member *owner(const struct members *ms, char *const *urls,
-                                  size_t n)
-{
-    const struct member *best = NULL;
+    const struct members *ms = applied_members(s);
+    raft_id id = 0;
 
     for (size_t i = 0; i < ms->n; i++) {
         const struct member *m = &ms->list[i];
 
-        if (has_one_of(m, urls, n) &&
-            (best == NULL || m->replaces == best->id)) {
-            best = m;
+        for (size_t k = 0; k < rq->n_peer_urls; k++) {
+            if (member_has_url(m, rq->peer_urls[k]) &&
+                (id == 0 || m->replaces == id)) {
+                id = m->id;
+            }
         }
     }
-    return best;
+    return id;
 }
 
-static Pawl__Command__V1__Member **list_members(const struct identify *s,
-                                                const struct members *ms,
-                                                struct arena *arena)
+static void respond(struct identify *s, struct rpc_call *c, const request *rq)
 {
-    Pawl__Command__V1__Member **list =
-        arena_alloc(arena, ms->n * sizeof(*list));
+    response rs = PAWL__PEER__V1__IDENTIFY_RESPONSE__INIT;
+    ProtobufCBinaryData founding[FOUNDING_ENTRIES_MAX];
 
-    for (size_t i = 0; i < ms->n; i++) {
-        struct slice key;
-
-        list[i] = arena_alloc(arena, sizeof(**list));
-        member_fill(list[i], &ms->list[i]);
-        key = peers_key_of(s->peers, ms->list[i].id);
-        list[i]->peer_key =
-            (ProtobufCBinaryData){key.size, (uint8_t *)key.data};
-    }
-    return list;
+    rs.has_data = true;
+    rs.cluster = s->cluster_id;
+    rs.member = find_caller(s, rq);
+    rs.removed = members_is_removed(applied_members(s), rq->member);
+    rs.members = peers_list_members(s->peers, rpc_call_arena(c), &rs.n_members);
+    rs.founding = founding;
+    rs.n_founding = founding_find(node_raft(s->node), founding);
+    rpc_call_reply(c, &rs.base);
 }
 
-/*
- * Which store that member published, by what our log holds beyond what is
- * applied: a majority has it there before anybody knows that it is committed.
- */
-static uint64_t store_in_log(struct node *n, raft_id id)
+static void respond_without_data(struct identify *s, struct rpc_call *c,
+                                 const request *rq)
 {
-    const struct raft *r = node_raft(n);
-    uint64_t store = 0;
-    struct arena arena;
+    response rs = PAWL__PEER__V1__IDENTIFY_RESPONSE__INIT;
 
-    arena_init(&arena);
-    for (raft_index i = applier_index(node_applier(n)) + 1;
-         store == 0 && i <= raft_last_index(r); i++) {
-        const struct raft_entry *e = raft_entry_at(r, i);
-        const Pawl__Command__V1__Command *c = NULL;
-
-        arena_reset(&arena);
-        if (e != NULL && e->type == RAFT_ENTRY_COMMAND) {
-            c = pawl__command__v1__command__unpack(&arena.allocator, e->size,
-                                                   e->data);
-        }
-        if (c != NULL &&
-            c->change_case ==
-                PAWL__COMMAND__V1__COMMAND__CHANGE_MEMBER_PUBLISH &&
-            c->member_publish->id == id) {
-            store = c->member_publish->store_id;
-        }
-    }
-    arena_release(&arena);
-    return store;
+    ASSERT(s->node == NULL);
+    s->n_creates += rq->creates ? 1 : 0;
+    rs.cluster = s->cluster_id;
+    rs.member = s->founder->id;
+    rs.key = bytes_of(member_key(s->founder));
+    rpc_call_reply(c, &rs.base);
 }
 
-/* 0: none. */
-static uint64_t known_store(const struct identify *s, const struct member *m)
-{
-    uint64_t store = peers_store_of(s->peers, m->id);
-
-    return store != 0 ? store : store_in_log(s->node, m->id);
-}
-
-/*
- * Final, whoever says so: ids never return. An id that founders' URLs give may
- * be that of another cluster's member, too.
- */
-static bool is_removed(const struct identify *s,
-                       const Pawl__Peer__V1__IdentifyRequest *rq)
-{
-    return (rq->cluster == 0 || rq->cluster == s->cluster_id) &&
-           applier_is_removed(node_applier(s->node), rq->member);
-}
-
-/* We may have known which store that founder published, and cannot tell: our
- * log is damaged, or was, and what was lost has not come back. */
-static bool has_forgotten(const struct identify *s,
-                          const Pawl__Peer__V1__IdentifyRequest *rq,
-                          const Pawl__Peer__V1__IdentifyResponse *rs)
-{
-    return s->has_data &&
-           (!rs->has_data || (rq->member != 0 && rs->store == 0 &&
-                              !rs->removed && s->vow != NULL && s->vow->held));
-}
-
-/* By its URLs; but a founder of ours may have been moved since. */
-static const struct member *meant(const struct identify *s,
-                                  const struct members *ms,
-                                  const Pawl__Peer__V1__IdentifyRequest *rq)
-{
-    const struct member *m = owner(ms, rq->peer_urls, rq->n_peer_urls);
-
-    return m == NULL && rq->cluster == s->cluster_id
-               ? members_find(ms, rq->member)
-               : m;
-}
-
-static void answer(struct identify *s, struct rpc_call *c,
-                   const Pawl__Peer__V1__IdentifyRequest *rq)
-{
-    Pawl__Peer__V1__IdentifyResponse rs =
-        PAWL__PEER__V1__IDENTIFY_RESPONSE__INIT;
-    const struct members *ms =
-        s->node != NULL ? applier_member_set(node_applier(s->node)) : NULL;
-
-    if (ms != NULL && ms->n > 0) {
-        const struct member *m = meant(s, ms, rq);
-
-        rs.has_data = true;
-        rs.cluster = s->cluster_id;
-        rs.member = m != NULL ? m->id : 0;
-        rs.store = m != NULL ? known_store(s, m) : 0;
-        rs.removed = is_removed(s, rq);
-        rs.members = list_members(s, ms, rpc_call_arena(c));
-        rs.n_members = ms->n;
-    }
-    if (has_forgotten(s, rq, &rs)) {
-        rpc_call_fail(c, ST_NOT_CAUGHT_UP);
-    } else {
-        rpc_call_reply(c, &rs.base);
-    }
-}
-
-/* A question that waits: for a rejoin, or for what all agreed on. */
+/* A request that waits for a member change, or else for a read index. */
 struct waiting {
-    struct node_proposal proposal;
+    struct node_proposal change; /* first: its callback gets this */
     struct node_read read;
-    bool reads; /* else proposes */
-    struct identify *server;
+    bool is_change;
     struct rpc_call *call;
-    const Pawl__Peer__V1__IdentifyRequest *request;
+    const request *request;
 };
-
-static struct waiting *wait(struct identify *s, struct rpc_call *c,
-                            const Pawl__Peer__V1__IdentifyRequest *rq)
-{
-    struct waiting *w = arena_alloc(rpc_call_arena(c), sizeof(*w));
-
-    w->server = s;
-    w->call = c;
-    w->request = rq;
-    rpc_call_set_context(c, w);
-    return w;
-}
 
 static void end_wait(struct waiting *w, enum status st)
 {
     rpc_call_set_context(w->call, NULL);
     if (st == ST_OK) {
-        answer(w->server, w->call, w->request);
+        respond(rpc_call_service(w->call), w->call, w->request);
     } else {
         rpc_call_fail(w->call, st);
     }
 }
 
-static void rejoin_done(struct node_proposal *p, enum status st,
-                        const struct applied *result)
+static void on_changed(struct node_proposal *p, enum status st,
+                       const struct applied *result)
 {
-    (void)result; /* the members tell */
+    (void)result; /* the response has the new members */
     end_wait((struct waiting *)p, st);
 }
 
-static void read_done(struct node_read *r, enum status st)
+static void on_read(struct node_read *r, enum status st)
 {
     end_wait((struct waiting *)((char *)r - offsetof(struct waiting, read)),
              st);
 }
 
-static void start_rejoin(struct identify *s, struct rpc_call *c,
-                         const Pawl__Peer__V1__IdentifyRequest *rq,
-                         const struct member *m)
+static struct waiting *begin_wait(struct rpc_call *c, const request *rq)
+{
+    struct waiting *w = arena_alloc(rpc_call_arena(c), sizeof(*w));
+
+    *w = (struct waiting){.change.done = on_changed,
+                          .read.done = on_read,
+                          .call = c,
+                          .request = rq};
+    rpc_call_set_context(c, w);
+    return w;
+}
+
+static void replace(struct identify *s, struct waiting *w, raft_id id)
 {
     Pawl__Command__V1__MemberChange change =
         PAWL__COMMAND__V1__MEMBER_CHANGE__INIT;
-    struct waiting *w = wait(s, c, rq);
 
     change.kind = PAWL__COMMAND__V1__MEMBER_CHANGE__KIND__REPLACE;
-    change.id = m->id;
-    change.new_id = node_new_member_id(s->node, rq->peer_urls, rq->n_peer_urls);
-    change.peer_urls = rq->peer_urls;
-    change.n_peer_urls = rq->n_peer_urls;
+    change.id = id;
+    change.peer_urls = w->request->peer_urls;
+    change.n_peer_urls = w->request->n_peer_urls;
+    change.new_id =
+        node_new_member_id(s->node, change.peer_urls, change.n_peer_urls);
     change.only_if_silent = true;
-    w->proposal.done = rejoin_done;
     log_line(LOG_WARN,
              "member %" PRIx64
              " reports that it has lost its data: replacing it by a new member",
-             m->id);
-    node_change_members(s->node, &w->proposal, &change, rpc_call_arena(c));
+             id);
+    w->is_change = true;
+    node_change_members(s->node, &w->change, &change, rpc_call_arena(w->call));
 }
 
-/* Who is to join and never ran? A member that lags behind would say so of one
- * that did, and was wiped (F6). */
-static void start_read(struct identify *s, struct rpc_call *c,
-                       const Pawl__Peer__V1__IdentifyRequest *rq)
+static void serve_with_data(struct identify *s, struct rpc_call *c,
+                            const request *rq)
 {
-    struct waiting *w = wait(s, c, rq);
+    raft_id id = find_caller(s, rq);
+    enum status fault = peers_check_address(s->peers, id, c);
 
-    w->reads = true;
-    w->read.done = read_done;
-    node_read(s->node, &w->read);
-}
-
-static void on_identify(struct rpc_call *c, const ProtobufCMessage *message)
-{
-    const Pawl__Peer__V1__IdentifyRequest *rq =
-        (const Pawl__Peer__V1__IdentifyRequest *)message;
-    struct identify *s = rpc_call_service(c);
-    const struct member *m;
-    enum status fault;
-
-    if (s->node == NULL) {
-        answer(s, c, rq);
-        return;
-    }
-    m = owner(applier_member_set(node_applier(s->node)), rq->peer_urls,
-              rq->n_peer_urls);
-    fault = peers_check_address(s->peers, m != NULL ? m->id : 0, c);
     if (fault != ST_OK) {
-        peers_connect_soon(s->peers); /* it has just started */
+        peers_connect_soon(s->peers); /* the caller has just started */
     }
     if (rq->rejoin && fault != ST_OK) {
         peers_log_refusal(s->peers, c, NULL, fault, status_text(fault));
         rpc_call_fail(c, fault);
-    } else if (rq->rejoin && m != NULL && known_store(s, m) != 0 &&
+    } else if (rq->rejoin && peers_key_of(s->peers, id).size > 0 &&
                membership_urls_are_good(rq->peer_urls, rq->n_peer_urls)) {
-        start_rejoin(s, c, rq, m);
-    } else if (rq->cluster == 0 && !is_removed(s, rq)) {
-        start_read(s, c, rq);
+        replace(s, begin_wait(c, rq), id);
+    } else if (rq->linearizable) {
+        node_read(s->node, &begin_wait(c, rq)->read);
     } else {
-        answer(s, c, rq);
+        respond(s, c, rq);
     }
 }
 
-static void on_identify_close(struct rpc_call *c)
+static void on_request(struct rpc_call *c, const ProtobufCMessage *m)
 {
+    struct identify *s = rpc_call_service(c);
+
+    if (s->founder != NULL) {
+        respond_without_data(s, c, (const request *)m);
+    } else if (s->node != NULL && applied_members(s)->n > 0) {
+        serve_with_data(s, c, (const request *)m);
+    } else {
+        rpc_call_fail_with(c, ST_NOT_CAUGHT_UP,
+                           "the member is starting, or repairing its data");
+    }
+}
+
+static void on_request_closed(struct rpc_call *c)
+{
+    struct identify *s = rpc_call_service(c);
     struct waiting *w = rpc_call_context(c);
 
-    if (w != NULL && w->reads) {
-        node_read_cancel(&w->read);
+    if (w != NULL && w->is_change) {
+        node_cancel_proposal(s->node, &w->change);
     } else if (w != NULL) {
-        node_cancel_proposal(w->server->node, &w->proposal);
+        node_read_cancel(&w->read);
     }
 }
-
-static const struct rpc_method methods[] = {
-    {
-        .path = "/pawl.peer.v1.Peer/Identify",
-        .request = &pawl__peer__v1__identify_request__descriptor,
-        .on_message = on_identify,
-        .on_close = on_identify_close,
-    },
-};
 
 void identify_serve(struct identify *s, struct rpc_server *server)
 {
-    rpc_server_add(server, methods, ARRAY_LENGTH(methods), s);
-}
-
-/* ---- asking -------------------------------------------------------------- */
-
-struct asked {
-    struct identify_round *round;
-    const char *address;
-    size_t server; /* that listens there */
-    bool answered, has_data;
-    struct rpc_channel *channel;
-};
-
-struct identify_round {
-    struct trust *trust;
-    uint64_t cluster_id, member_id; /* of the question */
-    struct identity best;
-    struct asked *all;
-    size_t n;
-    size_t waiting; /* calls that are not over */
-};
-
-static void take_member(struct members *to, const Pawl__Command__V1__Member *m)
-{
-    struct member copy = {
-        .id = m->id,
-        .name = m->name,
-        .peer_urls = m->peer_urls,
-        .n_peer_urls = m->n_peer_urls,
-        .client_urls = m->client_urls,
-        .n_client_urls = m->n_client_urls,
-        .is_learner = m->is_learner,
-        .replaces = m->replaces,
+    static const struct rpc_method method = {
+        .path = PATH,
+        .request = &pawl__peer__v1__identify_request__descriptor,
+        .on_message = on_request,
+        .on_close = on_request_closed,
     };
 
-    member_set_key(&copy, (struct slice){m->peer_key.data, m->peer_key.len});
-    members_put(to, &copy);
+    rpc_server_add(server, &method, 1, s);
 }
 
-/* Does the member of that answer replace the one with that id? */
-static bool replaces(const Pawl__Peer__V1__IdentifyResponse *rs, uint64_t id)
+/* ---- the client ---------------------------------------------------------- */
+
+static void on_response(struct rpc_call *c, const ProtobufCMessage *m)
 {
-    for (size_t i = 0; i < rs->n_members; i++) {
-        if (rs->members[i]->id == rs->member && id != 0) {
-            return rs->members[i]->replaces == id;
-        }
-    }
-    return false;
+    struct identify_call *call = rpc_call_context(c);
+    struct arena *arena = &call->round->arena;
+    size_t size = protobuf_c_message_get_packed_size(m);
+    uint8_t *copy = arena_alloc(arena, size);
+
+    (void)protobuf_c_message_pack(m, copy); /* returns size */
+    call->response = pawl__peer__v1__identify_response__unpack(
+        &arena->allocator, size, copy);
 }
 
-static bool best_replaces(const struct identity *best, uint64_t id)
+static void on_closed(struct rpc_call *c, enum grpc_code code, const char *text,
+                      bool maybe_processed)
 {
-    const struct member *m = members_find(&best->members, best->member_id);
+    struct identify_call *call = rpc_call_context(c);
+    bool has_text = text != NULL && text[0] != '\0';
 
-    return m != NULL && id != 0 && m->replaces == id;
+    (void)maybe_processed; /* the next round shows it */
+    ASSERT(call->round->n_open > 0);
+    call->round->n_open--;
+    call->error = arena_printf(&call->round->arena, "%s",
+                               has_text ? text : grpc_code_name((int)code));
 }
 
-/* Another cluster's may have had the same id. */
-static bool says_removed(const struct identify_round *r,
-                         const Pawl__Peer__V1__IdentifyResponse *rs)
+static void send_request(struct rpc_loop *loop, struct trust *trust,
+                         struct identify_call *call, const request *rq)
 {
-    return rs->has_data && rs->removed &&
-           (r->cluster_id == 0 || rs->cluster == r->cluster_id);
-}
-
-/*
- * Does that answer say more than the best so far? Who knows that we were
- * removed knows more than who still has us; who knows our member, more than
- * who lags behind; and who knows of one that replaces it, more still.
- */
-static bool is_better(const struct identify_round *r,
-                      const Pawl__Peer__V1__IdentifyResponse *rs)
-{
-    const struct identity *best = &r->best;
-
-    if (!best->found) {
-        return true;
-    }
-    if (says_removed(r, rs) && !best->removed &&
-        best->member_id == r->member_id) {
-        return true;
-    }
-    if ((best->removed && rs->member == r->member_id) ||
-        best_replaces(best, rs->member)) {
-        return false;
-    }
-    return best->member_id == 0 || replaces(rs, best->member_id) ||
-           (rs->store != 0 && best->store_id == 0);
-}
-
-static void on_answer(struct rpc_call *c, const ProtobufCMessage *message)
-{
-    const Pawl__Peer__V1__IdentifyResponse *rs =
-        (const Pawl__Peer__V1__IdentifyResponse *)message;
-    struct asked *a = rpc_call_context(c);
-    struct identify_round *r = a->round;
-    struct identity *best = &r->best;
-    bool is_best = rs->has_data && is_better(r, rs);
-
-    a->has_data = rs->has_data;
-    best->removed = best->removed || says_removed(r, rs);
-    if (!is_best) {
-        return;
-    }
-    members_release(&best->members);
-    best->found = true;
-    best->cluster_id = rs->cluster;
-    best->member_id = rs->member;
-    best->store_id = rs->store;
-    for (size_t i = 0; i < rs->n_members; i++) {
-        take_member(&best->members, rs->members[i]);
-    }
-}
-
-static void on_answered(struct rpc_call *c, enum grpc_code code,
-                        const char *text, bool maybe_processed)
-{
-    struct asked *a = rpc_call_context(c);
-
-    (void)maybe_processed; /* it is asked again */
-    a->round->waiting--;
-    trust_note_server(a->round->trust, a->address, a->channel);
-    a->answered = code == GRPC_OK;
-    if (code != GRPC_OK) {
-        snprintf(a->round->best.error, sizeof(a->round->best.error), "%s: %s",
-                 a->address,
-                 text != NULL && text[0] != '\0' ? text
-                                                 : grpc_code_name((int)code));
-    }
-}
-
-static const struct rpc_call_events events = {
-    .on_message = on_answer,
-    .on_close = on_answered,
-};
-
-static void ask_one(struct rpc_loop *loop, struct asked *a,
-                    const struct identify_question *q)
-{
-    struct rpc_channel_config config = {.address = a->address,
-                                        .tls = trust_tls(q->trust),
-                                        .connect_timeout_ms = q->timeout_ms};
-    Pawl__Peer__V1__IdentifyRequest rq = PAWL__PEER__V1__IDENTIFY_REQUEST__INIT;
+    static const struct rpc_call_events events = {.on_message = on_response,
+                                                  .on_close = on_closed};
+    struct rpc_channel_config config = {.address = call->address,
+                                        .tls = trust_tls(trust),
+                                        .connect_timeout_ms = ASK_MS};
     struct rpc_call *c;
 
     rpc_limits_defaults(&config.limits);
-    a->channel = rpc_channel_new(loop, &config);
-    rq.cluster = q->founds ? q->cluster_id : 0;
-    rq.member = q->member_id;
-    rq.peer_urls = (char **)q->peer_urls; /* only read */
-    rq.n_peer_urls = q->n_peer_urls;
-    rq.rejoin = q->rejoin;
-    a->round->waiting++;
-    c = rpc_call_start(a->channel, methods[0].path,
+    call->channel = rpc_channel_new(loop, &config);
+    c = rpc_call_start(call->channel, PATH,
                        &pawl__peer__v1__identify_response__descriptor, NULL, 0,
-                       q->timeout_ms, &events, a);
-    rpc_call_send(c, &rq.base);
+                       rq->rejoin ? REJOIN_MS : ASK_MS, &events, call);
+    rpc_call_send(c, &rq->base);
     rpc_call_half_close(c);
 }
 
-struct identify_round *identify_ask(struct rpc_loop *loop,
-                                    const struct identify_question *q)
+struct identify_round *identify_ask(struct rpc_loop *loop, struct trust *trust,
+                                    const struct member *servers, size_t n,
+                                    const char *own_name, const request *rq)
 {
     struct identify_round *r = mem_alloc(1, sizeof(*r));
 
-    r->cluster_id = q->cluster_id;
-    r->member_id = q->member_id;
-    r->trust = q->trust;
-    r->n = q->n_addresses;
-    r->all = mem_alloc(r->n, sizeof(*r->all));
+    arena_init(&r->arena);
+    for (size_t i = 0; i < n; i++) {
+        const struct member *m = &servers[i];
+        size_t n_urls = strcmp(m->name, own_name) != 0 ? m->n_peer_urls : 0;
+
+        for (size_t k = 0; k < n_urls; k++) {
+            struct identify_call call = {.server = m,
+                                         .address =
+                                             url_address(m->peer_urls[k]),
+                                         .round = r};
+
+            ARRAY_APPEND(r->calls, r->n, call);
+        }
+    }
+    r->n_open = r->n;
     for (size_t i = 0; i < r->n; i++) {
-        r->all[i].round = r;
-        r->all[i].address = q->addresses[i];
-        r->all[i].server = q->servers != NULL ? q->servers[i] : i;
-        ask_one(loop, &r->all[i], q);
+        send_request(loop, trust, &r->calls[i], rq);
     }
     return r;
 }
 
-bool identify_is_over(const struct identify_round *r)
+void identify_round_free(struct identify_round *r)
 {
-    return r->waiting == 0; /* each call has a deadline */
-}
-
-/* A server may have answered at several addresses. */
-static void count_servers(struct identify_round *r)
-{
-    for (size_t i = 0; i < r->n; i++) {
-        const struct asked *a = &r->all[i];
-        bool is_first = true, has_data = false;
-
-        for (size_t k = 0; k < r->n; k++) {
-            const struct asked *b = &r->all[k];
-
-            if (b->answered && b->server == a->server) {
-                is_first = is_first && k >= i;
-                has_data = has_data || b->has_data;
-            }
-        }
-        if (a->answered && is_first) {
-            r->best.n_knowing += has_data;
-            r->best.n_empty += !has_data;
-        }
+    if (r == NULL) {
+        return;
     }
-}
-
-void identify_end(struct identify_round *r, struct identity *out)
-{
-    count_servers(r);
     for (size_t i = 0; i < r->n; i++) {
-        rpc_channel_free(r->all[i].channel);
+        rpc_channel_free(r->calls[i].channel);
+        free(r->calls[i].address);
     }
-    *out = r->best;
-    free(r->all);
+    arena_release(&r->arena);
+    free(r->calls);
     free(r);
-}
-
-void identity_release(struct identity *identity)
-{
-    members_release(&identity->members);
 }

@@ -1,67 +1,53 @@
 /*
- * identify.h - "who am I?", asked by a server without data of those who have
- * some: pawl.peer.v1.Peer/Identify, both sides. Main thread.
+ * identify.h - pawl.peer.v1.Peer/Identify, both sides: a server asks others for
+ * their cluster and its members. join.h and introduce.h decide what follows
+ * from the responses. Main thread.
  */
 #ifndef PAWL_IDENTIFY_H
 #define PAWL_IDENTIFY_H
 
-#include "proto/rpc/rpc.h"
-#include "server/log/vow.h"
-#include "server/node/node.h"
 #include "server/peers/peers.h"
 #include "server/state/members.h"
 
-/* ---- those who have data ------------------------------------------------- */
-
-struct identify;
-
-struct identify *identify_new(void);
-void identify_free(struct identify *s); /* after the server; NULL is fine */
-void identify_serve(struct identify *s, struct rpc_server *server);
-/* We have a data directory and cannot tell from it yet: who asks is refused. It
- * would take "I have no data" for "nobody knew you". */
-void identify_expect_node(struct identify *s);
-/* From now on there is something to tell. All are borrowed; vow: ours (while it
- * is held, some of what we knew is lost), or NULL. */
-void identify_set_node(struct identify *s, struct node *node,
-                       struct peers *peers, uint64_t cluster_id,
-                       const struct vow *vow);
-
-/* ---- those who have none ------------------------------------------------- */
-
-struct identify_question {
-    char *const *addresses; /* of peer ports: all are asked at once */
-    const size_t *servers;  /* which server each address is of; NULL: another */
-    size_t n_addresses;
-    uint64_t cluster_id, member_id; /* who we think that we are; 0: no idea */
-    bool founds;                    /* the cluster, as far as we know */
-    char *const *peer_urls;
-    size_t n_peer_urls;
-    bool rejoin; /* see peer.proto */
-    uint64_t timeout_ms;
-    struct trust *trust; /* borrowed; NULL: clear text */
-};
-
-/* The answer that says most; release it. */
-struct identity {
-    bool found; /* somebody with data answered; else error says what came */
-    size_t n_knowing, n_empty; /* servers that answered: those with data, and
-                                  those without */
+/* The service. Zero-initialised, it rejects each request: a member that cannot
+ * read its data yet must not be taken for one without data. */
+struct identify {
     uint64_t cluster_id;
-    uint64_t member_id; /* with our URLs; 0: nobody */
-    uint64_t store_id;  /* that it is known to have had; 0: it never ran */
-    bool removed;       /* who we thought that we are was a member of it */
-    struct members members;
-    char error[256];
+    /* Not NULL: this server has no data, and would be that founding member. */
+    const struct member *founder;
+    uint64_t n_creates; /* how often it responded to a request with creates */
+    struct node *node;  /* both: once the member runs */
+    struct peers *peers;
 };
 
-/* Asks; q is borrowed until it is over, which it is when all have answered or
- * the time is up. The loop must run meanwhile. */
-struct identify_round *identify_ask(struct rpc_loop *loop,
-                                    const struct identify_question *q);
-bool identify_is_over(const struct identify_round *r);
-/* The end, over or not. Not from inside the loop's callbacks. */
-void identify_end(struct identify_round *r, struct identity *out);
-void identity_release(struct identity *identity);
+/* s and all that it points to are borrowed. */
+void identify_serve(struct identify *s, struct rpc_server *server);
+
+/* One request of a round. */
+struct identify_call {
+    const struct member *server;
+    char *address;
+    const Pawl__Peer__V1__IdentifyResponse *response; /* NULL: see error */
+    const char *error;
+    struct identify_round *round;
+    struct rpc_channel *channel;
+};
+
+/* One request to each address of several servers at once. */
+struct identify_round {
+    struct identify_call *calls;
+    size_t n;
+    size_t n_open; /* 0: the round is over. Each call has a deadline */
+    struct arena arena;
+};
+
+/* Ask all servers but the one with own_name. rq is borrowed for the call, the
+ * others for the round. */
+struct identify_round *identify_ask(struct rpc_loop *loop, struct trust *trust,
+                                    const struct member *servers, size_t n,
+                                    const char *own_name,
+                                    const Pawl__Peer__V1__IdentifyRequest *rq);
+/* Not from inside a callback of its calls. NULL is fine. */
+void identify_round_free(struct identify_round *r);
 
 #endif

@@ -1,96 +1,49 @@
 /*
- * introduce.c - asks the servers of --initial-cluster for the keys of members.
+ * introduce.c - asks the servers of --initial-cluster for addresses and keys.
  */
 #include "server/recovery/introduce.h"
 
-#include <stdlib.h>
-#include <string.h>
-
-#include "proto/base/url.h"
-#include "server/recovery/identify.h"
-
 #define PAUSE_MS 1000
 
-struct introduction {
-    struct rpc_loop *loop;
-    const struct options *options;
-    struct peers *peers;
-    struct trust *trust;
-    char **addresses; /* of the others' peer ports */
-    size_t n_addresses;
-    struct identify_round *round; /* NULL: none is under way */
-    uint64_t asked_ms;
-};
-
-struct introduction *introduction_new(struct rpc_loop *loop,
-                                      const struct options *o,
-                                      struct peers *peers, struct trust *trust)
+static void use_responses(struct introduction *i)
 {
-    struct introduction *i = mem_alloc(1, sizeof(*i));
+    for (size_t k = 0; k < i->round->n; k++) {
+        const Pawl__Peer__V1__IdentifyResponse *rs =
+            i->round->calls[k].response;
 
-    i->loop = loop;
-    i->options = o;
-    i->peers = peers;
-    i->trust = trust;
-    for (size_t k = 0; k < o->n_founders; k++) {
-        const struct member *m = &o->founders[k];
+        if (rs != NULL && rs->has_data &&
+            rs->cluster == i->options->cluster_id) {
+            struct members list = {0};
 
-        if (strcmp(m->name, o->name) != 0 && m->n_peer_urls > 0) {
-            i->addresses = mem_realloc(i->addresses, i->n_addresses + 1,
-                                       sizeof(*i->addresses));
-            i->addresses[i->n_addresses++] = url_address(m->peer_urls[0]);
+            members_put_all(&list, rs->members, rs->n_members);
+            peers_expect_members(i->peers, list.list, list.n);
+            if (!peers_has_list(i->peers)) {
+                peers_set_members(i->peers, list.list, list.n);
+            }
+            members_release(&list);
         }
     }
-    return i;
-}
-
-static void ask(struct introduction *i)
-{
-    const struct identify_question question = {
-        .addresses = i->addresses,
-        .n_addresses = i->n_addresses,
-        .cluster_id = i->options->cluster_id,
-        .member_id = i->options->member_id,
-        .founds = true, /* any member may answer from what it has */
-        .timeout_ms = PAUSE_MS,
-        .trust = i->trust,
-    };
-
-    i->asked_ms = clock_ms();
-    i->round = identify_ask(i->loop, &question);
-}
-
-static void end(struct introduction *i)
-{
-    struct identity answer;
-
-    identify_end(i->round, &answer);
-    i->round = NULL;
-    if (answer.cluster_id == i->options->cluster_id) {
-        peers_expect_members(i->peers, answer.members.list, answer.members.n);
-    }
-    identity_release(&answer);
 }
 
 void introduction_tick(struct introduction *i)
 {
-    if (i->round != NULL && identify_is_over(i->round)) {
-        end(i);
-    } else if (i->round == NULL && i->n_addresses > 0 &&
-               peers_needs_introduction(i->peers) &&
-               clock_ms() - i->asked_ms >= PAUSE_MS) {
-        ask(i);
+    static const Pawl__Peer__V1__IdentifyRequest rq =
+        PAWL__PEER__V1__IDENTIFY_REQUEST__INIT;
+    const struct options *o = i->options;
+
+    if (i->round != NULL && i->round->n_open == 0) {
+        use_responses(i);
+        introduction_release(i);
+    } else if (i->round == NULL && clock_ms() >= i->next_ms &&
+               peers_needs_introduction(i->peers)) {
+        i->next_ms = clock_ms() + PAUSE_MS;
+        i->round = identify_ask(i->loop, i->trust, o->founders, o->n_founders,
+                                o->name, &rq);
     }
 }
 
-void introduction_free(struct introduction *i)
+void introduction_release(struct introduction *i)
 {
-    if (i == NULL) {
-        return;
-    }
-    if (i->round != NULL) {
-        end(i);
-    }
-    url_list_free(i->addresses, i->n_addresses);
-    free(i);
+    identify_round_free(i->round);
+    i->round = NULL;
 }

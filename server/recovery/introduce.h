@@ -1,23 +1,25 @@
 /*
- * introduce.h - finds the keys of members that this one does not know. If its
- * list of members is old or empty, and none of these can be connected to, it
- * asks the servers that --initial-cluster names, each second, as long as
- * members with unknown keys connect. Main thread.
+ * introduce.h - a running member whose list of members is empty, or so old that
+ * it can connect to none of them, asks the servers of --initial-cluster for
+ * theirs, each second. Main thread.
  */
 #ifndef PAWL_INTRODUCE_H
 #define PAWL_INTRODUCE_H
 
-#include "proto/rpc/rpc.h"
 #include "server/options/options.h"
-#include "server/peers/peers.h"
+#include "server/recovery/identify.h"
 
-struct introduction;
+/* The caller sets the first four, which are borrowed; the rest is zero. */
+struct introduction {
+    struct rpc_loop *loop;
+    struct trust *trust;
+    const struct options *options;
+    struct peers *peers;
+    struct identify_round *round; /* NULL: none is under way */
+    uint64_t next_ms;
+};
 
-/* All are borrowed. */
-struct introduction *introduction_new(struct rpc_loop *loop,
-                                      const struct options *o,
-                                      struct peers *peers, struct trust *trust);
-void introduction_free(struct introduction *i); /* NULL is fine */
 void introduction_tick(struct introduction *i);
+void introduction_release(struct introduction *i);
 
 #endif

@@ -1,432 +1,439 @@
 /*
- * join.c - asks those who have data who we are, until that is settled.
+ * join.c - decides from the responses of a round whether this server creates a
+ * cluster, joins one, or asks again.
  */
 #include "server/recovery/join.h"
 
 #include <inttypes.h>
+#include <stdarg.h>
 #include <stdlib.h>
 #include <string.h>
 
-#include "proto/base/url.h"
+#include "proto/base/bytes.h"
 #include "server/base/logger.h"
-#include "server/base/startup.h"
-#include "server/recovery/identify.h"
+#include "server/state/membership.h"
 
-/* Others who start just now answer much sooner. */
-#define FOUNDER_WAIT_MS 1000
-#define ASK_MS 2000
-#define CHANGE_MS 10000
-#define PAUSE_MS 250
-#define PATIENCE_MS 15000 /* with a cluster that does not know us */
-#define LOG_MS 10000
+#define PAUSE_MS 100
+#define UNLISTED_MS 15000 /* 'member add' may come this much after the start   \
+                           */
+#define LOG_MS_MIN 1000   /* between two log lines that differ */
+#define LOG_MS 10000      /* between two equal ones */
 
-enum joiner_state { ASKING, REJOINING, PAUSING, DECIDED };
+typedef Pawl__Peer__V1__IdentifyResponse response;
 
 struct joiner {
-    struct rpc_loop *loop;
-    const struct options *options;
-    struct trust *trust;
-    char **addresses; /* of the others' peer ports */
-    size_t *servers;  /* which founder each is of */
-    size_t n_addresses;
-    char **peer_urls; /* our own */
-    size_t n_peer_urls;
-    uint64_t logged_ms, rejoin_logged_ms;
-    size_t turn; /* whom to ask for a change next */
-
-    enum joiner_state state;
-    uint64_t past_id; /* who we were when we joined before; 0: we did not */
-    bool founds;      /* as far as anybody says, we are a founder */
-    struct identify_question question;
-    struct identify_round *round; /* NULL: none is under way */
-    uint64_t pause_until_ms;
-    uint64_t unknown_since_ms; /* to a cluster that answers; 0: not */
-    enum join_outcome outcome;
-    char error[512]; /* if that was so before anybody was asked */
+    struct join_config config;
+    struct members founders; /* with the keys that they reported last */
+    Pawl__Peer__V1__IdentifyRequest request;
+    struct identify_round *round; /* NULL: the next one begins at next_ms */
+    uint64_t next_ms;
+    uint64_t n_creates;   /* of config.identify when the round began */
+    size_t n_rejoins;     /* each goes to another server */
+    uint64_t unlisted_ms; /* since when no member has its URLs; 0: one has */
+    uint64_t logged_ms;
+    char logged[512];
 };
 
-static bool is_own(const struct joiner *j, const char *url)
+/* ---- rounds -------------------------------------------------------------- */
+
+static enum join_outcome ask(struct joiner *j, const struct member *servers,
+                             size_t n)
 {
-    for (size_t i = 0; i < j->n_peer_urls; i++) {
-        if (strcmp(j->peer_urls[i], url) == 0) {
-            return true;
-        }
-    }
-    return false;
+    const struct join_config *c = &j->config;
+
+    ASSERT(j->round == NULL);
+    j->n_creates = c->identify->n_creates;
+    j->round =
+        identify_ask(c->loop, c->trust, servers, n, c->self.name, &j->request);
+    return JOIN_WAITING;
 }
 
-static void find_others(struct joiner *j)
+static enum join_outcome ask_all(struct joiner *j)
 {
-    const struct options *o = j->options;
-
-    j->peer_urls = url_list(o->initial_advertise_peer_urls, &j->n_peer_urls);
-    for (size_t i = 0; i < o->n_founders; i++) {
-        const struct member *m = &o->founders[i];
-
-        for (size_t k = 0; k < m->n_peer_urls; k++) {
-            if (strcmp(m->name, o->name) != 0 && !is_own(j, m->peer_urls[k])) {
-                j->addresses = mem_realloc(j->addresses, j->n_addresses + 1,
-                                           sizeof(*j->addresses));
-                j->servers = mem_realloc(j->servers, j->n_addresses + 1,
-                                         sizeof(*j->servers));
-                j->servers[j->n_addresses] = i;
-                j->addresses[j->n_addresses++] = url_address(m->peer_urls[k]);
-            }
-        }
-    }
+    return ask(j, j->config.servers, j->config.n_servers);
 }
 
-static bool may_log(uint64_t *logged_ms)
+__attribute__((format(printf, 3, 4))) static enum join_outcome
+report(struct join_result *out, enum join_outcome outcome, const char *format,
+       ...)
 {
-    uint64_t now_ms = clock_ms();
+    va_list args;
 
-    if (*logged_ms != 0 && now_ms - *logged_ms < LOG_MS) {
-        return false;
-    }
-    *logged_ms = now_ms;
-    return true;
-}
-
-static void take_pause(struct joiner *j)
-{
-    j->state = PAUSING;
-    j->pause_until_ms = clock_ms() + PAUSE_MS;
-}
-
-static enum join_outcome decide(struct joiner *j, enum join_outcome outcome)
-{
-    j->state = DECIDED;
-    j->outcome = outcome;
+    va_start(args, format);
+    (void)vsnprintf(out->text, sizeof(out->text), format, args);
+    va_end(args);
     return outcome;
 }
 
-static void ask(struct joiner *j, enum joiner_state state, char *const *address,
-                size_t n, uint64_t timeout_ms)
+static void log_waiting(struct joiner *j, const char *text)
 {
-    j->state = state;
-    j->question = (struct identify_question){
-        .addresses = address,
-        .servers = state == ASKING ? j->servers : NULL,
-        .n_addresses = n,
-        .peer_urls = j->peer_urls,
-        .n_peer_urls = j->n_peer_urls,
-        .rejoin = state == REJOINING,
-        .founds = j->founds,
-        .timeout_ms = timeout_ms,
-        .trust = j->trust,
-    };
-    if (j->founds || j->past_id != 0) {
-        j->question.cluster_id = j->options->cluster_id;
-        j->question.member_id = j->options->member_id;
+    uint64_t pause_ms = strcmp(text, j->logged) == 0 ? LOG_MS : LOG_MS_MIN;
+
+    if (text[0] != '\0' && clock_ms() - j->logged_ms >= pause_ms) {
+        j->logged_ms = clock_ms();
+        (void)snprintf(j->logged, sizeof(j->logged), "%s", text);
+        log_line(LOG_WARN, "%s", text);
     }
-    j->round = identify_ask(j->loop, &j->question);
 }
 
-static void ask_all(struct joiner *j)
+/* ---- responses ----------------------------------------------------------- */
+
+/* Empty: the member is not listed, or has no key yet. */
+static struct slice listed_key(const response *rs, raft_id id)
 {
-    ask(j, ASKING, j->addresses, j->n_addresses,
-        j->founds ? FOUNDER_WAIT_MS : ASK_MS);
+    for (size_t i = 0; i < rs->n_members; i++) {
+        if (rs->members[i]->id == id) {
+            return slice_of(rs->members[i]->peer_key);
+        }
+    }
+    return (struct slice){0};
 }
 
-/* Our member has had data, and we have none. */
-static void ask_to_rejoin(struct joiner *j, const struct identity *known)
+/* Has its server data, of a cluster in which this one may be a member? */
+static bool is_of_cluster(const struct joiner *j, const response *rs)
 {
-    if (may_log(&j->rejoin_logged_ms)) {
+    const struct join_config *c = &j->config;
+
+    if (rs == NULL || !rs->has_data) {
+        return false;
+    }
+    if (c->restored_revision != 0) {
+        return rs->cluster == c->cluster_id;
+    }
+    return !c->is_founder || membership_is_related(rs->cluster, c->cluster_id);
+}
+
+static enum join_outcome become(const struct joiner *j, const response *rs,
+                                raft_id id, struct join_result *out)
+{
+    struct slice key = listed_key(rs, id);
+
+    /* F6: a member id never gets a second key. */
+    ASSERT(key.size == 0 || member_has_key(&j->config.self, key));
+    out->cluster_id = rs->cluster;
+    out->member_id = id;
+    members_put_all(&out->members, rs->members, rs->n_members);
+    if (!j->request.linearizable) {
+        founding_copy(&out->founding, rs->founding, rs->n_founding);
+    }
+    log_line(LOG_INFO, "joining cluster %" PRIx64 " as member %" PRIx64,
+             rs->cluster, id);
+    return JOIN_DONE;
+}
+
+/* ---- a joining member ---------------------------------------------------- */
+
+static enum join_outcome rejoin(struct joiner *j, raft_id id)
+{
+    const struct join_config *c = &j->config;
+
+    ASSERT(c->restored_revision == 0); /* its state.db would stay */
+    if (j->n_rejoins == 0) {
         log_line(LOG_WARN,
                  "member %" PRIx64
                  " had data before, but this data directory is empty: asking "
                  "to join again, as a learner with a new id",
-                 known->member_id);
+                 id);
     }
-    ask(j, REJOINING, &j->addresses[j->turn++ % j->n_addresses], 1, CHANGE_MS);
+    j->request.rejoin = true;
+    return ask(j, &c->servers[j->n_rejoins++ % c->n_servers], 1);
 }
 
-/*
- * If we ever had data, a majority of the founders once held which that was. Is
- * nobody left who may have been one of the others there and has not told? Who
- * is silent may have been; and who has no data either, if it lost them too. But
- * more than a minority never lose theirs at a time, and we would be of it.
- */
-static bool is_certainly_new(const struct joiner *j,
-                             const struct identity *answer)
+static enum join_outcome wait_for_add(struct joiner *j, struct join_result *out)
 {
-    size_t n = j->options->n_founders, minority = (n - 1) / 2;
-    size_t emptied = minority > 0 ? minority - 1 : 0; /* besides us */
-    size_t mute = n - 1 - answer->n_knowing - answer->n_empty;
+    const char *url = j->config.self.peer_urls[0];
 
-    mute += answer->n_empty < emptied ? answer->n_empty : emptied;
-    return mute < n / 2; /* others of a majority */
-}
-
-static void say_waiting_to_found(struct joiner *j,
-                                 const struct identity *answer)
-{
-    startup_report(
-        "waiting for the other founding members: %zu of %zu have responded; %s",
-        answer->n_knowing + answer->n_empty, j->options->n_founders - 1,
-        answer->error);
-    if (may_log(&j->logged_ms)) {
-        log_line(LOG_WARN,
-                 "waiting for the other founding members: %zu of %zu have "
-                 "responded; %s",
-                 answer->n_knowing + answer->n_empty,
-                 j->options->n_founders - 1, answer->error);
+    if (j->unlisted_ms == 0) {
+        j->unlisted_ms = clock_ms();
     }
-}
-
-static void say_waiting(struct joiner *j, const struct identity *answer)
-{
-    startup_report("waiting to join the cluster: %s",
-                   answer->found ? "no member has its peer URL yet"
-                                 : answer->error);
-    if (!may_log(&j->logged_ms)) {
-        return;
+    if (clock_ms() - j->unlisted_ms < UNLISTED_MS) {
+        return report(out, JOIN_WAITING,
+                      "waiting to join: no member of the cluster has the peer "
+                      "URL %s yet",
+                      url);
     }
-    if (answer->found) {
-        log_line(
-            LOG_WARN,
-            "waiting to join: no member of the cluster has the peer URL %s yet",
-            j->options->initial_advertise_peer_urls);
-    } else {
-        log_line(LOG_WARN, "waiting for the members of the cluster: %s",
-                 answer->error[0] != '\0' ? answer->error
-                                          : "no member has data yet");
-    }
+    return report(out, JOIN_FAILED,
+                  "no member of the cluster has the peer URL %s: add this "
+                  "member first, with 'pawlctl member add --peer-urls=%s'; or, "
+                  "in place of a lost one, with 'pawlctl member replace'",
+                  url, url);
 }
 
-static void take_over(struct join_result *out, struct identity *answer)
-{
-    out->cluster_id = answer->cluster_id;
-    out->member_id = answer->member_id;
-    out->members = answer->members;
-    answer->members = (struct members){0};
-}
-
-/* Nobody of a cluster that answers has our URLs: for too long already? */
-static bool is_patience_over(struct joiner *j, const struct identity *answer)
-{
-    if (!answer->found || answer->member_id != 0) {
-        j->unknown_since_ms = 0;
-    } else if (j->unknown_since_ms == 0) {
-        j->unknown_since_ms = clock_ms();
-    }
-    return j->unknown_since_ms != 0 &&
-           clock_ms() - j->unknown_since_ms >= PATIENCE_MS;
-}
-
-/* Until a member that never ran has our URLs: that is us. Or one that did, if
- * we have its data: should it be another's, its data directory shows that. */
+/* Each response was sent after a read index, so it has each key that was
+ * published before this server started. Some servers have seen a key earlier:
+ * such a response counts first. */
 static enum join_outcome judge_joining(struct joiner *j,
-                                       struct identity *answer,
+                                       const struct identify_round *r,
                                        struct join_result *out)
 {
-    if (answer->removed) {
-        return decide(j, JOIN_REMOVED); /* whoever has our URLs by now */
-    }
-    if (answer->found && answer->member_id != 0 &&
-        (answer->store_id == 0 || j->past_id != 0)) {
-        take_over(out, answer);
-        return decide(j, JOIN_JOINED);
-    }
-    if (is_patience_over(j, answer)) {
-        snprintf(out->error, sizeof(out->error),
-                 "no member of the cluster has the peer URL %s: add this "
-                 "member first, with 'pawlctl member add --peer-urls=%s'",
-                 j->options->initial_advertise_peer_urls,
-                 j->options->initial_advertise_peer_urls);
-        return decide(j, JOIN_FAILED);
-    }
-    if (answer->found && answer->member_id != 0) {
-        ask_to_rejoin(j, answer);
-    } else {
-        say_waiting(j, answer);
-        take_pause(j);
-    }
-    return JOIN_UNDECIDED;
-}
+    const response *best = NULL;
+    struct slice key;
 
-/* The member that we would be, if it had data and is not called at our URLs
- * (any more); NULL: else. */
-static const struct member *find_moved(const struct joiner *j,
-                                       const struct identity *answer)
-{
-    const struct member *m = members_find(&answer->members, answer->member_id);
+    for (size_t i = 0; i < r->n; i++) {
+        const response *rs = r->calls[i].response;
 
-    if (m == NULL || m->id != j->options->member_id || answer->store_id == 0 ||
-        m->n_peer_urls == 0) {
-        return NULL;
-    }
-    for (size_t i = 0; i < m->n_peer_urls; i++) {
-        if (is_own(j, m->peer_urls[i])) {
-            return NULL;
+        if (is_of_cluster(j, rs) && (best == NULL || best->member == 0 ||
+                                     listed_key(rs, rs->member).size > 0)) {
+            best = rs;
         }
     }
-    return m;
+    if (best == NULL) {
+        j->unlisted_ms = 0;
+        return report(out, JOIN_WAITING,
+                      "waiting for the members of the cluster: %s: %s",
+                      r->calls[0].address,
+                      r->calls[0].response != NULL ? "it has no data of it"
+                                                   : r->calls[0].error);
+    }
+    if (best->member == 0) {
+        return wait_for_add(j, out);
+    }
+    j->unlisted_ms = 0;
+    key = listed_key(best, best->member);
+    return key.size == 0 || member_has_key(&j->config.self, key)
+               ? become(j, best, best->member, out)
+               : rejoin(j, best->member);
 }
 
-/* Not by itself: it may run there, and only be silent for a moment. */
-static enum join_outcome say_moved(struct joiner *j, const struct member *m,
-                                   struct join_result *out)
+/* ---- a founding member --------------------------------------------------- */
+
+static enum join_outcome create(struct joiner *j, struct join_result *out)
 {
-    snprintf(out->error, sizeof(out->error),
-             "according to --initial-cluster this is member %" PRIx64
-             ", which had data and has the peer URL %s now, but this data "
-             "directory is empty; if that member is lost, replace it with "
-             "'pawlctl member replace %" PRIx64 " %s --peer-urls=%s'",
-             m->id, m->peer_urls[0], m->id, j->options->name,
-             j->options->initial_advertise_peer_urls);
-    return decide(j, JOIN_FAILED);
+    const struct join_config *c = &j->config;
+
+    ASSERT(c->is_founder && c->self.id == j->founders.list[0].id);
+    out->cluster_id = c->cluster_id;
+    out->member_id = c->self.id;
+    founding_make(&out->founding, j->founders.list, j->founders.n,
+                  c->restored_revision);
+    log_line(LOG_INFO, "creating cluster %" PRIx64 " with %zu member(s)",
+             c->cluster_id, j->founders.n);
+    return JOIN_DONE;
 }
 
-/* A founder, unless somebody knows better. */
+/* Why this call does not count for the founding. NULL: it counts; its server is
+ * the expected founding member, and has no data. */
+static const char *find_obstacle(const struct joiner *j,
+                                 const struct identify_call *call)
+{
+    const response *rs = call->response;
+
+    if (rs == NULL) {
+        return call->error;
+    }
+    if (rs->has_data) {
+        return "it runs with other data: restore the backup there too, or "
+               "empty this data directory to join its cluster";
+    }
+    if (rs->cluster != j->config.cluster_id) {
+        return membership_is_related(rs->cluster, j->config.cluster_id)
+                   ? "it was not restored from the same backup as this member"
+                   : "it has another --initial-cluster or token";
+    }
+    return rs->member != call->server->id || rs->key.len != PEER_KEY_BYTES
+               ? "another member listens at this address"
+               : NULL;
+}
+
+/* The call to that founding member that counts; else another one to it. */
+static const struct identify_call *
+find_call(const struct joiner *j, const struct identify_round *r, raft_id id)
+{
+    const struct identify_call *found = NULL;
+
+    for (size_t i = 0; i < r->n; i++) {
+        if (r->calls[i].server->id == id &&
+            (found == NULL || find_obstacle(j, found) != NULL)) {
+            found = &r->calls[i];
+        }
+    }
+    return found;
+}
+
+/* The cluster is created after two rounds in a row in which all others had no
+ * data and the same keys. Between the two, none of them had data. */
+static enum join_outcome collect_keys(struct joiner *j,
+                                      const struct identify_round *r,
+                                      bool is_second, struct join_result *out)
+{
+    const struct identify_call *missing = NULL;
+    const struct member *creator = &j->founders.list[0];
+    size_t n_ready = 0;
+
+    for (size_t i = 0; i < j->founders.n; i++) {
+        struct member *m = &j->founders.list[i];
+        const struct identify_call *call = find_call(j, r, m->id);
+
+        ASSERT((call == NULL) == (m->id == j->config.self.id));
+        if (call != NULL && find_obstacle(j, call) == NULL) {
+            is_second &= member_has_key(m, slice_of(call->response->key));
+            member_set_key(m, slice_of(call->response->key));
+            n_ready++;
+        } else if (call != NULL && (missing == NULL || call->response)) {
+            missing = call; /* a wrong response needs the operator: show it */
+        }
+    }
+    if (missing != NULL) {
+        return report(out, JOIN_WAITING,
+                      "waiting for all founding members: %zu of %zu reachable; "
+                      "%s (%s): %s",
+                      n_ready, j->founders.n - 1, missing->server->name,
+                      missing->address, find_obstacle(j, missing));
+    }
+    if (creator->id != j->config.self.id) {
+        return report(out, JOIN_WAITING,
+                      "waiting for founding member %s to create the cluster",
+                      creator->name);
+    }
+    if (is_second) {
+        return create(j, out);
+    }
+    j->request.creates = true;
+    return ask_all(j);
+}
+
+/* What the servers with data report of this founding member. */
+struct findings {
+    const response *own;   /* lists it with this key */
+    const response *other; /* of another cluster */
+    bool exists;           /* the cluster */
+    bool is_removed, has_successor;
+};
+
+static struct findings examine(const struct joiner *j,
+                               const struct identify_round *r)
+{
+    const struct member *self = &j->config.self;
+    struct findings f = {0};
+
+    for (size_t i = 0; i < r->n; i++) {
+        const response *rs = r->calls[i].response;
+
+        if (!is_of_cluster(j, rs)) {
+            f.other = rs != NULL && rs->has_data ? rs : f.other;
+            continue;
+        }
+        f.exists = true;
+        f.is_removed |= rs->removed;
+        f.has_successor |= rs->member != 0 && rs->member != self->id;
+        if (member_has_key(self, listed_key(rs, self->id)) &&
+            (f.own == NULL || rs->n_founding > 0)) {
+            f.own = rs;
+        }
+    }
+    return f;
+}
+
 static enum join_outcome judge_founding(struct joiner *j,
-                                        const struct identity *answer,
-                                        struct join_result *out)
+                                        const struct identify_round *r,
+                                        bool is_second, struct join_result *out)
 {
-    const struct options *o = j->options;
-    const struct member *moved = find_moved(j, answer);
+    const struct join_config *c = &j->config;
+    struct findings f = examine(j, r);
 
-    if (answer->found && answer->cluster_id != o->cluster_id) {
-        snprintf(
-            out->error, sizeof(out->error),
+    /* The creator has counted this server as one without data. A response that
+     * was under way may have the entries of a cluster that is lost. */
+    if (j->n_creates != c->identify->n_creates) {
+        return JOIN_WAITING;
+    }
+    if (f.own != NULL && !f.is_removed) {
+        return become(j, f.own, c->self.id, out);
+    }
+    if (c->restored_revision != 0 || (!f.exists && f.other == NULL)) {
+        return collect_keys(j, r, is_second, out);
+    }
+    if (!f.exists) {
+        return report(
+            out, JOIN_FAILED,
             "the other members of --initial-cluster belong to cluster %" PRIx64
-            ", but these flags create cluster %" PRIx64
-            "; to join the existing cluster, use --initial-cluster-state "
-            "existing",
-            answer->cluster_id, o->cluster_id);
-        return decide(j, JOIN_FAILED);
+            ", but these flags create cluster %" PRIx64 "; to join the "
+            "existing cluster, use --initial-cluster-state existing",
+            f.other->cluster, c->cluster_id);
     }
-    if (answer->removed &&
-        (answer->member_id == 0 || answer->member_id == o->member_id)) {
-        return decide(j, JOIN_REMOVED);
+    if (f.is_removed && !f.has_successor) {
+        return JOIN_REMOVED;
     }
-    if (moved != NULL) {
-        return say_moved(j, moved, out);
-    }
-    if (answer->member_id != 0 &&
-        (answer->store_id != 0 || answer->member_id != o->member_id)) {
-        j->founds = false; /* join, by way of rejoining */
-        ask_all(j);
-        return JOIN_UNDECIDED;
-    }
-    if (!is_certainly_new(j, answer)) {
-        say_waiting_to_found(j, answer);
-        take_pause(j);
-        return JOIN_UNDECIDED;
-    }
-    return decide(j, JOIN_FOUND);
+    j->request.linearizable = true;
+    return ask_all(j);
 }
 
-static enum join_outcome judge(struct joiner *j, struct join_result *out)
+/* ---- struct joiner ------------------------------------------------------- */
+
+void join_result_release(struct join_result *r)
 {
-    struct identity answer;
-    enum join_outcome outcome = JOIN_UNDECIDED;
-
-    identify_end(j->round, &answer);
-    j->round = NULL;
-    if (j->state == REJOINING) { /* what came of it, the next answer tells */
-        if (!answer.found && answer.error[0] != '\0') {
-            log_line(LOG_WARN, "cannot join again yet: %s", answer.error);
-        }
-        take_pause(j);
-    } else if (j->founds) {
-        outcome = judge_founding(j, &answer, out);
-    } else {
-        outcome = judge_joining(j, &answer, out);
-    }
-    identity_release(&answer);
-    return outcome;
+    members_release(&r->members);
+    founding_release(&r->founding);
 }
 
-enum join_outcome joiner_step(struct joiner *j, struct join_result *out)
-{
-    *out = (struct join_result){.cluster_id = j->options->cluster_id,
-                                .member_id = j->options->member_id};
-    switch (j->state) {
-    case PAUSING:
-        if (clock_ms() >= j->pause_until_ms) {
-            ask_all(j);
-        }
-        return JOIN_UNDECIDED;
-    case DECIDED:
-        snprintf(out->error, sizeof(out->error), "%s", j->error);
-        return j->outcome;
-    default:
-        return identify_is_over(j->round) ? judge(j, out) : JOIN_UNDECIDED;
-    }
-}
-
-/*
- * The others know a founder by the URLs of --initial-cluster. By any other it
- * would not find out that it had data, and found again.
- */
-static const struct member *own_founder(const struct options *o)
-{
-    for (size_t i = 0; i < o->n_founders; i++) {
-        if (strcmp(o->founders[i].name, o->name) == 0) {
-            return &o->founders[i];
-        }
-    }
-    return NULL;
-}
-
-static bool is_called_as_flags_say(struct joiner *j)
-{
-    const struct options *o = j->options;
-    const struct member *m = own_founder(o);
-    bool same = m != NULL && m->n_peer_urls == j->n_peer_urls;
-
-    for (size_t i = 0; same && i < m->n_peer_urls; i++) {
-        same = is_own(j, m->peer_urls[i]);
-    }
-    if (!same) {
-        snprintf(j->error, sizeof(j->error),
-                 "the peer URLs of %s in --initial-cluster differ from "
-                 "--initial-advertise-peer-urls %s: they must be the same",
-                 o->name, o->initial_advertise_peer_urls);
-    }
-    return same;
-}
-
-struct joiner *joiner_new(struct rpc_loop *loop, const struct options *o,
-                          uint64_t past_id, struct trust *trust)
+struct joiner *joiner_new(const struct join_config *config)
 {
     struct joiner *j = mem_alloc(1, sizeof(*j));
+    const struct member *self = &j->config.self;
 
-    j->trust = trust;
-    j->loop = loop;
-    j->options = o;
-    j->founds = !o->join_existing && past_id == 0;
-    j->past_id = past_id;
-    find_others(j);
-    if (j->founds && !is_called_as_flags_say(j)) {
-        (void)decide(j, JOIN_FAILED);
-    } else if (j->n_addresses == 0 && o->join_existing) {
-        (void)snprintf(j->error, sizeof(j->error),
-                       "--initial-cluster-state existing needs an "
-                       "--initial-cluster that names the members to join");
-        (void)decide(j, JOIN_FAILED);
-    } else if (j->n_addresses == 0) {
-        (void)decide(j, JOIN_FOUND); /* there is nobody else */
-    } else {
-        ask_all(j);
+    j->config = *config;
+    ASSERT(member_key(self).size > 0 && self->n_peer_urls > 0);
+    ASSERT(config->is_founder || config->n_servers > 1);
+    for (size_t i = 0; i < config->n_servers; i++) {
+        members_put(&j->founders, &config->servers[i]);
     }
+    member_set_key(members_find(&j->founders, self->id), member_key(self));
+    pawl__peer__v1__identify_request__init(&j->request);
+    j->request.member = self->id;
+    j->request.peer_urls = self->peer_urls;
+    j->request.n_peer_urls = self->n_peer_urls;
+    j->request.linearizable = !config->is_founder;
+    j->logged_ms = clock_ms();
+    config->identify->cluster_id = config->cluster_id;
+    config->identify->founder = self;
     return j;
 }
 
 void joiner_free(struct joiner *j)
 {
-    struct identity answer;
+    if (j != NULL) {
+        j->config.identify->founder = NULL;
+        identify_round_free(j->round);
+        members_release(&j->founders);
+        free(j);
+    }
+}
 
-    if (j == NULL) {
-        return;
+static enum join_outcome judge(struct joiner *j, const struct identify_round *r,
+                               struct join_result *out)
+{
+    const Pawl__Peer__V1__IdentifyRequest asked = j->request;
+
+    j->request.rejoin = j->request.creates = false;
+    if (asked.rejoin) { /* the next round shows the new member */
+        return r->n > 0 && r->calls[0].response == NULL
+                   ? report(out, JOIN_WAITING, "waiting to join again: %s: %s",
+                            r->calls[0].address, r->calls[0].error)
+                   : JOIN_WAITING;
     }
-    if (j->round != NULL) {
-        identify_end(j->round, &answer);
-        identity_release(&answer);
+    return asked.linearizable ? judge_joining(j, r, out)
+                              : judge_founding(j, r, asked.creates, out);
+}
+
+enum join_outcome joiner_step(struct joiner *j, struct join_result *out)
+{
+    struct identify_round *r = j->round;
+    enum join_outcome outcome;
+
+    if (j->config.n_servers == 1) {
+        return create(j, out);
     }
-    free(j->servers);
-    url_list_free(j->addresses, j->n_addresses);
-    url_list_free(j->peer_urls, j->n_peer_urls);
-    free(j);
+    if (r == NULL) {
+        return clock_ms() >= j->next_ms ? ask_all(j) : JOIN_WAITING;
+    }
+    if (r->n_open > 0) {
+        return JOIN_WAITING;
+    }
+    j->round = NULL;
+    j->next_ms = clock_ms() + PAUSE_MS;
+    outcome = judge(j, r, out);
+    identify_round_free(r);
+    if (outcome == JOIN_WAITING) {
+        log_waiting(j, out->text);
+    }
+    return outcome;
 }

@@ -1,55 +1,62 @@
 /*
- * join.h - who is a server that starts without data? Decided before any file
- * is made.
+ * join.h - which member is a server at its first start? It asks the others in
+ * rounds until that is decided: README.md, "Identity". Main thread.
  *
- *     --initial-cluster-state
- *     new        a founder, with the id that the flags give it; unless a member
- *                that runs already knows that this one has had data before: it
- *                was wiped, and joins again under a new id, as a learner (F6)
- *     existing   the member that was added under our peer URLs
- *
- *     ASKING ──► what do the answers say? ──► decided
- *        ▲              │            │
- *        │       we had data once    │
- *        │              ▼            │
- *        │          REJOINING        │ not yet
- *        │              │            │
- *        └── PAUSING ◄──┴────────────┘
+ *     a founding member
+ *         no other one has data    the one with the lowest id creates the
+ *                                  cluster; the others wait for it
+ *         listed with this key     it is that member
+ *         listed with another key  it continues as a joining member
+ *     a joining member: the member with its peer URLs
+ *         has no key yet           it is that member
+ *         has another key          it has lost its data, and requests a new
+ *                                  member in place of that one (F6)
  */
 #ifndef PAWL_JOIN_H
 #define PAWL_JOIN_H
 
-#include "proto/rpc/rpc.h"
-#include "server/options/options.h"
-#include "server/peers/trust.h"
-#include "server/state/members.h"
+#include "server/recovery/founding.h"
+#include "server/recovery/identify.h"
+
+/* All pointers are borrowed until joiner_free(). */
+struct join_config {
+    struct rpc_loop *loop;
+    struct trust *trust;
+    struct identify *identify; /* of this server; reports that it has no data */
+    /* The founding members, ascending by id; or the members to ask. */
+    const struct member *servers;
+    size_t n_servers;
+    uint64_t cluster_id; /* that they would found */
+    struct member self;  /* its id and name in servers; its peer URLs and key */
+    bool is_founder;
+    int64_t restored_revision; /* of the backup that it has; 0: it has none */
+};
 
 enum join_outcome {
-    JOIN_UNDECIDED, /* go on */
-    JOIN_FOUND,     /* the flags are right: found the cluster */
-    JOIN_JOINED,    /* by a running cluster */
-    JOIN_REMOVED,   /* it says that who we are by the flags, or were once, was
-                       removed */
-    JOIN_FAILED,    /* error says why */
+    JOIN_WAITING,
+    JOIN_DONE,
+    JOIN_REMOVED, /* this founding member was removed from its cluster */
+    JOIN_FAILED,
 };
 
 struct join_result {
+    /* JOIN_DONE */
     uint64_t cluster_id, member_id;
-    struct members members; /* JOINED: as they were told; release */
-    char error[512];
+    struct members members;   /* with their keys */
+    struct founding founding; /* the first entries of its log; may be none */
+    /* JOIN_WAITING: for what, in one line. JOIN_FAILED: why. */
+    char text[512];
 };
 
-/*
- * o and trust are borrowed. past_id: the member of o->cluster_id as which we
- * have joined before; we know nobody of those whom we met then, and our data
- * directory is empty otherwise. 0: we have not.
- */
-struct joiner *joiner_new(struct rpc_loop *loop, const struct options *o,
-                          uint64_t past_id, struct trust *trust);
+void join_result_release(struct join_result *r);
+
+/* The key must be on disk: the responses of this server name it from now on. */
+struct joiner *joiner_new(const struct join_config *config);
 void joiner_free(struct joiner *j); /* NULL is fine */
 /*
- * Once per turn of the loop, and every JOIN_STEP_MS at least; not from inside
- * its callbacks. Whatever is decided stays so.
+ * Call it in each turn of the loop, at least every JOIN_STEP_MS, until it
+ * returns another outcome than JOIN_WAITING; not from inside a callback. out is
+ * the same each time, and zero-initialised at first.
  */
 #define JOIN_STEP_MS 50
 enum join_outcome joiner_step(struct joiner *j, struct join_result *out);

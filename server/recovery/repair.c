@@ -8,6 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "proto/base/bytes.h"
 #include "proto/base/url.h"
 #include "server/base/logger.h"
 #include "server/base/looptimer.h"
@@ -187,9 +188,8 @@ static void send_question(struct other *o, const struct repair_question *q)
     hello.from = r->net.self;
     hello.to = repair_plan_other(r->plan, o->place).id;
     hello.version = PROTOCOL_VERSION;
-    hello.store = r->net.store_id;
+    hello.key = bytes_of(trust_own_key(r->net.trust));
     hello.incarnation = r->net.incarnation;
-    peers_hello_set_commit(r->net.applier, &hello);
     rq.hello = &hello;
     rq.first = q->first;
     rq.last = q->last;
@@ -334,9 +334,9 @@ static void tell_who_is_missing(struct repair *r)
 }
 
 /*
- * That is final, and any member may tell. But one that --force-new-cluster made
- * a cluster of its own takes all others for removed, so it counts only if there
- * is nobody for whom we are a member.
+ * That is final, and any member may tell. But the report may come from any
+ * server at a member's address, so it counts only if no member accepts this
+ * one.
  */
 static bool is_removed(const struct repair *r)
 {
@@ -381,7 +381,7 @@ struct repair *repair_begin(const struct repair_net *net,
     r->plan = plan;
     r->tell_ms = clock_ms() + TELL_MS;
     fetch_set_source(net->fetch, net->cluster_id, net->self, &source);
-    fetch_set_judge(net->fetch, check_caller, NULL, r);
+    fetch_set_judge(net->fetch, check_caller, r);
     tell_begin(plan);
     wait_for_state(r);
     r->timer = looptimer_new(rpc_loop_base(net->loop), on_step, r);
@@ -401,7 +401,7 @@ void repair_end(struct repair *r)
         return;
     }
     fetch_set_source(r->net.fetch, r->net.cluster_id, r->net.self, NULL);
-    fetch_set_judge(r->net.fetch, NULL, NULL, NULL);
+    fetch_set_judge(r->net.fetch, NULL, NULL);
     if (repair_plan_needs_state(r->plan) > 0) {
         statereceiver_expect(r->net.statereceiver, NULL);
     }

@@ -23,7 +23,6 @@ struct repair_net {
     uint64_t cluster_id;
     raft_id self;
     uint64_t incarnation;          /* of this process; see peer.proto */
-    uint64_t store_id;             /* that it published; 0: not known */
     const struct applier *applier; /* the state, as far as there is one */
     struct trust *trust;           /* borrowed; NULL: clear text */
     const struct member *members;  /* whose keys are known; borrowed */

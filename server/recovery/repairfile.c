@@ -96,7 +96,6 @@ static bool fill(const char *path, const char *vfs, uint64_t cluster_id,
         .cluster_id = cluster_id,
         .member_id = self,
         .create = true,
-        .store_id = o->store_id,
         .joined = o->joined,
         .wal_pages = 1, /* it is used once: no larger than it must be */
     };

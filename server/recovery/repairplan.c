@@ -27,7 +27,6 @@ struct source {
     bool is_needed; /* it is one, or may be by now */
     bool is_stale;  /* but who votes may have changed since it answered */
     bool leaves_us; /* by the newest that its log holds, nobody else votes */
-    uint64_t store; /* by which it knows us; 0: by none */
 };
 
 struct repair_plan {
@@ -429,7 +428,6 @@ bool repair_plan_answer(struct repair_plan *p, size_t i, unsigned round,
     s->is_done = reply->next <= s->next;
     s->next = reply->next;
     if (s->is_sound) {
-        s->store = reply->store;
         for (size_t k = 0; k < reply->n_configurations; k++) {
             s->leaves_us =
                 add_configuration(p, reply->configurations[k].data,
@@ -512,58 +510,11 @@ static bool fits(struct repair_plan *p, const struct source *preferred,
     return store_salvage_check(&p->log, p->first, out, n);
 }
 
-/* The store that it publishes by an entry of the log that remains; 0: by none.
- * Once that is committed the others go by it. */
-static uint64_t own_store_in_log(const struct repair_plan *p)
-{
-    const struct store_content *c = &p->outcome.content;
-    uint64_t store = 0;
-    struct arena arena;
-
-    arena_init(&arena);
-    for (size_t i = 0; i < c->n_entries && store == 0; i++) {
-        const struct raft_entry *e = &c->entries[i];
-        const Pawl__Command__V1__Command *command = NULL;
-
-        arena_reset(&arena);
-        if (e->type == RAFT_ENTRY_COMMAND) {
-            command = pawl__command__v1__command__unpack(&arena.allocator,
-                                                         e->size, e->data);
-        }
-        if (command != NULL &&
-            command->change_case ==
-                PAWL__COMMAND__V1__COMMAND__CHANGE_MEMBER_PUBLISH &&
-            command->member_publish->id == p->config->self) {
-            store = command->member_publish->store_id;
-        }
-    }
-    arena_release(&arena);
-    return store;
-}
-
-/*
- * Which file the new one stands for. An exact one is the old one. Under a vow
- * it is the one that the others know this member by, as the vow stands for
- * what that one promised; only if nothing tells, it counts as another.
- */
+/* What the new file keeps of the old one's identity. */
 static void identify(struct repair_plan *p)
 {
-    struct repair_outcome *o = &p->outcome;
-    uint64_t known = p->config->store_id;
-    uint64_t id = p->log.has_identity ? p->log.store_id : 0;
-
-    for (size_t i = 0; i < p->n_sources && known == 0; i++) {
-        known = p->sources[i]->store;
-    }
-    known = known != 0 ? known : own_store_in_log(p);
-    if (!o->is_exact && known != 0) {
-        id = known;
-    }
-    o->store_id = id != 0 ? id : p->config->new_store_id;
-    /* The flags may give another id than the member's; then they must not be
-     * held against it. */
-    o->joined = !p->log.has_identity || p->log.joined;
-    o->removed = p->log.removed;
+    p->outcome.joined = !p->log.has_identity || p->log.joined;
+    p->outcome.removed = p->log.removed;
 }
 
 static void finish_exactly(struct repair_plan *p,

@@ -32,10 +32,7 @@ struct repair_config {
     raft_index applied;
     raft_term applied_term;
     struct slice configuration; /* as of applied, encoded */
-    /* What the others know this member's raft.db by; 0: not known. */
-    uint64_t store_id;
-    uint64_t new_store_id; /* random: if nothing tells which it was */
-    raft_term term;        /* the highest known from elsewhere than raft.db */
+    raft_term term; /* the highest known from elsewhere than raft.db */
     /* The end of a vow that an earlier repair took and that holds; 0: none. */
     raft_term vow_term;
     raft_index vow_index;
@@ -117,7 +114,6 @@ struct repair_outcome {
     struct store_content content; /* borrowed from the plan */
     uint64_t prev_checksum;
     uint64_t last_checksum; /* is_exact: that it must end in */
-    uint64_t store_id;
     bool joined, removed;
     raft_index asked_first, asked_last; /* is_exact: what was not as it was */
     /* !is_exact: */

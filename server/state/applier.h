@@ -76,8 +76,7 @@ struct member {
     bool is_learner;
     bool auto_promote; /* a learner that becomes a voter once caught up */
     uint64_t replaces; /* the member that it replaces then; 0: none */
-    uint64_t store_id; /* of its raft.db; 0 until published */
-    /* SHA-256 of its public key (server/peers/key.h); zeros until published. */
+    /* SHA-256 of its public key (server/peers/key.h); zeros: not known yet. */
     uint8_t peer_key[PEER_KEY_BYTES];
 };
 

@@ -31,7 +31,7 @@ enum changeset_kind {
 struct changeset_member {
     uint64_t id;
     bool is_learner, auto_promote;
-    uint64_t replaces, store_id;
+    uint64_t replaces;
     struct slice name;
     struct slice peer_urls, client_urls; /* one a line */
     struct slice peer_key;               /* empty until published */

@@ -137,7 +137,7 @@ apply_skip_revisions(struct applier *a,
     int64_t least = kv_revision(a->kv) + (rq->n_min > 0 ? rq->n_min : 1);
 
     kv_skip_to(a->kv, rq->revision > least ? rq->revision : least);
-    kv_step(a->kv, SIZE_MAX); /* once after a rescue: one step will do */
+    kv_step(a->kv, SIZE_MAX); /* once after a recovery: one step will do */
     command_end_all_locks(a);
     return ST_OK;
 }
@@ -171,7 +171,6 @@ static void note_member(struct applier *a, const struct member *m,
     row.member.is_learner = m->is_learner;
     row.member.auto_promote = m->auto_promote;
     row.member.replaces = m->replaces;
-    row.member.store_id = m->store_id;
     row.member.peer_key = member_key(m);
     row.member.name = slice_of_text(m->name);
     row.member.peer_urls = urls_join(m->peer_urls, m->n_peer_urls, arena);
@@ -179,8 +178,8 @@ static void note_member(struct applier *a, const struct member *m,
     applier_note(a, &row);
 }
 
-/* The key is final, too. But the only member of a cluster may have lost it, and
- * nobody else is there who could take its place. */
+/* The first key is final (F6). But the only member of a cluster may have lost
+ * its key files, and no other member could replace it. */
 static bool has_other_key(const struct applier *a, const struct member *known,
                           const Pawl__Command__V1__MemberPublish *rq)
 {
@@ -204,14 +203,6 @@ apply_member_publish(struct applier *a,
                                  (unsigned long long)rq->id);
         return ST_NOT_APPLIED;
     }
-    if (known->store_id != 0 && rq->store_id != 0 &&
-        known->store_id != rq->store_id) {
-        out->text = arena_printf(arena,
-                                 "pawl: not applied: member %llx has another "
-                                 "data directory",
-                                 (unsigned long long)rq->id);
-        return ST_NOT_APPLIED;
-    }
     if (has_other_key(a, known, rq)) {
         out->text = arena_printf(arena,
                                  "pawl: not applied: member %llx has another "
@@ -222,7 +213,6 @@ apply_member_publish(struct applier *a,
     m = *known;
     m.name = rq->name;
     member_set_key(&m, slice_of(rq->peer_key));
-    m.store_id = rq->store_id != 0 ? rq->store_id : known->store_id;
     m.client_urls = rq->client_urls;
     m.n_client_urls = rq->n_client_urls;
     members_put(&a->members, &m);

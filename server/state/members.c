@@ -9,6 +9,7 @@
 #include <string.h>
 
 #include "proto/base/array.h"
+#include "proto/base/bytes.h"
 
 static void free_urls(char **urls, size_t n)
 {
@@ -32,6 +33,22 @@ struct slice member_key(const struct member *m)
     return memcmp(m->peer_key, none, sizeof(none)) != 0
                ? (struct slice){m->peer_key, sizeof(m->peer_key)}
                : (struct slice){0};
+}
+
+bool member_has_key(const struct member *m, struct slice key)
+{
+    return key.size > 0 && key.size == member_key(m).size &&
+           memcmp(key.data, m->peer_key, key.size) == 0;
+}
+
+bool member_has_url(const struct member *m, const char *url)
+{
+    for (size_t i = 0; i < m->n_peer_urls; i++) {
+        if (strcmp(m->peer_urls[i], url) == 0) {
+            return true;
+        }
+    }
+    return false;
 }
 
 void member_set_key(struct member *m, struct slice key)
@@ -175,6 +192,9 @@ static struct member describe(const struct raft_server *server,
         m.replaces = m.is_learner ? said->replaces : 0;
         m.peer_urls = said->peer_urls;
         m.n_peer_urls = said->n_peer_urls;
+        if (member_key(&m).size == 0) {
+            member_set_key(&m, slice_of(said->peer_key));
+        }
         if (said->name[0] != '\0') {
             m.name = said->name;
         }
@@ -184,6 +204,18 @@ static struct member describe(const struct raft_server *server,
         }
     }
     return m;
+}
+
+void members_put_all(struct members *ms, Pawl__Command__V1__Member *const *list,
+                     size_t n)
+{
+    for (size_t i = 0; i < n; i++) {
+        const struct raft_server server = {
+            list[i]->id, list[i]->is_learner ? RAFT_LEARNER : RAFT_VOTER};
+        const struct member m = describe(&server, list[i], NULL);
+
+        members_put(ms, &m);
+    }
 }
 
 Pawl__Command__V1__MemberList *
@@ -239,6 +271,7 @@ void member_fill(Pawl__Command__V1__Member *to, const struct member *m)
     to->is_learner = m->is_learner;
     to->auto_promote = m->auto_promote;
     to->replaces = m->replaces;
+    to->peer_key = bytes_of(member_key(m));
 }
 
 uint8_t *members_encode(const struct member *members, size_t n,

@@ -19,6 +19,9 @@ void members_release(struct members *ms);
 struct member *members_find(const struct members *ms, uint64_t id);
 /* Store a copy of m. It replaces the member with the same id. */
 void members_put(struct members *ms, const struct member *m);
+/* The same for each member of a message. */
+void members_put_all(struct members *ms, Pawl__Command__V1__Member *const *list,
+                     size_t n);
 void members_put_removed(struct members *ms, uint64_t id);
 /* For log lines: the id, and the name if there is one. A value, so that it can
  * stand in a call: members_label(ms, id).text */
@@ -31,7 +34,7 @@ bool members_is_removed(const struct members *ms, uint64_t id);
  * The configuration's servers become the members, and those that it does not
  * name any more the removed. Names and URLs come from list, the configuration's
  * extra; a name or client URLs that a member published and list does not give
- * are kept.
+ * are kept. Of two keys, the first one stays.
  */
 void members_update(struct members *ms, const struct raft_configuration *c,
                     const Pawl__Command__V1__MemberList *list);
@@ -45,6 +48,9 @@ struct member member_copy(const struct member *m);
 void member_release(struct member *m);
 /* Its peer_key; empty if it is unknown. Borrowed. */
 struct slice member_key(const struct member *m);
+/* False, too, if m has none. */
+bool member_has_key(const struct member *m, struct slice key);
+bool member_has_url(const struct member *m, const char *url);
 /* A key of another size is ignored. */
 void member_set_key(struct member *m, struct slice key);
 

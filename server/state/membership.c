@@ -69,16 +69,6 @@ static struct tally count(const struct membership_view *v, bool joining_too,
     return t;
 }
 
-static bool has_url(const struct member *m, const char *url)
-{
-    for (size_t i = 0; i < m->n_peer_urls; i++) {
-        if (strcmp(m->peer_urls[i], url) == 0) {
-            return true;
-        }
-    }
-    return false;
-}
-
 /* Another member than these two that has one of the change's URLs; 0: none. */
 static bool url_is_taken(const struct members *ms, const member_change *change,
                          uint64_t owner, uint64_t other_owner)
@@ -86,7 +76,7 @@ static bool url_is_taken(const struct members *ms, const member_change *change,
     for (size_t i = 0; i < ms->n; i++) {
         for (size_t j = 0; j < change->n_peer_urls; j++) {
             if (ms->list[i].id != owner && ms->list[i].id != other_owner &&
-                has_url(&ms->list[i], change->peer_urls[j])) {
+                member_has_url(&ms->list[i], change->peer_urls[j])) {
                 return true;
             }
         }
@@ -497,4 +487,14 @@ uint64_t membership_new_id(char *const *urls, size_t n, const char *token,
     buffer_release(&b);
     free(sorted);
     return id;
+}
+
+uint64_t membership_recovered_id(uint64_t cluster_id, uint64_t number)
+{
+    return cluster_id ^ ((uint32_t)number | 1);
+}
+
+bool membership_is_related(uint64_t a, uint64_t b)
+{
+    return a >> 32 == b >> 32;
 }

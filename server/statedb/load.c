@@ -26,7 +26,6 @@ static void load_member(struct applier *a,
         .is_learner = stored->is_learner,
         .auto_promote = stored->auto_promote,
         .replaces = stored->replaces,
-        .store_id = stored->store_id,
     };
     struct slice name = stored->name;
     struct arena arena;

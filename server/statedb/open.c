@@ -97,7 +97,6 @@ static const char schema[] =
     "    auto_promote INTEGER NOT NULL, -- 1: becomes a voter once it has "
     "caught up\n"
     "    replaces    TEXT NOT NULL,    -- id of the member that it replaces\n"
-    "    store_id    TEXT NOT NULL,    -- identifies its raft.db\n"
     "    peer_key    BLOB NOT NULL,    -- SHA-256 of its public key, or empty\n"
     "    checksum    INTEGER NOT NULL\n"
     ") STRICT, WITHOUT ROWID;\n"

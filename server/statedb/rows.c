@@ -15,9 +15,9 @@ const struct table statedb_tables[T_COUNT] = {
     [T_LEASE_TIMES] = {"lease_times", CHANGESET_LEASE_TIME, "id", "id, ms", 1,
                        2},
     [T_MEMBERS] = {"members", CHANGESET_MEMBER, "id",
-                   "id, is_learner, auto_promote, replaces, store_id, name, "
+                   "id, is_learner, auto_promote, replaces, name, "
                    "peer_urls, client_urls, peer_key",
-                   1, 9},
+                   1, 8},
     [T_REMOVED] = {"removed_members", CHANGESET_MEMBER_REMOVED, "id", "id", 1,
                    1},
     [T_AUTH] = {"auth", CHANGESET_AUTH, "kind, name", "kind, name, record", 2,

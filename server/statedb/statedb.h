@@ -110,6 +110,10 @@ enum statedb_status statedb_adopt(const char *path, uint64_t member_id,
                                   raft_index index, struct slice configuration,
                                   char *error, size_t error_size);
 
+/* Give a closed file another cluster id. Damage is detected as above. */
+enum statedb_status statedb_set_cluster(const char *path, uint64_t cluster_id,
+                                        char *error, size_t error_size);
+
 /*
  * Read the cluster id and member id of a closed file. CORRUPT: they are missing
  * or damaged.

@@ -381,6 +381,30 @@ enum statedb_status statedb_adopt(const char *path, uint64_t member_id,
     return st;
 }
 
+enum statedb_status statedb_set_cluster(const char *path, uint64_t cluster_id,
+                                        char *error, size_t error_size)
+{
+    struct statedb *db = mem_alloc(1, sizeof(*db));
+    enum statedb_status st = open_writer(db, path, NULL);
+    char *sql = mem_printf("UPDATE state SET cluster_id = '%016llx'",
+                           (unsigned long long)cluster_id);
+    struct changeset c;
+
+    if (st == STATEDB_OK) {
+        st = statedb_read_checks(db);
+    }
+    if (st == STATEDB_OK &&
+        !(sql_run(db->q[Q_BEGIN]) && sql_execute(db->writer, sql) &&
+          statedb_read_state(db, &c) && statedb_read_origin(db) &&
+          statedb_write_state(db, &c) && sql_run(db->q[Q_COMMIT]))) {
+        st = statedb_fail(db, "write the id of the cluster");
+    }
+    snprintf(error, error_size, "%s", db->error);
+    statedb_close(db);
+    free(sql);
+    return st;
+}
+
 enum statedb_status statedb_read_ids(const char *path, const char *vfs,
                                      uint64_t *cluster_id, uint64_t *member_id)
 {

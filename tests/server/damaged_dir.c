@@ -11,7 +11,7 @@
 #include <unistd.h>
 
 #include "raft/base.h"
-#include "server/recovery/rescue.h"
+#include "server/recovery/founding.h"
 #include "server/state/membership.h"
 #include "tests/server/suite.h"
 
@@ -29,12 +29,6 @@ void damaged_dir_others_at(char *url)
     urls[1] = urls[2] = url;
 }
 
-static uint64_t draw(void *context)
-{
-    (void)context;
-    return 0x5eed;
-}
-
 struct datadir_config damaged_dir_config(void)
 {
     return (struct datadir_config){
@@ -42,10 +36,7 @@ struct datadir_config damaged_dir_config(void)
         .member_id = DAMAGED_DIR_SELF,
         .founders = damaged_dir_members,
         .n_founders = 3,
-        .peer_urls = urls,
-        .n_peer_urls = 1,
         .wal_pages = 16,
-        .random_u64 = draw,
     };
 }
 
@@ -124,7 +115,8 @@ void damaged_dir_wear(const char *name, const char *table)
 
 /* ---- the log ------------------------------------------------------------- */
 
-/* The entry that founds the cluster, as rescue_found() writes it. */
+/* The entry that founds the cluster, as founding_make() makes it, without keys.
+ */
 static struct raft_entry founding_entry(void)
 {
     static uint8_t *data;
@@ -172,6 +164,19 @@ void damaged_dir_make(void)
     datadir_release(&d);
 }
 
+static void found(const struct datadir_config *config)
+{
+    const struct store_options ids = {.cluster_id = config->cluster_id,
+                                      .member_id = config->member_id};
+    struct founding f = {.n = 1};
+
+    founding_encode(config->founders, config->n_founders, &f.entries[0]);
+    ck_assert_ptr_null(founding_write_log(suite_directory(), ids,
+                                          &(struct raft_start){0}, &f));
+    ck_assert_ptr_null(founding_use_log(suite_directory()));
+    founding_release(&f);
+}
+
 enum datadir_status damaged_dir_start_with(struct datadir *d,
                                            const struct datadir_config *config)
 {
@@ -179,6 +184,10 @@ enum datadir_status damaged_dir_start_with(struct datadir *d,
 
     *d = (struct datadir){0};
     status = datadir_look(d, suite_directory(), NULL);
+    if (status == DATADIR_OK && !d->has_log && !d->has_state) {
+        found(config);
+        d->has_log = true;
+    }
     if (status == DATADIR_OK) {
         status = datadir_open(d, config);
     }
@@ -229,7 +238,6 @@ void damaged_dir_answer(struct repair_plan *plan,
     reply.last_index = o->last;
     reply.last_term = o->last_term;
     reply.entries = entries;
-    reply.store = o->store;
     reply.configurations = &configuration;
     reply.n_configurations = !o->is_unsound;
     if (o->configuration.servers != NULL) {

@@ -50,7 +50,6 @@ struct damaged_dir_other {
     raft_index first, last;
     raft_index spoilt; /* this entry differs; 0: none */
     bool is_silent;
-    uint64_t store; /* the store id that it has for member 1 */
     struct raft_configuration configuration; /* empty: the first one */
 };
 /* Respond to the current requests. */

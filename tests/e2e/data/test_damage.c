@@ -270,63 +270,6 @@ START_TEST(A15_damaged_member_that_was_removed_exits_without_a_repair)
 }
 END_TEST
 
-/* An operator's mistake with one member, which takes the others for removed.
- * The repair must end within six election timeouts, also on a busy machine. */
-START_TEST(C11_forced_new_cluster_does_not_stop_a_repair)
-{
-    static const char *const force[] = {"--force-new-cluster", NULL};
-    struct cluster *c = cluster_up(&(struct cluster_config){.n = 3});
-
-    put_keys(c, 0, 50);
-    cluster_settle(c);
-    cluster_stop(c, 1);
-    sql(c, 1, "raft.db", "DELETE FROM entry WHERE \"index\" = " ROW_OF(20));
-    cluster_stop(c, 2);
-    cluster_start_with(c, 2, force);
-    while (!cluster_log_has(c, 2, "became leader in term")) {
-        short_pause();
-    }
-    cluster_start(c, 1);
-    while (!cluster_log_has(c, 1, "raft.db is repaired")) {
-        ck_assert(!cluster_log_has(c, 1, "removed from its cluster"));
-        short_pause();
-    }
-    cluster_kill(c, 2);
-    put_keys(c, 50, 10);
-    cluster_free(c);
-}
-END_TEST
-
-/* The same while the only member that knows better is down. */
-START_TEST(C11_repair_waits_for_the_quorum_despite_a_forced_new_cluster)
-{
-    static const char *const force[] = {"--force-new-cluster", NULL};
-    struct cluster *c = up(3);
-
-    put_keys(c, 0, 50);
-    cluster_settle(c);
-    cluster_stop(c, 2);
-    put_keys(c, 50, 10);
-    cluster_stop(c, 1);
-    cluster_kill(c, 0);
-    sql(c, 1, "raft.db", "DELETE FROM entry WHERE \"index\" = " ROW_OF(20));
-    cluster_start_with(c, 2, force);
-    while (!cluster_log_has(c, 2, "became leader in term")) {
-        short_pause();
-    }
-    cluster_start(c, 1);
-    while (!cluster_log_has(c, 1, "waiting for member")) {
-        ck_assert(!cluster_log_has(c, 1, "removed from its cluster"));
-        short_pause();
-    }
-    cluster_start(c, 0);
-    while (!cluster_log_has(c, 1, "raft.db is repaired")) {
-        short_pause();
-    }
-    cluster_free(c);
-}
-END_TEST
-
 START_TEST(F2_bits_flipped_in_the_files_are_repaired)
 {
     struct cluster *c = up(3);
@@ -797,9 +740,6 @@ int main(void)
                         ARRAY_LENGTH(log_damages));
     tcase_add_test(tc,
                    A15_damaged_member_that_was_removed_exits_without_a_repair);
-    tcase_add_test(tc, C11_forced_new_cluster_does_not_stop_a_repair);
-    tcase_add_test(
-        tc, C11_repair_waits_for_the_quorum_despite_a_forced_new_cluster);
     tcase_add_loop_test(tc, F2_bits_flipped_in_the_files_are_repaired, 0, 2);
     tcase_add_test(tc, F2_F4_old_copy_of_the_log_is_detected_and_repaired);
     tcase_add_loop_test(tc, F2_truncated_log_is_detected_and_repaired, 0,

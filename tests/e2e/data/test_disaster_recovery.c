@@ -96,9 +96,11 @@ static void execute(const char *file, const char *sql)
     ck_assert_int_eq(sqlite3_close(db), SQLITE_OK);
 }
 
-static int restore(struct cluster *c, const char *file, size_t to, char *output,
-                   size_t size)
+/* founders: the --initial-cluster; NULL: none. */
+static int restore_among(struct cluster *c, const char *file, size_t to,
+                         const char *founders, char *output, size_t size)
 {
+    char *name = mem_printf("m%zu", to + 1);
     char *peer = mem_printf("http://%s", cluster_peer_address(c, to));
     const char *argv[] = {pawld_path(),
                           "--data-dir",
@@ -107,11 +109,35 @@ static int restore(struct cluster *c, const char *file, size_t to, char *output,
                           peer,
                           "--restore-from",
                           file,
+                          "--initial-cluster-token",
+                          strrchr(cluster_dir(c), '/') + 1,
+                          "--name",
+                          name,
+                          founders != NULL ? "--initial-cluster" : NULL,
+                          founders,
                           NULL};
     int status = run_program(argv, PATIENCE_MS, output, size);
 
+    free(name);
     free(peer);
     return status;
+}
+
+static int restore(struct cluster *c, const char *file, size_t to, char *output,
+                   size_t size)
+{
+    return restore_among(c, file, to, NULL, output, size);
+}
+
+static void wait_for_log(struct cluster *c, size_t i, const char *text)
+{
+    uint64_t deadline_ms = clock_ms() + PATIENCE_MS;
+
+    while (!cluster_log_has(c, i, text)) {
+        ck_assert_msg(clock_ms() < deadline_ms, "member %zu never logged: %s",
+                      i, text);
+        short_pause();
+    }
 }
 
 #define BLOB(text) "CAST('" text "' AS BLOB)"
@@ -181,8 +207,116 @@ START_TEST(J07_new_member_of_a_restored_cluster_has_the_restored_data)
     assert_value(c, 2, "k2", 0, "x");
     assert_value(c, 2, "k", 0, "new");
     cluster_stop(c, 1);
-    member_found(c, 1, 3); /* it is not alone any more, so it takes a list */
+    member_found(c, 1, 3); /* a list counts only at the first start */
     put(c, 1, "k3", "x");
+    free(backup);
+    cluster_free(c);
+}
+END_TEST
+
+/* As one of three, in place of its data. It starts without --initial-cluster,
+ * as in etcd's manual. */
+static void restore_one_of_three(struct cluster *c, const char *file, size_t i)
+{
+    char output[4096], *founders = members_list(c, 3, 0);
+
+    member_wipe(c, i);
+    ck_assert_msg(restore_among(c, file, i, founders, output, sizeof(output)) ==
+                      0,
+                  "%s", output);
+    member_join(c, i, 0);
+    free(founders);
+}
+
+/* All three are one cluster, at one revision, which is returned. */
+static int64_t assert_one_cluster(struct cluster *c)
+{
+    struct member_status s[3];
+
+    put(c, 0, "k2", "x");
+    members_wait(c, 0, 3);
+    for (size_t i = 0; i < 3; i++) {
+        assert_value(c, i, "k", 0, "new");
+        assert_value(c, i, "k2", 0, "x");
+        ck_assert(cluster_status(c, i, &s[i]));
+        ck_assert_uint_eq(s[i].cluster, s[0].cluster);
+        ck_assert_int_eq(s[i].revision, s[0].revision);
+    }
+    return s[0].revision;
+}
+
+START_TEST(J07_same_backup_on_each_member_gives_one_cluster_with_new_revisions)
+{
+    struct cluster *c = up(3, 1);
+    int64_t before = 1000000000, revision;
+    char *backup;
+
+    cluster_stop(c, 0);
+    backup = backup_of(c, 0);
+    for (int restores = 0; restores < 2; restores++) {
+        for (size_t i = 0; i < 3; i++) {
+            if (restores > 0) { /* the others still run with their data */
+                cluster_kill(c, i);
+            }
+            restore_one_of_three(c, backup, i);
+        }
+        revision = assert_one_cluster(c);
+        ck_assert_int_gt(revision, before);
+        ck_assert_int_lt(revision, 100000000000000);
+        before = revision;
+    }
+    cluster_kill(c, 2); /* a wiped member finds it with the same flags */
+    member_wipe(c, 2);
+    member_found(c, 2, 3);
+    put(c, 2, "k3", "x");
+    assert_value(c, 2, "k", 0, "new");
+    free(backup);
+    cluster_free(c);
+}
+END_TEST
+
+START_TEST(J07_members_restored_from_different_backups_refuse_each_other)
+{
+    struct cluster *c = up(3, 1);
+    char *backup;
+
+    cluster_stop(c, 0);
+    backup = backup_of(c, 0);
+    restore_one_of_three(c, backup, 2);
+    member_found(c, 0, 1);
+    put(c, 0, "later", "x");
+    cluster_stop(c, 0);
+    free(backup_of(c, 0)); /* to the same file */
+    restore_one_of_three(c, backup, 0);
+    restore_one_of_three(c, backup, 1);
+    for (size_t i = 0; i < 3; i++) {
+        wait_for_log(c, i, "not restored from the same backup");
+    }
+    cluster_kill(c, 2);
+    restore_one_of_three(c, backup, 2);
+    (void)assert_one_cluster(c);
+    free(backup);
+    cluster_free(c);
+}
+END_TEST
+
+/* It was restored for one address, and starts at another one. */
+START_TEST(single_member_takes_its_new_peer_url)
+{
+    struct cluster *c = up(3, 1);
+    const char *flags[] = {"--data-dir", cluster_data_dir(c, 0), NULL};
+    char output[4096], *backup;
+
+    cluster_stop(c, 0);
+    backup = backup_of(c, 0);
+    member_wipe(c, 0);
+    ck_assert_int_eq(restore(c, backup, 0, output, sizeof(output)), 0);
+    member_join_with(c, 1, 0, flags);
+    put(c, 1, "k2", "x");
+    (void)member_add(c, 1, 0, false); /* its old URL is free */
+    flags[1] = cluster_data_dir(c, 2);
+    member_join_with(c, 0, 2, flags);
+    members_wait(c, 1, 2);
     free(backup);
     cluster_free(c);
 }
@@ -373,14 +507,20 @@ END_TEST
 
 int main(void)
 {
-    Suite *s = suite_create("rescue");
-    TCase *tc = tcase_create("rescue");
+    Suite *s = suite_create("recovery");
+    TCase *tc = tcase_create("recovery");
 
     tcase_add_loop_test(tc,
                         J07_damaged_backup_and_a_start_after_it_are_rejected, 0,
                         (int)ARRAY_LENGTH(damages));
     tcase_add_test(tc,
                    J07_new_member_of_a_restored_cluster_has_the_restored_data);
+    tcase_add_test(
+        tc,
+        J07_same_backup_on_each_member_gives_one_cluster_with_new_revisions);
+    tcase_add_test(
+        tc, J07_members_restored_from_different_backups_refuse_each_other);
+    tcase_add_test(tc, single_member_takes_its_new_peer_url);
     tcase_add_test(tc, J07_leftover_wal_counts_as_existing_data);
     tcase_add_test(tc, J08_learner_starts_with_force_new_cluster);
     tcase_add_test(tc,

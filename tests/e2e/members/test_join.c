@@ -265,7 +265,7 @@ static bool is_known(struct cluster *c, size_t victim, uint64_t id)
     char text[64];
     bool known = false;
 
-    snprintf(text, sizeof(text), "link to %" PRIx64 " (", id);
+    snprintf(text, sizeof(text), "connected to member %" PRIx64, id);
     for (size_t i = 0; i < cluster_size(c); i++) {
         known = known || (i != victim && cluster_log_has(c, i, text));
     }

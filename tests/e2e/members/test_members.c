@@ -14,7 +14,7 @@
 #include "tests/e2e/lib/program.h"
 
 #define REMOVED_STATUS 3
-#define OTHER_STORE_STATUS 4
+#define OTHER_DATA_STATUS 4
 
 static const char heartbeat_ms[] = "30", election_ms[] = "250";
 
@@ -160,7 +160,7 @@ static struct cluster *up(size_t n, size_t n_founders)
         member_found(c, i, n_founders);
     }
     put(c, 0, "first", "1");
-    members_wait(c, 0, n_founders); /* all have published their store id */
+    members_wait(c, 0, n_founders); /* all have published their client URLs */
     return c;
 }
 
@@ -579,6 +579,31 @@ static void wait_for_log(struct cluster *c, size_t i, const char *text)
     }
 }
 
+/* Deployment tools rewrite them. The last list lacks this member. */
+START_TEST(initial_flags_count_only_at_the_first_start)
+{
+    struct cluster *c = up(2, 2);
+    uint64_t id = member_id(c, 1);
+    char *address = free_address();
+    char *url = mem_printf("http://%s", address);
+    const char *flags[] = {"--initial-cluster-token", "another",
+                           "--initial-advertise-peer-urls", url, NULL};
+    const char *list[] = {"--initial-cluster", "x=http://127.0.0.1:1", NULL};
+
+    cluster_kill(c, 1);
+    member_found_with(c, 1, 2, flags);
+    put(c, 1, "k", "v");
+    wait_for_log(c, 1, "if it has moved, run 'pawlctl member update");
+    cluster_kill(c, 1);
+    cluster_start_with(c, 1, list);
+    put(c, 1, "k", "w");
+    ck_assert_uint_eq(member_id(c, 1), id);
+    free(address);
+    free(url);
+    cluster_free(c);
+}
+END_TEST
+
 /* Its flags have no other member, so it founds a new cluster; the others
  * connect to it and it learns of the old one. */
 START_TEST(F06_wiped_sole_founding_member_stops)
@@ -593,12 +618,12 @@ START_TEST(F06_wiped_sole_founding_member_stops)
     cluster_kill(c, 0);
     member_wipe(c, 0);
     member_found(c, 0, 1);
-    ck_assert_int_eq(cluster_wait_exit(c, 0), OTHER_STORE_STATUS);
+    ck_assert_int_eq(cluster_wait_exit(c, 0), OTHER_DATA_STATUS);
     put(c, 1, "k", "v");
     cluster_kill(c, 1); /* each later start ends without their help */
     cluster_kill(c, 2);
     member_found(c, 0, 1);
-    ck_assert_int_eq(cluster_wait_exit(c, 0), OTHER_STORE_STATUS);
+    ck_assert_int_eq(cluster_wait_exit(c, 0), OTHER_DATA_STATUS);
     cluster_free(c);
 }
 END_TEST
@@ -627,7 +652,7 @@ START_TEST(F06_wiped_sole_founding_member_with_a_secret_stops_at_any_time)
     cluster_kill(c, 0);
     member_found_with(c, 0, 1, flags);
     member_join_with(c, 1, 1, flags);
-    ck_assert_int_eq(cluster_wait_exit(c, 0), OTHER_STORE_STATUS);
+    ck_assert_int_eq(cluster_wait_exit(c, 0), OTHER_DATA_STATUS);
     free(path);
     cluster_free(c);
 }
@@ -647,7 +672,7 @@ START_TEST(A15_wiped_member_waits_until_peers_are_reachable)
     }
     member_wipe(c, 2);
     member_found(c, 2, 3);
-    wait_for_log(c, 2, "waiting for the other founding members");
+    wait_for_log(c, 2, "waiting for all founding members");
     ck_assert(!cluster_status(c, 2, &s)); /* it has no member id yet */
     member_found(c, 0, 3);
     member_found(c, 1, 3);
@@ -684,12 +709,12 @@ START_TEST(J08_member_starts_with_force_new_cluster)
     member_found(c, 2, 3); /* without the flag */
     put(c, 2, "k3", "v3");
     members_wait(c, 2, 1);
-    /* The members that were left out learn of it when they start. */
-    member_found(c, 0, 3);
-    ck_assert_int_eq(cluster_wait_exit(c, 0), REMOVED_STATUS);
+    member_found(c, 0, 3); /* it was left out, and is of another cluster now */
+    wait_for_log(c, 0, status_text(ST_OTHER_CLUSTER));
+    cluster_kill(c, 0);
     member_wipe(c, 0);
     (void)member_add(c, 2, 0, false);
-    member_join(c, 0, 3);
+    member_found(c, 0, 3); /* its old flags will do */
     members_wait(c, 2, 2);
     assert_value(c, 0, "k3", "v3");
     free(founders);
@@ -785,6 +810,7 @@ int main(void)
     tcase_add_test(tc, C11_all_members_change_their_addresses_at_once);
     tcase_add_test(tc, C11_snapshot_is_sent_to_the_new_address);
     tcase_add_test(tc, F06_wiped_member_rejoins_as_a_learner_with_a_new_id);
+    tcase_add_test(tc, initial_flags_count_only_at_the_first_start);
     tcase_add_test(tc, F06_wiped_sole_founding_member_stops);
     tcase_add_test(
         tc, F06_wiped_sole_founding_member_with_a_secret_stops_at_any_time);

@@ -208,7 +208,7 @@ START_TEST(C11_member_removed_while_down_before_its_first_entry_stops)
 }
 END_TEST
 
-/* It goes on where it was, although its store is known by now. */
+/* It goes on where it was, although its key is known by now. */
 START_TEST(C11_member_without_entries_resumes_its_join)
 {
     struct cluster *c = up(2, 1);
@@ -226,7 +226,7 @@ END_TEST
 
 /* ---- without data -------------------------------------------------------- */
 
-/* No file is created, so each start asks. With the same flags it becomes the
+/* No log is created, so each start asks. With the same flags it becomes the
  * new member at its address, once there is one. */
 START_TEST(A15_removed_member_without_data_stops)
 {
@@ -250,8 +250,7 @@ END_TEST
 
 /* ---- members that were not removed --------------------------------------- */
 
-/* An operator's mistake with one member, which takes the others for removed,
- * is not to end a majority that works. */
+/* An operator's mistake with one member must not stop a majority that works. */
 START_TEST(C11_forced_new_cluster_does_not_stop_the_quorum)
 {
     struct cluster *c = up(3, 3);
@@ -266,43 +265,12 @@ START_TEST(C11_forced_new_cluster_does_not_stop_the_quorum)
         cluster_kill(
             c, i); /* there is an election, and it gets messages of both */
         member_found(c, i, 3);
-        wait_for_log(c, i, "this member was removed from the cluster");
+        wait_for_log(c, i, status_text(ST_OTHER_CLUSTER));
         put(c, 1 - i, "k");
         put(c, i, "k");
     }
     cluster_stop(c, 0);
     cluster_stop(c, 1);
-    free(founders);
-    cluster_free(c);
-}
-END_TEST
-
-/* Nor when that has no leader for long, and the other one has gone further: it
- * was given a new member. */
-START_TEST(C11_forced_new_cluster_does_not_stop_members_without_a_quorum)
-{
-    struct cluster *c = up(4, 3);
-    char *founders = members_list(c, 3, 0);
-    const char *flags[] = {"--initial-cluster", founders, "--force-new-cluster",
-                           NULL};
-    struct client *client = client_new(cluster_address(c, 1));
-    struct answer a;
-
-    cluster_kill(c, 2);
-    cluster_start_with(c, 2, flags);
-    put(c, 2, "alone");
-    (void)member_add(c, 2, 3, true);
-    put(c, 0, "k");
-    put(c, 1, "k");
-    cluster_kill(c, 0);
-    a = client_put(client, "k", "v", 0, NULL); /* longer than patience lasts */
-    ck_assert_int_ne(a.code, GRPC_OK);
-    answer_release(&a);
-    wait_for_log(c, 1, status_text(ST_FORCED_OUT));
-    member_found(c, 0, 3);
-    put(c, 0, "k");
-    put(c, 1, "k");
-    client_free(client);
     free(founders);
     cluster_free(c);
 }
@@ -323,8 +291,6 @@ int main(void)
     tcase_add_test(tc, C11_member_without_entries_resumes_its_join);
     tcase_add_test(tc, A15_removed_member_without_data_stops);
     tcase_add_test(tc, C11_forced_new_cluster_does_not_stop_the_quorum);
-    tcase_add_test(
-        tc, C11_forced_new_cluster_does_not_stop_members_without_a_quorum);
     suite_add_tcase(s, tc);
     return program_run(s);
 }

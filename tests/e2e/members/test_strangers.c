@@ -4,7 +4,6 @@
  */
 #include <event2/event.h>
 #include <inttypes.h>
-#include <sqlite3.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -27,35 +26,8 @@ static struct tls *own_key; /* of the attacker */
 /* ---- what it knows ------------------------------------------------------- */
 
 struct ids {
-    uint64_t cluster, from, to, store;
+    uint64_t cluster, from, to;
 };
-
-/* The store id that a member published. */
-static uint64_t store_of(struct cluster *c, uint64_t id)
-{
-    char *path = mem_printf("%s/state.db", cluster_data_dir(c, 0));
-    char *sql = mem_printf(
-        "SELECT store_id FROM members WHERE id = '%016" PRIx64 "'", id);
-    uint64_t store = 0;
-    sqlite3_stmt *row;
-    sqlite3 *db;
-
-    while (store == 0) { /* it is written a moment after it is applied */
-        ck_assert_int_eq(sqlite3_open_v2(path, &db, SQLITE_OPEN_READONLY, NULL),
-                         SQLITE_OK);
-        if (sqlite3_prepare_v2(db, sql, -1, &row, NULL) == SQLITE_OK &&
-            sqlite3_step(row) == SQLITE_ROW) {
-            store =
-                strtoull((const char *)sqlite3_column_text(row, 0), NULL, 16);
-        }
-        sqlite3_finalize(row);
-        sqlite3_close(db);
-        short_pause();
-    }
-    free(path);
-    free(sql);
-    return store;
-}
 
 static struct ids find_ids(struct cluster *c, size_t from, size_t to)
 {
@@ -65,7 +37,6 @@ static struct ids find_ids(struct cluster *c, size_t from, size_t to)
 
     ck_assert_msg(a.code == GRPC_OK, "%s", a.text);
     ids.cluster = a.range->header->cluster_id;
-    ids.store = store_of(c, ids.from);
     answer_release(&a);
     client_free(client);
     return ids;
@@ -148,7 +119,6 @@ static void pretend(const char *address, const struct ids *ids,
     hello.cluster = ids->cluster;
     hello.from = ids->from;
     hello.to = ids->to;
-    hello.store = ids->store;
     hello.version = 1;
     m.type = PAWL__PEER__V1__MESSAGE_TYPE__HEARTBEAT;
     m.from = ids->from;
@@ -344,7 +314,7 @@ END_TEST
 
 /* ---- a sole founding member ---------------------------------------------- */
 
-#define OTHER_STORE_STATUS 4
+#define OTHER_DATA_STATUS 4
 
 /* As a member of its former cluster would. */
 static enum status call_as_member(struct cluster *c, uint64_t cluster,
@@ -394,7 +364,7 @@ START_TEST(F06_sole_founder_believes_a_caller_only_before_it_serves_clients)
     cluster_start_with(c, 0, slow);
     wait_until(call_as_member(c, ids.cluster, ids.to) == ST_NOT_A_MEMBER,
                short_pause());
-    ck_assert_int_eq(cluster_wait_exit(c, 0), OTHER_STORE_STATUS);
+    ck_assert_int_eq(cluster_wait_exit(c, 0), OTHER_DATA_STATUS);
     cluster_free(c);
     network_free(net);
 }

@@ -369,7 +369,10 @@ END_TEST
 
 START_TEST(J4_new_member_decides_after_a_read_index)
 {
-    one_node.self.store_id = 5; /* the state is older than this directory */
+    static char *urls[] = {"http://127.0.0.1:1"};
+
+    one_node.self.client_urls = urls; /* the state does not have them yet */
+    one_node.self.n_client_urls = 1;
     expect_refused_after(&local_requests[_i], ENABLE);
 }
 END_TEST

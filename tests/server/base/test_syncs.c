@@ -16,7 +16,7 @@
 
 #include "server/base/files.h"
 #include "server/base/smallfile.h"
-#include "server/recovery/rescue.h"
+#include "server/recovery/restore.h"
 #include "server/snapshot/file.h"
 #include "server/state/changeset.h"
 #include "server/statedb/statedb.h"
@@ -298,11 +298,9 @@ END_TEST
  * backup. */
 START_TEST(G4_restored_data_directory_is_durable)
 {
-    struct options o = {.initial_advertise_peer_urls =
-                            (char *)"http://127.0.0.1:1",
-                        .initial_cluster_token = (char *)"token",
-                        .revision_step = 1};
-    char data[320], state[330], log[330];
+    struct member self = {.id = 1, .name = (char *)"n1"};
+    struct options o = {.founders = &self, .n_founders = 1, .member_id = 1};
+    char data[320], state[330], note[340];
     struct snapshot_header h = {0};
 
     make_copy(&h);
@@ -310,13 +308,13 @@ START_TEST(G4_restored_data_directory_is_durable)
     n_unsynced = 0;
     snprintf(data, sizeof(data), "%s/data", suite_directory());
     snprintf(state, sizeof(state), "%s/state.db", data);
-    snprintf(log, sizeof(log), "%s/raft.db", data);
+    snprintf(note, sizeof(note), "%s/first-start", data);
     o.data_dir = data;
     o.restore_from = copy_path;
     ck_assert_int_eq(files_make_directory(data), 0);
-    ck_assert_int_eq(rescue_restore(&o), 0);
+    restore_backup(&o);
     ck_assert_uint_eq(n_early, 0);
-    ck_assert(!is_unsynced(state) && !is_unsynced(log));
+    ck_assert(!is_unsynced(state) && !is_unsynced(note));
     ck_assert(!is_unsynced(data));
     ck_assert(!is_unsynced(suite_directory()));
 }

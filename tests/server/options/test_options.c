@@ -155,8 +155,6 @@ static const char *const bad[][6] = {
     {"--log-level", "loud", NULL},
     {"--disk-reserve", "a lot", NULL},
     /* A restore would ignore these. */
-    {"--restore-from=f",
-     "--initial-cluster=default=http://127.0.0.1:2380,b=http://h:2", NULL},
     {"--restore-from=f", "--initial-cluster=default=http://h:1", NULL},
     {"--restore-from=f", "--initial-cluster-state=existing", NULL},
     {"--restore-from=f", "--force-new-cluster", NULL},

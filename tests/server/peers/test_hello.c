@@ -30,9 +30,6 @@ static struct peers *peers;
 static struct node *node;
 static char address[40], other_url[48];
 static unsigned n_calls, n_messages;  /* that the other got */
-static raft_index received_commit;    /* with the last one */
-static raft_index their_commit;       /* as call() says, */
-static raft_term their_commit_term;   /* likewise */
 static enum status other_refuses;     /* ST_OK: nothing */
 static struct rpc_call *their_stream; /* that the other accepted last */
 static enum peers_refusal refused;
@@ -50,7 +47,6 @@ static void on_batch(struct rpc_call *c, const ProtobufCMessage *m)
     ck_assert_uint_eq(batch->hello->to, 2);
     n_calls++;
     n_messages += (unsigned)batch->n_messages;
-    received_commit = batch->hello->commit;
     hello.cluster = CLUSTER;
     hello.from = 2;
     if (other_refuses != ST_OK) {
@@ -203,8 +199,6 @@ static void setup(void)
     peers = peers_new(loop, &pc);
     peers_serve(peers, server);
     n_calls = n_messages = 0;
-    received_commit = UINT64_MAX;
-    their_commit = their_commit_term = 0;
     other_refuses = ST_OK;
     refused = 0;
 }
@@ -241,16 +235,6 @@ START_TEST(C11_member_without_a_leader_connects_and_learns_of_its_removal)
     until(refused != 0);
     ck_assert_int_eq(refused, PEERS_REMOVED);
     ck_assert_uint_eq(n_messages, 0);
-}
-END_TEST
-
-START_TEST(C11_a_later_refusal_says_that_its_sender_left_the_cluster)
-{
-    build_node(1);
-    other_refuses = ST_REMOVED;
-    until(refused == PEERS_REMOVED);
-    other_refuses = ST_FORCED_OUT;
-    until(refused == PEERS_FORCED_OUT);
 }
 END_TEST
 
@@ -389,8 +373,6 @@ static void call_saying(struct caller *x, raft_id from, uint64_t cluster,
     hello.version = 1;
     hello.peer_urls = &url;
     hello.n_peer_urls = 1;
-    hello.commit = their_commit;
-    hello.commit_term = their_commit_term;
     batch.hello = &hello;
     rpc_call_send(x->call, &batch.base);
 }
@@ -428,47 +410,6 @@ START_TEST(C11_removed_member_is_rejected_as_removed)
     assert_rejected(&x, ST_REMOVED);
     call(&x, 9, CLUSTER + 1);
     assert_rejected(&x, ST_OTHER_CLUSTER);
-}
-END_TEST
-
-/* Its log has all that ours had when we removed it, and knows nothing of that.
- */
-START_TEST(C11_member_whose_log_lacks_its_removal_was_not_removed)
-{
-    struct caller x;
-
-    build_node(1);
-    applier_load_removed(applier, 9);
-    their_commit = 1;
-    call(&x, 9, CLUSTER);
-    assert_rejected(&x, ST_FORCED_OUT);
-}
-END_TEST
-
-/* Nor has it to come as far as our last change of the members: a log that had
- * removed it would hold the same as ours up to there. */
-START_TEST(C11_member_with_another_committed_entry_was_not_removed)
-{
-    struct caller x;
-
-    build_node(2);
-    applier_load_removed(applier, 9);
-    their_commit = their_commit_term = 1;
-    call(&x, 9, CLUSTER);
-    assert_rejected(&x, ST_REMOVED);
-    their_commit_term = 2;
-    call(&x, 9, CLUSTER);
-    assert_rejected(&x, ST_FORCED_OUT);
-}
-END_TEST
-
-/* As one may that got a snapshot from after its removal, and nothing before. */
-START_TEST(C11_member_with_its_own_removal_sends_no_commit_index)
-{
-    build_node(1);
-    applier_load_removed(applier, 1);
-    until(n_calls == 1);
-    ck_assert_uint_eq(received_commit, 0);
 }
 END_TEST
 
@@ -555,16 +496,12 @@ int main(void)
 {
     const TTest *const tests[] = {
         C11_member_without_a_leader_connects_and_learns_of_its_removal,
-        C11_a_later_refusal_says_that_its_sender_left_the_cluster,
         C11_member_that_applied_nothing_connects_to_members_in_its_log,
         connected_member_gets_no_second_connection,
         member_is_connected_though_there_is_nothing_to_send,
         text_without_a_quorum_lists_the_unreachable_members,
         text_with_a_quorum_says_no_leader,
         C11_removed_member_is_rejected_as_removed,
-        C11_member_whose_log_lacks_its_removal_was_not_removed,
-        C11_member_with_another_committed_entry_was_not_removed,
-        C11_member_with_its_own_removal_sends_no_commit_index,
         C11_unlisted_member_is_informed_of_its_removal,
         C11_member_not_at_its_listed_address_is_tried_at_its_hello_address,
         C11_member_not_at_its_hello_address_is_tried_at_its_listed_address,

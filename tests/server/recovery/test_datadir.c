@@ -18,8 +18,10 @@
 #include "raft/store/salvage.h"
 #include "server/base/files.h"
 #include "server/base/smallfile.h"
+#include "server/recovery/force.h"
+#include "server/recovery/founding.h"
 #include "server/recovery/repairfile.h"
-#include "server/recovery/rescue.h"
+#include "server/recovery/restore.h"
 #include "tests/server/damaged_dir.h"
 #include "tests/server/faulty_vfs.h"
 #include "tests/server/state_machine.h"
@@ -95,12 +97,45 @@ static enum datadir_status repair_in(raft_term term)
     return repair_to(term, DAMAGED_DIR_ENTRIES);
 }
 
+/* The first half of --force-new-cluster, on the loaded directory. */
+static char *prepare_force(void)
+{
+    struct member self = {
+        .id = DAMAGED_DIR_SELF, .name = (char *)"m1", .peer_key = {1}};
+
+    return force_prepare(&dir, self);
+}
+
+/* As the next start does after a crash. */
+static void finish_force(void)
+{
+    datadir_release(&dir);
+    ck_assert_pstr_eq(force_finish(suite_directory()), NULL);
+    ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_OK);
+    ck_assert_uint_ne(dir.cluster_id, DAMAGED_DIR_CLUSTER);
+    ck_assert_uint_eq(dir.member_id, DAMAGED_DIR_SELF);
+}
+
+static void force(void)
+{
+    ck_assert_pstr_eq(prepare_force(), NULL);
+    finish_force();
+}
+
+static void assert_force_fails(const char *text)
+{
+    char *error = prepare_force();
+
+    ck_assert_ptr_nonnull(error);
+    ck_assert_ptr_nonnull(strstr(error, text));
+    free(error);
+}
+
 /* ---- whole ones ---------------------------------------------------------- */
 
 START_TEST(first_start_founds_and_the_next_finds_the_same)
 {
     ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_OK);
-    ck_assert(!dir.has_log);
     assert_log(1, 1);
     datadir_release(&dir);
     ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_OK);
@@ -119,40 +154,6 @@ START_TEST(F6_directory_that_cannot_be_looked_into_is_not_taken_for_empty)
     ck_assert_int_eq(datadir_look(&dir, path, NULL), DATADIR_FAILED);
     ck_assert_ptr_nonnull(strstr(dir.error, path));
     free(path);
-}
-END_TEST
-
-/* Its first start may have been one that joins: to go on would found a cluster
- * by its flags. */
-START_TEST(F6_log_that_was_never_begun_is_none)
-{
-    char *path = damaged_dir_path("raft.db");
-    sqlite3 *db;
-
-    ck_assert_int_eq(sqlite3_open(path, &db), SQLITE_OK);
-    ck_assert_int_eq(
-        sqlite3_exec(db, "PRAGMA journal_mode=WAL", NULL, NULL, NULL),
-        SQLITE_OK);
-    ck_assert_int_eq(sqlite3_close(db), SQLITE_OK);
-    ck_assert_int_eq(datadir_look(&dir, suite_directory(), NULL), DATADIR_OK);
-    ck_assert(!dir.has_log && !dir.has_state);
-    free(path);
-}
-END_TEST
-
-START_TEST(data_of_another_member_is_refused_if_the_flags_say_who)
-{
-    struct datadir_config config = damaged_dir_config();
-
-    damaged_dir_make();
-    config.member_id = 2;
-    ck_assert_int_eq(damaged_dir_start_with(&dir, &config), DATADIR_OK);
-    ck_assert_uint_eq(dir.member_id,
-                      DAMAGED_DIR_SELF); /* the file knows better */
-    datadir_release(&dir);
-    config.must_match = true;
-    ck_assert_int_eq(damaged_dir_start_with(&dir, &config), DATADIR_FAILED);
-    ck_assert_ptr_nonnull(strstr(dir.error, "belongs to another member"));
 }
 END_TEST
 
@@ -194,7 +195,6 @@ END_TEST
 
 START_TEST(F2_state_says_who_we_are_if_there_is_no_log)
 {
-    struct datadir_config config = damaged_dir_config();
     char *path;
 
     damaged_dir_make();
@@ -202,11 +202,6 @@ START_TEST(F2_state_says_who_we_are_if_there_is_no_log)
     ck_assert_int_eq(files_remove(path), 0);
     free(path);
     start_as_another_and_repair();
-    datadir_release(&dir);
-    /* --initial-cluster, left out for that start, is back. */
-    config.member_id = 2;
-    config.must_match = true;
-    ck_assert_int_eq(damaged_dir_start_with(&dir, &config), DATADIR_OK);
 }
 END_TEST
 
@@ -310,10 +305,10 @@ END_TEST
 
 START_TEST(interrupted_first_start_is_repeated)
 {
-    /* The second row: before anything was committed to raft.db. */
+    /* The second row: while it wrote its first log. */
     static const char *const states[][4] = {
         {"reserve", "lost+found", ".snapshot"},
-        {"reserve", "raft.db", "raft.db-wal", "raft.db-journal"}};
+        {FOUNDING_NOTE, "peerkey", "first-log.db", "first-log.db-wal"}};
 
     for (size_t i = 0; i < ARRAY_LENGTH(states); i++) {
         for (size_t k = 0; k < 4 && states[i][k] != NULL; k++) {
@@ -324,18 +319,6 @@ START_TEST(interrupted_first_start_is_repeated)
         datadir_release(&dir);
         suite_cleanup();
     }
-}
-END_TEST
-
-/* A founder may wait for the others for long. */
-START_TEST(data_that_came_while_a_new_member_waited_is_not_taken_over)
-{
-    const struct datadir_config config = damaged_dir_config();
-
-    ck_assert_int_eq(datadir_look(&dir, suite_directory(), NULL), DATADIR_OK);
-    damaged_dir_make();
-    ck_assert_int_eq(datadir_open(&dir, &config), DATADIR_FAILED);
-    ck_assert_ptr_nonnull(strstr(dir.error, "start it again"));
 }
 END_TEST
 
@@ -694,8 +677,8 @@ START_TEST(F2_log_that_cannot_be_written_is_no_obstacle_to_force)
     damaged_dir_make();
     damaged_dir_wear("raft.db", "entry");
     config.force = true;
-    ck_assert_int_eq(damaged_dir_start_with(&dir, &config), DATADIR_DAMAGED);
-    ck_assert_int_eq(repair_in(2), DATADIR_OK);
+    ck_assert_int_eq(damaged_dir_start_with(&dir, &config), DATADIR_OK);
+    force();
     assert_log(DAMAGED_DIR_ENTRIES + 2, 3);
 }
 END_TEST
@@ -908,15 +891,33 @@ START_TEST(force_drops_the_vow_and_the_ballot_of_before)
     write_note("vow", "pawl-vow-1", 40, 1000);
     config.force = true;
     ck_assert_int_eq(damaged_dir_start_with(&dir, &config), DATADIR_OK);
+    force();
     assert_log(DAMAGED_DIR_ENTRIES + 2, 3);
     ck_assert_uint_eq(dir.log.hard_state.commit, DAMAGED_DIR_ENTRIES + 2);
     ck_assert(!dir.vow.held && !damaged_dir_exists("vow"));
     ck_assert_uint_eq(dir.ballot.term, 3);
+}
+END_TEST
+
+/* Before the file forced.next, and after all steps but its renaming. */
+START_TEST(J08_interrupted_force_changes_nothing_or_is_finished)
+{
+    char *note = damaged_dir_path("forced.next");
+
+    damaged_dir_make();
+    ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_OK);
+    ck_assert_pstr_eq(prepare_force(), NULL);
     datadir_release(&dir);
-    config.force = false;
-    ck_assert_int_eq(damaged_dir_start_with(&dir, &config), DATADIR_OK);
+    ck_assert_int_eq(files_remove(note), 0);
+    ck_assert_pstr_eq(force_finish(suite_directory()), NULL);
+    ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_OK);
+    ck_assert_uint_eq(dir.cluster_id, DAMAGED_DIR_CLUSTER);
+    assert_log(DAMAGED_DIR_ENTRIES, 2);
+    force();
+    rename_here("forced", "forced.next");
+    finish_force();
     assert_log(DAMAGED_DIR_ENTRIES + 2, 3);
-    ck_assert(!dir.vow.held);
+    free(note);
 }
 END_TEST
 
@@ -961,6 +962,7 @@ START_TEST(J08_forced_member_is_alone_with_a_state_that_its_log_does_not_know)
 
         install_state(states[i]);
         ck_assert_int_eq(damaged_dir_start_with(&dir, &config), DATADIR_OK);
+        force();
         ck_assert_uint_eq(applier_index(dir.applier), states[i]);
         start = datadir_start(&dir);
         r = raft_new(&rc, &start);
@@ -1033,22 +1035,21 @@ START_TEST(J08_member_whose_log_removes_it_is_not_forced)
     datadir_release(&dir);
     raft_mem_free(data);
     config.force = true;
-    ck_assert_int_eq(damaged_dir_start_with(&dir, &config), DATADIR_FAILED);
-    ck_assert_ptr_nonnull(strstr(dir.error, "--restore-from"));
+    ck_assert_int_eq(damaged_dir_start_with(&dir, &config), DATADIR_OK);
+    assert_force_fails("--restore-from");
 }
 END_TEST
 
 START_TEST(force_needs_entries)
 {
-    struct datadir_config config = damaged_dir_config();
+    const struct store_options ids = {.cluster_id = 1, .member_id = 1};
 
-    config.joined = true; /* by a cluster that gave it nothing yet */
-    ck_assert_int_eq(damaged_dir_start_with(&dir, &config), DATADIR_OK);
-    ck_assert(datadir_knows_nobody(&dir));
-    datadir_release(&dir);
-    config.force = true;
-    ck_assert_int_eq(damaged_dir_start_with(&dir, &config), DATADIR_FAILED);
-    ck_assert_ptr_nonnull(strstr(dir.error, "contains no data"));
+    ck_assert_ptr_null(founding_write_log(suite_directory(), ids,
+                                          &(struct raft_start){0},
+                                          &(struct founding){0}));
+    ck_assert_ptr_null(founding_use_log(suite_directory()));
+    ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_OK);
+    assert_force_fails("contains no data");
 }
 END_TEST
 
@@ -1074,89 +1075,42 @@ static void make_backup(void)
     remove_files_of_member();
 }
 
-static void restore_backup(void)
+static void restore(void)
 {
-    struct options o = {.initial_advertise_peer_urls =
-                            (char *)"http://127.0.0.1:1",
-                        .initial_cluster_token = (char *)"token"};
+    struct member self = {.id = 9, .name = (char *)"m9"};
+    struct options o = {.founders = &self, .n_founders = 1, .member_id = 9};
 
     o.data_dir = mem_strdup(suite_directory());
     o.restore_from = damaged_dir_path(".backup.db");
-    ck_assert_int_eq(rescue_restore(&o), 0);
+    restore_backup(&o);
     free(o.data_dir);
     free(o.restore_from);
 }
-
-static int64_t revision_after_restore(void)
-{
-    int64_t revision;
-
-    remove_files_of_member();
-    restore_backup();
-    ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_OK);
-    revision = kv_revision(applier_kv(dir.applier));
-    datadir_release(&dir);
-    return revision;
-}
-
-/* The second backup is taken from the restored cluster. */
-START_TEST(J07_each_restore_raises_the_revision_within_14_digits)
-{
-    int64_t revisions[4];
-
-    make_backup();
-    revisions[0] = revision_after_restore();
-    rename_here(".backup.db", ".older.db");
-    rename_here("state.db", ".backup.db");
-    revisions[1] = revision_after_restore();
-    revisions[2] = revision_after_restore();
-    rename_here(".older.db", ".backup.db");
-    revisions[3] = revision_after_restore();
-    for (size_t i = 1; i < ARRAY_LENGTH(revisions); i++) {
-        ck_assert_int_gt(revisions[i], revisions[i - 1]);
-    }
-    ck_assert_int_lt(revisions[3], 100000000000000);
-}
-END_TEST
 
 START_TEST(revision_of_the_clock_has_14_digits_in_2088)
 {
     const struct timespec january_2088 = {.tv_sec = 3723753600};
 
-    ck_assert_int_lt(rescue_clock_revision(january_2088), 100000000000000);
+    ck_assert_int_lt(founding_clock_revision(january_2088), 100000000000000);
 }
 END_TEST
 
 /* Until its last step, whatever the one before has done. */
 START_TEST(interrupted_restore_is_refused_until_it_is_repeated)
 {
+    struct restored r = {0};
+
     make_backup();
-    restore_backup();
+    restore();
     rename_here("state.db", "restoring.db");
     ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_FAILED);
     ck_assert_ptr_nonnull(strstr(dir.error, "--restore-from"));
     ck_assert_ptr_nonnull(strstr(dir.error, "restoring.db"));
     datadir_release(&dir);
-    restore_backup();
-    ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_OK);
-    ck_assert_uint_ne(dir.member_id, DAMAGED_DIR_SELF);
-    ck_assert_uint_eq(applier_index(dir.applier), 1);
-}
-END_TEST
-
-/* Its log says that it is alone; its flags know it by another id, and would
- * have it ask itself. */
-START_TEST(F2_restored_member_that_loses_its_state_waits_for_nobody)
-{
-    struct datadir_config config = damaged_dir_config();
-
-    config.n_founders = 1;
-    make_backup();
-    restore_backup();
-    damaged_dir_sql_in("state.db", "DELETE FROM raft");
-    ck_assert_int_eq(damaged_dir_start_with(&dir, &config), DATADIR_DAMAGED);
-    ck_assert_ptr_null(datadir_repair_begin(&dir));
-    ck_assert(dir.is_alone);
+    restore();
+    ck_assert_pstr_eq(restored_read(&r, suite_directory()), NULL);
+    ck_assert_uint_eq(r.member_id, 9);
+    restored_release(&r);
 }
 END_TEST
 
@@ -1187,8 +1141,6 @@ int main(void)
     const TTest *const tests[] = {
         first_start_founds_and_the_next_finds_the_same,
         F6_directory_that_cannot_be_looked_into_is_not_taken_for_empty,
-        F6_log_that_was_never_begun_is_none,
-        data_of_another_member_is_refused_if_the_flags_say_who,
         F2_state_says_who_we_are_if_the_log_does_not,
         F2_ids_come_from_the_ballot_if_both_databases_are_damaged,
         F2_state_says_who_we_are_if_there_is_no_log,
@@ -1198,7 +1150,6 @@ int main(void)
         data_of_etcd_is_refused_and_named,
         files_of_other_programs_are_no_obstacle,
         interrupted_first_start_is_repeated,
-        data_that_came_while_a_new_member_waited_is_not_taken_over,
         F11_state_that_was_noted_as_diverged_is_set_aside,
         F2_state_that_is_no_database_is_set_aside,
         F2_state_without_its_row_for_the_log_is_set_aside,
@@ -1229,10 +1180,9 @@ int main(void)
         J08_force_leaves_a_log_alone_that_it_cannot_go_on_with,
         J08_member_whose_log_removes_it_is_not_forced,
         force_needs_entries,
-        J07_each_restore_raises_the_revision_within_14_digits,
+        J08_interrupted_force_changes_nothing_or_is_finished,
         revision_of_the_clock_has_14_digits_in_2088,
         interrupted_restore_is_refused_until_it_is_repeated,
-        F2_restored_member_that_loses_its_state_waits_for_nobody,
         notes_that_were_cut_off_are_tidied_away,
     };
 

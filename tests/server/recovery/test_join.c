@@ -1,83 +1,77 @@
 /*
- * test_join.c - when a founder without data founds, and who a member is that
- * knows nobody: the questions go over real sockets to servers of our making.
+ * test_join.c - which member a server becomes at its first start. Its requests
+ * go over sockets to two servers whose responses the test sets.
  */
 #include <check.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
-#include "peer.pb-c.h"
+#include "proto/base/bytes.h"
 #include "server/base/logger.h"
 #include "server/recovery/join.h"
+#include "server/state/membership.h"
 #include "tests/server/suite.h"
 
-#define OTHERS 6
-#define STORE 99
 #define CLUSTER 7
+#define OTHER_CLUSTER (UINT64_C(1) << 40)
+#define OWN_KEY 0xee
 
-/* Another founder. */
 struct other {
     struct rpc_server *server;
-    int port;
-    unsigned asked, asked_to_replace;
-    bool has_data;     /* and knows us, as knows[0]; 0: not */
-    uint64_t knows[2]; /* member, store */
-    char *knows_url;   /* where that is called; NULL: not told */
-    uint64_t cluster;  /* 0: the asker's */
-    bool says_removed; /* of whoever asks by an id */
-    bool lags;         /* and has nobody to ask for what is certain */
+    raft_id id;
+    bool is_up, has_data, reports_removal;
+    uint64_t cluster;
+    uint8_t key;    /* each byte of its own; with data: of that of member */
+    raft_id member; /* with data: it has the caller's URL */
+    unsigned n_asked, n_rejoins;
+    void (*after)(struct other *o); /* each response; may be NULL */
 };
 
-struct world {
-    struct event_base *base;
-    struct rpc_loop *loop;
-    struct event *timer;
-    struct other others[OTHERS];
-    struct options options;
-    struct member founders[OTHERS + 1];
-    char urls[OTHERS + 1][40], *lists[OTHERS + 1];
-    char names[OTHERS + 1][4];
-};
+static struct event_base *base;
+static struct rpc_loop *loop;
+static struct event *timer;
+static struct other others[2];
+static struct member founders[3];
+static char *urls[3];
+static struct founding entries; /* of the others' logs */
+static struct identify identify;
+static struct join_config config;
+static struct joiner *joiner;
+static struct join_result result;
 
 static void on_identify(struct rpc_call *c, const ProtobufCMessage *m)
 {
     Pawl__Peer__V1__IdentifyResponse rs =
         PAWL__PEER__V1__IDENTIFY_RESPONSE__INIT;
-
-    const Pawl__Peer__V1__IdentifyRequest *rq =
-        (const Pawl__Peer__V1__IdentifyRequest *)m;
+    Pawl__Command__V1__Member listed = PAWL__COMMAND__V1__MEMBER__INIT;
+    Pawl__Command__V1__Member *list = &listed;
+    ProtobufCBinaryData entry = bytes_of(slice_of_buffer(&entries.entries[0]));
     struct other *o = rpc_call_service(c);
-    Pawl__Command__V1__Member known = PAWL__COMMAND__V1__MEMBER__INIT;
-    Pawl__Command__V1__Member *list = &known;
+    uint8_t key[PEER_KEY_BYTES];
 
-    o->asked++;
-    o->asked_to_replace += rq->rejoin ? 1 : 0;
-    if (o->lags && rq->cluster == 0) {
-        rpc_call_fail(c, ST_NO_LEADER);
+    o->n_asked++;
+    o->n_rejoins +=
+        ((const Pawl__Peer__V1__IdentifyRequest *)m)->rejoin ? 1 : 0;
+    if (!o->is_up) {
+        rpc_call_fail(c, ST_NOT_CAUGHT_UP);
         return;
     }
+    memset(key, o->key, sizeof(key));
+    rs.key = (ProtobufCBinaryData){o->key != 0 ? sizeof(key) : 0, key};
+    rs.cluster = o->cluster;
+    rs.member = o->has_data ? o->member : o->id;
     rs.has_data = o->has_data;
-    rs.cluster = o->has_data ? CLUSTER : 0;
-    rs.cluster = o->cluster != 0 ? o->cluster : rs.cluster;
-    rs.removed = o->says_removed && rq->member != 0;
-    if (o->knows_url != NULL) {
-        known.id = o->knows[0];
-        known.peer_urls = &o->knows_url;
-        known.n_peer_urls = 1;
-        rs.members = &list;
-        rs.n_members = 1;
-    }
-    rs.member = o->knows[0];
-    rs.store = o->knows[1];
+    rs.removed = o->reports_removal;
+    listed.id = o->member;
+    listed.peer_key = rs.key;
+    rs.members = &list;
+    rs.founding = &entry;
+    rs.n_members = rs.n_founding = o->has_data && o->member != 0;
     rpc_call_reply(c, &rs.base);
+    if (o->after != NULL) {
+        o->after(o);
+    }
 }
-
-static const struct rpc_method methods[] = {{
-    .path = "/pawl.peer.v1.Peer/Identify",
-    .request = &pawl__peer__v1__identify_request__descriptor,
-    .on_message = on_identify,
-}};
 
 static void on_time(evutil_socket_t fd, short what, void *arg)
 {
@@ -86,373 +80,248 @@ static void on_time(evutil_socket_t fd, short what, void *arg)
     (void)arg;
 }
 
-static void describe(struct world *w, size_t i, int port)
+/* The server under test is the founding member with that id, of 1 to 3. */
+static void prepare(raft_id self)
 {
-    snprintf(w->names[i], sizeof(w->names[i]), "m%zu", i);
-    snprintf(w->urls[i], sizeof(w->urls[i]), "http://127.0.0.1:%d", port);
-    w->lists[i] = w->urls[i];
-    w->founders[i] = (struct member){.id = i + 1,
-                                     .name = w->names[i],
-                                     .peer_urls = &w->lists[i],
-                                     .n_peer_urls = 1};
-}
-
-static void world_init(struct world *w, size_t n_founders)
-{
+    static const struct rpc_method method = {
+        .path = "/pawl.peer.v1.Peer/Identify",
+        .request = &pawl__peer__v1__identify_request__descriptor,
+        .on_message = on_identify};
+    static char names[3][3] = {"n1", "n2", "n3"};
     const struct timeval step = {.tv_usec = 5000};
     struct rpc_limits limits;
+    struct other *o = others;
 
-    *w = (struct world){.base = event_base_new()};
-    w->loop = rpc_loop_new(w->base);
-    w->timer = event_new(w->base, -1, EV_PERSIST, on_time, NULL);
-    event_add(w->timer, &step);
+    base = event_base_new();
+    loop = rpc_loop_new(base);
+    timer = event_new(base, -1, EV_PERSIST, on_time, NULL);
+    event_add(timer, &step);
     rpc_limits_defaults(&limits);
-    describe(w, 0, 1); /* nobody calls there */
-    for (size_t i = 0; i < OTHERS; i++) {
-        w->others[i].server = rpc_server_new(w->loop, &limits);
-        ck_assert_int_eq(rpc_server_listen(w->others[i].server, "127.0.0.1:0",
-                                           &w->others[i].port),
-                         0);
-        describe(w, i + 1, w->others[i].port);
+    for (raft_id id = 1; id <= 3; id++) {
+        int port = 1;
+
+        if (id != self) {
+            *o = (struct other){.server = rpc_server_new(loop, &limits),
+                                .id = id,
+                                .is_up = true,
+                                .cluster = CLUSTER,
+                                .key = (uint8_t)id};
+            rpc_server_add(o->server, &method, 1, o);
+            ck_assert_int_eq(rpc_server_listen(o->server, "127.0.0.1:0", &port),
+                             0);
+            o++;
+        }
+        urls[id - 1] = mem_printf("http://127.0.0.1:%d", port);
+        founders[id - 1] = (struct member){.id = id,
+                                           .name = names[id - 1],
+                                           .peer_urls = &urls[id - 1],
+                                           .n_peer_urls = 1};
     }
-    w->options.name = w->names[0];
-    w->options.initial_advertise_peer_urls = w->urls[0];
-    w->options.founders = w->founders;
-    w->options.n_founders = n_founders;
-    w->options.cluster_id = CLUSTER;
-    w->options.member_id = 1;
+    config = (struct join_config){.loop = loop,
+                                  .identify = &identify,
+                                  .servers = founders,
+                                  .n_servers = 3,
+                                  .cluster_id = CLUSTER,
+                                  .self = founders[self - 1],
+                                  .is_founder = true};
+    memset(config.self.peer_key, OWN_KEY, PEER_KEY_BYTES);
+    founding_make(&entries, &config.self, 1, 0);
 }
 
-static void world_release(struct world *w)
+static void setup(void)
 {
-    for (size_t i = 0; i < OTHERS; i++) {
-        rpc_server_free(w->others[i].server);
-    }
-    event_free(w->timer);
-    rpc_loop_free(w->loop);
-    event_base_free(w->base);
+    joiner = NULL;
+    result = (struct join_result){0};
 }
 
-static void begin_to_answer(struct other *o)
+static void teardown(void)
 {
-    rpc_server_add(o->server, methods, 1, o);
+    joiner_free(joiner);
+    join_result_release(&result);
+    founding_release(&entries);
+    for (size_t i = 0; i < 3; i++) {
+        free(urls[i]);
+    }
+    rpc_server_free(others[0].server);
+    rpc_server_free(others[1].server);
+    event_free(timer);
+    rpc_loop_free(loop);
+    event_base_free(base);
 }
 
-static enum join_outcome turn(struct world *w, struct joiner *j,
-                              struct join_result *r)
+/* JOIN_WAITING: it has judged three rounds, and asks again. */
+static enum join_outcome run(void)
 {
-    rpc_loop_flush(w->loop);
-    event_base_loop(w->base, EVLOOP_ONCE);
-    return joiner_step(j, r);
-}
+    unsigned until = others[0].n_asked + 4;
+    enum join_outcome outcome = JOIN_WAITING;
 
-/* One of the others may be all that is left of a majority which knows that this
- * one had data: it must have been asked. */
-START_TEST(F6_a_founder_waits_until_who_may_know_it_has_answered)
-{
-    enum join_outcome outcome = JOIN_UNDECIDED;
-    struct join_result r;
-    struct world w;
-    struct joiner *j;
-
-    world_init(&w, 3);
-    begin_to_answer(&w.others[0]);
-    j = joiner_new(w.loop, &w.options, 0, NULL);
-    while (w.others[0].asked < 3 && outcome == JOIN_UNDECIDED) {
-        outcome = turn(&w, j, &r);
+    joiner = joiner != NULL ? joiner : joiner_new(&config);
+    while (outcome == JOIN_WAITING && others[0].n_asked < until) {
+        rpc_loop_flush(loop);
+        event_base_loop(base, EVLOOP_ONCE);
+        outcome = joiner_step(joiner, &result);
     }
-    ck_assert_int_eq(outcome, JOIN_UNDECIDED);
-    begin_to_answer(&w.others[1]);
-    while (outcome == JOIN_UNDECIDED) {
-        outcome = turn(&w, j, &r);
-    }
-    ck_assert_int_eq(outcome, JOIN_FOUND);
-    ck_assert_uint_eq(r.member_id, 1);
-    ck_assert_uint_ge(w.others[1].asked, 1);
-    joiner_free(j);
-    world_release(&w);
-}
-END_TEST
-
-static const struct {
-    size_t n_founders, knowing, empty;
-    bool founds;
-} answers[] = {
-    {2, 0, 1, true},  {2, 1, 0, true},                    /* both run */
-    {3, 0, 2, true},  {3, 1, 0, false}, {3, 1, 1, true},  /* nobody was wiped */
-    {4, 0, 2, true},  {4, 1, 0, false}, {4, 1, 1, true},  /* two are at least */
-    {5, 3, 0, true},  {5, 2, 0, false}, {5, 2, 1, false}, /* one may be wiped,
-                                                           */
-    {5, 0, 3, false}, {5, 0, 4, true},  {5, 1, 3, true}, /* any that is empty */
-    {6, 2, 1, false}, {6, 3, 0, true},  {6, 0, 3, false}, /* likewise */
-    {6, 0, 4, true},  {6, 2, 2, true},  {7, 4, 0, true},  {7, 3, 2, false},
-    {7, 3, 3, true}, /* two may be */
-    {7, 0, 5, false}, {7, 0, 6, true},
-};
-
-static bool is_founded(size_t n_founders, size_t knowing, size_t empty)
-{
-    enum join_outcome outcome = JOIN_UNDECIDED;
-    size_t n = knowing + empty;
-    struct join_result r;
-    struct world w;
-    struct joiner *j;
-
-    world_init(&w, n_founders);
-    for (size_t i = 0; i < n; i++) {
-        w.others[i].has_data = i < knowing;
-        begin_to_answer(&w.others[i]);
-    }
-    j = joiner_new(w.loop, &w.options, 0, NULL);
-    while (w.others[n - 1].asked < 2 && outcome == JOIN_UNDECIDED) {
-        outcome = turn(&w, j, &r);
-    }
-    joiner_free(j);
-    world_release(&w);
-    return outcome == JOIN_FOUND;
-}
-
-/* Who has no data may have lost it, as the asker, and with it what it knew. */
-START_TEST(F6_an_empty_founder_is_no_witness)
-{
-    for (size_t i = 0; i < sizeof(answers) / sizeof(answers[0]); i++) {
-        ck_assert_msg(is_founded(answers[i].n_founders, answers[i].knowing,
-                                 answers[i].empty) == answers[i].founds,
-                      "%zu founders, %zu know, %zu are empty",
-                      answers[i].n_founders, answers[i].knowing,
-                      answers[i].empty);
-    }
-}
-END_TEST
-
-/* At two addresses: it counts once. */
-START_TEST(F6_a_founder_with_two_addresses_is_one_witness)
-{
-    enum join_outcome outcome = JOIN_UNDECIDED;
-    char *both[2];
-    struct join_result r;
-    struct world w;
-    struct joiner *j;
-
-    world_init(&w, 3);
-    both[0] = w.urls[1];
-    both[1] = w.urls[3];
-    w.founders[1].peer_urls = both;
-    w.founders[1].n_peer_urls = 2;
-    begin_to_answer(&w.others[0]);
-    begin_to_answer(&w.others[2]);
-    j = joiner_new(w.loop, &w.options, 0, NULL);
-    while (w.others[0].asked < 3 && outcome == JOIN_UNDECIDED) {
-        outcome = turn(&w, j, &r);
-    }
-    ck_assert_int_eq(outcome, JOIN_UNDECIDED);
-    joiner_free(j);
-    world_release(&w);
-}
-END_TEST
-
-/* One that was started again before it got anything asks whom to call; the
- * others know its store by then, which is the one that it has. */
-START_TEST(F6_who_joined_and_knows_nobody_is_not_taken_for_wiped)
-{
-    enum join_outcome outcome = JOIN_UNDECIDED;
-    struct join_result r;
-    struct world w;
-    struct joiner *j;
-
-    world_init(&w, 3);
-    w.others[0].has_data = true;
-    w.others[0].knows[0] = 5;
-    w.others[0].knows[1] = STORE;
-    begin_to_answer(&w.others[0]);
-    j = joiner_new(w.loop, &w.options, 5, NULL);
-    while (w.others[0].asked_to_replace == 0 && outcome == JOIN_UNDECIDED) {
-        outcome = turn(&w, j, &r);
-    }
-    ck_assert_int_eq(outcome, JOIN_JOINED);
-    ck_assert_uint_eq(r.member_id, 5);
-    ck_assert_uint_eq(w.others[0].asked_to_replace, 0);
-    members_release(&r.members);
-    joiner_free(j);
-    world_release(&w);
-}
-END_TEST
-
-/* ---- who was removed ------------------------------------------------------
- */
-
-/* What comes of it, when the first two others answer. */
-static enum join_outcome decide(struct world *w, uint64_t past_id,
-                                struct join_result *r)
-{
-    struct joiner *j = joiner_new(w->loop, &w->options, past_id, NULL);
-    enum join_outcome outcome = JOIN_UNDECIDED;
-
-    for (size_t i = 0; i < 2; i++) {
-        begin_to_answer(&w->others[i]);
-    }
-    while (outcome == JOIN_UNDECIDED && w->others[0].asked_to_replace == 0 &&
-           w->others[1].asked_to_replace == 0) {
-        outcome = turn(w, j, r);
-    }
-    joiner_free(j);
     return outcome;
 }
 
-/* Whoever answers first: one that lags still has it, and knows its store. */
-START_TEST(C11_a_wiped_founder_hears_of_its_removal_from_who_knows)
+static void give_data(struct other *o, raft_id member, uint8_t key)
 {
-    for (size_t i = 0; i < 2; i++) {
-        struct join_result r;
-        struct world w;
+    o->has_data = true;
+    o->member = member;
+    o->key = key;
+}
 
-        world_init(&w, 3);
-        w.others[i].has_data = true;
-        w.others[i].knows[0] = 1;
-        w.others[i].knows[1] = 5;
-        w.others[1 - i].has_data = true;
-        w.others[1 - i].says_removed = true;
-        ck_assert_int_eq(decide(&w, 0, &r), JOIN_REMOVED);
-        world_release(&w);
+static void assert_text(const char *part)
+{
+    ck_assert_msg(strstr(result.text, part) != NULL, "%s", result.text);
+}
+
+/* ---- founding ------------------------------------------------------------ */
+
+START_TEST(F6_cluster_is_created_when_all_have_responded_and_has_their_keys)
+{
+    const struct buffer *entry = &result.founding.entries[0];
+    const uint8_t keys[] = {OWN_KEY, 2, 3};
+    struct members ms = {0};
+    struct raft_configuration c;
+    struct arena arena;
+
+    prepare(1);
+    others[1].is_up = false;
+    ck_assert_int_eq(run(), JOIN_WAITING);
+    assert_text("founding members: 1 of 2 reachable; n3 (127.0.0.1:");
+    others[1].is_up = true;
+    ck_assert_int_eq(run(), JOIN_DONE);
+    ck_assert(raft_configuration_decode(&c, entry->data, entry->size));
+    arena_init(&arena);
+    members_update(&ms, &c, members_decode(&c, &arena));
+    ck_assert_uint_eq(ms.n, 3);
+    for (size_t i = 0; i < 3; i++) {
+        ck_assert_uint_eq(ms.list[i].peer_key[0], keys[i]);
+    }
+    arena_release(&arena);
+    members_release(&ms);
+    raft_configuration_release(&c);
+}
+END_TEST
+
+START_TEST(F6_only_the_lowest_id_creates_and_the_others_copy_its_entry)
+{
+    prepare(2);
+    ck_assert_int_eq(run(), JOIN_WAITING);
+    assert_text("waiting for founding member n1");
+    others[0].is_up = false; /* any member that has the entry will do */
+    give_data(&others[1], 2, OWN_KEY);
+    ck_assert_int_eq(run(), JOIN_DONE);
+    ck_assert_uint_eq(result.member_id, 2);
+    ck_assert(slice_equal(slice_of_buffer(&result.founding.entries[0]),
+                          slice_of_buffer(&entries.entries[0])));
+}
+END_TEST
+
+static void wipe(struct other *o)
+{
+    o->key++;
+}
+
+/* Between two responses it may have had data, and passed that on. */
+START_TEST(F6_cluster_is_not_created_while_a_key_changes)
+{
+    prepare(1);
+    others[1].after = wipe;
+    ck_assert_int_eq(run(), JOIN_WAITING);
+}
+END_TEST
+
+/* The creator sends its entry, loses its data, and asks again. */
+static void create_again(struct other *o)
+{
+    o->has_data = false;
+    o->after = NULL;
+    identify.n_creates++;
+}
+
+START_TEST(F6_entry_that_was_under_way_when_the_creator_asked_is_not_used)
+{
+    prepare(2);
+    give_data(&others[0], 2, OWN_KEY);
+    others[0].after = create_again;
+    ck_assert_int_eq(run(), JOIN_WAITING);
+}
+END_TEST
+
+START_TEST(J7_members_restored_from_different_backups_found_no_cluster)
+{
+    prepare(1);
+    config.restored_revision = 5;
+    others[1].cluster = membership_recovered_id(CLUSTER, 2);
+    ck_assert_int_eq(run(), JOIN_WAITING);
+    assert_text("not restored from the same backup");
+    others[1].cluster = CLUSTER; /* of an earlier restore of the same one */
+    give_data(&others[1], 1, 9);
+    ck_assert_int_eq(run(), JOIN_WAITING);
+    assert_text("runs with other data");
+}
+END_TEST
+
+/* ---- a cluster that exists ----------------------------------------------- */
+
+/* The first founding member, and a later one; also after a recovery. */
+START_TEST(F6_wiped_founding_member_gets_a_new_id)
+{
+    for (raft_id self = 1; self <= 2; self++) {
+        prepare(self);
+        give_data(&others[0], self, 9);
+        others[0].cluster =
+            self == 1 ? CLUSTER : membership_recovered_id(CLUSTER, 2);
+        ck_assert_int_eq(run(), JOIN_WAITING);
+        ck_assert_uint_gt(others[0].n_rejoins, 0);
+        give_data(&others[0], 12, 0);
+        ck_assert_int_eq(run(), JOIN_DONE);
+        ck_assert_uint_eq(result.member_id, 12);
+        ck_assert_uint_eq(result.cluster_id, others[0].cluster);
+        if (self == 1) {
+            teardown();
+            setup();
+        }
     }
 }
 END_TEST
 
-/* The operator has added one there since, and changed no flag. */
-START_TEST(C11_a_removed_founder_is_the_new_member_at_its_address)
+START_TEST(C11_removal_counts_though_another_member_lags)
 {
-    for (size_t i = 0; i < 2; i++) {
-        struct join_result r;
-        struct world w;
-
-        world_init(&w, 3);
-        w.others[i].has_data = true;
-        w.others[i].knows[0] = 1;
-        w.others[i].knows[1] = 5;
-        w.others[i].lags = true;
-        w.others[1 - i].has_data = true;
-        w.others[1 - i].knows[0] = 12;
-        w.others[1 - i].says_removed = true;
-        ck_assert_int_eq(decide(&w, 0, &r), JOIN_JOINED);
-        ck_assert_uint_eq(r.member_id, 12);
-        members_release(&r.members);
-        world_release(&w);
-    }
+    prepare(1);
+    give_data(&others[0], 0, 0);
+    others[0].reports_removal = true;
+    give_data(&others[1], 1, OWN_KEY);
+    ck_assert_int_eq(run(), JOIN_REMOVED);
 }
 END_TEST
 
-START_TEST(A15_what_another_cluster_removed_does_not_count)
+START_TEST(A15_removal_from_another_cluster_does_not_count)
 {
-    for (size_t i = 0; i < 2; i++) {
-        struct join_result r;
-        struct world w;
-
-        world_init(&w, 3);
-        w.others[i].has_data = true;
-        w.others[i].knows[0] = 1;
-        w.others[1 - i].has_data = true;
-        w.others[1 - i].cluster = CLUSTER + 1;
-        w.others[1 - i].says_removed = true;
-        ck_assert_int_eq(decide(&w, 0, &r), JOIN_FOUND);
-        world_release(&w);
-    }
-}
-END_TEST
-
-/* ---- one that was told who it is, and got nothing else ------------------- */
-
-static enum join_outcome meet_again(uint64_t member, struct join_result *r)
-{
-    enum join_outcome outcome;
-    struct world w;
-
-    world_init(&w, 3);
-    w.options.join_existing = true;
-    w.options.member_id = 12;
-    w.others[0].has_data = true;
-    w.others[0].knows[0] = member;
-    w.others[0].says_removed = true;
-    outcome = decide(&w, 12, r);
-    world_release(&w);
-    return outcome;
-}
-
-START_TEST(C11_who_never_got_anything_hears_that_it_was_removed)
-{
-    struct join_result r;
-
-    ck_assert_int_eq(meet_again(0, &r), JOIN_REMOVED);
-    /* Another has its address by now, and never ran. */
-    ck_assert_int_eq(meet_again(13, &r), JOIN_REMOVED);
-}
-END_TEST
-
-/* ---- addresses ------------------------------------------------------------
- */
-
-/* It had data there, and may be replaced; but it is not to found again. */
-START_TEST(F06_a_wiped_founder_that_was_moved_does_not_found)
-{
-    char elsewhere[] = "http://127.0.0.1:9";
-    struct join_result r;
-    struct world w;
-
-    world_init(&w, 3);
-    w.others[0].has_data = true;
-    w.others[0].knows[0] = 1;
-    w.others[0].knows[1] = STORE;
-    w.others[0].knows_url = elsewhere;
-    ck_assert_int_eq(decide(&w, 0, &r), JOIN_FAILED);
-    ck_assert_ptr_nonnull(strstr(r.error, elsewhere));
-    world_release(&w);
-}
-END_TEST
-
-/* Else nobody would know it by the address that it asks by. */
-START_TEST(F06_a_founder_is_called_where_its_flags_say)
-{
-    char elsewhere[] = "http://127.0.0.1:9";
-    struct join_result r;
-    struct world w;
-
-    world_init(&w, 3);
-    w.options.initial_advertise_peer_urls = elsewhere;
-    ck_assert_int_eq(decide(&w, 0, &r), JOIN_FAILED);
-    ck_assert_ptr_nonnull(strstr(r.error, "--initial-advertise-peer-urls"));
-    world_release(&w);
-}
-END_TEST
-
-START_TEST(a_sole_founder_asks_nobody)
-{
-    struct join_result r;
-    struct world w;
-    struct joiner *j;
-
-    world_init(&w, 1);
-    j = joiner_new(w.loop, &w.options, 0, NULL);
-    ck_assert_int_eq(joiner_step(j, &r), JOIN_FOUND);
-    joiner_free(j);
-    world_release(&w);
+    prepare(1);
+    give_data(&others[0], 0, 0);
+    others[0].reports_removal = true;
+    others[0].cluster = OTHER_CLUSTER;
+    ck_assert_int_eq(run(), JOIN_FAILED);
+    assert_text("--initial-cluster-state existing");
 }
 END_TEST
 
 int main(void)
 {
     const TTest *const tests[] = {
-        F6_a_founder_waits_until_who_may_know_it_has_answered,
-        F6_an_empty_founder_is_no_witness,
-        F6_a_founder_with_two_addresses_is_one_witness,
-        F6_who_joined_and_knows_nobody_is_not_taken_for_wiped,
-        C11_a_wiped_founder_hears_of_its_removal_from_who_knows,
-        C11_a_removed_founder_is_the_new_member_at_its_address,
-        A15_what_another_cluster_removed_does_not_count,
-        C11_who_never_got_anything_hears_that_it_was_removed,
-        F06_a_wiped_founder_that_was_moved_does_not_found,
-        F06_a_founder_is_called_where_its_flags_say,
-        a_sole_founder_asks_nobody,
+        F6_cluster_is_created_when_all_have_responded_and_has_their_keys,
+        F6_only_the_lowest_id_creates_and_the_others_copy_its_entry,
+        F6_cluster_is_not_created_while_a_key_changes,
+        F6_entry_that_was_under_way_when_the_creator_asked_is_not_used,
+        J7_members_restored_from_different_backups_found_no_cluster,
+        F6_wiped_founding_member_gets_a_new_id,
+        C11_removal_counts_though_another_member_lags,
+        A15_removal_from_another_cluster_does_not_count,
     };
 
     logger_set_level(LOG_ERROR);
-    return suite_run("join", tests, sizeof(tests) / sizeof(tests[0]));
+    return suite_run_with("join", tests, ARRAY_LENGTH(tests), setup, teardown);
 }

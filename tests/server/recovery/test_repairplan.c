@@ -75,7 +75,6 @@ START_TEST(F2_one_member_that_has_the_entry_is_enough)
         begin(damages[i]);
         ck_assert_int_eq(damaged_dir_run(plan, others, 2), REPAIR_EXACT);
         assert_as_it_was();
-        ck_assert_uint_eq(outcome()->store_id, 0x5eed);
         teardown();
         suite_cleanup();
     }
@@ -528,89 +527,18 @@ START_TEST(F3_of_two_members_the_vow_is_where_the_other_log_ends)
 }
 END_TEST
 
-START_TEST(F2_row_of_the_identity_alone_is_made_again_as_the_others_know_it)
+START_TEST(F2_row_of_the_identity_alone_is_made_again)
 {
     const struct damaged_dir_other others[] = {
         {.place = 0, .term = 2, .last_term = 2, .last = 20},
         {.place = 1, .term = 2, .last_term = 2, .last = 20}};
 
     begin(SPOIL_IDENTITY);
-    dir.repair.store_id = 0xabc; /* as if state.db had it */
     ck_assert_int_eq(damaged_dir_run(plan, others, 2), REPAIR_VOW);
     ck_assert_uint_eq(outcome()->content.n_entries, DAMAGED_DIR_ENTRIES);
-    ck_assert_uint_eq(outcome()->store_id, 0xabc);
     ck_assert(outcome()->joined); /* no flags are held against it */
     ck_assert(!outcome()->removed);
     ck_assert_uint_eq(outcome()->vow_index, 20);
-}
-END_TEST
-
-START_TEST(F2_log_that_nobody_knows_gets_an_identity_of_its_own)
-{
-    const struct damaged_dir_other others[] = {
-        {.place = 0, .term = 2, .last_term = 2, .last = 20},
-        {.place = 1, .term = 2, .last_term = 2, .last = 20}};
-
-    begin(SPOIL_IDENTITY);
-    dir.repair.new_store_id = 0x77;
-    ck_assert_int_eq(damaged_dir_run(plan, others, 2), REPAIR_VOW);
-    ck_assert_uint_eq(outcome()->store_id, 0x77);
-}
-END_TEST
-
-/* Its log ends with the entry by which it publishes that store. */
-static void append_publish(uint64_t store_id)
-{
-    Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
-    Pawl__Command__V1__MemberPublish publish =
-        PAWL__COMMAND__V1__MEMBER_PUBLISH__INIT;
-    uint8_t packed[100];
-    struct raft_entry e = {.index = DAMAGED_DIR_ENTRIES + 1,
-                           .term = 2,
-                           .type = RAFT_ENTRY_COMMAND,
-                           .data = packed};
-    const struct store_batch batch = {.entries = &e, .n_entries = 1};
-
-    publish.id = DAMAGED_DIR_SELF;
-    publish.store_id = store_id;
-    cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_MEMBER_PUBLISH;
-    cmd.member_publish = &publish;
-    e.size = pawl__command__v1__command__pack(&cmd, packed);
-    ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_OK);
-    ck_assert_int_eq(store_write(dir.store, &batch, 1), STORE_OK);
-    datadir_release(&dir);
-}
-
-/* Once that is committed, who comes with another is taken for wiped (F6). */
-START_TEST(F2_log_goes_on_under_the_identity_that_it_publishes)
-{
-    const struct damaged_dir_other others[] = {
-        {.place = 0, .term = 2, .last_term = 2, .last = 20},
-        {.place = 1, .term = 2, .last_term = 2, .last = 20}};
-
-    damaged_dir_make();
-    append_publish(0xdef);
-    damaged_dir_sql(SPOIL_IDENTITY);
-    ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_DAMAGED);
-    plan = datadir_repair_begin(&dir);
-    ck_assert_ptr_nonnull(plan);
-    dir.repair.new_store_id = 0x77;
-    ck_assert_int_eq(damaged_dir_run(plan, others, 2), REPAIR_VOW);
-    ck_assert_uint_eq(outcome()->store_id, 0xdef);
-}
-END_TEST
-
-/* What it published is in no state.db of its own yet. */
-START_TEST(F2_log_goes_on_under_the_identity_that_the_others_know)
-{
-    const struct damaged_dir_other others[] = {
-        {.place = 0, .term = 2, .last_term = 2, .last = 20},
-        {.place = 1, .term = 2, .last_term = 2, .last = 20, .store = 0xdef}};
-
-    begin(SPOIL_IDENTITY);
-    dir.repair.new_store_id = 0x77;
-    ck_assert_int_eq(damaged_dir_run(plan, others, 2), REPAIR_VOW);
-    ck_assert_uint_eq(outcome()->store_id, 0xdef);
 }
 END_TEST
 
@@ -829,10 +757,7 @@ int main(void)
         F2_term_of_the_ballot_counts_for_a_vow,
         F2_entry_that_nobody_has_is_stood_for_by_a_vow_to_the_own_end,
         F3_of_two_members_the_vow_is_where_the_other_log_ends,
-        F2_row_of_the_identity_alone_is_made_again_as_the_others_know_it,
-        F2_log_that_nobody_knows_gets_an_identity_of_its_own,
-        F2_log_goes_on_under_the_identity_that_it_publishes,
-        F2_log_goes_on_under_the_identity_that_the_others_know,
+        F2_row_of_the_identity_alone_is_made_again,
         F2_log_begins_behind_what_the_state_has_applied,
         F4_entries_that_the_state_contradicts_do_not_stay,
         F2_state_too_old_asks_one_other_for_a_newer_one,

@@ -9,7 +9,6 @@
 
 #include "raft/base.h"
 #include "raft/store/store.h"
-#include "server/recovery/rescue.h"
 #include "server/state/changeset.h"
 #include "server/state/membership.h"
 #include "server/statedb/statedb.h"
@@ -385,21 +384,22 @@ END_TEST
 
 /* ---- applied ------------------------------------------------------------- */
 
-static enum status publish(struct state_machine *m, uint64_t id, uint64_t store)
+static enum status publish(struct state_machine *m, uint64_t id, uint8_t byte)
 {
+    uint8_t key[PEER_KEY_BYTES] = {byte};
     Pawl__Command__V1__Command c = PAWL__COMMAND__V1__COMMAND__INIT;
     Pawl__Command__V1__MemberPublish p =
         PAWL__COMMAND__V1__MEMBER_PUBLISH__INIT;
 
     p.id = id;
     p.name = (char *)(uintptr_t) "n";
-    p.store_id = store;
+    p.peer_key = (ProtobufCBinaryData){sizeof(key), key};
     c.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_MEMBER_PUBLISH;
     c.member_publish = &p;
     return state_machine_command(m, &c);
 }
 
-START_TEST(F06_store_that_was_published_first_counts)
+START_TEST(F06_key_that_was_published_first_counts)
 {
     struct state_machine m;
     const struct members *ms;
@@ -409,7 +409,7 @@ START_TEST(F06_store_that_was_published_first_counts)
     ms = applier_member_set(m.applier);
     ck_assert_int_eq(publish(&m, 2, 11), ST_OK);
     ck_assert_int_eq(publish(&m, 2, 12), ST_NOT_APPLIED);
-    ck_assert_uint_eq(members_find(ms, 2)->store_id, 11);
+    ck_assert_uint_eq(members_find(ms, 2)->peer_key[0], 11);
     ck_assert_int_eq(publish(&m, 2, 11), ST_OK);
     state_machine_release(&m);
 }
@@ -447,8 +447,8 @@ START_TEST(A15_who_left_is_remembered_and_the_asker_is_told)
     ck_assert(applier_is_removed(m.applier, 2));
     ck_assert(!applier_is_removed(m.applier, 3));
     /* What was published stays as the list changes. */
-    ck_assert_uint_eq(members_find(applier_member_set(m.applier), 3)->store_id,
-                      33);
+    ck_assert_uint_eq(
+        members_find(applier_member_set(m.applier), 3)->peer_key[0], 33);
     ck_assert_str_eq(members_find(applier_member_set(m.applier), 3)->name, "n");
     state_machine_release(&m);
 }
@@ -473,7 +473,7 @@ START_TEST(C07_state_db_keeps_what_members_are)
     c.peer_urls = &urls[9];
     c.n_peer_urls = 1;
     apply_change(&m, &c);
-    ck_assert_int_eq(publish(&m, 9, UINT64_MAX), ST_OK);
+    ck_assert_int_eq(publish(&m, 9, 99), ST_OK);
     c = change_of(KIND(REMOVE), 1);
     apply_change(&m, &c);
     changes = applier_take_changes(m.applier);
@@ -484,7 +484,7 @@ START_TEST(C07_state_db_keeps_what_members_are)
     ck_assert_ptr_nonnull(found);
     ck_assert(found->is_learner && found->auto_promote);
     ck_assert_uint_eq(found->replaces, 2);
-    ck_assert_uint_eq(found->store_id, UINT64_MAX);
+    ck_assert_uint_eq(found->peer_key[0], 99);
     ck_assert(applier_is_removed(again, 1));
     ck_assert_uint_eq(applier_digest(again), applier_digest(m.applier));
     applier_free(again);
@@ -494,78 +494,7 @@ START_TEST(C07_state_db_keeps_what_members_are)
 }
 END_TEST
 
-/* ---- a new cluster from one member's log --------------------------------- */
-
-/* A log that ends in a joint configuration, with a learner. */
-static void write_joint(struct store *s)
-{
-    struct raft_server servers[] = {{1, RAFT_VOTER},
-                                    {2, RAFT_VOTER_LEAVING},
-                                    {3, RAFT_VOTER_JOINING},
-                                    {4, RAFT_LEARNER}};
-    struct raft_configuration c = {.servers = servers, .n_servers = 4};
-    struct raft_hard_state hs = {.term = 3, .commit = 1};
-    struct raft_entry e[2] = {
-        {.index = 1, .term = 1, .type = RAFT_ENTRY_CONFIG},
-        {.index = 2,
-         .term = 3,
-         .type = RAFT_ENTRY_COMMAND,
-         .size = 1,
-         .data = (const uint8_t *)"x"}};
-    struct store_batch batch = {
-        .entries = e, .n_entries = 2, .hard_state = &hs};
-    uint8_t *data = raft_configuration_encode(&c, &e[0].size);
-
-    e[0].data = data;
-    ck_assert_int_eq(store_write(s, &batch, 1), STORE_OK);
-    raft_mem_free(data);
-}
-
-static struct raft *start_core(const struct store_content *log)
-{
-    struct raft_config config;
-    struct raft_start start = {.hard_state = log->hard_state,
-                               .entries = log->entries,
-                               .n_entries = log->n_entries};
-
-    raft_config_defaults(&config);
-    config.id = 1;
-    config.seed = 1;
-    return raft_new(&config, &start);
-}
-
-START_TEST(J08_forced_cluster_has_exactly_one_voter)
-{
-    struct store_options o = {.cluster_id = 1, .member_id = 1, .create = true};
-    struct store_content log;
-    const struct raft_configuration *now;
-    struct store *s;
-    struct raft *r;
-    char error[256], *path;
-
-    path = mem_printf("%s/raft.db", suite_directory());
-    o.path = path;
-    ck_assert_int_eq(store_open(&o, &s, error, sizeof(error)), STORE_OK);
-    write_joint(s);
-    ck_assert_int_eq(store_load(s, &log), STORE_OK);
-    rescue_force(s, &log, NULL, 1, 1, urls, 1);
-    store_content_release(&log);
-    ck_assert_int_eq(store_load(s, &log), STORE_OK);
-    /* The entry that nobody knew to be committed is still there. */
-    ck_assert_uint_eq(log.n_entries, 4);
-    ck_assert_uint_eq(log.hard_state.commit, 4);
-    ck_assert_uint_eq(log.hard_state.term, 4);
-    r = start_core(&log);
-    now = raft_configuration_now(r);
-    ck_assert_uint_eq(now->n_servers, 1);
-    ck_assert_uint_eq(now->servers[0].id, 1);
-    ck_assert_int_eq(now->servers[0].role, RAFT_VOTER);
-    raft_free(r);
-    store_content_release(&log);
-    store_close(s);
-    free(path);
-}
-END_TEST
+/* ---- the log of a removed member ----------------------------------------- */
 
 START_TEST(A15_store_remembers_which_it_is_and_that_it_is_removed)
 {
@@ -615,10 +544,9 @@ int main(void)
         C07_learner_that_replaces_nobody_any_more_is_just_promoted,
         ids_differ_by_time_and_urls_and_not_by_their_order,
         urls_that_nobody_could_call_are_bad,
-        F06_store_that_was_published_first_counts,
+        F06_key_that_was_published_first_counts,
         A15_who_left_is_remembered_and_the_asker_is_told,
         C07_state_db_keeps_what_members_are,
-        J08_forced_cluster_has_exactly_one_voter,
         A15_store_remembers_which_it_is_and_that_it_is_removed,
     };
 

@@ -534,30 +534,57 @@ static struct model_member *find_member(struct model *m, raft_id id)
     return NULL;
 }
 
-bool model_has_store(const struct model *m, raft_id id)
+bool model_has_key(const struct model *m, raft_id id)
 {
     for (size_t i = 0; i < m->n_members; i++) {
         if (m->members[i].id == id) {
-            return m->members[i].store_id != 0;
+            return m->members[i].key != 0;
         }
     }
     return false;
 }
 
-/* The first store of a member counts (F6). */
+static uint64_t short_key(ProtobufCBinaryData key)
+{
+    uint64_t first = 0;
+
+    if (key.len >= sizeof first) {
+        memcpy(&first, key.data, sizeof first);
+    }
+    return first;
+}
+
+/* The first key of a member counts, unless the member is alone (F6). */
 static void apply_publish(struct model *m,
                           const Pawl__Command__V1__MemberPublish *rq,
                           struct model_outcome *out)
 {
     struct model_member *known = find_member(m, rq->id);
+    uint64_t key = short_key(rq->peer_key);
 
     out->is_own = true;
-    if (known == NULL || (known->store_id != 0 && rq->store_id != 0 &&
-                          known->store_id != rq->store_id)) {
+    if (known == NULL || (m->n_members > 1 && known->key != 0 && key != 0 &&
+                          known->key != key)) {
         out->status = ST_NOT_APPLIED;
-    } else if (rq->store_id != 0) {
-        known->store_id = rq->store_id;
+    } else if (key != 0) {
+        known->key = key;
     }
+}
+
+/* Those of the founding members are in the first configuration. */
+static void take_keys(struct model *m, const struct raft_configuration *c)
+{
+    Pawl__Command__V1__MemberList *list =
+        pawl__command__v1__member_list__unpack(NULL, c->extra_size, c->extra);
+
+    for (size_t i = 0; list != NULL && i < list->n_members; i++) {
+        struct model_member *known = find_member(m, list->members[i]->id);
+
+        if (known != NULL && known->key == 0) {
+            known->key = short_key(list->members[i]->peer_key);
+        }
+    }
+    pawl__command__v1__member_list__free_unpacked(list, NULL);
 }
 
 static void apply_configuration(struct model *m, const struct raft_entry *e)
@@ -571,11 +598,12 @@ static void apply_configuration(struct model *m, const struct raft_entry *e)
     for (size_t i = 0; i < c.n_servers; i++) {
         const struct model_member *known = find_member(m, c.servers[i].id);
 
-        members[n++] = (struct model_member){
-            c.servers[i].id, known != NULL ? known->store_id : 0};
+        members[n++] = (struct model_member){c.servers[i].id,
+                                             known != NULL ? known->key : 0};
     }
     memcpy(m->members, members, n * sizeof members[0]);
     m->n_members = n;
+    take_keys(m, &c);
     raft_configuration_release(&c);
 }
 

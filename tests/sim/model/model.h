@@ -63,7 +63,7 @@ struct model_lock {
 
 struct model_member {
     raft_id id;
-    uint64_t store_id; /* that it published first; 0: nothing yet */
+    uint64_t key; /* the first bytes of its first key; 0: none yet */
 };
 
 struct model {
@@ -126,7 +126,7 @@ uint64_t model_pair_part(struct slice key, uint64_t value,
 uint64_t model_lease_part(int64_t id, int64_t ttl_s);
 
 /* Did that member say which store is its own? */
-bool model_has_store(const struct model *m, raft_id id);
+bool model_has_key(const struct model *m, raft_id id);
 
 const struct model_lease *model_lease(const struct model *m, int64_t id);
 

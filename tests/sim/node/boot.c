@@ -311,11 +311,11 @@ static void check_state(struct process *p)
 static void fail(struct process *p, bool may_fail)
 {
     TRACE(p->cluster, "n%" PRIu64 " does not start: %s", p->id,
-          p->start->dir.error);
+          start_error(p->start));
     if (!may_fail) {
         oracle_fail(&p->cluster->oracle,
                     "n%" PRIu64 ": the disk is fine, and %s", p->id,
-                    p->start->dir.error);
+                    start_error(p->start));
     }
     p->cluster->figures.failed_starts++;
     process_end(p, cluster_chance(p->cluster, 500000));
@@ -366,7 +366,7 @@ static void maybe_stop(struct process *p)
 /* A server without data knows which member it is. */
 static void enter(struct process *p)
 {
-    bool joined = p->start->joined;
+    bool joined = p->flags.member_id != p->cluster->machines[p->place].id;
 
     p->id = p->flags.member_id;
     p->cluster->figures.rejoined += p->was_wiped && joined;
@@ -379,15 +379,10 @@ static void enter(struct process *p)
 /* Its questions to other members came to that. */
 static void give_up(struct process *p, const char *why)
 {
-    const struct start *s = p->start;
-    bool is_replaced = s->past_id != 0 && s->past_id != p->flags.member_id;
     char text[DATADIR_ERROR_BYTES];
 
     (void)snprintf(text, sizeof text, "%s", why);
     process_end_for_good(p, text);
-    if (is_replaced) {
-        machines_disowned(p->cluster, p);
-    }
 }
 
 static void end_as_removed(struct process *p)
@@ -503,7 +498,8 @@ static void set_flags(struct process *p)
     };
 }
 
-static void open_process(struct process *p)
+/* False: its key cannot be read. */
+static bool open_process(struct process *p)
 {
     static const struct rpc_limits limits;
     struct start_config config = {
@@ -512,19 +508,21 @@ static void open_process(struct process *p)
         .state_wal_pages = p->cluster->options.state_wal_pages,
         .log_observer = observe_log(p),
     };
+    int error;
 
     p->incarnation = rng_next(&p->cluster->rng) | 1;
     p->loop = calls_loop(p);
     p->server = rpc_server_new(p->loop, &limits);
     set_flags(p);
-    (void)peer_key_load(&p->key, p->root); /* else as in the last start */
-    p->trust = trust_new(NULL, &p->key);
+    error = peer_key_load(&p->key, p->root);
+    p->trust = trust_new(NULL, &p->key, false);
     config.loop = p->loop;
     config.members = p->server;
     config.incarnation = p->incarnation;
     config.key = &p->key;
     config.trust = p->trust;
     p->start = start_new(&config);
+    return error == 0;
 }
 
 void boot(struct process *p)
@@ -540,9 +538,12 @@ void boot(struct process *p)
     p->boot_errors = disk_errors(p->disk);
     p->is_replaced = false;
     disk_set_faults(p->disk, bad ? &c->options.disk : &none);
-    open_process(p);
-    maybe_stop(p);
-    boot_step(p);
+    if (open_process(p)) {
+        maybe_stop(p);
+        boot_step(p);
+    } else {
+        fail(p, true);
+    }
     threads_enter(NULL);
 }
 

@@ -13,7 +13,7 @@
 void boot(struct process *p);
 /* Then it is not up, but has work under way. */
 bool boot_is_repairing(const struct process *p);
-/* Other members, which member it is: it has no data, or no address of them. */
+/* Other members, which member it is: it has no data. */
 bool boot_is_asking(const struct process *p);
 /* Does it take that event though it is not up? */
 bool boot_takes(const struct process *p, const struct event *e);

@@ -726,6 +726,23 @@ static void sum_up(struct cluster *c)
     }
 }
 
+/* Crashes and lost disks in the few ticks that the founding takes. */
+static void disturb_founding(struct cluster *c)
+{
+    while (!c->oracle.failed && cluster_chance(c, 600000)) {
+        unsigned last = cluster_chance(c, 400000) ? 0 : c->options.n_nodes - 1;
+        struct process *p = &c->processes[cluster_between(c, 0, last)];
+
+        run_until(c, cluster_now(c) + cluster_between(c, 0, 400000), NULL);
+        if (c->options.wipes > 0 && cluster_chance(c, 600000)) {
+            machines_wipe(c, p);
+        } else if (c->options.kills > 0 && process_is_running(p)) {
+            TRACE(c, "machine %u crashes", p->place + 1);
+            process_kill(p, cluster_chance(c, 500000));
+        }
+    }
+}
+
 bool cluster_run(struct cluster *c)
 {
     char text[500];
@@ -743,6 +760,7 @@ bool cluster_run(struct cluster *c)
                     cluster_between(c, 0, c->options.think_us), 0, 0);
     }
     watchers_init(c);
+    disturb_founding(c);
     /* All founders have to run at a time once: in most runs they do at first.
      */
     if (cluster_chance(c, 800000)) {
@@ -762,26 +780,58 @@ bool cluster_run(struct cluster *c)
     return !c->oracle.failed;
 }
 
-/* The entry that every founding member begins its log with. */
-static void found(struct cluster *c)
+static void commit_founding(struct cluster *c, const struct raft_entry *e)
 {
-    struct raft_server servers[NODES_MAX];
-    struct raft_configuration conf = {.servers = servers,
-                                      .n_servers = c->options.n_nodes};
+    oracle_init(&c->oracle, IDS_MAX);
+    model_init(&c->model);
+    c->reference = applier_new();
+    oracle_founds(&c->oracle, e);
+    cluster_commit(c, e);
+}
+
+/* Until a member writes the founding entry, one without keys stands for it. */
+static void expect_founding(struct cluster *c)
+{
+    struct buffer b = {0};
 
     for (unsigned i = 0; i < c->options.n_nodes; i++) {
-        servers[i] = (struct raft_server){i + 1, RAFT_VOTER};
         c->processes[i].in_use = true;
     }
     c->last_id = c->n_places;
-    conf.extra =
-        members_encode(c->machines, c->options.n_nodes, NULL, &conf.extra_size);
-    c->founding =
-        (struct raft_entry){.index = 1, .term = 1, .type = RAFT_ENTRY_CONFIG};
-    c->founding.data = raft_configuration_encode(&conf, &c->founding.size);
-    free(conf.extra);
-    oracle_founds(&c->oracle, &c->founding);
-    cluster_commit(c, &c->founding);
+    founding_encode(c->machines, c->options.n_nodes, &b);
+    commit_founding(c, &(struct raft_entry){.index = 1,
+                                            .term = 1,
+                                            .type = RAFT_ENTRY_CONFIG,
+                                            .size = b.size,
+                                            .data = b.data});
+    buffer_release(&b);
+}
+
+void cluster_note_founding(struct cluster *c, const struct process *p,
+                           const struct raft_entry *e)
+{
+    const struct history *committed = &c->oracle.committed;
+    const struct place first = place_of(&committed->places[0], e);
+    bool exists = committed->last > 1;
+
+    if (e->index != 1 || history_holds(committed, 1, &first)) {
+        return;
+    }
+    for (unsigned i = 0; i < c->n_places; i++) {
+        exists |= disk_file_size(c->processes[i].disk, "raft.db") >= 0;
+    }
+    if (exists || p->place != 0) {
+        oracle_fail(&c->oracle, "F6: machine %u begins a second cluster",
+                    p->place + 1);
+    }
+    if (c->oracle.failed) {
+        return;
+    }
+    oracle_release(&c->oracle);
+    model_release(&c->model);
+    applier_free(c->reference);
+    commit_founding(c, e);
+    c->gone[0].last = 0; /* no member has got anything from it */
 }
 
 /* Does a member have it? Otherwise it is assigned again: a member that finds
@@ -839,10 +889,7 @@ struct cluster *cluster_new(const struct run_options *o)
     net_init(&c->net, rng_next(&c->rng), c->n_places, &o->net);
     calls_init(&c->calls, c, rng_next(&c->rng), o->stream_break,
                o->chunk_corruption);
-    oracle_init(&c->oracle, IDS_MAX);
-    model_init(&c->model);
     arena_init(&c->arena);
-    c->reference = applier_new();
     c->n_ops = c->n_attempts = 1;
     c->room_ops = c->room_attempts = 64;
     c->ops = raft_mem_alloc(64, sizeof *c->ops);
@@ -851,7 +898,7 @@ struct cluster *cluster_new(const struct run_options *o)
         process_init(&c->processes[i], i, c);
         process_set_clock(&c->processes[i], faults_draw_rate(c));
     }
-    found(c);
+    expect_founding(c);
     for (unsigned k = 0; k < o->n_clients; k++) {
         c->sessions[k].role = (unsigned)cluster_between(c, 0, 2);
     }
@@ -876,7 +923,6 @@ void cluster_free(struct cluster *c)
     oracle_release(&c->oracle);
     calls_release(&c->calls);
     events_release(&c->events);
-    raft_mem_free((void *)c->founding.data);
     raft_mem_free(c->digests);
     raft_mem_free(c->ops);
     raft_mem_free(c->attempts);

@@ -64,7 +64,7 @@ struct cluster {
     struct calls calls;
     struct trace trace;
     struct oracle oracle;
-    struct raft_entry founding;
+    uint64_t wiped_founders; /* while only entry 1 was committed; bit: place */
     /* What the flags of each say; id: as a founder. The founders come first. */
     struct member machines[NODES_MAX];
     unsigned n_places;
@@ -115,6 +115,11 @@ void cluster_free(struct cluster *c);
 
 /* Run to the end. False: an oracle failed, c->oracle.failure says how. */
 bool cluster_run(struct cluster *c);
+
+/* The first start of p writes this entry. It may differ from an earlier first
+ * entry only if that one is on no disk any more (F6). */
+void cluster_note_founding(struct cluster *c, const struct process *p,
+                           const struct raft_entry *e);
 
 uint64_t cluster_now(const struct cluster *c);
 bool cluster_chance(struct cluster *c, uint32_t in_a_million);

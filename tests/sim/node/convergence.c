@@ -104,7 +104,7 @@ bool convergence_is_cut_off(const struct cluster *c, const struct process *p)
         return false;
     }
     known = applier_member_set(p->applier);
-    known = known->n > 0 ? known : &p->start->bootstrap_peers;
+    known = known->n > 0 ? known : &p->start->joined.members;
     for (size_t i = 0; i < known->n; i++) {
         if (is_still_there(c, p, &known->list[i], now)) {
             return false;

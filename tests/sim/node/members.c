@@ -138,7 +138,7 @@ static bool has_quorum_without(const struct cluster *c,
     for (unsigned i = 0; i < s->n; i++) {
         const struct raft_server *server = &s->servers[i];
         bool is_lost =
-            !(have & bit(server->id)) && model_has_store(&c->model, server->id);
+            !(have & bit(server->id)) && model_has_key(&c->model, server->id);
         const struct member *m = members_find(ms, server->id);
 
         if (server->role == RAFT_VOTER || server->role == RAFT_VOTER_JOINING ||
@@ -216,15 +216,22 @@ static bool is_one_ill(const struct cluster *c)
     return false;
 }
 
-/*
- * Never more than a minority, also when pending changes are done. And not
- * before the store id is published: a member that is wiped in its first moments
- * cannot be distinguished from one that never ran.
- */
+/* While the cluster is founded: any minority of the founding members, whatever
+ * they have written so far. */
+static bool may_wipe_founder(const struct cluster *c, const struct process *p)
+{
+    int n = __builtin_popcountll(c->wiped_founders | bit(p->place));
+
+    return p->place < c->options.n_nodes && 2 * n < (int)c->options.n_nodes &&
+           c->change_requests == NULL && !is_one_ill(c);
+}
+
+/* Never more than a minority, also when pending changes are done. A learner
+ * whose key is not published yet would return with its id. */
 static bool may_wipe(const struct cluster *c, const struct process *p)
 {
     return p->id != 0 && p->durable.last > 0 && !p->over &&
-           c->last_id + 3 < IDS_MAX && model_has_store(&c->model, p->id) &&
+           c->last_id + 3 < IDS_MAX && model_has_key(&c->model, p->id) &&
            !is_one_ill(c) && can_do_with(c, holders(c, p), leaving(c));
 }
 
@@ -285,9 +292,13 @@ static uint64_t knowing_us(const struct cluster *c)
 
 void machines_wipe(struct cluster *c, struct process *p)
 {
-    if (!p->in_use || !may_wipe(c, p)) {
+    bool is_founding = c->oracle.committed.last == 1;
+
+    if (!p->in_use ||
+        !(is_founding ? may_wipe_founder(c, p) : may_wipe(c, p))) {
         return;
     }
+    c->wiped_founders |= is_founding ? bit(p->place) : 0;
     TRACE(c, "n%" PRIu64 " loses its disk", p->id);
     c->figures.wipes++;
     c->loss_is_known_us = cluster_now(c) + knowing_us(c);

@@ -54,6 +54,9 @@ static void writing(void *context, const struct store_batch *batches, size_t n)
     history_copy(&p->maybe, &p->durable);
     p->has_maybe = true;
     for (size_t i = 0; i < n; i++) {
+        if (p->daemon == NULL && batches[i].n_entries > 0) {
+            cluster_note_founding(p->cluster, p, &batches[i].entries[0]);
+        }
         note_write(p, &p->maybe, &batches[i]);
     }
 }

@@ -102,6 +102,16 @@ static void forget(struct history *h)
     history_init(h);
 }
 
+/* A first start that is interrupted before its log is in place leaves none. */
+static void forget_unfinished_log(struct process *p)
+{
+    if (disk_file_size(p->disk, "raft.db") < 0 &&
+        disk_file_size(p->disk, FOUNDING_NOTE) >= 0) {
+        forget(&p->durable);
+        p->has_maybe = false;
+    }
+}
+
 void process_clean(struct process *p)
 {
     ASSERT(p->loop == NULL);
@@ -239,6 +249,7 @@ void process_end(struct process *p, bool power_failure)
     clear(p);
     calls_end(&p->cluster->calls, p);
     disk_restart(p->disk, power_failure);
+    forget_unfinished_log(p);
     if (power_failure) { /* a new boot, a new clock */
         process_set_clock(p, p->rate_ppm);
         p->clock_us =
@@ -407,24 +418,24 @@ void process_stop(struct process *p)
 }
 
 /* False: it has ended. */
-static bool goes_on(struct process *p, enum standing_verdict verdict)
+static bool goes_on(struct process *p, enum peers_refusal verdict)
 {
     struct cluster *c = p->cluster;
 
     switch (verdict) {
-    case STANDING_REMOVED:
+    case PEERS_REMOVED:
         TRACE(c, "n%" PRIu64 " was removed and ends", p->id);
         oracle_removed(&c->oracle, p->id);
         c->figures.retired++;
         stop(p, true);
         return false;
-    case STANDING_OTHER_STORE:
+    case PEERS_LOST_DATA:
         c->figures.disowned++;
         process_end_for_good(p,
                              "it is known to have had another data directory");
         machines_disowned(c, p);
         return false;
-    case STANDING_RUNS_TWICE:
+    case PEERS_RUNS_TWICE:
         oracle_fail(&c->oracle,
                     "n%" PRIu64 " ends for another process of its member, and "
                     "there is none",
@@ -447,7 +458,7 @@ void process_wake(struct process *p)
 
 void process_tick(struct process *p)
 {
-    enum standing_verdict verdict;
+    enum peers_refusal verdict;
 
     if (p->daemon == NULL) {
         boot_step(p);

@@ -1,20 +1,20 @@
 /*
- * test_standing.c - whom does a member believe that says that it was removed?
+ * test_removal.c - whom does a member believe that says that it was removed?
  */
 #include <check.h>
 #include <stdlib.h>
 
 #include "raft/base.h"
 #include "server/base/logger.h"
-#include "server/recovery/standing.h"
+#include "server/recovery/removal.h"
 #include "tests/server/suite.h"
 
 #define ELECTION_MS 1000
 #define ELECTION_TICKS 10
 
 static struct raft *raft;
-static struct standing standing;
-static enum peers_refusal told; /* by one of the others, again and again */
+static struct removal removal;
+static bool told; /* by one of the others, again and again */
 static uint64_t now_ms;
 
 static void setup(void)
@@ -33,7 +33,7 @@ static void setup(void)
     config.election_ticks = ELECTION_TICKS;
     raft = raft_new(&config, &start);
     raft_mem_free(data);
-    standing = (struct standing){0};
+    removal = (struct removal){0};
     told = 0;
     now_ms = 1000;
 }
@@ -55,9 +55,9 @@ static void hear_leader(void)
     }
 }
 
-static enum standing_verdict look(void)
+static bool look(void)
 {
-    return standing_look(&standing, raft, now_ms, ELECTION_MS);
+    return removal_is_due(&removal, raft, now_ms, ELECTION_MS);
 }
 
 /* So many elections, in each of which it is heard or not. */
@@ -67,8 +67,8 @@ static void assert_good_for(unsigned n, bool leader)
         if (leader) {
             hear_leader();
         }
-        standing.refused = told != 0 ? told : standing.refused;
-        ck_assert_int_eq(look(), STANDING_GOOD);
+        removal.is_reported |= told;
+        ck_assert(!look());
         raft_tick(raft);
         now_ms += ELECTION_MS / ELECTION_TICKS;
     }
@@ -76,9 +76,9 @@ static void assert_good_for(unsigned n, bool leader)
 
 START_TEST(C11_who_has_no_leader_believes_that_it_was_removed)
 {
-    standing.refused = PEERS_REMOVED;
+    removal.is_reported = true;
     assert_good_for(6, false);
-    ck_assert_int_eq(look(), STANDING_REMOVED);
+    ck_assert(look());
 }
 END_TEST
 
@@ -86,7 +86,7 @@ END_TEST
  * the others for removed; the next leader comes in time. */
 START_TEST(C11_who_has_a_leader_was_not_removed)
 {
-    told = PEERS_REMOVED;
+    told = true;
     assert_good_for(10, true);
     assert_good_for(5, false);
     assert_good_for(1, true);
@@ -97,28 +97,9 @@ END_TEST
 /* What was said before a member had a leader, which is gone by now. */
 START_TEST(C11_old_word_of_a_removal_does_not_count)
 {
-    standing.refused = PEERS_REMOVED;
+    removal.is_reported = true;
     assert_good_for(1, true);
     assert_good_for(20, false);
-}
-END_TEST
-
-/* The next leader lived for less than a tick, so it was not seen here. */
-START_TEST(C11_a_removal_is_void_once_its_sender_has_left_the_cluster)
-{
-    standing.refused = PEERS_REMOVED;
-    assert_good_for(2, false);
-    standing.refused = PEERS_FORCED_OUT;
-    assert_good_for(20, false);
-}
-END_TEST
-
-START_TEST(F06_another_store_counts_at_once)
-{
-    hear_leader();
-    ck_assert_int_eq(look(), STANDING_GOOD);
-    standing.refused = PEERS_OTHER_STORE;
-    ck_assert_int_eq(look(), STANDING_OTHER_STORE);
 }
 END_TEST
 
@@ -128,11 +109,9 @@ int main(void)
         C11_who_has_no_leader_believes_that_it_was_removed,
         C11_who_has_a_leader_was_not_removed,
         C11_old_word_of_a_removal_does_not_count,
-        C11_a_removal_is_void_once_its_sender_has_left_the_cluster,
-        F06_another_store_counts_at_once,
     };
 
     logger_set_level(LOG_ERROR);
-    return suite_run_with("standing", tests, sizeof(tests) / sizeof(tests[0]),
+    return suite_run_with("removal", tests, sizeof(tests) / sizeof(tests[0]),
                           setup, teardown);
 }

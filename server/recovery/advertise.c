@@ -1,0 +1,142 @@
+/*
+ * advertise.c - notices that a member runs at another peer URL than the listed
+ * one.
+ */
+#include "server/recovery/advertise.h"
+
+#include <arpa/inet.h>
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "proto/base/url.h"
+#include "server/base/logger.h"
+#include "server/state/members.h"
+
+/* A member of a larger cluster first gets the entries that it has missed. */
+#define CATCH_UP_ELECTIONS 3
+
+static bool is_name(const char *host)
+{
+    struct in6_addr number;
+
+    return inet_pton(AF_INET, host, &number) != 1 &&
+           inet_pton(AF_INET6, host, &number) != 1;
+}
+
+/* Names are not resolved, so for them only the port counts. */
+static bool serves(const char *listen_url, const char *url)
+{
+    char *own = url_address(listen_url), *wanted = url_address(url);
+    char *own_host = url_host(own), *host = url_host(wanted);
+    bool is_served =
+        strcmp(strrchr(own, ':'), strrchr(wanted, ':')) == 0 &&
+        (strcmp(own_host, host) == 0 || strcmp(own_host, "0.0.0.0") == 0 ||
+         strcmp(own_host, "::") == 0 || is_name(own_host) || is_name(host));
+
+    free(own);
+    free(wanted);
+    free(own_host);
+    free(host);
+    return is_served;
+}
+
+static bool listens_on(const struct options *o, const char *url)
+{
+    size_t n;
+    char **urls = url_list(o->listen_peer_urls, &n);
+    bool listens = false;
+
+    for (size_t i = 0; i < n; i++) {
+        listens = listens || serves(urls[i], url);
+    }
+    url_list_free(urls, n);
+    return listens;
+}
+
+void advertise_warn_unless_listening(const struct options *o,
+                                     const struct member *m)
+{
+    for (size_t i = 0; i < m->n_peer_urls; i++) {
+        if (!listens_on(o, m->peer_urls[i])) {
+            log_line(LOG_WARN,
+                     "this member advertises the peer URL %s, but listens on "
+                     "%s: other members cannot connect to it, unless that "
+                     "address is forwarded",
+                     m->peer_urls[i], o->listen_peer_urls);
+        }
+    }
+}
+
+/* The others connect to the first URL of the list. Without the flag, self has
+ * the URLs on which it listens, which may be wildcards. */
+static bool has_moved(const struct options *o, const struct member *listed,
+                      const struct member *self)
+{
+    return listed->n_peer_urls > 0 &&
+           !member_has_url(self, listed->peer_urls[0]) &&
+           (o->peer_urls_given || !listens_on(o, listed->peer_urls[0]));
+}
+
+static void on_updated(struct node_proposal *p, enum status st,
+                       const struct applied *result)
+{
+    (void)result;
+    if (st != ST_OK) {
+        log_line(LOG_WARN,
+                 "cannot change the peer URL of this member: %s; the next "
+                 "start tries again",
+                 status_text(st));
+    }
+    arena_release(&((struct advertise *)p)->arena);
+}
+
+static void update(struct advertise *a, struct node *n,
+                   const struct member *self)
+{
+    Pawl__Command__V1__MemberChange change =
+        PAWL__COMMAND__V1__MEMBER_CHANGE__INIT;
+
+    change.kind = PAWL__COMMAND__V1__MEMBER_CHANGE__KIND__UPDATE;
+    change.id = self->id;
+    change.peer_urls = self->peer_urls;
+    change.n_peer_urls = self->n_peer_urls;
+    arena_init(&a->arena);
+    a->update.done = on_updated;
+    node_change_members(n, &a->update, &change, &a->arena);
+}
+
+void advertise_check(struct advertise *a, struct node *n,
+                     const struct options *o, const struct member *self)
+{
+    const struct applier *state = node_applier(n);
+    const struct members *ms = applier_member_set(state);
+    const struct member *listed = members_find(ms, self->id);
+
+    a->since_ms = a->since_ms != 0 ? a->since_ms : node_now_ms(n);
+    a->is_done =
+        listed != NULL &&
+        (ms->n == 1 ? node_leads_and_has_applied(n)
+                    : node_now_ms(n) - a->since_ms >=
+                          CATCH_UP_ELECTIONS * (uint64_t)o->election_ms);
+    if (!a->is_done) {
+        return;
+    }
+    if (!has_moved(o, listed, self)) {
+        if (ms->n == 1) { /* else the others report it */
+            advertise_warn_unless_listening(o, listed);
+        }
+    } else if (ms->n == 1) {
+        log_line(LOG_INFO, "the peer URL of this member changes from %s to %s",
+                 listed->peer_urls[0], self->peer_urls[0]);
+        advertise_warn_unless_listening(o, self);
+        update(a, n, self);
+    } else {
+        log_line(LOG_WARN,
+                 "the cluster lists this member with the peer URL %s, but its "
+                 "flags have %s; if it has moved, run 'pawlctl member update "
+                 "%" PRIx64 " --peer-urls=%s'; if not, check --data-dir",
+                 listed->peer_urls[0], o->initial_advertise_peer_urls, self->id,
+                 o->initial_advertise_peer_urls);
+    }
+}

@@ -1,0 +1,65 @@
+/*
+ * founding.h - the entries with which a cluster begins, and the files of a
+ * member's first start. Main thread.
+ *
+ *     founding_begin()       the file first-start; then save the key
+ *     founding_write_log()   once the member id is known (join.h)
+ *     founding_use_log()     raft.db appears, complete
+ *     founding_end()         before the member runs
+ *
+ * A key without a raft.db is used only beside the file first-start. So a key
+ * that has voted never gets a new, empty log (F6).
+ */
+#ifndef PAWL_FOUNDING_H
+#define PAWL_FOUNDING_H
+
+#include <time.h>
+
+#include "raft/store/store.h"
+#include "server/state/members.h"
+
+#define FOUNDING_NOTE "first-start"
+#define FOUNDING_ENTRIES_MAX 2
+
+/* The data of the entries: a configuration, which has the key of each member;
+ * after a recovery also the command that raises the revision. Zero-initialised:
+ * none. */
+struct founding {
+    struct buffer entries[FOUNDING_ENTRIES_MAX];
+    size_t n;
+};
+
+/* revision: the newest one of the data that is recovered; 0: there is none. */
+void founding_make(struct founding *f, const struct member *voters, size_t n,
+                   int64_t revision);
+/* From another member. f stays empty if they are not valid. */
+void founding_copy(struct founding *f, const ProtobufCBinaryData *entries,
+                   size_t n);
+void founding_release(struct founding *f);
+/* Borrow them from a log. Returns their number; 0: they are compacted. */
+size_t founding_find(const struct raft *r,
+                     ProtobufCBinaryData entries[FOUNDING_ENTRIES_MAX]);
+/* A configuration of these voters, encoded. */
+void founding_encode(const struct member *voters, size_t n, struct buffer *out);
+/* The revision with which a cluster continues if it is recovered at this time
+ * (CLOCK_REALTIME). Below 10^14 until 2088; negative before 2025. Pure. */
+int64_t founding_clock_revision(struct timespec now);
+
+/* These return NULL, or the text of an error, from malloc. */
+
+/* revision: as above, of the state.db that a restore has left. */
+char *founding_begin(const char *data_dir, int64_t revision);
+/* *revision is 0, too, if there is no file first-start. */
+char *founding_read_note(const char *data_dir, int64_t *revision);
+/*
+ * Write a log to a temporary file: that of before, then the entries of f in the
+ * next term, all committed. Of options, the ids and the observer are used.
+ */
+char *founding_write_log(const char *data_dir, struct store_options options,
+                         const struct raft_start *before,
+                         const struct founding *f);
+/* Make that file the raft.db, unless this was done. Replaces an old one. */
+char *founding_use_log(const char *data_dir);
+char *founding_end(const char *data_dir);
+
+#endif

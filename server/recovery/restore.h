@@ -1,0 +1,31 @@
+/*
+ * restore.h - --restore-from: a backup becomes the state.db of a founding
+ * member of a new cluster. Its first start founds that cluster (join.h).
+ */
+#ifndef PAWL_RESTORE_H
+#define PAWL_RESTORE_H
+
+#include "server/options/options.h"
+#include "server/state/members.h"
+
+/*
+ * Fill --data-dir, which exists, is locked, and is unused or has an unfinished
+ * restore. All leases end and their keys are deleted, because other clients may
+ * have held the locks since. Ends the process if it fails; then no member
+ * starts in the directory.
+ */
+void restore_backup(const struct options *o);
+
+/* What restore_backup() has left for the first start. */
+struct restored {
+    uint64_t cluster_id, member_id;
+    struct members founders; /* without keys */
+    struct raft_configuration configuration;
+    struct raft_start log; /* empty, after the state; borrows configuration */
+};
+
+/* r is zero-initialised. NULL, or an error, from malloc. */
+char *restored_read(struct restored *r, const char *data_dir);
+void restored_release(struct restored *r);
+
+#endif
