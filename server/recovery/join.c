@@ -11,6 +11,7 @@
 
 #include "proto/base/bytes.h"
 #include "server/base/logger.h"
+#include "server/base/startup.h"
 #include "server/state/membership.h"
 
 #define PAUSE_MS 100
@@ -65,11 +66,12 @@ report(struct join_result *out, enum join_outcome outcome, const char *format,
     return outcome;
 }
 
-static void log_waiting(struct joiner *j, const char *text)
+static void show_waiting(struct joiner *j, const char *text)
 {
     uint64_t pause_ms = strcmp(text, j->logged) == 0 ? LOG_MS : LOG_MS_MIN;
 
-    if (text[0] != '\0' && clock_ms() - j->logged_ms >= pause_ms) {
+    startup_report("%s", text);
+    if (clock_ms() - j->logged_ms >= pause_ms) {
         j->logged_ms = clock_ms();
         (void)snprintf(j->logged, sizeof(j->logged), "%s", text);
         log_line(LOG_WARN, "%s", text);
@@ -383,6 +385,7 @@ struct joiner *joiner_new(const struct join_config *config)
     j->request.n_peer_urls = self->n_peer_urls;
     j->request.linearizable = !config->is_founder;
     j->logged_ms = clock_ms();
+    startup_report("waiting for the responses of the other members");
     config->identify->cluster_id = config->cluster_id;
     config->identify->founder = self;
     return j;
@@ -432,8 +435,8 @@ enum join_outcome joiner_step(struct joiner *j, struct join_result *out)
     j->next_ms = clock_ms() + PAUSE_MS;
     outcome = judge(j, r, out);
     identify_round_free(r);
-    if (outcome == JOIN_WAITING) {
-        log_waiting(j, out->text);
+    if (outcome == JOIN_WAITING && out->text[0] != '\0') {
+        show_waiting(j, out->text);
     }
     return outcome;
 }

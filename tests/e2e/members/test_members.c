@@ -686,6 +686,31 @@ START_TEST(A15_wiped_member_waits_until_peers_are_reachable)
 }
 END_TEST
 
+/* The operator puts the old directory back while the member waits. */
+START_TEST(data_that_came_while_a_member_waited_is_not_replaced)
+{
+    struct cluster *c = up(3, 3);
+    char *log = mem_printf("%s/raft.db", cluster_data_dir(c, 2));
+    char *kept = mem_printf("%s/kept", cluster_dir(c));
+
+    for (size_t i = 0; i < 3; i++) {
+        cluster_kill(c, i);
+    }
+    ck_assert_int_eq(rename(log, kept), 0);
+    member_wipe(c, 2);
+    member_found(c, 2, 3);
+    wait_for_log(c, 2, "waiting for all founding members: 0 of 2");
+    ck_assert_int_eq(rename(kept, log), 0);
+    member_found(c, 0, 3);
+    member_found(c, 1, 3);
+    ck_assert_int_eq(cluster_wait_exit(c, 2), 1);
+    ck_assert(cluster_log_has(c, 2, "contains data now"));
+    free(log);
+    free(kept);
+    cluster_free(c);
+}
+END_TEST
+
 /* ---- the ways back ------------------------------------------------------- */
 
 START_TEST(J08_member_starts_with_force_new_cluster)
@@ -815,6 +840,7 @@ int main(void)
     tcase_add_test(
         tc, F06_wiped_sole_founding_member_with_a_secret_stops_at_any_time);
     tcase_add_test(tc, A15_wiped_member_waits_until_peers_are_reachable);
+    tcase_add_test(tc, data_that_came_while_a_member_waited_is_not_replaced);
     tcase_add_test(tc, J08_member_starts_with_force_new_cluster);
     tcase_add_test(tc, J07_restored_cluster_continues_above_all_old_revisions);
     suite_add_tcase(s, tc);
