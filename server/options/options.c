@@ -58,7 +58,7 @@ static const struct flag flags[] = {
          "on by default; with =false, the JSON API and the page for operators "
          "are not served"),
     SWITCH(ui_write, "ui-write",
-           "the page for operators can create, edit and delete keys"),
+           "the page for operators can edit keys and break locks"),
     FLAG(listen_peer_urls, "listen-peer-urls", "URLS", "http://127.0.0.1:2380",
          "URLs to listen on for other members"),
     FLAG(initial_advertise_peer_urls, "initial-advertise-peer-urls", "URLS",

@@ -266,17 +266,35 @@ async function testLocks(page) {
     await goTo(page, '#/locks');
     const lock = page.locator('[data-lock=backup]');
     await untilTrue('two waiters', async () => await lock.locator('.queue li').count() === 2);
-    equal(await lock.locator('.holder').innerText(), `lease ${leases[0]}`);
+    equal(await lock.locator('.holder a').innerText(), `lease ${leases[0]}`);
     equal(await lock.locator('.token').innerText(), kvs[0].create_revision);
     equal(await texts(lock.locator('.queue a')), leases.slice(1).map(id => `lease ${id}`));
     await call('lease/revoke', {ID: BigInt(`0x${leases[0]}`).toString()});
     await untilTrue('the next holder', async () =>
-      await lock.locator('.holder').innerText() === `lease ${leases[1]}`);
+      await lock.locator('.holder a').innerText() === `lease ${leases[1]}`);
   });
   await test('a lock of pawlctl shows its owner', async () => {
     const holder = spawn(process.env.PAWLCTL, ['--endpoints', addresses[0], 'lock', '--ttl', '600', 'job']);
     await page.waitForSelector(`[data-lock=job] .holder:has-text(", pid ${holder.pid}")`)
       .finally(() => holder.kill());
+  });
+  await test('an election is told from a semaphore, whose holder learns why it was broken', async () => {
+    const start = (...words) => spawn(process.env.PAWLCTL, ['--endpoints', addresses[0], ...words, '--ttl', '600']);
+    const leader = start('elect', 'db', 'host1'), holder = start('lock', 'pool', '--permits', '3');
+    let told = '';
+    holder.stderr.on('data', text => { told += text; });
+    try {
+      await page.waitForSelector('[data-lock=db] .kind:has-text("election")');
+      await page.waitForSelector('[data-lock=pool] .kind:has-text("semaphore with 3 permits")');
+      await page.click('[data-lock=pool] button:has-text("Break")');
+      await page.fill('dialog input', 'it hangs');
+      await page.click('dialog button:has-text("Break")');
+      await untilTrue('the reason', () => /broken by .*: it hangs/.test(told));
+      await page.waitForSelector('[data-lock=pool]', {state: 'detached'});
+    } finally {
+      leader.kill();
+      holder.kill();
+    }
   });
   await test('leases have links to their keys', async () => {
     await goTo(page, '#/leases');

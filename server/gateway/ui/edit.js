@@ -1,4 +1,4 @@
-// edit.js - with --ui-write: dialogs that create, edit and delete a key.
+// edit.js - with --ui-write: dialogs that create, edit and delete a key, or break a lock.
 
 import {call} from './api.js';
 import {h} from './dom.js';
@@ -15,6 +15,9 @@ export const changeButtons = pair => mayWrite && h('p', {class: 'actions'},
   isText(pair.value) ? h('button', {onclick: () => edit(pair)}, 'Edit')
     : h('span', {class: 'hint'}, 'Only plain text can be edited here.'),
   h('button', {onclick: () => remove(pair)}, 'Delete'));
+
+export const breakButton = (name, entry) => mayWrite &&
+  h('button', {onclick: () => breakLock(name, entry)}, 'Break');
 
 // Only if the key still has the revision that the user saw; 0: it did not exist.
 async function write({key, revision}, operation, fields) {
@@ -74,4 +77,17 @@ function remove(pair) {
   ask(`Delete ${textOf(pair.key)}?`,
       pair.lease !== '0' && h('p', {}, 'This key has a lease. If it holds a lock, the lock is released.'),
       'Delete', () => write(pair, 'request_delete_range'));
+}
+
+// With its token, so a client that has got the lock meanwhile keeps it.
+function breakLock(name, {key, token}) {
+  const reason = h('input', {required: true});
+  ask(`Break ${name}?`, [
+    h('p', {}, `The holder with token ${token} loses it at once, and is told the reason. It may work on for a moment.`),
+    h('label', {}, 'Reason', reason),
+  ], 'Break', async () => {
+    if (!(await call('pawl/lock/break', {key, token, reason: reason.value})).released) {
+      throw new Error('Nothing was broken: this holder has released or lost the lock meanwhile.');
+    }
+  });
 }

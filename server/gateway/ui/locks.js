@@ -1,26 +1,22 @@
 // locks.js - locks and elections with their queues, and leases.
-//
-// The entries of a lock's queue are the keys NAME/<lease in hexadecimal> that are
-// attached to that lease. The first that was created is the holder, and its
-// create_revision is the fencing token. So the keys of all leases give all locks.
 
-import {ALL_KEYS, call, keysOf, pairOf, readableRanges, repeat} from './api.js';
+import {ALL_KEYS, call, keysOf, readableRanges, repeat} from './api.js';
 import {h, update} from './dom.js';
+import {breakButton} from './edit.js';
 import {count, idOf, number, pathOf, seconds, textOf} from './text.js';
 
-const LEASES_MAX = 1000, PARALLEL = 4, OPERATIONS = 100, KEYS_SHOWN = 5;
+const LOCKS_MAX = 200, ENTRIES_MAX = 20;
+const LEASES_MAX = 1000, PARALLEL = 4, KEYS_SHOWN = 5;
 const SEARCH_PAGE_KEYS = 5000, SEARCHED_MAX = 50000;
 
-export const showLocks = (view, _, signal) => show(view, signal, async () => {
-  const found = await readLeases();
-  return drawLocks(await readLocks(found.leases), found);
-});
+export const showLocks = (view, _, signal) => show(view, signal, async () =>
+  drawLocks(await readLocks()));
 
 export const showLeases = (view, _, signal) => show(view, signal, async () =>
   drawLeases(await readLeases()));
 
 function show(view, signal, read) {
-  update(view, h('p', {class: 'hint'}, 'Reading leases…'));
+  update(view, h('p', {class: 'hint'}, 'Reading…'));
   repeat(signal, async () => {
     const content = await read().catch(failure => h('p', {class: 'failure'}, failure.message));
     if (!signal.aborted) {
@@ -30,6 +26,16 @@ function show(view, signal, read) {
 }
 
 // ---- reading ---------------------------------------------------------------
+
+// read(item) for all items, a few at a time.
+function readEach(items, read) {
+  const queue = [...items];
+  return Promise.all(Array.from({length: PARALLEL}, async () => {
+    while (queue.length > 0) {
+      await read(queue.pop());
+    }
+  }));
+}
 
 // A Map from the ID of each lease to its keys, from the keys that the user may read.
 async function findLeases(readable) {
@@ -52,39 +58,29 @@ async function readLeases() {
   const readable = await readableRanges(), isAll = readable === ALL_KEYS;
   const found = isAll ? new Map(((await call('lease/leases')).leases ?? []).map(({ID}) => [ID]))
     : await findLeases(readable);
-  const queue = [...found].slice(0, LEASES_MAX), leases = [];
-  await Promise.all(Array.from({length: PARALLEL}, async () => {
-    while (queue.length > 0) {
-      const [id, known] = queue.pop();
-      const {TTL = '0', grantedTTL = '0', keys = []} =
-        await call('lease/timetolive', {ID: id, keys: isAll});
-      if (Number(TTL) >= 0) { // -1: it expired meanwhile
-        leases.push({id: idOf(id), left: Number(TTL), granted: Number(grantedTTL), keys: known ?? keys.map(atob)});
-      }
+  const leases = [];
+  await readEach([...found].slice(0, LEASES_MAX), async ([id, known]) => {
+    const {TTL = '0', grantedTTL = '0', keys = []} =
+      await call('lease/timetolive', {ID: id, keys: isAll});
+    if (Number(TTL) >= 0) { // -1: it expired meanwhile
+      leases.push({id: idOf(id), left: Number(TTL), granted: Number(grantedTTL), keys: known ?? keys.map(atob)});
     }
-  }));
+  });
   return {leases: leases.sort((a, b) => a.id < b.id ? -1 : 1), total: found.size, isAll};
 }
 
-// [{name, queue: [{lease, pair}...]}...]
-async function readLocks(leases) {
-  const entries = leases.flatMap(lease =>
-    lease.keys.filter(key => key.endsWith(`/${lease.id}`)).map(key => ({key, lease})));
-  const locks = new Map();
-  for (let i = 0; i < entries.length; i += OPERATIONS) {
-    const part = entries.slice(i, i + OPERATIONS);
-    const {responses = []} = await call('kv/txn', {success: part.map(({key}) =>
-      ({request_range: {key: btoa(key)}}))});
-    responses.forEach(({response_range: {kvs = []}}, j) => {
-      const {key, lease} = part[j];
-      const name = key.slice(0, key.lastIndexOf('/'));
-      for (const kv of kvs) { // none: it was deleted meanwhile
-        locks.set(name, [...locks.get(name) ?? [], {lease, pair: pairOf(kv)}]);
-      }
-    });
-  }
-  return [...locks].sort(([a], [b]) => a < b ? -1 : 1).map(([name, queue]) =>
-    ({name, queue: queue.sort((a, b) => a.pair.created - b.pair.created)}));
+// Each lock gets the front of its queue, and the lease of its oldest holder.
+async function readLocks() {
+  const {locks = [], more} = await call('pawl/lock/list', {limit: LOCKS_MAX});
+  await readEach(locks, async lock => {
+    const isAlone = lock.holders === '1' && !lock.waiters;
+    lock.entries = isAlone ? [lock.holder]
+      : (await call('pawl/lock/inspect', {name: lock.name, limit: ENTRIES_MAX})).entries ?? [];
+    const {TTL = '0', grantedTTL = '0'} =
+      await call('lease/timetolive', {ID: (lock.entries[0] ?? lock.holder).lease});
+    lock.lease = {left: Math.max(0, TTL), granted: Number(grantedTTL)};
+  });
+  return {locks: locks.filter(lock => lock.entries.length > 0), more};
 }
 
 // ---- the views -------------------------------------------------------------
@@ -99,27 +95,42 @@ const keyLink = (key, name = textOf(key)) => h('a', {href: `#/keys/${pathOf(key)
 const remaining = ({left, granted}) => h('span', {class: 'remaining'},
   h('meter', {min: 0, max: granted, value: left, 'aria-hidden': 'true'}), ` ${seconds(left)} of ${seconds(granted)}`);
 
-function drawLocks(locks, found) {
-  return [
-    h('h2', {}, 'Locks and elections'),
-    limit(found),
-    locks.length === 0 && h('p', {class: 'hint'}, 'Nobody holds a lock or leads an election.'),
-    h('ul', {class: 'cards'}, locks.map(({name, queue: [holder, ...waiting]}) =>
-      h('li', {key: name, class: 'card', 'data-lock': textOf(name)},
-        h('h3', {}, textOf(name)),
-        h('dl', {class: 'facts'},
-          h('div', {class: 'wide'}, h('dt', {}, 'Holder'), h('dd', {class: 'holder'}, client(holder))),
-          h('div', {}, h('dt', {}, 'Fencing token'), h('dd', {class: 'token'}, holder.pair.created)),
-          h('div', {}, h('dt', {}, 'Lease expires in'), h('dd', {}, remaining(holder.lease)))),
-        h('h4', {}, waiting.length === 0 ? 'Nobody waits' : `${number(waiting.length)} waiting`),
-        h('ol', {class: 'queue'}, waiting.map(entry =>
-          h('li', {key: entry.pair.key}, client(entry), h('span', {class: 'count'}, ` lease: ${seconds(entry.lease.left)}`))))))),
-  ];
+const kindOf = ({campaign, shared, permits}) => campaign ? 'election'
+  : shared ? 'shared lock' : permits ? `semaphore with ${number(permits)} permits` : 'lock';
+
+// The owner is a candidate's value, or that of a lock. Many clients store none.
+const client = ({key, owner, lease}) =>
+  keyLink(atob(key), owner ? textOf(atob(owner)) : `lease ${idOf(lease)}`);
+
+function drawLock({name: encoded = '', entries, holders: nHolders, waiters: nWaiters = '0', lease}) {
+  const name = textOf(atob(encoded)), [first] = entries;
+  const holders = entries.filter(entry => entry.holds), waiting = entries.filter(entry => !entry.holds);
+  const unread = Number(nHolders) + Number(nWaiters) - entries.length;
+  const title = first.campaign ? 'Leader' : nHolders === '1' ? 'Holder' : count(nHolders, 'holder');
+  return h('li', {key: encoded, class: 'card', 'data-lock': name},
+    h('h3', {}, name, h('span', {class: 'count kind'}, ` ${kindOf(first)}`)),
+    h('dl', {class: 'facts'},
+      h('div', {class: 'wide'}, h('dt', {}, title), holders.map(entry =>
+        h('dd', {key: entry.token, class: 'holder'}, client(entry), ' ', breakButton(name, entry)))),
+      h('div', {}, h('dt', {}, 'Fencing token'), h('dd', {class: 'token'}, holders.map(entry => entry.token).join(', '))),
+      h('div', {}, h('dt', {}, holders.length > 1 ? 'First lease expires in' : 'Lease expires in'),
+        h('dd', {}, remaining(lease)))),
+    h('h4', {}, nWaiters === '0' ? 'Nobody waits' : `${number(nWaiters)} waiting`),
+    h('ol', {class: 'queue'}, waiting.map(entry =>
+      h('li', {key: entry.token}, client(entry),
+        kindOf(entry) !== kindOf(first) && h('span', {class: 'count'}, ` ${kindOf(entry)}`)))),
+    entries.length === ENTRIES_MAX && unread > 0 &&
+      h('p', {class: 'hint'}, `${number(unread)} more: see pawlctl lock-check.`));
 }
 
-// The value is a candidate's address, or the owner of a lock. Many clients store none.
-const client = ({pair, lease}) =>
-  keyLink(pair.key, pair.value === '' ? `lease ${lease.id}` : textOf(pair.value));
+function drawLocks({locks, more}) {
+  return [
+    h('h2', {}, 'Locks and elections'),
+    more && h('p', {class: 'hint'}, `Only the first ${LOCKS_MAX} are shown: see pawlctl locks.`),
+    locks.length === 0 && h('p', {class: 'hint'}, 'Nobody holds a lock or leads an election that you may read.'),
+    h('ul', {class: 'cards'}, locks.map(drawLock)),
+  ];
+}
 
 function drawLeases(found) {
   const {leases, total} = found;
