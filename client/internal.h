@@ -12,6 +12,7 @@
  *     monotonic.c  the highest revision that the handle has received
  *     result.c     the memory of results
  *     kv.c txn.c lease.c lock.c auth.c cluster.c member.c   the requests
+ *     guard.c      guarded prefixes
  *     history.c    changes of a key, times, diff and revert
  *     snapshot.c   saves a snapshot stream to a file
  *     keepalive.c  keeps a lease alive from a thread

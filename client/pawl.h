@@ -906,6 +906,45 @@ PAWL_API enum pawl_status pawl_lock_list(struct pawl *p,
                                          int64_t limit,
                                          struct pawl_lock_list_result **result);
 
+/* ---- guarded prefixes ---------------------------------------------------- */
+
+/*
+ * A request that may write a key below a guarded prefix needs the fence of a
+ * holder of that prefix's lock. Otherwise it gets PAWL_FENCED, whatever its
+ * client and its user are. The end of a lease still deletes such keys. These
+ * calls need the role root while authentication is on.
+ */
+struct pawl_guard {
+    struct pawl_bytes prefix;
+    struct pawl_bytes lock; /* its name */
+};
+
+struct pawl_guard_result {
+    struct pawl_header header;
+    bool changed; /* false: it was there already; or there was none to remove */
+};
+
+/*
+ * PAWL_INVALID  prefix overlaps the keys below LOCK/
+ * PAWL_REFUSED  it overlaps another guarded prefix, or there are 1000
+ */
+PAWL_API enum pawl_status pawl_guard_add(struct pawl *p,
+                                         struct pawl_bytes prefix,
+                                         struct pawl_bytes lock,
+                                         struct pawl_guard_result **result);
+PAWL_API enum pawl_status pawl_guard_remove(struct pawl *p,
+                                            struct pawl_bytes prefix,
+                                            struct pawl_guard_result **result);
+
+struct pawl_guard_list_result {
+    struct pawl_header header;
+    const struct pawl_guard *guards; /* by prefix */
+    size_t n_guards;
+};
+
+PAWL_API enum pawl_status
+pawl_guard_list(struct pawl *p, struct pawl_guard_list_result **result);
+
 /* ---- elections ----------------------------------------------------------- */
 
 /*

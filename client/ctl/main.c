@@ -10,11 +10,11 @@
 #include "client/ctl/verbs.h"
 
 static const struct ctl_verb *const tables[] = {
-    ctl_kv_verbs,       ctl_txn_verbs,    ctl_watch_verbs,
-    ctl_history_verbs,  ctl_export_verbs, ctl_lock_verbs,
-    ctl_lease_verbs,    ctl_member_verbs, ctl_maintenance_verbs,
-    ctl_snapshot_verbs, ctl_top_verbs,    ctl_cert_verbs,
-    ctl_auth_verbs};
+    ctl_kv_verbs,          ctl_txn_verbs,      ctl_watch_verbs,
+    ctl_history_verbs,     ctl_export_verbs,   ctl_lock_verbs,
+    ctl_guard_verbs,       ctl_lease_verbs,    ctl_member_verbs,
+    ctl_maintenance_verbs, ctl_snapshot_verbs, ctl_top_verbs,
+    ctl_cert_verbs,        ctl_auth_verbs};
 
 #define N_TABLES (sizeof(tables) / sizeof(tables[0]))
 #define VERBS_MAX 128

@@ -11,6 +11,7 @@ extern const struct ctl_verb ctl_txn_verbs[];
 extern const struct ctl_verb ctl_history_verbs[];
 extern const struct ctl_verb ctl_export_verbs[];
 extern const struct ctl_verb ctl_lock_verbs[];
+extern const struct ctl_verb ctl_guard_verbs[];
 extern const struct ctl_verb ctl_lease_verbs[];
 extern const struct ctl_verb ctl_member_verbs[];
 extern const struct ctl_verb ctl_snapshot_verbs[];

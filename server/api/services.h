@@ -28,9 +28,11 @@ void svc_txn(struct rpc_call *c, const void *m);
 #define SERVICES(X)                                                            \
     X(auth)                                                                    \
     X(kv)                                                                      \
+    X(guard)                                                                   \
     X(history)                                                                 \
-    X(lease) X(cluster) X(maintenance) X(storage) X(lock) X(v3lock)            \
-        X(election) X(health) X(watch)
+    X(lease)                                                                   \
+    X(cluster)                                                                 \
+    X(maintenance) X(storage) X(lock) X(v3lock) X(election) X(health) X(watch)
 #define SERVICES_DECLARE(name)                                                 \
     void svc_##name##_serve(struct service *s, struct rpc_server *server);
 SERVICES(SERVICES_DECLARE)

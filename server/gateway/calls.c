@@ -104,6 +104,10 @@ static const struct path {
     {"/pawl/lock/check", PAWL_LOCK, "Check"},
     {"/pawl/lock/inspect", PAWL_LOCK, "Inspect"},
     {"/pawl/lock/list", PAWL_LOCK, "List"},
+#define GUARDS &pawl__v1__guards__descriptor
+    {"/pawl/guard/add", GUARDS, "Add"},
+    {"/pawl/guard/remove", GUARDS, "Remove"},
+    {"/pawl/guard/list", GUARDS, "List"},
 };
 
 struct json_call {

@@ -347,6 +347,10 @@ static const struct row rows[] = {
     {ELECTION(resign_request), ACCESS_KEYS, on_resign},
     {ELECTION(leader_request), ACCESS_KEYS, on_leader},
 
+    {PAWL(guard), ACCESS_ROOT, NULL},
+    {PAWL(remove_guard_request), ACCESS_ROOT, NULL},
+    {PAWL(list_guards_request), ACCESS_ROOT, NULL},
+
     {ETCD(member_list_request), ACCESS_USER, NULL},
     {ETCD(member_add_request), ACCESS_ROOT, NULL},
     {ETCD(member_remove_request), ACCESS_ROOT, NULL},
@@ -391,6 +395,7 @@ static const struct row rows[] = {
     {COMMAND(lock_acquire), ACCESS_KEYS, on_acquire},
     {COMMAND(lock_release), ACCESS_KEYS, on_release},
     {COMMAND(compact), ACCESS_ROOT, NULL},
+    {COMMAND(guard_change), ACCESS_ROOT, NULL},
     {COMMAND(login), ACCESS_ANYBODY, NULL},
 };
 

@@ -45,6 +45,7 @@ void applier_free(struct applier *a)
     kv_free(a->kv);
     leases_free(a->leases);
     locks_free(a->locks);
+    guards_release(&a->guards);
     auth_free(a->auth);
     stamps_free(a->stamps);
     members_release(&a->members);
@@ -72,6 +73,11 @@ struct leases *applier_leases(struct applier *a)
 const struct locks *applier_locks(const struct applier *a)
 {
     return a->locks;
+}
+
+const struct guards *applier_guards(const struct applier *a)
+{
+    return &a->guards;
 }
 
 const struct auth *applier_auth(const struct applier *a)
@@ -419,6 +425,11 @@ bool applier_load_slot(struct applier *a, const struct lease_slot *slot)
 bool applier_load_auth(struct applier *a, const struct auth_record *record)
 {
     return auth_load(a->auth, record);
+}
+
+bool applier_load_guard(struct applier *a, const struct guard *g)
+{
+    return guards_add(&a->guards, g) == ST_OK;
 }
 
 void applier_load_member(struct applier *a, const struct member *m)

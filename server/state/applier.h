@@ -15,6 +15,7 @@
 #include "server/auth/auth.h"
 #include "server/kv/kv.h"
 #include "server/kv/txn.h"
+#include "server/state/guard.h"
 #include "server/state/lease.h"
 #include "server/state/lock.h"
 #include "server/state/stamps.h"
@@ -67,6 +68,7 @@ struct applied {
             bool released;
             bool holds; /* only_if_waiting, but it holds the lock by now */
         } lock_release;
+        bool guard_changed;
         bool has_alarm;          /* it is active now, or was until now */
         uint64_t login_revision; /* as in the command */
     };
@@ -117,6 +119,7 @@ struct applier_figures applier_figures(const struct applier *a);
 struct kv *applier_kv(struct applier *a);
 struct leases *applier_leases(struct applier *a);
 const struct locks *applier_locks(const struct applier *a);
+const struct guards *applier_guards(const struct applier *a);
 const struct auth *applier_auth(const struct applier *a);
 const struct stamps *applier_stamps(const struct applier *a);
 /* As in struct stamp, at the last applied command. */
@@ -178,6 +181,8 @@ bool applier_is_compacted(const struct applier *a);
  *                     holder's
  * ST_SHARED_TOKEN     the fence is a shared holder's, and the command is not a
  *                     transaction that only reads
+ * ST_GUARDED          it may write below a guarded prefix, and has no fence of
+ *                     that prefix's lock; text names both
  * ST_BAD_LOCK_NAME    LockAcquire without a name or a lease id
  * ST_UNKNOWN_SESSION, ST_OLD_SEQUENCE, ST_REUSED_SEQUENCE, ST_RESPONSE_LOST
  *                     for a command with a sequence: see session.c
@@ -248,6 +253,8 @@ bool applier_load_slot(struct applier *a, const struct lease_slot *slot);
 bool applier_load_auth(struct applier *a, const struct auth_record *record);
 /* False if that cannot be: an unknown type, twice the same. */
 bool applier_load_alarm(struct applier *a, struct alarm alarm);
+/* False if guards_add() refuses it. */
+bool applier_load_guard(struct applier *a, const struct guard *g);
 void applier_load_member(struct applier *a, const struct member *m);
 void applier_load_removed(struct applier *a, uint64_t id);
 /* Ascending by revision; 0: the uptime. False if it is out of order. */

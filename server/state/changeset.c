@@ -45,6 +45,7 @@ static const struct changeset_field fields[][CHANGESET_FIELDS_MAX + 1] = {
                         NUMBER(auth.is_deleted)},
     [CHANGESET_ALARM] = {ID(alarm.member), NUMBER(alarm.type),
                          NUMBER(alarm.is_active)},
+    [CHANGESET_GUARD] = {BYTES(guard.prefix), BYTES(guard.lock)},
     [CHANGESET_STAMP] = {NUMBER(stamp.revision), NUMBER(stamp.time_s),
                          NUMBER(stamp.uptime_s), TEXT(stamp.user)},
     [CHANGESET_STAMP_REMOVED] = {NUMBER(stamp.revision)},

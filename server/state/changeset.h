@@ -12,6 +12,7 @@
 #include "raft/raft.h"
 #include "server/auth/auth.h"
 #include "server/kv/kv.h"
+#include "server/state/guard.h"
 #include "server/state/lease.h"
 #include "server/state/stamps.h"
 
@@ -28,6 +29,7 @@ enum changeset_kind {
     CHANGESET_LEASE_TIME, /* the end of a lease, or with id 0 the lease time */
     CHANGESET_AUTH,       /* a user or role, new, changed or deleted */
     CHANGESET_ALARM,      /* activated or deactivated */
+    CHANGESET_GUARD,      /* added; or removed, if its lock is empty */
     CHANGESET_STAMP,      /* a new one, or with revision 0 the uptime */
     CHANGESET_STAMP_REMOVED, /* stamp.revision alone; as CHANGESET_KV_REMOVED */
     CHANGESET_SLOT, /* of a session, as of the end of the changeset; not in the
@@ -59,6 +61,7 @@ struct changeset_row {
         struct slice configuration;
         struct kv_place removed;
         struct stamp stamp;
+        struct guard guard;
         struct auth_record auth;
         struct lease_slot slot;
         struct {

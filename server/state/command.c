@@ -160,6 +160,96 @@ static enum status apply_auth(struct applier *a, struct auth_subject who,
     return st;
 }
 
+/* ---- guards -------------------------------------------------------------- */
+
+static const char *describe_guard(enum status st, const struct guard *g,
+                                  struct arena *arena)
+{
+    return arena_printf(arena, "%s: prefix \"%s\", lock \"%s\"",
+                        status_text(st), arena_printable(arena, g->prefix),
+                        arena_printable(arena, g->lock));
+}
+
+static enum status apply_guard(struct applier *a,
+                               const Pawl__Command__V1__GuardChange *rq,
+                               struct arena *arena, struct applied *out)
+{
+    const struct guard g = {slice_of(rq->prefix), slice_of(rq->lock)};
+    const struct guard *old = guards_find_overlap(&a->guards, g.prefix);
+    enum status st = ST_OK;
+
+    if (g.lock.size == 0) {
+        out->guard_changed = guards_remove(&a->guards, g.prefix);
+    } else if (old == NULL || !slice_equal(old->prefix, g.prefix) ||
+               !slice_equal(old->lock, g.lock)) {
+        st = guards_add(&a->guards, &g);
+        out->guard_changed = st == ST_OK;
+    }
+    if (st == ST_GUARD_OVERLAP) {
+        out->text = describe_guard(st, old, arena);
+    }
+    if (out->guard_changed) {
+        applier_note(
+            a, &(struct changeset_row){.kind = CHANGESET_GUARD, .guard = g});
+    }
+    return st;
+}
+
+struct guard_walk {
+    const struct guards *guards;
+    struct slice lock;           /* of the command's fence; empty: none */
+    const struct guard *refuses; /* with ST_GUARDED */
+};
+
+/* The keys of a lease do not count: it ends without a token in any case. */
+static enum status check_access(void *context, const struct access *access)
+{
+    struct guard_walk *w = context;
+    const struct guards *gs = w->guards;
+
+    if (access->kind != AUTH_WRITE || access->lease != 0) {
+        return ST_OK;
+    }
+    for (size_t i = guards_seek(gs, access->key);
+         i < gs->n &&
+         guard_touches(&gs->list[i], access->key, access->range_end);
+         i++) {
+        if (!slice_equal(gs->list[i].lock, w->lock)) {
+            w->refuses = &gs->list[i];
+            return ST_GUARDED;
+        }
+    }
+    return ST_OK;
+}
+
+/* After check_fence(): a fence that the command has is a holder's. */
+static enum status check_guards(const struct applier *a, const command *c,
+                                struct arena *arena, struct applied *out)
+{
+    struct guard_walk w = {.guards = &a->guards};
+    struct lock_state state;
+    const char *text;
+
+    if (a->guards.n == 0 || c->by_member ||
+        c->change_case == PAWL__COMMAND__V1__COMMAND__CHANGE__NOT_SET) {
+        return ST_OK;
+    }
+    if (c->fence != NULL) {
+        (void)lock_name_of_key(slice_of(c->fence->key), &w.lock);
+    }
+    /* All members of the union are pointers to messages. */
+    if (access_each(&c->put->base, check_access, &w) == ST_OK) {
+        return ST_OK;
+    }
+    lock_inspect(a->locks, w.refuses->lock, &state);
+    text = describe_guard(ST_GUARDED, w.refuses, arena);
+    out->text = state.held
+                    ? arena_printf(arena, "%s, the holder's token is %lld",
+                                   text, (long long)state.token)
+                    : arena_printf(arena, "%s, the lock is free", text);
+    return ST_GUARDED;
+}
+
 /* ---- members ------------------------------------------------------------- */
 
 static void note_member(struct applier *a, const struct member *m,
@@ -343,6 +433,8 @@ static enum status apply_change(struct applier *a, const command *c,
     case PAWL__COMMAND__V1__COMMAND__CHANGE_ALARM:
         command_alarm(a, c->alarm, out);
         return ST_OK;
+    case PAWL__COMMAND__V1__COMMAND__CHANGE_GUARD:
+        return apply_guard(a, c->guard, arena, out);
     case PAWL__COMMAND__V1__COMMAND__CHANGE_LOGIN:
         out->login_revision = c->login->auth_revision;
         return ST_OK;
@@ -396,6 +488,9 @@ void command_apply(struct applier *a, const struct raft_entry *e,
     }
     if (out->status == ST_OK && c->fence != NULL) {
         out->status = check_fence(a, c, arena, out);
+    }
+    if (out->status == ST_OK) {
+        out->status = check_guards(a, c, arena, out);
     }
     if (out->status == ST_OK) {
         out->status = apply_change(a, c, arena, out);

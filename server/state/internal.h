@@ -22,6 +22,7 @@ struct applier {
     struct kv *kv;
     struct leases *leases;
     struct locks *locks;
+    struct guards guards;
     struct auth *auth;
     struct stamps *stamps;
     /* For the changes of the entry in progress; the user is in its arena. The

@@ -55,6 +55,7 @@ enum table_id {
     T_REMOVED,
     T_AUTH,
     T_ALARMS,
+    T_GUARDS,
     T_STAMPS,
     T_REVISIONS,
     T_COUNT

@@ -66,6 +66,8 @@ static bool load_row(struct applier *a, enum table_id t,
         return applier_load_alarm(
             a, (struct alarm){row->alarm.member,
                               (Etcdserverpb__AlarmType)row->alarm.type});
+    case T_GUARDS:
+        return applier_load_guard(a, &row->guard);
     case T_STAMPS:
         return applier_load_stamp(a, &row->stamp);
     default:

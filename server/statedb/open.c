@@ -11,7 +11,7 @@
 #include "server/statedb/internal.h"
 
 #define APPLICATION_ID 0x7061776c /* "pawl" */
-#define SCHEMA_VERSION 5
+#define SCHEMA_VERSION 7
 #define WAL_BYTES_KEPT "67108864"
 #define WAL_PAGES (8 * STATEDB_PAGES_PER_MIB)
 
@@ -133,6 +133,12 @@ static const char schema[] =
     "    type     INTEGER NOT NULL, -- 1: NOSPACE, 2: CORRUPT\n"
     "    checksum INTEGER NOT NULL,\n"
     "    PRIMARY KEY (member, type)\n"
+    ") STRICT, WITHOUT ROWID;\n"
+    "CREATE TABLE guards (\n"
+    "    -- Keys below prefix are written only by a holder of the lock.\n"
+    "    prefix   BLOB PRIMARY KEY,\n"
+    "    lock     BLOB NOT NULL, -- its name\n"
+    "    checksum INTEGER NOT NULL\n"
     ") STRICT, WITHOUT ROWID;\n"
     "CREATE TABLE raft (\n"
     "    -- One row: what a Raft log needs that starts after applied_index.\n"

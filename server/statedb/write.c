@@ -189,6 +189,9 @@ static bool write_row(struct statedb *db, const struct changeset_row *row)
     case CHANGESET_ALARM:
         return row->alarm.is_active ? add_row(db, T_ALARMS, row)
                                     : remove_row(db, T_ALARMS, row);
+    case CHANGESET_GUARD:
+        return row->guard.lock.size > 0 ? add_row(db, T_GUARDS, row)
+                                        : remove_row(db, T_GUARDS, row);
     case CHANGESET_STAMP:
         return (row->stamp.revision != 0 || remove_row(db, T_STAMPS, row)) &&
                add_row(db, T_STAMPS, row);

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# test_locks.sh - modes of locks, and how an operator sees and breaks them, with
-# pawlctl and the JSON API.
+# test_locks.sh - modes of locks, how an operator sees and breaks them, and guarded
+# prefixes, with pawlctl and the JSON API.
 #
 # B says where pawld was built (build/release).
 set -u
@@ -86,12 +86,30 @@ until_true test -s "$dir/cy.out"
 check "a grant's revision, unlike its token, is after the last holder's writes" \
     test "$(jq ".token < $written and .header.revision > $written" "$dir/cy.out")" = true
 
+# ---- guards -------------------------------------------------------------------
+ctl guard add old/ report >>"$dir/start.log"
+post pawl/guard/add "{\"prefix\": \"$(encode data/)\", \"lock\": \"$(encode report)\"}" >>"$dir/start.log"
+ctl guard remove old/ >>"$dir/start.log"
+check "a guard is removed once" exits_with 3 ctl guard remove old/
+check "a write without a token is refused" exits_with 7 ctl put data/x 1
+check "its error names prefix and lock" grep -q 'prefix "data/", lock "report"' "$dir/output"
+check "the holder writes" exits_with 0 ctl lock report --ttl 1h -- pawlctl put data/x 1 --fenced
+ctl snapshot save "$dir/backup" >>"$dir/start.log" 2>&1
+mkdir "$dir/restored"
+pawld --restore-from "$dir/backup" --name one --data-dir "$dir/restored/one.data" \
+    >>"$dir/start.log" 2>&1
+cluster_start "$dir/restored" pawld one
+check "a backup has the guards" \
+    test "$(ctl --endpoints "$(cat "$dir/restored/endpoints")" guard list)" = "data/, report"
+cluster_stop "$dir/restored"
+
 # ---- users --------------------------------------------------------------------
 {
     ctl user add root:secret && ctl user grant-role root root
     ctl user add eve:secret && ctl role add db && ctl user grant-role eve db
     ctl role grant-permission db readwrite db/ --prefix && ctl auth enable
 } >>"$dir/start.log" 2>&1
+check "a guard holds for root" exits_with 7 ctl del data/ --prefix --user root:secret
 check "locks lists only what the user may read" \
     test "$(listed --user eve:secret)" = "db election 1 0 host1"
 start listener2 elect --listen db --print-value-only --user eve:secret

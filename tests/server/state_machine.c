@@ -280,6 +280,19 @@ enum status state_machine_release_lock(struct state_machine *m, const char *key,
     return state_machine_command(m, &c);
 }
 
+enum status state_machine_guard(struct state_machine *m, const char *prefix,
+                                const char *lock)
+{
+    Pawl__Command__V1__Command c = PAWL__COMMAND__V1__COMMAND__INIT;
+    Pawl__Command__V1__GuardChange rq = PAWL__COMMAND__V1__GUARD_CHANGE__INIT;
+
+    rq.prefix = bytes_of(prefix);
+    rq.lock = bytes_of(lock);
+    c.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_GUARD;
+    c.guard = &rq;
+    return state_machine_command(m, &c);
+}
+
 enum status state_machine_compact(struct state_machine *m, int64_t revision)
 {
     Pawl__Command__V1__Command c = PAWL__COMMAND__V1__COMMAND__INIT;

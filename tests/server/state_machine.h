@@ -57,6 +57,9 @@ enum status state_machine_acquire(struct state_machine *m, const char *name,
 enum status state_machine_release_lock(struct state_machine *m, const char *key,
                                        int64_t token, bool only_if_waiting,
                                        bool revoke_lease);
+/* lock NULL: remove the guard. */
+enum status state_machine_guard(struct state_machine *m, const char *prefix,
+                                const char *lock);
 enum status state_machine_compact(struct state_machine *m, int64_t revision);
 enum status state_machine_publish(struct state_machine *m, uint64_t id,
                                   const char *name, const char *url);

@@ -215,9 +215,9 @@ static void show_node(const struct cluster_figures *f)
                  " refused by their rules, %" PRIu64
                  " deleted a holder; %" PRIu64
                  " grants beside another holder, %" PRIu64
-                 " commands refused for their mode\n",
+                 " commands refused for their mode, %" PRIu64 " by a guard\n",
                  f->attacks, f->attacks_refused, f->locks_broken,
-                 f->joint_grants, f->modes_refused);
+                 f->joint_grants, f->modes_refused, f->guarded);
     (void)printf(
         "node: %" PRIu64 " membership changes requested: %" PRIu64
         " added, %" PRIu64 " removed, %" PRIu64 " promoted, %" PRIu64

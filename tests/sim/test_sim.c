@@ -199,6 +199,7 @@ START_TEST(sample_of_whole_nodes_has_every_kind_of_fault)
         {&sum.locks_broken, 3},
         {&sum.joint_grants, 5},
         {&sum.modes_refused, 3},
+        {&sum.guarded, 3},
         {&sum.proclaims, 20},
         {&sum.late_proclaims, 3},
         {&sum.observed, 20},

@@ -187,6 +187,10 @@ static const struct row {
     {ELECTION "Observe", "rita", "{\"name\":<a>}", NULL},
     {ELECTION "Observe", "rita", "{\"name\":<b>}", DENIED},
 
+    {"/pawl.v1.Guards/Add", "anna", "{\"prefix\":<a/>,\"lock\":<l>}", DENIED},
+    {"/pawl.v1.Guards/Remove", "anna", "{\"prefix\":<a/>}", DENIED},
+    {"/pawl.v1.Guards/List", "anna", "{}", DENIED},
+
     {"/pawl.v1.KV/Put", "anna", "{\"key\":<b>}", DENIED},
     {"/pawl.v1.KV/DeleteRange", "anna", "{\"key\":<b>}", DENIED},
     {"/pawl.v1.KV/Txn", "anna",

@@ -494,7 +494,7 @@ START_TEST(anyone_may_read_it_meanwhile)
     state_machine_delete(&m, "a", NULL);
     ck_assert_int_eq(write_all(db), STATEDB_OK);
     ck_assert_int_eq(ask("PRAGMA application_id"), 0x7061776c);
-    ck_assert_int_eq(ask("PRAGMA user_version"), 5);
+    ck_assert_int_eq(ask("PRAGMA user_version"), 7);
     ck_assert_int_eq(ask("SELECT applied_index FROM state"), 4);
     ck_assert_int_eq(ask("SELECT revision FROM state"), 4);
     ck_assert_int_eq(ask("SELECT count(*) FROM revisions"), 3);
@@ -621,7 +621,7 @@ START_TEST(a_newer_schema_is_refused)
     sql("PRAGMA user_version = 99");
     ck_assert_int_eq(open_with(NULL, &db), STATEDB_VERSION);
     ck_assert_ptr_nonnull(strstr(error, "schema version 99"));
-    sql("PRAGMA user_version = 5");
+    sql("PRAGMA user_version = 7");
     db = open_db();
     statedb_close(db);
 }
@@ -666,6 +666,8 @@ START_TEST(F4_F11_a_row_changed_lost_or_added_is_seen)
         "UPDATE lease_times SET ms = ms + 1 WHERE id = 1",
         "DELETE FROM lease_times WHERE id = 0",
         "DELETE FROM auth WHERE kind = 1",
+        "DELETE FROM guards",
+        "UPDATE guards SET lock = x'6d'",
         "DELETE FROM alarms",
         "UPDATE alarms SET type = 2",
         "UPDATE auth SET record = x'' WHERE kind = 2",
@@ -702,6 +704,7 @@ START_TEST(F4_F11_a_row_changed_lost_or_added_is_seen)
         state_machine_delete(&m, "a", NULL);
         state_machine_put(&m, "b", "", 1);
         state_machine_checkpoint(&m, 5, 1, 7);
+        state_machine_guard(&m, "g/", "l");
         set_alarm(1, true);
         state_machine_add_user(&m, "u", "a");
         ck_assert_int_eq(write_all(db), STATEDB_OK);

@@ -169,7 +169,7 @@ static const enum status results[] = {
     ST_LOCK_KEY_LEASE,     ST_LOCK_KEY_TWICE,
     ST_UNKNOWN_SESSION,    ST_OLD_SEQUENCE,
     ST_RESPONSE_LOST,      ST_LOCK_MODE,
-    ST_SHARED_TOKEN,
+    ST_SHARED_TOKEN,       ST_GUARDED,
 };
 
 /* Refused before it was proposed, or never proposed to a leader. */

@@ -65,6 +65,7 @@ void elections_note(struct cluster *c, const struct model_outcome *m,
         m->status == ST_LOCK_KEY_LEASE || m->status == ST_LOCK_KEY_TWICE;
     c->figures.modes_refused +=
         m->status == ST_LOCK_MODE || m->status == ST_SHARED_TOKEN;
+    c->figures.guarded += m->status == ST_GUARDED;
     end_tenures(c, is_attack);
     for (size_t i = 0; i < c->model.n_locks; i++) {
         const struct model_lock *l = &c->model.locks[i];

@@ -250,6 +250,19 @@ static void start_release(struct request *rq, const struct op *op,
     propose(rq, cmd);
 }
 
+static void start_guard(struct request *rq, const struct op *op,
+                        Pawl__Command__V1__Command *cmd)
+{
+    Pawl__Command__V1__GuardChange guard =
+        PAWL__COMMAND__V1__GUARD_CHANGE__INIT;
+
+    guard.prefix = text(op->key);
+    guard.lock = text(op->value);
+    cmd->change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_GUARD;
+    cmd->guard = &guard;
+    propose(rq, cmd);
+}
+
 /* ---- through the services ------------------------------------------------ */
 
 static void call_done(struct ask *ask, enum grpc_code code, const char *text,
@@ -451,6 +464,9 @@ static void start_write(struct request *rq, const struct op *op)
         break;
     case OP_DELETE:
         start_delete(rq, op, &cmd);
+        break;
+    case OP_GUARD:
+        start_guard(rq, op, &cmd);
         break;
     case OP_RELEASE:
         start_release(rq, op, &cmd);

@@ -33,6 +33,7 @@ static const struct {
     [OP_LEADER] = {"leader", false, true},
     [OP_TXN] = {"txn", true, false},
     [OP_COMPACT] = {"compaction", true, true},
+    [OP_GUARD] = {"guard", true, false},
     [OP_INCREMENT] = {"increment", true, true},
     [OP_MONOTONIC] = {"monotonic range", false, true},
 };
@@ -270,6 +271,43 @@ static void acquire(struct cluster *c, unsigned k)
     begin(c, op);
 }
 
+static unsigned draw_lock(struct cluster *c)
+{
+    return (unsigned)cluster_between(c, 1, c->options.n_locks);
+}
+
+/* Mostly g/N by the lock l/N. */
+static void change_guard(struct cluster *c, unsigned k)
+{
+    struct op *op = op_new(c, k, OP_GUARD);
+    unsigned lock = draw_lock(c);
+
+    (void)snprintf(op->key, sizeof op->key, draws(c, 10) ? "g/" : "g/%u", lock);
+    if (draws(c, 70)) {
+        (void)snprintf(op->value, sizeof op->value, "l/%u",
+                       draws(c, 80) ? lock : draw_lock(c));
+    }
+    begin(c, op);
+}
+
+/* A write that a guard may refuse: without a token, or with one of any lock. */
+static void attack_guard(struct cluster *c, unsigned k)
+{
+    const struct session *s = &c->sessions[k];
+    struct op *op = op_new(c, k, draws(c, 50) ? OP_PUT : OP_DELETE);
+    unsigned lock = draw_lock(c);
+
+    (void)snprintf(op->key, sizeof op->key, "g/%u", lock);
+    if (op->kind == OP_DELETE && draws(c, 50)) {
+        (void)snprintf(op->key_end, sizeof op->key_end, "g/%u", lock + 2);
+    }
+    memcpy(op->fence_key, s->lock_key, sizeof op->fence_key);
+    op->token = s->token;
+    op->fenced = s->holds && draws(c, 70);
+    draw_value(c, op);
+    begin(c, op);
+}
+
 /* A write that only the holder of the lock may do. */
 static void write_guarded(struct cluster *c, unsigned k)
 {
@@ -319,8 +357,7 @@ static void ask_for_leader(struct cluster *c, unsigned k)
 {
     struct op *op = op_new(c, k, OP_LEADER);
 
-    (void)snprintf(op->key, sizeof op->key, "l/%u",
-                   (unsigned)cluster_between(c, 1, c->options.n_locks));
+    (void)snprintf(op->key, sizeof op->key, "l/%u", draw_lock(c));
     begin(c, op);
 }
 
@@ -357,7 +394,7 @@ static void break_lock(struct cluster *c, unsigned k)
 /* Write the keys of a lock queue as if they were data. */
 static void attack_queue(struct cluster *c, unsigned k)
 {
-    unsigned lock = (unsigned)cluster_between(c, 1, c->options.n_locks);
+    unsigned lock = draw_lock(c);
     unsigned draw = (unsigned)cluster_between(c, 0, 99);
     struct op *op = op_new(c, k,
                            draw < 40   ? OP_TXN
@@ -393,6 +430,10 @@ static void use_lock(struct cluster *c, unsigned k)
 
     if (s->token != 0 && s->service == ELECTIONS_ETCD && draws(c, 30)) {
         proclaim(c, k);
+        return;
+    }
+    if (draws(c, 15)) {
+        (draws(c, 40) ? change_guard : attack_guard)(c, k);
         return;
     }
     if (draws(c, 10)) {

@@ -32,6 +32,7 @@ enum op_kind {
     OP_LEADER,
     OP_TXN,
     OP_COMPACT,
+    OP_GUARD,     /* key: the prefix; value: the lock, or empty to remove it */
     OP_INCREMENT, /* an exactly-once write: counter.h */
     OP_MONOTONIC, /* a range with a minimum revision: counter.h */
 };

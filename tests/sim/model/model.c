@@ -547,6 +547,58 @@ static enum status check_fence(struct model *m, const command *c)
                : ST_OK;
 }
 
+/* ---- guards -------------------------------------------------------------- */
+
+static bool begins_with(const char *text, const char *start)
+{
+    return strncmp(text, start, strlen(start)) == 0;
+}
+
+static enum status apply_guard(struct model *m,
+                               const Pawl__Command__V1__GuardChange *rq)
+{
+    struct model_guard g;
+
+    model_take_text(g.prefix, rq->prefix);
+    model_take_text(g.lock, rq->lock);
+    for (size_t i = 0; i < m->n_guards; i++) {
+        struct model_guard *old = &m->guards[i];
+
+        if (rq->lock.len == 0 && strcmp(old->prefix, g.prefix) == 0) {
+            *old = m->guards[--m->n_guards];
+        } else if (rq->lock.len > 0 && (begins_with(old->prefix, g.prefix) ||
+                                        begins_with(g.prefix, old->prefix))) {
+            return memcmp(old, &g, sizeof g) == 0 ? ST_OK : ST_GUARD_OVERLAP;
+        }
+    }
+    if (rq->lock.len > 0) {
+        ASSERT(m->n_guards < MODEL_LOCKS_MAX);
+        m->guards[m->n_guards++] = g;
+    }
+    return ST_OK;
+}
+
+/* Its fence, if it has one, is a holder's. No guard covers a lock queue. */
+static enum status check_guards(const struct model *m, const command *c)
+{
+    char lock[MODEL_KEY_SIZE] = "", end[MODEL_KEY_SIZE];
+
+    if (c->fence != NULL) {
+        model_take_text(lock, c->fence->key);
+        *strrchr(lock, '/') = '\0';
+    }
+    for (size_t i = 0; i < m->n_guards; i++) {
+        const struct model_guard *g = &m->guards[i];
+
+        memcpy(end, g->prefix, sizeof end);
+        end[strlen(end) - 1]++;
+        if (strcmp(g->lock, lock) != 0 && model_may_write(c, g->prefix, end)) {
+            return ST_GUARDED;
+        }
+    }
+    return ST_OK;
+}
+
 /* ---- commands ------------------------------------------------------------ */
 
 static void apply_put(struct model *m, const Etcdserverpb__PutRequest *rq,
@@ -709,6 +761,9 @@ static void apply_change(struct model *m, const command *c,
     case PAWL__COMMAND__V1__COMMAND__CHANGE_TXN:
         out->status = model_txn(m, c->txn, &out->answer, changes);
         break;
+    case PAWL__COMMAND__V1__COMMAND__CHANGE_GUARD:
+        out->status = apply_guard(m, c->guard);
+        break;
     case PAWL__COMMAND__V1__COMMAND__CHANGE_COMPACT:
         out->is_own = c->request == 0; /* automatic */
         apply_compact(m, c->compact, out);
@@ -751,6 +806,9 @@ static void apply_command(struct model *m, const struct raft_entry *e,
     out->request = c->request;
     if (c->fence != NULL) {
         out->status = check_fence(m, c);
+    }
+    if (out->status == ST_OK) {
+        out->status = check_guards(m, c);
     }
     if (out->status == ST_OK &&
         (c->sequence == NULL || admit_sequence(m, c->sequence, out))) {

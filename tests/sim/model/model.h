@@ -73,6 +73,10 @@ struct model_lock {
     int64_t accepted;
 };
 
+struct model_guard {
+    char prefix[MODEL_KEY_SIZE], lock[MODEL_KEY_SIZE];
+};
+
 #define MODEL_MEMBERS_MAX 64
 
 struct model_member {
@@ -93,6 +97,8 @@ struct model {
     size_t n_leases, room_leases;
     struct model_lock locks[MODEL_LOCKS_MAX];
     size_t n_locks;
+    struct model_guard guards[MODEL_LOCKS_MAX];
+    size_t n_guards;
     struct model_member members[MODEL_MEMBERS_MAX];
     size_t n_members;
     uint64_t content;

@@ -43,6 +43,7 @@ struct cluster_figures { /* uint64_t only: they are added up as an array */
     /* Grants beside another holder; commands that the rules of modes refused.
      */
     uint64_t joint_grants, modes_refused;
+    uint64_t guarded; /* writes that a guard refused */
     uint64_t watch_streams, events, fragments, progress, watches_compacted;
     /* Needed, sent, installed; found installed after a crash. */
     uint64_t snapshots_asked, snapshot_copies, snapshots_sent,

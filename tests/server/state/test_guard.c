@@ -1,0 +1,187 @@
+/*
+ * Guarded prefixes: which guards can be added, and which writes they refuse.
+ */
+#include <stdio.h>
+
+#include "proto/base/bytes.h"
+#include "tests/server/state_machine.h"
+#include "tests/server/suite.h"
+
+#define REFUSED "pawl: the key is below a guarded prefix: write refused: "
+
+static struct state_machine m;
+
+/* The lock "l" is held with (l/1, 2), and "m" with (m/1, 3). */
+static void setup(void)
+{
+    state_machine_init(&m, NULL, NULL);
+    state_machine_acquire(&m, "l", 1, 10, false);
+    state_machine_acquire(&m, "m", 1, 10, false);
+    ck_assert_int_eq(state_machine_guard(&m, "d/", "l"), ST_OK);
+    ck_assert_int_eq(state_machine_guard(&m, "f/", "m"), ST_OK);
+    ck_assert_int_eq(state_machine_guard(&m, "b/", "l"), ST_OK);
+}
+
+static void teardown(void)
+{
+    state_machine_release(&m);
+}
+
+static void use_token_of_l(void)
+{
+    m.fence_key = "l/1";
+    m.fence_token = 2;
+}
+
+/* Only the first put would be executed. */
+static enum status put_or_else(const char *key, const char *other)
+{
+    Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
+    Etcdserverpb__TxnRequest txn = ETCDSERVERPB__TXN_REQUEST__INIT;
+    Etcdserverpb__PutRequest puts[2];
+    Etcdserverpb__RequestOp ops[2], *list[] = {&ops[0], &ops[1]};
+
+    for (size_t i = 0; i < 2; i++) {
+        etcdserverpb__put_request__init(&puts[i]);
+        puts[i].key = bytes_of(text_slice(i == 0 ? key : other));
+        etcdserverpb__request_op__init(&ops[i]);
+        ops[i].request_case = ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_PUT;
+        ops[i].request_put = &puts[i];
+    }
+    txn.success = &list[0];
+    txn.failure = &list[1];
+    txn.n_success = txn.n_failure = 1;
+    cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_TXN;
+    cmd.txn = &txn;
+    return state_machine_command(&m, &cmd);
+}
+
+START_TEST(I8_only_a_holder_of_its_lock_writes_below_a_prefix)
+{
+    ck_assert_int_eq(state_machine_put(&m, "d/x", "", 0), ST_GUARDED);
+    ck_assert_str_eq(m.out.text, REFUSED "prefix \"d/\", lock \"l\", the "
+                                         "holder's token is 2");
+    use_token_of_l();
+    ck_assert_int_eq(state_machine_put(&m, "d/x", "", 0), ST_OK);
+    ck_assert_int_eq(state_machine_put(&m, "f/x", "", 0), ST_GUARDED);
+    state_machine_revoke(&m, 1, 0);
+    ck_assert_int_eq(state_machine_put(&m, "d/x", "", 0), ST_FENCED);
+    m.fence_key = NULL;
+    ck_assert_int_eq(state_machine_put(&m, "d/", "", 0), ST_GUARDED);
+    ck_assert_str_eq(m.out.text,
+                     REFUSED "prefix \"d/\", lock \"l\", the lock is free");
+    ck_assert_int_eq(state_machine_guard(&m, "d/", NULL), ST_OK);
+    ck_assert_int_eq(state_machine_put(&m, "d/", "", 0), ST_OK);
+}
+END_TEST
+
+START_TEST(I8_delete_that_only_overlaps_a_prefix_is_refused)
+{
+    static const struct {
+        const char *key, *end;
+        enum status without_token, with_l;
+    } rows[] = {
+        {"d", NULL, ST_OK, ST_OK},
+        {"d0", NULL, ST_OK, ST_OK},
+        {"c", "d/", ST_OK, ST_OK}, /* the end is not a part of the range */
+        {"d0", "f/", ST_OK, ST_OK},
+        {"d/z", "d/a", ST_OK, ST_OK}, /* empty */
+        {"c", "d/a", ST_GUARDED, ST_OK},
+        {"d/z", "e", ST_GUARDED, ST_OK},
+        {"a", "e", ST_GUARDED, ST_OK}, /* two guards of one lock */
+        {"a", "g", ST_GUARDED, ST_GUARDED},
+    };
+    Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
+    Etcdserverpb__DeleteRangeRequest rest =
+        ETCDSERVERPB__DELETE_RANGE_REQUEST__INIT;
+
+    for (size_t i = 0; i < ARRAY_LENGTH(rows); i++) {
+        m.fence_key = NULL;
+        ck_assert_int_eq(state_machine_delete(&m, rows[i].key, rows[i].end),
+                         rows[i].without_token);
+        use_token_of_l();
+        ck_assert_int_eq(state_machine_delete(&m, rows[i].key, rows[i].end),
+                         rows[i].with_l);
+    }
+    rest.key = bytes_of(text_slice("e"));
+    rest.range_end = (ProtobufCBinaryData){1, (uint8_t[]){0}};
+    cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_DELETE_RANGE;
+    cmd.delete_range = &rest;
+    ck_assert_int_eq(state_machine_command(&m, &cmd), ST_GUARDED);
+}
+END_TEST
+
+START_TEST(both_lists_of_a_transaction_count)
+{
+    ck_assert_int_eq(put_or_else("a", "d/x"), ST_GUARDED);
+    use_token_of_l();
+    ck_assert_int_eq(put_or_else("b/x", "d/x"), ST_OK);
+    ck_assert_int_eq(put_or_else("d/x", "f/x"), ST_GUARDED);
+}
+END_TEST
+
+START_TEST(end_of_a_lease_deletes_guarded_keys)
+{
+    state_machine_grant(&m, 2, 10);
+    use_token_of_l();
+    ck_assert_int_eq(state_machine_put(&m, "d/x", "", 2), ST_OK);
+    m.fence_key = NULL;
+    ck_assert_int_eq(state_machine_put(&m, "a", "", 2), ST_OK);
+    ck_assert_int_eq(state_machine_revoke(&m, 2, m.term), ST_OK);
+    ck_assert_int_eq(state_machine_get(&m, "d/x").version, 0);
+}
+END_TEST
+
+START_TEST(guard_must_overlap_neither_another_one_nor_its_queue)
+{
+    static const struct {
+        const char *prefix, *lock;
+        enum status status;
+    } rows[] = {
+        {"d/", "l", ST_OK}, /* it is there */
+        {"d/", "m", ST_GUARD_OVERLAP},
+        {"d", "l", ST_GUARD_OVERLAP},
+        {"d/x", "l", ST_GUARD_OVERLAP},
+        {"", "l", ST_BAD_GUARD},
+        {"j", "job", ST_BAD_GUARD},
+        {"job/a", "job", ST_BAD_GUARD},
+        {"d/x", NULL, ST_OK}, /* there is none to remove */
+    };
+    uint64_t digest = applier_digest(m.applier);
+
+    for (size_t i = 0; i < ARRAY_LENGTH(rows); i++) {
+        ck_assert_int_eq(state_machine_guard(&m, rows[i].prefix, rows[i].lock),
+                         rows[i].status);
+        ck_assert(!m.out.guard_changed);
+    }
+    ck_assert_uint_eq(applier_digest(m.applier), digest);
+    ck_assert_int_eq(state_machine_guard(&m, "job-data/", "job"), ST_OK);
+    ck_assert_uint_ne(applier_digest(m.applier), digest);
+}
+END_TEST
+
+START_TEST(number_of_guards_is_limited)
+{
+    char prefix[16];
+
+    for (int i = 3; i <= GUARDS_MAX; i++) {
+        snprintf(prefix, sizeof(prefix), "p%d/", i);
+        ck_assert_int_eq(state_machine_guard(&m, prefix, "l"),
+                         i < GUARDS_MAX ? ST_OK : ST_TOO_MANY_GUARDS);
+    }
+}
+END_TEST
+
+int main(void)
+{
+    const TTest *const tests[] = {
+        I8_only_a_holder_of_its_lock_writes_below_a_prefix,
+        I8_delete_that_only_overlaps_a_prefix_is_refused,
+        both_lists_of_a_transaction_count,
+        end_of_a_lease_deletes_guarded_keys,
+        guard_must_overlap_neither_another_one_nor_its_queue,
+        number_of_guards_is_limited,
+    };
+
+    return suite_run_with("guard", tests, ARRAY_LENGTH(tests), setup, teardown);
+}
