@@ -430,6 +430,7 @@ static struct pawl_lock_entry entry_from(void *result,
         .shared = from->shared,
         .permits = from->permits,
         .campaign = from->campaign,
+        .since_s = from->since,
         .owner = result_bytes(result, from->owner),
     };
 }

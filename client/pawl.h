@@ -867,6 +867,10 @@ struct pawl_lock_entry {
     int64_t permits; /* 0: exclusive or shared */
     bool campaign;   /* a candidate of an election, unless its value is empty */
     struct pawl_bytes owner; /* or the value of the candidate */
+    /* When it began to hold the lock, or to wait: seconds since 1970, by the
+     * leader's clock. After a restart, a server has only the time at which the
+     * key was last written. */
+    int64_t since_s;
 };
 
 struct pawl_queue_result {

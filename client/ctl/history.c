@@ -26,14 +26,9 @@ struct history {
 static void describe_change(struct ctl_printer *p, const void *result)
 {
     const struct pawl_change *c = result;
-    const time_t time_s = c->time_s;
-    char time[32] = "";
-    struct tm utc;
-
-    strftime(time, sizeof(time), "%FT%TZ", gmtime_r(&time_s, &utc));
     const struct ctl_field fields[] = {
         {"revision", "REVISION", CTL_NUMBER(c->revision)},
-        {"time", "TIME", CTL_TEXT(time)},
+        {"time", "TIME", CTL_TIME(c->time_s)},
         {"user", NULL, CTL_TEXT(c->user)},
         {NULL, "USER", CTL_TEXT(c->user[0] != '\0' ? c->user : "-")},
         {"deleted", NULL, CTL_BOOL(c->kv == NULL)},

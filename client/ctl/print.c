@@ -11,6 +11,7 @@
 #include <openssl/evp.h>
 #include <stdlib.h>
 #include <string.h>
+#include <time.h>
 #include <wchar.h>
 #include <wctype.h>
 
@@ -161,6 +162,17 @@ static struct ctl_field item_of(const struct ctl_field *list, size_t i)
     }
 }
 
+static void print_time(FILE *out, time_t time_s)
+{
+    char text[32];
+    struct tm utc;
+
+    if (time_s != 0 && gmtime_r(&time_s, &utc) != NULL &&
+        strftime(text, sizeof(text), "%FT%TZ", &utc) > 0) {
+        fputs(text, out);
+    }
+}
+
 /* As text. Records with columns may become rows of p->table instead. */
 static void print_value(struct ctl_printer *p, const struct ctl_field *f)
 {
@@ -181,6 +193,9 @@ static void print_value(struct ctl_printer *p, const struct ctl_field *f)
         break;
     case CTL_TYPE_DURATION:
         print_duration(p->out, f->number);
+        break;
+    case CTL_TYPE_TIME:
+        print_time(p->out, (time_t)f->number);
         break;
     case CTL_TYPE_LEASE:
         fprintf(p->out, "%.*" PRIx64, f->number != 0 ? 16 : 0, f->number);
@@ -267,6 +282,7 @@ static void json_value(struct ctl_printer *p, const struct ctl_field *f)
         fputc('"', p->out);
         break;
     case CTL_TYPE_DURATION:
+    case CTL_TYPE_TIME:
         fputc('"', p->out);
         print_value(p, f);
         fputc('"', p->out);

@@ -45,6 +45,7 @@ enum ctl_type {
     CTL_TYPE_UNSIGNED,
     CTL_TYPE_SIZE,     /* "25 kB"; a number in JSON */
     CTL_TYPE_DURATION, /* of microseconds: "1.293ms", also in JSON */
+    CTL_TYPE_TIME,     /* seconds since 1970, as a date, also in JSON */
     CTL_TYPE_LEASE,    /* 16 hex digits, none for 0; decimal in JSON */
     CTL_TYPE_MEMBER,   /* or a cluster: hex; decimal in JSON */
     CTL_TYPE_BOOL,
@@ -77,6 +78,7 @@ struct ctl_field {
 #define CTL_UNSIGNED(x) CTL_TYPE_UNSIGNED, .number = (x)
 #define CTL_SIZE(x) CTL_TYPE_SIZE, .number = (uint64_t)(x)
 #define CTL_DURATION(x) CTL_TYPE_DURATION, .number = (x)
+#define CTL_TIME(x) CTL_TYPE_TIME, .number = (uint64_t)(x)
 #define CTL_LEASE(x) CTL_TYPE_LEASE, .number = (uint64_t)(x)
 #define CTL_MEMBER(x) CTL_TYPE_MEMBER, .number = (x)
 #define CTL_BOOL(x) CTL_TYPE_BOOL, .number = (x)

@@ -218,6 +218,7 @@ static Pawl__V1__LockEntry describe(const struct service *s,
     m.token = e->token;
     m.lease = e->lease;
     m.holds = e->holds;
+    m.since = e->since_s;
     m.shared = e->mode == LOCK_SHARED;
     m.permits = m.shared || e->mode == LOCK_EXCLUSIVE ? 0 : e->mode;
     m.campaign = value.is_campaign;

@@ -185,7 +185,7 @@ void applier_settle(struct applier *a)
         if (c->lease != c->previous_lease) {
             lease_detach(a->leases, c->previous_lease, c->key);
             lease_attach(a->leases, c->lease, c->key);
-            locks_update(a->locks, c);
+            locks_update(a->locks, c, a->stamp.time_s);
         }
         applier_note(a,
                      &(struct changeset_row){.kind = CHANGESET_KV, .kv = *c});
@@ -445,7 +445,7 @@ static bool attach_loaded(void *context, const struct kv_change *pair)
         return false;
     }
     lease_attach(a->leases, pair->lease, pair->key);
-    locks_load(a->locks, pair);
+    locks_load(a->locks, pair, a->stamps);
     return true;
 }
 

@@ -29,7 +29,7 @@ struct entry {
     /* The number of its lock, its token and its lease, each big-endian. */
     uint8_t place[PLACE_BYTES];
     const struct lock *lock;
-    int64_t token, lease;
+    int64_t token, lease, since_s;
     uint32_t mode;
     size_t key_size;
     uint8_t key[];
@@ -321,13 +321,15 @@ static bool has_room(const struct lock *lock, uint32_t mode)
 }
 
 /* The entries with a token below from are the holders. Add those that follow,
- * as far as the modes allow. */
-static void admit(struct locks *l, struct lock *lock, int64_t from)
+ * as far as the modes allow. time_s: of the grant; 0: unknown. */
+static void admit(struct locks *l, struct lock *lock, int64_t from,
+                  int64_t time_s)
 {
     struct index_cursor cursor;
-    const struct entry *e = seek_entry(l, lock, from, &cursor);
+    struct entry *e = seek_entry(l, lock, from, &cursor);
 
     while (e != NULL && has_room(lock, e->mode)) {
+        e->since_s = time_s != 0 ? time_s : e->since_s;
         lock->mode = e->mode;
         lock->n_holders++;
         l->n_holders++;
@@ -355,7 +357,7 @@ static struct lock *get_lock(struct locks *l, struct slice name)
 
 /* It is neither a holder nor a waiter yet. */
 static struct lock *insert(struct locks *l, const struct kv_change *c,
-                           struct slice name)
+                           struct slice name, int64_t time_s)
 {
     struct lock *lock = get_lock(l, name);
     struct entry *e = mem_alloc(1, sizeof(*e) + c->key.size);
@@ -365,6 +367,7 @@ static struct lock *insert(struct locks *l, const struct kv_change *c,
     e->lock = lock;
     e->token = c->create_revision;
     e->lease = c->lease;
+    e->since_s = time_s;
     e->mode = lock_parse_value(c->value).mode;
     e->key_size = c->key.size;
     memcpy(e->key, c->key.data, c->key.size);
@@ -374,16 +377,18 @@ static struct lock *insert(struct locks *l, const struct kv_change *c,
 }
 
 /* The new entry is the last one of its queue (rule 1). */
-static void add(struct locks *l, const struct kv_change *c, struct slice name)
+static void add(struct locks *l, const struct kv_change *c, struct slice name,
+                int64_t time_s)
 {
-    struct lock *lock = insert(l, c, name);
+    struct lock *lock = insert(l, c, name, time_s);
 
     if (lock->first_waiter == NULL) {
-        admit(l, lock, c->create_revision);
+        admit(l, lock, c->create_revision, time_s);
     }
 }
 
-static void drop(struct locks *l, const struct kv_change *c, struct slice name)
+static void drop(struct locks *l, const struct kv_change *c, struct slice name,
+                 int64_t time_s)
 {
     struct lock *lock = find_lock(l, name);
     uint8_t place[PLACE_BYTES];
@@ -403,14 +408,15 @@ static void drop(struct locks *l, const struct kv_change *c, struct slice name)
     index_remove(l->entries, item);
     free(item);
     if (--lock->n_entries > 0) {
-        admit(l, lock, from);
+        admit(l, lock, from, time_s);
     } else {
         index_remove(l->locks, &lock->item);
         free(lock);
     }
 }
 
-void locks_update(struct locks *l, const struct kv_change *change)
+void locks_update(struct locks *l, const struct kv_change *change,
+                  int64_t time_s)
 {
     struct slice name;
 
@@ -418,19 +424,22 @@ void locks_update(struct locks *l, const struct kv_change *change)
         return; /* a key that is deleted loses its lease */
     }
     if (lock_is_entry(change->key, change->previous_lease, &name)) {
-        drop(l, change, name);
+        drop(l, change, name, time_s);
     }
     if (lock_is_entry(change->key, change->lease, &name)) {
-        add(l, change, name);
+        add(l, change, name, time_s);
     }
 }
 
-void locks_load(struct locks *l, const struct kv_change *pair)
+/* Of all revisions of a key, only the newest is sure to have its stamp. */
+void locks_load(struct locks *l, const struct kv_change *pair,
+                const struct stamps *stamps)
 {
     struct slice name;
 
     if (lock_is_entry(pair->key, pair->lease, &name)) {
-        (void)insert(l, pair, name);
+        (void)insert(l, pair, name,
+                     stamps_find(stamps, pair->mod_revision).time_s);
     }
 }
 
@@ -441,7 +450,7 @@ void locks_loaded(struct locks *l)
         index_seek(l->locks, (struct slice){NULL, 0}, true, &cursor);
 
     for (; item != NULL; item = index_next(&cursor)) {
-        admit(l, (struct lock *)item, 0);
+        admit(l, (struct lock *)item, 0, 0);
     }
 }
 
@@ -499,6 +508,7 @@ bool lock_seek_entry(const struct locks *l, struct slice name, int64_t from,
             .token = e->token,
             .lease = e->lease,
             .mode = e->mode,
+            .since_s = e->since_s,
             .holds = e->token < waiter_token(lock),
         };
     }

@@ -26,6 +26,7 @@
 #define PAWL_LOCK_H
 
 #include "server/kv/kv.h"
+#include "server/state/stamps.h"
 
 /* NAME/<lease in lower-case hex, no padding, negative as -ff> (LCK1). */
 struct slice lock_key(struct slice name, int64_t lease, struct arena *arena);
@@ -85,10 +86,13 @@ struct locks;
 
 struct locks *locks_new(void);
 void locks_free(struct locks *l); /* NULL is fine */
-/* A change of the store, in order. Keys that are no entries are skipped. */
-void locks_update(struct locks *l, const struct kv_change *change);
+/* A change of the store, in order. Keys that are no entries are skipped.
+ * time_s: of the change, for since_s. */
+void locks_update(struct locks *l, const struct kv_change *change,
+                  int64_t time_s);
 /* At the start: each live pair in any order, then locks_loaded(). */
-void locks_load(struct locks *l, const struct kv_change *pair);
+void locks_load(struct locks *l, const struct kv_change *pair,
+                const struct stamps *stamps);
 void locks_loaded(struct locks *l);
 
 /* The slices of these two structs are good until the next write. */
@@ -109,6 +113,10 @@ struct lock_entry {
     int64_t token, lease;
     uint32_t mode;
     bool holds;
+    /* When it began to hold the lock, or to wait; as in struct stamp. The time
+     * of a grant is not stored: for an entry that was loaded as a holder, this
+     * is when its key was last written. So members may differ. */
+    int64_t since_s;
 };
 
 /* All zero if the lock is free. */

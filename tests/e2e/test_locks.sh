@@ -34,6 +34,7 @@ exits_with() { # CODE COMMAND...
     [ $? -eq "$1" ]
 }
 
+started=$(date +%s)
 cluster_start "$dir" pawld n1
 PAWLCTL_ENDPOINTS=$(cat "$dir/endpoints")
 export PAWLCTL_ENDPOINTS
@@ -66,6 +67,8 @@ listed() { ctl locks "$@" -w json | jq -r '.locks[] |
     "\(.name | @base64d) \(.mode) \(.holders) \(.waiters) \(.owner | @base64d)"' | xargs; }
 check "locks tells an election from a lock" \
     test "$(listed)" = "db election 1 0 host1 job shared 2 2 ann"
+check "locks shows since when a lock is held" \
+    test "$(ctl locks job -w json | jq '.locks[0].since | fromdate')" -ge "$started"
 check "the JSON API has the front of a queue" test "$(
     post pawl/lock/inspect "{\"name\": \"$(encode job)\", \"limit\": 3}" |
         jq -c '[.entries[].holds, .more]'

@@ -213,7 +213,12 @@ START_TEST(locks_are_printed_with_their_tokens)
 {
     struct pawl_lock_result lock = {header, {"n/abc", 5}, 17, 0xabc, 10, 0, 16};
     const struct pawl_lock_entry entries[] = {
-        {{"n/abc", 5}, 17, .holds = true, .permits = 2, .owner = {"ann", 3}},
+        {{"n/abc", 5},
+         17,
+         .holds = true,
+         .permits = 2,
+         .owner = {"ann", 3},
+         .since_s = 60},
         {{"n/d", 3}, 18, .shared = true},
     };
     struct pawl_queue_result queue = {header, entries, 1, false};
@@ -233,15 +238,16 @@ START_TEST(locks_are_printed_with_their_tokens)
     queue.n_entries = 2;
     ctl_print(out, &simple, ctl_queue_result, &queue);
     ck_assert_printed("n/abc\n17\nann\n\n"
-                      "STATE MODE      TOKEN KEY   OWNER\n"
-                      "holds permits=2    17 n/abc ann\n"
-                      "waits shared       18 n/d   \n");
+                      "STATE MODE      TOKEN SINCE                KEY   OWNER\n"
+                      "holds permits=2    17 1970-01-01T00:01:00Z n/abc ann\n"
+                      "waits shared       18                      n/d   \n");
     json.token = 18; /* "held" is printed only if a token was given */
     ctl_print(out, &json, ctl_queue_result, &queue);
     ck_assert_printed(
         "{\"header\":{" HEADER "},\"held\":false,\"holder\":\"bi9hYmM=\","
         "\"holder_token\":17,\"waiters\":1,\"owner\":\"YW5u\",\"queue\":["
         "{\"holds\":true,\"mode\":\"permits=2\",\"token\":17,"
+        "\"since\":\"1970-01-01T00:01:00Z\","
         "\"key\":\"bi9hYmM=\",\"owner\":\"YW5u\"},{\"holds\":false,"
         "\"mode\":\"shared\",\"token\":18,\"key\":\"bi9k\"}]}\n");
     queue.n_entries = 0;

@@ -507,7 +507,7 @@ static void assert_queue(const struct locks *locks, const char *wanted)
 
 static bool load_pair(void *locks, const struct kv_change *pair)
 {
-    locks_load(locks, pair);
+    locks_load(locks, pair, applier_stamps(m.applier));
     return true;
 }
 
@@ -556,6 +556,31 @@ START_TEST(try_joins_holders_of_its_mode_but_overtakes_no_waiter)
     ck_assert_int_eq(ask(3, value_of('x'), false, false), ST_OK);
     ck_assert_int_eq(ask(4, value_of('s'), true, false), ST_OK);
     assert_queue(applier_locks(m.applier), "HHw");
+}
+END_TEST
+
+static void revoke_at(int64_t lease, uint32_t time_s)
+{
+    Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
+    Pawl__Command__V1__LeaseRevoke rq = PAWL__COMMAND__V1__LEASE_REVOKE__INIT;
+
+    rq.id = lease;
+    cmd.time = time_s;
+    cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_LEASE_REVOKE;
+    cmd.lease_revoke = &rq;
+    ck_assert_int_eq(state_machine_command(&m, &cmd), ST_OK);
+}
+
+START_TEST(lock_is_held_since_its_grant_not_since_its_request)
+{
+    struct lock_entry e;
+
+    enqueue("xss");
+    revoke_at(9, 100);
+    revoke_at(8, 200);
+    ck_assert(
+        lock_seek_entry(applier_locks(m.applier), text_slice("job"), 0, &e));
+    ck_assert_int_eq(e.since_s, 100);
 }
 END_TEST
 
@@ -870,6 +895,7 @@ int main(void)
         keys_put_by_etcd_clients_are_in_the_same_queue,
         holders_are_the_front_of_the_queue_also_after_a_restart,
         try_joins_holders_of_its_mode_but_overtakes_no_waiter,
+        lock_is_held_since_its_grant_not_since_its_request,
         lease_has_one_mode_and_one_permit,
         put_cannot_change_the_mode_of_an_entry,
         only_an_exact_first_line_is_a_mode,
