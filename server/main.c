@@ -25,6 +25,7 @@
 #include "server/base/logger.h"
 #include "server/base/looptimer.h"
 #include "server/base/quota.h"
+#include "server/base/ram.h"
 #include "server/connections.h"
 #include "server/daemon.h"
 #include "server/gateway/gateway.h"
@@ -33,7 +34,7 @@
 #include "server/peers/addresses.h"
 #include "server/peers/peers.h"
 #include "server/peertls.h"
-#include "server/recovery/rescue.h"
+#include "server/recovery/restore.h"
 #include "server/start.h"
 #include "server/waiting.h"
 
@@ -47,7 +48,7 @@
  */
 enum {
     EXIT_REMOVED = 3,
-    EXIT_OTHER_STORE = 4,
+    EXIT_OTHER_DATA = 4,
     EXIT_DIVERGED = 5,
     EXIT_BEYOND_REPAIR = 6,
 };
@@ -73,6 +74,7 @@ struct pawld {
     struct rejections rejected; /* the same */
     struct budget memory;       /* for clients: --memory-limit */
     struct memory_reports memory_reports;
+    uint64_t ram_bytes;
     struct event *interrupt, *terminate;
     bool holds_clients; /* their connections are not accepted yet */
     bool stopping;
@@ -226,7 +228,7 @@ static void serve_ports(struct pawld *p, const struct rpc_limits *limits)
     gateway_serve(p->gateway, p->clients);
     p->metrics_gateway = gateway_new(&ports[1].gateway);
     gateway_serve(p->metrics_gateway, p->metrics);
-    p->waiting = waiting_new(p->base, ports, limits);
+    p->waiting = waiting_new(p->base, ports, limits, p->ram_bytes);
 }
 
 static void listen_to_clients(struct pawld *p)
@@ -318,7 +320,7 @@ static void start(struct pawld *p)
         .loop = p->loop,
         .members = p->members,
         .incarnation = random_u64() | 1,
-        .key = p->peertls.key,
+        .key = &p->peertls.key,
         .trust = p->peertls.trust,
     };
     enum start_status status;
@@ -345,7 +347,7 @@ static void start(struct pawld *p)
         break;
     case START_REJECTED:
         founder_log_rejection(p->options.data_dir);
-        exit(EXIT_OTHER_STORE);
+        exit(EXIT_OTHER_DATA);
     case START_BEYOND_REPAIR:
         log_line(LOG_ERROR, "%s", start_error(p->start));
         exit(EXIT_BEYOND_REPAIR);
@@ -423,7 +425,7 @@ static void begin(struct pawld *p)
 
 /* ---- the loop ------------------------------------------------------------ */
 
-static void log_other_store(const struct pawld *p)
+static void log_lost_data(const struct pawld *p)
 {
     if (peers_is_sole_member(p->daemon->peers)) {
         founder_log_rejection(p->options.data_dir);
@@ -438,28 +440,26 @@ static void log_other_store(const struct pawld *p)
 }
 
 /* End if the other members reject this one for good. */
-static void act_on_verdict(struct pawld *p, enum standing_verdict verdict)
+static void act_on_refusal(struct pawld *p, enum peers_refusal why)
 {
-    switch (verdict) {
-    case STANDING_GOOD:
-        break;
-    case STANDING_REMOVED:
+    switch (why) {
+    case PEERS_REMOVED:
         p->exit_status = EXIT_REMOVED;
         p->stopping = true;
         break;
-    case STANDING_OTHER_STORE:
-        log_other_store(p);
-        p->exit_status = EXIT_OTHER_STORE;
+    case PEERS_LOST_DATA:
+        log_lost_data(p);
+        p->exit_status = EXIT_OTHER_DATA;
         p->stopping = true;
         break;
-    case STANDING_RUNS_TWICE:
+    case PEERS_RUNS_TWICE:
         log_line(LOG_ERROR,
                  "another process runs as this member, %" PRIx64
                  ": one of the two has a copy of the other's data directory. "
                  "Exiting. If %s is the copy, never start it again; if not, "
                  "stop the other process before you start this one",
                  p->options.member_id, p->options.data_dir);
-        p->exit_status = EXIT_OTHER_STORE;
+        p->exit_status = EXIT_OTHER_DATA;
         p->stopping = true;
         break;
     }
@@ -490,7 +490,7 @@ static void on_tick(void *context)
 {
     struct pawld *p = context;
 
-    act_on_verdict(p, daemon_tick(p->daemon));
+    act_on_refusal(p, daemon_tick(p->daemon));
     if (p->holds_clients && !p->stopping &&
         !founder_is_waiting(&p->daemon->founder)) {
         p->holds_clients = false;
@@ -498,6 +498,7 @@ static void on_tick(void *context)
     }
     addressfile_update(p->addresses, p->daemon->statethread);
     report_connections(p);
+    ram_warn_if_low(p->ram_bytes);
     tlsoptions_warn(p->tls, &p->expiry_warned_ms[0]);
     tlsoptions_warn(p->peertls.tls, &p->expiry_warned_ms[1]);
 }
@@ -588,6 +589,24 @@ static void configure_malloc(void)
     (void)mallopt(M_MMAP_THRESHOLD, 256 << 10);
 }
 
+static void divide_memory(struct pawld *p)
+{
+    struct options *o = &p->options;
+
+    p->ram_bytes = ram_bytes("");
+    if (o->memory_quota_bytes == 0) {
+        o->memory_quota_bytes =
+            ram_data_quota(p->ram_bytes, o->memory_bytes_max);
+    }
+    log_line(o->memory_quota_bytes > p->ram_bytes / 2 ? LOG_WARN : LOG_INFO,
+             "the machine or cgroup has %" PRIu64
+             " MiB of memory; the data may use %" PRIu64
+             " MiB (--quota-memory-bytes), twice that while a snapshot is "
+             "installed, and clients %zu MiB (--memory-limit)",
+             p->ram_bytes >> 20, o->memory_quota_bytes >> 20,
+             o->memory_bytes_max >> 20);
+}
+
 /* libevent's default clock is coarse: waits would end up to 4 ms early. */
 static struct event_base *new_event_base(void)
 {
@@ -625,16 +644,15 @@ static void warn_if_stale(const char *backup)
 static int restore(struct options *o)
 {
     char error[DATADIR_ERROR_BYTES];
-    int status;
 
     configure_sqlite();
     if (start_lock_directory(o->data_dir, true, error, sizeof(error)) < 0) {
         log_die("%s", error); /* the lock is held until the process ends */
     }
     warn_if_stale(o->restore_from);
-    status = rescue_restore(o);
+    restore_backup(o);
     options_release(o);
-    return status;
+    return 0;
 }
 
 int main(int argc, char **argv)
@@ -661,6 +679,7 @@ int main(int argc, char **argv)
     signal(SIGPIPE, SIG_IGN);
     raise_file_limit();
     configure_malloc();
+    divide_memory(&p);
     configure_sqlite();
     p.base = new_event_base();
     p.loop = rpc_loop_new(p.base);

@@ -4,6 +4,7 @@
  */
 #include "server/api/service.h"
 
+#include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -18,6 +19,7 @@
 #include "server/login/passwords.h"
 #include "server/login/tokens.h"
 #include "server/peers/quorum.h"
+#include "server/snapshot/snapshot.h"
 #include "server/state/members.h"
 
 #define STALLED_ELECTIONS 3
@@ -157,6 +159,29 @@ bool service_is_leaderless(const struct service *s)
            node_now_ms(s->node) - s->leader_seen_ms >= stalled_ms;
 }
 
+const char *service_waits_for(const struct service *s, struct arena *arena)
+{
+    const char *snapshot = s->config.snapshots != NULL
+                               ? snapshots_progress(s->config.snapshots, arena)
+                               : NULL;
+
+    if (snapshot != NULL || service_check_local(s) == ST_OK) {
+        return snapshot;
+    }
+    return arena_printf(arena,
+                        "catching up with the other members: entry %" PRIu64
+                        " is applied",
+                        applier_index(s->applier));
+}
+
+bool service_member_is_full(const struct service *s, raft_id id)
+{
+    struct node_memory memory = node_memory(s->node);
+
+    return node_member_is_full(s->node, id) ||
+           (memory.is_full && memory.member == id);
+}
+
 enum status service_check_local(const struct service *s)
 {
     bool behind = applier_index(s->applier) == 0 ||
@@ -166,14 +191,6 @@ enum status service_check_local(const struct service *s)
 }
 
 /* ---- publishing this member's name and client URLs ----------------------- */
-
-static bool has_other_key(const struct member *m, const struct member *self)
-{
-    struct slice published = member_key(m), own = member_key(self);
-
-    return published.size > 0 && own.size > 0 &&
-           memcmp(published.data, own.data, own.size) != 0;
-}
 
 static bool is_published(const struct service *s)
 {
@@ -187,16 +204,9 @@ static bool is_published(const struct service *s)
         if (m->id != self->id) {
             continue;
         }
-        if (m->store_id == 0 && self->store_id != 0) {
-            return false;
-        }
-        if (m->store_id != self->store_id ||
-            (n > 1 && has_other_key(m, self))) {
-            return true; /* it would be refused: server/peers reports it (F6) */
-        }
-        if (has_other_key(m, self) ||
-            member_key(m).size < member_key(self).size) {
-            return false;
+        if (member_key(self).size > 0 && !member_has_key(m, member_key(self))) {
+            /* A second key would be refused: server/peers reports it (F6). */
+            return n > 1 && member_key(m).size > 0;
         }
         if (strcmp(m->name, self->name) != 0 ||
             m->n_client_urls != self->n_client_urls) {
@@ -233,7 +243,6 @@ static void publish(struct service *s)
     m.name = self->name;
     m.client_urls = self->client_urls;
     m.n_client_urls = self->n_client_urls;
-    m.store_id = self->store_id;
     m.peer_key = bytes_of(key);
     cmd.by_member = true;
     cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_MEMBER_PUBLISH;

@@ -47,7 +47,7 @@ struct service_config {
     size_t leases_max;    /* of all clients; 0: no limit */
     unsigned election_ms; /* election timeout; the shortest lease TTL depends on
                              it */
-    /* Name, client URLs and store id, which are published; borrowed. */
+    /* Name, client URLs and key, which are published; borrowed. */
     const struct member *self;
     struct statedb *statedb;           /* borrowed */
     struct statethread *statethread;   /* borrowed */
@@ -140,6 +140,11 @@ bool service_is_learner(const struct service *s);
  *                   state than before the restart (D12).
  */
 enum status service_check_local(const struct service *s);
+/* What this member waits for before it can serve reads, and how far it is; in
+ * the arena. NULL: nothing, or only a quorum. */
+const char *service_waits_for(const struct service *s, struct arena *arena);
+/* Has this member the alarm NOSPACE, because of its disk or of a quota? */
+bool service_member_is_full(const struct service *s, raft_id id);
 struct watch_figures {
     size_t streams, watches;
     size_t behind; /* watches that lack events */

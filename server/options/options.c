@@ -136,6 +136,9 @@ static const struct flag flags[] = {
     FLAG(quota_backend_bytes, "quota-backend-bytes", "BYTES", "0",
          "puts are refused while state.db has more data than this; 0: no "
          "limit but the disk"),
+    FLAG(quota_memory_bytes, "quota-memory-bytes", "BYTES", "0",
+         "puts are refused while the data needs more memory than this; 0: a "
+         "part of the memory of the machine or cgroup"),
     SWITCH(
         lease_reads, "lease-reads",
         "the leader serves linearizable reads without asking a quorum; relies "
@@ -512,6 +515,7 @@ static void set_default(char **p, char *value)
 static void fill_defaults(struct options *o)
 {
     o->cluster_given = o->initial_cluster != NULL;
+    o->peer_urls_given = o->initial_advertise_peer_urls != NULL;
     for (size_t i = 0; i < N_FLAGS; i++) {
         if (flags[i].standard != NULL && *field(o, &flags[i]) == NULL) {
             *field(o, &flags[i]) = mem_strdup(flags[i].standard);

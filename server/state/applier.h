@@ -87,8 +87,7 @@ struct member {
     bool is_learner;
     bool auto_promote; /* a learner that becomes a voter once caught up */
     uint64_t replaces; /* the member that it replaces then; 0: none */
-    uint64_t store_id; /* of its raft.db; 0 until published */
-    /* SHA-256 of its public key (server/peers/key.h); zeros until published. */
+    /* SHA-256 of its public key (server/peers/key.h); zeros: not known yet. */
     uint8_t peer_key[PEER_KEY_BYTES];
 };
 
@@ -232,6 +231,8 @@ bool applier_work(struct applier *a, size_t n_max);
 struct changeset *applier_take_changes(struct applier *a);
 bool applier_has_changes(const struct applier *a); /* it would not be NULL */
 size_t applier_changes_bytes(const struct applier *a); /* waiting to be taken */
+/* The memory for keys, leases and locks; it does not include those changes. */
+size_t applier_memory_bytes(const struct applier *a);
 /*
  * state.db has everything up to index. Until then, old values are kept in
  * memory for reads.

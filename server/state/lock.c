@@ -39,6 +39,7 @@ struct locks {
     struct index *locks, *entries;
     uint64_t last_number;
     size_t n_holders; /* of all locks */
+    size_t key_bytes; /* of all entries */
 };
 
 /* ---- names --------------------------------------------------------------- */
@@ -372,6 +373,7 @@ static struct lock *insert(struct locks *l, const struct kv_change *c,
     e->key_size = c->key.size;
     memcpy(e->key, c->key.data, c->key.size);
     index_insert(l->entries, &e->item);
+    l->key_bytes += c->key.size;
     lock->n_entries++;
     return lock;
 }
@@ -405,6 +407,7 @@ static void drop(struct locks *l, const struct kv_change *c, struct slice name,
         lock->n_holders--;
         l->n_holders--;
     }
+    l->key_bytes -= c->key.size;
     index_remove(l->entries, item);
     free(item);
     if (--lock->n_entries > 0) {
@@ -540,4 +543,11 @@ size_t locks_held(const struct locks *l)
 size_t locks_waiting(const struct locks *l)
 {
     return index_count(l->entries) - l->n_holders;
+}
+
+size_t locks_memory_bytes(const struct locks *l)
+{
+    return index_memory_bytes(l->locks, sizeof(struct lock)) +
+           index_memory_bytes(l->entries, sizeof(struct entry) - PLACE_BYTES) +
+           l->key_bytes;
 }
