@@ -116,6 +116,7 @@ static const ProtobufCMessageDescriptor *response_of(const char *path)
         &v3electionpb__election__descriptor,
         &grpc__health__v1__health__descriptor,
         &pawl__v1__lock__descriptor,
+        &pawl__v1__guards__descriptor,
         &pawl__v1__kv__descriptor,
         &pawl__v1__history__descriptor,
         &pawl__v1__session__descriptor,
