@@ -55,8 +55,8 @@ bool service_lag_entries(const struct service *s, const struct raft_progress *p,
         has = r->figures->applied_index;
     }
     *entries = has < last ? last - has : 0;
-    /* A member without a store id has never started, and has nothing. */
-    return has > 0 || r != NULL || m == NULL || m->store_id == 0;
+    /* A member without client URLs has never started, and has nothing. */
+    return has > 0 || r != NULL || m == NULL || m->n_client_urls == 0;
 }
 
 static void add_lags(const struct service *s, struct arena *arena,

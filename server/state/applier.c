@@ -45,6 +45,7 @@ void applier_free(struct applier *a)
     kv_free(a->kv);
     leases_free(a->leases);
     locks_free(a->locks);
+    guards_release(&a->guards);
     auth_free(a->auth);
     stamps_free(a->stamps);
     members_release(&a->members);
@@ -72,6 +73,11 @@ struct leases *applier_leases(struct applier *a)
 const struct locks *applier_locks(const struct applier *a)
 {
     return a->locks;
+}
+
+const struct guards *applier_guards(const struct applier *a)
+{
+    return &a->guards;
 }
 
 const struct auth *applier_auth(const struct applier *a)
@@ -179,7 +185,7 @@ void applier_settle(struct applier *a)
         if (c->lease != c->previous_lease) {
             lease_detach(a->leases, c->previous_lease, c->key);
             lease_attach(a->leases, c->lease, c->key);
-            locks_update(a->locks, c);
+            locks_update(a->locks, c, a->stamp.time_s);
         }
         applier_note(a,
                      &(struct changeset_row){.kind = CHANGESET_KV, .kv = *c});
@@ -427,6 +433,11 @@ bool applier_load_auth(struct applier *a, const struct auth_record *record)
     return auth_load(a->auth, record);
 }
 
+bool applier_load_guard(struct applier *a, const struct guard *g)
+{
+    return guards_add(&a->guards, g) == ST_OK;
+}
+
 void applier_load_member(struct applier *a, const struct member *m)
 {
     members_put(&a->members, m);
@@ -440,7 +451,7 @@ static bool attach_loaded(void *context, const struct kv_change *pair)
         return false;
     }
     lease_attach(a->leases, pair->lease, pair->key);
-    locks_load(a->locks, pair);
+    locks_load(a->locks, pair, a->stamps);
     return true;
 }
 
