@@ -162,6 +162,7 @@ enum status lease_revoke(struct leases *ls, int64_t id)
         return ST_LEASE_NOT_FOUND;
     }
     ls->n_recorded -= l->recorded_ms != 0;
+    ls->n_slots -= (size_t)__builtin_popcountll(l->used_slots);
     leasetimer_revoked(ls, l);
     index_remove(ls->by_id, &l->item);
     free_lease(&l->item);
@@ -333,7 +334,8 @@ size_t leases_count(const struct leases *ls)
 size_t leases_memory_bytes(const struct leases *ls)
 {
     return index_memory_bytes(ls->by_id, sizeof(struct lease)) +
-           index_memory_bytes(ls->attachments, sizeof(struct attachment));
+           index_memory_bytes(ls->attachments, sizeof(struct attachment)) +
+           ls->n_slots * sizeof(struct slot);
 }
 
 int64_t *leases_ids(const struct leases *ls, size_t *n)
@@ -450,6 +452,7 @@ bool lease_set_slot(struct leases *ls, const struct lease_slot *to,
     s = find_slot(l, to->slot);
     if (s == NULL) {
         s = add_slot(l, to->slot);
+        ls->n_slots++;
     }
     free((void *)s->kept.outcome.data);
     s->kept = *to;

@@ -41,6 +41,7 @@ struct leases {
     struct index *by_id;
     struct index *attachments;
     LIST_HEAD(, slot) unstored_slots;
+    size_t n_slots;
     struct budget shares; /* in leases; not replicated */
     uint64_t time_ms;     /* the lease time */
     size_t n_recorded;
