@@ -168,7 +168,8 @@ static bool back_off(struct call *c, bool wait)
         delay = remaining - least;
     }
     if (c->n_endpoints > 1) {
-        c->endpoint = (c->endpoint + 1) % c->n_endpoints;
+        c->endpoint = breaker_choose(c->p->breakers, c->n_endpoints,
+                                     c->endpoint, clock_ms());
     }
     set_timer(c, delay);
     return true;
@@ -204,6 +205,11 @@ static void on_close(struct rpc_call *rpc, enum grpc_code code,
         failures_add(&c->failures, c->endpoint, &o);
     }
     v = retry_decide(c->request->retry, &o);
+    if (v.retry || v.status == PAWL_MAYBE_APPLIED) {
+        breaker_trip(&c->p->breakers[c->endpoint], clock_ms());
+    } else {
+        c->p->breakers[c->endpoint] = (struct breaker){0};
+    }
     c->reply.is_recorded = rpc_call_metadata(rpc, "pawl-recorded", &recorded);
     if (c->reply.is_recorded) {
         v.retry = v.maybe_applied = false;
@@ -316,6 +322,16 @@ static void on_cancel(evutil_socket_t fd, short what, void *context)
     c->cancelled = true;
 }
 
+/* That of the last call, unless it has failed there. */
+static size_t first_endpoint(const struct pawl *p)
+{
+    uint64_t now_ms = clock_ms();
+
+    return p->breakers[p->current].open_until_ms > now_ms
+               ? breaker_choose(p->breakers, p->endpoints.n, p->current, now_ms)
+               : p->current;
+}
+
 static void call_init(struct call *c, struct pawl *p, const struct request *r)
 {
     uint64_t timeout = r->timeout_ms > 0 ? r->timeout_ms : p->call_timeout_ms;
@@ -325,7 +341,7 @@ static void call_init(struct call *c, struct pawl *p, const struct request *r)
         .p = p,
         .request = r,
         .start_ms = clock_ms(),
-        .endpoint = any ? p->current : *r->endpoint,
+        .endpoint = any ? first_endpoint(p) : *r->endpoint,
         .n_endpoints = any ? p->endpoints.n : 1,
         .stale = NO_ENDPOINT,
     };

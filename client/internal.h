@@ -4,6 +4,7 @@
  *     pawl.c       the handle: options, endpoints, channels, error text
  *     endpoints.c  the list of addresses, from text
  *     retry.c      the retry policy: status, repetition and delay (pure)
+ *     breaker.c    which endpoint to try next (pure)
  *     failures.c   the last failure of each endpoint, for the error text (pure)
  *     call.c       one call: attempts, failover, deadline
  *     login.c      the token of the handle's user
@@ -95,6 +96,20 @@ uint64_t retry_idle_timeout_ms(uint64_t remaining_ms);
 uint64_t retry_attempt_timeout_ms(enum retry_class class, uint64_t remaining_ms,
                                   size_t n_endpoints);
 
+/* ---- breaker.c ----------------------------------------------------------- */
+
+/* The circuit breaker of an endpoint. Zero: it has served its last request. */
+struct breaker {
+    uint32_t pause_ms; /* after its last failure */
+    uint64_t open_until_ms;
+};
+
+/* The endpoint could not serve a request. */
+void breaker_trip(struct breaker *b, uint64_t now_ms);
+/* Which of n endpoints to try after last has failed: another one, if n > 1. */
+size_t breaker_choose(const struct breaker *all, size_t n, size_t last,
+                      uint64_t now_ms);
+
 /* ---- failures.c ---------------------------------------------------------- */
 
 struct failure {
@@ -137,6 +152,7 @@ struct pawl {
     struct tls_config tls_config;  /* its strings are owned */
     struct tls *tls;               /* NULL: no endpoint uses it */
     struct rpc_channel **channels; /* one an endpoint; NULL until needed */
+    struct breaker *breakers;      /* one an endpoint */
     size_t current;                /* endpoint of the last attempt */
     uint32_t connect_timeout_ms;
     uint32_t call_timeout_ms;
@@ -159,6 +175,9 @@ struct rpc_channel *pawl_channel(struct pawl *p, size_t endpoint);
 /* Closes the connection to that endpoint; the next call opens another. Not to
  * be called from a callback of rpc.h. */
 void pawl_reconnect(struct pawl *p, size_t endpoint);
+/* Close all connections, and use these endpoints, which are given. They need no
+ * other TLS than the present ones. */
+void pawl_set_endpoints(struct pawl *p, struct endpoints endpoints);
 /* A new handle with the same endpoints and timeouts, for another thread. */
 struct pawl *pawl_clone(const struct pawl *p);
 

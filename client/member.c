@@ -4,7 +4,10 @@
  */
 #include "client/internal.h"
 
+#include <stdlib.h>
+
 #include "pawl.pb-c.h"
+#include "proto/base/text.h"
 
 static struct pawl_member member_from(void *result,
                                       const Etcdserverpb__Member *m)
@@ -69,6 +72,53 @@ enum pawl_status pawl_endpoint_members(struct pawl *p, size_t endpoint,
                                        struct pawl_member_list_result **result)
 {
     return list(p, &endpoint, result);
+}
+
+/* The first client URL of each member, of the scheme that the handle uses: so a
+ * handle with TLS never gets an endpoint without. The caller frees it. */
+static char *client_urls(const struct pawl *p,
+                         const struct pawl_member_list_result *r)
+{
+    struct buffer text = {0};
+
+    for (size_t i = 0; i < r->n_members; i++) {
+        const struct pawl_member *m = &r->members[i];
+
+        for (size_t j = 0; j < m->n_client_urls; j++) {
+            if (endpoint_uses_tls(m->client_urls[j]) == (p->tls != NULL)) {
+                text_printf(&text, "%s%s", text.size > 0 ? "," : "",
+                            m->client_urls[j]);
+                break;
+            }
+        }
+    }
+    buffer_append(&text, "", 1);
+    return (char *)text.data;
+}
+
+enum pawl_status pawl_refresh_endpoints(struct pawl *p)
+{
+    struct pawl_member_list_result *r;
+    enum pawl_status st = list(p, NULL, &r);
+    char error[PAWL_ERROR_BYTES];
+    struct endpoints endpoints;
+    char *urls;
+
+    if (st != PAWL_OK) {
+        return st;
+    }
+    urls = client_urls(p, r);
+    if (urls[0] == '\0') {
+        st = pawl_fail(p, PAWL_NOT_FOUND, "no member has a client URL with %s",
+                       p->tls != NULL ? "https://" : "http://");
+    } else if (!endpoints_parse(urls, false, &endpoints, error)) {
+        st = pawl_fail(p, PAWL_INVALID, "%s", error);
+    } else {
+        pawl_set_endpoints(p, endpoints);
+    }
+    free(urls);
+    pawl_free(r);
+    return st;
 }
 
 /* ---- changes ------------------------------------------------------------- */

@@ -136,6 +136,7 @@ static struct pawl *handle_new(struct endpoints endpoints,
     p->loop = rpc_loop_new(p->base);
     p->endpoints = endpoints;
     p->channels = mem_alloc(endpoints.n, sizeof(struct rpc_channel *));
+    p->breakers = mem_alloc(endpoints.n, sizeof(*p->breakers));
     p->current = o->in_order ? 0 : (size_t)(random_u64() % endpoints.n);
     p->connect_timeout_ms =
         o->connect_timeout_ms > 0 ? o->connect_timeout_ms : CONNECT_TIMEOUT_MS;
@@ -211,6 +212,7 @@ struct pawl *pawl_clone(const struct pawl *p)
     }
     newest_release(clone->newest);
     clone->newest = newest_share(p->newest);
+    memcpy(clone->breakers, p->breakers, endpoints.n * sizeof(*p->breakers));
     clone->current = p->current;
     clone->endpoints_agree = p->endpoints_agree;
     memcpy(clone->cluster_id, p->cluster_id, sizeof(p->cluster_id));
@@ -239,6 +241,7 @@ void pawl_close(struct pawl *p)
     free((char *)(uintptr_t)p->tls_config.key_file);
     newest_release(p->newest);
     free(p->channels);
+    free(p->breakers);
     free(p->user);
     if (p->password != NULL) {
         explicit_bzero(p->password, strlen(p->password));
@@ -273,6 +276,27 @@ void pawl_reconnect(struct pawl *p, size_t endpoint)
 {
     rpc_channel_free(p->channels[endpoint]);
     p->channels[endpoint] = NULL;
+}
+
+void pawl_set_endpoints(struct pawl *p, struct endpoints endpoints)
+{
+    size_t current = (size_t)(random_u64() % endpoints.n);
+
+    for (size_t i = 0; i < endpoints.n; i++) {
+        if (strcmp(endpoints.addresses[i], pawl_endpoint(p, p->current)) == 0) {
+            current = i;
+        }
+    }
+    for (size_t i = 0; i < p->endpoints.n; i++) {
+        rpc_channel_free(p->channels[i]);
+    }
+    free(p->channels);
+    free(p->breakers);
+    endpoints_release(&p->endpoints);
+    p->endpoints = endpoints;
+    p->channels = mem_alloc(endpoints.n, sizeof(struct rpc_channel *));
+    p->breakers = mem_alloc(endpoints.n, sizeof(*p->breakers));
+    p->current = current;
 }
 
 enum pawl_status pawl_fail(struct pawl *p, enum pawl_status status,

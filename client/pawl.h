@@ -990,6 +990,14 @@ struct pawl_member_list_result {
 PAWL_API enum pawl_status
 pawl_member_list(struct pawl *p, struct pawl_member_list_result **result);
 
+/*
+ * Replace the handle's endpoints by the client URLs that the members have
+ * published: those with https:// if it uses TLS, else the others. A program
+ * that outlives members calls it from time to time. Keepalives and watches keep
+ * the endpoints with which they were started. On failure nothing changes.
+ */
+PAWL_API enum pawl_status pawl_refresh_endpoints(struct pawl *p);
+
 /* The members after the change. */
 struct pawl_member_change_result {
     struct pawl_header header; /* revision is 0 */

@@ -244,6 +244,7 @@ static void on_message(struct rpc_call *rpc, const ProtobufCMessage *message)
     int64_t revision = m->header != NULL ? m->header->revision : 0;
 
     w->attempts = 0;
+    w->p->breakers[w->p->current] = (struct breaker){0};
     identity_learn(w->p, message);
     newest_note(w->p->newest, header_of(message));
     if (m->canceled && may_log_in_again(w, m->cancel_reason)) {
@@ -471,7 +472,9 @@ static bool prepare_next(struct pawl_watch *w, uint64_t give_up_ms)
         set_error(w, text);
     }
     free(text);
-    w->p->current = (w->p->current + 1) % w->p->endpoints.n;
+    breaker_trip(&w->p->breakers[w->p->current], clock_ms());
+    w->p->current = breaker_choose(w->p->breakers, w->p->endpoints.n,
+                                   w->p->current, clock_ms());
     return !w->ended;
 }
 

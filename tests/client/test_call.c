@@ -546,6 +546,31 @@ START_TEST(read_over_a_silently_lost_connection_uses_a_new_one)
 }
 END_TEST
 
+START_TEST(J3_call_after_a_lost_write_begins_at_another_endpoint)
+{
+    reopen(one.address, two.address, 5000);
+    p->breakers[0].pause_ms = 8000; /* so that no slow machine outlasts it */
+    p->session.is_unsupported = true;
+    fake_respond_with(&one, FAKE_PUT, FAKE_DROP, GRPC_OK, NULL);
+    ck_assert_int_eq(put("k", "lost"), PAWL_MAYBE_APPLIED);
+    ck_assert_int_eq(put("k", "v"), PAWL_OK);
+    ck_assert_uint_eq(fake_calls(&two, FAKE_PUT), 1);
+}
+END_TEST
+
+START_TEST(refreshed_endpoints_are_the_client_urls_of_the_members)
+{
+    reopen(two.address, one.address, 5000);
+    ck_assert_int_eq(pawl_refresh_endpoints(p), PAWL_OK);
+    ck_assert_uint_eq(pawl_endpoint_count(p), 1);
+    ck_assert_str_eq(pawl_endpoint(p, 0), "b:2");
+    one.lists_itself = true;
+    reopen(one.address, two.address, 5000);
+    ck_assert_int_eq(pawl_refresh_endpoints(p), PAWL_OK);
+    ck_assert_int_eq(get("k"), PAWL_OK);
+}
+END_TEST
+
 START_TEST(write_after_one_without_a_response_uses_a_new_connection)
 {
     ck_assert_int_eq(put("k", "first"), PAWL_OK);
@@ -707,6 +732,8 @@ int main(void)
     tcase_add_test(t, write_after_the_server_restarted_while_idle_is_applied);
     tcase_add_test(t, read_over_a_silently_lost_connection_uses_a_new_one);
     tcase_add_test(t, write_after_one_without_a_response_uses_a_new_connection);
+    tcase_add_test(t, J3_call_after_a_lost_write_begins_at_another_endpoint);
+    tcase_add_test(t, refreshed_endpoints_are_the_client_urls_of_the_members);
     tcase_add_test(t, slow_read_is_not_repeated);
     tcase_add_test(t, read_ends_at_its_deadline);
     tcase_add_test(t, endpoint_status_uses_only_that_endpoint);

@@ -251,6 +251,34 @@ START_TEST(last_attempt_of_a_write_gets_more_time_than_that_of_a_read)
 }
 END_TEST
 
+START_TEST(J3_endpoint_that_has_failed_is_tried_after_the_others)
+{
+    struct breaker all[3] = {0};
+
+    ck_assert_uint_eq(breaker_choose(all, 3, 2, 1000), 0);
+    breaker_trip(&all[0], 1000);
+    ck_assert_uint_eq(breaker_choose(all, 3, 2, 1499), 1);
+    ck_assert_uint_eq(breaker_choose(all, 3, 2, 1500), 0);
+    for (int i = 0; i < 40; i++) {
+        breaker_trip(&all[0], 2000);
+    }
+    ck_assert_uint_eq(breaker_choose(all, 3, 2, 17999), 1);
+    ck_assert_uint_eq(breaker_choose(all, 3, 2, 18000), 0);
+}
+END_TEST
+
+START_TEST(open_breakers_leave_an_endpoint_to_try)
+{
+    struct breaker all[3] = {0};
+
+    breaker_trip(&all[2], 1000);
+    breaker_trip(&all[1], 1100);
+    breaker_trip(&all[0], 1200);
+    ck_assert_uint_eq(breaker_choose(all, 3, 2, 1300), 1);
+    ck_assert_uint_eq(breaker_choose(all, 1, 0, 1300), 0);
+}
+END_TEST
+
 int main(void)
 {
     Suite *s = suite_create("retry");
@@ -258,6 +286,8 @@ int main(void)
 
     tcase_add_loop_test(t, attempt_results_decide_on_retries, 0,
                         ARRAY_LENGTH(table));
+    tcase_add_test(t, J3_endpoint_that_has_failed_is_tried_after_the_others);
+    tcase_add_test(t, open_breakers_leave_an_endpoint_to_try);
     tcase_add_test(t, write_that_may_be_applied_is_never_repeated);
     tcase_add_test(t,
                    last_attempt_of_a_write_gets_more_time_than_that_of_a_read);
