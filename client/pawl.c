@@ -7,8 +7,11 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <strings.h>
 
 #include "proto/base/dns_cache.h"
+#include "proto/base/srv.h"
+#include "proto/base/url.h"
 
 #define ENDPOINTS_DEFAULT "127.0.0.1:2379"
 #define CONNECT_TIMEOUT_MS 2000
@@ -151,6 +154,65 @@ static struct pawl *handle_new(struct endpoints endpoints,
     return p;
 }
 
+static bool is_in_domain(const char *endpoint, const char *domain)
+{
+    char *host = url_host(endpoint_address(endpoint));
+    size_t n = strlen(domain) - (domain[strlen(domain) - 1] == '.');
+    const char *end = strlen(host) >= n ? host + strlen(host) - n : NULL;
+    bool is_in = end != NULL && strncasecmp(end, domain, n) == 0 &&
+                 (end == host || end[-1] == '.');
+
+    free(host);
+    return is_in;
+}
+
+/*
+ * A response of DNS may be forged. It must not turn TLS off, nor name a server
+ * for which anybody can get a certificate from a CA of the system.
+ */
+static bool discover(const struct pawl_options *o, struct endpoints *out,
+                     char *error)
+{
+    const struct srv_query q = {"etcd-client", o->discovery_srv_name,
+                                o->discovery_srv, .tls_only = wants_tls(o)};
+    bool trusts_any_ca = !is_set(o->ca_file) && !o->tls_skip_verify;
+    char *why, *urls = srv_lookup(&q, &why);
+    bool ok = urls != NULL && endpoints_parse(urls, false, out, error);
+
+    if (urls == NULL) {
+        snprintf(error, PAWL_ERROR_BYTES, "%s", why);
+    }
+    for (size_t i = 0; ok && trusts_any_ca && i < out->n; i++) {
+        const char *url = out->addresses[i];
+
+        ok = !endpoint_uses_tls(url) || is_in_domain(url, o->discovery_srv);
+        if (!ok) {
+            snprintf(error, PAWL_ERROR_BYTES,
+                     "the SRV record %s is outside of %s: that needs a CA file",
+                     url, o->discovery_srv);
+            endpoints_release(out);
+        }
+    }
+    free(urls);
+    free(why);
+    return ok;
+}
+
+static bool find_endpoints(const struct pawl_options *o, struct endpoints *out,
+                           char *error)
+{
+    if (!is_set(o->discovery_srv)) {
+        return endpoints_parse(o->endpoints != NULL ? o->endpoints
+                                                    : ENDPOINTS_DEFAULT,
+                               wants_tls(o), out, error);
+    }
+    if (o->endpoints != NULL) {
+        snprintf(error, PAWL_ERROR_BYTES, "discovery_srv excludes endpoints");
+        return false;
+    }
+    return discover(o, out, error);
+}
+
 struct pawl *pawl_open(const struct pawl_options *options, char *error)
 {
     char unwanted[PAWL_ERROR_BYTES];
@@ -167,8 +229,7 @@ struct pawl *pawl_open(const struct pawl_options *options, char *error)
         snprintf(error, PAWL_ERROR_BYTES, "a password needs a user");
         return NULL;
     }
-    if (!endpoints_parse(o.endpoints != NULL ? o.endpoints : ENDPOINTS_DEFAULT,
-                         wants_tls(&o), &endpoints, error)) {
+    if (!find_endpoints(&o, &endpoints, error)) {
         return NULL;
     }
     p = handle_new(endpoints, &o);

@@ -154,6 +154,13 @@ struct pawl_options {
      * when a server asks for it. While authentication is off, both are ignored.
      */
     const char *user, *password;
+    /*
+     * Instead of endpoints: a domain with the SRV records _etcd-client-ssl._tcp
+     * or _etcd-client._tcp; with TLS options only the first counts. pawl_open()
+     * waits for DNS. Without ca_file, servers with TLS must be in that domain.
+     * discovery_srv_name: NULL, or it is _etcd-client[-ssl]-NAME._tcp.
+     */
+    const char *discovery_srv, *discovery_srv_name;
 };
 
 /*

@@ -27,8 +27,8 @@ ifndef CHECK_LIBS
 CHECK_CFLAGS := $(shell pkg-config --cflags check 2>/dev/null)
 CHECK_LIBS := $(shell pkg-config --libs check 2>/dev/null)
 endif
-PKG_LIBS += $(HTTP_PARSER) -lcrypt
-LIBPAWL_LIBS := $(shell pkg-config --libs $(LIBPAWL_PKGS) 2>/dev/null)
+PKG_LIBS += $(HTTP_PARSER) -lcrypt -lresolv
+LIBPAWL_LIBS := $(shell pkg-config --libs $(LIBPAWL_PKGS) 2>/dev/null) -lresolv
 CTL_LIBS := $(shell pkg-config --libs $(CTL_PKGS) 2>/dev/null)
 
 # ---- flags ------------------------------------------------------------------

@@ -85,6 +85,30 @@ int ctl_open_members(struct ctl *ctl, const struct pawl_member_list_result *r)
     return code;
 }
 
+/* Other handles, and the command of a lock, get the result as --endpoints. */
+static int discover_endpoints(struct ctl *ctl)
+{
+    struct pawl_options o = ctl_pawl_options(ctl, NULL);
+    char error[PAWL_ERROR_BYTES];
+    size_t size;
+    FILE *list;
+
+    o.discovery_srv = ctl->options.discovery_srv;
+    o.discovery_srv_name = ctl->options.discovery_srv_name;
+    ctl->pawl = pawl_open(&o, error);
+    if (ctl->pawl == NULL) {
+        fprintf(ctl->err, "Error: %s\n", error);
+        return CTL_UNAVAILABLE;
+    }
+    list = ctl_memstream(&ctl->discovered, &size);
+    for (size_t i = 0; i < pawl_endpoint_count(ctl->pawl); i++) {
+        fprintf(list, "%s%s", i > 0 ? "," : "", pawl_endpoint(ctl->pawl, i));
+    }
+    fclose(list);
+    ctl->options.endpoints = ctl->discovered;
+    return CTL_OK;
+}
+
 int ctl_open(struct ctl *ctl)
 {
     struct pawl_member_list_result *r;
@@ -94,7 +118,9 @@ int ctl_open(struct ctl *ctl)
     if (!complete_user(ctl)) {
         return ctl_usage(ctl, NULL, "no password for --user '%s'", ctl->user);
     }
-    code = open_endpoints(ctl, ctl->options.endpoints);
+    code = ctl->options.discovery_srv != NULL
+               ? discover_endpoints(ctl)
+               : open_endpoints(ctl, ctl->options.endpoints);
     if (code != CTL_OK || !ctl->options.cluster) {
         return code;
     }

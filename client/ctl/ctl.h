@@ -44,6 +44,7 @@ struct ctl {
     /* From ctl_open(). */
     char *user, *password; /* NULL: none */
     struct pawl *pawl;
+    char *discovered; /* the endpoints of --discovery-srv; or NULL */
 };
 
 #define CTL_FLAGS_MAX 20

@@ -215,6 +215,7 @@ static int run_verb(struct ctl *ctl, const struct ctl_verb *v, int argc,
     pawl_txn_free(ctl->txn);
     free(ctl->input);
     free(ctl->user);
+    free(ctl->discovered);
     free(ctl->password);
     return code;
 }

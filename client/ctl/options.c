@@ -250,6 +250,10 @@ struct flag {
 static const struct flag global_flags[] = {
     {"endpoints", "LIST", &a_text, CTL_FLAG(endpoints),
      .help = "the servers: host:port,... (127.0.0.1:2379)"},
+    {"discovery-srv", "DOMAIN", &a_text, CTL_FLAG(discovery_srv),
+     .help = "take the endpoints from its SRV records"},
+    {"discovery-srv-name", "NAME", &a_text, CTL_FLAG(discovery_srv_name),
+     .help = "suffix of the service name of these records"},
     {"command-timeout", "TIME", &a_timeout, CTL_FLAG(command_timeout_ms),
      .help = "time limit of a request with its retries (5s)"},
     {"dial-timeout", "TIME", &a_timeout, CTL_FLAG(dial_timeout_ms),

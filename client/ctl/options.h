@@ -21,6 +21,7 @@ struct ctl_moment {
 struct ctl_options {
     /* all verbs */
     const char *endpoints;
+    const char *discovery_srv, *discovery_srv_name; /* NULL: not given */
     const char *user;     /* NAME or NAME:PASSWORD; NULL: none */
     const char *password; /* NULL: not given */
     uint64_t command_timeout_ms;

@@ -25,7 +25,8 @@
     }
 
 #define NO_DISCOVERY                                                           \
-    "discovery is not supported: list all members in --initial-cluster"
+    "discovery services are not supported: use --initial-cluster or "          \
+    "--discovery-srv"
 #define NO_V2 "pawld serves etcd's API of version 3 only"
 #define NO_TRACING "tracing is not supported"
 #define OWN_STORE                                                              \
@@ -96,8 +97,6 @@ static const struct etcd_flag flags[] = {
     REFUSED("discovery", "", NO_DISCOVERY),
     REFUSED("discovery-token", "", NO_DISCOVERY),
     REFUSED("discovery-endpoints", "", NO_DISCOVERY),
-    REFUSED("discovery-srv", "", NO_DISCOVERY),
-    REFUSED("discovery-srv-name", "", NO_DISCOVERY),
     IGNORED("discovery-dial-timeout", NULL, NO_DISCOVERY),
     IGNORED("discovery-request-timeout", NULL, NO_DISCOVERY),
     IGNORED("discovery-keepalive-time", NULL, NO_DISCOVERY),

@@ -10,6 +10,7 @@
 #include "proto/base/array.h"
 #include "proto/base/url.h"
 #include "server/base/files.h"
+#include "server/options/discovery.h"
 #include "server/state/membership.h"
 
 static int compare_strings(const void *a, const void *b)
@@ -170,15 +171,36 @@ static bool check_for_first_start(const struct options *o)
     return true;
 }
 
+/* Without --initial-cluster, the list comes from DNS, or has only this member.
+ */
+static bool complete_list(struct options *o, bool is_first_start)
+{
+    bool uses_dns = o->discovery_srv[0] != '\0';
+
+    if (o->cluster_given) {
+        return !uses_dns || options_bad("discovery-srv", o->discovery_srv,
+                                        "excludes --initial-cluster");
+    }
+    if (uses_dns) {
+        /* The member list has the URL of the record: that is no move. */
+        o->peer_urls_given = false;
+    }
+    if (uses_dns && is_first_start) {
+        return discovery_set_cluster(o);
+    }
+    o->initial_cluster = cluster_of_one(o);
+    return true;
+}
+
 bool founders_parse(struct options *o)
 {
+    bool is_first_start = o->restore_from != NULL || !has_data(o);
     size_t n;
     char **list;
     bool ok = true;
 
-    if (!o->cluster_given) {
-        free(o->initial_cluster);
-        o->initial_cluster = cluster_of_one(o);
+    if (!complete_list(o, is_first_start)) {
+        return false;
     }
     list = url_list(o->initial_cluster, &n);
     for (size_t i = 0; ok && i < n; i++) {
@@ -198,7 +220,7 @@ bool founders_parse(struct options *o)
     }
     qsort(o->founders, o->n_founders, sizeof(*o->founders), compare_members);
     o->cluster_id = make_cluster_id(o);
-    return (o->restore_from == NULL && has_data(o)) || check_for_first_start(o);
+    return !is_first_start || check_for_first_start(o);
 }
 
 bool founders_have_own_urls(const struct options *o)

@@ -102,6 +102,12 @@ static const struct flag flags[] = {
          "pawl-cluster",
          "part of the cluster id: gives clusters with the same URLs different "
          "ids"),
+    FLAG(discovery_srv, "discovery-srv", "DOMAIN", "",
+         "instead of --initial-cluster: take the members from the SRV records "
+         "_etcd-server._tcp.DOMAIN and _etcd-server-ssl._tcp.DOMAIN; ignored "
+         "if the member has data"),
+    FLAG(discovery_srv_name, "discovery-srv-name", "NAME", "",
+         "suffix of the service in these records: _etcd-server-NAME._tcp"),
     FLAG(heartbeat_interval, "heartbeat-interval", "MS", "100",
          "time between a leader's heartbeats"),
     FLAG(election_timeout, "election-timeout", "MS", "1000",
@@ -256,7 +262,7 @@ static void print_help(void)
         &(struct flag){.name = "help", .help = "print this text and exit"});
     printf("\nEach flag can also be set in the environment: --data-dir as\n"
            "PAWL_DATA_DIR or ETCD_DATA_DIR. Other flags of etcd are ignored\n"
-           "with a warning; flags for discovery are an error.\n");
+           "with a warning; flags for a discovery service are an error.\n");
 }
 
 bool options_bad(const char *flag, const char *value, const char *why)

@@ -21,6 +21,7 @@ struct options {
     char *cors, *host_whitelist, *enable_grpc_gateway, *ui_write;
     char *listen_peer_urls, *initial_advertise_peer_urls;
     char *initial_cluster, *initial_cluster_state, *initial_cluster_token;
+    char *discovery_srv, *discovery_srv_name;    /* "": none */
     char *heartbeat_interval, *election_timeout; /* ms */
     char *max_request_bytes, *max_txn_ops, *max_concurrent_streams;
     char *memory_limit;

@@ -402,7 +402,7 @@ static const char *const protecting[][2] = {
     {"--client-cert-auth", NULL},
     {"--cert-file=/a", NULL},
     {"--client-crl-file=/a", NULL},
-    {"--discovery-srv=example.com", NULL},
+    {"--discovery-token=abc", NULL},
 };
 
 START_TEST(a_flag_that_protects_is_refused)

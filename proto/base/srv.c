@@ -1,0 +1,124 @@
+/*
+ * srv.c - see srv.h.
+ */
+#include "proto/base/srv.h"
+
+#include <arpa/nameser.h>
+#include <ctype.h>
+#include <netdb.h>
+#include <resolv.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "proto/base/text.h"
+
+/* The data of a record: priority, weight, port, target (RFC 2782). */
+#define PORT_OFFSET 4
+#define TARGET_OFFSET 6
+
+/* Makes it lower case, since a DNS server may vary the case. */
+static bool normalize_host(char *host)
+{
+    for (char *c = host; *c != '\0'; c++) {
+        if (!isalnum((unsigned char)*c) && strchr("._-", *c) == NULL) {
+            return false;
+        }
+        *c = (char)tolower((unsigned char)*c);
+    }
+    return true;
+}
+
+/* False: the record is malformed. */
+static bool add_url(const ns_msg *m, const ns_rr *record, const char *scheme,
+                    struct buffer *urls)
+{
+    const unsigned char *data = ns_rr_rdata(*record);
+    char host[NS_MAXDNAME];
+
+    if (ns_rr_rdlen(*record) <= TARGET_OFFSET ||
+        dn_expand(ns_msg_base(*m), ns_msg_end(*m), data + TARGET_OFFSET, host,
+                  sizeof(host)) < 0 ||
+        !normalize_host(host)) {
+        return false;
+    }
+    if (host[0] != '\0') { /* the target "." means that there is no server */
+        text_printf(urls, "%s%s://%s:%u", urls->size > 0 ? "," : "", scheme,
+                    host, ns_get16(data + PORT_OFFSET));
+    }
+    return true;
+}
+
+static bool add_urls(const unsigned char *response, int size,
+                     const char *scheme, struct buffer *urls)
+{
+    ns_msg m;
+    ns_rr record;
+
+    if (size > NS_MAXMSG || ns_initparse(response, size, &m) != 0) {
+        return false;
+    }
+    for (int i = 0; i < ns_msg_count(m, ns_s_an); i++) {
+        if (ns_parserr(&m, ns_s_an, i, &record) != 0 ||
+            (ns_rr_type(record) == ns_t_srv &&
+             !add_url(&m, &record, scheme, urls))) {
+            return false;
+        }
+    }
+    return true;
+}
+
+/* Returns why it has failed; NULL if the name has records, or has none. */
+static char *look_up(const char *name, const char *scheme, struct buffer *urls)
+{
+    struct __res_state resolver = {0};
+    unsigned char *response;
+    char *error = NULL;
+    int size;
+
+    if (res_ninit(&resolver) != 0) {
+        return mem_strdup("cannot read the configuration of the resolver");
+    }
+    response = mem_alloc(NS_MAXMSG, 1);
+    size = res_nsearch(&resolver, name, ns_c_in, ns_t_srv, response, NS_MAXMSG);
+    if (size >= 0 && !add_urls(response, size, scheme, urls)) {
+        error = mem_printf("the SRV records of %s are malformed", name);
+    } else if (size < 0 && resolver.res_h_errno != HOST_NOT_FOUND &&
+               resolver.res_h_errno != NO_DATA) {
+        error = mem_printf("the DNS lookup of %s has failed", name);
+    }
+    free(response);
+    res_nclose(&resolver);
+    return error;
+}
+
+static char *record_name(const struct srv_query *q, const char *ssl)
+{
+    bool has_suffix = q->suffix != NULL && q->suffix[0] != '\0';
+
+    return mem_printf("_%s%s%s%s._tcp.%s", q->service, ssl,
+                      has_suffix ? "-" : "", has_suffix ? q->suffix : "",
+                      q->domain);
+}
+
+char *srv_lookup(const struct srv_query *q, char **error)
+{
+    char *with_tls = record_name(q, "-ssl"), *without = record_name(q, "");
+    struct buffer urls = {0};
+
+    *error = look_up(with_tls, "https", &urls);
+    if (*error == NULL && !q->tls_only) {
+        *error = look_up(without, "http", &urls);
+    }
+    if (*error == NULL && urls.size == 0) {
+        *error =
+            mem_printf("there is no SRV record %s%s%s", with_tls,
+                       q->tls_only ? "" : " or ", q->tls_only ? "" : without);
+    }
+    buffer_append(&urls, "", 1);
+    if (*error != NULL) {
+        buffer_release(&urls);
+    }
+    free(with_tls);
+    free(without);
+    return (char *)urls.data;
+}

@@ -1,0 +1,28 @@
+/*
+ * srv.h - finds servers by DNS SRV records, with the names that etcd uses:
+ *
+ *     _SERVICE-ssl[-SUFFIX]._tcp.DOMAIN    https://target:port
+ *     _SERVICE[-SUFFIX]._tcp.DOMAIN        http://target:port
+ *
+ * It blocks until the system's resolver has a response. Thread-safe.
+ */
+#ifndef PAWL_SRV_H
+#define PAWL_SRV_H
+
+#include <stdbool.h>
+
+struct srv_query {
+    const char *service; /* "etcd-server" or "etcd-client" */
+    const char *suffix;  /* NULL or "": none */
+    const char *domain;
+    bool tls_only; /* only the first of the two names */
+};
+
+/*
+ * The URLs of all records, separated by commas; priorities and weights are
+ * ignored. NULL: there is no record, or one of the lookups has failed, so the
+ * list could be incomplete. Then *error has the reason. The caller frees both.
+ */
+char *srv_lookup(const struct srv_query *q, char **error);
+
+#endif

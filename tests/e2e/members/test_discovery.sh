@@ -1,0 +1,77 @@
+#!/usr/bin/env bash
+# test_discovery.sh - members and clients find each other by SRV records. The test has
+# a network and a resolv.conf of its own, and its DNS server varies the order of records.
+set -uo pipefail
+if [ "${1:-}" != inside ]; then
+    exec unshare --net --mount "$0" inside
+fi
+cd "$(dirname "$0")/../../.." || exit
+# shellcheck source=scripts/cluster.bash
+. scripts/cluster.bash
+test_begin
+
+clean_up() {
+    kill "$dns" 2>/dev/null
+}
+
+ip link set lo up
+echo "nameserver 127.0.0.1" >"$dir/resolv.conf"
+mount --bind "$dir/resolv.conf" /etc/resolv.conf || exit
+for i in 1 2 3; do
+    echo "h$i.pawl.test A 127.0.0.$i"
+    echo "_etcd-server._tcp.pawl.test SRV 2380 h$i.pawl.test"
+    echo "_etcd-client-a._tcp.pawl.test SRV 2379 h$i.pawl.test"
+done >"$dir/zone"
+cat >>"$dir/zone" <<'END'
+_etcd-server-ssl._tcp.broken.test FAIL
+_etcd-server._tcp.broken.test SRV 2380 h1.pawl.test
+_etcd-client-ssl._tcp.forged.test SRV 2379 notforged.test
+END
+setpriv --pdeathsig KILL perl tests/e2e/members/dns_server.pl "$dir/zone" &
+dns=$!
+until_true getent hosts h1.pawl.test >/dev/null || exit
+
+ctl() {
+    "$build/pawlctl" --discovery-srv pawl.test --discovery-srv-name a "$@"
+}
+
+# fails_with TEXT COMMAND...
+fails_with() {
+    local output
+    ! output=$(timeout 60 "${@:2}" 2>&1) && [[ $output == *"$1"* ]]
+}
+
+all_are_named() {
+    [ "$(ctl member list 2>/dev/null | grep -c 'n[123].*http://h[123].pawl.test:2380')" = 3 ]
+}
+
+serves() { # ENDPOINT
+    [ "$("$build/pawlctl" --endpoints "$1" get k --print-value-only 2>/dev/null)" = v ]
+}
+
+check "a member without a record does not start" fails_with "exactly one of its records" \
+    "$build/pawld" --data-dir "$dir/x" --discovery-srv pawl.test \
+    --listen-peer-urls http://127.0.0.9:2380
+check "a member does not found a cluster of a part of the records" fails_with "has failed" \
+    "$build/pawld" --data-dir "$dir/x" --discovery-srv broken.test
+
+for i in 1 2 3; do
+    printf '%s\n' "$build/pawld" --name "n$i" --data-dir "$dir/n$i.data" \
+        --listen-client-urls "http://127.0.0.$i:2379" \
+        --listen-peer-urls "http://127.0.0.$i:2380" --discovery-srv pawl.test \
+        >"$dir/n$i.command"
+    member_restart "$dir" "n$i"
+done
+check "the members found one cluster, and publish their names" until_true all_are_named
+check "a client finds them" ctl put k v
+check "a client with TLS uses no record without" fails_with "no SRV record _etcd-client-ssl-a" \
+    "$build/pawlctl" --discovery-srv pawl.test --discovery-srv-name a \
+    --insecure-transport=false get k
+check "a server with TLS must be in the domain" fails_with "outside of forged.test" \
+    "$build/pawlctl" --discovery-srv forged.test get k
+
+sed -i '/SRV/d' "$dir/zone"
+kill "$(cat "$dir/n2.pid")"
+until_true eval "! runs_here $dir $(cat "$dir/n2.pid")"
+member_restart "$dir" n2
+check "a member with data needs no records" until_true serves 127.0.0.2:2379
