@@ -399,9 +399,15 @@ void election_tick(struct raft *r)
     if (r->election.elapsed < UINT32_MAX) {
         r->election.elapsed++;
     }
-    if (r->election.elapsed >= r->election.timeout && !waits_for_disk(r) &&
-        may_campaign(r)) {
+    if (r->election.elapsed < r->election.timeout || waits_for_disk(r)) {
+        return;
+    }
+    if (may_campaign(r)) {
         campaign(r, false);
+    } else if (!is_voter(r)) {
+        /* A voter forgets its leader by its campaign. The clients of a learner
+         * must learn of a partition too. */
+        set_leader(r, 0);
     }
 }
 
