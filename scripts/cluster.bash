@@ -8,6 +8,9 @@
 #     cluster_start DIR PROGRAM NAME...    start all; does not wait
 #     cluster_is_listed DIR PAWLCTL        do all members have client URLs?
 #     member_restart DIR NAME              start it again with the same flags
+#     replica_start DIR PROGRAM PAWLCTL NAME [FLAG]   add a read replica, with FLAG in
+#                                          place of --learner, and start it; its
+#                                          client address is in NAME.endpoint
 #     cluster_pids DIR                     process ids separated by commas
 #     cluster_kill DIR NAME                kill -9
 #     cluster_stop DIR                     stop all, wait until they have ended
@@ -132,6 +135,18 @@ member_restart() {
     setsid "${command[@]}" >>"$1/$2.log" 2>&1 </dev/null &
     echo $! >"$1/$2.pid"
     disown # the shell prints nothing when it ends
+}
+
+replica_start() {
+    local dir=$1 name=$4 ports peer member_flags
+    mapfile -t ports < <(free_ports 2)
+    peer=http://127.0.0.1:${ports[1]}
+    "$3" --endpoints "$(cat "$dir/endpoints")" member add "$name" \
+        --peer-urls "$peer" "${5:---learner}" >/dev/null || return
+    echo "127.0.0.1:${ports[0]}" >"$dir/$name.endpoint"
+    member_flags=(--initial-cluster "$(cat "$dir/members"),$name=$peer"
+        --initial-cluster-state existing --read-replica)
+    member_start "$dir" "$2" "$name" "http://127.0.0.1:${ports[0]}" "$peer"
 }
 
 cluster_pids() {

@@ -417,6 +417,7 @@ static void build_service(struct daemon *d)
         .history = d->history,
         .vow = &s->dir.vow,
         .snapshots = d->snapshots,
+        .is_read_replica = o->is_read_replica,
         .auth_token = o->auth_token,
         .auth_token_ttl_s = o->auth_token_ttl_s,
         .bcrypt_cost = o->bcrypt_cost,

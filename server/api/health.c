@@ -34,7 +34,7 @@ static Grpc__Health__V1__HealthCheckResponse health_of(const struct service *s)
 static enum status check_voter(struct rpc_call *c, const void *m)
 {
     (void)m;
-    return service_is_learner(rpc_call_service(c))
+    return service_is_restricted(rpc_call_service(c))
                ? ST_NOT_SUPPORTED_FOR_LEARNER
                : ST_OK;
 }

@@ -60,7 +60,7 @@ static enum status check_kind(const struct method *m, struct rpc_call *c,
     if (is_range(m) && !m->rpc.server_streams &&
         (serializable ||
          rpc_call_metadata(c, MIN_REVISION, &(struct slice){0})) &&
-        service_is_learner(s)) {
+        service_is_restricted(s)) {
         return ST_OK;
     }
     return m->kind == METHOD_ANY_MEMBER ? ST_OK : service_check(s, c);
@@ -110,7 +110,7 @@ bool service_requires_leader(const struct rpc_call *c)
 
 enum status service_check(const struct service *s, struct rpc_call *c)
 {
-    if (service_is_learner(s)) {
+    if (service_is_restricted(s)) {
         return ST_NOT_SUPPORTED_FOR_LEARNER;
     }
     if (service_requires_leader(c) && service_is_leaderless(s)) {

@@ -73,7 +73,7 @@ bool service_requires_leader(const struct rpc_call *c);
 /*
  * May this member serve the call?
  *
- * ST_NOT_SUPPORTED_FOR_LEARNER  a learner serves few methods (CLU10)
+ * ST_NOT_SUPPORTED_FOR_LEARNER  see service_is_restricted()
  * ST_NO_LEADER                  for three election timeouts, and the call
  * requires one
  */

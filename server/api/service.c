@@ -136,13 +136,25 @@ void service_serve(struct service *s, struct rpc_server *server)
     service_guard(s, server);
 }
 
+/* NULL: it is not a member (yet). */
+static const struct member *own_member(const struct service *s)
+{
+    return members_find(applier_member_set(s->applier), s->config.member_id);
+}
+
 bool service_is_learner(const struct service *s)
 {
     const struct members *ms = applier_member_set(s->applier);
-    const struct member *m = members_find(ms, s->config.member_id);
+    const struct member *m = own_member(s);
 
     /* Before the first entry is applied there are no members: requests wait. */
     return ms->n > 0 && (m == NULL || m->is_learner);
+}
+
+bool service_is_restricted(const struct service *s)
+{
+    return service_is_learner(s) &&
+           !(s->config.is_read_replica && own_member(s) != NULL);
 }
 
 /*
@@ -303,10 +315,24 @@ bool service_round(struct service *s)
     return waiters_round(s->waiters) || more;
 }
 
+/* The leader promotes no learner before that has published its key. */
+static void refuse_promotion(const struct service *s)
+{
+    const struct member *m = own_member(s);
+
+    if (s->config.is_read_replica && m != NULL && m->auto_promote) {
+        log_die(
+            "--read-replica: this member was added to become a voter. Start "
+            "it without the flag; or remove it and its data, and add it "
+            "with 'pawlctl member add --learner'");
+    }
+}
+
 void service_tick(struct service *s)
 {
     if (s->publication == NULL && raft_leader(node_raft(s->node)) != 0 &&
         !is_published(s)) {
+        refuse_promotion(s);
         publish(s);
     }
     fail_stalled_calls(s);

@@ -45,6 +45,7 @@ struct service_config {
                              are bulk proposals; 0: 4 KiB */
     uint64_t quota_bytes; /* 0: as much as the disk has */
     size_t leases_max;    /* of all clients; 0: no limit */
+    bool is_read_replica; /* as a learner, it serves what a follower does */
     unsigned election_ms; /* election timeout; the shortest lease TTL depends on
                              it */
     /* Name, client URLs and key, which are published; borrowed. */
@@ -132,6 +133,8 @@ void service_tick(struct service *s);
 bool service_is_leaderless(const struct service *s);
 /* True if this member has no vote, or is not a member (yet). */
 bool service_is_learner(const struct service *s);
+/* True if it serves few methods (CLU10): a learner, but no read replica. */
+bool service_is_restricted(const struct service *s);
 /*
  * For serializable reads: may this member serve its own state?
  *

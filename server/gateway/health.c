@@ -174,7 +174,7 @@ static const char *check_serializable(const struct service *s)
 
 static const char *check_voter(const struct service *s)
 {
-    return service_is_learner(s) ? "not supported for learner" : NULL;
+    return service_is_restricted(s) ? "not supported for learner" : NULL;
 }
 
 static const struct check {

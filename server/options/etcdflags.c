@@ -56,8 +56,8 @@ static const struct etcd_flag flags[] = {
     IGNORED_SWITCH("initial-corrupt-check", "true", ALWAYS_CHECKS),
 
     /* Requests and connections. */
-    IGNORED("max-learners", "1",
-            "pawld allows one learner that is not promoted automatically"),
+    IGNORED("max-learners", "16",
+            "pawld allows 16 learners that are not promoted automatically"),
     IGNORED("grpc-keepalive-min-time", NULL, OWN_TIMING),
     IGNORED("grpc-keepalive-interval", NULL, OWN_TIMING),
     IGNORED("grpc-keepalive-timeout", NULL, OWN_TIMING),

@@ -149,6 +149,9 @@ static const struct flag flags[] = {
         lease_reads, "lease-reads",
         "the leader serves linearizable reads without asking a quorum; relies "
         "on clocks that run at nearly the same rate, see docs/lease-reads.md"),
+    SWITCH(read_replica, "read-replica",
+           "as a learner, serve all requests as a follower does; add the "
+           "member with --learner"),
     SWITCH(force_new_cluster, "force-new-cluster",
            "after a quorum is lost for good: continue with this data as the "
            "only member"),

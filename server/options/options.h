@@ -31,7 +31,7 @@ struct options {
     char *disk_reserve; /* MiB */
     char *auto_compaction_mode, *auto_compaction_retention;
     char *quota_backend_bytes, *quota_memory_bytes;
-    char *lease_reads;
+    char *lease_reads, *read_replica;
     char *force_new_cluster, *restore_from, *bump_revision;
     char *core_dumps;
     char *cert_file, *key_file; /* NULL: none */
@@ -69,6 +69,7 @@ struct options {
     bool peer_urls_given;    /* and --initial-advertise-peer-urls */
     bool join_existing;      /* --initial-cluster-state existing */
     bool force;              /* --force-new-cluster */
+    bool is_read_replica;    /* --read-replica */
     bool dumpable;           /* --core-dumps */
     bool serves_json;        /* --enable-grpc-gateway */
     bool page_writes;        /* --ui-write */

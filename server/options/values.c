@@ -329,6 +329,8 @@ bool values_parse(struct options *o)
     if (!options_parse_switch("force-new-cluster", o->force_new_cluster,
                               &o->force) ||
         !options_parse_switch("lease-reads", o->lease_reads, &leases) ||
+        !options_parse_switch("read-replica", o->read_replica,
+                              &o->is_read_replica) ||
         !options_parse_switch("core-dumps", o->core_dumps, &o->dumpable) ||
         !options_parse_switch("enable-grpc-gateway", o->enable_grpc_gateway,
                               &o->serves_json) ||

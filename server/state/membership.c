@@ -10,7 +10,9 @@
 
 #include "proto/base/url.h"
 
-#define LEARNERS_MAX 1 /* learners without auto_promote; etcd's limit */
+/* Learners without auto_promote, such as read replicas. The leader sends each
+ * of them the whole log. */
+#define LEARNERS_MAX 16
 
 typedef Pawl__Command__V1__MemberChange member_change;
 

@@ -383,8 +383,6 @@ START_TEST(C08_invalid_changes_are_rejected_as_by_etcd)
                    "etcdserver: re-configuration failed due to not enough "
                    "started members");
     id = member_add(c, 0, 1, true);
-    assert_refused(member_try_add(c, 0, 2, true), GRPC_FAILED_PRECONDITION,
-                   "etcdserver: too many learner members in cluster");
     assert_refused(try_promote(c, 0, id), GRPC_FAILED_PRECONDITION,
                    "etcdserver: can only promote a learner member which is in "
                    "sync with leader");

@@ -20,8 +20,8 @@
 typedef Pawl__Command__V1__MemberChange member_change;
 
 static struct members members;
-static bool active[16], caught_up[16];
-static char *urls[16];
+static bool active[24], caught_up[24];
+static char *urls[24];
 
 static void setup(void)
 {
@@ -88,7 +88,7 @@ static enum status check_add(bool learner)
     member_change c = change_of(KIND(ADD), 99);
 
     c.is_learner = learner;
-    c.peer_urls = &urls[15];
+    c.peer_urls = &urls[23];
     c.n_peer_urls = 1;
     return check(&c);
 }
@@ -149,7 +149,10 @@ START_TEST(C10_learner_is_welcome_while_a_member_is_down)
     (void)join(true, false);
     ck_assert_int_eq(check_add(true), ST_OK);
     ck_assert_int_eq(check_add(false), ST_UNHEALTHY);
-    (void)join_learner(false);
+    for (int i = 0; i < 16; i++) {
+        ck_assert_int_eq(check_add(true), ST_OK);
+        (void)join_learner(false);
+    }
     ck_assert_int_eq(check_add(true), ST_TOO_MANY_LEARNERS);
 }
 END_TEST
