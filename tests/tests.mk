@@ -170,7 +170,7 @@ check-sim: $(SIM) ## simulated clusters: two minutes; TIME=8h JOBS=2; SEED=0x5ee
 # So the data is in memory if 4 GiB are free there, and programs can run from there.
 TEST_TMPDIR = $(shell findmnt -bno AVAIL,OPTIONS /dev/shm 2>/dev/null | \
 	awk '{ ok = $$1 >= 2^32 && !/noexec/ } END { print ok ? "/dev/shm" : "/tmp" }')
-check-differential check-e2e check-large check-mutants: export TMPDIR ?= $(TEST_TMPDIR)
+check-crowd check-differential check-e2e check-large check-mutants: export TMPDIR ?= $(TEST_TMPDIR)
 
 check-e2e: $(PROGRAMS) $(PAWL_SO) $(E2E_PROGRAMS) $(E2E_PRELOADS) ## real servers, real sockets, kill -9: minutes
 	@run() { printf '%s\n' "$$@" | B=$(B) xargs -P "$$jobs" -I{} sh -c \
@@ -178,6 +178,10 @@ check-e2e: $(PROGRAMS) $(PAWL_SO) $(E2E_PROGRAMS) $(E2E_PRELOADS) ## real server
 	jobs=1; run $(E2E_ALONE); \
 	jobs=$(E2E_JOBS); run $(filter-out $(E2E_ALONE),$(E2E_TESTS))
 	@scripts/count-tests $(foreach t,$(E2E_TESTS),$(B)/$(t:$(B)/%=%).log)
+
+check-crowd: $(PROGRAMS) $(B)/tests/e2e/faults/test_crowd
+check-crowd: ## 1,000 clients with locks and counters under faults: half an hour; TIME=5m
+	@TIME=$(or $(TIME),30m) $(B)/tests/e2e/faults/test_crowd
 
 check-large: $(PROGRAMS) $(addprefix $(B)/tests/,e2e/test_large_work e2e/test_leases \
 		server/kv/test_compact)
@@ -243,7 +247,7 @@ hazards: ## known bugs of such stores: which tests and planted bugs show each
 bench: ## pawl and etcd side by side; QUICK=1: three minutes
 	@scripts/bench
 
-.PHONY: bench bench-programs check check-asan check-clients check-differential \
-	check-e2e check-fuzz check-headers check-large check-layers check-mutants \
+.PHONY: bench bench-programs check check-asan check-clients check-crowd \
+	check-differential check-e2e check-fuzz check-headers check-large check-layers check-mutants \
 	check-rules check-sim check-tsan check-ui check-units coverage fuzz fuzz-hostile \
 	fuzz-parsers hazards replay-fuzz
