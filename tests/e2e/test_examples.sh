@@ -250,6 +250,11 @@ check "compaction.md: by hand" run job 'compaction.md: By hand' "$at"
 check "history.md: look back" run job 'history.md: Look back, and undo' "s/--at 10m/--at 0s/"
 check "history.md: the change is undone" value_is app/workers 4
 
+check "exactly-once.md: a put, twice" until_true run job 'exactly-once.md: How to use it' \
+    "s/127.0.0.1:2379/$(pawlctl endpoint health 2>/dev/null | awk '/is healthy/ { print $1; exit }')/; /v3.kv.put/,\$H; \$G"
+check "exactly-once.md: it is applied once" \
+    test "$(pawlctl get hits -w json | jq '.kvs[0].version')" = 1
+
 id_of() { # WORD of its line
     pawlctl member list | grep -F "$1" | cut -d, -f1
 }
