@@ -7,8 +7,11 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <strings.h>
 
 #include "proto/base/dns_cache.h"
+#include "proto/base/srv.h"
+#include "proto/base/url.h"
 
 #define ENDPOINTS_DEFAULT "127.0.0.1:2379"
 #define CONNECT_TIMEOUT_MS 2000
@@ -136,6 +139,7 @@ static struct pawl *handle_new(struct endpoints endpoints,
     p->loop = rpc_loop_new(p->base);
     p->endpoints = endpoints;
     p->channels = mem_alloc(endpoints.n, sizeof(struct rpc_channel *));
+    p->breakers = mem_alloc(endpoints.n, sizeof(*p->breakers));
     p->current = o->in_order ? 0 : (size_t)(random_u64() % endpoints.n);
     p->connect_timeout_ms =
         o->connect_timeout_ms > 0 ? o->connect_timeout_ms : CONNECT_TIMEOUT_MS;
@@ -148,6 +152,65 @@ static struct pawl *handle_new(struct endpoints endpoints,
     p->newest = newest_new();
     copy_tls(p, o);
     return p;
+}
+
+static bool is_in_domain(const char *endpoint, const char *domain)
+{
+    char *host = url_host(endpoint_address(endpoint));
+    size_t n = strlen(domain) - (domain[strlen(domain) - 1] == '.');
+    const char *end = strlen(host) >= n ? host + strlen(host) - n : NULL;
+    bool is_in = end != NULL && strncasecmp(end, domain, n) == 0 &&
+                 (end == host || end[-1] == '.');
+
+    free(host);
+    return is_in;
+}
+
+/*
+ * A response of DNS may be forged. It must not turn TLS off, nor name a server
+ * for which anybody can get a certificate from a CA of the system.
+ */
+static bool discover(const struct pawl_options *o, struct endpoints *out,
+                     char *error)
+{
+    const struct srv_query q = {"etcd-client", o->discovery_srv_name,
+                                o->discovery_srv, .tls_only = wants_tls(o)};
+    bool trusts_any_ca = !is_set(o->ca_file) && !o->tls_skip_verify;
+    char *why, *urls = srv_lookup(&q, &why);
+    bool ok = urls != NULL && endpoints_parse(urls, false, out, error);
+
+    if (urls == NULL) {
+        snprintf(error, PAWL_ERROR_BYTES, "%s", why);
+    }
+    for (size_t i = 0; ok && trusts_any_ca && i < out->n; i++) {
+        const char *url = out->addresses[i];
+
+        ok = !endpoint_uses_tls(url) || is_in_domain(url, o->discovery_srv);
+        if (!ok) {
+            snprintf(error, PAWL_ERROR_BYTES,
+                     "the SRV record %s is outside of %s: that needs a CA file",
+                     url, o->discovery_srv);
+            endpoints_release(out);
+        }
+    }
+    free(urls);
+    free(why);
+    return ok;
+}
+
+static bool find_endpoints(const struct pawl_options *o, struct endpoints *out,
+                           char *error)
+{
+    if (!is_set(o->discovery_srv)) {
+        return endpoints_parse(o->endpoints != NULL ? o->endpoints
+                                                    : ENDPOINTS_DEFAULT,
+                               wants_tls(o), out, error);
+    }
+    if (o->endpoints != NULL) {
+        snprintf(error, PAWL_ERROR_BYTES, "discovery_srv excludes endpoints");
+        return false;
+    }
+    return discover(o, out, error);
 }
 
 struct pawl *pawl_open(const struct pawl_options *options, char *error)
@@ -166,8 +229,7 @@ struct pawl *pawl_open(const struct pawl_options *options, char *error)
         snprintf(error, PAWL_ERROR_BYTES, "a password needs a user");
         return NULL;
     }
-    if (!endpoints_parse(o.endpoints != NULL ? o.endpoints : ENDPOINTS_DEFAULT,
-                         wants_tls(&o), &endpoints, error)) {
+    if (!find_endpoints(&o, &endpoints, error)) {
         return NULL;
     }
     p = handle_new(endpoints, &o);
@@ -211,6 +273,7 @@ struct pawl *pawl_clone(const struct pawl *p)
     }
     newest_release(clone->newest);
     clone->newest = newest_share(p->newest);
+    memcpy(clone->breakers, p->breakers, endpoints.n * sizeof(*p->breakers));
     clone->current = p->current;
     clone->endpoints_agree = p->endpoints_agree;
     memcpy(clone->cluster_id, p->cluster_id, sizeof(p->cluster_id));
@@ -239,6 +302,7 @@ void pawl_close(struct pawl *p)
     free((char *)(uintptr_t)p->tls_config.key_file);
     newest_release(p->newest);
     free(p->channels);
+    free(p->breakers);
     free(p->user);
     if (p->password != NULL) {
         explicit_bzero(p->password, strlen(p->password));
@@ -273,6 +337,27 @@ void pawl_reconnect(struct pawl *p, size_t endpoint)
 {
     rpc_channel_free(p->channels[endpoint]);
     p->channels[endpoint] = NULL;
+}
+
+void pawl_set_endpoints(struct pawl *p, struct endpoints endpoints)
+{
+    size_t current = (size_t)(random_u64() % endpoints.n);
+
+    for (size_t i = 0; i < endpoints.n; i++) {
+        if (strcmp(endpoints.addresses[i], pawl_endpoint(p, p->current)) == 0) {
+            current = i;
+        }
+    }
+    for (size_t i = 0; i < p->endpoints.n; i++) {
+        rpc_channel_free(p->channels[i]);
+    }
+    free(p->channels);
+    free(p->breakers);
+    endpoints_release(&p->endpoints);
+    p->endpoints = endpoints;
+    p->channels = mem_alloc(endpoints.n, sizeof(struct rpc_channel *));
+    p->breakers = mem_alloc(endpoints.n, sizeof(*p->breakers));
+    p->current = current;
 }
 
 enum pawl_status pawl_fail(struct pawl *p, enum pawl_status status,

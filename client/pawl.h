@@ -154,6 +154,13 @@ struct pawl_options {
      * when a server asks for it. While authentication is off, both are ignored.
      */
     const char *user, *password;
+    /*
+     * Instead of endpoints: a domain with the SRV records _etcd-client-ssl._tcp
+     * or _etcd-client._tcp; with TLS options only the first counts. pawl_open()
+     * waits for DNS. Without ca_file, servers with TLS must be in that domain.
+     * discovery_srv_name: NULL, or it is _etcd-client[-ssl]-NAME._tcp.
+     */
+    const char *discovery_srv, *discovery_srv_name;
 };
 
 /*
@@ -1032,6 +1039,14 @@ struct pawl_member_list_result {
 
 PAWL_API enum pawl_status
 pawl_member_list(struct pawl *p, struct pawl_member_list_result **result);
+
+/*
+ * Replace the handle's endpoints by the client URLs that the members have
+ * published: those with https:// if it uses TLS, else the others. A program
+ * that outlives members calls it from time to time. Keepalives and watches keep
+ * the endpoints with which they were started. On failure nothing changes.
+ */
+PAWL_API enum pawl_status pawl_refresh_endpoints(struct pawl *p);
 
 /* The members after the change. */
 struct pawl_member_change_result {
