@@ -87,7 +87,8 @@ START_TEST(changes_have_time_user_and_value)
     ck_assert_str_eq(CHANGES("{\"key\":<a/k>,\"before\":11,\"limit\":1}"),
                      "10 100 anna one, end");
     ck_assert_str_eq(CHANGES("{\"key\":<a/none>}"), "end");
-    ck_assert_str_eq(CHANGES("{}"), "etcdserver: permission denied");
+    ck_assert_str_eq(call("/pawl.v1.History/Changes", "root", "{}"),
+                     "etcdserver: key is not provided");
 }
 END_TEST
 
