@@ -114,7 +114,7 @@ function drawLock({name: encoded = '', entries, holders: nHolders, waiters: nWai
         h('dd', {key: entry.token, class: 'holder'}, client(entry), ' ', breakButton(name, entry)))),
       h('div', {}, h('dt', {}, 'Fencing token'), h('dd', {class: 'token'}, holders.map(entry => entry.token).join(', '))),
       h('div', {}, h('dt', {}, 'Held since'), h('dd', {class: 'since'}, new Date(1000 * first.since).toLocaleString())),
-      h('div', {}, h('dt', {}, holders.length > 1 ? 'First lease expires in' : 'Lease expires in'),
+      h('div', {class: 'wide'}, h('dt', {}, holders.length > 1 ? 'First lease expires in' : 'Lease expires in'),
         h('dd', {}, remaining(lease)))),
     h('h4', {}, nWaiters === '0' ? 'Nobody waits' : `${number(nWaiters)} waiting`),
     h('ol', {class: 'queue'}, waiting.map(entry =>
