@@ -46,6 +46,18 @@ func number(r *clientv3.GetResponse) int {
 	return n
 }
 
+// The mutex decides at the client, so pawl cannot refuse the second case. See
+// docs/locks.md.
+func TestMutexWaitsForASharedKeyUnlessItIsOfItsOwnLease(t *testing.T) {
+	ctx, c, p := withClient(t)
+	reader, writer := newSession(t, c, 60), newSession(t, c, 60)
+	_, err := c.Put(ctx, fmt.Sprintf("%slock/%x", p, reader.Lease()), "pawl-lock: shared",
+		clientv3.WithLease(reader.Lease()))
+	must(t, err)
+	fails(t, "another lease", concurrency.NewMutex(writer, p+"lock").TryLock(ctx), concurrency.ErrLocked)
+	must(t, concurrency.NewMutex(reader, p+"lock").TryLock(ctx))
+}
+
 // Read, add one, write: without the mutex, some of it would be lost.
 func TestMutexExcludes(t *testing.T) {
 	ctx, c, p := withClient(t)
