@@ -428,7 +428,7 @@ static void record_delete(struct kv *kv, struct record *r)
 {
     struct kv_change change = {.deleted = true, .key = record_key(r)};
 
-    ASSERT(r != NULL && r->item.live);
+    ASSERT(r->item.live);
     write_change(kv, r, &change);
 }
 

@@ -124,7 +124,8 @@ START_TEST(nested_transaction_has_its_own_comparisons_and_result)
     assert_ok(pawl_txn_commit(p, t, NULL, &r));
     ck_assert(r->succeeded && r->n_responses == 2);
     inner = r->responses[1].nested;
-    ck_assert(inner != NULL && !inner->succeeded && inner->n_responses == 1);
+    ck_assert_ptr_nonnull(inner);
+    ck_assert(!inner->succeeded && inner->n_responses == 1);
     ck_assert_str_eq(inner->responses[0].get->kvs[0].value.data, "new");
     pawl_free(r);
     pawl_txn_free(t);
