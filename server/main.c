@@ -594,6 +594,9 @@ static void divide_memory(struct pawld *p)
     struct options *o = &p->options;
 
     p->ram_bytes = ram_bytes("");
+    if (o->memory_bytes_max == 0) {
+        o->memory_bytes_max = ram_client_limit(p->ram_bytes);
+    }
     if (o->memory_quota_bytes == 0) {
         o->memory_quota_bytes =
             ram_data_quota(p->ram_bytes, o->memory_bytes_max);

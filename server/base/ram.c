@@ -90,6 +90,13 @@ uint64_t ram_bytes(const char *root)
 
 /* Half of what is left: a member that installs a snapshot has the old state
  * and the new one in memory. */
+size_t ram_client_limit(uint64_t ram)
+{
+    const size_t most = (size_t)1 << 30;
+
+    return ram / 4 < most ? ram / 4 : most;
+}
+
 uint64_t ram_data_quota(uint64_t ram, uint64_t client_bytes)
 {
     uint64_t reserved = client_bytes + LOG_BYTES;

@@ -13,6 +13,8 @@
  */
 uint64_t ram_bytes(const char *root);
 
+/* The default of --memory-limit. */
+size_t ram_client_limit(uint64_t ram);
 /* The default of --quota-memory-bytes. client_bytes: --memory-limit. */
 uint64_t ram_data_quota(uint64_t ram, uint64_t client_bytes);
 

@@ -113,9 +113,10 @@ static const struct flag flags[] = {
     FLAG(max_concurrent_streams, "max-concurrent-streams", "N", "65536",
          "maximum number of concurrent requests and watch streams on one "
          "connection; 0: no limit"),
-    FLAG(memory_limit, "memory-limit", "BYTES", "1073741824",
+    FLAG(memory_limit, "memory-limit", "BYTES", "0",
          "memory for the requests, watches and responses of all clients; each "
-         "address or user gets a share"),
+         "address or user gets a share. 0: a quarter of the machine or cgroup, "
+         "at most 1 GiB"),
     FLAG(watch_progress_notify_interval, "watch-progress-notify-interval",
          "TIME", "10m",
          "how often idle watches that ask for it get the current revision"),

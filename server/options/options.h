@@ -52,7 +52,7 @@ struct options {
     unsigned heartbeat_ms, election_ms;
     size_t request_bytes_max, txn_ops_max;
     size_t streams_max;      /* of one connection */
-    size_t memory_bytes_max; /* for all clients */
+    size_t memory_bytes_max; /* for all clients; 0: not chosen yet */
     uint64_t progress_interval_ms;
     size_t log_keep_entries;
     uint64_t snapshot_rate; /* bytes a second */

@@ -77,8 +77,7 @@ static bool parse_numbers(struct options *o)
                            &ops) ||
         !parse_number("max-concurrent-streams", o->max_concurrent_streams, 0,
                       UINT32_MAX, &streams) ||
-        !parse_number("memory-limit", o->memory_limit, MEMORY_BYTES_MIN,
-                      1ul << 40, &memory) ||
+        !parse_number("memory-limit", o->memory_limit, 0, 1ul << 40, &memory) ||
         !parse_number("quota-memory-bytes", o->quota_memory_bytes, 0, 1ul << 60,
                       &quota) ||
         !parse_etcd_number("snapshot-catchup-entries",
@@ -90,6 +89,10 @@ static bool parse_numbers(struct options *o)
                       &reserve) ||
         !parse_number("bump-revision", o->bump_revision, 0, 1ul << 60, &bump)) {
         return false;
+    }
+    if (memory != 0 && memory < MEMORY_BYTES_MIN) {
+        return options_bad("memory-limit", o->memory_limit,
+                           "must be 0, or at least 33554432 (32 MiB)");
     }
     if (election < 5 * heartbeat) {
         return options_bad("election-timeout", o->election_timeout,
