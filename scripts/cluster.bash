@@ -44,6 +44,7 @@ free_ports() {
 
 scheme=http # of the client URLs
 member_flags=()
+cluster_state=new # for member_start: "existing" after a member add
 
 # PAWL_CERTS is the directory of the certificates: ca.crt, and for the users root and
 # app USER.crt and USER.key.
@@ -120,7 +121,8 @@ member_start() {
         --listen-client-urls "$4" --advertise-client-urls "$4" \
         --listen-peer-urls "$5" --initial-advertise-peer-urls "$5" \
         --initial-cluster "$(cat "$dir/members")" \
-        --initial-cluster-state new --initial-cluster-token "${dir##*/}" \
+        --initial-cluster-state "$cluster_state" \
+        --initial-cluster-token "${dir##*/}" \
         "${member_flags[@]}" \
         >"$dir/$name.command"
     member_restart "$dir" "$name"

@@ -240,7 +240,7 @@ check-mutants: ## known bugs, planted one by one: do the tests see them? MUTANT=
 hazards: ## known bugs of such stores: which tests and planted bugs show each
 	@scripts/hazards
 
-bench: ## pawl and etcd side by side; QUICK=1: three minutes
+bench: ## pawl and etcd side by side; QUICK=1: three minutes; DATA=2G: also much data
 	@scripts/bench
 
 .PHONY: bench bench-programs check check-asan check-clients check-differential \

@@ -47,8 +47,9 @@ static const struct {
     [OPTION_CONNECTIONS] = {"connections", "N", "connections in all (64)"},
     [OPTION_STREAMS] = {"streams", "N",
                         "requests in flight on each connection (1)"},
-    [OPTION_OP] = {"op", "OPERATION",
-                   "put, get, mixed, txn, lock or watch (put)"},
+    [OPTION_OP] =
+        {"op", "OPERATION",
+         "put, get, mixed, txn, lock, watch, or fill: put each key once (put)"},
     [OPTION_READS] = {"reads", "PERCENT", "gets among the mixed (50)"},
     [OPTION_WATCHES] = {"watches", "N",
                         "with --op watch: of the key that is put (1000); "
@@ -112,7 +113,8 @@ static void parse_op(struct options *o, const char *text)
 
     w->put_percent = w->get_percent = w->txn_percent = 0;
     o->run.burst = 0;
-    if (strcmp(text, "put") == 0) {
+    w->each_key_once = strcmp(text, "fill") == 0;
+    if (strcmp(text, "put") == 0 || w->each_key_once) {
         w->put_percent = 100;
     } else if (strcmp(text, "get") == 0) {
         w->get_percent = 100;
@@ -268,6 +270,10 @@ static void options_complete(struct options *o)
 
     o->load = o->load && w->put_percent < 100;
     o->load_op = OP_PUT;
+    if (w->each_key_once) {
+        o->run.warmup_ms = 0;
+        o->run.requests = w->keys;
+    }
     if (o->run.burst > 0) {
         w->keys = 1;
         o->watches = o->watches > 0 ? o->watches : WATCHES_DEFAULT;

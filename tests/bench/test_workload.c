@@ -148,6 +148,23 @@ START_TEST(every_key_is_used_and_no_other)
 }
 END_TEST
 
+START_TEST(fill_repeats_no_key_before_it_has_used_all)
+{
+    bool seen[50] = {false};
+
+    workload_free(w);
+    config.each_key_once = true;
+    w = workload_new(&config);
+    for (int i = 0; i < 50; i++) {
+        uint64_t key = workload_next_key(w);
+
+        ck_assert_uint_lt(key, 50);
+        ck_assert(!seen[key]);
+        seen[key] = true;
+    }
+}
+END_TEST
+
 int main(void)
 {
     Suite *suite = suite_create("workload");
@@ -160,6 +177,7 @@ int main(void)
     tcase_add_test(tc, client_unlocks_the_key_of_its_own_lease);
     tcase_add_test(tc, percentages_are_respected);
     tcase_add_test(tc, every_key_is_used_and_no_other);
+    tcase_add_test(tc, fill_repeats_no_key_before_it_has_used_all);
     suite_add_tcase(suite, tc);
     return suite_main(suite);
 }

@@ -19,6 +19,9 @@ enum {
 };
 
 #define LOCK_NAME "bench"
+/* A prime, so steps of this size reach each key of any smaller number of keys.
+ */
+#define KEY_STRIDE UINT64_C(2654435761)
 
 /* An encoded request and where its key stands in it. */
 struct body {
@@ -32,6 +35,7 @@ struct workload {
     struct workload_config config;
     struct body bodies[OP_WATCH + 1];
     uint64_t random; /* xorshift64 */
+    uint64_t key;    /* each_key_once: the last one */
 };
 
 static const struct {
@@ -223,6 +227,10 @@ enum op workload_next_op(struct workload *w)
 
 uint64_t workload_next_key(struct workload *w)
 {
+    if (w->config.each_key_once) {
+        w->key = (w->key + KEY_STRIDE) % w->config.keys;
+        return w->key;
+    }
     return next_random(w) % w->config.keys;
 }
 

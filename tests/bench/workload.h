@@ -27,8 +27,9 @@ struct workload_config {
     int put_percent, get_percent, txn_percent; /* the rest: locks */
     uint64_t keys;                             /* how many different ones */
     size_t key_size, value_size;               /* bytes */
-    bool serializable;                         /* of gets */
-    uint64_t revision;                         /* of gets; 0: the newest */
+    bool each_key_once; /* before any is repeated; else keys are random */
+    bool serializable;  /* of gets */
+    uint64_t revision;  /* of gets; 0: the newest */
     uint64_t seed;
     uint64_t first_lease; /* of clients that lock; must be unused */
 };
