@@ -17,7 +17,8 @@
 #define SNAPSHOT_WINDOW_BYTES ((size_t)4 << 20)
 /* 4 MiB per step: a write to state.db waits for a few milliseconds. */
 #define SNAPSHOT_COPY_STEP_PAGES (4 * STATEDB_PAGES_PER_MIB)
-#define SNAPSHOT_CHUNK_BYTES ((size_t)256 << 10)
+/* Well below the size from which malloc() maps new pages for each block. */
+#define SNAPSHOT_CHUNK_BYTES ((size_t)120 << 10)
 /* Each has a chunk in memory, and may keep a replaced copy on the disk. */
 #define SNAPSHOT_BACKUPS_MAX 8
 #define SNAPSHOT_ERROR_BYTES 512
