@@ -308,7 +308,7 @@ static struct record *record_write(struct kv *kv, struct record *r,
 
 /* ---- loading ------------------------------------------------------------- */
 
-bool kv_load(struct kv *kv, const struct kv_change *change)
+struct record *kv_load(struct kv *kv, const struct kv_change *change)
 {
     struct record *r = find(kv, change->key);
 
@@ -316,25 +316,26 @@ bool kv_load(struct kv *kv, const struct kv_change *change)
         change->sub > UINT32_MAX ||
         (r == NULL && change->deleted &&
          change->mod_revision > kv->compacted)) {
-        return false;
+        return NULL;
     }
     if (r != NULL &&
         (r->mod_revision > change->mod_revision ||
          (r->mod_revision == change->mod_revision && r->sub >= change->sub))) {
-        return false;
+        return NULL;
     }
     kv->revision = kv->persisted = change->mod_revision;
-    record_write(kv, r, change);
-    return true;
+    return record_write(kv, r, change);
 }
 
-void kv_load_value(struct kv *kv, struct slice key, struct slice value)
+bool kv_is_newest(const struct record *key, const struct kv_change *change)
 {
-    struct record *r = find_live(kv, key);
+    return key->mod_revision == change->mod_revision && key->sub == change->sub;
+}
 
-    ASSERT(r != NULL && !kv->writing);
-    free(r->value); /* NULL, unless a damaged file has the row twice */
-    set_value(kv, r, copy_bytes(value), value.size);
+void kv_load_value(struct kv *kv, struct record *key, struct slice value)
+{
+    ASSERT(!kv->writing && key->item.live && key->value == NULL);
+    set_value(kv, key, copy_bytes(value), value.size);
 }
 
 void kv_loaded(struct kv *kv, int64_t revision)

@@ -81,13 +81,17 @@ size_t kv_memory_bytes(const struct kv *kv);
 int64_t kv_compacted(const struct kv *kv);
 
 /*
- * Load a change at start, in the order of (mod_revision, sub). False if it is
- * invalid: out of order, or a delete of a key that does not exist.
+ * Load a change at start, in the order of (mod_revision, sub). Returns its key,
+ * valid until kv_loaded(). NULL if the change is invalid: out of order, or a
+ * delete of a key that does not exist.
  */
-bool kv_load(struct kv *kv, const struct kv_change *change);
-/* After the last kv_load(): set the value of a live key that was loaded with an
- * empty one. The value is copied. */
-void kv_load_value(struct kv *kv, struct slice key, struct slice value);
+struct record;
+struct record *kv_load(struct kv *kv, const struct kv_change *change);
+/* Is this the last change of the key that was loaded? */
+bool kv_is_newest(const struct record *key, const struct kv_change *change);
+/* Set the value of a live key that was loaded with an empty one. It is copied.
+ */
+void kv_load_value(struct kv *kv, struct record *key, struct slice value);
 /* Before the first kv_load(): the compacted revision. */
 void kv_load_compacted(struct kv *kv, int64_t revision);
 /* After the last kv_load(): the revision of the store, as in state.db. */

@@ -11,12 +11,20 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "proto/base/array.h"
 #include "server/base/startup.h"
 #include "server/state/applier.h"
 #include "server/state/members.h"
 #include "server/statedb/internal.h"
 
 #define REPORT_ROWS 256
+
+/* The key of each row with a long value, in the order of the rows. It saves the
+ * second pass a search in the index for each. NULL if rows are only checked. */
+struct long_rows {
+    struct record **keys;
+    size_t n, capacity;
+};
 
 static void load_member(struct applier *a,
                         const struct changeset_member *stored)
@@ -40,9 +48,9 @@ static void load_member(struct applier *a,
     arena_release(&arena);
 }
 
-/* False: the row contradicts those before it. */
+/* False: the row contradicts those before it. *key is set for a revision. */
 static bool load_row(struct applier *a, enum table_id t,
-                     const struct changeset_row *row)
+                     const struct changeset_row *row, struct record **key)
 {
     switch (t) {
     case T_LEASES:
@@ -64,7 +72,8 @@ static bool load_row(struct applier *a, enum table_id t,
             a, (struct alarm){row->alarm.member,
                               (Etcdserverpb__AlarmType)row->alarm.type});
     default:
-        return kv_load(applier_kv(a), &row->kv);
+        *key = kv_load(applier_kv(a), &row->kv);
+        return *key != NULL;
     }
 }
 
@@ -107,20 +116,24 @@ static enum statedb_status invalid_row(struct statedb *db, enum table_id t)
 }
 
 /* a NULL: the rows are only checked. revision: the newest one. Long values are
- * counted, not read. */
+ * listed, not read. */
 static enum statedb_status load_table(struct statedb *db, enum table_id t,
                                       struct applier *a, int64_t revision,
-                                      uint64_t *sum, size_t *n_long)
+                                      uint64_t *sum, struct long_rows *longs)
 {
     sqlite3_stmt *q = db->q[Q_ALL + t];
     struct changeset_row row;
     bool ok = true;
 
     for (size_t n = 0; ok && sqlite3_step(q) == SQLITE_ROW; n++) {
+        struct record *key = NULL;
+
         *sum += (uint64_t)sqlite3_column_int64(q, statedb_tables[t].n_columns);
-        *n_long += t == T_REVISIONS && statedb_has_parts(q);
-        ok =
-            statedb_read_row(q, t, &row) && (a == NULL || load_row(a, t, &row));
+        ok = statedb_read_row(q, t, &row) &&
+             (a == NULL || load_row(a, t, &row, &key));
+        if (t == T_REVISIONS && statedb_has_parts(q)) {
+            ARRAY_PUSH(longs->keys, longs->n, longs->capacity, key);
+        }
         if (ok && a != NULL && t == T_REVISIONS && n % REPORT_ROWS == 0) {
             startup_report("loading state.db: revision %" PRId64 " of %" PRId64,
                            row.kv.mod_revision, revision);
@@ -132,66 +145,59 @@ static enum statedb_status load_table(struct statedb *db, enum table_id t,
     return ok ? STATEDB_OK : invalid_row(db, t);
 }
 
-static bool is_newest(const struct kv *kv, const struct kv_change *change)
-{
-    struct kv_change newest;
-
-    return kv_get(kv, change->key, &newest) &&
-           newest.mod_revision == change->mod_revision &&
-           newest.sub == change->sub;
-}
-
 /*
  * Load the long values of the live keys; kv NULL: check all long values. The
- * first pass has counted n_long of them. A key whose row this pass misses would
- * keep an empty value.
+ * rows are counted, because a key whose row this pass misses would keep an
+ * empty value.
  */
 static enum statedb_status load_long_values(struct statedb *db, struct kv *kv,
-                                            size_t n_long)
+                                            const struct long_rows *longs)
 {
     sqlite3_stmt *q = db->q[Q_WITH_PARTS];
     enum statedb_status st = STATEDB_OK;
     struct changeset_row row;
     size_t n = 0;
 
-    while (st == STATEDB_OK && sqlite3_step(q) == SQLITE_ROW) {
-        if (n++ % REPORT_ROWS == 0 && kv != NULL) {
+    for (; st == STATEDB_OK && sqlite3_step(q) == SQLITE_ROW; n++) {
+        if (n % REPORT_ROWS == 0 && kv != NULL) {
             startup_report("loading state.db: long value %zu of %zu", n,
-                           n_long);
+                           longs->n);
         }
-        if (!statedb_read_row(q, T_REVISIONS, &row)) {
+        if (n == longs->n || !statedb_read_row(q, T_REVISIONS, &row)) {
             st = invalid_row(db, T_REVISIONS);
-        } else if (kv == NULL || is_newest(kv, &row.kv)) {
+        } else if (kv == NULL || kv_is_newest(longs->keys[n], &row.kv)) {
             st = statedb_read_value(db, q, &row);
             if (st == STATEDB_OK && kv != NULL) {
-                kv_load_value(kv, row.kv.key, row.kv.value);
+                kv_load_value(kv, longs->keys[n], row.kv.value);
             }
         }
     }
     if (sqlite3_reset(q) != SQLITE_OK) {
         return statedb_fail(db, "load");
     }
-    return st == STATEDB_OK && n != n_long ? invalid_row(db, T_REVISIONS) : st;
+    return st == STATEDB_OK && n != longs->n ? invalid_row(db, T_REVISIONS)
+                                             : st;
 }
 
 static enum statedb_status load_tables(struct statedb *db, struct applier *a,
                                        int64_t revision)
 {
+    enum statedb_status st = STATEDB_OK;
+    struct long_rows longs = {0};
     uint64_t sum = 0;
-    size_t n_long = 0;
 
-    for (enum table_id t = 0; t < T_COUNT; t++) {
-        enum statedb_status st = load_table(db, t, a, revision, &sum, &n_long);
-
-        if (st != STATEDB_OK) {
-            return st;
-        }
+    for (enum table_id t = 0; st == STATEDB_OK && t < T_COUNT; t++) {
+        st = load_table(db, t, a, revision, &sum, &longs);
     }
-    if (sum != db->rows_sum) {
-        return statedb_fail_with(db, STATEDB_CORRUPT,
-                                 "a row is missing, or there is one too many");
+    if (st == STATEDB_OK && sum != db->rows_sum) {
+        st = statedb_fail_with(db, STATEDB_CORRUPT,
+                               "a row is missing, or there is one too many");
     }
-    return load_long_values(db, a != NULL ? applier_kv(a) : NULL, n_long);
+    if (st == STATEDB_OK) {
+        st = load_long_values(db, a != NULL ? applier_kv(a) : NULL, &longs);
+    }
+    free(longs.keys);
+    return st;
 }
 
 enum statedb_status statedb_check_all(struct statedb *db)
