@@ -338,7 +338,7 @@ START_TEST(F7_disks_filled_by_writes_keep_acknowledged_data)
     for (size_t i = 0; i < 3; i++) {
         cluster_start(f.c, i);
     }
-    (void)cluster_leader(f.c);
+    cluster_settle(f.c);
     assert_all_there(&f, 1, 1);
     delete_one(&f, 2, 1);
     put_until(&f, 0, GRPC_RESOURCE_EXHAUSTED);
