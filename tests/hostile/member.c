@@ -120,7 +120,7 @@ bool member_round(struct pawld *m)
     }
     if (clock_ms() >= m->tick_ms) {
         m->tick_ms = clock_ms() + m->daemon->config.node.tick_ms;
-        if (daemon_tick(m->daemon) != STANDING_GOOD) {
+        if (daemon_tick(m->daemon) != 0) {
             log_die("the member was rejected");
         }
     }
