@@ -262,7 +262,8 @@ void applier_load_removed(struct applier *a, uint64_t id);
 /* Ascending by revision; 0: the uptime. False if it is out of order. */
 bool applier_load_stamp(struct applier *a, const struct stamp *stamp);
 /* As kv_load(). */
-bool applier_load_change(struct applier *a, const struct kv_change *change);
+struct record *applier_load_change(struct applier *a,
+                                   const struct kv_change *change);
 /*
  * Everything up to index is loaded. False if it is invalid: a key is attached
  * to a lease that does not exist.
