@@ -750,8 +750,6 @@ int main(void)
     tcase_add_loop_test(tc, F2_F4_damaged_state_is_rebuilt, 0,
                         ARRAY_LENGTH(state_damages));
     tcase_add_test(tc, F2_bits_flipped_in_state_are_detected);
-    tcase_add_loop_test(tc, F2_damaged_old_value_is_repaired_after_it_is_found,
-                        0, 2);
     tcase_add_loop_test(tc, F2_scrub_detects_damage_on_a_running_member, 0,
                         ARRAY_LENGTH(rots));
     tcase_add_loop_test(
@@ -761,6 +759,10 @@ int main(void)
                    F3_states_of_a_quorum_are_rebuilt_from_the_last_valid_one);
     tcase_add_test(tc, F3_cluster_without_a_valid_state_asks_for_a_backup);
     tcase_add_test(tc, F11_diverged_member_stops_and_is_repaired);
+    suite_add_tcase(s, tc);
+    tc = tcase_create("old values");
+    tcase_add_loop_test(tc, F2_damaged_old_value_is_repaired_after_it_is_found,
+                        0, 2);
     suite_add_tcase(s, tc);
     tc = tcase_create("D12");
     tcase_add_test(
