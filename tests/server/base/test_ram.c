@@ -63,6 +63,8 @@ START_TEST(default_quota_leaves_room_for_clients_and_a_second_state)
 {
     ck_assert_uint_eq(ram_data_quota(512 * MIB, 1024 * MIB), 128 * MIB);
     ck_assert_uint_eq(ram_data_quota(8192 * MIB, 1024 * MIB), 3328 * MIB);
+    ck_assert_uint_eq(ram_client_limit(512 * MIB), 128 * MIB);
+    ck_assert_uint_eq(ram_client_limit(8192 * MIB), 1024 * MIB);
 }
 END_TEST
 
