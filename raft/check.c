@@ -20,7 +20,7 @@ static void check_log(const struct raft *r)
 {
     const struct log *l = &r->log;
 
-    ASSERT(l->prev_index <= r->last_applied);
+    ASSERT(l->prev_index <= r->commit_index);
     ASSERT(r->last_applied <= r->commit_index);
     ASSERT(r->last_applied <= l->stable_index);
     ASSERT(r->commit_index <= log_last_index(l));
@@ -73,6 +73,18 @@ static void check_configs(const struct raft *r)
     for (size_t i = 1; i < h->n; i++) {
         ASSERT(h->items[i].index > r->log.prev_index);
     }
+}
+
+/* A member that lost the end of its log, or its state machine. */
+static void check_recovery(const struct raft *r)
+{
+    if (raft_abstains(r)) {
+        ASSERT(r->role == RAFT_FOLLOWER);
+        ASSERT(r->voted_for == 0);
+        ASSERT(r->current_term >= r->abstain_term);
+        ASSERT(log_term(&r->log, r->commit_index) < r->abstain_term);
+    }
+    ASSERT(!raft_needs_snapshot(r) || r->role == RAFT_FOLLOWER);
 }
 
 static void check_role(const struct raft *r)
@@ -197,6 +209,7 @@ void check_all(struct raft *r)
     check_log(r);
     check_restore(r);
     check_configs(r);
+    check_recovery(r);
     check_role(r);
     check_reads(r);
     check_lease(r);

@@ -112,6 +112,34 @@ bool election_leader_is_active(const struct raft *r)
             r->election.elapsed < r->config.election_ticks);
 }
 
+/* ---- a member whose log lost its end ------------------------------------- */
+
+bool raft_abstains(const struct raft *r)
+{
+    return r->abstain_term != 0;
+}
+
+/*
+ * The commit index is stored with the hard state, so that the member does not
+ * abstain again after a restart. Votes wait for that batch, which also has the
+ * committed entry.
+ */
+void election_committed(struct raft *r)
+{
+    if (raft_abstains(r) &&
+        log_term(&r->log, r->commit_index) >= r->abstain_term) {
+        r->abstain_term = 0;
+        r->hard_state_dirty = true;
+    }
+}
+
+/* May the sender get our vote, as far as the logs are concerned (3.6.1)? */
+static bool log_allows_vote(const struct raft *r, const struct raft_message *m)
+{
+    return !raft_abstains(r) &&
+           log_is_up_to_date(&r->log, m->log_index, m->log_term);
+}
+
 /* ---- campaigns ----------------------------------------------------------- */
 
 /*
@@ -140,16 +168,15 @@ static bool is_voter(const struct raft *r)
  * A member does not campaign if
  * - it is a learner (A16)
  * - it has not applied a committed configuration: its quorum may be old (A11)
- * - it is restoring from a snapshot (A11, D9)
+ * - it needs a snapshot, or is restoring from one (A11, D9)
  * - its disk is stalled (F8)
- * - it has lost a part of its log: it may be the only voter of an old
- *   configuration, and would win (F2)
+ * - its log lost its end, even if the rest makes it the only voter (F2)
  */
 static bool may_campaign(const struct raft *r)
 {
-    return r->role != RAFT_LEADER && !r->no_campaign &&
-           !snapshot_is_restoring(r) && !raft_disk_is_stalled(r) &&
-           is_voter(r) &&
+    return r->role != RAFT_LEADER && !raft_abstains(r) &&
+           !raft_needs_snapshot(r) && !snapshot_is_restoring(r) &&
+           !raft_disk_is_stalled(r) && is_voter(r) &&
            !config_history_within(&r->configs, r->last_applied,
                                   r->commit_index);
 }
@@ -292,8 +319,7 @@ void election_stable(struct raft *r)
  */
 void election_pre_vote(struct raft *r, const struct raft_message *m)
 {
-    bool grant = m->term > r->current_term &&
-                 log_is_up_to_date(&r->log, m->log_index, m->log_term) &&
+    bool grant = m->term > r->current_term && log_allows_vote(r, m) &&
                  (m->force || !election_leader_is_active(r));
     struct raft_message response = {
         .type = RAFT_PRE_VOTE_RESPONSE,
@@ -313,8 +339,7 @@ void election_request_vote(struct raft *r, const struct raft_message *m)
 {
     bool is_free =
         r->voted_for == m->from || (r->voted_for == 0 && r->leader_id == 0);
-    bool grant =
-        is_free && log_is_up_to_date(&r->log, m->log_index, m->log_term);
+    bool grant = is_free && log_allows_vote(r, m);
 
     ASSERT(m->term == r->current_term);
     if (grant) {
@@ -423,12 +448,6 @@ void raft_report_unreachable(struct raft *r, raft_id id)
     r->election.elapsed = n;
     r->election.timeout = n + 1 + (unsigned)rng_below(&r->rng, n / 2 + 1);
     check_all(r);
-}
-
-void raft_allow_campaign(struct raft *r)
-{
-    ASSERT(!r->ready_pending);
-    r->no_campaign = false;
 }
 
 /* ---- leadership transfer ------------------------------------------------- */

@@ -11,6 +11,7 @@
  *     config.c       configurations and quorums (pure)
  *     progress.c     the progress of one follower (pure)
  *     log.c          the log in memory, and how much of it is on disk (pure)
+ *     checksum.c     the chain of checksums over the log (pure)
  *     check.c        invariants, checked after every call
  *
  * The pure files do not use struct raft. Of the others, only election.c changes
@@ -56,6 +57,7 @@ struct log {
 
     raft_index prev_index; /* the last entry that was compacted; 0: none */
     raft_term prev_term;
+    uint64_t prev_checksum;
 
     raft_index submitted_index;
     raft_index stable_index;
@@ -75,7 +77,8 @@ struct log {
     size_t n_deferred;
 };
 
-void log_init(struct log *l, raft_index prev_index, raft_term prev_term);
+void log_init(struct log *l, raft_index prev_index, raft_term prev_term,
+              uint64_t prev_checksum);
 void log_release(struct log *l);
 
 raft_index log_first_index(const struct log *l); /* may be last + 1: empty */
@@ -83,6 +86,7 @@ raft_index log_last_index(const struct log *l);
 raft_term log_last_term(const struct log *l);
 /* prev_index <= i <= last */
 raft_term log_term(const struct log *l, raft_index i);
+uint64_t log_checksum(const struct log *l, raft_index i);
 /* first <= i <= last */
 const struct raft_entry *log_at(const struct log *l, raft_index i);
 /* 3.6.1: is a log that ends with (index, term) at least as up-to-date as this?
@@ -96,7 +100,7 @@ raft_index log_find_term(const struct log *l, raft_index from, raft_term term);
 size_t log_fit(const struct log *l, raft_index from, raft_index to,
                size_t n_max, size_t bytes_max, size_t *bytes);
 
-/* Append one; its data is copied. */
+/* Append one; its data is copied, and its checksum computed. */
 void log_append(struct log *l, const struct raft_entry *e);
 /* At start: all entries came from the disk, so they are stable. */
 void log_all_is_stable(struct log *l);
@@ -107,7 +111,8 @@ void log_compact(struct log *l, raft_index index);
 /* Restart the log after index, since the state machine was restored from a
  * snapshot of that entry. True: the log had that entry, so the entries after it
  * stay. The next batch does the same on disk. */
-bool log_restore(struct log *l, raft_index index, raft_term term);
+bool log_restore(struct log *l, raft_index index, raft_term term,
+                 uint64_t checksum);
 /* That batch is not yet stable. */
 bool log_is_restoring(const struct log *l);
 
@@ -379,7 +384,7 @@ struct raft {
 
     enum raft_role role;
     raft_id leader_id;
-    bool no_campaign; /* until raft_allow_campaign() */
+    raft_term abstain_term; /* see raft_abstains(); 0: it does not */
     struct election election;
 
     /* Leader: progress[i] belongs to servers[i] of the configuration. */
@@ -457,6 +462,7 @@ void election_tick(struct raft *r);
 void election_campaign_sole_voter(struct raft *r);
 /* A batch is stable: count this member's own vote if it was waiting for it. */
 void election_stable(struct raft *r);
+void election_committed(struct raft *r); /* commit_index has risen */
 /* See raft_has_active_leader(). */
 bool election_leader_is_active(const struct raft *r);
 void election_pre_vote(struct raft *r, const struct raft_message *m);
@@ -485,6 +491,9 @@ void replication_send_appends(struct raft *r);
 /* Can the append be handled? False: a bad message. */
 bool replication_append_is_sane(const struct raft *r,
                                 const struct raft_message *m);
+/* For a sane append: would our log have the leader's checksum after it? */
+bool replication_checksum_matches(const struct raft *r,
+                                  const struct raft_message *m);
 void replication_append(struct raft *r, const struct raft_message *m);
 void replication_append_response(struct raft *r, const struct raft_message *m);
 void replication_heartbeat(struct raft *r, const struct raft_message *m);

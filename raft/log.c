@@ -32,9 +32,12 @@ static const uint8_t *copy_data(const uint8_t *data, size_t size)
     return copy;
 }
 
-void log_init(struct log *l, raft_index prev_index, raft_term prev_term)
+void log_init(struct log *l, raft_index prev_index, raft_term prev_term,
+              uint64_t prev_checksum)
 {
-    *l = (struct log){.prev_index = prev_index, .prev_term = prev_term};
+    *l = (struct log){.prev_index = prev_index,
+                      .prev_term = prev_term,
+                      .prev_checksum = prev_checksum};
     l->submitted_index = prev_index;
     l->stable_index = prev_index;
 }
@@ -82,6 +85,11 @@ const struct raft_entry *log_at(const struct log *l, raft_index i)
 raft_term log_term(const struct log *l, raft_index i)
 {
     return i == l->prev_index ? l->prev_term : log_at(l, i)->term;
+}
+
+uint64_t log_checksum(const struct log *l, raft_index i)
+{
+    return i == l->prev_index ? l->prev_checksum : log_at(l, i)->checksum;
 }
 
 bool log_is_up_to_date(const struct log *l, raft_index index, raft_term term)
@@ -156,6 +164,7 @@ void log_append(struct log *l, const struct raft_entry *e)
     slot = &l->slots[l->start + l->n];
     *slot = *e;
     slot->data = copy_data(e->data, e->size);
+    slot->checksum = raft_entry_checksum(log_checksum(l, e->index - 1), e);
     l->n++;
 }
 
@@ -225,6 +234,7 @@ void log_compact(struct log *l, raft_index index)
     }
     n = (size_t)(index - l->prev_index);
     l->prev_term = log_term(l, index);
+    l->prev_checksum = log_checksum(l, index);
     for (size_t i = 0; i < n; i++) {
         raft_mem_free((void *)l->slots[l->start + i].data);
     }
@@ -233,7 +243,8 @@ void log_compact(struct log *l, raft_index index)
     l->prev_index = index;
 }
 
-bool log_restore(struct log *l, raft_index index, raft_term term)
+bool log_restore(struct log *l, raft_index index, raft_term term,
+                 uint64_t checksum)
 {
     raft_index last = log_last_index(l);
     bool keeps_tail =
@@ -249,6 +260,7 @@ bool log_restore(struct log *l, raft_index index, raft_term term)
     l->n -= n;
     l->prev_index = index;
     l->prev_term = term;
+    l->prev_checksum = checksum;
     /* The stored log is deleted, so entries that stay are written again.
      * Batches that are being written do not count for the new log. */
     l->submitted_index = index;

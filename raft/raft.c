@@ -21,6 +21,8 @@ const char *raft_status_text(enum raft_status st)
         return "bad message";
     case RAFT_TOO_FAR_AHEAD:
         return "no working member can have reached that term or index";
+    case RAFT_BAD_CHECKSUM:
+        return "wrong checksum: the logs of the two members differ";
     case RAFT_BAD_MEMBER:
         return "no such voter";
     case RAFT_CHANGE_PENDING:
@@ -55,7 +57,8 @@ void raft_config_defaults(struct raft_config *c)
 
 static void load_log(struct raft *r, const struct raft_start *start)
 {
-    log_init(&r->log, start->first_prev_index, start->first_prev_term);
+    log_init(&r->log, start->first_prev_index, start->first_prev_term,
+             start->first_prev_checksum);
     config_history_init(&r->configs, start->first_prev_index,
                         start->configuration);
     for (size_t i = 0; i < start->n_entries; i++) {
@@ -77,15 +80,19 @@ static void load_state(struct raft *r, const struct raft_start *start)
     }
     r->commit_index = start->hard_state.commit;
     r->commit_stored = r->commit_index;
-    /* Applied entries are committed, so the stored hint may be raised. */
+    /* Applied and compacted entries are committed; the stored hint may lag. */
     if (r->commit_index < start->last_applied) {
         r->commit_index = start->last_applied;
     }
+    if (r->commit_index < r->log.prev_index) {
+        r->commit_index = r->log.prev_index;
+    }
     r->last_applied = start->last_applied;
-    r->no_campaign = start->no_campaign;
+    if (log_term(&r->log, r->commit_index) < start->abstain_term) {
+        r->abstain_term = start->abstain_term;
+    }
 
     membership_committed(r);
-    ASSERT(r->last_applied >= r->log.prev_index);
     ASSERT(r->commit_index <= log_last_index(&r->log));
     ASSERT(r->current_term >= log_last_term(&r->log));
 }
@@ -390,7 +397,7 @@ static void gather_committed(struct raft *r, struct raft_ready *rd)
     size_t bytes;
 
     to = to < r->log.stable_index ? to : r->log.stable_index;
-    if (to <= r->last_applied || r->is_installing) {
+    if (to <= r->last_applied || r->is_installing || raft_needs_snapshot(r)) {
         return;
     }
     rd->committed = log_at(&r->log, r->last_applied + 1);
@@ -687,6 +694,10 @@ enum raft_status raft_step(struct raft *r, const struct raft_message *m)
     if (!is_consistent(r, m)) {
         return RAFT_BAD_MESSAGE;
     }
+    if (m->type == RAFT_APPEND_ENTRIES && m->term >= r->current_term &&
+        !replication_checksum_matches(r, m)) {
+        return RAFT_BAD_CHECKSUM;
+    }
     if (update_term(r, m)) {
         if (r->role == RAFT_LEADER && m->term == r->current_term) {
             struct progress *p = replication_progress(r, m->from);
@@ -811,6 +822,11 @@ raft_term raft_term_at(const struct raft *r, raft_index i)
     return i + 1 < log_first_index(&r->log) || i > log_last_index(&r->log)
                ? 0
                : log_term(&r->log, i);
+}
+
+uint64_t raft_checksum_at(const struct raft *r, raft_index i)
+{
+    return raft_term_at(r, i) != 0 ? log_checksum(&r->log, i) : 0;
 }
 
 const struct raft_configuration *raft_configuration_now(const struct raft *r)

@@ -44,6 +44,8 @@ enum raft_status {
                             is no member: dropped */
     RAFT_TOO_FAR_AHEAD,  /* a message with a term or index that no working
                             member can have reached: dropped */
+    RAFT_BAD_CHECKSUM,   /* an append from a leader whose log differs from this
+                            one at the same index and term: dropped */
     RAFT_BAD_MEMBER,     /* no such voter */
     RAFT_CHANGE_PENDING, /* the last membership change is not yet committed and
                             applied: retry later */
@@ -93,7 +95,16 @@ struct raft_entry {
     enum raft_entry_type type;
     size_t size;         /* bytes in data */
     const uint8_t *data; /* NULL if size is 0 */
+    uint64_t checksum;   /* of the log up to this entry. The core sets it when
+                            it appends the entry, and does not read it */
 };
+
+/*
+ * The checksum of entry e, if the entry before it has the checksum `before`; 0
+ * is the value before entry 1. So an entry has the same checksum on every
+ * member, and one correct checksum confirms all entries up to it.
+ */
+uint64_t raft_entry_checksum(uint64_t before, const struct raft_entry *e);
 
 /* Persistent state: must be synced before a message that depends on it is sent.
  * Written as one record (3.8). */
@@ -169,6 +180,7 @@ struct raft_snapshot {
     raft_term term;   /* of that entry */
     struct raft_configuration configuration; /* as of index: see
                                                 raft_configuration_at() */
+    uint64_t checksum;                       /* of the entry at index */
 };
 
 /* ---- messages ------------------------------------------------------------ */
@@ -186,7 +198,9 @@ struct raft_snapshot {
  *                            committed configuration without the candidate,
  *                            which has been removed
  * APPEND_ENTRIES             log_index, log_term: the entry before entries
- *                            (prev_log_*); commit: leader_commit; entries
+ *                            (prev_log_*); commit: leader_commit; entries;
+ *                            checksum: of the last of them, or of the entry at
+ *                            log_index if there is none
  * APPEND_ENTRIES_RESPONSE    ok: log_index = match index. reject: log_index =
  *                            the rejected prev_log_index; reject_hint,
  *                            log_term: the last entry of the follower that may
@@ -224,6 +238,7 @@ struct raft_message {
     raft_index commit;
     raft_index reject_hint;
     uint64_t context;
+    uint64_t checksum;
     bool reject;
     bool force;
     size_t n_entries;
@@ -281,19 +296,22 @@ struct raft_start {
     struct raft_hard_state hard_state;
     raft_index first_prev_index; /* the last compacted entry; 0: none */
     raft_term first_prev_term;
+    uint64_t first_prev_checksum;
     const struct raft_configuration *configuration; /* as of first_prev_index;
                                                        NULL if that is 0 */
     const struct raft_entry *entries;
     size_t n_entries;
-    raft_index last_applied; /* by the state machine */
+    raft_index last_applied; /* by the state machine. Below first_prev_index:
+                                see raft_needs_snapshot() */
     /* The last snapshot that was installed in the state machine; NULL: none.
      * After a crash between its installation and the disk work of
      * raft_restore_end() the log ends before it: then the core repeats that
      * work. Its index is <= last_applied. */
     const struct raft_snapshot *snapshot;
-    /* The log lacks entries that this member has acknowledged. It does not
-     * campaign until raft_allow_campaign(), not even as the only voter. */
-    bool no_campaign;
+    /* 0, or the term in which this member restarted after its log had lost its
+     * end: a higher one than any in which it had sent a message. The driver
+     * passes it at every later start. See raft_abstains(). */
+    raft_term abstain_term;
 };
 
 /* Never NULL. config and start are copied. The member starts as a follower. A
@@ -326,7 +344,7 @@ void raft_clock(struct raft *r, uint64_t ticks);
  * Requests for votes, appends and heartbeats are accepted from servers that are
  * not in this member's configuration, which may be older than theirs (4.1).
  *
- * RAFT_BAD_MESSAGE, RAFT_TOO_FAR_AHEAD
+ * RAFT_BAD_MESSAGE, RAFT_TOO_FAR_AHEAD, RAFT_BAD_CHECKSUM
  *     the message was dropped; the driver should log it
  */
 enum raft_status raft_step(struct raft *r, const struct raft_message *m);
@@ -373,9 +391,6 @@ enum raft_status raft_read(struct raft *r, uint64_t context);
  * confirmed write. So match_index is forgotten, and the member is probed again.
  */
 void raft_report_unreachable(struct raft *r, raft_id id);
-
-/* The log has all acknowledged entries again: see raft_start.no_campaign. */
-void raft_allow_campaign(struct raft *r);
 
 /*
  * Transfer leadership to a voter (3.10). Proposals get RAFT_BUSY until the
@@ -448,7 +463,7 @@ void raft_snapshot_sent(struct raft *r, raft_id to, raft_index index, bool ok);
  * replace the state machine by it. Until raft_restore_end() no committed
  * entries are returned, and this member does not campaign (A11). s is copied.
  *
- * RAFT_STALE_SNAPSHOT  raft_commit_index() >= s->index, or this member leads
+ * RAFT_STALE_SNAPSHOT  not raft_wants_snapshot(), or this member leads
  * RAFT_BAD_SNAPSHOT    s contradicts the log, or is malformed
  * RAFT_BUSY            the last restore is not yet stable
  * After an error nothing has changed.
@@ -459,7 +474,8 @@ enum raft_status raft_restore_begin(struct raft *r,
  * ok: the state machine is exactly s, and synced. The log restarts after
  * s.index, which counts as committed and applied; rd.restore tells the driver
  * to do the same on disk. When that is stable, the leader gets an
- * acknowledgement. Not ok: the state machine is unchanged.
+ * acknowledgement. (After raft_needs_snapshot(), a log that has that entry
+ * stays as it is.) Not ok: the state machine is unchanged.
  */
 void raft_restore_end(struct raft *r, bool ok);
 
@@ -535,6 +551,7 @@ raft_index raft_stable_index(const struct raft *r); /* the last synced entry */
 const struct raft_entry *raft_entry_at(const struct raft *r, raft_index i);
 /* Also known for the last compacted entry. 0: not known. */
 raft_term raft_term_at(const struct raft *r, raft_index i);
+uint64_t raft_checksum_at(const struct raft *r, raft_index i); /* likewise */
 /* The newest configuration in the log, committed or not (4.1). */
 const struct raft_configuration *raft_configuration_now(const struct raft *r);
 /*
@@ -559,6 +576,22 @@ bool raft_is_removed(const struct raft *r);
  * be active, and have all entries that were committed an election timeout ago.
  */
 bool raft_may_promote(const struct raft *r, raft_id id);
+/*
+ * The log may lack entries that this member has acknowledged. So it neither
+ * votes nor campaigns until an entry of raft_start.abstain_term or a later term
+ * is committed in its log. The leader of such a term was elected without this
+ * member, so its log has every committed entry. See README.md.
+ */
+bool raft_abstains(const struct raft *r);
+/*
+ * The state machine was lost, and the log does not start at entry 1. The member
+ * votes and stores entries, since both need only the log. It applies nothing
+ * and does not campaign until the driver has restored a snapshot of entry
+ * raft_first_index() - 1 or a later one, from any member.
+ */
+bool raft_needs_snapshot(const struct raft *r);
+/* Is a snapshot of that entry of use? Not if the log provides the entry. */
+bool raft_wants_snapshot(const struct raft *r, raft_index index);
 /* This member's disk has confirmed no write for disk_stall_ticks. */
 bool raft_disk_is_stalled(const struct raft *r);
 /* A leader that transfers leadership; proposals get RAFT_BUSY. */

@@ -163,6 +163,7 @@ void replication_commit_to(struct raft *r, raft_index index)
         lease_committed(r);
     }
     membership_committed(r);
+    election_committed(r);
 }
 
 /*
@@ -221,6 +222,7 @@ static void send_append(struct raft *r, struct progress *p, size_t n,
     m->log_index = p->next_index - 1;
     m->log_term = log_term(&r->log, m->log_index);
     m->commit = r->commit_index;
+    m->checksum = log_checksum(&r->log, m->log_index + n);
     m->n_entries = n;
     m->entries = n > 0 ? log_at(&r->log, p->next_index) : NULL;
     if (p->window_n == 0) {
@@ -480,6 +482,28 @@ static bool matches(const struct raft *r, const struct raft_message *m)
     return m->log_index <= r->commit_index ||
            (m->log_index <= log_last_index(&r->log) &&
             log_term(&r->log, m->log_index) == m->log_term);
+}
+
+/*
+ * Raft compares logs by index and term. The checksum also covers the content of
+ * all entries: it shows an entry that changed on its way, and a log with
+ * another history.
+ */
+bool replication_checksum_matches(const struct raft *r,
+                                  const struct raft_message *m)
+{
+    raft_index first = r->log.prev_index;
+    raft_index from = m->log_index > first ? m->log_index : first;
+    uint64_t checksum;
+
+    if (!matches(r, m) || m->log_index + m->n_entries < from) {
+        return true; /* nothing will be appended */
+    }
+    checksum = log_checksum(&r->log, from);
+    for (size_t i = (size_t)(from - m->log_index); i < m->n_entries; i++) {
+        checksum = raft_entry_checksum(checksum, &m->entries[i]);
+    }
+    return checksum == m->checksum;
 }
 
 static void reject_append(struct raft *r, const struct raft_message *m)

@@ -69,6 +69,17 @@ bool snapshot_is_restoring(const struct raft *r)
     return r->is_installing || log_is_restoring(&r->log);
 }
 
+bool raft_needs_snapshot(const struct raft *r)
+{
+    return r->last_applied < r->log.prev_index;
+}
+
+bool raft_wants_snapshot(const struct raft *r, raft_index index)
+{
+    return raft_needs_snapshot(r) ? index >= r->log.prev_index
+                                  : index > r->commit_index;
+}
+
 void snapshot_release(struct raft *r)
 {
     if (r->restore != NULL) {
@@ -82,7 +93,8 @@ static void copy_snapshot(struct raft *r, const struct raft_snapshot *s)
 {
     ASSERT(r->restore == NULL);
     r->restore = raft_mem_alloc(1, sizeof(*r->restore));
-    *r->restore = (struct raft_snapshot){.index = s->index, .term = s->term};
+    *r->restore = (struct raft_snapshot){
+        .index = s->index, .term = s->term, .checksum = s->checksum};
     config_copy(&r->restore->configuration, &s->configuration);
 }
 
@@ -95,25 +107,28 @@ static bool log_holds(const struct raft *r, const struct raft_snapshot *s)
 
 /*
  * A snapshot must not contradict committed entries, or entries that match the
- * log of this term's leader.
+ * log of this term's leader. An entry that both have has the same checksum.
  */
 static bool fits_our_log(const struct raft *r, const struct raft_snapshot *s)
 {
     raft_index agreed = r->commit_index;
 
     agreed = r->leader_match > agreed ? r->leader_match : agreed;
-    return s->index > agreed || log_holds(r, s);
+    if (log_holds(r, s)) {
+        return log_checksum(&r->log, s->index) == s->checksum;
+    }
+    return s->index > agreed && s->term >= log_term(&r->log, r->commit_index);
 }
 
 enum raft_status raft_restore_begin(struct raft *r,
                                     const struct raft_snapshot *s)
 {
     ASSERT(!r->ready_pending);
-    if (r->role == RAFT_LEADER || s->index <= r->commit_index) {
+    if (r->role == RAFT_LEADER || !raft_wants_snapshot(r, s->index)) {
         return RAFT_STALE_SNAPSHOT;
     }
     if (raft_is_too_far(r, s->term, s->index) || s->term == 0 ||
-        s->term < log_term(&r->log, r->commit_index) ||
+
         !config_is_sane(&s->configuration) || !fits_our_log(r, s)) {
         return RAFT_BAD_SNAPSHOT;
     }
@@ -146,10 +161,31 @@ static void delay_acknowledgements(struct raft *r)
 static void restart_log(struct raft *r)
 {
     const struct raft_snapshot *s = r->restore;
-    bool keeps_tail = log_restore(&r->log, s->index, s->term);
+    bool keeps_tail = log_restore(&r->log, s->index, s->term, s->checksum);
 
     config_history_restore(&r->configs, s->index, &s->configuration,
                            keeps_tail);
+}
+
+/* The log restarts after the snapshot; the leader is told when that is stable.
+ */
+static void restore_log(struct raft *r, const struct raft_snapshot *s)
+{
+    restart_log(r);
+    delay_acknowledgements(r);
+    if (r->leader_match > log_last_index(&r->log)) {
+        r->leader_match = log_last_index(&r->log);
+    }
+    replication_commit_to(r, s->index);
+    if (r->leader_id != 0) {
+        raft_send(r,
+                  (struct raft_message){
+                      .type = RAFT_APPEND_ENTRIES_RESPONSE,
+                      .to = r->leader_id,
+                      .log_index = s->index,
+                  },
+                  log_batch_of(&r->log, s->index));
+    }
 }
 
 void raft_restore_end(struct raft *r, bool ok)
@@ -159,28 +195,19 @@ void raft_restore_end(struct raft *r, bool ok)
     ASSERT(!r->ready_pending);
     ASSERT(r->is_installing);
     r->is_installing = false;
-    if (!ok) {
+    if (ok) {
+        ASSERT(s->index > r->last_applied);
+        ASSERT(fits_our_log(r, s));
+        if (raft_needs_snapshot(r) && log_holds(r, s) &&
+            s->index <= r->log.stable_index) {
+            replication_commit_to(r, s->index); /* only the state was missing */
+        } else {
+            restore_log(r, s);
+        }
+        r->last_applied = s->index;
+    }
+    if (!snapshot_is_restoring(r)) {
         snapshot_release(r);
-        check_all(r);
-        return;
-    }
-    ASSERT(s->index > r->last_applied);
-    ASSERT(fits_our_log(r, s));
-    restart_log(r);
-    delay_acknowledgements(r);
-    if (r->leader_match > log_last_index(&r->log)) {
-        r->leader_match = log_last_index(&r->log);
-    }
-    replication_commit_to(r, s->index);
-    r->last_applied = s->index;
-    if (r->leader_id != 0) {
-        raft_send(r,
-                  (struct raft_message){
-                      .type = RAFT_APPEND_ENTRIES_RESPONSE,
-                      .to = r->leader_id,
-                      .log_index = s->index,
-                  },
-                  log_batch_of(&r->log, s->index));
     }
     check_all(r);
 }

@@ -66,27 +66,22 @@ static bool is_worth_repeating(const struct daemon *d, int error)
                                  "marking a damaged file for repair");
 }
 
-static void check_note(int error)
+/* A start reads neither the free space of pages nor long old values. Without
+ * the note it would not find such damage, and end in the same way. */
+static void note_damage(const struct daemon *d, enum datadir_note note)
 {
+    const char *path = d->start->config.options->data_dir;
+    int error = datadir_note(path, note);
+
+    if (is_worth_repeating(d, error)) {
+        error = datadir_note(path, note);
+    }
     if (error != 0) {
         log_line(LOG_ERROR,
                  "cannot mark the damaged file for repair: %s; free some space "
                  "or check the disk, then start again",
                  strerror(error));
     }
-}
-
-/* A start reads neither the free space of pages nor long old values. Without
- * this note it would not find such damage, and end in the same way. */
-static void note_damage(const struct daemon *d, enum datadir_file file)
-{
-    const char *path = d->start->config.options->data_dir;
-    int error = datadir_note_damage(path, file);
-
-    if (is_worth_repeating(d, error)) {
-        error = datadir_note_damage(path, file);
-    }
-    check_note(error);
 }
 
 /* Only for a sole member. Any other one needs a quorum, so it is rejected again
@@ -109,12 +104,12 @@ static void note_rejection(const struct daemon *d)
 
 static void on_log_damage(void *context)
 {
-    note_damage(context, DATADIR_LOG);
+    note_damage(context, DATADIR_REWRITE_LOG);
 }
 
 static void on_statedb_damage(void *context)
 {
-    note_damage(context, DATADIR_STATE);
+    note_damage(context, DATADIR_REWRITE_STATE);
 }
 
 /*
@@ -126,7 +121,7 @@ static void on_state_damaged(void *context, const char *why)
 {
     const struct daemon *d = context;
 
-    note_damage(d, DATADIR_STATE);
+    note_damage(d, DATADIR_REWRITE_STATE);
     d->config.on_state_damaged(d->config.context, why);
 }
 
@@ -184,6 +179,12 @@ static void env_snapshots(void *context, const raft_id *members, size_t n)
     snapshots_send(((struct daemon *)context)->snapshots, members, n);
 }
 
+static bool env_snapshot_requested(void *context, raft_id to, raft_index from)
+{
+    return snapshots_send_requested(((struct daemon *)context)->snapshots, to,
+                                    from);
+}
+
 static void env_members(void *context, const struct member *members, size_t n)
 {
     peers_set_members(((struct daemon *)context)->peers, members, n);
@@ -204,13 +205,8 @@ static raft_id env_new_member_id(void *context, char *const *peer_urls,
 static void env_diverged(void *context, raft_index index)
 {
     const struct daemon *d = context;
-    const char *path = d->start->config.options->data_dir;
-    int error = datadir_note_divergence(path, index);
 
-    if (is_worth_repeating(d, error)) {
-        error = datadir_note_divergence(path, index);
-    }
-    check_note(error);
+    note_damage(d, DATADIR_DIVERGED);
     d->config.on_diverged(d->config.context, index);
 }
 
@@ -227,6 +223,7 @@ static struct node_env effects(struct daemon *d)
         .forward_reply = env_forward_reply,
         .state_write = env_state_write,
         .snapshots = env_snapshots,
+        .snapshot_requested = env_snapshot_requested,
         .members = env_members,
         .new_member_id = env_new_member_id,
         .diverged = env_diverged,
@@ -240,34 +237,9 @@ static struct node_env effects(struct daemon *d)
 
 /* ---- what threads and peers report --------------------------------------- */
 
-/* On the state thread. */
-static void remove_vow(void *context, struct statedb *db)
-{
-    int error = vow_remove_file(&((struct daemon *)context)->start->dir.vow);
-
-    (void)db;
-    if (error != 0) {
-        log_line(LOG_WARN,
-                 "cannot remove the file 'vow', which is not needed any more, "
-                 "from the data directory: %s; the next start removes it",
-                 strerror(error));
-    }
-}
-
-static void vow_removed(void *context)
-{
-    (void)context; /* nothing depends on it */
-}
-
 static void on_stable(void *context, uint64_t batch)
 {
-    struct daemon *d = context;
-
-    node_stable(d->node, batch);
-    if (d->statethread != NULL &&
-        vow_check(&d->start->dir.vow, node_raft(d->node))) {
-        statethread_call(d->statethread, remove_vow, vow_removed, d);
-    }
+    node_stable(((struct daemon *)context)->node, batch);
 }
 
 static void on_persisted(void *context, raft_index index)
@@ -317,7 +289,7 @@ static void build_peers(struct daemon *d)
         .reconnect_ms = nc->election_ms,
         .on_refused = on_refused,
         .context = d,
-        .vow = &s->dir.vow,
+
     };
 
     d->peers = peers_new(s->config.loop, &config);
@@ -329,7 +301,7 @@ static void build_threads(struct daemon *d)
     struct event_base *base = rpc_loop_base(s->config.loop);
 
     d->logthread = logthread_new(base, s->dir.store, on_stable, d);
-    logthread_set_ballot(d->logthread, &s->dir.ballot);
+    logthread_set_metadata(d->logthread, s->dir.path, &s->dir.metadata);
     logthread_set_space(d->logthread, s->space);
     logthread_set_on_damage(d->logthread, on_log_damage, d);
     d->statethread = statethread_new(base, s->dir.statedb, on_persisted, d);
@@ -341,9 +313,7 @@ static void build_threads(struct daemon *d)
  * Without any, see introduce.h. */
 static void set_bootstrap_peers(struct daemon *d)
 {
-    const struct start *s = d->start;
-    const struct members *ms =
-        s->joined.members.n > 0 ? &s->joined.members : &s->dir.known;
+    const struct members *ms = &d->start->joined.members;
 
     peers_expect_members(d->peers, ms->list, ms->n);
     if (!peers_has_list(d->peers)) {
@@ -405,7 +375,7 @@ static void build_service(struct daemon *d)
         .members = s->config.members,
         .space = s->space,
         .history = d->history,
-        .vow = &s->dir.vow,
+
         .snapshots = d->snapshots,
         .auth_token = o->auth_token,
         .auth_token_ttl_s = o->auth_token_ttl_s,
@@ -420,33 +390,6 @@ static void build_service(struct daemon *d)
     d->service = service_new(s->config.loop, d->node, &config);
     service_serve(d->service, d->clients);
     peers_serve(d->peers, s->config.members);
-}
-
-static enum status accept_repair(void *context, const struct rpc_call *c,
-                                 const Pawl__Peer__V1__Hello *h)
-{
-    enum status fault = peers_check_key(context, h, c);
-
-    if (fault != ST_OK) {
-        peers_log_refusal(context, c, h, fault, status_text(fault));
-        return fault;
-    }
-    return peers_accept_repair(context, rpc_call_connection(c), h);
-}
-
-/* Serve log entries and the state to members that are being repaired. */
-static void serve_repairs(struct daemon *d)
-{
-    struct start *s = d->start;
-    const struct options *o = s->config.options;
-    struct fetch_source source;
-
-    d->running =
-        (struct fetch_running){node_raft(d->node), &s->dir.vow, d->node};
-    source = fetch_from_raft(&d->running);
-    fetch_set_judge(s->fetch, accept_repair, d->peers);
-    fetch_set_giver(s->fetch, snapshots_send_requested, d->snapshots);
-    fetch_set_source(s->fetch, o->cluster_id, o->member_id, &source);
 }
 
 struct daemon *daemon_new(const struct daemon_config *config, struct start *s,
@@ -470,7 +413,7 @@ struct daemon *daemon_new(const struct daemon_config *config, struct start *s,
                                node_tasks(d->node));
     kvhistory_set_on_damage(d->history, on_statedb_damage, d);
     build_service(d);
-    serve_repairs(d);
+    repair_serve_node(s->repair, node_raft(d->node), d->peers);
     d->introduction = (struct introduction){.loop = s->config.loop,
                                             .trust = s->config.trust,
                                             .options = s->config.options,

@@ -70,7 +70,6 @@ struct daemon {
     struct introduction introduction;
     struct advertise advertise;
     struct service *service;
-    struct fetch_running running;
     struct removal removal;
     enum peers_refusal refusal; /* that ends the process; 0: none */
     struct founder founder;

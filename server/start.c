@@ -13,6 +13,7 @@
 #include <sys/file.h>
 #include <unistd.h>
 
+#include "proto/base/bytes.h"
 #include "proto/base/url.h"
 #include "raft/store/store.h"
 #include "server/base/files.h"
@@ -32,19 +33,10 @@ struct start *start_new(const struct start_config *config)
     s->dir_fd = -1;
     s->peer_urls =
         url_list(config->options->initial_advertise_peer_urls, &s->n_peer_urls);
-    s->fetch = fetch_new(config->members);
-    s->statereceiver = statereceiver_new(config->members);
+    s->repair = repair_new(config->loop, config->members);
     s->flags_cluster_id = config->options->cluster_id;
     identify_serve(&s->identify, config->members);
     return s;
-}
-
-static void end_repair(struct start *s)
-{
-    repair_end(s->repair);
-    repair_plan_free(s->repair_plan);
-    s->repair = NULL;
-    s->repair_plan = NULL;
 }
 
 void start_free(struct start *s)
@@ -53,11 +45,7 @@ void start_free(struct start *s)
         return;
     }
     joiner_free(s->joiner);
-    if (s->repair != NULL) {
-        end_repair(s);
-    }
-    fetch_free(s->fetch);
-    statereceiver_free(s->statereceiver);
+    repair_free(s->repair);
     datadir_release(&s->dir);
     url_list_free(s->peer_urls, s->n_peer_urls);
     space_free(s->space);
@@ -316,29 +304,30 @@ static bool create_log(struct start *s)
 
 /* ---- the data directory -------------------------------------------------- */
 
+static enum start_status fail_directory(struct start *s)
+{
+    (void)fail(s, "%s", s->dir.error);
+    return s->dir.is_beyond_repair ? START_BEYOND_REPAIR : START_FAILED;
+}
+
 static enum start_status begin_repair(struct start *s)
 {
-    const struct options *o = s->config.options;
-    struct repair_net net = {
-        .loop = s->config.loop,
-        .fetch = s->fetch,
-        .statereceiver = s->statereceiver,
-        .data_dir = o->data_dir,
-        .cluster_id = o->cluster_id,
-        .self = o->member_id,
-        .incarnation = s->config.incarnation,
+    struct repair_config config = {
+        .salvage = &s->dir.salvage,
+        .others = &s->dir.others,
+        .hello = PAWL__PEER__V1__HELLO__INIT,
         .trust = s->config.trust,
+        .election_ms = s->config.options->election_ms,
     };
 
-    s->repair_plan = datadir_repair_begin(&s->dir);
-    if (s->repair_plan == NULL) {
-        (void)fail(s, "%s", s->dir.error);
-        return s->dir.is_alone ? START_BEYOND_REPAIR : START_FAILED;
+    if (datadir_repair_begin(&s->dir) != DATADIR_OK) {
+        return fail_directory(s);
     }
-    net.applier = s->dir.applier;
-    net.members = s->dir.repair.members;
-    net.n_members = s->dir.repair.n_members;
-    s->repair = repair_begin(&net, s->repair_plan);
+    config.hello.version = PEERS_PROTOCOL_VERSION;
+    config.hello.cluster = s->dir.cluster_id;
+    config.hello.from = s->dir.member_id;
+    config.hello.key = bytes_of(trust_own_key(s->config.trust));
+    repair_begin(s->repair, &config);
     s->state = STATE_REPAIRING;
     return START_WAITING;
 }
@@ -401,7 +390,7 @@ static enum start_status use_directory(struct start *s,
     case DATADIR_REMOVED:
         return START_REMOVED;
     case DATADIR_FAILED:
-        return fail(s, "%s", s->dir.error);
+        return fail_directory(s);
     }
     s->state = STATE_READY;
     return START_READY;
@@ -425,22 +414,17 @@ static enum start_status open_directory(struct start *s)
 
 static enum start_status continue_repair(struct start *s)
 {
-    enum datadir_status status;
-
     switch (repair_result(s->repair)) {
-    case REPAIR_UNDER_WAY:
+    case REPAIR_FETCHING:
         return START_WAITING;
     case REPAIR_REMOVED:
         return START_REMOVED;
-    case REPAIR_THROUGH:
+    case REPAIR_DONE:
         break;
     }
     repair_end(s->repair);
-    s->repair = NULL;
-    status = datadir_repair_end(&s->dir, s->repair_plan);
-    repair_plan_free(s->repair_plan);
-    s->repair_plan = NULL;
-    return use_directory(s, status);
+    s->state = STATE_IDENTIFIED;
+    return use_directory(s, datadir_repair_end(&s->dir));
 }
 
 enum start_status start_step(struct start *s)

@@ -26,12 +26,11 @@
 #include "server/options/options.h"
 #include "server/peers/trust.h"
 #include "server/recovery/datadir.h"
-#include "server/recovery/fetch.h"
+
 #include "server/recovery/identify.h"
 #include "server/recovery/join.h"
 #include "server/recovery/repair.h"
 #include "server/recovery/restore.h"
-#include "server/snapshot/statereceiver.h"
 
 /* Call start_step() at least this often. */
 #define START_STEP_MS JOIN_STEP_MS
@@ -81,17 +80,13 @@ struct start {
 
     /* Services for other members that start at the same time. */
     struct identify identify;
-    struct fetch *fetch;
-    struct statereceiver *statereceiver;
+    struct repair *repair;
 
     uint64_t flags_cluster_id; /* of --initial-cluster */
     /* Of a first start; else empty. */
     struct restored restored;
     struct joiner *joiner; /* while ASKING */
     struct join_result joined;
-
-    struct repair_plan *repair_plan; /* both: while REPAIRING */
-    struct repair *repair;
 };
 
 struct start *start_new(const struct start_config *config);

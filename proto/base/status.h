@@ -136,8 +136,6 @@ const char *grpc_code_name(int code);
       "pawl: the caller is not a member of this cluster")                      \
     X(LOST_DATA, GRPC_FAILED_PRECONDITION,                                     \
       "pawl: the data directory of the member was lost or replaced")           \
-    X(LOST_LOG, GRPC_FAILED_PRECONDITION,                                      \
-      "pawl: the caller has lost its log since it opened this connection")     \
     X(RUNS_TWICE, GRPC_FAILED_PRECONDITION,                                    \
       "pawl: another process runs as this member")                             \
     X(TOO_MANY_OPS, GRPC_INVALID_ARGUMENT,                                     \

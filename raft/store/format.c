@@ -29,22 +29,15 @@ uint64_t store_format_origin(uint64_t cluster_id, uint64_t member_id)
     return store_format_numbers(numbers, 3, 0);
 }
 
-uint64_t store_format_entry(uint64_t before, const struct raft_entry *e)
-{
-    const uint64_t numbers[] = {before, e->index, e->term, (uint64_t)e->type,
-                                e->size};
-    uint64_t seed = store_format_numbers(numbers, 5, 0);
-
-    return e->size == 0 ? seed : XXH3_64bits_withSeed(e->data, e->size, seed);
-}
-
 uint64_t store_format_state(uint64_t origin, const struct raft_hard_state *hs,
-                            raft_index last_index, uint64_t last_checksum)
+                            raft_term abstain_term, raft_index last_index,
+                            uint64_t last_checksum)
 {
-    const uint64_t numbers[] = {origin,     hs->term,   hs->voted_for,
-                                hs->commit, last_index, last_checksum};
+    const uint64_t numbers[] = {origin,       hs->term,     hs->voted_for,
+                                hs->commit,   abstain_term, last_index,
+                                last_checksum};
 
-    return store_format_numbers(numbers, 6, 0);
+    return store_format_numbers(numbers, 7, 0);
 }
 
 uint64_t store_format_compacted(uint64_t origin, raft_index index,
@@ -61,10 +54,9 @@ uint64_t store_format_compacted(uint64_t origin, raft_index index,
                : XXH3_64bits_withSeed(configuration, configuration_size, seed);
 }
 
-uint64_t store_format_identity(uint64_t origin, uint64_t store_id, bool joined,
-                               bool removed)
+uint64_t store_format_identity(uint64_t origin, bool removed)
 {
-    const uint64_t numbers[] = {origin, store_id, joined, removed};
+    const uint64_t numbers[] = {origin, removed};
 
-    return store_format_numbers(numbers, 4, 0);
+    return store_format_numbers(numbers, 2, 0);
 }

@@ -45,9 +45,9 @@
     X(SCAN, "SELECT " STORE_ROW_COLUMNS " FROM entry"                          \
             " WHERE \"index\" >= ?1 ORDER BY \"index\"")                       \
     X(FIRST, "SELECT min(\"index\") FROM entry")                               \
-    X(PUT_STATE, "REPLACE INTO state VALUES (1, ?1, ?2, ?3, ?4, ?5, ?6)")      \
+    X(PUT_STATE, "REPLACE INTO state VALUES (1, ?1, ?2, ?3, ?4, ?5, ?6, ?7)")  \
     X(GET_STATE, "SELECT term, voted_for, commit_index, last_index,"           \
-                 " last_checksum, checksum FROM state")                        \
+                 " last_checksum, abstain_term, checksum FROM state")          \
     X(PUT_COMPACTED, "REPLACE INTO cut VALUES (1, ?1, ?2, ?3, ?4, ?5)")        \
     X(GET_COMPACTED, "SELECT \"index\", term, entry_checksum, configuration,"  \
                      " checksum FROM cut")                                     \
@@ -85,12 +85,12 @@ struct store {
     char *path;
     uint64_t cluster_id, member_id;
     bool ids_from_file; /* options.ids_from_file */
-    uint64_t id;
-    bool joined, removed;
+    bool removed;
     const struct store_observer *observer;
     unsigned wal_pages;  /* with so many frames a checkpoint is due */
     unsigned wal_frames; /* in the WAL since the last checkpoint */
     struct raft_hard_state hard_state;
+    raft_term abstain_term; /* only store_fill() sets it */
     struct compacted compacted;
     raft_index last_index; /* compacted.index if there is no entry */
     uint64_t last_checksum;
@@ -120,8 +120,15 @@ enum store_status store_fail_sqlite(struct store *s, int rc, const char *what);
 /* By what the connection's last call returned. */
 enum store_status store_fail_statement(struct store *s, const char *what);
 
-/* The start of the checksum chain; see format.h. */
-uint64_t store_chain_origin(const struct store *s);
+/* See store_format_origin(). */
+uint64_t store_origin(const struct store *s);
+
+/* ---- open.c -------------------------------------------------------------- */
+
+/* Open an existing file without recovery, and without a check of its content.
+ * Nothing is written. *out is set after a failure too: close it. */
+enum store_status store_open_unchecked(const struct store_options *options,
+                                       struct store **out);
 
 /* ---- statements.c -------------------------------------------------------- */
 
@@ -200,6 +207,8 @@ enum store_status store_scan(struct store *s, raft_index first,
 enum store_status store_scan_next(struct store *s, struct store_place *place,
                                   struct raft_entry *e, uint64_t *checksum,
                                   bool *found);
+/* Replace e->data by a copy from raft_mem_alloc(). */
+void store_copy_data(struct raft_entry *e);
 /* Term and checksum of an entry in the log, or of the last compacted one. */
 enum store_status store_get_entry(struct store *s, raft_index index,
                                   raft_term *term, uint64_t *checksum);

@@ -13,7 +13,7 @@
 
 /* "pwlr": what file(1) and the sqlite3 shell see. Never changes. */
 #define APPLICATION_ID 0x70776c72
-#define SCHEMA_VERSION 2
+#define SCHEMA_VERSION 3
 
 #define WAL_PAGES_DEFAULT 2000 /* 8 MB; a checkpoint of it takes some 10 ms */
 #define WAL_PAGES_MIN 16
@@ -27,7 +27,7 @@ static const char SCHEMA[] =
     " id INTEGER PRIMARY KEY CHECK (id = 1), term INTEGER NOT NULL,"
     " voted_for INTEGER NOT NULL, commit_index INTEGER NOT NULL,"
     " last_index INTEGER NOT NULL, last_checksum INTEGER NOT NULL,"
-    " checksum INTEGER NOT NULL"
+    " abstain_term INTEGER NOT NULL, checksum INTEGER NOT NULL"
     ") STRICT;"
     "CREATE TABLE cut ("
     " id INTEGER PRIMARY KEY CHECK (id = 1), \"index\" INTEGER NOT NULL,"
@@ -39,8 +39,7 @@ static const char SCHEMA[] =
     " member_id INTEGER NOT NULL, checksum INTEGER NOT NULL"
     ") STRICT;"
     "CREATE TABLE identity ("
-    " id INTEGER PRIMARY KEY CHECK (id = 1), store_id INTEGER NOT NULL,"
-    " joined INTEGER NOT NULL, removed INTEGER NOT NULL,"
+    " id INTEGER PRIMARY KEY CHECK (id = 1), removed INTEGER NOT NULL,"
     " checksum INTEGER NOT NULL"
     ") STRICT;";
 
@@ -144,7 +143,7 @@ static enum store_status create_tables(struct store *s)
         (st = put_version(s)) || (st = store_prepare_statements(s))) {
         return st;
     }
-    s->last_checksum = s->compacted.checksum = store_chain_origin(s);
+
     if ((st = store_put_meta(s)) || (st = store_put_identity(s)) ||
         (st = store_put_compacted(s, &s->compacted)) ||
         (st = store_put_state(s))) {
@@ -287,8 +286,6 @@ enum store_status store_open(const struct store_options *options,
     s->cluster_id = options->cluster_id;
     s->member_id = options->member_id;
     s->ids_from_file = options->ids_from_file;
-    s->id = options->store_id != 0 ? options->store_id : 1;
-    s->joined = options->joined;
     s->observer = options->observer;
     s->wal_pages = wal_pages < WAL_PAGES_MIN ? WAL_PAGES_MIN : wal_pages;
     st = open_or_create(s, options);
@@ -303,18 +300,30 @@ enum store_status store_open(const struct store_options *options,
     return STORE_OK;
 }
 
+enum store_status store_open_unchecked(const struct store_options *options,
+                                       struct store **out)
+{
+    struct store *s = raft_mem_alloc(1, sizeof *s);
+    enum store_status st;
+
+    *out = s;
+    s->path = copy_text(options->path);
+    s->cluster_id = options->cluster_id;
+    s->member_id = options->member_id;
+    st = open_file(s, options);
+    return st == STORE_OK ? configure_connection(s) : st;
+}
+
 enum store_status store_probe(const char *path, const char *vfs, char *error,
                               size_t error_size)
 {
     const struct store_options options = {.path = path, .vfs = vfs};
-    struct store *s = raft_mem_alloc(1, sizeof *s);
+    struct store *s;
     bool empty = false;
-    enum store_status st;
+    enum store_status st = store_open_unchecked(&options, &s);
 
-    s->path = copy_text(path);
-    if ((st = open_file(s, &options)) == STORE_OK &&
-        (st = configure_connection(s)) == STORE_OK &&
-        (st = check_version(s, &empty)) == STORE_OK && empty) {
+    if (st == STORE_OK && (st = check_version(s, &empty)) == STORE_OK &&
+        empty) {
         st = STORE_MISSING;
     }
     if (st != STORE_OK && error_size > 0) {

@@ -7,7 +7,7 @@
 #include <string.h>
 
 #include "raft/base.h"
-#include "raft/store/format.h"
+
 #include "raft/store/internal.h"
 
 /* ---- scans --------------------------------------------------------------- */
@@ -115,7 +115,7 @@ static enum store_status load_entry(struct store *s, struct store_place *place,
         return store_fail(s, STORE_CORRUPT, "entry %" PRIu64 " is missing",
                           wanted);
     }
-    *checksum = store_format_entry(*checksum, e);
+    *checksum = raft_entry_checksum(*checksum, e);
     if (*checksum != stored) {
         return store_fail(s, STORE_CORRUPT,
                           "entry %" PRIu64 " is damaged: its checksum is wrong",
@@ -124,7 +124,7 @@ static enum store_status load_entry(struct store *s, struct store_place *place,
     return STORE_OK;
 }
 
-static void copy_data(struct raft_entry *e)
+void store_copy_data(struct raft_entry *e)
 {
     if (e->size > 0) {
         uint8_t *data = raft_mem_alloc(e->size, 1);
@@ -153,7 +153,8 @@ static enum store_status load_entries(struct store *s,
         }
         st = load_entry(s, &place, s->compacted.index + i + 1, &e, &checksum);
         if (st == STORE_OK) {
-            copy_data(&e);
+            e.checksum = checksum;
+            store_copy_data(&e);
             out->entries[out->n_entries++] = e;
         }
     }
@@ -180,6 +181,8 @@ enum store_status store_load(struct store *s, struct store_content *out)
     out->hard_state = s->hard_state;
     out->first_prev_index = s->compacted.index;
     out->first_prev_term = s->compacted.term;
+    out->first_prev_checksum = s->compacted.checksum;
+    out->abstain_term = s->abstain_term;
     st = load_entries(s, out);
     if (st == STORE_OK && s->compacted.index > 0 &&
         !raft_configuration_decode(&out->configuration,

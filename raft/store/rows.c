@@ -13,14 +13,14 @@
 
 static uint64_t state_checksum(const struct store *s)
 {
-    return store_format_state(store_chain_origin(s), &s->hard_state,
+    return store_format_state(store_origin(s), &s->hard_state, s->abstain_term,
                               s->last_index, s->last_checksum);
 }
 
 static uint64_t compacted_checksum(const struct store *s,
                                    const struct compacted *c)
 {
-    return store_format_compacted(store_chain_origin(s), c->index, c->term,
+    return store_format_compacted(store_origin(s), c->index, c->term,
                                   c->checksum, c->configuration,
                                   c->configuration_size);
 }
@@ -29,8 +29,9 @@ enum store_status store_put_state(struct store *s)
 {
     const uint64_t numbers[] = {s->hard_state.term,   s->hard_state.voted_for,
                                 s->hard_state.commit, s->last_index,
-                                s->last_checksum,     state_checksum(s)};
-    enum store_status st = store_bind_numbers(s, SQL_PUT_STATE, numbers, 6);
+                                s->last_checksum,     s->abstain_term,
+                                state_checksum(s)};
+    enum store_status st = store_bind_numbers(s, SQL_PUT_STATE, numbers, 7);
 
     return st != STORE_OK ? st
                           : store_run(s, SQL_PUT_STATE, "write term and vote");
@@ -55,7 +56,8 @@ enum store_status store_get_state(struct store *s)
     s->hard_state.commit = sql_column_u64(stmt, 2);
     s->last_index = sql_column_u64(stmt, 3);
     s->last_checksum = sql_column_u64(stmt, 4);
-    if (sql_column_u64(stmt, 5) != state_checksum(s)) {
+    s->abstain_term = sql_column_u64(stmt, 5);
+    if (sql_column_u64(stmt, 6) != state_checksum(s)) {
         return store_fail(s, STORE_CORRUPT,
                           "the row with term and vote is damaged");
     }
@@ -111,8 +113,7 @@ enum store_status store_get_compacted(struct store *s)
 
 enum store_status store_put_meta(struct store *s)
 {
-    const uint64_t numbers[] = {s->cluster_id, s->member_id,
-                                store_chain_origin(s)};
+    const uint64_t numbers[] = {s->cluster_id, s->member_id, store_origin(s)};
     enum store_status st = store_bind_numbers(s, SQL_PUT_META, numbers, 3);
 
     return st != STORE_OK ? st
@@ -138,14 +139,14 @@ enum store_status store_check_meta(struct store *s)
     }
     found_in.cluster_id = sql_column_u64(stmt, 0);
     found_in.member_id = sql_column_u64(stmt, 1);
-    if (sql_column_u64(stmt, 2) != store_chain_origin(&found_in)) {
+    if (sql_column_u64(stmt, 2) != store_origin(&found_in)) {
         return store_fail(s, STORE_CORRUPT,
                           "the row with the member's id is damaged");
     }
     if (s->ids_from_file) {
         s->cluster_id = found_in.cluster_id;
         s->member_id = found_in.member_id;
-    } else if (store_chain_origin(&found_in) != store_chain_origin(&wanted)) {
+    } else if (store_origin(&found_in) != store_origin(&wanted)) {
         return store_fail(s, STORE_MISMATCH,
                           "it is the log of member %" PRIx64
                           " of cluster %" PRIx64 ", not of member %" PRIx64
@@ -158,8 +159,7 @@ enum store_status store_check_meta(struct store *s)
 
 static uint64_t identity_checksum(const struct store *s)
 {
-    return store_format_identity(store_chain_origin(s), s->id, s->joined,
-                                 s->removed);
+    return store_format_identity(store_origin(s), s->removed);
 }
 
 enum store_status store_put_identity(struct store *s)
@@ -167,41 +167,28 @@ enum store_status store_put_identity(struct store *s)
     char sql[160];
 
     (void)snprintf(sql, sizeof sql,
-                   "REPLACE INTO identity VALUES (1, %" PRId64 ", %d, %d, "
-                   "%" PRId64 ")",
-                   (int64_t)s->id, s->joined, s->removed,
-                   (int64_t)identity_checksum(s));
-    return store_execute(s, sql, "write the store id");
+                   "REPLACE INTO identity VALUES (1, %d, %" PRId64 ")",
+                   s->removed, (int64_t)identity_checksum(s));
+    return store_execute(s, sql, "write whether the member is removed");
 }
 
-/* A missing row is damage. If a new store id were chosen here, the other
- * members would take this member for one that lost its data (F6). */
 enum store_status store_get_identity(struct store *s)
 {
-    int64_t n, id, joined, removed, checksum;
+    int64_t removed, checksum;
     enum store_status st;
 
-    if ((st = store_query_number(s, "SELECT count(*) FROM identity", &n))) {
-        return st;
-    }
-    if (n == 0) {
-        return store_fail(s, STORE_CORRUPT,
-                          "the row with the store id is missing");
-    }
-    if ((st = store_query_number(s, "SELECT store_id FROM identity", &id)) ||
-        (st = store_query_number(s, "SELECT joined FROM identity", &joined)) ||
-        (st =
-             store_query_number(s, "SELECT removed FROM identity", &removed)) ||
-        (st = store_query_number(s, "SELECT checksum FROM identity",
+    /* max() gives a row also if the table has none. */
+    if ((st = store_query_number(s, "SELECT max(removed) FROM identity",
+                                 &removed)) ||
+        (st = store_query_number(s, "SELECT max(checksum) FROM identity",
                                  &checksum))) {
         return st;
     }
-    s->id = (uint64_t)id;
-    s->joined = joined != 0;
     s->removed = removed != 0;
     if ((uint64_t)checksum != identity_checksum(s)) {
-        return store_fail(s, STORE_CORRUPT,
-                          "the row with the store id is damaged");
+        return store_fail(
+            s, STORE_CORRUPT,
+            "the row of the table identity is missing or damaged");
     }
     return STORE_OK;
 }

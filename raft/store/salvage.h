@@ -1,13 +1,19 @@
 /*
- * salvage.h - reads the intact part of a damaged raft.db.
+ * salvage.h - what is left of a damaged raft.db, in memory.
  *
- *     store_salvage_read()     entries that are intact, and those that are not
- *     store_salvage_check()    are these the missing entries?
- *     store_fill()             write the repaired log to a new file (store.h)
+ *     store_salvage_read()      reads and verifies as much as it can
+ *     store_salvage_offer()     takes missing entries from another member
+ *     store_salvage_give_up()   keeps only the intact start of the log
+ *     store_fill()              writes salvage.log to a new file (store.h)
  *
- * The last checksum, in the row with term and vote, depends on all entries. So
- * lost entries can be fetched from any other member: if the checksums over them
- * lead to the last one, they are exactly the entries that were stored here.
+ * The row with term and vote has the checksum of the last entry. An entry is
+ * verified if it leads from some checksum to its known one; that confirms the
+ * checksum before it too. So the log is verified from its end backwards, and
+ * the source of an entry need not be trusted. (From the front, an outdated page
+ * would pass: its entries fit those before them.)
+ *
+ *     first_prev_index            wanted                  last
+ *            |   not verified yet    |      verified       |
  *
  * The damaged file is never written. One thread.
  */
@@ -16,64 +22,37 @@
 
 #include "raft/store/store.h"
 
-/* One index of the log. */
-struct salvaged_entry {
-    struct raft_entry entry; /* data from raft_mem_alloc() */
-    uint64_t checksum;       /* as stored; may be damaged too */
-    bool is_there;           /* the entry could be read */
-    bool
-        is_sound; /* intact: the checksums from the log's end back confirm it */
-};
-
 struct store_salvage {
-    uint64_t cluster_id, member_id;
-    bool has_identity; /* the row with store_id, joined, removed is intact */
-    uint64_t store_id;
-    bool joined, removed;
-    bool has_state; /* the row with term and vote is intact, and the newest */
-    struct raft_hard_state hard_state;
-    raft_index last_index; /* of the log; without has_state: of the entries that
-                              could be read */
-    uint64_t last_checksum;
-    bool has_start;        /* the row with the log's start is intact */
-    raft_index prev_index; /* the last compacted entry; 0: none */
-    raft_term prev_term;
-    uint64_t prev_checksum;
-    struct raft_configuration configuration; /* as of prev_index, if not 0 */
-    /* prev_index + 1 ... last_index */
-    struct salvaged_entry *entries;
-    size_t n_entries;
-    /* Entries from the start whose checksums match. */
-    size_t n_prefix;
-    /* The range with all damaged entries; 0, 0: there is none. */
-    raft_index damaged_from, damaged_to;
+    /* An entry that is not verified may be wrong. A missing one has type 0. */
+    struct store_content log;
+    /* The log ends where the old one ended, with its term and vote. False: it
+     * is only an intact start of it, and hard_state may be outdated or zero. */
+    bool has_end;
+    /* The newest entry that is not verified; its checksum in log is right. 0:
+     * all are verified. */
+    raft_index wanted;
 };
 
 /*
- * Read the damaged file. is_settled: store_open() succeeded and only
- * store_load() found the damage; otherwise the row with term and vote may be
- * outdated, and has_state is false. The ids are used if those in the file are
- * damaged. True: the caller releases *out. False: the file cannot be opened;
- * error, of error_size bytes, gets the reason.
+ * Read the file of options, with its path, vfs and ids. is_current: nothing
+ * shows that its row with term and vote is outdated. True: the caller releases
+ * out->log, which may be empty. False: a read failed for another reason than
+ * damage; error, of error_size bytes, gets the reason.
  */
-bool store_salvage_read(const char *path, const char *vfs, bool is_settled,
-                        uint64_t cluster_id, uint64_t member_id,
+bool store_salvage_read(const struct store_options *options, bool is_current,
                         struct store_salvage *out, char *error,
                         size_t error_size);
-/* Read only the ids of cluster and member. False: they are damaged. */
-bool store_salvage_ids(const char *path, const char *vfs, uint64_t *cluster_id,
-                       uint64_t *member_id);
-void store_salvage_release(struct store_salvage *s);
-
-/* NULL: the index is outside of the log. */
-struct salvaged_entry *store_salvage_at(const struct store_salvage *s,
-                                        raft_index i);
 
 /*
- * Are these n entries, from index first to damaged_to, exactly those that this
- * log had? first <= damaged_from. entries[i] may be NULL: then they are not.
+ * Verify further with n consecutive entries of another log, and the checksums
+ * that it has for them. They may be wrong or missing; those that fit are
+ * copied. True if s->wanted has fallen.
  */
-bool store_salvage_check(const struct store_salvage *s, raft_index first,
-                         const struct raft_entry *const *entries, size_t n);
+bool store_salvage_offer(struct store_salvage *s,
+                         const struct raft_entry *offered, size_t n);
+
+/* Drop the first entry that does not fit the one before it, and all after it.
+ * Then has_end is false, and nothing is wanted. */
+void store_salvage_give_up(struct store_salvage *s);
 
 #endif

@@ -5,13 +5,13 @@
  *
  *     entry     the log; entries that are written together share rows, see
  *               row.h
- *     state     one row: term, vote, commit index; index and checksum of the
- *               last entry. Every transaction writes it, so a lost page of
- *               either table shows as a difference between them.
+ *     state     one row: term, vote, commit index, abstain term; index and
+ *               checksum of the last entry. Every transaction writes it, so a
+ *               lost page of either table shows as a difference between them.
  *     cut       one row: the last compacted entry, and the configuration as of
  *               that entry. Rows of compacted entries are deleted later.
  *     meta      one row: the ids of cluster and member.
- *     identity  one row: store id, and whether the member joined or was removed
+ *     identity  one row: whether the member was removed
  *
  * The WAL is filled with zeros once and never truncated, because a growing WAL
  * costs a file system transaction for each commit. SQLite restarts at its
@@ -146,7 +146,7 @@ const char *store_error(const struct store *s)
 
 /* ---- identity ------------------------------------------------------------ */
 
-uint64_t store_chain_origin(const struct store *s)
+uint64_t store_origin(const struct store *s)
 {
     return store_format_origin(s->cluster_id, s->member_id);
 }
@@ -159,16 +159,6 @@ uint64_t store_cluster_id(const struct store *s)
 uint64_t store_member_id(const struct store *s)
 {
     return s->member_id;
-}
-
-uint64_t store_id(const struct store *s)
-{
-    return s->id;
-}
-
-bool store_joined(const struct store *s)
-{
-    return s->joined;
 }
 
 bool store_is_removed(const struct store *s)

@@ -59,8 +59,6 @@ struct store_options {
     bool ids_from_file; /* use the ids of an existing file, whatever they are;
                            see store_member_id() */
     bool create;        /* create a missing file */
-    uint64_t store_id;  /* of a new file, random; see store_id(). 0: 1 */
-    bool joined;        /* of a new file; see store_joined() */
     unsigned wal_pages; /* size of the preallocated WAL, and when to checkpoint,
                            in pages of 4 KiB; 0: the default */
     const struct store_observer *observer; /* borrowed; NULL: none */
@@ -85,15 +83,6 @@ void store_close(struct store *s);
 uint64_t store_cluster_id(const struct store *s);
 uint64_t store_member_id(const struct store *s);
 
-/*
- * A random number that identifies this file. A member that lost its data
- * returns with another store id, and has forgotten its votes and
- * acknowledgements.
- */
-uint64_t store_id(const struct store *s);
-/* The member joined a running cluster, which chose its id; a founding member's
- * id is computed from its flags. */
-bool store_joined(const struct store *s);
 /* The cluster has removed this member. This is final. */
 bool store_is_removed(const struct store *s);
 enum store_status store_set_removed(struct store *s); /* synced */
@@ -104,8 +93,10 @@ bool store_is_new(const struct store *s);
 /* What store_load() read. */
 struct store_content {
     struct raft_hard_state hard_state;
+    raft_term abstain_term;      /* see struct raft_start */
     raft_index first_prev_index; /* the last compacted entry; 0: none */
     raft_term first_prev_term;
+    uint64_t first_prev_checksum;
     struct raft_configuration configuration; /* as of first_prev_index */
     struct raft_entry *entries; /* contiguous from first_prev_index + 1 */
     size_t n_entries;
@@ -119,14 +110,9 @@ struct store_content {
 enum store_status store_load(struct store *s, struct store_content *out);
 void store_content_release(struct store_content *c);
 
-/*
- * Write a repaired log to a new store, in one transaction, and sync. c is
- * borrowed. prev_checksum is the checksum of the entry at first_prev_index, if
- * that is not 0. *last_checksum gets the checksum of the last entry: if it is
- * as expected, all entries are right.
- */
-enum store_status store_fill(struct store *s, const struct store_content *c,
-                             uint64_t prev_checksum, uint64_t *last_checksum);
+/* Write a repaired log to a new store, in one transaction, and sync. c is
+ * borrowed. */
+enum store_status store_fill(struct store *s, const struct store_content *c);
 
 /* A batch of disk work; see struct raft_ready. All pointers are borrowed. */
 struct store_batch {

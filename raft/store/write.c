@@ -7,7 +7,7 @@
 #include <string.h>
 
 #include "raft/base.h"
-#include "raft/store/format.h"
+
 #include "raft/store/internal.h"
 
 /* ---- rows ---------------------------------------------------------------- */
@@ -180,10 +180,12 @@ static enum store_status truncate_log(struct store *s, raft_index from)
 static enum store_status append_entry(struct store *s,
                                       const struct raft_entry *e)
 {
-    uint64_t checksum = store_format_entry(s->last_checksum, e);
+    uint64_t checksum = raft_entry_checksum(s->last_checksum, e);
     enum store_status st = STORE_OK;
 
     ASSERT(e->index == s->last_index + 1); /* a gap would stay for ever */
+    ASSERT(e->checksum == checksum ||
+           e->checksum == 0); /* 0: not from a core */
     if (!store_run_has_room(&s->run, e)) {
         st = flush_run(s);
     }
@@ -197,30 +199,18 @@ static enum store_status append_entry(struct store *s,
     return st;
 }
 
-/*
- * The checksum before entry index + 1 after a restore. The log never had the
- * entry at index, so its real checksum is unknown. This value is different for
- * each restore, so old entries cannot be taken for entries of the new log.
- */
-static uint64_t chain_restored(const struct store *s,
-                               const struct raft_snapshot *snapshot)
-{
-    const uint64_t numbers[] = {store_chain_origin(s), snapshot->index,
-                                snapshot->term};
-
-    return store_format_numbers(numbers, 3, 1);
-}
-
 /* The state machine was restored from a snapshot: restart the log after it. */
 static enum store_status restore_log(struct store *s,
                                      const struct raft_snapshot *snapshot)
 {
-    struct compacted c = {.index = snapshot->index, .term = snapshot->term};
+    struct compacted c = {.index = snapshot->index,
+                          .term = snapshot->term,
+                          .checksum = snapshot->checksum};
     enum store_status st;
 
     ASSERT(snapshot->index >
            s->compacted.index); /* compacted entries are committed */
-    c.checksum = chain_restored(s, snapshot);
+
     c.configuration = raft_configuration_encode(&snapshot->configuration,
                                                 &c.configuration_size);
     /* Rows up to there are deleted later: see delete_rows(). */
@@ -299,47 +289,20 @@ enum store_status store_write_marker(struct store *s)
 
 /* ---- a repaired log ------------------------------------------------------ */
 
-static enum store_status start_after(struct store *s,
-                                     const struct store_content *c,
-                                     uint64_t prev_checksum)
+enum store_status store_fill(struct store *s, const struct store_content *c)
 {
-    struct compacted compacted = {.index = c->first_prev_index,
-                                  .term = c->first_prev_term,
-                                  .checksum = prev_checksum};
-    enum store_status st;
-
-    if (compacted.index == 0) {
-        return STORE_OK;
-    }
-    compacted.configuration = raft_configuration_encode(
-        &c->configuration, &compacted.configuration_size);
-    st = store_put_compacted(s, &compacted);
-    set_compacted(s, &compacted);
-    s->last_index = compacted.index;
-    s->last_checksum = compacted.checksum;
-    return st;
-}
-
-enum store_status store_fill(struct store *s, const struct store_content *c,
-                             uint64_t prev_checksum, uint64_t *last_checksum)
-{
-    struct store_batch b = {
-        .entries = c->entries,
-        .n_entries = c->n_entries,
-        .hard_state = &c->hard_state,
-    };
-    enum store_status st = s->failed;
+    const struct raft_snapshot start = {.index = c->first_prev_index,
+                                        .term = c->first_prev_term,
+                                        .configuration = c->configuration,
+                                        .checksum = c->first_prev_checksum};
+    const struct store_batch b = {.restore = start.index > 0 ? &start : NULL,
+                                  .entries = c->entries,
+                                  .n_entries = c->n_entries,
+                                  .hard_state = &c->hard_state};
 
     ASSERT(store_is_new(s));
-    if (st == STORE_OK) {
-        if ((st = begin(s)) == STORE_OK &&
-            (st = start_after(s, c, prev_checksum)) == STORE_OK) {
-            st = write_batch(s, &b);
-        }
-        st = finish(s, st);
-    }
-    *last_checksum = s->last_checksum;
-    return st;
+    s->abstain_term = c->abstain_term;
+    return write_batches(s, &b, 1);
 }
 
 /* ---- compaction ---------------------------------------------------------- */

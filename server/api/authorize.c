@@ -17,7 +17,7 @@
 #include "server/api/write.h"
 #include "server/audit/audit.h"
 #include "server/base/logger.h"
-#include "server/log/vow.h"
+
 #include "server/state/access.h"
 #include "server/state/members.h"
 
@@ -95,14 +95,6 @@ static bool is_new_member(const struct service *s)
            (m->n_client_urls == 0 && s->config.self->n_client_urls > 0);
 }
 
-/* The vow ends when they are synced again, which is before they are applied. */
-static bool has_lost_entries(const struct service *s)
-{
-    const struct vow *v = s->config.vow;
-
-    return v != NULL && (v->held || is_unapplied(s, v->index, v->term));
-}
-
 /* False: the state may have older permissions than before the start. In an
  * empty state, authentication is off. */
 static bool has_permissions(struct service *s)
@@ -110,7 +102,7 @@ static bool has_permissions(struct service *s)
     if (!s->has_permissions) {
         s->has_permissions =
             node_has_caught_up(s->node) ||
-            !(is_new_member(s) || has_lost_entries(s) ||
+            !(is_new_member(s) || node_is_recovering(s->node) ||
               is_unapplied(s, s->auth_change_index, s->auth_change_term));
     }
     return s->has_permissions;

@@ -15,7 +15,7 @@
 #include "server/api/write.h"
 #include "server/base/logger.h"
 #include "server/kv/txn.h"
-#include "server/log/vow.h"
+
 #include "server/login/passwords.h"
 #include "server/login/tokens.h"
 #include "server/peers/quorum.h"
@@ -184,8 +184,7 @@ bool service_member_is_full(const struct service *s, raft_id id)
 
 enum status service_check_local(const struct service *s)
 {
-    bool behind = applier_index(s->applier) == 0 ||
-                  (s->config.vow != NULL && s->config.vow->held);
+    bool behind = applier_index(s->applier) == 0 || node_is_recovering(s->node);
 
     return behind ? ST_NOT_CAUGHT_UP : ST_OK;
 }

@@ -28,7 +28,6 @@ struct publication;
 struct quorum;
 struct snapshots;
 struct tokens;
-struct vow;
 struct waiters;
 struct watch_service;
 
@@ -55,7 +54,6 @@ struct service_config {
     const struct rpc_server *clients, *members; /* of the two ports */
     const struct space *space; /* for the free bytes on disk; borrowed */
     struct kvhistory *history; /* borrowed */
-    const struct vow *vow;     /* borrowed; NULL: there is none */
     struct quorum *quorum;     /* borrowed; NULL: no details in errors */
     const struct peers *peers; /* for metrics; borrowed */
     /* For backups; borrowed. NULL: they are refused. */
@@ -135,9 +133,9 @@ bool service_is_learner(const struct service *s);
 /*
  * For serializable reads: may this member serve its own state?
  *
- * ST_NOT_CAUGHT_UP  it has applied nothing yet, or its log is shorter than what
- *                   it has acknowledged (vow.h). A client would see an older
- *                   state than before the restart (D12).
+ * ST_NOT_CAUGHT_UP  it has applied nothing yet, or node_is_recovering(). A
+ *                   client would see an older state than before the restart
+ *                   (D12).
  */
 enum status service_check_local(const struct service *s);
 /* What this member waits for before it can serve reads, and how far it is; in

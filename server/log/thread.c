@@ -23,7 +23,7 @@
 struct logthread {
     struct worker *worker;
     struct store *store;
-    struct ballot *ballot; /* NULL: no second copy */
+    const char *data_dir; /* NULL: there is no file of metadata */
     struct space *space;
     void (*on_damage)(void *context); /* may be NULL */
     void *damage_context;
@@ -33,6 +33,7 @@ struct logthread {
     uint64_t stable_batch; /* the newest passed to on_stable() */
 
     /* Used by the worker thread. */
+    struct metadata metadata;
     struct store_batch *batches;
     size_t batches_capacity;
     bool scrub_is_due;
@@ -102,7 +103,7 @@ static void compact_before_restore(struct logthread *t,
 }
 
 /* Before the batches are reported as synced. */
-static void save_ballot(struct logthread *t, size_t n)
+static void save_metadata(struct logthread *t, size_t n)
 {
     const struct raft_hard_state *hs = NULL;
     int error;
@@ -110,19 +111,24 @@ static void save_ballot(struct logthread *t, size_t n)
     for (size_t i = 0; i < n; i++) {
         hs = t->batches[i].hard_state != NULL ? t->batches[i].hard_state : hs;
     }
-    if (t->ballot == NULL || hs == NULL) {
+    if (t->data_dir == NULL || hs == NULL ||
+        (hs->term == t->metadata.term &&
+         hs->voted_for == t->metadata.voted_for)) {
         return;
     }
-    error = ballot_save(t->ballot, hs);
+    ASSERT(!metadata_is_newer(&t->metadata, hs));
+    t->metadata.term = hs->term;
+    t->metadata.voted_for = hs->voted_for;
+    error = metadata_write(t->data_dir, &t->metadata);
     if (quota_is_no_space(error) &&
         space_release_reserve(t->space, "writing term and vote")) {
-        error = ballot_save(t->ballot,
-                            hs); /* writes a new file from its beginning */
+        error = metadata_write(t->data_dir, &t->metadata);
     }
     if (error != 0) {
-        log_die("cannot write %s: %s; exiting, so that no vote is given that "
-                "may be lost; fix the disk, then start again",
-                t->ballot->path, strerror(error));
+        log_die(
+            "cannot write %s/" METADATA_FILE ": %s; exiting, so that no "
+            "vote is given that may be lost; fix the disk, then start again",
+            t->data_dir, strerror(error));
     }
 }
 
@@ -136,7 +142,7 @@ static void write_batches(struct logthread *t, size_t n)
         st = store_write(t->store, t->batches, n);
     }
     check(t, st, "writing the Raft log");
-    save_ballot(t, n);
+    save_metadata(t, n);
     histogram_add(&t->write_times, clock_us() - start_us);
 }
 
@@ -248,10 +254,12 @@ static struct log_job *new_job(struct logthread *t)
     return lj;
 }
 
-void logthread_set_ballot(struct logthread *t, struct ballot *b)
+void logthread_set_metadata(struct logthread *t, const char *data_dir,
+                            const struct metadata *m)
 {
     ASSERT(t->given_batch == 0); /* the thread reads it without a lock */
-    t->ballot = b;
+    t->data_dir = data_dir;
+    t->metadata = *m;
 }
 
 void logthread_set_space(struct logthread *t, struct space *s)

@@ -21,7 +21,7 @@
 #include "raft/raft.h"
 #include "raft/store/store.h"
 #include "server/base/histogram.h"
-#include "server/log/ballot.h"
+#include "server/log/metadata.h"
 #include "server/log/space.h"
 
 struct logthread;
@@ -31,9 +31,10 @@ struct logthread;
 struct logthread *
 logthread_new(struct event_base *base, struct store *store,
               void (*on_stable)(void *context, uint64_t batch), void *context);
-/* Write term and vote to this second copy, too; borrowed. Before the first
- * append. */
-void logthread_set_ballot(struct logthread *t, struct ballot *b);
+/* Write term and vote to the file of metadata, too. data_dir is borrowed; m,
+ * the present content, is copied. Before the first append. */
+void logthread_set_metadata(struct logthread *t, const char *data_dir,
+                            const struct metadata *m);
 /* The disk reserve; borrowed. Before the first append. */
 void logthread_set_space(struct logthread *t, struct space *s);
 /* on_damage is called on the log thread before the process ends because raft.db

@@ -97,9 +97,18 @@ struct node {
     bool renewals_wait; /* perhaps, until it is committed */
 
     /* state.db */
-    size_t copied_bytes;       /* see node_state_is_behind() */
-    size_t state_writes;       /* in progress */
-    raft_index state_index;    /* the newest one that state.db certainly has */
+    size_t copied_bytes;    /* see node_state_is_behind() */
+    size_t state_writes;    /* in progress */
+    raft_index state_index; /* the newest one that state.db certainly has */
+
+    /* recovery.c */
+    raft_term abstain_term;   /* of raft_start */
+    bool abstained;           /* at the last tick */
+    raft_id snapshot_source;  /* the member that is asked for a snapshot */
+    bool source_responded;    /* to the last request */
+    uint64_t request_due_ms;  /* of the next request */
+    uint64_t recovery_log_ms; /* of the last progress, or warning */
+
     bool restoring;            /* a snapshot is being installed */
     raft_index retained_after; /* see node_retain_log() */
     raft_index incoming_index; /* see node_expect_snapshot() */
@@ -143,6 +152,13 @@ struct node {
 
 /* Would a request wait for a snapshot, or for a disk that hangs? */
 bool node_cannot_apply(const struct node *n);
+
+/* recovery.c */
+void node_recovery_tick(struct node *n, uint64_t now_ms);
+void node_on_snapshot_request(struct node *n, raft_id from,
+                              const Pawl__Peer__V1__Forward *item);
+void node_on_snapshot_response(struct node *n);
+
 /* Has give_up_ms passed without a leader? */
 bool node_gives_up(const struct node *n, const struct node_read *r,
                    uint64_t now_ms);

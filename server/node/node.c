@@ -55,8 +55,8 @@ static void configure_raft(const struct node_config *c, struct raft_config *rc)
     rc->lease_drift_permille = CLOCK_DRIFT_PERMILLE;
 }
 
-/* A member that stopped during its first replay may have applied nothing. Then
- * the members come from the newest configuration in the log. */
+/* A member that stopped during its first replay, or lost its state, has applied
+ * nothing. Then the members come from the newest configuration in the log. */
 static void report_logged_members(struct node *n)
 {
     const struct raft_configuration *c = raft_configuration_now(n->raft);
@@ -77,7 +77,8 @@ static void report_members(struct node *n)
     size_t count;
     const struct member *members = applier_members(n->applier, &count);
 
-    if (count > 0) {
+    if (count > 0 &&
+        applier_index(n->applier) + 1 >= raft_first_index(n->raft)) {
         n->env.members(n->env.context, members, count);
     } else {
         report_logged_members(n);
@@ -112,9 +113,11 @@ struct node *node_new(const struct node_config *config,
     n->applier = applier;
     applier_set_self(applier, config->id, config->incarnation);
     n->raft = raft_new(&rc, start);
+    n->abstain_term = start->abstain_term;
     n->state_index = applier_index(applier);
     n->digests = digests_new();
     n->state_taken_ms = n->leader_ms = env->now_ms(env->context);
+    n->recovery_log_ms = n->leader_ms;
     n->clock_ticks = boot_ticks(n);
     n->sampled_ms = node_boot_ms(n);
     /* A response to an earlier process of this member must not match a request
@@ -268,7 +271,7 @@ void node_expect_snapshot(struct node *n, raft_index index)
 bool node_cannot_apply(const struct node *n)
 {
     return applier_index(n->applier) < n->incoming_index ||
-           raft_disk_is_stalled(n->raft);
+           raft_needs_snapshot(n->raft) || raft_disk_is_stalled(n->raft);
 }
 
 enum raft_status node_restore_begin(struct node *n,
@@ -461,6 +464,7 @@ void node_tick(struct node *n)
     node_space_tick(n, now_ms);
     node_memory_tick(n, now_ms);
     node_compaction_tick(n);
+    node_recovery_tick(n, now_ms);
     n->propose_soon = !TAILQ_EMPTY(&n->waiting);
 }
 

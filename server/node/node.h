@@ -73,6 +73,11 @@ struct node_env {
      * keeps what a member needs.
      */
     void (*snapshots)(void *context, const raft_id *members, size_t n);
+    /*
+     * A member that lost its state requests a snapshot of entry from or a later
+     * one, perhaps repeatedly. False: this member cannot send one. May be NULL.
+     */
+    bool (*snapshot_requested)(void *context, raft_id to, raft_index from);
     /* The member list, at start and when a new one is applied. Borrowed. */
     void (*members)(void *context, const struct member *members, size_t n);
     /* An id that no member ever had, for a new member with these peer URLs. */
@@ -143,8 +148,9 @@ size_t node_unwritten_entry_bytes(const struct node *n);
 /* True if entries wait for a write of state.db that has taken longer than a
  * request may. */
 bool node_state_is_stuck(const struct node *n);
-/* Another member reported this commit index: see raft_learn_committed(). */
-void node_learn_committed(struct node *n, raft_index index, raft_term term);
+/* Since the log or the state was lost, this member has not yet applied all that
+ * it may have applied before. */
+bool node_is_recovering(const struct node *n);
 /* The connection to this member was lost. If it is the leader, it may be
  * dead. */
 void node_link_lost(struct node *n, raft_id id);

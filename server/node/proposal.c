@@ -561,6 +561,9 @@ void node_on_forward(struct node *n, raft_id from,
     case PAWL__PEER__V1__FORWARD__WHAT_DIGEST:
         node_on_digest(n, from, item);
         break;
+    case PAWL__PEER__V1__FORWARD__WHAT_SNAPSHOT_FROM:
+        node_on_snapshot_request(n, from, item);
+        break;
     case PAWL__PEER__V1__FORWARD__WHAT_OUT_OF_SPACE:
         node_on_out_of_space(n, from, item->out_of_space);
         break;
@@ -592,7 +595,9 @@ void node_on_forward_result(struct node *n,
 {
     struct node_proposal *p = find_proposal(n, item->request);
 
-    if (p == NULL) {
+    if (item->sends_snapshot) {
+        node_on_snapshot_response(n);
+    } else if (p == NULL) {
         node_lease_result(n, item);
     } else if (!is_sent_in(p, item->term)) {
         return;

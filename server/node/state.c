@@ -140,9 +140,3 @@ size_t node_unwritten_entry_bytes(const struct node *n)
     ASSERT(n->copied_bytes <= node_unwritten_bytes(n));
     return node_unwritten_bytes(n) - n->copied_bytes;
 }
-
-void node_learn_committed(struct node *n, raft_index index, raft_term term)
-{
-    ASSERT(!n->in_ready);
-    raft_learn_committed(n->raft, index, term);
-}

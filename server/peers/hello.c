@@ -19,7 +19,7 @@ void peers_hello(const struct peers *p, raft_id to, Pawl__Peer__V1__Hello *h)
     h->cluster = p->config.cluster_id;
     h->from = p->config.self;
     h->to = to;
-    h->version = PROTOCOL_VERSION;
+    h->version = PEERS_PROTOCOL_VERSION;
     h->key = bytes_of(trust_own_key(p->config.trust));
     h->incarnation = p->config.incarnation;
     h->peer_urls = (char **)p->config.peer_urls; /* only read */
@@ -136,9 +136,9 @@ enum status peers_check_address(const struct peers *p, raft_id id,
                               listed_address(p, id), c);
 }
 
-enum status peers_check_key(const struct peers *p,
-                            const Pawl__Peer__V1__Hello *h,
-                            const struct rpc_call *c)
+static enum status check_key(const struct peers *p,
+                             const Pawl__Peer__V1__Hello *h,
+                             const struct rpc_call *c)
 {
     if (members_is_removed(peers_known_members(p), h->from)) {
         return ST_OK;
@@ -167,10 +167,10 @@ enum status peers_check_hello(const struct peers *p, const struct rpc_call *c,
     if (h->from == p->config.self) {
         return ST_OWN_MEMBER_ID;
     }
-    if (h->version != PROTOCOL_VERSION) {
+    if (h->version != PEERS_PROTOCOL_VERSION) {
         return ST_PEER_PROTOCOL;
     }
-    return peers_check_key(p, h, c);
+    return check_key(p, h, c);
 }
 
 bool peers_runs_twice(struct link *k, uint64_t incarnation)
@@ -222,37 +222,6 @@ void peers_check_runs_twice(struct link *k, enum status why)
     if (now_ms - k->twice_since_ms >= PEERS_TWICE_MS && c->on_refused != NULL) {
         c->on_refused(c->context, PEERS_RUNS_TWICE);
     }
-}
-
-/*
- * A member that repairs its log runs no Raft core, so all other messages from
- * it are older. Entries that it acknowledged then may be lost. It asks for what
- * the others have now, so nothing more may be committed with its old
- * acknowledgements (5.4.1).
- */
-static void end_connections_before_repair(struct peers *p, raft_id id,
-                                          struct link *k, uint64_t connection)
-{
-    if (k != NULL) {
-        link_end_inbounds(k, ST_STOPPED);
-        k->repair_connection = connection;
-    }
-    node_link_lost(p->node, id);
-}
-
-enum status peers_accept_repair(struct peers *p, uint64_t connection,
-                                const Pawl__Peer__V1__Hello *h)
-{
-    struct link *k = peers_find_link(p, h->from);
-
-    if (members_is_removed(peers_known_members(p), h->from)) {
-        return ST_REMOVED;
-    }
-    if (k != NULL && peers_runs_twice(k, h->incarnation)) {
-        return ST_RUNS_TWICE;
-    }
-    end_connections_before_repair(p, h->from, k, connection);
-    return ST_OK;
 }
 
 void peers_check_refusal(const struct peers *p, enum status st)

@@ -10,7 +10,6 @@
 #include "server/peers/peers.h"
 #include "server/state/members.h"
 
-#define PROTOCOL_VERSION 1
 #define ROUND_TRIP_MS 4000 /* between two measurements, as in etcd */
 #define RECONNECT_MS 100
 #define REFUSED_LOG_MS 60000 /* between two log lines about rejections */
@@ -57,10 +56,8 @@ struct link {
                              connection */
     char failure[192]; /* why the last Raft stream was closed; empty: it is up,
                           or new */
-    uint64_t repair_connection; /* of its last request for a repair: streams on
-                                   older connections are rejected */
-    uint64_t incarnation;       /* of the process that opened the inbounds */
-    uint64_t timed_ms;          /* when round_trips was updated last */
+    uint64_t incarnation; /* of the process that opened the inbounds */
+    uint64_t timed_ms;    /* when round_trips was updated last */
     struct histogram round_trips;
     uint64_t n_unsent;   /* see struct peers_state */
     uint64_t probed_ms;  /* when the inbounds were last pinged, because another
@@ -150,9 +147,6 @@ void peers_remember(struct peers *p, const Pawl__Peer__V1__Hello *h,
 void peers_introduce_members(struct peers *p, struct rpc_call *c, raft_id to);
 void peers_meet_members(struct peers *p, Pawl__Command__V1__Member *const *list,
                         size_t n);
-/* Check a Hello: ST_OK, or why it is rejected. h may be NULL. */
-enum status peers_check_hello(const struct peers *p, const struct rpc_call *c,
-                              const Pawl__Peer__V1__Hello *h);
 /* Is another process connected as this member, with another incarnation, and
  * does it answer pings? Then this one is rejected: the data directory may have
  * been copied, and the two processes would vote twice. */

@@ -37,10 +37,11 @@
 
 #include "proto/rpc/rpc.h"
 #include "server/base/histogram.h"
-#include "server/log/vow.h"
+
 #include "server/node/node.h"
 #include "server/peers/trust.h"
 
+#define PEERS_PROTOCOL_VERSION 1 /* Hello.version */
 /* Of a message between members. It does not depend on any flag. */
 #define PEERS_MESSAGE_BYTES_MAX ((size_t)64 << 20)
 _Static_assert(RAFT_ENTRY_BYTES_MAX + (8 << 20) <= PEERS_MESSAGE_BYTES_MAX,
@@ -79,7 +80,6 @@ struct peers_config {
                               nothing to send */
     void (*on_refused)(void *context, enum peers_refusal why); /* may be NULL */
     void *context;
-    const struct vow *vow; /* borrowed; messages that it forbids are dropped */
 };
 
 struct peers *peers_new(struct rpc_loop *loop, const struct peers_config *c);
@@ -163,20 +163,10 @@ enum status peers_check_address(const struct peers *p, raft_id id,
 void peers_log_refusal(struct peers *p, const struct rpc_call *c,
                        const Pawl__Peer__V1__Hello *h, enum status why,
                        const char *text);
-/* Has the caller the key of the sender of h? ST_OK if that was removed, too:
- * it may learn of it. */
-enum status peers_check_key(const struct peers *p,
-                            const Pawl__Peer__V1__Hello *h,
-                            const struct rpc_call *c);
-/*
- * A member that repairs its log asks for entries. ST_OK, or why it is rejected.
- *
- * On ST_OK all that it acknowledged before is forgotten, and its streams on
- * connections older than this one are rejected: what it acknowledged may be
- * lost. First check its key.
- */
-enum status peers_accept_repair(struct peers *p, uint64_t connection,
-                                const Pawl__Peer__V1__Hello *h);
+/* Is the caller the member of this cluster that its Hello names? ST_OK, or why
+ * it is rejected. h may be NULL. */
+enum status peers_check_hello(const struct peers *p, const struct rpc_call *c,
+                              const Pawl__Peer__V1__Hello *h);
 /* Is that channel, to peers_address(), connected to the member? If not, send it
  * no data. */
 bool peers_is_server(const struct peers *p, raft_id id,

@@ -122,11 +122,6 @@ static struct link *check_hello(struct peers *p, struct rpc_call *c,
         k = add_unlisted_link(p, h);
         fault = k == NULL ? ST_NOT_A_MEMBER : ST_OK;
     }
-    /* The connection was accepted before the repair began, and is read only
-     * now. */
-    if (fault == ST_OK && rpc_call_connection(c) < k->repair_connection) {
-        fault = ST_LOST_LOG;
-    }
     if (fault == ST_OK && peers_runs_twice(k, h->incarnation)) {
         fault = ST_RUNS_TWICE;
     }
@@ -174,13 +169,13 @@ raft_id peers_accept_hello(struct peers *p, struct rpc_call *c,
 /* ---- messages ------------------------------------------------------------ */
 
 /* A working member sends invalid messages, too, for example after its removal;
- * but none with such a term or index. */
+ * but none with an impossible term or index, or a wrong checksum. */
 static void log_dropped(struct link *k, const Pawl__Peer__V1__Message *m,
                         enum raft_status why)
 {
     uint64_t now_ms = clock_ms();
 
-    if (why != RAFT_TOO_FAR_AHEAD) {
+    if (why == RAFT_BAD_MESSAGE) {
         log_line(
             LOG_DEBUG,
             "dropped an invalid Raft message of type %d from member %" PRIx64,
@@ -203,7 +198,7 @@ static void take_message(struct peers *p, struct link *k,
 
     arena_reset(&p->arena);
     if (wire_decode(pm, &p->arena, &m) && m.from == k->id) {
-        st = vow_forbids(p->config.vow, &m) ? RAFT_OK : node_step(p->node, &m);
+        st = node_step(p->node, &m);
     }
     if (st != RAFT_OK) {
         log_dropped(k, pm, st);

@@ -50,6 +50,7 @@ Pawl__Peer__V1__Message *wire_encode(const struct raft_message *m,
     p->commit = m->commit;
     p->reject_hint = m->reject_hint;
     p->context = m->context;
+    p->checksum = m->checksum;
     p->reject = m->reject;
     p->force = m->force;
     if (m->n_entries > 0) {
@@ -97,6 +98,7 @@ bool wire_decode(const Pawl__Peer__V1__Message *p, struct arena *arena,
         .commit = p->commit,
         .reject_hint = p->reject_hint,
         .context = p->context,
+        .checksum = p->checksum,
         .reject = p->reject,
         .force = p->force,
     };

@@ -11,22 +11,16 @@
 #include <string.h>
 
 #include "raft/base.h"
-#include "raft/store/salvage.h"
+
 #include "server/base/files.h"
 #include "server/base/logger.h"
 #include "server/base/smallfile.h"
 #include "server/peers/key.h"
 #include "server/recovery/founding.h"
-#include "server/recovery/repairfile.h"
-#include "server/snapshot/file.h"
-#include "server/snapshot/statereceiver.h"
+#include "server/recovery/replace.h"
 
-/* The log that was exact but for some entries may turn out to be an old one. */
+/* A repaired log may turn out to be an old copy, which is a second repair. */
 #define REPAIRS_MAX 2
-/* The file DATA-DIR/diverged: an index. */
-#define DIVERGED_KIND "pawl-diverged-1"
-/* The files DATA-DIR/raft.db.worn and state.db.worn: nothing more. */
-#define WORN_KIND "pawl-worn-1"
 
 static enum datadir_status fail(struct datadir *d, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
@@ -98,10 +92,9 @@ char *datadir_check_unused(const char *path, const char *const *allowed)
     /* etcd's data directory, its parent, and its subdirectory "member". */
     static const char *const of_etcd[] = {"member", "*.etcd", "wal", NULL};
     static const char *const of_pawl[] = {
-        "raft.db*", "state.db*", DATADIR_DRAFT "*", "ballot*",
-        "vow*",     "peerkey*",  "addresses",       "diverged*",
-        "forced*",  "rejected*", "snapshot",        "*.pawl",
-        NULL};
+        "raft.db*",  "state.db*", DATADIR_DRAFT "*", METADATA_FILE "*",
+        "peerkey*",  "addresses", "diverged*",       "forced*",
+        "rejected*", "snapshot",  "*.pawl",          NULL};
     char *name, *why = NULL;
     int error = files_find(path, of_etcd, allowed, &name);
 
@@ -159,130 +152,132 @@ enum datadir_status datadir_look(struct datadir *d, const char *path,
     d->raft_path = mem_printf("%s/raft.db", path);
     d->state_path = mem_printf("%s/state.db", path);
     d->vfs = vfs != NULL ? mem_strdup(vfs) : NULL;
-    if (!repair_finish(d->raft_path, d->error, sizeof(d->error)) ||
-        !repair_finish(d->state_path, d->error, sizeof(d->error))) {
+    if (!replace_recover(d->raft_path, d->error, sizeof(d->error)) ||
+        !replace_recover(d->state_path, d->error, sizeof(d->error))) {
         return DATADIR_FAILED;
     }
     return look(d);
 }
 
-/* ---- a state that diverged ----------------------------------------------- */
+/* ---- notes --------------------------------------------------------------- */
 
-int datadir_note_divergence(const char *path, raft_index index)
+/* Only the existence of a note counts, so it cannot be damaged. */
+static char *note_path(const char *path, enum datadir_note note)
 {
-    const uint64_t numbers[] = {index};
-    char *name = mem_printf("%s/diverged", path);
-    int error = smallfile_write(name, DIVERGED_KIND, numbers, 1);
+    static const char *const names[] = {
+        [DATADIR_REWRITE_LOG] = "raft.db.rewrite",
+        [DATADIR_REWRITE_STATE] = "state.db.rewrite",
+        [DATADIR_DIVERGED] = "diverged",
+    };
+
+    return mem_printf("%s/%s", path, names[note]);
+}
+
+int datadir_note(const char *path, enum datadir_note note)
+{
+    char *name = note_path(path, note);
+    int error = files_replace(name, "", 0);
 
     free(name);
     return error;
 }
 
-/* What that asked for. The note goes last. */
-static enum datadir_status forget_diverged_state(struct datadir *d)
+static bool has_note(const struct datadir *d, enum datadir_note note)
 {
-    char *path = mem_printf("%s/diverged", d->path);
-    enum datadir_status result = DATADIR_OK;
-    uint64_t index;
-    int error;
+    char *name = note_path(d->path, note);
+    bool exists = files_exist(name);
 
-    smallfile_remove_temporary(path);
-    /* One that is damaged asks for the same. */
-    if (smallfile_read(path, DIVERGED_KIND, &index, 1) != SMALLFILE_NONE) {
-        if (files_exist(d->state_path)) {
-            log_line(LOG_WARN, "state.db differs from that of a majority of "
-                               "the members: it is set aside");
-            if (!repair_set_aside(d->state_path, d->error, sizeof(d->error))) {
-                result = DATADIR_FAILED;
-            }
-        }
-        error = result == DATADIR_OK ? smallfile_remove(path) : 0;
-        if (error != 0) {
-            result = fail(d, "cannot remove %s: %s", path, strerror(error));
-        }
-    }
-    free(path);
-    return result;
+    smallfile_remove_temporary(name);
+    free(name);
+    return exists;
 }
 
-/* ---- files that cannot be written ---------------------------------------- */
-
-static char *worn_note(const char *path, enum datadir_file file)
+/* After the work that it asks for. */
+static enum datadir_status remove_note(struct datadir *d,
+                                       enum datadir_note note)
 {
-    static const char *const names[] = {
-        [DATADIR_LOG] = "raft.db.worn", [DATADIR_STATE] = "state.db.worn"};
-
-    return mem_printf("%s/%s", path, names[file]);
-}
-
-int datadir_note_damage(const char *path, enum datadir_file file)
-{
-    char *note = worn_note(path, file);
-    int error = smallfile_write(note, WORN_KIND, NULL, 0);
-
-    free(note);
-    return error;
-}
-
-static void look_for_wear(struct datadir *d)
-{
-    for (enum datadir_file file = DATADIR_LOG; file <= DATADIR_STATE; file++) {
-        char *note = worn_note(d->path, file);
-
-        smallfile_remove_temporary(note);
-        /* One that is damaged asks for the same. */
-        d->is_worn[file] =
-            smallfile_read(note, WORN_KIND, NULL, 0) != SMALLFILE_NONE;
-        free(note);
-    }
-}
-
-/* The file is a new one. */
-static enum datadir_status forget_wear(struct datadir *d,
-                                       enum datadir_file file)
-{
-    enum datadir_status status = DATADIR_OK;
-    char *note = worn_note(d->path, file);
-    int error = d->is_worn[file] ? smallfile_remove(note) : 0;
+    char *name = note_path(d->path, note);
+    int error = has_note(d, note) ? files_remove(name) : 0;
 
     if (error != 0) {
-        status = fail(d, "cannot remove %s: %s", note, strerror(error));
+        (void)fail(d, "cannot remove %s: %s", name, strerror(error));
     }
-    d->is_worn[file] = false;
-    free(note);
-    return status;
+    free(name);
+    return error == 0 ? DATADIR_OK : DATADIR_FAILED;
+}
+
+/* ---- metadata ------------------------------------------------------------ */
+
+static bool has_metadata(const struct datadir *d)
+{
+    return d->metadata.member_id != 0;
+}
+
+/* A damaged file counts as missing, because it is only a copy. One that cannot
+ * be read may have a vote that raft.db lacks. */
+static enum datadir_status read_metadata(struct datadir *d)
+{
+    switch (metadata_read(d->path, &d->metadata)) {
+    case SMALLFILE_OK:
+        d->cluster_id = d->metadata.cluster_id; /* unless raft.db has them */
+        d->member_id = d->metadata.member_id;
+        break;
+    case SMALLFILE_NONE:
+        break;
+    case SMALLFILE_DAMAGED:
+        log_line(LOG_WARN, "%s/" METADATA_FILE " is damaged", d->path);
+        break;
+    case SMALLFILE_FAILED:
+        return fail(d,
+                    "cannot read %s/" METADATA_FILE ": %s; without it this "
+                    "member does not know whether a vote is missing in raft.db",
+                    d->path, strerror(errno));
+    }
+    return DATADIR_OK;
+}
+
+/* After a crash between the two writes the file is behind raft.db, or it is up
+ * to date but its rename is not synced. */
+static enum datadir_status write_metadata(struct datadir *d,
+                                          const struct raft_hard_state *hs)
+{
+    const struct metadata m = {
+        .cluster_id = d->cluster_id,
+        .member_id = d->member_id,
+
+        .term = hs->term,
+        .voted_for = hs->voted_for,
+    };
+    bool is_same = has_metadata(d) && d->metadata.term == m.term &&
+                   d->metadata.voted_for == m.voted_for;
+    int error = is_same ? files_sync_directory(d->raft_path)
+                        : metadata_write(d->path, &m);
+
+    if (error != 0) {
+        return fail(d, "cannot write %s/" METADATA_FILE ": %s", d->path,
+                    strerror(error));
+    }
+    d->metadata = m;
+    return DATADIR_OK;
+}
+
+/* d->error says what is wrong with raft.db. */
+static enum datadir_status refuse_unknown_term(struct datadir *d)
+{
+    char why[DATADIR_ERROR_BYTES];
+
+    memcpy(why, d->error, sizeof(why));
+    d->is_beyond_repair = true;
+    return fail(d,
+                "%.250s; the file '" METADATA_FILE "' is missing or damaged "
+                "too, so this member does not know its votes. Move the data "
+                "directory away and start with an empty one: the cluster "
+                "replaces the member. If there is no other member, use "
+                "--restore-from with a backup or with its state.db",
+                why);
 }
 
 /* ---- the log's file ------------------------------------------------------ */
-
-/*
- * raft.db has no ids: take them from state.db, or else from the ballot. The
- * flags of a member that joined give other ids, so a file that cannot be read
- * stops the start.
- */
-static enum datadir_status find_ids(struct datadir *d)
-{
-    enum statedb_status st =
-        files_exist(d->state_path)
-            ? statedb_read_ids(d->state_path, d->vfs, &d->cluster_id,
-                               &d->member_id)
-            : STATEDB_CORRUPT;
-    int error;
-
-    if (st == STATEDB_OK) {
-        return DATADIR_OK;
-    }
-    if (st != STATEDB_CORRUPT) { /* open_statedb() reports damage */
-        return fail(d,
-                    "cannot read %s, which contains the ids of the cluster "
-                    "and the member",
-                    d->state_path);
-    }
-    error = ballot_read_ids(d->path, &d->cluster_id, &d->member_id);
-    return error == 0
-               ? DATADIR_OK
-               : fail(d, "cannot read %s/ballot: %s", d->path, strerror(error));
-}
 
 /* DAMAGED: opened is not STORE_OK, and error says why. */
 static enum datadir_status open_store(struct datadir *d)
@@ -297,21 +292,20 @@ static enum datadir_status open_store(struct datadir *d)
         .wal_pages = d->config.wal_pages,
         .observer = d->config.observer,
     };
-    enum datadir_status status;
 
     d->opened = store_open(&so, &d->store, d->error, sizeof(d->error));
     if (d->opened == STORE_CORRUPT) {
-        status = store_salvage_ids(d->raft_path, d->vfs, &d->cluster_id,
-                                   &d->member_id)
-                     ? DATADIR_OK
-                     : find_ids(d);
-        return status == DATADIR_OK ? DATADIR_DAMAGED : status;
+        return has_metadata(d) ? DATADIR_DAMAGED : refuse_unknown_term(d);
     }
     if (d->opened != STORE_OK) {
         return DATADIR_FAILED;
     }
     d->cluster_id = store_cluster_id(d->store);
     d->member_id = store_member_id(d->store);
+    if (d->metadata.cluster_id != d->cluster_id ||
+        d->metadata.member_id != d->member_id) {
+        d->metadata = (struct metadata){0}; /* of another member */
+    }
     return store_is_removed(d->store) ? DATADIR_REMOVED : DATADIR_OK;
 }
 
@@ -319,26 +313,6 @@ static void close_store(struct datadir *d)
 {
     store_close(d->store);
     d->store = NULL;
-}
-
-static enum datadir_status load_vow(struct datadir *d)
-{
-    switch (vow_load(&d->vow, d->path)) {
-    case SMALLFILE_DAMAGED:
-        return fail(
-            d,
-            "%s is damaged: without it this member does not know which votes "
-            "it may give; replace the member with 'pawlctl member replace' and "
-            "start the new one with an empty data directory",
-            d->vow.path);
-    case SMALLFILE_FAILED:
-        return fail(d,
-                    "cannot read %s: %s; without it this member does not know "
-                    "which votes it may give",
-                    d->vow.path, strerror(errno));
-    default:
-        return DATADIR_OK;
-    }
 }
 
 enum datadir_status datadir_open(struct datadir *d,
@@ -352,14 +326,12 @@ enum datadir_status datadir_open(struct datadir *d,
     d->config = *config;
     d->cluster_id = config->cluster_id;
     d->member_id = config->member_id;
-    status = load_vow(d);
-    if (status != DATADIR_OK) {
-        return status;
-    }
-    look_for_wear(d);
-    status = forget_diverged_state(d);
-    if (status == DATADIR_OK && !d->has_log) {
-        status = find_ids(d);
+    status = read_metadata(d);
+    if (status == DATADIR_OK && !d->has_log && !has_metadata(d)) {
+        (void)fail(d,
+                   "%s is missing or empty: this member has lost its Raft log",
+                   d->raft_path);
+        return refuse_unknown_term(d);
     }
     if (status == DATADIR_OK) {
         status = open_store(d);
@@ -402,19 +374,15 @@ static enum statedb_status try_statedb(struct datadir *d)
     return st;
 }
 
-/*
- * It was read in full, and is what was written; so is a new file of the same
- * rows, or the checksums tell.
- */
-static enum statedb_status write_statedb_anew(struct datadir *d)
+/* All rows were read and are intact. The new file is checked as any other. */
+static enum statedb_status rewrite_statedb(struct datadir *d)
 {
-    char *fresh = repair_new_file(d->state_path);
+    char *fresh = replace_begin(d->state_path);
     enum statedb_status st = statedb_rewrite(d->statedb, fresh);
 
     free(fresh);
     if (st != STATEDB_OK) {
-        (void)snprintf(d->error, sizeof(d->error), "%s",
-                       statedb_error(d->statedb));
+        (void)fail(d, "%s", statedb_error(d->statedb));
     }
     close_statedb(d);
     if (st != STATEDB_OK) {
@@ -422,63 +390,186 @@ static enum statedb_status write_statedb_anew(struct datadir *d)
     }
     log_line(LOG_WARN, "state.db can be read but not written: its rows are "
                        "copied to a new file");
-    if (!repair_replace(d->state_path, d->error, sizeof(d->error))) {
-        return STATEDB_IO;
-    }
-    return try_statedb(d);
+    return replace_commit(d->state_path, d->error, sizeof(d->error))
+               ? try_statedb(d)
+               : STATEDB_IO;
 }
 
-/*
- * A damaged state is never served from, not even in part: it is set aside, and
- * an empty one refilled from the log, by a copy of another's, or by the leader;
- * see load_log().
- */
+static enum datadir_status set_aside_diverged_state(struct datadir *d)
+{
+    if (has_note(d, DATADIR_DIVERGED) && files_exist(d->state_path)) {
+        log_line(LOG_WARN, "state.db differs from that of a majority of the "
+                           "members: it is set aside");
+        if (!replace_set_aside(d->state_path, d->error, sizeof(d->error))) {
+            return DATADIR_FAILED;
+        }
+    }
+    return remove_note(d, DATADIR_DIVERGED);
+}
+
+/* A damaged state is never served from, not even in part. The member starts
+ * with an empty one, and applies its log again or requests a snapshot. */
 static enum datadir_status open_statedb(struct datadir *d)
 {
-    enum statedb_status st = try_statedb(d);
+    enum statedb_status st;
 
-    if (st == STATEDB_OK && d->is_worn[DATADIR_STATE]) {
-        st = write_statedb_anew(d);
+    if (set_aside_diverged_state(d) != DATADIR_OK) {
+        return DATADIR_FAILED;
+    }
+    st = try_statedb(d);
+    if (st == STATEDB_OK && has_note(d, DATADIR_REWRITE_STATE)) {
+        st = rewrite_statedb(d);
     }
     if (st == STATEDB_CORRUPT) {
         log_line(LOG_WARN, "%s; it is set aside and rebuilt", d->error);
-        if (!repair_set_aside(d->state_path, d->error, sizeof(d->error))) {
+        if (!replace_set_aside(d->state_path, d->error, sizeof(d->error))) {
             return DATADIR_FAILED;
         }
         st = try_statedb(d);
     }
-    return st == STATEDB_OK ? forget_wear(d, DATADIR_STATE) : DATADIR_FAILED;
+    return st == STATEDB_OK ? remove_note(d, DATADIR_REWRITE_STATE)
+                            : DATADIR_FAILED;
+}
+
+static raft_index last_index(const struct store_content *log)
+{
+    return log->first_prev_index + log->n_entries;
 }
 
 static bool log_holds(const struct store_content *log, raft_index index,
                       raft_term term)
 {
     return index <= log->first_prev_index ||
-           (index <= log->first_prev_index + log->n_entries &&
+           (index <= last_index(log) &&
             log->entries[index - log->first_prev_index - 1].term == term);
 }
 
-/* Whether state.db is a snapshot that the log does not know of. */
-static enum datadir_status find_installed(struct datadir *d)
+/* Describe the state as a snapshot. The caller releases s->configuration. */
+static enum datadir_status describe_state(struct datadir *d,
+                                          struct raft_snapshot *s)
 {
     const struct buffer *configuration = &d->log_start.configuration;
 
-    raft_configuration_release(&d->installed.configuration);
-    d->is_installed = false;
-    d->installed = (struct raft_snapshot){.index = d->log_start.installed_index,
-                                          .term = applier_term(d->applier)};
-    if (d->installed.index != applier_index(d->applier) ||
-        log_holds(&d->log, d->installed.index, d->installed.term)) {
-        return DATADIR_OK;
-    }
-    if (!raft_configuration_decode(&d->installed.configuration,
-                                   configuration->data, configuration->size)) {
+    *s = (struct raft_snapshot){.index = applier_index(d->applier),
+                                .term = applier_term(d->applier),
+                                .checksum = applier_checksum(d->applier)};
+    if (!raft_configuration_decode(&s->configuration, configuration->data,
+                                   configuration->size)) {
         return fail(d, "state.db contains no valid configuration of the "
                        "members: move the data directory away and replace this "
                        "member with 'pawlctl member replace'");
     }
-    d->is_installed = true;
     return DATADIR_OK;
+}
+
+static bool holds_applied(const struct datadir *d,
+                          const struct store_content *log)
+{
+    return log_holds(log, applier_index(d->applier), applier_term(d->applier));
+}
+
+/* Nothing was applied since state.db was installed as a snapshot. */
+static bool state_is_snapshot(const struct datadir *d)
+{
+    return applier_index(d->applier) == d->log_start.installed_index;
+}
+
+/* Is state.db a snapshot that the log does not start after yet? */
+static enum datadir_status find_installed(struct datadir *d)
+{
+    raft_configuration_release(&d->installed.configuration);
+    d->is_installed = state_is_snapshot(d) && !holds_applied(d, &d->log);
+    return d->is_installed ? describe_state(d, &d->installed) : DATADIR_OK;
+}
+
+/* ---- the members that can help ------------------------------------------- */
+
+static void add_others(struct datadir *d, const struct member *list, size_t n,
+                       raft_id self)
+{
+    for (size_t i = 0; i < n; i++) {
+        const struct member *older = members_find(&d->others, list[i].id);
+        struct member m = list[i];
+
+        if (older != NULL && member_key(&m).size == 0) {
+            member_set_key(&m, member_key(older));
+        }
+        if (m.id != self && m.id != d->member_id && m.n_peer_urls > 0) {
+            members_put(&d->others, &m);
+        }
+    }
+}
+
+static void add_configuration(struct datadir *d,
+                              const struct raft_configuration *c)
+{
+    struct members members = {0};
+    struct arena arena;
+
+    arena_init(&arena);
+    members_update(&members, c, members_decode(c, &arena));
+    add_others(d, members.list, members.n, d->member_id);
+    members_release(&members);
+    arena_release(&arena);
+}
+
+/* Those of the state, and those of newer configurations in log, which may be
+ * damaged. Without a state, those of the flags too. */
+static void find_others(struct datadir *d, const struct store_content *log)
+{
+    raft_index applied = applier_index(d->applier);
+    uint64_t before = log->first_prev_checksum;
+    size_t n;
+    const struct member *list = applier_members(d->applier, &n);
+
+    members_release(&d->others);
+    if (n == 0) {
+        add_others(d, d->config.founders, d->config.n_founders,
+                   d->config.member_id);
+    }
+    add_others(d, list, n, d->member_id);
+    if (log->first_prev_index > applied) {
+        add_configuration(d, &log->configuration);
+    }
+    for (size_t i = 0; i < log->n_entries; i++) {
+        const struct raft_entry *e = &log->entries[i];
+        struct raft_configuration c;
+
+        if (e->type == RAFT_ENTRY_CONFIG && e->index > applied &&
+            raft_entry_checksum(before, e) == e->checksum &&
+            raft_configuration_decode(&c, e->data, e->size)) {
+            add_configuration(d, &c);
+            raft_configuration_release(&c);
+        }
+        before = e->checksum;
+    }
+}
+
+/* d->error says what is missing in log or state. */
+static enum datadir_status require_others(struct datadir *d,
+                                          const struct store_content *log)
+{
+    raft_index applied = applier_index(d->applier);
+    char why[DATADIR_ERROR_BYTES];
+
+    find_others(d, log);
+    if (d->others.n > 0 && !d->config.force) {
+        return DATADIR_OK;
+    }
+    memcpy(why, d->error, sizeof(why));
+    d->is_beyond_repair = true;
+    if (applied == 0 || applied < log->first_prev_index) {
+        return fail(d,
+                    "%.300s; there is no other member to repair it from: "
+                    "restore a backup with --restore-from into another "
+                    "--data-dir",
+                    why);
+    }
+    return fail(d,
+                "%.300s; there is no other member to repair it from: restore "
+                "with --restore-from into another --data-dir, either a backup "
+                "or %s, which is intact but may lack the last writes",
+                why, d->state_path);
 }
 
 /* ---- the log ------------------------------------------------------------- */
@@ -494,25 +585,55 @@ static enum datadir_status load_entries(struct datadir *d)
     if (st != STORE_CORRUPT) {
         return DATADIR_FAILED; /* a read that fails is no damage */
     }
-    d->is_settled = true;
+    d->is_log_current = true;
     return DATADIR_DAMAGED;
 }
 
-/* All of it is sound, and nothing can be added. */
-static enum datadir_status wear_out(struct datadir *d)
+/* All entries are intact, but none can be added. */
+static enum datadir_status need_rewrite(struct datadir *d)
 {
     (void)fail(d, "%s can be read but not written: it has damaged pages",
                d->raft_path);
-    d->is_settled = d->is_worn[DATADIR_LOG] = true;
+    d->is_log_current = true;
     return DATADIR_DAMAGED;
+}
+
+/* Do the files beside raft.db show that it lacks writes? */
+static bool is_outdated(struct datadir *d, const struct store_content *log)
+{
+    raft_index applied = applier_index(d->applier);
+
+    if (!d->config.force && metadata_is_newer(&d->metadata, &log->hard_state)) {
+        (void)fail(d,
+                   "the term in raft.db is %" PRIu64 ", but %s/" METADATA_FILE
+                   " has term %" PRIu64
+                   ", or another vote in the same term: raft.db is an old "
+                   "copy, or a write to it was lost",
+                   log->hard_state.term, d->path, d->metadata.term);
+        return true;
+    }
+    /* An entry is synced in the log before it is applied. Only a snapshot may
+     * be ahead of the log: see raft_start.snapshot. */
+    if (applied > last_index(log) && !state_is_snapshot(d)) {
+        (void)fail(d,
+                   "state.db is at entry %" PRIu64
+                   ", but raft.db has only entries %" PRIu64 " to %" PRIu64
+                   ": one of the two files is an old copy",
+                   applied, log->first_prev_index + 1, last_index(log));
+        return true;
+    }
+    return false;
 }
 
 static enum datadir_status read_log(struct datadir *d)
 {
     enum datadir_status status;
 
-    if (store_is_new(d->store) &&
-        (applier_index(d->applier) > 0 || !store_joined(d->store))) {
+    d->is_log_current = false;
+    if (d->opened != STORE_OK) {
+        return DATADIR_DAMAGED;
+    }
+    if (store_is_new(d->store) && applier_index(d->applier) > 0) {
         (void)fail(d,
                    "%s contains data, but raft.db is empty: this member has "
                    "lost its Raft log",
@@ -520,124 +641,62 @@ static enum datadir_status read_log(struct datadir *d)
         return DATADIR_DAMAGED;
     }
     status = load_entries(d);
-    return status == DATADIR_OK && d->is_worn[DATADIR_LOG] ? wear_out(d)
-                                                           : status;
+    if (status != DATADIR_OK) {
+        return status;
+    }
+    if (is_outdated(d, &d->log)) {
+        return DATADIR_DAMAGED;
+    }
+    return has_note(d, DATADIR_REWRITE_LOG) ? need_rewrite(d) : DATADIR_OK;
 }
 
-/* Is it of the same time as what lies beside it? */
-static enum datadir_status judge_log(struct datadir *d)
+/* Without the compacted entries, the state comes from another member. */
+static enum datadir_status check_state_reaches_log(struct datadir *d)
 {
     raft_index applied = applier_index(d->applier);
-    raft_index last = d->log.first_prev_index + d->log.n_entries;
+    enum datadir_status status;
 
-    if (!d->config.force && ballot_is_newer(&d->ballot, &d->log.hard_state)) {
-        (void)fail(d,
-                   "the term in raft.db is %" PRIu64
-                   ", but %s has term %" PRIu64
-                   ", or another vote in the same term: raft.db is an old "
-                   "copy, or a write to it was lost",
-                   d->log.hard_state.term, d->ballot.path, d->ballot.term);
-        return DATADIR_DAMAGED;
+    if (applied >= d->log.first_prev_index) {
+        return DATADIR_OK;
     }
-    /*
-     * state.db holds what was committed, and that the log had synced before it
-     * was. The one case in which state.db is ahead: it is a snapshot, nothing
-     * was applied since, and the process ended before the log began anew
-     * behind it. Then that happens now; see datadir_start().
-     */
-    if (applied > last && applied != d->log_start.installed_index) {
-        (void)fail(d,
-                   "state.db is at entry %" PRIu64
-                   ", but raft.db has only entries %" PRIu64 " to %" PRIu64
-                   ": one of the two files is an old copy",
-                   applied, d->log.first_prev_index + 1, last);
-        return DATADIR_DAMAGED;
+    (void)fail(d,
+               "state.db is missing or too old: it is at entry %" PRIu64
+               ", and raft.db starts with entry %" PRIu64,
+               applied, d->log.first_prev_index + 1);
+    status = require_others(d, &d->log);
+    if (status == DATADIR_OK) {
+        log_line(LOG_WARN, "%s; requesting a snapshot from another member",
+                 d->error);
     }
-    if (applied < d->log.first_prev_index) {
-        (void)fail(d,
-                   "state.db is missing or too old: it is at entry %" PRIu64
-                   ", and raft.db starts with entry %" PRIu64,
-                   applied, d->log.first_prev_index + 1);
-        d->is_settled = d->is_log_sound = true;
-        return DATADIR_DAMAGED;
-    }
-    return DATADIR_OK;
-}
-
-/*
- * A start between the two writes finds the ballot behind, and it may be damaged
- * or lost. What the log knows is relied on from now on.
- */
-static enum datadir_status renew_ballot(struct datadir *d)
-{
-    int error = ballot_save(&d->ballot, &d->log.hard_state);
-
-    return error == 0 ? DATADIR_OK
-                      : fail(d, "cannot write %s: %s", d->ballot.path,
-                             strerror(error));
-}
-
-/*
- * What is left of the log may be more than the others have: then the vow is
- * kept already. If that were looked at only with the next write, this member
- * would wait for others to lead, who wait for its longer log to do so.
- */
-static void judge_vow(struct datadir *d)
-{
-    const struct store_content *log = &d->log;
-    raft_index last = log->first_prev_index + log->n_entries;
-    raft_term term = log->n_entries > 0 ? log->entries[log->n_entries - 1].term
-                                        : log->first_prev_term;
-
-    if (vow_log_ends(&d->vow, term, last)) {
-        (void)vow_remove_file(&d->vow); /* else the next start does */
-    }
+    return status;
 }
 
 static enum datadir_status load_log(struct datadir *d)
 {
-    enum datadir_status status = DATADIR_DAMAGED;
+    enum datadir_status status = read_log(d);
 
-    d->is_settled = d->is_log_sound = false;
-    if (d->opened == STORE_OK) {
-        status = read_log(d);
-    }
     if (status == DATADIR_OK) {
-        status = judge_log(d);
+        status = check_state_reaches_log(d);
     }
     if (status == DATADIR_OK && !d->config.force) {
-        status = renew_ballot(d);
+        status = write_metadata(d, &d->log.hard_state);
     }
-    if (status != DATADIR_OK) {
-        store_content_release(&d->log);
+    if (status == DATADIR_OK) {
+        return find_installed(d);
     }
-    if (status == DATADIR_DAMAGED && d->n_repairs == REPAIRS_MAX) {
-        return DATADIR_FAILED;
-    }
-    if (status != DATADIR_OK) {
-        return status;
-    }
-    judge_vow(d);
-    return find_installed(d);
+    store_content_release(&d->log);
+    return d->n_repairs < REPAIRS_MAX ? status : DATADIR_FAILED;
 }
 
 enum datadir_status datadir_load(struct datadir *d)
 {
     char why[DATADIR_ERROR_BYTES];
     enum datadir_status status;
-    int error;
 
     memcpy(why, d->error, sizeof(why)); /* of raft.db, if it is damaged */
     status = open_statedb(d);
     if (status != DATADIR_OK) {
         return status;
-    }
-    error = ballot_load(&d->ballot, d->path, d->cluster_id, d->member_id);
-    if (error != 0) {
-        return fail(d,
-                    "cannot read %s: %s; without it this member does not know "
-                    "whether a vote is missing in raft.db",
-                    d->ballot.path, strerror(error));
     }
     memcpy(d->error, why, sizeof(why));
     return load_log(d);
@@ -645,207 +704,142 @@ enum datadir_status datadir_load(struct datadir *d)
 
 /* ---- repair -------------------------------------------------------------- */
 
-static void gather_what_is_known(struct datadir *d)
+/* Of a file that stands for this member's raft.db. */
+static struct store_options log_options(const struct datadir *d,
+                                        const char *path)
 {
-    size_t n_known;
-    const struct member *known = applier_members(d->applier, &n_known);
+    return (struct store_options){
+        .path = path,
+        .vfs = d->vfs,
+        .cluster_id = d->cluster_id,
+        .member_id = d->member_id,
 
-    d->repair = (struct repair_config){
-        .self = d->member_id,
-        .self_in_members = n_known > 0 ? d->member_id : d->config.member_id,
-        .members = n_known > 0 ? known : d->config.founders,
-        .n_members = n_known > 0 ? n_known : d->config.n_founders,
-        .applied = applier_index(d->applier),
-        .applied_term = applier_term(d->applier),
-        .configuration = {d->log_start.configuration.data,
-                          d->log_start.configuration.size},
-        .term = d->ballot.term,
-        .vow_term = d->vow.held ? d->vow.term : 0,
-        .vow_index = d->vow.held ? d->vow.index : 0,
-        .is_log_sound = d->is_log_sound,
-        .is_log_worn = d->is_worn[DATADIR_LOG],
     };
 }
 
-/* What is left to an operator. */
-static void tell_that_we_are_alone(struct datadir *d)
+enum datadir_status datadir_repair_begin(struct datadir *d)
 {
-    char why[DATADIR_ERROR_BYTES];
+    struct store_salvage *s = &d->salvage;
 
-    memcpy(why, d->error, sizeof(why));
-    d->is_alone = true;
-    if (d->is_log_sound || applier_index(d->applier) == 0) {
-        (void)fail(d,
-                   "%.300s; there is no other member to repair it from: "
-                   "restore a backup with --restore-from into another "
-                   "--data-dir",
-                   why);
-        return;
-    }
-    (void)fail(d,
-               "%.300s; there is no other member to repair it from: restore "
-               "with --restore-from into another --data-dir, either a backup "
-               "or %s, which is intact but may lack the last writes",
-               why, d->state_path);
-}
-
-struct repair_plan *datadir_repair_begin(struct datadir *d)
-{
-    char error[DATADIR_ERROR_BYTES];
-    struct store_salvage salvage;
-    struct repair_plan *plan;
-    /* What stands for a lost log does not know how this member came to be. */
-    bool was_given_id = d->store != NULL && store_is_new(d->store) &&
-                        d->member_id != d->config.member_id;
+    struct store_options options;
 
     close_store(d);
     d->n_repairs++;
-    gather_what_is_known(d);
-    if (!store_salvage_read(d->raft_path, d->vfs, d->is_settled, d->cluster_id,
-                            d->member_id, &salvage, error, sizeof(error))) {
-        (void)fail(d, "%s", error);
-        return NULL;
+    options = log_options(d, d->raft_path);
+    if (!store_salvage_read(&options, d->is_log_current, s, d->error,
+                            sizeof(d->error))) {
+        return DATADIR_FAILED;
     }
-    salvage.has_identity &= !was_given_id;
-    plan = repair_plan_new(&d->repair, &salvage);
-    if (repair_plan_step(plan) == REPAIR_ASK &&
-        (d->config.force || repair_plan_n_others(plan) == 0)) {
-        tell_that_we_are_alone(d);
-        repair_plan_free(plan);
-        return NULL;
+    if (s->has_end && is_outdated(d, &s->log)) {
+        store_salvage_give_up(s);
+    }
+    if ((s->wanted != 0 || !s->has_end) &&
+        require_others(d, &s->log) != DATADIR_OK) {
+        return DATADIR_FAILED;
+    }
+    if (!s->has_end && !has_metadata(d)) {
+        return refuse_unknown_term(d);
     }
     log_line(LOG_WARN, "%s; repairing it before this member takes part",
              d->error);
-    return plan;
+    return DATADIR_OK;
 }
 
-/* The log is empty now: the state too begins anew. */
-static enum datadir_status drop_state(struct datadir *d)
+static raft_term higher_of(raft_term a, raft_term b)
 {
-    size_t n;
-    const struct member *known = applier_members(d->applier, &n);
-    enum datadir_status status = DATADIR_OK;
-
-    for (size_t i = 0; i < n; i++) {
-        members_put(&d->known, &known[i]);
-    }
-    if (applier_index(d->applier) > 0) {
-        close_statedb(d);
-        status = repair_set_aside(d->state_path, d->error, sizeof(d->error))
-                     ? open_statedb(d)
-                     : DATADIR_FAILED;
-    }
-    buffer_release(&d->log_start.configuration);
-    d->log_start = (struct statedb_log_start){0};
-    return status;
-}
-
-static void tell(const struct repair_outcome *o)
-{
-    const struct store_content *c = &o->content;
-
-    if (o->is_exact && o->asked_first == 0) {
-        log_line(LOG_INFO, "raft.db is repaired: all of its entries were "
-                           "intact and are in a new file now");
-        return;
-    }
-    if (o->is_exact) {
-        log_line(
-            LOG_INFO,
-            "raft.db is repaired: entries %" PRIu64 " to %" PRIu64
-            " were fetched from other members, and their checksums are right",
-            o->asked_first, o->asked_last);
-        return;
-    }
-    log_line(LOG_WARN,
-             "raft.db is replaced by a log with entries up to %" PRIu64
-             " in term %" PRIu64 "; this member does not vote for a candidate "
-             "whose log ends before entry %" PRIu64 " of term %" PRIu64,
-             c->first_prev_index + c->n_entries, c->hard_state.term,
-             o->vow_index, o->vow_term);
-}
-
-/* What is written to keep promises comes first. */
-static enum datadir_status take_vow(struct datadir *d,
-                                    const struct repair_outcome *o)
-{
-    int error = vow_take(&d->vow, o->vow_term, o->vow_index);
-
-    return error == 0
-               ? DATADIR_OK
-               : fail(d, "cannot write %s: %s", d->vow.path, strerror(error));
+    return a > b ? a : b;
 }
 
 /*
- * A state that does not reach back to a log's begin goes before that log: cut
- * off in between, the next start sees the same again.
+ * The log has lost its end: the member continues in the next term, and abstains
+ * (raft.h). If the rest does not reach the state, the log starts after that.
  */
-static enum datadir_status
-replace(struct datadir *d, const struct repair_outcome *o, bool state_first)
+static enum datadir_status begin_next_term(struct datadir *d,
+                                           struct store_content *log)
 {
-    enum datadir_status status = DATADIR_OK;
+    raft_term term = higher_of(d->metadata.term, log->hard_state.term);
+    struct raft_snapshot state;
 
-    if (o->is_state_gone && state_first) {
-        status = drop_state(d);
+    if (!holds_applied(d, log)) {
+        if (describe_state(d, &state) != DATADIR_OK) {
+            return DATADIR_FAILED;
+        }
+        store_content_release(log);
+        log->first_prev_index = state.index;
+        log->first_prev_term = state.term;
+        log->first_prev_checksum = state.checksum;
+        log->configuration = state.configuration;
     }
-    if (status == DATADIR_OK &&
-        !repair_write(d->raft_path, d->vfs, d->cluster_id, d->member_id, o,
-                      d->error, sizeof(d->error))) {
-        status = DATADIR_FAILED;
-    }
-    if (status == DATADIR_OK && o->is_state_gone && !state_first) {
-        status = drop_state(d);
-    }
-    return status;
+    /* An entry or a snapshot may be stored before its term is. */
+    term = higher_of(term, log->n_entries > 0
+                               ? log->entries[log->n_entries - 1].term
+                               : log->first_prev_term);
+    log->abstain_term = term + 1;
+    log->hard_state = (struct raft_hard_state){
+        .term = term + 1,
+        /* The founding entry is committed from the beginning. */
+        .commit = log->first_prev_index > 0 ? log->first_prev_index
+                                            : log->n_entries > 0,
+    };
+    ASSERT(holds_applied(d, log));
+    return DATADIR_OK;
 }
 
-/* The copy that came takes the place of what was begun in state.db. */
-static enum datadir_status install_state(struct datadir *d)
+/* The new file has the abstain term: it cannot get lost apart from the log. */
+static enum datadir_status replace_log(struct datadir *d,
+                                       const struct store_content *log)
 {
-    char *copy = statereceiver_path(d->path);
-    enum datadir_status status = DATADIR_OK;
+    char *path = replace_begin(d->raft_path);
+    struct store_options options = log_options(d, path);
+    struct store *store;
+    bool ok;
 
-    if (statedb_install(d->statedb, copy) != STATEDB_OK) {
-        status = fail(d, "%s", statedb_error(d->statedb));
+    options.create = true;
+    options.wal_pages = 1; /* as small as possible: it is used once */
+    ok = store_open(&options, &store, d->error, sizeof(d->error)) == STORE_OK;
+    if (ok && (store_fill(store, log) != STORE_OK ||
+               store_checkpoint(store, true) != STORE_OK)) {
+        (void)fail(d, "%s", store_error(store));
+        ok = false;
     }
-    snapshot_receive_drop(copy); /* what lies beside it */
-    free(copy);
-    close_statedb(d);
-    return status == DATADIR_OK ? open_statedb(d) : status;
+    store_close(store);
+    free(path);
+    return ok && replace_commit(d->raft_path, d->error, sizeof(d->error))
+               ? remove_note(d, DATADIR_REWRITE_LOG)
+               : DATADIR_FAILED;
 }
 
-static enum datadir_status install_log(struct datadir *d,
-                                       const struct repair_plan *plan)
+static void log_repair(const struct store_salvage *s)
 {
-    const struct repair_outcome *o = repair_plan_outcome(plan);
-    enum datadir_status status = o->is_exact ? DATADIR_OK : take_vow(d, o);
-
-    if (status == DATADIR_OK) {
-        status = replace(d, o, repair_plan_salvage(plan)->prev_index > 0);
+    if (s->has_end) {
+        log_line(LOG_INFO,
+                 "raft.db is repaired: all entries up to %" PRIu64
+                 " have the right checksums, and are in a new file",
+                 last_index(&s->log));
+        return;
     }
-    if (status == DATADIR_OK) {
-        status = forget_wear(d, DATADIR_LOG);
-    }
-    if (status == DATADIR_OK) {
-        tell(o);
-    }
-    return status;
+    log_line(LOG_WARN,
+             "raft.db has lost its end, and is replaced by a log up to entry "
+             "%" PRIu64 "; this member does not vote until an entry of term "
+             "%" PRIu64 " or later is committed in it",
+             last_index(&s->log), s->log.abstain_term);
 }
 
-enum datadir_status datadir_repair_end(struct datadir *d,
-                                       const struct repair_plan *plan)
+enum datadir_status datadir_repair_end(struct datadir *d)
 {
-    enum datadir_status status;
+    struct store_salvage *s = &d->salvage;
+    enum datadir_status status =
+        s->has_end ? DATADIR_OK : begin_next_term(d, &s->log);
 
-    if (repair_plan_outcome(plan)->is_state_there) {
-        d->n_repairs--; /* that was none of the log */
-        status = install_state(d);
-    } else {
-        status = install_log(d, plan);
+    ASSERT(s->wanted == 0);
+    if (status == DATADIR_OK) {
+        status = replace_log(d, &s->log);
     }
     if (status == DATADIR_OK) {
+        log_repair(s);
         status = open_store(d);
     }
+    store_content_release(&s->log);
     return status == DATADIR_OK || status == DATADIR_DAMAGED ? load_log(d)
                                                              : status;
 }
@@ -860,12 +854,13 @@ struct raft_start datadir_start(const struct datadir *d)
         .hard_state = log->hard_state,
         .first_prev_index = log->first_prev_index,
         .first_prev_term = log->first_prev_term,
+        .first_prev_checksum = log->first_prev_checksum,
         .configuration = log->first_prev_index > 0 ? &log->configuration : NULL,
         .entries = log->entries,
         .n_entries = log->n_entries,
         .last_applied = applier_index(d->applier),
         .snapshot = d->is_installed ? &d->installed : NULL,
-        .no_campaign = d->vow.held,
+        .abstain_term = log->abstain_term,
     };
 }
 
@@ -879,18 +874,13 @@ void datadir_loaded(struct datadir *d)
 
 char *datadir_forget_votes(const char *path)
 {
-    static const char *const names[] = {"ballot", "vow"};
-    char *error = NULL;
+    char *name = mem_printf("%s/" METADATA_FILE, path);
+    int failed = files_remove(name);
+    char *error =
+        failed != 0 ? mem_printf("cannot remove %s: %s", name, strerror(failed))
+                    : NULL;
 
-    for (size_t i = 0; error == NULL && i < ARRAY_LENGTH(names); i++) {
-        char *name = mem_printf("%s/%s", path, names[i]);
-        int failed = files_remove(name);
-
-        if (failed != 0) {
-            error = mem_printf("cannot remove %s: %s", name, strerror(failed));
-        }
-        free(name);
-    }
+    free(name);
     return error;
 }
 
@@ -899,9 +889,8 @@ void datadir_release(struct datadir *d)
     datadir_loaded(d);
     close_statedb(d);
     close_store(d);
-    vow_release(&d->vow);
-    ballot_release(&d->ballot);
-    members_release(&d->known);
+    store_content_release(&d->salvage.log);
+    members_release(&d->others);
     free(d->path);
     free(d->raft_path);
     free(d->state_path);

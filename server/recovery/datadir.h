@@ -1,16 +1,17 @@
 /*
  * datadir.h - what a member finds in its data directory, and what it makes of
  * that before it takes part: raft.db and state.db, and the small files beside
- * them (vow, ballot, diverged, raft.db.worn, state.db.worn).
+ * them (metadata, and the notes of datadir_note()).
  *
  *     datadir_look()      finishes an interrupted repair; is there a member's
  *                         data? If not, the directory must be unused
  *                         (founding.h creates the first log)
  *     datadir_open()      the log's file, and whose it is
  *     datadir_load()      all of it
- *       DATADIR_DAMAGED   nothing else happens until the log is whole:
- *           datadir_repair_begin()   a plan (repairplan.h), to be carried out
- *           datadir_repair_end()     writes what it came to, and loads again
+ *       DATADIR_DAMAGED   raft.db must be replaced:
+ *           datadir_repair_begin()   reads what is left of it into salvage;
+ *                                    repair.h fetches the wanted entries
+ *           datadir_repair_end()     writes the new file, and loads again
  *     datadir_start()     what the Raft core begins with
  *     datadir_loaded()    it has begun
  *
@@ -21,10 +22,8 @@
 #ifndef PAWL_DATADIR_H
 #define PAWL_DATADIR_H
 
-#include "raft/store/store.h"
-#include "server/log/ballot.h"
-#include "server/log/vow.h"
-#include "server/recovery/repairplan.h"
+#include "raft/store/salvage.h"
+#include "server/log/metadata.h"
 #include "server/state/members.h"
 #include "server/statedb/statedb.h"
 
@@ -65,17 +64,14 @@ struct datadir {
     bool is_installed; /* state.db is a snapshot and no more than that, and the
                           log does not know of it yet: */
     struct raft_snapshot installed;
-    struct vow vow;
-    struct ballot ballot;
-    struct members known; /* of a state.db that was set aside */
+    struct metadata metadata; /* as in its file; zero: there is none */
 
-    struct repair_config repair;
-    enum store_status opened; /* what opening raft.db said */
-    bool is_settled;          /* nothing but entries is damaged */
-    bool is_log_sound;        /* not even these: state.db is too old */
-    bool is_worn[2];          /* noted by datadir_note_damage() */
-    bool is_alone;            /* nobody is left to repair the log from */
+    enum store_status opened; /* the result of opening raft.db */
+    bool is_log_current;      /* it is damaged, but not known to be outdated */
+    struct store_salvage salvage; /* these two: during a repair */
+    struct members others;
     unsigned n_repairs;
+    bool is_beyond_repair; /* after DATADIR_FAILED: only a backup helps */
 };
 
 /*
@@ -100,28 +96,26 @@ enum datadir_status datadir_open(struct datadir *d,
                                  const struct datadir_config *config);
 enum datadir_status datadir_load(struct datadir *d);
 
-/* NULL: it failed. The plan is the caller's, and borrows from d. */
-struct repair_plan *datadir_repair_begin(struct datadir *d);
-/* The plan is over. */
-enum datadir_status datadir_repair_end(struct datadir *d,
-                                       const struct repair_plan *plan);
+/* DATADIR_OK or DATADIR_FAILED. */
+enum datadir_status datadir_repair_begin(struct datadir *d);
+/* The salvage wants no more entries. Returns as datadir_load(). */
+enum datadir_status datadir_repair_end(struct datadir *d);
 
 /* Borrowed until datadir_loaded(). */
 struct raft_start datadir_start(const struct datadir *d);
 void datadir_loaded(struct datadir *d);
 
-/*
- * Notes for the next start; 0 or an errno. Any thread.
- *
- * The state differs from that of the others: it does without it.
- */
-int datadir_note_divergence(const char *path, raft_index index);
-/* A write met damage that no read meets: it writes that file anew. */
-enum datadir_file { DATADIR_LOG, DATADIR_STATE };
-int datadir_note_damage(const char *path, enum datadir_file file);
+/* What a running member has found, and the next start could not find. */
+enum datadir_note {
+    DATADIR_REWRITE_LOG,   /* a write found a damaged page that no read uses: */
+    DATADIR_REWRITE_STATE, /* copy the content to a new file */
+    DATADIR_DIVERGED,      /* state.db differs from the others': set it aside */
+};
+/* Leave a note in the data directory at path; 0 or an errno. Any thread. */
+int datadir_note(const char *path, enum datadir_note note);
 
-/* Remove the files beside raft.db that restrict the votes of the member, which
- * is in a new cluster now. NULL, or an error, from malloc. */
+/* Remove the metadata of a member that is in a new cluster now. NULL, or an
+ * error, from malloc. */
 char *datadir_forget_votes(const char *path);
 
 /* Closes what is still there: who takes a part away sets it to NULL. */

@@ -46,6 +46,7 @@ static struct raft_start find_log(const struct datadir *d)
     if (s != NULL) {
         log.first_prev_index = s->index;
         log.first_prev_term = s->term;
+        log.first_prev_checksum = s->checksum;
         log.configuration = &s->configuration;
         log.n_entries = 0;
     }

@@ -199,7 +199,8 @@ static enum store_status fill(struct store *store,
     const struct raft_hard_state hs = {.term = before->hard_state.term + 1,
                                        .commit = last + f->n};
     struct raft_snapshot start = {.index = before->first_prev_index,
-                                  .term = before->first_prev_term};
+                                  .term = before->first_prev_term,
+                                  .checksum = before->first_prev_checksum};
     struct raft_entry entries[FOUNDING_ENTRIES_MAX];
     struct store_batch batches[] = {
         {.entries = before->entries, .n_entries = before->n_entries},
@@ -233,7 +234,7 @@ char *founding_write_log(const char *data_dir, struct store_options options,
 
     options.path = path;
     options.create = true;
-    options.joined = f->n == 0;
+
     options.wal_pages = 1; /* as small as possible: it is used once */
     error = error != NULL ? error : remove_journals(path);
     if (error == NULL &&

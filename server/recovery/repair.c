@@ -1,300 +1,319 @@
 /*
- * repair.c - asks the other members what a repair plan wants to know.
+ * repair.c - fetches damaged entries from the other members, and serves theirs.
+ *
+ * Each other member is asked again and again for the newest entry that is not
+ * verified, and for those before it. salvage.h accepts what fits its checksum.
+ * A member that is being repaired serves what it could read, so logs that are
+ * damaged in different places repair each other.
+ *
+ * An entry may be nowhere: compacted, or never committed. Then the log loses
+ * its end, and the member will not vote until the others have elected a leader
+ * without it. So it gives up only when they have one: before, that would gain
+ * nothing, and drop entries that they may need.
  */
 #include "server/recovery/repair.h"
 
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <string.h>
 
 #include "proto/base/bytes.h"
 #include "proto/base/url.h"
 #include "server/base/logger.h"
 #include "server/base/looptimer.h"
-#include "server/peers/peers.h"
-#include "server/state/members.h"
+#include "server/base/startup.h"
 
-#define PROTOCOL_VERSION 1
+#define METHOD "/pawl.peer.v1.Peer/FetchEntries"
 #define CALL_TIMEOUT_MS 5000
 #define CONNECT_TIMEOUT_MS 1000
-#define STEP_MS 200  /* between two rounds of questions */
-#define TELL_MS 3000 /* until who is missing is logged first */
-#define TELL_AGAIN_MS 10000
-/* So long somebody has to know better than who says that we were removed. */
-#define DENIED_MS 2000
+#define RETRY_MS 200
+#define FIRST_WARNING_MS 3000
+#define WARNING_MS 10000
+/* A leader that needed this member steps down after one election timeout, and
+ * its followers notice that after another. */
+#define PATIENCE_ELECTIONS 3
+/* Of one reply. The entry that exceeds the bytes is still sent. */
+#define REPLY_BYTES_MAX ((size_t)1 << 20)
+#define REPLY_ENTRIES_MAX 2000
 
-/* Another member, at the plan's place. */
-struct other {
+/* Another member. */
+struct source {
     struct repair *repair;
-    size_t place;
+    const struct member *member;
     char *address;
     struct rpc_channel *channel;
-    struct rpc_call *call; /* a question is out */
-    unsigned round;        /* in which it was asked */
-    bool knows_us;         /* as a member, as of its newest answer */
-    char why[200];         /* it did not answer the last question; "": it did */
+    struct rpc_call *call; /* NULL: no request is open */
+    bool has_helped;       /* with its last reply */
+    bool is_damaged;       /* according to its last reply */
+    char state[200];       /* for the log: why it does not help */
 };
 
 struct repair {
-    struct repair_net net;
-    struct repair_plan *plan;
-    struct other *others[REPAIR_OTHERS_MAX];
-    size_t n_others;
-    uint64_t tell_ms; /* when to log next who is missing */
-    const char *told_doubt;
+    struct rpc_loop *loop;
+    const struct raft *raft; /* these two: once the node runs */
+    struct peers *peers;
+
+    /* From repair_begin() to repair_end(). */
+    struct repair_config config;
+    struct source *sources;
+    size_t n_sources;
     struct looptimer *timer;
-    uint64_t denied_ms; /* since a member says that we were removed; 0: none */
-    enum repair_result result;
+    uint64_t progress_ms; /* of the last verified entry, or of the begin */
+    uint64_t accepted_ms; /* of the last reply of a running member, likewise */
+    uint64_t warning_due_ms;
+    bool is_removed;
 };
 
-/* ---- asking -------------------------------------------------------------- */
+/* ---- serving ------------------------------------------------------------- */
 
-/* Where the plan has it by now. */
-static void find(struct other *o)
+/* Type 0: this member does not have it. Its checksum may be known anyway. */
+static struct raft_entry own_entry(const struct repair *r, raft_index index)
 {
-    const struct repair *r = o->repair;
-    char *address = url_address(repair_plan_other(r->plan, o->place).peer_url);
-    struct rpc_channel_config config = {.address = address,
-                                        .tls = trust_tls(r->net.trust),
-                                        .connect_timeout_ms =
-                                            CONNECT_TIMEOUT_MS};
+    const struct store_content *log;
 
-    if (o->address != NULL && strcmp(o->address, address) == 0) {
-        free(address);
-        return;
+    if (r->raft != NULL) {
+        const struct raft_entry *e = raft_entry_at(r->raft, index);
+        uint64_t checksum = raft_checksum_at(r->raft, index);
+
+        return e != NULL ? *e : (struct raft_entry){.checksum = checksum};
     }
-    if (o->channel != NULL) {
-        rpc_channel_free(o->channel);
+    log = &r->config.salvage->log;
+    if (index == log->first_prev_index) {
+        return (struct raft_entry){.checksum = log->first_prev_checksum};
     }
-    free(o->address);
-    o->address = address;
-    rpc_limits_defaults(&config.limits);
-    config.limits.message_bytes_max = PEERS_MESSAGE_BYTES_MAX;
-    o->channel = rpc_channel_new(r->net.loop, &config);
+    return index - log->first_prev_index <= log->n_entries
+               ? log->entries[index - log->first_prev_index - 1]
+               : (struct raft_entry){0};
 }
 
-static void meet(struct repair *r)
+/* From index backwards. The reply ends with a checksum without its entry, since
+ * the receiver needs that to verify the entry after it. */
+static void add_entries(const struct repair *r, raft_index index,
+                        struct arena *arena, Pawl__Peer__V1__FetchReply *reply)
 {
-    while (r->n_others < repair_plan_n_others(r->plan)) {
-        struct other *o = mem_alloc(1, sizeof(*o));
+    Pawl__Peer__V1__Entry **list =
+        arena_alloc(arena, REPLY_ENTRIES_MAX * sizeof(*list));
+    size_t first = REPLY_ENTRIES_MAX, bytes = 0;
+    bool is_last = false;
 
-        o->repair = r;
-        o->place = r->n_others;
-        r->others[r->n_others++] = o;
-    }
-    for (size_t i = 0; i < r->n_others; i++) {
-        if (r->others[i]->call == NULL) {
-            find(r->others[i]);
+    for (; index > 0 && first > 0 && !is_last; index--) {
+        struct raft_entry e = own_entry(r, index);
+        Pawl__Peer__V1__Entry *out = arena_alloc(arena, sizeof(*out));
+
+        pawl__peer__v1__entry__init(out);
+        out->index = index;
+        out->checksum = e.checksum;
+        is_last = bytes > REPLY_BYTES_MAX;
+        if (!is_last) {
+            out->term = e.term;
+            out->type = (uint32_t)e.type;
+            out->data = bytes_of((struct slice){e.data, e.size});
+            bytes += e.size;
         }
+        list[--first] = out;
     }
+    reply->entries = list + first;
+    reply->n_entries = REPLY_ENTRIES_MAX - first;
 }
 
-/* ---- whom to believe ----------------------------------------------------- */
-
-static struct slice key_of(const struct repair *r, raft_id id)
-{
-    for (size_t i = 0; i < r->net.n_members; i++) {
-        if (r->net.members[i].id == id) {
-            return member_key(&r->net.members[i]);
-        }
-    }
-    return (struct slice){0};
-}
-
-/* NULL: no known configuration has this member. */
-static const char *address_of(const struct repair *r, raft_id id)
-{
-    for (size_t i = 0; i < r->n_others; i++) {
-        if (repair_plan_other(r->plan, i).id == id) {
-            return r->others[i]->address;
-        }
-    }
-    return NULL;
-}
-
-/* Others may be repaired at the same time: they get entries from this member,
- * or send it a copy of their state. */
-static enum status check_caller(void *context, const struct rpc_call *c,
+/* While this member is being repaired, it has no struct peers to do that. */
+static enum status check_caller(const struct repair *r,
+                                const struct rpc_call *c,
                                 const Pawl__Peer__V1__Hello *h)
 {
-    const struct repair *r = context;
+    const Pawl__Peer__V1__Hello *own = &r->config.hello;
 
-    return trust_check_caller(r->net.trust, key_of(r, h->from),
-                              address_of(r, h->from), c);
+    if (h == NULL || h->version != own->version) {
+        return ST_NO_HELLO;
+    }
+    if (h->cluster != own->cluster || h->to != own->from) {
+        return ST_OTHER_MEMBER;
+    }
+    for (size_t i = 0; i < r->n_sources; i++) {
+        const struct source *s = &r->sources[i];
+
+        if (s->member->id == h->from) {
+            return trust_check_caller(r->config.trust, member_key(s->member),
+                                      s->address, c);
+        }
+    }
+    return trust_check_caller(r->config.trust, (struct slice){0}, NULL, c);
+}
+
+static void on_request(struct rpc_call *c, const ProtobufCMessage *m)
+{
+    const Pawl__Peer__V1__FetchRequest *rq =
+        (const Pawl__Peer__V1__FetchRequest *)m;
+    const struct repair *r = rpc_call_service(c);
+    Pawl__Peer__V1__FetchReply reply = PAWL__PEER__V1__FETCH_REPLY__INIT;
+    enum status why;
+
+    if (r->raft == NULL && r->config.salvage == NULL) {
+        rpc_call_finish(c, GRPC_UNAVAILABLE, "pawl: starting");
+        return;
+    }
+    why = r->raft != NULL ? peers_check_hello(r->peers, c, rq->hello)
+                          : check_caller(r, c, rq->hello);
+    if (why != ST_OK) {
+        if (r->raft != NULL) {
+            peers_log_refusal(r->peers, c, rq->hello, why, status_text(why));
+        }
+        rpc_call_fail(c, why);
+        return;
+    }
+    rpc_call_admit(c);
+    reply.is_running = r->raft != NULL;
+    reply.has_leader = r->raft != NULL && raft_has_active_leader(r->raft);
+    add_entries(r, rq->index, rpc_call_arena(c), &reply);
+    rpc_call_reply(c, &reply.base);
+}
+
+static const struct rpc_method methods[] = {{
+    .path = METHOD,
+    .request = &pawl__peer__v1__fetch_request__descriptor,
+    .on_message = on_request,
+}};
+
+void repair_serve_node(struct repair *r, const struct raft *raft,
+                       struct peers *peers)
+{
+    ASSERT(r->config.salvage == NULL); /* no core runs on a damaged log */
+    r->raft = raft;
+    r->peers = peers;
+}
+
+/* ---- fetching ------------------------------------------------------------ */
+
+static bool has_waited_since(const struct repair *r, uint64_t since_ms)
+{
+    return clock_ms() - since_ms >=
+           PATIENCE_ELECTIONS * (uint64_t)r->config.election_ms;
+}
+
+/* True if an entry was verified. */
+static bool offer(struct store_salvage *salvage,
+                  const Pawl__Peer__V1__FetchReply *reply)
+{
+    struct raft_entry *list = mem_alloc(reply->n_entries + 1, sizeof(*list));
+    bool has_helped;
+
+    for (size_t i = 0; i < reply->n_entries; i++) {
+        const Pawl__Peer__V1__Entry *e = reply->entries[i];
+
+        list[i] = (struct raft_entry){
+            .index = e->index,
+            .term = e->term,
+            .type = (enum raft_entry_type)e->type,
+            .size = e->data.len,
+            .data = e->data.len > 0 ? e->data.data : NULL,
+            .checksum = e->checksum,
+        };
+    }
+    has_helped = store_salvage_offer(salvage, list, reply->n_entries);
+    free(list);
+    return has_helped;
 }
 
 static void on_reply(struct rpc_call *c, const ProtobufCMessage *m)
 {
-    struct other *o = rpc_call_context(c);
-    const struct repair *r = o->repair;
     const Pawl__Peer__V1__FetchReply *reply =
         (const Pawl__Peer__V1__FetchReply *)m;
-    raft_id id = repair_plan_other(r->plan, o->place).id;
+    struct source *s = rpc_call_context(c);
+    struct repair *r = s->repair;
+    struct store_salvage *salvage = r->config.salvage;
 
-    if (!trust_check_server(r->net.trust, key_of(r, id), o->channel)) {
-        rpc_call_cancel(c);
-        (void)snprintf(o->why, sizeof(o->why), "%s", status_text(ST_OTHER_KEY));
+    if (!trust_check_server(r->config.trust, member_key(s->member),
+                            s->channel)) {
+        (void)snprintf(s->state, sizeof(s->state), "%s",
+                       status_text(ST_OTHER_KEY));
         return;
     }
-    o->knows_us = reply->sound; /* who is repaired answers everybody */
-    (void)snprintf(
-        o->why, sizeof(o->why), "%s",
-        repair_plan_answer(o->repair->plan, o->place, o->round, reply)
-            ? ""
-            : raft_status_text(RAFT_TOO_FAR_AHEAD));
+    (void)snprintf(s->state, sizeof(s->state), "it does not have the entry%s",
+                   reply->is_running ? "" : ", and is being repaired itself");
+    s->is_damaged = !reply->is_running;
+    if (reply->is_running) {
+        r->accepted_ms = clock_ms();
+    }
+    s->has_helped = offer(salvage, reply);
+    if (s->has_helped) {
+        r->progress_ms = clock_ms();
+    } else if (salvage->wanted != 0 && reply->has_leader &&
+               has_waited_since(r, r->progress_ms)) {
+        log_line(LOG_WARN, "raft.db: no reachable member has entry %" PRIu64,
+                 salvage->wanted);
+        store_salvage_give_up(salvage);
+    }
 }
 
-static void ask(struct other *o);
+static void fetch(struct source *s);
 
-static void on_reply_close(struct rpc_call *c, enum grpc_code code,
-                           const char *text, bool maybe_processed)
+static void on_close(struct rpc_call *c, enum grpc_code code, const char *text,
+                     bool maybe_processed)
 {
-    struct other *o = rpc_call_context(c);
+    struct source *s = rpc_call_context(c);
+    struct repair *r = s->repair;
 
-    (void)maybe_processed; /* a question may be asked twice */
-    trust_note_server(o->repair->net.trust, o->address, o->channel);
-    o->call = NULL;
-    if (rpc_call_status(c) == ST_REMOVED) {
-        o->knows_us = false;
-        if (o->repair->denied_ms == 0) {
-            o->repair->denied_ms = clock_ms();
-        }
-    }
+    (void)maybe_processed; /* a request changes nothing */
+    s->call = NULL;
+    trust_note_server(r->config.trust, s->address, s->channel);
     if (code != GRPC_OK) {
-        (void)snprintf(o->why, sizeof(o->why), "%s",
+        s->is_damaged = false;
+        (void)snprintf(s->state, sizeof(s->state), "%s",
                        text != NULL ? text : grpc_code_name((int)code));
-        repair_plan_no_answer(o->repair->plan, o->place, o->round);
-    } else if (o->why[0] != '\0') { /* its reply was refused */
-        repair_plan_no_answer(o->repair->plan, o->place, o->round);
-    } else if (!repair_plan_other(o->repair->plan, o->place).is_done &&
-               o->repair->result == REPAIR_UNDER_WAY) {
-        ask(o); /* there is more */
+    }
+    /* The report may come from any server at a member's address, so it counts
+     * only if no member accepts this one. */
+    if (rpc_call_status(c) == ST_REMOVED &&
+        has_waited_since(r, r->accepted_ms)) {
+        r->is_removed = true;
+    }
+    if (s->has_helped) {
+        fetch(s);
     }
 }
 
 static const struct rpc_call_events events = {
     .on_message = on_reply,
-    .on_close = on_reply_close,
+    .on_close = on_close,
 };
 
-static void send_question(struct other *o, const struct repair_question *q)
+static void fetch(struct source *s)
 {
-    const struct repair *r = o->repair;
+    const struct repair *r = s->repair;
     Pawl__Peer__V1__FetchRequest rq = PAWL__PEER__V1__FETCH_REQUEST__INIT;
-    Pawl__Peer__V1__Hello hello = PAWL__PEER__V1__HELLO__INIT;
+    Pawl__Peer__V1__Hello hello = r->config.hello;
 
-    hello.cluster = r->net.cluster_id;
-    hello.from = r->net.self;
-    hello.to = repair_plan_other(r->plan, o->place).id;
-    hello.version = PROTOCOL_VERSION;
-    hello.key = bytes_of(trust_own_key(r->net.trust));
-    hello.incarnation = r->net.incarnation;
+    if (s->call != NULL || repair_result(r) != REPAIR_FETCHING) {
+        return;
+    }
+    hello.to = s->member->id;
     rq.hello = &hello;
-    rq.first = q->first;
-    rq.last = q->last;
-    rq.state_from = q->state_from;
-    rq.committed = q->committed;
-    rq.committed_term = q->committed_term;
-    o->round = q->round;
-    o->call = rpc_call_start(o->channel, "/pawl.peer.v1.Peer/FetchEntries",
+    rq.index = r->config.salvage->wanted;
+    s->has_helped = false;
+    s->call = rpc_call_start(s->channel, METHOD,
                              &pawl__peer__v1__fetch_reply__descriptor, NULL, 0,
-                             CALL_TIMEOUT_MS, &events, o);
-    rpc_call_send(o->call, &rq.base);
-    rpc_call_half_close(o->call);
+                             CALL_TIMEOUT_MS, &events, s);
+    rpc_call_send(s->call, &rq.base);
+    rpc_call_half_close(s->call);
 }
 
-static void ask(struct other *o)
+/* Whatever members did without an entry that is intact nowhere might lose an
+ * acknowledged write. Only an operator may decide that. */
+static void warn(const struct repair *r)
 {
-    struct repair_plan *plan = o->repair->plan;
-    struct repair_question q;
+    size_t n = r->n_sources + 1, n_damaged = 1;
 
-    if (o->call != NULL && o->round != repair_plan_round(plan)) {
-        rpc_call_cancel(o->call);
-    }
-    if (o->call == NULL && repair_plan_question(plan, o->place, &q)) {
-        send_question(o, &q);
-    }
-}
+    for (size_t i = 0; i < r->n_sources; i++) {
+        const struct source *s = &r->sources[i];
 
-/* ---- the loop ------------------------------------------------------------ */
-
-static void tell_begin(const struct repair_plan *plan)
-{
-    const struct store_salvage *log = repair_plan_salvage(plan);
-
-    if (repair_plan_doubt(plan) == NULL && log->damaged_to > 0) {
+        n_damaged += s->is_damaged;
         log_line(LOG_WARN,
-                 "raft.db: entries %" PRIu64 " to %" PRIu64 " of %" PRIu64
-                 " to %" PRIu64
-                 " may be damaged; fetching them from the other members",
-                 log->damaged_from, log->damaged_to, log->prev_index + 1,
-                 log->last_index);
+                 "repairing entry %" PRIu64
+                 " of raft.db: waiting for member %" PRIx64 " (%s): %s",
+                 r->config.salvage->wanted, s->member->id, s->address,
+                 s->state[0] != '\0' ? s->state : "no response");
     }
-}
-
-static void on_state(void *context)
-{
-    repair_plan_state_came(((struct repair *)context)->plan);
-}
-
-/* A copy of state.db may come, if that is what is missing. */
-static void wait_for_state(struct repair *r)
-{
-    const struct statereceiver_config config = {
-        .data_dir = r->net.data_dir,
-        .cluster_id = r->net.cluster_id,
-        .self = r->net.self,
-        .from = repair_plan_needs_state(r->plan),
-        .check_caller = check_caller,
-        .on_received = on_state,
-        .context = r,
-    };
-
-    if (config.from > 0) {
-        log_line(
-            LOG_WARN,
-            "raft.db is intact; requesting a copy of state.db at entry %" PRIu64
-            " or later from the other members",
-            config.from);
-        statereceiver_expect(r->net.statereceiver, &config);
-    }
-}
-
-static void tell_doubt(struct repair *r)
-{
-    const char *doubt = repair_plan_doubt(r->plan);
-
-    if (doubt != r->told_doubt) {
-        log_line(LOG_WARN, "raft.db cannot be restored exactly: %s", doubt);
-        r->told_doubt = doubt;
-    }
-}
-
-/* NULL: it has done what it can. */
-static const char *find_want(const struct repair_other *o)
-{
-    if (!o->is_done) {
-        return "does not respond";
-    }
-    if (!o->is_sound) {
-        return "is being repaired itself";
-    }
-    return o->lacks_state ? "does not have that state; if no member has it, "
-                            "restore a backup with --restore-from"
-                          : NULL;
-}
-
-/*
- * Members that are damaged wait for each other for ever if what they lack is
- * whole nowhere: whatever they did without it might lose what was acknowledged.
- * An operator may decide that.
- */
-static void tell_way_out(const struct repair *r, size_t n_damaged)
-{
-    size_t n = r->n_others + 1;
-
-    if (n_damaged >= n / 2 + 1) {
+    if (n - n_damaged <= n / 2) {
         log_line(
             LOG_ERROR,
             "no quorum of intact logs: %zu of %zu members are being repaired. "
@@ -305,111 +324,102 @@ static void tell_way_out(const struct repair *r, size_t n_damaged)
     }
 }
 
-static void tell_who_is_missing(struct repair *r)
+static void report_progress(const struct repair *r)
 {
-    uint64_t now_ms = clock_ms();
-    size_t n_damaged = 1;
+    const struct store_salvage *s = r->config.salvage;
 
-    if (now_ms < r->tell_ms) {
-        return;
-    }
-    r->tell_ms = now_ms + TELL_AGAIN_MS;
-    for (size_t i = 0; i < r->n_others; i++) {
-        struct repair_other o = repair_plan_other(r->plan, i);
-        const char *want = find_want(&o), *why = r->others[i]->why;
-
-        n_damaged += o.is_done && !o.is_sound;
-        if (want != NULL) {
-            log_line(LOG_WARN,
-                     "repairing %s: waiting for member %" PRIx64
-                     " (%s), which %s%s%s",
-                     repair_plan_needs_state(r->plan) > 0 ? "state.db"
-                                                          : "raft.db",
-                     o.id, r->others[i]->address, want,
-                     !o.is_done && why[0] != '\0' ? ": " : "",
-                     !o.is_done ? why : "");
-        }
-    }
-    tell_way_out(r, n_damaged);
+    startup_report("repairing its data: fetching entry %" PRIu64
+                   " from the other members; %zu of %zu entries are verified",
+                   s->wanted,
+                   s->log.n_entries -
+                       (size_t)(s->wanted - s->log.first_prev_index),
+                   s->log.n_entries);
 }
 
-/*
- * That is final, and any member may tell. But the report may come from any
- * server at a member's address, so it counts only if no member accepts this
- * one.
- */
-static bool is_removed(const struct repair *r)
-{
-    for (size_t i = 0; i < r->n_others; i++) {
-        if (r->others[i]->knows_us) {
-            return false;
-        }
-    }
-    return r->denied_ms != 0 && clock_ms() - r->denied_ms >= DENIED_MS;
-}
-
-static void on_step(void *context)
+static void on_timer(void *context)
 {
     struct repair *r = context;
 
-    if (r->result != REPAIR_UNDER_WAY) {
+    if (repair_result(r) != REPAIR_FETCHING) {
         return;
     }
-    if (is_removed(r)) {
-        r->result = REPAIR_REMOVED;
-    } else if (repair_plan_step(r->plan) != REPAIR_ASK) {
-        r->result = REPAIR_THROUGH;
+    for (size_t i = 0; i < r->n_sources; i++) {
+        fetch(&r->sources[i]);
     }
-    tell_doubt(r);
-    if (r->result != REPAIR_UNDER_WAY) {
-        return;
-    }
-    meet(r);
-    tell_who_is_missing(r);
-    for (size_t i = 0; i < r->n_others; i++) {
-        ask(r->others[i]);
+    report_progress(r);
+    if (clock_ms() >= r->warning_due_ms) {
+        r->warning_due_ms = clock_ms() + WARNING_MS;
+        warn(r);
     }
 }
 
-struct repair *repair_begin(const struct repair_net *net,
-                            struct repair_plan *plan)
+static void add_source(struct repair *r, const struct member *m)
 {
-    struct repair *r = mem_alloc(1, sizeof(*r));
-    const struct fetch_source source = repair_plan_source(plan);
+    struct source *s = &r->sources[r->n_sources++];
+    struct rpc_channel_config config = {
+        .tls = trust_tls(r->config.trust),
+        .connect_timeout_ms = CONNECT_TIMEOUT_MS,
+    };
 
-    r->net = *net;
-    r->plan = plan;
-    r->tell_ms = clock_ms() + TELL_MS;
-    fetch_set_source(net->fetch, net->cluster_id, net->self, &source);
-    fetch_set_judge(net->fetch, check_caller, r);
-    tell_begin(plan);
-    wait_for_state(r);
-    r->timer = looptimer_new(rpc_loop_base(net->loop), on_step, r);
-    looptimer_repeat(r->timer, STEP_MS);
-    on_step(r);
-    return r;
+    ASSERT(m->id != r->config.hello.from && m->n_peer_urls > 0);
+    s->repair = r;
+    s->member = m;
+    config.address = s->address = url_address(m->peer_urls[0]);
+    rpc_limits_defaults(&config.limits);
+    config.limits.message_bytes_max = PEERS_MESSAGE_BYTES_MAX;
+    s->channel = rpc_channel_new(r->loop, &config);
+}
+
+void repair_begin(struct repair *r, const struct repair_config *config)
+{
+    ASSERT(r->raft == NULL && r->config.salvage == NULL);
+    r->config = *config;
+    r->progress_ms = r->accepted_ms = clock_ms();
+    r->warning_due_ms = clock_ms() + FIRST_WARNING_MS;
+    r->sources = mem_alloc(config->others->n + 1, sizeof(*r->sources));
+    for (size_t i = 0; i < config->others->n; i++) {
+        add_source(r, &config->others->list[i]);
+    }
+    r->timer = looptimer_new(rpc_loop_base(r->loop), on_timer, r);
+    looptimer_repeat(r->timer, RETRY_MS);
+    on_timer(r);
 }
 
 enum repair_result repair_result(const struct repair *r)
 {
-    return r->result;
+    if (r->is_removed) {
+        return REPAIR_REMOVED;
+    }
+    return r->config.salvage->wanted != 0 ? REPAIR_FETCHING : REPAIR_DONE;
 }
 
 void repair_end(struct repair *r)
 {
-    if (r == NULL) {
-        return;
-    }
-    fetch_set_source(r->net.fetch, r->net.cluster_id, r->net.self, NULL);
-    fetch_set_judge(r->net.fetch, NULL, NULL);
-    if (repair_plan_needs_state(r->plan) > 0) {
-        statereceiver_expect(r->net.statereceiver, NULL);
-    }
     looptimer_free(r->timer);
-    for (size_t i = 0; i < r->n_others; i++) {
-        rpc_channel_free(r->others[i]->channel);
-        free(r->others[i]->address);
-        free(r->others[i]);
+    for (size_t i = 0; i < r->n_sources; i++) {
+        r->sources[i].has_helped = false; /* no further request */
+        rpc_channel_free(r->sources[i].channel);
+        free(r->sources[i].address);
+    }
+    free(r->sources);
+    *r = (struct repair){.loop = r->loop};
+}
+
+/* ---- life ---------------------------------------------------------------- */
+
+struct repair *repair_new(struct rpc_loop *loop, struct rpc_server *server)
+{
+    struct repair *r = mem_alloc(1, sizeof(*r));
+
+    r->loop = loop;
+    rpc_server_add(server, methods, ARRAY_LENGTH(methods), r);
+    return r;
+}
+
+void repair_free(struct repair *r)
+{
+    if (r != NULL && r->config.salvage != NULL) {
+        repair_end(r);
     }
     free(r);
 }

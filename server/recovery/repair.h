@@ -1,46 +1,50 @@
 /*
- * repair.h - carries out a repair plan over the network, before a member takes
- * part.
+ * repair.h - Peer.FetchEntries, both sides: a member whose log has damaged
+ * entries fetches them from the other members, before its node starts.
  *
- * It starts no Raft: so it neither votes nor acknowledges nor serves. It asks
- * the other members for what it lacks and answers what they ask (fetch.h). What
- * to ask, and what it comes to: repairplan.h. The new raft.db is written by
- * datadir_repair_end().
+ *     repair_new()           adds the method to the peer port
+ *     repair_begin()         fetch entries; serve those of the damaged log
+ *     repair_result()        until it is not REPAIR_FETCHING
+ *     repair_end()
+ *     repair_serve_node()    from now on, serve the entries of the core
+ *     repair_free()          after the server of the peer port
+ *
+ * Main thread. Nothing here touches the disk.
  */
 #ifndef PAWL_REPAIR_H
 #define PAWL_REPAIR_H
 
 #include "proto/rpc/rpc.h"
-#include "server/recovery/fetch.h"
-#include "server/recovery/repairplan.h"
-#include "server/snapshot/statereceiver.h"
-
-struct repair_net {
-    struct rpc_loop *loop;
-    struct fetch *fetch;                 /* of the peer port, which listens */
-    struct statereceiver *statereceiver; /* likewise */
-    const char *data_dir;                /* borrowed until the end */
-    uint64_t cluster_id;
-    raft_id self;
-    uint64_t incarnation;          /* of this process; see peer.proto */
-    const struct applier *applier; /* the state, as far as there is one */
-    struct trust *trust;           /* borrowed; NULL: clear text */
-    const struct member *members;  /* whose keys are known; borrowed */
-    size_t n_members;
-};
-
-enum repair_result {
-    REPAIR_UNDER_WAY,
-    REPAIR_THROUGH, /* the plan is */
-    REPAIR_REMOVED, /* from the cluster, as a member says */
-};
+#include "raft/store/salvage.h"
+#include "server/peers/peers.h"
+#include "server/state/members.h"
 
 struct repair;
 
-/* Asks and answers from now on, in the loop. net is copied, plan borrowed. */
-struct repair *repair_begin(const struct repair_net *net,
-                            struct repair_plan *plan);
+/* All pointers are borrowed until repair_end(). */
+struct repair_config {
+    struct store_salvage *salvage;
+    const struct members *others;
+    Pawl__Peer__V1__Hello hello; /* of this member; `to` is ignored */
+    struct trust *trust;         /* NULL: clear text */
+    unsigned election_ms;
+};
+
+enum repair_result {
+    REPAIR_FETCHING,
+    REPAIR_DONE,    /* the salvage wants nothing: it is complete, or given up */
+    REPAIR_REMOVED, /* this member was removed from its cluster */
+};
+
+struct repair *repair_new(struct rpc_loop *loop, struct rpc_server *server);
+void repair_free(struct repair *r); /* NULL is fine */
+
+void repair_begin(struct repair *r, const struct repair_config *config);
 enum repair_result repair_result(const struct repair *r);
-void repair_end(struct repair *r); /* NULL is fine */
+void repair_end(struct repair *r); /* not from a callback of the loop */
+
+/* Both are borrowed. */
+void repair_serve_node(struct repair *r, const struct raft *raft,
+                       struct peers *peers);
 
 #endif

@@ -98,7 +98,8 @@ static char *rewriting(uint64_t cluster_id, uint64_t member_id,
         "BEGIN IMMEDIATE;"
         "UPDATE state SET cluster_id = '%016" PRIx64
         "', member_id = '%016" PRIx64
-        "', applied_index = %d, applied_term = %d, revision = %" PRId64 ";"
+        "', applied_index = %d, applied_term = %d, "
+        "applied_checksum = '0000000000000000', revision = %" PRId64 ";"
         "INSERT INTO revisions (mod_revision, sub, deleted, create_revision, "
         "version, lease, key, value, checksum) "
         "SELECT (SELECT revision FROM state) + 1, "

@@ -45,7 +45,8 @@ void snapshot_header_release(struct snapshot_header *h)
 bool snapshot_header_equal(const struct snapshot_header *a,
                            const struct snapshot_header *b)
 {
-    return a->index == b->index && a->term == b->term && a->size == b->size &&
+    return a->index == b->index && a->term == b->term &&
+           a->checksum == b->checksum && a->size == b->size &&
            memcmp(a->hash, b->hash, sizeof(a->hash)) == 0 &&
            slice_equal(slice_of_buffer(&a->configuration),
                        slice_of_buffer(&b->configuration));
@@ -57,6 +58,7 @@ void snapshot_header_encode(const struct snapshot_header *h,
     pawl__peer__v1__snapshot_header__init(m);
     m->index = h->index;
     m->term = h->term;
+    m->checksum = h->checksum;
     m->configuration = bytes_of(slice_of_buffer(&h->configuration));
     m->size = h->size;
     m->hash = bytes_of((struct slice){h->hash, sizeof(h->hash)});
@@ -78,6 +80,7 @@ bool snapshot_header_decode(const Pawl__Peer__V1__SnapshotHeader *m,
     raft_configuration_release(&c);
     h->index = m->index;
     h->term = m->term;
+    h->checksum = m->checksum;
     h->size = m->size;
     memcpy(h->hash, m->hash.data, sizeof(h->hash));
     buffer_append(&h->configuration, m->configuration.data,
@@ -252,14 +255,16 @@ struct content {
     uint64_t cluster_id;
     raft_index index;
     raft_term term;
+    uint64_t checksum;
     struct buffer configuration;
 };
 
 static bool read_content(sqlite3 *db, struct content *c)
 {
     static const char text[] =
-        "SELECT s.cluster_id, s.applied_index, s.applied_term, r.configuration "
-        "FROM state s, raft r WHERE s.one = 1 AND r.one = 1";
+        "SELECT s.cluster_id, s.applied_index, s.applied_term, "
+        "r.configuration, "
+        "s.applied_checksum FROM state s, raft r WHERE s.one = 1 AND r.one = 1";
     sqlite3_stmt *stmt;
     bool ok = sql_first_row(db, text, &stmt);
 
@@ -268,6 +273,7 @@ static bool read_content(sqlite3 *db, struct content *c)
         c->cluster_id = sql_column_hex(stmt, 0);
         c->index = (raft_index)sqlite3_column_int64(stmt, 1);
         c->term = (raft_term)sqlite3_column_int64(stmt, 2);
+        c->checksum = sql_column_hex(stmt, 4);
         buffer_append(&c->configuration, sqlite3_column_blob(stmt, 3),
                       (size_t)sqlite3_column_bytes(stmt, 3));
     }
@@ -325,6 +331,7 @@ bool snapshot_describe(const char *path, struct snapshot_header *h, char *error,
     } else {
         h->index = c.index;
         h->term = c.term;
+        h->checksum = c.checksum;
         h->configuration = c.configuration;
     }
     (void)sqlite3_close(db); /* only read */
@@ -519,6 +526,7 @@ static bool check_content(sqlite3 *db, const char *path,
         ok = FAIL("%s: it belongs to cluster %" PRIx64 ", not to %" PRIx64,
                   path, c.cluster_id, cluster_id);
     } else if (c.index != h->index || c.term != h->term ||
+               c.checksum != h->checksum ||
                !slice_equal(slice_of_buffer(&c.configuration),
                             slice_of_buffer(&h->configuration))) {
         ok = FAIL("%s: it is at entry %" PRIu64 " of term %" PRIu64

@@ -20,6 +20,7 @@
 struct snapshot_header {
     raft_index index;
     raft_term term;
+    uint64_t checksum;           /* of the entry at index */
     struct buffer configuration; /* encoded */
     uint64_t size;
     uint8_t hash[SNAPSHOT_HASH_BYTES];

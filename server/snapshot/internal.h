@@ -44,11 +44,9 @@ struct snapshots {
     struct copy *copy;                 /* the one for new users; NULL: none */
     LIST_HEAD(, copy) replaced_copies; /* older ones that are still sent */
     unsigned n_damaged;                /* damaged copies in a row */
-    uint64_t requested_ms; /* start of the last transfer that a member requested
-                              itself */
-    bool request_failed;   /* that transfer failed before the member responded;
-                              not reported yet */
-    uint64_t tokens;       /* rate limit: bytes that may be sent now */
+    bool request_failed; /* a transfer that a member requested failed before the
+                            member responded; not reported yet */
+    uint64_t tokens;     /* rate limit: bytes that may be sent now */
     uint64_t refilled_us;
 
     /* receiver.c */

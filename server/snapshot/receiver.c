@@ -221,7 +221,8 @@ static void begin_install(struct incoming *in)
 {
     struct snapshots *s = in->owner;
     struct raft_snapshot rs = {.index = in->header.index,
-                               .term = in->header.term};
+                               .term = in->header.term,
+                               .checksum = in->header.checksum};
     enum raft_status st;
 
     if (snapshot_copy_is_under_way(s) ||
@@ -475,7 +476,7 @@ static void on_first(struct snapshots *s, struct rpc_call *c,
                "pawl: a snapshot must begin with its header");
         return;
     }
-    if (header.index <= raft_commit_index(node_raft(s->parts.node))) {
+    if (!raft_wants_snapshot(node_raft(s->parts.node), header.index)) {
         respond_installed(s, c,
                           from); /* stale: this member has that entry (D5) */
     } else if (s->stopping || s->incoming != NULL) {
@@ -567,7 +568,7 @@ static bool remove_obsolete_partial(struct snapshots *s)
     struct incoming *in;
 
     if (s->partial_index == 0 ||
-        raft_commit_index(node_raft(s->parts.node)) < s->partial_index) {
+        raft_wants_snapshot(node_raft(s->parts.node), s->partial_index)) {
         return false;
     }
     in = incoming_new(s);

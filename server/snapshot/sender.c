@@ -3,7 +3,7 @@
  * (copy.c).
  *
  * A transfer begins because Raft requests a snapshot, which only a leader does,
- * or because a member requests one before its node starts (statereceiver.h).
+ * or because a member that lost its state requests one (node/recovery.c).
  *
  * A transfer reads a chunk on the snapshot thread, sends it, and reads the next
  * one. It waits while a window of data is not acknowledged, while too much is
@@ -25,9 +25,6 @@
 #define CONNECT_TIMEOUT_MS 2000
 /* Time for a member that has just returned to connect. */
 #define LINK_TIMEOUT_MS 2000
-/* Pause between two transfers for a member that lost its state: it repeats its
- * request five times a second. */
-#define REQUEST_PAUSE_MS 1000
 /* A receiver sends an acknowledgement at least every second. */
 #define SILENCE_MS 15000
 /* Unused rate is kept for a tenth of a second. */
@@ -248,9 +245,7 @@ static void open_stream(struct transfer *t)
     config.limits.ping_timeout_ms = 4000;
     t->channel = rpc_channel_new(s->parts.loop, &config);
     t->chunk = mem_alloc(SNAPSHOT_CHUNK_BYTES, 1);
-    t->call = rpc_call_start(t->channel,
-                             t->wanted != 0 ? "/pawl.peer.v1.Peer/State"
-                                            : "/pawl.peer.v1.Peer/Snapshot",
+    t->call = rpc_call_start(t->channel, "/pawl.peer.v1.Peer/Snapshot",
                              &pawl__peer__v1__snapshot_ack__descriptor, NULL, 0,
                              0, &events, t);
     peers_hello(s->parts.peers, t->to, &hello);
@@ -338,7 +333,7 @@ bool snapshots_send_requested(void *context, raft_id to, raft_index from)
 
     LIST_FOREACH(t, &s->transfers, link)
     {
-        if (t->to == to && t->wanted != 0 && !t->ended) {
+        if (t->to == to && !t->ended) {
             return true; /* in progress */
         }
     }
@@ -346,11 +341,10 @@ bool snapshots_send_requested(void *context, raft_id to, raft_index from)
         s->request_failed = false; /* the next attempt may succeed */
         return false;
     }
-    if (!s->stopping && node_state_index(s->parts.node) >= from &&
-        clock_ms() - s->requested_ms >= REQUEST_PAUSE_MS) {
-        s->requested_ms = clock_ms();
-        transfer_begin(s, to, from);
+    if (s->stopping || node_state_index(s->parts.node) < from) {
+        return false;
     }
+    transfer_begin(s, to, from);
     return true;
 }
 

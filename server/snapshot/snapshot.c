@@ -13,7 +13,6 @@
 
 #include "server/base/logger.h"
 #include "server/snapshot/internal.h"
-#include "server/snapshot/statereceiver.h"
 
 #define TICK_MS 10
 /* While only a partly received snapshot is left, maybe for days. */
@@ -80,7 +79,7 @@ static void on_timer(void *context)
 void snapshots_clean(const char *data_dir, bool is_full)
 {
     char *copy = mem_printf("%s/snapshot/outgoing.db", data_dir);
-    char *received = statereceiver_path(data_dir);
+    char *received = mem_printf("%s/snapshot/incoming.db", data_dir);
 
     (void)unlink(copy); /* it may not exist */
     if (is_full) {

@@ -63,9 +63,9 @@ void snapshots_serve(struct snapshots *s, struct rpc_server *server);
  * struct snapshots. */
 void snapshots_send(void *context, const raft_id *members, size_t n);
 /*
- * For fetch_set_giver(): a member that lost its state requests one at entry
- * from or later. False: the last attempt failed before the member responded, so
- * it should ask another member.
+ * Effect of struct node_env: a member that lost its state requests a snapshot
+ * of entry from or a later one. False: this member cannot send one, or its last
+ * attempt failed, so another member should be asked.
  */
 bool snapshots_send_requested(void *context, raft_id to, raft_index from);
 

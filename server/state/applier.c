@@ -95,6 +95,11 @@ raft_term applier_term(const struct applier *a)
     return a->term;
 }
 
+uint64_t applier_checksum(const struct applier *a)
+{
+    return a->checksum;
+}
+
 uint64_t applier_digest(const struct applier *a)
 {
     return a->digest;
@@ -155,6 +160,7 @@ static void first_step(struct applier *a, const struct raft_entry *e,
     ASSERT(e->term >= a->term);
     *out = (struct applied){.work = 1 + e->size / WORK_UNIT_BYTES};
     a->term = e->term;
+    a->checksum = e->checksum;
     switch (e->type) {
     case RAFT_ENTRY_COMMAND:
         command_apply(a, e, arena, out);
@@ -278,6 +284,7 @@ struct changeset *applier_take_changes(struct applier *a)
     }
     taken->index = a->taken = a->index;
     taken->term = a->term;
+    taken->checksum = a->checksum;
     taken->revision = kv_revision(a->kv);
     taken->compacted = kv_compacted(a->kv);
     a->n_removals_taken = a->n_removals;
@@ -373,7 +380,7 @@ void applier_load_removed(struct applier *a, uint64_t id)
 }
 
 bool applier_loaded(struct applier *a, raft_index index, raft_term term,
-                    int64_t revision, uint64_t digest)
+                    uint64_t checksum, int64_t revision, uint64_t digest)
 {
     if (revision < kv_revision(a->kv) || !kv_each(a->kv, attach_loaded, a)) {
         return false;
@@ -381,6 +388,7 @@ bool applier_loaded(struct applier *a, raft_index index, raft_term term,
     kv_loaded(a->kv, revision);
     a->index = a->taken = index;
     a->term = term;
+    a->checksum = checksum;
     a->digest = a->changes->digest = digest;
     return true;
 }

@@ -111,8 +111,9 @@ const struct auth *applier_auth(const struct applier *a);
 /* May who send this request, as of now? See access_check(). */
 enum status applier_permits(const struct applier *a, struct auth_subject who,
                             const ProtobufCMessage *request);
-raft_index applier_index(const struct applier *a); /* last applied */
-raft_term applier_term(const struct applier *a);   /* of that entry */
+raft_index applier_index(const struct applier *a);  /* last applied */
+raft_term applier_term(const struct applier *a);    /* of that entry */
+uint64_t applier_checksum(const struct applier *a); /* likewise */
 /* Ascending by id. */
 const struct member *applier_members(const struct applier *a, size_t *n);
 
@@ -236,7 +237,7 @@ void applier_load_removed(struct applier *a, uint64_t id);
  * to a lease that does not exist.
  */
 bool applier_loaded(struct applier *a, raft_index index, raft_term term,
-                    int64_t revision, uint64_t digest);
+                    uint64_t checksum, int64_t revision, uint64_t digest);
 
 /*
  * Swap the states of a and other: so an installed snapshot replaces the state,

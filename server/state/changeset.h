@@ -87,6 +87,7 @@ void changeset_set_values(struct changeset_row *row, enum changeset_kind kind,
 struct changeset {
     raft_index index;  /* applied up to here ... */
     raft_term term;    /* ... the term of that entry */
+    uint64_t checksum; /* ... and its checksum */
     int64_t revision;  /* the store's after it */
     int64_t compacted; /* kv_compacted() after it */
     uint64_t digest;   /* applier_digest() after it */

@@ -27,8 +27,9 @@ struct applier {
     struct alarm *alarms; /* as applier_alarms() returns them */
     size_t n_alarms;
     raft_index index;
-    raft_term term;  /* of the entry at index, or of the one being applied */
-    uint64_t digest; /* of the state at index */
+    raft_term term;    /* of the entry at index, or of the one being applied */
+    uint64_t checksum; /* of the same entry */
+    uint64_t digest;   /* of the state at index */
     /* Gathered since the last take; its digest includes the entry in progress.
      */
     struct changeset *changes;

@@ -89,10 +89,10 @@ extern const struct table statedb_tables[T_COUNT];
     X(GET_CHECKS, "SELECT rows, state FROM checks")                            \
     X(SET_STATE,                                                               \
       "UPDATE state SET applied_index = ?, applied_term = ?, revision = ?, "   \
-      "digest = ?, compacted = ?")                                             \
+      "digest = ?, compacted = ?, applied_checksum = ?")                       \
     X(GET_STATE,                                                               \
       "SELECT cluster_id, member_id, applied_index, applied_term, revision, "  \
-      "digest, compacted FROM state")                                          \
+      "digest, compacted, applied_checksum FROM state")                        \
     X(SET_MEMBER, "UPDATE state SET member_id = ?")                            \
     X(SET_INSTALLED, "UPDATE raft SET installed_index = ?")                    \
     X(SET_CONFIGURATION, "UPDATE raft SET configuration = ?")                  \

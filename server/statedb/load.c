@@ -91,6 +91,7 @@ bool statedb_read_state(struct statedb *db, struct changeset *c)
         c->revision = sqlite3_column_int64(q, 4);
         c->digest = sql_column_hex(q, 5);
         c->compacted = sqlite3_column_int64(q, 6);
+        c->checksum = sql_column_hex(q, 7);
     }
     return sqlite3_reset(q) == SQLITE_OK && ok;
 }
@@ -218,7 +219,7 @@ enum statedb_status statedb_load(struct statedb *db, struct applier *a)
     st = load_tables(db, a, c.revision);
     startup_report("state.db is loaded; reading the Raft log");
     if (st == STATEDB_OK &&
-        !applier_loaded(a, c.index, c.term, c.revision, c.digest)) {
+        !applier_loaded(a, c.index, c.term, c.checksum, c.revision, c.digest)) {
         st = statedb_fail_with(db, STATEDB_CORRUPT,
                                "its tables contradict each other");
     }

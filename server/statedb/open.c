@@ -25,6 +25,7 @@ static const char schema[] =
     "    member_id     TEXT NOT NULL,    -- hexadecimal\n"
     "    applied_index INTEGER NOT NULL, -- last log entry that is applied\n"
     "    applied_term  INTEGER NOT NULL, -- the term of that entry\n"
+    "    applied_checksum TEXT NOT NULL, -- and its checksum, hexadecimal\n"
     "    revision      INTEGER NOT NULL, -- of the store; 1: it is empty\n"
     "    digest        TEXT NOT NULL,    -- of all changes; members at the\n"
     "                                    -- same applied_index agree\n"
@@ -141,8 +142,8 @@ create_tables(struct statedb *db, uint64_t cluster_id, uint64_t member_id)
     int64_t sum = statedb_origin_checksum(&origin, (struct slice){0});
     char *sql = mem_printf(
         "BEGIN IMMEDIATE; %s"
-        "INSERT INTO state VALUES (1, '%016llx', '%016llx', 0, 0, 1, "
-        "'0000000000000000', -1); "
+        "INSERT INTO state VALUES (1, '%016llx', '%016llx', 0, 0, "
+        "'0000000000000000', 1, '0000000000000000', -1); "
         "INSERT INTO checks VALUES (1, 0, %lld); "
         "PRAGMA application_id = %d; PRAGMA user_version = %d; COMMIT",
         schema, (unsigned long long)cluster_id, (unsigned long long)member_id,

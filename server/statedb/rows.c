@@ -90,13 +90,10 @@ int64_t statedb_state_checksum(const struct changeset *c, uint64_t rows_sum,
                                int64_t origin)
 {
     const struct changeset_value values[] = {
-        {.number = (int64_t)c->index},
-        {.number = (int64_t)c->term},
-        {.number = c->revision},
-        {.number = (int64_t)c->digest},
-        {.number = c->compacted},
-        {.number = (int64_t)rows_sum},
-        {.number = origin},
+        {.number = (int64_t)c->index},    {.number = (int64_t)c->term},
+        {.number = (int64_t)c->checksum}, {.number = c->revision},
+        {.number = (int64_t)c->digest},   {.number = c->compacted},
+        {.number = (int64_t)rows_sum},    {.number = origin},
     };
 
     return checksum("state", values, ARRAY_LENGTH(values));

@@ -190,7 +190,8 @@ bool statedb_write_state(struct statedb *db, const struct changeset *c)
            sql_run(checks) && sql_bind_int(q, 1, (int64_t)c->index) &&
            sql_bind_int(q, 2, (int64_t)c->term) &&
            sql_bind_int(q, 3, c->revision) && sql_bind_hex(q, 4, c->digest) &&
-           sql_bind_int(q, 5, c->compacted) && sql_run(q);
+           sql_bind_int(q, 5, c->compacted) &&
+           sql_bind_hex(q, 6, c->checksum) && sql_run(q);
 }
 
 /* All in one transaction, the applied index as well (G5). */

@@ -64,7 +64,7 @@ static void try_small_file(const uint8_t *data, size_t size)
 
     ASSERT(fd >= 0 && write(fd, data, size) == (ssize_t)size);
     snprintf(path, sizeof(path), "/proc/self/fd/%d", fd);
-    (void)smallfile_read(path, "vow", numbers, 3);
+    (void)smallfile_read(path, "kind", numbers, 3);
     close(fd);
 }
 

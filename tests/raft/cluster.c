@@ -183,7 +183,8 @@ static bool holds(const struct cluster *c, raft_id id,
 {
     const struct disk *d = &c->servers[id - 1].disk;
 
-    return d->prev_index > e->index || disk_term(d, e->index) == e->term;
+    return d->prev_index > e->index || disk_term(d, e->index) == e->term ||
+           (e->index <= d->lost_last && e->term < d->abstain_term);
 }
 
 /* More than half of those that vote in the old (0) or the new (1) half. */
@@ -450,6 +451,7 @@ static void disk_restore(struct disk *d, const struct raft_snapshot *s)
     d->n_entries = 0;
     d->prev_index = s->index;
     d->prev_term = s->term;
+    d->prev_checksum = s->checksum;
     raft_configuration_release(&d->configuration);
     d->configuration = copy.configuration;
 }
@@ -495,6 +497,7 @@ static void disk_compact(struct disk *d, raft_index index)
         }
     }
     d->prev_term = disk_term(d, index);
+    d->prev_checksum = d->entries[index - d->prev_index - 1].checksum;
     d->prev_index = index;
     release_entries(d->entries, n);
     d->n_entries -= n;
@@ -510,6 +513,8 @@ static void start(struct server *s, raft_index applied)
         .hard_state = d->hard_state,
         .first_prev_index = d->prev_index,
         .first_prev_term = d->prev_term,
+        .first_prev_checksum = d->prev_checksum,
+        .abstain_term = d->abstain_term,
         .configuration = d->prev_index > 0 ? &d->configuration : NULL,
         .entries = d->entries,
         .n_entries = d->n_entries,
@@ -549,6 +554,7 @@ static void make_server(struct cluster *c, raft_id id)
     uint8_t *data = raft_configuration_encode(&c->configuration, &first.size);
 
     first.data = data;
+    first.checksum = raft_entry_checksum(0, &first);
     s->id = id;
     raft_config_defaults(&s->config);
     if (c->options.config != NULL) {
@@ -651,6 +657,7 @@ struct raft_snapshot cluster_snapshot(struct cluster *c, raft_id from)
     struct raft_snapshot now = {
         .index = s->applied,
         .term = disk_term(&s->disk, s->applied),
+        .checksum = raft_checksum_at(s->raft, s->applied),
         .configuration = *raft_configuration_at(s->raft, s->applied),
     };
     struct raft_snapshot copy = {0};
@@ -901,6 +908,21 @@ void cluster_restart(struct cluster *c, raft_id id, raft_index applied)
     s->starts++;
     start(s, applied);
     check_server(c, s);
+}
+
+void cluster_lose_end(struct cluster *c, raft_id id, raft_index last)
+{
+    struct server *s = cluster_at(c, id);
+    struct disk *d = &s->disk;
+
+    FAIL_IF(s->raft != NULL, "%llu runs", (ull)id);
+    FAIL_IF(last < s->applied, "the state has applied more");
+    d->lost_last = d->prev_index + d->n_entries;
+    while (d->prev_index + d->n_entries > last) {
+        raft_mem_free((void *)d->entries[--d->n_entries].data);
+    }
+    d->abstain_term = d->hard_state.term + 1;
+    d->hard_state = (struct raft_hard_state){.term = d->abstain_term};
 }
 
 void cluster_compact(struct cluster *c, raft_id id, raft_index index)

@@ -47,6 +47,9 @@ struct disk {
     struct raft_hard_state hard_state; /* synced */
     raft_index prev_index;
     raft_term prev_term;
+    uint64_t prev_checksum;
+    raft_term abstain_term;
+    raft_index lost_last; /* its acknowledgements up to here still count */
     struct raft_configuration configuration; /* as of prev_index */
     struct raft_entry *entries; /* synced, from prev_index + 1 on */
     size_t n_entries, capacity;
@@ -168,6 +171,9 @@ void cluster_tick_one(struct cluster *c, raft_id id, unsigned n);
 void cluster_crash(struct cluster *c, raft_id id, size_t n_survive);
 /* The state machine starts from applied (<= what it had). */
 void cluster_restart(struct cluster *c, raft_id id, raft_index applied);
+/* The log of a member that is down loses the entries after last, and is
+ * repaired as server/recovery does it. */
+void cluster_lose_end(struct cluster *c, raft_id id, raft_index last);
 void cluster_compact(struct cluster *c, raft_id id, raft_index index);
 
 /* Snapshot transfer i arrives, or fails; the sender is informed. at_once: it is

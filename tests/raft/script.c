@@ -463,6 +463,12 @@ static void do_restart(struct script *s, const struct command *c)
     cluster_restart(s->cluster, v->id, v->applied);
 }
 
+static void do_damage(struct script *s, const struct command *c)
+{
+    cluster_lose_end(s->cluster, number(s, word(s, c, 1)),
+                     number(s, word(s, c, 2)));
+}
+
 static void do_disk(struct script *s, const struct command *c)
 {
     const char *what = word(s, c, 1);
@@ -493,6 +499,7 @@ static const struct {
     {"log", do_log},           {"packets", do_packets},
     {"progress", do_progress}, {"reads", do_reads},
     {"members", do_members},   {"snapshots", do_snapshots},
+    {"damage", do_damage},
 };
 
 static void run_line(struct script *s, const char *text)

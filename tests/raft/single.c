@@ -6,6 +6,8 @@
 #include <check.h>
 #include <string.h>
 
+#include "tests/raft/append.h"
+
 static void forget_packets(struct single *s)
 {
     while (s->cluster->n_packets > 0) {
@@ -66,7 +68,7 @@ enum raft_status single_step(struct single *s, struct raft_message m)
     enum raft_status st;
 
     m.to = m.to != 0 ? m.to : 1;
-    st = raft_step(s->raft, &m);
+    st = raft_step(s->raft, append_seal(s->raft, &m));
     single_work(s);
     return st;
 }

@@ -11,7 +11,7 @@ static struct log l;
 
 static void setup(void)
 {
-    log_init(&l, 0, 0);
+    log_init(&l, 0, 0, 0);
 }
 
 static void teardown(void)
@@ -268,7 +268,7 @@ START_TEST(restore_keeps_entries_after_a_matching_entry)
 {
     fill("11223");
     (void)log_stable(&l, hand_out().batch);
-    ck_assert(log_restore(&l, 3, 2));
+    ck_assert(log_restore(&l, 3, 2, 0));
     ck_assert_uint_eq(log_first_index(&l), 4);
     ck_assert_uint_eq(log_last_index(&l), 5);
     ck_assert_uint_eq(log_term(&l, 3), 2);
@@ -290,7 +290,7 @@ START_TEST(restore_drops_entries_that_may_not_match)
 {
     fill("11223");
     (void)log_stable(&l, hand_out().batch);
-    ck_assert_msg(!log_restore(&l, drops[_i].index, drops[_i].term), "%s",
+    ck_assert_msg(!log_restore(&l, drops[_i].index, drops[_i].term, 0), "%s",
                   drops[_i].why);
     ck_assert_uint_eq(log_last_index(&l), drops[_i].index);
     ck_assert_uint_eq(log_last_term(&l), drops[_i].term);
@@ -305,7 +305,7 @@ START_TEST(D9_nothing_is_stable_before_the_restore_is)
 
     fill("112");
     old = hand_out().batch;
-    ck_assert(log_restore(&l, 2, 1));
+    ck_assert(log_restore(&l, 2, 1, 0));
     ck_assert(log_is_restoring(&l));
     ck_assert(log_has_work(&l));
     ck_assert_uint_eq(log_batch_of(&l, 1), old + 1);
@@ -330,7 +330,7 @@ START_TEST(data_of_a_batch_is_valid_after_a_restore)
 
     fill("112");
     rd = hand_out();
-    ck_assert(!log_restore(&l, 9, 2));
+    ck_assert(!log_restore(&l, 9, 2, 0));
     ck_assert_mem_eq(rd.entries[2].data, "data", 4);
     (void)log_stable(&l, rd.batch);
 }
@@ -341,7 +341,7 @@ START_TEST(restore_replaces_a_pending_truncation)
     fill("11223");
     (void)log_stable(&l, hand_out().batch);
     log_truncate(&l, 4);
-    ck_assert(!log_restore(&l, 9, 4));
+    ck_assert(!log_restore(&l, 9, 4, 0));
     ck_assert_uint_eq(hand_out().truncate_from, 0);
 }
 END_TEST

@@ -2,6 +2,7 @@
  * test_raft.c - the life of a struct raft: start, ready and advance, what
  * waits for the disk, what is bounded.
  */
+#include "tests/raft/append.h"
 #include "tests/raft/single.h"
 #include "tests/raft/suite.h"
 
@@ -121,10 +122,10 @@ START_TEST(batch_stays_readable_until_it_is_stable)
     first.from = 2;
     first.term = 2;
     first.entries = &old;
-    ck_assert_int_eq(raft_step(s.raft, &first), RAFT_OK);
+    ck_assert_int_eq(raft_step(s.raft, append_seal(s.raft, &first)), RAFT_OK);
     ck_assert(raft_ready(s.raft, &a));
     raft_advance(s.raft);
-    ck_assert_int_eq(raft_step(s.raft, &m), RAFT_OK);
+    ck_assert_int_eq(raft_step(s.raft, append_seal(s.raft, &m)), RAFT_OK);
     ck_assert(raft_ready(s.raft, &b));
     raft_advance(s.raft);
     ck_assert_mem_eq(a.entries[0].data, "old", 3); /* asan watches */
@@ -285,7 +286,7 @@ START_TEST(acknowledgements_of_one_batch_are_merged)
                                  .n_entries = 1,
                                  .entries = &e};
 
-        ck_assert_int_eq(raft_step(s.raft, &m), RAFT_OK);
+        ck_assert_int_eq(raft_step(s.raft, append_seal(s.raft, &m)), RAFT_OK);
     }
     single_sync(&s);
     ck_assert_uint_eq(single_count(&s, RAFT_APPEND_ENTRIES_RESPONSE), 1);

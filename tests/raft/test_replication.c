@@ -2,6 +2,7 @@
  * test_replication.c - appends, refusals, commit, as one server sees them.
  * Conversations of several are in data/B*.txt.
  */
+#include "tests/raft/append.h"
 #include "tests/raft/single.h"
 #include "tests/raft/suite.h"
 
@@ -458,9 +459,9 @@ END_TEST
 
 START_TEST(valid_message_is_accepted)
 {
-    const struct raft_message m = APPEND(.entries = good);
+    struct raft_message m = APPEND(.entries = good);
 
-    ck_assert_int_eq(raft_step(s.raft, &m), RAFT_OK);
+    ck_assert_int_eq(raft_step(s.raft, append_seal(s.raft, &m)), RAFT_OK);
     ck_assert_uint_eq(raft_last_index(s.raft), 3);
 }
 END_TEST

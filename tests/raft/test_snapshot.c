@@ -24,7 +24,8 @@ static void teardown(void)
 
 static struct raft_snapshot at(raft_index index, raft_term term)
 {
-    return (struct raft_snapshot){index, term, three};
+    return (struct raft_snapshot){index, term, three,
+                                  raft_checksum_at(s.raft, index)};
 }
 
 /* Entries 2 to 6 from leader 2, synced, commit as given. */
@@ -57,7 +58,7 @@ static const struct {
 
 START_TEST(D5_rejected_snapshot_changes_nothing)
 {
-    struct raft_snapshot bad = {refused[_i].index, refused[_i].term, {0}};
+    struct raft_snapshot bad = {refused[_i].index, refused[_i].term, {0}, 0};
     struct raft_ready rd;
 
     follow(3);
@@ -102,6 +103,7 @@ START_TEST(matching_entries_are_kept_and_written_again)
     struct raft_ready rd;
 
     follow(3);
+    snapshot.checksum = raft_checksum_at(s.raft, snapshot.index);
     ck_assert_int_eq(cluster_restore(s.raft, &snapshot), RAFT_OK);
     ck_assert_uint_eq(raft_last_index(s.raft), 6);
     ck_assert(raft_ready(s.raft, &rd));
@@ -152,6 +154,7 @@ START_TEST(D9_earlier_acknowledgement_waits_for_the_restore)
     struct raft_snapshot snapshot = at(4, 2);
 
     (void)single_append(&s, 2, 2, 1, 1, "22222", 3);
+    snapshot.checksum = raft_checksum_at(s.raft, snapshot.index);
     ck_assert_int_eq(cluster_restore(s.raft, &snapshot), RAFT_OK);
     single_work(&s);
     cluster_sync(s.cluster, s.server, 1); /* the append's */
@@ -169,6 +172,7 @@ START_TEST(D6_no_entries_are_applied_during_a_restore)
     struct raft_ready rd;
 
     follow(3);
+    snapshot.checksum = raft_checksum_at(s.raft, snapshot.index);
     ck_assert_int_eq(raft_restore_begin(s.raft, &snapshot), RAFT_OK);
     (void)single_append(&s, 2, 2, 6, 2, "2", 6);
     single_sync(&s);
@@ -193,6 +197,7 @@ START_TEST(D5_failed_restore_changes_nothing)
     struct raft_snapshot snapshot = at(5, 2);
 
     follow(3);
+    snapshot.checksum = raft_checksum_at(s.raft, snapshot.index);
     ck_assert_int_eq(raft_restore_begin(s.raft, &snapshot), RAFT_OK);
     (void)single_append(&s, 2, 2, 6, 2, "", 6);
     raft_restore_end(s.raft, false);
@@ -305,6 +310,7 @@ START_TEST(C4_configuration_after_the_snapshot_stays)
                                                 .commit = 3,
                                                 .n_entries = 1,
                                                 .entries = &e});
+    snapshot.checksum = raft_checksum_at(s.raft, snapshot.index);
     ck_assert_int_eq(cluster_restore(s.raft, &snapshot), RAFT_OK);
     ck_assert_str_eq(cluster_members_text(raft_configuration_now(s.raft)),
                      "1 2");

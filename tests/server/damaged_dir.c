@@ -24,11 +24,6 @@ const struct member damaged_dir_members[3] = {
     {.id = 3, .name = (char *)"", .peer_urls = &urls[2], .n_peer_urls = 1},
 };
 
-void damaged_dir_others_at(char *url)
-{
-    urls[1] = urls[2] = url;
-}
-
 struct datadir_config damaged_dir_config(void)
 {
     return (struct datadir_config){
@@ -101,7 +96,7 @@ static int64_t last_page_offset(const char *path, const char *table)
     return offset;
 }
 
-void damaged_dir_wear(const char *name, const char *table)
+void damaged_dir_break_page(const char *name, const char *table)
 {
     static const uint8_t first_free[2] = {0, 3};
     char *path = damaged_dir_path(name);
@@ -132,7 +127,7 @@ static struct raft_entry founding_entry(void)
         data = raft_configuration_encode(&c, &size);
         free(c.extra);
     }
-    return (struct raft_entry){1, 1, RAFT_ENTRY_CONFIG, size, data};
+    return (struct raft_entry){1, 1, RAFT_ENTRY_CONFIG, size, data, 0};
 }
 
 struct raft_entry damaged_dir_entry(raft_index i)
@@ -142,8 +137,8 @@ struct raft_entry damaged_dir_entry(raft_index i)
     ck_assert_uint_le(i, DAMAGED_DIR_ENTRIES);
     memset(data[i], (int)(0x40 + i), sizeof(data[i]));
     return i == 1 ? founding_entry()
-                  : (struct raft_entry){i, 2, RAFT_ENTRY_COMMAND,
-                                        sizeof(data[i]), data[i]};
+                  : (struct raft_entry){
+                        i, 2, RAFT_ENTRY_COMMAND, sizeof(data[i]), data[i], 0};
 }
 
 void damaged_dir_make(void)
@@ -160,7 +155,9 @@ void damaged_dir_make(void)
 
         ck_assert_int_eq(store_write(d.store, &batch, 1), STORE_OK);
     }
-    ck_assert_int_eq(ballot_save(&d.ballot, &hs), 0);
+    d.metadata.term = hs.term;
+    d.metadata.voted_for = hs.voted_for;
+    ck_assert_int_eq(metadata_write(d.path, &d.metadata), 0);
     datadir_release(&d);
 }
 
@@ -201,76 +198,23 @@ enum datadir_status damaged_dir_start(struct datadir *d)
     return damaged_dir_start_with(d, &config);
 }
 
-/* ---- answers ------------------------------------------------------------- */
-
-static void add_entry(Pawl__Peer__V1__FetchReply *reply, struct arena *arena,
-                      raft_index i, raft_index spoilt)
+enum datadir_status damaged_dir_repair(struct datadir *d, raft_index first)
 {
-    struct raft_entry e = damaged_dir_entry(i);
-    Pawl__Peer__V1__Entry *out = arena_alloc(arena, sizeof(*out));
+    struct raft_entry entries[DAMAGED_DIR_ENTRIES];
+    uint64_t checksum = 0;
 
-    pawl__peer__v1__entry__init(out);
-    out->index = i;
-    out->term = e.term + (i == spoilt);
-    out->type = (uint32_t)e.type;
-    out->data.len = e.size;
-    out->data.data = arena_copy(arena, e.data, e.size);
-    reply->entries[reply->n_entries++] = out;
-}
-
-void damaged_dir_answer(struct repair_plan *plan,
-                        const struct damaged_dir_other *o)
-{
-    Pawl__Peer__V1__FetchReply reply = PAWL__PEER__V1__FETCH_REPLY__INIT;
-    struct raft_entry founding = founding_entry();
-    Pawl__Peer__V1__Entry *entries[DAMAGED_DIR_ENTRIES];
-    ProtobufCBinaryData configuration;
-    struct repair_question q;
-    struct arena arena;
-    size_t size;
-
-    if (o->is_silent || !repair_plan_question(plan, o->place, &q)) {
-        return;
+    for (size_t i = 0; i < DAMAGED_DIR_ENTRIES; i++) {
+        entries[i] = damaged_dir_entry(i + 1);
+        entries[i].checksum = checksum =
+            raft_entry_checksum(checksum, &entries[i]);
     }
-    arena_init(&arena);
-    reply.sound = !o->is_unsound;
-    reply.term = o->term;
-    reply.last_index = o->last;
-    reply.last_term = o->last_term;
-    reply.entries = entries;
-    reply.configurations = &configuration;
-    reply.n_configurations = !o->is_unsound;
-    if (o->configuration.servers != NULL) {
-        configuration.data =
-            raft_configuration_encode(&o->configuration, &size);
-        configuration.len = size;
-    } else {
-        configuration.data = (uint8_t *)founding.data;
-        configuration.len = founding.size;
+    if (datadir_repair_begin(d) != DATADIR_OK) {
+        return DATADIR_FAILED;
     }
-    for (raft_index i = q.first; q.first > 0 && i <= q.last; i++) {
-        if (i >= o->first && i <= o->last) {
-            add_entry(&reply, &arena, i, o->spoilt);
-        }
+    (void)store_salvage_offer(&d->salvage, entries + first - 1,
+                              DAMAGED_DIR_ENTRIES + 1 - first);
+    if (d->salvage.wanted != 0) {
+        store_salvage_give_up(&d->salvage);
     }
-    (void)repair_plan_answer(plan, o->place, q.round, &reply);
-    arena_release(&arena);
-    if (o->configuration.servers != NULL) {
-        raft_mem_free(configuration.data);
-    }
-}
-
-enum repair_step damaged_dir_run(struct repair_plan *plan,
-                                 const struct damaged_dir_other *others,
-                                 size_t n)
-{
-    enum repair_step step = repair_plan_step(plan);
-
-    for (int k = 0; k < 10 && step == REPAIR_ASK; k++) {
-        for (size_t i = 0; i < n; i++) {
-            damaged_dir_answer(plan, &others[i]);
-        }
-        step = repair_plan_step(plan);
-    }
-    return step;
+    return datadir_repair_end(d);
 }

@@ -224,13 +224,12 @@ static void show_node(const struct cluster_figures *f)
                  " sectors misplaced, %" PRIu64 " writes lost, %" PRIu64
                  " times entries damaged on several members, %" PRIu64
                  " states changed in memory; %" PRIu64 " repairs, %" PRIu64
-                 " exact, %" PRIu64 " by the state of another member, %" PRIu64
-                 " logs replaced under a vow, %" PRIu64
-                 " states rebuilt, %" PRIu64 " found by scrubbing, %" PRIu64
-                 " by digests\n",
+                 " exact, %" PRIu64 " snapshots for a lost state, %" PRIu64
+                 " logs without their end, %" PRIu64 " states rebuilt, %" PRIu64
+                 " found by scrubbing, %" PRIu64 " by digests\n",
                  f->rots, f->misdirected, f->lost_writes, f->disjoint,
                  f->diverged, f->repairs, f->exact_repairs, f->states_given,
-                 f->vows, f->states_anew, f->scrub_finds, f->divergences);
+                 f->lost_ends, f->states_anew, f->scrub_finds, f->divergences);
     (void)printf("damage: %" PRIu64 " votes lost, %" PRIu64
                  " runs with damage, %" PRIu64
                  " with different entries damaged on several members, %" PRIu64

@@ -134,10 +134,10 @@ START_TEST(F2_F3_F4_F11_whole_nodes_survive_every_kind_of_damage)
     struct cluster_figures sum = {0};
     const struct wanted wanted[] = {
         {&sum.rots, 50},         {&sum.misdirected, 10}, {&sum.lost_writes, 10},
-        {&sum.repairs, 10},      {&sum.vows, 5},         {&sum.states_anew, 5},
+        {&sum.repairs, 10},      {&sum.lost_ends, 5},    {&sum.states_anew, 5},
         {&sum.scrub_finds, 2},   {&sum.diverged, 2},     {&sum.divergences, 1},
         {&sum.disjoint, 2},      {&sum.lost_votes, 1},   {&sum.changed_too, 5},
-        {&sum.exact_repairs, 2},
+        {&sum.exact_repairs, 2}, {&sum.states_given, 2},
     };
 
     for (uint64_t seed = 1000; seed < 1300; seed++) {

@@ -120,8 +120,8 @@ static void bench_rows(struct bench *b, size_t rows)
         double before = end;
 
         for (size_t i = 0; i < rows; i++) {
-            entries[i] = (struct raft_entry){index++, 1, RAFT_ENTRY_COMMAND,
-                                             DATA_SIZE, b->data};
+            entries[i] = (struct raft_entry){
+                index++, 1, RAFT_ENTRY_COMMAND, DATA_SIZE, b->data, 0};
         }
         hard_state.commit = index - 1;
         if (store_write(s, &batch, 1) != STORE_OK) {

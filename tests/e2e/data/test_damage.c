@@ -211,14 +211,12 @@ static const struct log_damage {
              "= 100000",
      "is repaired"},
     /* the term, the vote, the beginning, the tables */
-    {"DELETE FROM state", "does not vote for a candidate"},
-    {"UPDATE state SET voted_for = voted_for + 1",
-     "does not vote for a candidate"},
-    {"UPDATE state SET last_index = last_index - 10",
-     "does not vote for a candidate"},
-    {"DELETE FROM cut", "does not vote for a candidate"},
-    {"DELETE FROM meta", "does not vote for a candidate"},
-    {"DROP TABLE entry", "does not vote for a candidate"},
+    {"DELETE FROM state", "does not vote until"},
+    {"UPDATE state SET voted_for = voted_for + 1", "does not vote until"},
+    {"UPDATE state SET last_index = last_index - 10", "does not vote until"},
+    {"DELETE FROM cut", "does not vote until"},
+    {"DELETE FROM meta", "does not vote until"},
+    {"DROP TABLE entry", "does not vote until"},
 };
 
 /* F2, F4: it is repaired before it takes part; the others never stopped. */
@@ -306,8 +304,7 @@ START_TEST(F2_F4_old_copy_of_the_log_is_detected_and_repaired)
     copy_log(c, 1, ".old", "");
     cluster_start(c, 1);
     cluster_settle(c);
-    /* Found by state.db or, if there was an election meanwhile, by the ballot.
-     */
+    /* Found by state.db or, if there was an election meanwhile, by metadata. */
     ck_assert(cluster_log_has(c, 1, "is an old copy"));
     assert_holds(c, N_KEYS);
     cluster_free(c);
@@ -333,6 +330,20 @@ START_TEST(F2_truncated_log_is_detected_and_repaired)
     assert_holds(c, N_KEYS);
     free(path);
     free(wal);
+    cluster_free(c);
+}
+END_TEST
+
+/* No leader can be elected without its vote, which the log must report. */
+START_TEST(F2_cluster_of_two_with_a_lost_log_end_needs_its_operator)
+{
+    struct cluster *c = up(2);
+
+    put_keys(c, 0, 50);
+    cluster_stop(c, 1);
+    sql(c, 1, "raft.db", "DELETE FROM state");
+    cluster_start(c, 1);
+    wait_until(cluster_log_has(c, 1, "--force-new-cluster"), short_pause());
     cluster_free(c);
 }
 END_TEST
@@ -610,8 +621,8 @@ START_TEST(F3_states_of_a_quorum_are_rebuilt_from_the_last_valid_one)
         stop_and_start_cut(c, i, NULL, NULL);
     }
     cluster_settle(c);
-    ck_assert(cluster_log_has(c, 1, "received a copy of state.db"));
-    ck_assert(cluster_log_has(c, 2, "received a copy of state.db"));
+    ck_assert(cluster_log_has(c, 1, "installed a snapshot"));
+    ck_assert(cluster_log_has(c, 2, "installed a snapshot"));
     assert_holds(c, 1000);
     put_keys(c, 1000, 10);
     cluster_settle(c);
@@ -671,8 +682,7 @@ START_TEST(D12_member_without_a_state_serves_no_reads_until_it_is_rebuilt)
     cluster_settle(c);
     cluster_stop(c, 1);
     sql(c, 1, "state.db", "DELETE FROM state");
-    /* Else it starts with the state of another. */
-    sql(c, 1, "raft.db", "DELETE FROM state; DELETE FROM cut");
+
     cluster_start_with(c, 1, slow);
     client = client_new(cluster_address(c, 1));
     while (!served) {
@@ -746,6 +756,8 @@ int main(void)
                         ARRAY_LENGTH(lengths));
     tcase_add_loop_test(tc, F3_disjoint_damage_on_all_members_is_repaired, 0,
                         2);
+    tcase_add_test(tc,
+                   F2_cluster_of_two_with_a_lost_log_end_needs_its_operator);
     tcase_add_test(tc, F3_entry_damaged_on_all_members_stops_the_cluster);
     tcase_add_loop_test(tc, F2_F4_damaged_state_is_rebuilt, 0,
                         ARRAY_LENGTH(state_damages));

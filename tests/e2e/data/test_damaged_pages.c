@@ -80,11 +80,11 @@ static void assert_holds(struct cluster *c, unsigned n)
 
 enum where { FIRST_LEAF, LAST_LEAF, ROOT, FREE_LIST };
 
-static const struct wear {
+static const struct page_damage {
     const char *file, *table;
     enum where where;
     const char *logged; /* by the second start */
-} wears[] = {
+} damages[] = {
     {"raft.db", "entry", LAST_LEAF, "all of its entries were intact"},
     {"raft.db", "entry", ROOT, "all of its entries were intact"},
     {"raft.db", "entry", FREE_LIST, "all of its entries were intact"},
@@ -107,7 +107,7 @@ static int64_t number(sqlite3 *db, const char *sql)
 }
 
 /* Of the page; all is in the file then, and nothing in a WAL. */
-static off_t find_page(const char *path, const struct wear *w)
+static off_t find_page(const char *path, const struct page_damage *w)
 {
     char *sql = mem_printf("SELECT pageno FROM dbstat WHERE name = '%s' AND "
                            "pagetype = '%s' ORDER BY path %s LIMIT 1",
@@ -124,7 +124,7 @@ static off_t find_page(const char *path, const struct wear *w)
     return (off_t)offset;
 }
 
-static void wear_out(struct cluster *c, size_t i, const struct wear *w)
+static void wear_out(struct cluster *c, size_t i, const struct page_damage *w)
 {
     /* A list of free bytes, or of free pages, that cannot be. */
     static const uint8_t bytes[2] = {0, 3};
@@ -147,7 +147,7 @@ static void wear_out(struct cluster *c, size_t i, const struct wear *w)
 /* F2: it ends once, and comes back; the others never stopped. */
 START_TEST(F2_damage_detected_by_a_write_is_repaired_at_the_next_start)
 {
-    const struct wear *w = &wears[_i];
+    const struct page_damage *w = &damages[_i];
     struct cluster *c = up(3);
     unsigned n = N_KEYS;
     size_t i;
@@ -179,7 +179,7 @@ END_TEST
 /* F2: a single node repairs itself without peers. */
 START_TEST(F2_single_node_repairs_damage_detected_by_a_write)
 {
-    const struct wear *w = &wears[_i];
+    const struct page_damage *w = &damages[_i];
     struct cluster *c = up(1);
     unsigned n = N_KEYS;
 
@@ -207,8 +207,8 @@ END_TEST
  */
 START_TEST(F2_single_node_keeps_a_state_that_has_no_valid_copy)
 {
-    static const struct wear w = {"state.db", "revisions", FIRST_LEAF,
-                                  "its rows are copied to a new file"};
+    static const struct page_damage w = {"state.db", "revisions", FIRST_LEAF,
+                                         "its rows are copied to a new file"};
     static const char *const flags[] = {"--snapshot-catchup-entries", "10",
                                         "--log-level", "debug", NULL};
     struct cluster *c = cluster_new(&(struct cluster_config){
@@ -278,14 +278,14 @@ END_TEST
 
 int main(void)
 {
-    Suite *s = suite_create("worn files");
-    TCase *tc = tcase_create("worn files");
+    Suite *s = suite_create("damaged pages");
+    TCase *tc = tcase_create("damaged pages");
 
     tcase_add_loop_test(
         tc, F2_damage_detected_by_a_write_is_repaired_at_the_next_start, 0,
-        ARRAY_LENGTH(wears));
+        ARRAY_LENGTH(damages));
     tcase_add_loop_test(tc, F2_single_node_repairs_damage_detected_by_a_write,
-                        0, ARRAY_LENGTH(wears));
+                        0, ARRAY_LENGTH(damages));
     tcase_add_test(tc, F2_single_node_keeps_a_state_that_has_no_valid_copy);
     tcase_add_test(tc, F2_single_node_that_cannot_be_repaired_stays_down);
     suite_add_tcase(s, tc);

@@ -300,9 +300,9 @@ __attribute__((format(printf, 1, 0))) static void shell(const char *format,
  * Otherwise raft.db is an old copy, and the member must not vote as if it had
  * all entries.
  *
- * The ballot is never newer than raft.db after a power failure, so the first
- * case needs the ballot of the same moment. In every second run the snapshot is
- * of a newer term than this log.
+ * The metadata is never newer than raft.db after a power failure, so the first
+ * case needs the metadata of the same moment. In every second run the snapshot
+ * is of a newer term than this log.
  */
 START_TEST(D2_D7_state_ahead_of_its_log_is_a_snapshot_or_repaired)
 {
@@ -313,7 +313,7 @@ START_TEST(D2_D7_state_ahead_of_its_log_is_a_snapshot_or_repaired)
 
     cluster_stop(c, follower);
     shell("cd %s && cp raft.db old && cp raft.db-wal old-wal && "
-          "cp ballot old-ballot",
+          "cp metadata old-metadata",
           directory);
     if (_i == 1) {
         size_t leader = cluster_leader(c);
@@ -328,7 +328,7 @@ START_TEST(D2_D7_state_ahead_of_its_log_is_a_snapshot_or_repaired)
     cluster_settle(c);
     cluster_stop(c, follower);
     shell("cd %s && cp old raft.db && cp old-wal raft.db-wal && "
-          "mv old-ballot ballot",
+          "mv old-metadata metadata",
           directory);
     change_state_db(
         c, follower,

@@ -126,8 +126,7 @@ static void pretend(const char *address, const struct ids *ids,
     m.term = HUGE_TERM;
     batch.messages = &ms;
     batch.n_messages = 1;
-    fetch.first = 1;
-    fetch.last = 100;
+    fetch.index = 10;
     batch.hello = forward.hello = fetch.hello = chunk.hello = &hello;
     assert_rejected(send_request(address, own_key, PEER "Raft", &batch.base),
                     expected);

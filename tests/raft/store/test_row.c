@@ -77,8 +77,9 @@ static void append(raft_index first, size_t n, raft_term term)
         int size =
             snprintf(data[i], sizeof data[i], "data-%d", (int)(first + i));
 
-        entries[i] = (struct raft_entry){first + i, term, RAFT_ENTRY_COMMAND,
-                                         (size_t)size, (uint8_t *)data[i]};
+        entries[i] = (struct raft_entry){first + i,          term,
+                                         RAFT_ENTRY_COMMAND, (size_t)size,
+                                         (uint8_t *)data[i], 0};
     }
     write_ok(&b, 1);
 }
@@ -161,8 +162,8 @@ START_TEST(entries_of_a_transaction_share_rows_of_a_page)
     for (size_t i = 0; i < b.n_entries; i++) {
         size_t size = mixtures[_i].sizes[i % 3];
 
-        entries[i] = (struct raft_entry){i + 1, 1, RAFT_ENTRY_COMMAND, size,
-                                         size > 0 ? data + i : NULL};
+        entries[i] = (struct raft_entry){
+            i + 1, 1, RAFT_ENTRY_COMMAND, size, size > 0 ? data + i : NULL, 0};
     }
     open_ok();
     write_ok(&b, 1);
@@ -346,71 +347,24 @@ START_TEST(F2_scrub_checks_shared_rows_in_steps)
 }
 END_TEST
 
-static struct store_salvage salvage;
-
-static void salvage_ok(void)
-{
-    close_store();
-    ck_assert_msg(store_salvage_read(path, NULL, true, 1, 2, &salvage, error,
-                                     sizeof error),
-                  "%s", error);
-}
-
 /* One entry is hurt: its neighbours in the row are not. */
 START_TEST(F3_salvage_loses_one_entry_of_a_shared_row)
 {
+    const struct store_options options = {
+        .path = path, .cluster_id = 1, .member_id = 2};
+    struct store_salvage salvage;
+
     open_ok();
     append(1, 20, 3);
     append(21, 20, 3);
     flip(21, 4 * 31 + 26, 0); /* the data of 25 */
-    salvage_ok();
-    ck_assert_uint_eq(salvage.n_entries, 40);
-    ck_assert_uint_eq(salvage.n_prefix, 24);
-    ck_assert_uint_eq(salvage.damaged_from, 25);
-    ck_assert_uint_eq(salvage.damaged_to, 25);
-    ck_assert(store_salvage_at(&salvage, 26)->is_sound);
-    store_salvage_release(&salvage);
-}
-END_TEST
-
-START_TEST(F3_salvage_reports_entries_of_a_lost_row)
-{
-    open_ok();
-    append(1, 20, 3);
-    append(21, 20, 3);
-    append(41, 20, 3);
-    (void)sql("DELETE FROM entry WHERE \"index\" = 21");
-    salvage_ok();
-    ck_assert_uint_eq(salvage.n_entries, 60);
-    ck_assert_uint_eq(salvage.n_prefix, 20);
-    ck_assert_uint_eq(salvage.damaged_from, 21);
-    ck_assert_uint_eq(salvage.damaged_to, 41); /* nothing leads to it */
-    ck_assert(!store_salvage_at(&salvage, 21)->is_there);
-    ck_assert(!store_salvage_at(&salvage, 40)->is_there);
-    ck_assert(store_salvage_at(&salvage, 41)->is_there);
-    ck_assert(store_salvage_at(&salvage, 42)->is_sound);
-    store_salvage_release(&salvage);
-}
-END_TEST
-
-/* F4: a page of earlier times brings back a row that was shortened since. */
-START_TEST(F4_salvage_detects_an_outdated_shared_row)
-{
-    struct store_batch cut = {.truncate_from = 15};
-
-    open_ok();
-    append(1, 20, 3);
-    (void)sql("CREATE TABLE kept AS SELECT * FROM entry");
-    open_ok();
-    write_ok(&cut, 1);
-    append(15, 10, 4);
-    (void)sql("REPLACE INTO entry SELECT * FROM kept");
-    (void)sql("DROP TABLE kept");
-    salvage_ok();
-    ck_assert_uint_eq(salvage.n_entries, 24);
-    ck_assert_uint_eq(salvage.n_prefix, 24);    /* each is looked up where it */
-    ck_assert_uint_eq(salvage.damaged_from, 0); /* belongs: the later row */
-    store_salvage_release(&salvage);
+    close_store();
+    ck_assert(
+        store_salvage_read(&options, true, &salvage, error, sizeof error));
+    ck_assert_uint_eq(salvage.wanted, 25);
+    store_salvage_give_up(&salvage);
+    ck_assert_uint_eq(salvage.log.n_entries, 24);
+    store_content_release(&salvage.log);
 }
 END_TEST
 
@@ -433,7 +387,5 @@ int main(void)
                         0, (int)(sizeof damages / sizeof damages[0]));
     tcase_add_test(t, F2_scrub_checks_shared_rows_in_steps);
     tcase_add_test(t, F3_salvage_loses_one_entry_of_a_shared_row);
-    tcase_add_test(t, F3_salvage_reports_entries_of_a_lost_row);
-    tcase_add_test(t, F4_salvage_detects_an_outdated_shared_row);
     return suite_run(suite);
 }

@@ -83,8 +83,9 @@ static void append(raft_index first, size_t n, raft_term term)
         int size =
             snprintf(data[i], sizeof data[i], "data-%d", (int)(first + i));
 
-        entries[i] = (struct raft_entry){first + i, term, RAFT_ENTRY_COMMAND,
-                                         (size_t)size, (uint8_t *)data[i]};
+        entries[i] = (struct raft_entry){first + i,          term,
+                                         RAFT_ENTRY_COMMAND, (size_t)size,
+                                         (uint8_t *)data[i], 0};
     }
     st = store_write(store, &b, 1);
     ck_assert_msg(st == STORE_OK, "%s", store_error(store));
@@ -144,9 +145,9 @@ START_TEST(loaded_entries_equal_written_ones)
     uint8_t bytes[3] = {0, 255, 0};
     uint64_t high = UINT64_C(0xfffffffffffffff0);
     struct raft_entry entries[] = {
-        {1, 1, RAFT_ENTRY_CONFIG, 3, bytes},
-        {2, 1, RAFT_ENTRY_NOOP, 0, NULL},
-        {3, high, RAFT_ENTRY_COMMAND, 1, bytes},
+        {1, 1, RAFT_ENTRY_CONFIG, 3, bytes, 0},
+        {2, 1, RAFT_ENTRY_NOOP, 0, NULL, 0},
+        {3, high, RAFT_ENTRY_COMMAND, 1, bytes, 0},
     };
     struct raft_hard_state hard_state = {high, high - 1, 2};
     struct store_batch b = {0, entries, 3, &hard_state, NULL};
@@ -175,10 +176,11 @@ END_TEST
 
 START_TEST(batches_of_one_write_are_applied_in_order)
 {
-    struct raft_entry first[] = {{1, 1, RAFT_ENTRY_COMMAND, 1, (uint8_t *)"a"},
-                                 {2, 1, RAFT_ENTRY_COMMAND, 1, (uint8_t *)"b"}};
+    struct raft_entry first[] = {
+        {1, 1, RAFT_ENTRY_COMMAND, 1, (uint8_t *)"a", 0},
+        {2, 1, RAFT_ENTRY_COMMAND, 1, (uint8_t *)"b", 0}};
     struct raft_entry second[] = {
-        {2, 2, RAFT_ENTRY_COMMAND, 1, (uint8_t *)"c"}};
+        {2, 2, RAFT_ENTRY_COMMAND, 1, (uint8_t *)"c", 0}};
     struct raft_hard_state one = {1, 1, 0}, two = {2, 0, 1};
     struct store_batch batches[] = {{0, first, 2, &one, NULL},
                                     {2, second, 1, &two, NULL},
@@ -271,7 +273,7 @@ static void restore(raft_index index, raft_term term, size_t n)
 {
     struct raft_server servers[] = {{2, RAFT_VOTER}, {7, RAFT_VOTER}};
     struct raft_snapshot snapshot = {
-        index, term, {.servers = servers, .n_servers = 2}};
+        index, term, {.servers = servers, .n_servers = 2}, 7};
     struct raft_hard_state hard_state = {term, 0, index};
     struct raft_entry entries[4] = {{0}};
     struct store_batch b = {.restore = &snapshot,
@@ -344,7 +346,7 @@ START_TEST(A3_term_and_vote_survive_truncation_compaction_and_restore)
 {
     struct raft_server servers[] = {{2, RAFT_VOTER}, {7, RAFT_VOTER}};
     struct raft_snapshot snapshot = {
-        100, 5, {.servers = servers, .n_servers = 2}};
+        100, 5, {.servers = servers, .n_servers = 2}, 7};
     struct raft_hard_state hard_state = {9, 7, 20};
     struct store_batch vote = {.hard_state = &hard_state};
     struct store_batch anew = {.restore = &snapshot};
@@ -510,9 +512,9 @@ END_TEST
 START_TEST(newer_version_is_rejected)
 {
     open_ok();
-    tamper("PRAGMA user_version=3");
+    tamper("PRAGMA user_version=4");
     ck_assert_int_eq(open_as(1, 2, true), STORE_VERSION);
-    ck_assert_ptr_nonnull(strstr(error, "version is 3"));
+    ck_assert_ptr_nonnull(strstr(error, "version is 4"));
 }
 END_TEST
 
@@ -558,9 +560,9 @@ static const struct {
     {"UPDATE meta SET member_id = 5", "member's id is damaged"},
     {"DROP TABLE cut", "schema"},
     {"DROP TABLE identity", "(damaged)"},
-    {"DELETE FROM identity", "store id is missing"},
-    {"UPDATE identity SET store_id = 7", "store id is damaged"},
-    {"UPDATE identity SET removed = 1", "store id is damaged"},
+    {"DELETE FROM identity", "identity is missing"},
+
+    {"UPDATE identity SET removed = 1", "identity is missing or damaged"},
 };
 
 /* F2, F4: it is refused, and the message names the place. */
@@ -714,68 +716,52 @@ END_TEST
 
 static struct store_salvage salvage;
 
-static void salvage_ok(bool is_settled)
+static void salvage_ok(bool is_current)
 {
+    const struct store_options options = {
+        .path = path, .cluster_id = 1, .member_id = 2};
+
     close_store();
-    ck_assert_msg(store_salvage_read(path, NULL, is_settled, 1, 2, &salvage,
-                                     error, sizeof error),
-                  "%s", error);
+    ck_assert_msg(
+        store_salvage_read(&options, is_current, &salvage, error, sizeof error),
+        "%s", error);
 }
 
-/* Is entry i taken for sound? */
-static bool sound(raft_index i)
+/* The salvage has the entries of content, and wants nothing more. */
+static void expect_original(void)
 {
-    return store_salvage_at(&salvage, i)->is_sound;
+    ck_assert(salvage.has_end && salvage.wanted == 0);
+    ck_assert_uint_eq(salvage.log.n_entries, content.n_entries);
+    for (size_t i = 0; i < content.n_entries; i++) {
+        const struct raft_entry *e = &salvage.log.entries[i];
+
+        ck_assert_uint_eq(e->term, content.entries[i].term);
+        ck_assert_uint_eq(e->size, content.entries[i].size);
+        ck_assert_mem_eq(e->data, content.entries[i].data, e->size);
+    }
+    store_content_release(&salvage.log);
+    store_content_release(&content);
 }
 
-START_TEST(F2_F3_salvage_reports_damaged_entries)
-{
-    open_ok();
-    append_by(1, 1, 20, 3);
-    tamper("DELETE FROM entry WHERE \"index\" = 8;"
-           "UPDATE entry SET data = x'00' WHERE \"index\" = 12");
-    salvage_ok(true);
-    ck_assert(salvage.has_state);
-    ck_assert_uint_eq(salvage.n_entries, 20);
-    ck_assert_uint_eq(salvage.n_prefix, 7);
-    ck_assert_uint_eq(salvage.damaged_from, 8);
-    ck_assert_uint_eq(salvage.damaged_to, 12);
-    ck_assert(!store_salvage_at(&salvage, 8)->is_there);
-    ck_assert(!sound(12) && sound(13) && sound(20));
-    store_salvage_release(&salvage);
-}
-END_TEST
-
-/* The right entries are taken, from wherever; one that differs is not. */
 START_TEST(F3_salvage_accepts_exactly_the_lost_entries)
 {
-    const struct raft_entry *whole[5];
-    struct raft_entry other;
-
     open_ok();
     append_by(1, 1, 20, 3);
     load_ok();
-    for (size_t i = 0; i < 5; i++) {
-        whole[i] = &content.entries[7 + i]; /* 8 to 12 */
-    }
-    tamper("DELETE FROM entry WHERE \"index\" BETWEEN 8 AND 11");
+    tamper("DELETE FROM entry WHERE \"index\" BETWEEN 8 AND 11;"
+           "UPDATE entry SET checksum = 1 WHERE \"index\" = 3");
     salvage_ok(true);
-    ck_assert_uint_eq(salvage.damaged_from, 8);
-    ck_assert_uint_eq(salvage.damaged_to, 12); /* nothing leads to it */
-    ck_assert(store_salvage_check(&salvage, 8, whole, 5));
-    other = *whole[2];
-    other.term++;
-    whole[2] = &other;
-    ck_assert(!store_salvage_check(&salvage, 8, whole, 5));
-    whole[2] = NULL;
-    ck_assert(!store_salvage_check(&salvage, 8, whole, 5));
-    store_salvage_release(&salvage);
-    store_content_release(&content);
+    content.entries[9].term++;
+    ck_assert(store_salvage_offer(&salvage, content.entries, 20));
+    ck_assert(!store_salvage_offer(&salvage, content.entries, 20));
+    ck_assert_uint_eq(salvage.wanted, 10);
+    content.entries[9].term--;
+    ck_assert(store_salvage_offer(&salvage, content.entries, 20));
+    expect_original();
 }
 END_TEST
 
-/* F4: a page of earlier times holds rows that fit one another, and those
- * before; only the end tells. */
+/* The rows of an old page fit one another, and those before them. */
 START_TEST(F4_salvage_detects_outdated_rows)
 {
     struct store_batch b = {.truncate_from = 11};
@@ -787,25 +773,12 @@ START_TEST(F4_salvage_detects_outdated_rows)
     open_ok();
     ck_assert_int_eq(store_write(store, &b, 1), STORE_OK);
     append_by(1, 11, 20, 4);
+    load_ok();
     tamper("REPLACE INTO entry SELECT * FROM kept; DROP TABLE kept");
     salvage_ok(true);
-    ck_assert_uint_eq(salvage.n_prefix, 20); /* so it seems */
-    ck_assert(!sound(20) && !sound(21) && sound(22));
-    ck_assert_uint_le(salvage.damaged_from, 21);
-    ck_assert_uint_eq(salvage.damaged_to, 21);
-    store_salvage_release(&salvage);
-}
-END_TEST
-
-START_TEST(F2_salvage_ignores_a_state_that_may_be_outdated)
-{
-    open_ok();
-    append(1, 20, 3);
-    salvage_ok(false);
-    ck_assert(!salvage.has_state);
-    ck_assert_uint_eq(salvage.hard_state.term, 3); /* at least */
-    ck_assert_uint_eq(salvage.n_prefix, 20);
-    store_salvage_release(&salvage);
+    ck_assert_uint_ne(salvage.wanted, 0);
+    ck_assert(store_salvage_offer(&salvage, content.entries, 30));
+    expect_original();
 }
 END_TEST
 
@@ -824,9 +797,8 @@ START_TEST(F2_salvage_of_a_file_with_a_damaged_schema_finds_nothing)
               fclose(f) == 0);
     ck_assert_int_eq(open_as(1, 2, false), STORE_CORRUPT);
     salvage_ok(false);
-    ck_assert(!salvage.has_state && !salvage.has_start);
-    ck_assert_uint_eq(salvage.n_entries, 0);
-    store_salvage_release(&salvage);
+    ck_assert(!salvage.has_end);
+    ck_assert_uint_eq(salvage.log.n_entries, 0);
 }
 END_TEST
 
@@ -834,22 +806,18 @@ START_TEST(filled_log_equals_the_original)
 {
     struct raft_server servers[] = {{1, RAFT_VOTER}, {2, RAFT_VOTER}};
     struct raft_configuration c = {.servers = servers, .n_servers = 2};
-    uint64_t checksum;
     size_t left;
 
     open_ok();
     append(1, 20, 3);
     ck_assert_int_eq(store_compact(store, 5, &c, 100, &left), STORE_OK);
     load_ok();
-    salvage_ok(true);
-    ck_assert_uint_eq(salvage.prev_index, 5);
+    close_store();
     remove_file("");
     remove_file("-wal");
     open_ok();
-    ck_assert_int_eq(
-        store_fill(store, &content, salvage.prev_checksum, &checksum),
-        STORE_OK);
-    ck_assert_uint_eq(checksum, salvage.last_checksum);
+    content.abstain_term = 3;
+    ck_assert_int_eq(store_fill(store, &content), STORE_OK);
     store_content_release(&content);
     close_store();
     open_ok();
@@ -858,8 +826,8 @@ START_TEST(filled_log_equals_the_original)
     ck_assert_uint_eq(content.n_entries, 15);
     ck_assert_uint_eq(content.hard_state.term, 3);
     ck_assert_uint_eq(content.configuration.n_servers, 2);
+    ck_assert_uint_eq(content.abstain_term, 3);
     store_content_release(&content);
-    store_salvage_release(&salvage);
     append(21, 3, 4); /* and it goes on */
 }
 END_TEST
@@ -899,10 +867,8 @@ int main(void)
     tcase_add_test(t, F2_scrub_detects_damage_after_the_start);
     tcase_add_test(t, scrub_reads_a_bounded_amount_per_call);
     tcase_add_test(t, scrub_continues_after_compaction_and_truncation);
-    tcase_add_test(t, F2_F3_salvage_reports_damaged_entries);
     tcase_add_test(t, F3_salvage_accepts_exactly_the_lost_entries);
     tcase_add_test(t, F4_salvage_detects_outdated_rows);
-    tcase_add_test(t, F2_salvage_ignores_a_state_that_may_be_outdated);
     tcase_add_test(t, F2_salvage_of_a_file_with_a_damaged_schema_finds_nothing);
     tcase_add_test(t, filled_log_equals_the_original);
     srunner_run_all(runner, CK_ENV);

@@ -6,6 +6,7 @@
 
 #include "server/audit/audit.h"
 #include "server/node/internal.h"
+#include "tests/raft/append.h"
 #include "tests/server/suite.h"
 #include "tests/server/users.h"
 
@@ -105,15 +106,17 @@ END_TEST
 
 START_TEST(canceled_write_is_not_forwarded_again)
 {
-    const struct raft_message m = {.type = RAFT_APPEND_ENTRIES,
-                                   .from = 2,
-                                   .to = 1,
-                                   .term = 2,
-                                   .log_index = 1,
-                                   .log_term = 1};
+    struct raft_message m = {.type = RAFT_APPEND_ENTRIES,
+                             .from = 2,
+                             .to = 1,
+                             .term = 2,
+                             .log_index = 1,
+                             .log_term = 1};
 
     one_node_start(2);
-    ck_assert_int_eq(node_step(one_node.node, &m), RAFT_OK);
+    ck_assert_int_eq(
+        node_step(one_node.node, append_seal(node_raft(one_node.node), &m)),
+        RAFT_OK);
     one_node_pass_ms(50);
     send_and_cancel(PUT, NULL, "{\"key\":<a/1>}");
     node_on_forward_unsent(one_node.node, one_node.forwarded, 2);

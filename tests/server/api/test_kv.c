@@ -9,7 +9,7 @@
 
 #include "raft/base.h"
 #include "server/api/service.h"
-#include "server/log/vow.h"
+#include "server/node/internal.h"
 #include "server/state/changeset.h"
 #include "server/statedb/kvhistory.h"
 #include "server/statedb/thread.h"
@@ -35,7 +35,7 @@ static struct rpc_channel *channel;
 static struct member self = {.id = SELF, .name = (char *)(uintptr_t) "one"};
 static raft_index persisted;
 static uint64_t incarnation;
-static struct vow vow;
+
 static uint64_t batch; /* the last one that is "synced" */
 /* The log on disk: all entries, because it is never compacted. */
 static struct raft_entry *entries;
@@ -249,7 +249,7 @@ static void serve(void)
         .statedb = statedb,
         .statethread = statethread,
         .history = history,
-        .vow = &vow,
+
     };
     struct rpc_limits limits;
     int port;
@@ -1347,12 +1347,12 @@ START_TEST(D12_member_that_lost_acknowledged_entries_serves_no_reads)
     struct range_call local;
 
     put("a", "1");
-    vow = (struct vow){.held = true, .term = 9, .index = 9};
+    node->abstain_term = 9;
     start_read(&local, channel, "a", 0, true);
     wait_for(&local);
     ck_assert_int_eq(local.code, GRPC_UNAVAILABLE);
     ck_assert_str_eq(get("a", 0).value, "1"); /* the other members have it */
-    vow.held = false;
+    node->abstain_term = 0;
     start_read(&local, channel, "a", 0, true);
     wait_for(&local);
     ck_assert_str_eq(local.value, "1");

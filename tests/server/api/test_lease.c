@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "server/node/internal.h"
+#include "tests/raft/append.h"
 #include "tests/server/one_node.h"
 #include "tests/suite.h"
 
@@ -385,7 +386,9 @@ static void receive_put(void)
     ck_assert_uint_le(protobuf_c_message_get_packed_size(&cmd.base),
                       sizeof(data));
     e.size = protobuf_c_message_pack(&cmd.base, data);
-    ck_assert_int_eq(node_step(one_node.node, &m), RAFT_OK);
+    ck_assert_int_eq(
+        node_step(one_node.node, append_seal(node_raft(one_node.node), &m)),
+        RAFT_OK);
 }
 
 static void receive_read_index(raft_index index)

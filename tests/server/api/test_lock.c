@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "server/state/lock.h"
+#include "tests/raft/append.h"
 #include "tests/server/one_node.h"
 #include "tests/server/state_machine.h"
 #include "tests/suite.h"
@@ -533,7 +534,7 @@ static void setup_with_holder(void)
     a = one_node.applier;
     ck_assert(applier_load_lease(a, holder.lease, 60, 0));
     ck_assert(kv_load(applier_kv(a), &holder));
-    ck_assert(applier_loaded(a, applier_index(a), applier_term(a), 2,
+    ck_assert(applier_loaded(a, applier_index(a), applier_term(a), 0, 2,
                              applier_digest(a)));
 }
 
@@ -550,7 +551,9 @@ static void receive_entry(struct raft_entry *e)
                              .entries = e,
                              .n_entries = 1};
 
-    ck_assert_int_eq(node_step(one_node.node, &m), RAFT_OK);
+    ck_assert_int_eq(
+        node_step(one_node.node, append_seal(node_raft(one_node.node), &m)),
+        RAFT_OK);
 }
 
 static void receive_heartbeat(void)

@@ -4,8 +4,9 @@
  */
 #include <string.h>
 
-#include "server/log/vow.h"
+#include "server/node/internal.h"
 #include "server/state/lock.h"
+#include "tests/raft/append.h"
 #include "tests/server/users.h"
 
 #define DENIED "etcdserver: permission denied"
@@ -239,7 +240,9 @@ static void receive_entry(const char *command, bool is_committed)
     m.commit = is_committed ? last_index : last_index - 1;
     e.data = data.data;
     e.size = data.size;
-    ck_assert_int_eq(node_step(one_node.node, &m), RAFT_OK);
+    ck_assert_int_eq(
+        node_step(one_node.node, append_seal(node_raft(one_node.node), &m)),
+        RAFT_OK);
     one_node_until(applier_index(one_node.applier) == m.commit);
     buffer_release(&data);
 }
@@ -387,9 +390,7 @@ END_TEST
 
 START_TEST(member_that_lost_entries_decides_after_a_read_index)
 {
-    static const struct vow vow = {.held = true};
-
-    one_node.service->config.vow = &vow;
+    one_node.node->abstain_term = 99;
     expect_refused_after(&local_requests[_i], ENABLE);
 }
 END_TEST

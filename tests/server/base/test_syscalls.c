@@ -18,7 +18,7 @@
 #include "raft/store/store.h"
 #include "server/base/quota.h"
 #include "server/base/smallfile.h"
-#include "server/log/ballot.h"
+#include "server/log/metadata.h"
 #include "server/snapshot/file.h"
 #include "server/state/changeset.h"
 #include "server/statedb/statedb.h"
@@ -521,27 +521,22 @@ END_TEST
 
 START_TEST(F7_term_and_vote_are_written_again_after_a_full_disk)
 {
-    struct raft_hard_state hs = {.term = 3, .voted_for = 2};
-    struct ballot b = {0}, again = {0};
+    struct metadata wanted = {.term = 3, .voted_for = 2}, found;
     int failed = ENOSPC;
 
-    ballot_load(&b, suite_directory(), CLUSTER, RECEIVER);
-    ck_assert_int_eq(ballot_save(&b, &hs), 0);
+    ck_assert_int_eq(metadata_write(suite_directory(), &wanted), 0);
     for (unsigned at = 1; failed != 0; at++) {
-        hs.term++;
+        wanted.term++;
         set_fault(FULL, at);
-        failed = ballot_save(&b, &hs);
+        failed = metadata_write(suite_directory(), &wanted);
         set_fault(FINE, 0);
         ck_assert(failed == 0 || failed == ENOSPC);
-        ballot_load(&again, suite_directory(), CLUSTER, RECEIVER);
-        ck_assert_uint_eq(again.term, failed == 0 ? hs.term : hs.term - 1);
-        ballot_release(&again);
-        ck_assert_int_eq(ballot_save(&b, &hs), 0);
-        ballot_load(&again, suite_directory(), CLUSTER, RECEIVER);
-        ck_assert_uint_eq(again.term, hs.term);
-        ballot_release(&again);
+        ck_assert_int_eq(metadata_read(suite_directory(), &found),
+                         SMALLFILE_OK);
+        ck_assert_uint_eq(found.term,
+                          failed == 0 ? wanted.term : wanted.term - 1);
+        ck_assert_int_eq(metadata_write(suite_directory(), &wanted), 0);
     }
-    ballot_release(&b);
 }
 END_TEST
 
@@ -572,8 +567,8 @@ START_TEST(F7_quota_that_is_exceeded_is_a_full_disk)
     ck_assert_int_eq(store_open(&options, &log, error, sizeof(error)),
                      STORE_OK);
     for (unsigned at = 1; refused[0] || refused[1]; at++) {
-        const struct raft_entry e = {at, 1, RAFT_ENTRY_COMMAND, sizeof(data),
-                                     data};
+        const struct raft_entry e = {at,           1,    RAFT_ENTRY_COMMAND,
+                                     sizeof(data), data, 0};
         const struct store_batch b = {.entries = &e, .n_entries = 1};
         struct changeset *c;
         enum store_status st;

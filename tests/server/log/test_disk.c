@@ -17,7 +17,7 @@
 static struct event_base *base;
 static struct store *store;
 static struct logthread *thread;
-static struct ballot ballot;
+
 static uint64_t synced_batch;
 
 static void on_stable(void *context, uint64_t batch)
@@ -39,10 +39,10 @@ static void setup(void)
     snprintf(path, sizeof(path), "%s/raft.db", suite_directory());
     faulty_vfs_install();
     ck_assert_int_eq(store_open(&o, &store, error, sizeof(error)), STORE_OK);
-    ballot_load(&ballot, suite_directory(), 1, 2);
+
     base = event_base_new();
     thread = logthread_new(base, store, on_stable, NULL);
-    logthread_set_ballot(thread, &ballot);
+    logthread_set_metadata(thread, suite_directory(), &(struct metadata){0});
     synced_batch = 0;
 }
 
@@ -50,7 +50,7 @@ static void teardown(void)
 {
     logthread_free(thread);
     event_base_free(base);
-    ballot_release(&ballot);
+
     store_close(store);
 }
 
@@ -83,14 +83,13 @@ static void expect_log(size_t n)
 
 START_TEST(A1_vote_is_in_both_files_when_it_is_reported)
 {
-    struct ballot stored;
+    struct metadata stored;
 
     append(1);
     expect_log(1);
-    ballot_load(&stored, suite_directory(), 1, 2);
+    ck_assert_int_eq(metadata_read(suite_directory(), &stored), SMALLFILE_OK);
     ck_assert_uint_eq(stored.term, 3);
     ck_assert_uint_eq(stored.voted_for, 7);
-    ballot_release(&stored);
 }
 END_TEST
 

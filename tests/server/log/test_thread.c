@@ -14,6 +14,7 @@
 #include "proto/base/base.h"
 #include "raft/base.h"
 #include "server/log/thread.h"
+#include "tests/raft/append.h"
 #include "tests/server/faulty_vfs.h"
 #include "tests/server/suite.h"
 #include "tests/suite.h"
@@ -145,13 +146,14 @@ static _Noreturn void follow(const struct raft_message *m,
     struct follower f = {.base = event_base_new(), .pipe = pipe};
     struct store *store = open_store();
     struct store_content content;
+    struct raft_message sealed = *m;
     uint64_t batch;
 
     f.raft = load_core(store, &content);
     f.log = logthread_new(f.base, store, on_stable, &f);
     (void)drive(&f);
     fault = *planned;
-    if (raft_step(f.raft, m) != RAFT_OK) {
+    if (raft_step(f.raft, append_seal(f.raft, &sealed)) != RAFT_OK) {
         _exit(9);
     }
     batch = drive(&f);

@@ -30,7 +30,8 @@ static void install(struct three_nodes *w, raft_id from, raft_id to)
     struct node *n = w->members[to - 1].node;
     struct applier *loaded = state_of(w, from);
     struct raft_snapshot s = {.index = applier_index(loaded),
-                              .term = applier_term(loaded)};
+                              .term = applier_term(loaded),
+                              .checksum = applier_checksum(loaded)};
 
     s.configuration = *raft_configuration_at(r, s.index);
     ck_assert_int_eq(node_restore_begin(n, &s), RAFT_OK);
@@ -281,7 +282,8 @@ START_TEST(D6_nothing_is_applied_while_a_snapshot_is_installed)
     three_nodes_settle(w);
     s = (struct raft_snapshot){
         .index = applier_index(w->members[leader - 1].applier),
-        .term = applier_term(w->members[leader - 1].applier)};
+        .term = applier_term(w->members[leader - 1].applier),
+        .checksum = applier_checksum(w->members[leader - 1].applier)};
     s.configuration =
         *raft_configuration_at(node_raft(w->members[leader - 1].node), s.index);
     ck_assert_int_eq(node_restore_begin(n, &s), RAFT_OK);

@@ -181,12 +181,11 @@ static struct rpc_server *listen_at(char *to, size_t size, const char *format)
 static void setup(void)
 {
     const struct timeval step = {.tv_usec = 2000};
-    static const struct vow none;
+
     struct peers_config pc = {.cluster_id = CLUSTER,
                               .self = 1,
                               .reconnect_ms = 10,
-                              .on_refused = on_refused,
-                              .vow = &none};
+                              .on_refused = on_refused};
 
     base = event_base_new();
     timer = event_new(base, -1, EV_PERSIST, on_time, NULL);

@@ -256,10 +256,9 @@ static void on_time(evutil_socket_t fd, short what, void *arg)
 
 static void setup(void)
 {
-    static struct vow vow;
+
     const struct timeval step = {.tv_usec = 2000};
-    const struct peers_config pc = {
-        .cluster_id = CLUSTER, .self = 1, .vow = &vow};
+    const struct peers_config pc = {.cluster_id = CLUSTER, .self = 1};
 
     base = event_base_new();
     timer = event_new(base, -1, EV_PERSIST, on_time, NULL);
@@ -541,119 +540,12 @@ END_TEST
 
 /* ---- lost logs ----------------------------------------------------------- */
 
-/* The other one makes us the leader; our disk has nothing of this term's log.
- */
-static void lead(void)
-{
-    const struct raft_message take_over = {
-        .type = RAFT_TIMEOUT_NOW, .from = LEADER, .to = 1, .term = TERM};
-    const struct raft_message vote = {.type = RAFT_REQUEST_VOTE_RESPONSE,
-                                      .from = LEADER,
-                                      .to = 1,
-                                      .term = TERM + 1};
-
-    hear_of_leader();
-    ck_assert_int_eq(node_step(node, &take_over), RAFT_OK);
-    node_round(node);
-    node_stable(node, newest_batch);
-    ck_assert_int_eq(node_step(node, &vote), RAFT_OK);
-    node_round(node);
-    ck_assert_int_eq(raft_role(node_raft(node)), RAFT_LEADER);
-    ck_assert_uint_eq(raft_last_index(node_raft(node)), 2);
-}
-
-static void acknowledge_by_stream(void)
-{
-    Pawl__Peer__V1__RaftBatch batch = PAWL__PEER__V1__RAFT_BATCH__INIT;
-    const struct raft_message m = {.type = RAFT_APPEND_ENTRIES_RESPONSE,
-                                   .from = LEADER,
-                                   .to = 1,
-                                   .term = TERM + 1,
-                                   .log_index = 2};
-    Pawl__Peer__V1__Message *message = wire_encode(&m, &arena);
-
-    batch.messages = &message;
-    batch.n_messages = 1;
-    rpc_call_send(their_stream, &batch.base);
-}
-
-static raft_index match_of_other(void)
-{
-    struct raft_progress p;
-
-    for (size_t i = 0; raft_progress_at(node_raft(node), i, &p); i++) {
-        if (p.id == LEADER) {
-            return p.match_index;
-        }
-    }
-    return 0;
-}
-
 static void turn(void)
 {
     event_base_loop(base, EVLOOP_ONCE);
     rpc_loop_flush(loop);
 }
 
-/*
- * A member acknowledges an entry and loses its log. Its vote restriction
- * depends on what the other disks have, and this entry is not there yet. If it
- * were committed later by the old acknowledgement, the member could vote for a
- * candidate that lacks it. The acknowledgement was received already (0), or is
- * in flight (1).
- */
-START_TEST(F2_acknowledgements_before_a_lost_log_commit_nothing)
-{
-    Pawl__Peer__V1__Hello hello = PAWL__PEER__V1__HELLO__INIT;
-    struct rpc_server *server;
-    struct rpc_channel *channel = leader_calls(&server);
-
-    welcome = false;
-    wait_until(welcome, turn());
-    lead();
-    acknowledge_by_stream();
-    if (_i == 0) {
-        wait_until(match_of_other() == 2, turn());
-    }
-    hello.from = LEADER;
-    ck_assert_int_eq(peers_accept_repair(peers, 2, &hello), ST_OK);
-    for (int i = 0; i < 20; i++) {
-        turn();
-    }
-    node_stable(node, newest_batch);
-    ck_assert_uint_eq(raft_commit_index(node_raft(node)), 1);
-    rpc_channel_free(channel);
-    rpc_server_free(server);
-}
-END_TEST
-
-/* It had called while we stood still, died, and asks for a repair: we read the
- * question first. */
-START_TEST(F2_stream_from_before_a_lost_log_is_rejected)
-{
-    Pawl__Peer__V1__Hello hello = PAWL__PEER__V1__HELLO__INIT;
-    struct rpc_server *server;
-    struct rpc_channel *channel;
-
-    lead();
-    welcome = turned_away = false;
-    channel = leader_calls(&server);
-    acknowledge_by_stream();
-    hello.from = LEADER;
-    ck_assert_int_eq(peers_accept_repair(peers, 2, &hello), ST_OK);
-    wait_until(welcome || turned_away, turn());
-    ck_assert(turned_away);
-    ck_assert_uint_eq(match_of_other(), 0);
-    rpc_channel_free(channel);
-    rpc_server_free(server);
-}
-END_TEST
-
-/*
- * A member that requested a repair is rejected on older connections. If a copy
- * of its data directory requested it, the member's own connections are the
- * older ones.
- */
 START_TEST(F6_rejected_member_uses_a_new_connection)
 {
     const struct raft_message m = {
@@ -696,27 +588,6 @@ START_TEST(F6_second_process_of_a_member_is_refused_until_the_first_is_gone)
     rpc_channel_free(second);
     rpc_server_free(servers[0]);
     rpc_server_free(servers[1]);
-}
-END_TEST
-
-/* A copy of a damaged directory asks for a repair first, which used to end the
- * streams of the member itself, for good. */
-START_TEST(F6_repair_of_a_copy_leaves_the_member_connected)
-{
-    Pawl__Peer__V1__Hello hello = PAWL__PEER__V1__HELLO__INIT;
-    struct rpc_channel *channel;
-    struct rpc_server *server;
-
-    ck_assert(is_accepted(7, &channel, &server));
-    hello.from = LEADER;
-    hello.incarnation = 8;
-    ck_assert_int_eq(peers_accept_repair(peers, 2, &hello), ST_RUNS_TWICE);
-    for (int i = 0; i < 20; i++) {
-        turn();
-    }
-    ck_assert(!turned_away);
-    rpc_channel_free(channel);
-    rpc_server_free(server);
 }
 END_TEST
 
@@ -780,13 +651,9 @@ int main(void)
     tcase_add_test(tc, B15_responses_use_the_stream_of_the_requests);
     tcase_add_test(tc,
                    A10_member_that_reconnects_gets_a_connection_back_at_once);
-    tcase_add_loop_test(
-        tc, F2_acknowledgements_before_a_lost_log_commit_nothing, 0, 2);
-    tcase_add_test(tc, F2_stream_from_before_a_lost_log_is_rejected);
     tcase_add_test(tc, F6_rejected_member_uses_a_new_connection);
     tcase_add_test(
         tc, F6_second_process_of_a_member_is_refused_until_the_first_is_gone);
-    tcase_add_test(tc, F6_repair_of_a_copy_leaves_the_member_connected);
     tcase_add_test(tc,
                    A19_impossible_term_of_a_member_is_refused_and_logged_once);
     suite_add_tcase(s, tc);

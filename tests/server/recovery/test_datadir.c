@@ -15,12 +15,9 @@
 
 #include "proto/base/base.h"
 #include "raft/base.h"
-#include "raft/store/salvage.h"
 #include "server/base/files.h"
-#include "server/base/smallfile.h"
 #include "server/recovery/force.h"
 #include "server/recovery/founding.h"
-#include "server/recovery/repairfile.h"
 #include "server/recovery/restore.h"
 #include "tests/server/damaged_dir.h"
 #include "tests/server/faulty_vfs.h"
@@ -34,24 +31,22 @@ static void teardown(void)
     datadir_release(&dir);
 }
 
-static void write_note(const char *name, const char *kind, uint64_t a,
-                       uint64_t b)
+static void write_metadata(raft_term term, raft_id voted_for)
 {
-    const uint64_t numbers[] = {a, b};
-    char *path = damaged_dir_path(name);
+    struct metadata m;
 
-    ck_assert_int_eq(smallfile_write(path, kind, numbers, 2), 0);
-    free(path);
+    ck_assert_int_eq(metadata_read(suite_directory(), &m), SMALLFILE_OK);
+    m.term = term;
+    m.voted_for = voted_for;
+    ck_assert_int_eq(metadata_write(suite_directory(), &m), 0);
 }
 
-static void write_ballot(raft_term term, raft_id voted_for)
+static void remove_here(const char *name)
 {
-    const struct raft_hard_state hs = {term, voted_for, 0};
-    struct ballot b;
+    char *path = damaged_dir_path(name);
 
-    ballot_load(&b, suite_directory(), DAMAGED_DIR_CLUSTER, DAMAGED_DIR_SELF);
-    ck_assert_int_eq(ballot_save(&b, &hs), 0);
-    ballot_release(&b);
+    ck_assert_int_eq(files_remove(path), 0);
+    free(path);
 }
 
 static void rename_here(const char *from, const char *to)
@@ -76,25 +71,25 @@ static void assert_log(raft_index last, raft_term term)
     }
 }
 
-/* Both others have all of the log, up to last, in that term. */
-static enum datadir_status repair_to(raft_term term, raft_index last)
+static enum datadir_status repair(void)
 {
-    const struct damaged_dir_other others[] = {
-        {.place = 0, .term = term, .last_term = 2, .first = 1, .last = last},
-        {.place = 1, .term = term, .last_term = 2, .first = 1, .last = last}};
-    struct repair_plan *plan = datadir_repair_begin(&dir);
-    enum datadir_status status;
-
-    ck_assert_ptr_nonnull(plan);
-    ck_assert_int_ne(damaged_dir_run(plan, others, 2), REPAIR_ASK);
-    status = datadir_repair_end(&dir, plan);
-    repair_plan_free(plan);
-    return status;
+    return damaged_dir_repair(&dir, 1);
 }
 
-static enum datadir_status repair_in(raft_term term)
+/* Would the core that starts from it? */
+static bool abstains(void)
 {
-    return repair_to(term, DAMAGED_DIR_ENTRIES);
+    const struct raft_start start = datadir_start(&dir);
+    struct raft_config config;
+    struct raft *r;
+    bool result;
+
+    raft_config_defaults(&config);
+    config.id = DAMAGED_DIR_SELF;
+    r = raft_new(&config, &start);
+    result = raft_abstains(r);
+    raft_free(r);
+    return result;
 }
 
 /* The first half of --force-new-cluster, on the loaded directory. */
@@ -167,24 +162,16 @@ static void start_as_another_and_repair(void)
     ck_assert_int_eq(damaged_dir_start_with(&dir, &config), DATADIR_DAMAGED);
     ck_assert_uint_eq(dir.member_id, DAMAGED_DIR_SELF);
     ck_assert_uint_eq(dir.cluster_id, DAMAGED_DIR_CLUSTER);
-    ck_assert_int_eq(repair_in(2), DATADIR_OK);
+    ck_assert_int_eq(repair(), DATADIR_OK);
     ck_assert_uint_eq(store_member_id(dir.store), DAMAGED_DIR_SELF);
 }
 
-START_TEST(F2_state_says_who_we_are_if_the_log_does_not)
-{
-    damaged_dir_make();
-    damaged_dir_sql("DELETE FROM meta");
-    start_as_another_and_repair();
-}
-END_TEST
-
-START_TEST(F2_ids_come_from_the_ballot_if_both_databases_are_damaged)
+START_TEST(F2_ids_come_from_metadata_if_both_databases_are_damaged)
 {
     char *path;
 
     damaged_dir_make();
-    write_ballot(2, 0);
+    write_metadata(2, 0);
     damaged_dir_sql("DELETE FROM meta");
     path = damaged_dir_path("state.db");
     ck_assert_int_eq(files_replace(path, "rot", 3), 0);
@@ -193,51 +180,18 @@ START_TEST(F2_ids_come_from_the_ballot_if_both_databases_are_damaged)
 }
 END_TEST
 
-START_TEST(F2_state_says_who_we_are_if_there_is_no_log)
+/* A file of another user, or a disk that fails for a moment. */
+START_TEST(metadata_that_cannot_be_read_is_not_called_damaged)
 {
-    char *path;
+    char *path = damaged_dir_path("metadata");
 
     damaged_dir_make();
-    path = damaged_dir_path("raft.db");
-    ck_assert_int_eq(files_remove(path), 0);
-    free(path);
-    start_as_another_and_repair();
-}
-END_TEST
-
-START_TEST(damaged_vow_stops_the_start)
-{
-    char *path;
-
-    damaged_dir_make();
-    path = damaged_dir_path("vow");
-    ck_assert_int_eq(files_replace(path, "pawl-vow-1 3", 12), 0);
+    remove_here("metadata");
+    ck_assert_int_eq(symlink("metadata", path), 0);
     ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_FAILED);
-    ck_assert_ptr_nonnull(strstr(dir.error, "which votes it may give"));
+    ck_assert_ptr_nonnull(strstr(dir.error, strerror(ELOOP)));
+    ck_assert_ptr_null(strstr(dir.error, "damaged"));
     free(path);
-}
-END_TEST
-
-/* Of another user, or a disk that fails for a moment: nobody is to throw the
- * member away for that. */
-START_TEST(vow_or_ballot_that_cannot_be_read_is_not_called_damaged)
-{
-    static const char *const names[] = {"vow", "ballot"};
-
-    for (size_t i = 0; i < ARRAY_LENGTH(names); i++) {
-        char *path;
-
-        damaged_dir_make();
-        path = damaged_dir_path(names[i]);
-        (void)unlink(path);
-        ck_assert_int_eq(symlink(names[i], path), 0);
-        ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_FAILED);
-        ck_assert_ptr_nonnull(strstr(dir.error, strerror(ELOOP)));
-        ck_assert_ptr_null(strstr(dir.error, "damaged"));
-        datadir_release(&dir);
-        suite_cleanup();
-        free(path);
-    }
 }
 END_TEST
 
@@ -256,13 +210,11 @@ static void make_file(const char *name)
 START_TEST(F6_directory_that_is_not_empty_gets_no_new_member)
 {
     static const char *const leftovers[] = {
-        "ballot",       "vow",
-        "diverged",     "forced",
-        "raft.db-wal",  "snapshot",
-        "peerkey",      "addresses",
-        "state.db-wal", "raft.db.worn",
-        "n1.pawl",      "raft.db.damaged-1",
-        "restoring.db", "state.db.damaged-1"};
+        "metadata",          "diverged",          "forced",
+        "raft.db-wal",       "snapshot",          "peerkey",
+        "addresses",         "state.db-wal",      "raft.db.rewrite",
+        "n1.pawl",           "raft.db.damaged-1", "restoring.db",
+        "state.db.damaged-1"};
 
     for (size_t i = 0; i < ARRAY_LENGTH(leftovers); i++) {
         make_file(leftovers[i]);
@@ -327,7 +279,7 @@ END_TEST
 START_TEST(F11_state_that_was_noted_as_diverged_is_set_aside)
 {
     damaged_dir_make();
-    ck_assert_int_eq(datadir_note_divergence(suite_directory(), 7), 0);
+    ck_assert_int_eq(datadir_note(suite_directory(), DATADIR_DIVERGED), 0);
     ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_OK);
     ck_assert(damaged_dir_exists("state.db.damaged-1"));
     ck_assert(!damaged_dir_exists("diverged"));
@@ -363,63 +315,62 @@ END_TEST
 
 /* ---- logs that are not of this time -------------------------------------- */
 
-START_TEST(F4_log_that_knows_less_than_the_ballot_goes_on_under_a_vow)
+START_TEST(F4_log_that_lost_a_vote_restarts_in_the_next_term)
 {
-    damaged_dir_make();
-    write_ballot(7, 2);
-    ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_DAMAGED);
-    ck_assert_int_eq(repair_to(4, 30), DATADIR_OK);
-    assert_log(DAMAGED_DIR_ENTRIES, 8);
-    ck_assert(dir.vow.held);
-    ck_assert_uint_eq(dir.vow.term, 2);
-    ck_assert_uint_eq(dir.vow.index, 30);
-    datadir_release(&dir);
-    ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_OK);
-    ck_assert(dir.vow.held);
-}
-END_TEST
+    static const raft_term terms[] = {2, 7}; /* the log has term 2, vote 3 */
 
-/* Else it would wait for the others to lead, and they for its longer log. */
-START_TEST(F2_vow_that_the_log_reaches_is_dropped_at_the_start)
-{
-    damaged_dir_make();
-    write_ballot(7, 2);
-    ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_DAMAGED);
-    ck_assert_int_eq(repair_to(4, 15), DATADIR_OK);
-    ck_assert(!dir.vow.held && !damaged_dir_exists("vow"));
-}
-END_TEST
-
-/* It was alone until entry 10 made it one of three; 7 is nowhere to be had. */
-static void lose_the_others(void)
-{
-    const struct damaged_dir_other others[] = {
-        {.place = 0, .term = 2, .last_term = 2, .first = 8, .last = 30},
-        {.place = 1, .term = 2, .last_term = 2, .first = 8, .last = 30}};
-    const struct raft_hard_state hs = {2, 1, 1};
-    struct datadir_config config = damaged_dir_config();
-    struct repair_plan *plan;
-
-    config.n_founders = 1;
-    ck_assert_int_eq(damaged_dir_start_with(&dir, &config), DATADIR_OK);
-    for (raft_index i = 2; i <= DAMAGED_DIR_ENTRIES; i++) {
-        struct raft_entry e = damaged_dir_entry(i == 10 ? 1 : i);
-        const struct store_batch b = {
-            .entries = &e, .n_entries = 1, .hard_state = &hs};
-
-        e.index = i;
-        e.term = 2;
-        ck_assert_int_eq(store_write(dir.store, &b, 1), STORE_OK);
+    for (size_t i = 0; i < ARRAY_LENGTH(terms); i++) {
+        damaged_dir_make();
+        write_metadata(terms[i], 2);
+        ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_DAMAGED);
+        ck_assert_int_eq(repair(), DATADIR_OK);
+        assert_log(DAMAGED_DIR_ENTRIES, terms[i] + 1);
+        ck_assert(abstains());
+        datadir_release(&dir);
+        suite_cleanup();
     }
-    datadir_release(&dir);
-    damaged_dir_sql("UPDATE entry SET data = x'00' WHERE \"index\" = 7");
-    ck_assert_int_eq(damaged_dir_start_with(&dir, &config), DATADIR_DAMAGED);
-    plan = datadir_repair_begin(&dir);
-    ck_assert_ptr_nonnull(plan);
-    ck_assert_int_eq(damaged_dir_run(plan, others, 2), REPAIR_VOW);
-    ck_assert_int_eq(datadir_repair_end(&dir, plan), DATADIR_OK);
-    repair_plan_free(plan);
 }
+END_TEST
+
+static void restart_and_repair(const char *damage, raft_index first_offered)
+{
+    datadir_release(&dir);
+    damaged_dir_sql(damage);
+    ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_DAMAGED);
+    ck_assert_int_eq(damaged_dir_repair(&dir, first_offered), DATADIR_OK);
+}
+
+START_TEST(F3_abstention_survives_restarts_and_further_damage)
+{
+    damaged_dir_make();
+    restart_and_repair("DELETE FROM entry WHERE \"index\" = 7", 8);
+    assert_log(6, 3);
+    datadir_release(&dir);
+    remove_here("metadata");
+    ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_OK);
+    ck_assert(abstains());
+    restart_and_repair("DELETE FROM entry", 1);
+    assert_log(6, 3);
+    ck_assert(abstains());
+    restart_and_repair("DELETE FROM state", 1);
+    assert_log(6, 4);
+    ck_assert(abstains());
+}
+END_TEST
+
+START_TEST(F4_member_without_either_copy_of_its_term_does_not_start)
+{
+    damaged_dir_make();
+    remove_here("metadata");
+    damaged_dir_sql("DELETE FROM state");
+    ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_FAILED);
+    ck_assert_ptr_nonnull(strstr(dir.error, "does not know its votes"));
+    datadir_release(&dir);
+    remove_here("raft.db");
+    ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_FAILED);
+    ck_assert(!damaged_dir_exists("raft.db"));
+}
+END_TEST
 
 static enum raft_role role_after(struct raft *r, unsigned n_ticks)
 {
@@ -435,60 +386,16 @@ static enum raft_role role_after(struct raft *r, unsigned n_ticks)
     return raft_role(r);
 }
 
-/* What is left of the log says that nobody else has a vote. */
-START_TEST(F2_who_was_alone_once_does_not_lead_alone_under_a_vow)
+START_TEST(F4_missing_or_damaged_metadata_is_written_again)
 {
-    struct raft_config config;
-    struct raft_start start;
-    struct raft *r;
+    struct metadata m;
 
-    lose_the_others();
-    ck_assert(dir.vow.held);
-    ck_assert_uint_eq(dir.log.n_entries, 6);
-    raft_config_defaults(&config);
-    config.id = DAMAGED_DIR_SELF;
-    start = datadir_start(&dir);
-    r = raft_new(&config, &start);
-    ck_assert_int_eq(role_after(r, 100), RAFT_FOLLOWER);
-    ck_assert_uint_eq(raft_current_term(r), 3);
-    raft_allow_campaign(r);
-    ck_assert_int_eq(role_after(r, 100), RAFT_LEADER);
-    raft_free(r);
-}
-END_TEST
-
-START_TEST(F4_same_term_with_another_vote_is_a_lost_write)
-{
     damaged_dir_make();
-    write_ballot(2, 2); /* and not member 3 */
-    ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_DAMAGED);
-    ck_assert_int_eq(repair_in(2), DATADIR_OK);
-    ck_assert_uint_eq(dir.log.hard_state.term, 3);
-    ck_assert_uint_eq(dir.log.hard_state.voted_for, 0);
-}
-END_TEST
-
-START_TEST(F4_ballot_that_is_behind_or_damaged_is_written_anew_before_it_counts)
-{
-    const char *const before[] = {"pawl-ballot-1 c 1 1 0 0", NULL};
-    char *path;
-
-    for (size_t i = 0; i < ARRAY_LENGTH(before); i++) {
-        damaged_dir_make();
-        path = damaged_dir_path("ballot");
-        ck_assert_int_eq(before[i] == NULL ? files_remove(path)
-                                           : files_replace(path, before[i], 20),
-                         0);
-        free(path);
-        ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_OK);
-        datadir_release(&dir);
-        ballot_load(&dir.ballot, suite_directory(), DAMAGED_DIR_CLUSTER,
-                    DAMAGED_DIR_SELF);
-        ck_assert_uint_eq(dir.ballot.term, 2);
-        ck_assert_uint_eq(dir.ballot.voted_for, 3);
-        datadir_release(&dir);
-        suite_cleanup();
-    }
+    make_file("metadata");
+    ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_OK);
+    ck_assert_int_eq(metadata_read(suite_directory(), &m), SMALLFILE_OK);
+    ck_assert_uint_eq(m.term, 2);
+    ck_assert_uint_eq(m.voted_for, 3);
 }
 END_TEST
 
@@ -501,12 +408,10 @@ START_TEST(F2_state_without_its_log_is_no_first_start)
     ck_assert_int_eq(files_remove(path), 0);
     free(path);
     ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_DAMAGED);
-    ck_assert_int_eq(repair_in(2), DATADIR_OK);
+    ck_assert_int_eq(repair(), DATADIR_OK);
     ck_assert_uint_eq(dir.log.n_entries, 0);
     ck_assert_uint_eq(dir.log.hard_state.term, 3);
-    ck_assert(dir.vow.held);
-    ck_assert_uint_eq(dir.vow.index, 20);
-    ck_assert(!store_joined(dir.store)); /* its flags say whom to call */
+    ck_assert(abstains());
 }
 END_TEST
 
@@ -519,8 +424,8 @@ START_TEST(F2_member_without_others_does_not_start_damaged)
     datadir_release(&dir);
     damaged_dir_sql("UPDATE state SET term = 7");
     ck_assert_int_eq(damaged_dir_start_with(&dir, &config), DATADIR_DAMAGED);
-    ck_assert_ptr_null(datadir_repair_begin(&dir));
-    ck_assert(dir.is_alone);
+    ck_assert_int_eq(repair(), DATADIR_FAILED);
+    ck_assert(dir.is_beyond_repair);
     ck_assert_ptr_nonnull(strstr(dir.error, "no other member"));
     ck_assert_ptr_nonnull(strstr(dir.error, "restore a backup"));
 }
@@ -604,24 +509,20 @@ static enum store_status append_next(raft_index i)
 static void write_log_anew(size_t n_founders)
 {
     struct datadir_config config = damaged_dir_config();
-    struct repair_plan *plan;
 
     config.n_founders = n_founders;
-    damaged_dir_wear("raft.db", "entry");
+    damaged_dir_break_page("raft.db", "entry");
     ck_assert_int_eq(damaged_dir_start_with(&dir, &config), DATADIR_OK);
     ck_assert_int_eq(append_next(DAMAGED_DIR_ENTRIES + 1), STORE_CORRUPT);
-    ck_assert_int_eq(datadir_note_damage(suite_directory(), DATADIR_LOG), 0);
+    ck_assert_int_eq(datadir_note(suite_directory(), DATADIR_REWRITE_LOG), 0);
     datadir_release(&dir);
     ck_assert_int_eq(damaged_dir_start_with(&dir, &config), DATADIR_DAMAGED);
-    plan = datadir_repair_begin(&dir);
-    ck_assert_ptr_nonnull(plan);
-    ck_assert_int_eq(repair_plan_step(plan), REPAIR_EXACT);
-    ck_assert_int_eq(datadir_repair_end(&dir, plan), DATADIR_OK);
-    repair_plan_free(plan);
+    ck_assert_int_eq(damaged_dir_repair(&dir, DAMAGED_DIR_ENTRIES + 1),
+                     DATADIR_OK);
     assert_log(DAMAGED_DIR_ENTRIES, 2);
-    ck_assert(!dir.vow.held);
+    ck_assert(!abstains());
     ck_assert(damaged_dir_exists("raft.db.damaged-1"));
-    ck_assert(!damaged_dir_exists("raft.db.worn"));
+    ck_assert(!damaged_dir_exists("raft.db.rewrite"));
     ck_assert_int_eq(append_next(DAMAGED_DIR_ENTRIES + 1), STORE_OK);
     datadir_release(&dir);
     ck_assert_int_eq(damaged_dir_start_with(&dir, &config), DATADIR_OK);
@@ -643,30 +544,17 @@ START_TEST(F2_member_alone_needs_nobody_for_a_log_that_cannot_be_written)
 }
 END_TEST
 
-/* F2: rows are damaged as well: those come from the others, as ever. */
-START_TEST(F2_log_that_cannot_be_written_and_lacks_entries_is_repaired)
-{
-    damaged_dir_make();
-    damaged_dir_sql("DELETE FROM entry WHERE \"index\" = 7");
-    ck_assert_int_eq(datadir_note_damage(suite_directory(), DATADIR_LOG), 0);
-    ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_DAMAGED);
-    ck_assert_int_eq(repair_in(2), DATADIR_OK);
-    assert_log(DAMAGED_DIR_ENTRIES, 2);
-    ck_assert(!damaged_dir_exists("raft.db.worn"));
-}
-END_TEST
-
 /* F4: and it is an old one: that it is sound says nothing of that. */
 START_TEST(F4_log_that_cannot_be_written_may_be_an_old_one_as_well)
 {
     damaged_dir_make();
-    write_ballot(7, 2);
-    ck_assert_int_eq(datadir_note_damage(suite_directory(), DATADIR_LOG), 0);
+    write_metadata(7, 2);
+    ck_assert_int_eq(datadir_note(suite_directory(), DATADIR_REWRITE_LOG), 0);
     ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_DAMAGED);
-    ck_assert_int_eq(repair_to(4, 30), DATADIR_DAMAGED); /* as it was */
-    ck_assert_int_eq(repair_to(4, 30), DATADIR_OK);
+
+    ck_assert_int_eq(repair(), DATADIR_OK);
     assert_log(DAMAGED_DIR_ENTRIES, 8);
-    ck_assert(dir.vow.held);
+    ck_assert(abstains());
 }
 END_TEST
 
@@ -675,7 +563,7 @@ START_TEST(F2_log_that_cannot_be_written_is_no_obstacle_to_force)
     struct datadir_config config = damaged_dir_config();
 
     damaged_dir_make();
-    damaged_dir_wear("raft.db", "entry");
+    damaged_dir_break_page("raft.db", "entry");
     config.force = true;
     ck_assert_int_eq(damaged_dir_start_with(&dir, &config), DATADIR_OK);
     force();
@@ -713,23 +601,23 @@ static void make_state(void)
 }
 
 /* Five puts, and a page that no sixth one goes into. */
-static void make_worn_state(void)
+static void make_unwritable_state(void)
 {
     make_state();
-    damaged_dir_wear("state.db", "revisions");
+    damaged_dir_break_page("state.db", "revisions");
     ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_OK);
     ck_assert_int_eq(put_into(dir.statedb), STATEDB_CORRUPT);
-    ck_assert_int_eq(datadir_note_damage(suite_directory(), DATADIR_STATE), 0);
+    ck_assert_int_eq(datadir_note(suite_directory(), DATADIR_REWRITE_STATE), 0);
     datadir_release(&dir);
 }
 
 START_TEST(F2_state_that_cannot_be_written_goes_into_a_new_file)
 {
-    make_worn_state();
+    make_unwritable_state();
     ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_OK);
     ck_assert_uint_eq(applier_index(dir.applier), 5);
     ck_assert(damaged_dir_exists("state.db.damaged-1"));
-    ck_assert(!damaged_dir_exists("state.db.worn"));
+    ck_assert(!damaged_dir_exists("state.db.rewrite"));
     state_machine_release(&machine);
     state_machine_init(&machine, NULL, NULL);
     for (int i = 0; i < 5; i++) {
@@ -747,7 +635,7 @@ END_TEST
 
 START_TEST(D4_new_file_of_the_state_takes_its_place_after_a_crash)
 {
-    make_worn_state();
+    make_unwritable_state();
     state_machine_release(&machine);
     ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_OK);
     datadir_release(&dir);
@@ -765,11 +653,11 @@ START_TEST(F2_state_that_cannot_be_written_and_has_a_bad_row_is_set_aside)
     state_machine_release(&machine);
     damaged_dir_sql_in("state.db", "UPDATE revisions SET value = x'00' "
                                    "WHERE mod_revision = 3");
-    ck_assert_int_eq(datadir_note_damage(suite_directory(), DATADIR_STATE), 0);
+    ck_assert_int_eq(datadir_note(suite_directory(), DATADIR_REWRITE_STATE), 0);
     ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_OK);
     ck_assert_uint_eq(applier_index(dir.applier), 0);
     ck_assert(damaged_dir_exists("state.db.damaged-1"));
-    ck_assert(!damaged_dir_exists("state.db.worn"));
+    ck_assert(!damaged_dir_exists("state.db.rewrite"));
 }
 END_TEST
 
@@ -778,10 +666,10 @@ END_TEST
 static void repair_log(void)
 {
     ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_DAMAGED);
-    ck_assert_int_eq(repair_in(2), DATADIR_OK);
+    ck_assert_int_eq(repair(), DATADIR_OK);
     assert_log(DAMAGED_DIR_ENTRIES, 2);
     ck_assert_uint_eq(dir.log.hard_state.voted_for, 3);
-    ck_assert(!dir.vow.held);
+    ck_assert(!abstains());
     datadir_release(&dir);
 }
 
@@ -882,20 +770,21 @@ END_TEST
 
 /* ---- forcing and restoring ----------------------------------------------- */
 
-START_TEST(force_drops_the_vow_and_the_ballot_of_before)
+START_TEST(force_ends_abstention_and_replaces_metadata)
 {
     struct datadir_config config = damaged_dir_config();
 
     damaged_dir_make();
-    write_ballot(40, 2); /* it would call this log an old copy */
-    write_note("vow", "pawl-vow-1", 40, 1000);
+    restart_and_repair("DELETE FROM state", 1);
+    datadir_release(&dir);
+    write_metadata(40, 2); /* it would call this log an old copy */
     config.force = true;
     ck_assert_int_eq(damaged_dir_start_with(&dir, &config), DATADIR_OK);
     force();
-    assert_log(DAMAGED_DIR_ENTRIES + 2, 3);
+    assert_log(DAMAGED_DIR_ENTRIES + 2, 4);
     ck_assert_uint_eq(dir.log.hard_state.commit, DAMAGED_DIR_ENTRIES + 2);
-    ck_assert(!dir.vow.held && !damaged_dir_exists("vow"));
-    ck_assert_uint_eq(dir.ballot.term, 3);
+    ck_assert(!abstains());
+    ck_assert_uint_eq(dir.metadata.term, 4);
 }
 END_TEST
 
@@ -984,8 +873,8 @@ START_TEST(F2_forced_member_asks_nobody_to_repair_its_log)
     damaged_dir_sql(SPOIL_7);
     config.force = true;
     ck_assert_int_eq(damaged_dir_start_with(&dir, &config), DATADIR_DAMAGED);
-    ck_assert_ptr_null(datadir_repair_begin(&dir));
-    ck_assert(dir.is_alone);
+    ck_assert_int_eq(repair(), DATADIR_FAILED);
+    ck_assert(dir.is_beyond_repair);
     ck_assert_ptr_nonnull(strstr(dir.error, "--restore-from"));
 }
 END_TEST
@@ -995,7 +884,6 @@ END_TEST
 START_TEST(J08_force_leaves_a_log_alone_that_it_cannot_go_on_with)
 {
     struct datadir_config config = damaged_dir_config();
-    struct repair_plan *plan;
     size_t left;
 
     damaged_dir_make();
@@ -1005,14 +893,10 @@ START_TEST(J08_force_leaves_a_log_alone_that_it_cannot_go_on_with)
         STORE_OK);
     datadir_release(&dir);
     config.force = true;
-    ck_assert_int_eq(damaged_dir_start_with(&dir, &config), DATADIR_DAMAGED);
+    ck_assert_int_eq(damaged_dir_start_with(&dir, &config), DATADIR_FAILED);
     datadir_release(&dir);
-    ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_DAMAGED);
-    plan = datadir_repair_begin(&dir);
-    ck_assert_ptr_nonnull(plan);
-    ck_assert_uint_eq(repair_plan_salvage(plan)->last_index,
-                      DAMAGED_DIR_ENTRIES);
-    repair_plan_free(plan);
+    ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_OK);
+    ck_assert_uint_eq(dir.log.n_entries, DAMAGED_DIR_ENTRIES - 5);
 }
 END_TEST
 
@@ -1023,8 +907,8 @@ START_TEST(J08_member_whose_log_removes_it_is_not_forced)
     struct raft_server others[] = {{2, RAFT_VOTER}, {3, RAFT_VOTER}};
     const struct raft_configuration c = {.servers = others, .n_servers = 2};
     struct datadir_config config = damaged_dir_config();
-    struct raft_entry e = {DAMAGED_DIR_ENTRIES + 1, 2, RAFT_ENTRY_CONFIG, 0,
-                           NULL};
+    struct raft_entry e = {
+        DAMAGED_DIR_ENTRIES + 1, 2, RAFT_ENTRY_CONFIG, 0, NULL, 0};
     const struct store_batch batch = {.entries = &e, .n_entries = 1};
     uint8_t *data = raft_configuration_encode(&c, &e.size);
 
@@ -1055,7 +939,7 @@ END_TEST
 
 static void remove_files_of_member(void)
 {
-    static const char *const names[] = {"raft.db", "raft.db-wal", "ballot",
+    static const char *const names[] = {"raft.db", "raft.db-wal", "metadata",
                                         "state.db"};
 
     for (size_t i = 0; i < ARRAY_LENGTH(names); i++) {
@@ -1117,8 +1001,8 @@ END_TEST
 /* The next start may find nothing to note any more. */
 START_TEST(notes_that_were_cut_off_are_tidied_away)
 {
-    static const char *const names[] = {"raft.db.worn.new", "state.db.worn.new",
-                                        "diverged.new", "vow.new"};
+    static const char *const names[] = {"raft.db.rewrite.new",
+                                        "state.db.rewrite.new", "diverged.new"};
 
     damaged_dir_make();
     for (size_t i = 0; i < ARRAY_LENGTH(names); i++) {
@@ -1141,11 +1025,8 @@ int main(void)
     const TTest *const tests[] = {
         first_start_founds_and_the_next_finds_the_same,
         F6_directory_that_cannot_be_looked_into_is_not_taken_for_empty,
-        F2_state_says_who_we_are_if_the_log_does_not,
-        F2_ids_come_from_the_ballot_if_both_databases_are_damaged,
-        F2_state_says_who_we_are_if_there_is_no_log,
-        damaged_vow_stops_the_start,
-        vow_or_ballot_that_cannot_be_read_is_not_called_damaged,
+        F2_ids_come_from_metadata_if_both_databases_are_damaged,
+        metadata_that_cannot_be_read_is_not_called_damaged,
         F6_directory_that_is_not_empty_gets_no_new_member,
         data_of_etcd_is_refused_and_named,
         files_of_other_programs_are_no_obstacle,
@@ -1153,18 +1034,16 @@ int main(void)
         F11_state_that_was_noted_as_diverged_is_set_aside,
         F2_state_that_is_no_database_is_set_aside,
         F2_state_without_its_row_for_the_log_is_set_aside,
-        F4_log_that_knows_less_than_the_ballot_goes_on_under_a_vow,
-        F2_vow_that_the_log_reaches_is_dropped_at_the_start,
-        F2_who_was_alone_once_does_not_lead_alone_under_a_vow,
-        F4_same_term_with_another_vote_is_a_lost_write,
-        F4_ballot_that_is_behind_or_damaged_is_written_anew_before_it_counts,
+        F4_log_that_lost_a_vote_restarts_in_the_next_term,
+        F3_abstention_survives_restarts_and_further_damage,
+        F4_member_without_either_copy_of_its_term_does_not_start,
+        F4_missing_or_damaged_metadata_is_written_again,
         F2_state_without_its_log_is_no_first_start,
         F2_member_without_others_does_not_start_damaged,
         F2_F10_read_that_fails_is_no_damage,
         F2_F10_read_that_fails_gives_a_lost_log_no_other_owner,
         F2_log_that_cannot_be_written_goes_into_a_new_file,
         F2_member_alone_needs_nobody_for_a_log_that_cannot_be_written,
-        F2_log_that_cannot_be_written_and_lacks_entries_is_repaired,
         F4_log_that_cannot_be_written_may_be_an_old_one_as_well,
         F2_log_that_cannot_be_written_is_no_obstacle_to_force,
         F2_state_that_cannot_be_written_goes_into_a_new_file,
@@ -1174,7 +1053,7 @@ int main(void)
         D4_repair_that_was_cut_off_between_two_renames_is_finished,
         D4_repair_that_was_cut_off_before_the_renames_begins_again,
         D4_what_a_repair_left_is_gone_with_the_next_start,
-        force_drops_the_vow_and_the_ballot_of_before,
+        force_ends_abstention_and_replaces_metadata,
         J08_forced_member_is_alone_with_a_state_that_its_log_does_not_know,
         F2_forced_member_asks_nobody_to_repair_its_log,
         J08_force_leaves_a_log_alone_that_it_cannot_go_on_with,

@@ -1,7 +1,6 @@
 /*
- * test_in.c - a member that is sent chunks: good ones, bad ones, and a
- * stream that breaks; running (in.c), or before it does (statereceiver.c).
- * And what keeps it from giving its own state (out.c).
+ * test_receiver.c - a member that is sent chunks of a snapshot: good ones, bad
+ * ones, and a stream that breaks. And copies of its own state that fail.
  */
 #include <check.h>
 #include <errno.h>
@@ -20,12 +19,11 @@
 
 #include "raft/base.h"
 #include "server/node/internal.h"
-#include "server/recovery/fetch.h"
 #include "server/snapshot/file.h"
 #include "server/snapshot/internal.h"
 #include "server/snapshot/snapshot.h"
-#include "server/snapshot/statereceiver.h"
 #include "server/state/changeset.h"
+#include "tests/raft/append.h"
 #include "tests/server/faulty_vfs.h"
 #include "tests/server/state_machine.h"
 #include "tests/server/suite.h"
@@ -45,8 +43,6 @@ static struct applier *applier;
 static struct statedb *statedb;
 static struct statethread *statethread;
 static struct snapshots *snapshots;
-static struct statereceiver *statereceiver;
-static struct fetch *fetch;
 static struct rpc_server *server;
 static struct rpc_channel *channel;
 static struct state_machine m; /* the sender's */
@@ -54,7 +50,6 @@ static char data_dir[300], copy_path[340], error[512];
 static struct snapshot_header header;
 static uint8_t *bytes; /* of the copy */
 
-static const char *method; /* of the two */
 /* What the receiver said. */
 static struct rpc_call *call;
 static bool answered, installed, closed;
@@ -70,7 +65,7 @@ static bool copies_meet_the_end;
 
 static uint64_t received_bytes(void)
 {
-    char *path = statereceiver_path(data_dir);
+    char *path = mem_printf("%s/snapshot/incoming.db", data_dir);
     struct stat st;
     uint64_t size = stat(path, &st) == 0 ? (uint64_t)st.st_size : 0;
 
@@ -318,9 +313,6 @@ static void serve(void)
     server = rpc_server_new(loop, &limits);
     snapshots = new_snapshots();
     snapshots_serve(snapshots, server);
-    statereceiver = statereceiver_new(server);
-    fetch = fetch_new(server);
-    method = "/pawl.peer.v1.Peer/Snapshot";
     ck_assert_int_eq(rpc_server_listen(server, "127.0.0.1:0", &port), 0);
     snprintf(address, sizeof(address), "127.0.0.1:%d", port);
     cc.address = address;
@@ -362,8 +354,6 @@ static void teardown(void)
 
     rpc_channel_free(channel);
     rpc_server_free(server);
-    statereceiver_free(statereceiver);
-    fetch_free(fetch);
     snapshots_stop(snapshots);
     statethread_free(statethread);
     snapshots_free(snapshots);
@@ -424,7 +414,7 @@ static void send_header(void)
     snapshot_header_encode(&header, &h);
     first.hello = &hello;
     first.header = &h;
-    call = rpc_call_start(channel, method,
+    call = rpc_call_start(channel, "/pawl.peer.v1.Peer/Snapshot",
                           &pawl__peer__v1__snapshot_ack__descriptor, NULL, 0,
                           10000, &events, NULL);
     rpc_call_send(call, &first.base);
@@ -638,7 +628,7 @@ static void ignore(void *context)
 /* With a reason that an operator can read, not by touching what is closed. */
 START_TEST(D4_an_install_that_fails_half_way_ends_the_process_at_once)
 {
-    char *path = statereceiver_path(data_dir);
+    char *path = mem_printf("%s/snapshot/incoming.db", data_dir);
 
     pthread_mutex_lock(&gate);
     statethread_call(statethread, pass_gate, ignore, NULL);
@@ -653,124 +643,14 @@ START_TEST(D4_an_install_that_fails_half_way_ends_the_process_at_once)
 }
 END_TEST
 
-/* ---- before it runs ------------------------------------------------------ */
-
-static unsigned n_received;
-
-static void on_received(void *context)
-{
-    (void)context;
-    n_received++;
-}
-
-static void expect_state(raft_index from)
-{
-    struct statereceiver_config config = {.data_dir = data_dir,
-                                          .cluster_id = CLUSTER,
-                                          .self = RECEIVER,
-                                          .from = from,
-                                          .on_received = on_received};
-
-    method = "/pawl.peer.v1.Peer/State";
-    n_received = 0;
-    statereceiver_expect(statereceiver, &config);
-}
-
-/* What came can take the place of this member's own. */
-static void assert_state_is_there(void)
-{
-    char *path = statereceiver_path(data_dir);
-    struct applier *a = applier_new();
-    struct statedb *db;
-
-    ck_assert_int_eq(code, GRPC_OK);
-    ck_assert(installed);
-    ck_assert_uint_eq(n_received, 1);
-    ck_assert_int_eq(
-        statedb_open(path, NULL, CLUSTER, RECEIVER, &db, error, sizeof(error)),
-        STATEDB_OK);
-    ck_assert_int_eq(statedb_load(db, a), STATEDB_OK);
-    ck_assert_uint_eq(applier_digest(a), applier_digest(m.applier));
-    applier_free(a);
-    statedb_close(db);
-    free(path);
-}
-
-START_TEST(D5_state_is_accepted_only_while_one_is_expected)
-{
-    method = "/pawl.peer.v1.Peer/State";
-    send_header();
-    ck_assert_int_eq(code, GRPC_FAILED_PRECONDITION); /* none is expected */
-    expect_state(header.index + 1);
-    send_header();
-    ck_assert_int_eq(code, GRPC_FAILED_PRECONDITION); /* it is too old */
-    expect_state(header.index);
-    send_header();
-    ck_assert(!closed);
-    send_rest();
-    assert_state_is_there();
-    send_header();
-    ck_assert_int_eq(code, GRPC_FAILED_PRECONDITION); /* one is enough */
-}
-END_TEST
-
-START_TEST(D5_a_state_with_a_bad_chunk_is_sent_again)
-{
-    expect_state(1);
-    send_header();
-    send_bad(_i);
-    while (!closed) {
-        turn();
-    }
-    ck_assert_int_eq(code, GRPC_DATA_LOSS);
-    send_header();
-    send_rest();
-    assert_state_is_there();
-}
-END_TEST
-
-START_TEST(D5_state_that_differs_from_its_header_is_removed)
-{
-    expect_state(1);
-    bytes[header.size / 2] ^= 1;
-    send_header();
-    send_rest();
-    ck_assert_int_eq(code, GRPC_DATA_LOSS);
-    ck_assert_uint_eq(n_received, 0);
-    bytes[header.size / 2] ^= 1;
-    send_header();
-    ck_assert_uint_eq(offset, 0);
-    send_rest();
-    assert_state_is_there();
-}
-END_TEST
-
-START_TEST(D8_second_sender_of_a_state_replaces_the_first)
-{
-    struct rpc_call *first;
-
-    expect_state(1);
-    send_header();
-    send_good(0);
-    first = call;
-    send_header();
-    ck_assert_ptr_nonnull(call);
-    ck_assert_ptr_ne(call, first);
-    send_rest();
-    assert_state_is_there();
-}
-END_TEST
-
 /* ---- a disk with room for one -------------------------------------------- */
 
-/* Running or not; the same copy again, or another. Else one broken stream, and
+/* The same copy again, or another. Else one broken stream, and
  * this member never gets its state. */
 START_TEST(D8_partly_received_snapshot_uses_no_space_of_the_next)
 {
     disk_bytes = header.size + CHUNK;
-    if (_i & 1) {
-        expect_state(1);
-    }
+
     send_header();
     for (uint64_t at = 0; at < header.size - CHUNK; at += CHUNK) {
         send_good(at);
@@ -780,7 +660,7 @@ START_TEST(D8_partly_received_snapshot_uses_no_space_of_the_next)
     }
     rpc_call_cancel(call);
     ck_assert(closed);
-    header.hash[0] ^= (uint8_t)(_i >> 1);
+    header.hash[0] ^= (uint8_t)_i;
     do { /* the next one is taken once the last one is put away */
         send_header();
     } while (closed);
@@ -816,7 +696,8 @@ static void come_by_the_log(void)
         entries[i] = (struct raft_entry){
             .index = i + 2, .term = 1, .type = RAFT_ENTRY_NOOP};
     }
-    ck_assert_int_eq(node_step(node, &message), RAFT_OK);
+    ck_assert_int_eq(node_step(node, append_seal(node_raft(node), &message)),
+                     RAFT_OK);
     free(entries);
 }
 
@@ -857,7 +738,7 @@ END_TEST
 
 START_TEST(F7_snapshot_of_an_earlier_process_is_removed_when_obsolete)
 {
-    char *path = statereceiver_path(data_dir);
+    char *path = mem_printf("%s/snapshot/incoming.db", data_dir);
     int fd =
         snapshot_receive_open(path, &header, 0, &offset, error, sizeof(error));
     struct snapshots *later;
@@ -954,59 +835,15 @@ START_TEST(copy_that_is_still_sent_does_not_delay_a_newer_one)
 }
 END_TEST
 
-static uint64_t told_state;
-
-static void on_fetched(struct rpc_call *c, const ProtobufCMessage *message)
-{
-    (void)c;
-    told_state = ((const Pawl__Peer__V1__FetchReply *)message)->state;
-}
-
-static const struct rpc_call_events fetch_events = {on_fetched, on_close};
-
-/* As one that lost its own; the answer: which one we have to give. */
-static uint64_t ask_for_state(void)
-{
-    Pawl__Peer__V1__FetchRequest rq = PAWL__PEER__V1__FETCH_REQUEST__INIT;
-    Pawl__Peer__V1__Hello hello = PAWL__PEER__V1__HELLO__INIT;
-
-    hello.cluster = CLUSTER;
-    hello.from = SENDER;
-    hello.to = RECEIVER;
-    hello.version = 1;
-    rq.hello = &hello;
-    rq.state_from = 1;
-    closed = false;
-    call = rpc_call_start(channel, "/pawl.peer.v1.Peer/FetchEntries",
-                          &pawl__peer__v1__fetch_reply__descriptor, NULL, 0,
-                          5000, &fetch_events, NULL);
-    rpc_call_send(call, &rq.base);
-    rpc_call_half_close(call);
-    while (!closed) {
-        turn();
-    }
-    ck_assert_int_eq(code, GRPC_OK);
-    return told_state;
-}
-
 /* Otherwise the requesting member would wait forever, although other members
  * have a state. */
 START_TEST(F7_member_without_space_for_a_copy_reports_that_it_has_none)
 {
-    struct fetch_running running = {.raft = node_raft(node), .node = node};
-    const struct vow none = {0};
-    struct fetch_source source;
-
-    running.vow = &none;
-    source = fetch_from_raft(&running);
-    fetch_set_source(fetch, CLUSTER, RECEIVER, &source);
-    fetch_set_giver(fetch, snapshots_send_requested, snapshots);
     copies_meet_the_end = true;
-    while (ask_for_state() == 0) {
-    }
-    while (ask_for_state() != 0) {
-    }
-    ck_assert_uint_ne(ask_for_state(), 0); /* it may have room by now */
+    wait_until(snapshots_send_requested(snapshots, SENDER, 1), turn());
+    wait_until(!snapshots_send_requested(snapshots, SENDER, 1), turn());
+    /* It may have room by now. */
+    ck_assert(snapshots_send_requested(snapshots, SENDER, 1));
 }
 END_TEST
 
@@ -1048,12 +885,8 @@ int main(void)
         tc, F7_D6_shutdown_is_clean_while_a_snapshot_waits_for_a_full_disk);
     tcase_add_exit_test(
         tc, D4_an_install_that_fails_half_way_ends_the_process_at_once, 1);
-    tcase_add_test(tc, D5_state_is_accepted_only_while_one_is_expected);
-    tcase_add_loop_test(tc, D5_a_state_with_a_bad_chunk_is_sent_again, 0, 5);
-    tcase_add_test(tc, D5_state_that_differs_from_its_header_is_removed);
-    tcase_add_test(tc, D8_second_sender_of_a_state_replaces_the_first);
     tcase_add_loop_test(
-        tc, D8_partly_received_snapshot_uses_no_space_of_the_next, 0, 4);
+        tc, D8_partly_received_snapshot_uses_no_space_of_the_next, 0, 2);
     tcase_add_test(tc, F7_snapshot_without_space_is_rejected);
     tcase_add_test(tc, F7_partly_received_snapshot_is_removed_when_obsolete);
     tcase_add_test(tc, partly_received_snapshot_is_checked_rarely);

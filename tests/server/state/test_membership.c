@@ -496,13 +496,9 @@ END_TEST
 
 /* ---- the log of a removed member ----------------------------------------- */
 
-START_TEST(A15_store_remembers_which_it_is_and_that_it_is_removed)
+START_TEST(A15_store_remembers_that_its_member_is_removed)
 {
-    struct store_options o = {.cluster_id = 1,
-                              .member_id = 1,
-                              .create = true,
-                              .joined = true,
-                              .store_id = UINT64_MAX - 5};
+    struct store_options o = {.cluster_id = 1, .member_id = 1, .create = true};
     struct store *s;
     char error[256], *path;
 
@@ -510,17 +506,10 @@ START_TEST(A15_store_remembers_which_it_is_and_that_it_is_removed)
     o.path = path;
     ck_assert_int_eq(store_open(&o, &s, error, sizeof(error)), STORE_OK);
     ck_assert(!store_is_removed(s));
-    store_close(s);
-    o.store_id = 3; /* for a new file only */
-    o.joined = false;
-    ck_assert_int_eq(store_open(&o, &s, error, sizeof(error)), STORE_OK);
-    ck_assert_uint_eq(store_id(s), UINT64_MAX - 5);
-    ck_assert(store_joined(s));
     ck_assert_int_eq(store_set_removed(s), STORE_OK);
     store_close(s);
     ck_assert_int_eq(store_open(&o, &s, error, sizeof(error)), STORE_OK);
     ck_assert(store_is_removed(s));
-    ck_assert_uint_eq(store_id(s), UINT64_MAX - 5);
     store_close(s);
     free(path);
 }
@@ -547,7 +536,7 @@ int main(void)
         F06_key_that_was_published_first_counts,
         A15_who_left_is_remembered_and_the_asker_is_told,
         C07_state_db_keeps_what_members_are,
-        A15_store_remembers_which_it_is_and_that_it_is_removed,
+        A15_store_remembers_that_its_member_is_removed,
     };
 
     return suite_run_with("membership", tests, ARRAY_LENGTH(tests), setup,

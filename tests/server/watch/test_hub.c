@@ -570,7 +570,8 @@ static void install(struct three_nodes *w, raft_id from, raft_id to)
     }
     arena_release(&arena);
     s = (struct raft_snapshot){.index = applier_index(loaded),
-                               .term = applier_term(loaded)};
+                               .term = applier_term(loaded),
+                               .checksum = applier_checksum(loaded)};
     s.configuration = *raft_configuration_at(r, s.index);
     ck_assert_int_eq(node_restore_begin(w->members[to - 1].node, &s), RAFT_OK);
     node_restore_end(w->members[to - 1].node, true, loaded);

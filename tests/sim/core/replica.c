@@ -231,11 +231,13 @@ static void begin_raft(struct core_cluster *cl, struct replica *n,
 {
     struct raft_config config = cl->options.raft;
     struct raft_snapshot copy = {.index = n->saved.state.applied,
-                                 .term = n->saved.term};
+                                 .term = n->saved.term,
+                                 .checksum = n->saved.checksum};
     struct raft_start start = {
         .hard_state = c->hard_state,
         .first_prev_index = c->first_prev_index,
         .first_prev_term = c->first_prev_term,
+        .first_prev_checksum = c->first_prev_checksum,
         .configuration = c->first_prev_index > 0 ? &c->configuration : NULL,
         .entries = c->entries,
         .n_entries = c->n_entries,
@@ -278,7 +280,7 @@ static enum store_status open_and_load(struct core_cluster *cl,
                                     .cluster_id = 1,
                                     .member_id = n->id,
                                     .create = true,
-                                    .joined = !is_founder(cl, n),
+
                                     .wal_pages = cl->options.wal_pages};
     enum store_status st = store_open(&options, &n->store, error, error_size);
 

@@ -28,7 +28,8 @@ struct member_bytes {
  * one. */
 struct image {
     struct state state;
-    raft_term term; /* of the last entry in it */
+    raft_term term;    /* of the last entry in it */
+    uint64_t checksum; /* likewise */
     struct member_bytes members;
     bool is_copy; /* it came from another member, and nothing was added */
 };

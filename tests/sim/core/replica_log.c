@@ -221,7 +221,7 @@ enum store_status replica_found(struct core_cluster *cl, struct replica *n)
     static const struct raft_hard_state hard_state = {1, 0, 1};
     size_t size;
     uint8_t *data = raft_configuration_encode(&cl->founders, &size);
-    struct raft_entry e = {1, 1, RAFT_ENTRY_CONFIG, size, data};
+    struct raft_entry e = {1, 1, RAFT_ENTRY_CONFIG, size, data, 0};
     struct store_batch b = {
         .entries = &e, .n_entries = 1, .hard_state = &hard_state};
     enum store_status st;

@@ -46,7 +46,9 @@ static void put(struct core_cluster *cl, const struct replica *n,
 /* What is in memory, or only what is saved: both stand for themselves. */
 static struct image take_image(struct replica *n)
 {
-    struct image i = {.state = n->state, .term = n->state_term};
+    struct image i = {.state = n->state,
+                      .term = n->state_term,
+                      .checksum = raft_checksum_at(n->raft, n->state.applied)};
 
     member_bytes_encode(&i.members,
                         raft_configuration_at(n->raft, n->state.applied));
@@ -203,7 +205,8 @@ static void try_broken(struct core_cluster *cl, struct replica *n,
 static enum raft_status begin_install(struct core_cluster *cl,
                                       struct replica *n, const struct image *i)
 {
-    struct raft_snapshot s = {.index = i->state.applied, .term = i->term};
+    struct raft_snapshot s = {
+        .index = i->state.applied, .term = i->term, .checksum = i->checksum};
     bool ok = member_bytes_decode(&i->members, &s.configuration);
     enum raft_status st;
 

@@ -428,8 +428,8 @@ START_TEST(F5_torn_transaction_of_any_size_is_not_taken_for_damage)
     ck_assert_int_eq(write_entries(s, &w, 0, 50, 1), STORE_OK);
     ck_assert_int_eq(store_checkpoint(s, true), STORE_OK);
     for (raft_index i = 0; i < 5; i++) {
-        entries[i] = (struct raft_entry){51 + i, 1, RAFT_ENTRY_COMMAND,
-                                         sizeof data, data};
+        entries[i] = (struct raft_entry){51 + i,      1,    RAFT_ENTRY_COMMAND,
+                                         sizeof data, data, 0};
     }
     ck_assert_int_eq(store_write(s, &b, 1), STORE_OK);
     store_close(s);

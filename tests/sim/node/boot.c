@@ -28,7 +28,7 @@ static raft_index committed_part(const struct oracle *o,
     return i;
 }
 
-/* The log of a vow, as a history; false: it holds what never was. */
+/* A log that lost its end, as a history; false: it holds what never was. */
 static bool history_of(struct process *p, const struct store_content *c,
                        struct history *h)
 {
@@ -49,46 +49,24 @@ static bool history_of(struct process *p, const struct store_content *c,
     return true;
 }
 
-/* The last term in which it gave a vote. */
-static raft_term last_vote(const struct oracle *o, raft_id id)
-{
-    size_t term = o->n_votes[id - 1];
-
-    while (term > 0 && o->votes[id - 1][term - 1] == 0) {
-        term--;
-    }
-    return term > 0 ? term - 1 : 0;
-}
-
 /*
- * The log was damaged and is replaced. Its promises are kept: no vote in a term
- * in which the member may have voted, and the vow covers all committed entries
- * that it had acknowledged.
+ * The log has lost its end. The member must restart above each term in which it
+ * has voted or acknowledged: then no leader has an old acknowledgement and a
+ * new one from it. What it has lost does not matter, acknowledged or not: see
+ * boot_check_message().
  */
-static void check_vowed(struct process *p, const struct history *h)
+static void check_next_term(struct process *p, const struct history *h)
 {
-    struct oracle *o = &p->cluster->oracle;
-    const struct vow *v = &p->start->dir.vow;
-    raft_index i = committed_part(o, &p->durable);
-    raft_term term = p->durable.places[i].term;
-
-    if (h->hard_state.term <= last_vote(o, p->id) ||
-        h->hard_state.voted_for != 0) {
-        oracle_fail(o,
+    if (h->hard_state.term <= p->damaged.sent_term) {
+        oracle_fail(&p->cluster->oracle,
                     "O2: n%" PRIu64 " restarts its log in term %" PRIu64
-                    ", and had voted in %" PRIu64,
-                    p->id, h->hard_state.term, last_vote(o, p->id));
-    } else if (!history_holds(h, i, &p->durable.places[i]) &&
-               (!v->held || v->term < term ||
-                (v->term == term && v->index < i))) {
-        oracle_fail(o,
-                    "O4: n%" PRIu64 " lost entry %" PRIu64 " of term %" PRIu64
-                    ", and no vow stands for it",
-                    p->id, i, term);
+                    ", and had sent messages in %" PRIu64,
+                    p->id, h->hard_state.term, p->damaged.sent_term);
     }
+    p->damaged.abstain_term = h->hard_state.term;
 }
 
-static void accept_vowed(struct process *p, const struct store_content *c)
+static void accept_lost_end(struct process *p, const struct store_content *c)
 {
     struct history h;
 
@@ -100,8 +78,8 @@ static void accept_vowed(struct process *p, const struct store_content *c)
                     ", which was not committed",
                     p->id, c->first_prev_index);
     } else {
-        check_vowed(p, &h);
-        p->cluster->figures.vows++;
+        check_next_term(p, &h);
+        p->cluster->figures.lost_ends++;
         if (committed_part(&p->cluster->oracle, &p->durable) >=
             committed_part(&p->cluster->oracle, &p->damaged.lost)) {
             history_copy(&p->damaged.lost, &p->durable);
@@ -133,11 +111,11 @@ static void check_log(struct process *p)
                 c->hard_state.term, p->durable.hard_state.term);
             return;
         }
-        accept_vowed(p, c);
+        accept_lost_end(p, c);
     }
-    p->damaged.begins_anew = p->damaged.ballot =
+    p->damaged.begins_anew = p->damaged.metadata =
         false; /* it is written again */
-    p->damaged.vowed = p->start->dir.vow.held;
+
     p->log_prev = c->first_prev_index;
     if (p->is_replaced) {
         p->log_peak = (struct log_peak){0};
@@ -162,13 +140,38 @@ const struct history *boot_counts(const struct process *p, raft_index index,
                : &p->durable;
 }
 
-void boot_check_vote(struct process *p, const struct raft_message *m)
+bool boot_must_abstain(const struct process *p)
+{
+    const struct history *h = &p->durable;
+    raft_index i =
+        h->hard_state.commit > p->saved ? h->hard_state.commit : p->saved;
+
+    return h->places[i < h->last ? i : h->last].term < p->damaged.abstain_term;
+}
+
+static bool takes_part_in_election(const struct raft_message *m)
+{
+    return m->type == RAFT_PRE_VOTE || m->type == RAFT_REQUEST_VOTE ||
+           (!m->reject && (m->type == RAFT_PRE_VOTE_RESPONSE ||
+                           m->type == RAFT_REQUEST_VOTE_RESPONSE));
+}
+
+void boot_check_message(struct process *p, const struct raft_message *m)
 {
     struct cluster *c = p->cluster;
     const struct oracle *o = &c->oracle;
     const struct process *candidate = cluster_member(c, m->to);
     raft_index i = committed_part(o, &p->damaged.lost);
 
+    p->damaged.sent_term = raft_current_term(node_raft(p->node));
+    if (takes_part_in_election(m) &&
+        p->durable.places[committed_part(o, &p->durable)].term <
+            p->damaged.abstain_term) {
+        oracle_fail(&c->oracle,
+                    "O4: n%" PRIu64 " takes part in an election, but has no "
+                    "committed entry of term %" PRIu64 " or later",
+                    p->id, p->damaged.abstain_term);
+    }
     if (m->type != RAFT_REQUEST_VOTE_RESPONSE || m->reject) {
         return;
     }
@@ -272,14 +275,15 @@ static void check_state(struct process *p)
     struct oracle *o = &p->cluster->oracle;
     raft_index applied = applier_index(p->applier);
     raft_index first_prev = p->start->dir.log.first_prev_index;
+    bool is_damaged = p->damaged.state || p->damaged.anew ||
+                      p->damaged.diverged || p->damaged.stateless;
 
-    if (is_elsewhere(p, applied) && !p->damaged.state && !p->damaged.anew &&
-        !p->damaged.diverged) {
+    if (is_elsewhere(p, applied) && !is_damaged) {
         oracle_fail(o,
                     "O6: state.db of n%" PRIu64 " stands at %" PRIu64
                     ", not at %" PRIu64 " or what was under way",
                     p->id, applied, p->saved);
-    } else if (applied < first_prev ||
+    } else if ((applied < first_prev && !is_damaged) ||
                (applied > p->durable.last &&
                 applied != p->start->dir.log_start.installed_index)) {
         oracle_fail(o,
@@ -301,6 +305,7 @@ static void check_state(struct process *p)
         p->cluster->figures.states_anew++;
     }
     p->damaged.anew = false;
+    p->damaged.stateless = applied < first_prev;
     p->cluster->figures.torn_installs += applied > p->durable.last;
     p->saved = applied;
     p->n_saving = 0;
@@ -425,31 +430,24 @@ static void judge(struct process *p, enum start_status status)
 /* The repair is over: what the log must hold from now on. */
 static void note_repair(struct process *p)
 {
-    const struct repair_outcome *o = repair_plan_outcome(p->start->repair_plan);
+    bool is_exact = p->start->dir.salvage.has_end;
 
     TRACE(p->cluster, "n%" PRIu64 " is repaired %s", p->id,
-          o->is_state_there ? "with the state of another"
-          : o->is_exact     ? "exactly"
-                            : "under a vow");
-    p->cluster->figures.exact_repairs += o->is_exact;
-    p->cluster->figures.states_given += o->is_state_there;
-    p->damaged.anew |= o->is_state_there;
-    if (!o->is_exact && !o->is_state_there) {
-        p->damaged.begins_anew = true;
-        p->damaged.anew |= o->is_state_gone;
-    }
-    p->is_replaced = !o->is_state_there;
+          is_exact ? "exactly" : "without the end of its log");
+    p->cluster->figures.exact_repairs += is_exact;
+    p->damaged.begins_anew |= !is_exact;
+    p->is_replaced = true;
     maybe_stop(p);
 }
 
 void boot_step(struct process *p)
 {
     struct start *s = p->start;
-    const struct repair *was = s->repair;
+    unsigned n_repairs = s->dir.n_repairs;
     bool asked = boot_is_asking(p);
     enum start_status status;
 
-    if (was != NULL && repair_result(was) == REPAIR_THROUGH) {
+    if (boot_is_repairing(p) && repair_result(s->repair) == REPAIR_DONE) {
         note_repair(p);
     }
     status = start_step(s);
@@ -463,7 +461,8 @@ void boot_step(struct process *p)
     if (!asked && boot_is_asking(p) && !disk_stopped(p->disk)) {
         TRACE(p->cluster, "machine %u asks for its member id", p->place + 1);
     }
-    if (s->repair != was && s->repair != NULL && !disk_stopped(p->disk)) {
+    if (s->dir.n_repairs > n_repairs && boot_is_repairing(p) &&
+        !disk_stopped(p->disk)) {
         disk_cancel_stop(p->disk);
         p->is_replaced = false;
         check_damage(p);
@@ -488,6 +487,8 @@ static void set_flags(struct process *p)
         .initial_cluster_token = token,
         .request_bytes_max = (size_t)1 << 20,
         .txn_ops_max = 128,
+        .election_ms = (unsigned)(c->options.raft.election_ticks *
+                                  c->options.tick_us / 1000),
         .progress_interval_ms = 2000,
         .cluster_given = true,
         .join_existing = p->joins,
@@ -549,7 +550,7 @@ void boot(struct process *p)
 
 bool boot_is_repairing(const struct process *p)
 {
-    return p->start != NULL && p->start->repair != NULL;
+    return p->start != NULL && p->start->state == STATE_REPAIRING;
 }
 
 bool boot_is_asking(const struct process *p)

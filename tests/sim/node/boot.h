@@ -20,11 +20,14 @@ bool boot_takes(const struct process *p, const struct event *e);
 /* With each tick until it is up. */
 void boot_step(struct process *p);
 
-/* What of its log counts, now or by a vow that stands for it, at that place. */
+/* What of its log counts, at that place: it may have acknowledged the entry
+ * before its log lost its end. */
 const struct history *boot_counts(const struct process *p, raft_index index,
                                   const struct place *at);
-/* It sends m: a vote must not go to a candidate whose log lacks an entry that
- * this member once acknowledged. */
-void boot_check_vote(struct process *p, const struct raft_message *m);
+/* Its log had lost its end, and its disk does not show yet that it may vote. */
+bool boot_must_abstain(const struct process *p);
+/* It sends m. After its log lost its end it must abstain; and no vote may go to
+ * a candidate that lacks a committed entry of the lost log. */
+void boot_check_message(struct process *p, const struct raft_message *m);
 
 #endif

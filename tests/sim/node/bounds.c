@@ -114,26 +114,19 @@ static bool is_unfinished(const char *name)
  * broke off may be gone on with, until the next one takes its place. */
 static bool is_of_use(const struct process *p, const char *name)
 {
-    static const char *const names[] = {"raft.db",
-                                        "raft.db-wal",
-                                        "state.db",
-                                        "state.db-wal",
-                                        "ballot",
-                                        "peerkey",
-                                        "peerkey.copy",
-                                        "snapshot/incoming.db",
-                                        "snapshot/incoming.db.header"};
+    static const char *const names[] = {
+        "raft.db",      "raft.db-wal",          "state.db",
+        "state.db-wal", METADATA_FILE,          "peerkey",
+        "peerkey.copy", "snapshot/incoming.db", "snapshot/incoming.db.header"};
 
     for (size_t i = 0; i < sizeof names / sizeof names[0]; i++) {
         if (strcmp(name, names[i]) == 0) {
             return true;
         }
     }
-    if (is_unfinished(name)) { /* one that the disk did not let go: the next
-                                  start tries again */
-        return disk_file_size(p->disk, name) < STATEDB_PAGE_BYTES;
-    }
-    return strcmp(name, "vow") == 0 && p->start->dir.vow.held;
+    /* One that the disk did not let go: the next start tries again. */
+    return is_unfinished(name) &&
+           disk_file_size(p->disk, name) < STATEDB_PAGE_BYTES;
 }
 
 /* Files that were damaged are kept, for a person. */

@@ -598,7 +598,8 @@ static uint64_t snapshots_us(const struct cluster *c)
             const struct process *q = &c->processes[k];
 
             n += process_is_up(q) &&
-                 q->submitted.last + 1 < raft_first_index(node_raft(p->node));
+                 (q->damaged.stateless ||
+                  q->submitted.last + 1 < raft_first_index(node_raft(p->node)));
         }
         if (n > 0 && size > 0 && n * (uint64_t)size > longest) {
             longest = n * (uint64_t)size;
@@ -624,7 +625,7 @@ static void fail_to(struct cluster *c, const char *claim)
 /*
  * Run until a condition is true. A backlog and slow disks may make that long,
  * but within each bound_us something must be applied. Which members need a
- * snapshot is only known when there is a leader and repairs under a vow are
+ * snapshot is only known when there is a leader and repairs are
  * complete. If more is to be sent at the bound than was known before, the time
  * for it is added, once.
  */

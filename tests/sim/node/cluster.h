@@ -45,7 +45,7 @@ struct cluster_figures { /* uint64_t only: they are added up as an array */
     uint64_t changes, changed, adds, removals, promotions, updates, swaps,
         joint, retired, disowned, entered, wipes, rejoined, refounded;
     uint64_t applied, saves, compactions, messages, forwards;
-    uint64_t repairs, exact_repairs, states_given, vows, states_anew,
+    uint64_t repairs, exact_repairs, states_given, lost_ends, states_anew,
         scrub_finds, rots, misdirected, lost_writes, disjoint, diverged,
         divergences;
     uint64_t lost_votes;

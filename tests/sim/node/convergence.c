@@ -239,8 +239,11 @@ static const char *doing(const struct process *p)
     if (!process_is_up(p)) {
         return " is down";
     }
+    if (raft_needs_snapshot(node_raft(p->node))) {
+        return " has no state";
+    }
     return raft_role(node_raft(p->node)) == RAFT_LEADER ? " leads"
-           : p->damaged.vowed                           ? " stands under a vow"
+           : raft_abstains(node_raft(p->node))          ? " abstains"
                                                         : "";
 }
 

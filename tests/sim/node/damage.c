@@ -37,8 +37,8 @@ bool damage_is_unrepaired(const struct process *p)
 {
     const struct damaged *w = &p->damaged;
 
-    return w->log || w->begins_anew || w->vowed || w->diverged ||
-           ((w->state || w->anew) && needs_others(p));
+    return w->log || w->begins_anew || boot_must_abstain(p) || w->stateless ||
+           w->diverged || ((w->state || w->anew) && needs_others(p));
 }
 
 /* It votes, holds all that is committed, and nothing was done to it. */
@@ -65,11 +65,8 @@ static unsigned n_whole_beside(const struct cluster *c, const struct process *p)
     return n;
 }
 
-/*
- * One member's log at a time: what it lost must be somewhere else, and a vow
- * needs an answer from every other voter.
- */
-static bool may_harm_log(const struct cluster *c, const struct process *p)
+/* One member at a time: what it loses must be somewhere else. */
+static bool others_can_help(const struct cluster *c, const struct process *p)
 {
     for (unsigned i = 0; i < c->n_places; i++) {
         const struct process *q = &c->processes[i];
@@ -80,6 +77,15 @@ static bool may_harm_log(const struct cluster *c, const struct process *p)
     }
     return n_whole_beside(c, p) > 0 && p->durable.last > 0 &&
            machines_founders_had_data(c) && machines_can_do_without(c, p);
+}
+
+/* If the log loses its end, the member needs its metadata, which an interrupted
+ * first start has not written; and the others must elect a leader without it.
+ */
+static bool may_harm_log(const struct cluster *c, const struct process *p)
+{
+    return p->damaged.sent_term > 0 && others_can_help(c, p) &&
+           machines_have_quorum_without(c, p);
 }
 
 /*
@@ -96,21 +102,21 @@ static bool may_harm_state(const struct cluster *c, const struct process *p)
             return false;
         }
     }
-    return may_harm_log(c, p) ||
+    return others_can_help(c, p) ||
            (!needs_others(p) && (n_whole_beside(c, p) > 0 ||
                                  c->options.log_keep_entries >= LOG_IS_KEPT));
 }
 
 /* ---- files --------------------------------------------------------------- */
 
-enum file { RAFT, RAFT_WAL, STATE, STATE_WAL, BALLOT, N_FILES };
+enum file { RAFT, RAFT_WAL, STATE, STATE_WAL, METADATA, N_FILES };
 
 static const char *const names[N_FILES] = {"raft.db", "raft.db-wal", "state.db",
-                                           "state.db-wal", "ballot"};
+                                           "state.db-wal", METADATA_FILE};
 
 static bool is_log(enum file f)
 {
-    return f == RAFT || f == RAFT_WAL || f == BALLOT;
+    return f == RAFT || f == RAFT_WAL || f == METADATA;
 }
 
 static uint32_t load_be32(const uint8_t *p)
@@ -163,7 +169,7 @@ static size_t size_to_harm(const struct process *p, enum file f)
 
     if (size <= 0 || disk_unsynced(p->disk, names[f]) > 0 ||
         (is_log(f) && p->damaged.entry) ||
-        (f == BALLOT ? p->damaged.log : is_log(f) && p->damaged.ballot)) {
+        (f == METADATA ? p->damaged.log : is_log(f) && p->damaged.metadata)) {
         return 0; /* of two copies, one is undamaged */
     }
     if (f == RAFT_WAL || f == STATE_WAL) {
@@ -202,7 +208,7 @@ static bool draw_file(struct process *p, unsigned n, enum file *out)
 
 static void note(struct process *p, enum file f)
 {
-    p->damaged.ballot |= f == BALLOT;
+    p->damaged.metadata |= f == METADATA;
     p->damaged.log |= f == RAFT || f == RAFT_WAL;
     p->damaged.state |= !is_log(f);
 }
@@ -273,7 +279,7 @@ static void misplace(struct process *p)
     bool exchange = rng_below(&c->rng, 2);
     enum file f;
 
-    if (!draw_file(p, BALLOT, &f) || !draw_sector(p, f, size, &a) ||
+    if (!draw_file(p, METADATA, &f) || !draw_sector(p, f, size, &a) ||
         !draw_sector(p, f, size, &b)) {
         return;
     }
@@ -298,7 +304,7 @@ static void lose(struct process *p)
     size_t n, at, size;
     enum file f;
 
-    if (!draw_file(p, BALLOT, &f)) {
+    if (!draw_file(p, METADATA, &f)) {
         return;
     }
     n = disk_n_overwritten(p->disk, names[f]);
@@ -319,8 +325,8 @@ static void lose(struct process *p)
 
 /*
  * The last transaction of the log, which changed term or vote and which others
- * may have seen, is lost: only the ballot has it (F4). The process dies at that
- * moment, or it would write over it.
+ * may have seen, is lost: only the metadata has it (F4). The process dies at
+ * that moment, or it would write over it.
  */
 static bool forget_vote(struct process *p)
 {
@@ -331,7 +337,7 @@ static bool forget_vote(struct process *p)
 
     if (!process_is_up(p) || !p->told_vote ||
         disk_unsynced(p->disk, name) > 0 || p->damaged.entry ||
-        p->damaged.ballot || !may_harm_log(c, p)) {
+        p->damaged.metadata || !may_harm_log(c, p)) {
         return false;
     }
     process_kill(p, false);
@@ -371,8 +377,7 @@ static bool is_member(const struct cluster *c, const struct process *p)
 static raft_index common_end(const struct cluster *c)
 {
     const struct history *h = &c->oracle.committed;
-    /* Else what an entry is repaired by may be nowhere, and a vow needs an
-     * answer of all voters. */
+    /* Else what an entry is repaired by may be nowhere. */
     bool may = machines_founders_had_data(c) && machines_voters_have_data(c);
     raft_index end = may ? h->last : 0;
     unsigned n = 0;
@@ -386,7 +391,7 @@ static raft_index common_end(const struct cluster *c)
         while (end > 0 && !history_holds(&p->durable, end, &h->places[end])) {
             end--;
         }
-        end = damage_is_unrepaired(p) || p->damaged.ballot ? 0 : end;
+        end = damage_is_unrepaired(p) || p->damaged.metadata ? 0 : end;
         n++;
     }
     return n > 1 ? end : 0; /* a single member cannot be repaired */

@@ -19,8 +19,8 @@ enum damage {
     DAMAGE_DIVERGE,  /* in memory: the state of one member becomes another */
 };
 
-/* Its log may be found damaged, stands under a vow for what was, or may come
- * not to reach back to a state that is of use. */
+/* Its log may be found damaged, it abstains, or it may need a snapshot for a
+ * lost state. */
 bool damage_is_unrepaired(const struct process *p);
 /* To that member, if it may be; it need not run. */
 void damage_inject(struct cluster *c, struct process *p, enum damage kind);

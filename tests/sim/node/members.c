@@ -258,6 +258,12 @@ static bool all_voters_stay(const struct cluster *c)
            now == &o->configs.items[o->configs.n - 1];
 }
 
+bool machines_have_quorum_without(const struct cluster *c,
+                                  const struct process *p)
+{
+    return can_do_with(c, holders(c, p), 0);
+}
+
 bool machines_can_do_without(const struct cluster *c, const struct process *p)
 {
     const struct run_options *o = &c->options;

@@ -24,11 +24,15 @@ bool machines_voters_have_data(const struct cluster *c);
 /* All founding members have had data. Before that no disk may be lost. A member
  * that cannot read its data is no proof that another one never had data, so
  * that other one waits; and a member under repair waits for it, as it may be
- * wiped (join.c, repairplan.c). */
+ * wiped (join.c). */
 bool machines_founders_had_data(const struct cluster *c);
 /* They have none any more: under flags that name nobody else, their machines
  * would create another cluster. */
 bool machines_would_found_again(const struct cluster *c);
+/* The undamaged members except p are a quorum of each possible configuration.
+ */
+bool machines_have_quorum_without(const struct cluster *c,
+                                  const struct process *p);
 /* Its member cannot go on there: for another one it needs another disk. */
 void machines_need_new_disk(struct cluster *c, struct process *p);
 

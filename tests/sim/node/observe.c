@@ -145,6 +145,11 @@ static void stepped(void *context, const struct raft_message *m,
           p->id, m->from, message_name(m->type), m->term, m->log_index,
           m->log_term, m->commit, m->n_entries, m->reject ? " rejects" : "",
           st == RAFT_OK ? "" : " (dropped)");
+    if (st == RAFT_BAD_CHECKSUM) {
+        oracle_fail(&p->cluster->oracle,
+                    "O3: the checksums of n%" PRIu64 " and n%" PRIu64 " differ",
+                    p->id, m->from);
+    }
     /* Answers of strangers are none; and to what it said when its log was
      * longer it may get answers. */
     if ((st == RAFT_BAD_MESSAGE || st == RAFT_TOO_FAR_AHEAD) &&
@@ -210,6 +215,8 @@ static void look_at_installed(struct process *p)
 
     p->saved = applied;
     p->damaged.state = false; /* a new file */
+    c->figures.states_given += p->damaged.stateless;
+    p->damaged.stateless = false;
     if (applied > c->model.index ||
         process_content(p) != c->model.outcomes[applied].content) {
         oracle_fail(&c->oracle,
@@ -393,7 +400,7 @@ static void env_send(void *context, const struct raft_message *messages,
                         m->from);
         }
         oracle_sends(&c->oracle, m, &p->durable);
-        boot_check_vote(p, m);
+        boot_check_message(p, m);
         c->figures.messages++;
         p->effects.send(context, m, 1); /* so that each may get lost alone */
     }
@@ -451,6 +458,15 @@ static void env_snapshots(void *context, const raft_id *members, size_t n)
     p->effects.snapshots(context, members, n);
 }
 
+/* A state that has diverged would spread: see README.md. */
+static bool env_snapshot_requested(void *context, raft_id to, raft_index from)
+{
+    struct process *p = process_of(context);
+
+    return !p->damaged.diverged &&
+           p->effects.snapshot_requested(context, to, from);
+}
+
 /* The oracles count by ids, so these are small; what makes real ones unique is
  * looked at by tests of its own. */
 static raft_id env_new_member_id(void *context, char *const *peer_urls,
@@ -481,5 +497,6 @@ void observe_effects(void *context, struct node_env *env)
     env->forward_reply = env_forward_reply;
     env->state_write = env_state_write;
     env->snapshots = env_snapshots;
+    env->snapshot_requested = env_snapshot_requested;
     env->new_member_id = env_new_member_id;
 }

@@ -361,15 +361,6 @@ static void configure(struct process *p, struct daemon_config *config)
     config->observe = observe_effects;
 }
 
-/* What diverged would spread; see README.md. */
-static bool give_state(void *context, raft_id to, raft_index from)
-{
-    struct process *p = context;
-
-    return !p->damaged.diverged &&
-           snapshots_send_requested(p->daemon->snapshots, to, from);
-}
-
 void process_begin(struct process *p)
 {
     static const struct rpc_limits limits;
@@ -385,7 +376,8 @@ void process_begin(struct process *p)
           "n%" PRIu64 " starts: term %" PRIu64 " log %" PRIu64 "..%" PRIu64
           " applied %" PRIu64 "%s",
           p->id, p->durable.hard_state.term, dir->log.first_prev_index + 1,
-          p->durable.last, p->applied, dir->vow.held ? ", under a vow" : "");
+          p->durable.last, p->applied,
+          boot_must_abstain(p) ? ", abstains" : "");
     configure(p, &config);
     p->clients = rpc_server_new(p->loop, &limits);
     p->daemon = daemon_new(&config, p->start, p->clients);
@@ -393,7 +385,7 @@ void process_begin(struct process *p)
         p->cluster->options.fragment_bytes;
     p->daemon->service->config.bulk_bytes = 300;
     p->node = p->daemon->node;
-    fetch_set_giver(p->start->fetch, give_state, p);
+
     process_schedule_tick(p);
     put(p, EVENT_SCRUB, DAEMON_SCRUB_MS * 1000);
     process_wake(p);
@@ -490,7 +482,7 @@ void process_work_done(struct process *p, uint64_t number)
     if (p->saved != saved) {
         bounds_check_compaction(p, p->saved);
     }
-    p->damaged.vowed = p->damaged.vowed && p->start->dir.vow.held;
+
     observe_snapshots(p);
     process_wake(p);
 }

@@ -19,12 +19,14 @@ struct request;
 struct damaged {
     bool log, state;     /* files may be found damaged, */
     bool anew;           /* its state was set aside and is built again */
-    bool ballot;         /* and this one */
+    bool metadata;       /* and this one */
     bool entry;          /* it is entries that rot: nothing else is done */
-    bool begins_anew;    /* the log does, under a vow: may be found so */
-    bool vowed;          /* it stands under a vow */
-    struct history lost; /* what the log held before it did */
-    bool diverged;       /* its state is not what all agreed on */
+    bool begins_anew;    /* the log has lost its end: may be found so */
+    bool stateless;      /* it runs without a state, and needs a snapshot */
+    raft_term sent_term; /* the highest term in which it has sent a message */
+    raft_term abstain_term; /* of the last log that had lost its end */
+    struct history lost;    /* what the log held before it did */
+    bool diverged;          /* its state is not what all agreed on */
 };
 
 /* What its raft.db has held at most, which is how large that file may be. */
@@ -96,7 +98,7 @@ struct process {
     struct history maybe;     /* what may be there instead, after a crash */
     bool has_maybe;
     bool last_is_vote; /* what was written last changed term or vote, */
-    bool told_vote;    /* and the core has the result: the ballot has it, too */
+    bool told_vote;    /* and the core has the result: it is in metadata, too */
     raft_index log_prev; /* entries up to there are only in its state */
     struct log_peak log_peak;
 

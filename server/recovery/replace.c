@@ -1,14 +1,13 @@
 /*
- * repairfile.c - the renames that put a repaired log in place.
+ * replace.c - the renames that put a repaired file in place.
  */
-#include "server/recovery/repairfile.h"
+#include "server/recovery/replace.h"
 
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
-#include "raft/base.h"
-#include "raft/store/store.h"
+#include "proto/base/base.h"
 #include "server/base/files.h"
 #include "server/base/logger.h"
 
@@ -62,12 +61,12 @@ static bool set_aside(const char *path, bool wal_only, char *error,
     return ok;
 }
 
-bool repair_set_aside(const char *path, char *error, size_t error_size)
+bool replace_set_aside(const char *path, char *error, size_t error_size)
 {
     return set_aside(path, false, error, error_size);
 }
 
-bool repair_finish(const char *path, char *error, size_t error_size)
+bool replace_recover(const char *path, char *error, size_t error_size)
 {
     char *filling = mem_printf("%s.repairing", path);
     char *fresh = mem_printf("%s.repaired", path);
@@ -85,40 +84,7 @@ bool repair_finish(const char *path, char *error, size_t error_size)
     return ok;
 }
 
-/* A new log, whole and synced, and no WAL that is needed. */
-static bool fill(const char *path, const char *vfs, uint64_t cluster_id,
-                 raft_id self, const struct repair_outcome *o, char *error,
-                 size_t error_size)
-{
-    struct store_options so = {
-        .path = path,
-        .vfs = vfs,
-        .cluster_id = cluster_id,
-        .member_id = self,
-        .create = true,
-        .joined = o->joined,
-        .wal_pages = 1, /* it is used once: no larger than it must be */
-    };
-    struct store *store;
-    uint64_t checksum = 0;
-    bool ok;
-
-    if (store_open(&so, &store, error, error_size) != STORE_OK) {
-        return false;
-    }
-    ok = store_fill(store, &o->content, o->prev_checksum, &checksum) ==
-             STORE_OK &&
-         (!o->removed || store_set_removed(store) == STORE_OK) &&
-         store_checkpoint(store, true) == STORE_OK;
-    if (!ok) {
-        (void)snprintf(error, error_size, "%s", store_error(store));
-    }
-    ASSERT(!ok || !o->is_exact || checksum == o->last_checksum);
-    store_close(store);
-    return ok;
-}
-
-char *repair_new_file(const char *path)
+char *replace_begin(const char *path)
 {
     char *filling = mem_printf("%s.repairing", path);
     char *fresh = mem_printf("%s.repaired", path);
@@ -129,7 +95,7 @@ char *repair_new_file(const char *path)
     return filling;
 }
 
-bool repair_replace(const char *path, char *error, size_t error_size)
+bool replace_commit(const char *path, char *error, size_t error_size)
 {
     char *filling = mem_printf("%s.repairing", path);
     char *fresh = mem_printf("%s.repaired", path);
@@ -142,18 +108,5 @@ bool repair_replace(const char *path, char *error, size_t error_size)
     }
     free(filling);
     free(fresh);
-    return ok;
-}
-
-bool repair_write(const char *path, const char *vfs, uint64_t cluster_id,
-                  raft_id self, const struct repair_outcome *outcome,
-                  char *error, size_t error_size)
-{
-    char *filling = repair_new_file(path);
-    bool ok =
-        fill(filling, vfs, cluster_id, self, outcome, error, error_size) &&
-        repair_replace(path, error, error_size);
-
-    free(filling);
     return ok;
 }
