@@ -268,7 +268,8 @@ START_TEST(J07_same_backup_on_each_member_gives_one_cluster_with_new_revisions)
     cluster_kill(c, 2); /* a wiped member finds it with the same flags */
     member_wipe(c, 2);
     member_found(c, 2, 3);
-    put(c, 2, "k3", "x");
+    (void)member_id(c, 2); /* it runs, as a learner at first */
+    members_wait(c, 0, 3);
     assert_value(c, 2, "k", 0, "new");
     free(backup);
     cluster_free(c);
