@@ -341,7 +341,7 @@ static bool forget_vote(struct process *p)
         return false;
     }
     process_kill(p, false);
-    if (p->has_maybe || !p->last_is_vote || disk_unsynced(p->disk, name) > 0 ||
+    if (p->has_maybe || !p->told_vote || disk_unsynced(p->disk, name) > 0 ||
         disk_file_size(p->disk, name) <= 0) {
         return false; /* it wrote something more */
     }
