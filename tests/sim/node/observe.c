@@ -180,7 +180,7 @@ static void stable(void *context, uint64_t batch)
         oracle_votes(&p->cluster->oracle, p->id, p->durable.hard_state.term,
                      p->durable.hard_state.voted_for);
     }
-    p->told_vote = p->last_is_vote;
+    p->told_vote = p->last_is_vote && !p->dying;
 }
 
 static void persisted(void *context, raft_index index)
