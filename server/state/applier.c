@@ -473,7 +473,8 @@ bool applier_load_stamp(struct applier *a, const struct stamp *stamp)
     return true;
 }
 
-bool applier_load_change(struct applier *a, const struct kv_change *change)
+struct record *applier_load_change(struct applier *a,
+                                   const struct kv_change *change)
 {
     stamps_count(a->stamps, change->mod_revision, 1);
     return kv_load(a->kv, change);
