@@ -145,7 +145,8 @@ transcript() {
         timeout 30 "$1" --endpoints "$2" "${words[@]}" </dev/null 2>"$dir/stderr"
         status=$?
         if [ "$status" -ne 0 ]; then
-            tail -n 1 "$dir/stderr"
+            # pawlctl adds which permission is missing.
+            tail -n 1 "$dir/stderr" | sed 's/\(permission denied\): user .*/\1/'
         fi
     done < <(commands) | tr '\0' '@' # the shell drops it
 }
