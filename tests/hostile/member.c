@@ -53,10 +53,16 @@ static void begin_start(struct pawld *m, size_t i, const char *directory,
         .loop = m->loop,
         .members = m->peers,
         .incarnation = i + 1,
+        .key = &m->key,
+        /* As with a CA, keys are not compared: there is no TLS. */
+        .trust = trust_new(NULL, &m->key, true),
     };
 
     if (options_parse(&m->options, ARRAY_LENGTH(argv), argv) != OPTIONS_RUN) {
         log_die("the flags were refused");
+    }
+    if (peer_key_load(&m->key, m->options.data_dir) != 0) {
+        log_die("the member's key cannot be read");
     }
     m->start = start_new(&config);
 }

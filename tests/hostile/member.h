@@ -15,6 +15,7 @@ struct pawld {
     struct rpc_server *clients, *peers;
     int client_port, peer_port;
     struct budget memory;
+    struct peer_key key;
     struct start *start;
     struct daemon *daemon; /* NULL: it is starting */
     uint64_t tick_ms;      /* when the next tick is due */
