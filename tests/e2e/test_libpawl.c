@@ -376,6 +376,19 @@ START_TEST(lock_with_a_delay_stays_taken_after_its_holder_has_lost_it)
 }
 END_TEST
 
+/* Until the first renewal, it counts on half of the TTL. */
+START_TEST(holder_does_not_count_on_the_delay)
+{
+    struct pawl_hold *h =
+        hold("l", (struct pawl_lock_options){.ttl_s = 1000, .delay_s = 1000});
+
+    wait_until(pawl_keepalive_left_ms(h->keepalive) > 500000, short_pause());
+    ck_assert_uint_le(pawl_keepalive_left_ms(h->keepalive), 1000000);
+    ck_assert_int_gt(ttl_of(h->lock->lease), 1000);
+    assert_ok(pawl_hold_release(p, h));
+}
+END_TEST
+
 START_TEST(J1_break_ends_one_grant_however_often_it_is_repeated)
 {
     struct pawl_hold *h = hold("l", (struct pawl_lock_options){0});
@@ -485,6 +498,7 @@ int main(void)
     tcase_add_test(tc, release_of_a_hold_leaves_neither_key_nor_lease);
     tcase_add_test(tc,
                    lock_with_a_delay_stays_taken_after_its_holder_has_lost_it);
+    tcase_add_test(tc, holder_does_not_count_on_the_delay);
     tcase_add_test(tc, J1_break_ends_one_grant_however_often_it_is_repeated);
     tcase_add_test(tc, J2_lock_call_does_not_grant_an_ended_lease_again);
     tcase_add_test(tc, holder_token_is_that_of_the_oldest_holder);
