@@ -15,7 +15,7 @@
 #include "server/api/write.h"
 #include "server/base/logger.h"
 #include "server/kv/txn.h"
-#include "server/log/vow.h"
+
 #include "server/login/passwords.h"
 #include "server/login/tokens.h"
 #include "server/peers/quorum.h"
@@ -111,6 +111,7 @@ void service_free(struct service *s)
     node_on_permissions(s->node, NULL, NULL);
     svc_watch_free(s->watches);
     svc_storage_stop(s);
+    svc_figures_stop(s);
     cursors_release(&s->cursors);
     waiters_free(s->waiters);
     passwords_free(s->passwords);
@@ -196,8 +197,7 @@ bool service_member_is_full(const struct service *s, raft_id id)
 
 enum status service_check_local(const struct service *s)
 {
-    bool behind = applier_index(s->applier) == 0 ||
-                  (s->config.vow != NULL && s->config.vow->held);
+    bool behind = applier_index(s->applier) == 0 || node_is_recovering(s->node);
 
     return behind ? ST_NOT_CAUGHT_UP : ST_OK;
 }
@@ -337,6 +337,7 @@ void service_tick(struct service *s)
     }
     fail_stalled_calls(s);
     svc_maintenance_tick(s);
+    svc_figures_tick(s);
     svc_storage_tick(s);
     waiters_tick(s->waiters);
     svc_election_tick(s);

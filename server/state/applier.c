@@ -113,6 +113,11 @@ raft_term applier_term(const struct applier *a)
     return a->term;
 }
 
+uint64_t applier_checksum(const struct applier *a)
+{
+    return a->checksum;
+}
+
 uint64_t applier_digest(const struct applier *a)
 {
     return a->digest;
@@ -202,6 +207,7 @@ static void first_step(struct applier *a, const struct raft_entry *e,
     ASSERT(e->term >= a->term);
     *out = (struct applied){.work = 1 + e->size / WORK_UNIT_BYTES};
     a->term = e->term;
+    a->checksum = e->checksum;
     switch (e->type) {
     case RAFT_ENTRY_COMMAND:
         command_apply(a, e, arena, out);
@@ -354,6 +360,7 @@ struct changeset *applier_take_changes(struct applier *a)
     sessions_store(a);
     taken->index = a->taken = a->index;
     taken->term = a->term;
+    taken->checksum = a->checksum;
     taken->revision = kv_revision(a->kv);
     taken->compacted = kv_compacted(a->kv);
     a->n_removals_taken = a->n_removals;
@@ -374,7 +381,7 @@ bool applier_has_changes(const struct applier *a)
 size_t applier_memory_bytes(const struct applier *a)
 {
     return kv_memory_bytes(a->kv) + leases_memory_bytes(a->leases) +
-           locks_memory_bytes(a->locks);
+           locks_memory_bytes(a->locks) + stamps_memory_bytes(a->stamps);
 }
 
 size_t applier_changes_bytes(const struct applier *a)
@@ -481,7 +488,7 @@ struct record *applier_load_change(struct applier *a,
 }
 
 bool applier_loaded(struct applier *a, raft_index index, raft_term term,
-                    int64_t revision, uint64_t digest)
+                    uint64_t checksum, int64_t revision, uint64_t digest)
 {
     if (revision < kv_revision(a->kv) || !kv_each(a->kv, attach_loaded, a)) {
         return false;
@@ -490,6 +497,7 @@ bool applier_loaded(struct applier *a, raft_index index, raft_term term,
     locks_loaded(a->locks);
     a->index = a->taken = index;
     a->term = term;
+    a->checksum = checksum;
     a->digest = a->changes->digest = digest;
     return true;
 }

@@ -126,8 +126,9 @@ int64_t applier_uptime_s(const struct applier *a);
 /* May who send this request, as of now? See access_check(). */
 enum status applier_permits(const struct applier *a, struct auth_subject who,
                             const ProtobufCMessage *request);
-raft_index applier_index(const struct applier *a); /* last applied */
-raft_term applier_term(const struct applier *a);   /* of that entry */
+raft_index applier_index(const struct applier *a);  /* last applied */
+raft_term applier_term(const struct applier *a);    /* of that entry */
+uint64_t applier_checksum(const struct applier *a); /* likewise */
 /* Ascending by id. */
 const struct member *applier_members(const struct applier *a, size_t *n);
 
@@ -231,7 +232,8 @@ bool applier_work(struct applier *a, size_t n_max);
 struct changeset *applier_take_changes(struct applier *a);
 bool applier_has_changes(const struct applier *a); /* it would not be NULL */
 size_t applier_changes_bytes(const struct applier *a); /* waiting to be taken */
-/* The memory for keys, leases and locks; it does not include those changes. */
+/* The memory for keys, leases, locks and stamps; it does not include those
+ * changes. */
 size_t applier_memory_bytes(const struct applier *a);
 /*
  * state.db has everything up to index. Until then, old values are kept in
@@ -268,7 +270,7 @@ struct record *applier_load_change(struct applier *a,
  * to a lease that does not exist.
  */
 bool applier_loaded(struct applier *a, raft_index index, raft_term term,
-                    int64_t revision, uint64_t digest);
+                    uint64_t checksum, int64_t revision, uint64_t digest);
 
 /*
  * Swap the states of a and other: so an installed snapshot replaces the state,

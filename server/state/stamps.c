@@ -155,6 +155,11 @@ int64_t stamps_revision_at_uptime(const struct stamps *s, int64_t uptime_s)
     return revision_before(s, first_after(s, 0, BY_UPTIME, uptime_s));
 }
 
+size_t stamps_memory_bytes(const struct stamps *s)
+{
+    return length(s) * sizeof(struct item);
+}
+
 /* ---- changing ------------------------------------------------------------ */
 
 static uint32_t number_of_user(struct stamps *s, struct slice name)
