@@ -355,10 +355,17 @@ void configuration_apply(struct applier *a, const struct raft_entry *e,
 
 /* ---- commands ------------------------------------------------------------ */
 
+static enum status refuse_write(void *context, const struct access *access)
+{
+    (void)context;
+    return access->kind == AUTH_READ ? ST_OK : ST_SHARED_TOKEN;
+}
+
+/* Unlike for txn_is_read_only(), it may have nested transactions. */
 static bool only_reads(const command *c)
 {
     return c->change_case == PAWL__COMMAND__V1__COMMAND__CHANGE_TXN &&
-           txn_is_read_only(c->txn);
+           access_each(&c->txn->base, refuse_write, NULL) == ST_OK;
 }
 
 static enum status check_fence(const struct applier *a, const command *c,

@@ -642,6 +642,8 @@ START_TEST(each_permit_may_write_and_a_shared_token_may_only_read)
 {
     Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
     Etcdserverpb__TxnRequest reads = ETCDSERVERPB__TXN_REQUEST__INIT;
+    Etcdserverpb__TxnRequest nested = ETCDSERVERPB__TXN_REQUEST__INIT;
+    Etcdserverpb__RequestOp op = ETCDSERVERPB__REQUEST_OP__INIT, *list = &op;
 
     enqueue("22s");
     m.fence_key = "job/8";
@@ -655,6 +657,10 @@ START_TEST(each_permit_may_write_and_a_shared_token_may_only_read)
     ck_assert_int_eq(put_two("a", 0, "b", 0), ST_SHARED_TOKEN);
     cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_TXN;
     cmd.txn = &reads;
+    op.request_case = ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_TXN;
+    op.request_txn = &nested;
+    reads.success = &list;
+    reads.n_success = 1;
     ck_assert_int_eq(state_machine_command(&m, &cmd), ST_OK);
 }
 END_TEST
