@@ -381,7 +381,7 @@ bool applier_has_changes(const struct applier *a)
 size_t applier_memory_bytes(const struct applier *a)
 {
     return kv_memory_bytes(a->kv) + leases_memory_bytes(a->leases) +
-           locks_memory_bytes(a->locks);
+           locks_memory_bytes(a->locks) + stamps_memory_bytes(a->stamps);
 }
 
 size_t applier_changes_bytes(const struct applier *a)
