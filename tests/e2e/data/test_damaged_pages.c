@@ -85,9 +85,9 @@ static const struct page_damage {
     enum where where;
     const char *logged; /* by the second start */
 } damages[] = {
-    {"raft.db", "entry", LAST_LEAF, "all of its entries were intact"},
-    {"raft.db", "entry", ROOT, "all of its entries were intact"},
-    {"raft.db", "entry", FREE_LIST, "all of its entries were intact"},
+    {"raft.db", "entry", LAST_LEAF, "raft.db is repaired"},
+    {"raft.db", "entry", ROOT, "raft.db is repaired"},
+    {"raft.db", "entry", FREE_LIST, "raft.db is repaired"},
     {"state.db", "revisions", LAST_LEAF, "its rows are copied to a new file"},
     {"state.db", "revisions", ROOT, "its rows are copied to a new file"},
     {"state.db", "revisions", FREE_LIST, "its rows are copied to a new file"},

@@ -342,13 +342,13 @@ START_TEST(D2_D7_state_ahead_of_its_log_is_a_snapshot_or_repaired)
     cluster_kill(c, follower); /* and the log that it began is sound */
     cluster_start_with(c, follower, fast);
     verify(c);
-    ck_assert(!cluster_log_has(c, follower, "does not vote for a candidate"));
+    ck_assert(!cluster_log_has(c, follower, "does not vote until"));
     ck_assert(!cluster_log_has(c, follower, "set aside"));
     cluster_stop(c, follower);
     shell("cd %s && mv old raft.db && mv old-wal raft.db-wal", directory);
     cluster_start_with(c, follower, fast);
     verify(c);
-    ck_assert(cluster_log_has(c, follower, "does not vote for a candidate"));
+    ck_assert(cluster_log_has(c, follower, "does not vote until"));
     cluster_free(c);
 }
 END_TEST
