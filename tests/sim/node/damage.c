@@ -392,6 +392,11 @@ static raft_index common_end(const struct cluster *c)
             end--;
         }
         end = damage_is_unrepaired(p) || p->damaged.metadata ? 0 : end;
+        /* If the others compact the entry, the log loses its end. */
+        if (c->options.log_keep_entries < LOG_IS_KEPT &&
+            !machines_have_quorum_without(c, p)) {
+            end = 0;
+        }
         n++;
     }
     return n > 1 ? end : 0; /* a single member cannot be repaired */

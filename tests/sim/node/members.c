@@ -204,8 +204,8 @@ static uint64_t leaving(const struct cluster *c)
     return ids;
 }
 
-/* A member under repair waits for each voter that it knows, also if that one is
- * removed meanwhile: see README.md. Damage may be detected at any time. */
+/* A damaged member may need a quorum of the others: see README.md. Damage may
+ * be detected at any time. */
 static bool is_one_ill(const struct cluster *c)
 {
     for (unsigned i = 0; i < c->n_places; i++) {
@@ -261,7 +261,18 @@ static bool all_voters_stay(const struct cluster *c)
 bool machines_have_quorum_without(const struct cluster *c,
                                   const struct process *p)
 {
-    return can_do_with(c, holders(c, p), 0);
+    const struct oracle *o = &c->oracle;
+    const struct seen_config *now =
+        configs_at(&o->configs, &o->committed, o->committed.last);
+    uint64_t have = holders(c, p);
+    unsigned n_voters = 0;
+
+    for (unsigned i = 0; now != NULL && i < now->n; i++) {
+        n_voters += now->servers[i].role == RAFT_VOTER &&
+                    (have & bit(now->servers[i].id));
+    }
+    /* A learner may become the second voter before its damage is detected. */
+    return n_voters >= 2 && can_do_with(c, have, 0);
 }
 
 bool machines_can_do_without(const struct cluster *c, const struct process *p)
