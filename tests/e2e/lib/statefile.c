@@ -17,7 +17,7 @@
 static uint64_t checksum(const char *table, const uint64_t *numbers, size_t n,
                          const void *text, size_t size)
 {
-    uint64_t words[8], hash = XXH3_64bits(table, strlen(table));
+    uint64_t words[9], hash = XXH3_64bits(table, strlen(table));
 
     for (size_t i = 0; i < n; i++) {
         words[i] = htole64(numbers[i]);
@@ -40,25 +40,25 @@ static uint64_t hex(sqlite3_stmt *q, int column)
 static int64_t state_checksum(sqlite3 *db)
 {
     static const char sql[] =
-        "SELECT applied_index, applied_term, revision, digest, compacted, "
-        "rows, "
-        "cluster_id, member_id, installed_index, configuration "
+        "SELECT applied_index, applied_term, applied_checksum, revision, "
+        "digest, compacted, rows, cluster_id, "
+        "member_id, installed_index, configuration "
         "FROM state, checks, raft";
-    uint64_t raft[3], state[7];
+    uint64_t raft[3], state[8];
     sqlite3_stmt *q;
 
     ck_assert_int_eq(sqlite3_prepare_v2(db, sql, -1, &q, NULL), SQLITE_OK);
     ck_assert_int_eq(sqlite3_step(q), SQLITE_ROW);
-    for (int i = 0; i < 6; i++) {
-        state[i] = i == 3 ? hex(q, i) : number(q, i);
+    for (int i = 0; i < 7; i++) {
+        state[i] = i == 2 || i == 4 ? hex(q, i) : number(q, i);
     }
     for (int i = 0; i < 3; i++) {
-        raft[i] = i < 2 ? hex(q, 6 + i) : number(q, 6 + i);
+        raft[i] = i < 2 ? hex(q, 7 + i) : number(q, 7 + i);
     }
-    state[6] = checksum("raft", raft, 3, sqlite3_column_blob(q, 9),
-                        (size_t)sqlite3_column_bytes(q, 9));
+    state[7] = checksum("raft", raft, 3, sqlite3_column_blob(q, 10),
+                        (size_t)sqlite3_column_bytes(q, 10));
     ck_assert_int_eq(sqlite3_finalize(q), SQLITE_OK);
-    return (int64_t)checksum("state", state, 7, NULL, 0);
+    return (int64_t)checksum("state", state, 8, NULL, 0);
 }
 
 static void run(sqlite3 *db, const char *sql)
