@@ -482,7 +482,6 @@ void process_work_done(struct process *p, uint64_t number)
     if (p->saved != saved) {
         bounds_check_compaction(p, p->saved);
     }
-
     observe_snapshots(p);
     process_wake(p);
 }
@@ -518,11 +517,23 @@ static void stop(struct process *p, bool removed)
     start_later(p);
 }
 
+static void run_round(void *context)
+{
+    struct process *p = context;
+
+    if (daemon_round(p->daemon)) {
+        process_wake(p);
+    }
+}
+
 void process_round(struct process *p)
 {
     p->round_due = false;
-    if (daemon_round(p->daemon)) {
-        process_wake(p);
+    /* A cursor handles a failed read of old values in a later round. */
+    if (!threads_try(p, run_round, p)) {
+        observe_node(p);
+        die_of_disk(p, p->exit_message, false, p->boot_errors);
+        return;
     }
     observe_snapshots(p);
     observe_node(p);
