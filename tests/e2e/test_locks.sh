@@ -90,9 +90,11 @@ check "a grant's revision, unlike its token, is after the last holder's writes" 
     test "$(jq ".token < $written and .header.revision > $written" "$dir/cy.out")" = true
 
 # ---- guards -------------------------------------------------------------------
-ctl guard add old/ report >>"$dir/start.log"
-post pawl/guard/add "{\"prefix\": \"$(encode data/)\", \"lock\": \"$(encode report)\"}" >>"$dir/start.log"
-ctl guard remove old/ >>"$dir/start.log"
+{
+    ctl guard add old/ report
+    post pawl/guard/add "{\"prefix\": \"$(encode data/)\", \"lock\": \"$(encode report)\"}"
+    ctl guard remove old/
+} >>"$dir/start.log"
 check "a guard is removed once" exits_with 3 ctl guard remove old/
 check "a write without a token is refused" exits_with 7 ctl put data/x 1
 check "its error names prefix and lock" grep -q 'prefix "data/", lock "report"' "$dir/output"
