@@ -70,6 +70,15 @@ check "a client with TLS uses no record without" fails_with "no SRV record _etcd
 check "a server with TLS must be in the domain" fails_with "outside of forged.test" \
     "$build/pawlctl" --discovery-srv forged.test get k
 
+echo "h4.pawl.test A 127.0.0.4
+_etcd-server._tcp.pawl.test SRV 2380 h4.pawl.test" >>"$dir/zone"
+until_true ctl member add n4 --learner --peer-urls http://h4.pawl.test:2380 &>/dev/null
+printf '%s\n' "$build/pawld" --name n4 --data-dir "$dir/n4.data" --read-replica \
+    --listen-client-urls http://127.0.0.4:2379 --listen-peer-urls http://127.0.0.4:2380 \
+    --discovery-srv pawl.test --initial-cluster-state existing >"$dir/n4.command"
+member_restart "$dir" n4
+check "a member that was added finds the others" until_true serves 127.0.0.4:2379
+
 sed -i '/SRV/d' "$dir/zone"
 kill "$(cat "$dir/n2.pid")"
 until_true eval "! runs_here $dir $(cat "$dir/n2.pid")"
