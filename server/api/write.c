@@ -316,16 +316,20 @@ bool service_allow_data(struct rpc_call *c)
 }
 
 /* Each slot of a session after the first counts as a lease, for the client that
- * uses it. False: the call has failed. */
+ * uses it. Only slot 0 needs no room: writes that arrive together would all
+ * find an empty session. False: the call has failed. */
 static bool allow_slot(struct rpc_call *c, const Pawl__Command__V1__Sequence *q)
 {
     const struct service *s = rpc_call_service(c);
-    uint64_t used = lease_used_slots(applier_leases(s->applier), q->lease);
+    const struct leases *leases = applier_leases(s->applier);
+    int64_t slot = q->number % LEASE_SLOTS;
 
-    if (used == 0 || (used >> q->number % LEASE_SLOTS & 1) != 0) {
+    if (slot == 0 || lease_find_slot(leases, q->lease, slot) != NULL) {
         return true;
     }
-    service_count_lease(c, q->lease);
+    if (lease_exists(leases, q->lease)) { /* this member may lag */
+        service_count_lease(c, q->lease);
+    }
     return service_allow_lease(c);
 }
 

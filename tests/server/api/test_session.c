@@ -334,6 +334,12 @@ START_TEST(J5_further_slots_count_as_leases)
     ck_assert_status(send_with("64", KV "Put", PUT_1), ST_OK);
     users_apply("{\"lease_revoke\":{\"id\":77}}");
     open_session();
+
+    /* Else 64 writes at once would each pass for the first of their session. */
+    one_node.service->config.leases_max = 3 + 1;
+    ck_assert_int_eq(send_with("1", KV "Put", PUT_1).code,
+                     GRPC_RESOURCE_EXHAUSTED);
+    ck_assert_status(send_with("64", KV "Put", PUT_1), ST_OK);
 }
 END_TEST
 
