@@ -21,10 +21,10 @@ struct probe {
     uint64_t cluster_id;  /* 0: unknown */
 };
 
-static void set_cluster(struct pawl *p, uint64_t id)
+void identity_set(struct pawl *p, uint64_t cluster_id)
 {
-    if (p->cluster_id[0] == '\0' && id != 0) {
-        snprintf(p->cluster_id, sizeof(p->cluster_id), "%" PRIx64, id);
+    if (p->cluster_id[0] == '\0' && cluster_id != 0) {
+        snprintf(p->cluster_id, sizeof(p->cluster_id), "%" PRIx64, cluster_id);
     }
 }
 
@@ -93,7 +93,7 @@ static enum pawl_status compare(struct pawl *p, const struct probe *probes)
                              pawl_endpoint(p, i), probes[i].cluster_id);
         }
     }
-    set_cluster(p, probes[first].cluster_id);
+    identity_set(p, probes[first].cluster_id);
     return pawl_fail(p, PAWL_OK, "%s", "");
 }
 
@@ -119,7 +119,7 @@ enum pawl_status identity_check(struct pawl *p)
 void identity_learn(struct pawl *p, const ProtobufCMessage *response)
 {
     if (p->endpoints.n > 1 && p->cluster_id[0] == '\0') {
-        set_cluster(p, header_of(response).cluster_id);
+        identity_set(p, header_of(response).cluster_id);
     }
 }
 

@@ -276,7 +276,9 @@ void session_close(struct pawl *p);
 
 /* pawl_compare_endpoints(), unless it has succeeded before. */
 enum pawl_status identity_check(struct pawl *p);
-/* If the cluster is still unknown, it is that of this response. */
+/* If the cluster is still unknown, it is this one. */
+void identity_set(struct pawl *p, uint64_t cluster_id);
+/* The same with the id of a response, if the handle has several endpoints. */
 void identity_learn(struct pawl *p, const ProtobufCMessage *response);
 /* The cluster id as metadata of a request. Returns how many: 0 or 1. */
 size_t identity_metadata(const struct pawl *p, struct rpc_metadata *md);

@@ -114,6 +114,7 @@ enum pawl_status pawl_refresh_endpoints(struct pawl *p)
     } else if (!endpoints_parse(urls, false, &endpoints, error)) {
         st = pawl_fail(p, PAWL_INVALID, "%s", error);
     } else {
+        identity_set(p, r->header.cluster_id);
         pawl_set_endpoints(p, endpoints);
     }
     free(urls);

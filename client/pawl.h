@@ -1045,6 +1045,8 @@ pawl_member_list(struct pawl *p, struct pawl_member_list_result **result);
  * published: those with https:// if it uses TLS, else the others. A program
  * that outlives members calls it from time to time. Keepalives and watches keep
  * the endpoints with which they were started. On failure nothing changes.
+ * Otherwise the handle stays with this cluster (pawl_compare_endpoints), and
+ * earlier results of pawl_endpoint() are invalid.
  */
 PAWL_API enum pawl_status pawl_refresh_endpoints(struct pawl *p);
 

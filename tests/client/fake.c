@@ -412,6 +412,7 @@ static void on_members(struct rpc_call *c, const ProtobufCMessage *m)
 {
     Etcdserverpb__MemberListResponse to =
         ETCDSERVERPB__MEMBER_LIST_RESPONSE__INIT;
+    Etcdserverpb__ResponseHeader h = header();
     Etcdserverpb__Member member = ETCDSERVERPB__MEMBER__INIT;
     Etcdserverpb__Member *members[] = {&member};
     char *urls[] = {(char[]){"http://a:1"}, (char[]){"http://b:2"}};
@@ -429,6 +430,7 @@ static void on_members(struct rpc_call *c, const ProtobufCMessage *m)
         member.n_peerurls = 2;
         member.clienturls = urls + 1;
         member.n_clienturls = 1;
+        to.header = &h;
         to.members = members;
         to.n_members = 1;
         rpc_call_reply(c, &to.base);

@@ -568,6 +568,12 @@ START_TEST(refreshed_endpoints_are_the_client_urls_of_the_members)
     reopen(one.address, two.address, 5000);
     ck_assert_int_eq(pawl_refresh_endpoints(p), PAWL_OK);
     ck_assert_int_eq(get("k"), PAWL_OK);
+
+    /* The address of a member may belong to another cluster by now. */
+    pawl_close(p);
+    p = pawl_open(&(struct pawl_options){.endpoints = one.address}, NULL);
+    ck_assert_int_eq(pawl_refresh_endpoints(p), PAWL_OK);
+    ck_assert_str_eq(p->cluster_id, "fedcba9876543210");
 }
 END_TEST
 
