@@ -143,7 +143,7 @@ struct session {
     uint64_t ttl_ms;         /* of the lease */
     uint64_t valid_until_ms; /* of clock_boot_ms(): it does not expire before */
     uint64_t sequence;       /* the last one that was used */
-    bool is_unsupported;     /* the servers are not pawld */
+    bool is_unsupported;     /* the endpoints are not all pawld */
 };
 
 struct pawl {
@@ -191,6 +191,9 @@ void options_copy(void *to, size_t size, const void *from);
 
 struct request {
     const char *path;
+    /* With a sequence: the same method, but it fails if a proxy or an etcd
+     * would ignore the sequence. NULL: path. */
+    const char *sequenced_path;
     const ProtobufCMessage *message;
     const ProtobufCMessageDescriptor *response;
     enum retry_class retry;

@@ -207,7 +207,8 @@ static void fence_metadata_init(struct fence_metadata *f,
 
 /*
  * A guarded write goes to pawl.v1.KV, which an etcd refuses. Sent to
- * etcdserverpb.KV it would be written there without a look at the fence.
+ * etcdserverpb.KV it would be written there without a look at the fence. The
+ * same holds for a sequence.
  */
 enum pawl_status write_run(struct pawl *p, struct request *r,
                            const struct pawl_fence *fence,
@@ -221,6 +222,8 @@ enum pawl_status write_run(struct pawl *p, struct request *r,
         r->path = guarded_path;
         r->metadata = metadata.items;
         r->n_metadata = FENCE_METADATA;
+    } else {
+        r->sequenced_path = guarded_path;
     }
     reply = r->retry == RETRY_IDEMPOTENT ? call_run(p, r) : session_write(p, r);
     result_give(reply.result, result);

@@ -15,7 +15,8 @@
  *
  * Threads: a struct pawl belongs to one thread at a time and has connections
  * and an event loop of its own; different handles share nothing. A keepalive
- * (pawl_keepalive_start) has a thread of its own.
+ * (pawl_keepalive_start) has a thread of its own. After fork(), the child must
+ * neither use nor close a handle of its parent.
  *
  * Calls block until the server responds, or until call_timeout_ms have passed
  * unless the function says otherwise. Signals do not end them.
@@ -26,11 +27,12 @@
  * retry was refused. For that the handle has a lease, from its first write
  * until it is closed or has been idle for twice call_timeout_ms and 10 s.
  *
- * With etcd, in a cluster that grants no more leases, and for changes of users,
- * roles and members, a write is repeated only if it certainly was not applied.
- * Otherwise it returns PAWL_MAYBE_APPLIED at once. pawl_lock_release() and
- * pawl_lease_revoke() are idempotent too, but return PAWL_MAYBE_APPLIED if
- * there was no response in time; it is always safe to repeat them.
+ * With etcd, through a proxy that drops metadata, in a cluster that grants no
+ * more leases, and for changes of users, roles and members, a write is repeated
+ * only if it certainly was not applied. Otherwise it returns PAWL_MAYBE_APPLIED
+ * at once. pawl_lock_release() and pawl_lease_revoke() are idempotent too, but
+ * return PAWL_MAYBE_APPLIED if there was no response in time; it is always safe
+ * to repeat them.
  *
  * Option structs: NULL means all defaults, and zero is the default of every
  * field. So an initializer names only the fields that it needs. A program works
@@ -258,7 +260,9 @@ struct pawl_get_options {
      * monotonic, this is the highest one of all responses to the handle and to
      * its watches: so the program reads its own writes, and never goes back.
      * The latest writes of others may be missing. min_revision can raise it,
-     * for example to a revision that another program has sent.
+     * for example to a revision that another program has sent. An own write
+     * may be missing if it has returned no revision: after PAWL_RESULT_LOST,
+     * or a pawl_lease_revoke() whose first response was lost.
      *
      * PAWL_REFUSED if the cluster was restored from a backup meanwhile: open a
      * new handle. Transactions and etcd servers ignore both fields.

@@ -35,13 +35,31 @@ static void forget(struct session *s)
     s->lease = 0;
 }
 
+/* What ends a call, and so each of its steps. */
+struct limit {
+    uint64_t deadline_ms; /* of clock_ms(); or NO_DEADLINE */
+    int cancel_fd;
+};
+
+static struct limit limit_of(const struct pawl *p, const struct request *r)
+{
+    uint64_t ms = r->timeout_ms > 0 ? r->timeout_ms : p->call_timeout_ms;
+
+    return (struct limit){ms == NO_DEADLINE ? ms : clock_ms() + ms,
+                          r->cancel_fd};
+}
+
 /* The time for the next step of a call. It is enough for one attempt. */
-static uint64_t time_left_ms(const struct pawl *p, uint64_t deadline_ms)
+static uint64_t time_left_ms(const struct pawl *p, struct limit l)
 {
     uint64_t now_ms = clock_ms();
     uint64_t least_ms = retry_attempt_min_ms(true, p->call_timeout_ms) + 1;
 
-    return deadline_ms > now_ms + least_ms ? deadline_ms - now_ms : least_ms;
+    if (l.deadline_ms == NO_DEADLINE) {
+        return NO_DEADLINE;
+    }
+    return l.deadline_ms > now_ms + least_ms ? l.deadline_ms - now_ms
+                                             : least_ms;
 }
 
 /* ---- the lease ----------------------------------------------------------- */
@@ -62,13 +80,14 @@ static void *open_convert(const void *m)
     return to;
 }
 
-static enum pawl_status open_session(struct pawl *p, uint64_t deadline_ms)
+static enum pawl_status open_session(struct pawl *p, struct limit l)
 {
     Etcdserverpb__LeaseGrantRequest m = ETCDSERVERPB__LEASE_GRANT_REQUEST__INIT;
     const struct request r = {
         REQUEST("/pawl.v1.Session/Open", &m, pawl__v1, open),
         .retry = RETRY_IDEMPOTENT, /* the lease of a lost response expires */
-        .timeout_ms = time_left_ms(p, deadline_ms),
+        .timeout_ms = time_left_ms(p, l),
+        .cancel_fd = l.cancel_fd,
         .convert = open_convert,
     };
     struct session *s = &p->session;
@@ -98,8 +117,13 @@ static void *renew_convert(const void *m)
     return to;
 }
 
-/* With PAWL_OK the session is renewed, or it has ended and is forgotten. */
-static enum pawl_status renew(struct pawl *p, uint64_t deadline_ms)
+static bool is_unreachable(enum pawl_status st)
+{
+    return st == PAWL_UNAVAILABLE || st == PAWL_TIMEOUT;
+}
+
+/* If a server does not renew the session, it is forgotten. */
+static enum pawl_status renew(struct pawl *p, struct limit l)
 {
     Etcdserverpb__LeaseKeepAliveRequest m =
         ETCDSERVERPB__LEASE_KEEP_ALIVE_REQUEST__INIT;
@@ -107,7 +131,8 @@ static enum pawl_status renew(struct pawl *p, uint64_t deadline_ms)
         ETCD_REQUEST("Lease/LeaseKeepAlive", &m, lease_keep_alive),
         .retry = RETRY_IDEMPOTENT,
         .is_fast = true,
-        .timeout_ms = time_left_ms(p, deadline_ms),
+        .timeout_ms = time_left_ms(p, l),
+        .cancel_fd = l.cancel_fd,
         .convert = renew_convert,
     };
     uint64_t sent_ms = clock_boot_ms();
@@ -119,7 +144,7 @@ static enum pawl_status renew(struct pawl *p, uint64_t deadline_ms)
     g = reply.result;
     if (reply.status == PAWL_OK && g->ttl_s > 0) {
         p->session.valid_until_ms = sent_ms + p->session.ttl_ms;
-    } else if (reply.status == PAWL_OK) {
+    } else if (!is_unreachable(reply.status)) {
         forget(&p->session);
     }
     pawl_free(reply.result);
@@ -127,20 +152,23 @@ static enum pawl_status renew(struct pawl *p, uint64_t deadline_ms)
 }
 
 /* Get a session that lasts for one call timeout, if the servers have any. */
-static enum pawl_status prepare(struct pawl *p, uint64_t deadline_ms)
+static enum pawl_status prepare(struct pawl *p, struct limit l)
 {
     struct session *s = &p->session;
     uint64_t needed_ms = (uint64_t)p->call_timeout_ms + MARGIN_MS;
     enum pawl_status st = PAWL_OK;
 
+    if (l.deadline_ms > clock_ms() + p->call_timeout_ms) { /* a long wait */
+        l.deadline_ms = clock_ms() + p->call_timeout_ms;
+    }
     if (s->lease != 0 && s->ttl_ms < needed_ms) {
         session_close(p); /* the call timeout was raised */
     }
     if (s->lease != 0 && s->valid_until_ms < clock_boot_ms() + needed_ms) {
-        st = renew(p, deadline_ms);
+        st = renew(p, l);
     }
     if (s->lease == 0 && !s->is_unsupported) {
-        st = open_session(p, deadline_ms);
+        st = open_session(p, l);
     }
     return st;
 }
@@ -166,12 +194,13 @@ void session_close(struct pawl *p)
 /* ---- writes -------------------------------------------------------------- */
 
 /* Run r, with the next sequence if the handle has a session. */
-static struct reply run(struct pawl *p, struct request r)
+static struct reply run(struct pawl *p, struct request r, struct limit l)
 {
     struct session *s = &p->session;
     struct rpc_metadata metadata[METADATA_MAX];
     char sequence[24];
 
+    r.timeout_ms = time_left_ms(p, l);
     if (s->lease == 0) {
         return call_run(p, &r);
     }
@@ -186,51 +215,64 @@ static struct reply run(struct pawl *p, struct request r)
     metadata[r.n_metadata++] =
         (struct rpc_metadata){"pawl-sequence", slice_of_text(sequence)};
     r.metadata = metadata;
+    r.path = r.sequenced_path != NULL ? r.sequenced_path : r.path;
     r.retry = RETRY_IDEMPOTENT;
     r.has_effect = true;
     return call_run(p, &r);
 }
 
-/* Did the last call fail because the session has ended? Then it is forgotten.
- */
-static bool notice_end(struct pawl *p)
+static bool has_error(const struct pawl *p, enum status st)
 {
-    bool has_ended = strcmp(p->error, status_text(ST_UNKNOWN_SESSION)) == 0;
+    return strcmp(p->error, status_text(st)) == 0;
+}
 
-    if (has_ended) {
-        forget(&p->session);
+/* Did the call fail because of its session? Then that is forgotten. */
+static bool notice_end(struct pawl *p, const struct request *r,
+                       enum pawl_status st)
+{
+    if (p->session.lease == 0) {
+        return false;
     }
-    return has_ended;
+    if (r->sequenced_path != NULL &&
+        (st == PAWL_UNSUPPORTED || has_error(p, ST_BAD_FENCE))) {
+        p->session.is_unsupported = true; /* a proxy drops the metadata */
+    } else if (!has_error(p, ST_UNKNOWN_SESSION) &&
+               /* These two show that another client has used the session. */
+               !has_error(p, ST_OLD_SEQUENCE) &&
+               !has_error(p, ST_REUSED_SEQUENCE)) {
+        return false;
+    }
+    forget(&p->session);
+    return true;
 }
 
 /*
  * If a server has only refused the session, the write is tried without one:
  * deletes must work in a cluster that is too full for a lease.
  */
-static struct reply prepare_and_run(struct pawl *p, struct request r,
-                                    uint64_t deadline_ms)
+static struct reply prepare_and_run(struct pawl *p, const struct request *r,
+                                    struct limit l)
 {
-    enum pawl_status st = prepare(p, deadline_ms);
+    enum pawl_status st = prepare(p, l);
 
-    if (st == PAWL_UNAVAILABLE || st == PAWL_TIMEOUT) {
+    if (is_unreachable(st)) {
         return (struct reply){
             .status = pawl_fail(p, st, "not applied: %s", p->error)};
     }
     if (st == PAWL_DENIED && p->user != NULL && p->token == NULL) {
         return (struct reply){.status = st}; /* the login has failed */
     }
-    r.timeout_ms = time_left_ms(p, deadline_ms);
-    return run(p, r);
+    return run(p, *r, l);
 }
 
 struct reply session_write(struct pawl *p, const struct request *r)
 {
-    uint64_t deadline_ms = clock_ms() + p->call_timeout_ms;
-    struct reply reply = prepare_and_run(p, *r, deadline_ms);
+    struct limit l = limit_of(p, r);
+    struct reply reply = prepare_and_run(p, r, l);
 
     /* A new session knows nothing of an attempt in the old one. */
-    if (notice_end(p) && !reply.maybe_applied) {
-        reply = prepare_and_run(p, *r, deadline_ms);
+    if (notice_end(p, r, reply.status) && !reply.maybe_applied) {
+        reply = prepare_and_run(p, r, l);
     }
     /* The refusal of a retry says nothing about the attempts before it. */
     if (reply.maybe_applied && !reply.is_recorded && reply.status != PAWL_OK &&
@@ -242,20 +284,29 @@ struct reply session_write(struct pawl *p, const struct request *r)
     return reply;
 }
 
+/*
+ * A wait for a lock may outlast several sessions. The end of one stops its
+ * attempts for good, so the call goes on in the next. It gives up if a new
+ * session has ended before its first attempt.
+ */
 struct reply session_order(struct pawl *p, const struct request *r,
                            bool may_open)
 {
-    struct reply reply;
+    struct limit l = limit_of(p, r);
+    bool maybe_applied = false;
 
-    if (may_open) { /* if that fails, the call goes without a sequence */
-        (void)prepare(p, clock_ms() + p->call_timeout_ms);
-    }
-    reply = run(p, *r);
-    if (notice_end(p)) { /* so no earlier attempt can be applied any more */
-        bool maybe_applied = reply.maybe_applied;
+    for (bool is_first = true;; is_first = false) {
+        struct reply reply;
 
-        reply = call_run(p, r);
-        reply.maybe_applied = reply.maybe_applied || maybe_applied;
+        if (may_open) { /* if that fails, the call goes without a sequence */
+            (void)prepare(p, l);
+        }
+        reply = run(p, *r, l);
+        maybe_applied = maybe_applied || reply.maybe_applied;
+        if (!notice_end(p, r, reply.status) ||
+            !(is_first || reply.maybe_applied)) {
+            reply.maybe_applied = maybe_applied;
+            return reply;
+        }
     }
-    return reply;
 }

@@ -1,5 +1,5 @@
 /*
- * kv.c - etcdserverpb.KV, and the guarded writes of pawl.v1.KV.
+ * kv.c - etcdserverpb.KV, and pawl.v1.KV for a fence or a sequence.
  */
 #include "server/api/response.h"
 #include "server/api/services.h"

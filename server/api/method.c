@@ -52,7 +52,7 @@ static enum status check_kind(const struct method *m, struct rpc_call *c,
         service_has_sequence(c)) {
         return ST_CANNOT_SEQUENCE;
     }
-    if (!has_fence && m->kind == METHOD_GUARDED) {
+    if (m->kind == METHOD_GUARDED && !has_fence && !service_has_sequence(c)) {
         return ST_BAD_FENCE;
     }
     /* A learner serves a Range that needs no read index (CLU10), but no

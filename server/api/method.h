@@ -26,7 +26,7 @@ enum method_kind {
     /* The handler proposes a command, with the fence and the sequence of the
      * request. The kinds above refuse these, because they would ignore them. */
     METHOD_WRITE,
-    /* The same, and the request must have a fence. */
+    /* The same, and the request must have a fence or a sequence. */
     METHOD_GUARDED,
 };
 

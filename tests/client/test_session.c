@@ -5,6 +5,7 @@
 #include <check.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/eventfd.h>
 
 #include "client/internal.h"
 #include "tests/client/fake.h"
@@ -96,11 +97,62 @@ START_TEST(J2_only_a_recorded_error_decides_on_an_earlier_attempt)
 }
 END_TEST
 
+/* After the last two, another client has used the session. */
+static const enum status ends[] = {ST_UNKNOWN_SESSION, ST_OLD_SEQUENCE,
+                                   ST_REUSED_SEQUENCE};
+
 START_TEST(write_that_was_only_refused_gets_a_new_session)
 {
-    fail_with(&one, FAKE_PUT, FAKE_FAIL, ST_UNKNOWN_SESSION);
+    fail_with(&one, FAKE_PUT, FAKE_FAIL, ends[_i]);
     ck_assert_int_eq(put(), PAWL_OK);
     ck_assert_sequences(&one, "s1/64 s2/128 ");
+}
+END_TEST
+
+/* Another user has attached a key to its lease. */
+START_TEST(session_whose_renewal_is_refused_is_replaced)
+{
+    ck_assert_int_eq(put(), PAWL_OK);
+    p->session.valid_until_ms = 0;
+    fail_with(&one, FAKE_RENEW, FAKE_FAIL, ST_PERMISSION_DENIED);
+    ck_assert_int_eq(put(), PAWL_OK);
+    ck_assert_sequences(&one, "s1/64 s2/128 ");
+}
+END_TEST
+
+/* As etcd's gRPC proxy in front of pawld: it would drop the sequence. */
+START_TEST(J1_write_is_not_repeated_at_an_endpoint_without_sessions)
+{
+    char list[80];
+
+    pawl_close(p);
+    fake_stop(&two);
+    fake_start_etcd(&two);
+    snprintf(list, sizeof(list), "%s,%s", one.address, two.address);
+    p = pawl_open(&(struct pawl_options){.endpoints = list, .in_order = true},
+                  NULL);
+    p->breakers[0].pause_ms = 8000; /* the second put begins at two */
+    fake_respond_with(&one, FAKE_PUT, FAKE_DROP, GRPC_OK, NULL);
+    ck_assert_int_eq(put(), PAWL_MAYBE_APPLIED);
+    ck_assert_uint_eq(fake_calls(&two, FAKE_PUT), 0);
+    ck_assert_int_eq(put(), PAWL_OK);
+    ck_assert_sequences(&two, "");
+}
+END_TEST
+
+START_TEST(handle_gives_up_sessions_if_a_proxy_drops_their_metadata)
+{
+    const struct pawl_fence wrong = {pawl_text("l/7"), 0};
+
+    /* The same error, but for the caller's mistake. */
+    fail_with(&one, FAKE_PUT, FAKE_FAIL, ST_BAD_FENCE);
+    ck_assert_int_eq(pawl_put(p, pawl_text("k"), pawl_text("v"),
+                              &(struct pawl_put_options){.fence = &wrong},
+                              NULL),
+                     PAWL_INVALID);
+    fail_with(&one, FAKE_PUT, FAKE_FAIL, ST_BAD_FENCE);
+    ck_assert_int_eq(put(), PAWL_OK);
+    ck_assert_sequences(&one, "s1/64 s1/128 ");
 }
 END_TEST
 
@@ -141,6 +193,35 @@ START_TEST(acquire_with_a_lease_of_the_caller_and_release_share_a_slot)
 }
 END_TEST
 
+START_TEST(wait_that_outlasts_its_session_goes_on_in_another)
+{
+    const struct pawl_lock_options o = {.lease = 7, .wait_ms = -1};
+
+    fail_with(&one, FAKE_ACQUIRE, FAKE_FAIL, ST_UNKNOWN_SESSION);
+    ck_assert_int_eq(pawl_lock_acquire(p, pawl_text("l"), &o, NULL), PAWL_OK);
+    ck_assert_sequences(&one, "s1/64 s2/128 ");
+}
+END_TEST
+
+START_TEST(wait_for_a_lock_ends_while_its_session_is_opened)
+{
+    struct pawl_lock_options o = {.lease = 7, .wait_ms = 1};
+    uint64_t start_ms = clock_ms();
+
+    if (_i == 1) {
+        o.wait_ms = -1;
+        o.cancel_fd = eventfd(1, 0);
+    }
+    for (int i = 0; i < FAKE_STEPS; i++) {
+        fake_respond_with(&one, FAKE_OPEN, FAKE_SILENT, GRPC_OK, NULL);
+        fake_respond_with(&two, FAKE_OPEN, FAKE_SILENT, GRPC_OK, NULL);
+    }
+    pawl_set_call_timeout(p, 20000);
+    (void)pawl_lock_acquire(p, pawl_text("l"), &o, NULL);
+    ck_assert_uint_lt(clock_ms() - start_ms, 15000);
+}
+END_TEST
+
 int main(void)
 {
     Suite *s = suite_create("session");
@@ -153,11 +234,20 @@ int main(void)
     tcase_add_loop_test(tc,
                         J2_only_a_recorded_error_decides_on_an_earlier_attempt,
                         0, ARRAY_LENGTH(retries));
-    tcase_add_test(tc, write_that_was_only_refused_gets_a_new_session);
+    tcase_add_loop_test(tc, write_that_was_only_refused_gets_a_new_session, 0,
+                        ARRAY_LENGTH(ends));
+    tcase_add_test(tc, session_whose_renewal_is_refused_is_replaced);
+    tcase_add_test(tc,
+                   J1_write_is_not_repeated_at_an_endpoint_without_sessions);
+    tcase_add_test(tc,
+                   handle_gives_up_sessions_if_a_proxy_drops_their_metadata);
     tcase_add_test(tc, session_outlasts_the_deadline_of_each_write);
     tcase_add_test(tc, J1_write_without_a_session_is_not_repeated);
     tcase_add_test(tc,
                    acquire_with_a_lease_of_the_caller_and_release_share_a_slot);
+    tcase_add_test(tc, wait_that_outlasts_its_session_goes_on_in_another);
+    tcase_add_loop_test(tc, wait_for_a_lock_ends_while_its_session_is_opened, 0,
+                        2);
     suite_add_tcase(s, tc);
     return suite_main(s);
 }

@@ -85,7 +85,7 @@ static const struct {
     enum status status;
 } writes[] = {
     {KV "Put", PUT_1, ST_OK},
-    {KV "Put", PUT_1_PREVIOUS, ST_OK},
+    {"/pawl.v1.KV/Put", PUT_1_PREVIOUS, ST_OK},
     {KV "Put", "{\"key\":<a/new>,\"prev_kv\":true}", ST_OK},
     {KV "DeleteRange", "{" ALL_A ",\"prev_kv\":true}", ST_OK},
     {KV "DeleteRange", "{\"key\":<a/new>,\"prev_kv\":true}", ST_OK},
