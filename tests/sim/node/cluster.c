@@ -682,6 +682,7 @@ static void check_liveness(struct cluster *c)
             (timeout_us + o->disk_max_us + o->net.delay_max_us + o->think_us) +
         4 * lease_us;
     uint64_t ttl_us = by_slowest_clock(c, (uint64_t)o->ttl_max_s * 1000000);
+    uint64_t last_detour_us = cluster_now(c) + o->net.detour_max_us;
 
     end_faults(c);
     expect(c, bound_us + o->client_timeout_us + 3000000, write_commits,
@@ -694,6 +695,8 @@ static void check_liveness(struct cluster *c)
               cluster_now(c) + 8 * (o->client_timeout_us + 3000000) +
                   2000ull * o->request_timeout_ms,
               no_op_is_open);
+    /* A delayed copy of a forwarded keepalive still renews its lease. */
+    run_until(c, last_detour_us, leases_are_gone);
     /* Timeouts of operations take their time; then TTL, the clocks' drift,
      * the grace of a new leader, and a second try of the revoke (I2, I10). */
     let_leases_end(c, ttl_us + timeout_us + 2 * lease_us + 5000000);
