@@ -340,7 +340,7 @@ static void refused(struct state_machine *other, const void *data, size_t size)
 
 START_TEST(H4_what_does_not_parse_changes_nothing)
 {
-    static const uint8_t unknown[] = {0xf2, 0x01, 0x00}; /* field 30, empty */
+    static const uint8_t unknown[] = {0xc2, 0x3e, 0x00}; /* field 1000 */
     static const uint8_t broken[] = {0x42, 0x7f, 0x01};  /* put, cut off */
     static const uint8_t varint[] = {0xff, 0xff, 0xff, 0xff, 0xff, 0xff,
                                      0xff, 0xff, 0xff, 0xff, 0xff};
