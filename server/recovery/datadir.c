@@ -288,7 +288,6 @@ static enum datadir_status open_store(struct datadir *d)
         .cluster_id = d->cluster_id,
         .member_id = d->member_id,
         .ids_from_file = true,
-        .create = true,
         .wal_pages = d->config.wal_pages,
         .observer = d->config.observer,
     };
@@ -309,6 +308,16 @@ static enum datadir_status open_store(struct datadir *d)
     return store_is_removed(d->store) ? DATADIR_REMOVED : DATADIR_OK;
 }
 
+/* No empty file is created: a later start might take it for the log of a member
+ * that has never voted. */
+static enum datadir_status note_missing_log(struct datadir *d)
+{
+    d->opened = STORE_MISSING;
+    (void)fail(d, "%s is missing or empty: this member has lost its Raft log",
+               d->raft_path);
+    return has_metadata(d) ? DATADIR_DAMAGED : refuse_unknown_term(d);
+}
+
 static void close_store(struct datadir *d)
 {
     store_close(d->store);
@@ -320,23 +329,15 @@ enum datadir_status datadir_open(struct datadir *d,
 {
     enum datadir_status status;
 
-    if (!d->has_log && !d->has_state) { /* it was removed just now */
-        return fail(d, "%s is missing", d->raft_path);
-    }
     d->config = *config;
     d->cluster_id = config->cluster_id;
     d->member_id = config->member_id;
     status = read_metadata(d);
-    if (status == DATADIR_OK && !d->has_log && !has_metadata(d)) {
-        (void)fail(d,
-                   "%s is missing or empty: this member has lost its Raft log",
-                   d->raft_path);
-        return refuse_unknown_term(d);
-    }
     if (status == DATADIR_OK) {
-        status = open_store(d);
+        status = d->has_log ? open_store(d) : note_missing_log(d);
     }
-    return status == DATADIR_DAMAGED ? DATADIR_OK : status; /* load() tells */
+    /* datadir_load() reports the damage. */
+    return status == DATADIR_DAMAGED ? DATADIR_OK : status;
 }
 
 /* ---- the state ----------------------------------------------------------- */
@@ -720,13 +721,12 @@ static struct store_options log_options(const struct datadir *d,
 enum datadir_status datadir_repair_begin(struct datadir *d)
 {
     struct store_salvage *s = &d->salvage;
-
-    struct store_options options;
+    const struct store_options options = log_options(d, d->raft_path);
 
     close_store(d);
     d->n_repairs++;
-    options = log_options(d, d->raft_path);
-    if (!store_salvage_read(&options, d->is_log_current, s, d->error,
+    if (d->opened != STORE_MISSING &&
+        !store_salvage_read(&options, d->is_log_current, s, d->error,
                             sizeof(d->error))) {
         return DATADIR_FAILED;
     }

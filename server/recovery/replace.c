@@ -35,11 +35,10 @@ static bool rename_file(const char *from, const char *to, char *error,
     return failed == 0;
 }
 
-/* Move the damaged file and its WAL away; the WAL goes second. */
-static bool set_aside(const char *path, bool wal_only, char *error,
-                      size_t error_size)
+bool replace_set_aside(const char *path, char *error, size_t error_size)
 {
     char *wal = mem_printf("%s-wal", path);
+    bool has_file = files_exist(path), has_wal = files_exist(wal);
     char *aside = NULL, *aside_wal = NULL;
     unsigned i = 0;
     bool ok;
@@ -49,21 +48,16 @@ static bool set_aside(const char *path, bool wal_only, char *error,
         free(aside_wal);
         aside = mem_printf("%s.damaged-%u", path, ++i);
         aside_wal = mem_printf("%s-wal", aside);
-    } while (files_exist(wal_only ? aside_wal : aside));
-    ok = (wal_only || rename_file(path, aside, error, error_size)) &&
-         (!files_exist(wal) || rename_file(wal, aside_wal, error, error_size));
-    if (ok) {
+    } while (files_exist(has_file ? aside : aside_wal));
+    ok = (!has_file || rename_file(path, aside, error, error_size)) &&
+         (!has_wal || rename_file(wal, aside_wal, error, error_size));
+    if (ok && has_file) {
         log_line(LOG_WARN, "the damaged file is kept as %s", aside);
     }
     free(wal);
     free(aside);
     free(aside_wal);
     return ok;
-}
-
-bool replace_set_aside(const char *path, char *error, size_t error_size)
-{
-    return set_aside(path, false, error, error_size);
 }
 
 bool replace_recover(const char *path, char *error, size_t error_size)
@@ -76,7 +70,7 @@ bool replace_recover(const char *path, char *error, size_t error_size)
     if (files_exist(path)) {
         drop_files(fresh);
     } else if (files_exist(fresh)) {
-        ok = set_aside(path, true, error, error_size) &&
+        ok = replace_set_aside(path, error, error_size) &&
              rename_file(fresh, path, error, error_size);
     }
     free(filling);
@@ -102,8 +96,8 @@ bool replace_commit(const char *path, char *error, size_t error_size)
     bool ok = rename_file(filling, fresh, error, error_size);
 
     if (ok) {
-        drop_files(filling); /* its WAL is in it, and stays behind */
-        ok = set_aside(path, false, error, error_size) &&
+        drop_files(filling); /* its WAL, which is checkpointed */
+        ok = replace_set_aside(path, error, error_size) &&
              rename_file(fresh, path, error, error_size);
     }
     free(filling);

@@ -24,7 +24,8 @@ bool replace_commit(const char *path, char *error, size_t error_size);
  * the leftovers of an earlier step. */
 bool replace_recover(const char *path, char *error, size_t error_size);
 
-/* Only rename the file and its WAL to PATH.damaged-N, durably. */
+/* Only rename the file and then its WAL to PATH.damaged-N, durably. Either may
+ * be missing. */
 bool replace_set_aside(const char *path, char *error, size_t error_size);
 
 #endif

@@ -415,6 +415,20 @@ START_TEST(F2_state_without_its_log_is_no_first_start)
 }
 END_TEST
 
+/* An empty raft.db, left by the first of the two starts, would pass for that of
+ * a member that has never voted. */
+START_TEST(F4_lost_log_stays_lost_if_its_repair_is_interrupted)
+{
+    damaged_dir_make();
+    remove_here("raft.db");
+    ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_DAMAGED);
+    datadir_release(&dir);
+    remove_here("metadata");
+    ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_FAILED);
+    ck_assert_ptr_nonnull(strstr(dir.error, "does not know its votes"));
+}
+END_TEST
+
 START_TEST(F2_member_without_others_does_not_start_damaged)
 {
     struct datadir_config config = damaged_dir_config();
@@ -1039,6 +1053,7 @@ int main(void)
         F4_member_without_either_copy_of_its_term_does_not_start,
         F4_missing_or_damaged_metadata_is_written_again,
         F2_state_without_its_log_is_no_first_start,
+        F4_lost_log_stays_lost_if_its_repair_is_interrupted,
         F2_member_without_others_does_not_start_damaged,
         F2_F10_read_that_fails_is_no_damage,
         F2_F10_read_that_fails_gives_a_lost_log_no_other_owner,
