@@ -201,7 +201,6 @@ static char *plan_from_restore(struct start *s, struct join_config *c)
     }
     c->servers = founders->list;
     c->n_servers = founders->n;
-    c->cluster_id = s->restored.cluster_id;
     c->self = *members_find(founders, s->restored.member_id);
     member_set_key(&c->self, trust_own_key(s->config.trust));
     c->is_founder = true;
@@ -230,18 +229,19 @@ static enum start_status continue_asking(struct start *s)
     return START_IDENTIFIED;
 }
 
-/* revision: of a restored state.db; 0: there is none. */
-static enum start_status begin_asking(struct start *s, int64_t revision)
+static enum start_status begin_asking(struct start *s,
+                                      struct founding_note note)
 {
     struct join_config c = {.loop = s->config.loop,
                             .trust = s->config.trust,
                             .identify = &s->identify,
-                            .restored_revision = revision};
+                            .cluster_id = note.backup_id,
+                            .restored_revision = note.revision};
 
-    if (!succeeds(s, revision != 0 ? plan_from_restore(s, &c)
-                                   : plan_from_flags(s, &c)) ||
+    if (!succeeds(s, note.revision != 0 ? plan_from_restore(s, &c)
+                                        : plan_from_flags(s, &c)) ||
         (s->dir_fd < 0 && !lock_dir(s, true)) ||
-        !succeeds(s, founding_begin(s->config.options->data_dir, revision)) ||
+        !succeeds(s, founding_begin(s->config.options->data_dir, note)) ||
         !save_key(s)) {
         return START_FAILED;
     }
@@ -253,7 +253,7 @@ static enum start_status begin_asking(struct start *s, int64_t revision)
 static enum start_status inspect_directory(struct start *s)
 {
     struct options *o = s->config.options;
-    int64_t revision = 0;
+    struct founding_note note = {0};
 
     if (files_exist(o->data_dir) && !lock_dir(s, false)) {
         return START_FAILED;
@@ -263,21 +263,21 @@ static enum start_status inspect_directory(struct start *s)
     }
     if (!succeeds(s, force_finish(o->data_dir)) || !look(s) ||
         (!s->dir.has_log &&
-         !succeeds(s, founding_read_note(o->data_dir, &revision)))) {
+         !succeeds(s, founding_read_note(o->data_dir, &note)))) {
         return START_FAILED;
     }
     o->force = force_is_due(o->data_dir, o->force);
     /* Unless it was restored, a state without a log has lost its log. */
-    if (s->dir.has_log || (s->dir.has_state && revision == 0)) {
+    if (s->dir.has_log || (s->dir.has_state && note.revision == 0)) {
         s->state = STATE_IDENTIFIED;
         return START_IDENTIFIED;
     }
-    if (o->force && revision == 0) {
+    if (o->force && note.revision == 0) {
         return fail(
             s, "--force-new-cluster: the data directory %s contains no data",
             o->data_dir);
     }
-    return begin_asking(s, revision);
+    return begin_asking(s, note);
 }
 
 static bool create_log(struct start *s)
@@ -296,6 +296,10 @@ static bool create_log(struct start *s)
                                       "this member started, but contains data "
                                       "now: start it again",
                                       data_dir));
+    }
+    if (had_state && /* it was restored */
+        !succeeds(s, founding_set_cluster(data_dir, options.cluster_id))) {
+        return false;
     }
     return succeeds(s, founding_write_log(data_dir, options, &s->restored.log,
                                           &s->joined.founding)) &&

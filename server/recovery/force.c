@@ -129,13 +129,9 @@ char *force_prepare(const struct datadir *d, struct member self)
 /* Each step can be repeated. */
 static char *switch_files(const char *data_dir, uint64_t cluster_id)
 {
-    char *state = mem_printf("%s/state.db", data_dir), why[512];
-    char *error =
-        statedb_set_cluster(state, cluster_id, why, sizeof(why)) != STATEDB_OK
-            ? mem_strdup(why)
-            : founding_use_log(data_dir);
+    char *error = founding_set_cluster(data_dir, cluster_id);
 
-    free(state);
+    error = error != NULL ? error : founding_use_log(data_dir);
     return error != NULL ? error : datadir_forget_votes(data_dir);
 }
 

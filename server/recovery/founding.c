@@ -13,10 +13,11 @@
 #include "server/base/logger.h"
 #include "server/base/smallfile.h"
 #include "server/state/membership.h"
+#include "server/statedb/statedb.h"
 
 /* No leader has this term: the first election is for the next one. */
 #define FOUNDING_TERM 1
-#define NOTE_KIND "pawl-first-start-1"
+#define NOTE_KIND "pawl-first-start-2"
 #define DRAFT "first-log.db"
 
 /* docs/recovery.md, "Revisions after a recovery", has the reasons. */
@@ -142,26 +143,37 @@ static char *describe(int error, const char *doing, char *path)
     return text;
 }
 
-char *founding_begin(const char *data_dir, int64_t revision)
+char *founding_begin(const char *data_dir, struct founding_note note)
 {
     char *path = mem_printf("%s/" FOUNDING_NOTE, data_dir);
-    const uint64_t number = (uint64_t)revision;
+    const uint64_t n[] = {(uint64_t)note.revision, note.backup_id};
 
-    return describe(smallfile_write(path, NOTE_KIND, &number, 1), "write",
-                    path);
+    return describe(smallfile_write(path, NOTE_KIND, n, ARRAY_LENGTH(n)),
+                    "write", path);
 }
 
-char *founding_read_note(const char *data_dir, int64_t *revision)
+char *founding_read_note(const char *data_dir, struct founding_note *note)
 {
     char *path = mem_printf("%s/" FOUNDING_NOTE, data_dir);
-    uint64_t number = 0;
-    enum smallfile_status st = smallfile_read(path, NOTE_KIND, &number, 1);
+    uint64_t n[2] = {0};
+    enum smallfile_status st =
+        smallfile_read(path, NOTE_KIND, n, ARRAY_LENGTH(n));
 
-    *revision = (int64_t)number;
+    *note = (struct founding_note){(int64_t)n[0], n[1]};
     return describe(st == SMALLFILE_FAILED    ? errno
                     : st == SMALLFILE_DAMAGED ? EBADMSG
                                               : 0,
                     "read", path);
+}
+
+char *founding_set_cluster(const char *data_dir, uint64_t cluster_id)
+{
+    char *path = mem_printf("%s/state.db", data_dir), why[512];
+    enum statedb_status st =
+        statedb_set_cluster(path, cluster_id, why, sizeof(why));
+
+    free(path);
+    return st != STATEDB_OK ? mem_strdup(why) : NULL;
 }
 
 char *founding_end(const char *data_dir)

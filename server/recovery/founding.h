@@ -29,6 +29,13 @@ struct founding {
     size_t n;
 };
 
+/* The content of the file first-start. Zero, unless a restore has written it.
+ */
+struct founding_note {
+    int64_t revision;   /* the newest one of the restored state.db */
+    uint64_t backup_id; /* stands for the cluster id until there is a cluster */
+};
+
 /* revision: the newest one of the data that is recovered; 0: there is none. */
 void founding_make(struct founding *f, const struct member *voters, size_t n,
                    int64_t revision);
@@ -47,10 +54,11 @@ int64_t founding_clock_revision(struct timespec now);
 
 /* These return NULL, or the text of an error, from malloc. */
 
-/* revision: as above, of the state.db that a restore has left. */
-char *founding_begin(const char *data_dir, int64_t revision);
-/* *revision is 0, too, if there is no file first-start. */
-char *founding_read_note(const char *data_dir, int64_t *revision);
+char *founding_begin(const char *data_dir, struct founding_note note);
+/* *note is zero, too, if there is no file first-start. */
+char *founding_read_note(const char *data_dir, struct founding_note *note);
+/* Make the closed state.db that of another cluster. May be repeated. */
+char *founding_set_cluster(const char *data_dir, uint64_t cluster_id);
 /*
  * Write a log to a temporary file: that of before, then the entries of f in the
  * next term, all committed. Of options, the ids and the observer are used.

@@ -15,10 +15,11 @@
 #include "server/state/membership.h"
 
 #define PAUSE_MS 100
-#define UNLISTED_MS 15000 /* 'member add' may come this much after the start   \
-                           */
-#define LOG_MS_MIN 1000   /* between two log lines that differ */
-#define LOG_MS 10000      /* between two equal ones */
+#define UNLISTED_MS                                                            \
+    15000               /* 'member add' may come this much after the start     \
+                         */
+#define LOG_MS_MIN 1000 /* between two log lines that differ */
+#define LOG_MS 10000    /* between two equal ones */
 
 typedef Pawl__Peer__V1__IdentifyResponse response;
 
@@ -99,8 +100,11 @@ static bool is_of_cluster(const struct joiner *j, const response *rs)
     if (rs == NULL || !rs->has_data) {
         return false;
     }
-    if (c->restored_revision != 0) {
-        return rs->cluster == c->cluster_id;
+    /* A restored member has a new key: only the cluster that was created from
+     * this restore lists it. */
+    if (c->restored_revision != 0 &&
+        !member_has_key(&c->self, listed_key(rs, c->self.id))) {
+        return false;
     }
     return !c->is_founder || membership_is_related(rs->cluster, c->cluster_id);
 }
@@ -204,12 +208,15 @@ static enum join_outcome create(struct joiner *j, struct join_result *out)
     const struct join_config *c = &j->config;
 
     ASSERT(c->is_founder && c->self.id == j->founders.list[0].id);
-    out->cluster_id = c->cluster_id;
+    /* Each restore gives another cluster, also that of the same backup. */
+    out->cluster_id = c->restored_revision != 0
+                          ? membership_recovered_id(c->cluster_id, random_u64())
+                          : c->cluster_id;
     out->member_id = c->self.id;
     founding_make(&out->founding, j->founders.list, j->founders.n,
                   c->restored_revision);
     log_line(LOG_INFO, "creating cluster %" PRIx64 " with %zu member(s)",
-             c->cluster_id, j->founders.n);
+             out->cluster_id, j->founders.n);
     return JOIN_DONE;
 }
 

@@ -254,8 +254,8 @@ void restore_backup(const struct options *o)
 {
     char *state_path = mem_printf("%s/state.db", o->data_dir);
     char *draft = mem_printf("%s/" DATADIR_DRAFT, o->data_dir);
-    uint64_t cluster_id, old_cluster, old_member, hash;
-    int64_t revision;
+    uint64_t old_cluster, old_member, hash;
+    struct founding_note note;
     char why[512], *error;
 
     begin(o->data_dir, draft);
@@ -265,21 +265,19 @@ void restore_backup(const struct options *o)
     copy_database(o->restore_from, draft);
     learn_ids(draft, &old_cluster, &old_member);
     hash = check_as_state(draft, old_cluster, old_member, o->revision_step);
-    /* Several members compute the same id from the same backup, and only from
-     * that one. */
-    cluster_id = membership_recovered_id(
-        o->cluster_id, o->n_founders > 1 ? hash : random_u64());
-    revision = rewrite(draft, cluster_id, o->member_id, o->revision_step);
+    note.backup_id = membership_recovered_id(o->cluster_id, hash);
+    note.revision =
+        rewrite(draft, note.backup_id, o->member_id, o->revision_step);
     make_own(draft, o);
-    error = founding_begin(o->data_dir, revision);
+    error = founding_begin(o->data_dir, note);
     if (error != NULL) {
         log_die("restore: %s", error);
     }
     put_in_place(draft, state_path);
     log_line(LOG_INFO,
-             "created member %" PRIx64 " of the new cluster %" PRIx64
-             " (the old one was %" PRIx64 ") in %s: %s",
-             o->member_id, cluster_id, old_cluster, o->data_dir,
+             "created member %" PRIx64 " of a new cluster in %s, from a backup "
+             "of cluster %" PRIx64 ": %s",
+             o->member_id, o->data_dir, old_cluster,
              o->n_founders > 1
                  ? "restore the same backup for each member of "
                    "--initial-cluster, then start them all"
@@ -314,10 +312,11 @@ char *restored_read(struct restored *r, const char *data_dir)
     char why[512] = "it is missing, damaged, or another file";
     struct statedb_log_start start = {0};
     struct statedb *db = NULL;
+    uint64_t cluster_id;
 
-    if (statedb_read_ids(path, NULL, &r->cluster_id, &r->member_id) !=
+    if (statedb_read_ids(path, NULL, &cluster_id, &r->member_id) !=
             STATEDB_OK ||
-        statedb_open(path, NULL, r->cluster_id, r->member_id, &db, why,
+        statedb_open(path, NULL, cluster_id, r->member_id, &db, why,
                      sizeof(why)) != STATEDB_OK ||
         statedb_get_log_start(db, &start) != STATEDB_OK ||
         start.installed_index != RESTORED_INDEX ||

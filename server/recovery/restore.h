@@ -18,7 +18,7 @@ void restore_backup(const struct options *o);
 
 /* What restore_backup() has left for the first start. */
 struct restored {
-    uint64_t cluster_id, member_id;
+    uint64_t member_id;
     struct members founders; /* without keys */
     struct raft_configuration configuration;
     struct raft_start log; /* empty, after the state; borrows configuration */

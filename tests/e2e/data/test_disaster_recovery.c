@@ -228,8 +228,8 @@ static void restore_one_of_three(struct cluster *c, const char *file, size_t i)
     free(founders);
 }
 
-/* All three are one cluster, at one revision, which is returned. */
-static int64_t assert_one_cluster(struct cluster *c)
+/* All three are one cluster, at one revision. Returns the status of one. */
+static struct member_status assert_one_cluster(struct cluster *c)
 {
     struct member_status s[3];
 
@@ -242,13 +242,13 @@ static int64_t assert_one_cluster(struct cluster *c)
         ck_assert_uint_eq(s[i].cluster, s[0].cluster);
         ck_assert_int_eq(s[i].revision, s[0].revision);
     }
-    return s[0].revision;
+    return s[0];
 }
 
 START_TEST(J07_same_backup_on_each_member_gives_one_cluster_with_new_revisions)
 {
     struct cluster *c = up(3, 1);
-    int64_t before = 1000000000, revision;
+    struct member_status before = {.revision = 1000000000}, now;
     char *backup;
 
     cluster_stop(c, 0);
@@ -260,10 +260,11 @@ START_TEST(J07_same_backup_on_each_member_gives_one_cluster_with_new_revisions)
             }
             restore_one_of_three(c, backup, i);
         }
-        revision = assert_one_cluster(c);
-        ck_assert_int_gt(revision, before);
-        ck_assert_int_lt(revision, 100000000000000);
-        before = revision;
+        now = assert_one_cluster(c);
+        ck_assert_uint_ne(now.cluster, before.cluster);
+        ck_assert_int_gt(now.revision, before.revision);
+        ck_assert_int_lt(now.revision, 100000000000000);
+        before = now;
     }
     cluster_kill(c, 2); /* a wiped member finds it with the same flags */
     member_wipe(c, 2);
