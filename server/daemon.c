@@ -59,23 +59,26 @@ void daemon_config_defaults(struct daemon_config *c, const struct start *s)
 
 /* ---- notes for the next start -------------------------------------------- */
 
-static bool is_worth_repeating(const struct daemon *d, int error)
+/* 0 or an errno. */
+static int write_note(const struct daemon *d, enum datadir_note note)
 {
-    return quota_is_no_space(error) &&
-           space_release_reserve(d->start->space,
-                                 "marking a damaged file for repair");
+    const char *path = d->start->config.options->data_dir;
+    int error = datadir_note(path, note);
+
+    if (quota_is_no_space(error) &&
+        space_release_reserve(d->start->space,
+                              "marking a damaged file for repair")) {
+        error = datadir_note(path, note);
+    }
+    return error;
 }
 
 /* A start reads neither the free space of pages nor long old values. Without
  * the note it would not find such damage, and end in the same way. */
 static void note_damage(const struct daemon *d, enum datadir_note note)
 {
-    const char *path = d->start->config.options->data_dir;
-    int error = datadir_note(path, note);
+    int error = write_note(d, note);
 
-    if (is_worth_repeating(d, error)) {
-        error = datadir_note(path, note);
-    }
     if (error != 0) {
         log_line(LOG_ERROR,
                  "cannot mark the damaged file for repair: %s; free some space "
@@ -89,11 +92,8 @@ static void note_damage(const struct daemon *d, enum datadir_note note)
 static void note_rejection(const struct daemon *d)
 {
     const char *path = d->start->config.options->data_dir;
-    int error = founder_note_rejection(path);
+    int error = write_note(d, DATADIR_REJECTED);
 
-    if (is_worth_repeating(d, error)) {
-        error = founder_note_rejection(path);
-    }
     if (error != 0) {
         log_line(LOG_ERROR,
                  "cannot write %s/rejected: %s; do not start this member again "

@@ -22,7 +22,6 @@
 #include "server/options/founders.h"
 #include "server/recovery/advertise.h"
 #include "server/recovery/force.h"
-#include "server/recovery/founder.h"
 #include "server/snapshot/snapshot.h"
 
 struct start *start_new(const struct start_config *config)
@@ -258,7 +257,7 @@ static enum start_status inspect_directory(struct start *s)
     if (files_exist(o->data_dir) && !lock_dir(s, false)) {
         return START_FAILED;
     }
-    if (founder_is_rejected(o->data_dir)) {
+    if (datadir_has_note(o->data_dir, DATADIR_REJECTED)) {
         return START_REJECTED;
     }
     if (!succeeds(s, force_finish(o->data_dir)) || !look(s) ||

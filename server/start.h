@@ -41,7 +41,7 @@ enum start_status {
     START_READY,
     START_FAILED,
     START_REMOVED,       /* the member was removed from its cluster */
-    START_REJECTED,      /* see founder_is_rejected() */
+    START_REJECTED,      /* see DATADIR_REJECTED */
     START_BEYOND_REPAIR, /* no other member has a log to repair this one from */
 };
 

@@ -161,13 +161,14 @@ enum datadir_status datadir_look(struct datadir *d, const char *path,
 
 /* ---- notes --------------------------------------------------------------- */
 
-/* Only the existence of a note counts, so it cannot be damaged. */
+/* A note is an empty file: it needs no block, and cannot be damaged. */
 static char *note_path(const char *path, enum datadir_note note)
 {
     static const char *const names[] = {
         [DATADIR_REWRITE_LOG] = "raft.db.rewrite",
         [DATADIR_REWRITE_STATE] = "state.db.rewrite",
         [DATADIR_DIVERGED] = "diverged",
+        [DATADIR_REJECTED] = "rejected",
     };
 
     return mem_printf("%s/%s", path, names[note]);
@@ -182,9 +183,9 @@ int datadir_note(const char *path, enum datadir_note note)
     return error;
 }
 
-static bool has_note(const struct datadir *d, enum datadir_note note)
+bool datadir_has_note(const char *path, enum datadir_note note)
 {
-    char *name = note_path(d->path, note);
+    char *name = note_path(path, note);
     bool exists = files_exist(name);
 
     smallfile_remove_temporary(name);
@@ -197,7 +198,7 @@ static enum datadir_status remove_note(struct datadir *d,
                                        enum datadir_note note)
 {
     char *name = note_path(d->path, note);
-    int error = has_note(d, note) ? files_remove(name) : 0;
+    int error = datadir_has_note(d->path, note) ? files_remove(name) : 0;
 
     if (error != 0) {
         (void)fail(d, "cannot remove %s: %s", name, strerror(error));
@@ -398,7 +399,8 @@ static enum statedb_status rewrite_statedb(struct datadir *d)
 
 static enum datadir_status set_aside_diverged_state(struct datadir *d)
 {
-    if (has_note(d, DATADIR_DIVERGED) && files_exist(d->state_path)) {
+    if (datadir_has_note(d->path, DATADIR_DIVERGED) &&
+        files_exist(d->state_path)) {
         log_line(LOG_WARN, "state.db differs from that of a majority of the "
                            "members: it is set aside");
         if (!replace_set_aside(d->state_path, d->error, sizeof(d->error))) {
@@ -418,7 +420,7 @@ static enum datadir_status open_statedb(struct datadir *d)
         return DATADIR_FAILED;
     }
     st = try_statedb(d);
-    if (st == STATEDB_OK && has_note(d, DATADIR_REWRITE_STATE)) {
+    if (st == STATEDB_OK && datadir_has_note(d->path, DATADIR_REWRITE_STATE)) {
         st = rewrite_statedb(d);
     }
     if (st == STATEDB_CORRUPT) {
@@ -648,7 +650,8 @@ static enum datadir_status read_log(struct datadir *d)
     if (is_outdated(d, &d->log)) {
         return DATADIR_DAMAGED;
     }
-    return has_note(d, DATADIR_REWRITE_LOG) ? need_rewrite(d) : DATADIR_OK;
+    return datadir_has_note(d->path, DATADIR_REWRITE_LOG) ? need_rewrite(d)
+                                                          : DATADIR_OK;
 }
 
 /* Without the compacted entries, the state comes from another member. */
@@ -870,18 +873,6 @@ void datadir_loaded(struct datadir *d)
     buffer_release(&d->log_start.configuration);
     raft_configuration_release(&d->installed.configuration);
     d->is_installed = false;
-}
-
-char *datadir_forget_votes(const char *path)
-{
-    char *name = mem_printf("%s/" METADATA_FILE, path);
-    int failed = files_remove(name);
-    char *error =
-        failed != 0 ? mem_printf("cannot remove %s: %s", name, strerror(failed))
-                    : NULL;
-
-    free(name);
-    return error;
 }
 
 void datadir_release(struct datadir *d)

@@ -110,13 +110,11 @@ enum datadir_note {
     DATADIR_REWRITE_LOG,   /* a write found a damaged page that no read uses: */
     DATADIR_REWRITE_STATE, /* copy the content to a new file */
     DATADIR_DIVERGED,      /* state.db differs from the others': set it aside */
+    DATADIR_REJECTED,      /* do not start: see founder.h */
 };
 /* Leave a note in the data directory at path; 0 or an errno. Any thread. */
 int datadir_note(const char *path, enum datadir_note note);
-
-/* Remove the metadata of a member that is in a new cluster now. NULL, or an
- * error, from malloc. */
-char *datadir_forget_votes(const char *path);
+bool datadir_has_note(const char *path, enum datadir_note note);
 
 /* Closes what is still there: who takes a part away sets it to NULL. */
 void datadir_release(struct datadir *d);

@@ -126,13 +126,13 @@ char *force_prepare(const struct datadir *d, struct member self)
     return error != NULL ? error : write_note(d->path, ids.cluster_id);
 }
 
-/* Each step can be repeated. */
+/* Each step can be repeated. The file metadata has the old cluster id, so the
+ * next load replaces it. */
 static char *switch_files(const char *data_dir, uint64_t cluster_id)
 {
     char *error = founding_set_cluster(data_dir, cluster_id);
 
-    error = error != NULL ? error : founding_use_log(data_dir);
-    return error != NULL ? error : datadir_forget_votes(data_dir);
+    return error != NULL ? error : founding_use_log(data_dir);
 }
 
 char *force_finish(const char *data_dir)

@@ -1,12 +1,8 @@
 /*
- * founder.c - the time in which a sole founding member believes any caller, and
- * the file that keeps it from starting again.
+ * founder.c - the time in which a sole founding member believes any caller.
  */
 #include "server/recovery/founder.h"
 
-#include <stdlib.h>
-
-#include "server/base/files.h"
 #include "server/base/logger.h"
 
 /* Members connect again after an election timeout. An attempt that gets no
@@ -83,31 +79,6 @@ bool founder_believes_callers(const struct founder *f, struct node *n)
 bool founder_is_waiting(const struct founder *f)
 {
     return f->config.is_exposed && f->ticks_left > 0;
-}
-
-/* ---- the file ------------------------------------------------------------ */
-
-static char *note_path(const char *data_dir)
-{
-    return mem_printf("%s/rejected", data_dir);
-}
-
-int founder_note_rejection(const char *data_dir)
-{
-    char *path = note_path(data_dir);
-    int error = files_replace(path, "", 0); /* empty: it needs no block */
-
-    free(path);
-    return error;
-}
-
-bool founder_is_rejected(const char *data_dir)
-{
-    char *path = note_path(data_dir);
-    bool exists = files_exist(path);
-
-    free(path);
-    return exists;
 }
 
 void founder_log_rejection(const char *data_dir)

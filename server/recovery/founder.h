@@ -1,8 +1,8 @@
 /*
  * founder.h - a member that founds a cluster alone has no member to ask whether
  * it had data before. Only a call from a member of its former cluster shows
- * that. This decides when such a caller is believed, and stores the result:
- * SECURITY.md, "A sole founding member". Main thread.
+ * that. This decides when such a caller is believed: SECURITY.md,
+ * "A sole founding member". Main thread.
  */
 #ifndef PAWL_FOUNDER_H
 #define PAWL_FOUNDER_H
@@ -30,11 +30,7 @@ bool founder_believes_callers(const struct founder *f, struct node *n);
 /* True: accept no client yet. */
 bool founder_is_waiting(const struct founder *f);
 
-/* Write the file DATA-DIR/rejected; 0 or an errno. No member starts in a
- * directory that has it. */
-int founder_note_rejection(const char *data_dir);
-bool founder_is_rejected(const char *data_dir);
-/* Log what the operator has to do then. */
+/* Log what the operator has to do after the note DATADIR_REJECTED. */
 void founder_log_rejection(const char *data_dir);
 
 #endif
