@@ -507,6 +507,22 @@ START_TEST(J08_force_new_cluster_without_a_log_reports_the_state)
 }
 END_TEST
 
+/* Its id keeps the old key, so each member that joins would reject it. */
+START_TEST(J08_force_new_cluster_without_the_key_reports_the_state)
+{
+    struct cluster *c = up(1, 1);
+    const char *lose[] = {"/bin/sh", "-c", "rm -- \"$0\"/peerkey*",
+                          cluster_data_dir(c, 0), NULL};
+
+    cluster_stop(c, 0);
+    ck_assert_int_eq(run_program(lose, PATIENCE_MS, NULL, 0), 0);
+    member_found_with(c, 0, 1, forced);
+    ck_assert_int_eq(cluster_wait_exit(c, 0), 1);
+    ck_assert(cluster_log_has(c, 0, "has lost its key"));
+    cluster_free(c);
+}
+END_TEST
+
 int main(void)
 {
     Suite *s = suite_create("recovery");
@@ -529,6 +545,7 @@ int main(void)
                    J08_repeated_force_new_cluster_keeps_members_that_joined);
     tcase_add_test(tc, J08_removed_member_rejects_force_new_cluster);
     tcase_add_test(tc, J08_force_new_cluster_without_a_log_reports_the_state);
+    tcase_add_test(tc, J08_force_new_cluster_without_the_key_reports_the_state);
     tcase_add_test(tc, file_that_is_not_a_backup_is_reported);
     tcase_add_test(tc,
                    restored_member_does_not_start_with_a_list_of_other_members);
