@@ -128,7 +128,6 @@ enum raft_status raft_restore_begin(struct raft *r,
         return RAFT_STALE_SNAPSHOT;
     }
     if (raft_is_too_far(r, s->term, s->index) || s->term == 0 ||
-
         !config_is_sane(&s->configuration) || !fits_our_log(r, s)) {
         return RAFT_BAD_SNAPSHOT;
     }

@@ -289,7 +289,6 @@ static void build_peers(struct daemon *d)
         .reconnect_ms = nc->election_ms,
         .on_refused = on_refused,
         .context = d,
-
     };
 
     d->peers = peers_new(s->config.loop, &config);
@@ -375,7 +374,6 @@ static void build_service(struct daemon *d)
         .members = s->config.members,
         .space = s->space,
         .history = d->history,
-
         .snapshots = d->snapshots,
         .auth_token = o->auth_token,
         .auth_token_ttl_s = o->auth_token_ttl_s,

@@ -2,7 +2,7 @@
  * internal.h - what the files of this folder share.
  *
  *     store.c       identity, errors, figures
- *     sql.c         steps with any SQL statement, also for state.db
+ *     sql.c         helpers for any SQL statement, also for state.db
  *     statements.c  the prepared statements on raft.db
  *     open.c        tables and settings; open and close
  *     file.c        repairs of SQLite files, also for state.db

@@ -82,7 +82,7 @@ static enum store_status configure_connection(struct store *s)
     int rc = sqlite3_extended_result_codes(s->db, 1);
 
     if (rc == SQLITE_OK) {
-        /* A failed store is closed too: that must not move a page. */
+        /* No checkpoint at the close: a failed store is closed too. */
         rc =
             sqlite3_db_config(s->db, SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, 1, NULL);
     }
@@ -212,7 +212,7 @@ static enum store_status recover(struct store *s)
 
     if ((st = store_prepare_statements(s)) || (st = store_check_meta(s)) ||
         (st = expect_text(s, "PRAGMA journal_mode=WAL", "wal")) ||
-        /* Some read, so that the WAL is open even if it was another mode. */
+        /* A read opens the WAL, also if the file had another journal mode. */
         (st = store_query_number(s, "PRAGMA user_version", &version)) ||
         (st = store_settle_wal(s))) {
         return st;
@@ -346,7 +346,7 @@ void store_close(struct store *s)
     (void)sqlite3_close(s->db);
     if (s->before.compacted.configuration != s->compacted.configuration) {
         raft_mem_free(
-            s->before.compacted.configuration); /* it failed on the way */
+            s->before.compacted.configuration); /* the open has failed */
     }
     raft_mem_free(s->compacted.configuration);
     raft_mem_free(s->path);

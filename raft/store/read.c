@@ -146,7 +146,7 @@ static enum store_status load_entries(struct store *s,
     size_t n_room = 0;
 
     for (size_t i = 0; st == STORE_OK && i < n; i++) {
-        if (i == n_room) { /* not n at once: it may be damaged */
+        if (i == n_room) { /* in steps: n may be damaged */
             n_room = n_room == 0 ? 64 : 2 * n_room;
             out->entries =
                 raft_mem_realloc(out->entries, n_room, sizeof *out->entries);

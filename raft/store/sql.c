@@ -1,5 +1,5 @@
 /*
- * sql.c - small steps with SQLite's statements.
+ * sql.c - helpers for SQLite statements.
  */
 #include "raft/store/sql.h"
 

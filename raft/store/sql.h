@@ -1,6 +1,6 @@
 /*
- * sql.h - small steps with SQLite's statements: for raft.db, and for state.db
- * in server/. What returns false leaves the reason with the connection:
+ * sql.h - helpers for SQLite statements: for raft.db, and for state.db in
+ * server/. After a result of false, the connection has the reason:
  * sqlite3_errmsg(), sqlite3_extended_errcode().
  */
 #ifndef RAFT_STORE_SQL_H
@@ -14,10 +14,10 @@
 
 /* ---- a statement that is kept -------------------------------------------- */
 
-/* *stmt is to be finalized; it is NULL after a failure. */
+/* The caller finalizes *stmt; it is NULL after a failure. */
 bool sql_prepare(sqlite3 *db, const char *sql, sqlite3_stmt **stmt);
 
-/* Places count from 1. Bytes and text are borrowed until the next bind. */
+/* Parameters count from 1. Bytes and text are borrowed until the next bind. */
 bool sql_bind_int(sqlite3_stmt *stmt, int place, int64_t number);
 bool sql_bind_u64(sqlite3_stmt *stmt, int place, uint64_t number);
 bool sql_bind_bytes(sqlite3_stmt *stmt, int place, const void *data,
@@ -37,15 +37,15 @@ uint64_t sql_column_hex(sqlite3_stmt *stmt, int column);
  */
 bool sql_row_is_well_typed(sqlite3_stmt *stmt, unsigned blobs);
 
-/* ---- one that is run once ------------------------------------------------ */
+/* ---- a statement that is run once ---------------------------------------- */
 
 bool sql_execute(sqlite3 *db, const char *sql);
-/* *stmt is at its first row; false if there is none. It is to be finalized in
- * any case, which returns the code of a failed step again. */
+/* *stmt is at its first row; false if there is none. The caller finalizes it
+ * in any case, which returns the code of a failed step again. */
 bool sql_first_row(sqlite3 *db, const char *sql, sqlite3_stmt **stmt);
 /* The first column of the first row; 0 if there is no row. */
 bool sql_get_int(sqlite3 *db, const char *sql, int64_t *out);
-/* The same as a text, as much of it as there is room for; or "". */
+/* The same as a text, truncated to size; "" if there is no row. */
 bool sql_get_text(sqlite3 *db, const char *sql, char *out, size_t size);
 
 #endif

@@ -108,8 +108,8 @@ static enum store_status status_of_sqlite(int rc)
         return STORE_FULL;
     case SQLITE_CORRUPT:
     case SQLITE_NOTADB:
-    case SQLITE_ERROR:      /* our SQL is right, so the schema is not */
-    case SQLITE_CONSTRAINT: /* a row where there must be none, or reverse */
+    case SQLITE_ERROR:      /* the SQL is valid, so the schema is damaged */
+    case SQLITE_CONSTRAINT: /* an unexpected row, or a missing one */
     case SQLITE_MISMATCH:
         return STORE_CORRUPT;
     case SQLITE_BUSY:

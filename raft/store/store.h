@@ -74,7 +74,7 @@ enum store_status store_open(const struct store_options *options,
                              size_t error_size);
 
 /* Check without changes whether the file can be opened. STORE_MISSING: there is
- * no such file, or it is empty because the first start was interrupted. */
+ * no such file, or it has no tables. */
 enum store_status store_probe(const char *path, const char *vfs, char *error,
                               size_t error_size);
 /* NULL is fine. */
@@ -87,7 +87,7 @@ uint64_t store_member_id(const struct store *s);
 bool store_is_removed(const struct store *s);
 enum store_status store_set_removed(struct store *s); /* synced */
 
-/* There is no entry and no hard state: this is the member's first start. */
+/* There is no entry and no hard state. */
 bool store_is_new(const struct store *s);
 
 /* What store_load() read. */

@@ -178,7 +178,7 @@ static int scan_wal_tail(sqlite3_file *file, sqlite3_int64 size,
         if (memcmp(frame + 8, wal_header + 16, 8) == 0) {
             look_at_frame(tail, frame, is_split(at));
         } else if (load_be32(frame + 8) == load_be32(wal_header + 16) + 1) {
-            tail->has_newer = true; /* SQLite counts in the first salt */
+            tail->has_newer = true; /* the first salt is a counter */
         } /* else of an earlier generation, or never written */
     }
     return SQLITE_OK;

@@ -183,7 +183,7 @@ static enum store_status append_entry(struct store *s,
     uint64_t checksum = raft_entry_checksum(s->last_checksum, e);
     enum store_status st = STORE_OK;
 
-    ASSERT(e->index == s->last_index + 1); /* a gap would stay for ever */
+    ASSERT(e->index == s->last_index + 1); /* a gap could never be filled */
     ASSERT(e->checksum == checksum ||
            e->checksum == 0); /* 0: not from a core */
     if (!store_run_has_room(&s->run, e)) {

@@ -1,7 +1,6 @@
 /*
  * logger.c - formats lines; a thread writes them once logger_start() was
  * called.
- *
  */
 #include "server/base/logger.h"
 

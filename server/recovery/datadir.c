@@ -1,5 +1,5 @@
 /*
- * datadir.c - decides what to believe of a data directory.
+ * datadir.c - checks a data directory, and decides what must be repaired.
  */
 #include "server/recovery/datadir.h"
 
@@ -35,12 +35,14 @@ static enum datadir_status fail(struct datadir *d, const char *format, ...)
     return DATADIR_FAILED;
 }
 
-/* ---- a first look -------------------------------------------------------- */
+/* ---- which files exist ----------------------------------------------------
+ */
 
-/* Who finds nothing asks the cluster for another member in its place. */
-static bool is_there(struct datadir *d, const char *path, bool *there)
+/* An error must not count as a missing file: a member without files asks the
+ * cluster to replace it. */
+static bool check_exists(struct datadir *d, const char *path, bool *exists)
 {
-    int error = files_check_exists(path, there);
+    int error = files_check_exists(path, exists);
 
     if (error != 0) {
         (void)fail(d, "cannot check whether %s exists: %s", path,
@@ -49,11 +51,10 @@ static bool is_there(struct datadir *d, const char *path, bool *there)
     return error == 0;
 }
 
-/* One that was never begun is none: it does not even say whether its member was
- * to join or to found. */
+/* A raft.db without tables counts as missing. False: an error, in d->error. */
 static bool look_for_log(struct datadir *d)
 {
-    if (!is_there(d, d->raft_path, &d->has_log)) {
+    if (!check_exists(d, d->raft_path, &d->has_log)) {
         return false;
     }
     switch (d->has_log
@@ -65,7 +66,7 @@ static bool look_for_log(struct datadir *d)
     case STORE_IO:
     case STORE_FULL:
     case STORE_LOCKED:
-        return false; /* it cannot be told */
+        return false;
     default:
         return true;
     }
@@ -137,7 +138,7 @@ static enum datadir_status refuse_leftovers(struct datadir *d)
 
 static enum datadir_status look(struct datadir *d)
 {
-    if (!is_there(d, d->state_path, &d->has_state) ||
+    if (!check_exists(d, d->state_path, &d->has_state) ||
         (!d->has_state && refuse_unfinished_restore(d) != DATADIR_OK) ||
         !look_for_log(d)) {
         return DATADIR_FAILED;
@@ -193,7 +194,7 @@ bool datadir_has_note(const char *path, enum datadir_note note)
     return exists;
 }
 
-/* After the work that it asks for. */
+/* Only after the repair that the note requests is durable. */
 static enum datadir_status remove_note(struct datadir *d,
                                        enum datadir_note note)
 {
@@ -237,15 +238,14 @@ static enum datadir_status read_metadata(struct datadir *d)
     return DATADIR_OK;
 }
 
-/* After a crash between the two writes the file is behind raft.db, or it is up
- * to date but its rename is not synced. */
+/* After a crash between the two writes the file is older than raft.db, or it is
+ * up to date but its rename is not synced. */
 static enum datadir_status write_metadata(struct datadir *d,
                                           const struct raft_hard_state *hs)
 {
     const struct metadata m = {
         .cluster_id = d->cluster_id,
         .member_id = d->member_id,
-
         .term = hs->term,
         .voted_for = hs->voted_for,
     };
@@ -485,7 +485,7 @@ static enum datadir_status find_installed(struct datadir *d)
     return d->is_installed ? describe_state(d, &d->installed) : DATADIR_OK;
 }
 
-/* ---- the members that can help ------------------------------------------- */
+/* ---- the other members --------------------------------------------------- */
 
 static void add_others(struct datadir *d, const struct member *list, size_t n,
                        raft_id self)
@@ -516,8 +516,8 @@ static void add_configuration(struct datadir *d,
     arena_release(&arena);
 }
 
-/* Those of the state, and those of newer configurations in log, which may be
- * damaged. Without a state, those of the flags too. */
+/* Collect the members of the state, and of newer configurations in log, which
+ * may be damaged. Without a state, add the members of the flags. */
 static void find_others(struct datadir *d, const struct store_content *log)
 {
     raft_index applied = applier_index(d->applier);
@@ -708,7 +708,7 @@ enum datadir_status datadir_load(struct datadir *d)
 
 /* ---- repair -------------------------------------------------------------- */
 
-/* Of a file that stands for this member's raft.db. */
+/* For raft.db, or for the file that will replace it. */
 static struct store_options log_options(const struct datadir *d,
                                         const char *path)
 {
@@ -717,7 +717,6 @@ static struct store_options log_options(const struct datadir *d,
         .vfs = d->vfs,
         .cluster_id = d->cluster_id,
         .member_id = d->member_id,
-
     };
 }
 

@@ -1,21 +1,20 @@
 /*
- * datadir.h - what a member finds in its data directory, and what it makes of
- * that before it takes part: raft.db and state.db, and the small files beside
- * them (metadata, and the notes of datadir_note()).
+ * datadir.h - checks and loads the data directory before a member takes part:
+ * raft.db, state.db, metadata, and the notes of datadir_note().
  *
  *     datadir_look()      finishes an interrupted repair; is there a member's
  *                         data? If not, the directory must be unused
  *                         (founding.h creates the first log)
- *     datadir_open()      the log's file, and whose it is
- *     datadir_load()      all of it
+ *     datadir_open()      opens raft.db, and reads the ids
+ *     datadir_load()      loads and checks the state and the log
  *       DATADIR_DAMAGED   raft.db must be replaced:
  *           datadir_repair_begin()   reads what is left of it into salvage;
  *                                    repair.h fetches the wanted entries
  *           datadir_repair_end()     writes the new file, and loads again
- *     datadir_start()     what the Raft core begins with
- *     datadir_loaded()    it has begun
+ *     datadir_start()     the arguments for the Raft core
+ *     datadir_loaded()    frees them
  *
- * Nothing here ends the process: error tells what an operator needs to know.
+ * Nothing here ends the process: error has the message for the operator.
  * All I/O goes through the SQLite VFS that is named, and through files.h: the
  * simulator runs this very code. Main thread.
  */
@@ -33,10 +32,10 @@ enum datadir_status {
     DATADIR_OK,
     DATADIR_DAMAGED, /* the log: see above */
     DATADIR_REMOVED, /* from the cluster, for ever: nothing is touched */
-    DATADIR_FAILED,  /* this start goes no further */
+    DATADIR_FAILED,  /* the start ends; see error */
 };
 
-/* Who is to be found there; borrowed until datadir_loaded(). */
+/* Borrowed until datadir_loaded(). */
 struct datadir_config {
     /* From the flags; they count only if the files have lost them. */
     uint64_t cluster_id, member_id;
@@ -61,8 +60,9 @@ struct datadir {
     struct statedb *statedb;
     struct applier *applier;
     struct statedb_log_start log_start;
-    bool is_installed; /* state.db is a snapshot and no more than that, and the
-                          log does not know of it yet: */
+    /* A snapshot was installed as state.db, but the log does not start after it
+     * yet. */
+    bool is_installed;
     struct raft_snapshot installed;
     struct metadata metadata; /* as in its file; zero: there is none */
 
@@ -76,7 +76,7 @@ struct datadir {
 
 /*
  * --restore-from builds state.db under this name and renames it as its last
- * step. So where it lies without a state.db a restore was interrupted or
+ * step. If this file exists without a state.db, a restore was interrupted or
  * failed, and no member starts.
  */
 #define DATADIR_DRAFT "restoring.db"
@@ -116,7 +116,7 @@ enum datadir_note {
 int datadir_note(const char *path, enum datadir_note note);
 bool datadir_has_note(const char *path, enum datadir_note note);
 
-/* Closes what is still there: who takes a part away sets it to NULL. */
+/* Close and free all parts. A caller that keeps a part sets it to NULL. */
 void datadir_release(struct datadir *d);
 
 #endif

@@ -56,7 +56,8 @@ static struct raft_start find_log(const struct datadir *d)
     return log;
 }
 
-/* Once all of the log is applied. The id of a removed member never returns. */
+/* Will this member be removed once all of its log is applied? The id of a
+ * removed member is never used again. */
 static bool is_removed(const struct datadir *d, const struct raft_start *log)
 {
     const struct members *applied = applier_member_set(d->applier);

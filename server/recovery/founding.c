@@ -246,7 +246,6 @@ char *founding_write_log(const char *data_dir, struct store_options options,
 
     options.path = path;
     options.create = true;
-
     options.wal_pages = 1; /* as small as possible: it is used once */
     error = error != NULL ? error : remove_journals(path);
     if (error == NULL &&

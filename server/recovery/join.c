@@ -15,11 +15,9 @@
 #include "server/state/membership.h"
 
 #define PAUSE_MS 100
-#define UNLISTED_MS                                                            \
-    15000               /* 'member add' may come this much after the start     \
-                         */
-#define LOG_MS_MIN 1000 /* between two log lines that differ */
-#define LOG_MS 10000    /* between two equal ones */
+#define UNLISTED_MS 15000 /* 'member add' may follow the start by so long */
+#define LOG_MS_MIN 1000   /* between two log lines that differ */
+#define LOG_MS 10000      /* between two equal ones */
 
 typedef Pawl__Peer__V1__IdentifyResponse response;
 
@@ -92,7 +90,7 @@ static struct slice listed_key(const response *rs, raft_id id)
     return (struct slice){0};
 }
 
-/* Has its server data, of a cluster in which this one may be a member? */
+/* Is the response from a cluster in which this server may be a member? */
 static bool is_of_cluster(const struct joiner *j, const response *rs)
 {
     const struct join_config *c = &j->config;
@@ -166,8 +164,8 @@ static enum join_outcome wait_for_add(struct joiner *j, struct join_result *out)
 }
 
 /* Each response was sent after a read index, so it has each key that was
- * published before this server started. Some servers have seen a key earlier:
- * such a response counts first. */
+ * published before this server started. A server may also have a key that is
+ * not published yet, so a response with a key is preferred. */
 static enum join_outcome judge_joining(struct joiner *j,
                                        const struct identify_round *r,
                                        struct join_result *out)
@@ -244,7 +242,7 @@ static const char *find_obstacle(const struct joiner *j,
                : NULL;
 }
 
-/* The call to that founding member that counts; else another one to it. */
+/* A call to that founding member, if possible one without an obstacle. */
 static const struct identify_call *
 find_call(const struct joiner *j, const struct identify_round *r, raft_id id)
 {

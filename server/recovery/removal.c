@@ -5,7 +5,8 @@
 
 #include "server/base/logger.h"
 
-/* Its responses are under way for so many election timeouts. */
+/* After its removal a member runs for so many election timeouts, so that its
+ * last responses arrive. */
 #define LINGER_ELECTIONS 2
 /* A report may come from any server at the address of a member. So it counts
  * only after more time without a leader than a working cluster needs to elect

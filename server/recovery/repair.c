@@ -297,7 +297,7 @@ static void fetch(struct source *s)
     rpc_call_half_close(s->call);
 }
 
-/* Whatever members did without an entry that is intact nowhere might lose an
+/* To continue without an entry that is intact nowhere might lose an
  * acknowledged write. Only an operator may decide that. */
 static void warn(const struct repair *r)
 {

@@ -27,7 +27,7 @@ static void fail(sqlite3 *db, const char *doing, const char *path)
             db != NULL ? sqlite3_errmsg(db) : "out of memory");
 }
 
-static int64_t ask(sqlite3 *db, const char *sql, const char *path)
+static int64_t query(sqlite3 *db, const char *sql, const char *path)
 {
     int64_t n;
 
@@ -50,7 +50,7 @@ static void check_copy(sqlite3 *db, const char *path)
     }
 }
 
-/* SQLite's own way: whatever is in a WAL beside the file comes with it. */
+/* SQLite's backup API also copies the content of the file's WAL. */
 static void copy_database(const char *from, const char *to)
 {
     sqlite3 *source = NULL, *copy = NULL;
@@ -70,7 +70,7 @@ static void copy_database(const char *from, const char *to)
         fail(copy, "copy", from);
     }
     code = sqlite3_backup_step(backup, -1);
-    if (code != SQLITE_DONE) { /* no connection knows of it yet */
+    if (code != SQLITE_DONE) { /* sqlite3_errmsg() does not have it */
         log_die("restore: cannot copy %s: %s", from, sqlite3_errstr(code));
     }
     if (sqlite3_backup_finish(backup) != SQLITE_OK) {
@@ -91,8 +91,8 @@ static void copy_database(const char *from, const char *to)
 #define RESTORED_INDEX 1
 #define RESTORED_TERM 1
 
-static char *rewriting(uint64_t cluster_id, uint64_t member_id,
-                       int64_t revision)
+static char *rewrite_sql(uint64_t cluster_id, uint64_t member_id,
+                         int64_t revision)
 {
     return mem_printf(
         "BEGIN IMMEDIATE;"
@@ -129,22 +129,23 @@ static int64_t rewrite(const char *path, uint64_t cluster_id,
         fail(db, "open", path);
     }
     check_copy(db, path);
-    revision = ask(db, "SELECT max(revision) FROM state", path);
+    revision = query(db, "SELECT max(revision) FROM state", path);
     if (revision > INT64_MAX / 2 - step) {
         log_die("restore: the revision of %s is too high for --bump-revision",
                 path);
     }
-    sql = rewriting(cluster_id, member_id, revision + step);
+    sql = rewrite_sql(cluster_id, member_id, revision + step);
     if (!sql_execute(db, sql)) {
         fail(db, "rewrite", path);
     }
-    revision = ask(db, "SELECT revision FROM state", path);
-    log_line(
-        LOG_INFO,
-        "copied the backup to %s: revision %" PRId64 ", %" PRId64 " keys", path,
-        revision,
-        ask(db, "SELECT count(*) FROM " LIVE " WHERE place = 1 AND NOT deleted",
-            path));
+    revision = query(db, "SELECT revision FROM state", path);
+    log_line(LOG_INFO,
+             "copied the backup to %s: revision %" PRId64 ", %" PRId64 " keys",
+             path, revision,
+             query(db,
+                   "SELECT count(*) FROM " LIVE
+                   " WHERE place = 1 AND NOT deleted",
+                   path));
     if (sqlite3_close(db) != SQLITE_OK) {
         fail(db, "close", path);
     }
@@ -177,8 +178,8 @@ static uint64_t check_as_state(const char *path, uint64_t cluster_id,
     return membership_digest(text, strlen(text));
 }
 
-static void learn_ids(const char *path, uint64_t *cluster_id,
-                      uint64_t *member_id)
+static void read_ids(const char *path, uint64_t *cluster_id,
+                     uint64_t *member_id)
 {
     sqlite3 *db = NULL;
     sqlite3_stmt *q = NULL;
@@ -191,13 +192,13 @@ static void learn_ids(const char *path, uint64_t *cluster_id,
     }
     *cluster_id = sql_column_hex(q, 0);
     *member_id = sql_column_hex(q, 1);
-    (void)sqlite3_finalize(q); /* it has answered */
+    (void)sqlite3_finalize(q); /* the row is read */
     (void)sqlite3_close(db);   /* only read */
 }
 
-/* As a snapshot that the member had received. Its configuration keeps
- * --initial-cluster for the first start. */
-static void make_own(const char *path, const struct options *o)
+/* Mark the file as a snapshot that this member has installed. Its configuration
+ * keeps --initial-cluster for the first start. */
+static void adopt(const char *path, const struct options *o)
 {
     struct buffer c = {0};
     char error[512];
@@ -212,7 +213,7 @@ static void make_own(const char *path, const struct options *o)
     buffer_release(&c);
 }
 
-/* The draft is there before anything else can fail: from then on no member
+/* Create the draft before any other step can fail: from then on no member
  * starts in the directory. */
 static void begin(const char *data_dir, const char *draft)
 {
@@ -238,7 +239,7 @@ static void begin(const char *data_dir, const char *draft)
     }
 }
 
-/* The last step. All of it is in the one file by now. */
+/* The last step. A WAL would have content that the file lacks. */
 static void put_in_place(const char *draft, const char *path)
 {
     char *wal = mem_printf("%s-wal", draft);
@@ -263,12 +264,12 @@ void restore_backup(const struct options *o)
         log_die("restore: %s", why);
     }
     copy_database(o->restore_from, draft);
-    learn_ids(draft, &old_cluster, &old_member);
+    read_ids(draft, &old_cluster, &old_member);
     hash = check_as_state(draft, old_cluster, old_member, o->revision_step);
     note.backup_id = membership_recovered_id(o->cluster_id, hash);
     note.revision =
         rewrite(draft, note.backup_id, o->member_id, o->revision_step);
-    make_own(draft, o);
+    adopt(draft, o);
     error = founding_begin(o->data_dir, note);
     if (error != NULL) {
         log_die("restore: %s", error);

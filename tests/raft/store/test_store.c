@@ -561,7 +561,6 @@ static const struct {
     {"DROP TABLE cut", "schema"},
     {"DROP TABLE identity", "(damaged)"},
     {"DELETE FROM identity", "identity is missing"},
-
     {"UPDATE identity SET removed = 1", "identity is missing or damaged"},
 };
 

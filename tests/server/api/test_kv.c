@@ -249,7 +249,6 @@ static void serve(void)
         .statedb = statedb,
         .statethread = statethread,
         .history = history,
-
     };
     struct rpc_limits limits;
     int port;

@@ -280,7 +280,6 @@ static enum store_status open_and_load(struct core_cluster *cl,
                                     .cluster_id = 1,
                                     .member_id = n->id,
                                     .create = true,
-
                                     .wal_pages = cl->options.wal_pages};
     enum store_status st = store_open(&options, &n->store, error, error_size);
 
