@@ -270,7 +270,6 @@ stop() { # HOST...
 }
 start_three() { # NAME
     for n in 1 2 3; do
-        rm -rf "$dir/three/data$n"
         start three bash -c "$(recipe "$1" \
             "s/name n1/name n$n/; /listen/s/10.0.0.1/10.0.0.$n/; s,/var/lib/pawl,data$n,; $machines")"
         mkdir -p "$dir/n$n" && mv "$dir/three/pid" "$dir/n$n/pid"
@@ -280,6 +279,17 @@ export PAWLCTL_ENDPOINTS=127.0.0.1:${ports[0]}
 start_three 'pawld.8: EXAMPLES'
 check "pawld.8: three members" until_true serves
 stop n1 n2 n3
+
+rm -r "$dir"/three/data?
+for n in 1 2 3; do
+    check "recovery.md: restore n$n" run three 'recovery.md: Restore a backup' \
+        "s,FILE,../backup/backup.db,; s/NEW --name n1/data$n --name n$n/
+         /advertise/s/10.0.0.1/10.0.0.$n/; $machines"
+done
+start_three 'pawld.8: EXAMPLES'
+check "recovery.md: the restored cluster has the data" until_true value_is colour blue
+stop n1 n2 n3
+rm -r "$dir"/three/data?
 
 check "pawlctl.1: certificates" run job 'pawlctl.1: CERTIFICATES'
 three='README.md: A cluster of three members'
