@@ -1,5 +1,5 @@
 /*
- * datadir.c - decides what to believe of a data directory.
+ * datadir.c - checks a data directory, and decides what must be repaired.
  */
 #include "server/recovery/datadir.h"
 
@@ -35,12 +35,14 @@ static enum datadir_status fail(struct datadir *d, const char *format, ...)
     return DATADIR_FAILED;
 }
 
-/* ---- a first look -------------------------------------------------------- */
+/* ---- which files exist ----------------------------------------------------
+ */
 
-/* Who finds nothing asks the cluster for another member in its place. */
-static bool is_there(struct datadir *d, const char *path, bool *there)
+/* An error must not count as a missing file: a member without files asks the
+ * cluster to replace it. */
+static bool check_exists(struct datadir *d, const char *path, bool *exists)
 {
-    int error = files_check_exists(path, there);
+    int error = files_check_exists(path, exists);
 
     if (error != 0) {
         (void)fail(d, "cannot check whether %s exists: %s", path,
@@ -49,11 +51,10 @@ static bool is_there(struct datadir *d, const char *path, bool *there)
     return error == 0;
 }
 
-/* One that was never begun is none: it does not even say whether its member was
- * to join or to found. */
+/* A raft.db without tables counts as missing. False: an error, in d->error. */
 static bool look_for_log(struct datadir *d)
 {
-    if (!is_there(d, d->raft_path, &d->has_log)) {
+    if (!check_exists(d, d->raft_path, &d->has_log)) {
         return false;
     }
     switch (d->has_log
@@ -65,7 +66,7 @@ static bool look_for_log(struct datadir *d)
     case STORE_IO:
     case STORE_FULL:
     case STORE_LOCKED:
-        return false; /* it cannot be told */
+        return false;
     default:
         return true;
     }
@@ -137,7 +138,7 @@ static enum datadir_status refuse_leftovers(struct datadir *d)
 
 static enum datadir_status look(struct datadir *d)
 {
-    if (!is_there(d, d->state_path, &d->has_state) ||
+    if (!check_exists(d, d->state_path, &d->has_state) ||
         (!d->has_state && refuse_unfinished_restore(d) != DATADIR_OK) ||
         !look_for_log(d)) {
         return DATADIR_FAILED;
@@ -161,13 +162,14 @@ enum datadir_status datadir_look(struct datadir *d, const char *path,
 
 /* ---- notes --------------------------------------------------------------- */
 
-/* Only the existence of a note counts, so it cannot be damaged. */
+/* A note is an empty file: it needs no block, and cannot be damaged. */
 static char *note_path(const char *path, enum datadir_note note)
 {
     static const char *const names[] = {
         [DATADIR_REWRITE_LOG] = "raft.db.rewrite",
         [DATADIR_REWRITE_STATE] = "state.db.rewrite",
         [DATADIR_DIVERGED] = "diverged",
+        [DATADIR_REJECTED] = "rejected",
     };
 
     return mem_printf("%s/%s", path, names[note]);
@@ -182,9 +184,9 @@ int datadir_note(const char *path, enum datadir_note note)
     return error;
 }
 
-static bool has_note(const struct datadir *d, enum datadir_note note)
+bool datadir_has_note(const char *path, enum datadir_note note)
 {
-    char *name = note_path(d->path, note);
+    char *name = note_path(path, note);
     bool exists = files_exist(name);
 
     smallfile_remove_temporary(name);
@@ -192,12 +194,12 @@ static bool has_note(const struct datadir *d, enum datadir_note note)
     return exists;
 }
 
-/* After the work that it asks for. */
+/* Only after the repair that the note requests is durable. */
 static enum datadir_status remove_note(struct datadir *d,
                                        enum datadir_note note)
 {
     char *name = note_path(d->path, note);
-    int error = has_note(d, note) ? files_remove(name) : 0;
+    int error = datadir_has_note(d->path, note) ? files_remove(name) : 0;
 
     if (error != 0) {
         (void)fail(d, "cannot remove %s: %s", name, strerror(error));
@@ -236,15 +238,14 @@ static enum datadir_status read_metadata(struct datadir *d)
     return DATADIR_OK;
 }
 
-/* After a crash between the two writes the file is behind raft.db, or it is up
- * to date but its rename is not synced. */
+/* After a crash between the two writes the file is older than raft.db, or it is
+ * up to date but its rename is not synced. */
 static enum datadir_status write_metadata(struct datadir *d,
                                           const struct raft_hard_state *hs)
 {
     const struct metadata m = {
         .cluster_id = d->cluster_id,
         .member_id = d->member_id,
-
         .term = hs->term,
         .voted_for = hs->voted_for,
     };
@@ -288,7 +289,6 @@ static enum datadir_status open_store(struct datadir *d)
         .cluster_id = d->cluster_id,
         .member_id = d->member_id,
         .ids_from_file = true,
-        .create = true,
         .wal_pages = d->config.wal_pages,
         .observer = d->config.observer,
     };
@@ -309,6 +309,16 @@ static enum datadir_status open_store(struct datadir *d)
     return store_is_removed(d->store) ? DATADIR_REMOVED : DATADIR_OK;
 }
 
+/* No empty file is created: a later start might take it for the log of a member
+ * that has never voted. */
+static enum datadir_status note_missing_log(struct datadir *d)
+{
+    d->opened = STORE_MISSING;
+    (void)fail(d, "%s is missing or empty: this member has lost its Raft log",
+               d->raft_path);
+    return has_metadata(d) ? DATADIR_DAMAGED : refuse_unknown_term(d);
+}
+
 static void close_store(struct datadir *d)
 {
     store_close(d->store);
@@ -320,23 +330,15 @@ enum datadir_status datadir_open(struct datadir *d,
 {
     enum datadir_status status;
 
-    if (!d->has_log && !d->has_state) { /* it was removed just now */
-        return fail(d, "%s is missing", d->raft_path);
-    }
     d->config = *config;
     d->cluster_id = config->cluster_id;
     d->member_id = config->member_id;
     status = read_metadata(d);
-    if (status == DATADIR_OK && !d->has_log && !has_metadata(d)) {
-        (void)fail(d,
-                   "%s is missing or empty: this member has lost its Raft log",
-                   d->raft_path);
-        return refuse_unknown_term(d);
-    }
     if (status == DATADIR_OK) {
-        status = open_store(d);
+        status = d->has_log ? open_store(d) : note_missing_log(d);
     }
-    return status == DATADIR_DAMAGED ? DATADIR_OK : status; /* load() tells */
+    /* datadir_load() reports the damage. */
+    return status == DATADIR_DAMAGED ? DATADIR_OK : status;
 }
 
 /* ---- the state ----------------------------------------------------------- */
@@ -397,7 +399,8 @@ static enum statedb_status rewrite_statedb(struct datadir *d)
 
 static enum datadir_status set_aside_diverged_state(struct datadir *d)
 {
-    if (has_note(d, DATADIR_DIVERGED) && files_exist(d->state_path)) {
+    if (datadir_has_note(d->path, DATADIR_DIVERGED) &&
+        files_exist(d->state_path)) {
         log_line(LOG_WARN, "state.db differs from that of a majority of the "
                            "members: it is set aside");
         if (!replace_set_aside(d->state_path, d->error, sizeof(d->error))) {
@@ -417,7 +420,7 @@ static enum datadir_status open_statedb(struct datadir *d)
         return DATADIR_FAILED;
     }
     st = try_statedb(d);
-    if (st == STATEDB_OK && has_note(d, DATADIR_REWRITE_STATE)) {
+    if (st == STATEDB_OK && datadir_has_note(d->path, DATADIR_REWRITE_STATE)) {
         st = rewrite_statedb(d);
     }
     if (st == STATEDB_CORRUPT) {
@@ -482,7 +485,7 @@ static enum datadir_status find_installed(struct datadir *d)
     return d->is_installed ? describe_state(d, &d->installed) : DATADIR_OK;
 }
 
-/* ---- the members that can help ------------------------------------------- */
+/* ---- the other members --------------------------------------------------- */
 
 static void add_others(struct datadir *d, const struct member *list, size_t n,
                        raft_id self)
@@ -513,8 +516,8 @@ static void add_configuration(struct datadir *d,
     arena_release(&arena);
 }
 
-/* Those of the state, and those of newer configurations in log, which may be
- * damaged. Without a state, those of the flags too. */
+/* Collect the members of the state, and of newer configurations in log, which
+ * may be damaged. Without a state, add the members of the flags. */
 static void find_others(struct datadir *d, const struct store_content *log)
 {
     raft_index applied = applier_index(d->applier);
@@ -647,7 +650,8 @@ static enum datadir_status read_log(struct datadir *d)
     if (is_outdated(d, &d->log)) {
         return DATADIR_DAMAGED;
     }
-    return has_note(d, DATADIR_REWRITE_LOG) ? need_rewrite(d) : DATADIR_OK;
+    return datadir_has_note(d->path, DATADIR_REWRITE_LOG) ? need_rewrite(d)
+                                                          : DATADIR_OK;
 }
 
 /* Without the compacted entries, the state comes from another member. */
@@ -704,7 +708,7 @@ enum datadir_status datadir_load(struct datadir *d)
 
 /* ---- repair -------------------------------------------------------------- */
 
-/* Of a file that stands for this member's raft.db. */
+/* For raft.db, or for the file that will replace it. */
 static struct store_options log_options(const struct datadir *d,
                                         const char *path)
 {
@@ -713,20 +717,18 @@ static struct store_options log_options(const struct datadir *d,
         .vfs = d->vfs,
         .cluster_id = d->cluster_id,
         .member_id = d->member_id,
-
     };
 }
 
 enum datadir_status datadir_repair_begin(struct datadir *d)
 {
     struct store_salvage *s = &d->salvage;
-
-    struct store_options options;
+    const struct store_options options = log_options(d, d->raft_path);
 
     close_store(d);
     d->n_repairs++;
-    options = log_options(d, d->raft_path);
-    if (!store_salvage_read(&options, d->is_log_current, s, d->error,
+    if (d->opened != STORE_MISSING &&
+        !store_salvage_read(&options, d->is_log_current, s, d->error,
                             sizeof(d->error))) {
         return DATADIR_FAILED;
     }
@@ -870,18 +872,6 @@ void datadir_loaded(struct datadir *d)
     buffer_release(&d->log_start.configuration);
     raft_configuration_release(&d->installed.configuration);
     d->is_installed = false;
-}
-
-char *datadir_forget_votes(const char *path)
-{
-    char *name = mem_printf("%s/" METADATA_FILE, path);
-    int failed = files_remove(name);
-    char *error =
-        failed != 0 ? mem_printf("cannot remove %s: %s", name, strerror(failed))
-                    : NULL;
-
-    free(name);
-    return error;
 }
 
 void datadir_release(struct datadir *d)

@@ -56,7 +56,8 @@ static struct raft_start find_log(const struct datadir *d)
     return log;
 }
 
-/* Once all of the log is applied. The id of a removed member never returns. */
+/* Will this member be removed once all of its log is applied? The id of a
+ * removed member is never used again. */
 static bool is_removed(const struct datadir *d, const struct raft_start *log)
 {
     const struct members *applied = applier_member_set(d->applier);
@@ -116,6 +117,13 @@ char *force_prepare(const struct datadir *d, struct member self)
                           "another --data-dir",
                           d->state_path);
     }
+    if (listed != NULL && member_key(listed).size > 0 &&
+        !member_has_key(listed, member_key(&self))) {
+        return mem_printf("this member has lost its key, so no other member "
+                          "could join it; restore %s with --restore-from into "
+                          "another --data-dir",
+                          d->state_path);
+    }
     if (listed != NULL) {
         self.peer_urls = listed->peer_urls;
         self.n_peer_urls = listed->n_peer_urls;
@@ -126,17 +134,13 @@ char *force_prepare(const struct datadir *d, struct member self)
     return error != NULL ? error : write_note(d->path, ids.cluster_id);
 }
 
-/* Each step can be repeated. */
+/* Each step can be repeated. The file metadata has the old cluster id, so the
+ * next load replaces it. */
 static char *switch_files(const char *data_dir, uint64_t cluster_id)
 {
-    char *state = mem_printf("%s/state.db", data_dir), why[512];
-    char *error =
-        statedb_set_cluster(state, cluster_id, why, sizeof(why)) != STATEDB_OK
-            ? mem_strdup(why)
-            : founding_use_log(data_dir);
+    char *error = founding_set_cluster(data_dir, cluster_id);
 
-    free(state);
-    return error != NULL ? error : datadir_forget_votes(data_dir);
+    return error != NULL ? error : founding_use_log(data_dir);
 }
 
 char *force_finish(const char *data_dir)

@@ -15,8 +15,7 @@
 #include "server/state/membership.h"
 
 #define PAUSE_MS 100
-#define UNLISTED_MS 15000 /* 'member add' may come this much after the start   \
-                           */
+#define UNLISTED_MS 15000 /* 'member add' may follow the start by so long */
 #define LOG_MS_MIN 1000   /* between two log lines that differ */
 #define LOG_MS 10000      /* between two equal ones */
 
@@ -91,7 +90,7 @@ static struct slice listed_key(const response *rs, raft_id id)
     return (struct slice){0};
 }
 
-/* Has its server data, of a cluster in which this one may be a member? */
+/* Is the response from a cluster in which this server may be a member? */
 static bool is_of_cluster(const struct joiner *j, const response *rs)
 {
     const struct join_config *c = &j->config;
@@ -99,8 +98,11 @@ static bool is_of_cluster(const struct joiner *j, const response *rs)
     if (rs == NULL || !rs->has_data) {
         return false;
     }
-    if (c->restored_revision != 0) {
-        return rs->cluster == c->cluster_id;
+    /* A restored member has a new key: only the cluster that was created from
+     * this restore lists it. */
+    if (c->restored_revision != 0 &&
+        !member_has_key(&c->self, listed_key(rs, c->self.id))) {
+        return false;
     }
     return !c->is_founder || membership_is_related(rs->cluster, c->cluster_id);
 }
@@ -162,8 +164,8 @@ static enum join_outcome wait_for_add(struct joiner *j, struct join_result *out)
 }
 
 /* Each response was sent after a read index, so it has each key that was
- * published before this server started. Some servers have seen a key earlier:
- * such a response counts first. */
+ * published before this server started. A server may also have a key that is
+ * not published yet, so a response with a key is preferred. */
 static enum join_outcome judge_joining(struct joiner *j,
                                        const struct identify_round *r,
                                        struct join_result *out)
@@ -204,12 +206,15 @@ static enum join_outcome create(struct joiner *j, struct join_result *out)
     const struct join_config *c = &j->config;
 
     ASSERT(c->is_founder && c->self.id == j->founders.list[0].id);
-    out->cluster_id = c->cluster_id;
+    /* Each restore gives another cluster, also that of the same backup. */
+    out->cluster_id = c->restored_revision != 0
+                          ? membership_recovered_id(c->cluster_id, random_u64())
+                          : c->cluster_id;
     out->member_id = c->self.id;
     founding_make(&out->founding, j->founders.list, j->founders.n,
                   c->restored_revision);
     log_line(LOG_INFO, "creating cluster %" PRIx64 " with %zu member(s)",
-             c->cluster_id, j->founders.n);
+             out->cluster_id, j->founders.n);
     return JOIN_DONE;
 }
 
@@ -237,7 +242,7 @@ static const char *find_obstacle(const struct joiner *j,
                : NULL;
 }
 
-/* The call to that founding member that counts; else another one to it. */
+/* A call to that founding member, if possible one without an obstacle. */
 static const struct identify_call *
 find_call(const struct joiner *j, const struct identify_round *r, raft_id id)
 {

@@ -228,8 +228,8 @@ static void restore_one_of_three(struct cluster *c, const char *file, size_t i)
     free(founders);
 }
 
-/* All three are one cluster, at one revision, which is returned. */
-static int64_t assert_one_cluster(struct cluster *c)
+/* All three are one cluster, at one revision. Returns the status of one. */
+static struct member_status assert_one_cluster(struct cluster *c)
 {
     struct member_status s[3];
 
@@ -242,13 +242,13 @@ static int64_t assert_one_cluster(struct cluster *c)
         ck_assert_uint_eq(s[i].cluster, s[0].cluster);
         ck_assert_int_eq(s[i].revision, s[0].revision);
     }
-    return s[0].revision;
+    return s[0];
 }
 
 START_TEST(J07_same_backup_on_each_member_gives_one_cluster_with_new_revisions)
 {
     struct cluster *c = up(3, 1);
-    int64_t before = 1000000000, revision;
+    struct member_status before = {.revision = 1000000000}, now;
     char *backup;
 
     cluster_stop(c, 0);
@@ -260,10 +260,11 @@ START_TEST(J07_same_backup_on_each_member_gives_one_cluster_with_new_revisions)
             }
             restore_one_of_three(c, backup, i);
         }
-        revision = assert_one_cluster(c);
-        ck_assert_int_gt(revision, before);
-        ck_assert_int_lt(revision, 100000000000000);
-        before = revision;
+        now = assert_one_cluster(c);
+        ck_assert_uint_ne(now.cluster, before.cluster);
+        ck_assert_int_gt(now.revision, before.revision);
+        ck_assert_int_lt(now.revision, 100000000000000);
+        before = now;
     }
     cluster_kill(c, 2); /* a wiped member finds it with the same flags */
     member_wipe(c, 2);
@@ -506,6 +507,22 @@ START_TEST(J08_force_new_cluster_without_a_log_reports_the_state)
 }
 END_TEST
 
+/* Its id keeps the old key, so each member that joins would reject it. */
+START_TEST(J08_force_new_cluster_without_the_key_reports_the_state)
+{
+    struct cluster *c = up(1, 1);
+    const char *lose[] = {"/bin/sh", "-c", "rm -- \"$0\"/peerkey*",
+                          cluster_data_dir(c, 0), NULL};
+
+    cluster_stop(c, 0);
+    ck_assert_int_eq(run_program(lose, PATIENCE_MS, NULL, 0), 0);
+    member_found_with(c, 0, 1, forced);
+    ck_assert_int_eq(cluster_wait_exit(c, 0), 1);
+    ck_assert(cluster_log_has(c, 0, "has lost its key"));
+    cluster_free(c);
+}
+END_TEST
+
 int main(void)
 {
     Suite *s = suite_create("recovery");
@@ -528,6 +545,7 @@ int main(void)
                    J08_repeated_force_new_cluster_keeps_members_that_joined);
     tcase_add_test(tc, J08_removed_member_rejects_force_new_cluster);
     tcase_add_test(tc, J08_force_new_cluster_without_a_log_reports_the_state);
+    tcase_add_test(tc, J08_force_new_cluster_without_the_key_reports_the_state);
     tcase_add_test(tc, file_that_is_not_a_backup_is_reported);
     tcase_add_test(tc,
                    restored_member_does_not_start_with_a_list_of_other_members);
