@@ -1,7 +1,8 @@
 /*
  * advertise.h - compares a member's peer URLs in the member list with its
  * flags, once after each start. If they differ, a single member takes those of
- * the flags; any other one logs what to do. Main thread.
+ * the flags; any other one logs what to do. A single member also logs
+ * that its key is not the listed one, since no other member does. Main thread.
  */
 #ifndef PAWL_ADVERTISE_H
 #define PAWL_ADVERTISE_H

@@ -519,6 +519,8 @@ START_TEST(J08_force_new_cluster_without_the_key_reports_the_state)
     member_found_with(c, 0, 1, forced);
     ck_assert_int_eq(cluster_wait_exit(c, 0), 1);
     ck_assert(cluster_log_has(c, 0, "has lost its key"));
+    member_found(c, 0, 1);
+    wait_for_log(c, 0, "no other member can join");
     cluster_free(c);
 }
 END_TEST
