@@ -53,6 +53,7 @@ static void encode_skip(int64_t newest, struct buffer *out)
                  newest + skip.n_min, skip.revision);
     }
     c.by_member = true;
+    c.time = (uint32_t)now.tv_sec;
     c.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_SKIP_REVISIONS;
     c.skip_revisions = &skip;
     buffer_reserve(out, pawl__command__v1__command__get_packed_size(&c));

@@ -165,7 +165,7 @@ void applier_stamp(struct applier *a, const Pawl__Command__V1__Command *c)
     }
 }
 
-static void stamp_changes(struct applier *a, int64_t revision, size_t n)
+void applier_stamp_revision(struct applier *a, int64_t revision, size_t n)
 {
     a->stamp.revision = revision;
     if (!stamps_newest_is(a->stamps, &a->stamp)) {
@@ -182,7 +182,8 @@ void applier_settle(struct applier *a)
     const struct kv_change *changes = kv_changes(a->kv, &n);
 
     if (a->n_settled < n) {
-        stamp_changes(a, changes[n - 1].mod_revision, n - a->n_settled);
+        applier_stamp_revision(a, changes[n - 1].mod_revision,
+                               n - a->n_settled);
     }
     for (; a->n_settled < n; a->n_settled++) {
         const struct kv_change *c = &changes[a->n_settled];

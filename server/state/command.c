@@ -137,6 +137,8 @@ apply_skip_revisions(struct applier *a,
     int64_t least = kv_revision(a->kv) + (rq->n_min > 0 ? rq->n_min : 1);
 
     kv_skip_to(a->kv, rq->revision > least ? rq->revision : least);
+    /* All earlier times are compacted: their writes may be lost. */
+    applier_stamp_revision(a, kv_revision(a->kv), 0);
     kv_step(a->kv, SIZE_MAX); /* once after a recovery: one step will do */
     command_end_all_locks(a);
     return ST_OK;

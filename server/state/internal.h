@@ -61,6 +61,8 @@ struct applier {
 void applier_note(struct applier *a, const struct changeset_row *row);
 /* Take the times and the user of a command, before it changes anything. */
 void applier_stamp(struct applier *a, const Pawl__Command__V1__Command *c);
+/* Give them to a revision that has n more changes. applier_settle() does it. */
+void applier_stamp_revision(struct applier *a, int64_t revision, size_t n);
 /* Leases and locks follow the keys; the changeset gets what changed. */
 void applier_settle(struct applier *a);
 

@@ -31,6 +31,8 @@ fails_with() {
 
 put() { ctl put "$@" -w json | jq .header.revision; }
 changes() { ctl history "$1" -w json | jq -r ".changes[] | $2" | xargs; }
+# is_after TIME SECONDS: more than so many whole seconds have begun since TIME
+is_after() { [ "$(date +%s)" -gt $(($(date -d "$1" +%s) + $2)) ]; }
 
 cluster_start "$dir" pawld n1
 PAWLCTL_ENDPOINTS=$(cat "$dir/endpoints")
@@ -42,8 +44,7 @@ put app/same 0 >/dev/null
 put app/gone 0 >/dev/null
 first=$(put app/colour blue)
 blue_time=$(ctl history app/colour -w json | jq -r '.changes[0].time')
-is_later() { [ "$(date +%s)" -gt $(($(date -d "$blue_time" +%s) + 1)) ]; }
-until_true is_later
+until_true is_after "$blue_time" 1
 put app/colour red >/dev/null
 ctl del app/gone >/dev/null
 put app/new 1 >/dev/null
@@ -124,8 +125,24 @@ member_restart "$dir" n1
 until_true pawlctl get start >>"$dir/start.log" 2>&1
 check "users survive a restart" prints "app root" changes /app/k .user
 check "times survive a restart" prints "$times" changes /app/k .time
+ctl snapshot save "$dir/backup" >>"$dir/start.log" 2>&1
 ctl compaction "$last" --physical >/dev/null
 check "a compacted time names the oldest one" \
     fails_with "the oldest available time is ${times% *} (revision $last)" \
     ctl get app/colour --at "$blue_time"
 check "an old key keeps its time" test "$(changes app/same .time)" '<' "${times% *}"
+
+# ---- a restore ----------------------------------------------------------------
+put /app/k lost >/dev/null
+lost_time=$(changes /app/k .time | cut -d ' ' -f 1)
+until_true is_after "$lost_time" 0
+mkdir "$dir/restored"
+pawld --restore-from "$dir/backup" --name one --data-dir "$dir/restored/one.data" \
+    >>"$dir/start.log" 2>&1
+clean_up() { cluster_stop "$dir/restored"; }
+cluster_start "$dir/restored" pawld one
+PAWLCTL_ENDPOINTS=$(cat "$dir/restored/endpoints")
+check "a key keeps its time and user in a restore" \
+    prints "${times% *} app" changes /app/k '.time, .user'
+check "a time whose writes were lost is compacted" \
+    fails_with "the oldest available time" ctl get /app/k --at "$lost_time"
