@@ -7,6 +7,7 @@
 
 #include <inttypes.h>
 #include <stdlib.h>
+#include <string.h>
 
 #include "pawl.pb-c.h"
 
@@ -225,11 +226,27 @@ struct revert {
     struct pawl_revert_result *result;
 };
 
+/* Is it the key of a holder or waiter: NAME/<its lease in hex>? kv may be NULL.
+ */
+static bool is_in_lock_queue(const struct pawl_kv *kv)
+{
+    const char *slash =
+        kv != NULL ? memrchr(kv->key.data, '/', kv->key.size) : NULL;
+    char *end;
+
+    return slash != NULL && kv->lease != 0 &&
+           strtoll(slash + 1, &end, 16) == kv->lease && *end == '\0';
+}
+
 static bool add_revert(void *context, const struct pawl_kv *now,
                        const struct pawl_kv *then)
 {
     struct revert *r = context;
 
+    /* A holder would lose its lock, or a lock would be held for no client. */
+    if (is_in_lock_queue(now) || is_in_lock_queue(then)) {
+        return true;
+    }
     if (now != NULL) {
         pawl_txn_if(r->txn, PAWL_KEY_MOD_REVISION, now->key, PAWL_EQUAL,
                     now->mod_revision);

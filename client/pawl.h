@@ -515,6 +515,7 @@ struct pawl_revert_result {
  * Give keys the values that they had at revision to, and delete those that did
  * not exist then. It reads the keys, and writes those that differ in one
  * transaction. An existing key keeps its lease; a deleted one gets its old one.
+ * The keys of locks and elections are left as they are.
  *
  * PAWL_REFUSED    a key was changed between the read and the write
  * PAWL_NOT_FOUND  such an old lease has ended

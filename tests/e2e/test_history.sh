@@ -72,12 +72,17 @@ check "revert of a tree" prints "reverted to revision $first: 1 put, 1 deleted" 
     ctl revert app/ --prefix --to "$blue_time"
 check "nothing differs afterwards" prints "" ctl diff app/ "$first"
 
-lease=$(ctl lease grant 600 -w json --hex | jq -r .ID)
+lease=$(ctl lease grant 600 -w json --hex | jq -r '.ID | sub("^0*"; "")')
 leased=$(put leased 1 --lease "$lease")
 put leased 2 --ignore-lease >/dev/null
 ctl revert leased --to "$leased" >/dev/null
 check "an export has no keys with a lease" prints "[]
 Keys with a lease were left out: 1." ctl export leased
+released=$(put "job/$lease" '' --lease "$lease")
+ctl del "job/$lease" >/dev/null
+check "a revert neither ends a lock nor brings back a holder" \
+    prints "nothing differs from revision $released" \
+    ctl lock job --ttl 1h -- pawlctl revert job --prefix --to "$released"
 ctl lease revoke "$lease" >/dev/null
 check "a key does not return without its lease" \
     fails_with "lease that has ended" ctl revert leased --to "$leased"
