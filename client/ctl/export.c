@@ -138,6 +138,29 @@ static bool read_pair(struct json_object *item, struct arena *arena,
            read_bytes(item, "value", arena, &pair->value);
 }
 
+static int compare_keys(const void *a, const void *b)
+{
+    const struct pair *x = a, *y = b;
+
+    return slice_compare((struct slice){x->key.data, x->key.size},
+                         (struct slice){y->key.data, y->key.size});
+}
+
+/* Sorts the pairs. False: a key occurs twice, and an error was printed. */
+static bool sort_unique(struct ctl *ctl, struct pair *pairs, size_t n)
+{
+    qsort(pairs, n, sizeof(*pairs), compare_keys);
+    for (size_t i = 1; i < n; i++) {
+        if (compare_keys(&pairs[i - 1], &pairs[i]) == 0) {
+            fputs("Error: nothing was imported: the key ", ctl->err);
+            ctl_print_escaped(ctl->err, pairs[i].key);
+            fputs(" occurs twice\n", ctl->err);
+            return false;
+        }
+    }
+    return true;
+}
+
 /* NULL: an error was printed. */
 static struct json_object *parse_array(struct ctl *ctl)
 {
@@ -264,7 +287,7 @@ static int run_import(struct ctl *ctl)
                 "Error: nothing was imported: item %zu must have two strings: "
                 "key or key_base64, and value or value_base64\n",
                 i + 1);
-    } else if (array != NULL) {
+    } else if (array != NULL && sort_unique(ctl, pairs, n)) {
         code = put_all(ctl, pairs, n);
     }
     arena_release(&arena);

@@ -100,6 +100,8 @@ check "an incomplete file imports nothing" \
     fails_with "incomplete" ctl import <(head -n 3 "$dir/export")
 check "nor does one with a wrong item" \
     fails_with "item 2" ctl import <(sed 's/AP8=/AP8/' "$dir/export")
+check "nor does one with a key twice" \
+    fails_with "key x/text occurs twice" ctl import <(sed 2p "$dir/export")
 check "no key was written" prints "[]" ctl export x/
 check "import" prints "imported 2 keys" ctl import "$dir/export"
 check "the next export is the same" cmp <(ctl export x/) "$dir/export"
