@@ -35,12 +35,15 @@ static void *history_convert(const void *m)
 
     for (size_t i = 0; i < from->n_changes; i++) {
         const Pawl__V1__Change *c = from->changes[i];
+        const struct pawl_kv *kv =
+            c->kv != NULL ? kvs_from(to, &c->kv, 1) : NULL;
 
         changes[i] = (struct pawl_change){
             .revision = c->revision,
             .time_s = c->time,
             .user = result_text(to, c->user),
-            .kv = c->kv != NULL ? kvs_from(to, &c->kv, 1) : NULL,
+            .kv = c->deleted ? NULL : kv,
+            .reason = c->deleted ? lock_break_reason(kv) : "",
         };
     }
     to->changes = changes;

@@ -351,6 +351,8 @@ enum pawl_status lock_acquire(struct pawl *p, struct pawl_bytes name,
                               const struct pawl_bytes *value,
                               const struct pawl_lock_options *options,
                               struct pawl_lock_result **result);
+/* "broken by USER: REASON" if kv is what a break wrote; else "". Borrowed. */
+const char *lock_break_reason(const struct pawl_kv *kv);
 /* pawl_lock_hold(); value as above. */
 enum pawl_status lock_hold(struct pawl *p, struct pawl_bytes name,
                            const struct pawl_bytes *value,

@@ -33,9 +33,6 @@
 #define RENEWALS_PER_TTL 3
 /* Between failed keepalive calls; each of them has tried all endpoints. */
 #define PAUSE_MAX_MS 250
-/* The last value of a key that was broken: pawl.proto. */
-#define VALUE_PREFIX "pawl-lock: "
-#define BROKEN_PREFIX VALUE_PREFIX "broken by "
 
 struct pawl_keepalive {
     struct pawl *p;
@@ -170,15 +167,14 @@ static void unwatch_key(struct pawl_keepalive *k)
 static void explain_delete(struct pawl_keepalive *k, const struct pawl_kv *put,
                            int64_t revision)
 {
+    const char *reason = lock_break_reason(put);
     char text[PAWL_ERROR_BYTES];
 
-    if (put == NULL || put->mod_revision != revision ||
-        strncmp(put->value.data, BROKEN_PREFIX, strlen(BROKEN_PREFIX)) != 0) {
+    if (reason[0] == '\0' || put->mod_revision != revision) {
         set_error(k, "its key was deleted");
         return;
     }
-    snprintf(text, sizeof(text), "it was %s",
-             (const char *)put->value.data + strlen(VALUE_PREFIX));
+    snprintf(text, sizeof(text), "it was %s", reason);
     for (char *c = text; *c != '\0'; c++) {
         *c = iscntrl((unsigned char)*c) ? ' ' : *c; /* an error is one line */
     }

@@ -9,13 +9,18 @@
 
 #include <inttypes.h>
 #include <stdlib.h>
+#include <string.h>
 
 #include "pawl.pb-c.h"
+#include "proto/base/bytes.h"
 
 #define TTL_S 60
 /* Time for the response to arrive after the server's wait has ended. */
 #define GRACE_MS 1000
 #define CLEANUP_MS 1000
+/* The last value of a key that was broken: pawl.proto. */
+#define VALUE_PREFIX "pawl-lock: "
+#define BROKEN_PREFIX VALUE_PREFIX "broken by "
 
 struct acquire {
     Pawl__V1__AcquireRequest message;
@@ -313,6 +318,14 @@ enum pawl_status pawl_lock_break(struct pawl *p, struct pawl_bytes key,
     m.token = token;
     m.reason = (char *)(uintptr_t)reason; /* only read */
     return call_run_into(p, &r, result);
+}
+
+const char *lock_break_reason(const struct pawl_kv *kv)
+{
+    return kv != NULL && slice_begins_with(slice_from(kv->value),
+                                           slice_of_text(BROKEN_PREFIX))
+               ? (const char *)kv->value.data + strlen(VALUE_PREFIX)
+               : "";
 }
 
 /* ---- holds --------------------------------------------------------------- */

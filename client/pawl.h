@@ -453,6 +453,9 @@ struct pawl_change {
     int64_t time_s;
     const char *user;         /* "": none, as for the expiry of a lease */
     const struct pawl_kv *kv; /* what was put; NULL: the key was deleted */
+    /* If a break deleted the key of a lock: "broken by USER: REASON". Else "".
+     */
+    const char *reason;
 };
 
 struct pawl_history_options {

@@ -37,7 +37,8 @@ static void describe_change(struct ctl_printer *p, const void *result)
                   : c->kv->version == 1 ? "created"
                                         : "changed")},
         {NULL, "VALUE",
-         CTL_BYTES(c->kv != NULL ? c->kv->value : pawl_text(""))},
+         CTL_BYTES(c->kv != NULL ? c->kv->value : pawl_text(c->reason))},
+        {"reason", NULL, CTL_TEXT(c->reason)},
         {"kv", NULL, CTL_RECORD(c->kv, ctl_kv)},
         {0},
     };

@@ -23,18 +23,17 @@
 /*
  * Sets *change to the last change of key before that revision. False: there is
  * none, or it is compacted. Of the changes up to the compacted revision, only a
- * put that this revision still shows is left.
+ * put that this revision still shows is left. *sub: its place in its revision.
  */
 static bool find_change(const struct service *s, struct slice key,
-                        int64_t before, Pawl__V1__Change *change)
+                        int64_t before, Pawl__V1__Change *change, uint32_t *sub)
 {
     const struct kv *kv = applier_kv(s->applier);
     struct stamp stamp;
-    uint32_t sub;
 
     pawl__v1__change__init(change);
     change->deleted =
-        !kv_find_previous(kv, key, before, &change->revision, &sub);
+        !kv_find_previous(kv, key, before, &change->revision, sub);
     if (change->revision == 0 || before <= kv_compacted(kv) ||
         (change->deleted && change->revision <= kv_compacted(kv))) {
         return false;
@@ -45,22 +44,30 @@ static bool find_change(const struct service *s, struct slice key,
     return true;
 }
 
-/* Change.kv has the number of PutResponse.prev_kv, and so its encoding. */
-static void add_change(struct cursor *cursor, const Pawl__V1__Change *change,
-                       const Pawl__V1__ChangesRequest *rq, int64_t compacted)
+/*
+ * Change.kv has the number of PutResponse.prev_kv, and so its encoding. A
+ * delete has it if it follows a put of its key at once: that is the reason of a
+ * break.
+ */
+static void add_change(struct cursor *cursor, const struct kv *kv,
+                       const Pawl__V1__ChangesRequest *rq,
+                       const Pawl__V1__Change *change, uint32_t sub)
 {
+    int64_t compacted = kv_compacted(kv);
     Etcdserverpb__RangeRequest range = ETCDSERVERPB__RANGE_REQUEST__INIT;
     const struct kv_read read = {
         .rq = &range,
         .revision = change->revision > compacted ? change->revision : compacted,
-        .sub = KV_WHOLE_REVISION,
+        .sub = change->deleted ? sub : KV_WHOLE_REVISION,
         .encoding = KV_AS_PREV_KV,
     };
     struct cursor_part *field = cursor_begin_field(cursor, FIELD_CHANGES);
 
     range.key = rq->key;
     cursor_add_fields(cursor, &change->base);
-    if (!change->deleted) {
+    if (!change->deleted ||
+        (sub > 0 &&
+         kv_has_change(kv, slice_of(rq->key), change->revision, sub - 1))) {
         cursor_add_range(cursor, &read);
     }
     cursor_end_field(cursor, field);
@@ -81,17 +88,18 @@ static void on_changes(struct rpc_call *c, const void *m)
                         : PAGE_CHANGES_MAX;
     struct cursor *cursor;
     Pawl__V1__Change change;
+    uint32_t sub;
     size_t work = 0, work_max = response_work_at_once(s);
 
     pawl__v1__changes_response__init(head);
     head->compact_revision = kv_compacted(kv) > 0 ? kv_compacted(kv) : 0;
     cursor = response_start(c, &head->base, &head->header, newest, false);
-    for (; find_change(s, slice_of(rq->key), before, &change); n++) {
+    for (; find_change(s, slice_of(rq->key), before, &change, &sub); n++) {
         if (n == limit || work >= work_max) {
             head->more = true;
             break;
         }
-        add_change(cursor, &change, rq, kv_compacted(kv));
+        add_change(cursor, kv, rq, &change, sub);
         work +=
             CHANGE_WORK + (rq->key.len + strlen(change.user)) / WORK_UNIT_BYTES;
         before = change.revision;

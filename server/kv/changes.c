@@ -221,16 +221,38 @@ bool record_find_put(const struct kv *kv, const struct record *r, uint32_t i,
     return p != NULL;
 }
 
+/* The record of key, with the change at *i. NULL: it has no such change. */
+static const struct record *find_change(const struct kv *kv, struct slice key,
+                                        int64_t mod_revision, uint32_t sub,
+                                        uint32_t *i)
+{
+    const struct record *r = (struct record *)index_find(kv->index, key);
+
+    *i = r != NULL ? first_from(r, mod_revision, sub) : 0;
+    if (r == NULL || *i > record_n_older(r) ||
+        record_change(r, *i).mod_revision != mod_revision ||
+        record_change(r, *i).sub != sub) {
+        return NULL;
+    }
+    return r;
+}
+
 bool kv_find_put(const struct kv *kv, struct slice key, int64_t mod_revision,
                  uint32_t sub, Mvccpb__KeyValue *pair)
 {
-    const struct record *r = (struct record *)index_find(kv->index, key);
-    uint32_t i = r != NULL ? first_from(r, mod_revision, sub) : 0;
+    uint32_t i;
+    const struct record *r = find_change(kv, key, mod_revision, sub, &i);
 
     /* The change may have been compacted meanwhile. */
-    return r != NULL && i <= record_n_older(r) &&
-           record_change(r, i).mod_revision == mod_revision &&
-           record_change(r, i).sub == sub && record_find_put(kv, r, i, pair);
+    return r != NULL && record_find_put(kv, r, i, pair);
+}
+
+bool kv_has_change(const struct kv *kv, struct slice key, int64_t mod_revision,
+                   uint32_t sub)
+{
+    uint32_t i;
+
+    return find_change(kv, key, mod_revision, sub, &i) != NULL;
 }
 
 bool kv_find_previous(const struct kv *kv, struct slice key,

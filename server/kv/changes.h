@@ -50,6 +50,9 @@ bool changes_walk(struct changes *c, const struct kv *kv, size_t *work);
  */
 bool kv_find_put(const struct kv *kv, struct slice key, int64_t mod_revision,
                  uint32_t sub, Mvccpb__KeyValue *pair);
+/* Is the change at (mod_revision, sub) one of key? */
+bool kv_has_change(const struct kv *kv, struct slice key, int64_t mod_revision,
+                   uint32_t sub);
 /* The position of the last change of key before mod_revision. False if it was a
  * delete, or there is none. */
 bool kv_find_previous(const struct kv *kv, struct slice key,

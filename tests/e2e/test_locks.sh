@@ -82,6 +82,9 @@ for reader in ann bob; do
     check "$reader loses the broken lock" exits_with 8 wait "${pids[$reader]}"
     check "$reader is told why" grep -q 'broken by .*: the backup hangs' "$dir/$reader.err"
 done
+check "the history of a holder's key has the reason" \
+    grep -q 'deleted *broken by .*: the backup hangs' \
+    <(ctl history "$(awk '{print $2; exit}' "$dir/break.out")")
 check "the next waiter gets a broken lock" queue_is job "holds exclusive waits permits=2"
 written=$(ctl put a 3 -w json | jq .header.revision)
 post lease/revoke '{"ID": 7}' >/dev/null
