@@ -388,6 +388,7 @@ static enum statedb_status rewrite_statedb(struct datadir *d)
     }
     close_statedb(d);
     if (st != STATEDB_OK) {
+        replace_cancel(d->state_path);
         return st;
     }
     log_line(LOG_WARN, "state.db can be read but not written: its rows are "
@@ -806,6 +807,9 @@ static enum datadir_status replace_log(struct datadir *d,
     }
     store_close(store);
     free(path);
+    if (!ok) {
+        replace_cancel(d->raft_path);
+    }
     return ok && replace_commit(d->raft_path, d->error, sizeof(d->error))
                ? remove_note(d, DATADIR_REWRITE_LOG)
                : DATADIR_FAILED;

@@ -78,15 +78,21 @@ bool replace_recover(const char *path, char *error, size_t error_size)
     return ok;
 }
 
-char *replace_begin(const char *path)
+void replace_cancel(const char *path)
 {
     char *filling = mem_printf("%s.repairing", path);
     char *fresh = mem_printf("%s.repaired", path);
 
     drop_files(filling);
     drop_files(fresh);
+    free(filling);
     free(fresh);
-    return filling;
+}
+
+char *replace_begin(const char *path)
+{
+    replace_cancel(path);
+    return mem_printf("%s.repairing", path);
 }
 
 bool replace_commit(const char *path, char *error, size_t error_size)

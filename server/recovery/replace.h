@@ -18,6 +18,8 @@
 
 /* Remove leftovers; returns the path of the new file, from malloc. */
 char *replace_begin(const char *path);
+/* The new file cannot be completed: remove it. */
+void replace_cancel(const char *path);
 /* The new file is complete and synced, and needs no WAL. */
 bool replace_commit(const char *path, char *error, size_t error_size);
 /* Before path is opened: complete an interrupted replace_commit(), or remove
