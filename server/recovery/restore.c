@@ -109,6 +109,7 @@ static char *rewrite_sql(uint64_t cluster_id, uint64_t member_id,
         "UPDATE state SET compacted = revision;"
         "DELETE FROM leases;"
         "DELETE FROM lease_times;"
+        "DELETE FROM session_slots;"
         "DELETE FROM alarms;"
         "DELETE FROM members;"
         "DELETE FROM removed_members;"
@@ -270,6 +271,8 @@ void restore_backup(const struct options *o)
     note.revision =
         rewrite(draft, note.backup_id, o->member_id, o->revision_step);
     adopt(draft, o);
+    /* Else the first start would set it aside, and have no other copy. */
+    (void)check_as_state(draft, note.backup_id, o->member_id, 0);
     error = founding_begin(o->data_dir, note);
     if (error != NULL) {
         log_die("restore: %s", error);

@@ -132,7 +132,8 @@ member_restart "$dir" n1
 until_true pawlctl get start >>"$dir/start.log" 2>&1
 check "users survive a restart" prints "app root" changes /app/k .user
 check "times survive a restart" prints "$times" changes /app/k .time
-ctl snapshot save "$dir/backup" >>"$dir/start.log" 2>&1
+# The lock gives the backup a lease with an exactly-once write.
+ctl lock backup --ttl 1h -- pawlctl snapshot save "$dir/backup" >>"$dir/start.log" 2>&1
 ctl compaction "$last" --physical >/dev/null
 check "a compacted time names the oldest one" \
     fails_with "the oldest available time is ${times% *} (revision $last)" \
