@@ -58,6 +58,7 @@ static void respond(struct identify *s, struct rpc_call *c, const request *rq)
     rs.member = find_caller(s, rq);
     rs.removed = members_is_removed(applied_members(s), rq->member);
     rs.members = peers_list_members(s->peers, rpc_call_arena(c), &rs.n_members);
+    rs.applied_index = applier_index(node_applier(s->node));
     rs.founding = founding;
     rs.n_founding = founding_find(node_raft(s->node), founding);
     rpc_call_reply(c, &rs.base);

@@ -5,24 +5,32 @@
 
 #define PAUSE_MS 1000
 
+/* Only the newest list counts: a server that lags, or was removed, may have old
+ * addresses. */
 static void use_responses(struct introduction *i)
 {
+    const Pawl__Peer__V1__IdentifyResponse *newest = NULL;
+    struct members list = {0};
+
     for (size_t k = 0; k < i->round->n; k++) {
         const Pawl__Peer__V1__IdentifyResponse *rs =
             i->round->calls[k].response;
 
         if (rs != NULL && rs->has_data &&
-            rs->cluster == i->options->cluster_id) {
-            struct members list = {0};
-
-            members_put_all(&list, rs->members, rs->n_members);
-            peers_expect_members(i->peers, list.list, list.n);
-            if (!peers_has_list(i->peers)) {
-                peers_set_members(i->peers, list.list, list.n);
-            }
-            members_release(&list);
+            rs->cluster == i->options->cluster_id &&
+            (newest == NULL || rs->applied_index > newest->applied_index)) {
+            newest = rs;
         }
     }
+    if (newest == NULL) {
+        return;
+    }
+    members_put_all(&list, newest->members, newest->n_members);
+    peers_expect_members(i->peers, list.list, list.n);
+    if (!peers_has_list(i->peers)) {
+        peers_set_members(i->peers, list.list, list.n);
+    }
+    members_release(&list);
 }
 
 void introduction_tick(struct introduction *i)
