@@ -238,10 +238,18 @@ struct answer client_call(struct client *c, const char *path,
                           const ProtobufCMessage *request,
                           const ProtobufCMessageDescriptor *response)
 {
+    uint64_t deadline_ms = clock_ms() + c->timeout_ms;
     struct call call;
 
-    call_start(&call, c, path, request, response, NULL, 0);
-    return finish(&call);
+    for (;;) {
+        call_start(&call, c, path, request, response, NULL, 0);
+        if (finish(&call).code != GRPC_UNAVAILABLE ||
+            strstr(call.answer.text, "this member is starting") == NULL ||
+            clock_ms() >= deadline_ms) {
+            return call.answer;
+        }
+        client_turn(c, 10);
+    }
 }
 
 /* ---- keys ---------------------------------------------------------------- */

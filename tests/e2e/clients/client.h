@@ -77,6 +77,7 @@ void stream_send(struct call *call, const ProtobufCMessage *m);
 bool call_wait(struct call *call, uint64_t timeout_ms);
 void call_cancel(struct call *call);
 
+/* It is repeated while the member is starting, until the timeout. */
 struct answer client_call(struct client *c, const char *path,
                           const ProtobufCMessage *request,
                           const ProtobufCMessageDescriptor *response);

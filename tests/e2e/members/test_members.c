@@ -434,7 +434,11 @@ START_TEST(A16_learner_serves_serializable_reads_only)
     assert_refused(client_lease_grant(client, 0, 10), GRPC_FAILED_PRECONDITION,
                    "etcdserver: rpc not supported for learner");
     client_free(client);
-    a = try_promote(c, 0, id);
+    /* A learner publishes its key after it has caught up. */
+    while ((a = try_promote(c, 0, id)).code == GRPC_FAILED_PRECONDITION &&
+           clock_ms() < deadline_ms) {
+        short_pause();
+    }
     ck_assert_msg(a.code == GRPC_OK, "%s", a.text);
     answer_release(&a);
     put(c, 1, "k", "v");
