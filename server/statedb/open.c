@@ -268,6 +268,12 @@ static enum statedb_status check_ids(struct statedb *db, uint64_t cluster_id,
     if (o->cluster_id == cluster_id && o->member_id == member_id) {
         return STATEDB_OK;
     }
+    /* As a snapshot does, if the disk has lost the write of statedb_adopt(). */
+    if (o->cluster_id == cluster_id) {
+        return statedb_fail_with(
+            db, STATEDB_CORRUPT, "belongs to member %llx, not to member %llx",
+            (unsigned long long)o->member_id, (unsigned long long)member_id);
+    }
     return statedb_fail_with(
         db, STATEDB_MISMATCH,
         "belongs to member %llx of cluster %llx, not to member %llx of "

@@ -227,10 +227,9 @@ static void assert_refuses(struct cluster *c, const char *const *flags,
     assert_ends(c, flags, 1, text);
 }
 
-START_TEST(state_of_another_member_is_rejected)
+START_TEST(state_of_another_member_is_set_aside)
 {
     struct cluster *c = up(3, NULL);
-    const char *nothing[] = {NULL};
     char *copy = mem_printf("%s/state.db", cluster_data_dir(c, 0));
     char *original = mem_printf("%s/state.db", cluster_data_dir(c, 1));
     const char *mix_up[] = {"/bin/cp", original, copy, NULL};
@@ -241,7 +240,12 @@ START_TEST(state_of_another_member_is_rejected)
         cluster_stop(c, i);
     }
     ck_assert_int_eq(run_program(mix_up, START_MS, NULL, 0), 0);
-    assert_refuses(c, nothing, "wrong data directory?");
+    for (size_t i = 0; i < 3; i++) {
+        cluster_start(c, i);
+    }
+    cluster_settle(c);
+    ck_assert(cluster_log_has(c, 0, "belongs to member"));
+    ck_assert(cluster_log_has(c, 0, "state.db.damaged-1"));
     free(copy);
     free(original);
     cluster_free(c);
@@ -493,7 +497,7 @@ int main(void)
     tcase_add_test(tc, data_directory_is_private_to_its_owner);
     tcase_add_test(tc, data_directory_that_cannot_be_created_is_reported);
     tcase_add_test(tc, F6_copy_of_a_running_member_does_not_replace_it);
-    tcase_add_test(tc, state_of_another_member_is_rejected);
+    tcase_add_test(tc, state_of_another_member_is_set_aside);
     tcase_add_loop_test(tc, F2_damaged_log_is_rejected_and_not_truncated, 0, 2);
     tcase_add_test(tc, missing_log_with_a_state_is_rejected);
     tcase_add_test(tc, missing_state_is_rebuilt_from_the_log);

@@ -600,7 +600,7 @@ START_TEST(another_members_file_is_refused)
     statedb_close(db);
     ck_assert_int_eq(statedb_open(path, NULL, CLUSTER, MEMBER + 1, &db, error,
                                   sizeof(error)),
-                     STATEDB_MISMATCH);
+                     STATEDB_CORRUPT);
     ck_assert_ptr_null(db);
     ck_assert_ptr_nonnull(strstr(error, "member 3"));
     ck_assert_int_eq(
