@@ -139,6 +139,7 @@ static enum pawl_status read_page(struct pawl *p, struct pages *s)
     if (st != PAWL_OK) {
         return st;
     }
+    ASSERT(s->page != NULL);
     if (s->options.revision == 0) {
         s->options.revision = s->page->header.revision;
     }

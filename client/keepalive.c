@@ -170,7 +170,7 @@ static void explain_delete(struct pawl_keepalive *k, const struct pawl_kv *put,
     const char *reason = lock_break_reason(put);
     char text[PAWL_ERROR_BYTES];
 
-    if (reason[0] == '\0' || put->mod_revision != revision) {
+    if (put == NULL || reason[0] == '\0' || put->mod_revision != revision) {
         set_error(k, "its key was deleted");
         return;
     }

@@ -593,10 +593,10 @@ char *ctl_parse_flags(struct ctl_options *o, const size_t *list, bool is_global,
         if (got == ':') {
             return mem_printf("%s needs a value", argv[optind - 1]);
         }
-        while (options[i].val != got) {
+        while (i < n && options[i].val != got) {
             i++;
-            ASSERT(i < n);
         }
+        ASSERT(i < n);
         f = flags[i];
         if (!f->kind->parse(f->kind, optarg, (char *)o + f->offset)) {
             return mem_printf("--%s: '%s' is not %s", f->name, optarg,

@@ -190,6 +190,7 @@ static void print_locks(FILE *out, const struct ctl_answers *r)
         fputs("locks: unknown\n", out);
         return;
     }
+    ASSERT(r->list != NULL);
     for (size_t i = 0; i < r->n; i++) { /* each knows its own clients */
         const struct pawl_figures *f = r->list[i].figures;
 

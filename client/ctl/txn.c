@@ -216,25 +216,27 @@ static bool add_command(struct ctl *ctl, struct pawl_txn *t, char *text)
 {
     struct ctl line = {.out = ctl->out, .err = ctl->err, .verb = ctl_kv_verbs};
     char *words[WORDS_MAX + 1] = {NULL}, *at = text;
+    const char *verb;
     bool bad = false;
     int n = 0;
 
     while (n < WORDS_MAX && (words[n] = take_word(&at, &bad)) != NULL) {
         n++;
     }
+    verb = n > 0 ? words[0] : "";
     if (bad || n == WORDS_MAX) {
-        fprintf(ctl->err, "pawlctl: txn: %s: %s\n", words[0],
+        fprintf(ctl->err, "pawlctl: txn: %s: %s\n", verb,
                 bad ? "a quoted word does not end, or has a wrong escape"
                     : "too many words");
         return false;
     }
-    while (line.verb->name != NULL && strcmp(line.verb->name, words[0]) != 0) {
+    while (line.verb->name != NULL && strcmp(line.verb->name, verb) != 0) {
         line.verb++;
     }
     if (line.verb->name == NULL) {
         fprintf(ctl->err,
                 "pawlctl: txn: %s: expected get, put, del, or txn alone\n",
-                words[0]);
+                verb);
         return false;
     }
     ctl_options_init(&line.options);

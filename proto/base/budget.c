@@ -73,6 +73,7 @@ static void free_unused(struct budget *b)
         struct budget *parent = b->parent;
 
         if (b->name != NULL) {
+            ASSERT(parent != NULL);
             HASH_DEL(parent->parts, b->name);
             free(b->name);
         }

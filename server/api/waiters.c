@@ -365,12 +365,12 @@ static void release_applied(struct node_proposal *p, enum status st,
     if (holds && w->call != NULL) { /* it became the holder before */
         set_state(w, WAITING);
         check_again(w);
-    } else if (holds && w->created_key && !w->release.abandoned) {
-        leave(w); /* the client has disconnected meanwhile */
-    } else if (result == NULL && st == ST_TIMEOUT) {
-        /* The proposal was lost, or a snapshot was installed. Repeat it: a key
-         * without a waiter would become the holder. The removal is idempotent,
-         * because it has the key's token. */
+    } else if ((holds && w->created_key && !w->release.abandoned) ||
+               (result == NULL && st == ST_TIMEOUT)) {
+        /* The client has disconnected meanwhile; or the proposal was lost, or a
+         * snapshot was installed. Repeat it: a key without a waiter would
+         * become the holder. The removal is idempotent, because it has the
+         * key's token. */
         leave(w);
     } else {
         fail(w, result != NULL ? ST_LOCK_WAIT_TIMEOUT : st, NULL);

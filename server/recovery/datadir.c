@@ -93,9 +93,10 @@ char *datadir_check_unused(const char *path, const char *const *allowed)
     /* etcd's data directory, its parent, and its subdirectory "member". */
     static const char *const of_etcd[] = {"member", "*.etcd", "wal", NULL};
     static const char *const of_pawl[] = {
-        "raft.db*",  "state.db*", DATADIR_DRAFT "*", METADATA_FILE "*",
-        "peerkey*",  "addresses", "diverged*",       "forced*",
-        "rejected*", "snapshot",  "*.pawl",          NULL};
+        "raft.db*",          "state.db*", (DATADIR_DRAFT "*"),
+        (METADATA_FILE "*"), "peerkey*",  "addresses",
+        "diverged*",         "forced*",   "rejected*",
+        "snapshot",          "*.pawl",    NULL};
     char *name, *why = NULL;
     int error = files_find(path, of_etcd, allowed, &name);
 

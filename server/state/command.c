@@ -188,6 +188,7 @@ static enum status apply_guard(struct applier *a,
         out->guard_changed = st == ST_OK;
     }
     if (st == ST_GUARD_OVERLAP) {
+        ASSERT(old != NULL);
         out->text = describe_guard(st, old, arena);
     }
     if (out->guard_changed) {
