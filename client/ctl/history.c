@@ -127,7 +127,7 @@ static void describe_difference(struct ctl_printer *p, const void *result)
     const struct pawl_kv *one = before != NULL ? before : after;
     const struct pawl_kv *other = after != NULL ? after : before;
 
-    ASSERT(one != NULL);
+    ASSERT(one != NULL && other != NULL);
 
     const struct ctl_field fields[] = {
         {"prev_kv", NULL, CTL_RECORD(before, ctl_kv)},
@@ -159,11 +159,9 @@ static bool print_difference(void *context, const struct pawl_kv *before,
 
 static int prepare_diff(struct ctl *ctl)
 {
-    struct ctl_moment *moments[] = {&ctl->options.at, &ctl->options.to};
-
-    ASSERT(ctl->n <= 3);
     for (int i = 1; i < ctl->n; i++) {
-        if (!ctl_parse_moment(ctl->arguments[i], moments[i - 1])) {
+        if (!ctl_parse_moment(ctl->arguments[i],
+                              i == 1 ? &ctl->options.at : &ctl->options.to)) {
             return ctl_usage(ctl, ctl->verb, "'%s' is not " CTL_A_MOMENT,
                              ctl->arguments[i]);
         }

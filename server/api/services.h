@@ -25,15 +25,12 @@ void svc_txn(struct rpc_call *c, const void *m);
  * The services of the client port: NAME.c has a svc_NAME_serve(), which adds
  * its methods. A new service needs no other registration.
  */
-#define SERVICES(X)                                                            \
-    X(auth)                                                                    \
-    X(kv)                                                                      \
-    X(guard)                                                                   \
-    X(history)                                                                 \
-    X(lease)                                                                   \
-    X(cluster)                                                                 \
-    X(figures) X(maintenance) X(storage) X(lock) X(v3lock) X(election)         \
-        X(health) X(watch)
+/* clang-format off */
+#define SERVICES(X) \
+    X(auth) X(kv) X(guard) X(history) X(lease) \
+    X(cluster) X(figures) X(maintenance) X(storage) X(lock) \
+    X(v3lock) X(election) X(health) X(watch)
+/* clang-format on */
 #define SERVICES_DECLARE(name)                                                 \
     void svc_##name##_serve(struct service *s, struct rpc_server *server);
 SERVICES(SERVICES_DECLARE)

@@ -192,7 +192,9 @@ bool stamps_newest_is(const struct stamps *s, const struct stamp *stamp)
 
 void stamps_append(struct stamps *s, const struct stamp *stamp)
 {
-    ASSERT(stamp->revision > stamps_find(s, INT64_MAX).revision);
+    const struct stamp newest = stamps_find(s, INT64_MAX);
+
+    ASSERT(stamp->revision > newest.revision);
     ARRAY_PUSH(s->items, s->n_items, s->capacity,
                (struct item){
                    .revision = stamp->revision,
