@@ -184,9 +184,9 @@ put_fenced
 becomes pawl_fenced_writes_refused_total 'v == 1'
 becomes pawl_locks_waiting 'v == 0'
 becomes pawl_locks_oldest_wait_seconds 'v == 0'
-# Each of the three puts of pawlctl had a lease as its session.
-becomes etcd_debugging_lease_granted_total 'v == 4 + 3'
-becomes etcd_debugging_lease_revoked_total 'v == 3 + 3'
+# Each of the two puts of pawlctl had a lease as its session.
+becomes etcd_debugging_lease_granted_total 'v == 4 + 2'
+becomes etcd_debugging_lease_revoked_total 'v == 3 + 2'
 becomes etcd_debugging_server_lease_expired_total 'v == 1'
 
 becomes pawl_last_backup_timestamp_seconds 'v == 0'
