@@ -166,8 +166,8 @@ static void restart_log(struct raft *r)
                            keeps_tail);
 }
 
-/* The log restarts after the snapshot; the leader is told when that is stable.
- */
+/* The log restarts after the snapshot. The acknowledgement to the leader waits
+ * until that is stable. */
 static void restore_log(struct raft *r, const struct raft_snapshot *s)
 {
     restart_log(r);

@@ -387,7 +387,7 @@ static int prepare_break(struct ctl *ctl)
 {
     if (ctl->options.reason == NULL || ctl->options.reason[0] == '\0') {
         return ctl_usage(ctl, ctl->verb,
-                         "--reason is missing: the holder is told why");
+                         "--reason is missing: the holder receives it");
     }
     return parse_token(ctl);
 }
@@ -562,7 +562,7 @@ const struct ctl_verb ctl_lock_verbs[] = {
     {"lock-break", NULL, "NAME [TOKEN]", "take a lock from its holder",
      "Removes all present holders of the lock, or only the one with TOKEN. "
      "The\n"
-     "next waiter gets the lock at once. The old holder is told --reason, but\n"
+     "next waiter gets the lock at once. The old holder gets --reason, but\n"
      "may work on for a moment: only its token is refused at once. Its lease\n"
      "and the other keys of that lease stay.\n"
      "Exit code 3: the lock is not held, or not with TOKEN.\n",

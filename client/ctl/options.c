@@ -351,7 +351,7 @@ static const struct flag verb_flags[] = {
     {"delay", "TIME", &a_ttl, CTL_FLAG(delay_s),
      .help = "keep it taken for so long after a failure (none)"},
     {"reason", "TEXT", &a_text, CTL_FLAG(reason),
-     .help = "why the lock is broken; the holder is told"},
+     .help = "the reason for the break; the holder receives it"},
     {"quiet", NULL, &a_switch, CTL_FLAG(quiet),
      .help = "do not print who holds the lock", .letter = 'q'},
     {"listen", NULL, &a_switch, CTL_FLAG(listen),

@@ -80,7 +80,7 @@ check "a break with another token finds no holder" \
 ctl lock-break job --reason 'the backup hangs' >"$dir/break.out"
 for reader in ann bob; do
     check "$reader loses the broken lock" exits_with 8 wait "${pids[$reader]}"
-    check "$reader is told why" grep -q 'broken by .*: the backup hangs' "$dir/$reader.err"
+    check "$reader receives the reason" grep -q 'broken by .*: the backup hangs' "$dir/$reader.err"
 done
 check "the history of a holder's key has the reason" \
     grep -q 'deleted *broken by .*: the backup hangs' \

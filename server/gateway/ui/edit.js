@@ -83,7 +83,7 @@ function remove(pair) {
 function breakLock(name, {key, token}) {
   const reason = h('input', {required: true});
   ask(`Break ${name}?`, [
-    h('p', {}, `The holder with token ${token} loses it at once, and is told the reason. It may work on for a moment.`),
+    h('p', {}, `The holder with token ${token} loses it at once, and receives the reason. It may work on for a moment.`),
     h('label', {}, 'Reason', reason),
   ], 'Break', async () => {
     if (!(await call('pawl/lock/break', {key, token, reason: reason.value})).released) {

@@ -247,7 +247,7 @@ static void note_set_aside(struct process *p)
 {
     unsigned n = n_set_aside(p);
 
-    p->damaged.anew |= n > p->n_aside;
+    p->damaged.rebuilt |= n > p->n_aside;
     if (n != p->n_aside) {
         p->damaged.state = n < p->n_aside;
     }
@@ -275,7 +275,7 @@ static void check_state(struct process *p)
     struct oracle *o = &p->cluster->oracle;
     raft_index applied = applier_index(p->applier);
     raft_index first_prev = p->start->dir.log.first_prev_index;
-    bool is_damaged = p->damaged.state || p->damaged.anew ||
+    bool is_damaged = p->damaged.state || p->damaged.rebuilt ||
                       p->damaged.diverged || p->damaged.stateless;
 
     if (is_elsewhere(p, applied) && !is_damaged) {
@@ -304,7 +304,7 @@ static void check_state(struct process *p)
     if (is_elsewhere(p, applied)) {
         p->cluster->figures.states_anew++;
     }
-    p->damaged.anew = false;
+    p->damaged.rebuilt = false;
     p->damaged.stateless = applied < first_prev;
     p->cluster->figures.torn_installs += applied > p->durable.last;
     p->saved = applied;
@@ -334,7 +334,7 @@ static void check_damage(struct process *p)
 
     TRACE(c, "n%" PRIu64 " reports damage: %s", p->id, p->start->dir.error);
     c->figures.repairs++;
-    if (!p->damaged.log && !p->damaged.state && !p->damaged.anew &&
+    if (!p->damaged.log && !p->damaged.state && !p->damaged.rebuilt &&
         !p->damaged.diverged &&
         (p->durable.last > 1 || disk_errors(p->disk) == 0)) {
         oracle_fail(&c->oracle,

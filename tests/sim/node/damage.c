@@ -38,7 +38,7 @@ bool damage_is_unrepaired(const struct process *p)
     const struct damaged *w = &p->damaged;
 
     return w->log || w->begins_anew || boot_must_abstain(p) || w->stateless ||
-           w->diverged || ((w->state || w->anew) && needs_others(p));
+           w->diverged || ((w->state || w->rebuilt) && needs_others(p));
 }
 
 /* It votes, holds all that is committed, and nothing was done to it. */

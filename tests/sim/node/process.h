@@ -18,7 +18,7 @@ struct request;
 /* What was done to it (damage.h), and is not mended yet. */
 struct damaged {
     bool log, state;     /* files may be found damaged, */
-    bool anew;           /* its state was set aside and is built again */
+    bool rebuilt;        /* its state was set aside and is built again */
     bool metadata;       /* and this one */
     bool entry;          /* it is entries that rot: nothing else is done */
     bool begins_anew;    /* the log has lost its end: may be found so */
