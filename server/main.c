@@ -24,6 +24,7 @@
 #include "server/base/lockwait.h"
 #include "server/base/logger.h"
 #include "server/base/looptimer.h"
+#include "server/base/notifier.h"
 #include "server/base/quota.h"
 #include "server/base/ram.h"
 #include "server/connections.h"
@@ -40,6 +41,14 @@
 
 /* Added to --max-request-bytes, as in etcd. */
 #define REQUEST_OVERHEAD ((size_t)512 << 10)
+
+/*
+ * A start that has waited this long for other members is complete for the
+ * service manager. They may be started only afterwards, by a script that waits
+ * for `systemctl start`. Members that run respond sooner, so most errors of a
+ * join still make that command fail.
+ */
+#define READY_WHILE_WAITING_MS 3000
 
 /*
  * Exit statuses for problems that need the operator, so that scripts and units
@@ -67,6 +76,7 @@ struct pawld {
     struct audit *audit;     /* NULL: no --audit-log */
     struct event *hangup;    /* the same */
     struct addressfile *addresses;
+    struct notifier *notifier;          /* NULL: no service manager */
     struct tls *tls;                    /* of https:// URLs; or NULL */
     uint64_t expiry_warned_ms[2];       /* tlsoptions_warn() */
     struct connections_report reported; /* of client connections */
@@ -228,7 +238,7 @@ static void serve_ports(struct pawld *p, const struct rpc_limits *limits)
     gateway_serve(p->gateway, p->clients);
     p->metrics_gateway = gateway_new(&ports[1].gateway);
     gateway_serve(p->metrics_gateway, p->metrics);
-    p->waiting = waiting_new(p->base, ports, limits, p->ram_bytes);
+    p->waiting = waiting_new(p->base, ports, limits, p->ram_bytes, p->notifier);
 }
 
 static void listen_to_clients(struct pawld *p)
@@ -300,10 +310,15 @@ static void on_time(void *context)
 static enum start_status wait_for_members(struct pawld *p)
 {
     struct looptimer *timer = looptimer_new(p->base, on_time, NULL);
+    uint64_t since_ms = 0;
     enum start_status status;
 
     looptimer_repeat(timer, START_STEP_MS);
     while ((status = start_step(p->start)) == START_WAITING) {
+        since_ms = since_ms != 0 ? since_ms : clock_ms();
+        if (clock_ms() - since_ms >= READY_WHILE_WAITING_MS) {
+            notifier_set_ready(p->notifier);
+        }
         rpc_loop_flush(p->loop);
         event_base_loop(p->base, EVLOOP_ONCE);
     }
@@ -486,6 +501,32 @@ static void report_connections(struct pawld *p)
     }
 }
 
+/* Ready means that clients are accepted. A quorum is not needed: it may depend
+ * on members that are started after this one. */
+static void report_to_manager(struct pawld *p)
+{
+    struct node *node = p->daemon->node;
+    raft_id leader = raft_leader(node_raft(node));
+    const char *problem;
+
+    if (!p->holds_clients) {
+        notifier_set_ready(p->notifier);
+    }
+    if (!notifier_is_due(p->notifier)) {
+        return;
+    }
+    problem = quorum_problem(p->daemon->quorum);
+    if (problem != NULL) {
+        notifier_report(p->notifier, "%s", problem);
+    } else if (leader == p->options.member_id) {
+        notifier_report(p->notifier, "this member is the leader");
+    } else {
+        notifier_report(
+            p->notifier, "the leader is %s",
+            members_label(applier_member_set(node_applier(node)), leader).text);
+    }
+}
+
 static void on_tick(void *context)
 {
     struct pawld *p = context;
@@ -498,6 +539,7 @@ static void on_tick(void *context)
     }
     addressfile_update(p->addresses, p->daemon->statethread);
     report_connections(p);
+    report_to_manager(p);
     ram_warn_if_low(p->ram_bytes);
     tlsoptions_warn(p->tls, &p->expiry_warned_ms[0]);
     tlsoptions_warn(p->peertls.tls, &p->expiry_warned_ms[1]);
@@ -531,6 +573,7 @@ static void run(struct pawld *p)
 /* In this order: connections, the parts that they use, threads, files. */
 static void shut_down(struct pawld *p)
 {
+    notifier_free(p->notifier);
     lockwait_stop();
     rpc_server_free(p->clients);
     rpc_server_free(p->metrics);
@@ -686,6 +729,7 @@ int main(int argc, char **argv)
     configure_sqlite();
     p.base = new_event_base();
     p.loop = rpc_loop_new(p.base);
+    p.notifier = notifier_new();
     listen_to_members(&p);
     listen_to_clients(&p);
     start(&p);

@@ -38,6 +38,7 @@ struct waiting {
     struct rejections rejected;
     size_t n_drained;
     uint64_t ram_bytes;
+    struct notifier *notifier;
     uint64_t logged_ms;
     struct startup_text logged;
 };
@@ -121,6 +122,10 @@ static void on_tick(void *context)
     ram_warn_if_low(w->ram_bytes); /* state.db may be too large to load */
     if (clock_ms() - w->logged_ms >= LOG_MS) {
         log_progress(w);
+    }
+    /* Also without progress: a restart would only begin the same work again. */
+    if (notifier_is_due(w->notifier)) {
+        notifier_report(w->notifier, "%s", startup_text().text);
     }
 }
 
@@ -208,7 +213,8 @@ static void take_over(struct waiting *w, size_t i,
 
 struct waiting *waiting_new(struct event_base *main_base,
                             const struct waiting_port ports[WAITING_PORTS],
-                            const struct rpc_limits *limits, uint64_t ram_bytes)
+                            const struct rpc_limits *limits, uint64_t ram_bytes,
+                            struct notifier *notifier)
 {
     struct waiting *w = mem_alloc(1, sizeof(*w));
     struct rpc_limits own_limits = *limits;
@@ -222,6 +228,7 @@ struct waiting *waiting_new(struct event_base *main_base,
     w->loop = rpc_loop_new(w->base);
     w->memory.max = limits->memory->max;
     w->ram_bytes = ram_bytes;
+    w->notifier = notifier;
     own_limits.memory = &w->memory;
     for (size_t i = 0; i < WAITING_PORTS; i++) {
         take_over(w, i, &ports[i], &own_limits);

@@ -13,6 +13,7 @@
 #define PAWL_WAITING_H
 
 #include "proto/rpc/rpc.h"
+#include "server/base/notifier.h"
 #include "server/gateway/gateway.h"
 
 /* A server of the main loop that listens already, and how it is set up. */
@@ -28,12 +29,13 @@ struct waiting;
 /*
  * The servers stop accepting connections. Until waiting_free(), the main thread
  * must not use their TLS configuration. ports and limits are copied. ram_bytes:
- * for ram_warn_if_low().
+ * for ram_warn_if_low(). notifier is borrowed; until waiting_free(), only this
+ * thread reports to it.
  */
 struct waiting *waiting_new(struct event_base *main_base,
                             const struct waiting_port ports[WAITING_PORTS],
-                            const struct rpc_limits *limits,
-                            uint64_t ram_bytes);
+                            const struct rpc_limits *limits, uint64_t ram_bytes,
+                            struct notifier *notifier);
 
 /*
  * Close the connections, so that the clients connect again; the servers of the
