@@ -71,8 +71,9 @@ $(B)/%.o: %.c $(B)/flags | $(GEN_H)
 	@mkdir -p $(@D)
 	$(COMPILE)
 
-# ui.c includes the files of the page.
+# Files that are part of a program: proto/base/embed.h.
 $(B)/server/gateway/ui.o $(B)/lto/server/gateway/ui.o: $(wildcard server/gateway/ui/*)
+$(B)/client/ctl/completion.o: $(wildcard client/ctl/shells/*)
 
 # For pawld only: each test would need as long for its link.
 $(B)/lto/%.o: %.c $(B)/flags $(B)/lto/flags | $(GEN_H)

@@ -6,15 +6,17 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "client/ctl/completion.h"
 #include "client/ctl/connect.h"
 #include "client/ctl/verbs.h"
+#include "proto/base/base.h"
 
 static const struct ctl_verb *const tables[] = {
     ctl_kv_verbs,          ctl_txn_verbs,      ctl_watch_verbs,
     ctl_history_verbs,     ctl_export_verbs,   ctl_lock_verbs,
     ctl_guard_verbs,       ctl_lease_verbs,    ctl_member_verbs,
     ctl_maintenance_verbs, ctl_snapshot_verbs, ctl_top_verbs,
-    ctl_cert_verbs,        ctl_auth_verbs};
+    ctl_cert_verbs,        ctl_auth_verbs,     ctl_completion_verbs};
 
 #define N_TABLES (sizeof(tables) / sizeof(tables[0]))
 #define VERBS_MAX 128
@@ -172,6 +174,20 @@ static int help_verb(struct ctl *ctl, char **words)
     return CTL_OK;
 }
 
+static int complete(struct ctl *ctl, char **words)
+{
+    const struct ctl_verb *verbs[VERBS_MAX + 1] = {NULL};
+    size_t n = 0;
+
+    for (size_t i = 0; i < N_TABLES; i++) {
+        for (const struct ctl_verb *v = tables[i]; v->name != NULL; v++) {
+            ASSERT(n < VERBS_MAX);
+            verbs[n++] = v;
+        }
+    }
+    return ctl_complete(ctl->out, verbs, words);
+}
+
 /* argv[0] is the last word of the verb. */
 static int run_verb(struct ctl *ctl, const struct ctl_verb *v, int argc,
                     char **argv)
@@ -230,6 +246,9 @@ int ctl_main(struct ctl *ctl, int argc, char **argv)
     ctl_options_init(&ctl->options);
     if (argc == 2 && strcmp(argv[1], "--version") == 0) {
         return run_verb(ctl, ctl_find_verb("version", NULL), 1, argv);
+    }
+    if (argc >= 2 && strcmp(argv[1], "__complete") == 0) {
+        return complete(ctl, argv + 2);
     }
     if (ctl_parse(ctl, true, argc, argv) != CTL_OK) {
         return CTL_USAGE;

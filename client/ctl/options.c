@@ -131,7 +131,7 @@ struct kind {
     struct {
         const char *name;
         int value;
-    } words[7];
+    } words[CTL_VALUES_MAX + 1];
 };
 
 static bool parse_text(const struct kind *k, const char *text, void *field)
@@ -426,6 +426,22 @@ void ctl_flags_help(FILE *out, const size_t *list)
                  f->argument != NULL ? f->argument : "");
         fprintf(out, "  %-28s %s\n", left, f->help);
     }
+}
+
+bool ctl_flag_at(const size_t *list, size_t i, struct ctl_flag *out)
+{
+    const struct flag *flags[N_FLAGS], *f;
+
+    if (i >= select_flags(list, true, flags)) {
+        return false;
+    }
+    f = flags[i];
+    *out =
+        (struct ctl_flag){f->name, f->help, f->argument, .letter = f->letter};
+    for (size_t k = 0; k < CTL_VALUES_MAX; k++) {
+        out->values[k] = f->kind->words[k].name;
+    }
+    return true;
 }
 
 /* ---- the environment ----------------------------------------------------- */

@@ -101,6 +101,21 @@ char *ctl_parse_flags(struct ctl_options *o, const size_t *list, bool is_global,
 /* A line of help for each flag in a list. NULL: for those of all verbs. */
 void ctl_flags_help(FILE *out, const size_t *list);
 
+#define CTL_VALUES_MAX 6
+
+/* A flag as its user sees it. The texts are static. */
+struct ctl_flag {
+    const char *name, *help;
+    const char *argument; /* "FILE"; NULL for a switch */
+    char letter;          /* 0: none */
+    /* If the value is one of some words: these. Ends with NULL. */
+    const char *values[CTL_VALUES_MAX + 1];
+};
+
+/* Flag i among those of all verbs and those in a list, which may be NULL.
+ * False: there are no more. */
+bool ctl_flag_at(const size_t *list, size_t i, struct ctl_flag *out);
+
 /* The one of n words that is most similar to a mistyped word; NULL: none is. */
 const char *ctl_nearest(const char *word, const char *const *words, size_t n);
 

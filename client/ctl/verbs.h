@@ -20,5 +20,6 @@ extern const struct ctl_verb ctl_maintenance_verbs[];
 extern const struct ctl_verb ctl_top_verbs[];
 extern const struct ctl_verb ctl_cert_verbs[];
 extern const struct ctl_verb ctl_auth_verbs[];
+extern const struct ctl_verb ctl_completion_verbs[];
 
 #endif

@@ -10,18 +10,12 @@
 #include <string.h>
 #include <xxhash.h>
 
+#include "proto/base/embed.h"
 #include "proto/base/text.h"
 #include "proto/json/json.h"
 #include "server/state/members.h"
 
-/* The assembler includes the file, from the root of the sources. The symbols
- * are global, since link-time optimisation may put their users in other
- * objects. */
-#define EMBED(symbol, file)                                                    \
-    __asm__(".pushsection .rodata\n.globl " #symbol "_begin, " #symbol         \
-            "_end\n" #symbol "_begin: .incbin \"server/gateway/ui/" file       \
-            "\"\n" #symbol "_end: .popsection\n");                             \
-    extern const char symbol##_begin[], symbol##_end[]
+#define EMBED(symbol, file) EMBED_FILE(symbol, "server/gateway/ui/" file)
 
 EMBED(ui_index, "index.html");
 EMBED(ui_style, "style.css");

@@ -1,0 +1,22 @@
+/*
+ * completion.h - what a shell offers when Tab is pressed.
+ *
+ * The scripts in shells/ contain no verbs or flags. They run
+ * `pawlctl __complete WORD...`, which reads the tables of the program. So they
+ * need no change when a table changes.
+ */
+#ifndef PAWL_CTL_COMPLETION_H
+#define PAWL_CTL_COMPLETION_H
+
+#include "client/ctl/ctl.h"
+
+/*
+ * words: the command line without the program, up to the cursor. The last one
+ * is incomplete, and may be empty. verbs and words end with NULL.
+ *
+ * Prints a line for each candidate: the word, and maybe a tab and a
+ * description. Returns 0; or 1 if the shell should offer file names instead.
+ */
+int ctl_complete(FILE *out, const struct ctl_verb *const *verbs, char **words);
+
+#endif

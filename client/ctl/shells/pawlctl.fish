@@ -1,0 +1,9 @@
+# Completion of pawlctl in fish. To load it: pawlctl completion fish | source
+
+function __pawlctl_candidates
+    set -l current (commandline -ct)
+    pawlctl __complete (commandline -opc)[2..-1] "$current" 2>/dev/null
+end
+
+complete -c pawlctl -f -a '(__pawlctl_candidates)'
+complete -c pawlctl -F -n 'not __pawlctl_candidates >/dev/null'
