@@ -59,7 +59,7 @@ static char *read_file(const char *path)
         return NULL;
     }
     errno = 0;
-    (void)fread(text, 1, FILE_BYTES_MAX - 1, f); /* ferror() follows */
+    text[fread(text, 1, FILE_BYTES_MAX - 1, f)] = '\0';
     if (ferror(f)) {
         free(text);
         text = NULL;

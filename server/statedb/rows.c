@@ -41,7 +41,7 @@ const struct table statedb_tables[T_COUNT] = {
 static int64_t checksum(const char *table, const struct changeset_value *values,
                         size_t n)
 {
-    uint64_t numbers[CHANGESET_FIELDS_MAX];
+    uint64_t numbers[CHANGESET_FIELDS_MAX] = {0};
     uint64_t hash = XXH3_64bits(table, strlen(table));
 
     ASSERT(n <= ARRAY_LENGTH(numbers));

@@ -354,6 +354,25 @@ WRAP(ssize_t, read, int descriptor, void *to, size_t size)
     return n;
 }
 
+/* With _FORTIFY_SOURCE, the compiler turns some calls into these. */
+WRAP(int, __open_2, const char *path, int flags)
+{
+    return __wrap_open(path, flags);
+}
+
+WRAP(ssize_t, __read_chk, int descriptor, void *to, size_t size, size_t room)
+{
+    ASSERT(size <= room);
+    return __wrap_read(descriptor, to, size);
+}
+
+WRAP(ssize_t, __pread_chk, int descriptor, void *to, size_t size, off_t at,
+     size_t room)
+{
+    ASSERT(size <= room);
+    return __wrap_pread(descriptor, to, size, at);
+}
+
 WRAP(ssize_t, write, int descriptor, const void *data, size_t size)
 {
     struct open_file *f = file_of(descriptor);
