@@ -2,9 +2,9 @@
  * http1.c - HTTP/1.0 and 1.1 on a server's connection: requests become the
  * events of h2.h, and a stream's output becomes a response.
  *
- * http-parser parses the requests. It is paused at the end of each; what
- * follows is the next request (pipelining), and waits in h2's held until the
- * response was written.
+ * A library parses the requests (parser.h). It is paused at the end of each;
+ * what follows is the next request (pipelining), and waits in h2's held until
+ * the response was written.
  *
  * A response that is complete when it is first written has a Content-Length.
  * Otherwise it is sent in chunks, or to a client of HTTP/1.0 until the
@@ -12,7 +12,6 @@
  */
 #include <ctype.h>
 #include <event2/util.h>
-#include <http_parser.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -20,16 +19,19 @@
 #include "proto/base/bytes.h"
 #include "proto/base/text.h"
 #include "proto/h2/internal.h"
+#include "proto/h2/parser.h"
 
 #define FIELD_BYTES 32 /* counted for each header, as in HTTP/2 */
 /* Of Content-Length, or of a chunk, and Connection. */
 #define FRAMING_BYTES 96
 #define DATE_BYTES 32
+/* Headers that exceed their limit by so much are not read to their end. */
+#define HEADER_EXCESS_BYTES 8192
 /* The client has closed its side: end a request after so long. */
 #define HALF_CLOSE_MS 1000
 
 struct http1 {
-    http_parser parser;
+    parser_state parser;
     struct h2_stream *stream; /* of the request in progress; or NULL */
     struct buffer target;     /* the path, with its query */
     struct buffer name, value;
@@ -45,7 +47,7 @@ struct http1 {
     bool is_half_closed;
 };
 
-static struct h2 *connection_of(http_parser *parser)
+static struct h2 *connection_of(parser_state *parser)
 {
     return parser->data;
 }
@@ -60,7 +62,7 @@ static void set_timer(struct h2 *c, uint64_t ms)
 
 /* ---- requests ------------------------------------------------------------ */
 
-static int on_begin(http_parser *parser)
+static int on_begin(parser_state *parser)
 {
     struct h2 *c = connection_of(parser);
 
@@ -70,7 +72,7 @@ static int on_begin(http_parser *parser)
     return 0;
 }
 
-static int on_url(http_parser *parser, const char *data, size_t size)
+static int on_url(parser_state *parser, const char *data, size_t size)
 {
     struct h2 *c = connection_of(parser);
 
@@ -89,7 +91,7 @@ static void open_stream(struct h2 *c)
     h->stream = events->on_request(c);
     h2_add_stream(c, h->stream, 0);
     events->on_header(h->stream, slice_of_text(":method"),
-                      slice_of_text(http_method_str(h->parser.method)));
+                      slice_of_text(parser_method(&h->parser)));
     events->on_header(h->stream, slice_of_text(":path"),
                       slice_of_buffer(&h->target));
 }
@@ -114,7 +116,7 @@ static void pass_header(struct h2 *c)
     h->in_value = false;
 }
 
-static int on_field(http_parser *parser, const char *data, size_t size)
+static int on_field(parser_state *parser, const char *data, size_t size)
 {
     struct h2 *c = connection_of(parser);
     struct http1 *h = c->http1;
@@ -135,7 +137,7 @@ static int on_field(http_parser *parser, const char *data, size_t size)
     return 0;
 }
 
-static int on_value(http_parser *parser, const char *data, size_t size)
+static int on_value(parser_state *parser, const char *data, size_t size)
 {
     struct h2 *c = connection_of(parser);
 
@@ -150,14 +152,14 @@ static int on_value(http_parser *parser, const char *data, size_t size)
     return 0;
 }
 
-static int on_headers(http_parser *parser)
+static int on_headers(parser_state *parser)
 {
     struct h2 *c = connection_of(parser);
     struct http1 *h = c->http1;
 
     pass_header(c);
     h->has_headers = true;
-    h->last = h->last || http_should_keep_alive(parser) == 0;
+    h->last = h->last || !parser_keeps_alive(parser);
     parser->upgrade = 0; /* to another protocol: the offer is ignored */
     if (c->header_bytes > c->config.header_bytes_max) {
         h->stream->headers_too_large = c->header_bytes;
@@ -167,27 +169,29 @@ static int on_headers(http_parser *parser)
     return 0;
 }
 
-static int on_body(http_parser *parser, const char *data, size_t size)
+static int on_body(parser_state *parser, const char *data, size_t size)
 {
     struct h2 *c = connection_of(parser);
 
-    c->config.events->on_data(c->http1->stream, (const uint8_t *)data, size);
+    if (size > 0) {
+        c->config.events->on_data(c->http1->stream, (const uint8_t *)data,
+                                  size);
+    }
     return 0;
 }
 
-static int on_complete(http_parser *parser)
+static int on_complete(parser_state *parser)
 {
     struct h2 *c = connection_of(parser);
     struct h2_stream *s = c->http1->stream;
 
     set_timer(c, 0);
     s->remote_ended = true;
-    http_parser_pause(parser, 1);
     c->config.events->on_end(s);
-    return 0;
+    return parser_pause(parser);
 }
 
-static const http_parser_settings settings = {
+static const parser_settings settings = {
     .on_message_begin = on_begin,
     .on_url = on_url,
     .on_header_field = on_field,
@@ -221,17 +225,42 @@ static void refuse(struct h2 *c, const char *status)
     h2_mark_dirty(c);
 }
 
-/* digits: "404" */
+/* digits: "404". The phrase is only for people, and may be empty. */
+static const char *reason_phrase(struct slice digits)
+{
+    static const char *const lines[] = {
+        "200 OK",
+        "302 Found",
+        "304 Not Modified",
+        "400 Bad Request",
+        "401 Unauthorized",
+        "403 Forbidden",
+        "404 Not Found",
+        "405 Method Not Allowed",
+        "409 Conflict",
+        "421 Misdirected Request",
+        "429 Too Many Requests",
+        "431 Request Header Fields Too Large",
+        "500 Internal Server Error",
+        "501 Not Implemented",
+        "503 Service Unavailable",
+        "504 Gateway Timeout",
+    };
+
+    for (size_t i = 0; i < ARRAY_LENGTH(lines); i++) {
+        if (memcmp(lines[i], digits.data, 3) == 0) {
+            return lines[i] + 4;
+        }
+    }
+    return "";
+}
+
 static void append_status(struct buffer *head, struct slice digits)
 {
-    int status = 100 * (digits.data[0] - '0') + 10 * (digits.data[1] - '0') +
-                 digits.data[2] - '0';
-    const char *reason = http_status_str((enum http_status)status);
-
     text_add(head, "HTTP/1.1 ");
     buffer_append(head, digits.data, 3);
     text_add(head, " ");
-    text_add(head, reason[0] != '<' ? reason : ""); /* "<unknown>" */
+    text_add(head, reason_phrase(digits));
     text_add(head, "\r\n");
 }
 
@@ -276,7 +305,7 @@ static void finish_response(struct h2 *c)
         return;
     }
     set_timer(c, 0);
-    http_parser_pause(&h->parser, 0);
+    parser_resume(&h->parser);
     h2_resume_input(c);
 }
 
@@ -389,6 +418,7 @@ static size_t receive(struct h2 *c, const uint8_t *data, size_t size)
 {
     struct http1 *h = c->http1;
     size_t n;
+    int result;
 
     if (c->closing) {
         return size;
@@ -396,19 +426,17 @@ static size_t receive(struct h2 *c, const uint8_t *data, size_t size)
     if (h->stream != NULL && h->stream->remote_ended) {
         return 0; /* the next request waits */
     }
-    n = http_parser_execute(&h->parser, &settings, (const char *)data, size);
-    switch (HTTP_PARSER_ERRNO(&h->parser)) {
-    case HPE_OK:
-        return size;
-    case HPE_PAUSED:
+    result = parser_run(&h->parser, &settings, (const char *)data, size, &n);
+    if (result == HPE_PAUSED) {
         return n;
-    case HPE_HEADER_OVERFLOW:
-        refuse(c, "431 Request Header Fields Too Large");
-        return size;
-    default:
-        refuse(c, "400 Bad Request");
-        return size;
     }
+    if (!h->has_headers &&
+        c->header_bytes > c->config.header_bytes_max + HEADER_EXCESS_BYTES) {
+        refuse(c, "431 Request Header Fields Too Large");
+    } else if (result != HPE_OK) {
+        refuse(c, "400 Bad Request");
+    }
+    return size;
 }
 
 static void on_timer(struct h2 *c)
@@ -457,7 +485,7 @@ static void open_connection(struct h2 *c)
 {
     struct http1 *h = mem_alloc(1, sizeof(*h));
 
-    http_parser_init(&h->parser, HTTP_REQUEST);
+    parser_init(&h->parser, &settings);
     h->parser.data = c;
     c->http1 = h;
 }

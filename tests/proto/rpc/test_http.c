@@ -149,7 +149,7 @@ static const struct {
     {"POST / HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\nx\r\n",
      "HTTP/1.1 400 Bad Request\r\n"},
     {"FETCH / HTTP/1.1\r\n\r\n", "HTTP/1.1 400 Bad Request\r\n"},
-    {"PRI * HTTP/1.1\r\n\r\n", "HTTP/1.1 400 Bad Request\r\n"},
+    {"PRI * HTTP/1.1\r\n\r\nSM\r\n\r\n", "HTTP/1.1 400 Bad Request\r\n"},
 };
 
 /* Without "Date: ", which changes. */
@@ -287,6 +287,17 @@ START_TEST(headers_above_the_limit_get_431)
 }
 END_TEST
 
+START_TEST(headers_without_an_end_get_431)
+{
+    char *text = mem_printf("GET / HTTP/1.1\r\nX: %020000d", 0);
+
+    write_text(text);
+    raw_until(&raw, raw.eof);
+    ck_assert(received("HTTP/1.1 431 "));
+    free(text);
+}
+END_TEST
+
 static const char *const incomplete[] = {
     "GET / HT",
     "GET / HTTP/1.1\r\nX: y\r\n",
@@ -331,6 +342,7 @@ int main(void)
     tcase_add_test(
         tc, response_before_the_end_of_the_request_closes_the_connection);
     tcase_add_test(tc, headers_above_the_limit_get_431);
+    tcase_add_test(tc, headers_without_an_end_get_431);
     tcase_add_loop_test(tc, incomplete_request_times_out, 0,
                         (int)ARRAY_LENGTH(incomplete));
     tcase_add_test(tc, client_that_does_not_read_is_closed);
