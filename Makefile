@@ -1,5 +1,6 @@
 # pawl. A plain `make` works right after checkout; `./configure` is optional
-# and only writes config.mk. `make help` lists the targets.
+# and only writes config.mk. `make help` lists the targets, and docs/building.md
+# the variables.
 #
 # This file has the products and their installation. scripts/rules.mk says how
 # they are compiled, and tests/tests.mk has the tests and their targets.
@@ -23,13 +24,26 @@ CC ?= cc
 AR ?= ar
 OBJCOPY ?= objcopy
 INSTALL ?= install
-CFLAGS ?= -O2 -g
+PKG_CONFIG ?= pkg-config
 B ?= build/release
 SAN ?=
 WERROR ?=
+# `make check` and `make demo` install missing packages of Debian, unless this is "no".
+export INSTALL_PACKAGES ?= yes
+
+# Flags that are given replace these defaults, since distributions have their own
+# hardening. Sanitizers check more, and do not see into the functions of _FORTIFY_SOURCE.
+HARDENING_x86_64 := -fcf-protection
+HARDENING_aarch64 := -mbranch-protection=standard
+HARDENING = -U_FORTIFY_SOURCE -D_FORTIFY_SOURCE=2 -fstack-protector-strong \
+	-fstack-clash-protection -fPIE \
+	$(HARDENING_$(firstword $(subst -, ,$(shell $(CC) -dumpmachine 2>/dev/null))))
+CFLAGS ?= -O2 -g $(if $(SAN),,$(HARDENING))
+LDFLAGS ?= $(if $(SAN),,-pie -Wl,-z,relro,-z,now,-z,noexecstack)
+
 # Link-time optimisation of pawld, with gcc. `make LTO=` links it much faster.
 LTO_GCC := -flto=auto --param=max-inline-insns-auto=60
-LTO ?= $(if $(SAN),,$(if $(findstring Free Software,$(shell $(CC) --version)),$(LTO_GCC)))
+LTO ?= $(if $(SAN),,$(if $(findstring Free Software,$(shell $(CC) --version 2>/dev/null)),$(LTO_GCC)))
 LTO := $(LTO)
 
 VERSION := $(shell cat VERSION 2>/dev/null || echo 0.0.0)
@@ -37,10 +51,8 @@ COMMIT := $(shell git rev-parse --short HEAD 2>/dev/null || echo $(VERSION))
 SONAME := libpawl.so.$(firstword $(subst ., ,$(VERSION)))
 
 # ---- what it stands on ------------------------------------------------------
-# One line each: configure reads the first.
+# Modules of pkg-config; scripts/libraries.txt has their lowest versions.
 PKGS := libevent_core libevent_extra libnghttp2 libprotobuf-c sqlite3 libssl libcrypto libxxhash yaml-0.1 json-c
-# It has no file for pkg-config.
-HTTP_PARSER := -lhttp_parser
 LIBPAWL_PKGS := libevent_core libevent_extra libnghttp2 libprotobuf-c libssl libcrypto
 CTL_PKGS := smartcols
 
@@ -87,7 +99,7 @@ $(B)/libpawl.o: $(call objects,$(LIBPAWL_SRC)) $(GEN_C:.c=.o)
 	$(call say,LD)$(CC) -r -nostdlib -o $@ $^
 	@$(OBJCOPY) --localize-hidden $@
 $(PAWL_SO): $(B)/libpawl.o client/libpawl.map
-	$(call say,LD)$(CC) $(LDFLAGS_ALL) -shared -Wl,-soname,$(SONAME) \
+	$(call say,LD)$(CC) $(CFLAGS) $(LDFLAGS_SHARED) -Wl,-soname,$(SONAME) \
 		-Wl,--version-script=client/libpawl.map -o $@ $< $(LIBPAWL_LIBS)
 
 PAWLD_OBJ := $(patsubst %.c,$(B)/$(if $(LTO),lto/)%.o,\

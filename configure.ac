@@ -4,35 +4,27 @@ AC_PREREQ([2.71])
 AC_INIT([pawl], m4_normalize(m4_include([VERSION])))
 AC_CONFIG_SRCDIR([raft/raft.h])
 
+dnl Flags that were not given become comments in config.mk, so that the defaults of
+dnl the Makefile apply and not those of autoconf.
+AS_IF([test -z "${CFLAGS+set}"], [no_cflags='# '])
+AS_IF([test -z "${LDFLAGS+set}"], [no_ldflags='# '])
+AC_SUBST([no_cflags])
+AC_SUBST([no_ldflags])
+
 AC_PROG_CC
 AS_IF([test "$ac_cv_prog_cc_c11" = no], [AC_MSG_ERROR([pawl is written in C11])])
 AC_CHECK_TOOL([AR], [ar])
 AC_CHECK_TOOL([OBJCOPY], [objcopy])
-AC_CHECK_TOOL([PKG_CONFIG], [pkg-config])
-AC_CHECK_PROG([PROTOC_C], [protoc-c], [protoc-c])
-AS_IF([test -z "$PKG_CONFIG" || test -z "$PROTOC_C"],
-    [AC_MSG_ERROR([`"$srcdir/scripts/deps" --dry-run`])])
+AC_ARG_VAR([PKG_CONFIG], [the program pkg-config])
+AC_ARG_VAR([PKG_CONFIG_PATH], [more directories with files for pkg-config])
+AC_ARG_VAR([HTTP_PARSER], [llhttp (the default, if the system has it) or http-parser])
+AC_CHECK_TOOL([PKG_CONFIG], [pkg-config], [pkg-config])
 
-dnl PAWL_PKGS(VARIABLE, MODULES): VARIABLE_CFLAGS and VARIABLE_LIBS.
-AC_DEFUN([PAWL_PKGS], [
-    AC_MSG_CHECKING([for $2])
-    AS_IF([$PKG_CONFIG --exists $2],
-        [$1_CFLAGS=`$PKG_CONFIG --cflags $2`
-         $1_LIBS=`$PKG_CONFIG --libs $2`
-         AC_MSG_RESULT([yes])],
-        [AC_MSG_RESULT([no])
-         $3])
-    AC_SUBST([$1_CFLAGS])
-    AC_SUBST([$1_LIBS])
-])
-dnl What the Makefile's list says, which is the only one.
-pkgs=`sed -n 's/^PKGS := //p' "$srcdir/Makefile"`
-PAWL_PKGS([PKG], [$pkgs],
-    [AC_MSG_ERROR([`"$srcdir/scripts/deps" --dry-run`])])
-AC_CHECK_HEADER([http_parser.h], [],
-    [AC_MSG_ERROR([`"$srcdir/scripts/deps" --dry-run`])])
-PAWL_PKGS([CHECK], [check],
-    [AC_MSG_WARN([no check: `make check` will ask for it])])
+export CC CPPFLAGS PKG_CONFIG PKG_CONFIG_PATH HTTP_PARSER
+AS_IF(["$srcdir/scripts/check-libraries" --verbose >&AS_MESSAGE_FD], [],
+    [AC_MSG_ERROR([libraries are missing or too old; on Debian, run scripts/deps])])
+AS_IF(["$srcdir/scripts/check-libraries" --test >&AS_MESSAGE_FD], [],
+    [AC_MSG_WARN([only the tests need this])])
 
 AC_CONFIG_FILES([config.mk])
 AC_OUTPUT

@@ -1,43 +1,52 @@
 # How pawl is compiled; a part of the Makefile.
 
 # ---- libraries ---------------------------------------------------------------
-# What is missing: `make check` installs it, as `make demo` does; other targets say
-# so in one line, instead of a page of errors.
+# `make check` installs the missing ones, as `make demo` does. Other targets name
+# them, instead of a page of errors.
 GOALS := $(or $(MAKECMDGOALS),all)
-SELF_SUFFICIENT := bench clean coverage demo deps dist format hazards help lint
+SELF_SUFFICIENT := bench check-platforms clean coverage demo deps dist format hazards \
+	help lint
 ifneq ($(filter-out $(SELF_SUFFICIENT),$(GOALS)),)
 TESTS_WANTED := $(if $(filter check%,$(GOALS)),--test)
-missing = $(if $(shell pkg-config --exists $(PKGS) $(CTL_PKGS) \
-	$(if $(TESTS_WANTED),check) && \
-	$(CC) -E -include http_parser.h -xc /dev/null 2>&1 >/dev/null && \
-	command -v protoc-c),,yes)
-ifneq ($(and $(TESTS_WANTED),$(missing)),)
-INSTALLED := $(shell scripts/deps --test >&2)
+CHECK_LIBRARIES := CC='$(CC)' CPPFLAGS='$(CPPFLAGS)' PKG_CONFIG='$(PKG_CONFIG)' \
+	HTTP_PARSER='$(HTTP_PARSER)' scripts/check-libraries $(TESTS_WANTED)
+are_missing = $(shell $(CHECK_LIBRARIES) $(1) || echo yes)
+# This runs while the Makefile is read, so -n, -q and -t would not prevent it.
+DRY_RUN := $(strip $(foreach f,n q t,$(findstring $(f),$(firstword -$(MAKEFLAGS)))))
+ifeq ($(TESTS_WANTED) $(INSTALL_PACKAGES)$(DRY_RUN),--test yes)
+ifneq ($(call are_missing),)
+$(shell ! command -v apt-get >/dev/null || scripts/deps --test >&2)
 endif
-ifneq ($(missing),)
-$(error $(shell scripts/deps --dry-run $(TESTS_WANTED)))
+endif
+ifneq ($(call are_missing,>&2),)
+$(error libraries are missing or too old; on Debian, run scripts/deps $(TESTS_WANTED))
 endif
 endif
 
-ifndef PKG_LIBS
-PKG_CFLAGS := $(shell pkg-config --cflags $(PKGS) 2>/dev/null)
-PKG_LIBS := $(shell pkg-config --libs $(PKGS) 2>/dev/null) -lpthread
+pkg_config = $(shell $(PKG_CONFIG) $(1) 2>/dev/null)
+PKG_CFLAGS := $(call pkg_config,--cflags $(PKGS))
+PKG_LIBS := $(call pkg_config,--libs $(PKGS) libxcrypt) -lpthread -lresolv
+# llhttp if the system has it, unless HTTP_PARSER is given.
+ifeq ($(or $(HTTP_PARSER),$(if $(call pkg_config,--modversion libllhttp),llhttp)),llhttp)
+PKG_CFLAGS += -DPAWL_LLHTTP $(call pkg_config,--cflags libllhttp)
+PKG_LIBS += $(call pkg_config,--libs libllhttp)
+else
+PKG_LIBS += -lhttp_parser
 endif
-ifndef CHECK_LIBS
-CHECK_CFLAGS := $(shell pkg-config --cflags check 2>/dev/null)
-CHECK_LIBS := $(shell pkg-config --libs check 2>/dev/null)
-endif
-PKG_LIBS += $(HTTP_PARSER) -lcrypt -lresolv
-LIBPAWL_LIBS := $(shell pkg-config --libs $(LIBPAWL_PKGS) 2>/dev/null) -lresolv
-CTL_LIBS := $(shell pkg-config --libs $(CTL_PKGS) 2>/dev/null)
+CHECK_CFLAGS := $(call pkg_config,--cflags check)
+CHECK_LIBS := $(call pkg_config,--libs check)
+LIBPAWL_LIBS := $(call pkg_config,--libs $(LIBPAWL_PKGS)) -lresolv
+CTL_LIBS := $(call pkg_config,--libs $(CTL_PKGS))
 
 # ---- flags ------------------------------------------------------------------
+CFLAGS := $(CFLAGS)# asks the compiler once, and only after it was installed
 WARN := -Wall -Wextra -Wconversion -Wshadow -Wstrict-prototypes \
 	-Wmissing-prototypes -Wvla
 CPPFLAGS_ALL := -D_GNU_SOURCE -DPAWL_VERSION=\"$(VERSION)\" \
 	-I. -isystem $(B)/gen $(PKG_CFLAGS) $(CPPFLAGS)
 CFLAGS_ALL := -std=c11 -fno-plt $(WARN) $(CFLAGS) $(SAN)
 LDFLAGS_ALL := -Wl,--as-needed $(LDFLAGS) $(SAN)
+LDFLAGS_SHARED := -shared $(filter-out -pie,$(LDFLAGS_ALL))
 # For what libpawl.so takes in; PAWL_API in pawl.h says what it shows.
 PIC := -fPIC -fvisibility=hidden
 
@@ -56,9 +65,11 @@ $(B)/flags $(B)/lto/flags $(B)/commit: FORCE
 	@mkdir -p $(@D)
 	@printf '%s\n' '$(HELD)' | cmp -s - $@ || printf '%s\n' '$(HELD)' >$@
 
+# protoc-c does the same as protoc, but is deprecated since protobuf-c 1.5.1.
+PROTOC ?= $(if $(shell command -v protoc),protoc,protoc-c)
 $(B)/gen/%.pb-c.c $(B)/gen/%.pb-c.h: proto/%.proto
 	@mkdir -p $(B)/gen
-	$(call say,PROTOC)protoc-c -Iproto --c_out=$(B)/gen $<
+	$(call say,PROTOC)$(PROTOC) -Iproto --c_out=$(B)/gen $<
 
 $(B)/gen/%.o: $(B)/gen/%.c $(B)/flags | $(GEN_H)
 	$(call say,CC)$(CC) -std=c11 -w $(CPPFLAGS_ALL) $(CFLAGS) $(SAN) $(PIC) -MD -MP \
@@ -88,6 +99,6 @@ $(B)/proto/%.o $(B)/client/%.o: EXTRA_CFLAGS = $(PIC)
 	@rm -f $@
 	$(call say,AR)$(AR) qcs $@ $^
 
-LINK = $(call say,LD)$(CC) $(LDFLAGS_ALL) -o $@ $^ $(PKG_LIBS)
+LINK = $(call say,LD)$(CC) $(CFLAGS) $(LDFLAGS_ALL) -o $@ $^ $(PKG_LIBS)
 
 -include $(shell find $(B) -name '*.d' 2>/dev/null)

@@ -56,7 +56,8 @@ $(B)/bench_%: $(B)/tests/bench/micro/bench_%.o $(SERVER_A) $(RAFT_A) $(PROTO_A)
 COMMA := ,
 SIM_WRAP := $(patsubst %,-Wl$(COMMA)--wrap=%,open close read write pread pwrite \
 	fsync fdatasync ftruncate fstat stat sync_file_range access rename unlink \
-	mkdir statvfs flock clock_gettime getrandom pthread_cond_timedwait)
+	mkdir statvfs flock clock_gettime getrandom pthread_cond_timedwait \
+	__open_2 __read_chk __pread_chk)
 SIM_OWN := server/base/worker.c server/base/looptimer.c \
 	$(wildcard proto/rpc/*.c proto/h2/*.c)
 SIM_A := $(B)/libsim.a
@@ -173,6 +174,7 @@ TEST_TMPDIR = $(shell findmnt -bno AVAIL,OPTIONS /dev/shm 2>/dev/null | \
 check-crowd check-differential check-e2e check-large check-mutants: export TMPDIR ?= $(TEST_TMPDIR)
 
 check-e2e: $(PROGRAMS) $(PAWL_SO) $(E2E_PROGRAMS) $(E2E_PRELOADS) ## real servers, real sockets, kill -9: minutes
+	@scripts/deps --e2e
 	@run() { printf '%s\n' "$$@" | B=$(B) xargs -P "$$jobs" -I{} sh -c \
 		't={}; exec scripts/run-test $(B)/$${t#$(B)/}.log $$t'; }; \
 	jobs=1; run $(E2E_ALONE); \
@@ -207,6 +209,9 @@ check-clients: $(PROGRAMS) ## etcd's clients in several languages, and Kubernete
 
 check-ui: $(PROGRAMS) ## the page for operators in a browser (needs chromium and npm): a minute
 	@B=$(B) tests/ui/run
+
+check-platforms: ## `make check` in a bare Debian 12 and 13, with gcc and clang, and on arm64 (needs root); PLATFORMS=arm64: some
+	@tests/platforms/run $(PLATFORMS)
 
 check-fuzz: ## replay the kept inputs of every fuzz target, in the build of check-asan
 	+@$(MAKE) --no-print-directory replay-fuzz $(ASAN)
@@ -249,5 +254,5 @@ bench: ## pawl and etcd side by side; QUICK=1: three minutes; DATA=2G: also much
 
 .PHONY: bench bench-programs check check-asan check-clients check-crowd \
 	check-differential check-e2e check-fuzz check-headers check-large check-layers check-mutants \
-	check-rules check-sim check-tsan check-ui check-units coverage fuzz fuzz-hostile \
+	check-platforms check-rules check-sim check-tsan check-ui check-units coverage fuzz fuzz-hostile \
 	fuzz-parsers hazards replay-fuzz

@@ -11,7 +11,7 @@ need() {
     local command=$1
     shift
     is_there "$command" && return
-    { apt-get update -q && apt-get install -y --no-install-recommends "$@"; } >&2
+    "$(dirname "$PAWL_CLUSTER")/../../scripts/deps" "$@" >&2
     is_there "$command" || lacks "$command (Debian: $*)"
 }
 
