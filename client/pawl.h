@@ -1235,7 +1235,7 @@ struct pawl_snapshot_result {
  *
  * The server copies its state first. call_timeout_ms does not apply to this
  * call: it fails if the connection is lost. PAWL_LIMIT: the file cannot be
- * written.
+ * written, or would leave less than 64 MiB free on its disk.
  */
 PAWL_API enum pawl_status
 pawl_snapshot_save(struct pawl *p, const char *path,

@@ -6,7 +6,9 @@
 #include "client/internal.h"
 
 #include <errno.h>
+#include <inttypes.h>
 #include <string.h>
+#include <sys/statvfs.h>
 #include <unistd.h>
 
 #include <openssl/evp.h>
@@ -16,6 +18,10 @@
 #include "proto/base/outfile.h"
 
 #define SHA256_BYTES 32
+#define MIB ((uint64_t)1 << 20)
+/* Stays free, since a member may use the same disk. On a small file system it
+ * is an eighth of its size. */
+#define SPARE_BYTES (64 * MIB)
 
 struct save {
     struct pawl *p;
@@ -35,6 +41,32 @@ static bool fail(struct save *s, enum pawl_status status, const char *what,
     (void)snprintf(s->error, sizeof(s->error), "%s%s%s", what,
                    error != 0 ? ": " : "", error != 0 ? strerror(error) : "");
     return false;
+}
+
+/* Is there space for so many more bytes? True if that is not known. */
+static bool check_space(struct save *s, uint64_t bytes)
+{
+    struct statvfs fs;
+    uint64_t free_bytes, spare_bytes;
+    char text[PAWL_ERROR_BYTES];
+
+    if (s->file.path == NULL || fstatvfs(s->file.fd, &fs) != 0 ||
+        fs.f_blocks == 0) {
+        return true;
+    }
+    free_bytes = (uint64_t)fs.f_bavail * fs.f_frsize;
+    spare_bytes = (uint64_t)fs.f_blocks * fs.f_frsize / 8;
+    spare_bytes = spare_bytes < SPARE_BYTES ? spare_bytes : SPARE_BYTES;
+    if (free_bytes >= spare_bytes && free_bytes - spare_bytes >= bytes) {
+        return true;
+    }
+    (void)snprintf(text, sizeof(text),
+                   "no space for the backup: %" PRIu64 " MiB are free, and it "
+                   "needs at least %" PRIu64 " MiB, to leave %" PRIu64
+                   " MiB for other programs",
+                   free_bytes / MIB, bytes / MIB + spare_bytes / MIB + 1,
+                   spare_bytes / MIB);
+    return fail(s, PAWL_LIMIT, text, 0);
 }
 
 /* ---- the stream ---------------------------------------------------------- */
@@ -64,6 +96,9 @@ static bool take(void *context, const ProtobufCMessage *message)
     if (s->is_complete) {
         return fail(s, PAWL_INTERNAL,
                     "the server sent data after the end of the snapshot", 0);
+    }
+    if (s->bytes == 0 && !check_space(s, m->blob.len + m->remaining_bytes)) {
+        return false;
     }
     /* A wrong hash too: without it, a damaged stream could be restored. */
     if (!outfile_write(&s->file, m->blob.data, m->blob.len)) {
@@ -169,7 +204,8 @@ enum pawl_status pawl_snapshot_save(struct pawl *p, const char *path,
     }
     s.hash = EVP_MD_CTX_new();
     ASSERT(s.hash != NULL);
-    status = receive_from_any(&s);
+    /* Also before the request: a member counts a backup that it has sent. */
+    status = check_space(&s, 0) ? receive_from_any(&s) : s.failed;
     if (status == PAWL_OK && !outfile_commit(&s.file)) {
         (void)fail(&s, PAWL_LIMIT, "cannot put the snapshot in its place",
                    errno);

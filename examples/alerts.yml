@@ -74,6 +74,15 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} can open few more connections"
           description: "Find clients that do not close their connections, or raise the limit of open files."
+      # The metric is 0 after a restart, so this looks at all values of a day.
+      - alert: PawlBackupIsOld
+        expr: time() - max by (job) (max_over_time(pawl_last_backup_timestamp_seconds{job="pawl"}[1d])) > 24 * 3600
+        for: 2h
+        labels:
+          severity: warning
+        annotations:
+          summary: "No member has sent a backup for more than a day"
+          description: "Check the timer that runs `pawlctl snapshot save`, and its last error."
       - alert: PawlFencedWrites
         expr: increase(pawl_fenced_writes_refused_total{job="pawl"}[5m]) > 0
         labels:

@@ -365,6 +365,8 @@ static const struct flag verb_flags[] = {
      .help = "all members of the cluster, not only --endpoints"},
     {"stale", NULL, &a_switch, CTL_FLAG(stale),
      .help = "needs no quorum; the backup may lack acknowledged writes"},
+    {"keep", "N", &a_count, CTL_FLAG(keep),
+     .help = "save into DIR, and keep the newest N backups there"},
     {"physical", NULL, &a_switch, CTL_FLAG(physical),
      .help = "wait until the revisions are removed from disk"},
     {"peer-urls", "URLS", &a_text, CTL_FLAG(peer_urls),

@@ -71,6 +71,7 @@ struct ctl_options {
     const char *new_password; /* NULL: not given */
     /* snapshot save */
     bool stale;
+    int64_t keep; /* 0: not given */
     /* compaction */
     bool physical;
     /* cert */

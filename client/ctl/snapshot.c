@@ -4,11 +4,13 @@
 #include <fcntl.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include <openssl/evp.h>
 #include <sqlite3.h>
 
+#include "client/ctl/backups.h"
 #include "client/ctl/child.h"
 #include "client/ctl/connect.h"
 #include "client/ctl/verbs.h"
@@ -139,20 +141,6 @@ static void print_progress(void *context, uint64_t received, uint64_t remaining)
     }
 }
 
-/* A signal ends pawlctl only after the temporary file is removed. */
-static enum pawl_status save_file(struct ctl *ctl, const char *path,
-                                  struct pawl_snapshot_options o)
-{
-    enum pawl_status st;
-
-    ctl_child_block();
-    o.cancel_fd = ctl_child_ends();
-    st = pawl_snapshot_save(ctl->pawl, path, &o, NULL);
-    close(o.cancel_fd);
-    ctl_child_unblock();
-    return st;
-}
-
 static int fail_to_save(struct ctl *ctl, enum pawl_status st)
 {
     int code = ctl_fail(ctl, st);
@@ -172,33 +160,108 @@ static int fail_to_save(struct ctl *ctl, enum pawl_status st)
     return code;
 }
 
-static int run_save(struct ctl *ctl)
+/* A signal ends pawlctl only after the temporary file is removed. */
+static enum pawl_status save_file(struct ctl *ctl, const char *path,
+                                  struct pawl_snapshot_options o)
 {
-    const char *path = ctl->arguments[0];
+    enum pawl_status st;
+
+    ctl_child_block();
+    o.cancel_fd = ctl_child_ends();
+    st = pawl_snapshot_save(ctl->pawl, path, &o, NULL);
+    close(o.cancel_fd);
+    ctl_child_unblock();
+    return st;
+}
+
+static int save(struct ctl *ctl, const char *path)
+{
     struct progress progress = {.terminal = ctl->err, .percent = -1};
     struct pawl_snapshot_options o = {.context = &progress,
                                       .stale = ctl->options.stale};
-    struct ctl_backup c;
     enum pawl_status st;
 
     if (isatty(fileno(ctl->err))) {
         o.progress = print_progress;
     }
-    if (outfile_is_stream(path)) { /* a summary would mix with it */
-        st = pawl_snapshot_save(ctl->pawl, path, &o, NULL);
-        return st == PAWL_OK ? CTL_OK : fail_to_save(ctl, st);
-    }
-    st = save_file(ctl, path, o);
-    if (st != PAWL_OK) {
-        return fail_to_save(ctl, st);
-    }
+    st = outfile_is_stream(path) ? pawl_snapshot_save(ctl->pawl, path, &o, NULL)
+                                 : save_file(ctl, path, o);
+    return st == PAWL_OK ? CTL_OK : fail_to_save(ctl, st);
+}
+
+/* Reads the file again, and prints a summary. NULL, or what is wrong. */
+static const char *report_saved(struct ctl *ctl, const char *path)
+{
+    struct ctl_backup c;
+    const char *wrong;
+
     if (ctl_is_for_people(&ctl->options)) {
         fprintf(ctl->out, "Snapshot saved at %s\n", path);
     }
-    if (look_into(path, &c) == NULL) { /* else it is one of etcd */
+    wrong = look_into(path, &c);
+    if (wrong == NULL) {
         ctl_print(ctl->out, &ctl->options, ctl_backup_result, &c);
     }
+    return wrong;
+}
+
+static int save_to_directory(struct ctl *ctl, const char *directory)
+{
+    char name[CTL_BACKUP_NAME_BYTES], *path;
+    const char *wrong;
+    int code;
+
+    ctl_backups_new_name(name);
+    path = mem_printf("%s/%s", directory, name);
+    code = save(ctl, path);
+    wrong = code == CTL_OK ? report_saved(ctl, path) : NULL;
+    if (wrong != NULL) {
+        fprintf(ctl->err, "Error: %s: %s; it is removed, older backups stay\n",
+                path, wrong);
+        (void)unlink(path); /* the next run would count it as a backup */
+        code = CTL_FAILED;
+    } else if (code == CTL_OK) {
+        code = ctl_backups_remove_old(ctl, directory, name, ctl->options.keep);
+    }
+    free(path);
+    return code;
+}
+
+static int prepare_save(struct ctl *ctl)
+{
+    const char *path = ctl->arguments[0];
+    struct stat st;
+    bool is_directory = stat(path, &st) == 0 && S_ISDIR(st.st_mode);
+
+    if (is_directory && ctl->options.keep == 0) {
+        return ctl_usage(ctl, ctl->verb,
+                         "'%s' is a directory: that needs --keep", path);
+    }
+    if (!is_directory && ctl->options.keep > 0) {
+        return ctl_usage(ctl, ctl->verb,
+                         "--keep needs a directory, and '%s' is none", path);
+    }
+    if (is_directory && ctl->options.stale) {
+        return ctl_usage(ctl, ctl->verb,
+                         "--stale needs a FILE: such a backup must not take "
+                         "the place of a complete one");
+    }
     return CTL_OK;
+}
+
+static int run_save(struct ctl *ctl)
+{
+    const char *path = ctl->arguments[0];
+    int code;
+
+    if (ctl->options.keep > 0) {
+        return save_to_directory(ctl, path);
+    }
+    code = save(ctl, path);
+    if (code == CTL_OK && !outfile_is_stream(path)) { /* else they would mix */
+        (void)report_saved(ctl, path); /* it may be one of etcd */
+    }
+    return code;
 }
 
 static int run_status(struct ctl *ctl)
@@ -216,14 +279,17 @@ static int run_status(struct ctl *ctl)
 }
 
 const struct ctl_verb ctl_snapshot_verbs[] = {
-    {"snapshot", "save", "FILE", "save a backup of the cluster to a file",
+    {"snapshot", "save", "FILE|DIR", "save a backup of the cluster to a file",
      "The file contains every write that was acknowledged before the command\n"
      "began, with all history. 'pawld --restore-from FILE' creates a new\n"
      "cluster from it. FILE is created, or replaced, when the backup is\n"
      "complete, checked and synced. Any member can send it. --command-timeout\n"
      "does not apply. If FILE is -, the backup goes to standard output; it is\n"
-     "complete only if the exit code is 0.\n",
-     .min = 1, .max = 1, .expected = "one FILE", .flags = {CTL_FLAG(stale)},
+     "complete only if the exit code is 0.\n\n"
+     "With --keep N the file is DIR/pawl-TIME.db. When it is verified, older\n"
+     "files with such names are removed, so that N stay.\n",
+     .min = 1, .max = 1, .expected = "one FILE or DIR",
+     .flags = {CTL_FLAG(keep), CTL_FLAG(stale)}, .prepare = prepare_save,
      .run = run_save},
     {"snapshot", "status", "FILE", "verify a backup and print its revision",
      "Prints its revision, its number of keys and its size. Needs no server.\n",

@@ -479,7 +479,7 @@ static void on_snapshot(struct rpc_call *c, const ProtobufCMessage *m)
 
     (void)m;
     if (begin(c, FAKE_SNAPSHOT)) {
-        send_piece(c, data, first, size - first);
+        send_piece(c, data, first, size - first + f->snapshot_surplus);
         send_piece(c, data + first, size - first, 0);
         if (!f->without_hash) {
             send_piece(c, f->snapshot_hash, sizeof(f->snapshot_hash), 0);

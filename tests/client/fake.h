@@ -98,6 +98,7 @@ struct fake {
     uint8_t snapshot_hash[32];   /* that ends the stream */
     _Atomic uint64_t cluster_id; /* in the response to AuthStatus */
     bool without_hash;           /* it ends early */
+    uint64_t snapshot_surplus;   /* bytes that it announces but lacks */
 };
 
 /* What a snapshot holds. */

@@ -90,6 +90,16 @@ START_TEST(incomplete_stream_keeps_the_old_file)
 }
 END_TEST
 
+START_TEST(backup_larger_than_the_free_space_is_refused)
+{
+    set_hash(&one);
+    one.snapshot_surplus = UINT64_C(1) << 60;
+    ck_assert_int_eq(pawl_snapshot_save(p, path, NULL, NULL), PAWL_LIMIT);
+    ck_assert_ptr_nonnull(strstr(pawl_error(p), "no space"));
+    ck_assert_int_ne(access(path, F_OK), 0);
+}
+END_TEST
+
 START_TEST(next_endpoint_is_used_after_a_failure)
 {
     set_hash(&two);
@@ -156,6 +166,7 @@ int main(void)
     tcase_add_checked_fixture(tc, setup, teardown);
     tcase_add_test(tc, complete_stream_is_saved);
     tcase_add_loop_test(tc, incomplete_stream_keeps_the_old_file, 0, 2);
+    tcase_add_test(tc, backup_larger_than_the_free_space_is_refused);
     tcase_add_test(tc, next_endpoint_is_used_after_a_failure);
     tcase_add_test(tc, no_file_is_created_if_all_endpoints_fail);
     tcase_add_test(tc, file_that_cannot_be_created_is_reported);

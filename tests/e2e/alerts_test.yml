@@ -37,3 +37,18 @@ tests:
             exp_annotations:
               summary: "The disk of a is slow"
               description: "One write in a hundred takes 1.019s. Each write of a client waits for it."
+  # A backup after one hour, then a restart.
+  - interval: 5m
+    input_series:
+      - series: 'pawl_last_backup_timestamp_seconds{job="pawl", instance="a"}'
+        values: '0x11 3600x3 0x320'
+    alert_rule_test:
+      - eval_time: 26h30m
+        alertname: PawlBackupIsOld
+      - eval_time: 27h30m
+        alertname: PawlBackupIsOld
+        exp_alerts:
+          - exp_labels: {job: pawl, severity: warning}
+            exp_annotations:
+              summary: "No member has sent a backup for more than a day"
+              description: "Check the timer that runs `pawlctl snapshot save`, and its last error."

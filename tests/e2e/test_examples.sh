@@ -238,6 +238,7 @@ check "OPERATING: a backup fails without a server" fails run backup \
 check "OPERATING: then the old one stays" cmp "$dir/backup/backup.db" "$dir/backup/before"
 check "OPERATING: a backup" run backup 'OPERATING.md: Backups' \
     "s/10.0.0.1[^ ]*/$PAWLCTL_ENDPOINTS/"
+check "OPERATING: regular backups" run backup 'OPERATING.md: Regular backups' 's|/var/[^ ]*|.|'
 
 # ---- maintenance and members --------------------------------------------------
 kill -9 -- "-$(cat "$dir/$second/pid")" "-$(cat "$dir/leader2/pid")"

@@ -125,6 +125,23 @@ check "a nested transaction in JSON" \
 check "txn -i prompts for each list" test "compares: success failure SUCCESS" = \
     "$(printf '\n\n\n' | ctl txn -i 2>&1 | cut -d' ' -f1 | xargs)"
 
+# ---- a directory of backups ---------------------------------------------------
+mkdir "$dir/backups" "$dir/backups/pawl-20010101T000000Z.db"
+ln -s notes "$dir/backups/pawl-20020101T000000Z.db"
+touch "$dir/backups/"{notes,pawl-20030101T000000Z.db.gz,pawl-2004011T000000Z.db} \
+    "$dir/backups/"pawl-{2005,2006,2007,2999}0101T000000Z.db
+before=$(ls "$dir/backups")
+changes() { # since then: removed files with <, new ones with >
+    diff <(echo "$before") <(ls "$dir/backups") | sed -n 's/^>.*-20......T......Z.db$/> new/; /^[<>]/p'
+}
+ctl snapshot save "$dir/backups" --keep 1 --endpoints 127.0.0.1:1 --command-timeout 1ms 2>/dev/null
+check "a backup that fails removes nothing" prints "" changes
+ctl snapshot save "$dir/backups" --keep 1 --stale 2>/dev/null
+check "nor does one that may be stale" prints "" changes
+ctl snapshot save "$dir/backups" --keep 2 >"$dir/backups.log"
+check "--keep removes only its own older files" \
+    prints "< pawl-20050101T000000Z.db < pawl-20060101T000000Z.db > new" changes
+
 # ---- the members --------------------------------------------------------------
 check "--cluster asks all members" \
     test "$(pawlctl --endpoints "${PAWLCTL_ENDPOINTS%%,*}" endpoint status \

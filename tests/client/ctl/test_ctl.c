@@ -14,6 +14,8 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include <openssl/evp.h>
+
 #include "client/ctl/main.h"
 #include "tests/client/fake.h"
 #include "tests/suite.h"
@@ -69,6 +71,25 @@ START_TEST(put_get_del)
     ck_assert_int_eq(RUN(W("get"), W("k")), CTL_OK);
     ck_assert_str_eq(out, "");
     ck_assert_str_eq(err, "");
+}
+END_TEST
+
+/* The fake's snapshot has the right hash, but is no database. */
+START_TEST(backup_that_cannot_be_read_replaces_no_old_one)
+{
+    char directory[] = "/tmp/pawl-test-XXXXXX", old[64];
+
+    ck_assert_int_eq(EVP_Digest(FAKE_SNAPSHOT_DATA, strlen(FAKE_SNAPSHOT_DATA),
+                                fake.snapshot_hash, NULL, EVP_sha256(), NULL),
+                     1);
+    ck_assert_ptr_nonnull(mkdtemp(directory));
+    snprintf(old, sizeof(old), "%s/pawl-20010101T000000Z.db", directory);
+    ck_assert_int_eq(close(creat(old, 0600)), 0);
+    ck_assert_int_eq(RUN(W("snapshot"), W("save"), directory, W("--keep=1")),
+                     CTL_FAILED);
+    ck_assert_ptr_nonnull(strstr(err, "older backups stay"));
+    ck_assert_int_eq(unlink(old), 0);
+    ck_assert_int_eq(rmdir(directory), 0); /* the new file is gone */
 }
 END_TEST
 
@@ -871,6 +892,7 @@ static int run_tests(void)
 
     tcase_add_checked_fixture(t, setup, teardown);
     tcase_add_test(t, put_get_del);
+    tcase_add_test(t, backup_that_cannot_be_read_replaces_no_old_one);
     tcase_add_test(t, input_that_is_too_large_is_rejected);
     tcase_add_test(t, txn_reads_comparisons_and_two_lists_of_commands);
     tcase_add_loop_test(t, wrong_txn_is_not_sent, 0, ARRAY_LENGTH(bad_txns));
