@@ -57,6 +57,7 @@ static void *figures_convert(const void *m)
     for (size_t i = 0; i < from->n_lags; i++) {
         lags[i] = (struct pawl_lag){from->lags[i]->member, from->lags[i]->ms};
     }
+    to->pawl_version = result_text(to, from->pawl_version);
     to->requests = from->requests;
     to->disk_free_bytes = from->disk_free_bytes;
     to->locks_held = from->locks_held;

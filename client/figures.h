@@ -1,5 +1,5 @@
 /*
- * figures.h - what `pawlctl top` shows of a member beside its status. Not part
+ * figures.h - what pawlctl shows of a member beside its status. Not part
  * of the interface of libpawl, and not installed.
  */
 #ifndef PAWL_CLIENT_FIGURES_H
@@ -13,6 +13,7 @@ struct pawl_lag {
 
 /* FiguresResponse of proto/pawl.proto explains them. */
 struct pawl_figures {
+    const char *pawl_version;
     uint64_t requests;
     uint64_t disk_free_bytes;
     uint64_t locks_held, locks_waiting, oldest_wait_ms;

@@ -8,6 +8,7 @@
 
 #include "client/ctl/connect.h"
 #include "client/ctl/verbs.h"
+#include "client/figures.h"
 #include "proto/base/base.h"
 
 /* ---- endpoints ----------------------------------------------------------- */
@@ -42,10 +43,21 @@ static int compare_endpoints(struct ctl *ctl, int code)
     return st == PAWL_OK ? code : ctl_fail(ctl, st);
 }
 
+static enum pawl_status ask_status(const struct ctl *ctl, struct pawl *p,
+                                   struct ctl_answer *a)
+{
+    enum pawl_status st = ctl_ask_status(ctl, p, a);
+
+    if (st == PAWL_OK) {
+        (void)pawl_endpoint_figures(p, 0, &a->figures); /* etcd has none */
+    }
+    return st;
+}
+
 static int run_status(struct ctl *ctl)
 {
-    return compare_endpoints(
-        ctl, report_all(ctl, ctl_ask_status, ctl_status_result));
+    return compare_endpoints(ctl,
+                             report_all(ctl, ask_status, ctl_status_result));
 }
 
 static int run_health(struct ctl *ctl)

@@ -5,6 +5,7 @@
 
 #include <inttypes.h>
 
+#include "client/figures.h"
 #include "proto/base/backup.h"
 
 /* Leases have these beside their own fields. */
@@ -533,6 +534,11 @@ void ctl_backup_result(struct ctl_printer *p, const void *result)
 
 /* ---- endpoints ----------------------------------------------------------- */
 
+const char *ctl_version_of(const struct ctl_answer *a)
+{
+    return a->figures != NULL ? a->figures->pawl_version : a->status->version;
+}
+
 static void describe_status(struct ctl_printer *p, const void *result)
 {
     const struct ctl_answer *a = result;
@@ -543,7 +549,8 @@ static void describe_status(struct ctl_printer *p, const void *result)
         const struct ctl_field status[] = {
             {CTL_HEADER(r)},
             {NULL, "ID", CTL_MEMBER(id)},
-            {"version", "VERSION", CTL_TEXT(r->version)},
+            {NULL, "VERSION", CTL_TEXT(ctl_version_of(a))},
+            {"version", NULL, CTL_TEXT(r->version)},
             {"dbSize", "DB SIZE", CTL_SIZE(r->db_bytes)},
             {"leader", NULL, CTL_MEMBER(r->leader)},
             {NULL, "IS LEADER", CTL_BOOL(r->leader != 0 && r->leader == id)},
@@ -558,6 +565,8 @@ static void describe_status(struct ctl_printer *p, const void *result)
             {"isLearner", NULL, CTL_BOOL(r->is_learner)},
             {"storageVersion", NULL, CTL_TEXT(r->storage_version)},
             {"dbSizeQuota", NULL, CTL_SIZE(r->db_bytes_quota)},
+            {"pawlVersion", NULL,
+             CTL_TEXT(a->figures != NULL ? a->figures->pawl_version : "")},
             {0},
         };
         const struct ctl_field fields[] = {

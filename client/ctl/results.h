@@ -71,6 +71,9 @@ ctl_describe ctl_health_result; /* struct ctl_answers */
 ctl_describe ctl_backup_result; /* struct ctl_backup */
 
 bool ctl_is_holder(const struct pawl_queue_result *r, int64_t token);
+/* Of an answer with a status: pawl's version, or etcd's if the server is etcd.
+ */
+const char *ctl_version_of(const struct ctl_answer *a);
 
 /* The first field of most results. */
 #define CTL_HEADER(r)                                                          \

@@ -177,7 +177,7 @@ static void print_member(FILE *out, const struct top *t, int name_width,
     }
     used = fprintf(out, ROW, name_width, name_width, m->name, role(a), lag,
                    size, space, rate,
-                   a != NULL && a->status != NULL ? a->status->version : "-");
+                   a != NULL && a->status != NULL ? ctl_version_of(a) : "-");
     print_address(out, m, t->columns - used);
 }
 

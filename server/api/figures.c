@@ -116,7 +116,8 @@ static Pawl__V1__FiguresResponse *own_figures(const struct service *s,
     f->header = arena_alloc(arena, sizeof(*f->header));
     service_fill_header(s, f->header, kv_revision(kv));
     f->clock_ms = node_now_ms(s->node);
-    f->version = (char *)SERVICE_ETCD_VERSION; /* only read */
+    f->version = (char *)ETCD_VERSION; /* only read */
+    f->pawl_version = (char *)PAWL_VERSION;
     f->leader = raft_leader(node_raft(s->node));
     f->applied_index = applier_index(s->applier);
     rpc_server_each_method(s->server, count_requests, f);

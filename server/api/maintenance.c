@@ -129,7 +129,7 @@ static void on_status(struct rpc_call *c, const void *m)
 
     (void)m; /* has no fields */
     rs.header = service_header(s, c, kv_revision(applier_kv(s->applier)));
-    rs.version = (char *)SERVICE_ETCD_VERSION; /* only read */
+    rs.version = (char *)ETCD_VERSION; /* only read */
     rs.storageversion = (char *)SERVICE_STORAGE_VERSION;
     rs.dbsize = (int64_t)statedb_bytes(s->config.statedb);
     rs.dbsizeinuse = (int64_t)statedb_bytes_in_use(s->config.statedb);
@@ -202,7 +202,7 @@ static enum status check_downgrade(struct rpc_call *c, const void *m)
     if (!parse_version(rq->version, &major, &minor)) {
         return ST_DOWNGRADE_FORMAT;
     }
-    (void)parse_version(SERVICE_ETCD_VERSION, &our_major, &our_minor);
+    (void)parse_version(ETCD_VERSION, &our_major, &our_minor);
     return rq->action ==
                        ETCDSERVERPB__DOWNGRADE_REQUEST__DOWNGRADE_ACTION__VALIDATE &&
                    major == our_major && minor == our_minor - 1
@@ -217,9 +217,9 @@ static void on_downgrade(struct rpc_call *c, const void *m)
 
     (void)m; /* see check_downgrade() */
     rs.header = service_header(s, c, kv_revision(applier_kv(s->applier)));
-    rs.version = arena_printf(rpc_call_arena(c), "%.*s",
-                              (int)strcspn(&SERVICE_ETCD_VERSION[2], ".") + 2,
-                              SERVICE_ETCD_VERSION);
+    rs.version =
+        arena_printf(rpc_call_arena(c), "%.*s",
+                     (int)strcspn(&ETCD_VERSION[2], ".") + 2, ETCD_VERSION);
     rpc_call_reply(c, &rs.base);
 }
 

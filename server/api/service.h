@@ -9,12 +9,11 @@
 #define PAWL_SERVICE_H
 
 #include "proto/rpc/rpc.h"
+#include "server/base/version.h"
 #include "server/node/node.h"
 #include "server/statedb/cursor.h"
 
-/* The versions in Status responses: of the etcd that pawl behaves like, and of
- * its files and of a cluster. Clients enable features by the first one. */
-#define SERVICE_ETCD_VERSION "3.7.4"
+/* What etcd of ETCD_VERSION reports for its files and for a cluster. */
 #define SERVICE_STORAGE_VERSION "3.7.0"
 
 /* There may be one lease for so many bytes of --memory-limit: it needs about a

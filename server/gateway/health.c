@@ -76,7 +76,7 @@ static void probe_quorum(struct page_request *r,
 void page_version(struct page_request *r)
 {
     static const char text[] =
-        "{\"etcdserver\":\"" SERVICE_ETCD_VERSION "\","
+        "{\"etcdserver\":\"" ETCD_VERSION "\","
         "\"etcdcluster\":\"" SERVICE_STORAGE_VERSION "\","
         "\"storage\":\"" SERVICE_STORAGE_VERSION "\"}";
 

@@ -80,7 +80,7 @@ static void print_server(struct buffer *out, const struct service *s)
     const struct raft *raft = node_raft(s->node);
     struct node_figures f = node_figures(s->node);
     bool is_leader = raft_role(raft) == RAFT_LEADER;
-    const char *version = SERVICE_ETCD_VERSION;
+    const char *version = ETCD_VERSION;
 
     gauge(out, "etcd_server_has_leader", "1 if this member knows a leader.",
           raft_leader(raft) != 0);
@@ -93,11 +93,15 @@ static void print_server(struct buffer *out, const struct service *s)
     describe(out, "etcd_server_version", "gauge",
              "The version of etcd whose API this member serves.");
     text_printf(out, "etcd_server_version{server_version=\"%s\"} 1\n",
-                SERVICE_ETCD_VERSION);
+                ETCD_VERSION);
     describe(out, "etcd_cluster_version", "gauge",
              "The first two numbers of that version.");
     text_printf(out, "etcd_cluster_version{cluster_version=\"%.*s\"} 1\n",
                 (int)(strrchr(version, '.') - version), version);
+    describe(out, "pawl_server_version", "gauge",
+             "The version of pawl that this member runs.");
+    text_printf(out, "pawl_server_version{server_version=\"%s\"} 1\n",
+                PAWL_VERSION);
     counter(out, "etcd_server_leader_changes_seen_total",
             "Leaders that this member has seen.", f.leader_changes);
     gauge(out, "etcd_server_proposals_committed_total",

@@ -12,6 +12,7 @@
 #include "proto/base/distance.h"
 #include "proto/base/url.h"
 #include "server/base/files.h"
+#include "server/base/version.h"
 #include "server/options/configfile.h"
 #include "server/options/etcdflags.h"
 #include "server/options/unknown.h"
@@ -495,7 +496,8 @@ static enum options_result read_flags(struct options *o, int argc, char **argv)
         }
         if (strcmp(name, "version") == 0) {
             free(name);
-            printf("pawld %s\n", PAWL_VERSION);
+            /* Installers look for the second line, as etcd prints it. */
+            printf("pawld %s\netcd Version: %s\n", PAWL_VERSION, ETCD_VERSION);
             return OPTIONS_DONE;
         }
         if (value == NULL && is_switch(name)) {

@@ -144,6 +144,7 @@ keep_calling() {
 
 becomes process_start_time_seconds "v >= $begin - 1 && v <= $(date +%s)"
 becomes 'etcd_cluster_version{cluster_version="3.7"}' 'v == 1'
+becomes "pawl_server_version{server_version=\"$(cat VERSION)\"}" 'v == 1'
 for key in Yg== Yw== ZA==; do # b, c, d
     call kv/txn '{"success":[{"request_put":{"key":"'$key'"}}]}'
 done

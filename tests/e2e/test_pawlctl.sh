@@ -146,6 +146,12 @@ check "--keep removes only its own older files" \
 check "--cluster asks all members" \
     test "$(pawlctl --endpoints "${PAWLCTL_ENDPOINTS%%,*}" endpoint status \
         --cluster | wc -l)" -eq 3
+check "the status has the version of pawl" \
+    test "$(ctl endpoint status | grep -cF ", $(cat VERSION), ")" -eq 3
+check "in JSON, beside that of etcd" prints "$(cat VERSION) 3.7" jq -r \
+    '.[0].Status | .pawlVersion, .version[:3]' <(ctl endpoint status -w json)
+check "pawld --version has etcd's line too" \
+    grep -qxE 'etcd Version: 3\.7\.[0-9]+' <(pawld --version)
 
 move_leader() { # ENDPOINT ID
     pawlctl --endpoints "$1" move-leader --cluster "$2" >>"$dir/move.log" 2>&1 &&

@@ -175,7 +175,7 @@ function memberCard(member) {
       ['Disk write', member.writeMs === undefined ? '–' : milliseconds(member.writeMs)],
       ['Data', size(Number(figures.db_bytes_in_use ?? 0))],
       ['Free disk', size(Number(figures.disk_free_bytes ?? 0))],
-      ['API version', figures.version]);
+      ['Version', figures.pawl_version]);
   }
   const role = roleOf(member);
   return h('li', {key: member.ID, class: `card ${role.replace(' ', '-')}`, 'data-member': member.name},
