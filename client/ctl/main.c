@@ -210,6 +210,9 @@ static int run_verb(struct ctl *ctl, const struct ctl_verb *v, int argc,
         print_verb_help(ctl->out, v);
         return CTL_OK;
     }
+    if (ctl_options_conflict(&ctl->options) != NULL) {
+        return ctl_usage(ctl, NULL, "%s", ctl_options_conflict(&ctl->options));
+    }
     if (v->takes_command && dashes < argc) {
         ctl->n -= argc - 1 - dashes;
     }

@@ -492,6 +492,20 @@ void ctl_options_init(struct ctl_options *o)
     o->insecure_transport = variable_is_true("INSECURE_TRANSPORT", true);
 }
 
+/* As any flag, --discovery-srv has precedence over the environment. */
+const char *ctl_options_conflict(const struct ctl_options *o)
+{
+    bool has_endpoints_flag = o->endpoints != variable("ENDPOINTS");
+
+    if (o->discovery_srv != NULL && has_endpoints_flag) {
+        return "use either --discovery-srv or --endpoints";
+    }
+    if (o->discovery_srv == NULL && o->discovery_srv_name != NULL) {
+        return "--discovery-srv-name needs --discovery-srv";
+    }
+    return NULL;
+}
+
 bool ctl_is_for_people(const struct ctl_options *o)
 {
     return o->format == CTL_SIMPLE || o->format == CTL_TABLE;

@@ -85,6 +85,8 @@ struct ctl_options {
 
 /* The defaults, and the values of the environment. */
 void ctl_options_init(struct ctl_options *o);
+/* After all flags are parsed. NULL, or why they cannot be used together. */
+const char *ctl_options_conflict(const struct ctl_options *o);
 /* True if the output is for people: a verb may add lines of its own. */
 bool ctl_is_for_people(const struct ctl_options *o);
 /* Sets the variables for endpoints and TLS, so that a pawlctl in a command uses

@@ -52,6 +52,14 @@ check "pawlctl.1 has each command" page_has_all client/pawlctl.1 <<<"$commands"
 check "pawlctl.1 has each flag, and no others" diff <(echo "$flags") \
     <(sed 's/\\-/-/g' client/pawlctl.1 | grep -oE -e '--[a-z][a-z-]*' | grep -vx -e --restore-from | sort -u)
 
+# ---- flags that exclude each other --------------------------------------------
+check "--discovery-srv with --endpoints is refused" grep -q 'use either' \
+    <(pawlctl --endpoints 127.0.0.1:1 get a --discovery-srv pawl.test 2>&1)
+check "but not with endpoints in the environment" grep -q 'pawlctl version' \
+    <(PAWLCTL_ENDPOINTS=127.0.0.1:1 pawlctl --discovery-srv pawl.test version)
+check "--discovery-srv-name alone is refused" grep -q 'needs --discovery-srv' \
+    <(pawlctl --discovery-srv-name a get a 2>&1)
+
 # ---- a cluster ----------------------------------------------------------------
 export ETCD_WATCH_PROGRESS_NOTIFY_INTERVAL=100ms ETCD_QUOTA_BACKEND_BYTES=3000000
 cluster_start "$dir" pawld n1 n2 n3
