@@ -228,7 +228,14 @@ enum pawl_status pawl_diff(struct pawl *p, struct pawl_bytes prefix,
 struct revert {
     struct pawl_txn *txn;
     struct pawl_revert_result *result;
+    bool leaves_leased; /* keys with a lease */
 };
+
+/* kv may be NULL. */
+static bool has_lease(const struct pawl_kv *kv)
+{
+    return kv != NULL && kv->lease != 0;
+}
 
 /* Is it the key of a holder or waiter: NAME/<its lease in hex>? kv may be NULL.
  */
@@ -249,6 +256,11 @@ static bool add_revert(void *context, const struct pawl_kv *now,
 
     /* A holder would lose its lock, or a lock would be held for no client. */
     if (is_in_lock_queue(now) || is_in_lock_queue(then)) {
+        return true;
+    }
+    /* A running service would lose its registration, and not notice it. */
+    if (r->leaves_leased && (has_lease(now) || has_lease(then))) {
+        r->result->leased++;
         return true;
     }
     if (now != NULL) {
@@ -307,13 +319,15 @@ enum pawl_status pawl_revert(struct pawl *p, struct pawl_bytes key, int64_t to,
                              const struct pawl_revert_options *options,
                              struct pawl_revert_result **result)
 {
-    struct revert r = {pawl_txn_new(), result_new(sizeof(*r.result))};
+    struct revert r = {.txn = pawl_txn_new(),
+                       .result = result_new(sizeof(*r.result))};
     struct pawl_revert_options o;
     struct range range;
     int64_t now = 0;
     enum pawl_status st;
 
     options_copy(&o, sizeof(o), options);
+    r.leaves_leased = o.prefix;
     (void)range_init(&range, key, pawl_text(""), o.prefix, false); /* valid */
     st = to > 0 ? diff(p, &range, &now, to, add_revert, &r)
                 : pawl_fail(p, PAWL_INVALID, "a revert needs a revision");

@@ -512,13 +512,16 @@ struct pawl_revert_options {
 struct pawl_revert_result {
     struct pawl_header header;
     int64_t put, deleted; /* numbers of keys */
+    int64_t leased;       /* with prefix: keys that differ, and were left */
 };
 
 /*
  * Give keys the values that they had at revision to, and delete those that did
  * not exist then. It reads the keys, and writes those that differ in one
- * transaction. An existing key keeps its lease; a deleted one gets its old one.
- * The keys of locks and elections are left as they are.
+ * transaction. The keys of locks and elections are left as they are. With
+ * prefix, so is each key that has a lease or had one then: it belongs to the
+ * client that renews the lease. Without prefix, an existing key keeps its
+ * lease, and a deleted one gets its old one.
  *
  * PAWL_REFUSED    a key was changed between the read and the write
  * PAWL_NOT_FOUND  such an old lease has ended

@@ -189,6 +189,8 @@ static int run_diff(struct ctl *ctl)
 
 /* ---- revert -------------------------------------------------------------- */
 
+#define REVERTED "reverted to revision {to}: {put} put, {deleted} deleted"
+
 static void describe_revert(struct ctl_printer *p, const void *result)
 {
     const struct pawl_revert_result *r = result;
@@ -197,14 +199,15 @@ static void describe_revert(struct ctl_printer *p, const void *result)
         {"to", NULL, CTL_NUMBER(p->options->to.revision)},
         {"put", NULL, CTL_NUMBER(r->put), .json = CTL_ALWAYS},
         {"deleted", NULL, CTL_NUMBER(r->deleted), .json = CTL_ALWAYS},
+        {"leased", NULL, CTL_NUMBER(r->leased)},
         {0},
     };
 
     ctl_record(
         p, fields,
-        r->put + r->deleted == 0
-            ? "nothing differs from revision {to}\n"
-            : "reverted to revision {to}: {put} put, {deleted} deleted\n");
+        r->leased > 0 ? REVERTED ", {leased} with a lease left unchanged\n"
+        : r->put + r->deleted > 0 ? REVERTED "\n"
+                                  : "nothing differs from revision {to}\n");
 }
 
 static int prepare_revert(struct ctl *ctl)
@@ -248,7 +251,8 @@ const struct ctl_verb ctl_history_verbs[] = {
      "fails\n"
      "if a key is changed meanwhile, or if more keys differ than a "
      "transaction\n"
-     "may have. 'pawlctl diff KEY REVISION' shows what would be undone.\n",
+     "may have. 'pawlctl diff KEY REVISION' shows what would be undone.\n"
+     "With --prefix, keys that have a lease or had one then are not changed.\n",
      .min = 1, .max = 1, .expected = "a key", .prepare = prepare_revert,
      .flags = {CTL_FLAG(to), CTL_FLAG(prefix), CTL_FLAG(fence_key),
                CTL_FLAG(fence_token), CTL_FLAG(fenced)},

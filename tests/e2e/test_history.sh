@@ -83,6 +83,14 @@ ctl del "job/$lease" >/dev/null
 check "a revert neither ends a lock nor brings back a holder" \
     prints "nothing differs from revision $released" \
     ctl lock job --ttl 1h -- pawlctl revert job --prefix --to "$released"
+registered=$(put services/gone 1 --lease "$lease")
+ctl del services/gone >/dev/null
+put services/new 1 --lease "$lease" >/dev/null
+put services/plain 1 >/dev/null
+check "a revert of a prefix counts the keys with a lease" prints \
+    "reverted to revision $registered: 0 put, 1 deleted, 2 with a lease left unchanged" \
+    ctl revert services/ --prefix --to "$registered"
+check "and does not change them" prints 1 ctl get services/ --prefix --print-value-only
 ctl lease revoke "$lease" >/dev/null
 check "a key does not return without its lease" \
     fails_with "lease that has ended" ctl revert leased --to "$leased"
