@@ -41,6 +41,8 @@
 
 /* Added to --max-request-bytes, as in etcd. */
 #define REQUEST_OVERHEAD ((size_t)512 << 10)
+/* How often the files for TLS are checked for changes. */
+#define CERTIFICATES_MS 1000
 
 /*
  * A start that has waited this long for other members is complete for the
@@ -541,6 +543,24 @@ static void on_tick(void *context)
     report_connections(p);
     report_to_manager(p);
     ram_warn_if_low(p->ram_bytes);
+}
+
+/* A client that is connected must not keep its access after a revocation. */
+static void check_certificates(void *context)
+{
+    struct pawld *p = context;
+    const struct member *self = &p->daemon->self;
+
+    if (p->tls != NULL && tls_refresh(p->tls)) {
+        rpc_loop_check_certificates(p->loop);
+        tlsoptions_warn_of_urls(p->tls, "cert-file", false, self->client_urls,
+                                self->n_client_urls);
+    }
+    if (tls_refresh(p->peertls.tls)) {
+        rpc_loop_check_certificates(p->loop);
+        tlsoptions_warn_of_urls(p->peertls.tls, "peer-cert-file", true,
+                                self->peer_urls, self->n_peer_urls);
+    }
     tlsoptions_warn(p->tls, &p->expiry_warned_ms[0]);
     tlsoptions_warn(p->peertls.tls, &p->expiry_warned_ms[1]);
 }
@@ -554,7 +574,11 @@ static void run(struct pawld *p)
 {
     struct looptimer *tick = looptimer_new(p->base, on_tick, p);
     struct looptimer *scrub = looptimer_new(p->base, on_scrub, p);
+    struct looptimer *certificates =
+        looptimer_new(p->base, check_certificates, p);
 
+    check_certificates(p);
+    looptimer_repeat(certificates, CERTIFICATES_MS);
     looptimer_repeat(tick, p->daemon->config.node.tick_ms);
     looptimer_repeat(scrub, DAEMON_SCRUB_MS);
     while (!p->stopping && !has_shut_down(p)) {
@@ -564,6 +588,7 @@ static void run(struct pawld *p)
     }
     looptimer_free(tick);
     looptimer_free(scrub);
+    looptimer_free(certificates);
     if (has_shut_down(p)) {
         peers_stop(p->daemon->peers);
         rpc_loop_flush(p->loop);

@@ -72,6 +72,7 @@ static void release(struct h2 *c)
     if (c->queue != NULL) {
         TAILQ_REMOVE(c->queue, c, queue_link);
     }
+    TAILQ_REMOVE(&c->loop->all, c, loop_link);
     event_free(c->readable);
     event_free(c->writable);
     nghttp2_session_del(c->session);
@@ -437,6 +438,7 @@ static struct h2 *new_connection(struct h2_loop *l,
     c->active_ms = clock_ms();
     c->timer.fire = on_timer;
     TAILQ_INIT(&c->streams);
+    TAILQ_INSERT_TAIL(&l->all, c, loop_link);
     c->readable = event_new(l->base, fd, EV_READ | EV_PERSIST, on_readable, c);
     c->writable = event_new(l->base, fd, EV_WRITE, on_writable, c);
     if (c->readable == NULL || c->writable == NULL) {

@@ -33,6 +33,7 @@ TAILQ_HEAD(h2_list, h2);
 
 struct h2_loop {
     struct event_base *base;
+    struct h2_list all;
     struct h2_list dirty;  /* have output, or must be closed */
     struct h2_list late;   /* the same, for the next flush */
     struct event *again;   /* wakes the base for that flush */
@@ -53,6 +54,8 @@ struct h2_loop {
 void h2_loop_init(struct h2_loop *l, struct event_base *base);
 void h2_loop_release(struct h2_loop *l);
 void h2_loop_flush(struct h2_loop *l);
+/* The next flush closes each connection that fails tls_check_again(). */
+void h2_loop_check_certificates(struct h2_loop *l);
 
 /* ---- streams ------------------------------------------------------------- */
 

@@ -105,6 +105,7 @@ struct h2 {
     const char *close_reason; /* not NULL: close it at the next flush */
     struct h2_list *queue;    /* loop->dirty, loop->late; NULL: in none */
     TAILQ_ENTRY(h2) queue_link;
+    TAILQ_ENTRY(h2) loop_link; /* in loop->all */
 };
 
 /* ---- h2.c ---------------------------------------------------------------- */

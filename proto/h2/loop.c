@@ -125,6 +125,19 @@ void h2_loop_flush(struct h2_loop *l)
     l->busy = false;
 }
 
+void h2_loop_check_certificates(struct h2_loop *l)
+{
+    struct h2 *c;
+
+    TAILQ_FOREACH(c, &l->all, loop_link)
+    {
+        if (c->tls != NULL && !tls_check_again(c->tls)) {
+            c->close_reason = tls_error(c->tls);
+            h2_mark_dirty(c);
+        }
+    }
+}
+
 /* Only wakes the event base: the flush after each round does the work. */
 static void on_again(evutil_socket_t fd, short what, void *context)
 {
@@ -136,6 +149,7 @@ static void on_again(evutil_socket_t fd, short what, void *context)
 void h2_loop_init(struct h2_loop *l, struct event_base *base)
 {
     *l = (struct h2_loop){.base = base};
+    TAILQ_INIT(&l->all);
     TAILQ_INIT(&l->dirty);
     TAILQ_INIT(&l->late);
     l->again = evtimer_new(base, on_again, l);

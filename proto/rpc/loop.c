@@ -37,6 +37,11 @@ void rpc_loop_flush(struct rpc_loop *l)
     h2_loop_flush(&l->h2);
 }
 
+void rpc_loop_check_certificates(struct rpc_loop *l)
+{
+    h2_loop_check_certificates(&l->h2);
+}
+
 void rpc_loop_free(struct rpc_loop *l)
 {
     call_free_spares(l);

@@ -41,6 +41,9 @@ struct tls_session;
 struct rpc_loop *rpc_loop_new(struct event_base *base);
 struct event_base *rpc_loop_base(struct rpc_loop *l);
 void rpc_loop_flush(struct rpc_loop *l);
+/* Close the connections, of servers and of channels, that fail
+ * tls_check_again(). */
+void rpc_loop_check_certificates(struct rpc_loop *l);
 void rpc_loop_free(struct rpc_loop *l); /* after its servers and channels */
 /* The last known addresses of the host names of all channels. The loop owns it.
  * The caller may save it for the next start, or copy it to another loop. */

@@ -333,6 +333,7 @@ static bool load_all(struct tls *t, char **error)
     SSL_CTX_free(t->client_ctx);
     t->ctx = ctx;
     t->client_ctx = client_ctx;
+    t->is_new = true;
     memcpy(t->expires, expires, sizeof(expires));
     return true;
 }
@@ -468,6 +469,16 @@ void tls_free(struct tls *t)
     free(t->error);
     free(t->cipher_suites);
     free(t);
+}
+
+bool tls_refresh(struct tls *t)
+{
+    bool is_new;
+
+    tls_reload_changed_files(t);
+    is_new = t->is_new;
+    t->is_new = false;
+    return is_new;
 }
 
 /* Two flags may name the same file. */

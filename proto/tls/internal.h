@@ -44,6 +44,7 @@ struct tls {
     struct stamp stamps[N_FILES]; /* of what is in ctx */
     int64_t expires[N_FILES];     /* the same; 0: no certificate */
     char *error; /* that was reported last: the files are not in use */
+    bool is_new; /* ctx, since the last tls_refresh() */
 };
 
 /* ---- context.c ----------------------------------------------------------- */
@@ -65,7 +66,10 @@ void tls_set_chain_rules(SSL_CTX *ctx);
 void tls_expect_host(SSL *ssl, const char *host);
 /* For SSL_CTX_set_cert_verify_callback(); context: the struct tls. */
 int tls_verify(X509_STORE_CTX *store, void *context);
-/* Results of it, beside those of OpenSSL. */
+/* For a chain that was verified, maybe with earlier contents of the files:
+ * X509_V_OK, or why the present ones reject it. */
+int tls_check_chain(const struct tls *t, STACK_OF(X509) * chain);
+/* Results of these, beside those of OpenSSL. */
 #define TLS_ERROR_COMMON_NAME X509_V_ERR_APPLICATION_VERIFICATION
 #define TLS_ERROR_NO_SERVER X509_V_ERR_CERT_REJECTED
 

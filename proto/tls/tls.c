@@ -16,7 +16,7 @@
 
 struct tls_session {
     SSL *ssl;
-    enum tls_check check;
+    const struct tls *owner;
     struct slice in;   /* of the socket, for OpenSSL; during tls_decrypt() */
     struct buffer out; /* for the socket */
     bool has_begun;    /* something was received */
@@ -94,7 +94,7 @@ static struct tls_session *new_session(struct tls *t, bool is_client)
     BIO *bio;
 
     tls_reload_changed_files(t);
-    s->check = t->check;
+    s->owner = t;
     s->ssl =
         SSL_new(is_client && t->client_ctx != NULL ? t->client_ctx : t->ctx);
     bio = BIO_new(t->bio);
@@ -134,6 +134,8 @@ static const char *explain(int reason, bool is_server)
                    : "the server does not trust the CA of our certificate";
     case SSL_R_SSLV3_ALERT_CERTIFICATE_EXPIRED:
         return "the other side rejected our certificate: it has expired";
+    case SSL_R_SSLV3_ALERT_CERTIFICATE_REVOKED:
+        return "the other side rejected our certificate: it has been revoked";
     case SSL_R_SSLV3_ALERT_BAD_CERTIFICATE:
         return "the other side rejected our certificate";
     default:
@@ -172,21 +174,26 @@ static const char *explain_certificate(long verified)
     }
 }
 
+static char *describe_certificate(const struct tls_session *s, long verified)
+{
+    const char *why = explain_certificate(verified);
+
+    return mem_printf("the certificate of the %s %s%s",
+                      SSL_is_server(s->ssl) ? "client" : "server",
+                      why != NULL ? why : "is not accepted: ",
+                      why != NULL ? ""
+                                  : X509_verify_cert_error_string(verified));
+}
+
 /* The reason of a failed handshake or of an alert. */
 static char *describe_error(const struct tls_session *s)
 {
     long verified = SSL_get_verify_result(s->ssl);
-    bool is_server = SSL_is_server(s->ssl);
     const char *text =
-        explain(ERR_GET_REASON(ERR_peek_last_error()), is_server);
+        explain(ERR_GET_REASON(ERR_peek_last_error()), SSL_is_server(s->ssl));
 
     if (text == NULL && verified != X509_V_OK && !s->is_open) {
-        const char *why = explain_certificate(verified);
-
-        return mem_printf(
-            "the certificate of the %s %s%s", is_server ? "client" : "server",
-            why != NULL ? why : "is not accepted: ",
-            why != NULL ? "" : X509_verify_cert_error_string(verified));
+        return describe_certificate(s, verified);
     }
     return text != NULL ? mem_strdup(text)
                         : mem_printf("TLS: %s", tls_last_error());
@@ -231,7 +238,8 @@ static bool continue_handshake(struct tls_session *s)
     }
     cert = SSL_get0_peer_certificate(s->ssl);
     s->is_open = true;
-    if (SSL_is_server(s->ssl) && cert != NULL && s->check == TLS_CHECK_CA) {
+    if (SSL_is_server(s->ssl) && cert != NULL &&
+        s->owner->check == TLS_CHECK_CA) {
         s->peer_name = tls_common_name(cert);
     }
     return true;
@@ -352,6 +360,22 @@ void tls_shutdown(struct tls_session *s)
         clear_errors();
         (void)SSL_shutdown(s->ssl);
     }
+}
+
+/* A handshake without a chain yet will get the same check: tls_verify(). */
+bool tls_check_again(struct tls_session *s)
+{
+    STACK_OF(X509) *chain = SSL_get0_verified_chain(s->ssl);
+    int verified;
+
+    if (s->owner->check != TLS_CHECK_CA || chain == NULL || s->error != NULL) {
+        return true;
+    }
+    verified = tls_check_chain(s->owner, chain);
+    if (verified != X509_V_OK) {
+        s->error = describe_certificate(s, verified);
+    }
+    return verified == X509_V_OK;
 }
 
 bool tls_has_begun(const struct tls_session *s)

@@ -71,6 +71,13 @@ struct tls_config {
 /* NULL: a file cannot be used; the caller frees *error. */
 struct tls *tls_new(const struct tls_config *config, char **error);
 void tls_free(struct tls *t); /* after its sessions; NULL is fine */
+/* Reads the files if they have changed, as each new connection does. True: the
+ * contents in use are others than at the last call, or this is the first one.
+ */
+bool tls_refresh(struct tls *t);
+/* Would a client accept this side's certificate at that URL? Also true if the
+ * URL has no host, or if the certificate is not from a file. */
+bool tls_is_for_url(const struct tls *t, const char *url);
 /* For each file with certificates that are in use: when the first of them
  * expires, in seconds since 1970. */
 void tls_each_expiry(const struct tls *t,
@@ -104,6 +111,13 @@ bool tls_has_output(const struct tls_session *s);
 /* Tell the other side that nothing follows: this is output. Otherwise it cannot
  * know whether somebody on the network has truncated the data. */
 void tls_shutdown(struct tls_session *s);
+
+/*
+ * After tls_refresh() has returned true. False: the certificate of the other
+ * side is revoked now, or its CA is no longer trusted; the session has failed.
+ * It checks no signatures, so it is fast enough for all connections at once.
+ */
+bool tls_check_again(struct tls_session *s);
 
 /* Was anything received? */
 bool tls_has_begun(const struct tls_session *s);

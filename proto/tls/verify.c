@@ -5,8 +5,10 @@
  */
 #include <openssl/err.h>
 #include <openssl/x509v3.h>
+#include <stdlib.h>
 #include <string.h>
 
+#include "proto/base/url.h"
 #include "proto/tls/internal.h"
 
 /* A common name is no host name. For wildcards see wildcard_of(). */
@@ -126,17 +128,39 @@ static bool is_in_list(X509_STORE_CTX *store, X509 *cert)
     return found;
 }
 
-/* The certificate, or that of a CA between it and one that we trust. */
-static bool is_revoked(X509_STORE_CTX *store)
+/* By name and key, so that a renewed CA is the same one. */
+static bool is_trusted(X509_STORE_CTX *store, X509 *cert)
 {
-    STACK_OF(X509) *chain = X509_STORE_CTX_get0_chain(store);
+    STACK_OF(X509) *named =
+        X509_STORE_CTX_get1_certs(store, X509_get_subject_name(cert));
+    bool found = false;
 
-    for (int i = 0; i < sk_X509_num(chain); i++) {
-        if (is_in_list(store, sk_X509_value(chain, i))) {
-            return true;
-        }
+    for (int i = 0; i < sk_X509_num(named); i++) {
+        found |= EVP_PKEY_eq(X509_get0_pubkey(sk_X509_value(named, i)),
+                             X509_get0_pubkey(cert)) == 1;
     }
-    return false;
+    sk_X509_pop_free(named, X509_free);
+    return found;
+}
+
+int tls_check_chain(const struct tls *t, STACK_OF(X509) * chain)
+{
+    X509_STORE_CTX *store = X509_STORE_CTX_new();
+    bool revoked = false, trusted = false;
+
+    if (store == NULL ||
+        X509_STORE_CTX_init(store, SSL_CTX_get_cert_store(t->ctx), NULL,
+                            NULL) != 1) {
+        abort(); /* no memory */
+    }
+    for (int i = 0; i < sk_X509_num(chain); i++) {
+        revoked |= is_in_list(store, sk_X509_value(chain, i));
+        trusted |= is_trusted(store, sk_X509_value(chain, i));
+    }
+    X509_STORE_CTX_free(store);
+    return revoked   ? X509_V_ERR_CERT_REVOKED
+           : trusted ? X509_V_OK
+                     : X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT_LOCALLY;
 }
 
 /* ---- allowed names ------------------------------------------------------- */
@@ -180,6 +204,19 @@ static bool is_for_host(X509 *cert, const char *host)
     return found;
 }
 
+bool tls_is_for_url(const struct tls *t, const char *url)
+{
+    bool is_https;
+    char *address = url_client_address(url, &is_https);
+    char *host = address != NULL ? url_host(address) : NULL;
+    bool is_for = host == NULL || t->files[CERT_FILE] == NULL ||
+                  is_for_host(SSL_CTX_get0_certificate(t->ctx), host);
+
+    free(host);
+    free(address);
+    return is_for;
+}
+
 void tls_expect_host(SSL *ssl, const char *host)
 {
     X509_VERIFY_PARAM *rules = SSL_get0_param(ssl);
@@ -221,14 +258,14 @@ int tls_verify(X509_STORE_CTX *store, void *context)
     }
     if (!chain_allows_use(store)) {
         error = X509_V_ERR_INVALID_PURPOSE;
-    } else if (is_revoked(store)) {
-        error = X509_V_ERR_CERT_REVOKED;
     } else if (t->only_servers && !allows_use(cert, XKU_SSL_SERVER)) {
         error = TLS_ERROR_NO_SERVER;
     } else if (!matches_one(cert, t->names, has_common_name)) {
         error = TLS_ERROR_COMMON_NAME;
     } else if (!matches_one(cert, t->hosts, is_for_host)) {
         error = X509_V_ERR_HOSTNAME_MISMATCH;
+    } else { /* the files may have changed since the handshake began */
+        error = tls_check_chain(t, X509_STORE_CTX_get0_chain(store));
     }
     X509_STORE_CTX_set_error(store, error);
     return error == X509_V_OK;

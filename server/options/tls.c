@@ -287,3 +287,18 @@ void tlsoptions_warn(const struct tls *tls, uint64_t *warned_ms)
         tls_each_expiry(tls, warn_of, NULL);
     }
 }
+
+void tlsoptions_warn_of_urls(const struct tls *tls, const char *flag,
+                             bool always, char *const *urls, size_t n)
+{
+    for (size_t i = 0; i < n; i++) {
+        if ((always || has_scheme(urls[i], "https://")) &&
+            !tls_is_for_url(tls, urls[i])) {
+            log_line(LOG_WARN,
+                     "the certificate of --%s lacks the host of the advertised "
+                     "URL %s, so connections to that URL fail; add the host "
+                     "with 'pawlctl cert add-host', or advertise another URL",
+                     flag, urls[i]);
+        }
+    }
+}
