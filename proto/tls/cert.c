@@ -381,28 +381,92 @@ out:
     return out->key != NULL;
 }
 
+/* Has one of the CAs of a text signed x? */
+static bool is_signed_by_one(X509 *x, const char *cas)
+{
+    BIO *bio = BIO_new_mem_buf(cas, -1);
+    bool found = false;
+    X509 *ca;
+
+    while (!found && (ca = PEM_read_bio_X509(bio, NULL, NULL, NULL)) != NULL) {
+        found = X509_verify(x, X509_get0_pubkey(ca)) == 1;
+        X509_free(ca);
+    }
+    BIO_free(bio);
+    ERR_clear_error();
+    return found;
+}
+
+static bool change_issuer(X509 *x, X509 *issuer)
+{
+    int at = X509_get_ext_by_NID(x, NID_authority_key_identifier, -1);
+    X509V3_CTX context;
+
+    X509_EXTENSION_free(X509_delete_ext(x, at)); /* NULL if it has none */
+    X509V3_set_ctx(&context, issuer, x, NULL, NULL, 0);
+    return X509_set_issuer_name(x, X509_get_subject_name(issuer)) == 1 &&
+           add_extension(&context, x, NID_authority_key_identifier,
+                         "keyid:always");
+}
+
+/* Unless x has it already. */
+static bool add_host(X509 *x, const char *host)
+{
+    GENERAL_NAMES *names =
+        X509_get_ext_d2i(x, NID_subject_alt_name, NULL, NULL);
+    GENERAL_NAME *name = a2i_GENERAL_NAME(
+        NULL, NULL, NULL, is_address(host) ? GEN_IPADD : GEN_DNS, host, 0);
+    bool ok = name != NULL, is_new = ok;
+
+    names = names != NULL ? names : GENERAL_NAMES_new();
+    for (int i = 0; is_new && i < sk_GENERAL_NAME_num(names); i++) {
+        is_new = GENERAL_NAME_cmp(name, sk_GENERAL_NAME_value(names, i)) != 0;
+    }
+    if (is_new && sk_GENERAL_NAME_push(names, name) > 0) {
+        name = NULL; /* names has it */
+        ok = X509_add1_ext_i2d(x, NID_subject_alt_name, names, 0,
+                               X509V3_ADD_REPLACE) == 1;
+    } else if (is_new) {
+        ok = false;
+    }
+    GENERAL_NAME_free(name);
+    GENERAL_NAMES_free(names);
+    return ok;
+}
+
 char *cert_renew(const char *certificate, const struct cert *issuer,
                  int64_t valid_s, char **error)
 {
+    return cert_add_hosts(certificate, issuer, valid_s, NULL, 0, error);
+}
+
+char *cert_add_hosts(const char *certificate, const struct cert *issuer,
+                     int64_t valid_s, const char *const *hosts, size_t n,
+                     char **error)
+{
     struct issuer by = {0};
     X509 *x = read_certificate(certificate, error);
-    bool is_own_issuer;
+    bool is_own_issuer, has_old_issuer, ok;
     char *text = NULL;
 
     if (x == NULL || !issuer_read(&by, issuer, error)) {
         goto out;
     }
-    if (X509_verify(x, by.key) != 1) {
+    if (!is_signed_by_one(x, issuer->certificate)) {
         set_error(error, "the certificate was signed by another issuer");
-        ERR_clear_error();
         goto out;
     }
+    has_old_issuer = X509_verify(x, by.key) != 1;
     is_own_issuer = X509_check_private_key(x, by.key) == 1;
-    ERR_clear_error(); /* of a key that is another one */
+    ERR_clear_error(); /* of keys that are other ones */
     if (!is_own_issuer && !issuer_is_valid_ca(&by, error)) {
         goto out;
     }
-    if (set_serial(x) &&
+    ok = !has_old_issuer || change_issuer(x, by.certificate);
+    for (size_t i = 0; ok && i < n; i++) {
+        ok = add_host(x, hosts[i]);
+    }
+    if (ok && set_serial(x) &&
         set_times(x, is_own_issuer ? x : by.certificate, valid_s) &&
         X509_sign(x, by.key, EVP_sha256()) > 0) {
         text = cert_pem_of_certificate(x);
@@ -414,6 +478,148 @@ out:
     X509_free(x);
     issuer_release(&by);
     return text;
+}
+
+/* ---- revoke -------------------------------------------------------------- */
+
+/*
+ * Returns the list of that issuer in a text of lists, or an empty one, and
+ * writes the other lists to others. NULL: the text is damaged.
+ */
+static X509_CRL *find_list(const char *lists, const X509_NAME *issuer,
+                           BIO *others)
+{
+    BIO *bio = BIO_new_mem_buf(lists, -1);
+    X509_CRL *found = NULL, *list;
+    bool is_whole = lists[0] == '\0';
+
+    ERR_clear_error();
+    while ((list = PEM_read_bio_X509_CRL(bio, NULL, NULL, NULL)) != NULL) {
+        is_whole = true;
+        if (found == NULL &&
+            X509_NAME_cmp(X509_CRL_get_issuer(list), issuer) == 0) {
+            found = list;
+        } else {
+            PEM_write_bio_X509_CRL(others, list);
+            X509_CRL_free(list);
+        }
+    }
+    is_whole &= ERR_GET_REASON(ERR_peek_last_error()) == PEM_R_NO_START_LINE;
+    ERR_clear_error();
+    BIO_free(bio);
+    if (!is_whole) {
+        X509_CRL_free(found);
+        return NULL;
+    }
+    return found != NULL ? found : X509_CRL_new();
+}
+
+/* Unless the list has it already. */
+static bool add_serial(X509_CRL *list, const char *hex, ASN1_TIME *now)
+{
+    BIGNUM *number = NULL;
+    ASN1_INTEGER *serial =
+        BN_hex2bn(&number, hex) > 0 ? BN_to_ASN1_INTEGER(number, NULL) : NULL;
+    X509_REVOKED *entry = NULL;
+    bool ok = serial != NULL;
+
+    if (ok && X509_CRL_get0_by_serial(list, &entry, serial) == 0) {
+        entry = X509_REVOKED_new();
+        ok = entry != NULL &&
+             X509_REVOKED_set_serialNumber(entry, serial) == 1 &&
+             X509_REVOKED_set_revocationDate(entry, now) == 1 &&
+             X509_CRL_add0_revoked(list, entry) == 1;
+    }
+    ASN1_INTEGER_free(serial);
+    BN_free(number);
+    return ok;
+}
+
+/*
+ * RFC 5280 demands the issuer's key and a rising number. Entries are never
+ * removed, so their count is one. The list is valid as long as its CA.
+ */
+static bool sign_list(X509_CRL *list, const struct issuer *by, ASN1_TIME *now)
+{
+    ASN1_INTEGER *number = ASN1_INTEGER_new();
+    int n_entries = sk_X509_REVOKED_num(X509_CRL_get_REVOKED(list));
+    X509_EXTENSION *key_id;
+    X509V3_CTX context;
+    bool ok;
+
+    X509V3_set_ctx(&context, by->certificate, NULL, NULL, list, 0);
+    key_id = X509V3_EXT_conf_nid(NULL, &context, NID_authority_key_identifier,
+                                 "keyid,issuer");
+    ok =
+        key_id != NULL && number != NULL &&
+        ASN1_INTEGER_set(number, n_entries > 0 ? n_entries : 0) == 1 &&
+        X509_CRL_set_version(list, X509_CRL_VERSION_2) == 1 &&
+        X509_CRL_set_issuer_name(list,
+                                 X509_get_subject_name(by->certificate)) == 1 &&
+        X509_CRL_set1_lastUpdate(list, now) == 1 &&
+        X509_CRL_set1_nextUpdate(list, X509_get0_notAfter(by->certificate)) ==
+            1 &&
+        X509_CRL_add1_ext_i2d(list, NID_crl_number, number, 0,
+                              X509V3_ADD_REPLACE) == 1 &&
+        (X509_CRL_get_ext_by_NID(list, NID_authority_key_identifier, -1) >= 0 ||
+         X509_CRL_add_ext(list, key_id, -1) == 1) &&
+        X509_CRL_sign(list, by->key, EVP_sha256()) > 0;
+    X509_EXTENSION_free(key_id);
+    ASN1_INTEGER_free(number);
+    return ok;
+}
+
+char *cert_revoke(const char *lists, const struct cert *issuer,
+                  char *const *serials, size_t n, char **error)
+{
+    ASN1_TIME *now = X509_gmtime_adj(NULL, -EARLIER_S);
+    BIO *all = bio_new();
+    X509_CRL *list = NULL;
+    struct issuer by;
+    bool ok = issuer_read(&by, issuer, error);
+
+    if (ok) {
+        list = find_list(lists, X509_get_subject_name(by.certificate), all);
+    }
+    if (ok && list == NULL) {
+        set_error(error, "no revocation list in PEM format, or a damaged one");
+    }
+    ok = list != NULL;
+    for (size_t i = 0; ok && i < n; i++) {
+        ok = add_serial(list, serials[i], now);
+    }
+    ok = ok && sign_list(list, &by, now) &&
+         PEM_write_bio_X509_CRL(all, list) == 1;
+    if (!ok && list != NULL) {
+        set_openssl_error(error, "cannot create the revocation list");
+    }
+    X509_CRL_free(list);
+    ASN1_TIME_free(now);
+    issuer_release(&by);
+    if (!ok) {
+        BIO_free(all);
+        return NULL;
+    }
+    return text_of(all);
+}
+
+bool cert_is_revoked(const char *certificate, const char *lists)
+{
+    char *error = NULL;
+    X509 *x = read_certificate(certificate, &error);
+    BIO *others = bio_new();
+    X509_CRL *list =
+        x != NULL ? find_list(lists, X509_get_issuer_name(x), others) : NULL;
+    X509_REVOKED *entry;
+    bool found =
+        list != NULL &&
+        X509_CRL_get0_by_serial(list, &entry, X509_get0_serialNumber(x)) == 1;
+
+    X509_CRL_free(list);
+    BIO_free(others);
+    X509_free(x);
+    free(error);
+    return found;
 }
 
 /* ---- read ---------------------------------------------------------------- */
@@ -472,6 +678,18 @@ static char *serial_text(const X509 *x)
     return text_of(bio);
 }
 
+static char *key_hash_text(const X509 *x)
+{
+    uint8_t hash[32] = {0};
+    BIO *bio = bio_new();
+
+    X509_pubkey_digest(x, EVP_sha256(), hash, NULL);
+    for (size_t i = 0; i < sizeof(hash); i++) {
+        BIO_printf(bio, "%02x", hash[i]);
+    }
+    return text_of(bio);
+}
+
 static int64_t seconds_of(const ASN1_TIME *time)
 {
     struct tm tm;
@@ -503,6 +721,7 @@ bool cert_read(const char *certificate, struct cert_info *out, char **error)
     out->issuer = name_text(X509_get_issuer_name(x));
     out->hosts = hosts_text(x);
     out->serial = serial_text(x);
+    out->key_hash = key_hash_text(x);
     out->uses = uses_of(x);
     out->begins = seconds_of(X509_get0_notBefore(x));
     out->ends = seconds_of(X509_get0_notAfter(x));
@@ -518,5 +737,6 @@ void cert_info_release(struct cert_info *i)
     free(i->issuer);
     free(i->hosts);
     free(i->serial);
+    free(i->key_hash);
     *i = (struct cert_info){0};
 }

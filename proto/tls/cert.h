@@ -56,16 +56,32 @@ bool cert_create(const struct cert_request *request, const struct cert *issuer,
 /*
  * Returns a new certificate for the same key, names and uses, for the caller to
  * free; NULL: *error says why. issuer must have signed the old one; a
- * self-signed certificate is its own issuer.
+ * self-signed certificate is its own issuer. If the issuer's certificate is
+ * followed by those of CAs that it replaces, one of these may have signed it.
  */
 char *cert_renew(const char *certificate, const struct cert *issuer,
                  int64_t valid_s, char **error);
+/* The same, with n more hosts, each a cert_is_host(). */
+char *cert_add_hosts(const char *certificate, const struct cert *issuer,
+                     int64_t valid_s, const char *const *hosts, size_t n,
+                     char **error);
+
+/*
+ * lists has revocation lists, or is empty. Returns the same for the caller to
+ * free, with n more serial numbers, in hex, in the list of issuer. That list is
+ * created if it is missing. NULL: *error says why.
+ */
+char *cert_revoke(const char *lists, const struct cert *issuer,
+                  char *const *serials, size_t n, char **error);
+/* Is the certificate in the one of these lists that is of its issuer? */
+bool cert_is_revoked(const char *certificate, const char *lists);
 
 /* What a certificate contains. */
 struct cert_info {
     char *subject, *issuer;  /* "O=example, CN=alice" */
     char *hosts;             /* "n1.example.org, 10.0.0.1"; may be empty */
     char *serial;            /* hex */
+    char *key_hash;          /* SHA-256 of the public key, in hex */
     unsigned uses;           /* of enum cert_use */
     int64_t begins, ends;    /* seconds since 1970 */
     uint8_t fingerprint[32]; /* SHA-256 of the certificate */

@@ -38,6 +38,9 @@ static void teardown(void)
         free(certificate);
         free(key);
     }
+    unlink("ca.crl");
+    unlink("ca.renewed");
+    unlink("old-ca.key");
     ck_assert_int_eq(rmdir(directory), 0); /* there were no other files */
     free(out);
     free(err);
@@ -216,6 +219,79 @@ START_TEST(renewal_keeps_permissions_and_symbolic_links)
 }
 END_TEST
 
+START_TEST(host_is_added_once_and_only_for_servers)
+{
+    struct cert_info info;
+
+    ck_assert_int_eq(CERT(W("all"), W("n1")), CTL_OK);
+    ck_assert_int_eq(CERT(W("add-host"), W("server.crt"), W("n1"), W("*.b"),
+                          W("::2"), W("::2")),
+                     CTL_OK);
+    info = info_of("server.crt");
+    ck_assert_str_eq(info.hosts, "n1, localhost, 127.0.0.1, ::1, *.b, ::2");
+    ck_assert_int_eq(CERT(W("add-host"), W("server.crt"), W("n2:2379")),
+                     CTL_USAGE);
+    ck_assert_int_eq(CERT(W("add-host"), W("root.crt"), W("n2")), CTL_FAILED);
+    cert_info_release(&info);
+}
+END_TEST
+
+/* Otherwise a thief of the key would just use another certificate of it. */
+START_TEST(revocation_covers_all_renewals_and_prevents_more)
+{
+    char *texts[4], *lists;
+
+    ck_assert_int_eq(CERT(W("all"), W("n1")), CTL_OK);
+    for (size_t i = 0; i < 3; i++) {
+        texts[i] = text_of("root.crt");
+        if (i == 1) {
+            ck_assert_int_eq(link("root.crt", "n2.crt"), 0);
+        }
+        ck_assert_int_eq(CERT(W("renew"), W("root.crt"), W("server.crt")),
+                         CTL_OK);
+    }
+    texts[3] = text_of("server.crt");
+    ck_assert_int_eq(CERT(W("revoke"), W("n2.crt")), CTL_OK);
+    lists = text_of("ca.crl");
+    for (size_t i = 0; i < 4; i++) {
+        ck_assert_int_eq(cert_is_revoked(texts[i], lists), i < 3);
+        free(texts[i]);
+    }
+    ck_assert_int_eq(CERT(W("renew"), W("root.crt")), CTL_FAILED);
+    ck_assert_ptr_nonnull(strstr(err, "has been revoked"));
+    free(lists);
+}
+END_TEST
+
+/* A new list would lack the earlier revocations. */
+START_TEST(damaged_revocation_list_is_not_replaced)
+{
+    ck_assert_int_eq(CERT(W("all"), W("n1")), CTL_OK);
+    ck_assert_int_eq(truncate("ca.crl", _i == 0 ? 5 : 100), 0);
+    ck_assert_int_eq(CERT(W("revoke"), W("root.crt")), CTL_FAILED);
+    ck_assert_ptr_nonnull(strstr(err, "damaged"));
+}
+END_TEST
+
+START_TEST(old_ca_is_dropped_only_when_no_certificate_needs_it)
+{
+    ck_assert_int_eq(CERT(W("all"), W("n1")), CTL_OK);
+    ck_assert_int_eq(CERT(W("revoke"), W("root.crt")), CTL_OK);
+    ck_assert_int_eq(CERT(W("drop-old-ca")), CTL_FAILED);
+    ck_assert_int_eq(unlink("ca.key"), 0); /* it was lost */
+    ck_assert_int_eq(CERT(W("replace-ca")), CTL_OK);
+    ck_assert_uint_eq(mode_of("ca.key"), 0600);
+    ck_assert_int_eq(CERT(W("replace-ca")), CTL_FAILED);
+    ck_assert_int_eq(CERT(W("revoke"), W("server.crt")), CTL_FAILED);
+    ck_assert_int_eq(CERT(W("renew"), W("root.crt")), CTL_FAILED);
+    ck_assert_int_eq(CERT(W("drop-old-ca")), CTL_FAILED);
+    ck_assert_ptr_nonnull(strstr(err, "has signed server.crt"));
+    ck_assert_int_eq(CERT(W("renew"), W("server.crt")), CTL_OK);
+    ck_assert_int_eq(CERT(W("drop-old-ca")), CTL_OK);
+    ck_assert_int_eq(CERT(W("revoke"), W("server.crt")), CTL_OK);
+}
+END_TEST
+
 START_TEST(certificate_is_shown)
 {
     ck_assert_int_eq(CERT(W("all"), W("10.0.0.1")), CTL_OK);
@@ -263,6 +339,10 @@ int main(void)
     tcase_add_test(renew, renewal_changes_only_the_certificate);
     tcase_add_test(renew, renewal_keeps_permissions_and_symbolic_links);
     tcase_add_test(renew, file_with_more_than_a_certificate_is_not_renewed);
+    tcase_add_test(renew, host_is_added_once_and_only_for_servers);
+    tcase_add_test(renew, revocation_covers_all_renewals_and_prevents_more);
+    tcase_add_loop_test(renew, damaged_revocation_list_is_not_replaced, 0, 2);
+    tcase_add_test(renew, old_ca_is_dropped_only_when_no_certificate_needs_it);
     tcase_add_test(show, certificate_is_shown);
     tcase_add_checked_fixture(create, setup, teardown);
     tcase_add_checked_fixture(renew, setup, teardown);
