@@ -549,7 +549,8 @@ int main(int argc, char **argv)
         {NULL, 0, NULL, 0}};
     struct series s = {
         .target = BOTH,
-        .seed = (uint64_t)time(NULL) << 20 ^ (uint64_t)getpid(),
+        /* Runs count up from it: two programs get ranges that are far apart. */
+        .seed = (uint64_t)time(NULL) << 32 ^ (uint64_t)getpid() << 20,
         .jobs = 1,
     };
     int c;
