@@ -83,6 +83,12 @@ bool machines_founders_had_data(const struct cluster *c)
     return true;
 }
 
+/* A founding member may have been replaced before it ever had data. */
+static bool founding_is_over(const struct cluster *c)
+{
+    return c->oracle.committed.last > 1 || machines_founders_had_data(c);
+}
+
 bool machines_would_found_again(const struct cluster *c)
 {
     for (unsigned i = 0; i < c->options.n_nodes; i++) {
@@ -90,7 +96,7 @@ bool machines_would_found_again(const struct cluster *c)
             return false;
         }
     }
-    return machines_founders_had_data(c);
+    return founding_is_over(c);
 }
 
 void machines_need_new_disk(struct cluster *c, struct process *p)
@@ -689,7 +695,7 @@ static bool asks_those_gone(const struct cluster *c, const struct process *p)
             return false;
         }
     }
-    return boot_is_asking(p) && !p->joins && machines_founders_had_data(c);
+    return boot_is_asking(p) && !p->joins && founding_is_over(c);
 }
 
 static void correct_flags(struct cluster *c)
