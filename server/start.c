@@ -282,9 +282,9 @@ static enum start_status inspect_directory(struct start *s)
 static bool create_log(struct start *s)
 {
     const char *data_dir = s->config.options->data_dir;
-    const struct store_options options = {.cluster_id = s->joined.cluster_id,
-                                          .member_id = s->joined.member_id,
-                                          .observer = s->config.log_observer};
+    struct store_options options = {.cluster_id = s->joined.cluster_id,
+                                    .member_id = s->joined.member_id,
+                                    .observer = s->config.log_observer};
     bool had_state = s->dir.has_state;
 
     if (!look(s)) { /* the other members may have taken hours */
@@ -300,9 +300,10 @@ static bool create_log(struct start *s)
         !succeeds(s, founding_set_cluster(data_dir, options.cluster_id))) {
         return false;
     }
-    return succeeds(s, founding_write_log(data_dir, options, &s->restored.log,
-                                          &s->joined.founding)) &&
-           succeeds(s, founding_use_log(data_dir)) && look(s);
+    options.path = s->dir.raft_path;
+    return succeeds(s, founding_create_log(options, &s->restored.log,
+                                           &s->joined.founding)) &&
+           look(s);
 }
 
 /* ---- the data directory -------------------------------------------------- */
@@ -339,8 +340,7 @@ static enum datadir_status load_directory(struct start *s)
 {
     struct options *o = s->config.options;
     const struct datadir_config config = {
-        .cluster_id = o->cluster_id,
-        .member_id = o->member_id,
+        .founder_id = o->member_id,
         .founders = o->founders,
         .n_founders = o->n_founders,
         .force = o->force,
@@ -348,13 +348,10 @@ static enum datadir_status load_directory(struct start *s)
         .state_wal_pages = s->config.state_wal_pages,
         .observer = s->config.log_observer,
     };
-    enum datadir_status status = datadir_open(&s->dir, &config);
+    enum datadir_status status = datadir_load(&s->dir, &config);
 
-    if (status == DATADIR_OK) {
-        o->cluster_id = s->dir.cluster_id;
-        o->member_id = s->dir.member_id;
-        status = datadir_load(&s->dir);
-    }
+    o->cluster_id = s->dir.cluster_id;
+    o->member_id = s->dir.member_id;
     return status;
 }
 

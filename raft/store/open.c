@@ -314,26 +314,6 @@ enum store_status store_open_unchecked(const struct store_options *options,
     return st == STORE_OK ? configure_connection(s) : st;
 }
 
-enum store_status store_probe(const char *path, const char *vfs, char *error,
-                              size_t error_size)
-{
-    const struct store_options options = {.path = path, .vfs = vfs};
-    struct store *s;
-    bool empty = false;
-    enum store_status st = store_open_unchecked(&options, &s);
-
-    if (st == STORE_OK && (st = check_version(s, &empty)) == STORE_OK &&
-        empty) {
-        st = STORE_MISSING;
-    }
-    if (st != STORE_OK && error_size > 0) {
-        (void)snprintf(error, error_size, "%s",
-                       s->error[0] != '\0' ? s->error : "the file is empty");
-    }
-    store_close(s);
-    return st;
-}
-
 void store_close(struct store *s)
 {
     if (s == NULL) {

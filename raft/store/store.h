@@ -73,10 +73,6 @@ enum store_status store_open(const struct store_options *options,
                              struct store **out, char *error,
                              size_t error_size);
 
-/* Check without changes whether the file can be opened. STORE_MISSING: there is
- * no such file, or it has no tables. */
-enum store_status store_probe(const char *path, const char *vfs, char *error,
-                              size_t error_size);
 /* NULL is fine. */
 void store_close(struct store *s);
 
@@ -110,8 +106,7 @@ struct store_content {
 enum store_status store_load(struct store *s, struct store_content *out);
 void store_content_release(struct store_content *c);
 
-/* Write a repaired log to a new store, in one transaction, and sync. c is
- * borrowed. */
+/* Write a whole log to a new store, as one store_write(). c is borrowed. */
 enum store_status store_fill(struct store *s, const struct store_content *c);
 
 /* A batch of disk work; see struct raft_ready. All pointers are borrowed. */

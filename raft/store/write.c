@@ -287,7 +287,7 @@ enum store_status store_write_marker(struct store *s)
     return st;
 }
 
-/* ---- a repaired log ------------------------------------------------------ */
+/* ---- a whole log --------------------------------------------------------- */
 
 enum store_status store_fill(struct store *s, const struct store_content *c)
 {
@@ -302,7 +302,7 @@ enum store_status store_fill(struct store *s, const struct store_content *c)
 
     ASSERT(store_is_new(s));
     s->abstain_term = c->abstain_term;
-    return write_batches(s, &b, 1);
+    return store_write(s, &b, 1);
 }
 
 /* ---- compaction ---------------------------------------------------------- */

@@ -68,11 +68,6 @@ int smallfile_write(const char *path, const char *kind, const uint64_t *numbers,
     return files_replace(path, line, size);
 }
 
-int smallfile_remove(const char *path)
-{
-    return files_remove(path);
-}
-
 void smallfile_remove_temporary(const char *path)
 {
     char *fresh = mem_printf("%s.new", path);

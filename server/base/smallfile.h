@@ -25,8 +25,6 @@ enum smallfile_status smallfile_read(const char *path, const char *kind,
  * the old or the new one. */
 int smallfile_write(const char *path, const char *kind, const uint64_t *numbers,
                     size_t n);
-/* Remove the file, in the same way. 0, too, if it does not exist. */
-int smallfile_remove(const char *path);
 /* Before the first write: remove the temporary file of an interrupted one. */
 void smallfile_remove_temporary(const char *path);
 

@@ -19,9 +19,6 @@
 #include "server/recovery/founding.h"
 #include "server/recovery/replace.h"
 
-/* A repaired log may turn out to be an old copy, which is a second repair. */
-#define REPAIRS_MAX 2
-
 static enum datadir_status fail(struct datadir *d, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
 
@@ -35,8 +32,17 @@ static enum datadir_status fail(struct datadir *d, const char *format, ...)
     return DATADIR_FAILED;
 }
 
-/* ---- which files exist ----------------------------------------------------
- */
+/* error is from malloc, and is freed; NULL: there is none. */
+static enum datadir_status check(struct datadir *d, char *error)
+{
+    enum datadir_status status =
+        error != NULL ? fail(d, "%s", error) : DATADIR_OK;
+
+    free(error);
+    return status;
+}
+
+/* ---- which files exist --------------------------------------------------- */
 
 /* An error must not count as a missing file: a member without files asks the
  * cluster to replace it. */
@@ -49,27 +55,6 @@ static bool check_exists(struct datadir *d, const char *path, bool *exists)
                    strerror(error));
     }
     return error == 0;
-}
-
-/* A raft.db without tables counts as missing. False: an error, in d->error. */
-static bool look_for_log(struct datadir *d)
-{
-    if (!check_exists(d, d->raft_path, &d->has_log)) {
-        return false;
-    }
-    switch (d->has_log
-                ? store_probe(d->raft_path, d->vfs, d->error, sizeof(d->error))
-                : STORE_MISSING) {
-    case STORE_MISSING:
-        d->has_log = false;
-        return true;
-    case STORE_IO:
-    case STORE_FULL:
-    case STORE_LOCKED:
-        return false;
-    default:
-        return true;
-    }
 }
 
 static enum datadir_status refuse_unfinished_restore(struct datadir *d)
@@ -130,21 +115,9 @@ static enum datadir_status refuse_leftovers(struct datadir *d)
     static const char *const keys[] = {PEER_KEY_FILES, NULL};
     char *note = mem_printf("%s/" FOUNDING_NOTE, d->path);
     char *why = datadir_check_unused(d->path, files_exist(note) ? keys : none);
-    enum datadir_status status = why != NULL ? fail(d, "%s", why) : DATADIR_OK;
 
     free(note);
-    free(why);
-    return status;
-}
-
-static enum datadir_status look(struct datadir *d)
-{
-    if (!check_exists(d, d->state_path, &d->has_state) ||
-        (!d->has_state && refuse_unfinished_restore(d) != DATADIR_OK) ||
-        !look_for_log(d)) {
-        return DATADIR_FAILED;
-    }
-    return d->has_log || d->has_state ? DATADIR_OK : refuse_leftovers(d);
+    return check(d, why);
 }
 
 enum datadir_status datadir_look(struct datadir *d, const char *path,
@@ -154,11 +127,14 @@ enum datadir_status datadir_look(struct datadir *d, const char *path,
     d->raft_path = mem_printf("%s/raft.db", path);
     d->state_path = mem_printf("%s/state.db", path);
     d->vfs = vfs != NULL ? mem_strdup(vfs) : NULL;
-    if (!replace_recover(d->raft_path, d->error, sizeof(d->error)) ||
-        !replace_recover(d->state_path, d->error, sizeof(d->error))) {
+    if (check(d, replace_recover(d->raft_path)) != DATADIR_OK ||
+        check(d, replace_recover(d->state_path)) != DATADIR_OK ||
+        !check_exists(d, d->raft_path, &d->has_log) ||
+        !check_exists(d, d->state_path, &d->has_state) ||
+        (!d->has_state && refuse_unfinished_restore(d) != DATADIR_OK)) {
         return DATADIR_FAILED;
     }
-    return look(d);
+    return d->has_log || d->has_state ? DATADIR_OK : refuse_leftovers(d);
 }
 
 /* ---- notes --------------------------------------------------------------- */
@@ -281,21 +257,32 @@ static enum datadir_status refuse_unknown_term(struct datadir *d)
 
 /* ---- the log's file ------------------------------------------------------ */
 
-/* DAMAGED: opened is not STORE_OK, and error says why. */
-static enum datadir_status open_store(struct datadir *d)
+static struct store_options log_options(const struct datadir *d)
 {
-    struct store_options so = {
+    return (struct store_options){
         .path = d->raft_path,
         .vfs = d->vfs,
         .cluster_id = d->cluster_id,
         .member_id = d->member_id,
-        .ids_from_file = true,
-        .wal_pages = d->config.wal_pages,
-        .observer = d->config.observer,
     };
+}
 
-    d->opened = store_open(&so, &d->store, d->error, sizeof(d->error));
-    if (d->opened == STORE_CORRUPT) {
+/* DAMAGED: error says why. A missing file is not created: a later start might
+ * take it for the log of a member that has never voted. */
+static enum datadir_status open_store(struct datadir *d)
+{
+    struct store_options options = log_options(d);
+
+    options.ids_from_file = true;
+    options.wal_pages = d->config.wal_pages;
+    options.observer = d->config.observer;
+    d->opened = store_open(&options, &d->store, d->error, sizeof(d->error));
+    if (d->opened == STORE_MISSING) {
+        (void)fail(d,
+                   "%s is missing or empty: this member has lost its Raft log",
+                   d->raft_path);
+    }
+    if (d->opened == STORE_MISSING || d->opened == STORE_CORRUPT) {
         return has_metadata(d) ? DATADIR_DAMAGED : refuse_unknown_term(d);
     }
     if (d->opened != STORE_OK) {
@@ -310,36 +297,10 @@ static enum datadir_status open_store(struct datadir *d)
     return store_is_removed(d->store) ? DATADIR_REMOVED : DATADIR_OK;
 }
 
-/* No empty file is created: a later start might take it for the log of a member
- * that has never voted. */
-static enum datadir_status note_missing_log(struct datadir *d)
-{
-    d->opened = STORE_MISSING;
-    (void)fail(d, "%s is missing or empty: this member has lost its Raft log",
-               d->raft_path);
-    return has_metadata(d) ? DATADIR_DAMAGED : refuse_unknown_term(d);
-}
-
 static void close_store(struct datadir *d)
 {
     store_close(d->store);
     d->store = NULL;
-}
-
-enum datadir_status datadir_open(struct datadir *d,
-                                 const struct datadir_config *config)
-{
-    enum datadir_status status;
-
-    d->config = *config;
-    d->cluster_id = config->cluster_id;
-    d->member_id = config->member_id;
-    status = read_metadata(d);
-    if (status == DATADIR_OK) {
-        status = d->has_log ? open_store(d) : note_missing_log(d);
-    }
-    /* datadir_load() reports the damage. */
-    return status == DATADIR_DAMAGED ? DATADIR_OK : status;
 }
 
 /* ---- the state ----------------------------------------------------------- */
@@ -394,7 +355,7 @@ static enum statedb_status rewrite_statedb(struct datadir *d)
     }
     log_line(LOG_WARN, "state.db can be read but not written: its rows are "
                        "copied to a new file");
-    return replace_commit(d->state_path, d->error, sizeof(d->error))
+    return check(d, replace_commit(d->state_path)) == DATADIR_OK
                ? try_statedb(d)
                : STATEDB_IO;
 }
@@ -405,7 +366,7 @@ static enum datadir_status set_aside_diverged_state(struct datadir *d)
         files_exist(d->state_path)) {
         log_line(LOG_WARN, "state.db differs from that of a majority of the "
                            "members: it is set aside");
-        if (!replace_set_aside(d->state_path, d->error, sizeof(d->error))) {
+        if (check(d, replace_set_aside(d->state_path)) != DATADIR_OK) {
             return DATADIR_FAILED;
         }
     }
@@ -427,7 +388,7 @@ static enum datadir_status open_statedb(struct datadir *d)
     }
     if (st == STATEDB_CORRUPT) {
         log_line(LOG_WARN, "%s; it is set aside and rebuilt", d->error);
-        if (!replace_set_aside(d->state_path, d->error, sizeof(d->error))) {
+        if (check(d, replace_set_aside(d->state_path)) != DATADIR_OK) {
             return DATADIR_FAILED;
         }
         st = try_statedb(d);
@@ -530,7 +491,7 @@ static void find_others(struct datadir *d, const struct store_content *log)
     members_release(&d->others);
     if (n == 0) {
         add_others(d, d->config.founders, d->config.n_founders,
-                   d->config.member_id);
+                   d->config.founder_id);
     }
     add_others(d, list, n, d->member_id);
     if (log->first_prev_index > applied) {
@@ -579,30 +540,6 @@ static enum datadir_status require_others(struct datadir *d,
 
 /* ---- the log ------------------------------------------------------------- */
 
-static enum datadir_status load_entries(struct datadir *d)
-{
-    enum store_status st = store_load(d->store, &d->log);
-
-    if (st == STORE_OK) {
-        return DATADIR_OK;
-    }
-    (void)fail(d, "%s", store_error(d->store));
-    if (st != STORE_CORRUPT) {
-        return DATADIR_FAILED; /* a read that fails is no damage */
-    }
-    d->is_log_current = true;
-    return DATADIR_DAMAGED;
-}
-
-/* All entries are intact, but none can be added. */
-static enum datadir_status need_rewrite(struct datadir *d)
-{
-    (void)fail(d, "%s can be read but not written: it has damaged pages",
-               d->raft_path);
-    d->is_log_current = true;
-    return DATADIR_DAMAGED;
-}
-
 /* Do the files beside raft.db show that it lacks writes? */
 static bool is_outdated(struct datadir *d, const struct store_content *log)
 {
@@ -632,28 +569,19 @@ static bool is_outdated(struct datadir *d, const struct store_content *log)
 
 static enum datadir_status read_log(struct datadir *d)
 {
-    enum datadir_status status;
+    enum store_status st = store_load(d->store, &d->log);
 
-    d->is_log_current = false;
-    if (d->opened != STORE_OK) {
+    if (st != STORE_OK) {
+        (void)fail(d, "%s", store_error(d->store));
+        /* A read that fails is no damage. */
+        return st == STORE_CORRUPT ? DATADIR_DAMAGED : DATADIR_FAILED;
+    }
+    if (datadir_has_note(d->path, DATADIR_REWRITE_LOG)) {
+        (void)fail(d, "%s can be read but not written: it has damaged pages",
+                   d->raft_path);
         return DATADIR_DAMAGED;
     }
-    if (store_is_new(d->store) && applier_index(d->applier) > 0) {
-        (void)fail(d,
-                   "%s contains data, but raft.db is empty: this member has "
-                   "lost its Raft log",
-                   d->state_path);
-        return DATADIR_DAMAGED;
-    }
-    status = load_entries(d);
-    if (status != DATADIR_OK) {
-        return status;
-    }
-    if (is_outdated(d, &d->log)) {
-        return DATADIR_DAMAGED;
-    }
-    return datadir_has_note(d->path, DATADIR_REWRITE_LOG) ? need_rewrite(d)
-                                                          : DATADIR_OK;
+    return is_outdated(d, &d->log) ? DATADIR_DAMAGED : DATADIR_OK;
 }
 
 /* Without the compacted entries, the state comes from another member. */
@@ -691,46 +619,39 @@ static enum datadir_status load_log(struct datadir *d)
         return find_installed(d);
     }
     store_content_release(&d->log);
-    return d->n_repairs < REPAIRS_MAX ? status : DATADIR_FAILED;
+    return status;
 }
 
-enum datadir_status datadir_load(struct datadir *d)
+enum datadir_status datadir_load(struct datadir *d,
+                                 const struct datadir_config *config)
 {
     char why[DATADIR_ERROR_BYTES];
     enum datadir_status status;
 
-    memcpy(why, d->error, sizeof(why)); /* of raft.db, if it is damaged */
-    status = open_statedb(d);
-    if (status != DATADIR_OK) {
+    d->config = *config;
+    status = read_metadata(d) == DATADIR_OK ? open_store(d) : DATADIR_FAILED;
+    if (status == DATADIR_FAILED || status == DATADIR_REMOVED) {
         return status;
     }
+    ASSERT(d->store != NULL || has_metadata(d)); /* so the ids are known */
+    memcpy(why, d->error, sizeof(why)); /* of raft.db, if it is damaged */
+    if (open_statedb(d) != DATADIR_OK) {
+        return DATADIR_FAILED;
+    }
     memcpy(d->error, why, sizeof(why));
-    return load_log(d);
+    return status == DATADIR_OK ? load_log(d) : status;
 }
 
 /* ---- repair -------------------------------------------------------------- */
 
-/* For raft.db, or for the file that will replace it. */
-static struct store_options log_options(const struct datadir *d,
-                                        const char *path)
-{
-    return (struct store_options){
-        .path = path,
-        .vfs = d->vfs,
-        .cluster_id = d->cluster_id,
-        .member_id = d->member_id,
-    };
-}
-
 enum datadir_status datadir_repair_begin(struct datadir *d)
 {
     struct store_salvage *s = &d->salvage;
-    const struct store_options options = log_options(d, d->raft_path);
+    const struct store_options options = log_options(d);
 
     close_store(d);
-    d->n_repairs++;
     if (d->opened != STORE_MISSING &&
-        !store_salvage_read(&options, d->is_log_current, s, d->error,
+        !store_salvage_read(&options, d->opened == STORE_OK, s, d->error,
                             sizeof(d->error))) {
         return DATADIR_FAILED;
     }
@@ -754,12 +675,8 @@ static raft_term higher_of(raft_term a, raft_term b)
     return a > b ? a : b;
 }
 
-/*
- * The log has lost its end: the member continues in the next term, and abstains
- * (raft.h). If the rest does not reach the state, the log starts after that.
- */
-static enum datadir_status begin_next_term(struct datadir *d,
-                                           struct store_content *log)
+enum datadir_status datadir_begin_next_term(struct datadir *d,
+                                            struct store_content *log)
 {
     raft_term term = higher_of(d->metadata.term, log->hard_state.term);
     struct raft_snapshot state;
@@ -778,7 +695,7 @@ static enum datadir_status begin_next_term(struct datadir *d,
     term = higher_of(term, log->n_entries > 0
                                ? log->entries[log->n_entries - 1].term
                                : log->first_prev_term);
-    log->abstain_term = term + 1;
+    log->abstain_term = 0;
     log->hard_state = (struct raft_hard_state){
         .term = term + 1,
         /* The founding entry is committed from the beginning. */
@@ -790,30 +707,21 @@ static enum datadir_status begin_next_term(struct datadir *d,
 }
 
 /* The new file has the abstain term: it cannot get lost apart from the log. */
-static enum datadir_status replace_log(struct datadir *d,
-                                       const struct store_content *log)
+static enum datadir_status replace_log(struct datadir *d)
 {
-    char *path = replace_begin(d->raft_path);
-    struct store_options options = log_options(d, path);
-    struct store *store;
-    bool ok;
+    struct store_salvage *s = &d->salvage;
 
-    options.create = true;
-    options.wal_pages = 1; /* as small as possible: it is used once */
-    ok = store_open(&options, &store, d->error, sizeof(d->error)) == STORE_OK;
-    if (ok && (store_fill(store, log) != STORE_OK ||
-               store_checkpoint(store, true) != STORE_OK)) {
-        (void)fail(d, "%s", store_error(store));
-        ok = false;
+    if (!s->has_end) {
+        if (datadir_begin_next_term(d, &s->log) != DATADIR_OK) {
+            return DATADIR_FAILED;
+        }
+        s->log.abstain_term = s->log.hard_state.term;
     }
-    store_close(store);
-    free(path);
-    if (!ok) {
-        replace_cancel(d->raft_path);
+    if (check(d, replace_write_log(log_options(d), &s->log)) != DATADIR_OK ||
+        check(d, replace_commit(d->raft_path)) != DATADIR_OK) {
+        return DATADIR_FAILED;
     }
-    return ok && replace_commit(d->raft_path, d->error, sizeof(d->error))
-               ? remove_note(d, DATADIR_REWRITE_LOG)
-               : DATADIR_FAILED;
+    return remove_note(d, DATADIR_REWRITE_LOG);
 }
 
 static void log_repair(const struct store_salvage *s)
@@ -834,21 +742,20 @@ static void log_repair(const struct store_salvage *s)
 
 enum datadir_status datadir_repair_end(struct datadir *d)
 {
-    struct store_salvage *s = &d->salvage;
-    enum datadir_status status =
-        s->has_end ? DATADIR_OK : begin_next_term(d, &s->log);
+    enum datadir_status status;
 
-    ASSERT(s->wanted == 0);
+    ASSERT(d->salvage.wanted == 0);
+    status = replace_log(d);
     if (status == DATADIR_OK) {
-        status = replace_log(d, &s->log);
-    }
-    if (status == DATADIR_OK) {
-        log_repair(s);
+        log_repair(&d->salvage);
         status = open_store(d);
     }
-    store_content_release(&s->log);
-    return status == DATADIR_OK || status == DATADIR_DAMAGED ? load_log(d)
-                                                             : status;
+    store_content_release(&d->salvage.log);
+    if (status == DATADIR_OK) {
+        status = load_log(d);
+    }
+    /* The disk has damaged the new file at once. */
+    return status == DATADIR_DAMAGED ? DATADIR_FAILED : status;
 }
 
 /* ---- the start ----------------------------------------------------------- */
@@ -857,6 +764,7 @@ struct raft_start datadir_start(const struct datadir *d)
 {
     const struct store_content *log = &d->log;
 
+    ASSERT(!metadata_is_newer(&d->metadata, &log->hard_state)); /* F4 */
     return (struct raft_start){
         .hard_state = log->hard_state,
         .first_prev_index = log->first_prev_index,

@@ -5,8 +5,7 @@
  *     datadir_look()      finishes an interrupted repair; is there a member's
  *                         data? If not, the directory must be unused
  *                         (founding.h creates the first log)
- *     datadir_open()      opens raft.db, and reads the ids
- *     datadir_load()      loads and checks the state and the log
+ *     datadir_load()      reads the ids; loads and checks the state and the log
  *       DATADIR_DAMAGED   raft.db must be replaced:
  *           datadir_repair_begin()   reads what is left of it into salvage;
  *                                    repair.h fetches the wanted entries
@@ -37,10 +36,11 @@ enum datadir_status {
 
 /* Borrowed until datadir_loaded(). */
 struct datadir_config {
-    /* From the flags; they count only if the files have lost them. */
-    uint64_t cluster_id, member_id;
+    /* --initial-cluster, and the id of this member there: for a repair if no
+     * file has the members. */
     const struct member *founders;
     size_t n_founders;
+    raft_id founder_id;
     bool force; /* for force.h: no other member is asked, and no vote counts */
     unsigned wal_pages;                    /* of raft.db; 0: the default */
     unsigned state_wal_pages;              /* of state.db; likewise */
@@ -54,7 +54,7 @@ struct datadir {
     struct datadir_config config;
     char error[DATADIR_ERROR_BYTES];
 
-    uint64_t cluster_id, member_id; /* from datadir_open() on */
+    uint64_t cluster_id, member_id; /* from datadir_load() on */
     struct store *store;            /* NULL: its file cannot be opened */
     struct store_content log;
     struct statedb *statedb;
@@ -66,11 +66,9 @@ struct datadir {
     struct raft_snapshot installed;
     struct metadata metadata; /* as in its file; zero: there is none */
 
-    enum store_status opened; /* the result of opening raft.db */
-    bool is_log_current;      /* it is damaged, but not known to be outdated */
+    enum store_status opened;     /* the result of opening raft.db */
     struct store_salvage salvage; /* these two: during a repair */
     struct members others;
-    unsigned n_repairs;
     bool is_beyond_repair; /* after DATADIR_FAILED: only a backup helps */
 };
 
@@ -92,14 +90,20 @@ char *datadir_check_unused(const char *path, const char *const *allowed);
 /* Zero-initialised before. path, vfs are copied. */
 enum datadir_status datadir_look(struct datadir *d, const char *path,
                                  const char *vfs);
-enum datadir_status datadir_open(struct datadir *d,
+enum datadir_status datadir_load(struct datadir *d,
                                  const struct datadir_config *config);
-enum datadir_status datadir_load(struct datadir *d);
 
 /* DATADIR_OK or DATADIR_FAILED. */
 enum datadir_status datadir_repair_begin(struct datadir *d);
-/* The salvage wants no more entries. Returns as datadir_load(). */
+/* The salvage wants no more entries. DATADIR_OK or DATADIR_FAILED. */
 enum datadir_status datadir_repair_end(struct datadir *d);
+/*
+ * Give log, in memory, a term above each one that this member has stored, with
+ * no vote and no abstention. If it lacks the last applied entry, it starts
+ * after that one. DATADIR_OK or DATADIR_FAILED.
+ */
+enum datadir_status datadir_begin_next_term(struct datadir *d,
+                                            struct store_content *log);
 
 /* Borrowed until datadir_loaded(). */
 struct raft_start datadir_start(const struct datadir *d);

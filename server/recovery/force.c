@@ -12,6 +12,7 @@
 #include "server/base/logger.h"
 #include "server/base/smallfile.h"
 #include "server/recovery/founding.h"
+#include "server/recovery/replace.h"
 #include "server/state/membership.h"
 
 /* Both files contain the new cluster id. */
@@ -30,36 +31,17 @@ bool force_is_due(const char *data_dir, bool has_flag)
                  "the new cluster. Remove the flag; if a quorum is lost again, "
                  "start once without the flag before you use it");
     } else if (is_done) {
-        (void)smallfile_remove(note); /* else the next start does it */
+        (void)files_remove(note); /* else the next start does it */
     }
     free(note);
     return has_flag && !is_done;
 }
 
-/* The log that the state needs. If the state is a snapshot that the log does
- * not have yet, that is an empty one after it. */
-static struct raft_start find_log(const struct datadir *d)
-{
-    struct raft_start log = datadir_start(d);
-    const struct raft_snapshot *s = log.snapshot;
-
-    if (s != NULL) {
-        log.first_prev_index = s->index;
-        log.first_prev_term = s->term;
-        log.first_prev_checksum = s->checksum;
-        log.configuration = &s->configuration;
-        log.n_entries = 0;
-    }
-    if (log.hard_state.term < log.first_prev_term) {
-        log.hard_state.term = log.first_prev_term;
-    }
-    return log;
-}
-
 /* Will this member be removed once all of its log is applied? The id of a
  * removed member is never used again. */
-static bool is_removed(const struct datadir *d, const struct raft_start *log)
+static bool is_removed(const struct datadir *d)
 {
+    const struct store_content *log = &d->log;
     const struct members *applied = applier_member_set(d->applier);
     const struct member *self = members_find(applied, d->member_id);
     struct members ms = {0};
@@ -72,7 +54,8 @@ static bool is_removed(const struct datadir *d, const struct raft_start *log)
         const struct raft_entry *e = &log->entries[i];
         struct raft_configuration c;
 
-        if (e->type == RAFT_ENTRY_CONFIG && e->index > log->last_applied &&
+        if (e->type == RAFT_ENTRY_CONFIG &&
+            e->index > applier_index(d->applier) &&
             raft_configuration_decode(&c, e->data, e->size)) {
             members_update(&ms, &c, NULL);
             raft_configuration_release(&c);
@@ -96,22 +79,25 @@ static char *write_note(const char *data_dir, uint64_t cluster_id)
     return error;
 }
 
-char *force_prepare(const struct datadir *d, struct member self)
+char *force_prepare(struct datadir *d, struct member self)
 {
     const struct member *listed =
         members_find(applier_member_set(d->applier), self.id);
-    const struct raft_start log = find_log(d);
     const struct store_options ids = {
+        .path = d->raft_path,
         .cluster_id = membership_recovered_id(d->cluster_id, random_u64()),
         .member_id = self.id};
     struct founding f = {0};
     char *error;
 
     ASSERT(self.id == d->member_id && ids.cluster_id != d->cluster_id);
-    if (log.first_prev_index + log.n_entries == 0) {
+    if (datadir_begin_next_term(d, &d->log) != DATADIR_OK) {
+        return mem_strdup(d->error);
+    }
+    if (d->log.first_prev_index + d->log.n_entries == 0) {
         return mem_printf("the data directory %s contains no data", d->path);
     }
-    if (is_removed(d, &log)) {
+    if (is_removed(d)) {
         return mem_printf("this member was removed from its cluster; to use "
                           "its data, restore %s with --restore-from into "
                           "another --data-dir",
@@ -129,39 +115,48 @@ char *force_prepare(const struct datadir *d, struct member self)
         self.n_peer_urls = listed->n_peer_urls;
     }
     founding_make(&f, &self, 1, kv_revision(applier_kv(d->applier)));
-    error = founding_write_log(d->path, ids, &log, &f);
+    founding_append(&f, &d->log);
     founding_release(&f);
+    error = replace_write_log(ids, &d->log);
     return error != NULL ? error : write_note(d->path, ids.cluster_id);
 }
 
 /* Each step can be repeated. The file metadata has the old cluster id, so the
  * next load replaces it. */
-static char *switch_files(const char *data_dir, uint64_t cluster_id)
+static char *switch_files(const char *data_dir, const char *prepared,
+                          uint64_t cluster_id)
 {
-    char *error = founding_set_cluster(data_dir, cluster_id);
+    char *log = mem_printf("%s/raft.db", data_dir);
+    char *finished = mem_printf("%s/" FINISHED, data_dir);
+    /* The process that wrote the note may have ended before it synced it. */
+    int failed = files_sync_directory(prepared);
+    char *error = NULL;
 
-    return error != NULL ? error : founding_use_log(data_dir);
+    if (failed == 0 &&
+        (error = founding_set_cluster(data_dir, cluster_id)) == NULL &&
+        (error = replace_overwrite(log)) == NULL) {
+        failed = files_rename(prepared, finished);
+    }
+    free(log);
+    free(finished);
+    return failed != 0 ? mem_printf("cannot write to %s: %s", data_dir,
+                                    strerror(failed))
+                       : error;
 }
 
 char *force_finish(const char *data_dir)
 {
-    char *prepared = mem_printf("%s/" PREPARED, data_dir);
-    char *finished = mem_printf("%s/" FINISHED, data_dir);
+    char *prepared = mem_printf("%s/" PREPARED, data_dir), *error = NULL;
     uint64_t cluster_id = 0;
     enum smallfile_status st = smallfile_read(prepared, KIND, &cluster_id, 1);
-    char *error = NULL;
 
     if (st == SMALLFILE_OK) {
-        error = switch_files(data_dir, cluster_id);
-    } else if (st != SMALLFILE_NONE && files_exist(prepared)) {
-        error = mem_printf("cannot read %s", prepared);
+        error = switch_files(data_dir, prepared, cluster_id);
+    } else if (st != SMALLFILE_NONE) {
+        error = mem_printf("cannot read %s: %s", prepared,
+                           strerror(st == SMALLFILE_FAILED ? errno : EBADMSG));
     }
     if (st == SMALLFILE_OK && error == NULL) {
-        int failed = files_rename(prepared, finished);
-
-        error = failed != 0 ? mem_printf("cannot rename %s: %s", prepared,
-                                         strerror(failed))
-                            : NULL;
         log_line(LOG_WARN,
                  "--force-new-cluster: this member is the only one of the new "
                  "cluster %" PRIx64 ". Empty the data directories of the "
@@ -170,6 +165,5 @@ char *force_finish(const char *data_dir)
                  cluster_id);
     }
     free(prepared);
-    free(finished);
     return error;
 }

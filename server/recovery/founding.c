@@ -12,13 +12,13 @@
 #include "server/base/files.h"
 #include "server/base/logger.h"
 #include "server/base/smallfile.h"
+#include "server/recovery/replace.h"
 #include "server/state/membership.h"
 #include "server/statedb/statedb.h"
 
 /* No leader has this term: the first election is for the next one. */
 #define FOUNDING_TERM 1
 #define NOTE_KIND "pawl-first-start-2"
-#define DRAFT "first-log.db"
 
 /* docs/recovery.md, "Revisions after a recovery", has the reasons. */
 #define CLOCK_START_S 1735689600 /* 2025-01-01 */
@@ -114,6 +114,31 @@ void founding_release(struct founding *f)
     *f = (struct founding){0};
 }
 
+void founding_append(const struct founding *f, struct store_content *log)
+{
+    struct raft_hard_state *hs = &log->hard_state;
+
+    hs->commit = log->first_prev_index + log->n_entries;
+    if (hs->term == 0 && hs->commit + f->n > 0) {
+        hs->term = FOUNDING_TERM;
+    }
+    log->entries = raft_mem_realloc(log->entries, log->n_entries + f->n + 1,
+                                    sizeof(*log->entries));
+    for (size_t i = 0; i < f->n; i++) {
+        const struct buffer *b = &f->entries[i];
+
+        log->entries[log->n_entries++] = (struct raft_entry){
+            .index = ++hs->commit,
+            .term = hs->term,
+            .type = i == 0 ? RAFT_ENTRY_CONFIG : RAFT_ENTRY_COMMAND,
+            .size = b->size,
+            .data = b->size > 0
+                        ? memcpy(raft_mem_alloc(b->size, 1), b->data, b->size)
+                        : NULL,
+        };
+    }
+}
+
 size_t founding_find(const struct raft *r,
                      ProtobufCBinaryData entries[FOUNDING_ENTRIES_MAX])
 {
@@ -177,107 +202,20 @@ char *founding_set_cluster(const char *data_dir, uint64_t cluster_id)
     return st != STATEDB_OK ? mem_strdup(why) : NULL;
 }
 
+char *founding_create_log(struct store_options options,
+                          struct store_content *log, const struct founding *f)
+{
+    char *error;
+
+    ASSERT(log->n_entries == 0 && log->hard_state.term == 0);
+    founding_append(f, log);
+    error = replace_write_log(options, log);
+    return error != NULL ? error : replace_commit(options.path);
+}
+
 char *founding_end(const char *data_dir)
 {
     char *path = mem_printf("%s/" FOUNDING_NOTE, data_dir);
-    bool exists = false;
-    int error = files_check_exists(path, &exists);
 
-    return describe(error == 0 && exists ? smallfile_remove(path) : error,
-                    "remove", path);
-}
-
-/* SQLite would apply such a file to the next database with that name. */
-static char *remove_journals(const char *path)
-{
-    static const char *const ends[] = {"-wal", "-journal"};
-    char *error = NULL;
-
-    for (size_t i = 0; error == NULL && i < ARRAY_LENGTH(ends); i++) {
-        char *name = mem_printf("%s%s", path, ends[i]);
-        bool exists = false;
-        int failed = files_check_exists(name, &exists);
-
-        error = describe(failed == 0 && exists ? files_remove(name) : failed,
-                         "remove", name);
-    }
-    return error;
-}
-
-static enum store_status fill(struct store *store,
-                              const struct raft_start *before,
-                              const struct founding *f)
-{
-    raft_index last = before->first_prev_index + before->n_entries;
-    const struct raft_hard_state hs = {.term = before->hard_state.term + 1,
-                                       .commit = last + f->n};
-    struct raft_snapshot start = {.index = before->first_prev_index,
-                                  .term = before->first_prev_term,
-                                  .checksum = before->first_prev_checksum};
-    struct raft_entry entries[FOUNDING_ENTRIES_MAX];
-    struct store_batch batches[] = {
-        {.entries = before->entries, .n_entries = before->n_entries},
-        {.entries = entries, .n_entries = f->n, .hard_state = &hs},
-    };
-
-    if (start.index > 0) {
-        start.configuration = *before->configuration;
-        batches[0].restore = &start;
-    }
-    for (size_t i = 0; i < f->n; i++) {
-        entries[i] = (struct raft_entry){
-            .index = last + 1 + i,
-            .term = hs.term,
-            .type = i == 0 ? RAFT_ENTRY_CONFIG : RAFT_ENTRY_COMMAND,
-            .size = f->entries[i].size,
-            .data = f->entries[i].data,
-        };
-    }
-    return hs.commit > 0 ? store_write(store, batches, ARRAY_LENGTH(batches))
-                         : STORE_OK;
-}
-
-char *founding_write_log(const char *data_dir, struct store_options options,
-                         const struct raft_start *before,
-                         const struct founding *f)
-{
-    char *path = mem_printf("%s/" DRAFT, data_dir), why[512];
-    char *error = describe(files_remove(path), "remove", mem_strdup(path));
-    struct store *store = NULL;
-
-    options.path = path;
-    options.create = true;
-    options.wal_pages = 1; /* as small as possible: it is used once */
-    error = error != NULL ? error : remove_journals(path);
-    if (error == NULL &&
-        store_open(&options, &store, why, sizeof(why)) != STORE_OK) {
-        error = mem_strdup(why);
-    }
-    if (error == NULL && (fill(store, before, f) != STORE_OK ||
-                          store_checkpoint(store, true) != STORE_OK)) {
-        error = mem_strdup(store_error(store));
-    }
-    store_close(store);
-    error = error != NULL ? error : remove_journals(path);
-    free(path);
-    return error;
-}
-
-char *founding_use_log(const char *data_dir)
-{
-    char *draft = mem_printf("%s/" DRAFT, data_dir);
-    char *path = mem_printf("%s/raft.db", data_dir);
-    bool exists = false;
-    char *error =
-        describe(files_check_exists(draft, &exists), "find", mem_strdup(draft));
-
-    if (error == NULL && exists) {
-        error = remove_journals(path);
-    }
-    if (error == NULL && exists) {
-        error = describe(files_rename(draft, path), "create", mem_strdup(path));
-    }
-    free(draft);
-    free(path);
-    return error;
+    return describe(files_remove(path), "remove", path);
 }

@@ -3,8 +3,7 @@
  * member's first start. Main thread.
  *
  *     founding_begin()       the file first-start; then save the key
- *     founding_write_log()   once the member id is known (join.h)
- *     founding_use_log()     raft.db appears, complete
+ *     founding_create_log()  once the member id is known (join.h)
  *     founding_end()         before the member runs
  *
  * A key without a raft.db is used only beside the file first-start. So a key
@@ -43,6 +42,9 @@ void founding_make(struct founding *f, const struct member *voters, size_t n,
 void founding_copy(struct founding *f, const ProtobufCBinaryData *entries,
                    size_t n);
 void founding_release(struct founding *f);
+/* Add copies of them to log, in its term, in which no leader may have written.
+ * All entries of log are committed then. */
+void founding_append(const struct founding *f, struct store_content *log);
 /* Borrow them from a log. Returns their number; 0: they are compacted. */
 size_t founding_find(const struct raft *r,
                      ProtobufCBinaryData entries[FOUNDING_ENTRIES_MAX]);
@@ -59,15 +61,10 @@ char *founding_begin(const char *data_dir, struct founding_note note);
 char *founding_read_note(const char *data_dir, struct founding_note *note);
 /* Make the closed state.db that of another cluster. May be repeated. */
 char *founding_set_cluster(const char *data_dir, uint64_t cluster_id);
-/*
- * Write a log to a temporary file: that of before, then the entries of f in the
- * next term, all committed. Of options, the ids and the observer are used.
- */
-char *founding_write_log(const char *data_dir, struct store_options options,
-                         const struct raft_start *before,
-                         const struct founding *f);
-/* Make that file the raft.db, unless this was done. Replaces an old one. */
-char *founding_use_log(const char *data_dir);
+/* Append f to log, which has no entries, and write it. raft.db appears
+ * complete, or not at all. options: see replace_write_log(). */
+char *founding_create_log(struct store_options options,
+                          struct store_content *log, const struct founding *f);
 char *founding_end(const char *data_dir);
 
 #endif

@@ -1,9 +1,8 @@
 /*
- * replace.c - the renames that put a repaired file in place.
+ * replace.c - the renames that put a new file in place.
  */
 #include "server/recovery/replace.h"
 
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -11,37 +10,132 @@
 #include "server/base/files.h"
 #include "server/base/logger.h"
 
-static void drop_files(const char *path)
+#define DRAFT ".repairing"
+#define COMPLETE ".repaired"
+
+static void drop_files(const char *path, const char *stage)
 {
     static const char *const suffixes[] = {"", "-wal", "-journal"};
 
     for (size_t i = 0; i < ARRAY_LENGTH(suffixes); i++) {
-        char *name = mem_printf("%s%s", path, suffixes[i]);
+        char *name = mem_printf("%s%s%s", path, stage, suffixes[i]);
 
         files_remove_unsynced(name);
         free(name);
     }
 }
 
-static bool rename_file(const char *from, const char *to, char *error,
-                        size_t error_size)
+/* A missing file is no error. One that cannot be checked is: SQLite would apply
+ * a WAL that stays to the next file with that name. */
+static char *move(const char *from, const char *to)
 {
-    int failed = files_rename(from, to);
+    bool exists;
+    int error = files_check_exists(from, &exists);
 
-    if (failed != 0) {
-        (void)snprintf(error, error_size, "cannot rename %s to %s: %s", from,
-                       to, strerror(failed));
+    if (error == 0 && exists) {
+        error = files_rename(from, to);
     }
-    return failed == 0;
+    return error != 0 ? mem_printf("cannot rename %s to %s: %s", from, to,
+                                   strerror(error))
+                      : NULL;
 }
 
-bool replace_set_aside(const char *path, char *error, size_t error_size)
+char *replace_begin(const char *path)
+{
+    replace_cancel(path);
+    return mem_printf("%s" DRAFT, path);
+}
+
+void replace_cancel(const char *path)
+{
+    drop_files(path, DRAFT);
+    drop_files(path, COMPLETE);
+}
+
+char *replace_write_log(struct store_options options,
+                        const struct store_content *log)
+{
+    const char *path = options.path;
+    char *draft = replace_begin(path), *error = NULL, why[512];
+    struct store *store;
+
+    options.path = draft;
+    options.create = true;
+    options.wal_pages = 1; /* as small as possible: it is used once */
+    if (store_open(&options, &store, why, sizeof(why)) != STORE_OK) {
+        error = mem_strdup(why);
+    } else if (store_fill(store, log) != STORE_OK ||
+               store_checkpoint(store, true) != STORE_OK) {
+        error = mem_strdup(store_error(store));
+    }
+    store_close(store);
+    if (error != NULL) {
+        replace_cancel(path);
+    }
+    free(draft);
+    return error;
+}
+
+static char *put_in_place(const char *complete, const char *path)
+{
+    char *error = replace_set_aside(path);
+
+    return error != NULL ? error : move(complete, path);
+}
+
+char *replace_commit(const char *path)
+{
+    char *draft = mem_printf("%s" DRAFT, path);
+    char *complete = mem_printf("%s" COMPLETE, path);
+    char *error = move(draft, complete);
+
+    if (error == NULL) {
+        drop_files(path, DRAFT); /* its WAL, which is checkpointed */
+        error = put_in_place(complete, path);
+    }
+    free(draft);
+    free(complete);
+    return error;
+}
+
+char *replace_overwrite(const char *path)
+{
+    char *draft = mem_printf("%s" DRAFT, path);
+    char *wal = mem_printf("%s-wal", path);
+    bool exists;
+    int error = files_check_exists(draft, &exists);
+
+    if (exists && (error = files_remove(path)) == 0) {
+        error = files_remove(wal);
+    }
+    free(draft);
+    free(wal);
+    if (error != 0) {
+        return mem_printf("cannot replace %s: %s", path, strerror(error));
+    }
+    return exists ? replace_commit(path) : NULL;
+}
+
+char *replace_recover(const char *path)
+{
+    char *complete = mem_printf("%s" COMPLETE, path), *error = NULL;
+
+    drop_files(path, DRAFT); /* it may be large, and not be tried again */
+    if (files_exist(path)) {
+        drop_files(path, COMPLETE);
+    } else if (files_exist(complete)) {
+        error = put_in_place(complete, path);
+    }
+    free(complete);
+    return error;
+}
+
+char *replace_set_aside(const char *path)
 {
     char *wal = mem_printf("%s-wal", path);
-    bool has_file = files_exist(path), has_wal = files_exist(wal);
-    char *aside = NULL, *aside_wal = NULL;
+    bool has_file = files_exist(path);
+    char *aside = NULL, *aside_wal = NULL, *error;
     unsigned i = 0;
-    bool ok;
 
     do {
         free(aside);
@@ -49,64 +143,13 @@ bool replace_set_aside(const char *path, char *error, size_t error_size)
         aside = mem_printf("%s.damaged-%u", path, ++i);
         aside_wal = mem_printf("%s-wal", aside);
     } while (files_exist(has_file ? aside : aside_wal));
-    ok = (!has_file || rename_file(path, aside, error, error_size)) &&
-         (!has_wal || rename_file(wal, aside_wal, error, error_size));
-    if (ok && has_file) {
+    error = move(path, aside);
+    error = error != NULL ? error : move(wal, aside_wal);
+    if (error == NULL && has_file) {
         log_line(LOG_WARN, "the damaged file is kept as %s", aside);
     }
     free(wal);
     free(aside);
     free(aside_wal);
-    return ok;
-}
-
-bool replace_recover(const char *path, char *error, size_t error_size)
-{
-    char *filling = mem_printf("%s.repairing", path);
-    char *fresh = mem_printf("%s.repaired", path);
-    bool ok = true;
-
-    drop_files(filling); /* it may be large, and not be tried again */
-    if (files_exist(path)) {
-        drop_files(fresh);
-    } else if (files_exist(fresh)) {
-        ok = replace_set_aside(path, error, error_size) &&
-             rename_file(fresh, path, error, error_size);
-    }
-    free(filling);
-    free(fresh);
-    return ok;
-}
-
-void replace_cancel(const char *path)
-{
-    char *filling = mem_printf("%s.repairing", path);
-    char *fresh = mem_printf("%s.repaired", path);
-
-    drop_files(filling);
-    drop_files(fresh);
-    free(filling);
-    free(fresh);
-}
-
-char *replace_begin(const char *path)
-{
-    replace_cancel(path);
-    return mem_printf("%s.repairing", path);
-}
-
-bool replace_commit(const char *path, char *error, size_t error_size)
-{
-    char *filling = mem_printf("%s.repairing", path);
-    char *fresh = mem_printf("%s.repaired", path);
-    bool ok = rename_file(filling, fresh, error, error_size);
-
-    if (ok) {
-        drop_files(filling); /* its WAL, which is checkpointed */
-        ok = replace_set_aside(path, error, error_size) &&
-             rename_file(fresh, path, error, error_size);
-    }
-    free(filling);
-    free(fresh);
-    return ok;
+    return error;
 }

@@ -296,17 +296,16 @@ static bool decode_founders(struct restored *r, const struct buffer *encoded)
 {
     struct arena arena;
 
-    if (!raft_configuration_decode(&r->configuration, encoded->data,
+    if (!raft_configuration_decode(&r->log.configuration, encoded->data,
                                    encoded->size)) {
         return false;
     }
     arena_init(&arena);
-    members_update(&r->founders, &r->configuration,
-                   members_decode(&r->configuration, &arena));
+    members_update(&r->founders, &r->log.configuration,
+                   members_decode(&r->log.configuration, &arena));
     arena_release(&arena);
-    r->log = (struct raft_start){.first_prev_index = RESTORED_INDEX,
-                                 .first_prev_term = RESTORED_TERM,
-                                 .configuration = &r->configuration};
+    r->log.first_prev_index = RESTORED_INDEX;
+    r->log.first_prev_term = RESTORED_TERM;
     return members_find(&r->founders, r->member_id) != NULL;
 }
 
@@ -338,5 +337,5 @@ char *restored_read(struct restored *r, const char *data_dir)
 void restored_release(struct restored *r)
 {
     members_release(&r->founders);
-    raft_configuration_release(&r->configuration);
+    store_content_release(&r->log);
 }

@@ -5,6 +5,7 @@
 #ifndef PAWL_RESTORE_H
 #define PAWL_RESTORE_H
 
+#include "raft/store/store.h"
 #include "server/options/options.h"
 #include "server/state/members.h"
 
@@ -19,9 +20,8 @@ void restore_backup(const struct options *o);
 /* What restore_backup() has left for the first start. */
 struct restored {
     uint64_t member_id;
-    struct members founders; /* without keys */
-    struct raft_configuration configuration;
-    struct raft_start log; /* empty, after the state; borrows configuration */
+    struct members founders;  /* without keys */
+    struct store_content log; /* empty, after the state */
 };
 
 /* r is zero-initialised. NULL, or an error, from malloc. */

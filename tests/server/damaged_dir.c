@@ -27,8 +27,7 @@ const struct member damaged_dir_members[3] = {
 struct datadir_config damaged_dir_config(void)
 {
     return (struct datadir_config){
-        .cluster_id = DAMAGED_DIR_CLUSTER,
-        .member_id = DAMAGED_DIR_SELF,
+        .founder_id = DAMAGED_DIR_SELF,
         .founders = damaged_dir_members,
         .n_founders = 3,
         .wal_pages = 16,
@@ -161,16 +160,17 @@ void damaged_dir_make(void)
     datadir_release(&d);
 }
 
-static void found(const struct datadir_config *config)
+static void found(const struct datadir *d, const struct datadir_config *config)
 {
-    const struct store_options ids = {.cluster_id = config->cluster_id,
-                                      .member_id = config->member_id};
+    const struct store_options ids = {.path = d->raft_path,
+                                      .cluster_id = DAMAGED_DIR_CLUSTER,
+                                      .member_id = DAMAGED_DIR_SELF};
+    struct store_content log = {0};
     struct founding f = {.n = 1};
 
     founding_encode(config->founders, config->n_founders, &f.entries[0]);
-    ck_assert_ptr_null(founding_write_log(suite_directory(), ids,
-                                          &(struct raft_start){0}, &f));
-    ck_assert_ptr_null(founding_use_log(suite_directory()));
+    ck_assert_ptr_null(founding_create_log(ids, &log, &f));
+    store_content_release(&log);
     founding_release(&f);
 }
 
@@ -182,13 +182,9 @@ enum datadir_status damaged_dir_start_with(struct datadir *d,
     *d = (struct datadir){0};
     status = datadir_look(d, suite_directory(), NULL);
     if (status == DATADIR_OK && !d->has_log && !d->has_state) {
-        found(config);
-        d->has_log = true;
+        found(d, config);
     }
-    if (status == DATADIR_OK) {
-        status = datadir_open(d, config);
-    }
-    return status == DATADIR_OK ? datadir_load(d) : status;
+    return status == DATADIR_OK ? datadir_load(d, config) : status;
 }
 
 enum datadir_status damaged_dir_start(struct datadir *d)

@@ -40,8 +40,7 @@ START_TEST(D4_small_file_is_read_as_written_and_replaced_as_a_whole)
     ck_assert_int_eq(smallfile_write(path, "kind", second, 3), 0);
     ck_assert_int_eq(smallfile_read(path, "kind", got, 3), SMALLFILE_OK);
     ck_assert_mem_eq(got, second, sizeof(got));
-    ck_assert_int_eq(smallfile_remove(path), 0);
-    ck_assert_int_eq(smallfile_remove(path), 0);
+    ck_assert_int_eq(unlink(path), 0);
     ck_assert_int_eq(smallfile_read(path, "kind", got, 3), SMALLFILE_NONE);
     free(path);
     free(half);

@@ -157,8 +157,7 @@ static void start_as_another_and_repair(void)
 {
     struct datadir_config config = damaged_dir_config();
 
-    config.member_id = 2;
-    config.cluster_id++;
+    config.founder_id = 2;
     ck_assert_int_eq(damaged_dir_start_with(&dir, &config), DATADIR_DAMAGED);
     ck_assert_uint_eq(dir.member_id, DAMAGED_DIR_SELF);
     ck_assert_uint_eq(dir.cluster_id, DAMAGED_DIR_CLUSTER);
@@ -260,7 +259,8 @@ START_TEST(interrupted_first_start_is_repeated)
     /* The second row: while it wrote its first log. */
     static const char *const states[][4] = {
         {"reserve", "lost+found", ".snapshot"},
-        {FOUNDING_NOTE, "peerkey", "first-log.db", "first-log.db-wal"}};
+        {FOUNDING_NOTE, "peerkey", "raft.db.repairing",
+         "raft.db.repairing-wal"}};
 
     for (size_t i = 0; i < ARRAY_LENGTH(states); i++) {
         for (size_t k = 0; k < 4 && states[i][k] != NULL; k++) {
@@ -459,8 +459,7 @@ START_TEST(F2_F10_read_that_fails_is_no_damage)
             .kinds = FAULT_READ, .after = n, .code = SQLITE_IOERR_READ};
         dir = (struct datadir){0};
         st = datadir_look(&dir, suite_directory(), FAULTY_VFS);
-        st = st == DATADIR_OK ? datadir_open(&dir, &config) : st;
-        st = st == DATADIR_OK ? datadir_load(&dir) : st;
+        st = st == DATADIR_OK ? datadir_load(&dir, &config) : st;
         ck_assert_int_ne(st, DATADIR_DAMAGED);
         ck_assert(!damaged_dir_exists("state.db.damaged-1"));
         ck_assert_msg(n < 1000, "%s", dir.error);
@@ -477,7 +476,7 @@ START_TEST(F2_F10_read_that_fails_gives_a_lost_log_no_other_owner)
     struct datadir_config config = damaged_dir_config();
     enum datadir_status st = DATADIR_FAILED;
 
-    config.member_id = 2;
+    config.founder_id = 2;
     faulty_vfs_install();
     for (long n = 0; st != DATADIR_DAMAGED; n++) {
         char *path;
@@ -489,8 +488,7 @@ START_TEST(F2_F10_read_that_fails_gives_a_lost_log_no_other_owner)
         fault = (struct fault){
             .kinds = FAULT_READ, .after = n, .code = SQLITE_IOERR_READ};
         st = datadir_look(&dir, suite_directory(), FAULTY_VFS);
-        st = st == DATADIR_OK ? datadir_open(&dir, &config) : st;
-        st = st == DATADIR_OK ? datadir_load(&dir) : st;
+        st = st == DATADIR_OK ? datadir_load(&dir, &config) : st;
         fault = (struct fault){.after = -1};
         datadir_release(&dir);
         ck_assert_int_eq(damaged_dir_start_with(&dir, &config),
@@ -795,32 +793,10 @@ START_TEST(force_ends_abstention_and_replaces_metadata)
     config.force = true;
     ck_assert_int_eq(damaged_dir_start_with(&dir, &config), DATADIR_OK);
     force();
-    assert_log(DAMAGED_DIR_ENTRIES + 2, 4);
+    assert_log(DAMAGED_DIR_ENTRIES + 2, 41);
     ck_assert_uint_eq(dir.log.hard_state.commit, DAMAGED_DIR_ENTRIES + 2);
     ck_assert(!abstains());
-    ck_assert_uint_eq(dir.metadata.term, 4);
-}
-END_TEST
-
-/* Before the file forced.next, and after all steps but its renaming. */
-START_TEST(J08_interrupted_force_changes_nothing_or_is_finished)
-{
-    char *note = damaged_dir_path("forced.next");
-
-    damaged_dir_make();
-    ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_OK);
-    ck_assert_pstr_eq(prepare_force(), NULL);
-    datadir_release(&dir);
-    ck_assert_int_eq(files_remove(note), 0);
-    ck_assert_pstr_eq(force_finish(suite_directory()), NULL);
-    ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_OK);
-    ck_assert_uint_eq(dir.cluster_id, DAMAGED_DIR_CLUSTER);
-    assert_log(DAMAGED_DIR_ENTRIES, 2);
-    force();
-    rename_here("forced", "forced.next");
-    finish_force();
-    assert_log(DAMAGED_DIR_ENTRIES + 2, 3);
-    free(note);
+    ck_assert_uint_eq(dir.metadata.term, 41);
 }
 END_TEST
 
@@ -940,12 +916,14 @@ END_TEST
 
 START_TEST(force_needs_entries)
 {
-    const struct store_options ids = {.cluster_id = 1, .member_id = 1};
+    char *path = damaged_dir_path("raft.db");
+    const struct store_options ids = {
+        .path = path, .cluster_id = 1, .member_id = 1};
+    struct store_content log = {0};
 
-    ck_assert_ptr_null(founding_write_log(suite_directory(), ids,
-                                          &(struct raft_start){0},
-                                          &(struct founding){0}));
-    ck_assert_ptr_null(founding_use_log(suite_directory()));
+    ck_assert_ptr_null(founding_create_log(ids, &log, &(struct founding){0}));
+    store_content_release(&log);
+    free(path);
     ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_OK);
     assert_force_fails("contains no data");
 }
@@ -1074,7 +1052,6 @@ int main(void)
         J08_force_leaves_a_log_alone_that_it_cannot_go_on_with,
         J08_member_whose_log_removes_it_is_not_forced,
         force_needs_entries,
-        J08_interrupted_force_changes_nothing_or_is_finished,
         revision_of_the_clock_has_14_digits_in_2088,
         interrupted_restore_is_refused_until_it_is_repeated,
         notes_that_were_cut_off_are_tidied_away,

@@ -443,8 +443,7 @@ static void note_repair(struct process *p)
 void boot_step(struct process *p)
 {
     struct start *s = p->start;
-    unsigned n_repairs = s->dir.n_repairs;
-    bool asked = boot_is_asking(p);
+    bool asked = boot_is_asking(p), repaired = boot_is_repairing(p);
     enum start_status status;
 
     if (boot_is_repairing(p) && repair_result(s->repair) == REPAIR_DONE) {
@@ -461,8 +460,7 @@ void boot_step(struct process *p)
     if (!asked && boot_is_asking(p) && !disk_stopped(p->disk)) {
         TRACE(p->cluster, "machine %u asks for its member id", p->place + 1);
     }
-    if (s->dir.n_repairs > n_repairs && boot_is_repairing(p) &&
-        !disk_stopped(p->disk)) {
+    if (!repaired && boot_is_repairing(p) && !disk_stopped(p->disk)) {
         disk_cancel_stop(p->disk);
         p->is_replaced = false;
         check_damage(p);

@@ -825,7 +825,7 @@ void cluster_note_founding(struct cluster *c, const struct process *p,
         return;
     }
     for (unsigned i = 0; i < c->n_places; i++) {
-        exists |= disk_file_size(c->processes[i].disk, "raft.db") >= 0;
+        exists |= process_has_log(&c->processes[i]);
     }
     if (exists || p->place != 0) {
         oracle_fail(&c->oracle, "F6: machine %u begins a second cluster",

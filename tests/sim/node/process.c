@@ -102,11 +102,16 @@ static void forget(struct history *h)
     history_init(h);
 }
 
+bool process_has_log(const struct process *p)
+{
+    return disk_file_size(p->disk, "raft.db") >= 0 ||
+           disk_file_size(p->disk, "raft.db.repaired") >= 0;
+}
+
 /* A first start that is interrupted before its log is in place leaves none. */
 static void forget_unfinished_log(struct process *p)
 {
-    if (disk_file_size(p->disk, "raft.db") < 0 &&
-        disk_file_size(p->disk, FOUNDING_NOTE) >= 0) {
+    if (!process_has_log(p) && disk_file_size(p->disk, FOUNDING_NOTE) >= 0) {
         forget(&p->durable);
         p->has_maybe = false;
     }

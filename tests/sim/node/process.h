@@ -154,5 +154,7 @@ void process_scrub(struct process *p);
 void process_wake(struct process *p);
 /* All keys and leases, as model.h hashes them. */
 uint64_t process_content(const struct process *p);
+/* Would a start find a raft.db? */
+bool process_has_log(const struct process *p);
 
 #endif

@@ -1,0 +1,126 @@
+/*
+ * test_force.c - --force-new-cluster, interrupted at each operation of the
+ * disk.
+ */
+#include <check.h>
+#include <stdlib.h>
+
+#include "server/base/logger.h"
+#include "server/recovery/force.h"
+#include "server/recovery/founding.h"
+#include "tests/sim/disk/files.h"
+#include "tests/suite.h"
+
+#define CLUSTER 7
+#define SELF 1
+
+static char root[FILES_ROOT_SIZE];
+static const struct member voters[] = {
+    {.id = SELF, .name = (char *)"m1", .peer_key = {1}},
+    {.id = 2, .name = (char *)"m2", .peer_key = {2}}};
+
+static bool succeeds(char *error)
+{
+    bool ok = error == NULL;
+
+    free(error);
+    return ok;
+}
+
+/* The steps of server/start.c, without the flag. */
+static bool load(struct datadir *d)
+{
+    const struct datadir_config config = {.wal_pages = 16};
+
+    datadir_release(d);
+    return succeeds(force_finish(root)) &&
+           datadir_look(d, root, NULL) == DATADIR_OK &&
+           datadir_load(d, &config) == DATADIR_OK;
+}
+
+/* A member that has run once. */
+static struct disk *make_member(void)
+{
+    struct disk *disk = disk_new(1, 4096);
+    struct store_options ids = {.cluster_id = CLUSTER, .member_id = SELF};
+    struct store_content log = {0};
+    struct founding f = {0};
+    struct datadir d = {0};
+    char *path;
+
+    files_mount(disk, "force", root);
+    ids.path = path = mem_printf("%s/raft.db", root);
+    founding_make(&f, voters, ARRAY_LENGTH(voters), 0);
+    ck_assert(succeeds(founding_create_log(ids, &log, &f)));
+    ck_assert_msg(load(&d), "%s", d.error);
+    datadir_release(&d);
+    founding_release(&f);
+    store_content_release(&log);
+    free(path);
+    files_unmount(disk);
+    return disk;
+}
+
+/* A start with the flag, on a copy of the disk, up to its n-th operation. */
+static struct disk *start(const struct disk *from, uint64_t n)
+{
+    struct disk *disk = disk_clone(from, n);
+    struct datadir d = {0};
+
+    files_mount(disk, "force", root);
+    disk_stop_at(disk, n);
+    if (load(&d) && succeeds(force_prepare(&d, voters[0]))) {
+        (void)load(&d); /* fails if it is interrupted */
+    }
+    datadir_release(&d);
+    files_unmount(disk);
+    return disk;
+}
+
+/* The member starts, with its old log or with the forced one. Frees disk. */
+static bool is_forced(struct disk *disk)
+{
+    struct datadir d = {0};
+    bool forced;
+
+    files_mount(disk, "force", root);
+    ck_assert_msg(load(&d), "%s", d.error);
+    forced = d.cluster_id != CLUSTER;
+    ck_assert_uint_eq(d.log.n_entries, forced ? 3 : 1);
+    ck_assert_uint_eq(d.log.hard_state.commit, d.log.n_entries);
+    ck_assert(force_is_due(root, true) == !forced);
+    datadir_release(&d);
+    files_unmount(disk);
+    disk_free(disk);
+    return forced;
+}
+
+/* _i: the power fails too. */
+START_TEST(J08_force_that_is_interrupted_anywhere_is_all_or_nothing)
+{
+    struct disk *member = make_member();
+    bool was_stopped = true, forced = false;
+
+    for (uint64_t n = 1; was_stopped; n++) {
+        struct disk *disk = start(member, n);
+
+        was_stopped = disk_stopped(disk);
+        disk_restart(disk, _i == 1);
+        forced = is_forced(disk);
+    }
+    ck_assert(forced);
+    disk_free(member);
+}
+END_TEST
+
+int main(void)
+{
+    Suite *s = suite_create("force");
+    TCase *tc = tcase_create("force");
+
+    logger_set_level(LOG_ERROR);
+    tcase_add_loop_test(
+        tc, J08_force_that_is_interrupted_anywhere_is_all_or_nothing, 0, 2);
+    suite_add_tcase(s, tc);
+    return suite_main(s);
+}
