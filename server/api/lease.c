@@ -491,7 +491,7 @@ static void on_leases(struct rpc_call *c, const void *m)
     lc->leases.step = list_leases;
     lc->leases.sorter.compare = compare_expiry;
     lc->call = c;
-    lc->start_ms = node_now_ms(s->node);
+    lc->start_ms = node_lease_now_ms(s->node);
     lc->next_id = INT64_MIN;
     etcdserverpb__lease_leases_response__init(&lc->head);
     cursor_add_list(

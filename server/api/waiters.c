@@ -19,7 +19,8 @@
  *                 confirmed the lease a moment ago. A member that was stopped,
  *                 or lags, applies a grant late: the lease may have ended by
  *                 then, and another client may hold the lock. The call is open.
- *     LEAVING     LockRelease is proposed. The call may have ended.
+ *     LEAVING     LockRelease is proposed, or waits for the end of the alarm
+ *                 CORRUPT. The call may have ended.
  *
  * In LEAVING, the log decides whether the waiter left without the lock. If its
  * key became the holder's before the removal, a client that is still connected
@@ -76,6 +77,7 @@ struct waiter {
     /* PROPOSED and LEAVING. */
     struct node_proposal proposal;
     Pawl__Command__V1__LockRelease release; /* the last one */
+    bool is_deferred; /* an alarm refused it; there is no proposal */
 
     /* What LockAcquire has done. */
     struct slice key;
@@ -362,7 +364,10 @@ static void release_applied(struct node_proposal *p, enum status st,
     bool holds = result != NULL && st == ST_OK && result->lock_release.holds;
 
     ASSERT(w->state == LEAVING);
-    if (holds && w->call != NULL) { /* it became the holder before */
+    if (st == ST_CORRUPT) {
+        fail(w, st, NULL);
+        w->is_deferred = true;
+    } else if (holds && w->call != NULL) { /* it became the holder before */
         set_state(w, WAITING);
         check_again(w);
     } else if ((holds && w->created_key && !w->release.abandoned) ||
@@ -387,6 +392,7 @@ static void leave(struct waiter *w)
     Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
 
     set_state(w, LEAVING);
+    w->is_deferred = false;
     pawl__command__v1__lock_release__init(&w->release);
     w->release.key = bytes_of(w->key);
     w->release.token = w->token;
@@ -660,6 +666,8 @@ void waiters_touch(struct waiters *ws)
 void waiters_tick(struct waiters *ws)
 {
     uint64_t now_ms = node_boot_ms(ws->service->node);
+    bool is_frozen = applier_has_alarm(ws->service->applier,
+                                       ETCDSERVERPB__ALARM_TYPE__CORRUPT);
     struct waiter *w, *next;
 
     for (w = LIST_FIRST(&ws->all); w != NULL; w = next) {
@@ -670,6 +678,8 @@ void waiters_tick(struct waiters *ws)
         next = LIST_NEXT(w, all);
         if (is_due && !w->is_querying) {
             query_lease(w);
+        } else if (w->is_deferred && !is_frozen) {
+            leave(w);
         }
     }
 }
@@ -841,7 +851,7 @@ void waiters_free(struct waiters *ws)
         return;
     }
     while ((w = LIST_FIRST(&ws->all)) != NULL) {
-        if (w->state == PROPOSED || w->state == LEAVING) {
+        if (w->state == PROPOSED || (w->state == LEAVING && !w->is_deferred)) {
             node_cancel_proposal(ws->service->node, &w->proposal);
         }
         fail(w, ST_STOPPED, NULL);

@@ -88,6 +88,11 @@ struct node {
     uint64_t lease_request;
     size_t foresee_work; /* of applier_foresee(), in this round */
 
+    /* The alarm CORRUPT was active at the last tick; since when; and for how
+     * long it was active before that. */
+    bool is_frozen;
+    uint64_t frozen_since_ms, frozen_ms;
+
     /* The newest revoke of an expired lease that we proposed, and its term. */
     raft_index expiry_index;
     raft_term expiry_term;

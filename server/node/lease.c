@@ -45,6 +45,29 @@ static bool has_lease_clock(const struct node *n)
     return leads(n) && n->settled_term == raft_current_term(n->raft);
 }
 
+uint64_t node_lease_now_ms(const struct node *n)
+{
+    return (n->is_frozen ? n->frozen_since_ms : node_now_ms(n)) - n->frozen_ms;
+}
+
+/*
+ * Leases do not age while the alarm CORRUPT is active. Otherwise all those that
+ * got no keepalive would expire when it ends. That is the case for each lease
+ * in a cluster that waits for its clients during a move (docs/migrating.md).
+ */
+static void notice_freeze(struct node *n)
+{
+    bool is_frozen =
+        applier_has_alarm(n->applier, ETCDSERVERPB__ALARM_TYPE__CORRUPT);
+
+    if (is_frozen && !n->is_frozen) {
+        n->frozen_since_ms = node_now_ms(n);
+    } else if (!is_frozen && n->is_frozen) {
+        n->frozen_ms += node_now_ms(n) - n->frozen_since_ms;
+    }
+    n->is_frozen = is_frozen;
+}
+
 static void end_query(struct node_lease_query *q, enum status st, int64_t ttl_s,
                       int64_t granted_ttl_s)
 {
@@ -91,7 +114,7 @@ static bool needs_checkpoint(const struct node *n, int64_t id)
 static void renew(struct node *n, struct node_lease_query *q)
 {
     struct leases *ls = applier_leases(n->applier);
-    bool is_renewed = lease_renew(ls, q->id, node_now_ms(n)) != 0;
+    bool is_renewed = lease_renew(ls, q->id, node_lease_now_ms(n)) != 0;
     int64_t ttl_s = lease_ttl_s(ls, q->id);
 
     if (q->index == 0) {
@@ -119,7 +142,7 @@ static void on_leadership_confirmed(struct node_read *r, enum status st)
     } else if (q->renew) {
         renew(n, q);
     } else {
-        end_query(q, ST_OK, lease_remaining_s(ls, q->id, node_now_ms(n)),
+        end_query(q, ST_OK, lease_remaining_s(ls, q->id, node_lease_now_ms(n)),
                   lease_ttl_s(ls, q->id));
     }
 }
@@ -290,13 +313,14 @@ static bool is_expiry_under_way(const struct node *n)
  * A revoke in this leader's log is not repeated. It is applied, or there is a
  * new leader, which lets the lease expire itself.
  */
-static void propose_expiries(struct node *n, uint64_t now_ms)
+static void propose_expiries(struct node *n)
 {
     struct leases *ls = applier_leases(n->applier);
+    uint64_t now_ms = node_lease_now_ms(n);
     int64_t ids[EXPIRED_MAX];
     size_t count;
 
-    if (applier_has_alarm(n->applier, ETCDSERVERPB__ALARM_TYPE__CORRUPT)) {
+    if (n->is_frozen) {
         return; /* keys stay as they are (MNT4) */
     }
     if (!has_lease_clock(n) || is_expiry_under_way(n) ||
@@ -313,9 +337,10 @@ static void propose_expiries(struct node *n, uint64_t now_ms)
 
 /* ---- checkpoints --------------------------------------------------------- */
 
-static void propose_checkpoint(struct node *n, uint64_t now_ms)
+static void propose_checkpoint(struct node *n)
 {
     struct leases *ls = applier_leases(n->applier);
+    uint64_t now_ms = node_lease_now_ms(n);
     Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
     Pawl__Command__V1__LeaseCheckpoint checkpoint =
         PAWL__COMMAND__V1__LEASE_CHECKPOINT__INIT;
@@ -395,9 +420,10 @@ void node_leases_tick(struct node *n, uint64_t now_ms)
             send_query(n, q);
         }
     }
-    propose_expiries(n, now_ms);
+    notice_freeze(n);
+    propose_expiries(n);
     if (has_lease_clock(n) && !is_checkpoint_under_way(n)) {
-        propose_checkpoint(n, now_ms);
+        propose_checkpoint(n);
     }
 }
 
@@ -412,7 +438,7 @@ void node_leases_round(struct node *n)
         continue_renewals(n);
     }
     if (leases_have_renewals(ls)) {
-        propose_checkpoint(n, node_now_ms(n));
+        propose_checkpoint(n);
     }
 }
 

@@ -357,7 +357,7 @@ static void notice_settled(struct node *n)
     if (n->role == RAFT_LEADER && n->settled_term != n->term &&
         n->applied_term == n->term) {
         n->settled_term = n->term;
-        leases_start_clock(applier_leases(n->applier), node_now_ms(n),
+        leases_start_clock(applier_leases(n->applier), node_lease_now_ms(n),
                            n->config.election_ms, n->led_ms);
     }
 }

@@ -418,6 +418,8 @@ struct raft *node_raft(struct node *n);
 struct applier *node_applier(struct node *n);
 uint64_t node_now_ms(const struct node *n);
 uint64_t node_boot_ms(const struct node *n); /* see struct node_env */
+/* For the timed calls of lease.h. It stands still during the alarm CORRUPT. */
+uint64_t node_lease_now_ms(const struct node *n);
 
 /*
  * A listener is called after each step of an entry that changed keys; changes

@@ -107,12 +107,18 @@ static bool changes_data(const Pawl__Command__V1__Command *c)
     }
 }
 
-/* A member relies on its own commands being applied. The leader proposes no
- * expiry of a lease while CORRUPT is active. */
+/*
+ * A member relies on its own commands being applied. The leader proposes no
+ * expiry of a lease while CORRUPT is active. The removal of a waiter is refused
+ * like a client's release, since it would create a revision; it is repeated.
+ */
 enum status alarms_check(const struct applier *a,
                          const Pawl__Command__V1__Command *c)
 {
-    if (a->n_alarms == 0 || c->by_member) {
+    bool is_release =
+        c->change_case == PAWL__COMMAND__V1__COMMAND__CHANGE_LOCK_RELEASE;
+
+    if (a->n_alarms == 0 || (c->by_member && !is_release)) {
         return ST_OK;
     }
     if (applier_has_alarm(a, ETCDSERVERPB__ALARM_TYPE__CORRUPT)) {

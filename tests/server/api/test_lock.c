@@ -353,6 +353,46 @@ START_TEST(client_that_disconnects_while_it_waits_leaves_no_key)
 }
 END_TEST
 
+static void set_frozen(bool is_frozen)
+{
+    struct one_node_write x;
+    Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
+    Etcdserverpb__AlarmRequest rq = ETCDSERVERPB__ALARM_REQUEST__INIT;
+
+    rq.action = is_frozen
+                    ? ETCDSERVERPB__ALARM_REQUEST__ALARM_ACTION__ACTIVATE
+                    : ETCDSERVERPB__ALARM_REQUEST__ALARM_ACTION__DEACTIVATE;
+    rq.alarm = ETCDSERVERPB__ALARM_TYPE__CORRUPT;
+    cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_ALARM;
+    cmd.alarm = &rq;
+    one_node_propose(&x, &cmd);
+    one_node_until(x.done);
+}
+
+/* In the second run the member stops first. */
+START_TEST(waiter_of_a_frozen_store_leaves_after_the_alarm)
+{
+    struct one_node_call holder, waiter;
+    Pawl__V1__AcquireRequest rq = acquire_with(0, 60);
+
+    hold(&holder, "job");
+    start_acquire(&waiter, "job", &rq);
+    one_node_until(inspect("job").queued == 2);
+    set_frozen(true);
+    rpc_call_cancel(waiter.call);
+    for (int i = 0; i < 100; i++) {
+        one_node_pass_ms(50);
+        one_node_round();
+    }
+    ck_assert_uint_eq(inspect("job").queued, 2);
+    if (_i == 0) {
+        set_frozen(false);
+        one_node_pass_ms(50);
+        one_node_until(inspect("job").queued == 1);
+    }
+}
+END_TEST
+
 /*
  * The log has the release of the holder, then the removal of the first waiter,
  * as if both processes were stopped together.
@@ -854,6 +894,8 @@ int main(void)
     tc = tcase_create("svc_lock");
     tcase_add_checked_fixture(tc, one_node_setup, one_node_teardown);
     tcase_add_test(tc, waiter_gets_the_lock_when_it_is_released);
+    tcase_add_loop_test(tc, waiter_of_a_frozen_store_leaves_after_the_alarm, 0,
+                        2);
     tcase_add_test(tc, waiter_gets_no_lock_between_the_steps_of_a_delete);
     tcase_add_test(tc, grant_after_a_sleep_is_sent_when_the_lease_is_renewed);
     tcase_add_test(tc, waiter_granted_while_it_leaves_keeps_the_lock);

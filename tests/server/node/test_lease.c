@@ -101,6 +101,51 @@ START_TEST(lease_ends_after_its_ttl_and_not_before)
 }
 END_TEST
 
+static void set_frozen(struct three_nodes *w, bool is_frozen)
+{
+    struct three_nodes_write x = {.proposal.done = three_nodes_write_done};
+    Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
+    Etcdserverpb__AlarmRequest rq = ETCDSERVERPB__ALARM_REQUEST__INIT;
+
+    rq.action = is_frozen
+                    ? ETCDSERVERPB__ALARM_REQUEST__ALARM_ACTION__ACTIVATE
+                    : ETCDSERVERPB__ALARM_REQUEST__ALARM_ACTION__DEACTIVATE;
+    rq.alarm = ETCDSERVERPB__ALARM_TYPE__CORRUPT;
+    cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_ALARM;
+    cmd.alarm = &rq;
+    arena_init(&x.arena);
+    node_propose(w->members[0].node, &x.proposal, &cmd, &x.arena, false);
+    three_nodes_settle(w);
+    ck_assert(x.done == 1 && x.st == ST_OK);
+    arena_release(&x.arena);
+}
+
+/* In the second run all members restart meanwhile, as in a move from etcd. */
+START_TEST(lease_does_not_age_while_the_store_is_frozen)
+{
+    struct three_nodes *w = three_nodes_new();
+    struct three_nodes_write grant;
+
+    three_nodes_elect(w);
+    three_nodes_start_grant(w, 1, &grant, 77, 10);
+    three_nodes_settle(w);
+    three_nodes_pass_ms(w, 6000); /* the log has its end now */
+    set_frozen(w, true);
+    three_nodes_pass_ms(w, 30000);
+    for (raft_id id = 1; id <= THREE_NODES && _i == 1; id++) {
+        three_nodes_restart(w, id);
+    }
+    three_nodes_pass_ms(w, 10000);
+    set_frozen(w, false);
+    three_nodes_pass_ms(w, 3500);
+    ck_assert(three_nodes_has_lease(w, 1, 77));
+    three_nodes_pass_ms(w, 6000);
+    ck_assert(!three_nodes_has_lease(w, 1, 77));
+    arena_release(&grant.arena);
+    three_nodes_free(w);
+}
+END_TEST
+
 /* I1, I3: a deposed leader neither ends leases nor promises them. */
 START_TEST(I1_deposed_leader_cannot_revoke_or_renew_a_lease)
 {
@@ -669,6 +714,7 @@ int main(void)
     tcase_add_test(tc, lease_query_that_times_out_may_cancel_others);
     tcase_add_test(tc, a_hundred_thousand_lease_responses_cause_no_delay);
     tcase_add_test(tc, lease_ends_after_its_ttl_and_not_before);
+    tcase_add_loop_test(tc, lease_does_not_age_while_the_store_is_frozen, 0, 2);
     tcase_add_test(tc, I1_deposed_leader_cannot_revoke_or_renew_a_lease);
     tcase_add_test(tc, I4_leases_get_a_new_ttl_after_an_election);
     tcase_add_test(tc, I4_no_lease_expires_before_it_could_be_renewed);
