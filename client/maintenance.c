@@ -126,6 +126,8 @@ static enum pawl_status ask_alarm(struct pawl *p,
     const struct request r = {
         ETCD_REQUEST("Maintenance/Alarm", m, alarm),
         .retry = RETRY_IDEMPOTENT,
+        .has_effect =
+            m->action != ETCDSERVERPB__ALARM_REQUEST__ALARM_ACTION__GET,
         .convert = alarms_convert,
     };
 
@@ -136,6 +138,15 @@ enum pawl_status pawl_alarms(struct pawl *p, struct pawl_alarms_result **result)
 {
     Etcdserverpb__AlarmRequest m = ETCDSERVERPB__ALARM_REQUEST__INIT;
 
+    return ask_alarm(p, &m, result);
+}
+
+enum pawl_status pawl_freeze(struct pawl *p, struct pawl_alarms_result **result)
+{
+    Etcdserverpb__AlarmRequest m = ETCDSERVERPB__ALARM_REQUEST__INIT;
+
+    m.action = ETCDSERVERPB__ALARM_REQUEST__ALARM_ACTION__ACTIVATE;
+    m.alarm = ETCDSERVERPB__ALARM_TYPE__CORRUPT; /* of member 0: none is */
     return ask_alarm(p, &m, result);
 }
 

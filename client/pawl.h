@@ -1200,6 +1200,9 @@ struct pawl_alarms_result {
 
 PAWL_API enum pawl_status pawl_alarms(struct pawl *p,
                                       struct pawl_alarms_result **result);
+/* Activate the alarm CORRUPT: no key or lease changes until pawl_disarm(). */
+PAWL_API enum pawl_status pawl_freeze(struct pawl *p,
+                                      struct pawl_alarms_result **result);
 /* End an alarm that was activated; *result has it if it was active. The alarm
  * of a full pawld ends by itself. */
 PAWL_API enum pawl_status pawl_disarm(struct pawl *p,

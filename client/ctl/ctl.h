@@ -17,6 +17,7 @@ enum ctl_exit {
     CTL_FAILED = 1,
     CTL_USAGE = 2,
     CTL_NOT_FOUND = 3,
+    CTL_DIFFERENT = 4,
     CTL_UNAVAILABLE = 5,
     CTL_MAYBE_APPLIED = 6,
     CTL_FENCED = 7,

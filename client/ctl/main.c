@@ -15,8 +15,9 @@ static const struct ctl_verb *const tables[] = {
     ctl_kv_verbs,          ctl_txn_verbs,      ctl_watch_verbs,
     ctl_history_verbs,     ctl_export_verbs,   ctl_lock_verbs,
     ctl_guard_verbs,       ctl_lease_verbs,    ctl_member_verbs,
-    ctl_maintenance_verbs, ctl_snapshot_verbs, ctl_top_verbs,
-    ctl_cert_verbs,        ctl_auth_verbs,     ctl_completion_verbs};
+    ctl_maintenance_verbs, ctl_snapshot_verbs, ctl_compare_verbs,
+    ctl_top_verbs,         ctl_cert_verbs,     ctl_auth_verbs,
+    ctl_completion_verbs};
 
 #define N_TABLES (sizeof(tables) / sizeof(tables[0]))
 #define VERBS_MAX 128
@@ -52,6 +53,7 @@ static void print_help(FILE *out)
         "   1  failed; the message says why\n"
         "   2  the command line is wrong\n"
         "   3  not found: no such lease, lock, holder or member\n"
+        "   4  compare: the stores differ\n"
         "   5  no server could serve the request in time; nothing was changed\n"
         "   6  no response to a write: it may have been applied\n"
         "   7  refused: the fencing token is not the holder's\n"

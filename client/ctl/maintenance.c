@@ -1,7 +1,7 @@
 /*
  * maintenance.c - the state of the cluster, and its upkeep:
  * endpoint status, health and hashkv, version; compaction, defrag, move-leader,
- * alarm list and disarm.
+ * alarm list and disarm, freeze.
  */
 #include <inttypes.h>
 #include <stdlib.h>
@@ -10,6 +10,8 @@
 #include "client/ctl/verbs.h"
 #include "client/figures.h"
 #include "proto/base/base.h"
+
+#define CATCH_UP_MS 5000
 
 /* ---- endpoints ----------------------------------------------------------- */
 
@@ -177,6 +179,36 @@ static int run_alarm_disarm(struct ctl *ctl)
     return st == PAWL_OK ? CTL_OK : ctl_fail(ctl, st);
 }
 
+/* etcd sends a snapshot without asking the leader. After a linearizable read, a
+ * member has all writes from before the alarm. */
+static void wait_for_endpoints(struct ctl *ctl)
+{
+    struct ctl_answers all = ctl_ask_all(ctl, CATCH_UP_MS, ctl_ask_health);
+
+    for (size_t i = 0; i < all.n; i++) {
+        if (all.list[i].code != PAWL_OK) {
+            fprintf(ctl->err,
+                    "Warning: %s may lack the last writes, so do not save a "
+                    "snapshot from it: %s\n",
+                    all.list[i].endpoint, all.list[i].error);
+        }
+    }
+    ctl_answers_release(&all);
+}
+
+static int run_freeze(struct ctl *ctl)
+{
+    enum pawl_status st = pawl_freeze(ctl->pawl, NULL);
+
+    if (st != PAWL_OK) {
+        return ctl_fail(ctl, st);
+    }
+    wait_for_endpoints(ctl);
+    fprintf(ctl->out, "Frozen: writes are refused, and no lease ends, until "
+                      "'pawlctl alarm disarm'\n");
+    return CTL_OK;
+}
+
 const struct ctl_verb ctl_maintenance_verbs[] = {
     {"endpoint", "status", "", "print the state of each endpoint",
      "Queries all of --endpoints at the same time. Exit code 5: one or more\n"
@@ -211,6 +243,10 @@ const struct ctl_verb ctl_maintenance_verbs[] = {
     {"alarm", "disarm", "", "end the alarms that were activated",
      "The alarm of a full pawld ends by itself as soon as there is space.\n",
      .run = run_alarm_disarm},
+    {"freeze", NULL, "", "make pawl or etcd read-only, for a move",
+     "Activates the alarm CORRUPT. Keys and leases do not change until 'alarm\n"
+     "disarm'; reads, keepalives and backups work. Health checks fail.\n",
+     .run = run_freeze},
     {"endpoint", "hashkv", "", "print a hash of each endpoint's keys",
      "Members have the same hash at the same revision (--rev) if they have\n"
      "compacted the same revision.\n",

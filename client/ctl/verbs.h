@@ -15,6 +15,7 @@ extern const struct ctl_verb ctl_guard_verbs[];
 extern const struct ctl_verb ctl_lease_verbs[];
 extern const struct ctl_verb ctl_member_verbs[];
 extern const struct ctl_verb ctl_snapshot_verbs[];
+extern const struct ctl_verb ctl_compare_verbs[];
 extern const struct ctl_verb ctl_watch_verbs[];
 extern const struct ctl_verb ctl_maintenance_verbs[];
 extern const struct ctl_verb ctl_top_verbs[];
