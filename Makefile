@@ -66,9 +66,9 @@ RAFT_SRC := $(call sources,raft,c)
 PROTO_SRC := $(call sources,proto,c)
 SERVER_SRC := $(filter-out server/main.c,$(call sources,server,c))
 CTL_SRC := $(filter-out client/ctl/pawlctl.c,$(wildcard client/ctl/*.c))
-# Only servers have HTTP/1 and JSON.
+# Only servers have HTTP/1 and JSON, and only programs read backups.
 LIBPAWL_SRC := $(wildcard client/*.c) \
-	$(filter-out proto/h2/http1.c proto/json/%,$(PROTO_SRC))
+	$(filter-out proto/h2/http1.c proto/json/% proto/etcdfile/%,$(PROTO_SRC))
 objects = $(patsubst %.c,$(B)/%.o,$(1))
 
 RAFT_A := $(B)/libraft.a

@@ -1,0 +1,343 @@
+/*
+ * etcdfile.c - opens and checks a snapshot file, and decodes its revisions.
+ */
+#include "proto/etcdfile/etcdfile.h"
+
+#include <endian.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <sys/file.h>
+#include <sys/mman.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <openssl/evp.h>
+
+#include "proto/base/arena.h"
+#include "proto/base/bytes.h"
+
+/* Of etcd 3: the newest whose files were tested. */
+#define MINOR_VERSION_MAX 7
+/* Pages are multiples of this, so the rest of a file is its hash. */
+#define SECTOR_BYTES 512
+/* A restore adds to it, and a cluster goes on for ever. */
+#define REVISION_MAX (INT64_MAX / 2)
+
+const char *const etcdfile_buckets[BUCKET_COUNT] = {
+    [BUCKET_ALARM] = "alarm",
+    [BUCKET_AUTH] = "auth",
+    [BUCKET_ROLES] = "authRoles",
+    [BUCKET_USERS] = "authUsers",
+    [BUCKET_CLUSTER] = "cluster",
+    [BUCKET_KEY] = "key",
+    [BUCKET_LEASE] = "lease",
+    [BUCKET_MEMBERS] = "members",
+    [BUCKET_MEMBERS_REMOVED] = "members_removed",
+    [BUCKET_META] = "meta",
+    [BUCKET_PAWL] = "pawl",
+};
+
+/* The first reason stays: it is the most exact one. */
+__attribute__((format(printf, 2, 3))) static bool fail(struct etcdfile *f,
+                                                       const char *format, ...)
+{
+    va_list args;
+
+    if (f->error[0] == '\0') {
+        va_start(args, format);
+        (void)vsnprintf(f->error, sizeof(f->error), format, args);
+        va_end(args);
+    }
+    return false;
+}
+
+/* ---- numbers ------------------------------------------------------------- */
+
+void etcdfile_put_number(struct buffer *to, int64_t number)
+{
+    uint64_t bytes = htobe64((uint64_t)number);
+
+    buffer_append(to, &bytes, sizeof(bytes));
+}
+
+bool etcdfile_take_number(struct slice *from, int64_t *number)
+{
+    uint64_t bytes;
+
+    if (from->size < sizeof(bytes)) {
+        return false;
+    }
+    memcpy(&bytes, from->data, sizeof(bytes));
+    *number = (int64_t)be64toh(bytes);
+    from->data += sizeof(bytes);
+    from->size -= sizeof(bytes);
+    return true;
+}
+
+void etcdfile_put_revision(struct buffer *to, int64_t revision, int64_t sub,
+                           bool deleted)
+{
+    etcdfile_put_number(to, revision);
+    buffer_append(to, "_", 1);
+    etcdfile_put_number(to, sub);
+    if (deleted) {
+        buffer_append(to, "t", 1);
+    }
+}
+
+static bool take_byte(struct slice *from, char byte)
+{
+    if (from->size == 0 || from->data[0] != byte) {
+        return false;
+    }
+    from->data++;
+    from->size--;
+    return true;
+}
+
+static bool parse_revision(struct slice s, struct etcdfile_change *c)
+{
+    if (!etcdfile_take_number(&s, &c->revision) || !take_byte(&s, '_') ||
+        !etcdfile_take_number(&s, &c->sub)) {
+        return false;
+    }
+    c->deleted = take_byte(&s, 't');
+    return s.size == 0 && c->revision >= 0 && c->revision <= REVISION_MAX &&
+           c->sub >= 0;
+}
+
+/* ---- buckets ------------------------------------------------------------- */
+
+bool etcdfile_each(struct etcdfile *f, enum etcdfile_bucket bucket,
+                   bolt_visit *visit, void *context)
+{
+    const char *name = etcdfile_buckets[bucket];
+
+    switch (bolt_each(&f->bolt, name, visit, context)) {
+    case BOLT_OK:
+        return true;
+    case BOLT_STOPPED:
+        return fail(f, "it is damaged: the bucket %s has an invalid row", name);
+    case BOLT_NO_BUCKET:
+        return bucket == BUCKET_PAWL ||
+               fail(f, "it is damaged, or not of etcd: it has no bucket %s",
+                    name);
+    default:
+        return fail(f, "it is damaged: %s", f->bolt.error);
+    }
+}
+
+/* text: as "3.7.0". */
+static bool check_version(struct etcdfile *f, struct slice text)
+{
+    struct arena arena;
+
+    if (text.size > 4 && slice_begins_with(text, slice_of_text("3.")) &&
+        text.data[2] <= '0' + MINOR_VERSION_MAX && text.data[3] == '.') {
+        return true;
+    }
+    arena_init(&arena);
+    (void)fail(f,
+               "it was written by etcd %s, but this version of pawl reads the "
+               "files of etcd up to 3.%d",
+               arena_printable(&arena, text), MINOR_VERSION_MAX);
+    arena_release(&arena);
+    return false;
+}
+
+static bool read_cluster(void *context, struct slice key, struct slice value)
+{
+    return !slice_is(key, "clusterVersion") || check_version(context, value);
+}
+
+static void raise_compacted(struct etcdfile *f, int64_t revision)
+{
+    f->compacted = revision > f->compacted ? revision : f->compacted;
+    f->revision = revision > f->revision ? revision : f->revision;
+}
+
+static bool read_meta(void *context, struct slice key, struct slice value)
+{
+    struct etcdfile *f = context;
+    struct etcdfile_change c;
+
+    if (slice_is(key, "storageVersion")) {
+        return check_version(f, value);
+    }
+    if (slice_is(key, "consistent_index")) { /* etcd's restore writes it */
+        f->is_of_pawl = false;
+    }
+    /* A compaction that has begun counts: some of its rows are gone. */
+    if (slice_is(key, ETCDFILE_COMPACTED) ||
+        slice_is(key, ETCDFILE_COMPACTING)) {
+        if (!parse_revision(value, &c)) {
+            return false;
+        }
+        raise_compacted(f, c.revision);
+    }
+    return true;
+}
+
+static bool read_marks(void *context, struct slice key, struct slice value)
+{
+    struct etcdfile *f = context;
+
+    if (slice_is(key, ETCDFILE_FORMAT) &&
+        !slice_is(value, ETCDFILE_FORMAT_NOW)) {
+        return fail(f, "it was written by a newer version of pawl");
+    }
+    f->is_stale |= slice_is(key, ETCDFILE_STALE);
+    return true;
+}
+
+/* ---- the file ------------------------------------------------------------ */
+
+static bool check_hash(struct etcdfile *f, struct slice database)
+{
+    uint8_t digest[EVP_MAX_MD_SIZE];
+
+    if (EVP_Digest(database.data, database.size, digest, NULL, EVP_sha256(),
+                   NULL) != 1) {
+        return fail(f, "it cannot be checked: SHA-256 is not available");
+    }
+    f->hash =
+        (struct slice){database.data + database.size, ETCDFILE_HASH_BYTES};
+    return memcmp(digest, f->hash.data, f->hash.size) == 0 ||
+           fail(f, "it is damaged: its SHA-256 is wrong");
+}
+
+static bool check(struct etcdfile *f)
+{
+    size_t rest = f->bytes.size % SECTOR_BYTES;
+    struct slice database = {f->bytes.data, f->bytes.size - rest};
+
+    if (!bolt_has_magic(f->bytes)) {
+        return fail(f, "it is no backup of pawl or etcd");
+    }
+    if (rest != 0 && rest != ETCDFILE_HASH_BYTES) {
+        return fail(f, "it is damaged: it is cut off");
+    }
+    if (!bolt_open(&f->bolt, database)) {
+        return fail(f, "it is damaged: %s", f->bolt.error);
+    }
+    f->is_of_pawl = true; /* until meta shows a trace of etcd */
+    return (rest == 0 || check_hash(f, database)) &&
+           etcdfile_each(f, BUCKET_META, read_meta, f) &&
+           etcdfile_each(f, BUCKET_CLUSTER, read_cluster, f) &&
+           (!f->is_of_pawl || etcdfile_each(f, BUCKET_PAWL, read_marks, f));
+}
+
+static bool map(struct etcdfile *f, int fd)
+{
+    struct stat st;
+    void *data;
+
+    if (fstat(fd, &st) != 0 || !S_ISREG(st.st_mode)) {
+        return fail(f, "it is no regular file");
+    }
+    /* A running etcd has this lock. Ours lasts as long as the mapping. */
+    if (flock(fd, LOCK_SH | LOCK_NB) != 0 && errno == EWOULDBLOCK) {
+        return fail(f, "it is in use: stop etcd, or save a snapshot of it");
+    }
+    if (st.st_size == 0) {
+        return fail(f, "it is empty");
+    }
+    data = mmap(NULL, (size_t)st.st_size, PROT_READ, MAP_PRIVATE, fd, 0);
+    if (data == MAP_FAILED) {
+        return fail(f, "cannot read it: %s", strerror(errno));
+    }
+    f->bytes = (struct slice){data, (size_t)st.st_size};
+    f->is_mapped = true;
+    return true;
+}
+
+bool etcdfile_open(struct etcdfile *f, const char *path)
+{
+    int fd = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
+    bool ok;
+
+    *f = (struct etcdfile){.revision = 1, .compacted = -1};
+    if (fd < 0) {
+        return fail(f, "cannot open it: %s", strerror(errno));
+    }
+    ok = map(f, fd) && check(f);
+    close(fd);
+    return ok;
+}
+
+bool etcdfile_open_bytes(struct etcdfile *f, struct slice bytes)
+{
+    *f = (struct etcdfile){.bytes = bytes, .revision = 1, .compacted = -1};
+    return check(f);
+}
+
+void etcdfile_close(struct etcdfile *f)
+{
+    if (f->is_mapped) {
+        (void)munmap((void *)f->bytes.data, f->bytes.size); /* only read */
+        f->is_mapped = false;
+    }
+}
+
+/* ---- changes ------------------------------------------------------------- */
+
+struct changes {
+    struct etcdfile *file;
+    etcdfile_visit *visit;
+    void *context;
+    struct arena arena; /* of one row */
+};
+
+static bool is_valid_put(const struct etcdfile_change *c)
+{
+    const Mvccpb__KeyValue *p = c->pair;
+
+    return p->mod_revision == c->revision && p->version > 0 &&
+           p->version <= REVISION_MAX && p->create_revision > 0 &&
+           p->create_revision <= c->revision;
+}
+
+static bool read_change(void *context, struct slice key, struct slice value)
+{
+    struct changes *walk = context;
+    struct etcdfile *f = walk->file;
+    struct etcdfile_change c;
+
+    if (!parse_revision(key, &c)) {
+        return false;
+    }
+    if (value.size == 0) { /* of etcdutl's --bump-revision; it is no key */
+        raise_compacted(f, c.revision);
+        return true;
+    }
+    /* Without a hash, this is the only sign of a lost row. */
+    if (f->hash.size == 0 && c.revision > f->revision + 1) {
+        return fail(f, "it is damaged: revision %" PRId64 " is missing",
+                    f->revision + 1);
+    }
+    arena_reset(&walk->arena);
+    c.pair = mvccpb__key_value__unpack(&walk->arena.allocator, value.size,
+                                       value.data);
+    if (c.pair == NULL || c.pair->key.len == 0 ||
+        (!c.deleted && !is_valid_put(&c))) {
+        return false;
+    }
+    f->revision = c.revision > f->revision ? c.revision : f->revision;
+    walk->visit(walk->context, &c);
+    return true;
+}
+
+bool etcdfile_each_change(struct etcdfile *f, etcdfile_visit *visit,
+                          void *context)
+{
+    struct changes walk = {.file = f, .visit = visit, .context = context};
+    bool ok;
+
+    arena_init(&walk.arena);
+    ok = etcdfile_each(f, BUCKET_KEY, read_change, &walk);
+    arena_release(&walk.arena);
+    return ok;
+}

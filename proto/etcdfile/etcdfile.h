@@ -1,0 +1,110 @@
+/*
+ * etcdfile.h - a backup, which is a snapshot file of etcd: what its buckets
+ * hold, and how it is checked and read. README.md has the format.
+ *
+ *     etcdfile_open()       checks the SHA-256 and the version
+ *     etcdfile_each_change(), etcdfile_each()
+ *     etcdfile_close()
+ *
+ * Any thread. The functions block while the disk reads.
+ */
+#ifndef PAWL_ETCDFILE_H
+#define PAWL_ETCDFILE_H
+
+#include "etcd/kv.pb-c.h"
+#include "proto/etcdfile/bolt.h"
+
+/* ---- the format ---------------------------------------------------------- */
+
+/* Ascending by name. */
+enum etcdfile_bucket {
+    BUCKET_ALARM,
+    BUCKET_AUTH,
+    BUCKET_ROLES,
+    BUCKET_USERS,
+    BUCKET_CLUSTER,
+    BUCKET_KEY,
+    BUCKET_LEASE,
+    BUCKET_MEMBERS,
+    BUCKET_MEMBERS_REMOVED,
+    BUCKET_META,
+    BUCKET_PAWL,
+    BUCKET_COUNT
+};
+extern const char *const etcdfile_buckets[BUCKET_COUNT];
+
+/* Keys of the bucket auth, */
+#define ETCDFILE_AUTH_ENABLED "authEnabled"
+#define ETCDFILE_AUTH_REVISION "authRevision"
+/* of meta, */
+#define ETCDFILE_COMPACTED "finishedCompactRev"
+#define ETCDFILE_COMPACTING "scheduledCompactRev"
+/* and of pawl; the last two begin a key. */
+#define ETCDFILE_FORMAT "backup/format"
+#define ETCDFILE_STALE "backup/stale"
+#define ETCDFILE_GUARD "guard/"
+#define ETCDFILE_STAMP "stamp/"
+
+/* The value of ETCDFILE_FORMAT. It rises if an older pawl would lose data. */
+#define ETCDFILE_FORMAT_NOW "1"
+
+#define ETCDFILE_HASH_BYTES 32
+
+/* A row of the bucket key. */
+struct etcdfile_change {
+    int64_t revision, sub;
+    bool deleted;
+    const Mvccpb__KeyValue *pair; /* of a delete: only its key */
+};
+
+/* Append a number as etcd does: 8 bytes, big-endian. */
+void etcdfile_put_number(struct buffer *to, int64_t number);
+/* Remove such a number from the beginning of *from. False: it is too short. */
+bool etcdfile_take_number(struct slice *from, int64_t *number);
+/* Append the key of a row of the bucket key. Also the form of a compacted
+ * revision. */
+void etcdfile_put_revision(struct buffer *to, int64_t revision, int64_t sub,
+                           bool deleted);
+
+/* ---- reading ------------------------------------------------------------- */
+
+struct etcdfile {
+    struct slice bytes; /* the whole file */
+    /* Its SHA-256, which is right. Empty: the file has none, so it is no
+     * snapshot but the database of a member, and damage may go unnoticed. */
+    struct slice hash;
+    /* Written by pawl, and not opened by etcd since. Else the bucket pawl does
+     * not count: etcd keeps that, but not up to date. */
+    bool is_of_pawl;
+    bool is_stale; /* see BACKUP_NOTE */
+    /* Final after etcdfile_each_change(). compacted -1: never. */
+    int64_t revision, compacted;
+    char error[256]; /* after a failure: a sentence about "it", the file */
+
+    struct bolt bolt;
+    bool is_mapped;
+};
+
+/* False: see error. Close it all the same. It must not change while it is
+ * open. */
+bool etcdfile_open(struct etcdfile *f, const char *path);
+/* The same for a file in memory, which is borrowed until etcdfile_close(). */
+bool etcdfile_open_bytes(struct etcdfile *f, struct slice bytes);
+void etcdfile_close(struct etcdfile *f);
+
+/*
+ * Visit the pairs of a bucket, ascending by key. visit returns false for a pair
+ * that is invalid. False: the file is damaged, see error.
+ */
+bool etcdfile_each(struct etcdfile *f, enum etcdfile_bucket bucket,
+                   bolt_visit *visit, void *context);
+
+/* The change is valid during the call. */
+typedef void etcdfile_visit(void *context, const struct etcdfile_change *c);
+
+/* Visit all changes of keys, in the order of their revisions. False as above.
+ */
+bool etcdfile_each_change(struct etcdfile *f, etcdfile_visit *visit,
+                          void *context);
+
+#endif
