@@ -16,7 +16,6 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "proto/base/backup.h"
 #include "proto/base/net.h"
 #include "proto/base/url.h"
 #include "proto/rpc/rpc.h"
@@ -330,6 +329,17 @@ static enum start_status wait_for_members(struct pawld *p)
 }
 
 /* Ends the process if the member cannot start. */
+/* A member can run without it, as it must on a full disk. */
+static void mark_directory(const char *data_dir)
+{
+    int error = datadir_mark(data_dir);
+
+    if (error != 0) {
+        log_line(LOG_WARN, "cannot write the marker for etcd in %s/member: %s",
+                 data_dir, strerror(error));
+    }
+}
+
 static void start(struct pawld *p)
 {
     const struct start_config config = {
@@ -369,6 +379,7 @@ static void start(struct pawld *p)
         log_line(LOG_ERROR, "%s", start_error(p->start));
         exit(EXIT_BEYOND_REPAIR);
     }
+    mark_directory(p->options.data_dir);
 }
 
 /* The process ends at once, so it serves no request and gives no vote. A note
@@ -703,15 +714,6 @@ static void configure_sqlite(void)
     lockwait_install();
 }
 
-static void warn_if_stale(const char *backup)
-{
-    struct stat st;
-
-    if (stat(backup, &st) == 0 && backup_is_stale(st.st_size)) {
-        log_line(LOG_WARN, "%s: " BACKUP_NOTE, backup);
-    }
-}
-
 static int restore(struct options *o)
 {
     char error[DATADIR_ERROR_BYTES];
@@ -720,8 +722,8 @@ static int restore(struct options *o)
     if (start_lock_directory(o->data_dir, true, error, sizeof(error)) < 0) {
         log_die("%s", error); /* the lock is held until the process ends */
     }
-    warn_if_stale(o->restore_from);
     restore_backup(o);
+    mark_directory(o->data_dir);
     options_release(o);
     return 0;
 }

@@ -235,7 +235,8 @@ static enum start_status begin_asking(struct start *s,
                             .trust = s->config.trust,
                             .identify = &s->identify,
                             .cluster_id = note.backup_id,
-                            .restored_revision = note.revision};
+                            .restored_revision = note.revision,
+                            .keeps_revisions = note.keeps_revisions};
 
     if (!succeeds(s, note.revision != 0 ? plan_from_restore(s, &c)
                                         : plan_from_flags(s, &c)) ||

@@ -1,121 +1,77 @@
 /*
  * snapshot.c - snapshot save, snapshot status.
  */
-#include <fcntl.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
-
-#include <openssl/evp.h>
-#include <sqlite3.h>
+#include <uthash.h>
 
 #include "client/ctl/backups.h"
 #include "client/ctl/child.h"
 #include "client/ctl/connect.h"
 #include "client/ctl/verbs.h"
-#include "proto/base/backup.h"
 #include "proto/base/outfile.h"
-
-#define READ_BYTES ((size_t)1 << 16)
+#include "proto/etcdfile/etcdfile.h"
 
 /* ---- looking into a file ------------------------------------------------- */
 
-/* A database is whole pages; what comes after them is the hash. */
-static bool has_hash(int64_t bytes)
+struct live_key {
+    UT_hash_handle hh;
+    uint8_t key[];
+};
+
+/* context: the table of the keys that exist after the changes so far. */
+static void track_key(void *context, const struct etcdfile_change *change)
 {
-    return bytes % 512 == SHA256_BYTES;
+    struct live_key **table = context, *k;
+    ProtobufCBinaryData key = change->pair->key;
+
+    HASH_FIND(hh, *table, key.data, (unsigned)key.len, k);
+    if (k != NULL && change->deleted) {
+        HASH_DEL(*table, k);
+        free(k);
+    } else if (k == NULL && !change->deleted) {
+        k = mem_alloc(1, sizeof(*k) + key.len);
+        memcpy(k->key, key.data, key.len);
+        HASH_ADD_KEYPTR(hh, *table, k->key, (unsigned)key.len, k);
+    }
 }
 
-/* Is the file's last part the SHA-256 of the rest? */
-static bool check_hash(int fd, struct ctl_backup *c)
+static bool count_keys(struct etcdfile *f, int64_t *n)
 {
-    unsigned char bytes[READ_BYTES], digest[EVP_MAX_MD_SIZE];
-    EVP_MD_CTX *hash = EVP_MD_CTX_new();
-    int64_t left = c->bytes - SHA256_BYTES;
-    bool ok = hash != NULL && EVP_DigestInit_ex(hash, EVP_sha256(), NULL) == 1;
-    ssize_t n;
+    struct live_key *table = NULL, *next;
+    bool ok = etcdfile_each_change(f, track_key, &table);
+    struct live_key *k = table;
 
-    while (ok && left > 0) {
-        n = read(fd, bytes,
-                 left < (int64_t)READ_BYTES ? (size_t)left : READ_BYTES);
-        ok = n > 0 && EVP_DigestUpdate(hash, bytes, (size_t)n) == 1;
-        left -= n > 0 ? n : 0;
+    *n = HASH_COUNT(table);
+    HASH_CLEAR(hh, table);
+    for (; k != NULL; k = next) {
+        next = k->hh.next;
+        free(k);
     }
-    ok = ok && EVP_DigestFinal_ex(hash, digest, NULL) == 1 &&
-         read(fd, bytes, SHA256_BYTES) == SHA256_BYTES &&
-         memcmp(bytes, digest, SHA256_BYTES) == 0;
-    for (size_t i = 0; ok && i < SHA256_BYTES; i++) {
-        snprintf(c->hash + 2 * i, 3, "%02x", digest[i]);
-    }
-    EVP_MD_CTX_free(hash);
     return ok;
 }
 
-/* For SQLite, which then reads the file alone and creates none beside it. */
-static char *uri_of(const char *path)
+/* False: it is no intact backup, and an error was printed. */
+static bool look_into(struct ctl *ctl, const char *path, struct ctl_backup *c)
 {
-    size_t size = 3 * strlen(path) + sizeof("file:?immutable=1");
-    char *uri = malloc(size), *to = uri;
-
-    if (uri == NULL) {
-        abort();
-    }
-    to += snprintf(to, size, "file:");
-    for (; *path != '\0'; path++) {
-        to += snprintf(to, 4, strchr("%?#", *path) != NULL ? "%%%02X" : "%c",
-                       (unsigned)*path);
-    }
-    snprintf(to, sizeof("?immutable=1"), "?immutable=1");
-    return uri;
-}
-
-static bool read_database(const char *path, struct ctl_backup *c)
-{
-    static const char text[] =
-        "SELECT revision, (SELECT count(*) FROM ("
-        "SELECT deleted, row_number() OVER (PARTITION BY key "
-        "ORDER BY mod_revision DESC, sub DESC) AS place FROM revisions) "
-        "WHERE place = 1 AND NOT deleted) FROM state";
-    char *uri = uri_of(path);
-    sqlite3 *db = NULL;
-    sqlite3_stmt *q = NULL;
-    bool ok = sqlite3_open_v2(uri, &db, SQLITE_OPEN_READONLY | SQLITE_OPEN_URI,
-                              NULL) == SQLITE_OK &&
-              sqlite3_prepare_v2(db, text, -1, &q, NULL) == SQLITE_OK &&
-              sqlite3_step(q) == SQLITE_ROW;
-
-    if (ok) {
-        c->revision = sqlite3_column_int64(q, 0);
-        c->keys = sqlite3_column_int64(q, 1);
-    }
-    (void)sqlite3_finalize(q); /* it has answered, or failed */
-    (void)sqlite3_close(db);   /* only read */
-    free(uri);
-    return ok;
-}
-
-/* NULL, or what is wrong with the file. */
-static const char *look_into(const char *path, struct ctl_backup *c)
-{
-    int fd = open(path, O_RDONLY | O_CLOEXEC);
-    const char *wrong = NULL;
+    struct etcdfile f;
+    bool ok;
 
     *c = (struct ctl_backup){0};
-    if (fd < 0) {
-        return "cannot open it";
+    ok = etcdfile_open(&f, path) && count_keys(&f, &c->keys);
+    if (!ok) {
+        fprintf(ctl->err, "Error: %s: %s\n", path, f.error);
     }
-    c->bytes = lseek(fd, 0, SEEK_END);
-    c->is_stale = backup_is_stale(c->bytes);
-    if (lseek(fd, 0, SEEK_SET) != 0) {
-        wrong = "cannot read it";
-    } else if (has_hash(c->bytes) && !check_hash(fd, c)) {
-        wrong = "it is damaged: its SHA-256 is wrong";
-    } else if (!read_database(path, c)) {
-        wrong = "it is not a snapshot of pawl, or damaged";
+    c->revision = f.revision;
+    c->bytes = (int64_t)f.bytes.size;
+    c->is_stale = f.is_stale;
+    for (size_t i = 0; i < f.hash.size; i++) {
+        snprintf(c->hash + 2 * i, 3, "%02x", f.hash.data[i]);
     }
-    close(fd);
-    return wrong;
+    etcdfile_close(&f);
+    return ok;
 }
 
 /* ---- the verbs ----------------------------------------------------------- */
@@ -189,35 +145,36 @@ static int save(struct ctl *ctl, const char *path)
     return st == PAWL_OK ? CTL_OK : fail_to_save(ctl, st);
 }
 
-/* Reads the file again, and prints a summary. NULL, or what is wrong. */
-static const char *report_saved(struct ctl *ctl, const char *path)
+/* Check the file, and print a summary or an error. */
+static int print_status(struct ctl *ctl, const char *path)
 {
     struct ctl_backup c;
-    const char *wrong;
 
+    if (!look_into(ctl, path, &c)) {
+        return CTL_FAILED;
+    }
+    ctl_print(ctl->out, &ctl->options, ctl_backup_result, &c);
+    return CTL_OK;
+}
+
+static int report_saved(struct ctl *ctl, const char *path)
+{
     if (ctl_is_for_people(&ctl->options)) {
         fprintf(ctl->out, "Snapshot saved at %s\n", path);
     }
-    wrong = look_into(path, &c);
-    if (wrong == NULL) {
-        ctl_print(ctl->out, &ctl->options, ctl_backup_result, &c);
-    }
-    return wrong;
+    return print_status(ctl, path);
 }
 
 static int save_to_directory(struct ctl *ctl, const char *directory)
 {
     char name[CTL_BACKUP_NAME_BYTES], *path;
-    const char *wrong;
     int code;
 
     ctl_backups_new_name(name);
     path = mem_printf("%s/%s", directory, name);
     code = save(ctl, path);
-    wrong = code == CTL_OK ? report_saved(ctl, path) : NULL;
-    if (wrong != NULL) {
-        fprintf(ctl->err, "Error: %s: %s; it is removed, older backups stay\n",
-                path, wrong);
+    if (code == CTL_OK && report_saved(ctl, path) != CTL_OK) {
+        fprintf(ctl->err, "%s is removed, older backups stay\n", path);
         (void)unlink(path); /* the next run would count it as a backup */
         code = CTL_FAILED;
     } else if (code == CTL_OK) {
@@ -259,29 +216,21 @@ static int run_save(struct ctl *ctl)
     }
     code = save(ctl, path);
     if (code == CTL_OK && !outfile_is_stream(path)) { /* else they would mix */
-        (void)report_saved(ctl, path); /* it may be one of etcd */
+        code = report_saved(ctl, path);
     }
     return code;
 }
 
 static int run_status(struct ctl *ctl)
 {
-    const char *path = ctl->arguments[0];
-    struct ctl_backup c;
-    const char *wrong = look_into(path, &c);
-
-    if (wrong != NULL) {
-        fprintf(ctl->err, "Error: %s: %s\n", path, wrong);
-        return CTL_FAILED;
-    }
-    ctl_print(ctl->out, &ctl->options, ctl_backup_result, &c);
-    return CTL_OK;
+    return print_status(ctl, ctl->arguments[0]);
 }
 
 const struct ctl_verb ctl_snapshot_verbs[] = {
     {"snapshot", "save", "FILE|DIR", "save a backup of the cluster to a file",
      "The file contains every write that was acknowledged before the command\n"
-     "began, with all history. 'pawld --restore-from FILE' creates a new\n"
+     "began, with all history. It is a snapshot in etcd's format: 'pawld\n"
+     "--restore-from FILE' and 'etcdutl snapshot restore' create a new\n"
      "cluster from it. FILE is created, or replaced, when the backup is\n"
      "complete, checked and synced. Any member can send it. --command-timeout\n"
      "does not apply. If FILE is -, the backup goes to standard output; it is\n"
@@ -292,7 +241,8 @@ const struct ctl_verb ctl_snapshot_verbs[] = {
      .flags = {CTL_FLAG(keep), CTL_FLAG(stale)}, .prepare = prepare_save,
      .run = run_save},
     {"snapshot", "status", "FILE", "verify a backup and print its revision",
-     "Prints its revision, its number of keys and its size. Needs no server.\n",
+     "Prints its revision, its number of keys and its size. Needs no server.\n"
+     "FILE may also be a snapshot of etcd.\n",
      .min = 1, .max = 1, .expected = "one FILE", .is_local = true,
      .run = run_status},
     {0},

@@ -131,6 +131,16 @@ static void fail_as_compacted(struct rpc_call *c, int64_t oldest, time_t time_s)
                               text, oldest));
 }
 
+/* Any of the revisions without a stamp may be the one of that time. */
+static void fail_as_unknown(struct rpc_call *c, int64_t revision)
+{
+    service_fail(c, ST_COMPACTED,
+                 arena_printf(rpc_call_arena(c),
+                              "pawl: the times of the revisions up to %" PRId64
+                              " are not known: they were restored from etcd",
+                              revision));
+}
+
 static void on_revision_at(struct rpc_call *c, const void *m)
 {
     const Pawl__V1__RevisionAtRequest *rq = m;
@@ -148,6 +158,10 @@ static void on_revision_at(struct rpc_call *c, const void *m)
     rs.header = service_header(s, c, kv_revision(kv));
     rs.revision = found < kv_revision(kv) ? found : kv_revision(kv);
     rs.time = stamps_find(stamps, rs.revision).time_s;
+    if (rs.time == 0 && rs.revision > 1) {
+        fail_as_unknown(c, rs.revision);
+        return;
+    }
     rpc_call_reply(c, &rs.base);
 }
 

@@ -299,6 +299,9 @@ static enum status change_one(struct changed *c,
         return grant_permission(c, change->role_grant_permission);
     case PAWL__COMMAND__V1__AUTH_CHANGE__CHANGE_ROLE_REVOKE_PERMISSION:
         return revoke_permission(c, change->role_revoke_permission);
+    case PAWL__COMMAND__V1__AUTH_CHANGE__CHANGE_TOKEN_KEY:
+        auth_set_token_key(c->auth, slice_of(change->token_key));
+        return ST_OK;
     default:
         return ST_NOT_APPLIED; /* of a later version */
     }
@@ -312,7 +315,10 @@ enum status auth_apply(struct auth *a, struct auth_subject who,
     struct changed c = {.auth = a, .arena = arena};
     uint64_t revision = a->revision;
     bool was_enabled = a->enabled;
-    enum status st = auth_check_root(a, who);
+    /* No request of a client leads to this one. */
+    bool is_token_key =
+        change->change_case == PAWL__COMMAND__V1__AUTH_CHANGE__CHANGE_TOKEN_KEY;
+    enum status st = is_token_key ? ST_OK : auth_check_root(a, who);
 
     if (st == ST_OK) {
         st = change_one(&c, change);
@@ -320,7 +326,7 @@ enum status auth_apply(struct auth *a, struct auth_subject who,
     if (c.n > 0 || (was_enabled && !a->enabled)) {
         a->revision++;
     }
-    if (a->revision != revision || a->enabled != was_enabled) {
+    if (a->revision != revision || a->enabled != was_enabled || is_token_key) {
         add_record(&c, AUTH_RECORD_STATE, "")->data =
             auth_encode_state(a, arena);
     }

@@ -158,8 +158,12 @@ static const struct flag flags[] = {
            "after a quorum is lost for good: continue with this data as the "
            "only member"),
     FLAG(restore_from, "restore-from", "FILE", NULL,
-         "create a data directory from a backup ('pawlctl snapshot save'), "
+         "create a data directory from a backup of pawl or a snapshot of etcd, "
          "then exit"),
+    SWITCH(keep_revisions, "keep-revisions",
+           "with --restore-from, for a planned move: keep revisions, history, "
+           "leases and locks. Dangerous if the old cluster has accepted a "
+           "write since the backup: revisions and fencing tokens go back"),
     FLAG(bump_revision, "bump-revision", "N", "0",
          "with --restore-from: raise the revision by at least this number; "
          "needed only after a wrong clock"),
@@ -554,9 +558,9 @@ static bool check_default_data_dir(const struct options *o)
 
     if (!ok) {
         fprintf(stderr,
-                "pawld: %s contains data of etcd, which pawld cannot read. To "
-                "start without this data, set --data-dir %s; 'etcdctl "
-                "make-mirror' copies keys\n",
+                "pawld: %s contains data of etcd. To start without this data, "
+                "set --data-dir %s; "
+                "to move it, see --restore-from and docs/migrating.md\n",
                 of_etcd, o->data_dir);
     }
     free(of_etcd);

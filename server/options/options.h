@@ -32,7 +32,7 @@ struct options {
     char *auto_compaction_mode, *auto_compaction_retention;
     char *quota_backend_bytes, *quota_memory_bytes;
     char *lease_reads, *read_replica;
-    char *force_new_cluster, *restore_from, *bump_revision;
+    char *force_new_cluster, *restore_from, *bump_revision, *keep_revisions;
     char *core_dumps;
     char *cert_file, *key_file; /* NULL: none */
     char *client_cert_auth, *trusted_ca_file, *client_cert_allowed_hostname;
@@ -75,6 +75,7 @@ struct options {
     bool page_writes;        /* --ui-write */
     unsigned lease_ms;       /* from --lease-reads; 0: no read lease */
     int64_t revision_step;   /* --bump-revision */
+    bool keeps_revisions;    /* --keep-revisions */
     struct member *founders; /* from --initial-cluster, ascending by id. With
                                 join_existing: the members to ask */
     size_t n_founders;

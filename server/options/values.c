@@ -276,6 +276,11 @@ static bool check_name(const char *name)
  * something else must not be ignored. */
 static bool check_restore(const struct options *o)
 {
+    if (o->keeps_revisions &&
+        (o->restore_from == NULL || o->revision_step != 0)) {
+        return options_bad("keep-revisions", o->keep_revisions,
+                           "needs --restore-from, without --bump-revision");
+    }
     if (o->restore_from == NULL) {
         return o->revision_step == 0 ||
                options_bad("bump-revision", o->bump_revision,
@@ -331,6 +336,8 @@ bool values_parse(struct options *o)
     }
     if (!options_parse_switch("force-new-cluster", o->force_new_cluster,
                               &o->force) ||
+        !options_parse_switch("keep-revisions", o->keep_revisions,
+                              &o->keeps_revisions) ||
         !options_parse_switch("lease-reads", o->lease_reads, &leases) ||
         !options_parse_switch("read-replica", o->read_replica,
                               &o->is_read_replica) ||

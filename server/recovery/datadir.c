@@ -73,6 +73,38 @@ static enum datadir_status refuse_unfinished_restore(struct datadir *d)
     return status;
 }
 
+/* etcd needs a directory of this name, so it exits if that is a file. */
+#define MARKER "member/snap"
+#define MARKER_TEXT                                                            \
+    "This is a data directory of pawl. This file keeps etcd from starting "    \
+    "here.\n"
+/* Installers look for this one to learn whether a member has data. */
+#define MARKER_WAL "member/wal"
+
+int datadir_mark(const char *path)
+{
+    char *marker = mem_printf("%s/" MARKER, path);
+    char *wal = mem_printf("%s/" MARKER_WAL, path);
+    int error = files_exist(marker) ? 0 : files_make_directory(wal);
+
+    if (error == 0 && !files_exist(marker)) {
+        error = files_replace(marker, MARKER_TEXT, strlen(MARKER_TEXT));
+    }
+    free(marker);
+    free(wal);
+    return error;
+}
+
+static bool is_marked(const char *path)
+{
+    char *marker = mem_printf("%s/" MARKER, path), byte;
+    size_t size;
+    bool is_file = files_read(marker, &byte, 1, &size) == 0;
+
+    free(marker);
+    return is_file;
+}
+
 char *datadir_check_unused(const char *path, const char *const *allowed)
 {
     /* etcd's data directory, its parent, and its subdirectory "member". */
@@ -83,12 +115,15 @@ char *datadir_check_unused(const char *path, const char *const *allowed)
         "diverged*",         "forced*",   "rejected*",
         "snapshot",          "*.pawl",    NULL};
     char *name, *why = NULL;
-    int error = files_find(path, of_etcd, allowed, &name);
+    int error = files_find(path, is_marked(path) ? of_etcd + 1 : of_etcd,
+                           allowed, &name);
 
     if (name != NULL) {
-        why = mem_printf("%s contains data of etcd (%s), which pawld cannot "
-                         "read: keep it, use another --data-dir, and copy the "
-                         "keys with 'etcdctl make-mirror'",
+        why = mem_printf("%s contains data of etcd (%s): keep it, and use "
+                         "another --data-dir. "
+                         "To move the data, save a snapshot of etcd and "
+                         "restore it with --restore-from, "
+                         "as docs/migrating.md describes",
                          path, name);
     } else if (error == 0) {
         error = files_find(path, of_pawl, allowed, &name);

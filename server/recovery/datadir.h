@@ -87,6 +87,12 @@ struct datadir {
  */
 char *datadir_check_unused(const char *path, const char *const *allowed);
 
+/*
+ * Add files to a directory with a member's data, so that etcd does not start in
+ * it: it would serve an empty store. 0 or an errno; may be repeated.
+ */
+int datadir_mark(const char *path);
+
 /* Zero-initialised before. path, vfs are copied. */
 enum datadir_status datadir_look(struct datadir *d, const char *path,
                                  const char *vfs);

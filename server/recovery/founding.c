@@ -18,7 +18,7 @@
 
 /* No leader has this term: the first election is for the next one. */
 #define FOUNDING_TERM 1
-#define NOTE_KIND "pawl-first-start-2"
+#define NOTE_KIND "pawl-first-start-3"
 
 /* docs/recovery.md, "Revisions after a recovery", has the reasons. */
 #define CLOCK_START_S 1735689600 /* 2025-01-01 */
@@ -31,6 +31,13 @@ int64_t founding_clock_revision(struct timespec now)
 {
     return ((int64_t)now.tv_sec - CLOCK_START_S) * CLOCK_REVISIONS_PER_S +
            now.tv_nsec / (1000000000 / CLOCK_REVISIONS_PER_S);
+}
+
+static void encode_command(Pawl__Command__V1__Command *c, struct buffer *out)
+{
+    c->by_member = true;
+    buffer_reserve(out, pawl__command__v1__command__get_packed_size(c));
+    out->size = pawl__command__v1__command__pack(c, out->data);
 }
 
 /* Clients may have seen revisions that the recovered data does not have. */
@@ -52,12 +59,10 @@ static void encode_skip(int64_t newest, struct buffer *out)
                  "large enough --bump-revision",
                  newest + skip.n_min, skip.revision);
     }
-    c.by_member = true;
     c.time = (uint32_t)now.tv_sec;
     c.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_SKIP_REVISIONS;
     c.skip_revisions = &skip;
-    buffer_reserve(out, pawl__command__v1__command__get_packed_size(&c));
-    out->size = pawl__command__v1__command__pack(&c, out->data);
+    encode_command(&c, out);
 }
 
 void founding_encode(const struct member *voters, size_t n, struct buffer *out)
@@ -88,6 +93,20 @@ void founding_make(struct founding *f, const struct member *voters, size_t n,
     if (revision != 0) {
         encode_skip(revision, &f->entries[f->n++]);
     }
+}
+
+void founding_add_token_key(struct founding *f)
+{
+    Pawl__Command__V1__Command c = PAWL__COMMAND__V1__COMMAND__INIT;
+    Pawl__Command__V1__AuthChange change = PAWL__COMMAND__V1__AUTH_CHANGE__INIT;
+    uint64_t key[] = {random_u64(), random_u64(), random_u64(), random_u64()};
+
+    ASSERT(f->n > 0 && f->n < FOUNDING_ENTRIES_MAX);
+    change.change_case = PAWL__COMMAND__V1__AUTH_CHANGE__CHANGE_TOKEN_KEY;
+    change.token_key = (ProtobufCBinaryData){sizeof(key), (uint8_t *)key};
+    c.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_AUTH;
+    c.auth = &change;
+    encode_command(&c, &f->entries[f->n++]);
 }
 
 void founding_copy(struct founding *f, const ProtobufCBinaryData *entries,
@@ -172,7 +191,8 @@ static char *describe(int error, const char *doing, char *path)
 char *founding_begin(const char *data_dir, struct founding_note note)
 {
     char *path = mem_printf("%s/" FOUNDING_NOTE, data_dir);
-    const uint64_t n[] = {(uint64_t)note.revision, note.backup_id};
+    const uint64_t n[] = {(uint64_t)note.revision, note.backup_id,
+                          note.keeps_revisions};
 
     return describe(smallfile_write(path, NOTE_KIND, n, ARRAY_LENGTH(n)),
                     "write", path);
@@ -181,11 +201,11 @@ char *founding_begin(const char *data_dir, struct founding_note note)
 char *founding_read_note(const char *data_dir, struct founding_note *note)
 {
     char *path = mem_printf("%s/" FOUNDING_NOTE, data_dir);
-    uint64_t n[2] = {0};
+    uint64_t n[3] = {0};
     enum smallfile_status st =
         smallfile_read(path, NOTE_KIND, n, ARRAY_LENGTH(n));
 
-    *note = (struct founding_note){(int64_t)n[0], n[1]};
+    *note = (struct founding_note){(int64_t)n[0], n[1], n[2] != 0};
     return describe(st == SMALLFILE_FAILED    ? errno
                     : st == SMALLFILE_DAMAGED ? EBADMSG
                                               : 0,

@@ -18,11 +18,11 @@
 #include "server/state/members.h"
 
 #define FOUNDING_NOTE "first-start"
-#define FOUNDING_ENTRIES_MAX 2
+#define FOUNDING_ENTRIES_MAX 3
 
 /* The data of the entries: a configuration, which has the key of each member;
- * after a recovery also the command that raises the revision. Zero-initialised:
- * none. */
+ * after a recovery also the command that raises the revision, and after a
+ * restore that with the key for tokens. Zero-initialised: none. */
 struct founding {
     struct buffer entries[FOUNDING_ENTRIES_MAX];
     size_t n;
@@ -33,11 +33,15 @@ struct founding {
 struct founding_note {
     int64_t revision;   /* the newest one of the restored state.db */
     uint64_t backup_id; /* stands for the cluster id until there is a cluster */
+    bool keeps_revisions;
 };
 
 /* revision: the newest one of the data that is recovered; 0: there is none. */
 void founding_make(struct founding *f, const struct member *voters, size_t n,
                    int64_t revision);
+/* After founding_make(), for restored data. A backup has no key that signs
+ * tokens, and all members need the same random one. */
+void founding_add_token_key(struct founding *f);
 /* From another member. f stays empty if they are not valid. */
 void founding_copy(struct founding *f, const ProtobufCBinaryData *entries,
                    size_t n);

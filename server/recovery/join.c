@@ -212,7 +212,10 @@ static enum join_outcome create(struct joiner *j, struct join_result *out)
                           : c->cluster_id;
     out->member_id = c->self.id;
     founding_make(&out->founding, j->founders.list, j->founders.n,
-                  c->restored_revision);
+                  c->keeps_revisions ? 0 : c->restored_revision);
+    if (c->restored_revision != 0) {
+        founding_add_token_key(&out->founding);
+    }
     log_line(LOG_INFO, "creating cluster %" PRIx64 " with %zu member(s)",
              out->cluster_id, j->founders.n);
     return JOIN_DONE;

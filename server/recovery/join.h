@@ -30,6 +30,7 @@ struct join_config {
     struct member self;  /* its id and name in servers; its peer URLs and key */
     bool is_founder;
     int64_t restored_revision; /* of the backup that it has; 0: it has none */
+    bool keeps_revisions;      /* of that backup */
 };
 
 enum join_outcome {

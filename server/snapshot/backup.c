@@ -1,13 +1,15 @@
 /*
  * backup.c - sends a copy of the state to a client, as a backup.
  *
- *     INDEX ──applied──► COPY ──it has that entry──► SENDING ──► SHA-256, end
+ *     INDEX ──applied──► COPY ──it has that entry──► MEASURING ──► SENDING
  *
- * INDEX    a linearizable read: its index covers every write that was
- *          acknowledged before the request arrived. For a backup that may be
- *          stale, the applied index of this member is enough
- * COPY     use the existing copy if it has that entry, or make a new one
- * SENDING  chunks, at the client's pace; then the SHA-256 of all of them
+ * INDEX      a linearizable read: its index covers every write that was
+ *            acknowledged before the request arrived. For a backup that may be
+ *            stale, the applied index of this member is enough
+ * COPY       use the existing copy if it has that entry, or make a new one
+ * MEASURING  the snapshot thread reads the copy in steps (export.h)
+ * SENDING    it makes chunks of the file, at the client's pace; the last
+ *            message is the SHA-256 of all of them
  */
 #include <inttypes.h>
 #include <stdlib.h>
@@ -17,7 +19,11 @@
 #include "proto/base/backup.h"
 #include "proto/base/bytes.h"
 #include "server/base/logger.h"
+#include "server/snapshot/export.h"
 #include "server/snapshot/internal.h"
+
+/* Other transfers wait for the snapshot thread during one step. */
+#define MEASURE_STEP_BYTES ((size_t)4 << 20)
 
 struct backup {
     LIST_ENTRY(backup) link;
@@ -28,13 +34,15 @@ struct backup {
     bool is_stale;
     struct node_read read;
     bool is_reading_index;
-    raft_index wanted; /* 0: not known yet */
-    struct copy *copy; /* NULL: not yet */
-    uint64_t size;     /* of the copy and the note */
+    raft_index wanted;     /* 0: not known yet */
+    struct copy *copy;     /* NULL: not yet */
+    struct export *export; /* of that copy */
+    uint64_t size;         /* of the file without its hash; 0: not known yet */
     uint64_t sent, started_ms;
-    /* One chunk being read, and hashed. */
+    /* One step of measuring, or one chunk being read and hashed. */
     struct file_job job;
-    bool is_reading, read_ok;
+    bool is_reading, hash_failed;
+    enum statedb_status status;
     size_t chunk_size;
     uint8_t *chunk;
     EVP_MD_CTX *hash;
@@ -43,6 +51,7 @@ struct backup {
 static void backup_free(struct backup *b)
 {
     ASSERT(b->call == NULL && !b->is_reading);
+    export_free(b->export);
     snapshot_copy_release(b->copy);
     EVP_MD_CTX_free(b->hash);
     LIST_REMOVE(b, link);
@@ -84,24 +93,13 @@ static void send_message(struct backup *b, uint8_t *data, size_t size)
     rpc_call_send(b->call, &m.base);
 }
 
-/* False: it could not be added to the hash. */
-static bool send_note(struct backup *b)
-{
-    uint8_t note[BACKUP_NOTE_BYTES] = "\n" BACKUP_NOTE "\n";
-
-    b->sent += sizeof(note);
-    send_message(b, note, sizeof(note));
-    return EVP_DigestUpdate(b->hash, note, sizeof(note)) == 1;
-}
-
 static void finish(struct backup *b)
 {
     struct rpc_call *c = b->call;
     uint8_t digest[EVP_MAX_MD_SIZE];
     unsigned size = 0;
 
-    if ((b->is_stale && !send_note(b)) ||
-        EVP_DigestFinal_ex(b->hash, digest, &size) != 1) {
+    if (b->hash_failed || EVP_DigestFinal_ex(b->hash, digest, &size) != 1) {
         fail(b, GRPC_INTERNAL, "pawl: SHA-256 failed");
         return;
     }
@@ -124,18 +122,24 @@ static struct backup *backup_of(struct file_job *j)
     return CONTAINER_OF(j, struct backup, job);
 }
 
+static void measure(struct file_job *j)
+{
+    struct backup *b = backup_of(j);
+
+    b->status = export_measure(b->export, MEASURE_STEP_BYTES);
+}
+
 static void read_chunk(struct file_job *j)
 {
     struct backup *b = backup_of(j);
 
-    b->read_ok = snapshot_read(b->copy->fd, b->sent, b->chunk, b->chunk_size) ==
-                     (ssize_t)b->chunk_size &&
-                 EVP_DigestUpdate(b->hash, b->chunk, b->chunk_size) == 1;
+    b->status = export_read(b->export, b->chunk, b->chunk_size);
+    b->hash_failed |= EVP_DigestUpdate(b->hash, b->chunk, b->chunk_size) != 1;
 }
 
-static void send_next_chunk(struct backup *b);
+static void take_next_step(struct backup *b);
 
-static void chunk_read(struct file_job *j)
+static void step_done(struct file_job *j)
 {
     struct backup *b = backup_of(j);
 
@@ -143,34 +147,41 @@ static void chunk_read(struct file_job *j)
     if (b->call == NULL) {
         return; /* the tick frees it */
     }
-    if (!b->read_ok) {
-        fail(b, GRPC_UNAVAILABLE, "pawl: cannot read the copy of state.db");
+    if (b->status != STATEDB_OK) {
+        fail(b, GRPC_UNAVAILABLE, export_error(b->export));
         return;
     }
-    b->sent += b->chunk_size;
-    send_message(b, b->chunk, b->chunk_size);
-    send_next_chunk(b);
+    if (b->size == 0) {
+        b->size = export_size(b->export);
+    } else {
+        b->sent += b->chunk_size;
+        send_message(b, b->chunk, b->chunk_size);
+    }
+    take_next_step(b);
 }
 
-/* Read and send the next chunk, if the connection and the throttle have room.
- */
-static void send_next_chunk(struct backup *b)
+/* A chunk is read only if the connection and the throttle have room. */
+static void take_next_step(struct backup *b)
 {
     struct snapshots *s = b->owner;
-    uint64_t left = b->copy->header.size - b->sent;
 
-    if (left == 0) {
+    if (b->size == 0) {
+        b->is_reading = true;
+        snapshots_submit(s, &b->job, measure, step_done);
+        return;
+    }
+    if (b->sent == b->size) {
         finish(b);
         return;
     }
-    b->chunk_size = snapshots_chunk_bytes(s, left);
+    b->chunk_size = snapshots_chunk_bytes(s, b->size - b->sent);
     if (s->tokens < b->chunk_size ||
         rpc_call_queued(b->call) > s->config.window_bytes) {
         return; /* the tick tries again */
     }
     s->tokens -= b->chunk_size;
     b->is_reading = true;
-    snapshots_submit(s, &b->job, read_chunk, chunk_read);
+    snapshots_submit(s, &b->job, read_chunk, step_done);
 }
 
 /* ---- the copy ------------------------------------------------------------ */
@@ -181,9 +192,11 @@ static void find_copy(struct backup *b)
 
     b->copy = snapshot_copy_acquire(b->owner, b->wanted, &failed);
     if (b->copy != NULL) {
-        b->size = b->copy->header.size + (b->is_stale ? BACKUP_NOTE_BYTES : 0);
+        /* The first step opens the file. The thread takes jobs in order, so
+         * that is before a later request has it unlinked. */
+        b->export = export_new(b->copy->path, b->is_stale);
         b->chunk = mem_alloc(SNAPSHOT_CHUNK_BYTES, 1);
-        send_next_chunk(b);
+        take_next_step(b);
     } else if (failed) {
         /* Another member may be able to serve the backup. */
         fail(
@@ -281,7 +294,7 @@ bool snapshot_backup_tick(struct snapshots *s)
     for (b = LIST_FIRST(&s->backups); b != NULL; b = next) {
         next = LIST_NEXT(b, link);
         if (b->call != NULL && b->copy != NULL && !b->is_reading) {
-            send_next_chunk(b);
+            take_next_step(b);
         } else if (b->call != NULL && b->copy == NULL && b->wanted != 0) {
             find_copy(b);
         }

@@ -17,7 +17,6 @@
 #include <sys/statvfs.h>
 #include <unistd.h>
 
-#include <openssl/evp.h>
 #include <xxhash.h>
 
 #include "proto/base/bytes.h"
@@ -26,7 +25,6 @@
 #include "server/statedb/statedb.h"
 
 #define READ_BYTES ((size_t)1 << 20)
-#define SHA256_BYTES 32
 #define CONFIGURATION_BYTES_MAX ((size_t)1 << 20)
 #define HEADER_FILE_BYTES_MAX (2 * CONFIGURATION_BYTES_MAX)
 /* Must stay free on the disk, for the log. */
@@ -146,51 +144,6 @@ static bool hash_file(int fd, uint64_t *size, uint8_t *hash)
     (void)XXH3_freeState(state); /* always OK */
     free(bytes);
     return n == 0;
-}
-
-/* Of the first size bytes. */
-static bool hash_sha256(int fd, uint64_t size, uint8_t *digest)
-{
-    EVP_MD_CTX *hash = EVP_MD_CTX_new();
-    uint8_t *bytes = mem_alloc(READ_BYTES, 1);
-    bool ok = hash != NULL && EVP_DigestInit_ex(hash, EVP_sha256(), NULL) == 1;
-
-    for (uint64_t at = 0; ok && at < size; at += READ_BYTES) {
-        size_t n = size - at < READ_BYTES ? (size_t)(size - at) : READ_BYTES;
-
-        ok = snapshot_read(fd, at, bytes, n) == (ssize_t)n &&
-             EVP_DigestUpdate(hash, bytes, n) == 1;
-    }
-    ok = ok && EVP_DigestFinal_ex(hash, digest, NULL) == 1;
-    EVP_MD_CTX_free(hash);
-    free(bytes);
-    return ok;
-}
-
-bool snapshot_check_sha256(const char *path, char *error, size_t error_size)
-{
-    uint8_t digest[EVP_MAX_MD_SIZE], stored[SHA256_BYTES];
-    int fd = open(path, O_RDONLY | O_CLOEXEC);
-    struct stat st = {0};
-    bool ok = fd >= 0 && fstat(fd, &st) == 0;
-    /* A database consists of whole pages; what remains after them is the
-     * hash. */
-    bool has_hash = ok && st.st_size % 512 == SHA256_BYTES;
-    uint64_t size = has_hash ? (uint64_t)st.st_size - SHA256_BYTES : 0;
-
-    if (has_hash) {
-        ok = hash_sha256(fd, size, digest) &&
-             snapshot_read(fd, size, stored, SHA256_BYTES) == SHA256_BYTES;
-    }
-    if (!ok) {
-        (void)FAIL("cannot read %s: %s", path, strerror(errno));
-    } else if (has_hash && memcmp(stored, digest, SHA256_BYTES) != 0) {
-        ok = FAIL("%s is damaged: its SHA-256 is wrong", path);
-    }
-    if (fd >= 0) {
-        close(fd);
-    }
-    return ok;
 }
 
 static bool write_all(int fd, uint64_t offset, const uint8_t *data, size_t size)

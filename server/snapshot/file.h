@@ -52,12 +52,6 @@ bool snapshot_has_room(const char *path, uint64_t bytes, char *error,
  */
 enum statedb_status snapshot_verify(const char *path, char *error,
                                     size_t error_size);
-/*
- * A backup ends with the SHA-256 of all bytes before it, as sent by
- * Maintenance/Snapshot; a plain copy of state.db has none. False: the SHA-256
- * is wrong, or the file cannot be read.
- */
-bool snapshot_check_sha256(const char *path, char *error, size_t error_size);
 /* Sync a new copy, and fill its header. */
 bool snapshot_describe(const char *path, struct snapshot_header *h, char *error,
                        size_t error_size);

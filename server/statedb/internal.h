@@ -5,8 +5,9 @@
  *     rows.c    rows as columns, and their checksums
  *     parts.c   long values, in a table of their own
  *     open.c    tables and settings; open and close
- *     write.c   changesets into it; checksums anew
+ *     write.c   changesets into it; whose it is
  *     load.c    all of it into an applier
+ *     dump.c    all of it, row by row, for a backup or a restore
  *     scrub.c   read again, later
  *     shrink.c  free pages back to the file system
  *     copy.c    a copy for a snapshot; a snapshot in its place
@@ -103,8 +104,6 @@ extern const struct table statedb_tables[T_COUNT];
     X(SET_INSTALLED, "UPDATE raft SET installed_index = ?")                    \
     X(SET_CONFIGURATION, "UPDATE raft SET configuration = ?")                  \
     X(GET_RAFT, "SELECT configuration, installed_index FROM raft")             \
-    X(SEAL,                                                                    \
-      "UPDATE revisions SET checksum = ? WHERE mod_revision = ? AND sub = ?")  \
     X(SCRUB, "SELECT " STORED_NAMES " FROM revisions "                         \
              "WHERE (mod_revision, sub) > (?, ?) AND mod_revision <= ? "       \
              "ORDER BY mod_revision, sub LIMIT ?")                             \
@@ -231,6 +230,8 @@ enum statedb_status statedb_read_value(struct statedb *db,
 
 /* ---- opening: open.c, the reader's: fetch.c -------------- */
 
+/* Whether the file is empty, ours, or something else: before it is touched. */
+enum statedb_status statedb_identify(struct statedb *db, bool *empty);
 /* The settings that durability hangs on are read back (G2). */
 enum statedb_status statedb_configure(struct statedb *db);
 /* What the writer keeps: STATEMENTS. */

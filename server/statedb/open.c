@@ -184,8 +184,7 @@ create_tables(struct statedb *db, uint64_t cluster_id, uint64_t member_id)
     return st;
 }
 
-/* Whether the file is empty, ours, or something else: before it is touched. */
-static enum statedb_status identify(struct statedb *db, bool *empty)
+enum statedb_status statedb_identify(struct statedb *db, bool *empty)
 {
     int64_t application, version, objects;
 
@@ -367,7 +366,7 @@ enum statedb_status statedb_open_files(struct statedb *db,
                    ? statedb_fail(db, "open it")
                    : statedb_fail_with(db, STATEDB_IO, "cannot open it");
     }
-    st = identify(db, &empty);
+    st = statedb_identify(db, &empty);
     if (st == STATEDB_OK && empty) {
         st = set_format(db);
     }

@@ -94,14 +94,6 @@ enum statedb_status statedb_shrink(struct statedb *db, int64_t n_max, bool all,
                                    bool *more);
 
 /*
- * For a closed file whose rows were changed by SQL: compute the checksums of
- * added revisions, which have checksum 0, and the sums. Then all rows and
- * values are checked.
- */
-enum statedb_status statedb_seal(const char *path, char *error,
-                                 size_t error_size);
-
-/*
  * Make a closed copy of another member's file the file of member_id. It records
  * the index of the snapshot, and the configuration there. Damage to the changed
  * rows is detected before they are changed.

@@ -1,5 +1,5 @@
 /*
- * write.c - changesets into state.db, and its checksums anew.
+ * write.c - changesets into state.db, and the ids of its owner.
  */
 #include "server/statedb/statedb.h"
 
@@ -291,45 +291,7 @@ enum statedb_status statedb_write(struct statedb *db,
     return statedb_measure(db);
 }
 
-/* ---- sealing ------------------------------------------------------------- */
-
-/* Rows that were added without a checksum get theirs. */
-static bool seal_revisions(struct statedb *db)
-{
-    sqlite3_stmt *q = db->q[Q_ALL + T_REVISIONS], *put = db->q[Q_SEAL];
-    struct changeset_row row;
-    bool ok = true;
-
-    while (ok && sqlite3_step(q) == SQLITE_ROW) {
-        if (!statedb_read_row(q, T_REVISIONS, &row) &&
-            sqlite3_column_int64(q, REVISION_COLUMNS - 1) == 0) {
-            ok =
-                sql_bind_int(put, 1, statedb_row_checksum(T_REVISIONS, &row)) &&
-                statedb_bind_row(put, 2, &row, 2) && sql_run(put);
-        }
-    }
-    return sqlite3_reset(q) == SQLITE_OK && ok;
-}
-
-static bool seal_sums(struct statedb *db)
-{
-    struct changeset c;
-
-    db->rows_sum = 0;
-    for (enum table_id t = 0; t < T_COUNT; t++) {
-        sqlite3_stmt *q = db->q[Q_ALL + t];
-        int column = statedb_tables[t].n_columns;
-
-        while (sqlite3_step(q) == SQLITE_ROW) {
-            db->rows_sum += (uint64_t)sqlite3_column_int64(q, column);
-        }
-        if (sqlite3_reset(q) != SQLITE_OK) {
-            return false;
-        }
-    }
-    return statedb_read_state(db, &c) && statedb_read_origin(db) &&
-           statedb_write_state(db, &c);
-}
+/* ---- whose it is --------------------------------------------------------- */
 
 /* The writer alone, of a file that is there; nothing is looked at. */
 static enum statedb_status open_writer(struct statedb *db, const char *path,
@@ -349,26 +311,6 @@ static enum statedb_status open_writer(struct statedb *db, const char *path,
     }
     return st == STATEDB_OK ? statedb_prepare_all(db) : st;
 }
-
-enum statedb_status statedb_seal(const char *path, char *error,
-                                 size_t error_size)
-{
-    struct statedb *db = mem_alloc(1, sizeof(*db));
-    enum statedb_status st = open_writer(db, path, NULL);
-
-    if (st == STATEDB_OK && !(sql_run(db->q[Q_BEGIN]) && seal_revisions(db) &&
-                              seal_sums(db) && sql_run(db->q[Q_COMMIT]))) {
-        st = statedb_fail(db, "write its checksums");
-    }
-    if (st == STATEDB_OK) {
-        st = statedb_check_all(db);
-    }
-    snprintf(error, error_size, "%s", db->error);
-    statedb_close(db);
-    return st;
-}
-
-/* ---- whose it is --------------------------------------------------------- */
 
 static bool change_owner(struct statedb *db, uint64_t member_id,
                          raft_index index, struct slice configuration)

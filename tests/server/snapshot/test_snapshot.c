@@ -404,9 +404,8 @@ static void describe_anew(struct snapshot_header *h)
 
 static void be_of_another_cluster(struct snapshot_header *h)
 {
-    run_sql(copy_path, "UPDATE state SET cluster_id = '0000000000000001'");
-    ck_assert_int_eq(statedb_seal(copy_path, error, sizeof(error)),
-                     STATEDB_OK); /* sound but for that */
+    ck_assert_int_eq(statedb_set_cluster(copy_path, 1, error, sizeof(error)),
+                     STATEDB_OK);
     describe_anew(h);
 }
 

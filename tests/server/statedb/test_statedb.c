@@ -1318,8 +1318,6 @@ START_TEST(F2_damaged_long_value_is_found_before_it_is_used)
         ck_assert_int_eq(statedb_scrub(db, 7), STATEDB_CORRUPT);
         ck_assert_int_eq(statedb_rewrite(db, copy), STATEDB_CORRUPT);
         statedb_close(db);
-        ck_assert_int_eq(statedb_seal(path, error, sizeof(error)),
-                         STATEDB_CORRUPT);
         remove_files();
         state_machine_release(&m);
         state_machine_init(&m, NULL, NULL);

@@ -1,0 +1,377 @@
+/*
+ * rebuild.c - copies the rows of a source into a new state.db.
+ *
+ *     a backup ── import.h ──┐
+ *                            ├─► take_row() ─► changesets ─► state.db ─► load
+ *     a state.db ── dump.h ──┘
+ *
+ * Members, alarms, remaining TTLs and the slots of sessions belong to the old
+ * cluster, and are never copied.
+ */
+#include "server/recovery/rebuild.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+#include <sys/stat.h>
+#include <uthash.h>
+
+#include "proto/base/backup.h"
+#include "proto/base/bytes.h"
+#include "server/base/files.h"
+#include "server/base/logger.h"
+#include "server/snapshot/import.h"
+#include "server/state/applier.h"
+#include "server/statedb/dump.h"
+
+#define TRANSACTION_BYTES ((size_t)16 << 20)
+#define PROGRESS_MS 2000
+
+/* A key whose last change so far has attached it to a lease. */
+struct leased_key {
+    UT_hash_handle hh;
+    int64_t lease;
+    size_t size;
+    uint8_t key[];
+};
+
+struct rebuild {
+    const struct options *options;
+    const char *source; /* its path */
+    struct statedb *db;
+    struct changeset *rows; /* not written yet */
+    int64_t revision, compacted;
+    uint64_t digest;
+    struct leases *leases; /* those that were copied */
+    struct leased_key *leased_keys;
+    uint64_t bytes, source_bytes, reported_ms; /* for the progress */
+};
+
+/* ---- writing ------------------------------------------------------------- */
+
+static void report_progress(struct rebuild *r)
+{
+    if (clock_ms() - r->reported_ms >= PROGRESS_MS) {
+        r->reported_ms = clock_ms();
+        log_line(LOG_INFO,
+                 "restore: %" PRIu64 " MiB are copied; the file has %" PRIu64
+                 " MiB",
+                 r->bytes >> 20, r->source_bytes >> 20);
+    }
+}
+
+static void write_rows(struct rebuild *r)
+{
+    struct changeset *c = r->rows;
+
+    c->index = RESTORED_INDEX;
+    c->term = RESTORED_TERM;
+    c->revision = r->revision;
+    c->compacted = r->compacted;
+    c->digest = r->digest;
+    if (statedb_write(r->db, &c, 1) != STATEDB_OK) {
+        log_die("restore: %s", statedb_error(r->db));
+    }
+    r->bytes += c->bytes;
+    changeset_free(c);
+    r->rows = changeset_new();
+}
+
+static void add_row(struct rebuild *r, const struct changeset_row *row)
+{
+    r->digest += changeset_append(r->rows, row, RESTORED_INDEX);
+    if (r->rows->bytes >= TRANSACTION_BYTES) {
+        write_rows(r);
+        report_progress(r);
+    }
+}
+
+/*
+ * A session is a lease together with the index of its grant. No cluster grants
+ * one at this index, so each session of the old cluster is unknown in the new
+ * one: a repeated write is refused, and never applied twice.
+ */
+static void add_lease(struct rebuild *r, int64_t id, int64_t ttl_s)
+{
+    struct changeset_row row = {.kind = CHANGESET_LEASE_GRANTED};
+
+    if (lease_grant(r->leases, id, ttl_s, RESTORED_INDEX) != ST_OK) {
+        log_die("restore: %s: it is damaged: lease %" PRIx64 " is invalid",
+                r->source, (uint64_t)id);
+    }
+    row.lease.id = id;
+    row.lease.ttl_s = lease_ttl_s(r->leases, id);
+    row.lease.granted_index = RESTORED_INDEX;
+    add_row(r, &row);
+}
+
+/* ---- the keys of leases -------------------------------------------------- */
+
+static struct slice key_of(const struct leased_key *k)
+{
+    return (struct slice){k->key, k->size};
+}
+
+static void track_lease(struct rebuild *r, const struct kv_change *c)
+{
+    struct leased_key *k;
+
+    HASH_FIND(hh, r->leased_keys, c->key.data, (unsigned)c->key.size, k);
+    if (k != NULL) {
+        HASH_DEL(r->leased_keys, k);
+        free(k);
+    }
+    if (c->lease != 0) {
+        k = mem_alloc(1, sizeof(*k) + c->key.size);
+        k->lease = c->lease;
+        k->size = c->key.size;
+        memcpy(k->key, c->key.data, k->size);
+        HASH_ADD_KEYPTR(hh, r->leased_keys, k->key, (unsigned)k->size, k);
+    }
+}
+
+static void free_leased_keys(struct rebuild *r)
+{
+    struct leased_key *k = r->leased_keys, *next;
+
+    HASH_CLEAR(hh, r->leased_keys);
+    for (; k != NULL; k = next) {
+        next = k->hh.next;
+        free(k);
+    }
+}
+
+/* etcd keeps a key whose lease is missing for ever. */
+static void add_missing_leases(struct rebuild *r)
+{
+    struct arena arena;
+
+    arena_init(&arena);
+    for (struct leased_key *k = r->leased_keys; k != NULL; k = k->hh.next) {
+        if (!lease_exists(r->leases, k->lease)) {
+            log_line(LOG_WARN,
+                     "restore: the key \"%s\" is attached to lease %" PRIx64
+                     ", which the backup does not have. The lease is created "
+                     "and does not expire; revoke it to delete its keys",
+                     arena_printable(&arena, key_of(k)), (uint64_t)k->lease);
+            add_lease(r, k->lease, LEASE_TTL_MAX_S);
+        }
+    }
+    arena_release(&arena);
+}
+
+/*
+ * Other clients may have held the locks since, so the keys of leases are
+ * deleted. All older revisions are compacted: clients may have seen others with
+ * the same numbers, so a watch that continues from one has to be canceled.
+ */
+static void move_revision_on(struct rebuild *r)
+{
+    struct changeset_row row = {.kind = CHANGESET_KV, .kv = {.deleted = true}};
+    int64_t step = r->options->revision_step;
+
+    if (r->revision > INT64_MAX / 2 - step) {
+        log_die("restore: the revision of %s is too high for --bump-revision",
+                r->source);
+    }
+    r->revision += step + (r->leased_keys != NULL ? 1 : 0);
+    r->compacted = row.kv.mod_revision = r->revision;
+    for (struct leased_key *k = r->leased_keys; k != NULL; k = k->hh.next) {
+        row.kv.key = key_of(k);
+        add_row(r, &row);
+        row.kv.sub++;
+    }
+}
+
+/* ---- reading ------------------------------------------------------------- */
+
+static void take_row(void *context, const struct changeset_row *row)
+{
+    struct rebuild *r = context;
+
+    switch (row->kind) {
+    case CHANGESET_KV:
+        track_lease(r, &row->kv);
+        add_row(r, row);
+        break;
+    case CHANGESET_LEASE_GRANTED:
+        if (r->options->keeps_revisions) {
+            add_lease(r, row->lease.id, row->lease.ttl_s);
+        }
+        break;
+    case CHANGESET_AUTH:
+    case CHANGESET_GUARD:
+    case CHANGESET_STAMP:
+        add_row(r, row);
+        break;
+    default:
+        break;
+    }
+}
+
+static void read_statedb(struct rebuild *r)
+{
+    struct statedb_dump *dump;
+    struct changeset state = {0};
+    struct changeset_row row;
+    bool done = false;
+    enum statedb_status st = statedb_dump_open(r->source, false, &dump, &state);
+
+    while (st == STATEDB_OK &&
+           (st = statedb_dump_next(dump, &row, &done)) == STATEDB_OK && !done) {
+        take_row(r, &row);
+    }
+    if (st != STATEDB_OK) {
+        log_die("restore: %s", statedb_dump_error(dump));
+    }
+    r->revision = state.revision;
+    r->compacted = state.compacted;
+    statedb_dump_close(dump);
+}
+
+static bool warn_of_guard(void *context, struct slice key, struct slice lock)
+{
+    const struct rebuild *r = context;
+    struct arena arena;
+
+    if (slice_begins_with(key, slice_of_text(ETCDFILE_GUARD))) {
+        key.data += strlen(ETCDFILE_GUARD);
+        key.size -= strlen(ETCDFILE_GUARD);
+        arena_init(&arena);
+        log_line(LOG_WARN,
+                 "restore: %s: before etcd had this data, the lock \"%s\" "
+                 "guarded the prefix \"%s\". The guard is not restored; add it "
+                 "again if it is still needed",
+                 r->source, arena_printable(&arena, lock),
+                 arena_printable(&arena, key));
+        arena_release(&arena);
+    }
+    return true;
+}
+
+/* False: the file is damaged. */
+static bool warn_of_losses(struct rebuild *r, struct etcdfile *f)
+{
+    if (f->is_stale) {
+        log_line(LOG_WARN, "%s: " BACKUP_NOTE, r->source);
+    }
+    if (f->hash.size == 0) {
+        log_line(LOG_WARN,
+                 "restore: %s has no SHA-256, so a damaged value is not "
+                 "noticed. If it is the database of a member of etcd, it may "
+                 "lack the last writes: it has all only if this member was up "
+                 "to date and was stopped cleanly. 'etcdctl snapshot save' is "
+                 "safer",
+                 r->source);
+    }
+    return f->is_of_pawl || etcdfile_each(f, BUCKET_PAWL, warn_of_guard, r);
+}
+
+static void read_backup(struct rebuild *r)
+{
+    struct etcdfile f;
+
+    if (!etcdfile_open(&f, r->source) || !warn_of_losses(r, &f) ||
+        !import_rows(&f, take_row, r)) {
+        log_die("restore: %s: %s", r->source, f.error);
+    }
+    r->revision = f.revision;
+    r->compacted = f.compacted;
+    etcdfile_close(&f);
+}
+
+static void read_source(struct rebuild *r)
+{
+    static const char sqlite_magic[] = "SQLite format 3";
+    char start[sizeof(sqlite_magic)] = "";
+    struct stat st;
+    size_t size;
+
+    if (stat(r->source, &st) == 0 && S_ISREG(st.st_mode)) {
+        r->source_bytes = (uint64_t)st.st_size;
+        /* If it fails, read_backup() reports why. */
+        (void)files_read(r->source, start, sizeof(start), &size);
+        log_line(LOG_INFO, "restore: reading %s, %" PRIu64 " MiB", r->source,
+                 r->source_bytes >> 20);
+    }
+    if (memcmp(start, sqlite_magic, sizeof(start)) == 0) {
+        read_statedb(r);
+    } else {
+        read_backup(r);
+    }
+}
+
+/* ---- checking ------------------------------------------------------------ */
+
+/* etcd has no rules for lock queues (lock.h). A past breach does no harm, but
+ * two entries of a queue must not have the same token now. */
+static bool check_token(void *context, const struct kv_change *pair)
+{
+    const struct applier *a = context;
+    struct lock_entry first;
+    struct slice name;
+    struct arena arena;
+
+    if (!lock_is_entry(pair->key, pair->lease, &name) ||
+        !lock_seek_entry(applier_locks(a), name, pair->create_revision,
+                         &first) ||
+        slice_equal(first.key, pair->key)) {
+        return true;
+    }
+    arena_init(&arena);
+    log_die("restore: the keys \"%s\" and \"%s\" are in the queue of one lock, "
+            "and have the same create revision, so both would hold it: delete "
+            "one and save another backup, or restore without --keep-revisions",
+            arena_printable(&arena, first.key),
+            arena_printable(&arena, pair->key));
+}
+
+/* Load it as a member does, which would otherwise set it aside at its first
+ * start, and have no other copy. */
+static void check_state(struct rebuild *r)
+{
+    struct applier *a = applier_new();
+
+    log_line(LOG_INFO, "restore: all is copied; checking the result");
+    if (statedb_load(r->db, a) != STATEDB_OK) {
+        log_die("restore: the data of %s cannot be loaded: %s", r->source,
+                statedb_error(r->db));
+    }
+    (void)kv_each(applier_kv(a), check_token, a); /* it ends the process */
+    log_line(LOG_INFO,
+             "restored %s: revision %" PRId64 ", %zu keys, %zu leases",
+             r->source, r->revision, kv_count(applier_kv(a)),
+             leases_count(applier_leases(a)));
+    applier_free(a);
+}
+
+struct rebuilt rebuild_state(const struct options *o, const char *path)
+{
+    struct rebuild r = {.options = o,
+                        .source = o->restore_from,
+                        .rows = changeset_new(),
+                        .leases = leases_new(),
+                        .reported_ms = clock_ms()};
+    char error[512];
+
+    if (statedb_open(path, NULL, o->cluster_id, o->member_id, &r.db, error,
+                     sizeof(error)) != STATEDB_OK) {
+        log_die("restore: %s", error);
+    }
+    read_source(&r);
+    if (o->keeps_revisions) {
+        add_missing_leases(&r);
+    } else {
+        move_revision_on(&r);
+    }
+    r.digest += changeset_digest((const uint64_t[]){(uint64_t)r.revision,
+                                                    (uint64_t)r.compacted,
+                                                    o->keeps_revisions},
+                                 3, RESTORED_INDEX);
+    write_rows(&r);
+    changeset_free(r.rows);
+    leases_free(r.leases);
+    free_leased_keys(&r);
+    check_state(&r);
+    statedb_close(r.db);
+    return (struct rebuilt){r.revision, r.digest};
+}

@@ -1,0 +1,337 @@
+/*
+ * export.c - turns each row of state.db into a pair of a bucket.
+ * proto/etcdfile/README.md has the buckets, and says what is left out.
+ */
+#include "server/snapshot/export.h"
+
+#include <stdlib.h>
+
+#include "etcd/storage.pb-c.h"
+#include "proto/base/bytes.h"
+#include "proto/etcdfile/etcdfile.h"
+#include "server/statedb/dump.h"
+
+#define ROW_BYTES 64 /* what a row costs beside its key and value */
+
+struct export
+{
+    char *path;
+    bool is_stale;
+    struct statedb_dump *dump; /* NULL: not open yet */
+    struct changeset state;
+    struct bolt_header header;  /* zero until it is measured */
+    struct bolt_writer *writer; /* NULL: no pass is under way */
+    struct buffer key, value;   /* of the next pair */
+    struct arena arena;         /* of one row */
+    size_t work_bytes;          /* of this step of export_measure() */
+    struct buffer out;          /* pages that are not read yet, */
+    size_t out_offset;          /* from here on */
+    const char *error;          /* NULL: that of the dump */
+};
+
+/* ---- pairs --------------------------------------------------------------- */
+
+static void append(struct buffer *to, struct slice s)
+{
+    buffer_append(to, s.data, s.size);
+}
+
+static void append_message(struct buffer *to, const ProtobufCMessage *m)
+{
+    buffer_reserve(to, protobuf_c_message_get_packed_size(m));
+    to->size += protobuf_c_message_pack(m, to->data + to->size);
+}
+
+/* Write e->key and e->value. False: the rows are out of order. */
+static bool put(struct export *e, enum etcdfile_bucket bucket)
+{
+    bool ok = bolt_put(e->writer, bucket, slice_of_buffer(&e->key),
+                       slice_of_buffer(&e->value));
+
+    e->work_bytes += e->key.size + e->value.size;
+    e->key.size = e->value.size = 0;
+    return ok;
+}
+
+static bool put_named(struct export *e, enum etcdfile_bucket bucket,
+                      const char *name)
+{
+    append(&e->key, slice_of_text(name));
+    return put(e, bucket);
+}
+
+static bool put_change(struct export *e, const struct kv_change *c)
+{
+    Mvccpb__KeyValue m = MVCCPB__KEY_VALUE__INIT;
+
+    m.key = bytes_of(c->key);
+    if (!c->deleted) {
+        m.create_revision = c->create_revision;
+        m.mod_revision = c->mod_revision;
+        m.version = c->version;
+        m.value = bytes_of(c->value);
+        m.lease = c->lease;
+    }
+    etcdfile_put_revision(&e->key, c->mod_revision, c->sub, c->deleted);
+    append_message(&e->value, &m.base);
+    return put(e, BUCKET_KEY);
+}
+
+static bool put_lease(struct export *e, int64_t id, int64_t ttl_s)
+{
+    Etcdfile__Lease m = ETCDFILE__LEASE__INIT;
+
+    m.id = id;
+    m.ttl = ttl_s;
+    etcdfile_put_number(&e->key, id);
+    append_message(&e->value, &m.base);
+    return put(e, BUCKET_LEASE);
+}
+
+static bool put_guard(struct export *e, const struct guard *g)
+{
+    append(&e->key, slice_of_text(ETCDFILE_GUARD));
+    append(&e->key, g->prefix);
+    append(&e->value, g->lock);
+    return put(e, BUCKET_PAWL);
+}
+
+static bool put_stamp(struct export *e, const struct stamp *s)
+{
+    append(&e->key, slice_of_text(ETCDFILE_STAMP));
+    etcdfile_put_number(&e->key, s->revision);
+    etcdfile_put_number(&e->value, s->time_s);
+    etcdfile_put_number(&e->value, s->uptime_s);
+    append(&e->value, s->user);
+    return put(e, BUCKET_PAWL);
+}
+
+/* ---- users and roles ----------------------------------------------------- */
+
+static bool put_auth_state(struct export *e, struct slice data)
+{
+    const Pawl__Command__V1__AuthState *from =
+        pawl__command__v1__auth_state__unpack(&e->arena.allocator, data.size,
+                                              data.data);
+
+    if (from == NULL) {
+        return false;
+    }
+    buffer_append(&e->value, from->enabled ? "\1" : "\0", 1);
+    if (!put_named(e, BUCKET_AUTH, ETCDFILE_AUTH_ENABLED)) {
+        return false;
+    }
+    etcdfile_put_number(&e->value, (int64_t)from->revision);
+    return put_named(e, BUCKET_AUTH, ETCDFILE_AUTH_REVISION);
+}
+
+static bool put_role(struct export *e, char *name, struct slice data)
+{
+    const Pawl__Command__V1__AuthRole *from =
+        pawl__command__v1__auth_role__unpack(&e->arena.allocator, data.size,
+                                             data.data);
+    Etcdfile__Role m = ETCDFILE__ROLE__INIT;
+
+    if (from == NULL) {
+        return false;
+    }
+    m.name = name;
+    m.permissions = from->permissions;
+    m.n_permissions = from->n_permissions;
+    append_message(&e->value, &m.base);
+    return put_named(e, BUCKET_ROLES, name);
+}
+
+static bool put_user(struct export *e, char *name, struct slice data)
+{
+    const Pawl__Command__V1__AuthUser *from =
+        pawl__command__v1__auth_user__unpack(&e->arena.allocator, data.size,
+                                             data.data);
+    Authpb__UserAddOptions options = AUTHPB__USER_ADD_OPTIONS__INIT;
+    Etcdfile__User m = ETCDFILE__USER__INIT;
+
+    if (from == NULL) {
+        return false;
+    }
+    options.no_password = from->no_password;
+    m.name = name;
+    m.password = from->password;
+    m.roles = from->roles;
+    m.n_roles = from->n_roles;
+    m.options = &options;
+    append_message(&e->value, &m.base);
+    return put_named(e, BUCKET_USERS, name);
+}
+
+static bool put_auth(struct export *e, const struct auth_record *r)
+{
+    char *name;
+
+    arena_reset(&e->arena);
+    if (r->kind == AUTH_RECORD_STATE) {
+        return put_auth_state(e, r->data);
+    }
+    name = arena_printf(&e->arena, "%.*s", (int)r->name.size,
+                        (const char *)r->name.data);
+    return r->kind == AUTH_RECORD_ROLE ? put_role(e, name, r->data)
+                                       : put_user(e, name, r->data);
+}
+
+/* ---- a pass through the copy --------------------------------------------- */
+
+static bool put_row(struct export *e, const struct changeset_row *row)
+{
+    switch (row->kind) {
+    case CHANGESET_KV:
+        return put_change(e, &row->kv);
+    case CHANGESET_LEASE_GRANTED:
+        return put_lease(e, row->lease.id, row->lease.ttl_s);
+    case CHANGESET_AUTH:
+        return put_auth(e, &row->auth);
+    case CHANGESET_GUARD:
+        return put_guard(e, &row->guard);
+    case CHANGESET_STAMP:
+        return put_stamp(e, &row->stamp);
+    default:
+        return true; /* it belongs to this cluster, not to its data */
+    }
+}
+
+static bool put_compacted(struct export *e, const char *name)
+{
+    etcdfile_put_revision(&e->value, e->state.compacted, 0, false);
+    return put_named(e, BUCKET_META, name);
+}
+
+/* The file has no revision of its own: that is the one of the last change, or
+ * the compacted one if it is higher. */
+static void begin_pass(struct export *e)
+{
+    bool is_measured = e->header.n_pages > 0, ok;
+
+    e->writer = bolt_writer_new(etcdfile_buckets, BUCKET_COUNT,
+                                is_measured ? &e->header : NULL,
+                                is_measured ? &e->out : NULL);
+    append(&e->value, slice_of_text(ETCDFILE_FORMAT_NOW));
+    ok = put_named(e, BUCKET_PAWL, ETCDFILE_FORMAT) &&
+         (!e->is_stale || put_named(e, BUCKET_PAWL, ETCDFILE_STALE)) &&
+         (e->state.compacted < 0 || (put_compacted(e, ETCDFILE_COMPACTED) &&
+                                     put_compacted(e, ETCDFILE_COMPACTING)));
+    ASSERT(ok);
+}
+
+static enum statedb_status end_pass(struct export *e)
+{
+    struct bolt_header h = bolt_finish(e->writer);
+
+    bolt_writer_free(e->writer);
+    e->writer = NULL;
+    if (e->header.n_pages > 0 && h.n_pages != e->header.n_pages) {
+        e->error = "the copy of state.db has changed while it was read";
+        return STATEDB_IO;
+    }
+    e->header = h;
+    return STATEDB_OK;
+}
+
+static enum statedb_status export_row(struct export *e)
+{
+    struct changeset_row row;
+    bool done;
+    enum statedb_status st = statedb_dump_next(e->dump, &row, &done);
+
+    if (st != STATEDB_OK) {
+        return st;
+    }
+    if (done) {
+        return end_pass(e);
+    }
+    e->work_bytes += ROW_BYTES;
+    if (!put_row(e, &row)) {
+        e->error = "the copy of state.db has an invalid row, or one that is "
+                   "out of order";
+        return STATEDB_CORRUPT;
+    }
+    return STATEDB_OK;
+}
+
+/* ---- the interface ------------------------------------------------------- */
+
+struct export *export_new(const char *path, bool is_stale)
+{
+    struct export *e = mem_alloc(1, sizeof(*e));
+
+    e->path = mem_strdup(path);
+    e->is_stale = is_stale;
+    arena_init(&e->arena);
+    return e;
+}
+
+void export_free(struct export *e)
+{
+    if (e == NULL) {
+        return;
+    }
+    statedb_dump_close(e->dump);
+    bolt_writer_free(e->writer);
+    buffer_release(&e->key);
+    buffer_release(&e->value);
+    buffer_release(&e->out);
+    arena_release(&e->arena);
+    free(e->path);
+    free(e);
+}
+
+enum statedb_status export_measure(struct export *e, size_t bytes_max)
+{
+    enum statedb_status st = STATEDB_OK;
+
+    ASSERT(export_size(e) == 0);
+    if (e->dump == NULL) {
+        st = statedb_dump_open(e->path, true, &e->dump, &e->state);
+        if (st != STATEDB_OK) {
+            return st;
+        }
+        begin_pass(e);
+    }
+    e->work_bytes = 0;
+    while (st == STATEDB_OK && e->writer != NULL && e->work_bytes < bytes_max) {
+        st = export_row(e);
+    }
+    if (export_size(e) > 0) {
+        begin_pass(e);
+    }
+    return st;
+}
+
+uint64_t export_size(const struct export *e)
+{
+    return e->header.n_pages * BOLT_PAGE_BYTES;
+}
+
+/* The last pages exist only after the last row. So all rows are checked before
+ * the last byte is read, also that none is missing. */
+enum statedb_status export_read(struct export *e, uint8_t *to, size_t size)
+{
+    if (e->out.size - e->out_offset < size) {
+        buffer_consume(&e->out, e->out_offset);
+        e->out_offset = 0;
+    }
+    while (e->out.size - e->out_offset < size) {
+        enum statedb_status st;
+
+        ASSERT(e->writer != NULL);
+        st = export_row(e);
+        if (st != STATEDB_OK) {
+            return st;
+        }
+    }
+    memcpy(to, e->out.data + e->out_offset, size);
+    e->out_offset += size;
+    return STATEDB_OK;
+}
+
+const char *export_error(const struct export *e)
+{
+    return e->error != NULL ? e->error : statedb_dump_error(e->dump);
+}

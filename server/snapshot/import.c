@@ -1,0 +1,193 @@
+/*
+ * import.c - turns each pair of a bucket into a row of state.db. The functions
+ * that read a pair return false if it is invalid.
+ */
+#include "server/snapshot/import.h"
+
+#include "etcd/storage.pb-c.h"
+#include "proto/base/bytes.h"
+
+struct import {
+    import_visit *visit;
+    void *context;
+    struct arena arena; /* of one pair */
+    Pawl__Command__V1__AuthState auth;
+};
+
+/* NULL: it is no such message. */
+static const void *unpack(struct import *im,
+                          const ProtobufCMessageDescriptor *descriptor,
+                          struct slice value)
+{
+    arena_reset(&im->arena);
+    return protobuf_c_message_unpack(descriptor, &im->arena.allocator,
+                                     value.size, value.data);
+}
+
+/* If *s begins with prefix, remove that. */
+static bool take_prefix(struct slice *s, const char *prefix)
+{
+    size_t size = strlen(prefix);
+
+    if (!slice_begins_with(*s, slice_of_text(prefix))) {
+        return false;
+    }
+    *s = (struct slice){s->data + size, s->size - size};
+    return true;
+}
+
+/* ---- leases and keys ----------------------------------------------------- */
+
+static bool read_lease(void *context, struct slice key, struct slice value)
+{
+    struct import *im = context;
+    const Etcdfile__Lease *m = unpack(im, &etcdfile__lease__descriptor, value);
+    struct changeset_row row = {.kind = CHANGESET_LEASE_GRANTED};
+
+    if (m == NULL || !etcdfile_take_number(&key, &row.lease.id) ||
+        key.size > 0 || row.lease.id != m->id) {
+        return false;
+    }
+    row.lease.ttl_s = m->ttl;
+    im->visit(im->context, &row);
+    return true;
+}
+
+static void read_change(void *context, const struct etcdfile_change *c)
+{
+    struct import *im = context;
+    struct changeset_row row = {.kind = CHANGESET_KV};
+
+    row.kv.mod_revision = c->revision;
+    row.kv.sub = c->sub;
+    row.kv.deleted = c->deleted;
+    row.kv.key = slice_of(c->pair->key);
+    if (!c->deleted) {
+        row.kv.create_revision = c->pair->create_revision;
+        row.kv.version = c->pair->version;
+        row.kv.lease = c->pair->lease;
+        row.kv.value = slice_of(c->pair->value);
+    }
+    im->visit(im->context, &row);
+}
+
+/* ---- users and roles ----------------------------------------------------- */
+
+static void visit_auth(struct import *im, enum auth_record_kind kind,
+                       struct slice name, const ProtobufCMessage *m)
+{
+    struct changeset_row row = {.kind = CHANGESET_AUTH};
+    uint8_t *data =
+        arena_alloc(&im->arena, protobuf_c_message_get_packed_size(m));
+
+    row.auth.kind = kind;
+    row.auth.name = name;
+    row.auth.data = (struct slice){data, protobuf_c_message_pack(m, data)};
+    im->visit(im->context, &row);
+}
+
+static bool read_auth_state(void *context, struct slice key, struct slice value)
+{
+    struct import *im = context;
+    int64_t revision;
+
+    if (slice_is(key, ETCDFILE_AUTH_ENABLED)) {
+        im->auth.enabled = value.size == 1 && value.data[0] == 1;
+        return value.size == 1 && value.data[0] <= 1;
+    }
+    if (!slice_is(key, ETCDFILE_AUTH_REVISION) ||
+        !etcdfile_take_number(&value, &revision) || revision < 0) {
+        return false; /* a damaged key must not turn authentication off */
+    }
+    im->auth.revision = revision > 0 ? (uint64_t)revision : 1;
+    return true;
+}
+
+/* The comparison of the names also refuses one with a zero byte, which would
+ * pass for a shorter one. */
+static bool read_role(void *context, struct slice key, struct slice value)
+{
+    struct import *im = context;
+    const Etcdfile__Role *from = unpack(im, &etcdfile__role__descriptor, value);
+    Pawl__Command__V1__AuthRole m = PAWL__COMMAND__V1__AUTH_ROLE__INIT;
+
+    if (from == NULL || !slice_is(key, from->name)) {
+        return false;
+    }
+    m.permissions = from->permissions;
+    m.n_permissions = from->n_permissions;
+    visit_auth(im, AUTH_RECORD_ROLE, key, &m.base);
+    return true;
+}
+
+static bool read_user(void *context, struct slice key, struct slice value)
+{
+    struct import *im = context;
+    const Etcdfile__User *from = unpack(im, &etcdfile__user__descriptor, value);
+    Pawl__Command__V1__AuthUser m = PAWL__COMMAND__V1__AUTH_USER__INIT;
+
+    if (from == NULL || !slice_is(key, from->name)) {
+        return false;
+    }
+    m.password = from->password;
+    m.no_password = from->options != NULL && from->options->no_password;
+    m.roles = from->roles;
+    m.n_roles = from->n_roles;
+    m.since = im->auth.revision; /* the password may be as new as that */
+    visit_auth(im, AUTH_RECORD_USER, key, &m.base);
+    return true;
+}
+
+/* The key that signs tokens stays empty: the new cluster makes one. */
+static bool read_auth(struct import *im, struct etcdfile *f)
+{
+    pawl__command__v1__auth_state__init(&im->auth);
+    im->auth.revision = 1;
+    if (!etcdfile_each(f, BUCKET_AUTH, read_auth_state, im)) {
+        return false;
+    }
+    visit_auth(im, AUTH_RECORD_STATE, slice_of_text(""), &im->auth.base);
+    return etcdfile_each(f, BUCKET_ROLES, read_role, im) &&
+           etcdfile_each(f, BUCKET_USERS, read_user, im);
+}
+
+/* ---- the bucket pawl ----------------------------------------------------- */
+
+static bool read_stamp(struct import *im, struct slice key, struct slice value)
+{
+    struct changeset_row row = {.kind = CHANGESET_STAMP};
+
+    if (!etcdfile_take_number(&key, &row.stamp.revision) || key.size > 0 ||
+        !etcdfile_take_number(&value, &row.stamp.time_s) ||
+        !etcdfile_take_number(&value, &row.stamp.uptime_s)) {
+        return false;
+    }
+    row.stamp.user = value;
+    im->visit(im->context, &row);
+    return true;
+}
+
+static bool read_own(void *context, struct slice key, struct slice value)
+{
+    struct import *im = context;
+
+    if (take_prefix(&key, ETCDFILE_GUARD)) {
+        im->visit(im->context, &(struct changeset_row){.kind = CHANGESET_GUARD,
+                                                       .guard = {key, value}});
+        return true;
+    }
+    return !take_prefix(&key, ETCDFILE_STAMP) || read_stamp(im, key, value);
+}
+
+bool import_rows(struct etcdfile *f, import_visit *visit, void *context)
+{
+    struct import im = {.visit = visit, .context = context};
+    bool ok;
+
+    arena_init(&im.arena);
+    ok = etcdfile_each(f, BUCKET_LEASE, read_lease, &im) && read_auth(&im, f) &&
+         (!f->is_of_pawl || etcdfile_each(f, BUCKET_PAWL, read_own, &im)) &&
+         etcdfile_each_change(f, read_change, &im);
+    arena_release(&im.arena);
+    return ok;
+}

@@ -1,0 +1,129 @@
+#!/usr/bin/env bash
+# test_etcd_files.sh - files that etcd has written are restored, and etcd restores
+# a backup of pawl. ./make shows what the kept files hold.
+#
+# B says where pawld was built (build/release).
+set -u
+cd "$(dirname "$0")/../../.." || exit
+# shellcheck source=scripts/cluster.bash
+. scripts/cluster.bash
+test_begin
+
+quietly() { "$@" &>/dev/null; }
+first() { cut -d, -f1 "$dir/endpoints"; }
+last() { sed 's/.*,//' "$dir/endpoints"; }
+ctl() { "$build/pawlctl" --endpoints "$(last)" --user root:root "$@"; }
+unpack() { gzip -d <"tests/e2e/etcdfiles/$1.gz" >"$dir/$1"; }
+
+# prints STATUS PATTERN COMMAND...
+prints() {
+    local output status
+    output=$("${@:3}" 2>&1 </dev/null)
+    status=$?
+    # shellcheck disable=SC2053 # a pattern
+    [[ $status == "$1" && $output == *$2* ]] || ! echo "status $status: $output"
+}
+
+# post ENDPOINT PATH JSON [CURL_FLAG...], with $token
+post() { curl -s "$1/v3/$2" -H "Authorization: ${token-}" -d "$3" "${@:4}"; }
+log_in() {
+    token=$(token='' post "$(first)" auth/authenticate '{"name": "root", "password": "root"}' |
+        jq -r .token)
+}
+
+# start PROGRAM NAME...: a new cluster in the place of the last one. PROGRAM is
+# one of the next two.
+start() {
+    cluster_stop "$dir"
+    rm -rf "$dir"/*.data "$dir"/*.log
+    cluster_start "$dir" "$@"
+    until_true quietly ctl get a
+}
+cat >"$dir/pawld" <<END
+#!/bin/sh
+"$build/pawld" "\$@" \$RESTORE && exec "$build/pawld" "\$@"
+END
+cat >"$dir/etcd" <<END
+#!/bin/sh
+etcdctl snapshot restore "$dir/backup" --name one --data-dir "$dir/one.data" \\
+    --initial-cluster "\$(cat "$dir/members")" \\
+    --initial-advertise-peer-urls "\$(cut -d= -f2 "$dir/members")" && exec etcd "\$@"
+END
+chmod +x "$dir/pawld" "$dir/etcd"
+member_flags=(--heartbeat-interval 30 --election-timeout 250)
+
+restore() { # FILE [FLAG]
+    rm -rf "$dir/restored"
+    "$build/pawld" --data-dir "$dir/restored" --restore-from "$dir/$1" "${@:2}"
+}
+
+is_unchanged() { # NAME
+    check "$1: revision" prints 0 '"revision":49,' ctl get a -w json
+    check "$1: history" prints 0 x ctl get gone --rev 4
+    check "$1: compaction" prints 1 compacted ctl get a --rev 2
+    check "$1: long value" test "$(ctl get big --print-value-only | wc -c)" = 10001
+    check "$1: negative lease" prints 0 '3600s*/app/leased' ctl lease timetolive --keys fffffffffffffffb
+    check "$1: lease without keys" prints 0 3600s ctl lease timetolive 9
+    check "$1: role" prints 0 x ctl --user app:app get /app/leased
+    check "$1: its limit" prints 1 "permission denied" ctl --user app:app get a
+}
+
+# ---- from etcd ---------------------------------------------------------------
+
+unpack 3.4.snapshot
+unpack 3.4.db
+unpack 3.7.snapshot
+check "status" prints 0 "revision 49, 45 keys" ctl snapshot status "$dir/3.7.snapshot"
+check "database of a member" prints 0 "may lack the last writes*revision 49, 45 keys, 4 leases" \
+    restore 3.4.db --keep-revisions
+check "database in use" prints 1 "stop etcd" \
+    flock "$dir/3.4.db" "$build/pawld" --data-dir "$dir/restored2" --restore-from "$dir/3.4.db"
+head -c 30000 "$dir/3.7.snapshot" >"$dir/cut"
+check "file that is cut off" prints 1 "cut off" restore cut
+check "it leaves nothing that starts" test ! -e "$dir/restored/state.db"
+
+RESTORE="--restore-from $dir/3.4.snapshot" start "$dir/pawld" one
+check "without the flag the revision rises" test "$(ctl get a -w json | jq .header.revision)" -gt 1000000
+check "and leases end" test "$(ctl get --prefix job/)$(ctl lease list | grep -v ^found)" = ""
+
+RESTORE="--restore-from $dir/3.7.snapshot --keep-revisions" start "$dir/pawld" one two three
+is_unchanged "etcd 3.7 to pawl"
+check "the flag warns" grep -q "tokens repeat" "$dir/one.log"
+check "holder and token" quietly ctl lock-check job 6
+check "waiter" prints 7 "waits*job/8" ctl lock-check job 7
+check "times are not known" prints 1 "are not known" ctl get a --at 1h
+log_in
+check "a token is valid at each member" prints 0 '"count":"1"' post "$(last)" kv/range '{"key": "YQ=="}'
+
+# ---- from pawl ---------------------------------------------------------------
+
+ctl guard add /guarded/ job >/dev/null
+session=$(post "$(first)" lease/grant '{"TTL": 3600}' -i |
+    sed -n 's/^grpc-metadata-pawl-session: \([0-9a-f.]*\).*/\1/p')
+delete_once() {
+    post "$(first)" kv/deleterange '{"key": "eA=="}' -H "pawl-session: $session" -H 'pawl-sequence: 64'
+}
+check "a session works" prints 0 '"header"' delete_once
+ctl snapshot save "$dir/backup" >/dev/null
+
+RESTORE="--restore-from $dir/backup --keep-revisions" start "$dir/pawld" one
+is_unchanged "pawl to pawl"
+check "guard" prints 0 /guarded/ ctl guard list
+log_in
+check "a session does not survive" prints 0 "unknown session" delete_once
+ctl lease revoke 7 >/dev/null
+check "the waiter gets the lock" quietly ctl lock-check job 7
+
+cluster_stop "$dir"
+mapfile -t command <"$dir/one.command"
+check "etcd does not start in the directory" prints 1 "member/snap" \
+    timeout 120 etcd "${command[@]:1}"
+check "installers see data" test -d "$dir/one.data/member/wal"
+
+start "$dir/etcd" one
+is_unchanged "pawl to etcd"
+ctl put new 1 >/dev/null
+ctl snapshot save "$dir/through" >/dev/null
+check "an old bucket of pawl does not count" prints 0 '"/guarded/"*not restored*revision 50, 46 keys' \
+    restore through --keep-revisions
+check "it leaves no guard" test "$(sqlite3 "$dir/restored/state.db" 'SELECT count(*) FROM guards')" = 0
