@@ -58,6 +58,8 @@ static void *figures_convert(const void *m)
         lags[i] = (struct pawl_lag){from->lags[i]->member, from->lags[i]->ms};
     }
     to->pawl_version = result_text(to, from->pawl_version);
+    to->level = from->level;
+    to->cluster_level = from->cluster_level;
     to->requests = from->requests;
     to->disk_free_bytes = from->disk_free_bytes;
     to->locks_held = from->locks_held;

@@ -14,6 +14,7 @@ struct pawl_lag {
 /* FiguresResponse of proto/pawl.proto explains them. */
 struct pawl_figures {
     const char *pawl_version;
+    unsigned level, cluster_level;
     uint64_t requests;
     uint64_t disk_free_bytes;
     uint64_t locks_held, locks_waiting, oldest_wait_ms;

@@ -34,6 +34,7 @@ void daemon_config_defaults(struct daemon_config *c, const struct start *s)
 
     *c = (struct daemon_config){0};
     node_config_defaults(&c->node);
+    c->node.release = s->config.release;
     c->node.id = o->member_id;
     c->node.incarnation = s->config.incarnation;
     c->node.seed = random_u64();
@@ -219,6 +220,34 @@ static void env_diverged(void *context, raft_index index)
     d->config.on_diverged(d->config.context, index);
 }
 
+static unsigned env_member_level(void *context, raft_id id)
+{
+    return peers_level_of(((struct daemon *)context)->peers, id);
+}
+
+/* The main thread waits for the disk here, once for each level. If the note is
+ * missing, an older version still finds the level in state.db. */
+static void env_level_reached(void *context, unsigned level)
+{
+    const struct daemon *d = context;
+    const char *path = d->start->config.options->data_dir;
+    int error;
+
+    if (datadir_has_level(path, level)) {
+        return;
+    }
+    log_line(LOG_INFO,
+             "the cluster has used a feature of level %u: versions of pawl "
+             "with a lower level can no longer be members",
+             level);
+    error = datadir_note_level(path, level);
+    if (error != 0) {
+        log_line(LOG_ERROR,
+                 "cannot write %s/level-%u: %s; the next start tries again",
+                 path, level, strerror(error));
+    }
+}
+
 static struct node_env effects(struct daemon *d)
 {
     struct node_env env = {
@@ -237,6 +266,8 @@ static struct node_env effects(struct daemon *d)
         .members = env_members,
         .new_member_id = env_new_member_id,
         .diverged = env_diverged,
+        .member_level = env_member_level,
+        .level_reached = env_level_reached,
     };
 
     if (d->config.observe != NULL) {
@@ -517,6 +548,9 @@ enum peers_refusal daemon_tick(struct daemon *d)
                           founder_believes_callers(&d->founder, d->node));
     if (d->refusal == PEERS_LOST_DATA && peers_is_sole_member(d->peers)) {
         note_rejection(d);
+    }
+    if (node_is_too_old(d->node)) {
+        d->refusal = PEERS_TOO_OLD;
     }
     return removal_is_due(&d->removal, node_raft(d->node), clock_ms(),
                           d->config.node.election_ms)

@@ -61,6 +61,7 @@ enum {
     EXIT_OTHER_DATA = 4,
     EXIT_DIVERGED = 5,
     EXIT_BEYOND_REPAIR = 6,
+    EXIT_TOO_OLD = 7,
 };
 
 struct pawld {
@@ -343,6 +344,7 @@ static void mark_directory(const char *data_dir)
 static void start(struct pawld *p)
 {
     const struct start_config config = {
+        .release = &this_release,
         .options = &p->options,
         .loop = p->loop,
         .members = p->members,
@@ -378,6 +380,9 @@ static void start(struct pawld *p)
     case START_BEYOND_REPAIR:
         log_line(LOG_ERROR, "%s", start_error(p->start));
         exit(EXIT_BEYOND_REPAIR);
+    case START_TOO_OLD:
+        log_line(LOG_ERROR, "%s", start_error(p->start));
+        exit(EXIT_TOO_OLD);
     }
     mark_directory(p->options.data_dir);
 }
@@ -478,6 +483,16 @@ static void act_on_refusal(struct pawld *p, enum peers_refusal why)
     case PEERS_LOST_DATA:
         log_lost_data(p);
         p->exit_status = EXIT_OTHER_DATA;
+        p->stopping = true;
+        break;
+    case PEERS_TOO_OLD:
+        log_line(LOG_ERROR,
+                 "the cluster has used a feature of level %u, and pawld %s "
+                 "supports only level %u; exiting; the data is intact: start "
+                 "this member with the version of the other members",
+                 node_levels(p->daemon->node).cluster, PAWL_VERSION,
+                 node_levels(p->daemon->node).supported);
+        p->exit_status = EXIT_TOO_OLD;
         p->stopping = true;
         break;
     case PEERS_RUNS_TWICE:

@@ -250,6 +250,16 @@ static enum start_status begin_asking(struct start *s,
     return continue_asking(s);
 }
 
+static enum start_status refuse_newer_data(struct start *s)
+{
+    (void)fail(s,
+               "the data directory %s has data of a newer version of pawl, and "
+               "this one supports only level %u: start the member with the "
+               "newer version",
+               s->config.options->data_dir, s->config.release->level);
+    return START_TOO_OLD;
+}
+
 static enum start_status inspect_directory(struct start *s)
 {
     struct options *o = s->config.options;
@@ -257,6 +267,10 @@ static enum start_status inspect_directory(struct start *s)
 
     if (files_exist(o->data_dir) && !lock_dir(s, false)) {
         return START_FAILED;
+    }
+    /* Before any step that may change a file. */
+    if (datadir_has_level(o->data_dir, s->config.release->level + 1)) {
+        return refuse_newer_data(s);
     }
     if (datadir_has_note(o->data_dir, DATADIR_REJECTED)) {
         return START_REJECTED;
@@ -311,6 +325,9 @@ static bool create_log(struct start *s)
 
 static enum start_status fail_directory(struct start *s)
 {
+    if (s->dir.is_too_new) {
+        return refuse_newer_data(s);
+    }
     (void)fail(s, "%s", s->dir.error);
     return s->dir.is_beyond_repair ? START_BEYOND_REPAIR : START_FAILED;
 }
@@ -341,6 +358,7 @@ static enum datadir_status load_directory(struct start *s)
 {
     struct options *o = s->config.options;
     const struct datadir_config config = {
+        .level = s->config.release->level,
         .founder_id = o->member_id,
         .founders = o->founders,
         .n_founders = o->n_founders,

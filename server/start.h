@@ -43,16 +43,18 @@ enum start_status {
     START_REMOVED,       /* the member was removed from its cluster */
     START_REJECTED,      /* see DATADIR_REJECTED */
     START_BEYOND_REPAIR, /* no other member has a log to repair this one from */
+    START_TOO_OLD, /* the data has a level that this release does not support */
 };
 
 struct start_config {
-    struct options *options;    /* borrowed; gets cluster_id and member_id */
-    struct rpc_loop *loop;      /* borrowed */
-    struct rpc_server *members; /* the peer port; borrowed */
-    uint64_t incarnation;       /* of this process; never 0 */
-    struct peer_key *key;       /* of this data directory; see peer_key_load().
-                                   Borrowed */
-    struct trust *trust;        /* borrowed */
+    const struct release *release; /* borrowed */
+    struct options *options;       /* borrowed; gets cluster_id and member_id */
+    struct rpc_loop *loop;         /* borrowed */
+    struct rpc_server *members;    /* the peer port; borrowed */
+    uint64_t incarnation;          /* of this process; never 0 */
+    struct peer_key *key; /* of this data directory; see peer_key_load().
+                             Borrowed */
+    struct trust *trust;  /* borrowed */
     /* For a simulator: see struct datadir_config. */
     unsigned log_wal_pages, state_wal_pages;
     const struct store_observer *log_observer;

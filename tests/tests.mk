@@ -18,7 +18,8 @@ test_helpers = $(call objects,$(foreach f,\
 	$(filter-out tests/$(1)/preload/%,$(call sources,tests/$(1),c)),\
 	$(if $(filter test_% main% bench_%,$(notdir $(f))),,$(f))))
 # What a test program of that directory links besides.
-test_objects = $(B)/tests/clock.o $(test_helpers)
+test_objects = $(B)/tests/clock.o $(test_helpers) \
+	$(if $(filter server sim,$(1)),$(B)/tests/next_release.o)
 FUZZERS := $(patsubst %.c,$(B)/%,$(wildcard tests/fuzz/fuzz_*.c))
 SIM := $(if $(wildcard tests/sim/main.c),$(B)/sim)
 # Programs with the rpc client side; they find pawld two directories up, and
@@ -39,6 +40,15 @@ $(B)/slow/%.o: %.c $(B)/flags
 $(B)/slow/%.o: EXTRA_CFLAGS = -DPAWL_SLOW_ASSERTS
 $(B)/tests/%.o: EXTRA_CFLAGS = $(CHECK_CFLAGS)
 $(RAFT_SLOW_A): $(RAFT_SRC:%.c=$(B)/slow/%.o)
+
+# pawld with one more level, for tests of upgrades: tests/next_release.h.
+$(B)/tests/next/main.o: EXTRA_CFLAGS = -Dthis_release=next_release
+$(B)/tests/next/main.o: server/main.c $(B)/flags | $(GEN_H)
+	@mkdir -p $(@D)
+	$(COMPILE)
+$(B)/tests/next/pawld: $(B)/tests/next/main.o $(B)/tests/next_release.o \
+		$(SERVER_A) $(RAFT_A) $(PROTO_A)
+	$(LINK)
 
 # Without the clock of tests, which stands still while the program waits for a processor.
 $(B)/pawl-bench: $(B)/tests/bench/main.o $(call test_helpers,bench) $(PROTO_A)
@@ -173,7 +183,8 @@ TEST_TMPDIR = $(shell findmnt -bno AVAIL,OPTIONS /dev/shm 2>/dev/null | \
 	awk '{ ok = $$1 >= 2^32 && !/noexec/ } END { print ok ? "/dev/shm" : "/tmp" }')
 check-crowd check-differential check-e2e check-large check-mutants: export TMPDIR ?= $(TEST_TMPDIR)
 
-check-e2e: $(PROGRAMS) $(PAWL_SO) $(E2E_PROGRAMS) $(E2E_PRELOADS) ## real servers, real sockets, kill -9: minutes
+check-e2e: $(PROGRAMS) $(PAWL_SO) $(B)/tests/next/pawld $(E2E_PROGRAMS) $(E2E_PRELOADS)
+check-e2e: ## real servers, real sockets, kill -9: minutes
 	@scripts/deps --e2e
 	@run() { printf '%s\n' "$$@" | B=$(B) xargs -P "$$jobs" -I{} sh -c \
 		't={}; exec scripts/run-test $(B)/$${t#$(B)/}.log $$t'; }; \

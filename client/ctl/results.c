@@ -567,6 +567,10 @@ static void describe_status(struct ctl_printer *p, const void *result)
             {"dbSizeQuota", NULL, CTL_SIZE(r->db_bytes_quota)},
             {"pawlVersion", NULL,
              CTL_TEXT(a->figures != NULL ? a->figures->pawl_version : "")},
+            {"level", NULL,
+             CTL_UNSIGNED(a->figures != NULL ? a->figures->level : 0)},
+            {"clusterLevel", NULL,
+             CTL_UNSIGNED(a->figures != NULL ? a->figures->cluster_level : 0)},
             {0},
         };
         const struct ctl_field fields[] = {

@@ -241,7 +241,12 @@ const char *grpc_code_name(int code);
     X(RESPONSE_LOST, GRPC_ALREADY_EXISTS,                                      \
       "pawl: the write was applied, but its response cannot be repeated")      \
     X(BAD_MIN_REVISION, GRPC_INVALID_ARGUMENT,                                 \
-      "pawl: pawl-min-revision must be a decimal number")
+      "pawl: pawl-min-revision must be a decimal number")                      \
+    X(NOT_UPGRADED, GRPC_FAILED_PRECONDITION,                                  \
+      "pawl: the first use of this feature needs all members running, with a " \
+      "version that has it: see 'pawlctl top'")                                \
+    X(TOO_OLD, GRPC_FAILED_PRECONDITION,                                       \
+      "pawl: the version of this member is too old for its cluster")
 
 #define STATUS_ENUM(name, code, text) ST_##name,
 enum status { STATUS_TABLE(STATUS_ENUM) STATUS_COUNT };

@@ -118,6 +118,8 @@ static Pawl__V1__FiguresResponse *own_figures(const struct service *s,
     f->clock_ms = node_now_ms(s->node);
     f->version = (char *)ETCD_VERSION; /* only read */
     f->pawl_version = (char *)PAWL_VERSION;
+    f->level = node_levels(s->node).supported;
+    f->cluster_level = node_levels(s->node).cluster;
     f->leader = raft_leader(node_raft(s->node));
     f->applied_index = applier_index(s->applier);
     rpc_server_each_method(s->server, count_requests, f);

@@ -102,6 +102,12 @@ static void print_server(struct buffer *out, const struct service *s)
              "The version of pawl that this member runs.");
     text_printf(out, "pawl_server_version{server_version=\"%s\"} 1\n",
                 PAWL_VERSION);
+    gauge(out, "pawl_server_level",
+          "The highest level that this member supports.",
+          node_levels(s->node).supported);
+    gauge(out, "pawl_cluster_level",
+          "The highest level that the cluster has used.",
+          node_levels(s->node).cluster);
     counter(out, "etcd_server_leader_changes_seen_total",
             "Leaders that this member has seen.", f.leader_changes);
     gauge(out, "etcd_server_proposals_committed_total",

@@ -61,12 +61,15 @@ enum raft_status node_append(struct node *n, const uint8_t *command,
 raft_index node_append_own(struct node *n,
                            const Pawl__Command__V1__Command *cmd)
 {
-    size_t size = protobuf_c_message_get_packed_size(&cmd->base);
+    Pawl__Command__V1__Command c = *cmd;
+    unsigned level = node_set_command_level(n, &c);
+    size_t size = protobuf_c_message_get_packed_size(&c.base);
     uint8_t *data = mem_alloc(size, 1);
     raft_index index;
 
-    protobuf_c_message_pack(&cmd->base, data);
-    if (node_append(n, data, size, &index) != RAFT_OK) {
+    protobuf_c_message_pack(&c.base, data);
+    if (!node_may_use_level(n, level) ||
+        node_append(n, data, size, &index) != RAFT_OK) {
         index = 0;
     }
     free(data);

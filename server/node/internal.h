@@ -139,6 +139,8 @@ struct node {
     struct full_member *full;
     size_t n_full;
 
+    unsigned cluster_level; /* see struct node_levels */
+
     /* memory.c */
     struct memory_quota *quotas; /* as reported by other members */
     size_t n_quotas;
@@ -241,6 +243,10 @@ void node_forwarded_change(struct node *n, raft_id from,
                            const Pawl__Peer__V1__Forward *item);
 void node_members_tick(struct node *n);
 void node_members_applied(struct node *n); /* logs the new list */
+
+/* level.c: sets c->level. Returns the level that c needs. */
+unsigned node_set_command_level(const struct node *n,
+                                Pawl__Command__V1__Command *c);
 
 /* memory.c */
 void node_on_memory_quota(struct node *n, raft_id from, uint64_t bytes);

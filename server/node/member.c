@@ -152,6 +152,7 @@ void node_change_members(struct node *n, struct node_proposal *p,
     pawl__command__v1__member_change__pack(change, data);
     p->data = data;
     p->is_change = true;
+    p->level = 0;
     node_queue_proposal(n, p, false);
 }
 

@@ -30,6 +30,7 @@
 void node_config_defaults(struct node_config *c)
 {
     *c = (struct node_config){
+        .release = &this_release,
         .tick_ms = 50,
         .heartbeat_ms = 100,
         .election_ms = 1000,
@@ -112,6 +113,10 @@ struct node *node_new(const struct node_config *config,
     n->env = *env;
     n->applier = applier;
     applier_set_self(applier, config->id, config->incarnation);
+    applier_limit_level(applier, config->release->level);
+    n->cluster_level = LEVEL_FIRST;
+    (void)node_on_cluster_level(n, applier_level(applier));
+    ASSERT(!node_is_too_old(n)); /* the start has checked it */
     n->raft = raft_new(&rc, start);
     n->abstain_term = start->abstain_term;
     n->state_index = applier_index(applier);
@@ -213,6 +218,9 @@ static bool apply_step(struct node *n, const struct raft_entry *e)
     }
     is_last =
         applier_step(n->applier, e, n->tasks.allowance, &n->arena, &n->result);
+    if (!node_on_cluster_level(n, n->result.level)) {
+        return false;
+    }
     tasks_spend(&n->tasks, n->result.work);
     if (!is_first) {
         tasks_spend(&n->tasks, tasks_work_left(&n->tasks));
@@ -364,9 +372,15 @@ static void notice_settled(struct node *n)
 
 /* ---- the loop that matters ----------------------------------------------- */
 
+/* Another round would not apply more. */
+static bool is_blocked(const struct node *n)
+{
+    return node_state_is_behind(n) || node_is_too_old(n);
+}
+
 static bool may_apply(const struct node *n)
 {
-    return tasks_work_left(&n->tasks) > 0 && !node_state_is_behind(n);
+    return tasks_work_left(&n->tasks) > 0 && !is_blocked(n);
 }
 
 static void apply_committed(struct node *n, const struct raft_ready *rd)
@@ -446,7 +460,7 @@ bool node_round(struct node *n)
     node_digest_round(n);
     node_lags_round(n);
     node_state_round(n);
-    return tasks_are_ready(&n->tasks) || (more && !node_state_is_behind(n));
+    return tasks_are_ready(&n->tasks) || (more && !is_blocked(n));
 }
 
 /* ---- inputs -------------------------------------------------------------- */

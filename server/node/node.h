@@ -88,9 +88,16 @@ struct node_env {
     /* The state of this member differs from that of a majority: it must not
      * serve requests any more. May be NULL. */
     void (*diverged)(void *context, raft_index index);
+    /* The highest level that another member supports; 0: it is not connected.
+     * May be NULL. */
+    unsigned (*member_level)(void *context, raft_id id);
+    /* The cluster has this level, which is above the first, and supported.
+     * Called before state.db gets data of that level. May be NULL. */
+    void (*level_reached)(void *context, unsigned level);
 };
 
 struct node_config {
+    const struct release *release; /* borrowed */
     raft_id id;
     uint64_t incarnation; /* another number at each start; never 0 */
     uint64_t seed;
@@ -240,8 +247,8 @@ enum proposal_state {
  * ST_TIMEOUT… it may have been applied, or be applied later; after
  * ST_NO_LEADER, ST_TOO_MANY_REQUESTS, ST_NOT_CAUGHT_UP (this member needs a
  * snapshot, or its disk hangs), ST_REQUEST_TOO_LARGE (the command exceeds
- * RAFT_ENTRY_BYTES_MAX) and ST_STOPPED it certainly is not. p is the caller's
- * again.
+ * RAFT_ENTRY_BYTES_MAX), ST_NOT_UPGRADED (node_may_use_level()) and ST_STOPPED
+ * it certainly is not. p is the caller's again.
  */
 struct node_proposal {
     TAILQ_ENTRY(node_proposal) link;
@@ -259,6 +266,7 @@ struct node_proposal {
     TAILQ_ENTRY(node_proposal) writer_link; /* QUEUED */
     size_t bulk_bytes;   /* counted for it since it left QUEUED */
     bool is_change;      /* data is a MemberChange, not a command */
+    unsigned level;      /* that the command needs; 0: it is a change */
     const uint8_t *data; /* the encoded command; valid as long as p. NULL: see
                             node_detach_proposal() */
     size_t size;
@@ -267,9 +275,9 @@ struct node_proposal {
 };
 
 /*
- * Propose a command. Sets member, incarnation and request of cmd, and encodes
- * it into the arena, which must live as long as p. no_deadline: p waits for a
- * leader forever; once sent, it ends with ST_TIMEOUT if it is not applied
+ * Propose a command. Sets member, incarnation, request and level of cmd, and
+ * encodes it into the arena, which must live as long as p. no_deadline: p waits
+ * for a leader forever; once sent, it ends with ST_TIMEOUT if it is not applied
  * within request_timeout_ms.
  */
 void node_propose(struct node *n, struct node_proposal *p,
@@ -388,6 +396,23 @@ enum raft_status node_restore_begin(struct node *n,
  * again; the ones without a deadline end with ST_TIMEOUT.
  */
 void node_restore_end(struct node *n, bool ok, struct applier *loaded);
+
+/* ---- levels: server/state/level.h ---------------------------------------- */
+
+/* Has the cluster used this level, or are all members connected and support it?
+ * Proposals are checked with it. */
+bool node_may_use_level(const struct node *n, unsigned level);
+/* Another member has applied an entry of this level. False: see next. */
+bool node_on_cluster_level(struct node *n, unsigned level);
+/* The cluster has used a level that this member does not support. It applies
+ * nothing any more, and the process has to end. */
+bool node_is_too_old(const struct node *n);
+
+struct node_levels {
+    unsigned supported; /* by this member */
+    unsigned cluster; /* the highest known; its entry may not be applied yet */
+};
+struct node_levels node_levels(const struct node *n);
 
 /* ---- leadership transfer ------------------------------------------------- */
 

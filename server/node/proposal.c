@@ -237,6 +237,9 @@ static enum status try_propose(struct node *n, struct node_proposal *p)
     if (leader == 0 || n->in_ready) {
         return ST_OK;
     }
+    if (!node_may_use_level(n, p->level)) {
+        return ST_NOT_UPGRADED;
+    }
     if (leader != n->config.id) {
         forward_proposal(n, p, leader);
         return ST_OK;
@@ -311,6 +314,7 @@ void node_propose(struct node *n, struct node_proposal *p,
     cmd->member = n->config.id;
     cmd->incarnation = n->config.incarnation;
     cmd->request = p->request;
+    p->level = node_set_command_level(n, cmd);
     p->size = protobuf_c_message_get_packed_size(&cmd->base);
     data = arena_alloc(arena, p->size);
     protobuf_c_message_pack(&cmd->base, data);

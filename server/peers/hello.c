@@ -20,6 +20,8 @@ void peers_hello(const struct peers *p, raft_id to, Pawl__Peer__V1__Hello *h)
     h->from = p->config.self;
     h->to = to;
     h->version = PEERS_PROTOCOL_VERSION;
+    h->level = node_levels(p->node).supported;
+    h->cluster_level = node_levels(p->node).cluster;
     h->key = bytes_of(trust_own_key(p->config.trust));
     h->incarnation = p->config.incarnation;
     h->peer_urls = (char **)p->config.peer_urls; /* only read */

@@ -57,6 +57,7 @@ struct link {
     char failure[192]; /* why the last Raft stream was closed; empty: it is up,
                           or new */
     uint64_t incarnation; /* of the process that opened the inbounds */
+    unsigned level;       /* that it supports, while the Raft stream is up */
     uint64_t timed_ms;    /* when round_trips was updated last */
     struct histogram round_trips;
     uint64_t n_unsent;   /* see struct peers_state */

@@ -249,6 +249,7 @@ static void on_hello(struct rpc_call *c, const ProtobufCMessage *m)
 
     if (check_answer(c, (const Pawl__Peer__V1__Hello *)m) && !s->up) {
         s->up = true;
+        s->link->level = ((const Pawl__Peer__V1__Hello *)m)->level;
         s->n_unknown = 0;
         s->link->other_key_logged = false;
         s->link->failure[0] = '\0';

@@ -64,6 +64,11 @@ bool peers_is_linked(const struct peers *p, raft_id id)
     return k != NULL && k->raft.up;
 }
 
+unsigned peers_level_of(const struct peers *p, raft_id id)
+{
+    return peers_is_linked(p, id) ? peers_find_link(p, id)->level : 0;
+}
+
 const char *peers_address(const struct peers *p, raft_id id)
 {
     const struct link *k = peers_find_link(p, id);

@@ -55,6 +55,7 @@ enum peers_refusal {
     PEERS_LOST_DATA,   /* its id belongs to another data directory */
     PEERS_RUNS_TWICE,  /* another process has been connected with this member id
                           for PEERS_TWICE_MS */
+    PEERS_TOO_OLD,     /* see node_is_too_old() */
 };
 
 /*
@@ -130,6 +131,8 @@ bool peers_needs_introduction(const struct peers *p);
 /* Is the Raft connection to this member up? It is once the member's Hello was
  * received. */
 bool peers_is_linked(const struct peers *p, raft_id id);
+/* The highest level that the member supports; 0: it is not linked. */
+unsigned peers_level_of(const struct peers *p, raft_id id);
 /* The address of a member, also for other streams to it; NULL: there is no
  * link. Valid until the next peers_set_members() or peers_flush(). */
 const char *peers_address(const struct peers *p, raft_id id);

@@ -125,6 +125,9 @@ static struct link *check_hello(struct peers *p, struct rpc_call *c,
     if (fault == ST_OK && peers_runs_twice(k, h->incarnation)) {
         fault = ST_RUNS_TWICE;
     }
+    if (fault == ST_OK && !node_on_cluster_level(p->node, h->cluster_level)) {
+        fault = ST_TOO_OLD;
+    }
     if (fault != ST_OK) {
         const char *text = peers_refusal_text(k, fault, rpc_call_arena(c));
 

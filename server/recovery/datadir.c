@@ -109,11 +109,19 @@ char *datadir_check_unused(const char *path, const char *const *allowed)
 {
     /* etcd's data directory, its parent, and its subdirectory "member". */
     static const char *const of_etcd[] = {"member", "*.etcd", "wal", NULL};
-    static const char *const of_pawl[] = {
-        "raft.db*",          "state.db*", (DATADIR_DRAFT "*"),
-        (METADATA_FILE "*"), "peerkey*",  "addresses",
-        "diverged*",         "forced*",   "rejected*",
-        "snapshot",          "*.pawl",    NULL};
+    static const char *const of_pawl[] = {"raft.db*",
+                                          "state.db*",
+                                          (DATADIR_DRAFT "*"),
+                                          (METADATA_FILE "*"),
+                                          "peerkey*",
+                                          "addresses",
+                                          "diverged*",
+                                          "forced*",
+                                          "rejected*",
+                                          "snapshot",
+                                          "*.pawl",
+                                          "level-*",
+                                          NULL};
     char *name, *why = NULL;
     int error = files_find(path, is_marked(path) ? of_etcd + 1 : of_etcd,
                            allowed, &name);
@@ -202,6 +210,33 @@ bool datadir_has_note(const char *path, enum datadir_note note)
     bool exists = files_exist(name);
 
     smallfile_remove_temporary(name);
+    free(name);
+    return exists;
+}
+
+static char *level_path(const char *path, unsigned level)
+{
+    return mem_printf("%s/level-%u", path, level);
+}
+
+int datadir_note_level(const char *path, unsigned level)
+{
+    int error = 0;
+
+    for (unsigned i = LEVEL_FIRST + 1; error == 0 && i <= level; i++) {
+        char *name = level_path(path, i);
+
+        error = files_exist(name) ? 0 : files_replace(name, "", 0);
+        free(name);
+    }
+    return error;
+}
+
+bool datadir_has_level(const char *path, unsigned level)
+{
+    char *name = level_path(path, level);
+    bool exists = files_exist(name);
+
     free(name);
     return exists;
 }
@@ -364,6 +399,11 @@ static enum statedb_status try_statedb(struct datadir *d)
     st = statedb_load(d->statedb, d->applier);
     if (st == STATEDB_OK) {
         st = statedb_get_log_start(d->statedb, &d->log_start);
+    }
+    /* Its note is missing. Rows of that level may look like damage. */
+    d->is_too_new = applier_level(d->applier) > d->config.level;
+    if (d->is_too_new) {
+        st = STATEDB_VERSION;
     }
     if (st != STATEDB_OK) {
         (void)snprintf(d->error, sizeof(d->error), "%s",

@@ -36,6 +36,7 @@ enum datadir_status {
 
 /* Borrowed until datadir_loaded(). */
 struct datadir_config {
+    unsigned level; /* the highest that this program supports */
     /* --initial-cluster, and the id of this member there: for a repair if no
      * file has the members. */
     const struct member *founders;
@@ -70,6 +71,7 @@ struct datadir {
     struct store_salvage salvage; /* these two: during a repair */
     struct members others;
     bool is_beyond_repair; /* after DATADIR_FAILED: only a backup helps */
+    bool is_too_new;       /* the same: only a newer version of pawl helps */
 };
 
 /*
@@ -125,6 +127,14 @@ enum datadir_note {
 /* Leave a note in the data directory at path; 0 or an errno. Any thread. */
 int datadir_note(const char *path, enum datadir_note note);
 bool datadir_has_note(const char *path, enum datadir_note note);
+
+/*
+ * The notes "level-2" and so on: the directory may have data of that level
+ * (server/state/level.h). They can be checked without opening a database, which
+ * would change its files. datadir_note_level() writes all up to level.
+ */
+int datadir_note_level(const char *path, unsigned level);
+bool datadir_has_level(const char *path, unsigned level);
 
 /* Close and free all parts. A caller that keeps a part sets it to NULL. */
 void datadir_release(struct datadir *d);

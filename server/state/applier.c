@@ -4,6 +4,7 @@
  */
 #include "server/state/applier.h"
 
+#include <limits.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -22,6 +23,8 @@ struct applier *applier_new(void)
 {
     struct applier *a = mem_alloc(1, sizeof(*a));
 
+    a->level = LEVEL_FIRST;
+    a->level_max = UINT_MAX;
     a->kv = kv_new();
     a->leases = leases_new();
     a->locks = locks_new();
@@ -202,22 +205,48 @@ void applier_settle(struct applier *a)
 
 /* ---- applying ------------------------------------------------------------ */
 
-static void first_step(struct applier *a, const struct raft_entry *e,
-                       struct arena *arena, struct applied *out)
+/* False: it needs a higher level than this applier supports. */
+static bool first_step(struct applier *a, const struct raft_entry *e,
+                       size_t work_max, struct arena *arena,
+                       struct applied *out)
 {
+    const Pawl__Command__V1__Command *c =
+        e->type == RAFT_ENTRY_COMMAND ? pawl__command__v1__command__unpack(
+                                            &arena->allocator, e->size, e->data)
+                                      : NULL;
+
     ASSERT(e->term >= a->term);
-    *out = (struct applied){.work = 1 + e->size / WORK_UNIT_BYTES};
+    *out = (struct applied){.work = 1 + e->size / WORK_UNIT_BYTES,
+                            .level = c != NULL ? c->level : 0};
+    if (out->level > a->level_max) {
+        return false;
+    }
+    kv_begin(a->kv);
+    kv_step(a->kv, work_max);
     a->term = e->term;
     a->checksum = e->checksum;
     switch (e->type) {
     case RAFT_ENTRY_COMMAND:
-        command_apply(a, e, arena, out);
+        command_apply(a, c, arena, out);
         break;
     case RAFT_ENTRY_CONFIG:
         configuration_apply(a, e, arena, out);
         break;
     case RAFT_ENTRY_NOOP:
         break;
+    }
+    return true;
+}
+
+static void next_step(struct applier *a, size_t work_max, struct applied *out)
+{
+    out->work = 0;
+    kv_step(a->kv, work_max);
+    if (a->txn != NULL) {
+        txn_continue(a->txn);
+        a->txn = a->txn->rest != NULL ? a->txn : NULL;
+    } else if (a->revoking != 0) {
+        command_continue_revoke(a);
     }
 }
 
@@ -237,22 +266,12 @@ static void end_revision(struct applier *a, struct arena *arena,
 bool applier_step(struct applier *a, const struct raft_entry *e,
                   size_t work_max, struct arena *arena, struct applied *out)
 {
-    bool is_first = applier_is_settled(a);
-
     ASSERT(e->index == a->index + 1);
-    if (is_first) {
-        kv_begin(a->kv);
-    }
     a->n_settled = 0;
-    out->work = 0;
-    kv_step(a->kv, work_max);
-    if (is_first) {
-        first_step(a, e, arena, out);
-    } else if (a->txn != NULL) {
-        txn_continue(a->txn);
-        a->txn = a->txn->rest != NULL ? a->txn : NULL;
-    } else if (a->revoking != 0) {
-        command_continue_revoke(a);
+    if (!applier_is_settled(a)) {
+        next_step(a, work_max, out);
+    } else if (!first_step(a, e, work_max, arena, out)) {
+        return false;
     }
     applier_settle(a);
     out->work += kv_step_work(a->kv);
@@ -345,6 +364,8 @@ void applier_swap(struct applier *a, struct applier *other)
     *a = *other;
     *other = was;
     a->figures = was.figures;
+    other->level_max = a->level_max;
+    a->level_max = was.level_max;
     applier_set_self(other, a->self, a->incarnation);
     applier_set_self(a, was.self, was.incarnation);
 }

@@ -17,6 +17,7 @@
 #include "server/kv/txn.h"
 #include "server/state/guard.h"
 #include "server/state/lease.h"
+#include "server/state/level.h"
 #include "server/state/lock.h"
 #include "server/state/stamps.h"
 
@@ -41,6 +42,7 @@ struct applied {
     bool half_done;
     bool permissions_changed; /* perhaps */
     size_t work;              /* of the last step, in the units of task.h */
+    unsigned level;           /* as in the command */
     /* put or delete_range lacks its previous pairs, which are large or old:
      * read them in steps, with a struct kv_pin. rq is from the arena; NULL: it
      * has them. */
@@ -106,6 +108,8 @@ void applier_free(struct applier *a);
  * on that. Without this call, they are always read.
  */
 void applier_set_self(struct applier *a, uint64_t member, uint64_t incarnation);
+/* The highest level that applier_step() applies. Without this call: any. */
+void applier_limit_level(struct applier *a, unsigned level_max);
 
 /* What this process has applied, for the metrics. No part of the state. */
 struct applier_figures {
@@ -129,6 +133,7 @@ enum status applier_permits(const struct applier *a, struct auth_subject who,
 raft_index applier_index(const struct applier *a);  /* last applied */
 raft_term applier_term(const struct applier *a);    /* of that entry */
 uint64_t applier_checksum(const struct applier *a); /* likewise */
+unsigned applier_level(const struct applier *a); /* of the cluster: level.h */
 /* Ascending by id. */
 const struct member *applier_members(const struct applier *a, size_t *n);
 
@@ -174,16 +179,16 @@ bool applier_is_compacted(const struct applier *a);
  * After the last step, out is filled for commands (else zeroed, with revision);
  * memory from the arena, which is the caller's.
  *
- * A status other than ST_OK means that nothing changed but the uptime and the
- * slot of a session. The permission is checked first (access.h). Beside etcd's
- * statuses:
- * ST_FENCED           the command's fence is not the holder's; text names the
- *                     holder's
- * ST_SHARED_TOKEN     the fence is a shared holder's, and the command is not a
- *                     transaction that only reads
- * ST_GUARDED          it may write below a guarded prefix, and has no fence of
- *                     that prefix's lock; text names both
- * ST_BAD_LOCK_NAME    LockAcquire without a name or a lease id
+ * If out->level is above that of applier_limit_level(), the result is false and
+ * nothing has changed: this applier can never go on.
+ *
+ * A status other than ST_OK means that nothing changed but the uptime, the
+ * level and the slot of a session. The permission is checked first (access.h).
+ * Beside etcd's statuses: ST_FENCED           the command's fence is not the
+ * holder's; text names the holder's ST_SHARED_TOKEN     the fence is a shared
+ * holder's, and the command is not a transaction that only reads ST_GUARDED it
+ * may write below a guarded prefix, and has no fence of that prefix's lock;
+ * text names both ST_BAD_LOCK_NAME    LockAcquire without a name or a lease id
  * ST_UNKNOWN_SESSION, ST_OLD_SEQUENCE, ST_REUSED_SEQUENCE, ST_RESPONSE_LOST
  *                     for a command with a sequence: see session.c
  * ST_BAD_LOCK_MODE    a campaign whose value begins like a mode
@@ -191,7 +196,7 @@ bool applier_is_compacted(const struct applier *a);
  *                     it would break a rule of lock queues (lock.h)
  * ST_LOCK_KEY_TAKEN   LockAcquire whose key exists and is no entry (lock.h)
  * ST_NOT_APPLIED      text says why: the command does not parse, is of a
- *                     kind that this version does not know, publishes for a
+ *                     kind that its level does not have, publishes for a
  *                     member that is not one or with another store than it
  *                     had (F6), or is an expiry that the leader of another
  *                     term had seen (I1)
@@ -244,6 +249,8 @@ void applier_persisted(struct applier *a, raft_index index);
 /* ---- loading at start: statedb_load() ------------------------------------ */
 
 /* In any order; then applier_load_change(), then applier_loaded(). */
+/* Ascending; false if it is out of order. */
+bool applier_load_level(struct applier *a, unsigned level);
 /* False if that cannot be: id 0, twice the same, a TTL out of range. */
 bool applier_load_lease(struct applier *a, int64_t id, int64_t ttl_s,
                         raft_index granted_index);
@@ -276,7 +283,7 @@ bool applier_loaded(struct applier *a, raft_index index, raft_term term,
  * Swap the states of a and other: so an installed snapshot replaces the state,
  * and pointers to a stay valid. Pointers from applier_kv() and similar
  * functions belong to other afterwards. So does an entry in progress. The
- * settings of applier_set_self() are not swapped.
+ * settings of applier_set_self() and applier_limit_level() are not swapped.
  */
 void applier_swap(struct applier *a, struct applier *other);
 

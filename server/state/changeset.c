@@ -53,6 +53,7 @@ static const struct changeset_field fields[][CHANGESET_FIELDS_MAX + 1] = {
                         NUMBER(slot.status), NUMBER(slot.revision),
                         BYTES(slot.outcome)},
     [CHANGESET_SLOT_REMOVED] = {NUMBER(slot.lease), NUMBER(slot.slot)},
+    [CHANGESET_LEVEL] = {NUMBER(level)},
 };
 
 struct changeset *changeset_new(void)

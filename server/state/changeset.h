@@ -35,6 +35,7 @@ enum changeset_kind {
     CHANGESET_SLOT, /* of a session, as of the end of the changeset; not in the
                        digest, which has each write in it instead */
     CHANGESET_SLOT_REMOVED, /* slot.lease and slot.slot alone */
+    CHANGESET_LEVEL,        /* the level of the cluster has risen */
 };
 
 struct changeset_member {
@@ -64,6 +65,7 @@ struct changeset_row {
         struct guard guard;
         struct auth_record auth;
         struct lease_slot slot;
+        unsigned level;
         struct {
             uint64_t member;
             int64_t type;

@@ -439,8 +439,7 @@ static enum status apply_change(struct applier *a, const command *c,
         out->login_revision = c->login->auth_revision;
         return ST_OK;
     default:
-        return command_refuse("this version does not support the command",
-                              arena, out);
+        return command_refuse("the kind of the command is unknown", arena, out);
     }
 }
 
@@ -461,11 +460,9 @@ size_t command_cost(const struct applier *a, const command *c)
     }
 }
 
-void command_apply(struct applier *a, const struct raft_entry *e,
-                   struct arena *arena, struct applied *out)
+void command_apply(struct applier *a, const command *c, struct arena *arena,
+                   struct applied *out)
 {
-    const command *c =
-        pawl__command__v1__command__unpack(&arena->allocator, e->size, e->data);
     const struct access_state state = {a->auth, a->kv, a->leases};
 
     if (c == NULL) {
@@ -475,6 +472,7 @@ void command_apply(struct applier *a, const struct raft_entry *e,
     out->member = c->member;
     out->incarnation = c->incarnation;
     out->request = c->request;
+    applier_raise_level(a, c->level);
     applier_stamp(a, c);
     out->status = access_check_command(&state, c);
     /* Before the token: a write that has succeeded is replayed, even if its

@@ -19,6 +19,7 @@ struct mark {
 
 struct applier {
     uint64_t self, incarnation; /* 0: not known */
+    unsigned level, level_max;  /* of the state; of applier_limit_level() */
     struct kv *kv;
     struct leases *leases;
     struct locks *locks;
@@ -76,7 +77,8 @@ enum status alarms_check(const struct applier *a,
 
 /* ---- command.c ----------------------------------------------------------- */
 
-void command_apply(struct applier *a, const struct raft_entry *e,
+/* c NULL: the entry does not parse. */
+void command_apply(struct applier *a, const Pawl__Command__V1__Command *c,
                    struct arena *arena, struct applied *out);
 void configuration_apply(struct applier *a, const struct raft_entry *e,
                          struct arena *arena, struct applied *out);
@@ -107,6 +109,11 @@ enum status command_lock_release(struct applier *a,
 void command_continue_revoke(struct applier *a);
 /* Delete every entry of every lock queue, and revoke its lease. */
 void command_end_all_locks(struct applier *a);
+
+/* ---- level.c ------------------------------------------------------------- */
+
+/* A command of this level is being applied. */
+void applier_raise_level(struct applier *a, unsigned level);
 
 /* ---- session.c ----------------------------------------------------------- */
 

@@ -389,6 +389,10 @@ void applier_foresee(struct applier *a, const struct raft_entry *e)
         c = pawl__command__v1__command__unpack(&arena.allocator, e->size,
                                                e->data);
     }
+    if (c != NULL && c->level > a->level_max) {
+        a->foreseen--; /* its effect is unknown */
+        c = NULL;
+    }
     switch (c != NULL ? c->change_case
                       : PAWL__COMMAND__V1__COMMAND__CHANGE__NOT_SET) {
     case PAWL__COMMAND__V1__COMMAND__CHANGE_LEASE_REVOKE:

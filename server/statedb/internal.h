@@ -49,6 +49,7 @@
 
 /* In the order in which they are loaded. */
 enum table_id {
+    T_LEVELS, /* first: a newer state must not be taken for a damaged one */
     T_LEASES,
     T_LEASE_TIMES,
     T_SLOTS,

@@ -53,6 +53,8 @@ static bool load_row(struct applier *a, enum table_id t,
                      const struct changeset_row *row, struct record **key)
 {
     switch (t) {
+    case T_LEVELS:
+        return applier_load_level(a, row->level);
     case T_LEASES:
         return applier_load_lease(a, row->lease.id, row->lease.ttl_s,
                                   row->lease.granted_index);

@@ -11,7 +11,7 @@
 #include "server/statedb/internal.h"
 
 #define APPLICATION_ID 0x7061776c /* "pawl" */
-#define SCHEMA_VERSION 7
+#define SCHEMA_VERSION 8
 #define WAL_BYTES_KEPT "67108864"
 #define WAL_PAGES (8 * STATEDB_PAGES_PER_MIB)
 
@@ -140,6 +140,12 @@ static const char schema[] =
     "    lock     BLOB NOT NULL, -- its name\n"
     "    checksum INTEGER NOT NULL\n"
     ") STRICT, WITHOUT ROWID;\n"
+    "CREATE TABLE levels (\n"
+    "    -- Levels above 1 that the cluster has used. A version of pawl that\n"
+    "    -- does not support the highest one refuses this file.\n"
+    "    level    INTEGER PRIMARY KEY,\n"
+    "    checksum INTEGER NOT NULL\n"
+    ") STRICT;\n"
     "CREATE TABLE raft (\n"
     "    -- One row: what a Raft log needs that starts after applied_index.\n"
     "    one             INTEGER PRIMARY KEY CHECK (one = 1),\n"

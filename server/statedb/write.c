@@ -195,6 +195,8 @@ static bool write_row(struct statedb *db, const struct changeset_row *row)
     case CHANGESET_STAMP:
         return (row->stamp.revision != 0 || remove_row(db, T_STAMPS, row)) &&
                add_row(db, T_STAMPS, row);
+    case CHANGESET_LEVEL:
+        return add_row(db, T_LEVELS, row);
     case CHANGESET_STAMP_REMOVED:
         return remove_row(db, T_STAMPS, row);
     }

@@ -27,6 +27,7 @@ const struct member damaged_dir_members[3] = {
 struct datadir_config damaged_dir_config(void)
 {
     return (struct datadir_config){
+        .level = LEVEL_MAX,
         .founder_id = DAMAGED_DIR_SELF,
         .founders = damaged_dir_members,
         .n_founders = 3,

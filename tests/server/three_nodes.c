@@ -13,12 +13,14 @@
 #include "server/peers/wire.h"
 #include "server/state/changeset.h"
 #include "server/state/members.h"
+#include "tests/next_release.h"
 
 size_t three_nodes_log_keep_entries = 5000,
        three_nodes_log_keep_bytes = 1 << 20;
 bool three_nodes_has_snapshots;
 uint64_t three_nodes_incarnations;
 unsigned three_nodes_lease_ms[THREE_NODES + 1];
+bool three_nodes_is_upgraded[THREE_NODES + 1];
 uint64_t three_nodes_compact_keep_ms;
 int64_t three_nodes_compact_keep_revisions;
 
@@ -163,6 +165,16 @@ static void send_no_snapshots(void *context, const raft_id *to, size_t n)
     (void)n;
 }
 
+static unsigned member_level(void *context, raft_id id)
+{
+    const struct three_nodes_member *s = context;
+    const struct three_nodes *w = s->three_nodes;
+
+    return w->disconnected[s->id][id]
+               ? 0
+               : node_levels(w->members[id - 1].node).supported;
+}
+
 static void member_start(struct three_nodes *w, raft_id id,
                          const struct raft_start *start)
 {
@@ -181,6 +193,7 @@ static void member_start(struct three_nodes *w, raft_id id,
         .state_write = state_write,
         .snapshots = three_nodes_has_snapshots ? send_no_snapshots : NULL,
         .members = members,
+        .member_level = member_level,
     };
 
     node_config_defaults(&config);
@@ -188,6 +201,8 @@ static void member_start(struct three_nodes *w, raft_id id,
     config.incarnation =
         100 + id + three_nodes_incarnations + 1000 * s->restarts;
     config.seed = id;
+    config.release =
+        three_nodes_is_upgraded[id] ? &next_release : &this_release;
     config.lease_ms = three_nodes_lease_ms[id];
     config.log_keep_entries = three_nodes_log_keep_entries;
     config.log_keep_bytes = three_nodes_log_keep_bytes;

@@ -64,6 +64,7 @@ extern uint64_t three_nodes_incarnations;
 extern uint64_t three_nodes_compact_keep_ms;
 extern int64_t three_nodes_compact_keep_revisions;
 extern unsigned three_nodes_lease_ms[THREE_NODES + 1]; /* by id */
+extern bool three_nodes_is_upgraded[THREE_NODES + 1];  /* to next_release.h */
 
 /* Members 1 to 3, all voters, without a leader. */
 struct three_nodes *three_nodes_new(void);

@@ -245,6 +245,11 @@ static void show_node(const struct cluster_figures *f)
                  " with snapshots and a diverged state\n",
                  f->lost_votes, f->damaged_runs, f->disjoint_runs,
                  f->changed_too, f->snapshots_too);
+    (void)printf("upgrades: %" PRIu64 " rollbacks, %" PRIu64
+                 " runs that used the next level, %" PRIu64
+                 " old members that stopped, %" PRIu64 " that did not start\n",
+                 f->rollbacks, f->levels_used, f->too_old_exits,
+                 f->too_old_starts);
     (void)printf("node: %" PRIu64 " snapshots needed, %" PRIu64
                  " copies, %" PRIu64 " sent, %" PRIu64 " refused, %" PRIu64
                  " resumed, %" PRIu64 " chunks corrupted, %" PRIu64

@@ -468,6 +468,7 @@ void options_draw_cluster(struct run_options *o, uint64_t seed)
         rng_below(&g, 2) ? 0 : (unsigned)between(&g, 1, 100) * 100;
     o->fragment_bytes = (size_t)between(&g, 1, rng_below(&g, 2) ? 300 : 10000);
     o->attacks_queues = rng_below(&g, 3) == 0;
+    o->upgrade_percent = rng_below(&g, 3) ? 0 : (unsigned)between(&g, 50, 95);
 }
 
 static void show_time(uint64_t us, char *text, size_t size)
@@ -541,12 +542,13 @@ void options_show(const struct run_options *o, char *text, size_t size)
             "lose=%u disjoint=%u diverge=%u wipe=%u drift=%u%% "
             "keep=%zu places=%u change-every=%" PRIu64 "ms slowdown=%" PRIu64
             " request=%ums lease=%u%s isolate=%u "
-            "stalls=%u",
+            "stalls=%u upgrade=%u%%",
             o->stops, o->suspends, o->breaks, o->rots, o->misplaced,
             o->lost_writes, o->disjoint, o->divergences, o->wipes,
             o->drift_percent, o->log_keep_entries, o->n_places,
             o->change_every_us / 1000, o->slowdown, o->request_timeout_ms,
             o->raft.lease_ticks, o->lease_flags_differ ? " or less" : "",
-            o->isolating_transfers, o->disk_stall_elections);
+            o->isolating_transfers, o->disk_stall_elections,
+            o->upgrade_percent);
     }
 }

@@ -85,6 +85,7 @@ struct run_options {
     bool attacks_queues; /* clients write the keys of lock queues themselves */
     bool compacts_history;    /* clients do, */
     unsigned compact_keep_ms; /* and members; 0: never */
+    unsigned upgrade_percent; /* of the starts that are of the next release */
 };
 
 void options_draw(struct run_options *o, uint64_t seed);

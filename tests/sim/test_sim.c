@@ -234,6 +234,9 @@ START_TEST(sample_of_whole_nodes_has_every_kind_of_fault)
         {&sum.retired, 3},
         {&sum.wipes, 1},
         {&sum.rejoined, 1},
+        {&sum.rollbacks, 3},
+        {&sum.levels_used, 1},
+        {&sum.too_old_starts, 1},
         {&sum.isolating_transfers, 3},
     };
 

@@ -12,6 +12,7 @@
 #include "tests/sim/node/bounds.h"
 #include "tests/sim/node/cluster.h"
 #include "tests/sim/node/observe.h"
+#include "tests/sim/node/upgrades.h"
 #include "tests/sim/system/threads.h"
 
 /* ---- the log that is found ----------------------------------------------- */
@@ -415,6 +416,10 @@ static void judge(struct process *p, enum start_status status)
         disk_cancel_stop(p->disk);
         finish(p);
         break;
+    case START_TOO_OLD:
+        upgrades_note_too_old(p);
+        fail(p, true);
+        break;
     case START_REMOVED:
         end_as_removed(p);
         break;
@@ -502,6 +507,7 @@ static bool open_process(struct process *p)
 {
     static const struct rpc_limits limits;
     struct start_config config = {
+        .release = upgrades_draw_release(p),
         .options = &p->flags,
         .log_wal_pages = p->cluster->options.wal_pages,
         .state_wal_pages = p->cluster->options.state_wal_pages,

@@ -124,6 +124,9 @@ static bool is_of_use(const struct process *p, const char *name)
             return true;
         }
     }
+    if (strncmp(name, "level-", 6) == 0) {
+        return p->cluster->level_index != 0;
+    }
     /* One that the disk did not let go: the next start tries again. */
     return is_unfinished(name) &&
            disk_file_size(p->disk, name) < STATEDB_PAGE_BYTES;

@@ -18,6 +18,7 @@
 #include "tests/sim/node/convergence.h"
 #include "tests/sim/node/faults.h"
 #include "tests/sim/node/histories.h"
+#include "tests/sim/node/upgrades.h"
 #include "tests/sim/system/threads.h"
 
 /* O12: within so many of the longest election timeouts. */
@@ -273,6 +274,9 @@ void cluster_commit(struct cluster *c, const struct raft_entry *e)
         oracle_fail(&c->oracle, "%s", c->model.failure);
     }
     compare(c, e, m, &result);
+    if (c->level_index == 0 && result.level > LEVEL_MAX) {
+        upgrades_check_first_use(c);
+    }
     if (e->type == RAFT_ENTRY_COMMAND) {
         op = note_effect(c, m);
         TRACE(c,

@@ -56,6 +56,7 @@ struct cluster_figures { /* uint64_t only: they are added up as an array */
         scrub_finds, rots, misdirected, lost_writes, disjoint, diverged,
         divergences;
     uint64_t lost_votes;
+    uint64_t rollbacks, levels_used, too_old_exits, too_old_starts;
     /* Runs in which that happened: */
     uint64_t damaged_runs, disjoint_runs, changed_too, snapshots_too;
     uint64_t checked_keys, checked_ops, undecided;
@@ -87,6 +88,7 @@ struct cluster {
     struct arena arena;
     uint64_t *digests; /* the reference's, by index */
     size_t room_digests;
+    raft_index level_index; /* the first entry of the next level; 0: none */
 
     struct session sessions[SESSIONS_MAX];
     struct op *ops; /* number 0 is none */

@@ -12,6 +12,7 @@
 #include "tests/sim/node/bounds.h"
 #include "tests/sim/node/cluster.h"
 #include "tests/sim/node/observe.h"
+#include "tests/sim/node/upgrades.h"
 #include "tests/sim/system/threads.h"
 
 static void put(struct process *p, enum event_kind kind, uint64_t after_us)
@@ -432,6 +433,10 @@ static bool goes_on(struct process *p, enum peers_refusal verdict)
                              "it is known to have had another data directory");
         machines_disowned(c, p);
         return false;
+    case PEERS_TOO_OLD:
+        upgrades_note_too_old(p);
+        stop(p, false);
+        return false;
     case PEERS_RUNS_TWICE:
         oracle_fail(&c->oracle,
                     "n%" PRIu64 " ends for another process of its member, and "
@@ -546,6 +551,7 @@ void process_round(struct process *p)
         observe_state(p);
         bounds_check(p);
         elections_check_member(p);
+        upgrades_check_member(p);
     }
     if (p->is_over) {
         die_of_disk(p, "its state is of no use", true, disk_errors(p->disk));

@@ -42,10 +42,12 @@ struct process {
     char root[FILES_ROOT_SIZE]; /* the data directory */
     /* The machine: */
     bool in_use;
-    bool promised;  /* to a change of the members that is under way */
-    bool joins;     /* --initial-cluster-state existing */
-    bool was_wiped; /* and does not know it */
-    bool over;      /* it stays down, until the machine gets another disk */
+    bool promised;     /* to a change of the members that is under way */
+    bool joins;        /* --initial-cluster-state existing */
+    bool was_wiped;    /* and does not know it */
+    bool over;         /* it stays down, until the machine gets another disk */
+    bool was_upgraded; /* it has run the next release, see upgrades.h */
+    bool must_upgrade; /* and does so from its next start */
 
     struct options flags; /* what its command line would say */
     struct peer_key key;  /* of its data directory */

@@ -1,0 +1,73 @@
+/*
+ * level.c - when a level (server/state/level.h) may be used, and what a member
+ * does if its cluster uses one that it does not support.
+ *
+ * The first command of a level is proposed only while every member, learners
+ * too, is connected and supports that level. This keeps the cluster available,
+ * but no data depends on it: a member may be rolled back, or may join, just
+ * after the check. Such a member stops before the first entry that it does not
+ * support, or when a peer reports the level in its Hello. That comes before any
+ * snapshot. So its data stays valid, and it continues after an upgrade.
+ */
+#include "server/node/internal.h"
+#include "server/state/members.h"
+
+static bool supports(const struct node *n, raft_id id, unsigned level)
+{
+    return id == n->config.id ||
+           (n->env.member_level != NULL &&
+            n->env.member_level(n->env.context, id) >= level);
+}
+
+/* A membership change that is not applied may still fail, so the members before
+ * and after it count. */
+bool node_may_use_level(const struct node *n, unsigned level)
+{
+    const struct members *applied = applier_member_set(n->applier);
+    const struct raft_configuration *newest;
+    bool may = applied->n > 0;
+
+    ASSERT(level <= n->config.release->level);
+    if (level <= applier_level(n->applier)) {
+        return true;
+    }
+    for (size_t i = 0; i < applied->n; i++) {
+        may = may && supports(n, applied->list[i].id, level);
+    }
+    newest = raft_configuration_now(n->raft);
+    for (size_t i = 0; i < newest->n_servers; i++) {
+        may = may && supports(n, newest->servers[i].id, level);
+    }
+    return may;
+}
+
+unsigned node_set_command_level(const struct node *n,
+                                Pawl__Command__V1__Command *c)
+{
+    unsigned level = n->config.release->level_of(c);
+
+    c->level = level > LEVEL_FIRST ? level : 0; /* 0 needs no bytes */
+    return level;
+}
+
+bool node_on_cluster_level(struct node *n, unsigned level)
+{
+    if (level > n->cluster_level) {
+        n->cluster_level = level;
+        if (!node_is_too_old(n) && n->env.level_reached != NULL) {
+            n->env.level_reached(n->env.context, level);
+        }
+    }
+    return !node_is_too_old(n);
+}
+
+bool node_is_too_old(const struct node *n)
+{
+    return n->cluster_level > n->config.release->level;
+}
+
+struct node_levels node_levels(const struct node *n)
+{
+    return (struct node_levels){.supported = n->config.release->level,
+                                .cluster = n->cluster_level};
+}

@@ -1,0 +1,134 @@
+#!/usr/bin/env bash
+# test_upgrade.sh - docs/upgrading.md under load: a rolling upgrade, the way back, and
+# old members after the first use of a new feature (J9). The new version is that of
+# tests/next_release.h, whose new feature is "guard add".
+set -uo pipefail
+cd "$(dirname "$0")/../../.." || exit
+# shellcheck source=scripts/cluster.bash
+. scripts/cluster.bash
+test_begin
+
+old=$build/pawld
+new=$build/tests/next/pawld
+writer=
+
+clean_up() {
+    [ -z "$writer" ] || kill "$writer"
+}
+
+ctl() {
+    "$build/pawlctl" --endpoints "$(cat "$dir/endpoints")" --command-timeout 60s "$@"
+}
+
+# Each put is acknowledged, and adds 1 to the version of the key.
+write_on() {
+    until [ -e "$dir/enough" ]; do
+        ctl put counter x >>"$dir/writes" 2>&1
+    done
+}
+
+has_writes() { [ "$(wc -l <"$dir/writes")" -ge "$1" ]; }
+has_ended() { ! runs_here "$dir" "$(cat "$dir/$1.pid")"; }
+is_healthy() { ctl endpoint health >/dev/null 2>&1; }
+
+use_new_feature() { # at n1
+    "$build/pawlctl" --endpoints "$(cut -d, -f1 "$dir/endpoints")" --command-timeout 60s \
+        guard add /p/ lock >"$dir/feature.log" 2>&1
+}
+
+is_refused() {
+    ! use_new_feature && grep -q 'needs all members running' "$dir/feature.log"
+}
+
+stop() { # NAME
+    kill "$(cat "$dir/$1.pid")" && until_true has_ended "$1"
+}
+
+start() { # NAME PROGRAM
+    sed -i "1c $2" "$dir/$1.command"
+    member_restart "$dir" "$1"
+}
+
+# roll PROGRAM NAME...: one member at a time, with writes in between.
+roll() {
+    local name
+    for name in "${@:2}"; do
+        stop "$name" && start "$name" "$1" && until_true is_healthy &&
+            until_true has_writes $(($(wc -l <"$dir/writes") + 20)) || return
+    done
+}
+
+levels_are() { # SUPPORTED/USED...
+    [ "$(ctl endpoint status -w json |
+        jq -r '.[].Status | "\(.level)/\(.clusterLevel)"' | xargs)" = "$*" ]
+}
+
+old_version_exits() { # NAME TEXT
+    local flags
+    mapfile -t -s 1 flags <"$dir/$1.command"
+    timeout 120 "$old" "${flags[@]}" 2>"$dir/old.log"
+    [ $? = 7 ] && grep -q "$2" "$dir/old.log"
+}
+
+files_of() { # NAME
+    (cd "$dir/$1.data" && find . -printf '%p %T@\n' -type f -exec sha256sum {} \;)
+}
+
+have_one_state() {
+    [ "$(ctl endpoint hashkv -w json | jq '[.[].HashKV.hash] | unique | length')" = 1 ]
+}
+
+member_flags=(--snapshot-catchup-entries 10 --disk-reserve 0)
+cluster_start "$dir" "$old" n1 n2 n3
+until_true cluster_is_listed "$dir" "$build/pawlctl" 2>/dev/null || exit
+level=$(ctl endpoint status -w json | jq '.[0].Status.level')
+next=$((level + 1))
+touch "$dir/writes"
+write_on &
+writer=$!
+
+check "two members are upgraded" roll "$new" n1 n2
+check "each shows its level" levels_are "$next/1" "$next/1" "$level/1"
+check "the new feature is refused while a member is old" is_refused
+stop n3
+check "and while one is down" is_refused
+start n3 "$new"
+check "the third is upgraded" until_true is_healthy
+check "all go back" roll "$old" n3 n2 n1
+check "and are upgraded again" roll "$new" n1 n2 n3
+
+check "the new feature works" until_true use_new_feature
+check "and raises the level" until_true levels_are "$next/$next" "$next/$next" "$next/$next"
+touch "$dir/enough"
+wait "$writer"
+writer=
+check "no write has failed" test "$(sort -u "$dir/writes")" = OK
+check "each took effect once" \
+    test "$(ctl get counter -w json | jq '.kvs[0].version')" = "$(wc -l <"$dir/writes")"
+
+cluster_kill "$dir" n3
+until_true has_ended n3
+files=$(files_of n3)
+check "the member was killed with a WAL" test -s "$dir/n3.data/raft.db-wal"
+check "the old version refuses the directory" old_version_exits n3 'data of a newer version'
+check "and changes no file" test "$(files_of n3)" = "$files"
+start n3 "$new"
+until_true is_healthy
+stop n3
+rm "$dir/n3.data/level-$next"
+check "without the note, it finds the level in state.db" \
+    old_version_exits n3 'data of a newer version'
+check "and does not take it for damage" test ! -e "$dir/n3.data/state.db.damaged-1"
+start n3 "$new"
+check "the new version writes the note again" until_true test -e "$dir/n3.data/level-$next"
+
+# The log is compacted, so a new member needs a snapshot.
+until_true is_healthy
+check "an old member is added" until_true replica_start "$dir" "$old" "$build/pawlctl" n4
+until_true has_ended n4
+check "it exits" old_version_exits n4 "has used a feature of level $next"
+start n4 "$new"
+sed -i "s/\$/,$(cat "$dir/n4.endpoint")/" "$dir/endpoints"
+check "it catches up after an upgrade" until_true is_healthy
+check "its directory has the note" test -e "$dir/n4.data/level-$next"
+check "all members have the same keys" until_true have_one_state

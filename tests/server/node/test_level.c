@@ -1,0 +1,122 @@
+/*
+ * test_level.c - nodes of two releases (J9).
+ */
+#include <check.h>
+
+#include "tests/next_release.h"
+#include "tests/server/three_nodes.h"
+#include "tests/suite.h"
+
+static struct three_nodes *w;
+static raft_id leader, follower, other;
+
+static void set_up(void)
+{
+    for (raft_id id = 1; id <= THREE_NODES; id++) {
+        three_nodes_is_upgraded[id] = true;
+    }
+    w = three_nodes_new();
+    three_nodes_elect(w);
+    leader = three_nodes_leader_of(w, 1);
+    follower = three_nodes_follower_of(leader);
+    other = three_nodes_other_follower_of(leader);
+}
+
+static void tear_down(void)
+{
+    three_nodes_free(w);
+}
+
+static struct applier *applier_of(raft_id id)
+{
+    return w->members[id - 1].applier;
+}
+
+static void restart(raft_id id, bool is_upgraded)
+{
+    three_nodes_is_upgraded[id] = is_upgraded;
+    three_nodes_restart(w, id);
+    three_nodes_pass_ms(w, 500);
+}
+
+static enum status use_new_feature(raft_id at)
+{
+    Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
+    Pawl__Command__V1__GuardChange guard =
+        PAWL__COMMAND__V1__GUARD_CHANGE__INIT;
+    struct three_nodes_write out = {.proposal.done = three_nodes_write_done};
+
+    arena_init(&out.arena);
+    guard.prefix = (ProtobufCBinaryData){1, (uint8_t *)"p"}; /* only read */
+    guard.lock = (ProtobufCBinaryData){1, (uint8_t *)"l"};
+    cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_GUARD;
+    cmd.guard = &guard;
+    node_propose(w->members[at - 1].node, &out.proposal, &cmd, &out.arena,
+                 false);
+    three_nodes_settle(w);
+    ck_assert_int_eq(out.done, 1);
+    arena_release(&out.arena);
+    return out.st;
+}
+
+START_TEST(J9_new_feature_is_refused_while_a_member_is_old)
+{
+    restart(other, false);
+    ck_assert_int_eq(use_new_feature(leader), ST_NOT_UPGRADED);
+    ck_assert_int_eq(use_new_feature(follower), ST_NOT_UPGRADED);
+    ck_assert_int_eq(three_nodes_put_at(w, follower), ST_OK);
+    ck_assert_uint_eq(applier_level(applier_of(leader)), LEVEL_FIRST);
+    restart(other, true);
+    ck_assert_int_eq(use_new_feature(follower), ST_OK);
+    ck_assert_uint_eq(applier_level(applier_of(other)), next_release.level);
+}
+END_TEST
+
+START_TEST(J9_only_the_first_use_needs_all_members)
+{
+    three_nodes_isolate(w, other, true);
+    ck_assert_int_eq(use_new_feature(leader), ST_NOT_UPGRADED);
+    three_nodes_isolate(w, other, false);
+    ck_assert_int_eq(use_new_feature(leader), ST_OK);
+    three_nodes_isolate(w, other, true);
+    ck_assert_int_eq(use_new_feature(follower), ST_OK);
+}
+END_TEST
+
+START_TEST(J9_member_that_was_rolled_back_stops_before_the_new_entry)
+{
+    raft_index before = applier_index(applier_of(leader));
+    const struct raft_entry *e;
+
+    w->members[other - 1].stopped = true; /* it still counts as connected */
+    ck_assert_int_eq(use_new_feature(leader), ST_OK);
+    ck_assert_int_eq(three_nodes_put_at(w, leader), ST_OK);
+    w->members[other - 1].stopped = false;
+    restart(other, false);
+    ck_assert(node_is_too_old(w->members[other - 1].node));
+    ck_assert_uint_eq(applier_index(applier_of(other)), before);
+
+    /* The entry may end any lease, so none is renewed past it. */
+    e = raft_entry_at(node_raft(w->members[leader - 1].node), before + 1);
+    applier_foresee(applier_of(other), e);
+    ck_assert_uint_eq(applier_foreseen(applier_of(other)), before);
+
+    restart(other, true);
+    ck_assert_uint_eq(applier_digest(applier_of(other)),
+                      applier_digest(applier_of(leader)));
+}
+END_TEST
+
+int main(void)
+{
+    Suite *s = suite_create("level");
+    TCase *tc = tcase_create("level");
+
+    tcase_add_checked_fixture(tc, set_up, tear_down);
+    tcase_add_test(tc, J9_new_feature_is_refused_while_a_member_is_old);
+    tcase_add_test(tc, J9_only_the_first_use_needs_all_members);
+    tcase_add_test(tc,
+                   J9_member_that_was_rolled_back_stops_before_the_new_entry);
+    suite_add_tcase(s, tc);
+    return suite_main(s);
+}

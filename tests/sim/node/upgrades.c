@@ -1,0 +1,82 @@
+/*
+ * upgrades.c - which release a member runs, and what must hold for levels.
+ */
+#include "tests/sim/node/upgrades.h"
+
+#include <inttypes.h>
+
+#include "tests/next_release.h"
+#include "tests/sim/node/cluster.h"
+
+const struct release *upgrades_draw_release(struct process *p)
+{
+    struct cluster *c = p->cluster;
+    unsigned percent = c->options.upgrade_percent;
+    bool is_next = percent > 0 && (p->must_upgrade || c->faults_over ||
+                                   cluster_between(c, 0, 99) < percent);
+
+    c->figures.rollbacks += p->was_upgraded && !is_next;
+    p->was_upgraded |= is_next;
+    p->must_upgrade = false;
+    if (is_next) {
+        TRACE(c, "machine %u runs the next release", p->place + 1);
+    }
+    return is_next ? &next_release : &this_release;
+}
+
+/* Members that joined later may have been unknown to the proposer. */
+void upgrades_check_first_use(struct cluster *c)
+{
+    const struct members *ms = applier_member_set(c->reference);
+
+    c->level_index = applier_index(c->reference);
+    c->figures.levels_used++;
+    for (unsigned i = 0; i < c->options.n_nodes; i++) {
+        if (!c->processes[i].was_upgraded &&
+            members_find(ms, c->machines[i].id) != NULL) {
+            oracle_fail(&c->oracle,
+                        "J9: entry %" PRIu64
+                        " has the next level, and n%" PRIu64
+                        " has never supported it",
+                        c->level_index, c->machines[i].id);
+        }
+    }
+    /* A member that crashes now may be rolled back before it has the entry. */
+    for (unsigned i = 0; i < c->n_places; i++) {
+        cluster_schedule_targeted_fault(c, &c->processes[i]);
+    }
+}
+
+void upgrades_check_member(struct process *p)
+{
+    struct cluster *c = p->cluster;
+    raft_index applied = applier_index(p->applier);
+    bool has_next = c->level_index != 0 && applied >= c->level_index;
+
+    if (has_next && p->start->config.release != &next_release) {
+        oracle_fail(&c->oracle,
+                    "J9: n%" PRIu64 " has applied entry %" PRIu64
+                    ", whose level it does not support",
+                    p->id, c->level_index);
+    } else if (applier_level(p->applier) !=
+               (has_next ? next_release.level : LEVEL_FIRST)) {
+        oracle_fail(&c->oracle,
+                    "J9: n%" PRIu64 " has level %u at entry %" PRIu64, p->id,
+                    applier_level(p->applier), applied);
+    }
+}
+
+void upgrades_note_too_old(struct process *p)
+{
+    struct cluster *c = p->cluster;
+
+    TRACE(c, "n%" PRIu64 " is too old", p->id);
+    if (c->level_index == 0 || p->start->config.release == &next_release) {
+        oracle_fail(&c->oracle,
+                    "J9: n%" PRIu64 " wrongly reports that it is too old",
+                    p->id);
+    }
+    p->must_upgrade = true;
+    c->figures.too_old_exits += process_is_up(p);
+    c->figures.too_old_starts += !process_is_up(p);
+}
