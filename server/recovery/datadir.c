@@ -18,6 +18,7 @@
 #include "server/peers/key.h"
 #include "server/recovery/founding.h"
 #include "server/recovery/replace.h"
+#include "server/snapshot/file.h"
 
 static enum datadir_status fail(struct datadir *d, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
@@ -413,16 +414,20 @@ static enum statedb_status try_statedb(struct datadir *d)
     return st;
 }
 
-/* All rows were read and are intact. The new file is checked as any other. */
+/* Damage that no checksum shows is copied too, such as NULL in place of 0. If
+ * the new file had it, each snapshot would fail, and ask for another rewrite.
+ */
 static enum statedb_status rewrite_statedb(struct datadir *d)
 {
     char *fresh = replace_begin(d->state_path);
     enum statedb_status st = statedb_rewrite(d->statedb, fresh);
 
-    free(fresh);
     if (st != STATEDB_OK) {
         (void)fail(d, "%s", statedb_error(d->statedb));
+    } else {
+        st = snapshot_verify(fresh, d->error, sizeof(d->error));
     }
+    free(fresh);
     close_statedb(d);
     if (st != STATEDB_OK) {
         replace_cancel(d->state_path);

@@ -673,6 +673,26 @@ START_TEST(F2_state_that_cannot_be_written_and_has_a_bad_row_is_set_aside)
 }
 END_TEST
 
+START_TEST(F2_state_whose_damage_survives_a_rewrite_is_set_aside)
+{
+    make_state();
+    state_machine_release(&machine);
+    damaged_dir_sql_in(
+        "state.db",
+        "PRAGMA writable_schema = ON; UPDATE sqlite_schema SET sql = "
+        "replace(sql, 'index INTEGER NOT NULL', 'index INTEGER') WHERE name = "
+        "'raft';"
+        "PRAGMA writable_schema = RESET; UPDATE raft SET installed_index = "
+        "NULL;"
+        "PRAGMA writable_schema = ON; UPDATE sqlite_schema SET sql = "
+        "replace(sql, 'index INTEGER', 'index INTEGER NOT NULL') WHERE name = "
+        "'raft'");
+    ck_assert_int_eq(datadir_note(suite_directory(), DATADIR_REWRITE_STATE), 0);
+    ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_OK);
+    ck_assert_uint_eq(applier_index(dir.applier), 0);
+}
+END_TEST
+
 /* ---- the replaced file --------------------------------------------------- */
 
 static void repair_log(void)
@@ -1041,6 +1061,7 @@ int main(void)
         F2_log_that_cannot_be_written_is_no_obstacle_to_force,
         F2_state_that_cannot_be_written_goes_into_a_new_file,
         D4_new_file_of_the_state_takes_its_place_after_a_crash,
+        F2_state_whose_damage_survives_a_rewrite_is_set_aside,
         F2_state_that_cannot_be_written_and_has_a_bad_row_is_set_aside,
         F2_damaged_log_is_kept_beside_the_repaired_one,
         D4_repair_that_was_cut_off_between_two_renames_is_finished,
