@@ -85,6 +85,48 @@ enum pawl_status pawl_endpoint_figures(struct pawl *p, size_t endpoint,
     return call_run_into(p, &r, result);
 }
 
+static void *problems_convert(const void *m)
+{
+    const Pawl__V1__ClusterFiguresResponse *from = m;
+    struct pawl_problems *to = result_new(sizeof(*to));
+    struct pawl_problem *list =
+        result_alloc(to, from->n_problems, sizeof(*list));
+
+    for (size_t i = 0; i < from->n_problems; i++) {
+        const Pawl__V1__Problem *one = from->problems[i];
+        unsigned severity = (unsigned)one->severity; /* may be a later one */
+
+        list[i] = (struct pawl_problem){
+            .severity = severity < PAWL_SEVERITY_ERROR
+                            ? (enum pawl_severity)severity
+                            : PAWL_SEVERITY_ERROR,
+            .check = result_text(to, one->check),
+            .member = one->member,
+            .title = result_text(to, one->title),
+            .advice = result_text(to, one->advice),
+        };
+    }
+    to->list = list;
+    to->n = from->n_problems;
+    return to;
+}
+
+enum pawl_status pawl_endpoint_problems(struct pawl *p, size_t endpoint,
+                                        struct pawl_problems **result)
+{
+    Etcdserverpb__StatusRequest m = ETCDSERVERPB__STATUS_REQUEST__INIT;
+    const struct request r = {
+        REQUEST("/pawl.v1.Maintenance/ClusterFigures", &m, pawl__v1,
+                cluster_figures),
+        .retry = RETRY_IDEMPOTENT,
+        .endpoint = &endpoint,
+        .attempts_max = ENDPOINT_ATTEMPTS,
+        .convert = problems_convert,
+    };
+
+    return call_run_into(p, &r, result);
+}
+
 enum pawl_status pawl_endpoint_health(struct pawl *p, size_t endpoint,
                                       uint64_t *took_us)
 {

@@ -26,4 +26,27 @@ struct pawl_figures {
 enum pawl_status pawl_endpoint_figures(struct pawl *p, size_t endpoint,
                                        struct pawl_figures **result);
 
+enum pawl_severity {
+    PAWL_SEVERITY_NOTE,
+    PAWL_SEVERITY_WARNING,
+    PAWL_SEVERITY_ERROR
+};
+
+/* Problem of proto/pawl.proto explains it. */
+struct pawl_problem {
+    enum pawl_severity severity;
+    const char *check;
+    uint64_t member;
+    const char *title, *advice;
+};
+
+struct pawl_problems {
+    const struct pawl_problem *list;
+    size_t n;
+};
+
+/* Those of the cluster, as one member sees them. As pawl_endpoint_figures(). */
+enum pawl_status pawl_endpoint_problems(struct pawl *p, size_t endpoint,
+                                        struct pawl_problems **result);
+
 #endif

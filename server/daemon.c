@@ -431,6 +431,7 @@ static void build_service(struct daemon *d)
         .auth_token_ttl_s = o->auth_token_ttl_s,
         .bcrypt_cost = o->bcrypt_cost,
         .audit = d->config.audit,
+        .ports = d->config.ports,
     };
 
     d->quorum =

@@ -38,6 +38,7 @@ struct daemon_config {
     struct snapshots_config snapshots;
     struct founder_config founder;
     struct audit *audit; /* borrowed; NULL: none */
+    struct service_ports ports;
 
     void *context;
     /*

@@ -185,20 +185,28 @@ static void listen_on(struct rpc_server *server, struct tls *tls, bool always,
     url_list_free(list, n);
 }
 
-static bool are_all_loopback(const char *urls)
+/* Can other machines reach one of these URLs? only_http: one without TLS. urls
+ * may be NULL. */
+static bool is_exposed(const char *urls, bool only_http)
 {
     size_t n;
-    char **list = url_list(urls, &n);
-    bool all = true;
+    char **list = url_list(urls != NULL ? urls : "", &n);
+    bool found = false, is_https;
 
-    for (size_t i = 0; i < n; i++) {
-        char *address = url_address(list[i]);
+    for (size_t i = 0; i < n && !found; i++) {
+        char *address = url_client_address(list[i], &is_https);
 
-        all = all && net_is_loopback(address);
+        found = !(only_http && is_https) && !net_is_loopback(address);
         free(address);
     }
     url_list_free(list, n);
-    return all;
+    return found;
+}
+
+static bool is_exposed_to_clients(const struct options *o, bool only_http)
+{
+    return is_exposed(o->listen_client_urls, only_http) ||
+           is_exposed(o->listen_client_http_urls, only_http);
 }
 
 static void on_rejected(void *context, const char *client, const char *reason)
@@ -433,12 +441,21 @@ static void open_audit_log(struct pawld *p)
 
 static void begin(struct pawld *p)
 {
+    const char *ca = p->options.trusted_ca_file;
     struct daemon_config config;
 
     open_audit_log(p);
     daemon_config_defaults(&config, p->start);
-    config.founder.is_exposed = !are_all_loopback(p->options.listen_peer_urls);
+    config.founder.is_exposed = is_exposed(p->options.listen_peer_urls, false);
     config.founder.authenticates = p->peertls.rejects_strangers;
+    config.ports = (struct service_ports){
+        .client_tls = p->tls,
+        .admits_any_client = (ca == NULL || ca[0] == '\0') &&
+                             is_exposed_to_clients(&p->options, false),
+        .has_clear_text = is_exposed_to_clients(&p->options, true),
+        .admits_any_peer =
+            config.founder.is_exposed && !p->peertls.rejects_strangers,
+    };
     config.audit = p->audit;
     config.on_diverged = on_diverged;
     config.on_state_damaged = on_state_damaged;

@@ -237,6 +237,7 @@ void ctl_answers_release(struct ctl_answers *all)
         pawl_free(all->list[i].hash);
         pawl_free(all->list[i].members);
         pawl_free(all->list[i].figures);
+        pawl_free(all->list[i].problems);
     }
     free(all->list);
     *all = (struct ctl_answers){0};
@@ -249,8 +250,7 @@ enum pawl_status ctl_ask_status(const struct ctl *ctl, struct pawl *p,
     return pawl_endpoint_status(p, 0, &a->status);
 }
 
-/* "no leader; ...", to free; NULL if it has one. */
-static char *leaderless_text(const struct pawl_endpoint_status_result *s)
+char *ctl_leaderless_text(const struct pawl_endpoint_status_result *s)
 {
     char *text = NULL;
     size_t size;
@@ -270,27 +270,31 @@ static char *leaderless_text(const struct pawl_endpoint_status_result *s)
     return text;
 }
 
+const char *ctl_without_endpoint(const char *error, const char *endpoint)
+{
+    size_t size = strlen(endpoint);
+
+    return strncmp(error, endpoint, size) == 0 &&
+                   strncmp(error + size, ": ", 2) == 0
+               ? error + size + 2
+               : error;
+}
+
 /* The error is that of its status if it has no leader, and has no "HOST:PORT: "
  * before it. */
 enum pawl_status ctl_ask_health(const struct ctl *ctl, struct pawl *p,
                                 struct ctl_answer *a)
 {
     enum pawl_status st = pawl_endpoint_health(p, 0, &a->took_us);
-    const char *error = pawl_error(p);
-    size_t size = strlen(a->endpoint);
     char *leaderless;
 
     if (st == PAWL_OK) {
         return st;
     }
-    if (strncmp(error, a->endpoint, size) == 0 &&
-        strncmp(error + size, ": ", 2) == 0) {
-        error += size + 2;
-    }
-    a->error = mem_strdup(error);
+    a->error = mem_strdup(ctl_without_endpoint(pawl_error(p), a->endpoint));
     pawl_set_call_timeout(p, EXPLAIN_TIMEOUT_MS);
     (void)ctl_ask_status(ctl, p, a); /* a->status is NULL if it fails */
-    leaderless = leaderless_text(a->status);
+    leaderless = ctl_leaderless_text(a->status);
     if (leaderless != NULL) {
         free(a->error);
         a->error = leaderless;
@@ -316,7 +320,7 @@ void ctl_explain_failure(const struct ctl *ctl, const char *error)
     all = ctl_ask_all(ctl, ms < EXPLAIN_TIMEOUT_MS ? ms : EXPLAIN_TIMEOUT_MS,
                       ctl_ask_status);
     for (size_t i = 0; i < all.n; i++) {
-        char *text = leaderless_text(all.list[i].status);
+        char *text = ctl_leaderless_text(all.list[i].status);
 
         if (text != NULL) {
             fprintf(ctl->err, "%s: %s\n", all.list[i].endpoint, text);

@@ -30,6 +30,11 @@ ctl_ask ctl_ask_status, ctl_ask_health;
 struct ctl_answers ctl_ask_all(const struct ctl *ctl, uint64_t timeout_ms,
                                ctl_ask *ask);
 void ctl_answers_release(struct ctl_answers *all);
+/* "no leader; ...", to free. NULL: it has a leader, or s is NULL. */
+char *ctl_leaderless_text(const struct pawl_endpoint_status_result *s);
+/* The part of an error after "ENDPOINT: "; all of it if it has another start.
+ */
+const char *ctl_without_endpoint(const char *error, const char *endpoint);
 
 /* After a request that no server could serve: prints which endpoints have no
  * leader, and their errors. Nothing if error, the text of that request, has

@@ -18,10 +18,12 @@ enum ctl_exit {
     CTL_USAGE = 2,
     CTL_NOT_FOUND = 3,
     CTL_DIFFERENT = 4,
+    CTL_WARNINGS_FOUND = 4,
     CTL_UNAVAILABLE = 5,
     CTL_MAYBE_APPLIED = 6,
     CTL_FENCED = 7,
     CTL_LOST = 8,
+    CTL_ERRORS_FOUND = 9,
     /* EX_TEMPFAIL of sysexits.h: try again later. Few commands use it, so
      * scripts can distinguish it from the exit code of a locked command. */
     CTL_NOT_ACQUIRED = 75,

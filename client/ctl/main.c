@@ -12,12 +12,12 @@
 #include "proto/base/base.h"
 
 static const struct ctl_verb *const tables[] = {
-    ctl_kv_verbs,          ctl_txn_verbs,      ctl_watch_verbs,
-    ctl_history_verbs,     ctl_export_verbs,   ctl_lock_verbs,
-    ctl_guard_verbs,       ctl_lease_verbs,    ctl_member_verbs,
-    ctl_maintenance_verbs, ctl_snapshot_verbs, ctl_compare_verbs,
-    ctl_top_verbs,         ctl_cert_verbs,     ctl_auth_verbs,
-    ctl_completion_verbs};
+    ctl_kv_verbs,          ctl_txn_verbs,       ctl_watch_verbs,
+    ctl_history_verbs,     ctl_export_verbs,    ctl_lock_verbs,
+    ctl_guard_verbs,       ctl_lease_verbs,     ctl_member_verbs,
+    ctl_maintenance_verbs, ctl_snapshot_verbs,  ctl_compare_verbs,
+    ctl_top_verbs,         ctl_doctor_verbs,    ctl_cert_verbs,
+    ctl_auth_verbs,        ctl_completion_verbs};
 
 #define N_TABLES (sizeof(tables) / sizeof(tables[0]))
 #define VERBS_MAX 128
@@ -54,10 +54,12 @@ static void print_help(FILE *out)
         "   2  the command line is wrong\n"
         "   3  not found: no such lease, lock, holder or member\n"
         "   4  compare: the stores differ\n"
+        "   4  doctor has found warnings\n"
         "   5  no server could serve the request in time; nothing was changed\n"
         "   6  no response to a write: it may have been applied\n"
         "   7  refused: the fencing token is not the holder's\n"
         "   8  the lock was lost while it was held\n"
+        "   9  doctor has found errors\n"
         "  75  another client holds the lock\n"
         "'pawlctl lock' and 'watch' with a command end with the exit code\n"
         "of that command.\n\n"

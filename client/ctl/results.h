@@ -17,6 +17,7 @@ struct ctl_answer {
     struct pawl_hash_result *hash;
     struct pawl_member_list_result *members;
     struct pawl_figures *figures;
+    struct pawl_problems *problems;
     uint64_t took_us; /* a check of health */
     uint64_t end_ms;  /* clock_ms() after the last response */
 };

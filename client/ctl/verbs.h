@@ -19,6 +19,7 @@ extern const struct ctl_verb ctl_compare_verbs[];
 extern const struct ctl_verb ctl_watch_verbs[];
 extern const struct ctl_verb ctl_maintenance_verbs[];
 extern const struct ctl_verb ctl_top_verbs[];
+extern const struct ctl_verb ctl_doctor_verbs[];
 extern const struct ctl_verb ctl_cert_verbs[];
 extern const struct ctl_verb ctl_auth_verbs[];
 extern const struct ctl_verb ctl_completion_verbs[];

@@ -1,6 +1,6 @@
 /*
- * figures.c - pawl.v1.Maintenance: what `pawlctl top` and the page for
- * operators show of the members.
+ * figures.c - pawl.v1.Maintenance: what `pawlctl top`, `pawlctl doctor` and the
+ * page for operators show of the members.
  *
  * Each member sends its figures to the others once per second. So one member
  * has those of all, and a browser needs a connection only to that one.
@@ -8,26 +8,44 @@
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
+#include <time.h>
 
 #include "pawl.pb-c.h"
 #include "proto/base/array.h"
+#include "proto/tls/tls.h"
+#include "server/api/problems.h"
 #include "server/api/services.h"
 #include "server/api/waiters.h"
 #include "server/log/space.h"
 #include "server/log/thread.h"
 #include "server/peers/peers.h"
+#include "server/snapshot/snapshot.h"
 #include "server/state/members.h"
 
 #define REPORT_MS 1000
 /* A member whose last report is older does not respond. */
 #define SILENT_MS 3500
+/* A slow write is not reported for ever if no other one follows. */
+#define LOG_WRITE_KEPT_MS 60000
 
 /* The last figures of another member. */
 struct member_report {
     raft_id id;
     uint64_t received_ms;
+    /* Its wall clock, less this member's. A delay of the report only makes it
+     * smaller, so a positive value is a real difference. */
+    int64_t ahead_ms;
     Pawl__V1__FiguresResponse *figures;
 };
+
+/* Since 1970. It decides nothing but the texts for operators. */
+static int64_t wall_ms(void)
+{
+    struct timespec now;
+
+    clock_gettime(CLOCK_REALTIME, &now);
+    return (int64_t)now.tv_sec * 1000 + now.tv_nsec / 1000000;
+}
 
 static struct member_report *find_report(const struct service *s, raft_id id)
 {
@@ -105,6 +123,76 @@ static void add_log_writes(const struct histogram *h,
     f->log_writes_us = h->sum_us;
 }
 
+static void add_clocks(const struct service *s, Pawl__V1__FiguresResponse *f)
+{
+    f->time_ms = wall_ms();
+    for (size_t i = 0; i < s->n_reports; i++) {
+        const struct member_report *r = &s->reports[i];
+
+        if (f->clock_ms - r->received_ms < SILENT_MS &&
+            r->ahead_ms > (int64_t)f->ahead_ms) {
+            f->ahead_member = r->id;
+            f->ahead_ms = (uint64_t)r->ahead_ms;
+        }
+    }
+}
+
+static void keep_first_expiry(void *context, const char *file, int64_t expires)
+{
+    Pawl__V1__FiguresResponse *f = context;
+
+    if (f->certificate_expires == 0 || expires < f->certificate_expires) {
+        f->certificate_expires = expires;
+        f->certificate_file = (char *)(uintptr_t)file; /* only read */
+    }
+}
+
+/* tls may be NULL. scheme: of the URLs that use it. */
+static void add_certificates(const struct tls *tls, const char *scheme,
+                             char *const *urls, size_t n,
+                             Pawl__V1__FiguresResponse *f)
+{
+    if (tls == NULL) {
+        return;
+    }
+    tls_each_expiry(tls, keep_first_expiry, f);
+    for (size_t i = 0; i < n; i++) {
+        if (strcasestr(urls[i], scheme) != NULL &&
+            !tls_is_for_url(tls, urls[i])) {
+            f->uncertified_url = urls[i];
+        }
+    }
+}
+
+/* What only problems.c needs. */
+static void add_condition(const struct service *s, struct arena *arena,
+                          Pawl__V1__FiguresResponse *f)
+{
+    const struct service_ports *ports = &s->config.ports;
+    const struct member *self = s->config.self;
+    const char *awaited = service_waits_for(s, arena);
+
+    if (awaited != NULL) {
+        f->waits_for = (char *)(uintptr_t)awaited; /* only read */
+    }
+    if (f->clock_ms - s->log_written_ms < LOG_WRITE_KEPT_MS) {
+        f->log_write_ms = s->log_write_ms;
+    }
+    f->is_disk_stalled = raft_disk_is_stalled(node_raft(s->node));
+    f->db_data_bytes = statedb_data_bytes(s->config.statedb);
+    f->backup_time = s->backup_time;
+    f->admits_any_client = ports->admits_any_client;
+    f->has_clear_text = ports->has_clear_text;
+    f->admits_any_peer = ports->admits_any_peer;
+    add_clocks(s, f);
+    if (s->config.peers != NULL) {
+        add_certificates(ports->client_tls, "https://", self->client_urls,
+                         self->n_client_urls, f);
+        add_certificates(peers_tls(s->config.peers), "://", self->peer_urls,
+                         self->n_peer_urls, f);
+    }
+}
+
 static Pawl__V1__FiguresResponse *own_figures(const struct service *s,
                                               struct arena *arena)
 {
@@ -135,6 +223,7 @@ static Pawl__V1__FiguresResponse *own_figures(const struct service *s,
     f->locks_waiting = locks_waiting(applier_locks(s->applier));
     f->oldest_wait_ms = waiters_oldest_ms(s->waiters, &n_waiters);
     add_lags(s, arena, f);
+    add_condition(s, arena, f);
     return f;
 }
 
@@ -146,6 +235,49 @@ static void on_figures(struct rpc_call *c, const void *m)
 }
 
 /* ---- reports between members --------------------------------------------- */
+
+static void measure_log_writes(struct service *s)
+{
+    Pawl__V1__FiguresResponse f = PAWL__V1__FIGURES_RESPONSE__INIT;
+
+    if (s->config.logthread != NULL) {
+        add_log_writes(logthread_write_times(s->config.logthread), &f);
+    }
+    if (f.log_writes > s->log_writes) {
+        s->log_write_ms = (f.log_writes_us - s->log_writes_us) /
+                          (f.log_writes - s->log_writes) / 1000;
+        s->log_writes = f.log_writes;
+        s->log_writes_us = f.log_writes_us;
+        s->log_written_ms = node_now_ms(s->node);
+    }
+}
+
+/*
+ * The members pass the time of the newest backup on, so it survives the restart
+ * of each. A time in the future is from a wrong clock, and would hide that
+ * backups have stopped.
+ */
+static void note_backup(struct service *s, int64_t time_s)
+{
+    int64_t now_s = wall_ms() / 1000;
+
+    if (s->backup_time > now_s) {
+        s->backup_time = 0;
+    }
+    if (time_s > s->backup_time && time_s <= now_s) {
+        s->backup_time = time_s;
+    }
+}
+
+static void note_own_backup(struct service *s)
+{
+    struct snapshots_figures f = {0};
+
+    if (s->config.snapshots != NULL) {
+        snapshots_get_figures(s->config.snapshots, &f);
+    }
+    note_backup(s, f.backup_time);
+}
 
 static void send_report(struct service *s)
 {
@@ -179,6 +311,7 @@ void service_on_figures(struct service *s, raft_id from, struct slice encoded)
     const struct member_report *old = find_report(s, from);
     Pawl__V1__FiguresResponse *f =
         pawl__v1__figures_response__unpack(NULL, encoded.size, encoded.data);
+    int64_t ahead_ms;
 
     if (f == NULL) {
         return;
@@ -186,8 +319,16 @@ void service_on_figures(struct service *s, raft_id from, struct slice encoded)
     if (old != NULL) {
         forget(s, (size_t)(old - s->reports));
     }
-    ARRAY_APPEND(s->reports, s->n_reports,
-                 (struct member_report){from, node_now_ms(s->node), f});
+    ahead_ms = f->time_ms > 0 ? f->time_ms - wall_ms() : 0;
+    ARRAY_APPEND(
+        s->reports, s->n_reports,
+        (struct member_report){from, node_now_ms(s->node), ahead_ms, f});
+    note_backup(s, f->backup_time);
+}
+
+void svc_figures_start(struct service *s)
+{
+    s->start_time = wall_ms() / 1000;
 }
 
 void svc_figures_tick(struct service *s)
@@ -199,6 +340,8 @@ void svc_figures_tick(struct service *s)
         return;
     }
     s->reported_ms = now_ms;
+    measure_log_writes(s);
+    note_own_backup(s);
     send_report(s);
     for (size_t i = s->n_reports; i-- > 0;) {
         if (members_find(applier_member_set(s->applier), s->reports[i].id) ==
@@ -272,6 +415,7 @@ static void on_cluster_figures(struct rpc_call *c, const void *m)
     for (size_t i = 0; i < rs.n_members; i++) {
         rs.members[i] = describe(s, members[i].id, arena);
     }
+    problems_find(s, wall_ms() / 1000, arena, &rs);
     rpc_call_reply(c, &rs.base);
 }
 

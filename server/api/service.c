@@ -63,6 +63,7 @@ struct service *service_new(struct rpc_loop *loop, struct node *node,
         s->config.fragment_bytes =
             config->request_bytes_max + FRAGMENT_OVERHEAD - RPC_HEAD_BYTES_MAX;
     }
+    svc_figures_start(s);
     s->loop = loop;
     s->node = node;
     s->applier = node_applier(node);

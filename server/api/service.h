@@ -26,9 +26,16 @@ struct passwords;
 struct publication;
 struct quorum;
 struct snapshots;
+struct tls;
 struct tokens;
 struct waiters;
 struct watch_service;
+
+/* How the ports are protected. FiguresResponse of pawl.proto explains it. */
+struct service_ports {
+    const struct tls *client_tls; /* borrowed; NULL: none */
+    bool admits_any_client, has_clear_text, admits_any_peer;
+};
 
 struct service_config {
     uint64_t cluster_id;
@@ -62,6 +69,7 @@ struct service_config {
     uint64_t auth_token_ttl_s; /* 0: 300 */
     unsigned bcrypt_cost;      /* 0: 10 */
     struct audit *audit;       /* borrowed; NULL: requests are not recorded */
+    struct service_ports ports;
 };
 
 /* Requests with one kind of wrong credentials. */
@@ -90,6 +98,10 @@ struct service {
     struct member_report *reports;   /* figures.c: of the other members */
     size_t n_reports;
     uint64_t reported_ms; /* when this member sent its own */
+    /* The writes of the Raft log until the last report that had new ones, when
+     * that was, and the average of the new ones. */
+    uint64_t log_writes, log_writes_us, log_written_ms, log_write_ms;
+    int64_t start_time, backup_time; /* seconds since 1970; 0: no backup */
     struct cursors cursors;
     TAILQ_HEAD(, response) large_responses; /* response.c; the oldest first */
     struct watch_service *watches;

@@ -37,6 +37,7 @@ SERVICES(SERVICES_DECLARE)
 
 /* Fail streams that require a leader, after a long time without one. */
 void svc_lease_fail_without_leader(struct service *s);
+void svc_figures_start(struct service *s);
 void svc_figures_tick(struct service *s);
 void svc_figures_stop(struct service *s);
 void svc_maintenance_tick(struct service *s);

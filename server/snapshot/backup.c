@@ -111,7 +111,10 @@ static void finish(struct backup *b)
              b->copy->header.index, b->sent, clock_ms() - b->started_ms);
     b->owner->figures.backups++;
     if (!b->is_stale) { /* else an alert on old backups would stay silent */
-        b->owner->figures.backup_time = time(NULL);
+        struct timespec now;
+
+        clock_gettime(CLOCK_REALTIME, &now); /* which the simulator replaces */
+        b->owner->figures.backup_time = now.tv_sec;
     }
     detach_call(b);
     rpc_call_finish(c, GRPC_OK, NULL);

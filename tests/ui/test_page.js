@@ -307,10 +307,10 @@ async function testLocks(page) {
 async function testAlarm(page) {
   await test('an alarm is shown with what to do, as long as it is active', async () => {
     const {members: [{ID, name}]} = await call('cluster/member/list', {});
-    const json = {alarms: [{memberID: ID, alarm: 'NOSPACE'}]};
-    await page.route('**/v3/maintenance/alarm', route => route.fulfill({json}));
-    await page.waitForSelector(`.problem:has-text("${name} is out of space"):has-text("delete keys")`);
-    await page.unroute('**/v3/maintenance/alarm');
+    const alarm = {memberID: ID, alarm: 'NOSPACE'};
+    await call('maintenance/alarm', {...alarm, action: 'ACTIVATE'});
+    await page.waitForSelector(`.problem:has-text("activated for ${name}"):has-text("alarm disarm")`);
+    await call('maintenance/alarm', {...alarm, action: 'DEACTIVATE'});
     await page.waitForSelector('.problem', {state: 'detached'});
   });
 }

@@ -8,7 +8,7 @@ const HISTORY_MS = 5 * 60 * 1000;
 
 export const cluster = {
   members: [], // as the API has them, and what readFigures() adds
-  alarms: [],
+  problems: [], // as the API has them
   reads: [], // {time, ms}: linearizable reads; ms is NaN if one failed
   writes: [], // {time, ms}: writes to the Raft log of the leader
   failure: undefined, // of the last linearizable read
@@ -50,7 +50,6 @@ async function readMembers() {
   if (list) {
     setMembers(list.members ?? []);
   }
-  cluster.alarms = (await call('maintenance/alarm').catch(() => ({}))).alarms ?? [];
 }
 
 function setMembers(list) {
@@ -72,11 +71,14 @@ async function readFigures() {
   const urls = cluster.members.flatMap(m => m.clientURLs ?? []);
   for (const url of new Set([server, '', ...urls])) {
     try {
-      reports = (await call('pawl/maintenance/clusterfigures', {}, url)).members ?? [];
+      const response = await call('pawl/maintenance/clusterfigures', {}, url);
+      reports = response.members ?? [];
+      cluster.problems = response.problems ?? [];
       useMember(url);
       break;
     } catch (failure) {
       reports = cluster.members.map(({ID}) => ({id: ID, failure: failure.message}));
+      cluster.problems = [];
     }
   }
   applyReports();
@@ -125,7 +127,7 @@ export const leader = () => cluster.members.find(m => m.ID === newest()?.figures
 const lagOf = member => leader()?.figures?.lags?.find(({member: id}) => id === member.ID);
 
 // Entries that a member lacks; undefined if the leader does not know.
-export const lag = member => lagOf(member) && !lagOf(member).is_unknown ? Number(lagOf(member).entries ?? 0) : undefined;
+const lag = member => lagOf(member) && !lagOf(member).is_unknown ? Number(lagOf(member).entries ?? 0) : undefined;
 
 function lagText(member) {
   const entries = lag(member), ms = Number(lagOf(member)?.ms ?? 0);

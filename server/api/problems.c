@@ -1,0 +1,447 @@
+/*
+ * problems.c - the checks of a cluster. docs/doctor.md lists them, with their
+ * limits; examples/alerts.yml has the same limits for Prometheus.
+ */
+#include "server/api/problems.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "proto/base/array.h"
+#include "server/peers/quorum.h"
+#include "server/state/members.h"
+
+#define HOUR_S INT64_C(3600)
+#define DAY_S (24 * HOUR_S)
+
+#define LAG_ENTRIES_MAX 10000
+#define LAG_MS_MAX 5000
+#define WRITE_MS_MAX 500
+#define FREE_BYTES_MIN 200000000
+#define QUOTA_PERCENT_MAX 90
+#define CERTIFICATE_DAYS_MIN 30
+#define CLOCK_MS_MAX 1000
+#define BACKUP_AGE_S_MAX (26 * HOUR_S) /* a daily one may be late */
+
+#define SEVERITY(x) PAWL__V1__PROBLEM__SEVERITY__##x
+
+typedef Pawl__V1__FiguresResponse figures;
+
+struct checkup {
+    const struct service *service;
+    int64_t now_s;
+    struct arena *arena;
+    const struct member *members;
+    Pawl__V1__MemberFigures *const *reports; /* one for each member */
+    size_t n;
+    Pawl__V1__Problem **problems; /* from malloc */
+    size_t n_problems;
+};
+
+/* The texts are literals, or in the arena. member: 0 for the whole cluster. */
+static void add(struct checkup *c, Pawl__V1__Problem__Severity severity,
+                const char *check, raft_id member, const char *title,
+                const char *advice)
+{
+    Pawl__V1__Problem *p = arena_alloc(c->arena, sizeof(*p));
+
+    pawl__v1__problem__init(p);
+    p->severity = severity;
+    p->member = member;
+    p->check = (char *)(uintptr_t)check; /* only read, as the next two */
+    p->title = (char *)(uintptr_t)title;
+    p->advice = (char *)(uintptr_t)advice;
+    ARRAY_APPEND(c->problems, c->n_problems, p);
+}
+
+#define TEXT(...) arena_printf(c->arena, __VA_ARGS__)
+
+static const char *name_of(const struct checkup *c, raft_id id)
+{
+    const struct member *m =
+        members_find(applier_member_set(c->service->applier), id);
+
+    return m != NULL && m->name != NULL && m->name[0] != '\0'
+               ? m->name
+               : TEXT("%" PRIx64, id);
+}
+
+/* Appends to a list such as "n1, n2", which is NULL at first. */
+static const char *join(const struct checkup *c, const char *list,
+                        const char *item)
+{
+    return list != NULL ? TEXT("%s, %s", list, item) : item;
+}
+
+/* "5 hours" */
+static const char *duration_text(const struct checkup *c, int64_t s)
+{
+    return s >= 2 * DAY_S    ? TEXT("%" PRId64 " days", s / DAY_S)
+           : s >= 2 * HOUR_S ? TEXT("%" PRId64 " hours", s / HOUR_S)
+                             : TEXT("%" PRId64 " minutes", s / 60);
+}
+
+static bool is_nearly_used(uint64_t used, uint64_t quota)
+{
+    return quota > 0 && used > quota / 100 * QUOTA_PERCENT_MAX;
+}
+
+/* ---- members and quorum -------------------------------------------------- */
+
+static bool responds(const struct checkup *c, size_t i)
+{
+    return c->reports[i]->failure[0] == '\0';
+}
+
+static void check_quorum(struct checkup *c)
+{
+    struct quorum *q = c->service->config.quorum;
+    const char *problem = q != NULL ? quorum_problem(q) : NULL;
+    size_t n_voters = 0, n_up = 0, quorum;
+
+    for (size_t i = 0; i < c->n; i++) {
+        n_voters += !c->members[i].is_learner;
+        n_up += !c->members[i].is_learner && responds(c, i);
+    }
+    quorum = n_voters / 2 + 1;
+    if (problem != NULL) {
+        add(c, SEVERITY(ERROR), "quorum", 0,
+            TEXT("%s has %.*s", c->service->config.self->name,
+                 (int)strcspn(problem, ";"), problem),
+            "Reads and writes fail until a majority of the voting members run "
+            "and reach each other. Start those that are down: their data is on "
+            "their disks. If they are lost for good, see docs/recovery.md.");
+    } else if (n_up < n_voters && n_up <= quorum) {
+        add(c, SEVERITY(ERROR), "redundancy", 0,
+            "The cluster does not survive another failure",
+            TEXT("%zu of %zu voting members respond, and it needs %zu. Start "
+                 "or replace the others.",
+                 n_up, n_voters, quorum));
+    }
+}
+
+static void check_members(struct checkup *c)
+{
+    for (size_t i = 0; i < c->n; i++) {
+        const struct member *m = &c->members[i];
+        const char *name = name_of(c, m->id);
+        const char *url = m->n_peer_urls > 0 ? m->peer_urls[0] : "it";
+
+        if (responds(c, i)) {
+            continue;
+        }
+        if (m->n_client_urls == 0) {
+            add(c, SEVERITY(WARNING), "member", m->id,
+                TEXT("The member %s at %s has not started yet", name, url),
+                TEXT("Start it, or remove it with 'pawlctl member remove %s'.",
+                     name));
+        } else {
+            add(c, SEVERITY(WARNING), "member", m->id,
+                TEXT("%s does not respond: %s", name, c->reports[i]->failure),
+                TEXT("Start it if it is down. If it runs, read its log, and "
+                     "check the network to %s. If it is lost for good, see "
+                     "'pawlctl member replace --help'.",
+                     url));
+        }
+    }
+}
+
+/* The leader's figures for that member; NULL: there are none. */
+static const Pawl__V1__FiguresResponse__Lag *lag_of(const struct checkup *c,
+                                                    raft_id id)
+{
+    raft_id leader = raft_leader(node_raft(c->service->node));
+
+    for (size_t i = 0; i < c->n; i++) {
+        const figures *f = c->reports[i]->figures;
+
+        for (size_t j = 0;
+             c->members[i].id == leader && f != NULL && j < f->n_lags; j++) {
+            if (f->lags[j]->member == id) {
+                return f->lags[j];
+            }
+        }
+    }
+    return NULL;
+}
+
+static void check_lag(struct checkup *c, raft_id id, const figures *f)
+{
+    const Pawl__V1__FiguresResponse__Lag *lag = lag_of(c, id);
+
+    if (f->waits_for[0] != '\0') {
+        add(c, SEVERITY(WARNING), "lag", id,
+            TEXT("%s is not ready: %s", name_of(c, id), f->waits_for),
+            "Wait while these numbers rise. If they do not, read its log.");
+    } else if (lag != NULL &&
+               (lag->entries > LAG_ENTRIES_MAX || lag->ms > LAG_MS_MAX)) {
+        add(c, SEVERITY(WARNING), "lag", id,
+            TEXT("%s lags by %" PRIu64 " s: it lacks %" PRIu64
+                 " of the leader's entries",
+                 name_of(c, id), lag->ms / 1000, lag->entries),
+            "It cannot follow the leader. Compare its disk, processor and "
+            "network with those of the others.");
+    }
+}
+
+/* ---- disks and memory ---------------------------------------------------- */
+
+#define COMPACT                                                                \
+    "keys that are not needed, and run 'pawlctl compaction REVISION' with "    \
+    "the newest revision"
+
+static void check_disk(struct checkup *c, raft_id id, const figures *f)
+{
+    if (f->is_disk_stalled) {
+        add(c, SEVERITY(ERROR), "disk", id,
+            TEXT("The disk of %s is stalled: a write does not end",
+                 name_of(c, id)),
+            "The member does not count for the quorum of writes. Look for "
+            "errors "
+            "of the device in the kernel's log.");
+    } else if (f->log_write_ms > WRITE_MS_MAX) {
+        add(c, SEVERITY(WARNING), "disk", id,
+            TEXT("The disk of %s is slow: a write takes %" PRIu64 " ms",
+                 name_of(c, id), f->log_write_ms),
+            "Each write of a client waits for the disks of a majority. Find "
+            "what "
+            "else uses this disk, or use a faster one.");
+    }
+}
+
+static void check_space(struct checkup *c, raft_id id, const figures *f)
+{
+    if (node_member_is_full(c->service->node, id)) {
+        add(c, SEVERITY(ERROR), "space", id,
+            TEXT("%s is out of space", name_of(c, id)),
+            "New puts, leases and locks may be refused; reads and deletes "
+            "work. "
+            "Free space on its disk, or raise its --quota-backend-bytes. Or "
+            "delete " COMPACT ". Writes work again by themselves.");
+    } else if (f->disk_free_bytes < FREE_BYTES_MIN) {
+        add(c, SEVERITY(WARNING), "space", id,
+            TEXT("The disk of %s is nearly full: %" PRIu64 " MB are free",
+                 name_of(c, id), f->disk_free_bytes / 1000000),
+            "When it is full, new puts, leases and locks are refused. Free "
+            "some space.");
+    } else if (is_nearly_used(f->db_data_bytes, f->db_bytes_quota)) {
+        add(c, SEVERITY(WARNING), "space", id,
+            TEXT("The data of %s has nearly reached --quota-backend-bytes: "
+                 "%" PRIu64 " of %" PRIu64 " bytes",
+                 name_of(c, id), f->db_data_bytes, f->db_bytes_quota),
+            "Raise the quota. Or delete " COMPACT ".");
+    }
+}
+
+static void check_memory(struct checkup *c)
+{
+    struct node_memory m = node_memory(c->service->node);
+
+    if (m.is_full || is_nearly_used(m.used_bytes, m.quota_bytes)) {
+        add(c, m.is_full ? SEVERITY(ERROR) : SEVERITY(WARNING), "memory",
+            m.member,
+            TEXT("The data has %sreached --quota-memory-bytes of %s: %" PRIu64
+                 " of %" PRIu64 " bytes",
+                 m.is_full ? "" : "nearly ", name_of(c, m.member), m.used_bytes,
+                 m.quota_bytes),
+            "At the quota, new puts, leases and locks are refused. Give that "
+            "member more memory or a higher quota. Or delete " COMPACT ".");
+    }
+}
+
+static void check_alarms(struct checkup *c)
+{
+    size_t n;
+    const struct alarm *alarms = applier_alarms(c->service->applier, &n);
+
+    for (size_t i = 0; i < n; i++) {
+        add(c, SEVERITY(ERROR), "alarm", alarms[i].member,
+            TEXT("The alarm %s was activated for %s",
+                 alarms[i].type == ETCDSERVERPB__ALARM_TYPE__CORRUPT
+                     ? "CORRUPT"
+                     : "NOSPACE",
+                 name_of(c, alarms[i].member)),
+            "An operator has done that, and the cluster refuses writes. "
+            "'pawlctl alarm disarm' ends it.");
+    }
+}
+
+/* ---- security ------------------------------------------------------------ */
+
+static void check_certificates(struct checkup *c, raft_id id, const figures *f)
+{
+    int64_t expires = f->certificate_expires;
+
+    if (expires > 0 && expires < c->now_s + CERTIFICATE_DAYS_MIN * DAY_S) {
+        bool is_over = expires < c->now_s;
+
+        add(c, is_over ? SEVERITY(ERROR) : SEVERITY(WARNING), "certificate", id,
+            TEXT(is_over ? "The certificate %s of %s expired %s ago"
+                         : "The certificate %s of %s expires in %s",
+                 f->certificate_file, name_of(c, id),
+                 duration_text(c, llabs(expires - c->now_s))),
+            "New connections fail after its end. Run 'pawlctl cert renew' in "
+            "the "
+            "directory of the CA, also for the certificates of clients, and "
+            "copy the files. No restart is needed.");
+    }
+    if (f->uncertified_url[0] != '\0') {
+        add(c, SEVERITY(WARNING), "certificate", id,
+            TEXT("The certificate of %s lacks the host of its URL %s",
+                 name_of(c, id), f->uncertified_url),
+            "Connections to that URL fail. Add the host with 'pawlctl cert "
+            "add-host', or advertise another URL.");
+    }
+}
+
+static void check_ports(struct checkup *c)
+{
+    bool has_users = auth_is_enabled(applier_auth(c->service->applier));
+    const char *any_client = NULL, *clear_text = NULL, *any_peer = NULL;
+
+    for (size_t i = 0; i < c->n; i++) {
+        const figures *f = c->reports[i]->figures;
+        const char *name = name_of(c, c->members[i].id);
+
+        if (f != NULL) {
+            any_client =
+                f->admits_any_client ? join(c, any_client, name) : any_client;
+            clear_text =
+                f->has_clear_text ? join(c, clear_text, name) : clear_text;
+            any_peer = f->admits_any_peer ? join(c, any_peer, name) : any_peer;
+        }
+    }
+    if (any_client != NULL && !has_users) {
+        add(c, SEVERITY(WARNING), "ports", 0,
+            TEXT("Other machines can read and write all keys without "
+                 "authentication, at the client port of %s",
+                 any_client),
+            "Require client certificates (--trusted-ca-file), or create users "
+            "and "
+            "run 'pawlctl auth enable'. See SECURITY.md.");
+    } else if (clear_text != NULL) {
+        add(c, SEVERITY(WARNING), "ports", 0,
+            TEXT("Passwords and data cross the network in clear text, at the "
+                 "client port of %s",
+                 clear_text),
+            "Use https:// in --listen-client-urls. See docs/tls.md.");
+    }
+    if (any_peer != NULL) {
+        add(c, SEVERITY(NOTE), "ports", 0,
+            TEXT("The peer port of %s needs no secret", any_peer),
+            "Members check each other's keys, but a stranger at the address of "
+            "a stopped member could join. --cluster-secret-file prevents "
+            "that.");
+    }
+}
+
+/* ---- clocks, versions, backups ------------------------------------------- */
+
+/* Only the largest difference: one wrong clock differs from all others. */
+static void check_clocks(struct checkup *c)
+{
+    const Pawl__V1__MemberFigures *late = NULL;
+    uint64_t ms = CLOCK_MS_MAX;
+
+    for (size_t i = 0; i < c->n; i++) {
+        const figures *f = c->reports[i]->figures;
+
+        if (f != NULL && f->ahead_ms > ms) {
+            late = c->reports[i];
+            ms = f->ahead_ms;
+        }
+    }
+    if (late != NULL) {
+        add(c, SEVERITY(WARNING), "clock", 0,
+            TEXT("The clock of %s is %.0f s ahead of that of %s",
+                 name_of(c, late->figures->ahead_member), (double)ms / 1000,
+                 name_of(c, late->id)),
+            "Leases and locks do not depend on it, but certificates, JWT and "
+            "the "
+            "times in the history do. Synchronise the clocks with NTP.");
+    }
+}
+
+static void check_versions(struct checkup *c)
+{
+    const char *all = NULL;
+    bool differ = false;
+
+    for (size_t i = 0; i < c->n; i++) {
+        const figures *f = c->reports[i]->figures;
+
+        if (f != NULL) {
+            differ |= strcmp(f->pawl_version, PAWL_VERSION) != 0;
+            all = join(
+                c, all,
+                TEXT("%s %s", name_of(c, c->members[i].id), f->pawl_version));
+        }
+    }
+    if (differ) {
+        add(c, SEVERITY(WARNING), "version", 0,
+            TEXT("The members run different versions: %s", all),
+            "That is normal during an upgrade. Complete it: new features are "
+            "used only when all members have them.");
+    }
+}
+
+static void check_backup(struct checkup *c)
+{
+    const struct service *s = c->service;
+    int64_t age_s =
+        c->now_s - (s->backup_time != 0 ? s->backup_time : s->start_time);
+    const char *advice = "Run 'pawlctl snapshot save' every day. If a timer "
+                         "does that, look at its last error.";
+
+    if (age_s > BACKUP_AGE_S_MAX) {
+        add(c, SEVERITY(WARNING), "backup", 0,
+            TEXT("No backup was made for %s%s",
+                 s->backup_time != 0 ? "" : "at least ",
+                 duration_text(c, age_s)),
+            advice);
+    } else if (s->backup_time == 0) {
+        add(c, SEVERITY(NOTE), "backup", 0,
+            "No backup was made since the members started", advice);
+    }
+}
+
+/* ---- all checks ---------------------------------------------------------- */
+
+void problems_find(const struct service *s, int64_t now_s, struct arena *arena,
+                   Pawl__V1__ClusterFiguresResponse *r)
+{
+    struct checkup c = {
+        .service = s, .now_s = now_s, .arena = arena, .reports = r->members};
+
+    c.members = applier_members(s->applier, &c.n);
+    ASSERT(c.n == r->n_members);
+    check_quorum(&c);
+    check_members(&c);
+    check_alarms(&c);
+    check_memory(&c);
+    for (size_t i = 0; i < c.n; i++) {
+        const figures *f = c.reports[i]->figures;
+
+        if (f != NULL) {
+            check_space(&c, c.members[i].id, f);
+            check_disk(&c, c.members[i].id, f);
+            check_lag(&c, c.members[i].id, f);
+            check_certificates(&c, c.members[i].id, f);
+        }
+    }
+    check_ports(&c);
+    check_clocks(&c);
+    check_versions(&c);
+    check_backup(&c);
+    r->problems = arena_alloc(arena, c.n_problems * sizeof(r->problems[0]));
+    for (int severity = SEVERITY(ERROR); severity >= SEVERITY(NOTE);
+         severity--) {
+        for (size_t i = 0; i < c.n_problems; i++) {
+            if ((int)c.problems[i]->severity == severity) {
+                r->problems[r->n_problems++] = c.problems[i];
+            }
+        }
+    }
+    free(c.problems);
+}

@@ -1,0 +1,21 @@
+/*
+ * problems.h - what is wrong with the cluster, and what to do about it. The
+ * page for operators and `pawlctl doctor` only show these texts.
+ *
+ * A member needs no quorum for it: it uses its own state, and the figures that
+ * the others have sent (figures.c). Main thread.
+ */
+#ifndef PAWL_PROBLEMS_H
+#define PAWL_PROBLEMS_H
+
+#include "pawl.pb-c.h"
+#include "server/api/service.h"
+
+/*
+ * Sets the problems of r, in the arena. r has the figures of all members, in
+ * the order of applier_members(). now_s: the wall clock.
+ */
+void problems_find(const struct service *s, int64_t now_s, struct arena *arena,
+                   Pawl__V1__ClusterFiguresResponse *r);
+
+#endif
