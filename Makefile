@@ -112,6 +112,9 @@ $(B)/pawlctl: $(B)/client/ctl/pawlctl.o $(CTL_A) $(CLIENT_A) $(PROTO_A)
 # ---- tests: check, check-e2e, check-sim, fuzz, bench, ... --------------------
 include tests/tests.mk
 
+# ---- units for systemd, packages: deb, check-deb, check-image ----------------
+include packaging/packaging.mk
+
 # ---- the rest ----------------------------------------------------------------
 demo: ## three servers, a killed leader, a lock with its token
 	@scripts/demo
@@ -155,7 +158,8 @@ clean: ## remove everything that was built
 	rm -rf build
 
 help: ## this list
-	@sed -n 's/^\([a-z0-9-]*\):.*## /\1	/p' Makefile tests/tests.mk | expand -t 16
+	@sed -n 's/^\([a-z0-9-]*\):.*## /\1	/p' Makefile tests/tests.mk \
+		packaging/packaging.mk | expand -t 16
 
 .PHONY: all clean demo deps dist format help install lint print-cppflags FORCE
 .SECONDARY:

@@ -4,8 +4,8 @@
 # `make check` installs the missing ones, as `make demo` does. Other targets name
 # them, instead of a page of errors.
 GOALS := $(or $(MAKECMDGOALS),all)
-SELF_SUFFICIENT := bench check-platforms clean coverage demo deps dist format hazards \
-	help lint
+SELF_SUFFICIENT := bench check-deb check-platforms clean coverage deb demo deps dist \
+	format hazards help lint
 ifneq ($(filter-out $(SELF_SUFFICIENT),$(GOALS)),)
 TESTS_WANTED := $(if $(filter check%,$(GOALS)),--test)
 CHECK_LIBRARIES := CC='$(CC)' CPPFLAGS='$(CPPFLAGS)' PKG_CONFIG='$(PKG_CONFIG)' \

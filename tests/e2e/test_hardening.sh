@@ -77,13 +77,14 @@ else
 fi
 
 # ---- the unit -------------------------------------------------------------------
-unit=$dir/pawld.service
-sed "s,/usr/local/bin/pawld,$build/pawld," examples/pawld.service >"$unit"
+make -s install-units DESTDIR= UNITDIR="$dir/units" BINDIR="$build"
 if command -v systemd-analyze >/dev/null; then
-    systemd-analyze verify --man=no "$unit" >"$dir/verify.log" 2>&1
-    check "systemd accepts each line of the unit" test ! -s "$dir/verify.log"
-    check "the unit is hardened" systemd-analyze security --offline=yes \
-        --threshold=20 "$unit" >"$dir/security.log"
+    systemd-analyze verify --man=no "$dir"/units/* >"$dir/verify.log" 2>&1
+    check "systemd accepts each line of the units" test ! -s "$dir/verify.log"
+    for unit in "$dir"/units/*.service; do
+        check "${unit##*/} is hardened" systemd-analyze security --offline=yes \
+            --threshold=20 "$unit" >"$dir/security.log"
+    done
 else
     echo "skipped: the unit for systemd: systemd-analyze is not installed"
 fi

@@ -1,0 +1,247 @@
+#!/usr/bin/env bash
+# test_deb.sh - the packages of build/deb/ in a bare Debian: follows docs/install.md, whose
+# commands it reads from there, on machines that boot systemd.
+#
+# Needs root, lintian, debootstrap, systemd-nspawn, and a mirror of Debian. The bare system
+# is kept in build/bare.tar; BARE names another such file.
+# shellcheck disable=SC2016 # the scripts in quotes run on the machines
+set -u
+cd "$(dirname "$0")/../.." || exit
+# shellcheck source=scripts/cluster.bash
+. scripts/cluster.bash
+
+# ---- the system that all machines begin with ------------------------------------
+# It has systemd, and what pawl depends on is downloaded: the machines reach no mirror.
+prepare() {
+    local bare=${BARE:-build/bare.tar} apt=(chroot "$1" apt-get -qy --no-install-recommends)
+    local packages=(build/deb/pawl-*.deb)
+    if [ -e "$bare" ]; then
+        tar -x -f "$bare" -C "$1"
+    else
+        debootstrap --variant=minbase "$(sed -n 's/^VERSION_CODENAME=//p' /etc/os-release)" "$1"
+        tar -c -f "$bare" -C "$1" .
+    fi
+    cp -L /etc/resolv.conf "$1/etc"
+    echo 127.0.0.1 localhost >"$1/etc/hosts"
+    mkdir -p "$1/src/build/deb"
+    cp build/deb/*.deb "$1/src/build/deb"
+    "${apt[@]}" update
+    "${apt[@]}" install systemd
+    "${apt[@]}" install --download-only "${packages[@]/#//src/}"
+    chroot "$1" sh -c 'apt-get download etcd-server && dpkg -x etcd-server_*.deb /src/etcd'
+    : >"$1/etc/machine-id" # each machine creates its own
+}
+
+export DEBIAN_FRONTEND=noninteractive LC_ALL=C
+if [ $# -eq 0 ]; then
+    base=$(mktemp -d "${TMPDIR:-/tmp}/pawl-deb-XXXXXX")
+    trap 'rm -rf "$base"' EXIT
+    chmod 755 "$base"
+    (set -e; prepare "$base") >build/deb/prepare.log 2>&1
+    # shellcheck disable=SC2181 # set -e has no effect in a condition
+    [ $? -eq 0 ] || { tail build/deb/prepare.log; exit 1; }
+    unshare --net --mount tests/packaging/test_deb.sh "$base"
+    exit
+fi
+base=$1
+test_begin
+
+# ---- machines -------------------------------------------------------------------
+mount -t tmpfs none /run
+mount -t cgroup2 none /sys/fs/cgroup
+cgroup=/sys/fs/cgroup$(sed -n 's/^0:://p' /proc/self/cgroup)/pawl-test-$$
+ip link add name switch up type bridge
+declare -A nspawn init # process ids
+
+# boot NAME NUMBER: a machine with the address 10.0.0.NUMBER
+boot() {
+    mkdir -p "$dir/$1"/{root,changes,work} "$cgroup/$1"
+    mount -t overlay none "$dir/$1/root" \
+        -o "lowerdir=$base,upperdir=$dir/$1/changes,workdir=$dir/$1/work"
+    echo "$1" >"$dir/$1/root/etc/hostname"
+    ip netns add "$1"
+    ip link add name "$1" master switch up type veth peer name eth0 netns "$1"
+    ip -n "$1" address add "10.0.0.$2/24" dev eth0
+    ip -n "$1" link set eth0 up
+    ip -n "$1" link set lo up
+    (
+        echo 0 >"$cgroup/$1/cgroup.procs"
+        exec systemd-nspawn --quiet --boot --register=no --keep-unit --console=passive \
+            --directory "$dir/$1/root" --machine "$1" --network-namespace-path "/run/netns/$1"
+    ) >"$dir/$1/console" 2>&1 &
+    nspawn[$1]=$!
+    until_true has_booted "$1" || { cat "$dir/$1/console"; failed=1; exit; }
+}
+
+has_booted() {
+    init[$1]=$(pgrep -P "${nspawn[$1]}" -x systemd) &&
+        on "$1" 'systemctl is-active multi-user.target'
+}
+
+clean_up() {
+    local name
+    for name in "${!nspawn[@]}"; do
+        [ "$failed" -eq 0 ] || on "$name" 'journalctl -n 10 -u "pawl*" -u etcd'
+        kill -9 "${init[$name]:-${nspawn[$name]}}"
+        wait "${nspawn[$name]}"
+        umount "$dir/$name/root"
+    done
+    find "$cgroup" -depth -type d -delete
+}
+
+# on NAME SCRIPT: as root, until a command fails. The machines have no ssh: scp leaves
+# its files in /outbox/ADDRESS, and deliver moves them.
+on() {
+    nsenter --all --target "${init[$1]}" env -i HOME=/root PATH=/usr/sbin:/usr/bin \
+        DEBIAN_FRONTEND=noninteractive bash -e -o pipefail -c '
+        scp() { to=${*: -1}; to=/outbox/${to//[^0-9.]/}; mkdir -p $to; cp "${@:1:$#-1}" $to; }
+        apt-get() { [ $1 = update ] || command apt-get --no-install-recommends "$@"; }
+        cd; [ ! -e pawl/env ] || . pawl/env
+        '"$2" </dev/null >>"$dir/$1.log" 2>&1
+}
+
+deliver() { cp -r "$dir/desk/root/outbox/10.0.0.${1#n}/." "$dir/$1/root/root"; }
+fails() { ! "$@"; }
+
+# shows NAME PROPERTY PATTERN: of pawld.service
+shows() { on "$1" "[[ \$(systemctl show --value -p $2 pawld) == $3 ]]"; }
+
+# guide HEADING [N]: block N of that section
+guide() {
+    awk -v heading="$1" -v wanted="${2:-1}" '
+        /^```/ { in_block = !in_block; n += in_block; next }
+        !in_block && /^#/ { sub(/^#+ /, ""); in_section = $0 == heading; n = 0 }
+        in_block && in_section && n == wanted { print; found = 1 }
+        END { if (!found) print "false" }' docs/install.md
+}
+
+# ---- the packages ---------------------------------------------------------------
+check "lintian finds no error" lintian --allow-root --fail-on error build/deb/*.changes
+
+boot desk 100
+for n in 1 2 3 4; do
+    boot "n$n" "$n"
+done
+
+# ---- a cluster ------------------------------------------------------------------
+step3='3. Start the members'
+configure() { on "$1" "NAME=$1 ADDRESS=10.0.0.${1#n}; $(guide "$step3" 2)"; }
+is_healthy() { on desk "$(guide Upgrade 2)"; }
+result_is() { on desk "[ \$(pawlctl get app/result --print-value-only) = $1 ]"; }
+
+check "certificates" on desk "cd /src; $(guide '2. Create the certificates')"
+for name in n1 n2 n3; do
+    deliver "$name"
+    check "$name: installation" configure "$name"
+    check "$name: it starts and enables nothing" on "$name" '
+        [ ! -e /var/lib/pawl ] && ! systemctl is-enabled pawld pawl-backup.timer'
+    check "$name: the start does not wait for other members" on "$name" "$(guide "$step3" 3)"
+    [ "$name" = n3 ] || check "$name: the status names a missing member" \
+        shows "$name" StatusText '*waiting*founding*refused'
+done
+check "users" on desk "$(guide '4. Turn on users')"
+check "a fenced write" on desk "cd pawl; $(guide '5. Use it')"
+check "it was applied" result_is 42
+check "app has no other keys" fails on desk 'cd pawl; pawlctl --cert app.crt --key app.key get a'
+check "the status names the leader" until_true shows n1 StatusText '*leader*'
+check "the hardening is in effect" on n1 '
+    pid=$(systemctl show --value -p MainPID pawld)
+    grep -P "^CapBnd:\t0+$" /proc/$pid/status
+    grep -P "^Seccomp:\t2" /proc/$pid/status
+    [ "$(stat -c %U:%a /var/lib/pawl)" = pawl:700 ]
+    ! nsenter --mount --target $pid touch /etc/pawl/new'
+
+# ---- backups --------------------------------------------------------------------
+check "a backup" on n1 "$(guide '6. Check the backup')"
+check "the timer starts one" on n2 '
+    mkdir /etc/systemd/system/pawl-backup.timer.d
+    printf "[Timer]\nOnActiveSec=0\nRandomizedDelaySec=0\nAccuracySec=1ms\n" \
+        >/etc/systemd/system/pawl-backup.timer.d/now.conf
+    systemctl daemon-reload
+    systemctl restart pawl-backup.timer'
+check "it is saved" until_true on n2 'pawlctl snapshot status /var/backups/pawl/pawl-*.db'
+
+# ---- upgrade, watchdog, exit statuses -------------------------------------------
+# The same version: dpkg runs the same scripts for it as for a newer one.
+upgrade="cd /src/build/deb; $(guide Upgrade | sed 's/ -y/& --reinstall/')"
+check "an upgrade restarts the member" on n1 "
+    before=\$(systemctl show -p InvocationID pawld)
+    $upgrade
+    systemctl is-active pawld
+    systemctl is-active pawl-backup.timer
+    [ \$(systemctl show -p InvocationID pawld) != \$before ]"
+check "the cluster is healthy after it" is_healthy
+
+on n2 'mkdir /etc/systemd/system/pawld.service.d
+    printf "[Service]\nWatchdogSec=5\nTimeoutAbortSec=1\n" >/etc/systemd/system/pawld.service.d/short.conf
+    systemctl daemon-reload
+    systemctl restart pawld
+    systemctl kill --signal STOP pawld'
+check "the watchdog ends a member that hangs" until_true on n2 \
+    'journalctl -u pawld | grep "Watchdog timeout"'
+check "it is started again" until_true shows n2 SubState running
+check "the cluster is healthy again" is_healthy
+
+check "a wrong flag fails the start" fails on n2 '
+    echo PAWL_ELECTION_TIMEOUT=soon >>/etc/pawl/pawld.env; systemctl restart pawld'
+check "there is no restart after it" shows n2 SubState failed
+on n2 "sed -i 's|^PAWL_ELECTION.*|PAWL_AUDIT_LOG=/var/log/pawl/new/audit|' /etc/pawl/pawld.env"
+check "a missing directory fails the start" fails on n2 'systemctl start pawld'
+on n2 'install -d -o pawl /var/log/pawl/new'
+check "a restart follows that error" until_true shows n2 SubState running
+on n2 'rm -r /etc/systemd/system/pawld.service.d; systemctl daemon-reload'
+
+# ---- replace a machine ----------------------------------------------------------
+check "n3 is to be replaced" on desk "$(guide 'Replace a machine')"
+deliver n4
+check "n4: installation" configure n4
+check "n4: start" on n4 "$(guide 'Replace a machine' 2)"
+check "n3 stops, and is not restarted" until_true shows n3 SubState failed
+check "its status says why" shows n3 ExecMainStatus 3
+check "the cluster with n4 is healthy" until_true is_healthy
+check "an upgrade starts no member that is stopped" on n3 "
+    before=\$(systemctl show -p ExecMainPID pawld)
+    $upgrade
+    [ \$(systemctl show -p ExecMainPID pawld) = \$before ]"
+
+# ---- restore --------------------------------------------------------------------
+restore='Restore a backup'
+on desk 'pawlctl put app/result 43'
+for name in n1 n2 n4; do
+    cp "$dir"/n1/root/var/backups/pawl/pawl-*.db "$dir/$name/root/root/backup.db"
+    check "$name: stop" on "$name" "$(guide "$restore")"
+done
+for name in n1 n2 n4; do
+    check "$name: restore" on "$name" "$(guide "$restore" 2 | sed 's/n3=.*3:/n4=https:\/\/10.0.0.4:/')
+        $(guide "$restore" 3)"
+done
+check "the restored cluster has the old value" until_true result_is 42
+
+# ---- the unit of Debian's etcd --------------------------------------------------
+check "etcd.service works with the path of pawld" on n3 '
+    adduser --system --group --home /var/lib/etcd etcd
+    sed s,/usr/bin/etcd,/usr/bin/pawld, $(find /src/etcd -name etcd.service) \
+        >/etc/systemd/system/etcd.service
+    cp /src/etcd/etc/default/etcd /etc/default
+    echo ETCD_LISTEN_CLIENT_URLS=http://localhost:2479 >>/etc/default/etcd
+    systemctl start etcd
+    pawlctl --endpoints localhost:2479 --command-timeout 1m put a b
+    pawlctl --endpoints localhost:2479 member list | grep " n3,"
+    test -e /var/lib/etcd/default/raft.db'
+
+# ---- purge ----------------------------------------------------------------------
+check "purge" on n1 "$(guide Remove)"
+check "it stops and removes the service" on n1 '
+    [ -z "$(find /etc/systemd /usr/bin /etc/pawl -name "pawl?*")" ]
+    ! systemctl is-active pawld pawl-backup.timer'
+check "it keeps the data" on n1 'ls /var/lib/pawl/state.db /var/backups/pawl/*.db /etc/pawl/server.key'
+
+# ---- the library ----------------------------------------------------------------
+# The bare system has no compiler, so this machine builds against the unpacked files.
+builds_example() {
+    local root=$dir/library
+    dpkg -x build/deb/libpawl1_*.deb "$root" && dpkg -x build/deb/libpawl-dev_*.deb "$root" &&
+        cc -o "$dir/leader" examples/leader.c -I"$root/usr/include" \
+            "$root"/usr/lib/*/libpawl.so
+}
+check "a program links with the library" builds_example

@@ -1,0 +1,89 @@
+#!/usr/bin/env bash
+# test_image.sh - the files of the container image, without a container engine: the members
+# of the compose file run on them in a chroot, each in a network namespace, and find each
+# other by DNS.
+#
+# Needs root, jq and Docker Compose. B says where pawld was built (build/release).
+set -u
+cd "$(dirname "$0")/../.." || exit
+[ $# -gt 0 ] || exec unshare --net --mount tests/packaging/test_image.sh isolated
+# shellcheck source=scripts/cluster.bash
+. scripts/cluster.bash
+test_begin
+
+compose=(docker compose)
+! command -v docker-compose >/dev/null || compose=(docker-compose)
+config=$("${compose[@]}" -f packaging/container/compose.yaml config --format json) || exit
+mapfile -t services < <(jq -r '.services | keys[]' <<<"$config")
+setting() { jq -r ".services.$1$2" <<<"$config"; } # SERVICE FILTER
+instruction() { sed -n "s/^$1 //p" packaging/container/Containerfile; }
+
+root=$dir/root
+packaging/container/make-root "$build" "$root" || exit
+bytes=$(tar -c -C "$root" . | wc -c)
+echo "the image has $bytes bytes"
+check "it has at most 20 MB" test "$bytes" -le 20000000
+check "its only programs are pawld and pawlctl" \
+    test "$(cd "$root" && echo ./*bin/* usr/*bin/*)" = './*bin/* usr/bin/pawlctl usr/bin/pawld'
+
+# What an engine adds.
+mkdir "$root/proc"
+echo 'nameserver 127.0.0.1' >"$root/etc/resolv.conf"
+mount -t tmpfs none /run
+ip link add name switch up type bridge
+
+pids=()
+clean_up() {
+    kill "${pids[@]}"
+    wait
+}
+
+# contained SERVICE COMMAND...: replaces the shell. Only the volume can be written.
+contained() {
+    local variables
+    mapfile -t variables < <(instruction ENV
+        setting "$1" '.environment | to_entries[] | "\(.key)=\(.value)"')
+    # shellcheck disable=SC2016 # for the other shell
+    exec ip netns exec "$1" sh -ec '
+        mount --bind -o ro "$0" "$0"
+        mount -t proc none "$0/proc"
+        mount --bind "$1" "$0$2"
+        shift 2
+        exec "$@"' "$root" "$dir/$1.data" "$(setting "$1" '.volumes[0].target')" \
+        env -i "${variables[@]}" "$(command -v chroot)" --userspec "$(instruction USER)" \
+        "$root" "${@:2}"
+}
+run() { (contained "$@") >>"$dir/client.log" 2>&1; }
+
+is_healthy() {
+    local command
+    mapfile -t command < <(setting "$1" '.healthcheck.test[1:][]')
+    run "$1" "${command[@]}"
+}
+
+n=0
+for name in "${services[@]}"; do
+    n=$((n + 1))
+    ip netns add "$name"
+    ip link add name "$name" master switch up type veth peer name eth0 netns "$name"
+    ip -n "$name" address add "10.0.0.$n/24" dev eth0
+    ip -n "$name" link set eth0 up
+    ip -n "$name" link set lo up
+    echo "$name A 10.0.0.$n" >>"$dir/zone"
+    ip netns exec "$name" perl tests/e2e/members/dns_server.pl "$dir/zone" &
+    pids+=($!)
+
+    cp -a "$root$(instruction VOLUME)" "$dir/$name.data"
+    mapfile -t command < <(instruction ENTRYPOINT | jq -r '.[]'; setting "$name" '.command[]')
+    contained "$name" "${command[@]}" >"$dir/$name.log" 2>&1 &
+    pids+=($!)
+done
+
+for name in "${services[@]}"; do
+    check "$name becomes healthy" until_true is_healthy "$name"
+done
+check "a put" run n1 pawlctl --command-timeout 1m put colour blue
+check "a get by host name" run n1 pawlctl --endpoints n3:2379 get colour
+check "it has the value" grep -qx blue "$dir/client.log"
+check "a backup" run n2 pawlctl snapshot save /var/lib/pawl/backup.db
+check "the data belongs to user 65532" test "$(stat -c %u "$dir/n1.data/raft.db")" = 65532
