@@ -39,9 +39,10 @@ extern const char *const etcdfile_buckets[BUCKET_COUNT];
 /* of meta, */
 #define ETCDFILE_COMPACTED "finishedCompactRev"
 #define ETCDFILE_COMPACTING "scheduledCompactRev"
-/* and of pawl; the last two begin a key. */
+/* and of pawl; the last three begin a key. */
 #define ETCDFILE_FORMAT "backup/format"
 #define ETCDFILE_STALE "backup/stale"
+#define ETCDFILE_LEVEL "cluster-level/"
 #define ETCDFILE_GUARD "guard/"
 #define ETCDFILE_STAMP "stamp/"
 

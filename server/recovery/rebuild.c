@@ -198,6 +198,15 @@ static void take_row(void *context, const struct changeset_row *row)
             add_lease(r, row->lease.id, row->lease.ttl_s);
         }
         break;
+    case CHANGESET_LEVEL:
+        if (row->level > LEVEL_MAX) {
+            log_die(
+                "restore: %s has data of level %u, and this version of pawl "
+                "supports only level %u: restore it with a newer version",
+                r->source, row->level, LEVEL_MAX);
+        }
+        add_row(r, row);
+        break;
     case CHANGESET_AUTH:
     case CHANGESET_GUARD:
     case CHANGESET_STAMP:

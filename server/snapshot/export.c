@@ -88,6 +88,13 @@ static bool put_lease(struct export *e, int64_t id, int64_t ttl_s)
     return put(e, BUCKET_LEASE);
 }
 
+static bool put_level(struct export *e, unsigned level)
+{
+    append(&e->key, slice_of_text(ETCDFILE_LEVEL));
+    etcdfile_put_number(&e->key, level);
+    return put(e, BUCKET_PAWL);
+}
+
 static bool put_guard(struct export *e, const struct guard *g)
 {
     append(&e->key, slice_of_text(ETCDFILE_GUARD));
@@ -188,6 +195,8 @@ static bool put_row(struct export *e, const struct changeset_row *row)
         return put_lease(e, row->lease.id, row->lease.ttl_s);
     case CHANGESET_AUTH:
         return put_auth(e, &row->auth);
+    case CHANGESET_LEVEL:
+        return put_level(e, row->level);
     case CHANGESET_GUARD:
         return put_guard(e, &row->guard);
     case CHANGESET_STAMP:

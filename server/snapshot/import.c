@@ -167,10 +167,26 @@ static bool read_stamp(struct import *im, struct slice key, struct slice value)
     return true;
 }
 
+static bool read_level(struct import *im, struct slice key)
+{
+    int64_t level;
+
+    if (!etcdfile_take_number(&key, &level) || key.size > 0 || level < 0 ||
+        level > UINT32_MAX) {
+        return false;
+    }
+    im->visit(im->context, &(struct changeset_row){.kind = CHANGESET_LEVEL,
+                                                   .level = (unsigned)level});
+    return true;
+}
+
 static bool read_own(void *context, struct slice key, struct slice value)
 {
     struct import *im = context;
 
+    if (take_prefix(&key, ETCDFILE_LEVEL)) {
+        return read_level(im, key);
+    }
     if (take_prefix(&key, ETCDFILE_GUARD)) {
         im->visit(im->context, &(struct changeset_row){.kind = CHANGESET_GUARD,
                                                        .guard = {key, value}});

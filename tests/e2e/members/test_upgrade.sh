@@ -70,6 +70,12 @@ old_version_exits() { # NAME TEXT
     [ $? = 7 ] && grep -q "$2" "$dir/old.log"
 }
 
+old_version_refuses() { # BACKUP
+    rm -rf "$dir/restored"
+    ! "$old" --restore-from "$1" --data-dir "$dir/restored" 2>"$dir/old.log" &&
+        grep -q 'restore it with a newer version' "$dir/old.log"
+}
+
 files_of() { # NAME
     (cd "$dir/$1.data" && find . -printf '%p %T@\n' -type f -exec sha256sum {} \;)
 }
@@ -106,6 +112,9 @@ check "no write has failed" test "$(sort -u "$dir/writes")" = OK
 check "each took effect once" \
     test "$(ctl get counter -w json | jq '.kvs[0].version')" = "$(wc -l <"$dir/writes")"
 
+ctl snapshot save "$dir/after.db" >/dev/null 2>&1
+check "the old version refuses a backup of the new level" old_version_refuses "$dir/after.db"
+
 cluster_kill "$dir" n3
 until_true has_ended n3
 files=$(files_of n3)
@@ -115,6 +124,7 @@ check "and changes no file" test "$(files_of n3)" = "$files"
 start n3 "$new"
 until_true is_healthy
 stop n3
+check "it does not restore the state.db" old_version_refuses "$dir/n3.data/state.db"
 rm "$dir/n3.data/level-$next"
 check "without the note, it finds the level in state.db" \
     old_version_exits n3 'data of a newer version'
