@@ -721,6 +721,16 @@ static void divide_memory(struct pawld *p)
              o->memory_bytes_max >> 20);
 }
 
+/* Else libevent writes to standard error itself, in a format of its own. */
+static void on_libevent_message(int severity, const char *text)
+{
+    log_line(severity == EVENT_LOG_ERR ? LOG_ERROR : LOG_WARN, "libevent: %s",
+             text);
+    if (severity == EVENT_LOG_ERR) {
+        logger_flush(); /* it may abort the process */
+    }
+}
+
 /* libevent's default clock is coarse: waits would end up to 4 ms early. */
 static struct event_base *new_event_base(void)
 {
@@ -778,6 +788,7 @@ int main(int argc, char **argv)
     drop_privileges(&p.options);
     logger_set_level(p.options.level);
     logger_start();
+    event_set_log_callback(on_libevent_message);
     if (p.options.restore_from != NULL) {
         return restore(&p.options);
     }

@@ -262,17 +262,25 @@ static void add_text(struct buffer *b, const char *name, const char *text)
     add_string(b, text, strlen(text));
 }
 
-static void add_time(struct buffer *b)
+/* Among log lines in JSON, it has their fields too. */
+static void begin_line(struct audit *a)
 {
     struct timespec now;
     struct tm utc;
-    char text[40];
+    char time[40];
+    size_t n;
 
     clock_gettime(CLOCK_REALTIME, &now); /* for readers of the log only */
     gmtime_r(&now.tv_sec, &utc);
-    strftime(text, sizeof(text), "{\"time\":\"%Y-%m-%dT%H:%M:%S", &utc);
-    text_add(b, text);
-    text_printf(b, ".%03" PRIu64 "Z\"", (uint64_t)now.tv_nsec / 1000000);
+    n = strftime(time, sizeof(time), "%Y-%m-%dT%H:%M:%S", &utc);
+    (void)snprintf(time + n, sizeof(time) - n, ".%03ldZ",
+                   now.tv_nsec / 1000000);
+    text_printf(&a->text, "{\"time\":\"%s\"", time);
+    if (a->path == NULL && logger_is_json()) {
+        text_printf(&a->text,
+                    ",\"level\":\"info\",\"ts\":\"%s\",\"msg\":\"audit\"",
+                    time);
+    }
 }
 
 /* Reads and writes have a limit each, so that reads cannot hide writes. */
@@ -429,7 +437,6 @@ static void add_fields(struct buffer *b, const char *begin,
 
 static void add_line(struct buffer *b, const struct audit_entry *e)
 {
-    add_time(b);
     if (e->user != NULL) {
         add_text(b, ",\"user\":", e->user);
     }
@@ -460,11 +467,12 @@ void audit_record(struct audit *a, const struct audit_entry *e)
         return;
     }
     if (a->missing > 0) {
-        add_time(&a->text);
+        begin_line(a);
         text_printf(&a->text, ",\"missing\":%" PRIu64 "}\n", a->missing);
         a->reported += a->missing;
         a->missing = 0;
     }
+    begin_line(a);
     add_line(&a->text, e);
     budget_count(line.client, &line.size, a->text.size - start);
     budget_close(line.client);

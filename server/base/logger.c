@@ -15,15 +15,18 @@
 #include <unistd.h>
 
 #include "proto/base/fdwrite.h"
+#include "server/base/utf8.h"
 
 #define TEXT_BYTES_MAX 2000
-#define LINE_BYTES_MAX (TEXT_BYTES_MAX + 48) /* with time and level */
+/* With time and level; in JSON, one byte may become six. */
+#define LINE_BYTES_MAX (6 * TEXT_BYTES_MAX + 80)
 
 static const char *const level_names[] = {"debug", "info", "warn", "error"};
 
 /* Together with out and sink below, the only globals of the server, because all
  * threads and layers log. */
 static atomic_int threshold = LOG_INFO;
+static atomic_bool writes_json;
 
 void logger_set_level(enum log_level level)
 {
@@ -41,6 +44,65 @@ bool logger_parse_level(const char *text, enum log_level *level)
     return false;
 }
 
+void logger_set_json(bool is_json)
+{
+    atomic_store(&writes_json, is_json);
+}
+
+bool logger_is_json(void)
+{
+    return atomic_load(&writes_json);
+}
+
+/* ---- formats ------------------------------------------------------------- */
+
+/* The content of a JSON string. A text may contain any bytes of a client, or be
+ * truncated inside a character: what is not UTF-8 becomes U+FFFD. */
+static char *escape(char *to, const char *text)
+{
+    while (*text != '\0') {
+        unsigned char c = (unsigned char)*text;
+        size_t n = utf8_plain_bytes(text);
+
+        if (n == 0) {
+            to += snprintf(to, 7, "\\u%04x", c < 0x80 ? c : 0xfffdu);
+            text++;
+            continue;
+        }
+        if (c == '"' || c == '\\') {
+            *to++ = '\\';
+        }
+        to = mempcpy(to, text, n);
+        text += n;
+    }
+    return to;
+}
+
+/* Returns the size of the line. */
+static size_t format_line(char line[LINE_BYTES_MAX], const char *level,
+                          const char *text)
+{
+    char time[32], *end;
+    struct timespec now;
+    struct tm utc;
+    size_t n;
+
+    clock_gettime(CLOCK_REALTIME, &now); /* for readers of the log only */
+    gmtime_r(&now.tv_sec, &utc);
+    n = strftime(time, sizeof(time), "%Y-%m-%dT%H:%M:%S", &utc);
+    (void)snprintf(time + n, sizeof(time) - n, ".%03ldZ",
+                   now.tv_nsec / 1000000);
+    if (!logger_is_json()) {
+        return (size_t)snprintf(line, LINE_BYTES_MAX, "%s %-5s %s\n", time,
+                                level, text);
+    }
+    end = line + snprintf(line, LINE_BYTES_MAX,
+                          "{\"level\":\"%s\",\"ts\":\"%s\",\"msg\":\"", level,
+                          time);
+    end = stpcpy(escape(end, text), "\"}\n");
+    return (size_t)(end - line);
+}
+
 /* ---- the thread ---------------------------------------------------------- */
 
 #define WAITING_BYTES_MAX ((size_t)64 << 10)
@@ -56,6 +118,15 @@ static struct {
     char waiting[WAITING_BYTES_MAX];
 } out = {.mutex = PTHREAD_MUTEX_INITIALIZER};
 
+static void report_lost(unsigned long n_lines)
+{
+    char text[64], line[LINE_BYTES_MAX];
+
+    (void)snprintf(text, sizeof(text), "%lu log lines were dropped here",
+                   n_lines);
+    (void)fdwrite_all(STDERR_FILENO, line, format_line(line, "warn", text));
+}
+
 static void *write_on(void *arg)
 {
     static char leaving[WAITING_BYTES_MAX];
@@ -64,7 +135,6 @@ static void *write_on(void *arg)
     pthread_mutex_lock(&out.mutex);
     for (;;) {
         unsigned long lost = out.lost;
-        char text[64];
         size_t n = out.n;
 
         if (n == 0) {
@@ -80,10 +150,7 @@ static void *write_on(void *arg)
         pthread_mutex_unlock(&out.mutex);
         (void)fdwrite_all(STDERR_FILENO, leaving, n);
         if (lost > 0) {
-            (void)fdwrite_all(
-                STDERR_FILENO, text,
-                (size_t)snprintf(text, sizeof(text),
-                                 "%lu log lines were dropped here\n", lost));
+            report_lost(lost);
         }
         pthread_mutex_lock(&out.mutex);
     }
@@ -161,16 +228,8 @@ static void put(const char *line, size_t n, bool is_last)
 static void write_line(const char *level, const char *text, bool is_last)
 {
     char line[LINE_BYTES_MAX];
-    struct timespec now;
-    struct tm utc;
-    size_t n;
 
-    clock_gettime(CLOCK_REALTIME, &now); /* for readers of the log only */
-    gmtime_r(&now.tv_sec, &utc);
-    n = strftime(line, sizeof(line), "%Y-%m-%dT%H:%M:%S", &utc);
-    n += (size_t)snprintf(line + n, sizeof(line) - n, ".%03ldZ %-5s %s\n",
-                          now.tv_nsec / 1000000, level, text);
-    put(line, n, is_last);
+    put(line, format_line(line, level, text), is_last);
 }
 
 static void log_to_stderr(enum log_level level, const char *text)

@@ -14,6 +14,9 @@ enum log_level { LOG_DEBUG, LOG_INFO, LOG_WARN, LOG_ERROR };
 void logger_set_level(enum log_level level);
 /* "debug", "info", "warn", "error"; false if text is none of them. */
 bool logger_parse_level(const char *text, enum log_level *level);
+/* Write each line as {"level":"info","ts":"...","msg":"..."}, as etcd does. */
+void logger_set_json(bool is_json);
+bool logger_is_json(void);
 
 /*
  * Start the thread that writes the lines, so that logging never blocks on

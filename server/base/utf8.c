@@ -3,7 +3,6 @@
  */
 #include "server/base/utf8.h"
 
-#include <stddef.h>
 #include <stdint.h>
 
 /* The length of the character with this first byte; 0: invalid. */
@@ -44,17 +43,23 @@ static bool is_plain(uint32_t c, size_t length)
            c >= 0x20 && (c < 0x7f || c > 0x9f);
 }
 
-bool utf8_is_plain_text(const char *text)
+size_t utf8_plain_bytes(const char *text)
 {
     const unsigned char *at = (const unsigned char *)text;
+    size_t length = length_of(*at);
 
-    while (*at != '\0') {
-        size_t length = length_of(*at);
+    return length > 0 && is_plain(decode(at, length), length) ? length : 0;
+}
 
-        if (length == 0 || !is_plain(decode(at, length), length)) {
+bool utf8_is_plain_text(const char *text)
+{
+    while (*text != '\0') {
+        size_t length = utf8_plain_bytes(text);
+
+        if (length == 0) {
             return false;
         }
-        at += length;
+        text += length;
     }
     return true;
 }

@@ -7,8 +7,11 @@
 #define PAWL_UTF8_H
 
 #include <stdbool.h>
+#include <stddef.h>
 
 /* Is it valid UTF-8, in the shortest form, without control characters? */
 bool utf8_is_plain_text(const char *text);
+/* The size of the first character, if that is so; else 0. */
+size_t utf8_plain_bytes(const char *text);
 
 #endif

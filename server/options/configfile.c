@@ -12,6 +12,7 @@
 #include <yaml.h>
 
 #include "proto/base/base.h"
+#include "server/options/report.h"
 
 /* Sections, and the prefix of the flags in them. */
 static const char *const sections[][2] = {
@@ -31,8 +32,8 @@ struct reader {
 static bool bad(const struct reader *r, const yaml_node_t *node,
                 const char *what)
 {
-    fprintf(stderr, "pawld: --config-file '%s': line %zu: %s\n", r->path,
-            node->start_mark.line + 1, what);
+    report_line(LOG_ERROR, "--config-file '%s': line %zu: %s", r->path,
+                node->start_mark.line + 1, what);
     return false;
 }
 
@@ -131,7 +132,7 @@ static bool read_mapping(struct reader *r, const char *section,
     bool ok = true;
 
     for (const yaml_node_pair_t *pair = mapping->data.mapping.pairs.start;
-         ok && pair < mapping->data.mapping.pairs.top; pair++) {
+         pair < mapping->data.mapping.pairs.top; pair++) {
         yaml_node_t *key = yaml_document_get_node(&r->document, pair->key);
         yaml_node_t *node = yaml_document_get_node(&r->document, pair->value);
 
@@ -143,9 +144,9 @@ static bool read_mapping(struct reader *r, const char *section,
         }
         if (section == NULL && prefix_of(text_of(key)) != NULL &&
             node->type == YAML_MAPPING_NODE) {
-            ok = read_mapping(r, text_of(key), node);
+            ok = read_mapping(r, text_of(key), node) && ok;
         } else {
-            ok = read_value(r, section, text_of(key), node);
+            ok = read_value(r, section, text_of(key), node) && ok;
         }
     }
     return ok;
@@ -171,8 +172,7 @@ bool configfile_read(const char *path, configfile_set set, void *context)
     bool ok;
 
     if (file == NULL) {
-        fprintf(stderr, "pawld: --config-file '%s': %s\n", path,
-                strerror(errno));
+        report_line(LOG_ERROR, "--config-file '%s': %s", path, strerror(errno));
         return false;
     }
     if (!yaml_parser_initialize(&parser)) {
@@ -181,9 +181,9 @@ bool configfile_read(const char *path, configfile_set set, void *context)
     yaml_parser_set_input_file(&parser, file);
     ok = yaml_parser_load(&parser, &r.document);
     if (!ok) {
-        fprintf(stderr, "pawld: --config-file '%s': line %zu: %s\n", path,
-                parser.problem_mark.line + 1,
-                parser.problem != NULL ? parser.problem : "invalid YAML");
+        report_line(LOG_ERROR, "--config-file '%s': line %zu: %s", path,
+                    parser.problem_mark.line + 1,
+                    parser.problem != NULL ? parser.problem : "invalid YAML");
     } else {
         ok = read_document(&r);
         yaml_document_delete(&r.document);

@@ -31,7 +31,7 @@
 #define NO_TRACING "tracing is not supported"
 #define OWN_STORE                                                              \
     "pawld stores its data in SQLite, which does not need this setting"
-#define OWN_LOG "pawld writes its log as text to standard error"
+#define OWN_LOG "pawld writes its log to standard error"
 #define OWN_TIMING "pawld uses fixed intervals"
 #define ALWAYS_CHECKS "pawld always checks its data"
 
@@ -124,10 +124,8 @@ static const struct etcd_flag flags[] = {
                    "names of clients are not compared with their addresses"),
 
     /* Logging and tracing. */
-    IGNORED("logger", "zap", OWN_LOG),
     IGNORED("log-outputs", "default|stderr", OWN_LOG),
     IGNORED("log-output", "default|stderr", OWN_LOG),
-    IGNORED("log-format", NULL, OWN_LOG),
     IGNORED("log-package-levels", "", OWN_LOG),
     IGNORED_SWITCH("debug", "false", "use --log-level debug"),
     IGNORED_SWITCH("enable-log-rotation", "false", OWN_LOG),

@@ -11,6 +11,7 @@
 #include "proto/base/url.h"
 #include "server/base/files.h"
 #include "server/options/discovery.h"
+#include "server/options/report.h"
 #include "server/state/membership.h"
 
 static int compare_strings(const void *a, const void *b)
@@ -136,10 +137,10 @@ static void warn_of_unlisted_urls(const struct options *o)
     for (size_t i = 0; i < n; i++) {
         if (strstr(o->listen_peer_urls, urls[i]) == NULL &&
             count_url(o, urls[i]) == 0) {
-            fprintf(stderr,
-                    "pawld: warning: --initial-advertise-peer-urls '%s' is not "
-                    "in --initial-cluster, whose URLs the other members use\n",
-                    urls[i]);
+            report_line(LOG_WARN,
+                        "--initial-advertise-peer-urls '%s' is not in "
+                        "--initial-cluster, whose URLs the other members use",
+                        urls[i]);
         }
     }
     url_list_free(urls, n);

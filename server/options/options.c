@@ -15,6 +15,7 @@
 #include "server/base/version.h"
 #include "server/options/configfile.h"
 #include "server/options/etcdflags.h"
+#include "server/options/report.h"
 #include "server/options/unknown.h"
 #include "server/options/values.h"
 
@@ -211,6 +212,11 @@ static const struct flag flags[] = {
         "audit log: user, keys and result of each request, as JSON; in a file, "
         "which SIGHUP opens again, or on standard error"),
     FLAG(log_level, "log-level", "LEVEL", "info", "debug, info, warn or error"),
+    FLAG(log_format, "log-format", "text|json", NULL,
+         "json: each log line is an object with level, ts and msg; console is "
+         "the same as text (default text)"),
+    FLAG(logger, "logger", "zap|capnslog", NULL,
+         "as in etcd, zap makes json the default of --log-format"),
     FLAG(config_file, "config-file", "FILE", NULL,
          "read all flags from this YAML file; ignore other flags and the "
          "environment"),
@@ -276,7 +282,7 @@ static void print_help(void)
 
 bool options_bad(const char *flag, const char *value, const char *why)
 {
-    fprintf(stderr, "pawld: --%s '%s': %s\n", flag, value, why);
+    report_line(LOG_ERROR, "--%s '%s': %s", flag, value, why);
     return false;
 }
 
@@ -340,8 +346,8 @@ static bool take_etcd_flag(const struct etcd_flag *f, const char *name,
     if (f->kind == ETCD_FLAG_REFUSED) {
         return options_bad(name, value, f->instead);
     }
-    fprintf(stderr, "pawld: warning: --%s '%s' has no effect: %s\n", name,
-            value, f->instead);
+    report_line(LOG_WARN, "--%s '%s' has no effect: %s", name, value,
+                f->instead);
     return true;
 }
 
@@ -394,12 +400,12 @@ static bool is_misspelled_protection(const char *name)
 /* Its value is not printed: it may be a password. Returns !stops. */
 static bool report_unknown(const char *setting, const char *nearest, bool stops)
 {
-    fprintf(stderr, "pawld: %s%s is unknown%s; the nearest name is %s\n",
-            stops ? "" : "warning: ", setting,
-            stops
-                ? " and looks like a setting for security: correct or remove it"
-                : " and has no effect",
-            nearest);
+    report_line(
+        stops ? LOG_ERROR : LOG_WARN, "%s is unknown%s; the nearest name is %s",
+        setting,
+        stops ? " and looks like a setting for security: correct or remove it"
+              : " and has no effect",
+        nearest);
     return !stops;
 }
 
@@ -443,15 +449,15 @@ static bool read_environment(struct options *o, const char *prefix)
 {
     bool ok = true;
 
-    for (char **v = environ; ok && *v != NULL; v++) {
+    for (char **v = environ; *v != NULL; v++) {
         const char *value = strchr(*v, '=');
         char *name = flag_of_variable(*v, prefix);
 
         if (name != NULL && value != NULL && value[1] != '\0') {
             if (is_known(name)) {
-                ok = take(o, name, value + 1);
+                ok = take(o, name, value + 1) && ok;
             } else if (!unknown_is_of_kubernetes(name, value + 1)) {
-                ok = report_variable(*v, prefix, name);
+                ok = report_variable(*v, prefix, name) && ok;
             }
         }
         free(name);
@@ -473,6 +479,8 @@ static bool is_switch(const char *name)
  */
 static enum options_result read_flags(struct options *o, int argc, char **argv)
 {
+    enum options_result result = OPTIONS_RUN;
+
     for (int i = 1; i < argc; i++) {
         const char *text = argv[i];
         size_t dashes = strspn(text, "-");
@@ -485,11 +493,12 @@ static enum options_result read_flags(struct options *o, int argc, char **argv)
             break;
         }
         if (dashes == 0 || dashes > 2 || text[dashes] == '\0') {
-            fprintf(stderr,
-                    "pawld: unexpected argument '%s'; flags begin with --, see "
-                    "'pawld --help'\n",
-                    text);
-            return OPTIONS_BAD;
+            report_line(LOG_ERROR,
+                        "unexpected argument '%s'; flags begin with --, see "
+                        "'pawld --help'",
+                        text);
+            result = OPTIONS_BAD;
+            continue;
         }
         name =
             mem_printf("%.*s", (int)strcspn(text + dashes, "="), text + dashes);
@@ -512,11 +521,9 @@ static enum options_result read_flags(struct options *o, int argc, char **argv)
         ok = value != NULL ? take(o, name, value)
                            : options_bad(name, "", "needs a value");
         free(name);
-        if (!ok) {
-            return OPTIONS_BAD;
-        }
+        result = ok ? result : OPTIONS_BAD;
     }
-    return OPTIONS_RUN;
+    return result;
 }
 
 static void set_default(char **p, char *value)
@@ -557,11 +564,11 @@ static bool check_default_data_dir(const struct options *o)
               !files_exist(of_etcd);
 
     if (!ok) {
-        fprintf(stderr,
-                "pawld: %s contains data of etcd. To start without this data, "
-                "set --data-dir %s; "
-                "to move it, see --restore-from and docs/migrating.md\n",
-                of_etcd, o->data_dir);
+        report_line(LOG_ERROR,
+                    "%s contains data of etcd. To start without this data, "
+                    "set --data-dir %s; "
+                    "to move it, see --restore-from and docs/migrating.md",
+                    of_etcd, o->data_dir);
     }
     free(of_etcd);
     return ok;
@@ -624,8 +631,7 @@ static bool ignore_flag(const struct flag *f, const char *value)
         f == find("force-new-cluster")) {
         return options_bad(f->name, value, why);
     }
-    fprintf(stderr, "pawld: warning: --%s '%s' has no effect: %s\n", f->name,
-            value, why);
+    report_line(LOG_WARN, "--%s '%s' has no effect: %s", f->name, value, why);
     return true;
 }
 
@@ -646,8 +652,42 @@ static bool read_config_file(struct options *o)
             ok = ignore_flag(f, value);
         }
     }
+    if (!ok && given.log_format != NULL) { /* for the message */
+        set_default(&o->log_format, mem_strdup(given.log_format));
+    }
     options_release(&given);
     return ok;
+}
+
+/* An error does not end the reading: its message needs --log-format. */
+static enum options_result read_all(struct options *o, int argc, char **argv)
+{
+    bool ok = read_environment(o, "ETCD_");
+    enum options_result result;
+
+    ok = read_environment(o, "PAWL_") && ok;
+    result = read_flags(o, argc, argv);
+    if (result != OPTIONS_DONE && o->config_file != NULL) {
+        ok = read_config_file(o) && ok;
+    }
+    return ok ? result : OPTIONS_BAD;
+}
+
+static bool choose_log_format(const struct options *o)
+{
+    const char *logger = o->logger != NULL ? o->logger : "capnslog";
+    bool is_zap = strcmp(logger, "zap") == 0;
+    const char *format = o->log_format != NULL ? o->log_format
+                         : is_zap              ? "json"
+                                               : "text";
+
+    logger_set_json(strcmp(format, "json") == 0);
+    if (!is_zap && strcmp(logger, "capnslog") != 0) {
+        return options_bad("logger", logger, "expected zap or capnslog");
+    }
+    return logger_is_json() || strcmp(format, "text") == 0 ||
+           strcmp(format, "console") == 0 ||
+           options_bad("log-format", format, "expected text or json");
 }
 
 enum options_result options_parse(struct options *o, int argc, char **argv)
@@ -656,15 +696,12 @@ enum options_result options_parse(struct options *o, int argc, char **argv)
     bool has_data_dir;
 
     *o = (struct options){0};
-    if (!read_environment(o, "ETCD_") || !read_environment(o, "PAWL_")) {
-        return OPTIONS_BAD;
-    }
-    result = read_flags(o, argc, argv);
+    report_hold();
+    result = read_all(o, argc, argv);
+    result = choose_log_format(o) ? result : OPTIONS_BAD;
+    report_release();
     if (result != OPTIONS_RUN) {
         return result;
-    }
-    if (o->config_file != NULL && !read_config_file(o)) {
-        return OPTIONS_BAD;
     }
     has_data_dir = o->data_dir != NULL;
     fill_defaults(o);

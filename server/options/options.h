@@ -45,7 +45,7 @@ struct options {
     char *peer_client_cert_file, *peer_client_key_file;
     char *peer_cert_allowed_cn, *peer_cert_allowed_hostname;
     char *peer_client_cert_auth, *peer_auto_tls;
-    char *log_level;
+    char *log_level, *log_format, *logger;
     char *auth_token, *auth_token_ttl, *bcrypt_cost_text;
     char *config_file;
 
@@ -91,7 +91,8 @@ enum options_result { OPTIONS_RUN, OPTIONS_DONE, OPTIONS_BAD };
  * counts. etcd's other flags are in etcdflags.h.
  *
  * RUN: o is complete. DONE: --help or --version was printed on standard output.
- * BAD: one line on standard error says what is wrong with which flag. Call
+ * BAD: one line on standard error says what is wrong with which flag. It sets
+ * the format of the logger, which that line has too. Call
  * options_release() in all cases.
  */
 enum options_result options_parse(struct options *o, int argc, char **argv);

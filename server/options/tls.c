@@ -12,6 +12,7 @@
 #include "proto/tls/cert.h"
 #include "server/base/logger.h"
 #include "server/options/gonumber.h"
+#include "server/options/report.h"
 
 #define YEAR_S (INT64_C(365) * 24 * 3600)
 #define DAY_S 86400
@@ -102,10 +103,10 @@ static bool check_clear_text(const struct options *o, const char *flag,
         char *address = url_client_address(list[i], &is_https);
 
         if (!is_https && has_https && net_is_loopback(address)) {
-            fprintf(stderr,
-                    "pawld: warning: --%s '%s': every program on this machine "
-                    "can connect there without a certificate\n",
-                    flag, list[i]);
+            report_line(LOG_WARN,
+                        "--%s '%s': every program on this machine "
+                        "can connect there without a certificate",
+                        flag, list[i]);
         } else if (!is_https) {
             ok = options_bad(flag, list[i],
                              "clients need no certificate on http:// URLs, but "

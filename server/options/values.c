@@ -13,6 +13,7 @@
 #include "server/login/tokens.h"
 #include "server/options/founders.h"
 #include "server/options/gonumber.h"
+#include "server/options/report.h"
 #include "server/options/tls.h"
 
 static bool parse_number(const char *flag, const char *text,
@@ -20,8 +21,8 @@ static bool parse_number(const char *flag, const char *text,
                          unsigned long *out)
 {
     if (!gonumber_parse(text, out) || *out < minimum || *out > maximum) {
-        fprintf(stderr, "pawld: --%s '%s': expected a number from %lu to %lu\n",
-                flag, text, minimum, maximum);
+        report_line(LOG_ERROR, "--%s '%s': expected a number from %lu to %lu",
+                    flag, text, minimum, maximum);
         return false;
     }
     return true;
@@ -29,8 +30,8 @@ static bool parse_number(const char *flag, const char *text,
 
 static void warn_of_limit(const char *flag, const char *text, const char *limit)
 {
-    fprintf(stderr, "pawld: warning: --%s '%s' is out of range: using %s\n",
-            flag, text, limit);
+    report_line(LOG_WARN, "--%s '%s' is out of range: using %s", flag, text,
+                limit);
 }
 
 /* For a flag of etcd, which may have a wider range: the nearest possible value,

@@ -40,7 +40,7 @@ static void check_lines(int fd)
         char *number = strstr(line, "line ");
 
         if (strstr(line, "lines were dropped") != NULL) {
-            next += strtoul(line, NULL, 10);
+            next += strtoul(strstr(line, "warn") + 4, NULL, 10);
             continue;
         }
         ck_assert_ptr_nonnull(number);
@@ -152,6 +152,27 @@ START_TEST(sink_gets_each_line_and_the_last_one)
 }
 END_TEST
 
+START_TEST(json_line_is_valid_whatever_the_text)
+{
+    FILE *f = fdopen(take_over_stderr(), "r");
+    static char line[20000];
+
+    logger_set_json(true);
+    log_line(LOG_WARN, "a\"b\\c\n\xc3\xa4\xff\xc3");
+    ck_assert_ptr_nonnull(fgets(line, sizeof(line), f));
+    ck_assert_ptr_eq(strstr(line, "{\"level\":\"warn\",\"ts\":\"2"), line);
+    ck_assert_str_eq(
+        strstr(line, "Z\""),
+        "Z\",\"msg\":\"a\\\"b\\\\c\\u000a\xc3\xa4\\ufffd\\ufffd\"}\n");
+
+    memset(line, 1, sizeof(line) - 1); /* the longest line */
+    log_line(LOG_ERROR, "%s", line);
+    ck_assert_ptr_nonnull(fgets(line, sizeof(line), f));
+    ck_assert_ptr_nonnull(strstr(line, "\\u0001\"}\n"));
+    ck_assert_int_eq(fclose(f), 0);
+}
+END_TEST
+
 int main(void)
 {
     Suite *s = suite_create("logger");
@@ -160,6 +181,7 @@ int main(void)
     tcase_add_test(tc, unread_log_lines_do_not_block);
     tcase_add_loop_test(tc, last_line_of_log_die_is_written, 0, 2);
     tcase_add_test(tc, sink_gets_each_line_and_the_last_one);
+    tcase_add_test(tc, json_line_is_valid_whatever_the_text);
     suite_add_tcase(s, tc);
     return suite_main(s);
 }

@@ -1,0 +1,70 @@
+/*
+ * report.c - writes or keeps messages about flags.
+ */
+#include "server/options/report.h"
+
+#include <stdarg.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "proto/base/array.h"
+
+struct line {
+    enum log_level level;
+    char *text;
+};
+
+/* A global, as the logger is: every check of a flag reports. */
+static struct {
+    bool is_on;
+    struct line *lines;
+    size_t n;
+} held;
+
+/* Frees its text. */
+static void write_line(struct line line)
+{
+    if (logger_is_json()) {
+        log_line(line.level, "%s", line.text);
+    } else {
+        fprintf(stderr, "pawld: %s%s\n",
+                line.level == LOG_WARN ? "warning: " : "", line.text);
+    }
+    free(line.text);
+}
+
+void report_line(enum log_level level, const char *format, ...)
+{
+    struct line line = {.level = level};
+    va_list args;
+
+    if (held.n > 0 && held.lines[held.n - 1].level == LOG_ERROR) {
+        return; /* it may only follow from that error */
+    }
+    va_start(args, format);
+    if (vasprintf(&line.text, format, args) < 0) {
+        abort(); /* no memory */
+    }
+    va_end(args);
+    if (held.is_on) {
+        ARRAY_APPEND(held.lines, held.n, line);
+    } else {
+        write_line(line);
+    }
+}
+
+void report_hold(void)
+{
+    held.is_on = true;
+}
+
+void report_release(void)
+{
+    for (size_t i = 0; i < held.n; i++) {
+        write_line(held.lines[i]);
+    }
+    free(held.lines);
+    held.lines = NULL;
+    held.n = 0;
+    held.is_on = false;
+}
