@@ -17,8 +17,8 @@ enum ctl_exit {
     CTL_FAILED = 1,
     CTL_USAGE = 2,
     CTL_NOT_FOUND = 3,
-    CTL_DIFFERENT = 4,
-    CTL_WARNINGS_FOUND = 4,
+    CTL_DIFFERENT = 4,      /* compare */
+    CTL_WARNINGS_FOUND = 4, /* doctor */
     CTL_UNAVAILABLE = 5,
     CTL_MAYBE_APPLIED = 6,
     CTL_FENCED = 7,

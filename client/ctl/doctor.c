@@ -445,7 +445,7 @@ static int run_doctor(struct ctl *ctl)
 }
 
 const struct ctl_verb ctl_doctor_verbs[] = {
-    {"doctor", NULL, "", "check the cluster, and explain what is wrong",
+    {"doctor", NULL, "", "explain what is wrong with the cluster",
      "Checks quorum, members, lag, disks, memory, certificates, open ports,\n"
      "clocks, versions and backups. One endpoint is enough, and no quorum is\n"
      "needed. It changes nothing. Exit code 4: there are warnings; 9: "
