@@ -231,6 +231,25 @@ static void on_refused(void *context, const char *client, const char *text)
     }
 }
 
+/* A client that is connected must not keep its access after a revocation. */
+static void check_certificates(void *context)
+{
+    struct pawld *p = context;
+
+    if (p->tls != NULL && tls_refresh(p->tls)) {
+        rpc_loop_check_certificates(p->loop);
+        tlsoptions_warn_of_urls(p->tls, "cert-file", false,
+                                p->options.advertise_client_urls);
+    }
+    if (tls_refresh(p->peertls.tls)) {
+        rpc_loop_check_certificates(p->loop);
+        tlsoptions_warn_of_urls(p->peertls.tls, "peer-cert-file", true,
+                                p->options.initial_advertise_peer_urls);
+    }
+    tlsoptions_warn(p->tls, &p->expiry_warned_ms[0]);
+    tlsoptions_warn(p->peertls.tls, &p->expiry_warned_ms[1]);
+}
+
 static void serve_ports(struct pawld *p, const struct rpc_limits *limits)
 {
     const struct gateway_config config = {
@@ -275,6 +294,7 @@ static void listen_to_clients(struct pawld *p)
     rpc_server_on_rejected(p->metrics, on_rejected, p);
     listen_on(p->metrics, p->tls, false, p->options.listen_metrics_urls,
               "listen-metrics-urls");
+    check_certificates(p); /* with a wrong one, the start may never end */
     serve_ports(p, &limits);
 }
 
@@ -588,26 +608,6 @@ static void on_tick(void *context)
     ram_warn_if_low(p->ram_bytes);
 }
 
-/* A client that is connected must not keep its access after a revocation. */
-static void check_certificates(void *context)
-{
-    struct pawld *p = context;
-    const struct member *self = &p->daemon->self;
-
-    if (p->tls != NULL && tls_refresh(p->tls)) {
-        rpc_loop_check_certificates(p->loop);
-        tlsoptions_warn_of_urls(p->tls, "cert-file", false, self->client_urls,
-                                self->n_client_urls);
-    }
-    if (tls_refresh(p->peertls.tls)) {
-        rpc_loop_check_certificates(p->loop);
-        tlsoptions_warn_of_urls(p->peertls.tls, "peer-cert-file", true,
-                                self->peer_urls, self->n_peer_urls);
-    }
-    tlsoptions_warn(p->tls, &p->expiry_warned_ms[0]);
-    tlsoptions_warn(p->peertls.tls, &p->expiry_warned_ms[1]);
-}
-
 static void on_scrub(void *context)
 {
     daemon_scrub(((struct pawld *)context)->daemon);
@@ -620,7 +620,6 @@ static void run(struct pawld *p)
     struct looptimer *certificates =
         looptimer_new(p->base, check_certificates, p);
 
-    check_certificates(p);
     looptimer_repeat(certificates, CERTIFICATES_MS);
     looptimer_repeat(tick, p->daemon->config.node.tick_ms);
     looptimer_repeat(scrub, DAEMON_SCRUB_MS);

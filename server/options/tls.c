@@ -290,8 +290,11 @@ void tlsoptions_warn(const struct tls *tls, uint64_t *warned_ms)
 }
 
 void tlsoptions_warn_of_urls(const struct tls *tls, const char *flag,
-                             bool always, char *const *urls, size_t n)
+                             bool always, const char *list)
 {
+    size_t n;
+    char **urls = url_list(list, &n);
+
     for (size_t i = 0; i < n; i++) {
         if ((always || has_scheme(urls[i], "https://")) &&
             !tls_is_for_url(tls, urls[i])) {
@@ -302,4 +305,5 @@ void tlsoptions_warn_of_urls(const struct tls *tls, const char *flag,
                      flag, urls[i]);
         }
     }
+    url_list_free(urls, n);
 }

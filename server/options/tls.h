@@ -17,9 +17,9 @@ struct tls *tlsoptions_load(const struct options *o);
 /* Logs a warning once a day for each file whose certificate expires within 30
  * days. Call it from time to time. *warned_ms: when it did so; first 0. */
 void tlsoptions_warn(const struct tls *tls, uint64_t *warned_ms);
-/* Logs a warning for each of n advertised URLs whose host the certificate
+/* Logs a warning for each advertised URL of a list whose host the certificate
  * lacks. flag names its file. always: with TLS, also for http:// */
 void tlsoptions_warn_of_urls(const struct tls *tls, const char *flag,
-                             bool always, char *const *urls, size_t n);
+                             bool always, const char *list);
 
 #endif
