@@ -26,6 +26,10 @@
 
 #define SLOTS_MIN (SLOTS / 4) /* fewer: merge or borrow; the root may */
 #define MALLOC_OVERHEAD 16    /* of a block, on average: header and alignment */
+#define CACHE_LINE_BYTES 64
+/* In a large store an item is rarely in the processor's cache. A walk requests
+ * the item so many slots ahead, so that it does not wait for each in turn. */
+#define PREFETCH_ITEMS 8
 
 static struct index_node *node_new(bool leaf)
 {
@@ -143,6 +147,14 @@ unsigned index_node_child(const struct index_node *n, struct slice key)
     return equal || slot == 0 ? slot : slot - 1;
 }
 
+/* A search would wait for the cache lines of a node one after the other. */
+static void prefetch_node(const struct index_node *n)
+{
+    for (size_t at = 0; at < sizeof(*n); at += CACHE_LINE_BYTES) {
+        __builtin_prefetch((const char *)n + at);
+    }
+}
+
 struct index_item *index_find(const struct index *ix, struct slice key)
 {
     const struct index_node *n = ix->root;
@@ -151,6 +163,7 @@ struct index_item *index_find(const struct index *ix, struct slice key)
 
     while (!n->leaf) {
         n = inner_of_const(n)->child[index_node_child(n, key)];
+        prefetch_node(n);
     }
     slot = index_node_lower_bound(n, key, &equal);
     return equal ? n->item[slot] : NULL;
@@ -212,6 +225,9 @@ static struct index_item *cursor_settle(struct index_cursor *c)
             c->depth--;
             c->level[c->depth].slot++;
         } else if (n->leaf) {
+            if (slot + PREFETCH_ITEMS < n->n) {
+                __builtin_prefetch(n->item[slot + PREFETCH_ITEMS]);
+            }
             return n->item[slot];
         } else {
             c->depth++;
