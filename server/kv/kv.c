@@ -327,9 +327,23 @@ struct record *kv_load(struct kv *kv, const struct kv_change *change)
     return record_write(kv, r, change);
 }
 
-bool kv_is_newest(const struct record *key, const struct kv_change *change)
+static void describe(const struct record *r, struct kv_change *out)
 {
-    return key->mod_revision == change->mod_revision && key->sub == change->sub;
+    *out = (struct kv_change){
+        .mod_revision = r->mod_revision,
+        .sub = r->sub,
+        .key = record_key(r),
+        .value = {r->value, r->value_size},
+        .create_revision = r->create_revision,
+        .version = r->version,
+        .lease = r->lease,
+    };
+}
+
+void kv_get_loaded(const struct record *key, struct kv_change *out)
+{
+    describe(key, out);
+    out->deleted = !key->item.live;
 }
 
 void kv_load_value(struct kv *kv, struct record *key, struct slice value)
@@ -596,19 +610,6 @@ bool kv_is_deleting(const struct kv *kv)
 }
 
 /* ---- reading ------------------------------------------------------------- */
-
-static void describe(const struct record *r, struct kv_change *out)
-{
-    *out = (struct kv_change){
-        .mod_revision = r->mod_revision,
-        .sub = r->sub,
-        .key = record_key(r),
-        .value = {r->value, r->value_size},
-        .create_revision = r->create_revision,
-        .version = r->version,
-        .lease = r->lease,
-    };
-}
 
 bool kv_get(const struct kv *kv, struct slice key, struct kv_change *out)
 {

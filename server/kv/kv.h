@@ -87,8 +87,8 @@ int64_t kv_compacted(const struct kv *kv);
  */
 struct record;
 struct record *kv_load(struct kv *kv, const struct kv_change *change);
-/* Is this the last change of the key that was loaded? */
-bool kv_is_newest(const struct record *key, const struct kv_change *change);
+/* The last change of the key that was loaded. It points into the store. */
+void kv_get_loaded(const struct record *key, struct kv_change *out);
 /* Set the value of a live key that was loaded with an empty one. It is copied.
  */
 void kv_load_value(struct kv *kv, struct record *key, struct slice value);

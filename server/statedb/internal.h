@@ -45,7 +45,7 @@
     ONE_REVISION ", " ONE_REVISION ", " ONE_REVISION ", " ONE_REVISION
 
 #define GET_PARTS_TEXT                                                         \
-    "SELECT bytes FROM value_parts WHERE id BETWEEN ? AND ? ORDER BY id"
+    "SELECT id, bytes FROM value_parts WHERE id >= ? ORDER BY id"
 
 /* In the order in which they are loaded. */
 enum table_id {
@@ -87,8 +87,6 @@ extern const struct table statedb_tables[T_COUNT];
     X(ADD_PART, "INSERT OR FAIL INTO value_parts (bytes) VALUES (?)")          \
     X(GET_PARTS, GET_PARTS_TEXT)                                               \
     X(REMOVE_PARTS, "DELETE FROM value_parts WHERE id BETWEEN ? AND ?")        \
-    X(WITH_PARTS, "SELECT " STORED_NAMES " FROM revisions "                    \
-                  "WHERE first_part IS NOT NULL")                              \
     X(CLEAR_MEMBERS, "DELETE FROM members RETURNING checksum")                 \
     X(GET_SLOT,                                                                \
       "SELECT checksum FROM session_slots WHERE lease = ? AND slot = ?")       \
@@ -215,6 +213,12 @@ bool statedb_bind_value(struct statedb *db, sqlite3_stmt *q, int place,
 /* In all of these, revision is at a row with the columns STORED_NAMES. */
 bool statedb_has_parts(sqlite3_stmt *revision);
 struct parts statedb_parts_of(sqlite3_stmt *revision);
+/* What is needed to read a long value later, and to check it. */
+struct long_value {
+    struct parts parts;
+    int64_t checksum; /* of the revision with its value */
+};
+struct long_value statedb_long_value_of(sqlite3_stmt *revision);
 bool statedb_head_is_intact(sqlite3_stmt *revision,
                             const struct changeset_row *head);
 /*
@@ -228,6 +232,15 @@ int statedb_read_parts(sqlite3_stmt *revision, sqlite3_stmt *get_parts,
 enum statedb_status statedb_read_value(struct statedb *db,
                                        sqlite3_stmt *revision,
                                        struct changeset_row *row);
+/*
+ * The same for many values in the order of the file: one that follows the last
+ * needs no search. row has all other fields. A read transaction is open until
+ * statedb_end_values(), also after a failure.
+ */
+enum statedb_status statedb_read_next_value(struct statedb *db,
+                                            struct long_value v,
+                                            struct changeset_row *row);
+void statedb_end_values(struct statedb *db);
 
 /* ---- opening: open.c, the reader's: fetch.c -------------- */
 

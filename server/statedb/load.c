@@ -1,9 +1,9 @@
 /*
  * load.c - state.db into an applier at the start.
  *
- * The first pass reads all rows, without long values. Only then is it known
- * which revisions are the newest of their keys; the second pass reads the long
- * values of these.
+ * All rows are read once, without their long values. Only then is it known
+ * which revisions are the newest of their keys, and the long values of these
+ * are read. A check without an applier reads each value with its row.
  */
 #include "server/statedb/statedb.h"
 
@@ -11,19 +11,30 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "proto/base/array.h"
+#include "server/base/prefault.h"
 #include "server/base/startup.h"
 #include "server/state/applier.h"
 #include "server/state/members.h"
 #include "server/statedb/internal.h"
 
 #define REPORT_ROWS 256
+#define LONG_ROWS_MIN 64
 
-/* The key of each row with a long value, in the order of the rows. It saves the
- * second pass a search in the index for each. NULL if rows are only checked. */
-struct long_rows {
-    struct record **keys;
-    size_t n, capacity;
+/* A revision that was loaded without its long value. */
+struct long_row {
+    struct record *key;
+    struct kv_place place;
+    struct long_value value;
+};
+
+struct load {
+    struct statedb *db;
+    struct applier *applier; /* NULL: the rows are only checked */
+    int64_t revision;        /* of the store; for reports */
+    uint64_t sum;            /* of the checksums of all rows so far */
+    struct long_row *longs;  /* in the order of the file */
+    size_t n_longs, longs_capacity;
+    struct prefault prefault;
 };
 
 static void load_member(struct applier *a,
@@ -124,98 +135,134 @@ static enum statedb_status invalid_row(struct statedb *db, enum table_id t)
                              statedb_tables[t].name);
 }
 
-/* a NULL: the rows are only checked. revision: the newest one. Long values are
- * listed, not read. */
-static enum statedb_status load_table(struct statedb *db, enum table_id t,
-                                      struct applier *a, int64_t revision,
-                                      uint64_t *sum, struct long_rows *longs)
+/* False: a later revision of its key was loaded. Else *row is the revision. */
+static bool is_newest(const struct long_row *r, struct changeset_row *row)
 {
-    sqlite3_stmt *q = db->q[Q_ALL + t];
-    struct changeset_row row;
-    bool ok = true;
-
-    for (size_t n = 0; ok && sqlite3_step(q) == SQLITE_ROW; n++) {
-        struct record *key = NULL;
-
-        *sum += (uint64_t)sqlite3_column_int64(q, statedb_tables[t].n_columns);
-        ok = statedb_read_row(q, t, &row) &&
-             (a == NULL || load_row(a, t, &row, &key));
-        if (t == T_REVISIONS && statedb_has_parts(q)) {
-            ARRAY_PUSH(longs->keys, longs->n, longs->capacity, key);
-        }
-        if (ok && a != NULL && t == T_REVISIONS && n % REPORT_ROWS == 0) {
-            startup_report("loading state.db: revision %" PRId64 " of %" PRId64,
-                           row.kv.mod_revision, revision);
-        }
-    }
-    if (sqlite3_reset(q) != SQLITE_OK) {
-        return statedb_fail(db, "load");
-    }
-    return ok ? STATEDB_OK : invalid_row(db, t);
+    *row = (struct changeset_row){.kind = CHANGESET_KV};
+    kv_get_loaded(r->key, &row->kv);
+    return row->kv.mod_revision == r->place.mod_revision &&
+           row->kv.sub == r->place.sub;
 }
 
-/*
- * Load the long values of the live keys; kv NULL: check all long values. The
- * rows are counted, because a key whose row this pass misses would keep an
- * empty value.
- */
-static enum statedb_status load_long_values(struct statedb *db, struct kv *kv,
-                                            const struct long_rows *longs)
+/* So that the list grows with the keys, not with their history. At least half
+ * of it is free afterwards. */
+static void drop_replaced(struct load *l)
 {
-    sqlite3_stmt *q = db->q[Q_WITH_PARTS];
-    enum statedb_status st = STATEDB_OK;
     struct changeset_row row;
     size_t n = 0;
 
-    for (; st == STATEDB_OK && sqlite3_step(q) == SQLITE_ROW; n++) {
-        if (n % REPORT_ROWS == 0 && kv != NULL) {
-            startup_report("loading state.db: long value %zu of %zu", n,
-                           longs->n);
+    for (size_t i = 0; i < l->n_longs; i++) {
+        if (is_newest(&l->longs[i], &row)) {
+            l->longs[n++] = l->longs[i];
         }
-        if (n == longs->n || !statedb_read_row(q, T_REVISIONS, &row)) {
-            st = invalid_row(db, T_REVISIONS);
-        } else if (kv == NULL || kv_is_newest(longs->keys[n], &row.kv)) {
-            st = statedb_read_value(db, q, &row);
-            if (st == STATEDB_OK && kv != NULL) {
-                kv_load_value(kv, longs->keys[n], row.kv.value);
-            }
+    }
+    l->n_longs = n;
+    l->longs_capacity = 2 * n + LONG_ROWS_MIN;
+    l->longs = mem_realloc(l->longs, l->longs_capacity, sizeof(l->longs[0]));
+}
+
+/* q is at a revision with a long value. */
+static void add_long_row(struct load *l, sqlite3_stmt *q, struct record *key,
+                         const struct kv_change *change)
+{
+    if (l->n_longs == l->longs_capacity) {
+        drop_replaced(l);
+    }
+    l->longs[l->n_longs++] = (struct long_row){
+        key, {change->mod_revision, change->sub}, statedb_long_value_of(q)};
+}
+
+/* Check the row at which q is, and load it if there is an applier. */
+static enum statedb_status take_row(struct load *l, enum table_id t,
+                                    sqlite3_stmt *q, struct changeset_row *row)
+{
+    struct record *key = NULL;
+
+    l->sum += (uint64_t)sqlite3_column_int64(q, statedb_tables[t].n_columns);
+    if (!statedb_read_row(q, t, row) ||
+        (l->applier != NULL && !load_row(l->applier, t, row, &key))) {
+        return invalid_row(l->db, t);
+    }
+    if (t != T_REVISIONS || !statedb_has_parts(q)) {
+        return STATEDB_OK;
+    }
+    if (l->applier == NULL) {
+        return statedb_read_value(l->db, q, row);
+    }
+    add_long_row(l, q, key, &row->kv);
+    return STATEDB_OK;
+}
+
+static enum statedb_status load_table(struct load *l, enum table_id t)
+{
+    sqlite3_stmt *q = l->db->q[Q_ALL + t];
+    enum statedb_status st = STATEDB_OK;
+    struct changeset_row row;
+
+    for (size_t n = 0; st == STATEDB_OK && sqlite3_step(q) == SQLITE_ROW; n++) {
+        st = take_row(l, t, q, &row);
+        if (l->applier != NULL && t == T_REVISIONS && n % REPORT_ROWS == 0) {
+            startup_report("loading state.db: revision %" PRId64 " of %" PRId64,
+                           row.kv.mod_revision, l->revision);
+            prefault_update(&l->prefault,
+                            kv_memory_bytes(applier_kv(l->applier)));
         }
     }
     if (sqlite3_reset(q) != SQLITE_OK) {
-        return statedb_fail(db, "load");
+        return statedb_fail(l->db, "load");
     }
-    return st == STATEDB_OK && n != longs->n ? invalid_row(db, T_REVISIONS)
-                                             : st;
+    return st;
 }
 
-static enum statedb_status load_tables(struct statedb *db, struct applier *a,
-                                       int64_t revision)
+static enum statedb_status load_tables(struct load *l)
 {
     enum statedb_status st = STATEDB_OK;
-    struct long_rows longs = {0};
-    uint64_t sum = 0;
 
     for (enum table_id t = 0; st == STATEDB_OK && t < T_COUNT; t++) {
-        st = load_table(db, t, a, revision, &sum, &longs);
+        st = load_table(l, t);
     }
-    if (st == STATEDB_OK && sum != db->rows_sum) {
-        st = statedb_fail_with(db, STATEDB_CORRUPT,
+    if (st == STATEDB_OK && l->sum != l->db->rows_sum) {
+        st = statedb_fail_with(l->db, STATEDB_CORRUPT,
                                "a row is missing, or there is one too many");
     }
-    if (st == STATEDB_OK) {
-        st = load_long_values(db, a != NULL ? applier_kv(a) : NULL, &longs);
+    return st;
+}
+
+/* Of the live keys. */
+static enum statedb_status load_long_values(struct load *l)
+{
+    struct kv *kv = applier_kv(l->applier);
+    enum statedb_status st = STATEDB_OK;
+    struct changeset_row row;
+
+    for (size_t i = 0; st == STATEDB_OK && i < l->n_longs; i++) {
+        const struct long_row *r = &l->longs[i];
+
+        if (i % REPORT_ROWS == 0) {
+            startup_report("loading state.db: long value %zu of %zu", i,
+                           l->n_longs);
+        }
+        if (!is_newest(r, &row)) {
+            continue;
+        }
+        st = statedb_read_next_value(l->db, r->value, &row);
+        if (st == STATEDB_OK) {
+            kv_load_value(kv, r->key, row.kv.value);
+            prefault_update(&l->prefault, kv_memory_bytes(kv));
+        }
     }
-    free(longs.keys);
+    statedb_end_values(l->db);
     return st;
 }
 
 enum statedb_status statedb_check_all(struct statedb *db)
 {
-    return load_tables(db, NULL, 0);
+    return load_tables(&(struct load){.db = db});
 }
 
 enum statedb_status statedb_load(struct statedb *db, struct applier *a)
 {
+    struct load l = {.db = db, .applier = a};
     enum statedb_status st;
     struct changeset c;
 
@@ -224,7 +271,13 @@ enum statedb_status statedb_load(struct statedb *db, struct applier *a)
         return statedb_fail(db, "load");
     }
     kv_load_compacted(applier_kv(a), c.compacted);
-    st = load_tables(db, a, c.revision);
+    l.revision = c.revision;
+    st = load_tables(&l);
+    if (st == STATEDB_OK) {
+        st = load_long_values(&l);
+    }
+    prefault_end(&l.prefault);
+    free(l.longs);
     startup_report("state.db is loaded; reading the Raft log");
     if (st == STATEDB_OK &&
         !applier_loaded(a, c.index, c.term, c.checksum, c.revision, c.digest)) {

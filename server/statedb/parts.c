@@ -94,33 +94,79 @@ bool statedb_head_is_intact(sqlite3_stmt *revision,
            statedb_head_checksum(head, statedb_parts_of(revision));
 }
 
+struct long_value statedb_long_value_of(sqlite3_stmt *revision)
+{
+    return (struct long_value){statedb_parts_of(revision),
+                               sqlite3_column_int64(revision, COLUMN_CHECKSUM)};
+}
+
+/* Go to the part with that id. q is reset, or at an earlier part. */
+static int step_to_part(sqlite3_stmt *q, int64_t id)
+{
+    int code;
+
+    if (sqlite3_stmt_busy(q)) {
+        code = sqlite3_step(q);
+        if (code != SQLITE_ROW || sqlite3_column_int64(q, 0) == id) {
+            return code;
+        }
+        (void)sqlite3_reset(q); /* the step has succeeded */
+    }
+    if (!sql_bind_int(q, 1, id)) {
+        return SQLITE_MISUSE;
+    }
+    code = sqlite3_step(q);
+    return code == SQLITE_ROW && sqlite3_column_int64(q, 0) != id ? SQLITE_DONE
+                                                                  : code;
+}
+
+/* As statedb_read_parts(), but get_parts stays at the last part. */
+static int read_long_value(sqlite3_stmt *get_parts, struct long_value v,
+                           struct buffer *value, struct changeset_row *row)
+{
+    value->size = 0;
+    for (int64_t id = v.parts.first; id <= v.parts.last; id++) {
+        int code = step_to_part(get_parts, id);
+        struct slice part;
+
+        if (code != SQLITE_ROW) {
+            return code == SQLITE_DONE ? SQLITE_CORRUPT : code;
+        }
+        part = statedb_column(get_parts, 1);
+        buffer_append(value, part.data, part.size);
+    }
+    row->kv.value = (struct slice){value->data, value->size};
+    if (v.checksum != statedb_row_checksum(T_REVISIONS, row)) {
+        return SQLITE_CORRUPT;
+    }
+    return SQLITE_OK;
+}
+
 int statedb_read_parts(sqlite3_stmt *revision, sqlite3_stmt *get_parts,
                        struct buffer *value, struct changeset_row *row)
 {
-    struct parts parts;
     int code;
 
     if (!statedb_has_parts(revision)) {
         return SQLITE_OK;
     }
-    parts = statedb_parts_of(revision);
-    if (!sql_bind_int(get_parts, 1, parts.first) ||
-        !sql_bind_int(get_parts, 2, parts.last)) {
-        return SQLITE_MISUSE;
-    }
-    value->size = 0;
-    while (sqlite3_step(get_parts) == SQLITE_ROW) {
-        struct slice part = statedb_column(get_parts, 0);
-
-        buffer_append(value, part.data, part.size);
-    }
-    code = sqlite3_reset(get_parts);
-    row->kv.value = (struct slice){value->data, value->size};
-    if (code == SQLITE_OK && sqlite3_column_int64(revision, COLUMN_CHECKSUM) !=
-                                 statedb_row_checksum(T_REVISIONS, row)) {
-        code = SQLITE_CORRUPT;
-    }
+    code =
+        read_long_value(get_parts, statedb_long_value_of(revision), value, row);
+    (void)sqlite3_reset(get_parts); /* the step has returned its code */
     return code;
+}
+
+static enum statedb_status status_of_read(struct statedb *db, int code,
+                                          const struct changeset_row *row)
+{
+    if (code == SQLITE_OK) {
+        return STATEDB_OK;
+    }
+    return statedb_fail_with(
+        db, statedb_status_of(code),
+        "cannot load the value of revision %lld.%lld: %s (SQLite %d)",
+        (long long)row->kv.mod_revision, (long long)row->kv.sub,
+        sqlite3_errstr(code), code);
 }
 
 enum statedb_status statedb_read_value(struct statedb *db,
@@ -130,12 +176,19 @@ enum statedb_status statedb_read_value(struct statedb *db,
     int code =
         statedb_read_parts(revision, db->q[Q_GET_PARTS], &db->value, row);
 
-    if (code == SQLITE_OK) {
-        return STATEDB_OK;
-    }
-    return statedb_fail_with(
-        db, statedb_status_of(code),
-        "cannot load the value of revision %lld.%lld: %s (SQLite %d)",
-        (long long)row->kv.mod_revision, (long long)row->kv.sub,
-        sqlite3_errstr(code), code);
+    return status_of_read(db, code, row);
+}
+
+enum statedb_status statedb_read_next_value(struct statedb *db,
+                                            struct long_value v,
+                                            struct changeset_row *row)
+{
+    int code = read_long_value(db->q[Q_GET_PARTS], v, &db->value, row);
+
+    return status_of_read(db, code, row);
+}
+
+void statedb_end_values(struct statedb *db)
+{
+    (void)sqlite3_reset(db->q[Q_GET_PARTS]); /* says an old error again */
 }

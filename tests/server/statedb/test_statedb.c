@@ -1241,6 +1241,32 @@ START_TEST(values_of_any_size_are_loaded_fetched_and_shown)
 }
 END_TEST
 
+/* Enough for several batches of prefault.h. Most revisions of the first keys
+ * are replaced, so the parts of the live values have gaps. */
+START_TEST(many_long_values_are_loaded_between_replaced_ones)
+{
+    struct statedb *db = open_db();
+    struct state_machine loaded;
+
+    for (size_t i = 0; i < 600; i++) {
+        char key[16];
+
+        snprintf(key, sizeof(key), "k%zu", i % 3 == 0 ? i % 7 : i);
+        put_long(key, i % 3 == 0 ? 600 + i : 60000 + i);
+    }
+    ck_assert_int_eq(write_all(db), STATEDB_OK);
+    put_long("stays in the WAL", 600);
+    ck_assert_int_eq(write_all(db), STATEDB_OK);
+    state_machine_init(&loaded, state_machine_fetch_statedb, db);
+    ck_assert_int_eq(statedb_load(db, loaded.applier), STATEDB_OK);
+    same_pairs(&m, &loaded, state_machine_revision(&m));
+    /* No read transaction is left, or this could not empty the WAL. */
+    ck_assert_int_eq(ask("PRAGMA wal_checkpoint(TRUNCATE)"), 0);
+    state_machine_release(&loaded);
+    statedb_close(db);
+}
+END_TEST
+
 /* Sizes just above a fraction of a page waste most if each is one row. */
 START_TEST(file_is_not_much_larger_than_its_data)
 {
@@ -1294,6 +1320,7 @@ static const struct {
      true},
     {"UPDATE value_parts SET bytes = zeroblob(2700) WHERE id = 5", false, true},
     {"DELETE FROM value_parts WHERE id > 3", false, true},
+    {"UPDATE value_parts SET id = 7 WHERE id = 6", false, true},
 };
 
 START_TEST(F2_damaged_long_value_is_found_before_it_is_used)
@@ -1473,6 +1500,7 @@ int main(void)
         a_scrub_reads_little_at_a_time,
         F2_a_scrub_finds_a_row_that_rots,
         values_of_any_size_are_loaded_fetched_and_shown,
+        many_long_values_are_loaded_between_replaced_ones,
         file_is_not_much_larger_than_its_data,
         compaction_removes_the_parts_of_old_values_only,
         F2_damaged_long_value_is_found_before_it_is_used,
