@@ -2,15 +2,15 @@
  * copy.c - the copy of state.db that is sent to members and clients. One
  * is current, and has the name outgoing.db.
  *
- *     COPYING ──last step──► DESCRIBING ──synced, hashed──► READY
+ *     COPYING ──last step──► DESCRIBING ─────verified─────► READY
  *                                │                            │
  *              failed, not leader, stopping         unused for COPY_LINGER_MS
  *                                └────────► REMOVING ◄────────┘
  *
  * COPYING     the state thread copies in steps, between its writes
- * DESCRIBING  the snapshot thread syncs and verifies the file, and reads its
- *             index. The log is not compacted meanwhile, or the copy would be
- *             useless.
+ * DESCRIBING  the snapshot thread syncs, hashes and verifies the file, and
+ *             reads its index. The log is not compacted meanwhile, or the copy
+ *             would be useless.
  * READY       it is sent to each user at the receiver's pace
  * REMOVING    the snapshot thread removes the file; then there is no copy
  *
@@ -124,16 +124,24 @@ static void described(struct file_job *j)
              c->header.index, c->header.size);
 }
 
+/*
+ * The hash comes first. So the bytes that it stands for are verified, and
+ * damage that happens later makes the hash wrong at the receiver.
+ */
 static void describe(struct file_job *j)
 {
     struct copy *c = CONTAINER_OF(j, struct copy, job);
-
-    enum statedb_status st =
-        snapshot_verify(c->path, c->error, sizeof(c->error));
+    bool is_described =
+        snapshot_describe(c->path, &c->header, c->error, sizeof(c->error));
+    char why[SNAPSHOT_ERROR_BYTES];
+    /* Also after a failure, since damage may be its cause. */
+    enum statedb_status st = snapshot_verify(c->path, why, sizeof(why));
 
     c->is_damaged = st == STATEDB_CORRUPT;
-    if (st != STATEDB_OK ||
-        !snapshot_describe(c->path, &c->header, c->error, sizeof(c->error))) {
+    if (st != STATEDB_OK) {
+        snprintf(c->error, sizeof(c->error), "%s", why);
+    }
+    if (st != STATEDB_OK || !is_described) {
         return;
     }
     c->fd = open(c->path, O_RDONLY | O_CLOEXEC);

@@ -432,10 +432,15 @@ int snapshot_receive_open(const char *path, const struct snapshot_header *h,
 }
 
 bool snapshot_receive_write(int fd, uint64_t offset, const void *data,
-                            size_t size, char *error, size_t error_size)
+                            size_t size, bool sync, char *error,
+                            size_t error_size)
 {
-    if (!write_all(fd, offset, data, size) || fdatasync(fd) != 0) {
+    if (!write_all(fd, offset, data, size) || (sync && fdatasync(fd) != 0)) {
         return FAIL("cannot write a snapshot: %s", strerror(errno));
+    }
+    if (!sync) { /* the next sync reports errors */
+        (void)sync_file_range(fd, (off_t)offset, (off_t)size,
+                              SYNC_FILE_RANGE_WRITE);
     }
     return true;
 }
@@ -503,8 +508,7 @@ static bool check_file(const char *path, const struct snapshot_header *h,
     if (db == NULL) {
         return false;
     }
-    ok = quick_check(db, path, error, error_size) == STATEDB_OK &&
-         check_content(db, path, h, cluster_id, error, error_size);
+    ok = check_content(db, path, h, cluster_id, error, error_size);
     (void)sqlite3_close(db); /* only read */
     return ok;
 }

@@ -46,8 +46,8 @@ bool snapshot_has_room(const char *path, uint64_t bytes, char *error,
                        size_t error_size);
 
 /*
- * The same checks that a receiver makes. They find damage that the scrub does
- * not: pages without rows, and rows of small tables. STATEDB_CORRUPT: the copy
+ * Check all pages, rows and values of a copy. This finds damage that the scrub
+ * and a load do not, so no copy is sent without it. STATEDB_CORRUPT: the copy
  * is damaged; any other failure: it could not be checked.
  */
 enum statedb_status snapshot_verify(const char *path, char *error,
@@ -58,27 +58,29 @@ bool snapshot_describe(const char *path, struct snapshot_header *h, char *error,
 
 /*
  * Open the file for a snapshot with this header. If an earlier transfer of the
- * same copy was interrupted, it is resumed: *offset is the size that is
- * certainly on disk. Else a new file is begun. unsynced: bytes at the end of an
- * existing file that may not be on disk. Returns a descriptor; -1: failed, or
- * not enough space for the rest.
+ * same copy was interrupted, it is resumed at *offset. Else a new file is
+ * begun. unsynced: bytes at the end of an existing file that are received
+ * again. If a power failure has damaged more, snapshot_adopt() finds that.
+ * Returns a descriptor; -1: failed, or not enough space for the rest.
  */
 int snapshot_receive_open(const char *path, const struct snapshot_header *h,
                           uint64_t unsynced, uint64_t *offset, char *error,
                           size_t error_size);
-/* Write and sync. */
+/* sync: wait until the whole file is on disk. Else the disk only begins to
+ * write. */
 bool snapshot_receive_write(int fd, uint64_t offset, const void *data,
-                            size_t size, char *error, size_t error_size);
+                            size_t size, bool sync, char *error,
+                            size_t error_size);
 /* The entry of the partly received snapshot at path; 0: there is none. */
 raft_index snapshot_receive_index(const char *path);
 /* Remove the file and its header. */
 void snapshot_receive_drop(const char *path);
 
 /*
- * Verify a completely received file: is it what the header says, a valid
- * database of this cluster? Then store this member's id in it, load it into a
- * new applier, and sync it, ready for the rename (D5). After false the file is
- * useless.
+ * Verify a completely received file: does it have the hash of the copy that the
+ * sender has verified, and is it of this cluster? Then store this member's id
+ * in it, load it into a new applier, which checks each row that it gets, and
+ * sync it, ready for the rename (D5). After false the file is useless.
  */
 bool snapshot_adopt(const char *path, const struct snapshot_header *h,
                     uint64_t cluster_id, uint64_t member_id,

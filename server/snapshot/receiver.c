@@ -6,7 +6,7 @@
  *        └────────────┴── stream broken ──► freed ◄──── done ───────┘
  *
  * OPENING     the snapshot thread looks for a partly received file
- * RECEIVING   chunks are checked, collected, written, synced, acknowledged
+ * RECEIVING   chunks are checked, collected, written, acknowledged
  * VERIFYING   the snapshot thread checks the file and loads it into a new
  *             applier; then the file is ready for the rename
  * INSTALLING  the core does not apply entries, and the state thread renames
@@ -30,6 +30,9 @@
 
 /* Between two acknowledgements; less than the SILENCE_MS of the sender. */
 #define ALIVE_MS 1000
+/* The file is synced after so many windows of data. A sync for each write would
+ * leave the disk idle while the next chunks are written to the page cache. */
+#define SYNC_WINDOWS 8
 #define TRIM_BYTES ((size_t)16 << 20)
 
 enum incoming_state { OPENING, RECEIVING, VERIFYING, VERIFIED, INSTALLING };
@@ -47,9 +50,10 @@ struct incoming {
     bool ok;         /* of the job */
     int fd;
     char *path;
-    uint64_t received, durable;
-    struct buffer gathered; /* up to received */
-    struct buffer writing;  /* starts at durable; used by the thread */
+    uint64_t received, stored; /* offsets; stored: written to the file */
+    uint64_t synced;           /* offset of the last sync; the thread's */
+    struct buffer gathered;    /* up to received */
+    struct buffer writing;     /* starts at stored; used by the thread */
     struct applier *loaded; /* the new state; after the exchange, the old one */
     uint64_t acked_ms;
     char error[SNAPSHOT_ERROR_BYTES];
@@ -159,7 +163,7 @@ static void send_ack(struct incoming *in, bool with_hello, bool installed)
         peers_hello(in->owner->parts.peers, in->from, &hello);
         ack.hello = &hello;
     }
-    ack.offset = in->durable;
+    ack.offset = in->stored;
     ack.installed = installed;
     rpc_call_send(in->call, &ack.base);
     in->acked_ms = clock_ms();
@@ -295,12 +299,19 @@ static void begin_verify(struct incoming *in)
 static void write_gathered(struct file_job *j)
 {
     struct incoming *in = incoming_of(j);
+    uint64_t end_offset = in->stored + in->writing.size;
+    bool sync = end_offset == in->header.size ||
+                end_offset - in->synced >=
+                    SYNC_WINDOWS * in->owner->config.window_bytes;
 
-    in->ok =
-        snapshot_has_room(in->path, in->writing.size, in->error,
-                          sizeof(in->error)) &&
-        snapshot_receive_write(in->fd, in->durable, in->writing.data,
-                               in->writing.size, in->error, sizeof(in->error));
+    in->ok = snapshot_has_room(in->path, in->writing.size, in->error,
+                               sizeof(in->error)) &&
+             snapshot_receive_write(in->fd, in->stored, in->writing.data,
+                                    in->writing.size, sync, in->error,
+                                    sizeof(in->error));
+    if (sync) {
+        in->synced = end_offset;
+    }
 }
 
 static void process_next(struct incoming *in);
@@ -317,7 +328,7 @@ static void written(struct file_job *j)
         end(in, GRPC_UNAVAILABLE, in->error, true); /* frees space, too */
         return;
     }
-    in->durable += in->writing.size;
+    in->stored += in->writing.size;
     buffer_consume(&in->writing, in->writing.size);
     send_ack(in, false, false);
     process_next(in);
@@ -331,7 +342,7 @@ static void process_next(struct incoming *in)
         }
         return;
     }
-    if (in->durable == in->header.size) {
+    if (in->stored == in->header.size) {
         begin_verify(in);
     } else if (in->gathered.size > 0) {
         struct buffer empty = in->writing;
@@ -348,7 +359,7 @@ static void open_file(struct file_job *j)
 
     in->fd = snapshot_receive_open(in->path, &in->header,
                                    2 * in->owner->config.window_bytes,
-                                   &in->durable, in->error, sizeof(in->error));
+                                   &in->stored, in->error, sizeof(in->error));
 }
 
 static void opened(struct file_job *j)
@@ -368,12 +379,12 @@ static void opened(struct file_job *j)
         return;
     }
     in->state = RECEIVING;
-    in->received = in->durable;
-    in->owner->figures.resumed += in->durable > 0;
+    in->received = in->stored;
+    in->owner->figures.resumed += in->stored > 0;
     log_line(LOG_INFO,
              "receiving a snapshot from member %" PRIx64 ": entry %" PRIu64
              ", from byte %" PRIu64 " of %" PRIu64,
-             in->from, in->header.index, in->durable, in->header.size);
+             in->from, in->header.index, in->stored, in->header.size);
     send_ack(in, true, false);
 }
 
@@ -388,7 +399,7 @@ static const char *check_chunk(const struct incoming *in,
         m->data.len > in->header.size - in->received) {
         return "pawl: chunk of a snapshot out of order";
     }
-    if (in->received + m->data.len - in->durable >
+    if (in->received + m->data.len - in->stored >
         2 * in->owner->config.window_bytes) {
         return "pawl: too many chunks without an acknowledgement";
     }

@@ -218,12 +218,13 @@ static void receive(const struct snapshot_header *h)
         ssize_t n = snapshot_read(from, offset, bytes, sizeof(bytes));
 
         ck_assert_int_gt(n, 0);
-        ck_assert(snapshot_receive_write(fd, offset, bytes, (size_t)n, error,
+        ck_assert(snapshot_receive_write(fd, offset, bytes, (size_t)n,
+                                         offset + (uint64_t)n == h->size, error,
                                          sizeof(error)));
         offset += (uint64_t)n;
-        /* What is acknowledged is not sent again. */
-        ck_assert(!is_unsynced(incoming_path));
     }
+    /* By the descriptor that wrote it: another one may miss a write error. */
+    ck_assert(!is_unsynced(incoming_path));
     close(from);
     close(fd);
 }

@@ -270,7 +270,7 @@ static bool receive(const struct snapshot_header *h, uint64_t most)
         ssize_t n = snapshot_read(from, offset, bytes, sizeof(bytes));
 
         ck_assert_int_gt(n, 0);
-        ok = snapshot_receive_write(fd, offset, bytes, (size_t)n, error,
+        ok = snapshot_receive_write(fd, offset, bytes, (size_t)n, true, error,
                                     sizeof(error));
         offset += (uint64_t)n;
     }

@@ -744,8 +744,8 @@ START_TEST(F7_snapshot_of_an_earlier_process_is_removed_when_obsolete)
     struct snapshots *later;
 
     ck_assert_int_ge(fd, 0);
-    ck_assert(
-        snapshot_receive_write(fd, 0, bytes, CHUNK, error, sizeof(error)));
+    ck_assert(snapshot_receive_write(fd, 0, bytes, CHUNK, true, error,
+                                     sizeof(error)));
     close(fd);
     free(path);
     later = new_snapshots();
@@ -793,6 +793,32 @@ START_TEST(F2_unreadable_copy_does_not_count_as_damage)
         turn();
     }
     ck_assert_uint_eq(n_unsound, 0);
+}
+END_TEST
+
+/* A receiver checks neither the pages nor the old values again. */
+START_TEST(F2_copy_of_a_damaged_file_is_reported_and_not_sent)
+{
+    char *path = mem_printf("%s/state.db", data_dir);
+    struct snapshots_figures f = {0};
+    sqlite3 *db;
+
+    send_header();
+    send_rest();
+    ck_assert(installed);
+    ck_assert_int_eq(sqlite3_open(path, &db), SQLITE_OK);
+    ck_assert_int_eq(sqlite3_exec(db, "DELETE FROM value_parts WHERE id = 1",
+                                  NULL, NULL, NULL),
+                     SQLITE_OK);
+    ck_assert_int_eq(sqlite3_changes(db), 1);
+    ck_assert_int_eq(sqlite3_close(db), SQLITE_OK);
+    while (n_unsound == 0 && f.copies == 0) {
+        snapshots_send_requested(snapshots, SENDER, 1);
+        turn();
+        snapshots_get_figures(snapshots, &f);
+    }
+    ck_assert_uint_eq(f.copies, 0);
+    free(path);
 }
 END_TEST
 
@@ -897,6 +923,7 @@ int main(void)
     tcase_add_test(tc,
                    F7_member_without_space_for_a_copy_reports_that_it_has_none);
     tcase_add_test(tc, F2_unreadable_copy_does_not_count_as_damage);
+    tcase_add_test(tc, F2_copy_of_a_damaged_file_is_reported_and_not_sent);
     tcase_add_test(tc, copy_that_is_still_sent_does_not_delay_a_newer_one);
     suite_add_tcase(s, tc);
     srunner_run_all(runner, CK_ENV);

@@ -476,7 +476,7 @@ START_TEST(D8_interrupted_transfer_is_resumed_with_the_same_copy_only)
     snprintf(header_path, sizeof(header_path), "%s.header", state_path);
     fd = receive(&h, &offset);
     ck_assert_uint_eq(offset, 0);
-    ck_assert(snapshot_receive_write(fd, 0, bytes, sizeof(bytes), error,
+    ck_assert(snapshot_receive_write(fd, 0, bytes, sizeof(bytes), true, error,
                                      sizeof(error)));
     close(fd);
     fd = receive(&h, &offset);
@@ -486,7 +486,7 @@ START_TEST(D8_interrupted_transfer_is_resumed_with_the_same_copy_only)
     fd = receive(&h, &offset);
     ck_assert_uint_eq(offset, 0);
     ck_assert_int_eq(size_of(state_path), 0);
-    ck_assert(snapshot_receive_write(fd, 0, bytes, sizeof(bytes), error,
+    ck_assert(snapshot_receive_write(fd, 0, bytes, sizeof(bytes), true, error,
                                      sizeof(error)));
     close(fd);
     /* D3: a header that is damaged is none. */
