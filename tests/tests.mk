@@ -31,6 +31,7 @@ E2E_TESTS := $(E2E_PROGRAMS) $(wildcard tests/e2e/test_*.sh tests/e2e/*/test_*.s
 # figures docs/failures.md gives have the machine to themselves.
 E2E_JOBS ?= 3
 E2E_ALONE := $(filter %/test_failover %/test_stalls,$(E2E_TESTS))
+KUBERNETES_TESTS := $(wildcard tests/kubernetes/test_*.sh)
 
 # ---- how it is built ---------------------------------------------------------
 $(B)/slow/%.o: %.c $(B)/flags
@@ -221,6 +222,11 @@ check-clients: $(PROGRAMS) ## etcd's clients in several languages, and Kubernete
 check-ui: $(PROGRAMS) ## the page for operators in a browser (needs chromium and npm): a minute
 	@B=$(B) tests/ui/run
 
+check-kubernetes: $(PROGRAMS) ## the manifests, kubeadm and several clusters, with a real API server (needs root and micromamba): three minutes
+	@scripts/deps --e2e openssl
+	@for t in $(KUBERNETES_TESTS); do B=$(B) scripts/run-test $(B)/$$t.log $$t; done
+	@scripts/count-tests $(KUBERNETES_TESTS:%=$(B)/%.log)
+
 check-platforms: ## `make check` in a bare Debian 12 and 13, with gcc and clang, and on arm64 (needs root); PLATFORMS=arm64: some
 	@tests/platforms/run $(PLATFORMS)
 
@@ -265,5 +271,5 @@ bench: ## pawl and etcd side by side; QUICK=1: three minutes; DATA=2G: also much
 
 .PHONY: bench bench-programs check check-asan check-clients check-crowd \
 	check-differential check-e2e check-fuzz check-headers check-large check-layers check-mutants \
-	check-platforms check-rules check-sim check-tsan check-ui check-units coverage fuzz fuzz-hostile \
+	check-kubernetes check-platforms check-rules check-sim check-tsan check-ui check-units coverage fuzz fuzz-hostile \
 	fuzz-parsers hazards replay-fuzz

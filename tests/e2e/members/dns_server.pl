@@ -1,12 +1,12 @@
 #!/usr/bin/perl
-# dns_server.pl ZONE - a DNS server on 127.0.0.1:53 for test_discovery.sh. It reads
+# dns_server.pl ZONE [ADDRESS] - a DNS server for tests, by default on 127.0.0.1. It reads
 # ZONE for each query. A line is "NAME A 127.0.0.1", "NAME SRV PORT TARGET" or "NAME FAIL".
 use strict;
 use warnings;
 use IO::Socket::INET;
 
 my %types = (A => 1, SRV => 33);
-my $socket = IO::Socket::INET->new(LocalAddr => '127.0.0.1:53', Proto => 'udp')
+my $socket = IO::Socket::INET->new(LocalAddr => ($ARGV[1] // '127.0.0.1') . ':53', Proto => 'udp')
     or die "dns_server: $!\n";
 
 while (my $client = $socket->recv(my $query, 512)) {

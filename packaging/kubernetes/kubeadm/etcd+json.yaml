@@ -1,0 +1,22 @@
+# Makes kubeadm's static pod for etcd run pawld: see docs/kubernetes.md.
+# kubeadm finds the patch by the name of this file.
+- op: replace
+  path: /spec/containers/0/image
+  value: pawl:1.0.0
+- op: replace
+  path: /spec/containers/0/command/0
+  value: /usr/bin/pawld
+# Only root can read kubeadm's keys, and the image has another user.
+- op: add
+  path: /spec/containers/0/securityContext
+  value:
+    runAsUser: 0
+    runAsGroup: 0
+    allowPrivilegeEscalation: false
+    readOnlyRootFilesystem: true
+    capabilities:
+      drop: [ALL]
+# With /readyz, a member that waits for a quorum or loads much data would be restarted.
+- op: replace
+  path: /spec/containers/0/startupProbe/httpGet/path
+  value: /livez
