@@ -1,0 +1,45 @@
+#!/usr/bin/env bash
+# test_releases.sh - this version opens the data directory and the backup of each release in
+# tests/releases/, and has its declarations, flags and metrics.
+set -uo pipefail
+cd "$(dirname "$0")/../../.." || exit
+# shellcheck source=scripts/cluster.bash
+. scripts/cluster.bash
+# shellcheck source=tests/releases/facts.bash
+. tests/releases/facts.bash
+test_begin
+
+PATH=$build:$PATH
+
+# still_has FILE FUNCTION: it prints each line of the file.
+still_has() {
+    ! LC_ALL=C comm -23 "$1" <("$2") | sed 's/^/missing: /' | grep .
+}
+
+# The write of keep-release, once more.
+is_applied_once() { # a or b
+    post kv/put "{\"key\":\"$(printf %s "$1/once" | base64)\"}" \
+        -H "pawl-session: $(cat "$dir/session-$1")" -H 'pawl-sequence: 1' -f >/dev/null &&
+        [ "$(as_root get "$1/once" -w json | jq '.kvs[0].version')" = 1 ]
+}
+
+for release in tests/releases/*/; do
+    rm -rf "$dir/kept.data" "$dir/kept.log"
+    tar -C "$dir" -xf "$release/files.tar.gz"
+    check "$release: the member starts" start_kept
+    check "it has all data" still_has "$release/data.txt" data_facts
+    check "the interface has lost nothing" still_has "$release/interface.txt" interface_facts
+    as_root alarm disarm >/dev/null
+    check "a session of state.db works" is_applied_once a
+    check "a session of the log works" is_applied_once b
+    check "it accepts writes" as_root put new x >/dev/null
+    cluster_stop "$dir"
+    check "nothing was taken for damage" test -z "$(find "$dir/kept.data" -name '*damaged*')"
+
+    rm -rf "$dir/kept.data"
+    check "the backup is restored" pawld --restore-from "$dir/backup.db" --keep-revisions \
+        --name kept --data-dir "$dir/kept.data" 2>>"$dir/restore.log"
+    check "the restored member starts" start_kept
+    check "it has all data but alarms" still_has <(grep -v ^alarm "$release/data.txt") data_facts
+    cluster_stop "$dir"
+done

@@ -1,0 +1,69 @@
+# shellcheck shell=bash
+# facts.bash - what scripts/keep-release records, and what later versions must still show.
+# Each function prints sorted lines. They need $dir, and pawld and pawlctl in PATH.
+
+# start_kept FLAG...: the member in $dir/kept.data, on free ports.
+start_kept() {
+    # shellcheck disable=SC2034 # for cluster_start
+    member_flags=(--auto-compaction-retention 0 --disk-reserve 0 --bcrypt-cost 4 "$@")
+    cluster_start "${dir:?}" pawld kept
+    export PAWLCTL_ENDPOINTS
+    PAWLCTL_ENDPOINTS=$(cat "$dir/endpoints")
+    until_true pawlctl endpoint health >/dev/null 2>&1
+}
+
+as_root() {
+    pawlctl --user root:secret --command-timeout 60s "$@"
+}
+
+# post PATH BODY CURL-FLAG...: a request of the JSON API, as root.
+post() {
+    local url=http://$PAWLCTL_ENDPOINTS/v3 token
+    token=$(curl -sS "$url/auth/authenticate" -d '{"name":"root","password":"secret"}' |
+        jq -r .token)
+    curl -sS "$url/$1" -d "$2" -H "Authorization: $token" "${@:3}"
+}
+
+# One line for each value of a result, and for the length of each list. So a later version
+# may add fields.
+result_of() { # COMMAND...
+    as_root "$@" -w json | jq -r --arg command "$*" '
+        del(.header, .cluster_id, .member_id, .raft_term, .ttl) | paths as $path | getpath($path) |
+        select(type != "object") | if type == "array" then "\(length) items" else . end |
+        "\($command): \($path | join(".")) = \(.)"'
+}
+
+data_facts() {
+    {
+        result_of get '' --prefix
+        result_of history a/changed
+        result_of history b/changed
+        result_of history b/deleted
+        result_of locks
+        result_of guard list
+        result_of auth status
+        result_of user list
+        result_of user get b-user
+        result_of role get a-role
+        result_of lease timetolive a --keys
+        result_of lease timetolive b --keys
+        result_of lease list
+        result_of alarm list
+        pawlctl --user b-user:password get b/changed --print-value-only | sed 's/^/b-user reads: /'
+    } | LC_ALL=C sort
+}
+
+# The declarations of pawl.h, each on one line; an enum has one for each value.
+declarations() {
+    perl -0777 -ne 's{/\*.*?\*/}{}gs; s/^(#|extern "C").*$//gm; s/\s+/ /g; s/\( /(/g; s/\* /*/g;
+        s/enum \w+ \{(.*?)\};/$1 =~ tr{,}{;}r/ge;
+        print "pawl.h: $1\n" while /(\w(?:[^;{]|\{.*?\})*?(?:;|(?<=\})(?!;)))/g' client/pawl.h
+}
+
+interface_facts() {
+    {
+        declarations
+        pawld --help | sed -n 's/^  \(--[a-z0-9-]*\).*/flag: \1/p'
+        curl -sS "http://$PAWLCTL_ENDPOINTS/metrics" | sed -n 's/^# TYPE /metric: /p'
+    } | LC_ALL=C sort
+}
