@@ -96,10 +96,11 @@ writer=$!
 check "two members are upgraded" roll "$new" n1 n2
 check "each shows its level" levels_are "$next/1" "$next/1" "$level/1"
 check "the new feature is refused while a member is old" is_refused
+check "the third is upgraded" roll "$new" n3
 stop n3
-check "and while one is down" is_refused
+check "the new feature is refused while a member is down" is_refused
 start n3 "$new"
-check "the third is upgraded" until_true is_healthy
+until_true is_healthy
 check "all go back" roll "$old" n3 n2 n1
 check "and are upgraded again" roll "$new" n1 n2 n3
 
