@@ -82,6 +82,8 @@ START_TEST(MNT4_lease_expires_only_after_the_alarm_corrupt)
     ck_assert(lease_exists(applier_leases(one_node.applier), 1));
     send_alarm("DEACTIVATE", 7, "CORRUPT");
     one_node_pass_ms(500);
+    ck_assert(lease_exists(applier_leases(one_node.applier), 1));
+    one_node_pass_ms(2000); /* it has not aged during the alarm */
     ck_assert(!lease_exists(applier_leases(one_node.applier), 1));
 }
 END_TEST
