@@ -83,7 +83,7 @@ ctl del "job/$lease" >/dev/null
 check "a revert neither ends a lock nor brings back a holder" \
     prints "nothing differs from revision $released" \
     ctl lock job --ttl 1h -- pawlctl revert job --prefix --to "$released"
-registered=$(put services/gone 1 --lease "$lease")
+registered=$(put services/gone old --lease "$lease")
 ctl del services/gone >/dev/null
 put services/new 1 --lease "$lease" >/dev/null
 put services/plain 1 >/dev/null
