@@ -207,14 +207,19 @@ check-large: ## very many keys, revisions and leases; prints the delays of other
 	@UPDATES=1000000 $(B)/tests/server/kv/test_compact
 
 ETCD_3_7 := build/bench/etcd
+ETCDUTL_3_7 := build/bench/etcdutl
 $(ETCD_3_7): tests/bench/etcd/go.mod
 	go -C tests/bench/etcd build -o $(CURDIR)/$@ go.etcd.io/etcd/server/v3
+$(ETCDUTL_3_7): tests/bench/etcd/go.mod
+	go -C tests/bench/etcd build -o $(CURDIR)/$@ go.etcd.io/etcd/etcdutl/v3
 
-check-differential: $(PROGRAMS) $(B)/tests/e2e/differential/test_differential \
-		$(if $(ETCD),,$(ETCD_3_7))
-check-differential: ## 10,000 random sequences to pawld and etcd 3.7 (needs Go): half an hour; ROUNDS=100
-	@ETCD=$(or $(ETCD),$(CURDIR)/$(ETCD_3_7)) ROUNDS=$(or $(ROUNDS),10000) \
-		$(B)/tests/e2e/differential/test_differential
+DIFFERENTIAL := $(B)/tests/e2e/differential
+check-differential: $(PROGRAMS) $(DIFFERENTIAL)/test_differential \
+		$(DIFFERENTIAL)/test_round_trip $(if $(ETCD),,$(ETCD_3_7) $(ETCDUTL_3_7))
+check-differential: ## 10,000 random sequences to pawld and etcd 3.7, 60 stores there and back (needs Go): half an hour; ROUNDS=100 STORES=6
+	@set -e; $(if $(ETCD),,export ETCD=$(CURDIR)/$(ETCD_3_7) ETCDUTL=$(CURDIR)/$(ETCDUTL_3_7);) \
+		STORES=$(or $(STORES),60) $(DIFFERENTIAL)/test_round_trip; \
+		ROUNDS=$(or $(ROUNDS),10000) $(DIFFERENTIAL)/test_differential
 
 check-clients: $(PROGRAMS) ## etcd's clients in several languages, and Kubernetes; CLIENTS="go java": some
 	@B=$(B) tests/clients/run $(CLIENTS)

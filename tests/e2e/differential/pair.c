@@ -16,13 +16,11 @@
 #define HEARTBEAT_MS "50"
 #define ELECTION_MS "500"
 
-/* Its data are below parent. */
-static pid_t start_etcd(const char *parent, const char *address)
+static pid_t start_process(const char *dir, const char *address)
 {
     const char *program = getenv("ETCD");
     char *peers = free_address();
-    char *dir = mem_printf("%s/etcd", parent);
-    char *log = mem_printf("%s/etcd.log", parent);
+    char *log = mem_printf("%s.log", dir);
     char *client_url = mem_printf("http://%s", address);
     char *peer_url = mem_printf("http://%s", peers);
     char *cluster = mem_printf("default=%s", peer_url);
@@ -46,27 +44,26 @@ static pid_t start_etcd(const char *parent, const char *address)
     free(client_url);
     free(peer_url);
     free(cluster);
-    free(dir);
     return pid;
 }
 
 /* "3.7.4" is 307. Waits until etcd responds. */
-static int wait_for_version(struct pair *p)
+static int wait_for_version(struct etcd *e)
 {
     uint64_t deadline_ms = clock_ms() + PATIENCE_MS;
     int major = 0, minor = 0;
     struct answer a;
 
-    while ((a = client_get(p->clients[ETCD], "a", 0, false)).code != GRPC_OK) {
+    while ((a = client_get(e->client, "a", 0, false)).code != GRPC_OK) {
         answer_release(&a);
         ck_assert_msg(clock_ms() < deadline_ms &&
-                          waitpid(p->etcd_pid, NULL, WNOHANG) == 0,
+                          waitpid(e->pid, NULL, WNOHANG) == 0,
                       "etcd does not run: it is in Debian's etcd-server; ETCD "
                       "can name another one");
         short_pause();
     }
     answer_release(&a);
-    a = client_status(p->clients[ETCD]);
+    a = client_status(e->client);
     ck_assert_int_eq(a.code, GRPC_OK);
     ck_assert_int_eq(sscanf(a.status->version, "%d.%d", &major, &minor), 2);
     printf("etcd %s\n", a.status->version);
@@ -74,30 +71,44 @@ static int wait_for_version(struct pair *p)
     return 100 * major + minor;
 }
 
+void etcd_start(struct etcd *e, const char *dir)
+{
+    e->address = free_address();
+    e->pid = start_process(dir, e->address);
+    e->client = client_new(e->address);
+    client_set_timeout(e->client, CALL_MS);
+    e->version = wait_for_version(e);
+}
+
+void etcd_stop(struct etcd *e)
+{
+    client_free(e->client);
+    kill(e->pid, SIGKILL);
+    (void)waitpid(e->pid, NULL, 0);
+    free(e->address);
+}
+
 void pair_up(struct pair *p)
 {
-    char *address = free_address();
+    char *dir;
 
     *p = (struct pair){.cluster = cluster_up(&(struct cluster_config){
                            .n = 1,
                            .heartbeat_ms = HEARTBEAT_MS,
                            .election_ms = ELECTION_MS,
                        })};
-    p->etcd_pid = start_etcd(cluster_dir(p->cluster), address);
+    dir = mem_printf("%s/etcd", cluster_dir(p->cluster));
+    etcd_start(&p->etcd, dir);
+    p->clients[ETCD] = p->etcd.client;
     p->clients[PAWL] = client_new(cluster_address(p->cluster, 0));
-    p->clients[ETCD] = client_new(address);
     client_set_timeout(p->clients[PAWL], CALL_MS);
-    client_set_timeout(p->clients[ETCD], CALL_MS);
-    p->etcd_version = wait_for_version(p);
-    free(address);
+    free(dir);
 }
 
 void pair_down(struct pair *p)
 {
     client_free(p->clients[PAWL]);
-    client_free(p->clients[ETCD]);
-    kill(p->etcd_pid, SIGKILL);
-    (void)waitpid(p->etcd_pid, NULL, 0);
+    etcd_stop(&p->etcd);
     cluster_free(p->cluster);
 }
 

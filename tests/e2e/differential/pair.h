@@ -11,11 +11,21 @@
 
 enum { PAWL, ETCD, BOTH };
 
+struct etcd {
+    pid_t pid;
+    char *address;
+    struct client *client;
+    int version; /* 304 is 3.4 */
+};
+
+/* A cluster of one, with its data in dir. Waits until it responds. */
+void etcd_start(struct etcd *e, const char *dir);
+void etcd_stop(struct etcd *e);
+
 struct pair {
     struct cluster *cluster; /* of pawld: one member */
     struct client *clients[BOTH];
-    pid_t etcd_pid;
-    int etcd_version; /* 304 is 3.4 */
+    struct etcd etcd;
 };
 
 void pair_up(struct pair *p);

@@ -79,7 +79,7 @@ static bool call(struct run *r, const char *path, const ProtobufCMessage *rq,
                  const ProtobufCMessageDescriptor *response)
 {
     struct exchange x = pair_call(r->pair, path, rq, response);
-    bool same = exchange_is_same(&x, r->pair->etcd_version);
+    bool same = exchange_is_same(&x, r->pair->etcd.version);
 
     if (r->sequence->print == REQUESTS ||
         (r->sequence->print == DIFFERENCES && !same)) {
@@ -352,7 +352,7 @@ static bool run_sequence(struct pair *p, const struct sequence *s)
     bool same;
 
     arena_init(&r.choice.arena);
-    r.choice.etcd_version = p->etcd_version;
+    r.choice.etcd_version = p->etcd.version;
     empty_stores(&r);
     r.choice.random = random_of(s, STEPS);
     r.is_watching = choose_one_in(&r.choice, 2);

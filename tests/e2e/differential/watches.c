@@ -417,7 +417,7 @@ bool watches_are_same(struct watches *w, bool print)
             printf("%s: %s\n", i == PAWL ? "pawl" : "etcd", problem);
         }
     }
-    if (!is_known(KNOWN_PROGRESS, w->pair->etcd_version) &&
+    if (!is_known(KNOWN_PROGRESS, w->pair->etcd.version) &&
         (a->n_progress != b->n_progress ||
          memcmp(a->progress, b->progress, sizeof(a->progress)) != 0)) {
         same = false;

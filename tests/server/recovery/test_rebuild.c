@@ -1,0 +1,328 @@
+/*
+ * test_rebuild.c - files that etcd may write, and pawl itself never would.
+ */
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include "etcd/storage.pb-c.h"
+#include "proto/base/array.h"
+#include "proto/etcdfile/etcdfile.h"
+#include "server/base/files.h"
+#include "server/base/logger.h"
+#include "server/recovery/rebuild.h"
+#include "server/statedb/statedb.h"
+#include "tests/server/state_machine.h"
+#include "tests/server/suite.h"
+
+struct pair {
+    enum etcdfile_bucket bucket;
+    struct buffer key, value;
+};
+
+static struct pair *pairs; /* of the file; ascending in each bucket */
+static size_t n_pairs;
+static char *source, *target;
+static struct applier *restored;
+
+static void setup(void)
+{
+    source = mem_printf("%s/source", suite_directory());
+    target = mem_printf("%s/target", suite_directory());
+    restored = applier_new();
+}
+
+static void teardown(void)
+{
+    for (; n_pairs > 0; n_pairs--) {
+        buffer_release(&pairs[n_pairs - 1].key);
+        buffer_release(&pairs[n_pairs - 1].value);
+    }
+    applier_free(restored);
+    free(source);
+    free(target);
+}
+
+/* ---- the file ------------------------------------------------------------ */
+
+static struct pair *add(enum etcdfile_bucket bucket, const char *key,
+                        const char *value)
+{
+    struct pair p = {.bucket = bucket};
+
+    buffer_append(&p.key, key, strlen(key));
+    buffer_append(&p.value, value, strlen(value));
+    ARRAY_APPEND(pairs, n_pairs, p);
+    return &pairs[n_pairs - 1];
+}
+
+static void pack(struct buffer *to, const ProtobufCMessage *m)
+{
+    buffer_reserve(to, protobuf_c_message_get_packed_size(m));
+    to->size = protobuf_c_message_pack(m, to->data);
+}
+
+/* created 0: a delete. */
+static void add_change(int64_t revision, int64_t sub, const char *key,
+                       int64_t created, int64_t lease)
+{
+    struct pair *p = add(BUCKET_KEY, "", "");
+    Mvccpb__KeyValue m = MVCCPB__KEY_VALUE__INIT;
+
+    m.key = (ProtobufCBinaryData){strlen(key), (uint8_t *)key};
+    m.create_revision = created;
+    m.mod_revision = created != 0 ? revision : 0;
+    m.version = created != 0;
+    m.lease = lease;
+    etcdfile_put_revision(&p->key, revision, sub, created == 0);
+    pack(&p->value, &m.base);
+}
+
+static void add_lease(int64_t id)
+{
+    struct pair *p = add(BUCKET_LEASE, "", "");
+    Etcdfile__Lease m = ETCDFILE__LEASE__INIT;
+
+    m.id = id;
+    m.ttl = 60;
+    etcdfile_put_number(&p->key, id);
+    pack(&p->value, &m.base);
+}
+
+static void add_compaction(const char *name, int64_t revision)
+{
+    etcdfile_put_revision(&add(BUCKET_META, name, "")->value, revision, 0,
+                          false);
+}
+
+static struct bolt_header write_pairs(const struct bolt_header *header,
+                                      struct buffer *out)
+{
+    struct bolt_writer *w =
+        bolt_writer_new(etcdfile_buckets, BUCKET_COUNT, header, out);
+    struct bolt_header result;
+
+    for (const struct pair *p = pairs; p < pairs + n_pairs; p++) {
+        ck_assert(bolt_put(w, p->bucket,
+                           (struct slice){p->key.data, p->key.size},
+                           (struct slice){p->value.data, p->value.size}));
+    }
+    result = bolt_finish(w);
+    bolt_writer_free(w);
+    return result;
+}
+
+/* ---- the restore --------------------------------------------------------- */
+
+static struct rebuilt rebuild(bool keeps_revisions)
+{
+    const struct options o = {.restore_from = source,
+                              .cluster_id = 1,
+                              .member_id = 1,
+                              .keeps_revisions = keeps_revisions};
+    struct bolt_header header = write_pairs(NULL, NULL);
+    struct buffer file = {0};
+
+    (void)write_pairs(&header, &file);
+    ck_assert_int_eq(files_replace(source, (char *)file.data, file.size), 0);
+    buffer_release(&file);
+    ck_assert_int_eq(files_remove(target), 0);
+    return rebuild_state(&o, target);
+}
+
+static struct kv *restore(bool keeps_revisions)
+{
+    struct statedb *db;
+    char error[512];
+
+    (void)rebuild(keeps_revisions);
+    ck_assert_int_eq(
+        statedb_open(target, NULL, 1, 1, &db, error, sizeof(error)),
+        STATEDB_OK);
+    ck_assert_int_eq(statedb_load(db, restored), STATEDB_OK);
+    statedb_close(db);
+    return applier_kv(restored);
+}
+
+static const char *expected_error;
+
+static void ignore_line(enum log_level level, const char *text)
+{
+    (void)level;
+    (void)text;
+}
+
+static void end_child(const char *text)
+{
+    fprintf(stderr, "%s\n", text);
+    _exit(strstr(text, expected_error) != NULL ? 42 : 1);
+}
+
+static void assert_refused(const char *error)
+{
+    static const struct log_sink sink = {ignore_line, end_child};
+    pid_t pid = fork();
+    int status;
+
+    if (pid == 0) {
+        expected_error = error;
+        logger_set_sink(&sink);
+        (void)rebuild(true);
+        _exit(0);
+    }
+    ck_assert_int_eq(waitpid(pid, &status, 0), pid);
+    ck_assert_msg(WIFEXITED(status) && WEXITSTATUS(status) == 42, "%s", error);
+}
+
+/* ---- tests --------------------------------------------------------------- */
+
+START_TEST(key_whose_lease_is_missing_stays)
+{
+    struct kv_change pair;
+
+    add_change(2, 0, "old", 2, 8);
+    add_change(3, 0, "old", 2, 0);
+    add_change(4, 0, "orphan", 4, 9);
+    ck_assert(kv_get(restore(true), text_slice("orphan"), &pair));
+    ck_assert_int_eq(pair.lease, 9);
+    ck_assert_int_eq(lease_ttl_s(applier_leases(restored), 9), LEASE_TTL_MAX_S);
+    ck_assert_uint_eq(leases_count(applier_leases(restored)), 1);
+}
+END_TEST
+
+/* It has removed the put of a, but not its delete; and sub 0 of revision 3. */
+START_TEST(compaction_that_has_begun_counts)
+{
+    struct kv *kv;
+
+    add_change(3, 1, "b", 3, 0);
+    add_change(4, 0, "a", 0, 0);
+    add_compaction(ETCDFILE_COMPACTED, 2);
+    add_compaction(ETCDFILE_COMPACTING, 6);
+    kv = restore(true);
+    ck_assert(kv_revision(kv) == 6 && kv_compacted(kv) == 6);
+    ck_assert_uint_eq(kv_count(kv), 1);
+}
+END_TEST
+
+START_TEST(J7_bumped_revision_counts_and_is_no_key)
+{
+    struct kv *kv;
+
+    add_change(2, 0, "a", 2, 0);
+    etcdfile_put_revision(&add(BUCKET_KEY, "", "")->key, 1000, 0, false);
+    kv = restore(true);
+    ck_assert(kv_revision(kv) == 1000 && kv_compacted(kv) == 1000);
+    ck_assert_uint_eq(kv_count(kv), 1);
+}
+END_TEST
+
+START_TEST(I9_two_entries_with_one_token_are_refused_unless_leases_end)
+{
+    add_lease(1);
+    add_lease(2);
+    add_change(2, 0, "job/1", 2, 1);
+    add_change(2, 1, "job/2", 2, 2);
+    assert_refused("same create revision");
+    ck_assert_uint_eq(kv_count(restore(false)), 0);
+    ck_assert_uint_eq(leases_count(applier_leases(restored)), 0);
+}
+END_TEST
+
+/* job/2 became an entry after its creation. etcd's clients compare the same. */
+START_TEST(oldest_key_holds_the_lock_whatever_its_past)
+{
+    add_lease(1);
+    add_lease(2);
+    add_change(2, 0, "job/2", 2, 0);
+    add_change(3, 0, "job/1", 3, 1);
+    add_change(4, 0, "job/2", 2, 2);
+    (void)restore(true);
+    ck_assert(lock_is_holder(applier_locks(restored), text_slice("job/2"), 2));
+}
+END_TEST
+
+/* Else the leader would never let it expire, or an old session would match. */
+START_TEST(J1_lease_counts_as_granted_by_the_first_entry)
+{
+    add_lease(1);
+    (void)restore(true);
+    ck_assert_uint_eq(lease_granted_index(applier_leases(restored), 1),
+                      applier_index(restored));
+}
+END_TEST
+
+START_TEST(J7_restores_with_different_results_have_different_digests)
+{
+    uint64_t kept;
+
+    add_change(2, 0, "a", 2, 0);
+    add_compaction(ETCDFILE_COMPACTED, 2);
+    kept = rebuild(true).digest;
+    ck_assert_uint_eq(rebuild(true).digest, kept);
+    ck_assert_uint_ne(rebuild(false).digest, kept);
+    add_lease(1);
+    ck_assert_uint_ne(rebuild(true).digest, kept);
+}
+END_TEST
+
+START_TEST(file_without_a_hash_that_lacks_a_revision_is_refused)
+{
+    add_change(2, 0, "a", 2, 0);
+    add_change(4, 0, "b", 4, 0);
+    assert_refused("revision 3 is missing");
+}
+END_TEST
+
+START_TEST(delete_of_a_key_that_never_was_is_refused)
+{
+    add_change(2, 0, "a", 0, 0);
+    assert_refused("cannot be loaded");
+}
+END_TEST
+
+START_TEST(newer_or_invalid_file_is_refused)
+{
+    static const struct {
+        enum etcdfile_bucket bucket;
+        const char *key, *value, *error;
+    } rows[] = {
+        {BUCKET_META, "storageVersion", "3.8.0", "etcd 3.8.0"},
+        {BUCKET_META, "storageVersion", "3.10.0", "etcd 3.10.0"},
+        {BUCKET_CLUSTER, "clusterVersion", "4.0.0", "etcd 4.0.0"},
+        {BUCKET_PAWL, ETCDFILE_FORMAT, "2", "newer version of pawl"},
+        {BUCKET_AUTH, "authEnablet", "\1", "bucket auth"},
+        {BUCKET_USERS, "root", "\n\4anna", "bucket authUsers"},
+        {BUCKET_KEY, "short", "x", "bucket key"},
+    };
+
+    for (size_t i = 0; i < ARRAY_LENGTH(rows); i++) {
+        (void)add(rows[i].bucket, rows[i].key, rows[i].value);
+        assert_refused(rows[i].error);
+        teardown();
+        suite_cleanup();
+        setup();
+    }
+}
+END_TEST
+
+int main(void)
+{
+    const TTest *const tests[] = {
+        key_whose_lease_is_missing_stays,
+        compaction_that_has_begun_counts,
+        J7_bumped_revision_counts_and_is_no_key,
+        I9_two_entries_with_one_token_are_refused_unless_leases_end,
+        oldest_key_holds_the_lock_whatever_its_past,
+        J1_lease_counts_as_granted_by_the_first_entry,
+        J7_restores_with_different_results_have_different_digests,
+        file_without_a_hash_that_lacks_a_revision_is_refused,
+        delete_of_a_key_that_never_was_is_refused,
+        newer_or_invalid_file_is_refused,
+    };
+
+    return suite_run_with("rebuild", tests, ARRAY_LENGTH(tests), setup,
+                          teardown);
+}

@@ -1,0 +1,170 @@
+/*
+ * test_export.c - a backup has the rows of its copy of state.db, and a damaged
+ * copy gives none.
+ */
+#include <sqlite3.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "server/snapshot/export.h"
+#include "server/snapshot/import.h"
+#include "server/statedb/dump.h"
+#include "tests/server/state_machine.h"
+#include "tests/server/suite.h"
+
+static char *path;
+static struct buffer file;
+
+static void write_state(struct state_machine *m)
+{
+    struct changeset *c = applier_take_changes(m->applier);
+    struct statedb *db;
+    char error[512];
+
+    ck_assert_int_eq(statedb_open(path, NULL, 1, 1, &db, error, sizeof(error)),
+                     STATEDB_OK);
+    ck_assert_int_eq(statedb_write(db, &c, 1), STATEDB_OK);
+    statedb_close(db);
+    changeset_free(c);
+}
+
+/* Revision 7, compacted at 3. */
+static void setup(void)
+{
+    static char long_value[70000];
+    struct state_machine m;
+
+    path = mem_printf("%s/a copy?#%%.db", suite_directory());
+    memset(long_value, 'x', sizeof(long_value) - 1);
+    state_machine_init(&m, NULL, NULL);
+    state_machine_grant(&m, -5, 60);
+    state_machine_grant(&m, 7, 30);
+    state_machine_put(&m, "a", "old", 0);
+    state_machine_put(&m, "a", "new", -5);
+    state_machine_put(&m, "long", long_value, 0);
+    state_machine_put(&m, "empty", NULL, 7);
+    state_machine_delete(&m, "long", NULL);
+    state_machine_put(&m, "last", "x", 0);
+    state_machine_compact(&m, 3);
+    state_machine_guard(&m, "guarded/", "job");
+    state_machine_add_user(&m, "anna", "a");
+    write_state(&m);
+    state_machine_release(&m);
+}
+
+static void teardown(void)
+{
+    buffer_release(&file);
+    free(path);
+}
+
+static void run_sql(const char *sql)
+{
+    sqlite3 *db;
+
+    ck_assert_int_eq(sqlite3_open(path, &db), SQLITE_OK);
+    ck_assert_int_eq(sqlite3_exec(db, sql, NULL, NULL, NULL), SQLITE_OK);
+    ck_assert_int_gt(sqlite3_changes(db), 0);
+    ck_assert_int_eq(sqlite3_close(db), SQLITE_OK);
+}
+
+static enum statedb_status export_file(bool is_stale)
+{
+    struct export *e = export_new(path, is_stale);
+    enum statedb_status st = STATEDB_OK;
+    uint8_t chunk[512];
+
+    while (st == STATEDB_OK && export_size(e) == 0) {
+        st = export_measure(e, 1);
+    }
+    while (st == STATEDB_OK && file.size < export_size(e)) {
+        st = export_read(e, chunk, sizeof(chunk));
+        buffer_append(&file, chunk, sizeof(chunk));
+    }
+    export_free(e);
+    return st;
+}
+
+/* context: a sum over the rows that a backup keeps as they are. */
+static void add_to_sum(void *context, const struct changeset_row *row)
+{
+    struct changeset *c = changeset_new();
+    struct changeset_row copy = *row;
+
+    if (row->kind == CHANGESET_LEASE_GRANTED) {
+        copy.lease.granted_index = 0;
+    } else if (row->kind == CHANGESET_AUTH &&
+               row->auth.kind == AUTH_RECORD_USER) {
+        copy.auth.data.size = 0; /* its field since changes */
+    }
+    *(uint64_t *)context += changeset_append(c, &copy, 0);
+    changeset_free(c);
+}
+
+static uint64_t sum_of_copy(void)
+{
+    struct statedb_dump *d;
+    struct changeset state;
+    struct changeset_row row;
+    uint64_t sum = 0;
+    bool done;
+
+    ck_assert_int_eq(statedb_dump_open(path, true, &d, &state), STATEDB_OK);
+    while (statedb_dump_next(d, &row, &done) == STATEDB_OK && !done) {
+        add_to_sum(&sum, &row);
+    }
+    statedb_dump_close(d);
+    return sum;
+}
+
+START_TEST(import_gives_the_rows_that_were_exported)
+{
+    for (int is_stale = 0; is_stale < 2; is_stale++) {
+        struct etcdfile f;
+        uint64_t sum = 0;
+
+        file.size = 0;
+        ck_assert_int_eq(export_file(is_stale), STATEDB_OK);
+        ck_assert_msg(
+            etcdfile_open_bytes(&f, (struct slice){file.data, file.size}) &&
+                import_rows(&f, add_to_sum, &sum),
+            "%s", f.error);
+        ck_assert_uint_eq(sum, sum_of_copy());
+        ck_assert(f.revision == 7 && f.compacted == 3);
+        ck_assert(f.is_of_pawl && f.is_stale == is_stale);
+        etcdfile_close(&f);
+    }
+}
+END_TEST
+
+static const char *const damages[] = {
+    "UPDATE revisions SET version = 9 WHERE mod_revision = 3",
+    "UPDATE value_parts SET bytes = zeroblob(2700) WHERE id = 2",
+    "DELETE FROM revisions WHERE mod_revision = 6",
+    "DELETE FROM leases WHERE id < 0",
+    "UPDATE guards SET lock = x'41'",
+    "UPDATE state SET compacted = 4",
+};
+
+START_TEST(F2_damaged_copy_gives_no_backup)
+{
+    for (size_t i = 0; i < ARRAY_LENGTH(damages); i++) {
+        run_sql(damages[i]);
+        ck_assert_msg(export_file(false) == STATEDB_CORRUPT, "%s", damages[i]);
+        teardown();
+        suite_cleanup();
+        setup();
+    }
+}
+END_TEST
+
+int main(void)
+{
+    const TTest *const tests[] = {
+        import_gives_the_rows_that_were_exported,
+        F2_damaged_copy_gives_no_backup,
+    };
+
+    return suite_run_with("export", tests, ARRAY_LENGTH(tests), setup,
+                          teardown);
+}
