@@ -1,7 +1,7 @@
 /*
  * snapshot.h - snapshots: a copy of state.db is streamed to a member over a
  * connection of its own, verified, and installed there. Backups: a client
- * receives the same copy.
+ * receives the data of the same copy, in etcd's format (export.h).
  *
  *     snapshots_clean()     at start, before any file is written
  *     snapshots_new(), snapshots_serve()

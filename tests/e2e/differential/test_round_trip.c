@@ -81,21 +81,38 @@ static void leave_empty(struct store *s)
     (void)s;
 }
 
+/* The lease may exist already. */
+static void put_with_lease(struct store *s, const char *key, int64_t lease)
+{
+    struct answer a = client_lease_grant(s->etcd.client, lease, 3600);
+
+    answer_release(&a);
+    expect_ok(s, client_put(s->etcd.client, key, "leased", lease, NULL));
+}
+
+static void send_random_request(struct store *s)
+{
+    struct chosen c = choose_call(&s->choice);
+
+    /* Such a lease might expire during the test. */
+    if (strstr(c.path, "LeaseGrant") == NULL) {
+        struct answer a =
+            client_call(s->etcd.client, c.path, c.request, c.response);
+
+        answer_release(&a);
+    }
+    arena_reset(&s->choice.arena);
+    expect_ok(s, client_get(s->etcd.client, "a", 0, false));
+}
+
 static void send_random_requests(struct store *s)
 {
-    expect_ok(s, client_lease_grant(s->etcd.client, 7, 3600));
-    expect_ok(s, client_lease_grant(s->etcd.client, 8, 3600));
-    for (int i = 0; i < 300; i++) {
-        struct chosen c = choose_call(&s->choice);
-        struct answer a;
-
-        /* A new lease might expire during the test. */
-        if (strstr(c.path, "LeaseGrant") == NULL) {
-            a = client_call(s->etcd.client, c.path, c.request, c.response);
-            answer_release(&a);
+    for (int round = 0; round < 10; round++) {
+        for (int i = 0; i < 30; i++) {
+            send_random_request(s);
         }
-        arena_reset(&s->choice.arena);
-        expect_ok(s, client_get(s->etcd.client, "a", 0, false));
+        put_with_lease(s, "b", 7);
+        put_with_lease(s, "c", 8);
     }
 }
 

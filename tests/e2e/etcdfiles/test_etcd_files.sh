@@ -119,6 +119,10 @@ mapfile -t command <"$dir/one.command"
 check "etcd does not start in the directory" prints 1 "member/snap" \
     timeout 120 etcd "${command[@]:1}"
 check "installers see data" test -d "$dir/one.data/member/wal"
+mkdir "$dir/marked"
+cp -R "$dir/one.data/member" "$dir/marked"
+check "the marker alone is no data of etcd" \
+    quietly "$build/pawld" --data-dir "$dir/marked" --restore-from "$dir/backup"
 
 start "$dir/etcd" one
 is_unchanged "pawl to etcd"
