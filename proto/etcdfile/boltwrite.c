@@ -191,6 +191,7 @@ static uint64_t finish_tree(struct bolt_writer *w, struct tree *t)
     while (t->leaves.n > 1) {
         write_parents(w, &t->leaves);
     }
+    ASSERT(t->leaves.n == 1);
     return t->leaves.elements[0].child;
 }
 

@@ -88,7 +88,7 @@ void etcdfile_put_revision(struct buffer *to, int64_t revision, int64_t sub,
     }
 }
 
-static bool take_byte(struct slice *from, char byte)
+static bool take_byte(struct slice *from, uint8_t byte)
 {
     if (from->size == 0 || from->data[0] != byte) {
         return false;

@@ -6,6 +6,8 @@
 #ifndef PAWL_ETCDFILE_INTERNAL_H
 #define PAWL_ETCDFILE_INTERNAL_H
 
+#include <string.h>
+
 #include "proto/etcdfile/bolt.h"
 
 #define BOLT_MAGIC 0xED0CDAEDu
@@ -60,9 +62,10 @@ _Static_assert(sizeof(struct leaf_element) == ELEMENT_BYTES, "no padding");
 /* FNV-1a of the fields between the header and the checksum. */
 static inline uint64_t meta_checksum(const struct meta_page *m)
 {
-    const uint8_t *bytes = (const uint8_t *)m;
+    uint8_t bytes[sizeof(*m)];
     uint64_t hash = UINT64_C(0xcbf29ce484222325);
 
+    memcpy(bytes, m, sizeof(bytes));
     for (size_t i = sizeof(m->header); i < offsetof(struct meta_page, checksum);
          i++) {
         hash = (hash ^ bytes[i]) * UINT64_C(0x100000001b3);

@@ -34,10 +34,10 @@ struct backup {
     bool is_stale;
     struct node_read read;
     bool is_reading_index;
-    raft_index wanted;     /* 0: not known yet */
-    struct copy *copy;     /* NULL: not yet */
-    struct export *export; /* of that copy */
-    uint64_t size;         /* of the file without its hash; 0: not known yet */
+    raft_index wanted;         /* 0: not known yet */
+    struct copy *copy;         /* NULL: not yet */
+    struct exporter *exporter; /* of that copy */
+    uint64_t size; /* of the file without its hash; 0: not known yet */
     uint64_t sent, started_ms;
     /* One step of measuring, or one chunk being read and hashed. */
     struct file_job job;
@@ -51,7 +51,7 @@ struct backup {
 static void backup_free(struct backup *b)
 {
     ASSERT(b->call == NULL && !b->is_reading);
-    export_free(b->export);
+    export_free(b->exporter);
     snapshot_copy_release(b->copy);
     EVP_MD_CTX_free(b->hash);
     LIST_REMOVE(b, link);
@@ -129,14 +129,14 @@ static void measure(struct file_job *j)
 {
     struct backup *b = backup_of(j);
 
-    b->status = export_measure(b->export, MEASURE_STEP_BYTES);
+    b->status = export_measure(b->exporter, MEASURE_STEP_BYTES);
 }
 
 static void read_chunk(struct file_job *j)
 {
     struct backup *b = backup_of(j);
 
-    b->status = export_read(b->export, b->chunk, b->chunk_size);
+    b->status = export_read(b->exporter, b->chunk, b->chunk_size);
     b->hash_failed |= EVP_DigestUpdate(b->hash, b->chunk, b->chunk_size) != 1;
 }
 
@@ -151,11 +151,11 @@ static void step_done(struct file_job *j)
         return; /* the tick frees it */
     }
     if (b->status != STATEDB_OK) {
-        fail(b, GRPC_UNAVAILABLE, export_error(b->export));
+        fail(b, GRPC_UNAVAILABLE, export_error(b->exporter));
         return;
     }
     if (b->size == 0) {
-        b->size = export_size(b->export);
+        b->size = export_size(b->exporter);
     } else {
         b->sent += b->chunk_size;
         send_message(b, b->chunk, b->chunk_size);
@@ -197,7 +197,7 @@ static void find_copy(struct backup *b)
     if (b->copy != NULL) {
         /* The first step opens the file. The thread takes jobs in order, so
          * that is before a later request has it unlinked. */
-        b->export = export_new(b->copy->path, b->is_stale);
+        b->exporter = export_new(b->copy->path, b->is_stale);
         b->chunk = mem_alloc(SNAPSHOT_CHUNK_BYTES, 1);
         take_next_step(b);
     } else if (failed) {

@@ -13,8 +13,7 @@
 
 #define ROW_BYTES 64 /* what a row costs beside its key and value */
 
-struct export
-{
+struct exporter {
     char *path;
     bool is_stale;
     struct statedb_dump *dump; /* NULL: not open yet */
@@ -43,7 +42,7 @@ static void append_message(struct buffer *to, const ProtobufCMessage *m)
 }
 
 /* Write e->key and e->value. False: the rows are out of order. */
-static bool put(struct export *e, enum etcdfile_bucket bucket)
+static bool put(struct exporter *e, enum etcdfile_bucket bucket)
 {
     bool ok = bolt_put(e->writer, bucket, slice_of_buffer(&e->key),
                        slice_of_buffer(&e->value));
@@ -53,14 +52,14 @@ static bool put(struct export *e, enum etcdfile_bucket bucket)
     return ok;
 }
 
-static bool put_named(struct export *e, enum etcdfile_bucket bucket,
+static bool put_named(struct exporter *e, enum etcdfile_bucket bucket,
                       const char *name)
 {
     append(&e->key, slice_of_text(name));
     return put(e, bucket);
 }
 
-static bool put_change(struct export *e, const struct kv_change *c)
+static bool put_change(struct exporter *e, const struct kv_change *c)
 {
     Mvccpb__KeyValue m = MVCCPB__KEY_VALUE__INIT;
 
@@ -77,7 +76,7 @@ static bool put_change(struct export *e, const struct kv_change *c)
     return put(e, BUCKET_KEY);
 }
 
-static bool put_lease(struct export *e, int64_t id, int64_t ttl_s)
+static bool put_lease(struct exporter *e, int64_t id, int64_t ttl_s)
 {
     Etcdfile__Lease m = ETCDFILE__LEASE__INIT;
 
@@ -88,14 +87,14 @@ static bool put_lease(struct export *e, int64_t id, int64_t ttl_s)
     return put(e, BUCKET_LEASE);
 }
 
-static bool put_level(struct export *e, unsigned level)
+static bool put_level(struct exporter *e, unsigned level)
 {
     append(&e->key, slice_of_text(ETCDFILE_LEVEL));
     etcdfile_put_number(&e->key, level);
     return put(e, BUCKET_PAWL);
 }
 
-static bool put_guard(struct export *e, const struct guard *g)
+static bool put_guard(struct exporter *e, const struct guard *g)
 {
     append(&e->key, slice_of_text(ETCDFILE_GUARD));
     append(&e->key, g->prefix);
@@ -103,7 +102,7 @@ static bool put_guard(struct export *e, const struct guard *g)
     return put(e, BUCKET_PAWL);
 }
 
-static bool put_stamp(struct export *e, const struct stamp *s)
+static bool put_stamp(struct exporter *e, const struct stamp *s)
 {
     append(&e->key, slice_of_text(ETCDFILE_STAMP));
     etcdfile_put_number(&e->key, s->revision);
@@ -115,7 +114,7 @@ static bool put_stamp(struct export *e, const struct stamp *s)
 
 /* ---- users and roles ----------------------------------------------------- */
 
-static bool put_auth_state(struct export *e, struct slice data)
+static bool put_auth_state(struct exporter *e, struct slice data)
 {
     const Pawl__Command__V1__AuthState *from =
         pawl__command__v1__auth_state__unpack(&e->arena.allocator, data.size,
@@ -132,7 +131,7 @@ static bool put_auth_state(struct export *e, struct slice data)
     return put_named(e, BUCKET_AUTH, ETCDFILE_AUTH_REVISION);
 }
 
-static bool put_role(struct export *e, char *name, struct slice data)
+static bool put_role(struct exporter *e, char *name, struct slice data)
 {
     const Pawl__Command__V1__AuthRole *from =
         pawl__command__v1__auth_role__unpack(&e->arena.allocator, data.size,
@@ -149,7 +148,7 @@ static bool put_role(struct export *e, char *name, struct slice data)
     return put_named(e, BUCKET_ROLES, name);
 }
 
-static bool put_user(struct export *e, char *name, struct slice data)
+static bool put_user(struct exporter *e, char *name, struct slice data)
 {
     const Pawl__Command__V1__AuthUser *from =
         pawl__command__v1__auth_user__unpack(&e->arena.allocator, data.size,
@@ -170,7 +169,7 @@ static bool put_user(struct export *e, char *name, struct slice data)
     return put_named(e, BUCKET_USERS, name);
 }
 
-static bool put_auth(struct export *e, const struct auth_record *r)
+static bool put_auth(struct exporter *e, const struct auth_record *r)
 {
     char *name;
 
@@ -186,7 +185,7 @@ static bool put_auth(struct export *e, const struct auth_record *r)
 
 /* ---- a pass through the copy --------------------------------------------- */
 
-static bool put_row(struct export *e, const struct changeset_row *row)
+static bool put_row(struct exporter *e, const struct changeset_row *row)
 {
     switch (row->kind) {
     case CHANGESET_KV:
@@ -206,7 +205,7 @@ static bool put_row(struct export *e, const struct changeset_row *row)
     }
 }
 
-static bool put_compacted(struct export *e, const char *name)
+static bool put_compacted(struct exporter *e, const char *name)
 {
     etcdfile_put_revision(&e->value, e->state.compacted, 0, false);
     return put_named(e, BUCKET_META, name);
@@ -214,7 +213,7 @@ static bool put_compacted(struct export *e, const char *name)
 
 /* The file has no revision of its own: that is the one of the last change, or
  * the compacted one if it is higher. */
-static void begin_pass(struct export *e)
+static void begin_pass(struct exporter *e)
 {
     bool is_measured = e->header.n_pages > 0, ok;
 
@@ -229,7 +228,7 @@ static void begin_pass(struct export *e)
     ASSERT(ok);
 }
 
-static enum statedb_status end_pass(struct export *e)
+static enum statedb_status end_pass(struct exporter *e)
 {
     struct bolt_header h = bolt_finish(e->writer);
 
@@ -243,7 +242,7 @@ static enum statedb_status end_pass(struct export *e)
     return STATEDB_OK;
 }
 
-static enum statedb_status export_row(struct export *e)
+static enum statedb_status export_row(struct exporter *e)
 {
     struct changeset_row row;
     bool done;
@@ -266,9 +265,9 @@ static enum statedb_status export_row(struct export *e)
 
 /* ---- the interface ------------------------------------------------------- */
 
-struct export *export_new(const char *path, bool is_stale)
+struct exporter *export_new(const char *path, bool is_stale)
 {
-    struct export *e = mem_alloc(1, sizeof(*e));
+    struct exporter *e = mem_alloc(1, sizeof(*e));
 
     e->path = mem_strdup(path);
     e->is_stale = is_stale;
@@ -276,7 +275,7 @@ struct export *export_new(const char *path, bool is_stale)
     return e;
 }
 
-void export_free(struct export *e)
+void export_free(struct exporter *e)
 {
     if (e == NULL) {
         return;
@@ -291,7 +290,7 @@ void export_free(struct export *e)
     free(e);
 }
 
-enum statedb_status export_measure(struct export *e, size_t bytes_max)
+enum statedb_status export_measure(struct exporter *e, size_t bytes_max)
 {
     enum statedb_status st = STATEDB_OK;
 
@@ -313,14 +312,14 @@ enum statedb_status export_measure(struct export *e, size_t bytes_max)
     return st;
 }
 
-uint64_t export_size(const struct export *e)
+uint64_t export_size(const struct exporter *e)
 {
     return e->header.n_pages * BOLT_PAGE_BYTES;
 }
 
 /* The last pages exist only after the last row. So all rows are checked before
  * the last byte is read, also that none is missing. */
-enum statedb_status export_read(struct export *e, uint8_t *to, size_t size)
+enum statedb_status export_read(struct exporter *e, uint8_t *to, size_t size)
 {
     if (e->out.size - e->out_offset < size) {
         buffer_consume(&e->out, e->out_offset);
@@ -340,7 +339,7 @@ enum statedb_status export_read(struct export *e, uint8_t *to, size_t size)
     return STATEDB_OK;
 }
 
-const char *export_error(const struct export *e)
+const char *export_error(const struct exporter *e)
 {
     return e->error != NULL ? e->error : statedb_dump_error(e->dump);
 }

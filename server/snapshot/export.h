@@ -14,23 +14,23 @@
 
 #include "server/statedb/statedb.h"
 
-struct export;
+struct exporter;
 
 /* Does no I/O. path is copied; the file may be unlinked after the first call of
  * export_measure(). is_stale: mark the backup so. */
-struct export *export_new(const char *path, bool is_stale);
-void export_free(struct export *e); /* NULL is fine */
+struct exporter *export_new(const char *path, bool is_stale);
+void export_free(struct exporter *e); /* NULL is fine */
 
 /* After a status other than STATEDB_OK, only export_error() may be called.
  * STATEDB_CORRUPT: the copy is damaged. */
 
 /* One step, which reads about bytes_max of the copy. */
-enum statedb_status export_measure(struct export *e, size_t bytes_max);
+enum statedb_status export_measure(struct exporter *e, size_t bytes_max);
 /* Of the file, without its SHA-256; 0: not known yet. */
-uint64_t export_size(const struct export *e);
+uint64_t export_size(const struct exporter *e);
 /* The next bytes of the file, which must have that many more. */
-enum statedb_status export_read(struct export *e, uint8_t *to, size_t size);
+enum statedb_status export_read(struct exporter *e, uint8_t *to, size_t size);
 
-const char *export_error(const struct export *e);
+const char *export_error(const struct exporter *e);
 
 #endif

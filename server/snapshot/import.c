@@ -7,7 +7,7 @@
 #include "etcd/storage.pb-c.h"
 #include "proto/base/bytes.h"
 
-struct import {
+struct importer {
     import_visit *visit;
     void *context;
     struct arena arena; /* of one pair */
@@ -15,7 +15,7 @@ struct import {
 };
 
 /* NULL: it is no such message. */
-static const void *unpack(struct import *im,
+static const void *unpack(struct importer *im,
                           const ProtobufCMessageDescriptor *descriptor,
                           struct slice value)
 {
@@ -40,7 +40,7 @@ static bool take_prefix(struct slice *s, const char *prefix)
 
 static bool read_lease(void *context, struct slice key, struct slice value)
 {
-    struct import *im = context;
+    struct importer *im = context;
     const Etcdfile__Lease *m = unpack(im, &etcdfile__lease__descriptor, value);
     struct changeset_row row = {.kind = CHANGESET_LEASE_GRANTED};
 
@@ -55,7 +55,7 @@ static bool read_lease(void *context, struct slice key, struct slice value)
 
 static void read_change(void *context, const struct etcdfile_change *c)
 {
-    struct import *im = context;
+    struct importer *im = context;
     struct changeset_row row = {.kind = CHANGESET_KV};
 
     row.kv.mod_revision = c->revision;
@@ -73,7 +73,7 @@ static void read_change(void *context, const struct etcdfile_change *c)
 
 /* ---- users and roles ----------------------------------------------------- */
 
-static void visit_auth(struct import *im, enum auth_record_kind kind,
+static void visit_auth(struct importer *im, enum auth_record_kind kind,
                        struct slice name, const ProtobufCMessage *m)
 {
     struct changeset_row row = {.kind = CHANGESET_AUTH};
@@ -88,7 +88,7 @@ static void visit_auth(struct import *im, enum auth_record_kind kind,
 
 static bool read_auth_state(void *context, struct slice key, struct slice value)
 {
-    struct import *im = context;
+    struct importer *im = context;
     int64_t revision;
 
     if (slice_is(key, ETCDFILE_AUTH_ENABLED)) {
@@ -107,7 +107,7 @@ static bool read_auth_state(void *context, struct slice key, struct slice value)
  * pass for a shorter one. */
 static bool read_role(void *context, struct slice key, struct slice value)
 {
-    struct import *im = context;
+    struct importer *im = context;
     const Etcdfile__Role *from = unpack(im, &etcdfile__role__descriptor, value);
     Pawl__Command__V1__AuthRole m = PAWL__COMMAND__V1__AUTH_ROLE__INIT;
 
@@ -122,7 +122,7 @@ static bool read_role(void *context, struct slice key, struct slice value)
 
 static bool read_user(void *context, struct slice key, struct slice value)
 {
-    struct import *im = context;
+    struct importer *im = context;
     const Etcdfile__User *from = unpack(im, &etcdfile__user__descriptor, value);
     Pawl__Command__V1__AuthUser m = PAWL__COMMAND__V1__AUTH_USER__INIT;
 
@@ -139,7 +139,7 @@ static bool read_user(void *context, struct slice key, struct slice value)
 }
 
 /* The key that signs tokens stays empty: the new cluster makes one. */
-static bool read_auth(struct import *im, struct etcdfile *f)
+static bool read_auth(struct importer *im, struct etcdfile *f)
 {
     pawl__command__v1__auth_state__init(&im->auth);
     im->auth.revision = 1;
@@ -153,7 +153,8 @@ static bool read_auth(struct import *im, struct etcdfile *f)
 
 /* ---- the bucket pawl ----------------------------------------------------- */
 
-static bool read_stamp(struct import *im, struct slice key, struct slice value)
+static bool read_stamp(struct importer *im, struct slice key,
+                       struct slice value)
 {
     struct changeset_row row = {.kind = CHANGESET_STAMP};
 
@@ -167,7 +168,7 @@ static bool read_stamp(struct import *im, struct slice key, struct slice value)
     return true;
 }
 
-static bool read_level(struct import *im, struct slice key)
+static bool read_level(struct importer *im, struct slice key)
 {
     int64_t level;
 
@@ -182,7 +183,7 @@ static bool read_level(struct import *im, struct slice key)
 
 static bool read_own(void *context, struct slice key, struct slice value)
 {
-    struct import *im = context;
+    struct importer *im = context;
 
     if (take_prefix(&key, ETCDFILE_LEVEL)) {
         return read_level(im, key);
@@ -197,7 +198,7 @@ static bool read_own(void *context, struct slice key, struct slice value)
 
 bool import_rows(struct etcdfile *f, import_visit *visit, void *context)
 {
-    struct import im = {.visit = visit, .context = context};
+    struct importer im = {.visit = visit, .context = context};
     bool ok;
 
     arena_init(&im.arena);
