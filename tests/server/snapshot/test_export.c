@@ -70,7 +70,7 @@ static void run_sql(const char *sql)
 
 static enum statedb_status export_file(bool is_stale)
 {
-    struct export *e = export_new(path, is_stale);
+    struct exporter *e = export_new(path, is_stale);
     enum statedb_status st = STATEDB_OK;
     uint8_t chunk[512];
 
