@@ -347,7 +347,7 @@ check "OPERATING: a login with JWT" \
 cannot_run 'README.md: Try it' 'test_demo.sh runs the demo; make check runs for minutes'
 cannot_run 'README.md: Install' 'it writes to /usr/local; this test installs elsewhere'
 rm "$dir"/recipes/install.md:* # tests/packaging/test_deb.sh runs those for Debian
-rm "$dir"/recipes/locks.md:* # tests/clients/guide runs them
+rm "$dir"/recipes/{locks,migrating}.md:* # tests/clients runs them
 rm "$dir"/recipes/tls.md:*   # test_certificate_changes.sh does
 check "each recipe of the documents is run here" \
     diff <(ls "$dir/recipes") <(ls "$dir/used")
