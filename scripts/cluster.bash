@@ -12,7 +12,8 @@
 #                                          place of --learner, and start it; its
 #                                          client address is in NAME.endpoint
 #     cluster_pids DIR                     process ids separated by commas
-#     cluster_kill DIR NAME                kill -9
+#     cluster_kill DIR NAME [SIGNAL]       kill -9, or send that signal
+#     member_stop DIR NAME [SIGNAL]        the same, and wait until it has ended
 #     cluster_stop DIR                     stop all, wait until they have ended
 #
 # A cluster with mutual TLS, users and roles:
@@ -171,8 +172,16 @@ cluster_kill() {
     local pid
     pid=$(cat "$1/$2.pid")
     if runs_here "$1" "$pid"; then
-        kill -9 "$pid"
+        kill -s "${3:-KILL}" "$pid"
     fi
+}
+
+# A process holds its ports for a while after the signal, even after runs_here().
+member_stop() {
+    local pid
+    pid=$(cat "$1/$2.pid")
+    cluster_kill "$@"
+    until_true test ! -e "/proc/$pid" && rm "$1/$2.pid"
 }
 
 cluster_stop() {

@@ -32,3 +32,15 @@ lacks() {
     echo "$1"
     exit 77
 }
+
+# need_etcd: exports ETCD and ETCDUTL. Unless they are set, they are built with Go.
+need_etcd() {
+    local top
+    top=$(realpath "$(dirname "${BASH_SOURCE[0]}")/../..")
+    if [ -z "${ETCD:-}" ]; then
+        make -s -C "$top" build/bench/etcd build/bench/etcdutl >&2 ||
+            lacks "Go, to build etcd 3.7; or set ETCD and ETCDUTL"
+        ETCD=$top/build/bench/etcd ETCDUTL=$top/build/bench/etcdutl
+    fi
+    export ETCD ETCDUTL=${ETCDUTL:-etcdutl}
+}

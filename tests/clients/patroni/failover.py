@@ -1,151 +1,20 @@
 """failover.py - three PostgreSQL servers, whose primary Patroni chooses by a key in
 pawl.
 
-The arguments are the command that runs a program as PostgreSQL's user. Replication
-is synchronous, so no row that was acknowledged may be missing later.
+Replication is synchronous, so no row that was acknowledged may be missing later.
 """
 
-import itertools
 import json
-import os
-import signal
 import subprocess
 import sys
 import time
-import urllib.request
 
-import psycopg
 from patroni.dcs import get_dcs
 from patroni.dcs.etcd3 import PermissionDenied
 
-from facts import CERTS, ENDPOINTS, FACTS, FAILED, cluster, fact, reported, with_users
-
-DIR = os.environ["DIR"]
-LOGS = os.environ["PAWL_WORK"]
-PORTS = os.environ["PORTS"].split()
-BIN = os.path.dirname(sys.executable)
-TTL_S = 20  # Patroni accepts no less
-# A user who may use only the keys below /app/.
-SECURE = {
-    "protocol": "https",
-    "cacert": f"{CERTS}/ca.crt",
-    "cert": f"{CERTS}/app.crt",
-    "key": f"{CERTS}/app.key",
-    "username": "app",
-    "password": "app",
-} if CERTS else {}
-NUMBERS = itertools.count()
-ACKNOWLEDGED = set()
-
-
-class Server:
-    """A Patroni and its PostgreSQL."""
-
-    def __init__(self, name, sql_port, http_port):
-        self.name = name
-        self.sql_port = sql_port
-        self.url = f"http://127.0.0.1:{http_port}/patroni"
-        self.config = f"{DIR}/{name}.json"  # YAML contains JSON
-        with open(self.config, "w", encoding="utf-8") as file:
-            json.dump({
-                "scope": "rows",
-                "name": name,
-                "restapi": {"listen": f"127.0.0.1:{http_port}"},
-                "namespace": "/app/",
-                "etcd3": {"hosts": [f"{host}:{port}" for host, port in ENDPOINTS],
-                          **SECURE},
-                "bootstrap": {
-                    "dcs": {"ttl": TTL_S, "loop_wait": 1, "retry_timeout": 9,
-                            "synchronous_mode": True,
-                            "postgresql": {"use_pg_rewind": True}},
-                    "initdb": ["data-checksums", {"encoding": "UTF8"},
-                               {"locale": "C"}],
-                },
-                "postgresql": {
-                    "listen": f"127.0.0.1:{sql_port}",
-                    "data_dir": f"{DIR}/{name}",
-                    "pgpass": f"{DIR}/{name}.pgpass",
-                    "parameters": {"unix_socket_directories": ""},
-                    "pg_hba": ["host all all 127.0.0.1/32 trust",
-                               "host replication all 127.0.0.1/32 trust"],
-                    "authentication": {"superuser": {"username": "postgres"},
-                                       "replication": {"username": "replicator"}},
-                },
-            }, file)
-
-    def start(self):
-        with open(f"{LOGS}/{self.name}.log", "a", encoding="utf-8") as log:
-            self.process = subprocess.Popen(
-                [*sys.argv[1:], f"{BIN}/patroni", self.config], stdout=log, stderr=log)
-
-    def kill(self):
-        with open(f"{DIR}/{self.name}/postmaster.pid", encoding="utf-8") as file:
-            postgres = int(file.readline())
-        self.process.kill()
-        self.process.wait()
-        os.kill(postgres, signal.SIGKILL)
-
-    def state(self):
-        """What Patroni reports about this server; empty if it does not run."""
-        try:
-            with urllib.request.urlopen(self.url, timeout=10) as response:
-                return json.load(response)
-        except OSError:
-            return {}
-
-    def failed_watches(self):
-        with open(f"{LOGS}/{self.name}.log", encoding="utf-8") as log:
-            return log.read().count("watchprefix failed")
-
-    def sql(self, statement, *values):
-        with psycopg.connect(host="127.0.0.1", port=self.sql_port, user="postgres",
-                             dbname="postgres", autocommit=True) as connection:
-            cursor = connection.execute(statement, values)
-            return cursor.fetchall() if cursor.description else []
-
-    def write_row(self):
-        number = next(NUMBERS)
-        self.sql("INSERT INTO rows VALUES (%s)", number)
-        ACKNOWLEDGED.add(number)
-
-    def has_all_rows(self):
-        return ACKNOWLEDGED <= {number for number, in self.sql("SELECT * FROM rows")}
-
-
-def until(condition):
-    """Waits for a true result and returns it. reported() limits the time."""
-    while not (result := condition()):
-        time.sleep(0.1)
-    return result
-
-
-def healthy_primary(running):
-    """The primary, if all others replicate from it, one of them synchronously."""
-    states = [(server, server.state()) for server in running]
-    primaries = [server for server, state in states if state.get("role") == "primary"]
-    replicas = [state for _, state in states
-                if state.get("replication_state") == "streaming"]
-    if (len(primaries) == 1 and len(replicas) == len(running) - 1
-            and any(state.get("sync_standby") for state in replicas)
-            and len({state["timeline"] for _, state in states}) == 1):
-        return primaries[0]
-    return None
-
-
-def timeline(primary):
-    """Each promotion adds one."""
-    return primary.state()["timeline"]
-
-
-def all_reached_pawl_after(time_s):
-    return all(server.state().get("dcs_last_seen", 0) > time_s for server in servers)
-
-
-def leader_key():
-    """The revision that created it: another one if the primary's lease expired."""
-    get = [os.environ["PAWLCTL"], "--endpoints", os.environ["PAWL_ENDPOINTS"],
-           "--write-out", "json", "get", "/app/rows/leader"]
-    return json.loads(subprocess.check_output(get))["kvs"][0]["create_revision"]
+from facts import FACTS, FAILED, cluster, fact, reported, with_users
+from servers import (BIN, PORTS, TTL_S, Server, all_reached_store_after, healthy_primary,
+                     leader_key, timeline, until)
 
 
 @fact("bootstrap makes one primary and two replicas")
@@ -170,7 +39,7 @@ def _():
     # that timed out restarts a watch, too, so this waits for a time without restart.
     def stay_open():
         failed = [server.failed_watches() for server in servers]
-        until(lambda end=time.time() + 3: all_reached_pawl_after(end))
+        until(lambda end=time.time() + 3: all_reached_store_after(servers, end))
         return [server.failed_watches() for server in servers] == failed
     until(stay_open)
 
@@ -207,7 +76,7 @@ def _():
     before, key = timeline(primary), leader_key()
     cluster("kill-leader")
     end = time.time() + TTL_S  # the lease expires before, unless it is refreshed
-    while not all_reached_pawl_after(end):
+    while not all_reached_store_after(servers, end):
         primary.write_row()
     cluster("restart")
     assert until(lambda: healthy_primary(servers)) == primary
