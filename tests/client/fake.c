@@ -275,7 +275,7 @@ static void on_txn(struct rpc_call *c, const ProtobufCMessage *m)
     for (size_t i = 0; i < r->n_success && i < FAKE_STEPS; i++) {
         list[i] = &ops[i];
         etcdserverpb__response_op__init(&ops[i]);
-        ops[i].response_case = (int)r->success[i]->request_case;
+        ops[i].response_case = (unsigned)r->success[i]->request_case;
         if (r->success[i]->request_case == 1) {
             ops[i].response_range = &get;
         } else if (r->success[i]->request_case == 2) {

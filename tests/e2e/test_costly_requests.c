@@ -43,7 +43,8 @@ static void teardown(void)
 
 static void expect(enum grpc_code code, struct answer a)
 {
-    ck_assert_msg(a.code == code, "%s: %s", grpc_code_name(a.code), a.text);
+    ck_assert_msg(a.code == code, "%s: %s", grpc_code_name((int)a.code),
+                  a.text);
     answer_release(&a);
 }
 

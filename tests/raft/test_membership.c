@@ -146,7 +146,7 @@ END_TEST
 /* Ongaro, 2015: a leader that has committed nothing of its own. */
 START_TEST(C1_first_change_waits_for_a_commit_of_the_current_term)
 {
-    for (unsigned i = 0; raft_role(s.raft) == RAFT_FOLLOWER; i++) {
+    while (raft_role(s.raft) == RAFT_FOLLOWER) {
         single_tick(&s, 1);
     }
     single_sync(&s);

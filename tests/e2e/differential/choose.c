@@ -74,8 +74,8 @@ static void sort_and_filter(struct choice *c, Etcdserverpb__RangeRequest *rq)
         !is_known(KNOWN_SORT_OPTION, c->etcd_version) && choose_one_in(c, 30);
 
     if (choose_one_in(c, 3)) {
-        rq->sort_order = (int)choose_below(c, 3 + n_invalid);
-        rq->sort_target = (int)choose_below(c, 5 + n_invalid);
+        rq->sort_order = (unsigned)choose_below(c, 3 + n_invalid);
+        rq->sort_target = (unsigned)choose_below(c, 5 + n_invalid);
     }
     if (choose_one_in(c, 6)) {
         int64_t *const filters[] = {
@@ -153,8 +153,8 @@ static Etcdserverpb__Compare *some_compare(struct choice *c)
     Etcdserverpb__Compare *cmp = arena_alloc(&c->arena, sizeof(*cmp));
 
     etcdserverpb__compare__init(cmp);
-    cmp->result = (int)choose_below(c, 4);
-    cmp->target = (int)choose_below(c, 5);
+    cmp->result = (unsigned)choose_below(c, 4);
+    cmp->target = (unsigned)choose_below(c, 5);
     cmp->key = some_key(c);
     if (choose_one_in(c, 4)) {
         cmp->range_end = some_end(c);
@@ -165,7 +165,7 @@ static Etcdserverpb__Compare *some_compare(struct choice *c)
         return cmp;
     }
     /* version 4, create_revision 5, mod_revision 6, lease 8: one place. */
-    cmp->target_union_case = (int[]){4, 5, 6, 7, 8}[cmp->target];
+    cmp->target_union_case = (unsigned[]){4, 5, 6, 7, 8}[cmp->target];
     if (choose_one_in(c, 10)) { /* of another target */
         cmp->target_union_case = ETCDSERVERPB__COMPARE__TARGET_UNION_LEASE;
     }
@@ -388,7 +388,7 @@ Etcdserverpb__WatchCreateRequest *choose_watch(struct choice *c)
     }
     rq->filters = arena_alloc(&c->arena, 2 * sizeof(rq->filters[0]));
     while (rq->n_filters < 2 && choose_one_in(c, 4)) {
-        rq->filters[rq->n_filters++] = (int)choose_below(c, 2);
+        rq->filters[rq->n_filters++] = (unsigned)choose_below(c, 2);
     }
     if (rq->n_filters == 2) {
         rq->start_revision = 0; /* without events, nothing would show when it

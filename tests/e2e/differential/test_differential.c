@@ -56,7 +56,7 @@ static struct random random_of(const struct sequence *s, uint64_t step)
 
 static void show(const char *whose, const struct answer *a)
 {
-    printf("%s: %s %s ", whose, grpc_code_name(a->code), a->text);
+    printf("%s: %s %s ", whose, grpc_code_name((int)a->code), a->text);
     if (a->any != NULL) {
         print_message(a->any);
     }

@@ -60,7 +60,7 @@ static struct users_call send_with(const char *sequence, const char *method,
         ck_assert_msg(x_.code == status_code(st) &&                            \
                           strncmp(x_.text, status_text(st),                    \
                                   strlen(status_text(st))) == 0,               \
-                      "%s: %s", grpc_code_name(x_.code), x_.text);             \
+                      "%s: %s", grpc_code_name((int)x_.code), x_.text);        \
     } while (0)
 
 static void compact_all(void)

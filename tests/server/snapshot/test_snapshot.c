@@ -233,8 +233,8 @@ START_TEST(F2_sender_finds_damage_that_a_receiver_would_reject)
 {
     static const char *const damage[] = {
         "UPDATE leases SET ttl = ttl + 1",
-        "UPDATE members SET name = 'x' WHERE id = (SELECT max(id) FROM "
-        "members)",
+        ("UPDATE members SET name = 'x' "
+         "WHERE id = (SELECT max(id) FROM members)"),
         "DELETE FROM revisions WHERE mod_revision = 100",
         "UPDATE state SET revision = revision + 1",
     };
