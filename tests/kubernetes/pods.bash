@@ -66,7 +66,7 @@ pod_enter() { # DIR NAME ADDRESS
         "/usr/bin/setpriv", "--no-new-privs", "--bounding-set=-all", "--clear-groups",
         (security | "--reuid=\(.runAsUser // 65532)", "--regid=\(.runAsGroup // 65532)"),
         command')
-    exec env -i "${words[@]}"
+    exec env -i ETCD_DATA_DIR=/var/lib/pawl "${words[@]}" # as the image sets it
 }
 
 pod_start() {
