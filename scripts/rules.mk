@@ -7,7 +7,7 @@ GOALS := $(or $(MAKECMDGOALS),all)
 SELF_SUFFICIENT := bench check-deb check-platforms clean coverage deb demo deps dist \
 	format hazards help lint
 ifneq ($(filter-out $(SELF_SUFFICIENT),$(GOALS)),)
-TESTS_WANTED := $(if $(filter check%,$(GOALS)),--test)
+TESTS_WANTED := $(if $(filter check% test-programs,$(GOALS)),--test)
 CHECK_LIBRARIES := CC='$(CC)' CPPFLAGS='$(CPPFLAGS)' PKG_CONFIG='$(PKG_CONFIG)' \
 	HTTP_PARSER='$(HTTP_PARSER)' scripts/check-libraries $(TESTS_WANTED)
 are_missing = $(shell $(CHECK_LIBRARIES) $(1) || echo yes)

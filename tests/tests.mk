@@ -126,6 +126,8 @@ $(B)/tests/fuzz/fuzz_%: $(B)/tests/fuzz/fuzz_%.o \
 check: check-units check-layers check-headers check-rules ## unit tests, layers, headers: two minutes on two cores
 	@scripts/count-tests $(TESTS:%=%.log)
 
+test-programs: $(TESTS) $(SIM) $(E2E_PROGRAMS) ## only build the tests
+
 check-units: $(TESTS:%=%.ran) # what `make coverage` runs
 
 %.ran: %
@@ -277,4 +279,4 @@ bench: ## pawl and etcd side by side; QUICK=1: three minutes; DATA=2G: also much
 .PHONY: bench bench-programs check check-asan check-clients check-crowd \
 	check-differential check-e2e check-fuzz check-headers check-large check-layers check-mutants \
 	check-kubernetes check-platforms check-rules check-sim check-tsan check-ui check-units coverage fuzz fuzz-hostile \
-	fuzz-parsers hazards replay-fuzz
+	fuzz-parsers hazards replay-fuzz test-programs
