@@ -101,4 +101,4 @@ $(B)/proto/%.o $(B)/client/%.o: EXTRA_CFLAGS = $(PIC)
 
 LINK = $(call say,LD)$(CC) $(CFLAGS) $(LDFLAGS_ALL) -o $@ $^ $(PKG_LIBS)
 
--include $(shell find $(B) -name '*.d' 2>/dev/null)
+-include $(shell find $(B) -type f -name '*.d' 2>/dev/null)
