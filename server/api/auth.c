@@ -12,8 +12,12 @@
 #include "server/api/authorize.h"
 #include "server/api/services.h"
 #include "server/api/write.h"
+#include "server/base/utf8.h"
 #include "server/login/passwords.h"
 #include "server/login/tokens.h"
+
+/* In a backup a name is a key of bbolt, which has this limit. */
+#define NAME_BYTES_MAX 32768
 
 typedef Pawl__Command__V1__AuthChange auth_change;
 
@@ -81,6 +85,29 @@ static void propose(struct rpc_call *c, const void *m)
     /* All members of the union are pointers to messages. */
     change.user_add = (Etcdserverpb__AuthUserAddRequest *)m; /* only read */
     service_write(c, &cmd, service_reply_header);
+}
+
+/*
+ * For a new user or role. False: the call has ended. etcd does not start from a
+ * backup in which a user has a role whose name is not UTF-8, and most clients
+ * cannot decode a list with such a name.
+ */
+static bool check_name(struct rpc_call *c, const char *name)
+{
+    if (strlen(name) <= NAME_BYTES_MAX && utf8_is_plain_text(name)) {
+        return true;
+    }
+    rpc_call_finish(c, GRPC_INVALID_ARGUMENT,
+                    "pawl: the name of a user or role must be UTF-8 without "
+                    "control characters, and have at most 32768 bytes");
+    return false;
+}
+
+static void on_role_add(struct rpc_call *c, const void *m)
+{
+    if (check_name(c, ((const Etcdserverpb__AuthRoleAddRequest *)m)->name)) {
+        propose(c, m);
+    }
 }
 
 static void on_enable(struct rpc_call *c, const void *m)
@@ -176,7 +203,9 @@ static void on_user_add(struct rpc_call *c, const void *m)
 {
     const Etcdserverpb__AuthUserAddRequest *rq = m;
 
-    if (rq->options != NULL && rq->options->no_password) {
+    if (!check_name(c, rq->name)) {
+        explicit_bzero(rq->password, strlen(rq->password));
+    } else if (rq->options != NULL && rq->options->no_password) {
         explicit_bzero(rq->password, strlen(rq->password));
         propose(c, m);
     } else {
@@ -448,7 +477,7 @@ static const struct method methods[] = {
     CHANGE("UserChangePassword", user_change_password, on_change_password),
     CHANGE("UserGrantRole", user_grant_role, propose),
     CHANGE("UserRevokeRole", user_revoke_role, propose),
-    CHANGE("RoleAdd", role_add, propose),
+    CHANGE("RoleAdd", role_add, on_role_add),
     CHANGE("RoleDelete", role_delete, propose),
     CHANGE("RoleGrantPermission", role_grant_permission, propose),
     CHANGE("RoleRevokePermission", role_revoke_permission, propose),

@@ -104,6 +104,8 @@ delete_once() {
     post "$(first)" kv/deleterange '{"key": "eA=="}' -H "pawl-session: $session" -H 'pawl-sequence: 64'
 }
 check "a session works" prints 0 '"header"' delete_once
+check "etcd would not start with this role" prints 1 UTF-8 ctl role add $'caf\xe9'
+check "nor change this user" prints 1 32768 ctl user add --no-password "$(printf %032769d 0)"
 ctl snapshot save "$dir/backup" >/dev/null
 
 RESTORE="--restore-from $dir/backup --keep-revisions" start "$dir/pawld" one
