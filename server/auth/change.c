@@ -246,7 +246,11 @@ revoke_permission(struct changed *c,
     if (p == NULL) {
         return ST_PERMISSION_NOT_GRANTED;
     }
-    auth_role_remove_permission(c->auth, r, p);
+    /* A role that was restored from etcd may have a range several times. */
+    while (p != NULL) {
+        auth_role_remove_permission(c->auth, r, p);
+        p = auth_permission(r, slice_of(rq->key), slice_of(rq->range_end));
+    }
     note_role(c, r);
     return ST_OK;
 }

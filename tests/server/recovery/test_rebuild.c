@@ -283,6 +283,38 @@ START_TEST(delete_of_a_key_that_never_was_is_refused)
 }
 END_TEST
 
+/* etcd adds a range again if another one with the same key comes first. */
+START_TEST(permission_that_a_role_has_twice_is_revoked_at_once)
+{
+    Authpb__Permission p = AUTHPB__PERMISSION__INIT, *list[] = {&p, &p};
+    Etcdfile__Role role = ETCDFILE__ROLE__INIT;
+    Etcdserverpb__AuthRoleRevokePermissionRequest rq =
+        ETCDSERVERPB__AUTH_ROLE_REVOKE_PERMISSION_REQUEST__INIT;
+    Pawl__Command__V1__AuthChange c = PAWL__COMMAND__V1__AUTH_CHANGE__INIT;
+    struct auth_record *records;
+    struct arena arena;
+    struct auth *auth;
+    size_t n;
+
+    role.name = rq.role = (char *)"app";
+    p.key = rq.key = (ProtobufCBinaryData){1, (uint8_t *)"k"};
+    role.permissions = list;
+    role.n_permissions = ARRAY_LENGTH(list);
+    pack(&add(BUCKET_ROLES, "app", "")->value, &role.base);
+    (void)restore(true);
+    auth = (struct auth *)applier_auth(restored);
+    c.change_case =
+        PAWL__COMMAND__V1__AUTH_CHANGE__CHANGE_ROLE_REVOKE_PERMISSION;
+    c.role_revoke_permission = &rq;
+    arena_init(&arena);
+    ck_assert_int_eq(
+        auth_apply(auth, (struct auth_subject){0}, &c, &arena, &records, &n),
+        ST_OK);
+    arena_release(&arena);
+    ck_assert_uint_eq(auth_find_role(auth, "app")->n_permissions, 0);
+}
+END_TEST
+
 START_TEST(newer_or_invalid_file_is_refused)
 {
     static const struct {
@@ -320,6 +352,7 @@ int main(void)
         J7_restores_with_different_results_have_different_digests,
         file_without_a_hash_that_lacks_a_revision_is_refused,
         delete_of_a_key_that_never_was_is_refused,
+        permission_that_a_role_has_twice_is_revoked_at_once,
         newer_or_invalid_file_is_refused,
     };
 
