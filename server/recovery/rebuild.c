@@ -19,6 +19,7 @@
 #include "proto/base/bytes.h"
 #include "server/base/files.h"
 #include "server/base/logger.h"
+#include "server/snapshot/file.h"
 #include "server/snapshot/import.h"
 #include "server/state/applier.h"
 #include "server/statedb/dump.h"
@@ -36,7 +37,7 @@ struct leased_key {
 
 struct rebuild {
     const struct options *options;
-    const char *source; /* its path */
+    const char *source, *target; /* their paths */
     struct statedb *db;
     struct changeset *rows; /* not written yet */
     int64_t revision, compacted;
@@ -76,10 +77,29 @@ static void write_rows(struct rebuild *r)
     r->rows = changeset_new();
 }
 
+/*
+ * During a move, etcd runs on the same disk, and exits if that is full. The
+ * size of its file says little in advance, since most pages may be free.
+ */
+static void check_space(const struct rebuild *r)
+{
+    char error[512];
+
+    /* The rows are written twice: to the WAL, and to the file. */
+    if (!snapshot_has_room(r->target, 2 * r->rows->bytes, error,
+                           sizeof(error))) {
+        log_die("restore: the disk of %s is nearly full, after %" PRIu64
+                " MiB of a file of %" PRIu64
+                " MiB: free some space, and repeat the restore",
+                r->target, r->bytes >> 20, r->source_bytes >> 20);
+    }
+}
+
 static void add_row(struct rebuild *r, const struct changeset_row *row)
 {
     r->digest += changeset_append(r->rows, row, RESTORED_INDEX);
     if (r->rows->bytes >= TRANSACTION_BYTES) {
+        check_space(r);
         write_rows(r);
         report_progress(r);
     }
@@ -232,6 +252,11 @@ static void read_statedb(struct rebuild *r)
     if (st != STATEDB_OK) {
         log_die("restore: %s", statedb_dump_error(dump));
     }
+    log_line(LOG_WARN,
+             "restore: %s is the state of one member, so it may lack the last "
+             "writes: it has all only if this member was up to date and was "
+             "stopped cleanly. 'pawlctl snapshot save' is safer",
+             r->source);
     r->revision = state.revision;
     r->compacted = state.compacted;
     statedb_dump_close(dump);
@@ -357,6 +382,7 @@ struct rebuilt rebuild_state(const struct options *o, const char *path)
 {
     struct rebuild r = {.options = o,
                         .source = o->restore_from,
+                        .target = path,
                         .rows = changeset_new(),
                         .leases = leases_new(),
                         .reported_ms = clock_ms()};

@@ -117,6 +117,7 @@ ctl lease revoke 7 >/dev/null
 check "the waiter gets the lock" quietly ctl lock-check job 7
 
 cluster_stop "$dir"
+check "state.db of a member" prints 0 "may lack the last writes" restore one.data/state.db
 mapfile -t command <"$dir/one.command"
 check "etcd does not start in the directory" prints 1 "member/snap" \
     timeout 120 etcd "${command[@]:1}"

@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/statvfs.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -26,6 +27,14 @@ static struct pair *pairs; /* of the file; ascending in each bucket */
 static size_t n_pairs;
 static char *source, *target;
 static struct applier *restored;
+
+/* The disk is nearly full. That is enough for a small file. */
+int statvfs(const char *path, struct statvfs *out)
+{
+    (void)path;
+    *out = (struct statvfs){.f_frsize = 1 << 20, .f_bavail = 50};
+    return 0;
+}
 
 static void setup(void)
 {
@@ -283,6 +292,17 @@ START_TEST(delete_of_a_key_that_never_was_is_refused)
 }
 END_TEST
 
+START_TEST(large_file_does_not_fill_the_disk)
+{
+    const size_t size = (size_t)16 << 20;
+    char *key = memset(mem_alloc(size + 1, 1), 'k', size);
+
+    add_change(2, 0, key, 2, 0);
+    free(key);
+    assert_refused("nearly full");
+}
+END_TEST
+
 /* etcd adds a range again if another one with the same key comes first. */
 START_TEST(permission_that_a_role_has_twice_is_revoked_at_once)
 {
@@ -352,6 +372,7 @@ int main(void)
         J7_restores_with_different_results_have_different_digests,
         file_without_a_hash_that_lacks_a_revision_is_refused,
         delete_of_a_key_that_never_was_is_refused,
+        large_file_does_not_fill_the_disk,
         permission_that_a_role_has_twice_is_revoked_at_once,
         newer_or_invalid_file_is_refused,
     };
