@@ -230,6 +230,18 @@ static bool check(struct etcdfile *f)
            (!f->is_of_pawl || etcdfile_each(f, BUCKET_PAWL, read_marks, f));
 }
 
+/* A mapping has no other way to report that a read has failed. */
+static void on_failed_read(int signal_number)
+{
+    static const char text[] = "Error: cannot read the backup: its disk has "
+                               "failed, or it was truncated meanwhile\n";
+    ssize_t n = write(STDERR_FILENO, text, sizeof(text) - 1);
+
+    (void)signal_number;
+    (void)n; /* the exit status reports it too */
+    _exit(1);
+}
+
 static bool map(struct etcdfile *f, int fd)
 {
     struct stat st;
@@ -251,6 +263,8 @@ static bool map(struct etcdfile *f, int fd)
     }
     f->bytes = (struct slice){data, (size_t)st.st_size};
     f->is_mapped = true;
+    (void)sigaction(SIGBUS, &(struct sigaction){.sa_handler = on_failed_read},
+                    &f->previous_action); /* fails for an invalid signal */
     return true;
 }
 
@@ -278,6 +292,7 @@ void etcdfile_close(struct etcdfile *f)
 {
     if (f->is_mapped) {
         (void)munmap((void *)f->bytes.data, f->bytes.size); /* only read */
+        (void)sigaction(SIGBUS, &f->previous_action, NULL); /* as in map() */
         f->is_mapped = false;
     }
 }

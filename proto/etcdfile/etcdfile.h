@@ -11,6 +11,8 @@
 #ifndef PAWL_ETCDFILE_H
 #define PAWL_ETCDFILE_H
 
+#include <signal.h>
+
 #include "etcd/kv.pb-c.h"
 #include "proto/etcdfile/bolt.h"
 
@@ -84,10 +86,14 @@ struct etcdfile {
 
     struct bolt bolt;
     bool is_mapped;
+    struct sigaction previous_action; /* of SIGBUS, while it is mapped */
 };
 
-/* False: see error. Close it all the same. It must not change while it is
- * open. */
+/*
+ * False: see error. Close it all the same. A process has one file open at a
+ * time, which must not change meanwhile. If the disk fails or the file shrinks,
+ * the process prints that and exits with status 1.
+ */
 bool etcdfile_open(struct etcdfile *f, const char *path);
 /* The same for a file in memory, which is borrowed until etcdfile_close(). */
 bool etcdfile_open_bytes(struct etcdfile *f, struct slice bytes);

@@ -5,7 +5,10 @@
 #include <sqlite3.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/wait.h>
+#include <unistd.h>
 
+#include "server/base/files.h"
 #include "server/snapshot/export.h"
 #include "server/snapshot/import.h"
 #include "server/statedb/dump.h"
@@ -137,6 +140,28 @@ START_TEST(import_gives_the_rows_that_were_exported)
 }
 END_TEST
 
+START_TEST(file_that_shrinks_while_it_is_read_is_an_error_and_no_crash)
+{
+    struct etcdfile f;
+    uint64_t sum = 0;
+    int status;
+    pid_t pid;
+
+    ck_assert_int_eq(export_file(false), STATEDB_OK);
+    ck_assert_int_eq(files_replace(path, (char *)file.data, file.size), 0);
+    ck_assert(etcdfile_open(&f, path));
+    ck_assert_int_eq(truncate(path, 0), 0);
+    pid = fork();
+    if (pid == 0) {
+        (void)import_rows(&f, add_to_sum, &sum);
+        _exit(0);
+    }
+    ck_assert_int_eq(waitpid(pid, &status, 0), pid);
+    ck_assert(WIFEXITED(status) && WEXITSTATUS(status) == 1);
+    etcdfile_close(&f);
+}
+END_TEST
+
 static const char *const damages[] = {
     "UPDATE revisions SET version = 9 WHERE mod_revision = 3",
     "UPDATE value_parts SET bytes = zeroblob(2700) WHERE id = 2",
@@ -162,6 +187,7 @@ int main(void)
 {
     const TTest *const tests[] = {
         import_gives_the_rows_that_were_exported,
+        file_that_shrinks_while_it_is_read_is_an_error_and_no_crash,
         F2_damaged_copy_gives_no_backup,
     };
 
