@@ -17,11 +17,12 @@
 #include "proto/base/bytes.h"
 #include "proto/base/outfile.h"
 
-#define SHA256_BYTES 32
 #define MIB ((uint64_t)1 << 20)
 /* Stays free, since a member may use the same disk. On a small file system it
  * is an eighth of its size. */
 #define SPARE_BYTES (64 * MIB)
+/* The space is checked this often, because other programs use it meanwhile. */
+#define CHECK_BYTES MIB
 
 struct save {
     struct pawl *p;
@@ -29,7 +30,9 @@ struct save {
     struct outfile file;
     EVP_MD_CTX *hash; /* of all bytes so far */
     uint64_t bytes;
-    bool is_complete; /* the last message arrived, and its hash is right */
+    uint64_t next_check; /* of the space, when there are so many bytes */
+    bool has_database;   /* no bytes of it remain, so its hash is next */
+    bool is_complete;    /* the last message arrived, and its hash is right */
     enum pawl_status failed; /* a local failure; PAWL_OK: none */
     char error[PAWL_ERROR_BYTES];
 };
@@ -90,15 +93,17 @@ static bool take(void *context, const ProtobufCMessage *message)
     struct save *s = context;
     const Etcdserverpb__SnapshotResponse *m =
         (const Etcdserverpb__SnapshotResponse *)message;
-    /* Databases are whole pages, so no piece of one has this size. */
-    bool is_hash = m->remaining_bytes == 0 && m->blob.len == SHA256_BYTES;
+    bool is_hash = s->has_database;
 
     if (s->is_complete) {
         return fail(s, PAWL_INTERNAL,
                     "the server sent data after the end of the snapshot", 0);
     }
-    if (s->bytes == 0 && !check_space(s, m->blob.len + m->remaining_bytes)) {
-        return false;
+    if (s->bytes >= s->next_check) {
+        s->next_check = s->bytes + CHECK_BYTES;
+        if (!check_space(s, m->blob.len + m->remaining_bytes)) {
+            return false;
+        }
     }
     /* A wrong hash too: without it, a damaged stream could be restored. */
     if (!outfile_write(&s->file, m->blob.data, m->blob.len)) {
@@ -110,6 +115,7 @@ static bool take(void *context, const ProtobufCMessage *message)
                                     : fail(s, PAWL_INTERNAL, "no SHA-256", 0);
     }
     s->bytes += m->blob.len;
+    s->has_database = m->remaining_bytes == 0;
     if (s->options->progress != NULL) {
         s->options->progress(s->options->context, s->bytes, m->remaining_bytes);
     }
@@ -142,8 +148,8 @@ static enum pawl_status receive(struct save *s, size_t endpoint)
         (void)fail(s, PAWL_LIMIT, "cannot begin the snapshot", errno);
         return s->failed;
     }
-    s->bytes = 0;
-    s->is_complete = false;
+    s->bytes = s->next_check = 0;
+    s->has_database = s->is_complete = false;
     reply = call_run(s->p, &r);
     if (reply.status == PAWL_OK && !s->is_complete) {
         (void)fail(s, PAWL_INTERNAL, "the snapshot is incomplete", 0);

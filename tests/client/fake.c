@@ -479,6 +479,10 @@ static void on_snapshot(struct rpc_call *c, const ProtobufCMessage *m)
 
     (void)m;
     if (begin(c, FAKE_SNAPSHOT)) {
+        if (f->snapshot_zeros > 0) {
+            send_piece(c, arena_alloc(rpc_call_arena(c), f->snapshot_zeros),
+                       f->snapshot_zeros, size);
+        }
         send_piece(c, data, first, size - first + f->snapshot_surplus);
         send_piece(c, data + first, size - first, 0);
         if (!f->without_hash) {

@@ -99,10 +99,12 @@ struct fake {
     _Atomic uint64_t cluster_id; /* in the response to AuthStatus */
     bool without_hash;           /* it ends early */
     uint64_t snapshot_surplus;   /* bytes that it announces but lacks */
+    size_t snapshot_zeros;       /* bytes that it sends before its data */
 };
 
 /* What a snapshot holds. */
-#define FAKE_SNAPSHOT_DATA "the whole state of a cluster"
+/* Its last piece has the size of a SHA-256. */
+#define FAKE_SNAPSHOT_DATA "the whole state of a cluster, sent in two pieces"
 
 void fake_start(struct fake *f);
 /* A server with etcd's services only, without guarded writes. */

@@ -9,6 +9,7 @@
 #include <string.h>
 #include <sys/eventfd.h>
 #include <sys/stat.h>
+#include <sys/statvfs.h>
 #include <unistd.h>
 
 #include <openssl/evp.h>
@@ -21,11 +22,22 @@ static struct fake one, two;
 static struct pawl *p;
 static char directory[64], path[80];
 
+static fsblkcnt_t free_mib;
+
+int fstatvfs(int fd, struct statvfs *out)
+{
+    (void)fd;
+    *out = (struct statvfs){
+        .f_frsize = 1 << 20, .f_blocks = 1000, .f_bavail = free_mib};
+    return 0;
+}
+
 static void setup(void)
 {
     char error[PAWL_ERROR_BYTES], list[80];
     struct pawl_options o = {.endpoints = list, .in_order = true};
 
+    free_mib = 1000;
     fake_start(&one);
     fake_start(&two);
     snprintf(list, sizeof(list), "%s,%s", one.address, two.address);
@@ -100,6 +112,24 @@ START_TEST(backup_larger_than_the_free_space_is_refused)
 }
 END_TEST
 
+static void fill_disk(void *context, uint64_t received, uint64_t remaining)
+{
+    (void)context;
+    (void)received;
+    (void)remaining;
+    free_mib = 10;
+}
+
+START_TEST(backup_ends_if_another_program_takes_its_space)
+{
+    const struct pawl_snapshot_options o = {.progress = fill_disk};
+
+    one.snapshot_zeros = 1 << 20;
+    ck_assert_int_eq(pawl_snapshot_save(p, path, &o, NULL), PAWL_LIMIT);
+    ck_assert_int_ne(access(path, F_OK), 0);
+}
+END_TEST
+
 START_TEST(next_endpoint_is_used_after_a_failure)
 {
     set_hash(&two);
@@ -167,6 +197,7 @@ int main(void)
     tcase_add_test(tc, complete_stream_is_saved);
     tcase_add_loop_test(tc, incomplete_stream_keeps_the_old_file, 0, 2);
     tcase_add_test(tc, backup_larger_than_the_free_space_is_refused);
+    tcase_add_test(tc, backup_ends_if_another_program_takes_its_space);
     tcase_add_test(tc, next_endpoint_is_used_after_a_failure);
     tcase_add_test(tc, no_file_is_created_if_all_endpoints_fail);
     tcase_add_test(tc, file_that_cannot_be_created_is_reported);
