@@ -357,7 +357,6 @@ static enum start_status wait_for_members(struct pawld *p)
     return status;
 }
 
-/* Ends the process if the member cannot start. */
 /* A member can run without it, as it must on a full disk. */
 static void mark_directory(const char *data_dir)
 {
@@ -369,6 +368,7 @@ static void mark_directory(const char *data_dir)
     }
 }
 
+/* Ends the process if the member cannot start. */
 static void start(struct pawld *p)
 {
     const struct start_config config = {
