@@ -63,6 +63,10 @@ static bool look_into(struct ctl *ctl, const char *path, struct ctl_backup *c)
     ok = etcdfile_open(&f, path) && count_keys(&f, &c->keys);
     if (!ok) {
         fprintf(ctl->err, "Error: %s: %s\n", path, f.error);
+    } else if (f.hash.size == 0) {
+        fprintf(ctl->err,
+                "Warning: %s has no SHA-256, so its values are not verified\n",
+                path);
     }
     c->revision = f.revision;
     c->bytes = (int64_t)f.bytes.size;

@@ -74,6 +74,7 @@ unpack 3.4.snapshot
 unpack 3.4.db
 unpack 3.7.snapshot
 check "status" prints 0 "revision 49, 45 keys" ctl snapshot status "$dir/3.7.snapshot"
+check "status cannot verify all" prints 0 "no SHA-256" ctl snapshot status "$dir/3.4.db"
 check "database of a member" prints 0 "may lack the last writes*revision 49, 45 keys, 4 leases" \
     restore 3.4.db --keep-revisions
 check "database in use" prints 1 "stop etcd" \
