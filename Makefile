@@ -122,6 +122,9 @@ demo: ## three servers, a killed leader, a lock with its token
 deps: ## install the packages that are missing (Debian)
 	@scripts/deps --all
 
+reference: $(PROGRAMS) ## write docs/reference/ and the lists of the man pages again
+	@B=$(B) scripts/reference
+
 format: ## lay out the sources as .clang-format says
 	@scripts/format
 
@@ -130,7 +133,7 @@ lint: ## clang-tidy, cppcheck, shellcheck
 
 install: all ## to DESTDIR, under PREFIX (/usr/local)
 	$(INSTALL) -d $(addprefix $(DESTDIR),$(BINDIR) $(LIBDIR)/pkgconfig \
-		$(INCLUDEDIR) $(DOCDIR)/docs $(DOCDIR)/examples \
+		$(INCLUDEDIR) $(DOCDIR)/docs/reference $(DOCDIR)/examples \
 		$(MANDIR)/man1 $(MANDIR)/man8)
 	$(INSTALL) -m 755 $(PROGRAMS) $(DESTDIR)$(BINDIR)
 	$(INSTALL) -m 644 $(PAWL_A) $(DESTDIR)$(LIBDIR)
@@ -146,6 +149,7 @@ install: all ## to DESTDIR, under PREFIX (/usr/local)
 	$(INSTALL) -m 644 COPYING README.md ARCHITECTURE.md OPERATING.md SECURITY.md \
 		NEWS.md $(DESTDIR)$(DOCDIR)
 	$(INSTALL) -m 644 docs/*.md $(DESTDIR)$(DOCDIR)/docs
+	$(INSTALL) -m 644 docs/reference/*.md $(DESTDIR)$(DOCDIR)/docs/reference
 	$(INSTALL) -m 644 examples/* $(DESTDIR)$(DOCDIR)/examples
 
 print-cppflags: $(GEN_H) # for scripts/lint
@@ -161,5 +165,5 @@ help: ## this list
 	@sed -n 's/^\([a-z0-9-]*\):.*## /\1	/p' Makefile tests/tests.mk \
 		packaging/packaging.mk | expand -t 16
 
-.PHONY: all clean demo deps dist format help install lint print-cppflags FORCE
+.PHONY: all clean demo deps dist format help install lint print-cppflags reference FORCE
 .SECONDARY:

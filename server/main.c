@@ -54,7 +54,7 @@
 /*
  * Exit statuses for problems that need the operator, so that scripts and units
  * can distinguish them. A member that diverged repairs itself at the next
- * start.
+ * start. The help in options/options.c lists them.
  */
 enum {
     EXIT_REMOVED = 3,

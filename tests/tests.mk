@@ -123,7 +123,7 @@ $(B)/tests/fuzz/fuzz_%: $(B)/tests/fuzz/fuzz_%.o \
 # ---- checks -----------------------------------------------------------------
 # Every test runs, whatever the others do; count-tests then adds up and fails
 # if one failed. Its line of counts comes last.
-check: check-units check-layers check-headers check-rules ## unit tests, layers, headers: two minutes on two cores
+check: check-units check-layers check-headers check-rules $(if $(SAN),,check-reference) ## unit tests, layers, headers: two minutes on two cores
 	@scripts/count-tests $(TESTS:%=%.log)
 
 test-programs: $(TESTS) $(SIM) $(E2E_PROGRAMS) ## only build the tests
@@ -154,6 +154,9 @@ coverage: ## lines and branches that the unit tests reach, by folder: five minut
 check-layers: $(call objects,$(CORE_SRC) $(STATE_SRC)) ## who includes whom, and what pure code links to
 	@scripts/check-layers $(if $(SAN),--san) --core $(call objects,$(CORE_SRC)) \
 		--state $(call objects,$(STATE_SRC))
+
+check-reference: $(PROGRAMS) ## docs/reference/ and the man pages are current
+	@B=$(B) scripts/reference --check
 
 check-rules: ## each rule of etcd that is cited is in docs/etcd-behaviour.md
 	@scripts/check-rules
@@ -278,5 +281,5 @@ bench: ## pawl and etcd side by side; QUICK=1: three minutes; DATA=2G: also much
 
 .PHONY: bench bench-programs check check-asan check-clients check-crowd \
 	check-differential check-e2e check-fuzz check-headers check-large check-layers check-mutants \
-	check-kubernetes check-platforms check-rules check-sim check-tsan check-ui check-units coverage fuzz fuzz-hostile \
+	check-kubernetes check-platforms check-reference check-rules check-sim check-tsan check-ui check-units coverage fuzz fuzz-hostile \
 	fuzz-parsers hazards replay-fuzz test-programs

@@ -3,7 +3,8 @@
  *
  * A metric of etcd has etcd's name, type and labels if its meaning is the same
  * here, so etcd's dashboards and alert rules work. The others begin with pawl_.
- * All values are read when they are requested.
+ * All values are read when they are requested. scripts/reference reads names,
+ * types and help texts from this file.
  */
 #include "server/gateway/gateway.h"
 
@@ -87,19 +88,23 @@ static void print_server(struct buffer *out, const struct service *s)
     gauge(out, "etcd_server_is_leader", "1 if this member leads.", is_leader);
     gauge(out, "etcd_server_is_learner", "1 if this member is a learner.",
           service_is_learner(s));
-    describe(out, "etcd_server_id", "gauge", "The member ID, in hexadecimal.");
+    describe(out, "etcd_server_id", "gauge",
+             "The member ID, in hexadecimal. Label: server_id.");
     text_printf(out, "etcd_server_id{server_id=\"%" PRIx64 "\"} 1\n",
                 s->config.member_id);
     describe(out, "etcd_server_version", "gauge",
-             "The version of etcd whose API this member serves.");
+             "The version of etcd whose API this member serves. Label: "
+             "server_version.");
     text_printf(out, "etcd_server_version{server_version=\"%s\"} 1\n",
                 ETCD_VERSION);
     describe(out, "etcd_cluster_version", "gauge",
-             "The first two numbers of that version.");
+             "The first two numbers of etcd_server_version. Label: "
+             "cluster_version.");
     text_printf(out, "etcd_cluster_version{cluster_version=\"%.*s\"} 1\n",
                 (int)(strrchr(version, '.') - version), version);
-    describe(out, "pawl_server_version", "gauge",
-             "The version of pawl that this member runs.");
+    describe(
+        out, "pawl_server_version", "gauge",
+        "The version of pawl that this member runs. Label: server_version.");
     text_printf(out, "pawl_server_version{server_version=\"%s\"} 1\n",
                 PAWL_VERSION);
     gauge(out, "pawl_server_level",
@@ -162,13 +167,14 @@ static void print_progress(struct buffer *out, const struct service *s,
 
 static void print_lag(struct buffer *out, const struct service *s)
 {
-    print_progress(
-        out, s, "pawl_member_lag_entries",
-        "Entries of the leader's log that a member has not confirmed.",
-        lag_entries);
+    print_progress(out, s, "pawl_member_lag_entries",
+                   "Entries of the leader's log that a member has not "
+                   "confirmed. On the leader; absent if the member has been "
+                   "down since the leader's process started. Label: member.",
+                   lag_entries);
     print_progress(out, s, "pawl_member_lag_seconds",
                    "For how long a member has lacked entries of the leader's "
-                   "log.",
+                   "log. On the leader. Label: member.",
                    lag_seconds);
 }
 
@@ -300,7 +306,7 @@ static void print_backups(struct buffer *out, const struct service *s)
     }
     gauge(out, "pawl_last_backup_timestamp_seconds",
           "When this member last sent a complete backup; 0: not since its "
-          "start.",
+          "start. One with --stale does not count.",
           (double)f.backup_time);
 }
 
@@ -409,7 +415,8 @@ static void print_client_memory(struct buffer *out, const struct rpc_server *s,
           (double)f->memory_bytes);
     if (bytes > 0) {
         describe(out, "pawl_client_largest_memory_bytes", "gauge",
-                 "The part of the address or user that uses most.");
+                 "The memory of the client address or user that uses most. "
+                 "Label: client.");
         text_printf(out,
                     "pawl_client_largest_memory_bytes{client=\"%s\"} %zu\n",
                     client, bytes);
@@ -420,7 +427,8 @@ static void print_client_memory(struct buffer *out, const struct rpc_server *s,
             f->over_share);
     if (f->over_share > 0) {
         describe(out, "pawl_client_last_refused", "gauge",
-                 "The address or user of the last of these requests.");
+                 "The address or user of the last request that exceeded its "
+                 "share. Always 1. Label: client.");
         text_printf(out, "pawl_client_last_refused{client=\"%s\"} 1\n",
                     f->last_over_share);
     }
@@ -433,8 +441,9 @@ static void print_largest_connections(struct buffer *out,
     size_t n = rpc_server_largest_client(s, client);
 
     if (n > 0) {
-        describe(out, "pawl_client_largest_connections", "gauge",
-                 "Connections of the address or user that has most.");
+        describe(
+            out, "pawl_client_largest_connections", "gauge",
+            "Connections of the address or user that has most. Label: client.");
         text_printf(out, "pawl_client_largest_connections{client=\"%s\"} %zu\n",
                     client, n);
     }
@@ -468,13 +477,17 @@ static void print_network(struct buffer *out, const struct page_request *r)
           "Responses that wait for clients to read them.",
           (double)f.queued_bytes);
     print_client_memory(out, clients, &f);
-    describe(out, "grpc_server_started_total", "counter", "Requests received.");
+    describe(
+        out, "grpc_server_started_total", "counter",
+        "Requests received. Labels: grpc_service, grpc_method, grpc_type.");
     rpc_server_each_method(clients, print_started, out);
     describe(out, "grpc_server_handled_total", "counter",
-             "Requests that ended, by status code.");
+             "Requests that ended, by status code. Labels: grpc_service, "
+             "grpc_method, grpc_type, grpc_code.");
     rpc_server_each_method(clients, print_handled, out);
     describe(out, "grpc_server_handling_seconds", "histogram",
-             "From the headers of a request to the end of its call.");
+             "From the headers of a request to the end of its call. Labels: "
+             "grpc_service, grpc_method, grpc_type.");
     rpc_server_each_method(clients, print_handling, out);
 }
 
@@ -485,15 +498,17 @@ static void print_peers(struct buffer *out, const struct service *s)
     char label[32];
 
     describe(out, "etcd_network_active_peers", "gauge",
-             "1 if this member is connected to the other one.");
+             "1 if this member is connected to the other one. Labels: Local, "
+             "Remote.");
     for (size_t i = 0; peers_state_at(s->config.peers, i, &p); i++) {
         text_printf(out,
                     "etcd_network_active_peers{Local=\"%" PRIx64
                     "\",Remote=\"%" PRIx64 "\"} %d\n",
                     s->config.member_id, p.id, p.up);
     }
-    describe(out, "etcd_network_peer_sent_failures_total", "counter",
-             "Raft messages that were dropped for lack of a connection.");
+    describe(
+        out, "etcd_network_peer_sent_failures_total", "counter",
+        "Raft messages that were dropped for lack of a connection. Label: To.");
     for (size_t i = 0; peers_state_at(s->config.peers, i, &p); i++) {
         text_printf(out,
                     "etcd_network_peer_sent_failures_total{To=\"%" PRIx64
@@ -501,7 +516,7 @@ static void print_peers(struct buffer *out, const struct service *s)
                     p.id, p.n_unsent);
     }
     describe(out, name, "histogram",
-             "From a ping to another member to its response.");
+             "From a ping to another member to its response. Label: To.");
     for (size_t i = 0; peers_state_at(s->config.peers, i, &p); i++) {
         snprintf(label, sizeof(label), "To=\"%" PRIx64 "\"", p.id);
         print_times(out, name, label, p.round_trips);
@@ -579,7 +594,7 @@ static void print_certificates(struct buffer *out, const struct tls *clients,
 {
     describe(out, "pawl_tls_certificate_expiry_seconds", "gauge",
              "When the first certificate of the file expires, in seconds "
-             "since 1970.");
+             "since 1970. Labels: port, file.");
     if (clients != NULL) {
         tls_each_expiry(clients, print_expiry,
                         &(struct expiry_context){out, "client"});

@@ -52,10 +52,12 @@ static const struct flag flags[] = {
     FLAG(cors, "cors", "ORIGINS", "none",
          "web pages that may send requests, such as https://app.example:8443, "
          "or * for all; the page for operators needs it only at a host name "
-         "that is in no client URL"),
+         "that is in no client URL"
+         "; other pages get status 403"),
     FLAG(host_whitelist, "host-whitelist", "HOSTS", "*",
          "host names and addresses by which HTTP/1.1 clients without TLS may "
-         "reach this member"),
+         "reach this member"
+         "; others get status 421, except on --listen-metrics-urls"),
     FLAG(enable_grpc_gateway, "enable-grpc-gateway", NULL, "true",
          "on by default; with =false, the JSON API and the page for operators "
          "are not served"),
@@ -81,7 +83,8 @@ static const struct flag flags[] = {
     FLAG(peer_client_key_file, "peer-client-key-file", "FILE", "",
          "private key of --peer-client-cert-file"),
     FLAG(peer_trusted_ca_file, "peer-trusted-ca-file", "FILE", "",
-         "CAs whose certificates other members must have"),
+         "CAs whose certificates other members must have"
+         "; use a CA for members only, see docs/tls.md"),
     FLAG(peer_crl_file, "peer-crl-file", "FILE", "",
          "certificates that were revoked and that no member may have, in PEM "
          "or DER format"),
@@ -219,7 +222,11 @@ static const struct flag flags[] = {
          "as in etcd, zap makes json the default of --log-format"),
     FLAG(config_file, "config-file", "FILE", NULL,
          "read all flags from this YAML file; ignore other flags and the "
-         "environment"),
+         "environment. An unknown key gets a warning, and so does an ignored "
+         "flag that differs "
+         "from the file. Both are errors if they are about security; so is an "
+         "ignored "
+         "--restore-from or --force-new-cluster"),
 };
 
 #define N_FLAGS ARRAY_LENGTH(flags)
@@ -262,6 +269,30 @@ static void print_flag(const struct flag *f)
     free(text);
 }
 
+/* Of main.c. scripts/reference copies them to the manual and the reference. */
+static const char exit_statuses[] =
+    "exit statuses:\n"
+    "   0  stopped by a signal\n"
+    "   1  an error: see the last line of the log\n"
+    "   2  a flag is wrong\n"
+    "   3  the member was removed from the cluster: add a new member, with an\n"
+    "      empty data directory\n"
+    "   4  the data directory is not the one that the member had before, or\n"
+    "      another process runs as this member: put the right directory back,\n"
+    "      or move this one away\n"
+    "   5  the state of the member differs from that of a majority: the next\n"
+    "      start rebuilds it\n"
+    "   6  a file is damaged and no other member can repair it, or both "
+    "copies\n"
+    "      of term and vote are lost: restore a backup, or replace the "
+    "member,\n"
+    "      as the last line of the log says; see docs/failures.md\n"
+    "   7  the cluster or the data directory has used a feature of a newer\n"
+    "      version: start that version; see docs/upgrading.md\n"
+    "A service manager may restart pawld after 1 and 5. Other failures need "
+    "an\n"
+    "operator.\n";
+
 static void print_help(void)
 {
     printf("usage: pawld [--FLAG VALUE]...\n\n"
@@ -271,13 +302,15 @@ static void print_help(void)
     for (size_t i = 0; i < N_FLAGS; i++) {
         print_flag(&flags[i]);
     }
-    print_flag(&(struct flag){.name = "version",
-                              .help = "print the version and exit"});
+    print_flag(&(struct flag){
+        .name = "version",
+        .help = "print the versions of pawl and of the etcd API, and exit"});
     print_flag(
         &(struct flag){.name = "help", .help = "print this text and exit"});
     printf("\nEach flag can also be set in the environment: --data-dir as\n"
            "PAWL_DATA_DIR or ETCD_DATA_DIR. Other flags of etcd are ignored\n"
            "with a warning; flags for a discovery service are an error.\n");
+    printf("\n%s", exit_statuses);
 }
 
 bool options_bad(const char *flag, const char *value, const char *why)

@@ -188,8 +188,9 @@ verdict "alert rules and dashboard use existing metrics" "" \
     "$(cat examples/alerts.yml examples/grafana.json |
         grep -oE '\b(etcd|pawl|grpc_server|process)_[a-z_]+' | sort -u |
         comm -23 - "$dir/names")"
-verdict "docs/monitoring.md has all metrics of pawl's own" "" \
-    "$(grep -o 'pawl_[a-z_]*' docs/monitoring.md | sort -u | comm -13 - "$dir/names" | grep ^pawl_)"
+verdict "the reference has all metrics" "" \
+    "$(sed -E 's/_(bucket|count|sum)$//' "$dir/names" | sort -u |
+        comm -23 - <(cut -s -d'`' -f2 docs/reference/metrics.md | sort -u) | grep .)"
 server=${servers[0]}
 
 # ---- pawlctl top -------------------------------------------------------------

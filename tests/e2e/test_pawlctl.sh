@@ -42,8 +42,6 @@ page_has_all() {
     done
     return "$missing"
 }
-check "pawld.8 has each flag" page_has_all server/pawld.8 \
-    < <(pawld --help | grep -oE '^  --[a-z-]+' | tr -d ' ')
 check "pawld --help has at most 80 columns" test "$(pawld --help | wc -L)" -le 80
 commands=$(pawlctl --help | sed '/^flags/,$d' | grep -oE '^  [a-z-]+( [a-z-]+)*' | cut -c3-)
 flags=$(xargs -L1 pawlctl help <<<"$commands" | grep -oE '^  (-., |    )--[a-z-]+' | cut -c7- | sort -u)
