@@ -244,7 +244,9 @@ void node_forwarded_change(struct node *n, raft_id from,
 void node_members_tick(struct node *n);
 void node_members_applied(struct node *n); /* logs the new list */
 
-/* level.c: sets c->level. Returns the level that c needs. */
+/* level.c. Also those of submessages. Their memory is not freed. */
+void node_drop_unknown_fields(ProtobufCMessage *m);
+/* Sets c->level. Returns the level that c needs. */
 unsigned node_set_command_level(const struct node *n,
                                 Pawl__Command__V1__Command *c);
 

@@ -41,6 +41,45 @@ bool node_may_use_level(const struct node *n, unsigned level)
     return may;
 }
 
+/* The submessages that are set in this field of m. Returns their number. */
+static size_t find_submessages(ProtobufCMessage *m,
+                               const ProtobufCFieldDescriptor *f,
+                               ProtobufCMessage ***out)
+{
+    void *field = (char *)m + f->offset;
+    const void *quantifier = (char *)m + f->quantifier_offset;
+
+    if (f->type != PROTOBUF_C_TYPE_MESSAGE ||
+        ((f->flags & PROTOBUF_C_FIELD_FLAG_ONEOF) != 0 &&
+         *(const uint32_t *)quantifier != f->id)) {
+        return 0;
+    }
+    if (f->label == PROTOBUF_C_LABEL_REPEATED) {
+        *out = *(ProtobufCMessage ***)field;
+        return *(const size_t *)quantifier;
+    }
+    *out = field;
+    return **out != NULL;
+}
+
+/*
+ * A later release may know such a field of a client's request. If it cannot
+ * parse the field, it refuses a command that this release has applied. It could
+ * not avoid that by the level, which is in the same command.
+ */
+void node_drop_unknown_fields(ProtobufCMessage *m)
+{
+    m->n_unknown_fields = 0;
+    for (size_t i = 0; i < m->descriptor->n_fields; i++) {
+        ProtobufCMessage **list = NULL;
+        size_t n = find_submessages(m, &m->descriptor->fields[i], &list);
+
+        for (size_t j = 0; j < n; j++) {
+            node_drop_unknown_fields(list[j]);
+        }
+    }
+}
+
 unsigned node_set_command_level(const struct node *n,
                                 Pawl__Command__V1__Command *c)
 {

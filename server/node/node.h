@@ -275,10 +275,10 @@ struct node_proposal {
 };
 
 /*
- * Propose a command. Sets member, incarnation, request and level of cmd, and
- * encodes it into the arena, which must live as long as p. no_deadline: p waits
- * for a leader forever; once sent, it ends with ST_TIMEOUT if it is not applied
- * within request_timeout_ms.
+ * Propose a command. Sets member, incarnation, request and level of cmd, drops
+ * its unknown fields, and encodes it into the arena, which must live as long as
+ * p. no_deadline: p waits for a leader forever; once sent, it ends with
+ * ST_TIMEOUT if it is not applied within request_timeout_ms.
  */
 void node_propose(struct node *n, struct node_proposal *p,
                   Pawl__Command__V1__Command *cmd, struct arena *arena,

@@ -314,6 +314,7 @@ void node_propose(struct node *n, struct node_proposal *p,
     cmd->member = n->config.id;
     cmd->incarnation = n->config.incarnation;
     cmd->request = p->request;
+    node_drop_unknown_fields(&cmd->base);
     p->level = node_set_command_level(n, cmd);
     p->size = protobuf_c_message_get_packed_size(&cmd->base);
     data = arena_alloc(arena, p->size);

@@ -107,6 +107,41 @@ START_TEST(J9_member_that_was_rolled_back_stops_before_the_new_entry)
 }
 END_TEST
 
+/* A later version may know the field. If it is invalid there, that version
+ * would refuse a command that this one has applied. */
+START_TEST(J9_unknown_field_of_a_client_does_not_reach_the_log)
+{
+    /* One operation, which puts the key "k". Each of the three messages ends
+     * with the field 15. */
+    static const uint8_t request[] = {0x12, 9, 0x12, 5, 0x0a, 1, 'k',
+                                      0x78, 1, 0x78, 1, 0x78, 1};
+    Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
+    struct three_nodes_write out = {.proposal.done = three_nodes_write_done};
+    const struct raft_entry *e;
+    const Etcdserverpb__TxnRequest *logged;
+
+    arena_init(&out.arena);
+    cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_TXN;
+    cmd.txn = etcdserverpb__txn_request__unpack(&out.arena.allocator,
+                                                sizeof(request), request);
+    node_propose(w->members[follower - 1].node, &out.proposal, &cmd, &out.arena,
+                 false);
+    three_nodes_settle(w);
+    ck_assert_int_eq(three_nodes_version_of(w, leader, "k"), 1);
+
+    e = raft_entry_at(node_raft(w->members[leader - 1].node),
+                      applier_index(applier_of(leader)));
+    logged = pawl__command__v1__command__unpack(&out.arena.allocator, e->size,
+                                                e->data)
+                 ->txn;
+    ck_assert_uint_eq(logged->base.n_unknown_fields, 0);
+    ck_assert_uint_eq(logged->success[0]->base.n_unknown_fields, 0);
+    ck_assert_uint_eq(logged->success[0]->request_put->base.n_unknown_fields,
+                      0);
+    arena_release(&out.arena);
+}
+END_TEST
+
 int main(void)
 {
     Suite *s = suite_create("level");
@@ -117,6 +152,7 @@ int main(void)
     tcase_add_test(tc, J9_only_the_first_use_needs_all_members);
     tcase_add_test(tc,
                    J9_member_that_was_rolled_back_stops_before_the_new_entry);
+    tcase_add_test(tc, J9_unknown_field_of_a_client_does_not_reach_the_log);
     suite_add_tcase(s, tc);
     return suite_main(s);
 }
