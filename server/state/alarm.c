@@ -108,9 +108,9 @@ static bool changes_data(const Pawl__Command__V1__Command *c)
 }
 
 /*
- * A member relies on its own commands being applied. The leader proposes no
- * expiry of a lease while CORRUPT is active. The removal of a waiter is refused
- * like a client's release, since it would create a revision; it is repeated.
+ * A member relies on its own commands being applied. But two of them would
+ * create a revision, so CORRUPT refuses them, and they are repeated: here the
+ * removal of a waiter, and in command_lease_revoke() the expiry of a lease.
  */
 enum status alarms_check(const struct applier *a,
                          const Pawl__Command__V1__Command *c)

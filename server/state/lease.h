@@ -183,7 +183,8 @@ struct lease_expiry lease_expiry(const struct leases *ls, int64_t id,
 size_t leases_expired(struct leases *ls, uint64_t now_ms, int64_t *ids,
                       size_t max, size_t keys_max);
 /* The proposed revoke will not be applied: return the lease again from due_ms
- * on. No effect on a lease that leases_expired() has not returned. */
+ * on; 0: at once. No effect on a lease that leases_expired() has not returned.
+ */
 void lease_expire_again(struct leases *ls, int64_t id, uint64_t due_ms);
 
 /*

@@ -117,6 +117,11 @@ enum status command_lease_revoke(struct applier *a,
         lease_granted_index(a->leases, rq->id) > rq->applied_index) {
         return ST_LEASE_NOT_FOUND;
     }
+    /* An expiry that was proposed before the alarm was applied. */
+    if (applier_has_alarm(a, ETCDSERVERPB__ALARM_TYPE__CORRUPT)) {
+        lease_expire_again(a->leases, rq->id, 0);
+        return ST_CORRUPT;
+    }
     a->figures.leases_expired += rq->expiry_term != 0;
     revoke(a, rq->id);
     return ST_OK;

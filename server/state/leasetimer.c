@@ -348,7 +348,7 @@ void lease_expire_again(struct leases *ls, int64_t id, uint64_t due_ms)
     struct lease *l = lease_find(ls, id);
 
     if (l != NULL && ls->clock_runs && l->due_ms == NEVER) {
-        set_due(ls, l, due_ms);
+        set_due(ls, l, larger(due_ms, l->end_ms));
     }
 }
 

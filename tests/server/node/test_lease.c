@@ -101,9 +101,9 @@ START_TEST(lease_ends_after_its_ttl_and_not_before)
 }
 END_TEST
 
-static void set_frozen(struct three_nodes *w, bool is_frozen)
+static void propose_frozen(struct three_nodes *w, raft_id at,
+                           struct three_nodes_write *out, bool is_frozen)
 {
-    struct three_nodes_write x = {.proposal.done = three_nodes_write_done};
     Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
     Etcdserverpb__AlarmRequest rq = ETCDSERVERPB__ALARM_REQUEST__INIT;
 
@@ -113,8 +113,17 @@ static void set_frozen(struct three_nodes *w, bool is_frozen)
     rq.alarm = ETCDSERVERPB__ALARM_TYPE__CORRUPT;
     cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_ALARM;
     cmd.alarm = &rq;
-    arena_init(&x.arena);
-    node_propose(w->members[0].node, &x.proposal, &cmd, &x.arena, false);
+    *out = (struct three_nodes_write){.proposal.done = three_nodes_write_done};
+    arena_init(&out->arena);
+    node_propose(w->members[at - 1].node, &out->proposal, &cmd, &out->arena,
+                 false);
+}
+
+static void set_frozen(struct three_nodes *w, bool is_frozen)
+{
+    struct three_nodes_write x;
+
+    propose_frozen(w, 1, &x, is_frozen);
     three_nodes_settle(w);
     ck_assert(x.done == 1 && x.st == ST_OK);
     arena_release(&x.arena);
@@ -142,6 +151,41 @@ START_TEST(lease_does_not_age_while_the_store_is_frozen)
     three_nodes_pass_ms(w, 6000);
     ck_assert(!three_nodes_has_lease(w, 1, 77));
     arena_release(&grant.arena);
+    three_nodes_free(w);
+}
+END_TEST
+
+static void set_disks_hang(struct three_nodes *w, bool hang)
+{
+    for (size_t i = 0; i < THREE_NODES; i++) {
+        w->members[i].disk_hangs = hang;
+    }
+}
+
+/* The leader proposes the expiry before it has applied the alarm. */
+START_TEST(expiry_that_follows_the_freeze_in_the_log_waits_for_its_end)
+{
+    struct three_nodes *w = three_nodes_new();
+    struct three_nodes_write grant, freeze;
+    raft_id leader;
+
+    three_nodes_elect(w);
+    leader = three_nodes_leader_of(w, 1);
+    three_nodes_start_grant(w, leader, &grant, 77, 10);
+    three_nodes_settle(w);
+    three_nodes_pass_ms(w, 9800);
+    set_disks_hang(w, true);
+    propose_frozen(w, leader, &freeze, true);
+    three_nodes_pass_ms(w, 400);
+    set_disks_hang(w, false);
+    three_nodes_pass_ms(w, 1000);
+    ck_assert(freeze.done == 1 && freeze.st == ST_OK);
+    ck_assert(three_nodes_has_lease(w, leader, 77));
+    set_frozen(w, false);
+    three_nodes_pass_ms(w, 100);
+    ck_assert(!three_nodes_has_lease(w, leader, 77));
+    arena_release(&grant.arena);
+    arena_release(&freeze.arena);
     three_nodes_free(w);
 }
 END_TEST
@@ -715,6 +759,8 @@ int main(void)
     tcase_add_test(tc, a_hundred_thousand_lease_responses_cause_no_delay);
     tcase_add_test(tc, lease_ends_after_its_ttl_and_not_before);
     tcase_add_loop_test(tc, lease_does_not_age_while_the_store_is_frozen, 0, 2);
+    tcase_add_test(tc,
+                   expiry_that_follows_the_freeze_in_the_log_waits_for_its_end);
     tcase_add_test(tc, I1_deposed_leader_cannot_revoke_or_renew_a_lease);
     tcase_add_test(tc, I4_leases_get_a_new_ttl_after_an_election);
     tcase_add_test(tc, I4_no_lease_expires_before_it_could_be_renewed);
