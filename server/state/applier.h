@@ -184,11 +184,15 @@ bool applier_is_compacted(const struct applier *a);
  *
  * A status other than ST_OK means that nothing changed but the uptime, the
  * level and the slot of a session. The permission is checked first (access.h).
- * Beside etcd's statuses: ST_FENCED           the command's fence is not the
- * holder's; text names the holder's ST_SHARED_TOKEN     the fence is a shared
- * holder's, and the command is not a transaction that only reads ST_GUARDED it
- * may write below a guarded prefix, and has no fence of that prefix's lock;
- * text names both ST_BAD_LOCK_NAME    LockAcquire without a name or a lease id
+ * Beside etcd's statuses:
+ *
+ * ST_FENCED           the command's fence is not the holder's; text names the
+ *                     holder's
+ * ST_SHARED_TOKEN     the fence is a shared holder's, and the command is not a
+ *                     transaction that only reads
+ * ST_GUARDED          it may write below a guarded prefix, and has no fence of
+ *                     that prefix's lock; text names both
+ * ST_BAD_LOCK_NAME    LockAcquire without a name or a lease id
  * ST_UNKNOWN_SESSION, ST_OLD_SEQUENCE, ST_REUSED_SEQUENCE, ST_RESPONSE_LOST
  *                     for a command with a sequence: see session.c
  * ST_BAD_LOCK_MODE    a campaign whose value begins like a mode
