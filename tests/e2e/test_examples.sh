@@ -139,7 +139,7 @@ echo "$1" >>followed
 cat # it must not get the next leaders
 exit 1
 END
-    start "$host" bash -c "$(recipe 'README.md: Leader election for any service')"
+    start "$host" bash -c "$(recipe 'recipes.md: Leader election for any service')"
 done
 script reload/app <<'END'
 #!/bin/bash
@@ -150,7 +150,7 @@ while :; do
     wait
 done
 END
-reload=$(recipe 'README.md: Configuration with live reload')
+reload=$(recipe 'recipes.md: Configuration with live reload')
 start reload bash -c "$reload"
 start config stdbuf -oL config "$PAWLCTL_ENDPOINTS"
 start leader1 leader "$PAWLCTL_ENDPOINTS" leader1
@@ -160,10 +160,10 @@ start leader2 leader "$PAWLCTL_ENDPOINTS" leader2
 until_true test -s "$dir/primaries"
 first=$(cat "$dir/primaries")
 second=host$((3 - ${first#host}))
-check "README: one host serves" test "$first" = host1 -o "$first" = host2
-check "README: the other one follows it" \
+check "recipes.md: one host serves" test "$first" = host1 -o "$first" = host2
+check "recipes.md: the other one follows it" \
     until_true last_line_is "$second/followed" "$first"
-check "README: the program reads its configuration" \
+check "recipes.md: the program reads its configuration" \
     until_true last_line_is reload/applied 'workers = 4'
 check "config.c reads the configuration" \
     until_true has_line config/output 'app/config = workers = 4'
@@ -173,7 +173,7 @@ dead=$(leading_member)
 cluster_kill "$dir" "$dead"
 kill -9 -- "-$(cat "$dir/$first/pid")" "-$(cat "$dir/leader1/pid")"
 until_true pawlctl put app/config 'workers = 8' >>"$dir/start.log" 2>&1
-check "README: the program reads its configuration again" \
+check "recipes.md: the program reads its configuration again" \
     until_true last_line_is reload/applied 'workers = 8'
 check "config.c receives the change" \
     until_true last_line_is config/output 'app/config = workers = 8'
@@ -182,10 +182,10 @@ put_large() {
     printf %s "$large" | pawlctl put app/config
 }
 until_true put_large >>"$dir/start.log" 2>&1
-check "README: a configuration can be larger than an environment variable" \
+check "recipes.md: a configuration can be larger than an environment variable" \
     until_true last_line_is reload/applied "$large"
-check "README: the other host serves" until_true last_line_is primaries "$second"
-check "README: it is announced" \
+check "recipes.md: the other host serves" until_true last_line_is primaries "$second"
+check "recipes.md: it is announced" \
     until_true last_line_is "$second/followed" "$second"
 check "leader.c: the next one works" until_true value_is worker leader2
 
@@ -200,13 +200,13 @@ keeps_configuration() { # VARIABLE=VALUE
 no_server=PAWLCTL_ENDPOINTS=not:valid # pawlctl fails at once
 ln "$dir/reload/app.conf" "$dir/reload/before"
 until_true pawlctl del app/config >>"$dir/start.log" 2>&1
-check "README: app.conf stays if the key is missing" keeps_configuration A=
-check "README: app.conf stays if pawlctl fails" keeps_configuration "$no_server"
-check "README: app.conf stays when the key is deleted" last_line_is reload/app.conf "$large"
+check "recipes.md: app.conf stays if the key is missing" keeps_configuration A=
+check "recipes.md: app.conf stays if pawlctl fails" keeps_configuration "$no_server"
+check "recipes.md: app.conf stays when the key is deleted" last_line_is reload/app.conf "$large"
 until_true pawlctl put app/config 'workers = 2' >>"$dir/start.log" 2>&1
 until_true last_line_is reload/applied 'workers = 2'
-check "README: the program never read an empty app.conf" fails has_line reload/applied ''
-check "README: app.conf is replaced in one step" last_line_is reload/before "$large"
+check "recipes.md: the program never read an empty app.conf" fails has_line reload/applied ''
+check "recipes.md: app.conf is replaced in one step" last_line_is reload/before "$large"
 
 # ---- commands that end --------------------------------------------------------
 export STATUS=0
@@ -216,12 +216,12 @@ script usr/bin/make-report <<'END'
 exit "$STATUS"
 END
 ln "$dir/usr/bin/make-report" "$dir/usr/bin/run-backup"
-guarded='README.md: Locks with fencing tokens'
-check "README: a guarded write, with the endpoints as a flag" run job "$guarded" \
+guarded='recipes.md: Locks with fencing tokens'
+check "recipes.md: a guarded write, with the endpoints as a flag" run job "$guarded" \
     "s/^pawlctl/$no_server pawlctl --endpoints $PAWLCTL_ENDPOINTS/"
-check "README: it stores the report" value_is report 'all is well'
-STATUS=1 check "README: it fails with make-report" fails run job "$guarded"
-check "README: then the report stays" value_is report 'all is well'
+check "recipes.md: it stores the report" value_is report 'all is well'
+STATUS=1 check "recipes.md: it fails with make-report" fails run job "$guarded"
+check "recipes.md: then the report stays" value_is report 'all is well'
 guarded='pawlctl.1: GUARDED WRITES'
 STATUS=1 check "$guarded fails with run-backup" fails run job "$guarded"
 check "$guarded writes nothing then" value_is backup/last ''
@@ -230,8 +230,8 @@ check "$guarded writes the date" fails value_is backup/last ''
 check "pawlctl.1: a transaction" run job 'pawlctl.1: COMMANDS'
 check "pawlctl.1: it creates the key" value_is colour blue
 
-check "README: a backup" run backup 'README.md: Backups'
-check "README: it is restored" test -s "$dir/backup/restored.pawl/state.db"
+check "tutorial.md: a backup" run backup 'tutorial.md: Backups'
+check "tutorial.md: it is restored" test -s "$dir/backup/restored.pawl/state.db"
 cp "$dir/backup/backup.db" "$dir/backup/before"
 check "OPERATING: a backup fails without a server" fails run backup \
     'OPERATING.md: Backups' "s/10.0.0.1[^ ]*/127.0.0.1:$(free_ports 1)/"
@@ -306,10 +306,10 @@ stop n1 n2 n3
 rm -r "$dir"/three/data?
 
 check "pawlctl.1: certificates" run job 'pawlctl.1: CERTIFICATES'
-three='README.md: A cluster of three members'
-check "README: certificates" run three "$three" "$machines"
+three='tutorial.md: A cluster of three members'
+check "tutorial.md: certificates" run three "$three" "$machines"
 start_three "$three 2"
-check "README: three members with TLS" until_true run three "$three 3" "$machines"
+check "tutorial.md: three members with TLS" until_true run three "$three 3" "$machines"
 stop n1 n2 n3
 
 # One member with the default flags, but for its ports.
@@ -318,16 +318,16 @@ export PAWL_LISTEN_PEER_URLS=http://127.0.0.1:${ports[1]} PAWL_BCRYPT_COST=4
 mkdir -p "$dir/quick/build"
 ln -s "$dir/usr/bin" "$dir/quick/build/release"
 # shellcheck disable=SC2016 # for the other shell
-start quick bash -ec "$(recipe 'README.md: Quick start' '
+start quick bash -ec "$(recipe 'tutorial.md: Quick start' '
     /^make$/d
     s/^export PATH.*/&; until pawlctl get a; do sleep 0.1; done/
     s/^pawlctl lease grant 30/id=$(& | cut -d" " -f2)/
     s/--lease ID/--lease $id/')"
-check "README: quick start" until_true last_line_is quick/output locked
-check "README: etcdctl" run job 'README.md: Quick start 2' "$machines"
-check "README: it reads the key" last_line_is job/output blue
-check "README: sqlite3" run quick 'README.md: Read the data with SQLite'
-check "README: it prints the tables" grep -q 'CREATE TABLE' "$dir/quick/output"
+check "tutorial.md: quick start" until_true last_line_is quick/output locked
+check "tutorial.md: etcdctl" run job 'tutorial.md: Quick start 2' "$machines"
+check "tutorial.md: it reads the key" last_line_is job/output blue
+check "tutorial.md: sqlite3" run quick 'tutorial.md: Read the data with SQLite'
+check "tutorial.md: it prints the tables" grep -q 'CREATE TABLE' "$dir/quick/output"
 check "compaction.md: an alarm" run job 'compaction.md: Alarms' "$machines"
 check "compaction.md: it makes the cluster read-only" fails serves
 pawlctl --command-timeout 100s alarm disarm >>"$dir/start.log" 2>&1
@@ -345,7 +345,6 @@ check "OPERATING: a login with JWT" \
 
 # ---- all recipes --------------------------------------------------------------
 cannot_run 'README.md: Try it' 'test_demo.sh runs the demo; make check runs for minutes'
-cannot_run 'README.md: Install' 'it writes to /usr/local; this test installs elsewhere'
 rm "$dir"/recipes/install.md:* # tests/packaging/test_deb.sh runs those for Debian
 rm "$dir"/recipes/{locks,migrating}.md:* # tests/clients runs them
 rm "$dir"/recipes/tls.md:*   # test_certificate_changes.sh does
