@@ -146,9 +146,8 @@ install: all ## to DESTDIR, under PREFIX (/usr/local)
 		>$(DESTDIR)$(LIBDIR)/pkgconfig/pawl.pc
 	$(INSTALL) -m 644 client/pawlctl.1 $(DESTDIR)$(MANDIR)/man1
 	$(INSTALL) -m 644 server/pawld.8 $(DESTDIR)$(MANDIR)/man8
-	$(INSTALL) -m 644 COPYING README.md ARCHITECTURE.md OPERATING.md SECURITY.md \
-		NEWS.md $(DESTDIR)$(DOCDIR)
-	$(INSTALL) -m 644 docs/*.md $(DESTDIR)$(DOCDIR)/docs
+	$(INSTALL) -m 644 COPYING *.md $(DESTDIR)$(DOCDIR)
+	$(INSTALL) -m 644 docs/*.md docs/*.png $(DESTDIR)$(DOCDIR)/docs
 	$(INSTALL) -m 644 docs/reference/*.md $(DESTDIR)$(DOCDIR)/docs/reference
 	$(INSTALL) -m 644 examples/* $(DESTDIR)$(DOCDIR)/examples
 

@@ -45,7 +45,7 @@ awk -v to="$dir/recipes" '
     /^(#+|\.SH) / { heading = substr($0, length($1) + 2); gsub("/", " ", heading) }
     { previous = $0 }
     END { end_block() }
-' README.md OPERATING.md SECURITY.md docs/*.md client/README.md client/*.1 server/*.8
+' README.md SECURITY.md docs/*.md client/README.md client/*.1 server/*.8
 
 # recipe NAME [SED_SCRIPT]: its text; the script fills in placeholders
 recipe() {
@@ -233,12 +233,12 @@ check "pawlctl.1: it creates the key" value_is colour blue
 check "tutorial.md: a backup" run backup 'tutorial.md: Backups'
 check "tutorial.md: it is restored" test -s "$dir/backup/restored.pawl/state.db"
 cp "$dir/backup/backup.db" "$dir/backup/before"
-check "OPERATING: a backup fails without a server" fails run backup \
-    'OPERATING.md: Backups' "s/10.0.0.1[^ ]*/127.0.0.1:$(free_ports 1)/"
-check "OPERATING: then the old one stays" cmp "$dir/backup/backup.db" "$dir/backup/before"
-check "OPERATING: a backup" run backup 'OPERATING.md: Backups' \
+check "operating.md: a backup fails without a server" fails run backup \
+    'operating.md: Backups' "s/10.0.0.1[^ ]*/127.0.0.1:$(free_ports 1)/"
+check "operating.md: then the old one stays" cmp "$dir/backup/backup.db" "$dir/backup/before"
+check "operating.md: a backup" run backup 'operating.md: Backups' \
     "s/10.0.0.1[^ ]*/$PAWLCTL_ENDPOINTS/"
-check "OPERATING: regular backups" run backup 'OPERATING.md: Regular backups' 's|/var/[^ ]*|.|'
+check "operating.md: regular backups" run backup 'operating.md: Regular backups' 's|/var/[^ ]*|.|'
 
 # ---- maintenance and members --------------------------------------------------
 kill -9 -- "-$(cat "$dir/$second/pid")" "-$(cat "$dir/leader2/pid")"
@@ -331,16 +331,16 @@ check "tutorial.md: it prints the tables" grep -q 'CREATE TABLE' "$dir/quick/out
 check "compaction.md: an alarm" run job 'compaction.md: Alarms' "$machines"
 check "compaction.md: it makes the cluster read-only" fails serves
 pawlctl --command-timeout 100s alarm disarm >>"$dir/start.log" 2>&1
-users='OPERATING.md: Users and passwords'
-check "OPERATING: users need passwords" fails run job "$users" </dev/null
-check "OPERATING: authentication stays off then" serves
+users='operating.md: Users and passwords'
+check "operating.md: users need passwords" fails run job "$users" </dev/null
+check "operating.md: authentication stays off then" serves
 # Each pawlctl reads all of its input, so each gets its own.
-check "OPERATING: users" run job "$users" 's/^pawlctl/yes secret | &/'
-check "OPERATING: app may write" pawlctl --user app:secret put app/a b >>"$dir/start.log"
-check "OPERATING: others may not" fails serves
+check "operating.md: users" run job "$users" 's/^pawlctl/yes secret | &/'
+check "operating.md: app may write" pawlctl --user app:secret put app/a b >>"$dir/start.log"
+check "operating.md: others may not" fails serves
 stop quick
-start quick bash -ec "$(recipe 'OPERATING.md: Tokens')"
-check "OPERATING: a login with JWT" \
+start quick bash -ec "$(recipe 'operating.md: Tokens')"
+check "operating.md: a login with JWT" \
     until_true pawlctl --user app:secret put app/a b >>"$dir/start.log" 2>&1
 
 # ---- all recipes --------------------------------------------------------------

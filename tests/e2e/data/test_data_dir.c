@@ -206,7 +206,7 @@ START_TEST(data_directory_that_cannot_be_created_is_reported)
 }
 END_TEST
 
-/* A node alone that only an operator's backup can help: OPERATING.md. */
+/* A single member that needs a backup: docs/recovery.md. */
 #define BEYOND_REPAIR 6
 
 /* It ends by itself, and its log holds the text. */
@@ -252,7 +252,7 @@ START_TEST(state_of_another_member_is_set_aside)
 }
 END_TEST
 
-/* Status of one whose data is not what its member has: OPERATING.md. */
+/* Exit status if the data directory is not the one that the member had. */
 #define OTHER_DATA 4
 
 START_TEST(F6_copy_of_a_running_member_does_not_replace_it)
