@@ -94,7 +94,7 @@ enum pawl_status {
 /* "not found" and so on, for every number. */
 PAWL_API const char *pawl_status_text(enum pawl_status status);
 
-/* The library's own version, "0.1.0". */
+/* The library's own version, such as "1.0.0". */
 PAWL_API const char *pawl_version(void);
 
 /* ---- bytes --------------------------------------------------------------- */
