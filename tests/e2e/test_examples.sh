@@ -244,6 +244,8 @@ check "operating.md: regular backups" run backup 'operating.md: Regular backups'
 kill -9 -- "-$(cat "$dir/$second/pid")" "-$(cat "$dir/leader2/pid")"
 member_restart "$dir" "$dead"
 until_true pawlctl endpoint health >>"$dir/start.log" 2>&1
+check "upgrading.md: the checks before an upgrade" \
+    until_true run backup 'upgrading.md: A rolling upgrade'
 at="s/REVISION/$(pawlctl get a -w json | jq .header.revision)/"
 check "compaction.md: hashes" until_true run job 'compaction.md: Compare the members' "$at"
 check "compaction.md: by hand" run job 'compaction.md: By hand' "$at"
@@ -347,6 +349,9 @@ check "operating.md: a login with JWT" \
 cannot_run 'README.md: Try it' 'test_demo.sh runs the demo; make check runs for minutes'
 rm "$dir"/recipes/install.md:* # tests/packaging/test_deb.sh runs those for Debian
 rm "$dir"/recipes/{locks,migrating}.md:* # tests/clients runs them
+rm "$dir"/recipes/building.md:* # tests/platforms tries what they do
+rm "$dir"/recipes/{kubernetes,scaling}.md:* # make check-kubernetes tries what they do
+cannot_run "recovery.md: A planned move: \`--keep-revisions\`" 'it is incomplete: test_etcd_files.sh'
 rm "$dir"/recipes/tls.md:*   # test_certificate_changes.sh does
 check "each recipe of the documents is run here" \
     diff <(ls "$dir/recipes") <(ls "$dir/used")
