@@ -172,7 +172,7 @@ static char *plan_from_flags(const struct start *s, struct join_config *c)
     if (o->member_id == 0 || (c->is_founder && !founders_have_own_urls(o))) {
         return mem_printf("the peer URLs of %s in --initial-cluster differ "
                           "from --initial-advertise-peer-urls %s: they must be "
-                          "the same",
+                          "the same; check --name too",
                           o->name, o->initial_advertise_peer_urls);
     }
     return o->join_existing && o->n_founders == 1

@@ -317,6 +317,11 @@ void ctl_explain_failure(const struct ctl *ctl, const char *error)
                           "that CA.\n");
         return;
     }
+    if (strstr(error, "requires a client certificate") != NULL) {
+        fprintf(ctl->err,
+                "Set --cert and --key, or PAWLCTL_CERT and PAWLCTL_KEY.\n");
+        return;
+    }
     all = ctl_ask_all(ctl, ms < EXPLAIN_TIMEOUT_MS ? ms : EXPLAIN_TIMEOUT_MS,
                       ctl_ask_status);
     for (size_t i = 0; i < all.n; i++) {

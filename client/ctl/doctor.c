@@ -183,7 +183,8 @@ static const struct cause {
     bool continues; /* the title has only the rest of the error, after part */
 } causes[] = {
     {"is starting", "start", "is starting",
-     "Wait while it makes progress. If it waits for other members, start them.",
+     "Wait while it makes progress. If it waits for other members, start them. "
+     "If they run, check that all have the same --initial-cluster and secret.",
      true},
     {"no quorum", "quorum", "has no quorum", QUORUM_ADVICE, true},
     {"no leader", "quorum", "has no leader", QUORUM_ADVICE, true},
@@ -196,6 +197,12 @@ static const struct cause {
     {"permission denied", "access", "refuses this user",
      "Set --user, or use a client certificate that names an existing user.",
      false},
+    {"requires a client certificate", "tls", "refuses this client",
+     "Set --cert and --key, or PAWLCTL_CERT and PAWLCTL_KEY.", false},
+    {"unknown CA", "tls", "is not trusted",
+     "Set --cacert to the file with the certificate of the server's CA. Check "
+     "that the endpoint has the port for clients, not the one for members.",
+     false},
     {"certificate", "tls", "cannot be used with these certificates",
      "Check --cacert, --cert and --key. 'pawlctl cert show FILE' prints the "
      "issuer, the hosts and the end of a certificate.",
@@ -203,7 +210,7 @@ static const struct cause {
     {"TLS", "tls", "cannot be used with this URL",
      "Check whether the endpoint begins with http:// or https://.", false},
     {"", "endpoint", "does not serve this client",
-     "Start the member if it is down. If it runs, check the address and the "
+     "Start the member if it is down. If it runs, check --endpoints and the "
      "network, and read its log.",
      false},
 };

@@ -28,8 +28,14 @@ static void note_expiry(int64_t *expires, const X509 *cert)
 /* What OpenSSL reports last: "no start line". */
 const char *tls_last_error(void)
 {
-    const char *text = ERR_reason_error_string(ERR_peek_last_error());
+    unsigned long error = ERR_peek_last_error();
+    const char *text = ERR_reason_error_string(error);
 
+    if (ERR_GET_LIB(error) == ERR_LIB_X509 &&
+        (ERR_GET_REASON(error) == X509_R_KEY_VALUES_MISMATCH ||
+         ERR_GET_REASON(error) == X509_R_KEY_TYPE_MISMATCH)) {
+        return "this key does not belong to the certificate";
+    }
     return text != NULL ? text : "unknown error";
 }
 

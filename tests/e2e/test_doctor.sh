@@ -183,6 +183,7 @@ set_clock $((13 * 86400 + 600)) n1 n2 n3
 finds error certificate 'server.crt of n2 expired 3 days ago'
 set_clock 0 n1 n2 n3
 finds error tls 'requires a client certificate' --cert '' --key ''
+finds error tls 'is not trusted' --endpoints "https://$PAWLCTL_ENDPOINTS" --cacert ''
 finds error tls 'https://' --endpoints "http://$PAWLCTL_ENDPOINTS"
 (cd "$PAWL_CERTS" && pawlctl cert renew server.crt) >>"$dir/put.log"
 restart n2 "--advertise-client-urls=https://$(endpoint 2),https://pawl.example.org:2379"

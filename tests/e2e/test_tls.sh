@@ -91,9 +91,12 @@ check "curl over HTTP/1.1" has '"health":"true"' \
 check "the other port is in clear text" has '"health":"true"' curl -sS "$clear_url/health"
 
 # ---- rejected clients
-check "without a certificate" has "requires a client certificate" \
-    pawlctl --endpoints "$url" --cacert "$ca" get k
+refusal=$(pawlctl --endpoints "$url" --cacert "$ca" get k 2>&1)
+check "without a certificate" has "requires a client certificate" echo "$refusal"
 check "its log line" until_true logged "the client has sent no certificate"
+check "it names the flags" has "Set --cert and --key" echo "$refusal"
+check "with the key of another certificate" has "alice.key: this key does not belong" \
+    pawlctl --endpoints "$url" --cert "$dir/alice.crt" --key "$dir/stranger/alice.key" get k
 check "with the certificate of another CA" has "does not trust the CA" \
     pawlctl --endpoints "$url" --cacert "$ca" --cert "$dir/stranger/alice.crt" \
     --key "$dir/stranger/alice.key" get k
