@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # test_certificate_changes.sh - the commands of docs/tls.md, on three members that are
-# never restarted, while a client writes: add a host, revoke, replace the CA.
+# never restarted, while a client writes: add a host, renew, revoke, replace the CA.
 #
 # The machine 10.0.X.N is the address 127.0.X.N, and a directory for its /etc/pawl.
 # Clients and members have the same CA here, so each step changes both ports.
@@ -106,6 +106,12 @@ check "add a host" follow 'Add a host' 1
 check "clients accept it now" is_healthy --endpoints "$(url 4)"
 check "writes go on" writes_go_on
 check "there is no other warning" test "$(cat "$dir"/n?.log | grep -c 'lacks the host')" -eq 1
+
+# ---- renew --------------------------------------------------------------------
+cp "$dir/ca/server.crt" "$dir/before.crt"
+check "renew" follow 'Renew certificates' 1
+check "a member has the new file" fails cmp -s "$dir/before.crt" "$dir/127.0.0.1/server.crt"
+check "writes go on" writes_go_on
 
 # ---- revoke a client ----------------------------------------------------------
 # A watch of curl ends with its connection. It has the certificate from before a renewal.

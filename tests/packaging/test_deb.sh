@@ -126,7 +126,7 @@ done
 # ---- a cluster ------------------------------------------------------------------
 step3='3. Start the members'
 configure() { on "$1" "NAME=$1 ADDRESS=10.0.0.${1#n}; $(guide "$step3" 2)"; }
-is_healthy() { on desk "$(guide Upgrade 2)"; }
+is_healthy() { on desk "$(guide Upgrade 3)"; }
 result_is() { on desk "[ \$(pawlctl get app/result --print-value-only) = $1 ]"; }
 
 check "certificates" on desk "cd /src; $(guide '2. Create the certificates')"
@@ -141,7 +141,8 @@ for name in n1 n2 n3; do
 done
 check "users" on desk "$(guide '4. Turn on users')"
 check "a fenced write" on desk "cd pawl; $(guide '5. Use it')"
-check "it was applied" result_is 42
+check "an old token is refused" on desk "($(guide '5. Use it' 2)) || [ \$? = 7 ]"
+check "only the first write was applied" result_is 42
 check "app has no other keys" fails on desk 'cd pawl; pawlctl --cert app.crt --key app.key get a'
 check "the status names the leader" until_true shows n1 StatusText '*leader*'
 check "the hardening is in effect" on n1 '
@@ -163,7 +164,8 @@ check "it is saved" until_true on n2 'pawlctl snapshot status /var/backups/pawl/
 
 # ---- upgrade, watchdog, exit statuses -------------------------------------------
 # The same version: dpkg runs the same scripts for it as for a newer one.
-upgrade="cd /src/build/deb; $(guide Upgrade | sed 's/ -y/& --reinstall/')"
+check "the new packages" on desk "cd /src; $(guide Upgrade)"
+upgrade="cd /src/build/deb; $(guide Upgrade 2 | sed 's/ -y/& --reinstall/')"
 check "an upgrade restarts the member" on n1 "
     before=\$(systemctl show -p InvocationID pawld)
     $upgrade
@@ -192,10 +194,10 @@ check "a restart follows that error" until_true shows n2 SubState running
 on n2 'rm -r /etc/systemd/system/pawld.service.d; systemctl daemon-reload'
 
 # ---- replace a machine ----------------------------------------------------------
-check "n3 is to be replaced" on desk "$(guide 'Replace a machine')"
+check "n3 is to be replaced" on desk "$(guide 'At a new address')"
 deliver n4
 check "n4: installation" configure n4
-check "n4: start" on n4 "$(guide 'Replace a machine' 2)"
+check "n4: start" on n4 "$(guide 'At a new address' 2)"
 check "n3 stops, and is not restarted" until_true shows n3 SubState failed
 check "its status says why" shows n3 ExecMainStatus 3
 check "the cluster with n4 is healthy" until_true is_healthy
@@ -216,6 +218,11 @@ for name in n1 n2 n4; do
         $(guide "$restore" 3)"
 done
 check "the restored cluster has the old value" until_true result_is 42
+
+# The flags of n2 no longer give the id of the cluster.
+on n2 'systemctl stop pawld; rm -r /var/lib/pawl'
+check "n2 has lost its data, and joins again" on n2 "$(guide 'At the same address')"
+check "doctor finds no problem there" until_true on n2 "$(guide 'If something fails')"
 
 # ---- the unit of Debian's etcd --------------------------------------------------
 check "etcd.service works with the path of pawld" on n3 '
