@@ -6,6 +6,7 @@
 
 #include <inttypes.h>
 #include <string.h>
+#define XXH_INLINE_ALL /* for a state on the stack */
 #include <xxhash.h>
 
 #include "proto/base/text.h"
@@ -49,16 +50,18 @@ bool service_parse_sequence(const struct rpc_call *c,
     return parse_session(session, s);
 }
 
+/* The hash must not depend on where the pieces end: that differs between
+ * members if only one of them has a field of the request in its .proto. */
 struct hasher {
     ProtobufCBuffer buffer; /* first */
-    uint64_t hash;
+    XXH64_state_t state;
 };
 
 static void hash_piece(ProtobufCBuffer *b, size_t size, const uint8_t *data)
 {
     struct hasher *h = (struct hasher *)b;
 
-    h->hash = XXH64(data, size, h->hash);
+    (void)XXH64_update(&h->state, data, size); /* cannot fail */
 }
 
 /* The command would not do: the member chooses a part of it, such as the id of
@@ -68,11 +71,12 @@ uint64_t service_hash_request(const struct rpc_call *c,
 {
     struct hasher h = {.buffer = {hash_piece}};
 
+    (void)XXH64_reset(&h.state, 0);
     /* Each attempt to acquire has another wait_ms, and none is replayed. */
     if (kind != PAWL__COMMAND__V1__COMMAND__CHANGE_LOCK_ACQUIRE) {
         protobuf_c_message_pack_to_buffer(rpc_call_request(c), &h.buffer);
     }
-    return h.hash;
+    return XXH64_digest(&h.state);
 }
 
 char *service_session_text(struct rpc_call *c, const struct applied *grant)
