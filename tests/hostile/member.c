@@ -53,6 +53,7 @@ static void begin_start(struct pawld *m, size_t i, const char *directory,
         .loop = m->loop,
         .members = m->peers,
         .incarnation = i + 1,
+        .release = &this_release,
         .key = &m->key,
         /* As with a CA, keys are not compared: there is no TLS. */
         .trust = trust_new(NULL, &m->key, true),

@@ -30,7 +30,7 @@ static bool succeeds(char *error)
 /* The steps of server/start.c, without the flag. */
 static bool load(struct datadir *d)
 {
-    const struct datadir_config config = {.wal_pages = 16};
+    const struct datadir_config config = {.level = LEVEL_MAX, .wal_pages = 16};
 
     datadir_release(d);
     return succeeds(force_finish(root)) &&
