@@ -94,10 +94,17 @@ static bool responds(const struct checkup *c, size_t i)
     return c->reports[i]->failure[0] == '\0';
 }
 
-static void check_quorum(struct checkup *c)
+/* Why this member has no quorum; NULL: it has one. */
+static const char *missing_quorum(const struct checkup *c)
 {
     struct quorum *q = c->service->config.quorum;
-    const char *problem = q != NULL ? quorum_problem(q) : NULL;
+
+    return q != NULL ? quorum_problem(q) : NULL;
+}
+
+static void check_quorum(struct checkup *c)
+{
+    const char *problem = missing_quorum(c);
     size_t n_voters = 0, n_up = 0, quorum;
 
     for (size_t i = 0; i < c->n; i++) {
@@ -123,6 +130,10 @@ static void check_quorum(struct checkup *c)
 
 static void check_members(struct checkup *c)
 {
+    const char *if_lost = missing_quorum(c) != NULL
+                              ? "docs/recovery.md"
+                              : "'pawlctl member replace --help'";
+
     for (size_t i = 0; i < c->n; i++) {
         const struct member *m = &c->members[i];
         const char *name = name_of(c, m->id);
@@ -141,8 +152,8 @@ static void check_members(struct checkup *c)
                 TEXT("%s does not respond: %s", name, c->reports[i]->failure),
                 TEXT("Start it if it is down. If it runs, read its log, and "
                      "check the network to %s. If it is lost for good, see "
-                     "'pawlctl member replace --help'.",
-                     url));
+                     "%s.",
+                     url, if_lost));
         }
     }
 }

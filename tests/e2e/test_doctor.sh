@@ -195,6 +195,7 @@ finds_only 9 'redundancy member quorum backup'
 cluster_kill "$dir" n2
 cluster_kill "$dir" n3
 finds_only 9 'quorum member member backup'
+check "no advice needs a quorum then" reports 9 'all(.problems[]; .advice | test("replace") | not)'
 check "the text fits 80 columns" test "$(pawlctl doctor | wc -L)" -le 80
 unset ETCDCTL_CACERT ETCDCTL_CERT ETCDCTL_KEY
 cluster_stop "$dir"
