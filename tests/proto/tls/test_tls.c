@@ -523,7 +523,7 @@ START_TEST(key_of_another_type_than_the_certificate_is_an_error)
     BIO_get_mem_data(out, &text);
     ck_assert_ptr_null(tls_new(
         &(struct tls_config){.cert = a.certificate, .key = text}, &error));
-    ck_assert_ptr_nonnull(strstr(error, "key type"));
+    ck_assert_ptr_nonnull(strstr(error, "does not belong to the certificate"));
     free(error);
     BIO_free(out);
     EVP_PKEY_free(key);
