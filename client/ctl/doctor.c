@@ -253,6 +253,7 @@ static const struct pawl_member *member_of(const struct doctor *d,
 
     for (size_t i = 0; i < all.n_members; i++) {
         if (is_from(a, &all.members[i])) {
+            /* cppcheck-suppress returnDanglingLifetime ; d owns the members */
             return &all.members[i];
         }
     }

@@ -222,6 +222,7 @@ enum statedb_status statedb_identify(struct statedb *db, bool *empty)
 }
 
 #define STATEMENT_TEXT(name, text) text,
+/* NOLINTNEXTLINE(bugprone-suspicious-missing-comma): one has two lines */
 static const char *const statement_text[Q_ADD] = {STATEMENTS(STATEMENT_TEXT)};
 #undef STATEMENT_TEXT
 

@@ -24,6 +24,7 @@ static char directory[64], path[80];
 
 static fsblkcnt_t free_mib;
 
+/* NOLINTNEXTLINE(readability-inconsistent-declaration-parameter-name) */
 int fstatvfs(int fd, struct statvfs *out)
 {
     (void)fd;

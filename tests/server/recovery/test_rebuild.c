@@ -29,6 +29,7 @@ static char *source, *target;
 static struct applier *restored;
 
 /* The disk is nearly full. That is enough for a small file. */
+/* NOLINTNEXTLINE(readability-inconsistent-declaration-parameter-name) */
 int statvfs(const char *path, struct statvfs *out)
 {
     (void)path;
