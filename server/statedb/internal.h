@@ -248,6 +248,9 @@ void statedb_end_values(struct statedb *db);
 enum statedb_status statedb_identify(struct statedb *db, bool *empty);
 /* The settings that durability hangs on are read back (G2). */
 enum statedb_status statedb_configure(struct statedb *db);
+/* Opens db->path. Call statedb_recover_wal() before the first write. */
+enum statedb_status statedb_open_writer(struct statedb *db, bool may_create);
+enum statedb_status statedb_recover_wal(struct statedb *db);
 /* What the writer keeps: STATEMENTS. */
 enum statedb_status statedb_prepare_all(struct statedb *db);
 /* What the sums are, and whether whose the file is, and where it stands, fits

@@ -333,6 +333,48 @@ static int note_wal_frames(void *context, sqlite3 *connection,
 }
 
 /*
+ * Closing the writer copies the WAL into the file. That is safe only after
+ * statedb_recover_wal(): if a sync of the WAL fails, the page cache may forget
+ * frames that SQLite has accepted, and it copies them without a check (F1).
+ */
+static bool set_checkpoint_on_close(struct statedb *db, bool is_on)
+{
+    return sqlite3_db_config(db->writer, SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE,
+                             !is_on, NULL) == SQLITE_OK;
+}
+
+enum statedb_status statedb_open_writer(struct statedb *db, bool may_create)
+{
+    int flags = SQLITE_OPEN_READWRITE | SQLITE_OPEN_NOMUTEX |
+                (may_create ? SQLITE_OPEN_CREATE : 0);
+
+    if (sqlite3_open_v2(db->path, &db->writer, flags, db->vfs) == SQLITE_OK &&
+        sqlite3_extended_result_codes(db->writer, 1) == SQLITE_OK &&
+        set_checkpoint_on_close(db, false)) {
+        return STATEDB_OK;
+    }
+    return db->writer != NULL
+               ? statedb_fail(db, "open it")
+               : statedb_fail_with(db, STATEDB_IO, "cannot open it");
+}
+
+enum statedb_status statedb_recover_wal(struct statedb *db)
+{
+    int code = store_file_write_wal_again(db->writer);
+
+    if (code == SQLITE_OK && set_checkpoint_on_close(db, true)) {
+        return STATEDB_OK;
+    }
+    if (sqlite3_errcode(db->writer) != SQLITE_OK) {
+        return statedb_fail(db, "recover its write-ahead log");
+    }
+    /* The error is of the file itself, so the connection does not have it. */
+    return statedb_fail_with(
+        db, STATEDB_IO, "cannot recover its write-ahead log: %s (SQLite %d)",
+        sqlite3_errstr(code), code);
+}
+
+/*
  * What the last process left in the WAL goes into the file, so that the next
  * write begins a new generation. If a write in its middle was lost, SQLite
  * ends it there; a transaction that was then written again is the same to the
@@ -340,9 +382,9 @@ static int note_wal_frames(void *context, sqlite3 *connection,
  */
 static enum statedb_status settle_wal(struct statedb *db)
 {
-    return store_file_write_wal_again(db->writer) == SQLITE_OK
-               ? statedb_checkpoint(db)
-               : statedb_fail(db, "recover its write-ahead log");
+    enum statedb_status st = statedb_recover_wal(db);
+
+    return st == STATEDB_OK ? statedb_checkpoint(db) : st;
 }
 
 /* Before the first page is written. */
@@ -360,17 +402,11 @@ static enum statedb_status set_format(struct statedb *db)
 enum statedb_status statedb_open_files(struct statedb *db,
                                        struct reader **reader)
 {
-    enum statedb_status st;
+    enum statedb_status st = statedb_open_writer(db, true);
     bool empty;
 
-    if (sqlite3_open_v2(db->path, &db->writer,
-                        SQLITE_OPEN_READWRITE | SQLITE_OPEN_CREATE |
-                            SQLITE_OPEN_NOMUTEX,
-                        db->vfs) != SQLITE_OK ||
-        sqlite3_extended_result_codes(db->writer, 1) != SQLITE_OK) {
-        return db->writer != NULL
-                   ? statedb_fail(db, "open it")
-                   : statedb_fail_with(db, STATEDB_IO, "cannot open it");
+    if (st != STATEDB_OK) {
+        return st;
     }
     st = statedb_identify(db, &empty);
     if (st == STATEDB_OK && empty) {

@@ -7,7 +7,6 @@
 #include <stdlib.h>
 
 #include "proto/base/array.h"
-#include "raft/store/file.h"
 #include "server/base/lockwait.h"
 #include "server/statedb/internal.h"
 
@@ -302,14 +301,13 @@ static enum statedb_status open_writer(struct statedb *db, const char *path,
     enum statedb_status st;
 
     db->path = mem_strdup(path);
-    st = sqlite3_open_v2(path, &db->writer,
-                         SQLITE_OPEN_READWRITE | SQLITE_OPEN_NOMUTEX,
-                         vfs) == SQLITE_OK
-             ? statedb_configure(db)
-             : statedb_fail_with(db, STATEDB_IO, "cannot open it");
-    if (st == STATEDB_OK &&
-        store_file_write_wal_again(db->writer) != SQLITE_OK) {
-        st = statedb_fail(db, "recover its write-ahead log");
+    db->vfs = vfs;
+    st = statedb_open_writer(db, false);
+    if (st == STATEDB_OK) {
+        st = statedb_configure(db);
+    }
+    if (st == STATEDB_OK) {
+        st = statedb_recover_wal(db);
     }
     return st == STATEDB_OK ? statedb_prepare_all(db) : st;
 }

@@ -161,6 +161,33 @@ START_TEST(F1_transaction_of_a_failed_sync_is_atomic)
 END_TEST
 
 /*
+ * The same, and the sync of the next start fails too. SQLite has read the
+ * frames by then, and the page cache may forget them: they must not be copied
+ * into the file when that start closes it.
+ */
+START_TEST(F1_start_whose_sync_fails_does_not_damage_the_file)
+{
+    struct disk *d = disk_new((uint64_t)_i, _i % 2 ? 512 : 4096);
+    char error[300];
+    struct life l;
+
+    begin(&l, d);
+    ck_assert_int_eq(write_one(&l), STATEDB_OK);
+    disk_fail_operation(d, DISK_SYNC, 1, SQLITE_IOERR_FSYNC);
+    ck_assert_int_ne(write_lease(&l), STATEDB_OK);
+    (void)end(&l, d, false);
+    disk_fail_operation(d, DISK_SYNC, 1, SQLITE_IOERR_FSYNC);
+    ck_assert_int_eq(
+        statedb_open("state.db", disk_vfs(d), 1, 1, &l.db, error, sizeof error),
+        STATEDB_IO);
+    disk_restart(d, false);
+    ck_assert_uint_ge(stored(d), 1);
+    ck_assert_ptr_nonnull(strstr(error, "disk I/O error"));
+    disk_free(d);
+}
+END_TEST
+
+/*
  * F4: a write in the middle of the WAL is lost, so the frames after it are
  * ignored. The same transaction written again has the same bytes, and would
  * join the old frames that follow: an abandoned state would be back.
@@ -199,6 +226,8 @@ int main(void)
     tcase_add_loop_test(
         t, F1_writes_after_a_failed_sync_survive_a_power_failure, 0, 20);
     tcase_add_loop_test(t, F1_transaction_of_a_failed_sync_is_atomic, 0, 20);
+    tcase_add_loop_test(t, F1_start_whose_sync_fails_does_not_damage_the_file,
+                        0, 100);
     tcase_add_loop_test(t, F4_frames_after_a_lost_write_are_never_used, 0, 4);
     return suite_main(suite);
 }
