@@ -253,9 +253,12 @@ bool peers_has_list(const struct peers *p)
            raft_configuration_now(node_raft(p->node))->n_servers > 0;
 }
 
+/* A connection alone is not enough: the list of that member may be old too. */
 bool peers_needs_introduction(const struct peers *p)
 {
-    for (size_t i = 0; i < p->n_links; i++) {
+    bool has_leader = raft_has_active_leader(node_raft(p->node));
+
+    for (size_t i = 0; has_leader && i < p->n_links; i++) {
         if (p->links[i]->raft.up) {
             return false;
         }

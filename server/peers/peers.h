@@ -124,8 +124,8 @@ void peers_set_members(struct peers *p, const struct member *members, size_t n);
 void peers_connect_soon(struct peers *p);
 /* Has this member a list of members, in its state machine or its log? */
 bool peers_has_list(const struct peers *p);
-/* Is no member connected, while this one has no list, or has just rejected a
- * member whose key is unknown? */
+/* Does this member lack a leader or any connection, while it has no list, or
+ * has just rejected a member whose key is unknown? */
 bool peers_needs_introduction(const struct peers *p);
 
 /* Is the Raft connection to this member up? It is once the member's Hello was

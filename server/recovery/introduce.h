@@ -1,7 +1,7 @@
 /*
  * introduce.h - a running member whose list of members is empty, or so old that
- * it can connect to none of them, asks the servers of --initial-cluster for
- * theirs, each second. Main thread.
+ * it rejects a caller as unknown, asks the servers of --initial-cluster for
+ * theirs, each second, until it is connected and has a leader. Main thread.
  */
 #ifndef PAWL_INTRODUCE_H
 #define PAWL_INTRODUCE_H

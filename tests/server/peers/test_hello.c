@@ -123,6 +123,24 @@ static void on_time(evutil_socket_t fd, short what, void *arg)
     (void)arg;
 }
 
+static void start_node(const struct raft_start *start)
+{
+    struct node_env env = {.now_ms = env_now_ms,
+                           .log_append = log_append,
+                           .send = send_nothing,
+                           .forward = forward_nothing,
+                           .state_write = state_write,
+                           .members = members};
+    struct node_config config;
+
+    node_config_defaults(&config);
+    config.id = 1;
+    config.incarnation = 9;
+    node = node_new(&config, &env, start, applier);
+    peers_set_node(peers, node);
+    node_round(node);
+}
+
 /* A learner beside the one voter. commit: how many entries say so, each; but
  * one is there in any case. */
 static void build_node(raft_index commit)
@@ -137,16 +155,9 @@ static void build_node(raft_index commit)
     struct raft_configuration c = {.servers = servers, .n_servers = 2};
     struct raft_entry e[2] = {
         {.index = 1, .term = 1, .type = RAFT_ENTRY_CONFIG}};
-    struct node_env env = {.now_ms = env_now_ms,
-                           .log_append = log_append,
-                           .send = send_nothing,
-                           .forward = forward_nothing,
-                           .state_write = state_write,
-                           .members = members};
     struct raft_start start = {.hard_state = {.term = 1, .commit = commit},
                                .entries = e,
                                .n_entries = commit > 1 ? commit : 1};
-    struct node_config config;
     uint8_t *data;
 
     c.extra = members_encode(list, 2, NULL, &c.extra_size);
@@ -154,12 +165,7 @@ static void build_node(raft_index commit)
     e[0].data = data;
     e[1] = e[0];
     e[1].index = 2;
-    node_config_defaults(&config);
-    config.id = 1;
-    config.incarnation = 9;
-    node = node_new(&config, &env, &start, applier);
-    peers_set_node(peers, node);
-    node_round(node);
+    start_node(&start);
     ck_assert_uint_eq(applier_index(applier), commit);
     free(c.extra);
     raft_mem_free(data);
@@ -279,6 +285,34 @@ START_TEST(member_is_connected_though_there_is_nothing_to_send)
     ck_assert_uint_eq(n_messages, 0);
     other_hangs_up();
     until(n_calls == 2 && peers_is_linked(peers, 2));
+}
+END_TEST
+
+/* The connected member may be removed too, and not know it. */
+START_TEST(C11_member_without_a_list_asks_for_one_until_it_has_a_leader)
+{
+    char *url = other_url;
+    const struct member two = {.id = 2, .peer_urls = &url, .n_peer_urls = 1};
+
+    start_node(&(struct raft_start){0});
+    peers_set_members(peers, &two, 1);
+    until(peers_is_linked(peers, 2));
+    ck_assert(peers_needs_introduction(peers));
+    hear_leader();
+    ck_assert(!peers_needs_introduction(peers));
+}
+END_TEST
+
+/* The caller may be a leader that the connected member does not know either. */
+START_TEST(member_asks_for_an_unknown_key_until_it_has_a_leader)
+{
+    build_node(1);
+    until(peers_is_linked(peers, 2));
+    ck_assert(!peers_needs_introduction(peers));
+    peers_connect_soon(peers);
+    ck_assert(peers_needs_introduction(peers));
+    hear_leader();
+    ck_assert(!peers_needs_introduction(peers));
 }
 END_TEST
 
@@ -498,6 +532,8 @@ int main(void)
         C11_member_that_applied_nothing_connects_to_members_in_its_log,
         connected_member_gets_no_second_connection,
         member_is_connected_though_there_is_nothing_to_send,
+        C11_member_without_a_list_asks_for_one_until_it_has_a_leader,
+        member_asks_for_an_unknown_key_until_it_has_a_leader,
         text_without_a_quorum_lists_the_unreachable_members,
         text_with_a_quorum_says_no_leader,
         C11_removed_member_is_rejected_as_removed,
