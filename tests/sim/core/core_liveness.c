@@ -155,6 +155,24 @@ static bool are_enough(const struct core_cluster *cl, uint64_t ids)
     return true;
 }
 
+/* A member that was paused may have a configuration that it has not begun to
+ * write. The oracle has not seen it, and cannot tell what its quorums are. */
+static bool has_unseen_config(const struct core_cluster *cl)
+{
+    for (unsigned k = 0; k < cl->options.n_places; k++) {
+        const struct replica *n = &cl->nodes[k];
+
+        for (raft_index i = n->submitted.last + 1; i <= last_got(n); i++) {
+            const struct raft_entry *e = raft_entry_at(n->raft, i);
+
+            if (e != NULL && e->type == RAFT_ENTRY_CONFIG) {
+                return true;
+            }
+        }
+    }
+    return false;
+}
+
 static void restore_a_quorum(struct core_cluster *cl)
 {
     unsigned n = cl->options.n_places;
@@ -325,7 +343,9 @@ void core_check_liveness(struct core_cluster *cl)
     end_faults(cl);
     switch (cl->oracle.failed ? 0 : core_between(cl, 0, 4)) {
     case 1:
-        restore_a_quorum(cl);
+        if (!has_unseen_config(cl)) {
+            restore_a_quorum(cl);
+        }
         break;
     case 2:
         (void)restore_some_links(cl);
