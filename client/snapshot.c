@@ -6,6 +6,7 @@
 #include "client/internal.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <inttypes.h>
 #include <string.h>
 #include <sys/statvfs.h>
@@ -72,6 +73,15 @@ static bool check_space(struct save *s, uint64_t bytes)
     return fail(s, PAWL_LIMIT, text, 0);
 }
 
+/* Else all of it would be written by the sync at the end, and delay the log of
+ * a member on the same disk. That sync reports the errors. */
+static void write_early(const struct save *s)
+{
+    if (s->file.path != NULL) {
+        (void)sync_file_range(s->file.fd, 0, 0, SYNC_FILE_RANGE_WRITE);
+    }
+}
+
 /* ---- the stream ---------------------------------------------------------- */
 
 /* The last message is the SHA-256 of all that came before it. */
@@ -101,6 +111,7 @@ static bool take(void *context, const ProtobufCMessage *message)
     }
     if (s->bytes >= s->next_check) {
         s->next_check = s->bytes + CHECK_BYTES;
+        write_early(s);
         if (!check_space(s, m->blob.len + m->remaining_bytes)) {
             return false;
         }
