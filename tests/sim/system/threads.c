@@ -26,8 +26,9 @@ struct worker {
     struct job_list todo;
     struct job_list running;
     bool busy;
-    bool ran;    /* the batch was run, and waits to be reported */
-    bool tidies; /* there is more of that */
+    bool ran;      /* the batch was run, and waits to be reported */
+    bool tidies;   /* there is more of that */
+    bool in_batch; /* stays set if a job calls log_die() */
 };
 
 struct looptimer {
@@ -190,7 +191,12 @@ static void run_batch(void *arg)
 {
     struct worker *w = arg;
 
+    if (w->in_batch) {
+        return; /* the last batch ended the process: nothing runs after that */
+    }
+    w->in_batch = true;
     w->config.run(w->config.context, &w->running);
+    w->in_batch = false;
 }
 
 static void run_background(void *arg)
