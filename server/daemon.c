@@ -505,7 +505,9 @@ static bool is_over_quota(struct daemon *d)
                          ? quota - quota / 20
                          : quota;
     uint64_t bytes = statedb_data_bytes(d->start->dir.statedb);
-    bool is_over = quota > 0 && bytes >= limit;
+    bool is_over =
+        quota > 0 &&
+        kv_quota_usage(applier_kv(node_applier(d->node)), bytes) >= limit;
 
     if (is_over && !d->is_over_quota) {
         log_line(LOG_ERROR,

@@ -301,8 +301,9 @@ bool service_allow_data(struct rpc_call *c)
     if (s->config.quota_bytes == 0) {
         return true;
     }
-    used =
-        statedb_data_bytes(s->config.statedb) + node_unwritten_bytes(s->node);
+    used = kv_quota_usage(applier_kv(s->applier),
+                          statedb_data_bytes(s->config.statedb) +
+                              node_unwritten_bytes(s->node));
     s->is_at_quota = used + size >= s->config.quota_bytes;
     if (s->is_at_quota) {
         rpc_call_set_detail(c, arena_printf(rpc_call_arena(c),

@@ -183,6 +183,7 @@ static bool trim(struct kv *kv, size_t i, size_t n_max)
     }
     if (is_gone) {
         ASSERT(!r->item.live && r->value == NULL);
+        kv->deleted_bytes -= record_deleted_bytes(r);
         leave_aged(kv, i);
         index_remove(kv->index, &r->item);
         free(r);
@@ -249,4 +250,12 @@ const struct kv_place *kv_removed(const struct kv *kv, size_t *n)
 bool kv_is_trimmed(const struct kv *kv)
 {
     return kv->trimmed == kv->compacted && kv->n_untrimmed == 0;
+}
+
+uint64_t kv_quota_usage(const struct kv *kv, uint64_t bytes)
+{
+    if (kv->writing || kv->compacted != kv->revision || !kv_is_trimmed(kv)) {
+        return bytes;
+    }
+    return bytes > kv->deleted_bytes ? bytes - kv->deleted_bytes : 0;
 }

@@ -66,6 +66,14 @@ static inline size_t history_bytes(const struct key_history *p)
     return block_bytes(sizeof(*p) + (size_t)p->room * sizeof(p->change[0]));
 }
 
+/* About what a deleted key costs in memory, and more than in state.db. 0 for a
+ * live key. */
+#define DELETED_KEY_BYTES 192
+static inline size_t record_deleted_bytes(const struct record *r)
+{
+    return r->item.live ? 0 : (size_t)r->item.key_size + DELETED_KEY_BYTES;
+}
+
 static inline uint32_t record_n_older(const struct record *r)
 {
     return r->history != NULL ? r->history->end - r->history->first : 0;
@@ -108,6 +116,7 @@ struct kv {
     struct index *index;
     int64_t revision;
     size_t owned_bytes;    /* of the values and histories of all records */
+    size_t deleted_bytes;  /* record_deleted_bytes() of all records */
     int64_t persisted;     /* state.db holds all changes up to here */
     bool writing;          /* between kv_begin() and kv_end() */
     size_t work, work_max; /* of this step */

@@ -292,10 +292,12 @@ static struct record *record_write(struct kv *kv, struct record *r,
         r = record_new(kv, change->key, !change->deleted,
                        change->create_revision);
     } else {
+        kv->deleted_bytes -= record_deleted_bytes(r);
         retire_newest(kv, r, change->mod_revision, (uint32_t)change->sub);
         index_set_live(kv->index, &r->item, !change->deleted);
     }
     ASSERT(r->item.live == !change->deleted);
+    kv->deleted_bytes += record_deleted_bytes(r);
     r->create_revision = change->create_revision;
     r->mod_revision = change->mod_revision;
     r->sub = (uint32_t)change->sub;

@@ -205,6 +205,13 @@ struct kv_place {
 bool kv_trim(struct kv *kv, size_t n_max);
 const struct kv_place *kv_removed(const struct kv *kv, size_t *n);
 bool kv_is_trimmed(const struct kv *kv); /* nothing is left to remove */
+/*
+ * The part of bytes, the size of the data in memory or in state.db, that counts
+ * for a quota. A compaction at the newest revision keeps the deletes of that
+ * revision (CMP3). They do not count until there is a newer one: otherwise a
+ * quota would refuse the write that the next compaction needs.
+ */
+uint64_t kv_quota_usage(const struct kv *kv, uint64_t bytes);
 
 /* The live pair of a key; false if there is none. Slices as in kv_change. */
 bool kv_get(const struct kv *kv, struct slice key, struct kv_change *out);

@@ -58,7 +58,8 @@ struct node_memory node_memory(const struct node *n)
         .used_bytes = used,
         .quota_bytes = q.bytes,
         .member = q.member,
-        .is_full = q.bytes > 0 && used >= limit,
+        .is_full = q.bytes > 0 &&
+                   kv_quota_usage(applier_kv(n->applier), used) >= limit,
     };
 }
 

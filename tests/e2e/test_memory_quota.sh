@@ -14,11 +14,11 @@ prints() { [[ $("${@:2}" 2>&1) == *"$1"* ]]; }
 metric() { curl -s -m 60 "http://$1/metrics" | awk -v name="$2" '$1 == name { print $2 }'; }
 has_quota() { [ "$(metric "$n1" pawl_data_memory_quota_bytes)" = "$1" ]; }
 has_no_alarm() { ! prints NOSPACE ctl alarm list; }
-n3_has_ended() { ! runs_here "$dir" "$(cat "$dir/n3.pid")"; }
+has_ended() { ! runs_here "$dir" "$(cat "$dir/$1.pid")"; }
 
 restart_n3() { # QUOTA
     cluster_kill "$dir" n3
-    until_true n3_has_ended
+    until_true has_ended n3
     echo "--quota-memory-bytes=$1" >>"$dir/n3.command"
     member_restart "$dir" n3
     until_true has_quota "$1" && until_true quietly ctl endpoint health
@@ -50,3 +50,33 @@ check "deletes work" until_true quietly ctl del big/ --prefix
 check "compactions work" until_true compact
 check "the alarm ends" until_true has_no_alarm
 check "puts work again" until_true quietly ctl put small 1
+
+# The delete of a key without a value needs as much space as its put did.
+fill_with_keys() { # true: a quota has refused a put
+    local key i
+    key=$(printf '%01000d' 0)
+    for i in {1..60}; do
+        printf '\n%s\n\n\n' "$(printf "put keys/$key/$i/%d 1\n" {1..20})" |
+            prints "space exceeded" ctl txn && return
+    done
+    false
+}
+check_way_out() { # QUOTA
+    check "$1: keys fill it" fill_with_keys
+    until_true quietly ctl del keys/ --prefix
+    until_true compact
+    check "$1: a put works after the delete and a compaction" until_true quietly ctl put small 2
+    until_true compact
+    check "$1: the second compaction removes the deletes" until_true is_small
+    check "$1: the alarm ends" until_true has_no_alarm
+}
+is_small() { [ "$(metric "$n1" pawl_data_memory_bytes)" -lt 100000 ]; }
+
+check_way_out memory
+restart_n3 100000000
+cluster_kill "$dir" n1
+until_true has_ended n1
+echo "--quota-backend-bytes=500000" >>"$dir/n1.command"
+member_restart "$dir" n1
+until_true quietly ctl endpoint health
+check_way_out backend

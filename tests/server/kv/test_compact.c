@@ -264,6 +264,34 @@ START_TEST(CMP3_delete_at_the_compacted_revision_is_kept)
 }
 END_TEST
 
+static uint64_t quota_usage(uint64_t bytes)
+{
+    return kv_quota_usage(applier_kv(m.applier), bytes);
+}
+
+START_TEST(kept_deletes_count_for_a_quota_only_if_a_compaction_can_remove_them)
+{
+    put("a", "1");      /* 2 */
+    put("b", "1");      /* 3 */
+    delete ("a", NULL); /* 4 */
+    put("a", "2");      /* 5 */
+    delete ("b", NULL); /* 6 */
+    ck_assert_uint_eq(quota_usage(1000), 1000);
+    ck_assert_int_eq(state_machine_compact(&m, 6), ST_OK);
+    finish();
+    ck_assert_uint_eq(quota_usage(1000), 1000 - 193); /* b alone */
+    ck_assert_uint_eq(quota_usage(100), 0);
+    restart();
+    finish();
+    ck_assert_uint_eq(quota_usage(1000), 1000 - 193);
+    put("c", "1"); /* 7 */
+    ck_assert_uint_eq(quota_usage(1000), 1000);
+    ck_assert_int_eq(state_machine_compact(&m, 7), ST_OK);
+    finish();
+    ck_assert_uint_eq(quota_usage(1000), 1000);
+}
+END_TEST
+
 START_TEST(CMP7_interrupted_removal_continues_after_a_restart)
 {
     for (int i = 0; i < 100; i++) {
@@ -383,6 +411,9 @@ int main(void)
     tcase_add_loop_test(tc, CMP2_later_revisions_read_as_before, 0, 8);
     tcase_add_test(tc, CMP2_all_changes_that_no_revision_needs_are_removed);
     tcase_add_test(tc, CMP3_delete_at_the_compacted_revision_is_kept);
+    tcase_add_test(
+        tc,
+        kept_deletes_count_for_a_quota_only_if_a_compaction_can_remove_them);
     tcase_add_test(tc, CMP7_interrupted_removal_continues_after_a_restart);
     tcase_add_test(tc, compacted_key_costs_no_more_than_a_new_one);
     suite_add_tcase(suite, tc);
