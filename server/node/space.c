@@ -97,7 +97,11 @@ static bool uses_space(const Pawl__Command__V1__Command *c)
     case PAWL__COMMAND__V1__COMMAND__CHANGE_COMPACT:
     case PAWL__COMMAND__V1__COMMAND__CHANGE_LOGIN:
     case PAWL__COMMAND__V1__COMMAND__CHANGE_ALARM:
+    case PAWL__COMMAND__V1__COMMAND__CHANGE_AUTH:
         return false;
+    case PAWL__COMMAND__V1__COMMAND__CHANGE_GUARD:
+        /* Its removal: no lock is granted for a delete of the guarded keys. */
+        return c->guard->lock.len > 0;
     case PAWL__COMMAND__V1__COMMAND__CHANGE_TXN:
         return txn_has_put(c->txn);
     default:

@@ -141,6 +141,51 @@ START_TEST(F7_report_of_a_full_disk_expires)
 }
 END_TEST
 
+static enum status propose(struct three_nodes *w, Pawl__Command__V1__Command *c)
+{
+    struct three_nodes_write out = {.proposal.done = three_nodes_write_done};
+
+    arena_init(&out.arena);
+    node_propose(w->members[0].node, &out.proposal, c, &out.arena, false);
+    three_nodes_settle(w);
+    ck_assert_int_eq(out.done, 1);
+    arena_release(&out.arena);
+    return out.st;
+}
+
+START_TEST(F7_guards_are_removed_and_roles_change_with_full_disks)
+{
+    struct three_nodes *w = three_nodes_new();
+    Pawl__Command__V1__Command c = PAWL__COMMAND__V1__COMMAND__INIT;
+    Pawl__Command__V1__GuardChange guard =
+        PAWL__COMMAND__V1__GUARD_CHANGE__INIT;
+    Pawl__Command__V1__AuthChange auth = PAWL__COMMAND__V1__AUTH_CHANGE__INIT;
+    Etcdserverpb__AuthRoleAddRequest role =
+        ETCDSERVERPB__AUTH_ROLE_ADD_REQUEST__INIT;
+
+    three_nodes_elect(w);
+    guard.prefix = (ProtobufCBinaryData){1, (uint8_t *)"g"};
+    guard.lock = (ProtobufCBinaryData){1, (uint8_t *)"l"};
+    c.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_GUARD;
+    c.guard = &guard;
+    ck_assert_int_eq(propose(w, &c), ST_OK);
+    for (raft_id id = 1; id <= THREE_NODES; id++) {
+        set_full(w, id, true);
+    }
+    ck_assert_int_eq(propose(w, &c), ST_NO_SPACE);
+    guard.lock.len = 0;
+    ck_assert_int_eq(propose(w, &c), ST_OK);
+
+    role.name = (char *)"r";
+    auth.change_case = PAWL__COMMAND__V1__AUTH_CHANGE__CHANGE_ROLE_ADD;
+    auth.role_add = &role;
+    c.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_AUTH;
+    c.auth = &auth;
+    ck_assert_int_eq(propose(w, &c), ST_OK);
+    three_nodes_free(w);
+}
+END_TEST
+
 int main(void)
 {
     Suite *s = suite_create("nodespace");
@@ -151,6 +196,7 @@ int main(void)
         F7_leader_with_a_full_disk_transfers_leadership_to_a_member_with_space);
     tcase_add_test(tc, F7_leader_with_a_full_disk_stays_if_all_disks_are_full);
     tcase_add_test(tc, F7_report_of_a_full_disk_expires);
+    tcase_add_test(tc, F7_guards_are_removed_and_roles_change_with_full_disks);
     suite_add_tcase(s, tc);
     return suite_main(s);
 }
