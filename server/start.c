@@ -198,6 +198,12 @@ static char *plan_from_restore(struct start *s, struct join_config *c)
                           "it, then use 'pawlctl member add'",
                           o->n_founders, o->data_dir);
     }
+    if (founders->n > 1 && o->force) { /* it would leave the others at once */
+        return mem_printf("--force-new-cluster: %s was restored as one of %zu "
+                          "members, and this member would form a second "
+                          "cluster. Start it without the flag",
+                          o->data_dir, founders->n);
+    }
     c->servers = founders->list;
     c->n_servers = founders->n;
     c->self = *members_find(founders, s->restored.member_id);

@@ -525,6 +525,28 @@ START_TEST(J08_force_new_cluster_without_the_key_reports_the_state)
 }
 END_TEST
 
+/* The flag may be left from an earlier recovery. */
+START_TEST(J08_member_restored_with_others_rejects_force_new_cluster)
+{
+    struct cluster *c = up(3, 1);
+    char *backup;
+
+    cluster_stop(c, 0);
+    backup = backup_of(c, 0);
+    restore_one_of_three(c, backup, 0);
+    cluster_kill(c, 0);
+    member_found_with(c, 0, 3, forced);
+    restore_one_of_three(c, backup, 1);
+    restore_one_of_three(c, backup, 2);
+    ck_assert_int_eq(cluster_wait_exit(c, 0), 1);
+    ck_assert(cluster_log_has(c, 0, "would form a second cluster"));
+    member_found(c, 0, 3);
+    (void)assert_one_cluster(c);
+    free(backup);
+    cluster_free(c);
+}
+END_TEST
+
 int main(void)
 {
     Suite *s = suite_create("recovery");
@@ -548,6 +570,8 @@ int main(void)
     tcase_add_test(tc, J08_removed_member_rejects_force_new_cluster);
     tcase_add_test(tc, J08_force_new_cluster_without_a_log_reports_the_state);
     tcase_add_test(tc, J08_force_new_cluster_without_the_key_reports_the_state);
+    tcase_add_test(tc,
+                   J08_member_restored_with_others_rejects_force_new_cluster);
     tcase_add_test(tc, file_that_is_not_a_backup_is_reported);
     tcase_add_test(tc,
                    restored_member_does_not_start_with_a_list_of_other_members);
