@@ -85,6 +85,19 @@ static bool majority_has_space(const struct node *n)
     return 2 * n_with_space > n_voters;
 }
 
+static bool adds_to_auth(const Pawl__Command__V1__AuthChange *c)
+{
+    switch (c->change_case) {
+    case PAWL__COMMAND__V1__AUTH_CHANGE__CHANGE_USER_ADD:
+    case PAWL__COMMAND__V1__AUTH_CHANGE__CHANGE_USER_GRANT_ROLE:
+    case PAWL__COMMAND__V1__AUTH_CHANGE__CHANGE_ROLE_ADD:
+    case PAWL__COMMAND__V1__AUTH_CHANGE__CHANGE_ROLE_GRANT_PERMISSION:
+        return true;
+    default:
+        return false;
+    }
+}
+
 /* Commands that free space, or must not wait, are accepted with a full disk. */
 static bool uses_space(const Pawl__Command__V1__Command *c)
 {
@@ -97,8 +110,9 @@ static bool uses_space(const Pawl__Command__V1__Command *c)
     case PAWL__COMMAND__V1__COMMAND__CHANGE_COMPACT:
     case PAWL__COMMAND__V1__COMMAND__CHANGE_LOGIN:
     case PAWL__COMMAND__V1__COMMAND__CHANGE_ALARM:
-    case PAWL__COMMAND__V1__COMMAND__CHANGE_AUTH:
         return false;
+    case PAWL__COMMAND__V1__COMMAND__CHANGE_AUTH:
+        return adds_to_auth(c->auth);
     case PAWL__COMMAND__V1__COMMAND__CHANGE_GUARD:
         /* Its removal: no lock is granted for a delete of the guarded keys. */
         return c->guard->lock.len > 0;

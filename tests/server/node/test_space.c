@@ -153,7 +153,7 @@ static enum status propose(struct three_nodes *w, Pawl__Command__V1__Command *c)
     return out.st;
 }
 
-START_TEST(F7_guards_are_removed_and_roles_change_with_full_disks)
+START_TEST(F7_guards_are_removed_and_roles_deleted_with_full_disks)
 {
     struct three_nodes *w = three_nodes_new();
     Pawl__Command__V1__Command c = PAWL__COMMAND__V1__COMMAND__INIT;
@@ -162,6 +162,8 @@ START_TEST(F7_guards_are_removed_and_roles_change_with_full_disks)
     Pawl__Command__V1__AuthChange auth = PAWL__COMMAND__V1__AUTH_CHANGE__INIT;
     Etcdserverpb__AuthRoleAddRequest role =
         ETCDSERVERPB__AUTH_ROLE_ADD_REQUEST__INIT;
+    Etcdserverpb__AuthRoleDeleteRequest deletion =
+        ETCDSERVERPB__AUTH_ROLE_DELETE_REQUEST__INIT;
 
     three_nodes_elect(w);
     guard.prefix = (ProtobufCBinaryData){1, (uint8_t *)"g"};
@@ -181,6 +183,16 @@ START_TEST(F7_guards_are_removed_and_roles_change_with_full_disks)
     auth.role_add = &role;
     c.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_AUTH;
     c.auth = &auth;
+    ck_assert_int_eq(propose(w, &c), ST_NO_SPACE);
+    set_full(w, 1, false);
+    set_full(w, 2, false);
+    three_nodes_pass_ms(w, 50);
+    ck_assert_int_eq(propose(w, &c), ST_OK);
+    set_full(w, 1, true);
+    set_full(w, 2, true);
+    deletion.role = role.name;
+    auth.change_case = PAWL__COMMAND__V1__AUTH_CHANGE__CHANGE_ROLE_DELETE;
+    auth.role_delete = &deletion;
     ck_assert_int_eq(propose(w, &c), ST_OK);
     three_nodes_free(w);
 }
@@ -196,7 +208,7 @@ int main(void)
         F7_leader_with_a_full_disk_transfers_leadership_to_a_member_with_space);
     tcase_add_test(tc, F7_leader_with_a_full_disk_stays_if_all_disks_are_full);
     tcase_add_test(tc, F7_report_of_a_full_disk_expires);
-    tcase_add_test(tc, F7_guards_are_removed_and_roles_change_with_full_disks);
+    tcase_add_test(tc, F7_guards_are_removed_and_roles_deleted_with_full_disks);
     suite_add_tcase(s, tc);
     return suite_main(s);
 }
