@@ -100,6 +100,10 @@ static void describe(const struct quorum *q, FILE *out)
             raft_configuration_is_quorum(c, reached, n_reached) ? "no leader"
                                                                 : "no quorum",
             n_reached, n_voters);
+    if (raft_abstains(node_raft(q->node))) {
+        fputs("; this member does not vote, because its log has lost its end",
+              out);
+    }
     for (size_t i = 0; peers_state_at(q->peers, i, &s); i++) {
         if (votes(c, s.id) && !is_reachable(&s)) {
             print_peer(q, &s, out);

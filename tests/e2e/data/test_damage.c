@@ -344,6 +344,9 @@ START_TEST(F2_cluster_of_two_with_a_lost_log_end_needs_its_operator)
     sql(c, 1, "raft.db", "DELETE FROM state");
     cluster_start(c, 1);
     wait_until(cluster_log_has(c, 1, "--force-new-cluster"), short_pause());
+    /* The status has the same text. */
+    wait_until(cluster_log_has(c, 1, "reachable; this member does not vote"),
+               short_pause());
     cluster_free(c);
 }
 END_TEST
