@@ -122,12 +122,14 @@ void advertise_check(struct advertise *a, struct node *n,
     if (!a->is_done) {
         return;
     }
+    /* It publishes a new key, but a new member that replays the log applies
+     * the old one first. */
     if (ms->n == 1 && member_key(listed).size > 0 &&
         member_key(self).size > 0 &&
         !member_has_key(listed, member_key(self))) {
         log_line(LOG_WARN,
-                 "this member has lost its key, so no other member can join "
-                 "it; before you add one, save a backup and restore it");
+                 "this member has lost its key, so a member that joins may "
+                 "reject it; before you add one, save a backup and restore it");
     }
     if (!has_moved(o, listed, self)) {
         if (ms->n == 1) { /* else the others report it */

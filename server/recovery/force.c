@@ -105,10 +105,11 @@ char *force_prepare(struct datadir *d, struct member self)
     }
     if (listed != NULL && member_key(listed).size > 0 &&
         !member_has_key(listed, member_key(&self))) {
-        return mem_printf("this member has lost its key, so no other member "
-                          "could join it; restore %s with --restore-from into "
-                          "another --data-dir",
-                          d->state_path);
+        return mem_printf(
+            "this member has lost its key, so a member that "
+            "joins may reject it; restore %s with --restore-from into "
+            "another --data-dir",
+            d->state_path);
     }
     if (listed != NULL) {
         self.peer_urls = listed->peer_urls;

@@ -507,7 +507,7 @@ START_TEST(J08_force_new_cluster_without_a_log_reports_the_state)
 }
 END_TEST
 
-/* Its id keeps the old key, so each member that joins would reject it. */
+/* Its log has the old key, so a member that joins may reject it. */
 START_TEST(J08_force_new_cluster_without_the_key_reports_the_state)
 {
     struct cluster *c = up(1, 1);
@@ -520,7 +520,7 @@ START_TEST(J08_force_new_cluster_without_the_key_reports_the_state)
     ck_assert_int_eq(cluster_wait_exit(c, 0), 1);
     ck_assert(cluster_log_has(c, 0, "has lost its key"));
     member_found(c, 0, 1);
-    wait_for_log(c, 0, "no other member can join");
+    wait_for_log(c, 0, "a member that joins may reject it");
     cluster_free(c);
 }
 END_TEST
