@@ -430,8 +430,9 @@ void options_draw_cluster(struct run_options *o, uint64_t seed)
         rng_below(&g, 2) ? 0 : (uint32_t)between(&g, 1, 30000);
     o->stream_break = rng_below(&g, 2) ? 0 : (uint32_t)between(&g, 1, 50000);
     o->request_timeout_ms = (unsigned)between(&g, 500, 7000);
-    o->log_keep_entries =
-        rng_below(&g, 4) ? between(&g, 0, rng_below(&g, 2) ? 5 : 100) : 5000;
+    o->log_keep_entries = rng_below(&g, 4)
+                              ? between(&g, 0, rng_below(&g, 2) ? 5 : 100)
+                              : LOG_IS_KEPT;
     o->state_wal_pages = rng_below(&g, 4) ? (unsigned)between(&g, 4, 50) : 0;
     o->n_places = o->n_nodes;
     o->change_every_us = 0;

@@ -10,6 +10,9 @@
 #include "tests/sim/disk/disk.h"
 #include "tests/sim/net.h"
 
+/* A log_keep_entries that no run reaches: the log is never compacted. */
+#define LOG_IS_KEPT 1000000
+
 struct run_options {
     uint64_t seed;
     unsigned n_nodes, n_clients;

@@ -19,8 +19,6 @@
 #define FRAME_SIZE (FRAME_HEADER_SIZE + PAGE_SIZE)
 #define STATE_FRAME_SIZE (FRAME_HEADER_SIZE + STATEDB_PAGE_BYTES)
 #define TRIES 20
-/* No run has so many entries that it compacts its log then. */
-#define LOG_IS_KEPT 5000
 
 /* ---- what may be damaged ------------------------------------------------- */
 
