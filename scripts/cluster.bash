@@ -14,6 +14,7 @@
 #     cluster_pids DIR                     process ids separated by commas
 #     cluster_kill DIR NAME [SIGNAL]       kill -9, or send that signal
 #     member_stop DIR NAME [SIGNAL]        the same, and wait until it has ended
+#     member_has_ended DIR NAME            is its process gone?
 #     cluster_stop DIR                     stop all, wait until they have ended
 #
 # A cluster with mutual TLS, users and roles:
@@ -176,12 +177,15 @@ cluster_kill() {
     fi
 }
 
-# A process holds its ports for a while after the signal, even after runs_here().
+# runs_here() does not tell: it is false before the program is executed, and while an
+# exiting process still holds its ports.
+member_has_ended() {
+    [ ! -e "/proc/$(cat "$1/$2.pid")" ]
+}
+
 member_stop() {
-    local pid
-    pid=$(cat "$1/$2.pid")
     cluster_kill "$@"
-    until_true test ! -e "/proc/$pid" && rm "$1/$2.pid"
+    until_true member_has_ended "$1" "$2" && rm "$1/$2.pid"
 }
 
 cluster_stop() {

@@ -48,12 +48,8 @@ set_clock() { # SECONDS_AHEAD NAME...
 }
 
 restart() { # NAME [FLAG...]: with the flags of its first start, and these
-    local pid
-    pid=$(cat "$dir/$1.pid")
     cluster_kill "$dir" "$1"
-    while runs_here "$dir" "$pid"; do
-        sleep 0.02
-    done
+    until_true member_has_ended "$dir" "$1"
     cp -n "$dir/$1.command" "$dir/$1.first"
     { cat "$dir/$1.first" && [ $# -eq 1 ] || printf '%s\n' "${@:2}"; } >"$dir/$1.command"
     member_restart "$dir" "$1"

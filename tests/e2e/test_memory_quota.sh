@@ -14,11 +14,10 @@ prints() { [[ $("${@:2}" 2>&1) == *"$1"* ]]; }
 metric() { curl -s -m 60 "http://$1/metrics" | awk -v name="$2" '$1 == name { print $2 }'; }
 has_quota() { [ "$(metric "$n1" pawl_data_memory_quota_bytes)" = "$1" ]; }
 has_no_alarm() { ! prints NOSPACE ctl alarm list; }
-has_ended() { ! runs_here "$dir" "$(cat "$dir/$1.pid")"; }
 
 restart_n3() { # QUOTA
     cluster_kill "$dir" n3
-    until_true has_ended n3
+    until_true member_has_ended "$dir" n3
     echo "--quota-memory-bytes=$1" >>"$dir/n3.command"
     member_restart "$dir" n3
     until_true has_quota "$1" && until_true quietly ctl endpoint health
@@ -75,7 +74,7 @@ is_small() { [ "$(metric "$n1" pawl_data_memory_bytes)" -lt 100000 ]; }
 check_way_out memory
 restart_n3 100000000
 cluster_kill "$dir" n1
-until_true has_ended n1
+until_true member_has_ended "$dir" n1
 echo "--quota-backend-bytes=500000" >>"$dir/n1.command"
 member_restart "$dir" n1
 until_true quietly ctl endpoint health

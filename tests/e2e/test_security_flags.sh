@@ -20,10 +20,9 @@ cd "$dir" || exit
 endpoint() { cut -d, -f"$1" endpoints; }
 at() { pawlctl --endpoints "$(endpoint "$1")" "${@:2}" >>client.log 2>&1; }
 logged() { until_true grep -qs -- "$2" "$1"; } # FILE TEXT
-is_gone() { ! runs_here "$dir" "$(cat "$1.pid")"; }
 restart() { # MEMBER FLAG...
     cluster_kill "$dir" "$1"
-    until_true is_gone "$1"
+    until_true member_has_ended "$dir" "$1"
     printf '%s\n' "${@:2}" >>"$1.command"
     member_restart "$dir" "$1"
 }

@@ -27,11 +27,10 @@ needs_a_certificate() {
 }
 
 is_healthy() { ctl "$1" endpoint health &>/dev/null; }
-has_ended() { ! runs_here "$dir" "$(cat "$dir/$1.pid")"; }
 
 ends_by_signal() {
     : >"$dir/n1.log"
-    kill "$(cat "$dir/n1.pid")" && until_true has_ended n1 &&
+    kill "$(cat "$dir/n1.pid")" && until_true member_has_ended "$dir" n1 &&
         grep -q "stopping: signal" "$dir/n1.log"
 }
 
@@ -70,7 +69,7 @@ check "ready after the start" until_true responds /readyz 'ok? 200'
 
 check "the others are ready" until_true is_healthy "$n2,$n3"
 cluster_kill "$dir" n1
-until_true has_ended n1
+until_true member_has_ended "$dir" n1
 coproc sqlite3 "$dir/n1.data/state.db"
 echo "BEGIN IMMEDIATE; SELECT 'locked';" >&"${COPROC[1]}"
 read -r _ <&"${COPROC[0]}"

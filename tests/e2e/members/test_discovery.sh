@@ -81,6 +81,6 @@ check "a member that was added finds the others" until_true serves 127.0.0.4:237
 
 sed -i '/SRV/d' "$dir/zone"
 kill "$(cat "$dir/n2.pid")"
-until_true eval "! runs_here $dir $(cat "$dir/n2.pid")"
+until_true member_has_ended "$dir" n2
 member_restart "$dir" n2
 check "a member with data needs no records" until_true serves 127.0.0.2:2379

@@ -28,7 +28,6 @@ write_on() {
 }
 
 has_writes() { [ "$(wc -l <"$dir/writes")" -ge "$1" ]; }
-has_ended() { ! runs_here "$dir" "$(cat "$dir/$1.pid")"; }
 is_healthy() { ctl endpoint health >/dev/null 2>&1; }
 
 use_new_feature() { # at n1
@@ -41,7 +40,7 @@ is_refused() {
 }
 
 stop() { # NAME
-    kill "$(cat "$dir/$1.pid")" && until_true has_ended "$1"
+    kill "$(cat "$dir/$1.pid")" && until_true member_has_ended "$dir" "$1"
 }
 
 start() { # NAME PROGRAM
@@ -117,7 +116,7 @@ ctl snapshot save "$dir/after.db" >/dev/null 2>&1
 check "the old version refuses a backup of the new level" old_version_refuses "$dir/after.db"
 
 cluster_kill "$dir" n3
-until_true has_ended n3
+until_true member_has_ended "$dir" n3
 files=$(files_of n3)
 check "the member was killed with a WAL" test -s "$dir/n3.data/raft.db-wal"
 check "the old version refuses the directory" old_version_exits n3 'data of a newer version'
@@ -136,7 +135,7 @@ check "the new version writes the note again" until_true test -e "$dir/n3.data/l
 # The log is compacted, so a new member needs a snapshot.
 until_true is_healthy
 check "an old member is added" until_true replica_start "$dir" "$old" "$build/pawlctl" n4
-until_true has_ended n4
+until_true member_has_ended "$dir" n4
 check "it exits" old_version_exits n4 "has used a feature of level $next"
 start n4 "$new"
 sed -i "s/\$/,$(cat "$dir/n4.endpoint")/" "$dir/endpoints"
