@@ -720,7 +720,9 @@ static void sum_up_damage(struct cluster_figures *f)
     f->damaged_runs =
         f->rots + f->misdirected + f->lost_writes + f->disjoint + f->diverged >
         0;
-    f->changed_too = f->damaged_runs > 0 && f->changed + f->wipes > 1;
+    f->changed_too =
+        f->damaged_runs > 0 &&
+        f->adds + f->removals + f->updates + f->swaps + f->rejoined > 0;
     f->snapshots_too = f->diverged > 0 && f->installed > 0;
 }
 
