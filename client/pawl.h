@@ -792,6 +792,9 @@ pawl_lock_acquire(struct pawl *p, struct pawl_bytes name,
  * deleted: by a release, a break, a resign or a delete of any client. Another
  * client may hold the lock by then. Without the permission to read the key,
  * only the lease counts.
+ *
+ * The lock is also lost at once when an endpoint turns out to belong to another
+ * cluster than the one that granted it, as after a restore or a forced cluster.
  */
 PAWL_API struct pawl_keepalive *
 pawl_keepalive_start_lock(const struct pawl *p,
@@ -889,6 +892,9 @@ struct pawl_lock_entry {
      * leader's clock. After a restart, a server has only the time at which the
      * key was last written. */
     int64_t since_s;
+    /* Its lease is from before a recovery of the cluster. The key keeps its
+     * place until the lease expires, but its token is refused. */
+    bool orphaned;
 };
 
 struct pawl_queue_result {

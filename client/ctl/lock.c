@@ -50,6 +50,34 @@ static void print_older_key(FILE *err, const char *name, struct pawl_bytes key)
                  "that key or use another name\n");
 }
 
+/* holder: the oldest entry of the lock. */
+static void explain_orphan(FILE *err, struct pawl_bytes name,
+                           const struct pawl_lock_entry *holder)
+{
+    if (!holder->orphaned) {
+        return;
+    }
+    fprintf(err, "Lock '");
+    ctl_print_escaped(err, name);
+    fprintf(err,
+            "': its holder is from before the recovery of the cluster, and may "
+            "still be running. The lock stays taken until lease %" PRIx64
+            " expires; if the holder has stopped, 'pawlctl lock-break' ends "
+            "the wait\n",
+            (uint64_t)holder->lease);
+}
+
+static void look_for_orphan(const struct notice *n)
+{
+    struct pawl_queue_result *r;
+
+    if (pawl_lock_inspect(n->pawl, pawl_text(n->name), 1, &r) == PAWL_OK &&
+        r->n_entries > 0) {
+        explain_orphan(n->ctl->err, pawl_text(n->name), r->entries);
+    }
+    pawl_free(r);
+}
+
 static void print_state(const struct notice *n)
 {
     FILE *err = n->ctl->err;
@@ -66,6 +94,7 @@ static void print_state(const struct notice *n)
         ctl_print_escaped(err, r->holder);
         fprintf(err, " (token %" PRId64 "), %" PRId64 " waiting\n",
                 r->holder_token, r->waiters);
+        look_for_orphan(n);
     } /* else the lock is free, and the waiter gets it now */
     fflush(err);
     pawl_free(r);
@@ -375,6 +404,9 @@ static int run_check(struct ctl *ctl)
         return ctl_fail(ctl, st);
     }
     ctl_print(ctl->out, &ctl->options, ctl_queue_result, r);
+    if (r->n_entries > 0) {
+        explain_orphan(ctl->err, pawl_text(name), r->entries);
+    }
     warn_of_older_key(ctl, name);
     code = r->n_entries == 0                        ? CTL_NOT_FOUND
            : token != 0 && !ctl_is_holder(r, token) ? CTL_FENCED
@@ -393,7 +425,7 @@ static int prepare_break(struct ctl *ctl)
 }
 
 /* Each holder is named by its token, so a client that gets the lock meanwhile
- * keeps it. */
+ * keeps it. An orphaned waiter may have become a holder in the old cluster. */
 static int run_break(struct ctl *ctl)
 {
     const struct ctl_options *o = &ctl->options;
@@ -405,7 +437,8 @@ static int run_break(struct ctl *ctl)
     for (size_t i = 0; st == PAWL_OK && i < r->n_entries; i++) {
         const struct pawl_lock_entry *e = &r->entries[i];
 
-        if (!e->holds || (o->token != 0 && e->token != o->token)) {
+        if (!(e->holds || e->orphaned) ||
+            (o->token != 0 && e->token != o->token)) {
             continue;
         }
         st = pawl_lock_break(ctl->pawl, e->key, e->token, o->reason, NULL);
@@ -432,6 +465,9 @@ static int run_list(struct ctl *ctl)
         ctl->pawl, pawl_text(ctl->n > 0 ? ctl->arguments[0] : ""),
         ctl->options.limit, &r);
 
+    for (size_t i = 0; st == PAWL_OK && i < r->n_locks; i++) {
+        explain_orphan(ctl->err, r->locks[i].name, &r->locks[i].holder);
+    }
     return ctl_report(ctl, st, ctl_lock_list_result, r);
 }
 
@@ -565,6 +601,8 @@ const struct ctl_verb ctl_lock_verbs[] = {
      "next waiter gets the lock at once. The old holder gets --reason, but\n"
      "may work on for a moment: only its token is refused at once. Its lease\n"
      "and the other keys of that lease stay.\n"
+     "Holders and waiters from before a recovery of the cluster are orphaned,\n"
+     "and all of them count as holders.\n"
      "Exit code 3: the lock is not held, or not with TOKEN.\n",
      .min = 1, .max = 2,
      .expected = "the name of a lock, or a name and a fencing token",

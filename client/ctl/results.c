@@ -298,8 +298,12 @@ static void describe_entry(struct ctl_printer *p, const void *result)
     const struct pawl_lock_entry *e = result;
     char mode[MODE_BYTES];
     const struct ctl_field fields[] = {
-        {NULL, "STATE", CTL_TEXT(e->holds ? "holds" : "waits")},
+        {NULL, "STATE",
+         CTL_TEXT(e->orphaned ? "orphaned"
+                  : e->holds  ? "holds"
+                              : "waits")},
         {"holds", NULL, CTL_BOOL(e->holds), .json = CTL_ALWAYS},
+        {"orphaned", NULL, CTL_BOOL(e->orphaned)},
         {"mode", "MODE", CTL_TEXT(mode_of(e, mode))},
         {"token", "TOKEN", CTL_NUMBER(e->token)},
         {"since", "SINCE", CTL_TIME(e->since_s)},
@@ -317,7 +321,7 @@ bool ctl_is_holder(const struct pawl_queue_result *r, int64_t token)
 {
     for (size_t i = 0; i < r->n_entries; i++) {
         if (r->entries[i].token == token) {
-            return r->entries[i].holds;
+            return r->entries[i].holds && !r->entries[i].orphaned;
         }
     }
     return false;
@@ -394,6 +398,7 @@ static void describe_lock(struct ctl_printer *p, const void *result)
         {"holder", NULL, CTL_BYTES(l->holder.key)},
         {"holder_token", "TOKEN", CTL_NUMBER(l->holder.token)},
         {"since", "HELD SINCE", CTL_TIME(l->holder.since_s)},
+        {"orphaned", NULL, CTL_BOOL(l->holder.orphaned)},
         {"holders", "HOLDERS", CTL_NUMBER(l->holders)},
         {"waiters", "WAITERS", CTL_NUMBER(l->waiters), .json = CTL_ALWAYS},
         {"owner", NULL, CTL_BYTES(l->holder.owner)},

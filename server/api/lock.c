@@ -165,7 +165,8 @@ static void serve_check(struct rpc_call *c, const void *m)
     rs.header = service_header(s, c, kv_revision(kv));
     if (ls.held) {
         rs.held = lock_seek_entry(locks, name, rq->token, &e) &&
-                  e.token == rq->token && e.holds;
+                  e.token == rq->token && e.holds &&
+                  !lease_is_orphaned(applier_leases(s->applier), e.lease);
         rs.holder = bytes_of(ls.holder);
         rs.holder_token = ls.token;
         rs.waiters = (int64_t)(ls.queued - ls.holders);
@@ -218,6 +219,7 @@ static Pawl__V1__LockEntry describe(const struct service *s,
     m.token = e->token;
     m.lease = e->lease;
     m.holds = e->holds;
+    m.orphaned = lease_is_orphaned(applier_leases(s->applier), e->lease);
     m.since = e->since_s;
     m.shared = e->mode == LOCK_SHARED;
     m.permits = m.shared || e->mode == LOCK_EXCLUSIVE ? 0 : e->mode;

@@ -109,8 +109,11 @@ static void add_row(struct rebuild *r, const struct changeset_row *row)
  * A session is a lease together with the index of its grant. No cluster grants
  * one at this index, so each session of the old cluster is unknown in the new
  * one: a repeated write is refused, and never applied twice.
+ *
+ * Unless revisions are kept, the founding entries will orphan every lease.
  */
-static void add_lease(struct rebuild *r, int64_t id, int64_t ttl_s)
+static void add_lease(struct rebuild *r, int64_t id, int64_t ttl_s,
+                      bool is_orphaned)
 {
     struct changeset_row row = {.kind = CHANGESET_LEASE_GRANTED};
 
@@ -120,7 +123,7 @@ static void add_lease(struct rebuild *r, int64_t id, int64_t ttl_s)
     }
     row.lease.id = id;
     row.lease.ttl_s = lease_ttl_s(r->leases, id);
-    row.lease.granted_index = RESTORED_INDEX;
+    row.lease.granted_index = is_orphaned ? LEASE_ORPHANED : RESTORED_INDEX;
     add_row(r, &row);
 }
 
@@ -173,33 +176,26 @@ static void add_missing_leases(struct rebuild *r)
                      ", which the backup does not have. The lease is created "
                      "and does not expire; revoke it to delete its keys",
                      arena_printable(&arena, key_of(k)), (uint64_t)k->lease);
-            add_lease(r, k->lease, LEASE_TTL_MAX_S);
+            add_lease(r, k->lease, LEASE_TTL_MAX_S, false);
         }
     }
     arena_release(&arena);
 }
 
 /*
- * Other clients may have held the locks since, so the keys of leases are
- * deleted. All older revisions are compacted: clients may have seen others with
- * the same numbers, so a watch that continues from one has to be canceled.
+ * All older revisions are compacted: clients may have seen others with the same
+ * numbers, so a watch that continues from one has to be canceled.
  */
 static void move_revision_on(struct rebuild *r)
 {
-    struct changeset_row row = {.kind = CHANGESET_KV, .kv = {.deleted = true}};
     int64_t step = r->options->revision_step;
 
     if (r->revision > INT64_MAX / 2 - step) {
         log_die("restore: the revision of %s is too high for --bump-revision",
                 r->source);
     }
-    r->revision += step + (r->leased_keys != NULL ? 1 : 0);
-    r->compacted = row.kv.mod_revision = r->revision;
-    for (struct leased_key *k = r->leased_keys; k != NULL; k = k->hh.next) {
-        row.kv.key = key_of(k);
-        add_row(r, &row);
-        row.kv.sub++;
-    }
+    r->revision += step;
+    r->compacted = r->revision;
 }
 
 /* ---- reading ------------------------------------------------------------- */
@@ -214,9 +210,8 @@ static void take_row(void *context, const struct changeset_row *row)
         add_row(r, row);
         break;
     case CHANGESET_LEASE_GRANTED:
-        if (r->options->keeps_revisions) {
-            add_lease(r, row->lease.id, row->lease.ttl_s);
-        }
+        add_lease(r, row->lease.id, row->lease.ttl_s,
+                  row->lease.granted_index == LEASE_ORPHANED);
         break;
     case CHANGESET_LEVEL:
         if (row->level > LEVEL_MAX) {
@@ -337,15 +332,17 @@ static void read_source(struct rebuild *r)
 /* ---- checking ------------------------------------------------------------ */
 
 /* etcd has no rules for lock queues (lock.h). A past breach does no harm, but
- * two entries of a queue must not have the same token now. */
+ * two entries of a queue must not have the same token now, unless their tokens
+ * are refused. */
 static bool check_token(void *context, const struct kv_change *pair)
 {
-    const struct applier *a = context;
+    struct applier *a = context;
     struct lock_entry first;
     struct slice name;
     struct arena arena;
 
     if (!lock_is_entry(pair->key, pair->lease, &name) ||
+        lease_is_orphaned(applier_leases(a), pair->lease) ||
         !lock_seek_entry(applier_locks(a), name, pair->create_revision,
                          &first) ||
         slice_equal(first.key, pair->key)) {
@@ -370,7 +367,9 @@ static void check_state(struct rebuild *r)
         log_die("restore: the data of %s cannot be loaded: %s", r->source,
                 statedb_error(r->db));
     }
-    (void)kv_each(applier_kv(a), check_token, a); /* it ends the process */
+    if (r->options->keeps_revisions) {
+        (void)kv_each(applier_kv(a), check_token, a); /* it ends the process */
+    }
     log_line(LOG_INFO,
              "restored %s: revision %" PRId64 ", %zu keys, %zu leases",
              r->source, r->revision, kv_count(applier_kv(a)),
@@ -393,9 +392,8 @@ struct rebuilt rebuild_state(const struct options *o, const char *path)
         log_die("restore: %s", error);
     }
     read_source(&r);
-    if (o->keeps_revisions) {
-        add_missing_leases(&r);
-    } else {
+    add_missing_leases(&r);
+    if (!o->keeps_revisions) {
         move_revision_on(&r);
     }
     r.digest += changeset_digest((const uint64_t[]){(uint64_t)r.revision,

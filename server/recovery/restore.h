@@ -11,9 +11,8 @@
 
 /*
  * Fill --data-dir, which exists, is locked, and is unused or has an unfinished
- * restore. Without --keep-revisions all leases end and their keys are deleted,
- * because other clients may have held the locks since. Ends the process if it
- * fails; then no member starts in the directory.
+ * restore. Ends the process if it fails; then no member starts in the
+ * directory.
  */
 void restore_backup(const struct options *o);
 

@@ -76,13 +76,14 @@ static bool put_change(struct exporter *e, const struct kv_change *c)
     return put(e, BUCKET_KEY);
 }
 
-static bool put_lease(struct exporter *e, int64_t id, int64_t ttl_s)
+static bool put_lease(struct exporter *e, const struct changeset_row *row)
 {
     Etcdfile__Lease m = ETCDFILE__LEASE__INIT;
 
-    m.id = id;
-    m.ttl = ttl_s;
-    etcdfile_put_number(&e->key, id);
+    m.id = row->lease.id;
+    m.ttl = row->lease.ttl_s;
+    m.pawl_orphaned = row->lease.granted_index == LEASE_ORPHANED;
+    etcdfile_put_number(&e->key, m.id);
     append_message(&e->value, &m.base);
     return put(e, BUCKET_LEASE);
 }
@@ -191,7 +192,7 @@ static bool put_row(struct exporter *e, const struct changeset_row *row)
     case CHANGESET_KV:
         return put_change(e, &row->kv);
     case CHANGESET_LEASE_GRANTED:
-        return put_lease(e, row->lease.id, row->lease.ttl_s);
+        return put_lease(e, row);
     case CHANGESET_AUTH:
         return put_auth(e, &row->auth);
     case CHANGESET_LEVEL:

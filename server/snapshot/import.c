@@ -10,6 +10,7 @@
 struct importer {
     import_visit *visit;
     void *context;
+    bool is_of_pawl;    /* as in struct etcdfile */
     struct arena arena; /* of one pair */
     Pawl__Command__V1__AuthState auth;
 };
@@ -49,6 +50,8 @@ static bool read_lease(void *context, struct slice key, struct slice value)
         return false;
     }
     row.lease.ttl_s = m->ttl;
+    row.lease.granted_index =
+        m->pawl_orphaned && im->is_of_pawl ? LEASE_ORPHANED : 1;
     im->visit(im->context, &row);
     return true;
 }
@@ -198,7 +201,8 @@ static bool read_own(void *context, struct slice key, struct slice value)
 
 bool import_rows(struct etcdfile *f, import_visit *visit, void *context)
 {
-    struct importer im = {.visit = visit, .context = context};
+    struct importer im = {
+        .visit = visit, .context = context, .is_of_pawl = f->is_of_pawl};
     bool ok;
 
     arena_init(&im.arena);

@@ -12,9 +12,9 @@
 typedef void import_visit(void *context, const struct changeset_row *row);
 
 /*
- * Visit leases (granted_index 0), users and roles, levels, guards, stamps, and
- * then the changes of keys. Whether the rows agree with each other is not
- * checked. False: the file is damaged, see f->error.
+ * Visit leases (granted_index is 1 or LEASE_ORPHANED), users and roles, levels,
+ * guards, stamps, and then the changes of keys. Whether the rows agree with
+ * each other is not checked. False: the file is damaged, see f->error.
  */
 bool import_rows(struct etcdfile *f, import_visit *visit, void *context);
 

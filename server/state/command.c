@@ -28,7 +28,13 @@ enum status command_refuse(const char *why, struct arena *arena,
 static enum status check_put(const struct applier *a,
                              const Etcdserverpb__PutRequest *rq)
 {
-    if (rq->lease != 0 && !lease_exists(a->leases, rq->lease)) {
+    struct kv_change pair;
+    int64_t lease = rq->ignore_lease && kv_get(a->kv, slice_of(rq->key), &pair)
+                        ? pair.lease
+                        : rq->lease;
+
+    if (lease != 0 && (!lease_exists(a->leases, lease) ||
+                       lease_is_orphaned(a->leases, lease))) {
         return ST_LEASE_NOT_FOUND; /* PUT1, PUT2 */
     }
     return lock_check_put(a->kv, rq);
@@ -139,8 +145,7 @@ apply_skip_revisions(struct applier *a,
     kv_skip_to(a->kv, rq->revision > least ? rq->revision : least);
     /* All earlier times are compacted: their writes may be lost. */
     applier_stamp_revision(a, kv_revision(a->kv), 0);
-    kv_step(a->kv, SIZE_MAX); /* once after a recovery: one step will do */
-    command_end_all_locks(a);
+    command_orphan_leases(a);
     return ST_OK;
 }
 
@@ -382,6 +387,15 @@ static enum status check_fence(const struct applier *a, const command *c,
         lock_inspect(a->locks, name, &state);
     } else {
         name = key;
+    }
+    if (lease_is_orphaned(a->leases, lock_lease_of_key(key))) {
+        out->text = arena_printf(
+            arena,
+            "%s: lock \"%s\", token %lld is from before the recovery of the "
+            "cluster",
+            status_text(ST_FENCED), arena_printable(arena, name),
+            (long long)fence->token);
+        return ST_FENCED;
     }
     if (lock_is_holder(a->locks, key, fence->token)) {
         return state.mode != LOCK_SHARED || only_reads(c) ? ST_OK

@@ -107,8 +107,8 @@ enum status command_lock_release(struct applier *a,
 /* Delete keys of a->revoking until the step is full. The lease ends with its
  * last key. */
 void command_continue_revoke(struct applier *a);
-/* Delete every entry of every lock queue, and revoke its lease. */
-void command_end_all_locks(struct applier *a);
+/* After a recovery: make every lease an orphaned one (lease.h). */
+void command_orphan_leases(struct applier *a);
 
 /* ---- level.c ------------------------------------------------------------- */
 

@@ -154,6 +154,21 @@ uint64_t lease_granted_index(const struct leases *ls, int64_t id)
     return l != NULL ? l->granted_index : 0;
 }
 
+void lease_orphan(struct leases *ls, int64_t id)
+{
+    struct lease *l = lease_find(ls, id);
+
+    ASSERT(l != NULL);
+    l->granted_index = LEASE_ORPHANED;
+}
+
+bool lease_is_orphaned(const struct leases *ls, int64_t id)
+{
+    const struct lease *l = lease_find(ls, id);
+
+    return l != NULL && l->granted_index == LEASE_ORPHANED;
+}
+
 enum status lease_revoke(struct leases *ls, int64_t id)
 {
     struct lease *l = lease_find(ls, id);

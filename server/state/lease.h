@@ -50,6 +50,15 @@ enum status lease_grant(struct leases *ls, int64_t id, int64_t ttl_s,
 /* That index; 0: no such lease. It tells apart leases that had the same id,
  * which clients may choose. */
 uint64_t lease_granted_index(const struct leases *ls, int64_t id);
+/*
+ * An orphaned lease was granted before a recovery, by the old cluster. Its
+ * client may still count on it, so it keeps its keys for its full TTL. But the
+ * recovery may have lost its end, so the client can no longer renew or use it.
+ * No entry of this cluster has granted it, so its index is LEASE_ORPHANED.
+ */
+#define LEASE_ORPHANED 0
+void lease_orphan(struct leases *ls, int64_t id); /* it must exist */
+bool lease_is_orphaned(const struct leases *ls, int64_t id);
 /* Remove a lease. The caller deletes its keys, and detaches them before the
  * same id is used again. */
 enum status lease_revoke(struct leases *ls, int64_t id);
@@ -146,7 +155,8 @@ void leases_start_clock(struct leases *ls, uint64_t now_ms, uint64_t extra_ms,
 void leases_stop_clock(struct leases *ls);
 /*
  * Keepalive: the full TTL from now. Returns the granted TTL in seconds; 0 if
- * the lease does not exist, or has expired and waits for its revoke (LEA5).
+ * the lease does not exist, is orphaned, or has expired and waits for its
+ * revoke (LEA5).
  *
  * LEASE_RENEWS_LATER: the log has a record of its end, which the next leader
  * would obey. The next checkpoint removes the record; until it is applied,

@@ -2,6 +2,8 @@
  * leasecommand.c - the commands about leases and locks: a lock is a key that is
  * attached to a lease.
  */
+#include <stdlib.h>
+
 #include "proto/base/bytes.h"
 #include "server/state/internal.h"
 
@@ -10,17 +12,22 @@
 
 /* ---- leases -------------------------------------------------------------- */
 
+static void note_lease(struct applier *a, enum changeset_kind kind, int64_t id)
+{
+    struct changeset_row row = {.kind = kind};
+
+    row.lease.id = id;
+    row.lease.ttl_s = lease_ttl_s(a->leases, id);
+    row.lease.granted_index = lease_granted_index(a->leases, id);
+    applier_note(a, &row);
+}
+
 static enum status grant(struct applier *a, int64_t id, int64_t ttl_s)
 {
     enum status st = lease_grant(a->leases, id, ttl_s, a->index + 1);
 
     if (st == ST_OK) {
-        struct changeset_row row = {.kind = CHANGESET_LEASE_GRANTED};
-
-        row.lease.id = id;
-        row.lease.ttl_s = lease_ttl_s(a->leases, id);
-        row.lease.granted_index = a->index + 1;
-        applier_note(a, &row);
+        note_lease(a, CHANGESET_LEASE_GRANTED, id);
         a->figures.leases_granted++;
         a->foreseen = 0; /* entries that end this lease have not marked it */
     }
@@ -49,7 +56,6 @@ static void record_end(struct applier *a, int64_t id, uint64_t end_ms)
 /* In byte order (REV5). */
 void command_continue_revoke(struct applier *a)
 {
-    struct changeset_row row = {.kind = CHANGESET_LEASE_REVOKED};
     struct slice key = {NULL, 0};
     enum status st;
 
@@ -65,8 +71,7 @@ void command_continue_revoke(struct applier *a)
     st = lease_revoke(a->leases, a->revoking);
     ASSERT(st == ST_OK);
     a->figures.leases_revoked++;
-    row.lease.id = a->revoking;
-    applier_note(a, &row);
+    note_lease(a, CHANGESET_LEASE_REVOKED, a->revoking);
     a->revoking = 0;
 }
 
@@ -156,6 +161,21 @@ command_lease_checkpoint(struct applier *a,
     return ST_OK;
 }
 
+/* A recorded end is removed, because a later renewal may have been lost. */
+void command_orphan_leases(struct applier *a)
+{
+    size_t n;
+    int64_t *ids = leases_ids(a->leases, &n);
+
+    for (size_t i = 0; i < n; i++) {
+        record_end(a, ids[i], 0);
+        lease_orphan(a->leases, ids[i]);
+        note_lease(a, CHANGESET_LEASE_REVOKED, ids[i]); /* replaces its row */
+        note_lease(a, CHANGESET_LEASE_GRANTED, ids[i]);
+    }
+    free(ids);
+}
+
 /* ---- locks --------------------------------------------------------------- */
 
 static uint32_t mode_of(const Pawl__Command__V1__LockAcquire *rq)
@@ -179,7 +199,8 @@ static enum status check_acquire(const struct applier *a,
     if (rq->ttl > LEASE_TTL_MAX_S) {
         return ST_LEASE_TTL_TOO_LARGE;
     }
-    if (rq->ttl == 0 && !lease_exists(a->leases, rq->lease)) {
+    if ((rq->ttl == 0 && !lease_exists(a->leases, rq->lease)) ||
+        lease_is_orphaned(a->leases, rq->lease)) {
         return ST_LEASE_NOT_FOUND;
     }
     if (!kv_get(a->kv, key, &pair)) {
@@ -359,20 +380,6 @@ enum status command_lock_release(struct applier *a,
     return ST_OK;
 }
 
-/*
- * After a loss of entries the queues may be those of an earlier time, with
- * holders whose tokens were overtaken (I9). The end of its lease tells a client
- * that it has lost the lock, also one that does not watch its key.
- */
-void command_end_all_locks(struct applier *a)
-{
-    struct lock_state first;
-
-    while (locks_seek(a->locks, (struct slice){NULL, 0}, &first)) {
-        revoke(a, first.lease);
-    }
-}
-
 /* ---- entries that wait --------------------------------------------------- */
 
 raft_index applier_foreseen(const struct applier *a)
@@ -411,7 +418,7 @@ void applier_foresee(struct applier *a, const struct raft_entry *e)
         }
         break;
     case PAWL__COMMAND__V1__COMMAND__CHANGE_SKIP_REVISIONS:
-        a->foreseen--; /* it may end any lease */
+        a->foreseen--; /* it orphans every lease */
         break;
     default:
         break;

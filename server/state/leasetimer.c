@@ -244,7 +244,7 @@ int64_t lease_renew(struct leases *ls, int64_t id, uint64_t now_ms)
 {
     struct lease *l = lease_find(ls, id);
 
-    if (l == NULL || !ls->clock_runs) {
+    if (l == NULL || !ls->clock_runs || l->granted_index == LEASE_ORPHANED) {
         return 0;
     }
     start_fresh(ls, now_ms);

@@ -321,13 +321,16 @@ static bool has_room(const struct lock *lock, uint32_t mode)
            (mode == lock->mode && lock->n_holders < mode);
 }
 
-/* The entries with a token below from are the holders. Add those that follow,
- * as far as the modes allow. time_s: of the grant; 0: unknown. */
-static void admit(struct locks *l, struct lock *lock, int64_t from,
-                  int64_t time_s)
+/* The entries before that place are the holders. Add those that follow, as far
+ * as the modes allow. time_s: of the grant; 0: unknown. */
+static void admit(struct locks *l, struct lock *lock, int64_t token,
+                  int64_t lease, int64_t time_s)
 {
+    uint8_t place[PLACE_BYTES];
     struct index_cursor cursor;
-    struct entry *e = seek_entry(l, lock, from, &cursor);
+    struct entry *e = entry_of(
+        lock, index_seek(l->entries, make_place(place, lock, token, lease),
+                         true, &cursor));
 
     while (e != NULL && has_room(lock, e->mode)) {
         e->since_s = time_s != 0 ? time_s : e->since_s;
@@ -385,17 +388,19 @@ static void add(struct locks *l, const struct kv_change *c, struct slice name,
     struct lock *lock = insert(l, c, name, time_s);
 
     if (lock->first_waiter == NULL) {
-        admit(l, lock, c->create_revision, time_s);
+        admit(l, lock, c->create_revision, 0, time_s);
     }
 }
 
+/* Places are compared, not tokens: orphaned entries that were restored from a
+ * backup of etcd may have the same token. */
 static void drop(struct locks *l, const struct kv_change *c, struct slice name,
                  int64_t time_s)
 {
     struct lock *lock = find_lock(l, name);
     uint8_t place[PLACE_BYTES];
     struct index_item *item;
-    int64_t from;
+    int64_t from, from_lease;
 
     ASSERT(lock != NULL);
     item = index_find(l->entries,
@@ -403,7 +408,9 @@ static void drop(struct locks *l, const struct kv_change *c, struct slice name,
                                  c->previous_lease));
     ASSERT(item != NULL);
     from = waiter_token(lock);
-    if (c->replaced.create_revision < from) {
+    from_lease = lock->first_waiter != NULL ? lock->first_waiter->lease : 0;
+    if (lock->first_waiter == NULL ||
+        memcmp(place, lock->first_waiter->place, PLACE_BYTES) < 0) {
         lock->n_holders--;
         l->n_holders--;
     }
@@ -411,7 +418,7 @@ static void drop(struct locks *l, const struct kv_change *c, struct slice name,
     index_remove(l->entries, item);
     free(item);
     if (--lock->n_entries > 0) {
-        admit(l, lock, from, time_s);
+        admit(l, lock, from, from_lease, time_s);
     } else {
         index_remove(l->locks, &lock->item);
         free(lock);
@@ -453,7 +460,7 @@ void locks_loaded(struct locks *l)
         index_seek(l->locks, (struct slice){NULL, 0}, true, &cursor);
 
     for (; item != NULL; item = index_next(&cursor)) {
-        admit(l, (struct lock *)item, 0, 0);
+        admit(l, (struct lock *)item, 0, 0, 0);
     }
 }
 

@@ -85,7 +85,7 @@ check "it leaves nothing that starts" test ! -e "$dir/restored/state.db"
 
 RESTORE="--restore-from $dir/3.4.snapshot" start "$dir/pawld" one
 check "without the flag the revision rises" test "$(ctl get a -w json | jq .header.revision)" -gt 1000000
-check "and leases end" test "$(ctl get --prefix job/)$(ctl lease list | grep -v ^found)" = ""
+check "and leases are orphaned" prints 7 "orphaned*job/7*orphaned*job/8" ctl lock-check job 6
 
 RESTORE="--restore-from $dir/3.7.snapshot --keep-revisions" start "$dir/pawld" one two three
 is_unchanged "etcd 3.7 to pawl"

@@ -804,7 +804,7 @@ START_TEST(J07_restored_cluster_continues_above_all_old_revisions)
     ck_assert_uint_ne(s.cluster, old_cluster);
     ck_assert_int_gt(s.revision, revision + 1000000000);
     assert_value(c, 1, "first", "1");
-    assert_value(c, 1, "held", NULL); /* leases ended, and what hung on them */
+    assert_value(c, 1, "held", "x"); /* its lease does not end early */
     client = client_new(cluster_address(c, 1));
     /* A watch that continues from there is canceled too. */
     a = client_get(client, "held", revision, false);
@@ -812,7 +812,7 @@ START_TEST(J07_restored_cluster_continues_above_all_old_revisions)
     ck_assert_str_eq(a.text, status_text(ST_COMPACTED));
     answer_release(&a);
     a = client_lease_time_to_live(client, 77);
-    ck_assert_int_eq(a.time_to_live->ttl, -1);
+    ck_assert_int_gt(a.time_to_live->ttl, 0);
     answer_release(&a);
     client_free(client);
     members_wait(c, 1, 1);

@@ -229,15 +229,24 @@ START_TEST(J7_bumped_revision_counts_and_is_no_key)
 }
 END_TEST
 
-START_TEST(I9_two_entries_with_one_token_are_refused_unless_leases_end)
+START_TEST(I9_two_entries_with_one_token_are_refused_unless_they_are_orphaned)
 {
+    struct state_machine m;
+
     add_lease(1);
     add_lease(2);
     add_change(2, 0, "job/1", 2, 1);
     add_change(2, 1, "job/2", 2, 2);
     assert_refused("same create revision");
-    ck_assert_uint_eq(kv_count(restore(false)), 0);
-    ck_assert_uint_eq(leases_count(applier_leases(restored)), 0);
+    ck_assert_uint_eq(kv_count(restore(false)), 2);
+    state_machine_init(&m, NULL, NULL);
+    applier_swap(m.applier, restored);
+    for (int64_t lease = 1; lease <= 2; lease++) {
+        ck_assert_uint_eq(locks_held(applier_locks(m.applier)), 1);
+        ck_assert_int_eq(state_machine_revoke(&m, lease, 0), ST_OK);
+        ck_assert_uint_eq(locks_waiting(applier_locks(m.applier)), 0);
+    }
+    state_machine_release(&m);
 }
 END_TEST
 
@@ -367,7 +376,7 @@ int main(void)
         key_whose_lease_is_missing_stays,
         compaction_that_has_begun_counts,
         J7_bumped_revision_counts_and_is_no_key,
-        I9_two_entries_with_one_token_are_refused_unless_leases_end,
+        I9_two_entries_with_one_token_are_refused_unless_they_are_orphaned,
         oldest_key_holds_the_lock_whatever_its_past,
         J1_lease_counts_as_granted_by_the_first_entry,
         J7_restores_with_different_results_have_different_digests,

@@ -95,7 +95,7 @@ static void add_to_sum(void *context, const struct changeset_row *row)
     struct changeset_row copy = *row;
 
     if (row->kind == CHANGESET_LEASE_GRANTED) {
-        copy.lease.granted_index = 0;
+        copy.lease.granted_index = row->lease.granted_index != LEASE_ORPHANED;
     } else if (row->kind == CHANGESET_AUTH &&
                row->auth.kind == AUTH_RECORD_USER) {
         copy.auth.data.size = 0; /* its field since changes */

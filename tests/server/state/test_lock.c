@@ -782,32 +782,70 @@ START_TEST(I9_tokens_rise_with_every_grant)
 }
 END_TEST
 
-/* The lost entries may have passed the lock on. */
-START_TEST(I9_locks_end_when_a_new_cluster_is_forced)
+/* Lease 1 holds the lock job, with token 2, and lease 2 waits. The recovery may
+ * have lost their renewals, and that the lock was passed on. */
+static void recover_with_holder_and_waiter(void)
 {
     Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
     Pawl__Command__V1__SkipRevisions skip =
         PAWL__COMMAND__V1__SKIP_REVISIONS__INIT;
 
-    m.work_max = 1;
     for (int64_t i = 1; i <= 3; i++) {
-        state_machine_grant(&m, i, 10);
+        state_machine_grant(&m, i, 10 * i);
     }
     acquire("job", 1);
     acquire("job", 2);
-    acquire("other", 1);
-    state_machine_put(&m, "a", "", 1);
     state_machine_put(&m, "service", "", 3);
+    state_machine_checkpoint(&m, 1, 1, 1); /* lease 1 has 1 ms left */
     skip.revision = 1000;
     cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_SKIP_REVISIONS;
     cmd.skip_revisions = &skip;
     ck_assert_int_eq(state_machine_command(&m, &cmd), ST_OK);
-    ck_assert_uint_eq(locks_held(applier_locks(m.applier)), 0);
-    ck_assert(!lease_exists(state_machine_leases(&m), 1));
-    ck_assert(!lease_exists(state_machine_leases(&m), 2));
-    ck_assert_uint_eq(kv_count(state_machine_kv(&m)), 1);
-    ck_assert(acquire("job", 3));
-    ck_assert_int_eq(m.out.lock_acquire.token, 1002);
+    state_machine_grant(&m, 4, 100);
+}
+
+START_TEST(I9_orphaned_leases_keep_their_places_for_their_full_ttl)
+{
+    struct leases *ls = state_machine_leases(&m);
+    int64_t id;
+
+    recover_with_holder_and_waiter();
+    ck_assert(!acquire("job", 4));
+    ck_assert_int_eq(m.out.lock_acquire.token, 1001);
+    leases_start_clock(ls, 0, 0, 0);
+    for (int64_t i = 1; i <= 3; i++) {
+        uint64_t end_ms = (uint64_t)i * 10000;
+
+        ck_assert_int_eq(lease_renew(ls, i, end_ms - 1), 0);
+        ck_assert_uint_eq(leases_expired(ls, end_ms - 1, &id, 1, 100), 0);
+        ck_assert_uint_eq(leases_expired(ls, end_ms, &id, 1, 100), 1);
+        ck_assert_int_eq(id, i);
+        ck_assert(is_holder("job/4", 1001) == (i > 2));
+        ck_assert_uint_eq(lease_key_count(ls, i), 1);
+        ck_assert_int_eq(state_machine_revoke(&m, i, m.term), ST_OK);
+    }
+}
+END_TEST
+
+START_TEST(I9_orphaned_leases_and_their_tokens_are_refused)
+{
+    recover_with_holder_and_waiter();
+    ck_assert_int_eq(state_machine_put(&m, "service", "", 3),
+                     ST_LEASE_NOT_FOUND);
+    ck_assert_int_eq(state_machine_put(&m, "service", "", 4), ST_OK);
+    ck_assert_int_eq(state_machine_acquire(&m, "job", 1, 10, false),
+                     ST_LEASE_NOT_FOUND);
+    for (int64_t i = 1; i <= 2; i++) {
+        const char *key = i == 1 ? "job/1" : "job/2";
+
+        ck_assert(is_holder(key, i + 1));
+        m.fence_key = key;
+        m.fence_token = i + 1;
+        ck_assert_int_eq(state_machine_put(&m, "data", "", 0), ST_FENCED);
+        m.fence_key = NULL;
+        ck_assert(release(key, i + 1));
+    }
+    ck_assert(acquire("job", 4));
 }
 END_TEST
 
@@ -912,7 +950,8 @@ int main(void)
         abandoned_lock_is_released_unless_its_lease_asked_again,
         release_can_end_the_lease_too,
         I9_tokens_rise_with_every_grant,
-        I9_locks_end_when_a_new_cluster_is_forced,
+        I9_orphaned_leases_keep_their_places_for_their_full_ttl,
+        I9_orphaned_leases_and_their_tokens_are_refused,
         I8_a_write_under_an_old_token_is_refused,
         I8_I9_an_old_token_of_the_same_key_is_refused,
         I8_a_waiters_token_guards_nothing,
