@@ -8,7 +8,8 @@
  *              |   |           |
  *              |   +-----------+
  *              |   the server does not have the lease, or the TTL passed,
- *              |   or the key of the lock was deleted
+ *              |   or the key of the lock was deleted,
+ *              |   or a server belongs to another cluster
  *              +----------------> lost
  *
  * The thread has a handle of its own; the mutex protects what other threads
@@ -29,6 +30,8 @@
 #include <sys/timerfd.h>
 #include <time.h>
 #include <unistd.h>
+
+#include "proto/base/bytes.h"
 
 #define RENEWALS_PER_TTL 3
 /* Between failed keepalive calls; each of them has tried all endpoints. */
@@ -135,6 +138,14 @@ static void set_lost(struct pawl_keepalive *k)
     pthread_mutex_unlock(&k->mutex);
 }
 
+/* After a recovery, the new cluster may not know of the lease, and may give its
+ * locks to other clients. So this error ends the lease at once. */
+static bool is_other_cluster(const char *error)
+{
+    return slice_begins_with(slice_of_text(error),
+                             slice_of_text(status_text(ST_OTHER_CLUSTER)));
+}
+
 /* ---- the key of a lock --------------------------------------------------- */
 
 static void on_key_changed(evutil_socket_t fd, short what, void *context);
@@ -200,6 +211,19 @@ static bool is_deleted(struct pawl_keepalive *k,
     return false;
 }
 
+/* If it was, the error gets the reason. */
+static bool was_refused_by_other_cluster(struct pawl_keepalive *k)
+{
+    char text[PAWL_ERROR_BYTES];
+
+    pawl_watch_error(k->watch, text, sizeof(text));
+    if (!is_other_cluster(text)) {
+        return false;
+    }
+    set_error(k, text);
+    return true;
+}
+
 /* If the watch is refused, as without the permission, only the lease counts. */
 static void on_key_changed(evutil_socket_t fd, short what, void *context)
 {
@@ -209,7 +233,7 @@ static void on_key_changed(evutil_socket_t fd, short what, void *context)
 
     (void)fd;
     (void)what;
-    if (st == PAWL_OK && is_deleted(k, r)) {
+    if (st == PAWL_OK ? is_deleted(k, r) : was_refused_by_other_cluster(k)) {
         set_lost(k);
         k->p->interrupted = true;
     } else if (st == PAWL_UNAVAILABLE) {
@@ -243,7 +267,7 @@ static bool renew(struct pawl_keepalive *k, uint64_t time_ms)
         return false;
     default:
         set_error(k, pawl_error(k->p));
-        return true;
+        return !is_other_cluster(pawl_error(k->p));
     }
 }
 
@@ -366,6 +390,7 @@ pawl_keepalive_start_lock(const struct pawl *p,
 
     buffer_append(&k->key, lock->key.data, lock->key.size);
     k->token = lock->token;
+    identity_set(k->p, lock->header.cluster_id); /* also with one endpoint */
     k->delay_s = lock->delay_s;
     watch_key(k);
     start_thread(k);
