@@ -489,10 +489,10 @@ void replication_stable(struct raft *r); /* a batch is stable */
 void replication_heartbeats(struct raft *r);
 void replication_send_appends(struct raft *r);
 /* Can the append be handled? False: a bad message. */
-bool replication_append_is_sane(const struct raft *r,
-                                const struct raft_message *m);
-/* For a sane append: would our log have the leader's checksum after it? */
-bool replication_checksum_matches(const struct raft *r,
+bool replication_append_is_sane(const struct raft_message *m);
+/* For a sane append. False: it contradicts a committed entry (B2), or our log
+ * would not have the leader's checksums after it. */
+bool replication_has_same_history(const struct raft *r,
                                   const struct raft_message *m);
 void replication_append(struct raft *r, const struct raft_message *m);
 void replication_append_response(struct raft *r, const struct raft_message *m);

@@ -22,7 +22,7 @@ const char *raft_status_text(enum raft_status st)
     case RAFT_TOO_FAR_AHEAD:
         return "no working member can have reached that term or index";
     case RAFT_BAD_CHECKSUM:
-        return "wrong checksum: the logs of the two members differ";
+        return "the logs of the two members have different histories";
     case RAFT_BAD_MEMBER:
         return "no such voter";
     case RAFT_CHANGE_PENDING:
@@ -560,8 +560,7 @@ static bool is_peer(const struct raft *r, raft_id id)
            id == r->leader_id || membership_find_removed(r, id) != NULL;
 }
 
-/* False: the message contradicts the state of this term or a committed entry.
- */
+/* False: the message contradicts the state of this term. */
 static bool is_consistent(const struct raft *r, const struct raft_message *m)
 {
     if (!may_come_from_non_member(m) && !is_peer(r, m->from)) {
@@ -584,7 +583,7 @@ static bool is_consistent(const struct raft *r, const struct raft_message *m)
         return m->commit <= log_last_index(&r->log); /* <= our match index */
     }
     if (m->term >= r->current_term && m->type == RAFT_APPEND_ENTRIES) {
-        return replication_append_is_sane(r, m);
+        return replication_append_is_sane(m);
     }
     return true;
 }
@@ -695,7 +694,7 @@ enum raft_status raft_step(struct raft *r, const struct raft_message *m)
         return RAFT_BAD_MESSAGE;
     }
     if (m->type == RAFT_APPEND_ENTRIES && m->term >= r->current_term &&
-        !replication_checksum_matches(r, m)) {
+        !replication_has_same_history(r, m)) {
         return RAFT_BAD_CHECKSUM;
     }
     if (update_term(r, m)) {

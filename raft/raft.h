@@ -45,7 +45,8 @@ enum raft_status {
     RAFT_TOO_FAR_AHEAD,  /* a message with a term or index that no working
                             member can have reached: dropped */
     RAFT_BAD_CHECKSUM,   /* an append from a leader whose log differs from this
-                            one at the same index and term: dropped */
+                            one at a committed entry, or at the same index and
+                            term: dropped */
     RAFT_BAD_MEMBER,     /* no such voter */
     RAFT_CHANGE_PENDING, /* the last membership change is not yet committed and
                             applied: retry later */

@@ -421,42 +421,22 @@ static bool entry_is_sane(const struct raft_entry *e)
 }
 
 /*
- * Does entry (i, term) contradict a committed entry, or one that this leader
- * sent before? A leader never changes its log, so one of the two members is
- * faulty.
+ * Entries follow prev_log_index without a gap, terms do not fall, and each
+ * entry is well formed (B4).
  */
-static bool contradicts(const struct raft *r, const struct raft_message *m,
-                        raft_index i, raft_term term)
-{
-    raft_index agreed = r->commit_index;
-
-    if (m->term == r->current_term && r->leader_match > agreed) {
-        agreed = r->leader_match;
-    }
-    return i >= r->log.prev_index && i <= agreed &&
-           log_term(&r->log, i) != term;
-}
-
-/*
- * Entries follow prev_log_index without a gap, terms do not fall, each entry is
- * well formed, and none contradicts a committed one (B2, B4).
- */
-bool replication_append_is_sane(const struct raft *r,
-                                const struct raft_message *m)
+bool replication_append_is_sane(const struct raft_message *m)
 {
     raft_term term = m->log_term;
 
     if (m->log_index > UINT64_MAX - m->n_entries ||
-        (m->n_entries > 0 && m->entries == NULL) ||
-        contradicts(r, m, m->log_index, m->log_term)) {
+        (m->n_entries > 0 && m->entries == NULL)) {
         return false;
     }
     for (size_t i = 0; i < m->n_entries; i++) {
         const struct raft_entry *e = &m->entries[i];
 
         if (e->index != m->log_index + 1 + i || e->term < term ||
-            e->term == 0 || e->term > m->term || !entry_is_sane(e) ||
-            contradicts(r, m, e->index, e->term)) {
+            e->term == 0 || e->term > m->term || !entry_is_sane(e)) {
             return false;
         }
         term = e->term;
@@ -485,23 +465,56 @@ static bool matches(const struct raft *r, const struct raft_message *m)
 }
 
 /*
- * Raft compares logs by index and term. The checksum also covers the content of
- * all entries: it shows an entry that changed on its way, and a log with
- * another history.
+ * Does entry (i, term) contradict a committed entry, or one that this leader
+ * sent before? A leader never changes its log, so one of the two members is
+ * faulty.
  */
-bool replication_checksum_matches(const struct raft *r,
+static bool contradicts(const struct raft *r, const struct raft_message *m,
+                        raft_index i, raft_term term)
+{
+    raft_index agreed = r->commit_index;
+
+    if (m->term == r->current_term && r->leader_match > agreed) {
+        agreed = r->leader_match;
+    }
+    return i >= r->log.prev_index && i <= agreed &&
+           log_term(&r->log, i) != term;
+}
+
+/*
+ * Raft compares logs by index and term, which is enough while no disk loses
+ * what it has synced. The checksums also cover the content of all entries. They
+ * show an entry that changed on its way, and a log with another history.
+ *
+ * An entry that this log has already is compared too: append_new_entries()
+ * skips it, and would put the leader's next entries after a different one.
+ */
+bool replication_has_same_history(const struct raft *r,
                                   const struct raft_message *m)
 {
     raft_index first = r->log.prev_index;
     raft_index from = m->log_index > first ? m->log_index : first;
     uint64_t checksum;
 
+    for (size_t i = 0; i <= m->n_entries; i++) {
+        if (contradicts(r, m, m->log_index + i,
+                        i > 0 ? m->entries[i - 1].term : m->log_term)) {
+            return false;
+        }
+    }
     if (!matches(r, m) || m->log_index + m->n_entries < from) {
         return true; /* nothing will be appended */
     }
     checksum = log_checksum(&r->log, from);
     for (size_t i = (size_t)(from - m->log_index); i < m->n_entries; i++) {
-        checksum = raft_entry_checksum(checksum, &m->entries[i]);
+        const struct raft_entry *e = &m->entries[i];
+
+        checksum = raft_entry_checksum(checksum, e);
+        if (e->index <= log_last_index(&r->log) &&
+            log_term(&r->log, e->index) == e->term &&
+            log_checksum(&r->log, e->index) != checksum) {
+            return false;
+        }
     }
     return checksum == m->checksum;
 }

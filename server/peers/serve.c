@@ -187,9 +187,13 @@ static void log_dropped(struct link *k, const Pawl__Peer__V1__Message *m,
         k->dropped_ms = now_ms;
         log_line(LOG_ERROR,
                  "dropped a message from member %s with term %" PRIu64
-                 " and index %" PRIu64 ": %s",
+                 " and index %" PRIu64 ": %s%s",
                  link_label(k).text, m->term, m->log_index,
-                 raft_status_text(why));
+                 raft_status_text(why),
+                 why == RAFT_BAD_CHECKSUM
+                     ? ". If this line repeats, a disk was set back: see "
+                       "docs/recovery.md, \"When a disk was set back\""
+                     : "");
     }
 }
 

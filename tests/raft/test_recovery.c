@@ -221,6 +221,30 @@ START_TEST(F4_append_or_snapshot_of_a_different_log_is_refused)
 }
 END_TEST
 
+/* Two leaders had term 5, because a disk was set back. _i: the commit index. */
+START_TEST(F4_append_that_overlaps_another_history_is_refused)
+{
+    struct raft_entry own = {11, 5, RAFT_ENTRY_COMMAND, 1, (uint8_t *)"a", 0};
+    struct raft_entry other[] = {
+        {11, 5, RAFT_ENTRY_COMMAND, 1, (uint8_t *)"b", 0},
+        {12, 5, RAFT_ENTRY_COMMAND, 1, (uint8_t *)"c", 0}};
+    struct raft_message m;
+
+    start(3, 10, 0);
+    m = append_of(&own, (raft_index)_i);
+    ck_assert_int_eq(raft_step(r, &m), RAFT_OK);
+    (void)work();
+    m.term = 6;
+    m.entries = other;
+    m.n_entries = 2;
+    ck_assert_int_eq(raft_step(r, append_seal(r, &m)), RAFT_BAD_CHECKSUM);
+    ck_assert_uint_eq(raft_last_index(r), 11);
+    other[0] = own;
+    ck_assert_int_eq(raft_step(r, append_seal(r, &m)), RAFT_OK);
+    ck_assert_uint_eq(raft_last_index(r), 12);
+}
+END_TEST
+
 int main(void)
 {
     Suite *suite = suite_create("recovery");
@@ -237,6 +261,8 @@ int main(void)
     tcase_add_loop_test(
         t, F2_snapshot_for_a_lost_state_keeps_acknowledged_entries, 10, 14);
     tcase_add_test(t, F4_append_or_snapshot_of_a_different_log_is_refused);
+    tcase_add_loop_test(t, F4_append_that_overlaps_another_history_is_refused,
+                        10, 12);
     suite_add_tcase(suite, t);
     return suite_run(suite);
 }

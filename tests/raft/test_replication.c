@@ -148,8 +148,8 @@ START_TEST(B2_committed_entries_are_never_truncated)
 {
     (void)single_append(&s, 2, 2, 1, 1, "222", 3);
     single_sync(&s);
-    ck_assert_int_eq(single_append(&s, 3, 3, 1, 1, "33", 1), RAFT_BAD_MESSAGE);
-    ck_assert_int_eq(single_append(&s, 3, 3, 2, 3, "3", 1), RAFT_BAD_MESSAGE);
+    ck_assert_int_eq(single_append(&s, 3, 3, 1, 1, "33", 1), RAFT_BAD_CHECKSUM);
+    ck_assert_int_eq(single_append(&s, 3, 3, 2, 3, "3", 1), RAFT_BAD_CHECKSUM);
     ck_assert_str_eq(single_terms(&s), "1222");
     ck_assert_uint_eq(raft_current_term(s.raft), 2); /* not even its term */
 }
@@ -158,7 +158,7 @@ END_TEST
 START_TEST(B2_leader_does_not_replace_its_own_entries)
 {
     (void)single_append(&s, 2, 4, 1, 1, "23", 1);
-    ck_assert_int_eq(single_append(&s, 2, 4, 1, 1, "24", 1), RAFT_BAD_MESSAGE);
+    ck_assert_int_eq(single_append(&s, 2, 4, 1, 1, "24", 1), RAFT_BAD_CHECKSUM);
     ck_assert_str_eq(single_terms(&s), "123");
     ck_assert_int_eq(single_append(&s, 2, 5, 1, 1, "24", 1), RAFT_OK);
     ck_assert_str_eq(single_terms(&s), "124");

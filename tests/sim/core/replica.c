@@ -570,7 +570,8 @@ void replica_receive(struct core_cluster *cl, struct replica *n,
           n->id, m->from, message_name(m->type), m->term, m->log_index,
           m->log_term, m->commit, m->n_entries, m->reject ? " rejects" : "",
           st == RAFT_OK ? "" : " (dropped)");
-    if ((st == RAFT_BAD_MESSAGE || st == RAFT_TOO_FAR_AHEAD) &&
+    if ((st == RAFT_BAD_MESSAGE || st == RAFT_TOO_FAR_AHEAD ||
+         st == RAFT_BAD_CHECKSUM) &&
         is_named(n, m->from)) {
         oracle_fail(&cl->oracle, "%" PRIu64 " takes a message for malformed",
                     n->id);
