@@ -685,10 +685,35 @@ static enum datadir_status check_state_reaches_log(struct datadir *d)
     return status;
 }
 
+/* The entries of one history must not be applied to the state of another one.
+ * Only a snapshot may replace an entry of the log, and it has another term. */
+static enum datadir_status check_state_matches_log(struct datadir *d)
+{
+    raft_index applied = applier_index(d->applier);
+    const struct raft_entry *e;
+
+    if (applied <= d->log.first_prev_index || applied > last_index(&d->log)) {
+        return DATADIR_OK;
+    }
+    e = &d->log.entries[applied - d->log.first_prev_index - 1];
+    if (e->checksum == applier_checksum(d->applier) ||
+        (state_is_snapshot(d) && e->term != applier_term(d->applier))) {
+        return DATADIR_OK;
+    }
+    return fail(d,
+                "%s and raft.db have different histories at entry %" PRIu64
+                ": one of the two files is a copy from another time. Move "
+                "state.db away, and the member builds it again",
+                d->state_path, applied);
+}
+
 static enum datadir_status load_log(struct datadir *d)
 {
     enum datadir_status status = read_log(d);
 
+    if (status == DATADIR_OK) {
+        status = check_state_matches_log(d);
+    }
     if (status == DATADIR_OK) {
         status = check_state_reaches_log(d);
     }

@@ -588,7 +588,8 @@ END_TEST
 
 static struct state_machine machine;
 
-/* A put by the machine goes into that file. */
+/* A put by the machine goes into that file, as if it were the entry of the log
+ * with the same index. */
 static enum statedb_status put_into(struct statedb *db)
 {
     struct changeset *c;
@@ -596,6 +597,7 @@ static enum statedb_status put_into(struct statedb *db)
 
     state_machine_put(&machine, "key", "value", 0);
     c = applier_take_changes(machine.applier);
+    c->checksum = dir.log.entries[applier_index(machine.applier) - 1].checksum;
     st = statedb_write(db, &c, 1);
     changeset_free(c);
     return st;
@@ -611,6 +613,23 @@ static void make_state(void)
     }
     datadir_release(&dir);
 }
+
+START_TEST(F4_state_of_another_history_than_the_log_is_refused)
+{
+    struct changeset *c;
+
+    make_state();
+    ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_OK);
+    state_machine_put(&machine, "key", "other", 0);
+    c = applier_take_changes(machine.applier);
+    ck_assert_int_eq(statedb_write(dir.statedb, &c, 1), STATEDB_OK);
+    changeset_free(c);
+    state_machine_release(&machine);
+    datadir_release(&dir);
+    ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_FAILED);
+    ck_assert_ptr_nonnull(strstr(dir.error, "different histories at entry 6"));
+}
+END_TEST
 
 /* Five puts, and a page that no sixth one goes into. */
 static void make_unwritable_state(void)
@@ -1059,6 +1078,7 @@ int main(void)
         F2_member_alone_needs_nobody_for_a_log_that_cannot_be_written,
         F4_log_that_cannot_be_written_may_be_an_old_one_as_well,
         F2_log_that_cannot_be_written_is_no_obstacle_to_force,
+        F4_state_of_another_history_than_the_log_is_refused,
         F2_state_that_cannot_be_written_goes_into_a_new_file,
         D4_new_file_of_the_state_takes_its_place_after_a_crash,
         F2_state_whose_damage_survives_a_rewrite_is_set_aside,
