@@ -335,6 +335,7 @@ static void build_peers(struct daemon *d)
         .trust = s->config.trust,
         .peer_urls = d->self.peer_urls,
         .n_peer_urls = d->self.n_peer_urls,
+        .election_ms = nc->election_ms,
         .removed_contact_ms = 3 * (uint64_t)nc->election_ms,
         .reconnect_ms = nc->election_ms,
         .on_refused = on_refused,
@@ -398,6 +399,7 @@ static void build_snapshots(struct daemon *d)
         .statethread = d->statethread,
     };
 
+    d->config.snapshots.election_ms = d->config.node.election_ms;
     d->config.snapshots.on_state_damaged = on_state_damaged;
     d->config.snapshots.context = d;
     d->snapshots = snapshots_new(&d->config.snapshots, &parts);

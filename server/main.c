@@ -20,6 +20,7 @@
 #include "proto/base/url.h"
 #include "proto/rpc/rpc.h"
 #include "server/audit/audit.h"
+#include "server/base/deadline.h"
 #include "server/base/lockwait.h"
 #include "server/base/logger.h"
 #include "server/base/looptimer.h"
@@ -312,6 +313,8 @@ static void listen_to_members(struct pawld *p)
     connections_limit_members(&limits);
     limits.message_bytes_max = PEERS_MESSAGE_BYTES_MAX;
     limits.limits_strangers = true;
+    limits.handshake_ms =
+        deadline_scaled_ms(limits.handshake_ms, p->options.election_ms);
     p->members = rpc_server_new(p->loop, &limits);
     rpc_server_set_refused(p->members, on_refused, p);
     rpc_server_on_rejected(p->members, on_rejected, p);

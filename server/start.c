@@ -239,6 +239,7 @@ static enum start_status begin_asking(struct start *s,
 {
     struct join_config c = {.loop = s->config.loop,
                             .trust = s->config.trust,
+                            .election_ms = s->config.options->election_ms,
                             .identify = &s->identify,
                             .cluster_id = note.backup_id,
                             .restored_revision = note.revision,

@@ -3,6 +3,7 @@
  * the member was removed or runs twice.
  */
 #include "proto/base/bytes.h"
+#include "server/base/deadline.h"
 #include "server/peers/internal.h"
 
 /* Time for the response to a ping. */
@@ -183,7 +184,8 @@ bool peers_runs_twice(struct link *k, uint64_t incarnation)
     if (LIST_EMPTY(&k->inbounds) || k->incarnation == incarnation) {
         return false;
     }
-    if (now_ms - k->probed_ms >= PROBE_MS) {
+    if (now_ms - k->probed_ms >=
+        deadline_scaled_ms(PROBE_MS, k->peers->config.election_ms)) {
         k->probed_ms = now_ms;
         k->is_alive = false;
         LIST_FOREACH(in, &k->inbounds, entry)
@@ -216,12 +218,15 @@ void peers_check_runs_twice(struct link *k, enum status why)
         k->twice_since_ms = 0;
         return;
     }
+    /* Each rejection needs a new connection. */
     if (k->twice_since_ms == 0 ||
-        now_ms - k->twice_last_ms > PEERS_TWICE_GAP_MS) {
+        now_ms - k->twice_last_ms > peers_attempt_ms(c->election_ms)) {
         k->twice_since_ms = now_ms;
     }
     k->twice_last_ms = now_ms;
-    if (now_ms - k->twice_since_ms >= PEERS_TWICE_MS && c->on_refused != NULL) {
+    if (now_ms - k->twice_since_ms >=
+            deadline_scaled_ms(PEERS_TWICE_MS, c->election_ms) &&
+        c->on_refused != NULL) {
         c->on_refused(c->context, PEERS_RUNS_TWICE);
     }
 }

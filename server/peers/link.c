@@ -8,11 +8,15 @@
 #include <string.h>
 
 #include "proto/base/array.h"
+#include "server/base/deadline.h"
 #include "server/base/logger.h"
 #include "server/peers/internal.h"
 #include "server/peers/wire.h"
 
-#define CONNECT_TIMEOUT_MS 2000
+#define ATTEMPT_ROUND_TRIPS 4
+#define ATTEMPT_MS_MIN 2000
+#define PING_INTERVAL_MS 2000
+#define PING_TIMEOUT_MS 4000
 /* Attempts in which the other member may not know yet that this one has
  * started. */
 #define UNKNOWN_MAX 20
@@ -44,6 +48,48 @@ static void batch_release(struct batch_buffer *g)
 struct member_label link_label(const struct link *k)
 {
     return members_label(peers_known_members(k->peers), k->id);
+}
+
+/* ---- channels ------------------------------------------------------------ */
+
+uint64_t peers_attempt_ms(unsigned election_ms)
+{
+    uint64_t ms = ATTEMPT_ROUND_TRIPS * (uint64_t)election_ms;
+
+    return ms > ATTEMPT_MS_MIN ? ms : ATTEMPT_MS_MIN;
+}
+
+struct rpc_channel *peers_channel_new(struct rpc_loop *loop,
+                                      const struct trust *trust,
+                                      const char *address, unsigned election_ms)
+{
+    struct rpc_channel_config config = {
+        .address = address,
+        .tls = trust_tls(trust),
+        .connect_timeout_ms = peers_attempt_ms(election_ms),
+    };
+
+    rpc_limits_defaults(&config.limits);
+    config.limits.message_bytes_max = PEERS_MESSAGE_BYTES_MAX;
+    config.limits.ping_interval_ms = PING_INTERVAL_MS;
+    config.limits.ping_timeout_ms =
+        deadline_scaled_ms(PING_TIMEOUT_MS, election_ms);
+    return rpc_channel_new(loop, &config);
+}
+
+static struct rpc_channel *open_channel(const struct link *k)
+{
+    const struct peers *p = k->peers;
+
+    return peers_channel_new(p->loop, p->config.trust, k->address,
+                             p->config.election_ms);
+}
+
+struct rpc_channel *peers_open_channel(const struct peers *p, raft_id id)
+{
+    const struct link *k = peers_find_link(p, id);
+
+    return k != NULL ? open_channel(k) : NULL;
 }
 
 /* ---- streams ------------------------------------------------------------- */
@@ -305,21 +351,11 @@ static void stream_init(struct peer_stream *s, struct link *link,
                         const char *path,
                         const ProtobufCMessageDescriptor *answer)
 {
-    struct rpc_channel_config config = {
-        .address = link->address,
-        .tls = peers_tls(link->peers),
-        .connect_timeout_ms = CONNECT_TIMEOUT_MS,
-    };
-
-    rpc_limits_defaults(&config.limits);
-    config.limits.message_bytes_max = PEERS_MESSAGE_BYTES_MAX;
-    config.limits.ping_interval_ms = 2000;
-    config.limits.ping_timeout_ms = 4000;
     s->link = link;
     s->no_answer = s->refused = false;
     s->path = path;
     s->answer = answer;
-    s->channel = rpc_channel_new(link->peers->loop, &config);
+    s->channel = open_channel(link);
 }
 
 /* ---- links --------------------------------------------------------------- */

@@ -59,13 +59,26 @@ enum peers_refusal {
 };
 
 /*
- * How long rejections must go on before PEERS_RUNS_TWICE is reported, and the
- * longest time between two of them. After a power failure the other members may
- * still have open connections of the process that ran before this one; they
- * notice within seconds that those are dead.
+ * How long rejections must go on before PEERS_RUNS_TWICE is reported; see
+ * deadline.h. After a power failure the other members may still have open
+ * connections of the process that ran before this one; they notice within
+ * seconds that those are dead.
  */
 #define PEERS_TWICE_MS 10000
-#define PEERS_TWICE_GAP_MS 2000
+
+/*
+ * The time that one attempt to connect to a member and to get its Hello may
+ * take: four round trips (TCP, TLS, HTTP/2, Hello), each of an election timeout
+ * at most. The first lookup of a host name is not included. It may take any
+ * time, and the attempts fail until its result is there.
+ */
+uint64_t peers_attempt_ms(unsigned election_ms);
+/* A channel to the peer port at address, with the deadlines that fit this
+ * election timeout. address is copied, trust is borrowed. */
+struct rpc_channel *peers_channel_new(struct rpc_loop *loop,
+                                      const struct trust *trust,
+                                      const char *address,
+                                      unsigned election_ms);
 
 struct peers_config {
     uint64_t cluster_id;
@@ -75,6 +88,7 @@ struct peers_config {
     struct trust *trust;    /* borrowed; see trust.h */
     char *const *peer_urls; /* of this member; borrowed */
     size_t n_peer_urls;
+    unsigned election_ms;        /* all deadlines follow it */
     uint64_t removed_contact_ms; /* how long the connection to a removed member
                                     is kept */
     uint64_t reconnect_ms; /* between two attempts to connect while there is
@@ -176,7 +190,10 @@ enum status peers_check_hello(const struct peers *p, const struct rpc_call *c,
  * no data. */
 bool peers_is_server(const struct peers *p, raft_id id,
                      const struct rpc_channel *ch);
-struct tls *peers_tls(const struct peers *p); /* for such channels */
+struct tls *peers_tls(const struct peers *p); /* of this member */
+/* A new channel to peers_address(); the caller frees it. NULL: there is no
+ * link. */
+struct rpc_channel *peers_open_channel(const struct peers *p, raft_id id);
 raft_id peers_accept_hello(struct peers *p, struct rpc_call *c,
                            const Pawl__Peer__V1__Hello *h);
 

@@ -7,12 +7,11 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "server/base/deadline.h"
 #include "server/base/logger.h"
 #include "server/state/members.h"
 
 #define LOG_MS 60000
-/* An election with a reachable quorum takes less. */
-#define LOG_DELAY_ELECTIONS 3
 /* An idle connection is pinged after 2 s (link.c). If nothing was received for
  * this long, the other process hangs, or the network is down. */
 #define SILENT_MS 3000
@@ -60,9 +59,10 @@ static bool votes(const struct raft_configuration *c, raft_id id)
     return c->n_servers == 0;
 }
 
-static bool is_reachable(const struct peers_state *s)
+static bool is_reachable(const struct quorum *q, const struct peers_state *s)
 {
-    return s->up && s->silent_ms < SILENT_MS;
+    return s->up &&
+           s->silent_ms < deadline_scaled_ms(SILENT_MS, q->election_ms);
 }
 
 static void print_peer(const struct quorum *q, const struct peers_state *s,
@@ -92,7 +92,7 @@ static void describe(const struct quorum *q, FILE *out)
     reached[0] = q->self;
     for (size_t i = 0; peers_state_at(q->peers, i, &s); i++) {
         n_voters += votes(c, s.id);
-        if (votes(c, s.id) && is_reachable(&s) && n_reached < c->n_servers) {
+        if (votes(c, s.id) && is_reachable(q, &s) && n_reached < c->n_servers) {
             reached[n_reached++] = s.id;
         }
     }
@@ -105,7 +105,7 @@ static void describe(const struct quorum *q, FILE *out)
               out);
     }
     for (size_t i = 0; peers_state_at(q->peers, i, &s); i++) {
-        if (votes(c, s.id) && !is_reachable(&s)) {
+        if (votes(c, s.id) && !is_reachable(q, &s)) {
             print_peer(q, &s, out);
         }
     }
@@ -136,12 +136,10 @@ const char *quorum_problem(struct quorum *q)
 /* ---- the log ------------------------------------------------------------- */
 
 /* The first log line comes after SILENT_MS, when it is known which members do
- * not respond. */
+ * not respond. An election with a reachable quorum takes less. */
 static uint64_t log_delay_ms(const struct quorum *q)
 {
-    uint64_t elections_ms = LOG_DELAY_ELECTIONS * (uint64_t)q->election_ms;
-
-    return elections_ms > SILENT_MS ? elections_ms : SILENT_MS;
+    return deadline_scaled_ms(SILENT_MS, q->election_ms);
 }
 
 static void log_end(const struct quorum *q, uint64_t now_ms)

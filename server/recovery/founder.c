@@ -4,11 +4,8 @@
 #include "server/recovery/founder.h"
 
 #include "server/base/logger.h"
+#include "server/peers/peers.h"
 
-/* Members connect again after an election timeout. An attempt that gets no
- * response ends after 2 s. */
-#define WAIT_ELECTIONS 3
-#define WAIT_MS_MIN 3000
 #define LOOPBACK_MS 60000
 
 /* Is it written without a request of a client? */
@@ -43,13 +40,13 @@ static bool is_unused_and_alone(const struct raft *r, raft_id self)
 void founder_init(struct founder *f, const struct founder_config *config,
                   const struct raft *r, const struct node_config *node)
 {
-    uint64_t ms = WAIT_ELECTIONS * (uint64_t)node->election_ms;
+    /* Members begin an attempt to connect after each election timeout. */
+    uint64_t ms = node->election_ms + peers_attempt_ms(node->election_ms);
 
     *f = (struct founder){.config = *config};
     if (!is_unused_and_alone(r, node->id)) {
         return;
     }
-    ms = ms > WAIT_MS_MIN ? ms : WAIT_MS_MIN;
     /* Ticks, so that a process that is stalled does not miss the callers. */
     f->ticks_left = (config->is_exposed ? ms : LOOPBACK_MS) / node->tick_ms;
     if (config->is_exposed) {

@@ -15,8 +15,10 @@
 #include "server/state/membership.h"
 
 #define PATH "/pawl.peer.v1.Peer/Identify"
-#define ASK_MS 2000
-#define REJOIN_MS 10000
+/* The deadline of a request, in units of peers_attempt_ms(). The server may
+ * need a read index, or for a rejoin a member change. */
+#define ASK_ATTEMPTS 2
+#define REJOIN_ATTEMPTS 5
 
 typedef Pawl__Peer__V1__IdentifyRequest request;
 typedef Pawl__Peer__V1__IdentifyResponse response;
@@ -229,25 +231,25 @@ static void on_closed(struct rpc_call *c, enum grpc_code code, const char *text,
 }
 
 static void send_request(struct rpc_loop *loop, struct trust *trust,
-                         struct identify_call *call, const request *rq)
+                         unsigned election_ms, struct identify_call *call,
+                         const request *rq)
 {
     static const struct rpc_call_events events = {.on_message = on_response,
                                                   .on_close = on_closed};
-    struct rpc_channel_config config = {.address = call->address,
-                                        .tls = trust_tls(trust),
-                                        .connect_timeout_ms = ASK_MS};
+    uint64_t timeout_ms = peers_attempt_ms(election_ms) *
+                          (rq->rejoin ? REJOIN_ATTEMPTS : ASK_ATTEMPTS);
     struct rpc_call *c;
 
-    rpc_limits_defaults(&config.limits);
-    call->channel = rpc_channel_new(loop, &config);
+    call->channel = peers_channel_new(loop, trust, call->address, election_ms);
     c = rpc_call_start(call->channel, PATH,
                        &pawl__peer__v1__identify_response__descriptor, NULL, 0,
-                       rq->rejoin ? REJOIN_MS : ASK_MS, &events, call);
+                       timeout_ms, &events, call);
     rpc_call_send(c, &rq->base);
     rpc_call_half_close(c);
 }
 
 struct identify_round *identify_ask(struct rpc_loop *loop, struct trust *trust,
+                                    unsigned election_ms,
                                     const struct member *servers, size_t n,
                                     const char *own_name, const request *rq)
 {
@@ -269,7 +271,7 @@ struct identify_round *identify_ask(struct rpc_loop *loop, struct trust *trust,
     }
     r->n_open = r->n;
     for (size_t i = 0; i < r->n; i++) {
-        send_request(loop, trust, &r->calls[i], rq);
+        send_request(loop, trust, election_ms, &r->calls[i], rq);
     }
     return r;
 }

@@ -45,8 +45,8 @@ void introduction_tick(struct introduction *i)
     } else if (i->round == NULL && clock_ms() >= i->next_ms &&
                peers_needs_introduction(i->peers)) {
         i->next_ms = clock_ms() + PAUSE_MS;
-        i->round = identify_ask(i->loop, i->trust, o->founders, o->n_founders,
-                                o->name, &rq);
+        i->round = identify_ask(i->loop, i->trust, o->election_ms, o->founders,
+                                o->n_founders, o->name, &rq);
     }
 }
 

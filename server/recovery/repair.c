@@ -24,8 +24,6 @@
 #include "server/base/startup.h"
 
 #define METHOD "/pawl.peer.v1.Peer/FetchEntries"
-#define CALL_TIMEOUT_MS 5000
-#define CONNECT_TIMEOUT_MS 1000
 #define RETRY_MS 200
 #define FIRST_WARNING_MS 3000
 #define WARNING_MS 10000
@@ -290,9 +288,11 @@ static void fetch(struct source *s)
     rq.hello = &hello;
     rq.index = r->config.salvage->wanted;
     s->has_helped = false;
+    /* The call has no deadline, since a reply may be large and the network
+     * slow. Pings find a dead connection. */
     s->call = rpc_call_start(s->channel, METHOD,
                              &pawl__peer__v1__fetch_reply__descriptor, NULL, 0,
-                             CALL_TIMEOUT_MS, &events, s);
+                             0, &events, s);
     rpc_call_send(s->call, &rq.base);
     rpc_call_half_close(s->call);
 }
@@ -356,18 +356,13 @@ static void on_timer(void *context)
 static void add_source(struct repair *r, const struct member *m)
 {
     struct source *s = &r->sources[r->n_sources++];
-    struct rpc_channel_config config = {
-        .tls = trust_tls(r->config.trust),
-        .connect_timeout_ms = CONNECT_TIMEOUT_MS,
-    };
 
     ASSERT(m->id != r->config.hello.from && m->n_peer_urls > 0);
     s->repair = r;
     s->member = m;
-    config.address = s->address = url_address(m->peer_urls[0]);
-    rpc_limits_defaults(&config.limits);
-    config.limits.message_bytes_max = PEERS_MESSAGE_BYTES_MAX;
-    s->channel = rpc_channel_new(r->loop, &config);
+    s->address = url_address(m->peer_urls[0]);
+    s->channel = peers_channel_new(r->loop, r->config.trust, s->address,
+                                   r->config.election_ms);
 }
 
 void repair_begin(struct repair *r, const struct repair_config *config)

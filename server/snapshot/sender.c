@@ -19,12 +19,10 @@
 #include <string.h>
 
 #include "raft/base.h"
+#include "server/base/deadline.h"
 #include "server/base/logger.h"
 #include "server/snapshot/internal.h"
 
-#define CONNECT_TIMEOUT_MS 2000
-/* Time for a member that has just returned to connect. */
-#define LINK_TIMEOUT_MS 2000
 /* A receiver sends an acknowledgement at least every second. */
 #define SILENCE_MS 15000
 /* Unused rate is kept for a tenth of a second. */
@@ -227,23 +225,15 @@ static const struct rpc_call_events events = {
 static void open_stream(struct transfer *t)
 {
     struct snapshots *s = t->owner;
-    struct rpc_channel_config config = {
-        .address = peers_address(s->parts.peers, t->to),
-        .tls = peers_tls(s->parts.peers),
-        .connect_timeout_ms = CONNECT_TIMEOUT_MS,
-    };
     Pawl__Peer__V1__SnapshotChunk first = PAWL__PEER__V1__SNAPSHOT_CHUNK__INIT;
     Pawl__Peer__V1__SnapshotHeader header;
     Pawl__Peer__V1__Hello hello;
 
-    if (config.address == NULL) {
+    t->channel = peers_open_channel(s->parts.peers, t->to);
+    if (t->channel == NULL) {
         fail_transfer(t, "the address of the member is unknown");
         return;
     }
-    rpc_limits_defaults(&config.limits);
-    config.limits.ping_interval_ms = 2000;
-    config.limits.ping_timeout_ms = 4000;
-    t->channel = rpc_channel_new(s->parts.loop, &config);
     t->chunk = mem_alloc(SNAPSHOT_CHUNK_BYTES, 1);
     t->call = rpc_call_start(t->channel, "/pawl.peer.v1.Peer/Snapshot",
                              &pawl__peer__v1__snapshot_ack__descriptor, NULL, 0,
@@ -270,9 +260,11 @@ static void find_copy(struct transfer *t)
         /*
          * Raft requests a snapshot as soon as the log is compacted, maybe
          * before it is known that the member is down. A copy made now would be
-         * too old when it returns.
+         * too old when it returns. One that has just returned gets the time to
+         * connect.
          */
-        if (t->received_ms - t->started_ms >= LINK_TIMEOUT_MS) {
+        if (t->received_ms - t->started_ms >=
+            peers_attempt_ms(s->config.election_ms)) {
             fail_transfer(t, "the member is unreachable");
         }
         return;
@@ -297,7 +289,8 @@ static void transfer_tick(struct transfer *t, bool leading)
         fail_transfer(t, "this member is no longer the leader");
     } else if (t->copy == NULL) {
         find_copy(t);
-    } else if (clock_ms() - t->received_ms >= SILENCE_MS) {
+    } else if (clock_ms() - t->received_ms >=
+               deadline_scaled_ms(SILENCE_MS, t->owner->config.election_ms)) {
         fail_transfer(t, "the member does not respond");
     } else {
         send_next_chunk(t);

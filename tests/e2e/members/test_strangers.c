@@ -357,7 +357,7 @@ START_TEST(F06_sole_founder_believes_a_caller_only_before_it_serves_clients)
 
     member_wipe(c, 0);
     cluster_start_with(c, 0, slow);
-    wait_until(cluster_log_has(c, 0, "wait for 150000 ms"), short_pause());
+    wait_until(cluster_log_has(c, 0, "wait for 250000 ms"), short_pause());
     ck_assert(!cluster_status(c, 0, &s));
     cluster_kill(c, 0); /* the next start waits again */
     cluster_start_with(c, 0, slow);
