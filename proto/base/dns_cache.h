@@ -24,7 +24,8 @@ const char *dns_cache_find(const struct dns_cache *c, const char *name);
 /* Replaces the addresses of that name. Both strings are copied. */
 void dns_cache_set(struct dns_cache *c, const char *name,
                    const char *addresses);
-/* Changes whenever an address changes: compare it to see whether to save. */
+/* Rises from 0 whenever an address changes: compare it to see whether to save.
+ */
 uint64_t dns_cache_version(const struct dns_cache *c);
 
 /* One line for each name, "NAME ADDRESS...\n". The caller frees the text with

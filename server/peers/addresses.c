@@ -27,6 +27,8 @@ struct addressfile *addressfile_new(const char *data_dir,
     struct addressfile *f = mem_alloc(1, sizeof(*f));
     char *text = mem_alloc(1, FILE_BYTES_MAX + 1);
     size_t size;
+    /* A first start has resolved names before: the file lacks them. */
+    bool has_new_names = dns_cache_version(names) > 0;
     int error;
 
     f->path = mem_printf("%s/addresses", data_dir);
@@ -37,7 +39,7 @@ struct addressfile *addressfile_new(const char *data_dir,
     } else if (error != ENOENT) {
         log_line(LOG_WARN, "cannot read %s: %s", f->path, strerror(error));
     }
-    f->version = dns_cache_version(names);
+    f->version = has_new_names ? 0 : dns_cache_version(names);
     free(text);
     return f;
 }
