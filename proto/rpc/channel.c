@@ -10,7 +10,7 @@
  * Each attempt resolves the host name. If that fails, or takes longer than
  * KNOWN_ADDRESS_MS, the last known addresses are used (dns_cache.h). So members
  * and clients that were connected once can connect again while DNS fails. A
- * late lookup goes on, and its result is used by the next attempt.
+ * late lookup goes on, and its result is used by the next attempt (resolve.c).
  */
 #include <errno.h>
 #include <stdio.h>
@@ -19,13 +19,13 @@
 
 #include "proto/base/bytes.h"
 #include "proto/base/dns_cache.h"
-#include "proto/base/lookup.h"
 #include "proto/base/net.h"
 #include "proto/base/url.h"
 #include "proto/rpc/internal.h"
 
 /* A working DNS server responds faster. */
 #define KNOWN_ADDRESS_MS 100
+#define NO_DNS_RESPONSE "the DNS lookup of its host name has no response yet"
 
 struct channel_connection {
     LIST_ENTRY(channel_connection) link;
@@ -40,9 +40,9 @@ struct rpc_channel {
     struct rpc_channel_config config;            /* address: our copy */
     struct channel_connection *current;          /* opening or up; NULL: none */
     LIST_HEAD(, channel_connection) connections; /* current and retired */
-    struct lookup *lookup; /* running; may belong to an earlier attempt */
+    struct resolve_waiter lookup;
     bool unresolved;       /* addresses are from the DNS cache */
-    bool resolving;        /* this attempt waits for lookup */
+    bool resolving;        /* this attempt has no addresses yet */
     char *addresses;       /* numeric, see dns_cache.h */
     char *next;            /* the next of them to try; NULL: none */
     struct call_list waiting;
@@ -367,14 +367,6 @@ static void forget_addresses(struct rpc_channel *ch)
     ch->addresses = ch->next = NULL;
 }
 
-static void stop_lookup(struct rpc_channel *ch)
-{
-    if (ch->lookup != NULL) {
-        lookup_cancel(ch->lookup);
-        ch->lookup = NULL;
-    }
-}
-
 /* Calls of this attempt and before will not get through. */
 static void fail_waiting(struct rpc_channel *ch, uint64_t attempt,
                          const char *reason)
@@ -394,7 +386,8 @@ static void fail_attempt(struct rpc_channel *ch, const char *reason)
     char text[256];
 
     if (ch->unresolved && !ch->up && ch->addresses != NULL) {
-        snprintf(text, sizeof(text), "%s at %s (the name does not resolve now)",
+        snprintf(text, sizeof(text),
+                 "%s at %s (its last known address; DNS fails or is slow)",
                  reason, ch->addresses);
         reason = text;
     }
@@ -412,15 +405,13 @@ static void on_fail(struct timer *t)
     struct rpc_channel *ch = CONTAINER_OF(t, struct rpc_channel, fail);
     const char *known = dns_cache_find(ch->loop->dns_cache, ch->config.address);
 
+    resolve_cancel(&ch->lookup); /* the lookup goes on */
     if (ch->resolving && known != NULL) {
         ch->unresolved = true;
-        use_addresses(ch, known); /* the lookup goes on */
+        use_addresses(ch, known);
         return;
     }
-    if (ch->resolving) {
-        ch->resolving = false;
-        stop_lookup(ch);
-    }
+    ch->resolving = false;
     fail_attempt(ch, ch->fail_reason);
 }
 
@@ -556,53 +547,37 @@ static void use_addresses(struct rpc_channel *ch, const char *addresses)
     }
 }
 
-static void on_lookup(void *context, int error, struct addrinfo *result)
+static void on_resolved(struct resolve_waiter *w, bool resolved)
 {
-    struct rpc_channel *ch = context;
-    const char *known;
-    char *found;
+    struct rpc_channel *ch = CONTAINER_OF(w, struct rpc_channel, lookup);
+    const char *known = dns_cache_find(ch->loop->dns_cache, ch->config.address);
 
-    ch->lookup = NULL;
-    if (error == 0) {
-        found = net_format_all(result);
-        dns_cache_set(ch->loop->dns_cache, ch->config.address, found);
-        free(found);
-        net_free(result);
-    }
-    if (!ch->resolving) {
-        return; /* late: for the next attempt */
-    }
     timer_cancel(&ch->fail);
-    known = dns_cache_find(ch->loop->dns_cache, ch->config.address);
     if (known != NULL) {
-        ch->unresolved = error != 0;
+        ch->unresolved = !resolved;
         use_addresses(ch, known);
     } else {
-        ch->resolving = false;
         snprintf(ch->fail_reason, sizeof(ch->fail_reason),
-                 "the name lookup failed");
+                 "the DNS lookup of its host name has failed");
         fail_soon(ch, 0);
     }
 }
 
 static void look_up(struct rpc_channel *ch)
 {
-    bool known =
-        dns_cache_find(ch->loop->dns_cache, ch->config.address) != NULL;
-    uint64_t wait_ms = known ? KNOWN_ADDRESS_MS : ch->config.connect_timeout_ms;
+    struct rpc_loop *l = ch->loop;
 
     ch->resolving = true;
-    if (ch->lookup != NULL) {
-        fail_soon(ch, 0); /* an earlier lookup still runs: use the DNS cache */
-        return;
-    }
-    ch->lookup = lookup_start(rpc_loop_base(ch->loop), ch->config.address,
-                              on_lookup, ch);
-    snprintf(ch->fail_reason, sizeof(ch->fail_reason), "%s",
-             ch->lookup != NULL ? "the name lookup timed out"
-                                : "the name lookup could not be started");
-    if (ch->lookup == NULL || wait_ms > 0) {
-        fail_soon(ch, ch->lookup != NULL ? wait_ms : 0);
+    snprintf(ch->fail_reason, sizeof(ch->fail_reason), NO_DNS_RESPONSE);
+    if (!resolve_wait(l, ch->config.address, &ch->lookup)) {
+        snprintf(ch->fail_reason, sizeof(ch->fail_reason),
+                 "the DNS lookup of its host name could not be started");
+        fail_soon(ch, 0);
+    } else if (dns_cache_find(l->dns_cache, ch->config.address) != NULL) {
+        timer_set(l->h2.base, &ch->fail,
+                  ch->lookup.started_ms + KNOWN_ADDRESS_MS);
+    } else if (ch->config.connect_timeout_ms > 0) {
+        fail_soon(ch, ch->config.connect_timeout_ms);
     }
 }
 
@@ -658,6 +633,7 @@ struct rpc_channel *rpc_channel_new(struct rpc_loop *l,
     ch->config = *config;
     ch->config.address = mem_strdup(config->address);
     ch->fail.fire = on_fail;
+    ch->lookup.done = on_resolved;
     LIST_INIT(&ch->connections);
     TAILQ_INIT(&ch->waiting);
     return ch;
@@ -679,7 +655,7 @@ void rpc_channel_free(struct rpc_channel *ch)
     }
     fail_waiting(ch, UINT64_MAX, "the channel was closed");
     timer_cancel(&ch->fail);
-    stop_lookup(ch);
+    resolve_cancel(&ch->lookup);
     forget_addresses(ch);
     free((char *)(uintptr_t)ch->config.address);
     free(ch);
@@ -744,7 +720,10 @@ static void refuse_size(struct rpc_call *c, size_t size)
 
 static void on_deadline(struct rpc_call *c)
 {
-    call_abort(c, GRPC_DEADLINE_EXCEEDED, "context deadline exceeded");
+    call_abort(c, GRPC_DEADLINE_EXCEEDED,
+               c->waiting && c->channel->resolving
+                   ? "context deadline exceeded: " NO_DNS_RESPONSE
+                   : "context deadline exceeded");
 }
 
 static const struct call_side side = {

@@ -25,6 +25,7 @@ struct rpc_loop {
     struct net_traffic channels; /* of all of them */
     struct arena scratch;        /* a stream's message, during its handler */
     struct dns_cache *dns_cache; /* last known addresses */
+    LIST_HEAD(, resolution) resolutions; /* running lookups: resolve.c */
     /* Ended calls, to be used again with their arena and output buffer. */
     struct call_list spare_calls;
     size_t n_spare_calls;
@@ -160,5 +161,25 @@ bool message_is_sane(const ProtobufCMessageDescriptor *type,
 /* A comparison with a literal, which the compiler makes a few instructions. */
 #define SLICE_IS(a, s)                                                         \
     ((a).size == sizeof(s) - 1 && memcmp((a).data, s, sizeof(s) - 1) == 0)
+
+/* ---- resolve.c ----------------------------------------------------------- */
+
+/* Embedded in what waits for a lookup. The owner sets done. */
+struct resolve_waiter {
+    LIST_ENTRY(resolve_waiter) link;
+    bool is_waiting;
+    uint64_t started_ms; /* when the lookup began; it may be an older one */
+    /* resolved: the DNS cache has the result now. */
+    void (*done)(struct resolve_waiter *w, bool resolved);
+};
+
+/* Wait for a lookup of name, "host:port", which is copied. done is called after
+ * this has returned. False: no lookup could be started. */
+bool resolve_wait(struct rpc_loop *l, const char *name,
+                  struct resolve_waiter *w);
+/* done will not be called, but the lookup goes on. w need not be waiting. */
+void resolve_cancel(struct resolve_waiter *w);
+/* End all lookups of the loop. Its channels were freed before. */
+void resolve_release(struct rpc_loop *l);
 
 #endif

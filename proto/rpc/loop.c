@@ -44,6 +44,7 @@ void rpc_loop_check_certificates(struct rpc_loop *l)
 
 void rpc_loop_free(struct rpc_loop *l)
 {
+    resolve_release(l);
     call_free_spares(l);
     h2_loop_release(&l->h2);
     arena_release(&l->scratch);

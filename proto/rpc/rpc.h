@@ -350,7 +350,9 @@ struct rpc_call_events {
  * A connection to "host:port". The first call opens it; after it was lost, the
  * next call opens another. Calls wait while it is being opened. Each time the
  * host name is resolved. If DNS does not respond within 100 ms, the last known
- * addresses are used. on_state (may be NULL) is called when the connection is
+ * addresses are used. If none are known, the attempt waits for DNS for
+ * connect_timeout_ms; a later response is kept for the next attempt of any
+ * channel of the loop. on_state (may be NULL) is called when the connection is
  * up, and when it was lost or could not be opened, with the reason.
  */
 struct rpc_channel_config {

@@ -102,8 +102,9 @@ static void wait_until_all_are_known(struct cluster *c)
     }
 }
 
-/* Each member knows where the others are, and has been started twice. */
-static struct cluster *up(void)
+/* A new cluster, in which each member has saved where the others are. Each
+ * lookup takes lookup_ms. */
+static struct cluster *up(unsigned lookup_ms)
 {
     struct cluster *c = cluster_new(&(struct cluster_config){
         .n = N, .heartbeat_ms = "30", .election_ms = "250"});
@@ -111,11 +112,13 @@ static struct cluster *up(void)
                                (int)(strrchr(pawld_path(), '/') - pawld_path()),
                                pawld_path());
     char *host = mem_strdup(cluster_peer_address(c, 0));
+    char *answer;
 
     *strrchr(host, ':') = '\0';
+    answer = mem_printf("%s %u", host, lookup_ms);
     snprintf(resolver_path, sizeof(resolver_path), "%s/resolver",
              cluster_dir(c));
-    resolve_to(host);
+    resolve_to(answer);
     setenv("PAWL_TEST_RESOLVER", resolver_path, 1);
     setenv("LD_PRELOAD", preload, 1);
     setenv("ASAN_OPTIONS", "verify_asan_link_order=0", 1);
@@ -124,19 +127,17 @@ static struct cluster *up(void)
     }
     for (size_t i = 0; i < N; i++) {
         wait_for_write(c, i);
-        cluster_stop(c, i);
-        start(c, i);
-        wait_for_write(c, i);
     }
     wait_until_all_are_known(c);
     free(preload);
+    free(answer);
     free(host);
     return c;
 }
 
 START_TEST(new_leader_is_elected_while_host_names_do_not_resolve)
 {
-    struct cluster *c = up();
+    struct cluster *c = up(0);
     size_t leader = cluster_leader(c);
 
     resolve_to(failures[_i]);
@@ -151,7 +152,7 @@ END_TEST
 /* As after a power failure, when the name servers start last. */
 START_TEST(cluster_starts_while_host_names_do_not_resolve)
 {
-    struct cluster *c = up();
+    struct cluster *c = up(0);
 
     resolve_to(failures[_i]);
     for (size_t i = 0; i < N; i++) {
@@ -166,6 +167,16 @@ START_TEST(cluster_starts_while_host_names_do_not_resolve)
 }
 END_TEST
 
+/* An attempt to connect has 2 s with these flags. */
+START_TEST(cluster_is_created_while_lookups_take_longer_than_an_attempt)
+{
+    struct cluster *c = up(3000);
+
+    ck_assert(cluster_log_has(c, 0, "DNS") || cluster_log_has(c, 1, "DNS"));
+    cluster_free(c);
+}
+END_TEST
+
 int main(void)
 {
     Suite *s = suite_create("names");
@@ -176,6 +187,8 @@ int main(void)
                         0, ARRAY_LENGTH(failures));
     tcase_add_loop_test(tc, cluster_starts_while_host_names_do_not_resolve, 0,
                         ARRAY_LENGTH(failures));
+    tcase_add_test(
+        tc, cluster_is_created_while_lookups_take_longer_than_an_attempt);
     suite_add_tcase(s, tc);
     return program_run(s);
 }

@@ -2,7 +2,7 @@
  * resolver.c - in front of the C library's getaddrinfo(): host names that end
  * with ".test" resolve to what the file that RESOLVER_ENV names holds at that
  * moment: an address, or "fail", or "silent": no answer for as long as it says
- * so.
+ * so. After an address, a number is the time that each lookup takes, in ms.
  */
 #include <dlfcn.h>
 #include <netdb.h>
@@ -35,7 +35,7 @@ int getaddrinfo(const char *node, const char *service,
 {
     resolve *real = (resolve *)(uintptr_t)dlsym(RTLD_NEXT, "getaddrinfo");
     size_t size = node != NULL ? strlen(node) : 0;
-    char answer[64];
+    char answer[64], *delay_ms = answer;
 
     if (size < 5 || strcmp(node + size - 5, ".test") != 0 ||
         (hints->ai_flags & AI_NUMERICHOST) != 0) {
@@ -44,6 +44,10 @@ int getaddrinfo(const char *node, const char *service,
     for (look(answer, sizeof(answer)); strcmp(answer, "silent") == 0;
          look(answer, sizeof(answer))) {
         usleep(10000);
+    }
+    (void)strsep(&delay_ms, " ");
+    if (delay_ms != NULL) {
+        usleep((useconds_t)strtoul(delay_ms, NULL, 10) * 1000);
     }
     return strcmp(answer, "fail") == 0 ? EAI_AGAIN
                                        : real(answer, service, hints, result);

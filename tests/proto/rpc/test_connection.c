@@ -97,7 +97,7 @@ START_TEST(name_is_resolved_and_its_addresses_are_tried)
 }
 END_TEST
 
-START_TEST(running_lookup_is_cancelled_with_its_channel)
+START_TEST(channel_is_freed_while_its_lookup_runs)
 {
     struct rpc_channel *by_number = w.channel;
 
@@ -277,7 +277,7 @@ int main(void)
     tcase_add_test(tc, refused_connection_fails_calls_as_never_processed);
     tcase_add_loop_test(tc, bad_address_fails_calls_later, 0, 5);
     tcase_add_test(tc, name_is_resolved_and_its_addresses_are_tried);
-    tcase_add_test(tc, running_lookup_is_cancelled_with_its_channel);
+    tcase_add_test(tc, channel_is_freed_while_its_lookup_runs);
     tcase_add_test(tc, next_call_connects_again_even_from_on_close);
     tcase_add_test(tc,
                    call_started_as_another_fails_makes_an_attempt_of_its_own);

@@ -99,7 +99,7 @@ START_TEST(name_that_never_resolved_fails_and_is_resolved_again)
 {
     resolver = FAILS;
     ck_assert_int_eq(echo(), GRPC_UNAVAILABLE);
-    ck_assert_str_eq(r.text, "the name lookup failed");
+    ck_assert_str_eq(r.text, "the DNS lookup of its host name has failed");
     ck_assert(!r.maybe_processed);
     resolver = WORKS;
     ck_assert_int_eq(echo(), GRPC_OK);
@@ -139,6 +139,36 @@ START_TEST(late_lookup_does_not_delay_the_next_attempts)
 }
 END_TEST
 
+/* The channel that began the lookup has given up, and is freed. */
+START_TEST(late_response_is_kept_for_other_channels)
+{
+    struct rpc_channel_config config = {.address = name,
+                                        .connect_timeout_ms = 10};
+
+    resolver = SILENT;
+    rpc_limits_defaults(&config.limits);
+    rpc_channel_free(w.channel);
+    w.channel = rpc_channel_new(w.loop, &config);
+    ck_assert_int_eq(echo(), GRPC_UNAVAILABLE);
+    ck_assert_ptr_nonnull(strstr(r.text, "DNS"));
+    connect_anew();
+    resolver = WORKS;
+    world_until(&w, dns_cache_find(rpc_loop_dns_cache(w.loop), name) != NULL);
+    resolver = SILENT;
+    ck_assert_int_eq(echo(), GRPC_OK);
+}
+END_TEST
+
+START_TEST(deadline_that_passes_during_a_lookup_names_dns)
+{
+    resolver = SILENT;
+    (void)world_call(&w, &r, "/test.T/Echo", 10);
+    world_wait(&w, &r.closed);
+    ck_assert_int_eq(r.code, GRPC_DEADLINE_EXCEEDED);
+    ck_assert_ptr_nonnull(strstr(r.text, "DNS"));
+}
+END_TEST
+
 int main(void)
 {
     Suite *s = suite_create("rpc_names");
@@ -151,6 +181,8 @@ int main(void)
     tcase_add_test(tc, name_that_never_resolved_fails_and_is_resolved_again);
     tcase_add_test(tc, name_that_resolves_to_a_new_address_uses_it);
     tcase_add_test(tc, late_lookup_does_not_delay_the_next_attempts);
+    tcase_add_test(tc, late_response_is_kept_for_other_channels);
+    tcase_add_test(tc, deadline_that_passes_during_a_lookup_names_dns);
     suite_add_tcase(s, tc);
     return suite_main(s);
 }
