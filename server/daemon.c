@@ -195,6 +195,13 @@ static bool env_snapshot_requested(void *context, raft_id to, raft_index from)
                                     from);
 }
 
+static void env_snapshot_delegated(void *context, raft_id to,
+                                   raft_index installed)
+{
+    snapshots_on_delegated(((struct daemon *)context)->snapshots, to,
+                           installed);
+}
+
 static void env_members(void *context, const struct member *members, size_t n)
 {
     peers_set_members(((struct daemon *)context)->peers, members, n);
@@ -263,6 +270,7 @@ static struct node_env effects(struct daemon *d)
         .state_write = env_state_write,
         .snapshots = env_snapshots,
         .snapshot_requested = env_snapshot_requested,
+        .snapshot_delegated = env_snapshot_delegated,
         .members = env_members,
         .new_member_id = env_new_member_id,
         .diverged = env_diverged,
@@ -402,6 +410,7 @@ static void build_snapshots(struct daemon *d)
     d->config.snapshots.election_ms = d->config.node.election_ms;
     d->config.snapshots.on_state_damaged = on_state_damaged;
     d->config.snapshots.context = d;
+    d->config.snapshots.election_ms = d->config.node.election_ms;
     d->snapshots = snapshots_new(&d->config.snapshots, &parts);
     snapshots_serve(d->snapshots, s->config.members);
 }

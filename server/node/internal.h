@@ -167,7 +167,8 @@ bool node_cannot_apply(const struct node *n);
 void node_recovery_tick(struct node *n, uint64_t now_ms);
 void node_on_snapshot_request(struct node *n, raft_id from,
                               const Pawl__Peer__V1__Forward *item);
-void node_on_snapshot_response(struct node *n);
+void node_on_snapshot_response(struct node *n,
+                               const Pawl__Peer__V1__ForwardResult *item);
 
 /* Has give_up_ms passed without a leader? */
 bool node_gives_up(const struct node *n, const struct node_read *r,

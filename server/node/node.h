@@ -77,10 +77,14 @@ struct node_env {
      */
     void (*snapshots)(void *context, const raft_id *members, size_t n);
     /*
-     * A member that lost its state requests a snapshot of entry from or a later
-     * one, perhaps repeatedly. False: this member cannot send one. May be NULL.
+     * A snapshot of entry from or a later one is requested, perhaps repeatedly:
+     * by a member that lost its state, or by a leader that cannot send one
+     * itself. False: this member cannot send one. May be NULL.
      */
     bool (*snapshot_requested)(void *context, raft_id to, raft_index from);
+    /* The response to node_delegate_snapshot(). installed: the index of the
+     * snapshot; 0: the transfer is in progress. May be NULL. */
+    void (*snapshot_delegated)(void *context, raft_id to, raft_index installed);
     /* The member list, at start and when a new one is applied. Borrowed. */
     void (*members)(void *context, const struct member *members, size_t n);
     /* An id that no member ever had, for a new member with these peer URLs. */
@@ -371,6 +375,11 @@ void node_lease_cancel(struct node_lease_query *q);
 
 /* As raft_snapshot_sent(). */
 void node_snapshot_sent(struct node *n, raft_id to, raft_index index, bool ok);
+/* Leader: does this member need entries that the log no longer has? */
+bool node_member_needs_snapshot(const struct node *n, raft_id id);
+/* Leader: ask the member source to send a snapshot to the member to. If it can,
+ * snapshot_delegated() of struct node_env follows. */
+void node_delegate_snapshot(struct node *n, raft_id source, raft_id to);
 /* Keep the log entries after index, because a member that is being sent a
  * snapshot will need them. There is an upper limit. 0: no restriction. */
 void node_retain_log(struct node *n, raft_index index);

@@ -492,8 +492,7 @@ void node_proposals_stop(struct node *n)
 
 /* ---- forwarded requests -------------------------------------------------- */
 
-/* The member itself learns of it only when the copy is made, and arrives. */
-static bool needs_snapshot(const struct node *n, raft_id id)
+bool node_member_needs_snapshot(const struct node *n, raft_id id)
 {
     struct raft_progress p;
 
@@ -516,7 +515,9 @@ propose_forwarded(struct node *n, raft_id from,
         raft_role(n->raft) != RAFT_LEADER) {
         return PAWL__PEER__V1__FORWARD_STATUS__FORWARD_NOT_LEADER;
     }
-    if (needs_snapshot(n, from) &&
+    /* The member itself learns of it only when the copy is made, and arrives.
+     */
+    if (node_member_needs_snapshot(n, from) &&
         !is_by_member(item->propose.data, item->propose.len)) {
         *why = ST_NOT_CAUGHT_UP;
         return PAWL__PEER__V1__FORWARD_STATUS__FORWARD_REFUSED;
@@ -600,7 +601,7 @@ void node_on_forward_result(struct node *n,
     struct node_proposal *p = find_proposal(n, item->request);
 
     if (item->sends_snapshot) {
-        node_on_snapshot_response(n);
+        node_on_snapshot_response(n, item);
     } else if (p == NULL) {
         node_lease_result(n, item);
     } else if (!is_sent_in(p, item->term)) {

@@ -5,6 +5,8 @@
  * A member without a state requests a snapshot from the other members in turn,
  * not only from the leader: it does not campaign, and if its log is the longest
  * of a quorum, there is no leader until it has a state again.
+ * A leader that cannot copy its own state makes the same request for a member
+ * that lags (server/snapshot/sender.c).
  */
 #include <inttypes.h>
 
@@ -42,20 +44,34 @@ static raft_id next_member(const struct node *n, raft_id after)
     return first;
 }
 
-/* The same member is asked for as long as it responds: a copy takes time. */
-static void request_snapshot(struct node *n)
+/* Request a snapshot after which this member's log continues. to 0: for this
+ * member. */
+static void send_request(struct node *n, raft_id source, raft_id to)
 {
     Pawl__Peer__V1__Forward item = PAWL__PEER__V1__FORWARD__INIT;
 
+    item.what_case = PAWL__PEER__V1__FORWARD__WHAT_SNAPSHOT_FROM;
+    item.snapshot_from = raft_first_index(n->raft) - 1;
+    item.term = raft_term_at(n->raft, item.snapshot_from);
+    item.snapshot_for = to;
+    n->env.forward(n->env.context, source, &item);
+}
+
+void node_delegate_snapshot(struct node *n, raft_id source, raft_id to)
+{
+    ASSERT(to != 0);
+    send_request(n, source, to);
+}
+
+/* The same member is asked for as long as it responds: a copy takes time. */
+static void request_snapshot(struct node *n)
+{
     if (!n->source_responded) {
         n->snapshot_source = next_member(n, n->snapshot_source);
     }
     n->source_responded = false;
-    item.what_case = PAWL__PEER__V1__FORWARD__WHAT_SNAPSHOT_FROM;
-    item.snapshot_from = raft_first_index(n->raft) - 1;
-    item.term = raft_term_at(n->raft, item.snapshot_from);
     if (n->snapshot_source != 0) {
-        n->env.forward(n->env.context, n->snapshot_source, &item);
+        send_request(n, n->snapshot_source, 0);
     }
 }
 
@@ -63,21 +79,29 @@ void node_on_snapshot_request(struct node *n, raft_id from,
                               const Pawl__Peer__V1__Forward *item)
 {
     Pawl__Peer__V1__ForwardResult result = PAWL__PEER__V1__FORWARD_RESULT__INIT;
+    raft_id to = item->snapshot_for != 0 ? item->snapshot_for : from;
 
     /* The sender has compacted that entry, so it is committed. Without a leader
      * this member might otherwise never apply it. */
     raft_learn_committed(n->raft, item->snapshot_from, item->term);
     if (item->snapshot_from > 0 && n->env.snapshot_requested != NULL &&
-        n->env.snapshot_requested(n->env.context, from, item->snapshot_from)) {
+        n->env.snapshot_requested(n->env.context, to, item->snapshot_from)) {
         result.sends_snapshot = true;
+        result.snapshot_for = item->snapshot_for;
         n->env.forward_reply(n->env.context, from, &result);
     }
 }
 
-void node_on_snapshot_response(struct node *n)
+void node_on_snapshot_response(struct node *n,
+                               const Pawl__Peer__V1__ForwardResult *item)
 {
-    n->source_responded = true;
-    n->recovery_log_ms = node_now_ms(n);
+    if (item->snapshot_for == 0) {
+        n->source_responded = true;
+        n->recovery_log_ms = node_now_ms(n);
+    } else if (n->env.snapshot_delegated != NULL) {
+        n->env.snapshot_delegated(n->env.context, item->snapshot_for,
+                                  item->installed_index);
+    }
 }
 
 static void wait_for_snapshot(struct node *n, uint64_t now_ms)

@@ -3,7 +3,9 @@
  * (copy.c).
  *
  * A transfer begins because Raft requests a snapshot, which only a leader does,
- * or because a member that lost its state requests one (node/recovery.c).
+ * or because another member requests one (node/recovery.c). A leader that has
+ * no room for the copy delegates its transfer: it asks the other members in
+ * turn to send their snapshot, and keeps its log as for its own transfer.
  *
  * A transfer reads a chunk on the snapshot thread, sends it, and reads the next
  * one. It waits while a window of data is not acknowledged, while too much is
@@ -27,6 +29,9 @@
 #define SILENCE_MS 15000
 /* Unused rate is kept for a tenth of a second. */
 #define BURST_DIVISOR 10
+/* The next member is asked after this many requests without a response. The
+ * first one may come before state.db of that member has the entry. */
+#define UNANSWERED_MAX 2
 
 struct transfer {
     LIST_ENTRY(transfer) link;
@@ -44,6 +49,10 @@ struct transfer {
     bool answered;         /* its first acknowledgement was received */
     uint64_t sent, acknowledged;
     uint64_t started_ms, received_ms, started_at;
+    /* A delegated transfer has no copy; index is the oldest useful one. */
+    raft_id source; /* the member that is asked to send; 0: not delegated */
+    unsigned n_unanswered;
+    uint64_t request_due_ms;
     /* One chunk being read. */
     struct file_job job;
     bool reading, read_ok;
@@ -53,6 +62,22 @@ struct transfer {
 
 /* ---- transfers ----------------------------------------------------------- */
 
+/* The leader may have delegated the transfer. The receiver informs it too, but
+ * only once. */
+static void report_installed(const struct transfer *t)
+{
+    Pawl__Peer__V1__ForwardResult result = PAWL__PEER__V1__FORWARD_RESULT__INIT;
+    const struct snapshots_parts *parts = &t->owner->parts;
+
+    result.sends_snapshot = true;
+    result.snapshot_for = t->to;
+    result.installed_index = t->index;
+    if (node_has_other_leader(parts->node)) {
+        peers_forward_reply(parts->peers, raft_leader(node_raft(parts->node)),
+                            &result);
+    }
+}
+
 static void end(struct transfer *t, bool ok)
 {
     if (t->ended) {
@@ -61,7 +86,10 @@ static void end(struct transfer *t, bool ok)
     t->ended = true;
     t->installed = ok;
     t->owner->request_failed |= t->wanted != 0 && !ok && !t->answered;
-    t->owner->figures.sent += ok;
+    t->owner->figures.sent += ok && t->source == 0;
+    if (t->wanted != 0 && ok) {
+        report_installed(t);
+    }
     if (t->wanted == 0 &&
         raft_current_term(node_raft(t->owner->parts.node)) == t->term) {
         node_snapshot_sent(t->owner->parts.node, t->to, t->index, ok);
@@ -249,6 +277,80 @@ static void open_stream(struct transfer *t)
              t->to, t->copy->header.index, t->copy->header.size);
 }
 
+/* ---- delegated transfers ------------------------------------------------- */
+
+/* Choose the next member, by id, that follows this leader. If there is none,
+ * the transfer fails, and the next one tries to make a copy again. */
+static void delegate_to_next(struct transfer *t)
+{
+    struct raft *r = node_raft(t->owner->parts.node);
+    struct raft_progress p;
+
+    for (size_t i = 0; raft_progress_at(r, i, &p); i++) {
+        if (p.id > t->source && p.id != t->owner->config.self &&
+            p.id != t->to && p.recently_active &&
+            p.state != RAFT_PROGRESS_SNAPSHOT) {
+            log_line(LOG_INFO,
+                     "asking member %" PRIx64
+                     " to send a snapshot to member %" PRIx64,
+                     p.id, t->to);
+            t->source = p.id;
+            t->index = raft_first_index(r) - 1;
+            t->n_unanswered = 0;
+            return;
+        }
+    }
+    fail_transfer(t, "no member can make a copy of state.db; free disk space "
+                     "on a member that is up to date");
+}
+
+static void delegated_tick(struct transfer *t)
+{
+    struct snapshots *s = t->owner;
+
+    if (!node_member_needs_snapshot(s->parts.node, t->to)) {
+        end(t, true);
+    } else if (clock_ms() < t->request_due_ms) {
+        return;
+    } else if (t->n_unanswered >= UNANSWERED_MAX) {
+        delegate_to_next(t);
+    } else {
+        t->n_unanswered++;
+        t->request_due_ms = clock_ms() + s->config.election_ms;
+        node_delegate_snapshot(s->parts.node, t->source, t->to);
+    }
+}
+
+/* The delegated transfer of this term to that member; NULL: there is none. */
+static struct transfer *find_delegated(const struct snapshots *s, raft_id to)
+{
+    struct transfer *t;
+
+    LIST_FOREACH(t, &s->transfers, link)
+    {
+        if (t->to == to && t->source != 0 && !t->ended &&
+            t->term == raft_current_term(node_raft(s->parts.node))) {
+            break;
+        }
+    }
+    return t;
+}
+
+void snapshots_on_delegated(struct snapshots *s, raft_id to,
+                            raft_index installed)
+{
+    struct transfer *t = find_delegated(s, to);
+
+    if (t != NULL && installed != 0) {
+        t->index = installed;
+        end(t, true);
+    } else if (t != NULL && t->n_unanswered > 0) {
+        t->n_unanswered--;
+    }
+}
+
+/* ---- the start of a transfer --------------------------------------------- */
+
 /* Use the existing copy, or request a new one. */
 static void find_copy(struct transfer *t)
 {
@@ -273,6 +375,8 @@ static void find_copy(struct transfer *t)
     if (t->copy != NULL) {
         t->index = t->copy->header.index;
         open_stream(t);
+    } else if (failed && t->wanted == 0 && !s->copy->is_damaged) {
+        delegate_to_next(t);
     } else if (failed) {
         end(t, false); /* already logged */
     }
@@ -287,6 +391,8 @@ static void transfer_tick(struct transfer *t, bool leading)
     }
     if (t->wanted == 0 && (!leading || raft_current_term(r) != t->term)) {
         fail_transfer(t, "this member is no longer the leader");
+    } else if (t->source != 0) {
+        delegated_tick(t);
     } else if (t->copy == NULL) {
         find_copy(t);
     } else if (clock_ms() - t->received_ms >=
@@ -315,7 +421,9 @@ void snapshots_send(void *context, const raft_id *members, size_t n)
     struct snapshots *s = context;
 
     for (size_t i = 0; i < n && !s->stopping; i++) {
-        transfer_begin(s, members[i], 0);
+        if (find_delegated(s, members[i]) == NULL) {
+            transfer_begin(s, members[i], 0);
+        }
     }
 }
 
@@ -390,9 +498,9 @@ void snapshot_sender_retain_log(struct snapshots *s)
 
     LIST_FOREACH(t, &s->transfers, link)
     {
-        raft_index at = t->ended          ? catch_up_index(t)
-                        : t->copy != NULL ? t->index
-                                          : 0;
+        raft_index at = t->ended                            ? catch_up_index(t)
+                        : t->copy != NULL || t->source != 0 ? t->index
+                                                            : 0;
 
         hold = at != 0 && (hold == 0 || at < hold) ? at : hold;
     }

@@ -31,6 +31,7 @@ struct snapshots_config {
     raft_id self;
     unsigned election_ms;      /* the deadlines of a transfer follow it */
     uint64_t bytes_per_second; /* upper limit for all receivers together */
+    unsigned election_ms;      /* between two requests to another member */
     /* Called when two copies in a row are damaged, so that state.db must be
      * damaged itself. May be NULL. Main thread. */
     void (*on_state_damaged)(void *context, const char *error);
@@ -64,11 +65,15 @@ void snapshots_serve(struct snapshots *s, struct rpc_server *server);
  * struct snapshots. */
 void snapshots_send(void *context, const raft_id *members, size_t n);
 /*
- * Effect of struct node_env: a member that lost its state requests a snapshot
- * of entry from or a later one. False: this member cannot send one, or its last
+ * Effect of struct node_env: a snapshot of entry from or a later one is
+ * requested for a member. False: this member cannot send one, or its last
  * attempt failed, so another member should be asked.
  */
 bool snapshots_send_requested(void *context, raft_id to, raft_index from);
+/* Effect of struct node_env: the member that this leader has asked to send a
+ * snapshot has responded. */
+void snapshots_on_delegated(struct snapshots *s, raft_id to,
+                            raft_index installed);
 
 /*
  * Respond to Maintenance/Snapshot with a copy of the state that has every write
