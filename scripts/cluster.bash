@@ -8,7 +8,8 @@
 #     cluster_start DIR PROGRAM NAME...    start all; does not wait
 #     cluster_is_listed DIR PAWLCTL        do all members have client URLs?
 #     member_restart DIR NAME              start it again with the same flags
-#     replica_start DIR PROGRAM PAWLCTL NAME [FLAG]   add a read replica, with FLAG in
+#     replica_start DIR PROGRAM PAWLCTL NAME [FLAG [PAWLD_FLAG...]]
+#                                          add a read replica, with FLAG in
 #                                          place of --learner, and start it; its
 #                                          client address is in NAME.endpoint
 #     cluster_pids DIR                     process ids separated by commas
@@ -149,7 +150,7 @@ replica_start() {
         --peer-urls "$peer" "${5:---learner}" >/dev/null || return
     echo "127.0.0.1:${ports[0]}" >"$dir/$name.endpoint"
     member_flags=(--initial-cluster "$(cat "$dir/members"),$name=$peer"
-        --initial-cluster-state existing --read-replica)
+        --initial-cluster-state existing --read-replica "${@:6}")
     member_start "$dir" "$2" "$name" "http://127.0.0.1:${ports[0]}" "$peer"
 }
 

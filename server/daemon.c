@@ -23,6 +23,9 @@
  */
 #define UNWRITTEN_BYTES_LOW ((size_t)256 << 20)
 #define UNWRITTEN_BYTES_MAX ((size_t)1 << 30)
+/* A learner that is too small ends after this time and two election timeouts.
+ * By then it has the reports of the voters, which may be full too. */
+#define TOO_SMALL_MS 3000
 /* Rows of state.db per step of the scrub. */
 #define SCRUB_ROWS 500
 #define SHRINK_PAGES                                                           \
@@ -507,12 +510,13 @@ bool daemon_round(struct daemon *d)
  * Is state.db at its quota? Writes are refused just before it, so after such a
  * refusal 95 % are enough. Deletes and a compaction make it smaller;
  * as with a full disk, writes are then accepted again without a command to
- * disarm an alarm.
+ * disarm an alarm. A learner refuses nothing, so only the whole quota counts.
  */
 static bool is_over_quota(struct daemon *d)
 {
     uint64_t quota = d->start->config.options->quota_bytes;
-    uint64_t limit = d->is_over_quota || d->service->is_at_quota
+    bool is_voter = node_is_voter(d->node, d->self.id);
+    uint64_t limit = is_voter && (d->is_over_quota || d->service->is_at_quota)
                          ? quota - quota / 20
                          : quota;
     uint64_t bytes = statedb_data_bytes(d->start->dir.statedb);
@@ -520,14 +524,14 @@ static bool is_over_quota(struct daemon *d)
         quota > 0 &&
         kv_quota_usage(applier_kv(node_applier(d->node)), bytes) >= limit;
 
-    if (is_over && !d->is_over_quota) {
+    if (is_voter && is_over && !d->is_over_quota) {
         log_line(LOG_ERROR,
                  "state.db contains %" PRIu64 " bytes of data, and "
                  "--quota-backend-bytes allows %" PRIu64
                  ": new puts, leases and locks are refused; delete keys, then "
                  "run 'pawlctl compaction REVISION', or raise the quota",
                  bytes, quota);
-    } else if (!is_over && d->is_over_quota) {
+    } else if (is_voter && !is_over && d->is_over_quota) {
         log_line(LOG_INFO, "state.db is below --quota-backend-bytes again");
     }
     d->is_over_quota = is_over;
@@ -550,6 +554,53 @@ static bool is_out_of_space(struct daemon *d)
            bytes >= UNWRITTEN_BYTES_LOW || node_state_is_stuck(d->node);
 }
 
+/* What this member lacks, if it is a learner; else NULL. A disk that is only
+ * slow counts as out of space too, but the learner may still catch up. */
+static const char *learner_shortage(const struct daemon *d)
+{
+    enum node_shortage shortage = node_learner_shortage(d->node, d->self.id);
+
+    if (shortage == NODE_LACKS_MEMORY) {
+        return "its --quota-memory-bytes is reached";
+    }
+    if (shortage == NODE_LACKS_SPACE && d->is_over_quota) {
+        return "its --quota-backend-bytes is reached";
+    }
+    if (shortage == NODE_LACKS_SPACE && space_is_low(d->start->space)) {
+        return "its disk is full";
+    }
+    if (!node_is_voter(d->node, d->self.id) &&
+        snapshots_lack_room(d->snapshots)) {
+        return "its disk has no room for the snapshot that it needs";
+    }
+    return NULL;
+}
+
+/* Must this learner end? Not without a leader: then the data does not grow, and
+ * this member may have missed its promotion. */
+static bool is_too_small(struct daemon *d)
+{
+    const char *shortage = learner_shortage(d);
+
+    if (shortage == NULL || !node_has_other_leader(d->node)) {
+        d->too_small_ticks = 0;
+        return false;
+    }
+    if (++d->too_small_ticks * d->config.node.tick_ms <
+        TOO_SMALL_MS + 2 * (uint64_t)d->config.node.election_ms) {
+        return false;
+    }
+    log_line(LOG_ERROR,
+             "this learner is too small for the data of the cluster: %s (the "
+             "data uses %" PRIu64 " bytes of memory and %" PRIu64
+             " bytes of state.db here); exiting; the cluster does not wait for "
+             "a learner: raise that limit and start it again, or remove it "
+             "with 'pawlctl member remove %" PRIx64 "'",
+             shortage, node_memory(d->node).used_bytes,
+             statedb_data_bytes(d->start->dir.statedb), d->self.id);
+    return true;
+}
+
 enum peers_refusal daemon_tick(struct daemon *d)
 {
     node_set_out_of_space(d->node, is_out_of_space(d));
@@ -565,6 +616,9 @@ enum peers_refusal daemon_tick(struct daemon *d)
     }
     if (node_is_too_old(d->node)) {
         d->refusal = PEERS_TOO_OLD;
+    }
+    if (d->refusal == 0 && is_too_small(d)) {
+        d->refusal = PEERS_TOO_SMALL;
     }
     return removal_is_due(&d->removal, node_raft(d->node), clock_ms(),
                           d->config.node.election_ms)

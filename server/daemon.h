@@ -76,6 +76,7 @@ struct daemon {
     struct founder founder;
     bool scrubbing; /* a step is in progress */
     bool is_over_quota;
+    uint64_t too_small_ticks; /* in a row, of a learner */
 };
 
 void daemon_config_defaults(struct daemon_config *c, const struct start *s);

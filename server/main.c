@@ -63,6 +63,7 @@ enum {
     EXIT_DIVERGED = 5,
     EXIT_BEYOND_REPAIR = 6,
     EXIT_TOO_OLD = 7,
+    EXIT_TOO_SMALL = 8,
 };
 
 struct pawld {
@@ -533,6 +534,10 @@ static void act_on_refusal(struct pawld *p, enum peers_refusal why)
                  node_levels(p->daemon->node).cluster, PAWL_VERSION,
                  node_levels(p->daemon->node).supported);
         p->exit_status = EXIT_TOO_OLD;
+        p->stopping = true;
+        break;
+    case PEERS_TOO_SMALL:
+        p->exit_status = EXIT_TOO_SMALL;
         p->stopping = true;
         break;
     case PEERS_RUNS_TWICE:

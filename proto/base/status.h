@@ -243,7 +243,7 @@ const char *grpc_code_name(int code);
     X(BAD_MIN_REVISION, GRPC_INVALID_ARGUMENT,                                 \
       "pawl: pawl-min-revision must be a decimal number")                      \
     X(NOT_UPGRADED, GRPC_FAILED_PRECONDITION,                                  \
-      "pawl: the first use of this feature needs all members running, with a " \
+      "pawl: the first use of this feature needs all voters running, with a "  \
       "version that has it: see 'pawlctl top'")                                \
     X(TOO_OLD, GRPC_FAILED_PRECONDITION,                                       \
       "pawl: the version of this member is too old for its cluster")

@@ -329,10 +329,18 @@ static void refuse_promotion(const struct service *s)
     }
 }
 
+/* A learner that is too small does not publish its key, because the leader
+ * might promote it before the report of its limits arrives. */
+static bool may_publish(const struct service *s)
+{
+    return raft_leader(node_raft(s->node)) != 0 &&
+           node_learner_shortage(s->node, s->config.member_id) ==
+               NODE_LACKS_NOTHING;
+}
+
 void service_tick(struct service *s)
 {
-    if (s->publication == NULL && raft_leader(node_raft(s->node)) != 0 &&
-        !is_published(s)) {
+    if (s->publication == NULL && !is_published(s) && may_publish(s)) {
         refuse_promotion(s);
         publish(s);
     }

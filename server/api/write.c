@@ -285,7 +285,8 @@ static bool count_write(struct write_call *w,
     return false;
 }
 
-/* As in etcd, the member that receives a write checks it (LIM2). */
+/* As in etcd, the member that receives a write checks it (LIM2). The quotas of
+ * a read replica refuse nothing: see server/node/learner.c. */
 bool service_allow_data(struct rpc_call *c)
 {
     struct service *s = rpc_call_service(c);
@@ -298,7 +299,7 @@ bool service_allow_data(struct rpc_call *c)
         service_fail(c, ST_NO_SPACE, NULL);
         return false;
     }
-    if (s->config.quota_bytes == 0) {
+    if (s->config.quota_bytes == 0 || service_is_learner(s)) {
         return true;
     }
     used = kv_quota_usage(applier_kv(s->applier),

@@ -203,7 +203,7 @@ static void print_store(struct buffer *out, const struct service *s)
           "Memory for keys, their newest values, leases and locks.",
           (double)node_memory(s->node).used_bytes);
     gauge(out, "pawl_data_memory_quota_bytes",
-          "The lowest --quota-memory-bytes of all members.",
+          "The lowest --quota-memory-bytes of all voters.",
           (double)node_memory(s->node).quota_bytes);
     gauge(out, "etcd_debugging_mvcc_keys_total", "Keys in the store.",
           (double)kv_count(kv));

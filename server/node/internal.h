@@ -253,6 +253,9 @@ unsigned node_set_command_level(const struct node *n,
 
 /* memory.c */
 void node_on_memory_quota(struct node *n, raft_id from, uint64_t bytes);
+/* Has the data reached the quota of this member, and is that quota lower than
+ * those of all voters? */
+bool node_exceeds_lower_quota(const struct node *n, raft_id id);
 void node_memory_tick(struct node *n, uint64_t now_ms);
 
 /* space.c */
@@ -260,6 +263,10 @@ void node_memory_tick(struct node *n, uint64_t now_ms);
 void node_report_to_members(struct node *n,
                             const Pawl__Peer__V1__Forward *item);
 void node_on_out_of_space(struct node *n, raft_id from, bool out_of_space);
+/* As node_member_is_full(), but also for another member that is a learner. */
+bool node_reports_full(const struct node *n, raft_id id);
+/* Has a majority of the voters free space for new entries? */
+bool node_majority_has_space(const struct node *n);
 void node_space_tick(struct node *n, uint64_t now_ms);
 /* Leader: must this encoded command be rejected, because disks or the memory
  * are full? */

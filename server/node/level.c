@@ -2,9 +2,9 @@
  * level.c - when a level (server/state/level.h) may be used, and what a member
  * does if its cluster uses one that it does not support.
  *
- * The first command of a level is proposed only while every member, learners
- * too, is connected and supports that level. This keeps the cluster available,
- * but no data depends on it: a member may be rolled back, or may join, just
+ * The first command of a level is proposed only while every voter is connected
+ * and supports that level. This keeps the cluster available, but no data
+ * depends on it: a learner may be older, and a member may be rolled back just
  * after the check. Such a member stops before the first entry that it does not
  * support, or when a peer reports the level in its Hello. That comes before any
  * snapshot. So its data stays valid, and it continues after an upgrade.
@@ -19,7 +19,7 @@ static bool supports(const struct node *n, raft_id id, unsigned level)
             n->env.member_level(n->env.context, id) >= level);
 }
 
-/* A membership change that is not applied may still fail, so the members before
+/* A membership change that is not applied may still fail, so the voters before
  * and after it count. */
 bool node_may_use_level(const struct node *n, unsigned level)
 {
@@ -32,11 +32,13 @@ bool node_may_use_level(const struct node *n, unsigned level)
         return true;
     }
     for (size_t i = 0; i < applied->n; i++) {
-        may = may && supports(n, applied->list[i].id, level);
+        may = may && (applied->list[i].is_learner ||
+                      supports(n, applied->list[i].id, level));
     }
     newest = raft_configuration_now(n->raft);
     for (size_t i = 0; i < newest->n_servers; i++) {
-        may = may && supports(n, newest->servers[i].id, level);
+        may = may && (newest->servers[i].role == RAFT_LEARNER ||
+                      supports(n, newest->servers[i].id, level));
     }
     return may;
 }

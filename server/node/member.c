@@ -15,10 +15,12 @@ typedef Pawl__Command__V1__MemberChange member_change;
 /* ---- the leader's checks ------------------------------------------------- */
 
 /* Each voter has a key. Without one it could lose its data, and return with the
- * same id (F6). */
+ * same id (F6). The limits of a learner that is too small would refuse all puts
+ * once it votes. */
 static bool may_promote(const struct node *n, const struct member *m)
 {
-    return member_key(m).size > 0 && raft_may_promote(n->raft, m->id);
+    return member_key(m).size > 0 && raft_may_promote(n->raft, m->id) &&
+           node_learner_shortage(n, m->id) == NODE_LACKS_NOTHING;
 }
 
 /* Read which members are active and have caught up. False: some may be active

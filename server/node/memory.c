@@ -1,13 +1,13 @@
 /*
  * memory.c - the quota for the data in memory.
  *
- * Every member must apply what is committed, so the member with the least
- * memory decides how much data the cluster can have. Each member reports its
- * quota to the others, and compares the lowest one with the size of its own
+ * Every voter must apply what is committed, so the voter with the least memory
+ * decides how much data the cluster can have. Each member reports its quota to
+ * the others, and compares the lowest one of a voter with the size of its own
  * state, which is about the same on all of them.
  *
- * The quota of a member that is down still counts: it has to load all data when
- * it returns.
+ * The quota of a voter that is down still counts: it has to load all data when
+ * it returns. The quota of a learner limits only that learner (learner.c).
  */
 #include <inttypes.h>
 
@@ -31,21 +31,42 @@ void node_on_memory_quota(struct node *n, raft_id from, uint64_t bytes)
     n->quotas[i] = (struct memory_quota){from, bytes};
 }
 
-/* Of equal quotas the lowest id counts, so all members name the same one. */
+/* The quota of a member, as last reported; 0: none, or not known. */
+static uint64_t quota_of(const struct node *n, raft_id id)
+{
+    for (size_t i = 0; i < n->n_quotas; i++) {
+        if (n->quotas[i].member == id) {
+            return n->quotas[i].bytes;
+        }
+    }
+    return id == n->config.id ? n->config.memory_quota_bytes : 0;
+}
+
+/* The lowest quota of a voter. Of equal quotas the lowest id counts, so all
+ * members name the same one. */
 static struct memory_quota lowest_quota(const struct node *n)
 {
-    struct memory_quota lowest = {n->config.id, n->config.memory_quota_bytes};
+    const struct raft_configuration *c = raft_configuration_now(n->raft);
+    struct memory_quota lowest = {0};
 
-    for (size_t i = 0; i < n->n_quotas; i++) {
-        struct memory_quota q = n->quotas[i];
+    for (size_t i = 0; i < c->n_servers; i++) {
+        uint64_t bytes = quota_of(n, c->servers[i].id);
 
-        if ((q.bytes < lowest.bytes ||
-             (q.bytes == lowest.bytes && q.member < lowest.member)) &&
-            members_find(applier_member_set(n->applier), q.member) != NULL) {
-            lowest = q;
+        if (c->servers[i].role != RAFT_LEARNER && bytes > 0 &&
+            (lowest.bytes == 0 || bytes < lowest.bytes)) {
+            lowest = (struct memory_quota){c->servers[i].id, bytes};
         }
     }
     return lowest;
+}
+
+bool node_exceeds_lower_quota(const struct node *n, raft_id id)
+{
+    uint64_t quota = quota_of(n, id), lowest = lowest_quota(n).bytes;
+
+    return quota > 0 && (lowest == 0 || quota < lowest) &&
+           kv_quota_usage(applier_kv(n->applier),
+                          applier_memory_bytes(n->applier)) >= quota;
 }
 
 struct node_memory node_memory(const struct node *n)

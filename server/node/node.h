@@ -186,11 +186,11 @@ void node_on_forward_unsent(struct node *n, uint64_t request, raft_term term);
  * Deletes, revokes, member changes and reads are still possible.
  */
 void node_set_out_of_space(struct node *n, bool out_of_space);
-/* Did this member report a full disk within the last seconds? Also for the own
- * id. */
+/* Did this voter report a full disk within the last seconds? Also for the own
+ * id, with any role. */
 bool node_member_is_full(const struct node *n, raft_id id);
 
-/* The data in memory, and the lowest quota that a member has for it. While it
+/* The data in memory, and the lowest quota that a voter has for it. While it
  * is full, a leader rejects commands that add data (ST_NO_SPACE). */
 struct node_memory {
     uint64_t used_bytes;
@@ -201,6 +201,13 @@ struct node_memory {
 struct node_memory node_memory(const struct node *n);
 /* If it is full: the figures and what to do, in the arena. Else NULL. */
 const char *node_memory_problem(const struct node *n, struct arena *arena);
+
+/* Does this member vote, by the newest configuration in the log? */
+bool node_is_voter(const struct node *n, raft_id id);
+/* What a member that does not vote lacks for the data that the voters accept.
+ * Also for the own id. A voter lacks nothing: its limits refuse writes. */
+enum node_shortage { NODE_LACKS_NOTHING, NODE_LACKS_MEMORY, NODE_LACKS_SPACE };
+enum node_shortage node_learner_shortage(const struct node *n, raft_id id);
 
 /*
  * One round: once per pass of the main loop, after all inputs. Its work is
@@ -408,7 +415,7 @@ void node_restore_end(struct node *n, bool ok, struct applier *loaded);
 
 /* ---- levels: server/state/level.h ---------------------------------------- */
 
-/* Has the cluster used this level, or are all members connected and support it?
+/* Has the cluster used this level, or are all voters connected and support it?
  * Proposals are checked with it. */
 bool node_may_use_level(const struct node *n, unsigned level);
 /* Another member has applied an entry of this level. False: see next. */

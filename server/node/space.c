@@ -55,7 +55,7 @@ static void forget(struct node *n, uint64_t now_ms)
     }
 }
 
-bool node_member_is_full(const struct node *n, raft_id id)
+bool node_reports_full(const struct node *n, raft_id id)
 {
     if (id == n->config.id) {
         return n->out_of_space;
@@ -68,10 +68,15 @@ bool node_member_is_full(const struct node *n, raft_id id)
     return false;
 }
 
+bool node_member_is_full(const struct node *n, raft_id id)
+{
+    return node_reports_full(n, id) &&
+           (id == n->config.id || node_is_voter(n, id));
+}
+
 /* ---- rejecting writes ---------------------------------------------------- */
 
-/* Has a majority of the voters free space for new entries? */
-static bool majority_has_space(const struct node *n)
+bool node_majority_has_space(const struct node *n)
 {
     const struct raft_configuration *c = raft_configuration_now(n->raft);
     size_t n_voters = 0, n_with_space = 0;
@@ -128,7 +133,7 @@ static bool uses_space(const Pawl__Command__V1__Command *c)
 bool node_rejects_for_space(struct node *n, const uint8_t *data, size_t size)
 {
     bool is_disk_full =
-        n->out_of_space || (n->n_full > 0 && !majority_has_space(n));
+        n->out_of_space || (n->n_full > 0 && !node_majority_has_space(n));
     const Pawl__Command__V1__Command *c;
     struct arena arena;
     bool rejects;

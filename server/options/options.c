@@ -289,6 +289,9 @@ static const char exit_statuses[] =
     "      as the last line of the log says; see docs/failures.md\n"
     "   7  the cluster or the data directory has used a feature of a newer\n"
     "      version: start that version; see docs/upgrading.md\n"
+    "   8  the member is a learner, and the data does not fit into its "
+    "memory,\n"
+    "      quota or disk: give it more, or remove it; see docs/members.md\n"
     "A service manager may restart pawld after 1 and 5. Other failures need "
     "an\n"
     "operator.\n";

@@ -56,6 +56,7 @@ enum peers_refusal {
     PEERS_RUNS_TWICE,  /* another process has been connected with this member id
                           for PEERS_TWICE_MS */
     PEERS_TOO_OLD,     /* see node_is_too_old() */
+    PEERS_TOO_SMALL,   /* a learner that the data has outgrown; it is logged */
 };
 
 /*

@@ -53,6 +53,8 @@ struct snapshots {
     struct incoming *incoming; /* NULL: none */
     raft_index partial_index; /* entry of a partly received snapshot on disk; 0:
                                  none */
+    raft_index oversized_index; /* entry of the last snapshot that was offered,
+                                   if the disk had no room for it; else 0 */
     struct snapshots_figures figures;
 };
 

@@ -48,6 +48,7 @@ struct incoming {
     bool has_ended;  /* freed when no thread uses it */
     bool is_useless; /* the received file is useless: remove it */
     bool ok;         /* of the job */
+    bool lacks_room; /* the disk has no room for the file */
     int fd;
     char *path;
     uint64_t received, stored; /* offsets; stored: written to the file */
@@ -356,10 +357,14 @@ static void process_next(struct incoming *in)
 static void open_file(struct file_job *j)
 {
     struct incoming *in = incoming_of(j);
+    char ignored[SNAPSHOT_ERROR_BYTES];
 
     in->fd = snapshot_receive_open(in->path, &in->header,
                                    2 * in->owner->config.window_bytes,
                                    &in->stored, in->error, sizeof(in->error));
+    in->lacks_room =
+        in->fd < 0 && !snapshot_has_room(in->owner->directory, in->header.size,
+                                         ignored, sizeof(ignored));
 }
 
 static void opened(struct file_job *j)
@@ -374,6 +379,7 @@ static void opened(struct file_job *j)
         submit(in, clean_up, cleaned_up);
         return;
     }
+    in->owner->oversized_index = in->lacks_room ? in->header.index : 0;
     if (in->fd < 0) {
         end(in, GRPC_UNAVAILABLE, in->error, false);
         return;
@@ -608,6 +614,12 @@ bool snapshot_receiver_tick(struct snapshots *s)
         send_ack(in, false, false); /* so that the sender does not time out */
     }
     return true;
+}
+
+bool snapshots_lack_room(const struct snapshots *s)
+{
+    return s->oversized_index != 0 &&
+           raft_wants_snapshot(node_raft(s->parts.node), s->oversized_index);
 }
 
 const char *snapshots_progress(const struct snapshots *s, struct arena *arena)

@@ -93,6 +93,10 @@ void snapshots_backup_closed(struct rpc_call *c);
 void snapshots_stop(struct snapshots *s);
 void snapshots_free(struct snapshots *s); /* NULL is fine */
 
+/* Does this member need a snapshot that it has rejected, because its disk has
+ * no room for it? */
+bool snapshots_lack_room(const struct snapshots *s);
+
 /* Counters, for status and tests. */
 /* How far the snapshot is that this member receives, in the arena; NULL: there
  * is none. */

@@ -413,6 +413,21 @@ void three_nodes_isolate(struct three_nodes *w, raft_id id, bool disconnected)
     }
 }
 
+void three_nodes_make_learner(struct three_nodes *w, raft_id id)
+{
+    struct raft *r =
+        node_raft(w->members[three_nodes_leader_of(w, id) - 1].node);
+    struct raft_configuration target = *raft_configuration_now(r);
+    struct raft_server servers[THREE_NODES];
+    raft_index index;
+
+    memcpy(servers, target.servers, sizeof(servers));
+    servers[id - 1].role = RAFT_LEARNER;
+    target.servers = servers;
+    ck_assert_int_eq(raft_propose_configuration(r, &target, &index), RAFT_OK);
+    three_nodes_settle(w);
+}
+
 raft_id three_nodes_follower_of(raft_id leader)
 {
     return leader % THREE_NODES + 1;

@@ -90,6 +90,8 @@ void three_nodes_elect(struct three_nodes *w);
 /* Disconnect a member from both others, in both directions; false: connect it
  * again. */
 void three_nodes_isolate(struct three_nodes *w, raft_id id, bool disconnected);
+/* Take the vote from a follower. */
+void three_nodes_make_learner(struct three_nodes *w, raft_id id);
 raft_id three_nodes_follower_of(raft_id leader);
 raft_id three_nodes_other_follower_of(raft_id leader);
 

@@ -88,6 +88,27 @@ check "a replica that was added as a voter stops" \
     until_true grep -q 'was added to become a voter' "$dir/r6.log"
 check "and stays a learner" test "$(learners)" = 6
 
+# The health of a voter is checked for as long as the replica runs.
+ends_and_leaves_voters_healthy() { # REPLICA
+    member_has_ended "$dir" "$1" && return
+    curl -s -m 60 "http://$(cut -d, -f1 "$dir/endpoints")/health?serializable=true" |
+        grep NOSPACE >>"$dir/unhealthy"
+    false
+}
+
+printf '%0500000d' 0 | at_voters put large >/dev/null
+for quota in memory backend; do
+    until_true replica_start "$dir" "$build/pawld" "$build/pawlctl" "$quota" \
+        --learner "--quota-$quota-bytes=100000"
+done
+for quota in memory backend; do
+    check "a replica with a low $quota quota stops" \
+        until_true ends_and_leaves_voters_healthy "$quota"
+    check "it says why" grep -q "too small.*--quota-$quota-bytes" "$dir/$quota.log"
+done
+check "the voters stayed healthy" test ! -s "$dir/unhealthy"
+check "they still grant locks" at_voters lock job -- true
+
 signal KILL n1 n2 n3
 check "a replica notices that there is no leader" until_true has_no_leader r1
 check "it still serves reads with a minimum revision" \

@@ -36,7 +36,7 @@ use_new_feature() { # at n1
 }
 
 is_refused() {
-    ! use_new_feature && grep -q 'needs all members running' "$dir/feature.log"
+    ! use_new_feature && grep -q 'needs all voters running' "$dir/feature.log"
 }
 
 stop() { # NAME

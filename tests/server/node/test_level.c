@@ -83,6 +83,18 @@ START_TEST(J9_only_the_first_use_needs_all_members)
 }
 END_TEST
 
+START_TEST(J9_old_or_unreachable_learner_does_not_refuse_a_new_feature)
+{
+    three_nodes_make_learner(w, other);
+    restart(other, false);
+    three_nodes_isolate(w, other, true);
+    ck_assert_int_eq(use_new_feature(follower), ST_OK);
+    three_nodes_isolate(w, other, false);
+    three_nodes_pass_ms(w, 500);
+    ck_assert(node_is_too_old(w->members[other - 1].node));
+}
+END_TEST
+
 START_TEST(J9_member_that_was_rolled_back_stops_before_the_new_entry)
 {
     raft_index before = applier_index(applier_of(leader));
@@ -152,6 +164,8 @@ int main(void)
     tcase_add_test(tc, J9_only_the_first_use_needs_all_members);
     tcase_add_test(tc,
                    J9_member_that_was_rolled_back_stops_before_the_new_entry);
+    tcase_add_test(tc,
+                   J9_old_or_unreachable_learner_does_not_refuse_a_new_feature);
     tcase_add_test(tc, J9_unknown_field_of_a_client_does_not_reach_the_log);
     suite_add_tcase(s, tc);
     return suite_main(s);

@@ -671,8 +671,10 @@ END_TEST
 START_TEST(F7_snapshot_without_space_is_rejected)
 {
     disk_bytes = header.size - 1;
+    ck_assert(!snapshots_lack_room(snapshots));
     send_header();
     ck_assert(closed);
+    ck_assert(snapshots_lack_room(snapshots));
     ck_assert_int_eq(code, GRPC_UNAVAILABLE);
 }
 END_TEST

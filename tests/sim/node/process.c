@@ -437,6 +437,9 @@ static bool goes_on(struct process *p, enum peers_refusal verdict)
         upgrades_note_too_old(p);
         stop(p, false);
         return false;
+    case PEERS_TOO_SMALL:
+        stop(p, false);
+        return false;
     case PEERS_RUNS_TWICE:
         oracle_fail(&c->oracle,
                     "n%" PRIu64 " ends for another process of its member, and "

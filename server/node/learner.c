@@ -1,0 +1,36 @@
+/*
+ * learner.c - learners that are too small for the data.
+ *
+ * The cluster does not need a learner, so the limits of a learner never refuse
+ * a write, and raise no alarm at other members (memory.c, space.c). If the data
+ * outgrows a learner, that learner is not promoted, and its process ends.
+ *
+ * A learner with the same limits as the voters is not too small. When it is
+ * full, the voters are full too and refuse further data, so it keeps running.
+ */
+#include "server/node/internal.h"
+
+bool node_is_voter(const struct node *n, raft_id id)
+{
+    const struct raft_configuration *c = raft_configuration_now(n->raft);
+
+    for (size_t i = 0; i < c->n_servers; i++) {
+        if (c->servers[i].id == id) {
+            return c->servers[i].role != RAFT_LEARNER;
+        }
+    }
+    return false;
+}
+
+enum node_shortage node_learner_shortage(const struct node *n, raft_id id)
+{
+    if (node_is_voter(n, id)) {
+        return NODE_LACKS_NOTHING;
+    }
+    if (node_exceeds_lower_quota(n, id)) {
+        return NODE_LACKS_MEMORY;
+    }
+    return node_reports_full(n, id) && node_majority_has_space(n)
+               ? NODE_LACKS_SPACE
+               : NODE_LACKS_NOTHING;
+}

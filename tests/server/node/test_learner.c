@@ -1,0 +1,154 @@
+/*
+ * test_learner.c - two voters, and a learner with limits of its own (C8, F7).
+ */
+#include <check.h>
+
+#include "server/node/internal.h"
+#include "tests/server/three_nodes.h"
+#include "tests/suite.h"
+
+/* Each member reports its limits within this time. */
+#define REPORT_MS 1100
+
+static struct three_nodes *w;
+static raft_id leader, follower, learner;
+
+static struct node *node_of(raft_id id)
+{
+    return w->members[id - 1].node;
+}
+
+/* A learner is promoted only if it has a key. */
+static void publish_key(raft_id id)
+{
+    Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
+    Pawl__Command__V1__MemberPublish m =
+        PAWL__COMMAND__V1__MEMBER_PUBLISH__INIT;
+    uint8_t key[PEER_KEY_BYTES] = {1};
+
+    m.id = id;
+    m.peer_key = (ProtobufCBinaryData){sizeof(key), key};
+    cmd.by_member = true;
+    cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_MEMBER_PUBLISH;
+    cmd.member_publish = &m;
+    ck_assert_uint_ne(node_append_own(node_of(leader), &cmd), 0);
+    three_nodes_settle(w);
+}
+
+static void set_up(void)
+{
+    w = three_nodes_new();
+    three_nodes_elect(w);
+    leader = three_nodes_leader_of(w, 1);
+    follower = three_nodes_follower_of(leader);
+    learner = three_nodes_other_follower_of(leader);
+    three_nodes_make_learner(w, learner);
+    publish_key(learner);
+    ck_assert_int_eq(three_nodes_put_at(w, leader), ST_OK);
+}
+
+static void tear_down(void)
+{
+    three_nodes_free(w);
+}
+
+static void set_quota(raft_id id, uint64_t bytes)
+{
+    node_of(id)->config.memory_quota_bytes = bytes;
+    three_nodes_pass_ms(w, REPORT_MS);
+}
+
+static void set_full(raft_id id, bool is_full)
+{
+    node_set_out_of_space(node_of(id), is_full);
+    three_nodes_pass_ms(w, REPORT_MS);
+}
+
+static enum node_shortage shortage(void)
+{
+    return node_learner_shortage(node_of(learner), learner);
+}
+
+static enum status promote(void)
+{
+    Pawl__Command__V1__MemberChange change =
+        PAWL__COMMAND__V1__MEMBER_CHANGE__INIT;
+    struct three_nodes_write out = {.proposal.done = three_nodes_write_done};
+
+    change.kind = PAWL__COMMAND__V1__MEMBER_CHANGE__KIND__PROMOTE;
+    change.id = learner;
+    arena_init(&out.arena);
+    node_change_members(node_of(leader), &out.proposal, &change, &out.arena);
+    three_nodes_pass_ms(w, 100);
+    ck_assert_int_eq(out.done, 1);
+    arena_release(&out.arena);
+    return out.st;
+}
+
+START_TEST(F7_memory_quota_of_a_learner_refuses_no_write)
+{
+    set_quota(learner, 1);
+    ck_assert_int_eq(shortage(), NODE_LACKS_MEMORY);
+    for (raft_id at = 1; at <= THREE_NODES; at++) {
+        ck_assert(!node_memory(node_of(at)).is_full);
+        ck_assert_int_eq(three_nodes_put_at(w, at), ST_OK);
+    }
+    three_nodes_isolate(w, learner, true);
+    three_nodes_pass_ms(w, 10000);
+    ck_assert_int_eq(three_nodes_put_at(w, follower), ST_OK);
+}
+END_TEST
+
+START_TEST(F7_full_disk_of_a_learner_raises_no_alarm_at_other_members)
+{
+    set_full(learner, true);
+    ck_assert_int_eq(shortage(), NODE_LACKS_SPACE);
+    ck_assert(node_member_is_full(node_of(learner), learner));
+    ck_assert(!node_member_is_full(node_of(leader), learner));
+    ck_assert(!node_member_is_full(node_of(follower), learner));
+    ck_assert_int_eq(three_nodes_put_at(w, learner), ST_OK);
+}
+END_TEST
+
+START_TEST(F7_learner_that_is_as_full_as_the_voters_is_not_too_small)
+{
+    set_quota(learner, 2);
+    set_quota(follower, 2);
+    ck_assert_int_eq(three_nodes_put_at(w, leader), ST_NO_SPACE);
+    ck_assert_int_eq(shortage(), NODE_LACKS_NOTHING);
+    set_full(learner, true);
+    set_full(follower, true);
+    ck_assert_int_eq(shortage(), NODE_LACKS_NOTHING);
+    set_quota(learner, 1);
+    ck_assert_int_eq(shortage(), NODE_LACKS_MEMORY);
+}
+END_TEST
+
+START_TEST(C8_learner_that_is_too_small_is_not_promoted)
+{
+    set_quota(learner, 1);
+    ck_assert_int_eq(promote(), ST_LEARNER_NOT_READY);
+    set_quota(learner, 1000000);
+    set_full(learner, true);
+    ck_assert_int_eq(promote(), ST_LEARNER_NOT_READY);
+    set_full(learner, false);
+    ck_assert_int_eq(promote(), ST_OK);
+    ck_assert_uint_eq(node_memory(node_of(leader)).member, learner);
+}
+END_TEST
+
+int main(void)
+{
+    Suite *s = suite_create("learner");
+    TCase *tc = tcase_create("learner");
+
+    tcase_add_checked_fixture(tc, set_up, tear_down);
+    tcase_add_test(tc, F7_memory_quota_of_a_learner_refuses_no_write);
+    tcase_add_test(tc,
+                   F7_full_disk_of_a_learner_raises_no_alarm_at_other_members);
+    tcase_add_test(tc,
+                   F7_learner_that_is_as_full_as_the_voters_is_not_too_small);
+    tcase_add_test(tc, C8_learner_that_is_too_small_is_not_promoted);
+    suite_add_tcase(s, tc);
+    return suite_main(s);
+}
