@@ -413,7 +413,6 @@ static void build_snapshots(struct daemon *d)
     d->config.snapshots.election_ms = d->config.node.election_ms;
     d->config.snapshots.on_state_damaged = on_state_damaged;
     d->config.snapshots.context = d;
-    d->config.snapshots.election_ms = d->config.node.election_ms;
     d->snapshots = snapshots_new(&d->config.snapshots, &parts);
     snapshots_serve(d->snapshots, s->config.members);
 }

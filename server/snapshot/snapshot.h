@@ -31,7 +31,6 @@ struct snapshots_config {
     raft_id self;
     unsigned election_ms;      /* the deadlines of a transfer follow it */
     uint64_t bytes_per_second; /* upper limit for all receivers together */
-    unsigned election_ms;      /* between two requests to another member */
     /* Called when two copies in a row are damaged, so that state.db must be
      * damaged itself. May be NULL. Main thread. */
     void (*on_state_damaged)(void *context, const char *error);
