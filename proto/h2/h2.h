@@ -137,7 +137,7 @@ struct h2_events {
     void (*on_closed)(struct h2_stream *s, uint32_t error);
     /* Client: SETTINGS arrived; the first time the connection is ready. */
     void (*on_up)(struct h2 *c);
-    /* The peer accepts no new streams. */
+    /* Client: the server accepts no new streams. */
     void (*on_goaway)(struct h2 *c);
     /* The last callback of a connection. Its streams are closed; afterwards c
      * is freed. */

@@ -143,9 +143,8 @@ static int on_frame(nghttp2_session *session, const nghttp2_frame *frame,
         }
         break;
     case NGHTTP2_GOAWAY:
-        if (!c->server) {
-            c->draining = true;
-        }
+        ASSERT(!c->server); /* is_ignored() */
+        c->draining = true;
         c->config.events->on_goaway(c);
         count_costly_frame(c);
         break;
@@ -329,11 +328,23 @@ void h2_open_session(struct h2 *c)
 /* ---- input --------------------------------------------------------------- */
 
 /*
- * If a deadline passes before the headers of its call are written, gRPC's C
- * library (Python, C++, Ruby) resets a stream that it never opened. HTTP/2
- * forbids that, and nghttp2 would close the connection with all its calls. etcd
- * ignores such a frame, so it is dropped here.
+ * A server ignores two kinds of frames, as etcd does. nghttp2 must not see
+ * them, because it would close the connection.
+ *
+ * The first is GOAWAY. That of a client only forbids streams of the server,
+ * which opens none. Node's gRPC library sends it before its last request, and
+ * after a GOAWAY nghttp2 stops reading as soon as no stream is open.
+ *
+ * The second is the reset of a stream that was never opened, which HTTP/2
+ * forbids. gRPC's C library (Python, C++, Ruby) sends it if a deadline passes
+ * before the headers of its call are written.
  */
+static bool is_ignored(const struct h2_input *in, uint8_t type, uint32_t id)
+{
+    return type == NGHTTP2_GOAWAY || (type == NGHTTP2_RST_STREAM &&
+                                      in->left == 4 && id > in->last_opened);
+}
+
 static void begin_frame(struct h2_input *in)
 {
     const uint8_t *h = in->head;
@@ -345,8 +356,7 @@ static void begin_frame(struct h2_input *in)
     if (h[3] == NGHTTP2_HEADERS && id > in->last_opened) {
         in->last_opened = id;
     }
-    in->is_dropped =
-        h[3] == NGHTTP2_RST_STREAM && in->left == 4 && id > in->last_opened;
+    in->is_dropped = is_ignored(in, h[3], id);
 }
 
 static ssize_t pass_on(struct h2 *c, const uint8_t *data, size_t size)

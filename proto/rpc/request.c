@@ -565,11 +565,6 @@ static void on_closed(struct h2_stream *stream, uint32_t error)
     call_free(c);
 }
 
-static void on_goaway(struct h2 *h2)
-{
-    (void)h2; /* the client closes when it has its responses */
-}
-
 static void on_sent(struct h2_stream *stream)
 {
     struct rpc_call *c = call_of(stream);
@@ -587,7 +582,6 @@ const struct h2_events request_events = {
     .on_end = on_end,
     .on_sent = on_sent,
     .on_closed = on_closed,
-    .on_goaway = on_goaway,
 };
 
 void *rpc_call_service(const struct rpc_call *c)

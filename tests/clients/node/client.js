@@ -168,6 +168,19 @@ fact('a watch delivers puts and deletes with the value before', async () => {
     assert.equal(seen.length, 2)
 })
 
+    // The client closes its connection after the cancel of the last watch, and in close(). Its
+// GOAWAY then overtakes a request of the same round of the event loop.
+fact('puts get their responses while the client closes its connection', async () => {
+    const own = connect()
+    const watcher = await own.watch().key('last').create()
+    await watcher.cancel()
+    await own.put('last').value('after the cancel')
+    const put = own.put('last').value('before the close').exec()
+    await new Promise((resolve) => process.nextTick(resolve))
+    own.close()
+    await put
+})
+
 fact('a watch of compacted revisions ends with an error', async () => {
     const { header } = await client.put('compact').value('1')
     await client.put('compact').value('2')

@@ -282,22 +282,38 @@ START_TEST(flood_of_resets_closes_the_connection)
 }
 END_TEST
 
-/* Each is cheap for its sender. For SETTINGS and GOAWAY, nghttp2 visits all
- * streams. */
-static const struct {
-    const char *data;
-    size_t size;
-} costly[] = {
-    ROW("\0\0\6\4\0\0\0\0\0\0\4\0\1\0\0"),      /* SETTINGS: the window */
-    ROW("\0\0\x8\7\0\0\0\0\0\0\0\0\0\0\0\0\0"), /* GOAWAY */
-};
+#define GOAWAY "\0\0\x8\7\0\0\0\0\0\0\0\0\0\0\0\0\0"
+
+/* Node's gRPC library closes a connection with a GOAWAY that overtakes its last
+ * request. The input is written in pieces, and in the last run all at once. */
+START_TEST(request_after_the_goaway_of_the_client_is_served)
+{
+    static const char input[] =
+        GOAWAY CHAT_ON_1 "\0\0\x0b\0\1\0\0\0\1\0\0\0\0\6\x0a\4last";
+    size_t piece = (size_t)_i * (size_t)_i;
+
+    write_literal(PREFACE SETTINGS);
+    ck_assert(answers_ping());
+    for (size_t at = 0; at < sizeof(input) - 1 && !raw.eof; at += piece) {
+        size_t left = sizeof(input) - 1 - at;
+
+        raw_write(&raw, input + at, left < piece ? left : piece);
+        raw_round(&raw);
+    }
+    raw_until(&raw, raw.eof || input_has("last"));
+    ck_assert(input_has("last"));
+}
+END_TEST
+
+/* This frame is cheap for its sender, but nghttp2 visits all streams for it. */
+static const char new_window[] = "\0\0\6\4\0\0\0\0\0\0\4\0\1\0\0";
 
 START_TEST(burst_of_costly_frames_closes_the_connection)
 {
     write_literal(PREFACE SETTINGS CHAT_ON_1);
-    write_copies(costly[_i].data, costly[_i].size, 3);
+    write_copies(new_window, sizeof(new_window) - 1, 3);
     ck_assert(answers_ping());
-    write_copies(costly[_i].data, costly[_i].size, 20);
+    write_copies(new_window, sizeof(new_window) - 1, 20);
     ck_assert(!answers_ping());
 }
 END_TEST
@@ -307,7 +323,7 @@ START_TEST(settings_that_wait_for_their_acknowledgement_have_no_limit)
 {
     write_literal(PREFACE);
     for (int i = 0; i < 30; i++) {
-        write_copies(costly[0].data, costly[0].size, 1);
+        write_copies(new_window, sizeof(new_window) - 1, 1);
         ck_assert(answers_ping());
     }
 }
@@ -496,8 +512,9 @@ int main(void)
     tcase_add_loop_test(tc, reset_of_a_stream_that_was_never_opened_is_ignored,
                         1, 15);
     tcase_add_test(tc, flood_of_resets_closes_the_connection);
-    tcase_add_loop_test(tc, burst_of_costly_frames_closes_the_connection, 0,
-                        (int)ARRAY_LENGTH(costly));
+    tcase_add_loop_test(tc, request_after_the_goaway_of_the_client_is_served, 1,
+                        11);
+    tcase_add_test(tc, burst_of_costly_frames_closes_the_connection);
     tcase_add_test(tc,
                    settings_that_wait_for_their_acknowledgement_have_no_limit);
     tcase_add_test(tc, priorities_are_ignored);
