@@ -6,6 +6,7 @@
 #include <json-c/json.h>
 #include <openssl/crypto.h>
 #include <openssl/ec.h>
+#include <openssl/err.h>
 #include <openssl/evp.h>
 #include <openssl/pem.h>
 #include <openssl/rsa.h>
@@ -108,6 +109,22 @@ static EVP_PKEY *read_pem(struct slice pem, bool is_private)
     return key;
 }
 
+/* As in etcd, a certificate may stand for its key. Its dates and its issuer are
+ * not checked. */
+static EVP_PKEY *read_public_key(struct slice pem)
+{
+    BIO *in = BIO_new_mem_buf(pem.data, (int)pem.size);
+    X509 *certificate =
+        in != NULL ? PEM_read_bio_X509(in, NULL, NULL, NULL) : NULL;
+    EVP_PKEY *key = certificate != NULL ? X509_get_pubkey(certificate)
+                                        : read_pem(pem, false);
+
+    X509_free(certificate);
+    BIO_free(in);
+    ERR_clear_error(); /* a later TLS call would report it as its own */
+    return key;
+}
+
 static bool fits(const struct method *m, const EVP_PKEY *key)
 {
     return EVP_PKEY_get_base_id(key) == m->key_type &&
@@ -139,10 +156,11 @@ static const char *read_keys(struct jwt_key *k, struct slice private_key,
         }
     }
     if (public_key.size > 0) {
-        public = read_pem(public_key, false);
+        public = read_public_key(public_key);
         if (public == NULL || !fits(k->method, public)) {
             EVP_PKEY_free(public);
-            return "pub-key is not a public key for this sign-method";
+            return "pub-key is not a public key or certificate for this "
+                   "sign-method";
         }
         if (k->key == NULL) {
             k->key = public;

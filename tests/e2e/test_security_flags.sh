@@ -14,7 +14,8 @@ cd "$dir" || exit
 {
     openssl rand -hex 32 >secret && openssl rand -hex 32 >other-secret &&
         openssl ecparam -genkey -name prime256v1 -noout -out jwt.key &&
-        openssl ec -in jwt.key -pubout -out jwt.pub
+        openssl ec -in jwt.key -pubout -out jwt.pub &&
+        openssl req -x509 -key jwt.key -subj /CN=tokens -out jwt.crt
 } >created.log 2>&1 || exit
 
 endpoint() { cut -d, -f"$1" endpoints; }
@@ -35,7 +36,8 @@ cluster_start "$dir" pawld n1 n2
 check "members with the secret form a cluster" until_true at 1 put k v
 restart n2 --cluster-secret-file other-secret
 check "a member with another secret is refused" logged n2.log "rejected: "
-restart n2 --cluster-secret-file secret --audit-log audit
+restart n2 --cluster-secret-file secret --audit-log audit \
+    --auth-token jwt,sign-method=ES256,pub-key=jwt.crt
 check "with the secret it is back" until_true at 2 put k v
 
 # ---- SIGHUP ----------------------------------------------------------------------------
@@ -63,5 +65,5 @@ enable_auth() { # a step may have been applied by an attempt that timed out
 check "a login returns a token" until_true enable_auth
 check "it is signed as the flag says" \
     grep -q ES256 <(base64 -d <<<"${token%%.*}==" 2>/dev/null)
-check "another member accepts it" until_true reads "$token" '"kvs"'
+check "another member accepts it, with the key of a certificate" until_true reads "$token" '"kvs"'
 check "but not without its signature" until_true reads "${token%.*}." "invalid auth token"
