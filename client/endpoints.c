@@ -1,5 +1,6 @@
 /*
- * endpoints.c - "127.0.0.1:2379,http://[::1]:2379,host" to addresses.
+ * endpoints.c - "127.0.0.1:2379,http://[::1]:2379,host,unix://path" to
+ * addresses.
  */
 #include "client/internal.h"
 
@@ -7,6 +8,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+
+#include "proto/base/url.h"
 
 #define DEFAULT_PORT "2379"
 #define ENDPOINTS_MAX 64
@@ -98,8 +101,16 @@ static bool parse_address(const char *s, size_t size, bool tls, char **out,
 static bool parse_item(const char *s, size_t size, bool tls, char **out,
                        char *error)
 {
+    char *item = mem_printf("%.*s", (int)size, s);
+    bool is_socket = url_socket_path(item) != NULL;
     size_t skip = 0;
 
+    *out = is_socket ? url_client_address(item) : NULL;
+    free(item);
+    if (is_socket) {
+        return *out != NULL ||
+               fail(error, "a Unix socket needs " URL_PATH_RULE, s, size);
+    }
     if (begins_with(s, size, HTTPS)) {
         tls = true;
         skip = strlen(HTTPS);
@@ -110,7 +121,9 @@ static bool parse_item(const char *s, size_t size, bool tls, char **out,
     s += skip;
     size -= skip;
     if (memmem(s, size, "://", 3) != NULL) {
-        return fail(error, "only http:// and https:// are supported", s, size);
+        return fail(
+            error, "only http://, https://, unix:// and unixs:// are supported",
+            s, size);
     }
     if (size > 0 && s[size - 1] == '/') {
         size--;
@@ -150,14 +163,10 @@ bool endpoints_parse(const char *list, bool tls, struct endpoints *out,
     return false;
 }
 
-bool endpoint_uses_tls(const char *endpoint)
-{
-    return strncmp(endpoint, HTTPS, strlen(HTTPS)) == 0;
-}
-
 const char *endpoint_address(const char *endpoint)
 {
-    return endpoint + (endpoint_uses_tls(endpoint) ? strlen(HTTPS) : 0);
+    return endpoint +
+           (begins_with(endpoint, strlen(endpoint), HTTPS) ? strlen(HTTPS) : 0);
 }
 
 void endpoints_release(struct endpoints *e)

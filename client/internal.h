@@ -34,7 +34,7 @@
 /* ---- endpoints.c --------------------------------------------------------- */
 
 struct endpoints {
-    char **addresses; /* "host:port"; with TLS "https://host:port" */
+    char **addresses; /* as pawl_endpoint() returns them */
     size_t n;
 };
 
@@ -45,7 +45,6 @@ bool endpoints_parse(const char *list, bool tls, struct endpoints *out,
                      char *error);
 /* "host:port" */
 const char *endpoint_address(const char *endpoint);
-bool endpoint_uses_tls(const char *endpoint);
 void endpoints_release(struct endpoints *e);
 
 /* ---- retry.c ------------------------------------------------------------- */

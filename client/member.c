@@ -8,6 +8,7 @@
 
 #include "pawl.pb-c.h"
 #include "proto/base/text.h"
+#include "proto/base/url.h"
 
 static struct pawl_member member_from(void *result,
                                       const Etcdserverpb__Member *m)
@@ -75,17 +76,21 @@ enum pawl_status pawl_endpoint_members(struct pawl *p, size_t endpoint,
 }
 
 /* The first client URL of each member, of the scheme that the handle uses: so a
- * handle with TLS never gets an endpoint without. The caller frees it. */
+ * handle with TLS never gets an endpoint without. A Unix socket counts only if
+ * the handle uses one, since it may be on another machine. The caller frees it.
+ */
 static char *client_urls(const struct pawl *p,
                          const struct pawl_member_list_result *r)
 {
+    bool is_local = url_socket_path(p->endpoints.addresses[p->current]) != NULL;
     struct buffer text = {0};
 
     for (size_t i = 0; i < r->n_members; i++) {
         const struct pawl_member *m = &r->members[i];
 
         for (size_t j = 0; j < m->n_client_urls; j++) {
-            if (endpoint_uses_tls(m->client_urls[j]) == (p->tls != NULL)) {
+            if (url_uses_tls(m->client_urls[j]) == (p->tls != NULL) &&
+                (is_local || url_socket_path(m->client_urls[j]) == NULL)) {
                 text_printf(&text, "%s%s", text.size > 0 ? "," : "",
                             m->client_urls[j]);
                 break;

@@ -111,7 +111,7 @@ static bool load_tls(struct pawl *p, char *error)
     bool needed = false;
 
     for (size_t i = 0; i < p->endpoints.n; i++) {
-        needed = needed || endpoint_uses_tls(p->endpoints.addresses[i]);
+        needed = needed || url_uses_tls(p->endpoints.addresses[i]);
     }
     if (!needed) {
         return true;
@@ -185,7 +185,7 @@ static bool discover(const struct pawl_options *o, struct endpoints *out,
     for (size_t i = 0; ok && trusts_any_ca && i < out->n; i++) {
         const char *url = out->addresses[i];
 
-        ok = !endpoint_uses_tls(url) || is_in_domain(url, o->discovery_srv);
+        ok = !url_uses_tls(url) || is_in_domain(url, o->discovery_srv);
         if (!ok) {
             snprintf(error, PAWL_ERROR_BYTES,
                      "the SRV record %s is outside of %s: that needs a CA file",
@@ -318,7 +318,7 @@ struct rpc_channel *pawl_channel(struct pawl *p, size_t endpoint)
     const char *url = p->endpoints.addresses[endpoint];
     struct rpc_channel_config config = {
         .address = endpoint_address(url),
-        .tls = endpoint_uses_tls(url) ? p->tls : NULL,
+        .tls = url_uses_tls(url) ? p->tls : NULL,
         .connect_timeout_ms = p->connect_timeout_ms,
     };
 
@@ -327,7 +327,7 @@ struct rpc_channel *pawl_channel(struct pawl *p, size_t endpoint)
         config.limits.message_bytes_max = MESSAGE_BYTES_MAX;
         config.limits.ping_interval_ms = PING_INTERVAL_MS;
         config.limits.ping_timeout_ms = PING_TIMEOUT_MS;
-        ASSERT(!endpoint_uses_tls(url) || p->tls != NULL);
+        ASSERT(!url_uses_tls(url) || p->tls != NULL);
         p->channels[endpoint] = rpc_channel_new(p->loop, &config);
     }
     return p->channels[endpoint];

@@ -131,7 +131,8 @@ struct pawl;
 struct pawl_options {
     /*
      * "host:port,host:port"; each may begin with http:// or https://, a missing
-     * port is 2379. NULL: 127.0.0.1:2379. Copied.
+     * port is 2379. A Unix socket is unix:///absolute/path or unix://relative,
+     * with TLS unixs://. NULL: 127.0.0.1:2379. Copied.
      */
     const char *endpoints;
     uint32_t connect_timeout_ms; /* of one connection; 0: 2,000 */
@@ -143,8 +144,8 @@ struct pawl_options {
     bool in_order;
     /*
      * TLS: files in PEM format, which are read again when they change. It is
-     * used for endpoints with https://, and for those without a scheme if one
-     * of these fields is set. Copied.
+     * used for endpoints with https:// or unixs://, and for those without a
+     * scheme if one of these fields is set. Copied.
      */
     const char *ca_file; /* CAs that sign certificates of servers; NULL: those
                             of the system */
@@ -182,8 +183,8 @@ PAWL_API const char *pawl_error(const struct pawl *p);
 /* For the following calls. 0: the default of 5,000. */
 PAWL_API void pawl_set_call_timeout(struct pawl *p, uint32_t ms);
 
-/* The parsed endpoints, each "host:port", with TLS "https://host:port". NULL if
- * index is too large. */
+/* The parsed endpoints, each "host:port", with TLS "https://host:port", or the
+ * URL of a Unix socket. NULL if index is too large. */
 PAWL_API size_t pawl_endpoint_count(const struct pawl *p);
 PAWL_API const char *pawl_endpoint(const struct pawl *p, size_t index);
 

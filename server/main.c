@@ -89,6 +89,7 @@ struct pawld {
     struct budget memory;       /* for clients: --memory-limit */
     struct memory_reports memory_reports;
     uint64_t ram_bytes;
+    mode_t socket_mode; /* of Unix sockets: what the inherited umask allows */
     struct event *interrupt, *terminate;
     bool holds_clients; /* their connections are not accepted yet */
     bool stopping;
@@ -164,20 +165,24 @@ static void listen_to_signals(struct pawld *p)
 
 /* ---- ports --------------------------------------------------------------- */
 
-/* urls may be NULL: none. always: with TLS, also for http:// */
-static void listen_on(struct rpc_server *server, struct tls *tls, bool always,
+/* urls may be NULL: none. Members use TLS also on http:// URLs. */
+static void listen_on(const struct pawld *p, struct rpc_server *server,
                       const char *urls, const char *flag)
 {
     size_t n;
     char **list = url_list(urls != NULL ? urls : "", &n);
 
     for (size_t i = 0; i < n; i++) {
-        bool is_https;
-        char *address = url_client_address(list[i], &is_https);
+        char *address = url_client_address(list[i]);
+        const char *path = url_socket_path(list[i]);
+        struct tls *tls = url_uses_tls(list[i]) ? p->tls : NULL;
         int error;
 
-        rpc_server_use_tls(server, is_https || always ? tls : NULL);
+        rpc_server_use_tls(server, server == p->members ? p->peertls.tls : tls);
         error = rpc_server_listen(server, address, NULL);
+        if (error == 0 && path != NULL && chmod(path, p->socket_mode) != 0) {
+            error = errno;
+        }
         if (error != 0) {
             log_die("cannot listen on %s: %s; to use another address, set --%s",
                     address, strerror(error), flag);
@@ -193,12 +198,13 @@ static bool is_exposed(const char *urls, bool only_http)
 {
     size_t n;
     char **list = url_list(urls != NULL ? urls : "", &n);
-    bool found = false, is_https;
+    bool found = false;
 
     for (size_t i = 0; i < n && !found; i++) {
-        char *address = url_client_address(list[i], &is_https);
+        char *address = url_client_address(list[i]);
 
-        found = !(only_http && is_https) && !net_is_loopback(address);
+        found =
+            !(only_http && url_uses_tls(list[i])) && !net_is_loopback(address);
         free(address);
     }
     url_list_free(list, n);
@@ -287,14 +293,14 @@ static void listen_to_clients(struct pawld *p)
     rpc_server_set_refused(p->clients, on_refused, p);
     p->tls = tlsoptions_load(&p->options);
     rpc_server_on_rejected(p->clients, on_rejected, p);
-    listen_on(p->clients, p->tls, false, p->options.listen_client_urls,
+    listen_on(p, p->clients, p->options.listen_client_urls,
               "listen-client-urls");
-    listen_on(p->clients, p->tls, false, p->options.listen_client_http_urls,
+    listen_on(p, p->clients, p->options.listen_client_http_urls,
               "listen-client-http-urls");
     /* It has no methods, so it serves pages only. */
     p->metrics = rpc_server_new(p->loop, &limits);
     rpc_server_on_rejected(p->metrics, on_rejected, p);
-    listen_on(p->metrics, p->tls, false, p->options.listen_metrics_urls,
+    listen_on(p, p->metrics, p->options.listen_metrics_urls,
               "listen-metrics-urls");
     check_certificates(p); /* with a wrong one, the start may never end */
     serve_ports(p, &limits);
@@ -319,8 +325,7 @@ static void listen_to_members(struct pawld *p)
     p->members = rpc_server_new(p->loop, &limits);
     rpc_server_set_refused(p->members, on_refused, p);
     rpc_server_on_rejected(p->members, on_rejected, p);
-    listen_on(p->members, p->peertls.tls, true, p->options.listen_peer_urls,
-              "listen-peer-urls");
+    listen_on(p, p->members, p->options.listen_peer_urls, "listen-peer-urls");
 }
 
 /* ---- the start ----------------------------------------------------------- */
@@ -688,11 +693,13 @@ static void raise_file_limit(void)
 
 /* What pawld never needs. Errors are harmless: an old kernel, or a container
  * that forbids it. */
-static void drop_privileges(const struct options *o)
+static void drop_privileges(struct pawld *p)
 {
-    (void)umask(077); /* files are readable for this user only */
+    p->socket_mode =
+        0777 & ~umask(077); /* other files are for this user only */
     (void)prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0);
-    if (!o->dumpable) { /* also for handlers that ignore the core limit */
+    if (!p->options
+             .dumpable) { /* also for handlers that ignore the core limit */
         (void)prctl(PR_SET_DUMPABLE, 0, 0, 0, 0);
     }
 }
@@ -792,7 +799,7 @@ int main(int argc, char **argv)
     case OPTIONS_RUN:
         break;
     }
-    drop_privileges(&p.options);
+    drop_privileges(&p);
     logger_set_level(p.options.level);
     logger_start();
     event_set_log_callback(on_libevent_message);

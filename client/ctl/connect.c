@@ -11,6 +11,7 @@
 #include <string.h>
 
 #include "proto/base/base.h"
+#include "proto/base/url.h"
 
 #define EXPLAIN_TIMEOUT_MS 1000
 
@@ -66,6 +67,18 @@ static int open_endpoints(struct ctl *ctl, const char *endpoints)
     return ctl->pawl != NULL ? CTL_OK : ctl_usage(ctl, NULL, "%s", error);
 }
 
+/* The first client URL of a member that has one. A Unix socket is the last
+ * choice, since it may be on another machine. */
+static const char *url_of(const struct pawl_member *m)
+{
+    for (size_t i = 0; i < m->n_client_urls; i++) {
+        if (url_socket_path(m->client_urls[i]) == NULL) {
+            return m->client_urls[i];
+        }
+    }
+    return m->client_urls[0];
+}
+
 int ctl_open_members(struct ctl *ctl, const struct pawl_member_list_result *r)
 {
     char *text;
@@ -76,7 +89,7 @@ int ctl_open_members(struct ctl *ctl, const struct pawl_member_list_result *r)
     for (size_t i = 0; i < r->n_members; i++) {
         if (r->members[i].n_client_urls > 0) {
             fprintf(list, "%s%s", ftell(list) > 0 ? "," : "",
-                    r->members[i].client_urls[0]);
+                    url_of(&r->members[i]));
         }
     }
     fclose(list);
@@ -109,6 +122,26 @@ static int discover_endpoints(struct ctl *ctl)
     return CTL_OK;
 }
 
+/* Members on different machines may all advertise the same Unix socket or
+ * loopback address. Then one member would respond for all of them. */
+static void warn_of_repeated_endpoints(const struct ctl *ctl)
+{
+    for (size_t i = 1; i < pawl_endpoint_count(ctl->pawl); i++) {
+        const char *url = pawl_endpoint(ctl->pawl, i);
+
+        for (size_t j = 0; j < i; j++) {
+            if (strcmp(url, pawl_endpoint(ctl->pawl, j)) == 0) {
+                fprintf(ctl->err,
+                        "Warning: several members advertise %s, so --cluster "
+                        "does not reach each of them; give each member its own "
+                        "--advertise-client-urls\n",
+                        url);
+                return;
+            }
+        }
+    }
+}
+
 int ctl_open(struct ctl *ctl)
 {
     struct pawl_member_list_result *r;
@@ -126,6 +159,9 @@ int ctl_open(struct ctl *ctl)
     }
     st = pawl_member_list(ctl->pawl, &r);
     code = st == PAWL_OK ? ctl_open_members(ctl, r) : ctl_fail(ctl, st);
+    if (code == CTL_OK) {
+        warn_of_repeated_endpoints(ctl);
+    }
     pawl_free(r);
     return code;
 }
@@ -183,9 +219,9 @@ static void *run_asker(void *context)
 {
     struct asker *asker = context;
     struct ctl_answer *a = asker->answer;
-    char *url = mem_printf(
-        "%s%s", strncmp(a->endpoint, "https://", 8) == 0 ? "" : "http://",
-        a->endpoint);
+    bool has_scheme =
+        url_uses_tls(a->endpoint) || url_socket_path(a->endpoint) != NULL;
+    char *url = mem_printf("%s%s", has_scheme ? "" : "http://", a->endpoint);
     struct pawl_options o = ctl_pawl_options(asker->ctl, url);
     struct pawl *p;
 

@@ -249,7 +249,7 @@ struct flag {
 
 static const struct flag global_flags[] = {
     {"endpoints", "LIST", &a_text, CTL_FLAG(endpoints),
-     .help = "the servers: host:port,... (127.0.0.1:2379)"},
+     .help = "host:port or unix://path,... (127.0.0.1:2379)"},
     {"discovery-srv", "DOMAIN", &a_text, CTL_FLAG(discovery_srv),
      .help = "take the endpoints from its SRV records"},
     {"discovery-srv-name", "NAME", &a_text, CTL_FLAG(discovery_srv_name),

@@ -160,10 +160,14 @@ static void print_member(FILE *out, const struct top *t, int name_width,
 {
     char lag[CELL_BYTES] = "-", size[CELL_BYTES] = "-", space[CELL_BYTES] = "-";
     char rate[CELL_BYTES] = "-";
+    /* Several members may advertise the same Unix socket or address. */
+    bool is_own =
+        a != NULL && a->status != NULL && a->status->header.member_id == m->id;
+    bool is_other = a != NULL && a->status != NULL && !is_own;
     int used;
 
     print_lag(lag, find_leader(&t->now), m->id);
-    if (a != NULL && a->status != NULL) {
+    if (is_own) {
         double per_second = request_rate(&t->before, a);
 
         ctl_bytes(size, sizeof(size), a->status->db_bytes);
@@ -175,9 +179,9 @@ static void print_member(FILE *out, const struct top *t, int name_width,
             snprintf(rate, sizeof(rate), "%.0f", per_second);
         }
     }
-    used = fprintf(out, ROW, name_width, name_width, m->name, role(a), lag,
-                   size, space, rate,
-                   a != NULL && a->status != NULL ? ctl_version_of(a) : "-");
+    used = fprintf(out, ROW, name_width, name_width, m->name,
+                   is_other ? "unknown" : role(a), lag, size, space, rate,
+                   is_own ? ctl_version_of(a) : "-");
     print_address(out, m, t->columns - used);
 }
 

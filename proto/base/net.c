@@ -11,6 +11,11 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
+#include <sys/stat.h>
+#include <sys/un.h>
+#include <unistd.h>
+
+#include "proto/base/url.h"
 
 /* Split at the last colon, and remove brackets around the host. False: no port.
  */
@@ -37,6 +42,27 @@ static bool split(const char *address, char *host, size_t size,
     return true;
 }
 
+/* The result is one block from malloc: getaddrinfo() has no Unix sockets. */
+static int resolve_path(const char *path, struct addrinfo **result)
+{
+    struct {
+        struct addrinfo ai;
+        struct sockaddr_un address;
+    } * block;
+
+    if (path[0] == '\0' || strlen(path) >= sizeof(block->address.sun_path)) {
+        return EINVAL;
+    }
+    block = mem_alloc(1, sizeof(*block));
+    block->address.sun_family = AF_UNIX;
+    memcpy(block->address.sun_path, path, strlen(path));
+    block->ai.ai_family = AF_UNIX;
+    block->ai.ai_addr = (struct sockaddr *)&block->address;
+    block->ai.ai_addrlen = sizeof(block->address);
+    *result = &block->ai;
+    return 0;
+}
+
 int net_resolve(const char *address, enum net_use use, struct addrinfo **result)
 {
     char host[256];
@@ -46,6 +72,9 @@ int net_resolve(const char *address, enum net_use use, struct addrinfo **result)
                              .ai_flags = AI_NUMERICSERV};
 
     *result = NULL;
+    if (url_socket_path(address) != NULL) {
+        return resolve_path(url_socket_path(address), result);
+    }
     if (!split(address, host, sizeof(host), &port)) {
         return EINVAL;
     }
@@ -78,7 +107,9 @@ int net_resolve(const char *address, enum net_use use, struct addrinfo **result)
 
 void net_free(struct addrinfo *ai)
 {
-    if (ai != NULL) {
+    if (ai != NULL && ai->ai_family == AF_UNIX) {
+        free(ai);
+    } else if (ai != NULL) {
         freeaddrinfo(ai);
     }
 }
@@ -92,7 +123,8 @@ static int bound_port(evutil_socket_t fd)
     } address = {0};
     socklen_t size = sizeof(address);
 
-    if (getsockname(fd, &address.any, &size) != 0) {
+    if (getsockname(fd, &address.any, &size) != 0 ||
+        address.any.sa_family == AF_UNIX) {
         return 0;
     }
     return ntohs(address.any.sa_family == AF_INET6 ? address.v6.sin6_port
@@ -104,7 +136,7 @@ bool net_is_loopback(const char *address)
     struct addrinfo *ai;
     struct sockaddr_in in;
     struct sockaddr_in6 in6;
-    bool is_loopback = false;
+    bool is_loopback;
 
     if (net_resolve(address, NET_LISTEN, &ai) != 0) {
         return false;
@@ -115,31 +147,11 @@ bool net_is_loopback(const char *address)
     } else if (ai->ai_family == AF_INET6) {
         memcpy(&in6, ai->ai_addr, sizeof(in6));
         is_loopback = IN6_IS_ADDR_LOOPBACK(&in6.sin6_addr);
+    } else {
+        is_loopback = ai->ai_family == AF_UNIX;
     }
     net_free(ai);
     return is_loopback;
-}
-
-int net_listen(const struct addrinfo *ai, int backlog, evutil_socket_t *fd,
-               int *port)
-{
-    int one = 1, error;
-
-    *fd = socket(ai->ai_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
-    if (*fd < 0) {
-        return errno;
-    }
-    (void)setsockopt(*fd, SOL_SOCKET, SO_REUSEADDR, &one, sizeof(one));
-    if (bind(*fd, ai->ai_addr, ai->ai_addrlen) != 0 ||
-        listen(*fd, backlog) != 0) {
-        error = errno;
-        evutil_closesocket(*fd);
-        return error;
-    }
-    if (port != NULL) {
-        *port = bound_port(*fd);
-    }
-    return 0;
 }
 
 static int net_connect(const struct addrinfo *ai, evutil_socket_t *fd)
@@ -156,6 +168,59 @@ static int net_connect(const struct addrinfo *ai, evutil_socket_t *fd)
         error = errno;
         evutil_closesocket(*fd);
         return error;
+    }
+    return 0;
+}
+
+/*
+ * A process that is killed leaves the file of its Unix socket, and bind() needs
+ * a free name. The file is removed only if it is a socket on which no process
+ * listens. Returns 0, or EEXIST for another kind of file.
+ */
+static int remove_stale_socket(const struct addrinfo *ai)
+{
+    const char *path = ((const struct sockaddr_un *)ai->ai_addr)->sun_path;
+    struct stat file;
+    evutil_socket_t fd;
+    int error;
+
+    if (lstat(path, &file) != 0) {
+        return 0;
+    }
+    if (!S_ISSOCK(file.st_mode)) {
+        return EEXIST;
+    }
+    error = net_connect(ai, &fd);
+    if (error == 0) {
+        evutil_closesocket(fd);
+    } else if (error == ECONNREFUSED) {
+        (void)unlink(path); /* bind() fails if the file is still there */
+    }
+    return 0;
+}
+
+int net_listen(const struct addrinfo *ai, int backlog, evutil_socket_t *fd,
+               int *port)
+{
+    int one = 1;
+    int error = ai->ai_family == AF_UNIX ? remove_stale_socket(ai) : 0;
+
+    if (error != 0) {
+        return error;
+    }
+    *fd = socket(ai->ai_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
+    if (*fd < 0) {
+        return errno;
+    }
+    (void)setsockopt(*fd, SOL_SOCKET, SO_REUSEADDR, &one, sizeof(one));
+    if (bind(*fd, ai->ai_addr, ai->ai_addrlen) != 0 ||
+        listen(*fd, backlog) != 0) {
+        error = errno;
+        evutil_closesocket(*fd);
+        return error;
+    }
+    if (port != NULL) {
+        *port = bound_port(*fd);
     }
     return 0;
 }
@@ -216,7 +281,7 @@ void net_format(char *out, const struct sockaddr *address)
                  ntohs(in6->sin6_port));
         break;
     default:
-        snprintf(out, NET_NAME_BYTES, "unknown");
+        snprintf(out, NET_NAME_BYTES, NET_UNIX_NAME);
         break;
     }
 }

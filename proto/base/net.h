@@ -11,6 +11,8 @@
 #include "proto/base/base.h"
 
 #define NET_NAME_BYTES 64
+/* Clients of Unix sockets have no address. They all have this name. */
+#define NET_UNIX_NAME "unix"
 
 /* Bytes on sockets. */
 struct net_traffic {
@@ -24,7 +26,8 @@ enum net_use {
 };
 
 /*
- * "127.0.0.1:2379", "[::1]:0", "host:port", ":port". Returns 0 or an errno;
+ * "127.0.0.1:2379", "[::1]:0", "host:port", ":port", or the URL of a Unix
+ * socket (url.h), which counts as numeric. Returns 0 or an errno;
  * EADDRNOTAVAIL: the name does not resolve, or with NET_NUMERIC is a name. The
  * caller frees *result with net_free(). Resolving a name may block.
  */
@@ -36,7 +39,8 @@ void net_free(struct addrinfo *ai); /* NULL is fine */
  * Resolving a name may block. */
 bool net_is_loopback(const char *address);
 
-/* Returns 0 or an errno. *port (if not NULL) gets the bound port. */
+/* Returns 0 or an errno. *port (if not NULL) gets the bound port. The file of a
+ * Unix socket is replaced if no process listens on it. */
 int net_listen(const struct addrinfo *ai, int backlog, evutil_socket_t *fd,
                int *port);
 /* Start to connect to a numeric address, without blocking. Returns 0 or an

@@ -42,16 +42,21 @@ static bool is_host(const char *text, size_t size)
     return size > 0 && size <= HOST_BYTES_MAX;
 }
 
-char *url_client_address(const char *text, bool *is_https)
+static bool begins_with(const char *text, const char *prefix)
+{
+    return strncasecmp(text, prefix, strlen(prefix)) == 0;
+}
+
+char *url_address(const char *text)
 {
     const char *host, *colon;
+    char *address;
     size_t size;
 
-    *is_https = strncasecmp(text, "https://", 8) == 0;
-    if (!*is_https && strncasecmp(text, "http://", 7) != 0) {
+    if (!begins_with(text, "http://") && !begins_with(text, "https://")) {
         return NULL;
     }
-    host = text + (*is_https ? 8 : 7);
+    host = strstr(text, "://") + 3;
     size = strcspn(host, "/");
     if (host[size] == '/' && host[size + 1] != '\0') {
         return NULL;
@@ -61,26 +66,59 @@ char *url_client_address(const char *text, bool *is_https)
         !is_port(colon + 1, (size_t)(host + size - colon - 1))) {
         return NULL;
     }
-    return mem_printf("%.*s", (int)size, host);
+    address = mem_printf("%.*s", (int)size, host);
+    if (url_socket_path(address) != NULL) { /* "http://unix:file:1" */
+        free(address);
+        return NULL;
+    }
+    return address;
 }
 
-char *url_address(const char *text)
+char *url_client_address(const char *text)
 {
-    bool is_https;
+    const char *path = url_socket_path(text);
 
-    return url_client_address(text, &is_https);
+    if (path == NULL) {
+        return url_address(text);
+    }
+    /* etcd would decode '%', and end the path at '?' or '#'. */
+    return is_host(path, strlen(path)) && strlen(path) <= URL_PATH_BYTES_MAX &&
+                   strpbrk(path, "%?#") == NULL
+               ? mem_strdup(text)
+               : NULL;
+}
+
+bool url_uses_tls(const char *text)
+{
+    return begins_with(text, "https://") ||
+           (begins_with(text, "unixs:") && url_socket_path(text) != NULL);
+}
+
+const char *url_socket_path(const char *text)
+{
+    const char *rest;
+
+    if (!begins_with(text, "unix:") && !begins_with(text, "unixs:")) {
+        return NULL;
+    }
+    rest = strchr(text, ':') + 1;
+    if (begins_with(rest, "//")) {
+        return rest + 2;
+    }
+    return is_port(rest, strlen(rest)) ? NULL : rest;
 }
 
 char *url_host(const char *address)
 {
-    const char *colon = strrchr(address, ':');
-    bool brackets = address[0] == '[';
-    int size = colon != NULL ? (int)(colon - address) : (int)strlen(address);
+    const char *path = url_socket_path(address);
+    const char *host = path != NULL ? basename(path) : address;
+    const char *colon = strrchr(host, ':');
+    int size = colon != NULL ? (int)(colon - host) : (int)strlen(host);
 
-    if (brackets && size >= 2) {
-        return mem_printf("%.*s", size - 2, address + 1);
+    if (host[0] == '[' && size >= 2) {
+        return mem_printf("%.*s", size - 2, host + 1);
     }
-    return mem_printf("%.*s", size, address);
+    return mem_printf("%.*s", size, host);
 }
 
 char **url_list(const char *text, size_t *n)

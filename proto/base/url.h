@@ -1,5 +1,6 @@
 /*
- * url.h - parses URLs of etcd's flags: http://host:port, and lists of them.
+ * url.h - parses URLs of etcd's flags: http://host:port, unix://path, and lists
+ * of them.
  * Thread-safe.
  */
 #ifndef PAWL_URL_H
@@ -8,16 +9,35 @@
 #include <stdbool.h>
 #include <stddef.h>
 
+/* Linux has no longer paths of Unix sockets. */
+#define URL_PATH_BYTES_MAX 107
+/* For error messages: what url_client_address() requires of a Unix socket. */
+#define URL_PATH_RULE                                                          \
+    "a path of 1 to 107 ASCII characters without spaces, '%', '?' and '#'"
+
 /*
  * "http://127.0.0.1:2379" or "https://..." to "127.0.0.1:2379"; the caller
  * frees it. NULL if text has another scheme, no host, no port in 0..65535, or a
- * path other than
- * "/".
+ * path other than "/".
  */
 char *url_address(const char *text);
-/* The same for a URL that may begin with https:// as well. */
-char *url_client_address(const char *text, bool *is_https);
-/* "[::1]:2379" to "::1". The caller frees it. */
+/* The same for a client URL, which may also name a Unix socket. The address of
+ * a Unix socket is its whole URL. */
+char *url_client_address(const char *text);
+/* Is the scheme https or unixs? */
+bool url_uses_tls(const char *text);
+/*
+ * The file of a Unix socket, as a pointer into text; NULL if text does not name
+ * one. The forms are unix:///absolute, unix://relative and unix:either, also
+ * with the scheme unixs. A port is a part of the file name: "unix://a:1" is the
+ * file "a:1". But "unix:2379" is a host and a port.
+ */
+const char *url_socket_path(const char *text);
+/*
+ * "[::1]:2379" to "::1". As in etcd, the host of a Unix socket is its file name
+ * without a port: the server's certificate must have that name. The caller
+ * frees it.
+ */
 char *url_host(const char *address);
 
 /*

@@ -318,6 +318,7 @@ static struct h2_header header(const char *name, const char *value)
 /* False: the connection takes no more requests. */
 static bool send_request(struct rpc_call *c, struct h2 *h2)
 {
+    const char *address = c->channel->config.address;
     size_t n = 0;
     struct h2_header *headers =
         arena_alloc(&c->arena, (REQUEST_HEADERS + c->n_request_metadata) *
@@ -328,7 +329,8 @@ static bool send_request(struct rpc_call *c, struct h2 *h2)
     headers[n++] = header(":method", "POST");
     headers[n++] = header(":scheme", "http");
     headers[n++] = header(":path", c->request_path);
-    headers[n++] = header(":authority", c->channel->config.address);
+    headers[n++] = header(
+        ":authority", url_socket_path(address) == NULL ? address : "localhost");
     headers[n++] = header("te", "trailers");
     headers[n++] = header("content-type", "application/grpc");
     if (c->deadline_ms != 0) {

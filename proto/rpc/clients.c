@@ -15,6 +15,8 @@
 #define uthash_fatal(text) abort()
 #include <uthash.h>
 
+#include "proto/base/net.h"
+
 TAILQ_HEAD(link_list, client_link);
 
 struct client {
@@ -157,6 +159,7 @@ static struct user_address *largest_address(const struct user *u,
 
 /* ---- addresses ----------------------------------------------------------- */
 
+/* All clients of Unix sockets have the key "::", which no TCP client has. */
 static struct in6_addr key_of(const struct sockaddr *address)
 {
     struct in6_addr key = {0};
@@ -192,7 +195,9 @@ void clients_add(struct clients *cs, struct client_link *l,
     if (c == NULL) {
         c = mem_alloc(1, sizeof(*c));
         c->address = key_of(address);
-        if (IN6_IS_ADDR_V4MAPPED(&c->address)) {
+        if (address->sa_family == AF_UNIX) {
+            snprintf(c->name, sizeof(c->name), NET_UNIX_NAME);
+        } else if (IN6_IS_ADDR_V4MAPPED(&c->address)) {
             inet_ntop(AF_INET, &c->address.s6_addr[12], c->name,
                       sizeof(c->name));
         } else {

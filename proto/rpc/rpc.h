@@ -170,8 +170,10 @@ void rpc_server_set_interceptor(struct rpc_server *s,
                                 const struct rpc_interceptor *interceptor,
                                 void *context);
 /*
- * Listen on "127.0.0.1:2379", "[::1]:0", "host:port". May be called several
- * times. Returns 0, or an errno; *port gets the bound port if not NULL.
+ * Listen on "127.0.0.1:2379", "[::1]:0", "host:port" or "unix://path". May be
+ * called several times. Returns 0, or an errno; *port gets the bound port if
+ * not NULL. The file of a Unix socket is removed when the server stops
+ * listening.
  */
 int rpc_server_listen(struct rpc_server *s, const char *address, int *port);
 /* Also listen on the ports of other, with its TLS. The two servers may have

@@ -8,8 +8,10 @@
 #include <poll.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "proto/base/net.h"
+#include "proto/base/url.h"
 #include "proto/rpc/server.h"
 
 #define BACKLOG 1024
@@ -23,6 +25,7 @@ struct listener {
     struct rpc_server *server;
     struct evconnlistener *ev;
     struct tls *tls; /* NULL: clear text */
+    char *path;      /* the Unix socket that this listener created; or NULL */
 };
 
 /* ---- what the owner sets ------------------------------------------------- */
@@ -382,14 +385,15 @@ struct rpc_server *rpc_server_new(struct rpc_loop *l,
     return s;
 }
 
-/* fd is given. */
+/* fd is given. path is copied, and may be NULL. */
 static void add_listener(struct rpc_server *s, evutil_socket_t fd,
-                         struct tls *tls)
+                         struct tls *tls, const char *path)
 {
     struct listener *l = mem_alloc(1, sizeof(*l));
 
     l->server = s;
     l->tls = tls;
+    l->path = path != NULL ? mem_strdup(path) : NULL;
     l->ev = evconnlistener_new(rpc_loop_base(s->loop), on_accept, l,
                                LEV_OPT_CLOSE_ON_FREE | LEV_OPT_CLOSE_ON_EXEC, 0,
                                fd);
@@ -410,7 +414,7 @@ int rpc_server_listen(struct rpc_server *s, const char *address, int *port)
         error = net_listen(ai, BACKLOG, &fd, port);
     }
     if (error == 0) {
-        add_listener(s, fd, s->tls);
+        add_listener(s, fd, s->tls, url_socket_path(address));
     }
     net_free(ai);
     return error;
@@ -426,7 +430,7 @@ void rpc_server_share_ports(struct rpc_server *s,
         int fd = fcntl(evconnlistener_get_fd(l->ev), F_DUPFD_CLOEXEC, 0);
 
         if (fd >= 0) { /* else the clients wait until other accepts them */
-            add_listener(s, fd, l->tls);
+            add_listener(s, fd, l->tls, NULL);
         }
     }
 }
@@ -467,7 +471,13 @@ static void stop_listening(struct rpc_server *s)
     timer_cancel(&s->accept_pause);
     while ((l = LIST_FIRST(&s->listeners)) != NULL) {
         LIST_REMOVE(l, link);
+        /* The file is removed first: once the socket is closed, another
+         * process may replace it. */
+        if (l->path != NULL) {
+            (void)unlink(l->path); /* else the next start replaces it */
+        }
         evconnlistener_free(l->ev);
+        free(l->path);
         free(l);
     }
 }

@@ -206,8 +206,7 @@ static bool is_for_host(X509 *cert, const char *host)
 
 bool tls_is_for_url(const struct tls *t, const char *url)
 {
-    bool is_https;
-    char *address = url_client_address(url, &is_https);
+    char *address = url_client_address(url);
     char *host = address != NULL ? url_host(address) : NULL;
     bool is_for = host == NULL || t->files[CERT_FILE] == NULL ||
                   is_for_host(SSL_CTX_get0_certificate(t->ctx), host);

@@ -12,6 +12,7 @@
 
 #include "pawl.pb-c.h"
 #include "proto/base/array.h"
+#include "proto/base/url.h"
 #include "proto/tls/tls.h"
 #include "server/api/problems.h"
 #include "server/api/services.h"
@@ -147,8 +148,8 @@ static void keep_first_expiry(void *context, const char *file, int64_t expires)
     }
 }
 
-/* tls may be NULL. scheme: of the URLs that use it. */
-static void add_certificates(const struct tls *tls, const char *scheme,
+/* tls may be NULL. always: it is also used for URLs with http://. */
+static void add_certificates(const struct tls *tls, bool always,
                              char *const *urls, size_t n,
                              Pawl__V1__FiguresResponse *f)
 {
@@ -157,7 +158,7 @@ static void add_certificates(const struct tls *tls, const char *scheme,
     }
     tls_each_expiry(tls, keep_first_expiry, f);
     for (size_t i = 0; i < n; i++) {
-        if (strcasestr(urls[i], scheme) != NULL &&
+        if ((always || url_uses_tls(urls[i])) &&
             !tls_is_for_url(tls, urls[i])) {
             f->uncertified_url = urls[i];
         }
@@ -186,9 +187,9 @@ static void add_condition(const struct service *s, struct arena *arena,
     f->admits_any_peer = ports->admits_any_peer;
     add_clocks(s, f);
     if (s->config.peers != NULL) {
-        add_certificates(ports->client_tls, "https://", self->client_urls,
+        add_certificates(ports->client_tls, false, self->client_urls,
                          self->n_client_urls, f);
-        add_certificates(peers_tls(s->config.peers), "://", self->peer_urls,
+        add_certificates(peers_tls(s->config.peers), true, self->peer_urls,
                          self->n_peer_urls, f);
     }
 }

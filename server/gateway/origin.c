@@ -16,6 +16,7 @@
 #include <string.h>
 #include <strings.h>
 
+#include "proto/base/url.h"
 #include "server/state/members.h"
 
 #define SEPARATORS ", \t"
@@ -119,7 +120,9 @@ static bool is_of_member(const struct page_request *r, const char *origin)
         for (size_t j = 0; j < ms->list[i].n_client_urls; j++) {
             const char *url = ms->list[i].client_urls[j];
 
-            if (has(url, origin) || is_on_loopback(r, origin, url)) {
+            /* The "port" in the name of a Unix socket is not the member's. */
+            if (url_socket_path(url) == NULL &&
+                (has(url, origin) || is_on_loopback(r, origin, url))) {
                 return true;
             }
         }

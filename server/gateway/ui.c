@@ -12,6 +12,7 @@
 
 #include "proto/base/embed.h"
 #include "proto/base/text.h"
+#include "proto/base/url.h"
 #include "proto/json/json.h"
 #include "server/state/members.h"
 
@@ -70,6 +71,9 @@ static void append_addresses(const struct members *ms, struct buffer *out)
         for (size_t j = 0; j < ms->list[i].n_client_urls; j++) {
             const char *url = ms->list[i].client_urls[j];
 
+            if (url_socket_path(url) != NULL) {
+                continue; /* a browser cannot connect to it */
+            }
             if (!is_source(url) ||
                 out->size - begin + strlen(url) > ADDRESS_BYTES_MAX) {
                 out->size = begin;

@@ -40,7 +40,9 @@ static const struct flag flags[] = {
     FLAG(data_dir, "data-dir", "DIR", NULL,
          "data directory (default NAME.pawl)"),
     FLAG(listen_client_urls, "listen-client-urls", "URLS",
-         "http://127.0.0.1:2379", "URLs to listen on for clients"),
+         "http://127.0.0.1:2379",
+         "URLs to listen on for clients: http:// or https:// with host and "
+         "port, unix:// or unixs:// with the path of a socket"),
     FLAG(advertise_client_urls, "advertise-client-urls", "URLS", NULL,
          "client URLs that the cluster publishes for this member (default: the "
          "listen URLs)"),

@@ -31,16 +31,25 @@ static bool is_on(const char *value)
     return options_parse_switch("", value, &on) && on;
 }
 
-static bool has_scheme(const char *urls, const char *scheme)
+/* urls may be NULL. */
+static bool has_tls_url(const char *urls)
 {
-    return urls != NULL && strcasestr(urls, scheme) != NULL;
+    size_t n;
+    char **list = url_list(urls != NULL ? urls : "", &n);
+    bool found = false;
+
+    for (size_t i = 0; i < n; i++) {
+        found = found || url_uses_tls(list[i]);
+    }
+    url_list_free(list, n);
+    return found;
 }
 
 static bool uses_https(const struct options *o)
 {
-    return has_scheme(o->listen_client_urls, "https://") ||
-           has_scheme(o->listen_client_http_urls, "https://") ||
-           has_scheme(o->listen_metrics_urls, "https://");
+    return has_tls_url(o->listen_client_urls) ||
+           has_tls_url(o->listen_client_http_urls) ||
+           has_tls_url(o->listen_metrics_urls);
 }
 
 static bool parse_version(const char *flag, const char *text,
@@ -95,12 +104,13 @@ static bool check_clear_text(const struct options *o, const char *flag,
 {
     size_t n;
     char **list = url_list(urls != NULL ? urls : "", &n);
-    bool has_https = has_scheme(o->listen_client_urls, "https://") ||
-                     has_scheme(o->listen_client_http_urls, "https://");
-    bool ok = true, is_https;
+    bool has_https = has_tls_url(o->listen_client_urls) ||
+                     has_tls_url(o->listen_client_http_urls);
+    bool ok = true;
 
     for (size_t i = 0; ok && i < n; i++) {
-        char *address = url_client_address(list[i], &is_https);
+        char *address = url_client_address(list[i]);
+        bool is_https = url_uses_tls(list[i]);
 
         if (!is_https && has_https && net_is_loopback(address)) {
             report_line(LOG_WARN,
@@ -108,9 +118,10 @@ static bool check_clear_text(const struct options *o, const char *flag,
                         "can connect there without a certificate",
                         flag, list[i]);
         } else if (!is_https) {
-            ok = options_bad(flag, list[i],
-                             "clients need no certificate on http:// URLs, but "
-                             "--trusted-ca-file is set: use https://");
+            ok = options_bad(
+                flag, list[i],
+                "clients need no certificate on this URL, but "
+                "--trusted-ca-file is set: use https:// or unixs://");
         }
         free(address);
     }
@@ -187,10 +198,10 @@ static bool create_certificate(const struct options *o, struct cert *out,
     unsigned long years = 1;
     size_t n;
     char **hosts = url_list(all, &n);
-    bool ok, is_https;
+    bool ok;
 
     for (size_t i = 0; i < n; i++) {
-        char *address = url_client_address(hosts[i], &is_https);
+        char *address = url_client_address(hosts[i]);
         char *host = url_host(address);
 
         free(address);
@@ -296,7 +307,7 @@ void tlsoptions_warn_of_urls(const struct tls *tls, const char *flag,
     char **urls = url_list(list, &n);
 
     for (size_t i = 0; i < n; i++) {
-        if ((always || has_scheme(urls[i], "https://")) &&
+        if ((always || url_uses_tls(urls[i])) &&
             !tls_is_for_url(tls, urls[i])) {
             log_line(LOG_WARN,
                      "the certificate of --%s lacks the host of the advertised "

@@ -221,22 +221,38 @@ static bool parse_auth(struct options *o)
     return options_bad("auth-token", o->auth_token, error);
 }
 
+enum url_use { FOR_CLIENTS, FOR_PEERS };
+
+static bool check_url(const char *flag, const char *url, enum url_use use)
+{
+    char *address =
+        use == FOR_CLIENTS ? url_client_address(url) : url_address(url);
+    bool ok = address != NULL;
+    const char *why =
+        "expected URLs of the form http://host:port, separated by commas";
+
+    if (url_socket_path(url) != NULL) {
+        why = use == FOR_CLIENTS
+                  ? "a Unix socket needs " URL_PATH_RULE
+                  : "members do not use Unix sockets: use http://host:port";
+    }
+    free(address);
+    return ok || options_bad(flag, url, why);
+}
+
 /* Check a list of URLs, and remove duplicates, since a port can be opened only
  * once. */
-static bool check_urls(const char *flag, char **urls)
+static bool check_urls(const char *flag, char **urls, enum url_use use)
 {
     size_t n;
     char **list = url_list(*urls, &n);
     struct buffer unique = {0};
-    bool ok = n > 0;
+    bool ok = n > 0 || options_bad(flag, *urls, "expected a URL");
 
     for (size_t i = 0; i < n; i++) {
-        bool is_https;
-        char *address = url_client_address(list[i], &is_https);
         size_t first = 0;
 
-        ok = ok && address != NULL;
-        free(address);
+        ok = ok && check_url(flag, list[i], use);
         while (strcmp(list[first], list[i]) != 0) {
             first++;
         }
@@ -251,16 +267,14 @@ static bool check_urls(const char *flag, char **urls)
         *urls = mem_printf("%.*s", (int)unique.size, (char *)unique.data);
     }
     buffer_release(&unique);
-    return ok || options_bad(
-                     flag, *urls,
-                     "expected URLs of the form http://host:port, separated by "
-                     "commas");
+    return ok;
 }
 
 /* The same for a flag that may be absent or empty. */
 static bool check_more_urls(const char *flag, char **urls)
 {
-    return *urls == NULL || **urls == '\0' || check_urls(flag, urls);
+    return *urls == NULL || **urls == '\0' ||
+           check_urls(flag, urls, FOR_CLIENTS);
 }
 
 /* The name is used in responses to clients and in --initial-cluster. */
@@ -352,13 +366,15 @@ bool values_parse(struct options *o)
     }
     o->lease_ms = leases ? o->election_ms / 2 : 0;
     return check_name(o->name) &&
-           check_urls("listen-client-urls", &o->listen_client_urls) &&
-           check_urls("advertise-client-urls", &o->advertise_client_urls) &&
+           check_urls("listen-client-urls", &o->listen_client_urls,
+                      FOR_CLIENTS) &&
+           check_urls("advertise-client-urls", &o->advertise_client_urls,
+                      FOR_CLIENTS) &&
            check_more_urls("listen-client-http-urls",
                            &o->listen_client_http_urls) &&
            check_more_urls("listen-metrics-urls", &o->listen_metrics_urls) &&
-           check_urls("listen-peer-urls", &o->listen_peer_urls) &&
+           check_urls("listen-peer-urls", &o->listen_peer_urls, FOR_PEERS) &&
            check_urls("initial-advertise-peer-urls",
-                      &o->initial_advertise_peer_urls) &&
+                      &o->initial_advertise_peer_urls, FOR_PEERS) &&
            founders_parse(o) && check_restore(o) && options_check_tls(o);
 }

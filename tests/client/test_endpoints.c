@@ -27,6 +27,9 @@ static const struct {
     {"h:1", {"h:1"}},
     {"h:65535", {"h:65535"}},
     {"https://h,http://i", {"https://h:2379", "i:2379"}},
+    {"unix:///run/x,unixs://x:1,unix:x",
+     {"unix:///run/x", "unixs://x:1", "unix:x"}},
+    {"unix:2379,unix", {"unix:2379", "unix:2379"}}, /* a host of that name */
 };
 
 START_TEST(endpoint_list_is_parsed)
@@ -64,7 +67,9 @@ static const struct {
     {"[::1", "not host:port"},
     {"[]:1", "not host:port"},
     {"[::1]2379", "port"},
-    {"unix:///run/x", "only http://"},
+    {"ftp://h:1", "only http://"},
+    {"unix://", "Unix socket"},
+    {"unix:///run/a%20b", "Unix socket"},
     {"a b:1", "not host:port"},
     {"http://", "not host:port"},
     {"user@host:1", "not host:port"},

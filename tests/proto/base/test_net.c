@@ -31,6 +31,7 @@ START_TEST(only_loopback_addresses_are_loopback)
 {
     ck_assert(net_is_loopback("127.1.2.3:1"));
     ck_assert(net_is_loopback("[::1]:1"));
+    ck_assert(net_is_loopback("unix:///run/a"));
     ck_assert(!net_is_loopback("10.0.0.127:1"));
     ck_assert(!net_is_loopback("0.0.0.0:1"));
     ck_assert(!net_is_loopback("[::]:1"));

@@ -24,6 +24,9 @@ static const struct {
     {"http://h:1x", NULL},
     {"http://h:1/path", NULL}, /* etcd refuses it as well (CLU2) */
     {"", NULL},
+    {"unix://h:1", NULL}, /* only for clients */
+    {"http://unix:1", "unix:1"},
+    {"http://unix:file:1", NULL}, /* its address would name a Unix socket */
     {"http://a b:1", NULL}, /* what no host's name has: others would show it */
     {"http://a\nb:1", NULL},
     {"http://a\xff:1", NULL}, /* ... or not, as it is no UTF-8 */
@@ -56,6 +59,41 @@ START_TEST(host_has_at_most_255_bytes)
 }
 END_TEST
 
+static const struct {
+    const char *url, *path, *host;
+    bool uses_tls;
+} sockets[] = {
+    {"unix:///run/pawl.sock", "/run/pawl.sock", "pawl.sock", false},
+    {"unix://etcd.socket:2379", "etcd.socket:2379", "etcd.socket", false},
+    {"unix://2379", "2379", "2379", false},
+    {"unix:/run/a", "/run/a", "a", false},
+    {"unixs:a", "a", "a", true},
+    {"unixs://a:1/localhost:0", "a:1/localhost:0", "localhost", true},
+    {"unixs:2379", NULL, "unixs", false}, /* a host and a port */
+};
+
+START_TEST(url_of_a_unix_socket_has_a_path_and_a_host)
+{
+    char *host = url_host(sockets[_i].url);
+
+    ck_assert_pstr_eq(url_socket_path(sockets[_i].url), sockets[_i].path);
+    ck_assert_str_eq(host, sockets[_i].host);
+    ck_assert(url_uses_tls(sockets[_i].url) == sockets[_i].uses_tls);
+    free(host);
+}
+END_TEST
+
+START_TEST(path_of_a_unix_socket_has_at_most_107_bytes)
+{
+    char *url = mem_printf("unix://%0*d", _i, 0);
+    char *address = url_client_address(url);
+
+    ck_assert_pstr_eq(address, _i <= 107 ? url : NULL);
+    free(address);
+    free(url);
+}
+END_TEST
+
 START_TEST(empty_parts_of_a_list_are_left_out)
 {
     size_t n;
@@ -79,6 +117,10 @@ int main(void)
                         (int)(sizeof(rows) / sizeof(rows[0])));
     tcase_add_test(tc, empty_parts_of_a_list_are_left_out);
     tcase_add_loop_test(tc, host_has_at_most_255_bytes, 255, 257);
+    tcase_add_loop_test(tc, url_of_a_unix_socket_has_a_path_and_a_host, 0,
+                        ARRAY_LENGTH(sockets));
+    tcase_add_loop_test(tc, path_of_a_unix_socket_has_at_most_107_bytes, 107,
+                        109);
     suite_add_tcase(s, tc);
     return suite_main(s);
 }
