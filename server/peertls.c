@@ -122,6 +122,28 @@ static bool needs_server_usage(const struct options *o)
            (given(o->peer_client_cert_file) == NULL || is_of_clients);
 }
 
+/* The first flag that is set and asks for certificates of a CA; or NULL. */
+static const char *certificate_flag(const struct options *o)
+{
+    const char *const flags[][2] = {
+        {"peer-cert-file", o->peer_cert_file},
+        {"peer-key-file", o->peer_key_file},
+        {"peer-client-cert-file", o->peer_client_cert_file},
+        {"peer-client-key-file", o->peer_client_key_file},
+        {"peer-trusted-ca-file", o->peer_trusted_ca_file},
+        {"peer-crl-file", o->peer_crl_file},
+        {"peer-cert-allowed-cn", o->peer_cert_allowed_cn},
+        {"peer-cert-allowed-hostname", o->peer_cert_allowed_hostname},
+    };
+
+    for (size_t i = 0; i < ARRAY_LENGTH(flags); i++) {
+        if (given(flags[i][1]) != NULL) {
+            return flags[i][0];
+        }
+    }
+    return NULL;
+}
+
 /* Each member is both a client and a server of the others, so both sides always
  * need a certificate. */
 static bool use_certificates(struct peertls *p, const struct options *o,
@@ -144,8 +166,10 @@ static bool use_certificates(struct peertls *p, const struct options *o,
 
     if (config.cert_file == NULL || config.key_file == NULL ||
         config.ca_file == NULL) {
-        *error = mem_printf("--peer-cert-file, --peer-key-file and "
-                            "--peer-trusted-ca-file must be given together");
+        *error = mem_printf("--%s needs --%s", certificate_flag(o),
+                            config.cert_file == NULL  ? "peer-cert-file"
+                            : config.key_file == NULL ? "peer-key-file"
+                                                      : "peer-trusted-ca-file");
     } else if ((config.client_cert_file == NULL) !=
                (config.client_key_file == NULL)) {
         *error = mem_printf("--peer-client-cert-file and "
@@ -166,14 +190,7 @@ static bool use_certificates(struct peertls *p, const struct options *o,
 
 bool peertls_init(struct peertls *p, const struct options *o, char **error)
 {
-    bool has_certificates = given(o->peer_cert_file) != NULL ||
-                            given(o->peer_key_file) != NULL ||
-                            given(o->peer_client_cert_file) != NULL ||
-                            given(o->peer_client_key_file) != NULL ||
-                            given(o->peer_trusted_ca_file) != NULL ||
-                            given(o->peer_crl_file) != NULL ||
-                            given(o->peer_cert_allowed_cn) != NULL ||
-                            given(o->peer_cert_allowed_hostname) != NULL;
+    bool has_certificates = certificate_flag(o) != NULL;
     int failed;
 
     *p = (struct peertls){0};

@@ -52,6 +52,15 @@ static bool uses_https(const struct options *o)
            has_tls_url(o->listen_metrics_urls);
 }
 
+/* For a member without a certificate. */
+static bool check_no_tls(const char *flag, const char *urls)
+{
+    return !has_tls_url(urls) ||
+           options_bad(flag, urls,
+                       "https:// and unixs:// need --cert-file and --key-file, "
+                       "or --auto-tls");
+}
+
 static bool parse_version(const char *flag, const char *text,
                           enum tls_version *out)
 {
@@ -174,46 +183,49 @@ bool options_check_tls(const struct options *o)
                    ? options_bad("cert-file", o->cert_file, "needs --key-file")
                    : options_bad("key-file", o->key_file, "needs --cert-file");
     }
-    if (uses_https(o) && !is_set(o->cert_file) && !automatic) {
-        return options_bad("listen-client-urls", o->listen_client_urls,
-                           "https:// needs --cert-file and --key-file, or "
-                           "--auto-tls");
-    }
-    return true;
+    return is_set(o->cert_file) || automatic ||
+           (check_no_tls("listen-client-urls", o->listen_client_urls) &&
+            check_no_tls("listen-client-http-urls",
+                         o->listen_client_http_urls) &&
+            check_no_tls("listen-metrics-urls", o->listen_metrics_urls));
 }
 
 /* ---- the certificates ---------------------------------------------------- */
 
-/* The host names and addresses of the client URLs. */
+/*
+ * The certificate of --auto-tls has the hosts of all client URLs, as far as a
+ * certificate can have them. It has no common name: the name of a member may be
+ * longer than the 64 bytes that X.509 allows there.
+ */
 static bool create_certificate(const struct options *o, struct cert *out,
                                char **error)
 {
-    char *all =
-        mem_printf("%s,%s", o->listen_client_urls, o->advertise_client_urls);
-    struct cert_request request = {
-        .uses = CERT_SERVER,
-        .organization = "pawl",
-        .common_name = o->name,
-    };
+    char *all = mem_printf(
+        "%s,%s,%s,%s", o->listen_client_urls, o->advertise_client_urls,
+        is_set(o->listen_client_http_urls) ? o->listen_client_http_urls : "",
+        is_set(o->listen_metrics_urls) ? o->listen_metrics_urls : "");
+    struct cert_request request = {.uses = CERT_SERVER, .organization = "pawl"};
     unsigned long years = 1;
     size_t n;
-    char **hosts = url_list(all, &n);
+    char **urls = url_list(all, &n), **hosts = mem_alloc(n, sizeof(*hosts));
     bool ok;
 
     for (size_t i = 0; i < n; i++) {
-        char *address = url_client_address(hosts[i]);
+        char *address = url_client_address(urls[i]);
         char *host = url_host(address);
 
+        if (cert_is_host(host)) {
+            hosts[request.n_hosts++] = mem_strdup(host);
+        }
+        free(host);
         free(address);
-        free(hosts[i]);
-        hosts[i] = host;
     }
     (void)parse_years(o, &years);
     request.hosts = (const char *const *)hosts;
-    request.n_hosts = n;
     request.valid_s = (int64_t)years * YEAR_S;
     ok = cert_create(&request, NULL, out, error);
-    url_list_free(hosts, n);
+    url_list_free(hosts, request.n_hosts);
+    url_list_free(urls, n);
     free(all);
     return ok;
 }

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "proto/base/array.h"
 #include "proto/base/duration.h"
 #include "proto/base/url.h"
 #include "server/base/utf8.h"
@@ -97,7 +98,8 @@ static bool parse_numbers(struct options *o)
     }
     if (election < 5 * heartbeat) {
         return options_bad("election-timeout", o->election_timeout,
-                           "must be at least five heartbeat intervals");
+                           "must be at least five heartbeat intervals: raise "
+                           "it, or lower --heartbeat-interval");
     }
     o->heartbeat_ms = (unsigned)heartbeat;
     o->election_ms = (unsigned)election;
@@ -277,6 +279,87 @@ static bool check_more_urls(const char *flag, char **urls)
            check_urls(flag, urls, FOR_CLIENTS);
 }
 
+/* A URL on which pawld listens. */
+struct port {
+    const char *flag;
+    char *url, *address;
+};
+
+static void add_ports(struct port **ports, size_t *n_ports, const char *flag,
+                      const char *urls)
+{
+    size_t n;
+    char **list = url_list(urls != NULL ? urls : "", &n);
+
+    for (size_t i = 0; i < n; i++) {
+        struct port p = {flag, mem_strdup(list[i]),
+                         url_client_address(list[i])};
+
+        ARRAY_APPEND(*ports, *n_ports, p);
+    }
+    url_list_free(list, n);
+}
+
+/* Is the first address the wildcard of the second one's IP version? */
+static bool includes(const char *wildcard, const char *address)
+{
+    const char *any = address[0] == '[' ? "[::]:" : "0.0.0.0:";
+
+    return strncmp(wildcard, any, strlen(any)) == 0;
+}
+
+/* Host names are not resolved, so bind() may still find a conflict. */
+static bool is_same_port(const char *a, const char *b)
+{
+    const char *path_a = url_socket_path(a), *path_b = url_socket_path(b);
+    const char *port = strrchr(a, ':');
+
+    if (path_a != NULL || path_b != NULL) {
+        return path_a != NULL && path_b != NULL && strcmp(path_a, path_b) == 0;
+    }
+    return strcmp(port, strrchr(b, ':')) == 0 && strcmp(port, ":0") != 0 &&
+           (strcasecmp(a, b) == 0 || includes(a, b) || includes(b, a));
+}
+
+static bool report_same_port(const struct port *p, const struct port *other)
+{
+    report_line(LOG_ERROR,
+                "--%s '%s' has the same port as --%s '%s': %s; give each URL "
+                "its own port",
+                p->flag, p->url, other->flag, other->url,
+                url_uses_tls(p->url) != url_uses_tls(other->url)
+                    ? "pawld does not serve http:// and https:// on one port"
+                    : "a port can be opened only once");
+    return false;
+}
+
+/* Without this check, the error would be "Address already in use", as if
+ * another process had the port. */
+static bool check_ports_differ(const struct options *o)
+{
+    struct port *ports = NULL;
+    size_t n = 0;
+    bool ok = true;
+
+    add_ports(&ports, &n, "listen-peer-urls", o->listen_peer_urls);
+    add_ports(&ports, &n, "listen-client-urls", o->listen_client_urls);
+    add_ports(&ports, &n, "listen-client-http-urls",
+              o->listen_client_http_urls);
+    add_ports(&ports, &n, "listen-metrics-urls", o->listen_metrics_urls);
+    for (size_t i = 0; i < n; i++) {
+        for (size_t j = 0; ok && j < i; j++) {
+            ok = !is_same_port(ports[i].address, ports[j].address) ||
+                 report_same_port(&ports[i], &ports[j]);
+        }
+    }
+    for (size_t i = 0; i < n; i++) {
+        free(ports[i].url);
+        free(ports[i].address);
+    }
+    free(ports);
+    return ok;
+}
+
 /* The name is used in responses to clients and in --initial-cluster. */
 static bool check_name(const char *name)
 {
@@ -376,5 +459,6 @@ bool values_parse(struct options *o)
            check_urls("listen-peer-urls", &o->listen_peer_urls, FOR_PEERS) &&
            check_urls("initial-advertise-peer-urls",
                       &o->initial_advertise_peer_urls, FOR_PEERS) &&
-           founders_parse(o) && check_restore(o) && options_check_tls(o);
+           check_ports_differ(o) && founders_parse(o) && check_restore(o) &&
+           options_check_tls(o);
 }

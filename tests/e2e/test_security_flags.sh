@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # test_security_flags.sh - the flags and signals that no other test gives to a real
-# pawld: --cluster-secret-file, --peer-auto-tls, JWT with key files, SIGHUP.
+# pawld: --cluster-secret-file, --auto-tls, --peer-auto-tls, JWT with key files, SIGHUP.
 #
 # B says where pawld and pawlctl were built (build/release).
 set -u
@@ -67,3 +67,20 @@ check "it is signed as the flag says" \
     grep -q ES256 <(base64 -d <<<"${token%%.*}==" 2>/dev/null)
 check "another member accepts it, with the key of a certificate" until_true reads "$token" '"kvs"'
 check "but not without its signature" until_true reads "${token%.*}." "invalid auth token"
+
+# ---- certificates that a member creates ------------------------------------------------
+mapfile -t ports < <(free_ports 3)
+long=$(printf 'n%070d' 3)
+echo "$long=http://127.0.0.1:${ports[1]}" >members
+member_flags=(--auto-tls --peer-auto-tls --listen-metrics-urls "https://localhost:${ports[2]}")
+member_start "$dir" pawld "$long" "https://127.0.0.1:${ports[0]}" "http://127.0.0.1:${ports[1]}"
+save_certificate() {
+    openssl s_client -connect "127.0.0.1:${ports[0]}" </dev/null 2>/dev/null |
+        openssl x509 -out auto.crt 2>/dev/null
+}
+check "--auto-tls works with a name of more than 64 bytes" until_true save_certificate
+check "its certificate has the host of the metrics" \
+    until_true curl -sf -o /dev/null --cacert auto.crt "https://localhost:${ports[2]}/health"
+check "the error names the flag that needs another one" \
+    grep -q -- "--peer-crl-file needs --peer-cert-file" \
+    <(pawld --data-dir unused --peer-crl-file crl 2>&1)

@@ -384,6 +384,52 @@ START_TEST(a_peer_url_that_the_cluster_does_not_list_gets_a_warning)
 }
 END_TEST
 
+static const struct {
+    const char *flags[3], *error;
+} named[] = {
+    {{"--listen-metrics-urls=https://h:1"},
+     "--listen-metrics-urls 'https://h:1': https://"},
+    {{"--listen-client-http-urls=unixs://s"},
+     "--listen-client-http-urls 'unixs://s': https://"},
+    {{"--listen-client-urls=http://h:1,https://h:1", "--auto-tls"},
+     "http:// and https:// on one port"},
+    {{"--listen-client-urls=http://0.0.0.0:1,https://h:1", "--auto-tls"},
+     "http:// and https:// on one port"},
+    {{"--listen-client-urls=unix://s,unixs:s", "--auto-tls"},
+     "http:// and https:// on one port"},
+    {{"--listen-peer-urls=http://127.0.0.1:2379"},
+     "the same port as --listen-peer-urls"},
+    {{"--listen-metrics-urls=http://0.0.0.0:2379"},
+     "--listen-metrics-urls 'http://0.0.0.0:2379' has the same port"},
+    {{"--listen-peer-urls=unix://s:1"},
+     "--listen-peer-urls 'unix://s:1': members"},
+    {{"--listen-client-urls=http://h:1,unix://"},
+     "--listen-client-urls 'unix://': a Unix socket"},
+    {{"--heartbeat-interval=500"}, "--heartbeat-interval"},
+};
+
+START_TEST(error_names_the_wrong_flag)
+{
+    struct options o;
+
+    ck_assert_int_eq(parse(&o, named[_i].flags), OPTIONS_BAD);
+    ck_assert_msg(strstr(printed, named[_i].error) != NULL, "%s", printed);
+    options_release(&o);
+}
+END_TEST
+
+START_TEST(one_port_may_be_opened_on_different_addresses)
+{
+    struct options o;
+
+    ck_assert_int_eq(
+        PARSE(&o, "--listen-client-urls=http://0.0.0.0:1,http://[::1]:1",
+              "--listen-metrics-urls=http://h:0,http://0.0.0.0:0,unix://h:1", ),
+        OPTIONS_RUN);
+    options_release(&o);
+}
+END_TEST
+
 START_TEST(clear_text_on_loopback_beside_a_trusted_ca_gets_a_warning)
 {
     struct options o;
@@ -643,6 +689,9 @@ int main(void)
     tcase_add_test(tc, reserve_is_given_in_mib);
     tcase_add_loop_test(tc, bad_flags_are_refused, 0,
                         (int)(sizeof(bad) / sizeof(bad[0])));
+    tcase_add_loop_test(tc, error_names_the_wrong_flag, 0,
+                        (int)ARRAY_LENGTH(named));
+    tcase_add_test(tc, one_port_may_be_opened_on_different_addresses);
     tcase_add_test(tc, history_is_kept_as_long_as_the_flags_say);
     tcase_add_loop_test(tc, flags_are_read_as_etcd_reads_them, 0,
                         (int)ARRAY_LENGTH(forms));
