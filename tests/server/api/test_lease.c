@@ -73,7 +73,7 @@ START_TEST(I4_lease_gets_a_new_ttl_after_a_slow_start_of_a_sole_member)
     struct one_node_call r;
 
     one_node_start(1);
-    ck_assert(applier_load_lease(one_node.applier, 1, 2, 0));
+    ck_assert(applier_load_lease(one_node.applier, 1, 2, 1));
     while (raft_role(node_raft(one_node.node)) != RAFT_LEADER) {
         one_node_pass_ms(50);
         one_node.disk_hangs = one_node.batch > 1;
@@ -410,7 +410,7 @@ START_TEST(keys_of_a_lease_include_all_acknowledged_writes)
     struct lease_response a;
     Pawl__Peer__V1__ForwardResult left = PAWL__PEER__V1__FORWARD_RESULT__INIT;
 
-    ck_assert(applier_load_lease(one_node.applier, 1, 60, 0));
+    ck_assert(applier_load_lease(one_node.applier, 1, 60, 1));
     receive_heartbeat();
     start_time_to_live(&a, 1);
     one_node_until(one_node.forwarded != 0);
@@ -474,7 +474,7 @@ START_TEST(long_lists_are_complete)
     char key[8];
 
     for (int64_t id = 2; id <= 1700; id++) {
-        ck_assert(applier_load_lease(one_node.applier, id, 60, 0));
+        ck_assert(applier_load_lease(one_node.applier, id, 60, 1));
     }
     one_node_grant(1, 60);
     kv_begin(applier_kv(one_node.applier));

@@ -572,7 +572,7 @@ static void setup_with_holder(void)
     one_node_start(2);
     one_node_pass_ms(50); /* the founding entry is applied */
     a = one_node.applier;
-    ck_assert(applier_load_lease(a, holder.lease, 60, 0));
+    ck_assert(applier_load_lease(a, holder.lease, 60, 1));
     ck_assert(kv_load(applier_kv(a), &holder));
     ck_assert(applier_loaded(a, applier_index(a), applier_term(a), 0, 2,
                              applier_digest(a)));
