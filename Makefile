@@ -52,7 +52,7 @@ SONAME := libpawl.so.$(firstword $(subst ., ,$(VERSION)))
 
 # ---- what it stands on ------------------------------------------------------
 # Modules of pkg-config; scripts/libraries.txt has their lowest versions.
-PKGS := libevent_core libevent_extra libnghttp2 libprotobuf-c sqlite3 libssl libcrypto libxxhash yaml-0.1 json-c
+PKGS := libevent_core libevent_extra libnghttp2 libprotobuf-c sqlite3 libssl libcrypto libxxhash yaml-0.1 json-c zlib
 LIBPAWL_PKGS := libevent_core libevent_extra libnghttp2 libprotobuf-c libssl libcrypto
 CTL_PKGS := smartcols
 

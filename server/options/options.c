@@ -165,7 +165,8 @@ static const struct flag flags[] = {
            "only member"),
     FLAG(restore_from, "restore-from", "FILE", NULL,
          "create a data directory from a backup of pawl or a snapshot of etcd, "
-         "then exit"),
+         "then exit. FILE may be compressed with gzip, and may be a pipe; - is "
+         "standard input"),
     SWITCH(keep_revisions, "keep-revisions",
            "with --restore-from, for a planned move: keep revisions, history, "
            "leases and locks. Dangerous if the old cluster has accepted a "

@@ -19,6 +19,7 @@
 #include "proto/base/bytes.h"
 #include "server/base/files.h"
 #include "server/base/logger.h"
+#include "server/recovery/unpack.h"
 #include "server/snapshot/file.h"
 #include "server/snapshot/import.h"
 #include "server/state/applier.h"
@@ -37,7 +38,9 @@ struct leased_key {
 
 struct rebuild {
     const struct options *options;
-    const char *source, *target; /* their paths */
+    const char *source; /* for messages */
+    const char *file;   /* its path, or that of its unpacked copy */
+    const char *target;
     struct statedb *db;
     struct changeset *rows; /* not written yet */
     int64_t revision, compacted;
@@ -232,13 +235,13 @@ static void take_row(void *context, const struct changeset_row *row)
     }
 }
 
-static void read_statedb(struct rebuild *r)
+static void read_statedb(struct rebuild *r, bool is_copy)
 {
     struct statedb_dump *dump;
     struct changeset state = {0};
     struct changeset_row row;
     bool done = false;
-    enum statedb_status st = statedb_dump_open(r->source, false, &dump, &state);
+    enum statedb_status st = statedb_dump_open(r->file, is_copy, &dump, &state);
 
     while (st == STATEDB_OK &&
            (st = statedb_dump_next(dump, &row, &done)) == STATEDB_OK && !done) {
@@ -299,7 +302,7 @@ static void read_backup(struct rebuild *r)
 {
     struct etcdfile f;
 
-    if (!etcdfile_open(&f, r->source) || !warn_of_losses(r, &f) ||
+    if (!etcdfile_open(&f, r->file) || !warn_of_losses(r, &f) ||
         !import_rows(&f, take_row, r)) {
         log_die("restore: %s: %s", r->source, f.error);
     }
@@ -308,25 +311,48 @@ static void read_backup(struct rebuild *r)
     etcdfile_close(&f);
 }
 
-static void read_source(struct rebuild *r)
+static void read_file(struct rebuild *r, bool is_copy)
 {
     static const char sqlite_magic[] = "SQLite format 3";
     char start[sizeof(sqlite_magic)] = "";
     struct stat st;
     size_t size;
 
-    if (stat(r->source, &st) == 0 && S_ISREG(st.st_mode)) {
+    if (stat(r->file, &st) == 0 && S_ISREG(st.st_mode)) {
         r->source_bytes = (uint64_t)st.st_size;
         /* If it fails, read_backup() reports why. */
-        (void)files_read(r->source, start, sizeof(start), &size);
+        (void)files_read(r->file, start, sizeof(start), &size);
         log_line(LOG_INFO, "restore: reading %s, %" PRIu64 " MiB", r->source,
                  r->source_bytes >> 20);
     }
     if (memcmp(start, sqlite_magic, sizeof(start)) == 0) {
-        read_statedb(r);
+        read_statedb(r, is_copy);
     } else {
         read_backup(r);
     }
+}
+
+/* The name of the copy begins with that of the target, so a later restore
+ * accepts the directory if this one fails. */
+static void read_source(struct rebuild *r)
+{
+    const char *from = r->options->restore_from;
+    char *copy = mem_printf("%s.source", r->target), *error;
+    bool is_copy = unpack_is_needed(from);
+
+    r->source = strcmp(from, "-") == 0 ? "standard input" : from;
+    r->file = is_copy ? copy : from;
+    if (is_copy) {
+        log_line(LOG_INFO, "restore: copying %s to %s", r->source, copy);
+        error = unpack_to(from, copy);
+        if (error != NULL) {
+            log_die("restore: %s: %s", r->source, error);
+        }
+    }
+    read_file(r, is_copy);
+    files_remove_unsynced(copy);
+    r->file = NULL;
+    free(copy);
 }
 
 /* ---- checking ------------------------------------------------------------ */
@@ -380,7 +406,6 @@ static void check_state(struct rebuild *r)
 struct rebuilt rebuild_state(const struct options *o, const char *path)
 {
     struct rebuild r = {.options = o,
-                        .source = o->restore_from,
                         .target = path,
                         .rows = changeset_new(),
                         .leases = leases_new(),

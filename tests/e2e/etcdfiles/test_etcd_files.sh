@@ -83,6 +83,22 @@ head -c 30000 "$dir/3.7.snapshot" >"$dir/cut"
 check "file that is cut off" prints 1 "cut off" restore cut
 check "it leaves nothing that starts" test ! -e "$dir/restored/state.db"
 
+compressed=tests/e2e/etcdfiles/3.7.snapshot.gz
+restore_from() { # SOURCE FILE: the file comes through a pipe, as standard input
+    rm -rf "$dir/restored"
+    "$build/pawld" --data-dir "$dir/restored" --restore-from "$1" < <(cat "$2")
+}
+check "compressed file" prints 0 "revision 49, 45 keys" restore_from "$compressed" /dev/null
+check "standard input" prints 0 "revision 49, 45 keys" restore_from - "$dir/3.7.snapshot"
+check "compressed pipe" prints 0 "revision 49, 45 keys" restore_from /dev/stdin "$compressed"
+check "its copy is removed" test -z "$(find "$dir/restored" -name 'restoring*')"
+check "empty pipe" prints 1 "standard input: it is empty" restore_from - /dev/null
+check "pipe that is cut off" prints 1 "cut off" restore_from - "$dir/cut"
+head -c -4 "$compressed" >"$dir/cut.gz"
+check "gzip data that is cut off" prints 1 "gzip data is cut off" restore cut.gz
+check "the restore can be repeated there" prints 0 "revision 49, 45 keys" \
+    "$build/pawld" --data-dir "$dir/restored" --restore-from "$compressed"
+
 RESTORE="--restore-from $dir/3.4.snapshot" start "$dir/pawld" one
 check "without the flag the revision rises" test "$(ctl get a -w json | jq .header.revision)" -gt 1000000
 check "and leases are orphaned" prints 7 "orphaned*job/7*orphaned*job/8" ctl lock-check job 6
@@ -119,6 +135,7 @@ check "the waiter gets the lock" quietly ctl lock-check job 7
 
 cluster_stop "$dir"
 check "state.db of a member" prints 0 "may lack the last writes" restore one.data/state.db
+check "also through a pipe" prints 0 "may lack the last writes" restore_from - "$dir/one.data/state.db"
 mapfile -t command <"$dir/one.command"
 check "etcd does not start in the directory" prints 1 "member/snap" \
     timeout 120 etcd "${command[@]:1}"

@@ -1,0 +1,101 @@
+/*
+ * unpack.c - copies a stream to a file. zlib passes on unchanged what is not
+ * compressed, so one loop serves both.
+ */
+#include "server/recovery/unpack.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+#include <zlib.h>
+
+#include "proto/base/base.h"
+#include "proto/base/fdwrite.h"
+#include "server/base/files.h"
+#include "server/snapshot/file.h"
+
+#define CHUNK_BYTES ((unsigned)1 << 20)
+#define GZIP_MAGIC "\x1f\x8b"
+
+bool unpack_is_needed(const char *source)
+{
+    char start[sizeof(GZIP_MAGIC) - 1];
+    struct stat st;
+    size_t size;
+
+    if (strcmp(source, "-") == 0) {
+        return true;
+    }
+    if (stat(source, &st) != 0) {
+        return false;
+    }
+    return !S_ISREG(st.st_mode) ||
+           (files_read(source, start, sizeof(start), &size) == 0 &&
+            size == sizeof(start) && memcmp(start, GZIP_MAGIC, size) == 0);
+}
+
+/* After the last gzread(), which has left its errno. NULL: the end is reached.
+ */
+static char *read_error(gzFile in)
+{
+    int error = errno, code;
+
+    (void)gzerror(in, &code); /* its text has the number of a descriptor */
+    switch (code) {
+    case Z_OK:
+        return NULL;
+    case Z_ERRNO:
+        return mem_printf("cannot read it: %s", strerror(error));
+    case Z_BUF_ERROR:
+        return mem_strdup("it is damaged: its gzip data is cut off");
+    default:
+        return mem_strdup("it is damaged: its gzip data is invalid");
+    }
+}
+
+static char *copy(gzFile in, int out, const char *path)
+{
+    uint8_t *chunk = mem_alloc(CHUNK_BYTES, 1);
+    char *error = NULL, why[512];
+    int n;
+
+    while (error == NULL && (n = gzread(in, chunk, CHUNK_BYTES)) > 0) {
+        /* As for the rows, a small file needs no spare space. */
+        if ((unsigned)n == CHUNK_BYTES &&
+            !snapshot_has_room(path, CHUNK_BYTES, why, sizeof(why))) {
+            error = mem_printf("the disk of %s is nearly full: free some "
+                               "space, and repeat the restore",
+                               path);
+        } else if (fdwrite_all(out, chunk, (size_t)n) != 0) {
+            error = mem_printf("cannot write %s: %s", path, strerror(errno));
+        }
+    }
+    error = error != NULL ? error : read_error(in);
+    free(chunk);
+    return error;
+}
+
+char *unpack_to(const char *source, const char *path)
+{
+    gzFile in = strcmp(source, "-") == 0 ? gzdopen(STDIN_FILENO, "rb")
+                                         : gzopen(source, "rbe");
+    char *error;
+    int out;
+
+    if (in == NULL) {
+        return mem_printf("cannot open it: %s", strerror(errno));
+    }
+    out = open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
+    error = out >= 0 ? copy(in, out, path) : NULL;
+    if ((out < 0 || close(out) != 0) && error == NULL) {
+        error = mem_printf("cannot write %s: %s", path, strerror(errno));
+    }
+    (void)gzclose(in); /* copy() has reported its errors */
+    if (error != NULL) {
+        files_remove_unsynced(path);
+    }
+    return error;
+}

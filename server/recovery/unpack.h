@@ -1,0 +1,20 @@
+/*
+ * unpack.h - gives a restore a plain file to read, if --restore-from names a
+ * pipe, standard input ("-") or a file that gzip has compressed. Neither format
+ * of a source can be read in one pass. Main thread; it blocks.
+ */
+#ifndef PAWL_UNPACK_H
+#define PAWL_UNPACK_H
+
+#include <stdbool.h>
+
+/* False: source is a regular file that is not compressed, or does not exist. */
+bool unpack_is_needed(const char *source);
+/*
+ * Read source to its end, and write its plain content to path, which is created
+ * or overwritten, and is not synced. Returns NULL, or an error from malloc;
+ * then path is removed.
+ */
+char *unpack_to(const char *source, const char *path);
+
+#endif
