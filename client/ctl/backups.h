@@ -20,6 +20,9 @@ void ctl_backups_new_name(char name[CTL_BACKUP_NAME_BYTES]);
  *
  * Backups with later names stay. So two runs at the same time cannot remove
  * each other's files, and a clock that went back does not cost the newest ones.
+ *
+ * If one of these backups has a lower revision than an older one, the cluster
+ * may have lost its data. Then nothing is removed, and the result is an error.
  */
 int ctl_backups_remove_old(struct ctl *ctl, const char *directory,
                            const char *newest, int64_t keep);

@@ -240,7 +240,9 @@ const struct ctl_verb ctl_snapshot_verbs[] = {
      "does not apply. If FILE is -, the backup goes to standard output; it is\n"
      "complete only if the exit code is 0.\n\n"
      "With --keep N the file is DIR/pawl-TIME.db. When it is verified, older\n"
-     "files with such names are removed, so that N stay.\n",
+     "files with such names are removed, so that N stay. If a backup in DIR\n"
+     "has a lower revision than an older one, the cluster may have lost its\n"
+     "data: then nothing is removed, and the exit code is 1.\n",
      .min = 1, .max = 1, .expected = "one FILE or DIR",
      .flags = {CTL_FLAG(keep), CTL_FLAG(stale)}, .prepare = prepare_save,
      .run = run_save},

@@ -40,6 +40,9 @@ enum bolt_status {
 /* Visit the pairs of a bucket, ascending by key. */
 enum bolt_status bolt_each(struct bolt *b, const char *bucket,
                            bolt_visit *visit, void *context);
+/* Visit only its last pair, if it has one. */
+enum bolt_status bolt_last(struct bolt *b, const char *bucket,
+                           bolt_visit *visit, void *context);
 
 /* ---- writing ------------------------------------------------------------- */
 

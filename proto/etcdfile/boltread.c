@@ -17,6 +17,7 @@
 struct walk {
     struct bolt *bolt;
     bool has_buckets; /* it is the tree of buckets */
+    bool only_last;   /* visit only the last pair */
     bolt_visit *visit;
     void *context;
     struct slice last_key;
@@ -144,7 +145,8 @@ static bool walk_node(struct walk *w, struct slice node, int depth)
                   &elements)) {
         return fail(w->bolt, "a page has an invalid header");
     }
-    for (size_t i = 0; ok && i < h.n_elements; i++) {
+    for (size_t i = w->only_last && h.n_elements > 0 ? h.n_elements - 1U : 0;
+         ok && i < h.n_elements; i++) {
         size_t offset = sizeof(h) + i * ELEMENT_BYTES;
         struct slice rest = {node.data + offset, node.size - offset};
 
@@ -207,8 +209,9 @@ static bool walk_bucket(struct walk *w, struct slice value)
         w, (struct slice){value.data + sizeof(h), value.size - sizeof(h)}, 0);
 }
 
-enum bolt_status bolt_each(struct bolt *b, const char *bucket,
-                           bolt_visit *visit, void *context)
+static enum bolt_status find_and_walk(struct bolt *b, const char *bucket,
+                                      bool only_last, bolt_visit *visit,
+                                      void *context)
 {
     struct search search = {.name = bucket};
     struct walk buckets = {.bolt = b,
@@ -217,6 +220,7 @@ enum bolt_status bolt_each(struct bolt *b, const char *bucket,
                            .context = &search,
                            .bytes_left = b->pages.size};
     struct walk pairs = {.bolt = b,
+                         .only_last = only_last,
                          .visit = visit,
                          .context = context,
                          .bytes_left = b->pages.size};
@@ -232,4 +236,16 @@ enum bolt_status bolt_each(struct bolt *b, const char *bucket,
         return BOLT_OK;
     }
     return b->error != NULL ? BOLT_DAMAGED : BOLT_STOPPED;
+}
+
+enum bolt_status bolt_each(struct bolt *b, const char *bucket,
+                           bolt_visit *visit, void *context)
+{
+    return find_and_walk(b, bucket, false, visit, context);
+}
+
+enum bolt_status bolt_last(struct bolt *b, const char *bucket,
+                           bolt_visit *visit, void *context)
+{
+    return find_and_walk(b, bucket, true, visit, context);
 }

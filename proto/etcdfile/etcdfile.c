@@ -242,7 +242,7 @@ static void on_failed_read(int signal_number)
     _exit(1);
 }
 
-static bool map(struct etcdfile *f, int fd)
+static bool map_descriptor(struct etcdfile *f, int fd)
 {
     struct stat st;
     void *data;
@@ -268,7 +268,7 @@ static bool map(struct etcdfile *f, int fd)
     return true;
 }
 
-bool etcdfile_open(struct etcdfile *f, const char *path)
+static bool map(struct etcdfile *f, const char *path)
 {
     int fd = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
     bool ok;
@@ -277,9 +277,14 @@ bool etcdfile_open(struct etcdfile *f, const char *path)
     if (fd < 0) {
         return fail(f, "cannot open it: %s", strerror(errno));
     }
-    ok = map(f, fd) && check(f);
+    ok = map_descriptor(f, fd);
     close(fd);
     return ok;
+}
+
+bool etcdfile_open(struct etcdfile *f, const char *path)
+{
+    return map(f, path) && check(f);
 }
 
 bool etcdfile_open_bytes(struct etcdfile *f, struct slice bytes)
@@ -292,9 +297,34 @@ void etcdfile_close(struct etcdfile *f)
 {
     if (f->is_mapped) {
         (void)munmap((void *)f->bytes.data, f->bytes.size); /* only read */
-        (void)sigaction(SIGBUS, &f->previous_action, NULL); /* as in map() */
+        (void)sigaction(SIGBUS, &f->previous_action, NULL); /* as above */
         f->is_mapped = false;
     }
+}
+
+static bool read_last_key(void *context, struct slice key, struct slice value)
+{
+    struct etcdfile *f = context;
+    struct etcdfile_change c;
+
+    (void)value;
+    if (!parse_revision(key, &c)) {
+        return false;
+    }
+    f->revision = c.revision > f->revision ? c.revision : f->revision;
+    return true;
+}
+
+int64_t etcdfile_peek_revision(const char *path)
+{
+    struct etcdfile f;
+    bool ok = map(&f, path) && bolt_open(&f.bolt, f.bytes) &&
+              etcdfile_each(&f, BUCKET_META, read_meta, &f) &&
+              bolt_last(&f.bolt, etcdfile_buckets[BUCKET_KEY], read_last_key,
+                        &f) == BOLT_OK;
+
+    etcdfile_close(&f);
+    return ok ? f.revision : 0;
 }
 
 /* ---- changes ------------------------------------------------------------- */

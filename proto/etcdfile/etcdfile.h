@@ -98,6 +98,9 @@ bool etcdfile_open(struct etcdfile *f, const char *path);
 /* The same for a file in memory, which is borrowed until etcdfile_close(). */
 bool etcdfile_open_bytes(struct etcdfile *f, struct slice bytes);
 void etcdfile_close(struct etcdfile *f);
+/* The revision of a file, from a few of its pages; its SHA-256 is not checked.
+ * 0: it is not a backup, or cannot be read. No other file may be open. */
+int64_t etcdfile_peek_revision(const char *path);
 
 /*
  * Visit the pairs of a bucket, ascending by key. visit returns false for a pair

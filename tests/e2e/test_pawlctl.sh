@@ -148,6 +148,26 @@ ctl snapshot save "$dir/backups" --keep 2 >"$dir/backups.log"
 check "--keep removes only its own older files" \
     prints "< pawl-20050101T000000Z.db < pawl-20060101T000000Z.db > new" changes
 
+# The same directory for an empty cluster, as after the loss of all data.
+mkdir "$dir/empty" "$dir/went-back"
+cluster_start "$dir/empty" "$build/pawld" one
+empty() { ctl --endpoints "$(cat "$dir/empty/endpoints")" --command-timeout 100s "$@"; }
+save_empty() { empty snapshot save "$dir/went-back" --keep 1 >"$dir/went-back.log" 2>&1; }
+good=$dir/went-back/pawl-20050101T000000Z.db
+ctl snapshot save "$good" >/dev/null
+revision=$(ctl snapshot status "$good" -w json | jq -r .revision)
+save_empty
+check "--keep fails if the revision went back" test $? = 1
+check "it names the last good backup" grep -q "went back: $good has revision $revision," "$dir/went-back.log"
+mv "$dir"/went-back/pawl-20[1-9]* "$dir/went-back/pawl-20060101T000000Z.db"
+for ((i = 0; i < revision; i++)); do empty put key value >/dev/null; done
+save_empty
+check "it still fails when the revision has passed the old one" test $? = 1 -a -e "$good"
+rm "$good"
+check "it works again without the old backup" save_empty
+check "and keeps one" test "$(find "$dir/went-back" -type f | wc -l)" = 1
+cluster_stop "$dir/empty"
+
 # ---- the members --------------------------------------------------------------
 check "--cluster asks all members" \
     test "$(pawlctl --endpoints "${PAWLCTL_ENDPOINTS%%,*}" endpoint status \
