@@ -366,9 +366,17 @@ static bool read_change(void *context, struct slice key, struct slice value)
     arena_reset(&walk->arena);
     c.pair = mvccpb__key_value__unpack(&walk->arena.allocator, value.size,
                                        value.data);
-    if (c.pair == NULL || c.pair->key.len == 0 ||
-        (!c.deleted && !is_valid_put(&c))) {
+    if (c.pair == NULL || c.pair->key.len == 0) {
         return false;
+    }
+    if (!c.deleted && !is_valid_put(&c)) {
+        return fail(f,
+                    "it is damaged: the put of revision %" PRId64
+                    " has impossible "
+                    "numbers: create_revision %" PRId64
+                    ", mod_revision %" PRId64 ", version %" PRId64,
+                    c.revision, c.pair->create_revision, c.pair->mod_revision,
+                    c.pair->version);
     }
     f->revision = c.revision > f->revision ? c.revision : f->revision;
     walk->visit(walk->context, &c);

@@ -156,10 +156,10 @@ bool auth_load(struct auth *a, const struct auth_record *record)
                         (const char *)record->name.data);
     m = protobuf_c_message_unpack(descriptors[record->kind], &arena.allocator,
                                   record->data.size, record->data.data);
-    if (m != NULL) {
+    if (m != NULL && strlen(name) == record->name.size) {
         switch (record->kind) {
         case AUTH_RECORD_STATE:
-            ok = load_state(a, (const void *)m);
+            ok = name[0] == '\0' && load_state(a, (const void *)m);
             break;
         case AUTH_RECORD_ROLE:
             ok = load_role(a, name, (const void *)m);

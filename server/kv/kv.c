@@ -310,14 +310,24 @@ static struct record *record_write(struct kv *kv, struct record *r,
 
 /* ---- loading ------------------------------------------------------------- */
 
+/* Could a write have made this change? */
+static bool is_possible(const struct kv_change *c)
+{
+    if (c->key.size == 0 || c->mod_revision < 2 || c->sub < 0 ||
+        c->sub >= KV_WHOLE_REVISION) {
+        return false;
+    }
+    return c->deleted ? c->lease == 0
+                      : c->version > 0 && c->create_revision > 0 &&
+                            c->create_revision <= c->mod_revision;
+}
+
 struct record *kv_load(struct kv *kv, const struct kv_change *change)
 {
     struct record *r = find(kv, change->key);
 
-    if (change->key.size == 0 || change->mod_revision < 2 || change->sub < 0 ||
-        change->sub > UINT32_MAX ||
-        (r == NULL && change->deleted &&
-         change->mod_revision > kv->compacted)) {
+    if (!is_possible(change) || (r == NULL && change->deleted &&
+                                 change->mod_revision > kv->compacted)) {
         return NULL;
     }
     if (r != NULL &&

@@ -82,8 +82,8 @@ int64_t kv_compacted(const struct kv *kv);
 
 /*
  * Load a change at start, in the order of (mod_revision, sub). Returns its key,
- * valid until kv_loaded(). NULL if the change is invalid: out of order, or a
- * delete of a key that does not exist.
+ * valid until kv_loaded(). NULL if the change is invalid: it has impossible
+ * numbers, is out of order, or deletes a key that does not exist.
  */
 struct record;
 struct record *kv_load(struct kv *kv, const struct kv_change *change);

@@ -27,6 +27,9 @@
 
 #define TRANSACTION_BYTES ((size_t)16 << 20)
 #define PROGRESS_MS 2000
+/* The limit for revisions and versions. They only rise, so it is far below the
+ * highest number that a backup can have. */
+#define NUMBER_MAX (INT64_MAX / 4)
 
 /* A key whose last change so far has attached it to a lease. */
 struct leased_key {
@@ -49,6 +52,14 @@ struct rebuild {
     struct leased_key *leased_keys;
     uint64_t bytes, source_bytes, reported_ms; /* for the progress */
 };
+
+static void check_number(const struct rebuild *r, const char *name, int64_t n)
+{
+    if (n < 0 || n > NUMBER_MAX) {
+        log_die("restore: %s: it is damaged: %s, %" PRId64 ", is out of range",
+                r->source, name, n);
+    }
+}
 
 /* ---- writing ------------------------------------------------------------- */
 
@@ -209,6 +220,7 @@ static void take_row(void *context, const struct changeset_row *row)
 
     switch (row->kind) {
     case CHANGESET_KV:
+        check_number(r, "the version of a key", row->kv.version);
         track_lease(r, &row->kv);
         add_row(r, row);
         break;
@@ -225,8 +237,14 @@ static void take_row(void *context, const struct changeset_row *row)
         }
         add_row(r, row);
         break;
-    case CHANGESET_AUTH:
     case CHANGESET_GUARD:
+        if (row->guard.lock.size == 0) { /* the row would remove a guard */
+            log_die("restore: %s: it is damaged: a guard has no lock",
+                    r->source);
+        }
+        add_row(r, row);
+        break;
+    case CHANGESET_AUTH:
     case CHANGESET_STAMP:
         add_row(r, row);
         break;
@@ -382,6 +400,18 @@ static bool check_token(void *context, const struct kv_change *pair)
             arena_printable(&arena, pair->key));
 }
 
+static void check_users(const struct rebuild *r, const struct auth *auth)
+{
+    const struct auth_subject root = {AUTH_ROOT, auth_revision(auth)};
+
+    check_number(r, "its auth revision", (int64_t)auth_revision(auth));
+    if (auth_check_root(auth, root) != ST_OK) {
+        log_die("restore: %s: it is damaged: authentication is on, but there "
+                "is no valid user root with the role root",
+                r->source);
+    }
+}
+
 /* Load it as a member does, which would otherwise set it aside at its first
  * start, and have no other copy. */
 static void check_state(struct rebuild *r)
@@ -393,6 +423,7 @@ static void check_state(struct rebuild *r)
         log_die("restore: the data of %s cannot be loaded: %s", r->source,
                 statedb_error(r->db));
     }
+    check_users(r, applier_auth(a));
     if (r->options->keeps_revisions) {
         (void)kv_each(applier_kv(a), check_token, a); /* it ends the process */
     }
@@ -417,6 +448,9 @@ struct rebuilt rebuild_state(const struct options *o, const char *path)
         log_die("restore: %s", error);
     }
     read_source(&r);
+    check_number(&r, "its revision", r.revision);
+    check_number(&r, "its compacted revision",
+                 r.compacted != -1 ? r.compacted : 0);
     add_missing_leases(&r);
     if (!o->keeps_revisions) {
         move_revision_on(&r);

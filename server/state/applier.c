@@ -491,6 +491,9 @@ void applier_load_removed(struct applier *a, uint64_t id)
 
 bool applier_load_stamp(struct applier *a, const struct stamp *stamp)
 {
+    if (stamp->uptime_s < 0 || stamp->uptime_s > UINT32_MAX) {
+        return false;
+    }
     if (stamp->revision == 0) {
         a->stamp.uptime_s = stamp->uptime_s;
         return true;
@@ -512,7 +515,9 @@ struct record *applier_load_change(struct applier *a,
 bool applier_loaded(struct applier *a, raft_index index, raft_term term,
                     uint64_t checksum, int64_t revision, uint64_t digest)
 {
-    if (revision < kv_revision(a->kv) || !kv_each(a->kv, attach_loaded, a)) {
+    if (revision < kv_revision(a->kv) || revision < kv_compacted(a->kv) ||
+        revision < stamps_find(a->stamps, INT64_MAX).revision ||
+        !kv_each(a->kv, attach_loaded, a)) {
         return false;
     }
     kv_loaded(a->kv, revision);

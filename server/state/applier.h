@@ -278,7 +278,8 @@ struct record *applier_load_change(struct applier *a,
                                    const struct kv_change *change);
 /*
  * Everything up to index is loaded. False if it is invalid: a key is attached
- * to a lease that does not exist.
+ * to a lease that does not exist, or a change, a stamp or the compacted
+ * revision is after revision.
  */
 bool applier_loaded(struct applier *a, raft_index index, raft_term term,
                     uint64_t checksum, int64_t revision, uint64_t digest);

@@ -128,11 +128,32 @@ bool statedb_read_origin(struct statedb *db)
     return sqlite3_reset(q) == SQLITE_OK && ok;
 }
 
-static enum statedb_status invalid_row(struct statedb *db, enum table_id t)
+/* The error shows the values of the row, but none that may be secret. */
+static enum statedb_status impossible_row(struct statedb *db, enum table_id t,
+                                          const struct changeset_row *row)
 {
-    return statedb_fail_with(db, STATEDB_CORRUPT,
-                             "the table %s contains an invalid row",
-                             statedb_tables[t].name);
+    struct changeset_value values[CHANGESET_FIELDS_MAX];
+    size_t n = (size_t)statedb_tables[t].n_columns;
+    const char *text = "";
+    struct arena arena;
+
+    (void)changeset_get_values(row, values);
+    arena_init(&arena);
+    for (size_t i = 0; i < n; i++) {
+        const char *value =
+            changeset_fields(row->kind)[i].type <= FIELD_ID
+                ? arena_printf(&arena, "%" PRId64, values[i].number)
+            : i + 1 < n ? arena_printable(&arena, values[i].string)
+                        : "...";
+
+        text = arena_printf(&arena, "%s%s%s", text, i > 0 ? ", " : "", value);
+    }
+    (void)statedb_fail_with(
+        db, STATEDB_CORRUPT,
+        "the table %s contains an impossible row: (%s) = (%s)",
+        statedb_tables[t].name, statedb_tables[t].columns, text);
+    arena_release(&arena);
+    return STATEDB_CORRUPT;
 }
 
 /* False: a later revision of its key was loaded. Else *row is the revision. */
@@ -179,9 +200,13 @@ static enum statedb_status take_row(struct load *l, enum table_id t,
     struct record *key = NULL;
 
     l->sum += (uint64_t)sqlite3_column_int64(q, statedb_tables[t].n_columns);
-    if (!statedb_read_row(q, t, row) ||
-        (l->applier != NULL && !load_row(l->applier, t, row, &key))) {
-        return invalid_row(l->db, t);
+    if (!statedb_read_row(q, t, row)) {
+        return statedb_fail_with(l->db, STATEDB_CORRUPT,
+                                 "the table %s contains an invalid row",
+                                 statedb_tables[t].name);
+    }
+    if (l->applier != NULL && !load_row(l->applier, t, row, &key)) {
+        return impossible_row(l->db, t, row);
     }
     if (t != T_REVISIONS || !statedb_has_parts(q)) {
         return STATEDB_OK;
@@ -282,7 +307,10 @@ enum statedb_status statedb_load(struct statedb *db, struct applier *a)
     if (st == STATEDB_OK &&
         !applier_loaded(a, c.index, c.term, c.checksum, c.revision, c.digest)) {
         st = statedb_fail_with(db, STATEDB_CORRUPT,
-                               "its tables contradict each other");
+                               "a change, the time of a change or a compaction "
+                               "is after the revision of the store, %" PRId64
+                               ", or the lease of a key is missing",
+                               c.revision);
     }
     return st;
 }

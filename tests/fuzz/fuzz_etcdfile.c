@@ -37,7 +37,10 @@ static bool load_row(struct applier *a, const struct changeset_row *row)
 {
     switch (row->kind) {
     case CHANGESET_LEASE_GRANTED:
-        return applier_load_lease(a, row->lease.id, row->lease.ttl_s, 1);
+        return applier_load_lease(a, row->lease.id, row->lease.ttl_s,
+                                  row->lease.granted_index);
+    case CHANGESET_LEVEL:
+        return applier_load_level(a, row->level);
     case CHANGESET_AUTH:
         return applier_load_auth(a, &row->auth);
     case CHANGESET_GUARD:

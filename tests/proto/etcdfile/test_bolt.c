@@ -87,6 +87,9 @@ START_TEST(written_pairs_are_read_and_no_branch_has_one_child)
     ck_assert_int_eq(bolt_each(&b, "empty", count_pair, &seen), BOLT_OK);
     ck_assert_int_eq(bolt_each(&b, "pairs", count_pair, &seen), BOLT_OK);
     ck_assert_uint_eq(seen.n, shapes[_i].n);
+    seen.n -= seen.n > 0; /* count_pair() checks that it is the last pair */
+    ck_assert_int_eq(bolt_last(&b, "pairs", count_pair, &seen), BOLT_OK);
+    ck_assert_uint_eq(seen.n, shapes[_i].n);
     ck_assert_int_eq(bolt_each(&b, "other", count_pair, &seen), BOLT_NO_BUCKET);
     for (size_t id = 0; id < file.size / BOLT_PAGE_BYTES; id++) {
         const struct page_header *h = page_at(&file, id);
