@@ -58,6 +58,7 @@ static void free_secret(char *text)
     free(text);
 }
 
+/* The secret acts as a CA, but an operator knows it only as the secret. */
 static void certify(struct peertls *p, const char *secret, char **error)
 {
     struct tls_config config = {.check = TLS_CHECK_KEY,
@@ -67,6 +68,12 @@ static void certify(struct peertls *p, const char *secret, char **error)
     peer_key_certify(&p->key, secret, &certificate, &key, &ca);
     config.cert = certificate;
     config.key = key;
+    config.unknown_ca_error =
+        secret != NULL
+            ? "the cluster secret differs: the other side has another "
+              "--cluster-secret-file, or none"
+            : "the cluster secret is missing: only the other side has a "
+              "--cluster-secret-file, or a --peer-trusted-ca-file";
     if (ca != NULL) {
         config.check = TLS_CHECK_CA;
         config.ca = ca;

@@ -434,6 +434,7 @@ struct tls *tls_new(const struct tls_config *config, char **error)
     t->only_servers = config->only_servers;
     t->names = copy(config->names);
     t->hosts = copy(config->hosts);
+    t->unknown_ca_error = copy(config->unknown_ca_error);
     t->on_reload = config->on_reload;
     t->context = config->context;
     t->bio = tls_new_bio_method();
@@ -468,6 +469,7 @@ void tls_free(struct tls *t)
     free(t->ca);
     free(t->names);
     free(t->hosts);
+    free(t->unknown_ca_error);
     if (t->key != NULL) {
         OPENSSL_cleanse(t->key, strlen(t->key));
     }

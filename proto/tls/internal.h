@@ -34,6 +34,7 @@ struct tls {
     char *cert, *key, *ca; /* instead of these */
     bool any_host, only_servers;
     char *names, *hosts;
+    char *unknown_ca_error;
     int min_version, max_version; /* OpenSSL's; 0: any */
     char *cipher_suites;          /* with OpenSSL's names; NULL: all */
     void (*on_reload)(void *context, const char *error);

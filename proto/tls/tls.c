@@ -143,15 +143,21 @@ static const char *explain(int reason, bool is_server)
     }
 }
 
+static bool is_unknown_ca(long verified)
+{
+    return verified == X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT_LOCALLY ||
+           verified == X509_V_ERR_UNABLE_TO_VERIFY_LEAF_SIGNATURE ||
+           verified == X509_V_ERR_SELF_SIGNED_CERT_IN_CHAIN ||
+           verified == X509_V_ERR_DEPTH_ZERO_SELF_SIGNED_CERT;
+}
+
 /* Why the other side's certificate was not accepted. */
 static const char *explain_certificate(long verified)
 {
-    switch (verified) {
-    case X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT_LOCALLY:
-    case X509_V_ERR_UNABLE_TO_VERIFY_LEAF_SIGNATURE:
-    case X509_V_ERR_SELF_SIGNED_CERT_IN_CHAIN:
-    case X509_V_ERR_DEPTH_ZERO_SELF_SIGNED_CERT:
+    if (is_unknown_ca(verified)) {
         return "is signed by an unknown CA";
+    }
+    switch (verified) {
     case X509_V_ERR_HOSTNAME_MISMATCH:
     case X509_V_ERR_IP_ADDRESS_MISMATCH:
         return "is not for this name or address";
@@ -189,9 +195,15 @@ static char *describe_certificate(const struct tls_session *s, long verified)
 static char *describe_error(const struct tls_session *s)
 {
     long verified = SSL_get_verify_result(s->ssl);
-    const char *text =
-        explain(ERR_GET_REASON(ERR_peek_last_error()), SSL_is_server(s->ssl));
+    int reason = ERR_GET_REASON(ERR_peek_last_error());
+    const char *text = explain(reason, SSL_is_server(s->ssl));
 
+    if (s->owner->unknown_ca_error != NULL &&
+        (reason == SSL_R_TLSV1_ALERT_UNKNOWN_CA ||
+         (reason == SSL_R_CERTIFICATE_VERIFY_FAILED &&
+          is_unknown_ca(verified)))) {
+        return mem_strdup(s->owner->unknown_ca_error);
+    }
     if (text == NULL && verified != X509_V_OK && !s->is_open) {
         return describe_certificate(s, verified);
     }

@@ -54,6 +54,9 @@ struct tls_config {
     /* Revocation lists, in PEM or DER format, for TLS_CHECK_CA. NULL: none. */
     const char *crl_file;
     bool any_host; /* a client accepts a certificate for another name */
+    /* The error of a session in which one side does not know the CA of the
+     * other. NULL: a text about certificates. */
+    const char *unknown_ca_error;
     /* Common names, and host names or IP addresses, separated by commas: the
      * other side's certificate must have one of each. NULL: any. For
      * TLS_CHECK_CA. */
