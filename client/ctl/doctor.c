@@ -160,6 +160,17 @@ static int rank(const struct ctl_answer *a)
                                                               : 3;
 }
 
+/* The source has no figures of a member that it cannot reach, so the view from
+ * the other end of a broken link must come from another endpoint. */
+static void add_links(struct doctor *d, const struct pawl_problems *problems)
+{
+    for (size_t i = 0; problems != NULL && i < problems->n; i++) {
+        if (strcmp(problems->list[i].check, "link") == 0) {
+            add(d, problems->list[i]);
+        }
+    }
+}
+
 static void add_cluster_problems(struct doctor *d)
 {
     for (size_t i = 0; i < d->n_answers; i++) {
@@ -170,6 +181,9 @@ static void add_cluster_problems(struct doctor *d)
     }
     for (size_t i = 0; d->source != NULL && i < d->source->problems->n; i++) {
         add(d, d->source->problems->list[i]);
+    }
+    for (size_t i = 0; i < d->n_answers; i++) {
+        add_links(d, d->answers[i]->problems);
     }
 }
 
@@ -454,10 +468,10 @@ static int run_doctor(struct ctl *ctl)
 
 const struct ctl_verb ctl_doctor_verbs[] = {
     {"doctor", NULL, "", "explain what is wrong with the cluster",
-     "Checks quorum, members, lag, disks, memory, certificates, open ports,\n"
-     "clocks, versions and backups. One endpoint is enough, and no quorum is\n"
-     "needed. It changes nothing. Exit code 4: there are warnings; 9: "
-     "errors.\n",
+     "Checks quorum, members, the links between them, lag, disks, memory,\n"
+     "certificates, open ports, clocks, versions and backups. One endpoint is\n"
+     "enough, and no quorum is needed. It changes nothing. Exit code 4: there\n"
+     "are warnings; 9: errors.\n",
      .run = run_doctor},
     {0},
 };

@@ -26,6 +26,10 @@
 #define REPORT_MS 1000
 /* A member whose last report is older does not respond. */
 #define SILENT_MS 3500
+/* A link is reported when it has been working, or broken, for this long. The
+ * members notice the start or stop of another one at different moments, and
+ * that must not look like a broken link. */
+#define LINK_SETTLED_MS 3000
 /* A slow write is not reported for ever if no other one follows. */
 #define LOG_WRITE_KEPT_MS 60000
 
@@ -37,6 +41,12 @@ struct member_report {
      * smaller, so a positive value is a real difference. */
     int64_t ahead_ms;
     Pawl__V1__FiguresResponse *figures;
+};
+
+struct link_state {
+    raft_id id;
+    bool is_broken;
+    uint64_t since_ms;
 };
 
 /* Since 1970. It decides nothing but the texts for operators. */
@@ -56,6 +66,79 @@ static struct member_report *find_report(const struct service *s, raft_id id)
         }
     }
     return NULL;
+}
+
+/* ---- links to the other members ------------------------------------------ */
+
+/* Why another member does not respond; NULL: it does. */
+static const char *failure_of(const struct service *s, raft_id id,
+                              struct arena *arena)
+{
+    const struct member_report *r = find_report(s, id);
+    uint64_t silent_ms = r != NULL ? node_now_ms(s->node) - r->received_ms : 0;
+    struct peers_state peer;
+
+    for (size_t i = 0; peers_state_at(s->config.peers, i, &peer); i++) {
+        if (peer.id == id && !peer.up) {
+            return arena_printf(arena, "%s",
+                                peer.failure[0] != '\0' ? peer.failure
+                                                        : "not connected");
+        }
+    }
+    return silent_ms < SILENT_MS
+               ? NULL
+               : arena_printf(arena, "no response for %" PRIu64 " s",
+                              silent_ms / 1000);
+}
+
+/* Note for each other member since when it responds, or does not. */
+static void watch_links(struct service *s, struct arena *arena)
+{
+    size_t n, n_links = 0;
+    const struct member *members = applier_members(s->applier, &n);
+    struct link_state *links = mem_alloc(n + 1, sizeof(*links));
+
+    for (size_t i = 0; i < n; i++) {
+        struct link_state k = {members[i].id,
+                               failure_of(s, members[i].id, arena) != NULL,
+                               node_now_ms(s->node)};
+
+        for (size_t j = 0; j < s->n_links; j++) {
+            if (s->links[j].id == k.id &&
+                s->links[j].is_broken == k.is_broken) {
+                k = s->links[j];
+            }
+        }
+        if (k.id != s->config.member_id) {
+            links[n_links++] = k;
+        }
+    }
+    free(s->links);
+    s->links = links;
+    s->n_links = n_links;
+}
+
+static void add_links(const struct service *s, struct arena *arena,
+                      Pawl__V1__FiguresResponse *f)
+{
+    f->links = arena_alloc(arena, s->n_links * sizeof(f->links[0]));
+    for (size_t i = 0; i < s->n_links; i++) {
+        const struct link_state *k = &s->links[i];
+        const char *failure = failure_of(s, k->id, arena);
+        Pawl__V1__FiguresResponse__Link *link;
+
+        if (k->is_broken != (failure != NULL) ||
+            f->clock_ms - k->since_ms < LINK_SETTLED_MS) {
+            continue;
+        }
+        link = arena_alloc(arena, sizeof(*link));
+        pawl__v1__figures_response__link__init(link);
+        link->member = k->id;
+        if (failure != NULL) {
+            link->failure = (char *)(uintptr_t)failure; /* only read */
+        }
+        f->links[f->n_links++] = link;
+    }
 }
 
 /* ---- the figures of this member ------------------------------------------ */
@@ -187,6 +270,7 @@ static void add_condition(const struct service *s, struct arena *arena,
     f->admits_any_peer = ports->admits_any_peer;
     add_clocks(s, f);
     if (s->config.peers != NULL) {
+        add_links(s, arena, f);
         add_certificates(ports->client_tls, false, self->client_urls,
                          self->n_client_urls, f);
         add_certificates(peers_tls(s->config.peers), true, self->peer_urls,
@@ -288,6 +372,7 @@ static void send_report(struct service *s)
     struct arena arena;
 
     arena_init(&arena);
+    watch_links(s, &arena);
     f = own_figures(s, &arena);
     item.what_case = PAWL__PEER__V1__FORWARD__WHAT_FIGURES;
     item.figures.data =
@@ -358,30 +443,10 @@ void svc_figures_stop(struct service *s)
         forget(s, 0);
     }
     free(s->reports);
+    free(s->links);
 }
 
 /* ---- the figures of all members ------------------------------------------ */
-
-/* Why another member does not respond; NULL: it does. */
-static const char *failure_of(const struct service *s, raft_id id,
-                              struct arena *arena)
-{
-    const struct member_report *r = find_report(s, id);
-    uint64_t silent_ms = r != NULL ? node_now_ms(s->node) - r->received_ms : 0;
-    struct peers_state peer;
-
-    for (size_t i = 0; peers_state_at(s->config.peers, i, &peer); i++) {
-        if (peer.id == id && !peer.up) {
-            return arena_printf(arena, "%s",
-                                peer.failure[0] != '\0' ? peer.failure
-                                                        : "not connected");
-        }
-    }
-    return silent_ms < SILENT_MS
-               ? NULL
-               : arena_printf(arena, "no response for %" PRIu64 " s",
-                              silent_ms / 1000);
-}
 
 static Pawl__V1__MemberFigures *describe(const struct service *s, raft_id id,
                                          struct arena *arena)

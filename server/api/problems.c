@@ -128,6 +128,12 @@ static void check_quorum(struct checkup *c)
     }
 }
 
+/* The texts of such failures are in server/peertls.c. */
+static bool is_about_secret(const char *failure)
+{
+    return strstr(failure, "--cluster-secret-file") != NULL;
+}
+
 static void check_members(struct checkup *c)
 {
     const char *if_lost = missing_quorum(c) != NULL
@@ -142,7 +148,14 @@ static void check_members(struct checkup *c)
         if (responds(c, i)) {
             continue;
         }
-        if (m->n_client_urls == 0) {
+        if (is_about_secret(c->reports[i]->failure)) {
+            add(c, SEVERITY(WARNING), "secret", m->id,
+                TEXT("%s cannot connect to %s: %s",
+                     c->service->config.self->name, name,
+                     c->reports[i]->failure),
+                "Give all members a --cluster-secret-file with the same first "
+                "line, and restart those whose file or flag has changed.");
+        } else if (m->n_client_urls == 0) {
             add(c, SEVERITY(WARNING), "member", m->id,
                 TEXT("The member %s at %s has not started yet", name, url),
                 TEXT("Start it, or remove it with 'pawlctl member remove %s'.",
@@ -154,6 +167,47 @@ static void check_members(struct checkup *c)
                      "check the network to %s. If it is lost for good, see "
                      "%s.",
                      url, if_lost));
+        }
+    }
+}
+
+static bool is_reached_by_any_member(const struct checkup *c, raft_id id)
+{
+    for (size_t i = 0; i < c->n; i++) {
+        const figures *f = c->reports[i]->figures;
+
+        for (size_t j = 0; f != NULL && j < f->n_links; j++) {
+            if (f->links[j]->member == id && f->links[j]->failure[0] == '\0') {
+                return true;
+            }
+        }
+    }
+    return false;
+}
+
+/*
+ * A link is broken if a member does not respond to one member, but does to
+ * another. Each end reports its own view. The title has no figures, so that
+ * doctor recognises the same problem from several members.
+ */
+static void check_links(struct checkup *c, raft_id id, const figures *f)
+{
+    for (size_t i = 0; i < f->n_links; i++) {
+        const Pawl__V1__FiguresResponse__Link *k = f->links[i];
+        const struct member *to =
+            members_find(applier_member_set(c->service->applier), k->member);
+
+        if (k->failure[0] != '\0' && to != NULL &&
+            is_reached_by_any_member(c, to->id)) {
+            add(c, SEVERITY(WARNING), "link", id,
+                TEXT("The link from %s to %s is broken", name_of(c, id),
+                     name_of(c, to->id)),
+                TEXT("Both members run, but %s reports: %s. Check routes, "
+                     "firewalls and DNS from there to %s, and back. Do not "
+                     "restart any member until then: the others may not be "
+                     "able to elect a leader.",
+                     name_of(c, id), k->failure,
+                     to->n_peer_urls > 0 ? to->peer_urls[0] : "it"));
         }
     }
 }
@@ -435,6 +489,7 @@ void problems_find(const struct service *s, int64_t now_s, struct arena *arena,
         const figures *f = c.reports[i]->figures;
 
         if (f != NULL) {
+            check_links(&c, c.members[i].id, f);
             check_space(&c, c.members[i].id, f);
             check_disk(&c, c.members[i].id, f);
             check_lag(&c, c.members[i].id, f);

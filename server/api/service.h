@@ -97,11 +97,14 @@ struct service {
     LIST_HEAD(, observer) observers; /* election.c */
     struct member_report *reports;   /* figures.c: of the other members */
     size_t n_reports;
+    struct link_state *links; /* figures.c: to the other members */
+    size_t n_links;
     uint64_t reported_ms; /* when this member sent its own */
     /* The writes of the Raft log until the last report that had new ones, when
      * that was, and the average of the new ones. */
     uint64_t log_writes, log_writes_us, log_written_ms, log_write_ms;
     int64_t start_time, backup_time; /* seconds since 1970; 0: no backup */
+    uint64_t health_successes, health_failures; /* responses of /health */
     struct cursors cursors;
     TAILQ_HEAD(, response) large_responses; /* response.c; the oldest first */
     struct watch_service *watches;

@@ -187,7 +187,7 @@ finds warning certificate 'n2 lacks the host of its URL https://pawl.example.org
 restart n2
 head -c 32 /dev/urandom | base64 >"$dir/secret"
 restart n1 "--cluster-secret-file=$dir/secret" # now the others reject it
-finds_only 9 'redundancy member quorum backup'
+finds_only 9 'redundancy secret quorum backup'
 cluster_kill "$dir" n2
 cluster_kill "$dir" n3
 finds_only 9 'quorum member member backup'
