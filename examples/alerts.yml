@@ -34,6 +34,38 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} saw {{ $value | humanize }} leaders in 15 minutes"
           description: "A slow disk or an overloaded network or machine causes elections."
+      # Only for two members that both run: PawlMemberDown reports the other case.
+      - alert: PawlPeerLinkDown
+        expr: etcd_network_active_peers{job="pawl"} == 0 and on (job, Remote) label_replace(etcd_server_id{job="pawl"}, "Remote", "$1", "server_id", "(.+)")
+        for: 3m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} cannot connect to member {{ $labels.Remote }}"
+          description: "Both members run. The next restart of any member may end the quorum. `pawlctl doctor` prints the reason."
+      # Raise the limit if the members are far apart.
+      - alert: PawlPeerLinkSlow
+        expr: histogram_quantile(0.99, rate(etcd_network_peer_round_trip_time_seconds_bucket{job="pawl"}[5m])) > 0.15
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The link from {{ $labels.instance }} to member {{ $labels.To }} is slow"
+          description: "Writes and linearizable reads wait for round trips between members. Check the network and the load of both machines."
+      - alert: PawlCertificateExpiresSoon
+        expr: pawl_tls_certificate_expiry_seconds{job="pawl"} - time() < 30 * 86400
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.file }} of {{ $labels.instance }} is valid for less than 30 days"
+          description: "Renew it with `pawlctl cert renew`, and copy the file. No restart is needed."
+      - alert: PawlCertificateExpiresNow
+        expr: pawl_tls_certificate_expiry_seconds{job="pawl"} - time() < 3 * 86400
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.file }} of {{ $labels.instance }} expires within 3 days, or has expired"
+          description: "New connections fail after its end. Renew it with `pawlctl cert renew`, and copy the file."
       - alert: PawlSlowDisk
         expr: histogram_quantile(0.99, rate(etcd_disk_wal_fsync_duration_seconds_bucket{job="pawl"}[5m])) > 0.5
         for: 10m
@@ -50,14 +82,15 @@ groups:
         annotations:
           summary: "Member {{ $labels.member }} lags by {{ $value | humanize }} entries"
           description: "It cannot follow the leader, or it is down."
+      # The quota in this metric includes the one for memory, which has the next rule.
       - alert: PawlDatabaseNearlyFull
-        expr: etcd_mvcc_db_total_size_in_use_in_bytes{job="pawl"} / etcd_server_quota_backend_bytes{job="pawl"} > 0.9
+        expr: etcd_mvcc_db_total_size_in_use_in_bytes{job="pawl"} / etcd_server_quota_backend_bytes{job="pawl"} > 0.9 unless pawl_data_memory_bytes{job="pawl"} / pawl_data_memory_quota_bytes{job="pawl"} > 0.9
         for: 5m
         labels:
           severity: warning
         annotations:
           summary: "state.db of {{ $labels.instance }} is nearly full"
-          description: "At the limit, only reads and deletes work. Delete keys, compact, or raise --quota-backend-bytes."
+          description: "At the limit, only reads and deletes work. Delete keys and compact, free space on the disk, or raise --quota-backend-bytes."
       - alert: PawlMemoryNearlyFull
         expr: pawl_data_memory_bytes{job="pawl"} / pawl_data_memory_quota_bytes{job="pawl"} > 0.9
         for: 5m
