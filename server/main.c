@@ -27,6 +27,7 @@
 #include "server/base/notifier.h"
 #include "server/base/quota.h"
 #include "server/base/ram.h"
+#include "server/base/slowlog.h"
 #include "server/connections.h"
 #include "server/daemon.h"
 #include "server/gateway/gateway.h"
@@ -88,6 +89,7 @@ struct pawld {
     struct rejections rejected; /* the same */
     struct budget memory;       /* for clients: --memory-limit */
     struct memory_reports memory_reports;
+    struct slowlog slow_requests;
     uint64_t ram_bytes;
     mode_t socket_mode; /* of Unix sockets: what the inherited umask allows */
     struct event *interrupt, *terminate;
@@ -239,6 +241,20 @@ static void on_refused(void *context, const char *client, const char *text)
     }
 }
 
+/* The line has no key: keys may be secret, and the audit log has them. */
+static void on_slow(void *context, const struct rpc_call *c,
+                    enum grpc_code code, uint64_t took_ms)
+{
+    struct pawld *p = context;
+
+    slowlog_add(&p->slow_requests, clock_ms(), took_ms,
+                "slow request: %s from %s, of %zu bytes, took %" PRIu64
+                " ms and ended with %s; --warning-unary-request-duration is "
+                "%" PRIu64 " ms",
+                rpc_call_path(c), rpc_call_peer(c), rpc_call_request_bytes(c),
+                took_ms, grpc_code_name((int)code), p->options.slow_request_ms);
+}
+
 /* A client that is connected must not keep its access after a revocation. */
 static void check_certificates(void *context)
 {
@@ -291,6 +307,7 @@ static void listen_to_clients(struct pawld *p)
     limits.shares_input = true;
     p->clients = rpc_server_new(p->loop, &limits);
     rpc_server_set_refused(p->clients, on_refused, p);
+    rpc_server_on_slow(p->clients, p->options.slow_request_ms, on_slow, p);
     p->tls = tlsoptions_load(&p->options);
     rpc_server_on_rejected(p->clients, on_rejected, p);
     listen_on(p, p->clients, p->options.listen_client_urls,

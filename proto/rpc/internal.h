@@ -65,7 +65,10 @@ struct rpc_call {
     size_t message_bytes_max; /* to receive */
     struct timer deadline;
     uint64_t deadline_ms;
-    uint64_t started_us; /* when a server counted it as started; or 0 */
+    uint64_t started_us; /* when a server counted it as started, plus the time
+                            for which it was blocked; or 0 */
+    uint64_t blocked_us; /* since when it is blocked; 0: it is not */
+    bool was_blocked;    /* at any time: rpc_call_set_blocked() */
     void *context;
     enum status status;        /* rpc_call_fail()'s; ST_OK: none */
     uint64_t checked_ms;       /* rpc_call_is_alive() */

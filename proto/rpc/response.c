@@ -142,15 +142,41 @@ static void count_time(struct rpc_method_figures *f, uint64_t us)
     f->took_us += us;
 }
 
+void rpc_call_set_blocked(struct rpc_call *c, bool is_blocked)
+{
+    if (is_blocked && c->blocked_us == 0) {
+        c->blocked_us = clock_us();
+        c->was_blocked = true;
+    } else if (!is_blocked && c->blocked_us != 0) {
+        c->started_us += clock_us() - c->blocked_us;
+        c->blocked_us = 0;
+    }
+}
+
+static void count_end(struct rpc_call *c, enum grpc_code code)
+{
+    const struct rpc_server *s = c->connection->server;
+    const struct rpc_method *m = c->entry->method;
+    bool gave_up = c->was_blocked && code == GRPC_DEADLINE_EXCEEDED;
+    uint64_t us;
+
+    rpc_call_set_blocked(c, false);
+    us = c->started_us != 0 ? clock_us() - c->started_us : 0;
+    c->entry->figures.ended[gave_up ? GRPC_CANCELLED : code]++;
+    count_time(&c->entry->figures, us);
+    if (s->on_slow != NULL && us / 1000 > s->slow_ms && !m->client_streams &&
+        !m->server_streams) {
+        s->on_slow(s->slow_context, c, code, us / 1000);
+    }
+}
+
 void server_call_note_end(struct rpc_call *c, enum grpc_code code,
                           const char *text)
 {
     const struct rpc_server *s = c->connection->server;
 
     if (c->entry != NULL) {
-        c->entry->figures.ended[code]++;
-        count_time(&c->entry->figures,
-                   c->started_us != 0 ? clock_us() - c->started_us : 0);
+        count_end(c, code);
     }
     if (c->caller != NULL) {
         s->interceptor->on_end(s->interceptor_context, c, code,

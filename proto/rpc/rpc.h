@@ -265,6 +265,12 @@ void rpc_server_set_refused(struct rpc_server *s,
                                                const char *client,
                                                const char *text),
                             void *context);
+/* on_slow is called at the end of each unary call that took more than limit_ms,
+ * without the time of rpc_call_set_blocked(). It must not end a call. */
+void rpc_server_on_slow(struct rpc_server *s, uint64_t limit_ms,
+                        void (*on_slow)(void *context, const struct rpc_call *c,
+                                        enum grpc_code code, uint64_t took_ms),
+                        void *context);
 /* The memory of a server's clients, to count more in it. */
 struct budget *rpc_server_memory(struct rpc_server *s);
 
@@ -301,6 +307,13 @@ const char *rpc_call_peer(const struct rpc_call *c);
 uint64_t rpc_call_connection(const struct rpc_call *c);
 /* clock_ms() at which the call's deadline passes; 0: it has none. */
 uint64_t rpc_call_deadline(const struct rpc_call *c);
+/*
+ * The call begins or ceases to wait for another client, as for a lock. That is
+ * not a fault of the server. So the time does not count in struct
+ * rpc_method_figures, and if such a call ends with DEADLINE_EXCEEDED, it is
+ * counted as CANCELLED. The client gets the real code.
+ */
+void rpc_call_set_blocked(struct rpc_call *c, bool is_blocked);
 /* Send one message and status OK: the usual end of a unary call. m is borrowed.
  * c must not be used afterwards. */
 void rpc_call_reply(struct rpc_call *c, const ProtobufCMessage *m);

@@ -464,6 +464,16 @@ void rpc_server_on_rejected(struct rpc_server *s,
     s->rejected_context = context;
 }
 
+void rpc_server_on_slow(struct rpc_server *s, uint64_t limit_ms,
+                        void (*on_slow)(void *context, const struct rpc_call *c,
+                                        enum grpc_code code, uint64_t took_ms),
+                        void *context)
+{
+    s->slow_ms = limit_ms;
+    s->on_slow = on_slow;
+    s->slow_context = context;
+}
+
 static void stop_listening(struct rpc_server *s)
 {
     struct listener *l;

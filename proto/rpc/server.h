@@ -69,6 +69,10 @@ struct rpc_server {
     void *http_context;
     void (*on_refused)(void *context, const char *client, const char *text);
     void *refused_context;
+    void (*on_slow)(void *context, const struct rpc_call *c,
+                    enum grpc_code code, uint64_t took_ms); /* may be NULL */
+    void *slow_context;
+    uint64_t slow_ms;
     /* NULL: the process is ready */
     const char *(*starting)(struct rpc_call *c, const char *path);
     const char *(*detail)(void *context); /* NULL: not set */

@@ -24,6 +24,7 @@ struct response {
     const ProtobufCMessage *head;
     Etcdserverpb__ResponseHeader *header; /* revision 0: not known yet */
     struct buffer packed; /* unary: begins with RPC_HEAD_BYTES_MAX for head */
+    uint64_t started_ms;  /* of node_now_ms() */
     size_t held;          /* bytes, with rpc_call_hold() */
     struct kv_pin pin;    /* if the header has a revision from the start */
     bool is_waiting;      /* for an earlier response, or a stream's client */
@@ -140,6 +141,7 @@ static void send_piece(struct rpc_call *c, const struct buffer *packed)
 static void finish(struct response *r)
 {
     struct rpc_call *c = r->call;
+    const struct service *s = rpc_call_service(c);
     struct buffer packed = r->packed; /* r is freed with the call */
 
     if (r->header->revision == 0) {
@@ -151,6 +153,9 @@ static void finish(struct response *r)
         send_piece(c, &packed);
         rpc_call_finish(c, GRPC_OK, NULL);
     } else {
+        node_check_apply_time(s->node, r->started_ms,
+                              "reading a response at revision",
+                              (uint64_t)r->header->revision);
         rpc_call_reply_packed(c, r->head, &packed);
     }
     buffer_release(&packed);
@@ -208,6 +213,7 @@ struct cursor *response_start(struct rpc_call *c, const ProtobufCMessage *head,
     r->context = (struct call_context){cancel, was_applied};
     r->call = c;
     r->connection = rpc_call_connection(c);
+    r->started_ms = node_now_ms(s->node);
     r->head = head;
     r->header = *header = service_header(s, c, revision);
     if (!is_stream(c)) {

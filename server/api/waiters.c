@@ -235,6 +235,9 @@ static void set_state(struct waiter *w, enum waiter_state state)
     ASSERT((w->queue != NULL) == (state != LEAVING));
     ASSERT(w->call != NULL || state == LEAVING);
     w->state = state;
+    if (w->call != NULL) {
+        rpc_call_set_blocked(w->call, false); /* until check_waiter() */
+    }
 }
 
 /* No proposal of w is in progress. */
@@ -488,6 +491,7 @@ static void check_waiter(struct waiter *w, const struct lock_state *ls)
     }
     if (w->token >= ls->waiter_token ||
         (w->options.after_all_keys && is_blocked(w))) {
+        rpc_call_set_blocked(w->call, true);
         if (w->is_overtime) {
             leave(w);
         }

@@ -92,6 +92,10 @@ static void respond_health(struct page_request *r, const char *why)
         why == NULL ? "true" : "false", why == NULL ? "" : why,
         why == NULL ? "" : "\n");
 
+    if (r->service != NULL) {
+        r->service->health_successes += why == NULL;
+        r->service->health_failures += why != NULL;
+    }
     gateway_respond_text(r, why == NULL ? 200 : 503, text);
 }
 

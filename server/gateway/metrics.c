@@ -83,8 +83,9 @@ static void print_server(struct buffer *out, const struct service *s)
     bool is_leader = raft_role(raft) == RAFT_LEADER;
     const char *version = ETCD_VERSION;
 
-    gauge(out, "etcd_server_has_leader", "1 if this member knows a leader.",
-          raft_leader(raft) != 0);
+    gauge(out, "etcd_server_has_leader",
+          "1 if this member leads, or is in contact with a leader.",
+          raft_has_active_leader(raft));
     gauge(out, "etcd_server_is_leader", "1 if this member leads.", is_leader);
     gauge(out, "etcd_server_is_learner", "1 if this member is a learner.",
           service_is_learner(s));
@@ -125,8 +126,34 @@ static void print_server(struct buffer *out, const struct service *s)
           "Requests of this member that are not applied yet.",
           (double)node_pending_proposals(s->node));
     counter(out, "etcd_server_proposals_failed_total",
-            "Requests of this member that failed before they were applied.",
+            "Writes of this member that failed for lack of a leader, a quorum "
+            "or time.",
             f.failed_proposals);
+}
+
+static void print_delays(struct buffer *out, const struct service *s)
+{
+    struct node_figures f = node_figures(s->node);
+
+    counter(out, "etcd_server_slow_apply_total",
+            "Entries and ranges that took longer than "
+            "--warning-apply-duration to apply or to read.",
+            f.slow_applies);
+    counter(out, "etcd_server_slow_read_indexes_total",
+            "Requests for a read index that had no response within half a "
+            "second, or that timed out without a leader.",
+            f.slow_read_indexes);
+    counter(out, "etcd_server_read_indexes_failed_total",
+            "Requests for a read index that failed because the leader changed.",
+            f.failed_read_indexes);
+    counter(out, "etcd_server_heartbeat_send_failures_total",
+            "Heartbeats that this member sent more than two intervals after "
+            "the previous ones.",
+            f.late_heartbeats);
+    counter(out, "etcd_server_health_success",
+            "Requests for /health that succeeded.", s->health_successes);
+    counter(out, "etcd_server_health_failures",
+            "Requests for /health that failed.", s->health_failures);
 }
 
 /* Negative: unknown. */
@@ -178,9 +205,38 @@ static void print_lag(struct buffer *out, const struct service *s)
                    lag_seconds);
 }
 
+static double lower(double a, double b)
+{
+    return a < b ? a : b;
+}
+
+/*
+ * The size of state.db at which puts will be refused. etcd has one limit, and
+ * its rules compare the size of the database with it. pawl has three: the disk,
+ * --quota-backend-bytes and the memory quota. The last one is converted, so
+ * that the size is the same fraction of the result as the data is of the quota.
+ */
+static double size_limit(const struct service *s, double size)
+{
+    struct node_memory m = node_memory(s->node);
+    uint64_t used = kv_quota_usage(applier_kv(s->applier), m.used_bytes);
+    double limit = space_is_low(s->config.space)
+                       ? size
+                       : size + (double)space_free_bytes(s->config.space);
+
+    if (s->config.quota_bytes > 0) {
+        limit = lower(limit, (double)s->config.quota_bytes);
+    }
+    if (m.quota_bytes > 0 && used > 0) {
+        limit = lower(limit, size * (double)m.quota_bytes / (double)used);
+    }
+    return (double)(uint64_t)limit;
+}
+
 static void print_store(struct buffer *out, const struct service *s)
 {
     const struct kv *kv = applier_kv(s->applier);
+    double size = (double)statedb_bytes(s->config.statedb);
 
     histogram(out, "etcd_disk_wal_fsync_duration_seconds",
               "Writes to the Raft log on disk, with their sync.",
@@ -189,16 +245,14 @@ static void print_store(struct buffer *out, const struct service *s)
               "Transactions that write state.db, with their sync.",
               statethread_write_times(s->config.statethread));
     gauge(out, "etcd_mvcc_db_total_size_in_bytes", "The size of state.db.",
-          (double)statedb_bytes(s->config.statedb));
+          size);
     gauge(out, "etcd_mvcc_db_total_size_in_use_in_bytes",
           "The part of state.db that contains data.",
           (double)statedb_bytes_in_use(s->config.statedb));
     gauge(out, "etcd_server_quota_backend_bytes",
-          "The limit for the data in state.db.",
-          s->config.quota_bytes > 0
-              ? (double)s->config.quota_bytes
-              : (double)(statedb_bytes(s->config.statedb) +
-                         space_free_bytes(s->config.space)));
+          "The size of state.db at which puts are refused, by the nearest "
+          "limit: --quota-backend-bytes, the disk, or the memory quota.",
+          size_limit(s, size));
     gauge(out, "pawl_data_memory_bytes",
           "Memory for keys, their newest values, leases and locks.",
           (double)node_memory(s->node).used_bytes);
@@ -486,7 +540,8 @@ static void print_network(struct buffer *out, const struct page_request *r)
              "grpc_method, grpc_type, grpc_code.");
     rpc_server_each_method(clients, print_handled, out);
     describe(out, "grpc_server_handling_seconds", "histogram",
-             "From the headers of a request to the end of its call. Labels: "
+             "From the headers of a request to the end of its call, without "
+             "the wait for a lock or an election. Labels: "
              "grpc_service, grpc_method, grpc_type.");
     rpc_server_each_method(clients, print_handling, out);
 }
@@ -608,6 +663,7 @@ void page_metrics(struct page_request *r)
     struct buffer out = {0};
 
     print_server(&out, r->service);
+    print_delays(&out, r->service);
     print_lag(&out, r->service);
     print_store(&out, r->service);
     print_operations(&out, r->service);

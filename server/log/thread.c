@@ -12,6 +12,7 @@
 #include "raft/base.h"
 #include "server/base/logger.h"
 #include "server/base/quota.h"
+#include "server/base/slowlog.h"
 #include "server/base/worker.h"
 
 /* Entries that one step of compaction deletes at most. Each step has a sync of
@@ -38,6 +39,7 @@ struct logthread {
     size_t batches_capacity;
     bool scrub_is_due;
     struct histogram write_times;
+    struct slowlog slow_writes;
     raft_index compact_to; /* 0: nothing to compact */
     struct raft_configuration compact_configuration;
 };
@@ -144,6 +146,7 @@ static void write_batches(struct logthread *t, size_t n)
     check(t, st, "writing the Raft log");
     save_metadata(t, n);
     histogram_add(&t->write_times, clock_us() - start_us);
+    slowlog_check_sync(&t->slow_writes, "raft.db", start_us);
 }
 
 static void run(void *context, const struct job_list *jobs)
@@ -188,9 +191,8 @@ static void write_marker(struct logthread *t)
 }
 
 /* After the batch was reported, so no request waits for this. */
-static bool run_background(void *context)
+static bool background_step(struct logthread *t)
 {
-    struct logthread *t = context;
     size_t left = 0;
 
     (void)is_postponed(t, store_checkpoint(t->store, false),
@@ -214,6 +216,17 @@ static bool run_background(void *context)
         t->compact_to = 0;
     }
     return left > 0;
+}
+
+/* A step has syncs too, and a batch that arrives meanwhile waits for it. */
+static bool run_background(void *context)
+{
+    struct logthread *t = context;
+    uint64_t start_us = clock_us();
+    bool more = background_step(t);
+
+    slowlog_check_sync(&t->slow_writes, "raft.db", start_us);
+    return more;
 }
 
 static void done(struct job *j)

@@ -4,6 +4,7 @@
 #ifndef PAWL_NODEINTERNAL_H
 #define PAWL_NODEINTERNAL_H
 
+#include "server/base/slowlog.h"
 #include "server/node/digests.h"
 #include "server/node/node.h"
 
@@ -24,6 +25,8 @@ struct read_batch {
     TAILQ_ENTRY(read_batch) link;
     uint64_t context;  /* number of its first read index request */
     uint64_t asked_ms; /* of the last read index request */
+    raft_id leader;    /* at the first request */
+    bool is_slow;      /* there was more than one request */
     bool confirmed;
     raft_index index; /* if confirmed */
     struct read_list reads;
@@ -44,6 +47,7 @@ struct node {
     struct applier *applier;
     struct arena arena;    /* for the entry that is being applied */
     struct applied result; /* of that entry */
+    uint64_t applying_ms;  /* when its first step began */
     bool in_ready;         /* between raft_ready() and raft_advance() */
     struct tasks tasks;
     struct task upkeep; /* applier_work() */
@@ -147,6 +151,11 @@ struct node {
     uint64_t quota_reported_ms;
     bool memory_was_full; /* at the last tick */
 
+    /* slow.c */
+    struct slowlog slow_applies, late_heartbeats;
+    bool sends_heartbeats;      /* it leads, and has sent one */
+    uint64_t heartbeat_sent_ms; /* of the last one */
+
     /* lag.c; on the leader: one for each member, as in the configuration. */
     struct member_lag *lags;
     size_t n_lags;
@@ -162,6 +171,10 @@ struct node {
 
 /* Would a request wait for a snapshot, or for a disk that hangs? */
 bool node_cannot_apply(const struct node *n);
+
+/* slow.c */
+void node_check_heartbeats(struct node *n, const struct raft_ready *rd);
+void node_heartbeats_tick(struct node *n);
 
 /* recovery.c */
 void node_recovery_tick(struct node *n, uint64_t now_ms);

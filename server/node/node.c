@@ -195,6 +195,8 @@ static void complete_entry(struct node *n)
     }
     digests_applied(n->digests, applier_index(n->applier),
                     applier_digest(n->applier));
+    node_check_apply_time(n, n->applying_ms, "applying entry",
+                          applier_index(n->applier));
     n->figures.fenced_writes += n->result.status == ST_FENCED;
     node_proposal_applied(n, &n->result);
 }
@@ -213,6 +215,7 @@ static bool apply_step(struct node *n, const struct raft_entry *e)
     const struct kv_change *changes;
 
     if (is_first) {
+        n->applying_ms = node_now_ms(n);
         arena_reset(&n->arena);
         uncopied += e->size + ROW_OVERHEAD_BYTES;
     }
@@ -400,6 +403,7 @@ static void handle_ready(struct node *n, const struct raft_ready *rd)
     }
     if (rd->n_messages > 0) {
         n->env.send(n->env.context, rd->messages, rd->n_messages);
+        node_check_heartbeats(n, rd);
     }
     apply_committed(n, rd);
     for (size_t i = 0; i < rd->n_reads; i++) {
@@ -479,6 +483,7 @@ void node_tick(struct node *n)
     node_memory_tick(n, now_ms);
     node_compaction_tick(n);
     node_recovery_tick(n, now_ms);
+    node_heartbeats_tick(n);
     n->propose_soon = !TAILQ_EMPTY(&n->waiting);
 }
 

@@ -127,6 +127,7 @@ struct node_config {
     /* Kept when the log is compacted, for slow followers: whichever is less. */
     size_t log_keep_entries, log_keep_bytes;
     uint64_t memory_quota_bytes; /* see node_memory(); 0: none */
+    uint64_t slow_apply_ms;      /* see node_check_apply_time(); 0: no limit */
 };
 
 /*
@@ -446,10 +447,23 @@ bool node_has_other_leader(const struct node *n);
 /* Since the start of the process. */
 struct node_figures {
     uint64_t leader_changes;
-    uint64_t failed_proposals; /* it is not known that they were applied */
+    uint64_t failed_proposals; /* for lack of a leader, a quorum or time */
     uint64_t fenced_writes;    /* refused: the lock had another holder */
+    uint64_t slow_applies;     /* see node_check_apply_time() */
+    uint64_t late_heartbeats;  /* sent after more than two intervals */
+    /* Read indexes, each for a batch of reads. Slow: it had to be requested
+     * again, or its reads ended before there was a leader to ask. Failed: the
+     * leader changed before its response. */
+    uint64_t slow_read_indexes, failed_read_indexes;
 };
 struct node_figures node_figures(const struct node *n);
+/*
+ * The state machine has just completed work that began at start_ms of
+ * node_now_ms(). Count and log it if it took more than config.slow_apply_ms.
+ * what and number describe it: "applying entry", 7.
+ */
+void node_check_apply_time(struct node *n, uint64_t start_ms, const char *what,
+                           uint64_t number);
 size_t node_pending_proposals(const struct node *n);
 /* Leader: for how long has this member lacked entries of the log? At most one
  * tick too long. 0: it has all, or this member is not the leader. */

@@ -132,7 +132,9 @@ static void end_proposal(struct node *n, struct node_proposal *p,
                          enum status st, const struct applied *result)
 {
     node_cancel_proposal(n, p);
-    n->figures.failed_proposals += result == NULL && st != ST_OK;
+    /* As in etcd, a refusal such as that for a quota is not a failure. */
+    n->figures.failed_proposals +=
+        result == NULL && status_code(st) == GRPC_UNAVAILABLE;
     p->done(p, st, result);
 }
 

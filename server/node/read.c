@@ -92,6 +92,7 @@ void node_reads_start(struct node *n)
     }
     b = mem_alloc(1, sizeof(*b));
     b->context = n->read_context;
+    b->leader = raft_leader(n->raft);
     b->asked_ms = node_now_ms(n);
     LIST_INIT(&b->reads);
     b->reads = n->new_reads;
@@ -135,6 +136,7 @@ void node_read_result(struct node *n, const struct raft_read_result *result)
             n->read_batches_unconfirmed--;
             serve_index(b);
         } else if (b->context == result->context) {
+            n->figures.failed_read_indexes += b->leader != raft_leader(n->raft);
             give_up_batch(n, b);
         }
     }
@@ -184,18 +186,22 @@ bool node_gives_up(const struct node *n, const struct node_read *r,
            raft_leader(n->raft) == 0;
 }
 
-static void expire_reads(struct node *n, struct read_list *list,
+/* True if any read has ended. */
+static bool expire_reads(struct node *n, struct read_list *list,
                          uint64_t now_ms, bool under_way)
 {
     struct node_read *r, *next;
+    bool has_ended = false;
 
     for (r = LIST_FIRST(list); r != NULL; r = next) {
         next = LIST_NEXT(r, link);
         if (r->deadline_ms <= now_ms || node_gives_up(n, r, now_ms)) {
             LIST_REMOVE(r, link);
             r->done(r, node_timeout_status(n, under_way));
+            has_ended = true;
         }
     }
+    return has_ended;
 }
 
 void node_reads_tick(struct node *n, uint64_t now_ms)
@@ -207,13 +213,16 @@ void node_reads_tick(struct node *n, uint64_t now_ms)
         if (b->confirmed && node_cannot_apply(n)) {
             end_reads(&b->reads, ST_NOT_CAUGHT_UP);
         }
-        expire_reads(n, &b->reads, now_ms, true);
+        (void)expire_reads(n, &b->reads, now_ms, true);
         if (!b->confirmed && now_ms - b->asked_ms >= READ_RETRY_MS) {
+            n->figures.slow_read_indexes += !b->is_slow;
+            b->is_slow = true;
             b->asked_ms = now_ms;
             (void)ask(n); /* without a leader the first request fails */
         }
     }
-    expire_reads(n, &n->new_reads, now_ms, raft_leader(n->raft) != 0);
+    n->figures.slow_read_indexes +=
+        expire_reads(n, &n->new_reads, now_ms, raft_leader(n->raft) != 0);
     end_revision_reads(n, -1, now_ms, ST_NOT_CAUGHT_UP);
 }
 

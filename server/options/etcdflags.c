@@ -64,8 +64,6 @@ static const struct etcd_flag flags[] = {
     IGNORED("raft-read-timeout", NULL, OWN_TIMING),
     IGNORED("raft-write-timeout", NULL, OWN_TIMING),
     IGNORED("downgrade-check-time", NULL, OWN_TIMING),
-    IGNORED("warning-apply-duration", NULL, OWN_TIMING),
-    IGNORED("warning-unary-request-duration", NULL, OWN_TIMING),
     IGNORED_SWITCH("socket-reuse-port", "false",
                    "sharing ports is not supported"),
     IGNORED_SWITCH("socket-reuse-address", "true", "this is always on"),

@@ -223,6 +223,12 @@ static const struct flag flags[] = {
          "the same as text (default text)"),
     FLAG(logger, "logger", "zap|capnslog", NULL,
          "as in etcd, zap makes json the default of --log-format"),
+    FLAG(warning_apply_duration, "warning-apply-duration", "TIME", "100ms",
+         "log a warning if applying an entry or reading a range takes longer"),
+    FLAG(warning_unary_request_duration, "warning-unary-request-duration",
+         "TIME", "300ms",
+         "log a warning if a request takes longer; the wait for a lock or an "
+         "election does not count"),
     FLAG(config_file, "config-file", "FILE", NULL,
          "read all flags from this YAML file; ignore other flags and the "
          "environment. An unknown key gets a warning, and so does an ignored "

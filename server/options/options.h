@@ -46,6 +46,7 @@ struct options {
     char *peer_cert_allowed_cn, *peer_cert_allowed_hostname;
     char *peer_client_cert_auth, *peer_auto_tls;
     char *log_level, *log_format, *logger;
+    char *warning_apply_duration, *warning_unary_request_duration;
     char *auth_token, *auth_token_ttl, *bcrypt_cost_text;
     char *config_file;
 
@@ -55,6 +56,7 @@ struct options {
     size_t streams_max;      /* of one connection */
     size_t memory_bytes_max; /* for all clients; 0: not chosen yet */
     uint64_t progress_interval_ms;
+    uint64_t slow_apply_ms, slow_request_ms; /* --warning-...-duration */
     size_t log_keep_entries;
     uint64_t snapshot_rate; /* bytes a second */
     uint64_t disk_reserve_bytes;

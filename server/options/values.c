@@ -171,6 +171,30 @@ static bool parse_progress_interval(struct options *o)
     return true;
 }
 
+/* As in etcd, 0 means the default, and a number without a unit is in
+ * nanoseconds, as a configuration file has it. */
+static bool parse_warning_time(const char *flag, const char *text,
+                               uint64_t default_ms, uint64_t *out_ms)
+{
+    double ms;
+
+    if (!duration_parse(text, 1e-6, &ms) || ms > RETENTION_MS_MAX) {
+        return options_bad(flag, text, "expected a time such as 300ms or 2s");
+    }
+    *out_ms = ms == 0 ? default_ms : ms < 1 ? 1 : (uint64_t)(ms + 0.5);
+    return true;
+}
+
+static bool parse_warning_times(struct options *o)
+{
+    return parse_warning_time("warning-apply-duration",
+                              o->warning_apply_duration, 100,
+                              &o->slow_apply_ms) &&
+           parse_warning_time("warning-unary-request-duration",
+                              o->warning_unary_request_duration, 300,
+                              &o->slow_request_ms);
+}
+
 /* etcd has a quota unless it is negative; here there is none unless it is set.
  */
 static bool parse_quota(struct options *o)
@@ -444,7 +468,8 @@ bool values_parse(struct options *o)
                               &o->serves_json) ||
         !options_parse_switch("ui-write", o->ui_write, &o->page_writes) ||
         !parse_numbers(o) || !parse_retention(o) || !parse_quota(o) ||
-        !parse_progress_interval(o) || !parse_auth(o)) {
+        !parse_progress_interval(o) || !parse_warning_times(o) ||
+        !parse_auth(o)) {
         return false;
     }
     o->lease_ms = leases ? o->election_ms / 2 : 0;

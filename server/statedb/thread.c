@@ -12,6 +12,7 @@
 #include "proto/base/array.h"
 #include "server/base/lockwait.h"
 #include "server/base/logger.h"
+#include "server/base/slowlog.h"
 #include "server/base/worker.h"
 #include "server/state/changeset.h"
 
@@ -24,6 +25,7 @@ struct statethread {
     raft_index persisted_index; /* the newest that on_persisted() got */
     struct space *space;
     struct histogram write_times;
+    struct slowlog slow_writes;
     void (*on_damage)(void *context); /* may be NULL */
     void *damage_context;
     pthread_mutex_t mutex; /* guards stopping */
@@ -113,6 +115,7 @@ static void write_gathered(struct statethread *t, size_t n)
     st = statedb_write(t->db, t->changes, n);
     check(t, st);
     histogram_add(&t->write_times, clock_us() - start_us);
+    slowlog_check_sync(&t->slow_writes, "state.db", start_us);
     if (may_pass(st) && !write_patiently(t, n, st)) {
         log_line(LOG_WARN,
                  "%s; the next start writes these changes, from the Raft log",

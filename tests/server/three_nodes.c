@@ -197,6 +197,7 @@ static void member_start(struct three_nodes *w, raft_id id,
     };
 
     node_config_defaults(&config);
+    config.slow_apply_ms = 100;
     config.id = id;
     config.incarnation =
         100 + id + three_nodes_incarnations + 1000 * s->restarts;

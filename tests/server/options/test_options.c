@@ -259,7 +259,7 @@ START_TEST(flags_of_etcd_without_a_use_here_are_accepted)
     struct options o;
 
     ck_assert_int_eq(PARSE(&o, "--experimental-initial-corrupt-check=true",
-                           "--experimental-warning-apply-duration=5s",
+                           "--experimental-compaction-batch-limit=100",
                            "--listen-metrics-urls=http://127.0.0.1:2381",
                            "--snapshot-count=10000", "--quota-backend-bytes",
                            "8589934592", "--pre-vote=false", "--name", "a",
@@ -267,6 +267,26 @@ START_TEST(flags_of_etcd_without_a_use_here_are_accepted)
                      OPTIONS_RUN);
     ck_assert_str_eq(o.name, "a");
     ck_assert_str_eq(o.listen_metrics_urls, "http://127.0.0.1:2381");
+    options_release(&o);
+}
+END_TEST
+
+START_TEST(times_for_warnings_are_read_as_in_etcd)
+{
+    struct options o;
+
+    ck_assert_int_eq(PARSE(&o, "--experimental-warning-apply-duration=5s",
+                           "--warning-unary-request-duration=0", ),
+                     OPTIONS_RUN);
+    ck_assert_uint_eq(o.slow_apply_ms, 5000);
+    ck_assert_uint_eq(o.slow_request_ms, 300);
+    options_release(&o);
+    ck_assert_int_eq(PARSE(&o, "--warning-unary-request-duration=200000000", ),
+                     OPTIONS_RUN);
+    ck_assert_uint_eq(o.slow_apply_ms, 100);
+    ck_assert_uint_eq(o.slow_request_ms, 200);
+    options_release(&o);
+    ck_assert_int_eq(PARSE(&o, "--warning-apply-duration=soon", ), OPTIONS_BAD);
     options_release(&o);
 }
 END_TEST
@@ -697,6 +717,7 @@ int main(void)
                         (int)ARRAY_LENGTH(forms));
     tcase_add_test(tc, flags_of_etcd_without_a_use_here_are_accepted);
     tcase_add_test(tc, limits_of_etcd_are_those_of_the_flags);
+    tcase_add_test(tc, times_for_warnings_are_read_as_in_etcd);
     tcase_add_test(tc, a_number_out_of_range_becomes_the_nearest_possible_one);
     tcase_add_test(tc, zero_means_what_it_means_in_etcd);
     tcase_add_test(tc, a_time_without_a_unit_is_refused);

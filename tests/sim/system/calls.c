@@ -1165,6 +1165,12 @@ void rpc_call_touch(struct rpc_call *c)
     (void)c;
 }
 
+void rpc_call_set_blocked(struct rpc_call *c, bool is_blocked)
+{
+    (void)c; /* simulated calls are not timed */
+    (void)is_blocked;
+}
+
 size_t rpc_call_queue_max(const struct rpc_call *c)
 {
     (void)c;

@@ -1,0 +1,36 @@
+/*
+ * slowlog.h - warnings about operations that took too long, with a limit on
+ * their rate.
+ *
+ * Each kind of operation has a struct slowlog, which belongs to one thread.
+ */
+#ifndef PAWL_SLOWLOG_H
+#define PAWL_SLOWLOG_H
+
+#include <stdint.h>
+
+/* The shortest time between two lines of one kind. */
+#define SLOWLOG_INTERVAL_MS 10000
+/* A write to the disk is slow if it takes longer, with its sync. As in etcd. */
+#define SLOWLOG_SYNC_MS 1000
+
+/* Initialise it with zeros. */
+struct slowlog {
+    uint64_t quiet_until_ms; /* no line is written before this time */
+    uint64_t n_skipped;      /* operations without a line since the last one */
+    uint64_t longest_ms;     /* of those */
+};
+
+/*
+ * Report a slow operation that ended at now_ms, of any monotonic clock. The
+ * format describes it. If the last line is too recent, the operation is only
+ * counted, and the next line reports that count.
+ */
+void slowlog_add(struct slowlog *l, uint64_t now_ms, uint64_t took_ms,
+                 const char *format, ...) __attribute__((format(printf, 4, 5)));
+
+/* Report a write to that file, which began at start_us of clock_us() and has
+ * just ended, if it took more than SLOWLOG_SYNC_MS. */
+void slowlog_check_sync(struct slowlog *l, const char *file, uint64_t start_us);
+
+#endif

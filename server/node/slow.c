@@ -1,0 +1,56 @@
+/*
+ * slow.c - counts and logs what took too long on the main thread: applying an
+ * entry, reading a range, and sending the next heartbeat.
+ */
+#include <inttypes.h>
+
+#include "server/node/internal.h"
+
+void node_check_apply_time(struct node *n, uint64_t start_ms, const char *what,
+                           uint64_t number)
+{
+    uint64_t now_ms = node_now_ms(n), took_ms = now_ms - start_ms;
+
+    if (n->config.slow_apply_ms > 0 && took_ms > n->config.slow_apply_ms) {
+        n->figures.slow_applies++;
+        slowlog_add(&n->slow_applies, now_ms, took_ms,
+                    "slow apply: %s %" PRIu64 " took %" PRIu64
+                    " ms, and --warning-apply-duration is %" PRIu64
+                    " ms; the request is large, or the machine is overloaded",
+                    what, number, took_ms, n->config.slow_apply_ms);
+    }
+}
+
+/* As in etcd, a heartbeat is late if the one before it was sent more than two
+ * intervals ago, and each receiver counts. */
+void node_check_heartbeats(struct node *n, const struct raft_ready *rd)
+{
+    uint64_t n_heartbeats = 0, now_ms, gap_ms;
+
+    for (size_t i = 0; i < rd->n_messages; i++) {
+        n_heartbeats += rd->messages[i].type == RAFT_HEARTBEAT;
+    }
+    if (n_heartbeats == 0) {
+        return;
+    }
+    now_ms = node_now_ms(n);
+    gap_ms = n->sends_heartbeats ? now_ms - n->heartbeat_sent_ms : 0;
+    n->sends_heartbeats = true;
+    n->heartbeat_sent_ms = now_ms;
+    if (gap_ms > 2 * (uint64_t)n->config.heartbeat_ms) {
+        n->figures.late_heartbeats += n_heartbeats;
+        slowlog_add(&n->late_heartbeats, now_ms, gap_ms,
+                    "slow leader: it sent no heartbeat for %" PRIu64
+                    " ms, and --heartbeat-interval is %u ms; the process was "
+                    "paused, or the machine is overloaded",
+                    gap_ms, n->config.heartbeat_ms);
+    }
+}
+
+void node_heartbeats_tick(struct node *n)
+{
+    if (n->role != RAFT_LEADER ||
+        raft_configuration_now(n->raft)->n_servers == 1) {
+        n->sends_heartbeats = false;
+    }
+}

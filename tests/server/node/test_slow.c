@@ -1,0 +1,159 @@
+/*
+ * test_slow.c - the counters of slow and failed work rise for their cause, and
+ * not in a healthy cluster.
+ */
+#include <check.h>
+#include <stdio.h>
+
+#include "proto/base/bytes.h"
+#include "tests/server/three_nodes.h"
+#include "tests/suite.h"
+
+static struct node_figures figures_of(const struct three_nodes *w, raft_id id)
+{
+    return node_figures(w->members[id - 1].node);
+}
+
+START_TEST(healthy_cluster_counts_nothing_as_slow_or_failed)
+{
+    struct three_nodes *w = three_nodes_new();
+    struct three_nodes_read read;
+
+    three_nodes_elect(w);
+    for (raft_id id = 1; id <= THREE_NODES; id++) {
+        ck_assert_int_eq(three_nodes_put_at(w, id), ST_OK);
+        three_nodes_start_read(w, id, &read);
+        three_nodes_pass_ms(w, 1000);
+        ck_assert_int_eq(read.done, 1);
+        /* A later term of the same leader must not count the pause. */
+        ck_assert(node_transfer_leadership(
+                      w->members[three_nodes_leader_of(w, 1) - 1].node) != 0);
+        three_nodes_pass_ms(w, 1000);
+    }
+    for (raft_id id = 1; id <= THREE_NODES; id++) {
+        struct node_figures f = figures_of(w, id);
+
+        ck_assert_uint_eq(f.slow_applies, 0);
+        ck_assert_uint_eq(f.late_heartbeats, 0);
+        ck_assert_uint_eq(f.slow_read_indexes, 0);
+        ck_assert_uint_eq(f.failed_read_indexes, 0);
+        ck_assert_uint_eq(f.failed_proposals, 0);
+    }
+    three_nodes_free(w);
+}
+END_TEST
+
+START_TEST(paused_leader_counts_a_late_heartbeat_for_each_follower)
+{
+    struct three_nodes *w = three_nodes_new();
+    raft_id leader;
+
+    three_nodes_elect(w);
+    leader = three_nodes_leader_of(w, 1);
+    three_nodes_pass_ms(w, 200);
+    w->members[leader - 1].stopped = true;
+    three_nodes_pass_ms(w, 300);
+    w->members[leader - 1].stopped = false;
+    three_nodes_pass_ms(w, 1000);
+    ck_assert_uint_eq(figures_of(w, leader).late_heartbeats, 2);
+    three_nodes_free(w);
+}
+END_TEST
+
+START_TEST(read_index_without_a_response_is_slow_and_fails_with_its_leader)
+{
+    struct three_nodes *w = three_nodes_new();
+    struct three_nodes_read read;
+    raft_id follower;
+
+    three_nodes_elect(w);
+    follower = three_nodes_follower_of(three_nodes_leader_of(w, 1));
+    three_nodes_isolate(w, follower, true);
+    three_nodes_start_read(w, follower, &read);
+    three_nodes_pass_ms(w, 400);
+    ck_assert_uint_eq(figures_of(w, follower).slow_read_indexes, 0);
+    three_nodes_pass_ms(w, 300);
+    ck_assert_uint_eq(figures_of(w, follower).slow_read_indexes, 1);
+    ck_assert_uint_eq(figures_of(w, follower).failed_read_indexes, 0);
+    three_nodes_pass_ms(w, 3000);
+    ck_assert_uint_eq(figures_of(w, follower).failed_read_indexes, 1);
+    three_nodes_free(w);
+}
+END_TEST
+
+/* The delete of many keys takes several rounds, and time passes between them.
+ */
+START_TEST(entry_that_takes_long_to_apply_is_counted_once)
+{
+    struct three_nodes *w = three_nodes_new();
+    Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
+    Etcdserverpb__DeleteRangeRequest all =
+        ETCDSERVERPB__DELETE_RANGE_REQUEST__INIT;
+    struct three_nodes_write write;
+    raft_id leader;
+    char key[16];
+
+    three_nodes_elect(w);
+    leader = three_nodes_leader_of(w, 1);
+    for (int i = 0; i < 3000; i++) {
+        snprintf(key, sizeof(key), "k%d", i);
+        three_nodes_start_put(w, leader, &write, key, "v");
+        three_nodes_settle(w);
+        arena_release(&write.arena);
+    }
+    all.key = bytes_of(slice_of_text("k"));
+    all.range_end = bytes_of(slice_of_text("l"));
+    cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_DELETE_RANGE;
+    cmd.delete_range = &all;
+    write = (struct three_nodes_write){.proposal.done = three_nodes_write_done};
+    arena_init(&write.arena);
+    node_propose(w->members[leader - 1].node, &write.proposal, &cmd,
+                 &write.arena, false);
+    while (applier_is_settled(w->members[leader - 1].applier)) {
+        ck_assert(three_nodes_step(w));
+    }
+    w->now_ms += 101;
+    three_nodes_settle(w);
+    ck_assert_int_eq(write.done, 1);
+    ck_assert_uint_eq(figures_of(w, leader).slow_applies, 1);
+    arena_release(&write.arena);
+    three_nodes_free(w);
+}
+END_TEST
+
+START_TEST(write_refused_for_space_is_not_a_failed_proposal)
+{
+    struct three_nodes *w = three_nodes_new();
+    struct three_nodes_write write;
+    raft_id follower;
+
+    three_nodes_elect(w);
+    follower = three_nodes_follower_of(three_nodes_leader_of(w, 1));
+    for (size_t i = 0; i < THREE_NODES; i++) {
+        node_set_out_of_space(w->members[i].node, true);
+    }
+    ck_assert_int_eq(three_nodes_put_at(w, follower), ST_NO_SPACE);
+    ck_assert_uint_eq(figures_of(w, follower).failed_proposals, 0);
+    three_nodes_isolate(w, follower, true);
+    three_nodes_start_put(w, follower, &write, "k", "v");
+    three_nodes_pass_ms(w, 8000);
+    ck_assert_uint_eq(figures_of(w, follower).failed_proposals, 1);
+    arena_release(&write.arena);
+    three_nodes_free(w);
+}
+END_TEST
+
+int main(void)
+{
+    Suite *s = suite_create("nodeslow");
+    TCase *tc = tcase_create("nodeslow");
+
+    tcase_add_test(tc, healthy_cluster_counts_nothing_as_slow_or_failed);
+    tcase_add_test(tc, paused_leader_counts_a_late_heartbeat_for_each_follower);
+    tcase_add_test(
+        tc, read_index_without_a_response_is_slow_and_fails_with_its_leader);
+    tcase_add_test(tc, entry_that_takes_long_to_apply_is_counted_once);
+    tcase_add_test(tc, write_refused_for_space_is_not_a_failed_proposal);
+    suite_add_tcase(s, tc);
+    return suite_main(s);
+}
