@@ -164,6 +164,8 @@ verdict "promtool reads the metrics" \
 etcd_debugging_mvcc_slow_watcher_total
 etcd_debugging_mvcc_watch_stream_total
 etcd_debugging_mvcc_watcher_total
+etcd_server_health_failures
+etcd_server_health_success
 etcd_server_proposals_applied_total
 etcd_server_proposals_committed_total" \
     "$(promtool check metrics <"$dir/metrics" 2>&1 | cut -d ' ' -f 1)"
@@ -184,6 +186,8 @@ verdict "alert rules" SUCCESS "$(promtool test rules tests/e2e/alerts_test.yml |
 for server in "${servers[@]}"; do # only the leader has some
     request /metrics
 done | grep -o '^[a-z_]*' | sort -u >"$dir/names"
+# Without TLS, this one is only declared.
+request /metrics | grep -o 'pawl_tls_certificate_expiry_seconds' | sort -uo "$dir/names" - "$dir/names"
 verdict "alert rules and dashboard use existing metrics" "" \
     "$(cat examples/alerts.yml examples/grafana.json |
         grep -oE '\b(etcd|pawl|grpc_server|process)_[a-z_]+' | sort -u |
