@@ -227,6 +227,9 @@ static double size_limit(const struct service *s, double size)
     if (s->config.quota_bytes > 0) {
         limit = lower(limit, (double)s->config.quota_bytes);
     }
+    if (m.own_quota_bytes > 0 && m.own_quota_bytes < m.quota_bytes) {
+        m.quota_bytes = m.own_quota_bytes; /* a learner stops there */
+    }
     if (m.quota_bytes > 0 && used > 0) {
         limit = lower(limit, size * (double)m.quota_bytes / (double)used);
     }

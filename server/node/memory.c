@@ -79,6 +79,7 @@ struct node_memory node_memory(const struct node *n)
         .used_bytes = used,
         .quota_bytes = q.bytes,
         .member = q.member,
+        .own_quota_bytes = n->config.memory_quota_bytes,
         .is_full = q.bytes > 0 &&
                    kv_quota_usage(applier_kv(n->applier), used) >= limit,
     };

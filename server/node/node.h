@@ -197,6 +197,7 @@ struct node_memory {
     uint64_t used_bytes;
     uint64_t quota_bytes; /* 0: none */
     raft_id member;       /* with that quota */
+    uint64_t own_quota_bytes; /* that of a learner may be lower; 0: none */
     bool is_full; /* from the quota on, until 5 % of it are free again */
 };
 struct node_memory node_memory(const struct node *n);
