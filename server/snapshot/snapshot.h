@@ -29,8 +29,7 @@ struct snapshots_config {
                              snapshot/ is used */
     uint64_t cluster_id;
     raft_id self;
-    unsigned
-        election_ms; /* deadlines and the time between requests follow it */
+    unsigned election_ms;      /* the deadlines of a transfer follow it */
     uint64_t bytes_per_second; /* upper limit for all receivers together */
     /* Called when two copies in a row are damaged, so that state.db must be
      * damaged itself. May be NULL. Main thread. */
