@@ -424,7 +424,7 @@ static void on_members(struct rpc_call *c, const ProtobufCMessage *m)
         if (f->lists_itself) {
             urls[1] = f->address;
         }
-        member.id = 0xabc;
+        member.id = f->lists_itself ? 2 : 0xabc; /* 2 is in its headers */
         member.name = (char[]){"n1"};
         member.peerurls = urls;
         member.n_peerurls = 2;
