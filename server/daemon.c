@@ -92,8 +92,7 @@ static void note_damage(const struct daemon *d, enum datadir_note note)
     }
 }
 
-/* Only for a sole member. Any other one needs a quorum, so it is rejected again
- * before it serves a client. */
+/* At the next start of this member, the real cluster may be down. */
 static void note_rejection(const struct daemon *d)
 {
     const char *path = d->start->config.options->data_dir;
@@ -311,6 +310,11 @@ static void on_refused(void *context, enum peers_refusal why)
     }
 }
 
+static void on_hello(void *context, const Pawl__Peer__V1__Hello *h)
+{
+    splitbrain_on_hello(&((struct daemon *)context)->splitbrain, h);
+}
+
 static void on_figures(void *context, raft_id from, struct slice encoded)
 {
     const struct daemon *d = context;
@@ -343,7 +347,6 @@ static void build_peers(struct daemon *d)
         .cluster_id = s->config.options->cluster_id,
         .self = nc->id,
         .incarnation = nc->incarnation,
-        .is_from_flags = s->flags_cluster_id == s->config.options->cluster_id,
         .trust = s->config.trust,
         .peer_urls = d->self.peer_urls,
         .n_peer_urls = d->self.n_peer_urls,
@@ -351,6 +354,7 @@ static void build_peers(struct daemon *d)
         .removed_contact_ms = 3 * (uint64_t)nc->election_ms,
         .reconnect_ms = nc->election_ms,
         .on_refused = on_refused,
+        .on_hello = on_hello,
         .on_figures = on_figures,
         .context = d,
     };
@@ -373,7 +377,7 @@ static void build_threads(struct daemon *d)
 }
 
 /* The members to connect to until the log or a snapshot has a configuration.
- * Without any, see introduce.h. */
+ * Without any, see struct introduction. */
 static void set_bootstrap_peers(struct daemon *d)
 {
     const struct members *ms = &d->start->joined.members;
@@ -469,10 +473,8 @@ struct daemon *daemon_new(const struct daemon_config *config, struct start *s,
     build_peers(d);
     build_threads(d);
     build_node(d);
-    founder_init(&d->founder, &config->founder, node_raft(d->node),
-                 &config->node);
-    peers_believe_callers(d->peers,
-                          founder_believes_callers(&d->founder, d->node));
+    splitbrain_init(&d->splitbrain, config->splitbrain, s->config.options,
+                    d->node, config->node.tick_ms);
     build_snapshots(d);
     d->history = kvhistory_new(rpc_loop_base(s->config.loop), s->dir.statedb,
                                node_tasks(d->node));
@@ -608,11 +610,10 @@ enum peers_refusal daemon_tick(struct daemon *d)
     quorum_tick(d->quorum);
     introduction_tick(&d->introduction);
     service_tick(d->service);
-    founder_tick(&d->founder);
-    peers_believe_callers(d->peers,
-                          founder_believes_callers(&d->founder, d->node));
-    if (d->refusal == PEERS_LOST_DATA && peers_is_sole_member(d->peers)) {
+    splitbrain_tick(&d->splitbrain);
+    if (d->splitbrain.is_found) {
         note_rejection(d);
+        d->refusal = PEERS_SPLIT_BRAIN;
     }
     if (node_is_too_old(d->node)) {
         d->refusal = PEERS_TOO_OLD;

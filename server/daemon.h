@@ -22,9 +22,8 @@
 #include "server/peers/peers.h"
 #include "server/peers/quorum.h"
 #include "server/recovery/advertise.h"
-#include "server/recovery/founder.h"
-#include "server/recovery/introduce.h"
 #include "server/recovery/removal.h"
+#include "server/recovery/splitbrain.h"
 #include "server/snapshot/snapshot.h"
 #include "server/start.h"
 #include "server/statedb/kvhistory.h"
@@ -36,7 +35,7 @@ struct daemon_config {
     /* From the flags: see daemon_config_defaults(). */
     struct node_config node;
     struct snapshots_config snapshots;
-    struct founder_config founder;
+    struct splitbrain_config splitbrain;
     struct audit *audit; /* borrowed; NULL: none */
     struct service_ports ports;
 
@@ -73,7 +72,7 @@ struct daemon {
     struct service *service;
     struct removal removal;
     enum peers_refusal refusal; /* that ends the process; 0: none */
-    struct founder founder;
+    struct splitbrain splitbrain;
     bool scrubbing; /* a step is in progress */
     bool is_over_quota;
     uint64_t too_small_ticks; /* in a row, of a learner */

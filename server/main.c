@@ -357,6 +357,18 @@ static void exit_removed(void)
     exit(EXIT_REMOVED);
 }
 
+static void log_split_brain(const char *data_dir)
+{
+    log_line(LOG_ERROR,
+             "this member belongs to a second cluster: a member of the real "
+             "one has connected to it. Its data directory was emptied or set "
+             "back. To join the real cluster, move %s away, and start with "
+             "--initial-cluster-state existing and all members in "
+             "--initial-cluster. If the other cluster is obsolete, stop its "
+             "members, remove the file %s/rejected, and start again",
+             data_dir, data_dir);
+}
+
 /* Wakes the loop, so that start_step() is called. */
 static void on_time(void *context)
 {
@@ -429,7 +441,7 @@ static void start(struct pawld *p)
         exit_removed();
         break;
     case START_REJECTED:
-        founder_log_rejection(p->options.data_dir);
+        log_split_brain(p->options.data_dir);
         exit(EXIT_OTHER_DATA);
     case START_BEYOND_REPAIR:
         log_line(LOG_ERROR, "%s", start_error(p->start));
@@ -492,22 +504,23 @@ static void begin(struct pawld *p)
 
     open_audit_log(p);
     daemon_config_defaults(&config, p->start);
-    config.founder.is_exposed = is_exposed(p->options.listen_peer_urls, false);
-    config.founder.authenticates = p->peertls.rejects_strangers;
+    config.splitbrain.is_exposed =
+        is_exposed(p->options.listen_peer_urls, false);
+    config.splitbrain.authenticates = p->peertls.rejects_strangers;
     config.ports = (struct service_ports){
         .client_tls = p->tls,
         .admits_any_client = (ca == NULL || ca[0] == '\0') &&
                              is_exposed_to_clients(&p->options, false),
         .has_clear_text = is_exposed_to_clients(&p->options, true),
         .admits_any_peer =
-            config.founder.is_exposed && !p->peertls.rejects_strangers,
+            config.splitbrain.is_exposed && !p->peertls.rejects_strangers,
     };
     config.audit = p->audit;
     config.on_diverged = on_diverged;
     config.on_state_damaged = on_state_damaged;
     p->daemon = daemon_new(&config, p->start, p->clients);
     waiting_free(p->waiting);
-    p->holds_clients = founder_is_waiting(&p->daemon->founder);
+    p->holds_clients = splitbrain_is_waiting(&p->daemon->splitbrain);
     rpc_server_set_accepting(p->clients, !p->holds_clients);
     gateway_set_service(p->gateway, p->daemon->service);
     gateway_set_service(p->metrics_gateway, p->daemon->service);
@@ -523,10 +536,6 @@ static void begin(struct pawld *p)
 
 static void log_lost_data(const struct pawld *p)
 {
-    if (peers_is_sole_member(p->daemon->peers)) {
-        founder_log_rejection(p->options.data_dir);
-        return;
-    }
     log_line(LOG_ERROR,
              "this member had another data directory before: its votes and "
              "acknowledged entries are missing in %s. Put the previous "
@@ -545,6 +554,11 @@ static void act_on_refusal(struct pawld *p, enum peers_refusal why)
         break;
     case PEERS_LOST_DATA:
         log_lost_data(p);
+        p->exit_status = EXIT_OTHER_DATA;
+        p->stopping = true;
+        break;
+    case PEERS_SPLIT_BRAIN:
+        log_split_brain(p->options.data_dir);
         p->exit_status = EXIT_OTHER_DATA;
         p->stopping = true;
         break;
@@ -628,7 +642,7 @@ static void on_tick(void *context)
 
     act_on_refusal(p, daemon_tick(p->daemon));
     if (p->holds_clients && !p->stopping &&
-        !founder_is_waiting(&p->daemon->founder)) {
+        !splitbrain_is_waiting(&p->daemon->splitbrain)) {
         p->holds_clients = false;
         rpc_server_set_accepting(p->clients, true);
     }

@@ -33,7 +33,7 @@ struct start *start_new(const struct start_config *config)
     s->peer_urls =
         url_list(config->options->initial_advertise_peer_urls, &s->n_peer_urls);
     s->repair = repair_new(config->loop, config->members);
-    s->flags_cluster_id = config->options->cluster_id;
+    s->identify.trust = config->trust;
     identify_serve(&s->identify, config->members);
     return s;
 }
@@ -166,7 +166,6 @@ static char *plan_from_flags(const struct start *s, struct join_config *c)
 
     c->servers = o->founders;
     c->n_servers = o->n_founders;
-    c->cluster_id = o->cluster_id;
     c->self = describe_self(s);
     c->is_founder = !o->join_existing;
     if (o->member_id == 0 || (c->is_founder && !founders_have_own_urls(o))) {
@@ -234,21 +233,20 @@ static enum start_status continue_asking(struct start *s)
     return START_IDENTIFIED;
 }
 
-static enum start_status begin_asking(struct start *s,
-                                      struct founding_note note)
+static enum start_status begin_asking(struct start *s)
 {
     struct join_config c = {.loop = s->config.loop,
                             .trust = s->config.trust,
                             .election_ms = s->config.options->election_ms,
                             .identify = &s->identify,
-                            .cluster_id = note.backup_id,
-                            .restored_revision = note.revision,
-                            .keeps_revisions = note.keeps_revisions};
+                            .restored = s->note};
 
-    if (!succeeds(s, note.revision != 0 ? plan_from_restore(s, &c)
-                                        : plan_from_flags(s, &c)) ||
+    s->note.step = FOUNDING_FIRST_START;
+    if (!succeeds(s, s->note.revision != 0 ? plan_from_restore(s, &c)
+                                           : plan_from_flags(s, &c)) ||
         (s->dir_fd < 0 && !lock_dir(s, true)) ||
-        !succeeds(s, founding_begin(s->config.options->data_dir, note)) ||
+        !succeeds(s,
+                  founding_write_note(s->config.options->data_dir, s->note)) ||
         !save_key(s)) {
         return START_FAILED;
     }
@@ -270,7 +268,6 @@ static enum start_status refuse_newer_data(struct start *s)
 static enum start_status inspect_directory(struct start *s)
 {
     struct options *o = s->config.options;
-    struct founding_note note = {0};
 
     if (files_exist(o->data_dir) && !lock_dir(s, false)) {
         return START_FAILED;
@@ -282,23 +279,20 @@ static enum start_status inspect_directory(struct start *s)
     if (datadir_has_note(o->data_dir, DATADIR_REJECTED)) {
         return START_REJECTED;
     }
-    if (!succeeds(s, force_finish(o->data_dir)) || !look(s) ||
-        (!s->dir.has_log &&
-         !succeeds(s, founding_read_note(o->data_dir, &note)))) {
+    if (!succeeds(s, force_finish(o->data_dir, &s->note)) || !look(s)) {
         return START_FAILED;
     }
-    o->force = force_is_due(o->data_dir, o->force);
     /* Unless it was restored, a state without a log has lost its log. */
-    if (s->dir.has_log || (s->dir.has_state && note.revision == 0)) {
+    if (s->dir.has_log || (s->dir.has_state && s->note.revision == 0)) {
         s->state = STATE_IDENTIFIED;
         return START_IDENTIFIED;
     }
-    if (o->force && note.revision == 0) {
+    if (o->force && s->note.revision == 0) {
         return fail(
             s, "--force-new-cluster: the data directory %s contains no data",
             o->data_dir);
     }
-    return begin_asking(s, note);
+    return begin_asking(s);
 }
 
 static bool create_log(struct start *s)
@@ -394,7 +388,7 @@ static bool force_new_cluster(struct start *s)
     }
     o->force = false;
     datadir_release(&s->dir);
-    return succeeds(s, force_finish(o->data_dir)) && look(s);
+    return succeeds(s, force_finish(o->data_dir, &s->note)) && look(s);
 }
 
 /* Continue after an attempt to load the data directory. */
@@ -422,6 +416,24 @@ static enum start_status use_directory(struct start *s,
     return START_READY;
 }
 
+/* --force-new-cluster counts once, until a start without it. Else a service
+ * manager that keeps the flag would exclude the members that have joined since.
+ */
+static bool end_founding(struct start *s)
+{
+    struct options *o = s->config.options;
+
+    if (s->note.step != FOUNDING_FORCED || !o->force) {
+        return succeeds(s, founding_end(o->data_dir));
+    }
+    log_line(LOG_WARN,
+             "--force-new-cluster is ignored: an earlier start has created "
+             "the new cluster. Remove the flag; if a quorum is lost again, "
+             "start once without the flag before you use it");
+    o->force = false;
+    return true;
+}
+
 static enum start_status open_directory(struct start *s)
 {
     struct options *o = s->config.options;
@@ -432,7 +444,7 @@ static enum start_status open_directory(struct start *s)
     }
     s->space = space_new(o->data_dir, o->disk_reserve_bytes);
     snapshots_clean(o->data_dir, space_is_low(s->space));
-    if (!succeeds(s, founding_end(o->data_dir)) || !save_key(s)) {
+    if (!end_founding(s) || !save_key(s)) {
         return START_FAILED;
     }
     return use_directory(s, load_directory(s));

@@ -84,7 +84,7 @@ struct start {
     struct identify identify;
     struct repair *repair;
 
-    uint64_t flags_cluster_id; /* of --initial-cluster */
+    struct founding_note note; /* as the start has found or written it */
     /* Of a first start; else empty. */
     struct restored restored;
     struct joiner *joiner; /* while ASKING */

@@ -66,6 +66,8 @@ static enum node_change propose(struct node *n, const member_change *change,
     enum raft_status st;
 
     membership_target(applier_member_set(n->applier), change, &target);
+    members_add_identity(&target,
+                         members_identity(raft_configuration_now(n->raft)));
     target.lease_ms = n->config.lease_ms;
     st = raft_propose_configuration(n->raft, &target, &index);
     membership_target_release(&target);

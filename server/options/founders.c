@@ -1,6 +1,5 @@
 /*
- * founders.c - parses --initial-cluster, and derives the ids of the members and
- * of the cluster.
+ * founders.c - parses --initial-cluster, and derives the ids of the members.
  */
 #include "server/options/founders.h"
 
@@ -31,23 +30,6 @@ static uint64_t make_member_id(struct member *m, const char *token)
 {
     qsort(m->peer_urls, m->n_peer_urls, sizeof(*m->peer_urls), compare_strings);
     return membership_new_id(m->peer_urls, m->n_peer_urls, token, 0);
-}
-
-static uint64_t make_cluster_id(const struct options *o)
-{
-    struct buffer b = {0};
-    uint64_t id;
-
-    for (size_t i = 0; i < o->n_founders; i++) {
-        for (int shift = 56; shift >= 0; shift -= 8) {
-            uint8_t byte = (uint8_t)(o->founders[i].id >> shift);
-
-            buffer_append(&b, &byte, 1);
-        }
-    }
-    id = membership_digest(b.data, b.size);
-    buffer_release(&b);
-    return id;
 }
 
 static struct member *founder(struct options *o, const char *name, size_t size)
@@ -220,7 +202,6 @@ bool founders_parse(struct options *o)
         }
     }
     qsort(o->founders, o->n_founders, sizeof(*o->founders), compare_members);
-    o->cluster_id = make_cluster_id(o);
     return !is_first_start || check_for_first_start(o);
 }
 

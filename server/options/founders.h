@@ -6,7 +6,7 @@
 
 #include "server/options/options.h"
 
-/* Sets founders, member_id and cluster_id. False: options_bad() was called.
+/* Sets founders and member_id. False: options_bad() was called.
  * If the data directory has data, the list need not contain this member; then
  * member_id is 0. */
 bool founders_parse(struct options *o);

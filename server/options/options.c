@@ -107,8 +107,8 @@ static const struct flag flags[] = {
          "has data"),
     FLAG(initial_cluster_token, "initial-cluster-token", "TOKEN",
          "pawl-cluster",
-         "part of the cluster id: gives clusters with the same URLs different "
-         "ids"),
+         "part of the member ids: tells a new cluster from an older one with "
+         "the same URLs"),
     FLAG(discovery_srv, "discovery-srv", "DOMAIN", "",
          "instead of --initial-cluster: take the members from the SRV records "
          "_etcd-server._tcp.DOMAIN and _etcd-server-ssl._tcp.DOMAIN; ignored "

@@ -81,8 +81,8 @@ struct options {
     struct member *founders; /* from --initial-cluster, ascending by id. With
                                 join_existing: the members to ask */
     size_t n_founders;
-    uint64_t cluster_id;
-    uint64_t member_id; /* of this member, found by --name */
+    uint64_t cluster_id; /* 0 until the start has found it */
+    uint64_t member_id;  /* of this member, found by --name */
 };
 
 enum options_result { OPTIONS_RUN, OPTIONS_DONE, OPTIONS_BAD };

@@ -86,7 +86,6 @@ struct peers {
     struct link **links; /* ascending by id */
     size_t n_links;
     struct members expected; /* keys that the state machine may not have yet */
-    bool believes_callers;
     uint64_t introduced_ms; /* when the list of members was last compared ... */
     uint64_t introduced;    /* ... with the one that others have: its sum */
     uint64_t refused_ms[STATUS_COUNT]; /* of the last log line about a rejection

@@ -20,21 +20,6 @@ struct peers *peers_new(struct rpc_loop *loop, const struct peers_config *c)
     return p;
 }
 
-void peers_believe_callers(struct peers *p, bool believes)
-{
-    p->believes_callers = believes;
-}
-
-bool peers_is_sole_member(const struct peers *p)
-{
-    const struct raft_configuration *c =
-        raft_configuration_now(node_raft(p->node));
-    const struct members *applied = peers_known_members(p);
-
-    return c->n_servers == 1 && c->servers[0].id == p->config.self &&
-           applied->n <= 1 && applied->n_removed == 0;
-}
-
 void peers_set_node(struct peers *p, struct node *node)
 {
     const Pawl__Command__V1__MemberList *newest =

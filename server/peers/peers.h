@@ -57,6 +57,7 @@ enum peers_refusal {
                           for PEERS_TWICE_MS */
     PEERS_TOO_OLD,     /* see node_is_too_old() */
     PEERS_TOO_SMALL,   /* a learner that the data has outgrown; it is logged */
+    PEERS_SPLIT_BRAIN, /* see server/recovery/splitbrain.h */
 };
 
 /*
@@ -85,7 +86,6 @@ struct peers_config {
     uint64_t cluster_id;
     raft_id self;
     uint64_t incarnation;   /* of this process; see peer.proto */
-    bool is_from_flags;     /* the flags give this cluster id */
     struct trust *trust;    /* borrowed; see trust.h */
     char *const *peer_urls; /* of this member; borrowed */
     size_t n_peer_urls;
@@ -95,6 +95,8 @@ struct peers_config {
     uint64_t reconnect_ms; /* between two attempts to connect while there is
                               nothing to send */
     void (*on_refused)(void *context, enum peers_refusal why); /* may be NULL */
+    /* The Hello of each caller, before it is checked; borrowed. May be NULL. */
+    void (*on_hello)(void *context, const Pawl__Peer__V1__Hello *h);
     /* The field figures of a Forward; borrowed. May be NULL. */
     void (*on_figures)(void *context, raft_id from, struct slice encoded);
     void *context;
@@ -109,12 +111,6 @@ void peers_stop(struct peers *p);
 /* Set the node that receives the messages; borrowed. Once, before the loop
  * runs. */
 void peers_set_node(struct peers *p, struct node *node);
-/* Is this the only member that its cluster ever had? */
-bool peers_is_sole_member(const struct peers *p);
-/* Then a Hello of the same cluster means that this member has lost its data, or
- * it is forged. If callers are believed, on_refused gets PEERS_LOST_DATA. If
- * not, as at first, it is only logged. */
-void peers_believe_callers(struct peers *p, bool believes);
 /* Add the Peer service to the server of the peer port. */
 void peers_serve(struct peers *p, struct rpc_server *server);
 /*

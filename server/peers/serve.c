@@ -10,7 +10,6 @@
 #include "server/base/logger.h"
 #include "server/peers/internal.h"
 #include "server/peers/wire.h"
-#include "server/state/membership.h"
 
 #define UNLISTED_MAX 16
 
@@ -82,26 +81,6 @@ void peers_log_refusal(struct peers *p, const struct rpc_call *c,
              h != NULL ? h->cluster : 0, text);
 }
 
-/* Has this member lost its data, and created its cluster again? Then the
- * members of the former one still connect to it (F6). That may have been
- * recovered since its founding. */
-static bool is_of_former_cluster(struct peers *p, const struct rpc_call *c,
-                                 const Pawl__Peer__V1__Hello *h)
-{
-    const struct peers_config *own = &p->config;
-
-    if (h == NULL || h->from == own->self || !peers_is_sole_member(p) ||
-        (own->is_from_flags
-             ? !membership_is_related(h->cluster, own->cluster_id)
-             : h->cluster != own->cluster_id)) {
-        return false;
-    }
-    peers_log_refusal(p, c, h, ST_LOST_DATA,
-                      "this cluster never had another member; if it had, this "
-                      "member has lost its data and must not run");
-    return p->believes_callers;
-}
-
 /* The link of the sender. NULL: the Hello was rejected, and the call is
  * finished. */
 static struct link *check_hello(struct peers *p, struct rpc_call *c,
@@ -111,9 +90,8 @@ static struct link *check_hello(struct peers *p, struct rpc_call *c,
     struct link *k = fault == ST_OK ? peers_find_link(p, h->from) : NULL;
     uint8_t key[PEER_KEY_BYTES];
 
-    if (is_of_former_cluster(p, c, h)) {
-        peers_check_refusal(p, ST_LOST_DATA);
-        fault = ST_NOT_A_MEMBER;
+    if (h != NULL && p->config.on_hello != NULL) {
+        p->config.on_hello(p->config.context, h);
     }
     if (fault == ST_UNKNOWN_KEY) {
         peers_connect_soon(p); /* the server at its address has its key */

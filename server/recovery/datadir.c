@@ -110,19 +110,10 @@ char *datadir_check_unused(const char *path, const char *const *allowed)
 {
     /* etcd's data directory, its parent, and its subdirectory "member". */
     static const char *const of_etcd[] = {"member", "*.etcd", "wal", NULL};
-    static const char *const of_pawl[] = {"raft.db*",
-                                          "state.db*",
-                                          (DATADIR_DRAFT "*"),
-                                          (METADATA_FILE "*"),
-                                          "peerkey*",
-                                          "addresses",
-                                          "diverged*",
-                                          "forced*",
-                                          "rejected*",
-                                          "snapshot",
-                                          "*.pawl",
-                                          "level-*",
-                                          NULL};
+    static const char *const of_pawl[] = {
+        "raft.db*", "state.db*", (DATADIR_DRAFT "*"), (METADATA_FILE "*"),
+        "peerkey*", "addresses", "diverged*",         "rejected*",
+        "snapshot", "*.pawl",    "level-*",           NULL};
     char *name, *why = NULL;
     int error = files_find(path, is_marked(path) ? of_etcd + 1 : of_etcd,
                            allowed, &name);
@@ -157,11 +148,14 @@ static enum datadir_status refuse_leftovers(struct datadir *d)
 {
     static const char *const none[] = {NULL};
     static const char *const keys[] = {PEER_KEY_FILES, NULL};
-    char *note = mem_printf("%s/" FOUNDING_NOTE, d->path);
-    char *why = datadir_check_unused(d->path, files_exist(note) ? keys : none);
+    struct founding_note note;
+    char *why = founding_read_note(d->path, &note);
 
-    free(note);
-    return check(d, why);
+    return check(
+        d, why != NULL
+               ? why
+               : datadir_check_unused(
+                     d->path, note.step == FOUNDING_FIRST_START ? keys : none));
 }
 
 enum datadir_status datadir_look(struct datadir *d, const char *path,

@@ -122,7 +122,7 @@ enum datadir_note {
     DATADIR_REWRITE_LOG,   /* a write found a damaged page that no read uses: */
     DATADIR_REWRITE_STATE, /* copy the content to a new file */
     DATADIR_DIVERGED,      /* state.db differs from the others': set it aside */
-    DATADIR_REJECTED,      /* do not start: see founder.h */
+    DATADIR_REJECTED,      /* do not start: see splitbrain.h */
 };
 /* Leave a note in the data directory at path; 0 or an errno. Any thread. */
 int datadir_note(const char *path, enum datadir_note note);

@@ -3,39 +3,11 @@
  */
 #include "server/recovery/force.h"
 
-#include <errno.h>
 #include <inttypes.h>
 #include <stdlib.h>
-#include <string.h>
 
-#include "server/base/files.h"
 #include "server/base/logger.h"
-#include "server/base/smallfile.h"
-#include "server/recovery/founding.h"
 #include "server/recovery/replace.h"
-#include "server/state/membership.h"
-
-/* Both files contain the new cluster id. */
-#define KIND "pawl-forced-2"
-#define PREPARED "forced.next"
-#define FINISHED "forced"
-
-bool force_is_due(const char *data_dir, bool has_flag)
-{
-    char *note = mem_printf("%s/" FINISHED, data_dir);
-    bool is_done = files_exist(note);
-
-    if (is_done && has_flag) {
-        log_line(LOG_WARN,
-                 "--force-new-cluster is ignored: an earlier start has created "
-                 "the new cluster. Remove the flag; if a quorum is lost again, "
-                 "start once without the flag before you use it");
-    } else if (is_done) {
-        (void)files_remove(note); /* else the next start does it */
-    }
-    free(note);
-    return has_flag && !is_done;
-}
 
 /* Will this member be removed once all of its log is applied? The id of a
  * removed member is never used again. */
@@ -67,30 +39,31 @@ static bool is_removed(const struct datadir *d)
     return removed;
 }
 
-static char *write_note(const char *data_dir, uint64_t cluster_id)
+/* All configurations of a log have the same hash of the flags. */
+static struct cluster_identity first_identity(const struct store_content *log)
 {
-    char *path = mem_printf("%s/" PREPARED, data_dir);
-    int failed = smallfile_write(path, KIND, &cluster_id, 1);
-    char *error =
-        failed != 0 ? mem_printf("cannot write %s: %s", path, strerror(failed))
-                    : NULL;
+    struct cluster_identity identity = members_identity(&log->configuration);
+    struct raft_configuration c;
 
-    free(path);
-    return error;
+    if (log->first_prev_index == 0 &&
+        raft_configuration_decode(&c, log->entries[0].data,
+                                  log->entries[0].size)) {
+        identity = members_identity(&c);
+        raft_configuration_release(&c);
+    }
+    return identity;
 }
 
 char *force_prepare(struct datadir *d, struct member self)
 {
     const struct member *listed =
         members_find(applier_member_set(d->applier), self.id);
-    const struct store_options ids = {
-        .path = d->raft_path,
-        .cluster_id = membership_recovered_id(d->cluster_id, random_u64()),
-        .member_id = self.id};
+    struct store_options ids = {.path = d->raft_path, .member_id = self.id};
+    struct cluster_identity identity;
     struct founding f = {0};
     char *error;
 
-    ASSERT(self.id == d->member_id && ids.cluster_id != d->cluster_id);
+    ASSERT(self.id == d->member_id);
     if (datadir_begin_next_term(d, &d->log) != DATADIR_OK) {
         return mem_strdup(d->error);
     }
@@ -115,56 +88,46 @@ char *force_prepare(struct datadir *d, struct member self)
         self.peer_urls = listed->peer_urls;
         self.n_peer_urls = listed->n_peer_urls;
     }
-    founding_make(&f, &self, 1, kv_revision(applier_kv(d->applier)));
+    identity = first_identity(&d->log);
+    identity.is_recovered = true;
+    ids.cluster_id = founding_make(&f, &self, 1, identity,
+                                   kv_revision(applier_kv(d->applier)));
     founding_append(&f, &d->log);
     founding_release(&f);
     error = replace_write_log(ids, &d->log);
-    return error != NULL ? error : write_note(d->path, ids.cluster_id);
+    return error != NULL
+               ? error
+               : founding_write_note(
+                     d->path,
+                     (struct founding_note){.step = FOUNDING_FORCING,
+                                            .cluster_id = ids.cluster_id});
 }
 
 /* Each step can be repeated. The file metadata has the old cluster id, so the
  * next load replaces it. */
-static char *switch_files(const char *data_dir, const char *prepared,
-                          uint64_t cluster_id)
+char *force_finish(const char *data_dir, struct founding_note *note)
 {
-    char *log = mem_printf("%s/raft.db", data_dir);
-    char *finished = mem_printf("%s/" FINISHED, data_dir);
+    char *error = founding_read_note(data_dir, note), *log;
+
+    if (error != NULL || note->step != FOUNDING_FORCING) {
+        return error;
+    }
+    log = mem_printf("%s/raft.db", data_dir);
     /* The process that wrote the note may have ended before it synced it. */
-    int failed = files_sync_directory(prepared);
-    char *error = NULL;
-
-    if (failed == 0 &&
-        (error = founding_set_cluster(data_dir, cluster_id)) == NULL &&
+    if ((error = founding_write_note(data_dir, *note)) == NULL &&
+        (error = founding_set_cluster(data_dir, note->cluster_id)) == NULL &&
         (error = replace_overwrite(log)) == NULL) {
-        failed = files_rename(prepared, finished);
+        note->step = FOUNDING_FORCED;
+        error = founding_write_note(data_dir, *note);
     }
-    free(log);
-    free(finished);
-    return failed != 0 ? mem_printf("cannot write to %s: %s", data_dir,
-                                    strerror(failed))
-                       : error;
-}
-
-char *force_finish(const char *data_dir)
-{
-    char *prepared = mem_printf("%s/" PREPARED, data_dir), *error = NULL;
-    uint64_t cluster_id = 0;
-    enum smallfile_status st = smallfile_read(prepared, KIND, &cluster_id, 1);
-
-    if (st == SMALLFILE_OK) {
-        error = switch_files(data_dir, prepared, cluster_id);
-    } else if (st != SMALLFILE_NONE) {
-        error = mem_printf("cannot read %s: %s", prepared,
-                           strerror(st == SMALLFILE_FAILED ? errno : EBADMSG));
-    }
-    if (st == SMALLFILE_OK && error == NULL) {
+    if (error == NULL) {
         log_line(LOG_WARN,
                  "--force-new-cluster: this member is the only one of the new "
                  "cluster %" PRIx64 ". Empty the data directories of the "
                  "others, and add them as new members. Start this member "
                  "without the flag from now on",
-                 cluster_id);
+                 note->cluster_id);
     }
-    free(prepared);
+    free(log);
     return error;
 }

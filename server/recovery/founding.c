@@ -18,7 +18,7 @@
 
 /* No leader has this term: the first election is for the next one. */
 #define FOUNDING_TERM 1
-#define NOTE_KIND "pawl-first-start-3"
+#define NOTE_KIND "pawl-founding-1"
 
 /* docs/recovery.md, "Revisions after a recovery", has the reasons. */
 #define CLOCK_START_S 1735689600 /* 2025-01-01 */
@@ -65,7 +65,8 @@ static void encode_skip(int64_t newest, struct buffer *out)
     encode_command(&c, out);
 }
 
-void founding_encode(const struct member *voters, size_t n, struct buffer *out)
+void founding_encode(const struct member *voters, size_t n,
+                     struct cluster_identity identity, struct buffer *out)
 {
     struct raft_configuration c = {.n_servers = n};
     uint8_t *data;
@@ -76,23 +77,27 @@ void founding_encode(const struct member *voters, size_t n, struct buffer *out)
         c.servers[i] = (struct raft_server){voters[i].id, RAFT_VOTER};
     }
     c.extra = members_encode(voters, n, NULL, &c.extra_size);
+    members_add_identity(&c, identity);
     data = raft_configuration_encode(&c, &size);
     buffer_append(out, data, size);
     raft_mem_free(data);
     membership_target_release(&c);
 }
 
-void founding_make(struct founding *f, const struct member *voters, size_t n,
-                   int64_t revision)
+uint64_t founding_make(struct founding *f, const struct member *voters,
+                       size_t n, struct cluster_identity identity,
+                       int64_t revision)
 {
     ASSERT(f->n == 0 && n > 0);
     for (size_t i = 0; i < n; i++) {
         ASSERT(member_key(&voters[i]).size > 0); /* F6: before any vote */
     }
-    founding_encode(voters, n, &f->entries[f->n++]);
+    identity.cookie = random_u64();
+    founding_encode(voters, n, identity, &f->entries[f->n++]);
     if (revision != 0) {
         encode_skip(revision, &f->entries[f->n++]);
     }
+    return random_u64() | 1;
 }
 
 void founding_add_token_key(struct founding *f)
@@ -188,11 +193,11 @@ static char *describe(int error, const char *doing, char *path)
     return text;
 }
 
-char *founding_begin(const char *data_dir, struct founding_note note)
+char *founding_write_note(const char *data_dir, struct founding_note note)
 {
     char *path = mem_printf("%s/" FOUNDING_NOTE, data_dir);
-    const uint64_t n[] = {(uint64_t)note.revision, note.backup_id,
-                          note.keeps_revisions};
+    const uint64_t n[] = {note.step, note.cluster_id, (uint64_t)note.revision,
+                          note.backup_hash, note.keeps_revisions};
 
     return describe(smallfile_write(path, NOTE_KIND, n, ARRAY_LENGTH(n)),
                     "write", path);
@@ -201,11 +206,12 @@ char *founding_begin(const char *data_dir, struct founding_note note)
 char *founding_read_note(const char *data_dir, struct founding_note *note)
 {
     char *path = mem_printf("%s/" FOUNDING_NOTE, data_dir);
-    uint64_t n[3] = {0};
+    uint64_t n[5] = {0};
     enum smallfile_status st =
         smallfile_read(path, NOTE_KIND, n, ARRAY_LENGTH(n));
 
-    *note = (struct founding_note){(int64_t)n[0], n[1], n[2] != 0};
+    *note = (struct founding_note){(enum founding_step)n[0], n[1],
+                                   (int64_t)n[2], n[3], n[4] != 0};
     return describe(st == SMALLFILE_FAILED    ? errno
                     : st == SMALLFILE_DAMAGED ? EBADMSG
                                               : 0,

@@ -1,13 +1,13 @@
 /*
- * founding.h - the entries with which a cluster begins, and the files of a
- * member's first start. Main thread.
+ * founding.h - the entries with which a cluster begins, and the file
+ * `founding`, which records how far a member has come with that. Main thread.
  *
- *     founding_begin()       the file first-start; then save the key
+ *     founding_write_note()  FOUNDING_FIRST_START; then save the key
  *     founding_create_log()  once the member id is known (join.h)
  *     founding_end()         before the member runs
  *
- * A key without a raft.db is used only beside the file first-start. So a key
- * that has voted never gets a new, empty log (F6).
+ * A key without a raft.db is used only at the step FOUNDING_FIRST_START. So a
+ * key that has voted never gets a new, empty log (F6).
  */
 #ifndef PAWL_FOUNDING_H
 #define PAWL_FOUNDING_H
@@ -17,7 +17,7 @@
 #include "raft/store/store.h"
 #include "server/state/members.h"
 
-#define FOUNDING_NOTE "first-start"
+#define FOUNDING_NOTE "founding"
 #define FOUNDING_ENTRIES_MAX 3
 
 /* The data of the entries: a configuration, which has the key of each member;
@@ -28,17 +28,29 @@ struct founding {
     size_t n;
 };
 
-/* The content of the file first-start. Zero, unless a restore has written it.
- */
+enum founding_step {
+    FOUNDING_NONE,        /* there is no file */
+    FOUNDING_FIRST_START, /* the member has never run */
+    FOUNDING_FORCING,     /* --force-new-cluster has written the new log, */
+    FOUNDING_FORCED,      /* and has put it in place */
+};
+
+/* The content of the file `founding`. */
 struct founding_note {
-    int64_t revision;   /* the newest one of the restored state.db */
-    uint64_t backup_id; /* stands for the cluster id until there is a cluster */
+    enum founding_step step;
+    uint64_t cluster_id; /* of --force-new-cluster */
+    /* The rest is zero, unless a restore has written it. */
+    int64_t revision;     /* the newest one of the restored state.db */
+    uint64_t backup_hash; /* of its rows */
     bool keeps_revisions;
 };
 
-/* revision: the newest one of the data that is recovered; 0: there is none. */
-void founding_make(struct founding *f, const struct member *voters, size_t n,
-                   int64_t revision);
+/* Draws the cookie of identity. revision: the new cluster skips revisions after
+ * this one; 0: it does not. Returns the id of the new cluster, which is random.
+ */
+uint64_t founding_make(struct founding *f, const struct member *voters,
+                       size_t n, struct cluster_identity identity,
+                       int64_t revision);
 /* After founding_make(), for restored data. A backup has no key that signs
  * tokens, and all members need the same random one. */
 void founding_add_token_key(struct founding *f);
@@ -53,15 +65,15 @@ void founding_append(const struct founding *f, struct store_content *log);
 size_t founding_find(const struct raft *r,
                      ProtobufCBinaryData entries[FOUNDING_ENTRIES_MAX]);
 /* A configuration of these voters, encoded. */
-void founding_encode(const struct member *voters, size_t n, struct buffer *out);
+void founding_encode(const struct member *voters, size_t n,
+                     struct cluster_identity identity, struct buffer *out);
 /* The revision with which a cluster continues if it is recovered at this time
  * (CLOCK_REALTIME). Below 10^14 until 2088; negative before 2025. Pure. */
 int64_t founding_clock_revision(struct timespec now);
 
 /* These return NULL, or the text of an error, from malloc. */
 
-char *founding_begin(const char *data_dir, struct founding_note note);
-/* *note is zero, too, if there is no file first-start. */
+char *founding_write_note(const char *data_dir, struct founding_note note);
 char *founding_read_note(const char *data_dir, struct founding_note *note);
 /* Make the closed state.db that of another cluster. May be repeated. */
 char *founding_set_cluster(const char *data_dir, uint64_t cluster_id);
@@ -69,6 +81,7 @@ char *founding_set_cluster(const char *data_dir, uint64_t cluster_id);
  * complete, or not at all. options: see replace_write_log(). */
 char *founding_create_log(struct store_options options,
                           struct store_content *log, const struct founding *f);
+/* Remove the file `founding`. */
 char *founding_end(const char *data_dir);
 
 #endif

@@ -19,6 +19,7 @@
  * need a read index, or for a rejoin a member change. */
 #define ASK_ATTEMPTS 2
 #define REJOIN_ATTEMPTS 5
+#define INTRODUCTION_MS 1000
 
 typedef Pawl__Peer__V1__IdentifyRequest request;
 typedef Pawl__Peer__V1__IdentifyResponse response;
@@ -54,6 +55,7 @@ static void respond(struct identify *s, struct rpc_call *c, const request *rq)
 {
     response rs = PAWL__PEER__V1__IDENTIFY_RESPONSE__INIT;
     ProtobufCBinaryData founding[FOUNDING_ENTRIES_MAX];
+    const struct raft *r = node_raft(s->node);
 
     rs.has_data = true;
     rs.cluster = s->cluster_id;
@@ -61,8 +63,12 @@ static void respond(struct identify *s, struct rpc_call *c, const request *rq)
     rs.removed = members_is_removed(applied_members(s), rq->member);
     rs.members = peers_list_members(s->peers, rpc_call_arena(c), &rs.n_members);
     rs.applied_index = applier_index(node_applier(s->node));
+    rs.flags_hash = members_identity(raft_configuration_now(r)).flags_hash;
     rs.founding = founding;
-    rs.n_founding = founding_find(node_raft(s->node), founding);
+    if (trust_check_caller(s->trust, peers_key_of(s->peers, rq->member), NULL,
+                           c) == ST_OK) {
+        rs.n_founding = founding_find(r, founding);
+    }
     rpc_call_reply(c, &rs.base);
 }
 
@@ -73,7 +79,8 @@ static void respond_without_data(struct identify *s, struct rpc_call *c,
 
     ASSERT(s->node == NULL);
     s->n_creates += rq->creates ? 1 : 0;
-    rs.cluster = s->cluster_id;
+    rs.flags_hash = s->flags_hash;
+    rs.backup_hash = s->backup_hash;
     rs.member = s->founder->id;
     rs.key = bytes_of(member_key(s->founder));
     rpc_call_reply(c, &rs.base);
@@ -288,4 +295,57 @@ void identify_round_free(struct identify_round *r)
     arena_release(&r->arena);
     free(r->calls);
     free(r);
+}
+
+/* ---- the list of members for a running member ---------------------------- */
+
+/* Only the newest list counts: a server that lags, or was removed, may have old
+ * addresses. */
+static void use_responses(struct introduction *i)
+{
+    const Pawl__Peer__V1__IdentifyResponse *newest = NULL;
+    struct members list = {0};
+
+    for (size_t k = 0; k < i->round->n; k++) {
+        const Pawl__Peer__V1__IdentifyResponse *rs =
+            i->round->calls[k].response;
+
+        if (rs != NULL && rs->has_data &&
+            rs->cluster == i->options->cluster_id &&
+            (newest == NULL || rs->applied_index > newest->applied_index)) {
+            newest = rs;
+        }
+    }
+    if (newest == NULL) {
+        return;
+    }
+    members_put_all(&list, newest->members, newest->n_members);
+    peers_expect_members(i->peers, list.list, list.n);
+    if (!peers_has_list(i->peers)) {
+        peers_set_members(i->peers, list.list, list.n);
+    }
+    members_release(&list);
+}
+
+void introduction_tick(struct introduction *i)
+{
+    static const Pawl__Peer__V1__IdentifyRequest rq =
+        PAWL__PEER__V1__IDENTIFY_REQUEST__INIT;
+    const struct options *o = i->options;
+
+    if (i->round != NULL && i->round->n_open == 0) {
+        use_responses(i);
+        introduction_release(i);
+    } else if (i->round == NULL && clock_ms() >= i->next_ms &&
+               peers_needs_introduction(i->peers)) {
+        i->next_ms = clock_ms() + INTRODUCTION_MS;
+        i->round = identify_ask(i->loop, i->trust, o->election_ms, o->founders,
+                                o->n_founders, o->name, &rq);
+    }
+}
+
+void introduction_release(struct introduction *i)
+{
+    identify_round_free(i->round);
+    i->round = NULL;
 }

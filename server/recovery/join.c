@@ -23,6 +23,7 @@ typedef Pawl__Peer__V1__IdentifyResponse response;
 
 struct joiner {
     struct join_config config;
+    uint64_t flags_hash;     /* of config.servers */
     struct members founders; /* with the keys that they reported last */
     Pawl__Peer__V1__IdentifyRequest request;
     struct identify_round *round; /* NULL: the next one begins at next_ms */
@@ -100,11 +101,11 @@ static bool is_of_cluster(const struct joiner *j, const response *rs)
     }
     /* A restored member has a new key: only the cluster that was created from
      * this restore lists it. */
-    if (c->restored_revision != 0 &&
+    if (c->restored.revision != 0 &&
         !member_has_key(&c->self, listed_key(rs, c->self.id))) {
         return false;
     }
-    return !c->is_founder || membership_is_related(rs->cluster, c->cluster_id);
+    return !c->is_founder || rs->flags_hash == j->flags_hash;
 }
 
 static enum join_outcome become(const struct joiner *j, const response *rs,
@@ -131,7 +132,7 @@ static enum join_outcome rejoin(struct joiner *j, raft_id id)
 {
     const struct join_config *c = &j->config;
 
-    ASSERT(c->restored_revision == 0); /* its state.db would stay */
+    ASSERT(c->restored.revision == 0); /* its state.db would stay */
     if (j->n_rejoins == 0) {
         log_line(LOG_WARN,
                  "member %" PRIx64
@@ -204,16 +205,15 @@ static enum join_outcome judge_joining(struct joiner *j,
 static enum join_outcome create(struct joiner *j, struct join_result *out)
 {
     const struct join_config *c = &j->config;
+    const struct cluster_identity identity = {
+        .flags_hash = j->flags_hash, .is_recovered = c->restored.revision != 0};
 
     ASSERT(c->is_founder && c->self.id == j->founders.list[0].id);
-    /* Each restore gives another cluster, also that of the same backup. */
-    out->cluster_id = c->restored_revision != 0
-                          ? membership_recovered_id(c->cluster_id, random_u64())
-                          : c->cluster_id;
+    out->cluster_id =
+        founding_make(&out->founding, j->founders.list, j->founders.n, identity,
+                      c->restored.keeps_revisions ? 0 : c->restored.revision);
     out->member_id = c->self.id;
-    founding_make(&out->founding, j->founders.list, j->founders.n,
-                  c->keeps_revisions ? 0 : c->restored_revision);
-    if (c->restored_revision != 0) {
+    if (c->restored.revision != 0) {
         founding_add_token_key(&out->founding);
     }
     log_line(LOG_INFO, "creating cluster %" PRIx64 " with %zu member(s)",
@@ -235,10 +235,11 @@ static const char *find_obstacle(const struct joiner *j,
         return "it runs with other data: restore the backup there too, or "
                "empty this data directory to join its cluster";
     }
-    if (rs->cluster != j->config.cluster_id) {
-        return membership_is_related(rs->cluster, j->config.cluster_id)
-                   ? "it was not restored from the same backup as this member"
-                   : "it has another --initial-cluster or token";
+    if (rs->flags_hash != j->flags_hash) {
+        return "it has another --initial-cluster or token";
+    }
+    if (rs->backup_hash != j->config.restored.backup_hash) {
+        return "it was not restored from the same backup as this member";
     }
     return rs->member != call->server->id || rs->key.len != PEER_KEY_BYTES
                ? "another member listens at this address"
@@ -349,16 +350,16 @@ static enum join_outcome judge_founding(struct joiner *j,
     if (f.own != NULL && !f.is_removed) {
         return become(j, f.own, c->self.id, out);
     }
-    if (c->restored_revision != 0 || (!f.exists && f.other == NULL)) {
+    if (c->restored.revision != 0 || (!f.exists && f.other == NULL)) {
         return collect_keys(j, r, is_second, out);
     }
     if (!f.exists) {
         return report(
             out, JOIN_FAILED,
             "the other members of --initial-cluster belong to cluster %" PRIx64
-            ", but these flags create cluster %" PRIx64 "; to join the "
-            "existing cluster, use --initial-cluster-state existing",
-            f.other->cluster, c->cluster_id);
+            ", which was created with another list or token; to join it, use "
+            "--initial-cluster-state existing",
+            f.other->cluster);
     }
     if (f.is_removed && !f.has_successor) {
         return JOIN_REMOVED;
@@ -385,6 +386,8 @@ struct joiner *joiner_new(const struct join_config *config)
     ASSERT(config->is_founder || config->n_servers > 1);
     for (size_t i = 0; i < config->n_servers; i++) {
         members_put(&j->founders, &config->servers[i]);
+        /* Each id is a hash of the peer URLs and the token. */
+        j->flags_hash = 31 * j->flags_hash + config->servers[i].id;
     }
     member_set_key(members_find(&j->founders, self->id), member_key(self));
     pawl__peer__v1__identify_request__init(&j->request);
@@ -394,7 +397,8 @@ struct joiner *joiner_new(const struct join_config *config)
     j->request.linearizable = !config->is_founder;
     j->logged_ms = clock_ms();
     startup_report("waiting for the responses of the other members");
-    config->identify->cluster_id = config->cluster_id;
+    config->identify->flags_hash = j->flags_hash;
+    config->identify->backup_hash = config->restored.backup_hash;
     config->identify->founder = self;
     return j;
 }

@@ -27,11 +27,9 @@ struct join_config {
     /* The founding members, ascending by id; or the members to ask. */
     const struct member *servers;
     size_t n_servers;
-    uint64_t cluster_id; /* that they would found; or the backup's id */
-    struct member self;  /* its id and name in servers; its peer URLs and key */
+    struct member self; /* its id and name in servers; its peer URLs and key */
     bool is_founder;
-    int64_t restored_revision; /* of the backup that it has; 0: it has none */
-    bool keeps_revisions;      /* of that backup */
+    struct founding_note restored; /* its revision is 0 without a restore */
 };
 
 enum join_outcome {

@@ -14,19 +14,17 @@
 #include "server/recovery/datadir.h"
 #include "server/recovery/founding.h"
 #include "server/recovery/rebuild.h"
-#include "server/state/membership.h"
 
 /* Mark the file as a snapshot that this member has installed. Its configuration
  * keeps --initial-cluster for the first start. */
-static void adopt(const char *path, const struct options *o, uint64_t backup_id)
+static void adopt(const char *path, const struct options *o)
 {
     struct buffer c = {0};
     char error[512];
 
-    founding_encode(o->founders, o->n_founders, &c);
-    if (statedb_set_cluster(path, backup_id, error, sizeof(error)) !=
-            STATEDB_OK ||
-        statedb_adopt(path, o->member_id, RESTORED_INDEX,
+    founding_encode(o->founders, o->n_founders, (struct cluster_identity){0},
+                    &c);
+    if (statedb_adopt(path, o->member_id, RESTORED_INDEX,
                       (struct slice){c.data, c.size}, error,
                       sizeof(error)) != STATEDB_OK) {
         log_die("restore: %s", error);
@@ -76,16 +74,17 @@ void restore_backup(const struct options *o)
 {
     char *state_path = mem_printf("%s/state.db", o->data_dir);
     char *draft = mem_printf("%s/" DATADIR_DRAFT, o->data_dir);
-    struct founding_note note = {.keeps_revisions = o->keeps_revisions};
+    struct founding_note note = {.step = FOUNDING_FIRST_START,
+                                 .keeps_revisions = o->keeps_revisions};
     struct rebuilt state;
     char *error;
 
     begin(o->data_dir, draft);
     state = rebuild_state(o, draft);
     note.revision = state.revision;
-    note.backup_id = membership_recovered_id(o->cluster_id, state.digest);
-    adopt(draft, o, note.backup_id);
-    error = founding_begin(o->data_dir, note);
+    note.backup_hash = state.digest | 1;
+    adopt(draft, o);
+    error = founding_write_note(o->data_dir, note);
     if (error != NULL) {
         log_die("restore: %s", error);
     }

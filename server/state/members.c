@@ -225,6 +225,38 @@ members_decode(const struct raft_configuration *c, struct arena *arena)
                                                   c->extra_size, c->extra);
 }
 
+struct cluster_identity members_identity(const struct raft_configuration *c)
+{
+    const Pawl__Command__V1__MemberList *list;
+    struct cluster_identity identity = {0};
+    struct arena arena;
+
+    arena_init(&arena);
+    list = members_decode(c, &arena);
+    if (list != NULL) {
+        identity = (struct cluster_identity){list->flags_hash, list->cookie,
+                                             list->is_recovered};
+    }
+    arena_release(&arena);
+    return identity;
+}
+
+/* Two encoded messages in a row are read as one with the fields of both. */
+void members_add_identity(struct raft_configuration *c,
+                          struct cluster_identity identity)
+{
+    Pawl__Command__V1__MemberList list = PAWL__COMMAND__V1__MEMBER_LIST__INIT;
+    size_t size;
+
+    list.flags_hash = identity.flags_hash;
+    list.cookie = identity.cookie;
+    list.is_recovered = identity.is_recovered;
+    size = pawl__command__v1__member_list__get_packed_size(&list);
+    c->extra = mem_realloc(c->extra, c->extra_size + size, 1);
+    c->extra_size +=
+        pawl__command__v1__member_list__pack(&list, c->extra + c->extra_size);
+}
+
 static bool names(const struct raft_configuration *c, uint64_t id)
 {
     for (size_t i = 0; i < c->n_servers; i++) {

@@ -41,6 +41,21 @@ void members_update(struct members *ms, const struct raft_configuration *c,
 /* A configuration's extra. NULL if it does not parse. */
 Pawl__Command__V1__MemberList *
 members_decode(const struct raft_configuration *c, struct arena *arena);
+
+/* What a cluster gets when it is created, beside its random id. Each of its
+ * configurations has a copy. */
+struct cluster_identity {
+    /* Of --initial-cluster and its token; --force-new-cluster keeps it. */
+    uint64_t flags_hash;
+    uint64_t cookie;   /* a random number that only members know */
+    bool is_recovered; /* by a restore, or by --force-new-cluster */
+};
+/* Zero if c has none: a new member has no configuration yet. */
+struct cluster_identity members_identity(const struct raft_configuration *c);
+/* Add it to the extra of c, which is from members_encode(). */
+void members_add_identity(struct raft_configuration *c,
+                          struct cluster_identity identity);
+
 /* Fill a message with m; strings are borrowed. */
 void member_fill(Pawl__Command__V1__Member *to, const struct member *m);
 /* A copy on the heap; member_release() frees it. */

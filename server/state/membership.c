@@ -490,13 +490,3 @@ uint64_t membership_new_id(char *const *urls, size_t n, const char *token,
     free(sorted);
     return id;
 }
-
-uint64_t membership_recovered_id(uint64_t cluster_id, uint64_t number)
-{
-    return cluster_id ^ ((uint32_t)number | 1);
-}
-
-bool membership_is_related(uint64_t a, uint64_t b)
-{
-    return a >> 32 == b >> 32;
-}

@@ -54,13 +54,5 @@ bool membership_urls_are_good(char *const *urls, size_t n);
  */
 uint64_t membership_new_id(char *const *urls, size_t n, const char *token,
                            uint64_t time_ns);
-/*
- * The id of a cluster after a restore or --force-new-cluster: another one than
- * cluster_id, chosen by number. Its upper half stays, so that a member that
- * lost its data still recognises the cluster of its --initial-cluster.
- */
-uint64_t membership_recovered_id(uint64_t cluster_id, uint64_t number);
-/* Are the two cluster ids equal, but for recoveries? */
-bool membership_is_related(uint64_t a, uint64_t b);
 
 #endif

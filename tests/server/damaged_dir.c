@@ -169,7 +169,8 @@ static void found(const struct datadir *d, const struct datadir_config *config)
     struct store_content log = {0};
     struct founding f = {.n = 1};
 
-    founding_encode(config->founders, config->n_founders, &f.entries[0]);
+    founding_encode(config->founders, config->n_founders,
+                    (struct cluster_identity){0}, &f.entries[0]);
     ck_assert_ptr_null(founding_create_log(ids, &log, &f));
     store_content_release(&log);
     founding_release(&f);

@@ -14,7 +14,6 @@
 #include "tests/e2e/lib/program.h"
 
 #define REMOVED_STATUS 3
-#define OTHER_DATA_STATUS 4
 
 static const char heartbeat_ms[] = "30", election_ms[] = "250";
 
@@ -606,60 +605,6 @@ START_TEST(initial_flags_count_only_at_the_first_start)
 }
 END_TEST
 
-/* Its flags have no other member, so it founds a new cluster; the others
- * connect to it and it learns of the old one. */
-START_TEST(F06_wiped_sole_founding_member_stops)
-{
-    struct cluster *c = up(3, 1);
-
-    for (size_t i = 1; i < 3; i++) {
-        (void)member_add(c, 0, i, false);
-        member_join(c, i, i);
-        members_wait(c, 0, i + 1);
-    }
-    cluster_kill(c, 0);
-    member_wipe(c, 0);
-    member_found(c, 0, 1);
-    ck_assert_int_eq(cluster_wait_exit(c, 0), OTHER_DATA_STATUS);
-    put(c, 1, "k", "v");
-    cluster_kill(c, 1); /* each later start ends without their help */
-    cluster_kill(c, 2);
-    member_found(c, 0, 1);
-    ck_assert_int_eq(cluster_wait_exit(c, 0), OTHER_DATA_STATUS);
-    cluster_free(c);
-}
-END_TEST
-
-/* The other member is down at first, and the wiped one gets data. */
-START_TEST(F06_wiped_sole_founding_member_with_a_secret_stops_at_any_time)
-{
-    struct cluster *c = new_cluster(2);
-    char *path = mem_printf("%s/secret", cluster_dir(c));
-    const char *flags[] = {"--cluster-secret-file", path, NULL};
-    FILE *f = fopen(path, "w");
-
-    ck_assert_ptr_nonnull(f);
-    fprintf(f, "%032d\n", 0);
-    fclose(f);
-    member_found_with(c, 0, 1, flags);
-    put(c, 0, "k", "v");
-    (void)member_add(c, 0, 1, false);
-    member_join_with(c, 1, 1, flags);
-    members_wait(c, 0, 2);
-    cluster_kill(c, 0);
-    cluster_kill(c, 1);
-    member_wipe(c, 0);
-    member_found_with(c, 0, 1, flags);
-    put(c, 0, "k", "other");
-    cluster_kill(c, 0);
-    member_found_with(c, 0, 1, flags);
-    member_join_with(c, 1, 1, flags);
-    ck_assert_int_eq(cluster_wait_exit(c, 0), OTHER_DATA_STATUS);
-    free(path);
-    cluster_free(c);
-}
-END_TEST
-
 /* No other member is reachable, so it waits until they start. */
 START_TEST(A15_wiped_member_waits_until_peers_are_reachable)
 {
@@ -838,9 +783,6 @@ int main(void)
     tcase_add_test(tc, C11_snapshot_is_sent_to_the_new_address);
     tcase_add_test(tc, F06_wiped_member_rejoins_as_a_learner_with_a_new_id);
     tcase_add_test(tc, initial_flags_count_only_at_the_first_start);
-    tcase_add_test(tc, F06_wiped_sole_founding_member_stops);
-    tcase_add_test(
-        tc, F06_wiped_sole_founding_member_with_a_secret_stops_at_any_time);
     tcase_add_test(tc, A15_wiped_member_waits_until_peers_are_reachable);
     tcase_add_test(tc, data_that_came_while_a_member_waited_is_not_replaced);
     tcase_add_test(tc, J08_member_starts_with_force_new_cluster);

@@ -48,12 +48,18 @@ struct result {
     bool is_over, answered;
     enum grpc_code code;
     enum status status;
+    size_t n_founding; /* of a response to Identify */
 };
 
 static void on_message(struct rpc_call *c, const ProtobufCMessage *m)
 {
-    (void)m;
-    ((struct result *)rpc_call_context(c))->answered = true;
+    struct result *r = rpc_call_context(c);
+
+    r->answered = true;
+    if (m->descriptor == &pawl__peer__v1__identify_response__descriptor) {
+        r->n_founding =
+            ((const Pawl__Peer__V1__IdentifyResponse *)m)->n_founding;
+    }
 }
 
 static void on_close(struct rpc_call *c, enum grpc_code code, const char *text,
@@ -84,7 +90,10 @@ static struct result send_request(const char *address, struct tls *tls,
 
     rpc_limits_defaults(&config.limits);
     channel = rpc_channel_new(loop, &config);
-    call = rpc_call_start(channel, path, &pawl__peer__v1__hello__descriptor,
+    call = rpc_call_start(channel, path,
+                          strstr(path, "Identify") != NULL
+                              ? &pawl__peer__v1__identify_response__descriptor
+                              : &pawl__peer__v1__hello__descriptor,
                           NULL, 0, PATIENCE_MS, &events, &r);
     rpc_call_send(call, m);
     if (strstr(path, "Identify") != NULL || strstr(path, "Fetch") != NULL) {
@@ -311,11 +320,12 @@ START_TEST(rejected_request_for_entries_is_logged)
 }
 END_TEST
 
-/* ---- a sole founding member ---------------------------------------------- */
+/* ---- a second cluster ---------------------------------------------------- */
 
 #define OTHER_DATA_STATUS 4
 
-/* As a member of its former cluster would. */
+/* The Hello has all that a stranger can learn of a cluster with one founding
+ * member, whose id is also the hash of the flags. */
 static enum status call_as_member(struct cluster *c, uint64_t cluster,
                                   uint64_t to)
 {
@@ -323,6 +333,8 @@ static enum status call_as_member(struct cluster *c, uint64_t cluster,
     Pawl__Peer__V1__RaftBatch batch = PAWL__PEER__V1__RAFT_BATCH__INIT;
 
     hello.cluster = cluster;
+    hello.flags_hash = to;
+    hello.has_leader = true;
     hello.from = 0xbad;
     hello.to = to;
     hello.version = 1;
@@ -333,7 +345,7 @@ static enum status call_as_member(struct cluster *c, uint64_t cluster,
 }
 
 /* Its peer port is not on loopback. */
-START_TEST(F06_sole_founder_believes_a_caller_only_before_it_serves_clients)
+START_TEST(F06_stranger_stops_only_a_founding_member_without_data)
 {
     /* With these it waits for longer than the test runs. */
     static const char *const slow[] = {"--election-timeout", "50000", NULL};
@@ -347,12 +359,15 @@ START_TEST(F06_sole_founder_believes_a_caller_only_before_it_serves_clients)
     cluster_settle(c);
     put(c, 0);
     ids = find_ids(c, 0, 0);
-    ck_assert_int_eq(call_as_member(c, ids.cluster, ids.to), ST_UNKNOWN_KEY);
-    wait_until(cluster_log_has(c, 0, "never had another"), short_pause());
-    cluster_stop(c, 0);             /* with status 0 */
-    cluster_start_with(c, 0, slow); /* it has data, so it does not wait */
+    cluster_stop(c, 0);
+    cluster_start(c, 0); /* it has data, so it does not wait */
     cluster_settle(c);
     ck_assert_int_eq(call_as_member(c, ids.cluster, ids.to), ST_UNKNOWN_KEY);
+    ck_assert_int_eq(call_as_member(c, ~ids.cluster, ids.to), ST_OTHER_CLUSTER);
+    put(c, 0); /* after the read that a Hello may have started */
+    cluster_stop(c, 0);
+    cluster_start_with(c, 0, slow); /* it has left no note that it must stop */
+    cluster_settle(c);
     cluster_stop(c, 0);
 
     member_wipe(c, 0);
@@ -361,11 +376,27 @@ START_TEST(F06_sole_founder_believes_a_caller_only_before_it_serves_clients)
     ck_assert(!cluster_status(c, 0, &s));
     cluster_kill(c, 0); /* the next start waits again */
     cluster_start_with(c, 0, slow);
-    wait_until(call_as_member(c, ids.cluster, ids.to) == ST_NOT_A_MEMBER,
+    wait_until(call_as_member(c, ids.cluster, ids.to) == ST_OTHER_CLUSTER,
                short_pause());
     ck_assert_int_eq(cluster_wait_exit(c, 0), OTHER_DATA_STATUS);
     cluster_free(c);
     network_free(net);
+}
+END_TEST
+
+/* They have the cookie, and after a restore the key that signs tokens. */
+START_TEST(stranger_does_not_get_the_founding_entries)
+{
+    struct cluster *c = cluster_up(&(struct cluster_config){.n = 1});
+    Pawl__Peer__V1__IdentifyRequest rq = PAWL__PEER__V1__IDENTIFY_REQUEST__INIT;
+    struct result r;
+
+    rq.member = member_id(c, 0);
+    r = send_request(cluster_peer_address(c, 0), own_key, PEER "Identify",
+                     &rq.base);
+    ck_assert(r.answered);
+    ck_assert_uint_eq(r.n_founding, 0);
+    cluster_free(c);
 }
 END_TEST
 
@@ -400,9 +431,9 @@ int main(void)
     tcase_add_test(tc,
                    key_at_the_address_of_a_member_counts_for_no_other_member);
     tcase_add_test(tc, rejected_request_for_entries_is_logged);
-    tcase_add_test(
-        tc, F06_sole_founder_believes_a_caller_only_before_it_serves_clients);
+    tcase_add_test(tc, F06_stranger_stops_only_a_founding_member_without_data);
     tcase_add_test(tc, large_message_of_a_stranger_is_refused_and_logged);
+    tcase_add_test(tc, stranger_does_not_get_the_founding_entries);
     suite_add_tcase(s, tc);
     return program_run(s);
 }

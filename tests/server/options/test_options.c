@@ -47,7 +47,6 @@ START_TEST(no_flag_is_a_cluster_of_one)
     ck_assert_uint_eq(o.n_founders, 1);
     ck_assert_str_eq(o.founders[0].name, "default");
     ck_assert_uint_eq(o.member_id, o.founders[0].id);
-    ck_assert_uint_ne(o.cluster_id, 0);
     ck_assert(!o.cluster_given);
     options_release(&o);
 }
@@ -67,7 +66,7 @@ START_TEST(ids_are_the_same_on_every_member)
               "--initial-cluster=n2=http://127.0.0.1:2,n1=http://127.0.0.1:1",
               "--initial-advertise-peer-urls=http://127.0.0.1:2", ),
         OPTIONS_RUN);
-    ck_assert_uint_eq(a.cluster_id, b.cluster_id);
+    ck_assert_uint_eq(a.founders[1].id, b.founders[1].id);
     ck_assert_uint_ne(a.member_id, b.member_id);
     ck_assert_uint_eq(a.founders[0].id, b.founders[0].id);
     ck_assert_uint_lt(a.founders[0].id, a.founders[1].id);
@@ -76,13 +75,13 @@ START_TEST(ids_are_the_same_on_every_member)
 }
 END_TEST
 
-START_TEST(another_token_is_another_cluster)
+START_TEST(another_token_gives_other_member_ids)
 {
     struct options a, b;
 
     ck_assert_int_eq(PARSE(&a, "--initial-cluster-token", "a", ), OPTIONS_RUN);
     ck_assert_int_eq(PARSE(&b, "--initial-cluster-token", "b", ), OPTIONS_RUN);
-    ck_assert_uint_ne(a.cluster_id, b.cluster_id);
+    ck_assert_uint_ne(a.member_id, b.member_id);
     options_release(&a);
     options_release(&b);
 }
@@ -704,7 +703,7 @@ int main(void)
 
     tcase_add_test(tc, no_flag_is_a_cluster_of_one);
     tcase_add_test(tc, ids_are_the_same_on_every_member);
-    tcase_add_test(tc, another_token_is_another_cluster);
+    tcase_add_test(tc, another_token_gives_other_member_ids);
     tcase_add_test(tc, flags_win_over_pawl_and_this_over_etcd);
     tcase_add_test(tc, reserve_is_given_in_mib);
     tcase_add_loop_test(tc, bad_flags_are_refused, 0,

@@ -105,7 +105,8 @@ static char *prepare_force(void)
 static void finish_force(void)
 {
     datadir_release(&dir);
-    ck_assert_pstr_eq(force_finish(suite_directory()), NULL);
+    ck_assert_pstr_eq(
+        force_finish(suite_directory(), &(struct founding_note){0}), NULL);
     ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_OK);
     ck_assert_uint_ne(dir.cluster_id, DAMAGED_DIR_CLUSTER);
     ck_assert_uint_eq(dir.member_id, DAMAGED_DIR_SELF);
@@ -209,10 +210,9 @@ static void make_file(const char *name)
 START_TEST(F6_directory_that_is_not_empty_gets_no_new_member)
 {
     static const char *const leftovers[] = {
-        "metadata",          "diverged",          "forced",
-        "raft.db-wal",       "snapshot",          "peerkey",
-        "addresses",         "state.db-wal",      "raft.db.rewrite",
-        "n1.pawl",           "raft.db.damaged-1", "restoring.db",
+        "metadata",          "diverged", "rejected",          "raft.db-wal",
+        "snapshot",          "peerkey",  "addresses",         "state.db-wal",
+        "raft.db.rewrite",   "n1.pawl",  "raft.db.damaged-1", "restoring.db",
         "state.db.damaged-1"};
 
     for (size_t i = 0; i < ARRAY_LENGTH(leftovers); i++) {
@@ -254,15 +254,30 @@ START_TEST(files_of_other_programs_are_no_obstacle)
 }
 END_TEST
 
+static void write_step(enum founding_step step)
+{
+    ck_assert_ptr_null(founding_write_note(
+        suite_directory(), (struct founding_note){.step = step}));
+}
+
+START_TEST(F6_key_of_a_forced_member_gets_no_new_log)
+{
+    write_step(FOUNDING_FORCED);
+    make_file("peerkey");
+    ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_FAILED);
+    ck_assert_ptr_nonnull(strstr(dir.error, "contains peerkey"));
+}
+END_TEST
+
 START_TEST(interrupted_first_start_is_repeated)
 {
     /* The second row: while it wrote its first log. */
     static const char *const states[][4] = {
         {"reserve", "lost+found", ".snapshot"},
-        {FOUNDING_NOTE, "peerkey", "raft.db.repairing",
-         "raft.db.repairing-wal"}};
+        {"peerkey", "raft.db.repairing", "raft.db.repairing-wal"}};
 
     for (size_t i = 0; i < ARRAY_LENGTH(states); i++) {
+        write_step(FOUNDING_FIRST_START);
         for (size_t k = 0; k < 4 && states[i][k] != NULL; k++) {
             make_file(states[i][k]);
         }
@@ -1061,6 +1076,7 @@ int main(void)
         F6_directory_that_is_not_empty_gets_no_new_member,
         data_of_etcd_is_refused_and_named,
         files_of_other_programs_are_no_obstacle,
+        F6_key_of_a_forced_member_gets_no_new_log,
         interrupted_first_start_is_repeated,
         F11_state_that_was_noted_as_diverged_is_set_aside,
         F2_state_that_is_no_database_is_set_aside,

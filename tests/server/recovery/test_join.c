@@ -9,18 +9,17 @@
 #include "proto/base/bytes.h"
 #include "server/base/logger.h"
 #include "server/recovery/join.h"
-#include "server/state/membership.h"
 #include "tests/server/suite.h"
 
 #define CLUSTER 7
-#define OTHER_CLUSTER (UINT64_C(1) << 40)
 #define OWN_KEY 0xee
 
 struct other {
     struct rpc_server *server;
     raft_id id;
     bool is_up, has_data, reports_removal;
-    uint64_t cluster;
+    bool has_other_flags;
+    uint64_t backup_hash;
     uint8_t key;    /* each byte of its own; with data: of that of member */
     raft_id member; /* with data: it has the caller's URL */
     unsigned n_asked, n_rejoins;
@@ -58,7 +57,9 @@ static void on_identify(struct rpc_call *c, const ProtobufCMessage *m)
     }
     memset(key, o->key, sizeof(key));
     rs.key = (ProtobufCBinaryData){o->key != 0 ? sizeof(key) : 0, key};
-    rs.cluster = o->cluster;
+    rs.cluster = o->has_data ? CLUSTER : 0;
+    rs.flags_hash = identify.flags_hash + o->has_other_flags;
+    rs.backup_hash = o->backup_hash;
     rs.member = o->has_data ? o->member : o->id;
     rs.has_data = o->has_data;
     rs.removed = o->reports_removal;
@@ -104,7 +105,6 @@ static void prepare(raft_id self)
             *o = (struct other){.server = rpc_server_new(loop, &limits),
                                 .id = id,
                                 .is_up = true,
-                                .cluster = CLUSTER,
                                 .key = (uint8_t)id};
             rpc_server_add(o->server, &method, 1, o);
             ck_assert_int_eq(rpc_server_listen(o->server, "127.0.0.1:0", &port),
@@ -121,11 +121,11 @@ static void prepare(raft_id self)
                                   .identify = &identify,
                                   .servers = founders,
                                   .n_servers = 3,
-                                  .cluster_id = CLUSTER,
                                   .self = founders[self - 1],
                                   .is_founder = true};
     memset(config.self.peer_key, OWN_KEY, PEER_KEY_BYTES);
-    founding_make(&entries, &config.self, 1, 0);
+    (void)founding_make(&entries, &config.self, 1, (struct cluster_identity){0},
+                        0);
 }
 
 static void setup(void)
@@ -205,6 +205,21 @@ START_TEST(F6_cluster_is_created_when_all_have_responded_and_has_their_keys)
 }
 END_TEST
 
+START_TEST(F6_same_flags_create_clusters_with_different_ids)
+{
+    uint64_t first;
+
+    prepare(1);
+    ck_assert_int_eq(run(), JOIN_DONE);
+    first = result.cluster_id;
+    teardown();
+    setup();
+    prepare(1);
+    ck_assert_int_eq(run(), JOIN_DONE);
+    ck_assert_uint_ne(result.cluster_id, first);
+}
+END_TEST
+
 START_TEST(F6_only_the_lowest_id_creates_and_the_others_copy_its_entry)
 {
     prepare(2);
@@ -253,11 +268,12 @@ END_TEST
 START_TEST(J7_members_restored_from_different_backups_found_no_cluster)
 {
     prepare(1);
-    config.restored_revision = 5;
-    others[1].cluster = membership_recovered_id(CLUSTER, 2);
+    config.restored.revision = 5;
+    config.restored.backup_hash = others[0].backup_hash = 1;
+    others[1].backup_hash = 3;
     ck_assert_int_eq(run(), JOIN_WAITING);
     assert_text("not restored from the same backup");
-    others[1].cluster = CLUSTER; /* of an earlier restore of the same one */
+    others[1].backup_hash = 1; /* of an earlier restore of the same one */
     give_data(&others[1], 1, 9);
     ck_assert_int_eq(run(), JOIN_WAITING);
     assert_text("runs with other data");
@@ -266,20 +282,18 @@ END_TEST
 
 /* ---- a cluster that exists ----------------------------------------------- */
 
-/* The first founding member, and a later one; also after a recovery. */
+/* The first founding member, and a later one. */
 START_TEST(F6_wiped_founding_member_gets_a_new_id)
 {
     for (raft_id self = 1; self <= 2; self++) {
         prepare(self);
         give_data(&others[0], self, 9);
-        others[0].cluster =
-            self == 1 ? CLUSTER : membership_recovered_id(CLUSTER, 2);
         ck_assert_int_eq(run(), JOIN_WAITING);
         ck_assert_uint_gt(others[0].n_rejoins, 0);
         give_data(&others[0], 12, 0);
         ck_assert_int_eq(run(), JOIN_DONE);
         ck_assert_uint_eq(result.member_id, 12);
-        ck_assert_uint_eq(result.cluster_id, others[0].cluster);
+        ck_assert_uint_eq(result.cluster_id, CLUSTER);
         if (self == 1) {
             teardown();
             setup();
@@ -303,7 +317,7 @@ START_TEST(A15_removal_from_another_cluster_does_not_count)
     prepare(1);
     give_data(&others[0], 0, 0);
     others[0].reports_removal = true;
-    others[0].cluster = OTHER_CLUSTER;
+    others[0].has_other_flags = true;
     ck_assert_int_eq(run(), JOIN_FAILED);
     assert_text("--initial-cluster-state existing");
 }
@@ -313,6 +327,7 @@ int main(void)
 {
     const TTest *const tests[] = {
         F6_cluster_is_created_when_all_have_responded_and_has_their_keys,
+        F6_same_flags_create_clusters_with_different_ids,
         F6_only_the_lowest_id_creates_and_the_others_copy_its_entry,
         F6_cluster_is_not_created_while_a_key_changes,
         F6_entry_that_was_under_way_when_the_creator_asked_is_not_used,

@@ -12,9 +12,11 @@
 #include "tests/suite.h"
 
 #define CLUSTER 7
+#define FLAGS_HASH 8
 #define SELF 1
 
 static char root[FILES_ROOT_SIZE];
+static struct founding_note note;
 static const struct member voters[] = {
     {.id = SELF, .name = (char *)"m1", .peer_key = {1}},
     {.id = 2, .name = (char *)"m2", .peer_key = {2}}};
@@ -33,7 +35,7 @@ static bool load(struct datadir *d)
     const struct datadir_config config = {.level = LEVEL_MAX, .wal_pages = 16};
 
     datadir_release(d);
-    return succeeds(force_finish(root)) &&
+    return succeeds(force_finish(root, &note)) &&
            datadir_look(d, root, NULL) == DATADIR_OK &&
            datadir_load(d, &config) == DATADIR_OK;
 }
@@ -50,7 +52,8 @@ static struct disk *make_member(void)
 
     files_mount(disk, "force", root);
     ids.path = path = mem_printf("%s/raft.db", root);
-    founding_make(&f, voters, ARRAY_LENGTH(voters), 0);
+    (void)founding_make(&f, voters, ARRAY_LENGTH(voters),
+                        (struct cluster_identity){.flags_hash = FLAGS_HASH}, 0);
     ck_assert(succeeds(founding_create_log(ids, &log, &f)));
     ck_assert_msg(load(&d), "%s", d.error);
     datadir_release(&d);
@@ -81,6 +84,8 @@ static struct disk *start(const struct disk *from, uint64_t n)
 static bool is_forced(struct disk *disk)
 {
     struct datadir d = {0};
+    const struct raft_entry *e;
+    struct raft_configuration c;
     bool forced;
 
     files_mount(disk, "force", root);
@@ -88,7 +93,12 @@ static bool is_forced(struct disk *disk)
     forced = d.cluster_id != CLUSTER;
     ck_assert_uint_eq(d.log.n_entries, forced ? 3 : 1);
     ck_assert_uint_eq(d.log.hard_state.commit, d.log.n_entries);
-    ck_assert(force_is_due(root, true) == !forced);
+    ck_assert_int_eq(note.step, forced ? FOUNDING_FORCED : FOUNDING_NONE);
+    e = &d.log.entries[forced ? 1 : 0];
+    ck_assert(raft_configuration_decode(&c, e->data, e->size));
+    ck_assert_uint_eq(members_identity(&c).flags_hash, FLAGS_HASH);
+    ck_assert(members_identity(&c).is_recovered == forced);
+    raft_configuration_release(&c);
     datadir_release(&d);
     files_unmount(disk);
     disk_free(disk);

@@ -497,7 +497,6 @@ static void set_flags(struct process *p)
         .join_existing = p->joins,
         .founders = c->machines,
         .n_founders = p->joins ? c->n_places : c->options.n_nodes,
-        .cluster_id = 1,
         .member_id = self->id,
     };
 }

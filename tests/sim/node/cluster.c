@@ -811,7 +811,8 @@ static void expect_founding(struct cluster *c)
         c->processes[i].in_use = true;
     }
     c->last_id = c->n_places;
-    founding_encode(c->machines, c->options.n_nodes, &b);
+    founding_encode(c->machines, c->options.n_nodes,
+                    (struct cluster_identity){0}, &b);
     commit_founding(c, &(struct raft_entry){.index = 1,
                                             .term = 1,
                                             .type = RAFT_ENTRY_CONFIG,

@@ -440,6 +440,11 @@ static bool goes_on(struct process *p, enum peers_refusal verdict)
     case PEERS_TOO_SMALL:
         stop(p, false);
         return false;
+    case PEERS_SPLIT_BRAIN:
+        oracle_fail(&c->oracle,
+                    "F6: n%" PRIu64 " takes the only cluster for a second one",
+                    p->id);
+        return false;
     case PEERS_RUNS_TWICE:
         oracle_fail(&c->oracle,
                     "n%" PRIu64 " ends for another process of its member, and "

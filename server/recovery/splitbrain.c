@@ -1,0 +1,104 @@
+/*
+ * splitbrain.c - the callers that show that a member is in a second cluster.
+ */
+#include "server/recovery/splitbrain.h"
+
+#include "server/base/logger.h"
+#include "server/peers/peers.h"
+#include "server/state/members.h"
+
+static bool is_from_client(const struct raft_entry *e, struct arena *arena)
+{
+    const Pawl__Command__V1__Command *c;
+
+    if (e->type != RAFT_ENTRY_COMMAND) {
+        return e->type == RAFT_ENTRY_CONFIG && e->index > 1;
+    }
+    c = pawl__command__v1__command__unpack(&arena->allocator, e->size, e->data);
+    return c == NULL || !c->by_member;
+}
+
+/* The log decides, because the state machine may lag after a start. */
+static bool has_data(const struct raft *r)
+{
+    bool found = raft_first_index(r) > 1;
+    struct arena arena;
+
+    arena_init(&arena);
+    for (raft_index i = 1; !found && i <= raft_last_index(r); i++) {
+        found = is_from_client(raft_entry_at(r, i), &arena);
+    }
+    arena_release(&arena);
+    return found;
+}
+
+static bool is_known(const struct splitbrain *s, raft_id id)
+{
+    const struct members *ms = applier_member_set(node_applier(s->node));
+
+    return members_find(ms, id) != NULL || members_is_removed(ms, id);
+}
+
+/* A member gets its id only after the entry that adds it is committed. So after
+ * a linearizable read, each caller of the same history is known. */
+static void on_read(struct node_read *r, enum status st)
+{
+    struct splitbrain *s = (struct splitbrain *)r;
+
+    s->is_found |= st == ST_OK && !is_known(s, s->unknown);
+    s->unknown = 0;
+}
+
+void splitbrain_init(struct splitbrain *s, struct splitbrain_config config,
+                     const struct options *o, struct node *node,
+                     unsigned tick_ms)
+{
+    /* Members begin an attempt to connect after each election timeout. */
+    uint64_t wait_ms = o->election_ms + peers_attempt_ms(o->election_ms);
+    const struct members of_flags = {.list = o->founders, .n = o->n_founders};
+
+    *s = (struct splitbrain){.read.done = on_read,
+                             .config = config,
+                             .node = node,
+                             .cluster_id = o->cluster_id,
+                             .is_founder =
+                                 members_find(&of_flags, o->member_id) != NULL};
+    /* The wait counts ticks, so that a stalled process misses no caller. */
+    s->ticks_left =
+        s->is_founder && !has_data(node_raft(node)) ? wait_ms / tick_ms : 0;
+    if (splitbrain_is_waiting(s)) {
+        log_line(LOG_INFO,
+                 "this founding member has no data: clients wait for %u ms, in "
+                 "case members of an existing cluster connect to it",
+                 (unsigned)wait_ms);
+    }
+}
+
+void splitbrain_tick(struct splitbrain *s)
+{
+    s->ticks_left -= s->ticks_left > 0 ? 1 : 0;
+}
+
+void splitbrain_on_hello(struct splitbrain *s, const Pawl__Peer__V1__Hello *h)
+{
+    const struct raft *r = node_raft(s->node);
+    struct cluster_identity own = members_identity(raft_configuration_now(r));
+
+    if (own.flags_hash == 0 || h->flags_hash != own.flags_hash) {
+        return;
+    }
+    if (h->cluster != s->cluster_id) { /* the founders have lost their data */
+        s->is_found |= s->is_founder && !own.is_recovered &&
+                       (s->ticks_left > 0 || !has_data(r) ||
+                        (s->config.authenticates && h->has_leader));
+    } else if (h->cookie == own.cookie && !is_known(s, h->from) &&
+               s->unknown == 0) { /* this member lags, or was set back */
+        s->unknown = h->from;
+        node_read(s->node, &s->read);
+    }
+}
+
+bool splitbrain_is_waiting(const struct splitbrain *s)
+{
+    return s->config.is_exposed && s->ticks_left > 0;
+}

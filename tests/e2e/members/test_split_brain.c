@@ -1,0 +1,212 @@
+/*
+ * test_split_brain.c - founding members that were wiped or set back stop when a
+ * member of the real cluster connects to them.
+ */
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "tests/e2e/lib/cluster.h"
+#include "tests/e2e/lib/membership.h"
+#include "tests/e2e/lib/program.h"
+
+#define OTHER_DATA_STATUS 4
+#define SECOND_CLUSTER "belongs to a second cluster"
+
+static struct cluster *c;
+static const char *flags[3]; /* of all members */
+
+static void begin(size_t n, bool has_secret)
+{
+    static char path[512];
+    FILE *f;
+
+    c = cluster_new(&(struct cluster_config){
+        .n = n, .heartbeat_ms = "30", .election_ms = "250"});
+    (void)snprintf(path, sizeof(path), "%s/secret", cluster_dir(c));
+    f = fopen(path, "w");
+    ck_assert_ptr_nonnull(f);
+    fprintf(f, "%032d\n", 0);
+    fclose(f);
+    flags[0] = has_secret ? "--cluster-secret-file" : NULL;
+    flags[1] = path;
+}
+
+static bool try_put(size_t i)
+{
+    struct client *client = client_new(cluster_address(c, i));
+    struct answer a = client_put(client, "k", "v", 0, NULL);
+    bool is_ok = a.code == GRPC_OK;
+
+    answer_release(&a);
+    client_free(client);
+    return is_ok;
+}
+
+static void put(size_t i)
+{
+    wait_until(try_put(i), short_pause());
+}
+
+static void found(size_t n_founders)
+{
+    for (size_t i = 0; i < n_founders; i++) {
+        member_found_with(c, i, n_founders, flags);
+    }
+}
+
+static void add_the_others(size_t n_founders)
+{
+    members_wait(c, 0, n_founders);
+    for (size_t i = n_founders; i < cluster_size(c); i++) {
+        (void)member_add(c, 0, i, false);
+        member_join_with(c, i, i, flags);
+        members_wait(c, 0, i + 1);
+    }
+}
+
+static void kill_from(size_t first)
+{
+    for (size_t i = first; i < cluster_size(c); i++) {
+        cluster_kill(c, i);
+    }
+}
+
+static void start_from(size_t first)
+{
+    for (size_t i = first; i < cluster_size(c); i++) {
+        member_join_with(c, i, i, flags);
+    }
+}
+
+/* All members are down afterwards, except for the founding members, which have
+ * created their cluster again. */
+static void found_twice(size_t n_founders)
+{
+    found(n_founders);
+    add_the_others(n_founders);
+    kill_from(0);
+    for (size_t i = 0; i < n_founders; i++) {
+        member_wipe(c, i);
+    }
+    found(n_founders);
+    members_wait(c, 0, n_founders);
+}
+
+static void assert_founders_stop(size_t n_founders)
+{
+    for (size_t i = 0; i < n_founders; i++) {
+        ck_assert_int_eq(cluster_wait_exit(c, i), OTHER_DATA_STATUS);
+        ck_assert(cluster_log_has(c, i, SECOND_CLUSTER));
+    }
+}
+
+/* _i: the number of founding members. The only other member has no leader. */
+START_TEST(F06_wiped_founding_members_without_data_stop)
+{
+    size_t n_founders = (size_t)_i;
+
+    begin(n_founders + 1, false);
+    found_twice(n_founders);
+    start_from(n_founders);
+    assert_founders_stop(n_founders);
+    kill_from(n_founders); /* a later start ends without a caller */
+    found(n_founders);
+    assert_founders_stop(n_founders);
+    cluster_free(c);
+}
+END_TEST
+
+/* A member that was forgotten must not stop a cluster that is in use. */
+START_TEST(F06_wiped_founding_members_with_data_stop_only_for_a_quorum)
+{
+    size_t n_founders = (size_t)_i;
+
+    begin(2 * n_founders + 1, true);
+    found_twice(n_founders);
+    for (size_t i = 0; i < n_founders; i++) {
+        put(i);
+        cluster_stop(c, i); /* with data at its start, it does not wait */
+        member_found_with(c, i, n_founders, flags);
+    }
+    member_join_with(c, n_founders, n_founders, flags);
+    wait_until(cluster_log_has(c, 0, status_text(ST_OTHER_CLUSTER)),
+               short_pause());
+    cluster_stop(c, 0);
+    member_found_with(c, 0, n_founders, flags);
+    put(0);
+    start_from(n_founders + 1);
+    assert_founders_stop(n_founders);
+    put(n_founders);
+    cluster_free(c);
+}
+END_TEST
+
+static void copy_directory(const char *from, const char *to)
+{
+    const char *argv[] = {"/bin/cp", "-a", "--", from, to, NULL};
+
+    ck_assert_int_eq(run_program(argv, PATIENCE_MS, NULL, 0), 0);
+}
+
+/* _i: with a secret. */
+START_TEST(F06_founding_member_that_was_set_back_stops)
+{
+    char *image;
+
+    begin(3, _i == 1);
+    image = mem_printf("%s/image", cluster_dir(c));
+    found(1);
+    put(0);
+    cluster_stop(c, 0);
+    copy_directory(cluster_data_dir(c, 0), image);
+    found(1);
+    add_the_others(1);
+    cluster_kill(c, 0);
+    member_wipe(c, 0);
+    copy_directory(image, cluster_data_dir(c, 0));
+    found(1);
+    assert_founders_stop(1);
+    put(1);
+    free(image);
+    cluster_free(c);
+}
+END_TEST
+
+/* The old members call it, and it has their flags; but the operator has decided
+ * that it is the cluster now. */
+START_TEST(J08_forced_member_is_not_stopped_by_its_old_cluster)
+{
+    const char *forced[] = {NULL, NULL, "--force-new-cluster", NULL};
+
+    begin(3, true);
+    forced[0] = flags[0];
+    forced[1] = flags[1];
+    found(1);
+    add_the_others(1);
+    cluster_kill(c, 0);
+    put(1);
+    member_found_with(c, 0, 1, forced);
+    wait_until(cluster_log_has(c, 1, status_text(ST_OTHER_CLUSTER)) &&
+                   cluster_log_has(c, 2, status_text(ST_OTHER_CLUSTER)),
+               short_pause());
+    put(0);
+    cluster_stop(c, 0);
+    found(1);
+    put(0);
+    cluster_free(c);
+}
+END_TEST
+
+int main(void)
+{
+    Suite *s = suite_create("split brain");
+    TCase *tc = tcase_create("split brain");
+
+    tcase_add_loop_test(tc, F06_wiped_founding_members_without_data_stop, 1, 3);
+    tcase_add_loop_test(
+        tc, F06_wiped_founding_members_with_data_stop_only_for_a_quorum, 1, 3);
+    tcase_add_loop_test(tc, F06_founding_member_that_was_set_back_stops, 0, 2);
+    tcase_add_test(tc, J08_forced_member_is_not_stopped_by_its_old_cluster);
+    suite_add_tcase(s, tc);
+    return program_run(s);
+}
