@@ -148,6 +148,31 @@ static bool save_key(struct start *s)
                                   data_dir, strerror(error)));
 }
 
+/* The member would publish the name, and an operator who removes a member by
+ * its name could then remove the wrong one. A replacement may have the name of
+ * the member that it replaces. */
+static bool has_own_name(struct start *s, const struct members *ms, raft_id id)
+{
+    const struct member *self = members_find(ms, id);
+    const char *name = s->config.options->name;
+
+    if (self == NULL || strcmp(self->name, name) == 0) {
+        return true;
+    }
+    for (size_t i = 0; i < ms->n; i++) {
+        const struct member *m = &ms->list[i];
+
+        if (strcmp(m->name, name) == 0 && m->id != self->replaces) {
+            (void)fail(s,
+                       "--name %s is the name of member %" PRIx64
+                       ", but this is member %s: check --name and --data-dir",
+                       name, m->id, members_label(ms, id).text);
+            return false;
+        }
+    }
+    return true;
+}
+
 /* As the flags describe this member. */
 static struct member describe_self(const struct start *s)
 {
@@ -226,6 +251,9 @@ static enum start_status continue_asking(struct start *s)
     if (outcome != JOIN_DONE) {
         return outcome == JOIN_REMOVED ? START_REMOVED
                                        : fail(s, "%s", s->joined.text);
+    }
+    if (!has_own_name(s, &s->joined.members, s->joined.member_id)) {
+        return START_FAILED;
     }
     s->config.options->cluster_id = s->joined.cluster_id;
     s->config.options->member_id = s->joined.member_id;
@@ -411,6 +439,10 @@ static enum start_status use_directory(struct start *s,
         return START_REMOVED;
     case DATADIR_FAILED:
         return fail_directory(s);
+    }
+    if (!has_own_name(s, applier_member_set(s->dir.applier),
+                      s->dir.member_id)) {
+        return START_FAILED;
     }
     s->state = STATE_READY;
     return START_READY;

@@ -605,6 +605,31 @@ START_TEST(initial_flags_count_only_at_the_first_start)
 }
 END_TEST
 
+START_TEST(start_with_the_name_of_another_member_is_refused)
+{
+    struct cluster *c = up(3, 2);
+    char *list =
+        mem_printf("x=http://%s,m1=http://%s", cluster_peer_address(c, 0),
+                   cluster_peer_address(c, 2));
+    const char *taken[] = {"--name", "m1", NULL},
+               *unused[] = {"--name", "x", NULL};
+    const char *joins[] = {"--name", "m1", "--initial-cluster", list, NULL};
+
+    (void)member_add(c, 0, 2, true);
+    member_join_with(c, 2, 2, joins);
+    ck_assert_int_eq(cluster_wait_exit(c, 2), 1);
+    ck_assert(cluster_log_has(c, 2, "--name m1 is the name of member"));
+    cluster_stop(c, 1);
+    member_found_with(c, 1, 2, taken);
+    ck_assert_int_eq(cluster_wait_exit(c, 1), 1);
+    ck_assert(cluster_log_has(c, 1, "--name m1 is the name of member"));
+    member_found_with(c, 1, 2, unused);
+    put(c, 1, "k", "v");
+    free(list);
+    cluster_free(c);
+}
+END_TEST
+
 /* No other member is reachable, so it waits until they start. */
 START_TEST(A15_wiped_member_waits_until_peers_are_reachable)
 {
@@ -783,6 +808,7 @@ int main(void)
     tcase_add_test(tc, C11_snapshot_is_sent_to_the_new_address);
     tcase_add_test(tc, F06_wiped_member_rejoins_as_a_learner_with_a_new_id);
     tcase_add_test(tc, initial_flags_count_only_at_the_first_start);
+    tcase_add_test(tc, start_with_the_name_of_another_member_is_refused);
     tcase_add_test(tc, A15_wiped_member_waits_until_peers_are_reachable);
     tcase_add_test(tc, data_that_came_while_a_member_waited_is_not_replaced);
     tcase_add_test(tc, J08_member_starts_with_force_new_cluster);
