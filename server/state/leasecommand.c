@@ -199,9 +199,12 @@ static enum status check_acquire(const struct applier *a,
     if (rq->ttl > LEASE_TTL_MAX_S) {
         return ST_LEASE_TTL_TOO_LARGE;
     }
-    if ((rq->ttl == 0 && !lease_exists(a->leases, rq->lease)) ||
-        lease_is_orphaned(a->leases, rq->lease)) {
+    if (rq->ttl == 0 && !lease_exists(a->leases, rq->lease)) {
         return ST_LEASE_NOT_FOUND;
+    }
+    /* A waiter that has asked for its lease here continues with a new one. */
+    if (lease_is_orphaned(a->leases, rq->lease)) {
+        return rq->ttl != 0 ? ST_LOCK_LOST : ST_LEASE_NOT_FOUND;
     }
     if (!kv_get(a->kv, key, &pair)) {
         return ST_OK;

@@ -95,6 +95,9 @@ token=$(ctl lock-check job | sed -n 2p)
 check "the queue has a holder and a waiter" queue_is "holds waits"
 hold single
 hold several --endpoints "$PAWLCTL_ENDPOINTS,localhost:${PAWLCTL_ENDPOINTS#*:}"
+pawlctl --command-timeout 100s lock --ttl 1h single -- true 2>/dev/null &
+pids+=($!)
+until_true quietly prints 0 waits ctl lock-check single
 
 member_stop "$dir" one
 restart --force-new-cluster
@@ -104,11 +107,14 @@ check "and one with several endpoints" has_stopped several "${pids[1]}"
 check "both name the reason" \
     test "$(cat "$dir/single.err" "$dir/several.err" | grep -c "lost: .*cluster ID mismatch")" = 2
 check "their locks wait for the delay" prints 75 "held by" ctl lock --try single -- true
+check "a waiter joins the queue again" until_true quietly prints 0 "orphaned*orphaned*waits" ctl lock-check single
+ctl lock-break single --reason stopped >/dev/null
+check "and gets the lock after a break" wait "${pids[2]}"
 check "the list of locks explains the wait" prints 0 "Lock 'job'*lease 7 expires" ctl locks
 pawlctl --command-timeout 100s lock job -- true 2>"$dir/waiter.err" &
 pids+=($!)
 check "so does a client that waits" until_true grep -q "lease 7 expires" "$dir/waiter.err"
-kill "${pids[2]}"
+kill "${pids[3]}"
 until_true queue_is "orphaned orphaned"
 
 member_stop "$dir" one

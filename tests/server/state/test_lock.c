@@ -833,8 +833,10 @@ START_TEST(I9_orphaned_leases_and_their_tokens_are_refused)
     ck_assert_int_eq(state_machine_put(&m, "service", "", 3),
                      ST_LEASE_NOT_FOUND);
     ck_assert_int_eq(state_machine_put(&m, "service", "", 4), ST_OK);
-    ck_assert_int_eq(state_machine_acquire(&m, "job", 1, 10, false),
+    ck_assert_int_eq(state_machine_acquire(&m, "job", 1, 0, false),
                      ST_LEASE_NOT_FOUND);
+    ck_assert_int_eq(state_machine_acquire(&m, "job", 2, 10, false),
+                     ST_LOCK_LOST);
     for (int64_t i = 1; i <= 2; i++) {
         const char *key = i == 1 ? "job/1" : "job/2";
 
