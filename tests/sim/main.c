@@ -1,14 +1,15 @@
 /*
  * main.c - sim: many runs of the simulator, each from its own seed.
  *
- *     sim [--target core|node|both] [--seed SEED] [--runs RUNS] [--time 8h]
- *         [--jobs N] [--trace]
+ *     sim [--target core|node|operator|all] [--seed SEED] [--runs RUNS]
+ *         [--time 8h] [--jobs N] [--trace]
  *
- * Targets: the Raft core with its log store (core_cluster.h), or whole nodes
- * with clients that use leases and locks (cluster.h); both: in turns. It stops
- * at the first run that violates an invariant, prints the command that repeats
- * it, and otherwise ends when the time is over. With N jobs, N processes share
- * the seeds. --trace shows every step of a run.
+ * Targets: the Raft core with its log store (core_cluster.h), whole nodes with
+ * clients that use leases and locks (cluster.h), or machines with an operator
+ * who recovers clusters (site.h); all: in turns. It stops at the first run that
+ * violates an invariant, prints the command that repeats it, and otherwise ends
+ * when the time is over. With N jobs, N processes share the seeds. --trace
+ * shows every step of a run.
  *
  * A run keeps no trace. If it fails it is repeated with one, and must fail
  * again.
@@ -27,22 +28,24 @@
 
 #include "tests/sim/core/core_cluster.h"
 #include "tests/sim/node/cluster.h"
+#include "tests/sim/operator/site.h"
 
 #ifndef PAWL_COMMIT
 #define PAWL_COMMIT "unknown"
 #endif
 
-enum target { CORE, NODE, BOTH };
+enum target { CORE, NODE, OPERATOR, ALL };
 
-static const char *const target_names[] = {"core", "node", "both"};
+static const char *const target_names[] = {"core", "node", "operator", "all"};
 
 static const char *program;
 
 struct sums {
     uint64_t runs;
-    uint64_t simulated_us[BOTH], election_timeouts[BOTH]; /* of each target */
+    uint64_t simulated_us[ALL], election_timeouts[ALL]; /* of each target */
     struct core_figures core;
     struct cluster_figures node;
+    struct site_figures site;
 };
 
 /* What is wanted. */
@@ -68,6 +71,7 @@ static struct {
     const struct run_options *options;
     const struct trace *trace; /* NULL: none */
     const struct oracle *oracle;
+    const struct site *site; /* of the target OPERATOR */
 } current;
 
 static void show_failure(void)
@@ -77,7 +81,11 @@ static void show_failure(void)
     if (!current.trace->live) {
         trace_show(current.trace, 60, stdout);
     }
-    options_show(current.options, text, sizeof text);
+    if (current.target == OPERATOR) {
+        site_show(current.site, text, sizeof text);
+    } else {
+        options_show(current.options, text, sizeof text);
+    }
     (void)printf(
         "%s\n\nFAILED target=%s seed=0x%" PRIx64 " commit=%s: %s\n", text,
         target_names[current.target], current.options->seed, PAWL_COMMIT,
@@ -336,6 +344,27 @@ static bool run_node(uint64_t seed, const struct series *series,
     return ok;
 }
 
+static bool run_operator(uint64_t seed, const struct series *series,
+                         struct sums *sums)
+{
+    struct site *s = site_new(seed);
+    struct cluster *c = s->cluster;
+    bool ok;
+
+    current.target = OPERATOR;
+    current.site = s;
+    current.options = &c->options;
+    current.oracle = &c->oracle;
+    current.trace = &c->trace;
+    c->trace.live = series->show;
+    c->trace.off = !series->show && !series->keep;
+    ok = end_run(site_run(s), series->show);
+    add_time(sums, OPERATOR, cluster_now(c), &c->options);
+    add_figures(&sums->site, &s->figures, sizeof s->figures);
+    site_free(s);
+    return ok;
+}
+
 /* ---- many runs ----------------------------------------------------------- */
 
 static void show_time(uint64_t us)
@@ -361,7 +390,7 @@ static void show_time(uint64_t us)
 static void show_length(const struct sums *sums, double took_s)
 {
     (void)printf("%" PRIu64 " runs in %.0f s", sums->runs, took_s);
-    for (int target = CORE; target < BOTH; target++) {
+    for (int target = CORE; target < ALL; target++) {
         if (sums->simulated_us[target] > 0) {
             (void)printf("; %s: ", target_names[target]);
             show_time(sums->simulated_us[target]);
@@ -392,6 +421,11 @@ static void show_progress(unsigned jobs, double begin, double *shown)
     }
 }
 
+static bool includes(const struct series *s, enum target target)
+{
+    return s->target == target || s->target == ALL;
+}
+
 /* Every so manieth seed, from the k-th on. */
 static bool run_share(const struct series *s, unsigned k, double begin)
 {
@@ -403,8 +437,9 @@ static bool run_share(const struct series *s, unsigned k, double begin)
         if (s->time_s > 0 && now_s() - begin >= s->time_s) {
             break;
         }
-        ok = (s->target == CORE || run_node(s->seed + i, s, sums)) &&
-             (s->target == NODE || run_core(s->seed + i, s, sums));
+        ok = (!includes(s, NODE) || run_node(s->seed + i, s, sums)) &&
+             (!includes(s, CORE) || run_core(s->seed + i, s, sums)) &&
+             (!includes(s, OPERATOR) || run_operator(s->seed + i, s, sums));
         sums->runs++;
         if (s->jobs == 1 && s->time_s > 0) {
             show_progress(1, begin, &shown);
@@ -484,11 +519,14 @@ static int run_all(const struct series *s)
     ok = s->jobs == 1 ? run_share(s, 0, begin) : run_jobs(s, begin);
     add_up(&all, s->jobs);
     show_length(&all, now_s() - begin);
-    if (s->target != NODE) {
+    if (includes(s, CORE)) {
         show_core(&all.core);
     }
-    if (s->target != CORE) {
+    if (includes(s, NODE)) {
         show_node(&all.node);
+    }
+    if (includes(s, OPERATOR)) {
+        site_show_figures(&all.site);
     }
     return ok ? EXIT_SUCCESS : EXIT_FAILURE;
 }
@@ -509,7 +547,7 @@ static uint64_t number_or_die(const char *text)
 
 static enum target target_or_die(const char *text)
 {
-    for (int i = CORE; i <= BOTH; i++) {
+    for (int i = CORE; i <= ALL; i++) {
         if (strcmp(text, target_names[i]) == 0) {
             return (enum target)i;
         }
@@ -536,8 +574,9 @@ static double seconds_or_die(const char *text)
 
 static int usage(void)
 {
-    (void)fprintf(stderr, "usage: sim [--target core|node|both] [--seed SEED] "
-                          "[--runs RUNS] [--time 8h] [--jobs N] [--trace]\n");
+    (void)fprintf(stderr,
+                  "usage: sim [--target core|node|operator|all] [--seed SEED] "
+                  "[--runs RUNS] [--time 8h] [--jobs N] [--trace]\n");
     return 2;
 }
 
@@ -553,7 +592,7 @@ int main(int argc, char **argv)
         {"keep", no_argument, NULL, 'k'},
         {NULL, 0, NULL, 0}};
     struct series s = {
-        .target = BOTH,
+        .target = ALL,
         /* Runs count up from it: two programs get ranges that are far apart. */
         .seed = (uint64_t)time(NULL) << 32 ^ (uint64_t)getpid() << 20,
         .jobs = 1,

@@ -19,6 +19,9 @@ struct run_options {
     unsigned n_places;  /* core: members at first and all that may join */
     uint64_t length_us; /* with faults; then they stop and it must recover */
     uint64_t tick_us;
+    /* The time of day of all machines when the run begins, in seconds since
+     * 1970. 0: a machine has only its monotonic clock. */
+    uint64_t wall_clock_start_s;
     unsigned drift_percent; /* how far members' clocks are apart */
     struct raft_config raft;
     struct net_quality net;

@@ -6,6 +6,7 @@
 
 #include "tests/sim/core/core_cluster.h"
 #include "tests/sim/node/cluster.h"
+#include "tests/sim/operator/site.h"
 #include "tests/suite.h"
 
 #define SEEDS_A_TEST 10
@@ -250,10 +251,72 @@ START_TEST(sample_of_whole_nodes_has_every_kind_of_fault)
 }
 END_TEST
 
+/* ---- an operator --------------------------------------------------------- */
+
+static struct site *run_site(uint64_t seed)
+{
+    struct site *s = site_new(seed);
+
+    ck_assert_msg(site_run(s), "seed 0x%x: %s", (unsigned)seed,
+                  s->cluster->oracle.failure);
+    return s;
+}
+
+START_TEST(same_seed_gives_the_same_run_with_an_operator)
+{
+    struct site *a = run_site(0), *b = run_site(0), *c = run_site(1);
+
+    ck_assert_uint_gt(a->cluster->trace.n, 100);
+    ck_assert_uint_eq(a->cluster->trace.hash, b->cluster->trace.hash);
+    ck_assert_uint_ne(a->cluster->trace.hash, c->cluster->trace.hash);
+    site_free(a);
+    site_free(b);
+    site_free(c);
+}
+END_TEST
+
+static bool has_figures(const struct wanted *wanted, size_t n)
+{
+    while (n > 0 && *wanted[n - 1].figure >= wanted[n - 1].least) {
+        n--;
+    }
+    return n == 0;
+}
+
+/* The sample ends as soon as everything has happened. */
+START_TEST(sample_with_an_operator_has_every_kind_of_incident)
+{
+    struct site_figures sum = {0};
+    const struct wanted wanted[] = {
+        {&sum.forces, 2},          {&sum.restored_backups, 2},
+        {&sum.restored_states, 1}, {&sum.freezes, 1},
+        {&sum.moves, 1},           {&sum.old_members, 1},
+        {&sum.wipes, 3},           {&sum.total_losses, 1},
+        {&sum.second_clusters, 1}, {&sum.rejections, 1},
+        {&sum.rollbacks, 1},       {&sum.founders_set_back, 1},
+        {&sum.forks, 1},           {&sum.crashes, 10},
+        {&sum.partitions, 10},     {&sum.interrupted_starts, 1},
+        {&sum.lost_writes, 10},    {&sum.checked_writes, 1000},
+        {&sum.kept_grants, 3},     {&sum.lost_grants, 1},
+        {&sum.moved_grants, 1},    {&sum.old_tokens_refused, 3},
+    };
+    const size_t n = sizeof wanted / sizeof wanted[0];
+
+    for (uint64_t seed = 100; seed < 400 && !has_figures(wanted, n); seed++) {
+        struct site *s = run_site(seed);
+
+        add_figures(&sum, &s->figures, sizeof sum);
+        site_free(s);
+    }
+    check_figures(wanted, n);
+}
+END_TEST
+
 int main(void)
 {
     Suite *suite = suite_create("simulator");
     TCase *runs = tcase_create("runs"), *samples = tcase_create("samples");
+    TCase *site = tcase_create("operator"), *sites = tcase_create("incidents");
 
     tcase_add_loop_test(runs, invariants_hold_under_faults, 0, 8);
     tcase_add_loop_test(runs, same_seed_gives_the_same_run, 0, 3);
@@ -270,5 +333,11 @@ int main(void)
     tcase_add_test(samples,
                    F2_F3_F4_F11_whole_nodes_survive_every_kind_of_damage);
     suite_add_tcase(suite, samples);
+
+    tcase_add_test(site, same_seed_gives_the_same_run_with_an_operator);
+    suite_add_tcase(suite, site);
+    tcase_set_tags(sites, "slow");
+    tcase_add_test(sites, sample_with_an_operator_has_every_kind_of_incident);
+    suite_add_tcase(suite, sites);
     return suite_main(suite);
 }

@@ -435,7 +435,7 @@ WRAP(int, fstat, int descriptor, struct stat *st)
         return __real_fstat(descriptor, st);
     }
     rc = f->file->pMethods->xFileSize(f->file, &size);
-    *st = (struct stat){.st_size = size};
+    *st = (struct stat){.st_mode = S_IFREG, .st_size = size};
     return rc == SQLITE_OK ? 0 : fail(rc);
 }
 
@@ -456,7 +456,7 @@ WRAP(int, stat, const char *path, struct stat *st)
         return __real_stat(path, st);
     }
     size = disk_stopped(d) ? -1 : disk_file_size(d, name);
-    *st = (struct stat){.st_size = size};
+    *st = (struct stat){.st_mode = S_IFREG, .st_size = size};
     return size >= 0 ? 0 : fail(SQLITE_CANTOPEN);
 }
 

@@ -116,6 +116,11 @@ void calls_send_on_stream(struct ask *a, const ProtobufCMessage *m)
     arena_release(&arena);
 }
 
+void calls_half_close(struct ask *a)
+{
+    a->call->method->on_half_close(a->call);
+}
+
 void calls_has_read_all(struct ask *a)
 {
     if (a->call->method->on_sent != NULL) {

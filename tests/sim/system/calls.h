@@ -70,6 +70,8 @@ void calls_send_request(struct process *p, const char *path,
                         const ProtobufCMessage *m, struct ask *a);
 void calls_open_stream(struct process *p, const char *path, struct ask *a);
 void calls_send_on_stream(struct ask *a, const ProtobufCMessage *m);
+/* The client sends nothing more on the stream. */
+void calls_half_close(struct ask *a);
 /* All messages that the member has sent were read. */
 void calls_has_read_all(struct ask *a);
 /* done() is not called. */

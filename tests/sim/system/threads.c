@@ -131,8 +131,16 @@ int __real_clock_gettime(clockid_t clock, struct timespec *now);
 int __wrap_clock_gettime(clockid_t clock, struct timespec *now);
 int __wrap_clock_gettime(clockid_t clock, struct timespec *now)
 {
+    const struct cluster *c;
+
     if (current == NULL) {
         return __real_clock_gettime(clock, now);
+    }
+    c = current->cluster;
+    if (clock == CLOCK_REALTIME && c->options.wall_clock_start_s != 0) {
+        *now = timespec_of(c->options.wall_clock_start_s * 1000000 +
+                           cluster_now(c));
+        return 0;
     }
     *now = timespec_of(clock == CLOCK_BOOTTIME ? process_boot_clock_us(current)
                                                : process_clock_us(current));

@@ -1,0 +1,421 @@
+/*
+ * guide.c - what an operator does step by step, through the flags of pawld and
+ * the requests of pawlctl.
+ */
+#include "tests/sim/operator/guide.h"
+
+#include <inttypes.h>
+#include <sys/mman.h>
+#include <unistd.h>
+
+#include "proto/etcdfile/etcdfile.h"
+#include "server/state/members.h"
+#include "server/statedb/dump.h"
+#include "tests/sim/operator/pawld.h"
+#include "tests/sim/operator/users.h"
+
+/* How long a step may take without faults. The longest TTL is half a minute,
+ * and a lock may wait for several leases in a row. */
+#define PATIENCE_US (180 * SECOND_US)
+
+/* ---- waiting ------------------------------------------------------------- */
+
+static void describe_members(struct site *s, char *text, size_t size)
+{
+    size_t used = 0;
+
+    text[0] = '\0';
+    FOR_MACHINES (m, s, s->members) {
+        const struct process *p = m->process;
+
+        used += (size_t)snprintf(
+            text + used, size - used, ", n%u %s at %" PRIu64, m->number,
+            process_leads(p)        ? "leads"
+            : process_is_up(p)      ? "follows"
+            : process_is_running(p) ? "starts"
+                                    : "is down",
+            process_is_up(p) ? applier_index(p->applier) : 0);
+        ASSERT(used < size);
+    }
+}
+
+static void give_up(struct site *s, const char *claim)
+{
+    char members[MACHINES * 48];
+
+    describe_members(s, members, sizeof members);
+    SITE_FAIL(s, "R4: the guide was followed, but not: %s%s", claim, members);
+}
+
+static void expect(struct site *s, bool (*done)(struct site *s),
+                   const char *claim)
+{
+    if (!site_wait(s, PATIENCE_US, done)) {
+        give_up(s, claim);
+    }
+}
+
+/* Repeat an attempt at members of the set until it succeeds. */
+static void insist(struct site *s, unsigned set,
+                   bool (*attempt)(struct machine *m, void *context),
+                   void *context, const char *claim)
+{
+    uint64_t end_us = cluster_now(s->cluster) + PATIENCE_US;
+
+    while (!site_has_failed(s)) {
+        struct machine *m = query_draw_machine(s, set);
+
+        if (m != NULL && attempt(m, context)) {
+            return;
+        }
+        if (cluster_now(s->cluster) >= end_us) {
+            give_up(s, claim);
+        }
+        (void)site_wait(s, SECOND_US / 2, NULL);
+    }
+}
+
+/* In some runs, faults interrupt the step that has just begun. */
+static void maybe_disturb(struct site *s)
+{
+    if (site_one_in(s, 2)) {
+        site_disturb(s, site_between(s, 0, 3 * SECOND_US));
+        net_heal(&s->cluster->net);
+    }
+}
+
+/* ---- a healthy cluster --------------------------------------------------- */
+
+/* Has m applied a configuration whose voters are the members, and has it no
+ * newer one? */
+static bool has_all_voters(struct site *s, const struct machine *m)
+{
+    const struct raft_configuration *c =
+        raft_configuration_now(node_raft(m->process->node));
+    const struct members *ms = applier_member_set(m->process->applier);
+
+    if (ms->n != set_size(s->members) || c->n_servers != ms->n) {
+        return false;
+    }
+    for (size_t i = 0; i < c->n_servers; i++) {
+        if (c->servers[i].role != RAFT_VOTER) {
+            return false;
+        }
+    }
+    FOR_MACHINES (other, s, s->members) {
+        const struct member *listed =
+            members_find(ms, other->process->flags.member_id);
+
+        if (listed == NULL || listed->is_learner) {
+            return false;
+        }
+    }
+    return true;
+}
+
+static bool all_are_voters(struct site *s)
+{
+    FOR_MACHINES (m, s, s->members) {
+        if (!pawld_serves(m) || !has_all_voters(s, m)) {
+            return false;
+        }
+    }
+    return true;
+}
+
+static bool check_writes(struct machine *m, void *context)
+{
+    (void)context;
+    return users_check_writes(m->site, m);
+}
+
+void guide_expect_health(struct site *s)
+{
+    net_heal(&s->cluster->net);
+    expect(s, all_are_voters, "all members start and become voters");
+    users_expect_progress(s);
+    expect(s, users_have_progressed, "a put succeeds, and locks are granted");
+    FOR_MACHINES (m, s, s->members) {
+        insist(s, set_of(m), check_writes, NULL, "each member serves a read");
+    }
+    TRACE(s->cluster, "the cluster is healthy");
+}
+
+/* ---- members ------------------------------------------------------------- */
+
+static void set_flags(struct machine *m, unsigned initial_cluster, bool joins)
+{
+    m->initial_cluster = initial_cluster;
+    m->joins = joins;
+    m->forces = false;
+}
+
+/* The first member that starts shows the id of the new cluster. */
+static void start_new_cluster(struct site *s, unsigned set)
+{
+    s->members = set;
+    s->cluster_id = 0;
+    s->allows_second_cluster = s->is_rolled_back = false;
+    net_heal(&s->cluster->net);
+    s->has_faults = site_one_in(s, 2); /* the starts may be interrupted */
+    FOR_MACHINES (m, s, set | s->old_members) {
+        pawld_enable(m);
+    }
+    s->old_members = 0;
+    s->has_faults = false;
+    maybe_disturb(s);
+    guide_expect_health(s);
+}
+
+void guide_found(struct site *s, unsigned set)
+{
+    FOR_MACHINES (m, s, set) {
+        set_flags(m, set, false);
+    }
+    start_new_cluster(s, set);
+}
+
+void guide_rejoin(struct site *s, struct machine *m, unsigned set)
+{
+    pawld_wipe(m);
+    s->members |= set_of(m);
+    set_flags(m, set, true);
+    pawld_enable(m);
+}
+
+static bool add_member(struct machine *at, void *context)
+{
+    const struct machine *m = context;
+    Etcdserverpb__MemberAddRequest rq = ETCDSERVERPB__MEMBER_ADD_REQUEST__INIT;
+    struct query q = {0};
+    bool is_added;
+
+    rq.peerurls = at->site->cluster->machines[m->number - 1].peer_urls;
+    rq.n_peerurls = 1;
+    query_send(&q, at, "/etcdserverpb.Cluster/MemberAdd", &rq.base,
+               &etcdserverpb__member_add_response__descriptor);
+    is_added = query_wait(&q) || q.status == ST_PEER_URL_EXIST;
+    query_release(&q);
+    return is_added;
+}
+
+void guide_add_member(struct site *s, struct machine *m)
+{
+    TRACE(s->cluster, "the operator adds n%u", m->number);
+    pawld_wipe(m);
+    insist(s, s->members, add_member, m, "a member is added");
+    guide_rejoin(s, m, s->members | set_of(m));
+    maybe_disturb(s);
+    expect(s, all_are_voters, "a new member becomes a voter");
+}
+
+/* ---- backups and freezes ------------------------------------------------- */
+
+struct download {
+    struct query query;   /* first */
+    struct buffer chunk;  /* the last message, encoded */
+    struct buffer *bytes; /* of all messages before it */
+};
+
+static void append_chunk(struct download *d)
+{
+    const Etcdserverpb__SnapshotResponse *rs =
+        etcdserverpb__snapshot_response__unpack(&d->query.arena.allocator,
+                                                d->chunk.size, d->chunk.data);
+
+    buffer_append(d->bytes, rs->blob.data, rs->blob.len);
+    d->chunk.size = 0;
+}
+
+static uint8_t *take_chunk(struct ask *a, size_t size)
+{
+    struct download *d = (struct download *)a;
+
+    append_chunk(d);
+    buffer_reserve(&d->chunk, size);
+    d->chunk.size = size;
+    return d->chunk.data;
+}
+
+static bool save_backup(struct machine *m, void *context)
+{
+    Etcdserverpb__SnapshotRequest rq = ETCDSERVERPB__SNAPSHOT_REQUEST__INIT;
+    struct download d = {.query.ask.take = take_chunk, .bytes = context};
+    bool ok;
+
+    d.bytes->size = 0;
+    query_send(&d.query, m, "/etcdserverpb.Maintenance/Snapshot", &rq.base,
+               &etcdserverpb__snapshot_response__descriptor);
+    ok = query_wait(&d.query);
+    append_chunk(&d);
+    buffer_release(&d.chunk);
+    query_release(&d.query);
+    return ok;
+}
+
+void guide_save_backup(struct site *s)
+{
+    struct backup_file *b = &s->backups[s->n_backups];
+    struct etcdfile f;
+
+    ASSERT(s->n_backups < BACKUPS_MAX);
+    TRACE(s->cluster, "the operator saves backup %u", s->n_backups);
+    users_note_backup(s, s->n_backups++);
+    insist(s, s->members, save_backup, &b->bytes, "a backup is saved");
+    if (!etcdfile_open_bytes(&f,
+                             (struct slice){b->bytes.data, b->bytes.size})) {
+        SITE_FAIL(s, "R4: the backup is invalid: %s", f.error);
+    }
+    b->revision = f.revision;
+    etcdfile_close(&f);
+}
+
+static bool change_alarm(struct machine *m, void *context)
+{
+    struct query q = {0};
+    bool ok;
+
+    query_send(&q, m, "/etcdserverpb.Maintenance/Alarm", context,
+               &etcdserverpb__alarm_response__descriptor);
+    ok = query_wait(&q);
+    query_release(&q);
+    return ok;
+}
+
+void guide_set_frozen(struct site *s, bool is_frozen)
+{
+    Etcdserverpb__AlarmRequest rq = ETCDSERVERPB__ALARM_REQUEST__INIT;
+
+    TRACE(s->cluster, "the operator %s", is_frozen ? "freezes" : "disarms");
+    s->figures.freezes += is_frozen;
+    rq.alarm = ETCDSERVERPB__ALARM_TYPE__CORRUPT;
+    rq.action = is_frozen
+                    ? ETCDSERVERPB__ALARM_REQUEST__ALARM_ACTION__ACTIVATE
+                    : ETCDSERVERPB__ALARM_REQUEST__ALARM_ACTION__DEACTIVATE;
+    users_note_frozen(s, false);
+    insist(s, s->members, change_alarm, &rq.base, "the alarm is changed");
+    users_note_frozen(s, is_frozen);
+}
+
+/* ---- recoveries ---------------------------------------------------------- */
+
+static void stop_all(struct site *s)
+{
+    s->members = 0;
+    FOR_MACHINES (m, s, ALL_MACHINES) {
+        pawld_disable(m, site_one_in(s, 2));
+    }
+}
+
+void guide_force(struct site *s, struct machine *m)
+{
+    /* With one or two voters, each has every acknowledged entry in its log. */
+    bool has_all = set_size(s->members) <= 2;
+
+    TRACE(s->cluster, "the operator forces a new cluster on n%u", m->number);
+    s->figures.forces++;
+    stop_all(s);
+    users_note_recovery(s);
+    users_promise_revision(s, has_all ? INT64_MAX : m->revision);
+    m->forces = m->is_new = true;
+    start_new_cluster(s, set_of(m));
+}
+
+static void restore_on(struct machine *m, unsigned set, const char *path,
+                       bool keeps_revisions)
+{
+    pawld_wipe(m);
+    set_flags(m, set, false);
+    pawld_restore(m, path, keeps_revisions);
+}
+
+/* pawld maps a backup into memory, which a simulated disk cannot do. So the
+ * file is a real one, without a name. */
+static void restore_file(struct site *s, const struct backup_file *b,
+                         unsigned set, bool keeps_revisions)
+{
+    int fd = memfd_create("backup", MFD_CLOEXEC);
+    char path[32];
+
+    ASSERT(fd >= 0);
+    ASSERT(write(fd, b->bytes.data, b->bytes.size) == (ssize_t)b->bytes.size);
+    (void)snprintf(path, sizeof path, "/proc/self/fd/%d", fd);
+    FOR_MACHINES (m, s, set) {
+        restore_on(m, set, path, keeps_revisions);
+    }
+    close(fd);
+}
+
+void guide_restore_backup(struct site *s, unsigned backup, unsigned set)
+{
+    if (site_has_failed(s)) {
+        return;
+    }
+    TRACE(s->cluster, "the operator restores backup %u", backup);
+    s->figures.restored_backups++;
+    stop_all(s);
+    users_note_recovery(s);
+    users_note_restored_data(s, s->backups[backup].revision);
+    users_promise_backup(s, backup);
+    restore_file(s, &s->backups[backup], set, false);
+    start_new_cluster(s, set);
+}
+
+static int64_t revision_of_state(struct site *s, const char *path)
+{
+    struct statedb_dump *dump;
+    struct changeset state = {0};
+
+    if (statedb_dump_open(path, false, &dump, &state) != STATEDB_OK) {
+        SITE_FAIL(s, "R4: %s", statedb_dump_error(dump));
+    }
+    statedb_dump_close(dump);
+    return state.revision;
+}
+
+void guide_restore_state(struct site *s, struct machine *source, unsigned set)
+{
+    char root[FILES_ROOT_SIZE], path[FILES_ROOT_SIZE + 16];
+    int64_t applied = 0, stored;
+    struct disk *copy;
+
+    TRACE(s->cluster, "the operator restores the state.db of n%u",
+          source->number);
+    s->figures.restored_states++;
+    /* After a clean stop, the file has all that the member has applied. */
+    if (process_is_up(source->process) && site_one_in(s, 2)) {
+        applied = kv_revision(applier_kv(source->process->applier));
+        pawld_disable(source, true);
+    }
+    stop_all(s);
+    copy = disk_clone(source->process->disk, rng_next(&s->cluster->rng));
+    files_mount(copy, "copy", root);
+    (void)snprintf(path, sizeof path, "%s/state.db", root);
+    stored = revision_of_state(s, path);
+    users_note_recovery(s);
+    users_note_restored_data(s, stored);
+    users_promise_revision(s, applied > stored ? applied : stored);
+    FOR_MACHINES (m, s, set) {
+        restore_on(m, set, path, false);
+    }
+    files_unmount(copy);
+    disk_free(copy);
+    start_new_cluster(s, set);
+}
+
+void guide_move(struct site *s, unsigned set)
+{
+    guide_set_frozen(s, true);
+    guide_save_backup(s);
+    if (site_has_failed(s)) {
+        return;
+    }
+    (void)site_wait(s, site_between(s, 0, 5 * SECOND_US), NULL);
+    TRACE(s->cluster, "the operator restores with --keep-revisions");
+    s->figures.moves++;
+    stop_all(s);
+    users_note_move(s);
+    users_note_frozen(s, false);
+    restore_file(s, &s->backups[s->n_backups - 1], set, true);
+    start_new_cluster(s, set);
+}

@@ -1,0 +1,41 @@
+/*
+ * guide.h - the procedures of docs/members.md and docs/recovery.md. Each lets
+ * simulated time pass until it is complete, and fails the run (R4) if its
+ * result is not the one that the guide promises. After a failure they return
+ * at once.
+ */
+#ifndef TESTS_SIM_GUIDE_H
+#define TESTS_SIM_GUIDE_H
+
+#include "tests/sim/operator/site.h"
+
+/* End all partitions. Then each of site.members must become a voter, and have
+ * all promised writes; a write must succeed, and each lock must be granted. */
+void guide_expect_health(struct site *s);
+
+/* Create a cluster on these machines, which are empty. */
+void guide_found(struct site *s, unsigned set);
+/* 'pawlctl member add' for m, which is no member, and start it empty. */
+void guide_add_member(struct site *s, struct machine *m);
+/* Start m, a member that has lost its data, empty and with
+ * --initial-cluster-state existing. set: all members, for --initial-cluster. */
+void guide_rejoin(struct site *s, struct machine *m, unsigned set);
+
+/* 'pawlctl snapshot save', as the last of site.backups. */
+void guide_save_backup(struct site *s);
+/* 'pawlctl freeze', or 'pawlctl alarm disarm'. */
+void guide_set_frozen(struct site *s, bool is_frozen);
+
+/*
+ * The recoveries. Each stops all machines first. Those outside of the new
+ * cluster keep their disks, and stay down unless they are in site.old_members.
+ */
+/* m has the data of a member. The flag stays on its command line. */
+void guide_force(struct site *s, struct machine *m);
+/* set: the founding members of the new cluster. */
+void guide_restore_backup(struct site *s, unsigned backup, unsigned set);
+void guide_restore_state(struct site *s, struct machine *source, unsigned set);
+/* Freeze the cluster, save a backup, and restore it with --keep-revisions. */
+void guide_move(struct site *s, unsigned set);
+
+#endif

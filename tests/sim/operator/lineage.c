@@ -1,0 +1,204 @@
+/*
+ * lineage.c - all clusters and log prefixes that have existed in a run. The
+ * checksum of an entry covers all entries before it, so it names a prefix.
+ */
+#include "tests/sim/operator/lineage.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+
+enum fact_kind {
+    FOUNDING, /* its value is the checksum of the last founding entry */
+    PREFIX,   /* of an index and a checksum; it has no value */
+    STATE,    /* of an index and a checksum; its value is the digest */
+    ENTRY,    /* of an index and a term; its value is the first checksum */
+};
+
+struct fact_key {
+    uint64_t kind, cluster_id, index, detail;
+};
+
+struct fact {
+    UT_hash_handle hh;
+    struct fact_key key;
+    uint64_t value;
+};
+
+struct lineage {
+    struct fact *facts;
+};
+
+struct lineage *lineage_new(void)
+{
+    return mem_alloc(1, sizeof(struct lineage));
+}
+
+void lineage_free(struct lineage *l)
+{
+    struct fact *f = l->facts, *next;
+
+    HASH_CLEAR(hh, l->facts);
+    for (; f != NULL; f = next) {
+        next = f->hh.next;
+        free(f);
+    }
+    free(l);
+}
+
+static struct fact_key key_of(const struct machine *m, enum fact_kind kind,
+                              raft_index index, uint64_t detail)
+{
+    return (struct fact_key){kind, m->process->flags.cluster_id, index, detail};
+}
+
+static struct fact *find(const struct machine *m, struct fact_key key)
+{
+    struct fact *f;
+
+    HASH_FIND(hh, m->site->lineage->facts, &key, sizeof key, f);
+    return f;
+}
+
+/* Record a fact. False: it was recorded before, with another value. */
+static bool record(const struct machine *m, struct fact_key key, uint64_t value)
+{
+    struct fact *f = find(m, key);
+
+    if (f == NULL) {
+        f = mem_alloc(1, sizeof *f);
+        f->key = key;
+        f->value = value;
+        HASH_ADD(hh, m->site->lineage->facts, key, sizeof key, f);
+    }
+    return f->value == value;
+}
+
+static void record_prefix(const struct machine *m, const struct raft_entry *e)
+{
+    (void)record(m, key_of(m, PREFIX, e->index, e->checksum), 0);
+}
+
+/*
+ * The first log of a founding member ends with the founding entries. They
+ * differ for each founding: they have the keys of new data directories, or a
+ * revision from the clock. The first log of another member is empty.
+ */
+static void check_founding(struct machine *m, const struct raft_entry *last)
+{
+    struct site *s = m->site;
+    struct fact_key key = key_of(m, FOUNDING, 0, 0);
+
+    s->figures.second_clusters +=
+        find(m, key) == NULL && !(s->members & set_of(m));
+    if (!record(m, key, last->checksum)) {
+        SITE_FAIL(s,
+                  "R2: n%u starts in a new cluster that has the id of an "
+                  "earlier one, %" PRIx64,
+                  m->number, key.cluster_id);
+    }
+}
+
+/* The entries of a log on disk are founding entries, or were checked when they
+ * were appended. */
+void lineage_note_start(struct machine *m)
+{
+    const struct store_content *log = &m->process->start->dir.log;
+
+    for (size_t i = 0; i < log->n_entries; i++) {
+        record_prefix(m, &log->entries[i]);
+    }
+    if (m->is_new && log->n_entries > 0) {
+        check_founding(m, &log->entries[log->n_entries - 1]);
+    }
+}
+
+void lineage_note_role(struct machine *m)
+{
+    if (process_leads(m->process)) {
+        m->led_term = raft_current_term(node_raft(m->process->node));
+    }
+}
+
+/* The context of a daemon's effects is the daemon. */
+static struct machine *machine_of(void *context)
+{
+    return ((struct daemon *)context)->config.context;
+}
+
+static void stepped(void *context, const struct raft_message *message,
+                    enum raft_status st)
+{
+    struct machine *m = machine_of(context);
+
+    if (st != RAFT_OK) {
+        TRACE(m->site->cluster, "n%u drops %s of %" PRIx64 ": %s", m->number,
+              message_name(message->type), message->from, raft_status_text(st));
+    }
+    lineage_note_role(m);
+}
+
+static void check_entry(struct machine *m, const struct raft_entry *e)
+{
+    if (e->term == m->led_term) {
+        record_prefix(m, e);
+        m->site->figures.forks +=
+            !record(m, key_of(m, ENTRY, e->index, e->term), e->checksum);
+    } else if (find(m, key_of(m, PREFIX, e->index, e->checksum)) == NULL) {
+        SITE_FAIL(m->site,
+                  "R3: n%u appends entry %" PRIu64 " of term %" PRIu64
+                  " after entries of another history",
+                  m->number, e->index, e->term);
+    }
+}
+
+static void log_append(void *context, const struct raft_ready *rd)
+{
+    struct machine *m = machine_of(context);
+
+    lineage_note_role(m);
+    for (size_t i = 0; i < rd->n_entries; i++) {
+        check_entry(m, &rd->entries[i]);
+    }
+    m->process->effects.log_append(context, rd);
+}
+
+static void ignore_status(void *context, enum raft_status st)
+{
+    (void)context;
+    (void)st;
+}
+
+static void ignore_number(void *context, uint64_t number)
+{
+    (void)context;
+    (void)number;
+}
+
+void lineage_observe(void *context, struct node_env *env)
+{
+    static const struct node_observer observer = {
+        .stepped = stepped,
+        .restoring = ignore_status,
+        .stable = ignore_number,
+        .persisted = ignore_number,
+        .proposed = ignore_number,
+    };
+    struct machine *m = context;
+
+    m->process->effects = *env;
+    env->observer = &observer;
+    env->log_append = log_append;
+}
+
+void lineage_check_state(struct machine *m)
+{
+    const struct applier *a = m->process->applier;
+
+    if (!record(m, key_of(m, STATE, applier_index(a), applier_checksum(a)),
+                applier_digest(a))) {
+        SITE_FAIL(m->site,
+                  "R3: n%u has another state at entry %" PRIu64
+                  " than a member with the same log",
+                  m->number, applier_index(a));
+    }
+}

@@ -1,0 +1,26 @@
+/*
+ * lineage.h - the oracles about histories. They hold whatever the operator has
+ * done, also after a rollback.
+ *
+ * R2  Two clusters never have one id.
+ * R3  No log and no state is a mix of two histories. Each log is a prefix of a
+ *     log that a leader has written, and equal logs give equal states.
+ */
+#ifndef TESTS_SIM_LINEAGE_H
+#define TESTS_SIM_LINEAGE_H
+
+#include "tests/sim/operator/site.h"
+
+struct lineage *lineage_new(void);
+void lineage_free(struct lineage *l);
+
+/* The data directory of m is loaded, and its daemon does not exist yet. */
+void lineage_note_start(struct machine *m);
+/* For struct daemon_config, whose context is the machine. */
+void lineage_observe(void *context, struct node_env *env);
+/* After each input of a running member. */
+void lineage_note_role(struct machine *m);
+/* After each of its rounds. */
+void lineage_check_state(struct machine *m);
+
+#endif

@@ -1,0 +1,376 @@
+/*
+ * operator.c - the course of a run: a cluster is created and grows, and then a
+ * few incidents follow. Each begins and ends with a healthy cluster.
+ */
+#include <inttypes.h>
+
+#include "tests/sim/operator/guide.h"
+#include "tests/sim/operator/pawld.h"
+#include "tests/sim/operator/users.h"
+
+#define INCIDENTS_MAX 3
+#define MEMBERS_MAX 5
+/* A machine is installed anew in this time. The other members have noticed by
+ * then that their connections to it are dead. */
+#define INSTALLATION_US (7 * SECOND_US)
+/* Enough for machines to create a cluster, wait, and serve clients. */
+#define OBSERVATION_US (15 * SECOND_US)
+
+static void pass_time(struct site *s, uint64_t min_s, uint64_t max_s)
+{
+    (void)site_wait(s, site_between(s, min_s * SECOND_US, max_s * SECOND_US),
+                    NULL);
+}
+
+/* Members crash, or lag behind others. */
+static void disturb(struct site *s)
+{
+    site_disturb(s, site_between(s, 0, 8 * SECOND_US));
+}
+
+static unsigned draw_subset(struct site *s, unsigned set)
+{
+    return site_draw_set(s, set, (unsigned)site_between(s, 1, set_size(set)));
+}
+
+static unsigned draw_founders(struct site *s)
+{
+    static const unsigned sizes[] = {1, 1, 2, 2, 3, 3, 3, 5};
+
+    return site_draw_set(s, ALL_MACHINES,
+                         sizes[site_between(s, 0, ARRAY_LENGTH(sizes) - 1)]);
+}
+
+static unsigned quorum_of(unsigned set)
+{
+    return set_size(set) / 2 + 1;
+}
+
+static void grow_to(struct site *s, unsigned n)
+{
+    while (set_size(s->members) < n && !site_has_failed(s)) {
+        guide_add_member(s, site_draw_machine(s, ALL_MACHINES & ~s->members));
+    }
+}
+
+static void grow(struct site *s)
+{
+    grow_to(s, (unsigned)site_between(s, 1, MEMBERS_MAX));
+}
+
+/* ---- recoveries ---------------------------------------------------------- */
+
+/* A minority of the old cluster is started again with its data. It must serve
+ * no client, and must not disturb the new cluster. */
+static void maybe_start_old_members(struct site *s, unsigned set)
+{
+    if (site_one_in(s, 2)) {
+        return;
+    }
+    s->old_members = site_draw_set(s, set, quorum_of(s->members) - 1);
+    s->figures.old_members += set_size(s->old_members);
+}
+
+static void stop_other_machines(struct site *s)
+{
+    FOR_MACHINES (m, s, ALL_MACHINES & ~s->members) {
+        pawld_disable(m, false);
+    }
+}
+
+/* survivors: the members of the old cluster that have their data. */
+static void force(struct site *s, unsigned survivors)
+{
+    struct machine *m = site_draw_machine(s, survivors);
+    bool keeps_flag = site_one_in(s, 2);
+
+    maybe_start_old_members(s, survivors & ~set_of(m));
+    guide_force(s, m);
+    m->forces = keeps_flag; /* later starts must ignore it */
+    grow(s);
+    disturb(s);
+    guide_expect_health(s);
+    m->forces = false;
+    pawld_disable(m, true);
+    pawld_enable(m);
+}
+
+/* survivors may be empty. */
+static void restore(struct site *s, unsigned survivors)
+{
+    unsigned founders = draw_founders(s);
+
+    maybe_start_old_members(s, survivors & ~founders);
+    if (survivors != 0 && site_one_in(s, 2)) {
+        guide_restore_state(s, site_draw_machine(s, survivors), founders);
+    } else {
+        guide_restore_backup(s, (unsigned)site_between(s, 0, s->n_backups - 1),
+                             founders);
+    }
+    grow(s);
+}
+
+static void recover(struct site *s, unsigned survivors)
+{
+    if (survivors != 0 && site_one_in(s, 2)) {
+        force(s, survivors);
+    } else {
+        restore(s, survivors);
+    }
+}
+
+/* The operator gives up the cluster, although all members have their data. */
+static void give_up_cluster(struct site *s)
+{
+    disturb(s);
+    recover(s, s->members);
+}
+
+/* A recent backup has grants that clients still count on. */
+static void restore_new_backup(struct site *s)
+{
+    guide_save_backup(s);
+    pass_time(s, 0, 2);
+    guide_restore_backup(s, s->n_backups - 1, draw_founders(s));
+    grow(s);
+}
+
+static void freeze(struct site *s)
+{
+    if (site_one_in(s, 3)) {
+        guide_set_frozen(s, true);
+        disturb(s);
+        net_heal(&s->cluster->net);
+        guide_set_frozen(s, false);
+    } else {
+        guide_move(s, draw_founders(s));
+        grow(s);
+    }
+}
+
+/* ---- wipes --------------------------------------------------------------- */
+
+/* The members that have created the cluster, or were restored. */
+static unsigned find_founders(struct site *s)
+{
+    unsigned set = 0;
+
+    FOR_MACHINES (m, s, s->members) {
+        set |= m->joins ? 0 : set_of(m);
+    }
+    return set;
+}
+
+static unsigned draw_wiped(struct site *s)
+{
+    switch (site_between(s, 0, 3)) {
+    case 0:
+        return draw_subset(s, s->members);
+    case 1:
+        return set_of(site_draw_machine(s, s->members));
+    default:
+        return find_founders(s) != 0 ? find_founders(s) : s->members;
+    }
+}
+
+/* A wiped machine is replaced by itself if its flags name a member with data,
+ * and those members are a quorum. */
+static bool rejoins_by_itself(const struct machine *m, unsigned old,
+                              unsigned survivors)
+{
+    return set_size(survivors) >= quorum_of(old) &&
+           (m->initial_cluster & survivors) != 0;
+}
+
+static void start_machines(struct site *s, unsigned set)
+{
+    FOR_MACHINES (m, s, set) {
+        pawld_enable(m);
+    }
+}
+
+/* The wiped machines start while the survivors are down, so they may create a
+ * cluster and accept writes. Only a cluster secret lets the survivors stop that
+ * cluster afterwards, and only if they have a leader. */
+static void start_unnoticed(struct site *s, unsigned wiped, unsigned survivors)
+{
+    FOR_MACHINES (m, s, survivors) {
+        pawld_disable(m, false);
+    }
+    s->members = survivors;
+    s->allows_second_cluster = true;
+    start_machines(s, wiped);
+    (void)site_wait(s, OBSERVATION_US, NULL);
+    start_machines(s, survivors);
+    (void)site_wait(s, OBSERVATION_US, NULL);
+    s->allows_second_cluster =
+        !s->has_secret || set_size(survivors) < quorum_of(wiped | survivors);
+}
+
+/* Any set of members is installed anew, and started with its old flags. */
+static void wipe(struct site *s)
+{
+    unsigned old = s->members, wiped = draw_wiped(s);
+    unsigned survivors = old & ~wiped;
+
+    disturb(s);
+    net_heal(&s->cluster->net);
+    s->figures.wipes++;
+    s->figures.total_losses += survivors == 0;
+    FOR_MACHINES (m, s, wiped) {
+        pawld_wipe(m);
+        s->members &= rejoins_by_itself(m, old, survivors) ? ~0u : ~set_of(m);
+    }
+    (void)site_wait(s, INSTALLATION_US, NULL);
+    if (survivors == 0 || site_one_in(s, 4)) {
+        start_unnoticed(s, wiped, survivors);
+    } else {
+        start_machines(s, wiped);
+    }
+    (void)site_wait(s, OBSERVATION_US, NULL);
+    if (set_size(survivors) < quorum_of(old)) {
+        s->members = old;
+        recover(s, survivors);
+        return;
+    }
+    FOR_MACHINES (m, s, old & ~s->members) {
+        if (pawld_cluster_id(m) == s->cluster_id) {
+            s->members |= set_of(m); /* it has joined by itself */
+        } else {
+            pawld_disable(m, false);
+        }
+    }
+    s->allows_second_cluster = false;
+    FOR_MACHINES (m, s, old & ~s->members) {
+        guide_rejoin(s, m, old);
+    }
+}
+
+/* ---- rollbacks ----------------------------------------------------------- */
+
+/* From now on only these members run. */
+static void run_only(struct site *s, unsigned set)
+{
+    FOR_MACHINES (m, s, s->members & ~set) {
+        pawld_disable(m, false);
+    }
+    start_machines(s, set);
+}
+
+/* m, and in most cases just enough others for a quorum. Two such sets may have
+ * only m in common. */
+static unsigned draw_quorum_with(struct site *s, const struct machine *m)
+{
+    unsigned others = s->members & ~set_of(m);
+
+    return set_of(m) |
+           (site_one_in(s, 5)
+                ? others
+                : site_draw_set(s, others, quorum_of(s->members) - 1));
+}
+
+/* A member forgets votes and acknowledged entries, so two histories may arise.
+ * pawl promises only that they do not mix, and that a restore ends this. */
+static void roll_back(struct site *s)
+{
+    struct machine *m;
+
+    grow_to(s, 3);
+    m = site_draw_machine(s, s->members);
+    s->figures.rollbacks++;
+    run_only(s, site_one_in(s, 4) ? s->members : 0);
+    pawld_take_image(m);
+    run_only(s, draw_quorum_with(s, m));
+    pass_time(s, 2, 5);
+    run_only(s, site_one_in(s, 4) ? s->members : 0);
+    s->is_rolled_back = true;
+    pawld_set_back(m);
+    run_only(s, draw_quorum_with(s, m));
+    pass_time(s, 2, 10);
+    run_only(s, s->members);
+    pass_time(s, 2, 5);
+    disturb(s);
+    restore(s, 0);
+}
+
+/* R2: whatever a member of the set acknowledges now must reach a survivor. */
+static void expect_one_history(struct site *s, unsigned set, unsigned survivors)
+{
+    FOR_MACHINES (m, s, set) {
+        if (pawld_serves(m)) {
+            users_check_replication(m, survivors);
+        }
+    }
+}
+
+/* The machines of the set reach all others, but not each other. */
+static void separate(struct site *s, unsigned set)
+{
+    FOR_MACHINES (from, s, set) {
+        FOR_MACHINES (to, s, set & ~set_of(from)) {
+            s->cluster->net.blocked[from->number - 1][to->number - 1] = true;
+        }
+    }
+}
+
+/* The cluster grows. Then all of its earlier members are set back to a time at
+ * which they were a quorum without the new ones, which continue to run. */
+static void set_back_founders(struct site *s)
+{
+    unsigned founders = s->members;
+
+    s->figures.founders_set_back++;
+    FOR_MACHINES (m, s, founders) {
+        pawld_take_image(m);
+    }
+    guide_expect_health(s);
+    grow_to(s, (unsigned)site_between(s, set_size(founders) + 1, MACHINES));
+    guide_expect_health(s);
+    s->is_rolled_back = true;
+    FOR_MACHINES (m, s, founders) {
+        pawld_set_back(m);
+    }
+    (void)site_wait(s, INSTALLATION_US, NULL);
+    start_machines(s, founders);
+    if (site_one_in(s, 2)) { /* the calls come while they have no leader */
+        separate(s, founders);
+        (void)site_wait(s, OBSERVATION_US, NULL);
+        net_heal(&s->cluster->net);
+    }
+    (void)site_wait(s, OBSERVATION_US, NULL);
+    expect_one_history(s, founders, s->members & ~founders);
+    restore(s, 0);
+}
+
+/* ---- the run ------------------------------------------------------------- */
+
+bool site_run(struct site *s)
+{
+    static void (*const incidents[])(struct site * s) = {
+        give_up_cluster,
+        give_up_cluster,
+        restore_new_backup,
+        freeze,
+        wipe,
+        wipe,
+        wipe,
+        roll_back,
+        set_back_founders,
+    };
+    char text[200];
+
+    site_show(s, text, sizeof text);
+    TRACE(s->cluster, "%s", text);
+    guide_found(s, draw_founders(s));
+    grow(s);
+    for (uint64_t n = site_between(s, 1, INCIDENTS_MAX);
+         n > 0 && !site_has_failed(s); n--) {
+        if (s->n_backups == 0 || site_one_in(s, 2)) {
+            guide_save_backup(s);
+        }
+        incidents[site_between(s, 0, ARRAY_LENGTH(incidents) - 1)](s);
+        guide_expect_health(s);
+        stop_other_machines(s);
+    }
+    return !site_has_failed(s);
+}

@@ -1,0 +1,409 @@
+/*
+ * pawld.c - the command line, the start, the loop and the exit of a process.
+ */
+#include "tests/sim/operator/pawld.h"
+
+#include <inttypes.h>
+
+#include "tests/sim/operator/lineage.h"
+#include "tests/sim/operator/users.h"
+#include "tests/sim/system/threads.h"
+
+/* ---- the command line ---------------------------------------------------- */
+
+struct command_line {
+    char *argv[24];
+    int argc;
+    struct arena arena;
+};
+
+#define ADD_FLAG(line, ...)                                                    \
+    ((line)->argv[(line)->argc++] =                                            \
+         (char *)arena_printf(&(line)->arena, __VA_ARGS__))
+
+static const char *peer_url(const struct machine *m)
+{
+    return m->site->cluster->machines[m->number - 1].peer_urls[0];
+}
+
+static void add_cluster_flags(struct command_line *line, struct machine *m)
+{
+    const char *list = "";
+
+    FOR_MACHINES (other, m->site, m->initial_cluster) {
+        list = arena_printf(&line->arena, "%s,n%u=%s", list, other->number,
+                            peer_url(other));
+    }
+    ADD_FLAG(line, "--initial-cluster=%s", list + 1);
+    ADD_FLAG(line, "--initial-cluster-state=%s", m->joins ? "existing" : "new");
+    ADD_FLAG(line, "--initial-advertise-peer-urls=%s", peer_url(m));
+    ADD_FLAG(line, "--listen-peer-urls=%s", peer_url(m));
+}
+
+/* Fill the options of the process. restore_from may be NULL. */
+static void parse_flags(struct machine *m, const char *restore_from,
+                        bool keeps_revisions)
+{
+    const struct run_options *o = &m->site->cluster->options;
+    struct process *p = m->process;
+    struct command_line line = {0};
+
+    arena_init(&line.arena);
+    ADD_FLAG(&line, "pawld");
+    ADD_FLAG(&line, "--name=n%u", m->number);
+    ADD_FLAG(&line, "--data-dir=%s", p->root);
+    ADD_FLAG(&line, "--heartbeat-interval=%" PRIu64,
+             o->raft.heartbeat_ticks * o->tick_us / 1000);
+    ADD_FLAG(&line, "--election-timeout=%" PRIu64,
+             o->raft.election_ticks * o->tick_us / 1000);
+    ADD_FLAG(&line, "--snapshot-catchup-entries=%zu", o->log_keep_entries);
+    ADD_FLAG(&line, "--disk-reserve=0");
+    add_cluster_flags(&line, m);
+    if (m->forces) {
+        ADD_FLAG(&line, "--force-new-cluster");
+    }
+    if (restore_from != NULL) {
+        ADD_FLAG(&line, "--restore-from=%s", restore_from);
+    }
+    if (keeps_revisions) {
+        ADD_FLAG(&line, "--keep-revisions");
+    }
+    options_release(&p->flags);
+    ASSERT(options_parse(&p->flags, line.argc, line.argv) == OPTIONS_RUN);
+    arena_release(&line.arena);
+    p->id = m->number; /* for the trace */
+}
+
+/* ---- the exit ------------------------------------------------------------ */
+
+static void note_exit(struct machine *m, const char *why)
+{
+    struct site *s = m->site;
+
+    TRACE(s->cluster, "n%u exits: %s", m->number, why);
+    if ((s->members & set_of(m)) && !s->is_rolled_back) {
+        SITE_FAIL(s, "R4: n%u should be a member, and exits: %s", m->number,
+                  why);
+    }
+}
+
+static void exit_at_once(struct machine *m, const char *why)
+{
+    note_exit(m, why);
+    process_end(m->process, false);
+}
+
+static void on_diverged(void *context, raft_index index)
+{
+    struct process *p = ((struct machine *)context)->process;
+
+    (void)snprintf(p->exit_message, sizeof p->exit_message,
+                   "its state differs from that of a majority at %" PRIu64,
+                   index);
+    p->is_over = true;
+}
+
+/* No disk is damaged in this target. */
+static void on_state_damaged(void *context, const char *why)
+{
+    struct machine *m = context;
+
+    SITE_FAIL(m->site, "R4: n%u reports a damaged state.db: %s", m->number,
+              why);
+}
+
+/* ---- the start ----------------------------------------------------------- */
+
+static void note_cluster(struct machine *m)
+{
+    struct site *s = m->site;
+    uint64_t id = m->process->flags.cluster_id;
+
+    TRACE(s->cluster, "n%u starts as member %" PRIx64 " of cluster %" PRIx64,
+          m->number, m->process->flags.member_id, id);
+    if (!(s->members & set_of(m))) {
+        return;
+    }
+    if (s->cluster_id == 0) {
+        s->cluster_id = id;
+    } else if (id != s->cluster_id) {
+        SITE_FAIL(s,
+                  "R2: n%u should be a member of cluster %" PRIx64
+                  ", and starts in cluster %" PRIx64,
+                  m->number, s->cluster_id, id);
+    }
+}
+
+static void begin(struct machine *m)
+{
+    static const struct rpc_limits limits;
+    struct process *p = m->process;
+    struct daemon_config config;
+
+    note_cluster(m);
+    lineage_note_start(m);
+    if (m->is_new && m->forces) {
+        users_note_forced_data(m->site, &p->start->dir);
+    }
+    m->is_new = false;
+    m->led_term = 0;
+    daemon_config_defaults(&config, p->start);
+    config.splitbrain.is_exposed = true;
+    config.splitbrain.authenticates = m->site->has_secret;
+    config.context = m;
+    config.on_diverged = on_diverged;
+    config.on_state_damaged = on_state_damaged;
+    config.observe = lineage_observe;
+    p->applier = p->start->dir.applier;
+    p->clients = rpc_server_new(p->loop, &limits);
+    p->daemon = daemon_new(&config, p->start, p->clients);
+    p->node = p->daemon->node;
+    process_schedule_tick(p);
+}
+
+static void continue_start(struct machine *m)
+{
+    struct process *p = m->process;
+    enum start_status status = start_step(p->start);
+
+    if (status == START_IDENTIFIED && !disk_stopped(p->disk)) {
+        status = start_step(p->start);
+    }
+    if (disk_stopped(p->disk)) {
+        TRACE(p->cluster, "n%u crashes during its start", m->number);
+        m->site->figures.interrupted_starts++;
+        process_end(p, site_one_in(m->site, 2));
+    } else if (status == START_WAITING) {
+        process_schedule_tick(p);
+    } else if (status == START_READY) {
+        disk_cancel_stop(p->disk);
+        begin(m);
+    } else {
+        exit_at_once(m, status == START_REMOVED    ? "it was removed"
+                        : status == START_REJECTED ? "it was rejected before"
+                                                   : start_error(p->start));
+    }
+}
+
+static void start(struct machine *m)
+{
+    static const struct rpc_limits limits;
+    struct process *p = m->process;
+    struct start_config config = {
+        .release = &this_release,
+        .options = &p->flags,
+        .key = &p->key,
+        .log_wal_pages = p->cluster->options.wal_pages,
+        .state_wal_pages = p->cluster->options.state_wal_pages,
+    };
+
+    threads_enter(p);
+    parse_flags(m, NULL, false);
+    ASSERT(peer_key_load(&p->key, p->root) == 0);
+    config.incarnation = p->incarnation = rng_next(&p->cluster->rng) | 1;
+    config.loop = p->loop = calls_loop(p);
+    config.members = p->server = rpc_server_new(p->loop, &limits);
+    config.trust = p->trust = trust_new(NULL, &p->key, false);
+    p->start = start_new(&config);
+    if (m->site->has_faults &&
+        cluster_chance(p->cluster, p->cluster->options.start_crash)) {
+        disk_stop_at(p->disk, site_between(m->site, 1, 600));
+    }
+    continue_start(m);
+    threads_enter(NULL);
+}
+
+/* ---- what the operator does ---------------------------------------------- */
+
+void pawld_enable(struct machine *m)
+{
+    m->is_enabled = true;
+    if (!process_is_running(m->process)) {
+        start(m);
+    }
+}
+
+void pawld_kill(struct machine *m)
+{
+    if (process_is_running(m->process)) {
+        bool power_failure = site_one_in(m->site, 2);
+
+        TRACE(m->site->cluster, "n%u %s", m->number,
+              power_failure ? "loses power" : "is killed");
+        process_kill(m->process, power_failure);
+    }
+}
+
+void pawld_disable(struct machine *m, bool is_clean)
+{
+    m->is_enabled = false;
+    if (is_clean && process_is_up(m->process)) {
+        TRACE(m->site->cluster, "n%u gets SIGTERM", m->number);
+        process_stop(m->process);
+    }
+    pawld_kill(m);
+}
+
+void pawld_wipe(struct machine *m)
+{
+    pawld_disable(m, false);
+    TRACE(m->site->cluster, "n%u gets an empty disk", m->number);
+    process_clean(m->process);
+    m->is_new = true;
+    m->revision = 0;
+}
+
+static void restore(void *context)
+{
+    const struct options *o = context;
+
+    restore_backup(o);
+}
+
+void pawld_restore(struct machine *m, const char *path, bool keeps_revisions)
+{
+    struct process *p = m->process;
+
+    threads_enter(p);
+    parse_flags(m, path, keeps_revisions);
+    if (!threads_try(p, restore, &p->flags)) {
+        SITE_FAIL(m->site, "R4: the restore on n%u fails: %s", m->number,
+                  p->exit_message);
+    }
+    threads_enter(NULL);
+}
+
+void pawld_take_image(struct machine *m)
+{
+    pawld_kill(m);
+    TRACE(m->site->cluster, "the disk of n%u is copied", m->number);
+    disk_free(m->image);
+    m->image = disk_clone(m->process->disk, rng_next(&m->site->cluster->rng));
+}
+
+void pawld_set_back(struct machine *m)
+{
+    struct process *p = m->process;
+    char name[8];
+
+    pawld_disable(m, false);
+    TRACE(p->cluster, "the disk of n%u is set back to its copy", m->number);
+    files_unmount(p->disk);
+    disk_free(p->disk);
+    p->disk = m->image;
+    m->image = NULL;
+    (void)snprintf(name, sizeof name, "n%u", m->number);
+    files_mount(p->disk, name, p->root);
+}
+
+bool pawld_serves(const struct machine *m)
+{
+    return process_is_up(m->process) &&
+           !splitbrain_is_waiting(&m->process->daemon->splitbrain);
+}
+
+uint64_t pawld_cluster_id(const struct machine *m)
+{
+    return process_is_up(m->process) ? m->process->flags.cluster_id : 0;
+}
+
+/* ---- the loop ------------------------------------------------------------ */
+
+static void tick(struct machine *m)
+{
+    struct process *p = m->process;
+    enum peers_refusal refusal = daemon_tick(p->daemon);
+
+    if (refusal == 0) {
+        process_schedule_tick(p);
+        return;
+    }
+    m->site->figures.rejections += refusal != PEERS_REMOVED;
+    note_exit(m, refusal == PEERS_REMOVED ? "it was removed"
+                                          : "another member rejects it");
+    process_stop(p);
+}
+
+static void run_round(void *context)
+{
+    struct machine *m = context;
+    struct process *p = m->process;
+    int64_t revision;
+
+    p->round_due = false;
+    if (daemon_round(p->daemon)) {
+        process_wake(p);
+    }
+    revision = kv_revision(applier_kv(p->applier));
+    m->revision = revision > m->revision ? revision : m->revision;
+    lineage_check_state(m);
+}
+
+/* After each input. survived: it did not end with log_die(). */
+static void leave(struct machine *m, bool survived, bool needs_round)
+{
+    struct process *p = m->process;
+
+    if (!survived || p->is_over) {
+        exit_at_once(m, p->exit_message);
+    } else if (process_is_up(p)) {
+        lineage_note_role(m);
+        if (needs_round) {
+            process_wake(p);
+        }
+    }
+    threads_enter(NULL);
+}
+
+void pawld_run(struct machine *m, void (*fn)(void *context), void *context)
+{
+    threads_enter(m->process);
+    leave(m, threads_try(m->process, fn, context), true);
+}
+
+void pawld_handle(struct machine *m, const struct event *e)
+{
+    struct process *p = m->process;
+    bool survived = true;
+
+    if (e->life != 0 && e->life != p->life) {
+        return; /* that process is gone */
+    }
+    threads_enter(p);
+    switch (e->kind) {
+    case EVENT_START:
+        if (m->is_enabled) {
+            pawld_enable(m);
+        }
+        break;
+    case EVENT_TICK:
+        if (process_is_up(p)) {
+            tick(m);
+        } else {
+            continue_start(m);
+        }
+        break;
+    case EVENT_CALL:
+        calls_arrive(&p->cluster->calls, e);
+        break;
+    case EVENT_THREAD:
+        survived = threads_work_done(p, e->value);
+        break;
+    case EVENT_TIMER:
+        survived = threads_timer(p, e->value);
+        break;
+    default:
+        ASSERT(e->kind == EVENT_ROUND);
+        survived = threads_try(p, run_round, m);
+    }
+    leave(m, survived, e->kind != EVENT_ROUND);
+}
+
+void pawld_release(struct machine *m)
+{
+    if (process_is_running(m->process)) {
+        process_end(m->process, false);
+    }
+    options_release(&m->process->flags);
+    disk_free(m->image);
+}

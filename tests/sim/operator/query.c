@@ -1,0 +1,129 @@
+/*
+ * query.c - requests to the services of a member.
+ */
+#include "tests/sim/operator/query.h"
+
+#include <inttypes.h>
+#include <string.h>
+
+#include "tests/sim/operator/pawld.h"
+
+#define OPERATOR_TIMEOUT_US (10 * SECOND_US)
+
+struct machine *query_draw_machine(struct site *s, unsigned set)
+{
+    unsigned serving = 0;
+
+    FOR_MACHINES (m, s, set) {
+        serving |= pawld_serves(m) ? set_of(m) : 0;
+    }
+    return serving != 0 ? site_draw_machine(s, serving) : NULL;
+}
+
+bool query_is_of_real_cluster(const struct query *q)
+{
+    return q->cluster_id == q->machine->site->cluster_id;
+}
+
+static void ended(struct ask *a, enum grpc_code code, const char *text,
+                  const uint8_t *reply, size_t size)
+{
+    struct query *q = (struct query *)a;
+    struct site *s = q->machine->site;
+
+    (void)text;
+    q->status = a->status;
+    if (code == GRPC_OK) {
+        q->response = protobuf_c_message_unpack(q->type, &q->arena.allocator,
+                                                size, reply);
+        ASSERT(q->response != NULL);
+        if (!query_is_of_real_cluster(q) && !s->allows_second_cluster) {
+            SITE_FAIL(s,
+                      "R2: n%u serves cluster %" PRIx64
+                      ", although members of cluster %" PRIx64 " can reach it",
+                      q->machine->number, q->cluster_id, s->cluster_id);
+        }
+    }
+    if (q->done != NULL) {
+        q->done(q);
+    }
+}
+
+struct sending {
+    struct query *query;
+    const char *path;
+    const ProtobufCMessage *request;
+};
+
+static void send_request(void *context)
+{
+    const struct sending *x = context;
+    struct process *p = x->query->machine->process;
+    struct ask *a = &x->query->ask;
+
+    if (strstr(x->path, "KeepAlive") == NULL) {
+        calls_send_request(p, x->path, x->request, a);
+        return;
+    }
+    calls_open_stream(p, x->path, a);
+    if (a->call != NULL) {
+        calls_send_on_stream(a, x->request);
+    }
+    if (a->call != NULL) {
+        calls_half_close(a);
+    }
+}
+
+void query_send(struct query *q, struct machine *m, const char *path,
+                const ProtobufCMessage *request,
+                const ProtobufCMessageDescriptor *type)
+{
+    ASSERT(!query_is_open(q) && pawld_serves(m));
+    query_release(q);
+    arena_init(&q->arena);
+    q->ask.done = ended;
+    q->machine = m;
+    q->sent_us = cluster_now(m->site->cluster);
+    q->cluster_id = pawld_cluster_id(m);
+    q->type = type;
+    q->status = ST_OK;
+    pawld_run(m, send_request, &(struct sending){q, path, request});
+}
+
+bool query_is_open(const struct query *q)
+{
+    return q->ask.call != NULL;
+}
+
+static void cancel(void *context)
+{
+    calls_cancel(context);
+}
+
+void query_cancel(struct query *q)
+{
+    if (query_is_open(q)) {
+        pawld_run(q->machine, cancel, &q->ask);
+    }
+}
+
+void query_release(struct query *q)
+{
+    if (q->machine != NULL) {
+        arena_release(&q->arena);
+    }
+    q->machine = NULL;
+    q->response = NULL;
+}
+
+bool query_wait(struct query *q)
+{
+    struct site *s = q->machine->site;
+
+    while (query_is_open(q) && !site_has_failed(s) &&
+           cluster_now(s->cluster) < q->sent_us + OPERATOR_TIMEOUT_US) {
+        (void)site_wait(s, 1, NULL);
+    }
+    query_cancel(q);
+    return q->response != NULL;
+}

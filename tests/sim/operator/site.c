@@ -1,0 +1,245 @@
+/*
+ * site.c - the options, the events and the faults of a run with an operator.
+ */
+#include "tests/sim/operator/site.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "tests/sim/operator/lineage.h"
+#include "tests/sim/operator/pawld.h"
+#include "tests/sim/operator/users.h"
+
+#define WALL_CLOCK_START_S 1767225600 /* 2026-01-01 */
+
+/* ---- chance and sets ----------------------------------------------------- */
+
+bool site_has_failed(const struct site *s)
+{
+    return s->cluster->oracle.failed;
+}
+
+uint64_t site_between(struct site *s, uint64_t low, uint64_t high)
+{
+    return cluster_between(s->cluster, low, high);
+}
+
+bool site_one_in(struct site *s, unsigned n)
+{
+    return site_between(s, 1, n) == 1;
+}
+
+unsigned set_size(unsigned set)
+{
+    return (unsigned)__builtin_popcount(set);
+}
+
+unsigned set_of(const struct machine *m)
+{
+    return MACHINE_BIT(m->number - 1);
+}
+
+struct machine *site_next(struct site *s, unsigned set, struct machine *m)
+{
+    for (unsigned i = m != NULL ? m->number : 0; i < MACHINES; i++) {
+        if (set & MACHINE_BIT(i)) {
+            return &s->machines[i];
+        }
+    }
+    return NULL;
+}
+
+struct machine *site_draw_machine(struct site *s, unsigned set)
+{
+    struct machine *m = NULL;
+
+    ASSERT(set != 0);
+    for (uint64_t n = site_between(s, 1, set_size(set)); n > 0; n--) {
+        m = site_next(s, set, m);
+    }
+    return m;
+}
+
+unsigned site_draw_set(struct site *s, unsigned set, unsigned n)
+{
+    while (set_size(set) > n) {
+        set &= ~set_of(site_draw_machine(s, set));
+    }
+    return set;
+}
+
+/* ---- events -------------------------------------------------------------- */
+
+static void inject_fault(struct site *s)
+{
+    struct cluster *c = s->cluster;
+    struct machine *m = site_draw_machine(s, ALL_MACHINES);
+    char text[300];
+
+    switch (site_between(s, 0, 3)) {
+    case 0:
+        net_break(&c->net, site_one_in(s, 4), text, sizeof text);
+        TRACE(c, "%s", text);
+        s->figures.partitions++;
+        break;
+    case 1:
+        net_heal(&c->net);
+        TRACE(c, "all partitions end");
+        break;
+    default:
+        s->figures.crashes += process_is_running(m->process);
+        pawld_kill(m);
+    }
+}
+
+static void handle(struct site *s, const struct event *e)
+{
+    struct cluster *c = s->cluster;
+
+    switch (e->kind) {
+    case EVENT_CLIENT:
+        users_wake(s, e->target);
+        break;
+    case EVENT_FAULT:
+        cluster_put(c, EVENT_FAULT, 0,
+                    site_between(s, 1, 2 * c->options.fault_every_us), 0, 0);
+        if (s->has_faults) {
+            inject_fault(s);
+        }
+        break;
+    default:
+        pawld_handle(&s->machines[e->target], e);
+    }
+}
+
+bool site_wait(struct site *s, uint64_t us, bool (*done)(struct site *s))
+{
+    struct cluster *c = s->cluster;
+    uint64_t end_us = cluster_now(c) + us;
+    struct event e;
+
+    while (!site_has_failed(s)) {
+        if (done != NULL && done(s)) {
+            return true;
+        }
+        if (cluster_now(c) >= end_us || !events_take(&c->events, &e)) {
+            break;
+        }
+        handle(s, &e);
+    }
+    return false;
+}
+
+void site_disturb(struct site *s, uint64_t us)
+{
+    s->has_faults = true;
+    (void)site_wait(s, us, NULL);
+    s->has_faults = false;
+}
+
+/* ---- struct site --------------------------------------------------------- */
+
+static uint64_t draw(struct rng *g, uint64_t low, uint64_t high)
+{
+    return low + rng_below(g, high - low + 1);
+}
+
+/* All options that are not set here are off. */
+static void draw_options(struct run_options *o, uint64_t seed)
+{
+    struct rng g;
+
+    *o = (struct run_options){.seed = seed, .n_places = MACHINES};
+    rng_init(&g, seed ^ 0x6f70657261746f72);
+    o->n_nodes = 1; /* for cluster_new(); the operator chooses the members */
+    o->wall_clock_start_s = WALL_CLOCK_START_S;
+    o->tick_us = draw(&g, 2, 5) * 10000;
+    o->raft.heartbeat_ticks = 2;
+    o->raft.election_ticks = 2 * (unsigned)draw(&g, 5, 10);
+    o->net.delay_min_us = 50;
+    o->net.delay_max_us = draw(&g, 100, 20000);
+    o->sector_size = rng_below(&g, 2) ? 512 : 4096;
+    o->wal_pages = (unsigned)draw(&g, 16, 80);
+    o->state_wal_pages = (unsigned)draw(&g, 16, 80);
+    o->disk_min_us = 50;
+    o->disk_max_us = draw(&g, 100, 20000);
+    o->log_keep_entries = rng_below(&g, 2) ? draw(&g, 1, 50) : LOG_IS_KEPT;
+    o->fault_every_us = draw(&g, 200, 3000) * 1000;
+    o->start_crash = rng_below(&g, 2) ? 0 : (uint32_t)draw(&g, 1, 500000);
+    o->think_us = draw(&g, 100, 600) * 1000;
+    o->ttl_max_s = (int64_t)draw(&g, 5, 30);
+}
+
+struct site *site_new(uint64_t seed)
+{
+    struct site *s = raft_mem_alloc(1, sizeof *s);
+    struct run_options o;
+
+    draw_options(&o, seed);
+    s->cluster = cluster_new(&o);
+    s->has_secret = site_one_in(s, 2);
+    for (unsigned i = 0; i < MACHINES; i++) {
+        s->machines[i] = (struct machine){.site = s,
+                                          .process = &s->cluster->processes[i],
+                                          .number = i + 1,
+                                          .is_new = true};
+    }
+    s->lineage = lineage_new();
+    s->users = users_new(s);
+    cluster_put(s->cluster, EVENT_FAULT, 0, o.fault_every_us, 0, 0);
+    return s;
+}
+
+void site_free(struct site *s)
+{
+    FOR_MACHINES (m, s, ALL_MACHINES) {
+        pawld_release(m);
+    }
+    for (unsigned i = 0; i < s->n_backups; i++) {
+        buffer_release(&s->backups[i].bytes);
+    }
+    users_free(s->users);
+    lineage_free(s->lineage);
+    cluster_free(s->cluster);
+    raft_mem_free(s);
+}
+
+void site_show(const struct site *s, char *text, size_t size)
+{
+    const struct run_options *o = &s->cluster->options;
+
+    (void)snprintf(text, size,
+                   "election=%" PRIu64 "ms delay=%" PRIu64 "us disk=%" PRIu64
+                   "us keep=%zu fault-every=%" PRIu64 "ms ttl=%" PRId64 "s%s",
+                   o->raft.election_ticks * o->tick_us / 1000,
+                   o->net.delay_max_us, o->disk_max_us, o->log_keep_entries,
+                   o->fault_every_us / 1000, o->ttl_max_s,
+                   s->has_secret ? " secret" : "");
+}
+
+void site_show_figures(const struct site_figures *f)
+{
+    (void)printf("operator: %" PRIu64 " forced clusters, %" PRIu64
+                 " restores of a backup, %" PRIu64 " of a state.db, %" PRIu64
+                 " freezes, %" PRIu64 " planned moves, %" PRIu64
+                 " members started with old data; %" PRIu64 " crashes, %" PRIu64
+                 " during a start, %" PRIu64 " partitions\n",
+                 f->forces, f->restored_backups, f->restored_states, f->freezes,
+                 f->moves, f->old_members, f->crashes, f->interrupted_starts,
+                 f->partitions);
+    (void)printf("operator: %" PRIu64 " wipes (%" PRIu64
+                 " of all members), %" PRIu64 " second clusters, %" PRIu64
+                 " processes rejected; %" PRIu64 " rollbacks, %" PRIu64
+                 " founders set back, %" PRIu64
+                 " entries with the index and term of another\n",
+                 f->wipes, f->total_losses, f->second_clusters, f->rejections,
+                 f->rollbacks, f->founders_set_back, f->forks);
+    (void)printf("operator: %" PRIu64 " writes, %" PRIu64
+                 " that a recovery may lose, %" PRIu64 " read again; %" PRIu64
+                 " grants, %" PRIu64 " in recovered data, %" PRIu64
+                 " not in it, %" PRIu64 " moved; %" PRIu64
+                 " old tokens and renewals refused\n",
+                 f->writes, f->lost_writes, f->checked_writes, f->grants,
+                 f->kept_grants, f->lost_grants, f->moved_grants,
+                 f->old_tokens_refused);
+}

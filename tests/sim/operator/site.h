@@ -1,0 +1,122 @@
+/*
+ * site.h - the target "operator": a few machines, the clusters that run on them
+ * one after the other, and an operator who recovers them. See README.md.
+ *
+ *     site_new()    draws the options of the run from the seed
+ *     site_run()    the operator's actions (operator.c), to the end
+ *     site_free()
+ *
+ * Time, network, disks and processes are those of a struct cluster. Its clients
+ * and oracles are not used, because they assume a single history.
+ */
+#ifndef TESTS_SIM_SITE_H
+#define TESTS_SIM_SITE_H
+
+#include "tests/sim/node/cluster.h"
+
+#define MACHINES 6
+#define BACKUPS_MAX 16
+#define SECOND_US UINT64_C(1000000)
+
+/* A set of machines is an unsigned, with a bit for each place. */
+#define MACHINE_BIT(place) (1u << (place))
+#define ALL_MACHINES (MACHINE_BIT(MACHINES) - 1)
+
+#define SITE_FAIL(s, ...) oracle_fail(&(s)->cluster->oracle, __VA_ARGS__)
+
+struct site_figures { /* uint64_t only: they are added up as an array */
+    uint64_t forces, restored_backups, restored_states, moves, freezes;
+    uint64_t wipes, total_losses, old_members, rollbacks, founders_set_back;
+    uint64_t crashes, partitions, interrupted_starts;
+    uint64_t second_clusters; /* that wiped machines have created */
+    uint64_t rejections;      /* processes that ended for another cluster */
+    uint64_t forks; /* entries with the index and term of another history */
+    uint64_t writes, lost_writes, checked_writes, grants;
+    /* Grants that a client counted on during a recovery: */
+    uint64_t kept_grants, lost_grants, moved_grants;
+    uint64_t old_tokens_refused;
+};
+
+struct machine {
+    struct site *site;
+    struct process *process;
+    unsigned number; /* its place + 1 */
+
+    /* The command line of its pawld. */
+    unsigned initial_cluster; /* a set of machines */
+    bool joins;               /* --initial-cluster-state existing */
+    bool forces;              /* --force-new-cluster */
+
+    bool is_enabled; /* a service manager starts pawld whenever it has ended */
+    /* Its data is new, restored or forced, and no member has run on it yet. */
+    bool is_new;
+    raft_term led_term; /* the last term in which this process was leader */
+    int64_t revision;   /* the highest that was applied on this disk */
+    struct disk *image; /* an old copy of its disk; NULL: none */
+};
+
+/* What 'pawlctl snapshot save' has written. */
+struct backup_file {
+    struct buffer bytes;
+    int64_t revision;
+};
+
+struct site {
+    struct cluster *cluster;
+    struct machine machines[MACHINES];
+    bool has_secret; /* the members share a cluster secret */
+
+    /* The real cluster is the one that the operator wants to run. */
+    uint64_t cluster_id; /* 0: it is being created */
+    unsigned members;    /* machines whose pawld must not fail, and must join */
+    unsigned old_members; /* start with their old data beside the next one */
+
+    bool has_faults;
+    /* The real cluster cannot reach the other machines, or is lost. */
+    bool allows_second_cluster;
+    /* A disk was set back. Only lineage.h is checked until the next restore. */
+    bool is_rolled_back;
+
+    struct backup_file backups[BACKUPS_MAX];
+    unsigned n_backups;
+
+    struct lineage *lineage;
+    struct users *users;
+    struct site_figures figures;
+};
+
+struct site *site_new(uint64_t seed);
+void site_free(struct site *s);
+/* The options of the run, as one line. */
+void site_show(const struct site *s, char *text, size_t size);
+/* Print the sums of many runs. */
+void site_show_figures(const struct site_figures *f);
+
+/* False: an oracle failed, s->cluster->oracle.failure says how. */
+bool site_run(struct site *s);
+
+/* ---- for the files of this directory ------------------------------------- */
+
+bool site_has_failed(const struct site *s);
+uint64_t site_between(struct site *s, uint64_t low, uint64_t high);
+bool site_one_in(struct site *s, unsigned n);
+/* One machine of a set that is not empty. */
+struct machine *site_draw_machine(struct site *s, unsigned set);
+/* A subset with n machines; the whole set if it has fewer. */
+unsigned site_draw_set(struct site *s, unsigned set, unsigned n);
+unsigned set_size(unsigned set);
+unsigned set_of(const struct machine *m);
+/* The first machine of the set after m (NULL: the first of all), or NULL. */
+struct machine *site_next(struct site *s, unsigned set, struct machine *m);
+#define FOR_MACHINES(m, s, set)                                                \
+    for (struct machine *m = site_next(s, set, NULL); m != NULL;               \
+         m = site_next(s, set, m))
+
+/* Let this much time pass, or less if done (may be NULL) becomes true. Returns
+ * whether it has. */
+bool site_wait(struct site *s, uint64_t us, bool (*done)(struct site *s));
+/* Let this much time pass with crashes and partitions. The last partition stays
+ * until net_heal(). */
+void site_disturb(struct site *s, uint64_t us);
+
+#endif

@@ -1,0 +1,632 @@
+/*
+ * users.c - writers, lockers, and the record of what they were promised.
+ */
+#include "tests/sim/operator/users.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "pawl.pb-c.h"
+#include "proto/base/array.h"
+#include "proto/base/bytes.h"
+
+#define WRITERS 2
+#define LOCKERS 4
+#define LOCKS 2
+#define TIMEOUT_US (3 * SECOND_US)
+
+/* A put of the key "w/NUMBER", where NUMBER is its place in users.writes. */
+struct write {
+    int64_t revision; /* 0: it was not acknowledged */
+    bool is_promised; /* the real cluster must have it */
+    uint32_t backups; /* bit: that backup must have it */
+};
+
+struct writer {
+    struct query query; /* first */
+    size_t number;      /* of its write */
+    int64_t floor;      /* the highest revision when it was sent */
+    bool must_fail;     /* it was sent to a frozen cluster */
+};
+
+/*
+ * IDLE ──lease granted──► LEASED ──lock acquired──► HOLDING ──► LEAVING
+ *
+ * A locker goes on to LEAVING also if it does not get the lock. There it
+ * revokes its lease or lets it expire, and is IDLE again.
+ */
+enum locker_state { IDLE, LEASED, HOLDING, LEAVING };
+
+struct locker {
+    struct query query; /* first */
+    unsigned number, lock;
+    enum locker_state state;
+    int64_t lease, token;
+    char key[40], token_text[24];
+    struct rpc_metadata fence[2];
+    unsigned recoveries; /* users.recoveries when the lease was granted */
+    uint64_t expiry_us;  /* the earliest end of the lease */
+    uint64_t leaves_us;  /* HOLDING: its work is done then */
+    bool is_refused;     /* it has learned that the lock is lost */
+    bool is_cut_off;     /* it reaches no member until expiry_us */
+    bool is_exempt;      /* data without its key has replaced the cluster's */
+};
+
+struct users {
+    struct write *writes;
+    size_t n_writes, room_writes;
+    struct writer writers[WRITERS];
+    struct locker lockers[LOCKERS];
+    unsigned recoveries; /* so far; planned moves do not count */
+    bool is_frozen;
+    int64_t revision;      /* the highest of any write */
+    int64_t tokens[LOCKS]; /* the highest of any grant */
+    /* Since users_expect_progress(): */
+    bool has_written;
+    unsigned granted_locks; /* bit: lock */
+};
+
+static struct site *site_of(const struct query *q)
+{
+    return q->machine->site;
+}
+
+static uint64_t now_us(const struct site *s)
+{
+    return cluster_now(s->cluster);
+}
+
+static ProtobufCBinaryData bytes_of_text(const char *text)
+{
+    return bytes_of(slice_of_text(text));
+}
+
+/* ---- writers ------------------------------------------------------------- */
+
+static void on_put(struct query *q)
+{
+    const struct writer *w = (struct writer *)q;
+    const Etcdserverpb__PutResponse *rs = q->response;
+    struct site *s = site_of(q);
+    struct users *u = s->users;
+    int64_t revision;
+
+    if (rs == NULL || !query_is_of_real_cluster(q)) {
+        return;
+    }
+    revision = rs->header->revision;
+    TRACE(s->cluster, "n%u puts w/%zu at revision %" PRId64, q->machine->number,
+          w->number, revision);
+    if (revision <= w->floor && !s->is_rolled_back) {
+        SITE_FAIL(s,
+                  "R1: a put at n%u has revision %" PRId64
+                  ", and an earlier one had %" PRId64,
+                  q->machine->number, revision, w->floor);
+    }
+    if (w->must_fail) {
+        SITE_FAIL(s, "R4: n%u accepts a put in a frozen cluster",
+                  q->machine->number);
+    }
+    u->writes[w->number].revision = revision;
+    u->writes[w->number].is_promised = true;
+    u->revision = revision > u->revision ? revision : u->revision;
+    u->has_written = true;
+    s->figures.writes++;
+}
+
+static void put(struct users *u, struct writer *w, struct machine *m)
+{
+    Etcdserverpb__PutRequest rq = ETCDSERVERPB__PUT_REQUEST__INIT;
+    char key[32];
+
+    w->number = u->n_writes;
+    w->floor = u->revision;
+    w->must_fail = u->is_frozen;
+    ARRAY_PUSH(u->writes, u->n_writes, u->room_writes, (struct write){0});
+    (void)snprintf(key, sizeof key, "w/%zu", w->number);
+    rq.key = bytes_of_text(key);
+    w->query.done = on_put;
+    query_send(&w->query, m, "/etcdserverpb.KV/Put", &rq.base,
+               &etcdserverpb__put_response__descriptor);
+}
+
+/* ---- lockers: responses -------------------------------------------------- */
+
+static bool counts_on_lock(const struct site *s, const struct locker *l)
+{
+    return l->state == HOLDING && !l->is_refused && now_us(s) < l->expiry_us;
+}
+
+static void on_lease(struct query *q)
+{
+    struct locker *l = (struct locker *)q;
+    const Etcdserverpb__LeaseGrantResponse *rs = q->response;
+
+    if (rs != NULL && query_is_of_real_cluster(q)) {
+        l->state = LEASED;
+        l->lease = rs->id;
+        l->expiry_us = q->sent_us + (uint64_t)rs->ttl * SECOND_US;
+        l->recoveries = site_of(q)->users->recoveries;
+        l->is_refused = l->is_cut_off = false;
+        l->is_exempt = site_of(q)->is_rolled_back;
+    }
+}
+
+static void check_grant(struct site *s, const struct locker *l)
+{
+    const struct users *u = s->users;
+
+    for (const struct locker *o = u->lockers; o < u->lockers + LOCKERS; o++) {
+        if (o != l && o->lock == l->lock && counts_on_lock(s, o) &&
+            !o->is_exempt) {
+            SITE_FAIL(s,
+                      "R1: client %u gets lock %u with token %" PRId64
+                      ", and client %u counts on it for %" PRIu64
+                      " ms more, with token %" PRId64,
+                      l->number, l->lock, l->token, o->number,
+                      (o->expiry_us - now_us(s)) / 1000, o->token);
+        }
+    }
+    if (l->token <= u->tokens[l->lock]) {
+        SITE_FAIL(s,
+                  "R1: client %u gets lock %u with token %" PRId64
+                  ", and an earlier grant had %" PRId64,
+                  l->number, l->lock, l->token, u->tokens[l->lock]);
+    }
+}
+
+static void on_acquire(struct query *q)
+{
+    struct locker *l = (struct locker *)q;
+    const Pawl__V1__AcquireResponse *rs = q->response;
+    struct site *s = site_of(q);
+    struct users *u = s->users;
+
+    if (rs == NULL || !rs->acquired || !query_is_of_real_cluster(q) ||
+        now_us(s) >= l->expiry_us) {
+        return;
+    }
+    l->state = HOLDING;
+    l->token = rs->token;
+    l->leaves_us = now_us(s) + site_between(s, 0, 10 * SECOND_US);
+    l->is_exempt |= s->is_rolled_back;
+    (void)snprintf(l->key, sizeof l->key, "%.*s", (int)rs->key.len,
+                   (const char *)rs->key.data);
+    TRACE(s->cluster, "client %u gets %s with token %" PRId64 " from n%u",
+          l->number, l->key, l->token, q->machine->number);
+    if (!s->is_rolled_back) {
+        check_grant(s, l);
+    }
+    if (l->token > u->tokens[l->lock]) {
+        u->tokens[l->lock] = l->token;
+    }
+    u->granted_locks |= 1u << l->lock;
+    s->figures.grants++;
+}
+
+/* The real cluster has accepted or refused a renewal, or a write with the
+ * token. */
+static void check_verdict(struct locker *l, bool is_accepted, const char *what)
+{
+    struct site *s = site_of(&l->query);
+    bool is_old = l->recoveries != s->users->recoveries;
+
+    TRACE(s->cluster, "n%u %s the %s of client %u", l->query.machine->number,
+          is_accepted ? "accepts" : "refuses", what, l->number);
+    if (is_accepted && is_old) {
+        SITE_FAIL(s,
+                  "R1: n%u accepts the %s of client %u, whose grant is from "
+                  "before the recovery",
+                  l->query.machine->number, what, l->number);
+    }
+    if (!is_accepted && !is_old && counts_on_lock(s, l) && !s->is_rolled_back) {
+        SITE_FAIL(s, "R1: n%u refuses the %s of client %u, which holds %s",
+                  l->query.machine->number, what, l->number, l->key);
+    }
+    s->figures.old_tokens_refused += is_old;
+    l->is_refused |= !is_accepted;
+}
+
+static void on_renewal(struct query *q)
+{
+    struct locker *l = (struct locker *)q;
+    const Etcdserverpb__LeaseKeepAliveResponse *rs = q->response;
+
+    if (rs != NULL && query_is_of_real_cluster(q)) {
+        check_verdict(l, rs->ttl > 0, "renewal");
+        if (rs->ttl > 0 && counts_on_lock(site_of(q), l)) {
+            l->expiry_us = q->sent_us + (uint64_t)rs->ttl * SECOND_US;
+        }
+    }
+}
+
+static void on_guarded_put(struct query *q)
+{
+    if ((q->response != NULL || q->status == ST_FENCED) &&
+        query_is_of_real_cluster(q)) {
+        check_verdict((struct locker *)q, q->response != NULL, "token");
+    }
+}
+
+/* ---- lockers: requests --------------------------------------------------- */
+
+static void grant_lease(struct locker *l, struct machine *m)
+{
+    Etcdserverpb__LeaseGrantRequest rq =
+        ETCDSERVERPB__LEASE_GRANT_REQUEST__INIT;
+    struct site *s = m->site;
+
+    rq.ttl =
+        (int64_t)site_between(s, 3, (uint64_t)s->cluster->options.ttl_max_s);
+    l->query.done = on_lease;
+    query_send(&l->query, m, "/etcdserverpb.Lease/LeaseGrant", &rq.base,
+               &etcdserverpb__lease_grant_response__descriptor);
+}
+
+/* Each lease is used for one attempt. */
+static void acquire(struct locker *l, struct machine *m)
+{
+    Pawl__V1__AcquireRequest rq = PAWL__V1__ACQUIRE_REQUEST__INIT;
+    char name[16];
+
+    (void)snprintf(name, sizeof name, "lock%u", l->lock);
+    rq.name = bytes_of_text(name);
+    rq.lease = l->lease;
+    rq.try_ = site_one_in(m->site, 2);
+    l->state = LEAVING; /* unless it gets the lock */
+    l->query.done = on_acquire;
+    query_send(&l->query, m, "/pawl.v1.Lock/Acquire", &rq.base,
+               &pawl__v1__acquire_response__descriptor);
+}
+
+static void renew(struct locker *l, struct machine *m)
+{
+    Etcdserverpb__LeaseKeepAliveRequest rq =
+        ETCDSERVERPB__LEASE_KEEP_ALIVE_REQUEST__INIT;
+
+    rq.id = l->lease;
+    l->query.done = on_renewal;
+    query_send(&l->query, m, "/etcdserverpb.Lease/LeaseKeepAlive", &rq.base,
+               &etcdserverpb__lease_keep_alive_response__descriptor);
+}
+
+static void put_with_token(struct locker *l, struct machine *m)
+{
+    Etcdserverpb__PutRequest rq = ETCDSERVERPB__PUT_REQUEST__INIT;
+
+    (void)snprintf(l->token_text, sizeof l->token_text, "%" PRId64, l->token);
+    l->fence[0] =
+        (struct rpc_metadata){"pawl-fence-key-bin", slice_of_text(l->key)};
+    l->fence[1] =
+        (struct rpc_metadata){"pawl-fence-token", slice_of_text(l->token_text)};
+    rq.key = bytes_of_text("guarded");
+    l->query.ask.metadata = l->fence;
+    l->query.ask.n_metadata = 2;
+    l->query.done = on_guarded_put;
+    query_send(&l->query, m, "/etcdserverpb.KV/Put", &rq.base,
+               &etcdserverpb__put_response__descriptor);
+}
+
+static void revoke(struct locker *l, struct machine *m)
+{
+    Etcdserverpb__LeaseRevokeRequest rq =
+        ETCDSERVERPB__LEASE_REVOKE_REQUEST__INIT;
+
+    rq.id = l->lease;
+    l->state = IDLE;
+    l->query.done = NULL;
+    query_send(&l->query, m, "/etcdserverpb.Lease/LeaseRevoke", &rq.base,
+               &etcdserverpb__lease_revoke_response__descriptor);
+}
+
+/* A holder goes on for a while after it has lost the lock, as a process does
+ * that was paused. So its token is tried after a recovery. */
+static void hold(struct locker *l, struct machine *m)
+{
+    struct site *s = m->site;
+
+    if (l->is_cut_off && now_us(s) < l->expiry_us) {
+        return;
+    }
+    if (counts_on_lock(s, l) ? now_us(s) >= l->leaves_us : site_one_in(s, 4)) {
+        l->state = LEAVING;
+    } else if (site_one_in(s, 2)) {
+        renew(l, m);
+    } else {
+        put_with_token(l, m);
+    }
+}
+
+static void continue_locking(struct locker *l, struct machine *m)
+{
+    l->query.ask.n_metadata = 0;
+    switch (l->state) {
+    case IDLE:
+        grant_lease(l, m);
+        break;
+    case LEASED:
+        acquire(l, m);
+        break;
+    case HOLDING:
+        hold(l, m);
+        break;
+    case LEAVING:
+        revoke(l, m);
+        break;
+    }
+}
+
+/* ---- all clients --------------------------------------------------------- */
+
+static void wake_later(struct site *s, unsigned client)
+{
+    cluster_put(s->cluster, EVENT_CLIENT, client,
+                site_between(s, 1, s->cluster->options.think_us), 0, 0);
+}
+
+struct users *users_new(struct site *s)
+{
+    struct users *u = mem_alloc(1, sizeof *u);
+
+    for (unsigned i = 0; i < LOCKERS; i++) {
+        u->lockers[i].number = WRITERS + i;
+        u->lockers[i].lock = i % LOCKS;
+    }
+    for (unsigned i = 0; i < WRITERS + LOCKERS; i++) {
+        wake_later(s, i);
+    }
+    return u;
+}
+
+static struct query *query_of(struct users *u, unsigned client)
+{
+    return client < WRITERS ? &u->writers[client].query
+                            : &u->lockers[client - WRITERS].query;
+}
+
+void users_free(struct users *u)
+{
+    for (unsigned i = 0; i < WRITERS + LOCKERS; i++) {
+        query_release(query_of(u, i));
+    }
+    free(u->writes);
+    free(u);
+}
+
+void users_wake(struct site *s, unsigned client)
+{
+    struct users *u = s->users;
+    struct query *q = query_of(u, client);
+    struct machine *m;
+
+    wake_later(s, client);
+    if (query_is_open(q) && now_us(s) < q->sent_us + TIMEOUT_US) {
+        return;
+    }
+    query_cancel(q);
+    m = query_draw_machine(s, ALL_MACHINES);
+    if (m != NULL && client < WRITERS) {
+        put(u, &u->writers[client], m);
+    } else if (m != NULL) {
+        continue_locking(&u->lockers[client - WRITERS], m);
+    }
+}
+
+/* ---- what the operator has done ------------------------------------------ */
+
+void users_note_backup(struct site *s, unsigned backup)
+{
+    struct users *u = s->users;
+
+    for (struct write *w = u->writes; w < u->writes + u->n_writes; w++) {
+        w->backups &= ~(1u << backup);
+        w->backups |= w->is_promised ? 1u << backup : 0;
+    }
+}
+
+static void set_promise(struct site *s, struct write *w, bool is_promised)
+{
+    s->figures.lost_writes += w->is_promised && !is_promised;
+    w->is_promised = is_promised;
+}
+
+void users_promise_backup(struct site *s, unsigned backup)
+{
+    struct users *u = s->users;
+
+    for (struct write *w = u->writes; w < u->writes + u->n_writes; w++) {
+        set_promise(s, w, w->backups & 1u << backup);
+    }
+}
+
+void users_promise_revision(struct site *s, int64_t revision)
+{
+    struct users *u = s->users;
+
+    for (struct write *w = u->writes; w < u->writes + u->n_writes; w++) {
+        set_promise(s, w, w->is_promised && w->revision <= revision);
+    }
+}
+
+/* A holder that reaches the new cluster learns at once that its lock is lost.
+ * The others are the danger, so half of them are cut off. */
+void users_note_recovery(struct site *s)
+{
+    struct users *u = s->users;
+
+    u->recoveries++;
+    for (struct locker *l = u->lockers; l < u->lockers + LOCKERS; l++) {
+        l->is_cut_off |= site_one_in(s, 2);
+    }
+}
+
+static void note_grant(struct site *s, struct locker *l, bool is_in_data)
+{
+    if (counts_on_lock(s, l) && !l->is_exempt) {
+        TRACE(s->cluster, "the recovered data %s %s",
+              is_in_data ? "has" : "lacks", l->key);
+        l->is_exempt = !is_in_data;
+        s->figures.kept_grants += is_in_data;
+        s->figures.lost_grants += !is_in_data;
+    }
+}
+
+/* A token is the revision that has created the key. */
+void users_note_restored_data(struct site *s, int64_t revision)
+{
+    struct users *u = s->users;
+
+    for (struct locker *l = u->lockers; l < u->lockers + LOCKERS; l++) {
+        note_grant(s, l, l->token <= revision);
+    }
+}
+
+static bool has_acquire(const struct store_content *log, int64_t lease)
+{
+    struct arena arena;
+    bool found = false;
+
+    arena_init(&arena);
+    for (size_t i = 0; i < log->n_entries && !found; i++) {
+        const struct raft_entry *e = &log->entries[i];
+        const Pawl__Command__V1__Command *c =
+            e->type != RAFT_ENTRY_COMMAND
+                ? NULL
+                : pawl__command__v1__command__unpack(&arena.allocator, e->size,
+                                                     e->data);
+
+        found =
+            c != NULL &&
+            c->change_case == PAWL__COMMAND__V1__COMMAND__CHANGE_LOCK_ACQUIRE &&
+            c->lock_acquire->lease == lease;
+    }
+    arena_release(&arena);
+    return found;
+}
+
+void users_note_forced_data(struct site *s, const struct datadir *d)
+{
+    struct users *u = s->users;
+    int64_t revision = kv_revision(applier_kv(d->applier));
+
+    for (struct locker *l = u->lockers; l < u->lockers + LOCKERS; l++) {
+        note_grant(s, l,
+                   l->token <= revision || has_acquire(&d->log, l->lease));
+    }
+}
+
+void users_note_move(struct site *s)
+{
+    struct users *u = s->users;
+
+    for (struct locker *l = u->lockers; l < u->lockers + LOCKERS; l++) {
+        s->figures.moved_grants += counts_on_lock(s, l);
+    }
+}
+
+void users_note_frozen(struct site *s, bool is_frozen)
+{
+    s->users->is_frozen = is_frozen;
+    for (unsigned i = 0; i < WRITERS; i++) {
+        s->users->writers[i].must_fail = false;
+    }
+}
+
+/* ---- checks -------------------------------------------------------------- */
+
+void users_expect_progress(struct site *s)
+{
+    s->users->has_written = false;
+    s->users->granted_locks = 0;
+}
+
+bool users_have_progressed(struct site *s)
+{
+    return s->users->has_written &&
+           s->users->granted_locks == (1u << LOCKS) - 1;
+}
+
+/* Of the first n writes, those up to the revision newest were acknowledged
+ * before the read was sent. */
+static void compare_writes(struct machine *m,
+                           const Etcdserverpb__RangeResponse *rs, size_t n,
+                           int64_t newest)
+{
+    struct site *s = m->site;
+    const struct write *writes = s->users->writes;
+    int64_t *found = mem_alloc(s->users->n_writes + 1, sizeof *found);
+
+    for (size_t i = 0; i < rs->n_kvs; i++) {
+        char key[32];
+        size_t number;
+
+        (void)snprintf(key, sizeof key, "%.*s", (int)rs->kvs[i]->key.len,
+                       (const char *)rs->kvs[i]->key.data);
+        number = strtoul(key + strlen("w/"), NULL, 10);
+        ASSERT(number < s->users->n_writes);
+        found[number] = rs->kvs[i]->mod_revision;
+    }
+    for (size_t i = 0; i < n; i++) {
+        if (!writes[i].is_promised || writes[i].revision > newest) {
+            continue;
+        }
+        s->figures.checked_writes++;
+        if (found[i] != writes[i].revision) {
+            SITE_FAIL(s,
+                      "R4: n%u should have w/%zu with revision %" PRId64
+                      ", and has %" PRId64 " (0: none)",
+                      m->number, i, writes[i].revision, found[i]);
+        }
+    }
+    free(found);
+}
+
+bool users_check_writes(struct site *s, struct machine *m)
+{
+    Etcdserverpb__RangeRequest rq = ETCDSERVERPB__RANGE_REQUEST__INIT;
+    size_t n = s->users->n_writes;
+    int64_t newest = s->users->revision;
+    struct query q = {0};
+    bool ok;
+
+    rq.key = bytes_of_text("w/");
+    rq.range_end = bytes_of_text("w0");
+    query_send(&q, m, "/etcdserverpb.KV/Range", &rq.base,
+               &etcdserverpb__range_response__descriptor);
+    ok = query_wait(&q);
+    if (ok) {
+        compare_writes(m, q.response, n, newest);
+    }
+    query_release(&q);
+    return ok;
+}
+
+void users_check_replication(struct machine *m, unsigned set)
+{
+    Etcdserverpb__PutRequest rq = ETCDSERVERPB__PUT_REQUEST__INIT;
+    struct site *s = m->site;
+    struct query q = {0};
+    struct kv_change pair;
+    bool is_missing;
+    char key[32];
+
+    (void)snprintf(key, sizeof key, "probe/%" PRIu64, now_us(s));
+    rq.key = bytes_of_text(key);
+    query_send(&q, m, "/etcdserverpb.KV/Put", &rq.base,
+               &etcdserverpb__put_response__descriptor);
+    is_missing = query_wait(&q);
+    query_release(&q);
+    (void)site_wait(s, is_missing ? 5 * SECOND_US : 0, NULL);
+    FOR_MACHINES (other, s, set) {
+        is_missing &= !process_is_up(other->process) ||
+                      !kv_get(applier_kv(other->process->applier),
+                              slice_of_text(key), &pair);
+    }
+    if (is_missing) {
+        SITE_FAIL(s,
+                  "R2: n%u was set back and accepts writes of its own, "
+                  "although the newer members can reach it",
+                  m->number);
+    }
+}

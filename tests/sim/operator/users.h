@@ -1,0 +1,55 @@
+/*
+ * users.h - the clients of a site, and the oracles about what they are
+ * promised. Writers put new keys. Lockers take exclusive locks, renew their
+ * leases, and write with their tokens. Like etcd's clients, they send each
+ * request to any machine and ignore the cluster id.
+ *
+ * R1  At most one client counts on a lock, also across a recovery. Tokens and
+ *     revisions only rise. A recovery ends the tokens and the renewals of all
+ *     earlier grants; a planned move ends none.
+ * R4  The cluster has each acknowledged write that the guides promise.
+ */
+#ifndef TESTS_SIM_USERS_H
+#define TESTS_SIM_USERS_H
+
+#include "tests/sim/operator/query.h"
+
+struct users *users_new(struct site *s);
+void users_free(struct users *u); /* no process runs */
+
+/* EVENT_CLIENT. */
+void users_wake(struct site *s, unsigned client);
+
+/* ---- what the operator has done ------------------------------------------ */
+
+/* The backup with this number, below 32, is requested now. */
+void users_note_backup(struct site *s, unsigned backup);
+/* From now on the cluster must have only the writes that were promised when
+ * that backup was requested; or only those up to a revision. */
+void users_promise_backup(struct site *s, unsigned backup);
+void users_promise_revision(struct site *s, int64_t revision);
+
+/* The old cluster is stopped, and a recovery begins. */
+void users_note_recovery(struct site *s);
+/* Its data ends at this revision: later grants cannot be protected. */
+void users_note_restored_data(struct site *s, int64_t revision);
+/* The same for a data directory that was just forced, and is loaded. */
+void users_note_forced_data(struct site *s, const struct datadir *d);
+/* The frozen cluster is stopped, and is restored with --keep-revisions. */
+void users_note_move(struct site *s);
+/* While it is true, no write that is sent may succeed. */
+void users_note_frozen(struct site *s, bool is_frozen);
+
+/* ---- checks -------------------------------------------------------------- */
+
+/* From now on users_have_progressed() waits for a write, and for a grant of
+ * each lock. */
+void users_expect_progress(struct site *s);
+bool users_have_progressed(struct site *s);
+
+/* Read all keys at m, and compare them. False: the read has failed. */
+bool users_check_writes(struct site *s, struct machine *m);
+/* R2: put a key at m. If that succeeds, a member of the set must get it. */
+void users_check_replication(struct machine *m, unsigned set);
+
+#endif
