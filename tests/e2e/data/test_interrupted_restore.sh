@@ -1,0 +1,68 @@
+#!/usr/bin/env bash
+# test_interrupted_restore.sh - a restore is killed before each of its syncs. No member
+# may start without the data, and the repeated restore must succeed. The simulator
+# cannot interrupt a restore.
+#
+# B says where pawld was built (build/release).
+set -u
+cd "$(dirname "$0")/../../.." || exit
+# shellcheck source=scripts/cluster.bash
+. scripts/cluster.bash
+test_begin
+
+ctl() { "$build/pawlctl" --endpoints "$(cat "$dir/endpoints")" "$@"; }
+quietly() { "$@" &>/dev/null; }
+restore() { "${command[@]}" --restore-from "$dir/backup" 2>>"$dir/restore.log"; }
+
+# restore_until N: the status is 137 if it was killed before its Nth sync.
+restore_until() {
+    rm -rf "$data"
+    CRASH_AT_SYNC=$1 LD_PRELOAD=$build/tests/e2e/preload/crash.so \
+        ASAN_OPTIONS=${ASAN_OPTIONS:-}:verify_asan_link_order=0 restore
+} 2>/dev/null
+
+start_is_refused() {
+    member_restart "$dir" n1
+    until_true member_has_ended "$dir" n1 && tail -1 "$dir/n1.log" | grep -q restoring.db
+}
+
+member_has_the_data() {
+    local value
+    member_restart "$dir" n1
+    until_true quietly ctl endpoint health
+    value=$(ctl get key --print-value-only)
+    member_stop "$dir" n1 KILL
+    [[ $value == value ]]
+}
+
+# Before restoring.db exists, the directory still counts as empty: docs/recovery.md.
+recovers() {
+    if [[ ! -e $data/state.db ]]; then
+        if [[ -e $data/restoring.db ]]; then
+            n_unfinished=$((n_unfinished + 1))
+            start_is_refused || return
+        else
+            ((n_unfinished == 0)) || return
+        fi
+        restore || return
+    fi
+    member_has_the_data
+}
+
+member_flags+=(--heartbeat-interval 10 --election-timeout 50 --disk-reserve 0)
+cluster_start "$dir" "$build/pawld" n1
+until_true quietly ctl put key value
+until_true quietly ctl snapshot save "$dir/backup"
+member_stop "$dir" n1
+mapfile -t command <"$dir/n1.command"
+data=$dir/n1.data
+n_unfinished=0
+
+for ((n = 1; ; n++)); do
+    restore_until $n
+    status=$?
+    ((status == 137)) || break
+    check "a restore that is killed before sync $n" recovers
+done
+check "a restore that is not killed succeeds" test $status = 0
+check "some restores were left unfinished" test $n_unfinished -ge 3
