@@ -39,19 +39,23 @@ static bool is_removed(const struct datadir *d)
     return removed;
 }
 
-/* All configurations of a log have the same hash of the flags. */
-static struct cluster_identity first_identity(const struct store_content *log)
+/* The identity in the newest configuration. The one before the first entry of a
+ * restored log has none. */
+static struct cluster_identity newest_identity(const struct store_content *log)
 {
-    struct cluster_identity identity = members_identity(&log->configuration);
-    struct raft_configuration c;
+    for (size_t i = log->n_entries; i > 0; i--) {
+        const struct raft_entry *e = &log->entries[i - 1];
+        struct raft_configuration c;
 
-    if (log->first_prev_index == 0 &&
-        raft_configuration_decode(&c, log->entries[0].data,
-                                  log->entries[0].size)) {
-        identity = members_identity(&c);
-        raft_configuration_release(&c);
+        if (e->type == RAFT_ENTRY_CONFIG &&
+            raft_configuration_decode(&c, e->data, e->size)) {
+            struct cluster_identity identity = members_identity(&c);
+
+            raft_configuration_release(&c);
+            return identity;
+        }
     }
-    return identity;
+    return members_identity(&log->configuration);
 }
 
 char *force_prepare(struct datadir *d, struct member self)
@@ -88,7 +92,7 @@ char *force_prepare(struct datadir *d, struct member self)
         self.peer_urls = listed->peer_urls;
         self.n_peer_urls = listed->n_peer_urls;
     }
-    identity = first_identity(&d->log);
+    identity = newest_identity(&d->log);
     identity.is_recovered = true;
     ids.cluster_id = founding_make(&f, &self, 1, identity,
                                    kv_revision(applier_kv(d->applier)));
