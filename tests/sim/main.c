@@ -258,6 +258,12 @@ static void show_node(const struct cluster_figures *f)
                  " old members that stopped, %" PRIu64 " that did not start\n",
                  f->rollbacks, f->levels_used, f->too_old_exits,
                  f->too_old_starts);
+    (void)printf("limits: %" PRIu64 " runs that ended at a quota, %" PRIu64
+                 " learners that were too small, %" PRIu64
+                 " dead read replicas, %" PRIu64
+                 " snapshots sent in place of the leader\n",
+                 f->quotas_freed, f->too_small_exits, f->dead_replicas,
+                 f->delegated_snapshots);
     (void)printf("node: %" PRIu64 " snapshots needed, %" PRIu64
                  " copies, %" PRIu64 " sent, %" PRIu64 " refused, %" PRIu64
                  " resumed, %" PRIu64 " chunks corrupted, %" PRIu64

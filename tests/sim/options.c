@@ -407,6 +407,26 @@ static void draw_stalls(struct run_options *o, struct rng *g)
     o->disk_stall_elections = elections;
 }
 
+/* Limits of members, in a few runs. Members report them each second, so the
+ * ticks must be shorter than that. */
+static void draw_limits(struct run_options *o)
+{
+    struct rng g;
+
+    rng_init(&g, o->seed ^ 0x6c696d697473);
+    if (o->slowdown > 1 || has_damage(o) || rng_below(&g, 4) > 0) {
+        return;
+    }
+    o->has_limits = true;
+    if (rng_below(&g, 2)) {
+        o->memory_quota_bytes = log_between(&g, 3000, 30000);
+    }
+    if (rng_below(&g, 2)) {
+        o->backend_quota_bytes = log_between(&g, 50000, 200000);
+        o->data_size_max = 6000;
+    }
+}
+
 void options_draw_cluster(struct run_options *o, uint64_t seed)
 {
     static const unsigned sizes[] = {1, 2, 3, 3, 3, 3, 4, 5, 5, 6, 7};
@@ -470,6 +490,7 @@ void options_draw_cluster(struct run_options *o, uint64_t seed)
     o->fragment_bytes = (size_t)between(&g, 1, rng_below(&g, 2) ? 300 : 10000);
     o->attacks_queues = rng_below(&g, 3) == 0;
     o->upgrade_percent = rng_below(&g, 3) ? 0 : (unsigned)between(&g, 50, 95);
+    draw_limits(o);
 }
 
 static void show_time(uint64_t us, char *text, size_t size)
@@ -541,15 +562,17 @@ void options_show(const struct run_options *o, char *text, size_t size)
             text, size,
             " stop=%u suspend=%u break=%u rot=%u misplace=%u "
             "lose=%u disjoint=%u diverge=%u wipe=%u drift=%u%% "
+            "%smemory-quota=%" PRIu64 " backend-quota=%" PRIu64 " "
             "keep=%zu places=%u change-every=%" PRIu64 "ms slowdown=%" PRIu64
             " request=%ums lease=%u%s isolate=%u "
             "stalls=%u upgrade=%u%%",
             o->stops, o->suspends, o->breaks, o->rots, o->misplaced,
             o->lost_writes, o->disjoint, o->divergences, o->wipes,
-            o->drift_percent, o->log_keep_entries, o->n_places,
-            o->change_every_us / 1000, o->slowdown, o->request_timeout_ms,
-            o->raft.lease_ticks, o->lease_flags_differ ? " or less" : "",
-            o->isolating_transfers, o->disk_stall_elections,
-            o->upgrade_percent);
+            o->drift_percent, o->has_limits ? "limits " : "",
+            o->memory_quota_bytes, o->backend_quota_bytes, o->log_keep_entries,
+            o->n_places, o->change_every_us / 1000, o->slowdown,
+            o->request_timeout_ms, o->raft.lease_ticks,
+            o->lease_flags_differ ? " or less" : "", o->isolating_transfers,
+            o->disk_stall_elections, o->upgrade_percent);
     }
 }

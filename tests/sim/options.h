@@ -91,6 +91,8 @@ struct run_options {
     bool attacks_queues; /* clients write the keys of lock queues themselves */
     bool compacts_history;    /* clients do, */
     unsigned compact_keep_ms; /* and members; 0: never */
+    bool has_limits;          /* see node/limits.h; the lowest quotas, or 0: */
+    uint64_t memory_quota_bytes, backend_quota_bytes;
     unsigned upgrade_percent; /* of the starts that are of the next release */
 };
 

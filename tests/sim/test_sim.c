@@ -156,6 +156,32 @@ START_TEST(F2_F3_F4_F11_whole_nodes_survive_every_kind_of_damage)
 }
 END_TEST
 
+/* Only runs in which members have limits. */
+START_TEST(F7_writes_succeed_and_members_catch_up_with_different_limits)
+{
+    struct cluster_figures sum = {0};
+    const struct wanted wanted[] = {
+        {&sum.quotas_freed, 1},
+        {&sum.too_small_exits, 1},
+        {&sum.dead_replicas, 1},
+        {&sum.delegated_snapshots, 1},
+    };
+
+    for (uint64_t seed = 2000; seed < 2400; seed++) {
+        struct run_options o;
+        struct cluster *c;
+
+        options_draw_cluster(&o, seed);
+        if (o.has_limits) {
+            c = run_cluster(seed);
+            add_figures(&sum, &c->figures, sizeof sum);
+            cluster_free(c);
+        }
+    }
+    check_figures(wanted, sizeof wanted / sizeof wanted[0]);
+}
+END_TEST
+
 START_TEST(same_seed_gives_the_same_run_of_whole_nodes)
 {
     struct cluster *a = run_cluster((uint64_t)_i);
@@ -332,6 +358,8 @@ int main(void)
     tcase_add_test(samples, sample_of_whole_nodes_has_every_kind_of_fault);
     tcase_add_test(samples,
                    F2_F3_F4_F11_whole_nodes_survive_every_kind_of_damage);
+    tcase_add_test(
+        samples, F7_writes_succeed_and_members_catch_up_with_different_limits);
     suite_add_tcase(suite, samples);
 
     tcase_add_test(site, same_seed_gives_the_same_run_with_an_operator);

@@ -176,6 +176,7 @@ static const enum status results[] = {
 static const enum status refusals[] = {
     ST_NO_LEADER,     ST_TOO_MANY_REQUESTS,         ST_STOPPED,
     ST_NOT_CAUGHT_UP, ST_NOT_SUPPORTED_FOR_LEARNER, ST_OVERLOADED,
+    ST_NO_SPACE,
 };
 
 /* etcd's Lock and Election services send texts only. */

@@ -112,6 +112,18 @@ static void begin(struct cluster *c, struct op *op)
     start_attempt(c, number);
 }
 
+void session_start(struct cluster *c, unsigned client, const struct op *like)
+{
+    struct op *op = op_new(c, client, like->kind);
+    const struct op blank = *op;
+
+    *op = *like;
+    op->client = client;
+    op->begin_us = blank.begin_us;
+    op->floor = blank.floor;
+    begin(c, op);
+}
+
 /* ---- which client does what ---------------------------------------------- */
 
 static void draw_value(struct cluster *c, struct op *op)

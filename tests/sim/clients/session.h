@@ -134,6 +134,8 @@ struct lease_record {
 };
 
 void session_begin(struct cluster *c, unsigned client);
+/* The client, which is idle, begins an operation like that one. */
+void session_start(struct cluster *c, unsigned client, const struct op *like);
 void session_keepalive(struct cluster *c, unsigned client);
 /* The answer to an attempt arrives. */
 void session_answer(struct cluster *c, uint64_t attempt);

@@ -520,6 +520,9 @@ static uint64_t room_on(const struct disk *d, const char *name)
     const struct cluster *c = threads_current()->cluster;
     long largest = 0, received = disk_file_size(d, name);
 
+    if (!limits_have_room(threads_current(), name)) {
+        return SPARE_BYTES - 1;
+    }
     if (strcmp(name, "snapshot/incoming.db") != 0) {
         return (uint64_t)4 << 30;
     }

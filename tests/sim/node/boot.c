@@ -490,6 +490,8 @@ static void set_flags(struct process *p)
         .initial_cluster_token = token,
         .request_bytes_max = (size_t)1 << 20,
         .txn_ops_max = 128,
+        .memory_quota_bytes = p->limits.memory_quota_bytes,
+        .quota_bytes = p->limits.backend_quota_bytes,
         .election_ms = (unsigned)(c->options.raft.election_ticks *
                                   c->options.tick_us / 1000),
         .progress_interval_ms = 2000,
@@ -538,6 +540,11 @@ void boot(struct process *p)
     if (p->over || !p->in_use) {
         return;
     }
+    if (limits_keep_down(p)) {
+        process_start_within(p, 2000000); /* it may be promoted or removed */
+        return;
+    }
+    p->limits.stays_down = false;
     threads_enter(p);
     p->boot_errors = disk_errors(p->disk);
     p->is_replaced = false;

@@ -476,6 +476,12 @@ static void run_until(struct cluster *c, uint64_t end_us,
     }
 }
 
+void cluster_run_until(struct cluster *c, uint64_t end_us,
+                       bool (*done)(const struct cluster *c))
+{
+    run_until(c, end_us, done);
+}
+
 /* ---- the liveness phase -------------------------------------------------- */
 
 /*
@@ -563,6 +569,11 @@ static bool no_op_is_open(const struct cluster *c)
         }
     }
     return true;
+}
+
+bool cluster_has_no_open_op(const struct cluster *c)
+{
+    return no_op_is_open(c);
 }
 
 /* So long at most by any clock, in simulated time; with some room. */
@@ -655,6 +666,12 @@ static void expect(struct cluster *c, uint64_t bound_us,
     }
 }
 
+void cluster_expect(struct cluster *c, uint64_t bound_us,
+                    bool (*done)(const struct cluster *c), const char *claim)
+{
+    expect(c, bound_us, done, claim);
+}
+
 /* Each new leader extends all leases by a full TTL, and a member that joins
  * late, in place of another, may cause an election. */
 static void let_leases_end(struct cluster *c, uint64_t bound_us)
@@ -689,6 +706,7 @@ static void check_liveness(struct cluster *c)
     uint64_t last_detour_us = cluster_now(c) + o->net.detour_max_us;
 
     end_faults(c);
+    limits_check(c, bound_us + 8 * (o->client_timeout_us + 3000000));
     expect(c, bound_us + o->client_timeout_us + 3000000, write_commits,
            "a write commits");
     expect(c, bound_us + o->client_timeout_us + 3000000, nobody_diverges,
@@ -912,6 +930,7 @@ struct cluster *cluster_new(const struct run_options *o)
         process_init(&c->processes[i], i, c);
         process_set_clock(&c->processes[i], faults_draw_rate(c));
     }
+    limits_draw(c);
     expect_founding(c);
     for (unsigned k = 0; k < o->n_clients; k++) {
         c->sessions[k].role = (unsigned)cluster_between(c, 0, 3);

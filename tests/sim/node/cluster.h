@@ -56,6 +56,8 @@ struct cluster_figures { /* uint64_t only: they are added up as an array */
         scrub_finds, rots, misdirected, lost_writes, disjoint, diverged,
         divergences;
     uint64_t lost_votes;
+    /* See limits.h. */
+    uint64_t quotas_freed, too_small_exits, dead_replicas, delegated_snapshots;
     uint64_t rollbacks, levels_used, too_old_exits, too_old_starts;
     /* Runs in which that happened: */
     uint64_t damaged_runs, disjoint_runs, changed_too, snapshots_too;
@@ -130,11 +132,22 @@ bool cluster_run(struct cluster *c);
 void cluster_note_founding(struct cluster *c, const struct process *p,
                            const struct raft_entry *e);
 
+/* Run until that time, or until a claim becomes true (NULL: never). */
+void cluster_run_until(struct cluster *c, uint64_t end_us,
+                       bool (*done)(const struct cluster *c));
+
 uint64_t cluster_now(const struct cluster *c);
 bool cluster_chance(struct cluster *c, uint32_t in_a_million);
 uint64_t cluster_between(struct cluster *c, uint64_t low, uint64_t high);
 void cluster_put(struct cluster *c, enum event_kind kind, unsigned target,
                  uint64_t after_us, uint64_t value, uint64_t attempt);
+
+/* O12: run until done is true. The run fails if nothing is applied for
+ * bound_us before that. */
+void cluster_expect(struct cluster *c, uint64_t bound_us,
+                    bool (*done)(const struct cluster *c), const char *claim);
+/* No client waits for a response, and no member works on a request. */
+bool cluster_has_no_open_op(const struct cluster *c);
 
 /* A new try of an operation. */
 uint64_t cluster_attempt(struct cluster *c, uint64_t op);

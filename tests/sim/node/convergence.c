@@ -175,7 +175,7 @@ static bool is_machine_level(const struct cluster *c, const struct process *p,
 {
     raft_index last = c->oracle.committed.last;
 
-    if (!p->in_use || p->over || asks_in_vain(c, p, s) ||
+    if (!p->in_use || p->over || limits_keep_down(p) || asks_in_vain(c, p, s) ||
         (!boot_is_asking(p) && convergence_is_cut_off(c, p))) {
         return true;
     }

@@ -238,6 +238,9 @@ void observe_snapshots(struct process *p)
     sum->installed += now.installed - seen->installed;
     sum->snapshot_copies += now.copies - seen->copies;
     sum->snapshots_sent += now.sent - seen->sent;
+    if (p->cluster->options.has_limits && !process_leads(p)) {
+        sum->delegated_snapshots += now.sent - seen->sent;
+    }
     sum->snapshots_refused += now.refused - seen->refused;
     sum->snapshots_resumed += now.resumed - seen->resumed;
     *seen = now;

@@ -438,6 +438,7 @@ static bool goes_on(struct process *p, enum peers_refusal verdict)
         stop(p, false);
         return false;
     case PEERS_TOO_SMALL:
+        limits_note_too_small(p);
         stop(p, false);
         return false;
     case PEERS_SPLIT_BRAIN:
@@ -480,7 +481,7 @@ void process_tick(struct process *p)
         (void)node_transfer_leadership(p->node);
     }
     bounds_tick(p);
-    if (goes_on(p, verdict)) {
+    if (goes_on(p, verdict) && limits_tick(p)) {
         process_schedule_tick(p);
         process_wake(p);
     }

@@ -9,6 +9,7 @@
 #include "server/daemon.h"
 #include "tests/sim/check/history.h"
 #include "tests/sim/disk/files.h"
+#include "tests/sim/node/limits.h"
 
 #define PROCESS_WORKERS_MAX 6
 
@@ -41,6 +42,7 @@ struct process {
     struct disk *disk;
     char root[FILES_ROOT_SIZE]; /* the data directory */
     /* The machine: */
+    struct limits limits;
     bool in_use;
     bool promised;     /* to a change of the members that is under way */
     bool joins;        /* --initial-cluster-state existing */

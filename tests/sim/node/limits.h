@@ -1,0 +1,42 @@
+/*
+ * limits.h - runs in which members have different limits: quotas for memory and
+ * for state.db, and disks without room for a snapshot. Some learners are too
+ * small for any data, and some read replicas die. README.md has the oracle.
+ */
+#ifndef TESTS_SIM_LIMITS_H
+#define TESTS_SIM_LIMITS_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+struct cluster;
+struct process;
+
+/* Of a machine, for any member that runs there. All zero: no limits. */
+struct limits {
+    uint64_t memory_quota_bytes, backend_quota_bytes;
+    bool lacks_room_to_send;    /* for a copy of its own state.db */
+    bool lacks_room_to_receive; /* for a snapshot, while it is a learner */
+    bool is_mortal;             /* as a read replica, it dies after a while */
+    bool stays_down;            /* as long as its member is a read replica */
+};
+
+void limits_draw(struct cluster *c);
+
+/* Is p a read replica that has ended, and is not started again? */
+bool limits_keep_down(const struct process *p);
+/* May p write this file of a snapshot? name is relative to its directory. */
+bool limits_have_room(const struct process *p, const char *name);
+
+/* After each tick of a running member. False: its process has ended. */
+bool limits_tick(struct process *p);
+/* The member has reported that it is too small, and is about to stop. */
+void limits_note_too_small(struct process *p);
+
+/*
+ * The oracle, after the faults. Something must be applied within each bound_us.
+ * At its end the operator removes all limits and starts all read replicas.
+ */
+void limits_check(struct cluster *c, uint64_t bound_us);
+
+#endif
