@@ -437,16 +437,19 @@ static void lease_confirmed(struct waiter *w)
         (w->options.renew ? (uint64_t)w->ttl_s * 1000 / 2 : FRESH_MS);
 }
 
-/* After a failure, waiters_tick() asks again. */
+/* After a failure, waiters_tick() asks again. A lease that was granted again
+ * under the same id confirms nothing: the key ended with the earlier one. */
 static void lease_query_done(struct node_lease_query *q, enum status st,
                              int64_t ttl_s, int64_t granted_ttl_s)
 {
     struct waiter *w = CONTAINER_OF(q, struct waiter, query);
+    const struct leases *ls = applier_leases(w->owner->service->applier);
 
     (void)granted_ttl_s;
     ASSERT(w->is_querying);
     w->is_querying = false;
-    if (st == ST_OK && ttl_s > 0) {
+    if (st == ST_OK && ttl_s > 0 &&
+        q->granted_index == lease_granted_index(ls, w->lease)) {
         lease_confirmed(w);
         check_again(w);
     }

@@ -137,6 +137,7 @@ static void on_leadership_confirmed(struct node_read *r, enum status st)
     struct leases *ls = applier_leases(n->applier);
 
     q->reading = false;
+    q->granted_index = lease_granted_index(ls, q->id);
     if (st != ST_OK || !has_lease_clock(n)) {
         q->sent_ms = 0; /* send it again, to the leader of that time */
     } else if (q->renew) {
@@ -221,6 +222,7 @@ static void respond_to_remote(struct node_lease_query *q, enum status st,
         result.request = rq->remote_request;
         result.ttl = ttl_s;
         result.granted_ttl = granted_ttl_s;
+        result.granted_index = q->granted_index;
         q->node->env.forward_reply(q->node->env.context, q->origin, &result);
     }
     budget_subtract(rq->memory, sizeof(*rq));
@@ -263,6 +265,7 @@ void node_lease_result(struct node *n,
     HASH_FIND(hh, n->queries_by_request, &item->request, sizeof(item->request),
               q);
     if (q != NULL && q->origin == 0) {
+        q->granted_index = item->granted_index;
         end_query(q, ST_OK, item->ttl, item->granted_ttl);
     }
 }

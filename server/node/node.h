@@ -370,6 +370,9 @@ struct node_lease_query {
     bool renew;      /* else: get the remaining TTL */
     int64_t id;
     raft_index index; /* of a renewal: its first read index; 0: none yet */
+    /* For done(ST_OK): the entry that granted the leader's lease. A member that
+     * lags may still have an earlier lease with the same id. */
+    raft_index granted_index;
     uint64_t request;
     uint64_t deadline_ms, sent_ms;
     raft_id origin; /* the member that forwarded it; 0: this one */

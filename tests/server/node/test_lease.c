@@ -400,6 +400,42 @@ END_TEST
 static void start_revoke(struct three_nodes *w, raft_id at,
                          struct three_nodes_write *out, int64_t id);
 
+/* A follower that has applied neither the revoke nor the second grant must not
+ * grant a lock to a key of the first lease. */
+START_TEST(I7_renewal_shows_that_the_lease_was_granted_again)
+{
+    struct three_nodes *w = three_nodes_new();
+    struct three_nodes_write grant, revoke, again;
+    struct three_nodes_query renew;
+    raft_id leader, follower;
+    raft_index first;
+
+    three_nodes_elect(w);
+    leader = three_nodes_leader_of(w, 1);
+    follower = three_nodes_follower_of(leader);
+    three_nodes_start_grant(w, leader, &grant, 77, 5);
+    three_nodes_settle(w);
+    first = applier_index(w->members[follower - 1].applier);
+    w->members[follower - 1].disk_hangs = true;
+    three_nodes_start_renew(w, follower, &renew, 77);
+    three_nodes_settle(w);
+    ck_assert_uint_eq(renew.query.granted_index, first);
+
+    start_revoke(w, leader, &revoke, 77);
+    three_nodes_start_grant(w, leader, &again, 77, 5);
+    three_nodes_settle(w);
+    three_nodes_start_renew(w, follower, &renew, 77);
+    three_nodes_settle(w);
+    ck_assert_int_eq(renew.ttl_s, 5);
+    ck_assert_uint_eq(applier_index(w->members[follower - 1].applier), first);
+    ck_assert_uint_gt(renew.query.granted_index, first);
+    arena_release(&grant.arena);
+    arena_release(&revoke.arena);
+    arena_release(&again.arena);
+    three_nodes_free(w);
+}
+END_TEST
+
 /* Nothing is committed while a lease of 5 seconds is revoked, and granted again
  * for a minute. The leader could record the end of the old one then. */
 START_TEST(I2_end_of_a_lease_is_not_recorded_for_the_next_one)
@@ -768,6 +804,7 @@ int main(void)
     tcase_add_test(tc, I2_remaining_ttl_survives_a_restart_of_all_members);
     tcase_add_test(tc, I2_I3_keepalive_of_a_recorded_lease_outlives_the_leader);
     tcase_add_test(tc, I2_end_of_a_lease_is_not_recorded_for_the_next_one);
+    tcase_add_test(tc, I7_renewal_shows_that_the_lease_was_granted_again);
     tcase_add_test(tc, I10_refused_grants_do_not_keep_a_lease_alive);
     tcase_add_test(tc, lease_granted_again_outlives_the_expiry_of_the_old_one);
     tcase_add_test(tc, expiry_of_a_lease_does_not_end_the_next_one);
