@@ -84,7 +84,7 @@ groups:
           description: "It cannot follow the leader, or it is down."
       # The quota in this metric includes the one for memory, which has the next rule.
       - alert: PawlDatabaseNearlyFull
-        expr: etcd_mvcc_db_total_size_in_use_in_bytes{job="pawl"} / etcd_server_quota_backend_bytes{job="pawl"} > 0.9 unless pawl_data_memory_bytes{job="pawl"} / pawl_data_memory_quota_bytes{job="pawl"} > 0.9
+        expr: etcd_mvcc_db_total_size_in_bytes{job="pawl"} / etcd_server_quota_backend_bytes{job="pawl"} > 0.9 unless pawl_data_memory_bytes{job="pawl"} / pawl_data_memory_quota_bytes{job="pawl"} > 0.9
         for: 5m
         labels:
           severity: warning

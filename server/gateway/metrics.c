@@ -207,14 +207,15 @@ static void print_lag(struct buffer *out, const struct service *s)
 
 static double lower(double a, double b)
 {
-    return a < b ? a : b;
+    return b < a ? b : a;
 }
 
 /*
  * The size of state.db at which puts will be refused. etcd has one limit, and
  * its rules compare the size of the database with it. pawl has three: the disk,
- * --quota-backend-bytes and the memory quota. The last one is converted, so
- * that the size is the same fraction of the result as the data is of the quota.
+ * --quota-backend-bytes and the memory quota. Neither quota counts the whole
+ * file. So each is converted: the size is the same fraction of the result as
+ * the data is of the quota.
  */
 static double size_limit(const struct service *s, double size)
 {
@@ -225,7 +226,9 @@ static double size_limit(const struct service *s, double size)
                        : size + (double)space_free_bytes(s->config.space);
 
     if (s->config.quota_bytes > 0) {
-        limit = lower(limit, (double)s->config.quota_bytes);
+        limit =
+            lower(limit, size * (double)s->config.quota_bytes /
+                             (double)statedb_bytes_in_use(s->config.statedb));
     }
     if (m.own_quota_bytes > 0 && m.own_quota_bytes < m.quota_bytes) {
         m.quota_bytes = m.own_quota_bytes; /* a learner stops there */

@@ -122,8 +122,8 @@ tests:
   # a is near its memory quota, b near the limit of state.db. Only b gets this alert.
   - interval: 1m
     input_series:
-      - {series: 'etcd_mvcc_db_total_size_in_use_in_bytes{job="pawl", instance="a"}', values: '95x10'}
-      - {series: 'etcd_mvcc_db_total_size_in_use_in_bytes{job="pawl", instance="b"}', values: '95x10'}
+      - {series: 'etcd_mvcc_db_total_size_in_bytes{job="pawl", instance="a"}', values: '95x10'}
+      - {series: 'etcd_mvcc_db_total_size_in_bytes{job="pawl", instance="b"}', values: '95x10'}
       - {series: 'etcd_server_quota_backend_bytes{job="pawl", instance="a"}', values: '100x10'}
       - {series: 'etcd_server_quota_backend_bytes{job="pawl", instance="b"}', values: '100x10'}
       - {series: 'pawl_data_memory_bytes{job="pawl", instance="a"}', values: '95x10'}

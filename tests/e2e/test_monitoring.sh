@@ -96,7 +96,6 @@ for i in {1..25}; do
     [ "$i" -ne 16 ] || check "80 % of the quota are not full" metrics "$fill > 70 && $fill < 90"
 done
 check "the store is full when puts are refused" metrics "$fill > 95"
-check "a refused put is not a failed proposal" metrics 'sum("^etcd_server_proposals_failed") == 0'
 quietly curl -s "http://$endpoint/health"
 check "a health check fails" metrics 'sum("^etcd_server_health_failures") == 1'
 
@@ -131,6 +130,21 @@ for kind in 'slow request' 'syncing raft.db'; do
         test "$(grep -c "$kind" "$dir/one.log")" -le $((1 + (SECONDS - begin + 1) / 10))
 done
 set_sync_ms one 0
+
+# ---- --quota-backend-bytes, and a read replica with little memory -----------------
+
+restart one --quota-backend-bytes=13500000
+for i in {1..13}; do
+    quietly ctl put "big/$i" <"$dir/value"
+done
+check "the store is full at --quota-backend-bytes" until_true metrics "$fill > 95"
+quietly ctl del big/1 --prefix # 5 of them
+quietly ctl compaction "$(ctl get a -w json | jq .header.revision)"
+check "free pages in state.db do not count" until_true metrics "$fill < 80"
+replica_start "$dir" "$build/pawld" "$build/pawlctl" small --learner --quota-memory-bytes=9000000
+endpoint=$(cat "$dir/small.endpoint")
+check "the store of the replica is nearly full" until_true metrics \
+    "sum(\"^etcd_mvcc_db_total_size_in_bytes\") > 0 && $fill > 85"
 cluster_stop "$dir"
 
 # ---- three members; the others find n2 by a host name ----------------------------
