@@ -9,9 +9,11 @@
 #include "server/base/logger.h"
 #include "server/recovery/replace.h"
 
-/* Will this member be removed once all of its log is applied? The id of a
- * removed member is never used again. */
-static bool is_removed(const struct datadir *d)
+/* Read the configurations of the log: *identity becomes that of the newest one.
+ * False: this member is removed once they are applied, and the id of a removed
+ * member is never used again. */
+static bool stays_member(const struct datadir *d,
+                         struct cluster_identity *identity)
 {
     const struct store_content *log = &d->log;
     const struct members *applied = applier_member_set(d->applier);
@@ -22,40 +24,24 @@ static bool is_removed(const struct datadir *d)
     if (self != NULL) {
         members_put(&ms, self);
     }
+    *identity = members_identity(&log->configuration);
     for (size_t i = 0; i < log->n_entries; i++) {
         const struct raft_entry *e = &log->entries[i];
         struct raft_configuration c;
 
         if (e->type == RAFT_ENTRY_CONFIG &&
-            e->index > applier_index(d->applier) &&
             raft_configuration_decode(&c, e->data, e->size)) {
-            members_update(&ms, &c, NULL);
+            *identity = members_identity(&c);
+            if (e->index > applier_index(d->applier)) {
+                members_update(&ms, &c, NULL);
+            }
             raft_configuration_release(&c);
         }
     }
     removed = members_is_removed(applied, d->member_id) ||
               members_is_removed(&ms, d->member_id);
     members_release(&ms);
-    return removed;
-}
-
-/* The identity in the newest configuration. The one before the first entry of a
- * restored log has none. */
-static struct cluster_identity newest_identity(const struct store_content *log)
-{
-    for (size_t i = log->n_entries; i > 0; i--) {
-        const struct raft_entry *e = &log->entries[i - 1];
-        struct raft_configuration c;
-
-        if (e->type == RAFT_ENTRY_CONFIG &&
-            raft_configuration_decode(&c, e->data, e->size)) {
-            struct cluster_identity identity = members_identity(&c);
-
-            raft_configuration_release(&c);
-            return identity;
-        }
-    }
-    return members_identity(&log->configuration);
+    return !removed;
 }
 
 char *force_prepare(struct datadir *d, struct member self)
@@ -64,6 +50,7 @@ char *force_prepare(struct datadir *d, struct member self)
         members_find(applier_member_set(d->applier), self.id);
     struct store_options ids = {.path = d->raft_path, .member_id = self.id};
     struct cluster_identity identity;
+    struct founding_note note = {.step = FOUNDING_FORCING};
     struct founding f = {0};
     char *error;
 
@@ -74,7 +61,7 @@ char *force_prepare(struct datadir *d, struct member self)
     if (d->log.first_prev_index + d->log.n_entries == 0) {
         return mem_printf("the data directory %s contains no data", d->path);
     }
-    if (is_removed(d)) {
+    if (!stays_member(d, &identity)) {
         return mem_printf("this member was removed from its cluster; to use "
                           "its data, restore %s with --restore-from into "
                           "another --data-dir",
@@ -92,19 +79,14 @@ char *force_prepare(struct datadir *d, struct member self)
         self.peer_urls = listed->peer_urls;
         self.n_peer_urls = listed->n_peer_urls;
     }
-    identity = newest_identity(&d->log);
     identity.is_recovered = true;
     ids.cluster_id = founding_make(&f, &self, 1, identity,
                                    kv_revision(applier_kv(d->applier)));
     founding_append(&f, &d->log);
     founding_release(&f);
     error = replace_write_log(ids, &d->log);
-    return error != NULL
-               ? error
-               : founding_write_note(
-                     d->path,
-                     (struct founding_note){.step = FOUNDING_FORCING,
-                                            .cluster_id = ids.cluster_id});
+    note.cluster_id = ids.cluster_id;
+    return error != NULL ? error : founding_write_note(d->path, note);
 }
 
 /* Each step can be repeated. The file metadata has the old cluster id, so the
