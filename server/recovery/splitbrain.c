@@ -45,8 +45,12 @@ static void on_read(struct node_read *r, enum status st)
 {
     struct splitbrain *s = (struct splitbrain *)r;
 
-    s->is_found |= st == ST_OK && !is_known(s, s->unknown);
-    s->unknown = 0;
+    if (st == ST_OK) {
+        s->is_found |= !is_known(s, s->unknown);
+        s->unknown = 0;
+    } else if (st != ST_STOPPED) { /* an accepted caller sends no new Hello */
+        node_read(s->node, r);
+    }
 }
 
 void splitbrain_init(struct splitbrain *s, struct splitbrain_config config,
