@@ -377,7 +377,7 @@ static void build_threads(struct daemon *d)
 }
 
 /* The members to connect to until the log or a snapshot has a configuration.
- * Without any, see struct introduction. */
+ * Without any, see identify_tick(). */
 static void set_bootstrap_peers(struct daemon *d)
 {
     const struct members *ms = &d->start->joined.members;
@@ -391,7 +391,6 @@ static void set_bootstrap_peers(struct daemon *d)
 static void build_node(struct daemon *d)
 {
     struct start *s = d->start;
-    const struct options *o = s->config.options;
     struct node_env env = effects(d);
     struct raft_start from = datadir_start(&s->dir);
 
@@ -399,7 +398,6 @@ static void build_node(struct daemon *d)
     d->node = node_new(&d->config.node, &env, &from, s->dir.applier);
     peers_set_node(d->peers, d->node);
     set_bootstrap_peers(d);
-    s->identify.cluster_id = o->cluster_id;
     s->identify.node = d->node;
     s->identify.peers = d->peers;
 }
@@ -481,10 +479,6 @@ struct daemon *daemon_new(const struct daemon_config *config, struct start *s,
     kvhistory_set_on_damage(d->history, on_statedb_damage, d);
     build_service(d);
     repair_serve_node(s->repair, node_raft(d->node), d->peers);
-    d->introduction = (struct introduction){.loop = s->config.loop,
-                                            .trust = s->config.trust,
-                                            .options = s->config.options,
-                                            .peers = d->peers};
     /* A simulated member listens on no address. */
     d->advertise.is_done = s->config.options->listen_peer_urls == NULL;
     datadir_loaded(&s->dir);
@@ -608,7 +602,7 @@ enum peers_refusal daemon_tick(struct daemon *d)
     node_set_out_of_space(d->node, is_out_of_space(d));
     node_tick(d->node);
     quorum_tick(d->quorum);
-    introduction_tick(&d->introduction);
+    identify_tick(&d->start->identify);
     service_tick(d->service);
     splitbrain_tick(&d->splitbrain);
     if (d->splitbrain.is_found) {
@@ -680,7 +674,7 @@ void daemon_stop(struct daemon *d, bool write)
 
 void daemon_free(struct daemon *d)
 {
-    introduction_release(&d->introduction);
+    identify_round_free(d->start->identify.round);
     snapshots_free(d->snapshots);
     kvhistory_free(d->history);
     node_free(d->node);

@@ -67,7 +67,6 @@ struct daemon {
     struct snapshots *snapshots;
     struct kvhistory *history;
     struct quorum *quorum;
-    struct introduction introduction;
     struct advertise advertise;
     struct service *service;
     struct removal removal;

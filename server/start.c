@@ -33,7 +33,9 @@ struct start *start_new(const struct start_config *config)
     s->peer_urls =
         url_list(config->options->initial_advertise_peer_urls, &s->n_peer_urls);
     s->repair = repair_new(config->loop, config->members);
-    s->identify.trust = config->trust;
+    s->identify = (struct identify){.loop = config->loop,
+                                    .trust = config->trust,
+                                    .options = config->options};
     identify_serve(&s->identify, config->members);
     return s;
 }

@@ -134,8 +134,6 @@ const char *grpc_code_name(int code);
       "pawl: unknown version of the peer protocol")                            \
     X(NOT_A_MEMBER, GRPC_FAILED_PRECONDITION,                                  \
       "pawl: the caller is not a member of this cluster")                      \
-    X(LOST_DATA, GRPC_FAILED_PRECONDITION,                                     \
-      "pawl: the data directory of the member was lost or replaced")           \
     X(RUNS_TWICE, GRPC_FAILED_PRECONDITION,                                    \
       "pawl: another process runs as this member")                             \
     X(TOO_MANY_OPS, GRPC_INVALID_ARGUMENT,                                     \

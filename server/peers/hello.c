@@ -243,7 +243,7 @@ void peers_check_refusal(const struct peers *p, enum status st)
 
     if (st == ST_REMOVED) {
         why = PEERS_REMOVED;
-    } else if (st == ST_LOST_DATA || st == ST_OTHER_KEY) {
+    } else if (st == ST_OTHER_KEY) {
         why = PEERS_LOST_DATA;
     }
     if (why != 0 && p->config.on_refused != NULL) {

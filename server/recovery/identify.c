@@ -58,7 +58,7 @@ static void respond(struct identify *s, struct rpc_call *c, const request *rq)
     const struct raft *r = node_raft(s->node);
 
     rs.has_data = true;
-    rs.cluster = s->cluster_id;
+    rs.cluster = s->options->cluster_id;
     rs.member = find_caller(s, rq);
     rs.removed = members_is_removed(applied_members(s), rq->member);
     rs.members = peers_list_members(s->peers, rpc_call_arena(c), &rs.n_members);
@@ -301,17 +301,16 @@ void identify_round_free(struct identify_round *r)
 
 /* Only the newest list counts: a server that lags, or was removed, may have old
  * addresses. */
-static void use_responses(struct introduction *i)
+static void use_responses(struct identify *s)
 {
-    const Pawl__Peer__V1__IdentifyResponse *newest = NULL;
+    const response *newest = NULL;
     struct members list = {0};
 
-    for (size_t k = 0; k < i->round->n; k++) {
-        const Pawl__Peer__V1__IdentifyResponse *rs =
-            i->round->calls[k].response;
+    for (size_t k = 0; k < s->round->n; k++) {
+        const response *rs = s->round->calls[k].response;
 
         if (rs != NULL && rs->has_data &&
-            rs->cluster == i->options->cluster_id &&
+            rs->cluster == s->options->cluster_id &&
             (newest == NULL || rs->applied_index > newest->applied_index)) {
             newest = rs;
         }
@@ -320,32 +319,26 @@ static void use_responses(struct introduction *i)
         return;
     }
     members_put_all(&list, newest->members, newest->n_members);
-    peers_expect_members(i->peers, list.list, list.n);
-    if (!peers_has_list(i->peers)) {
-        peers_set_members(i->peers, list.list, list.n);
+    peers_expect_members(s->peers, list.list, list.n);
+    if (!peers_has_list(s->peers)) {
+        peers_set_members(s->peers, list.list, list.n);
     }
     members_release(&list);
 }
 
-void introduction_tick(struct introduction *i)
+void identify_tick(struct identify *s)
 {
-    static const Pawl__Peer__V1__IdentifyRequest rq =
-        PAWL__PEER__V1__IDENTIFY_REQUEST__INIT;
-    const struct options *o = i->options;
+    static const request rq = PAWL__PEER__V1__IDENTIFY_REQUEST__INIT;
+    const struct options *o = s->options;
 
-    if (i->round != NULL && i->round->n_open == 0) {
-        use_responses(i);
-        introduction_release(i);
-    } else if (i->round == NULL && clock_ms() >= i->next_ms &&
-               peers_needs_introduction(i->peers)) {
-        i->next_ms = clock_ms() + INTRODUCTION_MS;
-        i->round = identify_ask(i->loop, i->trust, o->election_ms, o->founders,
+    if (s->round != NULL && s->round->n_open == 0) {
+        use_responses(s);
+        identify_round_free(s->round);
+        s->round = NULL;
+    } else if (s->round == NULL && clock_ms() >= s->next_ms &&
+               peers_needs_introduction(s->peers)) {
+        s->next_ms = clock_ms() + INTRODUCTION_MS;
+        s->round = identify_ask(s->loop, s->trust, o->election_ms, o->founders,
                                 o->n_founders, o->name, &rq);
     }
-}
-
-void introduction_release(struct introduction *i)
-{
-    identify_round_free(i->round);
-    i->round = NULL;
 }

@@ -13,18 +13,25 @@
 /* The service. Zero-initialised, it rejects each request: a member that cannot
  * read its data yet must not be taken for one without data. */
 struct identify {
+    struct rpc_loop *loop;
     struct trust *trust;
+    const struct options *options;
     /* Not NULL: this server has no data, and would be that founding member. */
     const struct member *founder;
     uint64_t flags_hash, backup_hash; /* with founder; see peer.proto */
     uint64_t n_creates; /* how often it responded to a request with creates */
-    struct node *node;  /* these three: once the member runs */
+    struct node *node;  /* both: once the member runs */
     struct peers *peers;
-    uint64_t cluster_id;
+    struct identify_round *round; /* of identify_tick(); NULL: none */
+    uint64_t next_ms;
 };
 
 /* s and all that it points to are borrowed. */
 void identify_serve(struct identify *s, struct rpc_server *server);
+/* A running member whose list of members is empty, or so old that it rejects a
+ * caller as unknown, asks the servers of --initial-cluster for theirs, each
+ * second, until it is connected and has a leader. Free s->round at the end. */
+void identify_tick(struct identify *s);
 
 /* One request of a round. */
 struct identify_call {
@@ -53,20 +60,5 @@ struct identify_round *identify_ask(struct rpc_loop *loop, struct trust *trust,
                                     const Pawl__Peer__V1__IdentifyRequest *rq);
 /* Not from inside a callback of its calls. NULL is fine. */
 void identify_round_free(struct identify_round *r);
-
-/* A running member whose list of members is empty, or so old that it rejects a
- * caller as unknown, asks the servers of --initial-cluster for theirs, each
- * second, until it is connected and has a leader. */
-struct introduction {
-    struct rpc_loop *loop; /* the caller sets these four, which are borrowed */
-    struct trust *trust;
-    const struct options *options;
-    struct peers *peers;
-    struct identify_round *round; /* NULL: none is under way */
-    uint64_t next_ms;
-};
-
-void introduction_tick(struct introduction *i);
-void introduction_release(struct introduction *i);
 
 #endif
