@@ -13,7 +13,7 @@
 
 /* "pwlr": what file(1) and the sqlite3 shell see. Never changes. */
 #define APPLICATION_ID 0x70776c72
-#define SCHEMA_VERSION 3
+#define SCHEMA_VERSION 4
 
 #define WAL_PAGES_DEFAULT 2000 /* 8 MB; a checkpoint of it takes some 10 ms */
 #define WAL_PAGES_MIN 16

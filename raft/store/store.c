@@ -65,7 +65,9 @@ static const char *advice(enum store_status st)
         return "check the data directory and the ids of the member and the "
                "cluster";
     case STORE_VERSION:
-        return "check the path, or use the version of pawl that wrote the file";
+        return "check the path, or use the version of pawl that wrote the "
+               "file; to change to this version, save a backup with that one, "
+               "and restore it with --restore-from into another --data-dir";
     case STORE_MISSING:
         return "check the data directory";
     case STORE_CORRUPT:

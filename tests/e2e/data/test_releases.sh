@@ -23,6 +23,13 @@ is_applied_once() { # a or b
         [ "$(as_root get "$1/once" -w json | jq '.kvs[0].version')" = 1 ]
 }
 
+is_refused() { # DATA-DIR
+    local said
+    ! said=$(timeout 120 pawld --data-dir "$1" --listen-client-urls http://127.0.0.1:0 \
+        --listen-peer-urls http://127.0.0.1:0 2>&1) &&
+        grep 'version is 3.*save a backup.*--restore-from' <<<"$said"
+}
+
 for release in tests/releases/*/; do
     rm -rf "$dir/kept.data" "$dir/kept.log"
     tar -C "$dir" -xf "$release/files.tar.gz"
@@ -43,3 +50,15 @@ for release in tests/releases/*/; do
     check "it has all data but alarms" still_has <(grep -v ^alarm "$release/data.txt") data_facts
     cluster_stop "$dir"
 done
+
+# Its formats differ from those of 1.0.
+rm -rf "$dir/kept.data" "$dir/kept.log"
+tar -C "$dir" -xf tests/releases/before-1.0.tar.gz
+check "a data directory from before 1.0 is refused, with the way to go on" \
+    is_refused "$dir/kept.data"
+rm -rf "$dir/kept.data"
+check "its backup is restored" pawld --restore-from "$dir/backup.db" --keep-revisions \
+    --name kept --data-dir "$dir/kept.data" 2>>"$dir/restore.log"
+check "the restored member starts" start_kept
+check "it has all data but alarms" still_has <(grep -v ^alarm "$dir/data.txt") data_facts
+cluster_stop "$dir"

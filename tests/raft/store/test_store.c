@@ -512,9 +512,9 @@ END_TEST
 START_TEST(newer_version_is_rejected)
 {
     open_ok();
-    tamper("PRAGMA user_version=4");
+    tamper("PRAGMA user_version=99");
     ck_assert_int_eq(open_as(1, 2, true), STORE_VERSION);
-    ck_assert_ptr_nonnull(strstr(error, "version is 4"));
+    ck_assert_ptr_nonnull(strstr(error, "version is 99"));
 }
 END_TEST
 
