@@ -30,6 +30,20 @@
 #define SCRUB_ROWS 500
 #define SHRINK_PAGES                                                           \
     STATEDB_PAGES_PER_MIB /* returned to the file system per step */
+#define SHRINK_STEPS_LOW 64 /* each second while the disk is low; else one */
+
+/* raft.db holds up to twice the tail that the log keeps. */
+static void fit_to_disk(struct node_config *c, const struct space *space)
+{
+    uint64_t tail_bytes = space_total_bytes(space) / 16;
+
+    if (tail_bytes > 0 && tail_bytes < c->log_keep_bytes) {
+        c->log_keep_bytes = tail_bytes;
+    }
+    if (space_wal_bytes(space) > 0) {
+        c->state_bytes_max = space_wal_bytes(space) / 2;
+    }
+}
 
 void daemon_config_defaults(struct daemon_config *c, const struct start *s)
 {
@@ -54,6 +68,7 @@ void daemon_config_defaults(struct daemon_config *c, const struct start *s)
         o->memory_quota_bytes / 4 < c->node.log_keep_bytes) {
         c->node.log_keep_bytes = o->memory_quota_bytes / 4 + 1;
     }
+    fit_to_disk(&c->node, s->space);
     c->node.compact_keep_ms = o->compact_keep_ms;
     c->node.compact_keep_revisions = o->compact_keep_revisions;
     c->snapshots.data_dir = o->data_dir;
@@ -487,6 +502,14 @@ struct daemon *daemon_new(const struct daemon_config *config, struct start *s,
 
 /* ---- the loop ------------------------------------------------------------ */
 
+/* In each round, because clients can fill a disk between two ticks. */
+static void expect_disk_use(struct daemon *d)
+{
+    space_expect(d->start->space, applier_delete_bytes(node_applier(d->node)),
+                 node_expected_disk_bytes(d->node));
+    node_set_disk_low(d->node, space_is_low(d->start->space));
+}
+
 bool daemon_round(struct daemon *d)
 {
     bool more;
@@ -495,6 +518,8 @@ bool daemon_round(struct daemon *d)
         advertise_check(&d->advertise, d->node, d->start->config.options,
                         &d->self);
     }
+    kvhistory_close_replaced(d->history);
+    expect_disk_use(d);
     more = node_round(d->node);
     more = service_round(d->service) || more;
     peers_flush(d->peers);
@@ -621,16 +646,32 @@ enum peers_refusal daemon_tick(struct daemon *d)
                : d->refusal;
 }
 
-/* On the state thread. */
-static void scrub_state(void *context, struct statedb *db)
+/* While the disk is low, all free pages of state.db are returned to it. */
+static enum statedb_status shrink_state(struct statedb *db, struct space *space)
 {
     enum statedb_status st;
     bool more;
+    int n = 0;
 
-    space_check(((struct daemon *)context)->start->space);
-    st = statedb_scrub(db, SCRUB_ROWS);
+    do {
+        st = statedb_shrink(db, SHRINK_PAGES, space_is_low(space), &more);
+        space_check(space);
+    } while (st == STATEDB_OK && more && space_is_low(space) &&
+             ++n < SHRINK_STEPS_LOW);
+    if (st != STATEDB_FULL) {
+        return st;
+    }
+    (void)space_release_reserve(space, "shrinking state.db");
+    return STATEDB_OK; /* it is repeated in a second */
+}
+
+/* On the state thread. */
+static void scrub_state(void *context, struct statedb *db)
+{
+    enum statedb_status st = statedb_scrub(db, SCRUB_ROWS);
+
     if (st == STATEDB_OK) {
-        st = statedb_shrink(db, SHRINK_PAGES, false, &more);
+        st = shrink_state(db, ((struct daemon *)context)->start->space);
     }
     if (st == STATEDB_CORRUPT) {
         on_statedb_damage(context);

@@ -385,6 +385,16 @@ static enum start_status begin_repair(struct start *s)
     return START_WAITING;
 }
 
+/* The checkpoint of a WAL must fit into the disk reserve. 0: the default. */
+static unsigned wal_pages(const struct start *s, unsigned configured,
+                          unsigned page_bytes)
+{
+    return configured > 0
+               ? configured
+               : (unsigned)((space_wal_bytes(s->space) + page_bytes - 1) /
+                            page_bytes);
+}
+
 static enum datadir_status load_directory(struct start *s)
 {
     struct options *o = s->config.options;
@@ -394,8 +404,9 @@ static enum datadir_status load_directory(struct start *s)
         .founders = o->founders,
         .n_founders = o->n_founders,
         .force = o->force,
-        .wal_pages = s->config.log_wal_pages,
-        .state_wal_pages = s->config.state_wal_pages,
+        .wal_pages = wal_pages(s, s->config.log_wal_pages, STORE_PAGE_SIZE),
+        .state_wal_pages =
+            wal_pages(s, s->config.state_wal_pages, STATEDB_PAGE_BYTES),
         .observer = s->config.log_observer,
     };
     enum datadir_status status = datadir_load(&s->dir, &config);

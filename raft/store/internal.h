@@ -26,7 +26,6 @@
 #include "raft/store/sql.h"
 #include "raft/store/store.h"
 
-#define STORE_PAGE_SIZE 4096
 #define STORE_WAL_SALTS_SIZE 8
 #define STORE_ERROR_SIZE 512
 

@@ -137,7 +137,9 @@ static enum store_status create_tables(struct store *s)
 {
     enum store_status st;
 
-    if ((st = expect_text(s, "PRAGMA journal_mode=WAL", "wal")) ||
+    if ((st = store_execute(s, "PRAGMA auto_vacuum=INCREMENTAL",
+                            "set up SQLite")) ||
+        (st = expect_text(s, "PRAGMA journal_mode=WAL", "wal")) ||
         (st = store_execute(s, "BEGIN IMMEDIATE", "begin")) ||
         (st = store_execute(s, SCHEMA, "create the tables")) ||
         (st = put_version(s)) || (st = store_prepare_statements(s))) {

@@ -51,6 +51,8 @@ struct store_observer {
     void (*wrote)(void *context, enum store_status st);
 };
 
+#define STORE_PAGE_SIZE 4096
+
 struct store_options {
     const char *path;    /* copied */
     const char *vfs;     /* name of an SQLite VFS; NULL: the default */
@@ -140,12 +142,19 @@ enum store_status store_write_marker(struct store *s);
 /*
  * Log compaction: delete entries up to and including index. configuration is
  * the one as of index; it is borrowed. Each call deletes about n_max entries
- * or STORE_COMPACT_BYTES, whichever is less: the oldest first, in whole rows.
+ * or STORE_COMPACT_BYTES or half a WAL, whichever is least: the oldest first,
+ * in whole rows.
  * *left gets the number of entries that remain to be deleted.
  */
 enum store_status store_compact(struct store *s, raft_index index,
                                 const struct raft_configuration *configuration,
                                 size_t n_max, size_t *left);
+
+/*
+ * Compaction frees pages, which later entries use again. This returns some of
+ * them to the file system, in one transaction. *more: call it again.
+ */
+enum store_status store_shrink(struct store *s, bool *more);
 
 /*
  * Copy pages from the WAL to the database file, if there are many (with force:

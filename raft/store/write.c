@@ -4,6 +4,7 @@
 #include "raft/store/store.h"
 
 #include <inttypes.h>
+#include <stdio.h>
 #include <string.h>
 
 #include "raft/base.h"
@@ -348,18 +349,19 @@ static enum store_status round_down(struct store *s, raft_index *end)
     return st;
 }
 
-/* Lower *end to the row that follows the first STORE_COMPACT_BYTES. */
+/* Lower *end to the row that follows the first STORE_COMPACT_BYTES. Each page
+ * that is freed may be written to the WAL, so a small WAL lowers the limit. */
 static enum store_status limit_bytes(struct store *s, raft_index *end)
 {
     sqlite3_stmt *sizes = s->statements[SQL_SIZES];
-    uint64_t bytes = 0;
+    uint64_t bytes = 0, half_wal = (uint64_t)s->wal_pages * STORE_PAGE_SIZE / 2;
     bool found = true;
     enum store_status st = store_bind_numbers(s, SQL_SIZES, end, 1);
 
     while (st == STORE_OK &&
            (st = store_fetch_row(s, SQL_SIZES, "read the log", &found)) ==
                STORE_OK &&
-           found && bytes < STORE_COMPACT_BYTES) {
+           found && bytes < STORE_COMPACT_BYTES && bytes < half_wal) {
         bytes += sql_column_u64(sizes, 1);
     }
     if (st == STORE_OK && found) {
@@ -412,4 +414,29 @@ enum store_status store_compact(struct store *s, raft_index index,
         st = delete_rows(s, n_max, left);
     }
     return finish(s, st);
+}
+
+enum store_status store_shrink(struct store *s, bool *more)
+{
+    int64_t n_free = 0, step = s->wal_pages / 4, n_left = 0;
+    char sql[64];
+    enum store_status st = s->failed;
+
+    *more = false;
+    if (st != STORE_OK ||
+        (st = store_query_number(s, "PRAGMA freelist_count", &n_free)) ||
+        n_free < step) {
+        return st;
+    }
+    (void)snprintf(sql, sizeof sql, "PRAGMA incremental_vacuum(%" PRId64 ")",
+                   step);
+    if ((st = begin(s)) == STORE_OK) {
+        st = store_execute(s, sql, "return free pages");
+    }
+    if ((st = finish(s, st)) || (st = store_checkpoint(s, true)) ||
+        (st = store_query_number(s, "PRAGMA freelist_count", &n_left))) {
+        return st;
+    }
+    *more = n_left < n_free;
+    return STORE_OK;
 }

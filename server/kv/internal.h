@@ -74,6 +74,18 @@ static inline size_t record_deleted_bytes(const struct record *r)
     return r->item.live ? 0 : (size_t)r->item.key_size + DELETED_KEY_BYTES;
 }
 
+/*
+ * What the delete of a live key adds to state.db at most; else 0. Pages are at
+ * least three quarters full, and a row of more than a quarter of a page may
+ * take another page.
+ */
+static inline size_t record_tombstone_bytes(const struct record *r)
+{
+    size_t row = (size_t)r->item.key_size + 48;
+
+    return !r->item.live ? 0 : row <= 4000 ? row * 4 / 3 : row + 16384;
+}
+
 static inline uint32_t record_n_older(const struct record *r)
 {
     return r->history != NULL ? r->history->end - r->history->first : 0;
@@ -117,6 +129,7 @@ struct kv {
     int64_t revision;
     size_t owned_bytes;    /* of the values and histories of all records */
     size_t deleted_bytes;  /* record_deleted_bytes() of all records */
+    size_t tombstone_bytes; /* record_tombstone_bytes() of all records */
     int64_t persisted;     /* state.db holds all changes up to here */
     bool writing;          /* between kv_begin() and kv_end() */
     size_t work, work_max; /* of this step */

@@ -102,6 +102,11 @@ size_t kv_memory_bytes(const struct kv *kv)
            kv->owned_bytes + kv->n_compactable * sizeof(kv->compactable[0]);
 }
 
+size_t kv_tombstone_bytes(const struct kv *kv)
+{
+    return kv->tombstone_bytes;
+}
+
 size_t kv_count(const struct kv *kv)
 {
     return index_count(kv->index);
@@ -293,11 +298,13 @@ static struct record *record_write(struct kv *kv, struct record *r,
                        change->create_revision);
     } else {
         kv->deleted_bytes -= record_deleted_bytes(r);
+        kv->tombstone_bytes -= record_tombstone_bytes(r);
         retire_newest(kv, r, change->mod_revision, (uint32_t)change->sub);
         index_set_live(kv->index, &r->item, !change->deleted);
     }
     ASSERT(r->item.live == !change->deleted);
     kv->deleted_bytes += record_deleted_bytes(r);
+    kv->tombstone_bytes += record_tombstone_bytes(r);
     r->create_revision = change->create_revision;
     r->mod_revision = change->mod_revision;
     r->sub = (uint32_t)change->sub;

@@ -212,6 +212,8 @@ bool kv_is_trimmed(const struct kv *kv); /* nothing is left to remove */
  * quota would refuse the write that the next compaction needs.
  */
 uint64_t kv_quota_usage(const struct kv *kv, uint64_t bytes);
+/* What state.db would grow by, at most, if all keys were deleted. */
+size_t kv_tombstone_bytes(const struct kv *kv);
 
 /* The live pair of a key; false if there is none. Slices as in kv_change. */
 bool kv_get(const struct kv *kv, struct slice key, struct kv_change *out);

@@ -21,20 +21,25 @@
 
 /* The reserve is at most this part of the file system. */
 #define RESERVE_DIVISOR 8
+/* The usual sizes of the WALs are made for a reserve of this size. */
+#define USUAL_BYTES ((uint64_t)32 << 20)
 
 struct space {
     char *directory;
     char *path;     /* of the reserve */
     int fd;         /* -1: not open */
-    uint64_t bytes; /* its size when complete; 0: no reserve is wanted */
+    uint64_t bytes; /* its basic size; 0: no reserve is wanted */
+    uint64_t total_bytes; /* of the file system; 0: unknown */
     pthread_mutex_t mutex;
     /* Guarded by mutex. */
-    bool held;       /* the file exists and is complete */
+    uint64_t held_bytes; /* the size of the complete file; 0: it is released */
     bool is_limited; /* a write failed although the file system reports space: a
                         quota */
     bool was_full;   /* the last attempt to make the file failed */
     atomic_bool low;
     atomic_uint_fast64_t free_bytes; /* as last measured */
+    atomic_uint_fast64_t usable_bytes; /* the same together with held_bytes */
+    atomic_uint_fast64_t delete_bytes, unwritten_bytes; /* see space_expect() */
 };
 
 static uint64_t mib(uint64_t bytes)
@@ -53,6 +58,7 @@ static bool measure(struct space *s, uint64_t *free_bytes, uint64_t *all_bytes)
     *free_bytes = (uint64_t)fs.f_bavail * fs.f_frsize;
     *all_bytes = (uint64_t)fs.f_blocks * fs.f_frsize;
     atomic_store(&s->free_bytes, *free_bytes);
+    atomic_store(&s->usable_bytes, *free_bytes + s->held_bytes);
     return true;
 }
 
@@ -67,42 +73,36 @@ static bool open_file(struct space *s)
     return s->fd >= 0;
 }
 
-static bool is_whole(const struct space *s)
-{
-    struct stat st;
-
-    return fstat(s->fd, &st) == 0 && (uint64_t)st.st_size == s->bytes &&
-           (uint64_t)st.st_blocks * 512 >= s->bytes;
-}
-
 /* Release the blocks. Some file systems make them available only after a
  * sync. */
-static void empty_file(const struct space *s)
+static void empty_file(struct space *s)
 {
+    s->held_bytes = 0;
     if (s->fd >= 0 && (ftruncate(s->fd, 0) != 0 || fsync(s->fd) != 0)) {
         log_line(LOG_WARN, "%s: cannot release the disk reserve: %s", s->path,
                  strerror(errno));
     }
 }
 
-/* Make the file. True if there was also space for beside_bytes more. */
-static bool fill_file(struct space *s, uint64_t beside_bytes)
+/* Give the file a size. True if there was also space for beside_bytes more;
+ * else the file is released. */
+static bool fill_file(struct space *s, uint64_t bytes, uint64_t beside_bytes)
 {
     if (!open_file(s)) {
         return false;
     }
-    if (posix_fallocate(s->fd, 0, (off_t)(s->bytes + beside_bytes)) != 0 ||
-        ftruncate(s->fd, (off_t)s->bytes) != 0) {
+    if (posix_fallocate(s->fd, 0, (off_t)(bytes + beside_bytes)) != 0 ||
+        ftruncate(s->fd, (off_t)bytes) != 0) {
         empty_file(s);
         s->was_full = true;
         return false;
     }
+    s->held_bytes = bytes;
     return true;
 }
 
 /* ---- enough or low ------------------------------------------------------- */
 
-/* The mutex is held. */
 static void set_low(struct space *s, const char *why)
 {
     if (!atomic_exchange(&s->low, true)) {
@@ -113,29 +113,69 @@ static void set_low(struct space *s, const char *why)
     }
 }
 
-static void update(struct space *s)
+/* The size that the file should have. It changes in steps, and the basic size
+ * covers what is rounded off. */
+static uint64_t wanted_bytes(const struct space *s)
 {
-    uint64_t free_bytes, all_bytes;
+    uint64_t step = s->bytes / 4 + 1;
+
+    return s->bytes + atomic_load(&s->delete_bytes) / step * step;
+}
+
+/* What will be free beside the reserve when all changes are written. */
+static uint64_t room_bytes(const struct space *s)
+{
+    uint64_t usable = atomic_load(&s->usable_bytes);
+    uint64_t needed = wanted_bytes(s) + atomic_load(&s->unwritten_bytes);
+
+    return usable > needed ? usable - needed : 0;
+}
+
+/* False: there is too little room, and the disk counts as low. */
+static bool check_room(struct space *s)
+{
+    uint64_t room = room_bytes(s);
     char why[96];
 
-    if (!measure(s, &free_bytes, &all_bytes) || s->bytes == 0) {
+    if (room >= s->bytes / 2) {
+        return true;
+    }
+    if (!space_is_low(s)) {
+        snprintf(why, sizeof(why),
+                 "%" PRIu64 " MiB free besides the disk reserve", mib(room));
+        set_low(s, why);
+    }
+    return false;
+}
+
+static void resize_file(struct space *s, uint64_t bytes)
+{
+    s->is_limited = !fill_file(s, bytes, s->is_limited ? s->bytes : 0);
+    if (s->is_limited) {
+        set_low(s, "not enough for the disk reserve");
+    }
+}
+
+/* The mutex is held. */
+static void update(struct space *s)
+{
+    uint64_t free_bytes, all_bytes, wanted, room;
+
+    if (!measure(s, &free_bytes, &all_bytes) || s->bytes == 0 ||
+        !check_room(s)) {
         return;
     }
-    if (s->held && free_bytes < s->bytes / 2) {
-        snprintf(why, sizeof(why),
-                 "%" PRIu64 " MiB free besides the disk reserve",
-                 mib(free_bytes));
-        set_low(s, why);
-    } else if (!s->held && free_bytes >= 2 * s->bytes) {
-        s->held = fill_file(s, s->is_limited ? s->bytes : 0);
-        free_bytes -= s->held ? s->bytes : 0;
-        s->is_limited = s->is_limited && !s->held;
+    wanted = wanted_bytes(s);
+    room = room_bytes(s);
+    if (s->held_bytes > 0 ? s->held_bytes != wanted : room >= s->bytes) {
+        resize_file(s, wanted);
     }
-    if (s->held && free_bytes >= s->bytes && atomic_exchange(&s->low, false)) {
+    if (s->held_bytes > 0 && room >= s->bytes &&
+        atomic_exchange(&s->low, false)) {
         log_line(LOG_INFO,
                  "%s: disk space is available again: %" PRIu64
                  " MiB free besides the disk reserve of %" PRIu64 " MiB",
-                 s->directory, mib(free_bytes), mib(s->bytes));
+                 s->directory, mib(room), mib(wanted));
     }
 }
 
@@ -157,16 +197,15 @@ bool space_release_reserve(struct space *s, const char *doing)
     }
     pthread_mutex_lock(&s->mutex);
     detect_quota(s);
-    again = s->held || s->was_full;
+    again = s->held_bytes > 0 || s->was_full;
     s->was_full = false;
-    if (s->held) {
+    if (s->held_bytes > 0) {
         log_line(
             LOG_WARN,
             "%s: no space left while %s: releasing the disk reserve of %" PRIu64
             " MiB",
-            s->directory, doing, mib(s->bytes));
+            s->directory, doing, mib(s->held_bytes));
         empty_file(s);
-        s->held = false;
     }
     if (s->bytes > 0) {
         set_low(s, "a write failed");
@@ -184,6 +223,26 @@ void space_check(struct space *s)
     }
 }
 
+void space_measure(struct space *s)
+{
+    uint64_t free_bytes, all_bytes;
+
+    if (s != NULL && pthread_mutex_trylock(&s->mutex) == 0) {
+        (void)measure(s, &free_bytes, &all_bytes);
+        pthread_mutex_unlock(&s->mutex);
+    }
+}
+
+void space_expect(struct space *s, uint64_t delete_bytes,
+                  uint64_t unwritten_bytes)
+{
+    if (s != NULL && s->bytes > 0) {
+        atomic_store(&s->delete_bytes, delete_bytes);
+        atomic_store(&s->unwritten_bytes, unwritten_bytes);
+        (void)check_room(s); /* space_is_low() has the result */
+    }
+}
+
 bool space_is_low(const struct space *s)
 {
     return s != NULL && atomic_load(&s->low);
@@ -194,17 +253,27 @@ uint64_t space_free_bytes(const struct space *s)
     return s != NULL ? atomic_load(&s->free_bytes) : 0;
 }
 
+uint64_t space_total_bytes(const struct space *s)
+{
+    return s != NULL ? s->total_bytes : 0;
+}
+
+uint64_t space_wal_bytes(const struct space *s)
+{
+    return s != NULL && s->bytes < USUAL_BYTES ? s->bytes / 4 : 0;
+}
+
 /* ---- life ---------------------------------------------------------------- */
 
-/* The reserve of an earlier start, which may have been larger. */
-static bool find_file(struct space *s)
+/* The size of the reserve of an earlier start; 0: there is no complete one. */
+static uint64_t find_file(struct space *s)
 {
     struct stat st;
 
     return open_file(s) && fstat(s->fd, &st) == 0 &&
-           ((uint64_t)st.st_size <= s->bytes ||
-            ftruncate(s->fd, (off_t)s->bytes) == 0) &&
-           is_whole(s);
+                   (uint64_t)st.st_blocks * 512 >= (uint64_t)st.st_size
+               ? (uint64_t)st.st_size
+               : 0;
 }
 
 static void begin(struct space *s)
@@ -218,6 +287,7 @@ static void begin(struct space *s)
                  s->directory, strerror(errno));
         s->bytes = 0;
     }
+    s->total_bytes = all_bytes;
     if (s->bytes > all_bytes / RESERVE_DIVISOR) {
         s->bytes = all_bytes / RESERVE_DIVISOR;
     }
@@ -227,14 +297,14 @@ static void begin(struct space *s)
         }
         return;
     }
-    s->held = find_file(s);
+    s->held_bytes = find_file(s);
     update(s);
-    if (s->held && !space_is_low(s)) { /* tests for a quota */
-        s->held = fill_file(s, s->bytes / 2);
+    if (s->held_bytes > 0 && !space_is_low(s)) { /* tests for a quota */
+        (void)fill_file(s, s->bytes, s->bytes / 2);
     }
-    if (!s->held || space_is_low(s)) {
+    if (s->held_bytes == 0 || space_is_low(s)) {
         empty_file(s); /* also an incomplete one: the start needs space */
-        s->held = s->was_full = false;
+        s->was_full = false;
         set_low(s, "not enough for the disk reserve");
     }
 }

@@ -12,6 +12,10 @@
  * what frees space: deletes and log compaction. A member whose disk is low
  * rejects other writes; see node/space.c.
  *
+ * A delete adds a row for each key, and frees space only after a compaction. So
+ * the reserve grows with the keys: it always has the space to delete them all.
+ * Changes that are not written yet do not count as free space.
+ *
  * The file system does not report what a quota leaves. So a start, and a
  * refused write, test it by making the reserve larger for a moment.
  *
@@ -27,7 +31,7 @@
 struct space;
 
 /*
- * The directory must exist and be locked. reserve_bytes: the wanted size; at
+ * The directory must exist and be locked. reserve_bytes: the basic size; at
  * most an eighth of the file system is used. 0: no reserve, so a full disk ends
  * the process. If the disk is low already, an existing reserve is released,
  * because the start needs space.
@@ -45,10 +49,25 @@ bool space_release_reserve(struct space *s, const char *doing);
 /* Measure the free space, and make the reserve again if there is enough.
  * Blocks. */
 void space_check(struct space *s);
+/* Only measure it, unless another thread is doing that. */
+void space_measure(struct space *s);
+
+/*
+ * delete_bytes: what state.db would grow by if all keys and leases were
+ * deleted. unwritten_bytes: what the files will grow by for the writes that
+ * were accepted so far. The disk may count as low at once. Does not block.
+ */
+void space_expect(struct space *s, uint64_t delete_bytes,
+                  uint64_t unwritten_bytes);
 
 bool space_is_low(const struct space *s);
 
 /* Free in the file system, without the reserve, as last measured. */
 uint64_t space_free_bytes(const struct space *s);
+/* The size of the file system; 0: unknown. */
+uint64_t space_total_bytes(const struct space *s);
+/* The size at which each WAL is checkpointed, if the reserve is too small for
+ * the usual one; else 0. */
+uint64_t space_wal_bytes(const struct space *s);
 
 #endif

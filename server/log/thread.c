@@ -20,6 +20,7 @@
 #define COMPACT_STEP 5000
 /* Entries that one step of scrubbing reads. */
 #define SCRUB_STEP 500
+#define MEASURE_BYTES ((size_t)128 << 10)
 
 struct logthread {
     struct worker *worker;
@@ -38,6 +39,7 @@ struct logthread {
     struct store_batch *batches;
     size_t batches_capacity;
     bool scrub_is_due;
+    size_t unmeasured_bytes; /* of entries since space_measure() */
     struct histogram write_times;
     struct slowlog slow_writes;
     raft_index compact_to; /* 0: nothing to compact */
@@ -134,17 +136,34 @@ static void save_metadata(struct logthread *t, size_t n)
     }
 }
 
+/* The free space is measured again when the log has grown by some entries. */
+static void note_growth(struct logthread *t, size_t n)
+{
+    for (size_t i = 0; i < n; i++) {
+        for (size_t k = 0; k < t->batches[i].n_entries; k++) {
+            t->unmeasured_bytes += t->batches[i].entries[k].size;
+        }
+    }
+    if (t->unmeasured_bytes >= MEASURE_BYTES) {
+        t->unmeasured_bytes = 0;
+        space_measure(t->space);
+    }
+}
+
 static void write_batches(struct logthread *t, size_t n)
 {
     uint64_t start_us = clock_us();
     enum store_status st = store_write(t->store, t->batches, n);
 
+    /* The state thread may have released the reserve a moment earlier. */
     if (st == STORE_FULL &&
-        space_release_reserve(t->space, "writing the Raft log")) {
+        (space_release_reserve(t->space, "writing the Raft log") ||
+         space_is_low(t->space))) {
         st = store_write(t->store, t->batches, n);
     }
     check(t, st, "writing the Raft log");
     save_metadata(t, n);
+    note_growth(t, n);
     histogram_add(&t->write_times, clock_us() - start_us);
     slowlog_check_sync(&t->slow_writes, "raft.db", start_us);
 }
@@ -190,6 +209,19 @@ static void write_marker(struct logthread *t)
     }
 }
 
+/* The log may once have been long, for example while this member caught up.
+ * That space is returned when the disk is low. True: there is more. */
+static bool shrink(struct logthread *t)
+{
+    bool more = false;
+
+    if (space_is_low(t->space)) {
+        (void)is_postponed(t, store_shrink(t->store, &more),
+                           "shrinking the Raft log");
+    }
+    return more;
+}
+
 /* After the batch was reported, so no request waits for this. */
 static bool background_step(struct logthread *t)
 {
@@ -203,7 +235,7 @@ static bool background_step(struct logthread *t)
         check(t, store_scrub(t->store, SCRUB_STEP), "checking the Raft log");
     }
     if (t->compact_to == 0) {
-        return false;
+        return shrink(t);
     }
     if (is_postponed(t,
                      store_compact(t->store, t->compact_to,
@@ -215,7 +247,7 @@ static bool background_step(struct logthread *t)
     if (left == 0) {
         t->compact_to = 0;
     }
-    return left > 0;
+    return left > 0 || space_is_low(t->space);
 }
 
 /* A step has syncs too, and a batch that arrives meanwhile waits for it. */

@@ -108,6 +108,9 @@ struct node {
     /* state.db */
     size_t copied_bytes;    /* see node_state_is_behind() */
     size_t state_writes;    /* in progress */
+    size_t writing_bytes;   /* of their changes */
+    bool disk_is_low;       /* see node_set_disk_low() */
+    size_t inherited_bytes; /* of the unapplied entries when it became leader */
     raft_index state_index; /* the newest one that state.db certainly has */
 
     /* recovery.c */
@@ -284,6 +287,9 @@ void node_space_tick(struct node *n, uint64_t now_ms);
 /* Leader: must this encoded command be rejected, because disks or the memory
  * are full? */
 bool node_rejects_for_space(struct node *n, const uint8_t *data, size_t size);
+
+/* state.c: this member has become the leader. */
+void node_count_inherited(struct node *n);
 
 /* lag.c: once per round. */
 void node_lags_round(struct node *n);

@@ -38,6 +38,7 @@ void node_config_defaults(struct node_config *c)
         .disk_stall_elections = DISK_STALL_ELECTIONS,
         .round_work_max = 2000,
         .bulk_bytes_max = (size_t)2 << 20,
+        .state_bytes_max = (size_t)4 << 20,
         .log_keep_entries = 5000,
         .log_keep_bytes = (size_t)128 << 20,
     };
@@ -335,6 +336,7 @@ static void notice_role(struct node *n)
     }
     if (role == RAFT_LEADER && (n->role != RAFT_LEADER || term != n->term)) {
         log_line(LOG_INFO, "became leader in term %" PRIu64, term);
+        node_count_inherited(n);
     } else if (role != RAFT_LEADER && n->role == RAFT_LEADER) {
         log_line(LOG_WARN, "no longer leader in term %" PRIu64, term);
         leases_stop_clock(applier_leases(n->applier));

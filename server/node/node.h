@@ -126,6 +126,8 @@ struct node_config {
     int64_t compact_keep_revisions;
     /* Kept when the log is compacted, for slow followers: whichever is less. */
     size_t log_keep_entries, log_keep_bytes;
+    size_t
+        state_bytes_max; /* so many bytes of changes go to state.db at once */
     uint64_t memory_quota_bytes; /* see node_memory(); 0: none */
     uint64_t slow_apply_ms;      /* see node_check_apply_time(); 0: no limit */
 };
@@ -160,6 +162,11 @@ size_t node_unwritten_bytes(const struct node *n);
  * So only this part grows without a limit while state.db cannot be written.
  */
 size_t node_unwritten_entry_bytes(const struct node *n);
+/* About what the files will still grow by for the entries so far. */
+uint64_t node_expected_disk_bytes(const struct node *n);
+/* A low disk is one reason for node_set_out_of_space(). Besides, the node then
+ * keeps few changes unwritten, and compacts its log at each chance. */
+void node_set_disk_low(struct node *n, bool is_low);
 /* True if entries wait for a write of state.db that has taken longer than a
  * request may. */
 bool node_state_is_stuck(const struct node *n);

@@ -6,10 +6,10 @@
 
 #include "server/base/logger.h"
 #include "server/node/internal.h"
+#include "server/state/changeset.h"
 
-/* Applied changes are written to state.db when they reach one of these
- * limits. */
-#define STATE_BYTES_MAX ((size_t)4 << 20)
+/* Applied changes are written to state.db after this time, or when they reach
+ * config.state_bytes_max. */
 #define STATE_DELAY_MS 500
 
 /* During a snapshot transfer the log keeps at most this many times its usual
@@ -28,6 +28,7 @@ static void take_state(struct node *n)
         n->state_taken_ms = node_now_ms(n);
         n->copied_bytes = 0;
         n->state_writes++;
+        n->writing_bytes += c->bytes;
         n->env.state_write(n->env.context, c);
     }
 }
@@ -39,16 +40,27 @@ void node_state_round(struct node *n)
     if (!applier_has_changes(n->applier) || n->state_writes > 0) {
         return; /* one at a time: further changes are collected meanwhile */
     }
-    if (applier_changes_bytes(n->applier) >= STATE_BYTES_MAX ||
+    if (applier_changes_bytes(n->applier) >= n->config.state_bytes_max ||
         node_now_ms(n) - n->state_taken_ms >= STATE_DELAY_MS) {
         take_state(n);
     }
 }
 
+/*
+ * A member that catches up may get more entries at once than its disk can take.
+ * So on a low disk it applies them in portions. Between these, compactions free
+ * space in state.db and in the log, as they did on the leader.
+ */
+static bool waits_for_space(const struct node *n)
+{
+    return n->disk_is_low &&
+           node_unwritten_bytes(n) >= n->config.state_bytes_max;
+}
+
 /* An entry in progress goes on: its changes cannot be taken before its end. */
 bool node_state_is_behind(const struct node *n)
 {
-    return n->copied_bytes >= COPIED_BYTES_MAX &&
+    return (n->copied_bytes >= COPIED_BYTES_MAX || waits_for_space(n)) &&
            applier_is_settled(n->applier);
 }
 
@@ -105,7 +117,8 @@ static void maybe_compact(struct node *n, raft_index persisted)
         to = to > n->retained_after ? to : n->retained_after;
     }
     /* Only if it removes as much as the tail, so that compaction is rare. */
-    if (index_before(n, to, keep, bytes) >= raft_first_index(n->raft)) {
+    if ((n->disk_is_low ? to : index_before(n, to, keep, bytes)) >=
+        raft_first_index(n->raft)) {
         log_line(LOG_DEBUG, "compacting the Raft log up to entry %" PRIu64, to);
         raft_compact(n->raft, to);
         n->env.log_compact(n->env.context, to,
@@ -119,7 +132,9 @@ void node_persisted(struct node *n, raft_index index)
     if (n->env.observer != NULL) {
         n->env.observer->persisted(n->env.context, index);
     }
-    n->state_writes--;
+    if (--n->state_writes == 0) {
+        n->writing_bytes = 0;
+    }
     n->state_index = index;
     applier_persisted(n->applier, index);
     maybe_compact(n, index);
@@ -139,4 +154,33 @@ size_t node_unwritten_entry_bytes(const struct node *n)
 {
     ASSERT(n->copied_bytes <= node_unwritten_bytes(n));
     return node_unwritten_bytes(n) - n->copied_bytes;
+}
+
+void node_count_inherited(struct node *n)
+{
+    raft_index i = raft_last_index(n->raft);
+
+    n->inherited_bytes = 0;
+    for (; i > applier_index(n->applier) && i >= raft_first_index(n->raft);
+         i--) {
+        n->inherited_bytes += raft_entry_at(n->raft, i)->size;
+    }
+}
+
+/* An entry that is not committed may still be on its way to raft.db too. */
+uint64_t node_expected_disk_bytes(const struct node *n)
+{
+    bool inherits = n->role == RAFT_LEADER && n->settled_term != n->term;
+
+    return (inherits ? n->inherited_bytes : 0) +
+           2 * (uint64_t)raft_uncommitted_bytes(n->raft) +
+           node_unwritten_bytes(n) + n->writing_bytes;
+}
+
+void node_set_disk_low(struct node *n, bool is_low)
+{
+    n->disk_is_low = is_low;
+    if (is_low) {
+        node_set_out_of_space(n, true);
+    }
 }

@@ -389,9 +389,11 @@ static enum statedb_status try_statedb(struct datadir *d)
     if (st != STATEDB_OK) {
         return st;
     }
-    statedb_set_wal_pages(d->statedb, d->config.state_wal_pages);
     d->applier = applier_new();
-    st = statedb_load(d->statedb, d->applier);
+    st = statedb_set_wal_pages(d->statedb, d->config.state_wal_pages);
+    if (st == STATEDB_OK) {
+        st = statedb_load(d->statedb, d->applier);
+    }
     if (st == STATEDB_OK) {
         st = statedb_get_log_start(d->statedb, &d->log_start);
     }

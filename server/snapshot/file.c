@@ -27,7 +27,7 @@
 #define READ_BYTES ((size_t)1 << 20)
 #define CONFIGURATION_BYTES_MAX ((size_t)1 << 20)
 #define HEADER_FILE_BYTES_MAX (2 * CONFIGURATION_BYTES_MAX)
-/* Must stay free on the disk, for the log. */
+/* Must stay free on the disk, for the log; at most a quarter of a small one. */
 #define SPARE_BYTES ((uint64_t)64 << 20)
 
 #define FAIL(...) ((void)snprintf(error, error_size, __VA_ARGS__), false)
@@ -97,14 +97,16 @@ bool snapshot_has_room(const char *path, uint64_t bytes, char *error,
                        size_t error_size)
 {
     struct statvfs fs;
-    uint64_t free_bytes;
+    uint64_t free_bytes, spare;
 
     if (statvfs(path, &fs) != 0) {
         return FAIL("%s: cannot determine the free space: %s", path,
                     strerror(errno));
     }
     free_bytes = (uint64_t)fs.f_bavail * fs.f_frsize;
-    if (free_bytes < bytes + SPARE_BYTES) {
+    spare = (uint64_t)fs.f_blocks * fs.f_frsize / 4;
+    spare = spare > 0 && spare < SPARE_BYTES ? spare : SPARE_BYTES;
+    if (free_bytes < bytes + spare) {
         return FAIL("%s: not enough space for a snapshot of %" PRIu64
                     " MiB: %" PRIu64 " MiB are free",
                     path, bytes >> 20, free_bytes >> 20);

@@ -406,6 +406,13 @@ size_t applier_memory_bytes(const struct applier *a)
            locks_memory_bytes(a->locks) + stamps_memory_bytes(a->stamps);
 }
 
+/* The rows of leases change in one transaction, so the WAL may need space for
+ * all of them. They are smaller than the leases in memory. */
+size_t applier_delete_bytes(const struct applier *a)
+{
+    return kv_tombstone_bytes(a->kv) + leases_memory_bytes(a->leases);
+}
+
 size_t applier_changes_bytes(const struct applier *a)
 {
     return a->changes->bytes;

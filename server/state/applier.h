@@ -244,6 +244,8 @@ size_t applier_changes_bytes(const struct applier *a); /* waiting to be taken */
 /* The memory for keys, leases, locks and stamps; it does not include those
  * changes. */
 size_t applier_memory_bytes(const struct applier *a);
+/* The disk space that it takes, at most, to delete all keys and leases. */
+size_t applier_delete_bytes(const struct applier *a);
 /*
  * state.db has everything up to index. Until then, old values are kept in
  * memory for reads.

@@ -80,9 +80,7 @@ static int copy_row(struct reader *r, struct arena *arena, Mvccpb__KeyValue *kv)
     return code;
 }
 
-/* The file that was put in place last, as far as the main thread has announced.
- */
-static struct reader *newest_reader(struct statedb *db)
+void statedb_close_replaced(struct statedb *db)
 {
     struct reader *r = atomic_exchange(&db->arrived, NULL);
 
@@ -92,7 +90,6 @@ static struct reader *newest_reader(struct statedb *db)
         r->former = NULL;
         db->reader = r;
     }
-    return db->reader;
 }
 
 static int step(const struct statedb *db, sqlite3_stmt *fetch)
@@ -108,10 +105,12 @@ static int step(const struct statedb *db, sqlite3_stmt *fetch)
 bool statedb_fetch(struct statedb *db, int64_t mod_revision, int64_t sub,
                    struct arena *arena, Mvccpb__KeyValue *kv)
 {
-    struct reader *r = newest_reader(db);
+    struct reader *r;
     const char *why;
     int code;
 
+    statedb_close_replaced(db);
+    r = db->reader;
     if (!sql_bind_int(r->fetch, 1, mod_revision) ||
         !sql_bind_int(r->fetch, 2, sub)) {
         code = SQLITE_MISUSE;

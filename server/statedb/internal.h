@@ -106,6 +106,9 @@ extern const struct table statedb_tables[T_COUNT];
     X(SCRUB, "SELECT " STORED_NAMES " FROM revisions "                         \
              "WHERE (mod_revision, sub) > (?, ?) AND mod_revision <= ? "       \
              "ORDER BY mod_revision, sub LIMIT ?")                             \
+    X(UNFINISHED, "SELECT mod_revision, sub FROM revisions "                   \
+                  "WHERE mod_revision > (SELECT revision FROM state) "         \
+                  "ORDER BY mod_revision DESC, sub DESC LIMIT 1")              \
     X(PAGES, "PRAGMA page_count")                                              \
     X(FREE_PAGES, "PRAGMA freelist_count")
 
@@ -149,6 +152,7 @@ struct statedb {
     bool gone;           /* closed for good: an install failed half way */
     int wal_frames;      /* since the last checkpoint that got all of them */
     int wal_pages;       /* so many are too many */
+    int transaction_pages; /* one transaction changes about so many at most */
     uint64_t page_bytes;
     struct statedb_hash scrub; /* this round */
     uint64_t rows_sum;         /* as in checks; the writer's */
@@ -156,6 +160,13 @@ struct statedb {
     size_t n_waiting;
     struct kv_place *removals; /* of write_all() */
     size_t n_removals, removals_capacity;
+    bool removes_stamps; /* likewise */
+    bool has_unfinished; /* the file may have such revisions; see write.c */
+    bool is_removing;    /* the write has committed all but its removals */
+    struct {
+        uint64_t rows_sum;
+        int64_t origin_sum;
+    } committed;                  /* during a write: as the file has them */
     struct buffer value;          /* of statedb_read_value() */
     struct statedb_origin origin; /* as in the file */
     int64_t origin_sum;           /* of that and the configuration */

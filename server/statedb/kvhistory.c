@@ -43,6 +43,8 @@ struct kvhistory {
     void (*on_damage)(void *context); /* may be NULL */
     void *damage_context;
     TAILQ_HEAD(, history_batch) waiting;
+    struct job closing;  /* of a replaced file; done is NULL while it is idle */
+    uint64_t generation; /* of state.db, at the last such job */
     /* While n_lent is above 0, these belong to the thread. */
     struct job job;
     struct history_batch *lent[JOB_BATCHES];
@@ -69,18 +71,32 @@ static bool read_pair(void *context, int64_t sub, struct arena *arena,
     return b->error == NULL;
 }
 
-static void run(void *context, const struct job_list *jobs)
+static void fetch_lent(struct kvhistory *h)
 {
-    struct kvhistory *h = context;
     size_t work = 0;
 
-    ASSERT(STAILQ_FIRST(jobs) == &h->job && h->n_fetched == 0);
+    ASSERT(h->n_fetched == 0);
     while (h->n_fetched < h->n_lent && work < JOB_WORK) {
         struct history_batch *b = h->lent[h->n_fetched++];
 
         (void)batch_fetch(&b->pairs, read_pair, b, &work); /* see b->error */
     }
     lockwait_end();
+}
+
+static void run(void *context, const struct job_list *jobs)
+{
+    struct kvhistory *h = context;
+    const struct job *j;
+
+    STAILQ_FOREACH(j, jobs, link)
+    {
+        if (j == &h->closing) {
+            statedb_close_replaced(h->db);
+        } else {
+            fetch_lent(h);
+        }
+    }
 }
 
 /* ---- jobs ---------------------------------------------------------------- */
@@ -152,6 +168,20 @@ void kvhistory_set_on_damage(struct kvhistory *h,
 {
     h->on_damage = on_damage;
     h->damage_context = context;
+}
+
+static void closed(struct job *j)
+{
+    j->done = NULL;
+}
+
+void kvhistory_close_replaced(struct kvhistory *h)
+{
+    if (h->generation != statedb_generation(h->db) && h->closing.done == NULL) {
+        h->generation = statedb_generation(h->db);
+        h->closing.done = closed;
+        worker_submit(h->worker, &h->closing);
+    }
 }
 
 void kvhistory_free(struct kvhistory *h)

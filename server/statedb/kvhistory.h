@@ -28,6 +28,9 @@ struct kvhistory *kvhistory_new(struct event_base *base, struct statedb *db,
 /* Called before the process ends because a value is damaged or missing. */
 void kvhistory_set_on_damage(struct kvhistory *h,
                              void (*on_damage)(void *context), void *context);
+/* Call it in each round. If a snapshot has replaced state.db, the thread closes
+ * the old file, which frees its disk space. */
+void kvhistory_close_replaced(struct kvhistory *h);
 /* After all of its batches. NULL is fine. */
 void kvhistory_free(struct kvhistory *h);
 

@@ -14,6 +14,8 @@
 #define SCHEMA_VERSION 8
 #define WAL_BYTES_KEPT "67108864"
 #define WAL_PAGES (8 * STATEDB_PAGES_PER_MIB)
+#define TRANSACTION_PAGES_MIN 16 /* the smallest one changes about half of it  \
+                                  */
 
 /* Kept by SQLite as it stands: `.schema` shows the comments. */
 static const char schema[] =
@@ -246,9 +248,11 @@ enum statedb_status statedb_configure(struct statedb *db)
     int64_t synchronous, page_bytes;
     char journal[16];
 
-    if (!sql_execute(db->writer,
-                     "PRAGMA synchronous = FULL;"
-                     "PRAGMA journal_size_limit = " WAL_BYTES_KEPT) ||
+    if (!sql_execute(
+            db->writer,
+            "PRAGMA synchronous = FULL;"
+            "PRAGMA secure_delete = OFF;" /* else freed pages are written */
+            "PRAGMA journal_size_limit = " WAL_BYTES_KEPT) ||
         !sql_get_text(db->writer, "PRAGMA journal_mode = WAL", journal,
                       sizeof(journal))) {
         return statedb_fail(db, "set the journal mode");
@@ -400,6 +404,20 @@ static enum statedb_status set_format(struct statedb *db)
     return ok ? STATEDB_OK : statedb_fail(db, "prepare it");
 }
 
+/* See is_transaction_full() in write.c. */
+static enum statedb_status size_cache(struct statedb *db)
+{
+    int half = db->wal_pages / 2;
+    char sql[64];
+
+    db->transaction_pages =
+        half > TRANSACTION_PAGES_MIN ? half : TRANSACTION_PAGES_MIN;
+    snprintf(sql, sizeof(sql), "PRAGMA cache_size = %d",
+             db->transaction_pages / 2);
+    return sql_execute(db->writer, sql) ? STATEDB_OK
+                                        : statedb_fail(db, "set up its cache");
+}
+
 enum statedb_status statedb_open_files(struct statedb *db,
                                        struct reader **reader)
 {
@@ -409,6 +427,8 @@ enum statedb_status statedb_open_files(struct statedb *db,
     if (st != STATEDB_OK) {
         return st;
     }
+    db->has_unfinished = true;
+    db->is_removing = false;
     st = statedb_identify(db, &empty);
     if (st == STATEDB_OK && empty) {
         st = set_format(db);
@@ -421,6 +441,9 @@ enum statedb_status statedb_open_files(struct statedb *db,
     }
     if (st == STATEDB_OK && empty) {
         st = create_tables(db, db->cluster_id, db->member_id);
+    }
+    if (st == STATEDB_OK) {
+        st = size_cache(db);
     }
     if (st == STATEDB_OK) {
         st = statedb_prepare_all(db);
@@ -467,9 +490,10 @@ enum statedb_status statedb_open(const char *path, const char *vfs,
     return st;
 }
 
-void statedb_set_wal_pages(struct statedb *db, unsigned pages)
+enum statedb_status statedb_set_wal_pages(struct statedb *db, unsigned pages)
 {
     db->wal_pages = pages > 0 ? (int)pages : WAL_PAGES;
+    return size_cache(db);
 }
 
 void statedb_close_writer(struct statedb *db)

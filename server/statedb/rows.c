@@ -109,6 +109,9 @@ int64_t statedb_state_checksum(const struct changeset *c, uint64_t rows_sum,
 
 /* ---- statements ---------------------------------------------------------- */
 
+/* See write.c. */
+#define WITHOUT_UNFINISHED "WHERE mod_revision <= (SELECT revision FROM state)"
+
 bool statedb_prepare_table(struct statedb *db, enum table_id id)
 {
     static const char marks[] = "?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?";
@@ -121,8 +124,8 @@ bool statedb_prepare_table(struct statedb *db, enum table_id id)
     char *remove = mem_printf("DELETE FROM %s WHERE (%s) = (%.*s) RETURNING %s",
                               t->name, t->key, 2 * t->n_key - 1, marks,
                               id == T_REVISIONS ? names : "checksum");
-    char *all =
-        mem_printf("SELECT %s FROM %s ORDER BY %s", names, t->name, t->key);
+    char *all = mem_printf("SELECT %s FROM %s %s ORDER BY %s", names, t->name,
+                           id == T_REVISIONS ? WITHOUT_UNFINISHED : "", t->key);
     bool ok = sql_prepare(db->writer, add, &db->q[Q_ADD + id]) &&
               sql_prepare(db->writer, remove, &db->q[Q_REMOVE + id]) &&
               sql_prepare(db->writer, all, &db->q[Q_ALL + id]);

@@ -44,18 +44,20 @@ enum statedb_status statedb_measure(struct statedb *db)
     return st == STATEDB_LOCKED ? STATEDB_OK : st; /* the next write measures */
 }
 
-/* SQLite moves the last pages of the file into free places before them. */
+/* SQLite moves the last pages of the file into free places before them. Each
+ * move also changes the parent page and SQLite's map of pages. */
 static enum statedb_status give_back(struct statedb *db, int64_t n)
 {
     char sql[64];
     enum statedb_status st;
 
+    n = n < db->transaction_pages / 2 ? n : db->transaction_pages / 2;
     snprintf(sql, sizeof(sql), "PRAGMA incremental_vacuum(%" PRId64 ")", n);
     if (sql_execute(db->writer, sql)) {
         return statedb_checkpoint(db); /* cuts the file */
     }
     st = statedb_fail(db, "give free pages back");
-    return st == STATEDB_FULL || st == STATEDB_LOCKED ? STATEDB_OK : st;
+    return st == STATEDB_LOCKED ? STATEDB_OK : st;
 }
 
 enum statedb_status statedb_shrink(struct statedb *db, int64_t n_max, bool all,
@@ -67,6 +69,9 @@ enum statedb_status statedb_shrink(struct statedb *db, int64_t n_max, bool all,
     keep = pages / 2 > PAGES_KEPT ? pages / 2 : PAGES_KEPT;
     keep = all ? 0 : keep;
     *more = false;
+    if (st == STATEDB_OK && db->wal_frames >= db->wal_pages) {
+        st = statedb_checkpoint(db); /* a reader has prevented the last one */
+    }
     if (st != STATEDB_OK || before <= keep) {
         return st == STATEDB_LOCKED ? STATEDB_OK : st;
     }

@@ -28,9 +28,9 @@ struct changeset; /* changeset.h */
 enum statedb_status {
     STATEDB_OK = 0,
     STATEDB_IO,
-    STATEDB_FULL, /* no space left; nothing was done */
+    STATEDB_FULL, /* no space left; the call may be repeated */
     STATEDB_CORRUPT,
-    STATEDB_LOCKED, /* by another process, see lockwait.h; nothing was done */
+    STATEDB_LOCKED, /* by another process, see lockwait.h; likewise */
     STATEDB_MISMATCH,
     STATEDB_VERSION,
 };
@@ -45,8 +45,9 @@ enum statedb_status statedb_open(const char *path, const char *vfs,
                                  size_t error_size);
 void statedb_close(struct statedb *db);
 /* After a commit its WAL, of so many pages or more, is moved into the file;
- * 0: 8 MB. Before the state thread starts. */
-void statedb_set_wal_pages(struct statedb *db, unsigned pages);
+ * 0: 8 MB. A transaction changes about half as many at most. Before the state
+ * thread starts. */
+enum statedb_status statedb_set_wal_pages(struct statedb *db, unsigned pages);
 
 /*
  * Fill a fresh applier from the file, and check all that it gets. Long values
@@ -56,10 +57,11 @@ void statedb_set_wal_pages(struct statedb *db, unsigned pages);
 enum statedb_status statedb_load(struct statedb *db, struct applier *a);
 
 /*
- * Write changesets, in order, in one transaction, and sync. State thread.
- * STATEDB_FULL, STATEDB_LOCKED: the file is as before, and the same can be
- * tried again. Any other failure: what is on disk is not known, so the process
- * must end.
+ * Write changesets, in order, and sync. After a crash the file has all of them
+ * or none, except that it may still have compacted revisions. State thread.
+ * STATEDB_FULL, STATEDB_LOCKED: the file is as after a crash, and the next call
+ * must have the same changesets. Any other failure: what is on disk is not
+ * known, so the process must end.
  */
 enum statedb_status statedb_write(struct statedb *db,
                                   struct changeset *const *changes, size_t n);
@@ -88,7 +90,8 @@ enum statedb_status statedb_hash(struct statedb *db, struct statedb_hash *h,
 /*
  * Pages that were freed are used again. Those that are more than half of the
  * file, or all of them, go back to the file system, up to n_max in one step.
- * *more: there are more to give. State thread.
+ * *more: there are more to give. STATEDB_FULL: the step needs some space first.
+ * State thread.
  */
 enum statedb_status statedb_shrink(struct statedb *db, int64_t n_max, bool all,
                                    bool *more);
@@ -182,6 +185,10 @@ enum statedb_status statedb_rewrite(struct statedb *db, const char *path);
  */
 bool statedb_fetch(struct statedb *db, int64_t mod_revision, int64_t sub,
                    struct arena *arena, Mvccpb__KeyValue *kv);
+
+/* Close the files that snapshots have replaced, as each fetch does too. They
+ * use disk space until then. The thread that fetches. */
+void statedb_close_replaced(struct statedb *db);
 
 /* One line about the last failure of load or write: the thread's that called.
  */

@@ -1,6 +1,5 @@
 /*
- * thread.c - changesets to state.db, all that queued up in one
- * transaction.
+ * thread.c - changesets to state.db, all that queued up in one write.
  */
 #include "server/statedb/thread.h"
 
@@ -48,7 +47,7 @@ struct state_job {
     void *context;
 };
 
-/* Nothing was written, and the same can be tried again. */
+/* The same write can be tried again. */
 static bool may_pass(enum statedb_status st)
 {
     return st == STATEDB_FULL || st == STATEDB_LOCKED;
@@ -99,6 +98,9 @@ static bool write_patiently(struct statethread *t, size_t n,
     do {
         st = statedb_write(t->db, t->changes, n);
         check(t, st);
+        if (st == STATEDB_FULL) { /* the reserve may have been made again */
+            (void)space_release_reserve(t->space, "writing state.db");
+        }
         space_check(t->space);
     } while (may_pass(st) && wait_a_second(t));
     return st == STATEDB_OK;
@@ -123,6 +125,7 @@ static void write_gathered(struct statethread *t, size_t n)
         t->gave_up = true;
     }
     lockwait_end();
+    space_check(t->space); /* before the changes stop counting as unwritten */
 }
 
 static void run(void *context, const struct job_list *jobs)

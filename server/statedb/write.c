@@ -1,5 +1,17 @@
 /*
  * write.c - changesets into state.db, and the ids of its owner.
+ *
+ * A write has three phases. Usually all fit into one transaction:
+ *
+ *     1. add the new revisions
+ *     2. change the other tables, and the row of state with the applied index
+ *     3. remove what was compacted, the oldest first
+ *
+ * Each changed page needs space in the WAL until the next checkpoint. So phases
+ * 1 and 3 commit whenever they have changed db->transaction_pages. The file is
+ * the state at one index after each of these commits too: revisions above that
+ * in the row of state are "unfinished" and do not count, and no request can
+ * read a compacted one.
  */
 #include "server/statedb/statedb.h"
 
@@ -9,6 +21,9 @@
 #include "proto/base/array.h"
 #include "server/base/lockwait.h"
 #include "server/statedb/internal.h"
+
+/* The WAL may exceed its usual size by one large value. */
+#define WAL_SPARE_PAGES (2 * STATEDB_PAGES_PER_MIB)
 
 /* Bind a row that q adds, with its checksum; the first column is at place. */
 static bool bind_new_row(struct statedb *db, sqlite3_stmt *q, int place,
@@ -74,10 +89,14 @@ static bool add_revisions(struct statedb *db, sqlite3_stmt *q, size_t n_a_run)
     return true;
 }
 
+/* A large row does not wait, so that one statement changes only a few pages. */
 static bool write_kv(struct statedb *db, const struct changeset_row *row)
 {
     ASSERT(db->n_waiting < REVISIONS_AT_ONCE);
     db->waiting[db->n_waiting++] = *row; /* its strings are the changeset's */
+    if (row->kv.key.size + row->kv.value.size > STATEDB_PAGE_BYTES / 4) {
+        return add_revisions(db, db->q[Q_ADD + T_REVISIONS], 1);
+    }
     return db->n_waiting < REVISIONS_AT_ONCE ||
            add_revisions(db, db->q[Q_ADD_SIXTEEN], REVISIONS_AT_ONCE);
 }
@@ -121,21 +140,6 @@ static bool remove_revision(struct statedb *db, struct kv_place place)
            (parts.first == 0 || remove_parts(db, parts));
 }
 
-/* In the order of the file, so that each page is changed once. */
-static bool remove_compacted(struct statedb *db)
-{
-    if (db->n_removals > 0) {
-        qsort(db->removals, db->n_removals, sizeof(db->removals[0]),
-              compare_places);
-    }
-    for (size_t i = 0; i < db->n_removals; i++) {
-        if (!remove_revision(db, db->removals[i])) {
-            return false;
-        }
-    }
-    return true;
-}
-
 /* There may be one for each write of a client. DELETE with RETURNING would cost
  * twice as much as these two statements. */
 static bool write_slot(struct statedb *db, const struct changeset_row *row)
@@ -158,11 +162,9 @@ static bool write_row(struct statedb *db, const struct changeset_row *row)
 {
     switch (row->kind) {
     case CHANGESET_KV:
-        return write_kv(db, row);
     case CHANGESET_KV_REMOVED:
-        ARRAY_PUSH(db->removals, db->n_removals, db->removals_capacity,
-                   row->removed);
-        return true;
+    case CHANGESET_STAMP_REMOVED:
+        return true; /* these belong to other phases */
     case CHANGESET_LEASE_GRANTED:
         return add_row(db, T_LEASES, row);
     case CHANGESET_LEASE_REVOKED:
@@ -196,8 +198,6 @@ static bool write_row(struct statedb *db, const struct changeset_row *row)
                add_row(db, T_STAMPS, row);
     case CHANGESET_LEVEL:
         return add_row(db, T_LEVELS, row);
-    case CHANGESET_STAMP_REMOVED:
-        return remove_row(db, T_STAMPS, row);
     }
     return false;
 }
@@ -217,72 +217,222 @@ bool statedb_write_state(struct statedb *db, const struct changeset *c)
            sql_bind_hex(q, 6, c->checksum) && sql_run(q);
 }
 
-/* All in one transaction, the applied index as well (G5). */
-static bool write_all(struct statedb *db, struct changeset *const *changes,
-                      size_t n)
-{
-    db->n_waiting = db->n_removals = 0;
-    if (!sql_run(db->q[Q_BEGIN])) {
-        return false;
-    }
-    for (size_t i = 0; i < n; i++) {
-        struct changeset_place at = {0};
-        struct changeset_row row;
+/* ---- transactions -------------------------------------------------------- */
 
-        ASSERT(i == 0 || changes[i - 1]->index <= changes[i]->index);
-        while (changeset_next(changes[i], &at, &row)) {
-            if (!write_row(db, &row)) {
-                return false;
-            }
-        }
-    }
-    return add_revisions(db, db->q[Q_ADD + T_REVISIONS], 1) &&
-           remove_compacted(db) && statedb_write_state(db, changes[n - 1]) &&
-           sql_run(db->q[Q_COMMIT]);
-}
-
-/*
- * Move the WAL into the file. A reader at work keeps part of it back, and so
- * does a full disk, which is no error: the next commit tries again.
- */
-enum statedb_status statedb_checkpoint(struct statedb *db)
+/* Returns a code of SQLite. A lock is not an error. */
+static int checkpoint(struct statedb *db)
 {
     int frames = 0, moved = 0;
     int code = sqlite3_wal_checkpoint_v2(
         db->writer, NULL, SQLITE_CHECKPOINT_PASSIVE, &frames, &moved);
 
-    if (code == SQLITE_FULL) {
-        return STATEDB_OK; /* what it holds is safe there */
-    }
-    if (code != SQLITE_OK && !lockwait_is_lock(code)) {
-        return statedb_fail(db, "checkpoint");
+    /* A reader of another process has kept the WAL from starting over. */
+    if (code == SQLITE_OK && frames == moved &&
+        frames > 2 * db->wal_pages + WAL_SPARE_PAGES) {
+        code = sqlite3_wal_checkpoint_v2(
+            db->writer, NULL, SQLITE_CHECKPOINT_TRUNCATE, &frames, &moved);
     }
     if (code == SQLITE_OK && frames == moved) {
         db->wal_frames = 0;
     }
-    return STATEDB_OK;
+    return lockwait_is_lock(code) ? SQLITE_OK : code;
+}
+
+enum statedb_status statedb_checkpoint(struct statedb *db)
+{
+    int code = checkpoint(db);
+
+    /* On a full disk, what the WAL holds is safe there. */
+    return code == SQLITE_OK || code == SQLITE_FULL
+               ? STATEDB_OK
+               : statedb_fail(db, "checkpoint");
+}
+
+/* The number of pages that the open transaction has written to the WAL. */
+static int pages_written(const struct statedb *db, bool starts_over)
+{
+    int n = 0, highest;
+
+    (void)sqlite3_db_status(db->writer, SQLITE_DBSTATUS_CACHE_WRITE, &n,
+                            &highest, starts_over); /* it is supported */
+    return n;
+}
+
+/* A WAL that cannot be moved into the file must not take the last space. */
+static bool begin(struct statedb *db)
+{
+    (void)pages_written(db, true);
+    return (db->wal_frames < db->wal_pages || checkpoint(db) == SQLITE_OK) &&
+           sql_run(db->q[Q_BEGIN]);
+}
+
+/*
+ * SQLite does not report how many changed pages its cache holds. So the cache
+ * has half the size of a transaction, and the other half is counted when it is
+ * written to the WAL.
+ */
+static bool is_transaction_full(const struct statedb *db)
+{
+    return pages_written(db, false) >= db->transaction_pages / 2;
+}
+
+static bool split_if_full(struct statedb *db)
+{
+    return !is_transaction_full(db) || (sql_run(db->q[Q_COMMIT]) && begin(db));
+}
+
+/* Commit, with the row of state as in c. A later failure goes back to here. */
+static bool commit_state(struct statedb *db, const struct changeset *c)
+{
+    if (!statedb_write_state(db, c) || !sql_run(db->q[Q_COMMIT])) {
+        return false;
+    }
+    db->committed.rows_sum = db->rows_sum;
+    db->committed.origin_sum = db->origin_sum;
+    db->has_unfinished = false;
+    db->is_removing = true;
+    return true;
+}
+
+static bool split_removal_if_full(struct statedb *db, const struct changeset *c)
+{
+    return !is_transaction_full(db) || (commit_state(db, c) && begin(db));
+}
+
+/* ---- the phases ---------------------------------------------------------- */
+
+/* Remove the revisions of a write that has failed or was interrupted. They are
+ * not in the sum of the rows. */
+static bool remove_unfinished(struct statedb *db)
+{
+    sqlite3_stmt *q = db->q[Q_UNFINISHED];
+    bool ok = true, goes_on = true;
+
+    while (ok && goes_on && sqlite3_step(q) == SQLITE_ROW) {
+        struct kv_place place = {sqlite3_column_int64(q, 0),
+                                 sqlite3_column_int64(q, 1)};
+
+        ok = sqlite3_reset(q) == SQLITE_OK && remove_revision(db, place);
+        /* In a damaged tree the row may not be found. */
+        goes_on = db->rows_sum != db->committed.rows_sum;
+        db->rows_sum = db->committed.rows_sum;
+        ok = ok && split_if_full(db);
+    }
+    return ok && sqlite3_reset(q) == SQLITE_OK;
+}
+
+/* The rows of the changesets of one write, in order. */
+struct rows {
+    struct changeset *const *changes;
+    size_t n;
+    struct changeset_place at;
+};
+
+static bool next_row(struct rows *r, struct changeset_row *row)
+{
+    while (r->n > 0 && !changeset_next(r->changes[0], &r->at, row)) {
+        *r = (struct rows){.changes = r->changes + 1, .n = r->n - 1};
+    }
+    return r->n > 0;
+}
+
+/* Phase 1. It also lists the revisions that phase 3 removes. */
+static bool write_revisions(struct statedb *db, struct rows rows)
+{
+    struct changeset_row row;
+
+    db->n_waiting = db->n_removals = 0;
+    while (next_row(&rows, &row)) {
+        if (row.kind == CHANGESET_KV_REMOVED) {
+            ARRAY_PUSH(db->removals, db->n_removals, db->removals_capacity,
+                       row.removed);
+        } else if (row.kind == CHANGESET_KV &&
+                   !((db->n_waiting > 0 || split_if_full(db)) &&
+                     write_kv(db, &row))) {
+            return false;
+        }
+    }
+    return add_revisions(db, db->q[Q_ADD + T_REVISIONS], 1);
+}
+
+/* Phase 2, which is in one transaction with the applied index (G5). */
+static bool write_others(struct statedb *db, struct rows rows)
+{
+    struct changeset_row row;
+
+    db->removes_stamps = false;
+    while (next_row(&rows, &row)) {
+        db->removes_stamps |= row.kind == CHANGESET_STAMP_REMOVED;
+        if (!write_row(db, &row)) {
+            return false;
+        }
+    }
+    return true;
+}
+
+/*
+ * Phase 3. In the order of the file, each page is changed once, and the delete
+ * of a key is not removed before its puts. Stamps follow their revisions.
+ */
+static bool remove_compacted(struct statedb *db, struct rows rows)
+{
+    const struct changeset *last = rows.changes[rows.n - 1];
+    struct changeset_row row;
+    bool ok = true;
+
+    if (db->n_removals > 0) {
+        qsort(db->removals, db->n_removals, sizeof(db->removals[0]),
+              compare_places);
+    }
+    for (size_t i = 0; ok && i < db->n_removals; i++) {
+        ok = split_removal_if_full(db, last) &&
+             remove_revision(db, db->removals[i]);
+    }
+    while (ok && db->removes_stamps && next_row(&rows, &row)) {
+        ok =
+            row.kind != CHANGESET_STAMP_REMOVED ||
+            (split_removal_if_full(db, last) && remove_row(db, T_STAMPS, &row));
+    }
+    return ok;
+}
+
+/* After a failure in phase 3, only that phase is repeated. */
+static bool write_all(struct statedb *db, struct changeset *const *changes,
+                      size_t n)
+{
+    const struct rows rows = {.changes = changes, .n = n};
+
+    return begin(db) && (!db->has_unfinished || remove_unfinished(db)) &&
+           (db->is_removing ||
+            (write_revisions(db, rows) && write_others(db, rows))) &&
+           remove_compacted(db, rows) && commit_state(db, changes[n - 1]);
 }
 
 enum statedb_status statedb_write(struct statedb *db,
                                   struct changeset *const *changes, size_t n)
 {
-    uint64_t rows_sum = db->rows_sum;
-    int64_t origin_sum = db->origin_sum;
     enum statedb_status st;
 
     if (n == 0) {
         return STATEDB_OK;
     }
+    for (size_t i = 1; i < n; i++) {
+        ASSERT(changes[i - 1]->index <= changes[i]->index);
+    }
+    db->committed.rows_sum = db->rows_sum;
+    db->committed.origin_sum = db->origin_sum;
     if (!write_all(db, changes, n)) {
         st = statedb_fail(db, "write");
-        db->rows_sum = rows_sum; /* as the file has it */
-        db->origin_sum = origin_sum;
+        db->rows_sum = db->committed.rows_sum;
+        db->origin_sum = db->committed.origin_sum;
+        db->has_unfinished = true;
         if (sqlite3_get_autocommit(db->writer) == 0 &&
             !sql_execute(db->writer, "ROLLBACK")) {
             st = STATEDB_IO; /* recovery at the next start does the same */
         }
         return st;
     }
+    db->is_removing = false;
     if (db->wal_frames >= db->wal_pages) {
         st = statedb_checkpoint(db);
         if (st != STATEDB_OK) {

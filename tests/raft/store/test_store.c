@@ -45,6 +45,8 @@ static void teardown(void)
     ck_assert_int_eq(rmdir(directory), 0); /* nothing else was left */
 }
 
+static unsigned wal_pages = 16;
+
 static enum store_status open_as(uint64_t cluster_id, uint64_t member_id,
                                  bool create)
 {
@@ -52,7 +54,7 @@ static enum store_status open_as(uint64_t cluster_id, uint64_t member_id,
                                     .cluster_id = cluster_id,
                                     .member_id = member_id,
                                     .create = create,
-                                    .wal_pages = 16};
+                                    .wal_pages = wal_pages};
 
     return store_open(&options, &store, error, sizeof error);
 }
@@ -237,6 +239,44 @@ START_TEST(compaction_keeps_the_configuration_and_deletes_in_steps)
 }
 END_TEST
 
+START_TEST(F7_space_of_compacted_entries_is_returned_in_small_steps)
+{
+    static const uint8_t data[10000];
+    struct raft_server servers[] = {{1, RAFT_VOTER}};
+    struct raft_configuration c = {.servers = servers, .n_servers = 1};
+    struct store_figures figures;
+    size_t left = 1;
+    bool more = true;
+
+    wal_pages = 16;
+    open_ok();
+    for (raft_index i = 1; i <= 100; i++) {
+        struct raft_entry e = {.index = i,
+                               .term = 1,
+                               .type = RAFT_ENTRY_COMMAND,
+                               .data = data,
+                               .size = sizeof(data)};
+        struct store_batch b = {.entries = &e, .n_entries = 1};
+
+        ck_assert_int_eq(store_write(store, &b, 1), STORE_OK);
+    }
+    while (left > 0) {
+        ck_assert_int_eq(store_compact(store, 90, &c, 1000, &left), STORE_OK);
+    }
+    while (more) {
+        ck_assert_int_eq(store_shrink(store, &more), STORE_OK);
+    }
+    store_get_figures(store, &figures);
+    ck_assert_uint_le(figures.database_bytes, 20 * sizeof(data));
+    ck_assert_uint_le(figures.wal_bytes, 40 * STORE_PAGE_SIZE);
+    close_store();
+    open_ok();
+    load_ok();
+    ck_assert_uint_eq(content.n_entries, 10);
+    store_content_release(&content);
+}
+END_TEST
+
 START_TEST(step_of_compaction_deletes_few_large_entries)
 {
     static const uint8_t data[STORE_COMPACT_BYTES / 3];
@@ -244,6 +284,7 @@ START_TEST(step_of_compaction_deletes_few_large_entries)
     struct raft_configuration c = {.servers = servers, .n_servers = 1};
     size_t left;
 
+    wal_pages = 0; /* the default; a small WAL lowers the limit */
     open_ok();
     for (raft_index i = 1; i <= 10; i++) {
         struct raft_entry e = {.index = i,
@@ -845,6 +886,7 @@ int main(void)
     tcase_add_test(t, batches_of_one_write_are_applied_in_order);
     tcase_add_test(t, compaction_keeps_the_configuration_and_deletes_in_steps);
     tcase_add_test(t, step_of_compaction_deletes_few_large_entries);
+    tcase_add_test(t, F7_space_of_compacted_entries_is_returned_in_small_steps);
     tcase_add_loop_test(t, D2_restore_deletes_the_whole_log, 0, 8);
     tcase_add_test(t, D2_second_restore_and_its_entries_share_a_transaction);
     tcase_add_test(t,

@@ -164,6 +164,41 @@ START_TEST(reserve_is_no_more_than_an_eighth_of_the_disk)
 }
 END_TEST
 
+START_TEST(F7_reserve_has_space_to_delete_all_keys)
+{
+    struct space *s = space_new(suite_directory(), MIB);
+
+    space_expect(s, 10 * MIB, 0);
+    space_check(s);
+    ck_assert_int_ge(reserve(), 10 * MIB + 3 * MIB / 4);
+    ck_assert(!space_is_low(s));
+    disk.free = 2 * MIB;
+    space_check(s);
+    space_expect(s, 12 * MIB, 0);
+    ck_assert(space_is_low(s));
+    space_expect(s, 0, 0);
+    space_check(s);
+    ck_assert_int_eq(reserve(), MIB);
+    ck_assert(!space_is_low(s));
+    space_free(s);
+}
+END_TEST
+
+START_TEST(F7_unwritten_changes_do_not_count_as_free_space)
+{
+    struct space *s;
+
+    disk.free = 10 * MIB;
+    s = space_new(suite_directory(), MIB);
+    space_check(s);
+    space_expect(s, 0, 9 * MIB);
+    ck_assert(!space_is_low(s));
+    space_expect(s, 0, 10 * MIB);
+    ck_assert(space_is_low(s));
+    space_free(s);
+}
+END_TEST
+
 /* ---- quotas -------------------------------------------------------------- */
 
 /* F7: what the file system calls free is not for us. */
@@ -222,6 +257,8 @@ int main(void)
         F7_old_reserve_is_truncated_on_a_nearly_full_disk,
         F7_old_reserve_that_cannot_grow_is_released,
         reserve_is_no_more_than_an_eighth_of_the_disk,
+        F7_reserve_has_space_to_delete_all_keys,
+        F7_unwritten_changes_do_not_count_as_free_space,
         F7_quota_that_is_used_up_is_found_at_the_start,
         F7_quota_leaves_room_when_as_much_as_the_reserve_is_free_beside_it,
         F7_write_that_fails_while_the_reserve_is_made_is_repeated,
