@@ -67,7 +67,7 @@ $(B)/bench_%: $(B)/tests/bench/micro/bench_%.o $(SERVER_A) $(RAFT_A) $(PROTO_A)
 COMMA := ,
 SIM_WRAP := $(patsubst %,-Wl$(COMMA)--wrap=%,open close read write pread pwrite \
 	fsync fdatasync ftruncate fstat stat sync_file_range access rename unlink \
-	mkdir statvfs flock clock_gettime getrandom pthread_cond_timedwait \
+	mkdir statvfs posix_fallocate flock clock_gettime getrandom pthread_cond_timedwait \
 	__open_2 __read_chk __pread_chk)
 SIM_OWN := server/base/worker.c server/base/looptimer.c \
 	$(wildcard proto/rpc/*.c proto/h2/*.c)

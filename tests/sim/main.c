@@ -55,6 +55,8 @@ struct series {
     double time_s;       /* 0: no end */
     unsigned jobs;
     bool show, keep; /* every step; the last steps */
+    bool
+        only_volumes; /* skip the runs of whole nodes whose disks do not fill */
 };
 
 /* What the processes share. */
@@ -253,6 +255,10 @@ static void show_node(const struct cluster_figures *f)
                  " with snapshots and a diverged state\n",
                  f->lost_votes, f->damaged_runs, f->disjoint_runs,
                  f->changed_too, f->snapshots_too);
+    (void)printf("volumes: %" PRIu64 " runs filled them, %" PRIu64
+                 " restarts on a full one, %" PRIu64
+                 " filled by another program\n",
+                 f->full_volumes, f->full_starts, f->ballasts);
     (void)printf("upgrades: %" PRIu64 " rollbacks, %" PRIu64
                  " runs that used the next level, %" PRIu64
                  " old members that stopped, %" PRIu64 " that did not start\n",
@@ -336,6 +342,9 @@ static bool run_node(uint64_t seed, const struct series *series,
     bool ok;
 
     options_draw_cluster(&o, seed);
+    if (series->only_volumes && o.volume_bytes == 0) {
+        return true;
+    }
     c = cluster_new(&o);
     current.target = NODE;
     current.options = &c->options;
@@ -596,6 +605,7 @@ int main(int argc, char **argv)
         {"jobs", required_argument, NULL, 'j'},
         {"trace", no_argument, NULL, 'v'},
         {"keep", no_argument, NULL, 'k'},
+        {"only-volumes", no_argument, NULL, 'V'},
         {NULL, 0, NULL, 0}};
     struct series s = {
         .target = ALL,
@@ -625,6 +635,9 @@ int main(int argc, char **argv)
             break;
         case 'v':
             s.show = true;
+            break;
+        case 'V':
+            s.only_volumes = true;
             break;
         case 'k':
             s.keep = true;

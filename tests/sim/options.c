@@ -6,6 +6,8 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "tests/sim/node/volumes.h"
+
 static uint64_t between(struct rng *g, uint64_t low, uint64_t high)
 {
     return low + rng_below(g, high - low + 1);
@@ -491,6 +493,7 @@ void options_draw_cluster(struct run_options *o, uint64_t seed)
     o->attacks_queues = rng_below(&g, 3) == 0;
     o->upgrade_percent = rng_below(&g, 3) ? 0 : (unsigned)between(&g, 50, 95);
     draw_limits(o);
+    volumes_draw(o);
 }
 
 static void show_time(uint64_t us, char *text, size_t size)
@@ -565,7 +568,7 @@ void options_show(const struct run_options *o, char *text, size_t size)
             "%smemory-quota=%" PRIu64 " backend-quota=%" PRIu64 " "
             "keep=%zu places=%u change-every=%" PRIu64 "ms slowdown=%" PRIu64
             " request=%ums lease=%u%s isolate=%u "
-            "stalls=%u upgrade=%u%%",
+            "stalls=%u volume=%" PRIu64 " upgrade=%u%%",
             o->stops, o->suspends, o->breaks, o->rots, o->misplaced,
             o->lost_writes, o->disjoint, o->divergences, o->wipes,
             o->drift_percent, o->has_limits ? "limits " : "",
@@ -573,6 +576,6 @@ void options_show(const struct run_options *o, char *text, size_t size)
             o->n_places, o->change_every_us / 1000, o->slowdown,
             o->request_timeout_ms, o->raft.lease_ticks,
             o->lease_flags_differ ? " or less" : "", o->isolating_transfers,
-            o->disk_stall_elections, o->upgrade_percent);
+            o->disk_stall_elections, o->volume_bytes, o->upgrade_percent);
     }
 }

@@ -86,6 +86,10 @@ struct run_options {
     uint32_t install_fault_chance; /* chance in a million snapshots put in place
                                that their member is struck meanwhile */
     size_t fragment_bytes;         /* of events in one response of a watch */
+    uint64_t volume_bytes;    /* of each member, see volumes.h; 0: no limit */
+    unsigned ballast_percent; /* of the faults, at which a volume is filled */
+    unsigned bulk_keys;
+    size_t bulk_key_bytes, bulk_value_bytes; /* at most */
     int64_t ttl_max_s;
     unsigned n_keys, n_locks; /* few collide often */
     bool attacks_queues; /* clients write the keys of lock queues themselves */

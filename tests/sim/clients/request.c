@@ -190,7 +190,10 @@ static void start_put(struct request *rq, const struct op *op,
     Etcdserverpb__PutRequest put = ETCDSERVERPB__PUT_REQUEST__INIT;
     size_t size = strlen(op->value);
 
-    put.key = text(op->key);
+    put.key.len = strlen(op->key) + op->key_padding;
+    put.key.data = arena_alloc(&rq->arena, put.key.len);
+    memset(put.key.data, '.', put.key.len);
+    memcpy(put.key.data, op->key, strlen(op->key));
     put.value.len = size + op->value_padding;
     put.value.data = arena_alloc(&rq->arena, put.value.len + 1);
     memcpy(put.value.data, op->value, size);

@@ -491,7 +491,7 @@ void session_begin(struct cluster *c, unsigned client)
 {
     struct session *s = &c->sessions[client];
 
-    if (c->requests_over || s->op != 0) {
+    if (c->requests_over || s->op != 0 || volumes_use(c, client)) {
         return;
     }
     /* Past the end of its lease a client may notice, or not. */

@@ -78,6 +78,7 @@ struct op {
     char key[MODEL_KEY_SIZE];
     char key_end[MODEL_KEY_SIZE]; /* of a delete; empty: key alone */
     char value[64];
+    size_t key_padding;   /* of a put: bytes more, for long keys */
     size_t value_padding; /* bytes more, for large values */
     int64_t lease, ttl_s, token;
     bool previous; /* asks for the value replaced */

@@ -314,6 +314,40 @@ static void cut_power(struct disk *d, bool lose_all)
     }
 }
 
+/* ---- space -----------------------------------------------------------------
+ */
+
+void disk_set_capacity(struct disk *d, uint64_t bytes)
+{
+    d->capacity = bytes;
+}
+
+uint64_t disk_capacity(const struct disk *d)
+{
+    return d->capacity;
+}
+
+void disk_set_ballast(struct disk *d, uint64_t bytes)
+{
+    d->ballast = bytes;
+}
+
+/* A file without a name keeps its space while it is open. */
+uint64_t disk_free_bytes(const struct disk *d)
+{
+    uint64_t used = d->ballast;
+
+    for (const struct file *f = d->files; f != NULL; f = f->next) {
+        bool is_there = f->handles != NULL;
+
+        for (size_t i = 0; !is_there && i < NAMES_MAX; i++) {
+            is_there = d->names[i].seen == f;
+        }
+        used += is_there ? f->seen.size : 0;
+    }
+    return d->capacity > used ? d->capacity - used : 0;
+}
+
 /* ---- faults -------------------------------------------------------------- */
 
 static bool happens(struct disk *d, uint32_t chance)
@@ -420,6 +454,10 @@ static int file_write(sqlite3_file *base, const void *data, int n,
     bool grows = offset + size > h->file->seen.size;
     int rc = fault_of(d, DISK_WRITE, d->faults.write_error, SQLITE_IOERR_WRITE);
 
+    if (rc == SQLITE_OK && grows && d->capacity > 0 &&
+        offset + size - h->file->seen.size > disk_free_bytes(d)) {
+        return SQLITE_FULL;
+    }
     if (rc == SQLITE_OK && grows && happens(d, d->faults.full)) {
         d->n_errors++;
         rc = SQLITE_FULL;

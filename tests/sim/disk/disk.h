@@ -62,6 +62,17 @@ int disk_rename(struct disk *d, const char *from, const char *to);
 /* Of the directory that name is in. */
 int disk_sync_directory(struct disk *d, const char *name);
 
+/* ---- space -----------------------------------------------------------------
+ */
+
+/* The size of the volume in bytes; 0: no limit. A write that needs more is
+ * refused, which disk_errors() does not count. */
+void disk_set_capacity(struct disk *d, uint64_t bytes);
+uint64_t disk_capacity(const struct disk *d);
+/* So many bytes of it are used by another program. */
+void disk_set_ballast(struct disk *d, uint64_t bytes);
+uint64_t disk_free_bytes(const struct disk *d);
+
 /* ---- faults -------------------------------------------------------------- */
 
 void disk_set_faults(struct disk *d, const struct disk_faults *faults);

@@ -435,8 +435,29 @@ WRAP(int, fstat, int descriptor, struct stat *st)
         return __real_fstat(descriptor, st);
     }
     rc = f->file->pMethods->xFileSize(f->file, &size);
-    *st = (struct stat){.st_mode = S_IFREG, .st_size = size};
+    *st = (struct stat){
+        .st_mode = S_IFREG, .st_size = size, .st_blocks = (size + 511) / 512};
     return rc == SQLITE_OK ? 0 : fail(rc);
+}
+
+WRAP(int, posix_fallocate, int descriptor, off_t at, off_t size)
+{
+    struct open_file *f = file_of(descriptor);
+    struct stat st;
+
+    if (f == NULL) {
+        return __real_posix_fallocate(descriptor, at, size);
+    }
+    if (__wrap_fstat(descriptor, &st) != 0) {
+        return errno;
+    }
+    if (at + size <= st.st_size) {
+        return 0;
+    }
+    if ((uint64_t)(at + size - st.st_size) > disk_free_bytes(f->disk)) {
+        return ENOSPC;
+    }
+    return __wrap_ftruncate(descriptor, at + size) == 0 ? 0 : errno;
 }
 
 WRAP(int, sync_file_range, int descriptor, off_t at, off_t size, unsigned flags)
@@ -545,5 +566,9 @@ WRAP(int, statvfs, const char *path, struct statvfs *fs)
         return __real_statvfs(path, fs);
     }
     *fs = (struct statvfs){.f_frsize = 1, .f_bavail = room_on(d, name)};
+    if (disk_capacity(d) > 0) {
+        fs->f_blocks = disk_capacity(d);
+        fs->f_bavail = disk_free_bytes(d);
+    }
     return 0;
 }

@@ -72,6 +72,7 @@ struct disk {
     struct renaming *renamings; /* in order */
     size_t n_renamings, room_renamings;
     struct disk_faults faults;
+    uint64_t capacity, ballast; /* bytes; capacity 0: no limit */
     unsigned fail_kinds;
     uint64_t fail_in; /* 0: not armed */
     int fail_code;

@@ -67,6 +67,7 @@ uint64_t model_mix(uint64_t hash, struct slice key, uint64_t value,
                           (uint64_t)mod_revision, (uint64_t)version,
                           (uint64_t)lease};
 
+    key.size = key.size < MODEL_KEY_SIZE ? key.size : MODEL_KEY_SIZE - 1;
     hash = XXH3_64bits_withSeed(key.data, key.size, hash);
     return XXH3_64bits_withSeed(numbers, sizeof numbers, hash);
 }
@@ -167,7 +168,7 @@ void model_delete(struct model *m, struct model_pair *p)
 
 void model_take_text(char out[MODEL_KEY_SIZE], ProtobufCBinaryData b)
 {
-    ASSERT(b.len < MODEL_KEY_SIZE);
+    b.len = b.len < MODEL_KEY_SIZE ? b.len : MODEL_KEY_SIZE - 1;
     memset(out, 0, MODEL_KEY_SIZE);
     if (b.len > 0) {
         memcpy(out, b.data, b.len);

@@ -14,7 +14,7 @@
 #include "proto/base/status.h"
 #include "raft/raft.h"
 
-#define MODEL_KEY_SIZE 48
+#define MODEL_KEY_SIZE 48 /* of a longer key, the model knows the start */
 #define MODEL_LOCKS_MAX 16
 #define MODEL_HOLDERS_MAX 256
 

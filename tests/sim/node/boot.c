@@ -427,7 +427,8 @@ static void judge(struct process *p, enum start_status status)
         if (boot_is_asking(p)) {
             give_up(p, start_error(p->start));
         } else {
-            fail(p, disk_errors(p->disk) > p->boot_errors);
+            fail(p, disk_errors(p->disk) > p->boot_errors ||
+                        volumes_excuse_start(p));
         }
     }
 }
@@ -510,7 +511,9 @@ static bool open_process(struct process *p)
     struct start_config config = {
         .release = upgrades_draw_release(p),
         .options = &p->flags,
-        .log_wal_pages = p->cluster->options.wal_pages,
+        .log_wal_pages = p->cluster->options.volume_bytes > 0
+                             ? 0
+                             : p->cluster->options.wal_pages,
         .state_wal_pages = p->cluster->options.state_wal_pages,
         .log_observer = observe_log(p),
     };
@@ -520,6 +523,7 @@ static bool open_process(struct process *p)
     p->loop = calls_loop(p);
     p->server = rpc_server_new(p->loop, &limits);
     set_flags(p);
+    volumes_boot(p);
     error = peer_key_load(&p->key, p->root);
     p->trust = trust_new(NULL, &p->key, false);
     config.loop = p->loop;

@@ -60,6 +60,9 @@ static uint64_t state_bytes_max(const struct process *p)
 {
     const struct history *h = &p->cluster->oracle.committed;
 
+    if (p->cluster->options.bulk_key_bytes > 0) {
+        return p->cluster->options.volume_bytes; /* deletes copy long keys */
+    }
     return FILE_PAGES * STATEDB_PAGE_BYTES +
            WASTE * (h->places[h->last].bytes + STATE_ROW_BYTES * h->last);
 }
@@ -123,6 +126,9 @@ static bool is_of_use(const struct process *p, const char *name)
         if (strcmp(name, names[i]) == 0) {
             return true;
         }
+    }
+    if (strcmp(name, "reserve") == 0) {
+        return p->cluster->options.volume_bytes > 0;
     }
     if (strncmp(name, "level-", 6) == 0) {
         return p->cluster->level_index != 0;

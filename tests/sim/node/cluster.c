@@ -707,6 +707,7 @@ static void check_liveness(struct cluster *c)
 
     end_faults(c);
     limits_check(c, bound_us + 8 * (o->client_timeout_us + 3000000));
+    volumes_check_remedy(c, bound_us + 10 * o->client_timeout_us);
     expect(c, bound_us + o->client_timeout_us + 3000000, write_commits,
            "a write commits");
     expect(c, bound_us + o->client_timeout_us + 3000000, nobody_diverges,

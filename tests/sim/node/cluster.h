@@ -58,6 +58,7 @@ struct cluster_figures { /* uint64_t only: they are added up as an array */
     uint64_t lost_votes;
     /* See limits.h. */
     uint64_t quotas_freed, too_small_exits, dead_replicas, delegated_snapshots;
+    uint64_t full_volumes, full_starts, ballasts;
     uint64_t rollbacks, levels_used, too_old_exits, too_old_starts;
     /* Runs in which that happened: */
     uint64_t damaged_runs, disjoint_runs, changed_too, snapshots_too;
@@ -102,6 +103,7 @@ struct cluster {
     struct lease_record *leases;
     size_t n_leases, room_leases;
     struct elections elections;
+    struct volumes volumes;
     struct txn_part *parts; /* of transactions: see txn.h */
     size_t n_parts, room_parts;
     struct watcher watchers[WATCHERS_MAX];

@@ -240,6 +240,7 @@ void faults_inject(struct cluster *c)
     cluster_put(c, EVENT_FAULT, 0,
                 cluster_between(c, 1, c->options.fault_every_us), 0, 0);
     core_repair_disks(c);
+    volumes_inject(c, p);
     switch (which) {
     case KILL:
     case POWER_CUT:

@@ -288,7 +288,7 @@ static void die_of_disk(struct process *p, const char *error, bool corrupt,
 
     TRACE(p->cluster, "n%" PRIu64 " dies: %s", p->id, error);
     if ((disk_errors(p->disk) == n_errors || corrupt) && !w->log && !w->state &&
-        !w->diverged) {
+        !w->diverged && !volumes_excuse_end(p)) {
         oracle_fail(&p->cluster->oracle,
                     "n%" PRIu64 ": the disk is fine, and %s", p->id, error);
     }
@@ -559,6 +559,7 @@ void process_round(struct process *p)
     if (!p->cluster->oracle.failed) {
         observe_state(p);
         bounds_check(p);
+        volumes_check(p);
         elections_check_member(p);
         upgrades_check_member(p);
     }

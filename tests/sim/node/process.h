@@ -10,6 +10,7 @@
 #include "tests/sim/check/history.h"
 #include "tests/sim/disk/files.h"
 #include "tests/sim/node/limits.h"
+#include "tests/sim/node/volumes.h"
 
 #define PROCESS_WORKERS_MAX 6
 
@@ -40,6 +41,7 @@ struct process {
     unsigned place;
     raft_id id; /* of the member that it is, or was last; 0: none yet */
     struct disk *disk;
+    struct volume volume;
     char root[FILES_ROOT_SIZE]; /* the data directory */
     /* The machine: */
     struct limits limits;

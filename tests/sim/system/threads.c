@@ -308,6 +308,19 @@ void worker_free(struct worker *w)
     free(w);
 }
 
+void threads_finish_log(struct process *p)
+{
+    for (size_t i = 0; i < p->n_workers; i++) {
+        const struct worker *w = p->workers[i];
+
+        while (w != NULL && strcmp(w->config.name, "log") == 0 && w->busy) {
+            if (!threads_work_done(p, i)) {
+                longjmp(*way_out, 1); /* the process has ended */
+            }
+        }
+    }
+}
+
 /* A thread that waits for space on a full disk: there is some again. */
 int __real_pthread_cond_timedwait(pthread_cond_t *cond, pthread_mutex_t *mutex,
                                   const struct timespec *end);
@@ -322,6 +335,7 @@ int __wrap_pthread_cond_timedwait(pthread_cond_t *cond, pthread_mutex_t *mutex,
         return __real_pthread_cond_timedwait(cond, mutex, end);
     }
     disk_set_faults(current->disk, &none);
+    volumes_wait(current);
     return ETIMEDOUT;
 }
 

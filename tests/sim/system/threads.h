@@ -41,4 +41,8 @@ void threads_crash(struct process *p, uint64_t number);
 /* EVENT_TIMER of p. False: the process died of it. */
 bool threads_timer(struct process *p, uint64_t number);
 
+/* While another thread of p waits, its log thread does all that it has to do.
+ * The events for that work then find less to do, or nothing. */
+void threads_finish_log(struct process *p);
+
 #endif

@@ -1,0 +1,60 @@
+/*
+ * volumes.h - runs in which the disks fill: all members have a small volume of
+ * the same size, with the real disk reserve.
+ *
+ * Clients fill the volumes with bulk keys below z/, which have long keys or
+ * large values. Sometimes another program takes all free space for a while.
+ * After the faults, volumes_check_remedy() does what docs/operating.md says.
+ *
+ * F7: a member ends, waits or fails to start for lack of space only while that
+ * other program is there. Even then it starts if it still had its reserve.
+ */
+#ifndef TESTS_SIM_VOLUMES_H
+#define TESTS_SIM_VOLUMES_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+struct cluster;
+struct process;
+struct run_options;
+
+/* Of one machine. */
+struct volume {
+    uint64_t ballast_until_us; /* the other program; 0: it is not there */
+    bool must_start;           /* it had enough space when this start began */
+};
+
+/* Of the cluster. */
+struct volumes {
+    uint64_t bulk_bytes; /* of all bulk puts so far */
+    unsigned n_bulk;
+};
+
+/* Give some runs small volumes; these have no faults that copy or lose files.
+ * Call it when all other options are drawn. */
+void volumes_draw(struct run_options *o);
+
+/* True: the client has begun an operation on the bulk keys. */
+bool volumes_use(struct cluster *c, unsigned client);
+
+/* Before a start: set the flags of p. */
+void volumes_boot(struct process *p);
+/* Each tick of the faults: the other program comes and goes. */
+void volumes_inject(struct cluster *c, struct process *p);
+/* May p have ended, or failed to start, for lack of space? */
+bool volumes_excuse_end(const struct process *p);
+bool volumes_excuse_start(const struct process *p);
+/* The state thread of p waits for space. It gets some. */
+void volumes_wait(struct process *p);
+/* After each round: the WAL of state.db fits into the reserve. */
+void volumes_check(struct process *p);
+
+/*
+ * After the faults: fill the volumes, delete keys and compact, with restarts in
+ * between. Then puts must work again. bound_us: the time for one step. At the
+ * end the volumes are enlarged, for members that need a snapshot.
+ */
+void volumes_check_remedy(struct cluster *c, uint64_t bound_us);
+
+#endif
