@@ -155,7 +155,7 @@ static void start_new_cluster(struct site *s, unsigned set)
 {
     s->members = set;
     s->cluster_id = 0;
-    s->allows_second_cluster = s->is_rolled_back = false;
+    s->allows_second_cluster = s->is_rolled_back = s->is_changing = false;
     net_heal(&s->cluster->net);
     s->has_faults = site_one_in(s, 2); /* the starts may be interrupted */
     FOR_MACHINES (m, s, set | s->old_members) {
@@ -169,6 +169,7 @@ static void start_new_cluster(struct site *s, unsigned set)
 
 void guide_found(struct site *s, unsigned set)
 {
+    s->founders = set;
     FOR_MACHINES (m, s, set) {
         set_flags(m, set, false);
     }
@@ -199,14 +200,42 @@ static bool add_member(struct machine *at, void *context)
     return is_added;
 }
 
-void guide_add_member(struct site *s, struct machine *m)
+static void add_to_list(struct site *s, struct machine *m)
 {
     TRACE(s->cluster, "the operator adds n%u", m->number);
     pawld_wipe(m);
     insist(s, s->members, add_member, m, "a member is added");
+    s->is_changing = true;
+}
+
+void guide_begin_add(struct site *s, struct machine *m)
+{
+    add_to_list(s, m);
     guide_rejoin(s, m, s->members | set_of(m));
-    maybe_disturb(s);
+}
+
+/* A founding member that a forced cluster has left out can be added again with
+ * its old flags. It would exit at a member that does not know the add yet. */
+static void add_with_old_flags(struct site *s, struct machine *m)
+{
+    s->figures.added_with_old_flags++;
+    add_to_list(s, m);
+    (void)site_wait(s, 10 * SECOND_US, NULL);
+    s->members |= set_of(m);
+    pawld_enable(m);
+}
+
+void guide_add_member(struct site *s, struct machine *m)
+{
+    if (!m->joins && m->initial_cluster == s->founders &&
+        (s->founders & s->members) != 0 && site_one_in(s, 2)) {
+        add_with_old_flags(s, m);
+    } else {
+        guide_begin_add(s, m);
+        maybe_disturb(s);
+    }
     expect(s, all_are_voters, "a new member becomes a voter");
+    s->is_changing = false;
 }
 
 /* ---- backups and freezes ------------------------------------------------- */
@@ -310,7 +339,7 @@ static void stop_all(struct site *s)
 void guide_force(struct site *s, struct machine *m)
 {
     /* With one or two voters, each has every acknowledged entry in its log. */
-    bool has_all = set_size(s->members) <= 2;
+    bool has_all = set_size(s->members) <= 2 && !s->is_changing;
 
     TRACE(s->cluster, "the operator forces a new cluster on n%u", m->number);
     s->figures.forces++;
@@ -325,6 +354,7 @@ static void restore_on(struct machine *m, unsigned set, const char *path,
                        bool keeps_revisions)
 {
     pawld_wipe(m);
+    m->site->founders = set;
     set_flags(m, set, false);
     pawld_restore(m, path, keeps_revisions);
 }

@@ -17,6 +17,8 @@ void guide_expect_health(struct site *s);
 void guide_found(struct site *s, unsigned set);
 /* 'pawlctl member add' for m, which is no member, and start it empty. */
 void guide_add_member(struct site *s, struct machine *m);
+/* The same, but it returns as soon as m is started. */
+void guide_begin_add(struct site *s, struct machine *m);
 /* Start m, a member that has lost its data, empty and with
  * --initial-cluster-state existing. set: all members, for --initial-cluster. */
 void guide_rejoin(struct site *s, struct machine *m, unsigned set);

@@ -64,7 +64,7 @@ static void grow(struct site *s)
  * no client, and must not disturb the new cluster. */
 static void maybe_start_old_members(struct site *s, unsigned set)
 {
-    if (site_one_in(s, 2)) {
+    if (s->is_changing || site_one_in(s, 2)) {
         return;
     }
     s->old_members = site_draw_set(s, set, quorum_of(s->members) - 1);
@@ -124,6 +124,22 @@ static void give_up_cluster(struct site *s)
 {
     disturb(s);
     recover(s, s->members);
+}
+
+/* The same while a member is added. That one may be the chosen member, if it
+ * has applied a write. */
+static void give_up_during_change(struct site *s)
+{
+    struct machine *m;
+
+    if (s->members == ALL_MACHINES) {
+        return;
+    }
+    m = site_draw_machine(s, ALL_MACHINES & ~s->members);
+    s->figures.unfinished_changes++;
+    guide_begin_add(s, m);
+    site_disturb(s, site_between(s, 0, SECOND_US));
+    recover(s, m->revision > 1 ? s->members : s->members & ~set_of(m));
 }
 
 /* A recent backup has grants that clients still count on. */
@@ -349,6 +365,7 @@ bool site_run(struct site *s)
     static void (*const incidents[])(struct site * s) = {
         give_up_cluster,
         give_up_cluster,
+        give_up_during_change,
         restore_new_backup,
         freeze,
         wipe,

@@ -203,7 +203,7 @@ static void start(struct machine *m)
     config.incarnation = p->incarnation = rng_next(&p->cluster->rng) | 1;
     config.loop = p->loop = calls_loop(p);
     config.members = p->server = rpc_server_new(p->loop, &limits);
-    config.trust = p->trust = trust_new(NULL, &p->key, false);
+    config.trust = p->trust = trust_new(NULL, &p->key, m->site->has_ca);
     p->start = start_new(&config);
     if (m->site->has_faults &&
         cluster_chance(p->cluster, p->cluster->options.start_crash)) {

@@ -177,7 +177,8 @@ struct site *site_new(uint64_t seed)
 
     draw_options(&o, seed);
     s->cluster = cluster_new(&o);
-    s->has_secret = site_one_in(s, 2);
+    s->has_secret = !site_one_in(s, 3);
+    s->has_ca = s->has_secret && site_one_in(s, 2);
     for (unsigned i = 0; i < MACHINES; i++) {
         s->machines[i] = (struct machine){.site = s,
                                           .process = &s->cluster->processes[i],
@@ -214,7 +215,9 @@ void site_show(const struct site *s, char *text, size_t size)
                    o->raft.election_ticks * o->tick_us / 1000,
                    o->net.delay_max_us, o->disk_max_us, o->log_keep_entries,
                    o->fault_every_us / 1000, o->ttl_max_s,
-                   s->has_secret ? " secret" : "");
+                   s->has_ca       ? " ca"
+                   : s->has_secret ? " secret"
+                                   : "");
 }
 
 void site_show_figures(const struct site_figures *f)
@@ -234,6 +237,10 @@ void site_show_figures(const struct site_figures *f)
                  " entries with the index and term of another\n",
                  f->wipes, f->total_losses, f->second_clusters, f->rejections,
                  f->rollbacks, f->founders_set_back, f->forks);
+    (void)printf("operator: %" PRIu64
+                 " recoveries during a membership change, %" PRIu64
+                 " members added with their founding flags\n",
+                 f->unfinished_changes, f->added_with_old_flags);
     (void)printf("operator: %" PRIu64 " writes, %" PRIu64
                  " that a recovery may lose, %" PRIu64 " read again; %" PRIu64
                  " grants, %" PRIu64 " in recovered data, %" PRIu64

@@ -28,6 +28,7 @@ struct site_figures { /* uint64_t only: they are added up as an array */
     uint64_t forces, restored_backups, restored_states, moves, freezes;
     uint64_t wipes, total_losses, old_members, rollbacks, founders_set_back;
     uint64_t crashes, partitions, interrupted_starts;
+    uint64_t unfinished_changes, added_with_old_flags;
     uint64_t second_clusters; /* that wiped machines have created */
     uint64_t rejections;      /* processes that ended for another cluster */
     uint64_t forks; /* entries with the index and term of another history */
@@ -64,11 +65,15 @@ struct backup_file {
 struct site {
     struct cluster *cluster;
     struct machine machines[MACHINES];
-    bool has_secret; /* the members share a cluster secret */
+    bool has_secret; /* the members have a cluster secret, or certificates */
+    bool has_ca; /* certificates: a member accepts callers that it does not know
+                  */
 
     /* The real cluster is the one that the operator wants to run. */
     uint64_t cluster_id; /* 0: it is being created */
     unsigned members;    /* machines whose pawld must not fail, and must join */
+    unsigned founders;   /* the --initial-cluster of its founding or restore */
+    bool is_changing;    /* one of the members may not be a voter yet */
     unsigned old_members; /* start with their old data beside the next one */
 
     bool has_faults;
