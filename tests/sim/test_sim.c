@@ -156,7 +156,7 @@ START_TEST(F2_F3_F4_F11_whole_nodes_survive_every_kind_of_damage)
 }
 END_TEST
 
-/* Only runs in which members have limits. */
+/* Only runs in which members have limits, until each kind has occurred. */
 START_TEST(F7_writes_succeed_and_members_catch_up_with_different_limits)
 {
     struct cluster_figures sum = {0};
@@ -167,7 +167,11 @@ START_TEST(F7_writes_succeed_and_members_catch_up_with_different_limits)
         {&sum.delegated_snapshots, 1},
     };
 
-    for (uint64_t seed = 2000; seed < 2400; seed++) {
+    for (uint64_t seed = 2000;
+         seed < 6000 &&
+         (sum.quotas_freed == 0 || sum.too_small_exits == 0 ||
+          sum.dead_replicas == 0 || sum.delegated_snapshots == 0);
+         seed++) {
         struct run_options o;
         struct cluster *c;
 
