@@ -279,23 +279,30 @@ static void open_stream(struct transfer *t)
 
 /* ---- delegated transfers ------------------------------------------------- */
 
-/* Choose the next member, by id, that follows this leader. If there is none,
- * the transfer fails, and the next one tries to make a copy again. */
+/*
+ * Choose the next member, by id, that is connected and up to date. One whose
+ * removal is not committed counts too: that commit may need the receiver. If
+ * there is none, the transfer fails, and the next one tries a copy again.
+ */
 static void delegate_to_next(struct transfer *t)
 {
-    struct raft *r = node_raft(t->owner->parts.node);
-    struct raft_progress p;
+    const struct snapshots_parts *parts = &t->owner->parts;
+    size_t n;
+    const struct member *members =
+        applier_members(node_applier(parts->node), &n);
 
-    for (size_t i = 0; raft_progress_at(r, i, &p); i++) {
-        if (p.id > t->source && p.id != t->owner->config.self &&
-            p.id != t->to && p.recently_active &&
-            p.state != RAFT_PROGRESS_SNAPSHOT) {
+    for (size_t i = 0; i < n; i++) {
+        raft_id id = members[i].id;
+
+        if (id > t->source && id != t->owner->config.self && id != t->to &&
+            peers_is_linked(parts->peers, id) &&
+            !node_member_needs_snapshot(parts->node, id)) {
             log_line(LOG_INFO,
                      "asking member %" PRIx64
                      " to send a snapshot to member %" PRIx64,
-                     p.id, t->to);
-            t->source = p.id;
-            t->index = raft_first_index(r) - 1;
+                     id, t->to);
+            t->source = id;
+            t->index = raft_first_index(node_raft(parts->node)) - 1;
             t->n_unanswered = 0;
             return;
         }
