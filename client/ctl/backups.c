@@ -77,11 +77,11 @@ static bool revisions_rise(struct ctl *ctl, char *const *paths, size_t n)
                     "Error: the revision of the store went back: %s has "
                     "revision %" PRId64 ", and the later %s has %" PRId64
                     ". The cluster may have lost its data, so no backup was "
-                    "removed.\nIf it has, restore the first file (pawld "
-                    "--restore-from) and delete all later ones. If the new "
-                    "data is right, move the first file and all older ones to "
-                    "another directory.\n",
-                    highest_path, highest, paths[i], revision);
+                    "removed.\nIf it has, restore %s (pawld --restore-from), "
+                    "and delete the backups that were saved between that one "
+                    "and the restore. If the new data is right, move that "
+                    "file and all older ones to another directory.\n",
+                    highest_path, highest, paths[i], revision, highest_path);
             return false;
         }
     }

@@ -215,7 +215,7 @@ static bool check(struct etcdfile *f)
     struct slice database = {f->bytes.data, f->bytes.size - rest};
 
     if (!bolt_has_magic(f->bytes)) {
-        return fail(f, "it is no backup of pawl or etcd");
+        return fail(f, "it is not a backup of pawl or etcd");
     }
     if (rest != 0 && rest != ETCDFILE_HASH_BYTES) {
         return fail(f, "it is damaged: it is cut off");

@@ -386,7 +386,7 @@ START_TEST(file_that_is_not_a_backup_is_reported)
     char output[4096];
 
     ck_assert_int_eq(restore(c, pawld_path(), 1, output, sizeof(output)), 1);
-    ck_assert_msg(strstr(output, "no backup of pawl or etcd") != NULL, "%s",
+    ck_assert_msg(strstr(output, "not a backup of pawl or etcd") != NULL, "%s",
                   output);
     assert_does_not_start(c, 1);
     ck_assert_int_eq(restore(c, "/no/such/file", 1, output, sizeof(output)), 1);
