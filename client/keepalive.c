@@ -211,7 +211,8 @@ static bool is_deleted(struct pawl_keepalive *k,
     return false;
 }
 
-/* If it was, the error gets the reason. */
+/* Has a member of another cluster refused the watch? Then the error of k gets
+ * that reason. */
 static bool was_refused_by_other_cluster(struct pawl_keepalive *k)
 {
     char text[PAWL_ERROR_BYTES];

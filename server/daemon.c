@@ -107,7 +107,8 @@ static void note_damage(const struct daemon *d, enum datadir_note note)
     }
 }
 
-/* At the next start of this member, the real cluster may be down. */
+/* The file `rejected` prevents later starts, at which the real cluster may be
+ * down and unable to stop this member. */
 static void note_rejection(const struct daemon *d)
 {
     const char *path = d->start->config.options->data_dir;
@@ -392,7 +393,7 @@ static void build_threads(struct daemon *d)
 }
 
 /* The members to connect to until the log or a snapshot has a configuration.
- * Without any, see identify_tick(). */
+ * If there are none, identify_tick() asks for them. */
 static void set_bootstrap_peers(struct daemon *d)
 {
     const struct members *ms = &d->start->joined.members;

@@ -160,7 +160,7 @@ static int rank(const struct ctl_answer *a)
                                                               : 3;
 }
 
-/* The source has no figures of a member that it cannot reach, so the view from
+/* A member has no figures of another one that it cannot reach. So the view from
  * the other end of a broken link must come from another endpoint. */
 static void add_links(struct doctor *d, const struct pawl_problems *problems)
 {

@@ -9,7 +9,7 @@
 #include <stdbool.h>
 #include <stddef.h>
 
-/* Linux has no longer paths of Unix sockets. */
+/* The longest path of a Unix socket that Linux allows. */
 #define URL_PATH_BYTES_MAX 107
 /* For error messages: what url_client_address() requires of a Unix socket. */
 #define URL_PATH_RULE                                                          \

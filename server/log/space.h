@@ -49,7 +49,7 @@ bool space_release_reserve(struct space *s, const char *doing);
 /* Measure the free space, and make the reserve again if there is enough.
  * Blocks. */
 void space_check(struct space *s);
-/* Only measure it, unless another thread is doing that. */
+/* Only measure the free space, unless another thread is doing that. */
 void space_measure(struct space *s);
 
 /*

@@ -210,7 +210,7 @@ static void write_marker(struct logthread *t)
 }
 
 /* The log may once have been long, for example while this member caught up.
- * That space is returned when the disk is low. True: there is more. */
+ * That space is returned when the disk is low. True: more can be returned. */
 static bool shrink(struct logthread *t)
 {
     bool more = false;

@@ -517,8 +517,8 @@ propose_forwarded(struct node *n, raft_id from,
         raft_role(n->raft) != RAFT_LEADER) {
         return PAWL__PEER__V1__FORWARD_STATUS__FORWARD_NOT_LEADER;
     }
-    /* The member itself learns of it only when the copy is made, and arrives.
-     */
+    /* A member that needs a snapshot learns that only when the snapshot
+     * arrives, so the leader refuses its writes meanwhile. */
     if (node_member_needs_snapshot(n, from) &&
         !is_by_member(item->propose.data, item->propose.len)) {
         *why = ST_NOT_CAUGHT_UP;

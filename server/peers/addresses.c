@@ -27,7 +27,7 @@ struct addressfile *addressfile_new(const char *data_dir,
     struct addressfile *f = mem_alloc(1, sizeof(*f));
     char *text = mem_alloc(1, FILE_BYTES_MAX + 1);
     size_t size;
-    /* A first start has resolved names before: the file lacks them. */
+    /* The file lacks the names that a first start has already resolved. */
     bool has_new_names = dns_cache_version(names) > 0;
     int error;
 

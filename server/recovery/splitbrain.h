@@ -17,7 +17,7 @@ struct splitbrain_config {
 };
 
 struct splitbrain {
-    struct node_read read; /* first: its callback gets this */
+    struct node_read read; /* must be first: on_read() casts it to this */
     struct splitbrain_config config;
     struct node *node;
     uint64_t cluster_id;

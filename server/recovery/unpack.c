@@ -63,7 +63,7 @@ static char *copy(gzFile in, int out, const char *path)
     int n;
 
     while (error == NULL && (n = gzread(in, chunk, CHUNK_BYTES)) > 0) {
-        /* As for the rows, a small file needs no spare space. */
+        /* A file that is smaller than one chunk needs no spare space. */
         if ((unsigned)n == CHUNK_BYTES &&
             !snapshot_has_room(path, CHUNK_BYTES, why, sizeof(why))) {
             error = mem_printf("the disk of %s is nearly full: free some "

@@ -52,7 +52,7 @@ struct cluster_identity {
 };
 /* Zero if c has none: a new member has no configuration yet. */
 struct cluster_identity members_identity(const struct raft_configuration *c);
-/* Add it to the extra of c, which is from members_encode(). */
+/* Add the identity to c->extra, which is from members_encode(). */
 void members_add_identity(struct raft_configuration *c,
                           struct cluster_identity identity);
 

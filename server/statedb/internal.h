@@ -151,8 +151,8 @@ struct statedb {
     uint64_t generation; /* the main thread's */
     bool gone;           /* closed for good: an install failed half way */
     int wal_frames;      /* since the last checkpoint that got all of them */
-    int wal_pages;       /* so many are too many */
-    int transaction_pages; /* one transaction changes about so many at most */
+    int wal_pages;       /* the WAL is checkpointed at this size */
+    int transaction_pages; /* the approximate limit for one transaction */
     uint64_t page_bytes;
     struct statedb_hash scrub; /* this round */
     uint64_t rows_sum;         /* as in checks; the writer's */

@@ -14,8 +14,8 @@
 #define SCHEMA_VERSION 8
 #define WAL_BYTES_KEPT "67108864"
 #define WAL_PAGES (8 * STATEDB_PAGES_PER_MIB)
-#define TRANSACTION_PAGES_MIN 16 /* the smallest one changes about half of it  \
-                                  */
+/* The smallest transaction changes about half of this number of pages. */
+#define TRANSACTION_PAGES_MIN 16
 
 /* Kept by SQLite as it stands: `.schema` shows the comments. */
 static const char schema[] =

@@ -64,5 +64,5 @@ for ((n = 1; ; n++)); do
     ((status == 137)) || break
     check "a restore that is killed before sync $n" recovers
 done
-check "a restore that is not killed succeeds" test $status = 0
+check "a restore that is not killed succeeds" test "$status" = 0
 check "some restores were left unfinished" test $n_unfinished -ge 3
