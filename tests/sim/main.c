@@ -259,6 +259,9 @@ static void show_node(const struct cluster_figures *f)
                  " restarts on a full one, %" PRIu64
                  " filled by another program\n",
                  f->full_volumes, f->full_starts, f->ballasts);
+    (void)printf("network: %" PRIu64 " connections over a distance, %" PRIu64
+                 " name lookups, %" PRIu64 " failed\n",
+                 f->distant_connections, f->lookups, f->failed_lookups);
     (void)printf("upgrades: %" PRIu64 " rollbacks, %" PRIu64
                  " runs that used the next level, %" PRIu64
                  " old members that stopped, %" PRIu64 " that did not start\n",

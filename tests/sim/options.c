@@ -7,6 +7,7 @@
 #include <stdio.h>
 
 #include "tests/sim/node/volumes.h"
+#include "tests/sim/system/dial.h"
 
 static uint64_t between(struct rng *g, uint64_t low, uint64_t high)
 {
@@ -323,13 +324,16 @@ static bool has_damage(const struct run_options *o)
 
 /* Some are patient: what is theirs takes longer, in step; the machines they run
  * on are as fast. Not if members change, or data is damaged: what follows from
- * that goes by times of its own. */
+ * that goes by times of its own. Members that are far apart must be patient in
+ * any case. */
 static void be_patient(struct run_options *o, struct rng *g)
 {
     bool has_own_pace = o->change_every_us > 0 || o->wipes > 0 || has_damage(o);
     uint64_t factor =
         has_own_pace || rng_below(g, 3) ? 1 : log_between(g, 2, 400);
+    uint64_t for_distance = dial_draw(o);
 
+    factor = o->round_trip_us > 0 ? for_distance : factor;
     o->slowdown = factor;
     o->tick_us *= factor;
     o->length_us *= factor;
@@ -341,6 +345,9 @@ static void be_patient(struct run_options *o, struct rng *g)
     o->disk_stall_max_us *= factor;
     o->request_timeout_ms *= (unsigned)factor;
     o->ttl_max_s *= (int64_t)factor;
+    /* The first write that a follower forwards takes six round trips. */
+    o->client_timeout_us += 8 * o->round_trip_us;
+    o->request_timeout_ms += (unsigned)(8 * o->round_trip_us / 1000);
 }
 
 uint64_t options_draw_boot_clock_us(uint64_t seed)
@@ -567,6 +574,7 @@ void options_show(const struct run_options *o, char *text, size_t size)
             "lose=%u disjoint=%u diverge=%u wipe=%u drift=%u%% "
             "%smemory-quota=%" PRIu64 " backend-quota=%" PRIu64 " "
             "keep=%zu places=%u change-every=%" PRIu64 "ms slowdown=%" PRIu64
+            " lookup=%" PRIu64 "ms lookup-failure=%u%%"
             " request=%ums lease=%u%s isolate=%u "
             "stalls=%u volume=%" PRIu64 " upgrade=%u%%",
             o->stops, o->suspends, o->breaks, o->rots, o->misplaced,
@@ -574,6 +582,7 @@ void options_show(const struct run_options *o, char *text, size_t size)
             o->drift_percent, o->has_limits ? "limits " : "",
             o->memory_quota_bytes, o->backend_quota_bytes, o->log_keep_entries,
             o->n_places, o->change_every_us / 1000, o->slowdown,
+            o->lookup_us / 1000, o->lookup_failure / 10000,
             o->request_timeout_ms, o->raft.lease_ticks,
             o->lease_flags_differ ? " or less" : "", o->isolating_transfers,
             o->disk_stall_elections, o->volume_bytes, o->upgrade_percent);

@@ -77,6 +77,10 @@ struct run_options {
                               member that gave it is struck soon after */
     uint32_t stream_break;          /* chance in a million forwarded items */
     unsigned request_timeout_ms;
+    /* See system/dial.h. */
+    uint64_t round_trip_us;  /* between members, at most; 0: they are near */
+    uint64_t lookup_us;      /* of each host name; 0: addresses are numeric */
+    uint32_t lookup_failure; /* chance in a million */
     size_t log_keep_entries;
     unsigned state_wal_pages; /* small ones are moved often */
     uint64_t snapshot_rate;   /* bytes a second; small ones make small chunks */

@@ -269,6 +269,9 @@ START_TEST(sample_of_whole_nodes_has_every_kind_of_fault)
         {&sum.levels_used, 1},
         {&sum.too_old_starts, 1},
         {&sum.isolating_transfers, 3},
+        {&sum.lookups, 20},
+        {&sum.failed_lookups, 3},
+        {&sum.distant_connections, 20},
     };
 
     for (uint64_t seed = 100; seed < 160; seed++) {

@@ -23,6 +23,9 @@
 
 /* O12: within so many of the longest election timeouts. */
 #define LIVENESS_TIMEOUTS 40
+/* And this many lookups in a row: one that still fails, that of a new member,
+ * and that of its name by the others, at each of its two addresses. */
+#define LIVENESS_LOOKUPS 4
 /* A copy for a snapshot stays half a minute, in case a transfer breaks; a
  * transfer that receives nothing takes half of that to end. */
 #define REST_US 60000000
@@ -701,7 +704,7 @@ static void check_liveness(struct cluster *c)
     uint64_t bound_us =
         LIVENESS_TIMEOUTS *
             (timeout_us + o->disk_max_us + o->net.delay_max_us + o->think_us) +
-        4 * lease_us;
+        4 * lease_us + LIVENESS_LOOKUPS * o->lookup_us;
     uint64_t ttl_us = by_slowest_clock(c, (uint64_t)o->ttl_max_s * 1000000);
     uint64_t last_detour_us = cluster_now(c) + o->net.detour_max_us;
 

@@ -10,13 +10,13 @@
 
 #include "raft/base.h"
 #include "tests/sim/node/cluster.h"
+#include "tests/sim/system/dial.h"
 #include "tests/sim/system/internal.h"
 #include "tests/sim/system/threads.h"
 
 #define TIMEOUT UINT64_MAX /* in place of an item's number */
 #define RAFT_PATH "/pawl.peer.v1.Peer/Raft"
 #define SNAPSHOT_PATH "/pawl.peer.v1.Peer/Snapshot"
-#define CONNECT_TIMEOUT_US 2000000
 /* Until pings detect that the other side is gone. */
 #define SILENCE_MIN_US 4000000
 #define SILENCE_MAX_US 6000000
@@ -64,15 +64,20 @@ struct pair {
     bool has_keys[2];
     uint8_t keys[2][PEER_KEY_BYTES]; /* of the server and of the client */
     uint64_t n_items;
+    uint64_t opens_us; /* its connection is being opened until then */
+    uint64_t pings_us; /* the time that its pings need to fail; 0: the usual */
 };
 
 struct rpc_loop {
     struct process *process;
+    struct dial_names names;
 };
 
 struct rpc_channel {
     struct process *process;
     char address[32];
+    uint64_t connect_timeout_ms, pings_ms;
+    bool is_connected; /* a call has received something, and none was lost */
     bool has_peer_key;
     uint8_t peer_key[PEER_KEY_BYTES];
 };
@@ -230,6 +235,14 @@ static uint64_t draw_delay(struct calls *s)
                                  : delay_us;
 }
 
+/* Of what is sent now. */
+static uint64_t draw_arrival(struct calls *s, const struct pair *pair)
+{
+    uint64_t now_us = cluster_now(s->cluster);
+
+    return (now_us > pair->opens_us ? now_us : pair->opens_us) + draw_delay(s);
+}
+
 /* After all that were put in before. */
 static void put_in_order(struct calls *s, struct pair *pair, int direction,
                          struct item item)
@@ -283,7 +296,7 @@ static void send_end(struct calls *s, struct pair *pair, int direction,
     if (pair->pipes[direction].closed) {
         return;
     }
-    item.at_us = cluster_now(s->cluster) + draw_delay(s);
+    item.at_us = draw_arrival(s, pair);
     if (text != NULL) {
         item.size = strlen(text);
         item.data = raft_mem_alloc(item.size + 1, 1);
@@ -316,6 +329,13 @@ static void cut_somewhere(struct calls *s, struct pipe *p)
     p->n = kept;
 }
 
+static uint64_t draw_silence(struct calls *s, const struct pair *pair)
+{
+    return draw(s, SILENCE_MIN_US,
+                pair->pings_us > SILENCE_MAX_US ? pair->pings_us
+                                                : SILENCE_MAX_US);
+}
+
 /* What is on its way gets there up to some point; then, or after a silence, so
  * does the news. */
 static void lose(struct calls *s, struct pair *pair, int direction, bool slow)
@@ -334,9 +354,8 @@ static void lose(struct calls *s, struct pair *pair, int direction, bool slow)
             pair->dead || (direction == TO_SERVER && !pair->was_served);
     }
     p->closed = true;
-    item.at_us =
-        cluster_now(s->cluster) +
-        (slow ? draw(s, SILENCE_MIN_US, SILENCE_MAX_US) : draw_delay(s));
+    item.at_us = cluster_now(s->cluster) +
+                 (slow ? draw_silence(s, pair) : draw_delay(s));
     put_in_order(s, pair, direction, item);
 }
 
@@ -527,6 +546,9 @@ static void hand_over(struct calls *s, struct rpc_call *c,
     if (!c->is_server && c->pair != NULL && c->pair->has_keys[TO_SERVER]) {
         c->channel->has_peer_key = rpc_call_peer_key(c, c->channel->peer_key);
     }
+    if (!c->is_server && item->kind != ITEM_LATE) {
+        c->channel->is_connected = item->kind != ITEM_LOST;
+    }
     switch (item->kind) {
     case ITEM_MESSAGE:
         hand_message(c, item);
@@ -707,6 +729,9 @@ struct rpc_loop *calls_loop(struct process *p)
 
 void calls_loop_free(struct rpc_loop *l)
 {
+    if (l != NULL) {
+        dial_names_release(&l->names);
+    }
     raft_mem_free(l);
 }
 
@@ -823,6 +848,9 @@ struct rpc_channel *rpc_channel_new(struct rpc_loop *l,
     struct rpc_channel *ch = raft_mem_alloc(1, sizeof *ch);
 
     ch->process = l->process;
+    ch->connect_timeout_ms = config->connect_timeout_ms;
+    ch->pings_ms =
+        config->limits.ping_interval_ms + config->limits.ping_timeout_ms;
     (void)snprintf(ch->address, sizeof ch->address, "%s", config->address);
     return ch;
 }
@@ -940,6 +968,41 @@ static unsigned place_at(const char *address)
     return (unsigned)port - 1;
 }
 
+/* The client's own side ends the call at that time. text may be NULL. */
+static void end_at(struct calls *s, struct pair *pair, uint64_t at_us,
+                   enum grpc_code code, const char *text)
+{
+    struct item item = {.kind = ITEM_LATE,
+                        .number = ++pair->n_items,
+                        .code = code,
+                        .at_us = at_us};
+
+    if (text != NULL) {
+        item.size = strlen(text);
+        item.data = raft_mem_alloc(item.size + 1, 1);
+        memcpy(item.data, text, item.size);
+    }
+    (void)add_item(&pair->pipes[TO_CLIENT], &item);
+    schedule(s, pair, TO_CLIENT, item.at_us, item.number);
+}
+
+/* The call waits for a new connection, unless its channel has one. */
+static void connect_pair(struct calls *s, struct pair *pair,
+                         const struct rpc_channel *ch)
+{
+    const char *error = NULL;
+
+    pair->pings_us = ch->pings_ms * 1000;
+    if (!ch->is_connected) {
+        error = dial(ch->process, &ch->process->loop->names, ch->address,
+                     ch->connect_timeout_ms, &pair->opens_us);
+    }
+    if (error != NULL) {
+        pair->dead = pair->pipes[TO_SERVER].closed = true;
+        end_at(s, pair, pair->opens_us, GRPC_UNAVAILABLE, error);
+    }
+}
+
 struct rpc_call *rpc_call_start(struct rpc_channel *ch, const char *path,
                                 const ProtobufCMessageDescriptor *response,
                                 const struct rpc_metadata *metadata,
@@ -967,14 +1030,11 @@ struct rpc_call *rpc_call_start(struct rpc_channel *ch, const char *path,
     c->context = context;
     arena_init(&c->arena);
     if (timeout_ms > 0) {
-        struct item item = {.kind = ITEM_LATE,
-                            .number = ++pair->n_items,
-                            .code = GRPC_DEADLINE_EXCEEDED,
-                            .at_us =
-                                cluster_now(s->cluster) + timeout_ms * 1000};
-
-        (void)add_item(&pair->pipes[TO_CLIENT], &item);
-        schedule(s, pair, TO_CLIENT, item.at_us, item.number);
+        end_at(s, pair, cluster_now(s->cluster) + timeout_ms * 1000,
+               GRPC_DEADLINE_EXCEEDED, NULL);
+    }
+    if (dial_is_simulated(&s->cluster->options)) {
+        connect_pair(s, pair, ch);
     }
     return c;
 }
@@ -1048,7 +1108,7 @@ void rpc_call_send(struct rpc_call *c, const ProtobufCMessage *m)
         return;
     }
     s->n_items++;
-    item.at_us = cluster_now(s->cluster) + draw_delay(s);
+    item.at_us = draw_arrival(s, pair);
     item.size = protobuf_c_message_get_packed_size(m);
     item.data = raft_mem_alloc(item.size + 1, 1);
     protobuf_c_message_pack(m, item.data);
