@@ -47,6 +47,9 @@ static void set_leader(struct raft *r, raft_id leader)
         read_fail_all(r); /* first: it sends responses as the old leader */
         r->leader_id = leader;
     }
+    if (leader != 0) {
+        r->election.lost_leader = 0;
+    }
 }
 
 void election_reset_timer(struct raft *r)
@@ -55,6 +58,16 @@ void election_reset_timer(struct raft *r)
 
     r->election.elapsed = 0;
     r->election.timeout = n + (unsigned)rng_below(&r->rng, n);
+}
+
+/* Campaign after a part of half an election timeout. The part is random, so
+ * that members rarely split the vote. */
+static void campaign_soon(struct raft *r)
+{
+    unsigned n = r->config.election_ticks;
+
+    r->election.timeout =
+        r->election.elapsed + 1 + (unsigned)rng_below(&r->rng, n / 2 + 1);
 }
 
 /* Term and vote change together or not at all (A2). */
@@ -245,6 +258,7 @@ static void become_leader(struct raft *r)
     ASSERT(r->log.stable_index == log_last_index(&r->log));
     set_role(r, RAFT_LEADER);
     r->leader_id = r->config.id;
+    r->election.lost_leader = 0;
     election_reset_timer(r);
     replication_begin(r);
 }
@@ -268,6 +282,28 @@ void election_campaign_sole_voter(struct raft *r)
     }
 }
 
+/*
+ * Can only the vote of the leader that was just lost still win this campaign?
+ * Then the vote is split, or the others have not noticed the loss yet. That
+ * vote is not expected, so the campaign need not wait a whole timeout for it.
+ * This holds for one election timeout only: the leader may be active after all.
+ */
+static bool needs_lost_leader(struct raft *r)
+{
+    struct election *e = &r->election;
+    size_t i = config_find(raft_members(r), e->lost_leader);
+    bool needs;
+
+    if (i == CONFIG_NOT_FOUND || !e->not_rejected[i] ||
+        r->now - e->lost_at >= r->config.election_ticks) {
+        return false;
+    }
+    e->not_rejected[i] = false;
+    needs = !config_is_quorum(raft_members(r), e->not_rejected);
+    e->not_rejected[i] = true;
+    return needs;
+}
+
 static void count_votes(struct raft *r)
 {
     const struct raft_configuration *c = raft_members(r);
@@ -280,6 +316,8 @@ static void count_votes(struct raft *r)
         }
     } else if (!config_is_quorum(c, r->election.not_rejected)) {
         election_become_follower(r, r->current_term, 0);
+    } else if (needs_lost_leader(r)) {
+        campaign_soon(r);
     }
 }
 
@@ -449,10 +487,10 @@ void raft_report_unreachable(struct raft *r, raft_id id)
         r->config.no_pre_vote || r->election.elapsed >= n) {
         return;
     }
-    /* As if the leader had been inactive for an election timeout. The rest is
-     * random, so that the members that lost it do not split the vote. */
-    r->election.elapsed = n;
-    r->election.timeout = n + 1 + (unsigned)rng_below(&r->rng, n / 2 + 1);
+    r->election.lost_leader = id;
+    r->election.lost_at = r->now;
+    r->election.elapsed = n; /* as if the leader had been inactive */
+    campaign_soon(r);
     check_all(r);
 }
 

@@ -278,7 +278,11 @@ struct outbox {
 
 struct election {
     unsigned elapsed;      /* ticks since the timer was reset */
-    unsigned timeout;      /* in [election_ticks, 2 * election_ticks) */
+    unsigned timeout;      /* in [election_ticks, 2 * election_ticks), unless
+                              the leader was lost */
+    raft_id lost_leader;   /* was reported as unreachable; 0: none, or there has
+                              been a leader since */
+    uint64_t lost_at;      /* tick of that report */
     uint8_t *granted;      /* one mark per server of the configuration */
     uint8_t *not_rejected; /* the same; 0: rejected the request */
     bool own_vote_counted;

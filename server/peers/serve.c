@@ -251,9 +251,18 @@ static void on_half_close(struct rpc_call *c)
 static void on_close(struct rpc_call *c)
 {
     struct inbound *in = rpc_call_context(c);
+    struct link *k = in != NULL ? in->link : NULL;
 
-    if (in != NULL) {
-        inbound_leave(in);
+    if (k == NULL) {
+        return;
+    }
+    inbound_leave(in);
+    /* The loss of the outgoing stream was reported. But messages of a dead
+     * leader may have been read from this one afterwards, and have restarted
+     * the election timer. */
+    if (in->is_raft && !k->raft.up &&
+        raft_leader(node_raft(k->peers->node)) == k->id) {
+        node_link_lost(k->peers->node, k->id);
     }
 }
 

@@ -321,6 +321,73 @@ START_TEST(rejections_of_a_quorum_end_the_candidacy)
 }
 END_TEST
 
+/* ---- after the connection to the leader was lost ------------------------- */
+
+#define SOON_TICKS 6 /* half an election timeout, and one */
+
+static unsigned ticks_until_pre_vote(void)
+{
+    unsigned n = 0;
+
+    do {
+        ck_assert_uint_lt(n++, 100);
+        single_tick(&s, 1);
+    } while (single_sent(&s, RAFT_PRE_VOTE, 3) == NULL);
+    return n;
+}
+
+/* Member 2 was the leader of term 1. */
+static void lose_leader(void)
+{
+    ck_assert_int_eq(heartbeat(2, 1), RAFT_OK);
+    single_sync(&s);
+    raft_report_unreachable(s.raft, 2);
+    ck_assert_uint_le(ticks_until_pre_vote(), SOON_TICKS);
+}
+
+static void reject_by_3(enum raft_message_type type)
+{
+    struct raft_message no = ask(type, 3, raft_current_term(s.raft), 0, 0);
+
+    no.reject = true;
+    ck_assert_int_eq(single_step(&s, no), RAFT_OK);
+}
+
+START_TEST(split_vote_after_a_lost_leader_is_repeated_soon)
+{
+    lose_leader();
+    (void)single_step(&s, ask(RAFT_PRE_VOTE_RESPONSE, 3, 2, 0, 0));
+    single_sync(&s);
+    ck_assert_int_eq(raft_role(s.raft), RAFT_CANDIDATE);
+    reject_by_3(RAFT_REQUEST_VOTE_RESPONSE); /* it has voted for itself */
+    ck_assert_uint_le(ticks_until_pre_vote(), SOON_TICKS);
+}
+END_TEST
+
+/* Member 3 has not noticed the loss yet; or the leader is active. */
+START_TEST(rejected_pre_vote_is_repeated_soon_for_one_election_timeout)
+{
+    unsigned n_ticks = 0, n;
+
+    lose_leader();
+    do {
+        ck_assert_uint_lt(n_ticks, 10 + SOON_TICKS);
+        reject_by_3(RAFT_PRE_VOTE_RESPONSE);
+        n = ticks_until_pre_vote();
+        n_ticks += n <= SOON_TICKS ? n : 0;
+    } while (n <= SOON_TICKS);
+    ck_assert_uint_gt(n_ticks, 0);
+}
+END_TEST
+
+/* Responses may take almost an election timeout. */
+START_TEST(campaign_after_a_lost_leader_waits_for_votes_that_may_come)
+{
+    lose_leader();
+    ck_assert_uint_ge(ticks_until_pre_vote(), 10);
+}
+END_TEST
+
 START_TEST(candidate_follows_the_leader_of_its_term)
 {
     (void)ticks_until_campaign();
@@ -688,6 +755,11 @@ int main(void)
     tcase_add_test(t, A4_pre_vote_touches_neither_term_nor_vote);
     tcase_add_loop_test(t, pre_vote_is_granted_to, 0,
                         sizeof(pre_votes) / sizeof(pre_votes[0]));
+    tcase_add_test(t, split_vote_after_a_lost_leader_is_repeated_soon);
+    tcase_add_test(t,
+                   rejected_pre_vote_is_repeated_soon_for_one_election_timeout);
+    tcase_add_test(t,
+                   campaign_after_a_lost_leader_waits_for_votes_that_may_come);
     tcase_add_loop_test(t, A5_vote_needs_an_up_to_date_log, 0,
                         sizeof(votes) / sizeof(votes[0]));
     tcase_add_test(t, A7_leader_of_an_older_term_gets_a_response);

@@ -424,6 +424,25 @@ static void assert_rejected(struct caller *x, enum status why)
     rpc_channel_free(x->channel);
 }
 
+/* A killed leader's two connections break at once, but its last message may be
+ * read from the one after the loss of the other was noticed. */
+START_TEST(last_message_of_a_dead_leader_does_not_hide_its_loss)
+{
+    struct caller x;
+
+    build_node(1);
+    call(&x, 2, CLUSTER);
+    until(x.answered && peers_is_linked(peers, 2));
+    rpc_server_free(other);
+    other = NULL;
+    until(!peers_is_linked(peers, 2));
+    hear_leader();
+    ck_assert(raft_has_active_leader(node_raft(node)));
+    rpc_channel_free(x.channel);
+    until(!raft_has_active_leader(node_raft(node))); /* without any tick */
+}
+END_TEST
+
 static void keep_members(void)
 {
     size_t n;
@@ -542,6 +561,7 @@ int main(void)
         C11_member_not_at_its_hello_address_is_tried_at_its_listed_address,
         connected_member_stays_connected_when_its_listed_address_changes,
         connected_member_is_not_tried_at_another_address,
+        last_message_of_a_dead_leader_does_not_hide_its_loss,
     };
 
     logger_set_level(LOG_ERROR);
