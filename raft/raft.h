@@ -375,8 +375,8 @@ enum raft_status raft_propose(struct raft *r, const void *data, size_t size,
  * still respond to requests from before a restart.
  *
  * RAFT_OK         there will be one result: ok = false after one election
- *                 timeout at the latest, or when the leader changes. Then send
- *                 another request
+ *                 timeout at the latest (on a follower: two), or when the
+ *                 leader changes. Then send another request
  * RAFT_NOT_READY  no leader is known
  */
 enum raft_status raft_read(struct raft *r, uint64_t context);
@@ -386,7 +386,10 @@ enum raft_status raft_read(struct raft *r, uint64_t context);
  *
  * On a follower, if it is the leader: campaign after a random part of half an
  * election timeout. This does not disturb a leader that is active: pre-vote
- * fails, since the other members receive its heartbeats.
+ * fails, since the other members receive its heartbeats. For one election
+ * timeout, a campaign that can be won only with that member's vote, as after a
+ * split vote, is repeated as soon. A later message of the leader cancels all
+ * this, so report the loss again after its last message.
  *
  * On the leader: the member may have restarted with a disk that lost a
  * confirmed write. So match_index is forgotten, and the member is probed again.

@@ -264,20 +264,22 @@ void read_fail_all(struct raft *r)
     }
 }
 
-static bool is_overdue(const struct raft *r, const struct read_queue *queue)
+/* Each round trip may take up to an election timeout. */
+static bool is_overdue(const struct raft *r, const struct read_queue *queue,
+                       uint64_t round_trips)
 {
     return queue->n > 0 && r->now - queue_at(queue, 0)->requested_at >=
-                               r->config.election_ticks;
+                               round_trips * r->config.election_ticks;
 }
 
-/* Fail requests after an election timeout: a message was lost, or there is no
- * quorum. */
+/* Fail requests that are overdue: a message was lost, or there is no quorum. A
+ * forwarded one needs the leader's round trip as well as its own. */
 void read_tick(struct raft *r)
 {
-    while (is_overdue(r, &r->reads.requested)) {
+    while (is_overdue(r, &r->reads.requested, 1)) {
         fail_requested(r);
     }
-    while (is_overdue(r, &r->reads.forwarded)) {
+    while (is_overdue(r, &r->reads.forwarded, 2)) {
         fail_forwarded(r);
     }
 }

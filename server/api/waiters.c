@@ -44,11 +44,14 @@
 #include "server/api/authorize.h"
 #include "server/api/waiters.h"
 #include "server/api/write.h"
+#include "server/base/deadline.h"
 #include "server/base/looptimer.h"
 
 #define ETCD_TTL_S 60
 /* If the client renews the lease: after the leader has confirmed that the lease
- * exists, a grant may be sent for this time. */
+ * exists, a grant may be sent for this time. It counts from the request, which
+ * takes two round trips on a follower: so it is at least two election timeouts.
+ */
 #define FRESH_MS 1000
 /* After wait_ms: the time for the removal of the key, or for a late grant. */
 #define OVERTIME_MS 1000
@@ -420,7 +423,9 @@ static void on_time_limit(void *context)
         fail(w, ST_TIMEOUT, NULL);
     } else {
         w->is_overtime = true;
-        looptimer_start(w->timer, OVERTIME_MS);
+        looptimer_start(
+            w->timer, deadline_scaled_ms(
+                          OVERTIME_MS, w->owner->service->config.election_ms));
     }
     if (w->state == WAITING || (w->state == CONFIRMING && w->call == NULL)) {
         leave(w);
@@ -432,9 +437,12 @@ static void on_time_limit(void *context)
 /* The leader confirmed the lease as of query_sent_ms. */
 static void lease_confirmed(struct waiter *w)
 {
+    uint64_t query_ms = 2 * (uint64_t)w->owner->service->config.election_ms;
+    uint64_t fresh_ms = query_ms > FRESH_MS ? query_ms : FRESH_MS;
+
     w->fresh_until_ms =
         w->query_sent_ms +
-        (w->options.renew ? (uint64_t)w->ttl_s * 1000 / 2 : FRESH_MS);
+        (w->options.renew ? (uint64_t)w->ttl_s * 1000 / 2 : fresh_ms);
 }
 
 /* After a failure, waiters_tick() asks again. A lease that was granted again

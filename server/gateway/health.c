@@ -10,6 +10,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "server/base/deadline.h"
 #include "server/base/looptimer.h"
 #include "server/base/startup.h"
 
@@ -67,7 +68,8 @@ static void probe_quorum(struct page_request *r,
     p->timer = looptimer_new(rpc_loop_base(r->service->loop), on_timeout, p);
     r->context = p;
     r->cancel = on_cancel;
-    looptimer_start(p->timer, READ_MS);
+    looptimer_start(
+        p->timer, deadline_scaled_ms(READ_MS, r->service->config.election_ms));
     node_read(r->service->node, &p->read);
 }
 

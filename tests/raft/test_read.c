@@ -260,7 +260,7 @@ START_TEST(E3_response_of_an_older_term_is_ignored)
 }
 END_TEST
 
-START_TEST(lost_request_fails_after_an_election_timeout)
+START_TEST(forwarded_request_fails_after_two_election_timeouts)
 {
     (void)single_append(&s, 2, 2, 1, 1, "", 1);
     single_sync(&s);
@@ -268,7 +268,9 @@ START_TEST(lost_request_fails_after_an_election_timeout)
     single_tick(&s, 5);
     ck_assert_int_eq(cluster_read(s.cluster, 1), RAFT_OK);
     (void)single_append(&s, 2, 2, 1, 1, "", 1); /* the leader lives */
-    single_tick(&s, 4);
+    single_tick(&s, 7);
+    (void)single_append(&s, 2, 2, 1, 1, "", 1);
+    single_tick(&s, 7);
     ck_assert_uint_eq(s.server->reads_failed, 0);
     single_tick(&s, 1);
     ck_assert_uint_eq(s.server->reads_failed, 1);
@@ -316,7 +318,7 @@ int main(void)
     tcase_add_test(t, read_without_a_leader_is_not_ready);
     tcase_add_test(t, follower_forwards_reads_to_its_leader);
     tcase_add_test(t, E3_response_of_an_older_term_is_ignored);
-    tcase_add_test(t, lost_request_fails_after_an_election_timeout);
+    tcase_add_test(t, forwarded_request_fails_after_two_election_timeouts);
     tcase_add_test(t, responses_may_arrive_in_any_order);
     tcase_add_test(t, sole_voter_confirms_reads_in_the_next_ready);
     suite_add_tcase(suite, t);

@@ -16,6 +16,13 @@
  * client renews it: FRESH_MS of server/api/waiters.c. */
 #define FRESH_MS 1000
 
+static uint64_t fresh_ms(const struct process *p)
+{
+    uint64_t query_ms = 2 * (uint64_t)p->flags.election_ms;
+
+    return query_ms > FRESH_MS ? query_ms : FRESH_MS;
+}
+
 bool call_is_for(const struct op *op)
 {
     return op->kind == OP_TXN || op->kind == OP_COMPACT ||
@@ -303,7 +310,7 @@ static void read_grant(struct process *p, const struct op *op,
     if (a->acquired) {
         elections_check_grant(p->cluster, p, op->key, a->token,
                               op->ttl_s > 0 ? (uint64_t)a->ttl_s * 500
-                                            : FRESH_MS);
+                                            : fresh_ms(p));
     }
 }
 
