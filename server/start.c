@@ -19,6 +19,7 @@
 #include "server/base/files.h"
 #include "server/base/lockwait.h"
 #include "server/base/logger.h"
+#include "server/options/discovery.h"
 #include "server/options/founders.h"
 #include "server/recovery/advertise.h"
 #include "server/recovery/force.h"
@@ -46,6 +47,7 @@ void start_free(struct start *s)
         return;
     }
     joiner_free(s->joiner);
+    discovery_free(s->discovery);
     repair_free(s->repair);
     datadir_release(&s->dir);
     url_list_free(s->peer_urls, s->n_peer_urls);
@@ -250,6 +252,8 @@ static enum start_status continue_asking(struct start *s)
     }
     joiner_free(s->joiner);
     s->joiner = NULL;
+    discovery_free(s->discovery);
+    s->discovery = NULL;
     if (outcome != JOIN_DONE) {
         return outcome == JOIN_REMOVED ? START_REMOVED
                                        : fail(s, "%s", s->joined.text);
@@ -281,6 +285,9 @@ static enum start_status begin_asking(struct start *s)
         return START_FAILED;
     }
     s->joiner = joiner_new(&c);
+    if (s->config.options->cluster_is_from_dns && s->discovery == NULL) {
+        s->discovery = discovery_new(s->config.options);
+    }
     s->state = STATE_ASKING;
     return continue_asking(s);
 }
@@ -299,7 +306,7 @@ static enum start_status inspect_directory(struct start *s)
 {
     struct options *o = s->config.options;
 
-    if (files_exist(o->data_dir) && !lock_dir(s, false)) {
+    if (s->dir_fd < 0 && files_exist(o->data_dir) && !lock_dir(s, false)) {
         return START_FAILED;
     }
     /* Before any step that may change a file. */
@@ -510,8 +517,26 @@ static enum start_status continue_repair(struct start *s)
     return use_directory(s, datadir_repair_end(&s->dir));
 }
 
+/* The SRV records have changed. Go on as after a restart with these members. */
+static enum start_status ask_other_members(struct start *s, char *cluster)
+{
+    log_line(LOG_INFO, "the SRV records have changed; the members are now %s",
+             cluster);
+    joiner_free(s->joiner);
+    s->joiner = NULL;
+    s->state = STATE_LOOKING;
+    return founders_replace(s->config.options, cluster)
+               ? inspect_directory(s)
+               : fail(s, "the SRV records of --discovery-srv are not valid");
+}
+
 enum start_status start_step(struct start *s)
 {
+    char *cluster = discovery_take_change(s->discovery);
+
+    if (cluster != NULL) {
+        return ask_other_members(s, cluster);
+    }
     switch (s->state) {
     case STATE_LOOKING:
         return inspect_directory(s);

@@ -87,7 +87,8 @@ struct start {
     struct founding_note note; /* as the start has found or written it */
     /* Of a first start; else empty. */
     struct restored restored;
-    struct joiner *joiner; /* while ASKING */
+    struct joiner *joiner;       /* while ASKING */
+    struct discovery *discovery; /* then too, with --discovery-srv */
     struct join_result joined;
 };
 

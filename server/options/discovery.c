@@ -3,13 +3,40 @@
  */
 #include "server/options/discovery.h"
 
+#include <pthread.h>
+#include <stdatomic.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "proto/base/net.h"
 #include "proto/base/srv.h"
 #include "proto/base/text.h"
 #include "proto/base/url.h"
+#include "server/options/report.h"
+
+#define PAUSE_S 1 /* between two lookups */
+#define ATTEMPTS_PER_LOG_LINE 10
+
+/* The values of the flags. */
+struct query {
+    char *domain, *suffix, *name, *peer_urls;
+};
+
+struct answer {
+    char *error;   /* NULL: the other fields are valid */
+    char *cluster; /* as --initial-cluster */
+    char *own_url;
+    size_t n_own; /* records that have this member's address */
+};
+
+struct discovery {
+    atomic_int
+        references; /* the caller and the thread; the last one frees it */
+    struct query query;
+    char *cluster;          /* of the last valid answer; the thread's */
+    _Atomic(char *) change; /* a copy of it that the caller has not taken yet */
+};
 
 static bool have_same_address(const struct addrinfo *one,
                               const struct addrinfo *other)
@@ -39,10 +66,10 @@ static bool is_same_server(const char *one, const char *other)
     return is_same;
 }
 
-static bool is_advertised(const struct options *o, const char *address)
+static bool is_advertised(const struct query *q, const char *address)
 {
     size_t n;
-    char **urls = url_list(o->initial_advertise_peer_urls, &n);
+    char **urls = url_list(q->peer_urls, &n);
     bool is_own = false;
 
     for (size_t i = 0; i < n && !is_own; i++) {
@@ -55,48 +82,149 @@ static bool is_advertised(const struct options *o, const char *address)
     return is_own;
 }
 
-/* records: URLs, separated by commas. False unless exactly one is our own. */
-static bool set_cluster(struct options *o, const char *records)
+static int compare_strings(const void *a, const void *b)
+{
+    return strcmp(*(char *const *)a, *(char *const *)b);
+}
+
+/* records: URLs, separated by commas. They are sorted, since DNS varies their
+ * order. */
+static void read_records(const struct query *q, const char *records,
+                         struct answer *a)
 {
     struct buffer cluster = {0};
-    size_t n, n_own = 0, own = 0;
+    size_t n;
     char **urls = url_list(records, &n);
 
+    qsort(urls, n, sizeof(*urls), compare_strings);
     for (size_t i = 0; i < n; i++) {
         const char *name = strstr(urls[i], "://") + 3;
 
-        if (is_advertised(o, name)) {
-            name = o->name;
-            own = i;
-            n_own++;
+        if (is_advertised(q, name)) {
+            name = q->name;
+            free(a->own_url);
+            a->own_url = mem_strdup(urls[i]);
+            a->n_own++;
         }
         text_printf(&cluster, "%s%s=%s", i > 0 ? "," : "", name, urls[i]);
     }
     buffer_append(&cluster, "", 1);
-    o->initial_cluster = (char *)cluster.data;
-    if (n_own == 1) {
-        free(o->initial_advertise_peer_urls);
-        o->initial_advertise_peer_urls = mem_strdup(urls[own]);
-    }
+    a->cluster = (char *)cluster.data;
     url_list_free(urls, n);
-    return n_own == 1;
+    if (a->n_own != 1) {
+        a->error = mem_printf("exactly one of its records (%s) must have the "
+                              "address of --initial-advertise-peer-urls %s",
+                              records, q->peer_urls);
+    }
+}
+
+/* It blocks. Any thread. */
+static struct answer ask(const struct query *q)
+{
+    const struct srv_query srv = {
+        .service = "etcd-server", .suffix = q->suffix, .domain = q->domain};
+    struct answer a = {0};
+    char *records = srv_lookup(&srv, &a.error);
+
+    if (records != NULL) {
+        read_records(q, records, &a);
+    }
+    free(records);
+    return a;
+}
+
+static void answer_release(struct answer *a)
+{
+    free(a->cluster);
+    free(a->own_url);
+    free(a->error);
 }
 
 bool discovery_set_cluster(struct options *o)
 {
-    const struct srv_query q = {.service = "etcd-server",
-                                .suffix = o->discovery_srv_name,
-                                .domain = o->discovery_srv};
-    char *error, *records = srv_lookup(&q, &error);
+    const struct query q = {o->discovery_srv, o->discovery_srv_name, o->name,
+                            o->initial_advertise_peer_urls};
+    struct answer a = ask(&q);
     bool ok;
 
-    if (records != NULL && !set_cluster(o, records)) {
-        error = mem_printf("exactly one of its records (%s) must have the "
-                           "address of --initial-advertise-peer-urls %s",
-                           records, o->initial_advertise_peer_urls);
+    /* Time does not cure two records of this member. */
+    for (unsigned i = 0;
+         a.error != NULL && a.n_own == 0 && o->restore_from == NULL; i++) {
+        if (i % ATTEMPTS_PER_LOG_LINE == 0) {
+            report_line(LOG_WARN, "waiting for DNS: --discovery-srv '%s': %s",
+                        q.domain, a.error);
+        }
+        answer_release(&a);
+        (void)sleep(PAUSE_S);
+        a = ask(&q);
     }
-    ok = error == NULL || options_bad("discovery-srv", o->discovery_srv, error);
-    free(error);
-    free(records);
+    ok = a.error == NULL || options_bad("discovery-srv", q.domain, a.error);
+    if (ok) {
+        o->initial_cluster = mem_strdup(a.cluster);
+        free(o->initial_advertise_peer_urls);
+        o->initial_advertise_peer_urls = mem_strdup(a.own_url);
+    }
+    answer_release(&a);
     return ok;
+}
+
+/* ---- asking again -------------------------------------------------------- */
+
+void discovery_free(struct discovery *d)
+{
+    if (d == NULL || atomic_fetch_sub(&d->references, 1) > 1) {
+        return;
+    }
+    free(d->query.domain);
+    free(d->query.suffix);
+    free(d->query.name);
+    free(d->query.peer_urls);
+    free(d->cluster);
+    free(atomic_load(&d->change));
+    free(d);
+}
+
+/* The thread. A lookup that fails, or lacks this member's URL, is ignored. */
+static void *keep_asking(void *context)
+{
+    struct discovery *d = context;
+
+    for ((void)sleep(PAUSE_S); atomic_load(&d->references) > 1;
+         (void)sleep(PAUSE_S)) {
+        struct answer a = ask(&d->query);
+
+        if (a.error == NULL && strcmp(a.own_url, d->query.peer_urls) == 0 &&
+            strcmp(a.cluster, d->cluster) != 0) {
+            free(d->cluster);
+            d->cluster = mem_strdup(a.cluster);
+            free(atomic_exchange(&d->change, mem_strdup(a.cluster)));
+        }
+        answer_release(&a);
+    }
+    discovery_free(d);
+    return NULL;
+}
+
+struct discovery *discovery_new(const struct options *o)
+{
+    struct discovery *d = mem_alloc(1, sizeof(*d));
+    pthread_t thread;
+
+    d->query = (struct query){
+        mem_strdup(o->discovery_srv), mem_strdup(o->discovery_srv_name),
+        mem_strdup(o->name), mem_strdup(o->initial_advertise_peer_urls)};
+    d->cluster = mem_strdup(o->initial_cluster);
+    atomic_store(&d->references, 2);
+    if (pthread_create(&thread, NULL, keep_asking, d) != 0) {
+        atomic_store(&d->references, 1);
+        discovery_free(d);
+        return NULL;
+    }
+    (void)pthread_detach(thread);
+    return d;
+}
+
+char *discovery_take_change(struct discovery *d)
+{
+    return d != NULL ? atomic_exchange(&d->change, NULL) : NULL;
 }

@@ -1,5 +1,8 @@
 /*
  * discovery.h - turns --discovery-srv into --initial-cluster.
+ *
+ * The records may be published while the members start. So a first start waits
+ * for its own record, and asks again until it has a member id. Main thread.
  */
 #ifndef PAWL_DISCOVERY_H
 #define PAWL_DISCOVERY_H
@@ -9,8 +12,18 @@
 /*
  * Sets initial_cluster from DNS, and initial_advertise_peer_urls to the URL of
  * this member's record. The other members are named by their addresses, until
- * they publish their names. It blocks. False: options_bad() was called.
+ * they publish their names. It blocks until that record exists, except for a
+ * restore. False: options_bad() was called.
  */
 bool discovery_set_cluster(struct options *o);
+
+/* Repeats the lookup on a thread of its own, after discovery_set_cluster(). o
+ * is copied. NULL: no thread could be created. */
+struct discovery *discovery_new(const struct options *o);
+/* It does not wait for the thread. NULL is fine. */
+void discovery_free(struct discovery *d);
+/* A new value for initial_cluster, if the records have changed since the last
+ * one; the caller frees it. Otherwise NULL, also if d is NULL. */
+char *discovery_take_change(struct discovery *d);
 
 #endif

@@ -169,23 +169,19 @@ static bool complete_list(struct options *o, bool is_first_start)
         o->peer_urls_given = false;
     }
     if (uses_dns && is_first_start) {
+        o->cluster_is_from_dns = true;
         return discovery_set_cluster(o);
     }
     o->initial_cluster = cluster_of_one(o);
     return true;
 }
 
-bool founders_parse(struct options *o)
+static bool parse_list(struct options *o, bool is_first_start)
 {
-    bool is_first_start = o->restore_from != NULL || !has_data(o);
     size_t n;
-    char **list;
+    char **list = url_list(o->initial_cluster, &n);
     bool ok = true;
 
-    if (!complete_list(o, is_first_start)) {
-        return false;
-    }
-    list = url_list(o->initial_cluster, &n);
     for (size_t i = 0; ok && i < n; i++) {
         ok = add_founder(o, list[i]);
     }
@@ -203,6 +199,32 @@ bool founders_parse(struct options *o)
     }
     qsort(o->founders, o->n_founders, sizeof(*o->founders), compare_members);
     return !is_first_start || check_for_first_start(o);
+}
+
+bool founders_parse(struct options *o)
+{
+    bool is_first_start = o->restore_from != NULL || !has_data(o);
+
+    return complete_list(o, is_first_start) && parse_list(o, is_first_start);
+}
+
+bool founders_replace(struct options *o, char *initial_cluster)
+{
+    founders_release(o);
+    free(o->initial_cluster);
+    o->initial_cluster = initial_cluster;
+    return parse_list(o, true);
+}
+
+void founders_release(struct options *o)
+{
+    for (size_t i = 0; i < o->n_founders; i++) {
+        free(o->founders[i].name);
+        url_list_free(o->founders[i].peer_urls, o->founders[i].n_peer_urls);
+    }
+    free(o->founders);
+    o->founders = NULL;
+    o->n_founders = 0;
 }
 
 bool founders_have_own_urls(const struct options *o)

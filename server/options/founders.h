@@ -10,6 +10,10 @@
  * If the data directory has data, the list need not contain this member; then
  * member_id is 0. */
 bool founders_parse(struct options *o);
+/* The same for another list at a first start. initial_cluster is from malloc,
+ * and is taken over. */
+bool founders_replace(struct options *o, char *initial_cluster);
+void founders_release(struct options *o);
 /* Does --initial-cluster list this member with the URLs that it advertises? */
 bool founders_have_own_urls(const struct options *o);
 

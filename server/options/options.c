@@ -15,6 +15,7 @@
 #include "server/base/version.h"
 #include "server/options/configfile.h"
 #include "server/options/etcdflags.h"
+#include "server/options/founders.h"
 #include "server/options/report.h"
 #include "server/options/unknown.h"
 #include "server/options/values.h"
@@ -761,10 +762,6 @@ void options_release(struct options *o)
     for (size_t i = 0; i < N_FLAGS; i++) {
         free(*field(o, &flags[i]));
     }
-    for (size_t i = 0; i < o->n_founders; i++) {
-        free(o->founders[i].name);
-        url_list_free(o->founders[i].peer_urls, o->founders[i].n_peer_urls);
-    }
-    free(o->founders);
+    founders_release(o);
     *o = (struct options){0};
 }

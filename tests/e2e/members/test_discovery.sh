@@ -19,7 +19,6 @@ echo "nameserver 127.0.0.1" >"$dir/resolv.conf"
 mount --bind "$dir/resolv.conf" /etc/resolv.conf || exit
 for i in 1 2 3; do
     echo "h$i.pawl.test A 127.0.0.$i"
-    echo "_etcd-server._tcp.pawl.test SRV 2380 h$i.pawl.test"
     echo "_etcd-client-a._tcp.pawl.test SRV 2379 h$i.pawl.test"
 done >"$dir/zone"
 cat >>"$dir/zone" <<'END'
@@ -49,19 +48,35 @@ serves() { # ENDPOINT
     [ "$("$build/pawlctl" --endpoints "$1" get k --print-value-only 2>/dev/null)" = v ]
 }
 
-check "a member without a record does not start" fails_with "exactly one of its records" \
-    "$build/pawld" --data-dir "$dir/x" --discovery-srv pawl.test \
-    --listen-peer-urls http://127.0.0.9:2380
-check "a member does not found a cluster of a part of the records" fails_with "has failed" \
-    "$build/pawld" --data-dir "$dir/x" --discovery-srv broken.test
+publish() { # NUMBER
+    echo "_etcd-server._tcp.pawl.test SRV 2380 h$1.pawl.test" >>"$dir/zone"
+}
+
+printf '%s\n' "$build/pawld" --data-dir "$dir/x.data" --discovery-srv broken.test >"$dir/x.command"
+member_restart "$dir" x
+check "a member does not found a cluster of a part of the records" \
+    until_true grep -qs "waiting for DNS.*has failed" "$dir/x.log"
+member_stop "$dir" x
 
 for i in 1 2 3; do
     printf '%s\n' "$build/pawld" --name "n$i" --data-dir "$dir/n$i.data" \
         --listen-client-urls "http://127.0.0.$i:2379" \
         --listen-peer-urls "http://127.0.0.$i:2380" --discovery-srv pawl.test \
         >"$dir/n$i.command"
-    member_restart "$dir" "n$i"
 done
+member_restart "$dir" n1
+check "a member waits while there is no record" \
+    until_true grep -qs "waiting for DNS.*no SRV record" "$dir/n1.log"
+publish 2
+member_restart "$dir" n3
+check "a member waits for its own record" \
+    until_true grep -qs "waiting for DNS.*exactly one of its records" "$dir/n3.log"
+publish 1
+check "a member with an incomplete list waits for the others" \
+    until_true grep -q "0 of 1 reachable" "$dir/n1.log"
+publish 3
+check "it asks for the records again" until_true grep -q "records have changed" "$dir/n1.log"
+member_restart "$dir" n2
 check "the members found one cluster, and publish their names" until_true all_are_named
 check "a client finds them" ctl put k v
 check "a client with TLS uses no record without" fails_with "no SRV record _etcd-client-ssl-a" \
