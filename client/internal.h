@@ -170,6 +170,9 @@ struct pawl {
 enum pawl_status pawl_fail(struct pawl *p, enum pawl_status status,
                            const char *format, ...)
     __attribute__((format(printf, 3, 4)));
+/* A deadline that no option sets. ms is right for the default connect timeout,
+ * and grows in proportion with a longer one. */
+uint64_t pawl_scaled_ms(const struct pawl *p, uint64_t ms);
 /* The channel to an endpoint; the handle owns it. */
 struct rpc_channel *pawl_channel(struct pawl *p, size_t endpoint);
 /* Closes the connection to that endpoint; the next call opens another. Not to

@@ -22,6 +22,13 @@
 /* The largest response that is accepted, for large ranges. */
 #define MESSAGE_BYTES_MAX ((size_t)256 << 20)
 
+uint64_t pawl_scaled_ms(const struct pawl *p, uint64_t ms)
+{
+    return p->connect_timeout_ms > CONNECT_TIMEOUT_MS
+               ? ms * p->connect_timeout_ms / CONNECT_TIMEOUT_MS
+               : ms;
+}
+
 const char *pawl_version(void)
 {
     return PAWL_VERSION;
@@ -325,8 +332,9 @@ struct rpc_channel *pawl_channel(struct pawl *p, size_t endpoint)
     if (p->channels[endpoint] == NULL) {
         rpc_limits_defaults(&config.limits);
         config.limits.message_bytes_max = MESSAGE_BYTES_MAX;
+        config.limits.has_large_window = true;
         config.limits.ping_interval_ms = PING_INTERVAL_MS;
-        config.limits.ping_timeout_ms = PING_TIMEOUT_MS;
+        config.limits.ping_timeout_ms = pawl_scaled_ms(p, PING_TIMEOUT_MS);
         ASSERT(!url_uses_tls(url) || p->tls != NULL);
         p->channels[endpoint] = rpc_channel_new(p->loop, &config);
     }

@@ -337,6 +337,7 @@ static void listen_to_members(struct pawld *p)
     connections_limit_members(&limits);
     limits.message_bytes_max = PEERS_MESSAGE_BYTES_MAX;
     limits.limits_strangers = true;
+    limits.has_large_window = true;
     limits.handshake_ms =
         deadline_scaled_ms(limits.handshake_ms, p->options.election_ms);
     p->members = rpc_server_new(p->loop, &limits);

@@ -208,7 +208,7 @@ struct h2_config {
     const struct h2_http1 *http1; /* server; NULL: such requests get 400 */
     size_t streams_max;           /* that the peer may open */
     size_t header_bytes_max;
-    bool shares_input; /* see struct rpc_limits */
+    bool shares_input, has_large_window; /* see struct rpc_limits */
     uint64_t ping_interval_ms, ping_timeout_ms;
     uint64_t handshake_ms;      /* with that of TLS.
                                    server: to the preface, or for the headers of an

@@ -7,7 +7,11 @@
 
 #include "proto/h2/internal.h"
 
+/* Flow control. Received data is handled at once, so a window needs no memory
+ * here: it only limits what is in the network. A round trip carries one window
+ * at most. The large one is more than Linux lets TCP have under way. */
 #define WINDOW_BYTES (1 << 20)
+#define LARGE_WINDOW_BYTES (16 << 20)
 
 /* A peer that exceeds one of these limits loses its connection. */
 #define HEADER_BLOCK_BYTES ((size_t)256 << 10)
@@ -288,8 +292,10 @@ void h2_sessions_init(struct h2_loop *l)
 
 void h2_open_session(struct h2 *c)
 {
+    int32_t window =
+        c->config.has_large_window ? LARGE_WINDOW_BYTES : WINDOW_BYTES;
     nghttp2_settings_entry settings[] = {
-        {NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE, WINDOW_BYTES},
+        {NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE, (uint32_t)window},
         {NGHTTP2_SETTINGS_MAX_HEADER_LIST_SIZE,
          (uint32_t)c->config.header_bytes_max},
         {NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS,
@@ -318,7 +324,7 @@ void h2_open_session(struct h2 *c)
     if (rv != 0 ||
         nghttp2_submit_settings(c->session, NGHTTP2_FLAG_NONE, settings, n) ||
         nghttp2_session_set_local_window_size(c->session, NGHTTP2_FLAG_NONE, 0,
-                                              WINDOW_BYTES)) {
+                                              window)) {
         abort(); /* memory */
     }
     c->state = H2_OPEN;
@@ -359,11 +365,29 @@ static void begin_frame(struct h2_input *in)
     in->is_dropped = is_ignored(in, h[3], id);
 }
 
+/* nghttp2 sends WINDOW_UPDATE after half a window. With a large window on a
+ * slow link that is too late: the sender's ping waits behind its data, and
+ * these frames are all that shows it that the connection works. */
+static void acknowledge_data(struct h2 *c)
+{
+    int32_t size = nghttp2_session_get_effective_recv_data_length(c->session);
+
+    if (size >= WINDOW_BYTES / 2) {
+        (void)nghttp2_submit_window_update(c->session, NGHTTP2_FLAG_NONE, 0,
+                                           size);
+    }
+}
+
 static ssize_t pass_on(struct h2 *c, const uint8_t *data, size_t size)
 {
-    return c->input.is_dropped
-               ? 0
-               : nghttp2_session_mem_recv(c->session, data, size);
+    ssize_t rv = c->input.is_dropped
+                     ? 0
+                     : nghttp2_session_mem_recv(c->session, data, size);
+
+    if (rv > 0 && c->config.has_large_window) {
+        acknowledge_data(c);
+    }
+    return rv;
 }
 
 ssize_t h2_feed_session(struct h2 *c, const uint8_t *data, size_t size)

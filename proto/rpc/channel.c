@@ -508,6 +508,7 @@ void channel_adopt(struct rpc_channel *ch, evutil_socket_t fd)
         .tls_host = host,
         .streams_max = 0, /* the server may not open any */
         .header_bytes_max = limits->header_bytes_max,
+        .has_large_window = limits->has_large_window,
         .ping_interval_ms = limits->ping_interval_ms,
         .ping_timeout_ms = limits->ping_timeout_ms,
         .handshake_ms = ch->config.connect_timeout_ms,

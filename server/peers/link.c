@@ -71,6 +71,7 @@ struct rpc_channel *peers_channel_new(struct rpc_loop *loop,
 
     rpc_limits_defaults(&config.limits);
     config.limits.message_bytes_max = PEERS_MESSAGE_BYTES_MAX;
+    config.limits.has_large_window = true;
     config.limits.ping_interval_ms = PING_INTERVAL_MS;
     config.limits.ping_timeout_ms =
         deadline_scaled_ms(PING_TIMEOUT_MS, election_ms);
