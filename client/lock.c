@@ -116,7 +116,8 @@ static uint64_t acquire_timeout_ms(const struct pawl *p,
     if (a->wait_until_ms == NO_DEADLINE) {
         return NO_DEADLINE;
     }
-    return (a->wait_until_ms > now ? a->wait_until_ms - now : 0) + GRACE_MS;
+    return (a->wait_until_ms > now ? a->wait_until_ms - now : 0) +
+           pawl_scaled_ms(p, GRACE_MS);
 }
 
 /*
@@ -126,9 +127,10 @@ static uint64_t acquire_timeout_ms(const struct pawl *p,
 static void end_lease(struct pawl *p, int64_t lease)
 {
     uint32_t timeout = p->call_timeout_ms;
+    uint64_t most_ms = pawl_scaled_ms(p, CLEANUP_MS);
     char *error = mem_strdup(p->error);
 
-    pawl_set_call_timeout(p, timeout < CLEANUP_MS ? timeout : CLEANUP_MS);
+    pawl_set_call_timeout(p, timeout < most_ms ? timeout : (uint32_t)most_ms);
     (void)pawl_lease_revoke(p, lease, NULL);
     pawl_set_call_timeout(p, timeout);
     pawl_fail(p, PAWL_OK, "%s", error);

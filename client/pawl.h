@@ -135,7 +135,9 @@ struct pawl_options {
      * with TLS unixs://. NULL: 127.0.0.1:2379. Copied.
      */
     const char *endpoints;
-    uint32_t connect_timeout_ms; /* of one connection; 0: 2,000 */
+    /* Of one connection, which takes three round trips; 0: 2,000. Above that,
+     * the library's own deadlines, such as that of a ping, grow with it. */
+    uint32_t connect_timeout_ms;
     uint32_t call_timeout_ms;    /* of a call with all its retries; 0: 5,000 */
     /*
      * Use the first endpoint first. By default a random one, so that clients

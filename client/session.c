@@ -180,7 +180,7 @@ void session_close(struct pawl *p)
     const struct request r = {
         ETCD_REQUEST("Lease/LeaseRevoke", &m, lease_revoke),
         .retry = RETRY_IDEMPOTENT,
-        .timeout_ms = CLOSE_MS,
+        .timeout_ms = pawl_scaled_ms(p, CLOSE_MS),
         .attempts_max = 1,
     };
 

@@ -17,6 +17,14 @@
 
 /* ---- the handle ---------------------------------------------------------- */
 
+uint32_t ctl_scaled_ms(const struct ctl *ctl, uint32_t ms)
+{
+    uint64_t scaled =
+        ms * (uint64_t)ctl->options.dial_timeout_ms / CTL_DIAL_TIMEOUT_MS;
+
+    return scaled > ms ? (uint32_t)scaled : ms;
+}
+
 struct pawl_options ctl_pawl_options(const struct ctl *ctl,
                                      const char *endpoints)
 {
@@ -328,7 +336,7 @@ enum pawl_status ctl_ask_health(const struct ctl *ctl, struct pawl *p,
         return st;
     }
     a->error = mem_strdup(ctl_without_endpoint(pawl_error(p), a->endpoint));
-    pawl_set_call_timeout(p, EXPLAIN_TIMEOUT_MS);
+    pawl_set_call_timeout(p, ctl_scaled_ms(ctl, EXPLAIN_TIMEOUT_MS));
     (void)ctl_ask_status(ctl, p, a); /* a->status is NULL if it fails */
     leaderless = ctl_leaderless_text(a->status);
     if (leaderless != NULL) {
@@ -358,7 +366,10 @@ void ctl_explain_failure(const struct ctl *ctl, const char *error)
                 "Set --cert and --key, or PAWLCTL_CERT and PAWLCTL_KEY.\n");
         return;
     }
-    all = ctl_ask_all(ctl, ms < EXPLAIN_TIMEOUT_MS ? ms : EXPLAIN_TIMEOUT_MS,
+    all = ctl_ask_all(ctl,
+                      ctl_scaled_ms(ctl, ms < EXPLAIN_TIMEOUT_MS
+                                             ? (uint32_t)ms
+                                             : EXPLAIN_TIMEOUT_MS),
                       ctl_ask_status);
     for (size_t i = 0; i < all.n; i++) {
         char *text = ctl_leaderless_text(all.list[i].status);

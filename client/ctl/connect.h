@@ -30,6 +30,9 @@ ctl_ask ctl_ask_status, ctl_ask_health;
 struct ctl_answers ctl_ask_all(const struct ctl *ctl, uint64_t timeout_ms,
                                ctl_ask *ask);
 void ctl_answers_release(struct ctl_answers *all);
+/* A short time limit that no flag sets. ms is right for the default of
+ * --dial-timeout, and grows in proportion with a longer one. */
+uint32_t ctl_scaled_ms(const struct ctl *ctl, uint32_t ms);
 /* "no leader; ...", to free. NULL: it has a leader, or s is NULL. */
 char *ctl_leaderless_text(const struct pawl_endpoint_status_result *s);
 /* The part of an error after "ENDPOINT: "; all of it if it has another start.

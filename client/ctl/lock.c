@@ -131,7 +131,8 @@ static struct notice *notice_start(const struct ctl *ctl, const char *name,
     struct pawl_options o = ctl_pawl_options(ctl, ctl->options.endpoints);
     struct notice *n = mem_alloc(1, sizeof(*n));
 
-    o.connect_timeout_ms = o.call_timeout_ms = NOTICE_CHECK_MS;
+    o.connect_timeout_ms = o.call_timeout_ms =
+        ctl_scaled_ms(ctl, NOTICE_CHECK_MS);
     o.in_order = false;
     *n = (struct notice){
         .ctl = ctl,
@@ -239,7 +240,7 @@ static enum pawl_status acquire(struct ctl *ctl, const char *name,
         .delay_s = o->delay_s,
     };
     bool waits = !o->try_only && o->wait_ms != 0;
-    uint64_t limit_ms = (uint64_t)o->wait_ms + RESPONSE_MS;
+    uint64_t limit_ms = (uint64_t)o->wait_ms + ctl_scaled_ms(ctl, RESPONSE_MS);
     enum pawl_status st;
 
     if (value == NULL) {
@@ -272,7 +273,7 @@ static void release_lock(struct ctl *ctl, struct pawl_hold *hold, bool lost)
     enum pawl_status st;
 
     if (lost) {
-        pawl_set_call_timeout(ctl->pawl, LOST_TIMEOUT_MS);
+        pawl_set_call_timeout(ctl->pawl, ctl_scaled_ms(ctl, LOST_TIMEOUT_MS));
     }
     st = pawl_hold_release(ctl->pawl, hold);
     if (st != PAWL_OK && st != PAWL_LOST) {

@@ -183,7 +183,8 @@ static int run_alarm_disarm(struct ctl *ctl)
  * member has all writes from before the alarm. */
 static void wait_for_endpoints(struct ctl *ctl)
 {
-    struct ctl_answers all = ctl_ask_all(ctl, CATCH_UP_MS, ctl_ask_health);
+    struct ctl_answers all =
+        ctl_ask_all(ctl, ctl_scaled_ms(ctl, CATCH_UP_MS), ctl_ask_health);
 
     for (size_t i = 0; i < all.n; i++) {
         if (all.list[i].code != PAWL_OK) {

@@ -191,7 +191,8 @@ static void print_members(struct ctl *ctl,
         has_urls = has_urls || r->members[i].n_client_urls > 0;
     }
     if (has_urls && ctl_open_members(ctl, r) == CTL_OK) {
-        all = ctl_ask_all(ctl, RESPONSE_TIMEOUT_MS, ctl_ask_status);
+        all = ctl_ask_all(ctl, ctl_scaled_ms(ctl, RESPONSE_TIMEOUT_MS),
+                          ctl_ask_status);
     }
     for (size_t i = 0; i < r->n_members; i++) {
         members.list[i].member = &r->members[i];
@@ -213,7 +214,7 @@ static int run_list(struct ctl *ctl)
     enum pawl_status st = pawl_member_list(ctl->pawl, &r);
     int code = st == PAWL_OK ? CTL_OK : ctl_fail(ctl, st);
 
-    pawl_set_call_timeout(ctl->pawl, RESPONSE_TIMEOUT_MS);
+    pawl_set_call_timeout(ctl->pawl, ctl_scaled_ms(ctl, RESPONSE_TIMEOUT_MS));
     for (size_t i = 0; code == CTL_UNAVAILABLE && r == NULL &&
                        i < pawl_endpoint_count(ctl->pawl);
          i++) {

@@ -478,7 +478,7 @@ void ctl_options_init(struct ctl_options *o)
 {
     *o = (struct ctl_options){
         .command_timeout_ms = 5000,
-        .dial_timeout_ms = 2000,
+        .dial_timeout_ms = CTL_DIAL_TIMEOUT_MS,
         .wait_ms = -1,
         .ask = true,
     };

@@ -9,6 +9,8 @@
 
 #include "client/pawl.h"
 
+#define CTL_DIAL_TIMEOUT_MS 2000 /* the default of --dial-timeout */
+
 enum ctl_format { CTL_SIMPLE, CTL_JSON, CTL_TABLE, CTL_FIELD_LINES };
 
 /* A point in the history. One of the two is given; both 0: none. */

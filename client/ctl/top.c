@@ -401,7 +401,8 @@ static void draw(struct top *t, bool in_place)
  * responds. */
 static int find_members(struct top *t)
 {
-    struct ctl_answers r = ctl_ask_all(t->ctl, ASK_TIMEOUT_MS, ask);
+    struct ctl_answers r =
+        ctl_ask_all(t->ctl, ctl_scaled_ms(t->ctl, ASK_TIMEOUT_MS), ask);
     int code = CTL_OK;
 
     if (!take_members(t, &r)) {
@@ -428,7 +429,7 @@ static bool next_round(struct top *t, int *code)
     }
     ctl_answers_release(&t->before);
     t->before = t->now;
-    t->now = ctl_ask_all(t->ctl, ASK_TIMEOUT_MS, ask);
+    t->now = ctl_ask_all(t->ctl, ctl_scaled_ms(t->ctl, ASK_TIMEOUT_MS), ask);
     return true;
 }
 
