@@ -9,6 +9,7 @@
 
 #include "tests/sim/clients/call.h"
 #include "tests/sim/node/cluster.h"
+#include "tests/sim/system/dial.h"
 
 #define TRIES_MAX 6
 
@@ -73,7 +74,10 @@ static void start_attempt(struct cluster *c, uint64_t number)
     op->tries++;
     TRACE(c, "c%u %s %s #%" PRIu64 " try %" PRIu64 " at n%u", op->client,
           op_name(op->kind), op->key, number, attempt, to + 1);
-    cluster_put(c, EVENT_REQUEST, to, cluster_between(c, 10, 2000), 0, attempt);
+    cluster_put(c, EVENT_REQUEST, to,
+                dial_retry_us(&c->options, op->tries) +
+                    cluster_between(c, 10, 2000),
+                0, attempt);
     cluster_put(c, EVENT_TIMEOUT, op->client, client_timeout_us, number,
                 attempt);
     /* When a client stops waiting, its member learns that the call is closed.

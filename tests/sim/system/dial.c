@@ -62,6 +62,11 @@ bool dial_is_simulated(const struct run_options *o)
     return o->round_trip_us > 0 || o->lookup_us > 0;
 }
 
+uint64_t dial_retry_us(const struct run_options *o, uint64_t tries)
+{
+    return dial_is_simulated(o) && tries > 1 ? o->tick_us : 0;
+}
+
 static struct dial_name *find_name(struct dial_names *names,
                                    const char *address)
 {

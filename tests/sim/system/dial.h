@@ -27,6 +27,9 @@ void dial_names_release(struct dial_names *names);
  * the factor by which the timeouts must grow to fit the distance; 1: none. */
 uint64_t dial_draw(struct run_options *o);
 bool dial_is_simulated(const struct run_options *o);
+/* The pause of a client before this try. A start takes long in such runs, and
+ * they would consist of refused requests. */
+uint64_t dial_retry_us(const struct run_options *o, uint64_t tries);
 
 /* One attempt of p that begins now. *end_us gets the simulated time at which it
  * ends. Returns why it fails; NULL: the connection is open then. */
