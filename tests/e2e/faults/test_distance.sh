@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # test_distance.sh - three members with the default timeouts, and a round trip of 700 ms
-# between them. The simulator has the same distance, but neither TLS nor HTTP/2.
+# between them (A20). The simulator has the same distance, but neither TLS nor HTTP/2.
 set -uo pipefail
 cd "$(dirname "$0")/../../.." || exit
 # shellcheck source=scripts/cluster.bash
