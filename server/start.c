@@ -269,11 +269,7 @@ static enum start_status continue_asking(struct start *s)
 
 static enum start_status begin_asking(struct start *s)
 {
-    struct join_config c = {.loop = s->config.loop,
-                            .trust = s->config.trust,
-                            .election_ms = s->config.options->election_ms,
-                            .identify = &s->identify,
-                            .restored = s->note};
+    struct join_config c = {.identify = &s->identify, .restored = s->note};
 
     s->note.step = FOUNDING_FIRST_START;
     if (!succeeds(s, s->note.revision != 0 ? plan_from_restore(s, &c)

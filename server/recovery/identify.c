@@ -237,17 +237,18 @@ static void on_closed(struct rpc_call *c, enum grpc_code code, const char *text,
                                has_text ? text : grpc_code_name((int)code));
 }
 
-static void send_request(struct rpc_loop *loop, struct trust *trust,
-                         unsigned election_ms, struct identify_call *call,
+static void send_request(const struct identify *s, struct identify_call *call,
                          const request *rq)
 {
     static const struct rpc_call_events events = {.on_message = on_response,
                                                   .on_close = on_closed};
+    unsigned election_ms = s->options->election_ms;
     uint64_t timeout_ms = peers_attempt_ms(election_ms) *
                           (rq->rejoin ? REJOIN_ATTEMPTS : ASK_ATTEMPTS);
     struct rpc_call *c;
 
-    call->channel = peers_channel_new(loop, trust, call->address, election_ms);
+    call->channel =
+        peers_channel_new(s->loop, s->trust, call->address, election_ms);
     c = rpc_call_start(call->channel, PATH,
                        &pawl__peer__v1__identify_response__descriptor, NULL, 0,
                        timeout_ms, &events, call);
@@ -255,8 +256,7 @@ static void send_request(struct rpc_loop *loop, struct trust *trust,
     rpc_call_half_close(c);
 }
 
-struct identify_round *identify_ask(struct rpc_loop *loop, struct trust *trust,
-                                    unsigned election_ms,
+struct identify_round *identify_ask(const struct identify *s,
                                     const struct member *servers, size_t n,
                                     const char *own_name, const request *rq)
 {
@@ -278,7 +278,7 @@ struct identify_round *identify_ask(struct rpc_loop *loop, struct trust *trust,
     }
     r->n_open = r->n;
     for (size_t i = 0; i < r->n; i++) {
-        send_request(loop, trust, election_ms, &r->calls[i], rq);
+        send_request(s, &r->calls[i], rq);
     }
     return r;
 }
@@ -338,7 +338,6 @@ void identify_tick(struct identify *s)
     } else if (s->round == NULL && clock_ms() >= s->next_ms &&
                peers_needs_introduction(s->peers)) {
         s->next_ms = clock_ms() + INTRODUCTION_MS;
-        s->round = identify_ask(s->loop, s->trust, o->election_ms, o->founders,
-                                o->n_founders, o->name, &rq);
+        s->round = identify_ask(s, o->founders, o->n_founders, o->name, &rq);
     }
 }

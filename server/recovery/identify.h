@@ -53,8 +53,7 @@ struct identify_round {
 
 /* Ask all servers but the one with own_name. rq is borrowed for the call, the
  * others for the round. */
-struct identify_round *identify_ask(struct rpc_loop *loop, struct trust *trust,
-                                    unsigned election_ms,
+struct identify_round *identify_ask(const struct identify *s,
                                     const struct member *servers, size_t n,
                                     const char *own_name,
                                     const Pawl__Peer__V1__IdentifyRequest *rq);

@@ -44,8 +44,7 @@ static enum join_outcome ask(struct joiner *j, const struct member *servers,
 
     ASSERT(j->round == NULL);
     j->n_creates = c->identify->n_creates;
-    j->round = identify_ask(c->loop, c->trust, c->election_ms, servers, n,
-                            c->self.name, &j->request);
+    j->round = identify_ask(c->identify, servers, n, c->self.name, &j->request);
     return JOIN_WAITING;
 }
 

@@ -20,9 +20,6 @@
 
 /* All pointers are borrowed until joiner_free(). */
 struct join_config {
-    struct rpc_loop *loop;
-    struct trust *trust;
-    unsigned election_ms;      /* the deadlines of requests follow it */
     struct identify *identify; /* of this server; reports that it has no data */
     /* The founding members, ascending by id; or the members to ask. */
     const struct member *servers;

@@ -33,6 +33,7 @@ static struct other others[2];
 static struct member founders[3];
 static char *urls[3];
 static struct founding entries; /* of the others' logs */
+static const struct options options = {.election_ms = 1000};
 static struct identify identify;
 static struct join_config config;
 static struct joiner *joiner;
@@ -117,8 +118,8 @@ static void prepare(raft_id self)
                                            .peer_urls = &urls[id - 1],
                                            .n_peer_urls = 1};
     }
-    config = (struct join_config){.loop = loop,
-                                  .identify = &identify,
+    identify = (struct identify){.loop = loop, .options = &options};
+    config = (struct join_config){.identify = &identify,
                                   .servers = founders,
                                   .n_servers = 3,
                                   .self = founders[self - 1],
