@@ -363,6 +363,9 @@ static enum start_status fail_directory(struct start *s)
         return refuse_newer_data(s);
     }
     (void)fail(s, "%s", s->dir.error);
+    if (s->dir.opened == STORE_VERSION) {
+        return START_TOO_OLD;
+    }
     return s->dir.is_beyond_repair ? START_BEYOND_REPAIR : START_FAILED;
 }
 

@@ -43,7 +43,7 @@ enum start_status {
     START_REMOVED,       /* the member was removed from its cluster */
     START_REJECTED,      /* see DATADIR_REJECTED */
     START_BEYOND_REPAIR, /* no other member has a log to repair this one from */
-    START_TOO_OLD, /* the data has a level that this release does not support */
+    START_TOO_OLD, /* this release lacks the level or the format of the data */
 };
 
 struct start_config {

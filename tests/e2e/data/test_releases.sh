@@ -25,9 +25,9 @@ is_applied_once() { # a or b
 
 is_refused() { # DATA-DIR
     local said
-    ! said=$(timeout 120 pawld --data-dir "$1" --listen-client-urls http://127.0.0.1:0 \
-        --listen-peer-urls http://127.0.0.1:0 2>&1) &&
-        grep 'version is 3.*save a backup.*--restore-from' <<<"$said"
+    said=$(timeout 120 pawld --data-dir "$1" --listen-client-urls http://127.0.0.1:0 \
+        --listen-peer-urls http://127.0.0.1:0 2>&1)
+    [ $? = 7 ] && grep 'version is 3.*save a backup.*--restore-from' <<<"$said"
 }
 
 for release in tests/releases/*/; do
