@@ -17,11 +17,17 @@ const struct members *peers_known_members(const struct peers *p)
 void peers_hello(const struct peers *p, raft_id to, Pawl__Peer__V1__Hello *h)
 {
     const struct raft *r = node_raft(p->node);
-    struct cluster_identity own = members_identity(raft_configuration_now(r));
+    const struct raft_configuration *c = raft_configuration_now(r);
 
     pawl__peer__v1__hello__init(h);
-    h->flags_hash = own.flags_hash;
-    h->cookie = own.cookie;
+    /* A forced member still calls the members that it has left. They may be a
+     * healthy cluster, which this identity would stop (splitbrain.h). */
+    if (members_is_configured(c, to)) {
+        struct cluster_identity own = members_identity(c);
+
+        h->flags_hash = own.flags_hash;
+        h->cookie = own.cookie;
+    }
     h->has_leader = raft_has_active_leader(r);
     h->cluster = p->config.cluster_id;
     h->from = p->config.self;

@@ -257,7 +257,7 @@ void members_add_identity(struct raft_configuration *c,
         pawl__command__v1__member_list__pack(&list, c->extra + c->extra_size);
 }
 
-static bool names(const struct raft_configuration *c, uint64_t id)
+bool members_is_configured(const struct raft_configuration *c, uint64_t id)
 {
     for (size_t i = 0; i < c->n_servers; i++) {
         if (c->servers[i].id == id) {
@@ -283,7 +283,7 @@ void members_update(struct members *ms, const struct raft_configuration *c,
     now.n_removed = ms->n_removed;
     ms->removed = NULL;
     for (size_t i = 0; i < ms->n; i++) {
-        if (!names(c, ms->list[i].id)) {
+        if (!members_is_configured(c, ms->list[i].id)) {
             members_put_removed(&now, ms->list[i].id);
         }
     }

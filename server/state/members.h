@@ -55,6 +55,8 @@ struct cluster_identity members_identity(const struct raft_configuration *c);
 /* Add the identity to c->extra, which is from members_encode(). */
 void members_add_identity(struct raft_configuration *c,
                           struct cluster_identity identity);
+/* Is this member in c, with any role? */
+bool members_is_configured(const struct raft_configuration *c, uint64_t id);
 
 /* Fill a message with m; strings are borrowed. */
 void member_fill(Pawl__Command__V1__Member *to, const struct member *m);

@@ -197,6 +197,33 @@ START_TEST(J08_forced_member_is_not_stopped_by_its_old_cluster)
 }
 END_TEST
 
+/* The other founding members still have a quorum, as when an operator tries a
+ * recovery on a copy. The forced member calls them for a short time. */
+START_TEST(J08_forced_member_does_not_stop_its_old_cluster)
+{
+    const char *forced[] = {NULL, NULL, "--force-new-cluster", NULL};
+
+    begin(3, true);
+    forced[0] = flags[0];
+    forced[1] = flags[1];
+    found(3);
+    put(0);
+    cluster_kill(c, 0);
+    put(1);
+    member_found_with(c, 0, 3, forced);
+    wait_until(cluster_log_has(c, 1, status_text(ST_OTHER_CLUSTER)) &&
+                   cluster_log_has(c, 2, status_text(ST_OTHER_CLUSTER)),
+               short_pause());
+    put(0);
+    cluster_stop(c, 0);
+    for (size_t i = 1; i < 3; i++) {
+        cluster_stop(c, i);
+        ck_assert(!cluster_log_has(c, i, SECOND_CLUSTER));
+    }
+    cluster_free(c);
+}
+END_TEST
+
 int main(void)
 {
     Suite *s = suite_create("split brain");
@@ -207,6 +234,7 @@ int main(void)
         tc, F06_wiped_founding_members_with_data_stop_only_for_a_quorum, 1, 3);
     tcase_add_loop_test(tc, F06_founding_member_that_was_set_back_stops, 0, 2);
     tcase_add_test(tc, J08_forced_member_is_not_stopped_by_its_old_cluster);
+    tcase_add_test(tc, J08_forced_member_does_not_stop_its_old_cluster);
     suite_add_tcase(s, tc);
     return program_run(s);
 }
