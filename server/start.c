@@ -442,6 +442,12 @@ static bool force_new_cluster(struct start *s)
 static enum start_status use_directory(struct start *s,
                                        enum datadir_status status)
 {
+    /* Before --force-new-cluster, which cannot be undone. */
+    if (status == DATADIR_OK &&
+        !has_own_name(s, applier_member_set(s->dir.applier),
+                      s->dir.member_id)) {
+        return START_FAILED;
+    }
     if (status == DATADIR_OK && s->config.options->force) {
         if (!force_new_cluster(s)) {
             return START_FAILED;
@@ -458,10 +464,6 @@ static enum start_status use_directory(struct start *s,
         return START_REMOVED;
     case DATADIR_FAILED:
         return fail_directory(s);
-    }
-    if (!has_own_name(s, applier_member_set(s->dir.applier),
-                      s->dir.member_id)) {
-        return START_FAILED;
     }
     s->state = STATE_READY;
     return START_READY;

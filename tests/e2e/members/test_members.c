@@ -613,6 +613,7 @@ START_TEST(start_with_the_name_of_another_member_is_refused)
                    cluster_peer_address(c, 2));
     const char *taken[] = {"--name", "m1", NULL},
                *unused[] = {"--name", "x", NULL};
+    const char *forced[] = {"--name", "m1", "--force-new-cluster", NULL};
     const char *joins[] = {"--name", "m1", "--initial-cluster", list, NULL};
 
     (void)member_add(c, 0, 2, true);
@@ -623,6 +624,9 @@ START_TEST(start_with_the_name_of_another_member_is_refused)
     member_found_with(c, 1, 2, taken);
     ck_assert_int_eq(cluster_wait_exit(c, 1), 1);
     ck_assert(cluster_log_has(c, 1, "--name m1 is the name of member"));
+    member_found_with(c, 1, 2, forced);
+    ck_assert_int_eq(cluster_wait_exit(c, 1), 1);
+    ck_assert(!cluster_log_has(c, 1, "the only one of the new cluster"));
     member_found_with(c, 1, 2, unused);
     put(c, 1, "k", "v");
     free(list);
