@@ -68,22 +68,19 @@ let reports = []; // of the last readFigures()
 
 // One member has the figures of all. If it does not respond, the page uses another one.
 async function readFigures() {
-    const urls = cluster.members.flatMap(m => m.clientURLs ?? [])
-                     .filter(url => /^http/i.test(url));
-    for (const url of new Set([ server, '', ...urls ])) {
-        try {
-            const response =
-                await call('pawl/maintenance/clusterfigures', {}, url);
-            reports = response.members ?? [];
-            cluster.problems = response.problems ?? [];
-            useMember(url);
-            break;
-        } catch (failure) {
-            reports = cluster.members.map(
-                ({ID}) => ({id : ID, failure : failure.message}));
-            cluster.problems = [];
-        }
+  const urls = cluster.members.flatMap(m => m.clientURLs ?? []).filter(url => /^http/i.test(url));
+  for (const url of new Set([server, '', ...urls])) {
+    try {
+      const response = await call('pawl/maintenance/clusterfigures', {}, url);
+      reports = response.members ?? [];
+      cluster.problems = response.problems ?? [];
+      useMember(url);
+      break;
+    } catch (failure) {
+      reports = cluster.members.map(({ID}) => ({id: ID, failure: failure.message}));
+      cluster.problems = [];
     }
+  }
   applyReports();
 }
 

@@ -107,37 +107,23 @@ function drawLock({name: encoded = '', entries, holders: nHolders, waiters: nWai
   const holders = entries.filter(entry => entry.holds), waiting = entries.filter(entry => !entry.holds);
   const unread = Number(nHolders) + Number(nWaiters) - entries.length;
   const title = first.campaign ? 'Leader' : nHolders === '1' ? 'Holder' : count(nHolders, 'holder');
-  return h(
-      'li', {key : encoded, class : 'card', 'data-lock' : name},
-      h('h3', {}, name, h('span', {class : 'count kind'}, ` ${kindOf(first)}`)),
-      h('dl', {class : 'facts'},
-        h('div', {class : 'wide'}, h('dt', {}, title),
-          holders.map(entry =>
-                          h('dd', {key : entry.token, class : 'holder'},
-                            client(entry), ' ', breakButton(name, entry)))),
-        h('div', {}, h('dt', {}, 'Fencing token'),
-          h('dd', {class : 'token'},
-            holders.map(entry => entry.token).join(', '))),
-        h('div', {}, h('dt', {}, 'Held since'),
-          h('dd', {class : 'since'},
-            new Date(1000 * first.since).toLocaleString())),
-        h('div', {class : 'wide'},
-          h('dt', {},
-            holders.length > 1 ? 'First lease expires in' : 'Lease expires in'),
-          h('dd', {}, remaining(lease)))),
-      first.orphaned &&
-          h('p', {class : 'hint'},
-            'The holder is from before the recovery of the cluster. Its token is refused, and its lease cannot be renewed.'),
-      h('h4', {},
-        nWaiters === '0' ? 'Nobody waits' : `${number(nWaiters)} waiting`),
-      h('ol', {class : 'queue'},
-        waiting.map(
-            entry => h('li', {key : entry.token}, client(entry),
-                       kindOf(entry) !== kindOf(first) &&
-                           h('span', {class : 'count'}, ` ${kindOf(entry)}`)))),
-      entries.length === ENTRIES_MAX && unread > 0 &&
-          h('p', {class : 'hint'},
-            `${number(unread)} more: see pawlctl lock-check.`));
+  return h('li', {key: encoded, class: 'card', 'data-lock': name},
+    h('h3', {}, name, h('span', {class: 'count kind'}, ` ${kindOf(first)}`)),
+    h('dl', {class: 'facts'},
+      h('div', {class: 'wide'}, h('dt', {}, title), holders.map(entry =>
+        h('dd', {key: entry.token, class: 'holder'}, client(entry), ' ', breakButton(name, entry)))),
+      h('div', {}, h('dt', {}, 'Fencing token'), h('dd', {class: 'token'}, holders.map(entry => entry.token).join(', '))),
+      h('div', {}, h('dt', {}, 'Held since'), h('dd', {class: 'since'}, new Date(1000 * first.since).toLocaleString())),
+      h('div', {class: 'wide'}, h('dt', {}, holders.length > 1 ? 'First lease expires in' : 'Lease expires in'),
+        h('dd', {}, remaining(lease)))),
+    first.orphaned && h('p', {class: 'hint'},
+      'The holder is from before the recovery of the cluster. Its token is refused, and its lease cannot be renewed.'),
+    h('h4', {}, nWaiters === '0' ? 'Nobody waits' : `${number(nWaiters)} waiting`),
+    h('ol', {class: 'queue'}, waiting.map(entry =>
+      h('li', {key: entry.token}, client(entry),
+        kindOf(entry) !== kindOf(first) && h('span', {class: 'count'}, ` ${kindOf(entry)}`)))),
+    entries.length === ENTRIES_MAX && unread > 0 &&
+      h('p', {class: 'hint'}, `${number(unread)} more: see pawlctl lock-check.`));
 }
 
 function drawLocks({locks, more}) {
