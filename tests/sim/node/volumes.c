@@ -16,6 +16,8 @@
 #define FILLS_MAX 2
 /* A copy for a snapshot keeps its space for half a minute. */
 #define COPY_US 60000000
+/* By then a member has noticed that it has space again. */
+#define RECOVERY_US 3000000
 
 /* ---- options ------------------------------------------------------------- */
 
@@ -282,15 +284,21 @@ static void insist(struct cluster *c, struct op op, uint64_t bound_us,
     }
 }
 
+/* Until puts are refused for good: a refusal may only be for writes in
+ * progress. */
 static void fill(struct cluster *c, uint64_t bound_us)
 {
     uint64_t end_us = cluster_now(c) + bound_us;
-    uint64_t end_bytes = c->volumes.bulk_bytes + c->options.volume_bytes;
+    uint64_t end_bytes = c->volumes.bulk_bytes + 2 * c->options.volume_bytes;
     enum status st = ST_OK;
 
     while (!c->oracle.failed && st != ST_NO_SPACE && cluster_now(c) < end_us &&
            c->volumes.bulk_bytes < end_bytes) {
         st = run_op(c, bulk_put(c));
+        if (st == ST_NO_SPACE) {
+            cluster_run_until(c, cluster_now(c) + RECOVERY_US, NULL);
+            st = run_op(c, bulk_put(c));
+        }
         end_us = st == ST_OK ? cluster_now(c) + bound_us : end_us;
     }
     c->figures.full_volumes += st == ST_NO_SPACE;
