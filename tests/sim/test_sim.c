@@ -156,6 +156,27 @@ START_TEST(F2_F3_F4_F11_whole_nodes_survive_every_kind_of_damage)
 }
 END_TEST
 
+START_TEST(F7_puts_work_again_after_the_volumes_were_full)
+{
+    struct cluster_figures sum = {0};
+    const struct wanted wanted[] = {
+        {&sum.full_volumes, 3}, {&sum.full_starts, 3}, {&sum.ballasts, 1}};
+
+    for (uint64_t seed = 1; seed < 250; seed++) {
+        struct run_options o;
+        struct cluster *c;
+
+        options_draw_cluster(&o, seed);
+        if (o.volume_bytes > 0) {
+            c = run_cluster(seed);
+            add_figures(&sum, &c->figures, sizeof sum);
+            cluster_free(c);
+        }
+    }
+    check_figures(wanted, sizeof wanted / sizeof wanted[0]);
+}
+END_TEST
+
 /* Only runs in which members have limits, until each kind has occurred. */
 START_TEST(F7_writes_succeed_and_members_catch_up_with_different_limits)
 {
@@ -380,6 +401,7 @@ int main(void)
                    F2_F3_F4_F11_whole_nodes_survive_every_kind_of_damage);
     tcase_add_test(
         samples, F7_writes_succeed_and_members_catch_up_with_different_limits);
+    tcase_add_test(samples, F7_puts_work_again_after_the_volumes_were_full);
     suite_add_tcase(suite, samples);
 
     tcase_add_test(site, same_seed_gives_the_same_run_with_an_operator);

@@ -159,7 +159,7 @@ int main(int argc, char **argv)
     tell("apply a put of a new key", start, keys);
     start = cpu_us();
     write_changes(db);
-    tell("write them to state.db, one transaction", start, keys);
+    tell("write them to state.db, one write", start, keys);
     malloc_trim(0);
     printf("%-44s %8.1f MB\n", "resident, without what malloc keeps",
            resident_mb());
