@@ -656,24 +656,25 @@ static enum statedb_status shrink_state(struct statedb *db, struct space *space)
 
     do {
         st = statedb_shrink(db, SHRINK_PAGES, space_is_low(space), &more);
-        space_check(space);
     } while (st == STATEDB_OK && more && space_is_low(space) &&
              ++n < SHRINK_STEPS_LOW);
-    if (st != STATEDB_FULL) {
-        return st;
+    if (st == STATEDB_FULL) {
+        (void)space_release_reserve(space, "shrinking state.db");
+        return STATEDB_OK; /* it is repeated in a second */
     }
-    (void)space_release_reserve(space, "shrinking state.db");
-    return STATEDB_OK; /* it is repeated in a second */
+    return st;
 }
 
 /* On the state thread. */
 static void scrub_state(void *context, struct statedb *db)
 {
+    struct space *space = ((struct daemon *)context)->start->space;
     enum statedb_status st = statedb_scrub(db, SCRUB_ROWS);
 
     if (st == STATEDB_OK) {
-        st = shrink_state(db, ((struct daemon *)context)->start->space);
+        st = shrink_state(db, space);
     }
+    space_check(space);
     if (st == STATEDB_CORRUPT) {
         on_statedb_damage(context);
     }

@@ -88,10 +88,13 @@ static void empty_file(struct space *s)
  * else the file is released. */
 static bool fill_file(struct space *s, uint64_t bytes, uint64_t beside_bytes)
 {
+    uint64_t from = s->held_bytes, to = bytes + beside_bytes;
+
     if (!open_file(s)) {
         return false;
     }
-    if (posix_fallocate(s->fd, 0, (off_t)(bytes + beside_bytes)) != 0 ||
+    if ((to > from &&
+         posix_fallocate(s->fd, (off_t)from, (off_t)(to - from)) != 0) ||
         ftruncate(s->fd, (off_t)bytes) != 0) {
         empty_file(s);
         s->was_full = true;

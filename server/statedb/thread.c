@@ -125,7 +125,7 @@ static void write_gathered(struct statethread *t, size_t n)
         t->gave_up = true;
     }
     lockwait_end();
-    space_check(t->space); /* before the changes stop counting as unwritten */
+    space_measure(t->space); /* before the changes stop counting as unwritten */
 }
 
 static void run(void *context, const struct job_list *jobs)
