@@ -366,6 +366,7 @@ START_TEST(sample_with_an_operator_has_every_kind_of_incident)
         {&sum.old_tokens_refused, 3},
         {&sum.unfinished_changes, 1},
         {&sum.added_with_old_flags, 1},
+        {&sum.wrong_forces, 1},
     };
     const size_t n = sizeof wanted / sizeof wanted[0];
 

@@ -142,6 +142,27 @@ static void give_up_during_change(struct site *s)
     recover(s, m->revision > 1 ? s->members : s->members & ~set_of(m));
 }
 
+/* One member is forced by mistake, while the others are a quorum. They must go
+ * on, and the mistake ends when its data directory is emptied. */
+static void force_by_mistake(struct site *s)
+{
+    struct machine *m;
+
+    grow_to(s, 3);
+    guide_expect_health(s);
+    m = site_draw_machine(s, s->members);
+    TRACE(s->cluster, "the operator forces n%u by mistake", m->number);
+    s->figures.wrong_forces++;
+    pawld_disable(m, true);
+    s->members &= ~set_of(m);
+    s->allows_second_cluster = true;
+    m->forces = m->is_new = true;
+    pawld_enable(m);
+    (void)site_wait(s, OBSERVATION_US, NULL);
+    guide_rejoin(s, m, s->members | set_of(m));
+    s->allows_second_cluster = false;
+}
+
 /* A recent backup has grants that clients still count on. */
 static void restore_new_backup(struct site *s)
 {
@@ -366,6 +387,7 @@ bool site_run(struct site *s)
         give_up_cluster,
         give_up_cluster,
         give_up_during_change,
+        force_by_mistake,
         restore_new_backup,
         freeze,
         wipe,

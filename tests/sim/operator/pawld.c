@@ -142,7 +142,7 @@ static void begin(struct machine *m)
 
     note_cluster(m);
     lineage_note_start(m);
-    if (m->is_new && m->forces) {
+    if (m->is_new && m->forces && (m->site->members & set_of(m))) {
         users_note_forced_data(m->site, &p->start->dir);
     }
     m->is_new = false;

@@ -237,10 +237,11 @@ void site_show_figures(const struct site_figures *f)
                  " entries with the index and term of another\n",
                  f->wipes, f->total_losses, f->second_clusters, f->rejections,
                  f->rollbacks, f->founders_set_back, f->forks);
-    (void)printf("operator: %" PRIu64
-                 " recoveries during a membership change, %" PRIu64
-                 " members added with their founding flags\n",
-                 f->unfinished_changes, f->added_with_old_flags);
+    (void)printf(
+        "operator: %" PRIu64 " recoveries during a membership change, %" PRIu64
+        " members added with their founding flags, %" PRIu64
+        " forced beside a quorum\n",
+        f->unfinished_changes, f->added_with_old_flags, f->wrong_forces);
     (void)printf("operator: %" PRIu64 " writes, %" PRIu64
                  " that a recovery may lose, %" PRIu64 " read again; %" PRIu64
                  " grants, %" PRIu64 " in recovered data, %" PRIu64

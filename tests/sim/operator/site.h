@@ -28,8 +28,8 @@ struct site_figures { /* uint64_t only: they are added up as an array */
     uint64_t forces, restored_backups, restored_states, moves, freezes;
     uint64_t wipes, total_losses, old_members, rollbacks, founders_set_back;
     uint64_t crashes, partitions, interrupted_starts;
-    uint64_t unfinished_changes, added_with_old_flags;
-    uint64_t second_clusters; /* that wiped machines have created */
+    uint64_t unfinished_changes, added_with_old_flags, wrong_forces;
+    uint64_t second_clusters; /* beside the real one */
     uint64_t rejections;      /* processes that ended for another cluster */
     uint64_t forks; /* entries with the index and term of another history */
     uint64_t writes, lost_writes, checked_writes, grants;
