@@ -29,7 +29,7 @@
 /* Rows of state.db per step of the scrub. */
 #define SCRUB_ROWS 500
 #define SHRINK_PAGES                                                           \
-    STATEDB_PAGES_PER_MIB /* returned to the file system per step */
+    STATEDB_PAGES_PER_MIB   /* returned to the file system per step */
 #define SHRINK_STEPS_LOW 64 /* each second while the disk is low; else one */
 
 /* raft.db holds up to twice the tail that the log keeps. */
@@ -647,17 +647,19 @@ enum peers_refusal daemon_tick(struct daemon *d)
                : d->refusal;
 }
 
-/* While the disk is low, all free pages of state.db are returned to it. */
-static enum statedb_status shrink_state(struct statedb *db, struct space *space)
+/* While the disk is low, or has no room for a copy of state.db, all free pages
+ * of that file are returned to it. */
+static enum statedb_status shrink_state(struct statedb *db, struct space *space,
+                                        bool wants_room)
 {
     enum statedb_status st;
-    bool more;
+    bool more, is_urgent;
     int n = 0;
 
     do {
-        st = statedb_shrink(db, SHRINK_PAGES, space_is_low(space), &more);
-    } while (st == STATEDB_OK && more && space_is_low(space) &&
-             ++n < SHRINK_STEPS_LOW);
+        is_urgent = wants_room || space_is_low(space);
+        st = statedb_shrink(db, SHRINK_PAGES, is_urgent, &more);
+    } while (st == STATEDB_OK && more && is_urgent && ++n < SHRINK_STEPS_LOW);
     if (st == STATEDB_FULL) {
         (void)space_release_reserve(space, "shrinking state.db");
         return STATEDB_OK; /* it is repeated in a second */
@@ -668,11 +670,12 @@ static enum statedb_status shrink_state(struct statedb *db, struct space *space)
 /* On the state thread. */
 static void scrub_state(void *context, struct statedb *db)
 {
-    struct space *space = ((struct daemon *)context)->start->space;
+    const struct daemon *d = context;
+    struct space *space = d->start->space;
     enum statedb_status st = statedb_scrub(db, SCRUB_ROWS);
 
     if (st == STATEDB_OK) {
-        st = shrink_state(db, space);
+        st = shrink_state(db, space, d->wants_room);
     }
     space_check(space);
     if (st == STATEDB_CORRUPT) {
@@ -694,6 +697,7 @@ void daemon_scrub(struct daemon *d)
 {
     if (!d->scrubbing) {
         d->scrubbing = true;
+        d->wants_room = snapshots_want_room(d->snapshots);
         logthread_scrub(d->logthread);
         statethread_call(d->statethread, scrub_state, scrubbed, d);
     }

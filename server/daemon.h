@@ -72,7 +72,8 @@ struct daemon {
     struct removal removal;
     enum peers_refusal refusal; /* that ends the process; 0: none */
     struct splitbrain splitbrain;
-    bool scrubbing; /* a step is in progress */
+    bool scrubbing;  /* a step is in progress */
+    bool wants_room; /* for that step: see snapshots_want_room() */
     bool is_over_quota;
     uint64_t too_small_ticks; /* in a row, of a learner */
 };

@@ -186,6 +186,7 @@ static void copy_stepped(void *context)
         return;
     }
     if (!c->step_ok) {
+        s->copy_failed_ms = clock_ms();
         copy_failed(c);
     }
     c->state = COPY_DESCRIBING;
@@ -295,6 +296,12 @@ void snapshot_copy_tick(struct snapshots *s, bool leading)
         c->state = COPY_UNLINKING;
         snapshots_submit(s, &c->job, copy_unlink, copy_unlinked);
     }
+}
+
+bool snapshots_want_room(const struct snapshots *s)
+{
+    return s->copy_failed_ms != 0 &&
+           clock_ms() - s->copy_failed_ms < COPY_LINGER_MS;
 }
 
 bool snapshot_copy_is_under_way(struct snapshots *s)

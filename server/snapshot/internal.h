@@ -55,6 +55,7 @@ struct snapshots {
                                  none */
     raft_index oversized_index; /* entry of the last snapshot that was offered,
                                    if the disk had no room for it; else 0 */
+    uint64_t copy_failed_ms;    /* of the last copy that failed; 0: none */
     struct snapshots_figures figures;
 };
 

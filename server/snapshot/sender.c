@@ -308,7 +308,7 @@ static void delegate_to_next(struct transfer *t)
         }
     }
     fail_transfer(t, "no member can make a copy of state.db; free disk space "
-                     "on a member that is up to date, or run 'pawlctl defrag'");
+                     "on a member that is up to date");
 }
 
 static void delegated_tick(struct transfer *t)

@@ -95,6 +95,9 @@ void snapshots_free(struct snapshots *s); /* NULL is fine */
 /* Does this member need a snapshot that it has rejected, because its disk has
  * no room for it? */
 bool snapshots_lack_room(const struct snapshots *s);
+/* Has a copy of state.db failed recently? The usual cause is a lack of room,
+ * and a copy includes the free pages of the file. */
+bool snapshots_want_room(const struct snapshots *s);
 
 /* Counters, for status and tests. */
 /* How far the snapshot is that this member receives, in the arena; NULL: there

@@ -10,8 +10,10 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "proto/base/bytes.h"
 #include "tests/e2e/lib/cluster.h"
 #include "tests/e2e/lib/disk.h"
+#include "tests/e2e/lib/membership.h"
 #include "tests/e2e/lib/program.h"
 
 #define NO_SPACE "etcdserver: mvcc: database space exceeded"
@@ -422,6 +424,51 @@ START_TEST(F7_start_on_a_full_disk_deletes_partial_snapshots)
 }
 END_TEST
 
+/* Delete the first n keys, and compact. */
+static void free_pages(struct fixture *f, unsigned n)
+{
+    Etcdserverpb__DeleteRangeRequest del =
+        ETCDSERVERPB__DELETE_RANGE_REQUEST__INIT;
+    Etcdserverpb__CompactionRequest compact =
+        ETCDSERVERPB__COMPACTION_REQUEST__INIT;
+    char end[32];
+    struct answer a;
+
+    key_of(n, end);
+    del.key = bytes_of(slice_of_text("key/"));
+    del.range_end = bytes_of(slice_of_text(end));
+    a = cluster_ask(f->c, 0, "/etcdserverpb.KV/DeleteRange", &del.base,
+                    &etcdserverpb__delete_range_response__descriptor);
+    ck_assert_msg(a.code == GRPC_OK, "%s", a.text);
+    compact.revision = a.deleted->header->revision;
+    compact.physical = true;
+    answer_release(&a);
+    a = cluster_ask(f->c, 0, "/etcdserverpb.KV/Compact", &compact.base,
+                    &etcdserverpb__compaction_response__descriptor);
+    ck_assert_msg(a.code == GRPC_OK, "%s", a.text);
+    answer_release(&a);
+}
+
+/* state.db has 40 MB, of which 22 MB are in use. A copy needs 64 MiB more. */
+START_TEST(F7_free_pages_are_returned_to_make_room_for_a_snapshot)
+{
+    struct fixture f;
+
+    fixture_init(&f);
+    cluster_kill(f.c, 2);
+    while (f.n < 2000) {
+        put_until(&f, 0, GRPC_OK);
+    }
+    free_pages(&f, 900);
+    disk_fill(dir_of(&f, 0), 80 << 20);
+    disk_fill(dir_of(&f, 1), 80 << 20);
+    cluster_start(f.c, 2);
+    cluster_settle(f.c);
+    assert_all_there(&f, 2, f.n - 1);
+    fixture_release(&f);
+}
+END_TEST
+
 int main(void)
 {
     Suite *s = suite_create("full disks");
@@ -434,6 +481,7 @@ int main(void)
     tcase_add_test(tc, F7_quorum_of_full_disks_rejects_writes);
     tcase_add_loop_test(tc, F7_start_on_a_full_disk_deletes_partial_snapshots,
                         0, 2);
+    tcase_add_test(tc, F7_free_pages_are_returned_to_make_room_for_a_snapshot);
     suite_add_tcase(s, tc);
     return program_run(s);
 }
