@@ -68,6 +68,14 @@ static void check_figures(const struct wanted *wanted, size_t n)
     }
 }
 
+static bool has_figures(const struct wanted *wanted, size_t n)
+{
+    while (n > 0 && *wanted[n - 1].figure >= wanted[n - 1].least) {
+        n--;
+    }
+    return n == 0;
+}
+
 /* A simulator in which nothing happens would find nothing. */
 START_TEST(sample_has_every_kind_of_fault)
 {
@@ -295,7 +303,11 @@ START_TEST(sample_of_whole_nodes_has_every_kind_of_fault)
         {&sum.distant_connections, 20},
     };
 
-    for (uint64_t seed = 100; seed < 160; seed++) {
+    /* Each change of the code gives other runs, so the sample has no fixed
+     * size. */
+    for (uint64_t seed = 100;
+         seed < 400 && !has_figures(wanted, sizeof wanted / sizeof wanted[0]);
+         seed++) {
         struct cluster *c = run_cluster(seed);
 
         add_figures(&sum, &c->figures, sizeof sum);
@@ -328,14 +340,6 @@ START_TEST(same_seed_gives_the_same_run_with_an_operator)
     site_free(c);
 }
 END_TEST
-
-static bool has_figures(const struct wanted *wanted, size_t n)
-{
-    while (n > 0 && *wanted[n - 1].figure >= wanted[n - 1].least) {
-        n--;
-    }
-    return n == 0;
-}
 
 /* The sample ends as soon as everything has happened. */
 START_TEST(sample_with_an_operator_has_every_kind_of_incident)
