@@ -108,6 +108,12 @@ static void maybe_compact(struct node *n, raft_index persisted)
     size_t keep = n->config.log_keep_entries, bytes = n->config.log_keep_bytes;
     raft_index to = index_before(n, persisted, keep, bytes);
 
+    /* The founding entries, of term 1, may be on no other member until a leader
+     * has committed an entry. The other founding members copy them from this
+     * log, and could elect no leader without them (F6). */
+    if (applier_term(n->applier) <= 1) {
+        return;
+    }
     if (n->env.snapshots == NULL && raft_min_match_index(n->raft) < to) {
         to = raft_min_match_index(n->raft); /* no snapshots */
     }
