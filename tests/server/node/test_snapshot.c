@@ -160,6 +160,25 @@ START_TEST(leader_refuses_writes_of_a_member_that_needs_a_snapshot)
 }
 END_TEST
 
+/* Founding members that start later copy it. */
+START_TEST(F6_founding_entry_is_compacted_only_after_an_election)
+{
+    struct three_nodes *w;
+
+    three_nodes_log_keep_entries = 0;
+    three_nodes_has_snapshots = true;
+    w = three_nodes_new();
+    three_nodes_isolate(w, 3, true);
+    three_nodes_pass_ms(w, 5000);
+    ck_assert_uint_eq(w->members[2].persisted, 1);
+    ck_assert_uint_eq(w->members[2].compacted_to, 0);
+    ck_assert_uint_gt(w->members[0].compacted_to, 1);
+    three_nodes_free(w);
+    three_nodes_has_snapshots = false;
+    three_nodes_log_keep_entries = 5000;
+}
+END_TEST
+
 START_TEST(member_refuses_requests_while_its_disk_hangs)
 {
     struct three_nodes *w = three_nodes_new();
@@ -367,6 +386,7 @@ int main(void)
 
     tcase_add_test(tc, D10_write_that_a_snapshot_contains_is_not_repeated);
     tcase_add_test(tc, leader_refuses_writes_of_a_member_that_needs_a_snapshot);
+    tcase_add_test(tc, F6_founding_entry_is_compacted_only_after_an_election);
     tcase_add_test(tc, member_refuses_requests_while_its_disk_hangs);
     tcase_add_test(tc, D1_log_is_kept_for_a_snapshot_transfer_up_to_a_limit);
     tcase_add_test(tc, D1_log_is_compacted_by_its_size_too);
