@@ -272,6 +272,14 @@ static void request(struct cluster *c, struct op op, uint64_t bound_us,
                                      done->answer.status == ST_COMPACTED)) {
             return;
         }
+        /* A client that has given up may still add a guard at any time. */
+        if (done->answer.status == ST_GUARDED && c->model.n_guards > 0) {
+            struct op removal = {.kind = OP_GUARD};
+
+            memcpy(removal.key, c->model.guards[0].prefix, sizeof removal.key);
+            request(c, removal, bound_us, when);
+            continue;
+        }
         if (cluster_now(c) >= end_us) {
             oracle_fail(&c->oracle, "O12: a %s fails %s: %s", op_name(op.kind),
                         when,
@@ -287,11 +295,6 @@ static void free_space(struct cluster *c, uint64_t bound_us)
     static const char when[] = "at the quota";
     struct op op;
 
-    while (!c->oracle.failed && c->model.n_guards > 0) {
-        op = (struct op){.kind = OP_GUARD};
-        memcpy(op.key, c->model.guards[0].prefix, sizeof op.key);
-        request(c, op, bound_us, when);
-    }
     cluster_expect(c, bound_us + (uint64_t)c->options.ttl_max_s * 2000000,
                    has_no_leases, "leases expire at the quota");
     for (const char *prefix = "kegl"; *prefix != '\0'; prefix++) {
