@@ -6,6 +6,8 @@
 #include <check.h>
 #include <stdlib.h>
 
+#include "tests/suite.h"
+
 char *members_list(struct cluster *c, size_t n, size_t also)
 {
     char *list = mem_strdup("");
@@ -175,4 +177,39 @@ uint64_t member_id(struct cluster *c, size_t i)
         short_pause();
     }
     return s.member;
+}
+
+static bool has_key(struct client *client, const char *key)
+{
+    struct answer a = client_get(client, key, 0, true);
+    bool has;
+
+    ck_assert_msg(a.code == GRPC_OK, "%s", a.text);
+    has = a.range->n_kvs == 1;
+    answer_release(&a);
+    return has;
+}
+
+/* The lease may expire before the put, or an election may refuse either one. */
+static bool put_with_short_lease(struct client *client, const char *key)
+{
+    const int64_t id = 0x60e5;
+    struct answer a = client_lease_grant(client, id, 1);
+    bool is_ok;
+
+    answer_release(&a);
+    a = client_put(client, key, "", id, NULL);
+    is_ok = a.code == GRPC_OK;
+    answer_release(&a);
+    return is_ok;
+}
+
+void member_assert_goes_on(struct cluster *c, size_t i)
+{
+    struct client *client = client_new(cluster_address(c, i));
+
+    client_set_timeout(client, PATIENCE_MS);
+    wait_until(put_with_short_lease(client, "expires"), short_pause());
+    wait_until(!has_key(client, "expires"), short_pause());
+    client_free(client);
 }

@@ -47,5 +47,8 @@ struct members_count members_count(struct cluster *c, size_t via, uint64_t id);
 void members_wait(struct cluster *c, size_t via, size_t voters);
 /* Wait until it answers: its id. */
 uint64_t member_id(struct cluster *c, size_t i);
+/* Wait until a lease has expired at member i, which must keep running. A member
+ * that has decided to stop does so at its next tick, which is much earlier. */
+void member_assert_goes_on(struct cluster *c, size_t i);
 
 #endif

@@ -131,9 +131,7 @@ START_TEST(F06_wiped_founding_members_with_data_stop_only_for_a_quorum)
     member_join_with(c, n_founders, n_founders, flags);
     wait_until(cluster_log_has(c, 0, status_text(ST_OTHER_CLUSTER)),
                short_pause());
-    cluster_stop(c, 0);
-    member_found_with(c, 0, n_founders, flags);
-    put(0);
+    member_assert_goes_on(c, 0);
     start_from(n_founders + 1);
     assert_founders_stop(n_founders);
     put(n_founders);
@@ -189,7 +187,7 @@ START_TEST(J08_forced_member_is_not_stopped_by_its_old_cluster)
     wait_until(cluster_log_has(c, 1, status_text(ST_OTHER_CLUSTER)) &&
                    cluster_log_has(c, 2, status_text(ST_OTHER_CLUSTER)),
                short_pause());
-    put(0);
+    member_assert_goes_on(c, 0);
     cluster_stop(c, 0);
     found(1);
     put(0);
@@ -214,7 +212,7 @@ START_TEST(J08_forced_member_does_not_stop_its_old_cluster)
     wait_until(cluster_log_has(c, 1, status_text(ST_OTHER_CLUSTER)) &&
                    cluster_log_has(c, 2, status_text(ST_OTHER_CLUSTER)),
                short_pause());
-    put(0);
+    member_assert_goes_on(c, 1);
     cluster_stop(c, 0);
     for (size_t i = 1; i < 3; i++) {
         cluster_stop(c, i);

@@ -364,10 +364,7 @@ START_TEST(F06_stranger_stops_only_a_founding_member_without_data)
     cluster_settle(c);
     ck_assert_int_eq(call_as_member(c, ids.cluster, ids.to), ST_UNKNOWN_KEY);
     ck_assert_int_eq(call_as_member(c, ~ids.cluster, ids.to), ST_OTHER_CLUSTER);
-    put(c, 0); /* after the read that a Hello may have started */
-    cluster_stop(c, 0);
-    cluster_start_with(c, 0, slow); /* it has left no note that it must stop */
-    cluster_settle(c);
+    member_assert_goes_on(c, 0);
     cluster_stop(c, 0);
 
     member_wipe(c, 0);
