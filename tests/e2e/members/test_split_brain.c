@@ -206,7 +206,7 @@ START_TEST(J08_forced_member_does_not_stop_its_old_cluster)
     forced[1] = flags[1];
     found(3);
     put(0);
-    cluster_kill(c, 0);
+    cluster_stop(c, 0); /* so state.db has the members that it calls */
     put(1);
     member_found_with(c, 0, 3, forced);
     wait_until(cluster_log_has(c, 1, status_text(ST_OTHER_CLUSTER)) &&
