@@ -138,7 +138,7 @@ struct pawl_options {
     /* Of one connection, which takes three round trips; 0: 2,000. Above that,
      * the library's own deadlines, such as that of a ping, grow with it. */
     uint32_t connect_timeout_ms;
-    uint32_t call_timeout_ms;    /* of a call with all its retries; 0: 5,000 */
+    uint32_t call_timeout_ms; /* of a call with all its retries; 0: 5,000 */
     /*
      * Use the first endpoint first. By default a random one, so that clients
      * spread over the servers.

@@ -41,10 +41,10 @@ struct rpc_channel {
     struct channel_connection *current;          /* opening or up; NULL: none */
     LIST_HEAD(, channel_connection) connections; /* current and retired */
     struct resolve_waiter lookup;
-    bool unresolved;       /* addresses are from the DNS cache */
-    bool resolving;        /* this attempt has no addresses yet */
-    char *addresses;       /* numeric, see dns_cache.h */
-    char *next;            /* the next of them to try; NULL: none */
+    bool unresolved; /* addresses are from the DNS cache */
+    bool resolving;  /* this attempt has no addresses yet */
+    char *addresses; /* numeric, see dns_cache.h */
+    char *next;      /* the next of them to try; NULL: none */
     struct call_list waiting;
     uint64_t attempt; /* counts connections */
     bool up;          /* current can take calls */

@@ -127,12 +127,12 @@ struct interval {
 struct kv {
     struct index *index;
     int64_t revision;
-    size_t owned_bytes;    /* of the values and histories of all records */
-    size_t deleted_bytes;  /* record_deleted_bytes() of all records */
+    size_t owned_bytes;     /* of the values and histories of all records */
+    size_t deleted_bytes;   /* record_deleted_bytes() of all records */
     size_t tombstone_bytes; /* record_tombstone_bytes() of all records */
-    int64_t persisted;     /* state.db holds all changes up to here */
-    bool writing;          /* between kv_begin() and kv_end() */
-    size_t work, work_max; /* of this step */
+    int64_t persisted;      /* state.db holds all changes up to here */
+    bool writing;           /* between kv_begin() and kv_end() */
+    size_t work, work_max;  /* of this step */
     /* The range of a delete that the next step continues; its keys are borrowed
      * from the request. */
     struct interval deleting;

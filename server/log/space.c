@@ -26,9 +26,9 @@
 
 struct space {
     char *directory;
-    char *path;     /* of the reserve */
-    int fd;         /* -1: not open */
-    uint64_t bytes; /* its basic size; 0: no reserve is wanted */
+    char *path;           /* of the reserve */
+    int fd;               /* -1: not open */
+    uint64_t bytes;       /* its basic size; 0: no reserve is wanted */
     uint64_t total_bytes; /* of the file system; 0: unknown */
     pthread_mutex_t mutex;
     /* Guarded by mutex. */
@@ -37,7 +37,7 @@ struct space {
                         quota */
     bool was_full;   /* the last attempt to make the file failed */
     atomic_bool low;
-    atomic_uint_fast64_t free_bytes; /* as last measured */
+    atomic_uint_fast64_t free_bytes;   /* as last measured */
     atomic_uint_fast64_t usable_bytes; /* the same together with held_bytes */
     atomic_uint_fast64_t delete_bytes, unwritten_bytes; /* see space_expect() */
 };

@@ -202,8 +202,8 @@ bool node_member_is_full(const struct node *n, raft_id id);
  * is full, a leader rejects commands that add data (ST_NO_SPACE). */
 struct node_memory {
     uint64_t used_bytes;
-    uint64_t quota_bytes; /* 0: none */
-    raft_id member;       /* with that quota */
+    uint64_t quota_bytes;     /* 0: none */
+    raft_id member;           /* with that quota */
     uint64_t own_quota_bytes; /* that of a learner may be lower; 0: none */
     bool is_full; /* from the quota on, until 5 % of it are free again */
 };

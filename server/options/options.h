@@ -82,8 +82,8 @@ struct options {
                                 join_existing: the members to ask */
     size_t n_founders;
     bool cluster_is_from_dns; /* founders are those of --discovery-srv */
-    uint64_t cluster_id; /* 0 until the start has found it */
-    uint64_t member_id;  /* of this member, found by --name */
+    uint64_t cluster_id;      /* 0 until the start has found it */
+    uint64_t member_id;       /* of this member, found by --name */
 };
 
 enum options_result { OPTIONS_RUN, OPTIONS_DONE, OPTIONS_BAD };

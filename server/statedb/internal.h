@@ -148,10 +148,10 @@ struct statedb {
                                    put in place */
     /* From statedb_installed() to the next fetch; or NULL. */
     struct reader *_Atomic arrived;
-    uint64_t generation; /* the main thread's */
-    bool gone;           /* closed for good: an install failed half way */
-    int wal_frames;      /* since the last checkpoint that got all of them */
-    int wal_pages;       /* the WAL is checkpointed at this size */
+    uint64_t generation;   /* the main thread's */
+    bool gone;             /* closed for good: an install failed half way */
+    int wal_frames;        /* since the last checkpoint that got all of them */
+    int wal_pages;         /* the WAL is checkpointed at this size */
     int transaction_pages; /* the approximate limit for one transaction */
     uint64_t page_bytes;
     struct statedb_hash scrub; /* this round */

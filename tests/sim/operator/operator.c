@@ -10,7 +10,7 @@
 
 #define INCIDENTS_MAX 3
 #define MEMBERS_MAX 5
-/* A machine is installed anew in this time. The other members have noticed by
+/* A machine is installed again in this time. The other members have noticed by
  * then that their connections to it are dead. */
 #define INSTALLATION_US (7 * SECOND_US)
 /* Enough for machines to create a cluster, wait, and serve clients. */
@@ -244,7 +244,7 @@ static void start_unnoticed(struct site *s, unsigned wiped, unsigned survivors)
         !s->has_secret || set_size(survivors) < quorum_of(wiped | survivors);
 }
 
-/* Any set of members is installed anew, and started with its old flags. */
+/* Any set of members is installed again, and started with its old flags. */
 static void wipe(struct site *s)
 {
     unsigned old = s->members, wiped = draw_wiped(s);
