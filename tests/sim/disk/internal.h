@@ -9,7 +9,8 @@
 #include "raft/base.h"
 #include "tests/sim/disk/disk.h"
 
-#define NAMES_MAX 160
+#define NAMES_MAX 512 /* each repair keeps a file and its WAL under new names  \
+                       */
 #define SHM_REGIONS_MAX 16
 
 #define NAME_MAX_SIZE 64
