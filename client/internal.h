@@ -1,5 +1,6 @@
 /*
- * internal.h - what the files of libpawl share; not installed.
+ * internal.h - what the files of libpawl share; not installed. pawlctl uses it
+ * in ctl/request.c and ctl/download.c.
  *
  *     pawl.c       the handle: options, endpoints, channels, error text
  *     endpoints.c  the list of addresses, from text
@@ -12,10 +13,9 @@
  *     identity.c   the cluster that the endpoints belong to
  *     monotonic.c  the highest revision that the handle has received
  *     result.c     the memory of results
- *     kv.c txn.c lease.c lock.c auth.c cluster.c member.c   the requests
- *     guard.c      guarded prefixes
- *     history.c    changes of a key, times, diff and revert
- *     snapshot.c   saves a snapshot stream to a file
+ *     kv.c txn.c lease.c lock.c election.c   the requests
+ *     history.c    changes of a key, times, diff, revert and compaction
+ *     refresh.c    new endpoints from the member list
  *     keepalive.c  keeps a lease alive from a thread
  *     watch.c      receives events in a thread
  *
@@ -370,7 +370,6 @@ void *result_alloc(void *result, size_t n, size_t size);
 /* Copies into the arena of that result. */
 struct pawl_bytes result_bytes(void *result, ProtobufCBinaryData from);
 const char *result_text(void *result, const char *s); /* NULL becomes "" */
-const char *const *result_texts(void *result, char *const *from, size_t n);
 /* Stores result in *(void **)to, or frees it if to is NULL. */
 void result_give(void *result, void *to);
 
@@ -382,6 +381,8 @@ struct pawl_header header_of(const ProtobufCMessage *response);
 void *result_for(const void *response, size_t size);
 /* For a result that is only a header. */
 void *header_convert(const void *response);
+/* For a result that is a copy of the response. Its header is never NULL. */
+void *message_convert(const void *response);
 struct pawl_kv kv_from(void *result, const Mvccpb__KeyValue *from);
 const struct pawl_kv *kvs_from(void *result, Mvccpb__KeyValue *const *from,
                                size_t n);

@@ -13,6 +13,9 @@
  *     pawl_free(got);
  *     pawl_close(p);
  *
+ * The library is for applications: keys, watches, leases, locks, elections and
+ * history. Users, members, guards and backups are managed with pawlctl.
+ *
  * Threads: a struct pawl belongs to one thread at a time and has connections
  * and an event loop of its own; different handles share nothing. A keepalive
  * (pawl_keepalive_start) has a thread of its own. After fork(), the child must
@@ -27,8 +30,8 @@
  * retry was refused. For that the handle has a lease, from its first write
  * until it is closed or has been idle for twice call_timeout_ms and 10 s.
  *
- * With etcd, through a proxy that drops metadata, in a cluster that grants no
- * more leases, and for changes of users, roles and members, a write is repeated
+ * With etcd, through a proxy that drops metadata, and in a cluster that grants
+ * no more leases, a write is repeated
  * only if it certainly was not applied. Otherwise it returns PAWL_MAYBE_APPLIED
  * at once. pawl_lock_release() and pawl_lease_revoke() are idempotent too, but
  * return PAWL_MAYBE_APPLIED if there was no response in time; it is always safe
@@ -70,7 +73,7 @@ extern "C" {
 enum pawl_status {
     PAWL_OK = 0,
     PAWL_INVALID = 1,        /* the request or an option is wrong */
-    PAWL_NOT_FOUND = 2,      /* no such lease or member; ignore_value or
+    PAWL_NOT_FOUND = 2,      /* no such lease; ignore_value or
                                 ignore_lease: no such key */
     PAWL_EXISTS = 3,         /* a lease with that id exists already */
     PAWL_NOT_ACQUIRED = 4,   /* another holder had the lock until the timeout */
@@ -192,8 +195,8 @@ PAWL_API const char *pawl_endpoint(const struct pawl *p, size_t index);
 
 /*
  * PAWL_REFUSED if two endpoints belong to different clusters. A handle with
- * several endpoints does this by itself before its first call, except for the
- * calls to one endpoint. It waits for an eighth of connect_timeout_ms, or of
+ * several endpoints does this by itself before its first call.
+ * It waits for an eighth of connect_timeout_ms, or of
  * call_timeout_ms if that is less; endpoints that do not respond are left out.
  *
  * Such a handle stays with its first cluster: a pawld of another one rejects
@@ -201,6 +204,16 @@ PAWL_API const char *pawl_endpoint(const struct pawl *p, size_t index);
  * a new handle.
  */
 PAWL_API enum pawl_status pawl_compare_endpoints(struct pawl *p);
+
+/*
+ * Replace the handle's endpoints by the client URLs that the members have
+ * published: those with https:// if it uses TLS, else the others. A program
+ * that outlives members calls it from time to time. Keepalives and watches keep
+ * the endpoints with which they were started. On failure nothing changes.
+ * Otherwise the handle stays with this cluster (pawl_compare_endpoints), and
+ * earlier results of pawl_endpoint() are invalid.
+ */
+PAWL_API enum pawl_status pawl_refresh_endpoints(struct pawl *p);
 
 /* ---- parts of results ---------------------------------------------------- */
 
@@ -307,7 +320,8 @@ PAWL_API enum pawl_status pawl_get_stream(
 /*
  * A guarded write: the server refuses it with PAWL_FENCED unless (key, token),
  * from pawl_lock_acquire(), hold the lock when the write is applied. An etcd
- * server writes nothing: PAWL_UNSUPPORTED.
+ * server writes nothing: PAWL_UNSUPPORTED. Below a guarded prefix ('pawlctl
+ * guard add'), a write without a fence gets PAWL_FENCED too.
  */
 struct pawl_fence {
     struct pawl_bytes key;
@@ -534,6 +548,15 @@ PAWL_API enum pawl_status pawl_revert(struct pawl *p, struct pawl_bytes key,
                                       int64_t to,
                                       const struct pawl_revert_options *options,
                                       struct pawl_revert_result **result);
+
+/*
+ * Remove the revisions before this one: they cannot be read any more. physical:
+ * return once they are gone from the disk of the member that answers.
+ * PAWL_OUT_OF_RANGE: that was done already, or there is no such revision yet.
+ */
+PAWL_API enum pawl_status pawl_compact(struct pawl *p, int64_t revision,
+                                       bool physical,
+                                       struct pawl_header **result);
 
 /* ---- leases -------------------------------------------------------------- */
 
@@ -937,45 +960,6 @@ PAWL_API enum pawl_status pawl_lock_list(struct pawl *p,
                                          int64_t limit,
                                          struct pawl_lock_list_result **result);
 
-/* ---- guarded prefixes ---------------------------------------------------- */
-
-/*
- * A request that may write a key below a guarded prefix needs the fence of a
- * holder of that prefix's lock. Otherwise it gets PAWL_FENCED, whatever its
- * client and its user are. The end of a lease still deletes such keys. These
- * calls need the role root while authentication is on.
- */
-struct pawl_guard {
-    struct pawl_bytes prefix;
-    struct pawl_bytes lock; /* its name */
-};
-
-struct pawl_guard_result {
-    struct pawl_header header;
-    bool changed; /* false: it was there already; or there was none to remove */
-};
-
-/*
- * PAWL_INVALID  prefix overlaps the keys below LOCK/
- * PAWL_REFUSED  it overlaps another guarded prefix, or there are 1000
- */
-PAWL_API enum pawl_status pawl_guard_add(struct pawl *p,
-                                         struct pawl_bytes prefix,
-                                         struct pawl_bytes lock,
-                                         struct pawl_guard_result **result);
-PAWL_API enum pawl_status pawl_guard_remove(struct pawl *p,
-                                            struct pawl_bytes prefix,
-                                            struct pawl_guard_result **result);
-
-struct pawl_guard_list_result {
-    struct pawl_header header;
-    const struct pawl_guard *guards; /* by prefix */
-    size_t n_guards;
-};
-
-PAWL_API enum pawl_status
-pawl_guard_list(struct pawl *p, struct pawl_guard_list_result **result);
-
 /* ---- elections ----------------------------------------------------------- */
 
 /*
@@ -1038,305 +1022,6 @@ PAWL_API enum pawl_status pawl_election_observe(
     struct pawl *p, struct pawl_bytes name,
     bool (*on_leader)(void *context, const struct pawl_leader_result *leader),
     const struct pawl_observe_options *options);
-
-/* ---- the cluster --------------------------------------------------------- */
-
-struct pawl_member {
-    uint64_t id;
-    const char *name; /* "": has not started yet */
-    const char *const *peer_urls;
-    size_t n_peer_urls;
-    const char *const *client_urls;
-    size_t n_client_urls;
-    bool is_learner;
-};
-
-struct pawl_member_list_result {
-    struct pawl_header header; /* revision is 0 */
-    const struct pawl_member *members;
-    size_t n_members;
-};
-
-PAWL_API enum pawl_status
-pawl_member_list(struct pawl *p, struct pawl_member_list_result **result);
-
-/*
- * Replace the handle's endpoints by the client URLs that the members have
- * published: those with https:// if it uses TLS, else the others. A program
- * that outlives members calls it from time to time. Keepalives and watches keep
- * the endpoints with which they were started. On failure nothing changes.
- * Otherwise the handle stays with this cluster (pawl_compare_endpoints), and
- * earlier results of pawl_endpoint() are invalid.
- */
-PAWL_API enum pawl_status pawl_refresh_endpoints(struct pawl *p);
-
-/* The members after the change. */
-struct pawl_member_change_result {
-    struct pawl_header header; /* revision is 0 */
-    struct pawl_member member; /* add, replace: the new one */
-    const struct pawl_member *members;
-    size_t n_members;
-};
-
-struct pawl_member_add_options {
-    bool learner; /* add a learner: it has no vote until it is promoted */
-    /* With learner: the leader promotes it as soon as it has caught up. This is
-     * always so for a member that is added as a voter. */
-    bool auto_promote;
-};
-
-/*
- * Membership changes, one at a time; each call returns when the change is
- * applied. Start a new member with an empty data directory. PAWL_REFUSED,
- * PAWL_UNAVAILABLE: the change would put the quorum at risk, or another change
- * is not finished; pawl_error() has the reason.
- */
-PAWL_API enum pawl_status
-pawl_member_add(struct pawl *p, const char *const *peer_urls,
-                size_t n_peer_urls,
-                const struct pawl_member_add_options *options,
-                struct pawl_member_change_result **result);
-PAWL_API enum pawl_status
-pawl_member_remove(struct pawl *p, uint64_t id,
-                   struct pawl_member_change_result **result);
-PAWL_API enum pawl_status
-pawl_member_update(struct pawl *p, uint64_t id, const char *const *peer_urls,
-                   size_t n_peer_urls,
-                   struct pawl_member_change_result **result);
-PAWL_API enum pawl_status
-pawl_member_promote(struct pawl *p, uint64_t id,
-                    struct pawl_member_change_result **result);
-/*
- * Replace member id by a new member at peer_urls. The new member starts as a
- * learner; when it has caught up, one change makes it a voter and removes id.
- * etcd servers do not have it: PAWL_UNSUPPORTED.
- */
-PAWL_API enum pawl_status
-pawl_member_replace(struct pawl *p, uint64_t id, const char *const *peer_urls,
-                    size_t n_peer_urls,
-                    struct pawl_member_change_result **result);
-
-struct pawl_endpoint_status_result {
-    struct pawl_header header;
-    const char *version;
-    const char *storage_version;
-    int64_t db_bytes;
-    int64_t db_bytes_in_use;
-    int64_t db_bytes_quota;
-    uint64_t leader; /* member id; 0: none */
-    uint64_t raft_index;
-    uint64_t raft_term;
-    uint64_t raft_applied_index;
-    const char *const *errors;
-    size_t n_errors;
-    bool is_learner;
-};
-
-/*
- * The status of one endpoint, from 0 to pawl_endpoint_count() - 1. Fails at
- * once if the endpoint refuses connections.
- */
-PAWL_API enum pawl_status
-pawl_endpoint_status(struct pawl *p, size_t endpoint,
-                     struct pawl_endpoint_status_result **result);
-
-/*
- * The members that one endpoint knows, also without a quorum. It may be stale,
- * unlike pawl_member_list().
- */
-PAWL_API enum pawl_status
-pawl_endpoint_members(struct pawl *p, size_t endpoint,
-                      struct pawl_member_list_result **result);
-
-/*
- * PAWL_OK if that endpoint serves a linearizable read, which needs a leader and
- * a quorum. *took_us, if not NULL, gets the duration, also on failure.
- */
-PAWL_API enum pawl_status pawl_endpoint_health(struct pawl *p, size_t endpoint,
-                                               uint64_t *took_us);
-
-/* ---- maintenance --------------------------------------------------------- */
-
-/*
- * Remove the revisions before this one: they cannot be read any more. physical:
- * return once they are gone from the disk of the member that answers.
- * PAWL_OUT_OF_RANGE: that was done already, or there is no such revision yet.
- */
-PAWL_API enum pawl_status pawl_compact(struct pawl *p, int64_t revision,
-                                       bool physical,
-                                       struct pawl_header **result);
-
-/* Return free space in the files of that endpoint to its file system. */
-PAWL_API enum pawl_status pawl_endpoint_defragment(struct pawl *p,
-                                                   size_t endpoint);
-
-/*
- * Make that voter the leader. PAWL_REFUSED: it is none, or none of the
- * endpoints is the present leader.
- */
-PAWL_API enum pawl_status pawl_move_leader(struct pawl *p, uint64_t member_id);
-
-struct pawl_hash_result {
-    struct pawl_header header;
-    uint32_t hash;
-    int64_t compact_revision; /* -1: none */
-    int64_t hash_revision;
-};
-
-/*
- * A hash of all changes up to revision (0: the newest). Members with the same
- * compact_revision have the same hash at the same revision.
- */
-PAWL_API enum pawl_status pawl_endpoint_hash(struct pawl *p, size_t endpoint,
-                                             int64_t revision,
-                                             struct pawl_hash_result **result);
-
-enum pawl_alarm_kind {
-    PAWL_ALARM_NOSPACE = 1, /* the member refuses puts */
-    PAWL_ALARM_CORRUPT = 2, /* the cluster refuses all writes */
-};
-
-struct pawl_alarm {
-    uint64_t member_id;
-    enum pawl_alarm_kind kind;
-};
-
-struct pawl_alarms_result {
-    struct pawl_header header;
-    const struct pawl_alarm *alarms;
-    size_t n_alarms;
-};
-
-PAWL_API enum pawl_status pawl_alarms(struct pawl *p,
-                                      struct pawl_alarms_result **result);
-/* Activate the alarm CORRUPT: no key or lease changes until pawl_disarm(). */
-PAWL_API enum pawl_status pawl_freeze(struct pawl *p,
-                                      struct pawl_alarms_result **result);
-/* End an alarm that was activated; *result has it if it was active. The alarm
- * of a full pawld ends by itself. */
-PAWL_API enum pawl_status pawl_disarm(struct pawl *p,
-                                      const struct pawl_alarm *alarm,
-                                      struct pawl_alarms_result **result);
-
-/* ---- backups ------------------------------------------------------------- */
-
-struct pawl_snapshot_options {
-    /* Called after each received message, in the caller's thread; may be NULL.
-     */
-    void (*progress)(void *context, uint64_t received_bytes,
-                     uint64_t remaining_bytes);
-    void *context;
-    int cancel_fd; /* PAWL_TIMEOUT once it is readable; 0: none */
-    /* Needs no quorum: the backup has what one member has applied, and is
-     * marked as possibly stale. A login with a password still needs a quorum.
-     */
-    bool stale;
-};
-
-struct pawl_snapshot_result {
-    uint64_t bytes; /* of the file */
-};
-
-/*
- * Save a backup of the cluster to the file at path, for 'pawld --restore-from'.
- * It has every write that was acknowledged before the call. The file is created
- * or replaced only after the data is complete, checked by its SHA-256, and
- * synced; a failed call does not change it. A new file has mode 0600, a
- * replaced one keeps its permissions, and a symbolic link is followed.
- *
- * "-" is standard output. That, a pipe or a device is written as the data
- * arrives, so after a failure it may have got a part. A pipe without a reader
- * raises SIGPIPE.
- *
- * The server copies its state first. call_timeout_ms does not apply to this
- * call: it fails if the connection is lost. PAWL_LIMIT: the file cannot be
- * written, or would leave less than 64 MiB free on its disk.
- */
-PAWL_API enum pawl_status
-pawl_snapshot_save(struct pawl *p, const char *path,
-                   const struct pawl_snapshot_options *options,
-                   struct pawl_snapshot_result **result);
-
-/* ---- users and roles ----------------------------------------------------- */
-
-/* All of these need the role root while authentication is on. */
-PAWL_API enum pawl_status pawl_auth_enable(struct pawl *p,
-                                           struct pawl_header **result);
-PAWL_API enum pawl_status pawl_auth_disable(struct pawl *p,
-                                            struct pawl_header **result);
-
-struct pawl_auth_status_result {
-    struct pawl_header header;
-    bool enabled;
-    uint64_t revision; /* rises with each change of users and roles */
-};
-
-PAWL_API enum pawl_status
-pawl_auth_status(struct pawl *p, struct pawl_auth_status_result **result);
-
-/* password NULL: the user can only be identified by a client certificate. */
-PAWL_API enum pawl_status pawl_user_add(struct pawl *p, const char *user,
-                                        const char *password,
-                                        struct pawl_header **result);
-PAWL_API enum pawl_status pawl_user_delete(struct pawl *p, const char *user,
-                                           struct pawl_header **result);
-/* Also ends the user's tokens. */
-PAWL_API enum pawl_status pawl_user_set_password(struct pawl *p,
-                                                 const char *user,
-                                                 const char *password,
-                                                 struct pawl_header **result);
-PAWL_API enum pawl_status pawl_user_grant_role(struct pawl *p, const char *user,
-                                               const char *role,
-                                               struct pawl_header **result);
-PAWL_API enum pawl_status pawl_user_revoke_role(struct pawl *p,
-                                                const char *user,
-                                                const char *role,
-                                                struct pawl_header **result);
-
-struct pawl_names_result {
-    struct pawl_header header;
-    const char *const *names; /* ascending */
-    size_t n_names;
-};
-
-/* The roles of a user; all users; all roles. */
-PAWL_API enum pawl_status pawl_user_get(struct pawl *p, const char *user,
-                                        struct pawl_names_result **result);
-PAWL_API enum pawl_status pawl_user_list(struct pawl *p,
-                                         struct pawl_names_result **result);
-PAWL_API enum pawl_status pawl_role_list(struct pawl *p,
-                                         struct pawl_names_result **result);
-
-PAWL_API enum pawl_status pawl_role_add(struct pawl *p, const char *role,
-                                        struct pawl_header **result);
-PAWL_API enum pawl_status pawl_role_delete(struct pawl *p, const char *role,
-                                           struct pawl_header **result);
-
-struct pawl_permission {
-    struct pawl_bytes key;
-    struct pawl_bytes end; /* empty: only key; a zero byte: all keys from key
-                              on */
-    bool read, write;      /* at least one */
-};
-
-struct pawl_role_result {
-    struct pawl_header header;
-    const struct pawl_permission *permissions;
-    size_t n_permissions;
-};
-
-PAWL_API enum pawl_status pawl_role_get(struct pawl *p, const char *role,
-                                        struct pawl_role_result **result);
-/* Replaces the permission for the same keys. */
-PAWL_API enum pawl_status
-pawl_role_grant(struct pawl *p, const char *role,
-                const struct pawl_permission *permission,
-                struct pawl_header **result);
-/* key and end must be those of the grant. */
-PAWL_API enum pawl_status pawl_role_revoke(struct pawl *p, const char *role,
-                                           struct pawl_bytes key,
-                                           struct pawl_bytes end,
-                                           struct pawl_header **result);
 
 #ifdef __cplusplus
 }

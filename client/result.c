@@ -62,16 +62,6 @@ const char *result_text(void *result, const char *s)
     return copy;
 }
 
-const char *const *result_texts(void *result, char *const *from, size_t n)
-{
-    const char **to = result_alloc(result, n, sizeof(*to));
-
-    for (size_t i = 0; i < n; i++) {
-        to[i] = result_text(result, from[i]);
-    }
-    return to;
-}
-
 void result_give(void *result, void *to)
 {
     if (to == NULL) {
@@ -81,16 +71,26 @@ void result_give(void *result, void *to)
     memcpy(to, &result, sizeof(result)); /* to is a pointer to any pointer */
 }
 
-struct pawl_header header_of(const ProtobufCMessage *response)
+/* The offset of the pointer to the header in a response; 0: it has none. */
+static size_t header_offset(const ProtobufCMessage *response)
 {
     const ProtobufCFieldDescriptor *field =
         protobuf_c_message_descriptor_get_field_by_name(response->descriptor,
                                                         "header");
+
+    return field != NULL && field->descriptor ==
+                                &etcdserverpb__response_header__descriptor
+               ? field->offset
+               : 0;
+}
+
+struct pawl_header header_of(const ProtobufCMessage *response)
+{
+    size_t offset = header_offset(response);
     const Etcdserverpb__ResponseHeader *h = NULL;
 
-    if (field != NULL &&
-        field->descriptor == &etcdserverpb__response_header__descriptor) {
-        memcpy(&h, (const char *)response + field->offset, sizeof(void *));
+    if (offset > 0) {
+        memcpy(&h, (const char *)response + offset, sizeof(void *));
     }
     if (h == NULL) {
         return (struct pawl_header){0};
@@ -115,6 +115,27 @@ void *result_for(const void *response, size_t size)
 void *header_convert(const void *response)
 {
     return result_for(response, sizeof(struct pawl_header));
+}
+
+void *message_convert(const void *response)
+{
+    static const Etcdserverpb__ResponseHeader empty =
+        ETCDSERVERPB__RESPONSE_HEADER__INIT;
+    const ProtobufCMessage *from = response, *copy;
+    const ProtobufCMessageDescriptor *d = from->descriptor;
+    char *to = result_new(d->sizeof_message);
+    size_t size = protobuf_c_message_get_packed_size(from);
+    uint8_t *packed = result_alloc(to, size + 1, 1);
+    const void **header = (const void **)(void *)(to + header_offset(from));
+
+    ASSERT(header_offset(from) > 0);
+    protobuf_c_message_pack(from, packed);
+    copy = protobuf_c_message_unpack(d, &result_of(to)->arena.allocator, size,
+                                     packed);
+    ASSERT(copy != NULL);
+    memcpy(to, copy, d->sizeof_message);
+    *header = *header != NULL ? *header : &empty;
+    return to;
 }
 
 struct pawl_kv kv_from(void *result, const Mvccpb__KeyValue *from)

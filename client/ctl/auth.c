@@ -8,57 +8,43 @@
 #include "client/ctl/verbs.h"
 #include "proto/base/base.h"
 
-/* All keys from one on. */
-static const struct pawl_bytes open_end = {"", 1};
+/* The end of the range of all keys from one on. */
+static const ProtobufCBinaryData open_end = {1, (uint8_t *)""};
 
 /* ---- auth ---------------------------------------------------------------- */
+
+/* Sends a request that has only strings, which end with NULL. */
+static enum pawl_status call(struct ctl *ctl, const char *method,
+                             char *const *words, void *response)
+{
+    ProtobufCMessage *m = ctl_request_new(method, words);
+    enum pawl_status st = ctl_call(ctl->pawl, method, m, response);
+
+    free(m);
+    return st;
+}
 
 /* As etcdctl, it gives the user root its role, if that is missing. */
 static int run_enable(struct ctl *ctl)
 {
-    struct pawl_header *r;
-    enum pawl_status st = pawl_auth_enable(ctl->pawl, &r);
+    char root[] = "root";
+    ProtobufCMessage *r;
+    enum pawl_status st = ctl_call(ctl->pawl, ctl->verb->method, NULL, &r);
 
     if (st == PAWL_REFUSED &&
         strstr(pawl_error(ctl->pawl), "does not have root role") != NULL) {
-        (void)pawl_role_add(ctl->pawl, "root", NULL); /* it may exist */
-        st = pawl_user_grant_role(ctl->pawl, "root", "root", NULL);
+        (void)call(ctl, "Auth/RoleAdd", (char *[]){root, NULL},
+                   NULL); /* it may exist */
+        st =
+            call(ctl, "Auth/UserGrantRole", (char *[]){root, root, NULL}, NULL);
         if (st == PAWL_OK) {
-            st = pawl_auth_enable(ctl->pawl, &r);
+            return ctl_run_method(ctl);
         }
     }
-    return ctl_report_change(ctl, st, r, "Authentication Enabled");
-}
-
-static int run_disable(struct ctl *ctl)
-{
-    struct pawl_header *r;
-    enum pawl_status st = pawl_auth_disable(ctl->pawl, &r);
-
-    return ctl_report_change(ctl, st, r, "Authentication Disabled");
-}
-
-static void describe_status(struct ctl_printer *p, const void *result)
-{
-    const struct pawl_auth_status_result *r = result;
-    const struct ctl_field fields[] = {
-        {CTL_HEADER(r)},
-        {"enabled", NULL, CTL_BOOL(r->enabled)},
-        {"authRevision", NULL, CTL_UNSIGNED(r->revision)},
-        {0},
-    };
-
-    ctl_record(
-        p, fields,
-        "Authentication Status: {enabled}\nAuthRevision: {authRevision}\n");
-}
-
-static int run_status(struct ctl *ctl)
-{
-    struct pawl_auth_status_result *r;
-    enum pawl_status st = pawl_auth_status(ctl->pawl, &r);
-
-    return ctl_report(ctl, st, describe_status, r);
+    if (st == PAWL_OK && ctl_is_for_people(&ctl->options)) {
+        fputs(ctl->verb->text, ctl->out);
+    }
+    return ctl_report(ctl, st, ctl_plain_message, r);
 }
 
 /* ---- user ---------------------------------------------------------------- */
@@ -114,151 +100,101 @@ static int prepare_user_add(struct ctl *ctl)
 
 static int run_user_add(struct ctl *ctl)
 {
-    struct pawl_header *r;
-    enum pawl_status st =
-        pawl_user_add(ctl->pawl, ctl->arguments[0], ctl->input, &r);
+    Etcdserverpb__AuthUserAddRequest m =
+        ETCDSERVERPB__AUTH_USER_ADD_REQUEST__INIT;
+    Authpb__UserAddOptions options = AUTHPB__USER_ADD_OPTIONS__INIT;
 
-    return ctl_report_change(ctl, st, r, "User %s created", ctl->arguments[0]);
-}
-
-static int run_user_delete(struct ctl *ctl)
-{
-    struct pawl_header *r;
-    enum pawl_status st = pawl_user_delete(ctl->pawl, ctl->arguments[0], &r);
-
-    return ctl_report_change(ctl, st, r, "User %s deleted", ctl->arguments[0]);
+    options.no_password = ctl->input == NULL;
+    m.name = ctl->arguments[0];
+    m.password = ctl->input != NULL ? ctl->input : m.password;
+    m.options = &options;
+    return ctl_send(ctl, &m, "User {name} created\n");
 }
 
 static int run_passwd(struct ctl *ctl)
 {
-    struct pawl_header *r;
-    enum pawl_status st =
-        pawl_user_set_password(ctl->pawl, ctl->arguments[0], ctl->input, &r);
+    Etcdserverpb__AuthUserChangePasswordRequest m =
+        ETCDSERVERPB__AUTH_USER_CHANGE_PASSWORD_REQUEST__INIT;
 
-    return ctl_report_change(ctl, st, r, "Password updated");
-}
-
-static int run_grant_role(struct ctl *ctl)
-{
-    struct pawl_header *r;
-    enum pawl_status st = pawl_user_grant_role(ctl->pawl, ctl->arguments[0],
-                                               ctl->arguments[1], &r);
-
-    return ctl_report_change(ctl, st, r, "Role %s is granted to user %s",
-                             ctl->arguments[1], ctl->arguments[0]);
-}
-
-static int run_revoke_role(struct ctl *ctl)
-{
-    struct pawl_header *r;
-    enum pawl_status st = pawl_user_revoke_role(ctl->pawl, ctl->arguments[0],
-                                                ctl->arguments[1], &r);
-
-    return ctl_report_change(ctl, st, r, "Role %s is revoked from user %s",
-                             ctl->arguments[1], ctl->arguments[0]);
-}
-
-static void describe_users(struct ctl_printer *p, const void *result)
-{
-    const struct pawl_names_result *r = result;
-    const struct ctl_field fields[] = {
-        {CTL_HEADER(r)},
-        {"users", NULL, CTL_TEXTS(r->names, r->n_names, "\n")},
-        {0},
-    };
-
-    ctl_record(p, fields, r->n_names > 0 ? "{users}\n" : "");
-}
-
-static int run_user_list(struct ctl *ctl)
-{
-    struct pawl_names_result *r;
-    enum pawl_status st = pawl_user_list(ctl->pawl, &r);
-
-    return ctl_report(ctl, st, describe_users, r);
+    m.name = ctl->arguments[0];
+    m.password = ctl->input;
+    return ctl_send(ctl, &m, "Password updated\n");
 }
 
 /* ---- role ---------------------------------------------------------------- */
 
 /* The end of the range of all keys that begin with key: from malloc. */
-static struct pawl_bytes prefix_end(struct pawl_bytes key, char **own)
+static ProtobufCBinaryData prefix_end(ProtobufCBinaryData key, uint8_t **own)
 {
-    size_t n = key.size;
+    size_t n = key.len;
 
-    *own = mem_alloc(n + 1, 1);
-    memcpy(*own, key.data, n);
-    while (n > 0 && (unsigned char)(*own)[n - 1] == 0xff) {
+    while (n > 0 && key.data[n - 1] == 0xff) {
         n--;
     }
+    *own = mem_alloc(n + 1, 1);
     if (n == 0) {
         return open_end;
     }
+    memcpy(*own, key.data, n);
     (*own)[n - 1]++;
-    return pawl_bytes_of(*own, n);
+    return (ProtobufCBinaryData){n, *own};
 }
 
-static void describe_permission(struct ctl_printer *p, const void *result)
+static void describe_permission(struct ctl_printer *p,
+                                const Authpb__Permission *r)
 {
-    const struct pawl_permission *r = result;
-    char *own;
-    struct pawl_bytes end = prefix_end(r->key, &own);
-    bool is_prefix = r->key.size > 0 && end.size == r->end.size &&
-                     memcmp(end.data, r->end.data, end.size) == 0;
-    bool is_open = r->end.size == 1 && *(const char *)r->end.data == '\0';
-    const struct ctl_field fields[] = {
-        {"permType", NULL,
-         CTL_NUMBER(!r->write ? 0
-                    : r->read ? 2
-                              : 1)},
-        {"key", NULL, CTL_BYTES(r->key)},
-        {"range_end", NULL, CTL_BYTES(r->end)},
-        {0},
-    };
+    uint8_t *own;
+    ProtobufCBinaryData end = prefix_end(r->key, &own);
+    bool is_prefix = r->key.len > 0 && end.len == r->range_end.len &&
+                     memcmp(end.data, r->range_end.data, end.len) == 0;
+    bool is_open = r->range_end.len == 1 && r->range_end.data[0] == 0;
     char text[64];
 
     snprintf(text, sizeof(text), "\t%s%s\n",
-             r->end.size == 0 ? "{key}"
-             : is_open        ? "[{key}, <open ended>"
-                              : "[{key}, {range_end})",
+             r->range_end.len == 0 ? "{key}"
+             : is_open             ? "[{key}, <open ended>"
+                                   : "[{key}, {range_end})",
              is_prefix ? " (prefix {key})" : "");
-    ctl_record(p, fields, text);
+    ctl_message(p, r, NULL, text);
     free(own);
 }
 
 static void describe_if_read(struct ctl_printer *p, const void *result)
 {
-    if (((const struct pawl_permission *)result)->read) {
-        describe_permission(p, result);
+    const Authpb__Permission *r = result;
+
+    if (r->permtype != AUTHPB__PERMISSION__TYPE__WRITE) {
+        describe_permission(p, r);
     }
 }
 
 static void describe_if_write(struct ctl_printer *p, const void *result)
 {
-    if (((const struct pawl_permission *)result)->write) {
-        describe_permission(p, result);
+    const Authpb__Permission *r = result;
+
+    if (r->permtype != AUTHPB__PERMISSION__TYPE__READ) {
+        describe_permission(p, r);
     }
 }
 
 static void describe_role(struct ctl_printer *p, const void *result)
 {
-    const struct pawl_role_result *r = result;
-    const struct pawl_permission *all = r->permissions;
-    size_t n = r->n_permissions;
-    const struct ctl_field fields[] = {
-        {CTL_HEADER(r)},
-        {"perm", NULL, CTL_LIST(all, n, describe_permission)},
-        {"read", NULL, CTL_LIST(all, n, describe_if_read), .json = CTL_NEVER},
-        {"write", NULL, CTL_LIST(all, n, describe_if_write), .json = CTL_NEVER},
+    const Etcdserverpb__AuthRoleGetResponse *r = result;
+    const struct ctl_field more[] = {
+        {"read", NULL, CTL_MESSAGES(r->perm, r->n_perm, describe_if_read),
+         .json = CTL_NEVER},
+        {"write", NULL, CTL_MESSAGES(r->perm, r->n_perm, describe_if_write),
+         .json = CTL_NEVER},
         {0},
     };
 
-    ctl_record(p, fields, "KV Read:\n{read}KV Write:\n{write}");
+    ctl_message(p, r, more, "KV Read:\n{read}KV Write:\n{write}");
 }
 
-static int get_role(struct ctl *ctl, const char *name)
+static int get_role(struct ctl *ctl, char *name)
 {
-    struct pawl_role_result *r;
-    enum pawl_status st = pawl_role_get(ctl->pawl, name, &r);
+    Etcdserverpb__AuthRoleGetResponse *r;
+    enum pawl_status st = call(ctl, "Auth/RoleGet", (char *[]){name, NULL}, &r);
 
     if (st == PAWL_OK && ctl_is_for_people(&ctl->options)) {
         fprintf(ctl->out, "Role %s\n", name);
@@ -273,21 +209,18 @@ static int run_role_get(struct ctl *ctl)
 
 static void describe_user(struct ctl_printer *p, const void *result)
 {
-    const struct pawl_names_result *r = result;
-    const struct ctl_field fields[] = {
-        {CTL_HEADER(r)},
-        {"roles", NULL, CTL_TEXTS(r->names, r->n_names, " ")},
-        {0},
-    };
+    const Etcdserverpb__AuthUserGetResponse *r = result;
+    const struct ctl_field more[] = {
+        {"roles", NULL, CTL_TEXTS(r->roles, r->n_roles, " ")}, {0}};
 
-    ctl_record(p, fields, r->n_names > 0 ? "Roles: {roles}\n" : "Roles:\n");
+    ctl_message(p, r, more, r->n_roles > 0 ? "Roles: {roles}\n" : "Roles:\n");
 }
 
 static int run_user_get(struct ctl *ctl)
 {
     const struct ctl_options *o = &ctl->options;
-    struct pawl_names_result *r;
-    enum pawl_status st = pawl_user_get(ctl->pawl, ctl->arguments[0], &r);
+    Etcdserverpb__AuthUserGetResponse *r;
+    enum pawl_status st = call(ctl, "Auth/UserGet", ctl->arguments, &r);
     int code = CTL_OK;
 
     if (st == PAWL_OK && (o->detail || ctl_is_for_people(o))) {
@@ -296,48 +229,12 @@ static int run_user_get(struct ctl *ctl)
     if (st != PAWL_OK || !o->detail) {
         return ctl_report(ctl, st, describe_user, r);
     }
-    for (size_t i = 0; i < r->n_names && code == CTL_OK; i++) {
+    for (size_t i = 0; i < r->n_roles && code == CTL_OK; i++) {
         fputc('\n', ctl->out);
-        code = get_role(ctl, r->names[i]);
+        code = get_role(ctl, r->roles[i]);
     }
     pawl_free(r);
     return code;
-}
-
-static void describe_roles(struct ctl_printer *p, const void *result)
-{
-    const struct pawl_names_result *r = result;
-    const struct ctl_field fields[] = {
-        {CTL_HEADER(r)},
-        {"roles", NULL, CTL_TEXTS(r->names, r->n_names, "\n")},
-        {0},
-    };
-
-    ctl_record(p, fields, r->n_names > 0 ? "{roles}\n" : "");
-}
-
-static int run_role_list(struct ctl *ctl)
-{
-    struct pawl_names_result *r;
-    enum pawl_status st = pawl_role_list(ctl->pawl, &r);
-
-    return ctl_report(ctl, st, describe_roles, r);
-}
-
-static int run_role_add(struct ctl *ctl)
-{
-    struct pawl_header *r;
-    enum pawl_status st = pawl_role_add(ctl->pawl, ctl->arguments[0], &r);
-
-    return ctl_report_change(ctl, st, r, "Role %s created", ctl->arguments[0]);
-}
-
-static int run_role_delete(struct ctl *ctl)
-{
-    struct pawl_header *r;
-    enum pawl_status st = pawl_role_delete(ctl->pawl, ctl->arguments[0], &r);
-
-    return ctl_report_change(ctl, st, r, "Role %s deleted", ctl->arguments[0]);
 }
 
 /* The last arguments are KEY [END], and only END is optional. */
@@ -354,21 +251,23 @@ static int check_range(struct ctl *ctl)
 
 /* words: KEY [END], and NULL. An empty key with --prefix or --from-key means
  * all keys. *own is to be freed. */
-static struct pawl_permission range_of(const struct ctl_options *o,
-                                       char **words, char **own)
+static Authpb__Permission range_of(const struct ctl_options *o, char **words,
+                                   uint8_t **own)
 {
-    struct pawl_permission p = {.key = pawl_text(words[0])};
+    Authpb__Permission p = AUTHPB__PERMISSION__INIT;
 
     *own = NULL;
-    if (p.key.size == 0) {
+    p.key = (ProtobufCBinaryData){strlen(words[0]), (uint8_t *)words[0]};
+    if (p.key.len == 0) {
         p.key = open_end; /* the first key */
-        p.end = o->prefix || o->from_key ? open_end : pawl_text("");
+        p.range_end = o->prefix || o->from_key ? open_end : p.range_end;
     } else if (o->prefix) {
-        p.end = prefix_end(p.key, own);
+        p.range_end = prefix_end(p.key, own);
     } else if (o->from_key) {
-        p.end = open_end;
-    } else {
-        p.end = pawl_text(words[1] != NULL ? words[1] : "");
+        p.range_end = open_end;
+    } else if (words[1] != NULL) {
+        p.range_end =
+            (ProtobufCBinaryData){strlen(words[1]), (uint8_t *)words[1]};
     }
     return p;
 }
@@ -392,44 +291,45 @@ static int check_permission(struct ctl *ctl)
 
 static int run_grant_permission(struct ctl *ctl)
 {
-    char **arguments = ctl->arguments, *own;
-    struct pawl_permission p = range_of(&ctl->options, arguments + 2, &own);
-    struct pawl_header *r;
-    enum pawl_status st;
+    Etcdserverpb__AuthRoleGrantPermissionRequest m =
+        ETCDSERVERPB__AUTH_ROLE_GRANT_PERMISSION_REQUEST__INIT;
+    const char *access = ctl->arguments[1];
+    uint8_t *own;
+    Authpb__Permission p = range_of(&ctl->options, ctl->arguments + 2, &own);
+    int code;
 
-    p.read = permits(arguments[1], "read");
-    p.write = permits(arguments[1], "write");
-    st = pawl_role_grant(ctl->pawl, arguments[0], &p, &r);
+    p.permtype = !permits(access, "write") ? AUTHPB__PERMISSION__TYPE__READ
+                 : !permits(access, "read")
+                     ? AUTHPB__PERMISSION__TYPE__WRITE
+                     : AUTHPB__PERMISSION__TYPE__READWRITE;
+    m.name = ctl->arguments[0];
+    m.perm = &p;
+    code = ctl_send(ctl, &m, "Role {name} updated\n");
     free(own);
-    return ctl_report_change(ctl, st, r, "Role %s updated", arguments[0]);
+    return code;
 }
 
 static int run_revoke_permission(struct ctl *ctl)
 {
-    char **arguments = ctl->arguments, *own;
-    struct pawl_permission p = range_of(&ctl->options, arguments + 1, &own);
-    struct pawl_header *r;
-    enum pawl_status st =
-        pawl_role_revoke(ctl->pawl, arguments[0], p.key, p.end, &r);
+    Etcdserverpb__AuthRoleRevokePermissionRequest m =
+        ETCDSERVERPB__AUTH_ROLE_REVOKE_PERMISSION_REQUEST__INIT;
+    uint8_t *own;
+    Authpb__Permission p = range_of(&ctl->options, ctl->arguments + 1, &own);
+    /* An empty argument is sent as a zero byte, which is not printed. */
+    const char *key = ctl->arguments[1][0] != '\0' ? "{key}" : "";
+    char text[80];
     int code;
 
-    if (p.end.size == 0) {
-        code = ctl_report_change(ctl, st, r,
-                                 "Permission of key %s is revoked from role %s",
-                                 arguments[1], arguments[0]);
-    } else if (p.end.data == open_end.data) {
-        code = ctl_report_change(
-            ctl, st, r,
-            "Permission of range [%s, <open ended> is revoked from "
-            "role %s",
-            arguments[1], arguments[0]);
-    } else {
-        code = ctl_report_change(
-            ctl, st, r,
-            "Permission of range [%s, %.*s) is revoked from role %s",
-            arguments[1], (int)p.end.size, (const char *)p.end.data,
-            arguments[0]);
-    }
+    m.role = ctl->arguments[0];
+    m.key = p.key;
+    m.range_end = p.range_end;
+    snprintf(text, sizeof(text),
+             "Permission of %s%s%s is revoked from role {role}\n",
+             p.range_end.len == 0 ? "key " : "range [", key,
+             p.range_end.len == 0                ? ""
+             : p.range_end.data == open_end.data ? ", <open ended>"
+                                                 : ", {range_end})");
+    code = ctl_send(ctl, &m, text);
     free(own);
     return code;
 }
@@ -437,41 +337,53 @@ static int run_revoke_permission(struct ctl *ctl)
 const struct ctl_verb ctl_auth_verbs[] = {
     {"auth", "enable", "", "turn authentication on",
      "Needs a user root. Every request needs a user from then on: --user.\n",
-     .run = run_enable},
-    {"auth", "disable", "", "turn authentication off", .run = run_disable},
+     .run = run_enable, .method = "Auth/AuthEnable",
+     .text = "Authentication Enabled\n"},
+    {"auth", "disable", "", "turn authentication off", .run = ctl_run_method,
+     .method = "Auth/AuthDisable", .text = "Authentication Disabled\n"},
     {"auth", "status", "", "print whether authentication is on",
-     .run = run_status},
+     .run = ctl_run_method, .method = "Auth/AuthStatus",
+     .text =
+         "Authentication Status: {enabled}\nAuthRevision: {authRevision}\n"},
     {"user", "add", "NAME[:PASSWORD]", "create a user",
      "Asks for the password if none is given.\n", .min = 1, .max = 1,
      .prepare = prepare_user_add,
      .flags = {CTL_FLAG(ask), CTL_FLAG(new_password), CTL_FLAG(no_password)},
-     .run = run_user_add},
+     .run = run_user_add, .method = "Auth/UserAdd"},
     {"user", "delete", "NAME", "delete a user", .min = 1, .max = 1,
-     .run = run_user_delete},
+     .run = ctl_run_method, .method = "Auth/UserDelete",
+     .text = "User {name} deleted\n"},
     {"user", "get", "NAME", "print the roles of a user", .min = 1, .max = 1,
      .flags = {CTL_FLAG(detail)}, .run = run_user_get},
-    {"user", "list", "", "print all users", .run = run_user_list},
+    {"user", "list", "", "print all users", .run = ctl_run_method,
+     .method = "Auth/UserList", .text = "{users}"},
     {"user", "passwd", "NAME", "change a password", .min = 1, .max = 1,
-     .prepare = read_new_password, .flags = {CTL_FLAG(ask)}, .run = run_passwd},
+     .prepare = read_new_password, .flags = {CTL_FLAG(ask)}, .run = run_passwd,
+     .method = "Auth/UserChangePassword"},
     {"user", "grant-role", "USER ROLE", "give a role to a user", .min = 2,
-     .max = 2, .run = run_grant_role},
+     .max = 2, .run = ctl_run_method, .method = "Auth/UserGrantRole",
+     .text = "Role {role} is granted to user {user}\n"},
     {"user", "revoke-role", "USER ROLE", "take a role from a user", .min = 2,
-     .max = 2, .run = run_revoke_role},
+     .max = 2, .run = ctl_run_method, .method = "Auth/UserRevokeRole",
+     .text = "Role {role} is revoked from user {name}\n"},
     {"role", "add", "NAME", "create a role", .min = 1, .max = 1,
-     .run = run_role_add},
+     .run = ctl_run_method, .method = "Auth/RoleAdd",
+     .text = "Role {name} created\n"},
     {"role", "delete", "NAME", "delete a role", .min = 1, .max = 1,
-     .run = run_role_delete},
+     .run = ctl_run_method, .method = "Auth/RoleDelete",
+     .text = "Role {role} deleted\n"},
     {"role", "get", "NAME", "print the permissions of a role", .min = 1,
      .max = 1, .run = run_role_get},
-    {"role", "list", "", "print all roles", .run = run_role_list},
+    {"role", "list", "", "print all roles", .run = ctl_run_method,
+     .method = "Auth/RoleList", .text = "{roles}"},
     {"role", "grant-permission", "ROLE ACCESS KEY [END]",
      "permit read, write or readwrite", .min = 3, .max = 4,
      .prepare = check_permission,
      .flags = {CTL_FLAG(prefix), CTL_FLAG(from_key)},
-     .run = run_grant_permission},
+     .run = run_grant_permission, .method = "Auth/RoleGrantPermission"},
     {"role", "revoke-permission", "ROLE KEY [END]",
      "take a permission from a role", .min = 2, .max = 3,
      .prepare = check_range, .flags = {CTL_FLAG(prefix), CTL_FLAG(from_key)},
-     .run = run_revoke_permission},
+     .run = run_revoke_permission, .method = "Auth/RoleRevokePermission"},
     {0},
 };

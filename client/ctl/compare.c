@@ -11,7 +11,6 @@
 
 #include "client/ctl/connect.h"
 #include "client/ctl/verbs.h"
-#include "client/figures.h"
 #include "proto/base/base.h"
 
 #define SHOWN_MAX 10       /* differences of each kind */
@@ -24,8 +23,9 @@
 enum kind { LEASES, USERS, ROLES, KINDS };
 
 struct summary {
-    struct pawl_get_result *keys;         /* their count, and the revision */
-    struct pawl_auth_status_result *auth; /* NULL: etcd 3.4 has no such call */
+    struct pawl_get_result *keys; /* their count, and the revision */
+    Etcdserverpb__AuthStatusResponse
+        *auth; /* NULL: etcd 3.4 has no such call */
     struct {
         char **sorted; /* ends with NULL */
         size_t n;
@@ -114,17 +114,6 @@ static int by_text(const void *a, const void *b)
     return strcmp(*(char *const *)a, *(char *const *)b);
 }
 
-static char **sorted_copy(const char *const *names, size_t n)
-{
-    char **copy = mem_alloc(n + 1, sizeof(*copy));
-
-    for (size_t i = 0; i < n; i++) {
-        copy[i] = mem_strdup(names[i]);
-    }
-    qsort(copy, n, sizeof(*copy), by_text);
-    return copy;
-}
-
 static void free_names(char **names, size_t n)
 {
     for (size_t i = 0; i < n; i++) {
@@ -156,16 +145,25 @@ static enum pawl_status list_leases(struct pawl *p, struct summary *to)
 static enum pawl_status list_names(struct pawl *p, enum kind k,
                                    struct summary *to)
 {
-    struct pawl_names_result *r;
+    ProtobufCMessage *r;
     enum pawl_status st =
-        k == USERS ? pawl_user_list(p, &r) : pawl_role_list(p, &r);
+        ctl_call(p, k == USERS ? "Auth/UserList" : "Auth/RoleList", NULL, &r);
+    struct ctl_field list;
+    char **names;
 
-    if (st == PAWL_OK) {
-        to->names[k].sorted = sorted_copy(r->names, r->n_names);
-        to->names[k].n = r->n_names;
-        pawl_free(r);
+    if (st != PAWL_OK) {
+        return st;
     }
-    return st;
+    list = ctl_field_of(r, k == USERS ? "users" : "roles");
+    names = mem_alloc(list.n + 1, sizeof(*names));
+    for (size_t i = 0; i < list.n; i++) {
+        names[i] = mem_strdup(((char *const *)list.items)[i]);
+    }
+    qsort(names, list.n, sizeof(*names), by_text);
+    to->names[k].sorted = names;
+    to->names[k].n = list.n;
+    pawl_free(r);
+    return PAWL_OK;
 }
 
 /* The linearizable read comes first, because etcd's list of leases is none. */
@@ -178,7 +176,7 @@ static bool read_summary(struct comparison *c, const struct store *s,
     if (!succeeded(c, s, pawl_get(s->pawl, pawl_text(""), &all, &to->keys))) {
         return false;
     }
-    st = pawl_auth_status(s->pawl, &to->auth);
+    st = ctl_call(s->pawl, "Auth/AuthStatus", NULL, &to->auth);
     return (st == PAWL_UNSUPPORTED || succeeded(c, s, st)) &&
            succeeded(c, s, list_leases(s->pawl, to)) &&
            succeeded(c, s, list_names(s->pawl, USERS, to)) &&
@@ -217,7 +215,7 @@ static const char *what_changed(const struct summary *a,
     }
     if (!has_same_names(a, b, USERS) || !has_same_names(a, b, ROLES) ||
         (a->auth != NULL && b->auth != NULL &&
-         (a->auth->revision != b->auth->revision ||
+         (a->auth->authrevision != b->auth->authrevision ||
           a->auth->enabled != b->auth->enabled))) {
         return "users or roles";
     }
@@ -382,7 +380,8 @@ static struct pawl_get_result *read_page(struct comparison *c,
 
 static bool is_pawl(struct pawl *p)
 {
-    return pawl_endpoint_figures(p, 0, NULL) != PAWL_UNSUPPORTED;
+    return ctl_call_endpoint(p, 0, "Maintenance/Figures", NULL, NULL) !=
+           PAWL_UNSUPPORTED;
 }
 
 /*
@@ -466,16 +465,20 @@ static enum pawl_status describe_lease(struct pawl *p, const char *name,
 static enum pawl_status describe_user(struct pawl *p, const char *name,
                                       FILE *out)
 {
-    struct pawl_names_result *r;
-    enum pawl_status st = pawl_user_get(p, name, &r);
+    Etcdserverpb__AuthUserGetRequest m =
+        ETCDSERVERPB__AUTH_USER_GET_REQUEST__INIT;
+    Etcdserverpb__AuthUserGetResponse *r;
+    enum pawl_status st;
 
+    m.name = (char *)name;
+    st = ctl_call(p, "Auth/UserGet", &m, &r);
     if (st != PAWL_OK) {
         return st;
     }
-    fprintf(out, "%zu roles", r->n_names);
-    for (size_t i = 0; i < r->n_names; i++) {
+    fprintf(out, "%zu roles", r->n_roles);
+    for (size_t i = 0; i < r->n_roles; i++) {
         fputc(' ', out);
-        ctl_print_escaped(out, pawl_text(r->names[i]));
+        ctl_print_escaped(out, pawl_text(r->roles[i]));
     }
     pawl_free(r);
     return PAWL_OK;
@@ -483,42 +486,47 @@ static enum pawl_status describe_user(struct pawl *p, const char *name,
 
 static int by_range(const void *a, const void *b)
 {
-    const struct pawl_permission *x = a, *y = b;
-    int order = compare_bytes(x->key, y->key);
+    const Authpb__Permission *x = *(Authpb__Permission *const *)a;
+    const Authpb__Permission *y = *(Authpb__Permission *const *)b;
+    int order = compare_bytes(ctl_bytes_of(x->key), ctl_bytes_of(y->key));
 
-    return order != 0 ? order : compare_bytes(x->end, y->end);
+    return order != 0 ? order
+                      : compare_bytes(ctl_bytes_of(x->range_end),
+                                      ctl_bytes_of(y->range_end));
 }
 
 static enum pawl_status describe_role(struct pawl *p, const char *name,
                                       FILE *out)
 {
-    struct pawl_role_result *r;
-    struct pawl_permission *sorted;
+    Etcdserverpb__AuthRoleGetRequest m =
+        ETCDSERVERPB__AUTH_ROLE_GET_REQUEST__INIT;
+    Etcdserverpb__AuthRoleGetResponse *r;
     enum pawl_status st;
 
     if (strcmp(name, "root") == 0) {
         return PAWL_OK; /* it may do all; versions of etcd show that differently
                          */
     }
-    st = pawl_role_get(p, name, &r);
+    m.role = (char *)name;
+    st = ctl_call(p, "Auth/RoleGet", &m, &r);
     if (st != PAWL_OK) {
         return st;
     }
-    sorted = mem_alloc(r->n_permissions + 1, sizeof(*sorted));
-    for (size_t i = 0; i < r->n_permissions; i++) {
-        sorted[i] = r->permissions[i];
+    if (r->n_perm > 0) {
+        qsort(r->perm, r->n_perm, sizeof(Authpb__Permission *), by_range);
     }
-    qsort(sorted, r->n_permissions, sizeof(*sorted), by_range);
-    fprintf(out, "%zu permissions", r->n_permissions);
-    for (size_t i = 0; i < r->n_permissions; i++) {
-        fprintf(out, " %s%s[", sorted[i].read ? "read" : "",
-                sorted[i].write ? "write" : "");
-        ctl_print_escaped(out, sorted[i].key);
+    fprintf(out, "%zu permissions", r->n_perm);
+    for (size_t i = 0; i < r->n_perm; i++) {
+        const Authpb__Permission *one = r->perm[i];
+
+        fprintf(out, " %s%s[",
+                one->permtype != AUTHPB__PERMISSION__TYPE__WRITE ? "read" : "",
+                one->permtype != AUTHPB__PERMISSION__TYPE__READ ? "write" : "");
+        ctl_print_escaped(out, ctl_bytes_of(one->key));
         fputs(", ", out);
-        ctl_print_escaped(out, sorted[i].end);
+        ctl_print_escaped(out, ctl_bytes_of(one->range_end));
         fputc(')', out);
     }
-    free(sorted);
     pawl_free(r);
     return PAWL_OK;
 }

@@ -77,17 +77,17 @@ static int open_endpoints(struct ctl *ctl, const char *endpoints)
 
 /* The first client URL of a member that has one. A Unix socket is the last
  * choice, since it may be on another machine. */
-static const char *url_of(const struct pawl_member *m)
+static const char *url_of(const Etcdserverpb__Member *m)
 {
-    for (size_t i = 0; i < m->n_client_urls; i++) {
-        if (url_socket_path(m->client_urls[i]) == NULL) {
-            return m->client_urls[i];
+    for (size_t i = 0; i < m->n_clienturls; i++) {
+        if (url_socket_path(m->clienturls[i]) == NULL) {
+            return m->clienturls[i];
         }
     }
-    return m->client_urls[0];
+    return m->clienturls[0];
 }
 
-int ctl_open_members(struct ctl *ctl, const struct pawl_member_list_result *r)
+int ctl_open_members(struct ctl *ctl, const Etcdserverpb__MemberListResponse *r)
 {
     char *text;
     size_t size;
@@ -95,9 +95,9 @@ int ctl_open_members(struct ctl *ctl, const struct pawl_member_list_result *r)
     int code;
 
     for (size_t i = 0; i < r->n_members; i++) {
-        if (r->members[i].n_client_urls > 0) {
+        if (r->members[i]->n_clienturls > 0) {
             fprintf(list, "%s%s", ftell(list) > 0 ? "," : "",
-                    url_of(&r->members[i]));
+                    url_of(r->members[i]));
         }
     }
     fclose(list);
@@ -152,7 +152,7 @@ static void warn_of_repeated_endpoints(const struct ctl *ctl)
 
 int ctl_open(struct ctl *ctl)
 {
-    struct pawl_member_list_result *r;
+    Etcdserverpb__MemberListResponse *r;
     enum pawl_status st;
     int code;
 
@@ -165,7 +165,7 @@ int ctl_open(struct ctl *ctl)
     if (code != CTL_OK || !ctl->options.cluster) {
         return code;
     }
-    st = pawl_member_list(ctl->pawl, &r);
+    st = ctl_list_members(ctl->pawl, &r);
     code = st == PAWL_OK ? ctl_open_members(ctl, r) : ctl_fail(ctl, st);
     if (code == CTL_OK) {
         warn_of_repeated_endpoints(ctl);
@@ -179,8 +179,8 @@ int ctl_open(struct ctl *ctl)
 int ctl_find_member(struct ctl *ctl)
 {
     const char *word = ctl->arguments[0];
-    struct pawl_member_list_result *r;
-    enum pawl_status st = pawl_member_list(ctl->pawl, &r);
+    Etcdserverpb__MemberListResponse *r;
+    enum pawl_status st = ctl_list_members(ctl->pawl, &r);
     int64_t id = 0;
     bool is_id = ctl_parse_id(word, &id);
     size_t n_found = 0;
@@ -190,7 +190,7 @@ int ctl_find_member(struct ctl *ctl)
     }
     ctl->number = id;
     for (size_t i = 0; i < r->n_members; i++) {
-        const struct pawl_member *m = &r->members[i];
+        const Etcdserverpb__Member *m = r->members[i];
 
         if (m->id == (uint64_t)id ||
             (word[0] != '\0' && strcmp(m->name, word) == 0)) {
@@ -206,8 +206,8 @@ int ctl_find_member(struct ctl *ctl)
             n_found == 0 ? "no member has the name" : "several members match",
             word);
     for (size_t i = 0; i < r->n_members; i++) {
-        fprintf(ctl->err, "  %" PRIx64 " %s\n", r->members[i].id,
-                r->members[i].name);
+        fprintf(ctl->err, "  %" PRIx64 " %s\n", r->members[i]->id,
+                r->members[i]->name);
     }
     pawl_free(r);
     return n_found == 0 ? CTL_NOT_FOUND : CTL_FAILED;
@@ -291,10 +291,10 @@ enum pawl_status ctl_ask_status(const struct ctl *ctl, struct pawl *p,
                                 struct ctl_answer *a)
 {
     (void)ctl;
-    return pawl_endpoint_status(p, 0, &a->status);
+    return ctl_call_endpoint(p, 0, "Maintenance/Status", NULL, &a->status);
 }
 
-char *ctl_leaderless_text(const struct pawl_endpoint_status_result *s)
+char *ctl_leaderless_text(const Etcdserverpb__StatusResponse *s)
 {
     char *text = NULL;
     size_t size;
@@ -329,9 +329,11 @@ const char *ctl_without_endpoint(const char *error, const char *endpoint)
 enum pawl_status ctl_ask_health(const struct ctl *ctl, struct pawl *p,
                                 struct ctl_answer *a)
 {
-    enum pawl_status st = pawl_endpoint_health(p, 0, &a->took_us);
+    uint64_t start_us = clock_us();
+    enum pawl_status st = ctl_check_health(p);
     char *leaderless;
 
+    a->took_us = clock_us() - start_us;
     if (st == PAWL_OK) {
         return st;
     }
@@ -415,4 +417,46 @@ int ctl_report_change(struct ctl *ctl, enum pawl_status status,
         fputc('\n', ctl->out);
     }
     return ctl_report(ctl, status, ctl_header_result, header);
+}
+
+struct exchange {
+    const void *request, *response;
+    const char *text;
+};
+
+static void describe_exchange(struct ctl_printer *p, const void *result)
+{
+    const struct exchange *e = result;
+    struct ctl_field request[CTL_FIELDS_MAX + 1];
+
+    ctl_message_fields(request, e->request, NULL);
+    for (struct ctl_field *f = request; f->type != CTL_TYPE_END; f++) {
+        f->json = CTL_NEVER;
+        /* Arguments are repeated as they were given, also with --hex. */
+        f->type = f->type == CTL_TYPE_BYTES ? CTL_TYPE_TEXT : f->type;
+    }
+    ctl_message(p, e->response, request, e->text);
+}
+
+int ctl_send(struct ctl *ctl, const void *request, const char *text)
+{
+    ProtobufCMessage *r;
+    enum pawl_status st = ctl_call(ctl->pawl, ctl->verb->method, request, &r);
+
+    if (st != PAWL_OK) {
+        return ctl_fail(ctl, st);
+    }
+    ctl_print(ctl->out, &ctl->options, describe_exchange,
+              &(struct exchange){request, r, text});
+    pawl_free(r);
+    return CTL_OK;
+}
+
+int ctl_run_method(struct ctl *ctl)
+{
+    ProtobufCMessage *m = ctl_request_new(ctl->verb->method, ctl->arguments);
+    int code = ctl_send(ctl, m, ctl->verb->text);
+
+    free(m);
+    return code;
 }

@@ -12,7 +12,8 @@
  * if it is missing. */
 int ctl_open(struct ctl *ctl);
 /* Opens it again, for the first client URL of each member that has one. */
-int ctl_open_members(struct ctl *ctl, const struct pawl_member_list_result *r);
+int ctl_open_members(struct ctl *ctl,
+                     const Etcdserverpb__MemberListResponse *r);
 /* Sets ctl->number to the id of the member that the first argument names, by
  * its name or by its id in hex. */
 int ctl_find_member(struct ctl *ctl);
@@ -34,7 +35,7 @@ void ctl_answers_release(struct ctl_answers *all);
  * --dial-timeout, and grows in proportion with a longer one. */
 uint32_t ctl_scaled_ms(const struct ctl *ctl, uint32_t ms);
 /* "no leader; ...", to free. NULL: it has a leader, or s is NULL. */
-char *ctl_leaderless_text(const struct pawl_endpoint_status_result *s);
+char *ctl_leaderless_text(const Etcdserverpb__StatusResponse *s);
 /* The part of an error after "ENDPOINT: "; all of it if it has another start.
  */
 const char *ctl_without_endpoint(const char *error, const char *endpoint);
@@ -52,5 +53,12 @@ int ctl_report(struct ctl *ctl, enum pawl_status status, ctl_describe *describe,
 int ctl_report_change(struct ctl *ctl, enum pawl_status status,
                       struct pawl_header *header, const char *format, ...)
     __attribute__((format(printf, 4, 5)));
+
+/* Sends a request with the verb's method, and prints the response. In text, {X}
+ * stands for that field of the response, or a string of the request. */
+int ctl_send(struct ctl *ctl, const void *request, const char *text);
+/* The run() of a verb whose arguments are the first fields of its request. It
+ * calls ctl_send() with the verb's text. */
+int ctl_run_method(struct ctl *ctl);
 
 #endif

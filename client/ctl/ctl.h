@@ -74,6 +74,7 @@ struct ctl_verb {
     size_t flags[CTL_FLAGS_MAX + 1]; /* its own: CTL_FLAG() */
     int (*prepare)(struct ctl *ctl); /* checks, reads input; may be NULL */
     int (*run)(struct ctl *ctl);
+    const char *method, *text; /* for ctl_run_method() and ctl_send() */
 };
 
 /* "lease grant" */

@@ -11,12 +11,12 @@
 
 #include "client/ctl/connect.h"
 #include "client/ctl/verbs.h"
-#include "client/figures.h"
 #include "proto/base/arena.h"
 #include "proto/base/array.h"
 
 #define COLUMNS 80
 #define INDENT "    "
+#define SEVERITY(name) PAWL__V1__PROBLEM__SEVERITY__##name
 
 struct doctor {
     struct ctl *ctl;
@@ -25,9 +25,9 @@ struct doctor {
     size_t n_answers, n_given;
     bool is_served;                  /* a linearizable read has succeeded */
     const struct ctl_answer *source; /* of the cluster's problems; or NULL */
-    struct pawl_problem *problems;
+    Pawl__V1__Problem *problems;
     size_t n_problems;
-    size_t counts[PAWL_SEVERITY_ERROR + 1];
+    size_t counts[SEVERITY(ERROR) + 1];
 };
 
 /* ---- requests ------------------------------------------------------------ */
@@ -45,14 +45,15 @@ static enum pawl_status ask(const struct ctl *ctl, struct pawl *p,
     a->error = ctl_leaderless_text(a->status);
     if (a->error != NULL) {
         st = PAWL_UNAVAILABLE;
-    } else if (!a->status->is_learner) {
-        st = pawl_endpoint_health(p, 0, NULL);
+    } else if (!a->status->islearner) {
+        st = ctl_check_health(p);
         a->error = st != PAWL_OK ? mem_strdup(pawl_error(p)) : NULL;
     }
     /* Each result is NULL if its request fails. etcd has no problems. */
-    (void)pawl_endpoint_problems(p, 0, &a->problems);
-    if (!a->status->is_learner) {
-        (void)pawl_endpoint_members(p, 0, &a->members);
+    (void)ctl_call_endpoint(p, 0, "Maintenance/ClusterFigures", NULL,
+                            &a->problems);
+    if (!a->status->islearner) {
+        (void)ctl_call_endpoint(p, 0, "Cluster/MemberList", NULL, &a->members);
     }
     return st;
 }
@@ -75,47 +76,46 @@ static const char *without_scheme(const char *url)
     return end != NULL ? end + 3 : url;
 }
 
-static bool is_from(const struct ctl_answer *a, const struct pawl_member *m)
+static bool is_from(const struct ctl_answer *a, const Etcdserverpb__Member *m)
 {
-    bool is_from = a->status != NULL && a->status->header.member_id == m->id;
+    bool is_from = a->status != NULL && a->status->header->member_id == m->id;
 
-    for (size_t i = 0; i < m->n_client_urls; i++) {
-        is_from |= strcmp(without_scheme(m->client_urls[i]),
+    for (size_t i = 0; i < m->n_clienturls; i++) {
+        is_from |= strcmp(without_scheme(m->clienturls[i]),
                           without_scheme(a->endpoint)) == 0;
     }
     return is_from;
 }
 
 /* The first one that an endpoint has sent; it may be empty. */
-static struct pawl_member_list_result member_list(const struct doctor *d)
+static Etcdserverpb__MemberListResponse member_list(const struct doctor *d)
 {
     for (size_t i = 0; i < d->n_answers; i++) {
         if (d->answers[i]->members != NULL) {
             return *d->answers[i]->members;
         }
     }
-    return (struct pawl_member_list_result){0};
+    return (Etcdserverpb__MemberListResponse){0};
 }
 
 /* Asks the members that are not among --endpoints: the one that was given may
  * be the one in a partition. */
 static struct ctl_answers ask_other_members(struct doctor *d)
 {
-    struct pawl_member_list_result all = member_list(d), others = {0};
-    struct pawl_member *list =
-        arena_alloc(&d->arena, all.n_members * sizeof(*list));
+    Etcdserverpb__MemberListResponse all = member_list(d), others = {0};
 
+    others.members =
+        arena_alloc(&d->arena, all.n_members * sizeof(Etcdserverpb__Member *));
     for (size_t i = 0; i < all.n_members; i++) {
         bool is_asked = false;
 
         for (size_t j = 0; j < d->n_answers; j++) {
-            is_asked |= is_from(d->answers[j], &all.members[i]);
+            is_asked |= is_from(d->answers[j], all.members[i]);
         }
-        if (!is_asked && all.members[i].n_client_urls > 0) {
-            list[others.n_members++] = all.members[i];
+        if (!is_asked && all.members[i]->n_clienturls > 0) {
+            others.members[others.n_members++] = all.members[i];
         }
     }
-    others.members = list;
     return others.n_members > 0 && ctl_open_members(d->ctl, &others) == CTL_OK
                ? ask_all(d)
                : (struct ctl_answers){0};
@@ -126,15 +126,32 @@ static struct ctl_answers ask_other_members(struct doctor *d)
 #define TEXT(...) arena_printf(&d->arena, __VA_ARGS__)
 
 /* Several endpoints may report the same. */
-static void add(struct doctor *d, struct pawl_problem p)
+static void add(struct doctor *d, Pawl__V1__Problem p)
 {
     for (size_t i = 0; i < d->n_problems; i++) {
         if (strcmp(d->problems[i].title, p.title) == 0) {
             return;
         }
     }
+    if ((unsigned)p.severity > SEVERITY(ERROR)) { /* of a later version */
+        p.severity = SEVERITY(ERROR);
+    }
     ARRAY_APPEND(d->problems, d->n_problems, p);
     d->counts[p.severity]++;
+}
+
+/* A problem that this client has found. The texts are borrowed. */
+static Pawl__V1__Problem problem(Pawl__V1__Problem__Severity severity,
+                                 const char *check, const char *title,
+                                 const char *advice)
+{
+    Pawl__V1__Problem p = PAWL__V1__PROBLEM__INIT;
+
+    p.severity = severity;
+    p.check = (char *)check;
+    p.title = (char *)title;
+    p.advice = (char *)advice;
+    return p;
 }
 
 static bool has(const struct doctor *d, const char *check, uint64_t member)
@@ -155,18 +172,19 @@ static int rank(const struct ctl_answer *a)
     if (a == NULL || a->problems == NULL) {
         return 0;
     }
-    return a->code != PAWL_OK                                 ? 1
-           : a->status->leader != a->status->header.member_id ? 2
-                                                              : 3;
+    return a->code != PAWL_OK                                  ? 1
+           : a->status->leader != a->status->header->member_id ? 2
+                                                               : 3;
 }
 
 /* A member has no figures of another one that it cannot reach. So the view from
  * the other end of a broken link must come from another endpoint. */
-static void add_links(struct doctor *d, const struct pawl_problems *problems)
+static void add_links(struct doctor *d,
+                      const Pawl__V1__ClusterFiguresResponse *problems)
 {
-    for (size_t i = 0; problems != NULL && i < problems->n; i++) {
-        if (strcmp(problems->list[i].check, "link") == 0) {
-            add(d, problems->list[i]);
+    for (size_t i = 0; problems != NULL && i < problems->n_problems; i++) {
+        if (strcmp(problems->problems[i]->check, "link") == 0) {
+            add(d, *problems->problems[i]);
         }
     }
 }
@@ -179,8 +197,9 @@ static void add_cluster_problems(struct doctor *d)
         d->is_served |= a->code == PAWL_OK;
         d->source = rank(a) > rank(d->source) ? a : d->source;
     }
-    for (size_t i = 0; d->source != NULL && i < d->source->problems->n; i++) {
-        add(d, d->source->problems->list[i]);
+    for (size_t i = 0; d->source != NULL && i < d->source->problems->n_problems;
+         i++) {
+        add(d, *d->source->problems->problems[i]);
     }
     for (size_t i = 0; i < d->n_answers; i++) {
         add_links(d, d->answers[i]->problems);
@@ -260,15 +279,14 @@ static const char *title_of(struct doctor *d, const char *name,
 }
 
 /* NULL: unknown. */
-static const struct pawl_member *member_of(const struct doctor *d,
-                                           const struct ctl_answer *a)
+static const Etcdserverpb__Member *member_of(const struct doctor *d,
+                                             const struct ctl_answer *a)
 {
-    struct pawl_member_list_result all = member_list(d);
+    Etcdserverpb__MemberListResponse all = member_list(d);
 
     for (size_t i = 0; i < all.n_members; i++) {
-        if (is_from(a, &all.members[i])) {
-            /* cppcheck-suppress returnDanglingLifetime ; d owns the members */
-            return &all.members[i];
+        if (is_from(a, all.members[i])) {
+            return all.members[i];
         }
     }
     return NULL;
@@ -278,14 +296,15 @@ static const struct pawl_member *member_of(const struct doctor *d,
 static void add_failure(struct doctor *d, const struct ctl_answer *a,
                         bool is_given)
 {
-    const struct pawl_member *m = member_of(d, a);
+    const Etcdserverpb__Member *m = member_of(d, a);
     const struct cause *cause = cause_of(a->error);
-    struct pawl_problem p = {
-        .severity = d->is_served ? PAWL_SEVERITY_WARNING : PAWL_SEVERITY_ERROR,
-        .check = cause->check,
-        .member = m != NULL ? m->id : 0,
-        .advice = cause->advice,
-    };
+    const char *title =
+        m != NULL ? title_of(d, m->name, cause, a->error)
+                  : title_of(d, a->endpoint, cause,
+                             ctl_without_endpoint(a->error, a->endpoint));
+    Pawl__V1__Problem p =
+        problem(d->is_served ? SEVERITY(WARNING) : SEVERITY(ERROR),
+                cause->check, title, cause->advice);
     bool is_down = m != NULL && has(d, "member", m->id);
 
     if (a->status != NULL ? d->source != NULL && has(d, "quorum", 0)
@@ -294,11 +313,9 @@ static void add_failure(struct doctor *d, const struct ctl_answer *a,
     }
     /* It runs, and this machine may not be meant to reach it. */
     if (!is_given && a->status == NULL && d->source != NULL && !is_down) {
-        p.severity = PAWL_SEVERITY_NOTE;
+        p.severity = SEVERITY(NOTE);
     }
-    p.title = m != NULL ? title_of(d, m->name, cause, a->error)
-                        : title_of(d, a->endpoint, cause,
-                                   ctl_without_endpoint(a->error, a->endpoint));
+    p.member = m != NULL ? m->id : 0;
     add(d, p);
 }
 
@@ -306,19 +323,19 @@ static void add_failure(struct doctor *d, const struct ctl_answer *a,
 static void add_status_errors(struct doctor *d, const struct ctl_answer *a)
 {
     for (size_t i = 0; a->status->leader != 0 && i < a->status->n_errors; i++) {
-        add(d, (struct pawl_problem){
-                   PAWL_SEVERITY_ERROR, "alarm", 0,
-                   TEXT("The cluster reports: %s", a->status->errors[i]),
-                   "For NOSPACE: delete keys, and run 'pawlctl compaction "
-                   "REVISION', 'pawlctl defrag --cluster' and 'pawlctl alarm "
-                   "disarm'."});
+        add(d,
+            problem(SEVERITY(ERROR), "alarm",
+                    TEXT("The cluster reports: %s", a->status->errors[i]),
+                    "For NOSPACE: delete keys, and run 'pawlctl compaction "
+                    "REVISION', 'pawlctl defrag --cluster' and 'pawlctl alarm "
+                    "disarm'."));
     }
-    add(d, (struct pawl_problem){
-               PAWL_SEVERITY_NOTE, "server", 0,
+    add(d, problem(
+               SEVERITY(NOTE), "server",
                TEXT("The server, of version %s, does not check itself",
                     a->status->version),
                "It may be an etcd. Only its members, its quorum and its alarms "
-               "were checked."});
+               "were checked."));
 }
 
 static void add_endpoint_problems(struct doctor *d)
@@ -338,15 +355,16 @@ static void add_endpoint_problems(struct doctor *d)
             add_status_errors(d, a);
         }
         first = first != NULL ? first : a;
-        if (a->status->header.cluster_id != first->status->header.cluster_id) {
+        if (a->status->header->cluster_id !=
+            first->status->header->cluster_id) {
             add(d,
-                (struct pawl_problem){
-                    PAWL_SEVERITY_ERROR, "cluster", 0,
+                problem(
+                    SEVERITY(ERROR), "cluster",
                     TEXT("%s and %s belong to different clusters",
                          first->endpoint, a->endpoint),
                     "Check the endpoints. If they should be one cluster, stop "
                     "the member that has lost its data, and see "
-                    "docs/members.md."});
+                    "docs/members.md."));
         }
     }
 }
@@ -374,11 +392,11 @@ static void print_paragraph(FILE *out, const char *text)
 static void print_text(struct doctor *d)
 {
     FILE *out = d->ctl->out;
-    size_t errors = d->counts[PAWL_SEVERITY_ERROR];
-    size_t warnings = d->counts[PAWL_SEVERITY_WARNING];
+    size_t errors = d->counts[SEVERITY(ERROR)];
+    size_t warnings = d->counts[SEVERITY(WARNING)];
 
     for (size_t i = 0; i < d->n_problems; i++) {
-        const struct pawl_problem *p = &d->problems[i];
+        const Pawl__V1__Problem *p = &d->problems[i];
 
         print_paragraph(out, TEXT("%s: %s", severities[p->severity], p->title));
         print_paragraph(out, TEXT("  > %s", p->advice));
@@ -393,26 +411,20 @@ static void print_text(struct doctor *d)
 
 static void describe_problem(struct ctl_printer *p, const void *result)
 {
-    const struct pawl_problem *r = result;
-    const struct ctl_field fields[] = {
-        {"severity", NULL, CTL_TEXT(severities[r->severity])},
-        {"check", NULL, CTL_TEXT(r->check)},
-        {"member", NULL, CTL_MEMBER(r->member)},
-        {"title", NULL, CTL_TEXT(r->title)},
-        {"advice", NULL, CTL_TEXT(r->advice)},
-        {0},
-    };
+    const Pawl__V1__Problem *r = result;
+    const struct ctl_field more[] = {
+        {"severity", NULL, CTL_TEXT(severities[r->severity])}, {0}};
 
-    ctl_record(p, fields, "");
+    ctl_message(p, r, more, "");
 }
 
 static void describe(struct ctl_printer *p, const void *result)
 {
     const struct doctor *d = result;
     const struct ctl_field fields[] = {
-        {"errors", NULL, CTL_UNSIGNED(d->counts[PAWL_SEVERITY_ERROR]),
+        {"errors", NULL, CTL_UNSIGNED(d->counts[SEVERITY(ERROR)]),
          .json = CTL_ALWAYS},
-        {"warnings", NULL, CTL_UNSIGNED(d->counts[PAWL_SEVERITY_WARNING]),
+        {"warnings", NULL, CTL_UNSIGNED(d->counts[SEVERITY(WARNING)]),
          .json = CTL_ALWAYS},
         {"problems", NULL,
          CTL_LIST(d->problems, d->n_problems, describe_problem),
@@ -427,7 +439,7 @@ static void describe(struct ctl_printer *p, const void *result)
 static void sort_problems(struct doctor *d)
 {
     for (size_t i = 1; i < d->n_problems; i++) {
-        struct pawl_problem p = d->problems[i];
+        Pawl__V1__Problem p = d->problems[i];
         size_t j = i;
 
         for (; j > 0 && d->problems[j - 1].severity < p.severity; j--) {
@@ -461,9 +473,9 @@ static int run_doctor(struct ctl *ctl)
     free(d.problems);
     free(d.answers);
     arena_release(&d.arena);
-    return d.counts[PAWL_SEVERITY_ERROR] > 0     ? CTL_ERRORS_FOUND
-           : d.counts[PAWL_SEVERITY_WARNING] > 0 ? CTL_WARNINGS_FOUND
-                                                 : CTL_OK;
+    return d.counts[SEVERITY(ERROR)] > 0     ? CTL_ERRORS_FOUND
+           : d.counts[SEVERITY(WARNING)] > 0 ? CTL_WARNINGS_FOUND
+                                             : CTL_OK;
 }
 
 const struct ctl_verb ctl_doctor_verbs[] = {

@@ -1,65 +1,58 @@
 /*
  * guard.c - guard add, guard remove, guard list.
  */
+#include <stdlib.h>
+
 #include "client/ctl/connect.h"
 #include "client/ctl/verbs.h"
-
-static int run_add(struct ctl *ctl)
-{
-    struct pawl_guard_result *r;
-    enum pawl_status st =
-        pawl_guard_add(ctl->pawl, pawl_text(ctl->arguments[0]),
-                       pawl_text(ctl->arguments[1]), &r);
-
-    return ctl_report_change(ctl, st, (struct pawl_header *)r,
-                             "Prefix %s is guarded by lock %s",
-                             ctl->arguments[0], ctl->arguments[1]);
-}
 
 static int run_remove(struct ctl *ctl)
 {
     const char *prefix = ctl->arguments[0];
-    struct pawl_guard_result *r;
-    enum pawl_status st = pawl_guard_remove(ctl->pawl, pawl_text(prefix), &r);
+    ProtobufCMessage *m = ctl_request_new("Guards/Remove", ctl->arguments);
+    Pawl__V1__GuardResponse *r;
+    enum pawl_status st = ctl_call(ctl->pawl, "Guards/Remove", m, &r);
 
+    free(m);
     if (st == PAWL_OK && !r->changed) {
         fprintf(ctl->err, "Error: no guard has the prefix '%s'\n", prefix);
         pawl_free(r);
         return CTL_NOT_FOUND;
     }
-    return ctl_report_change(ctl, st, (struct pawl_header *)r,
-                             "Prefix %s is not guarded any more", prefix);
+    if (st == PAWL_OK && ctl_is_for_people(&ctl->options)) {
+        fprintf(ctl->out, "Prefix %s is not guarded any more\n", prefix);
+    }
+    return ctl_report(ctl, st, ctl_plain_message, r);
 }
 
 static void describe_guard(struct ctl_printer *p, const void *result)
 {
-    const struct pawl_guard *g = result;
-    const struct ctl_field fields[] = {
-        {"prefix", "PREFIX", CTL_BYTES(g->prefix)},
-        {"lock", "LOCK", CTL_BYTES(g->lock)},
+    const Pawl__V1__Guard *g = result;
+    const struct ctl_field columns[] = {
+        {NULL, "PREFIX", CTL_BYTES(ctl_bytes_of(g->prefix))},
+        {NULL, "LOCK", CTL_BYTES(ctl_bytes_of(g->lock))},
         {0},
     };
 
-    ctl_record(p, fields, NULL);
+    ctl_message(p, g, columns, NULL);
 }
 
 static void describe_list(struct ctl_printer *p, const void *result)
 {
-    const struct pawl_guard_list_result *r = result;
-    const struct ctl_field fields[] = {
-        {CTL_HEADER(r)},
-        {"guards", NULL, CTL_LIST(r->guards, r->n_guards, describe_guard),
+    const Pawl__V1__ListGuardsResponse *r = result;
+    const struct ctl_field more[] = {
+        {"guards", NULL, CTL_MESSAGES(r->guards, r->n_guards, describe_guard),
          .json = CTL_ALWAYS},
         {0},
     };
 
-    ctl_record(p, fields, "{guards}");
+    ctl_message(p, r, more, "{guards}");
 }
 
 static int run_list(struct ctl *ctl)
 {
-    struct pawl_guard_list_result *r;
-    enum pawl_status st = pawl_guard_list(ctl->pawl, &r);
+    Pawl__V1__ListGuardsResponse *r;
+    enum pawl_status st = ctl_call(ctl->pawl, "Guards/List", NULL, &r);
 
     return ctl_report(ctl, st, describe_list, r);
 }
@@ -72,7 +65,8 @@ const struct ctl_verb ctl_guard_verbs[] = {
      "PREFIX must not overlap another guarded prefix, nor the keys below "
      "LOCK/.\n",
      .min = 2, .max = 2, .expected = "a prefix and the name of a lock",
-     .run = run_add},
+     .run = ctl_run_method, .method = "Guards/Add",
+     .text = "Prefix {prefix} is guarded by lock {lock}\n"},
     {"guard", "remove", "PREFIX", "remove the guard of a prefix",
      "Exit code 3: no guard has exactly this prefix.\n", .min = 1, .max = 1,
      .run = run_remove},

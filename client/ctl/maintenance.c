@@ -4,12 +4,11 @@
  * alarm list and disarm, freeze.
  */
 #include <inttypes.h>
-#include <stdlib.h>
 
 #include "client/ctl/connect.h"
 #include "client/ctl/verbs.h"
-#include "client/figures.h"
 #include "proto/base/base.h"
+#include "proto/base/status.h"
 
 #define CATCH_UP_MS 5000
 
@@ -51,7 +50,8 @@ static enum pawl_status ask_status(const struct ctl *ctl, struct pawl *p,
     enum pawl_status st = ctl_ask_status(ctl, p, a);
 
     if (st == PAWL_OK) {
-        (void)pawl_endpoint_figures(p, 0, &a->figures); /* etcd has none */
+        (void)ctl_call_endpoint(p, 0, "Maintenance/Figures", NULL,
+                                &a->figures); /* etcd has none */
     }
     return st;
 }
@@ -71,7 +71,10 @@ static int run_health(struct ctl *ctl)
 static enum pawl_status ask_hash(const struct ctl *ctl, struct pawl *p,
                                  struct ctl_answer *a)
 {
-    return pawl_endpoint_hash(p, 0, ctl->options.revision, &a->hash);
+    Etcdserverpb__HashKVRequest m = ETCDSERVERPB__HASH_KVREQUEST__INIT;
+
+    m.revision = ctl->options.revision;
+    return ctl_call_endpoint(p, 0, "Maintenance/HashKV", &m, &a->hash);
 }
 
 static int run_hashkv(struct ctl *ctl)
@@ -110,7 +113,8 @@ static int run_defrag(struct ctl *ctl)
     int code = CTL_OK;
 
     for (size_t i = 0; i < pawl_endpoint_count(ctl->pawl); i++) {
-        enum pawl_status st = pawl_endpoint_defragment(ctl->pawl, i);
+        enum pawl_status st = ctl_call_endpoint(
+            ctl->pawl, i, "Maintenance/Defragment", NULL, NULL);
 
         if (st != PAWL_OK) {
             fprintf(ctl->err, "Error: %s\n", pawl_error(ctl->pawl));
@@ -123,15 +127,26 @@ static int run_defrag(struct ctl *ctl)
     return code;
 }
 
+/* Only the leader does it, so this asks each endpoint until one is the leader.
+ */
 static int run_move_leader(struct ctl *ctl)
 {
-    uint64_t id = (uint64_t)ctl->number;
-    enum pawl_status st = pawl_move_leader(ctl->pawl, id);
+    Etcdserverpb__MoveLeaderRequest m = ETCDSERVERPB__MOVE_LEADER_REQUEST__INIT;
+    enum pawl_status st = PAWL_UNAVAILABLE;
 
+    m.targetid = (uint64_t)ctl->number;
+    for (size_t i = 0; i < pawl_endpoint_count(ctl->pawl); i++) {
+        st =
+            ctl_call_endpoint(ctl->pawl, i, "Maintenance/MoveLeader", &m, NULL);
+        if (st != PAWL_UNAVAILABLE &&
+            strcmp(pawl_error(ctl->pawl), status_text(ST_NOT_LEADER)) != 0) {
+            break;
+        }
+    }
     if (st != PAWL_OK) {
         return ctl_fail(ctl, st);
     }
-    fprintf(ctl->out, "Member %" PRIx64 " is the leader\n", id);
+    fprintf(ctl->out, "Member %" PRIx64 " is the leader\n", m.targetid);
     return CTL_OK;
 }
 
@@ -139,38 +154,42 @@ static int run_move_leader(struct ctl *ctl)
 
 /* Prints those that were still active, also if it fails for another one. */
 static enum pawl_status disarm_all(struct ctl *ctl,
-                                   const struct pawl_alarms_result *active)
+                                   Etcdserverpb__AlarmResponse *active)
 {
-    struct pawl_alarm *list = mem_alloc(active->n_alarms + 1, sizeof(*list));
-    struct pawl_alarms_result ended = {active->header, list, 0};
+    Etcdserverpb__AlarmRequest m = ETCDSERVERPB__ALARM_REQUEST__INIT;
     enum pawl_status st = PAWL_OK;
+    size_t n_ended = 0;
 
+    m.action = ETCDSERVERPB__ALARM_REQUEST__ALARM_ACTION__DEACTIVATE;
     for (size_t i = 0; i < active->n_alarms && st == PAWL_OK; i++) {
-        struct pawl_alarms_result *r;
+        Etcdserverpb__AlarmResponse *r;
 
-        st = pawl_disarm(ctl->pawl, &active->alarms[i], &r);
+        m.memberid = active->alarms[i]->memberid;
+        m.alarm = active->alarms[i]->alarm;
+        st = ctl_call(ctl->pawl, "Maintenance/Alarm", &m, &r);
         if (st == PAWL_OK && r->n_alarms > 0) {
-            list[ended.n_alarms++] = active->alarms[i];
+            active->alarms[n_ended++] = active->alarms[i];
         }
         pawl_free(r);
     }
-    ctl_print(ctl->out, &ctl->options, ctl_alarms_result, &ended);
-    free(list);
+    active->n_alarms = n_ended;
+    ctl_print(ctl->out, &ctl->options, ctl_alarms_result, active);
     return st;
 }
 
 static int run_alarm_list(struct ctl *ctl)
 {
-    struct pawl_alarms_result *r;
-    enum pawl_status st = pawl_alarms(ctl->pawl, &r);
+    Etcdserverpb__AlarmResponse *r;
+    enum pawl_status st = ctl_call(ctl->pawl, "Maintenance/Alarm", NULL, &r);
 
     return ctl_report(ctl, st, ctl_alarms_result, r);
 }
 
 static int run_alarm_disarm(struct ctl *ctl)
 {
-    struct pawl_alarms_result *active;
-    enum pawl_status st = pawl_alarms(ctl->pawl, &active);
+    Etcdserverpb__AlarmResponse *active;
+    enum pawl_status st =
+        ctl_call(ctl->pawl, "Maintenance/Alarm", NULL, &active);
 
     if (st == PAWL_OK) {
         st = disarm_all(ctl, active);
@@ -199,8 +218,13 @@ static void wait_for_endpoints(struct ctl *ctl)
 
 static int run_freeze(struct ctl *ctl)
 {
-    enum pawl_status st = pawl_freeze(ctl->pawl, NULL);
+    Etcdserverpb__AlarmRequest m = ETCDSERVERPB__ALARM_REQUEST__INIT;
+    enum pawl_status st;
 
+    m.action = ETCDSERVERPB__ALARM_REQUEST__ALARM_ACTION__ACTIVATE;
+    m.alarm =
+        ETCDSERVERPB__ALARM_TYPE__CORRUPT; /* of member 0, which is none */
+    st = ctl_call(ctl->pawl, "Maintenance/Alarm", &m, NULL);
     if (st != PAWL_OK) {
         return ctl_fail(ctl, st);
     }

@@ -14,7 +14,7 @@
 /* --peer-urls, taken apart. */
 struct urls {
     char *text;
-    const char **list;
+    char **list;
     size_t n;
 };
 
@@ -52,173 +52,178 @@ static int check_urls(struct ctl *ctl)
 
 /* ---- the flags for starting the new member ------------------------------- */
 
-static void print_members_of(FILE *out, const struct pawl_member *m,
+static void print_members_of(FILE *out, const Etcdserverpb__Member *m,
                              const char *name, bool *first)
 {
-    for (size_t i = 0; i < m->n_peer_urls; i++) {
-        fprintf(out, "%s%s=%s", *first ? "" : ",", name, m->peer_urls[i]);
+    for (size_t i = 0; i < m->n_peerurls; i++) {
+        fprintf(out, "%s%s=%s", *first ? "" : ",", name, m->peerurls[i]);
         *first = false;
     }
 }
 
-static void print_urls(FILE *out, const struct pawl_member *m)
+static void print_urls(FILE *out, const Etcdserverpb__Member *m)
 {
-    for (size_t i = 0; i < m->n_peer_urls; i++) {
-        fprintf(out, "%s%s", i > 0 ? "," : "", m->peer_urls[i]);
+    for (size_t i = 0; i < m->n_peerurls; i++) {
+        fprintf(out, "%s%s", i > 0 ? "," : "", m->peerurls[i]);
     }
 }
 
 /* As etcdctl prints it, so that both can be sourced by a shell. */
 static void print_environment(FILE *out, const char *name,
-                              const struct pawl_member_change_result *r)
+                              const Etcdserverpb__Member *added,
+                              struct ctl_field members)
 {
+    Etcdserverpb__Member *const *all = members.items;
     bool first = true;
 
     fprintf(out, "\nPAWL_NAME=\"%s\"\nPAWL_INITIAL_CLUSTER=\"", name);
-    for (size_t i = 0; i < r->n_members; i++) {
-        const struct pawl_member *m = &r->members[i];
-
-        print_members_of(out, m, m->id == r->member.id ? name : m->name,
-                         &first);
+    for (size_t i = 0; i < members.n; i++) {
+        print_members_of(out, all[i],
+                         all[i]->id == added->id ? name : all[i]->name, &first);
     }
     fprintf(out, "\"\nPAWL_INITIAL_ADVERTISE_PEER_URLS=\"");
-    print_urls(out, &r->member);
+    print_urls(out, added);
     /* Not in etcdctl's output. Without it the member would start, but listen on
      * the default URL, where no other one connects. */
     fprintf(out, "\"\nPAWL_LISTEN_PEER_URLS=\"");
-    print_urls(out, &r->member);
+    print_urls(out, added);
     fprintf(out, "\"\nPAWL_INITIAL_CLUSTER_STATE=\"existing\"\n");
 }
 
 /* ---- the verbs ----------------------------------------------------------- */
 
-/* JSON has the members after the change. name: of a new member, or NULL. */
-static int report(struct ctl *ctl, enum pawl_status st,
-                  struct pawl_member_change_result *r, const char *what,
-                  const char *name)
+/* Sends a change. JSON has the members after it. name: of a new member. */
+static int change(struct ctl *ctl, const char *method, const void *request,
+                  const char *what, const char *name)
 {
+    ProtobufCMessage *r;
+    enum pawl_status st = ctl_call(ctl->pawl, method, request, &r);
+
     if (st != PAWL_OK) {
         return ctl_fail(ctl, st);
     }
     if (!ctl_is_for_people(&ctl->options)) {
-        ctl_print(ctl->out, &ctl->options, ctl_member_list_result,
-                  &(struct pawl_member_list_result){r->header, r->members,
-                                                    r->n_members});
+        ctl_print(ctl->out, &ctl->options, ctl_members_result,
+                  &(struct ctl_members){r, NULL});
     } else {
+        const Etcdserverpb__ResponseHeader *header =
+            ctl_field_of(r, "header").items;
+        const Etcdserverpb__Member *added = ctl_field_of(r, "member").items;
+
         fprintf(ctl->out, "Member %16" PRIx64 " %s cluster %16" PRIx64 "\n",
-                name != NULL ? r->member.id : (uint64_t)ctl->number, what,
-                r->header.cluster_id);
-        if (name != NULL) {
-            print_environment(ctl->out, name, r);
+                added != NULL ? added->id : (uint64_t)ctl->number, what,
+                header->cluster_id);
+        if (added != NULL) {
+            print_environment(ctl->out, name, added,
+                              ctl_field_of(r, "members"));
         }
     }
     pawl_free(r);
     return CTL_OK;
 }
 
+/* It uses etcd's request if that is enough, so that it works with etcd too. */
 static int run_add(struct ctl *ctl)
 {
-    struct pawl_member_add_options o = {
-        .learner = ctl->options.learner,
-        .auto_promote = ctl->options.auto_promote,
-    };
-    struct pawl_member_change_result *r;
+    Etcdserverpb__MemberAddRequest m = ETCDSERVERPB__MEMBER_ADD_REQUEST__INIT;
+    Pawl__V1__AddRequest own = PAWL__V1__ADD_REQUEST__INIT;
+    const char *name = ctl->n > 0 ? ctl->arguments[0] : "new";
     struct urls urls;
-    enum pawl_status st;
+    int code;
 
     urls_split(&urls, ctl->options.peer_urls);
-    st = pawl_member_add(ctl->pawl, urls.list, urls.n, &o, &r);
+    m.peerurls = own.peer_urls = urls.list;
+    m.n_peerurls = own.n_peer_urls = urls.n;
+    m.islearner = own.is_learner = ctl->options.learner;
+    own.auto_promote = ctl->options.auto_promote;
+    code = own.is_learner && own.auto_promote
+               ? change(ctl, "Cluster/Add", &own, "added to", name)
+               : change(ctl, "Cluster/MemberAdd", &m, "added to", name);
     urls_free(&urls);
-    return report(ctl, st, r, "added to",
-                  ctl->n > 0 ? ctl->arguments[0] : "new");
+    return code;
 }
 
 static int run_remove(struct ctl *ctl)
 {
-    struct pawl_member_change_result *r;
-    enum pawl_status st =
-        pawl_member_remove(ctl->pawl, (uint64_t)ctl->number, &r);
+    Etcdserverpb__MemberRemoveRequest m =
+        ETCDSERVERPB__MEMBER_REMOVE_REQUEST__INIT;
 
-    return report(ctl, st, r, "removed from", NULL);
+    m.id = (uint64_t)ctl->number;
+    return change(ctl, "Cluster/MemberRemove", &m, "removed from", "");
 }
 
 static int run_promote(struct ctl *ctl)
 {
-    struct pawl_member_change_result *r;
-    enum pawl_status st =
-        pawl_member_promote(ctl->pawl, (uint64_t)ctl->number, &r);
+    Etcdserverpb__MemberPromoteRequest m =
+        ETCDSERVERPB__MEMBER_PROMOTE_REQUEST__INIT;
 
-    return report(ctl, st, r, "promoted in", NULL);
+    m.id = (uint64_t)ctl->number;
+    return change(ctl, "Cluster/MemberPromote", &m, "promoted in", "");
 }
 
 static int run_update(struct ctl *ctl)
 {
-    struct pawl_member_change_result *r;
+    Etcdserverpb__MemberUpdateRequest m =
+        ETCDSERVERPB__MEMBER_UPDATE_REQUEST__INIT;
     struct urls urls;
-    enum pawl_status st;
+    int code;
 
     urls_split(&urls, ctl->options.peer_urls);
-    st = pawl_member_update(ctl->pawl, (uint64_t)ctl->number, urls.list, urls.n,
-                            &r);
+    m.id = (uint64_t)ctl->number;
+    m.peerurls = urls.list;
+    m.n_peerurls = urls.n;
+    code = change(ctl, "Cluster/MemberUpdate", &m, "updated in", "");
     urls_free(&urls);
-    return report(ctl, st, r, "updated in", NULL);
+    return code;
 }
 
 static int run_replace(struct ctl *ctl)
 {
-    struct pawl_member_change_result *r;
+    Pawl__V1__ReplaceRequest m = PAWL__V1__REPLACE_REQUEST__INIT;
     struct urls urls;
-    enum pawl_status st;
+    int code;
 
     urls_split(&urls, ctl->options.peer_urls);
-    st = pawl_member_replace(ctl->pawl, (uint64_t)ctl->number, urls.list,
-                             urls.n, &r);
-    urls_free(&urls);
-    return report(ctl, st, r, "added to",
+    m.id = (uint64_t)ctl->number;
+    m.peer_urls = urls.list;
+    m.n_peer_urls = urls.n;
+    code = change(ctl, "Cluster/Replace", &m, "added to",
                   ctl->n > 1 ? ctl->arguments[1] : "new");
+    urls_free(&urls);
+    return code;
 }
 
 static void print_members(struct ctl *ctl,
-                          const struct pawl_member_list_result *r)
+                          const Etcdserverpb__MemberListResponse *r)
 {
-    struct ctl_members members = {
-        r->header, mem_alloc(r->n_members + 1, sizeof(*members.list)),
-        r->n_members};
     struct ctl_answers all = {0};
     bool has_urls = false;
 
     for (size_t i = 0; i < r->n_members; i++) {
-        has_urls = has_urls || r->members[i].n_client_urls > 0;
+        has_urls = has_urls || r->members[i]->n_clienturls > 0;
     }
     if (has_urls && ctl_open_members(ctl, r) == CTL_OK) {
         all = ctl_ask_all(ctl, ctl_scaled_ms(ctl, RESPONSE_TIMEOUT_MS),
                           ctl_ask_status);
     }
-    for (size_t i = 0; i < r->n_members; i++) {
-        members.list[i].member = &r->members[i];
-        for (size_t k = 0; k < all.n; k++) {
-            members.list[i].responds |=
-                all.list[k].status != NULL &&
-                all.list[k].status->header.member_id == r->members[i].id;
-        }
-    }
-    ctl_print(ctl->out, &ctl->options, ctl_members_result, &members);
+    ctl_print(ctl->out, &ctl->options, ctl_members_result,
+              &(struct ctl_members){r, &all});
     ctl_answers_release(&all);
-    free(members.list);
 }
 
 /* Without a quorum the list is needed most: then it is that of one member. */
 static int run_list(struct ctl *ctl)
 {
-    struct pawl_member_list_result *r;
-    enum pawl_status st = pawl_member_list(ctl->pawl, &r);
+    Etcdserverpb__MemberListResponse *r;
+    enum pawl_status st = ctl_list_members(ctl->pawl, &r);
     int code = st == PAWL_OK ? CTL_OK : ctl_fail(ctl, st);
 
     pawl_set_call_timeout(ctl->pawl, ctl_scaled_ms(ctl, RESPONSE_TIMEOUT_MS));
     for (size_t i = 0; code == CTL_UNAVAILABLE && r == NULL &&
                        i < pawl_endpoint_count(ctl->pawl);
          i++) {
-        if (pawl_endpoint_members(ctl->pawl, i, &r) == PAWL_OK) {
+        if (ctl_call_endpoint(ctl->pawl, i, "Cluster/MemberList", NULL, &r) ==
+            PAWL_OK) {
             fprintf(ctl->err, "This list of %s may be stale:\n",
                     pawl_endpoint(ctl->pawl, i));
         }

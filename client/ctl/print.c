@@ -9,6 +9,7 @@
 #include <libsmartcols/libsmartcols.h>
 #include <locale.h>
 #include <openssl/evp.h>
+#include <protobuf-c/protobuf-c.h>
 #include <stdlib.h>
 #include <string.h>
 #include <time.h>
@@ -156,7 +157,8 @@ static struct ctl_field item_of(const struct ctl_field *list, size_t i)
         return (struct ctl_field){NULL, NULL, CTL_BYTES(keys[i])};
     default:
         ASSERT(list->type == CTL_TYPE_LIST);
-        records += i * list->item_size;
+        records = list->item_size > 0 ? records + i * list->item_size
+                                      : ((const void *const *)list->items)[i];
         return (struct ctl_field){NULL, NULL,
                                   CTL_RECORD(records, list->describe)};
     }
@@ -228,6 +230,7 @@ static void print_value(struct ctl_printer *p, const struct ctl_field *f)
 
             fputs(i > 0 && f->separator != NULL ? f->separator : "", p->out);
             print_value(p, &item);
+            fputs(f->suffix != NULL ? f->suffix : "", p->out);
         }
         break;
     }
@@ -582,4 +585,119 @@ void ctl_print(FILE *out, const struct ctl_options *options,
     describe(&p, result);
     flush_table(&p);
     fputs(p.format == CTL_JSON ? "\n" : "", out);
+}
+
+/* ---- protobuf messages --------------------------------------------------- */
+
+/* The names of fields that have the id of a member or a cluster. */
+static bool is_id(const char *name)
+{
+    static const char *const names[] = {"ID",     "cluster_id", "leader",
+                                        "member", "memberID",   "member_id"};
+    bool found = false;
+
+    for (size_t i = 0; i < ARRAY_LENGTH(names); i++) {
+        found |= strcmp(name, names[i]) == 0;
+    }
+    return found;
+}
+
+#define AT(type, offset)                                                       \
+    (*(type const *)(const void *)((const char *)message + (offset)))
+
+/* Only the types that the printed messages have are supported. */
+static struct ctl_field field_of(const void *message,
+                                 const ProtobufCFieldDescriptor *d)
+{
+    struct ctl_field f = {.name = d->name};
+
+    if (d->label == PROTOBUF_C_LABEL_REPEATED) {
+        f.items = AT(void *, d->offset);
+        f.n = AT(size_t, d->quantifier_offset);
+    }
+    switch (d->type) {
+    case PROTOBUF_C_TYPE_MESSAGE:
+        f.type = CTL_TYPE_LIST;
+        f.describe = ctl_plain_message;
+        if (d->label != PROTOBUF_C_LABEL_REPEATED) {
+            f.type = CTL_TYPE_RECORD;
+            f.items = AT(void *, d->offset);
+            f.n = f.items != NULL;
+        }
+        return f;
+    case PROTOBUF_C_TYPE_STRING:
+        return d->label == PROTOBUF_C_LABEL_REPEATED
+                   ? (struct ctl_field){d->name, NULL,
+                                        CTL_TEXTS(f.items, f.n, NULL),
+                                        .suffix = "\n"}
+                   : (struct ctl_field){d->name, NULL,
+                                        CTL_TEXT(AT(char *, d->offset))};
+    case PROTOBUF_C_TYPE_BYTES:
+        f.type = CTL_TYPE_BYTES;
+        f.bytes = pawl_bytes_of(AT(ProtobufCBinaryData, d->offset).data,
+                                AT(ProtobufCBinaryData, d->offset).len);
+        return f;
+    case PROTOBUF_C_TYPE_BOOL:
+        return (struct ctl_field){
+            d->name, NULL, CTL_BOOL(AT(protobuf_c_boolean, d->offset) != 0)};
+    case PROTOBUF_C_TYPE_ENUM:
+    case PROTOBUF_C_TYPE_UINT32:
+        return (struct ctl_field){d->name, NULL,
+                                  CTL_UNSIGNED(AT(uint32_t, d->offset))};
+    default:
+        ASSERT(d->type == PROTOBUF_C_TYPE_INT64 ||
+               d->type == PROTOBUF_C_TYPE_UINT64);
+        f.type = d->type == PROTOBUF_C_TYPE_INT64 ? CTL_TYPE_NUMBER
+                 : is_id(d->name)                 ? CTL_TYPE_MEMBER
+                                                  : CTL_TYPE_UNSIGNED;
+        f.number = AT(uint64_t, d->offset);
+        return f;
+    }
+}
+
+struct ctl_field ctl_field_of(const void *message, const char *name)
+{
+    const ProtobufCFieldDescriptor *d =
+        protobuf_c_message_descriptor_get_field_by_name(
+            ((const ProtobufCMessage *)message)->descriptor, name);
+
+    return d != NULL ? field_of(message, d) : (struct ctl_field){0};
+}
+
+void ctl_message_fields(struct ctl_field fields[CTL_FIELDS_MAX + 1],
+                        const void *message, const struct ctl_field *more)
+{
+    const ProtobufCMessageDescriptor *d =
+        ((const ProtobufCMessage *)message)->descriptor;
+    size_t n = d->n_fields;
+
+    ASSERT(n <= CTL_FIELDS_MAX);
+    for (size_t i = 0; i < n; i++) {
+        fields[i] = field_of(message, &d->fields[i]);
+    }
+    for (; more != NULL && more->type != CTL_TYPE_END; more++) {
+        const ProtobufCFieldDescriptor *same =
+            more->name == NULL
+                ? NULL
+                : protobuf_c_message_descriptor_get_field_by_name(d,
+                                                                  more->name);
+
+        ASSERT(n < CTL_FIELDS_MAX);
+        fields[same != NULL ? (size_t)(same - d->fields) : n++] = *more;
+    }
+    fields[n] = (struct ctl_field){0};
+}
+
+void ctl_message(struct ctl_printer *p, const void *message,
+                 const struct ctl_field *more, const char *text)
+{
+    struct ctl_field fields[CTL_FIELDS_MAX + 1];
+
+    ctl_message_fields(fields, message, more);
+    ctl_record(p, fields, text);
+}
+
+void ctl_plain_message(struct ctl_printer *p, const void *result)
+{
+    ctl_message(p, result, NULL, "");
 }

@@ -18,6 +18,9 @@
  * bits. The lines of fields are the same, with the names that etcdctl has
  * there. A table has those with a column; the records of a list are its rows.
  * A record without columns is printed as text instead.
+ *
+ * A protobuf message needs no such list: ctl_message() takes its fields from
+ * its descriptor.
  */
 #ifndef PAWL_CTL_PRINT_H
 #define PAWL_CTL_PRINT_H
@@ -69,9 +72,10 @@ struct ctl_field {
     struct pawl_bytes bytes;
     const struct ctl_field *fields;
     const void *items;
-    size_t n, item_size;
+    size_t n, item_size;    /* item_size 0: the items are pointers to records */
     ctl_describe *describe; /* of an item */
     const char *separator;  /* between items, except in JSON; NULL: none */
+    const char *suffix;     /* likewise, after each item */
 };
 
 #define CTL_NUMBER(x) CTL_TYPE_NUMBER, .number = (uint64_t)(x)
@@ -91,6 +95,8 @@ struct ctl_field {
 #define CTL_LIST(x, count, function)                                           \
     CTL_TYPE_LIST, .items = (x), .n = (count), .item_size = sizeof(*(x)),      \
                    .describe = (function)
+#define CTL_MESSAGES(x, count, function)                                       \
+    CTL_TYPE_LIST, .items = (x), .n = (count), .describe = (function)
 #define CTL_TEXTS(x, count, between)                                           \
     CTL_TYPE_TEXTS, .items = (x), .n = (count), .separator = (between)
 #define CTL_KEYS(x, count, between)                                            \
@@ -104,6 +110,23 @@ void ctl_print(FILE *out, const struct ctl_options *options,
  * it is a line of all columns with commas between them. */
 void ctl_record(struct ctl_printer *p, const struct ctl_field *fields,
                 const char *text);
+
+#define CTL_FIELDS_MAX 32
+
+/*
+ * Lists the fields of a protobuf message, and those of more, which may be NULL.
+ * A field of more replaces the one with the same name. In text, a repeated
+ * string has a line for each item.
+ */
+void ctl_message_fields(struct ctl_field fields[CTL_FIELDS_MAX + 1],
+                        const void *message, const struct ctl_field *more);
+/* ctl_record() for these fields. */
+void ctl_message(struct ctl_printer *p, const void *message,
+                 const struct ctl_field *more, const char *text);
+/* ctl_message() without more fields, and without text. */
+ctl_describe ctl_plain_message;
+/* The field of a message that has this name; all zero if there is none. */
+struct ctl_field ctl_field_of(const void *message, const char *name);
 /* For a result that is a list, not a record. */
 void ctl_list(struct ctl_printer *p, const struct ctl_field *list);
 

@@ -4,9 +4,10 @@
 #include "client/ctl/results.h"
 
 #include <inttypes.h>
+#include <stdlib.h>
 
-#include "client/figures.h"
 #include "proto/base/backup.h"
+#include "proto/base/base.h"
 
 /* Leases have these beside their own fields. */
 /* clang-format off */
@@ -427,95 +428,89 @@ void ctl_lock_list_result(struct ctl_printer *p, const void *result)
 
 /* ---- the cluster --------------------------------------------------------- */
 
-/* responds NULL: the member was not asked. */
-static void describe_member_as(struct ctl_printer *p,
-                               const struct pawl_member *m,
-                               const bool *responds)
-{
-    const char *status = m->name[0] == '\0'              ? "unstarted"
-                         : responds == NULL || *responds ? "started"
-                                                         : "unreachable";
-    const struct ctl_field fields[] = {
-        {"ID", "ID", CTL_MEMBER(m->id)},
-        {NULL, "STATUS", CTL_TEXT(status)},
-        {"name", "NAME", CTL_TEXT(m->name)},
-        {"peerURLs", "PEER ADDRS",
-         CTL_TEXTS(m->peer_urls, m->n_peer_urls, ",")},
-        {"clientURLs", "CLIENT ADDRS",
-         CTL_TEXTS(m->client_urls, m->n_client_urls, ",")},
-        {"isLearner", "IS LEARNER", CTL_BOOL(m->is_learner)},
-        {"responds", NULL, CTL_BOOL(responds != NULL && *responds),
-         .json = responds != NULL ? CTL_ALWAYS : CTL_NEVER},
-        {0},
-    };
+struct member {
+    const Etcdserverpb__Member *message;
+    const struct ctl_answers *answers; /* NULL: it was not asked */
+};
 
-    ctl_record(p, fields, NULL);
+static bool responds(const struct member *m)
+{
+    for (size_t i = 0; m->answers != NULL && i < m->answers->n; i++) {
+        const Etcdserverpb__StatusResponse *s = m->answers->list[i].status;
+
+        if (s != NULL && s->header->member_id == m->message->id) {
+            return true;
+        }
+    }
+    return m->answers == NULL;
 }
 
 static void describe_member(struct ctl_printer *p, const void *result)
 {
-    describe_member_as(p, result, NULL);
-}
+    const struct member *r = result;
+    const Etcdserverpb__Member *m = r->message;
+    const char *status = m->name[0] == '\0' ? "unstarted"
+                         : responds(r)      ? "started"
+                                            : "unreachable";
+    const struct ctl_field more[] = {
+        {NULL, "ID", CTL_MEMBER(m->id)},
+        {NULL, "STATUS", CTL_TEXT(status)},
+        {NULL, "NAME", CTL_TEXT(m->name)},
+        {NULL, "PEER ADDRS", CTL_TEXTS(m->peerurls, m->n_peerurls, ",")},
+        {NULL, "CLIENT ADDRS", CTL_TEXTS(m->clienturls, m->n_clienturls, ",")},
+        {NULL, "IS LEARNER", CTL_BOOL(m->islearner != 0)},
+        {"responds", NULL, CTL_BOOL(responds(r)),
+         .json = r->answers != NULL ? CTL_ALWAYS : CTL_NEVER},
+        {0},
+    };
 
-static void describe_asked_member(struct ctl_printer *p, const void *result)
-{
-    const struct ctl_member *m = result;
-
-    describe_member_as(p, m->member, &m->responds);
+    ctl_message(p, m, more, NULL);
 }
 
 void ctl_members_result(struct ctl_printer *p, const void *result)
 {
     const struct ctl_members *r = result;
+    struct ctl_field all = ctl_field_of(r->response, "members");
+    struct member *list = mem_alloc(all.n + 1, sizeof(*list));
     const struct ctl_field fields[] = {
-        {CTL_HEADER(r)},
-        {"members", NULL, CTL_LIST(r->list, r->n, describe_asked_member),
+        ctl_field_of(r->response, "header"),
+        {"members", NULL, CTL_LIST(list, all.n, describe_member),
          .json = CTL_ALWAYS},
         {0},
     };
 
+    for (size_t i = 0; i < all.n; i++) {
+        list[i] = (struct member){((Etcdserverpb__Member *const *)all.items)[i],
+                                  r->answers};
+    }
     ctl_record(p, fields, "{members}");
-}
-
-void ctl_member_list_result(struct ctl_printer *p, const void *result)
-{
-    const struct pawl_member_list_result *r = result;
-    const struct ctl_field fields[] = {
-        {CTL_HEADER(r)},
-        {"members", NULL, CTL_LIST(r->members, r->n_members, describe_member),
-         .json = CTL_ALWAYS},
-        {0},
-    };
-
-    ctl_record(p, fields, "{members}");
+    free(list);
 }
 
 static void describe_alarm(struct ctl_printer *p, const void *result)
 {
-    const struct pawl_alarm *a = result;
-    const struct ctl_field fields[] = {
-        {"memberID", NULL, CTL_MEMBER(a->member_id)},
-        {"decimal", NULL, CTL_UNSIGNED(a->member_id), .json = CTL_NEVER},
-        {"alarm", NULL, CTL_NUMBER(a->kind)},
-        {NULL, "MEMBER", CTL_MEMBER(a->member_id)},
+    const Etcdserverpb__AlarmMember *a = result;
+    const struct ctl_field more[] = {
+        {"decimal", NULL, CTL_UNSIGNED(a->memberid), .json = CTL_NEVER},
+        {NULL, "MEMBER", CTL_MEMBER(a->memberid)},
         {NULL, "ALARM",
-         CTL_TEXT(a->kind == PAWL_ALARM_NOSPACE ? "NOSPACE" : "CORRUPT")},
+         CTL_TEXT(a->alarm == ETCDSERVERPB__ALARM_TYPE__NOSPACE ? "NOSPACE"
+                                                                : "CORRUPT")},
         {0},
     };
 
-    ctl_record(p, fields, "memberID:{decimal} alarm:{ALARM} \n");
+    ctl_message(p, a, more, "memberID:{decimal} alarm:{ALARM} \n");
 }
 
 void ctl_alarms_result(struct ctl_printer *p, const void *result)
 {
-    const struct pawl_alarms_result *r = result;
-    const struct ctl_field fields[] = {
-        {CTL_HEADER(r)},
-        {"alarms", NULL, CTL_LIST(r->alarms, r->n_alarms, describe_alarm)},
+    const Etcdserverpb__AlarmResponse *r = result;
+    const struct ctl_field more[] = {
+        {"alarms", NULL, CTL_MESSAGES(r->alarms, r->n_alarms, describe_alarm)},
         {0},
     };
 
-    ctl_record(p, fields, "{alarms}");
+    ctl_message(p, r, more, "{alarms}");
 }
 
 void ctl_backup_result(struct ctl_printer *p, const void *result)
@@ -544,70 +539,66 @@ const char *ctl_version_of(const struct ctl_answer *a)
     return a->figures != NULL ? a->figures->pawl_version : a->status->version;
 }
 
+/* Prints the endpoint, and its response as an object with that name. */
+static void describe_answer(struct ctl_printer *p, const struct ctl_answer *a,
+                            const char *name, const void *response,
+                            const struct ctl_field *more)
+{
+    struct ctl_field inner[CTL_FIELDS_MAX + 1];
+    const struct ctl_field fields[] = {
+        {"Endpoint", "ENDPOINT", CTL_TEXT(a->endpoint)},
+        {name, NULL, CTL_FIELDS(inner)},
+        {0},
+    };
+
+    ctl_message_fields(inner, response, more);
+    ctl_record(p, fields, NULL);
+}
+
 static void describe_status(struct ctl_printer *p, const void *result)
 {
+    static const Pawl__V1__FiguresResponse none =
+        PAWL__V1__FIGURES_RESPONSE__INIT;
     const struct ctl_answer *a = result;
-    const struct pawl_endpoint_status_result *r = a->status;
+    const Etcdserverpb__StatusResponse *r = a->status;
+    const Pawl__V1__FiguresResponse *f =
+        a->figures != NULL ? a->figures : &none;
 
     if (r != NULL) {
-        uint64_t id = r->header.member_id;
-        const struct ctl_field status[] = {
-            {CTL_HEADER(r)},
+        uint64_t id = r->header->member_id;
+        const struct ctl_field more[] = {
             {NULL, "ID", CTL_MEMBER(id)},
             {NULL, "VERSION", CTL_TEXT(ctl_version_of(a))},
-            {"version", NULL, CTL_TEXT(r->version)},
-            {"dbSize", "DB SIZE", CTL_SIZE(r->db_bytes)},
-            {"leader", NULL, CTL_MEMBER(r->leader)},
+            {NULL, "DB SIZE", CTL_SIZE(r->dbsize)},
             {NULL, "IS LEADER", CTL_BOOL(r->leader != 0 && r->leader == id)},
-            {NULL, "IS LEARNER", CTL_BOOL(r->is_learner)},
-            {NULL, "RAFT TERM", CTL_UNSIGNED(r->raft_term)},
-            {"raftIndex", "RAFT INDEX", CTL_UNSIGNED(r->raft_index)},
-            {"raftTerm", NULL, CTL_UNSIGNED(r->raft_term)},
-            {"raftAppliedIndex", "APPLIED",
-             CTL_UNSIGNED(r->raft_applied_index)},
-            {"errors", "ERRORS", CTL_TEXTS(r->errors, r->n_errors, ",")},
-            {"dbSizeInUse", NULL, CTL_SIZE(r->db_bytes_in_use)},
-            {"isLearner", NULL, CTL_BOOL(r->is_learner)},
-            {"storageVersion", NULL, CTL_TEXT(r->storage_version)},
-            {"dbSizeQuota", NULL, CTL_SIZE(r->db_bytes_quota)},
-            {"pawlVersion", NULL,
-             CTL_TEXT(a->figures != NULL ? a->figures->pawl_version : "")},
-            {"level", NULL,
-             CTL_UNSIGNED(a->figures != NULL ? a->figures->level : 0)},
-            {"clusterLevel", NULL,
-             CTL_UNSIGNED(a->figures != NULL ? a->figures->cluster_level : 0)},
-            {0},
-        };
-        const struct ctl_field fields[] = {
-            {"Endpoint", "ENDPOINT", CTL_TEXT(a->endpoint)},
-            {"Status", NULL, CTL_FIELDS(status)},
+            {NULL, "IS LEARNER", CTL_BOOL(r->islearner != 0)},
+            {NULL, "RAFT TERM", CTL_UNSIGNED(r->raftterm)},
+            {NULL, "RAFT INDEX", CTL_UNSIGNED(r->raftindex)},
+            {NULL, "APPLIED", CTL_UNSIGNED(r->raftappliedindex)},
+            {NULL, "ERRORS", CTL_TEXTS(r->errors, r->n_errors, ",")},
+            {"downgradeInfo", NULL, CTL_BOOL(false), .json = CTL_NEVER},
+            {"pawlVersion", NULL, CTL_TEXT(f->pawl_version)},
+            {"level", NULL, CTL_UNSIGNED(f->level)},
+            {"clusterLevel", NULL, CTL_UNSIGNED(f->cluster_level)},
             {0},
         };
 
-        ctl_record(p, fields, NULL);
+        describe_answer(p, a, "Status", r, more);
     }
 }
 
 static void describe_hash(struct ctl_printer *p, const void *result)
 {
     const struct ctl_answer *a = result;
-    const struct pawl_hash_result *r = a->hash;
 
-    if (r != NULL) {
-        const struct ctl_field hash[] = {
-            {CTL_HEADER(r)},
-            {"hash", "HASH", CTL_UNSIGNED(r->hash)},
-            {"compact_revision", NULL, CTL_NUMBER(r->compact_revision)},
-            {"hash_revision", "REVISION", CTL_NUMBER(r->hash_revision)},
-            {0},
-        };
-        const struct ctl_field fields[] = {
-            {"Endpoint", "ENDPOINT", CTL_TEXT(a->endpoint)},
-            {"HashKV", NULL, CTL_FIELDS(hash)},
+    if (a->hash != NULL) {
+        const struct ctl_field more[] = {
+            {NULL, "HASH", CTL_UNSIGNED(a->hash->hash)},
+            {NULL, "REVISION", CTL_NUMBER(a->hash->hash_revision)},
             {0},
         };
 
-        ctl_record(p, fields, NULL);
+        describe_answer(p, a, "HashKV", a->hash, more);
     }
 }
 

@@ -6,6 +6,7 @@
 #define PAWL_CTL_RESULTS_H
 
 #include "client/ctl/print.h"
+#include "client/ctl/request.h"
 
 /* The response of one endpoint to requests that all endpoints got. */
 struct ctl_answer {
@@ -13,11 +14,11 @@ struct ctl_answer {
     enum pawl_status code;
     char *error; /* NULL if code is PAWL_OK */
     /* Each is NULL if it was not requested, or if that failed. */
-    struct pawl_endpoint_status_result *status;
-    struct pawl_hash_result *hash;
-    struct pawl_member_list_result *members;
-    struct pawl_figures *figures;
-    struct pawl_problems *problems;
+    Etcdserverpb__StatusResponse *status;
+    Etcdserverpb__HashKVResponse *hash;
+    Etcdserverpb__MemberListResponse *members;
+    Pawl__V1__FiguresResponse *figures;
+    Pawl__V1__ClusterFiguresResponse *problems;
     uint64_t took_us; /* a check of health */
     uint64_t end_ms;  /* clock_ms() after the last response */
 };
@@ -27,14 +28,10 @@ struct ctl_answers {
     size_t n;
 };
 
-/* The members, after each was asked for its status. */
+/* The members, and the answers to a request for their status. */
 struct ctl_members {
-    struct pawl_header header;
-    struct ctl_member {
-        const struct pawl_member *member;
-        bool responds;
-    } * list;
-    size_t n;
+    const void *response;              /* any message with a field "members" */
+    const struct ctl_answers *answers; /* NULL: they were not asked */
 };
 
 #define SHA256_BYTES 32
@@ -63,13 +60,12 @@ ctl_describe ctl_release_result;
 ctl_describe ctl_queue_result;
 ctl_describe ctl_broken_result; /* struct pawl_lock_entry */
 ctl_describe ctl_lock_list_result;
-ctl_describe ctl_member_list_result;
 ctl_describe ctl_members_result; /* struct ctl_members */
-ctl_describe ctl_alarms_result;
-ctl_describe ctl_status_result; /* struct ctl_answers, without the errors */
-ctl_describe ctl_hash_result;   /* likewise */
-ctl_describe ctl_health_result; /* struct ctl_answers */
-ctl_describe ctl_backup_result; /* struct ctl_backup */
+ctl_describe ctl_alarms_result;  /* AlarmResponse */
+ctl_describe ctl_status_result;  /* struct ctl_answers, without the errors */
+ctl_describe ctl_hash_result;    /* likewise */
+ctl_describe ctl_health_result;  /* struct ctl_answers */
+ctl_describe ctl_backup_result;  /* struct ctl_backup */
 
 bool ctl_is_holder(const struct pawl_queue_result *r, int64_t token);
 /* Of an answer with a status: pawl's version, or etcd's if the server is etcd.

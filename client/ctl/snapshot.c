@@ -10,6 +10,7 @@
 #include "client/ctl/backups.h"
 #include "client/ctl/child.h"
 #include "client/ctl/connect.h"
+#include "client/ctl/download.h"
 #include "client/ctl/verbs.h"
 #include "proto/base/outfile.h"
 #include "proto/etcdfile/etcdfile.h"
@@ -122,13 +123,13 @@ static int fail_to_save(struct ctl *ctl, enum pawl_status st)
 
 /* A signal ends pawlctl only after the temporary file is removed. */
 static enum pawl_status save_file(struct ctl *ctl, const char *path,
-                                  struct pawl_snapshot_options o)
+                                  struct ctl_download_options o)
 {
     enum pawl_status st;
 
     ctl_child_block();
     o.cancel_fd = ctl_child_ends();
-    st = pawl_snapshot_save(ctl->pawl, path, &o, NULL);
+    st = ctl_download(ctl->pawl, path, &o);
     close(o.cancel_fd);
     ctl_child_unblock();
     return st;
@@ -137,14 +138,14 @@ static enum pawl_status save_file(struct ctl *ctl, const char *path,
 static int save(struct ctl *ctl, const char *path)
 {
     struct progress progress = {.terminal = ctl->err, .percent = -1};
-    struct pawl_snapshot_options o = {.context = &progress,
-                                      .stale = ctl->options.stale};
+    struct ctl_download_options o = {.context = &progress,
+                                     .stale = ctl->options.stale};
     enum pawl_status st;
 
     if (isatty(fileno(ctl->err))) {
         o.progress = print_progress;
     }
-    st = outfile_is_stream(path) ? pawl_snapshot_save(ctl->pawl, path, &o, NULL)
+    st = outfile_is_stream(path) ? ctl_download(ctl->pawl, path, &o)
                                  : save_file(ctl, path, o);
     return st == PAWL_OK ? CTL_OK : fail_to_save(ctl, st);
 }

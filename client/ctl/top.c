@@ -16,7 +16,6 @@
 #include "client/ctl/child.h"
 #include "client/ctl/connect.h"
 #include "client/ctl/verbs.h"
-#include "client/figures.h"
 #include "proto/base/base.h"
 
 #define PERIOD_MS 1000
@@ -27,7 +26,7 @@
 struct top {
     struct ctl *ctl;
     int columns; /* of the output */
-    struct pawl_member_list_result *members;
+    Etcdserverpb__MemberListResponse *members;
     struct ctl_answers now, before; /* of those members that have an address */
 };
 
@@ -38,8 +37,8 @@ static enum pawl_status ask(const struct ctl *ctl, struct pawl *p,
 
     if (st == PAWL_OK) {
         /* Each result is NULL if its request fails. etcd has no figures. */
-        (void)pawl_endpoint_members(p, 0, &a->members);
-        (void)pawl_endpoint_figures(p, 0, &a->figures);
+        (void)ctl_call_endpoint(p, 0, "Cluster/MemberList", NULL, &a->members);
+        (void)ctl_call_endpoint(p, 0, "Maintenance/Figures", NULL, &a->figures);
     }
     return st;
 }
@@ -49,7 +48,7 @@ static enum pawl_status ask(const struct ctl *ctl, struct pawl *p,
 static bool leads(const struct ctl_answer *a)
 {
     return a->status != NULL && a->status->leader != 0 &&
-           a->status->leader == a->status->header.member_id;
+           a->status->leader == a->status->header->member_id;
 }
 
 /* NULL: none. After an election two may claim it: the later term is right. */
@@ -61,7 +60,7 @@ static const struct ctl_answer *find_leader(const struct ctl_answers *r)
         const struct ctl_answer *a = &r->list[i];
 
         if (leads(a) && (leader == NULL ||
-                         a->status->raft_term > leader->status->raft_term)) {
+                         a->status->raftterm > leader->status->raftterm)) {
             leader = a;
         }
     }
@@ -106,7 +105,7 @@ static double request_rate(const struct ctl_answers *before,
         const struct ctl_answer *b = &before->list[i];
 
         if (a->figures != NULL && b->figures != NULL &&
-            b->status->header.member_id == a->status->header.member_id &&
+            b->status->header->member_id == a->status->header->member_id &&
             a->figures->requests >= b->figures->requests &&
             a->end_ms > b->end_ms) {
             return (double)(a->figures->requests - b->figures->requests) *
@@ -122,7 +121,7 @@ static const char *role(const struct ctl_answer *a)
            : a->status == NULL      ? "down"
            : leads(a)               ? "leader"
            : a->status->leader == 0 ? "no leader"
-           : a->status->is_learner  ? "learner"
+           : a->status->islearner   ? "learner"
                                     : "follower";
 }
 
@@ -132,17 +131,17 @@ static void print_lag(char *text, const struct ctl_answer *leader,
     for (size_t i = 0; leader != NULL && leader->figures != NULL &&
                        i < leader->figures->n_lags;
          i++) {
-        if (leader->figures->lags[i].member == member) {
+        if (leader->figures->lags[i]->member == member) {
             snprintf(text, CELL_BYTES, "%" PRIu64 "ms",
-                     leader->figures->lags[i].ms);
+                     leader->figures->lags[i]->ms);
         }
     }
 }
 
 /* Without its scheme. "~" ends one that is longer than room. */
-static void print_address(FILE *out, const struct pawl_member *m, int room)
+static void print_address(FILE *out, const Etcdserverpb__Member *m, int room)
 {
-    const char *url = m->n_client_urls > 0 ? m->client_urls[0] : "-";
+    const char *url = m->n_clienturls > 0 ? m->clienturls[0] : "-";
     const char *scheme_end = strstr(url, "://");
     const char *address = scheme_end != NULL ? scheme_end + 3 : url;
 
@@ -155,14 +154,14 @@ static void print_address(FILE *out, const struct pawl_member *m, int room)
 
 /* a: NULL if the member has no address yet. */
 static void print_member(FILE *out, const struct top *t, int name_width,
-                         const struct pawl_member *m,
+                         const Etcdserverpb__Member *m,
                          const struct ctl_answer *a)
 {
     char lag[CELL_BYTES] = "-", size[CELL_BYTES] = "-", space[CELL_BYTES] = "-";
     char rate[CELL_BYTES] = "-";
     /* Several members may advertise the same Unix socket or address. */
     bool is_own =
-        a != NULL && a->status != NULL && a->status->header.member_id == m->id;
+        a != NULL && a->status != NULL && a->status->header->member_id == m->id;
     bool is_other = a != NULL && a->status != NULL && !is_own;
     int used;
 
@@ -170,7 +169,7 @@ static void print_member(FILE *out, const struct top *t, int name_width,
     if (is_own) {
         double per_second = request_rate(&t->before, a);
 
-        ctl_bytes(size, sizeof(size), a->status->db_bytes);
+        ctl_bytes(size, sizeof(size), a->status->dbsize);
         if (a->figures != NULL) {
             ctl_bytes(space, sizeof(space),
                       (int64_t)a->figures->disk_free_bytes);
@@ -196,7 +195,7 @@ static void print_locks(FILE *out, const struct ctl_answers *r)
     }
     ASSERT(r->list != NULL);
     for (size_t i = 0; i < r->n; i++) { /* each knows its own clients */
-        const struct pawl_figures *f = r->list[i].figures;
+        const Pawl__V1__FiguresResponse *f = r->list[i].figures;
 
         if (f != NULL && f->oldest_wait_ms > oldest_ms) {
             oldest_ms = f->oldest_wait_ms;
@@ -229,7 +228,7 @@ static void print_error(FILE *out, const char *name, uint64_t member,
     }
 }
 
-static void print_errors(FILE *out, const struct pawl_member *m,
+static void print_errors(FILE *out, const Etcdserverpb__Member *m,
                          const struct ctl_answer *a)
 {
     if (a->status == NULL) {
@@ -248,18 +247,18 @@ static void print_errors(FILE *out, const struct pawl_member *m,
 static const struct ctl_answer *next_answer(const struct top *t, size_t i,
                                             size_t *next)
 {
-    return t->members->members[i].n_client_urls > 0 ? &t->now.list[(*next)++]
+    return t->members->members[i]->n_clienturls > 0 ? &t->now.list[(*next)++]
                                                     : NULL;
 }
 
 static void print_text(FILE *out, const struct top *t)
 {
-    const struct pawl_member_list_result *list = t->members;
+    const Etcdserverpb__MemberListResponse *list = t->members;
     const struct ctl_answer *leader = find_leader(&t->now);
     int width = (int)strlen("MEMBER");
 
     for (size_t i = 0; i < list->n_members; i++) {
-        int size = (int)strlen(list->members[i].name);
+        int size = (int)strlen(list->members[i]->name);
 
         width = size > width ? size : width;
     }
@@ -267,20 +266,19 @@ static void print_text(FILE *out, const struct top *t)
     fprintf(out, ROW "ADDRESS\n", width, width, "MEMBER", "ROLE", "LAG", "DB",
             "FREE", "REQ/S", "VERSION");
     for (size_t i = 0, next = 0; i < list->n_members; i++) {
-        print_member(out, t, width, &list->members[i],
-                     next_answer(t, i, &next));
+        print_member(out, t, width, list->members[i], next_answer(t, i, &next));
     }
     fputc('\n', out);
     if (leader != NULL) {
         fprintf(out, "revision %" PRId64 ", term %" PRIu64 "\n",
-                leader->status->header.revision, leader->status->raft_term);
+                leader->status->header->revision, leader->status->raftterm);
     }
     print_locks(out, &t->now);
     for (size_t i = 0, next = 0; i < list->n_members; i++) {
         const struct ctl_answer *a = next_answer(t, i, &next);
 
         if (a != NULL) {
-            print_errors(out, &list->members[i], a);
+            print_errors(out, list->members[i], a);
         }
     }
 }
@@ -441,7 +439,7 @@ static int check_quorum(struct top *t)
         const struct ctl_answer *a = &t->now.list[i];
 
         if (a->status != NULL && a->status->leader != 0) {
-            enum pawl_status st = pawl_member_list(t->ctl->pawl, NULL);
+            enum pawl_status st = ctl_list_members(t->ctl->pawl, NULL);
 
             return st == PAWL_OK ? CTL_OK : ctl_fail(t->ctl, st);
         }

@@ -7,6 +7,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "client/ctl/request.h"
 #include "client/internal.h"
 #include "tests/client/fake.h"
 #include "tests/suite.h"
@@ -613,22 +614,23 @@ END_TEST
 
 START_TEST(endpoint_status_uses_only_that_endpoint)
 {
-    struct pawl_endpoint_status_result *r;
-    uint64_t took_us = 0;
+    Etcdserverpb__StatusResponse *r;
 
     reopen(one.address, two.address, 5000);
-    ck_assert_int_eq(pawl_endpoint_status(p, 1, &r), PAWL_OK);
+    ck_assert_int_eq(ctl_call_endpoint(p, 1, "Maintenance/Status", NULL, &r),
+                     PAWL_OK);
     ck_assert_str_eq(r->version, "3.5.0");
     ck_assert_uint_eq(r->leader, 2);
-    ck_assert_str_eq(r->storage_version, "");
+    ck_assert_str_eq(r->storageversion, "");
     pawl_free(r);
-    ck_assert_int_eq(pawl_endpoint_health(p, 1, &took_us), PAWL_OK);
-    ck_assert_uint_gt(took_us, 0);
+    ck_assert_int_eq(ctl_call_endpoint(p, 1, "KV/Range", NULL, NULL), PAWL_OK);
     ck_assert_uint_eq(fake_calls(&one, FAKE_STATUS), 0);
     ck_assert_uint_eq(fake_calls(&two, FAKE_STATUS), 1);
     ck_assert_uint_eq(fake_calls(&two, FAKE_RANGE), 1);
-    ck_assert_int_eq(pawl_endpoint_status(p, 2, &r), PAWL_INVALID);
-    ck_assert_int_eq(pawl_endpoint_members(p, 2, NULL), PAWL_INVALID);
+    ck_assert_int_eq(ctl_call_endpoint(p, 2, "Maintenance/Status", NULL, &r),
+                     PAWL_INVALID);
+    ck_assert_int_eq(ctl_call_endpoint(p, 2, "Cluster/MemberList", NULL, NULL),
+                     PAWL_INVALID);
     ck_assert_str_eq(pawl_endpoint(p, 1), two.address);
     ck_assert_ptr_null(pawl_endpoint(p, 2));
 }
@@ -636,18 +638,14 @@ END_TEST
 
 START_TEST(forbidden_key_is_healthy_and_no_leader_is_not)
 {
-    uint64_t took_us = 99;
-
     fake_respond_with(&one, FAKE_RANGE, FAKE_FAIL, GRPC_PERMISSION_DENIED,
                       "etcdserver: permission denied");
-    ck_assert_int_eq(pawl_endpoint_health(p, 0, NULL), PAWL_OK);
+    ck_assert_int_eq(ctl_check_health(p), PAWL_OK);
     ck_assert_str_eq(pawl_error(p), "");
-    ck_assert_int_eq(pawl_endpoint_health(p, 9, &took_us), PAWL_INVALID);
-    ck_assert_uint_eq(took_us, 0);
     pawl_set_call_timeout(p, 1);
     fake_respond_with(&one, FAKE_RANGE, FAKE_FAIL, GRPC_UNAVAILABLE,
                       "etcdserver: no leader");
-    ck_assert_int_ne(pawl_endpoint_health(p, 0, NULL), PAWL_OK);
+    ck_assert_int_ne(ctl_check_health(p), PAWL_OK);
 }
 END_TEST
 
@@ -682,15 +680,15 @@ END_TEST
 
 START_TEST(members_are_listed)
 {
-    struct pawl_member_list_result *r;
+    Etcdserverpb__MemberListResponse *r;
 
-    ck_assert_int_eq(pawl_member_list(p, &r), PAWL_OK);
+    ck_assert_int_eq(ctl_list_members(p, &r), PAWL_OK);
     ck_assert_uint_eq(r->n_members, 1);
-    ck_assert_uint_eq(r->members[0].id, 0xabc);
-    ck_assert_str_eq(r->members[0].name, "n1");
-    ck_assert_uint_eq(r->members[0].n_peer_urls, 2);
-    ck_assert_str_eq(r->members[0].peer_urls[1], "http://b:2");
-    ck_assert_str_eq(r->members[0].client_urls[0], "http://b:2");
+    ck_assert_uint_eq(r->members[0]->id, 0xabc);
+    ck_assert_str_eq(r->members[0]->name, "n1");
+    ck_assert_uint_eq(r->members[0]->n_peerurls, 2);
+    ck_assert_str_eq(r->members[0]->peerurls[1], "http://b:2");
+    ck_assert_str_eq(r->members[0]->clienturls[0], "http://b:2");
     pawl_free(r);
 }
 END_TEST

@@ -40,6 +40,11 @@ static void ck_assert_printed(const char *expected)
 
 static const struct pawl_header header = {UINT64_C(0xfedcba9876543210),
                                           0x2e1259d415f2a040, 9, 2};
+static Etcdserverpb__ResponseHeader header_message = {
+    PROTOBUF_C_MESSAGE_INIT(&etcdserverpb__response_header__descriptor),
+    UINT64_C(0xfedcba9876543210), 0x2e1259d415f2a040, 9, 2};
+#define MESSAGE(name)                                                          \
+    PROTOBUF_C_MESSAGE_INIT(&etcdserverpb__##name##__descriptor)
 /* The first is above INT64_MAX: unsigned. */
 #define HEADER                                                                 \
     "\"cluster_id\":\"18364758544493064720\",\"member_id\":"                   \
@@ -260,18 +265,23 @@ END_TEST
 
 START_TEST(members_and_endpoints_are_printed_as_etcdctl_does)
 {
-    const char *const urls[] = {"http://a:1", "http://b:2"};
-    struct pawl_member member = {0xabc, "n1", urls, 2, urls, 1, false};
-    struct pawl_member_list_result members = {header, &member, 1};
-    struct pawl_endpoint_status_result status = {
-        .header = header,
-        .version = "3.5.0",
-        .storage_version = "",
-        .db_bytes = 24576,
+    char *urls[] = {(char[]){"http://a:1"}, (char[]){"http://b:2"}};
+    Etcdserverpb__Member member = {
+        MESSAGE(member), 0xabc, (char[]){"n1"}, 2, urls, 1, urls, false};
+    Etcdserverpb__MemberListResponse list = {
+        MESSAGE(member_list_response), &header_message, 1,
+        (Etcdserverpb__Member *[]){&member}};
+    struct ctl_members members = {&list, NULL};
+    Etcdserverpb__StatusResponse status = {
+        MESSAGE(status_response),
+        .header = &header_message,
+        .version = (char[]){"3.5.0"},
+        .storageversion = (char[]){""},
+        .dbsize = 24576,
         .leader = header.member_id,
-        .raft_index = 17,
-        .raft_term = 2,
-        .raft_applied_index = 16,
+        .raftindex = 17,
+        .raftterm = 2,
+        .raftappliedindex = 16,
     };
     struct ctl_answer statuses[] = {{.endpoint = "h:1"},
                                     {.endpoint = "h:2", .status = &status}};
@@ -279,10 +289,10 @@ START_TEST(members_and_endpoints_are_printed_as_etcdctl_does)
         {.endpoint = "h:1", .error = (char[]){"down"}, .took_us = 2000000},
         {.endpoint = "h:2", .took_us = 1293}};
 
-    ctl_print(out, &simple, ctl_member_list_result, &members);
+    ctl_print(out, &simple, ctl_members_result, &members);
     ck_assert_printed("abc, started, n1, http://a:1,http://b:2, http://a:1, "
                       "false\n");
-    ctl_print(out, &json, ctl_member_list_result, &members);
+    ctl_print(out, &json, ctl_members_result, &members);
     ck_assert_printed("{\"header\":{" HEADER "},\"members\":[{\"ID\":\"2748\","
                       "\"name\":\"n1\",\"peerURLs\":[\"http://a:1\","
                       "\"http://b:2\"],\"clientURLs\":[\"http://a:1\"]}]}\n");
@@ -311,9 +321,13 @@ END_TEST
 
 START_TEST(alarms_hashes_and_backups_have_each_format)
 {
-    const struct pawl_alarm alarm = {26, PAWL_ALARM_NOSPACE};
-    struct pawl_alarms_result alarms = {header, &alarm, 1};
-    struct pawl_hash_result hash = {.hash = 77, .hash_revision = 9};
+    Etcdserverpb__AlarmMember alarm = {MESSAGE(alarm_member), 26,
+                                       ETCDSERVERPB__ALARM_TYPE__NOSPACE};
+    Etcdserverpb__AlarmResponse alarms = {
+        MESSAGE(alarm_response), &header_message, 1,
+        (Etcdserverpb__AlarmMember *[]){&alarm}};
+    Etcdserverpb__HashKVResponse hash = {MESSAGE(hash_kvresponse), .hash = 77,
+                                         .hash_revision = 9};
     struct ctl_answer hashes[] = {{.endpoint = "h:1"},
                                   {.endpoint = "h:2", .hash = &hash}};
     const struct ctl_backup backup = {

@@ -1,9 +1,9 @@
 /*
- * snapshot.c - a backup: writes the server's snapshot stream to a file.
+ * download.c - a backup: writes the server's snapshot stream to a file.
  *
  * The file gets its name after the SHA-256 was checked (outfile.h).
  */
-#include "client/internal.h"
+#include "client/ctl/download.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -14,6 +14,7 @@
 
 #include <openssl/evp.h>
 
+#include "client/internal.h"
 #include "proto/base/backup.h"
 #include "proto/base/bytes.h"
 #include "proto/base/outfile.h"
@@ -27,7 +28,7 @@
 
 struct save {
     struct pawl *p;
-    const struct pawl_snapshot_options *options;
+    const struct ctl_download_options *options;
     struct outfile file;
     EVP_MD_CTX *hash; /* of all bytes so far */
     uint64_t bytes;
@@ -191,23 +192,13 @@ static enum pawl_status receive_from_any(struct save *s)
 
 /* ---- the file ------------------------------------------------------------ */
 
-static void *result_of(const struct save *s)
+enum pawl_status ctl_download(struct pawl *p, const char *path,
+                              const struct ctl_download_options *options)
 {
-    struct pawl_snapshot_result *r = result_new(sizeof(*r));
-
-    r->bytes = s->bytes;
-    return r;
-}
-
-enum pawl_status pawl_snapshot_save(struct pawl *p, const char *path,
-                                    const struct pawl_snapshot_options *options,
-                                    struct pawl_snapshot_result **result)
-{
-    struct pawl_snapshot_options o = {0};
+    struct ctl_download_options o = {0};
     struct save s = {.p = p, .options = &o};
     enum pawl_status status;
 
-    result_give(NULL, result);
     options_copy(&o, sizeof(o), options);
     if (!outfile_open(&s.file, path, 0600)) {
         outfile_close(&s.file);
@@ -229,9 +220,6 @@ enum pawl_status pawl_snapshot_save(struct pawl *p, const char *path,
     }
     if (s.failed != PAWL_OK) {
         status = pawl_fail(p, s.failed, "%s", s.error);
-    }
-    if (status == PAWL_OK) {
-        result_give(result_of(&s), result);
     }
     outfile_close(&s.file);
     EVP_MD_CTX_free(s.hash);

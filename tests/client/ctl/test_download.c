@@ -1,5 +1,5 @@
 /*
- * test_snapshot.c - pawl_snapshot_save(): the file is there if the stream was
+ * test_download.c - ctl_download(): the file is there if the stream was
  * whole, and only then.
  */
 #include <check.h>
@@ -14,7 +14,7 @@
 
 #include <openssl/evp.h>
 
-#include "client/pawl.h"
+#include "client/ctl/download.h"
 #include "tests/client/fake.h"
 #include "tests/suite.h"
 
@@ -80,13 +80,9 @@ static void assert_file(const char *data, size_t size)
 
 START_TEST(complete_stream_is_saved)
 {
-    struct pawl_snapshot_result *r;
-
     set_hash(&one);
-    ck_assert_int_eq(pawl_snapshot_save(p, path, NULL, &r), PAWL_OK);
-    ck_assert_uint_eq(r->bytes, strlen(FAKE_SNAPSHOT_DATA) + 32);
+    ck_assert_int_eq(ctl_download(p, path, NULL), PAWL_OK);
     assert_file(FAKE_SNAPSHOT_DATA, strlen(FAKE_SNAPSHOT_DATA) + 32);
-    pawl_free(r);
 }
 END_TEST
 
@@ -97,7 +93,7 @@ START_TEST(incomplete_stream_keeps_the_old_file)
     ck_assert_int_ge(fputs("old", f), 0);
     ck_assert_int_eq(fclose(f), 0);
     one.without_hash = _i == 0; /* else it is wrong */
-    ck_assert_int_eq(pawl_snapshot_save(p, path, NULL, NULL), PAWL_INTERNAL);
+    ck_assert_int_eq(ctl_download(p, path, NULL), PAWL_INTERNAL);
     ck_assert_uint_eq(fake_calls(&two, FAKE_SNAPSHOT), 0);
     assert_file("old", 3);
 }
@@ -107,7 +103,7 @@ START_TEST(backup_larger_than_the_free_space_is_refused)
 {
     set_hash(&one);
     one.snapshot_surplus = UINT64_C(1) << 60;
-    ck_assert_int_eq(pawl_snapshot_save(p, path, NULL, NULL), PAWL_LIMIT);
+    ck_assert_int_eq(ctl_download(p, path, NULL), PAWL_LIMIT);
     ck_assert_ptr_nonnull(strstr(pawl_error(p), "no space"));
     ck_assert_int_ne(access(path, F_OK), 0);
 }
@@ -123,10 +119,10 @@ static void fill_disk(void *context, uint64_t received, uint64_t remaining)
 
 START_TEST(backup_ends_if_another_program_takes_its_space)
 {
-    const struct pawl_snapshot_options o = {.progress = fill_disk};
+    const struct ctl_download_options o = {.progress = fill_disk};
 
     one.snapshot_zeros = 1 << 20;
-    ck_assert_int_eq(pawl_snapshot_save(p, path, &o, NULL), PAWL_LIMIT);
+    ck_assert_int_eq(ctl_download(p, path, &o), PAWL_LIMIT);
     ck_assert_int_ne(access(path, F_OK), 0);
 }
 END_TEST
@@ -136,7 +132,7 @@ START_TEST(next_endpoint_is_used_after_a_failure)
     set_hash(&two);
     fake_respond_with(&one, FAKE_SNAPSHOT, FAKE_FAIL, GRPC_UNAVAILABLE,
                       "no room");
-    ck_assert_int_eq(pawl_snapshot_save(p, path, NULL, NULL), PAWL_OK);
+    ck_assert_int_eq(ctl_download(p, path, NULL), PAWL_OK);
     assert_file(FAKE_SNAPSHOT_DATA, strlen(FAKE_SNAPSHOT_DATA) + 32);
 }
 END_TEST
@@ -147,7 +143,7 @@ START_TEST(no_file_is_created_if_all_endpoints_fail)
                       "no room");
     fake_respond_with(&two, FAKE_SNAPSHOT, FAKE_FAIL, GRPC_UNAVAILABLE,
                       "no quorum");
-    ck_assert_int_eq(pawl_snapshot_save(p, path, NULL, NULL), PAWL_UNAVAILABLE);
+    ck_assert_int_eq(ctl_download(p, path, NULL), PAWL_UNAVAILABLE);
     ck_assert_ptr_nonnull(strstr(pawl_error(p), "no quorum"));
     ck_assert_int_ne(access(path, F_OK), 0);
 }
@@ -155,11 +151,11 @@ END_TEST
 
 START_TEST(canceled_backup_leaves_no_file)
 {
-    struct pawl_snapshot_options o = {.cancel_fd = eventfd(1, EFD_CLOEXEC)};
+    struct ctl_download_options o = {.cancel_fd = eventfd(1, EFD_CLOEXEC)};
 
     fake_respond_with(&one, FAKE_SNAPSHOT, FAKE_SILENT, GRPC_OK, NULL);
     fake_respond_with(&two, FAKE_SNAPSHOT, FAKE_SILENT, GRPC_OK, NULL);
-    ck_assert_int_eq(pawl_snapshot_save(p, path, &o, NULL), PAWL_TIMEOUT);
+    ck_assert_int_eq(ctl_download(p, path, &o), PAWL_TIMEOUT);
     ck_assert_int_ne(access(path, F_OK), 0);
     close(o.cancel_fd);
 }
@@ -173,7 +169,7 @@ START_TEST(pipe_gets_a_wrong_hash_too)
 
     ck_assert_int_eq(mkfifo(path, 0600), 0);
     reader = open(path, O_RDONLY | O_NONBLOCK);
-    ck_assert_int_eq(pawl_snapshot_save(p, path, NULL, NULL), PAWL_INTERNAL);
+    ck_assert_int_eq(ctl_download(p, path, NULL), PAWL_INTERNAL);
     ck_assert_int_eq(read(reader, bytes, sizeof(bytes)),
                      (ssize_t)strlen(FAKE_SNAPSHOT_DATA) + 32);
     close(reader);
@@ -182,8 +178,7 @@ END_TEST
 
 START_TEST(file_that_cannot_be_created_is_reported)
 {
-    ck_assert_int_eq(pawl_snapshot_save(p, "/nowhere/backup", NULL, NULL),
-                     PAWL_INVALID);
+    ck_assert_int_eq(ctl_download(p, "/nowhere/backup", NULL), PAWL_INVALID);
     ck_assert_ptr_nonnull(strstr(pawl_error(p), "/nowhere/backup"));
     ck_assert_uint_eq(fake_calls(&one, FAKE_SNAPSHOT), 0);
 }
@@ -191,8 +186,8 @@ END_TEST
 
 int main(void)
 {
-    Suite *s = suite_create("snapshot");
-    TCase *tc = tcase_create("snapshot");
+    Suite *s = suite_create("download");
+    TCase *tc = tcase_create("download");
 
     tcase_add_checked_fixture(tc, setup, teardown);
     tcase_add_test(tc, complete_stream_is_saved);

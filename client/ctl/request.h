@@ -1,0 +1,42 @@
+/*
+ * request.h - the requests for which libpawl has no function: those about
+ * users, roles, members, guards and maintenance. They are protobuf messages,
+ * and get the same login, retries and error texts as the calls of pawl.h.
+ *
+ * A method is named as in the .proto files, without its package:
+ * "Auth/UserAdd". A request is borrowed; NULL is the empty message. response is
+ * NULL, or the address of a pointer to the method's response type. That gets a
+ * message that has a header, for pawl_free(); or NULL after a failure.
+ */
+#ifndef PAWL_CTL_REQUEST_H
+#define PAWL_CTL_REQUEST_H
+
+#include "client/pawl.h"
+#include "etcd/rpc.pb-c.h"
+#include "pawl.pb-c.h"
+
+/* Sends the request to any endpoint. */
+enum pawl_status ctl_call(struct pawl *p, const char *method,
+                          const void *request, void *response);
+/* Sends it to one endpoint, and fails at once if that refuses connections. */
+enum pawl_status ctl_call_endpoint(struct pawl *p, size_t endpoint,
+                                   const char *method, const void *request,
+                                   void *response);
+/* A request whose first fields are these words, which are borrowed and end with
+ * NULL. The caller frees it with free(). */
+ProtobufCMessage *ctl_request_new(const char *method, char *const *words);
+
+/* The members by a linearizable read. */
+enum pawl_status ctl_list_members(struct pawl *p,
+                                  Etcdserverpb__MemberListResponse **response);
+/* PAWL_OK if the first endpoint serves a linearizable read, which needs a
+ * leader and a quorum. */
+enum pawl_status ctl_check_health(struct pawl *p);
+
+/* The same bytes as the other type; nothing is copied. */
+static inline struct pawl_bytes ctl_bytes_of(ProtobufCBinaryData b)
+{
+    return pawl_bytes_of(b.data, b.len);
+}
+
+#endif
