@@ -28,7 +28,7 @@ static enum status check_acquire(struct rpc_call *c, const void *m)
     const Pawl__V1__AcquireRequest *rq = m;
 
     if (rq->name.len == 0 || rq->ttl < 0 || rq->wait_ms < 0 ||
-        (rq->lease == 0 && rq->ttl == 0)) {
+        (rq->lease == 0 && (rq->ttl == 0 || rq->keep_place))) {
         return ST_BAD_LOCK_NAME;
     }
     if (rq->permits < 0 || rq->permits > LOCK_PERMITS_MAX ||
@@ -82,6 +82,7 @@ static void on_acquire(struct rpc_call *c, const void *m)
                      .ttl_s = rq->ttl,
                      .wait_ms = (uint64_t)rq->wait_ms,
                      .try = rq->try_,
+                     .keep_place = rq->keep_place,
                      .renew = rq->ttl > 0,
                      .after_all_keys = rq->campaign,
                      .campaign = rq->campaign,

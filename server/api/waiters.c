@@ -31,6 +31,9 @@
  *
  * wait_ms counts from the start of the call. If the call has no response
  * OVERTIME_MS later, in any state, it fails as if the client had disconnected.
+ *
+ * With the option keep_place, the client removes the key itself. The waiter
+ * then ends where another one would go to LEAVING.
  */
 #include <stdlib.h>
 #include <string.h>
@@ -391,12 +394,18 @@ static void release_applied(struct node_proposal *p, enum status st,
 
 /*
  * Remove the waiter's key. The proposal has no deadline: it is repeated until
- * it is applied, or until this process ends.
+ * it is applied, or until this process ends. With keep_place the key stays, and
+ * w is freed at once.
  */
 static void leave(struct waiter *w)
 {
     Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
 
+    if (w->options.keep_place) {
+        fail(w, ST_OK, NULL); /* the response has acquired false */
+        waiter_free(w);
+        return;
+    }
     set_state(w, LEAVING);
     w->is_deferred = false;
     pawl__command__v1__lock_release__init(&w->release);

@@ -19,7 +19,7 @@ struct waiters;
 struct waiter_outcome {
     enum status status;
     const char *text; /* more details than status_text(), or NULL */
-    bool acquired;    /* false with ST_OK: the option try, and it is held */
+    bool acquired;    /* false with ST_OK: the option try or keep_place */
     struct slice name;
     struct slice key; /* key, token, ttl_s: only if acquired */
     int64_t token;    /* the fencing token: the key's create_revision */
@@ -35,6 +35,7 @@ struct waiter_options {
                           must exist */
     uint64_t wait_ms;  /* 0: until the call ends */
     bool try;          /* do not wait */
+    bool keep_place;   /* the key stays in the queue when the call ends */
     bool renew;        /* renew the lease while the call waits */
     bool after_all_keys; /* etcd's rule: wait for all older keys below NAME/,
                             not only for those of the lock */

@@ -7,6 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "server/api/waiters.h"
 #include "server/state/lock.h"
 #include "tests/raft/append.h"
 #include "tests/server/one_node.h"
@@ -202,6 +203,41 @@ START_TEST(waiter_that_times_out_leaves_no_key)
     ck_assert_str_eq(waiter.text, status_text(ST_LOCK_WAIT_TIMEOUT));
     ck_assert_uint_eq(inspect("job").queued, 1);
     ck_assert_uint_eq(leases_count(applier_leases(one_node.applier)), 1);
+}
+END_TEST
+
+/* The first call ends by its wait_ms (0), or its client disconnects (1). */
+START_TEST(waiter_with_keep_place_stays_before_later_waiters)
+{
+    struct one_node_call holder, first, later;
+    struct one_node_write release;
+    Pawl__V1__AcquireRequest rq = acquire_with(7, 60);
+    Pawl__V1__AcquireRequest plain = acquire_with(0, 60);
+    size_t n = 1;
+
+    rq.keep_place = true;
+    rq.wait_ms = _i == 0 ? 1 : 0;
+    hold(&holder, "job");
+    start_acquire(&first, "job", &rq);
+    if (_i == 0) {
+        one_node_until(first.closed);
+        ck_assert_int_eq(first.code, GRPC_OK);
+        ck_assert(!first.acquired);
+    } else {
+        one_node_until(inspect("job").queued == 2);
+        rpc_call_cancel(first.call);
+    }
+    one_node_until((waiters_oldest_ms(one_node.service->waiters, &n), n == 0));
+    start_acquire(&later, "job", &plain);
+    one_node_until(inspect("job").queued == 3);
+    propose_release(&release, &holder);
+    one_node_until(inspect("job").queued == 2);
+    rq.wait_ms = rq.ttl = 0;
+    start_acquire(&first, "job", &rq);
+    one_node_until(first.closed);
+    ck_assert(first.acquired);
+    ck_assert(!later.closed);
+    rpc_call_cancel(later.call);
 }
 END_TEST
 
@@ -900,6 +936,8 @@ int main(void)
     tcase_add_test(tc, grant_after_a_sleep_is_sent_when_the_lease_is_renewed);
     tcase_add_test(tc, waiter_granted_while_it_leaves_keeps_the_lock);
     tcase_add_test(tc, waiter_that_times_out_leaves_no_key);
+    tcase_add_loop_test(tc, waiter_with_keep_place_stays_before_later_waiters,
+                        0, 2);
     tcase_add_loop_test(tc, wait_ends_in_time_while_its_proposal_is_not_applied,
                         0, 2);
     tcase_add_test(tc, wait_ends_in_time_while_its_lease_is_not_confirmed);
