@@ -15,6 +15,7 @@
 #include <uthash.h>
 
 #include "proto/base/bytes.h"
+#include "proto/base/text.h"
 #include "server/api/authorize.h"
 #include "server/api/services.h"
 #include "server/base/looptimer.h"
@@ -33,6 +34,10 @@
 /* With more watches on a stream, its progress requests of one round share one
  * check of them. */
 #define FEW_WATCHES 100
+/* With this metadata, a stream reports its progress by itself, at intervals of
+ * that many milliseconds. So its client can tell when the member hangs. */
+#define PROGRESS_METADATA "pawl-progress-ms"
+#define PROGRESS_MIN_MS 100
 #define HEADER_BYTES_MAX 64 /* tag, length and four numbers */
 /* Of the hub, for a watch with its own range. */
 #define RANGE_BYTES ((size_t)192)
@@ -59,6 +64,7 @@ struct watch_stream {
     struct watch *watches; /* by id */
     int64_t next_id;
     size_t n_progress_requests; /* that wait for the end of the round */
+    struct looptimer *reports;  /* for PROGRESS_METADATA; NULL: none */
     bool requires_leader;
 };
 
@@ -565,6 +571,49 @@ static void on_request(struct rpc_call *c, const ProtobufCMessage *m)
 
 /* ---- streams ------------------------------------------------------------- */
 
+/*
+ * Report the revision up to which all watches of the stream have received their
+ * events. A member that lacks revisions before the start of a watch reports
+ * nothing, so that the client turns to another one.
+ */
+static void report_stream(void *context)
+{
+    struct watch_stream *st = context;
+    Etcdserverpb__WatchResponse rs = ETCDSERVERPB__WATCH_RESPONSE__INIT;
+    int64_t now = revision_now(st->owner), revision = now;
+
+    if (st->watches == NULL || rpc_call_queued(st->call) > 0) {
+        return;
+    }
+    tasks_spend(node_tasks(st->owner->service->node), HASH_COUNT(st->watches));
+    for (struct watch *w = st->watches; w != NULL; w = w->hh.next) {
+        if (w->is_compacted || w->start > now + 1) {
+            return;
+        }
+        if (w->watcher.state != WATCHER_CURRENT &&
+            w->watcher.next <= revision) {
+            revision = w->watcher.next - 1;
+        }
+    }
+    rs.watch_id = -1;
+    send_plain(st, &rs, revision);
+}
+
+/* A value that is not a number is ignored. */
+static void start_reports(struct watch_stream *st)
+{
+    struct slice text;
+    uint64_t ms;
+
+    if (rpc_call_metadata(st->call, PROGRESS_METADATA, &text) &&
+        text_to_number(text, 10, &ms) && ms <= UINT32_MAX) {
+        st->reports = looptimer_new(rpc_loop_base(st->owner->service->loop),
+                                    report_stream, st);
+        looptimer_repeat(st->reports,
+                         ms > PROGRESS_MIN_MS ? ms : PROGRESS_MIN_MS);
+    }
+}
+
 static void on_open(struct rpc_call *c, const void *m)
 {
     struct service *s = rpc_call_service(c);
@@ -584,6 +633,7 @@ static void on_open(struct rpc_call *c, const void *m)
     st->requires_leader = service_requires_leader(c);
     LIST_INSERT_HEAD(&ws->streams, st, link);
     rpc_call_set_context(c, st);
+    start_reports(st);
 }
 
 static void stream_release(struct watch_stream *st)
@@ -594,6 +644,7 @@ static void stream_release(struct watch_stream *st)
     {
         watch_free(w);
     }
+    looptimer_free(st->reports);
     LIST_REMOVE(st, link);
 }
 

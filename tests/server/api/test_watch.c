@@ -791,6 +791,26 @@ START_TEST(WAT24_interval_of_progress_responses_can_be_set)
 }
 END_TEST
 
+/* A watch that starts at the next revision gets reports too, unlike with etcd's
+ * progress requests. */
+START_TEST(stream_with_progress_metadata_reports_what_its_watch_has_received)
+{
+    static const struct rpc_call_events events = {on_response, on_close};
+    struct rpc_metadata md = {"pawl-progress-ms", {(const uint8_t *)"100", 3}};
+    struct stream s = {0};
+
+    s.call = rpc_call_start(one_node.channel, "/etcdserverpb.Watch/Watch",
+                            &etcdserverpb__watch_response__descriptor, &md, 1,
+                            0, &events, &s);
+    watch_from(&s, "a", "", 2);
+    one_node_until(s.n_responses >= 3);
+    ck_assert_mem_eq(s.text.data, "0 created @1\n-1 @1\n-1 @1\n", 25);
+    put("b", "x");
+    one_node_until(memcmp(s.text.data + s.text.size - 6, "-1 @2\n", 6) == 0);
+    close_stream(&s);
+}
+END_TEST
+
 /* ---- slow clients -------------------------------------------------------- */
 
 /* A client with its own loop: the test decides when it reads. */
@@ -989,6 +1009,8 @@ int main(void)
     tcase_add_test(tc,
                    WAT25_H7_progress_response_needs_all_watches_to_be_current);
     tcase_add_test(tc, WAT26_H7_progress_is_true_among_events);
+    tcase_add_test(
+        tc, stream_with_progress_metadata_reports_what_its_watch_has_received);
     tcase_add_test(tc, WAT24_interval_of_progress_responses_can_be_set);
     tcase_add_test(
         tc, WAT24_idle_watch_with_progress_notify_gets_a_progress_response);
