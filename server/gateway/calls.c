@@ -44,6 +44,11 @@ static const struct path {
     {"/kv/deleterange", KV, "DeleteRange"},
     {"/kv/txn", KV, "Txn"},
     {"/kv/compaction", KV, "Compact"},
+#define PAWL_KV &pawl__v1__kv__descriptor
+    {"/pawl/kv/put", PAWL_KV, "Put"},
+    {"/pawl/kv/deleterange", PAWL_KV, "DeleteRange"},
+    {"/pawl/kv/txn", PAWL_KV, "Txn"},
+    {"/pawl/session/open", &pawl__v1__session__descriptor, "Open"},
     {"/pawl/history/changes", &pawl__v1__history__descriptor, "Changes"},
     {"/pawl/history/revisionat", &pawl__v1__history__descriptor, "RevisionAt"},
     {"/watch", &etcdserverpb__watch__descriptor, "Watch"},

@@ -83,6 +83,10 @@ responds range '{"header":{"revision":"2"},"kvs":['"$kv"'],"count":"1"} 200' \
     /v3/kv/range -d '{"key":"Zm9v"}'
 responds txn '{"header":{"revision":"2"},"succeeded":true,"responses":[{"response_range":{"header":{"revision":"2"},"kvs":['"$kv"'],"count":"1"}}]} 200' \
     /v3/kv/txn -d '{"compare":[{"key":"Zm9v","target":"VALUE","value":"YmFy"}],"success":[{"requestRange":{"key":"Zm9v"}}]}'
+holds "a write of pawl's own service fails without its metadata" \
+    grep -q '"code":3.* 400$' <<<"$(request /v3/pawl/kv/put -d '{"key":"Zm9v"}')"
+holds "a session is opened" \
+    grep -q '"session":"' <<<"$(request /v3/pawl/session/open -d '{"TTL":"600"}')"
 responds "an error" '{"error":"etcdserver: key is not provided","code":3,"message":"etcdserver: key is not provided"} 400' \
     /v3/kv/put -d '{}'
 responds "malformed JSON" '{"error":"unexpected EOF","code":3,"message":"unexpected EOF"} 400' \
