@@ -103,23 +103,32 @@ const struct tls_session *rpc_call_tls(const struct rpc_call *c)
     return c->stream.h2 != NULL ? h2_tls(c->stream.h2) : NULL;
 }
 
-/* A browser also presents its certificate with requests that a page of another
- * site makes. It marks the others, with a header that no script can set. */
-static bool is_from_own_page(const struct rpc_call *c)
+/*
+ * A browser also presents its certificate with requests that a page of another
+ * site makes. It marks those of this server's own page, with a header that no
+ * script can set. A program marks its requests with Pawl-Client. A page can add
+ * that header only to a request to which the browser adds Origin.
+ */
+bool rpc_call_ignores_certificate(const struct rpc_call *c)
 {
-    struct slice site;
+    struct slice value;
 
-    return rpc_call_metadata(c, "sec-fetch-site", &site) &&
-           SLICE_IS(site, "same-origin");
+    if (c->http == NULL) {
+        return false;
+    }
+    if (rpc_call_metadata(c, "sec-fetch-site", &value)) {
+        return !SLICE_IS(value, "same-origin");
+    }
+    return !rpc_call_metadata(c, "pawl-client", &value) ||
+           rpc_call_metadata(c, "origin", &value);
 }
 
 const char *rpc_call_tls_name(const struct rpc_call *c)
 {
     const struct tls_session *tls = rpc_call_tls(c);
 
-    return tls != NULL && (c->http == NULL || is_from_own_page(c))
-               ? tls_peer_name(tls)
-               : NULL;
+    return tls != NULL && !rpc_call_ignores_certificate(c) ? tls_peer_name(tls)
+                                                           : NULL;
 }
 
 bool rpc_call_peer_key(const struct rpc_call *c, uint8_t hash[32])

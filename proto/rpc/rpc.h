@@ -450,9 +450,12 @@ void rpc_call_set_context(struct rpc_call *c, void *context);
 size_t rpc_call_request_bytes(const struct rpc_call *c);
 
 /* Server: the common name of the client's certificate, if it was verified with
- * TLS_CHECK_CA; or NULL, also for HTTP/1.1 unless a page of this server has
- * sent the request. Valid as long as the connection. */
+ * TLS_CHECK_CA; or NULL, also if rpc_call_ignores_certificate(). Valid as long
+ * as the connection. */
 const char *rpc_call_tls_name(const struct rpc_call *c);
+/* Server: is it a request of HTTP/1.1 that a page of another site may have
+ * made? Then the client's certificate does not name its user. */
+bool rpc_call_ignores_certificate(const struct rpc_call *c);
 
 /* Memory that lives as long as the call. */
 struct arena *rpc_call_arena(struct rpc_call *c);

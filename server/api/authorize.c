@@ -324,6 +324,13 @@ static void refuse(struct caller *g, const ProtobufCMessage *m, enum status why)
 {
     if (why == ST_PERMISSION_DENIED && m != NULL) {
         explain_denial(g, m);
+    } else if (why == ST_USER_EMPTY && rpc_call_ignores_certificate(g->call) &&
+               rpc_call_tls(g->call) != NULL) {
+        rpc_call_set_detail(g->call,
+                            "log in at /v3/auth/authenticate; or, to be the "
+                            "user of your client certificate, send the header "
+                            "'Pawl-Client: NAME', with any name, which a web "
+                            "page cannot do");
     }
     log_if_invalid_token(g, why);
     service_fail(g->call, why, NULL);

@@ -148,10 +148,15 @@ check "the JSON API does not take the user from a certificate" \
     has "user name is empty" \
     curl -sS --cacert "$ca" --cert "$dir/root.crt" --key "$dir/root.key" \
     -d '{"key":"aw=="}' "$url/v3/kv/range"
-from_site() { # SITE: the value of a browser's header
+with_headers() { # HEADER...
     curl -sS --cacert "$ca" --cert "$dir/root.crt" --key "$dir/root.key" \
-        -H "Sec-Fetch-Site: $1" -d '{"key":"aw=="}' "$url/v3/kv/range"
+        "${@/#/-H}" -d '{"key":"aw=="}' "$url/v3/kv/range"
 }
-check "nor for a page of another site" has "user name is empty" from_site same-site
-check "but for its own page" has '"kvs"' from_site same-origin
+check "the error names the header that a program must send" has "Pawl-Client" with_headers
+check "it takes the user for a program" has '"kvs"' with_headers "Pawl-Client: curl"
+check "and for its own page" has '"kvs"' with_headers "Sec-Fetch-Site: same-origin"
+check "but not for a page of another site" has "user name is empty" \
+    with_headers "Pawl-Client: page" "Sec-Fetch-Site: same-site"
+check "nor for a page in a browser that sends only Origin" has "user name is empty" \
+    with_headers "Pawl-Client: page" "Origin: $url"
 check "root reads all" has v2 root_ctl get k
