@@ -1,0 +1,311 @@
+package pawl
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"math/rand/v2"
+	"strconv"
+	"strings"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/peer"
+	"google.golang.org/grpc/status"
+)
+
+// A request is a unary call with the rules for its attempts.
+type request struct {
+	method   string
+	in       any
+	metadata []string  // names and values
+	deadline time.Time // of all attempts; zero: Config.Timeout from now
+
+	isWrite   bool // The caller must learn whether it was applied.
+	isOnce    bool // It must not be repeated if it may have been applied.
+	isCleanup bool // It is also sent when the client has ended.
+
+	// prepare, if set, runs before each attempt until one may have been applied.
+	// It returns for how long the member may wait before it responds, or an
+	// error that ends the call.
+	prepare func() (time.Duration, error)
+}
+
+// response is a pointer to the response message T.
+type response[T any] interface {
+	*T
+	GetHeader() *pb.ResponseHeader
+}
+
+// call is the retry loop of all requests. It alone decides on ErrMaybeApplied:
+// once an attempt may have been applied, only a response that is about all
+// attempts ends the doubt.
+func call[T any, R response[T]](ctx context.Context, c *Client, r request) (*T, error) {
+	if r.deadline.IsZero() {
+		r.deadline = time.Now().Add(c.timeout)
+	}
+	// A member that hangs may use a third of the time.
+	limit := c.timeout / 3
+	if deadline, ok := ctx.Deadline(); ok {
+		limit = min(limit, max(time.Until(deadline)/3, 250*time.Millisecond))
+	}
+	inDoubt := false
+	fail := func(err error) (*T, error) {
+		if inDoubt && ctx.Err() != nil {
+			return nil, fmt.Errorf("%w: %w", ErrMaybeApplied, ctx.Err())
+		} else if inDoubt { // err is not wrapped, since it may match ErrNotApplied.
+			return nil, fmt.Errorf("%w: the last attempt ended with: %v", ErrMaybeApplied, err)
+		}
+		return nil, because(ErrNotApplied, err)
+	}
+	for failures := 1; ; failures++ {
+		var wait time.Duration
+		var err error
+		if r.prepare != nil && !inDoubt {
+			wait, err = r.prepare()
+		}
+		if err == nil && c.ctx.Err() != nil && !r.isCleanup {
+			err = context.Cause(c.ctx)
+		}
+		if err == nil && ctx.Err() != nil {
+			err = reason(ctx)
+		}
+		if err != nil {
+			return fail(err)
+		}
+
+		out := new(T)
+		f := c.attempt(ctx, &r, R(out), wait, min(limit, time.Until(r.deadline)))
+		switch {
+		case f == nil:
+			return out, nil
+		case f.outcome == outcomeApplied:
+			return nil, because(ErrResultLost, f.err)
+		case f.outcome == outcomeComparisonFailed:
+			return nil, because(ErrComparisonFailed, f.err)
+		case f.outcome == outcomeFailed:
+			return nil, because(f.kind, f.err)
+		case f.outcome != outcomeNotApplied && r.isWrite:
+			inDoubt = true
+		}
+		if !f.mayRetry || inDoubt && r.isOnce {
+			return fail(because(f.kind, f.err))
+		}
+		// An attempt with almost no time left could only add doubt.
+		pause := c.backoff(failures, limit)
+		if time.Until(r.deadline) < pause+limit/8 {
+			return fail(because(ErrUnavailable, f.err))
+		}
+		if !sleep(ctx, pause) && errors.Is(ctx.Err(), context.DeadlineExceeded) {
+			return fail(fmt.Errorf("%w: %w: %v", ErrUnavailable, reason(ctx), f.err))
+		}
+	}
+}
+
+// backoff returns the pause after so many failures. It is 0 until all endpoints
+// were tried, and then random, with a bound that doubles in each round.
+func (c *Client) backoff(failures int, limit time.Duration) time.Duration {
+	round := min(failures/len(c.endpoints), 6)
+	if round == 0 {
+		return 0
+	}
+	return rand.N(min(25*time.Millisecond<<round, limit/2) + 1)
+}
+
+// attempt sends r to the current endpoint, and leaves that if another one may
+// do better. It returns nil for a success.
+func (c *Client) attempt(ctx context.Context, r *request, out headed, wait, limit time.Duration) *failure {
+	l, err := c.link()
+	if err != nil {
+		return &failure{err: err, kind: ErrNotApplied, outcome: outcomeNotApplied}
+	}
+	start := time.Now()
+	token, f := c.login(ctx, l, limit)
+	if f == nil {
+		start = time.Now()
+		limit = min(limit, time.Until(r.deadline)) + wait
+		f = c.invoke(ctx, l, r.method, r.in, out, c.metadata(token, r.metadata...), limit)
+	}
+	switch {
+	case f == nil:
+	case f.needsLogin && token != nil:
+		c.token.forget(token)
+		f.mayRetry = true
+	case f.kind == ErrOtherCluster:
+		c.end(because(f.kind, f.err))
+	case ctx.Err() == context.Canceled, ctx.Err() != nil && wait > 0: // The member is not at fault.
+	case f.mayRetry:
+		c.leave(l, time.Since(start) >= wait+c.timeout/4) // A short limit does not prove silence.
+		f.err = fmt.Errorf("%s: %w", c.endpoints[l.index], f.err)
+	}
+	return f
+}
+
+// login returns the token for a request, or nil if the client has no user.
+func (c *Client) login(ctx context.Context, l link, limit time.Duration) (*string, *failure) {
+	if c.user == "" {
+		return nil, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	var f *failure
+	token, err := c.token.get(ctx, func() (*string, error) {
+		in, out := &pb.AuthenticateRequest{Name: c.user, Password: c.password}, &pb.AuthenticateResponse{}
+		f = c.invoke(ctx, l, pb.Auth_Authenticate_FullMethodName, in, out, c.metadata(nil), limit)
+		if f != nil && !errors.Is(f.err, rpctypes.ErrAuthNotEnabled) {
+			return nil, f.err
+		}
+		return &out.Token, nil
+	})
+	if err == nil {
+		return token, nil
+	}
+	if f == nil { // The login of another goroutine took too long.
+		f = classify(err, nil)
+	}
+	f.outcome = outcomeNotApplied
+	return nil, f
+}
+
+// metadata adds what each request has to the given names and values.
+func (c *Client) metadata(token *string, pairs ...string) metadata.MD {
+	md := metadata.Pairs(pairs...)
+	if token != nil && *token != "" {
+		md.Set(rpctypes.TokenFieldNameGRPC, *token)
+	}
+	if id := c.clusterID.Load(); id != 0 {
+		md.Set("pawl-cluster-id", strconv.FormatUint(id, 16))
+	}
+	return md
+}
+
+type headed interface{ GetHeader() *pb.ResponseHeader }
+
+// invoke sends one request and receives its response.
+func (c *Client) invoke(ctx context.Context, l link, method string, in any, out headed, md metadata.MD, limit time.Duration) *failure {
+	ctx, cancel := context.WithTimeout(metadata.NewOutgoingContext(ctx, md), limit)
+	defer cancel()
+	var (
+		trailer     metadata.MD
+		to          peer.Peer // stays empty if the request is not sent
+		last        error
+		wasRepeated bool
+	)
+	// The interceptors of the program's etcd client may repeat the request, and
+	// return only the last error. That says nothing about the earlier attempts.
+	onFinish := grpc.OnFinish(func(err error) {
+		wasRepeated = wasRepeated || last != nil && !classify(last, nil).needsLogin
+		last = err
+	})
+	err := l.Invoke(ctx, method, in, out, grpc.Trailer(&trailer), grpc.Peer(&to), onFinish, anySize)
+	if err == nil {
+		return c.checkCluster(out)
+	}
+	f := classify(err, trailer)
+	if to.Addr == nil {
+		f.outcome = outcomeNotApplied
+	} else if wasRepeated && f.outcome == outcomeNotApplied {
+		f.outcome = outcomeUnknown
+	}
+	return f
+}
+
+var anySize = grpc.MaxCallRecvMsgSize(math.MaxInt32)
+
+// checkCluster keeps the cluster id of the first response, and compares the
+// others with it. A member does that too, but only if the request had the id.
+func (c *Client) checkCluster(out headed) *failure {
+	id := out.GetHeader().GetClusterId()
+	if id == 0 || c.clusterID.CompareAndSwap(0, id) || c.clusterID.Load() == id {
+		return nil
+	}
+	err := fmt.Errorf("a response is from the cluster %x, not from %x", id, c.clusterID.Load())
+	return &failure{err: err, kind: ErrOtherCluster, outcome: outcomeUnknown}
+}
+
+// These are the values of the trailer pawl-outcome: see docs/exactly-once.md.
+const (
+	outcomeUnknown          = "unknown"
+	outcomeNotApplied       = "not-applied" // is about this attempt alone
+	outcomeFailed           = "failed"      // is about all attempts, as the next two are
+	outcomeApplied          = "applied"
+	outcomeComparisonFailed = "comparison-failed"
+)
+
+// A failure is an attempt that has failed.
+type failure struct {
+	err        error
+	kind       error // ErrNotApplied, or one of its reasons
+	outcome    string
+	mayRetry   bool // Another member may serve the request, or this one later.
+	needsLogin bool
+}
+
+// These errors of a member make callers of call do something else.
+var (
+	errNotHolder      = errors.New("pawl: fencing token is not the holder's")
+	errUnknownSession = errors.New("pawl: unknown session")
+	errLeftQueue      = errors.New("pawl: the lease ended while waiting")
+	errTooMuch        = errors.New("resource exhausted")
+)
+
+// A serverError matches a target if its text begins with that of the target.
+type serverError struct {
+	code codes.Code
+	text string
+}
+
+func (e serverError) Error() string { return e.text }
+
+func (e serverError) Is(target error) bool {
+	if target == errTooMuch {
+		return e.code == codes.ResourceExhausted
+	}
+	_, isKind := target.(*kind)
+	return !isKind && strings.HasPrefix(e.text, target.Error())
+}
+
+// classify interprets an error of gRPC. The result does not wrap it, because
+// clientv3 would replace an error that has a gRPC status.
+func classify(err error, trailer metadata.MD) *failure {
+	s, ok := status.FromError(err)
+	if etcdErr, isEtcd := errors.AsType[rpctypes.EtcdError](err); isEtcd { // from a login of the program's client
+		s = status.New(etcdErr.Code(), etcdErr.Error())
+	} else if !ok {
+		s = status.FromContextError(err)
+	}
+	code, text := s.Code(), strings.Join(append([]string{s.Message()}, trailer.Get("pawl-detail")...), ": ")
+	begins := func(prefix string) bool { return strings.HasPrefix(text, prefix) }
+
+	f := &failure{err: serverError{code, text}, kind: ErrNotApplied, outcome: outcomeNotApplied}
+	switch {
+	case begins("pawl: cluster ID mismatch"):
+		f.kind = ErrOtherCluster
+	case begins(errNotHolder.Error()), begins("pawl: the key is below a guarded prefix"), begins("pawl: the token of a shared lock"):
+		f.kind = ErrFenced
+	case code == codes.Unauthenticated, begins("etcdserver: user name is empty"), begins("etcdserver: revision of auth store is old"):
+		f.kind, f.needsLogin = ErrDenied, true
+	case code == codes.PermissionDenied, begins("etcdserver: authentication failed"), begins("auth: authentication failed"):
+		f.kind = ErrDenied
+	case code == codes.Unimplemented:
+		f.kind, f.err = ErrUnsupported, fmt.Errorf("the server is not pawl, or is behind etcd's proxy: %w", f.err)
+	case begins("pawl: pawl-fence-key-bin and pawl-fence-token must come together"):
+		f.kind, f.err = ErrUnsupported, errors.New("a proxy drops the metadata that protect a write: it must pass on all that begin with pawl-")
+	case begins("etcdserver: rpc not supported for learner"), begins("pawl: this member was removed"):
+		f.mayRetry = true
+	case code == codes.Unavailable, code == codes.DeadlineExceeded, code == codes.Canceled, code == codes.Internal:
+		f.mayRetry, f.outcome = true, outcomeUnknown
+	case code != codes.InvalidArgument && code != codes.FailedPrecondition && code != codes.NotFound && code != codes.OutOfRange:
+		f.outcome = outcomeUnknown
+	}
+	// The outcome so far is a careful guess, for an error that is not from pawl.
+	if values := trailer.Get("pawl-outcome"); len(values) > 0 {
+		f.outcome = values[0]
+	}
+	return f
+}

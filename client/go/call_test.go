@@ -1,0 +1,209 @@
+package pawl
+
+import (
+	"context"
+	"errors"
+	"net"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.uber.org/zap"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
+)
+
+// A reply is what a fake member does with a put. The zero value is a success.
+type reply struct {
+	code          codes.Code
+	text, outcome string
+}
+
+var (
+	success   = reply{}
+	hang      = reply{text: "hang"}
+	timedOut  = reply{codes.Unavailable, "etcdserver: request timed out", outcomeUnknown}
+	noLeader  = reply{codes.Unavailable, "etcdserver: no leader", outcomeNotApplied}
+	denied    = reply{codes.PermissionDenied, "etcdserver: permission denied", outcomeNotApplied}
+	noSession = reply{codes.FailedPrecondition, "pawl: unknown session: its lease has ended", outcomeNotApplied}
+	noSpace   = reply{codes.ResourceExhausted, "etcdserver: mvcc: database space exceeded", outcomeNotApplied}
+)
+
+// A fake is a cluster of two members that responds to puts from a script, and
+// repeats its last reply.
+type fake struct {
+	endpoints []string
+	open      reply
+
+	mu       sync.Mutex
+	script   []reply
+	sessions int
+	puts     []string // for each attempt: member, session and sequence
+}
+
+func newFake(t *testing.T, script ...reply) *fake {
+	f := &fake{script: script}
+	for _, member := range []string{"a", "b"} {
+		listener, err := net.Listen("tcp", "127.0.0.1:0")
+		if err != nil {
+			t.Fatal(err)
+		}
+		server := grpc.NewServer(grpc.UnknownServiceHandler(func(_ any, s grpc.ServerStream) error { return f.serve(member, s) }))
+		go server.Serve(listener)
+		t.Cleanup(server.Stop)
+		f.endpoints = append(f.endpoints, listener.Addr().String())
+	}
+	return f
+}
+
+func (f *fake) serve(member string, s grpc.ServerStream) error {
+	method, _ := grpc.MethodFromServerStream(s)
+	md, _ := metadata.FromIncomingContext(s.Context())
+	var r reply
+	var out any = &pb.PutResponse{}
+	f.mu.Lock()
+	if strings.HasSuffix(method, "/Open") {
+		f.sessions++
+		r, out = f.open, &openResponse{Lease: 1, TTL: 600, Session: strings.Repeat("s", f.sessions)}
+	} else if strings.HasSuffix(method, "/Put") {
+		r = f.script[min(len(f.puts), len(f.script)-1)]
+		f.puts = append(f.puts, strings.Join(slices.Concat([]string{member}, md["pawl-session"], md["pawl-sequence"]), "/"))
+	}
+	f.mu.Unlock()
+	switch r {
+	case success:
+		return s.SendMsg(out)
+	case hang:
+		<-s.Context().Done()
+		return s.Context().Err()
+	}
+	if r.outcome != "" {
+		s.SetTrailer(metadata.Pairs("pawl-outcome", r.outcome))
+	}
+	return status.Error(r.code, r.text)
+}
+
+func (f *fake) connect(t *testing.T, cfg Config) *Client {
+	cfg.Endpoints = f.endpoints
+	c, err := Connect(cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { c.Close() })
+	return c
+}
+
+func (f *fake) wantPuts(t *testing.T, want string) {
+	t.Helper()
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if got := strings.Join(f.puts, " "); got != want {
+		t.Errorf("the attempts were %q, want %q", got, want)
+	}
+}
+
+// wantKind checks that err is of the wanted kind, and of no kind that contradicts it.
+func wantKind(t *testing.T, err, want error) {
+	t.Helper()
+	for _, k := range []error{want, ErrNotApplied, ErrMaybeApplied, ErrResultLost, ErrDenied} {
+		if errors.Is(err, k) != errors.Is(want, k) {
+			t.Fatalf("got the error %v, want %v", err, want)
+		}
+	}
+}
+
+func TestOutcomeOfAWrite(t *testing.T) {
+	const once, twice = "a/s/64", "a/s/64 b/s/64"
+	for name, test := range map[string]struct {
+		open   reply
+		script []reply
+		want   error
+		puts   string
+	}{
+		"lost response":        {success, []reply{timedOut, success}, nil, twice},
+		"refusal":              {success, []reply{denied}, ErrDenied, once},
+		"two refusals":         {success, []reply{noLeader, denied}, ErrDenied, twice},
+		"refusal in doubt":     {success, []reply{timedOut, denied}, ErrMaybeApplied, twice},
+		"doubt from a proxy":   {success, []reply{{codes.Unavailable, "reset", ""}, denied}, ErrMaybeApplied, twice},
+		"recorded failure":     {success, []reply{timedOut, {codes.FailedPrecondition, errNotHolder.Error(), outcomeFailed}}, ErrFenced, twice},
+		"lost result":          {success, []reply{timedOut, {codes.AlreadyExists, "gone", outcomeApplied}}, ErrResultLost, twice},
+		"lost result of Else":  {success, []reply{timedOut, {codes.FailedPrecondition, "gone", outcomeComparisonFailed}}, ErrComparisonFailed, twice},
+		"future outcome":       {success, []reply{{codes.FailedPrecondition, "new", "new"}}, ErrMaybeApplied, once},
+		"session ended":        {success, []reply{noSession, success}, nil, "a/s/64 a/ss/64"},
+		"session ended, doubt": {success, []reply{timedOut, noSession, success}, ErrMaybeApplied, twice},
+		"other cluster":        {success, []reply{{codes.FailedPrecondition, "pawl: cluster ID mismatch", outcomeNotApplied}}, ErrOtherCluster, once},
+		"etcd":                 {reply{codes.Unimplemented, "unknown service", ""}, []reply{success}, ErrUnsupported, ""},
+		"full":                 {noSpace, []reply{noLeader, success}, nil, "a b"},
+		"full, doubt":          {noSpace, []reply{timedOut, success}, ErrMaybeApplied, "a"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := newFake(t, test.script...)
+			f.open = test.open
+			_, err := f.connect(t, Config{Timeout: time.Minute}).Put(t.Context(), "k", "v")
+			wantKind(t, err, test.want)
+			f.wantPuts(t, test.puts)
+		})
+	}
+}
+
+func TestAHungMemberCostsOneAttempt(t *testing.T) {
+	t.Parallel()
+	for _, usesEtcd := range []bool{false, true} {
+		f := newFake(t, hang, success)
+		cfg := Config{Timeout: 4 * time.Second}
+		if usesEtcd {
+			cfg.Etcd = f.etcd(t)
+		}
+		c := f.connect(t, cfg)
+		for range 3 {
+			_, err := c.Put(t.Context(), "k", "v")
+			wantKind(t, err, nil)
+		}
+		f.wantPuts(t, "a/s/64 b/s/64 b/s/128 b/s/192")
+	}
+}
+
+func (f *fake) etcd(t *testing.T) *clientv3.Client {
+	etcd, err := clientv3.New(clientv3.Config{Endpoints: f.endpoints, Logger: zap.NewNop()})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { etcd.Close() })
+	return etcd
+}
+
+// clientv3 repeats a request by itself after DEADLINE_EXCEEDED.
+func TestARetryOfClientv3LeavesDoubt(t *testing.T) {
+	f := newFake(t, reply{codes.DeadlineExceeded, "slow", outcomeUnknown}, denied)
+	_, err := f.connect(t, Config{Etcd: f.etcd(t), Timeout: time.Minute}).Put(t.Context(), "k", "v")
+	wantKind(t, err, ErrMaybeApplied)
+	f.wantPuts(t, "a/s/64 a/s/64")
+}
+
+func TestAWriteThatWasNeverSent(t *testing.T) {
+	f := &fake{endpoints: []string{"unix://" + t.TempDir() + "/none"}}
+	c := f.connect(t, Config{Timeout: 100 * time.Millisecond})
+	_, err := call[pb.PutResponse](t.Context(), c, request{method: "/pawl.v1.KV/Put", in: &pb.PutRequest{}, isWrite: true})
+	wantKind(t, err, ErrUnavailable)
+
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	_, err = c.Put(ctx, "k", "v")
+	if wantKind(t, err, ErrNotApplied); !errors.Is(err, context.Canceled) {
+		t.Errorf("%v does not match context.Canceled", err)
+	}
+}
+
+// After a pause of the process, no timer has run yet, and a late response may arrive.
+func TestALeaseEndsByTheClockForGood(t *testing.T) {
+	l := &lease{client: (&fake{}).connect(t, Config{}), ttl: time.Hour, renewedAt: now() - time.Hour}
+	l.ctx, l.end = context.WithCancelCause(t.Context())
+	l.remaining(now())
+	wantKind(t, l.err(), ErrLockLost)
+}

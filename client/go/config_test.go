@@ -1,0 +1,35 @@
+package pawl
+
+import (
+	"slices"
+	"testing"
+)
+
+func TestEndpointURL(t *testing.T) {
+	for endpoint, want := range map[string]string{
+		" host ":            "https://host:2379",
+		"[::1]:1":           "https://[::1]:1",
+		"http://host/":      "http://host:2379",
+		"unix:///run/pawld": "unix:///run/pawld",
+		"":                  "",
+		"host:port":         "",
+		"ftp://host":        "",
+		"host/path":         "",
+	} {
+		if got, err := endpointURL(endpoint, true); got != want || (err == nil) != (want != "") {
+			t.Errorf("%q: got %q and %v, want %q", endpoint, got, err, want)
+		}
+	}
+}
+
+func TestVariables(t *testing.T) {
+	t.Setenv("PAWLCTL_ENDPOINTS", "a,http://b")
+	t.Setenv("ETCDCTL_ENDPOINTS", "c")
+	t.Setenv("ETCDCTL_USER", "name:pass:word")
+	t.Setenv("ETCDCTL_INSECURE_TRANSPORT", "false")
+	c := (&fake{}).connect(t, Config{})
+	got := append(c.endpoints, c.user, c.password)
+	if want := []string{"https://a:2379", "http://b:2379", "name", "pass:word"}; !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}

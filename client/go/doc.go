@@ -1,0 +1,16 @@
+// Package pawl is the Go client of pawl, a coordination service. It has fenced
+// locks, elections, writes that take effect once, and live configuration.
+//
+// [Connect] returns a [Client]. [Client.WithLock] runs a function under a lock,
+// and [Client.Lead] runs one while this process leads an election. The context
+// of the function ends when the lock is lost, and [context.Cause] has the
+// reason. The cluster refuses writes through a [Lock] that is no longer held.
+// [Client.View] follows the keys below a prefix.
+//
+// Each call tries the endpoints in turn until it succeeds, its context ends or
+// [Config.Timeout] has passed. [ErrNotApplied] and [ErrMaybeApplied] tell what
+// became of a write that failed.
+//
+// Keys and values are strings, which may contain any bytes. All methods are
+// safe for concurrent use.
+package pawl

@@ -1,0 +1,67 @@
+package pawl
+
+import (
+	"errors"
+	"fmt"
+)
+
+// These errors tell what became of a call. Test for them with [errors.Is]. If
+// a context has ended the call, the error also matches the error of the context.
+var (
+	// ErrNotApplied means that the call has changed nothing, and never will.
+	ErrNotApplied error = &kind{text: "not applied"}
+	// ErrMaybeApplied means that a write may have taken effect, or may still
+	// do so, at most once. Read the key to find out.
+	ErrMaybeApplied error = &kind{text: "maybe applied"}
+	// ErrResultLost means that a write was applied, but its response is gone.
+	// The comparisons of a transaction were true.
+	ErrResultLost error = &kind{text: "applied, but the result is lost"}
+	// ErrComparisonFailed means that a transaction has executed its Else
+	// operations, and its response is gone.
+	ErrComparisonFailed error = &kind{text: "the comparison failed, and the result is lost"}
+)
+
+// These errors are reasons for [ErrNotApplied], and match it too.
+var (
+	// ErrFenced means that a write needs a lock that the writer does not hold.
+	ErrFenced error = &kind{"fenced", ErrNotApplied}
+	// ErrNotAcquired means that a lock was not free in time.
+	ErrNotAcquired error = &kind{"not acquired", ErrNotApplied}
+	// ErrDenied means that the login failed, or that the user lacks a permission.
+	ErrDenied error = &kind{"denied", ErrNotApplied}
+	// ErrUnsupported means that a write cannot be protected: the server is not
+	// pawl, or a proxy drops the metadata of requests.
+	ErrUnsupported error = &kind{"unsupported", ErrNotApplied}
+	// ErrOtherCluster means that the cluster is not the one that the client has
+	// used so far, as after a recovery. The client has ended: connect again.
+	ErrOtherCluster error = &kind{"other cluster", ErrNotApplied}
+	// ErrUnavailable means that no member has served the call in time.
+	ErrUnavailable error = &kind{"unavailable", ErrNotApplied}
+	// ErrClosed means that the client or the view is closed.
+	ErrClosed error = &kind{"closed", ErrNotApplied}
+)
+
+// One of these errors is the [context.Cause] of [Lock.Context].
+var (
+	// ErrLockLost means that the lock was lost. The text has the reason.
+	ErrLockLost error = &kind{text: "lock lost"}
+	// ErrReleased means that the program has released the lock or closed the client.
+	ErrReleased error = &kind{text: "lock released"}
+)
+
+// A kind is a sentinel error that may be a special case of another one.
+type kind struct {
+	text   string
+	parent error
+}
+
+func (k *kind) Error() string { return "pawl: " + k.text }
+func (k *kind) Unwrap() error { return k.parent }
+
+// because returns an error that matches both the kind and its cause.
+func because(kind, cause error) error {
+	if errors.Is(cause, kind) {
+		return cause
+	}
+	return fmt.Errorf("%w: %w", kind, cause)
+}

@@ -1,0 +1,208 @@
+package pawl
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc"
+)
+
+// A KeyValue is a key with its value.
+type KeyValue struct {
+	Key, Value     string
+	CreateRevision int64 // when the key was created
+	ModRevision    int64 // when it was last written
+	Version        int64 // how often it was written since it was created
+	Lease          int64 // 0 if it has none
+}
+
+func keyValue(kv *mvccpb.KeyValue) KeyValue {
+	return KeyValue{string(kv.Key), string(kv.Value), kv.CreateRevision, kv.ModRevision, kv.Version, kv.Lease}
+}
+
+// first returns the first key of a response, or nil.
+func first(out *pb.RangeResponse) *KeyValue {
+	if len(out.GetKvs()) == 0 {
+		return nil
+	}
+	return new(keyValue(out.Kvs[0]))
+}
+
+// A span is a range of keys as etcd's API names it. Without end it is one key.
+type span struct{ key, end []byte }
+
+func prefixSpan(prefix string) span {
+	op := clientv3.OpGet(prefix, clientv3.WithPrefix())
+	return span{op.KeyBytes(), op.RangeBytes()}
+}
+
+func (c *Client) read(ctx context.Context, in *pb.RangeRequest) (*pb.RangeResponse, error) {
+	return call[pb.RangeResponse](ctx, c, request{method: pb.KV_Range_FullMethodName, in: in})
+}
+
+// Get returns a key, or nil if it does not exist. As all reads, it is linearizable.
+func (c *Client) Get(ctx context.Context, key string) (*KeyValue, error) {
+	out, err := c.read(ctx, &pb.RangeRequest{Key: []byte(key)})
+	return first(out), err
+}
+
+// GetPrefix returns the keys that begin with prefix, sorted, as they were at one revision.
+func (c *Client) GetPrefix(ctx context.Context, prefix string) ([]KeyValue, error) {
+	kvs, _, err := c.readAll(ctx, prefixSpan(prefix))
+	return kvs, err
+}
+
+// readAll reads a span in pages.
+func (c *Client) readAll(ctx context.Context, s span) (kvs []KeyValue, revision int64, err error) {
+	in := &pb.RangeRequest{Key: s.key, RangeEnd: s.end, Limit: 1000}
+	for {
+		out, err := c.read(ctx, in)
+		switch {
+		case errors.Is(err, rpctypes.ErrCompacted):
+			kvs, in.Key, in.Revision = nil, s.key, 0
+			continue
+		case errors.Is(err, errTooMuch) && in.Limit > 1:
+			in.Limit /= 10
+			continue
+		case err != nil:
+			return nil, 0, err
+		case in.Revision == 0:
+			in.Revision = out.Header.GetRevision()
+		}
+		for _, kv := range out.Kvs {
+			kvs = append(kvs, keyValue(kv))
+			in.Key = append(kv.Key, 0)
+		}
+		if !out.More {
+			return kvs, in.Revision, nil
+		}
+	}
+}
+
+// A Change is a put or a delete of a key.
+type Change struct {
+	Revision int64
+	Value    string // what was put; after a break of a lock, its reason
+	Deleted  bool
+	Time     time.Time // in whole seconds, by the clock of the cluster's leader
+	User     string    // empty without authentication, or if a lease has expired
+}
+
+// History returns the changes of a key that are not compacted, the newest first.
+func (c *Client) History(ctx context.Context, key string) ([]Change, error) {
+	var changes []Change
+	in := &changesRequest{Key: []byte(key)}
+	for {
+		out, err := call[changesResponse](ctx, c, request{method: "/pawl.v1.History/Changes", in: in})
+		if err != nil {
+			return nil, err
+		}
+		for _, ch := range out.Changes {
+			changes = append(changes, Change{ch.Revision, string(ch.Kv.GetValue()), ch.Deleted, time.Unix(ch.Time, 0), ch.User})
+			in.Before = ch.Revision
+		}
+		if !out.More {
+			return changes, nil
+		}
+	}
+}
+
+// A Writer is a [Client] or a [Lock]. Each of its writes takes effect at most
+// once, also if it is repeated at another member. Those of a Lock are fenced.
+type Writer interface {
+	Put(ctx context.Context, key, value string) (revision int64, err error)
+	Delete(ctx context.Context, key string) (deleted int64, err error)
+	DeletePrefix(ctx context.Context, prefix string) (deleted int64, err error)
+	Txn(ctx context.Context) clientv3.Txn
+	Update(ctx context.Context, key string, f func(old string, exists bool) (string, error)) (string, error)
+}
+
+type writer struct {
+	client *Client
+	lock   *Lock // nil in a Client
+}
+
+// Put sets the value of a key, and returns the revision of the write.
+func (w *writer) Put(ctx context.Context, key, value string) (revision int64, err error) {
+	out, err := write[pb.PutResponse](ctx, w, "Put", &pb.PutRequest{Key: []byte(key), Value: []byte(value)})
+	return out.GetHeader().GetRevision(), err
+}
+
+// Delete deletes a key. It returns 1, or 0 if the key did not exist.
+func (w *writer) Delete(ctx context.Context, key string) (deleted int64, err error) {
+	return w.delete(ctx, span{key: []byte(key)})
+}
+
+// DeletePrefix deletes the keys that begin with prefix, and returns their
+// number. All keys begin with the empty prefix.
+func (w *writer) DeletePrefix(ctx context.Context, prefix string) (deleted int64, err error) {
+	return w.delete(ctx, prefixSpan(prefix))
+}
+
+func (w *writer) delete(ctx context.Context, s span) (int64, error) {
+	out, err := write[pb.DeleteRangeResponse](ctx, w, "DeleteRange", &pb.DeleteRangeRequest{Key: s.key, RangeEnd: s.end})
+	return out.GetDeleted(), err
+}
+
+// Txn begins a transaction, with the comparisons and operations of clientv3.
+// Its Commit returns the errors of this package.
+func (w *writer) Txn(ctx context.Context) clientv3.Txn {
+	return clientv3.NewKVFromKVClient(txnClient{w: w}, nil).Txn(ctx)
+}
+
+// txnClient receives the request that a clientv3.Txn has built.
+type txnClient struct {
+	pb.KVClient // nil, since a transaction calls no other method
+	w           *writer
+}
+
+func (t txnClient) Txn(ctx context.Context, in *pb.TxnRequest, _ ...grpc.CallOption) (*pb.TxnResponse, error) {
+	return write[pb.TxnResponse](ctx, t.w, "Txn", in)
+}
+
+// Update replaces the value of a key by the result of f, and returns the new
+// value. If another client writes the key in between, f is called again with
+// that value, so it should have no side effects. If f fails, Update writes
+// nothing and returns its error.
+func (w *writer) Update(ctx context.Context, key string, f func(old string, exists bool) (string, error)) (string, error) {
+	if err := w.check(); err != nil {
+		return "", err
+	}
+	var read *pb.RangeResponse
+	for {
+		var err error
+		if read == nil {
+			if read, err = w.client.read(ctx, &pb.RangeRequest{Key: []byte(key)}); err != nil {
+				return "", w.notSent(err)
+			}
+		}
+		old := &mvccpb.KeyValue{}
+		if len(read.Kvs) > 0 {
+			old = read.Kvs[0]
+		}
+		value, err := f(string(old.Value), old.ModRevision != 0)
+		if err != nil {
+			return "", err
+		}
+		out, err := w.Txn(ctx).
+			If(clientv3.Compare(clientv3.ModRevision(key), "=", old.ModRevision)).
+			Then(clientv3.OpPut(key, value)).
+			Else(clientv3.OpGet(key)).
+			Commit()
+		switch {
+		case errors.Is(err, ErrResultLost), err == nil && out.Succeeded:
+			return value, nil
+		case errors.Is(err, ErrComparisonFailed):
+			read = nil
+		case err != nil:
+			return "", err
+		default:
+			read = out.Responses[0].GetResponseRange()
+		}
+	}
+}

@@ -1,0 +1,39 @@
+package pawl
+
+import (
+	"fmt"
+	"os"
+	"reflect"
+	"regexp"
+	"strings"
+	"testing"
+)
+
+func TestMessagesAreThoseOfPawlProto(t *testing.T) {
+	proto, err := os.ReadFile("../../proto/pawl.proto")
+	if err != nil {
+		t.Fatal(err)
+	}
+	types := map[string]string{ // from Go to the wire type, the label and the type in pawl.proto
+		"[]uint8":                      "bytes opt bytes",
+		"string":                       "bytes opt string",
+		"int64":                        "varint opt int64",
+		"bool":                         "varint opt bool",
+		"*etcdserverpb.ResponseHeader": "bytes opt etcdserverpb.ResponseHeader",
+		"*mvccpb.KeyValue":             "bytes opt mvccpb.KeyValue",
+		"[]*pawl.change":               "bytes rep repeated Change",
+	}
+	for _, m := range []any{acquireRequest{}, acquireResponse{}, openResponse{}, changesRequest{}, change{}, changesResponse{}} {
+		typ := reflect.TypeOf(m)
+		definition := regexp.MustCompile(`(?is)\nmessage ` + typ.Name() + ` \{.*?\n\}`).Find(proto)
+		for i := 1; i < typ.NumField(); i++ {
+			field := typ.Field(i)
+			tag := strings.Split(field.Tag.Get("protobuf"), ",")
+			want := strings.SplitN(types[field.Type.String()], " ", 3)
+			line := fmt.Sprintf("    %s %s = %s;", want[2], strings.TrimPrefix(tag[3], "name="), tag[1])
+			if tag[0] != want[0] || tag[2] != want[1] || !strings.Contains(string(definition), line) {
+				t.Errorf("%s.%s is not in pawl.proto as %q", typ.Name(), field.Name, line)
+			}
+		}
+	}
+}

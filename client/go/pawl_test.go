@@ -1,0 +1,238 @@
+package pawl_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.etcd.io/etcd/client/v3/namespace"
+	"go.uber.org/zap"
+
+	"pawl.invalid/pawl"
+	"pawl.invalid/pawl/pawltest"
+)
+
+func equal[T comparable](t *testing.T, got, want T) {
+	t.Helper()
+	if got != want {
+		t.Fatalf("got %v, want %v", got, want)
+	}
+}
+
+func matches(t *testing.T, err error, targets ...error) {
+	t.Helper()
+	for _, target := range targets {
+		if !errors.Is(err, target) {
+			t.Fatalf("the error %q does not match %q", err, target)
+		}
+	}
+}
+
+func connect(t *testing.T, cfg pawl.Config) *pawl.Client {
+	c := must(pawl.Connect(cfg))
+	t.Cleanup(func() { c.Close() })
+	return c
+}
+
+func connectEtcd(t *testing.T, s *pawltest.Server, user string) *clientv3.Client {
+	etcd := must(clientv3.New(clientv3.Config{Endpoints: []string{s.Endpoint}, Username: user, Password: user, Logger: zap.NewNop()}))
+	t.Cleanup(func() { etcd.Close() })
+	return etcd
+}
+
+// awaitQueue waits until the queue of a lock has n keys, and returns them.
+func awaitQueue(t *testing.T, name string, n int) []pawl.KeyValue {
+	for ; ; time.Sleep(time.Millisecond) {
+		if keys := must(client.GetPrefix(t.Context(), name+"/")); len(keys) == n {
+			return keys
+		}
+	}
+}
+
+func TestKeys(t *testing.T) {
+	t.Parallel()
+	ctx := t.Context()
+	equal(t, must(client.Get(ctx, "keys/a")), nil)
+	revision := must(client.Put(ctx, "keys/a", "\x00\xff"))
+	equal(t, *must(client.Get(ctx, "keys/a")), pawl.KeyValue{Key: "keys/a", Value: "\x00\xff", CreateRevision: revision, ModRevision: revision, Version: 1})
+	equal(t, must(client.Delete(ctx, "keys/a")), 1)
+	equal(t, must(client.Delete(ctx, "keys/a")), 0)
+	changes := must(client.History(ctx, "keys/a"))
+	equal(t, len(changes), 2)
+	equal(t, changes[0].Deleted, true)
+	equal(t, changes[1].Value, "\x00\xff")
+
+	refusal := errors.New("no")
+	_, err := client.Update(ctx, "keys/a", func(string, bool) (string, error) { return "x", refusal })
+	equal(t, err, refusal)
+	equal(t, must(client.Get(ctx, "keys/a")), nil)
+	_, err = client.Put(ctx, "", "x")
+	matches(t, err, pawl.ErrNotApplied)
+}
+
+func TestPages(t *testing.T) {
+	t.Parallel()
+	ctx := t.Context()
+	for i := range 110 {
+		ops := []clientv3.Op{clientv3.OpPut("paged", fmt.Sprint(i))}
+		for j := range 10 {
+			ops = append(ops, clientv3.OpPut(fmt.Sprintf("pages/%03d%d", i, j), ""))
+		}
+		must(client.Txn(ctx).Then(ops...).Commit())
+	}
+	equal(t, len(must(client.History(ctx, "paged"))), 110)
+	equal(t, len(must(client.GetPrefix(ctx, "pages/"))), 1100)
+	equal(t, must(client.DeletePrefix(ctx, "pages/")), 1100)
+}
+
+func TestMoreWritersThanSlots(t *testing.T) {
+	t.Parallel()
+	c := connect(t, pawl.Config{Timeout: time.Minute})
+	var writers sync.WaitGroup
+	for i := range 200 {
+		writers.Go(func() {
+			must(c.Update(t.Context(), fmt.Sprint("crowd/", i%20), func(old string, _ bool) (string, error) { return old + "x", nil }))
+		})
+	}
+	writers.Wait()
+	for _, kv := range awaitQueue(t, "crowd", 20) {
+		equal(t, len(kv.Value), 10)
+	}
+}
+
+func TestModes(t *testing.T) {
+	t.Parallel()
+	ctx, c := t.Context(), connect(t, pawl.Config{})
+	for name, mode := range map[string]pawl.LockOption{"shared": pawl.Shared(), "permits": pawl.Permits(2)} {
+		first, second := must(c.TryLock(ctx, name, mode)), must(c.TryLock(ctx, name, mode))
+		equal(t, second.HolderToken(), first.Token())
+		_, err := c.TryLock(ctx, name)
+		matches(t, err, pawl.ErrNotAcquired)
+		_, err = second.Put(ctx, "by/"+name, "")
+		equal(t, errors.Is(err, pawl.ErrFenced), name == "shared")
+		equal(t, second.IsHeld(), true)
+	}
+	_, err := c.TryLock(ctx, "permits", pawl.Permits(2))
+	matches(t, err, pawl.ErrNotAcquired)
+}
+
+func TestAWaitThatEndsLeavesTheQueue(t *testing.T) {
+	t.Parallel()
+	holder := must(client.Lock(t.Context(), "wait"))
+	defer holder.Release(t.Context())
+	_, err := client.Lock(t.Context(), "wait", pawl.Timeout(20*time.Millisecond))
+	matches(t, err, pawl.ErrNotAcquired, pawl.ErrNotApplied)
+	awaitQueue(t, "wait", 1)
+
+	ctx, cancel := context.WithCancel(t.Context())
+	go func() { awaitQueue(t, "wait", 2); cancel() }()
+	_, err = client.Lock(ctx, "wait", pawl.TTL(time.Hour))
+	matches(t, err, pawl.ErrNotAcquired, context.Canceled)
+	awaitQueue(t, "wait", 1)
+}
+
+func TestAWaiterQueuesAgainAndCloseReleases(t *testing.T) {
+	t.Parallel()
+	ctx, c := t.Context(), connect(t, pawl.Config{})
+	holder := must(c.Lock(ctx, "again", pawl.TTL(time.Hour)))
+	granted := make(chan *pawl.Lock)
+	go func() { granted <- must(client.Lock(ctx, "again")) }()
+	for _, kv := range awaitQueue(t, "again", 2) {
+		if kv.Key != holder.Key() {
+			must(client.Delete(ctx, kv.Key))
+		}
+	}
+	awaitQueue(t, "again", 2)
+	equal(t, c.Close(), nil)
+	equal(t, context.Cause(holder.Context()), pawl.ErrReleased)
+	equal(t, (<-granted).Release(ctx), nil)
+	_, err := c.Get(ctx, "k")
+	matches(t, err, pawl.ErrClosed)
+}
+
+func TestWithLockReportsALoss(t *testing.T) {
+	t.Parallel()
+	err := client.WithLock(t.Context(), "loss", func(ctx context.Context, lock *pawl.Lock) error {
+		must(client.Delete(t.Context(), lock.Key()))
+		_, err := lock.Put(t.Context(), "after-loss", "")
+		matches(t, err, pawl.ErrFenced, pawl.ErrNotApplied)
+		equal(t, lock.IsHeld(), false)
+		<-ctx.Done()
+		matches(t, context.Cause(ctx), pawl.ErrLockLost)
+		return nil
+	})
+	matches(t, err, pawl.ErrLockLost)
+	equal(t, must(client.Get(t.Context(), "after-loss")), nil)
+}
+
+func TestLeadCampaignsAgain(t *testing.T) {
+	t.Parallel()
+	next, stop := iter.Pull2(client.Observe(t.Context(), "lead"))
+	defer stop()
+	observed := func() *pawl.Leader { leader, err, _ := next(); return must(leader, err) }
+	equal(t, observed(), nil)
+
+	runs, done := 0, errors.New("done")
+	equal(t, client.Lead(t.Context(), "lead", "me", func(ctx context.Context, lock *pawl.Lock) error {
+		equal(t, *observed(), pawl.Leader{Value: "me", Key: lock.Key(), Token: lock.Token()})
+		if runs++; runs == 2 {
+			return done
+		}
+		must(client.Delete(t.Context(), lock.Key()))
+		<-ctx.Done()
+		equal(t, observed(), nil)
+		return ctx.Err()
+	}), done)
+	equal(t, observed(), nil)
+}
+
+func TestAViewEnds(t *testing.T) {
+	t.Parallel()
+	c := connect(t, pawl.Config{})
+	for _, end := range []func(*pawl.View){(*pawl.View).Close, func(*pawl.View) { c.Close() }} {
+		view := must(c.View(t.Context(), "ends/"))
+		var last error
+		for _, last = range view.Changes(t.Context()) {
+			end(view)
+		}
+		matches(t, last, pawl.ErrClosed)
+	}
+}
+
+func TestUsers(t *testing.T) {
+	t.Parallel()
+	ctx, s := t.Context(), pawltest.Start(t, "--bcrypt-cost", "4")
+	endpoints := []string{s.Endpoint}
+	own := connect(t, pawl.Config{Endpoints: endpoints, User: "root:root"})
+	must(own.Put(ctx, "k", "without users"))
+	admin := connectEtcd(t, s, "root")
+	must(admin.UserAdd(ctx, "root", "root"))
+	must(admin.RoleAdd(ctx, "root"))
+	must(admin.UserGrantRole(ctx, "root", "root"))
+	must(admin.AuthEnable(ctx))
+
+	for _, c := range []*pawl.Client{own, connect(t, pawl.Config{Etcd: connectEtcd(t, s, "root")})} {
+		must(admin.UserChangePassword(ctx, "root", "root")) // ends all logins
+		view, lock := must(c.View(ctx, "k")), must(c.Lock(ctx, "lock"))
+		must(admin.UserChangePassword(ctx, "root", "root"))
+		must(view.Wait(ctx, must(lock.Put(ctx, "k", "v"))-1))
+		equal(t, lock.Release(ctx), nil)
+	}
+	for _, user := range []string{"", "root:wrong"} {
+		_, err := connect(t, pawl.Config{Endpoints: endpoints, User: user}).Put(ctx, "k", "v")
+		matches(t, err, pawl.ErrDenied)
+	}
+}
+
+func TestANamespaceIsRefused(t *testing.T) {
+	etcd := connectEtcd(t, server, "")
+	etcd.KV = namespace.NewKV(etcd.KV, "app/")
+	_, err := pawl.Connect(pawl.Config{Etcd: etcd})
+	equal(t, strings.Contains(fmt.Sprint(err), "bypassed"), true)
+}

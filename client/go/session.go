@@ -1,0 +1,143 @@
+package pawl
+
+import (
+	"context"
+	"errors"
+	"math/bits"
+	"strconv"
+	"sync"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+)
+
+// A session lets the cluster recognize the attempts of one write by their
+// sequence, and execute only the first: see docs/exactly-once.md.
+type session struct {
+	lease *lease
+	name  string
+}
+
+const slotCount = 64
+
+// slots hands out sequences. Each write in flight needs a slot of its own,
+// which is its sequence modulo slotCount.
+type slots struct {
+	busy chan struct{} // has an element for each slot in use
+
+	mu    sync.Mutex
+	used  uint64 // has a bit for each slot in use
+	count uint64 // of all writes
+}
+
+// take returns a new sequence in the lowest free slot.
+func (s *slots) take(ctx context.Context) (uint64, error) {
+	select {
+	case s.busy <- struct{}{}:
+	case <-ctx.Done():
+		return 0, ctx.Err()
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	slot := uint64(bits.TrailingZeros64(^s.used))
+	s.used |= 1 << slot
+	s.count++
+	return s.count*slotCount + slot, nil
+}
+
+func (s *slots) free(sequence uint64) {
+	s.mu.Lock()
+	s.used &^= 1 << (sequence % slotCount)
+	s.mu.Unlock()
+	<-s.busy
+}
+
+// openSession returns the session of the client, and opens one if there is none.
+func (c *Client) openSession(ctx context.Context) (*session, error) {
+	if s := c.session.value.Load(); s != nil && s.lease.err() != nil {
+		c.session.forget(s)
+	}
+	return c.session.get(ctx, func() (*session, error) {
+		var sentAt time.Duration
+		out, err := call[openResponse](ctx, c, request{
+			method:  "/pawl.v1.Session/Open",
+			in:      &pb.LeaseGrantRequest{TTL: seconds(2*c.timeout) + 10},
+			prepare: stamp(&sentAt),
+		})
+		if err != nil {
+			return nil, err
+		}
+		// A session that ends by the clock may still resolve a write in doubt.
+		return &session{c.keep(out.Lease, time.Duration(out.TTL)*time.Second, sentAt, true), out.Session}, nil
+	})
+}
+
+// write calls a method of the service KV so that it takes effect once. It is
+// fenced if w belongs to a lock.
+func write[T any, R response[T]](ctx context.Context, w *writer, method string, in any) (*T, error) {
+	c := w.client
+	r := request{method: "/pawl.v1.KV/" + method, in: in, deadline: time.Now().Add(c.timeout), isWrite: true}
+	if w.lock != nil {
+		if err := w.check(); err != nil {
+			return nil, err
+		}
+		r.metadata = []string{"pawl-fence-key-bin", w.lock.key, "pawl-fence-token", strconv.FormatInt(w.lock.token, 10)}
+		r.prepare = func() (time.Duration, error) { return 0, w.check() }
+	}
+	steps, cancel := context.WithDeadline(ctx, r.deadline) // limits the steps before the write
+	defer cancel()
+	sequence, err := c.slots.take(steps)
+	if err != nil {
+		return nil, w.notSent(err)
+	}
+	defer c.slots.free(sequence)
+
+	for isFirst := true; ; isFirst = false {
+		r := r
+		s, err := c.openSession(steps)
+		switch {
+		case err == nil:
+			r.metadata = append(r.metadata, "pawl-session", s.name, "pawl-sequence", strconv.FormatUint(sequence, 10))
+		case errors.Is(err, errTooMuch): // A full cluster grants no lease, but accepts deletes.
+			r.isOnce = true
+			if w.lock == nil {
+				r.method = "/etcdserverpb.KV/" + method
+			}
+		default:
+			return nil, w.notSent(err)
+		}
+		out, err := call[T, R](ctx, c, r)
+		if w.lock != nil && errors.Is(err, errNotHolder) {
+			w.lock.refused()
+		}
+		// An error in doubt does not match. Another session would apply that write again.
+		if s == nil || !errors.Is(err, errUnknownSession) {
+			return out, err
+		}
+		s.lease.end(errLeaseGone)
+		if !isFirst {
+			return nil, err
+		}
+	}
+}
+
+// check returns ErrFenced if w belongs to a lock that is no longer held.
+func (w *writer) check() error {
+	if w.lock != nil {
+		if err := w.lock.lease.err(); err != nil {
+			return because(ErrFenced, err)
+		}
+	}
+	return nil
+}
+
+// notSent returns the error of a write that has failed in a step before it was sent.
+func (w *writer) notSent(err error) error {
+	if fenced := w.check(); fenced != nil {
+		return fenced
+	}
+	if errors.Is(err, context.DeadlineExceeded) {
+		return because(ErrUnavailable, err)
+	}
+	return because(ErrNotApplied, err)
+}

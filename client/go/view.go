@@ -1,0 +1,112 @@
+package pawl
+
+import (
+	"context"
+	"iter"
+	"maps"
+	"slices"
+	"sync/atomic"
+
+	"go.etcd.io/etcd/api/v3/mvccpb"
+)
+
+// A Snapshot has the keys below a prefix as they were at one revision. It never changes.
+type Snapshot struct {
+	revision int64
+	keys     map[string]KeyValue
+	replaced chan struct{} // is closed when the view has a newer snapshot
+}
+
+// Revision returns the revision of the snapshot.
+func (s *Snapshot) Revision() int64 { return s.revision }
+
+// Get returns the value of a key, and whether it exists. The key includes the prefix.
+func (s *Snapshot) Get(key string) (value string, exists bool) {
+	kv, exists := s.keys[key]
+	return kv.Value, exists
+}
+
+// Len returns the number of keys.
+func (s *Snapshot) Len() int { return len(s.keys) }
+
+// All yields the keys and their values, sorted by key.
+func (s *Snapshot) All() iter.Seq2[string, string] {
+	return func(yield func(string, string) bool) {
+		for _, key := range slices.Sorted(maps.Keys(s.keys)) {
+			if !yield(key, s.keys[key].Value) {
+				return
+			}
+		}
+	}
+}
+
+// A View follows the keys below a prefix, also after a lost connection or a
+// compaction. It never shows a part of a transaction, and never goes back. While
+// the cluster is unavailable, it keeps its last snapshot.
+type View struct {
+	snapshot atomic.Pointer[Snapshot]
+	ctx      context.Context
+	end      context.CancelCauseFunc
+}
+
+// View reads the keys that begin with prefix, and follows their changes until
+// the view or the client is closed. Only the first read depends on ctx. Each
+// change copies all keys, so a view suits thousands of keys, but not millions.
+func (c *Client) View(ctx context.Context, prefix string) (*View, error) {
+	m := &mirror{span: prefixSpan(prefix)}
+	if err := c.load(ctx, m); err != nil {
+		return nil, err
+	}
+	v := &View{}
+	v.ctx, v.end = context.WithCancelCause(context.Background())
+	publish := func(_ []*mvccpb.Event, more bool) bool {
+		if !more {
+			if old := v.snapshot.Swap(&Snapshot{m.revision, maps.Clone(m.keys), make(chan struct{})}); old != nil {
+				close(old.replaced)
+			}
+		}
+		return true
+	}
+	publish(nil, false)
+	go func() { v.end(c.follow(v.ctx, m, publish)) }()
+	return v, nil
+}
+
+// Snapshot returns the newest snapshot. It sends no request.
+func (v *View) Snapshot() *Snapshot { return v.snapshot.Load() }
+
+// Wait returns the newest snapshot as soon as its revision is higher than after.
+// It fails if ctx or the view ends first.
+func (v *View) Wait(ctx context.Context, after int64) (*Snapshot, error) {
+	for {
+		s := v.Snapshot()
+		if s.revision > after {
+			return s, nil
+		}
+		select {
+		case <-s.replaced:
+		case <-v.ctx.Done():
+			return nil, v.Err()
+		case <-ctx.Done():
+			return nil, reason(ctx)
+		}
+	}
+}
+
+// Changes yields the present snapshot, and then the newest one after each
+// change. A slow loop skips snapshots. The last element is the error of [View.Wait].
+func (v *View) Changes(ctx context.Context) iter.Seq2[*Snapshot, error] {
+	return func(yield func(*Snapshot, error) bool) {
+		s, err := v.Wait(ctx, 0)
+		for yield(s, err) && err == nil {
+			s, err = v.Wait(ctx, s.revision)
+		}
+	}
+}
+
+// Err returns nil while the view follows changes. After that it returns the
+// reason, such as [ErrClosed], [ErrDenied] or [ErrOtherCluster].
+func (v *View) Err() error { return context.Cause(v.ctx) }
+
+// Close ends the view. Its last snapshot stays available.
+func (v *View) Close() { v.end(ErrClosed) }

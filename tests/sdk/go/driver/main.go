@@ -1,0 +1,258 @@
+// Driver executes the commands of the conformance suite with the Go library.
+// The README of the suite has the protocol.
+package main
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log"
+	"os"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"pawl.invalid/pawl"
+)
+
+var output sync.Mutex
+
+func say(words ...any) {
+	output.Lock()
+	defer output.Unlock()
+	fmt.Println(strings.ReplaceAll(strings.TrimSpace(fmt.Sprintln(words...)), "\n", "; "))
+}
+
+func kind(err error) string {
+	for _, k := range []struct {
+		err  error
+		name string
+	}{
+		{pawl.ErrFenced, "fenced"},
+		{pawl.ErrNotAcquired, "not-acquired"},
+		{pawl.ErrDenied, "denied"},
+		{pawl.ErrUnsupported, "unsupported"},
+		{pawl.ErrOtherCluster, "other-cluster"},
+		{pawl.ErrNotApplied, "not-applied"},
+		{pawl.ErrMaybeApplied, "maybe-applied"},
+	} {
+		if errors.Is(err, k.err) {
+			return k.name
+		}
+	}
+	return "other"
+}
+
+// failed reports the end of something in the background, unless the driver has caused it.
+func failed(err error) {
+	if err != nil && !errors.Is(err, context.Canceled) && !errors.Is(err, pawl.ErrClosed) {
+		say("event failed", kind(err), err)
+	}
+}
+
+func number(text string) int {
+	n, err := strconv.Atoi(text)
+	if err != nil {
+		log.Fatal(err)
+	}
+	return n
+}
+
+func lockOptions(words []string) (options []pawl.LockOption, try bool) {
+	for _, word := range words {
+		switch name, value, _ := strings.Cut(word, "="); name {
+		case "ttl":
+			options = append(options, pawl.TTL(time.Duration(number(value))*time.Second))
+		case "delay":
+			options = append(options, pawl.Delay(time.Duration(number(value))*time.Second))
+		case "timeout":
+			options = append(options, pawl.Timeout(time.Duration(number(value))*time.Millisecond))
+		case "shared":
+			options = append(options, pawl.Shared())
+		case "permits":
+			options = append(options, pawl.Permits(number(value)))
+		case "try":
+			try = true
+		default:
+			log.Fatalf("unknown option %q", word)
+		}
+	}
+	return options, try
+}
+
+func increment(ctx context.Context, w pawl.Writer, args []string) (value string, err error) {
+	times := 1
+	if len(args) > 1 {
+		times = number(args[1])
+	}
+	for ; times > 0 && err == nil; times-- {
+		value, err = w.Update(ctx, args[0], func(old string, _ bool) (string, error) {
+			n, err := strconv.Atoi(cmp.Or(old, "0"))
+			return strconv.Itoa(n + 1), err
+		})
+	}
+	return value, err
+}
+
+type driver struct {
+	client *pawl.Client
+	lock   *pawl.Lock
+	resign func()
+	next   func() // runs in the background after the response, so that its events follow that
+}
+
+func (d *driver) execute(ctx context.Context, command string, args []string) (any, error) {
+	switch command {
+	case "put":
+		_, err := d.client.Put(ctx, args[0], args[1])
+		return "", err
+	case "fenced-put":
+		_, err := d.lock.Put(ctx, args[0], args[1])
+		return "", err
+	case "get":
+		kv, err := d.client.Get(ctx, args[0])
+		if kv == nil {
+			return "-", err
+		}
+		return kv.Value, err
+	case "delete":
+		return d.client.Delete(ctx, args[0])
+	case "create":
+		isNew := clientv3.Compare(clientv3.CreateRevision(args[0]), "=", 0)
+		out, err := d.client.Txn(ctx).If(isNew).Then(clientv3.OpPut(args[0], args[1])).Commit()
+		return err == nil && out.Succeeded, err
+	case "increment":
+		return increment(ctx, d.client, args)
+	case "fenced-increment":
+		return increment(ctx, d.lock, args)
+	case "history":
+		return d.history(ctx, args[0])
+	case "lock":
+		return d.acquire(ctx, args)
+	case "held":
+		return d.lock != nil && d.lock.IsHeld(), nil
+	case "unlock":
+		return "", d.lock.Release(ctx)
+	case "lead":
+		d.lead(ctx, args)
+	case "resign":
+		d.resign()
+	case "observe":
+		d.next = func() { d.observe(ctx, args[0]) }
+	case "view":
+		return "", d.view(ctx, args[0])
+	default:
+		return "", fmt.Errorf("unknown command %q", command)
+	}
+	return "", nil
+}
+
+func (d *driver) history(ctx context.Context, key string) (string, error) {
+	changes, err := d.client.History(ctx, key)
+	var values []string
+	for _, change := range changes {
+		if change.Deleted {
+			change.Value = "-"
+		}
+		values = append(values, change.Value)
+	}
+	return strings.Join(values, " "), err
+}
+
+func (d *driver) acquire(ctx context.Context, args []string) (int64, error) {
+	options, try := lockOptions(args[1:])
+	acquire := d.client.Lock
+	if try {
+		acquire = d.client.TryLock
+	}
+	lock, err := acquire(ctx, args[0], options...)
+	if err != nil {
+		return 0, err
+	}
+	d.lock = lock
+	d.next = func() {
+		<-lock.Context().Done()
+		if cause := context.Cause(lock.Context()); errors.Is(cause, pawl.ErrLockLost) {
+			say("event lost", cause)
+		}
+	}
+	return lock.Token(), nil
+}
+
+func (d *driver) lead(ctx context.Context, args []string) {
+	options, _ := lockOptions(args[2:])
+	ctx, cancel := context.WithCancel(ctx)
+	done := make(chan struct{})
+	d.resign = func() { cancel(); <-done }
+	d.next = func() {
+		defer close(done)
+		failed(d.client.Lead(ctx, args[0], args[1], func(ctx context.Context, lock *pawl.Lock) error {
+			say("event leading", lock.Token())
+			<-ctx.Done()
+			say("event stopped")
+			return nil
+		}, options...))
+	}
+}
+
+func (d *driver) observe(ctx context.Context, name string) {
+	for leader, err := range d.client.Observe(ctx, name) {
+		switch {
+		case err != nil:
+			failed(err)
+		case leader == nil:
+			say("event leader -")
+		default:
+			say("event leader", leader.Value)
+		}
+	}
+}
+
+func (d *driver) view(ctx context.Context, prefix string) error {
+	view, err := d.client.View(ctx, prefix)
+	if err != nil {
+		return err
+	}
+	d.next = func() {
+		for snapshot, err := range view.Changes(ctx) {
+			if err != nil {
+				failed(err)
+				return
+			}
+			words := []any{"event view", snapshot.Revision()}
+			for key, value := range snapshot.All() {
+				words = append(words, key+"="+value)
+			}
+			say(words...)
+		}
+	}
+	return nil
+}
+
+func main() {
+	client, err := pawl.Connect(pawl.Config{Timeout: time.Duration(number(os.Args[1])) * time.Millisecond})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer client.Close()
+	d := &driver{client: client}
+	input := bufio.NewScanner(os.Stdin)
+	input.Buffer(nil, 16<<20)
+	for input.Scan() {
+		words := strings.Split(input.Text(), " ")
+		if result, err := d.execute(context.Background(), words[0], words[1:]); err != nil {
+			say("error", kind(err), err)
+		} else {
+			say("ok", result)
+		}
+		if d.next != nil {
+			go d.next()
+			d.next = nil
+		}
+	}
+}
