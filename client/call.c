@@ -181,7 +181,7 @@ static void on_close(struct rpc_call *rpc, enum grpc_code code,
     struct call *c = rpc_call_context(rpc);
     struct outcome o = {code, text, maybe_processed};
     struct retry_decision v;
-    struct slice recorded;
+    enum rpc_outcome outcome = rpc_call_outcome(rpc);
 
     c->rpc = NULL;
     c->reply.code = code;
@@ -204,15 +204,17 @@ static void on_close(struct rpc_call *rpc, enum grpc_code code,
     if (o.code != GRPC_OK) {
         failures_add(&c->failures, c->endpoint, &o);
     }
+    o.maybe_processed &= outcome != RPC_OUTCOME_NOT_APPLIED;
     v = retry_decide(c->request->retry, &o);
     if (v.retry || v.status == PAWL_MAYBE_APPLIED) {
         breaker_trip(&c->p->breakers[c->endpoint], clock_ms());
     } else {
         c->p->breakers[c->endpoint] = (struct breaker){0};
     }
-    c->reply.is_recorded = rpc_call_metadata(rpc, "pawl-recorded", &recorded);
+    c->reply.is_recorded = outcome >= RPC_OUTCOME_FAILED;
     if (c->reply.is_recorded) {
         v.retry = v.maybe_applied = false;
+        v.status = outcome == RPC_OUTCOME_APPLIED ? PAWL_RESULT_LOST : v.status;
     }
     c->reply.maybe_applied |= v.maybe_applied;
     if (v.retry && !c->request->no_retry) {

@@ -65,6 +65,7 @@ static const struct {
     {"pawl: the lease ended while waiting", PAWL_LOST},
     {"pawl: the lock was not free within", PAWL_NOT_ACQUIRED},
     {"pawl: the write was applied, but", PAWL_RESULT_LOST},
+    {"etcdserver: corrupt cluster", PAWL_REFUSED}, /* it is frozen */
     {"etcdserver: key not found", PAWL_NOT_FOUND},
     {"etcdserver: requested lease not found", PAWL_NOT_FOUND},
     {"etcdserver: lease already exists", PAWL_EXISTS},

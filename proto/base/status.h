@@ -244,7 +244,10 @@ const char *grpc_code_name(int code);
       "pawl: the first use of this feature needs all voters running, with a "  \
       "version that has it: see 'pawlctl top'")                                \
     X(TOO_OLD, GRPC_FAILED_PRECONDITION,                                       \
-      "pawl: the version of this member is too old for its cluster")
+      "pawl: the version of this member is too old for its cluster")           \
+    X(COMPARISON_FAILED, GRPC_FAILED_PRECONDITION,                             \
+      "pawl: the comparison of the transaction failed, and its response "      \
+      "cannot be repeated")
 
 #define STATUS_ENUM(name, code, text) ST_##name,
 enum status { STATUS_TABLE(STATUS_ENUM) STATUS_COUNT };

@@ -67,7 +67,7 @@ struct h2_header {
     struct slice name, value;
 };
 
-#define H2_TRAILERS_MAX 4
+#define H2_TRAILERS_MAX 5
 /* A stream may always have a buffer of this size. That is bounded, because each
  * call counts for as much. */
 #define H2_STREAM_OWN_BYTES ((size_t)4 << 10)

@@ -426,3 +426,38 @@ bool message_is_sane(const ProtobufCMessageDescriptor *type,
         stack[depth].end = at + length;
     }
 }
+
+/* ---- outcomes ------------------------------------------------------------ */
+
+static const char *const outcome_texts[] = {
+    [RPC_OUTCOME_UNKNOWN] = "unknown",
+    [RPC_OUTCOME_NOT_APPLIED] = "not-applied",
+    [RPC_OUTCOME_FAILED] = "failed",
+    [RPC_OUTCOME_APPLIED] = "applied",
+    [RPC_OUTCOME_COMPARISON_FAILED] = "comparison-failed",
+};
+
+const char *call_outcome_text(enum rpc_outcome outcome)
+{
+    return outcome_texts[outcome];
+}
+
+enum rpc_outcome call_parse_outcome(struct slice text)
+{
+    for (size_t i = RPC_OUTCOME_UNKNOWN; i < ARRAY_LENGTH(outcome_texts); i++) {
+        if (slice_is(text, outcome_texts[i])) {
+            return (enum rpc_outcome)i;
+        }
+    }
+    return RPC_OUTCOME_UNKNOWN;
+}
+
+void rpc_call_set_outcome(struct rpc_call *c, enum rpc_outcome outcome)
+{
+    c->outcome = outcome;
+}
+
+enum rpc_outcome rpc_call_outcome(const struct rpc_call *c)
+{
+    return c->outcome;
+}

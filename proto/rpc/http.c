@@ -8,7 +8,7 @@
 #include "proto/rpc/http.h"
 #include "proto/rpc/server.h"
 
-#define HEADERS_MAX 12
+#define HEADERS_MAX 13
 
 const char *rpc_http_method(const struct rpc_call *c)
 {
@@ -48,9 +48,12 @@ static void send_headers(struct rpc_call *c, int status,
                          const struct rpc_http_header *headers, size_t n)
 {
     struct h2_header all[HEADERS_MAX];
+    bool is_call = c->entry != NULL || c->outcome != RPC_OUTCOME_NONE;
+    const char *outcome =
+        is_call && status >= 400 ? server_call_outcome(c) : NULL;
 
-    ASSERT(n + (c->reply_name != NULL) < HEADERS_MAX && status >= 100 &&
-           status <= 999);
+    ASSERT(n + (c->reply_name != NULL) + (outcome != NULL) < HEADERS_MAX);
+    ASSERT(status >= 100 && status <= 999);
     all[0] =
         (struct h2_header){SLICE_LITERAL(":status"),
                            keep_text(c, arena_printf(&c->arena, "%d", status))};
@@ -63,6 +66,11 @@ static void send_headers(struct rpc_call *c, int status,
             slice_of_text(
                 arena_printf(&c->arena, "grpc-metadata-%s", c->reply_name)),
             slice_of_text(c->reply_value)};
+    }
+    if (outcome != NULL) {
+        all[++n] =
+            (struct h2_header){SLICE_LITERAL("grpc-metadata-pawl-outcome"),
+                               slice_of_text(outcome)};
     }
     h2_stream_headers(&c->stream, all, n + 1, false);
 }

@@ -36,8 +36,13 @@ static size_t add_text(struct rpc_call *c, struct h2_header *trailer,
     return 1;
 }
 
-/* grpc-status and, if they are not empty, grpc-message, pawl-status and
- * pawl-detail. Returns their number. */
+const char *server_call_outcome(const struct rpc_call *c)
+{
+    return call_outcome_text(c->started ? c->outcome : RPC_OUTCOME_NOT_APPLIED);
+}
+
+/* grpc-status and, if they are not empty, grpc-message, pawl-status,
+ * pawl-outcome and pawl-detail. Returns their number. */
 static size_t make_trailers(struct rpc_call *c, struct h2_header *trailers,
                             enum grpc_code code, const char *text)
 {
@@ -51,6 +56,10 @@ static size_t make_trailers(struct rpc_call *c, struct h2_header *trailers,
     if (c->status != ST_OK) {
         n += add_text(c, trailers + n, SLICE_LITERAL("pawl-status"),
                       arena_printf(&c->arena, "%d", (int)c->status));
+    }
+    if (code != GRPC_OK) {
+        n += add_text(c, trailers + n, SLICE_LITERAL("pawl-outcome"),
+                      server_call_outcome(c));
     }
     if (detail == NULL && code == GRPC_UNAVAILABLE && s->detail != NULL) {
         detail = s->detail(s->detail_context);

@@ -70,6 +70,23 @@ bool rpc_call_metadata(const struct rpc_call *c, const char *name,
 void rpc_call_set_metadata(struct rpc_call *c, const char *name,
                            const char *value);
 
+/* What became of a request whose call has failed. It is sent as the trailer
+ * pawl-outcome: see docs/exactly-once.md. */
+enum rpc_outcome {
+    RPC_OUTCOME_NONE,        /* the server has not sent the trailer */
+    RPC_OUTCOME_UNKNOWN,     /* it may have been applied, or may still be */
+    RPC_OUTCOME_NOT_APPLIED, /* this attempt has no effect; others may have */
+    RPC_OUTCOME_FAILED,      /* no attempt with its sequence has an effect */
+    RPC_OUTCOME_APPLIED,     /* only its response is lost */
+    /* The same for a transaction that has executed its failure operations. */
+    RPC_OUTCOME_COMPARISON_FAILED,
+};
+/* Server: the outcome that is sent if the call fails from now on, for whatever
+ * reason. A call that no handler has received is always "not applied". */
+void rpc_call_set_outcome(struct rpc_call *c, enum rpc_outcome outcome);
+/* Client, during on_close. A value of a later version counts as unknown. */
+enum rpc_outcome rpc_call_outcome(const struct rpc_call *c);
+
 /* ---- limits -------------------------------------------------------------- */
 
 struct rpc_limits {

@@ -107,6 +107,8 @@ bool server_refuses_at_once(const struct server_connection *connection);
 /* ---- response.c ---------------------------------------------------------- */
 
 void server_call_send_headers(struct rpc_call *c);
+/* The value of pawl-outcome for a call that fails now. NULL: it has none. */
+const char *server_call_outcome(const struct rpc_call *c);
 /* A response without a message, in one HEADERS frame. */
 void server_call_send_trailers_only(struct rpc_call *c, int http_status,
                                     enum grpc_code code, const char *text);

@@ -112,6 +112,7 @@ static void reply_proclaim(struct write_call *w, const struct applied *result)
     if (result->txn.response.succeeded) {
         service_reply_header(w, result);
     } else {
+        service_set_failed(w->call);
         service_fail(w->call, ST_ELECTION_NOT_LEADER, NULL);
     }
 }

@@ -39,17 +39,21 @@ static bool is_range(const struct method *m)
     return m->rpc.request == &etcdserverpb__range_request__descriptor;
 }
 
+static bool is_write(const struct method *m)
+{
+    return m->kind == METHOD_WRITE || m->kind == METHOD_GUARDED;
+}
+
 static enum status check_kind(const struct method *m, struct rpc_call *c,
                               bool serializable)
 {
     const struct service *s = rpc_call_service(c);
     bool has_fence = service_has_fence(c);
 
-    if (has_fence && m->kind != METHOD_WRITE && m->kind != METHOD_GUARDED) {
+    if (has_fence && !is_write(m)) {
         return ST_CANNOT_FENCE;
     }
-    if (m->kind != METHOD_WRITE && m->kind != METHOD_GUARDED &&
-        service_has_sequence(c)) {
+    if (!is_write(m) && service_has_sequence(c)) {
         return ST_CANNOT_SEQUENCE;
     }
     if (m->kind == METHOD_GUARDED && !has_fence && !service_has_sequence(c)) {
@@ -78,6 +82,9 @@ void service_dispatch(struct rpc_call *c, const ProtobufCMessage *request)
     bool serializable = request != NULL && service_is_serializable(request);
     enum status st = check_kind(m, c, serializable);
 
+    if (is_write(m)) { /* until its command is proposed */
+        rpc_call_set_outcome(c, RPC_OUTCOME_NOT_APPLIED);
+    }
     if (st != ST_OK) {
         rpc_call_fail(c, st); /* never with the code Unknown, as in etcd */
         return;

@@ -355,10 +355,14 @@ static void grant(struct waiter *w, const struct lock_state *ls)
 
 static void fail(struct waiter *w, enum status st, const char *text)
 {
-    if (w->call != NULL) {
-        respond(w, &(struct waiter_outcome){
-                       .status = st, .text = text, .lease = w->lease});
+    if (w->call == NULL) {
+        return;
     }
+    if (st == ST_LOCK_LOST || st == ST_LOCK_WAIT_TIMEOUT) {
+        service_set_failed(w->call); /* its key has left the queue */
+    }
+    respond(w, &(struct waiter_outcome){
+                   .status = st, .text = text, .lease = w->lease});
 }
 
 /* ---- leaving ------------------------------------------------------------- */
@@ -641,6 +645,9 @@ static void acquire_applied(struct node_proposal *p, enum status st,
 
     ASSERT(w->state == PROPOSED);
     if (st != ST_OK) {
+        if (w->call != NULL) {
+            service_set_outcome(w->call, st, result);
+        }
         fail(w, st, result != NULL ? result->text : NULL);
         waiter_free(w);
         return;
@@ -822,6 +829,7 @@ void waiter_start(struct rpc_call *c, struct service *s,
     w->proposal.done = acquire_applied;
     w->proposal.give_up_ms = service_give_up_ms(c);
     rpc_call_set_context(c, w);
+    rpc_call_set_outcome(c, RPC_OUTCOME_UNKNOWN); /* also while it waits */
     node_propose(s->node, &w->proposal, &cmd, &w->arena, false);
 }
 

@@ -223,6 +223,35 @@ bool service_write_is_sent(const struct rpc_call *c)
            node_proposal_is_sent(&((const struct write_call *)w)->proposal);
 }
 
+static enum rpc_outcome outcome_of(enum status st, const struct applied *result)
+{
+    if (result == NULL) { /* see struct node_proposal */
+        return st == ST_TIMEOUT || st == ST_TIMEOUT_LEADER_FAILED
+                   ? RPC_OUTCOME_UNKNOWN
+                   : RPC_OUTCOME_NOT_APPLIED;
+    }
+    if (st == ST_COMPARISON_FAILED ||
+        (st == ST_OK && result->has_failed_comparison)) {
+        return RPC_OUTCOME_COMPARISON_FAILED;
+    }
+    if (st == ST_OK || st == ST_RESPONSE_LOST) {
+        return RPC_OUTCOME_APPLIED;
+    }
+    return result->is_recorded ? RPC_OUTCOME_FAILED : RPC_OUTCOME_NOT_APPLIED;
+}
+
+void service_set_outcome(struct rpc_call *c, enum status st,
+                         const struct applied *result)
+{
+    rpc_call_set_outcome(c, outcome_of(st, result));
+}
+
+void service_set_failed(struct rpc_call *c)
+{
+    rpc_call_set_outcome(c, service_has_sequence(c) ? RPC_OUTCOME_FAILED
+                                                    : RPC_OUTCOME_NOT_APPLIED);
+}
+
 static void write_done(struct node_proposal *p, enum status st,
                        const struct applied *result)
 {
@@ -230,10 +259,7 @@ static void write_done(struct node_proposal *p, enum status st,
 
     rpc_call_set_context(w->call, NULL);
     budget_subtract(w->writer, w->bytes);
-    if (st != ST_OK && result != NULL && result->is_recorded) {
-        /* Any other error says nothing about earlier attempts. */
-        rpc_call_set_metadata(w->call, "pawl-recorded", "true");
-    }
+    service_set_outcome(w->call, st, result);
     if (st != ST_OK && (result == NULL || !w->takes_all)) {
         service_fail(w->call, st, result != NULL ? result->text : NULL);
         return;
@@ -383,6 +409,7 @@ static void start_write(struct rpc_call *c, Pawl__Command__V1__Command *cmd,
     w->proposal.is_bulk =
         w->proposal.cost + (kind == WRITE_KEYS ? w->writer->used : w->bytes) >
         s->config.bulk_bytes;
+    rpc_call_set_outcome(c, RPC_OUTCOME_UNKNOWN);
     node_propose(s->node, &w->proposal, cmd, rpc_call_arena(c), false);
 }
 
@@ -423,6 +450,7 @@ void service_change(struct rpc_call *c, Pawl__Command__V1__MemberChange *change,
     }
     w->user = service_subject(w->service, c).user;
     w->new_member = change->new_id != 0 ? change->new_id : change->id;
+    rpc_call_set_outcome(c, RPC_OUTCOME_UNKNOWN);
     node_change_members(w->service->node, &w->proposal, change,
                         rpc_call_arena(c));
 }

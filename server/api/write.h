@@ -17,6 +17,17 @@ bool service_prepare_command(struct rpc_call *c,
 /* Does the request have a fence, or a part of one? */
 bool service_has_fence(const struct rpc_call *c);
 
+/*
+ * The outcome of a call is "not applied" until its command is proposed, and
+ * "unknown" from then on. Call this with the arguments of the proposal's
+ * done(): it sets the outcome that they prove.
+ */
+void service_set_outcome(struct rpc_call *c, enum status st,
+                         const struct applied *result);
+/* The command of the call was executed, but the request has not reached its
+ * goal, and no repetition with its sequence will. */
+void service_set_failed(struct rpc_call *c);
+
 struct write_call;
 typedef void write_reply(struct write_call *w, const struct applied *result);
 

@@ -277,6 +277,7 @@ void json_call_open(struct page_request *r)
     if (rpc_http_call(r->call, method)) {
         return;
     }
+    rpc_call_set_outcome(r->call, RPC_OUTCOME_NOT_APPLIED);
     if (r->service == NULL) {
         respond_with_error(
             r, 503, GRPC_UNAVAILABLE,

@@ -37,6 +37,8 @@ struct applied {
     /* An earlier entry has executed it. This one has changed nothing, and has
      * the result and the revision of that one. */
     bool is_replay;
+    /* It is a transaction that has executed its failure operations. */
+    bool has_failed_comparison;
     /* The result follows with a later entry: this is the first of the two
      * entries of a joint configuration change. */
     bool half_done;

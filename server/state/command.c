@@ -120,6 +120,7 @@ static enum status apply_txn(struct applier *a,
     enum status st = txn_execute(&t, rq, &out->txn);
 
     index_free(context.locks, NULL);
+    out->has_failed_comparison = st == ST_OK && !out->txn.response.succeeded;
     a->txn = out->txn.rest != NULL ? &out->txn : NULL;
     out->work += txn_work(&out->txn);
     if (st == ST_COPY_TOO_LARGE) {

@@ -30,6 +30,14 @@ static uint64_t hash_of(const command *c)
     return c->sequence->request_hash << 8 | (uint8_t)c->change_case;
 }
 
+/* The status of a repeated command that has succeeded, if its response cannot
+ * be built again. */
+static enum status without_response(const struct applied *result)
+{
+    return result->has_failed_comparison ? ST_COMPARISON_FAILED
+                                         : ST_RESPONSE_LOST;
+}
+
 /* ---- recording ----------------------------------------------------------- */
 
 /* What replay() needs of a command that has succeeded. Returns how many numbers
@@ -92,7 +100,7 @@ void session_record(struct applier *a, int64_t revision_before,
         .slot = c->sequence->number % LEASE_SLOTS,
         .sequence = c->sequence->number,
         .request_hash = hash_of(c),
-        .status = n <= NUMBERS_MAX ? out->status : ST_RESPONSE_LOST,
+        .status = n <= NUMBERS_MAX ? out->status : without_response(out),
         .revision = out->revision,
     };
 
@@ -182,6 +190,7 @@ static enum status replay_result(const struct applier *a, const command *c,
         return replay_delete(a, c->delete_range, numbers[0], arena, out);
     case CHANGE(TXN):
         ASSERT(n >= 2);
+        out->has_failed_comparison = numbers[1] == 0;
         return txn_replay(a->kv, c->txn,
                           &(struct txn_summary){numbers[0], out->revision,
                                                 numbers + 1, n - 1},
@@ -214,11 +223,16 @@ static enum status replay(const struct applier *a, const command *c,
     out->revision = last->revision;
     if (st == ST_OK) {
         st = replay_result(a, c, m->numbers, m->n_numbers, arena, out);
-        st = st == ST_COMPACTED ? ST_RESPONSE_LOST : st;
+        st = st == ST_COMPACTED ? without_response(out) : st;
     }
     if (st == ST_RESPONSE_LOST) {
         out->text = arena_printf(arena, "%s: applied at revision %" PRId64,
                                  status_text(st), last->revision);
+    } else if (st == ST_COMPARISON_FAILED) {
+        out->text = arena_printf(
+            arena,
+            "%s: its failure operations were executed at revision %" PRId64,
+            status_text(st), last->revision);
     }
     out->is_recorded = st != ST_REUSED_SEQUENCE;
     return st;

@@ -53,7 +53,9 @@ static bool begin(struct rpc_call *c, enum fake_method m)
     }
     pthread_mutex_unlock(&f->mutex);
     if (step.how == FAKE_RECORDED) {
-        rpc_call_set_metadata(c, "pawl-recorded", "true");
+        rpc_call_set_outcome(c, step.code == GRPC_ALREADY_EXISTS
+                                    ? RPC_OUTCOME_APPLIED
+                                    : RPC_OUTCOME_FAILED);
     }
     if (step.how == FAKE_FAIL || step.how == FAKE_RECORDED) {
         rpc_call_finish(c, step.code, step.text);

@@ -191,7 +191,7 @@ static void on_close(struct rpc_call *c, enum grpc_code code, const char *text,
     (void)maybe_processed;
     x->closed = true;
     x->code = code;
-    x->is_recorded = rpc_call_metadata(c, "pawl-recorded", &(struct slice){0});
+    x->outcome = rpc_call_outcome(c);
     snprintf(x->text, sizeof(x->text), "%s", text);
 }
 

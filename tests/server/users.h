@@ -51,7 +51,7 @@ struct users_call {
     uint8_t response[1024];
     size_t response_size;
     char session[40]; /* the metadata pawl-session of the response */
-    bool is_recorded; /* it has the metadata pawl-recorded */
+    enum rpc_outcome outcome;
 };
 
 /* Called with each message that a call receives; may be NULL. */

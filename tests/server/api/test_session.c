@@ -125,8 +125,10 @@ START_TEST(J1_repeated_write_changes_nothing_and_gets_the_first_response)
     again = send_with("64", writes[_i].method, writes[_i].request);
     ck_assert_status(again, writes[_i].status);
     ck_assert_int_eq(revision(), before);
-    ck_assert(again.is_recorded == (writes[_i].status != ST_OK));
-    ck_assert(first.response_size > 0 || again.is_recorded);
+    ck_assert_int_eq(again.outcome, writes[_i].status != ST_OK
+                                        ? RPC_OUTCOME_FAILED
+                                        : RPC_OUTCOME_NONE);
+    ck_assert(first.response_size > 0 || writes[_i].status != ST_OK);
     ck_assert_uint_eq(again.response_size, first.response_size);
     ck_assert_mem_eq(again.response, first.response, first.response_size);
     ck_assert_str_eq(again.session, first.session);
@@ -179,7 +181,7 @@ START_TEST(replay_of_compacted_pairs_reports_the_revision)
     x = send_with("2", KV "Put", PUT_1_PREVIOUS);
     ck_assert_status(x, ST_RESPONSE_LOST);
     ck_assert_ptr_nonnull(strstr(x.text, "applied at revision 11"));
-    ck_assert(x.is_recorded);
+    ck_assert_int_eq(x.outcome, RPC_OUTCOME_APPLIED);
 }
 END_TEST
 
@@ -215,6 +217,31 @@ START_TEST(outcome_of_a_huge_transaction_is_not_kept)
 }
 END_TEST
 
+START_TEST(failed_comparison_is_not_reported_as_applied)
+{
+    const char *txn = "{\"compare\":[{\"key\":<a/1>,\"version\":7}],"
+                      "\"success\":[{\"request_put\":" PUT_1 "}],"
+                      "\"failure\":[" GET_ALL "]}";
+    char *huge = many_deletes(2, 120);
+    char *huge_failure =
+        mem_printf("{\"compare\":[{\"key\":<a/1>,\"version\":7}],\"failure\"%s",
+                   huge + strlen("{\"success\""));
+    struct users_call x;
+
+    ck_assert_status(send_with("1", KV "Txn", txn), ST_OK);
+    ck_assert_status(send_with("2", KV "Txn", huge_failure), ST_OK);
+    compact_all();
+    x = send_with("1", KV "Txn", txn);
+    ck_assert_status(x, ST_COMPARISON_FAILED);
+    ck_assert_int_eq(x.outcome, RPC_OUTCOME_COMPARISON_FAILED);
+    x = send_with("2", KV "Txn", huge_failure);
+    ck_assert_status(x, ST_COMPARISON_FAILED);
+    ck_assert_int_eq(x.outcome, RPC_OUTCOME_COMPARISON_FAILED);
+    free(huge);
+    free(huge_failure);
+}
+END_TEST
+
 /* ---- refusals ------------------------------------------------------------ */
 
 START_TEST(J1_later_write_stops_an_earlier_one_in_its_slot_only)
@@ -224,9 +251,23 @@ START_TEST(J1_later_write_stops_an_earlier_one_in_its_slot_only)
     ck_assert_status(send_with("129", KV "Put", PUT_1), ST_OK);
     x = send_with("65", KV "Put", PUT_1);
     ck_assert_status(x, ST_OLD_SEQUENCE);
-    ck_assert(!x.is_recorded);
+    ck_assert_int_eq(x.outcome, RPC_OUTCOME_NOT_APPLIED);
     ck_assert_status(send_with("66", KV "Put", PUT_1), ST_OK);
     ck_assert_int_eq(revision(), 11);
+}
+END_TEST
+
+START_TEST(write_to_a_frozen_cluster_is_not_applied)
+{
+    struct users_call x;
+
+    users_apply("{\"alarm\":{\"action\":\"ACTIVATE\",\"alarm\":\"CORRUPT\"}}");
+    users_call(&x, KV "Put", NULL, PUT_1);
+    ck_assert_status(x, ST_CORRUPT);
+    ck_assert_int_eq(x.outcome, RPC_OUTCOME_NOT_APPLIED);
+    x = send_with("1", KV "Put", PUT_1);
+    ck_assert_status(x, ST_CORRUPT);
+    ck_assert_int_eq(x.outcome, RPC_OUTCOME_FAILED);
 }
 END_TEST
 
@@ -310,7 +351,8 @@ START_TEST(J4_session_needs_the_permission_for_its_lease)
     users_apply("{\"put\":{\"key\":<b>,\"lease\":77}}");
     ck_assert_status(send_with("2", KV "Put", PUT_1), ST_PERMISSION_DENIED);
     /* A refusal is not the outcome of the sequence. */
-    ck_assert(!send_with("1", KV "Put", PUT_1).is_recorded);
+    ck_assert_int_eq(send_with("1", KV "Put", PUT_1).outcome,
+                     RPC_OUTCOME_NOT_APPLIED);
     user = "root";
     ck_assert_status(send_with("2", KV "Put", PUT_1), ST_OK);
 }
@@ -411,6 +453,8 @@ int main(void)
     tcase_add_test(tc, replay_of_compacted_pairs_reports_the_revision);
     tcase_add_test(tc, outcome_of_a_huge_transaction_is_not_kept);
     tcase_add_test(tc, J1_later_write_stops_an_earlier_one_in_its_slot_only);
+    tcase_add_test(tc, failed_comparison_is_not_reported_as_applied);
+    tcase_add_test(tc, write_to_a_frozen_cluster_is_not_applied);
     tcase_add_test(tc, sequence_of_another_request_is_refused);
     tcase_add_test(tc, J2_ended_session_is_refused_even_if_its_id_returns);
     tcase_add_test(tc, J1_late_acquire_does_not_take_a_released_lock);

@@ -22,6 +22,7 @@ static struct rpc_call *call_new(struct process *p, const char *path,
     p->asks = c;
     a->call = c;
     a->status = ST_OK;
+    a->outcome = RPC_OUTCOME_NONE;
     arena_init(&c->arena);
     return c;
 }
@@ -64,6 +65,7 @@ void asks_end_all(struct process *p)
         struct rpc_call *c = p->asks;
 
         close_call(c);
+        c->ask->outcome = RPC_OUTCOME_NONE;
         ask_end(c, GRPC_UNAVAILABLE, "the connection was lost");
     }
 }
@@ -142,6 +144,13 @@ bool ask_metadata(const struct rpc_call *c, const char *name,
         }
     }
     return false;
+}
+
+void rpc_call_set_outcome(struct rpc_call *c, enum rpc_outcome outcome)
+{
+    if (c->ask != NULL) {
+        c->ask->outcome = outcome;
+    }
 }
 
 uint8_t *ask_reserve(struct rpc_call *c, size_t size)

@@ -42,6 +42,7 @@ struct ask {
     uint8_t *(*take)(struct ask *a, size_t size);
     bool (*has_room)(struct ask *a);
     enum status status; /* during done(), as rpc_call_status() */
+    enum rpc_outcome outcome; /* likewise, as rpc_call_outcome() */
 };
 
 struct calls {
