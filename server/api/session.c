@@ -9,6 +9,7 @@
 #define XXH_INLINE_ALL /* for a state on the stack */
 #include <xxhash.h>
 
+#include "pawl.pb-c.h"
 #include "proto/base/text.h"
 
 bool service_has_sequence(const struct rpc_call *c)
@@ -66,16 +67,22 @@ static void hash_piece(ProtobufCBuffer *b, size_t size, const uint8_t *data)
 
 /* The command would not do: the member chooses a part of it, such as the id of
  * a lease. */
-uint64_t service_hash_request(const struct rpc_call *c,
-                              Pawl__Command__V1__Command__ChangeCase kind)
+uint64_t service_hash_request(const struct rpc_call *c)
 {
+    const ProtobufCMessage *m = rpc_call_request(c);
+    const char *type = m->descriptor->name;
     struct hasher h = {.buffer = {hash_piece}};
+    Pawl__V1__AcquireRequest acquire;
 
-    (void)XXH64_reset(&h.state, 0);
-    /* Each attempt to acquire has another wait_ms, and none is replayed. */
-    if (kind != PAWL__COMMAND__V1__COMMAND__CHANGE_LOCK_ACQUIRE) {
-        protobuf_c_message_pack_to_buffer(rpc_call_request(c), &h.buffer);
+    /* Like a deadline, wait_ms belongs to one attempt. */
+    if (m->descriptor == &pawl__v1__acquire_request__descriptor) {
+        acquire = *(const Pawl__V1__AcquireRequest *)m;
+        acquire.wait_ms = 0;
+        m = &acquire.base;
     }
+    /* A Proclaim and a Resign may have the same bytes. */
+    (void)XXH64_reset(&h.state, XXH64(type, strlen(type), 0));
+    protobuf_c_message_pack_to_buffer(m, &h.buffer);
     return XXH64_digest(&h.state);
 }
 

@@ -14,8 +14,7 @@ bool service_has_sequence(const struct rpc_call *c);
 bool service_parse_sequence(const struct rpc_call *c,
                             Pawl__Command__V1__Sequence *s);
 /* The hash of the call's request, for a command of this kind. */
-uint64_t service_hash_request(const struct rpc_call *c,
-                              Pawl__Command__V1__Command__ChangeCase kind);
+uint64_t service_hash_request(const struct rpc_call *c);
 /* The value of pawl-session for a lease that was granted, in the call's arena.
  */
 char *service_session_text(struct rpc_call *c, const struct applied *grant);

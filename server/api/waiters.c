@@ -29,6 +29,12 @@
  * exception: another call with the same lease has asked for the lock since.
  * That is the same client over a new connection.
  *
+ * All attempts of a request with a sequence share one key, which the first one
+ * has created. The others are replayed and change nothing, so the store cannot
+ * tell whether one of them has been granted the lock. That key is therefore
+ * removed only while it waits. If it holds the lock, the client has lost a
+ * response, and gets it by repeating the request.
+ *
  * wait_ms counts from the start of the call. If the call has no response
  * OVERTIME_MS later, in any state, it fails as if the client had disconnected.
  *
@@ -45,6 +51,7 @@
 
 #include "proto/base/bytes.h"
 #include "server/api/authorize.h"
+#include "server/api/session.h"
 #include "server/api/waiters.h"
 #include "server/api/write.h"
 #include "server/base/deadline.h"
@@ -88,7 +95,10 @@ struct waiter {
     /* What LockAcquire has done. */
     struct slice key;
     int64_t token, lease, ttl_s, queued_revision;
-    bool created_lease, created_key; /* they go if the wait fails */
+    bool has_sequence;
+    bool created_lease; /* it is revoked if the key is removed */
+    bool owns_key; /* no other call is known to wait for it: it is removed even
+                      if it holds the lock */
 
     /* WAITING and CONFIRMING. The times are of node_boot_ms(). */
     struct lock_queue *queue;
@@ -383,7 +393,7 @@ static void release_applied(struct node_proposal *p, enum status st,
     } else if (holds && w->call != NULL) { /* it became the holder before */
         set_state(w, WAITING);
         check_again(w);
-    } else if ((holds && w->created_key && !w->release.abandoned) ||
+    } else if ((holds && w->owns_key && !w->release.abandoned) ||
                (result == NULL && st == ST_TIMEOUT)) {
         /* The client has disconnected meanwhile; or the proposal was lost, or a
          * snapshot was installed. Repeat it: a key without a waiter would
@@ -416,7 +426,7 @@ static void leave(struct waiter *w)
     w->release.key = bytes_of(w->key);
     w->release.token = w->token;
     w->release.only_if_waiting = true;
-    w->release.abandoned = w->call == NULL && w->created_key;
+    w->release.abandoned = w->call == NULL && w->owns_key;
     w->release.after_all_keys = w->options.after_all_keys;
     w->release.revoke_lease = w->created_lease;
     cmd.by_member = true;
@@ -641,6 +651,8 @@ static void acquire_applied(struct node_proposal *p, enum status st,
                             const struct applied *result)
 {
     struct waiter *w = CONTAINER_OF(p, struct waiter, proposal);
+    bool is_lease_new =
+        st == ST_OK && result->lock_acquire.granted && !result->is_replay;
     struct kv_change older;
 
     ASSERT(w->state == PROPOSED);
@@ -652,6 +664,7 @@ static void acquire_applied(struct node_proposal *p, enum status st,
         waiter_free(w);
         return;
     }
+    w->lease = result->lock_acquire.lease; /* of the first attempt */
     w->ttl_s = result->lock_acquire.ttl;
     w->token = result->lock_acquire.token;
     w->key.data = arena_copy(&w->arena, result->lock_acquire.key.data,
@@ -659,11 +672,11 @@ static void acquire_applied(struct node_proposal *p, enum status st,
     w->key.size = result->lock_acquire.key.size;
     w->queued_revision = result->revision;
     w->created_lease = result->lock_acquire.granted;
-    w->created_key = result->lock_acquire.created;
-    if (w->created_lease && w->call != NULL) {
+    w->owns_key = result->lock_acquire.created && !w->has_sequence;
+    if (is_lease_new && w->call != NULL) {
         service_count_lease(w->call, w->lease);
     }
-    if (w->created_lease || !w->options.renew) {
+    if (is_lease_new || !w->options.renew) {
         lease_confirmed(w);
     }
     if (w->options.try &&
@@ -717,7 +730,8 @@ void waiters_tick(struct waiters *ws)
 
 /*
  * The client may find a leader at another member. If it chose the lease itself,
- * its key stays in the queue, so that it can continue there in its place.
+ * or sent a sequence, its key stays in the queue, so that it can continue there
+ * in its place.
  */
 void waiters_fail_all(struct waiters *ws)
 {
@@ -732,7 +746,7 @@ void waiters_fail_all(struct waiters *ws)
         if (w->state == LEAVING) {
             continue;
         }
-        if (w->options.renew && w->options.lease != 0) {
+        if (w->options.renew && (w->options.lease != 0 || w->has_sequence)) {
             waiter_free(w);
         } else {
             leave(w);
@@ -752,6 +766,7 @@ static struct waiter *waiter_new(struct waiters *ws, struct rpc_call *c,
     w->owner = ws;
     w->call = c;
     w->options = *options;
+    w->has_sequence = service_has_sequence(c);
     o->name.data = arena_copy(&w->arena, o->name.data, o->name.size);
     o->value.data = arena_copy(&w->arena, o->value.data, o->value.size);
     w->lease = o->lease != 0 ? o->lease : service_new_lease_id(ws->service);

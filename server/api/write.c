@@ -369,7 +369,7 @@ static bool add_sequence(struct rpc_call *c, Pawl__Command__V1__Command *cmd)
         rpc_call_fail(c, ST_BAD_SEQUENCE);
         return false;
     }
-    cmd->sequence->request_hash = service_hash_request(c, cmd->change_case);
+    cmd->sequence->request_hash = service_hash_request(c);
     return allow_slot(c, cmd->sequence);
 }
 

@@ -65,6 +65,7 @@ struct applied {
             bool created;  /* the key is new */
             struct slice key;
             int64_t token, lease, ttl;
+            /* A replay lacks these two, queued and created. */
             struct slice holder;
             int64_t holder_token;
         } lock_acquire;

@@ -12,6 +12,9 @@
  *
  * A slot keeps no response, which may have any size. The repeated command
  * brings the request again, and the history has the pairs that it has read.
+ *
+ * The outcome of a LockAcquire is its key in the queue, with its token. Whether
+ * that key holds the lock is not a part of it: waiters.c looks at the queue.
  */
 #include <inttypes.h>
 
@@ -58,8 +61,18 @@ static size_t summarize(const command *c, const struct applied *result,
         numbers[1] = result->lease_grant.ttl;
         numbers[2] = (int64_t)result->lease_grant.granted_index;
         return 3;
+    case CHANGE(LOCK_ACQUIRE):
+        numbers[0] = result->lock_acquire.lease;
+        numbers[1] = result->lock_acquire.ttl;
+        numbers[2] = result->lock_acquire.token;
+        numbers[3] = result->lock_acquire.acquired;
+        numbers[4] = result->lock_acquire.granted;
+        return 5;
     case CHANGE(LOCK_RELEASE):
         numbers[0] = result->lock_release.released;
+        return 1;
+    case CHANGE(GUARD):
+        numbers[0] = result->guard_changed;
         return 1;
     default:
         return 0;
@@ -201,9 +214,23 @@ static enum status replay_result(const struct applier *a, const command *c,
         out->lease_grant.ttl = numbers[1];
         out->lease_grant.granted_index = (raft_index)numbers[2];
         return ST_OK;
+    case CHANGE(LOCK_ACQUIRE):
+        ASSERT(n == 5);
+        out->lock_acquire.lease = numbers[0];
+        out->lock_acquire.ttl = numbers[1];
+        out->lock_acquire.token = numbers[2];
+        out->lock_acquire.acquired = numbers[3] != 0;
+        out->lock_acquire.granted = numbers[4] != 0;
+        out->lock_acquire.key =
+            lock_key(slice_of(c->lock_acquire->name), numbers[0], arena);
+        return ST_OK;
     case CHANGE(LOCK_RELEASE):
         ASSERT(n == 1);
         out->lock_release.released = numbers[0] != 0;
+        return ST_OK;
+    case CHANGE(GUARD):
+        ASSERT(n == 1);
+        out->guard_changed = numbers[0] != 0;
         return ST_OK;
     default:
         return ST_OK;
@@ -273,10 +300,7 @@ bool session_admit(struct applier *a, const command *c, struct arena *arena,
     if (out->status != ST_OK) {
         return false;
     }
-    /* LockAcquire is idempotent, and its result depends on the queue now. Its
-     * sequence only stops a copy that arrives after the release. */
-    if (last != NULL && c->sequence->number == last->sequence &&
-        c->change_case != CHANGE(LOCK_ACQUIRE)) {
+    if (last != NULL && c->sequence->number == last->sequence) {
         out->status = replay(a, c, last, arena, out);
         return false;
     }

@@ -7,6 +7,8 @@
 
 #include "proto/base/bytes.h"
 #include "proto/base/text.h"
+#include "server/api/method.h"
+#include "server/api/waiters.h"
 #include "server/audit/audit.h"
 #include "server/statedb/statedb.h"
 #include "tests/server/suite.h"
@@ -135,10 +137,125 @@ START_TEST(J1_repeated_write_changes_nothing_and_gets_the_first_response)
 }
 END_TEST
 
-START_TEST(repeated_compaction_succeeds)
+/* The lock "a/held" is held by (a/held/b, 10). */
+#define HELD "\"key\":<a/held/b>"
+#define LEADER "\"leader\":{" HELD ",\"rev\":10}"
+
+/* A request for each method that accepts a sequence. Without one, its
+ * repetition would change the store again, or get another response. */
+static const char *const every_write[][2] = {
+    {KV "Put", PUT_1},
+    {KV "DeleteRange", "{" ALL_A "}"},
+    {KV "Txn", "{\"success\":[{\"request_put\":" PUT_1 "}]}"},
+    {KV "Compact", "{\"revision\":3}"},
+    {"/pawl.v1.KV/Put", PUT_1},
+    {"/pawl.v1.KV/DeleteRange", "{" ALL_A "}"},
+    {"/pawl.v1.KV/Txn", "{\"success\":[{\"request_put\":" PUT_1 "}]}"},
+    {LEASE "LeaseGrant", "{\"TTL\":500}"},
+    {LEASE "LeaseRevoke", "{\"ID\":11}"},
+    {"/pawl.v1.Session/Open", "{\"TTL\":500}"},
+    {LOCK "Acquire", "{\"name\":<a/pool>,\"ttl\":500,\"permits\":2}"},
+    {LOCK "Acquire", ACQUIRE},
+    {LOCK "Release", "{" HELD ",\"token\":10}"},
+    {LOCK "BreakLock", "{" HELD ",\"token\":10,\"reason\":\"hangs\"}"},
+    {"/v3lockpb.Lock/Lock", "{\"name\":<a/lock>}"},
+    {"/v3lockpb.Lock/Unlock", "{" HELD "}"},
+    {"/v3electionpb.Election/Campaign", "{\"name\":<a/boss>,\"value\":<x>}"},
+    {"/v3electionpb.Election/Proclaim", "{" LEADER ",\"value\":<x>}"},
+    {"/v3electionpb.Election/Resign", "{" LEADER "}"},
+    {"/pawl.v1.Guards/Add", "{\"prefix\":<g/>,\"lock\":<a/lock>}"},
+    {"/pawl.v1.Guards/Remove", "{\"prefix\":<old/>}"},
+};
+
+START_TEST(J1_every_method_with_a_sequence_is_replayed)
 {
-    ck_assert_status(send_with("1", KV "Compact", "{\"revision\":3}"), ST_OK);
-    ck_assert_status(send_with("1", KV "Compact", "{\"revision\":3}"), ST_OK);
+    const char *method = every_write[_i][0], *request = every_write[_i][1];
+    struct users_call first, again;
+    int64_t before;
+
+    users_apply("{\"lock_acquire\":{\"name\":<a/held>,\"lease\":11}}");
+    users_apply("{\"guard\":{\"prefix\":<old/>,\"lock\":<a/held>}}");
+    first = send_with("64", method, request);
+    ck_assert_status(first, ST_OK);
+    before = revision();
+    again = send_with("64", method, request);
+    ck_assert_status(again, ST_OK);
+    ck_assert_int_eq(revision(), before);
+    ck_assert_uint_eq(again.response_size, first.response_size);
+    ck_assert_mem_eq(again.response, first.response, first.response_size);
+}
+END_TEST
+
+static void check_listed(void *context, const struct rpc_method *m,
+                         const struct rpc_method_figures *figures)
+{
+    enum method_kind kind = ((const struct method *)m)->kind;
+    bool is_listed = false;
+
+    (void)context;
+    (void)figures;
+    for (size_t i = 0; i < ARRAY_LENGTH(every_write); i++) {
+        is_listed |= strcmp(every_write[i][0], m->path) == 0;
+    }
+    ck_assert_msg(is_listed == (kind == METHOD_WRITE || kind == METHOD_GUARDED),
+                  "%s", m->path);
+}
+
+START_TEST(table_has_every_method_that_accepts_a_sequence)
+{
+    rpc_server_each_method(one_node.service->server, check_listed, NULL);
+}
+END_TEST
+
+static bool has_key(const char *key)
+{
+    return kv_get(applier_kv(one_node.applier), slice_of_text(key),
+                  &(struct kv_change){0});
+}
+
+START_TEST(J1_repeated_acquire_does_not_undo_a_break)
+{
+    struct users_call x;
+
+    ck_assert_status(send_with("64", LOCK "Acquire", ACQUIRE), ST_OK);
+    users_apply("{\"lock_release\":" RELEASE "}");
+    x = send_with("64", LOCK "Acquire", ACQUIRE);
+    ck_assert_status(x, ST_LOCK_LOST);
+    ck_assert_int_eq(x.outcome, RPC_OUTCOME_FAILED);
+    ck_assert(!has_key("a/lock/b"));
+}
+END_TEST
+
+START_TEST(J1_repeated_acquire_waits_for_the_key_of_the_first_attempt)
+{
+    const char *request = "{\"name\":<a/lock>,\"ttl\":500}";
+    struct users_call first, again;
+    size_t n = 0;
+
+    ck_assert_status(send_with("1", LOCK "Acquire", ACQUIRE), ST_OK);
+    users_metadata[3] = "2";
+    users_start(&first, LOCK "Acquire", NULL, request);
+    users_start(&again, LOCK "Acquire", NULL, request);
+    wait_until((waiters_oldest_ms(one_node.service->waiters, &n), n == 2),
+               one_node_pass_ms(50));
+    ck_assert_int_eq(revision(), 11);
+    users_apply("{\"lock_release\":" RELEASE "}");
+    wait_until(first.closed && again.closed, one_node_pass_ms(50));
+    ck_assert_status(first, ST_OK);
+    ck_assert_status(again, ST_OK);
+    ck_assert_mem_eq(again.response, first.response, first.response_size);
+}
+END_TEST
+
+START_TEST(refused_try_stays_refused)
+{
+    const char *request = "{\"name\":<a/lock>,\"lease\":12,\"try\":true}";
+
+    ck_assert_status(send_with("1", LOCK "Acquire", ACQUIRE), ST_OK);
+    ck_assert_status(send_with("2", LOCK "Acquire", request), ST_OK);
+    users_apply("{\"lock_release\":" RELEASE "}");
+    ck_assert_status(send_with("2", LOCK "Acquire", request), ST_OK);
+    ck_assert(!has_key("a/lock/c"));
 }
 END_TEST
 
@@ -273,11 +390,20 @@ END_TEST
 
 START_TEST(sequence_of_another_request_is_refused)
 {
+    struct users_call x;
+
     ck_assert_status(send_with("1", KV "Put", "{\"key\":<b>}"), ST_OK);
     ck_assert_status(send_with("1", KV "Put", PUT_1), ST_REUSED_SEQUENCE);
     /* The same bytes. */
     ck_assert_status(send_with("1", KV "DeleteRange", "{\"key\":<b>}"),
                      ST_REUSED_SEQUENCE);
+    ck_assert_status(send_with("2", LOCK "Acquire", ACQUIRE), ST_OK);
+    ck_assert_status(
+        send_with("2", LOCK "Acquire", "{\"name\":<a/other>,\"lease\":11}"),
+        ST_REUSED_SEQUENCE);
+    /* The same bytes, and the same kind of command. */
+    x = send_with("2", "/v3lockpb.Lock/Lock", ACQUIRE);
+    ck_assert_str_eq(x.text, status_text(ST_REUSED_SEQUENCE));
 }
 END_TEST
 
@@ -305,8 +431,7 @@ START_TEST(J1_late_acquire_does_not_take_a_released_lock)
     again = send_with("128", LOCK "Release", RELEASE);
     ck_assert_mem_eq(again.response, first.response, first.response_size);
     ck_assert_status(send_with("64", LOCK "Acquire", ACQUIRE), ST_OLD_SEQUENCE);
-    ck_assert(!kv_get(applier_kv(one_node.applier), slice_of_text("a/lock/b"),
-                      &(struct kv_change){0}));
+    ck_assert(!has_key("a/lock/b"));
 }
 END_TEST
 
@@ -447,7 +572,13 @@ int main(void)
     tcase_add_loop_test(
         tc, J1_repeated_write_changes_nothing_and_gets_the_first_response, 0,
         ARRAY_LENGTH(writes));
-    tcase_add_test(tc, repeated_compaction_succeeds);
+    tcase_add_loop_test(tc, J1_every_method_with_a_sequence_is_replayed, 0,
+                        ARRAY_LENGTH(every_write));
+    tcase_add_test(tc, table_has_every_method_that_accepts_a_sequence);
+    tcase_add_test(tc, J1_repeated_acquire_does_not_undo_a_break);
+    tcase_add_test(tc,
+                   J1_repeated_acquire_waits_for_the_key_of_the_first_attempt);
+    tcase_add_test(tc, refused_try_stays_refused);
     tcase_add_test(tc, grant_is_replayed_after_its_lease_has_ended);
     tcase_add_test(tc, J1_guarded_write_is_replayed_after_its_lock_is_lost);
     tcase_add_test(tc, replay_of_compacted_pairs_reports_the_revision);
