@@ -279,15 +279,20 @@ static enum status find_denied(void *context, const struct access *a)
     struct denial *d = context;
     const struct caller *g = d->caller;
     struct arena *arena = rpc_call_arena(g->call);
+    struct applier *applier = g->service->applier;
     const char *verb = a->kind == AUTH_READ ? "read" : "write";
 
-    if (a->lease != 0) {
-        d->what = a->kind == AUTH_READ ? "read all keys of the lease"
-                                       : "write all keys of the lease";
+    if (a->lease != 0 && a->kind == AUTH_WRITE &&
+        lease_is_session_of_another(
+            applier_leases(applier), a->lease,
+            auth_user_id(applier_auth(applier), g->who.user))) {
+        d->what = "change the lease: it is a session of another user";
+    } else if (a->lease != 0) {
+        d->what = arena_printf(arena, "%s all keys of the lease", verb);
     }
     if (a->kind == 0 || a->lease != 0 ||
-        auth_check(applier_auth(g->service->applier), g->who, a->key,
-                   a->range_end, a->kind) == ST_OK) {
+        auth_check(applier_auth(applier), g->who, a->key, a->range_end,
+                   a->kind) == ST_OK) {
         return ST_OK;
     }
     d->what = a->range_end.size == 0

@@ -66,6 +66,7 @@ static void propose_grant(struct rpc_call *c,
     }
     grant.id = rq->id != 0 ? rq->id : service_new_lease_id(s);
     grant.ttl = service_clamp_ttl(s, rq->ttl);
+    grant.is_session = reply == reply_open;
     cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_LEASE_GRANT;
     cmd.lease_grant = &grant;
     service_write(c, &cmd, reply);

@@ -6,6 +6,7 @@
 
 #include <stdlib.h>
 #include <string.h>
+#include <xxhash.h>
 
 #include "proto/base/array.h"
 #include "server/auth/internal.h"
@@ -182,4 +183,15 @@ enum status auth_check_root(const struct auth *a, struct auth_subject who)
     }
     st = identify(a, who, ST_USER_NOT_FOUND, &u);
     return st == ST_OK && !u->is_root ? ST_PERMISSION_DENIED : st;
+}
+
+/* Only root chooses names, so the hash need not resist an attack. */
+uint64_t auth_user_id(const struct auth *a, const char *name)
+{
+    const struct auth_user *u = auth_find_user(a, name);
+
+    if (name[0] == '\0') {
+        return 0;
+    }
+    return XXH64(name, strlen(name), u != NULL ? u->created : 0) | 1;
 }

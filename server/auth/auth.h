@@ -94,6 +94,7 @@ struct auth_user {
     char *password;   /* hash of crypt(3); "": nobody can log in as this user */
     bool no_password; /* created for client certificates only */
     uint64_t since;   /* subjects with an older revision are invalid */
+    uint64_t created; /* the auth revision then; 0: it is from a backup */
     char **roles;     /* ascending */
     size_t n_roles;
     /* What the roles permit together. */
@@ -112,6 +113,11 @@ const struct auth_user *auth_users(const struct auth *a, size_t *n);
 const struct auth_user *auth_find_user(const struct auth *a, const char *name);
 const struct auth_role *auth_roles(const struct auth *a, size_t *n);
 const struct auth_role *auth_find_role(const struct auth *a, const char *name);
+/* A number that differs between users, also between a deleted user and a new
+ * one with the same name. 0 for the empty name: a request has that while
+ * authentication is off.
+ */
+uint64_t auth_user_id(const struct auth *a, const char *name);
 bool auth_user_has_role(const struct auth_user *u, const char *role);
 /* For a response, in the arena; key and range_end are borrowed from p. */
 Authpb__Permission *auth_encode_permission(const struct auth_permission *p,

@@ -65,7 +65,7 @@ static enum status add_user(struct changed *c,
     }
     u = auth_add_user(c->auth, rq->name);
     u->no_password = rq->options != NULL && rq->options->no_password;
-    u->since = c->auth->revision + 1;
+    u->created = u->since = c->auth->revision + 1;
     if (!u->no_password) {
         auth_set_password(u, rq->hashedpassword);
     }

@@ -444,6 +444,11 @@ static enum status check_lease(const struct decision *d, const struct access *a)
     struct slice key = {(const uint8_t *)"", 0};
     size_t i = 0;
 
+    if (!u->is_root && a->kind == AUTH_WRITE &&
+        lease_is_session_of_another(d->state->leases, a->lease,
+                                    auth_user_id(d->state->auth, u->name))) {
+        return ST_PERMISSION_DENIED;
+    }
     while (!u->is_root &&
            lease_keys_from(d->state->leases, a->lease, key, &key, 1) > 0) {
         while (i < ranges->n && ranges->list[i].end.data != NULL &&
@@ -497,17 +502,6 @@ enum status access_check(const struct access_state *s, struct auth_subject who,
     return auth_check_root(s->auth, who);
 }
 
-/* A user that may revoke the lease may use it as a session. */
-static enum status check_session(const struct access_state *s,
-                                 struct auth_subject who, int64_t lease)
-{
-    const struct decision d = {s, who};
-    const struct access write = {.kind = AUTH_WRITE, .lease = lease};
-    enum status st = auth_check_user(s->auth, who);
-
-    return st == ST_OK ? check_lease(&d, &write) : st;
-}
-
 enum status access_check_command(const struct access_state *s,
                                  const Pawl__Command__V1__Command *c)
 {
@@ -522,9 +516,6 @@ enum status access_check_command(const struct access_state *s,
     if (c->fence != NULL) { /* its error has the token of the holder */
         st = auth_check(s->auth, who, slice_of(c->fence->key),
                         (struct slice){NULL, 0}, AUTH_READ);
-    }
-    if (st == ST_OK && c->sequence != NULL) {
-        st = check_session(s, who, c->sequence->lease);
     }
     /* All members of the union are pointers to messages. */
     return st == ST_OK ? access_check(s, who, &c->put->base) : st;

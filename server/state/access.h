@@ -49,8 +49,8 @@ struct access_state {
  */
 enum status access_check(const struct access_state *s, struct auth_subject who,
                          const ProtobufCMessage *m);
-/* The same for a command, with its fence and its session. One that a member
- * proposed itself is always permitted. */
+/* The same for a command, with its fence. One that a member proposed itself is
+ * always permitted. session.c decides who may use a session. */
 enum status access_check_command(const struct access_state *s,
                                  const Pawl__Command__V1__Command *c);
 

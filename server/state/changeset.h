@@ -54,6 +54,7 @@ struct changeset_row {
         struct {
             int64_t id, ttl_s;
             raft_index granted_index;
+            struct lease_owner owner;
         } lease;
         struct {
             int64_t id, ms; /* ms 0: the lease has no recorded end any more */

@@ -427,11 +427,13 @@ static enum status apply_change(struct applier *a, const command *c,
     case PAWL__COMMAND__V1__COMMAND__CHANGE_TXN:
         return apply_txn(a, c->txn, arena, out);
     case PAWL__COMMAND__V1__COMMAND__CHANGE_LEASE_GRANT:
-        return command_lease_grant(a, c->lease_grant, out);
+        return command_lease_grant(a, auth_user_id(a->auth, c->user),
+                                   c->lease_grant, out);
     case PAWL__COMMAND__V1__COMMAND__CHANGE_LEASE_REVOKE:
         return command_lease_revoke(a, c->lease_revoke, arena, out);
     case PAWL__COMMAND__V1__COMMAND__CHANGE_LOCK_ACQUIRE:
-        return command_lock_acquire(a, c->lock_acquire, arena, out);
+        return command_lock_acquire(a, auth_user_id(a->auth, c->user),
+                                    c->lock_acquire, arena, out);
     case PAWL__COMMAND__V1__COMMAND__CHANGE_LOCK_RELEASE:
         return command_lock_release(a, c->lock_release, arena, out);
     case PAWL__COMMAND__V1__COMMAND__CHANGE_MEMBER_PUBLISH:

@@ -88,7 +88,8 @@ enum status command_refuse(const char *why, struct arena *arena,
 
 /* ---- leasecommand.c ------------------------------------------------------ */
 
-enum status command_lease_grant(struct applier *a,
+/* user, here and below: auth_user_id() of the command. It owns a new lease. */
+enum status command_lease_grant(struct applier *a, uint64_t user,
                                 const Pawl__Command__V1__LeaseGrant *rq,
                                 struct applied *out);
 enum status command_lease_revoke(struct applier *a,
@@ -98,7 +99,7 @@ enum status
 command_lease_checkpoint(struct applier *a,
                          const Pawl__Command__V1__LeaseCheckpoint *rq,
                          struct arena *arena, struct applied *out);
-enum status command_lock_acquire(struct applier *a,
+enum status command_lock_acquire(struct applier *a, uint64_t user,
                                  const Pawl__Command__V1__LockAcquire *rq,
                                  struct arena *arena, struct applied *out);
 enum status command_lock_release(struct applier *a,

@@ -415,6 +415,30 @@ size_t leases_ids_from(const struct leases *ls, int64_t from, int64_t *ids,
 
 /* ---- slots --------------------------------------------------------------- */
 
+void lease_set_owner(struct leases *ls, int64_t id, struct lease_owner owner)
+{
+    struct lease *l = lease_find(ls, id);
+
+    ASSERT(l != NULL);
+    l->owner = owner;
+}
+
+struct lease_owner lease_owner(const struct leases *ls, int64_t id)
+{
+    const struct lease *l = lease_find(ls, id);
+
+    return l != NULL ? l->owner : (struct lease_owner){0};
+}
+
+bool lease_is_session_of_another(const struct leases *ls, int64_t id,
+                                 uint64_t user)
+{
+    const struct lease *l = lease_find(ls, id);
+
+    return l != NULL && l->owner.user != 0 && l->owner.user != user &&
+           (l->owner.wanted_session || l->used_slots != 0);
+}
+
 uint64_t lease_used_slots(const struct leases *ls, int64_t id)
 {
     const struct lease *l = lease_find(ls, id);

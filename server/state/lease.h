@@ -127,6 +127,21 @@ struct lease_slot {
     struct slice outcome; /* a packed Outcome of command.proto */
 };
 
+/* Only the user that has granted a lease may use it as a session. */
+struct lease_owner {
+    uint64_t user;       /* auth_user_id(); 0: none */
+    bool wanted_session; /* it was granted by Session/Open */
+};
+
+void lease_set_owner(struct leases *ls, int64_t id, /* it must exist */
+                     struct lease_owner owner);
+/* All zero if there is no such lease. */
+struct lease_owner lease_owner(const struct leases *ls, int64_t id);
+/* Has another user opened or used it as a session? Then this user must not
+ * change it, unless it is root. Any other lease may be shared, as in etcd. */
+bool lease_is_session_of_another(const struct leases *ls, int64_t id,
+                                 uint64_t user);
+
 /* Bit i is set if slot i is in use. 0: none is, or there is no such lease. */
 uint64_t lease_used_slots(const struct leases *ls, int64_t id);
 /* NULL: it is not in use. Good until it is set, or the lease ends. */

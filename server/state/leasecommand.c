@@ -19,14 +19,17 @@ static void note_lease(struct applier *a, enum changeset_kind kind, int64_t id)
     row.lease.id = id;
     row.lease.ttl_s = lease_ttl_s(a->leases, id);
     row.lease.granted_index = lease_granted_index(a->leases, id);
+    row.lease.owner = lease_owner(a->leases, id);
     applier_note(a, &row);
 }
 
-static enum status grant(struct applier *a, int64_t id, int64_t ttl_s)
+static enum status grant(struct applier *a, int64_t id, int64_t ttl_s,
+                         struct lease_owner owner)
 {
     enum status st = lease_grant(a->leases, id, ttl_s, a->index + 1);
 
     if (st == ST_OK) {
+        lease_set_owner(a->leases, id, owner);
         note_lease(a, CHANGESET_LEASE_GRANTED, id);
         a->figures.leases_granted++;
         a->foreseen = 0; /* entries that end this lease have not marked it */
@@ -83,11 +86,12 @@ static void revoke(struct applier *a, int64_t id)
     command_continue_revoke(a);
 }
 
-enum status command_lease_grant(struct applier *a,
+enum status command_lease_grant(struct applier *a, uint64_t user,
                                 const Pawl__Command__V1__LeaseGrant *rq,
                                 struct applied *out)
 {
-    enum status st = grant(a, rq->id, rq->ttl);
+    enum status st =
+        grant(a, rq->id, rq->ttl, (struct lease_owner){user, rq->is_session});
 
     if (st == ST_OK) {
         out->lease_grant.id = rq->id;
@@ -289,7 +293,7 @@ static bool is_free(const struct applier *a,
     return lock_has_room(a->locks, name, mode_of(rq));
 }
 
-enum status command_lock_acquire(struct applier *a,
+enum status command_lock_acquire(struct applier *a, uint64_t user,
                                  const Pawl__Command__V1__LockAcquire *rq,
                                  struct arena *arena, struct applied *out)
 {
@@ -304,7 +308,8 @@ enum status command_lock_acquire(struct applier *a,
     out->lock_acquire.lease = rq->lease;
     if (!rq->try_ || kv_get(a->kv, key, &pair) || is_free(a, rq, arena)) {
         if (!lease_exists(a->leases, rq->lease)) {
-            st = grant(a, rq->lease, rq->ttl);
+            st = grant(a, rq->lease, rq->ttl,
+                       (struct lease_owner){.user = user});
             ASSERT(st == ST_OK); /* a retried call finds it there (I11) */
             out->lock_acquire.granted = true;
         }

@@ -2,8 +2,9 @@
  * session.c - commands with a sequence are executed once (§6.3).
  *
  * A session is a lease, together with the index of its grant: clients choose
- * ids, so an id may return with empty slots. The sequence of a command is
- * compared with the last one of its slot (lease.h):
+ * ids, so an id may return with empty slots. It is known only to the user that
+ * has granted it. The sequence of a command is compared with the last one of
+ * its slot (lease.h):
  *
  *     higher  the command is executed, and its outcome is recorded, even if it
  *             is an error
@@ -277,6 +278,12 @@ static enum status check(const struct applier *a, const command *c,
         return ST_BAD_SEQUENCE;
     }
     if (lease_granted_index(a->leases, s->lease) != s->granted_index) {
+        return ST_UNKNOWN_SESSION;
+    }
+    /* The hash of a request does not resist an attack: another user could fill
+     * a slot so that the owner's next write is taken for a repetition. */
+    if (lease_owner(a->leases, s->lease).user !=
+        auth_user_id(a->auth, c->user)) {
         return ST_UNKNOWN_SESSION;
     }
     if (last != NULL && s->number < last->sequence) {

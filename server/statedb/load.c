@@ -59,6 +59,16 @@ static void load_member(struct applier *a,
     arena_release(&arena);
 }
 
+static bool load_lease(struct applier *a, const struct changeset_row *row)
+{
+    if (!applier_load_lease(a, row->lease.id, row->lease.ttl_s,
+                            row->lease.granted_index)) {
+        return false;
+    }
+    lease_set_owner(applier_leases(a), row->lease.id, row->lease.owner);
+    return true;
+}
+
 /* False: the row contradicts those before it. *key is set for a revision. */
 static bool load_row(struct applier *a, enum table_id t,
                      const struct changeset_row *row, struct record **key)
@@ -67,8 +77,7 @@ static bool load_row(struct applier *a, enum table_id t,
     case T_LEVELS:
         return applier_load_level(a, row->level);
     case T_LEASES:
-        return applier_load_lease(a, row->lease.id, row->lease.ttl_s,
-                                  row->lease.granted_index);
+        return load_lease(a, row);
     case T_LEASE_TIMES:
         return applier_load_lease_time(a, row->lease_time.id,
                                        row->lease_time.ms);

@@ -12,7 +12,7 @@
 const struct table statedb_tables[T_COUNT] = {
     [T_LEVELS] = {"levels", CHANGESET_LEVEL, "level", "level", 1, 1},
     [T_LEASES] = {"leases", CHANGESET_LEASE_GRANTED, "id",
-                  "id, ttl, granted_index", 1, 3},
+                  "id, ttl, granted_index, owner, is_session", 1, 5},
     [T_LEASE_TIMES] = {"lease_times", CHANGESET_LEASE_TIME, "id", "id, ms", 1,
                        2},
     [T_SLOTS] = {"session_slots", CHANGESET_SLOT, "lease, slot",

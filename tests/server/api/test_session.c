@@ -468,18 +468,119 @@ END_TEST
 
 /* ---- permissions, shares, audit log -------------------------------------- */
 
-START_TEST(J4_session_needs_the_permission_for_its_lease)
+#define ENABLE "{\"auth\":{\"enable\":{\"token_key\":<key>}}}"
+
+/* Turn authentication on, and replace the session by one of this user. */
+static void open_session_of(const char *owner)
 {
-    users_apply("{\"auth\":{\"enable\":{\"token_key\":<key>}}}");
-    user = "anna";
-    ck_assert_status(send_with("1", KV "Put", PUT_1), ST_OK);
-    users_apply("{\"put\":{\"key\":<b>,\"lease\":77}}");
-    ck_assert_status(send_with("2", KV "Put", PUT_1), ST_PERMISSION_DENIED);
-    /* A refusal is not the outcome of the sequence. */
-    ck_assert_int_eq(send_with("1", KV "Put", PUT_1).outcome,
-                     RPC_OUTCOME_NOT_APPLIED);
+    users_apply(ENABLE);
+    users_apply("{\"lease_revoke\":{\"id\":77}}");
+    user = owner;
+    open_session();
+}
+
+static struct applier *load_state(void)
+{
+    struct applier *a = applier_new();
+
+    one_node_pass_ms(1000);
+    ck_assert_int_eq(statedb_load(one_node.statedb, a), STATEDB_OK);
+    return a;
+}
+
+/* As a restart or a snapshot does. */
+static void reload_state(void)
+{
+    struct applier *loaded = load_state();
+
+    applier_swap(one_node.applier, loaded);
+    applier_free(loaded);
+}
+
+START_TEST(J4_only_its_owner_uses_a_session)
+{
+    open_session_of("anna");
+    reload_state();
+    user = "willy";
+    ck_assert_status(send_with("1", KV "Put", PUT_1), ST_UNKNOWN_SESSION);
     user = "root";
-    ck_assert_status(send_with("2", KV "Put", PUT_1), ST_OK);
+    ck_assert_status(send_with("1", KV "Put", PUT_1), ST_UNKNOWN_SESSION);
+    user = "anna";
+    users_apply("{\"put\":{\"key\":<b>,\"lease\":77}}");
+    ck_assert_status(send_with("1", KV "Put", PUT_1), ST_OK);
+    ck_assert_int_eq(revision(), 11);
+}
+END_TEST
+
+START_TEST(session_outlasts_a_password_but_not_its_user)
+{
+    open_session_of("nina");
+    users_apply("{\"auth\":{\"user_change_password\":{\"name\":\"nina\"}}}");
+    ck_assert_status(send_with("1", LEASE "LeaseGrant", "{}"), ST_OK);
+    users_apply("{\"auth\":{\"user_delete\":{\"name\":\"nina\"}}}");
+    users_apply("{\"auth\":{\"user_add\":{\"name\":\"nina\"}}}");
+    ck_assert_status(send_with("1", LEASE "LeaseGrant", "{}"),
+                     ST_UNKNOWN_SESSION);
+}
+END_TEST
+
+START_TEST(session_is_unknown_after_authentication_is_turned_on_or_off)
+{
+    users_apply(ENABLE);
+    user = "root";
+    ck_assert_status(send_with("1", KV "Put", PUT_1), ST_UNKNOWN_SESSION);
+    open_session_of("anna");
+    users_apply("{\"auth\":{\"disable\":{}}}");
+    user = NULL;
+    ck_assert_status(send_with("1", KV "Put", PUT_1), ST_UNKNOWN_SESSION);
+}
+END_TEST
+
+/* What a user can do to lease 78. The revoke comes last. */
+static const char *const uses_of_a_lease[][2] = {
+    {KV "Put", "{\"key\":<a/new>,\"lease\":78}"},
+    {KV "Txn",
+     "{\"success\":[{\"request_put\":{\"key\":<a/new>,\"lease\":78}}]}"},
+    {LOCK "Acquire", "{\"name\":<a/1>,\"lease\":78,\"ttl\":60}"},
+    {"/v3lockpb.Lock/Lock", "{\"name\":<a/2>,\"lease\":78}"},
+    {"/v3electionpb.Election/Campaign", "{\"name\":<a/3>,\"lease\":78}"},
+    {LEASE "LeaseKeepAlive", "{\"ID\":78}"},
+    {LEASE "LeaseRevoke", "{\"ID\":78}"},
+};
+
+static void use_lease_as(const char *name, bool is_permitted)
+{
+    struct users_call x;
+
+    users_metadata[0] = NULL;
+    for (size_t i = 0; i < ARRAY_LENGTH(uses_of_a_lease); i++) {
+        users_call(&x, uses_of_a_lease[i][0], name, uses_of_a_lease[i][1]);
+        ck_assert_msg((x.n_messages > 0) == is_permitted, "%s by %s: %s",
+                      uses_of_a_lease[i][0], name, x.text);
+    }
+}
+
+START_TEST(J4_other_users_cannot_change_a_session)
+{
+    const char *grant = "{\"ID\":78,\"TTL\":1000}";
+    struct users_call x;
+
+    users_apply(ENABLE);
+    users_call(&x, LEASE "LeaseGrant", "nina", grant);
+    use_lease_as("anna", true); /* as in etcd */
+
+    users_call(&x, LEASE "LeaseGrant", "nina", grant);
+    snprintf(session, sizeof(session), "%s", x.session);
+    user = "nina";
+    ck_assert_status(send_with("64", LEASE "LeaseGrant", "{}"), ST_OK);
+    use_lease_as("anna", false);
+    use_lease_as("root", true);
+
+    users_call(&x, "/pawl.v1.Session/Open", "anna", grant);
+    use_lease_as("anna", true);
+    users_call(&x, "/pawl.v1.Session/Open", "nina", grant);
+    reload_state();
+    use_lease_as("anna", false);
 }
 END_TEST
 
@@ -531,28 +632,16 @@ END_TEST
 
 /* ---- state.db ------------------------------------------------------------ */
 
-static struct applier *load_state(void)
-{
-    struct applier *a = applier_new();
-
-    one_node_pass_ms(1000);
-    ck_assert_int_eq(statedb_load(one_node.statedb, a), STATEDB_OK);
-    return a;
-}
-
 START_TEST(J2_state_db_has_the_last_write_of_each_slot_until_the_lease_ends)
 {
     const char *delete = "{" ALL_A "}";
     struct users_call first, again;
-    struct applier *loaded;
 
     ck_assert_status(send_with("1", KV "Put", PUT_1), ST_OK);
     one_node_pass_ms(1000);
     ck_assert_status(send_with("63", KV "Put", PUT_1), ST_OK);
     first = send_with("65", KV "DeleteRange", delete);
-    loaded = load_state();
-    applier_swap(one_node.applier, loaded);
-    applier_free(loaded);
+    reload_state();
     again = send_with("65", KV "DeleteRange", delete);
     ck_assert_mem_eq(again.response, first.response, first.response_size);
     ck_assert_status(send_with("63", KV "Put", PUT_1), ST_OK);
@@ -591,7 +680,11 @@ int main(void)
     tcase_add_test(tc, J1_late_acquire_does_not_take_a_released_lock);
     tcase_add_test(tc, malformed_metadata_are_refused);
     tcase_add_test(tc, method_that_would_ignore_a_sequence_refuses_it);
-    tcase_add_test(tc, J4_session_needs_the_permission_for_its_lease);
+    tcase_add_test(tc, J4_only_its_owner_uses_a_session);
+    tcase_add_test(tc, session_outlasts_a_password_but_not_its_user);
+    tcase_add_test(tc,
+                   session_is_unknown_after_authentication_is_turned_on_or_off);
+    tcase_add_test(tc, J4_other_users_cannot_change_a_session);
     tcase_add_test(tc, J5_further_slots_count_as_leases);
     tcase_add_test(tc, audit_log_has_session_and_sequence);
     tcase_add_test(

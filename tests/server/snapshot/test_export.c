@@ -96,6 +96,7 @@ static void add_to_sum(void *context, const struct changeset_row *row)
 
     if (row->kind == CHANGESET_LEASE_GRANTED) {
         copy.lease.granted_index = row->lease.granted_index != LEASE_ORPHANED;
+        copy.lease.owner = (struct lease_owner){0}; /* its session ends */
     } else if (row->kind == CHANGESET_AUTH &&
                row->auth.kind == AUTH_RECORD_USER) {
         copy.auth.data.size = 0; /* its field since changes */
