@@ -513,7 +513,7 @@ enum status access_check_command(const struct access_state *s,
         c->change_case == PAWL__COMMAND__V1__COMMAND__CHANGE_AUTH) {
         return ST_OK; /* the applier, or auth_apply(), refuses it */
     }
-    if (c->fence != NULL) { /* its error has the token of the holder */
+    if (c->fence != NULL) { /* else it could try out tokens */
         st = auth_check(s->auth, who, slice_of(c->fence->key),
                         (struct slice){NULL, 0}, AUTH_READ);
     }

@@ -108,17 +108,19 @@ static bool changes_data(const Pawl__Command__V1__Command *c)
 }
 
 /*
- * A member relies on its own commands being applied. But two of them would
- * create a revision, so CORRUPT refuses them, and they are repeated: here the
- * removal of a waiter, and in command_lease_revoke() the expiry of a lease.
+ * A member relies on its own commands being applied. But three of them would
+ * change the keys or their history, so CORRUPT refuses them, and they are
+ * repeated: here the removal of a waiter and automatic compaction, and in
+ * command_lease_revoke() the expiry of a lease.
  */
 enum status alarms_check(const struct applier *a,
                          const Pawl__Command__V1__Command *c)
 {
-    bool is_release =
-        c->change_case == PAWL__COMMAND__V1__COMMAND__CHANGE_LOCK_RELEASE;
+    bool is_repeated =
+        c->change_case == PAWL__COMMAND__V1__COMMAND__CHANGE_LOCK_RELEASE ||
+        c->change_case == PAWL__COMMAND__V1__COMMAND__CHANGE_COMPACT;
 
-    if (a->n_alarms == 0 || (c->by_member && !is_release)) {
+    if (a->n_alarms == 0 || (c->by_member && !is_repeated)) {
         return ST_OK;
     }
     if (applier_has_alarm(a, ETCDSERVERPB__ALARM_TYPE__CORRUPT)) {

@@ -204,6 +204,25 @@ static enum status apply_guard(struct applier *a,
     return st;
 }
 
+/* The end of an error text about this lock. It is empty for a user that may not
+ * read the lock: with the token, that user could pass for the holder. */
+static const char *describe_holder(const struct applier *a, const command *c,
+                                   struct slice name, struct arena *arena)
+{
+    const struct auth_subject who = {c->user, c->auth_revision};
+    struct lock_state state;
+    struct slice from, to;
+
+    lock_keys_below(name, arena, &from, &to);
+    if (auth_check(a->auth, who, from, to, AUTH_READ) != ST_OK) {
+        return "";
+    }
+    lock_inspect(a->locks, name, &state);
+    return state.held ? arena_printf(arena, ", the holder's token is %lld",
+                                     (long long)state.token)
+                      : ", the lock is free";
+}
+
 struct guard_walk {
     const struct guards *guards;
     struct slice lock;           /* of the command's fence; empty: none */
@@ -236,8 +255,6 @@ static enum status check_guards(const struct applier *a, const command *c,
                                 struct arena *arena, struct applied *out)
 {
     struct guard_walk w = {.guards = &a->guards};
-    struct lock_state state;
-    const char *text;
 
     if (a->guards.n == 0 || c->by_member ||
         c->change_case == PAWL__COMMAND__V1__COMMAND__CHANGE__NOT_SET) {
@@ -250,12 +267,9 @@ static enum status check_guards(const struct applier *a, const command *c,
     if (access_each(&c->put->base, check_access, &w) == ST_OK) {
         return ST_OK;
     }
-    lock_inspect(a->locks, w.refuses->lock, &state);
-    text = describe_guard(ST_GUARDED, w.refuses, arena);
-    out->text = state.held
-                    ? arena_printf(arena, "%s, the holder's token is %lld",
-                                   text, (long long)state.token)
-                    : arena_printf(arena, "%s, the lock is free", text);
+    out->text = arena_printf(arena, "%s%s",
+                             describe_guard(ST_GUARDED, w.refuses, arena),
+                             describe_holder(a, c, w.refuses->lock, arena));
     return ST_GUARDED;
 }
 
@@ -402,17 +416,10 @@ static enum status check_fence(const struct applier *a, const command *c,
         return state.mode != LOCK_SHARED || only_reads(c) ? ST_OK
                                                           : ST_SHARED_TOKEN;
     }
-    if (state.held) {
-        out->text = arena_printf(
-            arena, "%s: lock \"%s\", token %lld, the holder's token is %lld",
-            status_text(ST_FENCED), arena_printable(arena, name),
-            (long long)fence->token, (long long)state.token);
-    } else {
-        out->text =
-            arena_printf(arena, "%s: lock \"%s\", token %lld, the lock is free",
-                         status_text(ST_FENCED), arena_printable(arena, name),
-                         (long long)fence->token);
-    }
+    out->text = arena_printf(
+        arena, "%s: lock \"%s\", token %lld%s", status_text(ST_FENCED),
+        arena_printable(arena, name), (long long)fence->token,
+        describe_holder(a, c, name, arena));
     return ST_FENCED;
 }
 

@@ -484,6 +484,31 @@ START_TEST(certificate_names_the_user_of_a_request_without_token)
 }
 END_TEST
 
+START_TEST(J4_refusal_names_the_token_only_to_a_reader_of_the_lock)
+{
+    static const char *const fence[] = {"pawl-fence-key-bin", "a/1",
+                                        "pawl-fence-token", "1"};
+    const char *put = "/etcdserverpb.KV/Put";
+    struct users_call x;
+
+    users_apply("{\"lock_acquire\":{\"name\":<a>,\"lease\":11}}");
+    users_apply("{\"lock_acquire\":{\"name\":<a/lock>,\"lease\":11}}");
+    users_apply("{\"guard\":{\"prefix\":<a/2>,\"lock\":<a/lock>}}");
+    users_call(&x, put, "anna", "{\"key\":<a/2>}");
+    ck_assert_ptr_nonnull(strstr(x.text, "the holder's token is 11"));
+    users_call(&x, put, "willy", "{\"key\":<a/2>}");
+    ck_assert_str_eq(strstr(x.text, "refused"),
+                     "refused: prefix \"a/2\", lock \"a/lock\"");
+
+    /* solo may read one key below the name of the lock "a". */
+    memcpy(users_metadata, fence, sizeof(fence));
+    users_call(&x, put, "anna", "{\"key\":<a/1>}");
+    ck_assert_ptr_nonnull(strstr(x.text, "the holder's token is 10"));
+    users_call(&x, put, "solo", "{\"key\":<a/1>}");
+    ck_assert_str_eq(strstr(x.text, "refused"), "refused: lock \"a\", token 1");
+}
+END_TEST
+
 int main(void)
 {
     Suite *suite = suite_create("authorize");
@@ -491,6 +516,7 @@ int main(void)
 
     tc = tcase_create("with users");
     tcase_add_checked_fixture(tc, users_setup, one_node_teardown);
+    tcase_add_test(tc, J4_refusal_names_the_token_only_to_a_reader_of_the_lock);
     tcase_add_test(tc, every_method_has_a_refused_row);
     tcase_add_loop_test(tc, denial_names_the_user_and_the_key, 0,
                         ARRAY_LENGTH(denials));

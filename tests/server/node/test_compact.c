@@ -51,6 +51,40 @@ START_TEST(history_is_kept_for_the_time_that_was_asked_for)
 }
 END_TEST
 
+static void set_frozen(struct three_nodes *w, bool is_frozen)
+{
+    Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
+    Etcdserverpb__AlarmRequest alarm = ETCDSERVERPB__ALARM_REQUEST__INIT;
+    struct three_nodes_write x = {.proposal.done = three_nodes_write_done};
+
+    alarm.alarm = ETCDSERVERPB__ALARM_TYPE__CORRUPT;
+    alarm.action = is_frozen
+                       ? ETCDSERVERPB__ALARM_REQUEST__ALARM_ACTION__ACTIVATE
+                       : ETCDSERVERPB__ALARM_REQUEST__ALARM_ACTION__DEACTIVATE;
+    cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_ALARM;
+    cmd.alarm = &alarm;
+    arena_init(&x.arena);
+    node_propose(w->members[0].node, &x.proposal, &cmd, &x.arena, false);
+    three_nodes_settle(w);
+    ck_assert(x.done && x.st == ST_OK);
+    arena_release(&x.arena);
+}
+
+START_TEST(compaction_waits_during_a_freeze)
+{
+    struct three_nodes *w = start(KEEP_MS, 0);
+
+    write_for(w, 5);
+    set_frozen(w, true);
+    three_nodes_pass_ms(w, 2 * KEEP_MS);
+    ck_assert_int_eq(compacted(w, 1), -1);
+    set_frozen(w, false);
+    three_nodes_pass_ms(w, KEEP_MS / 5);
+    ck_assert_int_eq(compacted(w, 1), 6);
+    three_nodes_free(w);
+}
+END_TEST
+
 START_TEST(a_new_leader_goes_on_where_the_last_one_was)
 {
     struct three_nodes *w = start(KEEP_MS, 0);
@@ -143,6 +177,7 @@ int main(void)
     tcase_add_test(tc,
                    revisions_age_across_restarts_but_not_while_all_are_down);
     tcase_add_test(tc, a_number_of_revisions_is_kept);
+    tcase_add_test(tc, compaction_waits_during_a_freeze);
     tcase_add_test(tc, an_idle_store_is_not_compacted_again);
     suite_add_tcase(suite, tc);
     return suite_main(suite);
