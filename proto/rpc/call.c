@@ -442,16 +442,6 @@ const char *call_outcome_text(enum rpc_outcome outcome)
     return outcome_texts[outcome];
 }
 
-enum rpc_outcome call_parse_outcome(struct slice text)
-{
-    for (size_t i = RPC_OUTCOME_UNKNOWN; i < ARRAY_LENGTH(outcome_texts); i++) {
-        if (slice_is(text, outcome_texts[i])) {
-            return (enum rpc_outcome)i;
-        }
-    }
-    return RPC_OUTCOME_UNKNOWN;
-}
-
 void rpc_call_set_outcome(struct rpc_call *c, enum rpc_outcome outcome)
 {
     c->outcome = outcome;
@@ -459,5 +449,15 @@ void rpc_call_set_outcome(struct rpc_call *c, enum rpc_outcome outcome)
 
 enum rpc_outcome rpc_call_outcome(const struct rpc_call *c)
 {
-    return c->outcome;
+    struct slice text;
+
+    if (!rpc_call_metadata(c, "pawl-outcome", &text)) {
+        return RPC_OUTCOME_NONE;
+    }
+    for (size_t i = RPC_OUTCOME_UNKNOWN; i < ARRAY_LENGTH(outcome_texts); i++) {
+        if (slice_is(text, outcome_texts[i])) {
+            return (enum rpc_outcome)i;
+        }
+    }
+    return RPC_OUTCOME_UNKNOWN;
 }

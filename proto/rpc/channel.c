@@ -162,8 +162,6 @@ static void on_header(struct h2_stream *stream, struct slice name,
         int status = parse_number(value, STATUS_COUNT - 1);
 
         c->status = status > 0 ? (enum status)status : ST_OK;
-    } else if (SLICE_IS(name, "pawl-outcome")) {
-        c->outcome = call_parse_outcome(value);
     } else if (SLICE_IS(name, "pawl-detail")) {
         c->detail = decode_text(c, value);
     } else if (SLICE_IS(name, "content-type")) {

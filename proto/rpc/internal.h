@@ -71,7 +71,6 @@ struct rpc_call {
     bool was_blocked;    /* at any time: rpc_call_set_blocked() */
     void *context;
     enum status status;        /* rpc_call_fail()'s; ST_OK: none */
-    enum rpc_outcome outcome;  /* to send, or received */
     uint64_t checked_ms;       /* rpc_call_is_alive() */
     struct metadata *metadata; /* received */
 
@@ -83,6 +82,7 @@ struct rpc_call {
     unsigned n_sweeps; /* that found the current message incomplete */
     bool started;      /* a handler was called */
     bool is_post;
+    enum rpc_outcome outcome;    /* rpc_call_set_outcome() */
     struct slice path;           /* if it is not a known method */
     struct slice content_type;   /* to answer with; empty: not acceptable */
     int bad_status;              /* HTTP's, if a header is wrong; or 0 */
@@ -120,9 +120,8 @@ struct rpc_call *call_of(struct h2_stream *s);
 
 void call_set_deadline(struct rpc_call *c, uint64_t deadline_ms);
 
-/* The value of the trailer pawl-outcome, and back. NULL: it is not sent. */
+/* The value of the trailer pawl-outcome. NULL: it is not sent. */
 const char *call_outcome_text(enum rpc_outcome outcome);
-enum rpc_outcome call_parse_outcome(struct slice text);
 
 /* rpc_call_send() with the packed size of m. */
 void call_send(struct rpc_call *c, const ProtobufCMessage *m, size_t size);
