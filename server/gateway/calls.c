@@ -61,7 +61,6 @@ static const struct path {
     {"/kv/lease/timetolive", LEASE, "LeaseTimeToLive"},
     {"/lease/leases", LEASE, "LeaseLeases"},
     {"/kv/lease/leases", LEASE, "LeaseLeases"},
-    {"/pawl/session/open", &pawl__v1__session__descriptor, "Open"},
 #define CLUSTER &etcdserverpb__cluster__descriptor
     {"/cluster/member/add", CLUSTER, "MemberAdd"},
     {"/cluster/member/remove", CLUSTER, "MemberRemove"},
