@@ -1039,6 +1039,18 @@ struct rpc_call *rpc_call_start(struct rpc_channel *ch, const char *path,
     return c;
 }
 
+const struct tls_session *rpc_call_tls(const struct rpc_call *c)
+{
+    (void)c;
+    return NULL;
+}
+
+bool rpc_call_ignores_certificate(const struct rpc_call *c)
+{
+    (void)c;
+    return false;
+}
+
 const char *rpc_call_tls_name(const struct rpc_call *c)
 {
     (void)c;
