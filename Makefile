@@ -133,13 +133,16 @@ lint: ## clang-tidy, cppcheck, shellcheck
 
 install: all ## to DESTDIR, under PREFIX (/usr/local)
 	$(INSTALL) -d $(addprefix $(DESTDIR),$(BINDIR) $(LIBDIR)/pkgconfig \
-		$(INCLUDEDIR) $(DOCDIR)/docs/reference $(DOCDIR)/examples \
+		$(INCLUDEDIR)/pawl/etcd $(DOCDIR)/docs/reference $(DOCDIR)/examples \
 		$(MANDIR)/man1 $(MANDIR)/man8)
 	$(INSTALL) -m 755 $(PROGRAMS) $(DESTDIR)$(BINDIR)
 	$(INSTALL) -m 644 $(PAWL_A) $(DESTDIR)$(LIBDIR)
 	$(INSTALL) -m 755 $(PAWL_SO) $(DESTDIR)$(LIBDIR)
 	ln -sf $(SONAME) $(DESTDIR)$(LIBDIR)/libpawl.so
 	$(INSTALL) -m 644 client/pawl.h $(DESTDIR)$(INCLUDEDIR)
+	$(INSTALL) -m 644 proto/pawl.proto $(DESTDIR)$(INCLUDEDIR)/pawl
+	$(INSTALL) -m 644 $(patsubst %,proto/etcd/%.proto,auth kv rpc) \
+		$(DESTDIR)$(INCLUDEDIR)/pawl/etcd
 	sed -e 's|@PREFIX@|$(PREFIX)|' -e 's|@LIBDIR@|$(LIBDIR)|' \
 		-e 's|@INCLUDEDIR@|$(INCLUDEDIR)|' -e 's|@VERSION@|$(VERSION)|' \
 		-e 's|@REQUIRES@|$(LIBPAWL_PKGS)|' client/pawl.pc.in \

@@ -114,6 +114,8 @@ for example in examples/*.c; do
     check "$example has at most 20 lines of code" \
         test "$(grep -cvE '^(/\*| \*|#include|$)' "$example")" -le 20
 done
+check "pawl.proto is installed with all that it imports" \
+    "$(command -v protoc || echo protoc-c)" -I "$dir/usr/include/pawl" -o /dev/null pawl.proto
 check "libpawl.so exports the functions of pawl.h, each with a version" \
     diff <(nm -D --defined-only "$dir/usr/lib/libpawl.so" |
         awk '$2 != "A" { sub(/@@PAWL_.*/, " versioned", $3); print $3 }' | sort) \
