@@ -1,0 +1,56 @@
+"""Fenced locks, elections, keys and live configuration with pawl.
+
+    with pawl.connect() as client, client.lock("report") as lock:
+        while lock.is_held:
+            lock.put("reports/today", next_part())  # fenced, and applied once
+
+`pawl.aio` has the same for asyncio, and `pawl.testing` has a server for tests.
+"""
+
+from . import aio
+from ._blocking import Client, Lock, View, connect
+from ._errors import (
+    Denied,
+    Fenced,
+    LockLost,
+    MaybeApplied,
+    NotAcquired,
+    NotApplied,
+    OtherCluster,
+    PawlError,
+    ResultLost,
+    Unavailable,
+    Unsupported,
+)
+from ._types import Change, Compare, Delete, Get, KeyValue, Put, Snapshot, TxnResult
+
+__all__ = [
+    "Change",
+    "Client",
+    "Compare",
+    "Delete",
+    "Denied",
+    "Fenced",
+    "Get",
+    "KeyValue",
+    "Lock",
+    "LockLost",
+    "MaybeApplied",
+    "NotAcquired",
+    "NotApplied",
+    "OtherCluster",
+    "PawlError",
+    "Put",
+    "ResultLost",
+    "Snapshot",
+    "TxnResult",
+    "Unavailable",
+    "Unsupported",
+    "View",
+    "aio",
+    "connect",
+]
+
+# A traceback shows pawl.Fenced, the name by which a program catches it.
+for _error in (PawlError, *PawlError.__subclasses__(), *NotApplied.__subclasses__()):
+    _error.__module__ = __name__

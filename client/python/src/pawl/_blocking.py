@@ -1,0 +1,353 @@
+"""The blocking interface. Functions of the program always run in the thread that called."""
+
+import asyncio
+import threading
+from collections.abc import Callable, Coroutine, Generator, Iterable, Iterator, Sequence
+from typing import Any
+
+from . import _keys, aio
+from ._errors import Fenced, LockLost, NotAcquired, PawlError
+from ._keys import Value
+from ._settings import Path
+from ._thread import LoopThread
+from ._types import Change, Compare, Data, KeyValue, Operation, Snapshot, T, TxnResult
+
+
+def connect(
+    endpoints: str | Sequence[str] | None = None,
+    *,
+    timeout: float = 5,
+    ca: Path | None = None,
+    cert: Path | None = None,
+    key: Path | None = None,
+    user: str | None = None,
+    password: str | None = None,
+) -> "Client":
+    """Return a client. It opens its connections when it needs them.
+
+    An option that is not given comes from the variable of pawlctl in parentheses, or from the
+    same variable with ETCDCTL_.
+
+    Args:
+        endpoints: The members, as a list or separated by commas (PAWLCTL_ENDPOINTS). The
+            default is 127.0.0.1:2379. Without a scheme, `ca` or `cert` selects TLS.
+        timeout: The seconds that a call may take, with all its retries.
+        ca: The file of the CAs that sign the members' certificates (PAWLCTL_CACERT).
+        cert: The file of the client's certificate (PAWLCTL_CERT).
+        key: The file of its private key (PAWLCTL_KEY).
+        user: The name to log in with, or "name:password" (PAWLCTL_USER).
+        password: Its password (PAWLCTL_PASSWORD).
+    """
+    return Client(
+        aio.connect(
+            endpoints, timeout=timeout, ca=ca, cert=cert, key=key, user=user, password=password
+        )
+    )
+
+
+class Writer:
+    """The writes that a client and a lock have in common. Those of a lock are fenced.
+
+    Each write takes effect once, however often it must be sent. A write that is ended by
+    KeyboardInterrupt may have been applied.
+    """
+
+    _core: _keys.Writer
+    _thread: LoopThread
+
+    def put(self, key: Data, value: Data) -> int:
+        """Set `key` to `value`, and return the revision of the write."""
+        return self._run(self._core.put(key, value))
+
+    def delete(self, key: Data) -> int:
+        """Delete `key`. Return 1, or 0 if it did not exist."""
+        return self._run(self._core.delete(key))
+
+    def delete_prefix(self, prefix: Data) -> int:
+        """Delete all keys that begin with `prefix`, and return their number."""
+        return self._run(self._core.delete_prefix(prefix))
+
+    def txn(
+        self,
+        compare: Iterable[Compare] = (),
+        then: Iterable[Operation] = (),
+        otherwise: Iterable[Operation] = (),
+    ) -> TxnResult:
+        """Execute `then` if all comparisons hold, or else `otherwise`, in one atomic step."""
+        return self._run(self._core.txn(list(compare), list(then), list(otherwise)))
+
+    def update(self, key: Data, function: Callable[[bytes | None], Value]) -> Value:
+        """Replace the value of `key` by `function(old)` atomically, and return the new value.
+
+        `old` is None if the key does not exist. The function is called again whenever another
+        client has changed the key meanwhile.
+        """
+        old = self._run(self._core._get(key))
+        while True:
+            new = function(old.value if old else None)
+            is_done, old = self._run(self._core._swap(key, old, new))
+            if is_done:
+                return new
+
+    def _run(self, work: Coroutine[Any, Any, T]) -> T:
+        return self._thread.run(work)
+
+
+class Client(Writer):
+    """A client, from `connect()`. Threads may share it; a forked process needs its own."""
+
+    _core: aio.Client
+
+    def __init__(self, core: aio.Client) -> None:
+        self._core = core
+        self._thread = LoopThread(core.close)
+
+    def get(self, key: Data) -> KeyValue | None:
+        """Return `key` with its value, or None if it does not exist."""
+        return self._thread.run(self._core.get(key))
+
+    def get_prefix(self, prefix: Data) -> Snapshot:
+        """Return all keys that begin with `prefix`, at one revision."""
+        return self._thread.run(self._core.get_prefix(prefix))
+
+    def history(self, key: Data) -> list[Change]:
+        """Return the changes of `key` that are not compacted, the newest first."""
+        return self._thread.run(self._core.history(key))
+
+    def lock(
+        self,
+        name: Data,
+        *,
+        ttl: float = 10,
+        timeout: float | None = None,
+        delay: float = 0,
+        shared: bool = False,
+        permits: int | None = None,
+        owner: Data | None = None,
+    ) -> "Lock":
+        """Wait for the lock `name`, and return it. It is not reentrant.
+
+        Args:
+            name: The lock's queue consists of the keys below "NAME/".
+            ttl: The seconds after which the lock is lost if it cannot be renewed.
+            timeout: The seconds after which `NotAcquired` is raised. Without it, the wait has
+                no end, and goes on while the cluster is unavailable.
+            delay: The seconds for which the lock stays taken after its TTL has run out.
+            shared: Hold the lock together with other shared holders. They cannot write.
+            permits: Use the lock as a semaphore with this number of holders.
+            owner: What `pawlctl locks` shows. The default is "user@host, pid N".
+        """
+        core = self._core.lock(
+            name, ttl=ttl, timeout=timeout, delay=delay, shared=shared, permits=permits, owner=owner
+        )
+        return Lock(core, self._thread)
+
+    def try_lock(
+        self,
+        name: Data,
+        *,
+        ttl: float = 10,
+        delay: float = 0,
+        shared: bool = False,
+        permits: int | None = None,
+        owner: Data | None = None,
+    ) -> "Lock":
+        """Like `lock()`, but `NotAcquired` is raised at once if the lock is not free."""
+        return self.lock(
+            name, ttl=ttl, timeout=0, delay=delay, shared=shared, permits=permits, owner=owner
+        )
+
+    def lead(
+        self,
+        name: Data,
+        value: Data,
+        function: Callable[["Lock"], T],
+        *,
+        ttl: float = 10,
+        delay: float = 0,
+        stop: threading.Event | None = None,
+    ) -> T | None:
+        """Run `function(lock)` in this thread whenever this process leads the election `name`.
+
+        Other clients see `value` as the leader. After a loss of the leadership, `lock.is_held`
+        is false and its writes raise `Fenced`. The function must then return or let that error
+        pass, and the next campaign begins. If it returns or fails while it leads, the process
+        resigns and this call ends in the same way.
+
+        Setting `stop` ends a campaign, and this call returns None. For a leader it makes
+        `lock.is_held` false; the process resigns when the function has returned.
+        """
+        while not (stop and stop.is_set()):
+            core = self._core._candidate(name, value, ttl, delay)
+            stopper = self._thread.start(_stop_at(stop, core)) if stop else None
+            try:
+                with Lock(core, self._thread) as lock:
+                    return function(lock)
+            except PawlError as error:
+                was_stopped = stop and stop.is_set() and isinstance(error, Fenced | NotAcquired)
+                if not (core.loss or was_stopped):
+                    raise
+            finally:
+                if stopper:
+                    stopper.cancel()
+        return None
+
+    def leader(self, name: Data) -> KeyValue | None:
+        """Return the key and value of the leader of an election, or None if it has none."""
+        return self._thread.run(self._core.leader(name))
+
+    def observe(self, name: Data) -> Generator[KeyValue | None, None, None]:
+        """Yield the present leader of an election, and then each new one. None is a vacancy.
+
+        It raises `NotApplied` when the client is closed.
+        """
+        leaders = self._core.observe(name)
+
+        async def next_leader() -> KeyValue | None:
+            return await anext(leaders)
+
+        while True:  # The event loop closes `leaders` when this generator is dropped.
+            yield self._thread.run(next_leader())
+
+    def view(self, prefix: Data) -> "View":
+        """Read the keys that begin with `prefix`, and follow their changes from then on."""
+        return View(self._thread.run(self._core.view(prefix).__aenter__()), self._thread)
+
+    def close(self) -> None:
+        """Release all locks, end all views, and close the connections.
+
+        This also happens when Python exits.
+        """
+        self._thread.close()
+
+    def __enter__(self) -> "Client":
+        return self
+
+    def __exit__(self, *exception: object) -> None:
+        self.close()
+
+
+async def _stop_at(stop: threading.Event, lock: aio.Lock) -> None:
+    while not stop.is_set():  # An event loop cannot wait for the event of a thread.
+        if lock._connection.end:
+            return
+        await asyncio.sleep(0.05)
+    if lock.token:
+        lock._end_hold()
+    else:
+        await lock.release()
+
+
+class Lock(Writer):
+    """A lock, from `Client.lock()`. Its writes are refused unless it is held when they apply.
+
+    `with` releases it. If it was lost before the end of the block, the block raises `LockLost`.
+    """
+
+    _core: aio.Lock
+
+    def __init__(self, core: aio.Lock, thread: LoopThread) -> None:
+        self._core, self._thread = core, thread
+        try:
+            thread.run(core._acquire())
+        except BaseException:  # A KeyboardInterrupt may come together with the grant.
+            self.release()
+            raise
+
+    @property
+    def name(self) -> str:
+        """The name of the lock or election."""
+        return self._core.name
+
+    @property
+    def key(self) -> str:
+        """The key of this holder in the queue of the lock."""
+        return self._core.key
+
+    @property
+    def token(self) -> int:
+        """The fencing token. It is higher for each new holder."""
+        return self._core.token
+
+    @property
+    def holder_token(self) -> int:
+        """The token of the oldest holder at the grant. For an exclusive lock it is `token`."""
+        return self._core.holder_token
+
+    @property
+    def is_held(self) -> bool:
+        """Whether the lock is held, as far as this process can know. False is final."""
+        return not self._thread.is_forked and self._core.is_held
+
+    @property
+    def loss(self) -> LockLost | None:
+        """The reason why the lock was lost. None while it is held, and after a release."""
+        return None if self._thread.is_forked else self._core.loss
+
+    def wait_lost(self, timeout: float | None = None) -> bool:
+        """Wait until the lock is lost or released. Return False if `timeout` passes first."""
+        self._thread.run_if_open(self._core.wait_lost(timeout))
+        return not self.is_held
+
+    def release(self) -> None:
+        """Release the lock. This may be repeated, also after a loss, and never fails.
+
+        If no member responds, a warning is logged, and the lock expires after its TTL.
+        """
+        self._thread.run_if_open(self._core.release())
+
+    def __enter__(self) -> "Lock":
+        return self
+
+    def __exit__(self, kind: object, error: BaseException | None, trace: object) -> None:
+        self.release()
+        if self.loss and (not error or isinstance(error, Fenced)):
+            raise self.loss from error
+
+    def __repr__(self) -> str:
+        return repr(self._core)
+
+    def _run(self, work: Coroutine[Any, Any, T]) -> T:
+        if not self.is_held:  # The error is Fenced, even if the client is closed.
+            work.close()
+            raise Fenced(str(self.loss or f"lock {self.name!r} is not held by this process"))
+        return self._thread.run(work)
+
+
+class View:
+    """The keys below a prefix, kept up to date in the background. From `Client.view()`.
+
+    `for` yields the present snapshot, and then the newest one after each change, until the
+    view is closed. While no member responds, the view keeps its last snapshot.
+    """
+
+    def __init__(self, core: aio.View, thread: LoopThread) -> None:
+        self._core, self._thread = core, thread
+
+    @property
+    def snapshot(self) -> Snapshot:
+        """The newest snapshot. If the view has failed, as with `OtherCluster`, this raises."""
+        return self._core.snapshot
+
+    def wait(self, after: int, timeout: float | None = None) -> Snapshot | None:
+        """Return a snapshot whose revision is above `after`, as soon as there is one.
+
+        Return None if `timeout` passes first, or if the view is closed.
+        """
+        return self._thread.run_if_open(self._core.wait(after, timeout))
+
+    def close(self) -> None:
+        """Stop following the changes."""
+        self._thread.run_if_open(self._core.close())
+
+    def __iter__(self) -> Iterator[Snapshot]:
+        revision = -1
+        while (snapshot := self.wait(revision)) is not None:
+            revision = snapshot.revision
+            yield snapshot
+
+    def __enter__(self) -> "View":
+        return self
+
+    def __exit__(self, *exception: object) -> None:
+        self.close()

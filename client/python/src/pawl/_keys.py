@@ -1,0 +1,174 @@
+"""Writes, and the reads of a range of keys: once, or followed through its changes."""
+
+import itertools
+from collections.abc import AsyncGenerator, Callable, Iterable
+from contextlib import aclosing
+from typing import NamedTuple, TypeVar
+
+from . import _types as types
+from ._connection import Connection, code_of, mentions
+from ._errors import NotApplied, ResultLost, Unavailable
+from ._http import Code
+from ._types import Compare, Data, Get, Json, KeyValue, Operation, Put, TxnResult, encode
+
+Value = TypeVar("Value", bound=Data)
+
+
+class Writer:
+    """The writes that a client and a lock have in common. Those of a lock are fenced.
+
+    Each write takes effect once, however often it must be sent. A write that is cancelled
+    may have been applied.
+    """
+
+    _connection: Connection
+
+    async def put(self, key: Data, value: Data) -> int:
+        """Set `key` to `value`, and return the revision of the write."""
+        body = {"key": encode(key), "value": encode(value)}
+        return types.revision_of(await self._write("kv/put", body))
+
+    async def delete(self, key: Data) -> int:
+        """Delete `key`. Return 1, or 0 if it did not exist."""
+        return int((await self._write("kv/deleterange", {"key": encode(key)})).get("deleted", 0))
+
+    async def delete_prefix(self, prefix: Data) -> int:
+        """Delete all keys that begin with `prefix`, and return their number."""
+        response = await self._write("kv/deleterange", types.prefix_range(prefix))
+        return int(response.get("deleted", 0))
+
+    async def txn(
+        self,
+        compare: Iterable[Compare] = (),
+        then: Iterable[Operation] = (),
+        otherwise: Iterable[Operation] = (),
+    ) -> TxnResult:
+        """Execute `then` if all comparisons hold, or else `otherwise`, in one atomic step."""
+        body = {
+            "compare": [types.encode_compare(each) for each in compare],
+            "success": [types.encode_operation(each) for each in then],
+            "failure": [types.encode_operation(each) for each in otherwise],
+        }
+        response = await self._write("kv/txn", body)
+        results = tuple(types.parse_result(each) for each in response.get("responses", ()))
+        return TxnResult(response.get("succeeded", False), types.revision_of(response), results)
+
+    async def update(self, key: Data, function: Callable[[bytes | None], Value]) -> Value:
+        """Replace the value of `key` by `function(old)` atomically, and return the new value.
+
+        `old` is None if the key does not exist. The function is called again whenever another
+        client has changed the key meanwhile.
+        """
+        old = await self._get(key)
+        while True:
+            new = function(old.value if old else None)
+            is_done, old = await self._swap(key, old, new)
+            if is_done:
+                return new
+
+    async def _swap(
+        self, key: Data, old: KeyValue | None, new: Data
+    ) -> tuple[bool, KeyValue | None]:
+        """Put `new` if the key is still `old`. If it is not, return what it is now."""
+        unchanged = Compare(key, "mod_revision", "==", old.mod_revision if old else 0)
+        try:
+            result = await self.txn([unchanged], [Put(key, new)], [Get(key)])
+        except ResultLost as lost:
+            return lost.succeeded, None if lost.succeeded else await self._get(key)
+        current = result.results[0]
+        return result.succeeded, current if isinstance(current, KeyValue) else None
+
+    async def _get(self, key: Data) -> KeyValue | None:
+        return types.first_pair(await self._connection.call("kv/range", {"key": encode(key)}))
+
+    async def _write(self, path: str, body: Json) -> Json:
+        return await self._connection.call(path, body, is_write=True)
+
+
+async def read_page(connection: Connection, path: str, request: Json) -> Json:
+    """Make a call, and halve the limit in `request` until the response is small enough."""
+    while True:
+        try:
+            return await connection.call(path, request)
+        except NotApplied as error:
+            if code_of(error) != Code.RESOURCE_EXHAUSTED or request["limit"] == 1:
+                raise
+            request["limit"] //= 2
+
+
+class State(NamedTuple):
+    """A range of keys at one revision."""
+
+    revision: int
+    pairs: dict[str, KeyValue]
+    puts: tuple[KeyValue, ...] = ()  # Those since the previous state, if they are known.
+
+
+async def read(connection: Connection, keys: Json) -> State:
+    """Read a range in pages, all at one revision."""
+    request = {**keys, "limit": 1000}
+    pairs: dict[str, KeyValue] = {}
+    while True:
+        try:
+            page = await read_page(connection, "kv/range", request)
+        except NotApplied as error:
+            if not mentions(error, "required revision has been compacted"):
+                raise
+            request, pairs = {**keys, "limit": request["limit"]}, {}
+            continue
+        revision = request.setdefault("revision", types.revision_of(page))
+        pairs.update((pair.key, pair) for pair in map(types.parse_pair, page.get("kvs", ())))
+        if not page.get("more"):
+            return State(revision, pairs)
+        request["key"] = encode(next(reversed(pairs)) + "\0")
+
+
+async def follow(
+    connection: Connection, keys: Json, start: State, *, each_revision: bool = False
+) -> AsyncGenerator[State, None]:
+    """Yield the states of a range after `start`, through lost connections and compactions.
+
+    A state has whole revisions: several that arrive together, unless `each_revision` is set.
+    Its `pairs` are only valid until the next state is requested.
+    """
+    revision, pairs = start.revision, start.pairs
+    failures = 0
+    while True:
+        is_compacted = False
+        async with aclosing(connection.watch({**keys, "start_revision": revision + 1})) as watch:
+            async for message in watch:
+                if is_compacted := "compact_revision" in message:
+                    break
+                if message.get("created"):  # Older events may still follow.
+                    continue
+                failures = 0
+                events = message.get("events", [])
+                if not events:
+                    revision = max(revision, types.revision_of(message))
+                for _, group in itertools.groupby(
+                    events, lambda event: each_revision and event["kv"]["mod_revision"]
+                ):
+                    state = _apply(group, pairs)
+                    revision = state.revision
+                    yield state
+        if is_compacted:
+            try:
+                revision, pairs, _ = await read(connection, keys)
+            except Unavailable:
+                continue
+            yield State(revision, pairs)
+        else:
+            failures += 1
+            await connection.back_off(failures)
+
+
+def _apply(events: Iterable[Json], pairs: dict[str, KeyValue]) -> State:
+    puts = []
+    for event in events:
+        pair = types.parse_pair(event["kv"])
+        if event.get("type") == "DELETE":
+            pairs.pop(pair.key, None)
+        else:
+            pairs[pair.key] = pair
+            puts.append(pair)
+    return State(pair.mod_revision, pairs, tuple(puts))

@@ -1,0 +1,91 @@
+"""The options of a client, completed from the variables of pawlctl."""
+
+import os
+import re
+import ssl
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+
+Path = str | os.PathLike[str]
+
+_ENDPOINT = re.compile(r"(?:(https?)://)?(\[[\w:.%]+\]|[\w.-]+)(?::(\d{1,5}))?/?", re.ASCII)
+
+
+@dataclass(frozen=True)
+class Settings:
+    endpoints: list[str]  # http://HOST:PORT, https://HOST:PORT or unix://PATH
+    timeout: float
+    tls: ssl.SSLContext | None
+    user: str
+    password: str = field(repr=False)
+
+
+def resolve(
+    endpoints: str | Sequence[str] | None,
+    timeout: float,
+    ca: Path | None,
+    cert: Path | None,
+    key: Path | None,
+    user: str | None,
+    password: str | None,
+) -> Settings:
+    """Check the options. An option that is None comes from the environment."""
+    if not timeout > 0:
+        raise ValueError(f"timeout must be a positive number of seconds, not {timeout}")
+    ca, cert, key = _option(ca, "CACERT"), _option(cert, "CERT"), _option(key, "KEY")
+    user = _option(user, "USER")
+    if password is None and ":" in user:
+        user, password = user.split(":", 1)
+    password = _option(password, "PASSWORD")
+    if user and not password:
+        raise ValueError(f"user {user!r} needs a password: pass it, or set PAWLCTL_PASSWORD")
+
+    skips_verify = _is_true("INSECURE_SKIP_TLS_VERIFY", "false")
+    wants_tls = bool(ca or cert or skips_verify) or not _is_true("INSECURE_TRANSPORT", "true")
+    if endpoints is None:
+        endpoints = _option(None, "ENDPOINTS") or "127.0.0.1:2379"
+    items = endpoints.split(",") if isinstance(endpoints, str) else endpoints
+    urls = [_parse_endpoint(item.strip(), wants_tls) for item in items]
+    if not urls:
+        raise ValueError("the list of endpoints is empty")
+    has_tls = any(url.startswith("https:") for url in urls)
+    tls = _tls_context(ca, cert, key, skips_verify) if has_tls else None
+    return Settings(urls, timeout, tls, user, password)
+
+
+def _option(given: Path | None, name: str) -> str:
+    if given is not None:
+        return os.fspath(given)
+    return os.environ.get(f"PAWLCTL_{name}", os.environ.get(f"ETCDCTL_{name}", ""))
+
+
+def _is_true(name: str, default: str) -> bool:
+    return (_option(None, name) or default).lower() in ("true", "1")
+
+
+def _parse_endpoint(text: str, wants_tls: bool) -> str:
+    if text.startswith("unix:"):
+        return "unix://" + text.removeprefix("unix:").removeprefix("//")
+    match = _ENDPOINT.fullmatch(text)
+    if not match or not 0 < int(match[3] or 2379) < 65536:
+        raise ValueError(
+            f"endpoint {text!r} is not HOST:PORT, http://HOST:PORT, https://HOST:PORT or "
+            "unix://PATH (write an IPv6 address as [::1]:2379)"
+        )
+    return f"{match[1] or ('https' if wants_tls else 'http')}://{match[2]}:{match[3] or 2379}"
+
+
+def _tls_context(ca: str, cert: str, key: str, skips_verify: bool) -> ssl.SSLContext:
+    try:
+        context = ssl.create_default_context(cafile=ca or None)
+        if cert:
+            context.load_cert_chain(cert, key or None)
+    except OSError as error:  # Its text does not name the file.
+        files = ", ".join(filter(None, (ca, cert, key)))
+        raise ValueError(f"cannot load the TLS files {files}: {error}") from error
+    # Since 3.13, Python by default rejects certificates that pawlctl accepts.
+    context.verify_flags &= ~ssl.VERIFY_X509_STRICT
+    if skips_verify:
+        context.check_hostname = False
+        context.verify_mode = ssl.CERT_NONE
+    return context

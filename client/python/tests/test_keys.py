@@ -1,0 +1,109 @@
+import socket
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+from conftest import pawlctl
+
+import pawl
+from pawl import Compare, Delete, Get, Put
+from pawl.testing import Server
+
+
+def test_any_bytes_come_back(client: pawl.Client, name: str) -> None:
+    prefix = name.encode() + b"\xff"
+    revision = client.put(prefix + b"\xfe\0", b"\0\xff")
+    client.put(name + "ü", "")
+    (pair,) = client.get_prefix(prefix).values()
+    assert (pair.value, pair.mod_revision, pair.version) == (b"\0\xff", revision, 1)
+    assert client.get(pair.key) == pair
+    assert client.get_prefix("").text(name + "ü", "missing") == ""
+    assert [client.delete(pair.key), client.delete(pair.key)] == [1, 0]
+    assert client.get(pair.key) is None
+    with pytest.raises(TypeError, match="must be str or bytes, not int"):
+        client.put(name, 1)  # type: ignore[arg-type]
+    with pytest.raises(pawl.NotApplied, match="key is not provided"):
+        client.put("", "")
+    with pytest.raises(pawl.NotApplied):
+        client.put(name, bytes(4 << 20))
+
+
+def test_prefix_and_history_have_all_pages(client: pawl.Client, name: str) -> None:
+    keys = [f"{name}/{number:04}" for number in range(1010)]
+    for step in range(101):
+        puts = [Put(key, "") for key in keys[step * 10 :][:10]]
+        client.txn(then=[*puts, Put(name, str(step))])
+    assert list(client.get_prefix(name + "/")) == keys
+    assert client.delete_prefix(name) == 1011
+    assert [each.text for each in client.history(name)] == [None, *map(str, range(100, -1, -1))]
+
+
+def test_txn_executes_one_branch(client: pawl.Client, name: str) -> None:
+    revision = client.put(name, "b")
+    holds = [
+        Compare(name, "value", ">", "a"),
+        Compare(name, "version", "!=", 0),
+        Compare(name, "create_revision", "==", revision),
+        Compare(name, "mod_revision", "<", revision + 1),
+    ]
+    pair = client.get(name)
+    result = client.txn(holds, [Get(name), Delete(name), Put(name + "x", "")])
+    assert result == pawl.TxnResult(True, revision + 1, (pair, 1, None))
+    assert client.txn(holds, [], [Get(name)]) == pawl.TxnResult(False, revision + 1, (None,))
+
+
+def test_more_threads_than_slots_write_once_each(client: pawl.Client, name: str) -> None:
+    def increment(number: int) -> str:
+        return client.update(f"{name}/{number % 50}", lambda old: str(int(old or 0) + 1))
+
+    with ThreadPoolExecutor(100) as pool:
+        list(pool.map(increment, range(200)))
+    assert [pair.text for pair in client.get_prefix(name).values()] == ["4"] * 50
+
+
+def test_view_shows_whole_revisions(client: pawl.Client, name: str) -> None:
+    large = bytes(600_000)  # One message is larger than the buffers of aiohttp.
+    with client.view(name) as view:
+        first = view.snapshot
+        assert view.wait(first.revision, timeout=0.01) is None
+        for value in (b"1", b"2", large):
+            client.txn(then=[Put(name + "a", value), Put(name + "b", value)])
+        for snapshot in view:
+            assert len({pair.value for pair in snapshot.values()}) <= 1
+            if snapshot and snapshot[name + "b"].value == large:
+                break
+        client.delete_prefix(name)
+        assert view.wait(snapshot.revision) == first == {}
+    assert len(list(view)) == 1
+
+
+def test_full_cluster_accepts_deletes() -> None:
+    with Server("--quota-backend-bytes=2000000") as server:
+        with server.connect(30) as client, pytest.raises(pawl.PawlError, match="space exceeded"):
+            for number in range(100):
+                client.put(f"key{number}", bytes(500_000))
+        with server.connect(30) as client:
+            assert client.delete("key0") == 1
+
+
+def test_login_and_its_errors() -> None:
+    with Server("--bcrypt-cost=4") as server:
+        with pawl.connect(server.endpoint, timeout=30, user="root:secret") as client:
+            client.put("key", "before")
+            pawlctl(server, "user", "add", "root:secret")
+            pawlctl(server, "user", "grant-role", "root", "root")
+            pawlctl(server, "auth", "enable")
+            client.put("key", "after")
+        for user, text in (("", "pass user and password"), ("root:x", "authentication failed")):
+            with pawl.connect(server.endpoint, timeout=30, user=user) as client:
+                with pytest.raises(pawl.Denied, match=text):
+                    client.put("key", "")
+                with pytest.raises(pawl.Denied, match=text):
+                    client.lock("lock")
+
+
+def test_server_takes_another_port_if_its_port_is_taken(monkeypatch: pytest.MonkeyPatch) -> None:
+    with socket.create_server(("127.0.0.1", 0)) as taken:
+        probes = [socket.create_server(("127.0.0.1", 0)), taken.dup()]
+        monkeypatch.setattr(socket, "create_server", lambda address: probes.pop())
+        with Server():
+            assert not probes

@@ -1,0 +1,178 @@
+import asyncio
+import signal
+import threading
+from concurrent.futures import Future, ThreadPoolExecutor
+from typing import Any
+
+import pytest
+from conftest import pawlctl, wait_until
+
+import pawl
+from pawl.testing import Server
+
+
+def queue_length(client: pawl.Client, name: str) -> int:
+    return len(client.get_prefix(name + "/"))
+
+
+def test_lock_excludes_and_fences(client: pawl.Client, name: str) -> None:
+    with client.lock(name) as first:
+        assert first.holder_token == first.token == client.get_prefix(name)[first.key].mod_revision
+        with pytest.raises(pawl.NotAcquired):
+            client.try_lock(name)
+        with pytest.raises(pawl.NotAcquired, match=r"within 0\.05 s"):
+            client.lock(name, timeout=0.05)
+        assert queue_length(client, name) == 1
+        first.put(name, "first")
+    assert (first.is_held, first.loss, first.wait_lost()) == (False, None, True)
+    with client.lock(name, timeout=1e-6) as second, pytest.raises(pawl.Fenced):
+        first.put(name, "late")
+    assert second.token > first.token
+
+
+def test_shared_locks_and_permits(client: pawl.Client, name: str) -> None:
+    with client.lock(name, shared=True), client.lock(name, shared=True) as reader:
+        with pytest.raises(pawl.Fenced, match="shared"):
+            reader.put(name, "")
+        assert reader.is_held
+    with client.lock(name, permits=2), client.lock(name, permits=2) as second:
+        assert second.holder_token < second.token
+        with pytest.raises(pawl.NotAcquired):
+            client.try_lock(name, permits=2)
+
+
+def test_many_waiters_do_not_block_other_calls(client: pawl.Client, name: str) -> None:
+    def take(_: int) -> None:
+        client.lock(name, ttl=60).release()
+
+    with ThreadPoolExecutor(110) as pool, client.lock(name, ttl=60):
+        results = pool.map(take, range(110))
+        wait_until(lambda: queue_length(client, name) == 111)
+    list(results)
+
+
+def test_break_ends_the_block_with_its_reason(
+    server: Server, client: pawl.Client, name: str
+) -> None:
+    with pytest.raises(pawl.LockLost, match="it hangs"), client.lock(name, ttl=600) as lock:
+        pawlctl(server, "lock-break", name, "--reason", "it hangs")
+        assert lock.wait_lost(60)
+        lock.put(name, "")
+
+
+def test_waiter_queues_again_if_its_key_is_deleted(client: pawl.Client, name: str) -> None:
+    with ThreadPoolExecutor() as pool:
+        with client.lock(name) as holder:
+            waiter = pool.submit(client.lock, name)
+            wait_until(lambda: queue_length(client, name) == 2)
+            (key,) = set(client.get_prefix(name)) - {holder.key}
+            client.delete(key)
+        assert waiter.result().is_held
+
+
+def test_lock_is_lost_by_the_clock(pawl_server: Server) -> None:
+    with pawl_server.connect(timeout=30) as client:
+        lock = client.lock("job", ttl=1, delay=600)
+        pawl_server.process.send_signal(signal.SIGSTOP)
+        assert lock.wait_lost(60)
+        pawl_server.process.send_signal(signal.SIGCONT)
+        assert "no member has renewed" in str(lock.loss)
+        lock.release()
+    with pawl_server.connect(timeout=30) as client:
+        assert queue_length(client, "job") == 1  # The delay is still running.
+
+
+def test_close_releases_locks_and_ends_waits(
+    server: Server, client: pawl.Client, name: str
+) -> None:
+    with ThreadPoolExecutor() as pool, server.connect(timeout=30) as other:
+        lock = other.lock(name, ttl=600)
+        leaders = other.observe(name)
+        waits: list[Future[Any]] = [
+            pool.submit(other.lock, name, ttl=600),
+            pool.submit(lambda: list(leaders)),
+            pool.submit(other.lead, name, "", lambda lock: None, stop=threading.Event()),
+        ]
+        view = pool.submit(list, other.view(name))
+        wait_until(lambda: queue_length(client, name) == 3)
+    assert [str(wait.exception()) for wait in waits] == ["the client is closed"] * 3
+    assert view.result()
+    assert queue_length(client, name) == 0
+    with pytest.raises(pawl.Fenced, match="closed"):
+        lock.put(name, "")
+
+
+def test_lead_campaigns_again_after_a_loss(client: pawl.Client, name: str) -> None:
+    leaders = client.observe(name)
+    assert next(leaders) is None
+    tokens = []
+
+    def work(lock: pawl.Lock) -> str:
+        tokens.append(lock.token)
+        leader = client.leader(name)
+        assert leader and leader.text == "me"
+        if len(tokens) == 1:
+            client.delete(lock.key)
+            lock.put(name, "fenced")
+        return "done"
+
+    assert client.lead(name, "me", work) == "done"
+    seen = [next(leaders) for _ in range(4)]
+    assert [each and each.create_revision for each in seen] == [tokens[0], None, tokens[1], None]
+    with pytest.raises(ZeroDivisionError):
+        client.lead(name, "me", lambda lock: 1 / 0)
+    assert client.leader(name) is None
+
+
+def test_stopped_leader_resigns_after_its_function(client: pawl.Client, name: str) -> None:
+    stop = threading.Event()
+
+    def work(lock: pawl.Lock) -> bool:
+        with ThreadPoolExecutor() as pool:
+            waiter = pool.submit(client.lead, name, "next", work, stop=stop)
+            wait_until(lambda: queue_length(client, name) == 2)
+            stop.set()
+        return waiter.result() is None and lock.wait_lost(60) and queue_length(client, name) == 1
+
+    assert client.lead(name, "me", work, stop=stop)
+    assert queue_length(client, name) == 0
+
+
+def test_loss_cancels_the_task_in_the_block(server: Server, name: str) -> None:
+    async def main() -> None:
+        async with pawl.aio.connect(server.endpoint, timeout=30) as client:
+            with pytest.raises(pawl.LockLost, match="deleted"):
+                async with client.lock(name, ttl=600) as lock:
+                    await client.delete(lock.key)
+                    await asyncio.sleep(60)
+                    pytest.fail("the block was not cancelled")
+            with pytest.raises(pawl.LockLost):
+                async with client.lock(name) as lock:
+                    await client.delete(lock.key)
+                    await lock.put(name, "fenced")
+            assert await client.get(name) is None  # No cancellation is left over.
+
+    asyncio.run(main())
+
+
+def test_cancellation_at_any_step_leaves_nothing(server: Server, name: str) -> None:
+    async def hold(client: pawl.aio.Client) -> None:
+        async with client.lock(name, ttl=600) as lock:
+            await lock.put(name, "")
+            held.set()
+            await asyncio.sleep(600)
+
+    async def main() -> None:
+        async with pawl.aio.connect(server.endpoint, timeout=30) as client:
+            steps = 1.0
+            while not held.is_set():
+                task = asyncio.create_task(hold(client))
+                for _ in range(int(steps := steps * 1.1)):
+                    await asyncio.sleep(0)
+                task.cancel()
+                await asyncio.wait([task])
+                assert task.cancelled()
+                assert not await client.get_prefix(name + "/")
+
+    held = asyncio.Event()
+    asyncio.run(main())

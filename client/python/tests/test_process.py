@@ -1,0 +1,76 @@
+"""What happens to a lock when its process is interrupted, forks or exits."""
+
+import os
+import signal
+import subprocess
+import sys
+
+from conftest import wait_until
+
+import pawl
+from pawl.testing import Server
+
+
+def start(server: Server, name: str, code: str) -> subprocess.Popen[str]:
+    endpoint = server.endpoint.replace("127.0.0.1", "localhost")
+    head = f"""
+import os, signal, sys, threading, pawl
+signal.signal(signal.SIGINT, signal.default_int_handler)
+client, name = pawl.connect({endpoint!r}, timeout=30), {name!r}
+"""
+    proxies = dict.fromkeys(("HTTP_PROXY", "http_proxy", "ALL_PROXY"), "http://127.0.0.1:1")
+    return subprocess.Popen(
+        [sys.executable, "-W", "ignore::DeprecationWarning", "-c", head + code],
+        env={**os.environ, **proxies, "NO_PROXY": "", "no_proxy": ""},
+        stdout=subprocess.PIPE,
+        stderr=subprocess.STDOUT,
+        text=True,
+    )
+
+
+def test_interrupted_wait_leaves_the_queue(server: Server, client: pawl.Client, name: str) -> None:
+    code = """
+try:
+    client.lock(name, ttl=600)
+except KeyboardInterrupt:
+    print(len(client.get_prefix(name)))
+"""
+    with client.lock(name, ttl=600):
+        process = start(server, name, code)
+        wait_until(lambda: len(client.get_prefix(name)) == 2)
+        process.send_signal(signal.SIGINT)
+        assert process.communicate()[0] == "1\n"
+
+
+def test_lock_of_a_late_thread_is_released_at_exit(
+    server: Server, client: pawl.Client, name: str
+) -> None:
+    code = """
+def late():
+    threading.main_thread().join()
+    print(client.lock(name, ttl=600).is_held)
+threading.Thread(target=late).start()
+"""
+    assert start(server, name, code).communicate()[0] == "True\n"
+    assert not client.get_prefix(name)
+
+
+def test_forked_child_leaves_the_lock_to_its_parent(server: Server, name: str) -> None:
+    code = """
+with client, client.lock(name, ttl=600) as lock:
+    if os.fork() == 0:
+        print(lock.is_held)
+        try:
+            client.get(name)
+        except pawl.NotApplied as error:
+            print(error)
+        sys.exit()
+    os.wait()
+    lock.put(name, "")
+    print(lock.is_held)
+"""
+    assert start(server, name, code).communicate()[0].splitlines() == [
+        "False",
+        "the client belongs to the parent process: connect after the fork",
+        "True",
+    ]

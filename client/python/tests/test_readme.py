@@ -1,0 +1,50 @@
+"""The examples of the README run, and the package agrees with the rest of the project."""
+
+import asyncio
+import re
+from importlib.metadata import version
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+import pawl
+
+LIBRARY = Path(__file__).parent.parent
+JOB, ASYNC_JOB, LEADER, KEYS, TEST = re.findall(
+    r"```python\n(.*?)```", (LIBRARY / "README.md").read_text(), re.DOTALL
+)
+
+
+class NoMoreParts(Exception):
+    pass
+
+
+@pytest.mark.parametrize("code", [JOB, ASYNC_JOB, LEADER], ids=["job", "asyncio", "leader"])
+def test_worker_writes_its_parts(pawl_client: pawl.Client, code: str) -> None:
+    parts = ["two", "one"]
+
+    def next_part() -> str:
+        if not parts:
+            raise NoMoreParts
+        return parts.pop()
+
+    pawl_client.put("config/interval", "0")
+    names: dict[str, Any] = {"next_part": next_part}
+    with pytest.raises(NoMoreParts):
+        exec(code, names)
+        asyncio.run(names["report"]())
+    assert [change.text for change in pawl_client.history("reports/today")] == ["two", "one"]
+    assert list(pawl_client.get_prefix("")) == ["config/interval", "reports/today"]
+
+
+def test_other_examples_run(pawl_client: pawl.Client) -> None:
+    names: dict[str, Any] = {}
+    exec(KEYS + TEST, names)
+    names["test_second_job_is_refused"](pawl_client)
+
+
+def test_version_and_licence_are_the_projects() -> None:
+    root = LIBRARY.parent.parent
+    assert version("pawl") == (root / "VERSION").read_text().strip()
+    assert (LIBRARY / "COPYING").read_text() == (root / "COPYING").read_text()

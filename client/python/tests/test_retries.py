@@ -1,0 +1,138 @@
+"""The decisions of the retry loop, against a member that responds as a table says."""
+
+import asyncio
+import socket
+from collections.abc import Awaitable, Callable
+from typing import Any
+
+import pytest
+from aiohttp import web
+
+import pawl
+
+HEADER = {"cluster_id": "255", "revision": "7"}
+Step = tuple[int, str, str] | str  # A code, its text and pawl-outcome; or a word.
+
+NO_LEADER = (14, "etcdserver: no leader", "not-applied")
+TIMED_OUT = (14, "etcdserver: request timed out", "unknown")
+DENIED = (7, "etcdserver: permission denied", "not-applied")
+OLD_TOKEN = (16, "etcdserver: invalid auth token", "not-applied")
+NO_SESSION = (9, "pawl: unknown session: its lease has ended", "not-applied")
+FENCED = (9, "pawl: fencing token is not the holder's: write refused", "failed")
+MISMATCH = (9, "pawl: cluster ID mismatch", "not-applied")
+APPLIED = (6, "pawl: the write was applied, but its response cannot be repeated", "applied")
+NOT_SWAPPED = (9, "pawl: the comparison of the transaction failed", "comparison-failed")
+NO_METADATA = (3, "pawl: pawl-fence-key-bin and pawl-fence-token must come together", "")
+
+
+class Member:
+    """Each write takes the next step; the last step is repeated."""
+
+    def __init__(self, steps: list[Step], is_full: bool = False) -> None:
+        self.steps, self.is_full = steps, is_full
+        self.writes: list[tuple[str | None, str | None]] = []  # Their sessions and sequences.
+        self.sessions = self.logins = 0
+
+    async def handle(self, request: web.BaseRequest) -> web.Response:
+        fields: dict[str, Any] = {}
+        step: Step = "ok"
+        if request.path.endswith("authenticate"):
+            self.logins += 1
+            fields = {"token": f"token{self.logins}"}
+        elif request.path.endswith("session/open"):
+            self.sessions += 1
+            fields = {"lease": "1", "session": f"session{self.sessions}"}
+            step = (8, "etcdserver: mvcc: database space exceeded", "") if self.is_full else "ok"
+        elif request.path.endswith(("put", "txn")):
+            headers = request.headers
+            assert headers["pawl-cluster-id"] == "ff"
+            assert headers["authorization"] == f"token{self.logins}"
+            assert ("/pawl/" in request.path) != self.is_full
+            self.writes.append((headers.get("pawl-session"), headers.get("pawl-sequence")))
+            step = self.steps[min(len(self.writes), len(self.steps)) - 1]
+            fields = {"succeeded": True, "responses": [{}]}
+        match step:
+            case (code, text, outcome):
+                metadata = {"Grpc-Metadata-Pawl-Outcome": outcome} if outcome else {}
+                error = {"error": text, "code": code, "message": text}
+                return web.json_response(error, status=400, headers=metadata)
+            case "hang":
+                await asyncio.Event().wait()
+            case "drop":
+                assert request.transport
+                request.transport.abort()
+            case "404" | "502":
+                return web.Response(status=int(step), text="<html>")
+        return web.json_response({"header": HEADER, **fields})
+
+    def serve(self, call: Callable[[pawl.aio.Client], Awaitable[object]], timeout: float) -> object:
+        """Return the result of the call, or the type of its error."""
+
+        async def main() -> object:
+            runner = web.ServerRunner(web.Server(self.handle, handler_cancellation=True))
+            await runner.setup()
+            await web.TCPSite(runner, "127.0.0.1", 0).start()
+            try:
+                with socket.socket() as down:
+                    down.bind(("127.0.0.1", 0))
+                    ports = (down.getsockname()[1], runner.addresses[0][1])
+                    endpoints = [f"http://127.0.0.1:{port}" for port in ports]
+                    async with pawl.aio.connect(endpoints, timeout=timeout, user="a:b") as client:
+                        return await call(client)
+            except pawl.PawlError as error:
+                return type(error)
+            finally:
+                await runner.cleanup()
+
+        return asyncio.run(main())
+
+
+def put(client: pawl.aio.Client) -> Awaitable[int]:
+    return client.put("key", "value")
+
+
+@pytest.mark.parametrize(
+    ("steps", "expected", "sessions"),
+    [
+        (["drop", "502", TIMED_OUT, NO_LEADER, "ok"], 7, 1),
+        (["drop", OLD_TOKEN, "ok"], 7, 1),
+        ([NO_LEADER, NO_SESSION, "ok"], 7, 2),
+        (["drop", NO_SESSION], pawl.MaybeApplied, 1),
+        ([DENIED], pawl.Denied, 1),
+        (["drop", DENIED], pawl.MaybeApplied, 1),
+        (["drop", FENCED], pawl.Fenced, 1),
+        (["drop", APPLIED], pawl.ResultLost, 1),
+        ([MISMATCH], pawl.OtherCluster, 1),
+        (["drop", MISMATCH], pawl.MaybeApplied, 1),
+        ([NO_METADATA], pawl.Unsupported, 1),
+        (["404"], pawl.Unsupported, 1),
+        ([(8, "pawl: done, but the response was dropped", "")], pawl.MaybeApplied, 1),
+    ],
+)
+def test_outcome_of_a_write(steps: list[Step], expected: object, sessions: int) -> None:
+    member = Member(steps)
+    assert member.serve(put, timeout=60) == expected
+    assert len(member.writes) == len(steps)
+    assert {sequence for _, sequence in member.writes} == {"64"}
+    assert len(set(member.writes)) == member.sessions == sessions
+
+
+def test_member_that_hangs_costs_one_attempt() -> None:
+    assert Member(["hang", "ok"]).serve(put, timeout=3) == 7
+
+
+def test_timeout_tells_whether_a_write_may_be_applied() -> None:
+    assert Member([NO_LEADER]).serve(put, timeout=2) is pawl.Unavailable
+    assert Member(["drop", NO_LEADER]).serve(put, timeout=2) is pawl.MaybeApplied
+
+
+def test_write_without_a_session_is_sent_once() -> None:
+    member = Member([NO_LEADER, "drop"], is_full=True)
+    assert member.serve(put, timeout=60) is pawl.MaybeApplied
+    assert member.writes == [(None, None)] * 2
+
+
+def test_update_goes_on_after_a_lost_result() -> None:
+    member = Member([NOT_SWAPPED, APPLIED])
+    assert member.serve(lambda client: client.update("key", lambda old: "new"), 60) == "new"
+    assert [sequence for _, sequence in member.writes] == ["64", "128"]

@@ -1,0 +1,40 @@
+import os
+
+import pytest
+
+from pawl._settings import Settings, resolve
+
+
+def settings(user: str | None = None, password: str | None = None, **variables: str) -> Settings:
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(os, "environ", variables)
+        return resolve(None, 5, None, None, None, user, password)
+
+
+def test_endpoints_are_those_of_pawlctl() -> None:
+    assert settings().endpoints == ["http://127.0.0.1:2379"]
+    assert settings(ETCDCTL_ENDPOINTS="a", PAWLCTL_ENDPOINTS="b").endpoints == ["http://b:2379"]
+    text = "a:1, http://[::1]/,unix:///run/pawl"
+    assert settings(ETCDCTL_ENDPOINTS=text, PAWLCTL_INSECURE_TRANSPORT="false").endpoints == [
+        "https://a:1",
+        "http://[::1]:2379",
+        "unix:///run/pawl",
+    ]
+
+
+@pytest.mark.parametrize("text", ["::1", "a:0", "a:65536", "ftp://a", "a/b", "a,"])
+def test_bad_endpoint_is_refused(text: str) -> None:
+    with pytest.raises(ValueError, match="is not HOST:PORT"):
+        settings(PAWLCTL_ENDPOINTS=text)
+
+
+def test_user_may_have_its_password() -> None:
+    joined, apart = settings(PAWLCTL_USER="a:b:c"), settings("a:b", "c")
+    assert (joined.user, joined.password, apart.user, apart.password) == ("a", "b:c", "a:b", "c")
+    with pytest.raises(ValueError, match="needs a password"):
+        settings("a")
+
+
+def test_missing_tls_file_is_named() -> None:
+    with pytest.raises(ValueError, match=r"missing\.pem"):
+        settings(PAWLCTL_CACERT="missing.pem")
