@@ -1,0 +1,105 @@
+package pawl;
+
+import java.util.Comparator;
+import java.util.List;
+import java.util.Optional;
+import java.util.SortedMap;
+import java.util.TreeMap;
+import java.util.concurrent.ExecutionException;
+import java.util.concurrent.FutureTask;
+import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.function.Consumer;
+
+/** Leads and observes elections. The leader is the oldest key below {@code NAME/}. */
+final class Election {
+  private Election() {}
+
+  static Json candidates(CharSequence name) {
+    return Json.prefix(Bytes.of(name).append('/'));
+  }
+
+  /**
+   * Runs a task until it has returned. Returns whether the leadership had ended before. The task
+   * has a thread of its own, so that the interrupt at a loss is never taken for one of the caller.
+   */
+  static <E extends Exception> boolean runWhileLeading(Lock lock, LeaderTask<E> task)
+      throws E, InterruptedException {
+    AtomicBoolean wasStopped = new AtomicBoolean();
+    FutureTask<Void> run =
+        new FutureTask<>(
+            () -> {
+              try {
+                task.run(lock);
+                return null;
+              } finally {
+                wasStopped.set(!lock.isHeld());
+              }
+            });
+    Thread thread = Background.daemon("pawl-leader", run);
+    thread.start();
+    lock.ended.thenRun(thread::interrupt);
+    try {
+      run.get();
+    } catch (InterruptedException e) {
+      lock.giveUp(); // The next leader starts only when the task has returned.
+      Background.uninterruptibly(
+          () -> {
+            thread.join();
+            return null;
+          });
+      throw e;
+    } catch (ExecutionException e) {
+      if (e.getCause() instanceof Error error) {
+        throw error;
+      }
+      if (!wasStopped.get()) {
+        @SuppressWarnings("unchecked") // The task can throw nothing else that is checked.
+        E failure = (E) e.getCause();
+        throw failure;
+      }
+      if (!(e.getCause() instanceof InterruptedException
+          || e.getCause() instanceof PawlException)) {
+        System.getLogger("pawl")
+            .log(
+                System.Logger.Level.WARNING,
+                "the task has failed after the end of its leadership",
+                e.getCause());
+      }
+    }
+    return wasStopped.get();
+  }
+
+  /** Reports each new leader or vacancy. */
+  static final class Observer implements Watch.Listener {
+    private final Consumer<Optional<Leader>> consumer;
+    private SortedMap<Bytes, KeyValue> candidates;
+    private Optional<Leader> reported; // null before the first report
+
+    Observer(Consumer<Optional<Leader>> consumer) {
+      this.consumer = consumer;
+    }
+
+    @Override
+    public void reset(Snapshot snapshot) {
+      candidates = new TreeMap<>(snapshot.entries());
+      report();
+    }
+
+    @Override
+    public void apply(long revision, List<Json> events) {
+      Watch.update(candidates, events);
+      report();
+    }
+
+    private void report() {
+      Optional<Leader> leader =
+          candidates.values().stream()
+              .min(Comparator.comparingLong(KeyValue::createRevision))
+              .map(Leader::from);
+      if (!leader.equals(reported)) {
+        reported = leader;
+        consumer.accept(leader);
+      }
+    }
+  }
+}

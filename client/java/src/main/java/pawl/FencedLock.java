@@ -1,0 +1,169 @@
+package pawl;
+
+import java.time.Duration;
+import java.util.Map;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.AtomicLong;
+import java.util.concurrent.locks.Condition;
+
+/**
+ * A lock of pawl as a {@link java.util.concurrent.locks.Lock}. See {@link Client#getLock}.
+ *
+ * <p>It is owned by a thread, and it is reentrant. Threads wait in the same fair queue as other
+ * processes. All objects of one client with the same name are the same lock; a thread that holds it
+ * keeps the token and the options of its first call.
+ *
+ * <p>Unlike a local lock, it can be lost. Then the owner's calls to lock and unlock it throw {@link
+ * LockLostException}, until it has called {@link #unlock()} as often as it had locked it.
+ */
+public final class FencedLock implements java.util.concurrent.locks.Lock {
+  /**
+   * Each unlock and lock changes this, which orders the memory of their threads as Lock demands.
+   */
+  private static final AtomicLong HANDOVERS = new AtomicLong();
+
+  /** A grant, and how often its thread has locked it. */
+  static final class Hold {
+    private final Lock lock;
+    private int count = 1;
+
+    private Hold(Lock lock) {
+      this.lock = lock;
+    }
+  }
+
+  private record Owner(Thread thread, Bytes name) {}
+
+  private final Client client;
+  private final Bytes name;
+  private final LockOptions options;
+  private final Map<Object, Hold> holds;
+
+  FencedLock(Client client, Bytes name, LockOptions options, Map<Object, Hold> holds) {
+    this.client = client;
+    this.name = name;
+    this.options = options;
+    this.holds = holds;
+  }
+
+  /** Waits for the lock. An interrupt does not end the wait, and does not cost its place. */
+  @Override
+  public void lock() {
+    Background.uninterruptibly(() -> enter(options, false));
+  }
+
+  /** Does the same as {@link #lock()}, and returns the fencing token. */
+  public long lockAndGetFence() {
+    return Background.uninterruptibly(() -> enter(options, false)).token();
+  }
+
+  @Override
+  public void lockInterruptibly() throws InterruptedException {
+    enter(options, true);
+  }
+
+  @Override
+  public boolean tryLock() {
+    return Background.uninterruptibly(() -> tryEnter(Duration.ZERO, false));
+  }
+
+  @Override
+  public boolean tryLock(long time, TimeUnit unit) throws InterruptedException {
+    return tryEnter(Duration.ofNanos(Math.max(0, unit.toNanos(time))), true);
+  }
+
+  /**
+   * Undoes one call that has locked it. The last one releases the lock.
+   *
+   * @throws IllegalMonitorStateException if this thread has not locked it
+   * @throws LockLostException if the lock was lost meanwhile; the call still counts
+   */
+  @Override
+  public void unlock() {
+    Hold hold = ownHold();
+    try {
+      checkHeld(hold);
+    } finally {
+      if (--hold.count == 0) {
+        holds.remove(owner());
+        HANDOVERS.incrementAndGet();
+        hold.lock.release();
+      }
+    }
+  }
+
+  /** Throws {@link UnsupportedOperationException}. */
+  @Override
+  public Condition newCondition() {
+    throw new UnsupportedOperationException("a lock of pawl has no conditions");
+  }
+
+  /** Returns whether this thread has locked it, and the lock is not lost. */
+  public boolean isLockedByCurrentThread() {
+    Hold hold = holds.get(owner());
+    return hold != null && hold.lock.isHeld();
+  }
+
+  /**
+   * Returns the fencing token of this thread.
+   *
+   * @throws IllegalMonitorStateException if this thread has not locked it
+   * @throws LockLostException if the lock is lost
+   */
+  public long getFence() {
+    return checkHeld(ownHold()).token();
+  }
+
+  /**
+   * Returns the grant of this thread, for fenced writes and the notice of a loss.
+   *
+   * @throws IllegalMonitorStateException if this thread has not locked it
+   */
+  public Lock held() {
+    return ownHold().lock;
+  }
+
+  private boolean tryEnter(Duration timeout, boolean isInterruptible) throws InterruptedException {
+    try {
+      enter(options.withTimeout(timeout), isInterruptible);
+      return true;
+    } catch (NotAcquiredException e) {
+      return false;
+    }
+  }
+
+  private Lock enter(LockOptions chosen, boolean isInterruptible) throws InterruptedException {
+    if (isInterruptible && Thread.interrupted()) {
+      throw new InterruptedException();
+    }
+    Hold hold = holds.get(owner());
+    if (hold != null) {
+      checkHeld(hold);
+      hold.count++;
+      return hold.lock;
+    }
+    Lock lock = new Waiter(client, name, null, chosen, isInterruptible).acquire();
+    HANDOVERS.incrementAndGet();
+    holds.put(owner(), new Hold(lock));
+    return lock;
+  }
+
+  private Owner owner() {
+    return new Owner(Thread.currentThread(), name);
+  }
+
+  private Hold ownHold() {
+    Hold hold = holds.get(owner());
+    if (hold == null) {
+      throw new IllegalMonitorStateException("this thread has not locked \"" + name + "\"");
+    }
+    return hold;
+  }
+
+  private static Lock checkHeld(Hold hold) {
+    if (!hold.lock.isHeld()) {
+      throw new LockLostException(hold.lock.describeEnd());
+    }
+    return hold.lock;
+  }
+}

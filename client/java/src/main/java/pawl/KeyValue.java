@@ -1,0 +1,33 @@
+package pawl;
+
+import java.util.List;
+
+/**
+ * A key with its value.
+ *
+ * @param key the whole key
+ * @param value its value; {@link #text()} returns it as a string
+ * @param createRevision the revision at which the key was created
+ * @param modRevision the revision of its last put
+ * @param version the number of puts since it was created
+ */
+public record KeyValue(
+    Bytes key, Bytes value, long createRevision, long modRevision, long version) {
+  static KeyValue from(Json kv) {
+    return new KeyValue(
+        kv.bytes("key"),
+        kv.bytes("value"),
+        kv.number("create_revision"),
+        kv.number("mod_revision"),
+        kv.number("version"));
+  }
+
+  static List<KeyValue> allOf(Json range) {
+    return range.children("kvs").stream().map(KeyValue::from).toList();
+  }
+
+  /** Returns the value as text. */
+  public String text() {
+    return value.toString();
+  }
+}

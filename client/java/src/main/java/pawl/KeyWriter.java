@@ -1,0 +1,84 @@
+package pawl;
+
+import java.util.List;
+import java.util.Optional;
+import java.util.function.Function;
+
+/**
+ * The writes of a {@link Client}, and of a {@link Lock}, which fences them with its token.
+ *
+ * <p>Each write takes effect once, also if the library has to repeat it at another member. It
+ * throws {@link NotAppliedException} or a subtype if nothing was changed, and {@link
+ * MaybeAppliedException} if the outcome is still unknown at the timeout. Keys and values are text
+ * or {@link Bytes}.
+ */
+public abstract sealed class KeyWriter permits Client, Lock {
+  KeyWriter() {}
+
+  /** Sends a write. The method is the last part of its path. */
+  abstract Json write(String method, Json request);
+
+  /** Reads the key for the first round of an update. */
+  abstract Optional<KeyValue> readForUpdate(CharSequence key);
+
+  /** Sets the value of a key, and returns the revision of the change. */
+  public final long put(CharSequence key, CharSequence value) {
+    return write("put", Json.key(key).with("value", Bytes.of(value))).revision();
+  }
+
+  /** Deletes a key, and returns whether it existed. */
+  public final boolean delete(CharSequence key) {
+    return write("deleterange", Json.key(key)).number("deleted") > 0;
+  }
+
+  /** Deletes all keys with a prefix, and returns their number. */
+  public final long deletePrefix(CharSequence prefix) {
+    return write("deleterange", Json.prefix(prefix)).number("deleted");
+  }
+
+  /**
+   * Executes {@code then} if all comparisons hold, and else {@code otherwise}, in one atomic step.
+   *
+   * @throws ResultLostException if the transaction was executed, but its response is gone
+   */
+  public final TxnResult txn(List<Compare> compare, List<Op> then, List<Op> otherwise) {
+    Json request =
+        new Json()
+            .with("compare", compare.stream().map(condition -> condition.json).toList())
+            .with("success", then.stream().map(op -> op.json).toList())
+            .with("failure", otherwise.stream().map(op -> op.json).toList());
+    return TxnResult.from(write("txn", request));
+  }
+
+  /**
+   * Replaces the text of a key by the result of a function, atomically, and returns the new text.
+   * The function gets the old text, or nothing if the key does not exist. It is called again
+   * whenever another client has changed the key meanwhile, so it should have no side effects.
+   */
+  public final String update(CharSequence key, Function<Optional<String>, String> function) {
+    return updateBytes(key, old -> Bytes.of(function.apply(old.map(Bytes::toString)))).toString();
+  }
+
+  /** Does the same as {@link #update} for a binary value. */
+  public final Bytes updateBytes(CharSequence key, Function<Optional<Bytes>, Bytes> function) {
+    Optional<KeyValue> old = readForUpdate(key);
+    while (true) {
+      Bytes value = function.apply(old.map(KeyValue::value));
+      Compare unchanged =
+          Compare.modRevision(key, Compare.Is.EQUAL, old.map(KeyValue::modRevision).orElse(0L));
+      try {
+        TxnResult result =
+            txn(List.of(unchanged), List.of(Op.put(key, value)), List.of(Op.get(key)));
+        if (result.succeeded()) {
+          return value;
+        }
+        old = result.results().get(0).found().stream().findFirst();
+      } catch (ResultLostException e) {
+        if (e.succeeded()) {
+          return value;
+        }
+        old = readForUpdate(key);
+      }
+    }
+  }
+}

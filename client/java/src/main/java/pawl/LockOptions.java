@@ -1,0 +1,78 @@
+package pawl;
+
+import java.time.Duration;
+import java.time.temporal.ChronoUnit;
+import java.util.Objects;
+
+/**
+ * How a lock is taken. Start with {@link #defaults()}, and change what differs.
+ *
+ * @param ttl how long the lock outlives the last renewal that a member has confirmed; 10 s by
+ *     default
+ * @param timeout how long to wait for the lock; for ever by default
+ * @param delay how long the lock stays taken after the TTL of a failed holder; none by default
+ * @param shared whether other shared holders are allowed; such a lock cannot write
+ * @param permits the number of holders of a semaphore; 0 for other locks
+ * @param owner the text that {@code pawlctl locks} shows; "user@host, pid N" by default
+ */
+public record LockOptions(
+    Duration ttl, Duration timeout, Duration delay, boolean shared, int permits, String owner) {
+  private static final LockOptions DEFAULTS =
+      new LockOptions(
+          Duration.ofSeconds(10),
+          ChronoUnit.FOREVER.getDuration(),
+          Duration.ZERO,
+          false,
+          0,
+          Pawl.processName());
+
+  /** Checks the options. */
+  public LockOptions {
+    Objects.requireNonNull(owner, "owner");
+    if (ttl.compareTo(Duration.ofSeconds(1)) < 0) {
+      throw new IllegalArgumentException("the TTL must be at least one second");
+    }
+    if (timeout.isNegative() || delay.isNegative() || permits < 0) {
+      throw new IllegalArgumentException(
+          "the timeout, the delay and the permits must not be negative");
+    }
+    if (shared && permits > 0) {
+      throw new IllegalArgumentException("a lock is shared or has permits, but not both");
+    }
+  }
+
+  /** Returns the options of an exclusive lock with a TTL of 10 s and no timeout. */
+  public static LockOptions defaults() {
+    return DEFAULTS;
+  }
+
+  /** Returns these options with another {@link #ttl()}. */
+  public LockOptions withTtl(Duration ttl) {
+    return new LockOptions(ttl, timeout, delay, shared, permits, owner);
+  }
+
+  /** Returns these options with another {@link #timeout()}. */
+  public LockOptions withTimeout(Duration timeout) {
+    return new LockOptions(ttl, timeout, delay, shared, permits, owner);
+  }
+
+  /** Returns these options with another {@link #delay()}. */
+  public LockOptions withDelay(Duration delay) {
+    return new LockOptions(ttl, timeout, delay, shared, permits, owner);
+  }
+
+  /** Returns these options for a shared lock. */
+  public LockOptions withShared() {
+    return new LockOptions(ttl, timeout, delay, true, permits, owner);
+  }
+
+  /** Returns these options for a semaphore. All its users must give the same number. */
+  public LockOptions withPermits(int permits) {
+    return new LockOptions(ttl, timeout, delay, shared, permits, owner);
+  }
+
+  /** Returns these options with another {@link #owner()}. */
+  public LockOptions withOwner(String owner) {
+    return new LockOptions(ttl, timeout, delay, shared, permits, owner);
+  }
+}

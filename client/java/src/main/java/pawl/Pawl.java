@@ -1,0 +1,216 @@
+package pawl;
+
+import java.io.IOException;
+import java.net.InetAddress;
+import java.net.URI;
+import java.net.http.HttpClient;
+import java.nio.file.Path;
+import java.time.Duration;
+import java.util.Arrays;
+import java.util.HashMap;
+import java.util.List;
+import java.util.Locale;
+import java.util.Map;
+import java.util.Objects;
+import javax.net.ssl.SSLContext;
+
+/**
+ * Connects to a cluster.
+ *
+ * <pre>{@code
+ * try (Client client = Pawl.connect(); Lock lock = client.lock("report")) {
+ *   while (lock.isHeld()) {
+ *     lock.put("reports/today", nextPart());
+ *   }
+ * }
+ * }</pre>
+ */
+public final class Pawl {
+  private Pawl() {}
+
+  /** Returns a client that is configured by the variables of pawlctl. See {@link Builder}. */
+  public static Client connect() {
+    return builder().connect();
+  }
+
+  /** Returns a builder, for options that do not come from the environment. */
+  public static Builder builder() {
+    return new Builder();
+  }
+
+  /** Returns the default owner of a lock. */
+  static String processName() {
+    String host;
+    try {
+      host = InetAddress.getLocalHost().getHostName();
+    } catch (IOException e) {
+      host = "unknown";
+    }
+    return System.getProperty("user.name") + "@" + host + ", pid " + ProcessHandle.current().pid();
+  }
+
+  /**
+   * The options of a client. What is not set comes from the variable {@code PAWLCTL_X}, or else
+   * from {@code ETCDCTL_X}. X is ENDPOINTS, USER, PASSWORD, CACERT, CERT, KEY, INSECURE_TRANSPORT
+   * or INSECURE_SKIP_TLS_VERIFY.
+   */
+  public static final class Builder {
+    private final Map<String, String> given = new HashMap<>();
+    private Map<String, String> environment = System.getenv();
+    private Duration timeout = Duration.ofSeconds(5);
+    private SSLContext sslContext;
+
+    private Builder() {}
+
+    /**
+     * Sets the members, as {@code host}, {@code host:port} or URLs; an argument may be a list with
+     * commas. The default is 127.0.0.1:2379. Without a scheme, TLS is used if an option for it is
+     * set.
+     */
+    public Builder endpoints(String... endpoints) {
+      return set("ENDPOINTS", String.join(",", endpoints));
+    }
+
+    /** Sets the limit of a call with all its retries; 5 s by default. One attempt gets a third. */
+    public Builder timeout(Duration timeout) {
+      if (timeout.toMillis() <= 0 || timeout.toDays() > 0) {
+        throw new IllegalArgumentException("the timeout must be between a millisecond and a day");
+      }
+      this.timeout = timeout;
+      return this;
+    }
+
+    /** Sets the PEM file with the CAs of the members. By default, the JVM's CAs are trusted. */
+    public Builder ca(Path file) {
+      return set("CACERT", file.toString());
+    }
+
+    /** Sets the PEM file with the client's certificate. Without a login, it names the user. */
+    public Builder cert(Path file) {
+      return set("CERT", file.toString());
+    }
+
+    /**
+     * Sets the PEM file with the unencrypted key of that certificate: PKCS #8, PKCS #1 or SEC 1.
+     */
+    public Builder key(Path file) {
+      return set("KEY", file.toString());
+    }
+
+    /** Sets the context for TLS. It replaces the CA, the certificate and the key. */
+    public Builder sslContext(SSLContext context) {
+      sslContext = Objects.requireNonNull(context);
+      return this;
+    }
+
+    /** Sets the user who logs in. Without a password, this must be {@code name:password}. */
+    public Builder user(String user) {
+      return set("USER", user);
+    }
+
+    /** Sets the password of the user. */
+    public Builder password(String password) {
+      return set("PASSWORD", password);
+    }
+
+    /** Replaces the environment of the process. With an empty map, no variable has an effect. */
+    public Builder environment(Map<String, String> variables) {
+      environment = Map.copyOf(variables);
+      return this;
+    }
+
+    /**
+     * Returns the client. It sends nothing before its first call.
+     *
+     * @throws IllegalArgumentException if an option is wrong, or a file cannot be used
+     */
+    public Client connect() {
+      HttpClient.Builder http =
+          HttpClient.newBuilder()
+              .version(HttpClient.Version.HTTP_1_1)
+              .proxy(HttpClient.Builder.NO_PROXY);
+      SSLContext tls = tls();
+      if (tls != null) {
+        http.sslContext(tls);
+      }
+      boolean useTls = tls != null || !flag("INSECURE_TRANSPORT", true);
+      String list = Objects.requireNonNullElse(option("ENDPOINTS"), "127.0.0.1:2379");
+      List<URI> endpoints =
+          Arrays.stream(list.split(",", -1)).map(item -> endpoint(item.strip(), useTls)).toList();
+      Json credentials = credentials();
+      return new Client(new Transport(http.build(), endpoints, timeout, credentials));
+    }
+
+    private Builder set(String name, String value) {
+      given.put(name, Objects.requireNonNull(value));
+      return this;
+    }
+
+    /** Returns an option, or null. An empty variable counts as missing. */
+    private String option(String name) {
+      String value = given.get(name);
+      for (String prefix : List.of("PAWLCTL_", "ETCDCTL_")) {
+        if (value == null && !environment.getOrDefault(prefix + name, "").isEmpty()) {
+          value = environment.get(prefix + name);
+        }
+      }
+      return value;
+    }
+
+    private boolean flag(String name, boolean byDefault) {
+      String value = option(name);
+      return switch (value == null ? "" : value.toLowerCase(Locale.ROOT)) {
+        case "" -> byDefault;
+        case "true", "t", "1" -> true;
+        case "false", "f", "0" -> false;
+        default -> throw new IllegalArgumentException(name + " must be true or false: " + value);
+      };
+    }
+
+    /** Returns null if no option for TLS is set. */
+    private SSLContext tls() {
+      if (sslContext != null) {
+        return sslContext;
+      }
+      String ca = option("CACERT");
+      String cert = option("CERT");
+      String key = option("KEY");
+      boolean skipVerify = flag("INSECURE_SKIP_TLS_VERIFY", false);
+      return ca == null && cert == null && key == null && !skipVerify
+          ? null
+          : Tls.context(ca, cert, key, skipVerify);
+    }
+
+    /** Returns the request of a login, or null. */
+    private Json credentials() {
+      String user = option("USER");
+      if (user == null || user.isEmpty()) {
+        return null;
+      }
+      String password = option("PASSWORD");
+      String[] parts = password == null ? user.split(":", 2) : new String[] {user, password};
+      if (parts.length < 2) {
+        throw new IllegalArgumentException("the user \"" + user + "\" has no password");
+      }
+      return new Json().with("name", parts[0]).with("password", parts[1]);
+    }
+
+    static URI endpoint(String text, boolean useTls) {
+      URI uri = URI.create(text.contains("://") ? text : (useTls ? "https://" : "http://") + text);
+      if (!uri.getScheme().matches("https?")
+          || uri.getHost() == null
+          || !uri.getPath().matches("/?")
+          || uri.getPort() == 0
+          || uri.getPort() > 65535) {
+        throw new IllegalArgumentException(
+            "the endpoint \"" + text + "\" is not host:port, with or without http:// or https://");
+      }
+      return URI.create(
+          uri.getScheme()
+              + "://"
+              + uri.getHost()
+              + ":"
+              + (uri.getPort() < 0 ? 2379 : uri.getPort()));
+    }
+  }
+}

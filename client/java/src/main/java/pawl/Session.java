@@ -1,0 +1,117 @@
+package pawl;
+
+import java.time.Duration;
+import java.util.BitSet;
+import java.util.Map;
+import java.util.concurrent.Semaphore;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.locks.ReentrantLock;
+
+/**
+ * Gives each write a session and a sequence, so that it takes effect once: docs/exactly-once.md.
+ */
+final class Session {
+  private static final int SLOTS = 64;
+
+  private record Opened(String name, Lease lease) {}
+
+  private final Transport transport;
+  private final Semaphore freeSlots = new Semaphore(SLOTS, true);
+  private final BitSet busySlots = new BitSet(SLOTS);
+  private final ReentrantLock openLock = new ReentrantLock();
+  private volatile Opened opened;
+  private long writes;
+
+  Session(Transport transport) {
+    this.transport = transport;
+  }
+
+  /** Sends a write. The fence has the headers of a lock's token, or is empty. */
+  Json write(String method, Json request, Map<String, String> fence) {
+    Deadline deadline = Deadline.in(transport.timeout);
+    long sequence = takeSequence(deadline);
+    try {
+      while (true) {
+        Opened session = open(deadline);
+        // pawl's own methods refuse a request that has lost its metadata on the way.
+        String service = session == null && fence.isEmpty() ? "kv/" : "pawl/kv/";
+        Call call = transport.newCall(service + method, request).until(deadline);
+        call.headers.putAll(fence);
+        if (session == null) {
+          call.kind = Call.Kind.PLAIN_WRITE;
+          return transport.call(call);
+        }
+        call.kind = Call.Kind.SEQUENCED_WRITE;
+        call.headers.put("pawl-session", session.name());
+        call.headers.put("pawl-sequence", Long.toString(sequence));
+        try {
+          return transport.call(call);
+        } catch (NotAppliedException e) { // An uncertain write never goes on in another session.
+          if (!call.failedWith("pawl: unknown session", "pawl: the session has used")) {
+            throw e;
+          }
+          session.lease().stop();
+          session.lease().gone.complete(null);
+        }
+      }
+    } finally {
+      synchronized (this) {
+        busySlots.clear((int) (sequence % SLOTS));
+      }
+      freeSlots.release();
+    }
+  }
+
+  /** Returns a sequence in the lowest free slot. It is higher than all earlier ones. */
+  private long takeSequence(Deadline deadline) {
+    if (!Background.uninterruptibly(
+        () -> freeSlots.tryAcquire(deadline.nanosLeft(), TimeUnit.NANOSECONDS))) {
+      throw new UnavailableException(
+          SLOTS + " other writes were in flight until the timeout", null);
+    }
+    synchronized (this) {
+      int slot = busySlots.nextClearBit(0);
+      busySlots.set(slot);
+      return ++writes * SLOTS + slot;
+    }
+  }
+
+  /** Returns the session, or null if the cluster is too full for one. It still accepts deletes. */
+  private Opened open(Deadline deadline) {
+    if (!Background.uninterruptibly(
+        () -> openLock.tryLock(deadline.nanosLeft(), TimeUnit.NANOSECONDS))) {
+      throw new UnavailableException("no member has opened a session in time", null);
+    }
+    try {
+      if (opened == null || opened.lease().gone.isDone()) {
+        opened = openNew(deadline);
+      }
+      return opened;
+    } finally {
+      openLock.unlock();
+    }
+  }
+
+  private Opened openNew(Deadline deadline) {
+    Duration ttl = Duration.ofSeconds(2 * transport.timeout.toSeconds() + 10);
+    Call call = transport.newCall("pawl/session/open", new Json().with("TTL", ttl.toSeconds()));
+    try {
+      Json response = transport.call(call.until(deadline));
+      return new Opened(
+          response.text("session"),
+          new Lease(transport, response.number("lease"), ttl, call.sentAt));
+    } catch (NotAppliedException e) {
+      if (call.failedWithCode(Failure.RESOURCE_EXHAUSTED)) {
+        return null;
+      }
+      throw e;
+    }
+  }
+
+  void close(Deadline deadline) {
+    Opened session = opened;
+    if (session != null) {
+      session.lease().revoke(deadline);
+    }
+  }
+}

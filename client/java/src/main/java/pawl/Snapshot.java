@@ -1,0 +1,29 @@
+package pawl;
+
+import java.util.Collections;
+import java.util.Optional;
+import java.util.SortedMap;
+import java.util.TreeMap;
+
+/**
+ * All keys with a prefix, as they were at one revision. It never changes.
+ *
+ * @param revision the revision of the store
+ * @param entries the pairs by their whole keys, with the prefix
+ */
+public record Snapshot(long revision, SortedMap<Bytes, KeyValue> entries) {
+  /** Copies the entries. */
+  public Snapshot {
+    entries = Collections.unmodifiableSortedMap(new TreeMap<>(entries));
+  }
+
+  /** Returns the pair of a whole key, with the prefix. */
+  public Optional<KeyValue> get(CharSequence key) {
+    return Optional.ofNullable(entries.get(Bytes.of(key)));
+  }
+
+  /** Returns the value of a whole key as text. */
+  public Optional<String> text(CharSequence key) {
+    return get(key).map(KeyValue::text);
+  }
+}

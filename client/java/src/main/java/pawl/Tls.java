@@ -1,0 +1,153 @@
+package pawl;
+
+import static java.nio.charset.StandardCharsets.ISO_8859_1;
+
+import java.io.IOException;
+import java.io.InputStream;
+import java.net.Socket;
+import java.nio.ByteBuffer;
+import java.nio.file.Files;
+import java.nio.file.Path;
+import java.security.GeneralSecurityException;
+import java.security.KeyFactory;
+import java.security.KeyStore;
+import java.security.PrivateKey;
+import java.security.PublicKey;
+import java.security.cert.Certificate;
+import java.security.cert.CertificateFactory;
+import java.security.cert.X509Certificate;
+import java.security.spec.PKCS8EncodedKeySpec;
+import java.util.Base64;
+import java.util.regex.Matcher;
+import java.util.regex.Pattern;
+import javax.net.ssl.KeyManager;
+import javax.net.ssl.KeyManagerFactory;
+import javax.net.ssl.SSLContext;
+import javax.net.ssl.SSLEngine;
+import javax.net.ssl.TrustManager;
+import javax.net.ssl.TrustManagerFactory;
+import javax.net.ssl.X509ExtendedTrustManager;
+
+/** Makes a context for TLS from PEM files. */
+final class Tls {
+  private static final Pattern KEY =
+      Pattern.compile("-----BEGIN (RSA |EC |)PRIVATE KEY-----([A-Za-z0-9+/=\\s]+)-----END");
+
+  private Tls() {}
+
+  /** Returns the context. Each file may be null. */
+  static SSLContext context(String ca, String cert, String key, boolean skipVerify) {
+    if ((cert == null) != (key == null)) {
+      throw new IllegalArgumentException("a client certificate and its key must be given together");
+    }
+    try {
+      SSLContext context = SSLContext.getInstance("TLS");
+      TrustManager[] trust =
+          skipVerify ? new TrustManager[] {new TrustAll()} : ca == null ? null : trust(ca);
+      context.init(cert == null ? null : identity(cert, key), trust, null);
+      return context;
+    } catch (IOException | GeneralSecurityException e) {
+      throw new IllegalArgumentException("the files for TLS cannot be used: " + e, e);
+    }
+  }
+
+  private static TrustManager[] trust(String ca) throws IOException, GeneralSecurityException {
+    KeyStore store = emptyStore();
+    for (Certificate certificate : certificates(ca)) {
+      store.setCertificateEntry("ca" + store.size(), certificate);
+    }
+    var factory = TrustManagerFactory.getInstance(TrustManagerFactory.getDefaultAlgorithm());
+    factory.init(store);
+    return factory.getTrustManagers();
+  }
+
+  private static KeyManager[] identity(String cert, String key)
+      throws IOException, GeneralSecurityException {
+    Certificate[] chain = certificates(cert);
+    KeyStore store = emptyStore();
+    store.setKeyEntry("client", privateKey(key, chain[0].getPublicKey()), new char[0], chain);
+    var factory = KeyManagerFactory.getInstance(KeyManagerFactory.getDefaultAlgorithm());
+    factory.init(store, new char[0]);
+    return factory.getKeyManagers();
+  }
+
+  private static KeyStore emptyStore() throws IOException, GeneralSecurityException {
+    KeyStore store = KeyStore.getInstance("JKS"); // It stays in memory. PKCS12 is slower to fill.
+    store.load(null, null);
+    return store;
+  }
+
+  private static Certificate[] certificates(String file) throws IOException {
+    try (InputStream in = Files.newInputStream(Path.of(file))) {
+      var all = CertificateFactory.getInstance("X.509").generateCertificates(in);
+      if (all.isEmpty()) {
+        throw new IOException(file + " has no certificate");
+      }
+      return all.toArray(new Certificate[0]);
+    } catch (GeneralSecurityException e) {
+      throw new IOException(file + " has no valid certificate", e);
+    }
+  }
+
+  private static PrivateKey privateKey(String file, PublicKey publicKey)
+      throws IOException, GeneralSecurityException {
+    Matcher pem = KEY.matcher(Files.readString(Path.of(file), ISO_8859_1));
+    if (!pem.find()) {
+      throw new IOException(file + " has no unencrypted private key in the PEM format");
+    }
+    byte[] der = Base64.getMimeDecoder().decode(pem.group(2));
+    byte[] pkcs8 = pem.group(1).isEmpty() ? der : toPkcs8(der, publicKey.getEncoded());
+    return KeyFactory.getInstance(publicKey.getAlgorithm())
+        .generatePrivate(new PKCS8EncodedKeySpec(pkcs8));
+  }
+
+  /**
+   * Wraps a key of PKCS #1 or SEC 1, which the JDK cannot read. PKCS #8 is the DER sequence of the
+   * version 0, the algorithm, and that key. The algorithm is the first element of the public key.
+   */
+  private static byte[] toPkcs8(byte[] key, byte[] publicKey) {
+    int start = 2 + (publicKey[1] < 0 ? publicKey[1] & 0x7f : 0);
+    int algorithmSize = 2 + publicKey[start + 1];
+    byte[] version = {0x02, 1, 0};
+    byte[] wrapped = der(0x04, key);
+    ByteBuffer content = ByteBuffer.allocate(version.length + algorithmSize + wrapped.length);
+    return der(
+        0x30, content.put(version).put(publicKey, start, algorithmSize).put(wrapped).array());
+  }
+
+  private static byte[] der(int tag, byte[] content) {
+    int lengthBytes = content.length < 0x80 ? 0 : content.length < 0x100 ? 1 : 2;
+    ByteBuffer out = ByteBuffer.allocate(2 + lengthBytes + content.length).put((byte) tag);
+    out.put((byte) (lengthBytes == 0 ? content.length : 0x80 + lengthBytes));
+    for (int i = lengthBytes - 1; i >= 0; i--) {
+      out.put((byte) (content.length >> (8 * i)));
+    }
+    return out.put(content).array();
+  }
+
+  /** Accepts any server, for INSECURE_SKIP_TLS_VERIFY. */
+  private static final class TrustAll extends X509ExtendedTrustManager {
+    @Override
+    public void checkServerTrusted(X509Certificate[] chain, String type) {}
+
+    @Override
+    public void checkServerTrusted(X509Certificate[] chain, String type, Socket socket) {}
+
+    @Override
+    public void checkServerTrusted(X509Certificate[] chain, String type, SSLEngine engine) {}
+
+    @Override
+    public void checkClientTrusted(X509Certificate[] chain, String type) {}
+
+    @Override
+    public void checkClientTrusted(X509Certificate[] chain, String type, Socket socket) {}
+
+    @Override
+    public void checkClientTrusted(X509Certificate[] chain, String type, SSLEngine engine) {}
+
+    @Override
+    public X509Certificate[] getAcceptedIssuers() {
+      return new X509Certificate[0];
+    }
+  }
+}

@@ -1,0 +1,75 @@
+package pawl;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertNotNull;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+import static pawl.Programs.pawlctl;
+
+import java.nio.file.Files;
+import java.nio.file.Path;
+import java.util.List;
+import java.util.Map;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.extension.ExtendWith;
+import org.junit.jupiter.api.io.TempDir;
+import pawl.junit.PawlExtension;
+
+@ExtendWith(PawlExtension.class)
+class ConnectTest {
+  @Test
+  void parsesEndpoints() {
+    assertEquals("http://db:2379", Pawl.Builder.endpoint("db", false).toString());
+    assertEquals("https://[::1]:7", Pawl.Builder.endpoint("[::1]:7", true).toString());
+    assertEquals("http://db:7", Pawl.Builder.endpoint("http://db:7/", true).toString());
+    for (String wrong : List.of("", "unix:///run/pawl", "db:0", "db:x", "db/path", "::1")) {
+      assertThrows(
+          IllegalArgumentException.class, () -> Pawl.Builder.endpoint(wrong, false), wrong);
+    }
+  }
+
+  @Test
+  void logsInWithTheVariablesOfPawlctl(TestServer server) throws Exception {
+    Map<String, String> variables =
+        Map.of(
+            "ETCDCTL_ENDPOINTS",
+            server.endpoint(),
+            "PAWLCTL_USER",
+            "root:a:b",
+            "ETCDCTL_USER",
+            "nobody:x");
+    try (Client client = Pawl.builder().environment(variables).connect();
+        Client wrong = server.builder().user("root").password("x").connect()) {
+      client.put("k", "while authentication is off");
+      pawlctl(server, "user", "add", "root:a:b");
+      pawlctl(server, "user", "grant-role", "root", "root");
+      pawlctl(server, "auth", "enable");
+      client.put("k", "v");
+      assertEquals("root", client.history("k").get(0).user());
+      assertThrows(DeniedException.class, () -> wrong.put("k", "v"));
+      assertThrows(DeniedException.class, () -> server.client().get("k"));
+    }
+  }
+
+  @Test
+  void readsKeysInAllFormats(@TempDir Path directory) throws Exception {
+    for (String type : List.of("rsa:2048", "ec -pkeyopt ec_paramgen_curve:P-256")) {
+      openssl(directory, "req -x509 -subj /CN=u -nodes -out crt -keyout new -newkey " + type);
+      openssl(directory, "pkey -traditional -in new -out old");
+      assertFalse(Files.readString(directory.resolve("old")).contains("BEGIN PRIVATE"));
+      String cert = directory.resolve("crt").toString();
+      assertNotNull(Tls.context(cert, cert, directory.resolve("new").toString(), false));
+      assertNotNull(Tls.context(cert, cert, directory.resolve("old").toString(), false));
+      Exception e =
+          assertThrows(IllegalArgumentException.class, () -> Tls.context(cert, cert, cert, false));
+      assertTrue(e.getMessage().contains("no unencrypted private key"));
+    }
+  }
+
+  private static void openssl(Path directory, String arguments) throws Exception {
+    ProcessBuilder builder = new ProcessBuilder(("openssl " + arguments).split(" "));
+    builder.directory(directory.toFile()).redirectError(ProcessBuilder.Redirect.DISCARD);
+    assertEquals(0, builder.start().waitFor(), arguments);
+  }
+}

@@ -1,0 +1,81 @@
+package pawl;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import java.util.ArrayList;
+import java.util.List;
+import java.util.Optional;
+import java.util.stream.IntStream;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.extension.ExtendWith;
+import pawl.junit.PawlExtension;
+
+@ExtendWith(PawlExtension.class)
+class KeysTest {
+  @Test
+  void storesTextAndBytes(Client client) {
+    Bytes binary = Bytes.of(new byte[] {-1, 0, -1});
+    client.put("grüße", "schön");
+    client.put(binary, binary);
+    assertEquals("schön", client.get("grüße").orElseThrow().text());
+    assertEquals(binary, client.getPrefix(Bytes.of(new byte[] {-1})).get(0).value());
+    assertTrue(client.delete("grüße"));
+    assertFalse(client.delete("grüße"));
+    assertEquals(1, client.deletePrefix(""));
+    assertEquals(Optional.empty(), client.get(binary));
+  }
+
+  @Test
+  void executesOneBranchOfATransaction(Client client) {
+    List<Compare> missing = List.of(Compare.missing("k"));
+    assertTrue(client.txn(missing, List.of(Op.put("k", "1")), List.of()).succeeded());
+    TxnResult second = client.txn(missing, List.of(), List.of(Op.get("k"), Op.delete("k")));
+    assertFalse(second.succeeded());
+    assertEquals("1", second.results().get(0).found().get(0).text());
+    assertEquals(1, second.results().get(1).deleted());
+  }
+
+  @Test
+  void readsAllPages(Client client) {
+    for (int i = 0; i < 110; i++) {
+      String group = "p/" + i + "/";
+      List<Op> puts = new ArrayList<>(List.of(Op.put("often", "v" + i)));
+      IntStream.range(0, 10).forEach(n -> puts.add(Op.put(group + n, "")));
+      client.txn(List.of(), puts, List.of());
+    }
+    client.delete("often");
+    assertEquals(1100, client.getPrefix("p/").size());
+    List<Change> history = client.history("often");
+    assertEquals(111, history.size());
+    assertEquals(Optional.empty(), history.get(0).value());
+    assertEquals(Optional.of(Bytes.of("v0")), history.get(110).value());
+  }
+
+  @Test
+  void countsEachUpdateOfManyThreads(Client client) throws Exception {
+    List<Programs.Running<String>> threads = new ArrayList<>();
+    for (int i = 0; i < 12; i++) {
+      threads.add(Programs.inThread(() -> client.update("n", old -> old.orElse("") + "x")));
+    }
+    for (var thread : threads) {
+      thread.result().get();
+    }
+    assertEquals("x".repeat(12), client.get("n").orElseThrow().text());
+  }
+
+  @Test
+  void viewShowsWholeTransactionsUntilTheClientIsClosed(Client client) throws Exception {
+    client.put("c/a", "0");
+    View view = client.view("c/");
+    Snapshot first = view.snapshot();
+    client.txn(List.of(), List.of(Op.delete("c/a"), Op.put("c/b", "1")), List.of());
+    Snapshot second = view.awaitChange(first);
+    assertEquals(List.of(Bytes.of("c/b")), List.copyOf(second.entries().keySet()));
+    assertEquals(Optional.of("0"), first.text("c/a"));
+    client.close();
+    assertThrows(NotAppliedException.class, () -> view.awaitChange(second));
+  }
+}

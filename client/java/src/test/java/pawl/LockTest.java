@@ -1,0 +1,175 @@
+package pawl;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertInstanceOf;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+import static pawl.Programs.await;
+import static pawl.Programs.inThread;
+import static pawl.Programs.pawlctl;
+
+import java.io.IOException;
+import java.time.Duration;
+import java.util.List;
+import java.util.Optional;
+import java.util.concurrent.BlockingQueue;
+import java.util.concurrent.CancellationException;
+import java.util.concurrent.CountDownLatch;
+import java.util.concurrent.ExecutionException;
+import java.util.concurrent.LinkedBlockingQueue;
+import java.util.concurrent.TimeUnit;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.extension.ExtendWith;
+import pawl.junit.PawlExtension;
+
+@ExtendWith(PawlExtension.class)
+class LockTest {
+  private static Throwable errorOf(Programs.Running<?> running) {
+    return assertThrows(ExecutionException.class, running.result()::get).getCause();
+  }
+
+  @Test
+  void excludesOthersAndFencesAfterTheRelease(Client client) throws Exception {
+    Lock lock = client.lock("l");
+    lock.put("k", "1");
+    assertEquals(Optional.empty(), client.tryLock("l"));
+    LockOptions brief = LockOptions.defaults().withTimeout(Duration.ofMillis(50));
+    assertThrows(NotAcquiredException.class, () -> client.lock("l", brief));
+    assertEquals(1, client.getPrefix("l/").size());
+    lock.release();
+    assertThrows(CancellationException.class, lock.lost()::get);
+    assertThrows(FencedException.class, () -> lock.put("k", "2"));
+    assertTrue(client.tryLock("l").orElseThrow().token() > lock.token());
+  }
+
+  @Test
+  void hasSharedHoldersAndPermits(Client client) throws Exception {
+    LockOptions two = LockOptions.defaults().withPermits(2);
+    assertEquals(client.lock("s", two).token(), client.lock("s", two).holderToken());
+    assertEquals(Optional.empty(), client.tryLock("s", two));
+    client.lock("r", LockOptions.defaults().withShared());
+    Lock reader = client.lock("r", LockOptions.defaults().withShared());
+    assertThrows(FencedException.class, () -> reader.put("k", "v"));
+    assertTrue(reader.isHeld());
+  }
+
+  @Test
+  void reportsTheReasonOfABreak(Client client, TestServer server) throws Exception {
+    Lock lock = client.lock("l");
+    pawlctl(server, "lock-break", "l", "--reason", "it hangs");
+    assertTrue(lock.lost().get().getMessage().contains("it hangs"));
+    assertFalse(lock.isHeld());
+  }
+
+  @Test
+  void isLostByTheClockWhenNoMemberResponds(TestServer server) throws Exception {
+    try (Client client = server.builder().connect()) {
+      Lock lock =
+          client.lock(
+              "l",
+              LockOptions.defaults()
+                  .withTtl(Duration.ofSeconds(2))
+                  .withDelay(Duration.ofSeconds(9)));
+      server.close();
+      assertTrue(lock.lost().get().getMessage().contains("within the TTL"));
+      assertThrows(FencedException.class, () -> lock.update("k", old -> "v"));
+    }
+  }
+
+  @Test
+  void interruptAndCloseLeaveTheQueue(Client client, TestServer server) throws Exception {
+    client.lock("l");
+    Client other = server.builder().connect();
+    var interrupted = inThread(() -> client.lock("l"));
+    var closed = inThread(() -> other.lock("l"));
+    await(() -> client.getPrefix("l/").size() == 3);
+    interrupted.thread().interrupt();
+    other.close();
+    assertInstanceOf(InterruptedException.class, errorOf(interrupted));
+    assertInstanceOf(NotAppliedException.class, errorOf(closed));
+    assertEquals(1, client.getPrefix("l/").size());
+  }
+
+  @Test
+  void interruptedThreadStillWritesAndReleases(Client client) throws Exception {
+    Lock lock = client.lock("l");
+    Thread.currentThread().interrupt();
+    lock.put("k", "v");
+    lock.release();
+    assertTrue(Thread.interrupted());
+    assertEquals(List.of(), client.getPrefix("l/"));
+  }
+
+  @Test
+  void fencedLockIsReentrantAndOwnedByItsThread(Client client) throws Exception {
+    FencedLock lock = client.getLock("l");
+    assertEquals(lock.lockAndGetFence(), client.getLock("l").lockAndGetFence());
+    assertFalse(inThread(() -> lock.tryLock(20, TimeUnit.MILLISECONDS)).result().get());
+    assertInstanceOf(IllegalMonitorStateException.class, errorOf(inThread(lock::getFence)));
+
+    var next = inThread(() -> lock.lockAndGetFence() > 0 && Thread.interrupted());
+    await(() -> client.getPrefix("l/").size() == 2);
+    next.thread().interrupt();
+    lock.unlock();
+    assertTrue(lock.isLockedByCurrentThread());
+    lock.unlock();
+    assertTrue(next.result().get());
+    assertThrows(IllegalMonitorStateException.class, lock::unlock);
+  }
+
+  @Test
+  void fencedLockReportsALossAndCanBeLockedAgain(Client client) throws Exception {
+    FencedLock lock = client.getLock("l");
+    lock.lock();
+    client.delete(lock.held().key());
+    lock.held().lost().get();
+    assertThrows(LockLostException.class, lock::lock);
+    assertThrows(LockLostException.class, lock::unlock);
+    assertTrue(lock.tryLock());
+  }
+
+  @Test
+  void leaderCampaignsAgainAfterALoss(Client client) throws Exception {
+    BlockingQueue<String> seen = new LinkedBlockingQueue<>();
+    BlockingQueue<Lock> terms = new LinkedBlockingQueue<>();
+    var observer =
+        inThread(
+            () -> {
+              client.observe("e", now -> seen.add(now.map(Leader::text).orElse("-")));
+              return "closed";
+            });
+    assertEquals("-", seen.take());
+    LeaderTask<RuntimeException> task =
+        lock -> {
+          terms.add(lock);
+          new CountDownLatch(1).await();
+        };
+    var candidate =
+        inThread(
+            () -> {
+              client.lead("e", "me", task);
+              return null;
+            });
+    client.delete(terms.take().key());
+    assertEquals(terms.take().token(), client.leader("e").orElseThrow().token());
+    candidate.thread().interrupt();
+    assertInstanceOf(InterruptedException.class, errorOf(candidate));
+    for (String expected : List.of("me", "-", "me", "-")) {
+      assertEquals(expected, seen.take());
+    }
+    client.close();
+    assertEquals("closed", observer.result().get());
+  }
+
+  @Test
+  void leaderResignsWhenItsTaskEnds(Client client) throws Exception {
+    client.lead("e", "me", lock -> lock.put("k", "v"));
+    LeaderTask<IOException> failing =
+        lock -> {
+          throw new IOException();
+        };
+    assertThrows(IOException.class, () -> client.lead("e", "me", failing));
+    assertEquals(Optional.empty(), client.leader("e"));
+  }
+}
