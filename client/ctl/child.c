@@ -1,11 +1,11 @@
 /*
- * child.c - runs a command while a lock is held, and handles signals meanwhile.
+ * child.c - runs a command, and handles signals meanwhile. Under a lock:
  *
  *     running --- renewals fail until grace_ms are left ---> terminating
  *        |                                                   (got SIGTERM)
  *        |                                                        |
  *        v                                                        v
- *     the command ends <--- killed by the supervisor --- the lease ends
+ *     all processes end <--- killed by the supervisor --- the lease ends
  *
  * The command gets SIGTERM while the lock is still held, so that it can end
  * before another client can hold the lock. It may not end in time: guard its
@@ -25,21 +25,25 @@
 
 #include "client/ctl/child.h"
 #include "client/ctl/supervisor.h"
+#include "proto/base/base.h"
 
 #define GRACE_MAX_MS 2000
-#define GRACE_PART 5 /* of the TTL */
+#define GRACE_PART 5   /* of the TTL */
+#define NOTICE_MS 1000 /* after the end of a command that leaves processes */
 
 struct child {
     struct ctl *ctl;
-    struct pawl_keepalive *keepalive;
+    struct pawl_keepalive *keepalive; /* NULL: there is no lock */
     struct ctl_supervisor supervisor;
     int signals;  /* signalfd */
     int terminal; /* the controlling terminal; -1: none */
     uint64_t grace_ms;
     bool has_terminal; /* the command's group is in the foreground */
     bool terminating;
-    bool ended;
+    bool ended; /* the command itself; code is its exit code */
     int code;
+    uint64_t notice_ms; /* when to print that it has left processes; 0: never */
+    int ending_signal;  /* the last one that was forwarded; 0: none */
 };
 
 /* A signal that is ignored at the start, as by nohup, stays ignored: a signalfd
@@ -59,6 +63,24 @@ static void ending_signals(sigset_t *set)
     add_unless_ignored(set, SIGINT);
     add_unless_ignored(set, SIGTERM);
     add_unless_ignored(set, SIGHUP);
+    add_unless_ignored(set, SIGQUIT);
+}
+
+/* These are for the command, and mean nothing to pawlctl. */
+static void user_signals(sigset_t *set)
+{
+    sigemptyset(set);
+    sigaddset(set, SIGUSR1);
+    sigaddset(set, SIGUSR2);
+}
+
+void ctl_child_init(void)
+{
+    sigset_t set;
+
+    user_signals(&set);
+    sigprocmask(SIG_BLOCK, &set, NULL);
+    ctl_supervisor_be_init();
 }
 
 void ctl_child_block(void)
@@ -97,14 +119,9 @@ void ctl_child_unblock(void)
 
 /* ---- stopping and continuing --------------------------------------------- */
 
-static void send_group(const struct child *c, int signal)
-{
-    kill(-c->supervisor.command, signal);
-}
-
 static void give_terminal(struct child *c)
 {
-    if (tcgetpgrp(c->terminal) == getpgrp()) {
+    if (!c->ended && tcgetpgrp(c->terminal) == getpgrp()) {
         c->has_terminal = tcsetpgrp(c->terminal, c->supervisor.command) == 0;
     }
 }
@@ -133,20 +150,40 @@ static void stop_with_it(struct child *c, int signal)
     if (wants_terminal) {
         give_terminal(c);
     }
-    send_group(c, SIGCONT);
+    ctl_supervisor_signal(&c->supervisor, SIGCONT);
 }
 
 /* ---- while it runs ------------------------------------------------------- */
 
-static void take_signals(struct child *c)
+static void ask_to_end(struct child *c, int signal)
 {
-    struct signalfd_siginfo info;
+    c->ending_signal = signal;
+    ctl_supervisor_signal(&c->supervisor, signal);
+    /* A stopped process would not handle it. */
+    ctl_supervisor_signal(&c->supervisor, SIGCONT);
+}
 
-    while (read(c->signals, &info, sizeof(info)) == (ssize_t)sizeof(info)) {
-        send_group(c, (int)info.ssi_signo);
-        if (info.ssi_signo != SIGTSTP) {
-            send_group(c, SIGCONT); /* a stopped process does not handle it */
+static void take_signal(struct child *c, int signal)
+{
+    switch (signal) {
+    case SIGCHLD: /* as a subreaper, pawlctl may get orphans of other programs
+                   */
+        while (waitpid(-1, NULL, WNOHANG) > 0) {
         }
+        break;
+    case SIGTSTP:
+        ctl_supervisor_signal(&c->supervisor, signal);
+        if (c->ended) { /* otherwise the stop of the command is reported */
+            stop_with_it(c, signal);
+        }
+        break;
+    case SIGUSR1:
+    case SIGUSR2:
+    case SIGWINCH:
+        ctl_supervisor_signal(&c->supervisor, signal);
+        break;
+    default:
+        ask_to_end(c, signal);
     }
 }
 
@@ -167,7 +204,7 @@ static int watch_lease(struct child *c)
 {
     uint64_t left;
 
-    if (c->ended || c->terminating) {
+    if (c->keepalive == NULL || c->terminating) {
         return -1;
     }
     left = pawl_keepalive_left_ms(c->keepalive);
@@ -178,8 +215,7 @@ static int watch_lease(struct child *c)
     }
     report_loss(c, left > 0 ? "ending the command: the lock is about to be lost"
                             : "ending the command: the lock is lost");
-    send_group(c, SIGTERM);
-    send_group(c, SIGCONT);
+    ask_to_end(c, SIGTERM);
     return -1;
 }
 
@@ -193,33 +229,58 @@ static void take_status(struct child *c, int status)
         return;
     }
     c->ended = true;
-    c->code =
-        WIFSIGNALED(status) ? 128 + WTERMSIG(status) : WEXITSTATUS(status);
-    /* If the lock is being lost, the supervisor waits for its children too. */
-    if (!c->terminating) {
-        ctl_supervisor_release(&c->supervisor);
-    }
+    c->code = ctl_exit_code_of(status);
+    c->notice_ms = c->ctl->options.quiet ? 0 : clock_ms() + NOTICE_MS;
+    take_terminal(c); /* so that Ctrl-C reaches all that it has left */
 }
 
-/* Until the supervisor ends. */
-static void run_until_end(struct child *c)
+/* Explains why pawlctl does not end with the command. Returns wait_ms, or the
+ * time until the notice if that is less. */
+static int print_notice(struct child *c, int wait_ms)
+{
+    uint64_t now_ms = clock_ms();
+
+    if (c->notice_ms > now_ms) {
+        int left_ms = (int)(c->notice_ms - now_ms);
+
+        return wait_ms >= 0 && wait_ms < left_ms ? wait_ms : left_ms;
+    }
+    if (c->notice_ms != 0) {
+        c->notice_ms = 0;
+        fprintf(c->ctl->err,
+                "The command has ended; waiting for the processes that it has "
+                "started, such as pid %d\n",
+                (int)ctl_supervisor_example(&c->supervisor));
+        fflush(c->ctl->err);
+    }
+    return wait_ms;
+}
+
+/* False: the supervisor has ended without CTL_SUPERVISOR_DONE. */
+static bool run_until_end(struct child *c)
 {
     for (;;) {
         struct pollfd fds[] = {
             {.fd = c->supervisor.socket, .events = POLLIN},
             {.fd = c->signals, .events = POLLIN},
         };
+        struct signalfd_siginfo info;
         int status;
 
-        if (poll(fds, 2, watch_lease(c)) <= 0) {
+        if (poll(fds, 2, print_notice(c, watch_lease(c))) <= 0) {
             continue;
         }
-        take_signals(c);
+        if (read(c->signals, &info, sizeof(info)) == (ssize_t)sizeof(info)) {
+            take_signal(c, (int)info.ssi_signo);
+        }
         if (fds[0].revents == 0) {
             continue;
         }
         if (!ctl_supervisor_read(c->supervisor.socket, &status)) {
-            return;
+            return false;
+        }
+        if (status == CTL_SUPERVISOR_DONE) {
+            return true;
         }
         take_status(c, status);
     }
@@ -248,59 +309,97 @@ static uint64_t grace_of(const struct pawl_lock_result *lock)
     return part < GRACE_MAX_MS ? part : GRACE_MAX_MS;
 }
 
-/* The supervisor ended before it reported the end of the command. */
+/* The supervisor has killed the command, or was killed itself. */
 static void explain_end(struct child *c)
 {
-    if (pawl_keepalive_status(c->keepalive) == PAWL_LOST) {
+    if (c->keepalive != NULL &&
+        pawl_keepalive_status(c->keepalive) == PAWL_LOST) {
         if (!c->terminating) { /* the supervisor noticed it first */
             report_loss(c, "the command was killed: the lock is lost");
         }
         return;
     }
-    send_group(c, SIGKILL);
+    if (!c->ended) {
+        kill(-c->supervisor.command, SIGKILL);
+    }
     fprintf(c->ctl->err, "Error: the process that supervises the command was "
                          "killed; the command is killed as well\n");
     c->code = 128 + SIGKILL;
 }
 
-int ctl_child_run(struct ctl *ctl, const struct pawl_hold *hold, char **command,
-                  bool *lost)
+/* Blocks the signals that take_signal() handles, and opens c->signals. *before
+ * gets the earlier mask. */
+static void receive_signals(struct child *c, sigset_t *before)
+{
+    sigset_t set, user;
+
+    user_signals(&user);
+    while (sigtimedwait(&user, NULL, &(struct timespec){0}) > 0) {
+        /* It arrived while no command was running, so it is dropped. */
+    }
+    ending_signals(&set);
+    sigaddset(&set, SIGUSR1);
+    sigaddset(&set, SIGUSR2);
+    sigaddset(&set, SIGWINCH);
+    sigaddset(&set, SIGCHLD);
+    /* By default we would stop, and the command would not. */
+    add_unless_ignored(&set, SIGTSTP);
+    c->signals = open_signals(&set);
+    sigaddset(&set, SIGTTOU); /* we give the terminal away and take it back */
+    sigprocmask(SIG_BLOCK, &set, before);
+}
+
+static int run(struct child *c, const struct ctl_command *command)
+{
+    sigset_t before;
+
+    c->terminal = open("/dev/tty", O_RDWR | O_CLOEXEC);
+    receive_signals(c, &before);
+    if (ctl_supervisor_start(&c->supervisor, command)) {
+        bool is_done;
+
+        c->has_terminal = c->supervisor.foreground;
+        is_done = run_until_end(c);
+        take_terminal(c);
+        if (!is_done) {
+            explain_end(c);
+        }
+        ctl_supervisor_stop(&c->supervisor, is_done);
+    } else {
+        fprintf(c->ctl->err, "Error: %s: %s\n", command->words[0],
+                strerror(errno));
+        c->code = 126;
+    }
+    sigprocmask(SIG_SETMASK, &before, NULL);
+    close(c->signals);
+    if (c->terminal >= 0) {
+        close(c->terminal);
+    }
+    return c->terminating ? CTL_LOST : c->code;
+}
+
+int ctl_child_run_locked(struct ctl *ctl, const struct pawl_hold *hold,
+                         char **words)
 {
     struct child c = {
         .ctl = ctl,
         .keepalive = hold->keepalive,
-        .terminal = open("/dev/tty", O_RDWR | O_CLOEXEC),
         .grace_ms = grace_of(hold->lock),
     };
-    sigset_t set, before;
 
-    *lost = false;
-    ending_signals(&set);
-    /* By default we would stop, and the command would not. */
-    add_unless_ignored(&set, SIGTSTP);
-    c.signals = open_signals(&set);
-    sigaddset(&set, SIGTTOU); /* we give the terminal away and take it back */
-    sigprocmask(SIG_BLOCK, &set, &before);
     set_environment(hold->lock);
-    if (ctl_supervisor_start(&c.supervisor, command, hold->lost_fd)) {
-        c.has_terminal = c.supervisor.foreground;
-        run_until_end(&c);
-        if (!c.ended) {
-            explain_end(&c);
-        }
-        take_terminal(&c);
-        ctl_supervisor_stop(&c.supervisor);
-    } else {
-        fprintf(ctl->err, "Error: %s: %s\n", command[0], strerror(errno));
-        c.code = 126;
+    return run(&c, &(struct ctl_command){words, environ, -1, hold->lost_fd});
+}
+
+int ctl_child_run(struct ctl *ctl, char **words, char **variables, int input)
+{
+    struct child c = {.ctl = ctl};
+    int code = run(&c, &(struct ctl_command){words, variables, input, -1});
+
+    if (c.ending_signal != 0) {
+        raise(c.ending_signal);
     }
-    sigprocmask(SIG_SETMASK, &before, NULL);
-    close(c.signals);
-    if (c.terminal >= 0) {
-        close(c.terminal);
-    }
-    *lost = c.terminating;
-    return c.code;
+    return code;
 }
 
 int ctl_child_hold(struct pawl_keepalive *keepalive)

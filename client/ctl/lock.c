@@ -299,15 +299,6 @@ static int await_signal(struct ctl *ctl, const struct pawl_hold *hold)
     return CTL_LOST;
 }
 
-static int run_command(struct ctl *ctl, const struct pawl_hold *hold,
-                       char **command)
-{
-    bool lost;
-    int code = ctl_child_run(ctl, hold, command, &lost);
-
-    return lost ? CTL_LOST : code;
-}
-
 /* Acquires the lock; runs the command, or holds the lock until a signal
  * arrives; releases it. value: NULL, or that of a campaign. */
 static int hold_lock(struct ctl *ctl, const char *name, const char *value,
@@ -335,7 +326,7 @@ static int hold_lock(struct ctl *ctl, const char *name, const char *value,
                    : ctl_fail(ctl, st);
     }
     notice_stop(notice);
-    code = command[0] != NULL ? run_command(ctl, hold, command)
+    code = command[0] != NULL ? ctl_child_run_locked(ctl, hold, command)
                               : await_signal(ctl, hold);
     release_lock(ctl, hold, code == CTL_LOST);
     return code;
@@ -557,6 +548,9 @@ const struct ctl_verb ctl_lock_verbs[] = {
      "and 'del --fenced' use them: the server refuses such a write if\n"
      "another client holds the lock by then. A pawlctl in COMMAND inherits\n"
      "the endpoints and the flags for TLS, but not --user and --password.\n\n"
+     "The lock is released when COMMAND and all processes that it has started\n"
+     "have ended, daemons included. SIGINT, SIGTERM, SIGHUP and SIGQUIT are\n"
+     "forwarded to all of them; SIGUSR1, SIGUSR2 and SIGWINCH to COMMAND.\n\n"
      "If the lease cannot be renewed, the command gets SIGTERM while the lock\n"
      "is still held. When the lease ends, when the lock's key is deleted, or\n"
      "when pawlctl is killed, the command and all its children get SIGKILL.\n"

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "client/ctl/child.h"
 #include "client/ctl/completion.h"
 #include "client/ctl/connect.h"
 #include "client/ctl/verbs.h"
@@ -249,6 +250,7 @@ int ctl_main(struct ctl *ctl, int argc, char **argv)
     int skip;
 
     *ctl = (struct ctl){.out = ctl->out, .err = ctl->err};
+    ctl_child_init();
     ctl_options_init(&ctl->options);
     if (argc == 2 && strcmp(argv[1], "--version") == 0) {
         return run_verb(ctl, ctl_find_verb("version", NULL), 1, argv);

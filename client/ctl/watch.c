@@ -6,9 +6,9 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
-#include <sys/wait.h>
 #include <unistd.h>
 
+#include "client/ctl/child.h"
 #include "client/ctl/connect.h"
 #include "client/ctl/kv.h"
 #include "client/ctl/verbs.h"
@@ -144,37 +144,23 @@ static void environment_release(struct environment *env)
     free(env->variables);
 }
 
-/* A file in memory: a pipe would block if the command does not read it. */
-static bool set_standard_input(struct pawl_bytes b)
-{
-    int fd = memfd_create("value", 0);
-
-    return fd >= 0 && pwrite(fd, b.data, b.size, 0) == (ssize_t)b.size &&
-           (fd == STDIN_FILENO ||
-            (dup2(fd, STDIN_FILENO) >= 0 && close(fd) == 0));
-}
-
-/* Returns its exit code, as a shell does. */
+/* The input is a file in memory: a pipe would block if the command does not
+ * read it. */
 static int run_command(struct ctl *ctl, char **command, char **variables,
                        struct pawl_bytes input)
 {
-    int status;
-    pid_t pid = fork();
+    int fd = memfd_create("value", 0), code = CTL_FAILED;
 
-    if (pid == 0) {
-        if (set_standard_input(input)) {
-            execvpe(command[0], command, variables);
-        }
-        dprintf(STDERR_FILENO, "Error: %s: %s\n", command[0], strerror(errno));
-        _exit(errno == ENOENT ? 127 : 126);
-    }
-    if (pid < 0) {
+    if (fd >= 0 &&
+        pwrite(fd, input.data, input.size, 0) == (ssize_t)input.size) {
+        code = ctl_child_run(ctl, command, variables, fd);
+    } else {
         fprintf(ctl->err, "Error: %s: %s\n", command[0], strerror(errno));
-        return CTL_FAILED;
     }
-    while (waitpid(pid, &status, 0) < 0 && errno == EINTR) {
+    if (fd >= 0) {
+        close(fd);
     }
-    return WIFSIGNALED(status) ? 128 + WTERMSIG(status) : WEXITSTATUS(status);
+    return code;
 }
 
 static int run_commands(struct ctl *ctl, const struct pawl_watch_result *r,
@@ -268,7 +254,7 @@ const struct ctl_verb ctl_watch_verbs[] = {
      "With COMMAND, runs it for each change, one after the other. The change\n"
      "is in its environment: PAWL_EVENT (put or delete), PAWL_KEY, PAWL_VALUE\n"
      "and PAWL_REVISION, and ETCD_WATCH_* as etcdctl sets them. If it fails,\n"
-     "pawlctl ends with its exit code.\n\n"
+     "pawlctl ends with its exit code. Signals are forwarded as by 'lock'.\n\n"
      "The value is also the standard input of COMMAND. Read it there if it "
      "may\n"
      "have about 128 KiB or more, or a zero byte: then PAWL_VALUE is not "

@@ -751,14 +751,14 @@ static pid_t read_pid(int fd)
     return (pid_t)strtol(text, NULL, 10);
 }
 
-START_TEST(command_ends_with_the_lease_though_pawlctl_is_stopped)
+START_TEST(daemon_ends_with_the_lease_though_pawlctl_is_stopped)
 {
     int fd, command;
     pid_t pid;
 
     fake_set_ttl(&fake, 3);
     pid = START(&fd, W("lock"), W("n"), W("--ttl=3s"), W("--"), W("sh"),
-                W("-c"), W("echo $$; exec tail -f /dev/null"));
+                W("-c"), W(DAEMON "exit 0"));
     command = pidfd_open(read_pid(fd), 0);
     ck_assert_int_ge(command, 0);
     kill(pid, SIGSTOP);
@@ -771,16 +771,27 @@ START_TEST(command_ends_with_the_lease_though_pawlctl_is_stopped)
 }
 END_TEST
 
-START_TEST(daemon_continues_after_a_normal_end_of_the_command)
+START_TEST(daemon_that_keeps_the_lock_is_named)
 {
     int fd;
     pid_t pid = START(&fd, W("lock"), W("n"), W("--"), W("sh"), W("-c"),
-                      W(DAEMON "exit 0"));
-    pid_t daemon = read_pid(fd);
+                      W(DAEMON "exit 3"));
+    FILE *f = fdopen(fd, "r");
+    char lines[2][200], expected[40];
+    long daemon;
 
-    ck_assert_int_eq(exit_code(pid), CTL_OK);
-    ck_assert_int_eq(kill(daemon, SIGKILL), 0);
-    await_end_of_output(fd);
+    /* On a slow machine the notice may come before the daemon's pid. */
+    ck_assert_ptr_nonnull(fgets(lines[0], sizeof(lines[0]), f));
+    ck_assert_ptr_nonnull(fgets(lines[1], sizeof(lines[1]), f));
+    daemon = strtol(lines[lines[0][0] == 'T'], NULL, 10);
+    ck_assert_int_gt(daemon, 0);
+    snprintf(expected, sizeof(expected), "such as pid %ld\n", daemon);
+    ck_assert_ptr_nonnull(strstr(lines[lines[0][0] != 'T'], expected));
+    ck_assert_uint_eq(fake_calls(&fake, FAKE_RELEASE), 0);
+    ck_assert_int_eq(kill((pid_t)daemon, SIGKILL), 0);
+    ck_assert_int_eq(exit_code(pid), 3);
+    ck_assert_uint_eq(fake_calls(&fake, FAKE_RELEASE), 1);
+    fclose(f);
 }
 END_TEST
 
@@ -929,8 +940,8 @@ static int run_tests(void)
     tcase_add_test(t, command_gets_sigterm_while_the_lock_is_held);
     tcase_add_test(t, command_and_its_daemons_end_when_pawlctl_is_killed);
     tcase_add_test(t, command_and_its_daemons_end_when_the_lock_is_lost);
-    tcase_add_test(t, command_ends_with_the_lease_though_pawlctl_is_stopped);
-    tcase_add_test(t, daemon_continues_after_a_normal_end_of_the_command);
+    tcase_add_test(t, daemon_ends_with_the_lease_though_pawlctl_is_stopped);
+    tcase_add_test(t, daemon_that_keeps_the_lock_is_named);
     tcase_add_test(t, ctrl_z_stops_command_and_pawlctl_and_both_continue);
     tcase_add_test(t, ctrl_c_ends_the_command_and_releases_the_lock);
     tcase_add_test(t, top_shows_the_members_until_q_is_pressed);
