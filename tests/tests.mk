@@ -187,7 +187,7 @@ check-sim: $(SIM) ## simulated clusters: two minutes; TIME=8h JOBS=2; SEED=0x5ee
 # So the data is in memory if 4 GiB are free there, and programs can run from there.
 TEST_TMPDIR = $(shell findmnt -bno AVAIL,OPTIONS /dev/shm 2>/dev/null | \
 	awk '{ ok = $$1 >= 2^32 && !/noexec/ } END { print ok ? "/dev/shm" : "/tmp" }')
-check-crowd check-differential check-e2e check-large check-mutants: export TMPDIR ?= $(TEST_TMPDIR)
+check-crowd check-differential check-e2e check-large check-mutants check-sdk: export TMPDIR ?= $(TEST_TMPDIR)
 
 check-e2e: $(PROGRAMS) $(PAWL_SO) $(B)/tests/next/pawld $(E2E_PROGRAMS) $(E2E_PRELOADS)
 check-e2e: ## real servers, real sockets, kill -9: minutes
@@ -228,6 +228,15 @@ check-differential: ## 10,000 random sequences to pawld and etcd 3.7, 60 stores 
 
 check-clients: $(PROGRAMS) ## etcd's clients in several languages, and Kubernetes; CLIENTS="go java": some
 	@B=$(B) tests/clients/run $(CLIENTS)
+
+check-sdk-quick: $(PROGRAMS) ## linters and own tests of the libraries for Python, Go and Java; LANGUAGES="go java": some
+	@B=$(B) tests/sdk/run quick
+
+check-sdk: $(PROGRAMS) $(PAWL_SO) ## the same, then all libraries in the same scenarios with faults, and their planted bugs: ten minutes
+	@B=$(B) tests/sdk/run quick scenarios mutants
+
+bench-sdk: $(PROGRAMS) $(PAWL_SO) ## increments and the passing on of a lock, for each library beside etcd's Go client
+	@B=$(B) tests/sdk/run bench
 
 check-ui: $(PROGRAMS) ## the page for operators in a browser (needs chromium and npm): a minute
 	@B=$(B) tests/ui/run
@@ -279,7 +288,7 @@ hazards: ## known bugs of such stores: which tests and planted bugs show each
 bench: ## pawl and etcd side by side; QUICK=1: three minutes; DATA=2G: also much data
 	@scripts/bench
 
-.PHONY: bench bench-programs check check-asan check-clients check-crowd \
+.PHONY: bench bench-programs bench-sdk check-sdk check-sdk-quick check check-asan check-clients check-crowd \
 	check-differential check-e2e check-fuzz check-headers check-large check-layers check-mutants \
 	check-kubernetes check-platforms check-reference check-rules check-sim check-tsan check-ui check-units coverage fuzz fuzz-hostile \
 	fuzz-parsers hazards replay-fuzz test-programs

@@ -1,0 +1,568 @@
+/*
+ * driver.c - libpawl, driven by the commands of tests/sdk/README.md.
+ *
+ * The main thread executes the commands. Each command that goes on in the
+ * background has a thread with a handle of its own.
+ */
+#include <inttypes.h>
+#include <poll.h>
+#include <pthread.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/eventfd.h>
+#include <unistd.h>
+
+#include <pawl.h>
+
+#define WORDS_MAX 8
+#define VIEW_KEYS_MAX 64
+#define TEXT_BYTES 256
+
+struct command {
+    char words[WORDS_MAX][TEXT_BYTES];
+    int n_words;
+};
+
+/* A thread that ends when stop_fd is readable. */
+struct background {
+    pthread_t thread;
+    int stop_fd; /* 0: there is no thread */
+    struct command command;
+};
+
+static struct pawl_options options;
+static struct pawl *handle;
+static struct pawl_hold *hold;
+static char fence_key[2 * TEXT_BYTES];
+static struct pawl_fence fence; /* of the last lock, also after its release */
+static struct background loss_reporter, leader;
+
+static const char *variable(const char *name)
+{
+    char full[64];
+
+    snprintf(full, sizeof(full), "PAWLCTL_%s", name);
+    if (getenv(full) == NULL) {
+        snprintf(full, sizeof(full), "ETCDCTL_%s", name);
+    }
+    return getenv(full);
+}
+
+static struct pawl *open_handle(void)
+{
+    char error[PAWL_ERROR_BYTES];
+    struct pawl *p = pawl_open(&options, error);
+
+    if (p == NULL) {
+        fprintf(stderr, "driver: %s\n", error);
+        exit(1);
+    }
+    return p;
+}
+
+static const char *kind_of(enum pawl_status st, const char *text)
+{
+    switch (st) {
+    case PAWL_FENCED:
+        return "fenced";
+    case PAWL_NOT_ACQUIRED:
+        return "not-acquired";
+    case PAWL_DENIED:
+        return "denied";
+    case PAWL_UNSUPPORTED:
+        return "unsupported";
+    case PAWL_MAYBE_APPLIED:
+        return "maybe-applied";
+    case PAWL_INTERNAL:
+    case PAWL_RESULT_LOST:
+        return "other";
+    default:
+        return strstr(text, "cluster ID mismatch") != NULL ? "other-cluster"
+                                                           : "not-applied";
+    }
+}
+
+/* Prints the error, if st is one. */
+static bool succeeded(enum pawl_status st)
+{
+    if (st != PAWL_OK) {
+        printf("error %s %s\n", kind_of(st, pawl_error(handle)),
+               pawl_error(handle));
+    }
+    return st == PAWL_OK;
+}
+
+static const char *text_of(struct pawl_bytes b)
+{
+    return b.size > 0 ? b.data : "-";
+}
+
+/* The value of the word NAME=VALUE; 1 for the word NAME; otherwise 0. */
+static int64_t option(const struct command *c, const char *name)
+{
+    size_t size = strlen(name);
+
+    for (int i = 2; i < c->n_words; i++) {
+        const char *word = c->words[i];
+
+        if (strncmp(word, name, size) == 0) {
+            return word[size] == '=' ? strtoll(word + size + 1, NULL, 10) : 1;
+        }
+    }
+    return 0;
+}
+
+static void start(struct background *b, void *(*run)(void *),
+                  const struct command *c)
+{
+    b->command = *c;
+    b->stop_fd = eventfd(0, 0);
+    pthread_create(&b->thread, NULL, run, b);
+}
+
+static void stop(struct background *b)
+{
+    if (b->stop_fd != 0) {
+        eventfd_write(b->stop_fd, 1);
+        pthread_join(b->thread, NULL);
+        close(b->stop_fd);
+        b->stop_fd = 0;
+    }
+}
+
+/* False if the thread was stopped first. */
+static bool wait_for_loss(const struct background *b, const struct pawl_hold *h)
+{
+    struct pollfd fds[] = {{b->stop_fd, POLLIN, 0}, {h->lost_fd, POLLIN, 0}};
+
+    while (poll(fds, 2, -1) <= 0) {
+    }
+    return fds[0].revents == 0;
+}
+
+/* ---- keys ---------------------------------------------------------------- */
+
+static void put_with(const struct command *c, const struct pawl_fence *f)
+{
+    if (succeeded(pawl_put(handle, pawl_text(c->words[1]),
+                           pawl_text(c->words[2]),
+                           &(struct pawl_put_options){.fence = f}, NULL))) {
+        puts("ok");
+    }
+}
+
+static void do_put(const struct command *c)
+{
+    put_with(c, NULL);
+}
+
+static void do_fenced_put(const struct command *c)
+{
+    put_with(c, &fence);
+}
+
+static void do_get(const struct command *c)
+{
+    struct pawl_get_result *r;
+
+    if (succeeded(pawl_get(handle, pawl_text(c->words[1]), NULL, &r))) {
+        printf("ok %s\n", r->n_kvs > 0 ? text_of(r->kvs[0].value) : "-");
+    }
+    pawl_free(r);
+}
+
+static void do_delete(const struct command *c)
+{
+    struct pawl_delete_result *r;
+
+    if (succeeded(pawl_delete(handle, pawl_text(c->words[1]), NULL, &r))) {
+        printf("ok %" PRId64 "\n", r->deleted);
+    }
+    pawl_free(r);
+}
+
+/* Put the value if the key was last changed at that revision. */
+static enum pawl_status compare_and_put(const char *key, int64_t revision,
+                                        const char *value,
+                                        const struct pawl_fence *f, bool *done)
+{
+    struct pawl_txn *t = pawl_txn_new();
+    struct pawl_txn_result *r;
+    enum pawl_status st;
+
+    pawl_txn_if(t, PAWL_KEY_MOD_REVISION, pawl_text(key), PAWL_EQUAL, revision);
+    pawl_txn_put(t, pawl_text(key), pawl_text(value), NULL);
+    st = pawl_txn_commit(handle, t, f, &r);
+    *done = st == PAWL_OK && r->succeeded;
+    pawl_free(r);
+    pawl_txn_free(t);
+    return st;
+}
+
+static void do_create(const struct command *c)
+{
+    bool done;
+
+    if (succeeded(compare_and_put(c->words[1], 0, c->words[2], NULL, &done))) {
+        puts(done ? "ok true" : "ok false");
+    }
+}
+
+static void increment_with(const struct command *c, const struct pawl_fence *f)
+{
+    int64_t left = c->n_words > 2 ? strtoll(c->words[2], NULL, 10) : 1;
+    char value[32] = "";
+
+    while (left > 0) {
+        struct pawl_get_result *r;
+        int64_t revision;
+        bool done;
+
+        if (!succeeded(pawl_get(handle, pawl_text(c->words[1]), NULL, &r))) {
+            return;
+        }
+        revision = r->n_kvs > 0 ? r->kvs[0].mod_revision : 0;
+        snprintf(value, sizeof(value), "%lld",
+                 r->n_kvs > 0 ? strtoll(r->kvs[0].value.data, NULL, 10) + 1
+                              : 1);
+        pawl_free(r);
+        if (!succeeded(
+                compare_and_put(c->words[1], revision, value, f, &done))) {
+            return;
+        }
+        left -= done;
+    }
+    printf("ok %s\n", value);
+}
+
+static void do_increment(const struct command *c)
+{
+    increment_with(c, NULL);
+}
+
+static void do_fenced_increment(const struct command *c)
+{
+    increment_with(c, &fence);
+}
+
+static void do_history(const struct command *c)
+{
+    struct pawl_history_options page = {0};
+    char *line;
+    size_t size;
+    FILE *out = open_memstream(&line, &size);
+    bool more = true, is_ok = true;
+
+    while (more && is_ok) {
+        struct pawl_history_result *r;
+
+        is_ok =
+            succeeded(pawl_history(handle, pawl_text(c->words[1]), &page, &r));
+        for (size_t i = 0; is_ok && i < r->n_changes; i++) {
+            const struct pawl_kv *kv = r->changes[i].kv;
+
+            fprintf(out, " %s", kv != NULL ? text_of(kv->value) : "-");
+            page.before = r->changes[i].revision;
+        }
+        more = is_ok && r->more;
+        pawl_free(r);
+    }
+    fclose(out);
+    if (is_ok) {
+        printf("ok%s\n", line);
+    }
+    free(line);
+}
+
+/* ---- locks --------------------------------------------------------------- */
+
+static void *report_loss(void *context)
+{
+    char reason[PAWL_ERROR_BYTES];
+
+    if (wait_for_loss(context, hold)) {
+        pawl_keepalive_error(hold->keepalive, reason, sizeof(reason));
+        printf("event lost %s\n", reason);
+    }
+    return NULL;
+}
+
+static enum pawl_status release(void)
+{
+    enum pawl_status st;
+
+    stop(&loss_reporter);
+    st = pawl_hold_release(handle, hold);
+    hold = NULL;
+    return st == PAWL_LOST ? PAWL_OK : st;
+}
+
+static void do_lock(const struct command *c)
+{
+    struct pawl_lock_options how = {
+        .ttl_s = option(c, "ttl"),
+        .delay_s = option(c, "delay"),
+        .wait_ms = option(c, "timeout"),
+        .try_only = option(c, "try") != 0,
+        .shared = option(c, "shared") != 0,
+        .permits = option(c, "permits"),
+    };
+    struct pawl_hold *h;
+
+    if (!how.try_only && how.wait_ms == 0) {
+        how.wait_ms = -1;
+    }
+    if (!succeeded(pawl_lock_hold(handle, pawl_text(c->words[1]), &how, &h))) {
+        return;
+    }
+    (void)release(); /* the scenarios keep no earlier lock */
+    hold = h;
+    snprintf(fence_key, sizeof(fence_key), "%s", text_of(h->fence.key));
+    fence = (struct pawl_fence){pawl_text(fence_key), h->fence.token};
+    printf("ok %" PRId64 "\n", fence.token);
+    start(&loss_reporter, report_loss, c);
+}
+
+static void do_held(const struct command *c)
+{
+    (void)c;
+    puts(hold != NULL && pawl_keepalive_status(hold->keepalive) == PAWL_OK
+             ? "ok true"
+             : "ok false");
+}
+
+static void do_unlock(const struct command *c)
+{
+    (void)c;
+    if (succeeded(release())) {
+        puts("ok");
+    }
+}
+
+/* ---- elections ----------------------------------------------------------- */
+
+static void *lead(void *context)
+{
+    const struct background *b = context;
+    const struct command *c = &b->command;
+    const struct pawl_lock_options how = {
+        .ttl_s = option(c, "ttl"), .wait_ms = -1, .cancel_fd = b->stop_fd};
+    struct pawl *p = open_handle();
+    bool is_lost = true;
+
+    while (is_lost) {
+        struct pawl_hold *h;
+        enum pawl_status st = pawl_election_hold(
+            p, pawl_text(c->words[1]), pawl_text(c->words[2]), &how, &h);
+
+        if (st != PAWL_OK) {
+            if (poll(&(struct pollfd){b->stop_fd, POLLIN, 0}, 1, 0) == 0) {
+                printf("event failed %s %s\n", kind_of(st, pawl_error(p)),
+                       pawl_error(p));
+            }
+            break;
+        }
+        printf("event leading %" PRId64 "\n", h->fence.token);
+        is_lost = wait_for_loss(b, h);
+        puts("event stopped");
+        (void)pawl_hold_release(p, h); /* else the lease expires */
+    }
+    pawl_close(p);
+    return NULL;
+}
+
+static void do_lead(const struct command *c)
+{
+    start(&leader, lead, c);
+    puts("ok");
+}
+
+static void do_resign(const struct command *c)
+{
+    (void)c;
+    stop(&leader);
+    puts("ok");
+}
+
+static bool print_leader(void *context, const struct pawl_leader_result *r)
+{
+    (void)context;
+    printf("event leader %s\n", text_of(r->kv.value));
+    return true;
+}
+
+static void *observe(void *context)
+{
+    const struct background *b = context;
+    struct pawl *p = open_handle();
+    enum pawl_status st = pawl_election_observe(
+        p, pawl_text(b->command.words[1]), print_leader,
+        &(struct pawl_observe_options){.report_vacancy = true});
+
+    printf("event failed %s %s\n", kind_of(st, pawl_error(p)), pawl_error(p));
+    pawl_close(p);
+    return NULL;
+}
+
+static void do_observe(const struct command *c)
+{
+    static struct background observer; /* it ends with the process */
+
+    start(&observer, observe, c);
+    puts("ok");
+}
+
+/* ---- views --------------------------------------------------------------- */
+
+struct view {
+    struct pair {
+        char key[TEXT_BYTES], value[TEXT_BYTES];
+    } pairs[VIEW_KEYS_MAX];
+    size_t n;
+};
+
+static int compare_pairs(const void *a, const void *b)
+{
+    return strcmp(((const struct pair *)a)->key, ((const struct pair *)b)->key);
+}
+
+static void apply_event(struct view *v, const struct pawl_event *e)
+{
+    size_t i = 0;
+
+    while (i < v->n && strcmp(v->pairs[i].key, e->kv.key.data) != 0) {
+        i++;
+    }
+    if (i < v->n) {
+        v->pairs[i] = v->pairs[--v->n];
+    }
+    if (!e->deleted && v->n < VIEW_KEYS_MAX) {
+        struct pair *p = &v->pairs[v->n++];
+
+        snprintf(p->key, TEXT_BYTES, "%s", text_of(e->kv.key));
+        snprintf(p->value, TEXT_BYTES, "%s", text_of(e->kv.value));
+    }
+}
+
+static void print_view(struct view *v, int64_t revision)
+{
+    qsort(v->pairs, v->n, sizeof(v->pairs[0]), compare_pairs);
+    flockfile(stdout);
+    printf("event view %" PRId64, revision);
+    for (size_t i = 0; i < v->n; i++) {
+        printf(" %s=%s", v->pairs[i].key, v->pairs[i].value);
+    }
+    puts("");
+    funlockfile(stdout);
+}
+
+static void *follow(void *context)
+{
+    static struct view view;
+    struct pawl_watch *w = context;
+    struct pawl_watch_result *r;
+    char error[PAWL_ERROR_BYTES];
+    enum pawl_status st;
+
+    while ((st = pawl_watch_next(w, -1, &r)) == PAWL_OK) {
+        view.n = r->current_keys ? 0 : view.n;
+        for (size_t i = 0; i < r->n_events; i++) {
+            apply_event(&view, &r->events[i]);
+        }
+        print_view(&view, r->current_keys
+                              ? r->header.revision
+                              : r->events[r->n_events - 1].kv.mod_revision);
+        pawl_free(r);
+    }
+    pawl_watch_error(w, error, sizeof(error));
+    printf("event failed %s %s\n", kind_of(st, error), error);
+    return NULL;
+}
+
+static void do_view(const struct command *c)
+{
+    const struct pawl_watch_options how = {.prefix = true,
+                                           .current_keys = true};
+    struct pawl_watch *w;
+    pthread_t thread; /* it ends with the process */
+
+    if (succeeded(pawl_watch_start(handle, pawl_text(c->words[1]), &how, &w))) {
+        pthread_create(&thread, NULL, follow, w);
+        puts("ok");
+    }
+}
+
+/* ---- commands ------------------------------------------------------------ */
+
+static const struct {
+    const char *name;
+    void (*run)(const struct command *c);
+} commands[] = {
+    {"put", do_put},
+    {"get", do_get},
+    {"delete", do_delete},
+    {"create", do_create},
+    {"increment", do_increment},
+    {"history", do_history},
+    {"lock", do_lock},
+    {"held", do_held},
+    {"fenced-put", do_fenced_put},
+    {"fenced-increment", do_fenced_increment},
+    {"unlock", do_unlock},
+    {"lead", do_lead},
+    {"resign", do_resign},
+    {"observe", do_observe},
+    {"view", do_view},
+};
+
+static void execute(char *line)
+{
+    struct command c = {0};
+    char *rest;
+
+    for (char *word = strtok_r(line, " \n", &rest);
+         word != NULL && c.n_words < WORDS_MAX;
+         word = strtok_r(NULL, " \n", &rest)) {
+        snprintf(c.words[c.n_words++], TEXT_BYTES, "%s", word);
+    }
+    for (size_t i = 0; i < sizeof(commands) / sizeof(commands[0]); i++) {
+        if (strcmp(commands[i].name, c.words[0]) == 0) {
+            commands[i].run(&c);
+            return;
+        }
+    }
+    puts("error other unknown command");
+}
+
+int main(int argc, char **argv)
+{
+    char line[WORDS_MAX * TEXT_BYTES];
+    char *user = variable("USER") != NULL ? strdup(variable("USER")) : NULL;
+    char *colon = user != NULL ? strchr(user, ':') : NULL;
+
+    if (argc != 2) {
+        fputs("usage: driver TIMEOUT_MS\n", stderr);
+        return 2;
+    }
+    if (colon != NULL) {
+        *colon = '\0';
+    }
+    options = (struct pawl_options){
+        .endpoints = variable("ENDPOINTS"),
+        .call_timeout_ms = (uint32_t)strtoul(argv[1], NULL, 10),
+        .ca_file = variable("CACERT"),
+        .cert_file = variable("CERT"),
+        .key_file = variable("KEY"),
+        .user = user,
+        .password = colon != NULL ? colon + 1 : variable("PASSWORD"),
+    };
+    handle = open_handle();
+    setvbuf(stdout, NULL, _IOLBF, 0);
+    while (fgets(line, sizeof(line), stdin) != NULL) {
+        execute(line);
+    }
+    stop(&leader);
+    (void)release(); /* else the lease expires */
+    pawl_close(handle);
+    _exit(0); /* other threads still use their handles */
+}
