@@ -1,0 +1,45 @@
+"""The programs of docs/locks.md and of README.md, as they are written there."""
+
+import re
+import subprocess
+
+import pytest
+from cluster import PATIENCE_S, TOP, clean_environment, until
+from driver import DIRECTORY, NAMES
+
+LINES_MAX = {"python": 6, "go": 15, "java": 15}  # without imports and empty lines
+
+
+def example(page, language):
+    return re.search(rf"^```{language}\n(.*?)^```", (TOP / page).read_text(), re.M | re.S)[1]
+
+
+def command_for(language, text, directory):
+    source = directory / {"python": "job.py", "go": "job.go", "java": "Report.java"}[language]
+    source.write_text(text)
+    if language == "python":
+        return [DIRECTORY / "python/venv/bin/python", source]
+    if language == "java":
+        return ["java", "-cp", f"{DIRECTORY}/java/classes:{DIRECTORY}/java/lib/*", source]
+    subprocess.run(["go", "build", "-o", directory / "job", source], cwd=TOP / "client/go", check=True)
+    return [directory / "job"]
+
+
+def test_readme_has_the_program_of_the_guide():
+    assert example("README.md", "python") == example("docs/locks.md", "python")
+
+
+@pytest.mark.parametrize("language", [name for name in NAMES if name in LINES_MAX])
+def test_job_of_the_guide_writes_until_its_lock_is_broken(language, cluster, stack, tmp_path):
+    text = example("docs/locks.md", language)
+    code = re.sub(r"(?ms)^import \(.*?^\)|^(import|package) [^\n]*", "", text)
+    assert len([line for line in code.split("\n") if line]) <= LINES_MAX[language]
+    cluster.ctl("guard", "add", "reports/", "report")
+    job = subprocess.Popen(
+        command_for(language, text, tmp_path),
+        env=clean_environment() | {"PAWLCTL_ENDPOINTS": cluster.endpoints},
+    )
+    stack.callback(job.kill)
+    assert until(lambda: cluster.get("reports/today")) == f"by {cluster.queue('report')[0]}"
+    cluster.ctl("lock-break", "report", "--reason", "enough")
+    job.wait(PATIENCE_S)
