@@ -37,6 +37,9 @@ jobs:
           apt-get install -y --no-install-recommends ca-certificates git make
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - uses: actions/checkout@v4
+      - uses: actions/setup-go@v5 # Debian's is too old for etcd's client
+        with:
+          go-version-file: client/go/go.mod
       - run: ${{ matrix.command }}
       - name: Keep the logs
         if: failure()
