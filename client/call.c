@@ -1,55 +1,42 @@
 /*
- * call.c - one call of the library: attempts at the endpoints in turn, until
- * there is a response, retry.c decides against a retry, or the call times out.
+ * call.c - a call of the library: the only loop that repeats a request, and the
+ * only place that reports "maybe applied". README.md has the diagram.
  *
- *               start
- *                 |
- *                 v       on_close: retry
- *         +-> in flight -------------------> backoff
- *         |       |                             |
- *         |       | on_close: a response,       | timer
- *         |       |   or no retry               |
- *         |       v                             |
- *         |     done                            |
- *         +-------------------------------------+
- *
- * in flight: rpc is set. backoff: the timer is pending. done: neither.
- *
- * A connection can be lost silently: a NAT or a load balancer dropped it from
- * its table, or a cable was pulled. So an idempotent attempt has an idle
- * timeout of a third of the remaining time. After half of it the attempt sends
- * a ping; if nothing arrives before the timeout, the next attempt uses a new
- * connection. A write without a sequence (session.c) waits until its deadline,
- * since it must not be repeated.
+ * Each turn of the loop makes one attempt (attempt.c) of one step: a login if
+ * the handle lacks a token, the renewal or opening of a session if the request
+ * lacks one, else the request itself. All steps share the deadline, the backoff
+ * and the choice of the endpoint. A call remembers across all of them whether
+ * an attempt of its request may have been applied.
  */
 #include "client/internal.h"
 
+#include <inttypes.h>
+#include <stdio.h>
 #include <stdlib.h>
-#include <string.h>
 
-#define METADATA_MAX 8
-#define NO_ENDPOINT SIZE_MAX
-#define OUR_DEADLINE "context deadline exceeded" /* the text of proto/rpc */
+#include "proto/base/bytes.h"
+
+enum step { STEP_LOGIN, STEP_SESSION, STEP_REQUEST };
 
 struct call {
     struct pawl *p;
     const struct request *request;
-    struct rpc_call *rpc;
-    struct event *timer;
-    struct event *cancel;           /* NULL: there is no cancel_fd */
     uint64_t start_ms, deadline_ms; /* of clock_ms(); NO_DEADLINE */
-    size_t endpoint;                /* of this attempt, or of the last */
-    size_t n_endpoints;             /* 1 if the caller chose the endpoint */
-    unsigned attempts;              /* started */
-    uint64_t idle_timeout_ms;       /* of this attempt; 0: none */
-    bool pinged;                    /* this attempt has sent its ping */
-    bool is_unresponsive;           /* cancelled by its idle timeout */
-    size_t stale; /* endpoint whose connection timed out; or NO_ENDPOINT */
-    bool done;
-    bool cancelled; /* cancel_fd is readable */
+    size_t endpoint;                /* for a step that may use any */
+    unsigned n_attempts;            /* that have failed, of all steps */
+    unsigned n_requests; /* of those, the request's without response */
+    unsigned token_refusals, session_refusals; /* for retry_may_replace() */
+    bool needs_session;   /* it is to be renewed or opened before the request */
+    char sequence[24];    /* of the request in the handle's session; "": none */
+    bool changed_session; /* after an attempt that may have been applied */
     struct failures failures;
     struct reply reply;
 };
+
+static bool is_write(const struct request *r)
+{
+    return r->retry == RETRY_IF_NOT_APPLIED || r->has_effect;
+}
 
 static uint64_t remaining_ms(const struct call *c)
 {
@@ -61,104 +48,178 @@ static uint64_t remaining_ms(const struct call *c)
     return c->deadline_ms > now ? c->deadline_ms - now : 0;
 }
 
-static void finish(struct call *c, enum pawl_status status)
+static uint64_t attempt_min_ms(const struct call *c)
 {
-    if (status != PAWL_OK) {
-        pawl_free(c->reply.result);
-        c->reply.result = NULL;
-    }
-    c->reply.status = status;
-    c->done = true;
+    return retry_attempt_min_ms(is_write(c->request),
+                                c->deadline_ms - c->start_ms);
 }
 
-static void on_message(struct rpc_call *rpc, const ProtobufCMessage *m)
-{
-    struct call *c = rpc_call_context(rpc);
+/* ---- one attempt --------------------------------------------------------- */
 
-    if (c->request->endpoint == NULL) {
-        identity_learn(c->p, m);
-        newest_note(c->p->newest, header_of(m));
+/* *r gets the request of the step, with its message in m. */
+static enum step next_step(struct call *c, union step_message *m,
+                           struct request *r)
+{
+    if (login_step(c->p, m, r)) {
+        return STEP_LOGIN;
     }
-    if (c->request->take != NULL) {
-        if (!c->request->take(c->request->context, m)) {
-            finish(c, PAWL_INTERNAL);
-            rpc_call_cancel(rpc);
+    if (c->needs_session && session_step(c->p, m, r)) {
+        return STEP_SESSION;
+    }
+    c->needs_session = false;
+    *r = *c->request;
+    if (r->sequence != SEQUENCE_NONE && c->p->session.lease != 0) {
+        if (c->sequence[0] == '\0') {
+            snprintf(c->sequence, sizeof(c->sequence), "%" PRIu64,
+                     session_next_sequence(c->p));
         }
-        return;
+        r->path = r->sequenced_path != NULL ? r->sequenced_path : r->path;
+        r->retry = RETRY_IDEMPOTENT;
     }
-    if (c->reply.result == NULL && c->request->convert != NULL) {
-        c->reply.result = c->request->convert(m);
+    return STEP_REQUEST;
+}
+
+static void set_metadata(const struct call *c, enum step step,
+                         struct attempt *a)
+{
+    struct rpc_metadata *md = a->metadata;
+    size_t n;
+
+    ASSERT(a->request->n_metadata + 4 <= ARRAY_LENGTH(a->metadata));
+    for (n = 0; n < a->request->n_metadata; n++) {
+        md[n] = a->request->metadata[n];
+    }
+    if (step == STEP_REQUEST && c->sequence[0] != '\0') {
+        md[n++] = (struct rpc_metadata){"pawl-session",
+                                        slice_of_text(c->p->session.text)};
+        md[n++] =
+            (struct rpc_metadata){"pawl-sequence", slice_of_text(c->sequence)};
+    }
+    n += login_metadata(c->p, &md[n]);
+    a->n_metadata = n + identity_metadata(c->p, &md[n]);
+}
+
+static void set_timeouts(const struct call *c, enum step step,
+                         struct attempt *a)
+{
+    const struct request *r = a->request;
+    uint64_t ms = remaining_ms(c);
+
+    if (step != STEP_REQUEST && ms > c->p->call_timeout_ms) {
+        ms = c->p->call_timeout_ms; /* the request is a long wait */
+    }
+    if (ms <= attempt_min_ms(c)) { /* the steps before have used the time */
+        ms = attempt_min_ms(c) + 1;
+    }
+    a->timeout_ms = retry_attempt_timeout_ms(
+        r->may_block ? RETRY_IF_NOT_APPLIED : r->retry, ms,
+        r->endpoint != NULL ? 1 : c->p->endpoints.n);
+    if (r->retry == RETRY_IDEMPOTENT && c->n_requests + 1 != r->attempts_max) {
+        a->idle_timeout_ms = retry_idle_timeout_ms(ms);
     }
 }
 
-static bool is_write(const struct call *c)
+/* Make the attempt, and note what it shows about its endpoint. */
+static struct retry_decision run_step(struct call *c, enum step step,
+                                      struct attempt *a)
 {
-    return c->request->retry == RETRY_IF_NOT_APPLIED || c->request->has_effect;
-}
+    const struct request *r = a->request;
+    struct retry_decision v;
 
-static const char *applied_text(const struct call *c, enum pawl_status status)
-{
-    if (!is_write(c)) {
-        return "";
+    a->endpoint = r->endpoint != NULL ? *r->endpoint : c->endpoint;
+    if (r->endpoint == NULL) {
+        c->p->current = c->endpoint;
     }
-    if (status == PAWL_MAYBE_APPLIED) {
-        return "maybe applied: ";
+    if (r->prepare != NULL) {
+        r->prepare(r->context);
     }
-    return status == PAWL_UNAVAILABLE || status == PAWL_TIMEOUT
-               ? "not applied: "
-               : "";
-}
-
-/* Our own deadline passed; the server did not send this code. */
-static bool is_timeout(const struct outcome *o)
-{
-    return o->code == GRPC_DEADLINE_EXCEEDED && o->text != NULL &&
-           strcmp(o->text, OUR_DEADLINE) == 0;
-}
-
-/* Sets pawl_error(). The text of a server is passed on unchanged. */
-static void report_failure(struct call *c, const struct outcome *o,
-                           enum pawl_status status)
-{
-    char *text;
-
-    if (status != PAWL_UNAVAILABLE && status != PAWL_TIMEOUT &&
-        status != PAWL_MAYBE_APPLIED && status != PAWL_INTERNAL) {
-        pawl_fail(c->p, status, "%s",
-                  o->text != NULL && o->text[0] != '\0'
-                      ? o->text
-                      : grpc_code_name((int)o->code));
-        return;
+    set_metadata(c, step, a);
+    set_timeouts(c, step, a);
+    attempt_run(a);
+    if (a->outcome.code == GRPC_OK && !a->has_response &&
+        (r->convert != NULL || step != STEP_REQUEST)) {
+        a->outcome.code = GRPC_INTERNAL;
+        a->outcome.text = "the server ended the call without a response";
     }
-    text = failures_text(&c->failures, &c->p->endpoints);
-    pawl_fail(c->p, status, "%s%s (%u attempt%s in %llu ms)",
-              applied_text(c, status), text, c->attempts,
-              c->attempts > 1 ? "s" : "",
-              (unsigned long long)(clock_ms() - c->start_ms));
-    free(text);
+    if (step != STEP_REQUEST || !is_write(c->request)) {
+        a->outcome.claim =
+            RPC_OUTCOME_NONE; /* it is for the outcome of writes */
+    }
+    v = retry_decide(r->retry, &a->outcome);
+    if (v.status != PAWL_OK) {
+        c->n_attempts++;
+        failures_add(&c->failures, a->endpoint, &a->outcome);
+    }
+    if (!v.retry && !v.maybe_applied) {
+        c->p->breakers[a->endpoint] = (struct breaker){0};
+    } else if (!a->is_cancelled && (v.retry || is_write(r))) {
+        breaker_trip(&c->p->breakers[a->endpoint], clock_ms());
+    }
+    return v;
 }
 
-static void set_timer(struct call *c, uint64_t ms)
-{
-    struct timeval tv = {
-        .tv_sec = (time_t)(ms / 1000),
-        .tv_usec = (suseconds_t)(ms % 1000) * 1000,
-    };
+/* ---- what follows an attempt --------------------------------------------- */
 
-    evtimer_add(c->timer, &tv);
+/* Keep the attempt as the call's last one. The text of a server's decision is
+ * passed on unchanged. */
+static void record(struct call *c, enum step step, const struct attempt *a,
+                   const struct retry_decision *v)
+{
+    struct reply *reply = &c->reply;
+    const char *text = a->outcome.text;
+
+    reply->status = v->status;
+    reply->cause = step == STEP_REQUEST ? v->cause : CAUSE_NONE;
+    reply->is_refusal = !v->maybe_applied && !retry_has_no_response(v->status);
+    reply->has_sequence = step == STEP_REQUEST && c->sequence[0] != '\0';
+    /* A session has no record of the attempts in an earlier one. */
+    reply->is_recorded = v->is_final && !c->changed_session;
+    reply->maybe_applied |= step == STEP_REQUEST && v->maybe_applied;
+    if (v->status == PAWL_OK) {
+        (void)pawl_fail(c->p, PAWL_OK, "%s", "");
+    } else if (reply->is_refusal ||
+               (!is_write(c->request) && !retry_has_no_response(v->status))) {
+        (void)pawl_fail(c->p, v->status, "%s",
+                        text[0] != '\0' ? text
+                                        : grpc_code_name((int)a->outcome.code));
+    } else {
+        char *all = failures_text(&c->failures, &c->p->endpoints);
+
+        (void)pawl_fail(c->p, v->status, "%s (%u attempt%s in %" PRIu64 " ms)",
+                        all, c->n_attempts, c->n_attempts > 1 ? "s" : "",
+                        clock_ms() - c->start_ms);
+        free(all);
+    }
 }
 
-/* Try the next endpoint after the backoff. False: no time is left for it. */
-static bool back_off(struct call *c, bool wait)
+static bool interrupt(struct call *c)
 {
-    uint64_t remaining = remaining_ms(c);
-    uint64_t delay =
-        retry_delay_ms(c->attempts, c->n_endpoints, wait, random_u64());
-    /* For the attempt itself. */
-    uint64_t least =
-        retry_attempt_min_ms(is_write(c), c->deadline_ms - c->start_ms);
+    c->reply.status = pawl_fail(c->p, PAWL_TIMEOUT, "interrupted");
+    return false;
+}
 
-    if (remaining < least) {
+/* The login of a call with a limit on its attempts does not go on for ever. */
+static bool has_attempts_left(const struct call *c, enum step step)
+{
+    if (c->request->attempts_max == 0) {
+        return true;
+    }
+    return step == STEP_REQUEST
+               ? c->n_requests < c->request->attempts_max
+               : clock_ms() - c->start_ms < c->p->call_timeout_ms;
+}
+
+/* Wait, and go to the next endpoint. False: the call ends instead. */
+static bool back_off(struct call *c, enum step step, bool wait)
+{
+    bool is_pinned = step == STEP_REQUEST && c->request->endpoint != NULL;
+    size_t n = is_pinned ? 1 : c->p->endpoints.n;
+    uint64_t remaining = remaining_ms(c), least = attempt_min_ms(c);
+    uint64_t delay = retry_delay_ms(c->n_attempts, n, wait, random_u64());
+
+    c->n_requests += step == STEP_REQUEST;
+    c->token_refusals = c->session_refusals = 0;
+    if (remaining < least || !has_attempts_left(c, step)) {
         return false;
     }
     if (least < remaining / 2) {
@@ -167,161 +228,85 @@ static bool back_off(struct call *c, bool wait)
     if (delay > remaining - least) {
         delay = remaining - least;
     }
-    if (c->n_endpoints > 1) {
-        c->endpoint = breaker_choose(c->p->breakers, c->n_endpoints,
-                                     c->endpoint, clock_ms());
+    if (n > 1) {
+        c->endpoint =
+            breaker_choose(c->p->breakers, n, c->endpoint, clock_ms());
     }
-    set_timer(c, delay);
-    return true;
+    return attempt_pause(c->p, delay, c->request->cancel_fd) || interrupt(c);
 }
 
-static void on_close(struct rpc_call *rpc, enum grpc_code code,
-                     const char *text, bool maybe_processed)
+/*
+ * Was the request refused for its session, and may it go on in another? A new
+ * session knows nothing of an attempt in the old one, so it would apply a write
+ * again. An idempotent request, such as a wait for a lock, always goes on.
+ */
+static bool replace_session(struct call *c, const struct retry_decision *v)
 {
-    struct call *c = rpc_call_context(rpc);
-    struct outcome o = {code, text, maybe_processed};
+    struct session *s = &c->p->session;
+
+    if (c->request->sequenced_path != NULL &&
+        (v->status == PAWL_UNSUPPORTED || v->cause == CAUSE_NO_METADATA)) {
+        s->is_unsupported = true; /* an etcd, or a proxy that drops metadata */
+    } else if (v->cause != CAUSE_SESSION) {
+        return false;
+    }
+    session_forget(s);
+    c->sequence[0] = '\0';
+    c->needs_session = c->request->sequence == SEQUENCE_OPEN;
+    c->changed_session = c->reply.maybe_applied;
+    if (c->reply.maybe_applied && c->request->retry != RETRY_IDEMPOTENT) {
+        return false;
+    }
+    return retry_may_replace(&c->session_refusals,
+                             clock_boot_ms() - s->requested_ms);
+}
+
+/* Does the call make another attempt after this one? */
+static bool goes_on(struct call *c, enum step step,
+                    const struct retry_decision *v)
+{
+    if (c->request->no_retry || v->is_final) {
+        return false;
+    }
+    if (v->retry) {
+        return back_off(c, step, v->wait);
+    }
+    if (v->cause == CAUSE_TOKEN && !v->maybe_applied) {
+        return login_again(c->p, &c->token_refusals);
+    }
+    switch (step) {
+    case STEP_LOGIN:
+        return login_step_done(c->p, v);
+    case STEP_SESSION:
+        c->needs_session = !session_step_done(c->p, v->status);
+        return true;
+    case STEP_REQUEST:
+        break;
+    }
+    return c->sequence[0] != '\0' && replace_session(c, v);
+}
+
+/* ---- the loop ------------------------------------------------------------ */
+
+/* One turn of the loop. False: it was the last one. */
+static bool turn(struct call *c)
+{
+    union step_message message;
+    struct request r;
+    enum step step = next_step(c, &message, &r);
+    struct attempt a = {
+        .p = c->p, .request = &r, .cancel_fd = c->request->cancel_fd};
     struct retry_decision v;
-    enum rpc_outcome outcome = rpc_call_outcome(rpc);
 
-    c->rpc = NULL;
-    c->reply.code = code;
-    if (c->done) {
-        return; /* interrupted */
+    if (r.path == NULL) { /* the caller only needs the login */
+        c->reply.status = pawl_fail(c->p, PAWL_OK, "%s", "");
+        return false;
     }
-    evtimer_del(c->timer);
-    if (c->is_unresponsive) {
-        o.code = GRPC_DEADLINE_EXCEEDED;
-        o.text = OUR_DEADLINE;
-    }
-    if (is_timeout(&o)) {
-        c->stale = c->endpoint;
-    }
-    if (code == GRPC_OK && c->reply.result == NULL &&
-        c->request->convert != NULL) {
-        o.code = GRPC_INTERNAL;
-        o.text = "the server ended the call without a response";
-    }
-    if (o.code != GRPC_OK) {
-        failures_add(&c->failures, c->endpoint, &o);
-    }
-    o.maybe_processed &= outcome != RPC_OUTCOME_NOT_APPLIED;
-    v = retry_decide(c->request->retry, &o);
-    if (v.retry || v.status == PAWL_MAYBE_APPLIED) {
-        breaker_trip(&c->p->breakers[c->endpoint], clock_ms());
-    } else {
-        c->p->breakers[c->endpoint] = (struct breaker){0};
-    }
-    c->reply.is_recorded = outcome >= RPC_OUTCOME_FAILED;
-    if (c->reply.is_recorded) {
-        v.retry = v.maybe_applied = false;
-        v.status = outcome == RPC_OUTCOME_APPLIED ? PAWL_RESULT_LOST : v.status;
-    }
-    c->reply.maybe_applied |= v.maybe_applied;
-    if (v.retry && !c->request->no_retry) {
-        pawl_free(c->reply.result); /* the response was incomplete */
-        c->reply.result = NULL;
-        if (c->attempts != c->request->attempts_max && back_off(c, v.wait)) {
-            return;
-        }
-    }
-    if (c->request->has_effect && c->reply.maybe_applied &&
-        (v.retry || v.maybe_applied)) {
-        v.status = PAWL_MAYBE_APPLIED; /* by this attempt, or one before */
-    }
-    if (v.status != PAWL_OK) {
-        report_failure(c, &o, v.status);
-    }
-    finish(c, v.status);
-}
-
-static const struct rpc_call_events call_events = {on_message, on_close};
-
-static void drop_stale_connection(struct call *c)
-{
-    if (c->stale != NO_ENDPOINT) {
-        pawl_reconnect(c->p, c->stale);
-        c->stale = NO_ENDPOINT;
-    }
-}
-
-/* Even if this attempt may have taken effect. */
-static bool may_repeat(const struct call *c)
-{
-    const struct request *r = c->request;
-
-    return r->retry == RETRY_IDEMPOTENT && !r->no_retry &&
-           c->attempts != r->attempts_max;
-}
-
-static void attempt(struct call *c)
-{
-    const struct request *r = c->request;
-    struct rpc_metadata metadata[METADATA_MAX];
-    size_t n = r->n_metadata;
-    uint64_t remaining = remaining_ms(c);
-    uint64_t timeout =
-        retry_attempt_timeout_ms(r->may_block ? RETRY_IF_NOT_APPLIED : r->retry,
-                                 remaining > 0 ? remaining : 1, c->n_endpoints);
-
-    drop_stale_connection(c);
-    c->attempts++;
-    if (r->endpoint == NULL) {
-        c->p->current = c->endpoint;
-    }
-    if (r->prepare != NULL) {
-        r->prepare(r->context, remaining);
-    }
-    ASSERT(n + 2 <= METADATA_MAX);
-    if (n > 0) {
-        memcpy(metadata, r->metadata, n * sizeof(metadata[0]));
-    }
-    n += login_metadata(c->p, &metadata[n]);
-    n += identity_metadata(c->p, &metadata[n]);
-    c->rpc = rpc_call_start(pawl_channel(c->p, c->endpoint), r->path,
-                            r->response, metadata, n, timeout, &call_events, c);
-    rpc_call_send(c->rpc, r->message);
-    rpc_call_half_close(c->rpc);
-    c->pinged = c->is_unresponsive = false;
-    c->idle_timeout_ms = may_repeat(c) ? retry_idle_timeout_ms(remaining) : 0;
-    if (c->idle_timeout_ms > 0) {
-        set_timer(c, c->idle_timeout_ms / 2);
-    }
-}
-
-/* Half of the idle timeout has passed, or all of it. */
-static void check_connection(struct call *c)
-{
-    bool alive = rpc_call_is_alive(c->rpc);
-
-    if (!c->pinged) {
-        c->pinged = true;
-        set_timer(c, c->idle_timeout_ms / 2);
-    } else if (!alive || c->request->is_fast) {
-        c->is_unresponsive = true;
-        rpc_call_cancel(c->rpc);
-    }
-}
-
-static void on_timer(evutil_socket_t fd, short what, void *context)
-{
-    struct call *c = context;
-
-    (void)fd;
-    (void)what;
-    if (c->rpc != NULL) {
-        check_connection(c);
-    } else {
-        attempt(c);
-    }
-}
-
-static void on_cancel(evutil_socket_t fd, short what, void *context)
-{
-    struct call *c = context;
-
-    (void)fd;
-    (void)what;
-    c->cancelled = true;
+    v = run_step(c, step, &a);
+    record(c, step, &a, &v);
+    free(a.text);
+    result_give(a.result, v.status == PAWL_OK ? &c->reply.result : NULL);
+    return a.is_cancelled ? interrupt(c) : goes_on(c, step, &v);
 }
 
 /* That of the last call, unless it has failed there. */
@@ -334,74 +319,60 @@ static size_t first_endpoint(const struct pawl *p)
                : p->current;
 }
 
-static void call_init(struct call *c, struct pawl *p, const struct request *r)
+struct reply call_try(struct pawl *p, const struct request *r)
 {
     uint64_t timeout = r->timeout_ms > 0 ? r->timeout_ms : p->call_timeout_ms;
-    bool any = r->endpoint == NULL;
+    struct call c = {
+        .p = p, .request = r, .needs_session = r->sequence == SEQUENCE_OPEN};
 
-    *c = (struct call){
-        .p = p,
-        .request = r,
-        .start_ms = clock_ms(),
-        .endpoint = any ? first_endpoint(p) : *r->endpoint,
-        .n_endpoints = any ? p->endpoints.n : 1,
-        .stale = NO_ENDPOINT,
-    };
-    c->deadline_ms =
-        timeout == NO_DEADLINE ? NO_DEADLINE : c->start_ms + timeout;
-    c->timer = evtimer_new(p->base, on_timer, c);
-    ASSERT(c->timer != NULL);
-    failures_init(&c->failures, p->endpoints.n);
-    if (r->cancel_fd > 0) {
-        c->cancel = event_new(p->base, r->cancel_fd, EV_READ, on_cancel, c);
-        event_add(c->cancel, NULL);
+    if (r->endpoint != NULL && *r->endpoint >= p->endpoints.n) {
+        return (struct reply){.status = pawl_fail(p, PAWL_INVALID,
+                                                  "there is no endpoint %zu",
+                                                  *r->endpoint)};
     }
-    pawl_fail(p, PAWL_OK, "%s", "");
-}
-
-static void call_release(struct call *c)
-{
-    drop_stale_connection(c);
-    event_free(c->timer);
-    if (c->cancel != NULL) {
-        event_free(c->cancel);
+    if (r->endpoint == NULL && identity_check(p) != PAWL_OK) {
+        return (struct reply){.status = PAWL_REFUSED};
     }
-    failures_release(&c->failures);
-}
-
-static void interrupt(struct call *c)
-{
-    enum pawl_status status =
-        c->request->has_effect ? PAWL_MAYBE_APPLIED : PAWL_TIMEOUT;
-
-    pawl_fail(c->p, status, "%sinterrupted", applied_text(c, status));
-    finish(c, status);
-    if (c->rpc != NULL) {
-        rpc_call_cancel(c->rpc);
+    if (c.needs_session) {
+        session_close_if_short(p);
     }
-}
-
-struct reply call_run_once(struct pawl *p, const struct request *r)
-{
-    struct call c;
-
-    /* Read what arrived since the last call: so a connection that was closed
-     * meanwhile is detected before a write is sent over it. */
-    event_base_loop(p->base, EVLOOP_NONBLOCK);
-    rpc_loop_flush(p->loop);
-
-    call_init(&c, p, r);
-    attempt(&c);
-    rpc_loop_flush(p->loop);
-    while (!c.done && !c.cancelled && !p->interrupted) {
-        event_base_loop(p->base, EVLOOP_ONCE);
-        rpc_loop_flush(p->loop);
+    c.start_ms = clock_ms();
+    c.deadline_ms = timeout == NO_DEADLINE ? timeout : c.start_ms + timeout;
+    c.endpoint = first_endpoint(p);
+    failures_init(&c.failures, p->endpoints.n);
+    while (turn(&c)) {
     }
-    if (!c.done) {
-        interrupt(&c);
-    }
-    call_release(&c);
+    failures_release(&c.failures);
     return c.reply;
+}
+
+/* The refusal of a later attempt says nothing about an earlier one. */
+enum pawl_status call_conclude(struct pawl *p, const struct reply *reply)
+{
+    if (reply->status != PAWL_OK && reply->maybe_applied &&
+        !reply->is_recorded) {
+        return pawl_fail(p, PAWL_MAYBE_APPLIED, "maybe applied: %s%s",
+                         reply->is_refusal ? "a retry was refused: " : "",
+                         p->error);
+    }
+    if (reply->status == PAWL_UNAVAILABLE || reply->status == PAWL_TIMEOUT) {
+        return pawl_fail(p, reply->status, "not applied: %s", p->error);
+    }
+    return reply->status;
+}
+
+struct reply call_run(struct pawl *p, const struct request *r)
+{
+    struct reply reply = call_try(p, r);
+
+    if (reply.maybe_applied && r->done_if != CAUSE_NONE &&
+        reply.cause == r->done_if) {
+        reply.status = pawl_fail(p, PAWL_OK, "%s", "");
+        reply.result = result_new(sizeof(struct pawl_header));
+    } else if (is_write(r)) {
+        reply.status = call_conclude(p, &reply);
+    }
+    return reply;
 }
 
 enum pawl_status call_run_into(struct pawl *p, const struct request *r,

@@ -3,11 +3,7 @@
  */
 #include "client/internal.h"
 
-#include <string.h>
-
 #include "etcd/v3election.pb-c.h"
-
-#define NO_LEADER "election: no leader"
 
 enum pawl_status pawl_election_campaign(struct pawl *p, struct pawl_bytes name,
                                         struct pawl_bytes value,
@@ -52,7 +48,6 @@ enum pawl_status pawl_election_leader(struct pawl *p, struct pawl_bytes name,
                                       struct pawl_leader_result **result)
 {
     V3electionpb__LeaderRequest m = V3ELECTIONPB__LEADER_REQUEST__INIT;
-    enum pawl_status st;
     const struct request r = {
         REQUEST("/v3electionpb.Election/Leader", &m, v3electionpb, leader),
         .retry = RETRY_IDEMPOTENT,
@@ -60,11 +55,7 @@ enum pawl_status pawl_election_leader(struct pawl *p, struct pawl_bytes name,
     };
 
     m.name = bytes_to(name);
-    st = call_run_into(p, &r, result);
-    /* All errors of this service have the same code. */
-    return st == PAWL_INTERNAL && strstr(pawl_error(p), NO_LEADER) != NULL
-               ? pawl_fail(p, PAWL_NOT_FOUND, "%s", NO_LEADER)
-               : st;
+    return call_run_into(p, &r, result);
 }
 
 /* ---- observing ----------------------------------------------------------- */

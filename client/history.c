@@ -348,24 +348,16 @@ enum pawl_status pawl_compact(struct pawl *p, int64_t revision, bool physical,
                               struct pawl_header **result)
 {
     Etcdserverpb__CompactionRequest m = ETCDSERVERPB__COMPACTION_REQUEST__INIT;
-    struct reply reply;
     const struct request r = {
         ETCD_REQUEST("KV/Compact", &m, compaction),
         .retry = RETRY_IDEMPOTENT,
         .has_effect = true,
+        .done_if = CAUSE_COMPACTED,
         .may_block = physical,
         .convert = header_convert,
     };
 
     m.revision = revision;
     m.physical = physical;
-    reply = call_run(p, &r);
-    if (reply.status == PAWL_OUT_OF_RANGE && reply.maybe_applied &&
-        strcmp(pawl_error(p), status_text(ST_COMPACTED)) == 0) {
-        /* An earlier attempt, whose response was lost, did it. */
-        reply.status = pawl_fail(p, PAWL_OK, "%s", "");
-        reply.result = result_new(sizeof(struct pawl_header));
-    }
-    result_give(reply.result, result);
-    return reply.status;
+    return call_run_into(p, &r, result);
 }

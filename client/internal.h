@@ -7,9 +7,10 @@
  *     retry.c      the retry policy: status, repetition and delay (pure)
  *     breaker.c    which endpoint to try next (pure)
  *     failures.c   the last failure of each endpoint, for the error text (pure)
- *     call.c       one call: attempts, failover, deadline
- *     login.c      the token of the handle's user
- *     session.c    the session of the handle, for exactly-once writes
+ *     call.c       the loop of a call: steps, failover, deadline, outcome
+ *     attempt.c    one RPC at one endpoint
+ *     login.c      the step that gets the token of the handle's user
+ *     session.c    the step that gets a session, for exactly-once writes
  *     identity.c   the cluster that the endpoints belong to
  *     monotonic.c  the highest revision that the handle has received
  *     result.c     the memory of results
@@ -19,12 +20,12 @@
  *     keepalive.c  keeps a lease alive from a thread
  *     watch.c      receives events in a thread
  *
- * call.c works by callbacks on the handle's event loop and blocks only in
- * call_run(); calls that do not block can be built on the same parts. All of
- * it belongs to the thread that uses the handle.
+ * A handle, and all that these functions do with it, belongs to one thread.
  */
 #ifndef PAWL_CLIENT_INTERNAL_H
 #define PAWL_CLIENT_INTERNAL_H
+
+#include <pthread.h>
 
 #include "client/pawl.h"
 #include "etcd/rpc.pb-c.h"
@@ -60,11 +61,30 @@ struct outcome {
     enum grpc_code code;
     const char *text;
     bool maybe_processed;
+    enum rpc_outcome claim; /* what the server says became of the request */
+};
+
+/* The errors that the library acts on. retry.c has their texts. */
+enum cause {
+    CAUSE_NONE,
+    CAUSE_BUSY,        /* not applied; it may succeed elsewhere, or later */
+    CAUSE_UNHEALTHY,   /* not applied; a retry is useless */
+    CAUSE_TOO_LATE,    /* the request may have been applied before this error */
+    CAUSE_TOKEN,       /* the token is invalid or missing */
+    CAUSE_NO_AUTH,     /* a login is needless */
+    CAUSE_PERMISSION,  /* the user lacks it */
+    CAUSE_SESSION,     /* the session cannot be used any more */
+    CAUSE_NO_METADATA, /* neither a fence nor a sequence has arrived */
+    CAUSE_OTHER_CLUSTER,
+    CAUSE_NO_LEASE,
+    CAUSE_COMPACTED,
 };
 
 struct retry_decision {
-    enum pawl_status status; /* of the call, if this was its last attempt */
-    bool maybe_applied;      /* the attempt may have taken effect, or may yet */
+    enum pawl_status status; /* of this attempt; never PAWL_MAYBE_APPLIED */
+    enum cause cause;
+    bool maybe_applied; /* the attempt may have taken effect, or may yet */
+    bool is_final;      /* the error is that of all attempts of its sequence */
     bool retry;
     bool wait; /* before the retry, even at an endpoint not tried yet */
 };
@@ -72,6 +92,16 @@ struct retry_decision {
 /* What follows from the end of an attempt. README.md has the table. */
 struct retry_decision retry_decide(enum retry_class class,
                                    const struct outcome *o);
+/* The cause of an error of which only the text is left. */
+enum cause retry_cause(const char *text);
+/* Does status mean that no server has decided on the request? */
+bool retry_has_no_response(enum pawl_status status);
+/*
+ * A server has refused a token or a session that was requested age_ms ago: is
+ * another one worth a try? Not if two in a row were refused while they were
+ * new. *refusals counts those; the caller resets it after any other failure.
+ */
+bool retry_may_replace(unsigned *refusals, uint64_t age_ms);
 /*
  * The backoff before retry number attempt, from 1: 0 until each endpoint was
  * tried once, then a random time below a bound that doubles with each round
@@ -141,6 +171,8 @@ struct session {
     char *text;              /* the value of pawl-session */
     uint64_t ttl_ms;         /* of the lease */
     uint64_t valid_until_ms; /* of clock_boot_ms(): it does not expire before */
+    uint64_t requested_ms;   /* likewise: its last Open or renewal was sent */
+    bool is_opening;         /* that was an Open */
     uint64_t sequence;       /* the last one that was used */
     bool is_unsupported;     /* the endpoints are not all pawld */
 };
@@ -159,6 +191,7 @@ struct pawl {
     bool interrupted;      /* all calls fail at once: pawl_keepalive_stop() */
     char *user, *password; /* NULL: none */
     char *token; /* of the user; "": authentication is off; NULL: log in */
+    uint64_t login_ms; /* of clock_boot_ms(): the last login was sent */
     char *error; /* pawl_error() */
     struct session session;
     struct newest *newest; /* shared with its clones */
@@ -183,6 +216,15 @@ void pawl_reconnect(struct pawl *p, size_t endpoint);
 void pawl_set_endpoints(struct pawl *p, struct endpoints endpoints);
 /* A new handle with the same endpoints and timeouts, for another thread. */
 struct pawl *pawl_clone(const struct pawl *p);
+/*
+ * Run the event loop until a callback sets *done, for at most ms or
+ * NO_DEADLINE. It also ends if p is interrupted, or cancel_fd (0: none) is
+ * readable. True: it has ended only because the time has passed.
+ */
+bool pawl_run_events(struct pawl *p, const bool *done, uint64_t ms,
+                     int cancel_fd);
+/* Start a thread that blocks all signals: they belong to the program. */
+void pawl_start_thread(pthread_t *thread, void *(*run)(void *), void *context);
 
 /* Copies an option struct of the caller. If from is NULL, all is zero. */
 void options_copy(void *to, size_t size, const void *from);
@@ -191,14 +233,29 @@ void options_copy(void *to, size_t size, const void *from);
 
 #define NO_DEADLINE UINT64_MAX
 
+/*
+ * Does a request get a sequence? With one, a write that is not idempotent can
+ * be repeated, and no attempt is applied after the next request with a
+ * sequence.
+ */
+enum sequence_use {
+    SEQUENCE_NONE,
+    SEQUENCE_IF_OPEN, /* if the handle has a session already */
+    SEQUENCE_OPEN,    /* unless the server refuses to open a session */
+};
+
 struct request {
-    const char *path;
+    const char *path; /* NULL: the call only logs in */
     /* With a sequence: the same method, but it fails if a proxy or an etcd
      * would ignore the sequence. NULL: path. */
     const char *sequenced_path;
     const ProtobufCMessage *message;
     const ProtobufCMessageDescriptor *response;
     enum retry_class retry;
+    enum sequence_use sequence;
+    /* After an attempt that may have been applied, this error shows that the
+     * work is done. The result is then a header of zeros. */
+    enum cause done_if;
     bool has_effect; /* changes something at the server. An idempotent call
                         without a response then ends as PAWL_MAYBE_APPLIED */
     bool no_retry;   /* no further attempt; take() may set it */
@@ -214,7 +271,7 @@ struct request {
     const struct rpc_metadata *metadata;
     size_t n_metadata;
     /* Before each attempt: update the message. May be NULL. */
-    void (*prepare)(void *context, uint64_t remaining_ms);
+    void (*prepare)(void *context);
     /* Converts the response to a result, see result.c. NULL: no result. */
     void *(*convert)(const void *response);
     /* Instead of convert, for a stream: called with each message. False ends
@@ -233,47 +290,81 @@ struct request {
 
 struct reply {
     enum pawl_status status;
-    enum grpc_code code; /* of the last attempt */
     void *result;        /* from convert(), if status is PAWL_OK */
     bool maybe_applied;  /* one of the attempts may have taken effect */
     bool is_recorded;    /* the error is the outcome of all attempts: the
                             session of the request has recorded it */
+    /* Of the last attempt: */
+    enum cause cause;
+    bool is_refusal;   /* a server has decided on it */
+    bool has_sequence; /* then all attempts before it had one, too */
 };
 
-/* Runs the event loop until the call is done. On failure pawl_error() has the
- * text. */
-struct reply call_run_once(struct pawl *p, const struct request *r);
-/* The same, after identity_check() and a login if they are needed: login.c. */
+/* The loop. Its status and pawl_error() are those of the last attempt, so the
+ * caller of a write must pass the reply to call_conclude(). */
+struct reply call_try(struct pawl *p, const struct request *r);
+/* The status of a write, with all its attempts. It completes pawl_error(). */
+enum pawl_status call_conclude(struct pawl *p, const struct reply *reply);
+/* Both of them. On failure pawl_error() has the text. */
 struct reply call_run(struct pawl *p, const struct request *r);
 /* The same; *(void **)result gets the result. If result is NULL, it is freed.
  */
 enum pawl_status call_run_into(struct pawl *p, const struct request *r,
                                void *result);
 
+/* ---- attempt.c ----------------------------------------------------------- */
+
+struct attempt {
+    struct pawl *p;
+    const struct request *request;
+    size_t endpoint;
+    struct rpc_metadata metadata[8];
+    size_t n_metadata;
+    uint64_t timeout_ms, idle_timeout_ms; /* 0: none */
+    int cancel_fd;
+    /* How it has ended: */
+    bool has_ended, has_response;
+    bool is_cancelled; /* by cancel_fd, an interrupt, or take() */
+    struct outcome outcome;
+    char *text;   /* the memory of outcome.text; the caller frees it */
+    void *result; /* from convert(); the caller frees it */
+};
+
+/* Send the request, and run the event loop until the attempt has ended. */
+void attempt_run(struct attempt *a);
+/* Wait between two attempts. False: the wait was cancelled. */
+bool attempt_pause(struct pawl *p, uint64_t ms, int cancel_fd);
+
 /* ---- login.c ------------------------------------------------------------- */
 
-/* Get a token, if the handle has a user and no token. */
-enum pawl_status login(struct pawl *p);
-/* Does this error mean that the token is invalid? Then login() gets a new
- * one. */
-bool login_is_refused(struct pawl *p, const char *error);
+/* The message of a step that comes before the request of a call. */
+union step_message {
+    Etcdserverpb__AuthenticateRequest login;
+    Etcdserverpb__LeaseGrantRequest open;
+    Etcdserverpb__LeaseKeepAliveRequest renew;
+};
+
+/* Does the handle need a token? Then *r gets the request, which stores it. */
+bool login_step(struct pawl *p, union step_message *m, struct request *r);
+/* A server has decided on that request. False: it has refused the login. */
+bool login_step_done(struct pawl *p, const struct retry_decision *v);
+/* A server has refused the token: forget it. False: another login is useless,
+ * see retry_may_replace(). */
+bool login_again(struct pawl *p, unsigned *refusals);
 /* The token as metadata of a request. Returns how many: 0 or 1. */
 size_t login_metadata(const struct pawl *p, struct rpc_metadata *md);
 
 /* ---- session.c ----------------------------------------------------------- */
 
-/*
- * call_run() for a write that is not idempotent. It gets a sequence, so it is
- * repeated like a read. If the server gives no session, it goes without one.
- */
-struct reply session_write(struct pawl *p, const struct request *r);
-/*
- * call_run() for an idempotent write that must not be applied after the next
- * one with a sequence. Without may_open, it gets a sequence only if the handle
- * has a session.
- */
-struct reply session_order(struct pawl *p, const struct request *r,
-                           bool may_open);
+/* Must the session be opened or renewed for a write? Then *r gets the request,
+ * which stores its result. */
+bool session_step(struct pawl *p, union step_message *m, struct request *r);
+/* A server has decided on that request. False: another step is needed. */
+bool session_step_done(struct pawl *p, enum pawl_status status);
+uint64_t session_next_sequence(struct pawl *p);
+void session_forget(struct session *s);
+/* session_close() if the call timeout was raised beyond its TTL. */
+void session_close_if_short(struct pawl *p);
 /* Revoke the lease of the session, if a server responds at once. */
 void session_close(struct pawl *p);
 

@@ -23,7 +23,6 @@
 #include <ctype.h>
 #include <errno.h>
 #include <pthread.h>
-#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/eventfd.h>
@@ -45,8 +44,6 @@ struct pawl_keepalive {
     int64_t delay_s; /* the end of the lease that the holder does not count */
     pthread_t thread;
     struct event *stop_event; /* stop_fd on p's loop */
-    struct event *timer;      /* for the next keepalive request */
-    bool due;
     int stop_fd; /* an eventfd */
     int lost_fd; /* a timerfd, due at valid_until_ms */
     /* For a lock; used by the thread only. */
@@ -142,8 +139,7 @@ static void set_lost(struct pawl_keepalive *k)
  * locks to other clients. So this error ends the lease at once. */
 static bool is_other_cluster(const char *error)
 {
-    return slice_begins_with(slice_of_text(error),
-                             slice_of_text(status_text(ST_OTHER_CLUSTER)));
+    return retry_cause(error) == CAUSE_OTHER_CLUSTER;
 }
 
 /* ---- the key of a lock --------------------------------------------------- */
@@ -272,15 +268,6 @@ static bool renew(struct pawl_keepalive *k, uint64_t time_ms)
     }
 }
 
-static void on_due(evutil_socket_t fd, short what, void *context)
-{
-    struct pawl_keepalive *k = context;
-
-    (void)fd;
-    (void)what;
-    k->due = true;
-}
-
 static void on_stop(evutil_socket_t fd, short what, void *context)
 {
     struct pawl_keepalive *k = context;
@@ -290,23 +277,6 @@ static void on_stop(evutil_socket_t fd, short what, void *context)
     /* Reset the eventfd, or EVLOOP_NONBLOCK would find it ready for ever. */
     (void)!read(fd, &count, sizeof(count));
     k->p->interrupted = true;
-}
-
-/* Runs the event loop meanwhile. */
-static void sleep_ms(struct pawl_keepalive *k, uint64_t ms)
-{
-    struct timeval tv = {
-        .tv_sec = (time_t)(ms / 1000),
-        .tv_usec = (suseconds_t)(ms % 1000) * 1000,
-    };
-
-    k->due = false;
-    evtimer_add(k->timer, &tv);
-    while (!k->due && !k->p->interrupted) {
-        event_base_loop(k->p->base, EVLOOP_ONCE);
-        rpc_loop_flush(k->p->loop);
-    }
-    evtimer_del(k->timer);
 }
 
 /* The time until the next keepalive call, after success or failure. */
@@ -333,22 +303,9 @@ static void *run(void *context)
             }
             break;
         }
-        sleep_ms(k, pause_ms(k));
+        (void)attempt_pause(k->p, pause_ms(k), 0);
     }
     return NULL;
-}
-
-/* The thread blocks all signals: they belong to the program. */
-static void start_thread(struct pawl_keepalive *k)
-{
-    sigset_t all, before;
-
-    sigfillset(&all);
-    pthread_sigmask(SIG_SETMASK, &all, &before);
-    if (pthread_create(&k->thread, NULL, run, k) != 0) {
-        abort(); /* as when memory runs out */
-    }
-    pthread_sigmask(SIG_SETMASK, &before, NULL);
 }
 
 /* ---- the caller's side --------------------------------------------------- */
@@ -367,7 +324,6 @@ static struct pawl_keepalive *keepalive_new(const struct pawl *p, int64_t lease,
     ASSERT(k->stop_fd >= 0 && k->lost_fd >= 0);
     (void)set_due(k, k->valid_until_ms);
     pthread_mutex_init(&k->mutex, NULL);
-    k->timer = evtimer_new(k->p->base, on_due, k);
     k->stop_event =
         event_new(k->p->base, k->stop_fd, EV_READ | EV_PERSIST, on_stop, k);
     event_add(k->stop_event, NULL);
@@ -379,7 +335,7 @@ struct pawl_keepalive *pawl_keepalive_start(const struct pawl *p, int64_t lease,
 {
     struct pawl_keepalive *k = keepalive_new(p, lease, ttl_s);
 
-    start_thread(k);
+    pawl_start_thread(&k->thread, run, k);
     return k;
 }
 
@@ -394,7 +350,7 @@ pawl_keepalive_start_lock(const struct pawl *p,
     identity_set(k->p, lock->header.cluster_id); /* also with one endpoint */
     k->delay_s = lock->delay_s;
     watch_key(k);
-    start_thread(k);
+    pawl_start_thread(&k->thread, run, k);
     return k;
 }
 
@@ -436,7 +392,6 @@ void pawl_keepalive_stop(struct pawl_keepalive *k)
     unwatch_key(k);
     buffer_release(&k->key);
     event_free(k->stop_event);
-    event_free(k->timer);
     pawl_close(k->p);
     close(k->stop_fd);
     close(k->lost_fd);

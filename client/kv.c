@@ -225,7 +225,8 @@ enum pawl_status write_run(struct pawl *p, struct request *r,
     } else {
         r->sequenced_path = guarded_path;
     }
-    reply = r->retry == RETRY_IDEMPOTENT ? call_run(p, r) : session_write(p, r);
+    r->sequence = r->retry == RETRY_IDEMPOTENT ? SEQUENCE_NONE : SEQUENCE_OPEN;
+    reply = call_run(p, r);
     result_give(reply.result, result);
     if (fence != NULL && reply.status == PAWL_UNSUPPORTED) {
         return pawl_fail(p, reply.status,

@@ -26,15 +26,13 @@ enum pawl_status pawl_lease_grant(struct pawl *p, int64_t ttl_s, int64_t lease,
          * lease, and the first one expires. */
         .retry = lease == 0 ? RETRY_IDEMPOTENT : RETRY_IF_NOT_APPLIED,
         .has_effect = true,
+        .sequence = lease == 0 ? SEQUENCE_NONE : SEQUENCE_OPEN,
         .convert = grant_convert,
     };
-    struct reply reply;
 
     m.ttl = ttl_s;
     m.id = lease;
-    reply = lease == 0 ? call_run(p, &r) : session_write(p, &r);
-    result_give(reply.result, result);
-    return reply.status;
+    return call_run_into(p, &r, result);
 }
 
 static void *renew_convert(const void *m)
@@ -79,23 +77,16 @@ enum pawl_status pawl_lease_revoke(struct pawl *p, int64_t lease,
 {
     Etcdserverpb__LeaseRevokeRequest m =
         ETCDSERVERPB__LEASE_REVOKE_REQUEST__INIT;
-    struct reply reply;
     const struct request r = {
         ETCD_REQUEST("Lease/LeaseRevoke", &m, lease_revoke),
         .retry = RETRY_IDEMPOTENT,
         .has_effect = true,
+        .done_if = CAUSE_NO_LEASE,
         .convert = header_convert,
     };
 
     m.id = lease;
-    reply = call_run(p, &r);
-    if (reply.status == PAWL_NOT_FOUND && reply.maybe_applied) {
-        /* An earlier attempt, whose response was lost, revoked it. */
-        reply.status = pawl_fail(p, PAWL_OK, "%s", "");
-        reply.result = result_new(sizeof(struct pawl_header));
-    }
-    result_give(reply.result, result);
-    return reply.status;
+    return call_run_into(p, &r, result);
 }
 
 static void *inspect_convert(const void *m)

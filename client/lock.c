@@ -27,7 +27,8 @@ struct acquire {
     uint64_t wait_until_ms; /* of clock_ms(), or NO_DEADLINE */
     int cancel_fd;
     int64_t delay_s;   /* a part of message.ttl */
-    bool maybe_queued; /* an attempt without a response may have queued a key */
+    struct reply reply; /* of the last request */
+    bool may_stay;      /* a key of message.lease may be in the queue */
 };
 
 /* The caller's result, followed by what only this file uses. */
@@ -53,12 +54,11 @@ static void *acquire_convert(const void *m)
 }
 
 /* Each attempt waits only for the rest of the wait time. */
-static void acquire_prepare(void *context, uint64_t remaining_ms)
+static void acquire_prepare(void *context)
 {
     struct acquire *a = context;
     uint64_t now = clock_ms();
 
-    (void)remaining_ms; /* includes GRACE_MS */
     if (a->message.try_ || a->wait_until_ms == NO_DEADLINE) {
         a->message.wait_ms = 0;
         return;
@@ -121,20 +121,22 @@ static uint64_t acquire_timeout_ms(const struct pawl *p,
 }
 
 /*
- * Revoke a lease that was granted for a lock that was not acquired. Best
- * effort: otherwise it expires. pawl_error() keeps the text of the failure.
+ * Revoke a lease that was granted for a lock that was not acquired. False: it
+ * may be left, and expires. pawl_error() keeps the text of the failure.
  */
-static void end_lease(struct pawl *p, int64_t lease)
+static bool end_lease(struct pawl *p, int64_t lease)
 {
     uint32_t timeout = p->call_timeout_ms;
     uint64_t most_ms = pawl_scaled_ms(p, CLEANUP_MS);
     char *error = mem_strdup(p->error);
+    enum pawl_status st;
 
     pawl_set_call_timeout(p, timeout < most_ms ? timeout : (uint32_t)most_ms);
-    (void)pawl_lease_revoke(p, lease, NULL);
+    st = pawl_lease_revoke(p, lease, NULL);
     pawl_set_call_timeout(p, timeout);
     pawl_fail(p, PAWL_OK, "%s", error);
     free(error);
+    return st == PAWL_OK || st == PAWL_NOT_FOUND;
 }
 
 static enum pawl_status not_acquired(struct pawl *p, const struct acquire *a,
@@ -155,7 +157,7 @@ static bool lease_may_be_old(const struct acquire *a, uint64_t start_ms)
 {
     uint64_t ttl_ms = (uint64_t)(a->message.ttl - a->delay_s) * 1000;
 
-    return a->maybe_queued || clock_boot_ms() - start_ms >= ttl_ms / 2;
+    return a->reply.maybe_applied || clock_boot_ms() - start_ms >= ttl_ms / 2;
 }
 
 static enum pawl_status renew_lease(struct pawl *p, const struct acquire *a)
@@ -165,15 +167,30 @@ static enum pawl_status renew_lease(struct pawl *p, const struct acquire *a)
     return st == PAWL_NOT_FOUND ? PAWL_LOST : st;
 }
 
-static enum pawl_status acquire(struct pawl *p, struct acquire *a,
-                                struct acquire_result **result)
+/*
+ * May an attempt without a response have left a key in the queue, or do so
+ * later? Not if the lease has ended. And not if a server has found the key
+ * gone, or removed it, after a sequence has stopped the earlier attempts.
+ */
+static bool may_have_left_key(const struct reply *r)
+{
+    bool is_gone = r->status == PAWL_NOT_ACQUIRED || r->status == PAWL_LOST;
+
+    return r->maybe_applied && !r->is_recorded && r->cause != CAUSE_NO_LEASE &&
+           !(is_gone && r->has_sequence);
+}
+
+/* One request, with all its attempts. The outcome is in a->reply. */
+static void acquire(struct pawl *p, struct acquire *a)
 {
     uint64_t start_ms = clock_boot_ms();
     const struct request r = {
         REQUEST("/pawl.v1.Lock/Acquire", &a->message, pawl__v1, acquire),
         .retry = RETRY_IDEMPOTENT,
-        /* If we chose the lease it is revoked on failure. */
-        .has_effect = a->message.ttl == 0,
+        .has_effect = true,
+        /* A late attempt would take the lock again after its release, for as
+         * long as the caller keeps its lease alive. */
+        .sequence = a->message.ttl == 0 ? SEQUENCE_OPEN : SEQUENCE_NONE,
         .may_block = !a->message.try_,
         .timeout_ms = acquire_timeout_ms(p, a),
         .cancel_fd = a->cancel_fd,
@@ -181,25 +198,22 @@ static enum pawl_status acquire(struct pawl *p, struct acquire *a,
         .convert = acquire_convert,
         .context = a,
     };
-    /* A late attempt would take the lock again after its release, for as long
-     * as the caller keeps its lease alive. */
-    struct reply reply =
-        a->message.ttl == 0 ? session_order(p, &r, true) : call_run(p, &r);
-    enum pawl_status st = reply.status;
+    struct reply *reply = &a->reply;
+    const struct acquire_result *result;
 
-    a->maybe_queued = reply.maybe_applied;
-    *result = reply.result;
-    if (st == PAWL_OK && !(*result)->acquired) {
-        st = not_acquired(p, a, *result);
-    } else if (st == PAWL_OK && a->message.ttl > 0 &&
+    *reply = call_try(p, &r);
+    result = reply->result;
+    if (reply->status == PAWL_OK && !result->acquired) {
+        reply->status = not_acquired(p, a, result);
+    } else if (reply->status == PAWL_OK && a->message.ttl > 0 &&
                lease_may_be_old(a, start_ms)) {
-        st = renew_lease(p, a);
+        reply->status = renew_lease(p, a);
+        reply->maybe_applied = reply->status != PAWL_LOST; /* it has the lock */
     }
-    if (st != PAWL_OK) {
-        pawl_free(*result);
-        *result = NULL;
+    a->may_stay = a->may_stay || may_have_left_key(reply);
+    if (reply->status != PAWL_OK) {
+        pawl_free(reply->result);
     }
-    return st;
 }
 
 /* Why an option would have no effect; NULL: all have one. */
@@ -236,7 +250,6 @@ enum pawl_status lock_acquire(struct pawl *p, struct pawl_bytes name,
     struct acquire a;
     struct acquire_result *r;
     const char *error;
-    enum pawl_status st;
 
     result_give(NULL, result);
     options_copy(&o, sizeof(o), options);
@@ -245,9 +258,9 @@ enum pawl_status lock_acquire(struct pawl *p, struct pawl_bytes name,
         return pawl_fail(p, PAWL_INVALID, "%s", error);
     }
     acquire_init(p, &a, name, value, &o);
-    st = acquire(p, &a, &r);
-    while (st == PAWL_LOST && (o.lease == 0 || a.maybe_queued) &&
-           !wait_is_over(&a)) {
+    acquire(p, &a);
+    while (a.reply.status == PAWL_LOST &&
+           (o.lease == 0 || a.reply.maybe_applied) && !wait_is_over(&a)) {
         /*
          * The connection of an earlier attempt was lost, so its server removed
          * the waiter from the lock queue: queue again. The server also revoked
@@ -255,17 +268,23 @@ enum pawl_status lock_acquire(struct pawl *p, struct pawl_bytes name,
          */
         if (o.lease == 0) {
             choose_lease_id(&a);
+            a.may_stay = false;
         }
-        st = acquire(p, &a, &r);
+        acquire(p, &a);
     }
-    if (st == PAWL_OK) {
+    if (a.reply.status == PAWL_OK) {
+        r = a.reply.result;
         r->given.ttl_s -= o.delay_s;
         r->given.delay_s = o.delay_s;
         result_give(r, result);
-    } else if (o.lease == 0) {
-        end_lease(p, a.message.lease);
+        return PAWL_OK;
     }
-    return st;
+    if (o.lease == 0 && (end_lease(p, a.message.lease) || !a.may_stay)) {
+        return a.reply.status;
+    }
+    return call_conclude(p, &(struct reply){.status = a.reply.status,
+                                            .maybe_applied = a.may_stay,
+                                            .is_refusal = a.reply.is_refusal});
 }
 
 enum pawl_status pawl_lock_acquire(struct pawl *p, struct pawl_bytes name,
@@ -293,15 +312,13 @@ enum pawl_status pawl_lock_release(struct pawl *p, struct pawl_bytes key,
         REQUEST("/pawl.v1.Lock/Release", &m, pawl__v1, release),
         .retry = RETRY_IDEMPOTENT,
         .has_effect = true,
+        .sequence = SEQUENCE_IF_OPEN,
         .convert = release_convert,
     };
-    struct reply reply;
 
     m.key = bytes_to(key);
     m.token = token;
-    reply = session_order(p, &r, false);
-    result_give(reply.result, result);
-    return reply.status;
+    return call_run_into(p, &r, result);
 }
 
 enum pawl_status pawl_lock_break(struct pawl *p, struct pawl_bytes key,
@@ -373,10 +390,17 @@ static enum pawl_status release_with_lease(struct pawl *p,
 {
     enum pawl_status st = pawl_lock_release(p, lock->key, lock->token, NULL);
 
-    if (st == PAWL_OK) {
-        st = pawl_lease_revoke(p, lock->lease, NULL);
+    if (st != PAWL_OK) {
+        return st;
     }
-    return st == PAWL_NOT_FOUND ? pawl_fail(p, PAWL_OK, "%s", "") : st;
+    st = pawl_lease_revoke(p, lock->lease, NULL);
+    if (st == PAWL_OK || st == PAWL_NOT_FOUND) {
+        return pawl_fail(p, PAWL_OK, "%s", "");
+    }
+    (void)pawl_fail(
+        p, st, "the lock is released, but its lease may be left: %s", p->error);
+    return call_conclude(p,
+                         &(struct reply){.status = st, .maybe_applied = true});
 }
 
 enum pawl_status pawl_hold_release(struct pawl *p, struct pawl_hold *hold)
@@ -395,7 +419,7 @@ enum pawl_status pawl_hold_release(struct pawl *p, struct pawl_hold *hold)
     } else {
         (void)pawl_fail(p, st, "the lock is lost: %s", why);
         if (hold->lock->delay_s == 0) {
-            end_lease(p, hold->lock->lease);
+            (void)end_lease(p, hold->lock->lease);
         }
     }
     pawl_free((void *)(uintptr_t)hold->lock); /* hold is a part of it */

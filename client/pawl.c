@@ -3,6 +3,7 @@
  */
 #include "client/internal.h"
 
+#include <signal.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -69,6 +70,8 @@ const char *pawl_status_text(enum pawl_status status)
         return "maybe applied";
     case PAWL_RESULT_LOST:
         return "applied, but the result is lost";
+    case PAWL_COMPARE_FAILED:
+        return "the comparison failed, and the result is lost";
     case PAWL_INTERNAL:
         return "internal error";
     }
@@ -366,6 +369,53 @@ void pawl_set_endpoints(struct pawl *p, struct endpoints endpoints)
     p->channels = mem_alloc(endpoints.n, sizeof(struct rpc_channel *));
     p->breakers = mem_alloc(endpoints.n, sizeof(*p->breakers));
     p->current = current;
+}
+
+static void set_flag(evutil_socket_t fd, short what, void *flag)
+{
+    (void)fd;
+    (void)what;
+    *(bool *)flag = true;
+}
+
+bool pawl_run_events(struct pawl *p, const bool *done, uint64_t ms,
+                     int cancel_fd)
+{
+    const struct timeval tv = {.tv_sec = (time_t)(ms / 1000),
+                               .tv_usec = (suseconds_t)(ms % 1000) * 1000};
+    bool is_due = false, is_cancelled = false;
+    struct event *timer = evtimer_new(p->base, set_flag, &is_due);
+    struct event *cancel =
+        event_new(p->base, cancel_fd, EV_READ, set_flag, &is_cancelled);
+
+    ASSERT(timer != NULL && cancel != NULL);
+    if (ms != NO_DEADLINE) {
+        evtimer_add(timer, &tv);
+    }
+    if (cancel_fd > 0) {
+        event_add(cancel, NULL);
+    }
+    /* The flush is last: it may end an RPC, and then no event would follow. */
+    rpc_loop_flush(p->loop);
+    while (!*done && !is_due && !is_cancelled && !p->interrupted) {
+        event_base_loop(p->base, EVLOOP_ONCE);
+        rpc_loop_flush(p->loop);
+    }
+    event_free(timer);
+    event_free(cancel);
+    return !*done && !is_cancelled && !p->interrupted;
+}
+
+void pawl_start_thread(pthread_t *thread, void *(*run)(void *), void *context)
+{
+    sigset_t all, before;
+
+    sigfillset(&all);
+    pthread_sigmask(SIG_SETMASK, &all, &before);
+    if (pthread_create(thread, NULL, run, context) != 0) {
+        abort(); /* as when memory runs out */
+    }
+    pthread_sigmask(SIG_SETMASK, &before, NULL);
 }
 
 enum pawl_status pawl_fail(struct pawl *p, enum pawl_status status,

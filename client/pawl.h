@@ -24,11 +24,15 @@
  * Calls block until the server responds, or until call_timeout_ms have passed
  * unless the function says otherwise. Signals do not end them.
  *
- * Retries: calls are repeated at other endpoints until the timeout. A write of
- * keys takes effect once, however often it is repeated. It returns
- * PAWL_MAYBE_APPLIED only if no server has responded until the timeout, or if a
- * retry was refused. For that the handle has a lease, from its first write
+ * Retries: calls are repeated at other endpoints until the timeout, with a new
+ * login if a token has expired. A write of keys takes effect once, however
+ * often it is repeated. For that the handle has a lease, from its first write
  * until it is closed or has been idle for twice call_timeout_ms and 10 s.
+ *
+ * A failed call has changed nothing, and will change nothing later, unless its
+ * status is PAWL_MAYBE_APPLIED, PAWL_RESULT_LOST or PAWL_COMPARE_FAILED. It is
+ * PAWL_MAYBE_APPLIED if an attempt had no response, and no later one has shown
+ * what became of it.
  *
  * With etcd, through a proxy that drops metadata, and in a cluster that grants
  * no more leases, a write is repeated
@@ -92,6 +96,8 @@ enum pawl_status {
                                 protocol */
     PAWL_RESULT_LOST = 16, /* the write was applied, but its response was lost,
                               and the pairs that it had are compacted */
+    PAWL_COMPARE_FAILED = 17, /* the same for a transaction whose comparison
+                                 failed: its else branch was executed */
 };
 
 /* "not found" and so on, for every number. */
@@ -753,7 +759,7 @@ struct pawl_lock_options {
     bool try_only;   /* do not wait at all; wait_ms must be 0 */
     /*
      * The wait ends once this descriptor (a signalfd, an eventfd) is readable:
-     * PAWL_TIMEOUT, or PAWL_MAYBE_APPLIED with a lease of the caller's. Nothing
+     * PAWL_TIMEOUT, or PAWL_MAYBE_APPLIED if the key may stay queued. Nothing
      * is read from it. 0: none. Use it in a program that may be stopped while
      * it waits: one that is killed just as it gets the lock leaves it taken
      * until the lease ends.
@@ -795,17 +801,17 @@ struct pawl_lock_result {
 
 /*
  * Idempotent: it is repeated at other endpoints with the same lease, so it has
- * one key in the queue.
+ * one key in the queue. The wait goes on through failovers and new logins.
  *
  * PAWL_NOT_ACQUIRED   another holder had the lock until the timeout; the key
  *                     was removed from the queue
- * PAWL_MAYBE_APPLIED  only with a lease of the caller: there was no response.
- *                     The lock may be held, or be granted later, until the
- *                     lease ends. Call it again with the same lease to find out
+ * PAWL_MAYBE_APPLIED  the lease may hold the lock, now or later, until it ends.
+ *                     With a lease of the caller: revoke it, or wait again with
+ *                     it. A lease that was granted for the lock could not be
+ *                     revoked, and expires
  *
- * If the call fails, a lease that was granted for the lock is revoked; if no
- * server responds, it expires. If servers do not respond the call may take
- * call_timeout_ms and 2 s longer than wait_ms.
+ * After any other failure the call has left no key in the queue. If servers do
+ * not respond the call may take call_timeout_ms and 2 s longer than wait_ms.
  */
 PAWL_API enum pawl_status
 pawl_lock_acquire(struct pawl *p, struct pawl_bytes name,
@@ -882,6 +888,7 @@ pawl_lock_hold(struct pawl *p, struct pawl_bytes name,
  *
  * PAWL_LOST  the keepalive had reported the loss; pawl_error() has the reason.
  *            A lock-delay is not shortened then
+ * PAWL_MAYBE_APPLIED  also if the lock is released, but its lease may be left
  */
 PAWL_API enum pawl_status pawl_hold_release(struct pawl *p,
                                             struct pawl_hold *hold);

@@ -4,8 +4,8 @@
  *
  * Idempotent requests are repeated; a write with a sequence is one. Any other
  * write is repeated only if it certainly was not applied: the server never
- * received it, rejected it, or responded with one of the texts below. After any
- * other failure without a response the write ends as "maybe applied".
+ * received it, or has said so. pawld says it in the trailer pawl-outcome; etcd
+ * only by the code and the text of its error.
  */
 #include "client/internal.h"
 
@@ -16,67 +16,80 @@
 #define ATTEMPT_MIN_MS 250
 #define LAST_READ_MIN_MS 20
 #define LAST_WRITE_MIN_MS 300
+#define NEW_MS 1000
+#define REFUSALS_MAX 2
 
-/* Error texts that decide on a retry, whatever their code. */
+/* The errors that mean more than their code. No other part of the library
+ * looks at the text of a server. */
 static const struct known_error {
-    const char *text; /* the message begins with it */
-    bool certain;     /* nothing was applied */
-    bool retry;       /* another server may accept it, or this one later */
+    const char *text;        /* the error begins with it */
+    enum pawl_status status; /* PAWL_OK: that of its code */
+    enum cause cause;
 } known_errors[] = {
-    /* pawl sends this only if the command was not applied */
-    {"pawl: not applied", true, true},
-    {"pawl: this member is overloaded", true, true},
-    /* pawl and etcd send these before anything is proposed */
-    {"etcdserver: no leader", true, true},
-    {"etcdserver: too many requests", true, true},
-    {"raft proposal dropped", true, true},
-    /* this member cannot serve it, others may */
-    {"etcdserver: rpc not supported for learner", true, true},
-    {"not a primary lessor", true, true},
-    {"etcdserver: unhealthy cluster", true, false},
-    {"etcdserver: re-configuration failed due to not enough started members",
-     true, false},
-    /* the write took effect, and its response was not sent */
-    {"pawl: done, but the response was dropped", false, false},
-    /* from our own channel: there was a response, so the write was applied */
-    {"the response is larger than max", false, false},
-    /* etcd may send this while it applies the write, which then takes effect */
-    {"etcdserver: mvcc: database space exceeded", false, false},
+    {"pawl: not applied", PAWL_UNAVAILABLE, CAUSE_BUSY},
+    {"pawl: this member is overloaded", PAWL_UNAVAILABLE, CAUSE_BUSY},
+    {"etcdserver: no leader", PAWL_UNAVAILABLE, CAUSE_BUSY},
+    {"etcdserver: too many requests", PAWL_UNAVAILABLE, CAUSE_BUSY},
+    {"raft proposal dropped", PAWL_UNAVAILABLE, CAUSE_BUSY},
+    {"not a primary lessor", PAWL_UNAVAILABLE, CAUSE_BUSY},
+    {"etcdserver: rpc not supported for learner", PAWL_OK, CAUSE_BUSY},
+    {"etcdserver: unhealthy cluster", PAWL_OK, CAUSE_UNHEALTHY},
+    {"etcdserver: re-configuration failed", PAWL_REFUSED, CAUSE_UNHEALTHY},
+
+    {"pawl: done, but the response was dropped", PAWL_OK, CAUSE_TOO_LATE},
+    /* This text is from our own channel. */
+    {"the response is larger than max", PAWL_OK, CAUSE_TOO_LATE},
+    /* etcd may send these while it applies the write. */
+    {"etcdserver: corrupt cluster", PAWL_REFUSED, CAUSE_TOO_LATE},
+    {"etcdserver: mvcc: database space exceeded", PAWL_OK, CAUSE_TOO_LATE},
+
+    {"etcdserver: invalid auth token", PAWL_DENIED, CAUSE_TOKEN},
+    {"etcdserver: revision of auth store is old", PAWL_DENIED, CAUSE_TOKEN},
+    {"etcdserver: user name is empty", PAWL_DENIED, CAUSE_TOKEN},
+    {"etcdserver: authentication is not enabled", PAWL_OK, CAUSE_NO_AUTH},
+    {"etcdserver: permission denied", PAWL_DENIED, CAUSE_PERMISSION},
+    {"etcdserver: authentication failed", PAWL_DENIED, CAUSE_NONE},
+    {"auth: authentication failed", PAWL_DENIED, CAUSE_NONE},
+
+    {"pawl: unknown session", PAWL_OK, CAUSE_SESSION},
+    /* Another client has used the session. */
+    {"pawl: the session has used", PAWL_OK, CAUSE_SESSION},
+    {"pawl: pawl-fence-key-bin and", PAWL_OK, CAUSE_NO_METADATA},
+    {"pawl: the write was applied, but", PAWL_RESULT_LOST, CAUSE_NONE},
+
+    {"pawl: cluster ID mismatch", PAWL_OK, CAUSE_OTHER_CLUSTER},
+    {"pawl: fencing token is not the holder's", PAWL_FENCED, CAUSE_NONE},
+    {"pawl: the key is below a guarded prefix", PAWL_FENCED, CAUSE_NONE},
+    {"pawl: the lease ended while waiting", PAWL_LOST, CAUSE_NONE},
+    {"pawl: the lock was not free within", PAWL_NOT_ACQUIRED, CAUSE_NONE},
+    {"election: no leader", PAWL_NOT_FOUND, CAUSE_NONE},
+    {"etcdserver: key not found", PAWL_NOT_FOUND, CAUSE_NONE},
+    {"etcdserver: requested lease not found", PAWL_NOT_FOUND, CAUSE_NO_LEASE},
+    {"etcdserver: lease already exists", PAWL_EXISTS, CAUSE_NONE},
+    {"etcdserver: request is too large", PAWL_LIMIT, CAUSE_NONE},
+    {"etcdserver: mvcc: required revision has been compacted", PAWL_OK,
+     CAUSE_COMPACTED},
 };
 
-static const struct known_error *find_known_error(const char *text)
+static struct known_error find_known_error(const char *text)
 {
     for (size_t i = 0; text != NULL && i < ARRAY_LENGTH(known_errors); i++) {
         if (strncmp(text, known_errors[i].text, strlen(known_errors[i].text)) ==
             0) {
-            return &known_errors[i];
+            return known_errors[i];
         }
     }
-    return NULL;
+    return (struct known_error){0};
 }
 
-/* Error texts with a more precise status than their code has. */
-static const struct {
-    const char *text;
-    enum pawl_status status;
-} names[] = {
-    {"pawl: fencing token is not the holder's", PAWL_FENCED},
-    {"pawl: the key is below a guarded prefix", PAWL_FENCED},
-    {"pawl: the lease ended while waiting", PAWL_LOST},
-    {"pawl: the lock was not free within", PAWL_NOT_ACQUIRED},
-    {"pawl: the write was applied, but", PAWL_RESULT_LOST},
-    {"etcdserver: corrupt cluster", PAWL_REFUSED}, /* it is frozen */
-    {"etcdserver: key not found", PAWL_NOT_FOUND},
-    {"etcdserver: requested lease not found", PAWL_NOT_FOUND},
-    {"etcdserver: lease already exists", PAWL_EXISTS},
-    {"etcdserver: too many requests", PAWL_UNAVAILABLE},
-    {"etcdserver: re-configuration failed", PAWL_REFUSED},
-    {"etcdserver: request is too large", PAWL_LIMIT},
-    {"etcdserver: user name is empty", PAWL_DENIED},
-    {"etcdserver: authentication failed", PAWL_DENIED},
-    {"etcdserver: revision of auth store is old", PAWL_DENIED},
-    {"auth: authentication failed", PAWL_DENIED},
-};
+enum cause retry_cause(const char *text)
+{
+    /* A cancelled watch has "rpc error: code = ... desc = " before it. */
+    const char *start = strstr(text, " desc = ");
+
+    return find_known_error(start != NULL ? start + strlen(" desc = ") : text)
+        .cause;
+}
 
 static enum pawl_status status_of_code(enum grpc_code code)
 {
@@ -114,48 +127,59 @@ static enum pawl_status status_of_code(enum grpc_code code)
     return PAWL_INTERNAL; /* not a code of gRPC */
 }
 
-static enum pawl_status status_of(const struct outcome *o)
-{
-    for (size_t i = 0; o->text != NULL && i < ARRAY_LENGTH(names); i++) {
-        if (strncmp(o->text, names[i].text, strlen(names[i].text)) == 0) {
-            return names[i].status;
-        }
-    }
-    return status_of_code(o->code);
-}
-
-/* The server did not decide on the request. */
-static bool has_no_response(enum pawl_status status)
+bool retry_has_no_response(enum pawl_status status)
 {
     return status == PAWL_UNAVAILABLE || status == PAWL_TIMEOUT ||
            status == PAWL_INTERNAL;
 }
 
+static bool may_be_applied(const struct outcome *o,
+                           const struct retry_decision *v)
+{
+    if (o->claim != RPC_OUTCOME_NONE) {
+        return o->claim == RPC_OUTCOME_UNKNOWN;
+    }
+    if (!o->maybe_processed || v->cause == CAUSE_BUSY ||
+        v->cause == CAUSE_UNHEALTHY) {
+        return false;
+    }
+    return retry_has_no_response(v->status) || v->cause == CAUSE_TOO_LATE;
+}
+
 struct retry_decision retry_decide(enum retry_class class,
                                    const struct outcome *o)
 {
-    const struct known_error *known = find_known_error(o->text);
-    struct retry_decision v = {.status = status_of(o)};
-    bool certain = !o->maybe_processed || (known != NULL && known->certain);
+    struct known_error known = find_known_error(o->text);
+    struct retry_decision v = {
+        .status =
+            known.status != PAWL_OK ? known.status : status_of_code(o->code),
+        .cause = known.cause,
+        .is_final = o->claim >= RPC_OUTCOME_FAILED,
+        .wait = known.cause == CAUSE_BUSY,
+    };
 
     if (o->code == GRPC_OK) {
-        return v;
+        return (struct retry_decision){0};
     }
-    if (known != NULL && known->retry && has_no_response(v.status)) {
-        v.status = PAWL_UNAVAILABLE; /* whatever its code is */
+    if (o->claim == RPC_OUTCOME_APPLIED) {
+        v.status = PAWL_RESULT_LOST;
+    } else if (o->claim == RPC_OUTCOME_COMPARISON_FAILED) {
+        v.status = PAWL_COMPARE_FAILED;
     }
-    v.maybe_applied = !certain && (has_no_response(v.status) || known != NULL);
-    v.wait = known != NULL;
-    if (known != NULL) {
-        v.retry = known->retry;
-    } else {
-        v.retry = v.status == PAWL_UNAVAILABLE || v.status == PAWL_TIMEOUT;
-    }
-    if (class == RETRY_IF_NOT_APPLIED && v.maybe_applied) {
-        v.status = PAWL_MAYBE_APPLIED;
+    v.maybe_applied = may_be_applied(o, &v);
+    v.retry =
+        v.wait || ((v.status == PAWL_UNAVAILABLE || v.status == PAWL_TIMEOUT) &&
+                   v.cause != CAUSE_UNHEALTHY);
+    if (v.is_final || (class == RETRY_IF_NOT_APPLIED && v.maybe_applied)) {
         v.retry = false;
     }
     return v;
+}
+
+bool retry_may_replace(unsigned *refusals, uint64_t age_ms)
+{
+    *refusals = age_ms < NEW_MS ? *refusals + 1 : 0;
+    return *refusals < REFUSALS_MAX;
 }
 
 uint64_t retry_delay_ms(unsigned attempt, size_t n_endpoints, bool wait,

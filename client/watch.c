@@ -18,7 +18,6 @@
 
 #include <errno.h>
 #include <pthread.h>
-#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -50,15 +49,15 @@ struct pawl_watch {
     struct buffer keys;
     struct pawl_watch_options options;
     int64_t next; /* the first revision that was not received; 0: from now on */
-    struct rpc_call *rpc;   /* NULL: the stream has closed */
-    struct outcome outcome; /* how it closed */
+    struct rpc_call *rpc;   /* the stream */
+    bool is_closed;         /* the stream has ended */
+    struct outcome outcome; /* how it ended */
     char outcome_text[PAWL_ERROR_BYTES];
     bool created_once;        /* since the start */
-    bool has_new_token;       /* since the last watch was created */
+    unsigned token_refusals;  /* for login_again() */
     unsigned attempts;        /* since the last response */
     struct failures failures; /* likewise */
-    struct event *stop_event, *timer;
-    bool due; /* the timer */
+    struct event *stop_event;
     int stop_fd;
     struct event *progress_event, *progress_timer;
     int progress_fd;     /* an eventfd: pawl_watch_request_progress() */
@@ -193,7 +192,7 @@ static void end_as_canceled(struct pawl_watch *w,
                  "revision %lld was compacted; the oldest one is %lld",
                  (long long)w->next, (long long)m->compact_revision);
         end(w, PAWL_OUT_OF_RANGE, text);
-    } else if (strstr(m->cancel_reason, "permission denied") != NULL) {
+    } else if (retry_cause(m->cancel_reason) == CAUSE_PERMISSION) {
         struct arena arena; /* a watch response has no field for details */
 
         arena_init(&arena);
@@ -210,14 +209,10 @@ static void end_as_canceled(struct pawl_watch *w,
     }
 }
 
-/* Once, until a watch is created. */
 static bool may_log_in_again(struct pawl_watch *w, const char *error)
 {
-    if (w->has_new_token || !login_is_refused(w->p, error)) {
-        return false;
-    }
-    w->has_new_token = true;
-    return true;
+    return retry_cause(error) == CAUSE_TOKEN &&
+           login_again(w->p, &w->token_refusals);
 }
 
 static void send_progress_request(struct pawl_watch *w)
@@ -257,7 +252,7 @@ static void on_message(struct rpc_call *rpc, const ProtobufCMessage *message)
         rpc_call_cancel(rpc);
     } else if (m->created) {
         w->created_once = w->is_created = true;
-        w->has_new_token = false;
+        w->token_refusals = 0;
         w->next = w->next > 0 ? w->next : revision + 1;
         set_error(w, "");
         send_progress_request(w);
@@ -283,18 +278,11 @@ static void on_close(struct rpc_call *rpc, enum grpc_code code,
     w->outcome.code = code == GRPC_OK ? GRPC_UNAVAILABLE : code;
     w->outcome.text = w->outcome_text;
     w->outcome.maybe_processed = maybe_processed;
-    w->rpc = NULL;
+    w->is_closed = true;
     w->is_created = false;
 }
 
 /* ---- the thread ---------------------------------------------------------- */
-
-static void on_due(evutil_socket_t fd, short what, void *context)
-{
-    (void)fd;
-    (void)what;
-    ((struct pawl_watch *)context)->due = true;
-}
 
 static void on_stop(evutil_socket_t fd, short what, void *context)
 {
@@ -320,29 +308,6 @@ static void on_progress_due(evutil_socket_t fd, short what, void *context)
     (void)fd;
     (void)what;
     send_progress_request(context);
-}
-
-/* The flush is last: it may end the stream, and then no event would follow. */
-static void turn(struct pawl_watch *w)
-{
-    event_base_loop(w->p->base, EVLOOP_ONCE);
-    rpc_loop_flush(w->p->loop);
-}
-
-static void sleep_ms(struct pawl_watch *w, uint64_t ms)
-{
-    struct timeval tv = {
-        .tv_sec = (time_t)(ms / 1000),
-        .tv_usec = (suseconds_t)(ms % 1000) * 1000,
-    };
-
-    w->due = false;
-    evtimer_add(w->timer, &tv);
-    rpc_loop_flush(w->p->loop);
-    while (!w->due && !w->p->interrupted) {
-        turn(w);
-    }
-    evtimer_del(w->timer);
 }
 
 static void send_create(struct pawl_watch *w)
@@ -382,7 +347,7 @@ static void fail_attempt(struct pawl_watch *w, enum grpc_code code)
 /* False: outcome says why not. */
 static bool log_in(struct pawl_watch *w)
 {
-    enum pawl_status st = login(w->p);
+    enum pawl_status st = call_run(w->p, &(struct request){0}).status;
 
     if (st != PAWL_OK) {
         fail_attempt(w, st == PAWL_UNAVAILABLE || st == PAWL_TIMEOUT
@@ -440,11 +405,9 @@ static void watch_once(struct pawl_watch *w)
         pawl_channel(w->p, w->p->current), "/etcdserverpb.Watch/Watch",
         &etcdserverpb__watch_response__descriptor, md, n, 0, &events, w);
     send_create(w);
-    rpc_loop_flush(w->p->loop);
-    while (w->rpc != NULL && !w->p->interrupted) {
-        turn(w);
-    }
-    if (w->rpc != NULL) {
+    w->is_closed = false;
+    (void)pawl_run_events(w->p, &w->is_closed, NO_DEADLINE, 0);
+    if (!w->is_closed) {
         rpc_call_cancel(w->rpc);
     }
 }
@@ -460,6 +423,9 @@ static bool prepare_next(struct pawl_watch *w, uint64_t give_up_ms)
     }
     if (may_log_in_again(w, w->outcome.text)) {
         return true;
+    }
+    if (w->outcome.code != GRPC_CANCELLED) { /* not by on_message() */
+        w->token_refusals = 0;
     }
     v = retry_decide(RETRY_IDEMPOTENT, &w->outcome);
     failures_add(&w->failures, w->p->current, &w->outcome);
@@ -490,22 +456,11 @@ static void *run(void *context)
         }
         w->attempts++;
         /* Also after a stream that began well: it may end at once each time. */
-        sleep_ms(w, retry_delay_ms(w->attempts, w->p->endpoints.n,
-                                   w->attempts == 1, random_u64()));
+        (void)attempt_pause(w->p,
+                            retry_delay_ms(w->attempts, w->p->endpoints.n,
+                                           w->attempts == 1, random_u64()),
+                            0);
     }
-}
-
-/* Signals are the program's: none is delivered to this thread. */
-static void start_thread(struct pawl_watch *w)
-{
-    sigset_t all, before;
-
-    sigfillset(&all);
-    pthread_sigmask(SIG_SETMASK, &all, &before);
-    if (pthread_create(&w->thread, NULL, run, w) != 0) {
-        abort(); /* as when memory runs out */
-    }
-    pthread_sigmask(SIG_SETMASK, &before, NULL);
 }
 
 /* ---- the caller's side --------------------------------------------------- */
@@ -542,7 +497,6 @@ static struct pawl_watch *watch_new(const struct pawl *p,
     pthread_condattr_setclock(&monotonic, CLOCK_MONOTONIC);
     pthread_cond_init(&w->changed, &monotonic);
     pthread_condattr_destroy(&monotonic);
-    w->timer = evtimer_new(w->p->base, on_due, w);
     w->progress_timer = evtimer_new(w->p->base, on_progress_due, w);
     w->stop_event =
         event_new(w->p->base, w->stop_fd, EV_READ | EV_PERSIST, on_stop, w);
@@ -570,7 +524,7 @@ enum pawl_status pawl_watch_start(struct pawl *p, struct pawl_bytes key,
     }
     *watch = watch_new(p, &range, &o);
     free(range.own);
-    start_thread(*watch);
+    pawl_start_thread(&(*watch)->thread, run, *watch);
     return PAWL_OK;
 }
 
@@ -659,7 +613,6 @@ void pawl_watch_stop(struct pawl_watch *w)
     event_free(w->stop_event);
     event_free(w->progress_event);
     event_free(w->progress_timer);
-    event_free(w->timer);
     pawl_close(w->p);
     close(w->stop_fd);
     close(w->progress_fd);

@@ -29,6 +29,7 @@ int ctl_exit_of(enum pawl_status status)
     case PAWL_LOST:
         return CTL_LOST;
     case PAWL_RESULT_LOST:
+    case PAWL_COMPARE_FAILED:
     case PAWL_INVALID:
     case PAWL_EXISTS:
     case PAWL_REFUSED:

@@ -143,7 +143,7 @@ static enum pawl_status receive(struct save *s, size_t endpoint)
     const struct request r = {
         ETCD_REQUEST("Maintenance/Snapshot", &m, snapshot),
         .retry = RETRY_IDEMPOTENT,
-        .no_retry = true,
+        .attempts_max = 1,
         .endpoint = &endpoint,
         .timeout_ms = NO_DEADLINE,
         .cancel_fd = s->options->cancel_fd,

@@ -260,7 +260,9 @@ static enum pawl_status acquire(struct ctl *ctl, const char *name,
         st = request(ctl->pawl, name, value, &options, hold);
     }
     pawl_set_call_timeout(ctl->pawl, (uint32_t)o->command_timeout_ms);
-    return st;
+    /* A key that is left in the queue ends with its lease, which nobody renews.
+     */
+    return st == PAWL_MAYBE_APPLIED ? PAWL_UNAVAILABLE : st;
 }
 
 /*
@@ -277,7 +279,8 @@ static void release_lock(struct ctl *ctl, struct pawl_hold *hold, bool lost)
     }
     st = pawl_hold_release(ctl->pawl, hold);
     if (st != PAWL_OK && st != PAWL_LOST) {
-        fprintf(ctl->err, "Warning: the lock stays until its lease ends: %s\n",
+        fprintf(ctl->err,
+                "Warning: the lock may stay until its lease ends: %s\n",
                 pawl_error(ctl->pawl));
     }
 }

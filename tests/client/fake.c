@@ -185,6 +185,19 @@ static void on_delete(struct rpc_call *c, const ProtobufCMessage *m)
     rpc_call_reply(c, &to.base);
 }
 
+/* A watch gets one progress notification. */
+static void on_watch(struct rpc_call *c, const ProtobufCMessage *m)
+{
+    Etcdserverpb__WatchResponse to = ETCDSERVERPB__WATCH_RESPONSE__INIT;
+    Etcdserverpb__ResponseHeader h = header();
+
+    (void)m;
+    if (begin(c, FAKE_WATCH)) {
+        to.header = &h;
+        rpc_call_send(c, &to.base);
+    }
+}
+
 /* ---- transactions -------------------------------------------------------- */
 
 static void describe(struct fake *f, const char *format, ...)
@@ -616,6 +629,10 @@ static const struct rpc_method etcd_methods[] = {
     UNARY("/etcdserverpb.KV/DeleteRange", etcdserverpb__delete_range_request,
           on_delete),
     UNARY("/etcdserverpb.KV/Txn", etcdserverpb__txn_request, on_txn),
+    {.path = "/etcdserverpb.Watch/Watch",
+     .client_streams = true,
+     .request = &etcdserverpb__watch_request__descriptor,
+     .on_message = on_watch},
     UNARY("/etcdserverpb.Lease/LeaseGrant", etcdserverpb__lease_grant_request,
           on_grant),
     {.path = "/etcdserverpb.Lease/LeaseKeepAlive",

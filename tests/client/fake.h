@@ -28,6 +28,7 @@ enum fake_method {
     FAKE_SNAPSHOT,
     FAKE_LOGIN,
     FAKE_OPEN,
+    FAKE_WATCH,
     FAKE_METHODS
 };
 

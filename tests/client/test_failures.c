@@ -9,19 +9,20 @@
 
 #define NO_LEADER                                                              \
     {                                                                          \
-        GRPC_UNAVAILABLE, "etcdserver: no leader", true                        \
+        GRPC_UNAVAILABLE, "etcdserver: no leader", true, RPC_OUTCOME_NONE      \
     }
 #define REFUSED                                                                \
     {                                                                          \
-        GRPC_UNAVAILABLE, "Connection refused", false                          \
+        GRPC_UNAVAILABLE, "Connection refused", false, RPC_OUTCOME_NONE        \
     }
 #define TIMEOUT                                                                \
     {                                                                          \
-        GRPC_DEADLINE_EXCEEDED, "context deadline exceeded", true              \
+        GRPC_DEADLINE_EXCEEDED, "context deadline exceeded", true,             \
+            RPC_OUTCOME_NONE                                                   \
     }
 #define WITHOUT_TEXT                                                           \
     {                                                                          \
-        GRPC_INTERNAL, "", true                                                \
+        GRPC_INTERNAL, "", true, RPC_OUTCOME_NONE                              \
     }
 
 static const struct {

@@ -560,6 +560,8 @@ START_TEST(cancelled_wait_revokes_its_lease)
     ck_assert_str_eq(pawl_error(p), "interrupted");
     ck_assert_uint_eq(fake_calls(&one, FAKE_REVOKE), 1);
     o.lease = 7; /* not ours to end */
+    p->session.is_unsupported =
+        true; /* else the wait ends before its request */
     fake_respond_with(&one, FAKE_ACQUIRE, FAKE_SILENT, GRPC_OK, NULL);
     ck_assert_int_eq(pawl_lock_acquire(p, pawl_text("n"), &o, NULL),
                      PAWL_MAYBE_APPLIED);
@@ -633,6 +635,18 @@ START_TEST(lock_without_a_response_is_maybe_applied_with_a_lease_of_the_caller)
 }
 END_TEST
 
+START_TEST(release_of_a_hold_does_not_claim_that_the_lock_is_still_held)
+{
+    struct pawl_hold *hold;
+
+    ck_assert_int_eq(pawl_lock_hold(p, pawl_text("n"), NULL, &hold), PAWL_OK);
+    fake_respond_with(&one, FAKE_REVOKE, FAKE_FAIL, GRPC_PERMISSION_DENIED,
+                      status_text(ST_PERMISSION_DENIED));
+    ck_assert_int_eq(pawl_hold_release(p, hold), PAWL_MAYBE_APPLIED);
+    ck_assert_ptr_nonnull(strstr(pawl_error(p), "the lock is released"));
+}
+END_TEST
+
 START_TEST(lock_is_released_and_checked_by_its_token)
 {
     struct pawl_release_result *released;
@@ -699,6 +713,8 @@ int main(void)
     tcase_add_test(
         t, lock_without_a_response_is_maybe_applied_with_a_lease_of_the_caller);
     tcase_add_test(t, lock_is_released_and_checked_by_its_token);
+    tcase_add_test(
+        t, release_of_a_hold_does_not_claim_that_the_lock_is_still_held);
     suite_add_tcase(s, t);
     return suite_main(s);
 }

@@ -85,6 +85,38 @@ START_TEST(a_wait_for_a_lock_outlasts_several_restarts)
 }
 END_TEST
 
+/* No server has served it for longer than its new token lasted. */
+START_TEST(a_watch_outlasts_several_logins)
+{
+    const struct pawl_watch_options o = {.progress = true};
+    struct pawl_watch *w;
+
+    for (int i = 0; i < 3; i++) {
+        fake_respond_with(&f, FAKE_WATCH, FAKE_FAIL, GRPC_UNAUTHENTICATED,
+                          INVALID);
+        fake_respond_with(&f, FAKE_WATCH, FAKE_DROP, GRPC_OK, NULL);
+    }
+    pawl_set_call_timeout(p, 600000);
+    ck_assert_int_eq(pawl_watch_start(p, pawl_text("k"), &o, &w), PAWL_OK);
+    ck_assert_int_eq(pawl_watch_next(w, -1, NULL), PAWL_OK);
+    pawl_watch_stop(w);
+}
+END_TEST
+
+START_TEST(a_watch_ends_if_every_token_is_refused)
+{
+    struct pawl_watch *w;
+
+    for (int i = 0; i < FAKE_STEPS; i++) {
+        fake_respond_with(&f, FAKE_WATCH, FAKE_FAIL, GRPC_UNAUTHENTICATED,
+                          INVALID);
+    }
+    ck_assert_int_eq(pawl_watch_start(p, pawl_text("k"), NULL, &w), PAWL_OK);
+    ck_assert_int_eq(pawl_watch_next(w, -1, NULL), PAWL_DENIED);
+    pawl_watch_stop(w);
+}
+END_TEST
+
 START_TEST(a_wrong_password_is_reported)
 {
     fake_respond_with(&f, FAKE_LOGIN, FAKE_FAIL, GRPC_INVALID_ARGUMENT,
@@ -116,6 +148,8 @@ int main(void)
         a_refused_token_is_replaced_and_the_write_repeated,
         a_server_that_refuses_every_token_gets_no_third_request,
         a_wait_for_a_lock_outlasts_several_restarts,
+        a_watch_outlasts_several_logins,
+        a_watch_ends_if_every_token_is_refused,
         a_wrong_password_is_reported,
         while_authentication_is_off_requests_have_no_token,
     };

@@ -42,7 +42,7 @@ static const struct {
      "an answer that cannot be read"},
     {GRPC_UNKNOWN, "?", YES, PAWL_INTERNAL, NO, PAWL_MAYBE_APPLIED, NO,
      "the server does not know either"},
-    {GRPC_DATA_LOSS, "etcdserver: corrupt cluster", YES, PAWL_INTERNAL, NO,
+    {GRPC_DATA_LOSS, "etcdserver: corrupt cluster", YES, PAWL_REFUSED, NO,
      PAWL_MAYBE_APPLIED, NO, "better not"},
     {(enum grpc_code)99, "", YES, PAWL_INTERNAL, NO, PAWL_MAYBE_APPLIED, NO,
      "no code of gRPC"},
@@ -121,10 +121,14 @@ static const struct {
 
 START_TEST(attempt_results_decide_on_retries)
 {
-    struct outcome o = {table[_i].code, table[_i].text, table[_i].maybe};
+    struct outcome o = {table[_i].code, table[_i].text, table[_i].maybe,
+                        RPC_OUTCOME_NONE};
     struct retry_decision read = retry_decide(RETRY_IDEMPOTENT, &o);
     struct retry_decision write = retry_decide(RETRY_IF_NOT_APPLIED, &o);
 
+    if (write.maybe_applied) {
+        write.status = PAWL_MAYBE_APPLIED;
+    }
     ck_assert_msg(read.status == table[_i].read &&
                       read.retry == table[_i].read_again &&
                       write.status == table[_i].write &&
@@ -138,7 +142,8 @@ END_TEST
 START_TEST(write_that_may_be_applied_is_never_repeated)
 {
     for (int code = 0; code <= 17; code++) {
-        struct outcome o = {(enum grpc_code)code, "whatever", true};
+        struct outcome o = {(enum grpc_code)code, "whatever", true,
+                            RPC_OUTCOME_NONE};
         struct retry_decision v = retry_decide(RETRY_IF_NOT_APPLIED, &o);
 
         ck_assert_msg(!v.retry, "code %d", code);
@@ -146,24 +151,71 @@ START_TEST(write_that_may_be_applied_is_never_repeated)
 }
 END_TEST
 
+/* The texts are the contract: a changed one must be noticed here. */
+static const struct {
+    enum status error;
+    enum pawl_status status;
+    enum cause cause;
+} texts[] = {
+    {ST_NOT_APPLIED, PAWL_UNAVAILABLE, CAUSE_BUSY},
+    {ST_FENCED, PAWL_FENCED, CAUSE_NONE},
+    {ST_LOCK_LOST, PAWL_LOST, CAUSE_NONE},
+    {ST_LOCK_WAIT_TIMEOUT, PAWL_NOT_ACQUIRED, CAUSE_NONE},
+    {ST_ELECTION_NO_LEADER, PAWL_NOT_FOUND, CAUSE_NONE},
+    {ST_INVALID_AUTH_TOKEN, PAWL_DENIED, CAUSE_TOKEN},
+    {ST_AUTH_OLD_REVISION, PAWL_DENIED, CAUSE_TOKEN},
+    {ST_USER_EMPTY, PAWL_DENIED, CAUSE_TOKEN},
+    {ST_AUTH_NOT_ENABLED, PAWL_REFUSED, CAUSE_NO_AUTH},
+    {ST_PERMISSION_DENIED, PAWL_DENIED, CAUSE_PERMISSION},
+    {ST_UNKNOWN_SESSION, PAWL_REFUSED, CAUSE_SESSION},
+    {ST_OLD_SEQUENCE, PAWL_REFUSED, CAUSE_SESSION},
+    {ST_REUSED_SEQUENCE, PAWL_REFUSED, CAUSE_SESSION},
+    {ST_BAD_FENCE, PAWL_INVALID, CAUSE_NO_METADATA},
+    {ST_OTHER_CLUSTER, PAWL_REFUSED, CAUSE_OTHER_CLUSTER},
+    {ST_LEASE_NOT_FOUND, PAWL_NOT_FOUND, CAUSE_NO_LEASE},
+    {ST_COMPACTED, PAWL_OUT_OF_RANGE, CAUSE_COMPACTED},
+};
+
 START_TEST(every_error_text_has_the_right_decision)
 {
-    /* The texts are the contract: a changed one must be noticed here. */
-    struct outcome not_applied = {status_code(ST_NOT_APPLIED),
-                                  status_text(ST_NOT_APPLIED), true};
-    struct outcome fenced = {status_code(ST_FENCED), status_text(ST_FENCED),
-                             true};
-    struct outcome lost = {status_code(ST_LOCK_LOST), status_text(ST_LOCK_LOST),
-                           true};
-    struct outcome wait = {status_code(ST_LOCK_WAIT_TIMEOUT),
-                           status_text(ST_LOCK_WAIT_TIMEOUT), true};
+    for (size_t i = 0; i < ARRAY_LENGTH(texts); i++) {
+        struct outcome o = {status_code(texts[i].error),
+                            status_text(texts[i].error), true,
+                            RPC_OUTCOME_NONE};
+        struct retry_decision v = retry_decide(RETRY_IDEMPOTENT, &o);
 
-    ck_assert(retry_decide(RETRY_IF_NOT_APPLIED, &not_applied).retry);
-    ck_assert_int_eq(retry_decide(RETRY_IF_NOT_APPLIED, &fenced).status,
-                     PAWL_FENCED);
-    ck_assert_int_eq(retry_decide(RETRY_IDEMPOTENT, &lost).status, PAWL_LOST);
-    ck_assert_int_eq(retry_decide(RETRY_IDEMPOTENT, &wait).status,
-                     PAWL_NOT_ACQUIRED);
+        ck_assert_msg(v.status == texts[i].status && v.cause == texts[i].cause,
+                      "%s: status %d, cause %d", o.text, v.status, v.cause);
+    }
+    ck_assert_int_eq(retry_cause("rpc error: code = Unauthenticated desc = "
+                                 "etcdserver: invalid auth token"),
+                     CAUSE_TOKEN);
+}
+END_TEST
+
+static const struct {
+    enum rpc_outcome claim;
+    enum grpc_code code;
+    enum pawl_status status;
+    bool maybe_applied, retry;
+} claims[] = {
+    {RPC_OUTCOME_NOT_APPLIED, GRPC_DATA_LOSS, PAWL_INTERNAL, NO, NO},
+    {RPC_OUTCOME_NOT_APPLIED, GRPC_UNAVAILABLE, PAWL_UNAVAILABLE, NO, YES},
+    {RPC_OUTCOME_UNKNOWN, GRPC_PERMISSION_DENIED, PAWL_DENIED, YES, NO},
+    {RPC_OUTCOME_FAILED, GRPC_UNAVAILABLE, PAWL_UNAVAILABLE, NO, NO},
+    {RPC_OUTCOME_APPLIED, GRPC_RESOURCE_EXHAUSTED, PAWL_RESULT_LOST, NO, NO},
+    {RPC_OUTCOME_COMPARISON_FAILED, GRPC_FAILED_PRECONDITION,
+     PAWL_COMPARE_FAILED, NO, NO},
+};
+
+START_TEST(outcome_in_the_trailer_overrules_the_code)
+{
+    struct outcome o = {claims[_i].code, "whatever", true, claims[_i].claim};
+    struct retry_decision v = retry_decide(RETRY_IF_NOT_APPLIED, &o);
+
+    ck_assert_int_eq(v.status, claims[_i].status);
+    ck_assert_int_eq(v.maybe_applied, claims[_i].maybe_applied);
+    ck_assert_int_eq(v.retry, claims[_i].retry);
 }
 END_TEST
 
@@ -292,6 +344,8 @@ int main(void)
     tcase_add_test(t,
                    last_attempt_of_a_write_gets_more_time_than_that_of_a_read);
     tcase_add_test(t, every_error_text_has_the_right_decision);
+    tcase_add_loop_test(t, outcome_in_the_trailer_overrules_the_code, 0,
+                        ARRAY_LENGTH(claims));
     tcase_add_test(t, first_round_over_the_endpoints_does_not_wait);
     tcase_add_test(t, delay_doubles_with_each_round_up_to_two_seconds);
     tcase_add_test(t, delay_is_random_over_its_whole_range);
