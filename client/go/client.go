@@ -24,14 +24,15 @@ type Client struct {
 	timeout        time.Duration
 	user, password string
 
-	ctx       context.Context // ends with ErrClosed or ErrOtherCluster
-	end       context.CancelCauseFunc
-	clusterID atomic.Uint64 // 0 until the first response
-	token     shared[string]
-	session   shared[session]
-	slots     slots
-	leases    sync.WaitGroup // the leases that are yet to be revoked
-	closeOnce sync.Once
+	ctx        context.Context // ends with ErrClosed or ErrOtherCluster
+	end        context.CancelCauseFunc
+	clusterID  atomic.Uint64 // 0 until the first response
+	token      shared[string]
+	session    shared[session]
+	slots      slots
+	lastUpdate atomic.Pointer[update]
+	leases     sync.WaitGroup // the leases that are yet to be revoked
+	closeOnce  sync.Once
 
 	mu      sync.Mutex
 	conns   []*grpc.ClientConn // for each endpoint, or nil; empty after Close

@@ -166,27 +166,31 @@ func (t txnClient) Txn(ctx context.Context, in *pb.TxnRequest, _ ...grpc.CallOpt
 }
 
 // Update replaces the value of a key by the result of f, and returns the new
-// value. If another client writes the key in between, f is called again with
-// that value, so it should have no side effects. If f fails, Update writes
-// nothing and returns its error.
+// value. If the value that f got turns out to be stale, f is called again, so it
+// should have no side effects. If f fails, Update writes nothing and returns its error.
 func (w *writer) Update(ctx context.Context, key string, f func(old string, exists bool) (string, error)) (string, error) {
 	if err := w.check(); err != nil {
 		return "", err
 	}
-	var read *pb.RangeResponse
-	for {
-		var err error
-		if read == nil {
-			if read, err = w.client.read(ctx, &pb.RangeRequest{Key: []byte(key)}); err != nil {
+	c := w.client
+	old, isGuess := c.lastUpdate.Swap(nil).guess(key)
+	isKnown, isContended := isGuess, false
+	for ; ; isGuess = false {
+		if !isKnown {
+			read, err := c.read(ctx, &pb.RangeRequest{Key: []byte(key)})
+			if err != nil {
 				return "", w.notSent(err)
 			}
+			old = first(read)
 		}
-		old := &mvccpb.KeyValue{}
-		if len(read.Kvs) > 0 {
-			old = read.Kvs[0]
+		if old == nil {
+			old = &KeyValue{}
 		}
-		value, err := f(string(old.Value), old.ModRevision != 0)
-		if err != nil {
+		value, err := f(old.Value, old.ModRevision != 0)
+		if err != nil && isGuess { // No comparison would show that the guess is wrong.
+			isKnown = false
+			continue
+		} else if err != nil {
 			return "", err
 		}
 		out, err := w.Txn(ctx).
@@ -195,14 +199,34 @@ func (w *writer) Update(ctx context.Context, key string, f func(old string, exis
 			Else(clientv3.OpGet(key)).
 			Commit()
 		switch {
-		case errors.Is(err, ErrResultLost), err == nil && out.Succeeded:
+		case errors.Is(err, ErrResultLost):
 			return value, nil
 		case errors.Is(err, ErrComparisonFailed):
-			read = nil
+			isKnown, isContended = false, true
 		case err != nil:
 			return "", err
+		case !out.Succeeded:
+			old, isKnown, isContended = first(out.Responses[0].GetResponseRange()), true, true
 		default:
-			read = out.Responses[0].GetResponseRange()
+			if !isContended {
+				c.lastUpdate.Store(&update{KeyValue{Key: key, Value: value, ModRevision: out.Header.GetRevision()}, time.Now()})
+			}
+			return value, nil
 		}
 	}
+}
+
+// An update is the result of an Update that has met no other writer.
+type update struct {
+	kv KeyValue
+	at time.Time
+}
+
+// guess returns what a key probably is, if u has just written it. That saves
+// the read in a series of updates. A wrong guess only fails the comparison.
+func (u *update) guess(key string) (*KeyValue, bool) {
+	if u == nil || u.kv.Key != key || time.Since(u.at) > 100*time.Millisecond {
+		return nil, false
+	}
+	return &u.kv, true
 }

@@ -76,6 +76,23 @@ func TestKeys(t *testing.T) {
 	matches(t, err, pawl.ErrNotApplied)
 }
 
+func TestUpdateAfterAnotherWriter(t *testing.T) {
+	t.Parallel()
+	ctx, c := t.Context(), connect(t, pawl.Config{})
+	for _, refused := range []string{"", "own"} {
+		must(c.Update(ctx, "stale", func(string, bool) (string, error) { return "own", nil }))
+		must(client.Put(ctx, "stale", "other"))
+		value, err := c.Update(ctx, "stale", func(old string, _ bool) (string, error) {
+			if old == refused {
+				return "", errors.New("refused a value that the key no longer has")
+			}
+			return old + "!", nil
+		})
+		equal(t, err, nil)
+		equal(t, value, "other!")
+	}
+}
+
 func TestPages(t *testing.T) {
 	t.Parallel()
 	ctx := t.Context()
