@@ -2,7 +2,7 @@ package pawl
 
 import (
 	"errors"
-	"fmt"
+	"strings"
 )
 
 // These errors tell what became of a call. Test for them with [errors.Is]. If
@@ -63,5 +63,13 @@ func because(kind, cause error) error {
 	if errors.Is(cause, kind) {
 		return cause
 	}
-	return fmt.Errorf("%w: %w", kind, cause)
+	return &causedError{kind, cause}
 }
+
+type causedError struct{ kind, cause error }
+
+func (e *causedError) Error() string {
+	return e.kind.Error() + ": " + strings.TrimPrefix(e.cause.Error(), "pawl: ")
+}
+
+func (e *causedError) Unwrap() []error { return []error{e.kind, e.cause} }

@@ -55,7 +55,7 @@ func ExampleClient_Lock() {
 	fmt.Println(err)
 	// Output:
 	// true
-	// pawl: fenced: pawl: lock released
+	// pawl: fenced: lock released
 }
 
 func ExampleClient_Lead() {

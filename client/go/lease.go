@@ -134,8 +134,11 @@ func (c *Client) revoke(id int64) error {
 		in:        &pb.LeaseRevokeRequest{ID: id},
 		isCleanup: true,
 	})
-	if errors.Is(err, rpctypes.ErrLeaseNotFound) {
+	switch {
+	case errors.Is(err, rpctypes.ErrLeaseNotFound):
 		return nil
+	case errors.Is(err, ErrUnavailable):
+		return fmt.Errorf("%w: no member has confirmed the release: %v", ErrMaybeApplied, err)
 	}
 	return err
 }
