@@ -33,10 +33,13 @@ final class Lease {
     return !hasLapsed;
   }
 
-  /** Forgets earlier gaps, which do no harm to a waiter. Returns whether the lease is valid now. */
+  /**
+   * Forgets earlier gaps, which do no harm to a waiter. Returns whether the lease is valid now,
+   * with enough time left for a renewal.
+   */
   synchronized boolean beginToCount() {
     hasLapsed = false;
-    return isValid();
+    return validUntil.nanosLeft() > ttl.toNanos() / 3;
   }
 
   synchronized long nanosLeft() {

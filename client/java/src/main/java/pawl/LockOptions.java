@@ -1,5 +1,9 @@
 package pawl;
 
+import java.io.IOException;
+import java.net.InetAddress;
+import java.nio.file.Files;
+import java.nio.file.Path;
 import java.time.Duration;
 import java.time.temporal.ChronoUnit;
 import java.util.Objects;
@@ -24,7 +28,7 @@ public record LockOptions(
           Duration.ZERO,
           false,
           0,
-          Pawl.processName());
+          processName());
 
   /** Checks the options. */
   public LockOptions {
@@ -74,5 +78,17 @@ public record LockOptions(
   /** Returns these options with another {@link #owner()}. */
   public LockOptions withOwner(String owner) {
     return new LockOptions(ttl, timeout, delay, shared, permits, owner);
+  }
+
+  private static String processName() {
+    Path file = Path.of("/proc/sys/kernel/hostname"); // The JDK's way may wait for a DNS server.
+    String host;
+    try {
+      host = Files.exists(file) ? Files.readString(file) : InetAddress.getLocalHost().getHostName();
+    } catch (IOException e) {
+      host = "unknown";
+    }
+    String user = System.getProperty("user.name");
+    return user + "@" + host.strip() + ", pid " + ProcessHandle.current().pid();
   }
 }

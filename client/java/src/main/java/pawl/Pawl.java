@@ -1,7 +1,5 @@
 package pawl;
 
-import java.io.IOException;
-import java.net.InetAddress;
 import java.net.URI;
 import java.net.http.HttpClient;
 import java.nio.file.Path;
@@ -36,17 +34,6 @@ public final class Pawl {
   /** Returns a builder, for options that do not come from the environment. */
   public static Builder builder() {
     return new Builder();
-  }
-
-  /** Returns the default owner of a lock. */
-  static String processName() {
-    String host;
-    try {
-      host = InetAddress.getLocalHost().getHostName();
-    } catch (IOException e) {
-      host = "unknown";
-    }
-    return System.getProperty("user.name") + "@" + host + ", pid " + ProcessHandle.current().pid();
   }
 
   /**

@@ -38,7 +38,7 @@ public final class TestServer implements AutoCloseable {
   /**
    * Starts a server, and waits until it serves.
    *
-   * @param flags more flags for pawld
+   * @param flags more flags for pawld; the log level must stay at info or debug
    * @throws UncheckedIOException if it does not start; the message has its log
    */
   public static TestServer start(String... flags) {

@@ -91,7 +91,7 @@ final class Waiter {
         if (lease.beginToCount()) {
           return client.addLock(new Lock(client, name, lease, options, response));
         }
-        // The clock does not prove that the lease still exists. Renew it, and ask again.
+        // By the clock, the lease has ended or is about to. Renew it, and ask again.
         Call renewal = lease.newRenewal();
         Json renewed = callOrNull(renewal);
         if (renewed != null) {
