@@ -15,20 +15,11 @@
 
 /* ---- grant, revoke ------------------------------------------------------- */
 
-/* The lease of a replayed grant was counted before, and may have ended. */
-static void count_grant(struct write_call *w, const struct applied *result)
-{
-    if (!result->is_replay) {
-        service_count_lease(w->call, result->lease_grant.id);
-    }
-}
-
 static void reply_grant(struct write_call *w, const struct applied *result)
 {
     Etcdserverpb__LeaseGrantResponse rs =
         ETCDSERVERPB__LEASE_GRANT_RESPONSE__INIT;
 
-    count_grant(w, result);
     rpc_call_set_metadata(w->call, "pawl-session",
                           service_session_text(w->call, result));
     rs.header = service_header(w->service, w->call, result->revision);
@@ -41,7 +32,6 @@ static void reply_open(struct write_call *w, const struct applied *result)
 {
     Pawl__V1__OpenResponse rs = PAWL__V1__OPEN_RESPONSE__INIT;
 
-    count_grant(w, result);
     rs.header = service_header(w->service, w->call, result->revision);
     rs.lease = result->lease_grant.id;
     rs.ttl = result->lease_grant.ttl;
@@ -59,9 +49,6 @@ static void propose_grant(struct rpc_call *c,
 
     if (rq->ttl > LEASE_TTL_MAX_S) {
         rpc_call_fail(c, ST_LEASE_TTL_TOO_LARGE);
-        return;
-    }
-    if (!service_allow_lease(c)) {
         return;
     }
     grant.id = rq->id != 0 ? rq->id : service_new_lease_id(s);

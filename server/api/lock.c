@@ -365,7 +365,7 @@ static const struct method methods[] = {
                 METHOD_WRITE, check_acquire, on_acquire,
                 .on_message = service_dispatch, .on_close = waiter_closed),
     METHOD("/pawl.v1.Lock/Release", pawl__v1__release_request, METHOD_WRITE,
-           NULL, on_release),
+           service_check_request_size, on_release),
     METHOD("/pawl.v1.Lock/Check", pawl__v1__check_request, METHOD_READ,
            check_name, serve_check),
     METHOD("/pawl.v1.Lock/BreakLock", pawl__v1__break_request, METHOD_WRITE,

@@ -59,7 +59,7 @@ static const struct method methods[] = {
                 NULL, on_lock, .on_message = service_dispatch,
                 .on_close = waiter_closed),
     METHOD("/v3lockpb.Lock/Unlock", v3lockpb__unlock_request, METHOD_WRITE,
-           NULL, on_unlock),
+           service_check_request_size, on_unlock),
 };
 
 void svc_v3lock_serve(struct service *s, struct rpc_server *server)

@@ -89,6 +89,7 @@ struct waiter {
 
     /* PROPOSED and LEAVING. */
     struct node_proposal proposal;
+    struct command_claim claim; /* of LockAcquire */
     Pawl__Command__V1__LockRelease release; /* the last one */
     bool is_deferred; /* an alarm refused it; there is no proposal */
 
@@ -263,6 +264,7 @@ static void waiter_free(struct waiter *w)
     if (w->queue != NULL) {
         dequeue(w);
     }
+    service_settle_claim(&w->claim, NULL);
     LIST_REMOVE(w, all);
     looptimer_free(w->timer);
     arena_release(&w->arena);
@@ -432,6 +434,7 @@ static void leave(struct waiter *w)
     cmd.by_member = true;
     cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_LOCK_RELEASE;
     cmd.lock_release = &w->release;
+    w->proposal.is_bulk = false;
     w->proposal.done = release_applied;
     node_propose(w->owner->service->node, &w->proposal, &cmd, &w->arena, true);
 }
@@ -656,6 +659,7 @@ static void acquire_applied(struct node_proposal *p, enum status st,
     struct kv_change older;
 
     ASSERT(w->state == PROPOSED);
+    service_settle_claim(&w->claim, result);
     if (st != ST_OK) {
         if (w->call != NULL) {
             service_set_outcome(w->call, st, result);
@@ -673,9 +677,6 @@ static void acquire_applied(struct node_proposal *p, enum status st,
     w->queued_revision = result->revision;
     w->created_lease = result->lock_acquire.granted;
     w->owns_key = result->lock_acquire.created && !w->has_sequence;
-    if (is_lease_new && w->call != NULL) {
-        service_count_lease(w->call, w->lease);
-    }
     if (is_lease_new || !w->options.renew) {
         lease_confirmed(w);
     }
@@ -828,9 +829,6 @@ void waiter_start(struct rpc_call *c, struct service *s,
         rpc_call_finish(c, GRPC_RESOURCE_EXHAUSTED, rpc_call_over_share(c));
         return;
     }
-    if (options->lease == 0 && !service_allow_lease(c)) {
-        return;
-    }
     w = waiter_new(s->waiters, c, options);
     w->memory = rpc_call_memory(c);
     budget_count(w->memory, &w->bytes, bytes);
@@ -841,6 +839,14 @@ void waiter_start(struct rpc_call *c, struct service *s,
     acquire.campaign = options->campaign;
     acquire.value = bytes_of(w->options.value);
     cmd.lock_acquire = &acquire;
+    if (!service_claim_leases(c, &cmd, &w->claim)) {
+        w->call = NULL;
+        waiter_free(w);
+        return;
+    }
+    /* A large value must not overtake other writes, as a lock does. */
+    w->proposal.is_bulk = options->value.size > s->config.bulk_bytes;
+    w->proposal.writer = w->memory;
     w->proposal.done = acquire_applied;
     w->proposal.give_up_ms = service_give_up_ms(c);
     rpc_call_set_context(c, w);

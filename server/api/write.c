@@ -27,6 +27,7 @@ struct canceled_write {
     Pawl__Command__V1__Sequence sequence; /* lease 0: it has none */
     struct budget *writer;                /* as in struct write_call */
     size_t bytes;
+    struct command_claim claim;
 };
 
 /* ---- fences and leases --------------------------------------------------- */
@@ -86,31 +87,82 @@ int64_t service_clamp_ttl(const struct service *s, int64_t ttl_s)
     return ttl_s < minimum ? minimum : ttl_s;
 }
 
-bool service_allow_lease(struct rpc_call *c)
+/* The lease that cmd grants unless it exists; 0: none. */
+static int64_t lease_to_grant(const Pawl__Command__V1__Command *cmd)
 {
-    struct service *s = rpc_call_service(c);
-    const char *text;
-
-    if (leases_allow(applier_leases(s->applier), s->config.leases_max,
-                     service_subject(s, c).user, rpc_call_peer(c))) {
-        return true;
+    switch (cmd->change_case) {
+    case PAWL__COMMAND__V1__COMMAND__CHANGE_LEASE_GRANT:
+        return cmd->lease_grant->id;
+    case PAWL__COMMAND__V1__COMMAND__CHANGE_LOCK_ACQUIRE:
+        return cmd->lock_acquire->ttl != 0 ? cmd->lock_acquire->lease : 0;
+    default:
+        return 0;
     }
-    text = arena_printf(
+}
+
+static void refuse_lease(struct rpc_call *c)
+{
+    const struct service *s = rpc_call_service(c);
+    const char *text = arena_printf(
         rpc_call_arena(c),
         "pawl: too many leases: there are %zu of at most %zu, and this address "
         "or user has used its share: see --memory-limit",
         leases_count(applier_leases(s->applier)), s->config.leases_max);
+
     rpc_call_report_refused(c, text);
     rpc_call_finish(c, GRPC_RESOURCE_EXHAUSTED, text);
-    return false;
 }
 
-void service_count_lease(struct rpc_call *c, int64_t id)
+/* A lease that exists needs no room, so a client at its limit can repeat a
+ * request. It is claimed nevertheless, because it may end before cmd is
+ * applied. */
+bool service_claim_leases(struct rpc_call *c,
+                          const Pawl__Command__V1__Command *cmd,
+                          struct command_claim *claim)
 {
     struct service *s = rpc_call_service(c);
+    struct leases *leases = applier_leases(s->applier);
+    const Pawl__Command__V1__Sequence *q = cmd->sequence;
+    const char *user;
+    size_t n, n_needed;
 
-    lease_count_for(applier_leases(s->applier), id, service_subject(s, c).user,
-                    rpc_call_peer(c));
+    *claim = (struct command_claim){.lease = lease_to_grant(cmd)};
+    claim->is_acquire =
+        cmd->change_case == PAWL__COMMAND__V1__COMMAND__CHANGE_LOCK_ACQUIRE;
+    if (q != NULL &&
+        lease_find_slot(leases, q->lease, q->number % LEASE_SLOTS) == NULL) {
+        claim->session = q->lease;
+        claim->slot = q->number % LEASE_SLOTS;
+    }
+    n = (size_t)(claim->lease != 0) + (claim->slot != 0);
+    if (n == 0) {
+        return true;
+    }
+    user = service_subject(s, c).user;
+    n_needed = n - lease_exists(leases, claim->lease);
+    if (leases_room(leases, s->config.leases_max, user, rpc_call_peer(c)) <
+        n_needed) {
+        refuse_lease(c);
+        return false;
+    }
+    claim->room = leases_claim(leases, n, user, rpc_call_peer(c));
+    return true;
+}
+
+void service_settle_claim(struct command_claim *claim,
+                          const struct applied *result)
+{
+    if (result != NULL && !result->is_replay) {
+        if (claim->lease != 0 && result->status == ST_OK &&
+            (!claim->is_acquire || result->lock_acquire.granted)) {
+            lease_claim_assign(claim->room, claim->lease, 0);
+        }
+        if (claim->slot != 0 && result->is_recorded) {
+            lease_claim_assign(claim->room, claim->session, claim->slot);
+        }
+    }
+    lease_claim_free(claim->room);
+    claim->room = NULL;
 }
 
 int64_t service_new_lease_id(const struct service *s)
@@ -151,11 +203,7 @@ static void canceled_write_done(struct node_proposal *p, enum status st,
     struct canceled_write *x = (struct canceled_write *)p;
     struct service *s = x->service;
 
-    if (st == ST_OK && !result->is_replay &&
-        x->method->request == &etcdserverpb__lease_grant_request__descriptor) {
-        lease_count_for(applier_leases(s->applier), result->lease_grant.id,
-                        x->user, x->peer);
-    }
+    service_settle_claim(&x->claim, result);
     if (s->config.audit != NULL) {
         record_canceled(x, st);
     }
@@ -187,6 +235,7 @@ static void detach_write(struct write_call *w)
     }
     x->writer = w->writer;
     x->bytes = w->bytes;
+    x->claim = w->claim;
     x->proposal.done = canceled_write_done;
     node_detach_proposal(s->node, &w->proposal, &x->proposal);
     LIST_INSERT_HEAD(&s->canceled_writes, x, link);
@@ -201,6 +250,7 @@ static void cancel_write(struct call_context *context)
         return;
     }
     budget_subtract(w->writer, w->bytes);
+    service_settle_claim(&w->claim, NULL);
     node_cancel_proposal(w->service->node, &w->proposal);
 }
 
@@ -258,6 +308,7 @@ static void write_done(struct node_proposal *p, enum status st,
     struct write_call *w = CONTAINER_OF(p, struct write_call, proposal);
 
     rpc_call_set_context(w->call, NULL);
+    service_settle_claim(&w->claim, result);
     budget_subtract(w->writer, w->bytes);
     service_set_outcome(w->call, st, result);
     if (st != ST_OK && (result == NULL || !w->takes_all)) {
@@ -343,24 +394,6 @@ bool service_allow_data(struct rpc_call *c)
     return !s->is_at_quota;
 }
 
-/* Each slot of a session after the first counts as a lease, for the client that
- * uses it. Only slot 0 needs no room: writes that arrive together would all
- * find an empty session. False: the call has failed. */
-static bool allow_slot(struct rpc_call *c, const Pawl__Command__V1__Sequence *q)
-{
-    const struct service *s = rpc_call_service(c);
-    const struct leases *leases = applier_leases(s->applier);
-    int64_t slot = q->number % LEASE_SLOTS;
-
-    if (slot == 0 || lease_find_slot(leases, q->lease, slot) != NULL) {
-        return true;
-    }
-    if (lease_exists(leases, q->lease)) { /* this member may lag */
-        service_count_lease(c, q->lease);
-    }
-    return service_allow_lease(c);
-}
-
 /* False: the call has failed. */
 static bool add_sequence(struct rpc_call *c, Pawl__Command__V1__Command *cmd)
 {
@@ -370,7 +403,7 @@ static bool add_sequence(struct rpc_call *c, Pawl__Command__V1__Command *cmd)
         return false;
     }
     cmd->sequence->request_hash = service_hash_request(c);
-    return allow_slot(c, cmd->sequence);
+    return true;
 }
 
 bool service_prepare_command(struct rpc_call *c,
@@ -392,16 +425,20 @@ static void start_write(struct rpc_call *c, Pawl__Command__V1__Command *cmd,
                         write_reply *reply, enum write_kind kind)
 {
     struct service *s = rpc_call_service(c);
+    struct command_claim claim;
     struct write_call *w;
 
     if ((command_adds_data(cmd) && !service_allow_data(c)) ||
-        !service_prepare_command(c, cmd)) {
+        !service_prepare_command(c, cmd) ||
+        !service_claim_leases(c, cmd, &claim)) {
         return;
     }
     w = write_call_new(c, reply);
     if (!count_write(w, cmd->fence)) {
+        service_settle_claim(&claim, NULL);
         return;
     }
+    w->claim = claim;
     w->user = cmd->user;
     w->takes_all = kind == WRITE_ANY_OUTCOME;
     w->proposal.cost = command_cost(s->applier, cmd);

@@ -28,6 +28,28 @@ void service_set_outcome(struct rpc_call *c, enum status st,
  * goal, and no repetition with its sequence will. */
 void service_set_failed(struct rpc_call *c);
 
+/*
+ * The room in its client's share of leases that a proposed command keeps: for
+ * the lease that it may grant, and for a new slot of its session. All zero: it
+ * needs none.
+ */
+struct command_claim {
+    struct lease_claim *room;
+    int64_t lease;         /* 0: it grants none */
+    bool is_acquire;       /* it grants the lease only if that is missing */
+    int64_t session, slot; /* slot 0: it needs no new one */
+};
+
+/* Every command of a client passes this before it is proposed. False: the
+ * client has no room, and the call has failed. */
+bool service_claim_leases(struct rpc_call *c,
+                          const Pawl__Command__V1__Command *cmd,
+                          struct command_claim *claim);
+/* What the command has created now counts for its client, and the claim ends.
+ * result NULL: the command was not applied, or its result is not known. */
+void service_settle_claim(struct command_claim *claim,
+                          const struct applied *result);
+
 struct write_call;
 typedef void write_reply(struct write_call *w, const struct applied *result);
 
@@ -45,8 +67,9 @@ struct write_call {
     const char *user;      /* NULL or empty: none */
     struct budget *writer; /* the writes that wait on its connection */
     size_t bytes;          /* counted there */
-    bool takes_all;        /* service_write_any() */
-    uint64_t new_member;   /* cluster.c */
+    struct command_claim claim;
+    bool takes_all;      /* service_write_any() */
+    uint64_t new_member; /* cluster.c */
 };
 
 /*
@@ -83,12 +106,8 @@ void service_stop_writes(struct service *s);
 void service_change(struct rpc_call *c, Pawl__Command__V1__MemberChange *change,
                     write_reply *reply);
 
-/* May the client have one more lease? If not, the call fails. */
-bool service_allow_lease(struct rpc_call *c);
 /* Does the request fit into the quota? If not, the call fails. */
 bool service_allow_data(struct rpc_call *c);
-/* This lease was granted for the client. */
-void service_count_lease(struct rpc_call *c, int64_t id);
 
 /* ttl_s, or 1.5 election timeouts if that is longer (LEA2). */
 int64_t service_clamp_ttl(const struct service *s, int64_t ttl_s);

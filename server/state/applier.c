@@ -361,6 +361,7 @@ void applier_swap(struct applier *a, struct applier *other)
 {
     struct applier was = *a;
 
+    leases_cancel_claims(a->leases); /* another thread may free the old state */
     *a = *other;
     *other = was;
     a->figures = was.figures;

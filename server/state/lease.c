@@ -21,9 +21,17 @@ struct attachment {
 
 struct slot {
     struct lease_slot kept; /* the bytes of its outcome are from malloc */
+    struct budget *share;   /* as in struct lease; NULL for slot 0 */
     SLIST_ENTRY(slot) link;
     bool is_unstored; /* then it is in that list of struct leases */
     LIST_ENTRY(slot) unstored_link;
+};
+
+struct lease_claim {
+    LIST_ENTRY(lease_claim) link;
+    struct leases *leases; /* NULL: the claim was canceled */
+    struct budget *share;
+    size_t n; /* counted there */
 };
 
 /* Big-endian with the sign turned: bytewise order is order by value. */
@@ -58,12 +66,6 @@ static void free_item(struct index_item *item)
     free(item);
 }
 
-/* What it counts in its share. */
-static size_t weight(const struct lease *l)
-{
-    return l->used_slots != 0 ? (size_t)__builtin_popcountll(l->used_slots) : 1;
-}
-
 static void free_lease(struct index_item *item)
 {
     struct lease *l = (struct lease *)item;
@@ -74,10 +76,11 @@ static void free_lease(struct index_item *item)
         if (s->is_unstored) {
             LIST_REMOVE(s, unstored_link);
         }
+        budget_subtract(s->share, 1);
         free((void *)s->kept.outcome.data);
         free(s);
     }
-    budget_subtract(l->share, weight(l));
+    budget_subtract(l->share, 1);
     free(l);
 }
 
@@ -86,6 +89,7 @@ void leases_free(struct leases *ls)
     if (ls == NULL) {
         return;
     }
+    leases_cancel_claims(ls);
     index_free(ls->by_id, free_lease);
     index_free(ls->attachments, free_item);
     free(ls->heap);
@@ -94,8 +98,8 @@ void leases_free(struct leases *ls)
 
 /* ---- shares -------------------------------------------------------------- */
 
-bool leases_allow(struct leases *ls, size_t max, const char *user,
-                  const char *peer)
+size_t leases_room(struct leases *ls, size_t max, const char *user,
+                   const char *peer)
 {
     struct budget *share = budget_open_client(&ls->shares, user, peer);
     size_t room;
@@ -103,19 +107,73 @@ bool leases_allow(struct leases *ls, size_t max, const char *user,
     ls->shares.max = max;
     room = budget_room(share);
     budget_close(share);
-    return room > 0;
+    return room;
 }
 
-void lease_count_for(struct leases *ls, int64_t id, const char *user,
-                     const char *peer)
+size_t leases_used_by(struct leases *ls, const char *user, const char *peer)
 {
-    struct lease *l = lease_find(ls, id);
+    struct budget *share = budget_open_client(&ls->shares, user, peer);
+    size_t used = share->used;
 
-    ASSERT(l != NULL);
-    budget_subtract(l->share, weight(l));
-    l->share = budget_open_client(&ls->shares, user, peer);
-    budget_add(l->share, weight(l));
-    budget_close(l->share);
+    budget_close(share);
+    return used;
+}
+
+struct lease_claim *leases_claim(struct leases *ls, size_t n, const char *user,
+                                 const char *peer)
+{
+    struct lease_claim *claim = mem_alloc(1, sizeof(*claim));
+
+    ASSERT(n > 0); /* otherwise the share could be freed */
+    claim->leases = ls;
+    claim->share = budget_open_client(&ls->shares, user, peer);
+    claim->n = n;
+    budget_add(claim->share, n);
+    budget_close(claim->share);
+    LIST_INSERT_HEAD(&ls->claims, claim, link);
+    return claim;
+}
+
+static struct slot *find_slot(const struct lease *l, int64_t slot);
+
+void lease_claim_assign(const struct lease_claim *claim, int64_t id,
+                        int64_t slot)
+{
+    struct leases *ls = claim != NULL ? claim->leases : NULL;
+    struct lease *l = ls != NULL ? lease_find(ls, id) : NULL;
+    struct budget **share;
+
+    if (l == NULL || (slot != 0 && find_slot(l, slot) == NULL)) {
+        return;
+    }
+    share = slot != 0 ? &find_slot(l, slot)->share : &l->share;
+    if (*share == &ls->shares) {
+        budget_subtract(*share, 1);
+        *share = claim->share;
+        budget_add(*share, 1);
+    }
+}
+
+static void cancel_claim(struct lease_claim *claim)
+{
+    budget_subtract(claim->share, claim->n);
+    LIST_REMOVE(claim, link);
+    claim->leases = NULL;
+}
+
+void lease_claim_free(struct lease_claim *claim)
+{
+    if (claim != NULL && claim->leases != NULL) {
+        cancel_claim(claim);
+    }
+    free(claim);
+}
+
+void leases_cancel_claims(struct leases *ls)
+{
+    while (!LIST_EMPTY(&ls->claims)) {
+        cancel_claim(LIST_FIRST(&ls->claims));
+    }
 }
 
 /* ---- replicated ---------------------------------------------------------- */
@@ -465,13 +523,14 @@ const struct lease_slot *lease_find_slot(const struct leases *ls, int64_t id,
     return s != NULL ? &s->kept : NULL;
 }
 
-static struct slot *add_slot(struct lease *l, int64_t slot)
+static struct slot *add_slot(struct leases *ls, struct lease *l, int64_t slot)
 {
     struct slot *s = mem_alloc(1, sizeof(*s));
 
     ASSERT(slot >= 0 && slot < LEASE_SLOTS);
-    if (l->used_slots != 0) {
-        budget_add(l->share, 1);
+    if (slot != 0) {
+        s->share = &ls->shares;
+        budget_add(s->share, 1);
     }
     l->used_slots |= UINT64_C(1) << slot;
     SLIST_INSERT_HEAD(&l->slots, s, link);
@@ -490,7 +549,7 @@ bool lease_set_slot(struct leases *ls, const struct lease_slot *to,
     }
     s = find_slot(l, to->slot);
     if (s == NULL) {
-        s = add_slot(l, to->slot);
+        s = add_slot(ls, l, to->slot);
         ls->n_slots++;
     }
     free((void *)s->kept.outcome.data);

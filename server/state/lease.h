@@ -27,15 +27,31 @@ void leases_free(struct leases *ls);
  * Leases outlive connections, and every member holds all of them. Their number
  * is divided among the clients by the rule of proto/base/budget.h. A member
  * knows the client only of those that it has granted since its start or its
- * last snapshot. user and peer: see budget_open_client().
+ * last snapshot.
+ *
+ * A claim keeps room in the share of a client for the leases and slots that one
+ * proposed command may create. So requests that arrive together cannot all use
+ * the same room. A lease or slot gets its client once, from the claim of the
+ * command that has created it.
  */
+struct lease_claim;
 
-/* May this client have one more? max: of all leases. */
-bool leases_allow(struct leases *ls, size_t max, const char *user,
-                  const char *peer);
-/* The lease was just granted for this client. */
-void lease_count_for(struct leases *ls, int64_t id, const char *user,
-                     const char *peer);
+/* How many more may this client have? max: of all leases. user and peer: see
+ * budget_open_client(). */
+size_t leases_room(struct leases *ls, size_t max, const char *user,
+                   const char *peer);
+/* How many leases, slots and claimed ones count for this client. */
+size_t leases_used_by(struct leases *ls, const char *user, const char *peer);
+/* Count n more for this client until lease_claim_free(). n is not 0. */
+struct lease_claim *leases_claim(struct leases *ls, size_t n, const char *user,
+                                 const char *peer);
+/* The command has created this lease (slot 0), or this other slot of it. No
+ * effect if it does not exist or has a client, or if the claim is NULL. */
+void lease_claim_assign(const struct lease_claim *claim, int64_t id,
+                        int64_t slot);
+void lease_claim_free(struct lease_claim *claim); /* NULL is fine */
+/* The open claims count nothing any more, and no longer refer to ls. */
+void leases_cancel_claims(struct leases *ls);
 
 /* ---- replicated ---------------------------------------------------------- */
 
@@ -113,7 +129,7 @@ size_t leases_ids_from(const struct leases *ls, int64_t from, int64_t *ids,
  * A lease is also a session for exactly-once writes (session.c). The sequence
  * of a write chooses a slot, which keeps the outcome of its last write until
  * the lease ends. A slot needs about as much memory as a lease, so each one
- * after the first counts as a lease in the shares.
+ * but slot 0 counts as a lease in the shares.
  */
 #define LEASE_SLOTS 64
 

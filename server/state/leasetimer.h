@@ -44,7 +44,8 @@ struct leases {
     LIST_HEAD(, slot) unstored_slots;
     size_t n_slots;
     struct budget shares; /* in leases; not replicated */
-    uint64_t time_ms;     /* the lease time */
+    LIST_HEAD(, lease_claim) claims;
+    uint64_t time_ms; /* the lease time */
     size_t n_recorded;
     uint64_t last_number; /* of a lease */
     bool clock_runs;

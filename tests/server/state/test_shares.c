@@ -29,9 +29,12 @@ static size_t grant_all(const char *user, const char *peer)
 {
     size_t n = 0;
 
-    while (leases_allow(leases, MAX, user, peer)) {
+    while (leases_room(leases, MAX, user, peer) > 0) {
+        struct lease_claim *claim = leases_claim(leases, 1, user, peer);
+
         ck_assert_int_eq(lease_grant(leases, next_id, 60, 1), ST_OK);
-        lease_count_for(leases, next_id++, user, peer);
+        lease_claim_assign(claim, next_id++, 0);
+        lease_claim_free(claim);
         n++;
     }
     return n;
@@ -79,6 +82,41 @@ START_TEST(leases_of_other_members_leave_less_for_all)
 }
 END_TEST
 
+START_TEST(claim_counts_until_it_is_freed_or_canceled)
+{
+    struct lease_claim *claim = leases_claim(leases, 10, NULL, GREEDY);
+
+    ck_assert_uint_eq(grant_all(NULL, GREEDY), MAX / 2 - 10);
+    lease_claim_free(claim);
+    ck_assert_uint_eq(leases_room(leases, MAX, NULL, GREEDY), 10);
+    claim = leases_claim(leases, 10, NULL, GREEDY);
+    leases_cancel_claims(leases);
+    ck_assert_uint_eq(leases_room(leases, MAX, NULL, GREEDY), 10);
+    lease_claim_assign(claim, 1, 0);
+    lease_claim_free(claim);
+}
+END_TEST
+
+START_TEST(lease_keeps_its_client_when_another_one_uses_it)
+{
+    const char *other = "10.0.0.8:1000";
+    struct lease_claim *claim;
+
+    (void)grant_all(NULL, GREEDY);
+    claim = leases_claim(leases, 2, NULL, other);
+    ck_assert(lease_set_slot(
+        leases, &(struct lease_slot){.lease = 1, .slot = 5, .sequence = 5},
+        true));
+    lease_claim_assign(claim, 1, 0);
+    lease_claim_assign(claim, 1, 5);
+    lease_claim_free(claim);
+    ck_assert_uint_eq(leases_used_by(leases, NULL, GREEDY), MAX / 2);
+    ck_assert_uint_eq(leases_used_by(leases, NULL, other), 1);
+    ck_assert_int_eq(lease_revoke(leases, 1), ST_OK);
+    ck_assert_uint_eq(leases_used_by(leases, NULL, other), 0);
+}
+END_TEST
+
 int main(void)
 {
     Suite *s = suite_create("lease shares");
@@ -89,6 +127,8 @@ int main(void)
     tcase_add_test(tc, user_gets_one_share_for_all_its_addresses);
     tcase_add_test(tc, ended_leases_do_not_count);
     tcase_add_test(tc, leases_of_other_members_leave_less_for_all);
+    tcase_add_test(tc, claim_counts_until_it_is_freed_or_canceled);
+    tcase_add_test(tc, lease_keeps_its_client_when_another_one_uses_it);
     suite_add_tcase(s, tc);
     return suite_main(s);
 }
