@@ -240,6 +240,10 @@ const char *grpc_code_name(int code);
       "pawl: the write was applied, but its response cannot be repeated")      \
     X(BAD_MIN_REVISION, GRPC_INVALID_ARGUMENT,                                 \
       "pawl: pawl-min-revision must be a decimal number")                      \
+    X(KEY_TOO_LONG, GRPC_INVALID_ARGUMENT,                                     \
+      "pawl: a key may have at most 32768 bytes")                              \
+    X(LOCK_NAME_TOO_LONG, GRPC_INVALID_ARGUMENT,                               \
+      "pawl: the name of a lock or an election may have at most 4096 bytes")   \
     X(NOT_UPGRADED, GRPC_FAILED_PRECONDITION,                                  \
       "pawl: the first use of this feature needs all voters running, with a "  \
       "version that has it: see 'pawlctl top'")                                \

@@ -168,6 +168,14 @@ static void make_response(struct leader_response *rs, const struct service *s,
     rs->kv.lease = leader->lease;
 }
 
+static enum status check_name(struct rpc_call *c, const void *m)
+{
+    const V3electionpb__LeaderRequest *rq = m;
+
+    (void)c;
+    return lock_check_name(slice_of(rq->name));
+}
+
 static void serve_leader(struct rpc_call *c, const void *m)
 {
     struct service *s = rpc_call_service(c);
@@ -339,9 +347,9 @@ static const struct method methods[] = {
     METHOD("/v3electionpb.Election/Resign", v3electionpb__resign_request,
            METHOD_WRITE, check_resign, on_resign),
     METHOD("/v3electionpb.Election/Leader", v3electionpb__leader_request,
-           METHOD_READ, NULL, serve_leader),
+           METHOD_READ, check_name, serve_leader),
     METHOD_WITH("/v3electionpb.Election/Observe", v3electionpb__leader_request,
-                METHOD_VOTER, NULL, on_observe, .server_streams = true,
+                METHOD_VOTER, check_name, on_observe, .server_streams = true,
                 .on_message = service_dispatch, .on_close = on_observe_closed),
 };
 

@@ -23,11 +23,19 @@ static uint32_t mode_of(const Pawl__V1__AcquireRequest *rq)
                              : LOCK_EXCLUSIVE;
 }
 
+static enum status check_name(ProtobufCBinaryData name)
+{
+    return name.len == 0 ? ST_BAD_LOCK_NAME : lock_check_name(slice_of(name));
+}
+
 static enum status check_acquire(struct rpc_call *c, const void *m)
 {
     const Pawl__V1__AcquireRequest *rq = m;
 
-    if (rq->name.len == 0 || rq->ttl < 0 || rq->wait_ms < 0 ||
+    if (check_name(rq->name) != ST_OK) {
+        return check_name(rq->name);
+    }
+    if (rq->ttl < 0 || rq->wait_ms < 0 ||
         (rq->lease == 0 && (rq->ttl == 0 || rq->keep_place))) {
         return ST_BAD_LOCK_NAME;
     }
@@ -182,12 +190,12 @@ static void serve_check(struct rpc_call *c, const void *m)
     rpc_call_reply(c, &rs.base);
 }
 
-static enum status check_name(struct rpc_call *c, const void *m)
+static enum status check_check(struct rpc_call *c, const void *m)
 {
     const Pawl__V1__CheckRequest *rq = m;
 
     (void)c;
-    return rq->name.len == 0 ? ST_BAD_LOCK_NAME : ST_OK;
+    return check_name(rq->name);
 }
 
 /* ---- Inspect, List ------------------------------------------------------- */
@@ -343,7 +351,7 @@ static enum status check_inspect(struct rpc_call *c, const void *m)
     const Pawl__V1__InspectRequest *rq = m;
 
     (void)c;
-    return rq->name.len == 0 ? ST_BAD_LOCK_NAME : ST_OK;
+    return check_name(rq->name);
 }
 
 static void serve_inspect(struct rpc_call *c, const void *m)
@@ -367,7 +375,7 @@ static const struct method methods[] = {
     METHOD("/pawl.v1.Lock/Release", pawl__v1__release_request, METHOD_WRITE,
            service_check_request_size, on_release),
     METHOD("/pawl.v1.Lock/Check", pawl__v1__check_request, METHOD_READ,
-           check_name, serve_check),
+           check_check, serve_check),
     METHOD("/pawl.v1.Lock/BreakLock", pawl__v1__break_request, METHOD_WRITE,
            check_break, on_break),
     METHOD("/pawl.v1.Lock/Inspect", pawl__v1__inspect_request, METHOD_READ,

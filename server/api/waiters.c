@@ -859,8 +859,11 @@ void waiter_start_as_etcd(struct rpc_call *c,
 {
     struct service *s = rpc_call_service(c);
     struct waiter_options o = *options;
-    enum status st = service_check_size(c, o.name.size + o.value.size);
+    enum status st = lock_check_name(o.name);
 
+    if (st == ST_OK) {
+        st = service_check_size(c, o.name.size + o.value.size);
+    }
     if (st != ST_OK) {
         service_fail(c, st, NULL);
         return;

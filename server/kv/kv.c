@@ -384,6 +384,9 @@ enum status kv_check_put(const Etcdserverpb__PutRequest *rq)
     if (rq->key.len == 0) {
         return ST_EMPTY_KEY;
     }
+    if (rq->key.len > KV_KEY_BYTES_MAX) {
+        return ST_KEY_TOO_LONG;
+    }
     if (rq->ignore_value && rq->value.len != 0) {
         return ST_VALUE_PROVIDED;
     }

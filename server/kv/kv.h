@@ -23,6 +23,10 @@
 #include "proto/base/base.h"
 #include "proto/base/status.h"
 
+/* The longest key that can be put; also in the text of ST_KEY_TOO_LONG. Other
+ * requests may name longer ones, for example as the end of a range. */
+#define KV_KEY_BYTES_MAX 32768
+
 struct kv;
 
 /* The pair that a change replaced; mod_revision 0: there was none. */

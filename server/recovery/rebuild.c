@@ -23,6 +23,7 @@
 #include "server/snapshot/file.h"
 #include "server/snapshot/import.h"
 #include "server/state/applier.h"
+#include "server/state/lock.h"
 #include "server/statedb/dump.h"
 
 #define TRANSACTION_BYTES ((size_t)16 << 20)
@@ -59,6 +60,26 @@ static void check_number(const struct rebuild *r, const char *name, int64_t n)
         log_die("restore: %s: it is damaged: %s, %" PRId64 ", is out of range",
                 r->source, name, n);
     }
+}
+
+/* Old revisions and deletes count too, because watches can read them. */
+static void check_key(const struct rebuild *r, const struct kv_change *c)
+{
+    enum status st = c->key.size > KV_KEY_BYTES_MAX
+                         ? ST_KEY_TOO_LONG
+                         : lock_check_key(c->key, c->lease);
+    struct arena arena;
+
+    if (st == ST_OK) {
+        return;
+    }
+    arena_init(&arena);
+    log_die("restore: %s: revision %" PRId64 " has a key of %zu bytes that "
+            "begins with \"%s\" (%s). Delete the key in the old cluster, "
+            "compact at a later revision, and save a new backup",
+            r->source, c->mod_revision, c->key.size,
+            arena_printable(&arena, (struct slice){c->key.data, 60}),
+            status_text(st));
 }
 
 /* ---- writing ------------------------------------------------------------- */
@@ -221,6 +242,7 @@ static void take_row(void *context, const struct changeset_row *row)
     switch (row->kind) {
     case CHANGESET_KV:
         check_number(r, "the version of a key", row->kv.version);
+        check_key(r, &row->kv);
         track_lease(r, &row->kv);
         add_row(r, row);
         break;

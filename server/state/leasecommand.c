@@ -196,6 +196,9 @@ static enum status check_acquire(const struct applier *a,
     if (rq->name.len == 0 || rq->lease == 0) {
         return ST_BAD_LOCK_NAME;
     }
+    if (lock_check_name(slice_of(rq->name)) != ST_OK) {
+        return ST_LOCK_NAME_TOO_LONG;
+    }
     if (rq->campaign && slice_begins_with(slice_of(rq->value),
                                           slice_of_text(LOCK_VALUE_PREFIX))) {
         return ST_BAD_LOCK_MODE;

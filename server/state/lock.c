@@ -44,6 +44,18 @@ struct locks {
 
 /* ---- names --------------------------------------------------------------- */
 
+enum status lock_check_name(struct slice name)
+{
+    return name.size > LOCK_NAME_BYTES_MAX ? ST_LOCK_NAME_TOO_LONG : ST_OK;
+}
+
+enum status lock_check_key(struct slice key, int64_t lease)
+{
+    struct slice name;
+
+    return lock_is_entry(key, lease, &name) ? lock_check_name(name) : ST_OK;
+}
+
 /* "/<lease>" as it ends an entry's key. Returns its size. */
 static size_t print_suffix(char suffix[SUFFIX_BYTES], int64_t lease)
 {
@@ -213,7 +225,7 @@ enum status lock_check_put(const struct kv *kv,
     bool is_entry;
 
     if (!kv_get(kv, key, &pair)) {
-        return ST_OK;
+        return lock_check_key(key, rq->lease);
     }
     is_entry = lock_is_entry(key, pair.lease, NULL);
     if (!rq->ignore_lease && lock_is_entry(key, rq->lease, NULL) != is_entry) {

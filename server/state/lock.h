@@ -28,6 +28,13 @@
 #include "server/kv/kv.h"
 #include "server/state/stamps.h"
 
+/* Also in the text of ST_LOCK_NAME_TOO_LONG. */
+#define LOCK_NAME_BYTES_MAX 4096
+
+/* ST_LOCK_NAME_TOO_LONG, or ST_OK. */
+enum status lock_check_name(struct slice name);
+/* The same for the name of the lock, if a key with this lease is an entry. */
+enum status lock_check_key(struct slice key, int64_t lease);
 /* NAME/<lease in lower-case hex, no padding, negative as -ff> (LCK1). */
 struct slice lock_key(struct slice name, int64_t lease, struct arena *arena);
 /* [*from, *to): all keys below NAME/, entries or not. From the arena. */
@@ -76,6 +83,7 @@ struct slice lock_make_value(uint32_t mode, struct slice owner,
  * ST_LOCK_KEY_LEASE  it would turn a key into an entry, or an entry into
  *                    another key
  * ST_LOCK_MODE       it would change the mode of an entry
+ * ST_LOCK_NAME_TOO_LONG
  */
 enum status lock_check_put(const struct kv *kv,
                            const Etcdserverpb__PutRequest *rq);

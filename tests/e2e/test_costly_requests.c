@@ -10,6 +10,7 @@
 #include <uthash.h>
 
 #include "etcd/v3election.pb-c.h"
+#include "server/kv/kv.h"
 #include "tests/e2e/clients/client.h"
 #include "tests/e2e/lib/cluster.h"
 #include "tests/e2e/lib/program.h"
@@ -137,6 +138,7 @@ START_TEST(key_of_slashes_is_put_while_a_lock_has_a_waiter)
     expect(GRPC_OK, client_acquire(client, &lock));
     call_acquire(&waiter, client, &lock);
     expect(GRPC_OK, client_put(client, "after the waiter", "", 0, NULL));
+    large[KV_KEY_BYTES_MAX] = '\0';
     expect(GRPC_OK, client_put(client, large, "", 0, NULL));
     call_cancel(&waiter);
 }
@@ -368,7 +370,8 @@ START_TEST(key_is_put_while_observed_names_are_chosen_to_collide)
         }
     }
     expect(GRPC_OK, client_get(client, "after the observers", 0, false));
-    for (int i = 0; i < 10; i++) {
+    large[KV_KEY_BYTES_MAX] = '\0';
+    for (int i = 0; i < 400; i++) {
         expect(GRPC_OK, client_put(client, large, "", 0, NULL));
     }
     cancel_all(calls, ARRAY_LENGTH(calls));

@@ -39,8 +39,7 @@ static void append_base64(struct buffer *out, const uint8_t *data, size_t size)
 static void expand(struct buffer *out, const char *text)
 {
     while (*text != '\0') {
-        uint8_t bytes[100];
-        size_t n = 0;
+        struct buffer bytes = {0};
 
         if (*text != '<') {
             buffer_append(out, text++, 1);
@@ -49,12 +48,13 @@ static void expand(struct buffer *out, const char *text)
         for (text++; *text != '>'; text++) {
             bool is_zero = text[0] == '\\' && text[1] == '0';
 
-            bytes[n++] = is_zero ? 0 : (uint8_t)*text;
+            buffer_append(&bytes, is_zero ? "" : text, 1);
             text += is_zero ? 1 : 0;
         }
         text++;
         buffer_append(out, "\"", 1);
-        append_base64(out, bytes, n);
+        append_base64(out, bytes.data, bytes.size);
+        buffer_release(&bytes);
         buffer_append(out, "\"", 1);
     }
 }

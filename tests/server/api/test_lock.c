@@ -355,7 +355,7 @@ END_TEST
 
 START_TEST(waiter_counts_for_its_client_until_its_key_is_removed)
 {
-    static char name[100000];
+    static char name[LOCK_NAME_BYTES_MAX], owner[100000];
     const struct budget *memory = rpc_server_memory(one_node.server);
     struct one_node_call holder, gone;
     Pawl__V1__AcquireRequest rq = acquire_with(0, 60);
@@ -363,15 +363,16 @@ START_TEST(waiter_counts_for_its_client_until_its_key_is_removed)
 
     memset(name, 'n', sizeof(name) - 1);
     hold(&holder, name);
+    rq.value = (ProtobufCBinaryData){sizeof(owner), (uint8_t *)owner};
     start_acquire(&gone, name, &rq);
     one_node_until(inspect(name).queued == 2);
     batch = one_node.batch;
     one_node.disk_hangs = true;
     rpc_call_cancel(gone.call);
     one_node_until(one_node.batch > batch);
-    ck_assert_uint_gt(memory->used, 3 * sizeof(name));
+    ck_assert_uint_gt(memory->used, sizeof(owner));
     one_node.disk_hangs = false;
-    one_node_until(memory->used < sizeof(name));
+    one_node_until(memory->used < sizeof(owner));
 }
 END_TEST
 

@@ -768,12 +768,14 @@ START_TEST(TXN7_only_the_member_that_responds_reads_ranges)
 }
 END_TEST
 
-START_TEST(range_with_a_large_key_is_read_later)
+START_TEST(range_with_long_keys_is_read_later)
 {
-    static char key[1000000];
+    static char key[KV_KEY_BYTES_MAX + 1];
 
     memset(key, 'k', sizeof(key) - 1);
-    state_machine_put(&m, key, "", 0);
+    for (key[1] = 'a'; key[1] <= 'z'; key[1]++) {
+        ck_assert_int_eq(state_machine_put(&m, key, "", 0), ST_OK);
+    }
     ck_assert_int_eq(apply(new_txn(WHEN(), DO(get_range("k", "l", 0)), DO())),
                      ST_OK);
     ck_assert_ptr_nonnull(m.out.txn.deferred);
@@ -901,7 +903,7 @@ int main(void)
         LCK2_a_lock_follows_each_operation,
         TXN7_range_read_later_has_only_the_writes_before_it,
         TXN7_only_the_member_that_responds_reads_ranges,
-        range_with_a_large_key_is_read_later,
+        range_with_long_keys_is_read_later,
         many_small_deletes_of_one_transaction_are_written_in_steps,
         previous_pairs_of_many_large_values_are_not_copied_at_once,
         only_the_member_that_responds_copies_previous_pairs,

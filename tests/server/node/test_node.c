@@ -588,7 +588,7 @@ END_TEST
 /* The limits of daemon.c are for what a member cannot slow down. */
 START_TEST(keys_of_a_large_delete_do_not_count_as_unwritten_entries)
 {
-    enum { KEYS = 20, KEY_BYTES = 1 << 20 };
+    enum { KEYS = 200, KEY_BYTES = KV_KEY_BYTES_MAX };
     static uint8_t key[KEY_BYTES];
     static struct one_node_write write;
     Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;

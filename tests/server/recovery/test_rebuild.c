@@ -302,14 +302,42 @@ START_TEST(delete_of_a_key_that_never_was_is_refused)
 }
 END_TEST
 
+/* It is valid until the next call. */
+static const char *long_key(size_t size, const char *end)
+{
+    static char key[KV_KEY_BYTES_MAX + 10];
+
+    memset(key, 'k', size);
+    snprintf(key + size, sizeof(key) - size, "%s", end);
+    return key;
+}
+
 START_TEST(large_file_does_not_fill_the_disk)
 {
-    const size_t size = (size_t)16 << 20;
-    char *key = memset(mem_alloc(size + 1, 1), 'k', size);
-
-    add_change(2, 0, key, 2, 0);
-    free(key);
+    for (int64_t revision = 2; revision < 520; revision++) {
+        add_change(revision, 0, long_key(KV_KEY_BYTES_MAX, ""), revision, 0);
+    }
     assert_refused("nearly full");
+}
+END_TEST
+
+START_TEST(key_above_the_limit_is_refused_also_if_it_was_deleted)
+{
+    add_change(2, 0, long_key(KV_KEY_BYTES_MAX, ""), 2, 0);
+    ck_assert_uint_eq(kv_count(restore(false)), 1);
+    add_change(3, 0, long_key(KV_KEY_BYTES_MAX, "k"), 3, 0);
+    add_change(4, 0, long_key(KV_KEY_BYTES_MAX, "k"), 0, 0);
+    assert_refused("at most 32768 bytes");
+}
+END_TEST
+
+START_TEST(lock_with_a_name_above_the_limit_is_refused)
+{
+    add_lease(1);
+    add_change(2, 0, long_key(LOCK_NAME_BYTES_MAX, "/1"), 2, 1);
+    ck_assert_uint_eq(kv_count(restore(false)), 1);
+    add_change(3, 0, long_key(LOCK_NAME_BYTES_MAX, "k/1"), 3, 1);
+    assert_refused("at most 4096 bytes");
 }
 END_TEST
 
@@ -385,6 +413,8 @@ int main(void)
         large_file_does_not_fill_the_disk,
         permission_that_a_role_has_twice_is_revoked_at_once,
         newer_or_invalid_file_is_refused,
+        key_above_the_limit_is_refused_also_if_it_was_deleted,
+        lock_with_a_name_above_the_limit_is_refused,
     };
 
     return suite_run_with("rebuild", tests, ARRAY_LENGTH(tests), setup,

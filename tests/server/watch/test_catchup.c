@@ -122,14 +122,14 @@ END_TEST
 /* 40 MB of keys. */
 START_TEST(long_keys_are_listed_a_few_at_a_time)
 {
-    static char key[100001];
+    static char key[KV_KEY_BYTES_MAX + 1];
     struct event_batch batch;
     struct catchup *cu;
     size_t n = 0;
 
     memset(key, 'k', sizeof(key) - 1);
-    for (int i = 0; i < 400; i++) {
-        snprintf(key + sizeof(key) - 4, 4, "%03d", i);
+    for (int i = 0; i < 1200; i++) {
+        snprintf(key + sizeof(key) - 5, 5, "%04d", i);
         ck_assert_int_eq(state_machine_put(&machine, key, "", 0), ST_OK);
     }
     cu = start_catchup("k", "l", 2);
@@ -142,7 +142,7 @@ START_TEST(long_keys_are_listed_a_few_at_a_time)
         ck_assert_uint_lt(work, 1000);
         ck_assert_uint_lt(catchup_bytes(cu), 10 << 20);
     }
-    ck_assert_uint_eq(n, 400);
+    ck_assert_uint_eq(n, 1200);
     catchup_free(cu);
 }
 END_TEST

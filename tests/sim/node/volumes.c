@@ -57,7 +57,7 @@ void volumes_draw(struct run_options *o)
     switch (rng_below(&g, 3)) {
     case 0: /* the deletes of these are as large as their puts */
         o->bulk_keys = 10000;
-        o->bulk_key_bytes = (size_t)between(&g, 10000, 60000);
+        o->bulk_key_bytes = (size_t)between(&g, 10000, 32000);
         break;
     case 1:
         o->bulk_key_bytes = (size_t)between(&g, 1, 10000);
