@@ -6,6 +6,7 @@
 
 #include "etcd/v3election.pb-c.h"
 #include "proto/base/bytes.h"
+#include "server/api/response.h"
 #include "server/api/services.h"
 #include "server/api/waiters.h"
 #include "server/api/write.h"
@@ -187,8 +188,11 @@ static void serve_leader(struct rpc_call *c, const void *m)
         service_fail(c, ST_ELECTION_NO_LEADER, NULL);
         return;
     }
-    make_response(&rs, s, &leader);
-    rpc_call_reply(c, &rs.response.base);
+    if (response_take_turn(c, leader.key.size + leader.value.size,
+                           serve_leader)) {
+        make_response(&rs, s, &leader);
+        rpc_call_reply(c, &rs.response.base);
+    }
 }
 
 /*
@@ -207,8 +211,7 @@ struct observer {
     struct rpc_call *call;
     struct slice name; /* in the call's arena */
     bool is_reading, requires_leader, reports_vacancy;
-    bool is_paused; /* until the client has read what was sent, or a long entry
-                       is applied */
+    bool is_paused; /* until the client has read what was sent */
     /* Of the last pair that was sent; 0: no leader; -1: nothing was sent. */
     int64_t create_revision, mod_revision;
 };
@@ -232,23 +235,25 @@ static void observer_fail(struct observer *o, enum status st)
     rpc_call_fail(c, st);
 }
 
-static void send_leader(struct lock_observer *changes)
+static size_t send_leader(struct lock_observer *changes,
+                          const struct lock_state *ls)
 {
     struct observer *o = (struct observer *)changes;
     struct leader_response rs;
     struct kv_change leader = {0};
+    size_t work = 2 + o->name.size / LOCK_SEARCH_UNIT_BYTES;
     bool has_leader;
 
-    o->is_paused = !rpc_call_has_room(o->call, WINDOW_BYTES) ||
-                   !applier_is_settled(o->service->applier);
+    (void)ls; /* all keys below the name count, not only those of the lock */
+    o->is_paused = !rpc_call_has_room(o->call, WINDOW_BYTES);
     if (o->is_paused) {
-        return;
+        return 1;
     }
     has_leader = waiters_oldest_key(o->service, o->name, &leader);
     if ((!has_leader && !o->reports_vacancy) ||
         (leader.create_revision == o->create_revision &&
          leader.mod_revision == o->mod_revision)) {
-        return;
+        return work;
     }
     o->create_revision = leader.create_revision;
     o->mod_revision = leader.mod_revision;
@@ -257,6 +262,7 @@ static void send_leader(struct lock_observer *changes)
         rs.response.kv = NULL;
     }
     rpc_call_send(o->call, &rs.response.base);
+    return work + (leader.key.size + leader.value.size) / WORK_UNIT_BYTES;
 }
 
 static void start_observing(struct node_read *r, enum status st)
@@ -269,7 +275,7 @@ static void start_observing(struct node_read *r, enum status st)
         return;
     }
     waiters_observe(o->service->waiters, o->name, &o->changes);
-    send_leader(&o->changes);
+    waiters_check_soon(&o->changes);
 }
 
 static void on_observe(struct rpc_call *c, const void *m)
@@ -333,7 +339,7 @@ void svc_election_tick(struct service *s)
     LIST_FOREACH(o, &s->observers, link)
     {
         if (o->is_paused) {
-            send_leader(&o->changes);
+            waiters_check_soon(&o->changes);
         }
     }
 }

@@ -187,7 +187,10 @@ static void serve_check(struct rpc_call *c, const void *m)
         (!ls.held || pair.create_revision < ls.token)) {
         rs.older_key = bytes_of(pair.key);
     }
-    rpc_call_reply(c, &rs.base);
+    if (response_take_turn(c, rs.holder.len + rs.owner.len + rs.older_key.len,
+                           serve_check)) {
+        rpc_call_reply(c, &rs.base);
+    }
 }
 
 static enum status check_check(struct rpc_call *c, const void *m)

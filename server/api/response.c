@@ -248,6 +248,52 @@ void response_count_work(const struct service *s, size_t work)
     }
 }
 
+/* A read that waits in response_take_turn(). In the call's arena. */
+struct turn {
+    struct call_context context; /* first */
+    struct task task;
+    struct rpc_call *call;
+    method_handler *serve;
+};
+
+static void cancel_turn(struct call_context *context)
+{
+    task_stop(&((struct turn *)context)->task);
+}
+
+static size_t serve_in_turn(struct task *task, size_t work_max)
+{
+    struct turn *t = CONTAINER_OF(task, struct turn, task);
+    const struct service *s = rpc_call_service(t->call);
+
+    if (!applier_is_settled(s->applier)) {
+        task_wake(s->cursors.tasks, task);
+        return work_max;
+    }
+    t->serve(t->call, rpc_call_request(t->call));
+    return 1; /* response_take_turn() has counted the rest */
+}
+
+bool response_take_turn(struct rpc_call *c, size_t bytes, method_handler *serve)
+{
+    const struct service *s = rpc_call_service(c);
+    struct turn *t = rpc_call_context(c);
+    size_t work = bytes / WORK_UNIT_BYTES;
+
+    if (t != NULL || work <= response_work_at_once(s)) {
+        response_count_work(s, work);
+        return true;
+    }
+    t = arena_alloc(rpc_call_arena(c), sizeof(*t));
+    t->context.cancel = cancel_turn;
+    t->task.step = serve_in_turn;
+    t->call = c;
+    t->serve = serve;
+    rpc_call_set_context(c, t);
+    task_wake(s->cursors.tasks, &t->task);
+    return false;
+}
+
 void response_send_range(struct rpc_call *c, const void *request)
 {
     const Etcdserverpb__RangeRequest *rq = request;

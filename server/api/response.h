@@ -37,6 +37,15 @@ void response_count_parts(struct rpc_call *c);
 size_t response_work_at_once(const struct service *s);
 void response_count_work(const struct service *s, size_t work);
 
+/*
+ * For the handler of a read whose response is one item of so many bytes. True:
+ * it may send the response now, and that work is counted. False: the round has
+ * too little left. Then serve() is called again in a turn of a task, with a
+ * settled state, and gets true.
+ */
+bool response_take_turn(struct rpc_call *c, size_t bytes,
+                        method_handler *serve);
+
 /* The handler of Range and of RangeStream, when the state may be read. A small
  * range is sent at once, from the store. */
 void response_send_range(struct rpc_call *c, const void *request);

@@ -72,6 +72,14 @@
 #define NAME_COPIES 5
 #define VALUE_COPIES 2
 
+/* Units of work (task.h) that one queue gets before the next one. */
+#define QUEUE_TURN_WORK 64
+/* To search so many bytes of a key for the names of queues is one unit. */
+#define SEARCHED_UNIT_BYTES 64
+/* If that search takes more allowances for one step of an entry, all queues are
+ * checked instead. */
+#define SEARCH_ALLOWANCES_MAX 4
+
 enum waiter_state { PROPOSED, WAITING, CONFIRMING, LEAVING };
 
 struct waiter {
@@ -89,7 +97,7 @@ struct waiter {
 
     /* PROPOSED and LEAVING. */
     struct node_proposal proposal;
-    struct command_claim claim; /* of LockAcquire */
+    struct command_claim claim;             /* of LockAcquire */
     Pawl__Command__V1__LockRelease release; /* the last one */
     bool is_deferred; /* an alarm refused it; there is no proposal */
 
@@ -102,8 +110,7 @@ struct waiter {
                       if it holds the lock */
 
     /* WAITING and CONFIRMING. The times are of node_boot_ms(). */
-    struct lock_queue *queue;
-    TAILQ_ENTRY(waiter) link;
+    struct lock_observer changes;
     struct node_lease_query query;
     bool is_querying;
     uint64_t query_sent_ms;  /* of the last request for the lease */
@@ -111,20 +118,24 @@ struct waiter {
     uint64_t renew_ms;       /* the next renewal, with options.renew */
 };
 
-TAILQ_HEAD(waiter_list, waiter);
-
-/* The calls of this member that wait for one lock, or observe it. */
+/*
+ * The calls of this member that wait for one lock, or observe it. Each waiter
+ * is an observer too. Those that have not had a turn since the last change are
+ * at the front of the list, and a turn moves one to the back. So a change costs
+ * the same however many there are, and none is left out.
+ */
 struct lock_queue {
     UT_hash_handle hh;
     uint8_t *name;
     size_t name_size;
-    struct waiter_list waiters;
-    LIST_HEAD(, lock_observer) observers;
+    TAILQ_HEAD(, lock_observer) observers;
+    size_t n_others;    /* observers that are not waiters */
+    uint64_t n_changes; /* that may affect them */
     /* With etcd's rule: an older key below the name that is not in the lock
      * queue. The first waiter waits for it. Empty: none was found. */
     struct buffer blocker;
     bool changed; /* in the list waiters.changed */
-    LIST_ENTRY(lock_queue) changed_link;
+    TAILQ_ENTRY(lock_queue) changed_link;
 };
 
 struct waiters {
@@ -132,7 +143,8 @@ struct waiters {
     struct service *service;
     struct lock_queue *queues; /* by name */
     LIST_HEAD(, waiter) all;
-    LIST_HEAD(, lock_queue) changed; /* since the last check */
+    TAILQ_HEAD(, lock_queue) changed; /* their observers wait for turns */
+    struct lock_queue *checking;      /* in check_queue(): it is not freed */
 };
 
 static struct kv *the_kv(const struct waiters *ws)
@@ -183,8 +195,7 @@ static struct lock_queue *get_queue(struct waiters *ws, struct slice name)
         q = mem_alloc(1, sizeof(*q));
         q->name = memcpy(mem_alloc(name.size, 1), name.data, name.size);
         q->name_size = name.size;
-        TAILQ_INIT(&q->waiters);
-        LIST_INIT(&q->observers);
+        TAILQ_INIT(&q->observers);
         HASH_ADD_KEYPTR_BYHASHVALUE(hh, ws->queues, q->name, q->name_size, hash,
                                     q);
     }
@@ -193,11 +204,11 @@ static struct lock_queue *get_queue(struct waiters *ws, struct slice name)
 
 static void free_if_unused(struct waiters *ws, struct lock_queue *q)
 {
-    if (!TAILQ_EMPTY(&q->waiters) || !LIST_EMPTY(&q->observers)) {
+    if (!TAILQ_EMPTY(&q->observers) || q == ws->checking) {
         return;
     }
     if (q->changed) {
-        LIST_REMOVE(q, changed_link);
+        TAILQ_REMOVE(&ws->changed, q, changed_link);
     }
     HASH_DELETE(hh, ws->queues, q);
     buffer_release(&q->blocker);
@@ -210,15 +221,38 @@ void waiters_observe(struct waiters *ws, struct slice name,
 {
     o->waiters = ws;
     o->queue = get_queue(ws, name);
-    LIST_INSERT_HEAD(&o->queue->observers, o, link);
+    o->n_changes = o->queue->n_changes;
+    o->queue->n_others += !o->is_waiter;
+    TAILQ_INSERT_TAIL(&o->queue->observers, o, link);
 }
 
 void waiters_unobserve(struct lock_observer *o)
 {
     if (o->queue != NULL) {
-        LIST_REMOVE(o, link);
+        o->queue->n_others -= !o->is_waiter;
+        TAILQ_REMOVE(&o->queue->observers, o, link);
         free_if_unused(o->waiters, o->queue);
         o->queue = NULL;
+    }
+}
+
+static void wait_for_turn(struct waiters *ws, struct lock_queue *q)
+{
+    if (!q->changed) {
+        q->changed = true;
+        TAILQ_INSERT_TAIL(&ws->changed, q, changed_link);
+    }
+}
+
+void waiters_check_soon(struct lock_observer *o)
+{
+    struct lock_queue *q = o->queue;
+
+    if (o->n_changes == q->n_changes) {
+        o->n_changes--;
+        TAILQ_REMOVE(&q->observers, o, link);
+        TAILQ_INSERT_HEAD(&q->observers, o, link);
+        wait_for_turn(o->waiters, q);
     }
 }
 
@@ -230,9 +264,7 @@ static void dequeue(struct waiter *w)
         node_lease_cancel(&w->query);
         w->is_querying = false;
     }
-    TAILQ_REMOVE(&w->queue->waiters, w, link);
-    free_if_unused(w->owner, w->queue);
-    w->queue = NULL;
+    waiters_unobserve(&w->changes);
 }
 
 static void set_state(struct waiter *w, enum waiter_state state)
@@ -241,15 +273,14 @@ static void set_state(struct waiter *w, enum waiter_state state)
     ASSERT(state != PROPOSED);
     if (state == WAITING) {
         ASSERT(w->state == PROPOSED || w->state == LEAVING);
-        ASSERT(w->queue == NULL && !w->is_querying);
-        w->queue = get_queue(w->owner, w->options.name);
-        TAILQ_INSERT_TAIL(&w->queue->waiters, w, link);
+        ASSERT(w->changes.queue == NULL && !w->is_querying);
+        waiters_observe(w->owner, w->options.name, &w->changes);
     } else if (state == CONFIRMING) {
         ASSERT(w->state == WAITING || w->state == CONFIRMING);
-    } else if (w->queue != NULL) {
+    } else if (w->changes.queue != NULL) {
         dequeue(w);
     }
-    ASSERT((w->queue != NULL) == (state != LEAVING));
+    ASSERT((w->changes.queue != NULL) == (state != LEAVING));
     ASSERT(w->call != NULL || state == LEAVING);
     w->state = state;
     if (w->call != NULL) {
@@ -261,7 +292,7 @@ static void set_state(struct waiter *w, enum waiter_state state)
 static void waiter_free(struct waiter *w)
 {
     ASSERT(w->call == NULL); /* it has its response, or it has ended */
-    if (w->queue != NULL) {
+    if (w->changes.queue != NULL) {
         dequeue(w);
     }
     service_settle_claim(&w->claim, NULL);
@@ -299,7 +330,7 @@ static bool has_older_key(const struct waiter *w, struct kv_change *oldest)
  */
 static bool is_blocked(struct waiter *w)
 {
-    struct buffer *blocker = &w->queue->blocker;
+    struct buffer *blocker = &w->changes.queue->blocker;
     struct kv_change pair;
 
     if (blocker->size > 0 &&
@@ -542,52 +573,76 @@ static void check_waiter(struct waiter *w, const struct lock_state *ls)
     } /* a renewal follows at the next tick */
 }
 
-static void check_after_round(struct waiters *ws, struct lock_queue *q);
-
 /* Between the steps of an entry, a queue shows only a part of it. */
 static void check_again(struct waiter *w)
 {
     struct lock_state ls;
 
     if (!applier_is_settled(w->owner->service->applier)) {
-        check_after_round(w->owner, w->queue);
+        waiters_check_soon(&w->changes);
         return;
     }
     lock_inspect(the_locks(w->owner), w->options.name, &ls);
     check_waiter(w, &ls);
 }
 
-static void check_queue(struct waiters *ws, struct lock_queue *q)
+static size_t take_turn(struct lock_observer *o, const struct lock_state *ls)
 {
-    struct lock_observer *o;
-    struct waiter *w, *next;
-    struct lock_state state;
+    struct waiter *w = CONTAINER_OF(o, struct waiter, changes);
+    size_t work = 1 + w->key.size / LOCK_SEARCH_UNIT_BYTES;
 
-    LIST_FOREACH(o, &q->observers, link)
-    {
-        o->check(o);
-    }
-    lock_inspect(the_locks(ws), (struct slice){q->name, q->name_size}, &state);
-    for (w = TAILQ_FIRST(&q->waiters); w != NULL; w = next) {
-        next = TAILQ_NEXT(w, link); /* the last waiter frees the queue */
-        check_waiter(w, &state);
-    }
+    check_waiter(w, ls);
+    return work;
 }
 
+/* The next observer that needs a turn, or NULL. */
+static struct lock_observer *next_to_check(const struct lock_queue *q)
+{
+    struct lock_observer *o = TAILQ_FIRST(&q->observers);
+
+    return o != NULL && o->n_changes != q->n_changes ? o : NULL;
+}
+
+/* Returns the units of work. It may free q. */
+static size_t check_queue(struct waiters *ws, struct lock_queue *q)
+{
+    struct lock_observer *o;
+    struct lock_state state;
+    size_t work = 1;
+
+    lock_inspect(the_locks(ws), (struct slice){q->name, q->name_size}, &state);
+    ws->checking = q;
+    while (work < QUEUE_TURN_WORK && (o = next_to_check(q)) != NULL) {
+        o->n_changes = q->n_changes;
+        TAILQ_REMOVE(&q->observers, o, link);
+        TAILQ_INSERT_TAIL(&q->observers, o, link);
+        work += o->check(o, &state);
+    }
+    ws->checking = NULL;
+    TAILQ_REMOVE(&ws->changed, q, changed_link);
+    q->changed = false;
+    if (next_to_check(q) != NULL) {
+        wait_for_turn(ws, q);
+    }
+    free_if_unused(ws, q);
+    return work;
+}
+
+/* This is not a task, because a grant must not wait for the turns of bulk work.
+ * It gets as much as the entries of a round, which cause its work. */
 bool waiters_round(struct waiters *ws)
 {
-    bool has_changed = !LIST_EMPTY(&ws->changed);
-    struct lock_queue *q;
+    struct tasks *tasks = node_tasks(ws->service->node);
+    size_t work = 0;
 
     if (!applier_is_settled(ws->service->applier)) {
         return false;
     }
-    while ((q = LIST_FIRST(&ws->changed)) != NULL) {
-        LIST_REMOVE(q, changed_link);
-        q->changed = false;
-        check_queue(ws, q);
+    while (work < tasks->allowance && !TAILQ_EMPTY(&ws->changed)) {
+        work += check_queue(ws, TAILQ_FIRST(&ws->changed));
     }
-    return has_changed;
+    tasks_spend(tasks, work);
+    return work > 0;
 }
 
 /*
@@ -596,13 +651,11 @@ bool waiters_round(struct waiters *ws)
  */
 static void check_after_round(struct waiters *ws, struct lock_queue *q)
 {
-    if (!q->changed) {
-        q->changed = true;
-        LIST_INSERT_HEAD(&ws->changed, q, changed_link);
-    }
+    q->n_changes++;
+    wait_for_turn(ws, q);
 }
 
-/* A snapshot was installed: any lock may have another holder. */
+/* Any lock may have another holder, for example after a snapshot. */
 static void check_all(struct waiters *ws)
 {
     struct lock_queue *q, *next;
@@ -620,34 +673,48 @@ static bool is_relevant(const struct lock_queue *q,
     const struct slice blocker = {q->blocker.data, q->blocker.size};
     struct slice name;
 
-    return !LIST_EMPTY(&q->observers) ||
+    return q->n_others > 0 ||
            (change->deleted && slice_equal(blocker, change->key)) ||
            (lock_lost_entry(change, &name) && name.size == q->name_size);
+}
+
+/* Find the queues that the key is below. Returns the units of work. */
+static size_t notice_change(struct waiters *ws, const struct kv_change *c)
+{
+    unsigned hash = ws->seed;
+    size_t work = 0, i;
+
+    for (i = 0; i < c->key.size && i <= LOCK_NAME_BYTES_MAX; i++) {
+        struct lock_queue *q =
+            c->key.data[i] == '/'
+                ? find_queue(ws, (struct slice){c->key.data, i}, hash)
+                : NULL;
+
+        hash = hash_next(hash, c->key.data[i]);
+        work += q != NULL ? 1 + i / WORK_UNIT_BYTES : 0;
+        if (q != NULL && is_relevant(q, c)) {
+            check_after_round(ws, q);
+        }
+    }
+    return work + i / SEARCHED_UNIT_BYTES;
 }
 
 static void on_changes(void *context, const struct kv_change *changes, size_t n)
 {
     struct waiters *ws = context;
+    struct tasks *tasks = node_tasks(ws->service->node);
+    size_t work = 0, i = 0;
 
-    if (n == 0) {
+    if (ws->queues == NULL) {
+        return;
+    }
+    while (i < n && work < SEARCH_ALLOWANCES_MAX * tasks->allowance) {
+        work += notice_change(ws, &changes[i++]);
+    }
+    if (n == 0 || i < n) {
         check_all(ws);
     }
-    for (size_t i = 0; i < n && ws->queues != NULL; i++) {
-        const struct kv_change *c = &changes[i];
-        unsigned hash = ws->seed;
-
-        for (size_t j = 0; j < c->key.size; j++) {
-            struct lock_queue *q =
-                c->key.data[j] == '/'
-                    ? find_queue(ws, (struct slice){c->key.data, j}, hash)
-                    : NULL;
-
-            hash = hash_next(hash, c->key.data[j]);
-            if (q != NULL && is_relevant(q, c)) {
-                check_after_round(ws, q);
-            }
-        }
-    }
+    tasks_spend(tasks, work);
 }
 
 static void acquire_applied(struct node_proposal *p, enum status st,
@@ -765,6 +832,8 @@ static struct waiter *waiter_new(struct waiters *ws, struct rpc_call *c,
 
     arena_init(&w->arena);
     w->owner = ws;
+    w->changes.check = take_turn;
+    w->changes.is_waiter = true;
     w->call = c;
     w->options = *options;
     w->has_sequence = service_has_sequence(c);
@@ -805,7 +874,7 @@ void waiters_each_waiting(const struct waiters *ws, waiter_visit *visit,
 
     LIST_FOREACH(w, &ws->all, all)
     {
-        if (w->state == WAITING && !w->queue->changed) {
+        if (w->state == WAITING && !w->changes.queue->changed) {
             visit(context, &w->options, w->key, w->token);
         }
     }
@@ -894,7 +963,7 @@ struct waiters *waiters_new(struct service *s)
     ws->service = s;
     ws->seed = (unsigned)random_u64();
     LIST_INIT(&ws->all);
-    LIST_INIT(&ws->changed);
+    TAILQ_INIT(&ws->changed);
     node_listen(s->node, on_changes, ws);
     return ws;
 }

@@ -13,6 +13,10 @@
 #include "server/api/service.h"
 #include "server/state/lock.h"
 
+/* A search of the store for a name or key costs one unit of work (task.h) for
+ * so many of its bytes, since they are compared many times. */
+#define LOCK_SEARCH_UNIT_BYTES 128
+
 struct waiters;
 
 /* The result of a wait. Its pointers are valid during respond() only. */
@@ -70,19 +74,25 @@ void waiter_start_as_etcd(struct rpc_call *c,
 void waiter_closed(struct rpc_call *c);
 
 /*
- * Receives a callback after each round that changed a key below NAME/. check()
- * must not end an observer.
+ * An observer gets a turn soon after a key below NAME/ has changed. One turn
+ * may follow several changes. check() is called only while the state is
+ * settled, and returns its units of work (task.h). It may end its observer.
  */
 struct lock_observer {
-    LIST_ENTRY(lock_observer) link;
+    size_t (*check)(struct lock_observer *o, const struct lock_state *ls);
+    /* The rest belongs to waiters.c. */
+    TAILQ_ENTRY(lock_observer) link;
     struct waiters *waiters;
     struct lock_queue *queue; /* NULL: it is not observing */
-    void (*check)(struct lock_observer *o);
+    uint64_t n_changes;       /* of the queue, at its last turn */
+    bool is_waiter;
 };
 
 void waiters_observe(struct waiters *ws, struct slice name,
                      struct lock_observer *o);
 void waiters_unobserve(struct lock_observer *o); /* may be called twice */
+/* Give o a turn, although nothing may have changed. */
+void waiters_check_soon(struct lock_observer *o);
 
 /*
  * The pair with the lowest create_revision of all keys below NAME/. In etcd,

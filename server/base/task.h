@@ -9,7 +9,8 @@
  * A round first applies entries, until the allowance is spent. Then the tasks
  * that are ready take turns. They get a sixteenth of the allowance, because a
  * small request waits for them in each of its rounds; and as much again as the
- * entries have cost, so that they keep up with many writes.
+ * entries have cost, so that they keep up with many writes. Last, the waiters
+ * and observers of locks that have changed get up to one more allowance.
  *
  *      task_wake()          its turn
  *   idle -------> ready -----------------> idle, and step() runs

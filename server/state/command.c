@@ -241,7 +241,7 @@ static enum status check_access(void *context, const struct access *access)
     for (size_t i = guards_seek(gs, access->key);
          i < gs->n &&
          guard_touches(&gs->list[i], access->key, access->range_end);
-         i++) {
+         i = gs->next_lock[i]) {
         if (!slice_equal(gs->list[i].lock, w->lock)) {
             w->refuses = &gs->list[i];
             return ST_GUARDED;

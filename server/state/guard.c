@@ -82,6 +82,16 @@ const struct guard *guards_find_overlap(const struct guards *gs,
                                                             : NULL;
 }
 
+static void find_next_locks(struct guards *gs)
+{
+    for (size_t i = gs->n; i-- > 0;) {
+        bool is_same = i + 1 < gs->n &&
+                       slice_equal(gs->list[i].lock, gs->list[i + 1].lock);
+
+        gs->next_lock[i] = is_same ? gs->next_lock[i + 1] : (uint16_t)(i + 1);
+    }
+}
+
 enum status guards_add(struct guards *gs, const struct guard *g)
 {
     enum status st = guard_check(g);
@@ -103,6 +113,7 @@ enum status guards_add(struct guards *gs, const struct guard *g)
     ARRAY_INSERT(gs->list, gs->n, place,
                  (struct guard){{bytes, g->prefix.size},
                                 {bytes + g->prefix.size, g->lock.size}});
+    find_next_locks(gs);
     return ST_OK;
 }
 
@@ -115,5 +126,6 @@ bool guards_remove(struct guards *gs, struct slice prefix)
     }
     free_guard(&gs->list[i]);
     ARRAY_REMOVE(gs->list, gs->n, i);
+    find_next_locks(gs);
     return true;
 }

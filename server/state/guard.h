@@ -23,6 +23,9 @@ struct guard {
 struct guards {
     struct guard *list; /* ascending by prefix */
     size_t n;
+    /* For each guard, the place of the next one with another lock, or n. So a
+     * check need not visit each guard of a range. */
+    uint16_t next_lock[GUARDS_MAX];
 };
 
 void guards_release(struct guards *gs);

@@ -19,6 +19,9 @@
 /* Pairs of a change and a range that are handled at once. If a revision has
  * more, all watchers fall behind, and read it in steps. */
 #define MATCHED_MAX 250000
+/* A key is compared with the ends of its ranges, so a long one counts as one
+ * more match for so many bytes. */
+#define MATCH_KEY_BYTES 128
 /* So many matches or watchers are as much work as a small entry. */
 #define VISITS_PER_ENTRY 32
 
@@ -182,7 +185,7 @@ static void add_match(void *context, struct interval_node *node)
     m->changes[m->n++] = h->change;
     m->bytes += h->change->key.size + h->change->value.size;
     m->previous_bytes += h->change->key.size + h->change->replaced.value.size;
-    h->n_matched++;
+    h->n_matched += 1 + h->change->key.size / MATCH_KEY_BYTES;
 }
 
 static Mvccpb__KeyValue pair_of(struct slice key, struct slice value)
