@@ -1,4 +1,5 @@
 import socket
+import tempfile
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -107,3 +108,11 @@ def test_server_takes_another_port_if_its_port_is_taken(monkeypatch: pytest.Monk
         monkeypatch.setattr(socket, "create_server", lambda address: probes.pop())
         with Server():
             assert not probes
+
+
+def test_endpoint_may_be_a_unix_socket() -> None:
+    with tempfile.TemporaryDirectory() as directory:
+        endpoint = f"unix://{directory}/socket"
+        server = Server(f"--listen-client-http-urls={endpoint}")
+        with server, pawl.connect(endpoint, timeout=30, user="") as client:
+            assert client.put("key", "") == 2

@@ -30,6 +30,15 @@ def test_lock_excludes_and_fences(client: pawl.Client, name: str) -> None:
     assert second.token > first.token
 
 
+def test_lock_cannot_be_shared_like_a_mutex(client: pawl.Client, name: str) -> None:
+    with client.lock(name) as lock, pytest.raises(RuntimeError, match="one block"), lock:
+        pass
+    lock = client.lock(name)
+    lock.release()
+    with pytest.raises(pawl.Fenced, match="released"), lock:
+        pass
+
+
 def test_shared_locks_and_permits(client: pawl.Client, name: str) -> None:
     with client.lock(name, shared=True), client.lock(name, shared=True) as reader:
         with pytest.raises(pawl.Fenced, match="shared"):
@@ -148,6 +157,8 @@ def test_loss_cancels_the_task_in_the_block(server: Server, name: str) -> None:
                     pytest.fail("the block was not cancelled")
             with pytest.raises(pawl.LockLost):
                 async with client.lock(name) as lock:
+                    with pytest.raises(RuntimeError, match="one block"):
+                        await lock.__aenter__()
                     await client.delete(lock.key)
                     await lock.put(name, "fenced")
             assert await client.get(name) is None  # No cancellation is left over.

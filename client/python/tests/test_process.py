@@ -57,13 +57,14 @@ threading.Thread(target=late).start()
 
 def test_forked_child_leaves_the_lock_to_its_parent(server: Server, name: str) -> None:
     code = """
-with client, client.lock(name, ttl=600) as lock:
+with client, client.lock(name, ttl=600) as lock, client.view(name) as view:
     if os.fork() == 0:
         print(lock.is_held)
-        try:
-            client.get(name)
-        except pawl.NotApplied as error:
-            print(error)
+        for call in (lambda: client.get(name), lambda: view.snapshot):
+            try:
+                call()
+            except pawl.NotApplied as error:
+                print(error)
         sys.exit()
     os.wait()
     lock.put(name, "")
@@ -71,6 +72,6 @@ with client, client.lock(name, ttl=600) as lock:
 """
     assert start(server, name, code).communicate()[0].splitlines() == [
         "False",
-        "the client belongs to the parent process: connect after the fork",
+        *["the client belongs to the parent process: connect after the fork"] * 2,
         "True",
     ]

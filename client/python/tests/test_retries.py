@@ -1,6 +1,7 @@
 """The decisions of the retry loop, against a member that responds as a table says."""
 
 import asyncio
+import json
 import socket
 from collections.abc import Awaitable, Callable
 from typing import Any
@@ -31,7 +32,7 @@ class Member:
     def __init__(self, steps: list[Step], is_full: bool = False) -> None:
         self.steps, self.is_full = steps, is_full
         self.writes: list[tuple[str | None, str | None]] = []  # Their sessions and sequences.
-        self.sessions = self.logins = 0
+        self.sessions = self.logins = self.reads = 0
 
     async def handle(self, request: web.BaseRequest) -> web.Response:
         fields: dict[str, Any] = {}
@@ -43,6 +44,12 @@ class Member:
             self.sessions += 1
             fields = {"lease": "1", "session": f"session{self.sessions}"}
             step = (8, "etcdserver: mvcc: database space exceeded", "") if self.is_full else "ok"
+        elif request.path.endswith("range"):
+            self.reads += 1
+            fields = {"header": {**HEADER, "revision": str(self.reads)}}
+        elif request.path.endswith("watch"):
+            message = {"header": HEADER, "canceled": True, "cancel_reason": "pawl: too large"}
+            return web.Response(text=json.dumps({"result": message}) + "\n")
         elif request.path.endswith(("put", "txn")):
             headers = request.headers
             assert headers["pawl-cluster-id"] == "ff"
@@ -136,3 +143,11 @@ def test_update_goes_on_after_a_lost_result() -> None:
     member = Member([NOT_SWAPPED, APPLIED])
     assert member.serve(lambda client: client.update("key", lambda old: "new"), 60) == "new"
     assert [sequence for _, sequence in member.writes] == ["64", "128"]
+
+
+def test_view_reads_again_if_its_watch_is_canceled() -> None:
+    async def change(client: pawl.aio.Client) -> bool:
+        async with client.view("") as view:
+            return await view.wait(after=1, timeout=20) is not None
+
+    assert Member([]).serve(change, timeout=60) is True

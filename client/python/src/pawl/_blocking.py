@@ -297,6 +297,10 @@ class Lock(Writer):
         self._thread.run_if_open(self._core.release())
 
     def __enter__(self) -> "Lock":
+        self._core._enter_once()
+        if not self.is_held:
+            self.release()
+            raise self.loss or Fenced(f"lock {self.name!r} was released")
         return self
 
     def __exit__(self, kind: object, error: BaseException | None, trace: object) -> None:
@@ -327,6 +331,7 @@ class View:
     @property
     def snapshot(self) -> Snapshot:
         """The newest snapshot. If the view has failed, as with `OtherCluster`, this raises."""
+        self._thread.check_process()
         return self._core.snapshot
 
     def wait(self, after: int, timeout: float | None = None) -> Snapshot | None:

@@ -51,7 +51,7 @@ def now() -> float:
         return time.monotonic()
 
 
-def mentions(error: Exception, *texts: str) -> bool:
+def mentions(error: Exception | str, *texts: str) -> bool:
     """Return whether the server's text has one of `texts`. Quoted names of keys do not count."""
     return any(text in str(error).partition('"')[0] for text in texts)
 
@@ -170,7 +170,7 @@ class Connection:
         """Yield the messages of one watch. It returns if it should be made again."""
         self.check()
         interval = max(self.timeout / 3, 0.1)
-        body = {"create_request": {**request, "progress_notify": True}}
+        body = {"create_request": request}
         token = None
         try:
             token = await self._log_in()
@@ -180,8 +180,8 @@ class Connection:
                 async for message in stream:
                     self.check()
                     self._check_cluster(endpoint, message)
-                    if message.get("canceled") and "compact_revision" not in message:
-                        raise Failure(endpoint, Code.UNKNOWN, message.get("cancel_reason", ""))
+                    if mentions(reason := message.get("cancel_reason", ""), *_DENIED):
+                        raise Failure(endpoint, Code.PERMISSION_DENIED, reason)
                     yield message
         except Failure as failure:
             if not self._recover(failure, token, _Write()):
@@ -339,6 +339,7 @@ class Connection:
 
     def _recover(self, failure: Failure, token: str | None, write: _Write) -> bool:
         """Prepare the next attempt, and return whether there should be one."""
+        log.debug("an attempt has failed: %s", failure)
         if mentions(failure, "cluster ID mismatch"):
             self.stop(errors.OtherCluster(f"{failure}; after a recovery, connect again"))
             return False

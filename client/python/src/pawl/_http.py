@@ -30,7 +30,6 @@ class Code(IntEnum):
     """The status codes of gRPC that this library tells apart."""
 
     CANCELLED = 1
-    UNKNOWN = 2
     INVALID_ARGUMENT = 3
     DEADLINE_EXCEEDED = 4
     NOT_FOUND = 5

@@ -134,10 +134,11 @@ async def follow(
     revision, pairs = start.revision, start.pairs
     failures = 0
     while True:
-        is_compacted = False
+        has_gap = False
         async with aclosing(connection.watch({**keys, "start_revision": revision + 1})) as watch:
             async for message in watch:
-                if is_compacted := "compact_revision" in message:
+                # The next events are compacted, or too large for a watch.
+                if has_gap := message.get("canceled", False):
                     break
                 if message.get("created"):  # Older events may still follow.
                     continue
@@ -151,15 +152,14 @@ async def follow(
                     state = _apply(group, pairs)
                     revision = state.revision
                     yield state
-        if is_compacted:
+        failures += 1
+        await connection.back_off(failures)
+        if has_gap:
             try:
                 revision, pairs, _ = await read(connection, keys)
             except Unavailable:
                 continue
             yield State(revision, pairs)
-        else:
-            failures += 1
-            await connection.back_off(failures)
 
 
 def _apply(events: Iterable[Json], pairs: dict[str, KeyValue]) -> State:

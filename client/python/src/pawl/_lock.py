@@ -72,6 +72,7 @@ class Lock(Writer):
         self._ended = asyncio.Event()
         self._expiry = self._lost(f"no member has renewed its lease for {ttl:g} s")
         self._inside: asyncio.Task[Any] | None = None  # The task in `async with`.
+        self._was_entered = False
         self._earlier_cancels = 0
         self._has_cancelled = False
 
@@ -107,10 +108,11 @@ class Lock(Writer):
         return self._acquire().__await__()
 
     async def __aenter__(self) -> "Lock":
+        self._enter_once()
         await self._acquire()
         if not self.is_held:
             await self.release()
-            raise self.loss or RuntimeError(f"lock {self.name!r} was released: take a new one")
+            raise self.loss or Fenced(f"lock {self.name!r} was released")
         self._inside = asyncio.current_task()
         if sys.version_info >= (3, 11) and self._inside:
             self._earlier_cancels = self._inside.cancelling()
@@ -128,6 +130,12 @@ class Lock(Writer):
 
     def __repr__(self) -> str:
         return f"<Lock {self.name!r}, token {self.token}, {'' if self.is_held else 'not '}held>"
+
+    def _enter_once(self) -> None:
+        """Refuse to be shared like a mutex: a second block would run without exclusion."""
+        if self._was_entered:
+            raise RuntimeError(f"lock {self.name!r} serves one block: call lock() for each block")
+        self._was_entered = True
 
     # ---- waiting
 

@@ -56,15 +56,20 @@ class LoopThread:
     def is_forked(self) -> bool:
         return os.getpid() != self._pid
 
-    def start(self, work: Coroutine[Any, Any, T]) -> concurrent.futures.Future[T]:
+    def check_process(self) -> None:
         if self.is_forked:
-            work.close()
             raise NotApplied("the client belongs to the parent process: connect after the fork")
-        with self._mutex:
-            if self._is_closed:
-                work.close()
-                raise NotApplied("the client is closed")
-            return asyncio.run_coroutine_threadsafe(work, self._loop)
+
+    def start(self, work: Coroutine[Any, Any, T]) -> concurrent.futures.Future[T]:
+        try:
+            self.check_process()
+            with self._mutex:
+                if self._is_closed:
+                    raise NotApplied("the client is closed")
+                return asyncio.run_coroutine_threadsafe(work, self._loop)
+        except NotApplied:
+            work.close()
+            raise
 
     def run(self, work: Coroutine[Any, Any, T]) -> T:
         """Return the result of `work`. A KeyboardInterrupt cancels it."""
