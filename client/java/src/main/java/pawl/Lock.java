@@ -246,9 +246,6 @@ public final class Lock extends KeyWriter implements AutoCloseable {
       new Watch(client.transport, Json.key(key), token + 1, listener).run();
     } catch (InterruptedException e) {
       Thread.currentThread().interrupt(); // The lock has ended.
-    } catch (DeniedException e) { // To take a lock, the permission to write is enough.
-      String text = "a break of the lock \"" + name + "\" will be noticed only by a fenced write: ";
-      System.getLogger("pawl").log(System.Logger.Level.WARNING, text + e.getMessage());
     } catch (RuntimeException e) { // A holder that would not notice a break must not go on.
       lose("its key cannot be watched: " + e.getMessage());
     }

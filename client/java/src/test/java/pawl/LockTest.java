@@ -19,7 +19,6 @@ import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.TimeUnit;
-import java.util.logging.Logger;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.extension.ExtendWith;
 import pawl.junit.PawlExtension;
@@ -64,31 +63,15 @@ class LockTest {
   }
 
   @Test
-  void holderThatCannotWatchLearnsOfALossFromAWrite(TestServer server) throws Exception {
-    for (String command :
-        List.of(
-            "user add root:r",
-            "user grant-role root root",
-            "user add w:w",
-            "role add w",
-            "role grant-permission w write l --prefix",
-            "user grant-role w w",
-            "auth enable")) {
-      pawlctl(server, command.split(" "));
-    }
-    BlockingQueue<String> warnings = new LinkedBlockingQueue<>();
-    Logger logger = Logger.getLogger("pawl");
-    logger.setFilter(record -> !warnings.add(record.getMessage()));
-    try (Client writer = server.builder().user("w:w").connect()) {
-      Lock lock = writer.lock("l");
-      assertTrue(warnings.take().contains("only by a fenced write"));
-      pawlctl(server, "--user", "root:r", "lock-break", "l", "--reason", "unseen");
-      assertTrue(lock.isHeld());
-      assertThrows(FencedException.class, () -> lock.put("last", "v"));
-      assertFalse(lock.isHeld());
-    } finally {
-      logger.setFilter(null);
-    }
+  void reportsTheReasonOfABreakThatAWriteFindsFirst(Client client) throws Exception {
+    client.put("k", "This opens the session, so that the fenced write is quicker than the watch.");
+    Lock lock = client.lock("l");
+    client.transport.call(
+        "pawl/lock/break",
+        Json.key(lock.key()).with("token", lock.token()).with("reason", "early"));
+    assertThrows(FencedException.class, () -> lock.put("k", "v"));
+    assertFalse(lock.isHeld());
+    assertTrue(lock.lost().get().getMessage().contains("early"));
   }
 
   @Test
