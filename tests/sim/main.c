@@ -221,6 +221,11 @@ static void show_node(const struct cluster_figures *f)
                  " responses replayed, %" PRIu64
                  " reads with a minimum revision\n",
                  f->increments, f->replays, f->monotonic_reads);
+    (void)printf("node: %" PRIu64 " writes of locks replayed, %" PRIu64
+                 " writes in the session of another user, %" PRIu64
+                 " outcomes of failed writes (%" PRIu64 " comparison-failed)\n",
+                 f->lock_replays, f->intrusions, f->outcomes,
+                 f->lost_comparisons);
     (void)printf("node: %" PRIu64 " plain writes to lock queues, %" PRIu64
                  " refused by their rules, %" PRIu64
                  " deleted a holder; %" PRIu64

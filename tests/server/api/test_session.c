@@ -247,6 +247,28 @@ START_TEST(J1_repeated_acquire_waits_for_the_key_of_the_first_attempt)
 }
 END_TEST
 
+START_TEST(J1_lock_of_a_lost_call_stays_for_its_repetition)
+{
+    const char *const metadata[] = {"pawl-session", session, "pawl-sequence",
+                                    "64"};
+    uint64_t batch = one_node.batch;
+    struct users_call lost, later;
+
+    memcpy(users_metadata, metadata, sizeof(metadata));
+    one_node.disk_hangs = true;
+    users_start(&lost, LOCK "Acquire", NULL, ACQUIRE);
+    one_node_until(one_node.batch > batch);
+    rpc_call_cancel(lost.call);
+    /* The member gets this refused call after the cancellation. */
+    users_call(&later, KV "Range", NULL, "{" ALL_A "}");
+    ck_assert_status(later, ST_CANNOT_SEQUENCE);
+    one_node.disk_hangs = false;
+    one_node_until(has_key("a/lock/b"));
+    users_apply("{\"put\":{\"key\":<after the removal>}}");
+    ck_assert_status(send_with("64", LOCK "Acquire", ACQUIRE), ST_OK);
+}
+END_TEST
+
 START_TEST(refused_try_stays_refused)
 {
     const char *request = "{\"name\":<a/lock>,\"lease\":12,\"try\":true}";
@@ -667,6 +689,7 @@ int main(void)
     tcase_add_test(tc, J1_repeated_acquire_does_not_undo_a_break);
     tcase_add_test(tc,
                    J1_repeated_acquire_waits_for_the_key_of_the_first_attempt);
+    tcase_add_test(tc, J1_lock_of_a_lost_call_stays_for_its_repetition);
     tcase_add_test(tc, refused_try_stays_refused);
     tcase_add_test(tc, grant_is_replayed_after_its_lease_has_ended);
     tcase_add_test(tc, J1_guarded_write_is_replayed_after_its_lock_is_lost);

@@ -132,6 +132,9 @@ void call_start(struct process *p, const struct op *op, struct ask *a,
     if (op->fenced) {
         guard(op, a, arena);
     }
+    if (op->session != 0) {
+        outcomes_add_metadata(op, a, arena);
+    }
     switch (op->kind) {
     case OP_TXN:
         calls_send_request(p, "/etcdserverpb.KV/Txn",
@@ -177,6 +180,7 @@ static const enum status results[] = {
     ST_UNKNOWN_SESSION,    ST_OLD_SEQUENCE,
     ST_RESPONSE_LOST,      ST_LOCK_MODE,
     ST_SHARED_TOKEN,       ST_GUARDED,
+    ST_COMPARISON_FAILED,
 };
 
 /* Refused before it was proposed, or never proposed to a leader. */
@@ -218,7 +222,8 @@ static struct op_answer error_answer(const struct op *op, const struct ask *ask,
 
 /* ---- responses ----------------------------------------------------------- */
 
-/* Of the entry that this attempt became; NULL: it is none. */
+/* Of the entry that this attempt became, or of the earlier one whose success it
+ * has replayed. NULL: it is none. */
 static const struct model_outcome *outcome_of(struct process *p,
                                               uint64_t attempt)
 {
@@ -227,6 +232,10 @@ static const struct model_outcome *outcome_of(struct process *p,
 
     observe_response(p);
     index = c->attempts[attempt].committed;
+    if (index != 0 && c->model.outcomes[index].status == ST_OK &&
+        c->ops[c->attempts[attempt].op].executed != 0) {
+        index = c->ops[c->attempts[attempt].op].executed;
+    }
     return index != 0 ? &c->model.outcomes[index] : NULL;
 }
 
@@ -292,6 +301,7 @@ static void read_grant(struct process *p, const struct op *op,
         a->acquired = rs->acquired;
         a->token = rs->token;
         a->ttl_s = rs->ttl;
+        a->lease = rs->lease;
         break;
     case LOCKS_ETCD: /* the response has no token */
         lock = v3lockpb__lock_response__unpack(&arena->allocator, size, reply);
@@ -311,6 +321,18 @@ static void read_grant(struct process *p, const struct op *op,
         elections_check_grant(p->cluster, p, op->key, a->token,
                               op->ttl_s > 0 ? (uint64_t)a->ttl_s * 500
                                             : fresh_ms(p));
+    }
+}
+
+/* Every grant to a request with a sequence has the token of its one entry. */
+static void check_token(struct process *p, uint64_t attempt,
+                        const struct op *op, const struct op_answer *a)
+{
+    const struct model_outcome *m = outcome_of(p, attempt);
+
+    if (op->session != 0 && a->acquired &&
+        (m == NULL || m->token != a->token)) {
+        mismatch(p, op, "token", a->revision);
     }
 }
 
@@ -430,6 +452,7 @@ struct op_answer call_answer(struct process *p, uint64_t attempt,
         return a; /* the response is not delivered */
     }
     if (code != GRPC_OK) {
+        outcomes_check(p, attempt, ask->outcome);
         a = error_answer(&op, ask, text);
         if (!a.not_applied && !a.unknown) {
             check_error(p, attempt, &op, a.status);
@@ -446,6 +469,7 @@ struct op_answer call_answer(struct process *p, uint64_t attempt,
         a = counter_check_read(p, &op, &arena, reply, size);
     } else if (op.kind == OP_ACQUIRE) {
         read_grant(p, &op, &arena, reply, size, &a);
+        check_token(p, attempt, &op, &a);
     } else if (op.kind == OP_PROCLAIM) {
         read_proclaim(p, attempt, &op, &arena, reply, size, &a);
     } else if (op.kind == OP_LEADER) {

@@ -17,18 +17,10 @@ static ProtobufCBinaryData bytes(const char *text)
     return bytes_of(slice_of_text(text));
 }
 
-static void add_sequence(const struct op *op, size_t number, struct ask *a,
-                         struct arena *arena)
+/* Such an increment has a comparison that fails, and then it only reads. */
+static bool is_doomed(size_t number)
 {
-    struct rpc_metadata *m = arena_alloc(arena, 2 * sizeof *m);
-    const char *session = arena_printf(arena, "%" PRIx64 ".%" PRIu64,
-                                       (uint64_t)op->lease, op->granted_index);
-    const char *sequence = arena_printf(arena, "%zu", 64 * number);
-
-    m[0] = (struct rpc_metadata){"pawl-session", slice_of_text(session)};
-    m[1] = (struct rpc_metadata){"pawl-sequence", slice_of_text(sequence)};
-    a->metadata = m;
-    a->n_metadata = 2;
+    return number % 5 == 0;
 }
 
 /* Beside the counter it writes or deletes other keys, and reads all of them
@@ -45,6 +37,8 @@ void counter_increment(struct process *p, const struct op *op, struct ask *a,
     Etcdserverpb__RequestOp read = ETCDSERVERPB__REQUEST_OP__INIT;
     Etcdserverpb__RequestOp increment = read, change = read;
     Etcdserverpb__RequestOp *ops[] = {&read, &change, &read, &increment};
+    Etcdserverpb__Compare never = ETCDSERVERPB__COMPARE__INIT,
+                          *compare = &never;
 
     all.key = bytes("c/");
     all.range_end = others.range_end = bytes("c0");
@@ -67,7 +61,14 @@ void counter_increment(struct process *p, const struct op *op, struct ask *a,
     }
     rq.success = ops;
     rq.n_success = ARRAY_LENGTH(ops);
-    add_sequence(op, number, a, arena);
+    if (is_doomed(number)) {
+        never.key = count.key;
+        never.target_union_case = ETCDSERVERPB__COMPARE__TARGET_UNION_VERSION;
+        never.version = -1;
+        rq.compare = &compare;
+        rq.failure = ops;
+        rq.n_compare = rq.n_failure = 1;
+    }
     calls_send_request(p, "/etcdserverpb.KV/Txn", &rq.base, a);
 }
 
@@ -90,10 +91,8 @@ struct op_answer counter_check_response(struct process *p, uint64_t attempt,
                     p->id, at->op, executed);
     }
     c->figures.replays += at->committed != executed;
-    /* Faults alone lose few responses. */
-    return (struct op_answer){.unknown = cluster_chance(c, 250000),
-                              .revision = rs->header->revision,
-                              .changed = true};
+    return (struct op_answer){.revision = rs->header->revision,
+                              .changed = rs->succeeded};
 }
 
 void counter_read(struct process *p, const struct op *op, struct ask *a,
@@ -131,24 +130,6 @@ struct op_answer counter_check_read(struct process *p, const struct op *op,
     return (struct op_answer){.revision = revision};
 }
 
-void counter_note(struct cluster *c, const struct op *op)
-{
-    const struct model_outcome *m = &c->model.outcomes[c->model.index];
-
-    if (op == NULL || op->kind != OP_INCREMENT ||
-        m->revision == m[-1].revision) {
-        return;
-    }
-    if (op->executed != 0) {
-        oracle_fail(&c->oracle,
-                    "J1: entries %" PRIu64 " and %" PRIu64
-                    " execute the same increment",
-                    op->executed, c->model.index);
-    }
-    c->ops[op - c->ops].executed = c->model.index;
-    c->figures.increments++;
-}
-
 void counter_check(struct cluster *c)
 {
     struct kv_change counter = {0};
@@ -158,7 +139,7 @@ void counter_check(struct cluster *c)
     for (size_t i = 1; i < c->n_ops; i++) {
         const struct op *op = &c->ops[i];
 
-        if (op->kind != OP_INCREMENT) {
+        if (op->kind != OP_INCREMENT || is_doomed(i)) {
             continue;
         }
         if (op->end == OP_DONE && (op->answer.status == ST_OK ||

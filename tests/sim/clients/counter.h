@@ -23,8 +23,6 @@ void counter_read(struct process *p, const struct op *op, struct ask *a,
 struct op_answer counter_check_read(struct process *p, const struct op *op,
                                     struct arena *arena, const uint8_t *reply,
                                     size_t size);
-/* The newest entry of the model is of this operation; NULL: of none. */
-void counter_note(struct cluster *c, const struct op *op);
 /* At the end: the counter equals the increments that were acknowledged, and
  * some of those whose outcome is unknown. */
 void counter_check(struct cluster *c);

@@ -105,7 +105,7 @@ static void check_outcome(const struct request *rq, enum status st,
     m = &c->model.outcomes[index];
     if (m->incarnation != p->incarnation ||
         m->request != rq->proposal.request || m->status != st ||
-        m->revision != r->revision) {
+        (m->revision != r->revision && !r->is_replay)) {
         oracle_fail(&c->oracle,
                     "O8: n%" PRIu64 " answers %s with status %d at revision "
                     "%" PRId64 ", entry %" PRIu64 " gave %d at %" PRId64,
@@ -449,6 +449,7 @@ static void start_write(struct request *rq, const struct op *op)
 {
     Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
     Pawl__Command__V1__Fence fence = PAWL__COMMAND__V1__FENCE__INIT;
+    Pawl__Command__V1__Sequence sequence = PAWL__COMMAND__V1__SEQUENCE__INIT;
     struct process *p = rq->process;
 
     rq->state = PROPOSED;
@@ -461,6 +462,15 @@ static void start_write(struct request *rq, const struct op *op)
         fence.key = text(op->fence_key);
         fence.token = op->token;
         cmd.fence = &fence;
+    }
+    if (op->session != 0) {
+        sequence.lease = op->session;
+        sequence.granted_index = op->granted_index;
+        sequence.number = op->sequence;
+        cmd.sequence = &sequence;
+    }
+    if (op->intrudes) {
+        cmd.user = "intruder"; /* all other commands have no user */
     }
     switch (op->kind) {
     case OP_PUT:

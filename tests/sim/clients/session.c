@@ -130,6 +130,25 @@ void session_start(struct cluster *c, unsigned client, const struct op *like)
 
 /* ---- which client does what ---------------------------------------------- */
 
+/* Give op the next sequence of that client's session, if it has one. */
+static void use_session(struct cluster *c, struct op *op,
+                        const struct session *s)
+{
+    if (s->lease != 0 && s->granted_index != 0) {
+        op->session = s->lease;
+        op->granted_index = s->granted_index;
+        op->sequence = 64 * (op - c->ops);
+    }
+}
+
+/* As a client of pawl does for locks. Clients of etcd send no sequence. */
+static void mostly_use_session(struct cluster *c, struct op *op)
+{
+    if (draws(c, 70)) {
+        use_session(c, op, session_of(c, op));
+    }
+}
+
 static void draw_value(struct cluster *c, struct op *op)
 {
     (void)snprintf(op->value, sizeof op->value, "v%zu", c->n_ops);
@@ -279,6 +298,11 @@ static void acquire(struct cluster *c, unsigned k)
         op->service = (enum lock_service)cluster_between(c, 0, 2);
         (void)snprintf(op->value, sizeof op->value, "c%u", k);
     }
+    mostly_use_session(c, op);
+    if (op->session != 0 && op->service == LOCKS_PAWL && draws(c, 50)) {
+        op->lease = 0; /* each attempt comes with another id from its member */
+        op->ttl_s = s->ttl_s;
+    }
     if (op->service == LOCKS_PAWL) {
         op->mode = draw_mode(c, s->lock);
         op->try = draws(c, 30);
@@ -349,6 +373,7 @@ static void release(struct cluster *c, unsigned k)
     op->lease = s->lease;
     op->service = s->service;
     op->revoke_lease = s->service == LOCKS_PAWL && draws(c, 30);
+    mostly_use_session(c, op);
     s->holds = false;
     if (op->revoke_lease) {
         s->lease = 0;
@@ -366,6 +391,7 @@ static void proclaim(struct cluster *c, unsigned k)
     op->token = s->token;
     op->lease = s->lease;
     (void)snprintf(op->value, sizeof op->value, "v%zu", c->n_ops);
+    mostly_use_session(c, op);
     begin(c, op);
 }
 
@@ -404,6 +430,20 @@ static void break_lock(struct cluster *c, unsigned k)
     (void)snprintf(op->key, sizeof op->key, "%s",
                    s->token != 0 ? s->lock_key : "l/1/1");
     op->token = s->token;
+    mostly_use_session(c, op);
+    begin(c, op);
+}
+
+/* As another user, take the sequence that a client is about to use. */
+static void intrude(struct cluster *c, unsigned k, const struct session *owner)
+{
+    struct op *op = op_new(c, k, OP_PUT);
+
+    (void)snprintf(op->key, sizeof op->key, "i/1");
+    draw_value(c, op);
+    use_session(c, op, owner);
+    op->intrudes = op->session != 0;
+    op->sequence += 64;
     begin(c, op);
 }
 
@@ -485,9 +525,14 @@ static void use_counter(struct cluster *c, unsigned k)
         grant(c, k);
         return;
     }
+    if (draws(c, 5)) {
+        intrude(c, k, s);
+        return;
+    }
     op = op_new(c, k, draws(c, 60) ? OP_INCREMENT : OP_MONOTONIC);
-    op->lease = s->lease;
-    op->granted_index = s->granted_index;
+    if (op->kind == OP_INCREMENT) {
+        use_session(c, op, s);
+    }
     begin(c, op);
 }
 
@@ -668,12 +713,20 @@ static void take_lease(struct cluster *c, const struct op *op, int64_t ttl_s)
     keepalive_later(c, op->client);
 }
 
-static void take_lock(struct cluster *c, const struct op *op)
+static void take_lock(struct cluster *c, struct op *op)
 {
     char key[2 * MODEL_KEY_SIZE];
     struct session *s = session_of(c, op);
 
+    if (op->lease == 0) { /* the member has chosen one */
+        if (!op->answer.acquired) {
+            return;
+        }
+        op->lease = op->answer.lease;
+        forget_lease(s);
+    }
     if (op->ttl_s > 0) {
+        s->granted_index = 0;
         take_lease(c, op, op->answer.ttl_s);
     }
     if (s->lease != op->lease || !op->answer.acquired) {
@@ -736,22 +789,20 @@ static void take_keepalive(struct cluster *c, const struct op *op)
 }
 
 /* The effects of an answer on the client. */
-static void conclude(struct cluster *c, const struct op *op)
+static void conclude(struct cluster *c, struct op *op)
 {
     struct session *s = session_of(c, op);
     const struct op_answer *a = &op->answer;
 
+    if (a->status == ST_UNKNOWN_SESSION && !op->intrudes) {
+        forget_lease(s);
+    }
     switch (op->kind) {
     case OP_GRANT:
         if (a->status == ST_OK) {
             s->lease = 0;
             s->granted_index = a->granted_index;
             take_lease(c, op, a->ttl_s);
-        }
-        break;
-    case OP_INCREMENT:
-        if (a->status == ST_UNKNOWN_SESSION) {
-            forget_lease(s);
         }
         break;
     case OP_KEEP_ALIVE:
@@ -797,12 +848,13 @@ static void end(struct cluster *c, struct op *op, enum op_end how)
     }
     s->op = 0;
     /* It may hold it, come to, or lose it: give all up. An Unlock of etcd has
-     * no token, so an earlier try may take away what the client acquires next.
+     * no token, so without a sequence an earlier try may take away what the
+     * client acquires next.
      */
     if ((how != OP_DONE &&
          (op->kind == OP_ACQUIRE || op->kind == OP_RELEASE)) ||
         (op->kind == OP_RELEASE && op->service == LOCKS_ETCD &&
-         op->tries > 1)) {
+         op->session == 0 && op->tries > 1)) {
         forget_lease(s);
     }
     cluster_put(c, EVENT_CLIENT, op->client,
@@ -877,17 +929,17 @@ static void finish(struct cluster *c, struct op *op, const struct op_answer *a)
 static void try_again(struct cluster *c, struct op *op, bool refused)
 {
     struct session *s = session_of(c, op);
+    bool may_repeat = kinds[op->kind].may_repeat || op->session != 0;
 
     s->hint = cluster_draw_place(c)->place;
-    if (op->tries < TRIES_MAX && (refused || kinds[op->kind].may_repeat)) {
+    if (op->tries < TRIES_MAX && (refused || may_repeat)) {
         start_attempt(c, (uint64_t)(op - c->ops));
         return;
     }
     c->figures.refused += refused;
     c->figures.unknown += !refused;
     /* An earlier try may be on its way. */
-    end(c, op,
-        refused && !kinds[op->kind].may_repeat ? OP_REFUSED : OP_UNKNOWN);
+    end(c, op, refused && !may_repeat ? OP_REFUSED : OP_UNKNOWN);
 }
 
 void session_answer(struct cluster *c, uint64_t attempt)
@@ -900,6 +952,8 @@ void session_answer(struct cluster *c, uint64_t attempt)
     }
     if (a->not_applied || a->unknown) {
         try_again(c, op, a->not_applied);
+    } else if (op->session != 0 && draws(c, 25)) {
+        try_again(c, op, false); /* faults alone lose few responses */
     } else {
         finish(c, op, a);
     }

@@ -63,6 +63,7 @@ struct op_answer {
     bool acquired;
     bool changed; /* of a transaction: something */
     int64_t token;
+    int64_t lease;            /* of a lock of pawl */
     raft_index granted_index; /* of a lease */
 };
 
@@ -94,9 +95,11 @@ struct op {
     uint64_t wait_ms;
     uint64_t txn_seed; /* see txn.h */
     int64_t revision;  /* asked for */
-    /* Of an increment: its session with lease, and the entry that executed it
-     * (0: none so far). Its sequence follows from the number of the op. */
+    /* Of a write with a sequence (outcomes.h): the lease of its session (0: it
+     * has none), and the entry that executed it (0: none so far). */
+    int64_t session, sequence;
     raft_index granted_index, executed;
+    bool intrudes; /* it is from another user than the owner of the session */
     uint64_t attempt; /* the newest; see struct attempt */
     unsigned tries;
     struct op_answer answer;
@@ -107,6 +110,8 @@ struct attempt {
     uint64_t op;
     raft_index committed; /* 0: not (yet) */
     bool refused;         /* the member said that it never will be */
+    bool
+        is_reported_not_applied; /* it may be committed, but must not succeed */
     struct op_answer answer;
 };
 
@@ -115,7 +120,7 @@ struct session {
     unsigned hint;
     unsigned role;            /* 0 keys, 1 leases, 2 locks, 3 the counter */
     int64_t lease, ttl_s;     /* 0: has none */
-    raft_index granted_index; /* of that lease, if it came from OP_GRANT */
+    raft_index granted_index; /* of that lease if it came from OP_GRANT; or 0 */
     uint64_t safe_until_us;   /* it may count on its lease until then */
     bool keepalive_due;       /* an event for the next one exists */
     unsigned lock;

@@ -42,6 +42,6 @@ bool model_may_write(const Pawl__Command__V1__Command *c, const char *from,
 
 /* *answer gets what model_txn_answer() makes of the response. */
 enum status model_txn(struct model *m, const Etcdserverpb__TxnRequest *rq,
-                      uint64_t *answer, size_t *changes);
+                      struct model_outcome *out, size_t *changes);
 
 #endif

@@ -380,6 +380,7 @@ static void acquire(struct model *m, const Pawl__Command__V1__LockAcquire *rq,
         }
     }
     mine = model_find(m, key);
+    out->lease = rq->lease;
     out->holder_token = holder_of(m, name)->create_revision;
     if (mine != NULL) {
         out->token = mine->create_revision;
@@ -788,7 +789,7 @@ static void apply_change(struct model *m, const command *c,
         release(m, c->lock_release, out, changes);
         break;
     case PAWL__COMMAND__V1__COMMAND__CHANGE_TXN:
-        out->status = model_txn(m, c->txn, &out->answer, changes);
+        out->status = model_txn(m, c->txn, out, changes);
         break;
     case PAWL__COMMAND__V1__COMMAND__CHANGE_GUARD:
         out->status = apply_guard(m, c->guard);
@@ -802,14 +803,32 @@ static void apply_change(struct model *m, const command *c,
     }
 }
 
-/* False: it is not executed. Each such command is a transaction that reads. */
-static bool admit_sequence(struct model *m,
-                           const Pawl__Command__V1__Sequence *s,
+/* The status of a command that repeats the one at index. Of the transactions
+ * with a sequence only increments read, and they do that first. */
+static enum status replay(const struct model *m, const command *c,
+                          raft_index index)
+{
+    const struct model_outcome *first = &m->outcomes[index];
+    bool reads = c->change_case == PAWL__COMMAND__V1__COMMAND__CHANGE_TXN &&
+                 c->txn->success[0]->request_case ==
+                     ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_RANGE;
+
+    if (first->status == ST_OK && reads && first[-1].revision < m->compacted) {
+        return first->has_failed_comparison ? ST_COMPARISON_FAILED
+                                            : ST_RESPONSE_LOST;
+    }
+    return first->status;
+}
+
+/* False: it is not executed. All leases are granted without a user. */
+static bool admit_sequence(struct model *m, const command *c,
                            struct model_outcome *out)
 {
+    const Pawl__Command__V1__Sequence *s = c->sequence;
     struct model_lease *l = find_lease(m, s->lease);
 
-    if (l == NULL || l->granted_index != s->granted_index) {
+    if (l == NULL || l->granted_index != s->granted_index ||
+        c->user[0] != '\0') {
         out->status = ST_UNKNOWN_SESSION;
     } else if (s->number < l->sequence) {
         out->status = ST_OLD_SEQUENCE;
@@ -817,8 +836,8 @@ static bool admit_sequence(struct model *m,
         l->sequence = s->number;
         l->written_index = m->index;
         return true;
-    } else if (m->outcomes[l->written_index].revision <= m->compacted) {
-        out->status = ST_RESPONSE_LOST;
+    } else {
+        out->status = replay(m, c, l->written_index);
     }
     return false;
 }
@@ -840,7 +859,7 @@ static void apply_command(struct model *m, const struct raft_entry *e,
         out->status = check_guards(m, c);
     }
     if (out->status == ST_OK &&
-        (c->sequence == NULL || admit_sequence(m, c->sequence, out))) {
+        (c->sequence == NULL || admit_sequence(m, c, out))) {
         apply_change(m, c, out, &changes);
     }
     m->revision += changes > 0;

@@ -43,9 +43,10 @@ struct model_outcome {
     uint64_t previous;
     int64_t deleted;
     uint64_t answer; /* txn: model_txn_answer() of its response */
+    bool has_failed_comparison; /* txn: it executed its failure operations */
     /* lock acquire */
     bool acquired, queued;
-    int64_t token, holder_token;
+    int64_t lease, token, holder_token;
     /* lock release */
     bool released, holds;
     int64_t granted;  /* a lease that begins */

@@ -321,13 +321,14 @@ static enum status run(struct execution *x, const txn_request *rq)
     return st;
 }
 
-enum status model_txn(struct model *m, const txn_request *rq, uint64_t *answer,
-                      size_t *changes)
+enum status model_txn(struct model *m, const txn_request *rq,
+                      struct model_outcome *out, size_t *changes)
 {
     struct execution x = {.m = m, .writes = true, .revision = INT64_MAX};
     enum status st = run(&x, rq);
 
-    *answer = x.answer;
+    out->answer = x.answer;
+    out->has_failed_comparison = st == ST_OK && !x.succeeded[0];
     *changes += x.changes;
     return st;
 }

@@ -158,7 +158,8 @@ void cluster_answer(struct cluster *c, struct process *p, uint64_t attempt,
 
 /* Returns the operation that the entry is of; NULL: none. */
 static const struct op *note_effect(struct cluster *c,
-                                    const struct model_outcome *m)
+                                    const struct model_outcome *m,
+                                    const struct applied *result)
 {
     const struct request_key *key =
         c->room_request_keys == 0 ? NULL
@@ -187,6 +188,7 @@ static const struct op *note_effect(struct cluster *c,
                     op_name(c->ops[a->op].kind), a->op, c->model.index);
     }
     a->committed = c->model.index;
+    outcomes_note(c, key->attempt, result);
     return &c->ops[a->op];
 }
 
@@ -276,19 +278,18 @@ void cluster_commit(struct cluster *c, const struct raft_entry *e)
     if (c->model.failure[0] != '\0') {
         oracle_fail(&c->oracle, "%s", c->model.failure);
     }
-    compare(c, e, m, &result);
     if (c->level_index == 0 && result.level > LEVEL_MAX) {
         upgrades_check_first_use(c);
     }
     if (e->type == RAFT_ENTRY_COMMAND) {
-        op = note_effect(c, m);
+        op = note_effect(c, m, &result);
         TRACE(c,
               "entry %" PRIu64 " of term %" PRIu64 ": status %d revision "
               "%" PRId64 "%s",
               e->index, e->term, (int)m->status, m->revision,
               m->expired != 0 ? ", a lease ends" : "");
     }
-    counter_note(c, op);
+    compare(c, e, m, &result);
     elections_note(c, m, op != NULL && op->attacks_queue);
     if (m->granted != 0) {
         session_granted(c, m->granted);

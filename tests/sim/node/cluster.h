@@ -14,6 +14,7 @@
 #include "tests/sim/check/oracle.h"
 #include "tests/sim/clients/counter.h"
 #include "tests/sim/clients/elections.h"
+#include "tests/sim/clients/outcomes.h"
 #include "tests/sim/clients/request.h"
 #include "tests/sim/clients/session.h"
 #include "tests/sim/clients/txn.h"
@@ -40,6 +41,11 @@ struct cluster_figures { /* uint64_t only: they are added up as an array */
     uint64_t attacks, attacks_refused, locks_broken;
     uint64_t increments, replays; /* executed; responses that were repeated */
     uint64_t monotonic_reads;
+    /* Replayed writes of locks; writes in the session of another user. */
+    uint64_t lock_replays, intrusions;
+    /* Outcomes that were checked; those of them that were "comparison-failed".
+     */
+    uint64_t outcomes, lost_comparisons;
     /* Grants beside another holder; commands that the rules of modes refused.
      */
     uint64_t joint_grants, modes_refused;

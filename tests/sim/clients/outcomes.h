@@ -1,0 +1,27 @@
+/*
+ * outcomes.h - writes with a sequence, and what a member claims about a write
+ * that has failed (docs/exactly-once.md). Increments and most requests for
+ * locks and elections have a sequence.
+ */
+#ifndef TESTS_SIM_OUTCOMES_H
+#define TESTS_SIM_OUTCOMES_H
+
+#include "server/state/applier.h"
+#include "tests/sim/clients/session.h"
+#include "tests/sim/system/calls.h"
+
+/* Add the session and the sequence of op to the metadata of the request. */
+void outcomes_add_metadata(const struct op *op, struct ask *a,
+                           struct arena *arena);
+/*
+ * The newest entry of the model is of this attempt, and the shipping applier
+ * has given this result. Only one entry of an operation may be executed, and
+ * none that was reported as not applied may succeed.
+ */
+void outcomes_note(struct cluster *c, uint64_t attempt,
+                   const struct applied *result);
+/* The call of this attempt has failed with that outcome, which must be true. */
+void outcomes_check(struct process *p, uint64_t attempt,
+                    enum rpc_outcome outcome);
+
+#endif
