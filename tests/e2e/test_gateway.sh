@@ -238,6 +238,8 @@ responds "it is not healthy" $'{"health":"false","reason":"ALARM CORRUPT"}\n 503
 verdict "it is not ready with the alarm" 0 $?
 [[ $(request /v3/maintenance/status -d '{}') == *'"memberID:7 alarm:CORRUPT "'* ]]
 verdict "its status has the alarm" 0 $?
+verdict "a put is not applied" not-applied "$(request /v3/kv/put -i -d '{"key":"aw=="}' |
+    sed -n 's/^grpc-metadata-pawl-outcome: \([a-z-]*\).*/\1/p')"
 verdict "DEACTIVATE returns the alarm" "$active" "$(set_alarm DEACTIVATE)"
 verdict "then it is gone" "" "$(set_alarm DEACTIVATE)"
 
