@@ -112,7 +112,8 @@ const char *grpc_code_name(int code);
     X(CANNOT_FENCE, GRPC_FAILED_PRECONDITION,                                  \
       "pawl: this request cannot be guarded by a fencing token")               \
     X(LOCK_LOST, GRPC_FAILED_PRECONDITION,                                     \
-      "pawl: the lease ended while waiting for the lock")                      \
+      "pawl: the lease ended while waiting for the lock, or the key was "      \
+      "removed from the queue")                                                \
     X(LOCK_WAIT_TIMEOUT, GRPC_DEADLINE_EXCEEDED,                               \
       "pawl: the lock was not free within the wait time")                      \
     X(LOCK_KEY_TAKEN, GRPC_FAILED_PRECONDITION,                                \
@@ -231,7 +232,8 @@ const char *grpc_code_name(int code);
     X(CANNOT_SEQUENCE, GRPC_FAILED_PRECONDITION,                               \
       "pawl: this request cannot have pawl-session and pawl-sequence")         \
     X(UNKNOWN_SESSION, GRPC_FAILED_PRECONDITION,                               \
-      "pawl: unknown session: its lease has ended")                            \
+      "pawl: unknown session: its lease has ended, or belongs to another "     \
+      "user")                                                                  \
     X(OLD_SEQUENCE, GRPC_FAILED_PRECONDITION,                                  \
       "pawl: the session has used a higher sequence in this slot")             \
     X(REUSED_SEQUENCE, GRPC_FAILED_PRECONDITION,                               \
