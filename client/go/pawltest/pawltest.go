@@ -12,6 +12,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"testing"
 	"time"
 
@@ -87,15 +88,18 @@ func (s *Server) start(flags []string) error {
 		"--listen-client-urls", s.Endpoint,
 		"--listen-peer-urls", "http://127.0.0.1:0",
 	}, flags...)...)
-	cmd.Stdout, cmd.Stderr = log, log
-	if err := cmd.Start(); err != nil {
+	cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = log, log, attributes()
+	started := make(chan error)
+	go func() {
+		runtime.LockOSThread() // The kernel kills pawld when this thread ends.
+		defer close(s.exited)
+		started <- cmd.Start()
+		_ = cmd.Wait() // The log has the reason.
+	}()
+	if err := <-started; err != nil {
 		return fmt.Errorf("%w (install pawld, or set PAWLD to its path)", err)
 	}
 	s.process = cmd.Process
-	go func() {
-		_ = cmd.Wait() // The log has the reason.
-		close(s.exited)
-	}()
 
 	// Only the log shows that the port belongs to this pawld, and not to another one.
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
