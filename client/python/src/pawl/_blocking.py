@@ -3,6 +3,7 @@
 import asyncio
 import threading
 from collections.abc import Callable, Coroutine, Generator, Iterable, Iterator, Sequence
+from functools import partial
 from typing import Any
 
 from . import _keys, aio
@@ -179,7 +180,8 @@ class Client(Writer):
         """
         while not (stop and stop.is_set()):
             core = self._core._candidate(name, value, ttl, delay)
-            stopper = self._thread.start(_stop_at(stop, core)) if stop else None
+            if stop:
+                self._thread.post(partial(_stop_at, stop, core))
             try:
                 with Lock(core, self._thread) as lock:
                     return function(lock)
@@ -187,9 +189,6 @@ class Client(Writer):
                 was_stopped = stop and stop.is_set() and isinstance(error, Fenced | NotAcquired)
                 if not (core.loss or was_stopped):
                     raise
-            finally:
-                if stopper:
-                    stopper.cancel()
         return None
 
     def leader(self, name: Data) -> KeyValue | None:
@@ -227,15 +226,15 @@ class Client(Writer):
         self.close()
 
 
-async def _stop_at(stop: threading.Event, lock: aio.Lock) -> None:
-    while not stop.is_set():  # An event loop cannot wait for the event of a thread.
-        if lock._connection.end:
-            return
-        await asyncio.sleep(0.05)
-    if lock.token:
+def _stop_at(stop: threading.Event, lock: aio.Lock) -> None:
+    """End a campaign or a leadership when `stop` is set. An event loop can only poll for that."""
+    if not stop.is_set():
+        if not lock._ends:
+            asyncio.get_running_loop().call_later(0.05, _stop_at, stop, lock)
+    elif lock.token:
         lock._end_hold()
     else:
-        await lock.release()
+        lock._start_release()
 
 
 class Lock(Writer):
@@ -294,6 +293,7 @@ class Lock(Writer):
 
         If no member responds, a warning is logged, and the lock expires after its TTL.
         """
+        self._thread.post(self._core._start_release)  # An interrupt cannot cancel this part.
         self._thread.run_if_open(self._core.release())
 
     def __enter__(self) -> "Lock":

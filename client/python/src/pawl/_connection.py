@@ -230,12 +230,12 @@ class Connection:
             notify()
 
     async def close(self) -> None:
-        if self._session:
-            self.revoke(self._session.lease)
-            self._session = None
+        session, self._session = self._session, None
         try:
             while self._revocations:
                 await asyncio.wait(self._revocations)
+            if session:  # No client waits for its end, so it is not worth a long wait.
+                await asyncio.wait([self.revoke(session.lease)], timeout=self.timeout / 5)
         finally:
             for task in self._tasks:
                 task.cancel()

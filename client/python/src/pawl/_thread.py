@@ -4,6 +4,7 @@ import asyncio
 import atexit
 import concurrent.futures
 import os
+import queue
 import selectors
 import threading
 from collections.abc import Callable, Coroutine
@@ -60,24 +61,36 @@ class LoopThread:
         if self.is_forked:
             raise NotApplied("the client belongs to the parent process: connect after the fork")
 
-    def start(self, work: Coroutine[Any, Any, T]) -> concurrent.futures.Future[T]:
-        try:
-            self.check_process()
-            with self._mutex:
-                if self._is_closed:
-                    raise NotApplied("the client is closed")
-                return asyncio.run_coroutine_threadsafe(work, self._loop)
-        except NotApplied:
-            work.close()
-            raise
+    def post(self, function: Callable[[], object]) -> bool:
+        """Have the loop call `function`. Return False if the client is closed or forked."""
+        if self.is_forked:
+            return False
+        with self._mutex:
+            if not self._is_closed:
+                self._loop.call_soon_threadsafe(function)
+            return not self._is_closed
 
     def run(self, work: Coroutine[Any, Any, T]) -> T:
         """Return the result of `work`. A KeyboardInterrupt cancels it."""
-        future = self.start(work)
+        # An interrupt could leave the mutex of a concurrent.futures.Future locked, and so stop
+        # the loop. SimpleQueue has no such state.
+        done: queue.SimpleQueue[asyncio.Task[T]] = queue.SimpleQueue()
+        started: list[asyncio.Task[T]] = []
+
+        def start() -> None:
+            started.append(asyncio.create_task(work))
+            started[0].add_done_callback(done.put)
+
         try:
-            return future.result()
-        finally:
-            future.cancel()
+            task = done.get() if self.post(start) else None
+        except BaseException:
+            self.post(lambda: started and started[0].cancel())
+            raise
+        if not task:
+            work.close()
+            self.check_process()
+            raise NotApplied("the client is closed")
+        return task.result()
 
     def run_if_open(self, work: Coroutine[Any, Any, T]) -> T | None:
         try:
