@@ -14,6 +14,9 @@
 #define FRAME_BYTES_MAX 16384
 /* Well within the first window of a server, so no update has to be read. */
 #define FLOOD_BYTES 500000
+#define VARIED_BYTES 12000000 /* of all connections */
+/* The socket of a slow reader takes little, so the member holds the rest. */
+#define SLOW_SOCKET_BYTES 4096
 
 static void append_number(struct buffer *b, size_t n, int size)
 {
@@ -64,60 +67,76 @@ static void append_header(struct buffer *b, const char *name, const char *value)
     append_string(b, value);
 }
 
-static void append_call(struct flood *f, size_t stream, struct buffer *body)
+static void append_call(const struct flood *f, size_t stream,
+                        struct buffer *body, struct buffer *frames)
 {
+    struct flood_header headers[3 + ARRAY_LENGTH(f->metadata)] = {
+        {":path", f->method->path},
+        {"content-type", "application/grpc"},
+        {f->token != NULL ? "token" : "x", f->token != NULL ? f->token : ""},
+    };
     struct buffer head = {0};
+    size_t n = 3;
 
-    buffer_append(&head, "\x83\x86", 2); /* POST, http */
-    if (stream == 1) {
-        append_header(&head, ":path", f->method->path);
-        append_header(&head, "content-type", "application/grpc");
-        append_header(&head, f->token != NULL ? "token" : "x",
-                      f->token != NULL ? f->token : "");
-    } else {
-        buffer_append(&head, "\xc0\xbf\xbe", 3); /* the same, from the table */
+    for (; n < ARRAY_LENGTH(headers) && f->metadata[n - 3].name != NULL; n++) {
+        headers[n] = f->metadata[n - 3];
     }
-    append_frame(&f->frames, NGHTTP2_HEADERS, NGHTTP2_FLAG_END_HEADERS, stream,
+    buffer_append(&head, "\x83\x86", 2); /* POST, http */
+    for (size_t i = 0; i < n; i++) {
+        if (stream == 1) {
+            append_header(&head, headers[i].name, headers[i].value);
+        } else { /* from the table, in which the newest entry is number 62 */
+            append_number(&head, 0x80 | (62 + n - 1 - i), 1);
+        }
+    }
+    append_frame(frames, NGHTTP2_HEADERS, NGHTTP2_FLAG_END_HEADERS, stream,
                  head.data, head.size);
     buffer_release(&head);
     for (size_t at = 0; at < body->size; at += FRAME_BYTES_MAX) {
         size_t left = body->size - at;
         bool ends = left <= FRAME_BYTES_MAX && !f->method->client_streams;
 
-        append_frame(&f->frames, NGHTTP2_DATA,
-                     ends ? NGHTTP2_FLAG_END_STREAM : 0, stream,
-                     body->data + at,
+        append_frame(frames, NGHTTP2_DATA, ends ? NGHTTP2_FLAG_END_STREAM : 0,
+                     stream, body->data + at,
                      left < FRAME_BYTES_MAX ? left : FRAME_BYTES_MAX);
     }
     body->size = 0;
 }
 
-static void build_frames(struct flood *f)
+static void build_frames(struct flood *f, size_t connection)
 {
     size_t per_call =
         f->method->client_streams ? 1 + f->n_requests / f->n_streams : 1;
+    size_t stride = f->is_varied ? f->n_connections : 1;
+    size_t bytes_max = VARIED_BYTES / stride < FLOOD_BYTES
+                           ? VARIED_BYTES / stride
+                           : FLOOD_BYTES;
+    struct buffer *frames = &f->connections[connection].frames;
     struct buffer body = {0}, request = {0};
     size_t n = 0, stream = 1;
     bool is_last = false;
 
-    f->frames = (struct buffer){0};
-    append_preface(&f->frames);
+    append_preface(frames);
     while (!is_last) {
         request.size = 0;
-        request_pack(&f->pattern, n++, &request, NULL);
+        request_pack(&f->pattern, f->first_number + connection + stride * n++,
+                     &request, NULL);
         append_number(&body, request.size, 5);
         buffer_append(&body, request.data, request.size);
-        is_last =
-            n == f->n_requests || f->frames.size + body.size >= FLOOD_BYTES;
+        is_last = n == f->n_requests || frames->size + body.size >= bytes_max;
         if (is_last || n % per_call == 0) {
-            append_call(f, stream, &body);
+            append_call(f, stream, &body, frames);
             stream += 2;
         }
     }
     f->n_requests = n;
-    f->n_bytes = f->frames.size;
     buffer_release(&body);
     buffer_release(&request);
+}
+
+static const struct buffer *frames_of(const struct flood *f, size_t connection)
+{
+    return &f->connections[f->is_varied ? connection : 0].frames;
 }
 
 static struct sockaddr_in loopback(size_t host, int port)
@@ -132,20 +151,30 @@ static struct sockaddr_in loopback(size_t host, int port)
 void flood_start(struct flood *f, int port)
 {
     const struct linger reset = {1, 0}; /* so that no port stays in use */
+    const int slow_bytes = SLOW_SOCKET_BYTES;
 
-    build_frames(f);
+    f->n_bytes = 0;
     for (size_t i = 0; i < f->n_connections; i++) {
-        struct sockaddr_in from = loopback(1 + i % f->n_addresses, 0);
+        struct sockaddr_in from =
+            loopback(1 + f->first_address + i % f->n_addresses, 0);
         struct sockaddr_in to = loopback(0, port);
         int fd = socket(AF_INET, SOCK_STREAM, 0);
 
         if (setsockopt(fd, SOL_SOCKET, SO_LINGER, &reset, sizeof(reset)) != 0 ||
+            (f->read_bytes < SLOW_SOCKET_BYTES &&
+             setsockopt(fd, SOL_SOCKET, SO_RCVBUF, &slow_bytes,
+                        sizeof(slow_bytes)) != 0) ||
             bind(fd, (struct sockaddr *)&from, sizeof(from)) != 0 ||
             connect(fd, (struct sockaddr *)&to, sizeof(to)) != 0) {
             log_die("cannot connect: %m");
         }
         f->connections[i].fd = fd;
         f->connections[i].sent = 0;
+        f->connections[i].frames = (struct buffer){0};
+        if (i == 0 || f->is_varied) {
+            build_frames(f, i);
+        }
+        f->n_bytes += frames_of(f, i)->size;
     }
 }
 
@@ -156,11 +185,12 @@ bool flood_round(struct flood *f)
 
     for (size_t i = 0; i < f->n_connections; i++) {
         int fd = f->connections[i].fd;
+        const struct buffer *frames = frames_of(f, i);
         size_t *sent = &f->connections[i].sent;
         ssize_t size =
-            *sent == f->frames.size
+            *sent == frames->size
                 ? 0
-                : send(fd, f->frames.data + *sent, f->frames.size - *sent,
+                : send(fd, frames->data + *sent, frames->size - *sent,
                        MSG_DONTWAIT | MSG_NOSIGNAL);
         static uint8_t unused[1 << 20];
 
@@ -181,20 +211,24 @@ void flood_stop(struct flood *f)
 {
     for (size_t i = 0; i < f->n_connections; i++) {
         close(f->connections[i].fd);
+        buffer_release(&f->connections[i].frames);
     }
-    buffer_release(&f->frames);
 }
 
 void flood_print(const struct flood *f)
 {
     struct buffer request = {0}, text = {0};
 
-    request_pack(&f->pattern, 0, &request, &text);
+    request_pack(&f->pattern, f->first_number, &request, &text);
     buffer_append(&text, "", 1);
     printf("  %zu connections from %zu addresses read %zu bytes a round; each "
            "sends %zu requests of %zu bytes:\n    %s %s\n",
            f->n_connections, f->n_addresses, f->read_bytes, f->n_requests,
            request.size, f->method->path, (const char *)text.data);
+    for (size_t i = 0;
+         i < ARRAY_LENGTH(f->metadata) && f->metadata[i].name != NULL; i++) {
+        printf("    with %s\n", f->metadata[i].name);
+    }
     buffer_release(&request);
     buffer_release(&text);
 }

@@ -1,6 +1,6 @@
 /*
- * flood.h - hostile clients: connections that all send the same requests. They
- * write HTTP/2 by hand, so they allocate nothing while they run.
+ * flood.h - hostile clients: connections that send requests of one pattern.
+ * They write HTTP/2 by hand, so they allocate nothing while they run.
  */
 #ifndef TESTS_HOSTILE_FLOOD_H
 #define TESTS_HOSTILE_FLOOD_H
@@ -8,22 +8,32 @@
 #include "proto/rpc/rpc.h"
 #include "tests/hostile/request.h"
 
-#define FLOOD_CONNECTIONS_MAX 40
+#define FLOOD_CONNECTIONS_MAX 300
+
+struct flood_header {
+    const char *name, *value;
+};
 
 struct flood {
     const struct rpc_method *method;
     struct pattern pattern;
-    const char *token; /* or NULL */
+    const char *token;               /* or NULL */
+    struct flood_header metadata[4]; /* up to one without a name */
+    size_t first_number;             /* of the requests: see request_pack() */
+    bool is_varied; /* each connection has other numbers; else all send the same
+                     */
     size_t n_requests; /* on each connection, as far as its window allows */
     size_t n_streams;  /* that share them, if the method takes a stream */
     size_t n_connections, n_addresses;
-    size_t read_bytes; /* by each connection in a round; 0: it never reads */
+    size_t first_address; /* 0: 127.0.0.2 */
+    size_t read_bytes;    /* by each connection in a round; 0: it never reads */
 
     /* Set by flood_start(). */
-    size_t n_bytes; /* that each connection sends */
-    struct buffer frames;
+    size_t n_bytes; /* that all connections send */
     struct {
         int fd;
+        struct buffer
+            frames; /* unless is_varied, only the first one has them */
         size_t sent;
     } connections[FLOOD_CONNECTIONS_MAX];
 };

@@ -30,10 +30,10 @@ __attribute__((format(printf, 2, 3))) static void print(struct buffer *b,
     }
 }
 
-static void pad(struct buffer *b, size_t size)
+static void pad(struct buffer *b, char byte, size_t size)
 {
     buffer_reserve(b, size + 1);
-    memset(b->data + b->size, 'x', size);
+    memset(b->data + b->size, byte, size);
     b->size += size;
 }
 
@@ -48,12 +48,22 @@ int64_t shape_lease(const struct shape *s, size_t i)
 static void shape_name(const struct shape *s, size_t i, struct buffer *name)
 {
     print(name, "k/");
-    pad(name, s->padding_bytes);
+    if (s->has_nested_names) {
+        pad(name, '/', i % s->padding_bytes);
+        return;
+    }
+    pad(name, 'x', s->padding_bytes);
     print(name, "%06zu", s->queue_length > 0 ? i / s->queue_length : i);
 }
 
 void shape_key(const struct shape *s, size_t i, struct buffer *key)
 {
+    if (s->has_nested_names) {
+        print(key, "k//");
+        pad(key, '/', s->padding_bytes);
+        print(key, "%06zu", i);
+        return;
+    }
     shape_name(s, i, key);
     if (s->queue_length > 0) {
         print(key, "/%" PRIx64, (uint64_t)shape_lease(s, i));
@@ -99,7 +109,7 @@ static void draw_bytes(struct walk *w, const ProtobufCFieldDescriptor *f,
         }
     } else if (!is_key(f)) {
         print(value, "%zu", kind < 4 ? w->number : 0);
-        pad(value, (size_t)PICK(&w->dice, 0, 0, 50, 4000));
+        pad(value, 'x', (size_t)PICK(&w->dice, 0, 0, 50, 4000));
     } else if (kind < 4) {
         (is_named(f, "name") ? shape_name : shape_key)(s, i, value);
     } else if (kind < 5) {
@@ -142,6 +152,20 @@ static void append_varint(struct buffer *out, uint64_t n)
     buffer_append(out, bytes, pack_varint(bytes, n));
 }
 
+void request_append_number(struct buffer *out, unsigned field, uint64_t n)
+{
+    append_varint(out, field << 3);
+    append_varint(out, n);
+}
+
+void request_append_bytes(struct buffer *out, unsigned field,
+                          struct slice value)
+{
+    append_varint(out, field << 3 | 2);
+    append_varint(out, value.size);
+    buffer_append(out, value.data, value.size);
+}
+
 static void pack_message(struct walk *w, const ProtobufCMessageDescriptor *type,
                          struct buffer *out);
 
@@ -164,14 +188,11 @@ static void pack_field(struct walk *w, const ProtobufCFieldDescriptor *f,
         int64_t n = draw_number(w, f);
 
         print(w->text, "=%" PRId64, n);
-        append_varint(out, f->id << 3);
-        append_varint(out, (uint64_t)n);
+        request_append_number(out, f->id, (uint64_t)n);
         w->bytes += 2;
         return;
     }
-    append_varint(out, f->id << 3 | 2);
-    append_varint(out, value.size);
-    buffer_append(out, value.data, value.size);
+    request_append_bytes(out, f->id, (struct slice){value.data, value.size});
     w->bytes += 2;
     buffer_release(&value);
 }
@@ -251,7 +272,9 @@ void request_pack(const struct pattern *p, size_t number, struct buffer *out,
 {
     struct walk w = {p, p->seed, number, .text = text};
 
-    if (p->part == NULL) {
+    if (p->pack != NULL) {
+        p->pack(number, out);
+    } else if (p->part == NULL) {
         pack_message(&w, p->type, out);
     }
     for (size_t i = 0; i < p->n_parts; i++) {

@@ -18,6 +18,9 @@ struct shape {
     size_t n_old_versions; /* of each key */
     size_t n_leases;     /* with ids from 1; the keys are divided among them */
     size_t queue_length; /* keys of one lock; 0: they are no locks */
+    /* The padding consists of slashes, and the names of locks are its prefixes.
+     * So each key is below all of them. */
+    bool has_nested_names;
 };
 
 /* Append key i of such a store. */
@@ -35,12 +38,18 @@ struct pattern {
      * format for printf() with the number of the part, and has no zero byte. */
     const char *part;
     size_t n_parts;
+    /* Not NULL: nothing is drawn, and this appends the request. */
+    void (*pack)(size_t number, struct buffer *out);
 };
 
 /* Append the request with this number, which chooses its keys and leases. text,
  * if not NULL, gets a description. */
 void request_pack(const struct pattern *p, size_t number, struct buffer *out,
                   struct buffer *text);
+/* Append one field of a message. */
+void request_append_number(struct buffer *out, unsigned field, uint64_t n);
+void request_append_bytes(struct buffer *out, unsigned field,
+                          struct slice value);
 /* How many fields a request of this type can have: a measure of its shapes. */
 size_t request_count_fields(const ProtobufCMessageDescriptor *type);
 

@@ -12,9 +12,11 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "server/api/method.h"
 #include "tests/hostile/flood.h"
 #include "tests/hostile/machine.h"
 #include "tests/hostile/member.h"
+#include "tests/hostile/refusal.h"
 
 /*
  * The oracles. A round has an allowance of 2,000 units, but one item or entry
@@ -28,26 +30,29 @@
 #define QUIET_WAIT_MS_MAX 1000
 #define BUSY_MS_MAX 5000
 
-#define RUN_WORK 3000000   /* a run ends after so many units of attacks */
-#define PROBES_WORK 300000 /* the single requests before a wave */
-#define WAVE_MS 150        /* most faults show at once */
-#define LONG_WAVE_MS 2500  /* longer than the quiet client's lease */
+#define NEW_LEASES_MAX 2000 /* the limit on leases leaves a wave so many */
+#define RUN_WORK 3000000    /* a run ends after so many units of attacks */
+#define PROBES_WORK 300000  /* the single requests before a wave */
+#define WAVE_MS 150         /* most faults show at once */
+#define LONG_WAVE_MS 2500   /* longer than the quiet client's lease */
+#define STAGE_MS_MAX 1000   /* for the first flood of a staged wave */
 #define QUIET_LEASE 777777777
 #define QUIET_TTL_S 2
 #define QUIET_PAUSE_MS 200
 
 /* The leases must fit into the share of the quiet client. */
 static const struct shape shapes[] = {
-    /* keys, padding, value, old versions, leases, queue */
-    {"many keys", 60000, 0, 10, 0, 0, 0},
-    {"long keys", 1500, 8000, 10, 0, 1, 0},
-    {"large values", 40, 0, 1000000, 0, 0, 0},
-    {"many values", 3000, 0, 4000, 1, 10, 0},
-    {"long history", 20, 0, 100, 2000, 0, 0},
-    {"a large lease", 40000, 0, 10, 0, 1, 0},
-    {"many leases", 4000, 0, 10, 0, 4000, 0},
-    {"many locks", 30000, 0, 10, 0, 1, 1},
-    {"a long lock queue", 4000, 0, 10, 0, 4000, 4000},
+    /* keys, padding, value, old versions, leases, queue, nested */
+    {"many keys", 60000, 0, 10, 0, 0, 0, false},
+    {"long keys", 1500, 8000, 10, 0, 1, 0, false},
+    {"large values", 40, 0, 1000000, 0, 0, 0, false},
+    {"many values", 3000, 0, 4000, 1, 10, 0, false},
+    {"long history", 20, 0, 100, 2000, 0, 0, false},
+    {"a large lease", 40000, 0, 10, 0, 1, 0, false},
+    {"many leases", 4000, 0, 10, 0, 4000, 0, false},
+    {"many locks", 30000, 0, 10, 0, 1, 1, false},
+    {"a long lock queue", 4000, 0, 10, 0, 4000, 4000, false},
+    {"nested names", 3000, 3000, 10, 0, 1, 0, true},
 };
 
 /* Calls of the quiet client, of one kind. */
@@ -72,6 +77,8 @@ static struct {
     struct flood floods[2]; /* of this wave */
     size_t n_floods;
     bool wave_lacks_quorum;
+    bool is_staged;   /* the second flood waits until the first one is idle */
+    size_t n_settled; /* floods that have become idle in this way */
 
     struct rpc_loop *loop; /* of the quiet client */
     struct rpc_channel *channel;
@@ -107,6 +114,11 @@ fail(const char *format, ...)
 static struct applier *state(void)
 {
     return node_applier(run.target->daemon->node);
+}
+
+static struct service_config *config_of_target(void)
+{
+    return &run.target->daemon->service->config;
 }
 
 /* ---- the quiet client ---------------------------------------------------- */
@@ -229,8 +241,8 @@ static size_t round_work_max(void)
 {
     size_t bytes = 0;
 
-    for (size_t i = 0; i < run.n_floods; i++) {
-        bytes += run.floods[i].n_connections * run.floods[i].n_bytes;
+    for (size_t i = run.n_settled; i < run.n_floods; i++) {
+        bytes += run.floods[i].n_bytes;
     }
     return ROUND_WORK_MAX +
            (bytes < INPUT_BYTES_MAX ? bytes : INPUT_BYTES_MAX) /
@@ -431,6 +443,7 @@ static void await_quorum(void)
     }
     wait_until_idle(500);
     end_alarms();
+    config_of_target()->leases_max = SIZE_MAX / 2; /* until the next wave */
     grant(QUIET_LEASE, QUIET_TTL_S);
     wait_for_calls(0);
     run.has_quorum = true;
@@ -468,8 +481,9 @@ static void call_auth(const char *name, const char *packed,
 }
 
 /* The quiet client is root. The floods are of the user u, who may read and
- * write the keys from k to l. */
-static void enable_users(void)
+ * write the keys from k to l; or, if n_ranges is not 0, so many single keys of
+ * the shape. */
+static void enable_users(size_t n_ranges)
 {
     const ProtobufCMessageDescriptor *header =
         &etcdserverpb__auth_enable_response__descriptor;
@@ -480,8 +494,17 @@ static void enable_users(void)
     call_auth("Auth/UserGrantRole", "\n\4root\22\4root", header);
     call_auth("Auth/UserAdd", "\n\1u\22\1p", header);
     call_auth("Auth/RoleAdd", "\n\1r", header);
-    call_auth("Auth/RoleGrantPermission", "\n\1r\22\10\10\2\22\1k\32\1l",
-              header);
+    if (n_ranges == 0) {
+        call_auth("Auth/RoleGrantPermission", "\n\1r\22\10\10\2\22\1k\32\1l",
+                  header);
+    }
+    for (size_t i = 0; i < n_ranges; i++) {
+        char grant_key[32];
+
+        snprintf(grant_key, sizeof(grant_key), "\n\1r\22\14\10\2\22\10k/%06zu",
+                 i);
+        call_auth("Auth/RoleGrantPermission", grant_key, header);
+    }
     call_auth("Auth/UserGrantRole", "\n\1u\22\1r", header);
     call_auth("Auth/AuthEnable", "", header);
     call_auth("Auth/Authenticate", "\n\1u\22\1p", login);
@@ -496,8 +519,14 @@ static size_t weight_of(const struct rpc_method *m)
     return 1 + request_count_fields(m->request) + (m->client_streams ? 40 : 0);
 }
 
+/* A watch, an observer or a waiter: writes of others cause work for it. */
+static bool stays_open(const struct rpc_method *m)
+{
+    return m->on_close != service_closed;
+}
+
 /* One request on one connection. */
-static struct flood draw_request(bool may_remove)
+static struct flood draw_request(bool may_remove, bool must_stay_open)
 {
     struct flood f = {.method = run.methods[0],
                       .token = run.hostile_token,
@@ -509,10 +538,11 @@ static struct flood draw_request(bool may_remove)
     size_t sum = 0;
 
     for (size_t i = 0; i < run.n_methods; i++) {
-        size_t weight = weight_of(run.methods[i]);
+        size_t weight = must_stay_open ? stays_open(run.methods[i])
+                                       : weight_of(run.methods[i]);
 
         sum += weight;
-        if (draw(&run.dice, sum) < weight) {
+        if (weight > 0 && draw(&run.dice, sum) < weight) {
             f.method = run.methods[i];
         }
     }
@@ -541,7 +571,18 @@ static void run_wave(uint64_t min_ms, uint64_t max_ms, bool has_quorum)
     run.wave_peak_bytes = before = min_ms > 0 ? held_bytes() : SIZE_MAX;
     run.has_quorum = has_quorum;
     run.is_alone = run.wave_lacks_quorum = !has_quorum;
+    config_of_target()->leases_max =
+        leases_count(applier_leases(state())) + NEW_LEASES_MAX;
+    run.n_settled = run.is_staged && run_rounds(1, 0, STAGE_MS_MAX);
     (void)run_rounds(run.n_floods, min_ms, max_ms);
+    run.n_settled = 0;
+    run.is_staged = false;
+    if (leases_count(applier_leases(state())) >
+        config_of_target()->leases_max) {
+        fail("there are %zu leases, with a limit of %zu",
+             leases_count(applier_leases(state())),
+             config_of_target()->leases_max);
+    }
     for (size_t i = 0; i < run.n_floods; i++) {
         flood_stop(&run.floods[i]);
     }
@@ -567,14 +608,14 @@ static void run_wave(uint64_t min_ms, uint64_t max_ms, bool has_quorum)
 /* Send n single requests, and return the one that cost most. */
 static struct flood find_costly_request(int64_t n, bool may_remove)
 {
-    struct flood costliest = draw_request(may_remove);
+    struct flood costliest = draw_request(may_remove, false);
     uint64_t most = 0, end = machine_total_work() + PROBES_WORK;
 
     for (int64_t i = 0; i < n && machine_total_work() < end && has_its_shape();
          i++) {
         uint64_t before = machine_total_work();
 
-        run.floods[0] = draw_request(may_remove);
+        run.floods[0] = draw_request(may_remove, false);
         run.n_floods = 1;
         run_wave(0, WAVE_MS, true);
         if (machine_total_work() - before > most) {
@@ -588,19 +629,23 @@ static struct flood find_costly_request(int64_t n, bool may_remove)
 /* Two floods, so that watches and waiters meet writes. */
 static void attack(bool may_remove)
 {
+    bool is_staged = draw(&run.dice, 2) == 0;
     struct flood floods[] = {
-        draw_request(may_remove),
+        draw_request(may_remove, is_staged),
         find_costly_request(PICK(&run.dice, 0, 10, 100), may_remove),
     };
 
     run.n_floods = ARRAY_LENGTH(floods);
+    run.is_staged = is_staged;
     for (size_t i = 0; i < run.n_floods; i++) {
         struct flood *f = &run.floods[i];
 
         *f = floods[i];
         f->n_requests = (size_t)PICK(&run.dice, 1, 12, 300, 100000);
         f->n_streams = (size_t)PICK(&run.dice, 1, 1, 1000);
-        f->n_connections = (size_t)PICK(&run.dice, 1, 4, FLOOD_CONNECTIONS_MAX);
+        f->n_connections =
+            (size_t)PICK(&run.dice, 1, 4, 40, FLOOD_CONNECTIONS_MAX);
+        f->is_varied = draw(&run.dice, 2) == 0;
         f->n_addresses = (size_t)PICK(&run.dice, 1, 1, 4);
         f->read_bytes = (size_t)PICK(&run.dice, 0, 1000, 1 << 20);
     }
@@ -619,7 +664,8 @@ static void add_method(void *context, const struct rpc_method *m,
     run.methods[run.n_methods++] = m;
 }
 
-static void start_cluster(const char *directory, bool has_users)
+static void start_cluster(const char *directory, bool has_users,
+                          size_t n_ranges)
 {
     struct rpc_channel_config config = {.connect_timeout_ms = 10000};
     char address[32];
@@ -637,7 +683,7 @@ static void start_cluster(const char *directory, bool has_users)
     run.loop = rpc_loop_new(event_base_new());
     run.channel = rpc_channel_new(run.loop, &config);
     if (has_users) {
-        enable_users();
+        enable_users(n_ranges);
     }
     await_quorum();
     run.is_set_up = true;
@@ -660,7 +706,7 @@ void search_run(uint64_t seed, const char *directory)
     run.shape = &shapes[seed % ARRAY_LENGTH(shapes)];
     run.n_members = 1 + draw(&run.dice, 2);
     run.target = &run.members[draw(&run.dice, run.n_members)];
-    start_cluster(directory, draw(&run.dice, 3) == 0);
+    start_cluster(directory, draw(&run.dice, 3) == 0, 0);
     fill_store();
     start_work = machine_total_work();
     for (; work < RUN_WORK && has_its_shape(); n_waves++) {
@@ -670,22 +716,70 @@ void search_run(uint64_t seed, const char *directory)
     print_worst(n_waves);
 }
 
+static void send_alone(const struct flood *f)
+{
+    run.floods[0] = *f;
+    run.n_floods = 1;
+    flood_start(&run.floods[0], run.target->client_port);
+    (void)run_rounds(1, 0, WAVE_MS);
+    flood_stop(&run.floods[0]);
+    wait_until_idle(0);
+}
+
+void search_refusals(uint64_t seed, const char *directory)
+{
+    static const struct shape shape = {"refusals", 12, 0, 10, 1, 4, 4, false};
+    size_t n;
+
+    run.shape = &shape;
+    run.n_members = 1;
+    run.target = &run.members[0];
+    start_cluster(directory, seed % 2 == 1, 0);
+    fill_store();
+    run.is_set_up = run.has_quorum = false; /* the quiet client stops */
+    wait_until_idle(QUIET_PAUSE_MS);
+    n = refusals_check(&(struct refusal_run){
+        .member = run.target,
+        .methods = run.methods,
+        .n_methods = run.n_methods,
+        .shape = &shape,
+        .user = run.hostile_token != NULL ? "u" : NULL,
+        .token = run.hostile_token,
+        .seed = seed,
+        .send = send_alone,
+        .end_alarms = end_alarms,
+        .fail = fail,
+    });
+    printf("%zu refusals of %zu methods had no effect\n", n, run.n_methods);
+}
+
+static void add_flood(const struct attack *a)
+{
+    run.floods[run.n_floods++] = (struct flood){
+        .method = find_method(a->method),
+        .pattern = {.part = a->part, .n_parts = a->n_parts, .pack = a->pack},
+        .token = run.hostile_token,
+        .is_varied = a->pack != NULL,
+        .n_requests = a->n_requests,
+        .n_streams = 1,
+        .n_connections = a->n_connections,
+        .n_addresses = 4,
+        .read_bytes = a->does_not_read ? 0 : 1 << 20,
+    };
+}
+
 void search_repeat(const struct attack *a, const char *directory)
 {
     run.shape = &a->shape;
     run.n_members = a->lacks_quorum ? 2 : 1;
     run.target = &run.members[0];
-    start_cluster(directory, false);
+    start_cluster(directory, a->n_ranges > 0, a->n_ranges);
     fill_store();
-    run.floods[run.n_floods++] = (struct flood){
-        .method = find_method(a->method),
-        .pattern = {.part = a->part, .n_parts = a->n_parts},
-        .n_requests = a->n_requests,
-        .n_streams = 1,
-        .n_connections = a->n_connections,
-        .n_addresses = 4,
-        .read_bytes = 1 << 20,
-    };
+    run.is_staged = a->first != NULL;
+    if (run.is_staged) {
+        add_flood(a->first);
+    }
+    add_flood(a);
     run_wave(100, WAVE_MS, !a->lacks_quorum);
     print_worst(1);
 }

@@ -10,6 +10,9 @@
  * process ends with status 1. directory: empty, for the data of the members. */
 void search_run(uint64_t seed, const char *directory);
 
+/* As search_run(), with the oracle of refusal.h. Odd seeds have users. */
+void search_refusals(uint64_t seed, const char *directory);
+
 /* One flood that is not drawn. */
 struct attack {
     struct shape shape; /* its name is that of the attack */
@@ -17,6 +20,12 @@ struct attack {
     const char *part;   /* as in struct pattern */
     size_t n_parts, n_requests, n_connections;
     bool lacks_quorum;
+    /* Instead of part. Each request of each connection has another number. */
+    void (*pack)(size_t number, struct buffer *out);
+    bool does_not_read;
+    size_t n_ranges; /* not 0: its user has permissions for so many keys */
+    /* Not NULL: the flood of that attack is sent first, and stays connected. */
+    const struct attack *first;
 };
 
 /* As search_run(), with the same oracles. */

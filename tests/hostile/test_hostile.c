@@ -2,14 +2,18 @@
  * test_hostile.c - runs of the search, each in a process of its own.
  *
  *     test_hostile                 known attacks and a few seeds: `make check`
- *     test_hostile SEED            one run
+ *     test_hostile SEED            the runs of one seed
  *     test_hostile SEED SECONDS    runs from this seed on, for so long
+ *     test_hostile NAME            the known attack with this name, in which _
+ *                                  stands for a space; or "refusals"
  */
 #include <ftw.h>
 #include <inttypes.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
+#include <sys/resource.h>
 #include <sys/wait.h>
 #include <time.h>
 #include <unistd.h>
@@ -21,6 +25,53 @@
 #define TXN_RANGE "\22\12\n\10\n\1k\22\1l\140\177"
 #define TXN_COMPARE "\n\14\10\3\32\1k\40\11\202\4\2lx" /* version != 9 */
 #define TXN_COPY "\22\16\22\14\n\10k/%06zu\50\1"       /* ignore_value */
+
+/* "k" and so many slashes. */
+static struct slice nested(size_t n_slashes)
+{
+    static uint8_t name[32000] = "k";
+
+    memset(name + 1, '/', sizeof(name) - 1);
+    return (struct slice){name, 1 + n_slashes};
+}
+
+static void pack_nested_name(size_t number, struct buffer *out)
+{
+    request_append_bytes(out, 1, nested(number));
+}
+
+/* Each range has all keys of the store, and long ends. */
+static void pack_nested_watch(size_t number, struct buffer *out)
+{
+    struct buffer create = {0};
+
+    request_append_bytes(&create, 1, nested(3990 - number));
+    request_append_bytes(&create, 2, (struct slice){(const uint8_t *)"l", 1});
+    request_append_bytes(out, 1, (struct slice){create.data, create.size});
+    buffer_release(&create);
+}
+
+static void pack_acquire_with_new_lease(size_t number, struct buffer *out)
+{
+    request_append_bytes(out, 1,
+                         (struct slice){(uint8_t *)&number, sizeof(number)});
+    request_append_number(out, 2, 1 + number); /* lease */
+    request_append_number(out, 3, 3600);       /* ttl */
+}
+
+#define DELETE_ALL "\n\1k\22\1l"
+
+/* clang-format off */
+static const struct attack nested_observers = {
+    .method = "/v3electionpb.Election/Observe", .pack = pack_nested_name,
+    .n_requests = 50, .n_connections = 40};
+static const struct attack nested_watches = {
+    .method = "Watch/Watch", .pack = pack_nested_watch,
+    .n_requests = 50, .n_connections = 40, .does_not_read = true};
+static const struct attack observers = {
+    .method = "/v3electionpb.Election/Observe", .part = "\n\1k", .n_parts = 1,
+    .n_requests = 1, .n_connections = 300};
+/* clang-format on */
 
 /* Each has once failed an oracle. */
 /* clang-format off */
@@ -40,11 +91,34 @@ static const struct attack attacks[] = {
      "KV/Txn", TXN_RANGE, 128, .n_requests = 200, .n_connections = 40},
     {{"short comparisons", .n_keys = 990},
      "KV/Txn", TXN_COMPARE, 1, .n_requests = 2000, .n_connections = 8},
-    {{"many locks", 20000, 0, 100, 0, 4, 1},
+    {{"many locks", 20000, 0, 100, 0, 4, 1, false},
      "/pawl.v1.Lock/List", "\n\1k", 1, .n_requests = 40, .n_connections = 8},
-    {{"long histories", 1, 0, 4000, 300, 0, 0},
+    {{"long histories", 1, 0, 4000, 300, 0, 0, false},
      "/pawl.v1.History/Changes", "\n\10k/%06zu", 1, .n_requests = 400,
      .n_connections = 8},
+    {{"observers of nested names", 600, 4000, 10, 0, 0, 0, true},
+     "KV/DeleteRange", DELETE_ALL, 1, .n_requests = 1, .n_connections = 1,
+     .first = &nested_observers},
+    {{"watches of nested ranges", 600, 4000, 10, 0, 0, 0, true},
+     "KV/DeleteRange", DELETE_ALL, 1, .n_requests = 1, .n_connections = 1,
+     .first = &nested_watches},
+    {{"a large value for many observers", .n_keys = 2, .value_bytes = 1000000},
+     "KV/DeleteRange", "\n\10k/%06zu", 1, .n_requests = 1, .n_connections = 1,
+     .first = &observers},
+    {{"reads of a large leader", .n_keys = 1, .value_bytes = 1000000},
+     "/v3electionpb.Election/Leader", "\n\1k", 1, .n_requests = 1,
+     .n_connections = 300},
+    {{"reads of a large lock", 1, 0, 1000000, 0, 1, 1, false},
+     "/pawl.v1.Lock/Check", "\n\10k/%06zu", 1, .n_requests = 1,
+     .n_connections = 300},
+    {{"locks that grant their leases", .n_keys = 1},
+     "/pawl.v1.Lock/Acquire", .pack = pack_acquire_with_new_lease,
+     .n_requests = 100, .n_connections = 40},
+    {{"keepalives of a user with many ranges", .n_keys = 300, .n_leases = 1},
+     "Lease/LeaseKeepAlive", "\10\1", 1, .n_requests = 5000,
+     .n_connections = 1, .n_ranges = 300},
+    {{"many grants at once", .n_keys = 1},
+     "Lease/LeaseGrant", "\10\177", 1, .n_requests = 1000, .n_connections = 8},
 };
 /* clang-format on */
 static const uint64_t seeds[] = {1001};
@@ -58,9 +132,21 @@ static int remove_file(const char *path, const struct stat *status, int type,
     return remove(path);
 }
 
-/* The attack, or if it is NULL a run with the seed. */
+/* The line has the form of the other tests: scripts/check-mutants reads it. */
+static void report_failure(const char *name)
+{
+    printf("%s:%d:F:hostile:", __FILE__, __LINE__);
+    for (; *name != '\0'; name++) {
+        putchar(*name == ' ' ? '_' : *name);
+    }
+    printf(": FAILED\n");
+}
+
+typedef void seeded_run(uint64_t seed, const char *directory);
+
+/* The attack, or if it is NULL the run with the seed. */
 static bool passes(const char *program, const struct attack *attack,
-                   uint64_t seed)
+                   seeded_run *run, uint64_t seed)
 {
     const char *base = getenv("TMPDIR");
     char *directory;
@@ -80,41 +166,76 @@ static bool passes(const char *program, const struct attack *attack,
         if (attack != NULL) {
             search_repeat(attack, directory);
         } else {
-            search_run(seed, directory);
+            run(seed, directory);
         }
         fflush(stdout);
         _exit(0); /* the members are not freed */
     }
     if (child < 0 || waitpid(child, &status, 0) != child || status != 0) {
-        printf(attack != NULL ? "  FAILED: %s\n"
-                              : "  FAILED; to repeat it: %s %" PRIu64 "\n",
-               attack != NULL ? attack->shape.name : program, seed);
+        report_failure(attack != NULL           ? attack->shape.name
+                       : run == search_refusals ? "refusals"
+                                                : "search");
+        if (attack == NULL) {
+            printf("  to repeat it: %s %" PRIu64 "\n", program, seed);
+        }
     }
     nftw(directory, remove_file, 8, FTW_DEPTH | FTW_PHYS);
     free(directory);
     return status == 0;
 }
 
+/* wanted NULL: all names are. */
+static bool is_wanted(const char *name, const char *wanted)
+{
+    while (wanted != NULL && *name != '\0' &&
+           *wanted == (*name == ' ' ? '_' : *name)) {
+        name++;
+        wanted++;
+    }
+    return wanted == NULL || (*name == '\0' && *wanted == '\0');
+}
+
+/* Both ends of each connection are in this process. */
+static void allow_many_files(void)
+{
+    struct rlimit limit;
+
+    if (getrlimit(RLIMIT_NOFILE, &limit) == 0) {
+        limit.rlim_cur = limit.rlim_max;
+        (void)setrlimit(RLIMIT_NOFILE, &limit); /* else a flood reports it */
+    }
+}
+
 int main(int argc, char **argv)
 {
+    const char *name = argc > 1 ? argv[1] : NULL;
     size_t n_runs = 0, n_passed = 0;
 
     signal(SIGPIPE, SIG_IGN);
-    if (argc == 1) {
-        for (size_t i = 0; i < ARRAY_LENGTH(attacks); i++, n_runs++) {
-            n_passed += passes(argv[0], &attacks[i], 0);
-        }
-        for (size_t i = 0; i < ARRAY_LENGTH(seeds); i++, n_runs++) {
-            n_passed += passes(argv[0], NULL, seeds[i]);
-        }
-    } else {
-        uint64_t seed = strtoull(argv[1], NULL, 0);
+    allow_many_files();
+    if (name != NULL && name[0] >= '0' && name[0] <= '9') {
+        uint64_t seed = strtoull(name, NULL, 0);
         time_t end = time(NULL) + (argc > 2 ? strtol(argv[2], NULL, 10) : 0);
 
         do {
-            n_passed += passes(argv[0], NULL, seed + n_runs++);
+            n_passed += passes(argv[0], NULL, search_run, seed);
+            n_passed += passes(argv[0], NULL, search_refusals, seed++);
+            n_runs += 2;
         } while (time(NULL) < end);
     }
+    for (size_t i = 0; i < ARRAY_LENGTH(attacks); i++) {
+        if (is_wanted(attacks[i].shape.name, name)) {
+            n_passed += passes(argv[0], &attacks[i], NULL, 0);
+            n_runs++;
+        }
+    }
+    for (uint64_t seed = 0; seed < 2 && is_wanted("refusals", name); seed++) {
+        n_passed += passes(argv[0], NULL, search_refusals, seed);
+        n_runs++;
+    }
+    for (size_t i = 0; name == NULL && i < ARRAY_LENGTH(seeds); i++, n_runs++) {
+        n_passed += passes(argv[0], NULL, search_run, seeds[i]);
+    }
     printf("%zu passed, %zu failed\n", n_passed, n_runs - n_passed);
-    return n_passed < n_runs;
+    return n_runs == 0 || n_passed < n_runs;
 }

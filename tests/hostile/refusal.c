@@ -1,0 +1,279 @@
+/*
+ * refusal.c - sends single requests that are likely to be refused, and compares
+ * the member before and after each of them.
+ *
+ * One client opens a session, and a client at another address sends the
+ * requests. So it shows if a request moves something between their shares.
+ */
+#include "tests/hostile/refusal.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "server/api/method.h"
+#include "server/api/waiters.h"
+#include "tests/hostile/machine.h"
+
+#define OPENER "127.0.0.2:1"
+#define SENDER "127.0.0.3:1"
+#define TRIES_MIN 3 /* of each method, for each cause */
+#define TRIES_MAX 50
+#define FIRST_SESSION 5000000
+
+/* What is done to make a request fail. It may also be invalid by itself. */
+static const struct cause {
+    bool has_old_token, has_session, has_ended_session;
+    bool lacks_leases; /* the sender has no room for one more */
+    bool lacks_login;
+} causes[] = {
+    {0},
+    {.has_old_token = true},
+    {.has_ended_session = true},
+    {.has_session = true, .has_old_token = true},
+    {.has_session = true, .lacks_leases = true},
+    {.lacks_leases = true},
+    {.lacks_login = true},
+};
+
+/* What a refused request must not change. */
+#define EFFECTS(X)                                                             \
+    X(DIGEST, "the digest of the state", applier_digest(a))                    \
+    X(REVISION, "the revision", kv_revision(applier_kv(a)))                    \
+    X(COMPACTED, "the compacted revision", kv_compacted(applier_kv(a)))        \
+    X(AUTH, "the revision of the users", auth_revision(applier_auth(a)))       \
+    X(GUARDS, "the number of guards", applier_guards(a)->n)                    \
+    X(MEMBERS, "the number of members", applier_member_set(a)->n)              \
+    X(LEASES, "the number of leases", leases_count(leases))                    \
+    X(OPENER_SHARE,                                                            \
+      "the share of leases of the client that opened the session",             \
+      leases_used_by(leases, run->user, OPENER))                               \
+    X(SENDER_SHARE, "the share of leases of the sender",                       \
+      leases_used_by(leases, run->user, SENDER))                               \
+    X(MEMORY, "the memory of clients", run->member->memory.used)               \
+    X(PROPOSALS, "the number of proposals", node_pending_proposals(s->node))   \
+    X(WAITERS, "the number of waiters", count_waiters(s))                      \
+    X(WATCHES, "the number of watches", svc_watch_figures(s->watches).watches) \
+    X(KEEP_ALIVES, "the number of keepalives", s->n_started_keep_alives)
+
+#define AS_ENUM(name, text, value) name,
+#define AS_TEXT(name, text, value) text,
+#define AS_VALUE(name, text, value) (uint64_t)(value),
+enum effect { EFFECTS(AS_ENUM) N_EFFECTS };
+static const char *const effect_texts[] = {EFFECTS(AS_TEXT)};
+
+struct view {
+    uint64_t effects[N_EFFECTS];
+    raft_index index;
+    const struct rpc_method *method;
+    uint64_t n_errors; /* of that method */
+};
+
+/* The requests of one method. */
+struct trial {
+    const struct refusal_run *run;
+    const struct rpc_method *method;
+    uint64_t dice;
+    int64_t session, sequence;
+    size_t n_refused, n_refused_at_apply;
+};
+
+static size_t count_waiters(const struct service *s)
+{
+    size_t n;
+
+    (void)waiters_oldest_ms(s->waiters, &n);
+    return n;
+}
+
+static void count_errors(void *context, const struct rpc_method *m,
+                         const struct rpc_method_figures *figures)
+{
+    struct view *v = context;
+
+    for (size_t code = GRPC_UNKNOWN; m == v->method && code < GRPC_CODES;
+         code++) {
+        v->n_errors += figures->ended[code];
+    }
+}
+
+static struct view look(const struct trial *t)
+{
+    const struct refusal_run *run = t->run;
+    const struct service *s = run->member->daemon->service;
+    struct applier *a = s->applier;
+    struct leases *leases = applier_leases(a);
+    struct view v = {.effects = {EFFECTS(AS_VALUE)},
+                     .index = applier_index(a),
+                     .method = t->method};
+
+    rpc_server_each_method(run->member->clients, count_errors, &v);
+    return v;
+}
+
+/* Has the member changed the state by itself after this index, with a command
+ * such as an expiry, or with the uptime that it adds to one command a second?
+ * Then a change need not be the effect of the request. */
+static bool has_own_change(const struct service *s, raft_index index)
+{
+    struct arena arena;
+    bool has = false;
+
+    arena_init(&arena);
+    while (!has && index++ < applier_index(s->applier)) {
+        const struct raft_entry *e = raft_entry_at(node_raft(s->node), index);
+        const Pawl__Command__V1__Command *c =
+            e->type == RAFT_ENTRY_COMMAND
+                ? pawl__command__v1__command__unpack(&arena.allocator, e->size,
+                                                     e->data)
+                : NULL;
+
+        has = c != NULL && (c->by_member || c->uptime_added > 0);
+    }
+    arena_release(&arena);
+    return has;
+}
+
+static struct flood one_request(const struct trial *t,
+                                const struct rpc_method *m)
+{
+    return (struct flood){.method = m,
+                          .token = t->run->token,
+                          .n_requests = 1,
+                          .n_streams = 1,
+                          .n_connections = 1,
+                          .n_addresses = 1,
+                          .read_bytes = 1 << 20};
+}
+
+static void pack_grant(size_t number, struct buffer *out)
+{
+    request_append_number(out, 1, 100000); /* TTL */
+    request_append_number(out, 2, FIRST_SESSION + number);
+}
+
+static void open_session(struct trial *t, size_t number)
+{
+    const struct rpc_method *const *m = t->run->methods;
+    struct flood f;
+
+    while ((*m)->request != &etcdserverpb__lease_grant_request__descriptor) {
+        m++;
+    }
+    f = one_request(t, *m);
+    f.pattern.pack = pack_grant;
+    f.first_number = number;
+    t->run->send(&f);
+    t->session = FIRST_SESSION + (int64_t)number;
+    if (!lease_exists(applier_leases(t->run->member->daemon->service->applier),
+                      t->session)) {
+        t->run->fail("the session was not opened");
+    }
+}
+
+static void send_request(struct trial *t, const struct cause *cause)
+{
+    struct service *s = t->run->member->daemon->service;
+    const struct leases *leases = applier_leases(s->applier);
+    size_t leases_max = s->config.leases_max, n = 0;
+    struct flood f = one_request(t, t->method);
+    char session[48], sequence[24];
+
+    f.first_address = 1;
+    f.token = cause->lacks_login ? "invalid" : f.token;
+    f.first_number = (size_t)draw(&t->dice, 1000);
+    f.pattern = (struct pattern){
+        .seed = draw(&t->dice, UINT64_MAX),
+        .type = t->method->request,
+        .shape = t->run->shape,
+        .revision = kv_revision(applier_kv(s->applier)),
+        .may_remove = cause->has_old_token || cause->has_ended_session,
+    };
+    if (cause->has_old_token) { /* the key is "k/1" */
+        f.metadata[n++] = (struct flood_header){"pawl-fence-key-bin", "ay8x"};
+        f.metadata[n++] = (struct flood_header){"pawl-fence-token", "1"};
+    }
+    if (cause->has_session || cause->has_ended_session) {
+        snprintf(session, sizeof(session), "%" PRIx64 ".%" PRIu64,
+                 (uint64_t)t->session,
+                 lease_granted_index(leases, t->session) +
+                     cause->has_ended_session);
+        snprintf(sequence, sizeof(sequence), "%" PRId64, ++t->sequence);
+        f.metadata[n++] = (struct flood_header){"pawl-session", session};
+        f.metadata[n++] = (struct flood_header){"pawl-sequence", sequence};
+    }
+    s->config.leases_max = cause->lacks_leases ? 1 : leases_max;
+    t->run->send(&f);
+    s->config.leases_max = leases_max;
+}
+
+static void check_request(struct trial *t, const struct cause *cause)
+{
+    const struct service *s = t->run->member->daemon->service;
+    const struct leases *leases = applier_leases(s->applier);
+    uint64_t slots = lease_used_slots(leases, t->session);
+    struct view before = look(t), after;
+    const struct lease_slot *slot;
+    bool is_refused;
+
+    send_request(t, cause);
+    after = look(t);
+    is_refused = after.n_errors > before.n_errors;
+    /* A stream can refuse a message and go on. No stream writes anything. */
+    if ((!is_refused && !t->method->server_streams) ||
+        has_own_change(s, before.index)) {
+        return;
+    }
+    /* A session records an error in a slot, so that a retry gets the same. */
+    slot = lease_find_slot(leases, t->session, t->sequence % LEASE_SLOTS);
+    if (cause->has_session && !cause->lacks_leases && slot != NULL &&
+        slot->sequence == t->sequence) {
+        before.effects[DIGEST] = after.effects[DIGEST];
+        before.effects[SENDER_SHARE] +=
+            slot->slot != 0 && slots != lease_used_slots(leases, t->session);
+    }
+    for (size_t i = 0; i < N_EFFECTS; i++) {
+        if (after.effects[i] != before.effects[i]) {
+            t->run->fail("a refused request has changed %s from %" PRIu64
+                         " to %" PRIu64,
+                         effect_texts[i], before.effects[i], after.effects[i]);
+        }
+    }
+    t->n_refused += is_refused;
+    t->n_refused_at_apply += is_refused && after.index > before.index;
+}
+
+/* A write must also be refused by the state machine, unless the user may not
+ * send it at all. */
+static bool is_covered(const struct trial *t)
+{
+    enum method_kind kind = ((const struct method *)t->method)->kind;
+    bool is_write = kind == METHOD_WRITE || kind == METHOD_GUARDED;
+
+    return is_write && t->run->user == NULL ? t->n_refused_at_apply > 0
+                                            : t->n_refused > 0;
+}
+
+size_t refusals_check(const struct refusal_run *run)
+{
+    uint64_t dice = run->seed;
+    size_t n_refused = 0;
+
+    for (size_t i = 0; i < run->n_methods; i++) {
+        struct trial t = {.run = run,
+                          .method = run->methods[i],
+                          .dice = draw(&dice, UINT64_MAX)};
+
+        open_session(&t, i);
+        for (int n = 0; n < TRIES_MIN || !is_covered(&t); n++) {
+            if (n == TRIES_MAX) {
+                run->fail("no refusal of %s was checked", t.method->path);
+            }
+            for (size_t j = 0; j < ARRAY_LENGTH(causes); j++) {
+                check_request(&t, &causes[j]);
+                run->end_alarms();
+            }
+        }
+        n_refused += t.n_refused;
+    }
+    return n_refused;
+}

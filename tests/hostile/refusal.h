@@ -1,0 +1,31 @@
+/*
+ * refusal.h - the oracle "a refused request has no effect", for every method
+ * that a member serves.
+ */
+#ifndef TESTS_HOSTILE_REFUSAL_H
+#define TESTS_HOSTILE_REFUSAL_H
+
+#include "tests/hostile/flood.h"
+#include "tests/hostile/member.h"
+
+/* All pointers are borrowed. */
+struct refusal_run {
+    struct pawld *member; /* the only one; no other client sends requests */
+    const struct rpc_method *const *methods;
+    size_t n_methods;
+    const struct shape *shape; /* of its store */
+    const char *user, *token;  /* NULL: authentication is off */
+    uint64_t seed;
+    /* Run the flood, close its connections, and wait until the member is idle.
+     */
+    void (*send)(const struct flood *f);
+    void (*end_alarms)(void); /* a request may have raised one */
+    /* Report the failure together with the last flood. It does not return. */
+    void (*fail)(const char *format, ...);
+};
+
+/* Returns how many refusals were checked. It also fails if it finds no refusal
+ * for a method. */
+size_t refusals_check(const struct refusal_run *run);
+
+#endif
