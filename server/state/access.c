@@ -436,34 +436,57 @@ struct decision {
 
 /* From one permitted range to the next, because a lease may have a million
  * keys. */
-static enum status check_lease(const struct decision *d, const struct access *a)
+static bool covers_lease(const struct auth_ranges *ranges,
+                         const struct leases *leases, int64_t lease)
 {
-    const struct auth_user *u = auth_find_user(d->state->auth, d->who.user);
-    const struct auth_ranges *ranges =
-        a->kind == AUTH_READ ? &u->may_read : &u->may_write;
     struct slice key = {(const uint8_t *)"", 0};
     size_t i = 0;
 
-    if (!u->is_root && a->kind == AUTH_WRITE &&
-        lease_is_session_of_another(d->state->leases, a->lease,
-                                    auth_user_id(d->state->auth, u->name))) {
-        return ST_PERMISSION_DENIED;
-    }
-    while (!u->is_root &&
-           lease_keys_from(d->state->leases, a->lease, key, &key, 1) > 0) {
+    while (lease_keys_from(leases, lease, key, &key, 1) > 0) {
         while (i < ranges->n && ranges->list[i].end.data != NULL &&
                slice_compare(ranges->list[i].end, key) <= 0) {
             i++;
         }
         if (i == ranges->n || slice_compare(ranges->list[i].begin, key) > 0) {
-            return ST_PERMISSION_DENIED;
+            return false;
         }
         if (ranges->list[i].end.data == NULL) {
-            return ST_OK;
+            return true;
         }
         key = ranges->list[i].end;
     }
-    return ST_OK;
+    return true;
+}
+
+/* The lease keeps the result. Otherwise each keepalive, and each put of a
+ * transaction, would search once for each range of the user. */
+static enum status check_lease(const struct decision *d, const struct access *a)
+{
+    const struct access_state *s = d->state;
+    const struct auth_user *u = auth_find_user(s->auth, d->who.user);
+    struct lease_verdicts *kept = lease_verdicts(s->leases, a->lease);
+    uint64_t user = auth_user_id(s->auth, u->name);
+    bool is_read = a->kind == AUTH_READ;
+    enum lease_verdict *verdict;
+
+    if (u->is_root || kept == NULL) {
+        return ST_OK;
+    }
+    if (!is_read && lease_is_session_of_another(s->leases, a->lease, user)) {
+        return ST_PERMISSION_DENIED;
+    }
+    if (kept->user != user || kept->auth_revision != auth_revision(s->auth)) {
+        *kept = (struct lease_verdicts){
+            .user = user, .auth_revision = auth_revision(s->auth)};
+    }
+    verdict = is_read ? &kept->read : &kept->write;
+    if (*verdict == LEASE_UNDECIDED) {
+        *verdict = covers_lease(is_read ? &u->may_read : &u->may_write,
+                                s->leases, a->lease)
+                       ? LEASE_PERMITTED
+                       : LEASE_DENIED;
+    }
+    return *verdict == LEASE_PERMITTED ? ST_OK : ST_PERMISSION_DENIED;
 }
 
 static enum status check_one(void *context, const struct access *a)

@@ -176,6 +176,15 @@ void leases_cancel_claims(struct leases *ls)
     }
 }
 
+/* ---- permissions --------------------------------------------------------- */
+
+struct lease_verdicts *lease_verdicts(const struct leases *ls, int64_t id)
+{
+    struct lease *l = lease_find(ls, id);
+
+    return l != NULL ? &l->verdicts : NULL;
+}
+
 /* ---- replicated ---------------------------------------------------------- */
 
 enum status lease_grant(struct leases *ls, int64_t id, int64_t ttl_s,
@@ -320,12 +329,14 @@ void lease_attach(struct leases *ls, int64_t id, struct slice key)
         return;
     }
     index_insert(ls->attachments, &at->item);
+    l->verdicts = (struct lease_verdicts){0};
 }
 
 void lease_detach(struct leases *ls, int64_t id, struct slice key)
 {
     struct attachment *at;
     struct index_item *item;
+    struct lease *l;
 
     if (id == 0) {
         return;
@@ -336,6 +347,10 @@ void lease_detach(struct leases *ls, int64_t id, struct slice key)
     if (item != NULL) {
         index_remove(ls->attachments, item);
         free(item);
+    }
+    l = lease_find(ls, id);
+    if (l != NULL) {
+        l->verdicts = (struct lease_verdicts){0};
     }
 }
 

@@ -53,6 +53,24 @@ void lease_claim_free(struct lease_claim *claim); /* NULL is fine */
 /* The open claims count nothing any more, and no longer refer to ls. */
 void leases_cancel_claims(struct leases *ls);
 
+/* ---- permissions --------------------------------------------------------- */
+
+/*
+ * What access.c has last found out about a user and the keys of a lease. It is
+ * not replicated, and is reset to zero when the lease gains or loses a key.
+ */
+struct lease_verdicts {
+    uint64_t user, auth_revision;
+    enum lease_verdict {
+        LEASE_UNDECIDED,
+        LEASE_PERMITTED,
+        LEASE_DENIED
+    } read,
+        write;
+};
+/* The caller may change them. NULL: there is no such lease. */
+struct lease_verdicts *lease_verdicts(const struct leases *ls, int64_t id);
+
 /* ---- replicated ---------------------------------------------------------- */
 
 /*

@@ -24,6 +24,7 @@ struct lease {
     uint64_t expected_revoke; /* see lease_expect_revoke() */
     uint64_t used_slots;      /* see lease_used_slots() */
     SLIST_HEAD(, slot) slots;
+    struct lease_verdicts verdicts;
     struct lease_owner owner;
     /* While the clock runs: */
     bool fresh;

@@ -207,6 +207,32 @@ START_TEST(write_in_the_log_is_not_ended_by_a_revocation_before_it)
 }
 END_TEST
 
+static bool may_use_lease(const char *user, bool reads_keys)
+{
+    struct users_call x;
+
+    users_call(&x,
+               reads_keys ? "/etcdserverpb.Lease/LeaseTimeToLive"
+                          : "/etcdserverpb.Lease/LeaseKeepAlive",
+               user, reads_keys ? "{\"ID\":11,\"keys\":true}" : "{\"ID\":11}");
+    return x.n_messages == 1;
+}
+
+/* Each decision differs from the one before in one of its inputs. */
+START_TEST(decision_about_a_lease_follows_its_keys_and_the_permissions)
+{
+    ck_assert(may_use_lease("rita", true));
+    ck_assert(!may_use_lease("rita", false));
+    ck_assert(may_use_lease("anna", false));
+    users_apply("{\"put\":{\"key\":<b/new>,\"lease\":11}}");
+    ck_assert(!may_use_lease("anna", false));
+    users_apply("{\"put\":{\"key\":<b/new>}}");
+    ck_assert(may_use_lease("anna", false));
+    users_apply(REVOKE_FROM_ANNA);
+    ck_assert(!may_use_lease("anna", false));
+}
+END_TEST
+
 /* What members propose themselves needs no user. */
 START_TEST(lease_expires_with_keys_of_any_user)
 {
@@ -457,6 +483,8 @@ int main(void)
     tcase_add_test(tc, write_after_the_revocation_in_the_log_is_refused);
     tcase_add_test(tc, write_in_the_log_is_not_ended_by_a_revocation_before_it);
     tcase_add_test(tc, lease_expires_with_keys_of_any_user);
+    tcase_add_test(tc,
+                   decision_about_a_lease_follows_its_keys_and_the_permissions);
     suite_add_tcase(suite, tc);
     tc = tcase_create("without authentication");
     tcase_add_checked_fixture(tc, users_setup_without_auth, one_node_teardown);
