@@ -77,6 +77,7 @@ static struct {
     struct flood floods[2]; /* of this wave */
     size_t n_floods;
     bool wave_lacks_quorum;
+    size_t round_work_max; /* as in struct attack */
     bool is_staged;   /* the second flood waits until the first one is idle */
     size_t n_settled; /* floods that have become idle in this way */
 
@@ -244,7 +245,7 @@ static size_t round_work_max(void)
     for (size_t i = run.n_settled; i < run.n_floods; i++) {
         bytes += run.floods[i].n_bytes;
     }
-    return ROUND_WORK_MAX +
+    return (run.round_work_max > 0 ? run.round_work_max : ROUND_WORK_MAX) +
            (bytes < INPUT_BYTES_MAX ? bytes : INPUT_BYTES_MAX) /
                INPUT_UNIT_BYTES;
 }
@@ -775,6 +776,7 @@ void search_repeat(const struct attack *a, const char *directory)
     run.target = &run.members[0];
     start_cluster(directory, a->n_ranges > 0, a->n_ranges);
     fill_store();
+    run.round_work_max = a->round_work_max;
     run.is_staged = a->first != NULL;
     if (run.is_staged) {
         add_flood(a->first);

@@ -23,6 +23,7 @@ struct attack {
     /* Instead of part. Each request of each connection has another number. */
     void (*pack)(size_t number, struct buffer *out);
     bool does_not_read;
+    size_t round_work_max; /* without that for input; 0: as in the search */
     size_t n_ranges; /* not 0: its user has permissions for so many keys */
     /* Not NULL: the flood of that attack is sent first, and stays connected. */
     const struct attack *first;

@@ -59,6 +59,8 @@ static void pack_acquire_with_new_lease(size_t number, struct buffer *out)
     request_append_number(out, 3, 3600);       /* ttl */
 }
 
+/* For work that would grow with MEMORY_LIMIT, which is small here. */
+#define SMALL_ROUND 15000
 #define DELETE_ALL "\n\1k\22\1l"
 
 /* clang-format off */
@@ -70,7 +72,7 @@ static const struct attack nested_watches = {
     .n_requests = 50, .n_connections = 40, .does_not_read = true};
 static const struct attack observers = {
     .method = "/v3electionpb.Election/Observe", .part = "\n\1k", .n_parts = 1,
-    .n_requests = 1, .n_connections = 300};
+    .n_requests = 2, .n_connections = 300};
 /* clang-format on */
 
 /* Each has once failed an oracle. */
@@ -102,15 +104,15 @@ static const struct attack attacks[] = {
     {{"watches of nested ranges", 600, 4000, 10, 0, 0, 0, true},
      "KV/DeleteRange", DELETE_ALL, 1, .n_requests = 1, .n_connections = 1,
      .first = &nested_watches},
-    {{"a large value for many observers", .n_keys = 2, .value_bytes = 1000000},
+    {{"a value for many observers", .n_keys = 2, .value_bytes = 40000},
      "KV/DeleteRange", "\n\10k/%06zu", 1, .n_requests = 1, .n_connections = 1,
-     .first = &observers},
+     .first = &observers, .round_work_max = SMALL_ROUND},
     {{"reads of a large leader", .n_keys = 1, .value_bytes = 1000000},
      "/v3electionpb.Election/Leader", "\n\1k", 1, .n_requests = 1,
-     .n_connections = 300},
+     .n_connections = 300, .round_work_max = SMALL_ROUND},
     {{"reads of a large lock", 1, 0, 1000000, 0, 1, 1, false},
      "/pawl.v1.Lock/Check", "\n\10k/%06zu", 1, .n_requests = 1,
-     .n_connections = 300},
+     .n_connections = 300, .round_work_max = SMALL_ROUND},
     {{"locks that grant their leases", .n_keys = 1},
      "/pawl.v1.Lock/Acquire", .pack = pack_acquire_with_new_lease,
      .n_requests = 100, .n_connections = 40},
