@@ -134,7 +134,7 @@ lint: ## clang-tidy, cppcheck, shellcheck
 install: all ## to DESTDIR, under PREFIX (/usr/local)
 	$(INSTALL) -d $(addprefix $(DESTDIR),$(BINDIR) $(LIBDIR)/pkgconfig \
 		$(INCLUDEDIR)/pawl/etcd $(DOCDIR)/docs/reference $(DOCDIR)/examples \
-		$(MANDIR)/man1 $(MANDIR)/man8)
+		$(MANDIR)/man1 $(MANDIR)/man3 $(MANDIR)/man8)
 	$(INSTALL) -m 755 $(PROGRAMS) $(DESTDIR)$(BINDIR)
 	$(INSTALL) -m 644 $(PAWL_A) $(DESTDIR)$(LIBDIR)
 	$(INSTALL) -m 755 $(PAWL_SO) $(DESTDIR)$(LIBDIR)
@@ -148,6 +148,7 @@ install: all ## to DESTDIR, under PREFIX (/usr/local)
 		-e 's|@REQUIRES@|$(LIBPAWL_PKGS)|' client/pawl.pc.in \
 		>$(DESTDIR)$(LIBDIR)/pkgconfig/pawl.pc
 	$(INSTALL) -m 644 client/pawlctl.1 $(DESTDIR)$(MANDIR)/man1
+	$(INSTALL) -m 644 client/libpawl.3 $(DESTDIR)$(MANDIR)/man3
 	$(INSTALL) -m 644 server/pawld.8 $(DESTDIR)$(MANDIR)/man8
 	$(INSTALL) -m 644 COPYING *.md $(DESTDIR)$(DOCDIR)
 	$(INSTALL) -m 644 docs/*.md docs/*.png $(DESTDIR)$(DOCDIR)/docs

@@ -18,6 +18,7 @@
  *     history.c    changes of a key, times, diff, revert and compaction
  *     refresh.c    new endpoints from the member list
  *     keepalive.c  keeps a lease alive from a thread
+ *     waiter.c     waits for a lock in a thread
  *     watch.c      receives events in a thread
  *
  * A handle, and all that these functions do with it, belongs to one thread.

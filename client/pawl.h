@@ -893,6 +893,34 @@ pawl_lock_hold(struct pawl *p, struct pawl_bytes name,
 PAWL_API enum pawl_status pawl_hold_release(struct pawl *p,
                                             struct pawl_hold *hold);
 
+/*
+ * A waiter is a pawl_lock_hold() in a thread, with a handle of its own, for a
+ * program with an event loop. It keeps its place in the queue as that call
+ * does, and keeps the lock alive once it has it.
+ */
+struct pawl_waiter;
+
+/* It does not block. p is borrowed for the call, the rest is copied.
+ * options->cancel_fd must be 0. *waiter gets NULL on failure. */
+PAWL_API enum pawl_status
+pawl_lock_hold_start(struct pawl *p, struct pawl_bytes name,
+                     const struct pawl_lock_options *options,
+                     struct pawl_waiter **waiter);
+/* A descriptor for poll() that becomes readable when the wait is over, with or
+ * without the lock. The waiter owns it. */
+PAWL_API int pawl_waiter_fd(const struct pawl_waiter *w);
+/*
+ * Free w, and return what pawl_lock_hold() would; p gets the error text. It
+ * does not block if the descriptor is readable.
+ *
+ * Otherwise it ends the wait as cancel_fd does, which usually takes one
+ * request. The lock may just have been granted: then it returns PAWL_OK, and
+ * the caller must release *hold.
+ */
+PAWL_API enum pawl_status pawl_waiter_finish(struct pawl *p,
+                                             struct pawl_waiter *w,
+                                             struct pawl_hold **hold);
+
 struct pawl_check_result {
     struct pawl_header header;
     bool held;                /* the token of the call is a holder's */
@@ -993,6 +1021,11 @@ PAWL_API enum pawl_status pawl_election_campaign(
 PAWL_API enum pawl_status pawl_election_hold(
     struct pawl *p, struct pawl_bytes name, struct pawl_bytes value,
     const struct pawl_lock_options *options, struct pawl_hold **hold);
+
+/* The same without blocking, as pawl_lock_hold_start(). */
+PAWL_API enum pawl_status pawl_election_hold_start(
+    struct pawl *p, struct pawl_bytes name, struct pawl_bytes value,
+    const struct pawl_lock_options *options, struct pawl_waiter **waiter);
 
 /* The leader changes its value. PAWL_FENCED: it is not the leader any more. */
 PAWL_API enum pawl_status

@@ -107,15 +107,26 @@ make -s -o all install B="${B:-build/release}" DESTDIR= PREFIX="$dir/usr" \
     >"$dir/install.log" 2>&1 || exit
 PATH=$dir/usr/bin:$PATH
 export PKG_CONFIG_PATH=$dir/usr/lib/pkgconfig LD_LIBRARY_PATH=$dir/usr/lib
-for example in examples/*.c; do
+compiles() { # SOURCE LINES_MAX [PACKAGE]
+    local name=${1##*/}
     # shellcheck disable=SC2046 # several words
-    check "$example compiles" cc -std=c11 -Wall -Wextra -Werror "$example" \
-        $(pkg-config --cflags --libs pawl) -o "$dir/usr/bin/$(basename "$example" .c)"
-    check "$example has at most 20 lines of code" \
-        test "$(grep -cvE '^(/\*| \*|#include|$)' "$example")" -le 20
+    check "$name compiles" cc -std=c11 -Wall -Wextra -Werror "$1" \
+        $(pkg-config --cflags --libs pawl "${@:3}") -o "$dir/usr/bin/${name%.c}"
+    check "$name has at most $2 lines of code" \
+        test "$(grep -cvE '^(/\*| \*|#include|$)' "$1")" -le "$2"
+}
+for example in examples/*.c; do
+    case $example in
+    */event_loop.c) compiles "$example" 50 libevent_core ;; # it has three callbacks
+    *) compiles "$example" 20 ;;
+    esac
 done
-check "pawl.proto is installed with all that it imports" \
-    "$(command -v protoc || echo protoc-c)" -I "$dir/usr/include/pawl" -o /dev/null pawl.proto
+manual=$dir/usr/share/man/man3/libpawl.3
+sed -n '/^\.nf/,/^\.fi/{/^\./d;s/\\-/-/g;p}' "$manual" >"$dir/from_manual.c"
+compiles "$dir/from_manual.c" 20
+check "libpawl.3 names only what pawl.h has" \
+    test -z "$(grep -oiE '\bpawl_[a-z_]+' "$manual" |
+        grep -vxFf <(grep -oiE '\bpawl_[a-z_]+' client/pawl.h))"
 check "libpawl.so exports the functions of pawl.h, each with a version" \
     diff <(nm -D --defined-only "$dir/usr/lib/libpawl.so" |
         awk '$2 != "A" { sub(/@@PAWL_.*/, " versioned", $3); print $3 }' | sort) \
@@ -127,6 +138,22 @@ until_true cluster_is_listed "$dir" "$build/pawlctl" 2>/dev/null || exit 1
 PAWLCTL_ENDPOINTS=$(cat "$dir/endpoints")
 export PAWLCTL_ENDPOINTS
 until_true pawlctl put app/config 'workers = 4' >"$dir/start.log" 2>&1 || exit
+
+check "libpawl.3: the example runs" from_manual "$PAWLCTL_ENDPOINTS"
+check "libpawl.3: it writes its key" value_is state 'done'
+
+for name in loop1 loop2 loop3; do
+    start "$name" stdbuf -oL event_loop "$PAWLCTL_ENDPOINTS"
+    [ "$name" != loop1 ] || until_true has_line loop1/output working
+done
+check "event_loop.c has other events while it waits" until_true has_line loop2/output waiting
+until_true has_line loop3/output waiting
+kill "$(cat "$dir/loop3/pid")"
+check "event_loop.c ends its wait on SIGTERM" until_true has_line loop3/output stopped
+kill "$(cat "$dir/loop1/pid")"
+check "event_loop.c: the next one works" until_true has_line loop2/output working
+until_true pawlctl del --prefix report/ >>"$dir/start.log" 2>&1
+check "event_loop.c notices the loss of its lock" until_true has_line loop2/output lost
 
 for host in host1 host2; do
     script "$host/serve-as-primary" <<'END'

@@ -444,6 +444,64 @@ START_TEST(holder_token_is_that_of_the_oldest_holder)
 }
 END_TEST
 
+static size_t queue_length(void)
+{
+    struct pawl_queue_result *r;
+    size_t n;
+
+    assert_ok(pawl_lock_inspect(p, pawl_text("l"), 0, &r));
+    n = r->n_entries;
+    pawl_free(r);
+    return n;
+}
+
+static bool wait_is_over(const struct pawl_waiter *w, int timeout_ms)
+{
+    struct pollfd ready = {.fd = pawl_waiter_fd(w), .events = POLLIN};
+
+    return poll(&ready, 1, timeout_ms) == 1;
+}
+
+START_TEST(waiters_get_the_lock_in_their_order_unless_they_leave)
+{
+    const struct pawl_lock_options o = {.ttl_s = 3600, .wait_ms = -1};
+    struct pawl_hold *h = hold("l", o), *none;
+    struct pawl_leader_result *leader;
+    struct pawl_waiter *w[3];
+    char value[] = "ann";
+
+    for (size_t i = 0; i < 2; i++) {
+        assert_ok(pawl_lock_hold_start(p, pawl_text("l"), &o, &w[i]));
+        wait_until(queue_length() == i + 2, short_pause());
+    }
+    assert_ok(pawl_election_hold_start(p, pawl_text("l"), pawl_text(value), &o,
+                                       &w[2]));
+    value[0] = 'x'; /* it was copied */
+    wait_until(queue_length() == 4, short_pause());
+    ck_assert(!wait_is_over(w[0], 0));
+    ck_assert_int_eq(pawl_waiter_finish(p, w[0], &none), PAWL_TIMEOUT);
+    ck_assert_ptr_null(none);
+    ck_assert_uint_eq(queue_length(), 3);
+    for (size_t i = 1; i < 3; i++) {
+        ck_assert(!wait_is_over(w[i], 0));
+        assert_ok(pawl_hold_release(p, h));
+        ck_assert(wait_is_over(w[i], (int)PATIENCE_MS));
+        assert_ok(pawl_waiter_finish(p, w[i], &h));
+    }
+    assert_ok(pawl_election_leader(p, pawl_text("l"), &leader));
+    ck_assert_str_eq(leader->kv.value.data, "ann");
+    pawl_free(leader);
+
+    /* A failure makes the descriptor readable, too. */
+    assert_ok(pawl_lock_hold_start(
+        p, pawl_text("l"), &(struct pawl_lock_options){.try_only = true}, w));
+    ck_assert(wait_is_over(w[0], (int)PATIENCE_MS));
+    ck_assert_int_eq(pawl_waiter_finish(p, w[0], &none), PAWL_NOT_ACQUIRED);
+    ck_assert_ptr_nonnull(strstr(pawl_error(p), "the lock is held by"));
+    assert_ok(pawl_hold_release(p, h));
+}
+END_TEST
+
 #define LOCKS 3000 /* more than one step of a list has */
 
 START_TEST(lists_have_each_lock_once_up_to_their_limit)
@@ -502,6 +560,7 @@ int main(void)
     tcase_add_test(tc, J1_break_ends_one_grant_however_often_it_is_repeated);
     tcase_add_test(tc, J2_lock_call_does_not_grant_an_ended_lease_again);
     tcase_add_test(tc, holder_token_is_that_of_the_oldest_holder);
+    tcase_add_test(tc, waiters_get_the_lock_in_their_order_unless_they_leave);
     tcase_add_test(tc, lists_have_each_lock_once_up_to_their_limit);
     suite_add_tcase(s, tc);
     return program_run(s);
