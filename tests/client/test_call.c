@@ -552,7 +552,8 @@ START_TEST(J3_call_after_a_lost_write_begins_at_another_endpoint)
     reopen(one.address, two.address, 5000);
     p->breakers[0].pause_ms = 8000; /* so that no slow machine outlasts it */
     p->session.is_unsupported = true;
-    fake_respond_with(&one, FAKE_PUT, FAKE_DROP, GRPC_OK, NULL);
+    fake_respond_with(&one, FAKE_PUT, FAKE_FAIL, status_code(ST_TIMEOUT),
+                      status_text(ST_TIMEOUT));
     ck_assert_int_eq(put("k", "lost"), PAWL_MAYBE_APPLIED);
     ck_assert_int_eq(put("k", "v"), PAWL_OK);
     ck_assert_uint_eq(fake_calls(&two, FAKE_PUT), 1);
