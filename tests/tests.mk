@@ -104,7 +104,7 @@ $(call tests_of,sim): $(B)/%: $(B)/%.o $(call test_objects,sim) $(SIM_A) $(RAFT_
 $(call tests_of,hostile): $(B)/%: $(B)/%.o $(call test_helpers,hostile) $(COUNTED_OBJ) \
 		$(SERVER_A) $(RAFT_A) $(PROTO_A)
 	$(LINK) $(COUNTED_WRAP)
-$(E2E_PROGRAMS): $(B)/%: $(B)/%.o $(call test_objects,e2e) $(CLIENT_A) $(PROTO_A)
+$(E2E_PROGRAMS): $(B)/%: $(B)/%.o $(call test_objects,e2e) $(CTL_A) $(CLIENT_A) $(PROTO_A)
 	$(LINK) $(CHECK_LIBS)
 $(B)/tests/%.so: tests/%.c $(B)/flags
 	@mkdir -p $(@D)
@@ -199,8 +199,8 @@ check-e2e: ## real servers, real sockets, kill -9: minutes
 	@scripts/count-tests $(foreach t,$(E2E_TESTS),$(B)/$(t:$(B)/%=%).log)
 
 check-crowd: $(PROGRAMS) $(B)/tests/e2e/faults/test_crowd
-check-crowd: ## 1,000 clients with locks and counters under faults: half an hour; TIME=5m
-	@TIME=$(or $(TIME),30m) $(B)/tests/e2e/faults/test_crowd
+check-crowd: ## 1,000 clients with locks and counters under faults: half an hour; TIME=5m; their logins last TOKEN_TTL=3s
+	@TIME=$(or $(TIME),30m) TOKEN_TTL=$(or $(TOKEN_TTL),3s) $(B)/tests/e2e/faults/test_crowd
 
 check-large: $(PROGRAMS) $(addprefix $(B)/tests/,e2e/test_large_work e2e/test_leases \
 		server/kv/test_compact)

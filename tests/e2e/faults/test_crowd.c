@@ -5,7 +5,8 @@
  *
  * The deadline of each call outlasts every fault. So no call may fail, least of
  * all as "maybe applied". Each kind of fault happens once; with TIME=30m in the
- * environment, faults of random kinds and lengths go on for so long.
+ * environment, faults of random kinds and lengths go on for so long. With
+ * TOKEN_TTL=3s the clients are users, whose tokens expire after that time.
  */
 #include <inttypes.h>
 #include <poll.h>
@@ -16,7 +17,7 @@
 #include <sys/resource.h>
 #include <unistd.h>
 
-#include "client/pawl.h"
+#include "client/ctl/request.h"
 #include "proto/base/array.h"
 #include "proto/base/duration.h"
 #include "tests/e2e/clients/run.h"
@@ -25,6 +26,7 @@
 #define LOCKERS 1000
 #define LOCKS 100
 #define COUNTERS 12 /* clients */
+#define USERS 10
 #define PERMITS 3
 #define TTL_S 10
 #define HOLD_MS_MAX 2000
@@ -59,6 +61,7 @@ struct client_thread {
 static struct run run;
 static struct network *net;
 static char endpoints[200];
+static const char *token_ttl; /* NULL: authentication is off */
 static int stop_fd; /* readable at the end */
 static struct client_thread clients[LOCKERS + COUNTERS];
 static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER; /* over locks */
@@ -74,10 +77,15 @@ static void pause_ms(uint64_t ms)
     (void)poll(&(struct pollfd){stop_fd, POLLIN, 0}, 1, (int)ms);
 }
 
-static struct pawl *open_handle(void)
+static struct pawl *open_handle(size_t client)
 {
+    char user[24];
+
+    snprintf(user, sizeof(user), "u%zu", client % USERS);
     return pawl_open(
         &(struct pawl_options){.endpoints = endpoints,
+                               .user = token_ttl != NULL ? user : NULL,
+                               .password = token_ttl != NULL ? "secret" : NULL,
                                .call_timeout_ms = (uint32_t)PATIENCE_MS},
         NULL);
 }
@@ -131,7 +139,7 @@ static void *run_counter(void *context)
     struct client_thread *c = context;
 
     while (!run.stop) {
-        c->pawl = open_handle();
+        c->pawl = open_handle(c->id);
         for (int i = 0; i < 20 && !run.stop; i++) {
             increment(c);
             pause_ms(random_below(&c->random, COUNTER_PAUSE_MS_MAX));
@@ -144,7 +152,7 @@ static void *run_counter(void *context)
 /* The increments have returned 1 to n, each once. */
 static void verify_counter(void)
 {
-    struct pawl *p = open_handle();
+    struct pawl *p = open_handle(0);
     int64_t n = (int64_t)run.acknowledged;
     struct pawl_get_result *got;
 
@@ -257,7 +265,7 @@ static void *run_locker(void *context)
     struct pawl_lease_result *lease;
 
     pause_ms(random_below(&c->random, HOLD_MS_MAX));
-    c->pawl = open_handle();
+    c->pawl = open_handle(c->id);
     if (c->id / LOCKS % 2 == 0 &&
         succeeds(c, "grant", pawl_lease_grant(c->pawl, 1000000, 0, &lease))) {
         c->lease = lease->lease;
@@ -317,9 +325,85 @@ static void verify_lock(size_t number, struct lock *lock)
     }
 }
 
+/* ---- users --------------------------------------------------------------- */
+
+static void call(struct pawl *p, const char *method, const void *request)
+{
+    ck_assert_msg(ctl_call(p, method, request, NULL) == PAWL_OK, "%s: %s",
+                  method, pawl_error(p));
+}
+
+static void call_with(struct pawl *p, const char *method, char *a, char *b)
+{
+    ProtobufCMessage *request = ctl_request_new(method, (char *[]){a, b, NULL});
+
+    call(p, method, request);
+    free(request);
+}
+
+/* The users may read and write all keys. */
+static void enable_users(void)
+{
+    Etcdserverpb__AuthRoleGrantPermissionRequest grant =
+        ETCDSERVERPB__AUTH_ROLE_GRANT_PERMISSION_REQUEST__INIT;
+    Authpb__Permission all = AUTHPB__PERMISSION__INIT;
+    struct pawl *p = open_handle(0);
+    char name[24] = "root", password[] = "secret", role[] = "crowd";
+
+    call_with(p, "Auth/UserAdd", name, password);
+    call_with(p, "Auth/UserGrantRole", name, name);
+    call_with(p, "Auth/RoleAdd", role, NULL);
+    all.permtype = AUTHPB__PERMISSION__TYPE__READWRITE;
+    all.key = all.range_end = (ProtobufCBinaryData){1, (uint8_t[]){0}};
+    grant.name = role;
+    grant.perm = &all;
+    call(p, "Auth/RoleGrantPermission", &grant);
+    for (size_t i = 0; i < USERS; i++) {
+        snprintf(name, sizeof(name), "u%zu", i);
+        call_with(p, "Auth/UserAdd", name, password);
+        call_with(p, "Auth/UserGrantRole", name, role);
+    }
+    call(p, "Auth/AuthEnable", NULL);
+    pawl_close(p);
+}
+
+/* The value of --auth-token. A JWT expires even while it is in use. */
+static char *token_flag(const char *key_file)
+{
+    FILE *f = fopen(key_file, "w");
+
+    ck_assert_ptr_nonnull(f);
+    fputs("the key that signs the tokens of this test", f);
+    ck_assert_int_eq(fclose(f), 0);
+    return mem_printf("jwt,sign-method=HS256,priv-key=%s,ttl=%s", key_file,
+                      token_ttl != NULL ? token_ttl : "5m");
+}
+
 /* ---- faults -------------------------------------------------------------- */
 
 enum fault { KILL, PAUSE, PARTITION, DEAF_THEN_KILLED, FAULTS };
+
+static bool leads(struct pawl *p, size_t member)
+{
+    Etcdserverpb__StatusResponse *r;
+    bool is_leader = ctl_call_endpoint(p, member, "Maintenance/Status", NULL,
+                                       &r) == PAWL_OK &&
+                     r->leader == r->header->member_id;
+
+    pawl_free(r);
+    return is_leader;
+}
+
+/* cluster_leader() cannot log in. */
+static size_t find_leader(void)
+{
+    struct pawl *p = open_handle(0);
+    size_t i = 0;
+
+    wait_until(leads(p, ++i % 3), short_pause());
+    pawl_close(p);
+    return i % 3;
+}
 
 static void wait_for_progress(void)
 {
@@ -369,12 +453,12 @@ static void strike_for(uint64_t duration_ms)
     unsigned n = 0;
 
     for (enum fault f = FAULTS; f-- > 0; n++) {
-        size_t leader = cluster_leader(run.cluster);
+        size_t leader = find_leader();
 
         strike(f, leader, leader, 1000);
     }
     while (clock_ms() < start_ms + duration_ms && run.findings == 0) {
-        size_t leader = cluster_leader(run.cluster);
+        size_t leader = find_leader();
 
         strike((enum fault)random_below(&random, FAULTS),
                random_below(&random, 2) ? leader : random_below(&random, 3),
@@ -389,6 +473,33 @@ static void strike_for(uint64_t duration_ms)
 
 /* ---- the test ------------------------------------------------------------ */
 
+static void start_cluster(void)
+{
+    static const char *flags[] = {"--bcrypt-cost", "4", "--auth-token", NULL,
+                                  NULL};
+    char *key_file;
+
+    net = network_new(3);
+    run.cluster = cluster_new(&(struct cluster_config){.n = 3,
+                                                       .heartbeat_ms = "50",
+                                                       .election_ms = "500",
+                                                       .flags = flags,
+                                                       .network = net});
+    key_file = mem_printf("%s/token.key", cluster_dir(run.cluster));
+    flags[3] = token_flag(key_file);
+    free(key_file);
+    for (size_t i = 0; i < 3; i++) {
+        cluster_start(run.cluster, i);
+    }
+    cluster_settle(run.cluster);
+    snprintf(endpoints, sizeof(endpoints), "%s,%s,%s",
+             cluster_address(run.cluster, 0), cluster_address(run.cluster, 1),
+             cluster_address(run.cluster, 2));
+    if (token_ttl != NULL) {
+        enable_users();
+    }
+}
+
 static void start_clients(void)
 {
     pthread_attr_t small;
@@ -397,9 +508,6 @@ static void start_clients(void)
     getrlimit(RLIMIT_NOFILE, &files);
     files.rlim_cur = files.rlim_max;
     setrlimit(RLIMIT_NOFILE, &files);
-    snprintf(endpoints, sizeof(endpoints), "%s,%s,%s",
-             cluster_address(run.cluster, 0), cluster_address(run.cluster, 1),
-             cluster_address(run.cluster, 2));
     stop_fd = eventfd(0, EFD_CLOEXEC);
     pthread_attr_init(&small);
     pthread_attr_setstacksize(&small, STACK_BYTES);
@@ -445,9 +553,11 @@ START_TEST(J1_locks_and_counters_stay_exact_under_faults)
     size_t n_holds = 0;
 
     test_clock_use_real();
-    net = network_new(3);
-    run.cluster = cluster_up(&(struct cluster_config){
-        .n = 3, .heartbeat_ms = "50", .election_ms = "500", .network = net});
+    token_ttl = getenv("TOKEN_TTL");
+    if (token_ttl != NULL && token_ttl[0] == '\0') {
+        token_ttl = NULL;
+    }
+    start_cluster();
     start_clients();
     wait_for_progress();
     strike_for(duration_ms());

@@ -503,7 +503,7 @@ void cluster_start(struct cluster *c, size_t i)
 {
     static const char *const none[] = {NULL};
 
-    cluster_start_with(c, i, none);
+    cluster_start_with(c, i, c->config.flags != NULL ? c->config.flags : none);
 }
 
 void cluster_start_with(struct cluster *c, size_t i, const char *const *flags)
