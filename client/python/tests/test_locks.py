@@ -111,6 +111,21 @@ def test_close_releases_locks_and_ends_waits(
         lock.put(name, "")
 
 
+def test_close_wakes_an_idle_observer(server: Server, name: str) -> None:
+    async def run() -> None:
+        async with pawl.aio.connect(server.endpoint, timeout=600) as client:
+            leaders = client.observe(name)
+            assert await anext(leaders) is None
+            async with client.lock(name):
+                assert await anext(leaders)
+            assert await anext(leaders) is None
+            waiting = asyncio.ensure_future(anext(leaders))
+        with pytest.raises(pawl.NotApplied, match="closed"):
+            await asyncio.wait_for(waiting, 30)
+
+    asyncio.run(run())
+
+
 def test_lead_campaigns_again_after_a_loss(client: pawl.Client, name: str) -> None:
     leaders = client.observe(name)
     assert next(leaders) is None

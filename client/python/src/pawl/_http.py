@@ -8,6 +8,7 @@ import asyncio
 import io
 import json
 import sys
+import weakref
 from collections.abc import AsyncGenerator, Iterator, Mapping
 from contextlib import contextmanager
 from enum import IntEnum
@@ -57,6 +58,7 @@ class Endpoint:
         self.url = url
         self._settings = settings
         self._pool: aiohttp.ClientSession | None = None
+        self._streams: weakref.WeakSet[aiohttp.ClientResponse] = weakref.WeakSet()
         self._is_closed = False
 
     async def post(self, path: str, body: Json, headers: Mapping[str, str], limit: float) -> Json:
@@ -72,6 +74,7 @@ class Endpoint:
         with self._failures(limit):
             async with time_limit(limit):
                 response = await self._send(path, body, headers)
+            self._streams.add(response)
             async with response:
                 line = bytearray()  # aiohttp's readline() has a limit, and a message has none.
                 while True:
@@ -90,6 +93,8 @@ class Endpoint:
 
     async def close(self) -> None:
         self._is_closed = True
+        for response in self._streams:  # Closing the pool does not wake their readers.
+            response.close()
         if self._pool:
             await self._pool.close()
 
