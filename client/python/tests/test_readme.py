@@ -2,6 +2,7 @@
 
 import asyncio
 import re
+import signal
 from importlib.metadata import version
 from pathlib import Path
 from typing import Any
@@ -21,7 +22,10 @@ class NoMoreParts(Exception):
 
 
 @pytest.mark.parametrize("code", [JOB, ASYNC_JOB, LEADER], ids=["job", "asyncio", "leader"])
-def test_worker_writes_its_parts(pawl_client: pawl.Client, code: str) -> None:
+def test_worker_writes_its_parts(
+    pawl_client: pawl.Client, code: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(signal, "signal", lambda *arguments: None)
     parts = ["two", "one"]
 
     def next_part() -> str:
@@ -36,6 +40,25 @@ def test_worker_writes_its_parts(pawl_client: pawl.Client, code: str) -> None:
         asyncio.run(names["report"]())
     assert [change.text for change in pawl_client.history("reports/today")] == ["two", "one"]
     assert list(pawl_client.get_prefix("")) == ["config/interval", "reports/today"]
+
+
+def test_leader_survives_an_outage_and_resigns_at_sigterm(pawl_client: pawl.Client) -> None:
+    failures = [pawl.Unavailable("down"), pawl.MaybeApplied("down")]
+
+    def next_part() -> str:
+        if failures:
+            raise failures.pop()
+        signal.raise_signal(signal.SIGTERM)
+        raise NoMoreParts
+
+    pawl_client.put("config/interval", "0")
+    handler = signal.signal(signal.SIGTERM, signal.SIG_IGN)
+    try:
+        with pytest.raises(KeyboardInterrupt):
+            exec(LEADER, {"next_part": next_part})
+    finally:
+        signal.signal(signal.SIGTERM, handler)
+    assert pawl_client.leader("worker") is None
 
 
 def test_other_examples_run(pawl_client: pawl.Client) -> None:
