@@ -130,6 +130,8 @@ final class Waiter {
       if (deadline.hasPassed()) {
         throw e;
       }
+      String warning = "still waiting for the lock \"" + name + "\": " + e.getMessage();
+      System.getLogger("pawl").log(System.Logger.Level.WARNING, warning);
       return null;
     }
   }

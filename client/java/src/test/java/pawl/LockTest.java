@@ -19,6 +19,7 @@ import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.TimeUnit;
+import java.util.logging.Logger;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.extension.ExtendWith;
 import pawl.junit.PawlExtension;
@@ -86,6 +87,20 @@ class LockTest {
       server.close();
       assertTrue(lock.lost().get().getMessage().contains("within the TTL"));
       assertThrows(FencedException.class, () -> lock.update("k", old -> "v"));
+    }
+  }
+
+  @Test
+  void warnsWhileNoMemberResponds() throws Exception {
+    var warnings = new StringBuffer();
+    Logger logger = Logger.getLogger("pawl");
+    logger.setFilter(entry -> warnings.append(entry.getMessage()).isEmpty());
+    try (Client client =
+        Pawl.builder().endpoints("127.0.0.1:1").timeout(Duration.ofMillis(100)).connect()) {
+      inThread(() -> client.lock("l"));
+      await(() -> warnings.indexOf("still waiting for the lock \"l\": no member") >= 0);
+    } finally {
+      logger.setFilter(null);
     }
   }
 
