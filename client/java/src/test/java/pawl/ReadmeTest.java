@@ -85,6 +85,10 @@ class ReadmeTest {
     pawlctl(server, "lock-break", "worker", "--reason", "test");
     client.put("config/greeting", "hi");
     await(() -> client.get("status/greeting").map(KeyValue::text).equals(Optional.of("hi")));
+    process.toHandle().destroy(); // SIGTERM
+    process.waitFor();
+    assertEquals(Optional.empty(), client.leader("worker"));
+    assertEquals("stopped", process.inputReader().readLine());
   }
 
   @Test
