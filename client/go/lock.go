@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"math"
 	"os"
 	"os/user"
@@ -174,8 +175,14 @@ func (c *Client) Lock(ctx context.Context, name string, options ...LockOption) (
 			return nil, err
 		case timeLeft() <= 0:
 			return nil, because(ErrNotAcquired, err)
+		case err != errPlaceLost:
+			warnOfWait(name, err)
 		}
 	}
+}
+
+func warnOfWait(name string, err error) {
+	slog.Warn("pawl: still waiting for a lock", "name", name, "error", err)
 }
 
 var errPlaceLost = errors.New("the place in the queue was lost")
@@ -225,6 +232,8 @@ func (c *Client) queue(ctx context.Context, o *lockOptions, timeLeft func() time
 			return l, nil
 		case timeLeft() <= 0:
 			return nil, fmt.Errorf("%w: the lock %q is taken", ErrNotAcquired, in.Name)
+		case err != nil && ctx.Err() == nil:
+			warnOfWait(string(in.Name), err)
 		}
 	}
 }
