@@ -3,6 +3,7 @@ package pawl
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"strconv"
 	"time"
 
@@ -89,6 +90,8 @@ func (c *Client) follow(parent context.Context, m *mirror, changed onChange) err
 			return reason(parent)
 		case err != nil && !errors.Is(err, ErrUnavailable):
 			return err
+		case err != nil:
+			slog.Warn("pawl: no member serves a watch, so its keys may be old", "revision", m.revision, "error", err)
 		}
 		sleep(ctx, c.backoff(failures, c.timeout/3))
 	}

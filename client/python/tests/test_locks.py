@@ -148,6 +148,14 @@ def test_lead_campaigns_again_after_a_loss(client: pawl.Client, name: str) -> No
     assert client.leader(name) is None
 
 
+def test_blocking_lead_refuses_an_async_function(client: pawl.Client, name: str) -> None:
+    async def work(lock: pawl.Lock) -> None:
+        pass
+
+    with pytest.raises(TypeError, match=r"pawl\.aio"):
+        _ = client.lead(name, "me", work)
+
+
 def test_stopped_leader_resigns_after_its_function(client: pawl.Client, name: str) -> None:
     stop = threading.Event()
 

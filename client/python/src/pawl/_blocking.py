@@ -1,6 +1,7 @@
 """The blocking interface. Functions of the program always run in the thread that called."""
 
 import asyncio
+import inspect
 import threading
 from collections.abc import Callable, Coroutine, Generator, Iterable, Iterator, Sequence
 from functools import partial
@@ -178,6 +179,8 @@ class Client(Writer):
         Setting `stop` ends a campaign, and this call returns None. For a leader it makes
         `lock.is_held` false; the process resigns when the function has returned.
         """
+        if inspect.iscoroutinefunction(function):
+            raise TypeError("an async function needs the client of pawl.aio.connect()")
         while not (stop and stop.is_set()):
             core = self._core._candidate(name, value, ttl, delay)
             if stop:

@@ -6,7 +6,7 @@ from contextlib import aclosing
 from typing import NamedTuple, TypeVar
 
 from . import _types as types
-from ._connection import Connection, code_of, mentions
+from ._connection import Connection, code_of, log, mentions
 from ._errors import NotApplied, ResultLost, Unavailable
 from ._http import Code
 from ._types import Compare, Data, Get, Json, KeyValue, Operation, Put, TxnResult, encode
@@ -153,6 +153,8 @@ async def follow(
                     revision = state.revision
                     yield state
         failures += 1
+        if failures % 20 == 0:
+            log.warning("no member serves a watch: its keys are still at revision %d", revision)
         await connection.back_off(failures)
         if has_gap:
             try:

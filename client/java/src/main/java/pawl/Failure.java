@@ -1,6 +1,7 @@
 package pawl;
 
 import java.io.IOException;
+import java.net.ConnectException;
 import java.util.Arrays;
 import java.util.Set;
 
@@ -40,8 +41,9 @@ record Failure(int code, String text, String outcome, Throwable cause) {
 
   /** Returns the failure of an attempt without a complete response. */
   static Failure of(IOException error, boolean mayHaveArrived) {
-    return new Failure(
-        UNAVAILABLE, error.toString(), mayHaveArrived ? "unknown" : "not-applied", error);
+    // The JDK's ConnectException has no message.
+    String text = error instanceof ConnectException ? "cannot connect" : error.toString();
+    return new Failure(UNAVAILABLE, text, mayHaveArrived ? "unknown" : "not-applied", error);
   }
 
   /** Returns the failure for an HTTP status with a body that may come from a proxy. */

@@ -94,7 +94,8 @@ final class Watch {
         snapshot = next == 0 ? read(transport, range) : null;
         call = open(snapshot == null ? next : snapshot.revision() + 1, progressMillis);
       } catch (UnavailableException e) {
-        // A watch waits for the cluster without a limit.
+        String warning = "no member serves a watch, so its keys may be old: " + e.getMessage();
+        System.getLogger("pawl").log(System.Logger.Level.WARNING, warning);
       }
       try {
         if (snapshot != null) {
