@@ -103,7 +103,7 @@ $(call tests_of,sim): $(B)/%: $(B)/%.o $(call test_objects,sim) $(SIM_A) $(RAFT_
 	$(LINK) $(SIM_WRAP) $(CHECK_LIBS)
 $(call tests_of,hostile): $(B)/%: $(B)/%.o $(call test_helpers,hostile) $(COUNTED_OBJ) \
 		$(SERVER_A) $(RAFT_A) $(PROTO_A)
-	$(LINK) $(COUNTED_WRAP)
+	$(LINK) $(COUNTED_WRAP) $(CHECK_LIBS)
 $(E2E_PROGRAMS): $(B)/%: $(B)/%.o $(call test_objects,e2e) $(CTL_A) $(CLIENT_A) $(PROTO_A)
 	$(LINK) $(CHECK_LIBS)
 $(B)/tests/%.so: tests/%.c $(B)/flags
@@ -264,7 +264,7 @@ FUZZ_SECONDS = $(shell echo '$(or $(TIME),10m)' | sed 's/h/*3600/; s/m/*60/; s/s
 fuzz: $(if $(filter hostile,$(FUZZ)),fuzz-hostile) $(if $(FUZZ_PARSERS),fuzz-parsers)
 fuzz: ## hostile requests, and each fuzz target with sanitizers (needs clang); TIME=10m each; FUZZ="h2 hostile": some
 
-fuzz-hostile: $(call tests_of,hostile)
+fuzz-hostile: $(B)/tests/hostile/test_hostile
 	@$< $(or $(SEED),$$(date +%s)000) $$(($(FUZZ_SECONDS)))
 
 fuzz-parsers:

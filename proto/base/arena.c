@@ -9,7 +9,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "proto/base/base.h"
+#include "proto/base/budget.h"
 
 #define BLOCK_BYTES ((size_t)4096 - 64)
 #define LARGE_BYTES (BLOCK_BYTES / 4)
@@ -50,6 +50,12 @@ void arena_init(struct arena *a)
     a->allocator_left = SIZE_MAX;
 }
 
+void arena_count_in(struct arena *a, struct budget *memory)
+{
+    budget_transfer(a->memory, memory, a->bytes);
+    a->memory = memory;
+}
+
 const char *arena_printable(struct arena *a, struct slice bytes)
 {
     size_t shown = bytes.size < 64 ? bytes.size : 64, n = 0;
@@ -86,7 +92,7 @@ static struct arena_block *new_block(struct arena *a, size_t bytes)
         abort();
     }
     b->size = bytes;
-    a->bytes += sizeof(*b) + bytes;
+    budget_count(a->memory, &a->bytes, a->bytes + sizeof(*b) + bytes);
     return b;
 }
 
@@ -169,7 +175,7 @@ void arena_reset(struct arena *a)
         if (kept == NULL && b->size == BLOCK_BYTES) {
             kept = b;
         } else {
-            a->bytes -= sizeof(*b) + b->size;
+            budget_count(a->memory, &a->bytes, a->bytes - sizeof(*b) - b->size);
             free(b);
         }
     }
@@ -188,7 +194,7 @@ void arena_release(struct arena *a)
 {
     arena_reset(a);
     free(a->blocks);
-    a->bytes = 0;
+    budget_count(a->memory, &a->bytes, 0);
     a->blocks = NULL;
     a->next = a->end = NULL;
 }

@@ -23,11 +23,15 @@ struct arena {
     ProtobufCAllocator allocator; /* for protobuf_c_message_unpack(); its
                                      frees do nothing */
     size_t bytes;                 /* of all blocks */
+    struct budget *memory;        /* see arena_count_in() */
     size_t allocator_left;        /* bytes until it returns NULL */
     bool was_refused; /* it has returned NULL since the last reset */
 };
 
 void arena_init(struct arena *a);
+/* From now on all its blocks are counted in this budget (budget.h). NULL: they
+ * are no longer counted. */
+void arena_count_in(struct arena *a, struct budget *memory);
 /* Zeroed, aligned for any type, never NULL. Valid until reset or release. */
 void *arena_alloc(struct arena *a, size_t size);
 void *arena_copy(struct arena *a, const void *data, size_t size);

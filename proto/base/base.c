@@ -10,6 +10,8 @@
 #include <sys/random.h>
 #include <time.h>
 
+#include "proto/base/budget.h"
+
 void *mem_alloc(size_t n, size_t size)
 {
     void *p = calloc(n > 0 ? n : 1, size > 0 ? size : 1);
@@ -69,17 +71,35 @@ bool slice_equal(struct slice a, struct slice b)
            (a.size == 0 || memcmp(a.data, b.data, a.size) == 0);
 }
 
+void buffer_count_in(struct buffer *b, struct budget *memory)
+{
+    if (memory != b->memory) {
+        budget_transfer(b->memory, memory, b->capacity);
+        b->memory = memory;
+    }
+}
+
+static void set_capacity(struct buffer *b, size_t capacity)
+{
+    b->data = mem_realloc(b->data, capacity, 1);
+    budget_count(b->memory, &b->capacity, capacity);
+}
+
+/* A counted buffer grows in smaller steps, because its client pays for the
+ * unused part too. */
 void buffer_reserve(struct buffer *b, size_t more)
 {
     size_t capacity = b->capacity > 0 ? b->capacity : 256;
 
     ASSERT(more <= SIZE_MAX / 4 && b->size <= SIZE_MAX / 4);
+    if (b->memory != NULL && capacity < b->size + more) {
+        capacity = b->size + more + capacity / 4;
+    }
     while (capacity < b->size + more) {
         capacity *= 2;
     }
     if (capacity != b->capacity) {
-        b->data = mem_realloc(b->data, capacity, 1);
-        b->capacity = capacity;
+        set_capacity(b, capacity);
     }
 }
 
@@ -102,10 +122,18 @@ void buffer_consume(struct buffer *b, size_t size)
     b->size -= size;
 }
 
+void buffer_shrink(struct buffer *b)
+{
+    if (b->size < b->capacity) {
+        set_capacity(b, b->size);
+    }
+}
+
 void buffer_release(struct buffer *b)
 {
     free(b->data);
-    *b = (struct buffer){0};
+    budget_count(b->memory, &b->capacity, 0);
+    *b = (struct buffer){.memory = b->memory};
 }
 
 size_t pack_varint(uint8_t *to, uint64_t value)

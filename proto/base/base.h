@@ -39,15 +39,25 @@ struct slice {
 int slice_compare(struct slice a, struct slice b);
 bool slice_equal(struct slice a, struct slice b);
 
-/* A growable array of bytes. Zero-initialised: empty. */
+struct budget;
+
+/* A growable array of bytes. Zero-initialised: empty, and not counted. */
 struct buffer {
     uint8_t *data;
     size_t size, capacity;
+    struct budget *memory; /* see buffer_count_in() */
 };
 
+/*
+ * From now on the capacity of b is counted in this budget (budget.h), whenever
+ * it changes, also after buffer_release(). NULL: it is no longer counted. A
+ * counted buffer belongs to the thread of its budget.
+ */
+void buffer_count_in(struct buffer *b, struct budget *memory);
 void buffer_reserve(struct buffer *b, size_t more); /* capacity after size */
 void buffer_append(struct buffer *b, const void *data, size_t size);
 void buffer_consume(struct buffer *b, size_t size); /* drop from the front */
+void buffer_shrink(struct buffer *b); /* free the capacity after size */
 void buffer_release(struct buffer *b);
 
 /* A number as protobuf encodes it. Returns its size. */

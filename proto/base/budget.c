@@ -116,6 +116,14 @@ void budget_count(struct budget *b, size_t *counted, size_t bytes)
     *counted = bytes;
 }
 
+void budget_transfer(struct budget *from, struct budget *to, size_t bytes)
+{
+    if (bytes > 0) {
+        budget_subtract(from, bytes);
+        budget_add(to, bytes);
+    }
+}
+
 void budget_move(struct budget *b, struct budget *parent)
 {
     ASSERT(b->name == NULL);

@@ -19,6 +19,9 @@
  * when its client disconnects, for example. So a level exists while it is open
  * or counts anything, and a client that comes back finds its level by name.
  *
+ * Memory is counted where it is allocated: a buffer (base.h) or an arena
+ * (arena.h) that has a level counts each block in it. See also shared.h.
+ *
  * The unit need not be bytes: leases are divided by the same rule. One thread.
  */
 #ifndef PAWL_BUDGET_H
@@ -57,11 +60,13 @@ struct budget *budget_open_client(struct budget *whole, const char *user,
  * subtracted. */
 void budget_close(struct budget *b);
 
-/* More or less is held at this level. Always possible: see budget_allows(). */
+/* More or less is held at this level. Always possible: see budget_allows().
+ * In these four functions, the level NULL counts nothing. */
 void budget_add(struct budget *b, size_t bytes);
 void budget_subtract(struct budget *b, size_t bytes);
 /* So much is held now; *counted is what was counted for it before. */
 void budget_count(struct budget *b, size_t *counted, size_t bytes);
+void budget_transfer(struct budget *from, struct budget *to, size_t bytes);
 /* b, with all that it holds, becomes a part of another level. It has no name.
  */
 void budget_move(struct budget *b, struct budget *parent);

@@ -109,7 +109,7 @@ void h2_free(struct h2 *c)
 static void send_pending(struct h2 *c)
 {
     if (c->rest.size == 0) {
-        ssize_t n = h2_gather(c, c->loop->write_buffer);
+        ssize_t n = h2_gather(c, c->loop->write_buffer, WRITE_BYTES);
 
         if (n > 0) {
             (void)h2_write(c, c->loop->write_buffer, (size_t)n);
@@ -263,7 +263,7 @@ static void feed_held(struct h2 *c)
 {
     struct buffer held = c->held;
 
-    c->held = (struct buffer){0};
+    c->held = (struct buffer){.memory = held.memory};
     if (c->http1 != NULL) {
         feed_http1(c, held.data, held.size);
     } else {
@@ -435,6 +435,8 @@ static struct h2 *new_connection(struct h2_loop *l,
     c->loop = l;
     c->config = *config;
     c->fd = fd;
+    buffer_count_in(&c->rest, config->memory);
+    buffer_count_in(&c->held, config->memory);
     c->active_ms = clock_ms();
     c->timer.fire = on_timer;
     TAILQ_INIT(&c->streams);

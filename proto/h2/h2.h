@@ -22,6 +22,7 @@
 #include "proto/base/budget.h"
 #include "proto/base/net.h"
 #include "proto/base/pool.h"
+#include "proto/base/shared.h"
 #include "proto/base/timers.h"
 #include "proto/tls/tls.h"
 
@@ -68,9 +69,22 @@ struct h2_header {
 };
 
 #define H2_TRAILERS_MAX 5
-/* A stream may always have a buffer of this size. That is bounded, because each
- * call counts for as much. */
+/* A stream keeps a buffer of this size while it is idle. */
 #define H2_STREAM_OWN_BYTES ((size_t)4 << 10)
+
+/*
+ * Output of a stream that is not in its buffer, because other streams send the
+ * same bytes. It is sent between two bytes of the buffer:
+ *
+ *     out    [ before ]         [ before ]         [ the rest ]
+ *     parts            [ bytes ]          [ bytes ]
+ */
+struct h2_part {
+    struct h2_part *next;
+    size_t before;      /* unsent bytes of out since the previous part */
+    struct slice bytes; /* unsent; never empty */
+    struct shared_reference reference;
+};
 
 /*
  * Embedded in the owner's struct of a request. Zero-initialised: on no
@@ -95,9 +109,11 @@ struct h2_stream {
                                  headers were left out; or 0 */
     size_t n_trailers;        /* to send after out; 0: END_STREAM on DATA */
     struct h2_header trailers[H2_TRAILERS_MAX]; /* borrowed until closed */
-    struct buffer out;                          /* to send */
-    size_t out_start;                           /* of out: sent already */
-    size_t idle_bytes; /* the capacity of out while it is empty and counted */
+    struct buffer
+        out; /* to send; counted while it is on a server's connection */
+    size_t out_start; /* of out: sent already */
+    struct h2_part *parts, *last_part;
+    size_t before_parts, part_bytes; /* the sums of their before and bytes */
     /*
      * HTTP/1.1: sends out in another form. Writes at most size bytes to text,
      * and drops what it needs no more with h2_stream_consume(). 0: nothing more
@@ -118,6 +134,7 @@ struct h2_stream {
 enum h2_error {
     H2_REFUSED_STREAM = 0x7,
     H2_CANCEL = 0x8,
+    H2_ENHANCE_YOUR_CALM = 0xb, /* for gRPC: RESOURCE_EXHAUSTED */
 };
 
 struct h2_events {
@@ -152,6 +169,11 @@ void h2_stream_headers(struct h2_stream *s, const struct h2_header *headers,
                        size_t n, bool end);
 /* Queue size bytes; the caller fills them in at once. */
 uint8_t *h2_stream_reserve(struct h2_stream *s, size_t size);
+/* Server: queue bytes, which are a part of shared, without a copy. */
+void h2_stream_share(struct h2_stream *s, struct shared *shared,
+                     struct slice bytes);
+/* Bytes that are queued and not yet written. */
+size_t h2_stream_queued(const struct h2_stream *s);
 /* Queue the bytes of b from start on, without a copy: takes the memory of b.
  * Nothing else may be queued on this stream. */
 void h2_stream_give(struct h2_stream *s, struct buffer *b, size_t start);
@@ -163,11 +185,13 @@ void h2_stream_give(struct h2_stream *s, struct buffer *b, size_t start);
  */
 void h2_stream_touch(struct h2_stream *s);
 /*
- * May a stream that has no end queue more? Not if bytes_max are queued on it,
- * or more than its connection may still hold. So streams queue less when memory
- * becomes scarce, but each one goes on.
+ * May a stream that has no end queue a message that needs size bytes of memory?
+ * Not if bytes_max are queued on it, or if its connection could not hold the
+ * message and its buffer once more. So streams queue less when memory becomes
+ * scarce, but each one goes on.
  */
-bool h2_stream_has_room(const struct h2_stream *s, size_t bytes_max);
+bool h2_stream_has_room(const struct h2_stream *s, size_t bytes_max,
+                        size_t size);
 /* There is no more to send. n trailers (server) are borrowed until on_closed.
  */
 void h2_stream_end(struct h2_stream *s, const struct h2_header *trailers,

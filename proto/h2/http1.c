@@ -356,7 +356,7 @@ static size_t put_body(struct h2 *c, uint8_t *out)
     struct http1 *h = c->http1;
     uint8_t *body = out + h->head.size + 2 * (size_t)FRAMING_BYTES;
     bool more;
-    size_t size = h2_take_output(h->stream, body, WRITE_BYTES, &more);
+    size_t size = h2_take_output(h->stream, body, h2_write_bytes_max(c), &more);
     size_t n = 0;
     char line[24];
 
@@ -487,6 +487,10 @@ static void open_connection(struct h2 *c)
 
     parser_init(&h->parser, &settings);
     h->parser.data = c;
+    buffer_count_in(&h->target, c->config.memory);
+    buffer_count_in(&h->name, c->config.memory);
+    buffer_count_in(&h->value, c->config.memory);
+    buffer_count_in(&h->head, c->config.memory);
     c->http1 = h;
 }
 

@@ -88,7 +88,7 @@ struct h2 {
     size_t tls_counted;
     TAILQ_HEAD(h2_streams, h2_stream) streams;
     size_t n_streams;
-    size_t queued;      /* bytes in the streams' out */
+    size_t queued;      /* bytes that the streams have queued */
     size_t unread;      /* the same after the last flush */
     struct buffer rest; /* output that the socket did not accept; with TLS it is
                            encrypted */
@@ -120,9 +120,9 @@ void h2_sessions_init(struct h2_loop *l);
 void h2_open_session(struct h2 *c);
 /* Negative: an error of nghttp2; close the connection. */
 ssize_t h2_feed_session(struct h2 *c, const uint8_t *data, size_t size);
-/* Take frames from the session: their bytes; 0: none; -1: the session failed.
- */
-ssize_t h2_gather(struct h2 *c, uint8_t *out);
+/* Take frames from the session until they have size_max bytes, which is at
+ * most WRITE_BYTES. Returns their bytes; 0: none; -1: the session failed. */
+ssize_t h2_gather(struct h2 *c, uint8_t *out, size_t size_max);
 
 /* ---- stream.c ------------------------------------------------------------ */
 
@@ -132,6 +132,8 @@ void h2_close_stream(struct h2_stream *s, uint32_t error);
 /* Take queued output: at most size bytes. *more: see translate. */
 size_t h2_take_output(struct h2_stream *s, uint8_t *out, size_t size,
                       bool *more);
+/* How much output one write should have: at most WRITE_BYTES. */
+size_t h2_write_bytes_max(const struct h2 *c);
 bool h2_is_congested(const struct h2 *c);
 /* Is so much output queued that no more input should be handled? */
 bool h2_is_backed_up(const struct h2 *c);
@@ -155,8 +157,8 @@ void h2_finish_drain(struct h2 *c);
 void h2_enqueue(struct h2 *c, struct h2_list *queue);
 void h2_mark_dirty(struct h2 *c);
 /*
- * Count the memory of the connection itself. That of its streams is counted
- * when it is allocated.
+ * Count the memory of the connection itself and of its session. That of its
+ * buffers and streams is counted when it is allocated.
  */
 void h2_count_memory(struct h2 *c);
 /* Read into the loop's read_buffer. Returns the bytes; 0: none now; -1: errno

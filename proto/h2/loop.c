@@ -62,7 +62,9 @@ static size_t flush(struct h2 *c)
         return 0;
     }
     if (c->rest.size == 0) {
-        n = h2_gather(c, c->loop->write_buffer);
+        size_t size_max = h2_write_bytes_max(c);
+
+        n = h2_gather(c, c->loop->write_buffer, size_max);
         if (n < 0) {
             h2_fail(c, "the HTTP/2 session failed");
             return 0;
@@ -72,7 +74,7 @@ static size_t flush(struct h2 *c)
             h2_fail(c, strerror(errno));
             return 0;
         }
-        if ((size_t)n >= WRITE_BYTES && c->rest.size == 0) {
+        if ((size_t)n >= size_max && c->rest.size == 0) {
             h2_mark_dirty(c);
         }
     }

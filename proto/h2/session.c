@@ -421,14 +421,14 @@ ssize_t h2_feed_session(struct h2 *c, const uint8_t *data, size_t size)
 
 /* ---- output -------------------------------------------------------------- */
 
-ssize_t h2_gather(struct h2 *c, uint8_t *out)
+ssize_t h2_gather(struct h2 *c, uint8_t *out, size_t size_max)
 {
     size_t n = 0;
 
     if (c->http1 != NULL) {
         return (ssize_t)c->config.http1->gather(c, out);
     }
-    while (c->session != NULL && n < WRITE_BYTES) {
+    while (c->session != NULL && n < size_max) {
         const uint8_t *data;
         ssize_t size = nghttp2_session_mem_send(c->session, &data);
 

@@ -29,8 +29,7 @@ void h2_mark_dirty(struct h2 *c)
 
 void h2_count_memory(struct h2 *c)
 {
-    budget_count(c->config.memory, &c->counted,
-                 sizeof(*c) + c->session_bytes + c->held.size + c->rest.size);
+    budget_count(c->config.memory, &c->counted, sizeof(*c) + c->session_bytes);
 }
 
 /* ---- input --------------------------------------------------------------- */

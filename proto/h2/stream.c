@@ -1,6 +1,7 @@
 /*
  * stream.c - one stream: headers, data, trailers, reset.
  */
+#include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
 
@@ -16,6 +17,7 @@
 #define CONGESTED_PART 4
 /* Less may wait for the connection's window. */
 #define STALLED_BYTES ((size_t)16 << 10)
+#define SMALL_WRITE_BYTES ((size_t)4 << 10)
 #define RETURN_BYTES ((uintptr_t)1 << 20) /* a multiple of any page size */
 
 void h2_add_stream(struct h2 *c, struct h2_stream *s, int32_t id)
@@ -25,25 +27,26 @@ void h2_add_stream(struct h2 *c, struct h2_stream *s, int32_t id)
     s->id = id;
     TAILQ_INSERT_TAIL(&c->streams, s, link);
     c->n_streams++;
+    if (c->server) {
+        buffer_count_in(&s->out, c->config.memory);
+    }
 }
 
-static void add_queued(struct h2 *c, size_t size)
+static size_t min_size(size_t a, size_t b)
 {
-    c->queued += size;
-    budget_add(c->config.memory, size);
+    return a < b ? a : b;
 }
 
-static void take_queued(struct h2 *c, size_t size)
+size_t h2_stream_queued(const struct h2_stream *s)
 {
-    c->queued -= size;
-    budget_subtract(c->config.memory, size);
+    return s->out.size - s->out_start + s->part_bytes;
 }
 
-/* The buffer of a server's stream that has sent everything. */
+/* Free the large buffer of a server's stream that has sent all of it. */
 static void release_idle_buffer(struct h2_stream *s)
 {
-    if (s->idle_bytes > 0) {
-        budget_count(s->h2->config.memory, &s->idle_bytes, 0);
+    if (s->h2->server && s->out.size == 0 &&
+        s->out.capacity > H2_STREAM_OWN_BYTES) {
         buffer_release(&s->out);
     }
 }
@@ -51,25 +54,57 @@ static void release_idle_buffer(struct h2_stream *s)
 /*
  * A stream that sends much in each round needs its large buffer again at once,
  * and new pages would halve its rate. But the stream may be idle for long. So
- * the buffer is counted, stays only until h2_reset_stalled(), and only if the
- * connection still has most of its largest share.
+ * the buffer stays only until h2_reset_stalled(), and only if the connection
+ * still has most of its largest share.
  */
 static void keep_idle_buffer(struct h2_stream *s)
 {
-    struct budget *memory = s->h2->config.memory;
+    const struct budget *memory = s->h2->config.memory;
 
-    budget_count(memory, &s->idle_bytes, s->out.capacity);
     if (budget_room(memory) < budget_share_max(memory) / 4 * 3) {
         release_idle_buffer(s);
     }
 }
 
+/* Drop up to size bytes of the first part, and of what precedes it in out.
+ * Returns their number. */
+static size_t consume_part(struct h2_stream *s, size_t size)
+{
+    struct h2_part *p = s->parts;
+    size_t own = min_size(p->before, size);
+    size_t n = min_size(p->bytes.size, size - own);
+
+    p->before -= own;
+    s->before_parts -= own;
+    s->out_start += own;
+    p->bytes = (struct slice){p->bytes.data + n, p->bytes.size - n};
+    s->part_bytes -= n;
+    if (p->bytes.size == 0) {
+        s->parts = p->next;
+        shared_drop(&p->reference);
+        budget_subtract(s->h2->config.memory, sizeof(*p));
+        free(p);
+    }
+    return own + n;
+}
+
+static void consume(struct h2_stream *s, size_t size)
+{
+    s->h2->queued -= size;
+    while (size > 0 && s->parts != NULL) {
+        size -= consume_part(s, size);
+    }
+    s->out_start += size;
+    if (s->out_start == s->out.size) {
+        s->out.size = 0;
+        s->out_start = 0;
+    }
+}
+
 static void drop_output(struct h2_stream *s)
 {
+    consume(s, h2_stream_queued(s));
     release_idle_buffer(s);
-    take_queued(s->h2, s->out.size - s->out_start);
-    s->out.size = 0;
-    s->out_start = 0;
 }
 
 void h2_close_stream(struct h2_stream *s, uint32_t error)
@@ -77,6 +112,7 @@ void h2_close_stream(struct h2_stream *s, uint32_t error)
     struct h2 *c = s->h2;
 
     drop_output(s);
+    buffer_count_in(&s->out, NULL);
     TAILQ_REMOVE(&c->streams, s, link);
     c->n_streams--;
     s->h2 = NULL;
@@ -107,31 +143,22 @@ static void submit_trailers(struct h2_stream *s)
 
 void h2_stream_consume(struct h2_stream *s, size_t size)
 {
-    s->out_start += size;
     s->stalled = false;
-    take_queued(s->h2, size);
-    if (s->out_start < s->out.size) {
+    consume(s, size);
+    if (s->ended || h2_stream_queued(s) > 0) {
         return;
     }
-    s->out.size = 0;
-    s->out_start = 0;
-    if (s->h2->server && !s->ended && s->out.capacity > H2_STREAM_OWN_BYTES) {
+    if (s->out.capacity > H2_STREAM_OWN_BYTES) {
         keep_idle_buffer(s);
     }
-    if (!s->ended && size > 0 && s->h2->config.events->on_sent != NULL) {
+    if (size > 0 && s->h2->config.events->on_sent != NULL) {
         s->h2->config.events->on_sent(s);
     }
 }
 
-static size_t min_size(size_t a, size_t b)
-{
-    return a < b ? a : b;
-}
-
 /*
  * The next size bytes of a complete response were sent. If they end a MiB, free
- * its pages. The memory limit counts them as free already, and to free 80 MB at
- * the end would stop the loop for 10 ms.
+ * its pages: to free 80 MB at the end would stop the loop for 10 ms.
  */
 static void return_sent_memory(const struct h2_stream *s, size_t size)
 {
@@ -145,20 +172,41 @@ static void return_sent_memory(const struct h2_stream *s, size_t size)
     }
 }
 
+/* Copy the next size bytes of a stream that has parts. */
+static void copy_with_parts(const struct h2_stream *s, uint8_t *to, size_t size)
+{
+    const uint8_t *own = s->out.data + s->out_start;
+
+    for (const struct h2_part *p = s->parts; p != NULL && size > 0;
+         p = p->next) {
+        size_t before = min_size(p->before, size);
+        size_t n = min_size(p->bytes.size, size - before);
+
+        memcpy(to, own, before);
+        memcpy(to + before, p->bytes.data, n);
+        own += before;
+        to += before + n;
+        size -= before + n;
+    }
+    memcpy(to, own, size);
+}
+
 size_t h2_take_output(struct h2_stream *s, uint8_t *out, size_t size,
                       bool *more)
 {
-    size_t n = min_size(s->out.size - s->out_start, size);
+    size_t n = min_size(h2_stream_queued(s), size);
 
     if (s->translate != NULL) {
         return s->translate(s, out, size, more);
     }
-    if (n > 0) { /* a call without a message has no buffer */
+    if (s->parts != NULL) {
+        copy_with_parts(s, out, n);
+    } else if (n > 0) { /* a call without a message has no buffer */
         memcpy(out, s->out.data + s->out_start, n);
         return_sent_memory(s, n);
     }
     h2_stream_consume(s, n);
-    *more = !s->ended || s->out.size > 0;
+    *more = !s->ended || h2_stream_queued(s) > 0;
     return n;
 }
 
@@ -167,7 +215,7 @@ static ssize_t read_output(nghttp2_session *session, int32_t id, uint8_t *out,
                            nghttp2_data_source *source, void *context)
 {
     struct h2_stream *s = source->ptr;
-    size_t n = s->out.size - s->out_start;
+    size_t n = h2_stream_queued(s);
     bool more;
 
     (void)session;
@@ -233,14 +281,13 @@ static void wake(struct h2_stream *s)
     h2_mark_dirty(s->h2);
 }
 
-/* So many bytes were added to out. */
+/* So many bytes were queued. */
 static void added(struct h2_stream *s, size_t size)
 {
     if (s->h2 == NULL) {
         return;
     }
-    add_queued(s->h2, size);
-    budget_count(s->h2->config.memory, &s->idle_bytes, 0);
+    s->h2->queued += size;
     wake(s);
 }
 
@@ -260,13 +307,41 @@ uint8_t *h2_stream_reserve(struct h2_stream *s, size_t size)
     return room;
 }
 
+void h2_stream_share(struct h2_stream *s, struct shared *shared,
+                     struct slice bytes)
+{
+    struct h2_part *p;
+
+    ASSERT(!s->ended && bytes.size > 0);
+    ASSERT(s->out.size > 0); /* at least the length of the message */
+    if (s->h2 == NULL) {
+        return;
+    }
+    p = mem_alloc(1, sizeof(*p));
+    budget_add(s->h2->config.memory, sizeof(*p));
+    p->before = s->out.size - s->out_start - s->before_parts;
+    p->bytes = bytes;
+    shared_hold(&p->reference, shared, s->h2->config.memory);
+    *(s->parts != NULL ? &s->last_part->next : &s->parts) = p;
+    s->last_part = p;
+    s->before_parts += p->before;
+    s->part_bytes += bytes.size;
+    added(s, bytes.size);
+}
+
 void h2_stream_give(struct h2_stream *s, struct buffer *b, size_t start)
 {
-    ASSERT(!s->ended && s->out.size == 0);
+    struct budget *memory = s->out.memory;
+
+    ASSERT(!s->ended && h2_stream_queued(s) == 0);
     buffer_release(&s->out);
     s->out = *b;
     s->out_start = start;
     *b = (struct buffer){0};
+    if (s->out.capacity > H2_STREAM_OWN_BYTES) {
+        buffer_shrink(&s->out);
+    }
+    buffer_count_in(&s->out, memory);
     added(s, s->out.size - start);
 }
 
@@ -352,7 +427,7 @@ bool h2_request(struct h2 *c, struct h2_stream *s,
     if (!c->timer.is_set) {
         h2_start_keepalive(c); /* pings stop while there is no call */
     }
-    add_queued(c, s->out.size - s->out_start);
+    c->queued += h2_stream_queued(s);
     h2_mark_dirty(c);
     return true;
 }
@@ -381,12 +456,27 @@ size_t h2_queued(const struct h2 *c)
     return c->queued + c->rest.size;
 }
 
-bool h2_stream_has_room(const struct h2_stream *s, size_t bytes_max)
+bool h2_stream_has_room(const struct h2_stream *s, size_t bytes_max,
+                        size_t size)
 {
-    const struct h2 *c = s->h2;
-    size_t queued = s->out.size - s->out_start;
+    return h2_stream_queued(s) < bytes_max &&
+           budget_allows(s->h2->config.memory,
+                         s->out.size - s->out_start + size + 1);
+}
 
-    return queued < bytes_max && budget_allows(c->config.memory, queued + 1);
+/*
+ * What the socket does not accept is kept for the connection. Thousands of them
+ * may send the same shared bytes, so one that holds little memory of its own
+ * writes one frame at a time, unless it has most of its largest share.
+ */
+size_t h2_write_bytes_max(const struct h2 *c)
+{
+    const struct budget *memory = c->config.memory;
+
+    return c->queued <= SMALL_WRITE_BYTES || memory->used >= WRITE_BYTES ||
+                   budget_room(memory) >= budget_share_max(memory) / 2
+               ? WRITE_BYTES
+               : SMALL_WRITE_BYTES;
 }
 
 bool h2_has_room(const struct h2 *c)
@@ -452,7 +542,7 @@ void h2_reset_stalled(struct h2 *c)
     }
     TAILQ_FOREACH(s, &c->streams, link)
     {
-        if (s->out.size - s->out_start > STALLED_BYTES) {
+        if (h2_stream_queued(s) > STALLED_BYTES) {
             if (s->stalled && has_time_limit(s)) {
                 h2_stream_reset(s, H2_CANCEL);
             }

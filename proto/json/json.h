@@ -59,6 +59,10 @@ struct json_writer {
     size_t depth;
     size_t at;
     size_t bytes_end; /* of a value of bytes that is being written; or 0 */
+    /* Further fields of the message, which are in another place. The caller may
+     * set it after json_writer_init(). Borrowed until the text is complete. */
+    struct slice tail;
+    bool is_in_tail;
 };
 
 void json_writer_init(struct json_writer *w,

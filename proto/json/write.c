@@ -256,6 +256,8 @@ void json_writer_init(struct json_writer *w,
     w->depth = 0; /* nothing was written */
     w->at = 0;
     w->bytes_end = 0;
+    w->tail = (struct slice){0};
+    w->is_in_tail = false;
 }
 
 bool json_write(struct json_writer *w, const uint8_t *message,
@@ -268,6 +270,7 @@ bool json_write(struct json_writer *w, const uint8_t *message,
         struct json_level *level = &w->levels[w->depth - 1];
         struct field f = {0};
 
+        message = w->is_in_tail ? w->tail.data : message;
         if (w->bytes_end > 0) {
             write_bytes(w, message, text);
             continue;
@@ -278,6 +281,12 @@ bool json_write(struct json_writer *w, const uint8_t *message,
             } else {
                 w->at = level->end;
             }
+            continue;
+        }
+        if (w->depth == 1 && !w->is_in_tail) {
+            w->is_in_tail = true;
+            w->at = 0;
+            level->end = w->tail.size;
             continue;
         }
         close_array(level, text);

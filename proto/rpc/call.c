@@ -10,6 +10,8 @@
 
 /* About as many as are open under load. */
 #define SPARE_CALLS_MAX ((size_t)1024 * POOL_KEEPS)
+/* A server queues a message up to this size whatever its client holds. */
+#define UNCHECKED_BYTES_MAX (BUDGET_OWN_BYTES / 4)
 
 struct rpc_call *call_new(struct rpc_loop *l, const struct call_side *side)
 {
@@ -140,12 +142,13 @@ bool rpc_call_peer_key(const struct rpc_call *c, uint8_t hash[32])
 
 size_t rpc_call_queued(const struct rpc_call *c)
 {
-    return c->stream.out.size - c->stream.out_start;
+    return h2_stream_queued(&c->stream);
 }
 
-bool rpc_call_has_room(const struct rpc_call *c, size_t bytes_max)
+bool rpc_call_has_room(const struct rpc_call *c, size_t bytes_max, size_t size)
 {
-    return c->stream.h2 != NULL && h2_stream_has_room(&c->stream, bytes_max);
+    return c->stream.h2 != NULL &&
+           h2_stream_has_room(&c->stream, bytes_max, size);
 }
 
 bool rpc_call_is_alive(struct rpc_call *c)
@@ -180,20 +183,49 @@ void rpc_call_send(struct rpc_call *c, const ProtobufCMessage *m)
     call_send(c, m, protobuf_c_message_get_packed_size(m));
 }
 
-uint8_t *rpc_call_reserve(struct rpc_call *c, size_t size)
+/* Queue the prefix of a message of message_size bytes, and room for the first
+ * size bytes of it. NULL: the call has ended. */
+static uint8_t *begin_message(struct rpc_call *c, size_t message_size,
+                              size_t size)
 {
+    const struct budget *memory = c->stream.out.memory;
     uint8_t *out;
 
     if (c->over || c->stream.ended || c->stream.reset) {
         return NULL;
     }
-    ASSERT(size <= UINT32_MAX);
+    if (size > UNCHECKED_BYTES_MAX && memory != NULL &&
+        !budget_allows(memory, size)) {
+        h2_stream_reset(&c->stream, H2_ENHANCE_YOUR_CALM);
+        return NULL;
+    }
+    ASSERT(message_size <= UINT32_MAX);
     out = h2_stream_reserve(&c->stream, GRPC_PREFIX_BYTES + size);
-    grpc_put_prefix(out, size);
+    grpc_put_prefix(out, message_size);
     if (c->side->send_headers != NULL && !c->stream.headers_submitted) {
         c->side->send_headers(c);
     }
     return out + GRPC_PREFIX_BYTES;
+}
+
+uint8_t *rpc_call_reserve(struct rpc_call *c, size_t size)
+{
+    return begin_message(c, size, size);
+}
+
+uint8_t *rpc_call_reserve_with_tail(struct rpc_call *c, size_t size,
+                                    struct slice tail, struct shared *shared)
+{
+    bool is_copied = shared == NULL || tail.size <= SHARED_BYTES_MIN;
+    uint8_t *out =
+        begin_message(c, size + tail.size, is_copied ? size + tail.size : size);
+
+    if (out != NULL && !is_copied) {
+        h2_stream_share(&c->stream, shared, tail);
+    } else if (out != NULL && tail.size > 0) {
+        memcpy(out + size, tail.data, tail.size);
+    }
+    return out;
 }
 
 void call_send(struct rpc_call *c, const ProtobufCMessage *m, size_t size)

@@ -111,7 +111,8 @@ void rpc_http_end(struct rpc_call *c)
     h2_stream_end(&c->stream, NULL, 0);
 }
 
-bool rpc_http_peek(const struct rpc_call *c, struct slice *message)
+bool rpc_http_peek(const struct rpc_call *c, struct slice *head,
+                   struct slice *tail)
 {
     const struct h2_stream *s = &c->stream;
     uint8_t flag;
@@ -119,17 +120,23 @@ bool rpc_http_peek(const struct rpc_call *c, struct slice *message)
     if (s->out.size - s->out_start < GRPC_PREFIX_BYTES) {
         return false;
     }
-    grpc_get_prefix(s->out.data + s->out_start, &flag, &message->size);
-    message->data = s->out.data + s->out_start + GRPC_PREFIX_BYTES;
+    grpc_get_prefix(s->out.data + s->out_start, &flag, &head->size);
+    head->data = s->out.data + s->out_start + GRPC_PREFIX_BYTES;
+    *tail = (struct slice){0};
+    if (s->parts != NULL && s->parts->before < GRPC_PREFIX_BYTES + head->size) {
+        *tail = s->parts->bytes;
+        head->size -= tail->size;
+    }
     return true;
 }
 
 void rpc_http_skip(struct rpc_call *c)
 {
-    struct slice message;
+    struct slice head, tail;
 
-    if (rpc_http_peek(c, &message)) {
-        h2_stream_consume(&c->stream, GRPC_PREFIX_BYTES + message.size);
+    if (rpc_http_peek(c, &head, &tail)) {
+        h2_stream_consume(&c->stream,
+                          GRPC_PREFIX_BYTES + head.size + tail.size);
     }
 }
 

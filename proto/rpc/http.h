@@ -91,9 +91,10 @@ const char *rpc_http_detail(const struct rpc_call *c);
 /* The request is invalid: the method's on_close is called, then on_finish. */
 void rpc_http_abort(struct rpc_call *c, enum grpc_code code, const char *text);
 
-/* For translate(): the next message of the response. False: there is none now.
- */
-bool rpc_http_peek(const struct rpc_call *c, struct slice *message);
+/* For translate(): the next message of the response. Its first fields are in
+ * head, which may move, and the others in tail. False: there is none now. */
+bool rpc_http_peek(const struct rpc_call *c, struct slice *head,
+                   struct slice *tail);
 void rpc_http_skip(struct rpc_call *c); /* drop it */
 /* For translate(), before it has written anything: the next size bytes are one
  * chunk. It may write them in several calls, but nothing after them in the

@@ -356,7 +356,6 @@ static void on_headers(struct h2_stream *stream, bool trailers)
 {
     struct rpc_call *c = call_of(stream);
 
-    server_call_count(c);
     if (c->http != NULL) {
         if (c->stream.headers_too_large > 0) {
             respond_with_text(c, 431, "the headers are too large\n");
@@ -371,15 +370,20 @@ static void on_headers(struct h2_stream *stream, bool trailers)
     } else if (!trailers && !refuse_headers(c)) {
         open_call(c);
     }
-    server_call_count(c); /* also what the handler of a stream needs */
 }
 
 /* ---- messages ------------------------------------------------------------ */
 
+/* The memory of the call without its queued response. */
+static size_t held_for_requests(const struct rpc_call *c)
+{
+    return c->arena.bytes + c->in.size + c->held_bytes;
+}
+
 static void on_data(struct h2_stream *stream, const uint8_t *data, size_t size)
 {
     struct rpc_call *c = call_of(stream);
-    size_t before = c->counted;
+    size_t before = held_for_requests(c);
 
     if (c->over) {
         return;
@@ -389,8 +393,8 @@ static void on_data(struct h2_stream *stream, const uint8_t *data, size_t size)
     } else {
         call_receive(c, data, size);
     }
-    server_call_count(c);
-    if (c->counted > before && !c->over && server_call_exceeds_share(c)) {
+    if (!c->over && held_for_requests(c) > before &&
+        server_call_exceeds_share(c)) {
         call_abort(c, GRPC_RESOURCE_EXHAUSTED, rpc_call_over_share(c));
     }
 }
@@ -402,22 +406,22 @@ static void fail_unmarshal(struct rpc_call *c)
                "parse invalid wire-format data");
 }
 
-/* Decoded, it can be fifty times as large. So decoding stops at the share. */
-static void keep_request(struct rpc_call *c, const uint8_t *data, size_t size)
+/* Decoded, a request can be fifty times as large. So decoding stops at the
+ * share. NULL: the call has ended. */
+static ProtobufCMessage *decode(struct rpc_call *c, struct arena *arena,
+                                const uint8_t *data, size_t size)
 {
     size_t room = budget_room(rpc_call_memory(c)) + BUDGET_OWN_BYTES;
+    ProtobufCMessage *message;
 
-    arena_limit_allocator(&c->arena, room + DECODE_FACTOR * size);
-    c->request = call_decode(c, &c->arena, data, size);
-    c->request_bytes = size;
-    if (c->request != NULL) {
-        return;
-    }
-    if (c->arena.was_refused && room < DECODE_BYTES) {
+    arena_limit_allocator(arena, room + DECODE_FACTOR * size);
+    message = call_decode(c, arena, data, size);
+    if (message == NULL && arena->was_refused && room < DECODE_BYTES) {
         call_abort(c, GRPC_RESOURCE_EXHAUSTED, rpc_call_over_share(c));
-    } else {
+    } else if (message == NULL) {
         fail_unmarshal(c);
     }
+    return message;
 }
 
 static void deliver(struct rpc_call *c, const uint8_t *data, size_t size)
@@ -433,7 +437,8 @@ static void deliver(struct rpc_call *c, const uint8_t *data, size_t size)
                        "messages for non-client-streaming RPC");
             return;
         }
-        keep_request(c, data, size);
+        c->request_bytes = size;
+        c->request = decode(c, &c->arena, data, size);
         return;
     }
     /* Else a client that does not read could queue responses without end. */
@@ -443,10 +448,8 @@ static void deliver(struct rpc_call *c, const uint8_t *data, size_t size)
         return;
     }
     c->n_sweeps = 0;
-    message = call_decode(c, scratch, data, size);
-    if (message == NULL) {
-        fail_unmarshal(c);
-    } else if (may_pass(c, message) && m->on_message != NULL) {
+    message = decode(c, scratch, data, size);
+    if (message != NULL && may_pass(c, message) && m->on_message != NULL) {
         m->on_message(c, message);
     }
     arena_reset(scratch);
@@ -491,7 +494,6 @@ static void on_end(struct h2_stream *stream)
     } else {
         half_close(c);
     }
-    server_call_count(c); /* a command was encoded, for example */
 }
 
 static void refuse_size(struct rpc_call *c, size_t size)
@@ -542,6 +544,8 @@ static struct h2_stream *on_request(struct h2 *h2)
     s->figures.calls++;
     s->figures.calls_now++;
     server_call_count(c);
+    arena_count_in(&c->arena, connection->client.memory);
+    buffer_count_in(&c->in, connection->client.memory);
     return &c->stream;
 }
 
@@ -558,6 +562,8 @@ static void on_closed(struct h2_stream *stream, uint32_t error)
         c->http->on_close(c);
     }
     budget_count(c->connection->client.memory, &c->counted, 0);
+    arena_count_in(&c->arena, NULL);
+    buffer_count_in(&c->in, NULL);
     if (--c->connection->n_calls == 0) {
         clients_set_idle(&c->connection->client, true);
     }

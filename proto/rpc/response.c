@@ -249,7 +249,6 @@ static void forget_message(struct rpc_call *c)
     if (c->stream.h2 != NULL && c->reply_name == NULL &&
         SLICE_IS(c->content_type, "application/grpc")) {
         arena_reset(&c->arena);
-        server_call_count(c);
     }
 }
 

@@ -27,6 +27,7 @@
 #include "proto/base/arena.h"
 #include "proto/base/base.h"
 #include "proto/base/net.h"
+#include "proto/base/shared.h"
 #include "proto/base/status.h"
 #include "proto/rpc/clients.h"
 
@@ -104,6 +105,7 @@ struct rpc_limits {
     bool has_large_window; /* the other side may have 16 MiB under way, not 1
                               MiB: for bulk data over a distance */
     bool limits_strangers; /* server: see rpc_call_admit() */
+    size_t strangers_bytes;     /* the memory that they share */
     uint64_t ping_interval_ms;  /* ping a peer after so long without input; a
                                    channel only while it has calls; 0: never */
     uint64_t ping_timeout_ms;   /* close the connection if nothing arrives after
@@ -308,7 +310,7 @@ void rpc_call_set_user(struct rpc_call *c, const char *name);
  * connection. Not together with rpc_call_set_user().
  */
 #define RPC_STRANGER_MESSAGE_BYTES ((size_t)256 << 10)
-#define RPC_STRANGERS_BYTES ((size_t)8 << 20)
+#define RPC_STRANGERS_BYTES ((size_t)8 << 20) /* the default */
 void rpc_call_admit(struct rpc_call *c);
 void rpc_call_pass(struct rpc_call *c); /* after RPC_HOLD */
 /* Take the call from its method, which gets on_close as if the client had
@@ -435,9 +437,22 @@ void rpc_call_cancel(struct rpc_call *c);
 
 /* Queue a message. It is encoded at once; m is borrowed. */
 void rpc_call_send(struct rpc_call *c, const ProtobufCMessage *m);
-/* The same for a message of size bytes that the caller encodes into the
- * returned memory at once. NULL: the call has ended. */
+/*
+ * The same for a message of size bytes that the caller encodes into the
+ * returned memory at once. NULL: the call has ended.
+ *
+ * A server's stream asks rpc_call_has_room() first. If it queues a large
+ * message that exceeds its client's share, the stream is reset, and on_close
+ * follows.
+ */
 uint8_t *rpc_call_reserve(struct rpc_call *c, size_t size);
+/*
+ * Server: the same for a message that ends with tail. The caller encodes only
+ * the size bytes before it, which are whole fields. If shared is not NULL, tail
+ * is a part of it, and a long tail is queued without a copy.
+ */
+uint8_t *rpc_call_reserve_with_tail(struct rpc_call *c, size_t size,
+                                    struct slice tail, struct shared *shared);
 /* Send something that the peer does not notice, so that no proxy between ends
  * an idle call: the headers of the response, and a ping on its connection. */
 void rpc_call_touch(struct rpc_call *c);
@@ -446,12 +461,12 @@ size_t rpc_call_queued(const struct rpc_call *c);
 /* Server: the most that its connection could queue if there were no others. */
 size_t rpc_call_queue_max(const struct rpc_call *c);
 /*
- * For a server's stream that sends at any time: may it send more now? Not if
- * bytes_max or more are queued on it. Then on_sent follows when its queue is
- * empty. Nor if other streams have queued much, so check again from time to
- * time, too.
+ * For a server's stream that sends at any time: may it send a message now that
+ * needs size bytes of memory? Not if bytes_max or more are queued on it. Then
+ * on_sent follows when its queue is empty. Nor if the client's share has no
+ * room for the message, so check again from time to time, too.
  */
-bool rpc_call_has_room(const struct rpc_call *c, size_t bytes_max);
+bool rpc_call_has_room(const struct rpc_call *c, size_t bytes_max, size_t size);
 /*
  * Has anything arrived on the call's connection since the last call of this
  * function? It also sends a ping, so a peer that is alive will have responded
@@ -474,7 +489,7 @@ const char *rpc_call_tls_name(const struct rpc_call *c);
  * made? Then the client's certificate does not name its user. */
 bool rpc_call_ignores_certificate(const struct rpc_call *c);
 
-/* Memory that lives as long as the call. */
+/* Memory that lives as long as the call. A server counts it for the client. */
 struct arena *rpc_call_arena(struct rpc_call *c);
 
 /* The TLS session of the call's connection. NULL: clear text, or the call is on

@@ -357,6 +357,7 @@ void rpc_limits_defaults(struct rpc_limits *l)
         .header_bytes_max = (size_t)64 << 10,
         .streams_max = 65536,
         .connections_max = 10000,
+        .strangers_bytes = RPC_STRANGERS_BYTES,
         .ping_interval_ms = UINT64_C(2) * 3600 * 1000,
         .ping_timeout_ms = 20000,
         .client_timeout_ms = 60000,
@@ -376,7 +377,7 @@ struct rpc_server *rpc_server_new(struct rpc_loop *l,
     s->events.on_lost = on_lost;
     s->memory = budget_open(NULL, NULL);
     s->memory->max = MEMORY_BYTES;
-    s->strangers.max = RPC_STRANGERS_BYTES;
+    s->strangers.max = s->limits.strangers_bytes;
     s->clients.memory = limits->memory != NULL ? limits->memory : s->memory;
     s->accept_pause.fire = on_accept_pause;
     s->sweep.fire = on_sweep;

@@ -98,7 +98,8 @@ extern const struct h2_events request_events;
 
 /* ---- share.c ------------------------------------------------------------- */
 
-/* Count the memory that the call uses now, beside its queued response. */
+/* Count the call itself, and what its handler holds. Its arena and its buffers
+ * count themselves. */
 void server_call_count(struct rpc_call *c);
 bool server_call_exceeds_share(const struct rpc_call *c);
 /* Is a new call refused without an error text? Then that is reported. */

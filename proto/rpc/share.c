@@ -10,7 +10,7 @@
 void server_call_count(struct rpc_call *c)
 {
     budget_count(c->connection->client.memory, &c->counted,
-                 sizeof(*c) + c->arena.bytes + c->in.size + c->held_bytes);
+                 sizeof(*c) + c->held_bytes);
 }
 
 /* For the metrics and the log. */

@@ -3,6 +3,7 @@
  * name with a value (waiters.h); the leader is its holder.
  */
 #include <stdlib.h>
+#include <string.h>
 
 #include "etcd/v3election.pb-c.h"
 #include "proto/base/bytes.h"
@@ -10,6 +11,7 @@
 #include "server/api/services.h"
 #include "server/api/waiters.h"
 #include "server/api/write.h"
+#include "server/kv/pack.h"
 
 /* While more than this is queued for an observer, nothing more is sent. */
 #define WINDOW_BYTES ((size_t)64 << 10)
@@ -216,12 +218,87 @@ struct observer {
     int64_t create_revision, mod_revision;
 };
 
+/* The last large pair that was sent, as the field kv of a LeaderResponse.
+ * Observers share it until the next tick. */
+struct packed_leader {
+    struct shared *field;
+    int64_t mod_revision;
+    size_t key_size;
+    uint8_t key[];
+};
+
+static void forget_packed_leader(struct service *s)
+{
+    if (s->packed_leader != NULL) {
+        shared_release(s->packed_leader->field);
+        free(s->packed_leader);
+        s->packed_leader = NULL;
+    }
+}
+
+static bool is_packed(const struct service *s, const Mvccpb__KeyValue *kv)
+{
+    const struct packed_leader *p = s->packed_leader;
+
+    return p != NULL && p->mod_revision == kv->mod_revision &&
+           slice_equal((struct slice){p->key, p->key_size}, slice_of(kv->key));
+}
+
+static void pack_leader(struct service *s, Mvccpb__KeyValue *kv)
+{
+    V3electionpb__LeaderResponse rs = V3ELECTIONPB__LEADER_RESPONSE__INIT;
+    struct packed_leader *p = mem_alloc(1, sizeof(*p) + kv->key.len);
+    struct buffer field = {0};
+
+    rs.kv = kv;
+    pack_fields(&field, &rs.base);
+    p->field = shared_new(&field);
+    p->mod_revision = kv->mod_revision;
+    p->key_size = kv->key.len;
+    memcpy(p->key, kv->key.data, kv->key.len);
+    forget_packed_leader(s);
+    s->packed_leader = p;
+}
+
+/* False: the client's share has no room for the response now. */
+static bool send_to_observer(struct observer *o, struct leader_response *rs)
+{
+    struct service *s = o->service;
+    size_t size = rs->kv.key.len + rs->kv.value.len;
+    struct shared *field;
+    uint8_t *out;
+
+    if (size <= SHARED_BYTES_MIN) {
+        rpc_call_send(o->call, &rs->response.base);
+        return true;
+    }
+    if (is_packed(s, &rs->kv)) {
+        size = shared_room_needed(s->packed_leader->field);
+    }
+    if (!rpc_call_has_room(o->call, WINDOW_BYTES, size)) {
+        return false;
+    }
+    if (!is_packed(s, &rs->kv)) {
+        pack_leader(s, &rs->kv);
+    }
+    field = s->packed_leader->field;
+    rs->response.kv = NULL;
+    out = rpc_call_reserve_with_tail(
+        o->call, protobuf_c_message_get_packed_size(&rs->response.base),
+        shared_bytes(field), field);
+    if (out != NULL) {
+        protobuf_c_message_pack(&rs->response.base, out);
+    }
+    return true;
+}
+
 static void observer_free(struct observer *o)
 {
     if (o->is_reading) {
         node_read_cancel(&o->read);
     }
     LIST_REMOVE(o, link);
+    forget_packed_leader(o->service);
     waiters_unobserve(&o->changes);
     free(o);
 }
@@ -245,7 +322,7 @@ static size_t send_leader(struct lock_observer *changes,
     bool has_leader;
 
     (void)ls; /* all keys below the name count, not only those of the lock */
-    o->is_paused = !rpc_call_has_room(o->call, WINDOW_BYTES);
+    o->is_paused = !rpc_call_has_room(o->call, WINDOW_BYTES, 0);
     if (o->is_paused) {
         return 1;
     }
@@ -255,14 +332,19 @@ static size_t send_leader(struct lock_observer *changes,
          leader.mod_revision == o->mod_revision)) {
         return work;
     }
-    o->create_revision = leader.create_revision;
-    o->mod_revision = leader.mod_revision;
     make_response(&rs, o->service, &leader);
     if (!has_leader) {
         rs.response.kv = NULL;
     }
-    rpc_call_send(o->call, &rs.response.base);
-    return work + (leader.key.size + leader.value.size) / WORK_UNIT_BYTES;
+    if (!is_packed(o->service, &rs.kv)) {
+        work += (leader.key.size + leader.value.size) / WORK_UNIT_BYTES;
+    }
+    o->is_paused = !send_to_observer(o, &rs);
+    if (!o->is_paused) {
+        o->create_revision = leader.create_revision;
+        o->mod_revision = leader.mod_revision;
+    }
+    return work;
 }
 
 static void start_observing(struct node_read *r, enum status st)
@@ -336,6 +418,7 @@ void svc_election_tick(struct service *s)
 {
     struct observer *o;
 
+    forget_packed_leader(s);
     LIST_FOREACH(o, &s->observers, link)
     {
         if (o->is_paused) {

@@ -173,6 +173,11 @@ static void on_step(void *context, enum status st, bool is_done)
         fail(r, st, status_text(st));
         return;
     }
+    if (is_stream(c) && !budget_allows(rpc_call_memory(c),
+                                       r->packed.size + RPC_HEAD_BYTES_MAX)) {
+        fail(r, ST_ANSWER_TOO_LARGE, rpc_call_over_share(c));
+        return;
+    }
     if (is_done) {
         finish(r);
         return;

@@ -46,6 +46,7 @@ struct service_config {
                                       minutes */
     size_t fragment_bytes; /* of events in one response, if the watch allows
                               fragments; 0: request_bytes_max and 512 KiB */
+    size_t event_bytes_max; /* see hub_config.packed_bytes_max */
     size_t bulk_bytes;    /* if more waits of one connection, its writes of keys
                              are bulk proposals; 0: 4 KiB */
     uint64_t quota_bytes; /* 0: as much as the disk has */
@@ -95,6 +96,7 @@ struct service {
     struct waiters *waiters;         /* calls that wait for locks */
     LIST_HEAD(, move_call) moves;    /* maintenance.c */
     LIST_HEAD(, observer) observers; /* election.c */
+    struct packed_leader *packed_leader; /* election.c; or NULL */
     struct member_report *reports;   /* figures.c: of the other members */
     size_t n_reports;
     struct link_state *links; /* figures.c: to the other members */

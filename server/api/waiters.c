@@ -66,8 +66,11 @@
 /* After wait_ms: the time for the removal of the key, or for a late grant. */
 #define OVERTIME_MS 1000
 
-/* A waiter with its arena has so much, and copies of its name and value: in its
- * options, its key, its queue and its commands. */
+/* A queue keeps so many bytes of its blocker after the name. */
+#define BLOCKER_BYTES_MAX ((size_t)256)
+
+/* A waiter with its arena needs so much, and copies of its name and value: in
+ * its options, its key, its queue and its commands. */
 #define WAITER_BYTES ((size_t)5 << 10)
 #define NAME_COPIES 5
 #define VALUE_COPIES 2
@@ -90,7 +93,7 @@ struct waiter {
     struct waiter_options options; /* name and value are in the arena */
     struct arena arena;            /* name, key, commands */
     struct budget *memory;         /* of its connection, which it may outlive */
-    size_t bytes;                  /* counted there */
+    size_t bytes;                  /* counted there, beside the arena */
     uint64_t started_ms;
     struct looptimer *timer; /* wait_ms, then OVERTIME_MS; NULL: none */
     bool is_overtime;        /* wait_ms has passed */
@@ -132,7 +135,8 @@ struct lock_queue {
     size_t n_others;    /* observers that are not waiters */
     uint64_t n_changes; /* that may affect them */
     /* With etcd's rule: an older key below the name that is not in the lock
-     * queue. The first waiter waits for it. Empty: none was found. */
+     * queue. The first waiter waits for it. Of a long key, this is only the
+     * beginning. Empty: none was found. */
     struct buffer blocker;
     bool changed; /* in the list waiters.changed */
     TAILQ_ENTRY(lock_queue) changed_link;
@@ -331,6 +335,7 @@ static bool has_older_key(const struct waiter *w, struct kv_change *oldest)
 static bool is_blocked(struct waiter *w)
 {
     struct buffer *blocker = &w->changes.queue->blocker;
+    size_t size_max = w->options.name.size + BLOCKER_BYTES_MAX;
     struct kv_change pair;
 
     if (blocker->size > 0 &&
@@ -342,7 +347,8 @@ static bool is_blocked(struct waiter *w)
     if (!has_older_key(w, &pair)) {
         return false;
     }
-    buffer_append(blocker, pair.key.data, pair.key.size);
+    buffer_append(blocker, pair.key.data,
+                  pair.key.size < size_max ? pair.key.size : size_max);
     return true;
 }
 
@@ -674,7 +680,9 @@ static bool is_relevant(const struct lock_queue *q,
     struct slice name;
 
     return q->n_others > 0 ||
-           (change->deleted && slice_equal(blocker, change->key)) ||
+           (change->deleted && blocker.size > 0 &&
+            change->key.size >= blocker.size &&
+            memcmp(change->key.data, blocker.data, blocker.size) == 0) ||
            (lock_lost_entry(change, &name) && name.size == q->name_size);
 }
 
@@ -900,7 +908,10 @@ void waiter_start(struct rpc_call *c, struct service *s,
     }
     w = waiter_new(s->waiters, c, options);
     w->memory = rpc_call_memory(c);
-    budget_count(w->memory, &w->bytes, bytes);
+    arena_count_in(&w->arena, w->memory);
+    budget_count(w->memory, &w->bytes,
+                 sizeof(*w) + sizeof(struct lock_queue) +
+                     2 * options->name.size + BLOCKER_BYTES_MAX);
     acquire.name = bytes_of(w->options.name);
     acquire.lease = w->lease;
     acquire.ttl = options->ttl_s > 0 ? service_clamp_ttl(s, options->ttl_s) : 0;

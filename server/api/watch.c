@@ -109,7 +109,7 @@ static Etcdserverpb__ResponseHeader header_of(const struct watch_stream *st,
 /* rs has no header yet, and no events: those are packed. */
 static void send_response(struct watch_stream *st,
                           Etcdserverpb__WatchResponse *rs, int64_t revision,
-                          struct slice events)
+                          struct slice events, struct shared *shared)
 {
     Etcdserverpb__ResponseHeader header = header_of(st, revision);
     size_t size;
@@ -117,10 +117,9 @@ static void send_response(struct watch_stream *st,
 
     rs->header = &header;
     size = protobuf_c_message_get_packed_size(&rs->base);
-    out = rpc_call_reserve(st->call, size + events.size);
+    out = rpc_call_reserve_with_tail(st->call, size, events, shared);
     if (out != NULL) {
         protobuf_c_message_pack(&rs->base, out);
-        memcpy(out + size, events.data, events.size);
     }
     rs->header = NULL;
 }
@@ -128,7 +127,7 @@ static void send_response(struct watch_stream *st,
 static void send_plain(struct watch_stream *st, Etcdserverpb__WatchResponse *rs,
                        int64_t revision)
 {
-    send_response(st, rs, revision, (struct slice){(const uint8_t *)"", 0});
+    send_response(st, rs, revision, (struct slice){0}, NULL);
 }
 
 static void reject(struct watch_stream *st, const char *reason)
@@ -196,10 +195,9 @@ static const struct packed_header *packed_header(struct watch_stream *st,
 }
 
 /* As send_response() does, but faster. */
-static void send_all(const struct watch *w, int64_t revision,
-                     struct slice events)
+static void send_all(const struct watch *w, const struct event_batch *batch)
 {
-    const struct packed_header *h = packed_header(w->stream, revision);
+    const struct packed_header *h = packed_header(w->stream, batch->revision);
     uint8_t id[1 + VARINT_BYTES_MAX], *out;
     size_t n = 0;
 
@@ -207,11 +205,11 @@ static void send_all(const struct watch *w, int64_t revision,
         id[0] = 2 << 3; /* watch_id = 2 */
         n = 1 + pack_varint(id + 1, (uint64_t)w->id);
     }
-    out = rpc_call_reserve(w->stream->call, h->size + n + events.size);
+    out = rpc_call_reserve_with_tail(w->stream->call, h->size + n,
+                                     batch->packed, batch->shared);
     if (out != NULL) {
         memcpy(out, h->data, h->size);
         memcpy(out + h->size, id, n);
-        memcpy(out + h->size + n, events.data, events.size);
     }
 }
 
@@ -221,29 +219,29 @@ static void send_events(void *context, struct watcher *watcher,
     struct watch_service *ws = context;
     struct watch *w = (struct watch *)watcher;
     size_t bytes_max = ws->service->config.fragment_bytes;
-    struct slice events = batch->packed;
+    struct event_batch rest = *batch;
     Etcdserverpb__WatchResponse rs = ETCDSERVERPB__WATCH_RESPONSE__INIT;
 
     rs.watch_id = w->id;
     w->progress_ms = 0; /* not in this interval: see report_progress() */
-    while (w->fragment && events.size >= bytes_max) {
-        struct slice part = take_fragment(&events, bytes_max);
+    while (w->fragment && rest.packed.size >= bytes_max) {
+        struct slice part = take_fragment(&rest.packed, bytes_max);
 
-        rs.fragment = events.size > 0;
-        send_response(w->stream, &rs, batch->revision, part);
+        rs.fragment = rest.packed.size > 0;
+        send_response(w->stream, &rs, batch->revision, part, batch->shared);
         if (!rs.fragment) {
             return;
         }
     }
-    send_all(w, batch->revision, events);
+    send_all(w, &rest);
 }
 
-static bool has_room(void *context, struct hub_stream *s)
+static bool has_room(void *context, struct hub_stream *s, size_t size)
 {
     const struct rpc_call *c = ((struct watch_stream *)s)->call;
 
     (void)context;
-    return rpc_call_has_room(c, rpc_call_queue_max(c) / STREAM_PARTS);
+    return rpc_call_has_room(c, rpc_call_queue_max(c) / STREAM_PARTS, size);
 }
 
 /* Without a reason and with revision 0, as in etcd (WAT13). */
@@ -762,6 +760,7 @@ struct watch_service *svc_watch_new(struct service *s)
         .node = s->node,
         .history = s->config.history,
         .context = ws,
+        .packed_bytes_max = s->config.event_bytes_max,
         .has_room = has_room,
         .send = send_events,
         .on_compacted = on_compacted,

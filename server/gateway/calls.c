@@ -23,7 +23,10 @@
 #include "proto/rpc/http.h"
 #include "server/base/startup.h"
 
-#define TEXT_BYTES ((size_t)64 << 10) /* written ahead of the socket */
+/* Written ahead of the socket. It is well below BUDGET_OWN_BYTES. */
+#define TEXT_BYTES ((size_t)8 << 10)
+/* Of a message, measured in one flush. */
+#define MEASURE_BYTES ((size_t)64 << 10)
 /* Around each message of a stream. */
 #define RESULT_BEGIN "{\"result\":"
 #define RESULT_END "}\n"
@@ -135,7 +138,7 @@ struct json_call {
     struct json_writer writer;
     struct buffer text; /* to be sent */
     size_t text_start;
-    size_t held_bytes; /* of value and text, counted as the client's memory */
+    size_t held_bytes; /* of value, counted as the client's memory */
 };
 
 /* ---- errors -------------------------------------------------------------- */
@@ -213,11 +216,11 @@ static void respond_with_error(struct page_request *r, int status,
 
 /* ---- requests ------------------------------------------------------------ */
 
-/* Count the memory of the two buffers. If a request needs too much, the RPC
- * layer ends it. */
+/* Count the incomplete value for the call, so that the RPC layer ends a request
+ * that needs too much. */
 static void count_memory(struct json_call *j)
 {
-    size_t bytes = j->value.capacity + j->text.capacity;
+    size_t bytes = j->value.capacity;
 
     if (bytes > j->held_bytes) {
         (void)rpc_call_hold(j->call, bytes - j->held_bytes);
@@ -269,6 +272,7 @@ void json_call_open(struct page_request *r)
     j = arena_alloc(arena, sizeof(*j));
     j->request = r;
     j->call = r->call;
+    buffer_count_in(&j->text, rpc_call_memory(j->call));
     j->method = protobuf_c_service_descriptor_get_method_by_name(path->service,
                                                                  path->method);
     ASSERT(j->method != NULL);
@@ -356,6 +360,7 @@ void json_call_end(struct json_call *j)
         pass_message(j);
     }
     buffer_release(&j->value);
+    count_memory(j);
     rpc_http_half_close(j->call);
 }
 
@@ -433,12 +438,13 @@ void json_call_finish(struct json_call *j, enum grpc_code code,
 static bool write_more(struct json_call *j)
 {
     bool is_stream = has_stream(j);
-    struct slice message;
+    struct slice message, tail;
 
-    if (rpc_http_peek(j->call, &message)) {
+    if (rpc_http_peek(j->call, &message, &tail)) {
         if (!j->is_writing) {
             text_add(&j->text, is_stream ? RESULT_BEGIN : "");
             json_writer_init(&j->writer, j->method->output, message.size);
+            j->writer.tail = tail;
         }
         j->is_writing =
             !json_write(&j->writer, message.data, &j->text, TEXT_BYTES);
@@ -464,18 +470,23 @@ static bool write_more(struct json_call *j)
  */
 static bool measure_more(struct json_call *j)
 {
-    struct slice message;
-    bool is_complete;
+    size_t until = j->measured_bytes + MEASURE_BYTES;
+    struct slice message, tail;
+    bool is_complete = false;
 
-    if (!rpc_http_peek(j->call, &message)) {
+    if (!rpc_http_peek(j->call, &message, &tail)) {
         return true;
     }
     if (j->measured_bytes == 0) {
         json_writer_init(&j->writer, j->method->output, message.size);
+        j->writer.tail = tail;
     }
-    is_complete = json_write(&j->writer, message.data, &j->text, TEXT_BYTES);
-    j->measured_bytes += j->text.size;
-    j->text.size = 0;
+    while (!is_complete && j->measured_bytes < until) {
+        is_complete =
+            json_write(&j->writer, message.data, &j->text, TEXT_BYTES);
+        j->measured_bytes += j->text.size;
+        j->text.size = 0;
+    }
     if (is_complete) {
         rpc_http_begin_chunk(j->call, strlen(RESULT_BEGIN RESULT_END) +
                                           j->measured_bytes);
@@ -515,7 +526,6 @@ size_t json_call_translate(struct json_call *j, uint8_t *text, size_t size,
     if (!has_more) {
         buffer_release(&j->text); /* a stream may be idle for long */
     }
-    count_memory(j);
     *more = has_more || !j->is_finished;
     return n;
 }

@@ -42,6 +42,12 @@ void changes_release(struct changes *c)
     c->list = NULL;
 }
 
+size_t changes_bytes(const struct changes *c)
+{
+    return c->key.capacity + c->end.capacity + c->next.capacity +
+           c->capacity * sizeof(c->list[0]) + c->arena.bytes;
+}
+
 /* ---- a record's changes -------------------------------------------------- */
 
 /* The index of the first change at or after this position; the number of

@@ -41,6 +41,8 @@ struct changes {
 void changes_init(struct changes *c, struct slice key, struct slice end,
                   bool open, int64_t from, int64_t to);
 void changes_release(struct changes *c);
+/* The memory that c has allocated, with all its copies of keys. */
+size_t changes_bytes(const struct changes *c);
 /* The work (task.h) is added to *work. */
 bool changes_walk(struct changes *c, const struct kv *kv, size_t *work);
 

@@ -179,7 +179,7 @@ static void take_next_step(struct backup *b)
     }
     b->chunk_size = snapshots_chunk_bytes(s, b->size - b->sent);
     if (s->tokens < b->chunk_size ||
-        rpc_call_queued(b->call) > s->config.window_bytes) {
+        !rpc_call_has_room(b->call, s->config.window_bytes, b->chunk_size)) {
         return; /* the tick tries again */
     }
     s->tokens -= b->chunk_size;

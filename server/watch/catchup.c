@@ -25,6 +25,7 @@ struct catchup {
     size_t batch_bytes; /* of it, before it was lent */
 
     struct buffer packed; /* the events for the caller */
+    struct shared *shared; /* has taken them, if they are returned and large */
     size_t n_packed;
     bool returned; /* the caller has them */
 };
@@ -60,6 +61,7 @@ void catchup_free(struct catchup *cu)
     changes_release(&cu->found);
     history_batch_free(cu->batch);
     buffer_release(&cu->packed);
+    shared_release(cu->shared);
     free(cu);
 }
 
@@ -153,6 +155,9 @@ static bool pack(struct catchup *cu)
         events_pack(&cu->packed, &event, 1);
         cu->n_packed++;
     }
+    if (batch_count(b) == 0) {
+        batch_reset(b); /* the events have copies of all its pairs */
+    }
     return true;
 }
 
@@ -164,7 +169,8 @@ static void return_batch(struct catchup *cu, struct event_batch *batch)
                           ? cu->found.to
                           : cu->found.list[cu->at - 1].mod_revision;
     batch->n = cu->n_packed;
-    batch->packed = slice_of_buffer(&cu->packed);
+    events_set_packed(batch, &cu->packed);
+    cu->shared = batch->shared;
     cu->returned = true;
 }
 
@@ -172,6 +178,8 @@ static void return_batch(struct catchup *cu, struct event_batch *batch)
 static void drop_batch(struct catchup *cu)
 {
     cu->returned = false;
+    shared_release(cu->shared);
+    cu->shared = NULL;
     cu->packed.size = cu->n_packed = 0;
     if (cu->at == cu->found.n && cu->found.to < cu->config.last) {
         int64_t first = cu->found.to + 1;
@@ -225,8 +233,9 @@ enum catchup_result catchup_step(struct catchup *cu, struct event_batch *batch,
 
 size_t catchup_bytes(const struct catchup *cu)
 {
-    return sizeof(*cu) + cu->found.capacity * sizeof(cu->found.list[0]) +
-           cu->found.arena.bytes + cu->batch_bytes + cu->packed.size;
+    return sizeof(*cu) + changes_bytes(&cu->found) + cu->batch_bytes +
+           (cu->shared != NULL ? shared_bytes(cu->shared).size
+                               : cu->packed.size);
 }
 
 bool catchup_is_done(const struct catchup *cu)

@@ -74,6 +74,13 @@ void events_pack(struct buffer *b, struct event_parts *parts, size_t n)
     }
 }
 
+void events_set_packed(struct event_batch *batch, struct buffer *b)
+{
+    batch->shared = b->size > SHARED_BYTES_MIN ? shared_new(b) : NULL;
+    batch->packed = batch->shared != NULL ? shared_bytes(batch->shared)
+                                          : slice_of_buffer(b);
+}
+
 /* ---- packed events ------------------------------------------------------- */
 
 /* Of the fields in rpc.proto and kv.proto. */
@@ -143,7 +150,8 @@ static struct event_batch add_revision(struct event_batch part,
 struct event_batch events_take_revisions(struct event_batch *batch,
                                          size_t bytes_max)
 {
-    struct event_batch part = {.packed.data = batch->packed.data};
+    struct event_batch part = {.packed.data = batch->packed.data,
+                               .shared = batch->shared};
 
     if (batch->packed.size <= bytes_max) {
         part = *batch;

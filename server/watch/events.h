@@ -5,6 +5,7 @@
 #ifndef PAWL_EVENTS_H
 #define PAWL_EVENTS_H
 
+#include "proto/base/shared.h"
 #include "server/kv/kv.h"
 
 /* The options of a WatchCreateRequest that select events and their fields. */
@@ -22,6 +23,7 @@ struct event_batch {
     int64_t revision;
     size_t n;            /* number of events; 0: nothing to send */
     struct slice packed; /* the encoded field `events` of a WatchResponse */
+    struct shared *shared; /* that packed is a part of; NULL: it is small */
 };
 
 /* One event and the messages that it points to. Keys and values are borrowed.
@@ -37,6 +39,9 @@ void event_set_previous(struct event_parts *p, const Mvccpb__KeyValue *kv);
 
 /* Append n encoded events to b. */
 void events_pack(struct buffer *b, struct event_parts *parts, size_t n);
+/* Set packed and shared of a batch to the events in b. If they are large, the
+ * batch takes the memory of b, and the caller calls shared_release(). */
+void events_set_packed(struct event_batch *batch, struct buffer *b);
 /* The size of the first event of a packed list, with its tag. */
 size_t events_first_size(struct slice packed);
 /*

@@ -10,8 +10,7 @@
 #include "server/watch/catchup.h"
 #include "server/watch/intervals.h"
 
-/* No more is encoded at once for current watchers. The others fall behind, and
- * their events are encoded in steps. */
+/* The default of hub_config.packed_bytes_max. */
 #define PACKED_BYTES_MAX ((size_t)4 << 20)
 /* Of several revisions in one response. gRPC clients refuse 4 MiB by default.
  */
@@ -38,8 +37,9 @@ struct watch_range {
 /*
  * The next batch of the events that a watcher has missed. Thousands of watchers
  * of one key fall behind together, so those that miss the same events share a
- * reading, within a stream and among streams. Each of these streams counts all
- * its memory, and takes its next step when it has a turn. The last one frees
+ * reading, within a stream and among streams. Each of these streams takes its
+ * next step when it has a turn. Its memory is counted once: for the stream that
+ * took the last step, or for another one if that has left. The last one frees
  * it.
  *
  *     FETCHING <----> BUILDING ----> COMPLETE
@@ -51,6 +51,7 @@ struct reading {
     struct event_options options;
     int64_t first; /* revision */
     LIST_HEAD(, hub_stream) streams;
+    struct hub_stream *payer; /* one of them; NULL: nothing is counted yet */
     bool is_shared;           /* more than one watcher has used it */
     struct catchup *catchup;  /* NULL: the next step starts it */
     struct event_batch batch; /* if COMPLETE */
@@ -63,11 +64,8 @@ struct match {
     const struct kv_change **changes;
     size_t n, capacity;
     size_t bytes, previous_bytes; /* of their keys and values; with prev_kv */
-    struct {
-        bool is_packed;
-        size_t n;
-        struct slice events;
-    } packed[EVENT_OPTIONS]; /* packed when the first watcher needs it */
+    /* Packed when the first watcher needs it; until then revision is 0. */
+    struct event_batch batches[EVENT_OPTIONS];
 };
 
 struct hub {
@@ -98,6 +96,18 @@ static bool is_reading_for(const struct reading *r, const struct watcher *w)
            event_options_number(w->options) == event_options_number(r->options);
 }
 
+/* Count the memory of r for s, and no longer for another stream. */
+static void set_payer(struct reading *r, struct hub_stream *s, size_t bytes)
+{
+    if (r->payer != NULL && r->payer != s) {
+        budget_count(r->payer->memory, &r->payer->counted, 0);
+    }
+    r->payer = s;
+    if (s != NULL) {
+        budget_count(s->memory, &s->counted, bytes);
+    }
+}
+
 static void leave_reading(struct hub_stream *s)
 {
     struct reading *r = s->reading;
@@ -107,7 +117,9 @@ static void leave_reading(struct hub_stream *s)
     }
     s->reading = NULL;
     LIST_REMOVE(s, reading_link);
-    budget_count(s->memory, &s->counted, 0);
+    if (r->payer == s) {
+        set_payer(r, LIST_FIRST(&r->streams), s->counted);
+    }
     if (LIST_EMPTY(&r->streams)) {
         if (r->range->reading == r) {
             r->range->reading = NULL;
@@ -238,56 +250,64 @@ static void make_event(const struct hub *h, const struct match *m, size_t i,
     }
 }
 
-static void pack_match(struct hub *h, struct match *m, struct event_options o)
+static void pack_match(struct hub *h, struct match *m, struct event_options o,
+                       int64_t revision)
 {
-    unsigned number = event_options_number(o);
+    struct event_batch *batch = &m->batches[event_options_number(o)];
     struct event_parts *parts = arena_alloc(&h->arena, m->n * sizeof(parts[0]));
-    size_t n = 0;
 
     for (size_t i = 0; i < m->n; i++) {
         if (event_is_wanted(o, m->changes[i]->deleted)) {
-            make_event(h, m, i, o.prev_kv, &parts[n++]);
+            make_event(h, m, i, o.prev_kv, &parts[batch->n++]);
         }
     }
     h->buffer.size = 0;
-    events_pack(&h->buffer, parts, n);
+    events_pack(&h->buffer, parts, batch->n);
     h->packed_bytes += h->buffer.size;
-    m->packed[number].is_packed = true;
-    m->packed[number].n = n;
-    m->packed[number].events = (struct slice){
-        arena_copy(&h->arena, h->buffer.data, h->buffer.size), h->buffer.size};
+    batch->revision = revision;
+    events_set_packed(batch, &h->buffer);
+    if (batch->shared == NULL) {
+        batch->packed.data =
+            arena_copy(&h->arena, batch->packed.data, batch->packed.size);
+    }
 }
 
-static bool is_too_large(const struct hub *h, const struct match *m,
-                         struct event_options o)
+/* Can the events of m be packed and queued for w in this round? */
+static bool can_send(const struct hub *h, const struct match *m,
+                     const struct watcher *w)
 {
-    size_t bytes = m->bytes + (o.prev_kv ? m->previous_bytes : 0);
+    const struct event_batch *batch =
+        &m->batches[event_options_number(w->options)];
+    size_t size = batch->shared != NULL ? shared_room_needed(batch->shared)
+                                        : batch->packed.size;
 
-    return !m->packed[event_options_number(o)].is_packed &&
-           h->packed_bytes + bytes > PACKED_BYTES_MAX;
+    if (batch->revision == 0) {
+        size = m->bytes + (w->options.prev_kv ? m->previous_bytes : 0);
+        if (h->packed_bytes + size > h->config.packed_bytes_max) {
+            return false;
+        }
+    }
+    return h->config.has_room(h->config.context, w->stream, size);
 }
 
 static void send_match(struct hub *h, struct match *m, struct watcher *w,
                        int64_t revision)
 {
-    unsigned number = event_options_number(w->options);
-    struct event_batch batch = {.revision = revision};
+    const struct event_batch *batch =
+        &m->batches[event_options_number(w->options)];
 
     if (revision < w->next) {
         return; /* it starts later */
     }
-    if (is_too_large(h, m, w->options) ||
-        !h->config.has_room(h->config.context, w->stream)) {
+    if (!can_send(h, m, w)) {
         fall_behind(w, revision - 1);
         return;
     }
-    if (!m->packed[number].is_packed) {
-        pack_match(h, m, w->options);
+    if (batch->revision == 0) {
+        pack_match(h, m, w->options, revision);
     }
-    batch.n = m->packed[number].n;
-    batch.packed = m->packed[number].events;
-    if (batch.n > 0) {
-        h->config.send(h->config.context, w, &batch);
+    if (batch->n > 0) {
+        h->config.send(h->config.context, w, batch);
     }
 }
 
@@ -323,6 +343,11 @@ static void send_matches(struct hub *h, int64_t revision)
             n_visits++;
             if (w->state == WATCHER_CURRENT) {
                 send_match(h, m, w, revision);
+            }
+        }
+        for (size_t i = 0; i < EVENT_OPTIONS; i++) {
+            if (m->batches[i].shared != NULL) {
+                shared_release(m->batches[i].shared);
             }
         }
     }
@@ -403,14 +428,14 @@ static bool hold_reading(struct hub_stream *s)
 {
     const struct hub_config *c = &s->hub->config;
     struct watcher *w = TAILQ_FIRST(&s->behind);
-    const struct reading *r = s->reading;
+    struct reading *r = s->reading;
     size_t bytes;
 
     if (r == NULL || r->catchup == NULL) {
         return true;
     }
     bytes = catchup_bytes(r->catchup);
-    budget_count(s->memory, &s->counted, bytes);
+    set_payer(r, s, bytes);
     if (budget_allows(s->memory, 1) && bytes <= INT32_MAX) { /* of protobuf */
         return true;
     }
@@ -499,7 +524,7 @@ static size_t send_batch(const struct hub *h, struct watcher *w)
     if (has_all_events(h, w)) {
         set_state(w, WATCHER_CURRENT);
     } else if (r->is_shared || catchup_is_done(r->catchup) ||
-               !c->has_room(c->context, w->stream)) {
+               !c->has_room(c->context, w->stream, 0)) {
         set_state(w, WATCHER_BEHIND);
     } else {
         r->state = BUILDING;
@@ -527,7 +552,7 @@ static size_t catch_up(struct task *t, size_t work_max)
     }
     if (has_all_events(h, w)) {
         set_state(w, WATCHER_CURRENT);
-    } else if (!h->config.has_room(h->config.context, s)) {
+    } else if (!h->config.has_room(h->config.context, s, 0)) {
         leave_reading(s); /* a client that does not read holds none */
         return work;
     } else if (s->reading == NULL) {
@@ -615,6 +640,9 @@ struct hub *hub_new(const struct hub_config *config)
     struct hub *h = mem_alloc(1, sizeof(*h));
 
     h->config = *config;
+    if (config->packed_bytes_max == 0) {
+        h->config.packed_bytes_max = PACKED_BYTES_MAX;
+    }
     arena_init(&h->arena);
     h->seen = h->newest = kv_revision(the_kv(h));
     node_listen(config->node, on_changes, h);

@@ -47,7 +47,7 @@ struct hub_stream {
     struct reading *reading; /* for the first of them; or NULL */
     LIST_ENTRY(hub_stream) reading_link;
     struct budget *memory; /* of the client's connection */
-    size_t counted;        /* bytes of the reading, in memory */
+    size_t counted;        /* bytes of the reading, if it pays for that */
 };
 
 /* The owner embeds it, sets the first part and leaves the rest zero. It must
@@ -70,8 +70,12 @@ struct hub_config {
     struct node *node;         /* borrowed */
     struct kvhistory *history; /* borrowed */
     void *context;
-    /* May more be sent? After false, the owner calls hub_resume(). */
-    bool (*has_room)(void *context, struct hub_stream *s);
+    /* No more bytes of events are encoded at once for current watchers. The
+     * others fall behind, and their events are encoded in steps. 0: 4 MiB. */
+    size_t packed_bytes_max;
+    /* May a batch be sent that needs size bytes of memory? After false, the
+     * owner calls hub_resume(). */
+    bool (*has_room)(void *context, struct hub_stream *s, size_t size);
     /* batch is borrowed for the call. */
     void (*send)(void *context, struct watcher *w,
                  const struct event_batch *batch);

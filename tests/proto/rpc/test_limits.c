@@ -113,7 +113,7 @@ START_TEST(dropped_response_tells_that_the_request_was_processed)
     limits.memory = &memory;
     start(limits);
     memset(key, 'k', sizeof(key));
-    raw_message(&body, key, sizeof(key), 390);
+    raw_message(&body, key, sizeof(key), 330);
     (void)raw_post(&raw, "/test.T/Hold", body.data, body.size, true);
     raw_until(&raw, w.held != NULL);
     small = w.held;

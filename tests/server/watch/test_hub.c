@@ -96,9 +96,10 @@ static int compare_seen(const void *a, const void *b)
 
 /* ---- the events of each watcher ------------------------------------------ */
 
-static bool has_room(void *context, struct hub_stream *s)
+static bool has_room(void *context, struct hub_stream *s, size_t size)
 {
     (void)context;
+    (void)size;
     return !((struct client *)s)->is_full;
 }
 
@@ -143,7 +144,7 @@ static void send_events(void *context, struct watcher *w,
         NULL, batch->packed.size, batch->packed.data);
 
     (void)context;
-    ck_assert(s->is_in && has_room(NULL, w->stream));
+    ck_assert(s->is_in && has_room(NULL, w->stream, 0));
     ck_assert_ptr_nonnull(rs);
     ck_assert_uint_eq(rs->n_events, batch->n);
     for (size_t i = 0; i < rs->n_events; i++) {

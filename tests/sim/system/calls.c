@@ -1226,9 +1226,24 @@ uint8_t *rpc_call_reserve(struct rpc_call *c, size_t size)
     return ask_reserve(c, size);
 }
 
-bool rpc_call_has_room(const struct rpc_call *c, size_t bytes_max)
+uint8_t *rpc_call_reserve_with_tail(struct rpc_call *c, size_t size,
+                                    struct slice tail, struct shared *shared)
 {
-    (void)bytes_max;
+    uint8_t *out = ask_reserve(c, size + tail.size);
+
+    (void)shared;
+    if (out != NULL && tail.size > 0) {
+        memcpy(out + size, tail.data, tail.size);
+    }
+    return out;
+}
+
+bool rpc_call_has_room(const struct rpc_call *c, size_t bytes_max, size_t size)
+{
+    (void)size;
+    if (c->ask == NULL) {
+        return rpc_call_queued(c) < bytes_max;
+    }
     return c->ask->has_room == NULL || c->ask->has_room(c->ask);
 }
 
@@ -1257,7 +1272,7 @@ size_t rpc_call_queued(const struct rpc_call *c)
     size_t bytes = 0;
 
     if (c->ask != NULL) {
-        return rpc_call_has_room(c, 0) ? 0 : SIZE_MAX;
+        return rpc_call_has_room(c, 0, 0) ? 0 : SIZE_MAX;
     }
     if (pair != NULL &&
         c->process->cluster->net

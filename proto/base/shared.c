@@ -1,0 +1,75 @@
+/*
+ * shared.c - see shared.h.
+ */
+#include "proto/base/shared.h"
+
+#include <stdlib.h>
+
+#include "proto/base/budget.h"
+
+struct shared {
+    struct buffer bytes; /* its budget is that of the first reference */
+    TAILQ_HEAD(, shared_reference) references;
+    bool has_creator;
+};
+
+struct shared *shared_new(struct buffer *b)
+{
+    struct shared *s = mem_alloc(1, sizeof(*s));
+
+    ASSERT(b->memory == NULL);
+    s->bytes = *b;
+    *b = (struct buffer){0};
+    buffer_shrink(&s->bytes);
+    TAILQ_INIT(&s->references);
+    s->has_creator = true;
+    return s;
+}
+
+/* The references have changed, or the creator has released s. */
+static void update(struct shared *s)
+{
+    const struct shared_reference *first = TAILQ_FIRST(&s->references);
+
+    buffer_count_in(&s->bytes, first != NULL ? first->memory : NULL);
+    if (first == NULL && !s->has_creator) {
+        buffer_release(&s->bytes);
+        free(s);
+    }
+}
+
+void shared_release(struct shared *s)
+{
+    if (s != NULL) {
+        s->has_creator = false;
+        update(s);
+    }
+}
+
+struct slice shared_bytes(const struct shared *s)
+{
+    return (struct slice){s->bytes.data, s->bytes.size};
+}
+
+size_t shared_room_needed(const struct shared *s)
+{
+    bool is_counted = s->bytes.memory != NULL;
+
+    return is_counted && s->bytes.size > BUDGET_OWN_BYTES ? BUDGET_OWN_BYTES
+                                                          : s->bytes.size;
+}
+
+void shared_hold(struct shared_reference *r, struct shared *s,
+                 struct budget *memory)
+{
+    r->shared = s;
+    r->memory = memory;
+    TAILQ_INSERT_TAIL(&s->references, r, link);
+    update(s);
+}
+
+void shared_drop(struct shared_reference *r)
+{
+    TAILQ_REMOVE(&r->shared->references, r, link);
+    update(r->shared);
+}

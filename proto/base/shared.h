@@ -1,0 +1,46 @@
+/*
+ * shared.h - bytes that are queued for many clients, and exist once.
+ *
+ * The creator and each reference keep the bytes alive. They are counted once,
+ * in the budget of the oldest reference. When that one is dropped, the next one
+ * takes over the count. So the budget has the true sum, and a client that does
+ * not read pays for what it keeps alive. One thread.
+ */
+#ifndef PAWL_SHARED_H
+#define PAWL_SHARED_H
+
+#include <sys/queue.h>
+
+#include "proto/base/base.h"
+
+/* Up to this size, a copy for each client is cheaper than a reference. */
+#define SHARED_BYTES_MIN ((size_t)4 << 10)
+
+struct shared;
+
+/* A member of its owner. The fields are private. */
+struct shared_reference {
+    struct shared *shared;
+    struct budget *memory;
+    TAILQ_ENTRY(shared_reference) link;
+};
+
+/* Takes the memory of b, which is empty afterwards. b has no budget. */
+struct shared *shared_new(struct buffer *b);
+/* The creator needs the bytes no longer. NULL is fine. */
+void shared_release(struct shared *s);
+struct slice shared_bytes(const struct shared *s);
+
+/*
+ * The room that a client's share must have for one more reference. Bytes that
+ * are counted already need little. But a client that has used up its share must
+ * not add references, because it may have to take over their count.
+ */
+size_t shared_room_needed(const struct shared *s);
+
+/* memory is borrowed until shared_drop(). */
+void shared_hold(struct shared_reference *r, struct shared *s,
+                 struct budget *memory);
+void shared_drop(struct shared_reference *r);
+
+#endif

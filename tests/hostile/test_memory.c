@@ -1,0 +1,494 @@
+/*
+ * test_memory.c - the budget counts what the allocator holds.
+ *
+ * Hundreds of clients ask for a large value, and stop reading. After each round
+ * of the member two things must hold:
+ *
+ *   - The budget is within --memory-limit. Otherwise a check for room is wrong.
+ *   - The heap has grown by little more than the budget and the written data.
+ *     Otherwise some memory is not counted.
+ *
+ * Then the clients read, and each one that has a watch must get all values.
+ */
+#include <ftw.h>
+#include <netinet/in.h>
+#include <nghttp2/nghttp2.h>
+#include <signal.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/resource.h>
+#include <unistd.h>
+
+#include "etcd/v3election.pb-c.h"
+#include "etcd/v3lock.pb-c.h"
+#include "proto/base/bytes.h"
+#include "proto/h2/grpc.h"
+#include "server/gateway/gateway.h"
+#include "server/kv/pack.h"
+#include "tests/hostile/machine.h"
+#include "tests/hostile/member.h"
+#include "tests/suite.h"
+
+#define CLIENTS_MAX 500
+#define ADDRESSES 10
+#define LARGE 1400000
+#define LONG_KEY 30000
+/* All bytes of a value. In base64, three of them become "VVVV". */
+#define LETTER 'U'
+/* The heap may have a quarter more than the budget counts: the allocator's own
+ * bytes, and small objects whose size is estimated. Besides, it may have: */
+#define COPIES_OF_A_PUT 7             /* log, store, changes, buffers */
+#define CACHE_BYTES ((size_t)4 << 20) /* of SQLite */
+
+#define WINDOW_MAX 0x7f000000
+#define ROUNDS_MAX 200000
+
+struct shape {
+    const char *name;
+    const char *path; /* NULL: a watch through the JSON API */
+    void (*pack)(struct buffer *request, size_t client);
+    size_t n_clients;
+    size_t window;     /* of HTTP/2: so much is sent before they stop */
+    bool reads_window; /* they read that much; else the socket fills up */
+    bool has_long_key; /* the key that is put; else its value is large */
+    size_t puts_before, puts_after; /* the requests of the clients */
+    size_t n_values; /* that each client must get; 0: it may be refused */
+};
+
+static char *directory;
+static struct pawld member;
+static const struct shape *shape;
+static struct {
+    int fd;
+    size_t n_letters;
+} clients[CLIENTS_MAX];
+static size_t heap_before, put_bytes, heap_peak;
+static uint8_t long_key[LONG_KEY]; /* "e/e/e/..." */
+
+/* ---- requests ------------------------------------------------------------ */
+
+static ProtobufCBinaryData text_bytes(const char *text)
+{
+    return bytes_of(slice_of_text(text));
+}
+
+static void pack_watch_of(struct buffer *b, Etcdserverpb__WatchCreateRequest *c)
+{
+    Etcdserverpb__WatchRequest rq = ETCDSERVERPB__WATCH_REQUEST__INIT;
+
+    c->key = text_bytes("e/1");
+    rq.request_union_case =
+        ETCDSERVERPB__WATCH_REQUEST__REQUEST_UNION_CREATE_REQUEST;
+    rq.create_request = c;
+    pack_fields(b, &rq.base);
+}
+
+static void pack_watch(struct buffer *b, size_t client)
+{
+    Etcdserverpb__WatchCreateRequest c =
+        ETCDSERVERPB__WATCH_CREATE_REQUEST__INIT;
+
+    c.fragment = client % 2 == 0;
+    pack_watch_of(b, &c);
+}
+
+static void pack_watch_with_prev_kv(struct buffer *b, size_t client)
+{
+    Etcdserverpb__WatchCreateRequest c =
+        ETCDSERVERPB__WATCH_CREATE_REQUEST__INIT;
+
+    c.fragment = client % 2 == 0;
+    c.prev_kv = true;
+    pack_watch_of(b, &c);
+}
+
+static void pack_watch_of_own_range(struct buffer *b, size_t client)
+{
+    Etcdserverpb__WatchCreateRequest c =
+        ETCDSERVERPB__WATCH_CREATE_REQUEST__INIT;
+    char end[32];
+
+    snprintf(end, sizeof(end), "f%zu", client);
+    c.range_end = text_bytes(end);
+    pack_watch_of(b, &c);
+}
+
+static void pack_watch_of_history(struct buffer *b, size_t client)
+{
+    Etcdserverpb__WatchCreateRequest c =
+        ETCDSERVERPB__WATCH_CREATE_REQUEST__INIT;
+
+    (void)client;
+    c.start_revision = 1;
+    pack_watch_of(b, &c);
+}
+
+static void pack_observe(struct buffer *b, size_t client)
+{
+    V3electionpb__LeaderRequest rq = V3ELECTIONPB__LEADER_REQUEST__INIT;
+
+    (void)client;
+    rq.name = text_bytes("e");
+    pack_fields(b, &rq.base);
+}
+
+static void pack_range(struct buffer *b, size_t client)
+{
+    Etcdserverpb__RangeRequest rq = ETCDSERVERPB__RANGE_REQUEST__INIT;
+
+    (void)client;
+    rq.key = text_bytes("e");
+    rq.range_end = text_bytes("f");
+    pack_fields(b, &rq.base);
+}
+
+/* Each client has a lock of its own, and the long key is below all of them. */
+static void pack_nested_lock(struct buffer *b, size_t client)
+{
+    V3lockpb__LockRequest rq = V3LOCKPB__LOCK_REQUEST__INIT;
+
+    rq.name = (ProtobufCBinaryData){2 * client + 1, long_key};
+    pack_fields(b, &rq.base);
+}
+
+#define WATCH "/etcdserverpb.Watch/Watch"
+/* clang-format off */
+static const struct shape shapes[] = {
+    {"watchers", WATCH, pack_watch, 500, 65535, .puts_after = 1, .n_values = 1},
+    {"watchers with full sockets", WATCH, pack_watch, 300, WINDOW_MAX,
+     .puts_after = 1, .n_values = 1},
+    {"watchers with prev_kv that fall behind", WATCH, pack_watch_with_prev_kv,
+     50, 65535, .puts_after = 2, .n_values = 3},
+    {"watchers of different ranges", WATCH, pack_watch_of_own_range, 50, 65535,
+     .puts_after = 1, .n_values = 1},
+    {"watchers of the history", WATCH, pack_watch_of_history, 50, 65535,
+     .puts_before = 1, .puts_after = 1, .n_values = 2},
+    {"watchers through the JSON API", NULL, NULL, 50,
+     .puts_after = 1, .n_values = 1},
+    {"observers", "/v3electionpb.Election/Observe", pack_observe, 100, 65535,
+     .puts_after = 1, .n_values = 1},
+    {"streams of a range", "/etcdserverpb.KV/RangeStream", pack_range, 100,
+     65535, .puts_before = 1},
+    {"responses whose end is not read", "/etcdserverpb.KV/Range", pack_range,
+     100, LARGE, .reads_window = true, .puts_before = 1},
+    {"waiters behind a long key", "/v3lockpb.Lock/Lock", pack_nested_lock, 500,
+     65535, .has_long_key = true, .puts_before = 1},
+};
+/* clang-format on */
+
+/* ---- clients ------------------------------------------------------------- */
+
+static void append_number(struct buffer *b, size_t n, int size)
+{
+    while (size-- > 0) {
+        uint8_t byte = (uint8_t)(n >> (8 * size));
+
+        buffer_append(b, &byte, 1);
+    }
+}
+
+/* The payload of size bytes follows. */
+static void begin_frame(struct buffer *b, uint8_t type, uint8_t flags,
+                        size_t stream, size_t size)
+{
+    append_number(b, size, 3);
+    append_number(b, type, 1);
+    append_number(b, flags, 1);
+    append_number(b, stream, 4);
+}
+
+static void append_window(struct buffer *b, size_t bytes)
+{
+    begin_frame(b, NGHTTP2_SETTINGS, 0, 0, 6);
+    append_number(b, NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE, 2);
+    append_number(b, bytes, 4);
+}
+
+static void append_grpc_call(struct buffer *b, size_t client)
+{
+    /* HPACK: content-type; then POST, http, and the name of :path. */
+    static const char headers[] = "\x0f\x10\x10"
+                                  "application/grpc\x83\x86\x04";
+    size_t path_size = strlen(shape->path);
+    bool is_watch = strcmp(shape->path, WATCH) == 0;
+    struct buffer request = {0};
+
+    buffer_append(b, NGHTTP2_CLIENT_MAGIC, NGHTTP2_CLIENT_MAGIC_LEN);
+    append_window(b, shape->window);
+    begin_frame(b, NGHTTP2_WINDOW_UPDATE, 0, 0, 4);
+    append_number(b, WINDOW_MAX, 4);
+    begin_frame(b, NGHTTP2_HEADERS, NGHTTP2_FLAG_END_HEADERS, 1,
+                strlen(headers) + 1 + path_size);
+    buffer_append(b, headers, strlen(headers));
+    append_number(b, path_size, 1);
+    buffer_append(b, shape->path, path_size);
+    shape->pack(&request, client);
+    begin_frame(b, NGHTTP2_DATA, is_watch ? 0 : NGHTTP2_FLAG_END_STREAM, 1,
+                GRPC_PREFIX_BYTES + request.size);
+    append_number(b, request.size, GRPC_PREFIX_BYTES);
+    buffer_append(b, request.data, request.size);
+    buffer_release(&request);
+}
+
+static void send_and_release(int fd, struct buffer *b)
+{
+    ASSERT(send(fd, b->data, b->size, 0) == (ssize_t)b->size);
+    buffer_release(b);
+}
+
+static void start_client(size_t i)
+{
+    static const char json[] =
+        "POST /v3/watch HTTP/1.1\r\nHost: h\r\nContent-Length: 33\r\n\r\n"
+        "{\"create_request\":{\"key\":\"ZS8x\"}}";
+    struct sockaddr_in to = {.sin_family = AF_INET}, from = to;
+    int fd = socket(AF_INET, SOCK_STREAM, 0), bytes = 1 << 16;
+    struct buffer b = {0};
+
+    to.sin_addr.s_addr = htonl(INADDR_LOOPBACK);
+    to.sin_port = htons((uint16_t)member.client_port);
+    from.sin_addr.s_addr = htonl(INADDR_LOOPBACK + 1 + (unsigned)i % ADDRESSES);
+    setsockopt(fd, SOL_SOCKET, SO_RCVBUF, &bytes, sizeof(bytes));
+    ck_assert_int_eq(bind(fd, (struct sockaddr *)&from, sizeof(from)), 0);
+    ck_assert_int_eq(connect(fd, (struct sockaddr *)&to, sizeof(to)), 0);
+    if (shape->path != NULL) {
+        append_grpc_call(&b, i);
+    } else {
+        buffer_append(&b, json, strlen(json));
+    }
+    send_and_release(fd, &b);
+    clients[i].fd = fd;
+}
+
+/* Connections inherit this from the ports. Without it, the kernel would take a
+ * whole value for each of them. */
+static void shrink_send_buffers(void)
+{
+    int bytes = 1 << 16;
+
+    for (int fd = 0; fd < 64; fd++) {
+        (void)setsockopt(fd, SOL_SOCKET, SO_SNDBUF, &bytes, sizeof(bytes));
+    }
+}
+
+/* True: something was read. */
+static bool read_all(size_t n_clients)
+{
+    static uint8_t data[1 << 17];
+    uint8_t letter = shape->path != NULL ? LETTER : 'V';
+    bool has_read = false;
+
+    for (size_t i = 0; i < n_clients; i++) {
+        ssize_t n = recv(clients[i].fd, data, sizeof(data), MSG_DONTWAIT);
+        size_t n_letters = 0;
+
+        for (ssize_t j = 0; j < n; j++) {
+            n_letters += data[j] == letter;
+        }
+        clients[i].n_letters += n_letters;
+        has_read = has_read || n > 0;
+    }
+    return has_read;
+}
+
+static bool all_have_their_values(void)
+{
+    size_t n_letters = shape->path != NULL ? LARGE : LARGE / 3 * 4;
+
+    for (size_t i = 0; i < shape->n_clients; i++) {
+        if (clients[i].n_letters < shape->n_values * n_letters) {
+            return false;
+        }
+    }
+    return true;
+}
+
+/* ---- the member ---------------------------------------------------------- */
+
+static void check_memory(void)
+{
+    size_t counted = member.memory.used, heap = machine_held_bytes();
+    size_t grown = heap > heap_before ? heap - heap_before : 0;
+
+    heap_peak = grown > heap_peak ? grown : heap_peak;
+    if (counted > MEMORY_LIMIT) {
+        ck_abort_msg("%s: %zu bytes are counted, and the limit is %zu",
+                     shape->name, counted, MEMORY_LIMIT);
+    }
+    if (grown >
+        counted + counted / 4 + COPIES_OF_A_PUT * put_bytes + CACHE_BYTES) {
+        ck_abort_msg("%s: the heap has grown by %zu bytes, but %zu are counted",
+                     shape->name, grown, counted);
+    }
+}
+
+/* True: the member has more to do. */
+static bool run_round(void)
+{
+    static size_t n_rounds;
+    bool is_busy = member_round(&member);
+
+    if (++n_rounds == ROUNDS_MAX) {
+        ck_abort_msg("%s: the member makes no progress", shape->name);
+    }
+    if (heap_before > 0) {
+        check_memory();
+    }
+    machine_sleep(is_busy ? 100 : 5000);
+    return is_busy;
+}
+
+static struct rpc_figures figures(void)
+{
+    struct rpc_figures f;
+
+    rpc_server_get_figures(member.clients, &f);
+    return f;
+}
+
+/* Until nothing has happened for so many rounds. n_readers clients read. */
+static void run_until_quiet(size_t n_rounds, size_t n_readers)
+{
+    for (size_t quiet = 0; quiet < n_rounds; quiet++) {
+        uint64_t sent = figures().traffic.sent;
+        bool is_busy = run_round();
+
+        if (read_all(n_readers) || is_busy || figures().traffic.sent > sent) {
+            quiet = 0;
+        }
+    }
+}
+
+static void on_put(struct node_proposal *p, enum status st,
+                   const struct applied *result)
+{
+    (void)result;
+    ck_assert_int_eq(st, ST_OK);
+    p->done = NULL;
+}
+
+static void put(void)
+{
+    static uint8_t value[LARGE];
+    Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
+    Etcdserverpb__PutRequest rq = ETCDSERVERPB__PUT_REQUEST__INIT;
+    struct node_proposal proposal = {.done = on_put};
+    struct arena arena;
+
+    if (shape->has_long_key) {
+        rq.key = (ProtobufCBinaryData){LONG_KEY, long_key};
+    } else {
+        rq.key = text_bytes("e/1");
+        rq.value = (ProtobufCBinaryData){LARGE, memset(value, LETTER, LARGE)};
+    }
+    put_bytes += rq.key.len + rq.value.len;
+    cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_PUT;
+    cmd.put = &rq;
+    arena_init(&arena);
+    node_propose(member.daemon->node, &proposal, &cmd, &arena, false);
+    while (proposal.done != NULL) {
+        (void)run_round();
+    }
+    arena_release(&arena);
+}
+
+static void start_member(void)
+{
+    struct gateway *gateway =
+        gateway_new(&(struct gateway_config){.serves_json = true});
+
+    members_found(&member, 1, directory);
+    shrink_send_buffers();
+    gateway_serve(gateway, member.clients);
+    while (member.daemon == NULL ||
+           raft_role(node_raft(member.daemon->node)) != RAFT_LEADER) {
+        (void)run_round();
+    }
+    gateway_set_service(gateway, member.daemon->service);
+}
+
+START_TEST(J6_memory_for_slow_clients_is_counted_and_limited)
+{
+    shape = &shapes[_i];
+    for (size_t i = 0; i < LONG_KEY; i++) {
+        long_key[i] = i % 2 == 0 || i == LONG_KEY - 1 ? 'e' : '/';
+    }
+    directory = mem_printf("%s/%d", directory, _i);
+    start_member();
+    for (size_t i = 0; i < shape->puts_before; i++) {
+        put();
+    }
+    run_until_quiet(200, 0); /* a second: state.db has the puts */
+    heap_before = machine_held_bytes();
+    put_bytes = 0;
+
+    for (size_t i = 0; i < shape->n_clients; i++) {
+        start_client(i);
+        run_until_quiet(2, shape->reads_window ? i + 1 : 0);
+    }
+    run_until_quiet(20, 0);
+    ck_assert_uint_ge(figures().calls, shape->n_clients);
+    for (size_t i = 0; i < shape->puts_after; i++) {
+        put();
+    }
+    run_until_quiet(20, 0);
+
+    for (size_t i = 0; i < shape->n_clients && shape->path != NULL; i++) {
+        struct buffer b = {0};
+
+        append_window(&b, WINDOW_MAX);
+        send_and_release(clients[i].fd, &b);
+    }
+    while (!all_have_their_values()) {
+        run_until_quiet(20, shape->n_clients);
+    }
+    printf("%s: at most %zu KiB counted, %zu KiB more in the heap\n",
+           shape->name, member.memory.peak >> 10, heap_peak >> 10);
+    fflush(stdout);
+
+    for (size_t i = 0; i < shape->n_clients; i++) {
+        close(clients[i].fd);
+    }
+    heap_before = 0; /* freed calls are kept for a while */
+    while (member.memory.used > 0) {
+        (void)run_round();
+    }
+}
+END_TEST
+
+static int remove_file(const char *path, const struct stat *status, int type,
+                       struct FTW *place)
+{
+    (void)status;
+    (void)type;
+    (void)place;
+    return remove(path);
+}
+
+int main(void)
+{
+    const char *base = getenv("TMPDIR");
+    Suite *suite = suite_create("memory");
+    TCase *tc = tcase_create("memory");
+    struct rlimit files;
+    int status;
+
+    directory =
+        mem_printf("%s/pawl-memory-XXXXXX", base != NULL ? base : "/tmp");
+    if (mkdtemp(directory) == NULL || getrlimit(RLIMIT_NOFILE, &files) != 0) {
+        perror(directory);
+        return 1;
+    }
+    files.rlim_cur = files.rlim_max; /* both ends of each connection */
+    (void)setrlimit(RLIMIT_NOFILE, &files);
+    signal(SIGPIPE, SIG_IGN);
+    tcase_set_timeout(tc, 1200); /* only for a test that hangs */
+    tcase_add_loop_test(tc, J6_memory_for_slow_clients_is_counted_and_limited,
+                        0, ARRAY_LENGTH(shapes));
+    suite_add_tcase(suite, tc);
+    status = suite_main(suite);
+    nftw(directory, remove_file, 8, FTW_DEPTH | FTW_PHYS);
+    free(directory);
+    return status;
+}
