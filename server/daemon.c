@@ -15,14 +15,6 @@
 #include "server/base/quota.h"
 #include "server/state/membership.h"
 
-/*
- * While state.db cannot be written, its changes are kept in memory, beside
- * their log entries. At the first limit this member counts as out of space: it
- * rejects writes and transfers leadership. It must still apply what other
- * leaders commit; at the second limit the process ends.
- */
-#define UNWRITTEN_BYTES_LOW ((size_t)256 << 20)
-#define UNWRITTEN_BYTES_MAX ((size_t)1 << 30)
 /* A learner that is too small ends after this time and two election timeouts.
  * By then it has the reports of the voters, which may be full too. */
 #define TOO_SMALL_MS 3000
@@ -40,7 +32,8 @@ static void fit_to_disk(struct node_config *c, const struct space *space)
     if (tail_bytes > 0 && tail_bytes < c->log_keep_bytes) {
         c->log_keep_bytes = tail_bytes;
     }
-    if (space_wal_bytes(space) > 0) {
+    if (space_wal_bytes(space) > 0 &&
+        space_wal_bytes(space) < c->unwritten_bytes_max) {
         c->state_bytes_max = space_wal_bytes(space) / 2;
     }
 }
@@ -50,7 +43,10 @@ void daemon_config_defaults(struct daemon_config *c, const struct start *s)
     const struct options *o = s->config.options;
 
     *c = (struct daemon_config){0};
+    c->bounds =
+        ram_plan(o->ram_bytes, o->memory_bytes_max, o->memory_quota_bytes);
     node_config_defaults(&c->node);
+    node_config_set_bounds(&c->node, &c->bounds);
     c->node.release = s->config.release;
     c->node.id = o->member_id;
     c->node.incarnation = s->config.incarnation;
@@ -74,6 +70,7 @@ void daemon_config_defaults(struct daemon_config *c, const struct start *s)
     c->snapshots.data_dir = o->data_dir;
     c->snapshots.cluster_id = o->cluster_id;
     c->snapshots.self = o->member_id;
+    c->snapshots.window_bytes = c->bounds.snapshot_window;
     c->snapshots.bytes_per_second = o->snapshot_rate;
 }
 
@@ -369,6 +366,7 @@ static void build_peers(struct daemon *d)
         .election_ms = nc->election_ms,
         .removed_contact_ms = 3 * (uint64_t)nc->election_ms,
         .reconnect_ms = nc->election_ms,
+        .queued_bytes_max = d->config.bounds.peer_queue,
         .on_refused = on_refused,
         .on_hello = on_hello,
         .on_figures = on_figures,
@@ -446,6 +444,7 @@ static void build_service(struct daemon *d)
         .request_bytes_max = o->request_bytes_max,
         .txn_ops_max = o->txn_ops_max,
         .progress_interval_ms = o->progress_interval_ms,
+        .event_bytes_max = d->config.bounds.events,
         .quota_bytes = o->quota_bytes,
         .leases_max = o->memory_bytes_max / LEASE_SHARE_BYTES,
         .election_ms = d->config.node.election_ms,
@@ -563,17 +562,8 @@ static bool is_over_quota(struct daemon *d)
 /* Is there space for more changes, on disk and in memory? */
 static bool is_out_of_space(struct daemon *d)
 {
-    size_t bytes = node_unwritten_entry_bytes(d->node);
-
-    if (bytes >= UNWRITTEN_BYTES_MAX) {
-        log_die("state.db cannot be written, and %zu MiB of changes wait in "
-                "memory; exiting; no acknowledged write is lost, the Raft log "
-                "has all of them; an earlier log line says why state.db cannot "
-                "be written: solve that, then start again",
-                bytes >> 20);
-    }
     return is_over_quota(d) || space_is_low(d->start->space) ||
-           bytes >= UNWRITTEN_BYTES_LOW || node_state_is_stuck(d->node);
+           node_state_is_stuck(d->node);
 }
 
 /* What this member lacks, if it is a learner; else NULL. A disk that is only

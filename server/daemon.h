@@ -33,6 +33,7 @@
 
 struct daemon_config {
     /* From the flags: see daemon_config_defaults(). */
+    struct ram_plan bounds;
     struct node_config node;
     struct snapshots_config snapshots;
     struct splitbrain_config splitbrain;

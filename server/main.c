@@ -90,7 +90,7 @@ struct pawld {
     struct budget memory;       /* for clients: --memory-limit */
     struct memory_reports memory_reports;
     struct slowlog slow_requests;
-    uint64_t ram_bytes;
+    struct ram_plan bounds;
     mode_t socket_mode; /* of Unix sockets: what the inherited umask allows */
     struct event *interrupt, *terminate;
     bool holds_clients; /* their connections are not accepted yet */
@@ -291,7 +291,8 @@ static void serve_ports(struct pawld *p, const struct rpc_limits *limits)
     gateway_serve(p->gateway, p->clients);
     p->metrics_gateway = gateway_new(&ports[1].gateway);
     gateway_serve(p->metrics_gateway, p->metrics);
-    p->waiting = waiting_new(p->base, ports, limits, p->ram_bytes, p->notifier);
+    p->waiting =
+        waiting_new(p->base, ports, limits, p->options.ram_bytes, p->notifier);
 }
 
 static void listen_to_clients(struct pawld *p)
@@ -337,6 +338,7 @@ static void listen_to_members(struct pawld *p)
     connections_limit_members(&limits);
     limits.message_bytes_max = PEERS_MESSAGE_BYTES_MAX;
     limits.limits_strangers = true;
+    limits.strangers_bytes = p->bounds.strangers;
     limits.has_large_window = true;
     limits.handshake_ms =
         deadline_scaled_ms(limits.handshake_ms, p->options.election_ms);
@@ -494,6 +496,7 @@ static void open_audit_log(struct pawld *p)
     if (p->audit == NULL) {
         log_die("cannot open the audit log %s: %s", path, strerror(errno));
     }
+    audit_set_waiting_max(p->audit, p->bounds.audit);
     p->hangup = evsignal_new(p->base, SIGHUP, on_hangup, p);
     event_add(p->hangup, NULL);
 }
@@ -650,7 +653,7 @@ static void on_tick(void *context)
     addressfile_update(p->addresses, p->daemon->statethread);
     report_connections(p);
     report_to_manager(p);
-    ram_warn_if_low(p->ram_bytes);
+    ram_warn_if_low(p->options.ram_bytes);
 }
 
 static void on_scrub(void *context)
@@ -750,21 +753,25 @@ static void divide_memory(struct pawld *p)
 {
     struct options *o = &p->options;
 
-    p->ram_bytes = ram_bytes("");
-    if (o->memory_bytes_max == 0) {
-        o->memory_bytes_max = ram_client_limit(p->ram_bytes);
-    }
-    if (o->memory_quota_bytes == 0) {
-        o->memory_quota_bytes =
-            ram_data_quota(p->ram_bytes, o->memory_bytes_max);
-    }
-    log_line(o->memory_quota_bytes > p->ram_bytes / 2 ? LOG_WARN : LOG_INFO,
+    o->ram_bytes = ram_bytes("");
+    p->bounds =
+        ram_plan(o->ram_bytes, o->memory_bytes_max, o->memory_quota_bytes);
+    o->memory_bytes_max = p->bounds.clients;
+    o->memory_quota_bytes = p->bounds.data;
+    log_line(LOG_INFO,
              "the machine or cgroup has %" PRIu64
              " MiB of memory; the data may use %" PRIu64
              " MiB (--quota-memory-bytes), twice that while a snapshot is "
              "installed, and clients %zu MiB (--memory-limit)",
-             p->ram_bytes >> 20, o->memory_quota_bytes >> 20,
+             o->ram_bytes >> 20, o->memory_quota_bytes >> 20,
              o->memory_bytes_max >> 20);
+    if (p->bounds.total > o->ram_bytes) {
+        log_line(LOG_WARN,
+                 "under full load this member may need %" PRIu64
+                 " MiB of memory, and the kernel may kill it: give it more "
+                 "memory, or lower --memory-limit and --quota-memory-bytes",
+                 p->bounds.total >> 20);
+    }
 }
 
 /* Else libevent writes to standard error itself, in a format of its own. */

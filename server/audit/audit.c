@@ -201,6 +201,11 @@ struct audit *audit_new(struct event_base *base, const char *path)
     return a;
 }
 
+void audit_set_waiting_max(struct audit *a, size_t bytes)
+{
+    a->waiting.max = bytes;
+}
+
 void audit_reopen(struct audit *a)
 {
     a->reopen = true;

@@ -20,6 +20,8 @@ struct event_base;
 /* path: of the file, which is appended to; "log": standard error. NULL: it
  * cannot be opened; see errno. */
 struct audit *audit_new(struct event_base *base, const char *path);
+/* So many bytes of lines may wait to be written; the default is 32 MiB. */
+void audit_set_waiting_max(struct audit *a, size_t bytes);
 /* Open the file again, after it was renamed. If that fails, the old one stays
  * in use. */
 void audit_reopen(struct audit *a);

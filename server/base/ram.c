@@ -1,5 +1,5 @@
 /*
- * ram.c - the limits of the machine and of cgroups.
+ * ram.c - the limits of the machine and of cgroups, and the bounds that follow.
  */
 #include "server/base/ram.h"
 
@@ -13,8 +13,12 @@
 
 #include "server/base/logger.h"
 
-/* For the tail of the Raft log, and changes that wait for state.db. */
-#define LOG_BYTES ((uint64_t)512 << 20)
+#define MIB ((uint64_t)1 << 20)
+/* What does not grow with the load: code, stacks, the buffers of the event
+ * loop, and the page caches of SQLite, which have 2 MB for each open file. */
+#define FIXED_BYTES (20 * MIB)
+/* With this much memory, every bound has its largest value. */
+#define PLENTY_BYTES (MIB << 20)
 
 /* A file that is missing, or contains "max", leaves *bytes as it is. */
 static void apply_limit(const char *path, uint64_t *bytes)
@@ -75,9 +79,14 @@ uint64_t ram_bytes(const char *root)
         (uint64_t)sysconf(_SC_PHYS_PAGES) * (uint64_t)sysconf(_SC_PAGESIZE);
     char *path = mem_printf("%s/proc/self/cgroup", root);
     FILE *file = fopen(path, "re");
+    struct rlimit limit;
     char line[4096];
 
     free(path);
+    if (getrlimit(RLIMIT_DATA, &limit) == 0 && limit.rlim_cur < bytes &&
+        limit.rlim_cur != RLIM_INFINITY) {
+        bytes = limit.rlim_cur;
+    }
     if (file == NULL) {
         return bytes;
     }
@@ -88,20 +97,50 @@ uint64_t ram_bytes(const char *root)
     return bytes;
 }
 
-/* Half of what is left: a member that installs a snapshot has the old state
- * and the new one in memory. */
-size_t ram_client_limit(uint64_t ram)
+/* A bound that is this fraction of ram, but at most max_mib. The member may
+ * hold so many copies of it; they are added to the total of the plan. */
+static size_t take(struct ram_plan *p, uint64_t ram, unsigned divisor,
+                   unsigned max_mib, unsigned copies)
 {
-    const size_t most = (size_t)1 << 30;
+    uint64_t bytes = ram / divisor;
 
-    return ram / 4 < most ? ram / 4 : most;
+    bytes = bytes < max_mib * MIB ? bytes : max_mib * MIB;
+    p->total += copies * bytes;
+    return (size_t)bytes;
 }
 
-uint64_t ram_data_quota(uint64_t ram, uint64_t client_bytes)
+struct ram_plan ram_plan(uint64_t ram, size_t clients, uint64_t data)
 {
-    uint64_t reserved = client_bytes + LOG_BYTES;
+    struct ram_plan p = {.total = FIXED_BYTES};
+    uint64_t half_of_rest;
 
-    return (ram - (reserved < ram / 2 ? reserved : ram / 2)) / 2;
+    ram = ram > 0 ? ram : PLENTY_BYTES;
+    /* One write is in progress and the next one is collected. Each has its
+     * changes, their entries, and the values that they have replaced. */
+    p.unwritten = take(&p, ram, 64, 256, 6);
+    /* The log thread has a copy of the entries that it has not written. */
+    p.unapplied = take(&p, ram, 16, 64, 2);
+    /* The log is compacted when it has twice the tail. */
+    p.log_tail = take(&p, ram, 64, 128, 2);
+    /* Two of five members may stop reading. Entries are a part of the queue. */
+    p.peer_queue = take(&p, ram, 32, 64, 2);
+    p.inflight = take(&p, ram, 128, 16, 0);
+    /* A sender may have several receivers. */
+    p.snapshot_window = take(&p, ram, 256, 4, 4);
+    p.events = take(&p, ram, 64, 4, 1);
+    p.audit = take(&p, ram, 128, 32, 1);
+    p.strangers = take(&p, ram, 128, 8, 1);
+    p.total += clients;
+    p.clients = clients > 0 ? clients : take(&p, ram, 4, 1024, 1);
+
+    /* A member that installs a snapshot has the old state and the new one. One
+     * that sends a snapshot uses the room of the second for its log. */
+    half_of_rest = p.total < ram ? (ram - p.total) / 2 : 0;
+    half_of_rest = half_of_rest > ram / 16 ? half_of_rest : ram / 16;
+    p.data = data > 0 ? data : half_of_rest;
+    p.log_retained = take(&p, half_of_rest, 1, 1280, 0);
+    p.total += 2 * p.data;
+    return p;
 }
 
 void ram_warn_if_low(uint64_t ram)

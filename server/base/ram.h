@@ -1,6 +1,6 @@
 /*
  * ram.h - how much memory this process can use before the kernel ends it, and
- * how much of that the data may have.
+ * how it is divided. Every bound on memory that is not small is derived here.
  */
 #ifndef PAWL_RAM_H
 #define PAWL_RAM_H
@@ -8,15 +8,35 @@
 #include "proto/base/base.h"
 
 /*
- * The memory of the machine, or the lowest limit of this process's cgroup and
- * its parents, v1 or v2. root precedes /proc and /sys: "", except in tests.
+ * The memory of the machine, the lowest limit of this process's cgroup and its
+ * parents (v1 or v2), or its RLIMIT_DATA, whichever is least. root precedes
+ * /proc and /sys: "", except in tests.
  */
 uint64_t ram_bytes(const char *root);
 
-/* The default of --memory-limit. */
-size_t ram_client_limit(uint64_t ram);
-/* The default of --quota-memory-bytes. client_bytes: --memory-limit. */
-uint64_t ram_data_quota(uint64_t ram, uint64_t client_bytes);
+/* The bounds of a member, in bytes. docs/limits.md has them as a table. */
+struct ram_plan {
+    size_t unwritten;       /* changes that wait for a write of state.db */
+    size_t unapplied;       /* log entries that are not applied yet */
+    size_t log_tail;        /* applied entries, kept for slow followers */
+    size_t log_retained;    /* more of them, while a snapshot is sent */
+    size_t inflight;        /* entries that one follower has not acknowledged */
+    size_t peer_queue;      /* all unsent messages of one stream to a peer */
+    size_t snapshot_window; /* sent to one receiver and not acknowledged */
+    size_t events;          /* of one revision, encoded at once */
+    size_t audit;           /* lines that wait for the audit log */
+    size_t strangers;       /* unauthenticated connections on the peer port */
+    size_t clients;         /* --memory-limit */
+    uint64_t data;          /* --quota-memory-bytes */
+    uint64_t total;         /* the memory that all of them need when full */
+};
+
+/*
+ * Divide ram bytes; 0: the memory has no limit. clients and data are the values
+ * of their flags; 0: derive them too. total exceeds ram only if a flag is too
+ * large, or if ram is too small for a member.
+ */
+struct ram_plan ram_plan(uint64_t ram, size_t clients, uint64_t data);
 
 /*
  * Log an error, once, when the process has used nine tenths of ram. The kernel

@@ -43,6 +43,9 @@ enum raft_status node_append(struct node *n, const uint8_t *command,
     if (raft_role(n->raft) != RAFT_LEADER) {
         return RAFT_NOT_LEADER;
     }
+    if (n->is_log_full) {
+        return RAFT_BUSY;
+    }
     added_s = node_unrecorded_uptime_ms(n) / 1000;
     b->size = 0;
     buffer_reserve(b, size + NODE_TIMES_BYTES_MAX);

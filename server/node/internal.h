@@ -12,9 +12,6 @@ TAILQ_HEAD(proposal_list, node_proposal);
 LIST_HEAD(read_list, node_read);
 LIST_HEAD(lease_query_list, node_lease_query);
 
-/* See node_state_is_behind(). */
-#define COPIED_BYTES_MAX ((size_t)256 << 20)
-
 struct memory_quota {
     raft_id member;
     uint64_t bytes;
@@ -105,8 +102,11 @@ struct node {
     raft_term checkpoint_term;
     bool renewals_wait; /* perhaps, until it is committed */
 
+    /* See limit_log() in node.c. */
+    bool is_log_full, delays_batches;
+    uint64_t unconfirmed_batch; /* it is synced; 0: the core knows of all */
+
     /* state.db */
-    size_t copied_bytes;    /* see node_state_is_behind() */
     size_t state_writes;    /* in progress */
     size_t writing_bytes;   /* of their changes */
     bool disk_is_low;       /* see node_set_disk_low() */
@@ -210,6 +210,8 @@ void node_number_proposal(struct node *n, struct node_proposal *p);
 void node_queue_proposal(struct node *n, struct node_proposal *p,
                          bool no_deadline);
 void node_proposals_start(struct node *n); /* propose those that wait */
+/* Would node_proposals_start() take a bulk proposal from its queue? */
+bool node_can_admit_bulk(const struct node *n);
 /* Complete the request of an applied entry, if it came from this process. */
 void node_proposal_applied(struct node *n, const struct applied *result);
 /* An entry of a newer term was applied: propose the lost ones again. */
@@ -227,6 +229,10 @@ void node_state_round(struct node *n); /* write it to state.db if it is time */
  * state.db, and no entry begins until the state thread has taken them.
  */
 bool node_state_is_behind(const struct node *n);
+/* Do bulk proposals wait for state.db? That begins long before entries wait. */
+bool node_state_delays_bulk(const struct node *n);
+/* Have the entries that are not applied reached config.unapplied_bytes_max? */
+bool node_has_too_many_unapplied(const struct node *n);
 
 /* read.c */
 void node_reads_start(struct node *n);

@@ -23,12 +23,15 @@
  */
 #define CLOCK_DRIFT_PERMILLE 250
 
-/* The rows of an entry may be so much larger than the entry without any copy:
- * each has its revision, version and lease. */
-#define ROW_OVERHEAD_BYTES ((size_t)16 << 10)
+/* One transaction of state.db gets at most so many bytes of changes. */
+#define STATE_BYTES_MAX ((size_t)4 << 20)
+/* The bulk proposals of one member are this part of the unapplied entries. */
+#define BULK_PARTS 32
 
 void node_config_defaults(struct node_config *c)
 {
+    const struct ram_plan plenty = ram_plan(0, 0, 0);
+
     *c = (struct node_config){
         .release = &this_release,
         .tick_ms = 50,
@@ -37,11 +40,21 @@ void node_config_defaults(struct node_config *c)
         .request_timeout_ms = 7000,
         .disk_stall_elections = DISK_STALL_ELECTIONS,
         .round_work_max = 2000,
-        .bulk_bytes_max = (size_t)2 << 20,
-        .state_bytes_max = (size_t)4 << 20,
         .log_keep_entries = 5000,
-        .log_keep_bytes = (size_t)128 << 20,
     };
+    node_config_set_bounds(c, &plenty);
+}
+
+void node_config_set_bounds(struct node_config *c, const struct ram_plan *p)
+{
+    c->unwritten_bytes_max = p->unwritten;
+    c->state_bytes_max =
+        p->unwritten / 2 < STATE_BYTES_MAX ? p->unwritten / 2 : STATE_BYTES_MAX;
+    c->unapplied_bytes_max = p->unapplied;
+    c->bulk_bytes_max = p->unapplied / BULK_PARTS;
+    c->inflight_bytes_max = p->inflight;
+    c->log_keep_bytes = p->log_tail;
+    c->log_retained_bytes = p->log_retained;
 }
 
 static void configure_raft(const struct node_config *c, struct raft_config *rc)
@@ -52,6 +65,8 @@ static void configure_raft(const struct node_config *c, struct raft_config *rc)
     rc->heartbeat_ticks = c->heartbeat_ms / c->tick_ms;
     rc->election_ticks = c->election_ms / c->tick_ms;
     rc->disk_stall_ticks = c->disk_stall_elections * rc->election_ticks;
+    rc->inflight_bytes_max = c->inflight_bytes_max;
+    rc->uncommitted_bytes_max = c->unapplied_bytes_max;
     rc->clock_tick_ms = c->tick_ms;
     rc->lease_ticks = c->lease_ms / c->tick_ms;
     rc->lease_drift_permille = CLOCK_DRIFT_PERMILLE;
@@ -212,13 +227,12 @@ static bool apply_step(struct node *n, const struct raft_entry *e)
 {
     const struct kv *kv = applier_kv(n->applier);
     bool is_first = applier_is_settled(n->applier), is_last;
-    size_t uncopied = node_unwritten_bytes(n), n_changes;
+    size_t n_changes;
     const struct kv_change *changes;
 
     if (is_first) {
         n->applying_ms = node_now_ms(n);
         arena_reset(&n->arena);
-        uncopied += e->size + ROW_OVERHEAD_BYTES;
     }
     is_last =
         applier_step(n->applier, e, n->tasks.allowance, &n->arena, &n->result);
@@ -228,9 +242,6 @@ static bool apply_step(struct node *n, const struct raft_entry *e)
     tasks_spend(&n->tasks, n->result.work);
     if (!is_first) {
         tasks_spend(&n->tasks, tasks_work_left(&n->tasks));
-    }
-    if (node_unwritten_bytes(n) > uncopied) {
-        n->copied_bytes += node_unwritten_bytes(n) - uncopied;
     }
     if (is_last) {
         complete_entry(n);
@@ -310,7 +321,6 @@ void node_restore_end(struct node *n, bool ok, struct applier *loaded)
     }
     ASSERT(n->state_writes == 0);
     applier_swap(n->applier, loaded);
-    n->copied_bytes = 0;
     n->applied_term = applier_term(n->applier);
     n->state_index = applier_index(n->applier);
     n->in_ready = true; /* requests from callbacks wait for the next round */
@@ -439,6 +449,37 @@ static bool is_left_for_next_round(const struct node *n,
            rd->n_reads == 0 && rd->n_snapshots == 0;
 }
 
+/* Tell the core of the newest batch that is synced. */
+static void confirm_batch(struct node *n)
+{
+    uint64_t batch = n->unconfirmed_batch;
+
+    n->unconfirmed_batch = 0;
+    if (n->env.observer != NULL) {
+        n->env.observer->stable(n->env.context, batch);
+    }
+    raft_stable(n->raft, batch);
+}
+
+/*
+ * A member that applies more slowly than entries arrive must not collect them
+ * without a limit. As the leader, it refuses proposals. As a follower, it acts
+ * as if its disk was slow: the core learns of synced batches later, so it sends
+ * no acknowledgement, and the leader stops when its window is full. This lasts
+ * only while there are entries that can be applied without those batches.
+ * Returns true if a batch was confirmed.
+ */
+static bool limit_log(struct node *n, bool has_entries_to_apply)
+{
+    n->is_log_full = node_has_too_many_unapplied(n);
+    n->delays_batches = n->is_log_full && has_entries_to_apply;
+    if (n->delays_batches || n->unconfirmed_batch == 0) {
+        return false;
+    }
+    confirm_batch(n);
+    return true;
+}
+
 bool node_round(struct node *n)
 {
     struct raft_ready rd;
@@ -466,7 +507,8 @@ bool node_round(struct node *n)
     node_digest_round(n);
     node_lags_round(n);
     node_state_round(n);
-    return tasks_are_ready(&n->tasks) || (more && !is_blocked(n));
+    return limit_log(n, more) || tasks_are_ready(&n->tasks) ||
+           node_can_admit_bulk(n) || (more && !is_blocked(n));
 }
 
 /* ---- inputs -------------------------------------------------------------- */
@@ -504,10 +546,12 @@ enum raft_status node_step(struct node *n, const struct raft_message *m)
 void node_stable(struct node *n, uint64_t batch)
 {
     ASSERT(!n->in_ready);
-    if (n->env.observer != NULL) {
-        n->env.observer->stable(n->env.context, batch);
+    if (batch > n->unconfirmed_batch) {
+        n->unconfirmed_batch = batch;
     }
-    raft_stable(n->raft, batch);
+    if (!n->delays_batches) {
+        confirm_batch(n);
+    }
 }
 
 void node_link_lost(struct node *n, raft_id id)

@@ -25,6 +25,7 @@
 #include "peer.pb-c.h"
 #include "proto/base/budget.h"
 #include "raft/raft.h"
+#include "server/base/ram.h"
 #include "server/base/task.h"
 #include "server/state/applier.h"
 
@@ -126,6 +127,12 @@ struct node_config {
     int64_t compact_keep_revisions;
     /* Kept when the log is compacted, for slow followers: whichever is less. */
     size_t log_keep_entries, log_keep_bytes;
+    size_t log_retained_bytes; /* kept besides, while a snapshot is sent */
+    size_t inflight_bytes_max; /* see struct raft_config */
+    /* While so many bytes of changes wait for state.db, no entry is applied. */
+    size_t unwritten_bytes_max;
+    /* While so many bytes of entries are not applied, the log does not grow. */
+    size_t unapplied_bytes_max;
     size_t
         state_bytes_max; /* so many bytes of changes go to state.db at once */
     uint64_t memory_quota_bytes; /* see node_memory(); 0: none */
@@ -135,10 +142,12 @@ struct node_config {
 /*
  * tick 50 ms, heartbeat 100 ms, election 1000 ms; requests: 5 s + 2 election
  * timeouts; disk stall: 5 election timeouts; no read lease; round_work_max
- * 2000, which takes 1 to 3 ms; bulk_bytes_max 2 MiB; log: 5000 entries or 128
- * MiB.
+ * 2000, which takes 1 to 3 ms; log: 5000 entries; the bounds of a machine with
+ * plenty of memory.
  */
 void node_config_defaults(struct node_config *c);
+/* Set all fields that are bounds in bytes, except memory_quota_bytes. */
+void node_config_set_bounds(struct node_config *c, const struct ram_plan *p);
 
 /* applier is borrowed, and has the state of state.db. start: see raft_new(). */
 struct node *node_new(const struct node_config *config,
@@ -156,19 +165,13 @@ void node_persisted(struct node *n, raft_index index);
 raft_index node_state_index(const struct node *n);
 /* Size of the changes that are not yet given to state_write(). */
 size_t node_unwritten_bytes(const struct node *n);
-/*
- * The part of them that came with the entries. The rest was copied from the
- * store, by deletes and ignore_value; if that is much, further entries wait.
- * So only this part grows without a limit while state.db cannot be written.
- */
-size_t node_unwritten_entry_bytes(const struct node *n);
 /* About what the files will still grow by for the entries so far. */
 uint64_t node_expected_disk_bytes(const struct node *n);
 /* A low disk is one reason for node_set_out_of_space(). Besides, the node then
  * keeps few changes unwritten, and compacts its log at each chance. */
 void node_set_disk_low(struct node *n, bool is_low);
-/* True if entries wait for a write of state.db that has taken longer than a
- * request may. */
+/* True if entries or bulk proposals wait for a write of state.db that has taken
+ * longer than a request may. */
 bool node_state_is_stuck(const struct node *n);
 /* Since the log or the state was lost, this member has not yet applied all that
  * it may have applied before. */

@@ -266,13 +266,16 @@ static enum status try_propose(struct node *n, struct node_proposal *p)
 /* Nothing overtakes an entry in the log, or a request on its way to the leader.
  * So bulk proposals wait here, and only a few of them are there. They
  * also wait for state.db long before entries have to. */
+bool node_can_admit_bulk(const struct node *n)
+{
+    return !TAILQ_EMPTY(&n->turns) && n->bulk.used < n->config.bulk_bytes_max &&
+           !node_state_delays_bulk(n);
+}
+
 static void admit_bulk(struct node *n)
 {
-    struct writer *w;
-
-    while ((w = TAILQ_FIRST(&n->turns)) != NULL &&
-           n->bulk.used < n->config.bulk_bytes_max &&
-           n->copied_bytes < COPIED_BYTES_MAX / 8) {
+    while (node_can_admit_bulk(n)) {
+        struct writer *w = TAILQ_FIRST(&n->turns);
         struct node_proposal *p = TAILQ_FIRST(&w->queued);
 
         TAILQ_REMOVE(&n->turns, w, link);

@@ -13,9 +13,11 @@
 #define STATE_DELAY_MS 500
 
 /* During a snapshot transfer the log keeps at most this many times its usual
- * tail, plus some entries. */
+ * tail, plus some entries, and no more than config.log_retained_bytes. */
 #define RETAIN_TAILS_MAX 10
 #define RETAIN_ENTRIES_MAX 10000
+/* The memory of an entry in the log, beside its data. */
+#define ENTRY_OVERHEAD_BYTES 128
 
 static void take_state(struct node *n)
 {
@@ -26,7 +28,6 @@ static void take_state(struct node *n)
     }
     if ((c = applier_take_changes(n->applier)) != NULL) {
         n->state_taken_ms = node_now_ms(n);
-        n->copied_bytes = 0;
         n->state_writes++;
         n->writing_bytes += c->bytes;
         n->env.state_write(n->env.context, c);
@@ -60,13 +61,24 @@ static bool waits_for_space(const struct node *n)
 /* An entry in progress goes on: its changes cannot be taken before its end. */
 bool node_state_is_behind(const struct node *n)
 {
-    return (n->copied_bytes >= COPIED_BYTES_MAX || waits_for_space(n)) &&
+    return (node_unwritten_bytes(n) >= n->config.unwritten_bytes_max ||
+            waits_for_space(n)) &&
            applier_is_settled(n->applier);
+}
+
+/* Below state_bytes_max, the changes would not be written at once. */
+bool node_state_delays_bulk(const struct node *n)
+{
+    size_t bytes = node_unwritten_bytes(n);
+
+    return bytes >= n->config.unwritten_bytes_max / 8 &&
+           bytes >= n->config.state_bytes_max;
 }
 
 bool node_state_is_stuck(const struct node *n)
 {
-    return node_state_is_behind(n) && n->state_writes > 0 &&
+    return (node_state_is_behind(n) || node_state_delays_bulk(n)) &&
+           n->state_writes > 0 &&
            node_now_ms(n) - n->state_taken_ms >= n->config.request_timeout_ms;
 }
 
@@ -90,11 +102,40 @@ static raft_index index_before(const struct node *n, raft_index last,
     return i;
 }
 
+/* The core itself limits the entries that are not committed. */
+bool node_has_too_many_unapplied(const struct node *n)
+{
+    size_t bytes = n->config.unapplied_bytes_max;
+    raft_index applied = applier_index(n->applier);
+    raft_index last = raft_last_index(n->raft);
+
+    if (applied >= raft_commit_index(n->raft) ||
+        applied + 1 < raft_first_index(n->raft)) {
+        return false;
+    }
+    for (raft_index i = applied + 1; i < last; i++) {
+        size_t size = raft_entry_at(n->raft, i)->size + ENTRY_OVERHEAD_BYTES;
+
+        if (size >= bytes) {
+            return true;
+        }
+        bytes -= size;
+    }
+    return false;
+}
+
 bool node_is_nearly_caught_up(const struct node *n, raft_index match)
 {
     return match >= index_before(n, raft_commit_index(n->raft),
                                  n->config.log_keep_entries / 2,
                                  n->config.log_keep_bytes / 2);
+}
+
+static size_t retained_bytes_max(const struct node_config *c)
+{
+    size_t bytes = c->log_keep_bytes * RETAIN_TAILS_MAX;
+
+    return bytes < c->log_retained_bytes ? bytes : c->log_retained_bytes;
 }
 
 /*
@@ -119,7 +160,7 @@ static void maybe_compact(struct node *n, raft_index persisted)
     }
     if (n->retained_after != 0 && n->retained_after < to) {
         to = index_before(n, to, keep * RETAIN_TAILS_MAX + RETAIN_ENTRIES_MAX,
-                          bytes * RETAIN_TAILS_MAX);
+                          retained_bytes_max(&n->config));
         to = to > n->retained_after ? to : n->retained_after;
     }
     /* Only if it removes as much as the tail, so that compaction is rare. */
@@ -154,12 +195,6 @@ raft_index node_state_index(const struct node *n)
 size_t node_unwritten_bytes(const struct node *n)
 {
     return applier_changes_bytes(n->applier);
-}
-
-size_t node_unwritten_entry_bytes(const struct node *n)
-{
-    ASSERT(n->copied_bytes <= node_unwritten_bytes(n));
-    return node_unwritten_bytes(n) - n->copied_bytes;
 }
 
 void node_count_inherited(struct node *n)

@@ -54,6 +54,7 @@ struct options {
     unsigned heartbeat_ms, election_ms;
     size_t request_bytes_max, txn_ops_max;
     size_t streams_max;      /* of one connection */
+    uint64_t ram_bytes;      /* main.c sets it: see ram_plan() */
     size_t memory_bytes_max; /* for all clients; 0: not chosen yet */
     uint64_t progress_interval_ms;
     uint64_t slow_apply_ms, slow_request_ms; /* --warning-...-duration */

@@ -20,8 +20,7 @@
 /* Attempts in which the other member may not know yet that this one has
  * started. */
 #define UNKNOWN_MAX 20
-/* More than Raft's window. If more is queued, the connection is stuck: drop
- * messages. */
+/* The default of peers_config.queued_bytes_max: more than Raft's window. */
 #define QUEUED_BYTES_MAX ((size_t)64 << 20)
 /* Enough for a batch of Raft messages, or of requests for the leader. */
 #define BATCH_BYTES ((size_t)64 << 10)
@@ -335,6 +334,7 @@ static const struct rpc_call_events forward_events = {
 static struct rpc_call *stream_get_call(struct peer_stream *s,
                                         const struct rpc_call_events *events)
 {
+    size_t bytes_max = s->link->peers->config.queued_bytes_max;
     uint64_t now_ms = clock_ms();
 
     if (s->call == NULL && now_ms - s->opened_ms >= RECONNECT_MS) {
@@ -342,7 +342,8 @@ static struct rpc_call *stream_get_call(struct peer_stream *s,
         s->call = rpc_call_start(s->channel, s->path, s->answer, NULL, 0, 0,
                                  events, s);
     }
-    if (s->call != NULL && rpc_call_queued(s->call) > QUEUED_BYTES_MAX) {
+    if (s->call != NULL && rpc_call_queued(s->call) >
+                               (bytes_max > 0 ? bytes_max : QUEUED_BYTES_MAX)) {
         return NULL;
     }
     return s->call;

@@ -94,6 +94,8 @@ struct peers_config {
                                     is kept */
     uint64_t reconnect_ms; /* between two attempts to connect while there is
                               nothing to send */
+    size_t queued_bytes_max; /* if a stream has more, its connection is stuck,
+                                and messages are dropped; 0: 64 MiB */
     void (*on_refused)(void *context, enum peers_refusal why); /* may be NULL */
     /* The Hello of each caller, before it is checked; borrowed. May be NULL. */
     void (*on_hello)(void *context, const Pawl__Peer__V1__Hello *h);

@@ -12,8 +12,8 @@
 #include "server/snapshot/file.h"
 #include "server/snapshot/snapshot.h"
 
-/* Sent and not acknowledged, per receiver; also the memory that a receiver
- * uses. */
+/* The largest window of any member: bytes that are sent and not acknowledged,
+ * per receiver. A receiver keeps them in memory. */
 #define SNAPSHOT_WINDOW_BYTES ((size_t)4 << 20)
 /* 4 MiB per step: a write to state.db waits for a few milliseconds. */
 #define SNAPSHOT_COPY_STEP_PAGES (4 * STATEDB_PAGES_PER_MIB)

@@ -405,8 +405,8 @@ static const char *check_chunk(const struct incoming *in,
         m->data.len > in->header.size - in->received) {
         return "pawl: chunk of a snapshot out of order";
     }
-    if (in->received + m->data.len - in->stored >
-        2 * in->owner->config.window_bytes) {
+    /* The sender may have more memory than this member, and a larger window. */
+    if (in->received + m->data.len - in->stored > 2 * SNAPSHOT_WINDOW_BYTES) {
         return "pawl: too many chunks without an acknowledgement";
     }
     if (m->checksum !=

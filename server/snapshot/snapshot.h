@@ -35,9 +35,8 @@ struct snapshots_config {
      * damaged itself. May be NULL. Main thread. */
     void (*on_state_damaged)(void *context, const char *error);
     void *context;
-    /* For a simulator, whose state.db is small; 0: the defaults. */
-    size_t window_bytes; /* sent and not acknowledged, per receiver */
-    int copy_step_pages;
+    size_t window_bytes; /* sent and not acknowledged, per receiver; 0: 4 MiB */
+    int copy_step_pages; /* for a simulator, whose state.db is small; or 0 */
 };
 
 /* All are borrowed. */

@@ -15,6 +15,7 @@
 #include "server/state/members.h"
 #include "tests/next_release.h"
 
+uint64_t three_nodes_ram_bytes;
 size_t three_nodes_log_keep_entries = 5000,
        three_nodes_log_keep_bytes = 1 << 20;
 bool three_nodes_has_snapshots;
@@ -179,6 +180,7 @@ static void member_start(struct three_nodes *w, raft_id id,
                          const struct raft_start *start)
 {
     struct three_nodes_member *s = &w->members[id - 1];
+    const struct ram_plan bounds = ram_plan(three_nodes_ram_bytes, 0, 0);
     struct node_config config;
     struct node_env env = {
         .context = s,
@@ -197,6 +199,7 @@ static void member_start(struct three_nodes *w, raft_id id,
     };
 
     node_config_defaults(&config);
+    node_config_set_bounds(&config, &bounds);
     config.slow_apply_ms = 100;
     config.id = id;
     config.incarnation =

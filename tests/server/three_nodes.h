@@ -58,6 +58,7 @@ struct three_nodes {
 
 /* The node_config of members that are started from now on. */
 extern size_t three_nodes_log_keep_entries, three_nodes_log_keep_bytes;
+extern uint64_t three_nodes_ram_bytes; /* see ram_plan() */
 /* The log is compacted for a member that is down, too. No snapshot arrives. */
 extern bool three_nodes_has_snapshots;
 extern uint64_t three_nodes_incarnations;

@@ -59,12 +59,28 @@ START_TEST(lowest_limit_of_a_group_and_its_parents_counts)
 }
 END_TEST
 
-START_TEST(default_quota_leaves_room_for_clients_and_a_second_state)
+/* From the smallest container that the documentation names to 64 GiB. */
+START_TEST(all_bounds_together_fit_into_the_memory)
 {
-    ck_assert_uint_eq(ram_data_quota(512 * MIB, 1024 * MIB), 128 * MIB);
-    ck_assert_uint_eq(ram_data_quota(8192 * MIB, 1024 * MIB), 3328 * MIB);
-    ck_assert_uint_eq(ram_client_limit(512 * MIB), 128 * MIB);
-    ck_assert_uint_eq(ram_client_limit(8192 * MIB), 1024 * MIB);
+    uint64_t ram = 128 * MIB << _i;
+    struct ram_plan p = ram_plan(ram, 0, 0);
+
+    ck_assert_uint_le(p.total, ram);
+    ck_assert_uint_ge(p.total, ram - 1); /* the data gets all that is left */
+    ck_assert_uint_le(p.log_retained, p.data);
+    ck_assert_uint_gt(p.peer_queue, p.inflight + 2 * MIB); /* an entry more */
+}
+END_TEST
+
+START_TEST(flags_change_the_default_quota_and_the_total)
+{
+    struct ram_plan usual = ram_plan(8192 * MIB, 0, 0);
+
+    ck_assert_uint_eq(usual.clients, 1024 * MIB);
+    ck_assert_uint_eq(usual.data, 2904 * MIB);
+    ck_assert_uint_eq(ram_plan(8192 * MIB, 2048 * MIB, 0).data, 2392 * MIB);
+    ck_assert_uint_eq(ram_plan(8192 * MIB, 0, 3000 * MIB).total, 8384 * MIB);
+    ck_assert_uint_eq(ram_plan(512 * MIB, 1024 * MIB, 0).data, 32 * MIB);
 }
 END_TEST
 
@@ -76,8 +92,8 @@ int main(void)
     tcase_add_checked_fixture(tc, NULL, suite_cleanup);
     tcase_add_loop_test(tc, lowest_limit_of_a_group_and_its_parents_counts, 0,
                         ARRAY_LENGTH(groups));
-    tcase_add_test(tc,
-                   default_quota_leaves_room_for_clients_and_a_second_state);
+    tcase_add_loop_test(tc, all_bounds_together_fit_into_the_memory, 0, 10);
+    tcase_add_test(tc, flags_change_the_default_quota_and_the_total);
     suite_add_tcase(suite, tc);
     return suite_main(suite);
 }

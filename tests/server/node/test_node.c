@@ -585,44 +585,6 @@ START_TEST(bulk_copies_wait_for_state_db_and_other_writes_do_not)
 }
 END_TEST
 
-/* The limits of daemon.c are for what a member cannot slow down. */
-START_TEST(keys_of_a_large_delete_do_not_count_as_unwritten_entries)
-{
-    enum { KEYS = 200, KEY_BYTES = KV_KEY_BYTES_MAX };
-    static uint8_t key[KEY_BYTES];
-    static struct one_node_write write;
-    Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
-    Etcdserverpb__PutRequest put = ETCDSERVERPB__PUT_REQUEST__INIT;
-    Etcdserverpb__DeleteRangeRequest all =
-        ETCDSERVERPB__DELETE_RANGE_REQUEST__INIT;
-    size_t unwritten_max = 0;
-
-    one_node_setup();
-    cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_PUT;
-    cmd.put = &put;
-    put.key = (ProtobufCBinaryData){KEY_BYTES, key};
-    for (key[1] = 0; key[1] < KEYS; key[1]++) {
-        one_node_propose(&write, &cmd);
-        one_node_until(write.done);
-    }
-    node_flush_state(one_node.node);
-    cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_DELETE_RANGE;
-    cmd.delete_range = &all;
-    all.key = all.range_end = (ProtobufCBinaryData){1, key};
-    one_node.in_steps = true;
-    one_node_propose(&write, &cmd);
-    while (!write.done) {
-        size_t unwritten = node_unwritten_bytes(one_node.node);
-
-        unwritten_max = unwritten > unwritten_max ? unwritten : unwritten_max;
-        ck_assert_uint_lt(node_unwritten_entry_bytes(one_node.node), KEY_BYTES);
-        one_node_round();
-    }
-    ck_assert_uint_gt(unwritten_max, KEYS / 2 * KEY_BYTES);
-    one_node_teardown();
-}
-END_TEST
-
 int main(void)
 {
     Suite *s = suite_create("node");
@@ -649,8 +611,6 @@ int main(void)
                    member_that_catches_up_applies_a_limited_number_per_turn);
     tcase_add_test(tc, leader_knows_for_how_long_a_member_has_lacked_entries);
     tcase_add_test(tc, puts_that_keep_a_large_value_wait_for_state_db);
-    tcase_add_test(tc,
-                   keys_of_a_large_delete_do_not_count_as_unwritten_entries);
     tcase_add_test(tc, bulk_copies_wait_for_state_db_and_other_writes_do_not);
     suite_add_tcase(s, tc);
     return suite_main(s);

@@ -355,6 +355,12 @@ static void configure(struct process *p, struct daemon_config *config)
     nc->round_work_max = 3;    /* so that much is left for later turns */
     nc->bulk_bytes_max = 1000; /* so that writes are queued */
     nc->log_keep_entries = o->log_keep_entries;
+    if (cluster_between(p->cluster, 0, 3) ==
+        0) { /* a member with little memory */
+        nc->state_bytes_max = 2000;
+        nc->unwritten_bytes_max = 4000;
+        nc->unapplied_bytes_max = 8000;
+    }
     nc->disk_stall_elections = o->disk_stall_elections;
     nc->lease_ms = draw_lease_ms(p);
     nc->compact_keep_ms = o->compact_keep_ms;
