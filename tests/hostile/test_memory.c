@@ -49,9 +49,10 @@ struct shape {
     const char *path; /* NULL: a watch through the JSON API */
     void (*pack)(struct buffer *request, size_t client);
     size_t n_clients;
-    size_t window;     /* of HTTP/2: so much is sent before they stop */
-    bool reads_window; /* they read that much; else the socket fills up */
-    bool has_long_key; /* the key that is put; else its value is large */
+    size_t window;      /* of HTTP/2: so much is sent before they stop */
+    bool reads_window;  /* they read that much; else the socket fills up */
+    bool has_long_key;  /* the key that is put; else its value is large */
+    bool has_many_keys; /* each put has a key of its own */
     size_t puts_before, puts_after; /* the requests of the clients */
     size_t n_values; /* that each client must get; 0: it may be refused */
 };
@@ -77,7 +78,9 @@ static void pack_watch_of(struct buffer *b, Etcdserverpb__WatchCreateRequest *c)
 {
     Etcdserverpb__WatchRequest rq = ETCDSERVERPB__WATCH_REQUEST__INIT;
 
-    c->key = text_bytes("e/1");
+    if (c->key.len == 0) {
+        c->key = text_bytes("e/1");
+    }
     rq.request_union_case =
         ETCDSERVERPB__WATCH_REQUEST__REQUEST_UNION_CREATE_REQUEST;
     rq.create_request = c;
@@ -111,6 +114,17 @@ static void pack_watch_of_own_range(struct buffer *b, size_t client)
 
     snprintf(end, sizeof(end), "f%zu", client);
     c.range_end = text_bytes(end);
+    pack_watch_of(b, &c);
+}
+
+static void pack_watch_of_own_key(struct buffer *b, size_t client)
+{
+    Etcdserverpb__WatchCreateRequest c =
+        ETCDSERVERPB__WATCH_CREATE_REQUEST__INIT;
+    char key[32];
+
+    snprintf(key, sizeof(key), "e/%zu", client + 1);
+    c.key = text_bytes(key);
     pack_watch_of(b, &c);
 }
 
@@ -162,6 +176,8 @@ static const struct shape shapes[] = {
      50, 65535, .puts_after = 2, .n_values = 3},
     {"watchers of different ranges", WATCH, pack_watch_of_own_range, 50, 65535,
      .puts_after = 1, .n_values = 1},
+    {"watchers of different keys", WATCH, pack_watch_of_own_key, 30, 65535,
+     .has_many_keys = true, .puts_after = 30, .n_values = 1},
     {"watchers of the history", WATCH, pack_watch_of_history, 50, 65535,
      .puts_before = 1, .puts_after = 1, .n_values = 2},
     {"watchers through the JSON API", NULL, NULL, 50,
@@ -368,18 +384,20 @@ static void on_put(struct node_proposal *p, enum status st,
     p->done = NULL;
 }
 
-static void put(void)
+static void put(size_t number)
 {
     static uint8_t value[LARGE];
     Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
     Etcdserverpb__PutRequest rq = ETCDSERVERPB__PUT_REQUEST__INIT;
     struct node_proposal proposal = {.done = on_put};
     struct arena arena;
+    char key[32];
 
+    snprintf(key, sizeof(key), "e/%zu", number);
     if (shape->has_long_key) {
         rq.key = (ProtobufCBinaryData){LONG_KEY, long_key};
     } else {
-        rq.key = text_bytes("e/1");
+        rq.key = text_bytes(key);
         rq.value = (ProtobufCBinaryData){LARGE, memset(value, LETTER, LARGE)};
     }
     put_bytes += rq.key.len + rq.value.len;
@@ -417,7 +435,7 @@ START_TEST(J6_memory_for_slow_clients_is_counted_and_limited)
     directory = mem_printf("%s/%d", directory, _i);
     start_member();
     for (size_t i = 0; i < shape->puts_before; i++) {
-        put();
+        put(shape->has_many_keys ? i + 1 : 1);
     }
     run_until_quiet(200, 0); /* a second: state.db has the puts */
     heap_before = machine_held_bytes();
@@ -430,7 +448,7 @@ START_TEST(J6_memory_for_slow_clients_is_counted_and_limited)
     run_until_quiet(20, 0);
     ck_assert_uint_ge(figures().calls, shape->n_clients);
     for (size_t i = 0; i < shape->puts_after; i++) {
-        put();
+        put(shape->has_many_keys ? i + 1 : 1);
     }
     run_until_quiet(20, 0);
 
