@@ -791,23 +791,85 @@ START_TEST(WAT24_interval_of_progress_responses_can_be_set)
 }
 END_TEST
 
+static void open_reporting_stream(struct stream *s)
+{
+    static const struct rpc_call_events events = {on_response, on_close};
+    struct rpc_metadata md = {"pawl-progress-ms", {(const uint8_t *)"100", 3}};
+
+    *s = (struct stream){0};
+    s->call = rpc_call_start(one_node.channel, "/etcdserverpb.Watch/Watch",
+                             &etcdserverpb__watch_response__descriptor, &md, 1,
+                             0, &events, s);
+}
+
 /* A watch that starts at the next revision gets reports too, unlike with etcd's
  * progress requests. */
 START_TEST(stream_with_progress_metadata_reports_what_its_watch_has_received)
 {
-    static const struct rpc_call_events events = {on_response, on_close};
-    struct rpc_metadata md = {"pawl-progress-ms", {(const uint8_t *)"100", 3}};
-    struct stream s = {0};
+    struct stream s;
 
-    s.call = rpc_call_start(one_node.channel, "/etcdserverpb.Watch/Watch",
-                            &etcdserverpb__watch_response__descriptor, &md, 1,
-                            0, &events, &s);
+    open_reporting_stream(&s);
     watch_from(&s, "a", "", 2);
     one_node_until(s.n_responses >= 3);
     ck_assert_mem_eq(s.text.data, "0 created @1\n-1 @1\n-1 @1\n", 25);
     put("b", "x");
     one_node_until(memcmp(s.text.data + s.text.size - 6, "-1 @2\n", 6) == 0);
     close_stream(&s);
+}
+END_TEST
+
+/* Input, output and timers, but no task: a watch that is behind stays so. */
+static void round_without_tasks(void)
+{
+    event_base_loop(one_node.base, EVLOOP_NONBLOCK);
+    rpc_loop_flush(one_node.loop);
+}
+
+static bool ends_with(const struct stream *s, const char *text)
+{
+    size_t size = strlen(text);
+
+    return s->text.size >= size &&
+           memcmp(s->text.data + s->text.size - size, text, size) == 0;
+}
+
+START_TEST(report_stays_before_the_events_that_a_watch_has_missed)
+{
+    struct stream s;
+    int n;
+
+    put("a", "1");
+    put("a", "2");
+    put("b", "3");
+    open_reporting_stream(&s);
+    watch_from(&s, "a", "", 3);
+    watch_from(&s, "b", "", 0); /* it is current */
+    wait_until(s.n_responses >= 4, round_without_tasks());
+    ck_assert_int_eq(s.n_events, 0);
+    ck_assert(ends_with(&s, "-1 @2\n"));
+    one_node_until(s.n_events == 1);
+    n = s.n_responses;
+    one_node_until(s.n_responses > n);
+    ck_assert(ends_with(&s, "-1 @4\n"));
+    close_stream(&s);
+}
+END_TEST
+
+/* Its client has seen revision 2 at another member. */
+START_TEST(member_that_lacks_revisions_before_a_watch_reports_nothing)
+{
+    struct stream s, other;
+
+    open_reporting_stream(&s);
+    watch_from(&s, "a", "", 3);
+    open_reporting_stream(&other);
+    watch_from(&other, "a", "", 0);
+    one_node_until(other.n_responses >= 4);
+    expect(&s, "0 created @1\n");
+    put("b", "x");
+    one_node_until(ends_with(&s, "-1 @2\n"));
+    close_stream(&s);
+    close_stream(&other);
 }
 END_TEST
 
@@ -1011,6 +1073,9 @@ int main(void)
     tcase_add_test(tc, WAT26_H7_progress_is_true_among_events);
     tcase_add_test(
         tc, stream_with_progress_metadata_reports_what_its_watch_has_received);
+    tcase_add_test(tc, report_stays_before_the_events_that_a_watch_has_missed);
+    tcase_add_test(tc,
+                   member_that_lacks_revisions_before_a_watch_reports_nothing);
     tcase_add_test(tc, WAT24_interval_of_progress_responses_can_be_set);
     tcase_add_test(
         tc, WAT24_idle_watch_with_progress_notify_gets_a_progress_response);
