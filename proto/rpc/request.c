@@ -166,8 +166,8 @@ static bool is_metadata(const struct rpc_call *c, struct slice name)
 
 /*
  * A header of HTTP/1. As in etcd, "Grpc-Metadata-" may precede the name of
- * metadata. But not that of Host or Origin: the script of a web page could
- * replace what its browser sends.
+ * metadata. But not that of Host, Origin or Sec-Fetch-Site: the script of a web
+ * page could replace what its browser sends.
  */
 static void add_http_header(struct rpc_call *c, struct slice name,
                             struct slice value)
@@ -183,7 +183,8 @@ static void add_http_header(struct rpc_call *c, struct slice name,
     } else if (name.size > prefix.size &&
                memcmp(name.data, prefix.data, prefix.size) == 0 &&
                !SLICE_IS(name, "grpc-metadata-host") &&
-               !SLICE_IS(name, "grpc-metadata-origin")) {
+               !SLICE_IS(name, "grpc-metadata-origin") &&
+               !SLICE_IS(name, "grpc-metadata-sec-fetch-site")) {
         add_metadata(
             c, (struct slice){name.data + prefix.size, name.size - prefix.size},
             value);

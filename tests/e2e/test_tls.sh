@@ -159,4 +159,6 @@ check "but not for a page of another site" has "user name is empty" \
     with_headers "Pawl-Client: page" "Sec-Fetch-Site: same-site"
 check "nor for a page in a browser that sends only Origin" has "user name is empty" \
     with_headers "Pawl-Client: page" "Origin: $url"
+check "nor for a script that imitates the browser's header" has "user name is empty" \
+    with_headers "Grpc-Metadata-Sec-Fetch-Site: same-origin" "Origin: $url"
 check "root reads all" has v2 root_ctl get k
