@@ -28,6 +28,15 @@ void identity_set(struct pawl *p, uint64_t cluster_id)
     }
 }
 
+/* A handle with several endpoints keeps to the first cluster that has responded
+ * to it or to one of its clones, such as a waiter. cluster_id may be 0. */
+static void keep_to_first(struct pawl *p, uint64_t cluster_id)
+{
+    if (p->endpoints.n > 1 && p->cluster_id[0] == '\0') {
+        identity_set(p, newest_note_cluster(p->newest, cluster_id));
+    }
+}
+
 static void on_message(struct rpc_call *rpc, const ProtobufCMessage *m)
 {
     struct probe *probe = rpc_call_context(rpc);
@@ -93,7 +102,7 @@ static enum pawl_status compare(struct pawl *p, const struct probe *probes)
                              pawl_endpoint(p, i), probes[i].cluster_id);
         }
     }
-    identity_set(p, probes[first].cluster_id);
+    keep_to_first(p, probes[first].cluster_id);
     return pawl_fail(p, PAWL_OK, "%s", "");
 }
 
@@ -113,14 +122,13 @@ enum pawl_status pawl_compare_endpoints(struct pawl *p)
 
 enum pawl_status identity_check(struct pawl *p)
 {
+    keep_to_first(p, 0);
     return p->endpoints_agree ? PAWL_OK : pawl_compare_endpoints(p);
 }
 
 void identity_learn(struct pawl *p, const ProtobufCMessage *response)
 {
-    if (p->endpoints.n > 1 && p->cluster_id[0] == '\0') {
-        identity_set(p, header_of(response).cluster_id);
-    }
+    keep_to_first(p, header_of(response).cluster_id);
 }
 
 size_t identity_metadata(const struct pawl *p, struct rpc_metadata *md)

@@ -388,6 +388,8 @@ struct newest *newest_new(void);
 struct newest *newest_share(struct newest *n);
 void newest_release(struct newest *n);
 void newest_note(struct newest *n, struct pawl_header header);
+/* Returns the first cluster id that was noted, or 0. To note 0 has no effect. */
+uint64_t newest_note_cluster(struct newest *n, uint64_t cluster_id);
 
 /* The metadata of a read, and the text that they point to. */
 struct monotonic_metadata {

@@ -35,14 +35,21 @@ void newest_release(struct newest *n)
     }
 }
 
-void newest_note(struct newest *n, struct pawl_header header)
+uint64_t newest_note_cluster(struct newest *n, uint64_t cluster_id)
 {
     uint64_t none = 0;
+
+    atomic_compare_exchange_strong(&n->cluster_id, &none, cluster_id);
+    return n->cluster_id;
+}
+
+void newest_note(struct newest *n, struct pawl_header header)
+{
+    uint64_t cluster_id = newest_note_cluster(n, header.cluster_id);
     int64_t known = n->revision;
 
-    atomic_compare_exchange_strong(&n->cluster_id, &none, header.cluster_id);
     while (
-        header.cluster_id == n->cluster_id && known < header.revision &&
+        header.cluster_id == cluster_id && known < header.revision &&
         !atomic_compare_exchange_weak(&n->revision, &known, header.revision)) {
     }
 }

@@ -3,6 +3,7 @@
  * silent or loses its connections.
  */
 #include <check.h>
+#include <poll.h>
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
@@ -679,6 +680,27 @@ START_TEST(endpoints_of_different_clusters_get_no_request)
 }
 END_TEST
 
+/* A waiter has a handle of its own. If the program's handle did not learn the
+ * cluster from it, the next waiter could get the same lock in another one. */
+START_TEST(handle_keeps_to_the_cluster_that_its_waiter_has_used)
+{
+    struct pollfd ready = {.events = POLLIN};
+    struct pawl_waiter *w;
+    struct pawl_hold *hold;
+
+    reopen(one.address, two.address, 60000);
+    ck_assert_int_eq(pawl_lock_hold_start(p, pawl_text("l"), NULL, &w),
+                     PAWL_OK);
+    ready.fd = pawl_waiter_fd(w);
+    ck_assert_int_eq(poll(&ready, 1, -1), 1);
+    ck_assert_int_eq(pawl_waiter_finish(p, w, &hold), PAWL_OK);
+    one.cluster_id = two.cluster_id = 0xb;
+    ck_assert_int_eq(get("k"), PAWL_OK); /* a pawld would reject it */
+    ck_assert_str_eq(one.wanted_cluster, "fedcba9876543210");
+    (void)pawl_hold_release(p, hold); /* only to free it */
+}
+END_TEST
+
 START_TEST(members_are_listed)
 {
     Etcdserverpb__MemberListResponse *r;
@@ -744,6 +766,7 @@ int main(void)
     tcase_add_test(t, endpoint_status_uses_only_that_endpoint);
     tcase_add_test(t, forbidden_key_is_healthy_and_no_leader_is_not);
     tcase_add_test(t, endpoints_of_different_clusters_get_no_request);
+    tcase_add_test(t, handle_keeps_to_the_cluster_that_its_waiter_has_used);
     tcase_add_test(t, members_are_listed);
     suite_add_tcase(s, t);
     return suite_main(s);
