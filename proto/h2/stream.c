@@ -45,7 +45,7 @@ size_t h2_stream_queued(const struct h2_stream *s)
 /* Free the large buffer of a server's stream that has sent all of it. */
 static void release_idle_buffer(struct h2_stream *s)
 {
-    if (s->h2->server && s->out.size == 0 &&
+    if (s->h2->server && s->out.size == 0 && s->parts == NULL &&
         s->out.capacity > H2_STREAM_OWN_BYTES) {
         buffer_release(&s->out);
     }
