@@ -43,8 +43,8 @@ void daemon_config_defaults(struct daemon_config *c, const struct start *s)
     const struct options *o = s->config.options;
 
     *c = (struct daemon_config){0};
-    c->bounds =
-        ram_plan(o->ram_bytes, o->memory_bytes_max, o->memory_quota_bytes);
+    c->bounds = ram_plan(o->ram_bytes, o->memory_bytes_max,
+                         o->memory_quota_bytes, o->cache_bytes_max);
     node_config_defaults(&c->node);
     node_config_set_bounds(&c->node, &c->bounds);
     c->node.release = s->config.release;
@@ -456,6 +456,7 @@ static void build_service(struct daemon *d)
         .members = s->config.members,
         .space = s->space,
         .history = d->history,
+        .entry_history = d->entry_history,
         .snapshots = d->snapshots,
         .is_read_replica = o->is_read_replica,
         .auth_token = o->auth_token,
@@ -474,6 +475,17 @@ static void build_service(struct daemon *d)
     peers_serve(d->peers, s->config.members);
 }
 
+static struct kvhistory *build_history(struct daemon *d,
+                                       enum statedb_fetcher who)
+{
+    struct kvhistory *h =
+        kvhistory_new(rpc_loop_base(d->start->config.loop),
+                      d->start->dir.statedb, who, node_tasks(d->node));
+
+    kvhistory_set_on_damage(h, on_statedb_damage, d);
+    return h;
+}
+
 struct daemon *daemon_new(const struct daemon_config *config, struct start *s,
                           struct rpc_server *clients)
 {
@@ -489,9 +501,8 @@ struct daemon *daemon_new(const struct daemon_config *config, struct start *s,
     splitbrain_init(&d->splitbrain, config->splitbrain, s->config.options,
                     d->node, config->node.tick_ms);
     build_snapshots(d);
-    d->history = kvhistory_new(rpc_loop_base(s->config.loop), s->dir.statedb,
-                               node_tasks(d->node));
-    kvhistory_set_on_damage(d->history, on_statedb_damage, d);
+    d->history = build_history(d, STATEDB_FOR_READS);
+    d->entry_history = build_history(d, STATEDB_FOR_ENTRIES);
     build_service(d);
     repair_serve_node(s->repair, node_raft(d->node), d->peers);
     /* A simulated member listens on no address. */
@@ -519,8 +530,12 @@ bool daemon_round(struct daemon *d)
                         &d->self);
     }
     kvhistory_close_replaced(d->history);
+    kvhistory_close_replaced(d->entry_history);
+    kvhistory_supply_entry(d->entry_history, applier_kv(node_applier(d->node)));
     expect_disk_use(d);
     more = node_round(d->node);
+    kvhistory_fetch_for_entry(d->entry_history,
+                              applier_kv(node_applier(d->node)));
     more = service_round(d->service) || more;
     peers_flush(d->peers);
     rpc_loop_flush(d->start->config.loop);
@@ -619,6 +634,7 @@ enum peers_refusal daemon_tick(struct daemon *d)
     node_tick(d->node);
     quorum_tick(d->quorum);
     identify_tick(&d->start->identify);
+    kvhistory_tick(d->entry_history);
     service_tick(d->service);
     splitbrain_tick(&d->splitbrain);
     if (d->splitbrain.is_found) {
@@ -714,6 +730,7 @@ void daemon_free(struct daemon *d)
     identify_round_free(d->start->identify.round);
     snapshots_free(d->snapshots);
     kvhistory_free(d->history);
+    kvhistory_free(d->entry_history);
     node_free(d->node);
     quorum_free(d->quorum);
     peers_free(d->peers);

@@ -66,7 +66,7 @@ struct daemon {
     struct peers *peers;
     struct node *node;
     struct snapshots *snapshots;
-    struct kvhistory *history;
+    struct kvhistory *history, *entry_history; /* see enum statedb_fetcher */
     struct quorum *quorum;
     struct advertise advertise;
     struct service *service;

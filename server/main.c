@@ -754,22 +754,24 @@ static void divide_memory(struct pawld *p)
     struct options *o = &p->options;
 
     o->ram_bytes = ram_bytes("");
-    p->bounds =
-        ram_plan(o->ram_bytes, o->memory_bytes_max, o->memory_quota_bytes);
+    p->bounds = ram_plan(o->ram_bytes, o->memory_bytes_max,
+                         o->memory_quota_bytes, o->cache_bytes_max);
     o->memory_bytes_max = p->bounds.clients;
     o->memory_quota_bytes = p->bounds.data;
     log_line(LOG_INFO,
              "the machine or cgroup has %" PRIu64
              " MiB of memory; the data may use %" PRIu64
              " MiB (--quota-memory-bytes), twice that while a snapshot is "
-             "installed, and clients %zu MiB (--memory-limit)",
+             "installed, long values %zu MiB (--value-cache-bytes), and "
+             "clients %zu MiB (--memory-limit)",
              o->ram_bytes >> 20, o->memory_quota_bytes >> 20,
-             o->memory_bytes_max >> 20);
+             p->bounds.cache >> 20, o->memory_bytes_max >> 20);
     if (p->bounds.total > o->ram_bytes) {
         log_line(LOG_WARN,
                  "under full load this member may need %" PRIu64
                  " MiB of memory, and the kernel may kill it: give it more "
-                 "memory, or lower --memory-limit and --quota-memory-bytes",
+                 "memory, or lower --memory-limit, --value-cache-bytes and "
+                 "--quota-memory-bytes",
                  p->bounds.total >> 20);
     }
 }

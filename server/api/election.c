@@ -12,6 +12,7 @@
 #include "server/api/waiters.h"
 #include "server/api/write.h"
 #include "server/kv/pack.h"
+#include "server/statedb/kvhistory.h"
 
 /* While more than this is queued for an observer, nothing more is sent. */
 #define WINDOW_BYTES ((size_t)64 << 10)
@@ -179,6 +180,31 @@ static enum status check_name(struct rpc_call *c, const void *m)
     return lock_check_name(slice_of(rq->name));
 }
 
+/*
+ * The value of a candidate is never cold. But by etcd's rule any key below the
+ * name can be the leader. LeaderResponse.kv has the number of
+ * PutResponse.prev_kv, and so its encoding.
+ */
+static void send_cold_leader(struct rpc_call *c, struct slice key)
+{
+    const struct service *s = rpc_call_service(c);
+    Etcdserverpb__RangeRequest range = ETCDSERVERPB__RANGE_REQUEST__INIT;
+    const struct kv_read read = {
+        .rq = &range,
+        .revision = kv_revision(applier_kv(s->applier)),
+        .sub = KV_WHOLE_REVISION,
+        .encoding = KV_AS_PREV_KV,
+    };
+    V3electionpb__LeaderResponse *head =
+        arena_alloc(rpc_call_arena(c), sizeof(*head));
+
+    v3electionpb__leader_response__init(head);
+    range.key = bytes_of(key);
+    cursor_add_range(
+        response_start(c, &head->base, &head->header, read.revision, false),
+        &read);
+}
+
 static void serve_leader(struct rpc_call *c, const void *m)
 {
     struct service *s = rpc_call_service(c);
@@ -188,6 +214,10 @@ static void serve_leader(struct rpc_call *c, const void *m)
 
     if (!waiters_oldest_key(s, slice_of(rq->name), &leader)) {
         service_fail(c, ST_ELECTION_NO_LEADER, NULL);
+        return;
+    }
+    if (leader.is_cold) {
+        send_cold_leader(c, leader.key);
         return;
     }
     if (response_take_turn(c, leader.key.size + leader.value.size,
@@ -213,7 +243,8 @@ struct observer {
     struct rpc_call *call;
     struct slice name; /* in the call's arena */
     bool is_reading, requires_leader, reports_vacancy;
-    bool is_paused; /* until the client has read what was sent */
+    /* Until the client has read what was sent, or a cold value is fetched. */
+    bool is_paused;
     /* Of the last pair that was sent; 0: no leader; -1: nothing was sent. */
     int64_t create_revision, mod_revision;
 };
@@ -330,6 +361,12 @@ static size_t send_leader(struct lock_observer *changes,
     if ((!has_leader && !o->reports_vacancy) ||
         (leader.create_revision == o->create_revision &&
          leader.mod_revision == o->mod_revision)) {
+        return work;
+    }
+    if (leader.is_cold &&
+        !kvhistory_get_cold(o->service->config.entry_history,
+                            applier_kv(o->service->applier), &leader)) {
+        o->is_paused = true;
         return work;
     }
     make_response(&rs, o->service, &leader);

@@ -62,6 +62,7 @@ struct service_config {
     const struct rpc_server *clients, *members; /* of the two ports */
     const struct space *space; /* for the free bytes on disk; borrowed */
     struct kvhistory *history; /* borrowed */
+    struct kvhistory *entry_history; /* borrowed; NULL if no value is cold */
     struct quorum *quorum;     /* borrowed; NULL: no details in errors */
     struct peers *peers;       /* for metrics and figures; borrowed */
     /* For backups; borrowed. NULL: they are refused. */

@@ -11,11 +11,17 @@
 #include "server/api/services.h"
 #include "server/api/session.h"
 #include "server/api/write.h"
+#include "server/kv/cache.h"
+#include "server/statedb/kvhistory.h"
 
 /* A read-only transaction that compares more goes through the log: a round
  * serves all reads that wait, but applies only a limited amount of work. */
 #define READ_COMPARED_KEYS_MAX 1000
 #define LATE_COMPARED_KEYS_MAX 64 /* if the round has little work left */
+
+/* It also does if the cache lacks its values after so many fetches. An entry
+ * needs no room for all of them at once. */
+#define FETCHES_MAX 64
 
 #define FIELD_RESPONSES 3 /* of a TxnResponse: etcd/rpc.proto */
 
@@ -99,8 +105,81 @@ static void write(struct rpc_call *c, const Etcdserverpb__TxnRequest *rq)
     service_write_keys(c, &cmd, reply);
 }
 
-static void serve(struct rpc_call *c, const void *m)
+/* A read-only transaction that waits for the cold values that it compares, and
+ * then begins again. In the call's arena. */
+struct cold_txn {
+    struct call_context context; /* first */
+    struct task task;
+    struct rpc_call *call;
+    struct history_batch *batch;
+    int64_t revision; /* of the store, when the batch was filled */
+    unsigned n_fetches;
+};
+
+static void execute(struct rpc_call *c, unsigned n_fetches);
+
+static void cancel_fetch(struct call_context *context)
 {
+    struct cold_txn *t = (struct cold_txn *)context;
+
+    task_stop(&t->task);
+    history_batch_free(t->batch);
+}
+
+static void on_fetched(void *context)
+{
+    struct cold_txn *t = context;
+    const struct service *s = rpc_call_service(t->call);
+
+    task_wake(s->cursors.tasks, &t->task);
+}
+
+static size_t execute_again(struct task *task, size_t work_max)
+{
+    struct cold_txn *t = CONTAINER_OF(task, struct cold_txn, task);
+    const struct service *s = rpc_call_service(t->call);
+    struct kv *kv = applier_kv(s->applier);
+    size_t work = batch_bytes(history_batch_pairs(t->batch)) / WORK_UNIT_BYTES;
+
+    if (!applier_is_settled(s->applier)) {
+        task_wake(s->cursors.tasks, task);
+        return work_max;
+    }
+    if (history_batch_is_valid(t->batch, t->revision < kv_compacted(kv))) {
+        kv_cache_fetched(kv, history_batch_pairs(t->batch));
+    }
+    history_batch_free(t->batch);
+    rpc_call_set_context(t->call, NULL);
+    execute(t->call, t->n_fetches);
+    return work;
+}
+
+static void fetch(struct rpc_call *c, const struct txn_result *result,
+                  unsigned n_fetches)
+{
+    const struct service *s = rpc_call_service(c);
+    const struct kv *kv = applier_kv(s->applier);
+    struct cold_txn *t = arena_alloc(rpc_call_arena(c), sizeof(*t));
+
+    *t = (struct cold_txn){
+        .context.cancel = cancel_fetch,
+        .task.step = execute_again,
+        .call = c,
+        .batch = history_batch_new(s->cursors.history, on_fetched, t),
+        .revision = kv_revision(kv),
+        .n_fetches = n_fetches + 1,
+    };
+    for (size_t i = 0; i < result->n_cold_keys; i++) {
+        kv_add_cold(kv, result->cold_keys[i], history_batch_pairs(t->batch));
+    }
+    rpc_call_set_context(c, t);
+    history_batch_fetch(t->batch);
+}
+
+static void execute(struct rpc_call *c, unsigned n_fetches)
+{
+    const Etcdserverpb__TxnRequest *m =
+        (const Etcdserverpb__TxnRequest *)rpc_call_request(c);
     struct service *s = rpc_call_service(c);
     size_t work_max = response_work_at_once(s);
     const struct txn t = {
@@ -115,13 +194,21 @@ static void serve(struct rpc_call *c, const void *m)
     enum status st = txn_execute(&t, m, &result);
 
     response_count_work(s, txn_work(&result));
-    if (st == ST_COMPARE_TOO_LARGE) {
+    if (result.n_cold_keys > 0 && n_fetches < FETCHES_MAX) {
+        fetch(c, &result, n_fetches);
+    } else if (st == ST_COMPARE_TOO_LARGE) {
         write(c, m);
     } else if (st != ST_OK) {
         rpc_call_fail(c, st);
     } else {
         respond(c, &result, kv_revision(t.kv), false);
     }
+}
+
+static void serve(struct rpc_call *c, const void *m)
+{
+    (void)m; /* the request of the call */
+    execute(c, 0);
 }
 
 enum status svc_txn_check(struct rpc_call *c, const void *m)

@@ -109,7 +109,8 @@ static size_t take(struct ram_plan *p, uint64_t ram, unsigned divisor,
     return (size_t)bytes;
 }
 
-struct ram_plan ram_plan(uint64_t ram, size_t clients, uint64_t data)
+struct ram_plan ram_plan(uint64_t ram, size_t clients, uint64_t data,
+                         size_t cache)
 {
     struct ram_plan p = {.total = FIXED_BYTES};
     uint64_t half_of_rest;
@@ -121,7 +122,7 @@ struct ram_plan ram_plan(uint64_t ram, size_t clients, uint64_t data)
     /* The log thread has a copy of the entries that it has not written. */
     p.unapplied = take(&p, ram, 16, 64, 2);
     /* The log is compacted when it has twice the tail. */
-    p.log_tail = take(&p, ram, 64, 128, 2);
+    p.log_tail = take(&p, ram, 64, 24, 2);
     /* Two of five members may stop reading. Entries are a part of the queue. */
     p.peer_queue = take(&p, ram, 32, 64, 2);
     p.inflight = take(&p, ram, 128, 16, 0);
@@ -130,7 +131,9 @@ struct ram_plan ram_plan(uint64_t ram, size_t clients, uint64_t data)
     p.events = take(&p, ram, 64, 4, 1);
     p.audit = take(&p, ram, 128, 32, 1);
     p.strangers = take(&p, ram, 128, 8, 1);
-    p.total += clients;
+    /* The kernel caches state.db too, in memory that it can take back. */
+    p.cache = cache > 0 ? cache : take(&p, ram, 16, 192, 1);
+    p.total += cache + clients;
     p.clients = clients > 0 ? clients : take(&p, ram, 4, 1024, 1);
 
     /* A member that installs a snapshot has the old state and the new one. One
@@ -138,7 +141,7 @@ struct ram_plan ram_plan(uint64_t ram, size_t clients, uint64_t data)
     half_of_rest = p.total < ram ? (ram - p.total) / 2 : 0;
     half_of_rest = half_of_rest > ram / 16 ? half_of_rest : ram / 16;
     p.data = data > 0 ? data : half_of_rest;
-    p.log_retained = take(&p, half_of_rest, 1, 1280, 0);
+    p.log_retained = take(&p, half_of_rest, 1, 240, 0);
     p.total += 2 * p.data;
     return p;
 }
@@ -157,8 +160,9 @@ void ram_warn_if_low(uint64_t ram)
         log_line(LOG_ERROR,
                  "pawld uses %" PRIu64 " of the %" PRIu64
                  " MiB of memory that its machine or cgroup has, so the kernel "
-                 "may kill it; all keys and their newest values must fit into "
-                 "memory: give it more, or lower --memory-limit",
+                 "may kill it; all keys and their short values must fit into "
+                 "memory: give it more, or lower --memory-limit or "
+                 "--value-cache-bytes",
                  peak >> 20, ram >> 20);
     }
 }

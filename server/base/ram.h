@@ -26,17 +26,19 @@ struct ram_plan {
     size_t events;          /* of one revision, encoded at once */
     size_t audit;           /* lines that wait for the audit log */
     size_t strangers;       /* unauthenticated connections on the peer port */
+    size_t cache;           /* --value-cache-bytes */
     size_t clients;         /* --memory-limit */
     uint64_t data;          /* --quota-memory-bytes */
     uint64_t total;         /* the memory that all of them need when full */
 };
 
 /*
- * Divide ram bytes; 0: the memory has no limit. clients and data are the values
- * of their flags; 0: derive them too. total exceeds ram only if a flag is too
- * large, or if ram is too small for a member.
+ * Divide ram bytes; 0: the memory has no limit. clients, data and cache are the
+ * values of their flags; 0: derive them too. total exceeds ram only if a flag
+ * is too large, or if ram is too small for a member.
  */
-struct ram_plan ram_plan(uint64_t ram, size_t clients, uint64_t data);
+struct ram_plan ram_plan(uint64_t ram, size_t clients, uint64_t data,
+                         size_t cache);
 
 /*
  * Log an error, once, when the process has used nine tenths of ram. The kernel

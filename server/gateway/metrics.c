@@ -18,6 +18,7 @@
 #include "proto/base/text.h"
 #include "server/api/waiters.h"
 #include "server/audit/audit.h"
+#include "server/kv/cache.h"
 #include "server/log/space.h"
 #include "server/log/thread.h"
 #include "server/peers/peers.h"
@@ -239,6 +240,19 @@ static double size_limit(const struct service *s, double size)
     return (double)(uint64_t)limit;
 }
 
+static void print_cache(struct buffer *out, struct kv_cache_figures f)
+{
+    gauge(out, "pawl_value_cache_bytes", "Memory for values above 512 bytes.",
+          (double)f.bytes);
+    gauge(out, "pawl_value_cache_limit_bytes",
+          "The size of that cache: --value-cache-bytes.", (double)f.bytes_max);
+    counter(out, "pawl_value_cache_hits_total",
+            "Reads of a newest long value that the cache had.", f.hits);
+    counter(out, "pawl_value_cache_misses_total",
+            "Newest long values that ranges and writes read from state.db.",
+            f.misses);
+}
+
 static void print_store(struct buffer *out, const struct service *s)
 {
     const struct kv *kv = applier_kv(s->applier);
@@ -260,11 +274,12 @@ static void print_store(struct buffer *out, const struct service *s)
           "limit: --quota-backend-bytes, the disk, or the memory quota.",
           size_limit(s, size));
     gauge(out, "pawl_data_memory_bytes",
-          "Memory for keys, their newest values, leases and locks.",
+          "Memory for keys, their short values, leases and locks.",
           (double)node_memory(s->node).used_bytes);
     gauge(out, "pawl_data_memory_quota_bytes",
           "The lowest --quota-memory-bytes of all voters.",
           (double)node_memory(s->node).quota_bytes);
+    print_cache(out, kv_cache_figures(kv));
     gauge(out, "etcd_debugging_mvcc_keys_total", "Keys in the store.",
           (double)kv_count(kv));
     gauge(out, "etcd_debugging_mvcc_current_revision",

@@ -9,11 +9,13 @@ struct batch_pair {
     Mvccpb__KeyValue pair;
     uint32_t sub;
     bool is_absent;
+    bool is_fetched; /* by the last fetch */
 };
 
 void batch_init(struct batch *b)
 {
     b->n = b->n_taken = 0;
+    b->has_fetched = false;
     arena_init(&b->copied);
     arena_init(&b->fetched);
 }
@@ -48,7 +50,7 @@ void batch_add(struct batch *b, const Mvccpb__KeyValue *pair, bool is_absent,
     struct batch_pair *p = arena_alloc(&b->copied, sizeof(*p));
 
     ASSERT(b->n < BATCH_PAIRS_MAX && b->n_taken == 0);
-    *p = (struct batch_pair){*pair, sub, is_absent};
+    *p = (struct batch_pair){*pair, sub, is_absent, false};
     p->pair.key.data = arena_copy(&b->copied, pair->key.data, pair->key.len);
     p->pair.value.data =
         arena_copy(&b->copied, pair->value.data, pair->value.len);
@@ -75,6 +77,10 @@ bool batch_fetch(struct batch *b, batch_reader *read, void *context,
                  size_t *work)
 {
     arena_reset(&b->fetched);
+    b->has_fetched = true;
+    for (size_t i = 0; i < b->n; i++) {
+        b->pairs[i]->is_fetched = false;
+    }
     for (size_t i = b->n_taken;
          i < b->n && (b->fetched.bytes < FETCH_BYTES || i % 2 == 1); i++) {
         struct batch_pair *p = b->pairs[i];
@@ -86,7 +92,22 @@ bool batch_fetch(struct batch *b, batch_reader *read, void *context,
             return false;
         }
         p->is_absent = false;
+        p->is_fetched = true;
         *work += kv_pair_work(&p->pair);
     }
     return true;
+}
+
+const Mvccpb__KeyValue *batch_next_fetched(const struct batch *b, size_t *at,
+                                           uint32_t *sub)
+{
+    while (*at < b->n) {
+        const struct batch_pair *p = b->pairs[(*at)++];
+
+        if (p->is_fetched) {
+            *sub = p->sub;
+            return &p->pair;
+        }
+    }
+    return NULL;
 }

@@ -25,6 +25,7 @@
 struct batch {
     struct batch_pair *pairs[BATCH_PAIRS_MAX];
     size_t n, n_taken;
+    bool has_fetched; /* set by batch_fetch(), cleared by the cache */
     struct arena copied, fetched; /* by batch_add(), and by the last fetch */
 };
 
@@ -56,5 +57,9 @@ typedef bool batch_reader(void *context, int64_t sub, struct arena *arena,
  */
 bool batch_fetch(struct batch *b, batch_reader *read, void *context,
                  size_t *work);
+/* The next pair of the last fetch, and its sub. *at starts as 0. NULL: there
+ * are no more. */
+const Mvccpb__KeyValue *batch_next_fetched(const struct batch *b, size_t *at,
+                                           uint32_t *sub);
 
 #endif

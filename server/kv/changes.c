@@ -211,7 +211,7 @@ bool record_find_put(const struct kv *kv, const struct record *r, uint32_t i,
 
     if (i == record_n_older(r)) {
         record_pair(r, pair);
-        return true;
+        return !r->is_cold;
     }
     mvccpb__key_value__init(pair);
     pair->key = (ProtobufCBinaryData){r->item.key_size, (uint8_t *)r->key};

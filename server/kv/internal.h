@@ -7,8 +7,8 @@
 
 #include <sys/queue.h>
 
+#include "server/kv/cache.h"
 #include "server/kv/index.h"
-#include "server/kv/kv.h"
 
 /* One older change of a key. Its value is in state.db, or in struct
  * replaced. */
@@ -50,7 +50,8 @@ struct record {
     uint8_t *value; /* NULL if value_size is 0 */
     struct key_history
         *history; /* not NULL: the record is in kv->compactable */
-    uint32_t value_size;
+    uint32_t value_size : 31; /* 0 if is_cold: the size is not known */
+    uint32_t is_cold : 1;     /* only state.db has the value: see cache.h */
     uint32_t sub;
     uint8_t key[];
 };
@@ -127,7 +128,7 @@ struct interval {
 struct kv {
     struct index *index;
     int64_t revision;
-    size_t owned_bytes;     /* of the values and histories of all records */
+    size_t owned_bytes;     /* of histories, and values that are not cached */
     size_t deleted_bytes;   /* record_deleted_bytes() of all records */
     size_t tombstone_bytes; /* record_tombstone_bytes() of all records */
     int64_t persisted;      /* state.db holds all changes up to here */
@@ -140,9 +141,13 @@ struct kv {
     struct kv_change *changes; /* of this step */
     size_t n_changes, changes_capacity;
     uint32_t n_subs;  /* number of changes in the revision being written */
-    uint8_t **unused; /* values that only `changes` points to; the next step
-                         frees them */
+    void **unused;    /* values that only `changes` points to; the next step
+                            frees them */
     size_t n_unused, unused_capacity;
+
+    struct cache *cache;
+    /* txn.c: how the values compare that the next entry has compared so far. */
+    struct buffer orders;
 
     /* replaced.c */
     struct index *replaced;
@@ -200,15 +205,39 @@ int range_compare(const void *a, const void *b, void *context);
 
 /* Free kv->unused. It invalidates kv_changes(). */
 void kv_free_unused(struct kv *kv);
-/* The pair of a live record; its bytes are in the store. */
+/* The pair of a live record; its bytes are in the store. A cold value is left
+ * empty. */
 void record_pair(const struct record *r, Mvccpb__KeyValue *kv);
 /*
  * changes.c: the pair that change i of r has put (see record_change()); its
- * bytes are in the store. False: its value is only in state.db, and only key
- * and mod_revision are set.
+ * bytes are in the store. False: its value is only in state.db. Then key and
+ * mod_revision are set, and for the newest pair all other numbers too.
  */
 bool record_find_put(const struct kv *kv, const struct record *r, uint32_t i,
                      Mvccpb__KeyValue *pair);
+
+/* ---- cache.c ------------------------------------------------------------- */
+
+struct cache *cache_new(void); /* from malloc */
+/* Copy the size and the counters. */
+void cache_take_over(struct cache *c, const struct cache *old);
+/* A copy that can be attached to a record; NULL if it is empty. */
+uint8_t *value_copy(struct slice bytes);
+/* The pointer that free() needs for such a copy. */
+void *value_block(uint8_t *value, size_t size);
+/* Give a copy to r, which has no value. All its numbers must be set. */
+void value_attach(struct kv *kv, struct record *r, uint8_t *value, size_t size);
+/* Take the value from r. The caller owns it then. */
+void value_detach(struct kv *kv, struct record *r);
+/* The value of r is read, so it will be evicted last. */
+void value_use(const struct kv *kv, const struct record *r);
+/* Evict up to n_max values. True if there may be more to do. */
+bool cache_shrink(struct kv *kv, size_t n_max);
+/* The next entry needs the cold value of r. False: a fetch has no room for
+ * further ones. */
+bool cache_want(struct kv *kv, const struct record *r);
+/* The values that were fetched for an entry may be evicted again. */
+void cache_release_held(struct kv *kv);
 
 /* ---- compact.c ----------------------------------------------------------- */
 

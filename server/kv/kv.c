@@ -50,6 +50,7 @@ struct kv *kv_new(void)
     kv->index = index_new();
     index_set_created(kv->index, created);
     kv->replaced = index_new();
+    kv->cache = cache_new();
     kv->revision = 1; /* REV1 */
     kv->persisted = 1;
     kv->compacted = kv->trimmed = -1;
@@ -61,7 +62,7 @@ static void free_record(struct index_item *item)
 {
     struct record *r = record_of(item);
 
-    free(r->value);
+    free(value_block(r->value, r->value_size));
     free(r->history);
     free(r);
 }
@@ -73,18 +74,31 @@ void kv_free_unused(struct kv *kv)
     }
 }
 
+static void unpin_all(struct kv *kv)
+{
+    while (!LIST_EMPTY(&kv->pins)) {
+        kv_unpin(LIST_FIRST(&kv->pins));
+    }
+}
+
+void kv_take_over(struct kv *kv, struct kv *old)
+{
+    cache_take_over(kv->cache, old->cache);
+    unpin_all(old);
+}
+
 void kv_free(struct kv *kv)
 {
     if (kv == NULL) {
         return;
     }
-    while (!LIST_EMPTY(&kv->pins)) {
-        kv_unpin(LIST_FIRST(&kv->pins));
-    }
+    unpin_all(kv);
     replaced_free_all(kv);
     index_free(kv->index, free_record);
     kv_free_unused(kv);
     free(kv->unused);
+    free(kv->cache);
+    buffer_release(&kv->orders);
     free(kv->changes);
     free(kv->compactable);
     free(kv->removed);
@@ -239,7 +253,7 @@ static struct record *record_new(struct kv *kv, struct slice key, bool live,
 }
 
 /* state.db has the value, but kv_changes() may still point to it. */
-static void free_later(struct kv *kv, uint8_t *value)
+static void free_later(struct kv *kv, void *value)
 {
     if (!kv->writing || value == NULL) { /* loading */
         free(value);
@@ -248,42 +262,21 @@ static void free_later(struct kv *kv, uint8_t *value)
     ARRAY_PUSH(kv->unused, kv->n_unused, kv->unused_capacity, value);
 }
 
-/* value is given. The caller has freed or moved the old one. */
-static void set_value(struct kv *kv, struct record *r, uint8_t *value,
-                      size_t size)
-{
-    ASSERT(kv->owned_bytes >= block_bytes(r->value_size));
-    kv->owned_bytes -= block_bytes(r->value_size);
-    kv->owned_bytes += block_bytes(size);
-    r->value = value;
-    r->value_size = (uint32_t)size;
-}
-
 /* The newest change of r becomes a part of its history. */
 static void retire_newest(struct kv *kv, struct record *r,
                           int64_t by_mod_revision, uint32_t by_sub)
 {
+    void *unused = value_block(r->value, r->value_size);
+
     ASSERT(r->mod_revision <= by_mod_revision);
     push_older(kv, r);
     if (r->item.live && r->mod_revision > kv->persisted) {
+        ASSERT(!r->is_cold);
         replaced_keep(kv, r, by_mod_revision, by_sub);
-    } else {
-        free_later(kv, r->value);
+        unused = NULL;
     }
-    set_value(kv, r, NULL, 0);
-}
-
-/* A copy from malloc; NULL if size is 0. */
-static uint8_t *copy_bytes(struct slice bytes)
-{
-    uint8_t *copy;
-
-    ASSERT(bytes.size <= UINT32_MAX);
-    if (bytes.size == 0) {
-        return NULL;
-    }
-    copy = mem_realloc(NULL, bytes.size, 1); /* not zeroed */
-    return memcpy(copy, bytes.data, bytes.size);
+    value_detach(kv, r);
+    free_later(kv, unused);
 }
 
 /* Make change the newest of its key. r: the key's record, NULL if it has none.
@@ -291,7 +284,7 @@ static uint8_t *copy_bytes(struct slice bytes)
 static struct record *record_write(struct kv *kv, struct record *r,
                                    const struct kv_change *change)
 {
-    uint8_t *value = copy_bytes(change->value); /* before the old one goes */
+    uint8_t *value = value_copy(change->value); /* before the old one goes */
 
     if (r == NULL) {
         r = record_new(kv, change->key, !change->deleted,
@@ -310,7 +303,8 @@ static struct record *record_write(struct kv *kv, struct record *r,
     r->sub = (uint32_t)change->sub;
     r->version = change->version;
     r->lease = change->lease;
-    set_value(kv, r, value, change->value.size);
+    value_attach(kv, r, value, change->value.size);
+    r->is_cold = change->is_cold;
     index_touch(kv->index, &r->item, r->mod_revision);
     return r;
 }
@@ -324,7 +318,7 @@ static bool is_possible(const struct kv_change *c)
         c->sub >= KV_WHOLE_REVISION) {
         return false;
     }
-    return c->deleted ? c->lease == 0
+    return c->deleted ? c->lease == 0 && !c->is_cold
                       : c->version > 0 && c->create_revision > 0 &&
                             c->create_revision <= c->mod_revision;
 }
@@ -351,6 +345,7 @@ static void describe(const struct record *r, struct kv_change *out)
     *out = (struct kv_change){
         .mod_revision = r->mod_revision,
         .sub = r->sub,
+        .is_cold = r->is_cold,
         .key = record_key(r),
         .value = {r->value, r->value_size},
         .create_revision = r->create_revision,
@@ -367,8 +362,8 @@ void kv_get_loaded(const struct record *key, struct kv_change *out)
 
 void kv_load_value(struct kv *kv, struct record *key, struct slice value)
 {
-    ASSERT(!kv->writing && key->item.live && key->value == NULL);
-    set_value(kv, key, copy_bytes(value), value.size);
+    ASSERT(!kv->writing && key->is_cold);
+    value_attach(kv, key, value_copy(value), value.size);
 }
 
 void kv_loaded(struct kv *kv, int64_t revision)
@@ -405,7 +400,7 @@ enum status kv_check_delete_range(const Etcdserverpb__DeleteRangeRequest *rq)
 
 void kv_begin(struct kv *kv)
 {
-    ASSERT(!kv->writing);
+    ASSERT(!kv->writing && !kv_is_waiting(kv));
     kv->writing = true;
     kv->n_subs = 0;
     kv_step(kv, SIZE_MAX);
@@ -420,6 +415,8 @@ int64_t kv_end(struct kv *kv)
 {
     ASSERT(kv->writing && !kv->is_deleting);
     kv->writing = false;
+    kv->orders.size = 0;
+    cache_release_held(kv);
     if (kv->n_subs > 0) {
         kv->revision++;
     }
@@ -447,6 +444,7 @@ static void write_change(struct kv *kv, struct record *r,
             .version = r->version,
             .lease = r->lease,
             .value = {r->value, r->value_size},
+            .is_cold = r->is_cold,
         };
     }
     r = record_write(kv, r, change);
@@ -527,7 +525,7 @@ enum status kv_put(struct kv *kv, const Etcdserverpb__PutRequest *rq,
     if ((rq->ignore_value || rq->ignore_lease) && live == NULL) {
         return ST_KEY_NOT_FOUND;
     }
-    if (rq->prev_kv && live != NULL) {
+    if (rq->prev_kv && live != NULL && !live->is_cold) {
         rs->prev_kv = copy_pair(live, arena);
     }
     change.value = slice_of(rq->value);
@@ -539,6 +537,7 @@ enum status kv_put(struct kv *kv, const Etcdserverpb__PutRequest *rq,
         change.version = live->version + 1;
     }
     if (rq->ignore_value) {
+        ASSERT(!live->is_cold);
         change.value = (struct slice){live->value, live->value_size};
     }
     if (rq->ignore_lease) {

@@ -2,9 +2,10 @@
  * kv.h - the key-value store with revisions: etcd's data model.
  *
  * Memory has an index from each key to its newest pair and to the positions of
- * its older changes (index.h). Old values are in state.db. The store is
- * deterministic: it uses no clock and no random number, so all members that
- * apply the same commands have the same store.
+ * its older changes (index.h). Old values are in state.db, and long newest
+ * ones may be only there (cache.h). The store is deterministic: it uses no
+ * clock and no random number, so all members that apply the same commands have
+ * the same store.
  *
  * All writes are between kv_begin() and kv_end(). Together they are one
  * revision, or none if nothing changed (REV2, REV4). A large revision is
@@ -33,6 +34,7 @@ struct kv;
 struct kv_replaced {
     int64_t mod_revision, create_revision, version, lease;
     struct slice value;
+    bool is_cold; /* as in struct kv_change */
 };
 
 /* One change of a key: for state.db, for watchers, and for the index of
@@ -41,6 +43,9 @@ struct kv_change {
     int64_t mod_revision;
     int64_t sub; /* position within the revision, from 0 */
     bool deleted;
+    /* Only state.db has the value (cache.h), and value is empty. Never true for
+     * the new value in kv_changes(). */
+    bool is_cold;
     struct slice key, value;
     int64_t create_revision, version, lease; /* 0 if deleted */
     int64_t previous_lease;      /* of the pair that this change replaced */
@@ -72,12 +77,16 @@ static inline size_t kv_pair_work(const Mvccpb__KeyValue *pair)
 
 struct kv *kv_new(void);
 void kv_free(struct kv *kv);
+/* kv replaces old. It gets the size and the counters of its cache, and the pins
+ * of old end, so that any thread may free it. */
+void kv_take_over(struct kv *kv, struct kv *old);
 
 /* The revision of the newest change; 1 in a new store (REV1). */
 int64_t kv_revision(const struct kv *kv);
 size_t kv_count(const struct kv *kv); /* live keys */
-/* The memory for keys, newest values and the positions of older revisions; not
- * that for old values that wait for state.db. */
+/* The memory for keys, the values that are never cold, and the positions of
+ * older revisions; not that for the cache, or for old values that wait for
+ * state.db. */
 size_t kv_memory_bytes(const struct kv *kv);
 
 /* The compacted revision: lower ones cannot be read any more. -1: nothing was
@@ -87,14 +96,14 @@ int64_t kv_compacted(const struct kv *kv);
 /*
  * Load a change at start, in the order of (mod_revision, sub). Returns its key,
  * valid until kv_loaded(). NULL if the change is invalid: it has impossible
- * numbers, is out of order, or deletes a key that does not exist.
+ * numbers, is out of order, or deletes a key that does not exist. With is_cold,
+ * its value is left in state.db.
  */
 struct record;
 struct record *kv_load(struct kv *kv, const struct kv_change *change);
 /* The last change of the key that was loaded. It points into the store. */
 void kv_get_loaded(const struct record *key, struct kv_change *out);
-/* Set the value of a live key that was loaded with an empty one. It is copied.
- */
+/* Set the value of a live key that was loaded as cold. It is copied. */
 void kv_load_value(struct kv *kv, struct record *key, struct slice value);
 /* Before the first kv_load(): the compacted revision. */
 void kv_load_compacted(struct kv *kv, int64_t revision);
@@ -106,8 +115,8 @@ void kv_loaded(struct kv *kv, int64_t revision);
  * are no longer needed in memory; kv_release() frees them.
  */
 void kv_persisted(struct kv *kv, int64_t revision);
-/* Free about n_max of these values. True if there may be more. It
- * invalidates kv_changes(). */
+/* Free about n_max of these values, and evict as many from the cache. True if
+ * there may be more. It invalidates kv_changes(). */
 bool kv_release(struct kv *kv, size_t n_max);
 
 /*
@@ -126,8 +135,8 @@ enum status kv_check_delete_range(const Etcdserverpb__DeleteRangeRequest *rq);
  * is for the writer alone.
  *
  * The work (task.h) is added to *work. False, and *rs is unchanged: that would
- * exceed work_max, the revision is another one, or the request is invalid. Then
- * a scan (scan.h) reads the range, or returns the error.
+ * exceed work_max, the revision is another one, a value is cold, or the request
+ * is invalid. Then a scan (scan.h) reads the range, or returns the error.
  */
 bool kv_range(const struct kv *kv, const Etcdserverpb__RangeRequest *rq,
               struct arena *arena, Etcdserverpb__RangeResponse *rs,
@@ -138,9 +147,9 @@ bool kv_range(const struct kv *kv, const Etcdserverpb__RangeRequest *rq,
 /*
  * Write. With a status other than ST_OK, nothing changed. rs as for kv_range().
  * prev_kv pairs are copied into the arena, except those of a delete of many
- * keys or bytes: read them in steps, as of the moment before it. The applier
- * checks that rq->lease exists, between kv_check_put() and kv_put() (PUT1,
- * PUT2).
+ * keys or bytes, and cold ones: read them in steps, as of the moment before it.
+ * The applier checks that rq->lease exists, between kv_check_put() and kv_put()
+ * (PUT1, PUT2). The value that ignore_value keeps must not be cold.
  */
 void kv_begin(struct kv *kv);
 enum status kv_put(struct kv *kv, const Etcdserverpb__PutRequest *rq,

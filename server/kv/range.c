@@ -158,6 +158,12 @@ bool kv_range(const struct kv *kv, const Etcdserverpb__RangeRequest *rq,
         Mvccpb__KeyValue *pair = result.kvs[result.n_kvs];
 
         r = i == 0 ? r : interval_next(&interval, &cursor);
+        if (needs_values && r->is_cold) {
+            return false;
+        }
+        if (needs_values) {
+            value_use(kv, r);
+        }
         record_pair(r, pair);
         pair->value.len = needs_values ? pair->value.len : 0;
         *work += kv_pair_work(pair);

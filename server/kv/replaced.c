@@ -50,8 +50,10 @@ const struct replaced *replaced_find(const struct kv *kv, int64_t mod_revision,
 
 static void free_pair(struct index_item *item)
 {
-    free(((struct replaced *)item)->value);
-    free(item);
+    struct replaced *p = (struct replaced *)item;
+
+    free(value_block(p->value, p->value_size));
+    free(p);
 }
 
 bool kv_release(struct kv *kv, size_t n_max)
@@ -69,7 +71,7 @@ bool kv_release(struct kv *kv, size_t n_max)
             free_pair(&oldest->item);
         }
     }
-    return kv->releases;
+    return cache_shrink(kv, n_max) || kv->releases;
 }
 
 void replaced_free_all(struct kv *kv)

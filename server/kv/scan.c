@@ -197,6 +197,9 @@ static size_t select_record(struct scan *s, const struct kv *kv,
     is_absent = !record_find_put(kv, r, i, &pair);
     if (!range_needs_values(s->rq)) {
         pair.value.len = 0;
+        is_absent = is_absent && !newest; /* its record has all but the value */
+    } else if (newest) {
+        value_use(kv, r);
     }
     batch_add(b, &pair, is_absent, record_change(r, i).sub);
     return kv_pair_work(&pair);

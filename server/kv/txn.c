@@ -12,6 +12,8 @@
 
 /* A search for changes since a revision counts one of so many keys. */
 #define SINCE_KEYS 64
+/* The size of a cold value is not known. To fetch it costs about this much. */
+#define COLD_VALUE_BYTES ((size_t)64 << 10)
 
 #define OP(name) ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_##name
 #define COMPARE(name) ETCDSERVERPB__COMPARE__##name
@@ -36,18 +38,79 @@ struct txn_execution {
     struct operation *left, **last; /* last: where check() adds the next one */
     struct txn_deferred **deferred; /* where the next one goes */
     size_t n_compared, copied_bytes, read_work; /* see struct txn_result */
+    /* It is the next entry, and only finds the values that it needs. */
+    bool is_trial;
+    bool lacks_value;       /* the results of comparisons mean nothing */
+    size_t n_values;        /* compared so far */
+    struct txn_result *out; /* NULL in a trial */
 };
 
 /* ---- comparisons --------------------------------------------------------- */
+
+static struct slice record_value(const struct record *r)
+{
+    return (struct slice){r->value, r->value_size};
+}
 
 static int order_of(int64_t stored, int64_t given)
 {
     return stored < given ? -1 : stored > given;
 }
 
+/* False: one fetch has no room for further values. */
+static bool want_compared(struct txn_execution *x, const struct record *r)
+{
+    struct txn_result *out = x->out;
+
+    if (x->is_trial) {
+        return cache_want(x->kv, r);
+    }
+    if (out->cold_keys == NULL) {
+        out->cold_keys = arena_alloc(
+            x->txn.arena, BATCH_PAIRS_MAX * sizeof(out->cold_keys[0]));
+    }
+    if (out->n_cold_keys < BATCH_PAIRS_MAX) {
+        out->cold_keys[out->n_cold_keys++] =
+            (struct slice){r->key, r->item.key_size};
+    }
+    return out->n_cold_keys < BATCH_PAIRS_MAX;
+}
+
+/*
+ * An entry notes the result for each value in kv->orders, so a later attempt
+ * does not need that value again. The results stay true, because nothing is
+ * written before this entry.
+ */
+static int compare_value(struct txn_execution *x, const struct record *r,
+                         struct slice given)
+{
+    struct buffer *orders = &x->kv->orders;
+    size_t i = x->n_values++;
+    uint8_t order; /* 0, 1, 2: less, equal, greater */
+
+    if ((x->is_trial || x->writes) && i < orders->size) {
+        return orders->data[i] - 1;
+    }
+    if (r->is_cold) {
+        ASSERT(!x->writes);
+        x->lacks_value = true;
+        if (!want_compared(x, r)) {
+            x->txn.compared_max = 0; /* this ends the attempt */
+        }
+        return 0;
+    }
+    value_use(x->kv, r);
+    order = (uint8_t)(1 + order_of(slice_compare(record_value(r), given), 0));
+    if (x->is_trial && !x->lacks_value) {
+        buffer_append(orders, &order, 1);
+    }
+    return order - 1;
+}
+
 /* r: NULL for a key that is absent, whose numbers are all 0 (TXN9). An operand
  * of another target than the one named is 0, or empty (TXN11). */
-static int compare_target(const Etcdserverpb__Compare *c,
+static int compare_target(struct txn_execution *x,
+                          const Etcdserverpb__Compare *c,
                           const struct record *r)
 {
     struct slice given = {NULL, 0};
@@ -71,21 +134,25 @@ static int compare_target(const Etcdserverpb__Compare *c,
         if (c->target_union_case == ETCDSERVERPB__COMPARE__TARGET_UNION_VALUE) {
             given = slice_of(c->value);
         }
-        return slice_compare((struct slice){r->value, r->value_size}, given);
+        return compare_value(x, r, given);
     default:
         return 0;
     }
 #undef GIVEN
 }
 
-static bool holds_for(const Etcdserverpb__Compare *c, const struct record *r)
+static bool holds_for(struct txn_execution *x, const Etcdserverpb__Compare *c,
+                      const struct record *r)
 {
     int order;
 
     if (r == NULL && c->target == COMPARE(COMPARE_TARGET__VALUE)) {
         return false; /* an absent key has no value, not even the empty one */
     }
-    order = compare_target(c, r);
+    order = compare_target(x, c, r);
+    if (x->lacks_value) {
+        return true; /* so the same fetch gets the values that may follow */
+    }
     switch (c->result) {
     case COMPARE(COMPARE_RESULT__EQUAL):
         return order == 0;
@@ -150,18 +217,18 @@ static bool holds(struct txn_execution *x, const Etcdserverpb__Compare *c)
 
     if (i.single) {
         r = (const struct record *)index_find(kv->index, i.from);
-        return holds_for(c, r != NULL && r->item.live ? r : NULL);
+        return holds_for(x, c, r != NULL && r->item.live ? r : NULL);
     }
     r = interval_first(kv, &i, true, &cursor);
     if (r == NULL || is_about_existence(c)) {
-        return holds_for(c, r);
+        return holds_for(x, c, r);
     }
-    if (holds_for(c, r) && changes_since(c) > 0) {
+    if (changes_since(c) > 0 && holds_for(x, c, r)) {
         cursor.since = changes_since(c);
         x->n_compared += 1 + interval_count(kv, &i) / SINCE_KEYS;
         step = 0;
     }
-    while (r != NULL && may_compare(x) && holds_for(c, r)) {
+    while (r != NULL && may_compare(x) && holds_for(x, c, r)) {
         x->n_compared += step;
         r = interval_next(&i, &cursor);
     }
@@ -222,6 +289,92 @@ static void choose(struct txn_execution *x, const txn_request *rq,
     }
 }
 
+/* ---- values that an entry needs ------------------------------------------ */
+
+static bool reads_values(const txn_request *rq)
+{
+    for (size_t i = 0; i < rq->n_compare; i++) {
+        if (rq->compare[i]->target == COMPARE(COMPARE_TARGET__VALUE)) {
+            return true;
+        }
+    }
+    for (size_t i = 0; i < rq->n_success + rq->n_failure; i++) {
+        const request_op *op =
+            i < rq->n_success ? rq->success[i] : rq->failure[i - rq->n_success];
+
+        if ((op->request_case == OP(PUT) && op->request_put->ignore_value) ||
+            (op->request_case == OP(TXN) && reads_values(op->request_txn))) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Returns the size of the value that the put keeps; 0 if that is cold. */
+static size_t want_kept_value(struct kv *kv, const Etcdserverpb__PutRequest *rq)
+{
+    const struct record *r =
+        rq->ignore_value
+            ? (const struct record *)index_find(kv->index, slice_of(rq->key))
+            : NULL;
+
+    if (r != NULL && r->is_cold) {
+        (void)cache_want(kv, r); /* or in the next attempt */
+    }
+    return r != NULL ? r->value_size : 0;
+}
+
+/* The puts are counted as in check_put(), which needs no value after the one
+ * that exceeds the limit. */
+static void want_kept_values(struct txn_execution *x, const txn_request *rq,
+                             const Etcdserverpb__TxnResponse *rs)
+{
+    size_t n;
+    request_op *const *ops = chosen(rq, rs, &n);
+
+    for (size_t i = 0; i < n && x->copied_bytes <= TXN_COPIED_BYTES_MAX; i++) {
+        if (ops[i]->request_case == OP(PUT)) {
+            x->copied_bytes += want_kept_value(x->kv, ops[i]->request_put);
+        } else if (ops[i]->request_case == OP(TXN)) {
+            want_kept_values(x, ops[i]->request_txn,
+                             rs->responses[i]->response_txn);
+        }
+    }
+}
+
+bool txn_has_values(struct kv *kv, const txn_request *rq, size_t *work)
+{
+    struct arena arena;
+    struct txn_execution x = {
+        .txn = {.arena = &arena, .compared_max = TXN_COMPARED_KEYS_MAX},
+        .kv = kv,
+        .is_trial = true,
+    };
+    Etcdserverpb__TxnResponse rs;
+
+    ASSERT(!kv->writing && !kv_is_waiting(kv));
+    if (!reads_values(rq)) {
+        return true;
+    }
+    arena_init(&arena);
+    choose(&x, rq, &rs);
+    if (x.lacks_value) {
+        cache_release_held(kv); /* kv->orders has what they were needed for */
+    } else if (may_compare(&x)) {
+        want_kept_values(&x, rq, &rs);
+    }
+    arena_release(&arena);
+    *work += x.n_compared * TXN_COMPARED_KEY_BYTES / 1024;
+    return !kv_is_waiting(kv);
+}
+
+bool txn_put_has_value(struct kv *kv, const Etcdserverpb__PutRequest *rq)
+{
+    ASSERT(!kv->writing && !kv_is_waiting(kv));
+    (void)want_kept_value(kv, rq);
+    return !kv_is_waiting(kv);
+}
+
 /* ---- reasons to refuse --------------------------------------------------- */
 
 static enum status check_range(const struct kv *kv,
@@ -250,7 +403,8 @@ static enum status check_put(struct txn_execution *x,
         !kv_get(x->kv, slice_of(rq->key), &pair)) {
         return ST_KEY_NOT_FOUND;
     }
-    if (rq->ignore_value) {
+    if (rq->ignore_value && x->copied_bytes <= TXN_COPIED_BYTES_MAX) {
+        ASSERT(!pair.is_cold);
         x->copied_bytes += pair.value.size;
     }
     return kv_check_put(rq);
@@ -404,7 +558,8 @@ static void execute_put(struct txn_execution *x,
          * key: no lease or value is left to keep. */
         put.ignore_value = put.ignore_lease = false;
     }
-    put.prev_kv = rq->prev_kv && may_copy_previous(x);
+    put.prev_kv = rq->prev_kv && may_copy_previous(x) &&
+                  !kv_is_cold(x->kv, slice_of(rq->key));
     st = kv_put(x->kv, &put, x->txn.arena, rs);
     ASSERT(st == ST_OK);
     rs->header = header(x);
@@ -482,12 +637,14 @@ enum status txn_execute(const struct txn *t, const txn_request *rq,
         .writes = t->check_put != NULL,
         .last = &x->left,
         .deferred = &out->deferred,
+        .out = out,
     };
     ASSERT(x->writes ? t->kv->writing : !t->kv->writing || rq->n_compare == 0);
     *out = (struct txn_result){0};
     choose(x, rq, &out->response);
     out->n_compared = x->n_compared;
-    st = may_compare(x) ? check(x, rq, &out->response) : ST_COMPARE_TOO_LARGE;
+    st = may_compare(x) && !x->lacks_value ? check(x, rq, &out->response)
+                                           : ST_COMPARE_TOO_LARGE;
     out->copied_bytes = x->copied_bytes;
     if (st == ST_OK && x->copied_bytes > TXN_COPIED_BYTES_MAX) {
         st = ST_COPY_TOO_LARGE;
@@ -510,9 +667,10 @@ size_t txn_cost_of_put(const struct kv *kv, const Etcdserverpb__PutRequest *rq)
 {
     struct kv_change pair;
 
-    return rq->ignore_value && kv_get(kv, slice_of(rq->key), &pair)
-               ? pair.value.size
-               : 0;
+    if (!rq->ignore_value || !kv_get(kv, slice_of(rq->key), &pair)) {
+        return 0;
+    }
+    return pair.is_cold ? COLD_VALUE_BYTES : pair.value.size;
 }
 
 size_t txn_cost_of_delete(const struct kv *kv,

@@ -75,14 +75,19 @@ struct txn_result {
     struct txn_execution *rest;    /* for txn_continue(); NULL: all is done */
     size_t n_compared;   /* keys, by comparisons of ranges; with any status */
     size_t read_work;    /* of the pairs that were read at once (task.h) */
-    size_t copied_bytes; /* by ignore_value; also with ST_COPY_TOO_LARGE */
+    size_t copied_bytes; /* by ignore_value, until the limit is exceeded */
+    /* Of a read-only transaction: some keys whose cold values it compares. They
+     * are in the store until the next write. */
+    struct slice *cold_keys;
+    size_t n_cold_keys;
 };
 
 struct txn {
     struct kv *kv;
     struct arena *arena;
     /* Comparisons are evaluated in one go. If n_compared reaches this:
-     * ST_COMPARE_TOO_LARGE. */
+     * ST_COMPARE_TOO_LARGE. A read-only transaction that compares a cold value
+     * gets that status too, with cold_keys. */
     size_t compared_max;
     /* After this much work, ranges and previous pairs are deferred. */
     size_t read_work_max;
@@ -96,6 +101,16 @@ struct txn {
     enum status (*check_put)(void *context, const Etcdserverpb__PutRequest *rq);
     void *context;
 };
+
+/*
+ * Call one of these before the kv_begin() of an entry. True: memory has the
+ * values that it compares, and those that it keeps with ignore_value; begin it
+ * at once. False: nothing has changed, and the entry waits for them (cache.h).
+ * The work (task.h) is added to *work.
+ */
+bool txn_has_values(struct kv *kv, const Etcdserverpb__TxnRequest *rq,
+                    size_t *work);
+bool txn_put_has_value(struct kv *kv, const Etcdserverpb__PutRequest *rq);
 
 /*
  * The result's memory is in the arena; for a read-only transaction, also in the

@@ -9,6 +9,7 @@
 #include <string.h>
 
 #include "server/base/logger.h"
+#include "server/kv/cache.h"
 #include "server/node/internal.h"
 #include "server/state/members.h"
 
@@ -30,7 +31,7 @@
 
 void node_config_defaults(struct node_config *c)
 {
-    const struct ram_plan plenty = ram_plan(0, 0, 0);
+    const struct ram_plan plenty = ram_plan(0, 0, 0, 0);
 
     *c = (struct node_config){
         .release = &this_release,
@@ -55,6 +56,7 @@ void node_config_set_bounds(struct node_config *c, const struct ram_plan *p)
     c->inflight_bytes_max = p->inflight;
     c->log_keep_bytes = p->log_tail;
     c->log_retained_bytes = p->log_retained;
+    c->cache_bytes_max = p->cache;
 }
 
 static void configure_raft(const struct node_config *c, struct raft_config *rc)
@@ -130,6 +132,7 @@ struct node *node_new(const struct node_config *config,
     n->applier = applier;
     applier_set_self(applier, config->id, config->incarnation);
     applier_limit_level(applier, config->release->level);
+    kv_set_cache_max(applier_kv(applier), config->cache_bytes_max);
     n->cluster_level = LEVEL_FIRST;
     (void)node_on_cluster_level(n, applier_level(applier));
     ASSERT(!node_is_too_old(n)); /* the start has checked it */
@@ -240,6 +243,9 @@ static bool apply_step(struct node *n, const struct raft_entry *e)
         return false;
     }
     tasks_spend(&n->tasks, n->result.work);
+    if (kv_is_waiting(kv)) {
+        return false; /* the entry has not begun */
+    }
     if (!is_first) {
         tasks_spend(&n->tasks, tasks_work_left(&n->tasks));
     }
@@ -261,7 +267,7 @@ static bool apply_step(struct node *n, const struct raft_entry *e)
     return is_last;
 }
 
-/* Free old values, and remove what was compacted. */
+/* Free old values, evict long ones, and remove what was compacted. */
 static size_t upkeep_step(struct task *t, size_t work_max)
 {
     struct node *n = CONTAINER_OF(t, struct node, upkeep);
@@ -390,7 +396,8 @@ static void notice_settled(struct node *n)
 /* Another round would not apply more. */
 static bool is_blocked(const struct node *n)
 {
-    return node_state_is_behind(n) || node_is_too_old(n);
+    return node_state_is_behind(n) || node_is_too_old(n) ||
+           kv_is_waiting(applier_kv(n->applier));
 }
 
 static bool may_apply(const struct node *n)

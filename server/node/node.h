@@ -135,6 +135,7 @@ struct node_config {
     size_t unapplied_bytes_max;
     size_t
         state_bytes_max; /* so many bytes of changes go to state.db at once */
+    size_t cache_bytes_max;      /* for long values: see kv/cache.h */
     uint64_t memory_quota_bytes; /* see node_memory(); 0: none */
     uint64_t slow_apply_ms;      /* see node_check_apply_time(); 0: no limit */
 };

@@ -5,11 +5,12 @@
 #include <inttypes.h>
 
 #include "server/base/logger.h"
+#include "server/kv/cache.h"
 #include "server/node/internal.h"
 #include "server/state/changeset.h"
 
 /* Applied changes are written to state.db after this time, or when they reach
- * config.state_bytes_max. */
+ * config.state_bytes_max, or when their long values exceed the cache. */
 #define STATE_DELAY_MS 500
 
 /* During a snapshot transfer the log keeps at most this many times its usual
@@ -42,6 +43,7 @@ void node_state_round(struct node *n)
         return; /* one at a time: further changes are collected meanwhile */
     }
     if (applier_changes_bytes(n->applier) >= n->config.state_bytes_max ||
+        kv_cache_needs_write(applier_kv(n->applier)) ||
         node_now_ms(n) - n->state_taken_ms >= STATE_DELAY_MS) {
         take_state(n);
     }

@@ -135,7 +135,7 @@ static const struct flag flags[] = {
          "TIME", "10m",
          "how often idle watches that ask for it get the current revision"),
     FLAG(snapshot_catchup_entries, "snapshot-catchup-entries", "N", "5000",
-         "entries that log compaction keeps for slow followers, at most 128 "
+         "entries that log compaction keeps for slow followers, at most 24 "
          "MiB"),
     FLAG(snapshot_bytes_per_second, "snapshot-bytes-per-second", "BYTES", "0",
          "rate limit for all snapshots and backups together; 0: none"),
@@ -152,8 +152,11 @@ static const struct flag flags[] = {
          "puts are refused while state.db has more data than this; 0: no "
          "limit but the disk"),
     FLAG(quota_memory_bytes, "quota-memory-bytes", "BYTES", "0",
-         "puts are refused while the data needs more memory than this; 0: a "
-         "part of the memory of the machine or cgroup"),
+         "puts are refused while keys and short values need more memory than "
+         "this; 0: a part of the memory of the machine or cgroup"),
+    FLAG(value_cache_bytes, "value-cache-bytes", "BYTES", "0",
+         "memory for values above 512 bytes; the others are read from disk; 0: "
+         "1/16 of the memory of the machine or cgroup, at most 192 MiB"),
     SWITCH(
         lease_reads, "lease-reads",
         "the leader serves linearizable reads without asking a quorum; relies "

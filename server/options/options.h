@@ -30,7 +30,7 @@ struct options {
     char *snapshot_bytes_per_second;
     char *disk_reserve; /* MiB */
     char *auto_compaction_mode, *auto_compaction_retention;
-    char *quota_backend_bytes, *quota_memory_bytes;
+    char *quota_backend_bytes, *quota_memory_bytes, *value_cache_bytes;
     char *lease_reads, *read_replica;
     char *force_new_cluster, *restore_from, *bump_revision, *keep_revisions;
     char *core_dumps;
@@ -65,6 +65,7 @@ struct options {
     int64_t compact_keep_revisions; /* no automatic compaction */
     uint64_t quota_bytes;           /* 0: none */
     uint64_t memory_quota_bytes;    /* 0: main.c derives it from the machine */
+    size_t cache_bytes_max;         /* 0: ram_plan() derives it */
     uint64_t auth_token_ttl_s;
     unsigned bcrypt_cost;
     enum log_level level;

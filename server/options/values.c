@@ -67,7 +67,7 @@ static bool parse_etcd_number(const char *flag, const char *text,
 static bool parse_numbers(struct options *o)
 {
     unsigned long heartbeat, election, bytes, entries, rate, reserve, bump;
-    unsigned long ops, streams, memory, quota;
+    unsigned long ops, streams, memory, quota, cache;
 
     if (!parse_etcd_number("heartbeat-interval", o->heartbeat_interval, 10,
                            60000, &heartbeat) ||
@@ -82,6 +82,8 @@ static bool parse_numbers(struct options *o)
         !parse_number("memory-limit", o->memory_limit, 0, 1ul << 40, &memory) ||
         !parse_number("quota-memory-bytes", o->quota_memory_bytes, 0, 1ul << 60,
                       &quota) ||
+        !parse_number("value-cache-bytes", o->value_cache_bytes, 0, 1ul << 60,
+                      &cache) ||
         !parse_etcd_number("snapshot-catchup-entries",
                            o->snapshot_catchup_entries, 1, 100000000,
                            &entries) ||
@@ -109,6 +111,7 @@ static bool parse_numbers(struct options *o)
     o->streams_max = streams > 0 ? streams : UINT32_MAX; /* as in etcd */
     o->memory_bytes_max = memory;
     o->memory_quota_bytes = quota;
+    o->cache_bytes_max = cache;
     o->snapshot_rate = rate > 0 ? rate : SNAPSHOT_RATE_MAX;
     o->disk_reserve_bytes = (uint64_t)reserve << 20;
     o->revision_step = (int64_t)bump;

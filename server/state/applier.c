@@ -10,6 +10,7 @@
 
 #include "proto/base/array.h"
 #include "server/base/task.h"
+#include "server/kv/cache.h"
 #include "server/state/access.h"
 #include "server/state/internal.h"
 
@@ -19,6 +20,12 @@
 
 /* ---- life ---------------------------------------------------------------- */
 
+/* Locks and elections read the values of their entries, and must not wait. */
+static bool is_lock_entry(struct slice key, int64_t lease)
+{
+    return lock_is_entry(key, lease, NULL);
+}
+
 struct applier *applier_new(void)
 {
     struct applier *a = mem_alloc(1, sizeof(*a));
@@ -26,6 +33,7 @@ struct applier *applier_new(void)
     a->level = LEVEL_FIRST;
     a->level_max = UINT_MAX;
     a->kv = kv_new();
+    kv_set_stays(a->kv, is_lock_entry);
     a->leases = leases_new();
     a->locks = locks_new();
     a->auth = auth_new();
@@ -205,7 +213,7 @@ void applier_settle(struct applier *a)
 
 /* ---- applying ------------------------------------------------------------ */
 
-/* False: it needs a higher level than this applier supports. */
+/* False: it needs a higher level than this applier supports, or cold values. */
 static bool first_step(struct applier *a, const struct raft_entry *e,
                        size_t work_max, struct arena *arena,
                        struct applied *out)
@@ -219,6 +227,9 @@ static bool first_step(struct applier *a, const struct raft_entry *e,
     *out = (struct applied){.work = 1 + e->size / WORK_UNIT_BYTES,
                             .level = c != NULL ? c->level : 0};
     if (out->level > a->level_max) {
+        return false;
+    }
+    if (c != NULL && !command_has_values(a, c, &out->work)) {
         return false;
     }
     kv_begin(a->kv);
@@ -365,6 +376,7 @@ void applier_swap(struct applier *a, struct applier *other)
     *a = *other;
     *other = was;
     a->figures = was.figures;
+    kv_take_over(a->kv, was.kv);
     other->level_max = a->level_max;
     a->level_max = was.level_max;
     applier_set_self(other, a->self, a->incarnation);
@@ -484,6 +496,7 @@ static bool attach_loaded(void *context, const struct kv_change *pair)
 {
     struct applier *a = context;
 
+    ASSERT(!pair->is_cold || !is_lock_entry(pair->key, pair->lease));
     if (pair->lease != 0 && !lease_exists(a->leases, pair->lease)) {
         return false;
     }

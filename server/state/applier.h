@@ -45,9 +45,9 @@ struct applied {
     bool permissions_changed; /* perhaps */
     size_t work;              /* of the last step, in the units of task.h */
     unsigned level;           /* as in the command */
-    /* put or delete_range lacks its previous pairs, which are large or old:
-     * read them in steps, with a struct kv_pin. rq is from the arena; NULL: it
-     * has them. */
+    /* put or delete_range lacks its previous pairs, which are large, cold or
+     * old: read them in steps, with a struct kv_pin. rq is from the arena;
+     * NULL: it has them. */
     struct kv_read prev_kvs;
     /* By the command's kind; from the arena; headers are left to the caller. */
     union {
@@ -183,7 +183,9 @@ bool applier_is_compacted(const struct applier *a);
  * memory from the arena, which is the caller's.
  *
  * If out->level is above that of applier_limit_level(), the result is false and
- * nothing has changed: this applier can never go on.
+ * nothing has changed: this applier can never go on. Nor has anything changed
+ * if kv_is_waiting() afterwards: the entry needs cold values (kv/cache.h). When
+ * they are supplied, begin it again, with any arena.
  *
  * A status other than ST_OK means that nothing changed but the uptime, the
  * level and the slot of a session. The permission is checked first (access.h).
@@ -213,7 +215,7 @@ bool applier_is_compacted(const struct applier *a);
  */
 bool applier_step(struct applier *a, const struct raft_entry *e,
                   size_t work_max, struct arena *arena, struct applied *out);
-/* The whole entry in one step. */
+/* The whole entry in one step. It must need no cold value. */
 void applier_apply(struct applier *a, const struct raft_entry *e,
                    struct arena *arena, struct applied *out);
 
@@ -245,7 +247,7 @@ struct changeset *applier_take_changes(struct applier *a);
 bool applier_has_changes(const struct applier *a); /* it would not be NULL */
 size_t applier_changes_bytes(const struct applier *a); /* waiting to be taken */
 /* The memory for keys, leases, locks and stamps; it does not include those
- * changes. */
+ * changes, or the cache of long values. */
 size_t applier_memory_bytes(const struct applier *a);
 /* The disk space that it takes, at most, to delete all keys and leases. */
 size_t applier_delete_bytes(const struct applier *a);

@@ -9,6 +9,7 @@
 #include <string.h>
 
 #include "proto/base/bytes.h"
+#include "server/kv/cache.h"
 #include "server/kv/index.h"
 #include "server/state/access.h"
 #include "server/state/internal.h"
@@ -50,7 +51,15 @@ static enum status apply_put(struct applier *a,
     if (st == ST_OK) {
         st = check_put(a, rq);
     }
-    return st == ST_OK ? kv_put(a->kv, rq, arena, &out->put) : st;
+    if (st != ST_OK) {
+        return st;
+    }
+    if (rq->prev_kv && kv_is_cold(a->kv, slice_of(rq->key))) {
+        out->prev_kvs.revision = kv_revision(a->kv); /* it rises in kv_end() */
+        out->prev_kvs.sub = KV_WHOLE_REVISION;
+        txn_read_replaced(rq, arena, &out->prev_kvs);
+    }
+    return kv_put(a->kv, rq, arena, &out->put);
 }
 
 static enum status
@@ -125,7 +134,8 @@ static enum status apply_txn(struct applier *a,
     out->work += txn_work(&out->txn);
     if (st == ST_COPY_TOO_LARGE) {
         out->text = arena_printf(
-            arena, "%s: %zu bytes, at most %zu: use several transactions",
+            arena,
+            "%s: %zu bytes or more, at most %zu: use several transactions",
             status_text(st), out->txn.copied_bytes, TXN_COPIED_BYTES_MAX);
     }
     return st;
@@ -481,6 +491,20 @@ size_t command_cost(const struct applier *a, const command *c)
                TXN_DELETED_KEY_BYTES;
     default:
         return 0;
+    }
+}
+
+/* The commands of locks read only the values of lock entries, which are never
+ * cold. */
+bool command_has_values(struct applier *a, const command *c, size_t *work)
+{
+    switch (c->change_case) {
+    case PAWL__COMMAND__V1__COMMAND__CHANGE_PUT:
+        return txn_put_has_value(a->kv, c->put);
+    case PAWL__COMMAND__V1__COMMAND__CHANGE_TXN:
+        return txn_has_values(a->kv, c->txn, work);
+    default:
+        return true;
     }
 }
 

@@ -77,6 +77,9 @@ enum status alarms_check(const struct applier *a,
 
 /* ---- command.c ----------------------------------------------------------- */
 
+/* Before the entry begins: see txn_has_values(). */
+bool command_has_values(struct applier *a, const Pawl__Command__V1__Command *c,
+                        size_t *work);
 /* c NULL: the entry does not parse. */
 void command_apply(struct applier *a, const Pawl__Command__V1__Command *c,
                    struct arena *arena, struct applied *out);

@@ -196,7 +196,8 @@ enum statedb_status statedb_install(struct statedb *db, const char *path)
     enum statedb_status st;
     int off;
 
-    ASSERT(!db->gone && db->next_reader == NULL); /* one install at a time */
+    ASSERT(!db->gone &&
+           db->fetchers[0].next == NULL); /* one install at a time */
     st = empty_wal(db);
     if (st != STATEDB_OK) {
         return st;
@@ -213,7 +214,7 @@ enum statedb_status statedb_install(struct statedb *db, const char *path)
                                  path, strerror(errno));
     }
     db->wal_frames = 0;
-    st = statedb_open_files(db, &db->next_reader);
+    st = statedb_open_files(db);
     db->gone = st != STATEDB_OK;
     return st;
 }
@@ -225,13 +226,15 @@ bool statedb_is_lost(const struct statedb *db)
 
 void statedb_installed(struct statedb *db)
 {
-    struct reader *r = db->next_reader;
-
-    ASSERT(r != NULL); /* of the install that the state thread has done */
-    db->next_reader = NULL;
     db->generation++;
-    r->former = atomic_exchange(&db->arrived, NULL); /* never used */
-    atomic_store(&db->arrived, r);
+    for (int i = 0; i < STATEDB_FETCHERS; i++) {
+        struct fetcher *f = &db->fetchers[i];
+
+        ASSERT(f->next != NULL); /* the state thread has done the install */
+        f->next->former = atomic_exchange(&f->arrived, NULL); /* never used */
+        atomic_store(&f->arrived, f->next);
+        f->next = NULL;
+    }
 }
 
 uint64_t statedb_generation(const struct statedb *db)

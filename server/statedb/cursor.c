@@ -5,6 +5,7 @@
 
 #include <stdlib.h>
 
+#include "server/kv/cache.h"
 #include "server/kv/pack.h"
 #include "server/kv/scan.h"
 
@@ -147,7 +148,7 @@ static bool is_outdated(const struct cursor *c, bool is_compacted)
 static bool step_range(struct cursor *c, struct cursor_part *p, size_t *work,
                        size_t work_max)
 {
-    const struct kv *kv = applier_kv(c->cursors->applier);
+    struct kv *kv = applier_kv(c->cursors->applier);
     bool is_compacted = c->batch != NULL && scan_is_compacted(c->scan, kv);
 
     if (c->scan != NULL && (c->batch == NULL || is_outdated(c, is_compacted))) {
@@ -167,6 +168,7 @@ static bool step_range(struct cursor *c, struct cursor_part *p, size_t *work,
     if (c->status != ST_OK) {
         return false;
     }
+    kv_cache_fetched(kv, history_batch_pairs(c->batch));
     *work +=
         scan_step(c->scan, kv, history_batch_pairs(c->batch), c->out, work_max);
     return scan_is_done(c->scan) && end_range(c, work_max);

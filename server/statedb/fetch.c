@@ -1,5 +1,5 @@
 /*
- * fetch.c - the history thread's side of state.db: one row at a time.
+ * fetch.c - state.db for the threads that fetch: one row at a time.
  */
 #include "server/statedb/statedb.h"
 
@@ -80,15 +80,16 @@ static int copy_row(struct reader *r, struct arena *arena, Mvccpb__KeyValue *kv)
     return code;
 }
 
-void statedb_close_replaced(struct statedb *db)
+void statedb_close_replaced(struct statedb *db, enum statedb_fetcher who)
 {
-    struct reader *r = atomic_exchange(&db->arrived, NULL);
+    struct fetcher *f = &db->fetchers[who];
+    struct reader *r = atomic_exchange(&f->arrived, NULL);
 
     if (r != NULL) {
         statedb_close_readers(r->former);
-        statedb_close_readers(db->reader);
+        statedb_close_readers(f->reader);
         r->former = NULL;
-        db->reader = r;
+        f->reader = r;
     }
 }
 
@@ -102,15 +103,17 @@ static int step(const struct statedb *db, sqlite3_stmt *fetch)
     return code;
 }
 
-bool statedb_fetch(struct statedb *db, int64_t mod_revision, int64_t sub,
-                   struct arena *arena, Mvccpb__KeyValue *kv)
+bool statedb_fetch(struct statedb *db, enum statedb_fetcher who,
+                   int64_t mod_revision, int64_t sub, struct arena *arena,
+                   Mvccpb__KeyValue *kv)
 {
+    struct fetcher *f = &db->fetchers[who];
     struct reader *r;
     const char *why;
     int code;
 
-    statedb_close_replaced(db);
-    r = db->reader;
+    statedb_close_replaced(db, who);
+    r = f->reader;
     if (!sql_bind_int(r->fetch, 1, mod_revision) ||
         !sql_bind_int(r->fetch, 2, sub)) {
         code = SQLITE_MISUSE;
@@ -128,9 +131,9 @@ bool statedb_fetch(struct statedb *db, int64_t mod_revision, int64_t sub,
         code = sqlite3_extended_errcode(r->db);
         why = sqlite3_errmsg(r->db);
     }
-    db->fetch_status = statedb_status_of(code);
+    f->status = statedb_status_of(code);
     if (code != SQLITE_OK) {
-        snprintf(db->fetch_error, sizeof(db->fetch_error),
+        snprintf(f->error, sizeof(f->error),
                  "%s: cannot read revision %lld.%lld: %s", db->path,
                  (long long)mod_revision, (long long)sub, why);
     }

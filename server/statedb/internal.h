@@ -124,11 +124,21 @@ enum {
 };
 #undef STATEMENT_ENUM
 
-/* A connection of the thread that fetches. */
+/* A connection of a thread that fetches. */
 struct reader {
     sqlite3 *db;
     sqlite3_stmt *fetch, *get_parts;
     struct reader *former; /* of the file before, not closed yet; or NULL */
+};
+
+/* All that belongs to one enum statedb_fetcher. */
+struct fetcher {
+    struct reader *reader; /* the fetching thread's */
+    struct reader *next; /* the state thread's: of a file that it just opened */
+    /* From statedb_installed() to the next fetch; or NULL. */
+    struct reader *_Atomic arrived;
+    char error[512];            /* empty: none */
+    enum statedb_status status; /* of its last fetch */
 };
 
 /* What changes only when the file becomes another's. */
@@ -143,11 +153,7 @@ struct statedb {
     uint64_t cluster_id, member_id;
     sqlite3 *writer;
     sqlite3_stmt *q[Q_COUNT];
-    struct reader *reader;      /* the fetching thread's */
-    struct reader *next_reader; /* the state thread's: of a file that it just
-                                   put in place */
-    /* From statedb_installed() to the next fetch; or NULL. */
-    struct reader *_Atomic arrived;
+    struct fetcher fetchers[STATEDB_FETCHERS];
     uint64_t generation;   /* the main thread's */
     bool gone;             /* closed for good: an install failed half way */
     int wal_frames;        /* since the last checkpoint that got all of them */
@@ -171,9 +177,7 @@ struct statedb {
     struct statedb_origin origin; /* as in the file */
     int64_t origin_sum;           /* of that and the configuration */
     _Atomic uint64_t bytes, bytes_in_use;
-    char error[512];                  /* the writer's */
-    char fetch_error[512];            /* the reader's; empty: none */
-    enum statedb_status fetch_status; /* of its last fetch */
+    char error[512]; /* the writer's */
 };
 
 /* ---- errors: statedb.c --------------------------------------------------- */
@@ -267,9 +271,8 @@ enum statedb_status statedb_prepare_all(struct statedb *db);
 /* What the sums are, and whether whose the file is, and where it stands, fits
  * them. */
 enum statedb_status statedb_read_checks(struct statedb *db);
-/* The file at db->path: the writer, and a reader of it. */
-enum statedb_status statedb_open_files(struct statedb *db,
-                                       struct reader **reader);
+/* The file at db->path: the writer, and the next reader of each fetcher. */
+enum statedb_status statedb_open_files(struct statedb *db);
 void statedb_close_writer(struct statedb *db);
 enum statedb_status statedb_open_reader(struct statedb *db,
                                         struct reader **out);

@@ -18,6 +18,7 @@
 #include "server/base/lockwait.h"
 #include "server/base/logger.h"
 #include "server/base/worker.h"
+#include "server/kv/cache.h"
 
 /* A job ends at the first of these limits: a few milliseconds. */
 #define JOB_BATCHES 256
@@ -37,6 +38,10 @@ struct history_batch {
 
 struct kvhistory {
     struct statedb *db;
+    enum statedb_fetcher who;
+    struct history_batch *for_entry, *for_key; /* cold values; or NULL */
+    int64_t key_revision; /* of the store, when for_key was filled */
+    bool is_key_used;     /* for_key is back, and a caller has looked at it */
     struct tasks *tasks;
     struct worker *worker;
     struct task starter;
@@ -58,11 +63,12 @@ static bool read_pair(void *context, int64_t sub, struct arena *arena,
 {
     struct history_batch *b = context;
     struct statedb *db = b->history->db;
+    enum statedb_fetcher who = b->history->who;
     const struct slice key = slice_of(pair->key);
 
-    if (!statedb_fetch(db, pair->mod_revision, sub, arena, pair)) {
-        b->error = arena_printf(arena, "%s", statedb_fetch_error(db));
-        b->is_damaged = statedb_fetch_status(db) == STATEDB_CORRUPT;
+    if (!statedb_fetch(db, who, pair->mod_revision, sub, arena, pair)) {
+        b->error = arena_printf(arena, "%s", statedb_fetch_error(db, who));
+        b->is_damaged = statedb_fetch_status(db, who) == STATEDB_CORRUPT;
     } else if (!slice_equal(key, slice_of(pair->key))) {
         b->error =
             arena_printf(arena, "revision %lld.%lld belongs to another key",
@@ -92,7 +98,7 @@ static void run(void *context, const struct job_list *jobs)
     STAILQ_FOREACH(j, jobs, link)
     {
         if (j == &h->closing) {
-            statedb_close_replaced(h->db);
+            statedb_close_replaced(h->db, h->who);
         } else {
             fetch_lent(h);
         }
@@ -148,13 +154,16 @@ static void job_done(struct job *j)
 }
 
 struct kvhistory *kvhistory_new(struct event_base *base, struct statedb *db,
-                                struct tasks *tasks)
+                                enum statedb_fetcher who, struct tasks *tasks)
 {
     struct kvhistory *h = mem_alloc(1, sizeof(*h));
     const struct worker_config config = {
-        .name = "history", .run = run, .context = h};
+        .name = who == STATEDB_FOR_READS ? "history" : "values",
+        .run = run,
+        .context = h};
 
     h->db = db;
+    h->who = who;
     h->tasks = tasks;
     h->starter.step = start_job;
     h->job.done = job_done;
@@ -189,6 +198,8 @@ void kvhistory_free(struct kvhistory *h)
     if (h == NULL) {
         return;
     }
+    history_batch_free(h->for_entry);
+    history_batch_free(h->for_key);
     worker_free(h->worker);
     ASSERT(h->n_lent == 0 && TAILQ_EMPTY(&h->waiting));
     task_stop(&h->starter);
@@ -260,10 +271,75 @@ bool history_batch_is_valid(const struct history_batch *b, bool is_compacted)
         if (b->is_damaged && b->history->on_damage != NULL) {
             b->history->on_damage(b->history->damage_context);
         }
-        log_die("cannot read an old revision from state.db: %s; exiting, so "
+        log_die("cannot read a revision from state.db: %s; exiting, so "
                 "that no client gets wrong data; start again, and the next "
                 "start repairs or rebuilds the file",
                 b->error);
     }
     return b->error == NULL;
+}
+
+/* ---- cold values --------------------------------------------------------- */
+
+/* The owner of these batches looks at their state in each round or tick. */
+static void ignore_fetched(void *context)
+{
+    (void)context;
+}
+
+/* After a snapshot, the new store has not asked for these values. */
+void kvhistory_supply_entry(struct kvhistory *h, struct kv *kv)
+{
+    if (h->for_entry == NULL || h->for_entry->state != IDLE) {
+        return;
+    }
+    if (history_batch_is_valid(h->for_entry, false)) {
+        kv_supply_wanted(kv, &h->for_entry->pairs);
+    }
+    history_batch_free(h->for_entry);
+    h->for_entry = NULL;
+}
+
+void kvhistory_fetch_for_entry(struct kvhistory *h, const struct kv *kv)
+{
+    if (h->for_entry == NULL && kv_is_waiting(kv)) {
+        h->for_entry = history_batch_new(h, ignore_fetched, NULL);
+        kv_add_wanted(kv, &h->for_entry->pairs);
+        history_batch_fetch(h->for_entry);
+    }
+}
+
+bool kvhistory_get_cold(struct kvhistory *h, const struct kv *kv,
+                        struct kv_change *pair)
+{
+    const Mvccpb__KeyValue *fetched;
+    uint32_t sub;
+
+    if (h->for_key == NULL) {
+        h->for_key = history_batch_new(h, ignore_fetched, NULL);
+        h->key_revision = kv_revision(kv);
+        kv_add_cold(kv, pair->key, &h->for_key->pairs);
+        history_batch_fetch(h->for_key);
+    }
+    h->is_key_used = h->for_key->state == IDLE;
+    if (!h->is_key_used ||
+        !history_batch_is_valid(h->for_key,
+                                h->key_revision < kv_compacted(kv))) {
+        return false;
+    }
+    fetched = batch_next_fetched(&h->for_key->pairs, &(size_t){0}, &sub);
+    if (fetched->mod_revision != pair->mod_revision || sub != pair->sub) {
+        return false;
+    }
+    pair->value = slice_of(fetched->value);
+    return true;
+}
+
+void kvhistory_tick(struct kvhistory *h)
+{
+    if (h->is_key_used) {
+        history_batch_free(h->for_key);
+        h->for_key = NULL;
+        h->is_key_used = false;
+    }
 }

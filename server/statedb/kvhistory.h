@@ -1,6 +1,8 @@
 /*
- * kvhistory.h - the history thread, which reads old values from state.db over
- * its own connection. Nothing else of a read leaves the main thread.
+ * kvhistory.h - a history thread, which reads old and cold values from state.db
+ * over its own connection. Nothing else of a read leaves the main thread. A
+ * member has one for each enum statedb_fetcher, so an entry never waits for a
+ * range.
  *
  * A reader fills a batch (kv/batch.h) from the store. If values are absent, it
  * lends the batch to the thread, and continues when the batch is back. Batches
@@ -24,7 +26,7 @@ struct history_batch; /* a struct batch that can be lent to the thread */
 
 /* All arguments are borrowed. */
 struct kvhistory *kvhistory_new(struct event_base *base, struct statedb *db,
-                                struct tasks *tasks);
+                                enum statedb_fetcher who, struct tasks *tasks);
 /* Called before the process ends because a value is damaged or missing. */
 void kvhistory_set_on_damage(struct kvhistory *h,
                              void (*on_damage)(void *context), void *context);
@@ -51,5 +53,22 @@ struct batch *history_batch_pairs(struct history_batch *b);
  * revisions are compacted. Any other failure ends the process.
  */
 bool history_batch_is_valid(const struct history_batch *b, bool is_compacted);
+
+/* ---- cold values (kv/cache.h) ---------------------------------------------
+ */
+
+/* Call these before and after each round of the node. The second one fetches
+ * the values that the next entry waits for, and the first one supplies them. */
+void kvhistory_supply_entry(struct kvhistory *h, struct kv *kv);
+void kvhistory_fetch_for_entry(struct kvhistory *h, const struct kv *kv);
+
+/*
+ * Set the value of a cold pair of kv_get(), valid until the next tick. False:
+ * it is not there yet; call it again after a tick. One such value is fetched at
+ * a time, and is shared by all callers.
+ */
+bool kvhistory_get_cold(struct kvhistory *h, const struct kv *kv,
+                        struct kv_change *pair);
+void kvhistory_tick(struct kvhistory *h);
 
 #endif

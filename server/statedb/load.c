@@ -1,9 +1,9 @@
 /*
  * load.c - state.db into an applier at the start.
  *
- * All rows are read once, without their long values. Only then is it known
- * which revisions are the newest of their keys, and the long values of these
- * are read. A check without an applier reads each value with its row.
+ * All rows are read once, without their long values, which stay cold
+ * (kv/cache.h). Only those of live lock entries are read afterwards. A check
+ * without an applier reads each value with its row.
  */
 #include "server/statedb/statedb.h"
 
@@ -11,7 +11,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "server/base/prefault.h"
 #include "server/base/startup.h"
 #include "server/state/applier.h"
 #include "server/state/members.h"
@@ -20,7 +19,7 @@
 #define REPORT_ROWS 256
 #define LONG_ROWS_MIN 64
 
-/* A revision that was loaded without its long value. */
+/* A revision of a lock entry that was loaded without its long value. */
 struct long_row {
     struct record *key;
     struct kv_place place;
@@ -34,7 +33,6 @@ struct load {
     uint64_t sum;            /* of the checksums of all rows so far */
     struct long_row *longs;  /* in the order of the file */
     size_t n_longs, longs_capacity;
-    struct prefault prefault;
 };
 
 static void load_member(struct applier *a,
@@ -214,16 +212,21 @@ static enum statedb_status take_row(struct load *l, enum table_id t,
                                  "the table %s contains an invalid row",
                                  statedb_tables[t].name);
     }
+    if (t == T_REVISIONS) {
+        row->kv.is_cold = statedb_has_parts(q);
+    }
     if (l->applier != NULL && !load_row(l->applier, t, row, &key)) {
         return impossible_row(l->db, t, row);
     }
-    if (t != T_REVISIONS || !statedb_has_parts(q)) {
+    if (t != T_REVISIONS || !row->kv.is_cold) {
         return STATEDB_OK;
     }
     if (l->applier == NULL) {
         return statedb_read_value(l->db, q, row);
     }
-    add_long_row(l, q, key, &row->kv);
+    if (lock_is_entry(row->kv.key, row->kv.lease, NULL)) {
+        add_long_row(l, q, key, &row->kv);
+    }
     return STATEDB_OK;
 }
 
@@ -238,8 +241,6 @@ static enum statedb_status load_table(struct load *l, enum table_id t)
         if (l->applier != NULL && t == T_REVISIONS && n % REPORT_ROWS == 0) {
             startup_report("loading state.db: revision %" PRId64 " of %" PRId64,
                            row.kv.mod_revision, l->revision);
-            prefault_update(&l->prefault,
-                            kv_memory_bytes(applier_kv(l->applier)));
         }
     }
     if (sqlite3_reset(q) != SQLITE_OK) {
@@ -262,7 +263,7 @@ static enum statedb_status load_tables(struct load *l)
     return st;
 }
 
-/* Of the live keys. */
+/* Read the long values of the live lock entries. */
 static enum statedb_status load_long_values(struct load *l)
 {
     struct kv *kv = applier_kv(l->applier);
@@ -282,7 +283,6 @@ static enum statedb_status load_long_values(struct load *l)
         st = statedb_read_next_value(l->db, r->value, &row);
         if (st == STATEDB_OK) {
             kv_load_value(kv, r->key, row.kv.value);
-            prefault_update(&l->prefault, kv_memory_bytes(kv));
         }
     }
     statedb_end_values(l->db);
@@ -310,7 +310,6 @@ enum statedb_status statedb_load(struct statedb *db, struct applier *a)
     if (st == STATEDB_OK) {
         st = load_long_values(&l);
     }
-    prefault_end(&l.prefault);
     free(l.longs);
     startup_report("state.db is loaded; reading the Raft log");
     if (st == STATEDB_OK &&

@@ -421,8 +421,7 @@ static enum statedb_status size_cache(struct statedb *db)
                                         : statedb_fail(db, "set up its cache");
 }
 
-enum statedb_status statedb_open_files(struct statedb *db,
-                                       struct reader **reader)
+enum statedb_status statedb_open_files(struct statedb *db)
 {
     enum statedb_status st = statedb_open_writer(db, true);
     bool empty;
@@ -457,8 +456,8 @@ enum statedb_status statedb_open_files(struct statedb *db,
     if (st == STATEDB_OK) {
         st = check_ids(db, db->cluster_id, db->member_id);
     }
-    if (st == STATEDB_OK) {
-        st = statedb_open_reader(db, reader);
+    for (int i = 0; st == STATEDB_OK && i < STATEDB_FETCHERS; i++) {
+        st = statedb_open_reader(db, &db->fetchers[i].next);
     }
     if (st == STATEDB_OK) {
         st = statedb_measure(db);
@@ -483,7 +482,11 @@ enum statedb_status statedb_open(const char *path, const char *vfs,
     db->cluster_id = cluster_id;
     db->member_id = member_id;
     db->wal_pages = WAL_PAGES;
-    st = statedb_open_files(db, &db->reader);
+    st = statedb_open_files(db);
+    for (int i = 0; i < STATEDB_FETCHERS; i++) {
+        db->fetchers[i].reader = db->fetchers[i].next;
+        db->fetchers[i].next = NULL;
+    }
     *out = db;
     if (st != STATEDB_OK) {
         snprintf(error, error_size, "%s", db->error);
@@ -514,9 +517,11 @@ void statedb_close(struct statedb *db)
     if (db == NULL) {
         return;
     }
-    statedb_close_readers(db->reader);
-    statedb_close_readers(db->next_reader);
-    statedb_close_readers(atomic_load(&db->arrived));
+    for (int i = 0; i < STATEDB_FETCHERS; i++) {
+        statedb_close_readers(db->fetchers[i].reader);
+        statedb_close_readers(db->fetchers[i].next);
+        statedb_close_readers(atomic_load(&db->fetchers[i].arrived));
+    }
     statedb_close_writer(db);
     buffer_release(&db->value);
     free(db->removals);

@@ -81,14 +81,16 @@ const char *statedb_error(const struct statedb *db)
     return db->error;
 }
 
-const char *statedb_fetch_error(const struct statedb *db)
+const char *statedb_fetch_error(const struct statedb *db,
+                                enum statedb_fetcher who)
 {
-    return db->fetch_error[0] != '\0' ? db->fetch_error : NULL;
+    return db->fetchers[who].error[0] != '\0' ? db->fetchers[who].error : NULL;
 }
 
-enum statedb_status statedb_fetch_status(const struct statedb *db)
+enum statedb_status statedb_fetch_status(const struct statedb *db,
+                                         enum statedb_fetcher who)
 {
-    return db->fetch_status;
+    return db->fetchers[who].status;
 }
 
 uint64_t statedb_bytes(const struct statedb *db)

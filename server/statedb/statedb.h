@@ -5,8 +5,8 @@
  *
  * Written by the state thread in large transactions; it trails the applied
  * index by at most a second or a few MB, and the Raft log refills it after a
- * crash. The history thread (kvhistory.h) reads old revisions over a read-only
- * connection of its own that never checkpoints.
+ * crash. Two threads (kvhistory.h) read old revisions and cold values, each
+ * over a read-only connection of its own that never checkpoints.
  */
 #ifndef PAWL_STATEDB_H
 #define PAWL_STATEDB_H
@@ -51,8 +51,8 @@ enum statedb_status statedb_set_wal_pages(struct statedb *db, unsigned pages);
 
 /*
  * Fill a fresh applier from the file, and check all that it gets. Long values
- * of old revisions are not read: a fetch and the scrub check them. Main thread,
- * before the state thread starts.
+ * are not read, except those of live lock entries: a fetch and the scrub check
+ * them. Main thread, before the state thread starts.
  */
 enum statedb_status statedb_load(struct statedb *db, struct applier *a);
 
@@ -175,27 +175,38 @@ uint64_t statedb_generation(const struct statedb *db);
  */
 enum statedb_status statedb_rewrite(struct statedb *db, const char *path);
 
+/* The threads that fetch. Each has its own connection. */
+enum statedb_fetcher {
+    STATEDB_FOR_READS,   /* ranges and watches */
+    STATEDB_FOR_ENTRIES, /* the entry that is applied next; elections */
+    STATEDB_FETCHERS,
+};
+
 /*
  * Fill kv (memory from the arena) with the pair that was put at that place,
  * which must be there: false means a broken file or disk, statedb_fetch_error()
  * says why, and the process should end.
  *
- * One thread at a time, which may wait for the disk and so is not the main
- * thread. No transaction stays open, and this never checkpoints (G1, G3).
+ * One thread at a time for each fetcher. It may wait for the disk and so is not
+ * the main thread. No transaction stays open, and this never checkpoints (G1,
+ * G3).
  */
-bool statedb_fetch(struct statedb *db, int64_t mod_revision, int64_t sub,
-                   struct arena *arena, Mvccpb__KeyValue *kv);
+bool statedb_fetch(struct statedb *db, enum statedb_fetcher who,
+                   int64_t mod_revision, int64_t sub, struct arena *arena,
+                   Mvccpb__KeyValue *kv);
 
 /* Close the files that snapshots have replaced, as each fetch does too. They
  * use disk space until then. The thread that fetches. */
-void statedb_close_replaced(struct statedb *db);
+void statedb_close_replaced(struct statedb *db, enum statedb_fetcher who);
 
 /* One line about the last failure of load or write: the thread's that called.
  */
 const char *statedb_error(const struct statedb *db);
 /* The same for statedb_fetch(), in its thread; NULL if it never failed. */
-const char *statedb_fetch_error(const struct statedb *db);
-enum statedb_status statedb_fetch_status(const struct statedb *db);
+const char *statedb_fetch_error(const struct statedb *db,
+                                enum statedb_fetcher who);
+enum statedb_status statedb_fetch_status(const struct statedb *db,
+                                         enum statedb_fetcher who);
 /* Any thread: of the file, and of its pages that are in use. */
 uint64_t statedb_bytes(const struct statedb *db);
 uint64_t statedb_bytes_in_use(const struct statedb *db);

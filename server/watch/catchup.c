@@ -12,7 +12,9 @@
 /* A batch ends with the revision that reaches one of these limits. */
 #define BATCH_EVENTS 1000
 #define BATCH_BYTES ((size_t)256 << 10)
-#define STEP_WORK 128 /* task.h */
+/* In the units of task.h. The previous values of a step are fetched together,
+ * so a small step would need a fetch for every few events. */
+#define STEP_WORK 512
 
 struct catchup {
     struct catchup_config config;
@@ -67,6 +69,13 @@ void catchup_free(struct catchup *cu)
 
 /* ---- events -------------------------------------------------------------- */
 
+/* Revisions below this one must not be read. */
+static int64_t compacted_revision(const struct catchup *cu)
+{
+    return cu->config.is_pinned ? cu->config.first - 1
+                                : kv_compacted(applier_kv(cu->config.applier));
+}
+
 /* Add the pair that was put at this position to the batch. Returns the work. */
 static size_t gather_put(struct catchup *cu, struct slice key,
                          int64_t mod_revision, uint32_t sub, bool exists)
@@ -107,7 +116,7 @@ static size_t gather(struct catchup *cu)
         work += gather_put(cu, c->key, c->mod_revision, c->sub, !c->deleted);
         if (cu->config.options.prev_kv) {
             bool exists =
-                c->mod_revision - 1 >= kv_compacted(kv) &&
+                c->mod_revision - 1 >= compacted_revision(cu) &&
                 kv_find_previous(kv, c->key, c->mod_revision, &revision, &sub);
 
             work += gather_put(cu, c->key, exists ? revision : 0, sub, exists);
@@ -193,7 +202,7 @@ static void drop_batch(struct catchup *cu)
  * at the compacted revision is kept, but not the pair that it replaced. */
 static bool is_compacted(const struct catchup *cu)
 {
-    return cu->found.from <= kv_compacted(applier_kv(cu->config.applier));
+    return cu->found.from <= compacted_revision(cu);
 }
 
 enum catchup_result catchup_step(struct catchup *cu, struct event_batch *batch,

@@ -30,6 +30,7 @@ struct catchup_config {
     struct slice from, to;     /* keys, as in struct interval_node; borrowed */
     int64_t first, last;       /* revisions */
     struct event_options options;
+    bool is_pinned; /* a struct kv_pin keeps all revisions from first - 1 on */
     void (*on_fetched)(void *context); /* the next step can be taken */
     void *context;
 };

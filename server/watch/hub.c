@@ -23,6 +23,8 @@
 #define MATCH_KEY_BYTES 128
 /* So many matches or watchers are as much work as a small entry. */
 #define VISITS_PER_ENTRY 32
+/* A watcher that lags by more revisions no longer delays a compaction. */
+#define PINNED_REVISIONS_MAX 10000
 
 /* All watchers of one range of keys. */
 struct watch_range {
@@ -49,7 +51,8 @@ struct reading {
     enum reading_state { BUILDING, FETCHING, COMPLETE } state;
     struct watch_range *range;
     struct event_options options;
-    int64_t first; /* revision */
+    int64_t first;  /* revision */
+    bool is_pinned; /* as its watchers are */
     LIST_HEAD(, hub_stream) streams;
     struct hub_stream *payer; /* one of them; NULL: nothing is counted yet */
     bool is_shared;           /* more than one watcher has used it */
@@ -64,6 +67,7 @@ struct match {
     const struct kv_change **changes;
     size_t n, capacity;
     size_t bytes, previous_bytes; /* of their keys and values; with prev_kv */
+    bool has_cold_previous;
     /* Packed when the first watcher needs it; until then revision is 0. */
     struct event_batch batches[EVENT_OPTIONS];
 };
@@ -83,7 +87,7 @@ struct hub {
     struct buffer buffer;
 };
 
-static const struct kv *the_kv(const struct hub *h)
+static struct kv *the_kv(const struct hub *h)
 {
     return applier_kv(node_applier(h->config.node));
 }
@@ -93,6 +97,7 @@ static const struct kv *the_kv(const struct hub *h)
 static bool is_reading_for(const struct reading *r, const struct watcher *w)
 {
     return w != NULL && w->range == r->range && w->next == r->first &&
+           w->is_pinned == r->is_pinned &&
            event_options_number(w->options) == event_options_number(r->options);
 }
 
@@ -136,6 +141,47 @@ void hub_resume(struct hub_stream *s)
     }
 }
 
+/*
+ * A watcher that falls behind because a previous value is cold must get what it
+ * would have got at once, also if a compaction follows. So it has a pin until
+ * it is current again, or turns out to be slow.
+ */
+static void set_pinned(struct watcher *w, bool is_pinned)
+{
+    struct hub_stream *s = w->stream;
+
+    kv_unpin(&w->pin);
+    s->n_pinned = s->n_pinned - w->is_pinned + is_pinned;
+    w->is_pinned = is_pinned;
+    if (is_pinned) {
+        kv_pin(the_kv(s->hub), &w->pin);
+    }
+}
+
+/* The client of s is slow. The caller has left the reading. */
+static void unpin_stream(struct hub_stream *s)
+{
+    for (struct watcher *w = TAILQ_FIRST(&s->behind); s->n_pinned > 0;
+         w = TAILQ_NEXT(w, behind_link)) {
+        set_pinned(w, false);
+    }
+}
+
+/* Before a step of w, the first watcher of its stream: end its pin, or move it
+ * to the last compaction if w has passed that. */
+static void update_pin(struct watcher *w)
+{
+    const struct kv *kv = the_kv(w->stream->hub);
+
+    if (w->pin.kv == NULL || /* a snapshot has replaced the store */
+        kv_revision(kv) - w->next > PINNED_REVISIONS_MAX) {
+        leave_reading(w->stream);
+        set_pinned(w, false);
+    } else if (w->next > kv_compacted(kv)) {
+        set_pinned(w, true);
+    }
+}
+
 /* From BEHIND to BEHIND: its turn ends. The task of a stream is ready only
  * while a watcher is behind, and a reading is always for the first one. */
 static void set_state(struct watcher *w, enum watcher_state state)
@@ -148,6 +194,8 @@ static void set_state(struct watcher *w, enum watcher_state state)
     w->state = state;
     if (state == WATCHER_BEHIND) {
         TAILQ_INSERT_TAIL(&s->behind, w, behind_link);
+    } else {
+        set_pinned(w, false);
     }
     if (s->reading != NULL &&
         !is_reading_for(s->reading, TAILQ_FIRST(&s->behind))) {
@@ -197,6 +245,7 @@ static void add_match(void *context, struct interval_node *node)
     m->changes[m->n++] = h->change;
     m->bytes += h->change->key.size + h->change->value.size;
     m->previous_bytes += h->change->key.size + h->change->replaced.value.size;
+    m->has_cold_previous |= h->change->replaced.is_cold;
     h->n_matched += 1 + h->change->key.size / MATCH_KEY_BYTES;
 }
 
@@ -301,6 +350,11 @@ static void send_match(struct hub *h, struct match *m, struct watcher *w,
     }
     if (!can_send(h, m, w)) {
         fall_behind(w, revision - 1);
+        return;
+    }
+    if (w->options.prev_kv && m->has_cold_previous) {
+        fall_behind(w, revision - 1);
+        set_pinned(w, true);
         return;
     }
     if (batch->revision == 0) {
@@ -416,6 +470,7 @@ static void join_reading(struct hub_stream *s, const struct watcher *w)
         r->range = w->range;
         r->options = w->options;
         r->first = w->next;
+        r->is_pinned = w->is_pinned;
         LIST_INIT(&r->streams);
     }
     s->reading = r;
@@ -440,6 +495,7 @@ static bool hold_reading(struct hub_stream *s)
         return true;
     }
     leave_reading(s);
+    unpin_stream(s);
     set_state(w, WATCHER_BEHIND);
     c->on_refused(c->context, w, bytes);
     return false;
@@ -473,6 +529,7 @@ static size_t build_batch(const struct hub *h, struct reading *r)
             .first = r->first,
             .last = kv_revision(the_kv(h)),
             .options = r->options,
+            .is_pinned = r->is_pinned,
             .on_fetched = on_fetched,
             .context = r,
         });
@@ -545,7 +602,10 @@ static size_t catch_up(struct task *t, size_t work_max)
     (void)work_max;
     ASSERT(w != NULL && w->state == WATCHER_BEHIND);
     ASSERT(s->reading == NULL || is_reading_for(s->reading, w));
-    if (w->next < compacted) {
+    if (w->is_pinned) {
+        update_pin(w);
+    }
+    if (w->next < compacted && !w->is_pinned) {
         hub_remove(w);
         h->config.on_compacted(h->config.context, w, compacted);
         return work;
@@ -554,6 +614,7 @@ static size_t catch_up(struct task *t, size_t work_max)
         set_state(w, WATCHER_CURRENT);
     } else if (!h->config.has_room(h->config.context, s, 0)) {
         leave_reading(s); /* a client that does not read holds none */
+        unpin_stream(s);
         return work;
     } else if (s->reading == NULL) {
         join_reading(s, w);

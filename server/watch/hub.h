@@ -48,6 +48,7 @@ struct hub_stream {
     LIST_ENTRY(hub_stream) reading_link;
     struct budget *memory; /* of the client's connection */
     size_t counted;        /* bytes of the reading, if it pays for that */
+    size_t n_pinned;       /* of its watchers */
 };
 
 /* The owner embeds it, sets the first part and leaves the rest zero. It must
@@ -61,6 +62,8 @@ struct watcher {
 
     /* Only the hub changes these. */
     enum watcher_state { WATCHER_CURRENT, WATCHER_BEHIND } state;
+    bool is_pinned; /* it is behind only because a value was cold: see hub.c */
+    struct kv_pin pin;
     struct hub_stream *stream;
     struct watch_range *range;
     TAILQ_ENTRY(watcher) range_link, behind_link;

@@ -121,8 +121,10 @@ writes=yes finds error disk 'n2 is stalled'
 writes=yes finds warning lag 'n2 lags by'
 poke n2.disk L3 0 0 0
 
+# The value of a lock entry counts for both quotas, although it is long.
 head -c 1000000 /dev/zero >"$dir/large"
-until_true sh -c "pawlctl put large <$dir/large" >>"$dir/put.log" 2>&1
+until_true curl -sf -o /dev/null "$PAWLCTL_ENDPOINTS/v3/lease/grant" -d '{"TTL":6000,"ID":7}'
+until_true sh -c "pawlctl put large/7 --lease 7 <$dir/large" >>"$dir/put.log" 2>&1
 restart n3 --quota-backend-bytes=1100000 --quota-memory-bytes=1100000
 finds warning space 'n3 has nearly reached --quota-backend-bytes'
 finds warning memory 'nearly reached --quota-memory-bytes of n3'

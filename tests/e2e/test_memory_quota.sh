@@ -33,9 +33,10 @@ IFS=, read -r n1 _ n3 <"$dir/endpoints"
 until_true quietly ctl --endpoints "$n3" endpoint health
 check "the lowest quota counts" restart_n3 1000000
 
-value=$(printf '%0100000d' 0)
-for i in {1..10}; do
-    check "put $i fits" until_true quietly ctl put "big/$i" "$value"
+# Long values do not count for the quota, but long keys do.
+name=$(printf '%025000d' 0)
+for i in {1..40}; do
+    check "put $i fits" until_true quietly ctl put "big/$i/$name" 1
 done
 check "the next one is refused, with the way out" \
     prints "allows 1000000: delete keys" ctl put small 1
@@ -44,7 +45,7 @@ check "the status names the member" prints "(n3) allows" ctl endpoint status
 check "not healthy" prints "ALARM NOSPACE" curl -s -m 60 "http://$n1/health"
 
 check "a member starts with more than its quota" restart_n3 500000
-check "it has the data" until_true prints big/9 ctl --endpoints "$n3" get big/9 --keys-only
+check "it has the data" until_true prints big/9 ctl --endpoints "$n3" get big/9/ --prefix --keys-only
 check "deletes work" until_true quietly ctl del big/ --prefix
 check "compactions work" until_true compact
 check "the alarm ends" until_true has_no_alarm

@@ -91,8 +91,11 @@ quietly curl -s "http://$endpoint/health?serializable=true"
 check "a health check succeeds" \
     metrics 'sum("^etcd_server_health_success") == 1 && sum("^etcd_server_health_failures") == 0'
 head -c 1000000 /dev/zero >"$dir/value"
+# The value of a lock entry counts for the memory quota, although it is long.
+post lease/grant '{"TTL":6000,"ID":9}'
+put_big() { quietly ctl put "big/$1/9" --lease 9 <"$dir/value"; }
 for i in {1..25}; do
-    quietly ctl put "big/$i" <"$dir/value" || break
+    put_big "$i" || break
     [ "$i" -ne 16 ] || check "80 % of the quota are not full" metrics "$fill > 70 && $fill < 90"
 done
 check "the store is full when puts are refused" metrics "$fill > 95"
@@ -135,7 +138,7 @@ set_sync_ms one 0
 
 restart one --quota-backend-bytes=13500000
 for i in {1..13}; do
-    quietly ctl put "big/$i" <"$dir/value"
+    put_big "$i"
 done
 check "the store is full at --quota-backend-bytes" until_true metrics "$fill > 95"
 quietly ctl del big/1 --prefix # 5 of them

@@ -69,7 +69,7 @@ find_roles() { # sets leader and follower
     false
 }
 
-# Nine such values are most of the quota.
+# Nine such values exceed the cache.
 head -c 1400000 /dev/urandom >"$dir/value"
 put() { ctl "$leader" put "key/$(($1 % 9))" "${@:2}" <"$dir/value"; }
 

@@ -169,8 +169,9 @@ static void open_state(void)
     ck_assert_int_eq(
         statedb_open(path, NULL, 1, 1, &one_node.statedb, error, sizeof(error)),
         STATEDB_OK);
-    one_node.history = kvhistory_new(one_node.base, one_node.statedb,
-                                     node_tasks(one_node.node));
+    one_node.history =
+        kvhistory_new(one_node.base, one_node.statedb, STATEDB_FOR_READS,
+                      node_tasks(one_node.node));
 }
 
 static void start_service(void)

@@ -66,7 +66,9 @@ enum status state_machine_entry(struct state_machine *m,
     };
 
     while (!applier_step(m->applier, &e, m->work_max, &m->arena, &m->out)) {
-        if (m->between_steps != NULL) {
+        if (kv_is_waiting(state_machine_kv(m))) {
+            state_machine_supply(m);
+        } else if (m->between_steps != NULL) {
             m->between_steps();
         }
     }
@@ -357,7 +359,8 @@ bool state_machine_fetch_statedb(void *statedb, int64_t mod_revision,
                                  int64_t sub, struct arena *arena,
                                  Mvccpb__KeyValue *kv)
 {
-    return statedb_fetch(statedb, mod_revision, sub, arena, kv);
+    return statedb_fetch(statedb, STATEDB_FOR_READS, mod_revision, sub, arena,
+                         kv);
 }
 
 /* The answer as a client gets it, but for the header. */
@@ -392,6 +395,18 @@ static bool read_pair(void *context, int64_t sub, struct arena *arena,
 
     return f->fetch != NULL &&
            f->fetch(f->context, pair->mod_revision, sub, arena, pair);
+}
+
+void state_machine_supply(struct state_machine *m)
+{
+    struct fetcher f = {m->fetch, m->fetch_context};
+    struct batch b;
+
+    batch_init(&b);
+    kv_add_wanted(state_machine_kv(m), &b);
+    ck_assert(batch_fetch(&b, read_pair, &f, &(size_t){0}));
+    kv_supply_wanted(state_machine_kv(m), &b);
+    batch_release(&b);
 }
 
 enum status scan_within(const struct kv *kv, const struct kv_read *read,

@@ -6,6 +6,7 @@
 #ifndef PAWL_TESTS_SERVER_STATE_MACHINE_H
 #define PAWL_TESTS_SERVER_STATE_MACHINE_H
 
+#include "server/kv/cache.h"
 #include "server/state/applier.h"
 
 /* Reads old values; false: not found. */
@@ -33,6 +34,8 @@ void state_machine_release(struct state_machine *m);
 struct kv *state_machine_kv(struct state_machine *m);
 struct leases *state_machine_leases(struct state_machine *m);
 
+/* One fetch of the cold values that the next entry waits for. */
+void state_machine_supply(struct state_machine *m);
 /* Apply one entry of any type. */
 enum status state_machine_entry(struct state_machine *m,
                                 enum raft_entry_type type, const void *data,

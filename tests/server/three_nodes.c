@@ -180,7 +180,7 @@ static void member_start(struct three_nodes *w, raft_id id,
                          const struct raft_start *start)
 {
     struct three_nodes_member *s = &w->members[id - 1];
-    const struct ram_plan bounds = ram_plan(three_nodes_ram_bytes, 0, 0);
+    const struct ram_plan bounds = ram_plan(three_nodes_ram_bytes, 0, 0, 0);
     struct node_config config;
     struct node_env env = {
         .context = s,

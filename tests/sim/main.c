@@ -253,6 +253,9 @@ static void show_node(const struct cluster_figures *f)
                  f->rots, f->misdirected, f->lost_writes, f->disjoint,
                  f->diverged, f->repairs, f->exact_repairs, f->states_given,
                  f->lost_ends, f->states_anew, f->scrub_finds, f->divergences);
+    (void)printf("cache: %" PRIu64 " cold values fetched, %" PRIu64
+                 " rounds in which an entry waited for one\n",
+                 f->cache_misses, f->cold_rounds);
     (void)printf("damage: %" PRIu64 " votes lost, %" PRIu64
                  " runs with damage, %" PRIu64
                  " with different entries damaged on several members, %" PRIu64

@@ -436,6 +436,18 @@ static void draw_limits(struct run_options *o)
     }
 }
 
+/* Every third seed has a cache for no value, or for a few. */
+static void draw_cache(struct run_options *o)
+{
+    struct rng g;
+
+    rng_init(&g, o->seed ^ 0x6361636865);
+    if (o->seed % 3 == 0) {
+        o->cache_bytes = rng_below(&g, 2) ? 1 : (size_t)between(&g, 1000, 8000);
+        o->data_size_max = o->data_size_max > 2000 ? o->data_size_max : 2000;
+    }
+}
+
 void options_draw_cluster(struct run_options *o, uint64_t seed)
 {
     static const unsigned sizes[] = {1, 2, 3, 3, 3, 3, 4, 5, 5, 6, 7};
@@ -500,6 +512,7 @@ void options_draw_cluster(struct run_options *o, uint64_t seed)
     o->attacks_queues = rng_below(&g, 3) == 0;
     o->upgrade_percent = rng_below(&g, 3) ? 0 : (unsigned)between(&g, 50, 95);
     draw_limits(o);
+    draw_cache(o);
     volumes_draw(o);
 }
 

@@ -34,6 +34,7 @@ struct run_options {
     uint64_t client_timeout_us;
     unsigned write_percent;
     size_t data_size_max;
+    size_t cache_bytes; /* for long values; 0: the default, which has all */
     raft_index compact_every; /* entries; 0: never */
     uint64_t fault_every_us;  /* 0: none */
     /* weights; 0: this kind does not happen in this run */

@@ -109,13 +109,21 @@ static Etcdserverpb__RangeRequest *some_range(struct choice *c)
     return rq;
 }
 
+/* If the sequence has long values, most are above 512 bytes, and so can be
+ * cold. */
+static const char *value_of(struct choice *c, size_t number)
+{
+    int width = c->has_long_values && number % 4 != 0 ? 600 : 1;
+
+    return arena_printf(&c->arena, "%-*zu", width, number);
+}
+
 static Etcdserverpb__PutRequest *some_put(struct choice *c)
 {
     Etcdserverpb__PutRequest *rq = arena_alloc(&c->arena, sizeof(*rq));
-    char value[16];
+    const char *value = value_of(c, choose_below(c, 20));
 
     etcdserverpb__put_request__init(rq);
-    snprintf(value, sizeof(value), "%zu", choose_below(c, 20));
     rq->key = some_key(c);
     rq->prev_kv = choose_one_in(c, 3);
     rq->ignore_value = !c->deletes_to_end && choose_one_in(c, 8);
@@ -161,7 +169,7 @@ static Etcdserverpb__Compare *some_compare(struct choice *c)
     }
     if (cmp->target == ETCDSERVERPB__COMPARE__COMPARE_TARGET__VALUE) {
         cmp->target_union_case = ETCDSERVERPB__COMPARE__TARGET_UNION_VALUE;
-        cmp->value = text(c, choose_one_in(c, 2) ? "5" : "");
+        cmp->value = text(c, choose_one_in(c, 2) ? value_of(c, 5) : "");
         return cmp;
     }
     /* version 4, create_revision 5, mod_revision 6, lease 8: one place. */

@@ -88,15 +88,19 @@ void etcd_stop(struct etcd *e)
     free(e->address);
 }
 
-void pair_up(struct pair *p)
+void pair_up(struct pair *p, const char *cache_bytes)
 {
     char *dir;
 
-    *p = (struct pair){.cluster = cluster_up(&(struct cluster_config){
+    *p = (struct pair){.cluster = cluster_new(&(struct cluster_config){
                            .n = 1,
                            .heartbeat_ms = HEARTBEAT_MS,
                            .election_ms = ELECTION_MS,
                        })};
+    cluster_start_with(
+        p->cluster, 0,
+        (const char *[]){"--value-cache-bytes", cache_bytes, NULL});
+    cluster_settle(p->cluster);
     dir = mem_printf("%s/etcd", cluster_dir(p->cluster));
     etcd_start(&p->etcd, dir);
     p->clients[ETCD] = p->etcd.client;

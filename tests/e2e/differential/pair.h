@@ -28,7 +28,8 @@ struct pair {
     struct etcd etcd;
 };
 
-void pair_up(struct pair *p);
+/* cache_bytes: the --value-cache-bytes of pawld. */
+void pair_up(struct pair *p, const char *cache_bytes);
 void pair_down(struct pair *p);
 
 /* One request to both servers, and their responses. */

@@ -356,6 +356,7 @@ static bool run_sequence(struct pair *p, const struct sequence *s)
     empty_stores(&r);
     r.choice.random = random_of(s, STEPS);
     r.is_watching = choose_one_in(&r.choice, 2);
+    r.choice.has_long_values = !choose_one_in(&r.choice, 4);
     if (s->print == REQUESTS) {
         printf("---- sequence 0x%" PRIx64 ", from revision %" PRId64 "\n",
                s->seed, r.choice.first);
@@ -417,17 +418,21 @@ static void shrink(struct pair *p, struct sequence *s)
     }
 }
 
+/* Half of the sequences go to a pawld whose cache has room for no value. */
+static const char *const cache_sizes[] = {"0", "1"};
+
 START_TEST(random_requests_get_the_responses_of_etcd)
 {
     const char *rounds = getenv("ROUNDS");
-    size_t n = rounds != NULL ? strtoul(rounds, NULL, 10) : 0;
+    size_t n = rounds != NULL ? (strtoul(rounds, NULL, 10) + 1) / 2 : 0;
     uint64_t end_ms;
     struct pair pair;
     size_t done = 0, n_different;
 
-    pair_up(&pair);
+    printf("--value-cache-bytes=%s\n", cache_sizes[_i]);
+    pair_up(&pair, cache_sizes[_i]);
     n_different = !compare_new_stores(&pair);
-    end_ms = clock_ms() + SAMPLE_MS;
+    end_ms = clock_ms() + SAMPLE_MS / 2;
     while (n_different < DIFFERENCES_MAX &&
            (rounds != NULL ? done < n : clock_ms() < end_ms)) {
         struct sequence s = {.seed = program_seed() + 2 * done++,
@@ -458,7 +463,8 @@ int main(void)
     TCase *tc = tcase_create("differential");
 
     tcase_set_timeout(tc, 0); /* scripts/run-test has one */
-    tcase_add_test(tc, random_requests_get_the_responses_of_etcd);
+    tcase_add_loop_test(tc, random_requests_get_the_responses_of_etcd, 0,
+                        ARRAY_LENGTH(cache_sizes));
     suite_add_tcase(s, tc);
     return program_run(s);
 }

@@ -276,7 +276,7 @@ static void start(void)
     batch = 0;
     statethread = statethread_new(base, statedb, on_persisted, NULL);
     build_node();
-    history = kvhistory_new(base, statedb, node_tasks(node));
+    history = kvhistory_new(base, statedb, STATEDB_FOR_READS, node_tasks(node));
     serve();
     tick = event_new(base, -1, EV_PERSIST, on_tick, NULL);
     event_add(tick, &tick_time);

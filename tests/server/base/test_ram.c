@@ -63,7 +63,7 @@ END_TEST
 START_TEST(all_bounds_together_fit_into_the_memory)
 {
     uint64_t ram = 128 * MIB << _i;
-    struct ram_plan p = ram_plan(ram, 0, 0);
+    struct ram_plan p = ram_plan(ram, 0, 0, 0);
 
     ck_assert_uint_le(p.total, ram);
     ck_assert_uint_ge(p.total, ram - 1); /* the data gets all that is left */
@@ -74,13 +74,13 @@ END_TEST
 
 START_TEST(flags_change_the_default_quota_and_the_total)
 {
-    struct ram_plan usual = ram_plan(8192 * MIB, 0, 0);
+    struct ram_plan usual = ram_plan(8192 * MIB, 0, 0, 0);
 
     ck_assert_uint_eq(usual.clients, 1024 * MIB);
-    ck_assert_uint_eq(usual.data, 2904 * MIB);
-    ck_assert_uint_eq(ram_plan(8192 * MIB, 2048 * MIB, 0).data, 2392 * MIB);
-    ck_assert_uint_eq(ram_plan(8192 * MIB, 0, 3000 * MIB).total, 8384 * MIB);
-    ck_assert_uint_eq(ram_plan(512 * MIB, 1024 * MIB, 0).data, 32 * MIB);
+    ck_assert_uint_eq(usual.data, 2912 * MIB);
+    ck_assert_uint_eq(ram_plan(8192 * MIB, 2048 * MIB, 0, 0).data, 2400 * MIB);
+    ck_assert_uint_eq(ram_plan(8192 * MIB, 0, 3000 * MIB, 0).total, 8368 * MIB);
+    ck_assert_uint_eq(ram_plan(512 * MIB, 1024 * MIB, 0, 0).data, 32 * MIB);
 }
 END_TEST
 

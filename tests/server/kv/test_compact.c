@@ -352,8 +352,8 @@ static const struct {
     int64_t lease;
 } shapes[] = {
     {20000, 20000, 1, 0},   /* small values */
-    {2000, 2000, 2048, 0},  /* larger ones */
-    {20, 40, 300000, 0},    /* with pages of their own */
+    {2000, 2000, 2048, 0},  /* long ones, which do not count */
+    {20, 40, 300000, 0xa},  /* of locks, with pages of their own */
     {100, 50000, 16, 0},    /* a long history */
     {20000, 20000, 1, 0xa}, /* entries of locks, attached to a lease */
 };

@@ -870,7 +870,7 @@ START_TEST(puts_that_keep_too_many_bytes_are_refused)
     ops[N] = in(put_again("a"), NULL);
     check_refused(new_txn(WHEN(), ops, DO()), ST_COPY_TOO_LARGE);
     ck_assert_ptr_nonnull(
-        strstr(m.out.text, "67108865 bytes, at most 67108864"));
+        strstr(m.out.text, "67108865 bytes or more, at most 67108864"));
     ops[N] = in(NULL, put_again("a")); /* not executed */
     ck_assert_int_eq(apply(new_txn(WHEN(), ops, DO())), ST_OK);
 }

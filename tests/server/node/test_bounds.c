@@ -50,7 +50,7 @@ static int64_t put_many_at(raft_id at)
 
 static void check_bounds(raft_id id)
 {
-    const struct ram_plan bounds = ram_plan(RAM_BYTES, 0, 0);
+    const struct ram_plan bounds = ram_plan(RAM_BYTES, 0, 0, 0);
     struct node *n = w->members[id - 1].node;
     raft_index unapplied =
         raft_last_index(node_raft(n)) - applier_index(node_applier(n));

@@ -617,12 +617,12 @@ START_TEST(D6_the_old_state_can_be_read_until_the_new_one_is_in_use)
     ck_assert_int_eq(statedb_install(db, copy_path), STATEDB_OK);
     mvccpb__key_value__init(&kv);
     ck_assert_msg(state_machine_fetch_statedb(db, newest, 0, &arena, &kv), "%s",
-                  statedb_fetch_error(db));
+                  statedb_fetch_error(db, STATEDB_FOR_READS));
     ck_assert_uint_eq(kv.value.len, 3); /* "old" */
     statedb_installed(db);
     mvccpb__key_value__init(&kv);
     ck_assert_msg(state_machine_fetch_statedb(db, newest, 0, &arena, &kv), "%s",
-                  statedb_fetch_error(db));
+                  statedb_fetch_error(db, STATEDB_FOR_READS));
     ck_assert_uint_gt(kv.value.len, 3);
     /* And the new one is written on. */
     state_machine_put(&m, "next", "x", 0);

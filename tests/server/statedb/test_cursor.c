@@ -115,9 +115,10 @@ static void setup(void)
                                   sizeof(error)),
                      STATEDB_OK);
     tasks_init(&tasks, 2000);
-    cursors = (struct cursors){.tasks = &tasks,
-                               .applier = m.applier,
-                               .history = kvhistory_new(NULL, db, &tasks)};
+    cursors = (struct cursors){
+        .tasks = &tasks,
+        .applier = m.applier,
+        .history = kvhistory_new(NULL, db, STATEDB_FOR_READS, &tasks)};
 }
 
 static void teardown(void)

@@ -299,7 +299,7 @@ START_TEST(what_was_written_is_loaded)
     for (int64_t r = 1; r <= state_machine_revision(&m); r += 7) {
         same_pairs(&m, &loaded, r);
     }
-    ck_assert_ptr_null(statedb_fetch_error(db));
+    ck_assert_ptr_null(statedb_fetch_error(db, STATEDB_FOR_READS));
     /* And goes on as if it had never stopped. */
     for (int i = 0; i < 50; i++) {
         struct rng fork = g;
@@ -338,7 +338,7 @@ START_TEST(old_values_are_fetched_once_they_are_persisted)
             &m, &live,
             1 + (int64_t)rng_below(&g, (uint64_t)state_machine_revision(&m)));
     }
-    ck_assert_ptr_null(statedb_fetch_error(db));
+    ck_assert_ptr_null(statedb_fetch_error(db, STATEDB_FOR_READS));
     state_machine_release(&live);
     statedb_close(db);
 }
@@ -408,11 +408,12 @@ START_TEST(fetching_what_is_not_there_says_so)
     ck_assert(state_machine_fetch_statedb(db, 2, 0, &m.arena, &pair));
     ck_assert_int_eq(pair.mod_revision, 2);
     ck_assert_uint_eq(pair.value.len, 0);
-    ck_assert_ptr_null(statedb_fetch_error(db));
+    ck_assert_ptr_null(statedb_fetch_error(db, STATEDB_FOR_READS));
     ck_assert(
         !state_machine_fetch_statedb(db, 3, 0, &m.arena, &pair)); /* a delete */
     ck_assert(!state_machine_fetch_statedb(db, 2, 1, &m.arena, &pair));
-    ck_assert_ptr_nonnull(strstr(statedb_fetch_error(db), "2.1"));
+    ck_assert_ptr_nonnull(
+        strstr(statedb_fetch_error(db, STATEDB_FOR_READS), "2.1"));
     statedb_close(db);
 }
 END_TEST
@@ -1122,7 +1123,8 @@ START_TEST(F2_an_old_value_that_rots_is_not_served)
     ck_assert(state_machine_fetch_statedb(db, 2, 0, &arena, &kv));
     sql("UPDATE revisions SET value = x'00' WHERE mod_revision = 2");
     ck_assert(!state_machine_fetch_statedb(db, 2, 0, &arena, &kv));
-    ck_assert_ptr_nonnull(strstr(statedb_fetch_error(db), "checksum"));
+    ck_assert_ptr_nonnull(
+        strstr(statedb_fetch_error(db, STATEDB_FOR_READS), "checksum"));
     arena_release(&arena);
     statedb_close(db);
 }
@@ -1241,8 +1243,8 @@ START_TEST(values_of_any_size_are_loaded_fetched_and_shown)
 }
 END_TEST
 
-/* Enough for several batches of prefault.h. Most revisions of the first keys
- * are replaced, so the parts of the live values have gaps. */
+/* Most revisions of the first keys are
+ * replaced, so the parts of the live values have gaps. */
 START_TEST(many_long_values_are_loaded_between_replaced_ones)
 {
     struct statedb *db = open_db();
@@ -1318,9 +1320,10 @@ static const struct {
     {"UPDATE revisions SET last_part = 6 WHERE mod_revision = 2", true, true},
     {"UPDATE revisions SET first_part = NULL WHERE mod_revision = 2", true,
      true},
-    {"UPDATE value_parts SET bytes = zeroblob(2700) WHERE id = 5", false, true},
-    {"DELETE FROM value_parts WHERE id > 3", false, true},
-    {"UPDATE value_parts SET id = 7 WHERE id = 6", false, true},
+    {"UPDATE value_parts SET bytes = zeroblob(2700) WHERE id = 5", false,
+     false},
+    {"DELETE FROM value_parts WHERE id > 3", false, false},
+    {"UPDATE value_parts SET id = 7 WHERE id = 6", false, false},
 };
 
 START_TEST(F2_damaged_long_value_is_found_before_it_is_used)
@@ -1340,8 +1343,12 @@ START_TEST(F2_damaged_long_value_is_found_before_it_is_used)
         ck_assert_int_eq(statedb_load(db, m.applier),
                          long_damages[i].is_found_at_start ? STATEDB_CORRUPT
                                                            : STATEDB_OK);
-        ck_assert_int_eq(statedb_fetch(db, 2, 0, &m.arena, &pair),
-                         !long_damages[i].is_of_old_value);
+        ck_assert_int_eq(
+            statedb_fetch(db, STATEDB_FOR_READS, 2, 0, &m.arena, &pair),
+            !long_damages[i].is_of_old_value);
+        ck_assert_int_eq(
+            statedb_fetch(db, STATEDB_FOR_ENTRIES, 3, 0, &m.arena, &pair),
+            long_damages[i].is_of_old_value);
         ck_assert_int_eq(statedb_scrub(db, 7), STATEDB_CORRUPT);
         ck_assert_int_eq(statedb_rewrite(db, copy), STATEDB_CORRUPT);
         statedb_close(db);
@@ -1398,9 +1405,9 @@ START_TEST(G7_a_failed_read_is_no_empty_table)
         struct state_machine loaded;
         enum statedb_status st;
 
-        state_machine_init(&loaded, NULL, NULL);
         fault = (struct fault){.after = -1};
         ck_assert_int_eq(open_with(FAULTY_VFS, &db), STATEDB_OK);
+        state_machine_init(&loaded, state_machine_fetch_statedb, db);
         fault = (struct fault){
             .kinds = FAULT_READ, .after = after, .code = SQLITE_IOERR_READ};
         st = statedb_load(db, loaded.applier);
@@ -1411,6 +1418,7 @@ START_TEST(G7_a_failed_read_is_no_empty_table)
         } else {
             ck_assert_int_eq(st, STATEDB_OK);
             ck_assert_int_gt(after, 10);
+            fault = (struct fault){.after = -1};
             same(&m, &loaded);
         }
         state_machine_release(&loaded);
@@ -1430,7 +1438,8 @@ START_TEST(G7_a_failed_fetch_says_so)
     fault = (struct fault){
         .kinds = FAULT_READ, .code = SQLITE_IOERR_READ, .always = true};
     ck_assert(!state_machine_fetch_statedb(db, 2, 0, &m.arena, &pair));
-    ck_assert_ptr_nonnull(strstr(statedb_fetch_error(db), "disk I/O error"));
+    ck_assert_ptr_nonnull(
+        strstr(statedb_fetch_error(db, STATEDB_FOR_READS), "disk I/O error"));
     fault = (struct fault){.after = -1};
     ck_assert(state_machine_fetch_statedb(db, 2, 0, &m.arena,
                                           &pair)); /* no lock is left */

@@ -7,7 +7,9 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "proto/base/bytes.h"
 #include "raft/base.h"
+#include "server/kv/cache.h"
 #include "server/state/applier.h"
 #include "server/watch/hub.h"
 #include "tests/server/one_node.h"
@@ -446,6 +448,69 @@ START_TEST(H5_watcher_of_compacted_revisions_is_removed)
 }
 END_TEST
 
+#define LONG_BYTES 600
+
+static void count_long_previous(void *n, struct watcher *w,
+                                const struct event_batch *batch)
+{
+    Etcdserverpb__WatchResponse *rs = etcdserverpb__watch_response__unpack(
+        NULL, batch->packed.size, batch->packed.data);
+
+    (void)w;
+    for (size_t i = 0; i < rs->n_events; i++) {
+        const Mvccpb__KeyValue *previous = rs->events[i]->prev_kv;
+
+        *(size_t *)n += previous != NULL && previous->value.len == LONG_BYTES;
+    }
+    etcdserverpb__watch_response__free_unpacked(rs, NULL);
+}
+
+static void propose_put(struct one_node_write *x, const char *key, size_t size)
+{
+    static uint8_t value[LONG_BYTES];
+    Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
+    Etcdserverpb__PutRequest put = ETCDSERVERPB__PUT_REQUEST__INIT;
+
+    put.key = bytes_of(slice(key));
+    put.value = (ProtobufCBinaryData){size, value};
+    cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_PUT;
+    cmd.put = &put;
+    one_node_propose(x, &cmd);
+}
+
+/* The compaction is applied in the same round as the put. */
+START_TEST(watcher_gets_a_cold_previous_value_although_a_compaction_follows)
+{
+    struct kv *kv = applier_kv(one_node.applier);
+    Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
+    Pawl__Command__V1__Compact compact = PAWL__COMMAND__V1__COMPACT__INIT;
+    struct one_node_write writes[4] = {0};
+    size_t n = 0;
+
+    node_unlisten(one_node.node, record_changes, NULL);
+    new_hub(one_node.node, count_long_previous, &n);
+    kv_set_cache_max(kv, 1);
+    propose_put(&writes[0], "a", LONG_BYTES);
+    one_node_until(kv_is_cold(kv, slice("a")));
+    subjects[0].watcher.from = slice("a");
+    subjects[0].watcher.next = revision_now() + 1;
+    subjects[0].watcher.options.prev_kv = true;
+    subjects[0].is_in = true;
+    hub_add(&clients[0].stream, &subjects[0].watcher);
+    compact.revision = revision_now() + 2;
+    cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_COMPACT;
+    cmd.compact = &compact;
+    propose_put(&writes[1], "a", 1);
+    propose_put(&writes[2], "b", 1);
+    one_node_propose(&writes[3], &cmd);
+    one_node_until(writes[3].done && all_are_current());
+    ck_assert(subjects[0].is_in);
+    ck_assert_uint_eq(n, 1);
+    one_node_until(kv_is_trimmed(kv)); /* the pin has ended */
+    node_listen(one_node.node, record_changes, NULL);
+}
+END_TEST
+
 static size_t n_batches;
 
 /* A batch is marked when it is sent first. Its last byte is part of a value. */
@@ -770,6 +835,7 @@ int main(void)
         H5_each_watcher_receives_its_events_once_and_in_order,
         H5_H8_events_are_complete_if_deletes_take_several_steps,
         H5_watcher_of_compacted_revisions_is_removed,
+        watcher_gets_a_cold_previous_value_although_a_compaction_follows,
         watchers_that_miss_the_same_events_share_one_batch,
         H5_watcher_catches_up_if_the_first_of_its_reading_is_removed,
         H5_watcher_catches_up_if_the_first_of_its_reading_has_no_room,

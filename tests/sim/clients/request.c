@@ -114,6 +114,22 @@ static void check_outcome(const struct request *rq, enum status st,
     }
 }
 
+/* Cold previous pairs are read later, by a service. Transactions go through
+ * one, and check that; this request takes the value from the model. */
+static uint64_t previous_value(const struct request *rq,
+                               const struct applied *r,
+                               const Mvccpb__KeyValue *pair)
+{
+    const struct model_pair *m;
+
+    if (r->prev_kvs.rq == NULL) {
+        return value_of(pair);
+    }
+    m = model_at(&rq->process->cluster->model, op_of(rq)->key,
+                 r->prev_kvs.revision);
+    return m != NULL ? m->value : 0;
+}
+
 static void take_outcome(const struct request *rq, const struct applied *r,
                          struct op_answer *a)
 {
@@ -125,13 +141,14 @@ static void take_outcome(const struct request *rq, const struct applied *r,
     }
     switch (op->kind) {
     case OP_PUT:
-        a->value = value_of(r->put.prev_kv);
+        a->value = previous_value(rq, r, r->put.prev_kv);
         break;
     case OP_DELETE:
         a->count = r->delete_range.deleted;
-        a->value = r->delete_range.n_prev_kvs > 0
-                       ? value_of(r->delete_range.prev_kvs[0])
-                       : 0;
+        a->value = previous_value(rq, r,
+                                  r->delete_range.n_prev_kvs > 0
+                                      ? r->delete_range.prev_kvs[0]
+                                      : NULL);
         break;
     case OP_GRANT:
         a->ttl_s = r->lease_grant.ttl;
@@ -349,24 +366,30 @@ static struct op_answer check_range(struct process *p, const struct op *op,
     return a;
 }
 
-/* Ask the store for the present. */
-static struct op_answer serve(struct process *p, const struct op *op,
-                              const Etcdserverpb__RangeRequest *rq,
-                              struct arena *arena)
+/* Ask the store for the present, and end the request. False: a value is cold.
+ */
+static bool serve_at_once(struct request *rq)
 {
-    struct kv *kv = applier_kv(p->applier);
+    struct kv *kv = applier_kv(rq->process->applier);
     Etcdserverpb__RangeResponse rs = ETCDSERVERPB__RANGE_RESPONSE__INIT;
-    bool is_read = kv_range(kv, rq, arena, &rs, &(size_t){0}, SIZE_MAX);
+    struct op_answer a;
 
-    ASSERT(is_read && !kv_is_writing(kv));
-    return check_range(p, op, &rs, kv_revision(kv));
+    ASSERT(!kv_is_writing(kv));
+    if (!kv_range(kv, &rq->range, &rq->arena, &rs, &(size_t){0}, SIZE_MAX)) {
+        return false;
+    }
+    a = check_range(rq->process, op_of(rq), &rs, kv_revision(kv));
+    answer(rq, &a);
+    request_free(rq);
+    return true;
 }
 
 static void on_step(void *context, enum status st, bool is_done)
 {
     struct request *rq = context;
     int64_t revision = st == ST_OK ? cursor_revision(rq->cursor) : 0;
-    struct op_answer a = {.status = st, .revision = revision};
+    struct op_answer a = {
+        .status = st, .revision = revision, .not_applied = st == ST_STOPPED};
 
     if (st == ST_OK && !is_done) {
         cursor_continue(rq->cursor);
@@ -388,18 +411,31 @@ static void on_step(void *context, enum status st, bool is_done)
     request_free(rq);
 }
 
+static void serve_in_steps(struct request *rq)
+{
+    rq->state = FETCHING;
+    rq->cursor = cursor_new(&rq->process->daemon->service->cursors, &rq->arena,
+                            &rq->packed, on_step, rq);
+    cursor_add_range(rq->cursor, &(struct kv_read){.rq = &rq->range});
+    cursor_continue(rq->cursor);
+    process_wake(rq->process);
+}
+
 static void read_done(struct node_read *r, enum status st)
 {
     struct request *rq =
         (struct request *)((char *)r - offsetof(struct request, read));
     struct op_answer a = {.status = st, .not_applied = st != ST_OK};
 
-    if (!rq->process->dying) {
-        if (st == ST_OK) {
-            observe_node(rq->process);
-            rq->range = range_of(op_of(rq), &rq->arena);
-            a = serve(rq->process, op_of(rq), &rq->range, &rq->arena);
+    if (!rq->process->dying && st == ST_OK) {
+        observe_node(rq->process);
+        rq->range = range_of(op_of(rq), &rq->arena);
+        if (!serve_at_once(rq)) {
+            serve_in_steps(rq);
         }
+        return;
+    }
+    if (!rq->process->dying) {
         answer(rq, &a);
     }
     request_free(rq);
@@ -424,23 +460,14 @@ static void query_done(struct node_lease_query *q, enum status st,
 static void serve_locally(struct process *p, uint64_t attempt)
 {
     struct request *rq = request_new(p, attempt);
-    struct op_answer a;
 
     rq->range = range_of(op_of(rq), &rq->arena);
     /* In steps too what would be quick, as ranges here are small. */
     if (rq->range.revision == 0 && !kv_is_writing(applier_kv(p->applier)) &&
-        cluster_chance(p->cluster, 500000)) {
-        a = serve(p, op_of(rq), &rq->range, &rq->arena);
-        answer(rq, &a);
-        request_free(rq);
+        cluster_chance(p->cluster, 500000) && serve_at_once(rq)) {
         return;
     }
-    rq->state = FETCHING;
-    rq->cursor = cursor_new(&p->daemon->service->cursors, &rq->arena,
-                            &rq->packed, on_step, rq);
-    cursor_add_range(rq->cursor, &(struct kv_read){.rq = &rq->range});
-    cursor_continue(rq->cursor);
-    process_wake(p);
+    serve_in_steps(rq);
 }
 
 /* ---- start and end ------------------------------------------------------- */

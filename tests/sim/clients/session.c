@@ -152,8 +152,9 @@ static void mostly_use_session(struct cluster *c, struct op *op)
 static void draw_value(struct cluster *c, struct op *op)
 {
     (void)snprintf(op->value, sizeof op->value, "v%zu", c->n_ops);
-    op->value_padding =
-        draws(c, 30) ? cluster_between(c, 0, c->options.data_size_max) : 0;
+    op->value_padding = draws(c, c->options.cache_bytes > 0 ? 80 : 30)
+                            ? cluster_between(c, 0, c->options.data_size_max)
+                            : 0;
     op->previous = draws(c, 50);
 }
 

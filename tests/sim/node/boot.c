@@ -190,29 +190,50 @@ void boot_check_message(struct process *p, const struct raft_message *m)
 
 /* ---- the state that is found --------------------------------------------- */
 
+struct content {
+    const struct model *model;
+    uint64_t sum;
+};
+
+/* A cold value is compared with the model when a client reads it. Here only the
+ * rest of its pair is. */
+static uint64_t value_of(const struct model *m, const struct kv_change *pair)
+{
+    char key[MODEL_KEY_SIZE];
+    const struct model_pair *known;
+
+    if (!pair->is_cold) {
+        return model_value(pair->value.data, pair->value.size);
+    }
+    (void)snprintf(key, sizeof key, "%.*s", (int)pair->key.size,
+                   (const char *)pair->key.data);
+    known = model_at(m, key, pair->mod_revision);
+    return known != NULL ? known->value : 0;
+}
+
 static bool add_part(void *context, const struct kv_change *pair)
 {
-    uint64_t *sum = context;
+    struct content *c = context;
 
-    *sum += model_pair_part(
-        pair->key, model_value(pair->value.data, pair->value.size),
-        pair->create_revision, pair->mod_revision, pair->version, pair->lease);
+    c->sum += model_pair_part(pair->key, value_of(c->model, pair),
+                              pair->create_revision, pair->mod_revision,
+                              pair->version, pair->lease);
     return true;
 }
 
 uint64_t process_content(const struct process *p)
 {
     struct leases *ls = applier_leases(p->applier);
-    uint64_t sum = 0;
+    struct content c = {.model = &p->cluster->model};
     size_t n;
     int64_t *ids = leases_ids(ls, &n);
 
-    (void)kv_each(applier_kv(p->applier), add_part, &sum);
+    (void)kv_each(applier_kv(p->applier), add_part, &c);
     for (size_t i = 0; i < n; i++) {
-        sum += model_lease_part(ids[i], lease_ttl_s(ls, ids[i]));
+        c.sum += model_lease_part(ids[i], lease_ttl_s(ls, ids[i]));
     }
     free(ids);
-    return sum;
+    return c.sum;
 }
 
 /* Without damage a start finds the state where it was saved. */
@@ -492,6 +513,7 @@ static void set_flags(struct process *p)
         .request_bytes_max = (size_t)1 << 20,
         .txn_ops_max = 128,
         .memory_quota_bytes = p->limits.memory_quota_bytes,
+        .cache_bytes_max = c->options.cache_bytes,
         .quota_bytes = p->limits.backend_quota_bytes,
         .election_ms = (unsigned)(c->options.raft.election_ticks *
                                   c->options.tick_us / 1000),

@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "raft/base.h"
+#include "server/kv/cache.h"
 #include "server/snapshot/internal.h"
 #include "tests/sim/node/boot.h"
 #include "tests/sim/node/cluster.h"
@@ -558,8 +559,8 @@ static void diverge(struct process *p)
 
     if (!is_one_of_three(c, p) || !process_is_up(p) || p->damaged.state ||
         p->damaged.diverged || !applier_is_settled(p->applier) ||
-        !snapshots_are_at_rest(p) || !may_harm_state(c, p) ||
-        raft_role(node_raft(p->node)) == RAFT_LEADER) {
+        kv_is_waiting(applier_kv(p->applier)) || !snapshots_are_at_rest(p) ||
+        !may_harm_state(c, p) || raft_role(node_raft(p->node)) == RAFT_LEADER) {
         return;
     }
     put.key = (ProtobufCBinaryData){sizeof key - 1, key};

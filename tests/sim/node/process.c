@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "raft/base.h"
+#include "server/kv/cache.h"
 #include "tests/sim/node/boot.h"
 #include "tests/sim/node/bounds.h"
 #include "tests/sim/node/cluster.h"
@@ -381,6 +382,7 @@ void process_begin(struct process *p)
 
     p->commit_index = 0; /* look at what it starts with, too */
     p->led_term = 0;
+    p->cache_misses = 0;
     p->applied = applier_index(p->applier);
     p->revision = kv_revision(applier_kv(p->applier));
     p->snapshots_seen = (struct snapshots_figures){0};
@@ -551,6 +553,16 @@ static void run_round(void *context)
     }
 }
 
+static void count_cache_use(struct process *p)
+{
+    const struct kv *kv = applier_kv(p->applier);
+
+    p->cluster->figures.cache_misses +=
+        kv_cache_figures(kv).misses - p->cache_misses;
+    p->cache_misses = kv_cache_figures(kv).misses;
+    p->cluster->figures.cold_rounds += kv_is_waiting(kv);
+}
+
 void process_round(struct process *p)
 {
     p->round_due = false;
@@ -560,6 +572,7 @@ void process_round(struct process *p)
         die_of_disk(p, p->exit_message, false, p->boot_errors);
         return;
     }
+    count_cache_use(p);
     observe_snapshots(p);
     observe_node(p);
     if (!p->cluster->oracle.failed) {

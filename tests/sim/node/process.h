@@ -12,7 +12,7 @@
 #include "tests/sim/node/limits.h"
 #include "tests/sim/node/volumes.h"
 
-#define PROCESS_WORKERS_MAX 6
+#define PROCESS_WORKERS_MAX 7
 
 struct cluster;
 struct request;
@@ -71,6 +71,7 @@ struct process {
     struct damaged damaged;
     unsigned n_aside;     /* files of state.db that were set aside */
     uint64_t boot_errors; /* of its disk, before it */
+    uint64_t cache_misses; /* that the figures of the cluster have */
     struct worker *workers[PROCESS_WORKERS_MAX]; /* see threads.h */
     size_t n_workers;
     struct looptimer *timers;

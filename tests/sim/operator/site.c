@@ -168,6 +168,7 @@ static void draw_options(struct run_options *o, uint64_t seed)
     o->start_crash = rng_below(&g, 2) ? 0 : (uint32_t)draw(&g, 1, 500000);
     o->think_us = draw(&g, 100, 600) * 1000;
     o->ttl_max_s = (int64_t)draw(&g, 5, 30);
+    o->cache_bytes = seed % 3 == 0; /* one byte, or the default */
 }
 
 struct site *site_new(uint64_t seed)

@@ -115,10 +115,22 @@ static void on_put(struct query *q)
     s->figures.writes++;
 }
 
+/* The value of a write: its number, and in runs with a small cache enough
+ * spaces to make it a long value. */
+#define VALUE_BYTES 600
+static struct slice value_of(const struct site *s, size_t number,
+                             char text[VALUE_BYTES])
+{
+    int width = s->cluster->options.cache_bytes > 0 ? VALUE_BYTES - 1 : 1;
+
+    (void)snprintf(text, VALUE_BYTES, "%-*zu", width, number);
+    return slice_of_text(text);
+}
+
 static void put(struct users *u, struct writer *w, struct machine *m)
 {
     Etcdserverpb__PutRequest rq = ETCDSERVERPB__PUT_REQUEST__INIT;
-    char key[32];
+    char key[32], value[VALUE_BYTES];
 
     w->number = u->n_writes;
     w->floor = u->revision;
@@ -126,6 +138,7 @@ static void put(struct users *u, struct writer *w, struct machine *m)
     ARRAY_PUSH(u->writes, u->n_writes, u->room_writes, (struct write){0});
     (void)snprintf(key, sizeof key, "w/%zu", w->number);
     rq.key = bytes_of_text(key);
+    rq.value = bytes_of(value_of(m->site, w->number, value));
     w->query.done = on_put;
     query_send(&w->query, m, "/etcdserverpb.KV/Put", &rq.base,
                &etcdserverpb__put_response__descriptor);
@@ -558,7 +571,7 @@ static void compare_writes(struct machine *m,
     int64_t *found = mem_alloc(s->users->n_writes + 1, sizeof *found);
 
     for (size_t i = 0; i < rs->n_kvs; i++) {
-        char key[32];
+        char key[32], value[VALUE_BYTES];
         size_t number;
 
         (void)snprintf(key, sizeof key, "%.*s", (int)rs->kvs[i]->key.len,
@@ -566,6 +579,10 @@ static void compare_writes(struct machine *m,
         number = strtoul(key + strlen("w/"), NULL, 10);
         ASSERT(number < s->users->n_writes);
         found[number] = rs->kvs[i]->mod_revision;
+        if (!slice_equal(slice_of(rs->kvs[i]->value),
+                         value_of(s, number, value))) {
+            SITE_FAIL(s, "R4: n%u has a wrong value for %s", m->number, key);
+        }
     }
     for (size_t i = 0; i < n; i++) {
         if (!writes[i].is_promised || writes[i].revision > newest) {

@@ -1,0 +1,345 @@
+/*
+ * cache.c - the memory of the newest values, and which long ones are evicted.
+ *
+ *        put              state.db has it              the cache is full
+ *     --------> UNSAVED -------------------> SAVED ----------------------> cold
+ *                                             ^  ^------------------------'  |
+ *                       the entry has used it |     a range has fetched it   |
+ *                                            HELD <--------------------------'
+ *                                                   an entry has fetched it
+ *
+ * UNSAVED values are in the order of their revisions, and SAVED ones in the
+ * order of their last use. A value that STAYS is in no list.
+ */
+#include "server/kv/cache.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "proto/base/bytes.h"
+#include "server/kv/internal.h"
+
+/* Enough values to make room for one fetch, of the largest value too. */
+#define SHRINK_STEPS 4096
+
+/* The block of a long value. */
+struct cached {
+    TAILQ_ENTRY(cached) link;
+    struct record *record;
+    enum cached_state { UNSAVED, SAVED, HELD, STAYS } state;
+    uint8_t data[];
+};
+
+struct cache {
+    TAILQ_HEAD(, cached) lists[STAYS];
+    size_t bytes[STAYS], bytes_max;
+    uint64_t hits, misses;
+    bool (*stays)(struct slice key, int64_t lease); /* may be NULL */
+    /* The next entry waits for these. They are live, so they are not freed. */
+    const struct record *wanted[BATCH_PAIRS_MAX];
+    size_t n_wanted;
+};
+
+struct cache *cache_new(void)
+{
+    struct cache *c = mem_alloc(1, sizeof(*c));
+
+    for (size_t i = 0; i < ARRAY_LENGTH(c->lists); i++) {
+        TAILQ_INIT(&c->lists[i]);
+    }
+    c->bytes_max = SIZE_MAX;
+    return c;
+}
+
+void cache_take_over(struct cache *c, const struct cache *old)
+{
+    c->bytes_max = old->bytes_max;
+    c->hits = old->hits;
+    c->misses = old->misses;
+}
+
+void kv_set_cache_max(struct kv *kv, size_t bytes)
+{
+    kv->cache->bytes_max = bytes;
+}
+
+void kv_set_stays(struct kv *kv, bool (*stays)(struct slice key, int64_t lease))
+{
+    kv->cache->stays = stays;
+}
+
+static size_t cache_bytes(const struct cache *c)
+{
+    return c->bytes[UNSAVED] + c->bytes[SAVED] + c->bytes[HELD];
+}
+
+struct kv_cache_figures kv_cache_figures(const struct kv *kv)
+{
+    const struct cache *c = kv->cache;
+
+    return (struct kv_cache_figures){cache_bytes(c), c->bytes_max, c->hits,
+                                     c->misses};
+}
+
+bool kv_cache_needs_write(const struct kv *kv)
+{
+    return kv->cache->bytes[UNSAVED] > kv->cache->bytes_max;
+}
+
+/* ---- values -------------------------------------------------------------- */
+
+static size_t head_bytes(size_t size)
+{
+    return size > KV_SHORT_BYTES_MAX ? offsetof(struct cached, data) : 0;
+}
+
+uint8_t *value_copy(struct slice bytes)
+{
+    size_t head = head_bytes(bytes.size);
+    uint8_t *block;
+
+    ASSERT(bytes.size <= INT32_MAX);
+    if (bytes.size == 0) {
+        return NULL;
+    }
+    block = mem_realloc(NULL, head + bytes.size, 1); /* not zeroed */
+    return memcpy(block + head, bytes.data, bytes.size);
+}
+
+void *value_block(uint8_t *value, size_t size)
+{
+    return value != NULL ? value - head_bytes(size) : NULL;
+}
+
+static size_t value_bytes(const struct record *r)
+{
+    return block_bytes(head_bytes(r->value_size) + r->value_size);
+}
+
+/* NULL if the value is short or cold. */
+static struct cached *cached_of(const struct record *r)
+{
+    return r->value_size > KV_SHORT_BYTES_MAX
+               ? value_block(r->value, r->value_size)
+               : NULL;
+}
+
+static void enter(struct cache *c, struct cached *v, enum cached_state state)
+{
+    v->state = state;
+    c->bytes[state] += value_bytes(v->record);
+    TAILQ_INSERT_TAIL(&c->lists[state], v, link);
+}
+
+static void leave(struct cache *c, struct cached *v)
+{
+    c->bytes[v->state] -= value_bytes(v->record);
+    TAILQ_REMOVE(&c->lists[v->state], v, link);
+}
+
+static void move(struct cache *c, struct cached *v, enum cached_state state)
+{
+    leave(c, v);
+    enter(c, v, state);
+}
+
+void value_attach(struct kv *kv, struct record *r, uint8_t *value, size_t size)
+{
+    struct cache *c = kv->cache;
+    struct cached *v;
+
+    ASSERT(r->value == NULL);
+    r->value = value;
+    r->value_size = size & INT32_MAX;
+    r->is_cold = false;
+    if ((v = cached_of(r)) != NULL) {
+        v->record = r;
+        v->state = STAYS;
+    }
+    if (v == NULL ||
+        (c->stays != NULL &&
+         c->stays((struct slice){r->key, r->item.key_size}, r->lease))) {
+        kv->owned_bytes += value_bytes(r);
+    } else {
+        enter(c, v, r->mod_revision > kv->persisted ? UNSAVED : SAVED);
+    }
+}
+
+void value_detach(struct kv *kv, struct record *r)
+{
+    struct cached *v = cached_of(r);
+
+    if (v == NULL || v->state == STAYS) {
+        ASSERT(kv->owned_bytes >= value_bytes(r));
+        kv->owned_bytes -= value_bytes(r);
+    } else {
+        leave(kv->cache, v);
+    }
+    r->value = NULL;
+    r->value_size = 0;
+}
+
+void value_use(const struct kv *kv, const struct record *r)
+{
+    struct cached *v = cached_of(r);
+
+    if (v != NULL && v->state != STAYS) {
+        kv->cache->hits++;
+        if (v->state == SAVED) {
+            move(kv->cache, v, SAVED);
+        }
+    }
+}
+
+/* ---- eviction ------------------------------------------------------------ */
+
+/* False: the cache is small enough, or no value may leave it now. */
+static bool evict_one(struct kv *kv)
+{
+    struct cache *c = kv->cache;
+    struct cached *v = TAILQ_FIRST(&c->lists[SAVED]);
+
+    if (v == NULL || cache_bytes(c) <= c->bytes_max || kv->writing) {
+        return false;
+    }
+    ASSERT(v->record->mod_revision <= kv->persisted);
+    value_detach(kv, v->record);
+    v->record->is_cold = true;
+    free(v);
+    return true;
+}
+
+static bool save_one(struct kv *kv)
+{
+    struct cached *v = TAILQ_FIRST(&kv->cache->lists[UNSAVED]);
+
+    if (v == NULL || v->record->mod_revision > kv->persisted) {
+        return false;
+    }
+    move(kv->cache, v, SAVED);
+    return true;
+}
+
+bool cache_shrink(struct kv *kv, size_t n_max)
+{
+    size_t n = 0;
+
+    while (n < n_max && (evict_one(kv) || save_one(kv))) {
+        n++;
+    }
+    return n == n_max;
+}
+
+void cache_release_held(struct kv *kv)
+{
+    struct cached *v;
+
+    while ((v = TAILQ_FIRST(&kv->cache->lists[HELD])) != NULL) {
+        move(kv->cache, v, SAVED);
+    }
+}
+
+/* ---- fetching ------------------------------------------------------------ */
+
+/* NULL if the key does not exist, or its value is in memory. */
+static struct record *find_cold(const struct kv *kv, struct slice key)
+{
+    struct record *r = (struct record *)index_find(kv->index, key);
+
+    return r != NULL && r->is_cold ? r : NULL;
+}
+
+bool kv_is_cold(const struct kv *kv, struct slice key)
+{
+    return find_cold(kv, key) != NULL;
+}
+
+static void add_absent(const struct record *r, struct batch *b)
+{
+    Mvccpb__KeyValue pair;
+
+    ASSERT(r != NULL && r->is_cold);
+    record_pair(r, &pair);
+    batch_add(b, &pair, true, r->sub);
+}
+
+void kv_add_cold(const struct kv *kv, struct slice key, struct batch *b)
+{
+    add_absent(find_cold(kv, key), b);
+}
+
+/* A position names one value for ever. So a fetched value is the right one if
+ * the newest change of its key still has that position. */
+static void take_fetched(struct kv *kv, struct batch *b)
+{
+    const Mvccpb__KeyValue *pair;
+    size_t at = 0;
+    uint32_t sub;
+
+    /* Eviction comes first, so the cache exceeds its size by one fetch. */
+    (void)cache_shrink(kv, SHRINK_STEPS);
+    b->has_fetched = false;
+    while ((pair = batch_next_fetched(b, &at, &sub)) != NULL) {
+        struct record *r = find_cold(kv, slice_of(pair->key));
+
+        if (r == NULL || r->mod_revision != pair->mod_revision ||
+            r->sub != sub) {
+            continue;
+        }
+        kv->cache->misses++;
+        if (kv->writing) {
+            continue; /* nothing could be evicted for it */
+        }
+        value_attach(kv, r, value_copy(slice_of(pair->value)), pair->value.len);
+    }
+}
+
+void kv_cache_fetched(struct kv *kv, struct batch *b)
+{
+    if (b->has_fetched) {
+        take_fetched(kv, b);
+    }
+}
+
+/* ---- an entry that waits ------------------------------------------------- */
+
+bool cache_want(struct kv *kv, const struct record *r)
+{
+    struct cache *c = kv->cache;
+
+    ASSERT(r->is_cold && !kv->writing);
+    if (c->n_wanted < BATCH_PAIRS_MAX) {
+        c->wanted[c->n_wanted++] = r;
+    }
+    return c->n_wanted < BATCH_PAIRS_MAX;
+}
+
+bool kv_is_waiting(const struct kv *kv)
+{
+    return kv->cache->n_wanted > 0;
+}
+
+void kv_add_wanted(const struct kv *kv, struct batch *b)
+{
+    for (size_t i = 0; i < kv->cache->n_wanted; i++) {
+        const struct record *r = kv->cache->wanted[i];
+
+        if (r->is_cold) { /* else a range has fetched it meanwhile */
+            add_absent(r, b);
+        }
+    }
+}
+
+void kv_supply_wanted(struct kv *kv, struct batch *b)
+{
+    ASSERT(!kv->writing);
+    take_fetched(kv, b);
+    for (size_t i = 0; i < kv->cache->n_wanted; i++) {
+        struct cached *v = cached_of(kv->cache->wanted[i]);
+
+        if (v != NULL && v->state == SAVED) {
+            move(kv->cache, v, HELD);
+        }
+    }
+    kv->cache->n_wanted = 0;
+}

@@ -1,0 +1,384 @@
+/*
+ * test_cache.c - a state machine with a cache of one byte gives the results of
+ * one that has all values in memory, and needs little memory for that.
+ */
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "proto/base/bytes.h"
+#include "raft/base.h"
+#include "server/state/changeset.h"
+#include "server/statedb/statedb.h"
+#include "tests/server/state_machine.h"
+#include "tests/server/suite.h"
+#include "tests/suite.h"
+
+#define KEYS 12
+#define OP(name) ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_##name
+
+/* all has every value; m has its long values in db. */
+static struct state_machine all, m;
+static struct statedb *db;
+static struct rng rng;
+static size_t n_fetches, cache_bytes_max; /* the latter: at any fetch */
+
+static size_t cache_bytes(void)
+{
+    return kv_cache_figures(state_machine_kv(&m)).bytes;
+}
+
+static bool fetch(void *context, int64_t mod_revision, int64_t sub,
+                  struct arena *arena, Mvccpb__KeyValue *kv)
+{
+    (void)context;
+    n_fetches++;
+    if (cache_bytes() > cache_bytes_max) {
+        cache_bytes_max = cache_bytes();
+    }
+    return state_machine_fetch_statedb(db, mod_revision, sub, arena, kv);
+}
+
+static void start(void)
+{
+    char path[300], error[300];
+
+    snprintf(path, sizeof(path), "%s/state.db", suite_directory());
+    ck_assert_msg(statedb_open(path, NULL, 1, 2, &db, error, sizeof(error)) ==
+                      STATEDB_OK,
+                  "%s", error);
+    state_machine_init(&m, fetch, NULL);
+    m.work_max = 3;
+    ck_assert_int_eq(statedb_load(db, m.applier), STATEDB_OK);
+    kv_set_cache_max(state_machine_kv(&m), 1);
+}
+
+static void setup(void)
+{
+    n_fetches = cache_bytes_max = 0;
+    state_machine_init(&all, NULL, NULL);
+    start();
+}
+
+static void teardown(void)
+{
+    state_machine_release(&all);
+    state_machine_release(&m);
+    statedb_close(db);
+}
+
+static void evict(void)
+{
+    while (applier_work(m.applier, 10)) {
+    }
+}
+
+static void save_and_evict(void)
+{
+    struct changeset *c = applier_take_changes(m.applier);
+
+    if (c != NULL) {
+        ck_assert_int_eq(statedb_write(db, &c, 1), STATEDB_OK);
+        applier_persisted(m.applier, changeset_index(c));
+        changeset_free(c);
+    }
+    evict();
+    ck_assert_uint_eq(cache_bytes(), 0);
+}
+
+static void restart(void)
+{
+    save_and_evict();
+    state_machine_release(&m);
+    statedb_close(db);
+    start();
+}
+
+/* ---- requests ------------------------------------------------------------ */
+
+static unsigned below(unsigned n)
+{
+    return (unsigned)rng_below(&rng, n);
+}
+
+static ProtobufCBinaryData text(const char *s)
+{
+    return bytes_of(slice_of_text(s));
+}
+
+static char *key_of(unsigned number)
+{
+    return arena_printf(&all.arena, "k%04u", number);
+}
+
+static char *value_of(unsigned number, int size)
+{
+    return arena_printf(&all.arena, "%-*u", size, number);
+}
+
+static void put_in_both(const char *key, const char *value, int64_t lease)
+{
+    ck_assert_int_eq(state_machine_put(&all, key, value, lease), ST_OK);
+    ck_assert_int_eq(state_machine_put(&m, key, value, lease), ST_OK);
+}
+
+static Etcdserverpb__TxnRequest *new_txn(size_t room)
+{
+    Etcdserverpb__TxnRequest *rq = arena_alloc(&all.arena, sizeof(*rq));
+
+    etcdserverpb__txn_request__init(rq);
+    rq->compare = arena_alloc(&all.arena, room * sizeof(void *));
+    rq->success = arena_alloc(&all.arena, room * sizeof(void *));
+    rq->failure = arena_alloc(&all.arena, room * sizeof(void *));
+    return rq;
+}
+
+static void add_comparison(Etcdserverpb__TxnRequest *rq, const char *key,
+                           const char *end, unsigned result, const char *value)
+{
+    Etcdserverpb__Compare *c = arena_alloc(&all.arena, sizeof(*c));
+
+    etcdserverpb__compare__init(c);
+    c->key = text(key);
+    c->range_end = text(end);
+    c->result = result;
+    c->target = ETCDSERVERPB__COMPARE__COMPARE_TARGET__VALUE;
+    c->target_union_case = ETCDSERVERPB__COMPARE__TARGET_UNION_VALUE;
+    c->value = text(value);
+    rq->compare[rq->n_compare++] = c;
+}
+
+/* value NULL: with ignore_value. */
+static Etcdserverpb__RequestOp *put_op(const char *key, const char *value)
+{
+    Etcdserverpb__RequestOp *op = arena_alloc(&all.arena, sizeof(*op));
+
+    etcdserverpb__request_op__init(op);
+    op->request_case = OP(PUT);
+    op->request_put = arena_alloc(&all.arena, sizeof(*op->request_put));
+    etcdserverpb__put_request__init(op->request_put);
+    op->request_put->key = text(key);
+    op->request_put->value = text(value != NULL ? value : "");
+    op->request_put->ignore_value = value == NULL;
+    return op;
+}
+
+/* The digest has all values that were written. */
+static enum status apply_to_both(Pawl__Command__V1__Command *c)
+{
+    enum status st = state_machine_command(&all, c);
+
+    ck_assert_int_eq(state_machine_command(&m, c), st);
+    ck_assert_uint_eq(applier_digest(m.applier), applier_digest(all.applier));
+    ck_assert_uint_eq(kv_memory_bytes(state_machine_kv(&m)),
+                      kv_memory_bytes(state_machine_kv(&all)));
+    ck_assert_pstr_eq(m.out.text, all.out.text);
+    return st;
+}
+
+static enum status txn_in_both(Etcdserverpb__TxnRequest *rq)
+{
+    Pawl__Command__V1__Command c = PAWL__COMMAND__V1__COMMAND__INIT;
+
+    c.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_TXN;
+    c.txn = rq;
+    return apply_to_both(&c);
+}
+
+static char *random_value(void)
+{
+    return value_of(below(4), below(5) == 0 ? 512 : 513);
+}
+
+static Etcdserverpb__RequestOp *random_put(unsigned key)
+{
+    return put_op(key_of(key % KEYS), below(2) ? random_value() : NULL);
+}
+
+/* Its lists write the keys from first on. */
+static Etcdserverpb__TxnRequest *random_txn(unsigned first, unsigned depth)
+{
+    Etcdserverpb__TxnRequest *rq = new_txn(3);
+
+    for (unsigned n = below(3); n > 0; n--) {
+        add_comparison(rq, key_of(below(KEYS)),
+                       below(3) == 0 ? key_of(below(KEYS + 1)) : "", below(4),
+                       random_value());
+    }
+    rq->success[rq->n_success++] = random_put(first);
+    rq->success[rq->n_success++] = random_put(first + 1);
+    rq->failure[rq->n_failure++] = random_put(first + 1);
+    if (depth > 0 && below(2) == 0) {
+        Etcdserverpb__RequestOp *op = put_op("", "");
+
+        op->request_case = OP(TXN);
+        op->request_txn = random_txn(first + 2, depth - 1);
+        rq->success[rq->n_success++] = op;
+    }
+    return rq;
+}
+
+static void check_same_pair(const Mvccpb__KeyValue *a,
+                            const Mvccpb__KeyValue *b)
+{
+    ck_assert(slice_equal(slice_of(a->key), slice_of(b->key)) &&
+              slice_equal(slice_of(a->value), slice_of(b->value)) &&
+              a->mod_revision == b->mod_revision && a->version == b->version &&
+              a->create_revision == b->create_revision);
+}
+
+static void put_with_previous_pair(void)
+{
+    Pawl__Command__V1__Command c = PAWL__COMMAND__V1__COMMAND__INIT;
+    Etcdserverpb__RangeResponse rs;
+
+    c.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_PUT;
+    c.put = random_put(below(KEYS))->request_put;
+    c.put->prev_kv = true;
+    ck_assert_int_eq(apply_to_both(&c), ST_OK);
+    if (m.out.prev_kvs.rq != NULL) {
+        ck_assert_ptr_null(m.out.put.prev_kv);
+        ck_assert_int_eq(scan_within(state_machine_kv(&m), &m.out.prev_kvs,
+                                     fetch, NULL, &m.arena, &rs),
+                         ST_OK);
+        m.out.put.prev_kv = rs.kvs[0];
+    }
+    check_same_pair(m.out.put.prev_kv, all.out.put.prev_kv);
+}
+
+static void check_all_pairs(bool keys_only)
+{
+    Etcdserverpb__RangeRequest rq = ETCDSERVERPB__RANGE_REQUEST__INIT;
+    Etcdserverpb__RangeResponse expected = ETCDSERVERPB__RANGE_RESPONSE__INIT;
+    Etcdserverpb__RangeResponse got = expected;
+
+    rq.key = text("k");
+    rq.range_end = text("l");
+    rq.keys_only = keys_only;
+    ck_assert_int_eq(state_machine_range(&all, &rq, &expected), ST_OK);
+    ck_assert_int_eq(state_machine_range(&m, &rq, &got), ST_OK);
+    ck_assert_uint_eq(got.n_kvs, expected.n_kvs);
+    for (size_t i = 0; i < got.n_kvs; i++) {
+        check_same_pair(got.kvs[i], expected.kvs[i]);
+    }
+}
+
+/* ---- tests --------------------------------------------------------------- */
+
+START_TEST(random_writes_have_the_same_results_with_cold_values)
+{
+    rng_init(&rng, 1);
+    for (unsigned i = 0; i < KEYS; i++) {
+        put_in_both(key_of(i), random_value(), 0);
+    }
+    for (unsigned i = 0; i < 1000; i++) {
+        ck_assert_int_eq(txn_in_both(random_txn(below(KEYS), 2)), ST_OK);
+        evict();
+        if (below(4) == 0) {
+            put_with_previous_pair();
+        }
+        if (below(10) == 0) {
+            check_all_pairs(below(2));
+        }
+        if (below(4) == 0) {
+            save_and_evict();
+        }
+    }
+    ck_assert_uint_gt(kv_cache_figures(state_machine_kv(&m)).misses, 500);
+}
+END_TEST
+
+START_TEST(start_reads_only_the_long_values_of_lock_entries)
+{
+    const char *value = value_of(1, 5000);
+
+    ck_assert_int_eq(state_machine_grant(&all, 7, 100), ST_OK);
+    ck_assert_int_eq(state_machine_grant(&m, 7, 100), ST_OK);
+    put_in_both("k/7", value, 7);
+    put_in_both("k/8", value, 7);
+    for (int i = 0; i < 2; i++) {
+        save_and_evict();
+        ck_assert(slice_is(state_machine_get(&m, "k/7").value, value));
+        ck_assert(state_machine_get(&m, "k/8").is_cold);
+        ck_assert_uint_gt(kv_memory_bytes(state_machine_kv(&m)), 5000);
+        ck_assert_uint_lt(kv_memory_bytes(state_machine_kv(&m)), 10000);
+        restart();
+    }
+    check_all_pairs(true);
+    ck_assert_uint_eq(n_fetches, 0);
+    check_all_pairs(false);
+    ck_assert_uint_eq(n_fetches, 1);
+}
+END_TEST
+
+START_TEST(value_that_was_read_last_is_evicted_last)
+{
+    Etcdserverpb__RangeRequest rq = ETCDSERVERPB__RANGE_REQUEST__INIT;
+    Etcdserverpb__RangeResponse rs = ETCDSERVERPB__RANGE_RESPONSE__INIT;
+    struct kv *kv = state_machine_kv(&m);
+
+    kv_set_cache_max(kv, SIZE_MAX);
+    put_in_both("a", value_of(1, 1000), 0);
+    put_in_both("b", value_of(2, 1000), 0);
+    kv_persisted(kv, kv_revision(kv));
+    evict();
+    rq.key = text("a");
+    ck_assert(kv_range(kv, &rq, &m.arena, &rs, &(size_t){0}, SIZE_MAX));
+    kv_set_cache_max(kv, 1500);
+    evict();
+    ck_assert(!kv_is_cold(kv, slice_of_text("a")));
+    ck_assert(kv_is_cold(kv, slice_of_text("b")));
+    ck_assert_uint_eq(kv_cache_figures(kv).hits, 1);
+}
+END_TEST
+
+START_TEST(comparison_of_many_cold_values_needs_the_memory_of_one_fetch)
+{
+    Etcdserverpb__TxnRequest *rq = new_txn(1);
+
+    for (unsigned i = 0; i < 300; i++) {
+        put_in_both(key_of(i), value_of(i, 20000), 0);
+    }
+    restart();
+    add_comparison(rq, "k", "l",
+                   ETCDSERVERPB__COMPARE__COMPARE_RESULT__NOT_EQUAL,
+                   value_of(299, 20000));
+    ck_assert_int_eq(txn_in_both(rq), ST_OK);
+    ck_assert(!m.out.txn.response.succeeded);
+    ck_assert_uint_eq(n_fetches, 300);
+    ck_assert_uint_lt(cache_bytes_max, 400000);
+}
+END_TEST
+
+/* 64 values of 1 MiB are just within the limit. */
+START_TEST(limit_of_ignore_value_does_not_depend_on_the_cache)
+{
+    Etcdserverpb__TxnRequest *rq = new_txn(70);
+    const char *value = value_of(1, 1 << 20);
+
+    for (unsigned i = 0; i < 70; i++) {
+        put_in_both(key_of(i), value, 0);
+        rq->success[rq->n_success++] = put_op(key_of(i), NULL);
+    }
+    save_and_evict();
+    ck_assert_int_eq(txn_in_both(rq), ST_COPY_TOO_LARGE);
+    ck_assert_uint_lt(n_fetches, 70);
+    save_and_evict();
+    rq->n_success = 64;
+    m.between_steps = evict;
+    ck_assert_int_eq(txn_in_both(rq), ST_OK);
+}
+END_TEST
+
+int main(void)
+{
+    const TTest *const tests[] = {
+        random_writes_have_the_same_results_with_cold_values,
+        start_reads_only_the_long_values_of_lock_entries,
+        value_that_was_read_last_is_evicted_last,
+        comparison_of_many_cold_values_needs_the_memory_of_one_fetch,
+        limit_of_ignore_value_does_not_depend_on_the_cache,
+    };
+
+    return suite_run_with("cache", tests, ARRAY_LENGTH(tests), setup, teardown);
+}
