@@ -148,6 +148,38 @@ def test_lead_campaigns_again_after_a_loss(client: pawl.Client, name: str) -> No
     assert client.leader(name) is None
 
 
+def test_any_error_after_a_loss_is_followed_by_a_campaign(
+    server: Server, client: pawl.Client, name: str
+) -> None:
+    runs = []
+
+    def work(lock: pawl.Lock | pawl.aio.Lock) -> int:
+        runs.append(lock.token)
+        if len(runs) % 2:
+            client.delete(lock.key)
+        return len(runs)
+
+    def blocking(lock: pawl.Lock) -> int:
+        if work(lock) % 2 and lock.wait_lost(60):
+            raise OSError("another store has refused the token")
+        return len(runs)
+
+    async def asynchronous(lock: pawl.aio.Lock) -> int:
+        if work(lock) % 2:
+            try:
+                await asyncio.sleep(60)
+            finally:
+                raise OSError("another store has refused the token")
+        return len(runs)
+
+    async def main() -> int:
+        async with pawl.aio.connect(server.endpoint, timeout=30) as other:
+            return await other.lead(name, "me", asynchronous)
+
+    assert client.lead(name, "me", blocking) == 2
+    assert asyncio.run(main()) == 4
+
+
 def test_blocking_lead_refuses_an_async_function(client: pawl.Client, name: str) -> None:
     async def work(lock: pawl.Lock) -> None:
         pass

@@ -8,7 +8,7 @@ from functools import partial
 from typing import Any
 
 from . import _keys, aio
-from ._errors import Fenced, LockLost, NotAcquired, PawlError
+from ._errors import Fenced, LockLost, NotAcquired
 from ._keys import Value
 from ._settings import Path
 from ._thread import LoopThread
@@ -172,8 +172,8 @@ class Client(Writer):
         """Run `function(lock)` in this thread whenever this process leads the election `name`.
 
         Other clients see `value` as the leader. After a loss of the leadership, `lock.is_held`
-        is false and its writes raise `Fenced`. The function must then return or let that error
-        pass, and the next campaign begins. If it returns or fails while it leads, the process
+        is false and its writes raise `Fenced`. The function must then return or raise an
+        error, and the next campaign begins. If it returns or fails while it leads, the process
         resigns and this call ends in the same way.
 
         Setting `stop` ends a campaign, and this call returns None. For a leader it makes
@@ -188,10 +188,11 @@ class Client(Writer):
             try:
                 with Lock(core, self._thread) as lock:
                     return function(lock)
-            except PawlError as error:
+            except Exception as error:
                 was_stopped = stop and stop.is_set() and isinstance(error, Fenced | NotAcquired)
                 if not (core.loss or was_stopped):
                     raise
+                core._report_after_loss(error)
         return None
 
     def leader(self, name: Data) -> KeyValue | None:

@@ -253,6 +253,11 @@ class Lock(Writer):
     def _lost(self, reason: str) -> LockLost:
         return LockLost(f"lock {self.name!r} was lost: {reason}")
 
+    def _report_after_loss(self, error: Exception) -> None:
+        """Log the error of a deposed leader. Another store may have refused its token."""
+        if not isinstance(error, PawlError):
+            log.warning("the leader of %r has failed after its loss", self.name, exc_info=error)
+
     def _notice_loss(self) -> None:
         if self.token and not self._ends:
             if self._time_left() <= 0:

@@ -115,9 +115,10 @@ class Client(_keys.Writer):
             try:
                 async with lock:
                     return await function(lock)
-            except PawlError:
+            except Exception as error:
                 if not lock.loss:
                     raise
+                lock._report_after_loss(error)
 
     async def leader(self, name: Data) -> KeyValue | None:
         """Return the key and value of the leader of an election, or None if it has none."""
