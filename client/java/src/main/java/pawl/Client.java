@@ -165,9 +165,10 @@ public final class Client extends KeyWriter implements AutoCloseable {
    * timeout, and the locks expire. Later calls throw {@link NotAppliedException}.
    */
   @Override
-  public void close() {
+  public synchronized void close() { // A second caller waits, or the program could exit too early.
     if (isClosed.compareAndSet(false, true)) {
       Deadline deadline = Deadline.in(transport.timeout);
+      locks.forEach(Lock::giveUp); // The lease of a new lock may still be among the waiters.
       waiters.forEach(lease -> lease.revoke(deadline));
       locks.forEach(lock -> lock.release(deadline));
       session.close(deadline);
