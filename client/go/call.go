@@ -92,6 +92,8 @@ func call[T any, R response[T]](ctx context.Context, c *Client, r request) (*T, 
 			return nil, because(f.kind, f.err)
 		case f.outcome != outcomeNotApplied && r.isWrite:
 			inDoubt = true
+		case wait > 0 && (errors.Is(f.err, rpctypes.ErrCorrupt) || errors.Is(f.err, rpctypes.ErrNoSpace)):
+			f.mayRetry = true // A waiter keeps its place while the cluster is frozen or full.
 		}
 		if !f.mayRetry || inDoubt && r.isOnce {
 			return fail(because(f.kind, f.err))

@@ -25,6 +25,7 @@ type lease struct {
 
 	mu        sync.Mutex
 	renewedAt time.Duration // by now()
+	isTimed   bool          // The clock can end it: see startClock.
 }
 
 var (
@@ -46,7 +47,6 @@ func (c *Client) keep(id int64, ttl, sentAt time.Duration, letExpire bool) *leas
 	l := &lease{client: c, id: id, ttl: ttl, renewedAt: sentAt, done: make(chan struct{})}
 	l.ctx, l.end = context.WithCancelCause(context.Background())
 	stop := context.AfterFunc(c.ctx, func() { l.remaining(0) })
-	l.watchClock()
 
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -73,7 +73,7 @@ func (l *lease) remaining(sentAt time.Duration) time.Duration {
 	defer l.mu.Unlock()
 	t := now()
 	switch cause := context.Cause(l.client.ctx); {
-	case t >= l.renewedAt+l.ttl:
+	case l.isTimed && t >= l.renewedAt+l.ttl:
 		l.end(errExpired)
 	case cause == ErrClosed:
 		l.end(ErrReleased)
@@ -89,6 +89,15 @@ func (l *lease) remaining(sentAt time.Duration) time.Duration {
 func (l *lease) err() error {
 	l.remaining(0)
 	return context.Cause(l.ctx)
+}
+
+// startClock makes the lease end when its TTL has passed without a renewal. The
+// lease of a waiter does not, so that it keeps its place through an outage.
+func (l *lease) startClock() {
+	l.mu.Lock()
+	l.isTimed = true
+	l.mu.Unlock()
+	l.watchClock()
 }
 
 // watchClock ends the lease on time. It looks at least once a second, because
@@ -109,22 +118,27 @@ func (l *lease) release() bool {
 // renew renews l after each third of its TTL, until it ends.
 func (c *Client) renew(l *lease) {
 	for sleep(l.ctx, l.remaining(0)-l.ttl*2/3) {
-		var sentAt time.Duration
-		ctx, cancel := context.WithTimeout(l.ctx, l.remaining(0))
-		out, err := call[pb.LeaseKeepAliveResponse](ctx, c, request{
-			method:  pb.Lease_LeaseKeepAlive_FullMethodName, // a stream of one message
-			in:      &pb.LeaseKeepAliveRequest{ID: l.id},
-			prepare: stamp(&sentAt),
-		})
-		cancel()
-		switch {
-		case err != nil:
-			sleep(l.ctx, min(l.ttl/10, 250*time.Millisecond))
-		case out.TTL <= 0:
-			l.end(errLeaseGone)
-		default:
-			l.remaining(sentAt)
-		}
+		c.renewOnce(l.ctx, l)
+	}
+}
+
+// renewOnce makes one call, and pauses if that fails.
+func (c *Client) renewOnce(ctx context.Context, l *lease) {
+	var sentAt time.Duration
+	limited, cancel := context.WithTimeout(ctx, l.ttl*2/3)
+	defer cancel()
+	out, err := call[pb.LeaseKeepAliveResponse](limited, c, request{
+		method:  pb.Lease_LeaseKeepAlive_FullMethodName, // a stream of one message
+		in:      &pb.LeaseKeepAliveRequest{ID: l.id},
+		prepare: stamp(&sentAt),
+	})
+	switch {
+	case err != nil:
+		sleep(ctx, min(l.ttl/10, 250*time.Millisecond))
+	case out.TTL <= 0:
+		l.end(errLeaseGone)
+	default:
+		l.remaining(sentAt)
 	}
 }
 

@@ -226,7 +226,10 @@ func (c *Client) queue(ctx context.Context, o *lockOptions, timeLeft func() time
 			return nil, errPlaceLost
 		case err != nil && (!errors.Is(err, ErrUnavailable) || timeLeft() <= 0):
 			return nil, err
+		case err == nil && out.Acquired && lease.remaining(0) < lease.ttl/3:
+			c.renewOnce(ctx, lease) // After a pause or an outage, the lease may be about to end.
 		case err == nil && out.Acquired:
+			lease.startClock()
 			l := &Lock{lease: lease, key: string(out.Key), token: out.Token, holderToken: out.HolderToken}
 			l.writer = writer{c, l}
 			return l, nil

@@ -68,7 +68,9 @@ func (c *Client) openSession(ctx context.Context) (*session, error) {
 			return nil, err
 		}
 		// A session that ends by the clock may still resolve a write in doubt.
-		return &session{c.keep(out.Lease, time.Duration(out.TTL)*time.Second, sentAt, true), out.Session}, nil
+		lease := c.keep(out.Lease, time.Duration(out.TTL)*time.Second, sentAt, true)
+		lease.startClock()
+		return &session{lease, out.Session}, nil
 	})
 }
 

@@ -128,10 +128,10 @@ func (c *Client) watch(parent context.Context, m *mirror, changed onChange) bool
 		switch {
 		case c.checkCluster(out) != nil:
 			return true
-		case out.CompactRevision != 0:
-			m.revision = 0
-			return true
 		case out.Canceled:
+			if !out.Created { // The next events are compacted, or too large for a watch.
+				m.revision = 0
+			}
 			return true
 		case !out.Created && len(out.Events) == 0:
 			m.revision = max(m.revision, out.Header.GetRevision())

@@ -10,6 +10,7 @@ import signal
 import socket
 import subprocess
 import time
+import urllib.request
 
 TOP = pathlib.Path(__file__).resolve().parents[2]
 BUILD = TOP / os.environ.get("B", "build/release")
@@ -142,6 +143,14 @@ class Cluster:
         done = self.run(*words, "--command-timeout=60s", text=text, endpoints=",".join(running))
         assert done.returncode == 0, done.stderr
         return done.stdout
+
+    def post(self, path, body, token=""):
+        """Call the JSON API of the first member, and return the response."""
+        url = f"http://{self.members[0].endpoint}/v3/{path}"
+        headers = {"Authorization": token} if token else {}
+        request = urllib.request.Request(url, json.dumps(body).encode(), headers)
+        with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request) as response:
+            return json.load(response)
 
     def pairs(self, *arguments):
         pairs = json.loads(self.ctl("get", *arguments, "-w", "json")).get("kvs", [])

@@ -1,9 +1,7 @@
 """Members that fail, logins that expire, and servers that are not the expected one."""
 
-import json
 import shutil
 import urllib.error
-import urllib.request
 
 import pytest
 from cluster import until
@@ -55,21 +53,14 @@ def test_clients_go_on_when_the_quorum_returns(start, cluster):
 def wait_until_tokens_have_expired(cluster):
     """Log in, and wait until that token is refused: all older ones are then, too."""
 
-    def post(path, body, token=""):
-        url = f"http://{cluster.members[0].endpoint}/v3/{path}"
-        headers = {"Authorization": token} if token else {}
-        request = urllib.request.Request(url, json.dumps(body).encode(), headers)
-        with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request) as response:
-            return json.load(response)
-
     def is_refused():
         try:
-            post("kv/range", {"key": "aw=="}, token)
+            cluster.post("kv/range", {"key": "aw=="}, token)
         except urllib.error.HTTPError as error:
             return error.code == 401
         return False
 
-    token = post("auth/authenticate", {"name": "root", "password": "root"})["token"]
+    token = cluster.post("auth/authenticate", {"name": "root", "password": "root"})["token"]
     until(is_refused)
 
 

@@ -2,6 +2,7 @@
 
 import pytest
 from cluster import until
+from driver import NAMES
 
 
 def test_keys_are_written_read_and_deleted(start):
@@ -127,3 +128,19 @@ def test_view_continues_after_a_compaction(start, cluster, network):
     client.wait_for_view("config/new=2")
     cluster.ctl("put", "config/new", "4")
     client.wait_for_view("config/new=4")
+
+
+@pytest.mark.cluster(size=1, flags=[f"--memory-limit={32 * 2**20}"])
+@pytest.mark.parametrize("name", [name for name in NAMES if name != "c"])
+def test_view_continues_after_a_revision_too_large_for_a_watch(start_driver, name, cluster):
+    """libpawl has no views: its watch reports the error to the program."""
+    client = start_driver(name, verbose=False)
+    assert client("view config/") == "ok"
+    client.wait_for_view("")
+    for batch in range(12):
+        puts = "".join(f"put config/{batch}-{n}-{'k' * 30000} v\n" for n in range(25))
+        cluster.ctl("txn", text=f"\n{puts}\n\n")
+    until(lambda: client.events[-1].count("=v") == 300)
+    cluster.ctl("del", "config/", "--prefix")
+    cluster.ctl("put", "config/new", "1")
+    client.wait_for_view("config/new=1")

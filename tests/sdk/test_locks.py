@@ -2,6 +2,7 @@
 
 import time
 
+import pytest
 from cluster import until
 
 
@@ -146,6 +147,34 @@ def test_waiter_whose_grant_was_lost_gets_the_lock(start, cluster, network):
     network.heal()
     token = int(waiter.receive())
     assert cluster.queue("job") == [token]
+
+
+def test_waiter_with_a_delay_does_not_queue_behind_its_own_key(start, cluster, network):
+    holder, waiter = start(endpoints=cluster.endpoints), start()
+    assert holder("lock job ttl=600").isdigit()
+    waiter.send("lock job ttl=2 delay=600")
+    until(lambda: len(cluster.queue("job")) == 2)
+    network.cut()
+    time.sleep(3)  # the TTL passes by the waiter's clock, which shows in no event
+    network.heal()
+    assert holder("unlock") == "ok"
+    token = int(waiter.receive())
+    assert cluster.queue("job") == [token]
+
+
+@pytest.mark.parametrize("alarm", ["CORRUPT", "NOSPACE"])
+def test_waiter_keeps_its_place_in_a_frozen_or_full_cluster(start, cluster, alarm):
+    holder, waiter = start(), start(timeout_s=3)
+    assert holder("lock job ttl=600").isdigit()
+    waiter.send("lock job ttl=600")
+    until(lambda: len(cluster.queue("job")) == 2)
+    tokens = cluster.queue("job")
+    cluster.post("maintenance/alarm", {"action": "ACTIVATE", "alarm": alarm})
+    time.sleep(4)  # the waiter repeats its request; nothing must happen
+    assert start()("delete k") == ("0" if alarm == "NOSPACE" else "error not-applied")
+    cluster.post("maintenance/alarm", {"action": "DEACTIVATE", "alarm": alarm})
+    assert holder("unlock") == "ok"
+    assert waiter.receive() == str(tokens[1])
 
 
 def test_leader_campaigns_again_after_a_loss(start, cluster):

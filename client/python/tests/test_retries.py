@@ -4,12 +4,14 @@ import asyncio
 import json
 import socket
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from typing import Any
 
 import pytest
 from aiohttp import web
 
 import pawl
+from pawl.testing import Server
 
 HEADER = {"cluster_id": "255", "revision": "7"}
 Step = tuple[int, str, str] | str  # A code, its text and pawl-outcome; or a word.
@@ -126,6 +128,19 @@ def test_outcome_of_a_write(steps: list[Step], expected: object, sessions: int) 
 
 def test_member_that_hangs_costs_one_attempt() -> None:
     assert Member(["hang", "ok"]).serve(put, timeout=3) == 7
+
+
+def test_caller_with_a_short_timeout_gets_away_from_a_member_that_hangs(server: Server) -> None:
+    async def read(endpoints: list[str]) -> None:
+        async with pawl.aio.connect(endpoints, timeout=600) as client:
+            for _ in range(100):
+                with suppress(asyncio.TimeoutError):
+                    await asyncio.wait_for(client.get("key"), 0.3)
+                    return
+        pytest.fail("all calls went to the member that hangs")
+
+    with socket.create_server(("127.0.0.1", 0)) as hangs:
+        asyncio.run(read([f"127.0.0.1:{hangs.getsockname()[1]}", server.endpoint]))
 
 
 def test_timeout_tells_whether_a_write_may_be_applied() -> None:

@@ -20,12 +20,14 @@ from ._types import Json
 log = logging.getLogger("pawl")
 
 SLOTS = 64
+_SLOW = 0.05  # The seconds after which a cancelled attempt counts against its member.
 LEASE_NOT_FOUND = "requested lease not found"
 NOT_THE_HOLDER = "fencing token is not the holder's"
 _NO_METADATA = "pawl-fence-key-bin and pawl-fence-token must come together"
 _STALE_LOGIN = ("invalid auth token", "revision of auth store is old", "user name is empty")
 _STALE_SESSION = ("pawl: unknown session", "pawl: the session has used")
 _OTHER_MEMBER = ("not supported for learner", "not a primary lessor", "this member was removed")
+_FROZEN_OR_FULL = ("corrupt cluster", "database space exceeded")
 _DENIED = ("permission denied", "authentication failed", *_STALE_LOGIN)
 _FENCED = (NOT_THE_HOLDER, "below a guarded prefix", "token of a shared lock")
 _TRANSIENT = (Code.UNAVAILABLE, Code.DEADLINE_EXCEEDED, Code.CANCELLED)
@@ -149,7 +151,9 @@ class Connection:
                         return await self._post(path, body, token, {}, limit + left)
                     except Failure as failure:
                         last = failure
-                        if not self._recover(failure, token, write):
+                        # A waiter keeps its place while the cluster is frozen or full.
+                        waits_on = wait and mentions(failure, *_FROZEN_OR_FULL)
+                        if not waits_on and not self._recover(failure, token, write):
                             raise self._error(failure, write) from failure
                     await self.back_off(attempts, limit)
                     # An attempt without time for its response would only leave a doubt.
@@ -318,7 +322,14 @@ class Connection:
     ) -> Json:
         endpoint = self._endpoint
         headers = {**self._headers(token), **(headers or {})}
-        response = await endpoint.post(path, body, headers, limit or self.timeout / 3)
+        start = time.monotonic()
+        try:
+            response = await endpoint.post(path, body, headers, limit or self.timeout / 3)
+        except asyncio.CancelledError:
+            # A caller with a short timeout of its own must also get away from a member that hangs.
+            if "wait_ms" not in body and time.monotonic() - start > _SLOW:
+                self._leave(endpoint)
+            raise
         self._check_cluster(endpoint, response)
         return response
 

@@ -101,6 +101,10 @@ record Failure(int code, String text, String outcome, Throwable cause) {
         || says("pawl: not applied", "rpc not supported for learner", "this member was removed");
   }
 
+  boolean isFrozenOrFull() {
+    return says("etcdserver: corrupt cluster", "database space exceeded");
+  }
+
   boolean needsLogin() {
     return says("invalid auth token", "revision of auth store is old", "user name is empty");
   }

@@ -101,7 +101,7 @@ final class Transport {
         authToken.compareAndSet(token, null);
       } else if (failure.isTemporary() || (call.isWrite() && failure.outcome().equals("unknown"))) {
         leaveEndpoint(call);
-      } else {
+      } else if (call.serverWait.isZero() || !failure.isFrozenOrFull()) { // A waiter goes on.
         throw endIfOtherCluster(failure.toException());
       }
       long pause = failures < endpoints.size() ? 0 : pauseNanos(failures / endpoints.size(), call);
