@@ -81,6 +81,7 @@ enum pawl_status pawl_lease_revoke(struct pawl *p, int64_t lease,
         ETCD_REQUEST("Lease/LeaseRevoke", &m, lease_revoke),
         .retry = RETRY_IDEMPOTENT,
         .has_effect = true,
+        .sequence = SEQUENCE_IF_OPEN, /* it stops a late request for a lock */
         .done_if = CAUSE_NO_LEASE,
         .convert = header_convert,
     };

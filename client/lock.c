@@ -3,7 +3,8 @@
  *
  * The lease id of a lock is chosen here, before the first attempt. That makes
  * Acquire idempotent: a repeated attempt finds the key that the attempt before
- * put into the lock queue. And revoking the lease undoes all attempts.
+ * put into the lock queue. Revoking the lease undoes all attempts, and the
+ * higher sequence of the revoke stops those that are still on their way.
  */
 #include "client/internal.h"
 
@@ -26,9 +27,10 @@ struct acquire {
     Pawl__V1__AcquireRequest message;
     uint64_t wait_until_ms; /* of clock_ms(), or NO_DEADLINE */
     int cancel_fd;
-    int64_t delay_s;   /* a part of message.ttl */
+    int64_t delay_s;    /* a part of message.ttl */
     struct reply reply; /* of the last request */
     bool may_stay;      /* a key of message.lease may be in the queue */
+    bool may_come_late; /* an attempt had no response, and no sequence */
 };
 
 /* The caller's result, followed by what only this file uses. */
@@ -188,9 +190,9 @@ static void acquire(struct pawl *p, struct acquire *a)
         REQUEST("/pawl.v1.Lock/Acquire", &a->message, pawl__v1, acquire),
         .retry = RETRY_IDEMPOTENT,
         .has_effect = true,
-        /* A late attempt would take the lock again after its release, for as
-         * long as the caller keeps its lease alive. */
-        .sequence = a->message.ttl == 0 ? SEQUENCE_OPEN : SEQUENCE_NONE,
+        /* A late attempt would take the lock after the release or the revoke.
+         * Their higher sequences prevent that. */
+        .sequence = SEQUENCE_OPEN,
         .may_block = !a->message.try_,
         .timeout_ms = acquire_timeout_ms(p, a),
         .cancel_fd = a->cancel_fd,
@@ -202,6 +204,7 @@ static void acquire(struct pawl *p, struct acquire *a)
     const struct acquire_result *result;
 
     *reply = call_try(p, &r);
+    a->may_come_late |= reply->maybe_applied && p->session.lease == 0;
     result = reply->result;
     if (reply->status == PAWL_OK && !result->acquired) {
         reply->status = not_acquired(p, a, result);
@@ -279,8 +282,13 @@ enum pawl_status lock_acquire(struct pawl *p, struct pawl_bytes name,
         result_give(r, result);
         return PAWL_OK;
     }
-    if (o.lease == 0 && (end_lease(p, a.message.lease) || !a.may_stay)) {
-        return a.reply.status;
+    if (o.lease == 0) {
+        /* A late attempt without a sequence would grant the lease again. */
+        a.may_stay =
+            (!end_lease(p, a.message.lease) && a.may_stay) || a.may_come_late;
+        if (!a.may_stay) {
+            return a.reply.status;
+        }
     }
     return call_conclude(p, &(struct reply){.status = a.reply.status,
                                             .maybe_applied = a.may_stay,

@@ -554,14 +554,15 @@ START_TEST(cancelled_wait_revokes_its_lease)
     struct pawl_lock_options o = {.wait_ms = -1,
                                   .cancel_fd = eventfd(1, EFD_CLOEXEC)};
 
+    one.has_sessions = true;
+    /* This opens the session. Otherwise the wait ends before its request. */
+    ck_assert_int_eq(pawl_lock_acquire(p, pawl_text("m"), NULL, NULL), PAWL_OK);
     fake_respond_with(&one, FAKE_ACQUIRE, FAKE_SILENT, GRPC_OK, NULL);
     ck_assert_int_eq(pawl_lock_acquire(p, pawl_text("n"), &o, NULL),
                      PAWL_TIMEOUT);
     ck_assert_str_eq(pawl_error(p), "interrupted");
     ck_assert_uint_eq(fake_calls(&one, FAKE_REVOKE), 1);
     o.lease = 7; /* not ours to end */
-    p->session.is_unsupported =
-        true; /* else the wait ends before its request */
     fake_respond_with(&one, FAKE_ACQUIRE, FAKE_SILENT, GRPC_OK, NULL);
     ck_assert_int_eq(pawl_lock_acquire(p, pawl_text("n"), &o, NULL),
                      PAWL_MAYBE_APPLIED);

@@ -50,7 +50,6 @@ struct sent {
     char method[32];
     long token, session, sequence; /* 0: none */
     int64_t lease;
-    bool grants_lease;
 };
 
 static struct model {
@@ -166,16 +165,14 @@ static enum status serve(const struct sent *s, enum event_kind e,
     return ST_OK;
 }
 
-/* A member removes a waiter whose call has ended, with the lease that it has
- * granted for it. */
+/* A proxy may delay the end of a call even longer than its request. So no
+ * member removes the key of a late request for a lock. */
 static void deliver_delayed(void)
 {
     for (size_t i = 0; i < model.n_delayed; i++) {
         enum rpc_outcome claim;
 
-        if (!model.delayed[i].grants_lease) {
-            (void)serve(&model.delayed[i], SERVED, &claim);
-        }
+        (void)serve(&model.delayed[i], SERVED, &claim);
     }
 }
 
@@ -202,7 +199,6 @@ static struct sent sent_of(const struct attempt *a)
              strrchr(a->request->path, '/') + 1);
     if (is(&s, "Acquire")) {
         s.lease = ((const Pawl__V1__AcquireRequest *)m)->lease;
-        s.grants_lease = ((const Pawl__V1__AcquireRequest *)m)->ttl > 0;
     } else if (is(&s, "LeaseRevoke")) {
         s.lease = ((const Etcdserverpb__LeaseRevokeRequest *)m)->id;
     } else if (is(&s, "LeaseKeepAlive")) {
