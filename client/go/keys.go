@@ -57,9 +57,12 @@ func (c *Client) GetPrefix(ctx context.Context, prefix string) ([]KeyValue, erro
 	return kvs, err
 }
 
-// readAll reads a span in pages.
+// pageBytes is about the size of a page, which must arrive within one attempt.
+const pageBytes = 1 << 20
+
+// readAll reads a span in pages. The size of each page sets the limit of the next.
 func (c *Client) readAll(ctx context.Context, s span) (kvs []KeyValue, revision int64, err error) {
-	in := &pb.RangeRequest{Key: s.key, RangeEnd: s.end, Limit: 1000}
+	in := &pb.RangeRequest{Key: s.key, RangeEnd: s.end, Limit: 16}
 	for {
 		out, err := c.read(ctx, in)
 		switch {
@@ -67,20 +70,23 @@ func (c *Client) readAll(ctx context.Context, s span) (kvs []KeyValue, revision 
 			kvs, in.Key, in.Revision = nil, s.key, 0
 			continue
 		case errors.Is(err, errTooMuch) && in.Limit > 1:
-			in.Limit /= 10
+			in.Limit /= 2
 			continue
 		case err != nil:
 			return nil, 0, err
 		case in.Revision == 0:
 			in.Revision = out.Header.GetRevision()
 		}
+		size := int64(1)
 		for _, kv := range out.Kvs {
+			size += int64(len(kv.Key) + len(kv.Value))
 			kvs = append(kvs, keyValue(kv))
 			in.Key = append(kv.Key, 0)
 		}
 		if !out.More {
 			return kvs, in.Revision, nil
 		}
+		in.Limit = min(in.Limit*pageBytes/size+1, 4*in.Limit, 1000)
 	}
 }
 

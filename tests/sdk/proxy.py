@@ -4,6 +4,7 @@ import contextlib
 import re
 import socket
 import threading
+import time
 
 import hpack
 
@@ -51,6 +52,7 @@ class Proxy:
         self.refuses = False  # new connections are closed at once
         self.drops_responses = False
         self.drops_metadata = False  # on new connections
+        self.bytes_per_s = float("inf")  # of the responses on each connection
         self.dropped_bytes = 0
         self.sockets = set()
         self.listener = socket.create_server(("127.0.0.1", 0))
@@ -88,6 +90,8 @@ class Proxy:
 
         def deliver(data):
             nonlocal is_broken
+            if pause := len(data) / self.bytes_per_s:
+                time.sleep(pause)
             is_broken = is_broken or self.drops_responses
             self.dropped_bytes += len(data) if is_broken else 0
             return b"" if is_broken else data

@@ -4,6 +4,9 @@ import pytest
 from cluster import until
 from driver import NAMES
 
+# libpawl has only watches. The view of its driver holds a few short keys.
+with_views = pytest.mark.parametrize("name", [name for name in NAMES if name != "c"])
+
 
 def test_keys_are_written_read_and_deleted(start):
     client = start()
@@ -131,9 +134,8 @@ def test_view_continues_after_a_compaction(start, cluster, network):
 
 
 @pytest.mark.cluster(size=1, flags=[f"--memory-limit={32 * 2**20}"])
-@pytest.mark.parametrize("name", [name for name in NAMES if name != "c"])
+@with_views
 def test_view_continues_after_a_revision_too_large_for_a_watch(start_driver, name, cluster):
-    """libpawl has no views: its watch reports the error to the program."""
     client = start_driver(name, verbose=False)
     assert client("view config/") == "ok"
     client.wait_for_view("")
@@ -144,3 +146,15 @@ def test_view_continues_after_a_revision_too_large_for_a_watch(start_driver, nam
     cluster.ctl("del", "config/", "--prefix")
     cluster.ctl("put", "config/new", "1")
     client.wait_for_view("config/new=1")
+
+
+@pytest.mark.cluster(size=1)
+@with_views
+def test_view_reads_more_than_one_attempt_can_transfer(start_driver, name, cluster, network):
+    for batch in range(18):
+        puts = "".join(f"put config/{batch}-{n} {'v' * 50000}\n" for n in range(20))
+        cluster.ctl("txn", text=f"\n{puts}\n\n")
+    network.set(bytes_per_s=3e6)
+    client = start_driver(name, timeout_s=15, verbose=False)  # an attempt gets 15 of the 18 MB
+    assert client("view config/") == "ok"
+    assert client.event("view").count("=") == 360

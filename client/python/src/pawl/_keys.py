@@ -13,6 +13,8 @@ from ._types import Compare, Data, Get, Json, KeyValue, Operation, Put, TxnResul
 
 Value = TypeVar("Value", bound=Data)
 
+_PAGE_BYTES = 2**20  # A page must arrive within one attempt, and must not block the loop for long.
+
 
 class Writer:
     """The writes that a client and a lock have in common. Those of a lock are fenced.
@@ -105,8 +107,8 @@ class State(NamedTuple):
 
 
 async def read(connection: Connection, keys: Json) -> State:
-    """Read a range in pages, all at one revision."""
-    request = {**keys, "limit": 1000}
+    """Read a range in pages, all at one revision. The size of a page sets the next limit."""
+    request = {**keys, "limit": 16}
     pairs: dict[str, KeyValue] = {}
     while True:
         try:
@@ -121,6 +123,9 @@ async def read(connection: Connection, keys: Json) -> State:
         if not page.get("more"):
             return State(revision, pairs)
         request["key"] = encode(next(reversed(pairs)) + "\0")
+        size = sum(len(pair["key"]) + len(pair.get("value", "")) for pair in page["kvs"])
+        limit = request["limit"]
+        request["limit"] = min(limit * _PAGE_BYTES // size + 1, 4 * limit, 1000)
 
 
 async def follow(

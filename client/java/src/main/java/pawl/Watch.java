@@ -23,6 +23,9 @@ final class Watch {
 
   private static final long MIN_PROGRESS_MILLIS = 100;
 
+  /** About the size of a page, which must arrive within one attempt. */
+  private static final long PAGE_BYTES = 1 << 20;
+
   private final Transport transport;
   private final Json range;
   private final Listener listener;
@@ -37,10 +40,10 @@ final class Watch {
     this.listener = listener;
   }
 
-  /** Reads a range in pages, all at one revision. */
+  /** Reads a range in pages, all at one revision. The size of a page sets the next limit. */
   static Snapshot read(Transport transport, Json range) {
     SortedMap<Bytes, KeyValue> entries = new TreeMap<>();
-    long limit = 1000;
+    long limit = 16;
     long revision = 0;
     while (true) {
       Json request = range.copy().with("limit", limit).with("revision", revision);
@@ -55,6 +58,11 @@ final class Watch {
         if (!page.flag("more")) {
           return new Snapshot(revision, entries);
         }
+        long size = 1;
+        for (Json kv : page.children("kvs")) {
+          size += kv.text("key").length() + kv.text("value").length();
+        }
+        limit = Math.min(limit * PAGE_BYTES / size + 1, Math.min(4 * limit, 1000));
       } catch (NotAppliedException e) {
         if (call.failedWithCode(Failure.RESOURCE_EXHAUSTED) && limit > 1) {
           limit /= 2;
