@@ -2,21 +2,37 @@
  * parts.c - long values, which are not in the row of their revision.
  *
  *     revisions     ... key, value NULL, first_part 7, last_part 9
- *     value_parts   7: 2700 bytes | 8: 2700 bytes | 9: the rest
+ *     value_parts   7: whole pages | 8: 1335 bytes | 9: the rest
  *
  * So a start reads all revisions without the long values that were replaced.
  * And pages are nearly full for values of any size: SQLite would give a whole
  * page to a row of a little more than half a page.
  *
- * Such a row has two checksums. The column checksum includes the value, as in
- * any other row, and is the same on all members. The column head_checksum can
- * be checked without the value, and includes the ids of the parts.
+ * The first part of a value that is larger than a page fills whole overflow
+ * pages. Compaction frees those without writing them, whereas each page from
+ * which it deletes a row is written to the WAL and to the file again.
+ *
+ * The row of the revision has two checksums. The column checksum includes the
+ * value, as in any other row, and is the same on all members. The column
+ * head_checksum can be checked without the value, and includes the ids of the
+ * parts.
  */
 #include "server/statedb/internal.h"
 
 #define SHORT_VALUE_BYTES_MAX 512
 /* Six parts fill a page, with SQLite's bytes for each. */
 #define PART_BYTES_MAX (STATEDB_PAGE_BYTES / 6 - 30)
+
+/*
+ * These sizes follow from SQLite's file format ("Cell Payload Overflow Pages").
+ * A row that is too large for a leaf page keeps at least LEAF_BYTES_MIN there.
+ * They affect only how much is written: parts of any size can be read.
+ */
+#define ROW_HEADER_BYTES 5
+#define LEAF_BYTES_MAX (STATEDB_PAGE_BYTES - 35 - ROW_HEADER_BYTES)
+#define LEAF_BYTES_MIN                                                         \
+    ((STATEDB_PAGE_BYTES - 12) * 32 / 255 - 23 - ROW_HEADER_BYTES)
+#define OVERFLOW_PAGE_BYTES (STATEDB_PAGE_BYTES - 4)
 
 /* Columns count from 0. */
 enum {
@@ -29,17 +45,27 @@ enum {
 
 /* ---- writing ------------------------------------------------------------- */
 
+/* The size of the next part, if this many bytes of the value are left. */
+static size_t next_part_bytes(size_t left)
+{
+    size_t rest;
+
+    if (left <= LEAF_BYTES_MAX) {
+        return left < PART_BYTES_MAX ? left : PART_BYTES_MAX;
+    }
+    rest = (left - LEAF_BYTES_MIN) % OVERFLOW_PAGE_BYTES;
+    /* SQLite gives an overflow page to a rest that nearly fills one. */
+    return LEAF_BYTES_MIN + rest > LEAF_BYTES_MAX ? left : left - rest;
+}
+
 static bool add_parts(struct statedb *db, struct slice value, struct parts *out)
 {
     sqlite3_stmt *q = db->q[Q_ADD_PART];
 
     ASSERT(value.size > 0);
-    for (size_t at = 0; at < value.size; at += PART_BYTES_MAX) {
-        size_t left = value.size - at;
-
-        if (!sql_bind_bytes(q, 1, value.data + at,
-                            left < PART_BYTES_MAX ? left : PART_BYTES_MAX) ||
-            !sql_run(q)) {
+    for (size_t at = 0, size; at < value.size; at += size) {
+        size = next_part_bytes(value.size - at);
+        if (!sql_bind_bytes(q, 1, value.data + at, size) || !sql_run(q)) {
             return false;
         }
         out->last = sqlite3_last_insert_rowid(db->writer);

@@ -1216,7 +1216,8 @@ static void put_long(const char *key, size_t size)
 
 START_TEST(values_of_any_size_are_loaded_fetched_and_shown)
 {
-    static const size_t sizes[] = {0, 512, 513, 2700, 2701, 5400, 100000};
+    static const size_t sizes[] = {0,    512,  513,  1335,  1336,  8152,
+                                   8153, 9186, 9187, 16340, 16341, 100000};
     struct statedb *db = open_db();
     struct state_machine loaded;
     int64_t bytes = 0;
@@ -1314,13 +1315,13 @@ static const struct {
     const char *sql;
     bool is_of_old_value, is_found_at_start;
 } long_damages[] = {
-    {"UPDATE value_parts SET bytes = zeroblob(2700) WHERE id = 2", true, false},
+    {"UPDATE value_parts SET bytes = zeroblob(1335) WHERE id = 2", true, false},
     {"DELETE FROM value_parts WHERE id = 3", true, false},
     {"UPDATE revisions SET version = 9 WHERE mod_revision = 2", true, true},
     {"UPDATE revisions SET last_part = 6 WHERE mod_revision = 2", true, true},
     {"UPDATE revisions SET first_part = NULL WHERE mod_revision = 2", true,
      true},
-    {"UPDATE value_parts SET bytes = zeroblob(2700) WHERE id = 5", false,
+    {"UPDATE value_parts SET bytes = zeroblob(1335) WHERE id = 5", false,
      false},
     {"DELETE FROM value_parts WHERE id > 3", false, false},
     {"UPDATE value_parts SET id = 7 WHERE id = 6", false, false},
@@ -1334,8 +1335,8 @@ START_TEST(F2_damaged_long_value_is_found_before_it_is_used)
         Mvccpb__KeyValue pair = MVCCPB__KEY_VALUE__INIT;
         struct statedb *db = open_db();
 
-        put_long("a", 6000);
-        put_long("a", 6001);
+        put_long("a", 3000);
+        put_long("a", 3001);
         ck_assert_int_eq(write_all(db), STATEDB_OK);
         sql(long_damages[i].sql);
         state_machine_release(&m);

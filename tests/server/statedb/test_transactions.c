@@ -112,8 +112,8 @@ static const struct history {
     {60, 3, 1, 100000},   /* large values */
     {20000, 20000, 8, 0}, /* small keys */
     {8000, 8000, 400, 0}, /* the deletes are as large as the puts */
-    {300, 300, 3500, 0},  /* four rows in a page */
-    {200, 200, 4200, 0},  /* each row has an overflow page */
+    {300, 300, 1750, 0},  /* four rows in a page */
+    {200, 200, 2100, 0},  /* each row has an overflow page */
     {100, 100, 20000, 0},
 };
 
@@ -166,6 +166,27 @@ START_TEST(F7_delete_of_all_keys_needs_no_more_than_was_reserved)
 {
     for (size_t i = 0; i < ARRAY_LENGTH(histories); i++) {
         check_delete(&histories[i]);
+        start_again();
+    }
+}
+END_TEST
+
+/* The WAL is large enough for all of it, so its size tells what was written. */
+START_TEST(compaction_does_not_write_the_pages_of_long_values_again)
+{
+    static const size_t sizes[] = {10000, 16384, 18000, 65536};
+
+    for (size_t i = 0; i < ARRAY_LENGTH(sizes); i++) {
+        long before;
+
+        ck_assert_int_eq(statedb_set_wal_pages(db, 10000), STATEDB_OK);
+        put_many(100, 1, 1, sizes[i]);
+        save();
+        before = file_bytes("-wal");
+        compact();
+        save();
+        ck_assert(applier_is_compacted(m.applier));
+        ck_assert_int_le(file_bytes("-wal") - before, 100 * (long)sizes[i] / 3);
         start_again();
     }
 }
@@ -268,6 +289,7 @@ int main(void)
     const TTest *const tests[] = {
         F7_no_write_needs_a_large_wal,
         F7_delete_of_all_keys_needs_no_more_than_was_reserved,
+        compaction_does_not_write_the_pages_of_long_values_again,
         F7_wal_that_grew_for_a_reader_is_truncated_after_it,
         G5_large_write_is_whole_or_absent_after_a_crash,
         F7_large_write_that_finds_no_space_can_be_repeated,

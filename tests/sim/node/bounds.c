@@ -16,7 +16,8 @@
 #define RETAIN_ENTRIES_MAX 10000
 /* and questions for a read index at once. */
 #define READ_BATCHES_MAX 2
-#define STATE_WAL_PAGES 512 /* if the options do not say */
+#define STATE_WAL_PAGES                                                        \
+    (8 * (uint64_t)STATEDB_PAGES_PER_MIB) /* if the options do not say */
 
 #define LOG_PAGE_SIZE 4096
 #define FRAME_HEADER_SIZE 24
