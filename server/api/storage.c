@@ -8,8 +8,8 @@
  *
  * 1. Wait until state.db has all entries that were applied when the call
  * arrived, and until compacted changes are removed. A physical compaction is
- * complete then. Applied changes are written early for it, not half a second
- * later.
+ * complete then. Applied changes are written early for it, without the usual
+ * delay.
  *
  * 2. Take one step on the state thread, then the next one, until the response
  * can be sent. Only one call at a time has a step there, or many calls would

@@ -12,6 +12,10 @@
 /* Applied changes are written to state.db after this time, or when they reach
  * config.state_bytes_max, or when their long values exceed the cache. */
 #define STATE_DELAY_MS 500
+/* The smallest transaction writes about 50 KB. So changes of less than that
+ * size wait longer, or an idle cluster would wear out a cheap disk. */
+#define FEW_CHANGES_BYTES 50000
+#define FEW_CHANGES_DELAY_MS 2000
 
 /* During a snapshot transfer the log keeps at most this many times its usual
  * tail, plus some entries, and no more than config.log_retained_bytes. */
@@ -35,6 +39,14 @@ static void take_state(struct node *n)
     }
 }
 
+static uint64_t state_delay_ms(const struct node *n)
+{
+    return applier_changes_bytes(n->applier) < FEW_CHANGES_BYTES &&
+                   !n->disk_is_low
+               ? FEW_CHANGES_DELAY_MS
+               : STATE_DELAY_MS;
+}
+
 /* Entries without changes count too. Otherwise state.db would not get their
  * index, and a log of rejected commands would never be compacted. */
 void node_state_round(struct node *n)
@@ -44,7 +56,7 @@ void node_state_round(struct node *n)
     }
     if (applier_changes_bytes(n->applier) >= n->config.state_bytes_max ||
         kv_cache_needs_write(applier_kv(n->applier)) ||
-        node_now_ms(n) - n->state_taken_ms >= STATE_DELAY_MS) {
+        node_now_ms(n) - n->state_taken_ms >= state_delay_ms(n)) {
         take_state(n);
     }
 }

@@ -221,7 +221,7 @@ static void index_applied(struct node_read *r, enum status st)
         return;
     }
     b->wanted = applier_index(node_applier(n));
-    node_flush_state(n); /* else it would be written half a second later */
+    node_flush_state(n); /* else it would be written after a delay */
     snapshots_wake(b->owner);
 }
 

@@ -4,7 +4,7 @@
  * applied index, always in the same transaction as the data it stands for.
  *
  * Written by the state thread in large transactions; it trails the applied
- * index by at most a second or a few MB, and the Raft log refills it after a
+ * index by at most two seconds or a few MB, and the Raft log refills it after a
  * crash. Two threads (kvhistory.h) read old revisions and cold values, each
  * over a read-only connection of its own that never checkpoints.
  */

@@ -1054,7 +1054,7 @@ START_TEST(MNT5_hash_of_a_new_store_is_not_zero)
 }
 END_TEST
 
-/* That would be half a second later, and time stands still. */
+/* That would be after a delay, and time stands still. */
 START_TEST(hash_and_physical_compaction_do_not_wait_for_the_next_regular_write)
 {
     Etcdserverpb__HashKVRequest hash = ETCDSERVERPB__HASH_KVREQUEST__INIT;

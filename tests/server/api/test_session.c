@@ -122,7 +122,7 @@ START_TEST(J1_repeated_write_changes_nothing_and_gets_the_first_response)
     users_apply("{\"put\":{\"key\":<a/1>,\"value\":<later>}}");
     users_apply("{\"put\":{\"key\":<a/2>,\"value\":<later>}}");
     users_apply("{\"put\":{\"key\":<a/new>,\"value\":<later>}}");
-    one_node_pass_ms(1000); /* only state.db has the old values */
+    one_node_pass_ms(2500); /* only state.db has the old values */
     before = revision();
     again = send_with("64", writes[_i].method, writes[_i].request);
     ck_assert_status(again, writes[_i].status);
@@ -506,6 +506,8 @@ static struct applier *load_state(void)
     struct applier *a = applier_new();
 
     one_node_pass_ms(1000);
+    one_node_round(); /* applies what the last tick has proposed */
+    node_flush_state(one_node.node);
     ck_assert_int_eq(statedb_load(one_node.statedb, a), STATEDB_OK);
     return a;
 }
@@ -660,7 +662,7 @@ START_TEST(J2_state_db_has_the_last_write_of_each_slot_until_the_lease_ends)
     struct users_call first, again;
 
     ck_assert_status(send_with("1", KV "Put", PUT_1), ST_OK);
-    one_node_pass_ms(1000);
+    one_node_pass_ms(2500);
     ck_assert_status(send_with("63", KV "Put", PUT_1), ST_OK);
     first = send_with("65", KV "DeleteRange", delete);
     reload_state();

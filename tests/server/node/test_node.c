@@ -585,6 +585,27 @@ START_TEST(bulk_copies_wait_for_state_db_and_other_writes_do_not)
 }
 END_TEST
 
+/* Each write costs several pages, however little it changes. */
+START_TEST(few_changes_are_written_to_state_db_every_two_seconds)
+{
+    struct three_nodes *w = three_nodes_new();
+    raft_index persisted;
+    int n_writes = 0;
+
+    three_nodes_elect(w);
+    persisted = w->members[0].persisted;
+    for (int i = 0; i < 50; i++) {
+        ck_assert_int_eq(three_nodes_put_at(w, 1), ST_OK);
+        three_nodes_pass_ms(w, 200);
+        n_writes += w->members[0].persisted != persisted;
+        persisted = w->members[0].persisted;
+    }
+    ck_assert_int_ge(n_writes, 4);
+    ck_assert_int_le(n_writes, 6);
+    three_nodes_free(w);
+}
+END_TEST
+
 int main(void)
 {
     Suite *s = suite_create("node");
@@ -609,6 +630,7 @@ int main(void)
     tcase_add_test(tc, I7_rejected_write_without_a_deadline_is_repeated);
     tcase_add_test(tc,
                    member_that_catches_up_applies_a_limited_number_per_turn);
+    tcase_add_test(tc, few_changes_are_written_to_state_db_every_two_seconds);
     tcase_add_test(tc, leader_knows_for_how_long_a_member_has_lacked_entries);
     tcase_add_test(tc, puts_that_keep_a_large_value_wait_for_state_db);
     tcase_add_test(tc, bulk_copies_wait_for_state_db_and_other_writes_do_not);

@@ -102,7 +102,7 @@ static void put_many(struct three_nodes *w, int n)
             three_nodes_pass_ms(w, 50);
         }
     }
-    three_nodes_pass_ms(w, 1000); /* state.db has it all */
+    three_nodes_pass_ms(w, 2500); /* state.db has it all */
 }
 
 /* So that its client can try another member at once. */
