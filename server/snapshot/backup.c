@@ -110,6 +110,7 @@ static void finish(struct backup *b)
              b->is_stale ? "possibly stale " : "", rpc_call_peer(c),
              b->copy->header.index, b->sent, clock_ms() - b->started_ms);
     b->owner->figures.backups++;
+    b->owner->n_damaged = 0;
     if (!b->is_stale) { /* else an alert on old backups would stay silent */
         struct timespec now;
 
@@ -147,6 +148,9 @@ static void step_done(struct file_job *j)
     struct backup *b = backup_of(j);
 
     b->is_reading = false;
+    if (b->status == STATEDB_CORRUPT) {
+        snapshot_copy_report_damage(b->copy, export_error(b->exporter));
+    }
     if (b->call == NULL) {
         return; /* the tick frees it */
     }
@@ -193,7 +197,8 @@ static void find_copy(struct backup *b)
 {
     bool failed;
 
-    b->copy = snapshot_copy_acquire(b->owner, b->wanted, &failed);
+    b->copy =
+        snapshot_copy_acquire(b->owner, b->wanted, COPY_FOR_BACKUPS, &failed);
     if (b->copy != NULL) {
         /* The first step opens the file. The thread takes jobs in order, so
          * that is before a later request has it unlinked. */

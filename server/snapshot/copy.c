@@ -8,9 +8,9 @@
  *                                └────────► REMOVING ◄────────┘
  *
  * COPYING     the state thread copies in steps, between its writes
- * DESCRIBING  the snapshot thread syncs, hashes and verifies the file, and
- *             reads its index. The log is not compacted meanwhile, or the copy
- *             would be useless.
+ * DESCRIBING  the snapshot thread reads its index. For members it also syncs,
+ *             hashes and verifies the file. The log is not compacted meanwhile,
+ *             or the copy would be useless.
  * READY       it is sent to each user at the receiver's pace
  * REMOVING    the snapshot thread removes the file; then there is no copy
  *
@@ -105,6 +105,15 @@ static void report_damaged(struct copy *c)
     }
 }
 
+void snapshot_copy_report_damage(struct copy *c, const char *error)
+{
+    if (!c->is_damaged) {
+        snprintf(c->error, sizeof(c->error), "%s", error);
+        c->is_damaged = c->unwanted = true;
+        report_damaged(c);
+    }
+}
+
 static void described(struct file_job *j)
 {
     struct copy *c = CONTAINER_OF(j, struct copy, job);
@@ -114,7 +123,9 @@ static void described(struct file_job *j)
         report_damaged(c);
         return;
     }
-    c->owner->n_damaged = 0;
+    if (c->use == COPY_FOR_MEMBERS) {
+        c->owner->n_damaged = 0;
+    }
     c->state = COPY_READY;
     c->owner->figures.copies++;
     c->used_ms = clock_ms();
@@ -128,9 +139,8 @@ static void described(struct file_job *j)
  * The hash comes first. So the bytes that it stands for are verified, and
  * damage that happens later makes the hash wrong at the receiver.
  */
-static void describe(struct file_job *j)
+static bool describe(struct copy *c)
 {
-    struct copy *c = CONTAINER_OF(j, struct copy, job);
     bool is_described =
         snapshot_describe(c->path, &c->header, c->error, sizeof(c->error));
     char why[SNAPSHOT_ERROR_BYTES];
@@ -141,7 +151,18 @@ static void describe(struct file_job *j)
     if (st != STATEDB_OK) {
         snprintf(c->error, sizeof(c->error), "%s", why);
     }
-    if (st != STATEDB_OK || !is_described) {
+    return st == STATEDB_OK && is_described;
+}
+
+/* A copy whose index cannot be read is verified, since it may be damaged. */
+static void open_copy(struct file_job *j)
+{
+    struct copy *c = CONTAINER_OF(j, struct copy, job);
+    bool is_identified =
+        c->use == COPY_FOR_BACKUPS &&
+        snapshot_identify(c->path, &c->header, c->error, sizeof(c->error));
+
+    if (!is_identified && !describe(c)) {
         return;
     }
     c->fd = open(c->path, O_RDONLY | O_CLOEXEC);
@@ -195,15 +216,16 @@ static void copy_stepped(void *context)
         return;
     }
     c->log_begin = raft_first_index(node_raft(s->parts.node));
-    snapshots_submit(s, &c->job, describe, described);
+    snapshots_submit(s, &c->job, open_copy, described);
     snapshot_sender_retain_log(s);
 }
 
-static void copy_begin(struct snapshots *s)
+static void copy_begin(struct snapshots *s, enum copy_use use)
 {
     struct copy *c = mem_alloc(1, sizeof(*c));
 
     c->owner = s;
+    c->use = use;
     c->fd = -1;
     c->step_ok = true;
     c->path = mem_printf("%s/outgoing.db", s->directory);
@@ -218,22 +240,25 @@ static bool is_recent_enough(const struct copy *c)
            raft_first_index(node_raft(c->owner->parts.node));
 }
 
-/* Is the copy recent enough for this request? */
-static bool is_usable_for(const struct copy *c, raft_index from)
+static bool is_usable_for(const struct copy *c, raft_index from,
+                          enum copy_use use)
 {
+    if (use == COPY_FOR_MEMBERS && c->use != COPY_FOR_MEMBERS) {
+        return false;
+    }
     return from != 0 ? c->header.index >= from : is_recent_enough(c);
 }
 
 struct copy *snapshot_copy_acquire(struct snapshots *s, raft_index from,
-                                   bool *failed)
+                                   enum copy_use use, bool *failed)
 {
     struct copy *c = s->copy;
 
     *failed = c != NULL && c->failed && c->state != COPY_REMOVING;
     if (c == NULL) {
-        copy_begin(s);
+        copy_begin(s, use);
     } else if (c->state == COPY_READY && !c->unwanted &&
-               is_usable_for(c, from)) {
+               is_usable_for(c, from, use)) {
         c->n_users++;
         return c;
     } else if (c->state == COPY_READY) {

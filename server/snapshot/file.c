@@ -268,32 +268,44 @@ enum statedb_status snapshot_verify(const char *path, char *error,
     return st;
 }
 
-bool snapshot_describe(const char *path, struct snapshot_header *h, char *error,
+bool snapshot_identify(const char *path, struct snapshot_header *h, char *error,
                        size_t error_size)
 {
-    int fd = open(path, O_RDONLY | O_CLOEXEC);
-    sqlite3 *db = NULL;
+    sqlite3 *db = open_as_it_is(path, error, error_size);
     struct content c = {0};
-    bool ok = fd >= 0 && fsync(fd) == 0 && files_sync_directory(path) == 0 &&
-              hash_file(fd, &h->size, h->hash);
+    struct stat st;
+    bool ok = db != NULL;
 
-    if (!ok) {
-        (void)FAIL("%s: cannot sync and read it: %s", path, strerror(errno));
-    } else if ((db = open_as_it_is(path, error, error_size)) == NULL) {
-        ok = false;
-    } else if (!read_content(db, &c)) {
+    if (ok && stat(path, &st) != 0) {
+        ok = FAIL("%s: cannot determine its size: %s", path, strerror(errno));
+    } else if (ok && !read_content(db, &c)) {
         ok = FAIL("%s: cannot be read: %s", path, sqlite3_errmsg(db));
-    } else {
+    } else if (ok) {
         h->index = c.index;
         h->term = c.term;
         h->checksum = c.checksum;
         h->configuration = c.configuration;
+        h->size = (uint64_t)st.st_size;
     }
     (void)sqlite3_close(db); /* only read */
+    return ok;
+}
+
+bool snapshot_describe(const char *path, struct snapshot_header *h, char *error,
+                       size_t error_size)
+{
+    int fd = open(path, O_RDONLY | O_CLOEXEC);
+    uint64_t size;
+    bool ok = fd >= 0 && fsync(fd) == 0 && files_sync_directory(path) == 0 &&
+              hash_file(fd, &size, h->hash);
+
+    if (!ok) {
+        (void)FAIL("%s: cannot sync and read it: %s", path, strerror(errno));
+    }
     if (fd >= 0) {
         close(fd);
     }
-    return ok;
+    return ok && snapshot_identify(path, h, error, error_size);
 }
 
 /* ---- receiving ----------------------------------------------------------- */

@@ -52,6 +52,9 @@ bool snapshot_has_room(const char *path, uint64_t bytes, char *error,
  */
 enum statedb_status snapshot_verify(const char *path, char *error,
                                     size_t error_size);
+/* Fill the header of a new copy, except for its hash. */
+bool snapshot_identify(const char *path, struct snapshot_header *h, char *error,
+                       size_t error_size);
 /* Sync a new copy, and fill its header. */
 bool snapshot_describe(const char *path, struct snapshot_header *h, char *error,
                        size_t error_size);

@@ -84,10 +84,15 @@ enum copy_state {
     COPY_REMOVING,
 };
 
+/* A backup checks each row as it reads it, and has a hash of its own. So a copy
+ * for backups is not synced, hashed or verified, and no member gets it. */
+enum copy_use { COPY_FOR_MEMBERS, COPY_FOR_BACKUPS };
+
 struct copy {
     LIST_ENTRY(copy) link; /* in replaced_copies */
     struct snapshots *owner;
     enum copy_state state;
+    enum copy_use use;    /* backups may use one for members too */
     atomic_bool unwanted; /* it gets no more users */
     bool is_asked_for;    /* requested since the last tick */
     raft_index log_begin; /* first log index after the last step */
@@ -111,8 +116,10 @@ struct copy {
  * each tick. *failed: it could not be made, and s->copy->error says why.
  */
 struct copy *snapshot_copy_acquire(struct snapshots *s, raft_index from,
-                                   bool *failed);
+                                   enum copy_use use, bool *failed);
 void snapshot_copy_release(struct copy *c); /* NULL is fine */
+/* A backup has found damage in the copy, which then gets no more users. */
+void snapshot_copy_report_damage(struct copy *c, const char *error);
 /* On each tick, after all users of the copy. */
 void snapshot_copy_tick(struct snapshots *s, bool leading);
 /* Is the state thread copying? If so, it stops soon, because state.db will be

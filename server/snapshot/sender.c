@@ -378,7 +378,7 @@ static void find_copy(struct transfer *t)
         }
         return;
     }
-    t->copy = snapshot_copy_acquire(s, t->wanted, &failed);
+    t->copy = snapshot_copy_acquire(s, t->wanted, COPY_FOR_MEMBERS, &failed);
     if (t->copy != NULL) {
         t->index = t->copy->header.index;
         open_stream(t);

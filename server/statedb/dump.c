@@ -104,8 +104,9 @@ static enum statedb_status read_row(struct statedb_dump *d, sqlite3_stmt *q,
                                  "the table %s contains an invalid row",
                                  t->name);
     }
-    return d->table == T_REVISIONS ? statedb_read_value(d->db, q, row)
-                                   : STATEDB_OK;
+    return d->table == T_REVISIONS && statedb_has_parts(q)
+               ? statedb_read_next_value(d->db, statedb_long_value_of(q), row)
+               : STATEDB_OK;
 }
 
 enum statedb_status statedb_dump_next(struct statedb_dump *d,
@@ -122,6 +123,7 @@ enum statedb_status statedb_dump_next(struct statedb_dump *d,
             return statedb_fail(d->db, "read it");
         }
     }
+    statedb_end_values(d->db);
     if (d->sum != d->db->rows_sum) {
         return statedb_fail_with(d->db, STATEDB_CORRUPT,
                                  "a row is missing, or there is one too many");

@@ -824,13 +824,14 @@ START_TEST(F2_copy_of_a_damaged_file_is_reported_and_not_sent)
 }
 END_TEST
 
-static struct copy *acquire_copy(raft_index from)
+static struct copy *acquire_copy(raft_index from, enum copy_use use)
 {
     struct copy *c;
     bool failed = false;
 
     snapshots_wake(snapshots);
-    wait_until((c = snapshot_copy_acquire(snapshots, from, &failed)) != NULL,
+    wait_until((c = snapshot_copy_acquire(snapshots, from, use, &failed)) !=
+                   NULL,
                turn());
     return c;
 }
@@ -843,14 +844,14 @@ START_TEST(copy_that_is_still_sent_does_not_delay_a_newer_one)
     size_t size;
 
     node_flush_state(node);
-    old = acquire_copy(1);
+    old = acquire_copy(1, COPY_FOR_BACKUPS);
     size = old->header.size;
     before = mem_alloc(size, 1);
     after = mem_alloc(size, 1);
     ck_assert_int_eq(snapshot_read(old->fd, 0, before, size), (ssize_t)size);
     send_header(); /* so that there is a newer state */
     send_rest();
-    newer = acquire_copy(header.index);
+    newer = acquire_copy(header.index, COPY_FOR_BACKUPS);
     ck_assert_uint_eq(newer->header.index, header.index);
     ck_assert_int_eq(snapshot_read(old->fd, 0, after, size), (ssize_t)size);
     ck_assert(memcmp(before, after, size) == 0);
@@ -860,6 +861,36 @@ START_TEST(copy_that_is_still_sent_does_not_delay_a_newer_one)
     snapshot_copy_release(newer);
     free(before);
     free(after);
+}
+END_TEST
+
+START_TEST(F2_member_does_not_get_the_unverified_copy_of_a_backup)
+{
+    struct copy *unverified, *verified;
+
+    node_flush_state(node);
+    unverified = acquire_copy(1, COPY_FOR_BACKUPS);
+    verified = acquire_copy(1, COPY_FOR_MEMBERS);
+    ck_assert_ptr_ne(verified, unverified);
+    ck_assert_ptr_eq(acquire_copy(1, COPY_FOR_BACKUPS), verified);
+    snapshot_copy_release(unverified);
+    snapshot_copy_release(verified);
+    snapshot_copy_release(verified);
+}
+END_TEST
+
+START_TEST(F2_damage_that_backups_find_in_two_copies_is_reported)
+{
+    node_flush_state(node);
+    for (int i = 0; i < 2; i++) {
+        struct copy *c = acquire_copy(1, COPY_FOR_BACKUPS);
+
+        ck_assert_uint_eq(n_unsound, 0);
+        snapshot_copy_report_damage(c, "a row is invalid");
+        snapshot_copy_report_damage(c, "a row is invalid");
+        snapshot_copy_release(c);
+    }
+    ck_assert_uint_eq(n_unsound, 1);
 }
 END_TEST
 
@@ -926,6 +957,8 @@ int main(void)
                    F7_member_without_space_for_a_copy_reports_that_it_has_none);
     tcase_add_test(tc, F2_unreadable_copy_does_not_count_as_damage);
     tcase_add_test(tc, F2_copy_of_a_damaged_file_is_reported_and_not_sent);
+    tcase_add_test(tc, F2_member_does_not_get_the_unverified_copy_of_a_backup);
+    tcase_add_test(tc, F2_damage_that_backups_find_in_two_copies_is_reported);
     tcase_add_test(tc, copy_that_is_still_sent_does_not_delay_a_newer_one);
     suite_add_tcase(s, tc);
     srunner_run_all(runner, CK_ENV);
