@@ -319,9 +319,11 @@ enum store_status store_settle_wal(struct store *s)
                 : STORE_OK;
 }
 
+/* The zeros are written page by page. Linux may cache a larger write as one
+ * unit (a large folio), all of which each later commit would make dirty. */
 enum store_status store_grow_wal(struct store *s)
 {
-    static const uint8_t zeros[16 * STORE_PAGE_SIZE];
+    static const uint8_t zeros[STORE_PAGE_SIZE];
     sqlite3_int64 wanted =
         WAL_HEADER_SIZE + (sqlite3_int64)s->wal_pages * 5 / 4 * WAL_FRAME_SIZE;
     sqlite3_file *file = NULL;
