@@ -10,6 +10,9 @@
 
 /* Written by one flush, beside what is small: about a millisecond. */
 #define FLUSH_BYTES ((size_t)1 << 20)
+/* After FLUSH_BYTES_MAX, a flush writes only output of up to SMALL_BYTES. */
+#define FLUSH_BYTES_MAX (4 * FLUSH_BYTES)
+#define SMALL_BYTES ((size_t)4 << 10)
 
 /*
  * Back-pressure. If a limit is exceeded and the socket is full, a server does
@@ -92,7 +95,8 @@ static size_t flush(struct h2 *c)
 /*
  * Connections with much output take turns until FLUSH_BYTES are written. Then
  * they wait for the next flush, in the same order, and only the others are
- * written.
+ * written. Those can be much together, since one shared event is queued for
+ * many connections at almost no cost. So they have a limit too.
  */
 void h2_loop_flush(struct h2_loop *l)
 {
@@ -110,7 +114,8 @@ void h2_loop_flush(struct h2_loop *l)
     while ((c = TAILQ_FIRST(&l->dirty)) != NULL) {
         TAILQ_REMOVE(&l->dirty, c, queue_link);
         c->queue = NULL;
-        if (written >= FLUSH_BYTES && c->queued > WRITE_BYTES) {
+        if ((written >= FLUSH_BYTES && c->queued > WRITE_BYTES) ||
+            (written >= FLUSH_BYTES_MAX && c->queued > SMALL_BYTES)) {
             h2_enqueue(c, &l->late);
         } else {
             written += flush(c);
