@@ -24,13 +24,17 @@
     STATEDB_PAGES_PER_MIB   /* returned to the file system per step */
 #define SHRINK_STEPS_LOW 64 /* each second while the disk is low; else one */
 
-/* raft.db holds up to twice the tail that the log keeps. */
+/* raft.db holds up to twice the tail that the log keeps, and more while a
+ * snapshot is sent. */
 static void fit_to_disk(struct node_config *c, const struct space *space)
 {
     uint64_t tail_bytes = space_total_bytes(space) / 16;
 
     if (tail_bytes > 0 && tail_bytes < c->log_keep_bytes) {
         c->log_keep_bytes = tail_bytes;
+    }
+    if (tail_bytes > 0 && 10 * tail_bytes < c->log_retained_bytes) {
+        c->log_retained_bytes = 10 * tail_bytes;
     }
     if (space_wal_bytes(space) > 0 &&
         space_wal_bytes(space) < c->unwritten_bytes_max) {

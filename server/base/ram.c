@@ -141,7 +141,7 @@ struct ram_plan ram_plan(uint64_t ram, size_t clients, uint64_t data,
     half_of_rest = p.total < ram ? (ram - p.total) / 2 : 0;
     half_of_rest = half_of_rest > ram / 16 ? half_of_rest : ram / 16;
     p.data = data > 0 ? data : half_of_rest;
-    p.log_retained = take(&p, half_of_rest, 1, 240, 0);
+    p.log_retained = take(&p, half_of_rest, 1, 1280, 0);
     p.total += 2 * p.data;
     return p;
 }

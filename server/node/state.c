@@ -17,8 +17,8 @@
 #define FEW_CHANGES_BYTES 50000
 #define FEW_CHANGES_DELAY_MS 2000
 
-/* During a snapshot transfer the log keeps at most this many times its usual
- * tail, plus some entries, and no more than config.log_retained_bytes. */
+/* During a snapshot transfer the log keeps at most this many times the entries
+ * of its tail, plus some, and no more than config.log_retained_bytes. */
 #define RETAIN_TAILS_MAX 10
 #define RETAIN_ENTRIES_MAX 10000
 /* The memory of an entry in the log, beside its data. */
@@ -145,13 +145,6 @@ bool node_is_nearly_caught_up(const struct node *n, raft_index match)
                                  n->config.log_keep_bytes / 2);
 }
 
-static size_t retained_bytes_max(const struct node_config *c)
-{
-    size_t bytes = c->log_keep_bytes * RETAIN_TAILS_MAX;
-
-    return bytes < c->log_retained_bytes ? bytes : c->log_retained_bytes;
-}
-
 /*
  * Compact the log up to what state.db has synced, and keep a tail. A member
  * that needs older entries gets a snapshot. During its transfer the log keeps
@@ -174,7 +167,7 @@ static void maybe_compact(struct node *n, raft_index persisted)
     }
     if (n->retained_after != 0 && n->retained_after < to) {
         to = index_before(n, to, keep * RETAIN_TAILS_MAX + RETAIN_ENTRIES_MAX,
-                          retained_bytes_max(&n->config));
+                          n->config.log_retained_bytes);
         to = to > n->retained_after ? to : n->retained_after;
     }
     /* Only if it removes as much as the tail, so that compaction is rare. */

@@ -210,6 +210,7 @@ static void member_start(struct three_nodes *w, raft_id id,
     config.lease_ms = three_nodes_lease_ms[id];
     config.log_keep_entries = three_nodes_log_keep_entries;
     config.log_keep_bytes = three_nodes_log_keep_bytes;
+    config.log_retained_bytes = 10 * three_nodes_log_keep_bytes;
     config.compact_keep_ms = three_nodes_compact_keep_ms;
     config.compact_keep_revisions = three_nodes_compact_keep_revisions;
     s->clock_ms = config.tick_ms;
