@@ -90,6 +90,7 @@ struct h2 {
     size_t n_streams;
     size_t queued;      /* bytes that the streams have queued */
     size_t unread;      /* the same after the last flush */
+    size_t kept;        /* server: sent bytes that their buffers still hold */
     struct buffer rest; /* output that the socket did not accept; with TLS it is
                            encrypted */
     size_t rest_start;

@@ -13,7 +13,9 @@
 /* That wait in the session: answers without a body are not in queued, but hold
  * their calls. */
 #define FRAMES_MAX 1000
-/* A connection with a quarter of its largest share queued is congested. */
+/* A connection is congested if its unfinished responses hold a quarter of its
+ * largest share. Their sent parts count too: streams take turns, so many of
+ * them can be almost sent. */
 #define CONGESTED_PART 4
 /* Less may wait for the connection's window. */
 #define STALLED_BYTES ((size_t)16 << 10)
@@ -40,6 +42,14 @@ static size_t min_size(size_t a, size_t b)
 size_t h2_stream_queued(const struct h2_stream *s)
 {
     return s->out.size - s->out_start + s->part_bytes;
+}
+
+static void set_out_start(struct h2_stream *s, size_t start)
+{
+    if (s->h2 != NULL && s->h2->server) {
+        s->h2->kept = s->h2->kept - s->out_start + start;
+    }
+    s->out_start = start;
 }
 
 /* Free the large buffer of a server's stream that has sent all of it. */
@@ -76,7 +86,7 @@ static size_t consume_part(struct h2_stream *s, size_t size)
 
     p->before -= own;
     s->before_parts -= own;
-    s->out_start += own;
+    set_out_start(s, s->out_start + own);
     p->bytes = (struct slice){p->bytes.data + n, p->bytes.size - n};
     s->part_bytes -= n;
     if (p->bytes.size == 0) {
@@ -94,10 +104,10 @@ static void consume(struct h2_stream *s, size_t size)
     while (size > 0 && s->parts != NULL) {
         size -= consume_part(s, size);
     }
-    s->out_start += size;
+    set_out_start(s, s->out_start + size);
     if (s->out_start == s->out.size) {
         s->out.size = 0;
-        s->out_start = 0;
+        set_out_start(s, 0);
     }
 }
 
@@ -298,7 +308,7 @@ uint8_t *h2_stream_reserve(struct h2_stream *s, size_t size)
     ASSERT(!s->ended);
     if (s->out_start > s->out.size / 2) {
         buffer_consume(&s->out, s->out_start);
-        s->out_start = 0;
+        set_out_start(s, 0);
     }
     buffer_reserve(&s->out, size);
     room = s->out.data + s->out.size;
@@ -336,7 +346,7 @@ void h2_stream_give(struct h2_stream *s, struct buffer *b, size_t start)
     ASSERT(!s->ended && h2_stream_queued(s) == 0);
     buffer_release(&s->out);
     s->out = *b;
-    s->out_start = start;
+    set_out_start(s, start);
     *b = (struct buffer){0};
     if (s->out.capacity > H2_STREAM_OWN_BYTES) {
         buffer_shrink(&s->out);
@@ -436,7 +446,8 @@ bool h2_request(struct h2 *c, struct h2_stream *s,
 
 bool h2_is_congested(const struct h2 *c)
 {
-    return c->queued > budget_share_max(c->config.memory) / CONGESTED_PART;
+    return c->queued + c->kept >
+           budget_share_max(c->config.memory) / CONGESTED_PART;
 }
 
 bool h2_is_backed_up(const struct h2 *c)
