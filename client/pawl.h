@@ -810,11 +810,8 @@ struct pawl_lock_result {
  *                     it. A lease that was granted for the lock could not be
  *                     revoked, and expires
  *
- * After any other failure the call has left no key in the queue. But without a
- * lease of the caller, an attempt that reaches its server after the call has
- * returned adds one again, until that server notices that the attempt has
- * ended, or for one TTL. If servers do not respond the call may take
- * call_timeout_ms and 2 s longer than wait_ms.
+ * After any other failure the call has left no key in the queue. If servers do
+ * not respond the call may take call_timeout_ms and 2 s longer than wait_ms.
  */
 PAWL_API enum pawl_status
 pawl_lock_acquire(struct pawl *p, struct pawl_bytes name,
