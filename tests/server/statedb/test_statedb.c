@@ -495,7 +495,7 @@ START_TEST(anyone_may_read_it_meanwhile)
     state_machine_delete(&m, "a", NULL);
     ck_assert_int_eq(write_all(db), STATEDB_OK);
     ck_assert_int_eq(ask("PRAGMA application_id"), 0x7061776c);
-    ck_assert_int_eq(ask("PRAGMA user_version"), 8);
+    ck_assert_int_eq(ask("PRAGMA user_version"), 9);
     ck_assert_int_eq(ask("SELECT applied_index FROM state"), 4);
     ck_assert_int_eq(ask("SELECT revision FROM state"), 4);
     ck_assert_int_eq(ask("SELECT count(*) FROM revisions"), 3);
@@ -622,7 +622,7 @@ START_TEST(a_newer_schema_is_refused)
     sql("PRAGMA user_version = 99");
     ck_assert_int_eq(open_with(NULL, &db), STATEDB_VERSION);
     ck_assert_ptr_nonnull(strstr(error, "schema version 99"));
-    sql("PRAGMA user_version = 8");
+    sql("PRAGMA user_version = 9");
     db = open_db();
     statedb_close(db);
 }
