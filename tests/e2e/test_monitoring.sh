@@ -119,15 +119,19 @@ until_true quietly ctl endpoint health
 : >"$dir/one.log"
 begin=$SECONDS
 set_sync_ms one 1100
+put_slowly() { post kv/put '{"key":"YQ=="}'; }
+# A slow sync of the start, whose line was just removed, suppresses the lines of the
+# next 10 s. So the puts go on until there is one.
+logs_slow_put() { logged one "$1" || { put_slowly && false; }; } # PATTERN
 for i in 1 2 3; do
-    post kv/put '{"key":"YQ=="}'
+    put_slowly
 done
 for file in raft.db state.db; do
     check "a slow sync of $file is logged" \
-        until_true logged one "slow disk: writing and syncing $file took [0-9]{4,} ms"
+        until_true logs_slow_put "slow disk: writing and syncing $file took [0-9]{4,} ms"
 done
-check "a slow request is logged" \
-    logged one 'slow request: /etcdserverpb.KV/Put from 127.0.0.1:.* took [0-9]{4,} ms and ended with OK'
+check "a slow request is logged" until_true logs_slow_put \
+    'slow request: /etcdserverpb.KV/Put from 127.0.0.1:.* took [0-9]{4,} ms and ended with OK'
 for kind in 'slow request' 'syncing raft.db'; do
     check "'$kind' is logged at most every 10 s" \
         test "$(grep -c "$kind" "$dir/one.log")" -le $((1 + (SECONDS - begin + 1) / 10))
