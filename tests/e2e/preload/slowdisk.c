@@ -1,6 +1,6 @@
 /*
- * slowdisk.c - in front of the C library's fsync() and fdatasync(): what the
- * file that SLOWDISK_ENV names says of this server's disk.
+ * slowdisk.c - in front of the C library's fsync(), fdatasync() and pread64():
+ * what the file that SLOWDISK_ENV names says of this server's disk.
  */
 #include "tests/e2e/lib/slowdisk.h"
 
@@ -8,7 +8,9 @@
 #include <fcntl.h>
 #include <stdint.h>
 #include <stdlib.h>
+#include <string.h>
 #include <sys/mman.h>
+#include <sys/prctl.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -67,4 +69,28 @@ int fsync(int fd)
 int fdatasync(int fildes)
 {
     return forward("fdatasync", fildes);
+}
+
+static int is_history_thread(void)
+{
+    char name[16];
+
+    return prctl(PR_GET_NAME, name) == 0 && strcmp(name, "history") == 0;
+}
+
+/* SQLite reads with this function. */
+ssize_t pread64(int fd, void *buf, size_t nbytes, off64_t offset)
+{
+    typedef ssize_t reader(int, void *, size_t, off64_t);
+    reader *real = (reader *)(intptr_t)dlsym(RTLD_NEXT, "pread64");
+
+    if (disk != NULL && atomic_load(&disk->history_stalled) != 0 &&
+        is_history_thread()) {
+        atomic_fetch_add(&disk->history_waiting, 1);
+        while (atomic_load(&disk->history_stalled) != 0) {
+            pause_ms(1);
+        }
+        atomic_fetch_sub(&disk->history_waiting, 1);
+    }
+    return real(fd, buf, nbytes, offset);
 }
