@@ -38,6 +38,7 @@ struct cache {
     /* The next entry waits for these. They are live, so they are not freed. */
     const struct record *wanted[BATCH_PAIRS_MAX];
     size_t n_wanted;
+    int64_t n_previous_watchers;
 };
 
 struct cache *cache_new(void)
@@ -56,6 +57,7 @@ void cache_take_over(struct cache *c, const struct cache *old)
     c->bytes_max = old->bytes_max;
     c->hits = old->hits;
     c->misses = old->misses;
+    c->n_previous_watchers = old->n_previous_watchers;
 }
 
 void kv_set_cache_max(struct kv *kv, size_t bytes)
@@ -312,6 +314,26 @@ bool cache_want(struct kv *kv, const struct record *r)
         c->wanted[c->n_wanted++] = r;
     }
     return c->n_wanted < BATCH_PAIRS_MAX;
+}
+
+void kv_count_previous_watcher(struct kv *kv, int change)
+{
+    kv->cache->n_previous_watchers += change;
+    ASSERT(kv->cache->n_previous_watchers >= 0);
+}
+
+bool kv_has_previous_watchers(const struct kv *kv)
+{
+    return kv->cache->n_previous_watchers > 0;
+}
+
+void kv_want_previous(struct kv *kv, struct slice key)
+{
+    const struct record *r = find_cold(kv, key);
+
+    if (r != NULL) {
+        (void)cache_want(kv, r); /* or the watcher catches up */
+    }
 }
 
 bool kv_is_waiting(const struct kv *kv)

@@ -47,6 +47,13 @@ void kv_add_cold(const struct kv *kv, struct slice key, struct batch *b);
  */
 void kv_cache_fetched(struct kv *kv, struct batch *b);
 
+/* Count a watcher with prev_kv that comes (1) or goes (-1). */
+void kv_count_previous_watcher(struct kv *kv, int change);
+bool kv_has_previous_watchers(const struct kv *kv);
+/* The next entry waits for the value of key, if that is cold and one fetch has
+ * room for another pair. See state/previous.h. */
+void kv_want_previous(struct kv *kv, struct slice key);
+
 /* True if the next entry cannot begin before kv_supply_wanted(). */
 bool kv_is_waiting(const struct kv *kv);
 /* Add the pairs that it waits for to an empty batch. */

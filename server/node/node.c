@@ -12,6 +12,7 @@
 #include "server/kv/cache.h"
 #include "server/node/internal.h"
 #include "server/state/members.h"
+#include "server/state/previous.h"
 
 /* A slow disk that still syncs must not trigger it (F9). */
 #define DISK_STALL_ELECTIONS 5
@@ -407,10 +408,16 @@ static bool may_apply(const struct node *n)
 
 static void apply_committed(struct node *n, const struct raft_ready *rd)
 {
+    struct kv *kv = applier_kv(n->applier);
     size_t i = 0;
 
     while (i < rd->n_committed && may_apply(n)) {
         i += apply_step(n, &rd->committed[i]);
+        if (kv_is_waiting(kv)) {
+            tasks_spend(&n->tasks,
+                        previous_want_ahead(kv, rd->committed + i + 1,
+                                            rd->n_committed - i - 1));
+        }
     }
     raft_applied_only(n->raft, i);
 }

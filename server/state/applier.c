@@ -13,6 +13,7 @@
 #include "server/kv/cache.h"
 #include "server/state/access.h"
 #include "server/state/internal.h"
+#include "server/state/previous.h"
 
 /* Compaction: rows that state.db deletes in one transaction, in order. The more
  * they are, the more of them share a page. */
@@ -231,6 +232,13 @@ static bool first_step(struct applier *a, const struct raft_entry *e,
     }
     if (c != NULL && !command_has_values(a, c, &out->work)) {
         return false;
+    }
+    if (a->previous_wanted != e->index) { /* once, which bounds the memory */
+        a->previous_wanted = e->index;
+        previous_want(a->kv, c);
+        if (kv_is_waiting(a->kv)) {
+            return false;
+        }
     }
     kv_begin(a->kv);
     kv_step(a->kv, work_max);

@@ -21,6 +21,7 @@ struct applier {
     uint64_t self, incarnation; /* 0: not known */
     unsigned level, level_max;  /* of the state; of applier_limit_level() */
     struct kv *kv;
+    raft_index previous_wanted; /* the last entry given to previous_want() */
     struct leases *leases;
     struct locks *locks;
     struct guards guards;

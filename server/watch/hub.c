@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "proto/base/bytes.h"
+#include "server/kv/cache.h"
 #include "server/watch/catchup.h"
 #include "server/watch/intervals.h"
 
@@ -674,6 +675,9 @@ void hub_add(struct hub_stream *s, struct watcher *w)
     w->to = w->range->node.to;
     TAILQ_INSERT_TAIL(&w->range->watchers, w, range_link);
     w->state = WATCHER_CURRENT;
+    if (w->options.prev_kv) {
+        kv_count_previous_watcher(the_kv(h), 1);
+    }
     if (w->next <= kv_revision(the_kv(h))) {
         fall_behind(w, w->next - 1);
     }
@@ -685,6 +689,9 @@ void hub_remove(struct watcher *w)
 
     set_state(w, WATCHER_CURRENT);
     hub_resume(w->stream); /* the next watcher may not have to wait */
+    if (w->options.prev_kv) {
+        kv_count_previous_watcher(the_kv(w->stream->hub), -1);
+    }
     TAILQ_REMOVE(&range->watchers, w, range_link);
     if (TAILQ_EMPTY(&range->watchers)) {
         ASSERT(range->reading == NULL);

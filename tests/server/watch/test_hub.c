@@ -11,6 +11,7 @@
 #include "raft/base.h"
 #include "server/kv/cache.h"
 #include "server/state/applier.h"
+#include "server/statedb/kvhistory.h"
 #include "server/watch/hub.h"
 #include "tests/server/one_node.h"
 #include "tests/server/suite.h"
@@ -478,12 +479,26 @@ static void propose_put(struct one_node_write *x, const char *key, size_t size)
     one_node_propose(x, &cmd);
 }
 
-/* The compaction is applied in the same round as the put. */
+/* subjects[0] watches all keys from "a" on, with prev_kv. */
+static void watch_previous_values(void)
+{
+    subjects[0].watcher.from = slice("a");
+    subjects[0].watcher.next = revision_now() + 1;
+    subjects[0].watcher.options.prev_kv = true;
+    subjects[0].is_in = true;
+    hub_add(&clients[0].stream, &subjects[0].watcher);
+}
+
+/* The delete of a range does not wait for cold values. The compaction is
+ * applied in the same round. */
 START_TEST(watcher_gets_a_cold_previous_value_although_a_compaction_follows)
 {
     struct kv *kv = applier_kv(one_node.applier);
     Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
     Pawl__Command__V1__Compact compact = PAWL__COMMAND__V1__COMPACT__INIT;
+    Pawl__Command__V1__Command deletion = cmd;
+    Etcdserverpb__DeleteRangeRequest range =
+        ETCDSERVERPB__DELETE_RANGE_REQUEST__INIT;
     struct one_node_write writes[4] = {0};
     size_t n = 0;
 
@@ -492,21 +507,72 @@ START_TEST(watcher_gets_a_cold_previous_value_although_a_compaction_follows)
     kv_set_cache_max(kv, 1);
     propose_put(&writes[0], "a", LONG_BYTES);
     one_node_until(kv_is_cold(kv, slice("a")));
-    subjects[0].watcher.from = slice("a");
-    subjects[0].watcher.next = revision_now() + 1;
-    subjects[0].watcher.options.prev_kv = true;
-    subjects[0].is_in = true;
-    hub_add(&clients[0].stream, &subjects[0].watcher);
+    watch_previous_values();
     compact.revision = revision_now() + 2;
+    range.key = bytes_of(slice("a"));
+    range.range_end = bytes_of(slice("b"));
+    deletion.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_DELETE_RANGE;
+    deletion.delete_range = &range;
     cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_COMPACT;
     cmd.compact = &compact;
-    propose_put(&writes[1], "a", 1);
+    one_node_propose(&writes[1], &deletion);
     propose_put(&writes[2], "b", 1);
     one_node_propose(&writes[3], &cmd);
     one_node_until(writes[3].done && all_are_current());
     ck_assert(subjects[0].is_in);
     ck_assert_uint_eq(n, 1);
     one_node_until(kv_is_trimmed(kv)); /* the pin has ended */
+    node_listen(one_node.node, record_changes, NULL);
+}
+END_TEST
+
+#define COLD_KEYS 32
+
+/* Put so many keys at once, and wait until their values are cold. Returns the
+ * number of fetches that the entries have waited for. No watcher falls behind.
+ */
+static size_t put_cold_keys(struct kvhistory *history)
+{
+    struct kv *kv = applier_kv(one_node.applier);
+    struct one_node_write writes[COLD_KEYS];
+    size_t n_fetches = 0;
+    char key[8];
+
+    for (unsigned i = 0; i < COLD_KEYS; i++) {
+        snprintf(key, sizeof(key), "k%u", i);
+        propose_put(&writes[i], key, LONG_BYTES);
+    }
+    while (!writes[COLD_KEYS - 1].done) {
+        one_node_until(writes[COLD_KEYS - 1].done || kv_is_waiting(kv) ||
+                       !all_are_current());
+        ck_assert(all_are_current());
+        n_fetches += kv_is_waiting(kv);
+        kvhistory_fetch_for_entry(history, kv);
+        one_node_until(
+            (kvhistory_supply_entry(history, kv), !kv_is_waiting(kv)));
+    }
+    one_node_until(kv_cache_figures(kv).bytes == 0);
+    return n_fetches;
+}
+
+START_TEST(watcher_stays_current_and_one_fetch_gets_many_cold_previous_values)
+{
+    struct kvhistory *history =
+        kvhistory_new(one_node.base, one_node.statedb, STATEDB_FOR_ENTRIES,
+                      node_tasks(one_node.node));
+    size_t n = 0;
+
+    node_unlisten(one_node.node, record_changes, NULL);
+    new_hub(one_node.node, count_long_previous, &n);
+    kv_set_cache_max(applier_kv(one_node.applier), 1);
+    ck_assert_uint_eq(put_cold_keys(history), 0);
+    watch_previous_values();
+    ck_assert_uint_eq(put_cold_keys(history), 1);
+    ck_assert_uint_eq(n, COLD_KEYS);
+    hub_remove(&subjects[0].watcher);
+    subjects[0].is_in = false;
+    ck_assert_uint_eq(put_cold_keys(history), 0);
+    kvhistory_free(history);
     node_listen(one_node.node, record_changes, NULL);
 }
 END_TEST
@@ -836,6 +902,7 @@ int main(void)
         H5_H8_events_are_complete_if_deletes_take_several_steps,
         H5_watcher_of_compacted_revisions_is_removed,
         watcher_gets_a_cold_previous_value_although_a_compaction_follows,
+        watcher_stays_current_and_one_fetch_gets_many_cold_previous_values,
         watchers_that_miss_the_same_events_share_one_batch,
         H5_watcher_catches_up_if_the_first_of_its_reading_is_removed,
         H5_watcher_catches_up_if_the_first_of_its_reading_has_no_room,

@@ -1,0 +1,24 @@
+/*
+ * previous.h - cold values that entries replace, for watchers with prev_kv.
+ *
+ * Catching up is slower than writing, so a watcher that fell behind for each
+ * cold previous value would lag more and more. While a member has a watcher
+ * with prev_kv, an entry therefore waits for one fetch of the cold values that
+ * it may replace (kv/cache.h). No result depends on this: if a value is still
+ * cold afterwards, the watcher catches up. Main thread.
+ */
+#ifndef PAWL_PREVIOUS_H
+#define PAWL_PREVIOUS_H
+
+#include "server/state/applier.h"
+
+/* Ask for the cold values of the keys that c may put, or delete one by one.
+ * kv_is_waiting() is true if there are any. */
+void previous_want(struct kv *kv, const Pawl__Command__V1__Command *c);
+
+/* Call it when an entry has begun to wait, with the committed entries after it.
+ * The same fetch then serves the first of them. Returns the work (task.h). */
+size_t previous_want_ahead(struct kv *kv, const struct raft_entry *entries,
+                           size_t n);
+
+#endif
