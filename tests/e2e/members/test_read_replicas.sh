@@ -96,7 +96,9 @@ ends_and_leaves_voters_healthy() { # REPLICA
     false
 }
 
-printf '%0500000d' 0 | at_voters put large >/dev/null
+for n in 1 2 3 4 5; do # keys count for both quotas; long values need no memory
+    at_voters put "$(printf '%030000d' "$n")" v >/dev/null
+done
 for quota in memory backend; do
     until_true replica_start "$dir" "$build/pawld" "$build/pawlctl" "$quota" \
         --learner "--quota-$quota-bytes=100000"
