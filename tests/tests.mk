@@ -234,7 +234,7 @@ check-clients: $(PROGRAMS) ## etcd's clients in several languages, and Kubernete
 check-sdk-quick: $(PROGRAMS) ## linters and own tests of the libraries for Python, Go and Java; LANGUAGES="go java": some
 	@B=$(B) tests/sdk/run quick
 
-check-sdk: $(PROGRAMS) $(PAWL_SO) ## the same, then all libraries in the same scenarios with faults, and their planted bugs: ten minutes
+check-sdk: $(PROGRAMS) $(PAWL_SO) ## the same, then all libraries in the same scenarios with faults, and their planted bugs: a quarter of an hour
 	@B=$(B) tests/sdk/run quick scenarios mutants
 
 bench-sdk: $(PROGRAMS) $(PAWL_SO) ## increments and the passing on of a lock, for each library beside etcd's Go client
