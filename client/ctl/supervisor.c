@@ -449,7 +449,11 @@ void ctl_supervisor_be_init(void)
         perror("Error: fork");
         _exit(CTL_FAILED);
     }
-    while (child > 0) {
+    if (child == 0) {
+        sigprocmask(SIG_SETMASK, &before, NULL);
+        return;
+    }
+    for (;;) { /* reap_as_init() exits with the child */
         if (sigwaitinfo(&all, &info) < 0) {
             continue;
         }
@@ -460,5 +464,4 @@ void ctl_supervisor_be_init(void)
             kill(child, info.si_signo);
         }
     }
-    sigprocmask(SIG_SETMASK, &before, NULL);
 }
