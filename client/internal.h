@@ -193,7 +193,7 @@ struct pawl {
     char *user, *password; /* NULL: none */
     char *token; /* of the user; "": authentication is off; NULL: log in */
     uint64_t login_ms; /* of clock_boot_ms(): the last login was sent */
-    char *error; /* pawl_error() */
+    char *error;       /* pawl_error() */
     struct session session;
     struct newest *newest; /* shared with its clones */
     bool endpoints_agree;  /* pawl_compare_endpoints() has succeeded */
@@ -291,10 +291,10 @@ struct request {
 
 struct reply {
     enum pawl_status status;
-    void *result;        /* from convert(), if status is PAWL_OK */
-    bool maybe_applied;  /* one of the attempts may have taken effect */
-    bool is_recorded;    /* the error is the outcome of all attempts: the
-                            session of the request has recorded it */
+    void *result;       /* from convert(), if status is PAWL_OK */
+    bool maybe_applied; /* one of the attempts may have taken effect */
+    bool is_recorded;   /* the error is the outcome of all attempts: the
+                           session of the request has recorded it */
     /* Of the last attempt: */
     enum cause cause;
     bool is_refusal;   /* a server has decided on it */
@@ -388,7 +388,8 @@ struct newest *newest_new(void);
 struct newest *newest_share(struct newest *n);
 void newest_release(struct newest *n);
 void newest_note(struct newest *n, struct pawl_header header);
-/* Returns the first cluster id that was noted, or 0. To note 0 has no effect. */
+/* Returns the first cluster id that was noted, or 0. To note 0 has no effect.
+ */
 uint64_t newest_note_cluster(struct newest *n, uint64_t cluster_id);
 
 /* The metadata of a read, and the text that they point to. */

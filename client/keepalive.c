@@ -44,8 +44,8 @@ struct pawl_keepalive {
     int64_t delay_s; /* the end of the lease that the holder does not count */
     pthread_t thread;
     struct event *stop_event; /* stop_fd on p's loop */
-    int stop_fd; /* an eventfd */
-    int lost_fd; /* a timerfd, due at valid_until_ms */
+    int stop_fd;              /* an eventfd */
+    int lost_fd;              /* a timerfd, due at valid_until_ms */
     /* For a lock; used by the thread only. */
     struct buffer key;
     int64_t token;

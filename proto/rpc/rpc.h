@@ -102,10 +102,10 @@ struct rpc_limits {
                                  this server */
     bool shares_input; /* server: its connections divide the input of one round
                           among them */
-    bool has_large_window; /* the other side may have 16 MiB under way, not 1
-                              MiB: for bulk data over a distance */
-    bool limits_strangers; /* server: see rpc_call_admit() */
-    size_t strangers_bytes;     /* the memory that they share */
+    bool has_large_window;  /* the other side may have 16 MiB under way, not 1
+                               MiB: for bulk data over a distance */
+    bool limits_strangers;  /* server: see rpc_call_admit() */
+    size_t strangers_bytes; /* the memory that they share */
     uint64_t ping_interval_ms;  /* ping a peer after so long without input; a
                                    channel only while it has calls; 0: never */
     uint64_t ping_timeout_ms;   /* close the connection if nothing arrives after

@@ -44,8 +44,8 @@ struct service_config {
     size_t txn_ops_max;            /* 0: TXN_OPS_MAX */
     uint64_t progress_interval_ms; /* of watches that ask for it; 0: ten
                                       minutes */
-    size_t fragment_bytes; /* of events in one response, if the watch allows
-                              fragments; 0: request_bytes_max and 512 KiB */
+    size_t fragment_bytes;  /* of events in one response, if the watch allows
+                               fragments; 0: request_bytes_max and 512 KiB */
     size_t event_bytes_max; /* see hub_config.packed_bytes_max */
     size_t bulk_bytes;    /* if more waits of one connection, its writes of keys
                              are bulk proposals; 0: 4 KiB */
@@ -60,11 +60,11 @@ struct service_config {
     struct statethread *statethread;   /* borrowed */
     const struct logthread *logthread; /* for metrics, as is: borrowed */
     const struct rpc_server *clients, *members; /* of the two ports */
-    const struct space *space; /* for the free bytes on disk; borrowed */
-    struct kvhistory *history; /* borrowed */
+    const struct space *space;       /* for the free bytes on disk; borrowed */
+    struct kvhistory *history;       /* borrowed */
     struct kvhistory *entry_history; /* borrowed; NULL if no value is cold */
-    struct quorum *quorum;     /* borrowed; NULL: no details in errors */
-    struct peers *peers;       /* for metrics and figures; borrowed */
+    struct quorum *quorum;           /* borrowed; NULL: no details in errors */
+    struct peers *peers;             /* for metrics and figures; borrowed */
     /* For backups; borrowed. NULL: they are refused. */
     struct snapshots *snapshots;
     const char *auth_token;    /* see tokens_new(); NULL: "simple" */
@@ -98,7 +98,7 @@ struct service {
     LIST_HEAD(, move_call) moves;    /* maintenance.c */
     LIST_HEAD(, observer) observers; /* election.c */
     struct packed_leader *packed_leader; /* election.c; or NULL */
-    struct member_report *reports;   /* figures.c: of the other members */
+    struct member_report *reports;       /* figures.c: of the other members */
     size_t n_reports;
     struct link_state *links; /* figures.c: to the other members */
     size_t n_links;

@@ -49,7 +49,7 @@ struct record {
     int64_t create_revision, mod_revision, version, lease;
     uint8_t *value; /* NULL if value_size is 0 */
     struct key_history
-        *history; /* not NULL: the record is in kv->compactable */
+        *history;             /* not NULL: the record is in kv->compactable */
     uint32_t value_size : 31; /* 0 if is_cold: the size is not known */
     uint32_t is_cold : 1;     /* only state.db has the value: see cache.h */
     uint32_t sub;
@@ -140,9 +140,9 @@ struct kv {
     bool is_deleting;
     struct kv_change *changes; /* of this step */
     size_t n_changes, changes_capacity;
-    uint32_t n_subs;  /* number of changes in the revision being written */
-    void **unused;    /* values that only `changes` points to; the next step
-                            frees them */
+    uint32_t n_subs; /* number of changes in the revision being written */
+    void **unused;   /* values that only `changes` points to; the next step
+                           frees them */
     size_t n_unused, unused_capacity;
 
     struct cache *cache;

@@ -92,8 +92,8 @@ struct peers_config {
     unsigned election_ms;        /* all deadlines follow it */
     uint64_t removed_contact_ms; /* how long the connection to a removed member
                                     is kept */
-    uint64_t reconnect_ms; /* between two attempts to connect while there is
-                              nothing to send */
+    uint64_t reconnect_ms;   /* between two attempts to connect while there is
+                                nothing to send */
     size_t queued_bytes_max; /* if a stream has more, its connection is stuck,
                                 and messages are dropped; 0: 64 MiB */
     void (*on_refused)(void *context, enum peers_refusal why); /* may be NULL */

@@ -26,7 +26,7 @@ struct catchup {
     struct history_batch *batch;
     size_t batch_bytes; /* of it, before it was lent */
 
-    struct buffer packed; /* the events for the caller */
+    struct buffer packed;  /* the events for the caller */
     struct shared *shared; /* has taken them, if they are returned and large */
     size_t n_packed;
     bool returned; /* the caller has them */

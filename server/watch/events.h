@@ -21,8 +21,8 @@ bool event_is_wanted(struct event_options o, bool deleted);
 /* The next events of a watcher. With them it has all up to revision. */
 struct event_batch {
     int64_t revision;
-    size_t n;            /* number of events; 0: nothing to send */
-    struct slice packed; /* the encoded field `events` of a WatchResponse */
+    size_t n;              /* number of events; 0: nothing to send */
+    struct slice packed;   /* the encoded field `events` of a WatchResponse */
     struct shared *shared; /* that packed is a part of; NULL: it is small */
 };
 

@@ -62,7 +62,7 @@ static struct run run;
 static struct network *net;
 static char endpoints[200];
 static const char *token_ttl; /* NULL: authentication is off */
-static int stop_fd; /* readable at the end */
+static int stop_fd;           /* readable at the end */
 static struct client_thread clients[LOCKERS + COUNTERS];
 static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER; /* over locks */
 static struct lock locks[LOCKS];

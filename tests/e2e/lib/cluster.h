@@ -28,7 +28,7 @@ struct cluster_config {
     size_t n;
     const char *heartbeat_ms, *election_ms; /* NULL: the program's default */
     const char *const *flags; /* for each cluster_start(); NULL last, or NULL */
-    const char *data_parent; /* of the data directories; NULL: cluster_dir() */
+    const char *data_parent;  /* of the data directories; NULL: cluster_dir() */
     struct network
         *network;     /* network namespaces of the members; NULL: on loopback */
     bool slow_disks;  /* see cluster_disk() */

@@ -42,7 +42,7 @@ struct model_outcome {
     /* put, delete: hash of the value that was there; 0: none */
     uint64_t previous;
     int64_t deleted;
-    uint64_t answer; /* txn: model_txn_answer() of its response */
+    uint64_t answer;            /* txn: model_txn_answer() of its response */
     bool has_failed_comparison; /* txn: it executed its failure operations */
     /* lock acquire */
     bool acquired, queued;

@@ -41,7 +41,7 @@ struct ask {
      * the next event; and may it send more now? */
     uint8_t *(*take)(struct ask *a, size_t size);
     bool (*has_room)(struct ask *a);
-    enum status status; /* during done(), as rpc_call_status() */
+    enum status status;       /* during done(), as rpc_call_status() */
     enum rpc_outcome outcome; /* likewise, as rpc_call_outcome() */
 };
 
