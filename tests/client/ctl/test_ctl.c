@@ -620,7 +620,7 @@ START_TEST(signal_is_passed_on_to_the_command)
     int fd;
     pid_t pid = START(
         &fd, W("lock"), W("n"), W("--"), W("sh"), W("-c"),
-        W("trap 'exit 33' TERM; tail -f /dev/null >&2 & echo ready; wait"));
+        W("tail -f /dev/null >&2 & trap 'exit 33' TERM; echo ready; wait"));
 
     await_output(fd);
     kill(pid, SIGTERM);
