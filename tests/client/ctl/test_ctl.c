@@ -325,7 +325,9 @@ START_TEST(lock_with_another_holder_is_not_acquired)
                          W("--"), W("false")),
                      CTL_NOT_ACQUIRED);
     ck_assert_str_eq(err, "");
-    /* A short wait still leaves time for the request, and for a retry. */
+    /* A short wait still leaves time for the request, and for a retry. Without
+     * a session, the lost attempt could still take the lock later. */
+    fake.has_sessions = true;
     fake_respond_with(&fake, FAKE_ACQUIRE, FAKE_DROP, GRPC_OK, NULL);
     ck_assert_int_eq(RUN(W("lock"), W("n"), W("--timeout=1ms"), W("false")),
                      CTL_NOT_ACQUIRED);
