@@ -109,7 +109,8 @@ void snapshot_copy_report_damage(struct copy *c, const char *error)
 {
     if (!c->is_damaged) {
         snprintf(c->error, sizeof(c->error), "%s", error);
-        c->is_damaged = c->unwanted = true;
+        c->is_damaged = true;
+        c->unwanted = true;
         report_damaged(c);
     }
 }
