@@ -16,7 +16,6 @@
 #ifndef PAWL_DAEMON_H
 #define PAWL_DAEMON_H
 
-#include "server/api/service.h"
 #include "server/log/thread.h"
 #include "server/node/node.h"
 #include "server/peers/peers.h"
@@ -24,6 +23,7 @@
 #include "server/recovery/advertise.h"
 #include "server/recovery/removal.h"
 #include "server/recovery/splitbrain.h"
+#include "server/request/service.h"
 #include "server/snapshot/snapshot.h"
 #include "server/start.h"
 #include "server/statedb/kvhistory.h"

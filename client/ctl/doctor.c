@@ -1,9 +1,9 @@
 /*
  * doctor.c - checks a cluster, and prints what is wrong and what to do.
  *
- * The checks of the cluster are those of pawld (server/api/problems.c), so they
- * are the same as on the page for operators. Here is what only a client can
- * find: which endpoints it cannot use, and why.
+ * The checks of the cluster are those of pawld (server/monitor/problems.c), so
+ * they are the same as on the page for operators. Here is what only a client
+ * can find: which endpoints it cannot use, and why.
  */
 #include <inttypes.h>
 #include <stdlib.h>

@@ -9,12 +9,12 @@
 #include <string.h>
 #include <time.h>
 
-#include "server/api/authorize.h"
 #include "server/api/services.h"
-#include "server/api/write.h"
 #include "server/base/utf8.h"
 #include "server/login/passwords.h"
 #include "server/login/tokens.h"
+#include "server/request/authorize.h"
+#include "server/request/write.h"
 
 /* In a backup a name is a key of bbolt, which has this limit. */
 #define NAME_BYTES_MAX 32768

@@ -8,7 +8,7 @@
  */
 #include "pawl.pb-c.h"
 #include "server/api/services.h"
-#include "server/api/write.h"
+#include "server/request/write.h"
 #include "server/state/members.h"
 #include "server/state/membership.h"
 

@@ -4,10 +4,10 @@
  */
 #include "pawl.pb-c.h"
 #include "proto/base/bytes.h"
-#include "server/api/response.h"
 #include "server/api/services.h"
-#include "server/api/write.h"
 #include "server/kv/pack.h"
+#include "server/request/response.h"
+#include "server/request/write.h"
 
 #define FIELD_GUARDS 2 /* of a ListGuardsResponse */
 

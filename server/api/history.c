@@ -7,9 +7,9 @@
 
 #include "pawl.pb-c.h"
 #include "proto/base/bytes.h"
-#include "server/api/response.h"
 #include "server/api/services.h"
 #include "server/kv/changes.h"
+#include "server/request/response.h"
 
 /* A page is listed at once; only its values are read in steps. So it is shorter
  * if the round has little of its allowance left. */

@@ -1,9 +1,9 @@
 /*
  * kv.c - etcdserverpb.KV, and pawl.v1.KV for a fence or a sequence.
  */
-#include "server/api/response.h"
 #include "server/api/services.h"
-#include "server/api/write.h"
+#include "server/request/response.h"
+#include "server/request/write.h"
 
 static enum status check_range(struct rpc_call *c, const void *m)
 {

@@ -6,12 +6,12 @@
 
 #include "pawl.pb-c.h"
 #include "proto/base/bytes.h"
-#include "server/api/authorize.h"
-#include "server/api/response.h"
 #include "server/api/services.h"
-#include "server/api/session.h"
-#include "server/api/write.h"
 #include "server/kv/pack.h"
+#include "server/request/authorize.h"
+#include "server/request/response.h"
+#include "server/request/session.h"
+#include "server/request/write.h"
 
 /* ---- grant, revoke ------------------------------------------------------- */
 

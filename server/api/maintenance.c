@@ -7,9 +7,9 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "server/api/write.h"
 #include "server/log/space.h"
 #include "server/peers/quorum.h"
+#include "server/request/write.h"
 #include "server/snapshot/snapshot.h"
 
 /* ---- alarms -------------------------------------------------------------- */

@@ -5,7 +5,7 @@
 #ifndef PAWL_SERVICES_H
 #define PAWL_SERVICES_H
 
-#include "server/api/method.h"
+#include "server/request/method.h"
 
 /*
  * auth.c: the user of this token. The name is in the arena.

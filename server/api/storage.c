@@ -18,7 +18,7 @@
 #include <stdlib.h>
 
 #include "server/api/services.h"
-#include "server/api/write.h"
+#include "server/request/write.h"
 #include "server/statedb/statedb.h"
 #include "server/statedb/thread.h"
 

@@ -7,11 +7,11 @@
  * Large ranges, old revisions and large previous pairs are read afterwards, in
  * steps (response.h).
  */
-#include "server/api/response.h"
 #include "server/api/services.h"
-#include "server/api/session.h"
-#include "server/api/write.h"
 #include "server/kv/cache.h"
+#include "server/request/response.h"
+#include "server/request/session.h"
+#include "server/request/write.h"
 #include "server/statedb/kvhistory.h"
 
 /* A read-only transaction that compares more goes through the log: a round

@@ -16,9 +16,9 @@
 
 #include "proto/base/bytes.h"
 #include "proto/base/text.h"
-#include "server/api/authorize.h"
 #include "server/api/services.h"
 #include "server/base/looptimer.h"
+#include "server/request/authorize.h"
 #include "server/watch/hub.h"
 
 /* etcd's texts, which clients compare. */

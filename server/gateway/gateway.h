@@ -9,7 +9,7 @@
 #define PAWL_GATEWAY_H
 
 #include "proto/rpc/http.h"
-#include "server/api/service.h"
+#include "server/request/service.h"
 
 struct gateway;
 

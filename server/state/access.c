@@ -338,7 +338,7 @@ static const struct row rows[] = {
     {PAWL(break_request), ACCESS_KEYS, on_break},
     {PAWL(check_request), ACCESS_KEYS, on_check},
     {PAWL(inspect_request), ACCESS_KEYS, on_inspect},
-    /* It leaves out what the user may not read: server/api/lock.c. */
+    /* It leaves out what the user may not read: server/locks/lock.c. */
     {PAWL(list_request), ACCESS_USER, NULL},
     {LOCK(lock_request), ACCESS_KEYS, on_lock},
     {LOCK(unlock_request), ACCESS_KEYS, on_unlock},

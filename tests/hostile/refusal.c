@@ -10,8 +10,8 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "server/api/method.h"
-#include "server/api/waiters.h"
+#include "server/locks/waiters.h"
+#include "server/request/method.h"
 #include "tests/hostile/machine.h"
 
 #define OPENER "127.0.0.2:1"

@@ -12,7 +12,7 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "server/api/method.h"
+#include "server/request/method.h"
 #include "tests/hostile/flood.h"
 #include "tests/hostile/machine.h"
 #include "tests/hostile/member.h"

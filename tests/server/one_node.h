@@ -13,7 +13,7 @@
 #include <check.h>
 
 #include "pawl.pb-c.h"
-#include "server/api/service.h"
+#include "server/request/service.h"
 #include "tests/suite.h"
 
 struct kvhistory;

@@ -1,5 +1,5 @@
 // problems.js - what is wrong, and what to do about it. The checks of the cluster are those
-// of the member (server/api/problems.c). Here is what only this browser can find.
+// of the member (server/monitor/problems.c). Here is what only this browser can find.
 
 import {cluster, isUp} from './cluster.js';
 

@@ -8,8 +8,8 @@
 #include <unistd.h>
 
 #include "raft/base.h"
-#include "server/api/service.h"
 #include "server/node/internal.h"
+#include "server/request/service.h"
 #include "server/state/changeset.h"
 #include "server/statedb/kvhistory.h"
 #include "server/statedb/thread.h"

@@ -13,7 +13,7 @@
 #include "tests/sim/node/observe.h"
 
 /* How old the confirmation of a lease may be when a lock is granted, if its
- * client renews it: FRESH_MS of server/api/waiters.c. */
+ * client renews it: FRESH_MS of server/locks/waiters.c. */
 #define FRESH_MS 1000
 
 static uint64_t fresh_ms(const struct process *p)

@@ -8,7 +8,7 @@
 #include <string.h>
 
 #include "proto/base/bytes.h"
-#include "server/api/waiters.h"
+#include "server/locks/waiters.h"
 #include "tests/sim/node/cluster.h"
 
 static bool holds(const struct model_lock *l, int64_t token)

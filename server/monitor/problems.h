@@ -9,7 +9,7 @@
 #define PAWL_PROBLEMS_H
 
 #include "pawl.pb-c.h"
-#include "server/api/service.h"
+#include "server/request/service.h"
 
 /*
  * Sets the problems of r, in the arena. r has the figures of all members, in

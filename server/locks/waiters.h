@@ -10,7 +10,7 @@
 #ifndef PAWL_WAITERS_H
 #define PAWL_WAITERS_H
 
-#include "server/api/service.h"
+#include "server/request/service.h"
 #include "server/state/lock.h"
 
 /* A search of the store for a name or key costs one unit of work (task.h) for

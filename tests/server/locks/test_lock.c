@@ -7,7 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "server/api/waiters.h"
+#include "server/locks/waiters.h"
 #include "server/state/lock.h"
 #include "tests/raft/append.h"
 #include "tests/server/one_node.h"

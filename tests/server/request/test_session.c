@@ -7,9 +7,9 @@
 
 #include "proto/base/bytes.h"
 #include "proto/base/text.h"
-#include "server/api/method.h"
-#include "server/api/waiters.h"
 #include "server/audit/audit.h"
+#include "server/locks/waiters.h"
+#include "server/request/method.h"
 #include "server/statedb/statedb.h"
 #include "tests/server/suite.h"
 #include "tests/server/users.h"

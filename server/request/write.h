@@ -5,7 +5,7 @@
 #ifndef PAWL_WRITE_H
 #define PAWL_WRITE_H
 
-#include "server/api/method.h"
+#include "server/request/method.h"
 
 /*
  * Put the caller's user, the fence of a guarded write and the sequence of an

@@ -15,7 +15,7 @@
 #ifndef PAWL_AUTHORIZE_H
 #define PAWL_AUTHORIZE_H
 
-#include "server/api/service.h"
+#include "server/request/service.h"
 
 void service_guard(struct service *s, struct rpc_server *server);
 /* The user of the request of c. All zero while authentication is off, or if

@@ -7,8 +7,8 @@
 #include "etcd/v3lock.pb-c.h"
 #include "proto/base/bytes.h"
 #include "server/api/services.h"
-#include "server/api/waiters.h"
-#include "server/api/write.h"
+#include "server/locks/waiters.h"
+#include "server/request/write.h"
 
 static void respond_lock(struct service *s, struct rpc_call *c,
                          const struct waiter_outcome *o)

@@ -6,7 +6,7 @@
  * already told the client that the permission was granted. So a request is
  * refused only after a read index.
  */
-#include "server/api/authorize.h"
+#include "server/request/authorize.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -14,10 +14,10 @@
 
 #include "proto/base/bytes.h"
 #include "server/api/services.h"
-#include "server/api/session.h"
-#include "server/api/write.h"
 #include "server/audit/audit.h"
 #include "server/base/logger.h"
+#include "server/request/session.h"
+#include "server/request/write.h"
 
 #include "server/state/access.h"
 #include "server/state/members.h"

@@ -50,12 +50,12 @@
 #include <uthash.h>
 
 #include "proto/base/bytes.h"
-#include "server/api/authorize.h"
-#include "server/api/session.h"
-#include "server/api/waiters.h"
-#include "server/api/write.h"
 #include "server/base/deadline.h"
 #include "server/base/looptimer.h"
+#include "server/locks/waiters.h"
+#include "server/request/authorize.h"
+#include "server/request/session.h"
+#include "server/request/write.h"
 
 #define ETCD_TTL_S 60
 /* If the client renews the lease: after the leader has confirmed that the lease

@@ -2,19 +2,19 @@
  * service.c - starts, ticks and stops the services, and publishes the name and
  * client URLs of this member.
  */
-#include "server/api/service.h"
+#include "server/request/service.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "proto/base/bytes.h"
-#include "server/api/authorize.h"
 #include "server/api/services.h"
-#include "server/api/waiters.h"
-#include "server/api/write.h"
 #include "server/base/logger.h"
 #include "server/kv/txn.h"
+#include "server/locks/waiters.h"
+#include "server/request/authorize.h"
+#include "server/request/write.h"
 
 #include "server/login/passwords.h"
 #include "server/login/tokens.h"

@@ -6,7 +6,7 @@
 #ifndef PAWL_API_SESSION_H
 #define PAWL_API_SESSION_H
 
-#include "server/api/service.h"
+#include "server/request/service.h"
 
 /* Does the request have them, or one of them? */
 bool service_has_sequence(const struct rpc_call *c);

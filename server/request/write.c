@@ -1,7 +1,7 @@
 /*
  * write.c - from a request to a proposal, and from its outcome to the response.
  */
-#include "server/api/write.h"
+#include "server/request/write.h"
 
 #include <errno.h>
 #include <inttypes.h>
@@ -9,9 +9,9 @@
 #include <string.h>
 
 #include "proto/base/bytes.h"
-#include "server/api/authorize.h"
-#include "server/api/session.h"
 #include "server/audit/audit.h"
+#include "server/request/authorize.h"
+#include "server/request/session.h"
 
 /* Counted for each write, so that small ones count. */
 #define WRITE_OVERHEAD 256

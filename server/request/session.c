@@ -2,7 +2,7 @@
  * session.c - see session.h. A session is written as the id of its lease in
  * hexadecimal, a dot, and the index of the grant.
  */
-#include "server/api/session.h"
+#include "server/request/session.h"
 
 #include <inttypes.h>
 #include <string.h>

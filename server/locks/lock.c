@@ -3,12 +3,12 @@
  */
 #include "pawl.pb-c.h"
 #include "proto/base/bytes.h"
-#include "server/api/authorize.h"
-#include "server/api/response.h"
 #include "server/api/services.h"
-#include "server/api/waiters.h"
-#include "server/api/write.h"
 #include "server/kv/pack.h"
+#include "server/locks/waiters.h"
+#include "server/request/authorize.h"
+#include "server/request/response.h"
+#include "server/request/write.h"
 
 #define REASON_BYTES_MAX 1024 /* also in the text of ST_BAD_REASON */
 #define FIELD_ITEMS 2         /* of an InspectResponse and of a ListResponse */

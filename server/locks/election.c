@@ -7,11 +7,11 @@
 
 #include "etcd/v3election.pb-c.h"
 #include "proto/base/bytes.h"
-#include "server/api/response.h"
 #include "server/api/services.h"
-#include "server/api/waiters.h"
-#include "server/api/write.h"
 #include "server/kv/pack.h"
+#include "server/locks/waiters.h"
+#include "server/request/response.h"
+#include "server/request/write.h"
 #include "server/statedb/kvhistory.h"
 
 /* While more than this is queued for an observer, nothing more is sent. */

@@ -1,12 +1,12 @@
 /*
  * method.c - takes a request through its row of the method table.
  */
-#include "server/api/method.h"
+#include "server/request/method.h"
 
 #include "proto/base/bytes.h"
 #include "proto/base/text.h"
-#include "server/api/session.h"
-#include "server/api/write.h"
+#include "server/request/session.h"
+#include "server/request/write.h"
 
 /* A call that finds no leader fails this long before its deadline. So the
  * client still receives the reason, and learns that a write was not applied. */

@@ -2,7 +2,7 @@
  * problems.c - the checks of a cluster. docs/doctor.md lists them, with their
  * limits; examples/alerts.yml has the same limits for Prometheus.
  */
-#include "server/api/problems.h"
+#include "server/monitor/problems.h"
 
 #include <inttypes.h>
 #include <stdlib.h>

@@ -13,7 +13,7 @@
 #ifndef PAWL_METHOD_H
 #define PAWL_METHOD_H
 
-#include "server/api/service.h"
+#include "server/request/service.h"
 
 enum method_kind {
     /* Learners serve it too, and so does a member without a leader. */

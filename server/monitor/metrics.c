@@ -16,9 +16,9 @@
 #include <unistd.h>
 
 #include "proto/base/text.h"
-#include "server/api/waiters.h"
 #include "server/audit/audit.h"
 #include "server/kv/cache.h"
+#include "server/locks/waiters.h"
 #include "server/log/space.h"
 #include "server/log/thread.h"
 #include "server/peers/peers.h"

@@ -11,7 +11,7 @@
 #ifndef PAWL_RESPONSE_H
 #define PAWL_RESPONSE_H
 
-#include "server/api/method.h"
+#include "server/request/method.h"
 
 /*
  * Start a response, and return its cursor. The caller adds the parts before it

@@ -1,7 +1,7 @@
 /*
  * response.c - see response.h.
  */
-#include "server/api/response.h"
+#include "server/request/response.h"
 
 #include <string.h>
 
