@@ -64,7 +64,7 @@ sources = $(wildcard $(foreach d,$(1),$(d)/*.$(2) $(d)/*/*.$(2) $(d)/*/*/*.$(2))
 
 RAFT_SRC := $(call sources,raft,c)
 PROTO_SRC := $(call sources,proto,c)
-SERVER_SRC := $(filter-out server/main.c,$(call sources,server,c))
+SERVER_SRC := $(filter-out server/daemon/main.c,$(call sources,server,c))
 CTL_SRC := $(filter-out client/ctl/pawlctl.c,$(wildcard client/ctl/*.c))
 # Only servers have HTTP/1 and JSON, and only programs read backups.
 LIBPAWL_SRC := $(wildcard client/*.c) \
@@ -103,7 +103,7 @@ $(PAWL_SO): $(B)/libpawl.o client/libpawl.map
 		-Wl,--version-script=client/libpawl.map -o $@ $< $(LIBPAWL_LIBS)
 
 PAWLD_OBJ := $(patsubst %.c,$(B)/$(if $(LTO),lto/)%.o,\
-	server/main.c $(SERVER_SRC) $(RAFT_SRC) $(PROTO_SRC)) $(GEN_C:.c=.o)
+	server/daemon/main.c $(SERVER_SRC) $(RAFT_SRC) $(PROTO_SRC)) $(GEN_C:.c=.o)
 $(B)/pawld: $(PAWLD_OBJ) $(B)/lto/flags
 	$(call say,LD)$(CC) $(CFLAGS) $(LTO) $(LDFLAGS_ALL) -o $@ $(PAWLD_OBJ) $(PKG_LIBS)
 $(B)/pawlctl: $(B)/client/ctl/pawlctl.o $(CTL_A) $(CLIENT_A) $(PROTO_A)
@@ -149,7 +149,7 @@ install: all ## to DESTDIR, under PREFIX (/usr/local)
 		>$(DESTDIR)$(LIBDIR)/pkgconfig/pawl.pc
 	$(INSTALL) -m 644 client/pawlctl.1 $(DESTDIR)$(MANDIR)/man1
 	$(INSTALL) -m 644 client/libpawl.3 $(DESTDIR)$(MANDIR)/man3
-	$(INSTALL) -m 644 server/pawld.8 $(DESTDIR)$(MANDIR)/man8
+	$(INSTALL) -m 644 server/daemon/pawld.8 $(DESTDIR)$(MANDIR)/man8
 	$(INSTALL) -m 644 COPYING *.md $(DESTDIR)$(DOCDIR)
 	$(INSTALL) -m 644 docs/*.md docs/*.png $(DESTDIR)$(DOCDIR)/docs
 	$(INSTALL) -m 644 docs/reference/*.md $(DESTDIR)$(DOCDIR)/docs/reference

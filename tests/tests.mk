@@ -44,7 +44,7 @@ $(RAFT_SLOW_A): $(RAFT_SRC:%.c=$(B)/slow/%.o)
 
 # pawld with one more level, for tests of upgrades: tests/next_release.h.
 $(B)/tests/next/main.o: EXTRA_CFLAGS = -Dthis_release=next_release
-$(B)/tests/next/main.o: server/main.c $(B)/flags | $(GEN_H)
+$(B)/tests/next/main.o: server/daemon/main.c $(B)/flags | $(GEN_H)
 	@mkdir -p $(@D)
 	$(COMPILE)
 $(B)/tests/next/pawld: $(B)/tests/next/main.o $(B)/tests/next_release.o \

@@ -1,6 +1,7 @@
 /*
  * startup.h - what a member that has not started yet is doing, or waits for.
- * Clients and health checks get this text (server/waiting.h). Any thread.
+ * Clients and health checks get this text (server/daemon/waiting.h). Any
+ * thread.
  *
  * Call startup_report() when a step of the start begins that may take long, and
  * as often as its progress changes. Nothing is logged, and after the start a

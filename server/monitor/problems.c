@@ -128,7 +128,7 @@ static void check_quorum(struct checkup *c)
     }
 }
 
-/* The texts of such failures are in server/peertls.c. */
+/* The texts of such failures are in server/daemon/peertls.c. */
 static bool is_about_secret(const char *failure)
 {
     return strstr(failure, "--cluster-secret-file") != NULL;

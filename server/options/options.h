@@ -40,7 +40,7 @@ struct options {
     char *auto_tls, *self_signed_cert_validity;
     char *tls_min_version, *tls_max_version, *cipher_suites;
     char *audit_log;           /* NULL: none */
-    char *cluster_secret_file; /* these are for server/peertls.h */
+    char *cluster_secret_file; /* these are for server/daemon/peertls.h */
     char *peer_cert_file, *peer_key_file, *peer_trusted_ca_file, *peer_crl_file;
     char *peer_client_cert_file, *peer_client_key_file;
     char *peer_cert_allowed_cn, *peer_cert_allowed_hostname;

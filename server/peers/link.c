@@ -187,7 +187,7 @@ static void return_unsent(struct peer_stream *s)
 
 /* Only a member may stop this one by a rejection. But whoever is at the address
  * of a former member may report that this one was removed: all that knew it may
- * be gone. That counts only while there is no leader (recovery/removal.h). */
+ * be gone. That counts only while there is no leader (join/removal.h). */
 static enum status believed_refusal(const struct peer_stream *s,
                                     enum status why)
 {

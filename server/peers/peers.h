@@ -57,7 +57,7 @@ enum peers_refusal {
                           for PEERS_TWICE_MS */
     PEERS_TOO_OLD,     /* see node_is_too_old() */
     PEERS_TOO_SMALL,   /* a learner that the data has outgrown; it is logged */
-    PEERS_SPLIT_BRAIN, /* see server/recovery/splitbrain.h */
+    PEERS_SPLIT_BRAIN, /* see server/join/splitbrain.h */
 };
 
 /*

@@ -15,8 +15,8 @@
 #include "server/base/files.h"
 #include "server/base/logger.h"
 #include "server/base/smallfile.h"
+#include "server/join/founding.h"
 #include "server/peers/key.h"
-#include "server/recovery/founding.h"
 #include "server/recovery/replace.h"
 #include "server/snapshot/file.h"
 

@@ -18,8 +18,8 @@
 
 #include "proto/base/backup.h"
 #include "proto/base/bytes.h"
+#include "server/backup/export.h"
 #include "server/base/logger.h"
-#include "server/snapshot/export.h"
 #include "server/snapshot/internal.h"
 
 /* Other transfers wait for the snapshot thread during one step. */

@@ -9,7 +9,7 @@
 #include <string.h>
 
 #include "proto/etcdfile/internal.h"
-#include "server/snapshot/import.h"
+#include "server/backup/import.h"
 #include "server/state/applier.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);

@@ -1,5 +1,5 @@
 /*
- * member.c - what server/main.c does, without signals, TLS and HTTP/1.1.
+ * member.c - what server/daemon/main.c does, without signals, TLS and HTTP/1.1.
  */
 #include "tests/hostile/member.h"
 

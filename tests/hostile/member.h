@@ -5,7 +5,7 @@
 #ifndef TESTS_HOSTILE_MEMBER_H
 #define TESTS_HOSTILE_MEMBER_H
 
-#include "server/daemon.h"
+#include "server/daemon/daemon.h"
 
 #define MEMORY_LIMIT ((size_t)32 << 20) /* --memory-limit */
 

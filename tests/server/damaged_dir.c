@@ -11,7 +11,7 @@
 #include <unistd.h>
 
 #include "raft/base.h"
-#include "server/recovery/founding.h"
+#include "server/join/founding.h"
 #include "server/state/membership.h"
 #include "tests/server/suite.h"
 

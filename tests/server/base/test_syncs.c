@@ -14,9 +14,9 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
+#include "server/backup/restore.h"
 #include "server/base/files.h"
 #include "server/base/smallfile.h"
-#include "server/recovery/restore.h"
 #include "server/snapshot/file.h"
 #include "server/state/changeset.h"
 #include "server/statedb/statedb.h"

@@ -10,7 +10,7 @@
 #include <unistd.h>
 
 #include "peer.pb-c.h"
-#include "server/peertls.h"
+#include "server/daemon/peertls.h"
 #include "server/state/members.h"
 #include "tests/suite.h"
 

@@ -15,10 +15,10 @@
 
 #include "proto/base/base.h"
 #include "raft/base.h"
+#include "server/backup/force.h"
+#include "server/backup/restore.h"
 #include "server/base/files.h"
-#include "server/recovery/force.h"
-#include "server/recovery/founding.h"
-#include "server/recovery/restore.h"
+#include "server/join/founding.h"
 #include "tests/server/damaged_dir.h"
 #include "tests/server/faulty_vfs.h"
 #include "tests/server/state_machine.h"

@@ -5,9 +5,9 @@
 #include <check.h>
 #include <stdlib.h>
 
+#include "server/backup/force.h"
 #include "server/base/logger.h"
-#include "server/recovery/force.h"
-#include "server/recovery/founding.h"
+#include "server/join/founding.h"
 #include "tests/sim/disk/files.h"
 #include "tests/suite.h"
 
@@ -29,7 +29,7 @@ static bool succeeds(char *error)
     return ok;
 }
 
-/* The steps of server/start.c, without the flag. */
+/* The steps of server/daemon/start.c, without the flag. */
 static bool load(struct datadir *d)
 {
     const struct datadir_config config = {.level = LEVEL_MAX, .wal_pages = 16};

@@ -50,7 +50,8 @@ void process_init(struct process *p, unsigned place, struct cluster *c)
     history_init(&p->damaged.lost);
 }
 
-/* ---- the parts of a process, as in server/main.c ------------------------- */
+/* ---- the parts of a process, as in server/daemon/main.c
+ * ------------------------- */
 
 static void stop_parts(struct process *p)
 {

@@ -6,7 +6,7 @@
 #ifndef TESTS_SIM_PROCESS_H
 #define TESTS_SIM_PROCESS_H
 
-#include "server/daemon.h"
+#include "server/daemon/daemon.h"
 #include "tests/sim/check/history.h"
 #include "tests/sim/disk/files.h"
 #include "tests/sim/node/limits.h"

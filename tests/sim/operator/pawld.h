@@ -1,7 +1,7 @@
 /*
- * pawld.h - pawld on one machine, with the steps of server/main.c: it parses a
- * command line, restores or starts, runs, and exits. The process of a machine
- * in site.members must never exit by itself.
+ * pawld.h - pawld on one machine, with the steps of server/daemon/main.c: it
+ * parses a command line, restores or starts, runs, and exits. The process of a
+ * machine in site.members must never exit by itself.
  */
 #ifndef TESTS_SIM_PAWLD_H
 #define TESTS_SIM_PAWLD_H

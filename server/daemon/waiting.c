@@ -1,7 +1,7 @@
 /*
  * waiting.c - the thread that serves the client ports during a start.
  */
-#include "server/waiting.h"
+#include "server/daemon/waiting.h"
 
 #include <signal.h>
 #include <stdatomic.h>
@@ -14,7 +14,7 @@
 #include "server/base/ram.h"
 #include "server/base/startup.h"
 #include "server/base/worker.h"
-#include "server/connections.h"
+#include "server/daemon/connections.h"
 
 /* Most starts are shorter. Their clients wait in the queue of the system, and
  * get no error. */

@@ -1,7 +1,7 @@
 /*
  * start.c - the steps of a start.
  */
-#include "server/start.h"
+#include "server/daemon/start.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -16,13 +16,13 @@
 #include "proto/base/bytes.h"
 #include "proto/base/url.h"
 #include "raft/store/store.h"
+#include "server/backup/force.h"
 #include "server/base/files.h"
 #include "server/base/lockwait.h"
 #include "server/base/logger.h"
+#include "server/join/advertise.h"
 #include "server/options/discovery.h"
 #include "server/options/founders.h"
-#include "server/recovery/advertise.h"
-#include "server/recovery/force.h"
 #include "server/snapshot/snapshot.h"
 
 struct start *start_new(const struct start_config *config)

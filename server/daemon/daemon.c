@@ -3,7 +3,7 @@
  * the right order.
  *
  */
-#include "server/daemon.h"
+#include "server/daemon/daemon.h"
 
 #include <inttypes.h>
 #include <stdlib.h>

@@ -2,7 +2,7 @@
  * import.c - turns each pair of a bucket into a row of state.db. The functions
  * that read a pair return false if it is invalid.
  */
-#include "server/snapshot/import.h"
+#include "server/backup/import.h"
 
 #include "etcd/storage.pb-c.h"
 #include "proto/base/bytes.h"

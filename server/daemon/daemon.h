@@ -16,16 +16,15 @@
 #ifndef PAWL_DAEMON_H
 #define PAWL_DAEMON_H
 
+#include "server/join/advertise.h"
+#include "server/join/removal.h"
+#include "server/join/splitbrain.h"
 #include "server/log/thread.h"
 #include "server/node/node.h"
 #include "server/peers/peers.h"
 #include "server/peers/quorum.h"
-#include "server/recovery/advertise.h"
-#include "server/recovery/removal.h"
-#include "server/recovery/splitbrain.h"
 #include "server/request/service.h"
 #include "server/snapshot/snapshot.h"
-#include "server/start.h"
 #include "server/statedb/kvhistory.h"
 #include "server/statedb/thread.h"
 

@@ -2,7 +2,7 @@
  * connections.c - the limits of connections, and when they are reached.
  *
  */
-#include "server/connections.h"
+#include "server/daemon/connections.h"
 
 #include <inttypes.h>
 #include <stdio.h>

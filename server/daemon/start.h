@@ -27,10 +27,10 @@
 #include "server/peers/trust.h"
 #include "server/recovery/datadir.h"
 
-#include "server/recovery/identify.h"
-#include "server/recovery/join.h"
+#include "server/backup/restore.h"
+#include "server/join/identify.h"
+#include "server/join/join.h"
 #include "server/recovery/repair.h"
-#include "server/recovery/restore.h"
 
 /* Call start_step() at least this often. */
 #define START_STEP_MS JOIN_STEP_MS

@@ -2,7 +2,7 @@
  * join.c - decides from the responses of a round whether this server creates a
  * cluster, joins one, or asks again.
  */
-#include "server/recovery/join.h"
+#include "server/join/join.h"
 
 #include <inttypes.h>
 #include <stdarg.h>

@@ -8,7 +8,7 @@
  * Members, alarms, remaining TTLs and the slots of sessions belong to the old
  * cluster, and are never copied.
  */
-#include "server/recovery/rebuild.h"
+#include "server/backup/rebuild.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
@@ -17,11 +17,11 @@
 
 #include "proto/base/backup.h"
 #include "proto/base/bytes.h"
+#include "server/backup/import.h"
+#include "server/backup/unpack.h"
 #include "server/base/files.h"
 #include "server/base/logger.h"
-#include "server/recovery/unpack.h"
 #include "server/snapshot/file.h"
-#include "server/snapshot/import.h"
 #include "server/state/applier.h"
 #include "server/state/lock.h"
 #include "server/statedb/dump.h"

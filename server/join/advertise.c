@@ -2,7 +2,7 @@
  * advertise.c - notices that a member runs at another peer URL than the listed
  * one.
  */
-#include "server/recovery/advertise.h"
+#include "server/join/advertise.h"
 
 #include <arpa/inet.h>
 #include <inttypes.h>

@@ -1,7 +1,7 @@
 /*
  * splitbrain.c - the callers that show that a member is in a second cluster.
  */
-#include "server/recovery/splitbrain.h"
+#include "server/join/splitbrain.h"
 
 #include "server/base/logger.h"
 #include "server/peers/peers.h"

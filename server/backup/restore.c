@@ -2,18 +2,18 @@
  * restore.c - the steps of a restore, in an order that leaves nothing that
  * would start if one of them fails. rebuild.c copies the data.
  */
-#include "server/recovery/restore.h"
+#include "server/backup/restore.h"
 
 #include <errno.h>
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
 
+#include "server/backup/rebuild.h"
 #include "server/base/files.h"
 #include "server/base/logger.h"
+#include "server/join/founding.h"
 #include "server/recovery/datadir.h"
-#include "server/recovery/founding.h"
-#include "server/recovery/rebuild.h"
 
 /* Mark the file as a snapshot that this member has installed. Its configuration
  * keeps --initial-cluster for the first start. */

@@ -1,7 +1,7 @@
 /*
  * force.c - gives the data of one member a new cluster id and a new log.
  */
-#include "server/recovery/force.h"
+#include "server/backup/force.h"
 
 #include <inttypes.h>
 #include <stdlib.h>

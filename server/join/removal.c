@@ -1,7 +1,7 @@
 /*
  * removal.c - the two ways in which a member learns of its removal.
  */
-#include "server/recovery/removal.h"
+#include "server/join/removal.h"
 
 #include "server/base/logger.h"
 

@@ -1,7 +1,7 @@
 /*
  * peertls.c - the certificates and rules for connections between members.
  */
-#include "server/peertls.h"
+#include "server/daemon/peertls.h"
 
 #include <stdlib.h>
 #include <string.h>

@@ -15,8 +15,8 @@
 #ifndef PAWL_JOIN_H
 #define PAWL_JOIN_H
 
-#include "server/recovery/founding.h"
-#include "server/recovery/identify.h"
+#include "server/join/founding.h"
+#include "server/join/identify.h"
 
 /* All pointers are borrowed until joiner_free(). */
 struct join_config {

@@ -1,7 +1,7 @@
 /*
  * identify.c - responds to Identify, and sends it.
  */
-#include "server/recovery/identify.h"
+#include "server/join/identify.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
@@ -11,7 +11,7 @@
 #include "proto/base/bytes.h"
 #include "proto/base/url.h"
 #include "server/base/logger.h"
-#include "server/recovery/founding.h"
+#include "server/join/founding.h"
 #include "server/state/membership.h"
 
 #define PATH "/pawl.peer.v1.Peer/Identify"

@@ -1,7 +1,7 @@
 /*
  * test_connections.c - what the log says of clients that hold all connections.
  */
-#include "server/connections.h"
+#include "server/daemon/connections.h"
 
 #include <arpa/inet.h>
 #include <check.h>

@@ -6,7 +6,7 @@
 
 #include "raft/base.h"
 #include "server/base/logger.h"
-#include "server/recovery/removal.h"
+#include "server/join/removal.h"
 #include "tests/server/suite.h"
 
 #define ELECTION_MS 1000

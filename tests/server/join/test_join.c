@@ -8,7 +8,7 @@
 
 #include "proto/base/bytes.h"
 #include "server/base/logger.h"
-#include "server/recovery/join.h"
+#include "server/join/join.h"
 #include "tests/server/suite.h"
 
 #define CLUSTER 7

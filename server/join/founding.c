@@ -1,7 +1,7 @@
 /*
  * founding.c - builds the founding entries, and writes a member's first log.
  */
-#include "server/recovery/founding.h"
+#include "server/join/founding.h"
 
 #include <errno.h>
 #include <inttypes.h>

@@ -8,9 +8,9 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "server/backup/export.h"
+#include "server/backup/import.h"
 #include "server/base/files.h"
-#include "server/snapshot/export.h"
-#include "server/snapshot/import.h"
 #include "server/statedb/dump.h"
 #include "tests/server/state_machine.h"
 #include "tests/server/suite.h"

@@ -2,7 +2,7 @@
  * unpack.c - copies a stream to a file. zlib passes on unchanged what is not
  * compressed, so one loop serves both.
  */
-#include "server/recovery/unpack.h"
+#include "server/backup/unpack.h"
 
 #include <errno.h>
 #include <fcntl.h>

@@ -14,8 +14,8 @@
 #ifndef PAWL_FORCE_H
 #define PAWL_FORCE_H
 
+#include "server/join/founding.h"
 #include "server/recovery/datadir.h"
-#include "server/recovery/founding.h"
 
 /* All entries stay, because any of them may have been acknowledged. self has
  * the id and key of this member, and peer URLs for the case that the state has

@@ -2,7 +2,7 @@
  * export.c - turns each row of state.db into a pair of a bucket.
  * proto/etcdfile/README.md has the buckets, and says what is left out.
  */
-#include "server/snapshot/export.h"
+#include "server/backup/export.h"
 
 #include <stdlib.h>
 
