@@ -65,9 +65,10 @@ sources = $(wildcard $(foreach d,$(1),$(d)/*.$(2) $(d)/*/*.$(2) $(d)/*/*/*.$(2))
 RAFT_SRC := $(call sources,raft,c)
 PROTO_SRC := $(call sources,proto,c)
 SERVER_SRC := $(filter-out server/daemon/main.c,$(call sources,server,c))
-CTL_SRC := $(filter-out client/ctl/pawlctl.c,$(wildcard client/ctl/*.c))
+CTL_SRC := $(filter-out client/ctl/pawlctl.c,$(call sources,client/ctl,c))
+CLIENT_SRC := $(wildcard client/*.c client/call/*.c)
 # Only servers have HTTP/1 and JSON, and only programs read backups.
-LIBPAWL_SRC := $(wildcard client/*.c) \
+LIBPAWL_SRC := $(CLIENT_SRC) \
 	$(filter-out proto/h2/http1.c proto/json/% proto/etcdfile/%,$(PROTO_SRC))
 objects = $(patsubst %.c,$(B)/%.o,$(1))
 
@@ -91,7 +92,7 @@ include scripts/rules.mk
 $(RAFT_A): $(call objects,$(RAFT_SRC))
 $(PROTO_A): $(call objects,$(PROTO_SRC)) $(GEN_C:.c=.o)
 $(SERVER_A): $(call objects,$(SERVER_SRC))
-$(CLIENT_A): $(call objects,$(wildcard client/*.c))
+$(CLIENT_A): $(call objects,$(CLIENT_SRC))
 $(CTL_A): $(call objects,$(CTL_SRC))
 $(PAWL_A): $(B)/libpawl.o
 

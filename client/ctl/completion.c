@@ -6,7 +6,7 @@
 
 #include <string.h>
 
-#include "client/ctl/verbs.h"
+#include "client/ctl/verbs/verbs.h"
 #include "proto/base/embed.h"
 
 enum { OFFER_WORDS = 0, OFFER_FILES = 1 };

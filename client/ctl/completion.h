@@ -8,7 +8,7 @@
 #ifndef PAWL_CTL_COMPLETION_H
 #define PAWL_CTL_COMPLETION_H
 
-#include "client/ctl/ctl.h"
+#include "client/ctl/base/ctl.h"
 
 /*
  * words: the command line without the program, up to the cursor. The last one

@@ -6,10 +6,10 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "client/ctl/child.h"
+#include "client/ctl/base/child.h"
+#include "client/ctl/base/connect.h"
 #include "client/ctl/completion.h"
-#include "client/ctl/connect.h"
-#include "client/ctl/verbs.h"
+#include "client/ctl/verbs/verbs.h"
 #include "proto/base/base.h"
 
 static const struct ctl_verb *const tables[] = {

@@ -4,7 +4,7 @@
 #ifndef PAWL_CTL_MAIN_H
 #define PAWL_CTL_MAIN_H
 
-#include "client/ctl/ctl.h"
+#include "client/ctl/base/ctl.h"
 
 /* Runs a command line; argv ends with NULL. ctl needs only out and err. Returns
  * the exit code. */

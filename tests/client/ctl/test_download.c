@@ -14,7 +14,7 @@
 
 #include <openssl/evp.h>
 
-#include "client/ctl/download.h"
+#include "client/ctl/base/download.h"
 #include "tests/client/fake.h"
 #include "tests/suite.h"
 

@@ -5,7 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "client/ctl/results.h"
+#include "client/ctl/base/results.h"
 #include "proto/base/base.h"
 #include "tests/suite.h"
 

@@ -17,7 +17,7 @@
 #include <sys/resource.h>
 #include <unistd.h>
 
-#include "client/ctl/request.h"
+#include "client/ctl/base/request.h"
 #include "proto/base/array.h"
 #include "proto/base/duration.h"
 #include "tests/e2e/clients/run.h"

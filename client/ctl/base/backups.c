@@ -1,0 +1,125 @@
+/*
+ * backups.c - names the backups of a directory, and removes the old ones.
+ */
+#include "client/ctl/base/backups.h"
+
+#include <dirent.h>
+#include <errno.h>
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <time.h>
+#include <unistd.h>
+
+#include "proto/base/array.h"
+#include "proto/etcdfile/etcdfile.h"
+
+#define NAME_FORMAT "pawl-%Y%m%dT%H%M%SZ.db"
+
+void ctl_backups_new_name(char name[CTL_BACKUP_NAME_BYTES])
+{
+    time_t now = time(NULL);
+    struct tm tm;
+
+    strftime(name, CTL_BACKUP_NAME_BYTES, NAME_FORMAT, gmtime_r(&now, &tm));
+}
+
+/* strptime() accepts more than strftime() writes, so do both. */
+static int has_backup_name(const struct dirent *e)
+{
+    char name[CTL_BACKUP_NAME_BYTES];
+    struct tm tm = {0};
+
+    return strptime(e->d_name, NAME_FORMAT, &tm) != NULL &&
+           strftime(name, sizeof(name), NAME_FORMAT, &tm) > 0 &&
+           strcmp(name, e->d_name) == 0;
+}
+
+static bool is_regular_file(const char *path)
+{
+    struct stat st;
+
+    return lstat(path, &st) == 0 && S_ISREG(st.st_mode);
+}
+
+static bool remove_backup(struct ctl *ctl, const char *path)
+{
+    if (unlink(path) != 0 && errno != ENOENT) { /* another run was first */
+        fprintf(ctl->err, "Error: cannot remove the old backup %s: %s\n", path,
+                strerror(errno));
+        return false;
+    }
+    if (ctl_is_for_people(&ctl->options)) {
+        fprintf(ctl->out, "Removed %s\n", path);
+    }
+    return true;
+}
+
+/*
+ * All backups are compared, not only the last two. So the runs fail until an
+ * operator has acted, even if the revision has passed the old one by then. A
+ * file whose revision cannot be read is left out.
+ */
+static bool revisions_rise(struct ctl *ctl, char *const *paths, size_t n)
+{
+    const char *highest_path = NULL;
+    int64_t highest = 0;
+
+    for (size_t i = 0; i < n; i++) {
+        int64_t revision = etcdfile_peek_revision(paths[i]);
+
+        if (revision >= highest) {
+            highest = revision;
+            highest_path = paths[i];
+        } else if (revision != 0) {
+            fprintf(ctl->err,
+                    "Error: the revision of the store went back: %s has "
+                    "revision %" PRId64 ", and the later %s has %" PRId64
+                    ". The cluster may have lost its data, so no backup was "
+                    "removed.\nIf it has, restore %s (pawld --restore-from), "
+                    "and delete the backups that were saved between that one "
+                    "and the restore. If the new data is right, move that "
+                    "file and all older ones to another directory.\n",
+                    highest_path, highest, paths[i], revision, highest_path);
+            return false;
+        }
+    }
+    return true;
+}
+
+int ctl_backups_remove_old(struct ctl *ctl, const char *directory,
+                           const char *newest, int64_t keep)
+{
+    struct dirent **entries;
+    int n_entries = scandir(directory, &entries, has_backup_name, alphasort);
+    char **paths = NULL; /* up to the newest, in order */
+    size_t n = 0;
+    bool may_remove, ok;
+
+    if (n_entries < 0) {
+        fprintf(ctl->err, "Error: cannot list the old backups in %s: %s\n",
+                directory, strerror(errno));
+        return CTL_FAILED;
+    }
+    for (int i = 0; i < n_entries; i++) {
+        char *path = mem_printf("%s/%s", directory, entries[i]->d_name);
+
+        if (strcmp(entries[i]->d_name, newest) <= 0 && is_regular_file(path)) {
+            ARRAY_APPEND(paths, n, path);
+        } else {
+            free(path);
+        }
+        free(entries[i]);
+    }
+    free(entries);
+    ok = may_remove = revisions_rise(ctl, paths, n);
+    for (size_t i = 0; i < n; i++) {
+        if (may_remove && (int64_t)(n - i) > keep) {
+            ok = remove_backup(ctl, paths[i]) && ok;
+        }
+        free(paths[i]);
+    }
+    free(paths);
+    return ok ? CTL_OK : CTL_FAILED;
+}

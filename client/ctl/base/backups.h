@@ -1,0 +1,30 @@
+/*
+ * backups.h - a directory of backups. Each has the time of its start in its
+ * name, in UTC, so the order of the names is that of the times:
+ *
+ *     pawl-20260131T140509Z.db
+ */
+#ifndef PAWL_CTL_BACKUPS_H
+#define PAWL_CTL_BACKUPS_H
+
+#include "client/ctl/base/ctl.h"
+
+#define CTL_BACKUP_NAME_BYTES 32
+
+/* The name of a backup that starts now. */
+void ctl_backups_new_name(char name[CTL_BACKUP_NAME_BYTES]);
+
+/*
+ * Keeps the backup called newest, and the keep - 1 before it. Removes the older
+ * ones, and prints their paths. Only regular files with such names count.
+ *
+ * Backups with later names stay. So two runs at the same time cannot remove
+ * each other's files, and a clock that went back does not cost the newest ones.
+ *
+ * If one of these backups has a lower revision than an older one, the cluster
+ * may have lost its data. Then nothing is removed, and the result is an error.
+ */
+int ctl_backups_remove_old(struct ctl *ctl, const char *directory,
+                           const char *newest, int64_t keep);
+
+#endif

@@ -1,0 +1,427 @@
+/*
+ * child.c - runs a command, and handles signals meanwhile. Under a lock:
+ *
+ *     running --- renewals fail until grace_ms are left ---> terminating
+ *        |                                                   (got SIGTERM)
+ *        |                                                        |
+ *        v                                                        v
+ *     all processes end <--- killed by the supervisor --- the lease ends
+ *
+ * The command gets SIGTERM while the lock is still held, so that it can end
+ * before another client can hold the lock. It may not end in time: guard its
+ * writes with the fencing token. If the lock's key is deleted, the keepalive
+ * reports that like the end of the lease, but only afterwards.
+ */
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <poll.h>
+#include <signal.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/signalfd.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include "client/ctl/base/child.h"
+#include "client/ctl/base/supervisor.h"
+#include "proto/base/base.h"
+
+#define GRACE_MAX_MS 2000
+#define GRACE_PART 5   /* of the TTL */
+#define NOTICE_MS 1000 /* after the end of a command that leaves processes */
+
+struct child {
+    struct ctl *ctl;
+    struct pawl_keepalive *keepalive; /* NULL: there is no lock */
+    struct ctl_supervisor supervisor;
+    int signals;  /* signalfd */
+    int terminal; /* the controlling terminal; -1: none */
+    uint64_t grace_ms;
+    bool has_terminal; /* the command's group is in the foreground */
+    bool terminating;
+    bool ended; /* the command itself; code is its exit code */
+    int code;
+    uint64_t notice_ms; /* when to print that it has left processes; 0: never */
+    int ending_signal;  /* the last one that was forwarded; 0: none */
+};
+
+/* A signal that is ignored at the start, as by nohup, stays ignored: a signalfd
+ * would receive it. */
+static void add_unless_ignored(sigset_t *set, int signal)
+{
+    struct sigaction now;
+
+    if (sigaction(signal, NULL, &now) == 0 && now.sa_handler != SIG_IGN) {
+        sigaddset(set, signal);
+    }
+}
+
+static void ending_signals(sigset_t *set)
+{
+    sigemptyset(set);
+    add_unless_ignored(set, SIGINT);
+    add_unless_ignored(set, SIGTERM);
+    add_unless_ignored(set, SIGHUP);
+    add_unless_ignored(set, SIGQUIT);
+}
+
+/* These are for the command, and mean nothing to pawlctl. */
+static void user_signals(sigset_t *set)
+{
+    sigemptyset(set);
+    sigaddset(set, SIGUSR1);
+    sigaddset(set, SIGUSR2);
+}
+
+void ctl_child_init(void)
+{
+    sigset_t set;
+
+    user_signals(&set);
+    sigprocmask(SIG_BLOCK, &set, NULL);
+    ctl_supervisor_be_init();
+}
+
+void ctl_child_block(void)
+{
+    sigset_t set;
+
+    ending_signals(&set);
+    sigprocmask(SIG_BLOCK, &set, NULL);
+}
+
+static int open_signals(const sigset_t *set)
+{
+    int fd = signalfd(-1, set, SFD_CLOEXEC | SFD_NONBLOCK);
+
+    if (fd < 0) {
+        abort(); /* no descriptors, no memory */
+    }
+    return fd;
+}
+
+int ctl_child_ends(void)
+{
+    sigset_t set;
+
+    ending_signals(&set);
+    return open_signals(&set);
+}
+
+void ctl_child_unblock(void)
+{
+    sigset_t set;
+
+    ending_signals(&set);
+    sigprocmask(SIG_UNBLOCK, &set, NULL);
+}
+
+/* ---- stopping and continuing --------------------------------------------- */
+
+static void give_terminal(struct child *c)
+{
+    if (!c->ended && tcgetpgrp(c->terminal) == getpgrp()) {
+        c->has_terminal = tcsetpgrp(c->terminal, c->supervisor.command) == 0;
+    }
+}
+
+static void take_terminal(struct child *c)
+{
+    if (c->has_terminal) {
+        (void)tcsetpgrp(c->terminal, getpgrp()); /* it may be gone */
+        c->has_terminal = false;
+    }
+}
+
+/*
+ * The terminal stopped the command: by Ctrl-Z (SIGTSTP), or because the command
+ * used it in the background. Stop as well, so that the shell sees it and can
+ * continue us; unless we are in the foreground, and so can give the terminal.
+ */
+static void stop_with_it(struct child *c, int signal)
+{
+    bool wants_terminal = c->has_terminal || signal != SIGTSTP;
+
+    take_terminal(c);
+    if (signal == SIGTSTP || tcgetpgrp(c->terminal) != getpgrp()) {
+        kill(getpid(), SIGSTOP);
+    }
+    if (wants_terminal) {
+        give_terminal(c);
+    }
+    ctl_supervisor_signal(&c->supervisor, SIGCONT);
+}
+
+/* ---- while it runs ------------------------------------------------------- */
+
+static void ask_to_end(struct child *c, int signal)
+{
+    c->ending_signal = signal;
+    ctl_supervisor_signal(&c->supervisor, signal);
+    /* A stopped process would not handle it. */
+    ctl_supervisor_signal(&c->supervisor, SIGCONT);
+}
+
+static void take_signal(struct child *c, int signal)
+{
+    switch (signal) {
+    case SIGCHLD: /* as a subreaper, pawlctl may get orphans of other programs
+                   */
+        while (waitpid(-1, NULL, WNOHANG) > 0) {
+        }
+        break;
+    case SIGTSTP:
+        ctl_supervisor_signal(&c->supervisor, signal);
+        if (c->ended) { /* otherwise the stop of the command is reported */
+            stop_with_it(c, signal);
+        }
+        break;
+    case SIGUSR1:
+    case SIGUSR2:
+    case SIGWINCH:
+        ctl_supervisor_signal(&c->supervisor, signal);
+        break;
+    default:
+        ask_to_end(c, signal);
+    }
+}
+
+static void report_loss(struct child *c, const char *what)
+{
+    char why[PAWL_ERROR_BYTES];
+
+    pawl_keepalive_error(c->keepalive, why, sizeof(why));
+    fprintf(c->ctl->err, "Error: %s: %s\n", what,
+            why[0] != '\0' ? why : "the lease could not be renewed");
+    fflush(c->ctl->err);
+    c->terminating = true;
+}
+
+/* Sends SIGTERM if the lease is about to expire. Returns the time until the
+ * next check, for poll(). */
+static int watch_lease(struct child *c)
+{
+    uint64_t left;
+
+    if (c->keepalive == NULL || c->terminating) {
+        return -1;
+    }
+    left = pawl_keepalive_left_ms(c->keepalive);
+    if (left > c->grace_ms) {
+        uint64_t wait = left - c->grace_ms;
+
+        return wait < 60000 ? (int)wait : 60000;
+    }
+    report_loss(c, left > 0 ? "ending the command: the lock is about to be lost"
+                            : "ending the command: the lock is lost");
+    ask_to_end(c, SIGTERM);
+    return -1;
+}
+
+static void take_status(struct child *c, int status)
+{
+    if (WIFSTOPPED(status)) {
+        if (WSTOPSIG(status) !=
+            SIGSTOP) { /* the terminal never sends SIGSTOP */
+            stop_with_it(c, WSTOPSIG(status));
+        }
+        return;
+    }
+    c->ended = true;
+    c->code = ctl_exit_code_of(status);
+    c->notice_ms = c->ctl->options.quiet ? 0 : clock_ms() + NOTICE_MS;
+    take_terminal(c); /* so that Ctrl-C reaches all that it has left */
+}
+
+/* Explains why pawlctl does not end with the command. Returns wait_ms, or the
+ * time until the notice if that is less. */
+static int print_notice(struct child *c, int wait_ms)
+{
+    uint64_t now_ms = clock_ms();
+
+    if (c->notice_ms > now_ms) {
+        int left_ms = (int)(c->notice_ms - now_ms);
+
+        return wait_ms >= 0 && wait_ms < left_ms ? wait_ms : left_ms;
+    }
+    if (c->notice_ms != 0) {
+        c->notice_ms = 0;
+        fprintf(c->ctl->err,
+                "The command has ended; waiting for the processes that it has "
+                "started, such as pid %d\n",
+                (int)ctl_supervisor_example(&c->supervisor));
+        fflush(c->ctl->err);
+    }
+    return wait_ms;
+}
+
+/* False: the supervisor has ended without CTL_SUPERVISOR_DONE. */
+static bool run_until_end(struct child *c)
+{
+    for (;;) {
+        struct pollfd fds[] = {
+            {.fd = c->supervisor.socket, .events = POLLIN},
+            {.fd = c->signals, .events = POLLIN},
+        };
+        struct signalfd_siginfo info;
+        int status;
+
+        if (poll(fds, 2, print_notice(c, watch_lease(c))) <= 0) {
+            continue;
+        }
+        if (read(c->signals, &info, sizeof(info)) == (ssize_t)sizeof(info)) {
+            take_signal(c, (int)info.ssi_signo);
+        }
+        if (fds[0].revents == 0) {
+            continue;
+        }
+        if (!ctl_supervisor_read(c->supervisor.socket, &status)) {
+            return false;
+        }
+        if (status == CTL_SUPERVISOR_DONE) {
+            return true;
+        }
+        take_status(c, status);
+    }
+}
+
+static void set_number(const char *name, int64_t number)
+{
+    char text[24];
+
+    snprintf(text, sizeof(text), "%" PRId64, number);
+    setenv(name, text, 1);
+}
+
+static void set_environment(const struct pawl_lock_result *lock)
+{
+    setenv("PAWL_LOCK_KEY", lock->key.data, 1);
+    set_number("PAWL_FENCING_TOKEN", lock->token);
+    set_number("PAWL_HOLDER_TOKEN", lock->holder_token);
+}
+
+static uint64_t grace_of(const struct pawl_lock_result *lock)
+{
+    uint64_t part =
+        (uint64_t)(lock->ttl_s > 0 ? lock->ttl_s : 1) * 1000 / GRACE_PART;
+
+    return part < GRACE_MAX_MS ? part : GRACE_MAX_MS;
+}
+
+/* The supervisor has killed the command, or was killed itself. */
+static void explain_end(struct child *c)
+{
+    if (c->keepalive != NULL &&
+        pawl_keepalive_status(c->keepalive) == PAWL_LOST) {
+        if (!c->terminating) { /* the supervisor noticed it first */
+            report_loss(c, "the command was killed: the lock is lost");
+        }
+        return;
+    }
+    if (!c->ended) {
+        kill(-c->supervisor.command, SIGKILL);
+    }
+    fprintf(c->ctl->err, "Error: the process that supervises the command was "
+                         "killed; the command is killed as well\n");
+    c->code = 128 + SIGKILL;
+}
+
+/* Blocks the signals that take_signal() handles, and opens c->signals. *before
+ * gets the earlier mask. */
+static void receive_signals(struct child *c, sigset_t *before)
+{
+    sigset_t set, user;
+
+    user_signals(&user);
+    while (sigtimedwait(&user, NULL, &(struct timespec){0}) > 0) {
+        /* It arrived while no command was running, so it is dropped. */
+    }
+    ending_signals(&set);
+    sigaddset(&set, SIGUSR1);
+    sigaddset(&set, SIGUSR2);
+    sigaddset(&set, SIGWINCH);
+    sigaddset(&set, SIGCHLD);
+    /* By default we would stop, and the command would not. */
+    add_unless_ignored(&set, SIGTSTP);
+    c->signals = open_signals(&set);
+    sigaddset(&set, SIGTTOU); /* we give the terminal away and take it back */
+    sigprocmask(SIG_BLOCK, &set, before);
+}
+
+static int run(struct child *c, const struct ctl_command *command)
+{
+    sigset_t before;
+
+    c->terminal = open("/dev/tty", O_RDWR | O_CLOEXEC);
+    receive_signals(c, &before);
+    if (ctl_supervisor_start(&c->supervisor, command)) {
+        bool is_done;
+
+        c->has_terminal = c->supervisor.foreground;
+        is_done = run_until_end(c);
+        take_terminal(c);
+        if (!is_done) {
+            explain_end(c);
+        }
+        ctl_supervisor_stop(&c->supervisor, is_done);
+    } else {
+        fprintf(c->ctl->err, "Error: %s: %s\n", command->words[0],
+                strerror(errno));
+        c->code = 126;
+    }
+    sigprocmask(SIG_SETMASK, &before, NULL);
+    close(c->signals);
+    if (c->terminal >= 0) {
+        close(c->terminal);
+    }
+    return c->terminating ? CTL_LOST : c->code;
+}
+
+int ctl_child_run_locked(struct ctl *ctl, const struct pawl_hold *hold,
+                         char **words)
+{
+    struct child c = {
+        .ctl = ctl,
+        .keepalive = hold->keepalive,
+        .grace_ms = grace_of(hold->lock),
+    };
+
+    set_environment(hold->lock);
+    return run(&c, &(struct ctl_command){words, environ, -1, hold->lost_fd});
+}
+
+int ctl_child_run(struct ctl *ctl, char **words, char **variables, int input)
+{
+    struct child c = {.ctl = ctl};
+    int code = run(&c, &(struct ctl_command){words, variables, input, -1});
+
+    if (c.ending_signal != 0) {
+        raise(c.ending_signal);
+    }
+    return code;
+}
+
+int ctl_child_hold(struct pawl_keepalive *keepalive)
+{
+    struct signalfd_siginfo info = {0};
+    sigset_t set;
+    int signals;
+
+    ending_signals(&set);
+    signals = open_signals(&set);
+    while (pawl_keepalive_status(keepalive) == PAWL_OK) {
+        struct pollfd fds[] = {
+            {.fd = signals, .events = POLLIN},
+            {.fd = pawl_keepalive_fd(keepalive), .events = POLLIN},
+        };
+
+        (void)poll(fds, 2, -1);
+        if (read(signals, &info, sizeof(info)) == (ssize_t)sizeof(info)) {
+            break;
+        }
+        info.ssi_signo = 0;
+    }
+    close(signals);
+    return (int)info.ssi_signo;
+}

@@ -1,0 +1,48 @@
+/*
+ * child.h - signals, and the commands that pawlctl runs.
+ */
+#ifndef PAWL_CTL_CHILD_H
+#define PAWL_CTL_CHILD_H
+
+#include "client/ctl/base/ctl.h"
+
+/* For all verbs, before the first thread is started. From now on SIGUSR1 and
+ * SIGUSR2 do not end pawlctl, and other signals work as usual for pid 1 too. */
+void ctl_child_init(void);
+
+/*
+ * Blocks the signals that end pawlctl (SIGINT, SIGTERM, SIGHUP and SIGQUIT), so
+ * that the functions below receive them. Signals that are ignored, as SIGHUP
+ * under nohup, stay ignored.
+ */
+void ctl_child_block(void);
+/* A descriptor that becomes readable when such a signal arrives. The caller
+ * closes it. */
+int ctl_child_ends(void);
+/* Undoes ctl_child_block(). If a signal is pending, it ends pawlctl here. */
+void ctl_child_unblock(void);
+
+/*
+ * Runs a command under a lock, with PAWL_LOCK_KEY, PAWL_FENCING_TOKEN and
+ * PAWL_HOLDER_TOKEN in its environment, and forwards signals to it. It returns
+ * when the command and all its descendants have ended. If the lease is not
+ * renewed, they get SIGTERM shortly before it expires, and SIGKILL when it
+ * does. They also get SIGKILL if pawlctl is killed.
+ *
+ * Returns the command's exit code, 128 + n if signal n ended it, 126 or 127 if
+ * it could not be run, and CTL_LOST if it was ended because of the lease.
+ */
+int ctl_child_run_locked(struct ctl *ctl, const struct pawl_hold *hold,
+                         char **words);
+/*
+ * The same without a lock, with this environment and standard input. It does
+ * not wait for the processes that the command leaves, unless a signal arrives
+ * that ends pawlctl: that takes effect when all of them have ended.
+ */
+int ctl_child_run(struct ctl *ctl, char **words, char **variables, int input);
+
+/* Waits for such a signal, or until the lease is lost. Returns the signal; 0:
+ * the lease is lost. */
+int ctl_child_hold(struct pawl_keepalive *keepalive);
+
+#endif

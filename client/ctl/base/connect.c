@@ -1,0 +1,462 @@
+/*
+ * connect.c - opens the handle, asks all endpoints at the same time, and
+ * reports results and failures.
+ */
+#include "client/ctl/base/connect.h"
+
+#include <inttypes.h>
+#include <pthread.h>
+#include <stdarg.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "proto/base/base.h"
+#include "proto/base/url.h"
+
+#define EXPLAIN_TIMEOUT_MS 1000
+
+/* ---- the handle ---------------------------------------------------------- */
+
+uint32_t ctl_scaled_ms(const struct ctl *ctl, uint32_t ms)
+{
+    uint64_t scaled =
+        ms * (uint64_t)ctl->options.dial_timeout_ms / CTL_DIAL_TIMEOUT_MS;
+
+    return scaled > ms ? (uint32_t)scaled : ms;
+}
+
+struct pawl_options ctl_pawl_options(const struct ctl *ctl,
+                                     const char *endpoints)
+{
+    const struct ctl_options *o = &ctl->options;
+
+    return (struct pawl_options){
+        .endpoints = endpoints,
+        .connect_timeout_ms = (uint32_t)o->dial_timeout_ms,
+        .call_timeout_ms = (uint32_t)o->command_timeout_ms,
+        .in_order = true,
+        .user = ctl->user,
+        .password = ctl->password,
+        .ca_file = o->cacert,
+        .cert_file = o->cert,
+        .key_file = o->key,
+        .tls = !o->insecure_transport,
+        .tls_skip_verify = o->skip_verify,
+    };
+}
+
+/* Splits --user into name and password. False: there is no password. */
+static bool complete_user(struct ctl *ctl)
+{
+    const char *user = ctl->options.user, *password = ctl->options.password;
+    char *colon;
+
+    if (user == NULL || user[0] == '\0') {
+        return true;
+    }
+    ctl->user = mem_strdup(user);
+    colon = password == NULL ? strchr(ctl->user, ':') : NULL;
+    if (colon != NULL) {
+        *colon = '\0';
+        password = colon + 1;
+    }
+    ctl->password = password != NULL ? mem_strdup(password)
+                                     : ctl_read_password(ctl, "Password: ");
+    return ctl->password != NULL;
+}
+
+static int open_endpoints(struct ctl *ctl, const char *endpoints)
+{
+    struct pawl_options o = ctl_pawl_options(ctl, endpoints);
+    char error[PAWL_ERROR_BYTES];
+
+    pawl_close(ctl->pawl);
+    ctl->pawl = pawl_open(&o, error);
+    return ctl->pawl != NULL ? CTL_OK : ctl_usage(ctl, NULL, "%s", error);
+}
+
+/* The first client URL of a member that has one. A Unix socket is the last
+ * choice, since it may be on another machine. */
+static const char *url_of(const Etcdserverpb__Member *m)
+{
+    for (size_t i = 0; i < m->n_clienturls; i++) {
+        if (url_socket_path(m->clienturls[i]) == NULL) {
+            return m->clienturls[i];
+        }
+    }
+    return m->clienturls[0];
+}
+
+int ctl_open_members(struct ctl *ctl, const Etcdserverpb__MemberListResponse *r)
+{
+    char *text;
+    size_t size;
+    FILE *list = ctl_memstream(&text, &size);
+    int code;
+
+    for (size_t i = 0; i < r->n_members; i++) {
+        if (r->members[i]->n_clienturls > 0) {
+            fprintf(list, "%s%s", ftell(list) > 0 ? "," : "",
+                    url_of(r->members[i]));
+        }
+    }
+    fclose(list);
+    code = open_endpoints(ctl, text);
+    free(text);
+    return code;
+}
+
+/* Other handles, and the command of a lock, get the result as --endpoints. */
+static int discover_endpoints(struct ctl *ctl)
+{
+    struct pawl_options o = ctl_pawl_options(ctl, NULL);
+    char error[PAWL_ERROR_BYTES];
+    size_t size;
+    FILE *list;
+
+    o.discovery_srv = ctl->options.discovery_srv;
+    o.discovery_srv_name = ctl->options.discovery_srv_name;
+    ctl->pawl = pawl_open(&o, error);
+    if (ctl->pawl == NULL) {
+        fprintf(ctl->err, "Error: %s\n", error);
+        return CTL_UNAVAILABLE;
+    }
+    list = ctl_memstream(&ctl->discovered, &size);
+    for (size_t i = 0; i < pawl_endpoint_count(ctl->pawl); i++) {
+        fprintf(list, "%s%s", i > 0 ? "," : "", pawl_endpoint(ctl->pawl, i));
+    }
+    fclose(list);
+    ctl->options.endpoints = ctl->discovered;
+    return CTL_OK;
+}
+
+/* Members on different machines may all advertise the same Unix socket or
+ * loopback address. Then one member would respond for all of them. */
+static void warn_of_repeated_endpoints(const struct ctl *ctl)
+{
+    for (size_t i = 1; i < pawl_endpoint_count(ctl->pawl); i++) {
+        const char *url = pawl_endpoint(ctl->pawl, i);
+
+        for (size_t j = 0; j < i; j++) {
+            if (strcmp(url, pawl_endpoint(ctl->pawl, j)) == 0) {
+                fprintf(ctl->err,
+                        "Warning: several members advertise %s, so --cluster "
+                        "does not reach each of them; give each member its own "
+                        "--advertise-client-urls\n",
+                        url);
+                return;
+            }
+        }
+    }
+}
+
+int ctl_open(struct ctl *ctl)
+{
+    Etcdserverpb__MemberListResponse *r;
+    enum pawl_status st;
+    int code;
+
+    if (!complete_user(ctl)) {
+        return ctl_usage(ctl, NULL, "no password for --user '%s'", ctl->user);
+    }
+    code = ctl->options.discovery_srv != NULL
+               ? discover_endpoints(ctl)
+               : open_endpoints(ctl, ctl->options.endpoints);
+    if (code != CTL_OK || !ctl->options.cluster) {
+        return code;
+    }
+    st = ctl_list_members(ctl->pawl, &r);
+    code = st == PAWL_OK ? ctl_open_members(ctl, r) : ctl_fail(ctl, st);
+    if (code == CTL_OK) {
+        warn_of_repeated_endpoints(ctl);
+    }
+    pawl_free(r);
+    return code;
+}
+
+/* A name such as "db1" is a number in hex too, so the list decides. An unknown
+ * id is left to the server. */
+int ctl_find_member(struct ctl *ctl)
+{
+    const char *word = ctl->arguments[0];
+    Etcdserverpb__MemberListResponse *r;
+    enum pawl_status st = ctl_list_members(ctl->pawl, &r);
+    int64_t id = 0;
+    bool is_id = ctl_parse_id(word, &id);
+    size_t n_found = 0;
+
+    if (st != PAWL_OK) {
+        return ctl_fail(ctl, st);
+    }
+    ctl->number = id;
+    for (size_t i = 0; i < r->n_members; i++) {
+        const Etcdserverpb__Member *m = r->members[i];
+
+        if (m->id == (uint64_t)id ||
+            (word[0] != '\0' && strcmp(m->name, word) == 0)) {
+            ctl->number = (int64_t)m->id;
+            n_found++;
+        }
+    }
+    if (n_found == 1 || (n_found == 0 && is_id)) {
+        pawl_free(r);
+        return CTL_OK;
+    }
+    fprintf(ctl->err, "Error: %s '%s'; use an id:\n",
+            n_found == 0 ? "no member has the name" : "several members match",
+            word);
+    for (size_t i = 0; i < r->n_members; i++) {
+        fprintf(ctl->err, "  %" PRIx64 " %s\n", r->members[i]->id,
+                r->members[i]->name);
+    }
+    pawl_free(r);
+    return n_found == 0 ? CTL_NOT_FOUND : CTL_FAILED;
+}
+
+/* ---- all endpoints ------------------------------------------------------- */
+
+struct asker {
+    pthread_t thread;
+    const struct ctl *ctl;
+    uint64_t timeout_ms;
+    ctl_ask *ask;
+    struct ctl_answer *answer;
+};
+
+static void *run_asker(void *context)
+{
+    struct asker *asker = context;
+    struct ctl_answer *a = asker->answer;
+    bool has_scheme =
+        url_uses_tls(a->endpoint) || url_socket_path(a->endpoint) != NULL;
+    char *url = mem_printf("%s%s", has_scheme ? "" : "http://", a->endpoint);
+    struct pawl_options o = ctl_pawl_options(asker->ctl, url);
+    struct pawl *p;
+
+    o.call_timeout_ms = (uint32_t)asker->timeout_ms;
+    p = pawl_open(&o, NULL);
+    ASSERT(p != NULL); /* ctl->pawl has the same options */
+    a->code = asker->ask(asker->ctl, p, a);
+    a->end_ms = clock_ms();
+    if (a->code != PAWL_OK && a->error == NULL) {
+        a->error = mem_strdup(pawl_error(p));
+    }
+    pawl_close(p);
+    free(url);
+    return NULL;
+}
+
+struct ctl_answers ctl_ask_all(const struct ctl *ctl, uint64_t timeout_ms,
+                               ctl_ask *ask)
+{
+    size_t n = pawl_endpoint_count(ctl->pawl);
+    struct ctl_answers all = {mem_alloc(n, sizeof(*all.list)), n};
+    struct asker *askers = mem_alloc(n, sizeof(*askers));
+
+    for (size_t i = 0; i < n; i++) {
+        all.list[i].endpoint = pawl_endpoint(ctl->pawl, i);
+        askers[i] = (struct asker){
+            .ctl = ctl,
+            .timeout_ms = timeout_ms,
+            .ask = ask,
+            .answer = &all.list[i],
+        };
+        if (pthread_create(&askers[i].thread, NULL, run_asker, &askers[i]) !=
+            0) {
+            abort(); /* as when memory runs out */
+        }
+    }
+    for (size_t i = 0; i < n; i++) {
+        pthread_join(askers[i].thread, NULL);
+    }
+    free(askers);
+    return all;
+}
+
+void ctl_answers_release(struct ctl_answers *all)
+{
+    for (size_t i = 0; i < all->n; i++) {
+        free(all->list[i].error);
+        pawl_free(all->list[i].status);
+        pawl_free(all->list[i].hash);
+        pawl_free(all->list[i].members);
+        pawl_free(all->list[i].figures);
+        pawl_free(all->list[i].problems);
+    }
+    free(all->list);
+    *all = (struct ctl_answers){0};
+}
+
+enum pawl_status ctl_ask_status(const struct ctl *ctl, struct pawl *p,
+                                struct ctl_answer *a)
+{
+    (void)ctl;
+    return ctl_call_endpoint(p, 0, "Maintenance/Status", NULL, &a->status);
+}
+
+char *ctl_leaderless_text(const Etcdserverpb__StatusResponse *s)
+{
+    char *text = NULL;
+    size_t size;
+    FILE *f;
+
+    if (s == NULL || s->leader != 0) {
+        return NULL;
+    }
+    f = ctl_memstream(&text, &size);
+    fputs("no leader", f);
+    for (size_t i = 0; i < s->n_errors; i++) {
+        if (strcmp(s->errors[i], "etcdserver: no leader") != 0) {
+            fprintf(f, "; %s", s->errors[i]);
+        }
+    }
+    fclose(f);
+    return text;
+}
+
+const char *ctl_without_endpoint(const char *error, const char *endpoint)
+{
+    size_t size = strlen(endpoint);
+
+    return strncmp(error, endpoint, size) == 0 &&
+                   strncmp(error + size, ": ", 2) == 0
+               ? error + size + 2
+               : error;
+}
+
+/* The error is that of its status if it has no leader, and has no "HOST:PORT: "
+ * before it. */
+enum pawl_status ctl_ask_health(const struct ctl *ctl, struct pawl *p,
+                                struct ctl_answer *a)
+{
+    uint64_t start_us = clock_us();
+    enum pawl_status st = ctl_check_health(p);
+    char *leaderless;
+
+    a->took_us = clock_us() - start_us;
+    if (st == PAWL_OK) {
+        return st;
+    }
+    a->error = mem_strdup(ctl_without_endpoint(pawl_error(p), a->endpoint));
+    pawl_set_call_timeout(p, ctl_scaled_ms(ctl, EXPLAIN_TIMEOUT_MS));
+    (void)ctl_ask_status(ctl, p, a); /* a->status is NULL if it fails */
+    leaderless = ctl_leaderless_text(a->status);
+    if (leaderless != NULL) {
+        free(a->error);
+        a->error = leaderless;
+    }
+    return st;
+}
+
+/* ---- reports ------------------------------------------------------------- */
+
+void ctl_explain_failure(const struct ctl *ctl, const char *error)
+{
+    uint64_t ms = ctl->options.command_timeout_ms;
+    struct ctl_answers all;
+
+    if (strstr(error, "no leader") != NULL) {
+        return; /* the server's own error has it */
+    }
+    if (strstr(error, "unknown CA") != NULL) {
+        fprintf(ctl->err, "Set --cacert to the file with the certificate of "
+                          "that CA.\n");
+        return;
+    }
+    if (strstr(error, "requires a client certificate") != NULL) {
+        fprintf(ctl->err,
+                "Set --cert and --key, or PAWLCTL_CERT and PAWLCTL_KEY.\n");
+        return;
+    }
+    all = ctl_ask_all(ctl,
+                      ctl_scaled_ms(ctl, ms < EXPLAIN_TIMEOUT_MS
+                                             ? (uint32_t)ms
+                                             : EXPLAIN_TIMEOUT_MS),
+                      ctl_ask_status);
+    for (size_t i = 0; i < all.n; i++) {
+        char *text = ctl_leaderless_text(all.list[i].status);
+
+        if (text != NULL) {
+            fprintf(ctl->err, "%s: %s\n", all.list[i].endpoint, text);
+        }
+        free(text);
+    }
+    ctl_answers_release(&all);
+}
+
+int ctl_fail(struct ctl *ctl, enum pawl_status status)
+{
+    fprintf(ctl->err, "Error: %s\n", pawl_error(ctl->pawl));
+    if (status == PAWL_UNAVAILABLE || status == PAWL_TIMEOUT ||
+        status == PAWL_MAYBE_APPLIED) {
+        ctl_explain_failure(ctl, pawl_error(ctl->pawl));
+    }
+    return ctl_exit_of(status);
+}
+
+int ctl_report(struct ctl *ctl, enum pawl_status status, ctl_describe *describe,
+               void *result)
+{
+    if (status != PAWL_OK) {
+        return ctl_fail(ctl, status);
+    }
+    ctl_print(ctl->out, &ctl->options, describe, result);
+    pawl_free(result);
+    return CTL_OK;
+}
+
+int ctl_report_change(struct ctl *ctl, enum pawl_status status,
+                      struct pawl_header *header, const char *format, ...)
+{
+    va_list ap;
+
+    if (status == PAWL_OK && ctl_is_for_people(&ctl->options)) {
+        va_start(ap, format);
+        vfprintf(ctl->out, format, ap);
+        va_end(ap);
+        fputc('\n', ctl->out);
+    }
+    return ctl_report(ctl, status, ctl_header_result, header);
+}
+
+struct exchange {
+    const void *request, *response;
+    const char *text;
+};
+
+static void describe_exchange(struct ctl_printer *p, const void *result)
+{
+    const struct exchange *e = result;
+    struct ctl_field request[CTL_FIELDS_MAX + 1];
+
+    ctl_message_fields(request, e->request, NULL);
+    for (struct ctl_field *f = request; f->type != CTL_TYPE_END; f++) {
+        f->json = CTL_NEVER;
+        /* Arguments are repeated as they were given, also with --hex. */
+        f->type = f->type == CTL_TYPE_BYTES ? CTL_TYPE_TEXT : f->type;
+    }
+    ctl_message(p, e->response, request, e->text);
+}
+
+int ctl_send(struct ctl *ctl, const void *request, const char *text)
+{
+    ProtobufCMessage *r;
+    enum pawl_status st = ctl_call(ctl->pawl, ctl->verb->method, request, &r);
+
+    if (st != PAWL_OK) {
+        return ctl_fail(ctl, st);
+    }
+    ctl_print(ctl->out, &ctl->options, describe_exchange,
+              &(struct exchange){request, r, text});
+    pawl_free(r);
+    return CTL_OK;
+}
+
+int ctl_run_method(struct ctl *ctl)
+{
+    ProtobufCMessage *m = ctl_request_new(ctl->verb->method, ctl->arguments);
+    int code = ctl_send(ctl, m, ctl->verb->text);
+
+    free(m);
+    return code;
+}

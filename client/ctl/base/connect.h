@@ -1,0 +1,64 @@
+/*
+ * connect.h - the handle of a verb, requests to all of its endpoints, and the
+ * report of a result or a failure.
+ */
+#ifndef PAWL_CTL_CONNECT_H
+#define PAWL_CTL_CONNECT_H
+
+#include "client/ctl/base/ctl.h"
+#include "client/ctl/base/results.h"
+
+/* Opens ctl->pawl, with --cluster for all members. Reads the password of --user
+ * if it is missing. */
+int ctl_open(struct ctl *ctl);
+/* Opens it again, for the first client URL of each member that has one. */
+int ctl_open_members(struct ctl *ctl,
+                     const Etcdserverpb__MemberListResponse *r);
+/* Sets ctl->number to the id of the member that the first argument names, by
+ * its name or by its id in hex. */
+int ctl_find_member(struct ctl *ctl);
+/* For a handle of the same user; endpoints is borrowed. */
+struct pawl_options ctl_pawl_options(const struct ctl *ctl,
+                                     const char *endpoints);
+
+/* Sends requests to the only endpoint of p, and stores the results in a. If it
+ * fails and sets no a->error, that becomes pawl_error(). */
+typedef enum pawl_status ctl_ask(const struct ctl *ctl, struct pawl *p,
+                                 struct ctl_answer *a);
+ctl_ask ctl_ask_status, ctl_ask_health;
+/* Calls ask for all endpoints of ctl->pawl at the same time, each in a thread.
+ * The names of the endpoints are borrowed from ctl->pawl. */
+struct ctl_answers ctl_ask_all(const struct ctl *ctl, uint64_t timeout_ms,
+                               ctl_ask *ask);
+void ctl_answers_release(struct ctl_answers *all);
+/* A short time limit that no flag sets. ms is right for the default of
+ * --dial-timeout, and grows in proportion with a longer one. */
+uint32_t ctl_scaled_ms(const struct ctl *ctl, uint32_t ms);
+/* "no leader; ...", to free. NULL: it has a leader, or s is NULL. */
+char *ctl_leaderless_text(const Etcdserverpb__StatusResponse *s);
+/* The part of an error after "ENDPOINT: "; all of it if it has another start.
+ */
+const char *ctl_without_endpoint(const char *error, const char *endpoint);
+
+/* After a request that no server could serve: prints which endpoints have no
+ * leader, and their errors. Nothing if error, the text of that request, has
+ * this information already. */
+void ctl_explain_failure(const struct ctl *ctl, const char *error);
+/* Prints why the last call failed. */
+int ctl_fail(struct ctl *ctl, enum pawl_status status);
+/* Prints the result of the last call and frees it, or prints why it failed. */
+int ctl_report(struct ctl *ctl, enum pawl_status status, ctl_describe *describe,
+               void *result);
+/* The same for a change whose result is only a header. format is its line. */
+int ctl_report_change(struct ctl *ctl, enum pawl_status status,
+                      struct pawl_header *header, const char *format, ...)
+    __attribute__((format(printf, 4, 5)));
+
+/* Sends a request with the verb's method, and prints the response. In text, {X}
+ * stands for that field of the response, or a string of the request. */
+int ctl_send(struct ctl *ctl, const void *request, const char *text);
+/* The run() of a verb whose arguments are the first fields of its request. It
+ * calls ctl_send() with the verb's text. */
+int ctl_run_method(struct ctl *ctl);
+
+#endif

@@ -1,0 +1,143 @@
+/*
+ * ctl.c - what all verbs share before they connect: their command line, errors
+ * in it, and passwords.
+ */
+#include "client/ctl/base/ctl.h"
+
+#include <stdarg.h>
+#include <stdlib.h>
+#include <string.h>
+#include <termios.h>
+#include <unistd.h>
+
+int ctl_exit_of(enum pawl_status status)
+{
+    switch (status) {
+    case PAWL_OK:
+        return CTL_OK;
+    case PAWL_NOT_FOUND:
+        return CTL_NOT_FOUND;
+    case PAWL_NOT_ACQUIRED:
+        return CTL_NOT_ACQUIRED;
+    case PAWL_UNAVAILABLE:
+    case PAWL_TIMEOUT:
+        return CTL_UNAVAILABLE;
+    case PAWL_MAYBE_APPLIED:
+        return CTL_MAYBE_APPLIED;
+    case PAWL_FENCED:
+        return CTL_FENCED;
+    case PAWL_LOST:
+        return CTL_LOST;
+    case PAWL_RESULT_LOST:
+    case PAWL_COMPARE_FAILED:
+    case PAWL_INVALID:
+    case PAWL_EXISTS:
+    case PAWL_REFUSED:
+    case PAWL_OUT_OF_RANGE:
+    case PAWL_LIMIT:
+    case PAWL_DENIED:
+    case PAWL_UNSUPPORTED:
+    case PAWL_INTERNAL:
+        break;
+    }
+    return CTL_FAILED;
+}
+
+const char *ctl_verb_name(const struct ctl_verb *v, char name[CTL_NAME_BYTES])
+{
+    snprintf(name, CTL_NAME_BYTES, "%s%s%s", v->name,
+             v->subname != NULL ? " " : "",
+             v->subname != NULL ? v->subname : "");
+    return name;
+}
+
+void ctl_print_usage(FILE *out, const struct ctl_verb *v)
+{
+    char name[CTL_NAME_BYTES];
+
+    fprintf(out, "usage: pawlctl %s [FLAGS]%s%s\n", ctl_verb_name(v, name),
+            v->arguments[0] != '\0' ? " " : "", v->arguments);
+}
+
+int ctl_usage(struct ctl *ctl, const struct ctl_verb *v, const char *format,
+              ...)
+{
+    char name[CTL_NAME_BYTES] = "";
+    va_list ap;
+
+    fprintf(ctl->err, "pawlctl: ");
+    if (v != NULL) {
+        fprintf(ctl->err, "%s: ", ctl_verb_name(v, name));
+    }
+    va_start(ap, format);
+    vfprintf(ctl->err, format, ap);
+    va_end(ap);
+    fputc('\n', ctl->err);
+    if (v != NULL) {
+        ctl_print_usage(ctl->err, v);
+    }
+    fprintf(ctl->err, "try 'pawlctl %s%s--help'\n", name, v != NULL ? " " : "");
+    return CTL_USAGE;
+}
+
+int ctl_wrong_arguments(struct ctl *ctl)
+{
+    const struct ctl_verb *v = ctl->verb;
+
+    return ctl_usage(ctl, v, "expected %s",
+                     v->expected != NULL ? v->expected
+                     : v->max > 0        ? v->arguments
+                                         : "no argument");
+}
+
+int ctl_parse(struct ctl *ctl, bool is_global, int argc, char **argv)
+{
+    const struct ctl_verb *v = ctl->verb;
+    int rest;
+    char *error = ctl_parse_flags(&ctl->options, v != NULL ? v->flags : NULL,
+                                  is_global, argc, argv, &rest);
+
+    if (error != NULL) {
+        ctl_usage(ctl, v, "%s", error);
+        free(error);
+        return CTL_USAGE;
+    }
+    ctl->arguments = argv + rest;
+    ctl->n = argc - rest;
+    return CTL_OK;
+}
+
+int ctl_count_arguments(struct ctl *ctl)
+{
+    return ctl->n < ctl->verb->min || ctl->n > ctl->verb->max
+               ? ctl_wrong_arguments(ctl)
+               : CTL_OK;
+}
+
+char *ctl_read_password(const struct ctl *ctl, const char *prompt)
+{
+    struct termios before, silent;
+    bool is_terminal = tcgetattr(STDIN_FILENO, &before) == 0;
+    char *line = NULL;
+    size_t capacity = 0;
+    ssize_t size;
+
+    if (is_terminal) {
+        silent = before;
+        silent.c_lflag &= ~(tcflag_t)ECHO;
+        fprintf(ctl->err, "%s", prompt);
+        fflush(ctl->err);
+        (void)tcsetattr(STDIN_FILENO, TCSAFLUSH, &silent); /* then it shows */
+    }
+    size = getline(&line, &capacity, stdin);
+    if (is_terminal) {
+        (void)tcsetattr(STDIN_FILENO, TCSAFLUSH, &before);
+        fputc('\n', ctl->err);
+    }
+    if (size < 0) {
+        free(line);
+        return NULL;
+    }
+    line[strcspn(line, "\r\n")] = '\0';
+    return line;
+}

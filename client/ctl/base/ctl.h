@@ -1,0 +1,101 @@
+/*
+ * ctl.h - a verb, and the state of the command line that runs it. Functions
+ * that take a struct ctl print their errors to ctl->err, and if they return an
+ * int, it is an exit code. One thread, except where a file says otherwise.
+ */
+#ifndef PAWL_CTL_CTL_H
+#define PAWL_CTL_CTL_H
+
+#include <limits.h>
+#include <stdio.h>
+
+#include "client/ctl/base/options.h"
+
+/* Exit codes, for scripts. Documented in pawlctl --help. */
+enum ctl_exit {
+    CTL_OK = 0,
+    CTL_FAILED = 1,
+    CTL_USAGE = 2,
+    CTL_NOT_FOUND = 3,
+    CTL_DIFFERENT = 4,      /* compare */
+    CTL_WARNINGS_FOUND = 4, /* doctor */
+    CTL_UNAVAILABLE = 5,
+    CTL_MAYBE_APPLIED = 6,
+    CTL_FENCED = 7,
+    CTL_LOST = 8,
+    CTL_ERRORS_FOUND = 9,
+    /* EX_TEMPFAIL of sysexits.h: try again later. Few commands use it, so
+     * scripts can distinguish it from the exit code of a locked command. */
+    CTL_NOT_ACQUIRED = 75,
+};
+
+int ctl_exit_of(enum pawl_status status);
+
+struct ctl {
+    FILE *out, *err; /* stdout and stderr, or a test's */
+    struct ctl_options options;
+    const struct ctl_verb *verb;
+    char **arguments;
+    int n;
+    char **command; /* the words after the arguments; ends with NULL */
+    /* From the verb's prepare() for its run(). ctl_main() frees them. */
+    int64_t number; /* an argument: an id, a TTL, a revision or a token */
+    char *input;    /* a value or a password */
+    size_t input_size;
+    struct pawl_txn *txn;
+    struct pawl_fence fence; /* its token is 0 for an unguarded write */
+    /* From ctl_open(). */
+    char *user, *password; /* NULL: none */
+    struct pawl *pawl;
+    char *discovered; /* the endpoints of --discovery-srv; or NULL */
+};
+
+#define CTL_FLAGS_MAX 20
+#define CTL_ANY INT_MAX
+
+/*
+ * A verb is a row of a table, from which its help and its errors come, too.
+ * ctl_main() parses its flags, counts its arguments, calls prepare(), opens
+ * ctl->pawl, finds the member, and calls run(). It stops at the first step that
+ * fails. So a wrong command line is refused before a password is read or a
+ * server is asked.
+ */
+struct ctl_verb {
+    const char *name;      /* "lease"; NULL ends the table */
+    const char *subname;   /* "grant", or NULL */
+    const char *arguments; /* for the usage: "KEY [END]" */
+    const char *summary;
+    const char *help;     /* paragraphs below the usage; may be NULL */
+    int min, max;         /* of arguments; max may be CTL_ANY */
+    const char *expected; /* in the error about them; NULL: as in the usage */
+    bool takes_command;   /* the words after "--" are no arguments */
+    bool is_local;        /* needs no connection */
+    bool names_member;    /* the first argument does: see ctl->number */
+    size_t flags[CTL_FLAGS_MAX + 1]; /* its own: CTL_FLAG() */
+    int (*prepare)(struct ctl *ctl); /* checks, reads input; may be NULL */
+    int (*run)(struct ctl *ctl);
+    const char *method, *text; /* for ctl_run_method() and ctl_send() */
+};
+
+/* "lease grant" */
+#define CTL_NAME_BYTES 32
+const char *ctl_verb_name(const struct ctl_verb *v, char name[CTL_NAME_BYTES]);
+void ctl_print_usage(FILE *out, const struct ctl_verb *v);
+/* Prints an error in the command line, with the usage of v unless that is NULL.
+ * Returns CTL_USAGE. */
+int ctl_usage(struct ctl *ctl, const struct ctl_verb *v, const char *format,
+              ...) __attribute__((format(printf, 3, 4)));
+/* The same, with what ctl->verb expects. */
+int ctl_wrong_arguments(struct ctl *ctl);
+
+/* Parses the flags of ctl->verb, as ctl_parse_flags() does, and sets
+ * ctl->arguments. While the verb is NULL, that is the first argument. */
+int ctl_parse(struct ctl *ctl, bool is_global, int argc, char **argv);
+/* Checks the number of arguments. */
+int ctl_count_arguments(struct ctl *ctl);
+
+/* A line from standard input; on a terminal after a prompt, without echo. From
+ * malloc. NULL: there is none. */
+char *ctl_read_password(const struct ctl *ctl, const char *prompt);
+
+#endif

@@ -1,0 +1,227 @@
+/*
+ * download.c - a backup: writes the server's snapshot stream to a file.
+ *
+ * The file gets its name after the SHA-256 was checked (outfile.h).
+ */
+#include "client/ctl/base/download.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <string.h>
+#include <sys/statvfs.h>
+#include <unistd.h>
+
+#include <openssl/evp.h>
+
+#include "client/internal.h"
+#include "proto/base/backup.h"
+#include "proto/base/bytes.h"
+#include "proto/base/outfile.h"
+
+#define MIB ((uint64_t)1 << 20)
+/* Stays free, since a member may use the same disk. On a small file system it
+ * is an eighth of its size. */
+#define SPARE_BYTES (64 * MIB)
+/* The space is checked this often, because other programs use it meanwhile. */
+#define CHECK_BYTES MIB
+
+struct save {
+    struct pawl *p;
+    const struct ctl_download_options *options;
+    struct outfile file;
+    EVP_MD_CTX *hash; /* of all bytes so far */
+    uint64_t bytes;
+    uint64_t next_check; /* of the space, when there are so many bytes */
+    bool has_database;   /* no bytes of it remain, so its hash is next */
+    bool is_complete;    /* the last message arrived, and its hash is right */
+    enum pawl_status failed; /* a local failure; PAWL_OK: none */
+    char error[PAWL_ERROR_BYTES];
+};
+
+static bool fail(struct save *s, enum pawl_status status, const char *what,
+                 int error)
+{
+    s->failed = status;
+    (void)snprintf(s->error, sizeof(s->error), "%s%s%s", what,
+                   error != 0 ? ": " : "", error != 0 ? strerror(error) : "");
+    return false;
+}
+
+/* Is there space for so many more bytes? True if that is not known. */
+static bool check_space(struct save *s, uint64_t bytes)
+{
+    struct statvfs fs;
+    uint64_t free_bytes, spare_bytes;
+    char text[PAWL_ERROR_BYTES];
+
+    if (s->file.path == NULL || fstatvfs(s->file.fd, &fs) != 0 ||
+        fs.f_blocks == 0) {
+        return true;
+    }
+    free_bytes = (uint64_t)fs.f_bavail * fs.f_frsize;
+    spare_bytes = (uint64_t)fs.f_blocks * fs.f_frsize / 8;
+    spare_bytes = spare_bytes < SPARE_BYTES ? spare_bytes : SPARE_BYTES;
+    if (free_bytes >= spare_bytes && free_bytes - spare_bytes >= bytes) {
+        return true;
+    }
+    (void)snprintf(text, sizeof(text),
+                   "no space for the backup: %" PRIu64 " MiB are free, and it "
+                   "needs at least %" PRIu64 " MiB, to leave %" PRIu64
+                   " MiB for other programs",
+                   free_bytes / MIB, bytes / MIB + spare_bytes / MIB + 1,
+                   spare_bytes / MIB);
+    return fail(s, PAWL_LIMIT, text, 0);
+}
+
+/* Else all of it would be written by the sync at the end, and delay the log of
+ * a member on the same disk. That sync reports the errors. */
+static void write_early(const struct save *s)
+{
+    if (s->file.path != NULL) {
+        (void)sync_file_range(s->file.fd, 0, 0, SYNC_FILE_RANGE_WRITE);
+    }
+}
+
+/* ---- the stream ---------------------------------------------------------- */
+
+/* The last message is the SHA-256 of all that came before it. */
+static bool check_hash(struct save *s, const ProtobufCBinaryData *blob)
+{
+    uint8_t digest[EVP_MAX_MD_SIZE];
+    unsigned size = 0;
+
+    s->is_complete = EVP_DigestFinal_ex(s->hash, digest, &size) == 1 &&
+                     size == blob->len && memcmp(digest, blob->data, size) == 0;
+    return s->is_complete ||
+           fail(s, PAWL_INTERNAL,
+                "the snapshot was damaged in transfer: its SHA-256 is wrong",
+                0);
+}
+
+static bool take(void *context, const ProtobufCMessage *message)
+{
+    struct save *s = context;
+    const Etcdserverpb__SnapshotResponse *m =
+        (const Etcdserverpb__SnapshotResponse *)message;
+    bool is_hash = s->has_database;
+
+    if (s->is_complete) {
+        return fail(s, PAWL_INTERNAL,
+                    "the server sent data after the end of the snapshot", 0);
+    }
+    if (s->bytes >= s->next_check) {
+        s->next_check = s->bytes + CHECK_BYTES;
+        write_early(s);
+        if (!check_space(s, m->blob.len + m->remaining_bytes)) {
+            return false;
+        }
+    }
+    /* A wrong hash too: without it, a damaged stream could be restored. */
+    if (!outfile_write(&s->file, m->blob.data, m->blob.len)) {
+        return fail(s, PAWL_LIMIT, "cannot write the snapshot", errno);
+    }
+    if (is_hash ? !check_hash(s, &m->blob)
+                : EVP_DigestUpdate(s->hash, m->blob.data, m->blob.len) != 1) {
+        return s->failed != PAWL_OK ? false
+                                    : fail(s, PAWL_INTERNAL, "no SHA-256", 0);
+    }
+    s->bytes += m->blob.len;
+    s->has_database = m->remaining_bytes == 0;
+    if (s->options->progress != NULL) {
+        s->options->progress(s->options->context, s->bytes, m->remaining_bytes);
+    }
+    return true;
+}
+
+/* One attempt, from the beginning. */
+static enum pawl_status receive(struct save *s, size_t endpoint)
+{
+    Etcdserverpb__SnapshotRequest m = ETCDSERVERPB__SNAPSHOT_REQUEST__INIT;
+    const struct rpc_metadata stale = {BACKUP_STALE_METADATA,
+                                       slice_of_text("true")};
+    const struct request r = {
+        ETCD_REQUEST("Maintenance/Snapshot", &m, snapshot),
+        .retry = RETRY_IDEMPOTENT,
+        .attempts_max = 1,
+        .endpoint = &endpoint,
+        .timeout_ms = NO_DEADLINE,
+        .cancel_fd = s->options->cancel_fd,
+        .metadata = &stale,
+        .n_metadata = s->options->stale ? 1 : 0,
+        .take = take,
+        .context = s,
+    };
+    struct reply reply;
+
+    if ((s->bytes > 0 && (ftruncate(s->file.fd, 0) != 0 ||
+                          lseek(s->file.fd, 0, SEEK_SET) != 0)) ||
+        EVP_DigestInit_ex(s->hash, EVP_sha256(), NULL) != 1) {
+        (void)fail(s, PAWL_LIMIT, "cannot begin the snapshot", errno);
+        return s->failed;
+    }
+    s->bytes = s->next_check = 0;
+    s->has_database = s->is_complete = false;
+    reply = call_run(s->p, &r);
+    if (reply.status == PAWL_OK && !s->is_complete) {
+        (void)fail(s, PAWL_INTERNAL, "the snapshot is incomplete", 0);
+    }
+    return s->failed != PAWL_OK ? s->failed : reply.status;
+}
+
+/* What was written to a stream cannot be taken back. */
+static bool can_begin(const struct save *s)
+{
+    return s->failed == PAWL_OK && (s->bytes == 0 || s->file.path != NULL);
+}
+
+/* Try the endpoints in turn: a member may be partitioned from the others, or
+ * have no disk space for the copy. */
+static enum pawl_status receive_from_any(struct save *s)
+{
+    const struct pawl *p = s->p;
+    enum pawl_status status = PAWL_UNAVAILABLE;
+
+    for (size_t i = 0; i < p->endpoints.n && can_begin(s) &&
+                       (status == PAWL_UNAVAILABLE || status == PAWL_TIMEOUT);
+         i++) {
+        status = receive(s, (p->current + i) % p->endpoints.n);
+    }
+    return status;
+}
+
+/* ---- the file ------------------------------------------------------------ */
+
+enum pawl_status ctl_download(struct pawl *p, const char *path,
+                              const struct ctl_download_options *options)
+{
+    struct ctl_download_options o = {0};
+    struct save s = {.p = p, .options = &o};
+    enum pawl_status status;
+
+    options_copy(&o, sizeof(o), options);
+    if (!outfile_open(&s.file, path, 0600)) {
+        outfile_close(&s.file);
+        return pawl_fail(p, PAWL_INVALID, "cannot create %s: %s", path,
+                         strerror(errno));
+    }
+    if (isatty(s.file.fd)) {
+        outfile_close(&s.file);
+        return pawl_fail(p, PAWL_INVALID,
+                         "a backup is not written to a terminal");
+    }
+    s.hash = EVP_MD_CTX_new();
+    ASSERT(s.hash != NULL);
+    /* Also before the request: a member counts a backup that it has sent. */
+    status = check_space(&s, 0) ? receive_from_any(&s) : s.failed;
+    if (status == PAWL_OK && !outfile_commit(&s.file)) {
+        (void)fail(&s, PAWL_LIMIT, "cannot put the snapshot in its place",
+                   errno);
+    }
+    if (s.failed != PAWL_OK) {
+        status = pawl_fail(p, s.failed, "%s", s.error);
+    }
+    outfile_close(&s.file);
+    EVP_MD_CTX_free(s.hash);
+    return status;
+}

@@ -1,0 +1,640 @@
+/*
+ * options.c - the flags, their values, and the error if one is wrong.
+ * getopt_long() does the splitting.
+ */
+#include "client/ctl/base/options.h"
+
+#include <ctype.h>
+#include <errno.h>
+#include <getopt.h>
+#include <stdlib.h>
+#include <string.h>
+#include <time.h>
+#include <unistd.h>
+
+#include "proto/base/base.h"
+#include "proto/base/distance.h"
+#include "proto/base/duration.h"
+
+/* ---- values -------------------------------------------------------------- */
+
+bool ctl_parse_int(const char *text, int64_t min, int64_t max, int64_t *out)
+{
+    char *end;
+    long long value;
+
+    if (!isdigit((unsigned char)text[0]) && text[0] != '-') {
+        return false; /* strtoll() would skip blanks */
+    }
+    errno = 0;
+    value = strtoll(text, &end, 10);
+    if (errno != 0 || *end != '\0' || value < min || value > max) {
+        return false;
+    }
+    *out = value;
+    return true;
+}
+
+bool ctl_parse_id(const char *text, int64_t *out)
+{
+    char *end;
+    unsigned long long value;
+
+    if (!isxdigit((unsigned char)text[0])) {
+        return false;
+    }
+    errno = 0;
+    value = strtoull(text, &end, 16);
+    if (errno != 0 || *end != '\0' || value == 0) {
+        return false;
+    }
+    *out = (int64_t)value; /* ids may be negative: they are just bits */
+    return true;
+}
+
+bool ctl_parse_duration(const char *text, uint64_t *ms)
+{
+    const double max_ms = 10 * 365 * 24 * HOUR_MS;
+    double exact;
+
+    if (!duration_parse(text, SECOND_MS, &exact) || exact > max_ms) {
+        return false;
+    }
+    *ms = (uint64_t)(exact + 0.999); /* up, but not for an error of rounding */
+    return true;
+}
+
+bool ctl_parse_seconds(const char *text, int64_t *seconds)
+{
+    uint64_t ms;
+
+    if (!ctl_parse_duration(text, &ms) || ms == 0) {
+        return false;
+    }
+    *seconds = (int64_t)((ms + 999) / 1000);
+    return true;
+}
+
+/* Without a zone it is local time. -1: it is no date. */
+static time_t parse_date(const char *text)
+{
+    static const char *const formats[] = {"%F %T", "%FT%T", "%F %R", "%FT%R",
+                                          "%F"};
+    const char *rest = NULL;
+    struct tm tm, normal;
+    time_t utc;
+
+    for (size_t i = 0; rest == NULL && i < ARRAY_LENGTH(formats); i++) {
+        tm = (struct tm){.tm_isdst = -1};
+        rest = strptime(text, formats[i], &tm);
+    }
+    normal = tm;
+    utc = timegm(&normal);
+    if (rest == NULL || normal.tm_mon != tm.tm_mon) { /* February 30 */
+        return -1;
+    }
+    if (*rest == '.') { /* revisions have whole seconds */
+        rest += 1 + strspn(rest + 1, "0123456789");
+    }
+    if (*rest == '\0') {
+        return mktime(&tm);
+    }
+    rest = strptime(rest, "%z", &tm);
+    return rest != NULL && *rest == '\0' ? utc - tm.tm_gmtoff : -1;
+}
+
+bool ctl_parse_moment(const char *text, struct ctl_moment *moment)
+{
+    size_t size = strlen(text);
+    struct timespec now;
+    uint64_t ago_ms;
+
+    *moment = (struct ctl_moment){0};
+    if (ctl_parse_int(text, 1, INT64_MAX, &moment->revision)) {
+        return true;
+    }
+    if (size > 0 && isalpha((unsigned char)text[size - 1]) &&
+        ctl_parse_duration(text, &ago_ms)) {
+        clock_gettime(CLOCK_REALTIME, &now);
+        moment->time_s = now.tv_sec - (int64_t)(ago_ms / 1000);
+    } else {
+        moment->time_s = parse_date(text);
+    }
+    return moment->time_s > 0;
+}
+
+/* What the value of a flag can be, and so the type of its field. */
+struct kind {
+    bool (*parse)(const struct kind *k, const char *text, void *field);
+    const char *expected; /* for the error: "'x' is not ..." */
+    int64_t min, max;
+    struct {
+        const char *name;
+        int value;
+    } words[CTL_VALUES_MAX + 1];
+};
+
+static bool parse_text(const struct kind *k, const char *text, void *field)
+{
+    (void)k;
+    *(const char **)field = text;
+    return true;
+}
+
+static bool parse_number(const struct kind *k, const char *text, void *field)
+{
+    return ctl_parse_int(text, k->min, k->max, field);
+}
+
+static bool parse_lease(const struct kind *k, const char *text, void *field)
+{
+    (void)k;
+    return ctl_parse_id(text, field);
+}
+
+static bool parse_ms(const struct kind *k, const char *text, void *field)
+{
+    int64_t *ms = field;
+
+    return ctl_parse_duration(text, field) && *ms >= k->min && *ms <= k->max;
+}
+
+static bool parse_ttl(const struct kind *k, const char *text, void *field)
+{
+    (void)k;
+    return ctl_parse_seconds(text, field);
+}
+
+static bool parse_moment(const struct kind *k, const char *text, void *field)
+{
+    (void)k;
+    return ctl_parse_moment(text, field);
+}
+
+/* The field is an int or an enum. */
+static bool parse_word(const struct kind *k, const char *text, void *field)
+{
+    for (size_t i = 0; k->words[i].name != NULL; i++) {
+        if (strcasecmp(k->words[i].name, text) == 0) {
+            *(int *)field = k->words[i].value;
+            return true;
+        }
+    }
+    return false;
+}
+
+/* text is NULL if the flag stands alone. */
+static bool parse_switch(const struct kind *k, const char *text, void *field)
+{
+    bool *on = field;
+
+    (void)k;
+    *on = text == NULL || strcasecmp(text, "true") == 0;
+    return *on || strcasecmp(text, "false") == 0;
+}
+
+static const struct kind a_switch = {parse_switch, .expected = "true or false"};
+static const struct kind a_text = {.parse = parse_text};
+static const struct kind a_number = {parse_number, "a number",
+                                     .max = INT64_MAX};
+static const struct kind a_revision = {parse_number, "a revision",
+                                       .max = INT64_MAX};
+static const struct kind a_token = {parse_number, "a fencing token", .min = 1,
+                                    .max = INT64_MAX};
+static const struct kind a_count = {parse_number, "a number from 1 to 1000000",
+                                    .min = 1, .max = 1000000};
+/* A century: some clients cannot read later dates. */
+static const struct kind a_period = {
+    parse_number, "a number of days, up to 36500", .min = 1, .max = 36500};
+static const struct kind a_lease = {parse_lease,
+                                    .expected = "a lease id in hex"};
+static const struct kind a_timeout = {parse_ms,
+                                      "a duration above 0, such as 5s or 500ms",
+                                      .min = 1, .max = UINT32_MAX};
+static const struct kind a_wait = {parse_ms, "a duration such as 30s",
+                                   .max = INT64_MAX};
+static const struct kind a_ttl = {
+    parse_ttl, .expected = "a duration above 0, such as 10s"};
+static const struct kind a_moment = {parse_moment, .expected = CTL_A_MOMENT};
+static const struct kind a_format = {parse_word,
+                                     "simple, json, table or fields",
+                                     .words = {{"simple", CTL_SIMPLE},
+                                               {"json", CTL_JSON},
+                                               {"table", CTL_TABLE},
+                                               {"fields", CTL_FIELD_LINES}}};
+static const struct kind a_consistency = {parse_word, "l or s",
+                                          .words = {{"l", false}, {"s", true}}};
+static const struct kind an_order = {
+    parse_word, "ascend or descend",
+    .words = {{"ascend", PAWL_ORDER_ASCEND}, {"descend", PAWL_ORDER_DESCEND}}};
+static const struct kind a_sort = {parse_word,
+                                   "key, version, create, modify or value",
+                                   .words = {{"key", PAWL_SORT_BY_KEY},
+                                             {"version", PAWL_SORT_BY_VERSION},
+                                             {"create", PAWL_SORT_BY_CREATE},
+                                             {"modify", PAWL_SORT_BY_MOD},
+                                             {"mod", PAWL_SORT_BY_MOD},
+                                             {"value", PAWL_SORT_BY_VALUE}}};
+
+/* ---- the flags ----------------------------------------------------------- */
+
+struct flag {
+    const char *name;
+    const char *argument; /* NULL for a switch */
+    const struct kind *kind;
+    size_t offset; /* in struct ctl_options */
+    const char *help;
+    char letter; /* 0: none */
+};
+
+static const struct flag global_flags[] = {
+    {"endpoints", "LIST", &a_text, CTL_FLAG(endpoints),
+     .help = "host:port or unix://path,... (127.0.0.1:2379)"},
+    {"discovery-srv", "DOMAIN", &a_text, CTL_FLAG(discovery_srv),
+     .help = "take the endpoints from its SRV records"},
+    {"discovery-srv-name", "NAME", &a_text, CTL_FLAG(discovery_srv_name),
+     .help = "suffix of the service name of these records"},
+    {"command-timeout", "TIME", &a_timeout, CTL_FLAG(command_timeout_ms),
+     .help = "time limit of a request with its retries (5s)"},
+    {"dial-timeout", "TIME", &a_timeout, CTL_FLAG(dial_timeout_ms),
+     .help = "time limit of a connection attempt (2s)"},
+    {"cacert", "FILE", &a_text, CTL_FLAG(cacert),
+     .help = "CAs of the servers' certificates (the system's)"},
+    {"cert", "FILE", &a_text, CTL_FLAG(cert),
+     .help = "certificate of this client, for TLS"},
+    {"key", "FILE", &a_text, CTL_FLAG(key), .help = "its private key"},
+    {"insecure-skip-tls-verify", NULL, &a_switch, CTL_FLAG(skip_verify),
+     .help = "accept any certificate of a server: not safe"},
+    {"insecure-transport", NULL, &a_switch, CTL_FLAG(insecure_transport),
+     .help = "no TLS without https:// or --cacert (true)"},
+    {"user", "NAME[:PASSWORD]", &a_text, CTL_FLAG(user),
+     .help = "log in as this user; asks for a missing password"},
+    {"password", "PASSWORD", &a_text, CTL_FLAG(password),
+     .help = "the password of --user"},
+    {"write-out", "FORMAT", &a_format, CTL_FLAG(format),
+     .help = "simple, json, table or fields (simple)", .letter = 'w'},
+    {"hex", NULL, &a_switch, CTL_FLAG(hex),
+     .help = "bytes in hex; with json or fields: ids in hex"},
+    {"help", NULL, &a_switch, CTL_FLAG(help), .help = "this text",
+     .letter = 'h'},
+};
+
+/* A verb has those that its row lists. */
+static const struct flag verb_flags[] = {
+    {"prefix", NULL, &a_switch, CTL_FLAG(prefix),
+     .help = "all keys that begin with KEY"},
+    {"from-key", NULL, &a_switch, CTL_FLAG(from_key),
+     .help = "KEY and all keys after it"},
+    {"count-only", NULL, &a_switch, CTL_FLAG(count_only),
+     .help = "print how many keys there are"},
+    {"keys-only", NULL, &a_switch, CTL_FLAG(keys_only),
+     .help = "leave the values out"},
+    {"print-value-only", NULL, &a_switch, CTL_FLAG(print_value_only),
+     .help = "leave the keys out (simple output)"},
+    {"prev-kv", NULL, &a_switch, CTL_FLAG(prev_kv),
+     .help = "print the previous keys and values"},
+    {"ignore-value", NULL, &a_switch, CTL_FLAG(ignore_value),
+     .help = "keep the key's value"},
+    {"ignore-lease", NULL, &a_switch, CTL_FLAG(ignore_lease),
+     .help = "keep the key's lease"},
+    {"consistency", "l|s", &a_consistency, CTL_FLAG(serializable),
+     .help = "linearizable, or serializable: may be stale (l)"},
+    {"min-revision", "N", &a_revision, CTL_FLAG(min_revision),
+     .help = "read without the leader, at revision N or later"},
+    {"limit", "N", &a_number, CTL_FLAG(limit),
+     .help = "print at most N of them (all)"},
+    {"rev", "N", &a_revision, CTL_FLAG(revision),
+     .help = "revision to read, or to watch from (latest)"},
+    {"at", "WHEN", &a_moment, CTL_FLAG(at),
+     .help = "as of 10m ago, '2026-01-31 14:05', or a revision"},
+    {"to", "WHEN", &a_moment, CTL_FLAG(to),
+     .help = "a revision, 10m ago, or '2026-01-31 14:05'"},
+    {"order", "ORDER", &an_order, CTL_FLAG(order),
+     .help = "ascend or descend (ascend)"},
+    {"sort-by", "WHAT", &a_sort, CTL_FLAG(sort_by),
+     .help = "key, version, create, modify or value (key)"},
+    {"min-mod-rev", "N", &a_revision, CTL_FLAG(min_mod_revision),
+     .help = "only keys last changed at revision N or later"},
+    {"max-mod-rev", "N", &a_revision, CTL_FLAG(max_mod_revision),
+     .help = "only keys last changed at revision N or earlier"},
+    {"min-create-rev", "N", &a_revision, CTL_FLAG(min_create_revision),
+     .help = "only keys created at revision N or later"},
+    {"max-create-rev", "N", &a_revision, CTL_FLAG(max_create_revision),
+     .help = "only keys created at revision N or earlier"},
+    {"stream", NULL, &a_switch, CTL_FLAG(stream),
+     .help = "read in pieces: for a range of any size"},
+    {"no-puts", NULL, &a_switch, CTL_FLAG(no_puts), .help = "leave puts out"},
+    {"no-deletes", NULL, &a_switch, CTL_FLAG(no_deletes),
+     .help = "leave deletes out"},
+    {"progress-notify", NULL, &a_switch, CTL_FLAG(progress_notify),
+     .help = "also print the revision while nothing changes"},
+    {"lease", "ID", &a_lease, CTL_FLAG(lease),
+     .help = "lease to attach the key to, in hex"},
+    {"fence-key", "KEY", &a_text, CTL_FLAG(fence_key),
+     .help = "write only while this lock is held: its key ..."},
+    {"fence-token", "N", &a_token, CTL_FLAG(fence_token),
+     .help = "... and the fencing token of its holder"},
+    {"fenced", NULL, &a_switch, CTL_FLAG(fenced),
+     .help = "the same, with key and token from 'pawlctl lock'"},
+    {"ttl", "TIME", &a_ttl, CTL_FLAG(ttl_s),
+     .help = "how long a dead holder keeps the lock (10s)"},
+    {"timeout", "TIME", &a_wait, CTL_FLAG(wait_ms),
+     .help = "how long to wait for the lock (no limit)"},
+    {"try", NULL, &a_switch, CTL_FLAG(try_only),
+     .help = "fail at once if another holds the lock"},
+    {"owner", "TEXT", &a_text, CTL_FLAG(owner),
+     .help = "shown as the holder (USER@HOST, pid N)"},
+    {"shared", NULL, &a_switch, CTL_FLAG(shared),
+     .help = "hold it together with other readers"},
+    {"permits", "N", &a_count, CTL_FLAG(permits),
+     .help = "a semaphore: N clients may hold it (1)"},
+    {"delay", "TIME", &a_ttl, CTL_FLAG(delay_s),
+     .help = "keep it taken for so long after a failure (none)"},
+    {"reason", "TEXT", &a_text, CTL_FLAG(reason),
+     .help = "the reason for the break; the holder receives it"},
+    {"quiet", NULL, &a_switch, CTL_FLAG(quiet),
+     .help = "do not print who holds the lock", .letter = 'q'},
+    {"listen", NULL, &a_switch, CTL_FLAG(listen),
+     .help = "print each leader, do not campaign", .letter = 'l'},
+    {"once", NULL, &a_switch, CTL_FLAG(once), .help = "do it once, then exit"},
+    {"interactive", NULL, &a_switch, CTL_FLAG(interactive),
+     .help = "print which of the three lists is read next", .letter = 'i'},
+    {"keys", NULL, &a_switch, CTL_FLAG(keys),
+     .help = "print the keys that are attached to the lease"},
+    {"cluster", NULL, &a_switch, CTL_FLAG(cluster),
+     .help = "all members of the cluster, not only --endpoints"},
+    {"stale", NULL, &a_switch, CTL_FLAG(stale),
+     .help = "needs no quorum; the backup may lack acknowledged writes"},
+    {"keep", "N", &a_count, CTL_FLAG(keep),
+     .help = "save into DIR, and keep the newest N backups there"},
+    {"physical", NULL, &a_switch, CTL_FLAG(physical),
+     .help = "wait until the revisions are removed from disk"},
+    {"peer-urls", "URLS", &a_text, CTL_FLAG(peer_urls),
+     .help = "peer URLs of the member: http://host:port,..."},
+    {"learner", NULL, &a_switch, CTL_FLAG(learner),
+     .help = "add it as a learner: it does not vote"},
+    {"auto-promote", NULL, &a_switch, CTL_FLAG(auto_promote),
+     .help = "with --learner: promote it once it has caught up"},
+    {"days", "N", &a_period, CTL_FLAG(days),
+     .help = "how long it is valid (365; a CA 3650)"},
+    {"out", "NAME", &a_text, CTL_FLAG(out),
+     .help = "create NAME.crt and NAME.key"},
+    {"interactive", NULL, &a_switch, CTL_FLAG(ask),
+     .help = "read the password twice; =false: once (true)"},
+    {"new-user-password", "PASSWORD", &a_text, CTL_FLAG(new_password),
+     .help = "the password of the new user"},
+    {"no-password", NULL, &a_switch, CTL_FLAG(no_password),
+     .help = "the user needs a client certificate instead"},
+    {"detail", NULL, &a_switch, CTL_FLAG(detail),
+     .help = "print the permissions of the roles"},
+};
+
+#define N_FLAGS (ARRAY_LENGTH(global_flags) + ARRAY_LENGTH(verb_flags))
+
+/* Fills flags, of N_FLAGS, with those that a command has. Returns how many. */
+static size_t select_flags(const size_t *list, bool is_global,
+                           const struct flag **flags)
+{
+    size_t n = 0;
+
+    for (; is_global && n < ARRAY_LENGTH(global_flags); n++) {
+        flags[n] = &global_flags[n];
+    }
+    for (; list != NULL && *list != 0; list++) {
+        size_t i = 0;
+
+        while (verb_flags[i].offset != *list) {
+            i++;
+            ASSERT(i < ARRAY_LENGTH(verb_flags));
+        }
+        flags[n++] = &verb_flags[i];
+    }
+    return n;
+}
+
+void ctl_flags_help(FILE *out, const size_t *list)
+{
+    const struct flag *flags[N_FLAGS];
+    size_t n = select_flags(list, list == NULL, flags);
+
+    for (size_t i = 0; i < n; i++) {
+        const struct flag *f = flags[i];
+        const char letter[] = {'-', f->letter, ',', '\0'};
+        char left[64];
+
+        snprintf(left, sizeof(left), "%3s --%s%s%s",
+                 f->letter != 0 ? letter : "", f->name,
+                 f->argument != NULL ? "=" : "",
+                 f->argument != NULL ? f->argument : "");
+        fprintf(out, "  %-28s %s\n", left, f->help);
+    }
+}
+
+bool ctl_flag_at(const size_t *list, size_t i, struct ctl_flag *out)
+{
+    const struct flag *flags[N_FLAGS], *f;
+
+    if (i >= select_flags(list, true, flags)) {
+        return false;
+    }
+    f = flags[i];
+    *out =
+        (struct ctl_flag){f->name, f->help, f->argument, .letter = f->letter};
+    for (size_t k = 0; k < CTL_VALUES_MAX; k++) {
+        out->values[k] = f->kind->words[k].name;
+    }
+    return true;
+}
+
+/* ---- the environment ----------------------------------------------------- */
+
+/* PAWLCTL_name, or else ETCDCTL_name; NULL: neither is set. */
+static const char *variable(const char *name)
+{
+    char full[64];
+    const char *value;
+
+    snprintf(full, sizeof(full), "PAWLCTL_%s", name);
+    value = getenv(full);
+    if (value == NULL) {
+        snprintf(full, sizeof(full), "ETCDCTL_%s", name);
+        value = getenv(full);
+    }
+    return value;
+}
+
+/* For the variables that turn a protection off: any other text keeps it on. */
+static bool variable_is_true(const char *name, bool if_unset)
+{
+    const char *text = variable(name);
+
+    if (text == NULL || text[0] == '\0') {
+        return if_unset;
+    }
+    return strcasecmp(text, "true") == 0 || strcmp(text, "1") == 0;
+}
+
+void ctl_options_init(struct ctl_options *o)
+{
+    *o = (struct ctl_options){
+        .command_timeout_ms = 5000,
+        .dial_timeout_ms = CTL_DIAL_TIMEOUT_MS,
+        .wait_ms = -1,
+        .ask = true,
+    };
+    o->endpoints = variable("ENDPOINTS");
+    o->user = variable("USER");
+    o->password = variable("PASSWORD");
+    o->cacert = variable("CACERT");
+    o->cert = variable("CERT");
+    o->key = variable("KEY");
+    o->skip_verify = variable_is_true("INSECURE_SKIP_TLS_VERIFY", false);
+    o->insecure_transport = variable_is_true("INSECURE_TRANSPORT", true);
+}
+
+/* As any flag, --discovery-srv has precedence over the environment. */
+const char *ctl_options_conflict(const struct ctl_options *o)
+{
+    bool has_endpoints_flag = o->endpoints != variable("ENDPOINTS");
+
+    if (o->discovery_srv != NULL && has_endpoints_flag) {
+        return "use either --discovery-srv or --endpoints";
+    }
+    if (o->discovery_srv == NULL && o->discovery_srv_name != NULL) {
+        return "--discovery-srv-name needs --discovery-srv";
+    }
+    return NULL;
+}
+
+bool ctl_is_for_people(const struct ctl_options *o)
+{
+    return o->format == CTL_SIMPLE || o->format == CTL_TABLE;
+}
+
+/* The command may change its directory. */
+static void export_file(const char *name, const char *path)
+{
+    char *directory;
+    char *absolute;
+
+    if (path == NULL) {
+        return;
+    }
+    directory = path[0] != '/' && path[0] != '\0' ? getcwd(NULL, 0) : NULL;
+    absolute = directory != NULL ? mem_printf("%s/%s", directory, path)
+                                 : mem_strdup(path);
+    setenv(name, absolute, 1);
+    free(absolute);
+    free(directory);
+}
+
+void ctl_export_options(const struct ctl_options *o)
+{
+    if (o->endpoints != NULL) {
+        setenv("PAWLCTL_ENDPOINTS", o->endpoints, 1);
+    }
+    export_file("PAWLCTL_CACERT", o->cacert);
+    export_file("PAWLCTL_CERT", o->cert);
+    export_file("PAWLCTL_KEY", o->key);
+    setenv("PAWLCTL_INSECURE_SKIP_TLS_VERIFY",
+           o->skip_verify ? "true" : "false", 1);
+    setenv("PAWLCTL_INSECURE_TRANSPORT",
+           o->insecure_transport ? "true" : "false", 1);
+}
+
+/* ---- the command line ---------------------------------------------------- */
+
+#define WORD_MAX 32
+#define FIRST_LONG_FLAG 256 /* for getopt_long(): above any letter */
+
+const char *ctl_nearest(const char *word, const char *const *words, size_t n)
+{
+    const char *nearest = NULL;
+    size_t best =
+        strlen(word) > 3 ? 3 : strlen(word); /* the largest distance */
+
+    for (size_t i = 0; i < n; i++) {
+        size_t d = distance_between(word, words[i]);
+
+        if (d < best) {
+            best = d;
+            nearest = words[i];
+        }
+    }
+    return nearest;
+}
+
+static char *unknown_flag(const char *word, const struct option *options,
+                          bool is_before_verb)
+{
+    size_t size = strcspn(word + 2, "="), n = 0;
+    const char *names[N_FLAGS], *nearest = NULL;
+    char name[WORD_MAX + 1];
+
+    for (; options[n].name != NULL; n++) {
+        names[n] = options[n].name;
+    }
+    if (strncmp(word, "--", 2) == 0 && size <= WORD_MAX) {
+        snprintf(name, sizeof(name), "%.*s", (int)size, word + 2);
+        nearest = ctl_nearest(name, names, n);
+    }
+    if (nearest != NULL) {
+        return mem_printf("unknown flag %s; did you mean --%s?", word, nearest);
+    }
+    return mem_printf("unknown flag %s%s", word,
+                      is_before_verb ? " (a command's own flags come after it)"
+                                     : "");
+}
+
+char *ctl_parse_flags(struct ctl_options *o, const size_t *list, bool is_global,
+                      int argc, char **argv, int *rest)
+{
+    const struct flag *flags[N_FLAGS];
+    size_t n = select_flags(list, is_global, flags);
+    struct option options[N_FLAGS + 1] = {{0}};
+    char letters[2 * N_FLAGS + 3];
+    /* '+': stop at the first word; ':': tell missing values apart */
+    char *end = stpcpy(letters, list == NULL ? "+:" : ":");
+    int got;
+
+    for (size_t i = 0; i < n; i++) {
+        const struct flag *f = flags[i];
+
+        options[i] = (struct option){
+            .name = f->name,
+            .has_arg =
+                f->argument != NULL ? required_argument : optional_argument,
+            .val = f->letter != 0 ? f->letter : FIRST_LONG_FLAG + (int)i,
+        };
+        if (f->letter != 0) {
+            *end++ = f->letter;
+            end = stpcpy(end, f->argument != NULL ? ":" : "");
+        }
+    }
+    optind = 0; /* glibc: start afresh */
+    opterr = 0; /* the messages are ours */
+    while ((got = getopt_long(argc, argv, letters, options, NULL)) != -1) {
+        const char letter[] = {'-', (char)optopt, '\0'};
+        const struct flag *f;
+        size_t i = 0;
+
+        if (got == '?') { /* optind is at the word of a letter, or after it */
+            return unknown_flag(optopt != 0 ? letter : argv[optind - 1],
+                                options, list == NULL);
+        }
+        if (got == ':') {
+            return mem_printf("%s needs a value", argv[optind - 1]);
+        }
+        while (i < n && options[i].val != got) {
+            i++;
+        }
+        ASSERT(i < n);
+        f = flags[i];
+        if (!f->kind->parse(f->kind, optarg, (char *)o + f->offset)) {
+            return mem_printf("--%s: '%s' is not %s", f->name, optarg,
+                              f->kind->expected);
+        }
+    }
+    *rest = optind;
+    return NULL;
+}

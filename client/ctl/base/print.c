@@ -1,0 +1,703 @@
+/*
+ * print.c - prints the fields of a result in each format.
+ */
+#include "client/ctl/base/print.h"
+
+#include <ctype.h>
+#include <inttypes.h>
+#include <json-c/json.h>
+#include <libsmartcols/libsmartcols.h>
+#include <locale.h>
+#include <openssl/evp.h>
+#include <protobuf-c/protobuf-c.h>
+#include <stdlib.h>
+#include <string.h>
+#include <time.h>
+#include <wchar.h>
+#include <wctype.h>
+
+#include "proto/base/base.h"
+
+#define COLUMNS_MAX 16
+
+FILE *ctl_memstream(char **text, size_t *size)
+{
+    FILE *f = open_memstream(text, size);
+
+    ASSERT(f != NULL); /* no memory */
+    return f;
+}
+
+/* mbrtowc() and wcwidth() are to understand UTF-8, whatever the user's locale.
+ * Returns the locale before, for locale_restore(). */
+static locale_t locale_use_utf8(void)
+{
+    return uselocale(newlocale(LC_CTYPE_MASK, "C.UTF-8", (locale_t)0));
+}
+
+static void locale_restore(locale_t before)
+{
+    locale_t utf8 = uselocale(before);
+
+    if (utf8 != before) { /* else there is no such locale here */
+        freelocale(utf8);
+    }
+}
+
+/* The size of the character at data if it can be printed, or 0. */
+static size_t printable_size(const char *data, size_t size)
+{
+    mbstate_t state = {0};
+    wchar_t c;
+    size_t n = mbrtowc(&c, data, size, &state);
+
+    return n <= size && n > 0 && c <= 0x10ffff && !iswcntrl((wint_t)c) ? n : 0;
+}
+
+void ctl_print_escaped(FILE *out, struct pawl_bytes b)
+{
+    const char *data = b.data;
+    locale_t before = locale_use_utf8();
+
+    for (size_t i = 0; i < b.size;) {
+        size_t n = printable_size(data + i, b.size - i);
+
+        if (n == 0 || (data[i] == '\\' && i + 1 < b.size &&
+                       data[i + 1] == 'x')) { /* or it would look escaped */
+            fprintf(out, "\\x%02x", (unsigned char)data[i]);
+            i++;
+        } else {
+            fwrite(data + i, 1, n, out);
+            i += n;
+        }
+    }
+    locale_restore(before);
+}
+
+bool ctl_is_text(struct pawl_bytes b)
+{
+    const char *data = b.data;
+    locale_t before = locale_use_utf8();
+    size_t i = 0, n = 1;
+
+    for (; i < b.size && n > 0; i += n) {
+        n = data[i] == '\n' || data[i] == '\r' || data[i] == '\t'
+                ? 1
+                : printable_size(data + i, b.size - i);
+    }
+    locale_restore(before);
+    return i == b.size;
+}
+
+/* "25 kB", "1.2 MB" */
+void ctl_bytes(char *text, size_t size, int64_t bytes)
+{
+    static const char *const units[] = {"B", "kB", "MB", "GB", "TB", "PB"};
+    double value = (double)bytes;
+    size_t unit = 0;
+
+    while (value >= 1000 && unit + 1 < ARRAY_LENGTH(units)) {
+        value /= 1000;
+        unit++;
+    }
+    snprintf(text, size, unit > 0 && value < 10 ? "%.1f %s" : "%.0f %s", value,
+             units[unit]);
+}
+
+/* ---- values -------------------------------------------------------------- */
+
+static void print_duration(FILE *out, uint64_t us)
+{
+    if (us < 1000) {
+        fprintf(out, "%" PRIu64 "\u00b5s", us);
+    } else if (us < 1000000) {
+        fprintf(out, "%.3fms", (double)us / 1e3);
+    } else {
+        fprintf(out, "%.3fs", (double)us / 1e6);
+    }
+}
+
+static void print_bytes(struct ctl_printer *p, const struct ctl_field *f)
+{
+    const unsigned char *data = f->bytes.data;
+
+    if (f->type == CTL_TYPE_BYTES && p->format == CTL_SIMPLE &&
+        p->options != NULL && p->options->hex) {
+        for (size_t i = 0; i < f->bytes.size; i++) {
+            fprintf(p->out, "\\x%02x", data[i]);
+        }
+    } else if (f->bytes.size > 0) {
+        fwrite(data, 1, f->bytes.size, p->out);
+    }
+}
+
+/* For programs. With --hex, as the arguments of pawlctl have it. */
+static void print_id(struct ctl_printer *p, const struct ctl_field *f)
+{
+    if (p->options->hex) {
+        fprintf(p->out, "%" PRIx64, f->number);
+    } else if (f->type == CTL_TYPE_LEASE) {
+        fprintf(p->out, "%" PRId64, (int64_t)f->number);
+    } else {
+        fprintf(p->out, "%" PRIu64, f->number);
+    }
+}
+
+/* Item i of a list, as a field of its own. */
+static struct ctl_field item_of(const struct ctl_field *list, size_t i)
+{
+    const char *const *texts = list->items;
+    const struct pawl_bytes *keys = list->items;
+    const char *records = list->items;
+
+    switch (list->type) {
+    case CTL_TYPE_TEXTS:
+        return (struct ctl_field){NULL, NULL, CTL_TEXT(texts[i])};
+    case CTL_TYPE_KEYS:
+        return (struct ctl_field){NULL, NULL, CTL_BYTES(keys[i])};
+    default:
+        ASSERT(list->type == CTL_TYPE_LIST);
+        records = list->item_size > 0 ? records + i * list->item_size
+                                      : ((const void *const *)list->items)[i];
+        return (struct ctl_field){NULL, NULL,
+                                  CTL_RECORD(records, list->describe)};
+    }
+}
+
+static void print_time(FILE *out, time_t time_s)
+{
+    char text[32];
+    struct tm utc;
+
+    if (time_s != 0 && gmtime_r(&time_s, &utc) != NULL &&
+        strftime(text, sizeof(text), "%FT%TZ", &utc) > 0) {
+        fputs(text, out);
+    }
+}
+
+/* As text. Records with columns may become rows of p->table instead. */
+static void print_value(struct ctl_printer *p, const struct ctl_field *f)
+{
+    char size[32];
+
+    switch (f->type) {
+    case CTL_TYPE_END:
+        abort();
+    case CTL_TYPE_NUMBER:
+        fprintf(p->out, "%" PRId64, (int64_t)f->number);
+        break;
+    case CTL_TYPE_UNSIGNED:
+        fprintf(p->out, "%" PRIu64, f->number);
+        break;
+    case CTL_TYPE_SIZE:
+        ctl_bytes(size, sizeof(size), (int64_t)f->number);
+        fputs(size, p->out);
+        break;
+    case CTL_TYPE_DURATION:
+        print_duration(p->out, f->number);
+        break;
+    case CTL_TYPE_TIME:
+        print_time(p->out, (time_t)f->number);
+        break;
+    case CTL_TYPE_LEASE:
+        fprintf(p->out, "%.*" PRIx64, f->number != 0 ? 16 : 0, f->number);
+        break;
+    case CTL_TYPE_MEMBER:
+        fprintf(p->out, "%" PRIx64, f->number);
+        break;
+    case CTL_TYPE_BOOL:
+        fputs(f->number != 0 ? "true" : "false", p->out);
+        break;
+    case CTL_TYPE_TEXT:
+    case CTL_TYPE_BYTES:
+        print_bytes(p, f);
+        break;
+    case CTL_TYPE_FIELDS:
+        for (f = f->fields; f->type != CTL_TYPE_END; f++) {
+            print_value(p, f);
+        }
+        break;
+    case CTL_TYPE_RECORD:
+        if (f->items != NULL) {
+            f->describe(p, f->items);
+        }
+        break;
+    case CTL_TYPE_LIST:
+    case CTL_TYPE_TEXTS:
+    case CTL_TYPE_KEYS:
+        for (size_t i = 0; i < f->n; i++) {
+            struct ctl_field item = item_of(f, i);
+
+            fputs(i > 0 && f->separator != NULL ? f->separator : "", p->out);
+            print_value(p, &item);
+            fputs(f->suffix != NULL ? f->suffix : "", p->out);
+        }
+        break;
+    }
+}
+
+/* ---- JSON ---------------------------------------------------------------- */
+
+void ctl_json_text(FILE *out, struct pawl_bytes b)
+{
+    struct json_object *s = json_object_new_string_len(b.data, (int)b.size);
+
+    ASSERT(s != NULL); /* no memory */
+    fputs(json_object_to_json_string_ext(s, JSON_C_TO_STRING_NOSLASHESCAPE),
+          out);
+    json_object_put(s);
+}
+
+void ctl_json_base64(FILE *out, struct pawl_bytes b)
+{
+    unsigned char *text = mem_alloc(b.size / 3 + 2, 4);
+
+    EVP_EncodeBlock(text, b.data, (int)b.size);
+    fprintf(out, "\"%s\"", text);
+    free(text);
+}
+
+static bool is_in_json(const struct ctl_field *f)
+{
+    bool is_empty =
+        f->number == 0 && f->bytes.size == 0 && f->n == 0 && f->fields == NULL;
+
+    return f->name != NULL && f->json != CTL_NEVER &&
+           (f->json == CTL_ALWAYS || !is_empty);
+}
+
+static void json_value(struct ctl_printer *p, const struct ctl_field *f)
+{
+    if (f->type == CTL_TYPE_RECORD) {
+        print_value(p, f); /* comes back with its fields, if it has any */
+        return;
+    }
+    fputs(p->needs_comma ? "," : "", p->out);
+    p->needs_comma = false;
+    switch (f->type) {
+    case CTL_TYPE_SIZE:
+        fprintf(p->out, "%" PRId64, (int64_t)f->number);
+        break;
+    case CTL_TYPE_LEASE:
+    case CTL_TYPE_MEMBER:
+        fputc('"', p->out);
+        print_id(p, f);
+        fputc('"', p->out);
+        break;
+    case CTL_TYPE_DURATION:
+    case CTL_TYPE_TIME:
+        fputc('"', p->out);
+        print_value(p, f);
+        fputc('"', p->out);
+        break;
+    case CTL_TYPE_TEXT:
+        ctl_json_text(p->out, f->bytes);
+        break;
+    case CTL_TYPE_BYTES:
+        ctl_json_base64(p->out, f->bytes);
+        break;
+    case CTL_TYPE_FIELDS:
+        fputc('{', p->out);
+        for (f = f->fields; f->type != CTL_TYPE_END; f++) {
+            if (is_in_json(f)) {
+                fprintf(p->out, "%s\"%s\":", p->needs_comma ? "," : "",
+                        f->name);
+                p->needs_comma = false;
+                json_value(p, f);
+            }
+        }
+        fputc('}', p->out);
+        break;
+    case CTL_TYPE_LIST:
+    case CTL_TYPE_TEXTS:
+    case CTL_TYPE_KEYS:
+        if (f->type == CTL_TYPE_KEYS && f->n == 0) {
+            fputs("null", p->out);
+            break;
+        }
+        fputc('[', p->out);
+        for (size_t i = 0; i < f->n; i++) {
+            struct ctl_field item = item_of(f, i);
+
+            json_value(p, &item);
+        }
+        fputc(']', p->out);
+        break;
+    default:
+        print_value(p, f);
+    }
+    p->needs_comma = true;
+}
+
+/* ---- a line for each field ----------------------------------------------- */
+
+/* Where etcdctl's name is not that of JSON with capitals. */
+static const char *const line_names[][2] = {
+    {"cluster_id", "ClusterID"},
+    {"member_id", "MemberID"},
+    {"id", "ID"},
+    {"ttl", "TTL"},
+    {"granted-ttl", "GrantedTTL"},
+    {"keys", "Key"},
+    {"peerURLs", "PeerURL"},
+    {"clientURLs", "ClientURL"},
+    {"dbSize", "DBSize"},
+    {"dbSizeInUse", "DBSizeInUse"},
+    {"dbSizeQuota", "DBSizeQuota"},
+    {"alarm", "AlarmType"},
+};
+
+/* "mod_revision" becomes "ModRevision". */
+static void print_line_name(struct ctl_printer *p, const char *name)
+{
+    for (size_t i = 0; i < ARRAY_LENGTH(line_names); i++) {
+        name = strcmp(name, line_names[i][0]) == 0 ? line_names[i][1] : name;
+    }
+    fputs(p->is_previous ? "\"Prev" : "\"", p->out);
+    for (const char *c = name; *c != '\0'; c++) {
+        if (*c != '_') {
+            fputc(c == name || c[-1] == '_' ? toupper(*c) : *c, p->out);
+        }
+    }
+    fputs("\" : ", p->out);
+}
+
+/* As Go quotes a string. */
+static void print_quoted(FILE *out, struct pawl_bytes b)
+{
+    static const char special[] = "\"\\\a\b\f\n\r\t\v", names[] = "\"\\abfnrtv";
+    const char *data = b.data;
+    locale_t before = locale_use_utf8();
+
+    fputc('"', out);
+    for (size_t i = 0, n; i<b.size; i += n> 0 ? n : 1) {
+        const char *found = memchr(special, data[i], sizeof(special) - 1);
+
+        n = printable_size(data + i, b.size - i);
+        if (found != NULL) {
+            fprintf(out, "\\%c", names[found - special]);
+        } else if (n == 0) {
+            fprintf(out, "\\x%02x", (unsigned char)data[i]);
+        } else {
+            fwrite(data + i, 1, n, out);
+        }
+    }
+    fputc('"', out);
+    locale_restore(before);
+}
+
+static void print_line(struct ctl_printer *p, const char *name,
+                       const struct ctl_field *f)
+{
+    print_line_name(p, name);
+    if (f->type == CTL_TYPE_LEASE || f->type == CTL_TYPE_MEMBER) {
+        print_id(p, f);
+    } else if (f->type == CTL_TYPE_SIZE) {
+        fprintf(p->out, "%" PRId64, (int64_t)f->number);
+    } else if (f->type == CTL_TYPE_TEXT || f->type == CTL_TYPE_BYTES) {
+        print_quoted(p->out, f->bytes);
+    } else {
+        print_value(p, f);
+    }
+    fputc('\n', p->out);
+}
+
+/* Records and lists have no line of their own. */
+static void print_lines(struct ctl_printer *p, const struct ctl_field *f)
+{
+    for (; f->type != CTL_TYPE_END; f++) {
+        if (f->name == NULL || f->json == CTL_NEVER) {
+            continue;
+        }
+        if (f->type == CTL_TYPE_FIELDS) {
+            print_lines(p, f->fields);
+        } else if (f->type == CTL_TYPE_RECORD || f->type == CTL_TYPE_LIST) {
+            p->is_previous = strncmp(f->name, "prev_", 5) == 0;
+            print_value(p, f);
+            p->is_previous = false;
+        } else if (f->type == CTL_TYPE_TEXTS || f->type == CTL_TYPE_KEYS) {
+            for (size_t i = 0; i < f->n; i++) {
+                struct ctl_field item = item_of(f, i);
+
+                print_line(p, f->name, &item);
+            }
+        } else {
+            print_line(p, f->name, f);
+        }
+    }
+}
+
+/* ---- tables -------------------------------------------------------------- */
+
+struct columns {
+    const struct ctl_field *list[COLUMNS_MAX];
+    size_t n;
+};
+
+static void find_columns(const struct ctl_field *f, struct columns *columns)
+{
+    for (; f->type != CTL_TYPE_END; f++) {
+        if (f->type == CTL_TYPE_FIELDS) {
+            find_columns(f->fields, columns);
+        } else if (f->column != NULL) {
+            ASSERT(columns->n < COLUMNS_MAX);
+            columns->list[columns->n++] = f;
+        }
+    }
+}
+
+static struct libscols_table *table_new(const struct columns *columns)
+{
+    struct libscols_table *t = scols_new_table();
+
+    ASSERT(t != NULL);                   /* no memory */
+    scols_table_enable_noencoding(t, 1); /* cell_text() does it */
+    for (size_t i = 0; i < columns->n; i++) {
+        const struct ctl_field *f = columns->list[i];
+        bool is_amount =
+            f->type == CTL_TYPE_NUMBER || f->type == CTL_TYPE_UNSIGNED ||
+            f->type == CTL_TYPE_SIZE || f->type == CTL_TYPE_DURATION;
+
+        if (scols_table_new_column(t, f->column, 0,
+                                   is_amount ? SCOLS_FL_RIGHT : 0) == NULL) {
+            abort();
+        }
+    }
+    return t;
+}
+
+/* From malloc. */
+static char *cell_text(const struct ctl_field *f)
+{
+    char *plain, *escaped;
+    size_t plain_size, size;
+    struct ctl_printer cell = {.out = ctl_memstream(&plain, &plain_size)};
+    FILE *out = ctl_memstream(&escaped, &size);
+
+    print_value(&cell, f);
+    fclose(cell.out);
+    ctl_print_escaped(out, pawl_bytes_of(plain, plain_size));
+    fclose(out);
+    free(plain);
+    return escaped;
+}
+
+static void add_row(struct ctl_printer *p, const struct columns *columns)
+{
+    struct libscols_line *row;
+
+    if (p->table == NULL) {
+        p->table = table_new(columns);
+    }
+    ASSERT(scols_table_get_ncols(p->table) == columns->n);
+    row = scols_table_new_line(p->table, NULL);
+    for (size_t i = 0; i < columns->n; i++) {
+        if (scols_line_refer_data(row, i, cell_text(columns->list[i])) != 0) {
+            abort();
+        }
+    }
+}
+
+static void flush_table(struct ctl_printer *p)
+{
+    locale_t before;
+
+    if (p->table == NULL) {
+        return;
+    }
+    before = locale_use_utf8();
+    scols_table_set_stream(p->table, p->out);
+    scols_print_table(p->table);
+    locale_restore(before);
+    scols_unref_table(p->table);
+    p->table = NULL;
+}
+
+/* ---- text ---------------------------------------------------------------- */
+
+static bool is_word(const char *name, const char *word, size_t size)
+{
+    return name != NULL && strncmp(name, word, size) == 0 && name[size] == '\0';
+}
+
+static void print_text(struct ctl_printer *p, const struct ctl_field *fields,
+                       const char *text)
+{
+    for (; *text != '\0'; text++) {
+        const struct ctl_field *f = fields;
+        size_t size;
+
+        if (*text != '{') {
+            fputc(*text, p->out);
+            continue;
+        }
+        size = strcspn(++text, "}");
+        while (!is_word(f->name, text, size) &&
+               !is_word(f->column, text, size)) {
+            ASSERT(f->type != CTL_TYPE_END);
+            f++;
+        }
+        if (f->is_escaped) {
+            ctl_print_escaped(p->out, f->bytes);
+        } else {
+            print_value(p, f);
+        }
+        flush_table(p);
+        text += size;
+    }
+}
+
+/* ---- results ------------------------------------------------------------- */
+
+void ctl_record(struct ctl_printer *p, const struct ctl_field *fields,
+                const char *text)
+{
+    struct columns columns = {.n = 0};
+
+    find_columns(fields, &columns);
+    if (p->format == CTL_JSON) {
+        json_value(p, &(struct ctl_field){NULL, NULL, CTL_FIELDS(fields)});
+    } else if (p->format == CTL_FIELD_LINES) {
+        print_lines(p, fields);
+    } else if (p->format == CTL_TABLE && columns.n > 0) {
+        add_row(p, &columns);
+    } else if (text != NULL) {
+        print_text(p, fields, text);
+    } else {
+        for (size_t i = 0; i < columns.n; i++) {
+            print_value(p, columns.list[i]);
+            fputs(i + 1 < columns.n ? ", " : "\n", p->out);
+        }
+    }
+}
+
+void ctl_list(struct ctl_printer *p, const struct ctl_field *list)
+{
+    (p->format == CTL_JSON ? json_value : print_value)(p, list);
+}
+
+void ctl_print(FILE *out, const struct ctl_options *options,
+               ctl_describe *describe, const void *result)
+{
+    struct ctl_printer p = {
+        .out = out, .options = options, .format = options->format};
+
+    describe(&p, result);
+    flush_table(&p);
+    fputs(p.format == CTL_JSON ? "\n" : "", out);
+}
+
+/* ---- protobuf messages --------------------------------------------------- */
+
+/* The names of fields that have the id of a member or a cluster. */
+static bool is_id(const char *name)
+{
+    static const char *const names[] = {"ID",     "cluster_id", "leader",
+                                        "member", "memberID",   "member_id"};
+    bool found = false;
+
+    for (size_t i = 0; i < ARRAY_LENGTH(names); i++) {
+        found |= strcmp(name, names[i]) == 0;
+    }
+    return found;
+}
+
+#define AT(type, offset)                                                       \
+    (*(type const *)(const void *)((const char *)message + (offset)))
+
+/* Only the types that the printed messages have are supported. */
+static struct ctl_field field_of(const void *message,
+                                 const ProtobufCFieldDescriptor *d)
+{
+    struct ctl_field f = {.name = d->name};
+
+    if (d->label == PROTOBUF_C_LABEL_REPEATED) {
+        f.items = AT(void *, d->offset);
+        f.n = AT(size_t, d->quantifier_offset);
+    }
+    switch (d->type) {
+    case PROTOBUF_C_TYPE_MESSAGE:
+        f.type = CTL_TYPE_LIST;
+        f.describe = ctl_plain_message;
+        if (d->label != PROTOBUF_C_LABEL_REPEATED) {
+            f.type = CTL_TYPE_RECORD;
+            f.items = AT(void *, d->offset);
+            f.n = f.items != NULL;
+        }
+        return f;
+    case PROTOBUF_C_TYPE_STRING:
+        return d->label == PROTOBUF_C_LABEL_REPEATED
+                   ? (struct ctl_field){d->name, NULL,
+                                        CTL_TEXTS(f.items, f.n, NULL),
+                                        .suffix = "\n"}
+                   : (struct ctl_field){d->name, NULL,
+                                        CTL_TEXT(AT(char *, d->offset))};
+    case PROTOBUF_C_TYPE_BYTES:
+        f.type = CTL_TYPE_BYTES;
+        f.bytes = pawl_bytes_of(AT(ProtobufCBinaryData, d->offset).data,
+                                AT(ProtobufCBinaryData, d->offset).len);
+        return f;
+    case PROTOBUF_C_TYPE_BOOL:
+        return (struct ctl_field){
+            d->name, NULL, CTL_BOOL(AT(protobuf_c_boolean, d->offset) != 0)};
+    case PROTOBUF_C_TYPE_ENUM:
+    case PROTOBUF_C_TYPE_UINT32:
+        return (struct ctl_field){d->name, NULL,
+                                  CTL_UNSIGNED(AT(uint32_t, d->offset))};
+    default:
+        ASSERT(d->type == PROTOBUF_C_TYPE_INT64 ||
+               d->type == PROTOBUF_C_TYPE_UINT64);
+        f.type = d->type == PROTOBUF_C_TYPE_INT64 ? CTL_TYPE_NUMBER
+                 : is_id(d->name)                 ? CTL_TYPE_MEMBER
+                                                  : CTL_TYPE_UNSIGNED;
+        f.number = AT(uint64_t, d->offset);
+        return f;
+    }
+}
+
+struct ctl_field ctl_field_of(const void *message, const char *name)
+{
+    const ProtobufCFieldDescriptor *d =
+        protobuf_c_message_descriptor_get_field_by_name(
+            ((const ProtobufCMessage *)message)->descriptor, name);
+
+    return d != NULL ? field_of(message, d) : (struct ctl_field){0};
+}
+
+void ctl_message_fields(struct ctl_field fields[CTL_FIELDS_MAX + 1],
+                        const void *message, const struct ctl_field *more)
+{
+    const ProtobufCMessageDescriptor *d =
+        ((const ProtobufCMessage *)message)->descriptor;
+    size_t n = d->n_fields;
+
+    ASSERT(n <= CTL_FIELDS_MAX);
+    for (size_t i = 0; i < n; i++) {
+        fields[i] = field_of(message, &d->fields[i]);
+    }
+    for (; more != NULL && more->type != CTL_TYPE_END; more++) {
+        const ProtobufCFieldDescriptor *same =
+            more->name == NULL
+                ? NULL
+                : protobuf_c_message_descriptor_get_field_by_name(d,
+                                                                  more->name);
+
+        ASSERT(n < CTL_FIELDS_MAX);
+        fields[same != NULL ? (size_t)(same - d->fields) : n++] = *more;
+    }
+    fields[n] = (struct ctl_field){0};
+}
+
+void ctl_message(struct ctl_printer *p, const void *message,
+                 const struct ctl_field *more, const char *text)
+{
+    struct ctl_field fields[CTL_FIELDS_MAX + 1];
+
+    ctl_message_fields(fields, message, more);
+    ctl_record(p, fields, text);
+}
+
+void ctl_plain_message(struct ctl_printer *p, const void *result)
+{
+    ctl_message(p, result, NULL, "");
+}

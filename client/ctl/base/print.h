@@ -1,0 +1,144 @@
+/*
+ * print.h - prints a result as text, as a table, as JSON, or as a line for each
+ * field.
+ *
+ * A result is described once, by a function that passes its fields and its text
+ * to ctl_record(). For example:
+ *
+ *     const struct ctl_field fields[] = {
+ *         {"ID", "LEASE", CTL_LEASE(r->lease)},
+ *         {"TTL", "TTL", CTL_NUMBER(r->ttl_s)},
+ *         {0},
+ *     };
+ *
+ *     ctl_record(p, fields, "lease {ID} granted with TTL({TTL}s)\n");
+ *
+ * JSON has the fields that have a name, in etcdctl's format: one line, bytes in
+ * base64. But ids are strings, since jq and JavaScript round numbers of 64
+ * bits. The lines of fields are the same, with the names that etcdctl has
+ * there. A table has those with a column; the records of a list are its rows.
+ * A record without columns is printed as text instead.
+ *
+ * A protobuf message needs no such list: ctl_message() takes its fields from
+ * its descriptor.
+ */
+#ifndef PAWL_CTL_PRINT_H
+#define PAWL_CTL_PRINT_H
+
+#include <stdio.h>
+
+#include "client/ctl/base/options.h"
+
+struct ctl_printer {
+    FILE *out;
+    const struct ctl_options *options;
+    enum ctl_format format; /* a result may change CTL_TABLE to CTL_SIMPLE */
+    struct libscols_table *table; /* rows that are not printed yet; NULL */
+    bool needs_comma;             /* before the next name or value of JSON */
+    bool is_previous; /* the lines of fields are those of a previous pair */
+};
+
+/* Calls ctl_record() or ctl_list() for a result. If it does not, a list leaves
+ * that item out. */
+typedef void ctl_describe(struct ctl_printer *p, const void *result);
+
+enum ctl_type {
+    CTL_TYPE_END, /* of an array of fields */
+    CTL_TYPE_NUMBER,
+    CTL_TYPE_UNSIGNED,
+    CTL_TYPE_SIZE,     /* "25 kB"; a number in JSON */
+    CTL_TYPE_DURATION, /* of microseconds: "1.293ms", also in JSON */
+    CTL_TYPE_TIME,     /* seconds since 1970, as a date, also in JSON */
+    CTL_TYPE_LEASE,    /* 16 hex digits, none for 0; decimal in JSON */
+    CTL_TYPE_MEMBER,   /* or a cluster: hex; decimal in JSON */
+    CTL_TYPE_BOOL,
+    CTL_TYPE_TEXT,
+    CTL_TYPE_BYTES,
+    CTL_TYPE_FIELDS, /* an object in JSON; their columns are the record's */
+    CTL_TYPE_RECORD,
+    CTL_TYPE_LIST, /* of records */
+    CTL_TYPE_TEXTS,
+    CTL_TYPE_KEYS, /* struct pawl_bytes; null in JSON if there are none */
+};
+
+/* All pointers are borrowed. The macros below set the type and its value. */
+struct ctl_field {
+    const char *name;   /* NULL: it is only a column */
+    const char *column; /* NULL: tables do not have it */
+    enum ctl_type type;
+    enum { CTL_UNLESS_EMPTY, CTL_ALWAYS, CTL_NEVER } json;
+    bool is_escaped; /* in text, as it is in any table */
+    uint64_t number;
+    struct pawl_bytes bytes;
+    const struct ctl_field *fields;
+    const void *items;
+    size_t n, item_size;    /* item_size 0: the items are pointers to records */
+    ctl_describe *describe; /* of an item */
+    const char *separator;  /* between items, except in JSON; NULL: none */
+    const char *suffix;     /* likewise, after each item */
+};
+
+#define CTL_NUMBER(x) CTL_TYPE_NUMBER, .number = (uint64_t)(x)
+#define CTL_UNSIGNED(x) CTL_TYPE_UNSIGNED, .number = (x)
+#define CTL_SIZE(x) CTL_TYPE_SIZE, .number = (uint64_t)(x)
+#define CTL_DURATION(x) CTL_TYPE_DURATION, .number = (x)
+#define CTL_TIME(x) CTL_TYPE_TIME, .number = (uint64_t)(x)
+#define CTL_LEASE(x) CTL_TYPE_LEASE, .number = (uint64_t)(x)
+#define CTL_MEMBER(x) CTL_TYPE_MEMBER, .number = (x)
+#define CTL_BOOL(x) CTL_TYPE_BOOL, .number = (x)
+#define CTL_TEXT(x) CTL_TYPE_TEXT, .bytes = pawl_text(x)
+#define CTL_BYTES(x) CTL_TYPE_BYTES, .bytes = (x)
+#define CTL_FIELDS(x) CTL_TYPE_FIELDS, .fields = (x)
+/* x may be NULL. */
+#define CTL_RECORD(x, function)                                                \
+    CTL_TYPE_RECORD, .items = (x), .n = (x) != NULL, .describe = (function)
+#define CTL_LIST(x, count, function)                                           \
+    CTL_TYPE_LIST, .items = (x), .n = (count), .item_size = sizeof(*(x)),      \
+                   .describe = (function)
+#define CTL_MESSAGES(x, count, function)                                       \
+    CTL_TYPE_LIST, .items = (x), .n = (count), .describe = (function)
+#define CTL_TEXTS(x, count, between)                                           \
+    CTL_TYPE_TEXTS, .items = (x), .n = (count), .separator = (between)
+#define CTL_KEYS(x, count, between)                                            \
+    CTL_TYPE_KEYS, .items = (x), .n = (count), .separator = (between)
+
+/* Prints a result in the format of the options. */
+void ctl_print(FILE *out, const struct ctl_options *options,
+               ctl_describe *describe, const void *result);
+
+/* In text, {X} stands for the field with that name or column. If text is NULL,
+ * it is a line of all columns with commas between them. */
+void ctl_record(struct ctl_printer *p, const struct ctl_field *fields,
+                const char *text);
+
+#define CTL_FIELDS_MAX 32
+
+/*
+ * Lists the fields of a protobuf message, and those of more, which may be NULL.
+ * A field of more replaces the one with the same name. In text, a repeated
+ * string has a line for each item.
+ */
+void ctl_message_fields(struct ctl_field fields[CTL_FIELDS_MAX + 1],
+                        const void *message, const struct ctl_field *more);
+/* ctl_record() for these fields. */
+void ctl_message(struct ctl_printer *p, const void *message,
+                 const struct ctl_field *more, const char *text);
+/* ctl_message() without more fields, and without text. */
+ctl_describe ctl_plain_message;
+/* The field of a message that has this name; all zero if there is none. */
+struct ctl_field ctl_field_of(const void *message, const char *name);
+/* For a result that is a list, not a record. */
+void ctl_list(struct ctl_printer *p, const struct ctl_field *list);
+
+/* Printable UTF-8 unchanged; control characters and other bytes as \x1f. */
+void ctl_print_escaped(FILE *out, struct pawl_bytes b);
+/* True if it is all printable UTF-8, line ends and tabs. */
+bool ctl_is_text(struct pawl_bytes b);
+/* A string of JSON. */
+void ctl_json_text(FILE *out, struct pawl_bytes b);
+void ctl_json_base64(FILE *out, struct pawl_bytes b);
+void ctl_bytes(char *text, size_t size, int64_t bytes); /* "25 kB" */
+/* open_memstream() that does not fail. */
+FILE *ctl_memstream(char **text, size_t *size);
+
+#endif

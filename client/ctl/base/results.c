@@ -1,0 +1,643 @@
+/*
+ * results.c - the fields and the text of each result.
+ */
+#include "client/ctl/base/results.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+
+#include "proto/base/backup.h"
+#include "proto/base/base.h"
+
+/* Leases have these beside their own fields. */
+/* clang-format off */
+#define HEADER_FIELDS(h)                                                       \
+    {"cluster_id", NULL, CTL_MEMBER((h)->cluster_id)},                         \
+    {"member_id", NULL, CTL_MEMBER((h)->member_id)},                           \
+    {"revision", NULL, CTL_NUMBER((h)->revision)},                             \
+    {"raft_term", NULL, CTL_UNSIGNED((h)->raft_term)}
+/* clang-format on */
+
+void ctl_header_fields(struct ctl_printer *p, const void *result)
+{
+    const struct pawl_header *h = result;
+    const struct ctl_field fields[] = {HEADER_FIELDS(h), {0}};
+
+    ctl_record(p, fields, "");
+}
+
+void ctl_header_result(struct ctl_printer *p, const void *result)
+{
+    const struct ctl_field fields[] = {
+        {"header", NULL, CTL_RECORD(result, ctl_header_fields)}, {0}};
+
+    ctl_record(p, fields, "");
+}
+
+/* ---- keys ---------------------------------------------------------------- */
+
+void ctl_kv(struct ctl_printer *p, const void *result)
+{
+    const struct pawl_kv *kv = result;
+    const struct ctl_field fields[] = {
+        {"key", "KEY", CTL_BYTES(kv->key)},
+        {NULL, "VALUE", CTL_BYTES(kv->value)},
+        {"create_revision", "CREATE", CTL_NUMBER(kv->create_revision)},
+        {"mod_revision", "MOD", CTL_NUMBER(kv->mod_revision)},
+        {"version", "VERSION", CTL_NUMBER(kv->version)},
+        {"value", NULL, CTL_BYTES(kv->value)},
+        {"lease", "LEASE", CTL_LEASE(kv->lease)},
+        {0},
+    };
+
+    ctl_record(p, fields,
+               p->options->print_value_only ? "{VALUE}\n" : "{KEY}\n{VALUE}\n");
+}
+
+void ctl_get_result(struct ctl_printer *p, const void *result)
+{
+    const struct pawl_get_result *r = result;
+    const struct ctl_field fields[] = {
+        {CTL_HEADER(r)},
+        {"kvs", NULL, CTL_LIST(r->kvs, r->n_kvs, ctl_kv)},
+        {"more", NULL, CTL_BOOL(r->more)},
+        {"count", NULL, CTL_NUMBER(r->count)},
+        {0},
+    };
+
+    ctl_record(p, fields, p->options->count_only ? "{count}\n" : "{kvs}");
+}
+
+void ctl_put_result(struct ctl_printer *p, const void *result)
+{
+    const struct pawl_put_result *r = result;
+    const struct ctl_field fields[] = {
+        {CTL_HEADER(r)},
+        {"prev_kv", NULL, CTL_RECORD(r->prev_kv, ctl_kv)},
+        {0},
+    };
+
+    ctl_record(p, fields, "OK\n{prev_kv}");
+}
+
+void ctl_delete_result(struct ctl_printer *p, const void *result)
+{
+    const struct pawl_delete_result *r = result;
+    const struct ctl_field fields[] = {
+        {CTL_HEADER(r)},
+        {"deleted", NULL, CTL_NUMBER(r->deleted)},
+        {"prev_kvs", NULL, CTL_LIST(r->prev_kvs, r->n_prev_kvs, ctl_kv)},
+        {0},
+    };
+
+    ctl_record(p, fields, "{deleted}\n{prev_kvs}");
+}
+
+static void describe_response(struct ctl_printer *p, const void *result)
+{
+    const struct pawl_txn_response *r = result;
+    const struct ctl_field one_of[] = {
+        {"ResponseRange", NULL, CTL_RECORD(r->get, ctl_get_result)},
+        {"ResponsePut", NULL, CTL_RECORD(r->put, ctl_put_result)},
+        {"ResponseDeleteRange", NULL,
+         CTL_RECORD(r->deleted, ctl_delete_result)},
+        {"ResponseTxn", NULL, CTL_RECORD(r->nested, ctl_txn_result)},
+        {0},
+    };
+    const struct ctl_field fields[] = {{"Response", NULL, CTL_FIELDS(one_of)},
+                                       {0}};
+
+    ctl_record(p, fields, "\n{Response}");
+}
+
+void ctl_txn_result(struct ctl_printer *p, const void *result)
+{
+    const struct pawl_txn_result *r = result;
+    const struct ctl_field fields[] = {
+        {CTL_HEADER(r)},
+        {"succeeded", NULL, CTL_BOOL(r->succeeded)},
+        {"responses", NULL,
+         CTL_LIST(r->responses, r->n_responses, describe_response)},
+        {0},
+    };
+
+    ctl_record(p, fields,
+               r->succeeded ? "SUCCESS\n{responses}" : "FAILURE\n{responses}");
+}
+
+/* As in etcdctl, a delete has no value, so its line is empty. */
+static void describe_event(struct ctl_printer *p, const void *result)
+{
+    const struct pawl_event *e = result;
+    const struct pawl_kv *kv = &e->kv;
+    const struct ctl_field fields[] = {
+        {"type", NULL, CTL_NUMBER(e->deleted)},
+        {"kv", NULL, CTL_RECORD(kv, ctl_kv)},
+        {"prev_kv", NULL, CTL_RECORD(e->prev_kv, ctl_kv)},
+        {0},
+    };
+
+    if (p->format == CTL_FIELD_LINES) { /* etcdctl has a name there */
+        fprintf(p->out, "\"Type\" : %s\n", e->deleted ? "DELETE" : "PUT");
+    }
+    ctl_record(p, fields + (p->format == CTL_FIELD_LINES),
+               e->deleted ? "DELETE\n{prev_kv}{kv}" : "PUT\n{prev_kv}{kv}");
+}
+
+void ctl_watch_result(struct ctl_printer *p, const void *result)
+{
+    const struct pawl_watch_result *r = result;
+    const struct ctl_field header[] = {HEADER_FIELDS(&r->header), {0}};
+    const struct ctl_field fields[] = {
+        {"Header", NULL, CTL_FIELDS(header)},
+        {"Events", NULL, CTL_LIST(r->events, r->n_events, describe_event),
+         .json = CTL_ALWAYS},
+        {"CompactRevision", NULL, CTL_NUMBER(0), .json = CTL_ALWAYS},
+        {"Canceled", NULL, CTL_BOOL(false), .json = CTL_ALWAYS},
+        {"Created", NULL, CTL_BOOL(false), .json = CTL_ALWAYS},
+        {"revision", NULL, CTL_NUMBER(r->header.revision), .json = CTL_NEVER},
+        {0},
+    };
+
+    if (p->format == CTL_TABLE) {
+        p->format = CTL_SIMPLE;
+    }
+    ctl_record(p, fields,
+               r->n_events > 0 ? "{Events}" : "progress notify: {revision}\n");
+}
+
+/* ---- leases -------------------------------------------------------------- */
+
+static void describe_lease(struct ctl_printer *p,
+                           const struct pawl_lease_result *r, bool is_grant,
+                           const char *text)
+{
+    const struct ctl_field fields[] = {
+        HEADER_FIELDS(&r->header),
+        {"ID", "LEASE", CTL_LEASE(r->lease), .json = CTL_ALWAYS},
+        {"TTL", "TTL", CTL_NUMBER(r->ttl_s), .json = CTL_ALWAYS},
+        {"Error", NULL, CTL_TEXT(""),
+         .json = is_grant ? CTL_ALWAYS : CTL_NEVER},
+        {0},
+    };
+
+    ctl_record(p, fields, text);
+}
+
+void ctl_grant_result(struct ctl_printer *p, const void *result)
+{
+    describe_lease(p, result, true, "lease {ID} granted with TTL({TTL}s)\n");
+}
+
+void ctl_renewal_result(struct ctl_printer *p, const void *result)
+{
+    describe_lease(p, result, false, "lease {ID} keepalived with TTL({TTL})\n");
+}
+
+#define LEASE_INFO "lease {id} granted with TTL({TTL}s), remaining({LEFT}s)"
+
+/* A table has a row for each key. */
+void ctl_lease_info(struct ctl_printer *p, const void *result)
+{
+    const struct pawl_lease_info *r = result;
+    const char *text = r->ttl_s < 0       ? "lease {id} already expired\n"
+                       : p->options->keys ? LEASE_INFO
+                           ", attached keys([{keys}])\n"
+                                          : LEASE_INFO "\n";
+
+    if (r->ttl_s < 0 && p->format == CTL_TABLE) {
+        p->format = CTL_SIMPLE;
+    }
+    for (size_t i = 0; i == 0 || (p->format == CTL_TABLE && i < r->n_keys);
+         i++) {
+        const struct ctl_field fields[] = {
+            HEADER_FIELDS(&r->header),
+            {"id", "LEASE", CTL_LEASE(r->lease), .json = CTL_ALWAYS},
+            {"ttl", NULL, CTL_NUMBER(r->ttl_s), .json = CTL_ALWAYS},
+            {"granted-ttl", "TTL", CTL_NUMBER(r->granted_ttl_s),
+             .json = CTL_ALWAYS},
+            {NULL, "LEFT", CTL_NUMBER(r->ttl_s)},
+            {"keys", NULL, CTL_KEYS(r->keys, r->n_keys, " "),
+             .json = CTL_ALWAYS},
+            {NULL, "KEY",
+             CTL_BYTES(i < r->n_keys ? r->keys[i] : pawl_text(""))},
+            {0},
+        };
+
+        ctl_record(p, fields, text);
+    }
+}
+
+static void describe_lease_id(struct ctl_printer *p, const void *result)
+{
+    const int64_t *id = result;
+    const struct ctl_field fields[] = {{"id", "LEASE", CTL_LEASE(*id)}, {0}};
+
+    ctl_record(p, fields, NULL);
+}
+
+void ctl_lease_list_result(struct ctl_printer *p, const void *result)
+{
+    const struct pawl_lease_list_result *r = result;
+    const struct ctl_field fields[] = {
+        HEADER_FIELDS(&r->header),
+        {"leases", NULL, CTL_LIST(r->leases, r->n_leases, describe_lease_id),
+         .json = CTL_ALWAYS},
+        {"n", NULL, CTL_NUMBER(r->n_leases), .json = CTL_NEVER},
+        {0},
+    };
+
+    ctl_record(p, fields,
+               p->format == CTL_TABLE ? "{leases}"
+                                      : "found {n} leases\n{leases}");
+}
+
+/* ---- locks --------------------------------------------------------------- */
+
+void ctl_lock_result(struct ctl_printer *p, const void *result)
+{
+    const struct pawl_lock_result *r = result;
+    const struct ctl_field fields[] = {
+        {CTL_HEADER(r)},
+        {"key", "KEY", CTL_BYTES(r->key)},
+        {"token", "TOKEN", CTL_NUMBER(r->token)},
+        {"lease", "LEASE", CTL_LEASE(r->lease)},
+        {"ttl", "TTL", CTL_NUMBER(r->ttl_s)},
+        {"holder_token", NULL, CTL_NUMBER(r->holder_token)},
+        {0},
+    };
+
+    ctl_record(p, fields, "{key}\n{token}\n");
+}
+
+void ctl_release_result(struct ctl_printer *p, const void *result)
+{
+    const struct pawl_release_result *r = result;
+    const struct ctl_field fields[] = {
+        {CTL_HEADER(r)},
+        {"released", NULL, CTL_BOOL(r->released), .json = CTL_ALWAYS},
+        {0},
+    };
+
+    ctl_record(p, fields, r->released ? "released\n" : "not held\n");
+}
+
+#define MODE_BYTES 32
+
+static const char *mode_of(const struct pawl_lock_entry *e,
+                           char text[MODE_BYTES])
+{
+    snprintf(text, MODE_BYTES, "permits=%" PRId64, e->permits);
+    return e->campaign      ? "election"
+           : e->shared      ? "shared"
+           : e->permits > 0 ? text
+                            : "exclusive";
+}
+
+static void describe_entry(struct ctl_printer *p, const void *result)
+{
+    const struct pawl_lock_entry *e = result;
+    char mode[MODE_BYTES];
+    const struct ctl_field fields[] = {
+        {NULL, "STATE",
+         CTL_TEXT(e->orphaned ? "orphaned"
+                  : e->holds  ? "holds"
+                              : "waits")},
+        {"holds", NULL, CTL_BOOL(e->holds), .json = CTL_ALWAYS},
+        {"orphaned", NULL, CTL_BOOL(e->orphaned)},
+        {"mode", "MODE", CTL_TEXT(mode_of(e, mode))},
+        {"token", "TOKEN", CTL_NUMBER(e->token)},
+        {"since", "SINCE", CTL_TIME(e->since_s)},
+        {"key", "KEY", CTL_BYTES(e->key)},
+        {"lease", NULL, CTL_LEASE(e->lease)},
+        {"owner", "OWNER", CTL_BYTES(e->owner)},
+        {0},
+    };
+
+    p->format = p->format == CTL_SIMPLE ? CTL_TABLE : p->format;
+    ctl_record(p, fields, NULL);
+}
+
+bool ctl_is_holder(const struct pawl_queue_result *r, int64_t token)
+{
+    for (size_t i = 0; i < r->n_entries; i++) {
+        if (r->entries[i].token == token) {
+            return r->entries[i].holds && !r->entries[i].orphaned;
+        }
+    }
+    return false;
+}
+
+/* The first lines of the text are for scripts. Whether a token holds the lock
+ * is printed only if one was given. */
+static const char *queue_text(const struct ctl_printer *p,
+                              const struct pawl_queue_result *r)
+{
+    if (r->n_entries == 0) {
+        return "not held\n";
+    }
+    if (p->format == CTL_TABLE) {
+        return "{queue}";
+    }
+    if (r->n_entries > 1) {
+        return "{holder}\n{holder_token}\n{owner}\n\n{queue}";
+    }
+    return r->entries[0].owner.size > 0 ? "{holder}\n{holder_token}\n{owner}\n"
+                                        : "{holder}\n{holder_token}\n";
+}
+
+static size_t count_waiters(const struct pawl_queue_result *r)
+{
+    size_t n = 0;
+
+    for (size_t i = 0; i < r->n_entries; i++) {
+        n += !r->entries[i].holds;
+    }
+    return n;
+}
+
+void ctl_queue_result(struct ctl_printer *p, const void *result)
+{
+    static const struct pawl_lock_entry none;
+    const struct pawl_queue_result *r = result;
+    const struct pawl_lock_entry *first = r->n_entries > 0 ? r->entries : &none;
+    int64_t token = p->options->token;
+    const struct ctl_field fields[] = {
+        {CTL_HEADER(r)},
+        {"held", NULL, CTL_BOOL(ctl_is_holder(r, token)),
+         .json = token != 0 ? CTL_ALWAYS : CTL_NEVER},
+        {"holder", NULL, CTL_BYTES(first->key)},
+        {"holder_token", NULL, CTL_NUMBER(first->token)},
+        {"waiters", NULL, CTL_NUMBER(count_waiters(r))},
+        {"owner", NULL, CTL_BYTES(first->owner), .is_escaped = true},
+        {"queue", NULL, CTL_LIST(r->entries, r->n_entries, describe_entry)},
+        {0},
+    };
+
+    ctl_record(p, fields, queue_text(p, r));
+}
+
+void ctl_broken_result(struct ctl_printer *p, const void *result)
+{
+    const struct pawl_lock_entry *e = result;
+    const struct ctl_field fields[] = {
+        {"key", NULL, CTL_BYTES(e->key), .is_escaped = true},
+        {"token", NULL, CTL_NUMBER(e->token)},
+        {0},
+    };
+
+    ctl_record(p, fields, "broken: {key} (token {token})\n");
+}
+
+static void describe_lock(struct ctl_printer *p, const void *result)
+{
+    const struct pawl_lock_summary *l = result;
+    char mode[MODE_BYTES];
+    const struct ctl_field fields[] = {
+        {"name", "NAME", CTL_BYTES(l->name)},
+        {"mode", "MODE", CTL_TEXT(mode_of(&l->holder, mode))},
+        {"holder", NULL, CTL_BYTES(l->holder.key)},
+        {"holder_token", "TOKEN", CTL_NUMBER(l->holder.token)},
+        {"since", "HELD SINCE", CTL_TIME(l->holder.since_s)},
+        {"orphaned", NULL, CTL_BOOL(l->holder.orphaned)},
+        {"holders", "HOLDERS", CTL_NUMBER(l->holders)},
+        {"waiters", "WAITERS", CTL_NUMBER(l->waiters), .json = CTL_ALWAYS},
+        {"owner", NULL, CTL_BYTES(l->holder.owner)},
+        {NULL, "HOLDER",
+         CTL_BYTES(l->holder.owner.size > 0 ? l->holder.owner : l->holder.key)},
+        {0},
+    };
+
+    p->format = p->format == CTL_SIMPLE ? CTL_TABLE : p->format;
+    ctl_record(p, fields, NULL);
+}
+
+void ctl_lock_list_result(struct ctl_printer *p, const void *result)
+{
+    const struct pawl_lock_list_result *r = result;
+    const struct ctl_field fields[] = {
+        {CTL_HEADER(r)},
+        {"locks", NULL, CTL_LIST(r->locks, r->n_locks, describe_lock),
+         .json = CTL_ALWAYS},
+        {"more", NULL, CTL_BOOL(r->more)},
+        {0},
+    };
+
+    ctl_record(p, fields, "{locks}");
+}
+
+/* ---- the cluster --------------------------------------------------------- */
+
+struct member {
+    const Etcdserverpb__Member *message;
+    const struct ctl_answers *answers; /* NULL: it was not asked */
+};
+
+static bool responds(const struct member *m)
+{
+    for (size_t i = 0; m->answers != NULL && i < m->answers->n; i++) {
+        const Etcdserverpb__StatusResponse *s = m->answers->list[i].status;
+
+        if (s != NULL && s->header->member_id == m->message->id) {
+            return true;
+        }
+    }
+    return m->answers == NULL;
+}
+
+static void describe_member(struct ctl_printer *p, const void *result)
+{
+    const struct member *r = result;
+    const Etcdserverpb__Member *m = r->message;
+    const char *status = m->name[0] == '\0' ? "unstarted"
+                         : responds(r)      ? "started"
+                                            : "unreachable";
+    const struct ctl_field more[] = {
+        {NULL, "ID", CTL_MEMBER(m->id)},
+        {NULL, "STATUS", CTL_TEXT(status)},
+        {NULL, "NAME", CTL_TEXT(m->name)},
+        {NULL, "PEER ADDRS", CTL_TEXTS(m->peerurls, m->n_peerurls, ",")},
+        {NULL, "CLIENT ADDRS", CTL_TEXTS(m->clienturls, m->n_clienturls, ",")},
+        {NULL, "IS LEARNER", CTL_BOOL(m->islearner != 0)},
+        {"responds", NULL, CTL_BOOL(responds(r)),
+         .json = r->answers != NULL ? CTL_ALWAYS : CTL_NEVER},
+        {0},
+    };
+
+    ctl_message(p, m, more, NULL);
+}
+
+void ctl_members_result(struct ctl_printer *p, const void *result)
+{
+    const struct ctl_members *r = result;
+    struct ctl_field all = ctl_field_of(r->response, "members");
+    struct member *list = mem_alloc(all.n + 1, sizeof(*list));
+    const struct ctl_field fields[] = {
+        ctl_field_of(r->response, "header"),
+        {"members", NULL, CTL_LIST(list, all.n, describe_member),
+         .json = CTL_ALWAYS},
+        {0},
+    };
+
+    for (size_t i = 0; i < all.n; i++) {
+        list[i] = (struct member){((Etcdserverpb__Member *const *)all.items)[i],
+                                  r->answers};
+    }
+    ctl_record(p, fields, "{members}");
+    free(list);
+}
+
+static void describe_alarm(struct ctl_printer *p, const void *result)
+{
+    const Etcdserverpb__AlarmMember *a = result;
+    const struct ctl_field more[] = {
+        {"decimal", NULL, CTL_UNSIGNED(a->memberid), .json = CTL_NEVER},
+        {NULL, "MEMBER", CTL_MEMBER(a->memberid)},
+        {NULL, "ALARM",
+         CTL_TEXT(a->alarm == ETCDSERVERPB__ALARM_TYPE__NOSPACE ? "NOSPACE"
+                                                                : "CORRUPT")},
+        {0},
+    };
+
+    ctl_message(p, a, more, "memberID:{decimal} alarm:{ALARM} \n");
+}
+
+void ctl_alarms_result(struct ctl_printer *p, const void *result)
+{
+    const Etcdserverpb__AlarmResponse *r = result;
+    const struct ctl_field more[] = {
+        {"alarms", NULL, CTL_MESSAGES(r->alarms, r->n_alarms, describe_alarm)},
+        {0},
+    };
+
+    ctl_message(p, r, more, "{alarms}");
+}
+
+void ctl_backup_result(struct ctl_printer *p, const void *result)
+{
+    const struct ctl_backup *b = result;
+    const struct ctl_field fields[] = {
+        {"hash", "HASH", CTL_TEXT(b->hash), .json = CTL_ALWAYS},
+        {"revision", "REVISION", CTL_NUMBER(b->revision), .json = CTL_ALWAYS},
+        {"totalKey", "KEYS", CTL_NUMBER(b->keys), .json = CTL_ALWAYS},
+        {"totalSize", "SIZE", CTL_SIZE(b->bytes), .json = CTL_ALWAYS},
+        {"stale", "STALE", CTL_BOOL(b->is_stale)},
+        {0},
+    };
+
+    ctl_record(p, fields,
+               b->is_stale
+                   ? "revision {REVISION}, {KEYS} keys, {SIZE}; " BACKUP_NOTE
+                     "\n"
+                   : "revision {REVISION}, {KEYS} keys, {SIZE}\n");
+}
+
+/* ---- endpoints ----------------------------------------------------------- */
+
+const char *ctl_version_of(const struct ctl_answer *a)
+{
+    return a->figures != NULL ? a->figures->pawl_version : a->status->version;
+}
+
+/* Prints the endpoint, and its response as an object with that name. */
+static void describe_answer(struct ctl_printer *p, const struct ctl_answer *a,
+                            const char *name, const void *response,
+                            const struct ctl_field *more)
+{
+    struct ctl_field inner[CTL_FIELDS_MAX + 1];
+    const struct ctl_field fields[] = {
+        {"Endpoint", "ENDPOINT", CTL_TEXT(a->endpoint)},
+        {name, NULL, CTL_FIELDS(inner)},
+        {0},
+    };
+
+    ctl_message_fields(inner, response, more);
+    ctl_record(p, fields, NULL);
+}
+
+static void describe_status(struct ctl_printer *p, const void *result)
+{
+    static const Pawl__V1__FiguresResponse none =
+        PAWL__V1__FIGURES_RESPONSE__INIT;
+    const struct ctl_answer *a = result;
+    const Etcdserverpb__StatusResponse *r = a->status;
+    const Pawl__V1__FiguresResponse *f =
+        a->figures != NULL ? a->figures : &none;
+
+    if (r != NULL) {
+        uint64_t id = r->header->member_id;
+        const struct ctl_field more[] = {
+            {NULL, "ID", CTL_MEMBER(id)},
+            {NULL, "VERSION", CTL_TEXT(ctl_version_of(a))},
+            {NULL, "DB SIZE", CTL_SIZE(r->dbsize)},
+            {NULL, "IS LEADER", CTL_BOOL(r->leader != 0 && r->leader == id)},
+            {NULL, "IS LEARNER", CTL_BOOL(r->islearner != 0)},
+            {NULL, "RAFT TERM", CTL_UNSIGNED(r->raftterm)},
+            {NULL, "RAFT INDEX", CTL_UNSIGNED(r->raftindex)},
+            {NULL, "APPLIED", CTL_UNSIGNED(r->raftappliedindex)},
+            {NULL, "ERRORS", CTL_TEXTS(r->errors, r->n_errors, ",")},
+            {"downgradeInfo", NULL, CTL_BOOL(false), .json = CTL_NEVER},
+            {"pawlVersion", NULL, CTL_TEXT(f->pawl_version)},
+            {"level", NULL, CTL_UNSIGNED(f->level)},
+            {"clusterLevel", NULL, CTL_UNSIGNED(f->cluster_level)},
+            {0},
+        };
+
+        describe_answer(p, a, "Status", r, more);
+    }
+}
+
+static void describe_hash(struct ctl_printer *p, const void *result)
+{
+    const struct ctl_answer *a = result;
+
+    if (a->hash != NULL) {
+        const struct ctl_field more[] = {
+            {NULL, "HASH", CTL_UNSIGNED(a->hash->hash)},
+            {NULL, "REVISION", CTL_NUMBER(a->hash->hash_revision)},
+            {0},
+        };
+
+        describe_answer(p, a, "HashKV", a->hash, more);
+    }
+}
+
+static void describe_health(struct ctl_printer *p, const void *result)
+{
+    const struct ctl_answer *a = result;
+    const struct ctl_field fields[] = {
+        {"endpoint", "ENDPOINT", CTL_TEXT(a->endpoint)},
+        {"health", "HEALTH", CTL_BOOL(a->error == NULL), .json = CTL_ALWAYS},
+        {"took", "TOOK", CTL_DURATION(a->took_us), .json = CTL_ALWAYS},
+        {"error", "ERROR", CTL_TEXT(a->error != NULL ? a->error : "")},
+        {0},
+    };
+
+    ctl_record(p, fields,
+               a->error != NULL ? "{endpoint} is unhealthy: {error}\n"
+                                : "{endpoint} is healthy: successfully "
+                                  "committed proposal: took = {took}\n");
+}
+
+static void describe_answers(struct ctl_printer *p,
+                             const struct ctl_answers *all,
+                             ctl_describe *describe)
+{
+    ctl_list(p, &(struct ctl_field){NULL, NULL,
+                                    CTL_LIST(all->list, all->n, describe)});
+}
+
+void ctl_status_result(struct ctl_printer *p, const void *result)
+{
+    describe_answers(p, result, describe_status);
+}
+
+void ctl_hash_result(struct ctl_printer *p, const void *result)
+{
+    describe_answers(p, result, describe_hash);
+}
+
+void ctl_health_result(struct ctl_printer *p, const void *result)
+{
+    describe_answers(p, result, describe_health);
+}

@@ -1,0 +1,80 @@
+/*
+ * results.h - the descriptions of results, for ctl_print(). Text and JSON are
+ * etcdctl's. Those of users, roles and certificates are beside their verbs.
+ */
+#ifndef PAWL_CTL_RESULTS_H
+#define PAWL_CTL_RESULTS_H
+
+#include "client/ctl/base/print.h"
+#include "client/ctl/base/request.h"
+
+/* The response of one endpoint to requests that all endpoints got. */
+struct ctl_answer {
+    const char *endpoint;
+    enum pawl_status code;
+    char *error; /* NULL if code is PAWL_OK */
+    /* Each is NULL if it was not requested, or if that failed. */
+    Etcdserverpb__StatusResponse *status;
+    Etcdserverpb__HashKVResponse *hash;
+    Etcdserverpb__MemberListResponse *members;
+    Pawl__V1__FiguresResponse *figures;
+    Pawl__V1__ClusterFiguresResponse *problems;
+    uint64_t took_us; /* a check of health */
+    uint64_t end_ms;  /* clock_ms() after the last response */
+};
+
+struct ctl_answers {
+    struct ctl_answer *list;
+    size_t n;
+};
+
+/* The members, and the answers to a request for their status. */
+struct ctl_members {
+    const void *response;              /* any message with a field "members" */
+    const struct ctl_answers *answers; /* NULL: they were not asked */
+};
+
+#define SHA256_BYTES 32
+
+/* What a backup file holds. */
+struct ctl_backup {
+    int64_t revision, keys, bytes;
+    bool is_stale;
+    char hash[2 * SHA256_BYTES + 1]; /* empty: the file has none */
+};
+
+ctl_describe ctl_header_fields; /* struct pawl_header; no text */
+ctl_describe ctl_header_result; /* the same, as the only field of a result */
+ctl_describe ctl_kv;            /* struct pawl_kv */
+ctl_describe ctl_get_result;    /* struct pawl_get_result, and so on */
+ctl_describe ctl_put_result;
+ctl_describe ctl_delete_result;
+ctl_describe ctl_txn_result;
+ctl_describe ctl_watch_result;
+ctl_describe ctl_grant_result;   /* struct pawl_lease_result */
+ctl_describe ctl_renewal_result; /* likewise */
+ctl_describe ctl_lease_info;
+ctl_describe ctl_lease_list_result;
+ctl_describe ctl_lock_result;
+ctl_describe ctl_release_result;
+ctl_describe ctl_queue_result;
+ctl_describe ctl_broken_result; /* struct pawl_lock_entry */
+ctl_describe ctl_lock_list_result;
+ctl_describe ctl_members_result; /* struct ctl_members */
+ctl_describe ctl_alarms_result;  /* AlarmResponse */
+ctl_describe ctl_status_result;  /* struct ctl_answers, without the errors */
+ctl_describe ctl_hash_result;    /* likewise */
+ctl_describe ctl_health_result;  /* struct ctl_answers */
+ctl_describe ctl_backup_result;  /* struct ctl_backup */
+
+bool ctl_is_holder(const struct pawl_queue_result *r, int64_t token);
+/* Of an answer with a status: pawl's version, or etcd's if the server is etcd.
+ */
+const char *ctl_version_of(const struct ctl_answer *a);
+
+/* The first field of most results. */
+#define CTL_HEADER(r)                                                          \
+    "header", NULL, CTL_TYPE_RECORD, .items = &(r)->header, .n = 1,            \
+                                     .describe = ctl_header_fields
+
+#endif

@@ -1,0 +1,467 @@
+/*
+ * supervisor.c - the process between pawlctl and a command that it runs.
+ *
+ *     [init] ── pawlctl ──socket── supervisor ── command ── its children ...
+ *
+ * The supervisor is a subreaper (prctl(2)): a descendant whose parent has ended
+ * becomes its child, also if that descendant has a session of its own. So the
+ * command's whole process tree has ended exactly when the supervisor has no
+ * child. Only then does pawlctl release the lock.
+ *
+ * No process may outlive the lock, and pawlctl cannot make sure of that alone:
+ * it can be killed, or stopped. The supervisor kills the tree when
+ *     - the socket closes: pawlctl is gone, however it ended; or
+ *     - the lock is lost: it polls the keepalive's timer, which the kernel
+ * runs. It has a process group of its own, so that a signal to pawlctl's group
+ * does not reach it. If the supervisor is killed, pawlctl inherits the tree and
+ * kills it.
+ *
+ * The supervisor sends the command's pid, then each wait status of the command,
+ * then CTL_SUPERVISOR_DONE. pawlctl sends the signals that it wants delivered.
+ */
+#include <ctype.h>
+#include <dirent.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <poll.h>
+#include <signal.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/prctl.h>
+#include <sys/signalfd.h>
+#include <sys/socket.h>
+#include <sys/syscall.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include "client/ctl/base/ctl.h"
+#include "client/ctl/base/supervisor.h"
+#include "proto/base/base.h"
+
+/* The supervisor is forked from a process with threads. So the code that it
+ * runs allocates no memory and takes no lock. */
+
+/* ---- the process tree ---------------------------------------------------- */
+
+#define TREE_MAX 32768
+
+/* Parents come before their children. A larger tree is truncated. */
+struct ctl_tree {
+    size_t n, n_children; /* the first n_children are children of the root */
+    pid_t pids[TREE_MAX];
+};
+
+static bool contains(const struct ctl_tree *t, pid_t pid)
+{
+    for (size_t i = 0; t != NULL && i < t->n_children; i++) {
+        if (t->pids[i] == pid) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static void add_children_of_thread(struct ctl_tree *t, int threads,
+                                   const char *thread,
+                                   const struct ctl_tree *except)
+{
+    char text[4096]; /* "12 345 " */
+    pid_t pid = 0;
+    ssize_t size;
+    int fd;
+
+    snprintf(text, sizeof(text), "%s/children", thread);
+    fd = openat(threads, text, O_RDONLY | O_CLOEXEC);
+    if (fd < 0) {
+        return; /* it has ended */
+    }
+    while ((size = read(fd, text, sizeof(text))) > 0) {
+        for (ssize_t i = 0; i < size; i++) {
+            if (isdigit((unsigned char)text[i])) {
+                pid = pid * 10 + (text[i] - '0');
+                continue;
+            }
+            if (pid > 0 && t->n < TREE_MAX && !contains(except, pid)) {
+                t->pids[t->n++] = pid;
+            }
+            pid = 0;
+        }
+    }
+    close(fd);
+}
+
+/* Linux lists the children of each thread separately. */
+static void add_children(struct ctl_tree *t, pid_t parent,
+                         const struct ctl_tree *except)
+{
+    struct dirent64 entries[8];
+    char path[32];
+    long size;
+    int fd;
+
+    snprintf(path, sizeof(path), "/proc/%d/task", (int)parent);
+    fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    if (fd < 0) {
+        return; /* it has ended */
+    }
+    while ((size = syscall(SYS_getdents64, fd, entries, sizeof(entries))) > 0) {
+        for (long at = 0; at < size;) {
+            const struct dirent64 *e = (const void *)((char *)entries + at);
+
+            if (e->d_name[0] != '.') {
+                add_children_of_thread(t, fd, e->d_name, except);
+            }
+            at += e->d_reclen;
+        }
+    }
+    close(fd);
+}
+
+/* False if /proc is missing, or has the pids of another pid namespace. */
+static bool has_own_proc(void)
+{
+    char self[16] = "";
+
+    return readlink("/proc/self", self, sizeof(self) - 1) > 0 &&
+           strtol(self, NULL, 10) == getpid();
+}
+
+/* Finds the descendants of root, without its children in except, which may be
+ * NULL. A process that is forked meanwhile may be missing. */
+static void find_tree(struct ctl_tree *t, pid_t root,
+                      const struct ctl_tree *except)
+{
+    t->n = 0;
+    if (has_own_proc()) {
+        add_children(t, root, except);
+    }
+    t->n_children = t->n;
+    for (size_t i = 0; i < t->n; i++) {
+        add_children(t, t->pids[i], NULL);
+    }
+}
+
+/* Kills the descendants of this process, and waits for them. When a child has
+ * ended, its own children are ours, so the next round finds any that was
+ * missed. */
+static void kill_tree(const struct ctl_tree *except)
+{
+    struct ctl_tree t;
+
+    do {
+        find_tree(&t, getpid(), except);
+        for (size_t i = 0; i < t.n; i++) {
+            kill(t.pids[i], SIGKILL);
+        }
+        for (size_t i = 0; i < t.n_children; i++) {
+            waitpid(t.pids[i], NULL, 0);
+        }
+    } while (t.n > 0);
+}
+
+/* ---- in the supervisor --------------------------------------------------- */
+
+struct supervision {
+    int socket, lock_end;
+    pid_t command;
+    bool is_running; /* the command; afterwards its pid may be reused */
+    /* Without a lock, and unless a signal ends pawlctl, the processes that a
+     * command leaves go on by themselves. */
+    bool waits_for_all;
+};
+
+static void exec_command(const struct ctl_command *c, pid_t parent,
+                         bool foreground)
+{
+    sigset_t none;
+    int code;
+
+    setpgid(0, 0);
+    if (foreground) {
+        tcsetpgrp(STDIN_FILENO, getpid()); /* so that it can read */
+    }
+    prctl(PR_SET_PDEATHSIG, SIGKILL);
+    if (getppid() != parent) {
+        _exit(CTL_LOST);
+    }
+    if (c->input > STDIN_FILENO) {
+        dup2(c->input, STDIN_FILENO);
+        close(c->input);
+    }
+    sigemptyset(&none);
+    sigprocmask(SIG_SETMASK, &none, NULL);
+    execvpe(c->words[0], c->words, c->variables);
+    code = errno == ENOENT ? 127 : 126;
+    dprintf(STDERR_FILENO, "Error: %s: %s\n", c->words[0], strerror(errno));
+    _exit(code);
+}
+
+/* The terminal, pipes and connections of pawlctl must not stay open with us. */
+static void close_all_but(int a, int b)
+{
+    unsigned low = (unsigned)(a < b ? a : b);
+    unsigned high = (unsigned)(a < b ? b : a);
+
+    if (low > 0) {
+        close_range(0, low - 1, 0);
+    }
+    if (high - low > 1) {
+        close_range(low + 1, high - 1, 0);
+    }
+    close_range(high + 1, ~0U, 0);
+}
+
+/* Each process gets the signal once. The command's group gets it in one call,
+ * which also reaches a process that is being forked. */
+static void signal_all(const struct supervision *s, int signal)
+{
+    bool has_group = s->is_running;
+    struct ctl_tree t;
+
+    find_tree(&t, getpid(), NULL);
+    for (size_t i = 0; i < t.n; i++) {
+        if (getpgid(t.pids[i]) == s->command) {
+            has_group = true;
+        } else {
+            kill(t.pids[i], signal);
+        }
+    }
+    if (has_group) {
+        kill(-s->command, signal);
+    }
+}
+
+static void signal_orphans(int signal)
+{
+    struct ctl_tree t;
+
+    find_tree(&t, getpid(), NULL);
+    for (size_t i = 0; i < t.n_children; i++) {
+        kill(t.pids[i], signal);
+    }
+}
+
+static void deliver(struct supervision *s, int signal)
+{
+    if (signal != SIGUSR1 && signal != SIGUSR2 && signal != SIGWINCH) {
+        s->waits_for_all |= signal != SIGTSTP && signal != SIGCONT;
+        signal_all(s, signal);
+    } else if (s->is_running) {
+        kill(s->command, signal);
+    } else {
+        signal_orphans(signal);
+    }
+}
+
+static void send_number(int socket, int number)
+{
+    /* If the other side is gone, the next read shows that. */
+    (void)send(socket, &number, sizeof(number), MSG_NOSIGNAL);
+}
+
+/* Reaps the children that have ended. False: none is left to wait for. */
+static bool reap(struct supervision *s)
+{
+    int status;
+    pid_t pid;
+
+    while ((pid = waitpid(-1, &status, WNOHANG | WUNTRACED)) > 0) {
+        if (s->is_running && pid == s->command) {
+            s->is_running = WIFSTOPPED(status);
+            send_number(s->socket, status);
+        }
+    }
+    return pid == 0 && (s->is_running || s->waits_for_all);
+}
+
+static void supervise(struct supervision *s)
+{
+    struct signalfd_siginfo info;
+    sigset_t set;
+    int ends, signal;
+
+    close_all_but(s->socket, s->lock_end >= 0 ? s->lock_end : s->socket);
+    sigemptyset(&set);
+    sigaddset(&set, SIGCHLD);
+    ends = signalfd(-1, &set, SFD_NONBLOCK);
+    while (reap(s)) {
+        struct pollfd fds[] = {
+            {.fd = s->socket, .events = POLLIN},
+            {.fd = s->lock_end, .events = POLLIN},
+            {.fd = ends, .events = POLLIN},
+        };
+
+        (void)poll(fds, 3, -1);
+        if (fds[1].revents != 0 ||
+            (fds[0].revents != 0 && !ctl_supervisor_read(s->socket, &signal))) {
+            signal_all(s, SIGKILL);
+            kill_tree(NULL);
+            while (waitpid(-1, NULL, 0) > 0) { /* those that /proc hides */
+            }
+            return;
+        }
+        if (fds[0].revents != 0) {
+            deliver(s, signal);
+        }
+        (void)!read(ends, &info, sizeof(info));
+    }
+    send_number(s->socket, CTL_SUPERVISOR_DONE);
+}
+
+static void run(const struct ctl_command *c, int socket, bool foreground)
+{
+    pid_t self = getpid();
+    sigset_t all;
+    pid_t pid;
+
+    prctl(PR_SET_NAME, "lock-supervisor"); /* no target of pkill pawlctl */
+    prctl(PR_SET_CHILD_SUBREAPER, 1);
+    signal(SIGCHLD, SIG_DFL); /* if it is ignored, waitpid() reports nothing */
+    sigfillset(&all);
+    sigprocmask(SIG_SETMASK, &all, NULL);
+    setpgid(0, 0);
+    pid = fork();
+    if (pid == 0) {
+        exec_command(c, self, foreground);
+    }
+    if (pid > 0) {
+        setpgid(pid, pid); /* here too: whichever comes first */
+        send_number(socket, pid);
+        supervise(&(struct supervision){
+            .socket = socket,
+            .lock_end = c->lock_end,
+            .command = pid,
+            .is_running = true,
+            .waits_for_all = c->lock_end >= 0,
+        });
+    }
+    _exit(0);
+}
+
+/* ---- in pawlctl ---------------------------------------------------------- */
+
+bool ctl_supervisor_start(struct ctl_supervisor *s,
+                          const struct ctl_command *command)
+{
+    int fds[2], why;
+
+    *s = (struct ctl_supervisor){
+        .foreground =
+            command->input < 0 && tcgetpgrp(STDIN_FILENO) == getpgrp(),
+    };
+    if (socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, fds) != 0) {
+        return false;
+    }
+    s->socket = fds[0];
+    if (command->lock_end >= 0) {
+        prctl(PR_SET_CHILD_SUBREAPER, 1);
+        s->earlier = mem_alloc(1, sizeof(*s->earlier));
+        find_tree(s->earlier, getpid(), NULL);
+    }
+    fflush(NULL); /* or the child's copy would be written too */
+    s->pid = fork();
+    if (s->pid == 0) {
+        close(fds[0]);
+        run(command, fds[1], s->foreground);
+    }
+    why = s->pid < 0 ? errno : EAGAIN; /* of the supervisor's own fork() */
+    close(fds[1]);
+    if (s->pid < 0 || !ctl_supervisor_read(s->socket, &s->command)) {
+        ctl_supervisor_stop(s, false);
+        errno = why;
+        return false;
+    }
+    return true;
+}
+
+bool ctl_supervisor_read(int socket, int *value)
+{
+    ssize_t size;
+
+    /* If the other side has ended with unread messages, this error comes once,
+     * before the messages that it has sent. */
+    do {
+        size = recv(socket, value, sizeof(*value), 0);
+    } while (size < 0 && (errno == ECONNRESET || errno == EINTR));
+    return size == (ssize_t)sizeof(*value);
+}
+
+void ctl_supervisor_signal(const struct ctl_supervisor *s, int signal)
+{
+    send_number(s->socket, signal);
+}
+
+pid_t ctl_supervisor_example(const struct ctl_supervisor *s)
+{
+    struct ctl_tree t;
+
+    find_tree(&t, s->pid, NULL);
+    return t.n > 0 ? t.pids[0] : 0;
+}
+
+void ctl_supervisor_stop(struct ctl_supervisor *s, bool is_done)
+{
+    close(s->socket);
+    while (s->pid > 0 && waitpid(s->pid, NULL, 0) < 0 && errno == EINTR) {
+    }
+    if (!is_done && s->earlier != NULL) {
+        kill_tree(s->earlier);
+    }
+    free(s->earlier);
+}
+
+int ctl_exit_code_of(int wait_status)
+{
+    return WIFSIGNALED(wait_status) ? 128 + WTERMSIG(wait_status)
+                                    : WEXITSTATUS(wait_status);
+}
+
+/* ---- as pid 1 ------------------------------------------------------------ */
+
+static void reap_as_init(pid_t child)
+{
+    int status;
+    pid_t pid;
+
+    while ((pid = waitpid(-1, &status, WNOHANG | WUNTRACED)) > 0) {
+        if (pid == child && WIFSTOPPED(status)) {
+            kill(child, SIGCONT); /* no shell would continue it */
+        } else if (pid == child) {
+            _exit(ctl_exit_code_of(status));
+        }
+    }
+}
+
+void ctl_supervisor_be_init(void)
+{
+    sigset_t all, before;
+    siginfo_t info;
+    pid_t child;
+
+    if (getpid() != 1) {
+        return;
+    }
+    signal(SIGCHLD, SIG_DFL);
+    sigfillset(&all);
+    sigprocmask(SIG_SETMASK, &all, &before);
+    child = fork();
+    if (child < 0) {
+        perror("Error: fork");
+        _exit(CTL_FAILED);
+    }
+    if (child == 0) {
+        sigprocmask(SIG_SETMASK, &before, NULL);
+        return;
+    }
+    for (;;) { /* reap_as_init() exits with the child */
+        if (sigwaitinfo(&all, &info) < 0) {
+            continue;
+        }
+        /* A terminal sends its signals to the child too, except SIGHUP. */
+        if (info.si_signo == SIGCHLD) {
+            reap_as_init(child);
+        } else if (info.si_code != SI_KERNEL || info.si_signo == SIGHUP) {
+            kill(child, info.si_signo);
+        }
+    }
+}

@@ -1,0 +1,489 @@
+/*
+ * doctor.c - checks a cluster, and prints what is wrong and what to do.
+ *
+ * The checks of the cluster are those of pawld (server/monitor/problems.c), so
+ * they are the same as on the page for operators. Here is what only a client
+ * can find: which endpoints it cannot use, and why.
+ */
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "client/ctl/base/connect.h"
+#include "client/ctl/verbs/verbs.h"
+#include "proto/base/arena.h"
+#include "proto/base/array.h"
+
+#define COLUMNS 80
+#define INDENT "    "
+#define SEVERITY(name) PAWL__V1__PROBLEM__SEVERITY__##name
+
+struct doctor {
+    struct ctl *ctl;
+    struct arena arena;          /* for texts */
+    struct ctl_answer **answers; /* first those of --endpoints */
+    size_t n_answers, n_given;
+    bool is_served;                  /* a linearizable read has succeeded */
+    const struct ctl_answer *source; /* of the cluster's problems; or NULL */
+    Pawl__V1__Problem *problems;
+    size_t n_problems;
+    size_t counts[SEVERITY(ERROR) + 1];
+};
+
+/* ---- requests ------------------------------------------------------------ */
+
+/* The result is that of the linearizable read, unless a->status is NULL. A
+ * learner serves neither that read nor the member list. */
+static enum pawl_status ask(const struct ctl *ctl, struct pawl *p,
+                            struct ctl_answer *a)
+{
+    enum pawl_status st = ctl_ask_status(ctl, p, a);
+
+    if (st != PAWL_OK) {
+        return st;
+    }
+    a->error = ctl_leaderless_text(a->status);
+    if (a->error != NULL) {
+        st = PAWL_UNAVAILABLE;
+    } else if (!a->status->islearner) {
+        st = ctl_check_health(p);
+        a->error = st != PAWL_OK ? mem_strdup(pawl_error(p)) : NULL;
+    }
+    /* Each result is NULL if its request fails. etcd has no problems. */
+    (void)ctl_call_endpoint(p, 0, "Maintenance/ClusterFigures", NULL,
+                            &a->problems);
+    if (!a->status->islearner) {
+        (void)ctl_call_endpoint(p, 0, "Cluster/MemberList", NULL, &a->members);
+    }
+    return st;
+}
+
+static struct ctl_answers ask_all(struct doctor *d)
+{
+    struct ctl_answers all =
+        ctl_ask_all(d->ctl, d->ctl->options.command_timeout_ms, ask);
+
+    for (size_t i = 0; i < all.n; i++) {
+        ARRAY_APPEND(d->answers, d->n_answers, &all.list[i]);
+    }
+    return all;
+}
+
+static const char *without_scheme(const char *url)
+{
+    const char *end = strstr(url, "://");
+
+    return end != NULL ? end + 3 : url;
+}
+
+static bool is_from(const struct ctl_answer *a, const Etcdserverpb__Member *m)
+{
+    bool is_from = a->status != NULL && a->status->header->member_id == m->id;
+
+    for (size_t i = 0; i < m->n_clienturls; i++) {
+        is_from |= strcmp(without_scheme(m->clienturls[i]),
+                          without_scheme(a->endpoint)) == 0;
+    }
+    return is_from;
+}
+
+/* The first one that an endpoint has sent; it may be empty. */
+static Etcdserverpb__MemberListResponse member_list(const struct doctor *d)
+{
+    for (size_t i = 0; i < d->n_answers; i++) {
+        if (d->answers[i]->members != NULL) {
+            return *d->answers[i]->members;
+        }
+    }
+    return (Etcdserverpb__MemberListResponse){0};
+}
+
+/* Asks the members that are not among --endpoints: the one that was given may
+ * be the one in a partition. */
+static struct ctl_answers ask_other_members(struct doctor *d)
+{
+    Etcdserverpb__MemberListResponse all = member_list(d), others = {0};
+
+    others.members =
+        arena_alloc(&d->arena, all.n_members * sizeof(Etcdserverpb__Member *));
+    for (size_t i = 0; i < all.n_members; i++) {
+        bool is_asked = false;
+
+        for (size_t j = 0; j < d->n_answers; j++) {
+            is_asked |= is_from(d->answers[j], all.members[i]);
+        }
+        if (!is_asked && all.members[i]->n_clienturls > 0) {
+            others.members[others.n_members++] = all.members[i];
+        }
+    }
+    return others.n_members > 0 && ctl_open_members(d->ctl, &others) == CTL_OK
+               ? ask_all(d)
+               : (struct ctl_answers){0};
+}
+
+/* ---- problems ------------------------------------------------------------ */
+
+#define TEXT(...) arena_printf(&d->arena, __VA_ARGS__)
+
+/* Several endpoints may report the same. */
+static void add(struct doctor *d, Pawl__V1__Problem p)
+{
+    for (size_t i = 0; i < d->n_problems; i++) {
+        if (strcmp(d->problems[i].title, p.title) == 0) {
+            return;
+        }
+    }
+    if ((unsigned)p.severity > SEVERITY(ERROR)) { /* of a later version */
+        p.severity = SEVERITY(ERROR);
+    }
+    ARRAY_APPEND(d->problems, d->n_problems, p);
+    d->counts[p.severity]++;
+}
+
+/* A problem that this client has found. The texts are borrowed. */
+static Pawl__V1__Problem problem(Pawl__V1__Problem__Severity severity,
+                                 const char *check, const char *title,
+                                 const char *advice)
+{
+    Pawl__V1__Problem p = PAWL__V1__PROBLEM__INIT;
+
+    p.severity = severity;
+    p.check = (char *)check;
+    p.title = (char *)title;
+    p.advice = (char *)advice;
+    return p;
+}
+
+static bool has(const struct doctor *d, const char *check, uint64_t member)
+{
+    for (size_t i = 0; i < d->n_problems; i++) {
+        if (strcmp(d->problems[i].check, check) == 0 &&
+            d->problems[i].member == member) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* A member in a partition reports all others as down. The leader is connected
+ * to most, and has the newest figures of their lag. */
+static int rank(const struct ctl_answer *a)
+{
+    if (a == NULL || a->problems == NULL) {
+        return 0;
+    }
+    return a->code != PAWL_OK                                  ? 1
+           : a->status->leader != a->status->header->member_id ? 2
+                                                               : 3;
+}
+
+/* A member has no figures of another one that it cannot reach. So the view from
+ * the other end of a broken link must come from another endpoint. */
+static void add_links(struct doctor *d,
+                      const Pawl__V1__ClusterFiguresResponse *problems)
+{
+    for (size_t i = 0; problems != NULL && i < problems->n_problems; i++) {
+        if (strcmp(problems->problems[i]->check, "link") == 0) {
+            add(d, *problems->problems[i]);
+        }
+    }
+}
+
+static void add_cluster_problems(struct doctor *d)
+{
+    for (size_t i = 0; i < d->n_answers; i++) {
+        const struct ctl_answer *a = d->answers[i];
+
+        d->is_served |= a->code == PAWL_OK;
+        d->source = rank(a) > rank(d->source) ? a : d->source;
+    }
+    for (size_t i = 0; d->source != NULL && i < d->source->problems->n_problems;
+         i++) {
+        add(d, *d->source->problems->problems[i]);
+    }
+    for (size_t i = 0; i < d->n_answers; i++) {
+        add_links(d, d->answers[i]->problems);
+    }
+}
+
+#define QUORUM_ADVICE                                                          \
+    "A majority of the voting members must run and reach each other. Start "   \
+    "those that are down, and check the network between them."
+
+/* By a part of the error; the first row that matches counts. */
+static const struct cause {
+    const char *part, *check, *what, *advice;
+    bool continues; /* the title has only the rest of the error, after part */
+} causes[] = {
+    {"is starting", "start", "is starting",
+     "Wait while it makes progress. If it waits for other members, start them. "
+     "If they run, check that all have the same --initial-cluster and secret.",
+     true},
+    {"no quorum", "quorum", "has no quorum", QUORUM_ADVICE, true},
+    {"no leader", "quorum", "has no leader", QUORUM_ADVICE, true},
+    {"user name is empty", "access", "needs a user",
+     "Set --user, or use a client certificate that names a user. Any user will "
+     "do.",
+     false},
+    {"authentication failed", "access", "refuses the login",
+     "Check --user and its password.", false},
+    {"permission denied", "access", "refuses this user",
+     "Set --user, or use a client certificate that names an existing user.",
+     false},
+    {"requires a client certificate", "tls", "refuses this client",
+     "Set --cert and --key, or PAWLCTL_CERT and PAWLCTL_KEY.", false},
+    {"unknown CA", "tls", "is not trusted",
+     "Set --cacert to the file with the certificate of the server's CA. Check "
+     "that the endpoint has the port for clients, not the one for members.",
+     false},
+    {"certificate", "tls", "cannot be used with these certificates",
+     "Check --cacert, --cert and --key. 'pawlctl cert show FILE' prints the "
+     "issuer, the hosts and the end of a certificate.",
+     false},
+    {"TLS", "tls", "cannot be used with this URL",
+     "Check whether the endpoint begins with http:// or https://.", false},
+    {"", "endpoint", "does not serve this client",
+     "Start the member if it is down. If it runs, check --endpoints and the "
+     "network, and read its log.",
+     false},
+};
+
+static const struct cause *cause_of(const char *error)
+{
+    const struct cause *c = causes;
+
+    while (strstr(error, c->part) == NULL) {
+        c++;
+    }
+    return c;
+}
+
+/* Without libpawl's " (2 attempts in 38 ms)". */
+static int reason_size(const char *error)
+{
+    const char *last = strrchr(error, '(');
+    bool has_attempts =
+        last != NULL && last > error && strstr(last, " attempt") != NULL;
+
+    return (int)(has_attempts ? (size_t)(last - 1 - error) : strlen(error));
+}
+
+static const char *title_of(struct doctor *d, const char *name,
+                            const struct cause *c, const char *error)
+{
+    if (c->continues) {
+        error = strstr(error, c->part) + strlen(c->part);
+    }
+    return TEXT("%s %s%s%.*s", name, c->what, c->continues ? "" : ": ",
+                reason_size(error), error);
+}
+
+/* NULL: unknown. */
+static const Etcdserverpb__Member *member_of(const struct doctor *d,
+                                             const struct ctl_answer *a)
+{
+    Etcdserverpb__MemberListResponse all = member_list(d);
+
+    for (size_t i = 0; i < all.n_members; i++) {
+        if (is_from(a, all.members[i])) {
+            return all.members[i];
+        }
+    }
+    return NULL;
+}
+
+/* What the cluster has reported is not repeated. */
+static void add_failure(struct doctor *d, const struct ctl_answer *a,
+                        bool is_given)
+{
+    const Etcdserverpb__Member *m = member_of(d, a);
+    const struct cause *cause = cause_of(a->error);
+    const char *title =
+        m != NULL ? title_of(d, m->name, cause, a->error)
+                  : title_of(d, a->endpoint, cause,
+                             ctl_without_endpoint(a->error, a->endpoint));
+    Pawl__V1__Problem p =
+        problem(d->is_served ? SEVERITY(WARNING) : SEVERITY(ERROR),
+                cause->check, title, cause->advice);
+    bool is_down = m != NULL && has(d, "member", m->id);
+
+    if (a->status != NULL ? d->source != NULL && has(d, "quorum", 0)
+                          : is_down && cause->part[0] == '\0') {
+        return;
+    }
+    /* It runs, and this machine may not be meant to reach it. */
+    if (!is_given && a->status == NULL && d->source != NULL && !is_down) {
+        p.severity = SEVERITY(NOTE);
+    }
+    p.member = m != NULL ? m->id : 0;
+    add(d, p);
+}
+
+/* For a server that is not pawld. */
+static void add_status_errors(struct doctor *d, const struct ctl_answer *a)
+{
+    for (size_t i = 0; a->status->leader != 0 && i < a->status->n_errors; i++) {
+        add(d,
+            problem(SEVERITY(ERROR), "alarm",
+                    TEXT("The cluster reports: %s", a->status->errors[i]),
+                    "For NOSPACE: delete keys, and run 'pawlctl compaction "
+                    "REVISION', 'pawlctl defrag --cluster' and 'pawlctl alarm "
+                    "disarm'."));
+    }
+    add(d, problem(
+               SEVERITY(NOTE), "server",
+               TEXT("The server, of version %s, does not check itself",
+                    a->status->version),
+               "It may be an etcd. Only its members, its quorum and its alarms "
+               "were checked."));
+}
+
+static void add_endpoint_problems(struct doctor *d)
+{
+    const struct ctl_answer *first = NULL; /* with a status */
+
+    for (size_t i = 0; i < d->n_answers; i++) {
+        const struct ctl_answer *a = d->answers[i];
+
+        if (a->code != PAWL_OK) {
+            add_failure(d, a, i < d->n_given);
+        }
+        if (a->status == NULL) {
+            continue;
+        }
+        if (d->source == NULL) {
+            add_status_errors(d, a);
+        }
+        first = first != NULL ? first : a;
+        if (a->status->header->cluster_id !=
+            first->status->header->cluster_id) {
+            add(d,
+                problem(
+                    SEVERITY(ERROR), "cluster",
+                    TEXT("%s and %s belong to different clusters",
+                         first->endpoint, a->endpoint),
+                    "Check the endpoints. If they should be one cluster, stop "
+                    "the member that has lost its data, and see "
+                    "docs/members.md."));
+        }
+    }
+}
+
+/* ---- the output ---------------------------------------------------------- */
+
+static const char *const severities[] = {"note", "warning", "error"};
+
+/* Breaks it at spaces; the lines after the first one are indented. */
+static void print_paragraph(FILE *out, const char *text)
+{
+    for (size_t room = COLUMNS; *text != '\0';
+         room = COLUMNS - strlen(INDENT)) {
+        size_t size = strlen(text);
+        const char *space = size > room ? memrchr(text + 1, ' ', room) : NULL;
+
+        size = space != NULL ? (size_t)(space - text)
+                             : strcspn(text, size > room ? " " : "");
+        ctl_print_escaped(out, pawl_bytes_of(text, size));
+        text += size + strspn(text + size, " ");
+        fputs(*text != '\0' ? "\n" INDENT : "\n", out);
+    }
+}
+
+static void print_text(struct doctor *d)
+{
+    FILE *out = d->ctl->out;
+    size_t errors = d->counts[SEVERITY(ERROR)];
+    size_t warnings = d->counts[SEVERITY(WARNING)];
+
+    for (size_t i = 0; i < d->n_problems; i++) {
+        const Pawl__V1__Problem *p = &d->problems[i];
+
+        print_paragraph(out, TEXT("%s: %s", severities[p->severity], p->title));
+        print_paragraph(out, TEXT("  > %s", p->advice));
+        fputc('\n', out);
+    }
+    fprintf(out, "%s: %zu error%s, %zu warning%s.\n",
+            !d->is_served           ? "No endpoint serves reads"
+            : errors + warnings > 0 ? "The cluster needs attention"
+                                    : "The cluster is healthy",
+            errors, errors == 1 ? "" : "s", warnings, warnings == 1 ? "" : "s");
+}
+
+static void describe_problem(struct ctl_printer *p, const void *result)
+{
+    const Pawl__V1__Problem *r = result;
+    const struct ctl_field more[] = {
+        {"severity", NULL, CTL_TEXT(severities[r->severity])}, {0}};
+
+    ctl_message(p, r, more, "");
+}
+
+static void describe(struct ctl_printer *p, const void *result)
+{
+    const struct doctor *d = result;
+    const struct ctl_field fields[] = {
+        {"errors", NULL, CTL_UNSIGNED(d->counts[SEVERITY(ERROR)]),
+         .json = CTL_ALWAYS},
+        {"warnings", NULL, CTL_UNSIGNED(d->counts[SEVERITY(WARNING)]),
+         .json = CTL_ALWAYS},
+        {"problems", NULL,
+         CTL_LIST(d->problems, d->n_problems, describe_problem),
+         .json = CTL_ALWAYS},
+        {0},
+    };
+
+    ctl_record(p, fields, "");
+}
+
+/* The most serious first; others keep their order, which qsort() would not. */
+static void sort_problems(struct doctor *d)
+{
+    for (size_t i = 1; i < d->n_problems; i++) {
+        Pawl__V1__Problem p = d->problems[i];
+        size_t j = i;
+
+        for (; j > 0 && d->problems[j - 1].severity < p.severity; j--) {
+            d->problems[j] = d->problems[j - 1];
+        }
+        d->problems[j] = p;
+    }
+}
+
+static int run_doctor(struct ctl *ctl)
+{
+    struct doctor d = {.ctl = ctl};
+    struct ctl_answers given = ask_all(&d), others;
+    struct pawl *first_handle = ctl->pawl; /* has the names of given */
+
+    arena_init(&d.arena);
+    d.n_given = given.n;
+    ctl->pawl = NULL;
+    others = ask_other_members(&d);
+    add_cluster_problems(&d);
+    add_endpoint_problems(&d);
+    sort_problems(&d);
+    if (ctl_is_for_people(&ctl->options)) {
+        print_text(&d);
+    } else {
+        ctl_print(ctl->out, &ctl->options, describe, &d);
+    }
+    ctl_answers_release(&others);
+    ctl_answers_release(&given);
+    pawl_close(first_handle);
+    free(d.problems);
+    free(d.answers);
+    arena_release(&d.arena);
+    return d.counts[SEVERITY(ERROR)] > 0     ? CTL_ERRORS_FOUND
+           : d.counts[SEVERITY(WARNING)] > 0 ? CTL_WARNINGS_FOUND
+                                             : CTL_OK;
+}
+
+const struct ctl_verb ctl_doctor_verbs[] = {
+    {"doctor", NULL, "", "explain what is wrong with the cluster",
+     "Checks quorum, members, the links between them, lag, disks, memory,\n"
+     "certificates, open ports, clocks, versions and backups. One endpoint is\n"
+     "enough, and no quorum is needed. It changes nothing. Exit code 4: there\n"
+     "are warnings; 9: errors.\n",
+     .run = run_doctor},
+    {0},
+};

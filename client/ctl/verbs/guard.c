@@ -1,0 +1,76 @@
+/*
+ * guard.c - guard add, guard remove, guard list.
+ */
+#include <stdlib.h>
+
+#include "client/ctl/base/connect.h"
+#include "client/ctl/verbs/verbs.h"
+
+static int run_remove(struct ctl *ctl)
+{
+    const char *prefix = ctl->arguments[0];
+    ProtobufCMessage *m = ctl_request_new("Guards/Remove", ctl->arguments);
+    Pawl__V1__GuardResponse *r;
+    enum pawl_status st = ctl_call(ctl->pawl, "Guards/Remove", m, &r);
+
+    free(m);
+    if (st == PAWL_OK && !r->changed) {
+        fprintf(ctl->err, "Error: no guard has the prefix '%s'\n", prefix);
+        pawl_free(r);
+        return CTL_NOT_FOUND;
+    }
+    if (st == PAWL_OK && ctl_is_for_people(&ctl->options)) {
+        fprintf(ctl->out, "Prefix %s is not guarded any more\n", prefix);
+    }
+    return ctl_report(ctl, st, ctl_plain_message, r);
+}
+
+static void describe_guard(struct ctl_printer *p, const void *result)
+{
+    const Pawl__V1__Guard *g = result;
+    const struct ctl_field columns[] = {
+        {NULL, "PREFIX", CTL_BYTES(ctl_bytes_of(g->prefix))},
+        {NULL, "LOCK", CTL_BYTES(ctl_bytes_of(g->lock))},
+        {0},
+    };
+
+    ctl_message(p, g, columns, NULL);
+}
+
+static void describe_list(struct ctl_printer *p, const void *result)
+{
+    const Pawl__V1__ListGuardsResponse *r = result;
+    const struct ctl_field more[] = {
+        {"guards", NULL, CTL_MESSAGES(r->guards, r->n_guards, describe_guard),
+         .json = CTL_ALWAYS},
+        {0},
+    };
+
+    ctl_message(p, r, more, "{guards}");
+}
+
+static int run_list(struct ctl *ctl)
+{
+    Pawl__V1__ListGuardsResponse *r;
+    enum pawl_status st = ctl_call(ctl->pawl, "Guards/List", NULL, &r);
+
+    return ctl_report(ctl, st, describe_list, r);
+}
+
+const struct ctl_verb ctl_guard_verbs[] = {
+    {"guard", "add", "PREFIX LOCK", "let only LOCK's holder write there",
+     "From now on, a write of a key that begins with PREFIX needs the fencing\n"
+     "token of a holder of LOCK, as with 'put --fenced'. That holds for every\n"
+     "client and user. The end of a lease still deletes such keys.\n"
+     "PREFIX must not overlap another guarded prefix, nor the keys below "
+     "LOCK/.\n",
+     .min = 2, .max = 2, .expected = "a prefix and the name of a lock",
+     .run = ctl_run_method, .method = "Guards/Add",
+     .text = "Prefix {prefix} is guarded by lock {lock}\n"},
+    {"guard", "remove", "PREFIX", "remove the guard of a prefix",
+     "Exit code 3: no guard has exactly this prefix.\n", .min = 1, .max = 1,
+     .run = run_remove},
+    {"guard", "list", "", "print guarded prefixes and their locks",
+     .run = run_list},
+    {0},
+};

@@ -1,0 +1,288 @@
+/*
+ * kv.c - put, get, del.
+ */
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "client/ctl/base/connect.h"
+#include "client/ctl/verbs/kv.h"
+#include "client/ctl/verbs/verbs.h"
+#include "proto/base/base.h"
+
+/* More than a server accepts. */
+#define STDIN_BYTES_MAX ((size_t)64 << 20)
+
+/* ---- guarded writes ------------------------------------------------------ */
+
+int ctl_prepare_fence(struct ctl *ctl)
+{
+    const char *key = ctl->options.fence_key;
+    int64_t token = ctl->options.fence_token;
+
+    if (ctl->options.fenced) {
+        const char *text = getenv("PAWL_FENCING_TOKEN");
+
+        if (key != NULL || token != 0) {
+            return ctl_usage(ctl, ctl->verb,
+                             "--fenced excludes --fence-key and --fence-token");
+        }
+        key = getenv("PAWL_LOCK_KEY");
+        if (key == NULL || text == NULL ||
+            !ctl_parse_int(text, 1, INT64_MAX, &token)) {
+            return ctl_usage(
+                ctl, ctl->verb,
+                "--fenced needs PAWL_LOCK_KEY and PAWL_FENCING_TOKEN, as "
+                "'pawlctl lock NAME -- COMMAND' sets them");
+        }
+    }
+    if ((key != NULL) != (token != 0)) {
+        return ctl_usage(
+            ctl, ctl->verb,
+            "--fence-key and --fence-token must be given together");
+    }
+    if (key != NULL) {
+        ctl->fence = (struct pawl_fence){.key = pawl_text(key), .token = token};
+    }
+    return CTL_OK;
+}
+
+const struct pawl_fence *ctl_fence(const struct ctl *ctl)
+{
+    return ctl->fence.token != 0 ? &ctl->fence : NULL;
+}
+
+/* ---- put ----------------------------------------------------------------- */
+
+int ctl_read_input(struct ctl *ctl, FILE *in, const char *name,
+                   size_t bytes_max)
+{
+    struct buffer b = {0};
+    size_t n;
+
+    if (isatty(fileno(in))) {
+        fprintf(ctl->err, "Type the input; Ctrl-D at the beginning of a "
+                          "line ends it.\n");
+    }
+    do {
+        buffer_reserve(&b, BUFSIZ);
+        n = fread(b.data + b.size, 1, BUFSIZ, in);
+        b.size += n;
+    } while (n == BUFSIZ && b.size < bytes_max);
+    ctl->input = (char *)b.data;
+    ctl->input_size = b.size;
+    if (n == BUFSIZ || ferror(in)) {
+        fprintf(ctl->err, "Error: %s: %s\n", name,
+                strerror(n == BUFSIZ ? EFBIG : errno));
+        return CTL_FAILED;
+    }
+    return CTL_OK;
+}
+
+struct pawl_put_options ctl_put_options(const struct ctl *ctl)
+{
+    const struct ctl_options *o = &ctl->options;
+
+    return (struct pawl_put_options){
+        .lease = o->lease,
+        .prev_kv = o->prev_kv,
+        .ignore_value = o->ignore_value,
+        .ignore_lease = o->ignore_lease,
+        .fence = ctl_fence(ctl),
+    };
+}
+
+static int prepare_put(struct ctl *ctl)
+{
+    if (ctl->options.ignore_value && ctl->n == 2) {
+        return ctl_usage(ctl, ctl->verb, "--ignore-value excludes a value");
+    }
+    if (ctl_prepare_fence(ctl) != CTL_OK) {
+        return CTL_USAGE;
+    }
+    if (ctl->n == 2 && strcmp(ctl->arguments[1], "-") != 0) {
+        ctl->input = mem_strdup(ctl->arguments[1]);
+        ctl->input_size = strlen(ctl->input);
+        return CTL_OK;
+    }
+    return ctl->options.ignore_value
+               ? CTL_OK
+               : ctl_read_input(ctl, stdin, "standard input", STDIN_BYTES_MAX);
+}
+
+static int run_put(struct ctl *ctl)
+{
+    struct pawl_put_options options = ctl_put_options(ctl);
+    struct pawl_put_result *r;
+    enum pawl_status st =
+        pawl_put(ctl->pawl, pawl_text(ctl->arguments[0]),
+                 pawl_bytes_of(ctl->input, ctl->input_size), &options, &r);
+
+    return ctl_report(ctl, st, ctl_put_result, r);
+}
+
+/* ---- get ----------------------------------------------------------------- */
+
+int ctl_check_range(struct ctl *ctl)
+{
+    if ((ctl->n == 2) + ctl->options.prefix + ctl->options.from_key > 1) {
+        return ctl_usage(
+            ctl, ctl->verb,
+            "only one of END, --prefix and --from-key can be given");
+    }
+    return CTL_OK;
+}
+
+struct pawl_bytes ctl_range_end(const struct ctl *ctl)
+{
+    return pawl_text(ctl->n == 2 ? ctl->arguments[1] : "");
+}
+
+enum pawl_status ctl_find_revision(struct ctl *ctl, struct ctl_moment *moment)
+{
+    struct pawl_revision_result *r = NULL;
+    enum pawl_status st = moment->time_s != 0
+                              ? pawl_revision_at(ctl->pawl, moment->time_s, &r)
+                              : PAWL_OK;
+
+    moment->revision = r != NULL ? r->revision : moment->revision;
+    pawl_free(r);
+    return st;
+}
+
+struct pawl_get_options ctl_get_options(const struct ctl *ctl)
+{
+    const struct ctl_options *o = &ctl->options;
+    /* Without an order, the limit would be applied before the sort. */
+    bool needs_order =
+        o->sort_by != PAWL_SORT_BY_KEY && o->order == PAWL_ORDER_DEFAULT;
+
+    return (struct pawl_get_options){
+        .end = ctl_range_end(ctl),
+        .prefix = o->prefix,
+        .from_key = o->from_key,
+        .serializable = o->serializable,
+        .keys_only = o->keys_only,
+        .count_only = o->count_only,
+        .limit = o->limit,
+        .revision = o->at.revision != 0 ? o->at.revision : o->revision,
+        .order = needs_order ? PAWL_ORDER_ASCEND : o->order,
+        .sort_by = o->sort_by,
+        .min_mod_revision = o->min_mod_revision,
+        .max_mod_revision = o->max_mod_revision,
+        .min_create_revision = o->min_create_revision,
+        .max_create_revision = o->max_create_revision,
+        .min_revision = o->min_revision,
+    };
+}
+
+static int prepare_get(struct ctl *ctl)
+{
+    if (ctl_check_range(ctl) != CTL_OK) {
+        return CTL_USAGE;
+    }
+    if (ctl->options.revision != 0 &&
+        (ctl->options.at.revision != 0 || ctl->options.at.time_s != 0)) {
+        return ctl_usage(ctl, ctl->verb, "--at excludes --rev");
+    }
+    if (ctl->options.keys_only && ctl->options.print_value_only) {
+        return ctl_usage(ctl, ctl->verb,
+                         "--keys-only excludes --print-value-only");
+    }
+    return CTL_OK;
+}
+
+static bool print_piece(void *context, const struct pawl_get_result *piece)
+{
+    struct ctl *ctl = context;
+
+    ctl_print(ctl->out, &ctl->options, ctl_get_result, piece);
+    return !ferror(ctl->out);
+}
+
+static int run_get(struct ctl *ctl)
+{
+    enum pawl_status st = ctl_find_revision(ctl, &ctl->options.at);
+    struct pawl_get_options options = ctl_get_options(ctl);
+    struct pawl_bytes key = pawl_text(ctl->arguments[0]);
+    struct pawl_get_result *r;
+
+    if (st != PAWL_OK) {
+        return ctl_fail(ctl, st);
+    }
+    if (!ctl->options.stream) {
+        st = pawl_get(ctl->pawl, key, &options, &r);
+        return ctl_report(ctl, st, ctl_get_result, r);
+    }
+    st = pawl_get_stream(ctl->pawl, key, &options, print_piece, ctl);
+    if (st != PAWL_OK) {
+        return ctl_fail(ctl, st);
+    }
+    return ferror(ctl->out) ? CTL_FAILED : CTL_OK;
+}
+
+/* ---- del ----------------------------------------------------------------- */
+
+struct pawl_delete_options ctl_delete_options(const struct ctl *ctl)
+{
+    return (struct pawl_delete_options){
+        .end = ctl_range_end(ctl),
+        .prefix = ctl->options.prefix,
+        .from_key = ctl->options.from_key,
+        .prev_kv = ctl->options.prev_kv,
+        .fence = ctl_fence(ctl),
+    };
+}
+
+static int prepare_del(struct ctl *ctl)
+{
+    return ctl_check_range(ctl) == CTL_OK ? ctl_prepare_fence(ctl) : CTL_USAGE;
+}
+
+static int run_del(struct ctl *ctl)
+{
+    struct pawl_delete_options options = ctl_delete_options(ctl);
+    struct pawl_delete_result *r;
+    enum pawl_status st =
+        pawl_delete(ctl->pawl, pawl_text(ctl->arguments[0]), &options, &r);
+
+    return ctl_report(ctl, st, ctl_delete_result, r);
+}
+
+const struct ctl_verb ctl_kv_verbs[] = {
+    {"put", NULL, "KEY [VALUE]", "store a value",
+     "Without VALUE, or if it is -, the value is read from standard input up\n"
+     "to its end. Put -- before a value that begins with a dash.\n\n"
+     "Exit code 6: no response; the value may be stored or not. 7: the write\n"
+     "is guarded, and its fencing token is not the holder's.\n",
+     .min = 1, .max = 2, .expected = "a key and a value",
+     .prepare = prepare_put,
+     .flags = {CTL_FLAG(lease), CTL_FLAG(prev_kv), CTL_FLAG(ignore_value),
+               CTL_FLAG(ignore_lease), CTL_FLAG(fence_key),
+               CTL_FLAG(fence_token), CTL_FLAG(fenced)},
+     .run = run_put},
+    {"get", NULL, "KEY [END]", "print keys and values",
+     "With END, all keys from KEY up to, but not including, END. If there is\n"
+     "no such key, nothing is printed and the exit code is 0.\n\n"
+     "A response has at most 256 MiB. --stream reads any number of keys, all\n"
+     "of one revision, without a time limit. It excludes other orders and the\n"
+     "--min and --max flags. Each piece is one line of JSON, or one table.\n",
+     .min = 1, .max = 2, .expected = CTL_RANGE_EXPECTED, .prepare = prepare_get,
+     .flags = {CTL_FLAG(prefix), CTL_FLAG(from_key), CTL_FLAG(limit),
+               CTL_FLAG(count_only), CTL_FLAG(keys_only),
+               CTL_FLAG(print_value_only), CTL_FLAG(serializable),
+               CTL_FLAG(revision), CTL_FLAG(at), CTL_FLAG(order),
+               CTL_FLAG(sort_by), CTL_FLAG(min_mod_revision),
+               CTL_FLAG(max_mod_revision), CTL_FLAG(min_create_revision),
+               CTL_FLAG(max_create_revision), CTL_FLAG(min_revision),
+               CTL_FLAG(stream)},
+     .run = run_get},
+    {"del", NULL, "KEY [END]", "delete keys and print their number",
+     "With END, all keys from KEY up to, but not including, END.\n", .min = 1,
+     .max = 2, .expected = CTL_RANGE_EXPECTED, .prepare = prepare_del,
+     .flags = {CTL_FLAG(prefix), CTL_FLAG(from_key), CTL_FLAG(prev_kv),
+               CTL_FLAG(fence_key), CTL_FLAG(fence_token), CTL_FLAG(fenced)},
+     .run = run_del},
+    {0},
+};

@@ -1,0 +1,29 @@
+/*
+ * kv.h - what other verbs share with put, get and del.
+ */
+#ifndef PAWL_CTL_KV_H
+#define PAWL_CTL_KV_H
+
+#include "client/ctl/base/ctl.h"
+
+/* For a verb with KEY [END]: refuses END with --prefix, and so on. */
+#define CTL_RANGE_EXPECTED "a key, or a key and the end of a range"
+int ctl_check_range(struct ctl *ctl);
+struct pawl_bytes ctl_range_end(const struct ctl *ctl); /* empty: none */
+
+/* Sets ctl->fence from the flags. */
+int ctl_prepare_fence(struct ctl *ctl);
+const struct pawl_fence *ctl_fence(const struct ctl *ctl); /* NULL: none */
+
+/* All of in becomes ctl->input. name is for the error. */
+int ctl_read_input(struct ctl *ctl, FILE *in, const char *name,
+                   size_t bytes_max);
+/* If the moment is a time, ask for its revision. */
+enum pawl_status ctl_find_revision(struct ctl *ctl, struct ctl_moment *moment);
+
+/* From the flags and arguments. */
+struct pawl_put_options ctl_put_options(const struct ctl *ctl);
+struct pawl_get_options ctl_get_options(const struct ctl *ctl);
+struct pawl_delete_options ctl_delete_options(const struct ctl *ctl);
+
+#endif

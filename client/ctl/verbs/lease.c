@@ -1,0 +1,127 @@
+/*
+ * lease.c - lease grant, revoke, keep-alive, timetolive, list.
+ */
+#include <inttypes.h>
+#include <time.h>
+
+#include "client/ctl/base/connect.h"
+#include "client/ctl/verbs/verbs.h"
+
+static int parse_id(struct ctl *ctl)
+{
+    if (!ctl_parse_id(ctl->arguments[0], &ctl->number)) {
+        return ctl_usage(ctl, ctl->verb, "'%s' is not a lease id in hex",
+                         ctl->arguments[0]);
+    }
+    return CTL_OK;
+}
+
+static int parse_ttl(struct ctl *ctl)
+{
+    if (!ctl_parse_seconds(ctl->arguments[0], &ctl->number)) {
+        return ctl_usage(ctl, ctl->verb,
+                         "'%s' is not a duration above 0, such as 60s",
+                         ctl->arguments[0]);
+    }
+    return CTL_OK;
+}
+
+static int run_grant(struct ctl *ctl)
+{
+    struct pawl_lease_result *r;
+    enum pawl_status st = pawl_lease_grant(ctl->pawl, ctl->number, 0, &r);
+
+    return ctl_report(ctl, st, ctl_grant_result, r);
+}
+
+static int run_revoke(struct ctl *ctl)
+{
+    struct pawl_header *r;
+    enum pawl_status st = pawl_lease_revoke(ctl->pawl, ctl->number, &r);
+
+    return ctl_report_change(ctl, st, r, "lease %016" PRIx64 " revoked",
+                             (uint64_t)ctl->number);
+}
+
+/* A third of a TTL: two renewals may fail before the lease does. */
+static void sleep_third(int64_t ttl_s)
+{
+    struct timespec left = {
+        .tv_sec = (time_t)(ttl_s / 3),
+        .tv_nsec = (long)(ttl_s % 3) * 333333333,
+    };
+
+    while (nanosleep(&left, &left) != 0) {
+        /* interrupted by a signal: sleep on */
+    }
+}
+
+/* The next renewal is retried until the lease expires, so that an outage does
+ * not end keep-alive while the lease is valid. */
+static void allow_rest_of_ttl(struct ctl *ctl, int64_t ttl_s)
+{
+    uint64_t left_ms = (uint64_t)ttl_s * 1000 / 3 * 2;
+
+    if (left_ms > ctl->options.command_timeout_ms && left_ms <= UINT32_MAX) {
+        pawl_set_call_timeout(ctl->pawl, (uint32_t)left_ms);
+    }
+}
+
+static int run_keep_alive(struct ctl *ctl)
+{
+    for (;;) {
+        struct pawl_lease_result *r;
+        enum pawl_status st = pawl_lease_keepalive(ctl->pawl, ctl->number, &r);
+        int64_t ttl_s = st == PAWL_OK ? r->ttl_s : 0;
+        int code = ctl_report(ctl, st, ctl_renewal_result, r);
+
+        fflush(ctl->out);
+        if (code != CTL_OK || ctl->options.once) {
+            return code;
+        }
+        allow_rest_of_ttl(ctl, ttl_s);
+        sleep_third(ttl_s);
+    }
+}
+
+static int run_timetolive(struct ctl *ctl)
+{
+    struct pawl_lease_info *r;
+    enum pawl_status st =
+        pawl_lease_time_to_live(ctl->pawl, ctl->number, ctl->options.keys, &r);
+    bool has_ended = st == PAWL_OK && r->ttl_s < 0;
+    int code = ctl_report(ctl, st, ctl_lease_info, r);
+
+    return has_ended ? CTL_NOT_FOUND : code;
+}
+
+static int run_list(struct ctl *ctl)
+{
+    struct pawl_lease_list_result *r;
+    enum pawl_status st = pawl_lease_list(ctl->pawl, &r);
+
+    return ctl_report(ctl, st, ctl_lease_list_result, r);
+}
+
+const struct ctl_verb ctl_lease_verbs[] = {
+    {"lease", "grant", "TTL", "grant a lease and print its id",
+     "TTL is a duration such as 60s, 5m or 60 (seconds). The server may grant\n"
+     "a longer one.\n",
+     .min = 1, .max = 1, .expected = "a TTL", .prepare = parse_ttl,
+     .run = run_grant},
+    {"lease", "revoke", "ID", "end a lease and delete its keys", .min = 1,
+     .max = 1, .expected = "a lease id", .prepare = parse_id,
+     .run = run_revoke},
+    {"lease", "keep-alive", "ID", "renew a lease until interrupted",
+     "Exit code 3: the lease has ended. 5: no server could renew it before "
+     "its\n"
+     "TTL had passed.\n",
+     .min = 1, .max = 1, .expected = "a lease id", .prepare = parse_id,
+     .flags = {CTL_FLAG(once)}, .run = run_keep_alive},
+    {"lease", "timetolive", "ID", "print the remaining TTL of a lease",
+     "Exit code 3: there is no such lease.\n", .min = 1, .max = 1,
+     .expected = "a lease id", .prepare = parse_id, .flags = {CTL_FLAG(keys)},
+     .run = run_timetolive},
+    {"lease", "list", "", "print the ids of all leases", .run = run_list},
+    {0},
+};

@@ -1,0 +1,638 @@
+/*
+ * lock.c - lock, unlock, lock-check, lock-break, locks, elect. An election is a
+ * lock with a value.
+ */
+#include <inttypes.h>
+#include <poll.h>
+#include <pthread.h>
+#include <pwd.h>
+#include <signal.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/eventfd.h>
+#include <unistd.h>
+
+#include "client/ctl/base/child.h"
+#include "client/ctl/base/connect.h"
+#include "client/ctl/verbs/verbs.h"
+#include "proto/base/base.h"
+
+#define TTL_S 10
+#define LOST_TIMEOUT_MS 500
+/* After --timeout: the time for the response to a request. */
+#define RESPONSE_MS 1000
+#define OLDER_KEY_POLL_MS 250
+
+/* ---- a thread that prints the holder while this process waits -------------
+ */
+
+#define NOTICE_FIRST_MS 1000
+#define NOTICE_INTERVAL_MS 60000
+/* Bounds how long notice_stop() may take. */
+#define NOTICE_CHECK_MS 1000
+
+struct notice {
+    const struct ctl *ctl;
+    const char *name; /* of the lock */
+    struct pawl *pawl;
+    bool is_election;
+    pthread_t thread;
+    int stop; /* an eventfd */
+};
+
+/* As in etcd, a candidate waits for every older key below NAME/. */
+static void print_older_key(FILE *err, const char *name, struct pawl_bytes key)
+{
+    fprintf(err, "Election '%s': the key ", name);
+    ctl_print_escaped(err, key);
+    fprintf(err, " is older than all candidates, so it counts as the leader, "
+                 "but it does not hold the lock; to elect a candidate, move "
+                 "that key or use another name\n");
+}
+
+/* holder: the oldest entry of the lock. */
+static void explain_orphan(FILE *err, struct pawl_bytes name,
+                           const struct pawl_lock_entry *holder)
+{
+    if (!holder->orphaned) {
+        return;
+    }
+    fprintf(err, "Lock '");
+    ctl_print_escaped(err, name);
+    fprintf(err,
+            "': its holder is from before the recovery of the cluster, and may "
+            "still be running. The lock stays taken until lease %" PRIx64
+            " expires; if the holder has stopped, 'pawlctl lock-break' ends "
+            "the wait\n",
+            (uint64_t)holder->lease);
+}
+
+static void look_for_orphan(const struct notice *n)
+{
+    struct pawl_queue_result *r;
+
+    if (pawl_lock_inspect(n->pawl, pawl_text(n->name), 1, &r) == PAWL_OK &&
+        r->n_entries > 0) {
+        explain_orphan(n->ctl->err, pawl_text(n->name), r->entries);
+    }
+    pawl_free(r);
+}
+
+static void print_state(const struct notice *n)
+{
+    FILE *err = n->ctl->err;
+    struct pawl_check_result *r;
+
+    if (pawl_lock_check(n->pawl, pawl_text(n->name), 0, &r) != PAWL_OK) {
+        fprintf(err, "Waiting for lock '%s': no server serves requests: %s\n",
+                n->name, pawl_error(n->pawl));
+        ctl_explain_failure(n->ctl, pawl_error(n->pawl));
+    } else if (n->is_election && r->older_key.size > 0) {
+        print_older_key(err, n->name, r->older_key);
+    } else if (r->holder_token != 0) {
+        fprintf(err, "Waiting for lock '%s': held by ", n->name);
+        ctl_print_escaped(err, r->holder);
+        fprintf(err, " (token %" PRId64 "), %" PRId64 " waiting\n",
+                r->holder_token, r->waiters);
+        look_for_orphan(n);
+    } /* else the lock is free, and the waiter gets it now */
+    fflush(err);
+    pawl_free(r);
+}
+
+static void *run_notice(void *context)
+{
+    struct notice *n = context;
+    struct pollfd stop = {.fd = n->stop, .events = POLLIN};
+
+    for (int wait = NOTICE_FIRST_MS; poll(&stop, 1, wait) == 0;
+         wait = NOTICE_INTERVAL_MS) {
+        print_state(n);
+    }
+    return NULL;
+}
+
+/* The thread blocks all signals: the main thread receives them. */
+static void start_notice_thread(struct notice *n)
+{
+    sigset_t all, before;
+
+    sigfillset(&all);
+    pthread_sigmask(SIG_SETMASK, &all, &before);
+    if (pthread_create(&n->thread, NULL, run_notice, n) != 0) {
+        abort();
+    }
+    pthread_sigmask(SIG_SETMASK, &before, NULL);
+}
+
+static struct notice *notice_start(const struct ctl *ctl, const char *name,
+                                   bool is_election)
+{
+    struct pawl_options o = ctl_pawl_options(ctl, ctl->options.endpoints);
+    struct notice *n = mem_alloc(1, sizeof(*n));
+
+    o.connect_timeout_ms = o.call_timeout_ms =
+        ctl_scaled_ms(ctl, NOTICE_CHECK_MS);
+    o.in_order = false;
+    *n = (struct notice){
+        .ctl = ctl,
+        .name = name,
+        .pawl = pawl_open(&o, NULL), /* as ctl->pawl was */
+        .is_election = is_election,
+        .stop = eventfd(0, EFD_CLOEXEC),
+    };
+    if (n->stop < 0) {
+        abort();
+    }
+    start_notice_thread(n);
+    return n;
+}
+
+static void notice_stop(struct notice *n)
+{
+    if (n == NULL) {
+        return;
+    }
+    (void)eventfd_write(n->stop, 1);
+    pthread_join(n->thread, NULL);
+    pawl_close(n->pawl);
+    close(n->stop);
+    free(n);
+}
+
+/* ---- lock ---------------------------------------------------------------- */
+
+/* "ann@host1, pid 7". Returns text. */
+static const char *default_owner(char *text, size_t size)
+{
+    const struct passwd *user = getpwuid(geteuid());
+    char host[256] = "";
+
+    (void)gethostname(host, sizeof(host) - 1); /* else it stays empty */
+    snprintf(text, size, "%s@%s, pid %d",
+             user != NULL ? user->pw_name : "unknown", host, (int)getpid());
+    return text;
+}
+
+static enum pawl_status request(struct pawl *p, const char *name,
+                                const char *value,
+                                const struct pawl_lock_options *options,
+                                struct pawl_hold **hold)
+{
+    return value == NULL ? pawl_lock_hold(p, pawl_text(name), options, hold)
+                         : pawl_election_hold(p, pawl_text(name),
+                                              pawl_text(value), options, hold);
+}
+
+/* The rest of --timeout, at least 1. -1: there is no limit. */
+static int64_t wait_left_ms(const struct ctl_options *o, uint64_t start_ms)
+{
+    int64_t left = o->wait_ms - (int64_t)(clock_ms() - start_ms);
+
+    if (o->wait_ms < 0) {
+        return -1;
+    }
+    return left > 0 ? left : 1;
+}
+
+/*
+ * A candidate stays out of the queue while an ordinary key leads the election.
+ * As the first in the queue it would hold the lock of that name, though it does
+ * not lead. A failure ends this wait: the campaign reports it.
+ */
+static void await_older_key(struct ctl *ctl, const char *name, int ends,
+                            uint64_t start_ms)
+{
+    struct pollfd end = {.fd = ends, .events = POLLIN};
+    struct pawl_check_result *r;
+    bool waits = true;
+
+    while (waits &&
+           pawl_lock_check(ctl->pawl, pawl_text(name), 0, &r) == PAWL_OK) {
+        int64_t left = wait_left_ms(&ctl->options, start_ms);
+        bool is_last = left > 0 && left <= OLDER_KEY_POLL_MS;
+
+        waits = r->older_key.size > 0 &&
+                poll(&end, 1, is_last ? (int)left : OLDER_KEY_POLL_MS) == 0 &&
+                !is_last;
+        pawl_free(r);
+    }
+}
+
+/*
+ * The first call does not wait for the holder. So it fails within
+ * --command-timeout if no server is reachable; the second may wait for hours.
+ * Both end when the descriptor `ends` becomes readable.
+ */
+static enum pawl_status acquire(struct ctl *ctl, const char *name,
+                                const char *value, int ends,
+                                struct pawl_hold **hold)
+{
+    const struct ctl_options *o = &ctl->options;
+    uint64_t start_ms = clock_ms();
+    char owner[512];
+    struct pawl_lock_options options = {
+        .ttl_s = o->ttl_s > 0 ? o->ttl_s : TTL_S,
+        .try_only = true,
+        .cancel_fd = ends,
+        .shared = o->shared,
+        .permits = o->permits,
+        .delay_s = o->delay_s,
+    };
+    bool waits = !o->try_only && o->wait_ms != 0;
+    uint64_t limit_ms = (uint64_t)o->wait_ms + ctl_scaled_ms(ctl, RESPONSE_MS);
+    enum pawl_status st;
+
+    if (value == NULL) {
+        options.owner = pawl_text(
+            o->owner != NULL ? o->owner : default_owner(owner, sizeof(owner)));
+    }
+    if (waits && o->wait_ms > 0 && limit_ms < o->command_timeout_ms) {
+        pawl_set_call_timeout(ctl->pawl, (uint32_t)limit_ms);
+    }
+    st = request(ctl->pawl, name, value, &options, hold);
+    if (st == PAWL_NOT_ACQUIRED && waits) {
+        if (value != NULL) {
+            await_older_key(ctl, name, ends, start_ms);
+        }
+        options.try_only = false;
+        options.wait_ms = wait_left_ms(o, start_ms);
+        st = request(ctl->pawl, name, value, &options, hold);
+    }
+    pawl_set_call_timeout(ctl->pawl, (uint32_t)o->command_timeout_ms);
+    /* A key that is left in the queue ends with its lease, which nobody renews.
+     */
+    return st == PAWL_MAYBE_APPLIED ? PAWL_UNAVAILABLE : st;
+}
+
+/*
+ * A failure is printed but does not change the exit code: the lease expires.
+ * The timeout is short if the lock is lost: its lease has probably expired, or
+ * no server is reachable.
+ */
+static void release_lock(struct ctl *ctl, struct pawl_hold *hold, bool lost)
+{
+    enum pawl_status st;
+
+    if (lost) {
+        pawl_set_call_timeout(ctl->pawl, ctl_scaled_ms(ctl, LOST_TIMEOUT_MS));
+    }
+    st = pawl_hold_release(ctl->pawl, hold);
+    if (st != PAWL_OK && st != PAWL_LOST) {
+        fprintf(ctl->err,
+                "Warning: the lock may stay until its lease ends: %s\n",
+                pawl_error(ctl->pawl));
+    }
+}
+
+/* Without a command: hold the lock until a signal arrives. */
+static int await_signal(struct ctl *ctl, const struct pawl_hold *hold)
+{
+    char why[PAWL_ERROR_BYTES];
+
+    ctl_print(ctl->out, &ctl->options, ctl_lock_result, hold->lock);
+    if (fflush(ctl->out) != 0) {
+        return CTL_FAILED; /* the token could not be printed */
+    }
+    if (ctl_child_hold(hold->keepalive) != 0) {
+        return CTL_OK;
+    }
+    pawl_keepalive_error(hold->keepalive, why, sizeof(why));
+    fprintf(ctl->err, "Error: the lock is lost: %s\n", why);
+    return CTL_LOST;
+}
+
+/* Acquires the lock; runs the command, or holds the lock until a signal
+ * arrives; releases it. value: NULL, or that of a campaign. */
+static int hold_lock(struct ctl *ctl, const char *name, const char *value,
+                     char **command)
+{
+    struct pawl_hold *hold;
+    struct notice *notice;
+    enum pawl_status st;
+    int code, ends;
+
+    notice = ctl->options.quiet || ctl->options.try_only
+                 ? NULL
+                 : notice_start(ctl, name, value != NULL);
+    /* Before the wait: a signal must not end pawlctl just when it gets the
+     * lock. */
+    ctl_child_block();
+    ends = ctl_child_ends();
+    st = acquire(ctl, name, value, ends, &hold);
+    close(ends);
+    if (st != PAWL_OK) {
+        ctl_child_unblock();
+        notice_stop(notice);
+        return st == PAWL_NOT_ACQUIRED && ctl->options.quiet
+                   ? CTL_NOT_ACQUIRED
+                   : ctl_fail(ctl, st);
+    }
+    notice_stop(notice);
+    code = command[0] != NULL ? ctl_child_run_locked(ctl, hold, command)
+                              : await_signal(ctl, hold);
+    release_lock(ctl, hold, code == CTL_LOST);
+    return code;
+}
+
+static int prepare_lock(struct ctl *ctl)
+{
+    if (ctl->options.try_only && ctl->options.wait_ms >= 0) {
+        return ctl_usage(ctl, ctl->verb, "--try excludes --timeout");
+    }
+    if (ctl->options.shared && ctl->options.permits != 0) {
+        return ctl_usage(ctl, ctl->verb, "--shared excludes --permits");
+    }
+    ctl_export_options(&ctl->options);
+    return CTL_OK;
+}
+
+/* As in etcdctl, its command needs no "--". */
+static int run_lock(struct ctl *ctl)
+{
+    return hold_lock(ctl, ctl->arguments[0], NULL, ctl->arguments + 1);
+}
+
+/* ---- unlock, lock-check, lock-break, locks ------------------------------- */
+
+static int parse_token(struct ctl *ctl)
+{
+    if (ctl->n == 2 &&
+        !ctl_parse_int(ctl->arguments[1], 1, INT64_MAX, &ctl->options.token)) {
+        return ctl_usage(ctl, ctl->verb, "'%s' is not a fencing token",
+                         ctl->arguments[1]);
+    }
+    return CTL_OK;
+}
+
+static int run_unlock(struct ctl *ctl)
+{
+    struct pawl_release_result *r;
+    enum pawl_status st = pawl_lock_release(
+        ctl->pawl, pawl_text(ctl->arguments[0]), ctl->options.token, &r);
+    bool was_not_held = st == PAWL_OK && !r->released;
+    int code = ctl_report(ctl, st, ctl_release_result, r);
+
+    return was_not_held ? CTL_NOT_FOUND : code;
+}
+
+static void warn_of_older_key(struct ctl *ctl, const char *name)
+{
+    struct pawl_check_result *r;
+
+    if (pawl_lock_check(ctl->pawl, pawl_text(name), 0, &r) == PAWL_OK &&
+        r->older_key.size > 0) {
+        print_older_key(ctl->err, name, r->older_key);
+    }
+    pawl_free(r);
+}
+
+static int run_check(struct ctl *ctl)
+{
+    const char *name = ctl->arguments[0];
+    int64_t token = ctl->options.token;
+    struct pawl_queue_result *r;
+    enum pawl_status st = pawl_lock_inspect(ctl->pawl, pawl_text(name), 0, &r);
+    int code;
+
+    if (st != PAWL_OK) {
+        return ctl_fail(ctl, st);
+    }
+    ctl_print(ctl->out, &ctl->options, ctl_queue_result, r);
+    if (r->n_entries > 0) {
+        explain_orphan(ctl->err, pawl_text(name), r->entries);
+    }
+    warn_of_older_key(ctl, name);
+    code = r->n_entries == 0                        ? CTL_NOT_FOUND
+           : token != 0 && !ctl_is_holder(r, token) ? CTL_FENCED
+                                                    : CTL_OK;
+    pawl_free(r);
+    return code;
+}
+
+static int prepare_break(struct ctl *ctl)
+{
+    if (ctl->options.reason == NULL || ctl->options.reason[0] == '\0') {
+        return ctl_usage(ctl, ctl->verb,
+                         "--reason is missing: the holder receives it");
+    }
+    return parse_token(ctl);
+}
+
+/* Each holder is named by its token, so a client that gets the lock meanwhile
+ * keeps it. An orphaned waiter may have become a holder in the old cluster. */
+static int run_break(struct ctl *ctl)
+{
+    const struct ctl_options *o = &ctl->options;
+    struct pawl_queue_result *r;
+    enum pawl_status st =
+        pawl_lock_inspect(ctl->pawl, pawl_text(ctl->arguments[0]), 0, &r);
+    int code = CTL_NOT_FOUND;
+
+    for (size_t i = 0; st == PAWL_OK && i < r->n_entries; i++) {
+        const struct pawl_lock_entry *e = &r->entries[i];
+
+        if (!(e->holds || e->orphaned) ||
+            (o->token != 0 && e->token != o->token)) {
+            continue;
+        }
+        st = pawl_lock_break(ctl->pawl, e->key, e->token, o->reason, NULL);
+        if (st == PAWL_OK) {
+            ctl_print(ctl->out, o, ctl_broken_result, e);
+            code = CTL_OK;
+        }
+    }
+    pawl_free(r);
+    if (st != PAWL_OK) {
+        return ctl_fail(ctl, st);
+    }
+    if (code == CTL_NOT_FOUND) {
+        fprintf(ctl->err, "Error: the lock is not held%s\n",
+                o->token != 0 ? " with this token" : "");
+    }
+    return code;
+}
+
+static int run_list(struct ctl *ctl)
+{
+    struct pawl_lock_list_result *r;
+    enum pawl_status st = pawl_lock_list(
+        ctl->pawl, pawl_text(ctl->n > 0 ? ctl->arguments[0] : ""),
+        ctl->options.limit, &r);
+
+    for (size_t i = 0; st == PAWL_OK && i < r->n_locks; i++) {
+        explain_orphan(ctl->err, r->locks[i].name, &r->locks[i].holder);
+    }
+    return ctl_report(ctl, st, ctl_lock_list_result, r);
+}
+
+/* ---- elect --------------------------------------------------------------- */
+
+/* Without a leader, key and value are empty lines: any word could be a value.
+ */
+static bool print_leader(void *context, const struct pawl_leader_result *leader)
+{
+    struct ctl *ctl = context;
+    bool exists = leader->kv.create_revision != 0;
+    const struct pawl_get_result r = {
+        .header = leader->header,
+        .kvs = &leader->kv,
+        .n_kvs = exists || ctl->options.format != CTL_JSON,
+        .count = exists,
+    };
+
+    if (!exists) {
+        fprintf(ctl->err, "Election '%s' has no leader\n", ctl->arguments[0]);
+    }
+    ctl_print(ctl->out, &ctl->options, ctl_get_result, &r);
+    return fflush(ctl->out) == 0;
+}
+
+static int listen_to(struct ctl *ctl, const char *name)
+{
+    struct pawl_observe_options options = {.context = ctl,
+                                           .report_vacancy = true};
+    struct pawl_leader_result *leader;
+    enum pawl_status st;
+
+    /* This one ends within --command-timeout if no server is reachable. */
+    st = pawl_election_leader(ctl->pawl, pawl_text(name), &leader);
+    pawl_free(leader);
+    if (st == PAWL_OK || st == PAWL_NOT_FOUND) {
+        ctl_child_block();
+        options.cancel_fd = ctl_child_ends();
+        st = pawl_election_observe(ctl->pawl, pawl_text(name), print_leader,
+                                   &options);
+        close(options.cancel_fd);
+        if (st == PAWL_TIMEOUT) { /* a signal: ends pawlctl here */
+            ctl_child_unblock();
+            return CTL_OK;
+        }
+    }
+    return st == PAWL_OK ? CTL_FAILED : ctl_fail(ctl, st);
+}
+
+static int prepare_elect(struct ctl *ctl)
+{
+    const struct ctl_options *o = &ctl->options;
+
+    if (o->listen &&
+        (o->wait_ms >= 0 || o->try_only || o->ttl_s > 0 || o->delay_s > 0)) {
+        return ctl_usage(
+            ctl, ctl->verb,
+            "--listen excludes --timeout, --try, --ttl and --delay");
+    }
+    if (!o->listen && o->print_value_only) {
+        return ctl_usage(ctl, ctl->verb, "--print-value-only needs --listen");
+    }
+    if (o->listen && ctl->arguments[1] != NULL) {
+        return ctl_usage(ctl, ctl->verb, "--listen needs only a name");
+    }
+    return prepare_lock(ctl);
+}
+
+static int run_elect(struct ctl *ctl)
+{
+    if (ctl->options.listen) {
+        return listen_to(ctl, ctl->arguments[0]);
+    }
+    return hold_lock(ctl, ctl->arguments[0],
+                     ctl->n == 2 ? ctl->arguments[1] : "", ctl->command);
+}
+
+const struct ctl_verb ctl_lock_verbs[] = {
+    {"lock", NULL, "NAME [-- COMMAND ...]",
+     "take a lock, run COMMAND, release it",
+     "Without COMMAND, prints the lock's key and its fencing token, and holds\n"
+     "the lock until it is interrupted (Ctrl-C).\n\n"
+     "With COMMAND, runs it while the lock is held, and ends with its exit\n"
+     "code (128 + N if signal N ended it). The lock's key and token are in\n"
+     "its environment as PAWL_LOCK_KEY and PAWL_FENCING_TOKEN. 'put --fenced'\n"
+     "and 'del --fenced' use them: the server refuses such a write if\n"
+     "another client holds the lock by then. A pawlctl in COMMAND inherits\n"
+     "the endpoints and the flags for TLS, but not --user and --password.\n\n"
+     "The lock is released when COMMAND and all processes that it has started\n"
+     "have ended, daemons included. SIGINT, SIGTERM, SIGHUP and SIGQUIT are\n"
+     "forwarded to all of them; SIGUSR1, SIGUSR2 and SIGWINCH to COMMAND.\n\n"
+     "If the lease cannot be renewed, the command gets SIGTERM while the lock\n"
+     "is still held. When the lease ends, when the lock's key is deleted, or\n"
+     "when pawlctl is killed, the command and all its children get SIGKILL.\n"
+     "Exit code 8: the lock was lost.\n\n"
+     "While another client holds the lock, pawlctl waits and prints the\n"
+     "holder to standard error. If no server can serve the first request\n"
+     "within --command-timeout, it ends with exit code 5. Once it is in the\n"
+     "queue it waits for --timeout, even if no server can be reached.\n\n"
+     "With --shared, any number of clients hold the lock together, and their\n"
+     "tokens guard only reads. With --permits N, up to N do. Clients get the\n"
+     "lock in the order in which they asked, whatever their modes are.\n"
+     "PAWL_HOLDER_TOKEN is the token of the oldest holder: all lower tokens\n"
+     "have lost the lock.\n\n"
+     "With --delay, the lock of a holder that has failed stays taken for so\n"
+     "long after --ttl. A release or 'lock-break' frees it at once.\n\n"
+     "Exit code 75: another client holds the lock, with --try or after\n"
+     "--timeout.\n",
+     .min = 1, .max = CTL_ANY, .expected = "the name of a lock",
+     .prepare = prepare_lock,
+     .flags = {CTL_FLAG(ttl_s), CTL_FLAG(wait_ms), CTL_FLAG(try_only),
+               CTL_FLAG(quiet), CTL_FLAG(owner), CTL_FLAG(shared),
+               CTL_FLAG(permits), CTL_FLAG(delay_s)},
+     .run = run_lock},
+    {"unlock", NULL, "KEY TOKEN", "release a lock",
+     "KEY and TOKEN are the two lines that 'pawlctl lock' prints.\n"
+     "Exit code 3: they do not hold a lock any more.\n",
+     .min = 2, .max = 2, .expected = "the key and the fencing token of a lock",
+     .prepare = parse_token, .run = run_unlock},
+    {"lock-check", NULL, "NAME [TOKEN]", "print the holder and queue of a lock",
+     "Prints the key and the fencing token of the oldest holder, and its "
+     "owner\n"
+     "if it has one (see 'lock --owner'). If there are other holders or\n"
+     "waiters, a table of the whole queue follows; -w table prints only that.\n"
+     "If an older key below NAME/ keeps the candidates of 'elect' waiting, it\n"
+     "names that key on standard error.\n"
+     "Exit code 3: nobody holds the lock. 7: TOKEN does not hold it.\n",
+     .min = 1, .max = 2,
+     .expected = "the name of a lock, or a name and a fencing token",
+     .prepare = parse_token, .run = run_check},
+    {"lock-break", NULL, "NAME [TOKEN]", "take a lock from its holder",
+     "Removes all present holders of the lock, or only the one with TOKEN. "
+     "The\n"
+     "next waiter gets the lock at once. The old holder gets --reason, but\n"
+     "may work on for a moment: only its token is refused at once. Its lease\n"
+     "and the other keys of that lease stay.\n"
+     "Holders and waiters from before a recovery of the cluster are orphaned,\n"
+     "and all of them count as holders.\n"
+     "Exit code 3: the lock is not held, or not with TOKEN.\n",
+     .min = 1, .max = 2,
+     .expected = "the name of a lock, or a name and a fencing token",
+     .prepare = prepare_break, .flags = {CTL_FLAG(reason)}, .run = run_break},
+    {"locks", NULL, "[PREFIX]", "list locks and elections",
+     "Prints a table of the locks and elections that have a holder, whose "
+     "names\n"
+     "begin with PREFIX, and that the user may read. TOKEN and HOLDER are "
+     "those\n"
+     "of the oldest holder: its owner, its value in an election, or its key.\n",
+     .min = 0, .max = 1, .flags = {CTL_FLAG(limit)}, .run = run_list},
+    {"elect", NULL, "NAME [VALUE] [-- COMMAND ...]",
+     "become the leader, run COMMAND",
+     "Waits until this candidate leads the election NAME. Then it runs "
+     "COMMAND,\n"
+     "or prints the candidate's key and its fencing token and leads until it\n"
+     "is interrupted (Ctrl-C). VALUE, for example an address, is shown to\n"
+     "those who ask for the leader.\n\n"
+     "An election is a lock with a value: environment, signals, exit codes "
+     "and\n"
+     "what happens when the lease is lost are those of 'pawlctl lock'.\n"
+     "As in etcd, every key below NAME/ counts: keep other keys elsewhere.\n\n"
+     "With --listen, prints the present leader's key and value, and then each\n"
+     "new leader or value. When there is no leader, both lines are empty, and\n"
+     "standard error says so. It continues if a server fails.\n",
+     .min = 1, .max = 2,
+     .expected =
+         "the name of an election, maybe a value, and a command only after --",
+     .takes_command = true, .prepare = prepare_elect,
+     .flags = {CTL_FLAG(listen), CTL_FLAG(print_value_only), CTL_FLAG(ttl_s),
+               CTL_FLAG(wait_ms), CTL_FLAG(try_only), CTL_FLAG(quiet),
+               CTL_FLAG(delay_s)},
+     .run = run_elect},
+    {0},
+};

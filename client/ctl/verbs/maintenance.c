@@ -1,0 +1,280 @@
+/*
+ * maintenance.c - the state of the cluster, and its upkeep:
+ * endpoint status, health and hashkv, version; compaction, defrag, move-leader,
+ * alarm list and disarm, freeze.
+ */
+#include <inttypes.h>
+
+#include "client/ctl/base/connect.h"
+#include "client/ctl/verbs/verbs.h"
+#include "proto/base/base.h"
+#include "proto/base/status.h"
+
+#define CATCH_UP_MS 5000
+
+/* ---- endpoints ----------------------------------------------------------- */
+
+/* Asks all endpoints and prints their answers. The exit code is that of the
+ * last one that failed. */
+static int report_all(struct ctl *ctl, ctl_ask *ask, ctl_describe *describe)
+{
+    struct ctl_answers all =
+        ctl_ask_all(ctl, ctl->options.command_timeout_ms, ask);
+    int code = CTL_OK;
+
+    for (size_t i = 0; i < all.n; i++) {
+        if (all.list[i].code == PAWL_OK) {
+            continue;
+        }
+        code = ctl_exit_of(all.list[i].code);
+        if (describe != ctl_health_result) { /* which has the errors */
+            fprintf(ctl->err, "Error: %s\n", all.list[i].error);
+        }
+    }
+    ctl_print(ctl->out, &ctl->options, describe, &all);
+    ctl_answers_release(&all);
+    return code;
+}
+
+/* Each endpoint may work while together they are not one cluster. */
+static int compare_endpoints(struct ctl *ctl, int code)
+{
+    enum pawl_status st = pawl_compare_endpoints(ctl->pawl);
+
+    return st == PAWL_OK ? code : ctl_fail(ctl, st);
+}
+
+static enum pawl_status ask_status(const struct ctl *ctl, struct pawl *p,
+                                   struct ctl_answer *a)
+{
+    enum pawl_status st = ctl_ask_status(ctl, p, a);
+
+    if (st == PAWL_OK) {
+        (void)ctl_call_endpoint(p, 0, "Maintenance/Figures", NULL,
+                                &a->figures); /* etcd has none */
+    }
+    return st;
+}
+
+static int run_status(struct ctl *ctl)
+{
+    return compare_endpoints(ctl,
+                             report_all(ctl, ask_status, ctl_status_result));
+}
+
+static int run_health(struct ctl *ctl)
+{
+    return compare_endpoints(
+        ctl, report_all(ctl, ctl_ask_health, ctl_health_result));
+}
+
+static enum pawl_status ask_hash(const struct ctl *ctl, struct pawl *p,
+                                 struct ctl_answer *a)
+{
+    Etcdserverpb__HashKVRequest m = ETCDSERVERPB__HASH_KVREQUEST__INIT;
+
+    m.revision = ctl->options.revision;
+    return ctl_call_endpoint(p, 0, "Maintenance/HashKV", &m, &a->hash);
+}
+
+static int run_hashkv(struct ctl *ctl)
+{
+    return report_all(ctl, ask_hash, ctl_hash_result);
+}
+
+/* ---- upkeep -------------------------------------------------------------- */
+
+static int run_version(struct ctl *ctl)
+{
+    fprintf(ctl->out, "pawlctl version: %s\nAPI version: 3\n", pawl_version());
+    return CTL_OK;
+}
+
+static int parse_revision(struct ctl *ctl)
+{
+    return ctl_parse_int(ctl->arguments[0], 0, INT64_MAX, &ctl->number)
+               ? CTL_OK
+               : ctl_wrong_arguments(ctl);
+}
+
+static int run_compaction(struct ctl *ctl)
+{
+    struct pawl_header *r;
+    enum pawl_status st =
+        pawl_compact(ctl->pawl, ctl->number, ctl->options.physical, &r);
+
+    return ctl_report_change(ctl, st, r, "compacted revision %" PRId64,
+                             ctl->number);
+}
+
+/* Each endpoint after the other; the code of the last one that failed. */
+static int run_defrag(struct ctl *ctl)
+{
+    int code = CTL_OK;
+
+    for (size_t i = 0; i < pawl_endpoint_count(ctl->pawl); i++) {
+        enum pawl_status st = ctl_call_endpoint(
+            ctl->pawl, i, "Maintenance/Defragment", NULL, NULL);
+
+        if (st != PAWL_OK) {
+            fprintf(ctl->err, "Error: %s\n", pawl_error(ctl->pawl));
+            code = ctl_exit_of(st);
+        } else {
+            fprintf(ctl->out, "Finished defragmenting etcd member[%s]\n",
+                    pawl_endpoint(ctl->pawl, i));
+        }
+    }
+    return code;
+}
+
+/* Only the leader does it, so this asks each endpoint until one is the leader.
+ */
+static int run_move_leader(struct ctl *ctl)
+{
+    Etcdserverpb__MoveLeaderRequest m = ETCDSERVERPB__MOVE_LEADER_REQUEST__INIT;
+    enum pawl_status st = PAWL_UNAVAILABLE;
+
+    m.targetid = (uint64_t)ctl->number;
+    for (size_t i = 0; i < pawl_endpoint_count(ctl->pawl); i++) {
+        st =
+            ctl_call_endpoint(ctl->pawl, i, "Maintenance/MoveLeader", &m, NULL);
+        if (st != PAWL_UNAVAILABLE &&
+            strcmp(pawl_error(ctl->pawl), status_text(ST_NOT_LEADER)) != 0) {
+            break;
+        }
+    }
+    if (st != PAWL_OK) {
+        return ctl_fail(ctl, st);
+    }
+    fprintf(ctl->out, "Member %" PRIx64 " is the leader\n", m.targetid);
+    return CTL_OK;
+}
+
+/* ---- alarms -------------------------------------------------------------- */
+
+/* Prints those that were still active, also if it fails for another one. */
+static enum pawl_status disarm_all(struct ctl *ctl,
+                                   Etcdserverpb__AlarmResponse *active)
+{
+    Etcdserverpb__AlarmRequest m = ETCDSERVERPB__ALARM_REQUEST__INIT;
+    enum pawl_status st = PAWL_OK;
+    size_t n_ended = 0;
+
+    m.action = ETCDSERVERPB__ALARM_REQUEST__ALARM_ACTION__DEACTIVATE;
+    for (size_t i = 0; i < active->n_alarms && st == PAWL_OK; i++) {
+        Etcdserverpb__AlarmResponse *r;
+
+        m.memberid = active->alarms[i]->memberid;
+        m.alarm = active->alarms[i]->alarm;
+        st = ctl_call(ctl->pawl, "Maintenance/Alarm", &m, &r);
+        if (st == PAWL_OK && r->n_alarms > 0) {
+            active->alarms[n_ended++] = active->alarms[i];
+        }
+        pawl_free(r);
+    }
+    active->n_alarms = n_ended;
+    ctl_print(ctl->out, &ctl->options, ctl_alarms_result, active);
+    return st;
+}
+
+static int run_alarm_list(struct ctl *ctl)
+{
+    Etcdserverpb__AlarmResponse *r;
+    enum pawl_status st = ctl_call(ctl->pawl, "Maintenance/Alarm", NULL, &r);
+
+    return ctl_report(ctl, st, ctl_alarms_result, r);
+}
+
+static int run_alarm_disarm(struct ctl *ctl)
+{
+    Etcdserverpb__AlarmResponse *active;
+    enum pawl_status st =
+        ctl_call(ctl->pawl, "Maintenance/Alarm", NULL, &active);
+
+    if (st == PAWL_OK) {
+        st = disarm_all(ctl, active);
+    }
+    pawl_free(active);
+    return st == PAWL_OK ? CTL_OK : ctl_fail(ctl, st);
+}
+
+/* etcd sends a snapshot without asking the leader. After a linearizable read, a
+ * member has all writes from before the alarm. */
+static void wait_for_endpoints(struct ctl *ctl)
+{
+    struct ctl_answers all =
+        ctl_ask_all(ctl, ctl_scaled_ms(ctl, CATCH_UP_MS), ctl_ask_health);
+
+    for (size_t i = 0; i < all.n; i++) {
+        if (all.list[i].code != PAWL_OK) {
+            fprintf(ctl->err,
+                    "Warning: %s may lack the last writes, so do not save a "
+                    "snapshot from it: %s\n",
+                    all.list[i].endpoint, all.list[i].error);
+        }
+    }
+    ctl_answers_release(&all);
+}
+
+static int run_freeze(struct ctl *ctl)
+{
+    Etcdserverpb__AlarmRequest m = ETCDSERVERPB__ALARM_REQUEST__INIT;
+    enum pawl_status st;
+
+    m.action = ETCDSERVERPB__ALARM_REQUEST__ALARM_ACTION__ACTIVATE;
+    m.alarm =
+        ETCDSERVERPB__ALARM_TYPE__CORRUPT; /* of member 0, which is none */
+    st = ctl_call(ctl->pawl, "Maintenance/Alarm", &m, NULL);
+    if (st != PAWL_OK) {
+        return ctl_fail(ctl, st);
+    }
+    wait_for_endpoints(ctl);
+    fprintf(ctl->out, "Frozen: writes are refused, and no lease ends, until "
+                      "'pawlctl alarm disarm'\n");
+    return CTL_OK;
+}
+
+const struct ctl_verb ctl_maintenance_verbs[] = {
+    {"endpoint", "status", "", "print the state of each endpoint",
+     "Queries all of --endpoints at the same time. Exit code 5: one or more\n"
+     "did not respond.\n",
+     .flags = {CTL_FLAG(cluster)}, .run = run_status},
+    {"endpoint", "health", "", "check that each endpoint serves reads",
+     "Sends a linearizable read to each of --endpoints. To serve it, a member\n"
+     "needs a leader and a quorum. Exit code 5: one or more are unhealthy.\n",
+     .flags = {CTL_FLAG(cluster)}, .run = run_health},
+    {"version", NULL, "", "print the version of this program", .is_local = true,
+     .run = run_version},
+    {"compaction", NULL, "REVISION", "remove the revisions before this one",
+     "Later revisions, and the newest value of every key, stay. pawld "
+     "compacts\n"
+     "by itself: see its --auto-compaction-retention.\n",
+     .min = 1, .max = 1, .expected = "a revision", .prepare = parse_revision,
+     .flags = {CTL_FLAG(physical)}, .run = run_compaction},
+    {"defrag", NULL, "", "return free disk space of state.db",
+     "Asks each of --endpoints, one after the other. pawld serves requests\n"
+     "meanwhile, and returns space by itself once half of the file is free.\n",
+     .flags = {CTL_FLAG(cluster)}, .run = run_defrag},
+    {"move-leader", NULL, "MEMBER", "make another member the leader",
+     "MEMBER is the name or id of a voter. One of --endpoints must be the\n"
+     "present leader; --cluster finds it.\n",
+     .min = 1, .max = 1, .expected = "the name or id of a member",
+     .names_member = true, .flags = {CTL_FLAG(cluster)},
+     .run = run_move_leader},
+    {"alarm", "list", "", "print the active alarms",
+     "NOSPACE: the disk, --quota-backend-bytes or --quota-memory-bytes of a\n"
+     "member is used up. Its log says which, and what to do.\n",
+     .run = run_alarm_list},
+    {"alarm", "disarm", "", "end the alarms that were activated",
+     "The alarm of a full pawld ends by itself as soon as there is space.\n",
+     .run = run_alarm_disarm},
+    {"freeze", NULL, "", "make pawl or etcd read-only, for a move",
+     "Activates the alarm CORRUPT. Keys and leases do not change until 'alarm\n"
+     "disarm'; reads, keepalives and backups work. Health checks fail.\n",
+     .run = run_freeze},
+    {"endpoint", "hashkv", "", "print a hash of each endpoint's keys",
+     "Members have the same hash at the same revision (--rev) if they have\n"
+     "compacted the same revision.\n",
+     .flags = {CTL_FLAG(revision), CTL_FLAG(cluster)}, .run = run_hashkv},
+    {0},
+};

@@ -1,0 +1,273 @@
+/*
+ * member.c - member add, remove, update, promote, replace, list.
+ */
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "client/ctl/base/connect.h"
+#include "client/ctl/verbs/verbs.h"
+#include "proto/base/base.h"
+
+#define RESPONSE_TIMEOUT_MS 1000 /* member list */
+
+/* --peer-urls, taken apart. */
+struct urls {
+    char *text;
+    char **list;
+    size_t n;
+};
+
+static void urls_split(struct urls *u, const char *text)
+{
+    char *rest, *one;
+
+    *u = (struct urls){.text = mem_strdup(text)};
+    u->list = mem_alloc(strlen(text) + 1, sizeof(*u->list));
+    for (one = strtok_r(u->text, ",", &rest); one != NULL;
+         one = strtok_r(NULL, ",", &rest)) {
+        u->list[u->n++] = one;
+    }
+}
+
+static void urls_free(struct urls *u)
+{
+    free(u->list);
+    free(u->text);
+}
+
+static int check_urls(struct ctl *ctl)
+{
+    const char *urls = ctl->options.peer_urls;
+
+    if (urls == NULL) {
+        return ctl_usage(ctl, ctl->verb, "--peer-urls is needed");
+    }
+    if (strncmp(urls, "http://", 7) != 0 && strncmp(urls, "https://", 8) != 0) {
+        return ctl_usage(ctl, ctl->verb,
+                         "--peer-urls '%s': expected http://HOST:PORT", urls);
+    }
+    return CTL_OK;
+}
+
+/* ---- the flags for starting the new member ------------------------------- */
+
+static void print_members_of(FILE *out, const Etcdserverpb__Member *m,
+                             const char *name, bool *first)
+{
+    for (size_t i = 0; i < m->n_peerurls; i++) {
+        fprintf(out, "%s%s=%s", *first ? "" : ",", name, m->peerurls[i]);
+        *first = false;
+    }
+}
+
+static void print_urls(FILE *out, const Etcdserverpb__Member *m)
+{
+    for (size_t i = 0; i < m->n_peerurls; i++) {
+        fprintf(out, "%s%s", i > 0 ? "," : "", m->peerurls[i]);
+    }
+}
+
+/* As etcdctl prints it, so that both can be sourced by a shell. */
+static void print_environment(FILE *out, const char *name,
+                              const Etcdserverpb__Member *added,
+                              struct ctl_field members)
+{
+    Etcdserverpb__Member *const *all = members.items;
+    bool first = true;
+
+    fprintf(out, "\nPAWL_NAME=\"%s\"\nPAWL_INITIAL_CLUSTER=\"", name);
+    for (size_t i = 0; i < members.n; i++) {
+        print_members_of(out, all[i],
+                         all[i]->id == added->id ? name : all[i]->name, &first);
+    }
+    fprintf(out, "\"\nPAWL_INITIAL_ADVERTISE_PEER_URLS=\"");
+    print_urls(out, added);
+    /* Not in etcdctl's output. Without it the member would start, but listen on
+     * the default URL, where no other one connects. */
+    fprintf(out, "\"\nPAWL_LISTEN_PEER_URLS=\"");
+    print_urls(out, added);
+    fprintf(out, "\"\nPAWL_INITIAL_CLUSTER_STATE=\"existing\"\n");
+}
+
+/* ---- the verbs ----------------------------------------------------------- */
+
+/* Sends a change. JSON has the members after it. name: of a new member. */
+static int change(struct ctl *ctl, const char *method, const void *request,
+                  const char *what, const char *name)
+{
+    ProtobufCMessage *r;
+    enum pawl_status st = ctl_call(ctl->pawl, method, request, &r);
+
+    if (st != PAWL_OK) {
+        return ctl_fail(ctl, st);
+    }
+    if (!ctl_is_for_people(&ctl->options)) {
+        ctl_print(ctl->out, &ctl->options, ctl_members_result,
+                  &(struct ctl_members){r, NULL});
+    } else {
+        const Etcdserverpb__ResponseHeader *header =
+            ctl_field_of(r, "header").items;
+        const Etcdserverpb__Member *added = ctl_field_of(r, "member").items;
+
+        fprintf(ctl->out, "Member %16" PRIx64 " %s cluster %16" PRIx64 "\n",
+                added != NULL ? added->id : (uint64_t)ctl->number, what,
+                header->cluster_id);
+        if (added != NULL) {
+            print_environment(ctl->out, name, added,
+                              ctl_field_of(r, "members"));
+        }
+    }
+    pawl_free(r);
+    return CTL_OK;
+}
+
+/* It uses etcd's request if that is enough, so that it works with etcd too. */
+static int run_add(struct ctl *ctl)
+{
+    Etcdserverpb__MemberAddRequest m = ETCDSERVERPB__MEMBER_ADD_REQUEST__INIT;
+    Pawl__V1__AddRequest own = PAWL__V1__ADD_REQUEST__INIT;
+    const char *name = ctl->n > 0 ? ctl->arguments[0] : "new";
+    struct urls urls;
+    int code;
+
+    urls_split(&urls, ctl->options.peer_urls);
+    m.peerurls = own.peer_urls = urls.list;
+    m.n_peerurls = own.n_peer_urls = urls.n;
+    m.islearner = own.is_learner = ctl->options.learner;
+    own.auto_promote = ctl->options.auto_promote;
+    code = own.is_learner && own.auto_promote
+               ? change(ctl, "Cluster/Add", &own, "added to", name)
+               : change(ctl, "Cluster/MemberAdd", &m, "added to", name);
+    urls_free(&urls);
+    return code;
+}
+
+static int run_remove(struct ctl *ctl)
+{
+    Etcdserverpb__MemberRemoveRequest m =
+        ETCDSERVERPB__MEMBER_REMOVE_REQUEST__INIT;
+
+    m.id = (uint64_t)ctl->number;
+    return change(ctl, "Cluster/MemberRemove", &m, "removed from", "");
+}
+
+static int run_promote(struct ctl *ctl)
+{
+    Etcdserverpb__MemberPromoteRequest m =
+        ETCDSERVERPB__MEMBER_PROMOTE_REQUEST__INIT;
+
+    m.id = (uint64_t)ctl->number;
+    return change(ctl, "Cluster/MemberPromote", &m, "promoted in", "");
+}
+
+static int run_update(struct ctl *ctl)
+{
+    Etcdserverpb__MemberUpdateRequest m =
+        ETCDSERVERPB__MEMBER_UPDATE_REQUEST__INIT;
+    struct urls urls;
+    int code;
+
+    urls_split(&urls, ctl->options.peer_urls);
+    m.id = (uint64_t)ctl->number;
+    m.peerurls = urls.list;
+    m.n_peerurls = urls.n;
+    code = change(ctl, "Cluster/MemberUpdate", &m, "updated in", "");
+    urls_free(&urls);
+    return code;
+}
+
+static int run_replace(struct ctl *ctl)
+{
+    Pawl__V1__ReplaceRequest m = PAWL__V1__REPLACE_REQUEST__INIT;
+    struct urls urls;
+    int code;
+
+    urls_split(&urls, ctl->options.peer_urls);
+    m.id = (uint64_t)ctl->number;
+    m.peer_urls = urls.list;
+    m.n_peer_urls = urls.n;
+    code = change(ctl, "Cluster/Replace", &m, "added to",
+                  ctl->n > 1 ? ctl->arguments[1] : "new");
+    urls_free(&urls);
+    return code;
+}
+
+static void print_members(struct ctl *ctl,
+                          const Etcdserverpb__MemberListResponse *r)
+{
+    struct ctl_answers all = {0};
+    bool has_urls = false;
+
+    for (size_t i = 0; i < r->n_members; i++) {
+        has_urls = has_urls || r->members[i]->n_clienturls > 0;
+    }
+    if (has_urls && ctl_open_members(ctl, r) == CTL_OK) {
+        all = ctl_ask_all(ctl, ctl_scaled_ms(ctl, RESPONSE_TIMEOUT_MS),
+                          ctl_ask_status);
+    }
+    ctl_print(ctl->out, &ctl->options, ctl_members_result,
+              &(struct ctl_members){r, &all});
+    ctl_answers_release(&all);
+}
+
+/* Without a quorum the list is needed most: then it is that of one member. */
+static int run_list(struct ctl *ctl)
+{
+    Etcdserverpb__MemberListResponse *r;
+    enum pawl_status st = ctl_list_members(ctl->pawl, &r);
+    int code = st == PAWL_OK ? CTL_OK : ctl_fail(ctl, st);
+
+    pawl_set_call_timeout(ctl->pawl, ctl_scaled_ms(ctl, RESPONSE_TIMEOUT_MS));
+    for (size_t i = 0; code == CTL_UNAVAILABLE && r == NULL &&
+                       i < pawl_endpoint_count(ctl->pawl);
+         i++) {
+        if (ctl_call_endpoint(ctl->pawl, i, "Cluster/MemberList", NULL, &r) ==
+            PAWL_OK) {
+            fprintf(ctl->err, "This list of %s may be stale:\n",
+                    pawl_endpoint(ctl->pawl, i));
+        }
+    }
+    if (r != NULL) {
+        print_members(ctl, r);
+    }
+    pawl_free(r);
+    return code;
+}
+
+const struct ctl_verb ctl_member_verbs[] = {
+    {"member", "add", "[NAME]", "add a member and print how to start it",
+     "Start pawld with the environment variables that this command prints, "
+     "its\n"
+     "--listen-client-urls and an empty data directory. It votes once it has\n"
+     "caught up, so a wrong URL does not endanger the quorum.\n",
+     .max = 1, .expected = "at most one name", .prepare = check_urls,
+     .flags = {CTL_FLAG(peer_urls), CTL_FLAG(learner), CTL_FLAG(auto_promote)},
+     .run = run_add},
+    {"member", "remove", "MEMBER", "remove a member",
+     "The member stops by itself. To let it join again, empty its data\n"
+     "directory and use 'member add': it gets a new id.\n",
+     .min = 1, .max = 1, .expected = "the name or id of a member",
+     .names_member = true, .run = run_remove},
+    {"member", "update", "MEMBER", "change the peer URLs of a member", .min = 1,
+     .max = 1, .expected = "the name or id of a member", .names_member = true,
+     .prepare = check_urls, .flags = {CTL_FLAG(peer_urls)}, .run = run_update},
+    {"member", "promote", "MEMBER", "turn a learner into a voter", .min = 1,
+     .max = 1, .expected = "the name or id of a member", .names_member = true,
+     .run = run_promote},
+    {"member", "replace", "MEMBER [NAME]", "replace a member with a new one",
+     "The new member joins as a learner. Once it has caught up, it becomes a\n"
+     "voter and MEMBER is removed, in one step. Start it as after 'member\n"
+     "add'. Use this for a member that is dead or has lost its data.\n",
+     .min = 1, .max = 2,
+     .expected = "the old member, or that and a name for the new one",
+     .names_member = true, .prepare = check_urls,
+     .flags = {CTL_FLAG(peer_urls)}, .run = run_replace},
+    {"member", "list", "", "print the members, and which respond",
+     "The status is 'unreachable' if a member does not respond at its client\n"
+     "URL within a second. Without a quorum, it prints the list of one "
+     "member,\n"
+     "and the exit code is 5.\n",
+     .run = run_list},
+    {0},
+};

@@ -1,0 +1,256 @@
+/*
+ * snapshot.c - snapshot save, snapshot status.
+ */
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+#include <uthash.h>
+
+#include "client/ctl/base/backups.h"
+#include "client/ctl/base/child.h"
+#include "client/ctl/base/connect.h"
+#include "client/ctl/base/download.h"
+#include "client/ctl/verbs/verbs.h"
+#include "proto/base/outfile.h"
+#include "proto/etcdfile/etcdfile.h"
+
+/* ---- looking into a file ------------------------------------------------- */
+
+struct live_key {
+    UT_hash_handle hh;
+    uint8_t key[];
+};
+
+/* context: the table of the keys that exist after the changes so far. */
+static void track_key(void *context, const struct etcdfile_change *change)
+{
+    struct live_key **table = context, *k;
+    ProtobufCBinaryData key = change->pair->key;
+
+    HASH_FIND(hh, *table, key.data, (unsigned)key.len, k);
+    if (k != NULL && change->deleted) {
+        HASH_DEL(*table, k);
+        free(k);
+    } else if (k == NULL && !change->deleted) {
+        k = mem_alloc(1, sizeof(*k) + key.len);
+        memcpy(k->key, key.data, key.len);
+        HASH_ADD_KEYPTR(hh, *table, k->key, (unsigned)key.len, k);
+    }
+}
+
+static bool count_keys(struct etcdfile *f, int64_t *n)
+{
+    struct live_key *table = NULL, *next;
+    bool ok = etcdfile_each_change(f, track_key, &table);
+    struct live_key *k = table;
+
+    *n = HASH_COUNT(table);
+    HASH_CLEAR(hh, table);
+    for (; k != NULL; k = next) {
+        next = k->hh.next;
+        free(k);
+    }
+    return ok;
+}
+
+/* False: it is no intact backup, and an error was printed. */
+static bool look_into(struct ctl *ctl, const char *path, struct ctl_backup *c)
+{
+    struct etcdfile f;
+    bool ok;
+
+    *c = (struct ctl_backup){0};
+    ok = etcdfile_open(&f, path) && count_keys(&f, &c->keys);
+    if (!ok) {
+        fprintf(ctl->err, "Error: %s: %s\n", path, f.error);
+    } else if (f.hash.size == 0) {
+        fprintf(ctl->err,
+                "Warning: %s has no SHA-256, so its values are not verified\n",
+                path);
+    }
+    c->revision = f.revision;
+    c->bytes = (int64_t)f.bytes.size;
+    c->is_stale = f.is_stale;
+    for (size_t i = 0; i < f.hash.size; i++) {
+        snprintf(c->hash + 2 * i, 3, "%02x", f.hash.data[i]);
+    }
+    etcdfile_close(&f);
+    return ok;
+}
+
+/* ---- the verbs ----------------------------------------------------------- */
+
+struct progress {
+    FILE *terminal;
+    int percent; /* printed last */
+};
+
+static void print_progress(void *context, uint64_t received, uint64_t remaining)
+{
+    struct progress *p = context;
+    uint64_t all = received + remaining;
+    int percent = all > 0 ? (int)(received * 100 / all) : 100;
+    char size[32];
+
+    if (percent != p->percent) {
+        p->percent = percent;
+        ctl_bytes(size, sizeof(size), (int64_t)all);
+        fprintf(p->terminal, "\r%3d %% of %s%s", percent, size,
+                remaining == 0 ? "\n" : "");
+        fflush(p->terminal);
+    }
+}
+
+static int fail_to_save(struct ctl *ctl, enum pawl_status st)
+{
+    int code = ctl_fail(ctl, st);
+
+    if (st != PAWL_UNAVAILABLE && st != PAWL_TIMEOUT) {
+        return code;
+    }
+    if (!ctl->options.stale) {
+        fprintf(ctl->err, "If there is no quorum, --stale saves what one "
+                          "member has; it may lack acknowledged writes.\n");
+    } else if (ctl->options.user != NULL) {
+        fprintf(
+            ctl->err,
+            "A login with --user needs a quorum. Use a client certificate for "
+            "root, or stop the member and restore from its state.db.\n");
+    }
+    return code;
+}
+
+/* A signal ends pawlctl only after the temporary file is removed. */
+static enum pawl_status save_file(struct ctl *ctl, const char *path,
+                                  struct ctl_download_options o)
+{
+    enum pawl_status st;
+
+    ctl_child_block();
+    o.cancel_fd = ctl_child_ends();
+    st = ctl_download(ctl->pawl, path, &o);
+    close(o.cancel_fd);
+    ctl_child_unblock();
+    return st;
+}
+
+static int save(struct ctl *ctl, const char *path)
+{
+    struct progress progress = {.terminal = ctl->err, .percent = -1};
+    struct ctl_download_options o = {.context = &progress,
+                                     .stale = ctl->options.stale};
+    enum pawl_status st;
+
+    if (isatty(fileno(ctl->err))) {
+        o.progress = print_progress;
+    }
+    st = outfile_is_stream(path) ? ctl_download(ctl->pawl, path, &o)
+                                 : save_file(ctl, path, o);
+    return st == PAWL_OK ? CTL_OK : fail_to_save(ctl, st);
+}
+
+/* Check the file, and print a summary or an error. */
+static int print_status(struct ctl *ctl, const char *path)
+{
+    struct ctl_backup c;
+
+    if (!look_into(ctl, path, &c)) {
+        return CTL_FAILED;
+    }
+    ctl_print(ctl->out, &ctl->options, ctl_backup_result, &c);
+    return CTL_OK;
+}
+
+static int report_saved(struct ctl *ctl, const char *path)
+{
+    if (ctl_is_for_people(&ctl->options)) {
+        fprintf(ctl->out, "Snapshot saved at %s\n", path);
+    }
+    return print_status(ctl, path);
+}
+
+static int save_to_directory(struct ctl *ctl, const char *directory)
+{
+    char name[CTL_BACKUP_NAME_BYTES], *path;
+    int code;
+
+    ctl_backups_new_name(name);
+    path = mem_printf("%s/%s", directory, name);
+    code = save(ctl, path);
+    if (code == CTL_OK && report_saved(ctl, path) != CTL_OK) {
+        fprintf(ctl->err, "%s is removed, older backups stay\n", path);
+        (void)unlink(path); /* the next run would count it as a backup */
+        code = CTL_FAILED;
+    } else if (code == CTL_OK) {
+        code = ctl_backups_remove_old(ctl, directory, name, ctl->options.keep);
+    }
+    free(path);
+    return code;
+}
+
+static int prepare_save(struct ctl *ctl)
+{
+    const char *path = ctl->arguments[0];
+    struct stat st;
+    bool is_directory = stat(path, &st) == 0 && S_ISDIR(st.st_mode);
+
+    if (is_directory && ctl->options.keep == 0) {
+        return ctl_usage(ctl, ctl->verb,
+                         "'%s' is a directory: that needs --keep", path);
+    }
+    if (!is_directory && ctl->options.keep > 0) {
+        return ctl_usage(ctl, ctl->verb,
+                         "--keep needs a directory, and '%s' is none", path);
+    }
+    if (is_directory && ctl->options.stale) {
+        return ctl_usage(ctl, ctl->verb,
+                         "--stale needs a FILE: such a backup must not take "
+                         "the place of a complete one");
+    }
+    return CTL_OK;
+}
+
+static int run_save(struct ctl *ctl)
+{
+    const char *path = ctl->arguments[0];
+    int code;
+
+    if (ctl->options.keep > 0) {
+        return save_to_directory(ctl, path);
+    }
+    code = save(ctl, path);
+    if (code == CTL_OK && !outfile_is_stream(path)) { /* else they would mix */
+        code = report_saved(ctl, path);
+    }
+    return code;
+}
+
+static int run_status(struct ctl *ctl)
+{
+    return print_status(ctl, ctl->arguments[0]);
+}
+
+const struct ctl_verb ctl_snapshot_verbs[] = {
+    {"snapshot", "save", "FILE|DIR", "save a backup of the cluster to a file",
+     "The file contains every write that was acknowledged before the command\n"
+     "began, with all history. It is a snapshot in etcd's format: 'pawld\n"
+     "--restore-from FILE' and 'etcdutl snapshot restore' create a new\n"
+     "cluster from it. FILE is created, or replaced, when the backup is\n"
+     "complete, checked and synced. Any member can send it. --command-timeout\n"
+     "does not apply. If FILE is -, the backup goes to standard output; it is\n"
+     "complete only if the exit code is 0.\n\n"
+     "With --keep N the file is DIR/pawl-TIME.db. When it is verified, older\n"
+     "files with such names are removed, so that N stay. If a backup in DIR\n"
+     "has a lower revision than an older one, the cluster may have lost its\n"
+     "data: then nothing is removed, and the exit code is 1.\n",
+     .min = 1, .max = 1, .expected = "one FILE or DIR",
+     .flags = {CTL_FLAG(keep), CTL_FLAG(stale)}, .prepare = prepare_save,
+     .run = run_save},
+    {"snapshot", "status", "FILE", "verify a backup and print its revision",
+     "Prints its revision, its number of keys and its size. Needs no server.\n"
+     "FILE may also be a snapshot of etcd.\n",
+     .min = 1, .max = 1, .expected = "one FILE", .is_local = true,
+     .run = run_status},
+    {0},
+};

@@ -1,0 +1,510 @@
+/*
+ * top.c - an overview of the cluster, updated every second.
+ *
+ * Each round asks all members at the same time, for their status, the member
+ * list and their figures. The member list of one round has the addresses for
+ * the next.
+ */
+#include <inttypes.h>
+#include <poll.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/ioctl.h>
+#include <termios.h>
+#include <unistd.h>
+
+#include "client/ctl/base/child.h"
+#include "client/ctl/base/connect.h"
+#include "client/ctl/verbs/verbs.h"
+#include "proto/base/base.h"
+
+#define PERIOD_MS 1000
+/* A member that does not respond delays the others for one of these: it is
+ * not asked again after its status has failed. */
+#define ASK_TIMEOUT_MS 450
+
+struct top {
+    struct ctl *ctl;
+    int columns; /* of the output */
+    Etcdserverpb__MemberListResponse *members;
+    struct ctl_answers now, before; /* of those members that have an address */
+};
+
+static enum pawl_status ask(const struct ctl *ctl, struct pawl *p,
+                            struct ctl_answer *a)
+{
+    enum pawl_status st = ctl_ask_status(ctl, p, a);
+
+    if (st == PAWL_OK) {
+        /* Each result is NULL if its request fails. etcd has no figures. */
+        (void)ctl_call_endpoint(p, 0, "Cluster/MemberList", NULL, &a->members);
+        (void)ctl_call_endpoint(p, 0, "Maintenance/Figures", NULL, &a->figures);
+    }
+    return st;
+}
+
+/* ---- the members --------------------------------------------------------- */
+
+static bool leads(const struct ctl_answer *a)
+{
+    return a->status != NULL && a->status->leader != 0 &&
+           a->status->leader == a->status->header->member_id;
+}
+
+/* NULL: none. After an election two may claim it: the later term is right. */
+static const struct ctl_answer *find_leader(const struct ctl_answers *r)
+{
+    const struct ctl_answer *leader = NULL;
+
+    for (size_t i = 0; i < r->n; i++) {
+        const struct ctl_answer *a = &r->list[i];
+
+        if (leads(a) && (leader == NULL ||
+                         a->status->raftterm > leader->status->raftterm)) {
+            leader = a;
+        }
+    }
+    return leader;
+}
+
+/* Takes the member list of the leader, or else of any member. False: none has
+ * responded. */
+static bool take_members(struct top *t, const struct ctl_answers *r)
+{
+    const struct ctl_answer *leader = find_leader(r);
+    struct ctl_answer *from = NULL;
+
+    for (size_t i = 0; i < r->n; i++) {
+        struct ctl_answer *a = &r->list[i];
+
+        if (a->members != NULL && (from == NULL || a == leader)) {
+            from = a;
+        }
+    }
+    if (from == NULL) {
+        return false;
+    }
+    pawl_free(t->members);
+    t->members = from->members;
+    from->members = NULL;
+    return true;
+}
+
+/* ---- the screen ---------------------------------------------------------- */
+
+#define CELL_BYTES 32
+#define COLUMNS 80 /* unless a terminal has more */
+#define NAME_COLUMNS_MAX 16
+#define ROW "%-*.*s  %-11s %7s %7s %7s %6s  %-7s "
+
+/* Requests per second since the last round; -1: unknown. */
+static double request_rate(const struct ctl_answers *before,
+                           const struct ctl_answer *a)
+{
+    for (size_t i = 0; i < before->n; i++) {
+        const struct ctl_answer *b = &before->list[i];
+
+        if (a->figures != NULL && b->figures != NULL &&
+            b->status->header->member_id == a->status->header->member_id &&
+            a->figures->requests >= b->figures->requests &&
+            a->end_ms > b->end_ms) {
+            return (double)(a->figures->requests - b->figures->requests) *
+                   1000 / (double)(a->end_ms - b->end_ms);
+        }
+    }
+    return -1;
+}
+
+static const char *role(const struct ctl_answer *a)
+{
+    return a == NULL                ? "not started"
+           : a->status == NULL      ? "down"
+           : leads(a)               ? "leader"
+           : a->status->leader == 0 ? "no leader"
+           : a->status->islearner   ? "learner"
+                                    : "follower";
+}
+
+static void print_lag(char *text, const struct ctl_answer *leader,
+                      uint64_t member)
+{
+    for (size_t i = 0; leader != NULL && leader->figures != NULL &&
+                       i < leader->figures->n_lags;
+         i++) {
+        if (leader->figures->lags[i]->member == member) {
+            snprintf(text, CELL_BYTES, "%" PRIu64 "ms",
+                     leader->figures->lags[i]->ms);
+        }
+    }
+}
+
+/* Without its scheme. "~" ends one that is longer than room. */
+static void print_address(FILE *out, const Etcdserverpb__Member *m, int room)
+{
+    const char *url = m->n_clienturls > 0 ? m->clienturls[0] : "-";
+    const char *scheme_end = strstr(url, "://");
+    const char *address = scheme_end != NULL ? scheme_end + 3 : url;
+
+    if ((int)strlen(address) <= room) {
+        fprintf(out, "%s\n", address);
+    } else {
+        fprintf(out, "%.*s~\n", room > 1 ? room - 1 : 0, address);
+    }
+}
+
+/* a: NULL if the member has no address yet. */
+static void print_member(FILE *out, const struct top *t, int name_width,
+                         const Etcdserverpb__Member *m,
+                         const struct ctl_answer *a)
+{
+    char lag[CELL_BYTES] = "-", size[CELL_BYTES] = "-", space[CELL_BYTES] = "-";
+    char rate[CELL_BYTES] = "-";
+    /* Several members may advertise the same Unix socket or address. */
+    bool is_own =
+        a != NULL && a->status != NULL && a->status->header->member_id == m->id;
+    bool is_other = a != NULL && a->status != NULL && !is_own;
+    int used;
+
+    print_lag(lag, find_leader(&t->now), m->id);
+    if (is_own) {
+        double per_second = request_rate(&t->before, a);
+
+        ctl_bytes(size, sizeof(size), a->status->dbsize);
+        if (a->figures != NULL) {
+            ctl_bytes(space, sizeof(space),
+                      (int64_t)a->figures->disk_free_bytes);
+        }
+        if (per_second >= 0) {
+            snprintf(rate, sizeof(rate), "%.0f", per_second);
+        }
+    }
+    used = fprintf(out, ROW, name_width, name_width, m->name,
+                   is_other ? "unknown" : role(a), lag, size, space, rate,
+                   is_own ? ctl_version_of(a) : "-");
+    print_address(out, m, t->columns - used);
+}
+
+static void print_locks(FILE *out, const struct ctl_answers *r)
+{
+    const struct ctl_answer *leader = find_leader(r);
+    uint64_t oldest_ms = 0;
+
+    if (leader == NULL || leader->figures == NULL) {
+        fputs("locks: unknown\n", out);
+        return;
+    }
+    ASSERT(r->list != NULL);
+    for (size_t i = 0; i < r->n; i++) { /* each knows its own clients */
+        const Pawl__V1__FiguresResponse *f = r->list[i].figures;
+
+        if (f != NULL && f->oldest_wait_ms > oldest_ms) {
+            oldest_ms = f->oldest_wait_ms;
+        }
+    }
+    fprintf(out, "locks: %" PRIu64 " held, %" PRIu64 " waiting",
+            leader->figures->locks_held, leader->figures->locks_waiting);
+    if (oldest_ms > 0) {
+        fprintf(out, ", the oldest for %.0f s", (double)oldest_ms / 1000);
+    }
+    fputc('\n', out);
+}
+
+/* Each member lists the alarms of all: another member's are left out. */
+static void print_error(FILE *out, const char *name, uint64_t member,
+                        const char *error)
+{
+    uint64_t id;
+    char alarm[16];
+
+    if (sscanf(error, "memberID:%" SCNu64 " alarm:%15s", &id, alarm) != 2) {
+        fprintf(out, "%s: %s\n", name, error);
+    } else if (id == member && strcmp(alarm, "NOSPACE") == 0) {
+        fprintf(out,
+                "%s: out of space, so the cluster refuses puts. Delete keys, "
+                "or free disk space.\n",
+                name);
+    } else if (id == member) {
+        fprintf(out, "%s: alarm %s\n", name, alarm);
+    }
+}
+
+static void print_errors(FILE *out, const Etcdserverpb__Member *m,
+                         const struct ctl_answer *a)
+{
+    if (a->status == NULL) {
+        fprintf(out, "%s: %s\n", m->name, a->error);
+        return;
+    }
+    for (size_t i = 0; i < a->status->n_errors; i++) {
+        if (strcmp(a->status->errors[i], "etcdserver: no leader") == 0) {
+            continue; /* its role shows that */
+        }
+        print_error(out, m->name, m->id, a->status->errors[i]);
+    }
+}
+
+/* The answer of member i, or NULL: it has no address yet. *next counts. */
+static const struct ctl_answer *next_answer(const struct top *t, size_t i,
+                                            size_t *next)
+{
+    return t->members->members[i]->n_clienturls > 0 ? &t->now.list[(*next)++]
+                                                    : NULL;
+}
+
+static void print_text(FILE *out, const struct top *t)
+{
+    const Etcdserverpb__MemberListResponse *list = t->members;
+    const struct ctl_answer *leader = find_leader(&t->now);
+    int width = (int)strlen("MEMBER");
+
+    for (size_t i = 0; i < list->n_members; i++) {
+        int size = (int)strlen(list->members[i]->name);
+
+        width = size > width ? size : width;
+    }
+    width = width < NAME_COLUMNS_MAX ? width : NAME_COLUMNS_MAX;
+    fprintf(out, ROW "ADDRESS\n", width, width, "MEMBER", "ROLE", "LAG", "DB",
+            "FREE", "REQ/S", "VERSION");
+    for (size_t i = 0, next = 0; i < list->n_members; i++) {
+        print_member(out, t, width, list->members[i], next_answer(t, i, &next));
+    }
+    fputc('\n', out);
+    if (leader != NULL) {
+        fprintf(out, "revision %" PRId64 ", term %" PRIu64 "\n",
+                leader->status->header->revision, leader->status->raftterm);
+    }
+    print_locks(out, &t->now);
+    for (size_t i = 0, next = 0; i < list->n_members; i++) {
+        const struct ctl_answer *a = next_answer(t, i, &next);
+
+        if (a != NULL) {
+            print_errors(out, list->members[i], a);
+        }
+    }
+}
+
+/* ---- the terminal -------------------------------------------------------- */
+
+/* Other screen, no cursor, long lines are truncated; and back. */
+#define SCREEN_BEGIN "\033[?1049h\033[?25l\033[?7l"
+#define SCREEN_END "\033[?7h\033[?25h\033[?1049l"
+#define HOME "\033[H"
+#define CLEAR_LINE "\033[K"
+#define CLEAR_BELOW "\033[J"
+
+struct terminal {
+    struct termios before;
+    bool has_keys; /* standard input is a terminal */
+    int signals;
+};
+
+static void terminal_begin(struct terminal *t, FILE *out)
+{
+    struct termios keys;
+
+    ctl_child_block();
+    t->signals = ctl_child_ends();
+    t->has_keys = tcgetattr(STDIN_FILENO, &t->before) == 0;
+    if (t->has_keys) {
+        keys = t->before;
+        /* Ctrl-C is a key, and Ctrl-Z does not leave the terminal like this. */
+        keys.c_lflag &= ~(tcflag_t)(ICANON | ECHO | ISIG);
+        tcsetattr(STDIN_FILENO, TCSANOW, &keys);
+    }
+    fputs(SCREEN_BEGIN, out);
+}
+
+static void terminal_end(struct terminal *t, FILE *out)
+{
+    fputs(SCREEN_END, out);
+    fflush(out);
+    if (t->has_keys) {
+        tcsetattr(STDIN_FILENO, TCSANOW, &t->before);
+    }
+    close(t->signals);
+    ctl_child_unblock(); /* a signal ends pawlctl here */
+}
+
+/* Waits for the next round. False: the user or a signal ends the program. */
+static bool terminal_wait(const struct terminal *t)
+{
+    uint64_t end = clock_ms() + PERIOD_MS, now;
+    struct pollfd fds[] = {
+        {.fd = t->signals, .events = POLLIN},
+        {.fd = t->has_keys ? STDIN_FILENO : -1, .events = POLLIN}};
+
+    while ((now = clock_ms()) < end) {
+        char key;
+
+        if (poll(fds, 2, (int)(end - now)) > 0 &&
+            (fds[0].revents != 0 || read(STDIN_FILENO, &key, 1) != 1 ||
+             key == 'q' || key == '\003')) {
+            return false;
+        }
+    }
+    return true;
+}
+
+/* Breaks long lines: at a space if there is one. */
+static void print_wrapped(FILE *out, const char *text, size_t columns)
+{
+    while (*text != '\0') {
+        size_t size = strcspn(text, "\n");
+
+        if (size > columns) {
+            const char *space = memrchr(text + 1, ' ', columns);
+
+            size = space != NULL ? (size_t)(space - text) : columns;
+        }
+        fprintf(out, "%.*s\n", (int)size, text);
+        text += size + (text[size] == ' ' || text[size] == '\n');
+    }
+}
+
+/* Control characters in names and errors are escaped. The last lines are left
+ * out if the terminal is too small. */
+static void draw(struct top *t, bool in_place)
+{
+    FILE *out = t->ctl->out;
+    struct winsize window = {0};
+    char *long_lines = NULL, *text = NULL, *rest, *line;
+    size_t size;
+    FILE *f = ctl_memstream(&long_lines, &size);
+
+    (void)ioctl(fileno(out), TIOCGWINSZ, &window); /* 0: unknown */
+    t->columns = window.ws_col > COLUMNS ? window.ws_col : COLUMNS;
+    print_text(f, t);
+    fclose(f);
+    f = ctl_memstream(&text, &size);
+    print_wrapped(f, long_lines, (size_t)t->columns);
+    fclose(f);
+    free(long_lines);
+    rest = text;
+    fputs(in_place ? HOME : "", out);
+    for (size_t row = 1;
+         (line = strsep(&rest, "\n")) != NULL && rest != NULL &&
+         (!in_place || window.ws_row == 0 || row < window.ws_row);
+         row++) {
+        ctl_print_escaped(out, pawl_text(line));
+        fputs(in_place ? CLEAR_LINE "\n" : "\n", out);
+    }
+    fputs(in_place ? CLEAR_BELOW : "", out);
+    fflush(out);
+    free(text);
+}
+
+/* ---- the command --------------------------------------------------------- */
+
+/* Asks --endpoints for the members; again with the full timeout if none
+ * responds. */
+static int find_members(struct top *t)
+{
+    struct ctl_answers r =
+        ctl_ask_all(t->ctl, ctl_scaled_ms(t->ctl, ASK_TIMEOUT_MS), ask);
+    int code = CTL_OK;
+
+    if (!take_members(t, &r)) {
+        ctl_answers_release(&r);
+        r = ctl_ask_all(t->ctl, t->ctl->options.command_timeout_ms, ask);
+    }
+    if (t->members == NULL && !take_members(t, &r)) {
+        code = CTL_UNAVAILABLE;
+        for (size_t i = 0; i < r.n; i++) {
+            fprintf(t->ctl->err, "Error: %s\n",
+                    r.list[i].error != NULL ? r.list[i].error
+                                            : "no member list");
+        }
+    }
+    ctl_answers_release(&r);
+    return code;
+}
+
+static bool next_round(struct top *t, int *code)
+{
+    *code = ctl_open_members(t->ctl, t->members);
+    if (*code != CTL_OK) {
+        return false;
+    }
+    ctl_answers_release(&t->before);
+    t->before = t->now;
+    t->now = ctl_ask_all(t->ctl, ctl_scaled_ms(t->ctl, ASK_TIMEOUT_MS), ask);
+    return true;
+}
+
+/* A member may report a leader that has lost its quorum. A linearizable read
+ * decides. */
+static int check_quorum(struct top *t)
+{
+    for (size_t i = 0; i < t->now.n; i++) {
+        const struct ctl_answer *a = &t->now.list[i];
+
+        if (a->status != NULL && a->status->leader != 0) {
+            enum pawl_status st = ctl_list_members(t->ctl->pawl, NULL);
+
+            return st == PAWL_OK ? CTL_OK : ctl_fail(t->ctl, st);
+        }
+    }
+    fprintf(t->ctl->err, "Error: no member has a leader\n");
+    return CTL_UNAVAILABLE;
+}
+
+/* The rates need two rounds. */
+static int print_once(struct top *t)
+{
+    int code;
+
+    if (next_round(t, &code)) {
+        poll(NULL, 0, PERIOD_MS);
+        if (next_round(t, &code)) {
+            draw(t, false);
+            code = check_quorum(t);
+        }
+    }
+    return code;
+}
+
+static int print_until_ended(struct top *t)
+{
+    struct terminal terminal;
+    int code;
+
+    terminal_begin(&terminal, t->ctl->out);
+    while (next_round(t, &code)) {
+        draw(t, true);
+        if (!terminal_wait(&terminal)) {
+            break;
+        }
+        (void)take_members(t, &t->now); /* or keep the old list */
+    }
+    terminal_end(&terminal, t->ctl->out);
+    return code;
+}
+
+static int run_top(struct ctl *ctl)
+{
+    struct top t = {.ctl = ctl};
+    int code = find_members(&t);
+
+    if (code == CTL_OK) {
+        code = ctl->options.once || !isatty(fileno(ctl->out))
+                   ? print_once(&t)
+                   : print_until_ended(&t);
+    }
+    ctl_answers_release(&t.before);
+    ctl_answers_release(&t.now);
+    pawl_free(t.members);
+    return code;
+}
+
+const struct ctl_verb ctl_top_verbs[] = {
+    {"top", NULL, "", "show the cluster, updated every second",
+     "Asks one of --endpoints for the members, and then all members at their\n"
+     "client URLs. LAG: for how long a member has lacked entries. DB: the\n"
+     "size of its database. FREE: space on its disk. REQ/S: requests of "
+     "clients.\n\n"
+     "q or Ctrl-C ends it. With --once, or if the output is not a terminal,\n"
+     "it measures for a second, prints one overview, and exits: with 5 if\n"
+     "the cluster has no quorum.\n",
+     .flags = {CTL_FLAG(once)}, .run = run_top},
+    {0},
+};

@@ -1,0 +1,399 @@
+/*
+ * txn.c - txn: comparisons and commands as etcdctl reads them, from lines of
+ * standard input.
+ */
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "client/ctl/base/connect.h"
+#include "client/ctl/verbs/kv.h"
+#include "client/ctl/verbs/txn.h"
+#include "client/ctl/verbs/verbs.h"
+
+/* ---- words --------------------------------------------------------------- */
+
+/* Up to max digits of a number; moves *at past them. */
+static unsigned take_digits(const char **at, int max, unsigned base)
+{
+    static const char digits[] = "0123456789abcdef";
+    unsigned n = 0;
+
+    for (; max > 0 && **at != '\0'; max--, (*at)++) {
+        const char *digit = strchr(digits, **at | 0x20);
+
+        if (digit == NULL || digit - digits >= (int)base) {
+            break;
+        }
+        n = n * base + (unsigned)(digit - digits);
+    }
+    return n;
+}
+
+/* The character after a backslash; '\0' if there is no such one. */
+static char take_escaped(const char **at)
+{
+    static const char names[] = "abfnrtv\\\"'",
+                      values[] = "\a\b\f\n\r\t\v\\\"'";
+    const char *name = **at != '\0' ? strchr(names, **at) : NULL;
+
+    if (name != NULL) {
+        (*at)++;
+        return values[name - names];
+    }
+    if (**at == 'x') {
+        (*at)++;
+        return (char)take_digits(at, 2, 16);
+    }
+    return (char)take_digits(at, 3, 8);
+}
+
+/*
+ * The next word at *at, in place; NULL at the end. In double quotes a backslash
+ * has its meaning of C, in single ones none. *bad: a quote has no end, or an
+ * escape is none.
+ */
+static char *take_word(char **at, bool *bad)
+{
+    const char *from = *at + strspn(*at, " \t\r\n");
+    char *word = *at, *to = word, quote = *from;
+
+    if (*from == '\0') {
+        return NULL;
+    }
+    if (quote != '"' && quote != '\'') {
+        size_t size = strcspn(from, " \t\r\n");
+
+        *at = (char *)(uintptr_t)from + size + (from[size] != '\0');
+        memmove(word, from, size);
+        word[size] = '\0';
+        return word;
+    }
+    for (from++; *from != quote; to++) {
+        if (*from == '\\' && quote == '"') {
+            from++;
+            *to = take_escaped(&from);
+            *bad = *bad || *to == '\0';
+        } else if (*from != '\0') {
+            *to = *from++;
+        }
+        if (*from == '\0') {
+            *bad = true;
+            *at = (char *)(uintptr_t)from;
+            return word;
+        }
+    }
+    *at = (char *)(uintptr_t)from + 1;
+    *to = '\0';
+    return word;
+}
+
+/* ---- comparisons --------------------------------------------------------- */
+
+static const struct {
+    const char *name;
+    int target; /* enum pawl_target; -1: the value */
+} targets[] = {
+    {"c", PAWL_KEY_CREATE_REVISION},
+    {"create", PAWL_KEY_CREATE_REVISION},
+    {"m", PAWL_KEY_MOD_REVISION},
+    {"mod", PAWL_KEY_MOD_REVISION},
+    {"ver", PAWL_KEY_VERSION},
+    {"version", PAWL_KEY_VERSION},
+    {"lease", PAWL_KEY_LEASE},
+    {"val", -1},
+    {"value", -1},
+};
+
+static bool find_target(const char *name, int *target)
+{
+    for (size_t i = 0; i < sizeof(targets) / sizeof(targets[0]); i++) {
+        if (strcmp(targets[i].name, name) == 0) {
+            *target = targets[i].target;
+            return true;
+        }
+    }
+    return false;
+}
+
+static bool find_comparison(const char *text, enum pawl_comparison *is)
+{
+    static const char *const names[] = {"=", ">", "<", "!="};
+
+    for (int i = 0; i < 4; i++) {
+        if (text != NULL && strcmp(names[i], text) == 0) {
+            *is = (enum pawl_comparison)i;
+            return true;
+        }
+    }
+    return false;
+}
+
+/* A lease is in hex; 0 is none. */
+static bool parse_number(const char *text, bool is_lease, int64_t *n)
+{
+    return (is_lease && ctl_parse_id(text, n)) ||
+           ((!is_lease || strcmp(text, "0") == 0) &&
+            ctl_parse_int(text, 0, INT64_MAX, n));
+}
+
+/* mod("key") > "7" */
+static const char *add_comparison(struct pawl_txn *t, char *line)
+{
+    char *name = line + strspn(line, " \t");
+    char *at = strchr(name, '('), *key, *is, *value;
+    enum pawl_comparison comparison;
+    bool bad = false;
+    int target;
+    int64_t n;
+
+    if (at == NULL) {
+        return "expected something like mod(\"KEY\") = \"0\"";
+    }
+    *at++ = '\0';
+    if (!find_target(name, &target)) {
+        return "only create, mod, ver, lease and value can be compared";
+    }
+    key = *at == '"' ? take_word(&at, &bad) : NULL;
+    if (key == NULL || bad || *at != ')') {
+        return "the key must be in double quotes, and ) follow";
+    }
+    at++;
+    is = take_word(&at, &bad);
+    value = take_word(&at, &bad);
+    if (!find_comparison(is, &comparison)) {
+        return "the operator must be =, !=, < or >";
+    }
+    if (value == NULL || bad || at[strspn(at, " \t")] != '\0') {
+        return "one value, in double quotes, must follow the operator";
+    }
+    if (target < 0) {
+        pawl_txn_if_value(t, pawl_text(key), comparison, pawl_text(value));
+        return NULL;
+    }
+    if (!parse_number(value, target == PAWL_KEY_LEASE, &n)) {
+        return "the value is no number";
+    }
+    pawl_txn_if(t, (enum pawl_target)target, pawl_text(key), comparison, n);
+    return NULL;
+}
+
+/* ---- commands ------------------------------------------------------------ */
+
+#define WORDS_MAX 32
+
+static bool add_operation(struct ctl *line, struct pawl_txn *t)
+{
+    const struct ctl_verb *v = line->verb;
+
+    if (strcmp(v->name, "put") == 0) { /* its value is never read from input */
+        struct pawl_put_options put = ctl_put_options(line);
+
+        if (line->n != (put.ignore_value ? 1 : 2)) {
+            ctl_wrong_arguments(line);
+            return false;
+        }
+        pawl_txn_put(t, pawl_text(line->arguments[0]),
+                     pawl_text(line->n == 2 ? line->arguments[1] : ""), &put);
+    } else if (ctl_count_arguments(line) != CTL_OK ||
+               v->prepare(line) != CTL_OK) {
+        return false;
+    } else if (strcmp(v->name, "get") == 0) {
+        struct pawl_get_options get = ctl_get_options(line);
+
+        pawl_txn_get(t, pawl_text(line->arguments[0]), &get);
+    } else {
+        struct pawl_delete_options del = ctl_delete_options(line);
+
+        pawl_txn_delete(t, pawl_text(line->arguments[0]), &del);
+    }
+    return true;
+}
+
+/* Its flags hold for it alone. False: an error was printed. */
+static bool add_command(struct ctl *ctl, struct pawl_txn *t, char *text)
+{
+    struct ctl line = {.out = ctl->out, .err = ctl->err, .verb = ctl_kv_verbs};
+    char *words[WORDS_MAX + 1] = {NULL}, *at = text;
+    const char *verb;
+    bool bad = false;
+    int n = 0;
+
+    while (n < WORDS_MAX && (words[n] = take_word(&at, &bad)) != NULL) {
+        n++;
+    }
+    verb = n > 0 ? words[0] : "";
+    if (bad || n == WORDS_MAX) {
+        fprintf(ctl->err, "pawlctl: txn: %s: %s\n", verb,
+                bad ? "a quoted word does not end, or has a wrong escape"
+                    : "too many words");
+        return false;
+    }
+    while (line.verb->name != NULL && strcmp(line.verb->name, verb) != 0) {
+        line.verb++;
+    }
+    if (line.verb->name == NULL) {
+        fprintf(ctl->err,
+                "pawlctl: txn: %s: expected get, put, del, or txn alone\n",
+                verb);
+        return false;
+    }
+    ctl_options_init(&line.options);
+    if (ctl_parse(&line, false, n, words) != CTL_OK) {
+        return false;
+    }
+    if (line.options.fenced || line.options.fence_key != NULL ||
+        line.options.fence_token != 0) {
+        fprintf(ctl->err, "pawlctl: txn: a transaction is guarded as a whole: "
+                          "pawlctl txn --fenced\n");
+        return false;
+    }
+    if (line.options.at.time_s != 0) {
+        fprintf(ctl->err, "pawlctl: txn: a transaction excludes --at with a "
+                          "time\n");
+        return false;
+    }
+    if (line.options.stream || line.options.print_value_only) {
+        fprintf(ctl->err, "pawlctl: txn: a transaction excludes --stream and "
+                          "--print-value-only\n");
+        return false;
+    }
+    return add_operation(&line, t);
+}
+
+/* ---- the lists ----------------------------------------------------------- */
+
+enum part { COMPARISONS, SUCCESS, FAILURE, N_PARTS };
+
+#define DEPTH_MAX 16 /* of nested transactions: they are read by recursion */
+
+static bool read_txn(struct ctl *ctl, FILE *in, struct pawl_txn *t, int depth);
+
+static bool add_nested(struct ctl *ctl, FILE *in, struct pawl_txn *t, int depth)
+{
+    struct pawl_txn *nested;
+    bool ok;
+
+    if (depth > DEPTH_MAX) {
+        fprintf(ctl->err, "pawlctl: txn: more than %d levels of nesting\n",
+                DEPTH_MAX);
+        return false;
+    }
+    nested = pawl_txn_new();
+    ok = read_txn(ctl, in, nested, depth);
+    if (ok) {
+        pawl_txn_nest(t, nested);
+    }
+    pawl_txn_free(nested);
+    return ok;
+}
+
+/* Lines up to an empty one. False: an error was printed. */
+static bool read_part(struct ctl *ctl, FILE *in, struct pawl_txn *t,
+                      enum part part, int depth)
+{
+    char *line = NULL;
+    size_t capacity = 0;
+    bool ok = true, ended = false;
+
+    while (ok && !ended) {
+        ssize_t size = getline(&line, &capacity, in);
+        const char *error = NULL;
+
+        if (size < 0) {
+            fprintf(ctl->err,
+                    "Error: standard input ended: an empty line must follow "
+                    "each of the three lists\n");
+            ok = false;
+            break;
+        }
+        if (strlen(line) < (size_t)size) {
+            fprintf(ctl->err, "pawlctl: txn: a line has a zero byte\n");
+            ok = false;
+            break;
+        }
+        while (size > 0 && strchr(" \t\r\n", line[size - 1]) != NULL) {
+            line[--size] = '\0';
+        }
+        ended = size == 0;
+        if (!ended && part == COMPARISONS) {
+            error = add_comparison(t, line);
+        } else if (strcmp(line + strspn(line, " \t"), "txn") == 0) {
+            ok = add_nested(ctl, in, t, depth + 1);
+        } else if (!ended) {
+            ok = add_command(ctl, t, line);
+        }
+        if (error != NULL) {
+            fprintf(ctl->err, "pawlctl: txn: %s: %s\n", line, error);
+            ok = false;
+        }
+    }
+    free(line);
+    return ok;
+}
+
+static bool read_txn(struct ctl *ctl, FILE *in, struct pawl_txn *t, int depth)
+{
+    static const char *const prompts[N_PARTS] = {
+        "compares:", "success requests (get, put, del):",
+        "failure requests (get, put, del):"};
+
+    for (int part = 0; part < N_PARTS; part++) {
+        if (ctl->options.interactive || isatty(fileno(in))) {
+            fprintf(ctl->err, "%s\n", prompts[part]);
+        }
+        if (part == FAILURE) {
+            pawl_txn_else(t);
+        }
+        if (!read_part(ctl, in, t, (enum part)part, depth)) {
+            return false;
+        }
+    }
+    return true;
+}
+
+bool ctl_read_txn(struct ctl *ctl, FILE *in, struct pawl_txn *t)
+{
+    return read_txn(ctl, in, t, 0);
+}
+
+static int prepare_txn(struct ctl *ctl)
+{
+    ctl->txn = pawl_txn_new();
+    return ctl_prepare_fence(ctl) == CTL_OK &&
+                   ctl_read_txn(ctl, stdin, ctl->txn)
+               ? CTL_OK
+               : CTL_USAGE;
+}
+
+static int run_txn(struct ctl *ctl)
+{
+    struct pawl_txn_result *r;
+    enum pawl_status st =
+        pawl_txn_commit(ctl->pawl, ctl->txn, ctl_fence(ctl), &r);
+
+    return ctl_report(ctl, st, ctl_txn_result, r);
+}
+
+const struct ctl_verb ctl_txn_verbs[] = {
+    {"txn", NULL, "", "compare, read and write in one step",
+     "Reads three lists from standard input, each ended by an empty line:\n"
+     "comparisons, the commands if all of them hold, the commands if not.\n"
+     "\n"
+     "    mod(\"colour\") = \"7\"      create, mod, ver or lease: a number\n"
+     "    value(\"shape\") != \"round\"  = != < >\n"
+     "\n"
+     "    put colour \"dark red\"\n"
+     "    del shape\n"
+     "\n"
+     "    get colour\n"
+     "\n"
+     "Commands take their own flags, as on the command line. The command\n"
+     "txn begins a nested transaction: its three lists follow.\n",
+     .expected = "no arguments: standard input is read", .prepare = prepare_txn,
+     .run = run_txn,
+     .flags = {CTL_FLAG(interactive), CTL_FLAG(fence_key),
+               CTL_FLAG(fence_token), CTL_FLAG(fenced)}},
+    {0},
+};

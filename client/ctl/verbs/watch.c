@@ -1,0 +1,269 @@
+/*
+ * watch.c - watch.
+ */
+#include <errno.h>
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/mman.h>
+#include <unistd.h>
+
+#include "client/ctl/base/child.h"
+#include "client/ctl/base/connect.h"
+#include "client/ctl/verbs/kv.h"
+#include "client/ctl/verbs/verbs.h"
+#include "proto/base/base.h"
+
+/* Linux runs no program with a longer "NAME=value", zero byte included. */
+#define VARIABLE_BYTES_MAX 131072
+
+/* ---- a command for each event -------------------------------------------- */
+
+/* Go's %q, as etcdctl writes it. */
+static void print_quoted(FILE *out, struct pawl_bytes b)
+{
+    static const char escapes[] = "\"\"\\\\\a"
+                                  "a\b"
+                                  "b\f"
+                                  "f\n"
+                                  "n\r"
+                                  "r\t"
+                                  "t\v"
+                                  "v";
+    const char *bytes = b.data;
+
+    fputc('"', out);
+    for (size_t i = 0, plain = 0; i <= b.size; i++) {
+        const char *escape = NULL;
+
+        for (const char *e = escapes; i < b.size && *e != '\0'; e += 2) {
+            escape = *e == bytes[i] ? e : escape;
+        }
+        if (i == b.size || escape != NULL) {
+            ctl_print_escaped(out, pawl_bytes_of(bytes + plain, i - plain));
+            plain = i + 1;
+        }
+        if (escape != NULL) {
+            fprintf(out, "\\%c", escape[1]);
+        }
+    }
+    fputc('"', out);
+}
+
+/* Of one command. setenv() would keep each value until pawlctl ends. */
+struct environment {
+    char **variables; /* n of them, owned, and NULL */
+    size_t n;
+    FILE *err;
+};
+
+static void add_variable(struct environment *env, char *variable)
+{
+    env->variables = mem_realloc(env->variables, env->n + 2, sizeof(char *));
+    env->variables[env->n++] = variable;
+    env->variables[env->n] = NULL;
+}
+
+static void unset(struct environment *env, const char *name)
+{
+    size_t size = strlen(name);
+
+    for (size_t i = env->n; i-- > 0;) {
+        if (strncmp(env->variables[i], name, size) == 0 &&
+            env->variables[i][size] == '=') {
+            free(env->variables[i]);
+            env->variables[i] = env->variables[--env->n];
+            env->variables[env->n] = NULL;
+        }
+    }
+}
+
+/* A variable has all of the bytes, or it is not set. */
+static void set_plain(struct environment *env, const char *name,
+                      struct pawl_bytes b)
+{
+    size_t size_max = VARIABLE_BYTES_MAX - strlen(name) - 2;
+    const char *text = b.size > 0 ? b.data : "";
+
+    unset(env, name);
+    if (b.size > size_max) {
+        fprintf(env->err,
+                "pawlctl: watch: %s is not set: it would have %zu bytes, and "
+                "the limit is %zu\n",
+                name, b.size, size_max);
+    } else if (strlen(text) < b.size) {
+        fprintf(env->err,
+                "pawlctl: watch: %s is not set: it would have a zero byte\n",
+                name);
+    } else {
+        add_variable(env, mem_printf("%s=%s", name, text));
+    }
+}
+
+static void set_quoted(struct environment *env, const char *name,
+                       struct pawl_bytes b)
+{
+    char *text = NULL;
+    size_t size;
+    FILE *out = ctl_memstream(&text, &size);
+
+    print_quoted(out, b);
+    fclose(out);
+    set_plain(env, name, pawl_text(text));
+    free(text);
+}
+
+static void environment_init(struct environment *env, FILE *err,
+                             const struct pawl_watch_result *r,
+                             const struct pawl_event *e)
+{
+    char revision[24];
+
+    *env = (struct environment){.err = err};
+    for (char **variable = environ; *variable != NULL; variable++) {
+        add_variable(env, mem_strdup(*variable));
+    }
+    snprintf(revision, sizeof(revision), "%" PRId64, r->header.revision);
+    set_plain(env, "ETCD_WATCH_REVISION", pawl_text(revision));
+    set_quoted(env, "ETCD_WATCH_EVENT_TYPE",
+               pawl_text(e->deleted ? "DELETE" : "PUT"));
+    set_quoted(env, "ETCD_WATCH_KEY", e->kv.key);
+    set_quoted(env, "ETCD_WATCH_VALUE", e->kv.value);
+    snprintf(revision, sizeof(revision), "%" PRId64, e->kv.mod_revision);
+    set_plain(env, "PAWL_REVISION", pawl_text(revision));
+    set_plain(env, "PAWL_EVENT", pawl_text(e->deleted ? "delete" : "put"));
+    set_plain(env, "PAWL_KEY", e->kv.key);
+    set_plain(env, "PAWL_VALUE", e->kv.value);
+}
+
+static void environment_release(struct environment *env)
+{
+    for (size_t i = 0; i < env->n; i++) {
+        free(env->variables[i]);
+    }
+    free(env->variables);
+}
+
+/* The input is a file in memory: a pipe would block if the command does not
+ * read it. */
+static int run_command(struct ctl *ctl, char **command, char **variables,
+                       struct pawl_bytes input)
+{
+    int fd = memfd_create("value", 0), code = CTL_FAILED;
+
+    if (fd >= 0 &&
+        pwrite(fd, input.data, input.size, 0) == (ssize_t)input.size) {
+        code = ctl_child_run(ctl, command, variables, fd);
+    } else {
+        fprintf(ctl->err, "Error: %s: %s\n", command[0], strerror(errno));
+    }
+    if (fd >= 0) {
+        close(fd);
+    }
+    return code;
+}
+
+static int run_commands(struct ctl *ctl, const struct pawl_watch_result *r,
+                        char **command)
+{
+    int code = CTL_OK;
+
+    for (size_t i = 0; i < r->n_events && code == CTL_OK; i++) {
+        struct environment env;
+
+        environment_init(&env, ctl->err, r, &r->events[i]);
+        code = run_command(ctl, command, env.variables, r->events[i].kv.value);
+        environment_release(&env);
+    }
+    return code;
+}
+
+/* ---- watch --------------------------------------------------------------- */
+
+static int fail(struct ctl *ctl, struct pawl_watch *w, enum pawl_status status)
+{
+    char error[PAWL_ERROR_BYTES];
+
+    pawl_watch_error(w, error, sizeof(error));
+    fprintf(ctl->err, "Error: %s\n", error);
+    return ctl_exit_of(status);
+}
+
+/* Until the watch, the command or the output fails. */
+static int follow(struct ctl *ctl, struct pawl_watch *w, char **command)
+{
+    int code = CTL_OK;
+
+    while (code == CTL_OK) {
+        struct pawl_watch_result *r;
+        enum pawl_status status = pawl_watch_next(w, -1, &r);
+
+        if (status != PAWL_OK) {
+            return fail(ctl, w, status);
+        }
+        if (command[0] != NULL && r->n_events > 0) {
+            code = run_commands(ctl, r, command);
+        } else {
+            ctl_print(ctl->out, &ctl->options, ctl_watch_result, r);
+            code = fflush(ctl->out) == 0 ? CTL_OK : CTL_FAILED;
+        }
+        pawl_free(r);
+    }
+    return code;
+}
+
+static int prepare_watch(struct ctl *ctl)
+{
+    ctl_export_options(&ctl->options);
+    return ctl_check_range(ctl);
+}
+
+static int run_watch(struct ctl *ctl)
+{
+    const struct ctl_options *o = &ctl->options;
+    struct pawl_watch_options options = {
+        .end = ctl_range_end(ctl),
+        .prefix = o->prefix,
+        .from_key = o->from_key,
+        .revision = o->revision,
+        .prev_kv = o->prev_kv,
+        .no_puts = o->no_puts,
+        .no_deletes = o->no_deletes,
+        .progress = o->progress_notify,
+    };
+    struct pawl_watch *w;
+    enum pawl_status status;
+    int code;
+
+    status =
+        pawl_watch_start(ctl->pawl, pawl_text(ctl->arguments[0]), &options, &w);
+    if (status != PAWL_OK) {
+        return ctl_fail(ctl, status);
+    }
+    code = follow(ctl, w, ctl->command);
+    pawl_watch_stop(w);
+    return code;
+}
+
+const struct ctl_verb ctl_watch_verbs[] = {
+    {"watch", NULL, "KEY [END] [-- COMMAND ...]", "print the changes of keys",
+     "Prints each change from now on, or from the revision --rev on, until it\n"
+     "is interrupted (Ctrl-C). If a server fails, it continues at another one\n"
+     "and misses no change. With END, all keys from KEY up to, but not\n"
+     "including, END.\n\n"
+     "With COMMAND, runs it for each change, one after the other. The change\n"
+     "is in its environment: PAWL_EVENT (put or delete), PAWL_KEY, PAWL_VALUE\n"
+     "and PAWL_REVISION, and ETCD_WATCH_* as etcdctl sets them. If it fails,\n"
+     "pawlctl ends with its exit code. Signals are forwarded as by 'lock'.\n\n"
+     "The value is also the standard input of COMMAND. Read it there if it "
+     "may\n"
+     "have about 128 KiB or more, or a zero byte: then PAWL_VALUE is not "
+     "set.\n",
+     .min = 1, .max = 2, .expected = CTL_RANGE_EXPECTED, .takes_command = true,
+     .prepare = prepare_watch,
+     .flags = {CTL_FLAG(prefix), CTL_FLAG(from_key), CTL_FLAG(revision),
+               CTL_FLAG(prev_kv), CTL_FLAG(no_puts), CTL_FLAG(no_deletes),
+               CTL_FLAG(progress_notify)},
+     .run = run_watch},
+    {0},
+};
