@@ -16,6 +16,7 @@
 #ifndef PAWL_DAEMON_H
 #define PAWL_DAEMON_H
 
+#include "server/daemon/start.h"
 #include "server/join/advertise.h"
 #include "server/join/removal.h"
 #include "server/join/splitbrain.h"
