@@ -1,27 +1,94 @@
 /*
- * suite.h - what all test programs share: their end, their patience, their
- * clock.
+ * suite.h - what all test programs share: how a test is defined and run, how
+ * long it waits, and its directory.
+ *
+ *     TEST(empty_log_has_no_last_entry)
+ *     {
+ *         ck_assert_uint_eq(log_last_index(&log), 0);
+ *     }
+ *
+ *     int main(void)
+ *     {
+ *         return suite_run(setup, teardown);
+ *     }
+ *
+ * The Check library runs each test in a process of its own. CK_RUN_CASE=NAME in
+ * the environment runs only the test with that name.
  *
  * No test may fail because it is slow. A time limit only ends a test that
- * hangs, and clock.c makes time stand still while a busy machine runs others.
+ * hangs, and clock.c stops the clock while the test waits for a processor.
  */
 #ifndef TESTS_SUITE_H
 #define TESTS_SUITE_H
 
 #include <check.h>
+#include <stdbool.h>
 #include <stdint.h>
 #include <sys/types.h>
 #include <time.h>
 
+/* ---- tests --------------------------------------------------------------- */
+
+/* The options that may follow the name in TEST(). */
+struct test_options {
+    /* The test runs this many times, with _i = first, first + 1, and so on.
+     * Without this option it runs once. */
+    size_t runs;
+    int first;
+    bool (*only_if)(int i); /* leaves out the runs for which it returns false */
+    /* These functions replace the arguments of suite_run() for this test. */
+    void (*setup)(void), (*teardown)(void);
+    bool no_fixture; /* neither setup nor teardown runs */
+    /* The test passes only if its process ends with this signal or status. */
+    int signal, exit_status;
+    const char *tags; /* for CK_INCLUDE_TAGS and CK_EXCLUDE_TAGS */
+    double timeout_s; /* replaces the default of 20 minutes */
+};
+
 /*
- * How long a test waits for what must come: far more than that ever takes.
- * PATIENCE_S=5 in the environment makes it short, to see a test fail. Check
- * ends a test that hangs elsewhere after 20 minutes: no tcase_set_timeout().
+ * Define a test and add it to the program: TEST(name) or TEST(name, .runs = 2).
+ * The options are evaluated by suite_run(), so they may use variables that
+ * main() has set.
+ */
+#define TEST(name, ...)                                                        \
+    static void name(int _i);                                                  \
+    static struct test_options name##_options(void)                            \
+    {                                                                          \
+        return (struct test_options){__VA_ARGS__};                             \
+    }                                                                          \
+    __attribute__((constructor)) static void name##_add(void)                  \
+    {                                                                          \
+        suite_add((TTest){#name, name, __FILE__, __LINE__}, name##_options);   \
+    }                                                                          \
+    static void name(int _i __attribute__((unused)))
+
+void suite_add(TTest test, struct test_options (*options)(void));
+
+/*
+ * Run all tests of the program in the order of the file, and return the exit
+ * status for main(). setup runs before each test and teardown after it, in the
+ * process of the test. Both may be NULL.
+ */
+int suite_run(void (*setup)(void), void (*teardown)(void));
+
+/* ---- files --------------------------------------------------------------- */
+
+/* A directory for the files of this test. It is removed after the test. */
+const char *suite_directory(void);
+/* Remove the directory now. The next suite_directory() creates a new one. */
+void suite_cleanup(void);
+
+/* ---- time ---------------------------------------------------------------- */
+
+/*
+ * The time for which a test waits for an event that must happen. It is far
+ * longer than any event takes. PATIENCE_S=5 in the environment shortens it, to
+ * see a test fail sooner.
  */
 extern uint64_t patience_ms;
 #define PATIENCE_MS patience_ms
 
-/* Do turn again and again until x holds. */
+/* Repeat the statement `turn` until x is true. Fails after PATIENCE_MS. */
 #define wait_until(x, turn)                                                    \
     do {                                                                       \
         uint64_t end_ = clock_ms() + PATIENCE_MS;                              \
@@ -37,25 +104,13 @@ extern uint64_t patience_ms;
 int64_t process_waited_ns(pid_t pid);
 
 /*
- * From now on the clock does not stand still. For tests in which a lease must
- * not end: the client takes its end from CLOCK_BOOTTIME, which never stands
- * still, so on the other clock it would renew too late on a busy machine.
+ * From now on the clock never stops. This is for tests in which a lease must
+ * not expire. The client computes the end of a lease from CLOCK_BOOTTIME, which
+ * never stops, so with a stopped clock it would renew too late.
  */
 void test_clock_use_real(void);
 
-/* clock_gettime() of the tests, for a test that has one of its own. */
+/* The clock_gettime() of clock.c, for a test that defines its own. */
 int test_clock_gettime(clockid_t id, struct timespec *out);
-
-/* Run and release the suite; what main() returns. */
-static inline int suite_main(Suite *suite)
-{
-    SRunner *runner = srunner_create(suite);
-    int n_failed;
-
-    srunner_run_all(runner, CK_ENV);
-    n_failed = srunner_ntests_failed(runner);
-    srunner_free(runner);
-    return n_failed > 0;
-}
 
 #endif

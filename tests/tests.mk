@@ -89,6 +89,7 @@ $(B)/counted/%.o: %.c $(B)/flags | $(GEN_H)
 	@mkdir -p $(@D)
 	$(COMPILE)
 
+$(TESTS) $(E2E_PROGRAMS): $(B)/tests/suite.o
 # What each kind of test links: tests_of DIRECTORY.
 tests_of = $(filter $(B)/tests/$(1)/%,$(TESTS))
 $(call tests_of,raft): $(B)/%: $(B)/%.o $(call test_objects,raft) $(RAFT_SLOW_A)
@@ -207,7 +208,7 @@ check-large: $(PROGRAMS) $(addprefix $(B)/tests/,e2e/test_large_work e2e/test_le
 check-large: ## very many keys, revisions and leases; prints the delays of others: five minutes
 	@set -e; for n in 1 3; do export MEMBERS=$$n; echo "== MEMBERS=$$n"; \
 		KEYS=300000 VALUE_BYTES=256 REVISIONS=500000 $(B)/tests/e2e/test_large_work; \
-		KEYS=150000 LEASES=100000 CK_RUN_CASE=many $(B)/tests/e2e/test_leases; \
+		KEYS=150000 LEASES=100000 CK_INCLUDE_TAGS=many $(B)/tests/e2e/test_leases; \
 	done
 	@UPDATES=1000000 $(B)/tests/server/kv/test_compact
 

@@ -4,7 +4,6 @@
  */
 #include "tests/bench/generator.h"
 
-#include <check.h>
 #include <event2/event.h>
 #include <pthread.h>
 #include <stdatomic.h>
@@ -253,7 +252,7 @@ static void measure(uint64_t requests, uint64_t rate_per_s)
     generator_measure(generator, &run, &figures);
 }
 
-START_TEST(responses_are_counted)
+TEST(responses_are_counted)
 {
     start_server(ANSWER);
     open_generator(50, 10000);
@@ -266,9 +265,8 @@ START_TEST(responses_are_counted)
     close_generator();
     stop_server();
 }
-END_TEST
 
-START_TEST(load_phase_puts_every_key_once)
+TEST(load_phase_puts_every_key_once)
 {
     start_server(ANSWER);
     open_generator(0, 10000);
@@ -277,9 +275,8 @@ START_TEST(load_phase_puts_every_key_once)
     close_generator();
     stop_server();
 }
-END_TEST
 
-START_TEST(grpc_status_is_counted_as_its_own_error)
+TEST(grpc_status_is_counted_as_its_own_error)
 {
     start_server(REFUSE);
     open_generator(0, 10000);
@@ -291,9 +288,8 @@ START_TEST(grpc_status_is_counted_as_its_own_error)
     close_generator();
     stop_server();
 }
-END_TEST
 
-START_TEST(response_without_the_value_is_an_error)
+TEST(response_without_the_value_is_an_error)
 {
     start_server(ANSWER_WITHOUT_VALUE);
     open_generator(0, 10000);
@@ -303,9 +299,8 @@ START_TEST(response_without_the_value_is_an_error)
     close_generator();
     stop_server();
 }
-END_TEST
 
-START_TEST(missing_response_is_a_timeout)
+TEST(missing_response_is_a_timeout)
 {
     start_server(KEEP_SILENT);
     open_generator(0, 50);
@@ -314,9 +309,8 @@ START_TEST(missing_response_is_a_timeout)
     close_generator();
     stop_server();
 }
-END_TEST
 
-START_TEST(open_loop_does_not_exceed_its_rate)
+TEST(open_loop_does_not_exceed_its_rate)
 {
     start_server(ANSWER);
     open_generator(100, 10000);
@@ -326,9 +320,8 @@ START_TEST(open_loop_does_not_exceed_its_rate)
     close_generator();
     stop_server();
 }
-END_TEST
 
-START_TEST(burst_ends_with_the_last_event)
+TEST(burst_ends_with_the_last_event)
 {
     struct generator_run run = {.duration_ms = 50, .burst = 30};
 
@@ -342,9 +335,8 @@ START_TEST(burst_ends_with_the_last_event)
     close_generator();
     stop_server();
 }
-END_TEST
 
-START_TEST(missing_event_is_an_error)
+TEST(missing_event_is_an_error)
 {
     struct generator_run run = {.duration_ms = 50, .burst = 30};
 
@@ -356,9 +348,8 @@ START_TEST(missing_event_is_an_error)
     close_generator();
     stop_server();
 }
-END_TEST
 
-START_TEST(lock_that_was_acquired_is_released)
+TEST(lock_that_was_acquired_is_released)
 {
     start_server(ANSWER);
     open_with(&(struct workload_config){.first_lease = 1}, 0, 10000);
@@ -371,9 +362,8 @@ START_TEST(lock_that_was_acquired_is_released)
     close_generator();
     stop_server();
 }
-END_TEST
 
-START_TEST(lost_connections_are_counted_and_reopened)
+TEST(lost_connections_are_counted_and_reopened)
 {
     struct generator_run run = {.duration_ms = 100};
 
@@ -392,9 +382,8 @@ START_TEST(lost_connections_are_counted_and_reopened)
     close_generator();
     stop_server();
 }
-END_TEST
 
-START_TEST(refused_connection_is_reported)
+TEST(refused_connection_is_reported)
 {
     start_server(ANSWER);
     stop_server(); /* its port is free now */
@@ -403,24 +392,8 @@ START_TEST(refused_connection_is_reported)
     ck_assert_ptr_nonnull(strstr(error, "127.0.0.1"));
     workload_free(workload);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *suite = suite_create("generator");
-    TCase *tc = tcase_create("figures");
-
-    tcase_add_test(tc, responses_are_counted);
-    tcase_add_test(tc, load_phase_puts_every_key_once);
-    tcase_add_test(tc, grpc_status_is_counted_as_its_own_error);
-    tcase_add_test(tc, response_without_the_value_is_an_error);
-    tcase_add_test(tc, missing_response_is_a_timeout);
-    tcase_add_test(tc, open_loop_does_not_exceed_its_rate);
-    tcase_add_test(tc, burst_ends_with_the_last_event);
-    tcase_add_test(tc, missing_event_is_an_error);
-    tcase_add_test(tc, lock_that_was_acquired_is_released);
-    tcase_add_test(tc, lost_connections_are_counted_and_reopened);
-    tcase_add_test(tc, refused_connection_is_reported);
-    suite_add_tcase(suite, tc);
-    return suite_main(suite);
+    return suite_run(NULL, NULL);
 }

@@ -3,7 +3,6 @@
  */
 #include "tests/bench/workload.h"
 
-#include <check.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -51,7 +50,7 @@ static void key_is(ProtobufCBinaryData key, const char *expected)
     ck_assert_mem_eq(key.data, expected, key.len);
 }
 
-START_TEST(put_has_key_and_value)
+TEST(put_has_key_and_value)
 {
     size_t size;
     const uint8_t *data = message_of(workload_fill(w, OP_PUT, 42, body), &size);
@@ -63,9 +62,8 @@ START_TEST(put_has_key_and_value)
     ck_assert_uint_eq(m->value.len, 300);
     etcdserverpb__put_request__free_unpacked(m, NULL);
 }
-END_TEST
 
-START_TEST(get_requests_one_key)
+TEST(get_requests_one_key)
 {
     size_t size;
     const uint8_t *data = message_of(workload_fill(w, OP_GET, 7, body), &size);
@@ -78,9 +76,8 @@ START_TEST(get_requests_one_key)
     ck_assert(!m->serializable);
     etcdserverpb__range_request__free_unpacked(m, NULL);
 }
-END_TEST
 
-START_TEST(txn_has_the_key_in_all_three_places)
+TEST(txn_has_the_key_in_all_three_places)
 {
     size_t size;
     const uint8_t *data = message_of(workload_fill(w, OP_TXN, 49, body), &size);
@@ -95,9 +92,8 @@ START_TEST(txn_has_the_key_in_all_three_places)
     key_is(m->success[1]->request_range->key, "k00000000049");
     etcdserverpb__txn_request__free_unpacked(m, NULL);
 }
-END_TEST
 
-START_TEST(client_unlocks_the_key_of_its_own_lease)
+TEST(client_unlocks_the_key_of_its_own_lease)
 {
     size_t size;
     const uint8_t *data =
@@ -117,9 +113,8 @@ START_TEST(client_unlocks_the_key_of_its_own_lease)
     key_is(unlock->key, "bench/abcf");
     v3lockpb__unlock_request__free_unpacked(unlock, NULL);
 }
-END_TEST
 
-START_TEST(percentages_are_respected)
+TEST(percentages_are_respected)
 {
     int count[OP_COUNT] = {0};
 
@@ -130,9 +125,8 @@ START_TEST(percentages_are_respected)
     ck_assert_int_lt(count[OP_PUT], 2200);
     ck_assert_int_eq(count[OP_TXN], 0);
 }
-END_TEST
 
-START_TEST(every_key_is_used_and_no_other)
+TEST(every_key_is_used_and_no_other)
 {
     bool seen[50] = {false};
 
@@ -146,9 +140,8 @@ START_TEST(every_key_is_used_and_no_other)
         ck_assert(seen[i]);
     }
 }
-END_TEST
 
-START_TEST(fill_repeats_no_key_before_it_has_used_all)
+TEST(fill_repeats_no_key_before_it_has_used_all)
 {
     bool seen[50] = {false};
 
@@ -163,21 +156,8 @@ START_TEST(fill_repeats_no_key_before_it_has_used_all)
         seen[key] = true;
     }
 }
-END_TEST
 
 int main(void)
 {
-    Suite *suite = suite_create("workload");
-    TCase *tc = tcase_create("bodies");
-
-    tcase_add_checked_fixture(tc, open_workload, close_workload);
-    tcase_add_test(tc, put_has_key_and_value);
-    tcase_add_test(tc, get_requests_one_key);
-    tcase_add_test(tc, txn_has_the_key_in_all_three_places);
-    tcase_add_test(tc, client_unlocks_the_key_of_its_own_lease);
-    tcase_add_test(tc, percentages_are_respected);
-    tcase_add_test(tc, every_key_is_used_and_no_other);
-    tcase_add_test(tc, fill_repeats_no_key_before_it_has_used_all);
-    suite_add_tcase(suite, tc);
-    return suite_main(suite);
+    return suite_run(open_workload, close_workload);
 }

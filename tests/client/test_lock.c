@@ -2,7 +2,6 @@
  * test_lock.c - leases, their keepalive, and locks, against a server that does
  * what it is told.
  */
-#include <check.h>
 #include <poll.h>
 #include <stdio.h>
 #include <string.h>
@@ -38,7 +37,7 @@ static void teardown(void)
 
 /* ---- leases -------------------------------------------------------------- */
 
-START_TEST(lease_lives_from_grant_to_revoke)
+TEST(lease_lives_from_grant_to_revoke)
 {
     struct pawl_lease_result *granted, *renewed;
     struct pawl_lease_info *info;
@@ -62,9 +61,8 @@ START_TEST(lease_lives_from_grant_to_revoke)
     pawl_free(info);
     pawl_free(list);
 }
-END_TEST
 
-START_TEST(renewal_of_an_ended_lease_is_not_found)
+TEST(renewal_of_an_ended_lease_is_not_found)
 {
     struct pawl_lease_result *renewed = (struct pawl_lease_result *)&one;
 
@@ -73,17 +71,15 @@ START_TEST(renewal_of_an_ended_lease_is_not_found)
     ck_assert_ptr_null(renewed);
     ck_assert_str_eq(pawl_error(p), status_text(ST_LEASE_NOT_FOUND));
 }
-END_TEST
 
-START_TEST(grant_of_a_chosen_id_is_not_repeated_if_it_may_be_applied)
+TEST(grant_of_a_chosen_id_is_not_repeated_if_it_may_be_applied)
 {
     fake_respond_with(&one, FAKE_GRANT, FAKE_DROP, GRPC_OK, NULL);
     ck_assert_int_eq(pawl_lease_grant(p, 60, 7, NULL), PAWL_MAYBE_APPLIED);
     ck_assert_uint_eq(fake_calls(&two, FAKE_GRANT), 0);
 }
-END_TEST
 
-START_TEST(revoke_with_a_lost_response_succeeds)
+TEST(revoke_with_a_lost_response_succeeds)
 {
     fake_respond_with(&one, FAKE_REVOKE, FAKE_DROP, GRPC_OK, NULL);
     fake_respond_with(&two, FAKE_REVOKE, FAKE_FAIL,
@@ -96,7 +92,6 @@ START_TEST(revoke_with_a_lost_response_succeeds)
                       status_text(ST_LEASE_NOT_FOUND));
     ck_assert_int_eq(pawl_lease_revoke(p, 7, NULL), PAWL_NOT_FOUND);
 }
-END_TEST
 
 static enum pawl_status release(void)
 {
@@ -130,7 +125,8 @@ static const struct {
     {FAKE_ACQUIRE, acquire_with_a_lease},
 };
 
-START_TEST(idempotent_write_without_a_response_is_maybe_applied)
+TEST(idempotent_write_without_a_response_is_maybe_applied,
+     .runs = ARRAY_LENGTH(repeated))
 {
     enum fake_method m = repeated[_i].method;
 
@@ -145,9 +141,9 @@ START_TEST(idempotent_write_without_a_response_is_maybe_applied)
     ck_assert_ptr_nonnull(strstr(pawl_error(p), "maybe applied: "));
     ck_assert_uint_ge(fake_calls(&two, m), 1); /* and it was repeated */
 }
-END_TEST
 
-START_TEST(write_that_no_server_received_is_not_applied)
+TEST(write_that_no_server_received_is_not_applied,
+     .runs = ARRAY_LENGTH(repeated))
 {
     fake_stop(&one);
     fake_stop(&two);
@@ -157,7 +153,6 @@ START_TEST(write_that_no_server_received_is_not_applied)
     fake_start(&one);
     fake_start(&two);
 }
-END_TEST
 
 /* ---- the keepalive ----------------------------------------------------------
  */
@@ -169,7 +164,7 @@ static bool fd_is_readable(int fd, int timeout_ms)
     return poll(&poll_fd, 1, timeout_ms) == 1;
 }
 
-START_TEST(lease_is_valid_for_a_ttl_after_the_first_renewal)
+TEST(lease_is_valid_for_a_ttl_after_the_first_renewal)
 {
     struct pawl_keepalive *k;
 
@@ -187,9 +182,8 @@ START_TEST(lease_is_valid_for_a_ttl_after_the_first_renewal)
     ck_assert_uint_eq(fake_calls(&one, FAKE_RENEW), 1);
     ck_assert_int_eq(one.revoked, 0); /* the lease is the caller's */
 }
-END_TEST
 
-START_TEST(keepalive_renews_again_after_a_third)
+TEST(keepalive_renews_again_after_a_third)
 {
     struct pawl_keepalive *k;
 
@@ -202,9 +196,8 @@ START_TEST(keepalive_renews_again_after_a_third)
     ck_assert_int_eq(pawl_keepalive_status(k), PAWL_OK);
     pawl_keepalive_stop(k);
 }
-END_TEST
 
-START_TEST(keepalive_reports_an_ended_lease_as_lost)
+TEST(keepalive_reports_an_ended_lease_as_lost)
 {
     struct pawl_keepalive *k;
     char text[PAWL_ERROR_BYTES];
@@ -218,9 +211,8 @@ START_TEST(keepalive_reports_an_ended_lease_as_lost)
     ck_assert_str_eq(text, status_text(ST_LEASE_NOT_FOUND));
     pawl_keepalive_stop(k);
 }
-END_TEST
 
-START_TEST(lease_is_lost_after_a_ttl_without_a_renewal)
+TEST(lease_is_lost_after_a_ttl_without_a_renewal)
 {
     uint64_t start = clock_boot_ms();
     struct pawl_keepalive *k;
@@ -238,7 +230,6 @@ START_TEST(lease_is_lost_after_a_ttl_without_a_renewal)
     ck_assert_str_ne(text, "");
     pawl_keepalive_stop(k);
 }
-END_TEST
 
 /*
  * While a test has the gate a keepalive's thread gets no further than its first
@@ -263,7 +254,7 @@ int clock_gettime(clockid_t id, struct timespec *ts)
     return rv;
 }
 
-START_TEST(loss_is_reported_in_time_even_if_the_thread_does_not_run)
+TEST(loss_is_reported_in_time_even_if_the_thread_does_not_run)
 {
     struct pawl_keepalive *k;
     char text[PAWL_ERROR_BYTES];
@@ -286,10 +277,9 @@ START_TEST(loss_is_reported_in_time_even_if_the_thread_does_not_run)
     ck_assert(fd_is_readable(pawl_keepalive_fd(k), 0));
     pawl_keepalive_stop(k);
 }
-END_TEST
 
 /* Only CLOCK_BOOTTIME counts that time. */
-START_TEST(I5_lease_is_lost_when_the_machine_sleeps_for_its_ttl)
+TEST(I5_lease_is_lost_when_the_machine_sleeps_for_its_ttl)
 {
     struct pawl_keepalive *k;
 
@@ -299,10 +289,9 @@ START_TEST(I5_lease_is_lost_when_the_machine_sleeps_for_its_ttl)
     ck_assert_int_eq(pawl_keepalive_status(k), PAWL_LOST);
     pawl_keepalive_stop(k);
 }
-END_TEST
 
 /* The server may have renewed it long before its response arrives. */
-START_TEST(I5_ttl_counts_from_when_the_renewal_was_sent)
+TEST(I5_ttl_counts_from_when_the_renewal_was_sent)
 {
     struct pawl_keepalive *k;
     uint64_t sent_by_ms, now_ms;
@@ -321,9 +310,8 @@ START_TEST(I5_ttl_counts_from_when_the_renewal_was_sent)
     ck_assert_uint_le(now_ms + pawl_keepalive_left_ms(k), sent_by_ms + 2000000);
     pawl_keepalive_stop(k);
 }
-END_TEST
 
-START_TEST(keepalive_survives_the_loss_of_a_server)
+TEST(keepalive_survives_the_loss_of_a_server)
 {
     struct pawl_keepalive *k;
 
@@ -336,7 +324,6 @@ START_TEST(keepalive_survives_the_loss_of_a_server)
     ck_assert_uint_eq(fake_calls(&two, FAKE_RENEW), 1);
     pawl_keepalive_stop(k);
 }
-END_TEST
 
 /* With one endpoint a new connection is all that helps. */
 static struct pawl *open_single(void)
@@ -346,7 +333,7 @@ static struct pawl *open_single(void)
     return pawl_open(&o, NULL);
 }
 
-START_TEST(keepalive_survives_a_silently_lost_connection)
+TEST(keepalive_survives_a_silently_lost_connection)
 {
     struct pawl *single = open_single();
     struct pawl_keepalive *k;
@@ -365,10 +352,9 @@ START_TEST(keepalive_survives_a_silently_lost_connection)
     pawl_keepalive_stop(k);
     pawl_close(single);
 }
-END_TEST
 
 /* The server takes the call and answers pings, and that is all. */
-START_TEST(renewal_without_a_response_is_repeated_over_a_new_connection)
+TEST(renewal_without_a_response_is_repeated_over_a_new_connection)
 {
     struct pawl *single = open_single();
 
@@ -377,9 +363,8 @@ START_TEST(renewal_without_a_response_is_repeated_over_a_new_connection)
     ck_assert_uint_eq(fake_calls(&one, FAKE_RENEW), 2);
     pawl_close(single);
 }
-END_TEST
 
-START_TEST(lock_is_acquired_after_a_silently_lost_connection)
+TEST(lock_is_acquired_after_a_silently_lost_connection)
 {
     struct pawl_lock_options o = {.wait_ms = 4000};
 
@@ -388,9 +373,8 @@ START_TEST(lock_is_acquired_after_a_silently_lost_connection)
     ck_assert_uint_eq(fake_lose_silently(&one), 1);
     ck_assert_int_eq(pawl_lock_acquire(p, pawl_text("n"), &o, NULL), PAWL_OK);
 }
-END_TEST
 
-START_TEST(keepalive_stops_during_a_renewal)
+TEST(keepalive_stops_during_a_renewal)
 {
     struct pawl_keepalive *k;
     uint64_t start = clock_ms();
@@ -401,11 +385,10 @@ START_TEST(keepalive_stops_during_a_renewal)
     pawl_keepalive_stop(k);
     ck_assert_uint_le(clock_ms() - start, PATIENCE_MS); /* it had 250 s */
 }
-END_TEST
 
 /* ---- locks --------------------------------------------------------------- */
 
-START_TEST(lock_is_acquired_with_a_new_lease)
+TEST(lock_is_acquired_with_a_new_lease)
 {
     struct pawl_lock_options o = {.ttl_s = 5};
     struct pawl_lock_result *lock;
@@ -420,9 +403,8 @@ START_TEST(lock_is_acquired_with_a_new_lease)
     ck_assert_uint_eq(fake_calls(&one, FAKE_REVOKE), 0);
     pawl_free(lock);
 }
-END_TEST
 
-START_TEST(J1_repeated_acquire_has_the_same_lease)
+TEST(J1_repeated_acquire_has_the_same_lease)
 {
     struct pawl_lock_result *lock;
 
@@ -436,9 +418,8 @@ START_TEST(J1_repeated_acquire_has_the_same_lease)
     ck_assert_int_eq(lock->lease, one.leases[0]);
     pawl_free(lock);
 }
-END_TEST
 
-START_TEST(lock_acquired_by_an_earlier_attempt_has_its_whole_ttl)
+TEST(lock_acquired_by_an_earlier_attempt_has_its_whole_ttl)
 {
     struct pawl_lock_result *lock;
 
@@ -457,9 +438,8 @@ START_TEST(lock_acquired_by_an_earlier_attempt_has_its_whole_ttl)
     ck_assert_int_ne(one.leases[2], one.leases[1]);
     pawl_free(lock);
 }
-END_TEST
 
-START_TEST(lock_with_a_late_response_has_its_whole_ttl)
+TEST(lock_with_a_late_response_has_its_whole_ttl)
 {
     struct pawl_lock_options o = {.ttl_s = 10};
 
@@ -474,9 +454,8 @@ START_TEST(lock_with_a_late_response_has_its_whole_ttl)
     ck_assert_uint_eq(fake_calls(&one, FAKE_RENEW), 2);
     stopped_s = 0;
 }
-END_TEST
 
-START_TEST(repeated_acquire_waits_for_the_remaining_time)
+TEST(repeated_acquire_waits_for_the_remaining_time)
 {
     struct pawl_lock_options o = {.wait_ms = 30000};
 
@@ -492,16 +471,14 @@ START_TEST(repeated_acquire_waits_for_the_remaining_time)
     ck_assert_int_le(two.waits[1], one.waits[0]);
     ck_assert_int_gt(two.waits[1], 0);
 }
-END_TEST
 
-START_TEST(unlimited_wait_is_unlimited_at_the_server)
+TEST(unlimited_wait_is_unlimited_at_the_server)
 {
     struct pawl_lock_options o = {.wait_ms = -1};
 
     ck_assert_int_eq(pawl_lock_acquire(p, pawl_text("n"), &o, NULL), PAWL_OK);
     ck_assert_int_eq(one.waits[0], 0);
 }
-END_TEST
 
 static const struct pawl_lock_options without_effect[] = {
     {.ttl_s = -1},
@@ -510,7 +487,8 @@ static const struct pawl_lock_options without_effect[] = {
     {.owner = {"ann", 3}},
 };
 
-START_TEST(campaign_with_an_option_that_has_no_effect_is_invalid)
+TEST(campaign_with_an_option_that_has_no_effect_is_invalid,
+     .runs = ARRAY_LENGTH(without_effect))
 {
     struct pawl_lock_options o = without_effect[_i];
 
@@ -519,9 +497,8 @@ START_TEST(campaign_with_an_option_that_has_no_effect_is_invalid)
         PAWL_INVALID);
     ck_assert_uint_eq(fake_calls(&one, FAKE_ACQUIRE), 0);
 }
-END_TEST
 
-START_TEST(lock_with_another_holder_leaves_no_lease)
+TEST(lock_with_another_holder_leaves_no_lease)
 {
     struct pawl_lock_options o = {.try_only = true};
     struct pawl_lock_result *lock = (struct pawl_lock_result *)&one;
@@ -534,9 +511,8 @@ START_TEST(lock_with_another_holder_leaves_no_lease)
     ck_assert_ptr_nonnull(strstr(pawl_error(p), "token 9"));
     ck_assert_int_eq(one.revoked, one.leases[0]);
 }
-END_TEST
 
-START_TEST(lock_wait_timeout_leaves_no_lease)
+TEST(lock_wait_timeout_leaves_no_lease)
 {
     fake_respond_with(&one, FAKE_ACQUIRE, FAKE_FAIL,
                       status_code(ST_LOCK_WAIT_TIMEOUT),
@@ -547,9 +523,8 @@ START_TEST(lock_wait_timeout_leaves_no_lease)
     ck_assert_uint_eq(fake_calls(&one, FAKE_ACQUIRE), 1);
     ck_assert_int_eq(one.revoked, one.leases[0]);
 }
-END_TEST
 
-START_TEST(cancelled_wait_revokes_its_lease)
+TEST(cancelled_wait_revokes_its_lease)
 {
     struct pawl_lock_options o = {.wait_ms = -1,
                                   .cancel_fd = eventfd(1, EFD_CLOEXEC)};
@@ -569,9 +544,8 @@ START_TEST(cancelled_wait_revokes_its_lease)
     ck_assert_uint_eq(fake_calls(&one, FAKE_REVOKE), 1);
     close(o.cancel_fd);
 }
-END_TEST
 
-START_TEST(lease_of_the_caller_is_used_and_not_revoked)
+TEST(lease_of_the_caller_is_used_and_not_revoked)
 {
     struct pawl_lock_options o = {.lease = 0x55, .try_only = true};
 
@@ -581,9 +555,8 @@ START_TEST(lease_of_the_caller_is_used_and_not_revoked)
     ck_assert_int_eq(one.leases[0], 0x55);
     ck_assert_uint_eq(fake_calls(&one, FAKE_REVOKE), 0);
 }
-END_TEST
 
-START_TEST(lease_that_ended_in_the_queue_is_replaced)
+TEST(lease_that_ended_in_the_queue_is_replaced)
 {
     struct pawl_lock_options o = {.lease = 0x55};
     struct pawl_lock_result *lock;
@@ -601,11 +574,10 @@ START_TEST(lease_that_ended_in_the_queue_is_replaced)
     ck_assert_int_eq(pawl_lock_acquire(p, pawl_text("n"), &o, NULL), PAWL_LOST);
     ck_assert_uint_eq(fake_calls(&one, FAKE_ACQUIRE), 3);
 }
-END_TEST
 
 /* It took the waiter for gone, and its key out of the queue. The lease lives.
  */
-START_TEST(waiter_removed_with_its_connection_queues_again)
+TEST(waiter_removed_with_its_connection_queues_again)
 {
     struct pawl_lock_options o = {.lease = 0x55};
     struct pawl_lock_result *lock;
@@ -618,10 +590,9 @@ START_TEST(waiter_removed_with_its_connection_queues_again)
     ck_assert_uint_eq(fake_calls(&two, FAKE_ACQUIRE), 2);
     pawl_free(lock);
 }
-END_TEST
 
 /* It may be had, or come, as long as the lease lives: nobody else ends that. */
-START_TEST(lock_without_a_response_is_maybe_applied_with_a_lease_of_the_caller)
+TEST(lock_without_a_response_is_maybe_applied_with_a_lease_of_the_caller)
 {
     struct pawl_lock_options o = {.lease = 0x55, .wait_ms = 1};
 
@@ -634,9 +605,8 @@ START_TEST(lock_without_a_response_is_maybe_applied_with_a_lease_of_the_caller)
     ck_assert_str_ne(pawl_error(p), "");
     ck_assert_uint_eq(fake_calls(&one, FAKE_REVOKE), 0);
 }
-END_TEST
 
-START_TEST(release_of_a_hold_does_not_claim_that_the_lock_is_still_held)
+TEST(release_of_a_hold_does_not_claim_that_the_lock_is_still_held)
 {
     struct pawl_hold *hold;
 
@@ -646,9 +616,8 @@ START_TEST(release_of_a_hold_does_not_claim_that_the_lock_is_still_held)
     ck_assert_int_eq(pawl_hold_release(p, hold), PAWL_MAYBE_APPLIED);
     ck_assert_ptr_nonnull(strstr(pawl_error(p), "the lock is released"));
 }
-END_TEST
 
-START_TEST(lock_is_released_and_checked_by_its_token)
+TEST(lock_is_released_and_checked_by_its_token)
 {
     struct pawl_release_result *released;
     struct pawl_check_result *check;
@@ -666,56 +635,8 @@ START_TEST(lock_is_released_and_checked_by_its_token)
     ck_assert(released->released);
     pawl_free(released);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *s = suite_create("lock");
-    TCase *t = tcase_create("leases and locks");
-
-    tcase_add_checked_fixture(t, setup, teardown);
-    tcase_add_test(t, lease_lives_from_grant_to_revoke);
-    tcase_add_test(t, renewal_of_an_ended_lease_is_not_found);
-    tcase_add_test(t,
-                   grant_of_a_chosen_id_is_not_repeated_if_it_may_be_applied);
-    tcase_add_test(t, revoke_with_a_lost_response_succeeds);
-    tcase_add_loop_test(t, idempotent_write_without_a_response_is_maybe_applied,
-                        0, ARRAY_LENGTH(repeated));
-    tcase_add_loop_test(t, write_that_no_server_received_is_not_applied, 0,
-                        ARRAY_LENGTH(repeated));
-    tcase_add_test(t, lease_is_valid_for_a_ttl_after_the_first_renewal);
-    tcase_add_test(t, keepalive_renews_again_after_a_third);
-    tcase_add_test(t, keepalive_reports_an_ended_lease_as_lost);
-    tcase_add_test(t, lease_is_lost_after_a_ttl_without_a_renewal);
-    tcase_add_test(t, loss_is_reported_in_time_even_if_the_thread_does_not_run);
-    tcase_add_test(t, I5_lease_is_lost_when_the_machine_sleeps_for_its_ttl);
-    tcase_add_test(t, I5_ttl_counts_from_when_the_renewal_was_sent);
-    tcase_add_test(t, keepalive_survives_the_loss_of_a_server);
-    tcase_add_test(t, keepalive_survives_a_silently_lost_connection);
-    tcase_add_test(
-        t, renewal_without_a_response_is_repeated_over_a_new_connection);
-    tcase_add_test(t, lock_is_acquired_after_a_silently_lost_connection);
-    tcase_add_test(t, keepalive_stops_during_a_renewal);
-    tcase_add_test(t, lock_is_acquired_with_a_new_lease);
-    tcase_add_test(t, J1_repeated_acquire_has_the_same_lease);
-    tcase_add_test(t, lock_acquired_by_an_earlier_attempt_has_its_whole_ttl);
-    tcase_add_test(t, lock_with_a_late_response_has_its_whole_ttl);
-    tcase_add_test(t, repeated_acquire_waits_for_the_remaining_time);
-    tcase_add_test(t, unlimited_wait_is_unlimited_at_the_server);
-    tcase_add_loop_test(t,
-                        campaign_with_an_option_that_has_no_effect_is_invalid,
-                        0, ARRAY_LENGTH(without_effect));
-    tcase_add_test(t, lock_with_another_holder_leaves_no_lease);
-    tcase_add_test(t, lock_wait_timeout_leaves_no_lease);
-    tcase_add_test(t, cancelled_wait_revokes_its_lease);
-    tcase_add_test(t, lease_of_the_caller_is_used_and_not_revoked);
-    tcase_add_test(t, lease_that_ended_in_the_queue_is_replaced);
-    tcase_add_test(t, waiter_removed_with_its_connection_queues_again);
-    tcase_add_test(
-        t, lock_without_a_response_is_maybe_applied_with_a_lease_of_the_caller);
-    tcase_add_test(t, lock_is_released_and_checked_by_its_token);
-    tcase_add_test(
-        t, release_of_a_hold_does_not_claim_that_the_lock_is_still_held);
-    suite_add_tcase(s, t);
-    return suite_main(s);
+    return suite_run(setup, teardown);
 }

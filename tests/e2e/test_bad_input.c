@@ -85,7 +85,7 @@ static const struct garbage {
      "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\5\4\0\0\0\0\0abcde", 38, false},
 };
 
-START_TEST(invalid_preface_closes_the_connection)
+TEST(invalid_preface_closes_the_connection, .runs = ARRAY_LENGTH(garbage))
 {
     struct raw *r = raw_connect(cluster_address(cluster, 0));
 
@@ -96,9 +96,8 @@ START_TEST(invalid_preface_closes_the_connection)
     }
     raw_free(r);
 }
-END_TEST
 
-START_TEST(connection_closed_inside_a_frame_is_released)
+TEST(connection_closed_inside_a_frame_is_released)
 {
     static const size_t cuts[] = {1, 10, 23, 24, 30, 33, 40};
 
@@ -127,7 +126,6 @@ START_TEST(connection_closed_inside_a_frame_is_released)
         answer_release(&a);
     }
 }
-END_TEST
 
 /* ---- HTTP/2, but not the gRPC that is served ----------------------------- */
 
@@ -176,7 +174,8 @@ static const struct bad_call {
      "etcdserver: key is not provided"},
 };
 
-START_TEST(invalid_request_returns_status_and_message)
+TEST(invalid_request_returns_status_and_message,
+     .runs = ARRAY_LENGTH(bad_calls))
 {
     const struct bad_call *b = &bad_calls[_i];
     struct raw *r = raw_connect(cluster_address(cluster, 0));
@@ -195,7 +194,6 @@ START_TEST(invalid_request_returns_status_and_message)
                   message, b->code, b->text);
     raw_free(r);
 }
-END_TEST
 
 /* ---- requests that cannot be served -------------------------------------- */
 
@@ -210,7 +208,7 @@ static void assert_fails(struct answer *a, enum status st)
     answer_release(a);
 }
 
-START_TEST(invalid_arguments_return_the_error)
+TEST(invalid_arguments_return_the_error)
 {
     struct answer a = client_put(client, "", "value", 0, NULL);
     char *large = mem_alloc(1572864 + 2, 1);
@@ -248,7 +246,6 @@ START_TEST(invalid_arguments_return_the_error)
     answer_release(&a);
     free(large);
 }
-END_TEST
 
 /* ---- the peer port ------------------------------------------------------- */
 
@@ -300,7 +297,8 @@ static void speak(const struct stranger *s, Pawl__Peer__V1__Hello *h,
     }
 }
 
-START_TEST(unknown_member_on_the_peer_port_is_rejected)
+TEST(unknown_member_on_the_peer_port_is_rejected,
+     .runs = ARRAY_LENGTH(strangers), .setup = set_up_three)
 {
     const struct stranger *s = &strangers[_i];
     /* A member that is new may be known a moment later. */
@@ -328,9 +326,8 @@ START_TEST(unknown_member_on_the_peer_port_is_rejected)
     ck_assert(cluster_status(cluster, 0, &later));
     ck_assert_uint_lt(later.term, 1000);
 }
-END_TEST
 
-START_TEST(garbage_on_the_peer_port_has_no_effect)
+TEST(garbage_on_the_peer_port_has_no_effect, .setup = set_up_three)
 {
     struct member_status before, after;
 
@@ -357,7 +354,6 @@ START_TEST(garbage_on_the_peer_port_has_no_effect)
     ck_assert(cluster_status(cluster, 0, &after));
     ck_assert_uint_eq(after.cluster, before.cluster);
 }
-END_TEST
 
 /* ---- too many clients ---------------------------------------------------- */
 
@@ -369,7 +365,7 @@ static void set_up_few_files(void)
     set_up_three();
 }
 
-START_TEST(too_many_clients_leave_connections_for_peers)
+TEST(too_many_clients_leave_connections_for_peers, .setup = set_up_few_files)
 {
     struct raw *crowd[175]; /* more than it can have beside its files */
     size_t leader = cluster_leader(cluster);
@@ -390,30 +386,8 @@ START_TEST(too_many_clients_leave_connections_for_peers)
     cluster_resume(cluster, leader);
     cluster_settle(cluster);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *s = suite_create("bad input");
-    TCase *one = tcase_create("client port");
-    TCase *three = tcase_create("peer port");
-    TCase *few = tcase_create("few files");
-
-    tcase_add_checked_fixture(one, set_up_one, tear_down);
-    tcase_add_loop_test(one, invalid_preface_closes_the_connection, 0,
-                        ARRAY_LENGTH(garbage));
-    tcase_add_test(one, connection_closed_inside_a_frame_is_released);
-    tcase_add_loop_test(one, invalid_request_returns_status_and_message, 0,
-                        ARRAY_LENGTH(bad_calls));
-    tcase_add_test(one, invalid_arguments_return_the_error);
-    suite_add_tcase(s, one);
-    tcase_add_checked_fixture(three, set_up_three, tear_down);
-    tcase_add_loop_test(three, unknown_member_on_the_peer_port_is_rejected, 0,
-                        ARRAY_LENGTH(strangers));
-    tcase_add_test(three, garbage_on_the_peer_port_has_no_effect);
-    suite_add_tcase(s, three);
-    tcase_add_checked_fixture(few, set_up_few_files, tear_down);
-    tcase_add_test(few, too_many_clients_leave_connections_for_peers);
-    suite_add_tcase(s, few);
-    return program_run(s);
+    return program_run(set_up_one, tear_down);
 }

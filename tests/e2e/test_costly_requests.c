@@ -81,7 +81,7 @@ static struct answer call_many_times(Etcdserverpb__RequestOp *op)
     return call_txn(&outer);
 }
 
-START_TEST(many_gets_of_a_large_value_are_stopped_at_the_limit)
+TEST(many_gets_of_a_large_value_are_stopped_at_the_limit)
 {
     Etcdserverpb__RangeRequest get = ETCDSERVERPB__RANGE_REQUEST__INIT;
     Etcdserverpb__RequestOp op = ETCDSERVERPB__REQUEST_OP__INIT;
@@ -94,9 +94,8 @@ START_TEST(many_gets_of_a_large_value_are_stopped_at_the_limit)
     a = call_many_times(&op);
     ck_assert_msg(strstr(a.text, "the response needs") != NULL, "%s", a.text);
 }
-END_TEST
 
-START_TEST(read_that_compares_many_keys_goes_through_the_log)
+TEST(read_that_compares_many_keys_goes_through_the_log)
 {
     enum { KEYS = 20, FEW = 10, MANY = 100 };
     Etcdserverpb__TxnRequest rq = ETCDSERVERPB__TXN_REQUEST__INIT;
@@ -128,9 +127,8 @@ START_TEST(read_that_compares_many_keys_goes_through_the_log)
     ck_assert_uint_ge(after.applied, before.applied + FEW);
     ck_assert_int_eq(after.revision, before.revision);
 }
-END_TEST
 
-START_TEST(key_of_slashes_is_put_while_a_lock_has_a_waiter)
+TEST(key_of_slashes_is_put_while_a_lock_has_a_waiter)
 {
     const struct lock_request lock = {.name = "lock", .ttl_s = 3600};
     struct call waiter;
@@ -142,7 +140,6 @@ START_TEST(key_of_slashes_is_put_while_a_lock_has_a_waiter)
     expect(GRPC_OK, client_put(client, large, "", 0, NULL));
     call_cancel(&waiter);
 }
-END_TEST
 
 static void count(void *n, const ProtobufCMessage *m)
 {
@@ -150,7 +147,7 @@ static void count(void *n, const ProtobufCMessage *m)
     ++*(size_t *)n;
 }
 
-START_TEST(many_progress_requests_for_many_watches_get_their_responses)
+TEST(many_progress_requests_for_many_watches_get_their_responses)
 {
     enum { WATCHES = 100000, REQUESTS = 100000 };
     Etcdserverpb__WatchRequest rq = ETCDSERVERPB__WATCH_REQUEST__INIT;
@@ -182,9 +179,8 @@ START_TEST(many_progress_requests_for_many_watches_get_their_responses)
     ck_assert_uint_eq(n, WATCHES + REQUESTS);
     call_cancel(&stream);
 }
-END_TEST
 
-START_TEST(member_with_very_many_urls_is_refused)
+TEST(member_with_very_many_urls_is_refused)
 {
     enum { URLS = 60000 };
     static char *urls[URLS];
@@ -199,7 +195,6 @@ START_TEST(member_with_very_many_urls_is_refused)
            client_call(client, "/etcdserverpb.Cluster/MemberAdd", &rq.base,
                        &etcdserverpb__member_add_response__descriptor));
 }
-END_TEST
 
 static void send_create(struct call *stream,
                         Etcdserverpb__WatchCreateRequest *create)
@@ -212,7 +207,7 @@ static void send_create(struct call *stream,
     rpc_call_send(stream->rpc, &rq.base);
 }
 
-START_TEST(delete_of_many_keys_in_many_watched_ranges_is_sent)
+TEST(delete_of_many_keys_in_many_watched_ranges_is_sent)
 {
     enum { KEYS = 200, RANGES = 60000 };
     Etcdserverpb__WatchCreateRequest create =
@@ -249,7 +244,6 @@ START_TEST(delete_of_many_keys_in_many_watched_ranges_is_sent)
     ck_assert_uint_eq(n, RANGES + 1);
     call_cancel(&stream);
 }
-END_TEST
 
 static void observe(struct call *call, const char *name)
 {
@@ -267,7 +261,7 @@ static void cancel_all(struct call *calls, size_t n)
     }
 }
 
-START_TEST(large_value_for_many_observers_stays_within_the_limit)
+TEST(large_value_for_many_observers_stays_within_the_limit)
 {
     static struct call calls[3000];
     struct client *other;
@@ -283,9 +277,8 @@ START_TEST(large_value_for_many_observers_stays_within_the_limit)
     client_free(other);
     cancel_all(calls, ARRAY_LENGTH(calls));
 }
-END_TEST
 
-START_TEST(many_lists_of_the_keys_of_a_lease_stay_within_the_limit)
+TEST(many_lists_of_the_keys_of_a_lease_stay_within_the_limit)
 {
     enum { KEYS = 510, KEY_BYTES = 10000, LEASE = 7 };
     static struct call calls[1000];
@@ -315,12 +308,11 @@ START_TEST(many_lists_of_the_keys_of_a_lease_stay_within_the_limit)
     }
     ck_assert_uint_gt(n_listed, 0);
 }
-END_TEST
 
 /* A table of uthash stops growing at this size if all items collide. */
 #define BUCKETS 128
 
-START_TEST(watches_with_ids_that_are_chosen_to_collide_are_created)
+TEST(watches_with_ids_that_are_chosen_to_collide_are_created)
 {
     enum { WATCHES = 100000 };
     Etcdserverpb__WatchCreateRequest create =
@@ -344,7 +336,6 @@ START_TEST(watches_with_ids_that_are_chosen_to_collide_are_created)
     ck_assert_uint_eq(n, WATCHES);
     call_cancel(&stream);
 }
-END_TEST
 
 static unsigned fnv_1a(const char *text)
 {
@@ -356,7 +347,7 @@ static unsigned fnv_1a(const char *text)
     return hash;
 }
 
-START_TEST(key_is_put_while_observed_names_are_chosen_to_collide)
+TEST(key_is_put_while_observed_names_are_chosen_to_collide)
 {
     static struct call calls[30000];
     unsigned number = 0;
@@ -376,9 +367,8 @@ START_TEST(key_is_put_while_observed_names_are_chosen_to_collide)
     }
     cancel_all(calls, ARRAY_LENGTH(calls));
 }
-END_TEST
 
-START_TEST(many_watches_read_a_large_revision_one_after_the_other)
+TEST(many_watches_read_a_large_revision_one_after_the_other)
 {
     enum { KEYS = 47, WATCHES = 32 };
     Etcdserverpb__WatchCreateRequest create =
@@ -417,26 +407,8 @@ START_TEST(many_watches_read_a_large_revision_one_after_the_other)
     ck_assert_msg(stream.rpc != NULL, "%s", stream.answer.text);
     call_cancel(&stream);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *s = suite_create("costly requests");
-    TCase *tc = tcase_create("costly requests");
-
-    tcase_add_checked_fixture(tc, setup, teardown);
-    tcase_add_test(tc, many_gets_of_a_large_value_are_stopped_at_the_limit);
-    tcase_add_test(tc, read_that_compares_many_keys_goes_through_the_log);
-    tcase_add_test(tc, key_of_slashes_is_put_while_a_lock_has_a_waiter);
-    tcase_add_test(tc,
-                   many_progress_requests_for_many_watches_get_their_responses);
-    tcase_add_test(tc, member_with_very_many_urls_is_refused);
-    tcase_add_test(tc, delete_of_many_keys_in_many_watched_ranges_is_sent);
-    tcase_add_test(tc, large_value_for_many_observers_stays_within_the_limit);
-    tcase_add_test(tc, many_lists_of_the_keys_of_a_lease_stay_within_the_limit);
-    tcase_add_test(tc, watches_with_ids_that_are_chosen_to_collide_are_created);
-    tcase_add_test(tc, key_is_put_while_observed_names_are_chosen_to_collide);
-    tcase_add_test(tc, many_watches_read_a_large_revision_one_after_the_other);
-    suite_add_tcase(s, tc);
-    return program_run(s);
+    return program_run(setup, teardown);
 }

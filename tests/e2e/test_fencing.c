@@ -220,7 +220,7 @@ static const char *next_report(FILE *reports)
     return line;
 }
 
-START_TEST(I8_paused_holder_cannot_write_after_the_next_holder)
+TEST(I8_paused_holder_cannot_write_after_the_next_holder)
 {
     FILE *reports;
     pid_t holder = start_holder(&reports);
@@ -247,10 +247,9 @@ START_TEST(I8_paused_holder_cannot_write_after_the_next_holder)
     ck_assert_int_eq(waitpid(holder, &status, 0), holder);
     fclose(reports);
 }
-END_TEST
 
 /* I10 too: its key is gone on all members. */
-START_TEST(lock_of_a_dead_holder_is_granted_after_its_ttl_and_not_before)
+TEST(lock_of_a_dead_holder_is_granted_after_its_ttl_and_not_before)
 {
     uint64_t start_ms = clock_boot_ms(), waited_ms;
     struct fence dead = acquire(clients[0], 5, 1), f;
@@ -273,9 +272,8 @@ START_TEST(lock_of_a_dead_holder_is_granted_after_its_ttl_and_not_before)
     }
     assert_put_refused(clients[2], &dead);
 }
-END_TEST
 
-START_TEST(I9_tokens_rise_over_restarts_and_failovers)
+TEST(I9_tokens_rise_over_restarts_and_failovers)
 {
     struct random r = random_stream(9);
     int64_t last = 0;
@@ -308,11 +306,10 @@ START_TEST(I9_tokens_rise_over_restarts_and_failovers)
         }
     }
 }
-END_TEST
 
 /* ---- retries ------------------------------------------------------------- */
 
-START_TEST(I11_repeated_acquire_gives_the_same_grant)
+TEST(I11_repeated_acquire_gives_the_same_grant)
 {
     struct fence first = acquire(clients[0], 5, LONG_TTL_S);
 
@@ -324,9 +321,8 @@ START_TEST(I11_repeated_acquire_gives_the_same_grant)
     }
     wait_for_waiters(0);
 }
-END_TEST
 
-START_TEST(I11_waiter_that_retries_at_another_member_keeps_its_place)
+TEST(I11_waiter_that_retries_at_another_member_keeps_its_place)
 {
     struct fence holder = acquire(clients[0], 5, LONG_TTL_S), f;
     size_t leader = cluster_leader(cluster);
@@ -350,9 +346,8 @@ START_TEST(I11_waiter_that_retries_at_another_member_keeps_its_place)
     ck_assert_int_gt(granted(&second).token, f.token);
     cluster_start(cluster, dies);
 }
-END_TEST
 
-START_TEST(I11_two_equal_calls_both_get_the_grant)
+TEST(I11_two_equal_calls_both_get_the_grant)
 {
     struct fence holder = acquire(clients[0], 5, LONG_TTL_S);
     struct call one, two;
@@ -365,11 +360,10 @@ START_TEST(I11_two_equal_calls_both_get_the_grant)
     ck_assert_int_eq(granted(&one).token, granted(&two).token);
     wait_for_waiters(0);
 }
-END_TEST
 
 /* ---- releases ------------------------------------------------------------ */
 
-START_TEST(I12_release_with_an_old_token_frees_no_lock)
+TEST(I12_release_with_an_old_token_frees_no_lock)
 {
     struct fence old = acquire(clients[0], 5, LONG_TTL_S), f, mixed;
     struct answer a = client_lease_revoke(clients[1], 5);
@@ -389,11 +383,10 @@ START_TEST(I12_release_with_an_old_token_frees_no_lock)
     ck_assert(!release(clients[1], &f));
     ck_assert(!is_held(&f));
 }
-END_TEST
 
 /* ---- waiters that do not get it ------------------------------------------ */
 
-START_TEST(cancelled_waiters_leave_the_queue)
+TEST(cancelled_waiters_leave_the_queue)
 {
     struct fence holder = acquire(clients[0], 5, LONG_TTL_S);
     struct client *lost = client_new(cluster_address(cluster, 1));
@@ -416,9 +409,8 @@ START_TEST(cancelled_waiters_leave_the_queue)
     ck_assert(release(clients[0], &holder));
     ck_assert_int_gt(granted(&third).token, holder.token);
 }
-END_TEST
 
-START_TEST(I7_waiter_with_a_revoked_lease_fails_and_leaves_the_queue)
+TEST(I7_waiter_with_a_revoked_lease_fails_and_leaves_the_queue)
 {
     struct fence holder = acquire(clients[0], 5, LONG_TTL_S);
     struct answer a = client_lease_grant(clients[1], 6, LONG_TTL_S);
@@ -436,9 +428,8 @@ START_TEST(I7_waiter_with_a_revoked_lease_fails_and_leaves_the_queue)
     wait_for_waiters(0);
     ck_assert(is_held(&holder));
 }
-END_TEST
 
-START_TEST(I7_waiter_with_an_expired_lease_fails_and_leaves_the_queue)
+TEST(I7_waiter_with_an_expired_lease_fails_and_leaves_the_queue)
 {
     struct fence holder = acquire(clients[0], 5, LONG_TTL_S);
     struct answer a = client_lease_grant(clients[1], 6, 1);
@@ -452,10 +443,9 @@ START_TEST(I7_waiter_with_an_expired_lease_fails_and_leaves_the_queue)
     wait_for_waiters(0);
     ck_assert(release(clients[0], &holder));
 }
-END_TEST
 
 /* Its lease ended while the member that it waits at was stopped. */
-START_TEST(I7_suspended_member_does_not_grant_a_lock_that_passed_on)
+TEST(I7_suspended_member_does_not_grant_a_lock_that_passed_on)
 {
     struct fence holder = acquire(clients[0], 5, LONG_TTL_S), next;
     size_t leader = cluster_leader(cluster), sleeper = (leader + 1) % 3;
@@ -475,18 +465,16 @@ START_TEST(I7_suspended_member_does_not_grant_a_lock_that_passed_on)
     assert_failed(&waiter.answer, ST_LOCK_LOST);
     ck_assert(release(clients[leader], &next));
 }
-END_TEST
 
-START_TEST(acquire_with_an_unknown_lease_is_rejected)
+TEST(acquire_with_an_unknown_lease_is_rejected)
 {
     struct answer a = client_acquire(
         clients[0], &(struct lock_request){.name = NAME, .lease = 99});
 
     assert_failed(&a, ST_LEASE_NOT_FOUND);
 }
-END_TEST
 
-START_TEST(acquire_fails_after_wait_ms_and_not_before)
+TEST(acquire_fails_after_wait_ms_and_not_before)
 {
     struct fence holder = acquire(clients[0], 5, LONG_TTL_S);
     struct lock_request rq = {
@@ -499,9 +487,8 @@ START_TEST(acquire_fails_after_wait_ms_and_not_before)
     wait_for_waiters(0);
     ck_assert(is_held(&holder));
 }
-END_TEST
 
-START_TEST(acquire_with_try_returns_at_once)
+TEST(acquire_with_try_returns_at_once)
 {
     struct fence holder = acquire(clients[0], 5, LONG_TTL_S);
     struct lock_request rq = {
@@ -520,10 +507,9 @@ START_TEST(acquire_with_try_returns_at_once)
     ck_assert_int_gt(a.acquire->token, holder.token);
     answer_release(&a);
 }
-END_TEST
 
 /* The lease of such a call is the server's to keep alive while it waits. */
-START_TEST(wait_may_be_longer_than_the_ttl)
+TEST(wait_may_be_longer_than_the_ttl)
 {
     struct fence holder = acquire(clients[0], 5, LONG_TTL_S), f;
     struct call call;
@@ -535,11 +521,10 @@ START_TEST(wait_may_be_longer_than_the_ttl)
     f = granted(&call);
     put(clients[2], "after a long wait", &f);
 }
-END_TEST
 
 /* ---- guarded writes ------------------------------------------------------ */
 
-START_TEST(guarded_write_needs_key_and_token_of_the_holder)
+TEST(guarded_write_needs_key_and_token_of_the_holder)
 {
     struct fence holder = acquire(clients[0], 5, LONG_TTL_S), wrong;
     struct call waiter;
@@ -575,9 +560,8 @@ START_TEST(guarded_write_needs_key_and_token_of_the_holder)
     ck_assert_int_eq(a.deleted->deleted, 1);
     answer_release(&a);
 }
-END_TEST
 
-START_TEST(fence_without_key_or_token_is_rejected)
+TEST(fence_without_key_or_token_is_rejected)
 {
     Etcdserverpb__PutRequest rq = ETCDSERVERPB__PUT_REQUEST__INIT;
     struct rpc_metadata halves[] = {
@@ -595,36 +579,8 @@ START_TEST(fence_without_key_or_token_is_rejected)
         assert_failed(&call.answer, ST_BAD_FENCE);
     }
 }
-END_TEST
 
 int main(void)
 {
-    Suite *s = suite_create("fencing");
-    TCase *tc = tcase_create("fencing");
-
-    tcase_add_checked_fixture(tc, set_up, tear_down);
-    tcase_add_test(tc, I8_paused_holder_cannot_write_after_the_next_holder);
-    tcase_add_test(
-        tc, lock_of_a_dead_holder_is_granted_after_its_ttl_and_not_before);
-    tcase_add_test(tc, I9_tokens_rise_over_restarts_and_failovers);
-    tcase_add_test(tc, I11_repeated_acquire_gives_the_same_grant);
-    tcase_add_test(tc,
-                   I11_waiter_that_retries_at_another_member_keeps_its_place);
-    tcase_add_test(tc, I11_two_equal_calls_both_get_the_grant);
-    tcase_add_test(tc, I12_release_with_an_old_token_frees_no_lock);
-    tcase_add_test(tc, cancelled_waiters_leave_the_queue);
-    tcase_add_test(tc,
-                   I7_waiter_with_a_revoked_lease_fails_and_leaves_the_queue);
-    tcase_add_test(tc,
-                   I7_waiter_with_an_expired_lease_fails_and_leaves_the_queue);
-    tcase_add_test(tc,
-                   I7_suspended_member_does_not_grant_a_lock_that_passed_on);
-    tcase_add_test(tc, acquire_with_an_unknown_lease_is_rejected);
-    tcase_add_test(tc, acquire_fails_after_wait_ms_and_not_before);
-    tcase_add_test(tc, acquire_with_try_returns_at_once);
-    tcase_add_test(tc, wait_may_be_longer_than_the_ttl);
-    tcase_add_test(tc, guarded_write_needs_key_and_token_of_the_holder);
-    tcase_add_test(tc, fence_without_key_or_token_is_rejected);
-    suite_add_tcase(s, tc);
-    return program_run(s);
+    return program_run(set_up, tear_down);
 }

@@ -289,7 +289,8 @@ static bool is_done(const struct kind *k)
            cluster_log_has(cluster, 0, "refusing requests from 127.99.99.");
 }
 
-START_TEST(J5_memory_stays_within_the_limit_and_others_are_served)
+TEST(J5_memory_stays_within_the_limit_and_others_are_served,
+     .runs = ARRAY_LENGTH(kinds))
 {
     const struct kind *k = &kinds[_i];
     int n = CLIENTS * k->connections;
@@ -324,7 +325,6 @@ START_TEST(J5_memory_stays_within_the_limit_and_others_are_served)
     buffer_release(&b);
     free(hostile);
 }
-END_TEST
 
 static void setup(void)
 {
@@ -356,13 +356,5 @@ static void teardown(void)
 
 int main(void)
 {
-    Suite *s = suite_create("hostile clients");
-    TCase *tc = tcase_create("hostile clients");
-
-    tcase_add_checked_fixture(tc, setup, teardown);
-    tcase_add_loop_test(tc,
-                        J5_memory_stays_within_the_limit_and_others_are_served,
-                        0, ARRAY_LENGTH(kinds));
-    suite_add_tcase(s, tc);
-    return program_run(s);
+    return program_run(setup, teardown);
 }

@@ -384,7 +384,7 @@ static void teardown(void)
     cluster_free(cluster);
 }
 
-START_TEST(others_write_during_large_reads_watches_and_deletes)
+TEST(others_write_during_large_reads_watches_and_deletes)
 {
     Etcdserverpb__RangeRequest range = all_keys();
     Etcdserverpb__DeleteRangeRequest delete =
@@ -432,10 +432,9 @@ START_TEST(others_write_during_large_reads_watches_and_deletes)
     (void)work_run(&deleted, &delete.base);
     ck_assert_uint_eq(deleted.n, fits ? n_keys : 0);
 }
-END_TEST
 
 /* Of the same connection. */
-START_TEST(events_arrive_while_a_large_range_is_read)
+TEST(events_arrive_while_a_large_range_is_read)
 {
     Etcdserverpb__RangeRequest range = all_keys();
     Etcdserverpb__WatchCreateRequest create =
@@ -484,7 +483,6 @@ START_TEST(events_arrive_while_a_large_range_is_read)
     ck_assert_uint_gt(n, 0);
     connection_close(&c);
 }
-END_TEST
 
 /* Each has a revision of its own. Returns their number: at least n. */
 static size_t put_revisions(size_t n)
@@ -530,7 +528,7 @@ static size_t count_in_order(const ProtobufCMessage *m)
     return rs->n_events;
 }
 
-START_TEST(watcher_far_behind_receives_each_revision_in_order)
+TEST(watcher_far_behind_receives_each_revision_in_order)
 {
     Etcdserverpb__WatchCreateRequest create = from_the_start("k/", "k0");
     Etcdserverpb__WatchRequest rq = ETCDSERVERPB__WATCH_REQUEST__INIT;
@@ -546,7 +544,6 @@ START_TEST(watcher_far_behind_receives_each_revision_in_order)
     ck_assert_int_lt(work_run(&watch, &rq.base), STREAM_MEMORY_MIB);
     ck_assert_uint_eq(watch.n, watch.n_wanted);
 }
-END_TEST
 
 /* All on one stream. */
 struct watches {
@@ -604,7 +601,7 @@ static uint64_t report(const char *what, size_t n, uint64_t start_ms)
     return now_ms;
 }
 
-START_TEST(each_key_has_a_watch_and_all_are_canceled_at_once)
+TEST(each_key_has_a_watch_and_all_are_canceled_at_once)
 {
     struct work watch = watch_of("Watch", 1);
     struct client *writer;
@@ -652,9 +649,8 @@ START_TEST(each_key_has_a_watch_and_all_are_canceled_at_once)
     client_free(writer);
     connection_close(&c);
 }
-END_TEST
 
-START_TEST(all_watchers_of_one_key_receive_each_event)
+TEST(all_watchers_of_one_key_receive_each_event)
 {
     enum { PUTS = 10 };
     struct work watch = watch_of("Watch", WATCHERS * PUTS);
@@ -691,21 +687,10 @@ START_TEST(all_watchers_of_one_key_receive_each_event)
     client_free(writer);
     connection_close(&c);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *s = suite_create("large work");
-    TCase *tc = tcase_create("large work");
-
     n_keys = number_of("KEYS", 20000);
     value_bytes = number_of("VALUE_BYTES", 1000);
-    tcase_add_checked_fixture(tc, NULL, teardown);
-    tcase_add_test(tc, others_write_during_large_reads_watches_and_deletes);
-    tcase_add_test(tc, events_arrive_while_a_large_range_is_read);
-    tcase_add_test(tc, each_key_has_a_watch_and_all_are_canceled_at_once);
-    tcase_add_test(tc, watcher_far_behind_receives_each_revision_in_order);
-    tcase_add_test(tc, all_watchers_of_one_key_receive_each_event);
-    suite_add_tcase(s, tc);
-    return program_run(s);
+    return program_run(NULL, teardown);
 }

@@ -74,7 +74,7 @@ static void assert_answer(struct call *call, const char *value)
  * When it goes on it finds the question, and no word of what others did
  * meanwhile. It has no way to know but its clock.
  */
-START_TEST(E4_paused_leader_serves_no_stale_reads)
+TEST(E4_paused_leader_serves_no_stale_reads)
 {
     struct network *net = network_new(3);
     struct cluster *c = up(with, with, net);
@@ -113,10 +113,9 @@ START_TEST(E4_paused_leader_serves_no_stale_reads)
     cluster_free(c);
     network_free(net);
 }
-END_TEST
 
 /* The leader serves reads as its flag says, and waits as the log says. */
-START_TEST(E4_lease_reads_can_be_enabled_member_by_member)
+TEST(E4_lease_reads_can_be_enabled_member_by_member)
 {
     struct cluster *c = up(with, without, NULL);
     char value[16];
@@ -148,15 +147,8 @@ START_TEST(E4_lease_reads_can_be_enabled_member_by_member)
     cluster_settle(c);
     cluster_free(c);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *s = suite_create("lease_reads");
-    TCase *tc = tcase_create("lease_reads");
-
-    tcase_add_test(tc, E4_paused_leader_serves_no_stale_reads);
-    tcase_add_test(tc, E4_lease_reads_can_be_enabled_member_by_member);
-    suite_add_tcase(s, tc);
-    return program_run(s);
+    return program_run(NULL, NULL);
 }

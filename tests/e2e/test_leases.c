@@ -229,7 +229,7 @@ static void write_until_they_are_gone(struct client *client,
     printf("all are gone after %" PRIu64 " ms\n", boot_ms() - start_ms);
 }
 
-START_TEST(I13_many_leases_that_expire_at_once_cause_no_election)
+TEST(I13_many_leases_that_expire_at_once_cause_no_election, .tags = "many")
 {
     const char *leases = getenv("LEASES");
     int64_t n = leases != NULL ? strtoll(leases, NULL, 10) : 10000;
@@ -264,7 +264,6 @@ START_TEST(I13_many_leases_that_expire_at_once_cause_no_election)
     client_free(list);
     cluster_free(cluster);
 }
-END_TEST
 
 static void start_put(struct call *call, struct client *client, int64_t i,
                       uint64_t unused)
@@ -282,7 +281,7 @@ static void start_put(struct call *call, struct client *client, int64_t i,
 
 /* KEYS=150000 for more. Other writes wait for the revoke, and heartbeats do
  * not. */
-START_TEST(end_of_a_lease_with_many_keys_causes_no_election)
+TEST(end_of_a_lease_with_many_keys_causes_no_election, .tags = "many")
 {
     const char *keys = getenv("KEYS");
     int64_t n = keys != NULL ? strtoll(keys, NULL, 10) : 5000;
@@ -329,7 +328,6 @@ START_TEST(end_of_a_lease_with_many_keys_causes_no_election)
     client_free(other);
     cluster_free(cluster);
 }
-END_TEST
 
 /* ---- keepalives and writes ----------------------------------------------- */
 
@@ -363,7 +361,7 @@ static void renew(struct client *owner, int64_t lease)
 
 /* Of two clients at the same member, one sends many large writes. Some of them
  * may time out on a slow machine. */
-START_TEST(I13_keepalive_overtakes_writes)
+TEST(I13_keepalive_overtakes_writes, .runs = 2)
 {
     static struct call writes[WRITES];
     struct client *writer, *owner;
@@ -394,18 +392,8 @@ START_TEST(I13_keepalive_overtakes_writes)
     client_free(owner);
     cluster_free(cluster);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *s = suite_create("leases");
-    TCase *many = tcase_create("many"),
-          *keepalives = tcase_create("keepalives");
-
-    tcase_add_test(many, I13_many_leases_that_expire_at_once_cause_no_election);
-    tcase_add_test(many, end_of_a_lease_with_many_keys_causes_no_election);
-    tcase_add_loop_test(keepalives, I13_keepalive_overtakes_writes, 0, 2);
-    suite_add_tcase(s, many);
-    suite_add_tcase(s, keepalives);
-    return program_run(s);
+    return program_run(NULL, NULL);
 }

@@ -85,7 +85,7 @@ static enum pawl_status read_stream(struct reader *r)
     return pawl_get_stream(p, pawl_text(""), &o, on_piece, r);
 }
 
-START_TEST(stream_has_each_key_once_or_fails)
+TEST(stream_has_each_key_once_or_fails)
 {
     static char value[VALUE_BYTES];
     struct reader all = {.after_first_piece = READ_ALL};
@@ -104,11 +104,10 @@ START_TEST(stream_has_each_key_once_or_fails)
     ck_assert_uint_eq(stopped.n_pieces, 1);
     ck_assert_int_eq(read_stream(&broken), PAWL_UNAVAILABLE);
 }
-END_TEST
 
 /* ---- transactions, watches, elections ------------------------------------ */
 
-START_TEST(nested_transaction_has_its_own_comparisons_and_result)
+TEST(nested_transaction_has_its_own_comparisons_and_result)
 {
     struct pawl_txn *t = pawl_txn_new(), *nested = pawl_txn_new();
     const struct pawl_txn_result *inner;
@@ -129,10 +128,9 @@ START_TEST(nested_transaction_has_its_own_comparisons_and_result)
     pawl_free(r);
     pawl_txn_free(t);
 }
-END_TEST
 
 /* The first request is made before the watch has a connection. */
-START_TEST(requested_progress_has_the_revision_of_the_store)
+TEST(requested_progress_has_the_revision_of_the_store)
 {
     struct pawl_watch *w;
 
@@ -149,7 +147,6 @@ START_TEST(requested_progress_has_the_revision_of_the_store)
     }
     pawl_watch_stop(w);
 }
-END_TEST
 
 static struct pawl_watch_result *next_of(struct pawl_watch *w)
 {
@@ -165,7 +162,7 @@ static void put(const char *key, const char *value)
 }
 
 /* The server drops the request, as it does for a watch that is behind. */
-START_TEST(progress_that_is_requested_too_early_is_reported_later)
+TEST(progress_that_is_requested_too_early_is_reported_later)
 {
     struct pawl_watch_options o = {.revision = 3};
     struct pawl_watch_result *r;
@@ -182,7 +179,6 @@ START_TEST(progress_that_is_requested_too_early_is_reported_later)
     pawl_free(r);
     pawl_watch_stop(w);
 }
-END_TEST
 
 /* The next result, as text. */
 static void expect(struct pawl_watch *w, const char *expected)
@@ -201,7 +197,7 @@ static void expect(struct pawl_watch *w, const char *expected)
     pawl_free(r);
 }
 
-START_TEST(watch_with_current_keys_reads_them_first_and_after_a_compaction)
+TEST(watch_with_current_keys_reads_them_first_and_after_a_compaction)
 {
     struct pawl_watch_options o = {.prefix = true, .current_keys = true};
     struct pawl_watch *none, *some, *late;
@@ -226,7 +222,6 @@ START_TEST(watch_with_current_keys_reads_them_first_and_after_a_compaction)
     pawl_watch_stop(some);
     pawl_watch_stop(late);
 }
-END_TEST
 
 static size_t allocated_bytes(void)
 {
@@ -235,7 +230,7 @@ static size_t allocated_bytes(void)
     return m.uordblks + m.hblkhd;
 }
 
-START_TEST(watch_that_is_not_read_holds_few_large_values)
+TEST(watch_that_is_not_read_holds_few_large_values)
 {
     static char value[VALUE_BYTES + 1];
     struct pawl_watch_options o = {.revision = 1};
@@ -257,9 +252,8 @@ START_TEST(watch_that_is_not_read_holds_few_large_values)
     }
     pawl_watch_stop(w);
 }
-END_TEST
 
-START_TEST(proclaim_changes_the_value_only_while_the_candidate_leads)
+TEST(proclaim_changes_the_value_only_while_the_candidate_leads)
 {
     struct pawl_lock_options o = {.ttl_s = 600};
     struct pawl_lock_result *won;
@@ -277,7 +271,6 @@ START_TEST(proclaim_changes_the_value_only_while_the_candidate_leads)
     pawl_free(leader);
     pawl_free(won);
 }
-END_TEST
 
 static void await_loss(struct pawl_keepalive *k)
 {
@@ -289,7 +282,7 @@ static void await_loss(struct pawl_keepalive *k)
 }
 
 /* The revision after the token is compacted, as after a long wait. */
-START_TEST(keepalive_of_a_lock_is_lost_with_its_key)
+TEST(keepalive_of_a_lock_is_lost_with_its_key)
 {
     struct pawl_lock_options o = {.ttl_s = 3600};
     struct pawl_lock_result *first, *again;
@@ -313,7 +306,6 @@ START_TEST(keepalive_of_a_lock_is_lost_with_its_key)
     pawl_free(first);
     pawl_free(again);
 }
-END_TEST
 
 static struct pawl_hold *hold(const char *name, struct pawl_lock_options o)
 {
@@ -343,7 +335,7 @@ static int64_t ttl_of(int64_t lease)
     return ttl_s;
 }
 
-START_TEST(release_of_a_hold_leaves_neither_key_nor_lease)
+TEST(release_of_a_hold_leaves_neither_key_nor_lease)
 {
     struct pawl_lock_options o = {.delay_s = 3600};
     struct pawl_hold *h = hold("l", o);
@@ -356,10 +348,9 @@ START_TEST(release_of_a_hold_leaves_neither_key_nor_lease)
     o.try_only = true; /* the delay is for failures only */
     assert_ok(pawl_hold_release(p, hold("l", o)));
 }
-END_TEST
 
 /* The member is gone for longer than the TTL, and is back for the release. */
-START_TEST(lock_with_a_delay_stays_taken_after_its_holder_has_lost_it)
+TEST(lock_with_a_delay_stays_taken_after_its_holder_has_lost_it)
 {
     struct pawl_hold *h =
         hold("l", (struct pawl_lock_options){.ttl_s = 1, .delay_s = 3600});
@@ -374,10 +365,9 @@ START_TEST(lock_with_a_delay_stays_taken_after_its_holder_has_lost_it)
     ck_assert_int_eq(pawl_lock_acquire(p, pawl_text("l"), &try, NULL),
                      PAWL_NOT_ACQUIRED);
 }
-END_TEST
 
 /* Until the first renewal, it counts on half of the TTL. */
-START_TEST(holder_does_not_count_on_the_delay)
+TEST(holder_does_not_count_on_the_delay)
 {
     struct pawl_hold *h =
         hold("l", (struct pawl_lock_options){.ttl_s = 1000, .delay_s = 1000});
@@ -387,9 +377,8 @@ START_TEST(holder_does_not_count_on_the_delay)
     ck_assert_int_gt(ttl_of(h->lock->lease), 1000);
     assert_ok(pawl_hold_release(p, h));
 }
-END_TEST
 
-START_TEST(J1_break_ends_one_grant_however_often_it_is_repeated)
+TEST(J1_break_ends_one_grant_however_often_it_is_repeated)
 {
     struct pawl_hold *h = hold("l", (struct pawl_lock_options){0});
     struct pawl_lock_options same_key = {.lease = h->lock->lease};
@@ -410,9 +399,8 @@ START_TEST(J1_break_ends_one_grant_however_often_it_is_repeated)
     ck_assert_ptr_nonnull(strstr(pawl_error(p), "was broken by 127.0.0.1:"));
     ck_assert_ptr_nonnull(strstr(pawl_error(p), ": a b"));
 }
-END_TEST
 
-START_TEST(J2_lock_call_does_not_grant_an_ended_lease_again)
+TEST(J2_lock_call_does_not_grant_an_ended_lease_again)
 {
     struct pawl_lock_options o = {.lease = 7};
 
@@ -422,10 +410,9 @@ START_TEST(J2_lock_call_does_not_grant_an_ended_lease_again)
     ck_assert_int_eq(pawl_lock_acquire(p, pawl_text("l"), &o, NULL),
                      PAWL_NOT_FOUND);
 }
-END_TEST
 
 /* A resource that refused all but the highest token would refuse the first. */
-START_TEST(holder_token_is_that_of_the_oldest_holder)
+TEST(holder_token_is_that_of_the_oldest_holder)
 {
     const struct pawl_lock_options o = {.permits = 2, .try_only = true};
     struct pawl_hold *first = hold("l", o), *second = hold("l", o), *third;
@@ -442,7 +429,6 @@ START_TEST(holder_token_is_that_of_the_oldest_holder)
     assert_ok(pawl_hold_release(p, first));
     assert_ok(pawl_hold_release(p, third));
 }
-END_TEST
 
 static size_t queue_length(void)
 {
@@ -462,7 +448,7 @@ static bool wait_is_over(const struct pawl_waiter *w, int timeout_ms)
     return poll(&ready, 1, timeout_ms) == 1;
 }
 
-START_TEST(waiters_get_the_lock_in_their_order_unless_they_leave)
+TEST(waiters_get_the_lock_in_their_order_unless_they_leave)
 {
     const struct pawl_lock_options o = {.ttl_s = 3600, .wait_ms = -1};
     struct pawl_hold *h = hold("l", o), *none;
@@ -500,11 +486,10 @@ START_TEST(waiters_get_the_lock_in_their_order_unless_they_leave)
     ck_assert_ptr_nonnull(strstr(pawl_error(p), "the lock is held by"));
     assert_ok(pawl_hold_release(p, h));
 }
-END_TEST
 
 #define LOCKS 3000 /* more than one step of a list has */
 
-START_TEST(lists_have_each_lock_once_up_to_their_limit)
+TEST(lists_have_each_lock_once_up_to_their_limit)
 {
     struct pawl_put_options o = {.lease = 1};
     struct pawl_lock_list_result *r;
@@ -535,33 +520,8 @@ START_TEST(lists_have_each_lock_once_up_to_their_limit)
     ck_assert(r->n_locks == 9 && r->more);
     pawl_free(r);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *s = suite_create("libpawl");
-    TCase *tc = tcase_create("libpawl");
-
-    tcase_add_checked_fixture(tc, setup, teardown);
-    tcase_add_test(tc, stream_has_each_key_once_or_fails);
-    tcase_add_test(tc, nested_transaction_has_its_own_comparisons_and_result);
-    tcase_add_test(tc, requested_progress_has_the_revision_of_the_store);
-    tcase_add_test(tc, progress_that_is_requested_too_early_is_reported_later);
-    tcase_add_test(
-        tc, watch_with_current_keys_reads_them_first_and_after_a_compaction);
-    tcase_add_test(tc, watch_that_is_not_read_holds_few_large_values);
-    tcase_add_test(tc,
-                   proclaim_changes_the_value_only_while_the_candidate_leads);
-    tcase_add_test(tc, keepalive_of_a_lock_is_lost_with_its_key);
-    tcase_add_test(tc, release_of_a_hold_leaves_neither_key_nor_lease);
-    tcase_add_test(tc,
-                   lock_with_a_delay_stays_taken_after_its_holder_has_lost_it);
-    tcase_add_test(tc, holder_does_not_count_on_the_delay);
-    tcase_add_test(tc, J1_break_ends_one_grant_however_often_it_is_repeated);
-    tcase_add_test(tc, J2_lock_call_does_not_grant_an_ended_lease_again);
-    tcase_add_test(tc, holder_token_is_that_of_the_oldest_holder);
-    tcase_add_test(tc, waiters_get_the_lock_in_their_order_unless_they_leave);
-    tcase_add_test(tc, lists_have_each_lock_once_up_to_their_limit);
-    suite_add_tcase(s, tc);
-    return program_run(s);
+    return program_run(setup, teardown);
 }

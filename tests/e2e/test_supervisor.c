@@ -143,6 +143,7 @@ static void stop_cluster(void)
 
 static void setup(void)
 {
+    start_cluster();
     p = pawl_open(
         &(struct pawl_options){.endpoints = cluster_address(cluster, 0),
                                .connect_timeout_ms = (uint32_t)PATIENCE_MS,
@@ -154,6 +155,7 @@ static void setup(void)
 static void teardown(void)
 {
     pawl_close(p);
+    stop_cluster();
 }
 
 /* As 'unshare --pid --fork --mount-proc' does. */
@@ -389,7 +391,8 @@ static void send_signal(int signal, bool has_lock)
     assert_waits_for_worker(has_lock, has_lock ? COMMAND_CODE : 128 + signal);
 }
 
-START_TEST(lock_is_held_until_the_whole_process_tree_has_ended)
+TEST(lock_is_held_until_the_whole_process_tree_has_ended,
+     .runs = VERBS_AND_EVENTS * ARRAY_LENGTH(shapes) * 2)
 {
     size_t i = (size_t)_i;
     bool is_init = i % 2 == 1;
@@ -430,10 +433,9 @@ START_TEST(lock_is_held_until_the_whole_process_tree_has_ended)
         break;
     }
 }
-END_TEST
 
 /* The command succeeds, so watch goes on, and the worker is an orphan. */
-START_TEST(orphans_are_reaped_as_pid_1)
+TEST(orphans_are_reaped_as_pid_1)
 {
     char *words =
         mem_printf("watch %s --rev %lld -- sh -c '%s %s daemon; true'", name,
@@ -453,7 +455,6 @@ START_TEST(orphans_are_reaped_as_pid_1)
     kill(ctl, SIGTERM);
     assert_ctl_ends_with(128 + SIGTERM);
 }
-END_TEST
 
 /* ---- verbs that run for ever --------------------------------------------- */
 
@@ -472,7 +473,8 @@ static const struct {
     {"lock $n-held -- true", false},
 };
 
-START_TEST(endless_verb_survives_sigusr1_and_ends_on_sigterm_or_sigint)
+TEST(endless_verb_survives_sigusr1_and_ends_on_sigterm_or_sigint,
+     .runs = ARRAY_LENGTH(endless) * 4)
 {
     bool is_init = _i % 2 == 1;
     int signal = _i / 2 % 2 == 0 ? SIGTERM : SIGINT;
@@ -500,28 +502,13 @@ START_TEST(endless_verb_survives_sigusr1_and_ends_on_sigterm_or_sigint)
     assert_ctl_ends_with(endless[_i / 4].exits_with_0 ? 0 : 128 + signal);
     ck_assert_msg(!check_lock(NULL), "%s: the lock stays", row);
 }
-END_TEST
 
 int main(int argc, char **argv)
 {
-    Suite *s;
-    TCase *tc;
-
     if (argc == 3) {
         be_command(argv[1], argv[2]);
     }
     /* SIGQUIT ends watch. */
     setrlimit(RLIMIT_CORE, &(struct rlimit){0, 0});
-    s = suite_create("supervisor");
-    tc = tcase_create("supervisor");
-    tcase_add_unchecked_fixture(tc, start_cluster, stop_cluster);
-    tcase_add_checked_fixture(tc, setup, teardown);
-    tcase_add_loop_test(tc, lock_is_held_until_the_whole_process_tree_has_ended,
-                        0, VERBS_AND_EVENTS * ARRAY_LENGTH(shapes) * 2);
-    tcase_add_test(tc, orphans_are_reaped_as_pid_1);
-    tcase_add_loop_test(
-        tc, endless_verb_survives_sigusr1_and_ends_on_sigterm_or_sigint, 0,
-        ARRAY_LENGTH(endless) * 4);
-    suite_add_tcase(s, tc);
-    return program_run(s);
+    return program_run(setup, teardown);
 }

@@ -426,7 +426,8 @@ static void start_member(void)
     gateway_set_service(gateway, member.daemon->service);
 }
 
-START_TEST(J6_memory_for_slow_clients_is_counted_and_limited)
+TEST(J6_memory_for_slow_clients_is_counted_and_limited,
+     .runs = ARRAY_LENGTH(shapes), .timeout_s = 1200)
 {
     shape = &shapes[_i];
     for (size_t i = 0; i < LONG_KEY; i++) {
@@ -473,7 +474,6 @@ START_TEST(J6_memory_for_slow_clients_is_counted_and_limited)
         (void)run_round();
     }
 }
-END_TEST
 
 static int remove_file(const char *path, const struct stat *status, int type,
                        struct FTW *place)
@@ -487,8 +487,6 @@ static int remove_file(const char *path, const struct stat *status, int type,
 int main(void)
 {
     const char *base = getenv("TMPDIR");
-    Suite *suite = suite_create("memory");
-    TCase *tc = tcase_create("memory");
     struct rlimit files;
     int status;
 
@@ -501,11 +499,7 @@ int main(void)
     files.rlim_cur = files.rlim_max; /* both ends of each connection */
     (void)setrlimit(RLIMIT_NOFILE, &files);
     signal(SIGPIPE, SIG_IGN);
-    tcase_set_timeout(tc, 1200); /* only for a test that hangs */
-    tcase_add_loop_test(tc, J6_memory_for_slow_clients_is_counted_and_limited,
-                        0, ARRAY_LENGTH(shapes));
-    suite_add_tcase(suite, tc);
-    status = suite_main(suite);
+    status = suite_run(NULL, NULL);
     nftw(directory, remove_file, 8, FTW_DEPTH | FTW_PHYS);
     free(directory);
     return status;

@@ -2,9 +2,10 @@
  * test_config.c - members, quorums, their encoding and their roll-back.
  */
 #include "raft/internal.h"
-#include "tests/raft/suite.h"
 
 #include <string.h>
+
+#include "tests/suite.h"
 
 static struct raft_server five[] = {
     {1, RAFT_VOTER},   {2, RAFT_VOTER}, {4, RAFT_VOTER},
@@ -16,7 +17,7 @@ static struct raft_configuration of(size_t n)
     return (struct raft_configuration){.servers = five, .n_servers = n};
 }
 
-START_TEST(encoded_configuration_is_decoded)
+TEST(encoded_configuration_is_decoded)
 {
     struct raft_configuration c = of(5), d;
     uint8_t extra[] = {1, 2, 3}, *data;
@@ -34,9 +35,8 @@ START_TEST(encoded_configuration_is_decoded)
     raft_configuration_release(&d);
     raft_mem_free(data);
 }
-END_TEST
 
-START_TEST(encoding_includes_the_lease)
+TEST(encoding_includes_the_lease)
 {
     struct raft_configuration c = of(2), d;
     uint8_t extra[] = {7}, *data;
@@ -57,9 +57,8 @@ START_TEST(encoding_includes_the_lease)
     ck_assert(!raft_configuration_decode(&d, data, size));
     raft_mem_free(data);
 }
-END_TEST
 
-START_TEST(encoding_is_the_same_on_all_machines)
+TEST(encoding_is_the_same_on_all_machines)
 {
     static const uint8_t expected[] = {1, 1, 0, 0, 0, 1, 0, 0, 0,
                                        0, 0, 0, 0, 1, 0, 0, 0, 0};
@@ -71,7 +70,6 @@ START_TEST(encoding_is_the_same_on_all_machines)
     ck_assert_mem_eq(data, expected, size);
     raft_mem_free(data);
 }
-END_TEST
 
 /* There is one form only: what decodes would be encoded like that. */
 static void check_is_canonical(const uint8_t *data, size_t size)
@@ -90,7 +88,7 @@ static void check_is_canonical(const uint8_t *data, size_t size)
 }
 
 /* Every cut, and every byte set to every value. */
-START_TEST(malformed_encoding_is_rejected)
+TEST(malformed_encoding_is_rejected)
 {
     struct raft_configuration c = of(5), d;
     size_t size;
@@ -115,9 +113,8 @@ START_TEST(malformed_encoding_is_rejected)
     }
     raft_mem_free(data);
 }
-END_TEST
 
-START_TEST(unordered_and_duplicate_ids_are_rejected)
+TEST(unordered_and_duplicate_ids_are_rejected)
 {
     struct raft_configuration c = of(2), d;
     size_t size;
@@ -134,9 +131,8 @@ START_TEST(unordered_and_duplicate_ids_are_rejected)
     ck_assert(!raft_configuration_decode(&d, data, size));
     raft_mem_free(data);
 }
-END_TEST
 
-START_TEST(A16_learners_are_not_counted)
+TEST(A16_learners_are_not_counted)
 {
     static const uint8_t two_and_learner[] = {1, 1, 0, 1, 0};
     static const uint8_t three[] = {1, 1, 0, 0, 1};
@@ -152,10 +148,9 @@ START_TEST(A16_learners_are_not_counted)
     ck_assert(!config_is_quorum(&nobody, three));
     ck_assert(!config_is_sole_voter(&nobody, 1));
 }
-END_TEST
 
 /* Of these ids: voters 1, 2 and 9, learners 3 and 4 in the former one. */
-START_TEST(quorum_of_ids_is_recognized)
+TEST(quorum_of_ids_is_recognized)
 {
     struct raft_server servers[] = {{1, RAFT_VOTER_LEAVING},
                                     {2, RAFT_VOTER},
@@ -169,7 +164,6 @@ START_TEST(quorum_of_ids_is_recognized)
     ck_assert(!raft_configuration_is_quorum(&c, old, 3));
     ck_assert(!raft_configuration_is_quorum(&c, strangers, 2));
 }
-END_TEST
 
 static const struct {
     size_t n;
@@ -185,7 +179,8 @@ static const struct {
     {5, {9, 1, 8, 99, 0}, 1, "three of four, one far behind"},
 };
 
-START_TEST(quorum_value_is_the_highest_of_a_majority)
+TEST(quorum_value_is_the_highest_of_a_majority,
+     .runs = sizeof(quorums) / sizeof(quorums[0]))
 {
     struct raft_configuration c = of(quorums[_i].n);
     uint64_t scratch[5];
@@ -194,7 +189,6 @@ START_TEST(quorum_value_is_the_highest_of_a_majority)
                       quorums[_i].quorum,
                   "%s", quorums[_i].why);
 }
-END_TEST
 
 /* {1, 2, 3} becomes {1, 4, 5, 6l, 2l}: 6 learns, 2 and 3 count in the old half
  * only, 4 and 5 in the new one. */
@@ -217,7 +211,8 @@ static const struct {
     {{9, 3, 0, 5, 0, 0}, 3, "the other way round"},
 };
 
-START_TEST(C6_joint_quorum_needs_both_majorities)
+TEST(C6_joint_quorum_needs_both_majorities,
+     .runs = sizeof(joint_quorums) / sizeof(joint_quorums[0]))
 {
     uint64_t scratch[6];
     uint8_t marks[6];
@@ -233,9 +228,8 @@ START_TEST(C6_joint_quorum_needs_both_majorities)
                       (joint_quorums[_i].quorum > 0),
                   "%s", joint_quorums[_i].why);
 }
-END_TEST
 
-START_TEST(C6_joint_configuration_is_encoded_and_left)
+TEST(C6_joint_configuration_is_encoded_and_left)
 {
     struct raft_configuration d, next;
     size_t size;
@@ -253,9 +247,8 @@ START_TEST(C6_joint_configuration_is_encoded_and_left)
     raft_configuration_release(&d);
     raft_mem_free(data);
 }
-END_TEST
 
-START_TEST(C6_joint_roles_tell_present_and_future_voters)
+TEST(C6_joint_roles_tell_present_and_future_voters)
 {
     ck_assert(config_is_voter(&joint, 2));
     ck_assert(!config_stays_voter(&joint, 2));
@@ -266,9 +259,8 @@ START_TEST(C6_joint_roles_tell_present_and_future_voters)
     ck_assert(!config_is_voter(&joint, 6));
     ck_assert(!config_is_sole_voter(&joint, 1));
 }
-END_TEST
 
-START_TEST(equal_configurations_have_equal_members_roles_and_extra)
+TEST(equal_configurations_have_equal_members_roles_and_extra)
 {
     struct raft_configuration a = of(3), b = of(3);
     uint8_t one[] = {1}, two[] = {2};
@@ -286,7 +278,6 @@ START_TEST(equal_configurations_have_equal_members_roles_and_extra)
     b.extra = one;
     ck_assert(config_is_equal(&a, &b));
 }
-END_TEST
 
 static void push(struct config_history *h, raft_index index, size_t n)
 {
@@ -296,7 +287,7 @@ static void push(struct config_history *h, raft_index index, size_t n)
     config_history_push(h, index, &copy);
 }
 
-START_TEST(B14_C3_truncation_restores_the_older_configuration)
+TEST(B14_C3_truncation_restores_the_older_configuration)
 {
     struct config_history h;
 
@@ -310,9 +301,8 @@ START_TEST(B14_C3_truncation_restores_the_older_configuration)
     ck_assert_uint_eq(config_history_newest(&h)->n_servers, 3);
     config_history_release(&h);
 }
-END_TEST
 
-START_TEST(compaction_keeps_the_configuration_as_of_its_index)
+TEST(compaction_keeps_the_configuration_as_of_its_index)
 {
     struct config_history h;
 
@@ -327,9 +317,8 @@ START_TEST(compaction_keeps_the_configuration_as_of_its_index)
     ck_assert_uint_eq(config_history_newest(&h)->n_servers, 4);
     config_history_release(&h);
 }
-END_TEST
 
-START_TEST(C4_configuration_as_of_an_index_is_the_last_before_it)
+TEST(C4_configuration_as_of_an_index_is_the_last_before_it)
 {
     struct config_history h;
 
@@ -343,9 +332,8 @@ START_TEST(C4_configuration_as_of_an_index_is_the_last_before_it)
     ck_assert_uint_eq(config_history_index_at(&h, 99), 5);
     config_history_release(&h);
 }
-END_TEST
 
-START_TEST(C4_restore_keeps_configurations_of_remaining_entries)
+TEST(C4_restore_keeps_configurations_of_remaining_entries)
 {
     struct raft_configuration two = of(2);
     struct config_history h;
@@ -363,9 +351,8 @@ START_TEST(C4_restore_keeps_configurations_of_remaining_entries)
     ck_assert_uint_eq(config_history_newest_index(&h), 8);
     config_history_release(&h);
 }
-END_TEST
 
-START_TEST(configurations_between_two_indexes_are_found)
+TEST(configurations_between_two_indexes_are_found)
 {
     struct config_history h;
 
@@ -379,32 +366,8 @@ START_TEST(configurations_between_two_indexes_are_found)
     ck_assert(!config_history_within(&h, 5, 9));
     config_history_release(&h);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *suite = suite_create("config");
-    TCase *t = tcase_create("config");
-
-    tcase_add_test(t, encoded_configuration_is_decoded);
-    tcase_add_test(t, encoding_includes_the_lease);
-    tcase_add_test(t, encoding_is_the_same_on_all_machines);
-    tcase_add_test(t, malformed_encoding_is_rejected);
-    tcase_add_test(t, unordered_and_duplicate_ids_are_rejected);
-    tcase_add_test(t, A16_learners_are_not_counted);
-    tcase_add_test(t, quorum_of_ids_is_recognized);
-    tcase_add_loop_test(t, quorum_value_is_the_highest_of_a_majority, 0,
-                        sizeof(quorums) / sizeof(quorums[0]));
-    tcase_add_test(t, B14_C3_truncation_restores_the_older_configuration);
-    tcase_add_test(t, compaction_keeps_the_configuration_as_of_its_index);
-    tcase_add_loop_test(t, C6_joint_quorum_needs_both_majorities, 0,
-                        sizeof(joint_quorums) / sizeof(joint_quorums[0]));
-    tcase_add_test(t, C6_joint_configuration_is_encoded_and_left);
-    tcase_add_test(t, C6_joint_roles_tell_present_and_future_voters);
-    tcase_add_test(t, equal_configurations_have_equal_members_roles_and_extra);
-    tcase_add_test(t, C4_configuration_as_of_an_index_is_the_last_before_it);
-    tcase_add_test(t, C4_restore_keeps_configurations_of_remaining_entries);
-    tcase_add_test(t, configurations_between_two_indexes_are_found);
-    suite_add_tcase(suite, t);
-    return suite_run(suite);
+    return suite_run(NULL, NULL);
 }

@@ -3,7 +3,7 @@
  * Conversations of several are in data/A*.txt.
  */
 #include "tests/raft/single.h"
-#include "tests/raft/suite.h"
+#include "tests/suite.h"
 
 static struct single s;
 
@@ -53,7 +53,7 @@ static unsigned ticks_until_campaign(void)
     return n;
 }
 
-START_TEST(election_timeout_is_random_each_time)
+TEST(election_timeout_is_random_each_time)
 {
     bool seen[21] = {false};
     unsigned n_seen = 0;
@@ -69,9 +69,8 @@ START_TEST(election_timeout_is_random_each_time)
     }
     ck_assert_uint_eq(n_seen, 10);
 }
-END_TEST
 
-START_TEST(A1_vote_is_sent_when_it_is_synced)
+TEST(A1_vote_is_sent_when_it_is_synced)
 {
     (void)single_step(&s, ask(RAFT_REQUEST_VOTE, 2, 5, 1, 1));
     ck_assert_uint_eq(raft_voted_for(s.raft), 2);
@@ -79,9 +78,8 @@ START_TEST(A1_vote_is_sent_when_it_is_synced)
     single_sync(&s);
     ck_assert(!single_expect_sent(&s, RAFT_REQUEST_VOTE_RESPONSE, 2)->reject);
 }
-END_TEST
 
-START_TEST(A1_lost_vote_was_never_sent)
+TEST(A1_lost_vote_was_never_sent)
 {
     (void)single_step(&s, ask(RAFT_REQUEST_VOTE, 2, 5, 1, 1));
     single_restart(&s);
@@ -90,9 +88,8 @@ START_TEST(A1_lost_vote_was_never_sent)
     single_sync(&s);
     ck_assert(!single_expect_sent(&s, RAFT_REQUEST_VOTE_RESPONSE, 3)->reject);
 }
-END_TEST
 
-START_TEST(O2_one_vote_a_term_also_after_a_restart)
+TEST(O2_one_vote_a_term_also_after_a_restart)
 {
     (void)single_step(&s, ask(RAFT_REQUEST_VOTE, 2, 5, 1, 1));
     single_sync(&s);
@@ -104,9 +101,8 @@ START_TEST(O2_one_vote_a_term_also_after_a_restart)
     (void)single_step(&s, ask(RAFT_REQUEST_VOTE, 2, 5, 1, 1)); /* again */
     ck_assert(!single_expect_sent(&s, RAFT_REQUEST_VOTE_RESPONSE, 2)->reject);
 }
-END_TEST
 
-START_TEST(A2_term_and_vote_are_one_write)
+TEST(A2_term_and_vote_are_one_write)
 {
     struct raft_ready rd;
     struct raft_message m = ask(RAFT_REQUEST_VOTE, 2, 5, 1, 1);
@@ -120,9 +116,8 @@ START_TEST(A2_term_and_vote_are_one_write)
     raft_advance(s.raft);
     ck_assert(!raft_ready(s.raft, &rd));
 }
-END_TEST
 
-START_TEST(A4_pre_vote_touches_neither_term_nor_vote)
+TEST(A4_pre_vote_touches_neither_term_nor_vote)
 {
     (void)single_step(&s, ask(RAFT_REQUEST_VOTE, 2, 5, 1, 1));
     single_sync(&s);
@@ -137,7 +132,6 @@ START_TEST(A4_pre_vote_touches_neither_term_nor_vote)
     (void)single_step(&s, ask(RAFT_REQUEST_VOTE, 3, 5, 1, 1));
     ck_assert(single_expect_sent(&s, RAFT_REQUEST_VOTE_RESPONSE, 3)->reject);
 }
-END_TEST
 
 static const struct {
     raft_term term;
@@ -153,7 +147,7 @@ static const struct {
     {3, 9, 1, false, "older log"},
 };
 
-START_TEST(pre_vote_is_granted_to)
+TEST(pre_vote_is_granted_to, .runs = sizeof(pre_votes) / sizeof(pre_votes[0]))
 {
     const struct raft_message *answer;
 
@@ -168,7 +162,6 @@ START_TEST(pre_vote_is_granted_to)
     ck_assert_uint_eq(answer->term,
                       pre_votes[_i].granted ? pre_votes[_i].term : 2);
 }
-END_TEST
 
 static const struct {
     raft_index log_index;
@@ -182,7 +175,7 @@ static const struct {
     {9, 1, false, "older log"},
 };
 
-START_TEST(A5_vote_needs_an_up_to_date_log)
+TEST(A5_vote_needs_an_up_to_date_log, .runs = sizeof(votes) / sizeof(votes[0]))
 {
     (void)single_append(&s, 2, 2, 1, 1, "222", 1);
     single_sync(&s);
@@ -197,10 +190,9 @@ START_TEST(A5_vote_needs_an_up_to_date_log)
         "%s", votes[_i].why);
     ck_assert_uint_eq(raft_voted_for(s.raft), votes[_i].granted ? 3 : 0);
 }
-END_TEST
 
 /* Else it would lead for ever in a term that is gone for us. */
-START_TEST(A7_leader_of_an_older_term_gets_a_response)
+TEST(A7_leader_of_an_older_term_gets_a_response)
 {
     ck_assert_int_eq(heartbeat(2, 7), RAFT_OK);
     single_sync(&s);
@@ -213,9 +205,8 @@ START_TEST(A7_leader_of_an_older_term_gets_a_response)
     ck_assert_uint_eq(raft_last_index(s.raft), 1);
     ck_assert_uint_eq(raft_leader(s.raft), 2);
 }
-END_TEST
 
-START_TEST(A7_rejection_with_a_newer_term_updates_the_term)
+TEST(A7_rejection_with_a_newer_term_updates_the_term)
 {
     (void)ticks_until_campaign();
     (void)single_step(&s, (struct raft_message){.type = RAFT_PRE_VOTE_RESPONSE,
@@ -225,9 +216,8 @@ START_TEST(A7_rejection_with_a_newer_term_updates_the_term)
     ck_assert_int_eq(raft_role(s.raft), RAFT_FOLLOWER);
     ck_assert_uint_eq(raft_current_term(s.raft), 7);
 }
-END_TEST
 
-START_TEST(A12_votes_are_rejected_while_a_leader_is_active)
+TEST(A12_votes_are_rejected_while_a_leader_is_active)
 {
     ck_assert_int_eq(heartbeat(2, 2), RAFT_OK);
     single_sync(&s);
@@ -240,9 +230,8 @@ START_TEST(A12_votes_are_rejected_while_a_leader_is_active)
     (void)single_step(&s, ask(RAFT_PRE_VOTE, 3, 9, 9, 8));
     ck_assert(!single_expect_sent(&s, RAFT_PRE_VOTE_RESPONSE, 3)->reject);
 }
-END_TEST
 
-START_TEST(A9_forced_vote_request_is_granted_while_a_leader_is_active)
+TEST(A9_forced_vote_request_is_granted_while_a_leader_is_active)
 {
     struct raft_message m = ask(RAFT_REQUEST_VOTE, 3, 3, 9, 2);
 
@@ -252,10 +241,9 @@ START_TEST(A9_forced_vote_request_is_granted_while_a_leader_is_active)
     single_sync(&s);
     ck_assert(!single_expect_sent(&s, RAFT_REQUEST_VOTE_RESPONSE, 3)->reject);
 }
-END_TEST
 
 /* 4.1: the candidate's configuration counts. Ours may be older. */
-START_TEST(server_outside_the_configuration_can_be_elected)
+TEST(server_outside_the_configuration_can_be_elected)
 {
     (void)single_step(&s, ask(RAFT_REQUEST_VOTE, 77, 5, 1, 1));
     single_sync(&s);
@@ -263,9 +251,8 @@ START_TEST(server_outside_the_configuration_can_be_elected)
     ck_assert_int_eq(heartbeat(77, 5), RAFT_OK);
     ck_assert_uint_eq(raft_leader(s.raft), 77);
 }
-END_TEST
 
-START_TEST(A5_requests_wait_until_the_log_is_synced)
+TEST(A5_requests_wait_until_the_log_is_synced)
 {
     ck_assert_int_eq(heartbeat(2, 2), RAFT_OK);
     single_sync(&s); /* the term is on disk, the entries are not */
@@ -276,9 +263,8 @@ START_TEST(A5_requests_wait_until_the_log_is_synced)
     ck_assert_uint_eq(single_count(&s, RAFT_PRE_VOTE), 2);
     ck_assert_uint_eq(single_expect_sent(&s, RAFT_PRE_VOTE, 2)->log_index, 3);
 }
-END_TEST
 
-START_TEST(own_vote_counts_when_synced)
+TEST(own_vote_counts_when_synced, .setup = setup_plain)
 {
     (void)ticks_until_campaign();
     ck_assert_int_eq(raft_role(s.raft), RAFT_CANDIDATE);
@@ -291,9 +277,8 @@ START_TEST(own_vote_counts_when_synced)
     (void)single_step(&s, ask(RAFT_REQUEST_VOTE_RESPONSE, 2, 2, 0, 0));
     ck_assert_int_eq(raft_role(s.raft), RAFT_LEADER);
 }
-END_TEST
 
-START_TEST(stalled_disk_does_not_raise_the_term)
+TEST(stalled_disk_does_not_raise_the_term, .setup = setup_plain)
 {
     (void)ticks_until_campaign();
     single_tick(&s, 200);
@@ -303,9 +288,8 @@ START_TEST(stalled_disk_does_not_raise_the_term)
     single_tick(&s, 20);
     ck_assert_uint_eq(raft_current_term(s.raft), 3);
 }
-END_TEST
 
-START_TEST(rejections_of_a_quorum_end_the_candidacy)
+TEST(rejections_of_a_quorum_end_the_candidacy, .setup = setup_plain)
 {
     struct raft_message no = ask(RAFT_REQUEST_VOTE_RESPONSE, 2, 2, 0, 0);
 
@@ -319,7 +303,6 @@ START_TEST(rejections_of_a_quorum_end_the_candidacy)
     (void)single_step(&s, no);
     ck_assert_int_eq(raft_role(s.raft), RAFT_FOLLOWER);
 }
-END_TEST
 
 /* ---- after the connection to the leader was lost ------------------------- */
 
@@ -353,7 +336,7 @@ static void reject_by_3(enum raft_message_type type)
     ck_assert_int_eq(single_step(&s, no), RAFT_OK);
 }
 
-START_TEST(split_vote_after_a_lost_leader_is_repeated_soon)
+TEST(split_vote_after_a_lost_leader_is_repeated_soon)
 {
     lose_leader();
     (void)single_step(&s, ask(RAFT_PRE_VOTE_RESPONSE, 3, 2, 0, 0));
@@ -362,10 +345,9 @@ START_TEST(split_vote_after_a_lost_leader_is_repeated_soon)
     reject_by_3(RAFT_REQUEST_VOTE_RESPONSE); /* it has voted for itself */
     ck_assert_uint_le(ticks_until_pre_vote(), SOON_TICKS);
 }
-END_TEST
 
 /* Member 3 has not noticed the loss yet; or the leader is active. */
-START_TEST(rejected_pre_vote_is_repeated_soon_for_one_election_timeout)
+TEST(rejected_pre_vote_is_repeated_soon_for_one_election_timeout)
 {
     unsigned n_ticks = 0, n;
 
@@ -378,17 +360,15 @@ START_TEST(rejected_pre_vote_is_repeated_soon_for_one_election_timeout)
     } while (n <= SOON_TICKS);
     ck_assert_uint_gt(n_ticks, 0);
 }
-END_TEST
 
 /* Responses may take almost an election timeout. */
-START_TEST(campaign_after_a_lost_leader_waits_for_votes_that_may_come)
+TEST(campaign_after_a_lost_leader_waits_for_votes_that_may_come)
 {
     lose_leader();
     ck_assert_uint_ge(ticks_until_pre_vote(), 10);
 }
-END_TEST
 
-START_TEST(candidate_follows_the_leader_of_its_term)
+TEST(candidate_follows_the_leader_of_its_term, .setup = setup_plain)
 {
     (void)ticks_until_campaign();
     single_sync(&s);
@@ -396,9 +376,8 @@ START_TEST(candidate_follows_the_leader_of_its_term)
     ck_assert_int_eq(raft_role(s.raft), RAFT_FOLLOWER);
     ck_assert_uint_eq(raft_leader(s.raft), 3);
 }
-END_TEST
 
-START_TEST(A6_requests_of_an_ended_candidacy_are_dropped)
+TEST(A6_requests_of_an_ended_candidacy_are_dropped, .setup = setup_plain)
 {
     (void)ticks_until_campaign();
     ck_assert_int_eq(heartbeat(3, 2), RAFT_OK);
@@ -406,9 +385,8 @@ START_TEST(A6_requests_of_an_ended_candidacy_are_dropped)
     ck_assert_uint_eq(single_count(&s, RAFT_REQUEST_VOTE), 0);
     ck_assert_int_eq(raft_role(s.raft), RAFT_FOLLOWER);
 }
-END_TEST
 
-START_TEST(A6_vote_of_an_older_term_is_dropped)
+TEST(A6_vote_of_an_older_term_is_dropped)
 {
     (void)single_step(&s, ask(RAFT_REQUEST_VOTE, 2, 5, 1, 1));
     (void)single_step(&s, ask(RAFT_REQUEST_VOTE, 3, 6, 1, 1));
@@ -417,7 +395,6 @@ START_TEST(A6_vote_of_an_older_term_is_dropped)
     ck_assert_uint_eq(
         single_expect_sent(&s, RAFT_REQUEST_VOTE_RESPONSE, 3)->term, 6);
 }
-END_TEST
 
 static void append_configuration(struct raft_configuration c, raft_index commit)
 {
@@ -436,7 +413,7 @@ static void append_configuration(struct raft_configuration c, raft_index commit)
     raft_mem_free(data);
 }
 
-START_TEST(A11_no_campaign_with_an_unapplied_configuration)
+TEST(A11_no_campaign_with_an_unapplied_configuration)
 {
     append_configuration(s.cluster->configuration, 2);
     ck_assert_uint_eq(raft_commit_index(s.raft), 2);
@@ -446,9 +423,8 @@ START_TEST(A11_no_campaign_with_an_unapplied_configuration)
     single_tick(&s, 20);
     ck_assert_int_eq(raft_role(s.raft), RAFT_PRE_CANDIDATE);
 }
-END_TEST
 
-START_TEST(A14_leader_steps_down_without_a_quorum)
+TEST(A14_leader_steps_down_without_a_quorum)
 {
     single_lead(&s);
     for (int i = 0; i < 30; i++) { /* one of two others is enough */
@@ -462,9 +438,8 @@ START_TEST(A14_leader_steps_down_without_a_quorum)
     ck_assert_int_eq(raft_role(s.raft), RAFT_FOLLOWER);
     ck_assert_uint_eq(raft_leader(s.raft), 0);
 }
-END_TEST
 
-START_TEST(A10_transfer_ends_after_an_election_timeout)
+TEST(A10_transfer_ends_after_an_election_timeout)
 {
     raft_index index;
 
@@ -480,9 +455,8 @@ START_TEST(A10_transfer_ends_after_an_election_timeout)
     single_tick(&s, 1);
     ck_assert_int_eq(raft_propose(s.raft, "x", 1, &index), RAFT_OK);
 }
-END_TEST
 
-START_TEST(transfer_waits_until_the_target_has_the_whole_log)
+TEST(transfer_waits_until_the_target_has_the_whole_log)
 {
     raft_index index;
 
@@ -494,9 +468,8 @@ START_TEST(transfer_waits_until_the_target_has_the_whole_log)
     single_acknowledge(&s, 2, index);
     ck_assert_ptr_nonnull(single_sent(&s, RAFT_TIMEOUT_NOW, 2));
 }
-END_TEST
 
-START_TEST(timeout_now_is_accepted_from_the_leader_only)
+TEST(timeout_now_is_accepted_from_the_leader_only)
 {
     ck_assert_int_eq(heartbeat(2, 2), RAFT_OK);
     ck_assert_int_eq(single_step(&s, ask(RAFT_TIMEOUT_NOW, 3, 2, 0, 0)),
@@ -508,7 +481,6 @@ START_TEST(timeout_now_is_accepted_from_the_leader_only)
     single_sync(&s);
     ck_assert(single_expect_sent(&s, RAFT_REQUEST_VOTE, 3)->force);
 }
-END_TEST
 
 /* ---- a disk that stalls -------------------------------------------------- */
 
@@ -533,7 +505,8 @@ static void tick_and_hear(unsigned n)
     }
 }
 
-START_TEST(F8_leadership_is_transferred_to_the_most_up_to_date_voter)
+TEST(F8_leadership_is_transferred_to_the_most_up_to_date_voter,
+     .setup = setup_stall)
 {
     raft_index index;
 
@@ -551,9 +524,9 @@ START_TEST(F8_leadership_is_transferred_to_the_most_up_to_date_voter)
     ck_assert_ptr_null(single_sent(&s, RAFT_TIMEOUT_NOW, 2));
     ck_assert_int_eq(raft_propose(s.raft, "z", 1, &index), RAFT_BUSY);
 }
-END_TEST
 
-START_TEST(F8_leader_steps_down_one_election_timeout_after_the_bound)
+TEST(F8_leader_steps_down_one_election_timeout_after_the_bound,
+     .setup = setup_stall)
 {
     raft_index index;
 
@@ -569,9 +542,8 @@ START_TEST(F8_leader_steps_down_one_election_timeout_after_the_bound)
     single_tick(&s, 20);
     ck_assert_int_eq(raft_role(s.raft), RAFT_PRE_CANDIDATE);
 }
-END_TEST
 
-START_TEST(F8_stalled_target_does_not_take_over)
+TEST(F8_stalled_target_does_not_take_over, .setup = setup_stall)
 {
     (void)single_append(&s, 2, 3, raft_last_index(s.raft), 2, "3", 1);
     single_tick(&s, 9);
@@ -582,10 +554,9 @@ START_TEST(F8_stalled_target_does_not_take_over)
                      RAFT_OK);
     ck_assert_int_eq(raft_role(s.raft), RAFT_FOLLOWER);
 }
-END_TEST
 
 /* A write begins before the one before it is done: the age is the oldest's. */
-START_TEST(F9_slow_disk_is_not_stalled)
+TEST(F9_slow_disk_is_not_stalled, .setup = setup_stall)
 {
     raft_index index;
 
@@ -600,9 +571,8 @@ START_TEST(F9_slow_disk_is_not_stalled)
         ck_assert_int_eq(raft_propose(s.raft, "x", 1, &index), RAFT_OK);
     }
 }
-END_TEST
 
-START_TEST(A16_learner_does_not_campaign_but_votes)
+TEST(A16_learner_does_not_campaign_but_votes)
 {
     struct raft_server servers[] = {
         {1, RAFT_LEARNER}, {2, RAFT_VOTER}, {3, RAFT_VOTER}};
@@ -618,9 +588,8 @@ START_TEST(A16_learner_does_not_campaign_but_votes)
     single_sync(&s);
     ck_assert(!single_expect_sent(&s, RAFT_REQUEST_VOTE_RESPONSE, 2)->reject);
 }
-END_TEST
 
-START_TEST(sole_voter_elects_itself_without_a_tick)
+TEST(sole_voter_elects_itself_without_a_tick)
 {
     struct single l;
     struct cluster_options o = {.n_voters = 1, .n_learners = 1, .seed = 1};
@@ -632,9 +601,8 @@ START_TEST(sole_voter_elects_itself_without_a_tick)
     ck_assert(raft_has_committed_in_term(l.raft));
     single_end(&l);
 }
-END_TEST
 
-START_TEST(messages_of_older_terms_get_a_response_with_the_term)
+TEST(messages_of_older_terms_get_a_response_with_the_term)
 {
     (void)single_step(&s, ask(RAFT_REQUEST_VOTE, 2, 5, 1, 1));
     single_sync(&s);
@@ -645,7 +613,6 @@ START_TEST(messages_of_older_terms_get_a_response_with_the_term)
     (void)single_step(&s, ask(RAFT_REQUEST_VOTE, 3, 4, 9, 3));
     ck_assert(single_expect_sent(&s, RAFT_REQUEST_VOTE_RESPONSE, 3)->reject);
 }
-END_TEST
 
 /* ---- terms and indexes that no working member can have reached ----------- */
 
@@ -674,7 +641,8 @@ static const struct {
 };
 
 /* Otherwise there would be no next term, and never a leader again. */
-START_TEST(A19_impossible_term_or_index_changes_nothing)
+TEST(A19_impossible_term_or_index_changes_nothing,
+     .runs = sizeof(impossible) / sizeof(impossible[0]))
 {
     struct raft_message m = impossible[_i].m;
 
@@ -688,19 +656,17 @@ START_TEST(A19_impossible_term_or_index_changes_nothing)
     ck_assert(!raft_is_removed(s.raft));
     ck_assert_uint_eq(s.cluster->n_packets, 0);
 }
-END_TEST
 
-START_TEST(A19_term_is_accepted_after_years_without_contact)
+TEST(A19_term_is_accepted_after_years_without_contact)
 {
     ck_assert_int_eq(heartbeat(2, 5), RAFT_OK);
     ck_assert_int_eq(heartbeat(3, 5 + RAFT_TERMS_AHEAD_MAX), RAFT_OK);
     ck_assert_uint_eq(raft_leader(s.raft), 3);
 }
-END_TEST
 
 /* Several wrong messages, each with a term that is just possible, can drive two
  * members further apart than that. Both may be needed for a quorum. */
-START_TEST(A19_member_without_a_leader_approaches_a_distant_term)
+TEST(A19_member_without_a_leader_approaches_a_distant_term)
 {
     raft_term distant = 1 + 3 * RAFT_TERMS_AHEAD_MAX;
 
@@ -710,9 +676,8 @@ START_TEST(A19_member_without_a_leader_approaches_a_distant_term)
     ck_assert_int_eq(heartbeat(2, distant), RAFT_OK);
     ck_assert_uint_eq(raft_leader(s.raft), 2);
 }
-END_TEST
 
-START_TEST(A19_new_member_accepts_any_term)
+TEST(A19_new_member_accepts_any_term)
 {
     struct raft_config config;
     struct raft_start nothing = {0};
@@ -729,68 +694,8 @@ START_TEST(A19_new_member_accepts_any_term)
     ck_assert_uint_eq(raft_current_term(r), m.term);
     raft_free(r);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *suite = suite_create("election");
-    TCase *t = tcase_create("pre-vote"), *plain = tcase_create("plain");
-    TCase *stall = tcase_create("stall");
-
-    tcase_add_checked_fixture(stall, setup_stall, teardown);
-    tcase_add_test(stall,
-                   F8_leadership_is_transferred_to_the_most_up_to_date_voter);
-    tcase_add_test(stall,
-                   F8_leader_steps_down_one_election_timeout_after_the_bound);
-    tcase_add_test(stall, F8_stalled_target_does_not_take_over);
-    tcase_add_test(stall, F9_slow_disk_is_not_stalled);
-    suite_add_tcase(suite, stall);
-
-    tcase_add_checked_fixture(t, setup, teardown);
-    tcase_add_test(t, election_timeout_is_random_each_time);
-    tcase_add_test(t, A1_vote_is_sent_when_it_is_synced);
-    tcase_add_test(t, A1_lost_vote_was_never_sent);
-    tcase_add_test(t, O2_one_vote_a_term_also_after_a_restart);
-    tcase_add_test(t, A2_term_and_vote_are_one_write);
-    tcase_add_test(t, A4_pre_vote_touches_neither_term_nor_vote);
-    tcase_add_loop_test(t, pre_vote_is_granted_to, 0,
-                        sizeof(pre_votes) / sizeof(pre_votes[0]));
-    tcase_add_test(t, split_vote_after_a_lost_leader_is_repeated_soon);
-    tcase_add_test(t,
-                   rejected_pre_vote_is_repeated_soon_for_one_election_timeout);
-    tcase_add_test(t,
-                   campaign_after_a_lost_leader_waits_for_votes_that_may_come);
-    tcase_add_loop_test(t, A5_vote_needs_an_up_to_date_log, 0,
-                        sizeof(votes) / sizeof(votes[0]));
-    tcase_add_test(t, A7_leader_of_an_older_term_gets_a_response);
-    tcase_add_test(t, A7_rejection_with_a_newer_term_updates_the_term);
-    tcase_add_test(t, A12_votes_are_rejected_while_a_leader_is_active);
-    tcase_add_test(t,
-                   A9_forced_vote_request_is_granted_while_a_leader_is_active);
-    tcase_add_test(t, server_outside_the_configuration_can_be_elected);
-    tcase_add_test(t, A5_requests_wait_until_the_log_is_synced);
-    tcase_add_test(t, A6_vote_of_an_older_term_is_dropped);
-    tcase_add_test(t, A11_no_campaign_with_an_unapplied_configuration);
-    tcase_add_test(t, A14_leader_steps_down_without_a_quorum);
-    tcase_add_test(t, A10_transfer_ends_after_an_election_timeout);
-    tcase_add_test(t, transfer_waits_until_the_target_has_the_whole_log);
-    tcase_add_test(t, timeout_now_is_accepted_from_the_leader_only);
-    tcase_add_test(t, A16_learner_does_not_campaign_but_votes);
-    tcase_add_test(t, sole_voter_elects_itself_without_a_tick);
-    tcase_add_test(t, messages_of_older_terms_get_a_response_with_the_term);
-    tcase_add_loop_test(t, A19_impossible_term_or_index_changes_nothing, 0,
-                        sizeof(impossible) / sizeof(impossible[0]));
-    tcase_add_test(t, A19_term_is_accepted_after_years_without_contact);
-    tcase_add_test(t, A19_member_without_a_leader_approaches_a_distant_term);
-    tcase_add_test(t, A19_new_member_accepts_any_term);
-    suite_add_tcase(suite, t);
-
-    tcase_add_checked_fixture(plain, setup_plain, teardown);
-    tcase_add_test(plain, own_vote_counts_when_synced);
-    tcase_add_test(plain, stalled_disk_does_not_raise_the_term);
-    tcase_add_test(plain, rejections_of_a_quorum_end_the_candidacy);
-    tcase_add_test(plain, candidate_follows_the_leader_of_its_term);
-    tcase_add_test(plain, A6_requests_of_an_ended_candidacy_are_dropped);
-    suite_add_tcase(suite, plain);
-    return suite_run(suite);
+    return suite_run(setup, teardown);
 }

@@ -3,9 +3,10 @@
  * a new leader owes to those who may still serve (E4).
  */
 #include "tests/raft/single.h"
-#include "tests/raft/suite.h"
 
 #include <signal.h>
+
+#include "tests/suite.h"
 
 enum { LEASE = 20, DEFERRAL = 20 + 2 + 1 }; /* 10 % of drift, rounded up */
 
@@ -83,7 +84,7 @@ static bool read_is_served_after(unsigned ticks)
 
 /* ---- a new leader -------------------------------------------------------- */
 
-START_TEST(new_leader_defers_commit)
+TEST(new_leader_defers_commit)
 {
     win();
     pass(0); /* from here on it counts */
@@ -94,9 +95,8 @@ START_TEST(new_leader_defers_commit)
     ck_assert(raft_has_committed_in_term(s.raft));
     ck_assert_uint_eq(s.server->applied, raft_last_index(s.raft));
 }
-END_TEST
 
-START_TEST(new_leader_accepts_writes_while_it_defers_commit)
+TEST(new_leader_accepts_writes_while_it_defers_commit)
 {
     raft_index index;
 
@@ -109,11 +109,10 @@ START_TEST(new_leader_accepts_writes_while_it_defers_commit)
     pass(DEFERRAL);
     ck_assert_uint_eq(raft_commit_index(s.raft), index);
 }
-END_TEST
 
 /* Votes are counted after a long stop, before the clock is read: that the
  * clock then jumps is no time that has passed since the election. */
-START_TEST(E4_pause_before_the_election_does_not_shorten_the_wait)
+TEST(E4_pause_before_the_election_does_not_shorten_the_wait)
 {
     win();
     pass(1000);
@@ -123,9 +122,8 @@ START_TEST(E4_pause_before_the_election_does_not_shorten_the_wait)
     pass(1);
     ck_assert(raft_has_committed_in_term(s.raft));
 }
-END_TEST
 
-START_TEST(each_new_leader_defers_commit)
+TEST(each_new_leader_defers_commit)
 {
     win_and_write();
     (void)single_append(&s, 2, 3, raft_last_index(s.raft), 2, "3", 0);
@@ -149,9 +147,8 @@ START_TEST(each_new_leader_defers_commit)
     pass(DEFERRAL);
     ck_assert(raft_has_committed_in_term(s.raft));
 }
-END_TEST
 
-START_TEST(commit_is_not_deferred_without_leases)
+TEST(commit_is_not_deferred_without_leases)
 {
     single_end(&s);
     begin(0);
@@ -159,7 +156,6 @@ START_TEST(commit_is_not_deferred_without_leases)
     ck_assert(raft_has_committed_in_term(s.raft));
     ck_assert(!read_is_served_after(0));
 }
-END_TEST
 
 /* ---- members that differ ------------------------------------------------- */
 
@@ -213,7 +209,7 @@ static void win_after_term_2(void)
     pass(0);
 }
 
-START_TEST(E4_leader_without_lease_ticks_waits_for_older_leases)
+TEST(E4_leader_without_lease_ticks_waits_for_older_leases)
 {
     restart_with(0);
     win();
@@ -224,10 +220,9 @@ START_TEST(E4_leader_without_lease_ticks_waits_for_older_leases)
     ck_assert(raft_has_committed_in_term(s.raft));
     ck_assert(!read_is_served_after(0));
 }
-END_TEST
 
 /* Others would not wait for it. */
-START_TEST(E4_lease_ticks_without_lease_ms_give_no_lease)
+TEST(E4_lease_ticks_without_lease_ms_give_no_lease)
 {
     single_end(&s);
     begin(0);
@@ -236,10 +231,9 @@ START_TEST(E4_lease_ticks_without_lease_ms_give_no_lease)
     ck_assert(raft_has_committed_in_term(s.raft)); /* nor has it to wait */
     ck_assert(!read_is_served_after(0));
 }
-END_TEST
 
 /* Nor does a wish for more than the others wait. */
-START_TEST(E4_lease_is_not_longer_than_lease_ms)
+TEST(E4_lease_is_not_longer_than_lease_ms)
 {
     restart_with(10 * LEASE);
     win_and_write();
@@ -247,9 +241,8 @@ START_TEST(E4_lease_is_not_longer_than_lease_ms)
     ck_assert(read_is_served_after(0));
     ck_assert(!read_is_served_after(1));
 }
-END_TEST
 
-START_TEST(E4_lease_begins_when_its_configuration_is_committed)
+TEST(E4_lease_begins_when_its_configuration_is_committed)
 {
     struct raft_configuration target;
     raft_index index;
@@ -268,12 +261,11 @@ START_TEST(E4_lease_begins_when_its_configuration_is_committed)
     ck_assert(read_is_served_after(0));
     raft_configuration_release(&target);
 }
-END_TEST
 
 /* Turned off, or shorter, and not known to be committed: whoever wrote that may
  * not know either, and serve by the one before. So may one that wrote the first
  * of several. */
-START_TEST(E4_new_leader_waits_for_the_longest_possible_lease)
+TEST(E4_new_leader_waits_for_the_longest_possible_lease, .runs = 4)
 {
     static const struct {
         raft_index commit;
@@ -291,10 +283,9 @@ START_TEST(E4_new_leader_waits_for_the_longest_possible_lease)
     }
     ck_assert(raft_has_committed_in_term(s.raft));
 }
-END_TEST
 
 /* The wait is counted in the member's own ticks. */
-START_TEST(E4_ticks_of_another_length_are_converted)
+TEST(E4_ticks_of_another_length_are_converted)
 {
     s.server->config.clock_tick_ms = 30; /* 2000 + 200 ms: 73.3 */
     s.server->config.lease_ticks = 1000;
@@ -312,20 +303,18 @@ START_TEST(E4_ticks_of_another_length_are_converted)
     ck_assert(read_is_served_after(0));
     ck_assert(!read_is_served_after(1)); /* 66 * 30 < 2000 < 67 * 30 */
 }
-END_TEST
 
 /* ---- serving reads ------------------------------------------------------- */
 
-START_TEST(lease_serves_reads_without_a_round)
+TEST(lease_serves_reads_without_a_round)
 {
     win_and_write();
     ck_assert(read_is_served_after(0));
     ck_assert_uint_eq(single_count(&s, RAFT_HEARTBEAT), 0);
     ck_assert_uint_eq(s.server->last_read.index, raft_commit_index(s.raft));
 }
-END_TEST
 
-START_TEST(lease_ends_by_the_age_of_the_entry)
+TEST(lease_ends_by_the_age_of_the_entry)
 {
     win_and_write();
     pass(LEASE - 1);
@@ -337,10 +326,9 @@ START_TEST(lease_ends_by_the_age_of_the_entry)
     single_acknowledge(&s, 2, raft_last_index(s.raft));
     ck_assert_uint_eq(s.server->reads_ok, 2); /* the lease is back */
 }
-END_TEST
 
 /* Not when it is committed: it may have been on its way for long. */
-START_TEST(lease_begins_when_the_entry_is_appended)
+TEST(lease_begins_when_the_entry_is_appended)
 {
     raft_index index;
 
@@ -353,9 +341,8 @@ START_TEST(lease_begins_when_the_entry_is_appended)
     ck_assert(read_is_served_after(0));
     ck_assert(!read_is_served_after(1));
 }
-END_TEST
 
-START_TEST(lease_counts_from_the_newest_committed_entry)
+TEST(lease_counts_from_the_newest_committed_entry)
 {
     raft_index first, second;
 
@@ -371,17 +358,15 @@ START_TEST(lease_counts_from_the_newest_committed_entry)
     single_acknowledge(&s, 2, second);
     ck_assert_uint_eq(s.server->reads_ok, 1);
 }
-END_TEST
 
 /* The process was stopped: what it believes is older than it thinks. */
-START_TEST(E4_read_after_a_pause_is_not_served_from_the_lease)
+TEST(E4_read_after_a_pause_is_not_served_from_the_lease)
 {
     win_and_write();
     ck_assert(!read_is_served_after(1000));
 }
-END_TEST
 
-START_TEST(E4_read_after_the_clock_was_read_is_not_served_from_the_lease)
+TEST(E4_read_after_the_clock_was_read_is_not_served_from_the_lease)
 {
     win_and_write();
     pass(0);
@@ -391,9 +376,8 @@ START_TEST(E4_read_after_the_clock_was_read_is_not_served_from_the_lease)
     pass(0);
     ck_assert_uint_eq(s.server->reads_ok, 1);
 }
-END_TEST
 
-START_TEST(followers_are_served_from_the_leaders_lease)
+TEST(followers_are_served_from_the_leaders_lease)
 {
     win_and_write();
     (void)single_step(
@@ -405,9 +389,8 @@ START_TEST(followers_are_served_from_the_leaders_lease)
         single_expect_sent(&s, RAFT_READ_INDEX_RESPONSE, 3)->log_index,
         raft_commit_index(s.raft));
 }
-END_TEST
 
-START_TEST(idle_lease_needs_no_entries_and_reads_extend_it)
+TEST(idle_lease_needs_no_entries_and_reads_extend_it)
 {
     raft_index last;
 
@@ -423,7 +406,6 @@ START_TEST(idle_lease_needs_no_entries_and_reads_extend_it)
     ck_assert_uint_le(raft_last_index(s.raft), last + 21);
     ck_assert_uint_eq(s.server->reads_ok, 10 * LEASE);
 }
-END_TEST
 
 /* ---- two leaders --------------------------------------------------------- */
 
@@ -475,69 +457,34 @@ static void contest(unsigned old_rate, unsigned new_rate)
     cluster_free(c);
 }
 
-START_TEST(E4_old_leader_serves_while_the_new_one_defers)
+TEST(E4_old_leader_serves_while_the_new_one_defers, .no_fixture = true)
 {
     contest(1, 1);
     ck_assert_uint_eq(n_served_by_old, LEASE - 1);
     ck_assert_uint_eq(committed_by_new_at, 2 * LEASE + 2);
 }
-END_TEST
 
-START_TEST(E4_clocks_at_the_bound_are_harmless)
+TEST(E4_clocks_at_the_bound_are_harmless, .no_fixture = true)
 {
     contest(1, 2);
     ck_assert_uint_eq(n_served_by_old, LEASE - 1);
     ck_assert_uint_eq(committed_by_new_at, LEASE + 2);
 }
-END_TEST
 
 /* That the checks would see it; and what the assumption is for. */
-START_TEST(E4_clocks_beyond_the_bound_serve_stale_reads)
+TEST(E4_clocks_beyond_the_bound_serve_stale_reads, .signal = SIGABRT,
+     .no_fixture = true)
 {
     contest(1, 3);
 }
-END_TEST
 
-START_TEST(E4_clock_that_stops_serves_stale_reads)
+TEST(E4_clock_that_stops_serves_stale_reads, .signal = SIGABRT,
+     .no_fixture = true)
 {
     contest(0, 1);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *suite = suite_create("lease");
-    TCase *t = tcase_create("lease"), *two = tcase_create("two leaders");
-
-    tcase_add_checked_fixture(t, setup, teardown);
-    tcase_add_test(t, new_leader_defers_commit);
-    tcase_add_test(t, new_leader_accepts_writes_while_it_defers_commit);
-    tcase_add_test(t, E4_pause_before_the_election_does_not_shorten_the_wait);
-    tcase_add_test(t, each_new_leader_defers_commit);
-    tcase_add_test(t, commit_is_not_deferred_without_leases);
-    tcase_add_test(t, E4_leader_without_lease_ticks_waits_for_older_leases);
-    tcase_add_test(t, E4_lease_ticks_without_lease_ms_give_no_lease);
-    tcase_add_test(t, E4_lease_is_not_longer_than_lease_ms);
-    tcase_add_test(t, E4_lease_begins_when_its_configuration_is_committed);
-    tcase_add_loop_test(t, E4_new_leader_waits_for_the_longest_possible_lease,
-                        0, 4);
-    tcase_add_test(t, E4_ticks_of_another_length_are_converted);
-    tcase_add_test(t, lease_serves_reads_without_a_round);
-    tcase_add_test(t, lease_ends_by_the_age_of_the_entry);
-    tcase_add_test(t, lease_begins_when_the_entry_is_appended);
-    tcase_add_test(t, lease_counts_from_the_newest_committed_entry);
-    tcase_add_test(t, E4_read_after_a_pause_is_not_served_from_the_lease);
-    tcase_add_test(
-        t, E4_read_after_the_clock_was_read_is_not_served_from_the_lease);
-    tcase_add_test(t, followers_are_served_from_the_leaders_lease);
-    tcase_add_test(t, idle_lease_needs_no_entries_and_reads_extend_it);
-    suite_add_tcase(suite, t);
-    tcase_add_test(two, E4_old_leader_serves_while_the_new_one_defers);
-    tcase_add_test(two, E4_clocks_at_the_bound_are_harmless);
-    tcase_add_test_raise_signal(
-        two, E4_clocks_beyond_the_bound_serve_stale_reads, SIGABRT);
-    tcase_add_test_raise_signal(two, E4_clock_that_stops_serves_stale_reads,
-                                SIGABRT);
-    suite_add_tcase(suite, two);
-    return suite_run(suite);
+    return suite_run(setup, teardown);
 }

@@ -2,10 +2,11 @@
  * test_log.c - the log in memory, and what of it the disk has.
  */
 #include "raft/internal.h"
-#include "tests/raft/suite.h"
 
 #include <stdlib.h>
 #include <string.h>
+
+#include "tests/suite.h"
 
 static struct log l;
 
@@ -48,7 +49,7 @@ static struct raft_ready hand_out(void)
     return rd;
 }
 
-START_TEST(data_is_copied)
+TEST(data_is_copied)
 {
     char text[] = "abc";
 
@@ -56,9 +57,8 @@ START_TEST(data_is_copied)
     text[0] = 'x';
     ck_assert_mem_eq(log_at(&l, 1)->data, "abc", 3);
 }
-END_TEST
 
-START_TEST(compaction_lets_memory_be_reused)
+TEST(compaction_lets_memory_be_reused)
 {
     for (raft_index i = 1; i <= 100000; i++) {
         append(i, 1, "0123456789");
@@ -72,9 +72,8 @@ START_TEST(compaction_lets_memory_be_reused)
     ck_assert_uint_eq(log_at(&l, 99995)->index, 99995);
     ck_assert_uint_le(l.capacity, 64);
 }
-END_TEST
 
-START_TEST(compaction_keeps_the_term_before_the_first)
+TEST(compaction_keeps_the_term_before_the_first)
 {
     fill("1123");
     (void)log_stable(&l, hand_out().batch);
@@ -88,7 +87,6 @@ START_TEST(compaction_keeps_the_term_before_the_first)
     append(5, 3, "next");
     ck_assert_uint_eq(log_at(&l, 5)->term, 3);
 }
-END_TEST
 
 static const struct {
     raft_index index;
@@ -104,7 +102,8 @@ static const struct {
     {0, 0, false, "empty"},
 };
 
-START_TEST(up_to_date_is_by_term_then_index)
+TEST(up_to_date_is_by_term_then_index,
+     .runs = sizeof(candidates) / sizeof(candidates[0]))
 {
     fill("1223");
     ck_assert_msg(
@@ -112,7 +111,6 @@ START_TEST(up_to_date_is_by_term_then_index)
             candidates[_i].is_up_to_date,
         "%s", candidates[_i].why);
 }
-END_TEST
 
 static const struct {
     raft_index from;
@@ -123,15 +121,15 @@ static const struct {
     {8, 0, 0}, {4, 4, 4}, {4, 2, 3}, {99, 5, 8}, {0, 5, 0}, {99, 2, 3},
 };
 
-START_TEST(find_term_skips_whole_terms)
+TEST(find_term_skips_whole_terms,
+     .runs = sizeof(searches) / sizeof(searches[0]))
 {
     fill("11233555");
     ck_assert_uint_eq(log_find_term(&l, searches[_i].from, searches[_i].term),
                       searches[_i].found);
 }
-END_TEST
 
-START_TEST(find_term_stops_at_what_was_compacted)
+TEST(find_term_stops_at_what_was_compacted)
 {
     fill("11233555");
     (void)log_stable(&l, hand_out().batch);
@@ -140,9 +138,8 @@ START_TEST(find_term_stops_at_what_was_compacted)
     ck_assert_uint_eq(log_find_term(&l, 8, 3), 5);
     ck_assert_uint_eq(log_find_term(&l, 2, 9), 2);
 }
-END_TEST
 
-START_TEST(fit_returns_at_least_one_entry)
+TEST(fit_returns_at_least_one_entry)
 {
     size_t bytes;
 
@@ -154,9 +151,8 @@ START_TEST(fit_returns_at_least_one_entry)
     ck_assert_uint_eq(log_fit(&l, 2, 3, 100, 100, &bytes), 2);
     ck_assert_uint_eq(log_fit(&l, 5, 4, 100, 100, &bytes), 0);
 }
-END_TEST
 
-START_TEST(batches_make_the_log_stable_in_order)
+TEST(batches_make_the_log_stable_in_order)
 {
     struct raft_ready a, b;
 
@@ -180,9 +176,8 @@ START_TEST(batches_make_the_log_stable_in_order)
     ck_assert_uint_eq(l.stable_index, 3);
     ck_assert(!log_has_work(&l));
 }
-END_TEST
 
-START_TEST(confirmation_includes_all_older_batches)
+TEST(confirmation_includes_all_older_batches)
 {
     for (raft_index i = 1; i <= 30; i++) { /* the ring grows while in use */
         append(i, 1, "x");
@@ -197,9 +192,8 @@ START_TEST(confirmation_includes_all_older_batches)
     ck_assert_uint_eq(l.stable_index, 29);
     ck_assert_uint_eq(l.n_batches, 1);
 }
-END_TEST
 
-START_TEST(B10_truncated_and_appended_while_the_disk_writes)
+TEST(B10_truncated_and_appended_while_the_disk_writes)
 {
     struct raft_ready a, b;
 
@@ -218,9 +212,8 @@ START_TEST(B10_truncated_and_appended_while_the_disk_writes)
     (void)log_stable(&l, b.batch);
     ck_assert_uint_eq(l.stable_index, 2);
 }
-END_TEST
 
-START_TEST(lowest_of_several_truncations_is_submitted)
+TEST(lowest_of_several_truncations_is_submitted)
 {
     struct raft_ready rd;
 
@@ -238,9 +231,8 @@ START_TEST(lowest_of_several_truncations_is_submitted)
     ck_assert_uint_eq(rd.entries[1].term, 3);
     ck_assert_uint_eq(hand_out().truncate_from, 0);
 }
-END_TEST
 
-START_TEST(data_of_a_batch_is_valid_after_truncation)
+TEST(data_of_a_batch_is_valid_after_truncation)
 {
     struct raft_ready rd;
 
@@ -260,11 +252,10 @@ START_TEST(data_of_a_batch_is_valid_after_truncation)
     (void)log_stable(&l, rd.batch + 1);
     ck_assert_uint_eq(l.n_deferred, 0);
 }
-END_TEST
 
 /* ---- beginning anew ------------------------------------------------------ */
 
-START_TEST(restore_keeps_entries_after_a_matching_entry)
+TEST(restore_keeps_entries_after_a_matching_entry)
 {
     fill("11223");
     (void)log_stable(&l, hand_out().batch);
@@ -274,7 +265,6 @@ START_TEST(restore_keeps_entries_after_a_matching_entry)
     ck_assert_uint_eq(log_term(&l, 3), 2);
     ck_assert_uint_eq(hand_out().n_entries, 2);
 }
-END_TEST
 
 static const struct {
     raft_index index;
@@ -286,7 +276,8 @@ static const struct {
     {5, 4, "another last"},
 };
 
-START_TEST(restore_drops_entries_that_may_not_match)
+TEST(restore_drops_entries_that_may_not_match,
+     .runs = sizeof(drops) / sizeof(drops[0]))
 {
     fill("11223");
     (void)log_stable(&l, hand_out().batch);
@@ -297,9 +288,8 @@ START_TEST(restore_drops_entries_that_may_not_match)
     append(drops[_i].index + 1, 5, "next");
     ck_assert_uint_eq(hand_out().entries[0].index, drops[_i].index + 1);
 }
-END_TEST
 
-START_TEST(D9_nothing_is_stable_before_the_restore_is)
+TEST(D9_nothing_is_stable_before_the_restore_is)
 {
     uint64_t old, anew;
 
@@ -322,9 +312,8 @@ START_TEST(D9_nothing_is_stable_before_the_restore_is)
     ck_assert_uint_eq(log_batch_of(&l, 3), 0);
     ck_assert(!log_has_work(&l));
 }
-END_TEST
 
-START_TEST(data_of_a_batch_is_valid_after_a_restore)
+TEST(data_of_a_batch_is_valid_after_a_restore)
 {
     struct raft_ready rd;
 
@@ -334,9 +323,8 @@ START_TEST(data_of_a_batch_is_valid_after_a_restore)
     ck_assert_mem_eq(rd.entries[2].data, "data", 4);
     (void)log_stable(&l, rd.batch);
 }
-END_TEST
 
-START_TEST(restore_replaces_a_pending_truncation)
+TEST(restore_replaces_a_pending_truncation)
 {
     fill("11223");
     (void)log_stable(&l, hand_out().batch);
@@ -344,9 +332,8 @@ START_TEST(restore_replaces_a_pending_truncation)
     ck_assert(!log_restore(&l, 9, 4, 0));
     ck_assert_uint_eq(hand_out().truncate_from, 0);
 }
-END_TEST
 
-START_TEST(F8_age_is_that_of_the_oldest_batch)
+TEST(F8_age_is_that_of_the_oldest_batch)
 {
     struct raft_ready rd = {0};
     uint64_t submitted_at = 0;
@@ -364,35 +351,8 @@ START_TEST(F8_age_is_that_of_the_oldest_batch)
     (void)log_stable(&l, 2);
     ck_assert(!log_oldest_batch(&l, &submitted_at));
 }
-END_TEST
 
 int main(void)
 {
-    Suite *suite = suite_create("log");
-    TCase *t = tcase_create("log");
-
-    tcase_add_checked_fixture(t, setup, teardown);
-    tcase_add_test(t, data_is_copied);
-    tcase_add_test(t, compaction_lets_memory_be_reused);
-    tcase_add_test(t, compaction_keeps_the_term_before_the_first);
-    tcase_add_loop_test(t, up_to_date_is_by_term_then_index, 0,
-                        sizeof(candidates) / sizeof(candidates[0]));
-    tcase_add_loop_test(t, find_term_skips_whole_terms, 0,
-                        sizeof(searches) / sizeof(searches[0]));
-    tcase_add_test(t, find_term_stops_at_what_was_compacted);
-    tcase_add_test(t, fit_returns_at_least_one_entry);
-    tcase_add_test(t, batches_make_the_log_stable_in_order);
-    tcase_add_test(t, confirmation_includes_all_older_batches);
-    tcase_add_test(t, B10_truncated_and_appended_while_the_disk_writes);
-    tcase_add_test(t, lowest_of_several_truncations_is_submitted);
-    tcase_add_test(t, data_of_a_batch_is_valid_after_truncation);
-    tcase_add_test(t, restore_keeps_entries_after_a_matching_entry);
-    tcase_add_loop_test(t, restore_drops_entries_that_may_not_match, 0,
-                        sizeof(drops) / sizeof(drops[0]));
-    tcase_add_test(t, D9_nothing_is_stable_before_the_restore_is);
-    tcase_add_test(t, data_of_a_batch_is_valid_after_a_restore);
-    tcase_add_test(t, restore_replaces_a_pending_truncation);
-    tcase_add_test(t, F8_age_is_that_of_the_oldest_batch);
-    suite_add_tcase(suite, t);
-    return suite_run(suite);
+    return suite_run(setup, teardown);
 }

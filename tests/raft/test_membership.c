@@ -3,9 +3,10 @@
  * Conversations are in data/C*.txt.
  */
 #include "tests/raft/single.h"
-#include "tests/raft/suite.h"
 
 #include <string.h>
+
+#include "tests/suite.h"
 
 static struct single s;
 
@@ -68,7 +69,8 @@ static const struct {
     {"1", "1 2- 3-", "down to one"},
 };
 
-START_TEST(C6_change_of_several_voters_is_joint)
+TEST(C6_change_of_several_voters_is_joint,
+     .runs = sizeof(changes) / sizeof(changes[0]))
 {
     raft_index index;
 
@@ -78,7 +80,6 @@ START_TEST(C6_change_of_several_voters_is_joint)
     ck_assert_msg(strcmp(members(), changes[_i].entry) == 0, "%s: %s",
                   changes[_i].why, members());
 }
-END_TEST
 
 static const struct {
     const char *target;
@@ -92,7 +93,7 @@ static const struct {
     {"1 2 3 4l", "no change"},
 };
 
-START_TEST(bad_configuration_is_rejected)
+TEST(bad_configuration_is_rejected, .runs = sizeof(bad) / sizeof(bad[0]))
 {
     raft_index index = 99, last;
 
@@ -103,9 +104,8 @@ START_TEST(bad_configuration_is_rejected)
     ck_assert_uint_eq(index, 99);
     ck_assert_uint_eq(raft_last_index(s.raft), last);
 }
-END_TEST
 
-START_TEST(joint_target_is_rejected)
+TEST(joint_target_is_rejected)
 {
     struct raft_server servers[] = {
         {1, RAFT_VOTER}, {2, RAFT_VOTER}, {3, RAFT_VOTER_LEAVING}};
@@ -116,9 +116,8 @@ START_TEST(joint_target_is_rejected)
     ck_assert_int_eq(raft_propose_configuration(s.raft, &joint, &index),
                      RAFT_BAD_CONFIGURATION);
 }
-END_TEST
 
-START_TEST(C1_next_change_waits_until_the_last_is_applied)
+TEST(C1_next_change_waits_until_the_last_is_applied)
 {
     struct raft_ready rd;
 
@@ -141,10 +140,9 @@ START_TEST(C1_next_change_waits_until_the_last_is_applied)
     s.server->applied = raft_last_applied(s.raft);
     ck_assert_int_eq(propose("1 2", NULL), RAFT_OK);
 }
-END_TEST
 
 /* Ongaro, 2015: a leader that has committed nothing of its own. */
-START_TEST(C1_first_change_waits_for_a_commit_of_the_current_term)
+TEST(C1_first_change_waits_for_a_commit_of_the_current_term)
 {
     while (raft_role(s.raft) == RAFT_FOLLOWER) {
         single_tick(&s, 1);
@@ -163,9 +161,8 @@ START_TEST(C1_first_change_waits_for_a_commit_of_the_current_term)
     single_acknowledge(&s, 2, raft_last_index(s.raft));
     ck_assert_int_eq(propose("1 2 3", NULL), RAFT_OK);
 }
-END_TEST
 
-START_TEST(C6_joint_configuration_commits_by_both_majorities_and_is_left_once)
+TEST(C6_joint_configuration_commits_by_both_majorities_and_is_left_once)
 {
     raft_index joint;
 
@@ -191,9 +188,8 @@ START_TEST(C6_joint_configuration_commits_by_both_majorities_and_is_left_once)
         cluster_members_text(raft_configuration_at(s.raft, joint - 1)),
         "1 2 3 4l");
 }
-END_TEST
 
-START_TEST(C6_joint_does_not_commit_by_the_new_majority_alone)
+TEST(C6_joint_does_not_commit_by_the_new_majority_alone)
 {
     raft_index joint;
 
@@ -204,9 +200,8 @@ START_TEST(C6_joint_does_not_commit_by_the_new_majority_alone)
     commit("2");
     ck_assert_uint_eq(raft_commit_index(s.raft), joint);
 }
-END_TEST
 
-START_TEST(C6_joint_leader_steps_down_without_either_majority)
+TEST(C6_joint_leader_steps_down_without_either_majority)
 {
     single_lead(&s);
     ck_assert_int_eq(propose("1 4 5", NULL), RAFT_OK);
@@ -218,9 +213,8 @@ START_TEST(C6_joint_leader_steps_down_without_either_majority)
     }
     ck_assert_int_eq(raft_role(s.raft), RAFT_FOLLOWER);
 }
-END_TEST
 
-START_TEST(C6_joint_read_index_needs_both_majorities)
+TEST(C6_joint_read_index_needs_both_majorities)
 {
     single_lead(&s);
     ck_assert_int_eq(propose("1 4 5", NULL), RAFT_OK);
@@ -236,9 +230,8 @@ START_TEST(C6_joint_read_index_needs_both_majorities)
     }
     ck_assert_uint_eq(s.server->reads_ok, 1);
 }
-END_TEST
 
-START_TEST(C5_removed_leader_does_not_count_itself)
+TEST(C5_removed_leader_does_not_count_itself)
 {
     raft_index index;
 
@@ -253,9 +246,8 @@ START_TEST(C5_removed_leader_does_not_count_itself)
     ck_assert_int_eq(raft_propose(s.raft, "x", 1, &index), RAFT_BUSY);
     ck_assert_int_eq(propose("1 2 3", NULL), RAFT_BUSY);
 }
-END_TEST
 
-START_TEST(C5_removed_leader_steps_down_if_the_transfer_fails)
+TEST(C5_removed_leader_steps_down_if_the_transfer_fails)
 {
     single_lead(&s);
     ck_assert_int_eq(propose("2 3 4l", NULL), RAFT_OK);
@@ -270,10 +262,9 @@ START_TEST(C5_removed_leader_steps_down_if_the_transfer_fails)
     single_tick(&s, 200);
     ck_assert_int_eq(raft_role(s.raft), RAFT_FOLLOWER);
 }
-END_TEST
 
 /* A transfer that fails leaves it in the lead until the next raft_ready(). */
-START_TEST(C5_removed_leader_starts_no_other_change)
+TEST(C5_removed_leader_starts_no_other_change)
 {
     single_lead(&s);
     ck_assert_int_eq(propose("2 3", NULL), RAFT_OK);
@@ -290,9 +281,8 @@ START_TEST(C5_removed_leader_starts_no_other_change)
     single_work(&s);
     ck_assert(raft_is_transferring(s.raft));
 }
-END_TEST
 
-START_TEST(C5_leadership_is_transferred_to_the_most_up_to_date_voter)
+TEST(C5_leadership_is_transferred_to_the_most_up_to_date_voter)
 {
     single_lead(&s);
     ck_assert_int_eq(propose("2 3 4l", NULL), RAFT_OK);
@@ -304,9 +294,8 @@ START_TEST(C5_leadership_is_transferred_to_the_most_up_to_date_voter)
     ck_assert_ptr_nonnull(single_sent(&s, RAFT_TIMEOUT_NOW, 3));
     ck_assert_uint_eq(single_count(&s, RAFT_TIMEOUT_NOW), 1);
 }
-END_TEST
 
-START_TEST(C8_learner_is_promoted_when_it_has_caught_up)
+TEST(C8_learner_is_promoted_when_it_has_caught_up)
 {
     single_lead(&s);
     ck_assert(raft_may_promote(s.raft, 4));
@@ -327,9 +316,8 @@ START_TEST(C8_learner_is_promoted_when_it_has_caught_up)
     }
     ck_assert(!raft_may_promote(s.raft, 4)); /* not active */
 }
-END_TEST
 
-START_TEST(C8_learner_that_never_started_is_not_promoted)
+TEST(C8_learner_that_never_started_is_not_promoted)
 {
     struct raft_progress p;
 
@@ -342,9 +330,8 @@ START_TEST(C8_learner_that_never_started_is_not_promoted)
     receive_heartbeat_response(5); /* it is active, but has no entries */
     ck_assert(!raft_may_promote(s.raft, 5));
 }
-END_TEST
 
-START_TEST(A10_no_change_while_leadership_is_transferred)
+TEST(A10_no_change_while_leadership_is_transferred)
 {
     single_lead(&s);
     ck_assert_int_eq(raft_transfer(s.raft, 2), RAFT_OK);
@@ -355,18 +342,16 @@ START_TEST(A10_no_change_while_leadership_is_transferred)
     }
     ck_assert_int_eq(propose("1 2l 3 4l", NULL), RAFT_OK);
 }
-END_TEST
 
-START_TEST(A10_leadership_is_not_transferred_to_a_member_being_removed)
+TEST(A10_leadership_is_not_transferred_to_a_member_being_removed)
 {
     single_lead(&s);
     ck_assert_int_eq(propose("1 4 5", NULL), RAFT_OK);
     ck_assert_int_eq(raft_transfer(s.raft, 2), RAFT_BAD_MEMBER);
     ck_assert_int_eq(raft_transfer(s.raft, 4), RAFT_OK);
 }
-END_TEST
 
-START_TEST(C11_only_members_and_just_removed_members_are_contacted)
+TEST(C11_only_members_and_just_removed_members_are_contacted)
 {
     single_lead(&s);
     ck_assert_int_eq(propose("1 2 4l", NULL), RAFT_OK);
@@ -387,9 +372,8 @@ START_TEST(C11_only_members_and_just_removed_members_are_contacted)
                                           .term = raft_current_term(s.raft)}),
         RAFT_BAD_MESSAGE);
 }
-END_TEST
 
-START_TEST(C11_message_from_oneself_is_rejected)
+TEST(C11_message_from_oneself_is_rejected)
 {
     for (int type = RAFT_PRE_VOTE; type <= RAFT_READ_INDEX_RESPONSE; type++) {
         ck_assert_int_eq(
@@ -401,9 +385,8 @@ START_TEST(C11_message_from_oneself_is_rejected)
     }
     ck_assert_uint_eq(raft_current_term(s.raft), 1);
 }
-END_TEST
 
-START_TEST(member_that_is_added_again_is_replicated_to)
+TEST(member_that_is_added_again_is_replicated_to)
 {
     struct raft_progress p;
 
@@ -418,7 +401,6 @@ START_TEST(member_that_is_added_again_is_replicated_to)
     single_tick(&s, 1);
     ck_assert_uint_eq(single_count(&s, RAFT_HEARTBEAT), 3);
 }
-END_TEST
 
 static void append_members(raft_index index, const char *text, raft_index up_to)
 {
@@ -444,7 +426,7 @@ static void append_members(raft_index index, const char *text, raft_index up_to)
     raft_configuration_release(&c);
 }
 
-START_TEST(C5_removal_counts_when_it_is_committed)
+TEST(C5_removal_counts_when_it_is_committed)
 {
     append_members(2, "2 3", 1);
     ck_assert_str_eq(members(), "2 3");
@@ -452,10 +434,9 @@ START_TEST(C5_removal_counts_when_it_is_committed)
     append_members(3, "2 3 4", 2);
     ck_assert(raft_is_removed(s.raft));
 }
-END_TEST
 
 /* 4.2.2: it may be the only one that can win. */
-START_TEST(C5_voter_campaigns_until_its_removal_is_committed)
+TEST(C5_voter_campaigns_until_its_removal_is_committed)
 {
     append_members(2, "2 3", 1);
     single_sync(&s);
@@ -471,9 +452,8 @@ START_TEST(C5_voter_campaigns_until_its_removal_is_committed)
     single_tick(&s, 100);
     ck_assert_int_eq(raft_role(s.raft), RAFT_FOLLOWER);
 }
-END_TEST
 
-START_TEST(C4_compacted_log_has_the_configuration_as_of_its_start)
+TEST(C4_compacted_log_has_the_configuration_as_of_its_start)
 {
     append_members(2, "1 2 3", 2);
     append_members(3, "1 2", 3);
@@ -487,7 +467,6 @@ START_TEST(C4_compacted_log_has_the_configuration_as_of_its_start)
     (void)single_append(&s, 3, 3, 3, 2, "3", 3); /* C2: rolled back */
     ck_assert_str_eq(members(), "1 2");
 }
-END_TEST
 
 static const struct {
     raft_index index;
@@ -499,7 +478,8 @@ static const struct {
     {3, true, "one that we have not heard of is committed without us"},
 };
 
-START_TEST(A15_rejection_reports_a_missed_removal)
+TEST(A15_rejection_reports_a_missed_removal,
+     .runs = sizeof(hints) / sizeof(hints[0]))
 {
     append_members(2, "1 2 3", 2);
     single_sync(&s);
@@ -512,9 +492,8 @@ START_TEST(A15_rejection_reports_a_missed_removal)
     ck_assert_msg(raft_is_removed(s.raft) == hints[_i].is_removed, "%s",
                   hints[_i].why);
 }
-END_TEST
 
-START_TEST(A15_removed_candidate_learns_of_its_removal)
+TEST(A15_removed_candidate_learns_of_its_removal)
 {
     struct raft_message ask = {
         .type = RAFT_PRE_VOTE, .term = 9, .log_index = 1, .log_term = 1};
@@ -531,10 +510,9 @@ START_TEST(A15_removed_candidate_learns_of_its_removal)
     ck_assert_uint_eq(
         single_expect_sent(&s, RAFT_PRE_VOTE_RESPONSE, 2)->log_index, 0);
 }
-END_TEST
 
 /* A new member replays a past in which it is not: that is no removal. */
-START_TEST(new_member_is_not_removed)
+TEST(new_member_is_not_removed)
 {
     struct cluster_options o = {.n_voters = 3, .n_spares = 1, .seed = 1};
     struct cluster *c = cluster_new(&o);
@@ -547,46 +525,8 @@ START_TEST(new_member_is_not_removed)
     ck_assert(!raft_is_removed(cluster_at(c, 4)->raft));
     cluster_free(c);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *suite = suite_create("membership");
-    TCase *t = tcase_create("membership");
-
-    tcase_add_checked_fixture(t, setup, teardown);
-    tcase_add_loop_test(t, C6_change_of_several_voters_is_joint, 0,
-                        sizeof(changes) / sizeof(changes[0]));
-    tcase_add_loop_test(t, bad_configuration_is_rejected, 0,
-                        sizeof(bad) / sizeof(bad[0]));
-    tcase_add_test(t, joint_target_is_rejected);
-    tcase_add_test(t, C1_next_change_waits_until_the_last_is_applied);
-    tcase_add_test(t, C1_first_change_waits_for_a_commit_of_the_current_term);
-    tcase_add_test(
-        t, C6_joint_configuration_commits_by_both_majorities_and_is_left_once);
-    tcase_add_test(t, C6_joint_does_not_commit_by_the_new_majority_alone);
-    tcase_add_test(t, C6_joint_leader_steps_down_without_either_majority);
-    tcase_add_test(t, C6_joint_read_index_needs_both_majorities);
-    tcase_add_test(t, C5_removed_leader_does_not_count_itself);
-    tcase_add_test(t, C5_removed_leader_steps_down_if_the_transfer_fails);
-    tcase_add_test(t, C5_removed_leader_starts_no_other_change);
-    tcase_add_test(t,
-                   C5_leadership_is_transferred_to_the_most_up_to_date_voter);
-    tcase_add_test(t, C8_learner_is_promoted_when_it_has_caught_up);
-    tcase_add_test(t, C8_learner_that_never_started_is_not_promoted);
-    tcase_add_test(t, A10_no_change_while_leadership_is_transferred);
-    tcase_add_test(t,
-                   A10_leadership_is_not_transferred_to_a_member_being_removed);
-    tcase_add_test(t, C11_only_members_and_just_removed_members_are_contacted);
-    tcase_add_test(t, C11_message_from_oneself_is_rejected);
-    tcase_add_test(t, member_that_is_added_again_is_replicated_to);
-    tcase_add_test(t, C5_removal_counts_when_it_is_committed);
-    tcase_add_test(t, C5_voter_campaigns_until_its_removal_is_committed);
-    tcase_add_test(t, C4_compacted_log_has_the_configuration_as_of_its_start);
-    tcase_add_loop_test(t, A15_rejection_reports_a_missed_removal, 0,
-                        sizeof(hints) / sizeof(hints[0]));
-    tcase_add_test(t, A15_removed_candidate_learns_of_its_removal);
-    tcase_add_test(t, new_member_is_not_removed);
-    suite_add_tcase(suite, t);
-    return suite_run(suite);
+    return suite_run(setup, teardown);
 }

@@ -2,7 +2,7 @@
  * test_progress.c - a follower as its leader sees it.
  */
 #include "raft/internal.h"
-#include "tests/raft/suite.h"
+#include "tests/suite.h"
 
 enum { WINDOW = 3, BYTES = 100 };
 
@@ -24,25 +24,23 @@ static void replicate_from(raft_index match)
     ck_assert_int_eq(p.state, RAFT_PROGRESS_REPLICATE);
 }
 
-START_TEST(probe_sends_one_append_at_a_time)
+TEST(probe_sends_one_append_at_a_time)
 {
     ck_assert(progress_may_send(&p, BYTES));
     progress_sent(&p, 5, 50);
     ck_assert(!progress_may_send(&p, BYTES));
     ck_assert_uint_eq(p.next_index, 11); /* not optimistic */
 }
-END_TEST
 
-START_TEST(match_starts_replication)
+TEST(match_starts_replication)
 {
     progress_sent(&p, 5, 50);
     ck_assert(progress_matched(&p, 15));
     ck_assert_int_eq(p.state, RAFT_PROGRESS_REPLICATE);
     ck_assert_uint_eq(p.next_index, 16);
 }
-END_TEST
 
-START_TEST(window_is_bounded_by_messages)
+TEST(window_is_bounded_by_messages)
 {
     replicate_from(10);
     for (int i = 0; i < WINDOW; i++) {
@@ -59,9 +57,8 @@ START_TEST(window_is_bounded_by_messages)
     ck_assert_uint_eq(p.window_n, 0);
     ck_assert_uint_eq(p.window_bytes, 0);
 }
-END_TEST
 
-START_TEST(window_is_bounded_by_bytes)
+TEST(window_is_bounded_by_bytes)
 {
     replicate_from(10);
     progress_sent(&p, 1, BYTES);
@@ -69,18 +66,16 @@ START_TEST(window_is_bounded_by_bytes)
     (void)progress_matched(&p, 11);
     ck_assert(progress_may_send(&p, BYTES));
 }
-END_TEST
 
-START_TEST(empty_appends_do_not_use_the_window)
+TEST(empty_appends_do_not_use_the_window)
 {
     replicate_from(10);
     progress_sent(&p, 0, 0);
     ck_assert_uint_eq(p.window_n, 0);
     ck_assert_uint_eq(p.next_index, 11);
 }
-END_TEST
 
-START_TEST(B5_match_never_falls_and_next_is_above)
+TEST(B5_match_never_falls_and_next_is_above)
 {
     replicate_from(20);
     ck_assert(!progress_matched(&p, 15));
@@ -92,9 +87,8 @@ START_TEST(B5_match_never_falls_and_next_is_above)
     ck_assert_int_eq(p.state, RAFT_PROGRESS_REPLICATE);
     ck_assert(!progress_rejected(&p, 31, 3)); /* never asked */
 }
-END_TEST
 
-START_TEST(rejection_starts_a_probe_at_the_hint)
+TEST(rejection_starts_a_probe_at_the_hint)
 {
     replicate_from(10);
     progress_sent(&p, 5, 10);
@@ -107,18 +101,16 @@ START_TEST(rejection_starts_a_probe_at_the_hint)
     ck_assert(!progress_rejected(&p, 20, 12)); /* of the same loss */
     ck_assert_uint_eq(p.next_index, 13);
 }
-END_TEST
 
-START_TEST(hint_below_match_index_is_ignored)
+TEST(hint_below_match_index_is_ignored)
 {
     replicate_from(10);
     progress_sent(&p, 5, 10);
     ck_assert(progress_rejected(&p, 14, 3));
     ck_assert_uint_eq(p.next_index, 11);
 }
-END_TEST
 
-START_TEST(probe_moves_back_with_each_rejection)
+TEST(probe_moves_back_with_each_rejection)
 {
     for (raft_index refused = 10; refused > 0; refused--) {
         progress_sent(&p, 1, 1);
@@ -127,9 +119,8 @@ START_TEST(probe_moves_back_with_each_rejection)
         ck_assert_uint_eq(p.next_index, refused);
     }
 }
-END_TEST
 
-START_TEST(member_that_needs_a_snapshot_gets_no_appends)
+TEST(member_that_needs_a_snapshot_gets_no_appends)
 {
     replicate_from(10);
     progress_sent(&p, 5, 10);
@@ -144,24 +135,8 @@ START_TEST(member_that_needs_a_snapshot_gets_no_appends)
     progress_become_probe(&p, 21);
     ck_assert(progress_may_send(&p, BYTES));
 }
-END_TEST
 
 int main(void)
 {
-    Suite *suite = suite_create("progress");
-    TCase *t = tcase_create("progress");
-
-    tcase_add_checked_fixture(t, setup, teardown);
-    tcase_add_test(t, probe_sends_one_append_at_a_time);
-    tcase_add_test(t, match_starts_replication);
-    tcase_add_test(t, window_is_bounded_by_messages);
-    tcase_add_test(t, window_is_bounded_by_bytes);
-    tcase_add_test(t, empty_appends_do_not_use_the_window);
-    tcase_add_test(t, B5_match_never_falls_and_next_is_above);
-    tcase_add_test(t, rejection_starts_a_probe_at_the_hint);
-    tcase_add_test(t, hint_below_match_index_is_ignored);
-    tcase_add_test(t, probe_moves_back_with_each_rejection);
-    tcase_add_test(t, member_that_needs_a_snapshot_gets_no_appends);
-    suite_add_tcase(suite, t);
-    return suite_run(suite);
+    return suite_run(setup, teardown);
 }

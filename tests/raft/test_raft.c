@@ -4,10 +4,11 @@
  */
 #include "tests/raft/append.h"
 #include "tests/raft/single.h"
-#include "tests/raft/suite.h"
 
 #include <stdio.h>
 #include <string.h>
+
+#include "tests/suite.h"
 
 static struct single s;
 
@@ -28,7 +29,7 @@ static void propose(const char *text)
     ck_assert_int_eq(raft_propose(s.raft, text, strlen(text), &index), RAFT_OK);
 }
 
-START_TEST(ready_without_work_is_false_and_zero)
+TEST(ready_without_work_is_false_and_zero)
 {
     static const struct raft_ready zero;
     struct raft_ready rd;
@@ -41,9 +42,8 @@ START_TEST(ready_without_work_is_false_and_zero)
     ck_assert_uint_eq(rd.n_messages + rd.n_committed + rd.n_reads,
                       zero.n_messages);
 }
-END_TEST
 
-START_TEST(founding_configuration_is_returned_as_committed)
+TEST(founding_configuration_is_returned_as_committed)
 {
     ck_assert_uint_eq(raft_configuration_now(s.raft)->n_servers, 3);
     ck_assert_uint_eq(s.server->applied, 1);
@@ -51,9 +51,8 @@ START_TEST(founding_configuration_is_returned_as_committed)
     ck_assert_uint_eq(raft_current_term(s.raft), 1);
     ck_assert_int_eq(raft_role(s.raft), RAFT_FOLLOWER);
 }
-END_TEST
 
-START_TEST(configuration_is_known_after_compaction_of_its_entry)
+TEST(configuration_is_known_after_compaction_of_its_entry)
 {
     (void)single_append(&s, 2, 2, 1, 1, "222", 4);
     single_sync(&s);
@@ -64,9 +63,8 @@ START_TEST(configuration_is_known_after_compaction_of_its_entry)
     single_tick(&s, 20);
     ck_assert_int_eq(raft_role(s.raft), RAFT_PRE_CANDIDATE);
 }
-END_TEST
 
-START_TEST(restart_keeps_what_was_synced)
+TEST(restart_keeps_what_was_synced)
 {
     (void)single_append(&s, 2, 4, 1, 1, "23", 2);
     single_sync(&s);
@@ -76,9 +74,8 @@ START_TEST(restart_keeps_what_was_synced)
     ck_assert_str_eq(single_terms(&s), "123");
     ck_assert_uint_eq(raft_commit_index(s.raft), 3); /* 2 on disk; 3 applied */
 }
-END_TEST
 
-START_TEST(committed_entries_are_returned_once)
+TEST(committed_entries_are_returned_once)
 {
     struct raft_ready rd;
 
@@ -96,9 +93,8 @@ START_TEST(committed_entries_are_returned_once)
     ck_assert_uint_eq(rd.n_entries, 1);
     raft_advance(s.raft);
 }
-END_TEST
 
-START_TEST(batch_stays_readable_until_it_is_stable)
+TEST(batch_stays_readable_until_it_is_stable)
 {
     struct raft_ready a, b;
     struct raft_entry e = {.index = 2,
@@ -136,9 +132,8 @@ START_TEST(batch_stays_readable_until_it_is_stable)
     raft_stable(s.raft, b.batch);
     ck_assert_uint_eq(raft_stable_index(s.raft), 2);
 }
-END_TEST
 
-START_TEST(repeated_and_older_confirmations_change_nothing)
+TEST(repeated_and_older_confirmations_change_nothing)
 {
     struct raft_ready rd;
 
@@ -153,9 +148,8 @@ START_TEST(repeated_and_older_confirmations_change_nothing)
     raft_stable(s.raft, 0);
     ck_assert_uint_eq(raft_stable_index(s.raft), 3);
 }
-END_TEST
 
-START_TEST(commit_index_alone_is_not_written)
+TEST(commit_index_alone_is_not_written)
 {
     struct raft_ready rd;
 
@@ -171,9 +165,8 @@ START_TEST(commit_index_alone_is_not_written)
     ck_assert_uint_eq(rd.hard_state.commit, 3);
     raft_advance(s.raft);
 }
-END_TEST
 
-START_TEST(committed_work_is_bounded_by_bytes)
+TEST(committed_work_is_bounded_by_bytes)
 {
     static char big[1 << 20];
     struct raft_ready rd;
@@ -206,9 +199,8 @@ START_TEST(committed_work_is_bounded_by_bytes)
     ck_assert_uint_eq(at, index);
     ck_assert_uint_ge(rounds, 3);
 }
-END_TEST
 
-START_TEST(entries_that_were_not_applied_are_returned_again)
+TEST(entries_that_were_not_applied_are_returned_again)
 {
     struct raft_ready rd;
     raft_index index, applied;
@@ -240,18 +232,16 @@ START_TEST(entries_that_were_not_applied_are_returned_again)
     raft_advance(s.raft);
     ck_assert_uint_eq(raft_last_applied(s.raft), index);
 }
-END_TEST
 
-START_TEST(messages_of_a_new_term_wait_for_the_disk)
+TEST(messages_of_a_new_term_wait_for_the_disk)
 {
     (void)single_append(&s, 2, 5, 9, 5, "", 1); /* refused, in a new term */
     ck_assert_uint_eq(s.cluster->n_packets, 0);
     single_sync(&s);
     ck_assert(single_expect_sent(&s, RAFT_APPEND_ENTRIES_RESPONSE, 2)->reject);
 }
-END_TEST
 
-START_TEST(outbox_is_bounded_while_the_disk_is_stalled)
+TEST(outbox_is_bounded_while_the_disk_is_stalled)
 {
     (void)single_append(&s, 2, 5, 1, 1, "", 1);
     for (int i = 0; i < 3000; i++) {
@@ -268,9 +258,8 @@ START_TEST(outbox_is_bounded_while_the_disk_is_stalled)
     ck_assert_uint_ge(s.cluster->n_packets, 2);
     ck_assert_uint_le(s.cluster->n_packets, 4096);
 }
-END_TEST
 
-START_TEST(acknowledgements_of_one_batch_are_merged)
+TEST(acknowledgements_of_one_batch_are_merged)
 {
     raft_index i = 1;
 
@@ -293,9 +282,8 @@ START_TEST(acknowledgements_of_one_batch_are_merged)
     ck_assert_uint_eq(
         single_expect_sent(&s, RAFT_APPEND_ENTRIES_RESPONSE, 2)->log_index, i);
 }
-END_TEST
 
-START_TEST(compacted_entries_are_not_returned)
+TEST(compacted_entries_are_not_returned)
 {
     (void)single_append(&s, 2, 2, 1, 1, "222", 4);
     single_sync(&s);
@@ -309,9 +297,8 @@ START_TEST(compacted_entries_are_not_returned)
     (void)single_append(&s, 2, 2, 4, 2, "2", 5);
     ck_assert_uint_eq(raft_last_index(s.raft), 5);
 }
-END_TEST
 
-START_TEST(follower_has_no_progress)
+TEST(follower_has_no_progress)
 {
     struct raft_progress p;
 
@@ -327,7 +314,6 @@ START_TEST(follower_has_no_progress)
     ck_assert(raft_progress_at(s.raft, 2, &p));
     ck_assert(!p.recently_active);
 }
-END_TEST
 
 /* One run, as text: who leads, how far, after each step. */
 static void play(char *text, size_t size)
@@ -355,7 +341,7 @@ static void play(char *text, size_t size)
     cluster_free(c);
 }
 
-START_TEST(same_calls_give_the_same_result)
+TEST(same_calls_give_the_same_result)
 {
     static char one[8192], two[8192];
 
@@ -363,9 +349,8 @@ START_TEST(same_calls_give_the_same_result)
     play(two, sizeof(two));
     ck_assert_str_eq(one, two);
 }
-END_TEST
 
-START_TEST(defaults_are_for_production)
+TEST(defaults_are_for_production)
 {
     struct raft_config c;
 
@@ -378,9 +363,8 @@ START_TEST(defaults_are_for_production)
     ck_assert_uint_eq(c.uncommitted_bytes_max, 64 << 20);
     ck_assert(!c.no_pre_vote && !c.no_check_quorum);
 }
-END_TEST
 
-START_TEST(every_status_has_a_text)
+TEST(every_status_has_a_text)
 {
     ck_assert_str_eq(raft_status_text(RAFT_OK), "ok");
     for (int st = RAFT_OK; st <= RAFT_BAD_SNAPSHOT; st++) {
@@ -389,32 +373,8 @@ START_TEST(every_status_has_a_text)
     }
     raft_free(NULL);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *suite = suite_create("raft");
-    TCase *t = tcase_create("raft");
-
-    tcase_add_checked_fixture(t, setup, teardown);
-    tcase_add_test(t, ready_without_work_is_false_and_zero);
-    tcase_add_test(t, founding_configuration_is_returned_as_committed);
-    tcase_add_test(t, configuration_is_known_after_compaction_of_its_entry);
-    tcase_add_test(t, restart_keeps_what_was_synced);
-    tcase_add_test(t, committed_entries_are_returned_once);
-    tcase_add_test(t, batch_stays_readable_until_it_is_stable);
-    tcase_add_test(t, repeated_and_older_confirmations_change_nothing);
-    tcase_add_test(t, commit_index_alone_is_not_written);
-    tcase_add_test(t, committed_work_is_bounded_by_bytes);
-    tcase_add_test(t, entries_that_were_not_applied_are_returned_again);
-    tcase_add_test(t, messages_of_a_new_term_wait_for_the_disk);
-    tcase_add_test(t, outbox_is_bounded_while_the_disk_is_stalled);
-    tcase_add_test(t, acknowledgements_of_one_batch_are_merged);
-    tcase_add_test(t, compacted_entries_are_not_returned);
-    tcase_add_test(t, follower_has_no_progress);
-    tcase_add_test(t, same_calls_give_the_same_result);
-    tcase_add_test(t, defaults_are_for_production);
-    tcase_add_test(t, every_status_has_a_text);
-    suite_add_tcase(suite, t);
-    return suite_run(suite);
+    return suite_run(setup, teardown);
 }

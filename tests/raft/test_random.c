@@ -9,10 +9,11 @@
  *     PAWL_RUNS=1000                              more of them
  */
 #include "tests/raft/cluster.h"
-#include "tests/raft/suite.h"
 
 #include <stdio.h>
 #include <stdlib.h>
+
+#include "tests/suite.h"
 
 enum { STEPS = 40000, RUNS = 100 };
 
@@ -451,7 +452,7 @@ static void run(uint64_t seed)
     cluster_free(w.c);
 }
 
-START_TEST(O1_to_O7_and_O12_hold_under_random_faults)
+TEST(O1_to_O7_and_O12_hold_under_random_faults)
 {
     const char *seed = getenv("PAWL_SEED"), *runs = getenv("PAWL_RUNS");
     unsigned long n = runs != NULL ? strtoul(runs, NULL, 0) : RUNS;
@@ -464,7 +465,6 @@ START_TEST(O1_to_O7_and_O12_hold_under_random_faults)
         run(0x5eed0000 + i);
     }
 }
-END_TEST
 
 /* ---- any graph of links -------------------------------------------------- */
 
@@ -526,7 +526,7 @@ static void check_that_somebody_leads(struct cluster *c, unsigned graph)
     }
 }
 
-START_TEST(A13_leader_is_elected_if_a_member_can_win)
+TEST(A13_leader_is_elected_if_a_member_can_win, .runs = 4)
 {
     unsigned n_winnable = 0;
     struct rng g;
@@ -556,7 +556,6 @@ START_TEST(A13_leader_is_elected_if_a_member_can_win)
     }
     ck_assert_uint_gt(n_winnable, 50);
 }
-END_TEST
 
 /* ---- random messages ----------------------------------------------------- */
 
@@ -627,7 +626,7 @@ static void wish(struct rng *g, struct raft *r)
 }
 
 /* No message from a peer may make an assertion fail. */
-START_TEST(no_message_stops_a_server)
+TEST(no_message_stops_a_server, .runs = 4)
 {
     struct rng g;
     size_t taken = 0, led = 0;
@@ -670,15 +669,8 @@ START_TEST(no_message_stops_a_server)
     ck_assert_uint_gt(taken, 5000);
     printf("taken=%zu led=%zu\n", taken, led);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *suite = suite_create("random");
-    TCase *t = tcase_create("random");
-    tcase_add_test(t, O1_to_O7_and_O12_hold_under_random_faults);
-    tcase_add_loop_test(t, A13_leader_is_elected_if_a_member_can_win, 0, 4);
-    tcase_add_loop_test(t, no_message_stops_a_server, 0, 4);
-    suite_add_tcase(suite, t);
-    return suite_run(suite);
+    return suite_run(NULL, NULL);
 }

@@ -3,7 +3,7 @@
  * several are in data/E*.txt.
  */
 #include "tests/raft/single.h"
-#include "tests/raft/suite.h"
+#include "tests/suite.h"
 
 static struct single s;
 
@@ -41,7 +41,7 @@ static uint64_t newest_round(void)
     return m->context;
 }
 
-START_TEST(read_is_confirmed_by_a_quorum)
+TEST(read_is_confirmed_by_a_quorum)
 {
     ck_assert_int_eq(cluster_read(s.cluster, 1), RAFT_OK);
     single_work(&s);
@@ -51,9 +51,8 @@ START_TEST(read_is_confirmed_by_a_quorum)
     ck_assert_uint_eq(s.server->reads_ok, 1);
     ck_assert_uint_eq(s.server->last_read.index, raft_commit_index(s.raft));
 }
-END_TEST
 
-START_TEST(reads_between_two_readies_share_a_round)
+TEST(reads_between_two_readies_share_a_round)
 {
     for (int i = 0; i < 100; i++) {
         ck_assert_int_eq(cluster_read(s.cluster, 1), RAFT_OK);
@@ -63,9 +62,8 @@ START_TEST(reads_between_two_readies_share_a_round)
     confirm(3, newest_round());
     ck_assert_uint_eq(s.server->reads_ok, 100);
 }
-END_TEST
 
-START_TEST(E1_new_leader_waits_for_its_noop)
+TEST(E1_new_leader_waits_for_its_noop, .setup = setup)
 {
     single_tick(&s, 20);
     (void)single_step(&s, (struct raft_message){.type = RAFT_PRE_VOTE_RESPONSE,
@@ -90,9 +88,8 @@ START_TEST(E1_new_leader_waits_for_its_noop)
     ck_assert_uint_eq(s.server->reads_ok, 1);
     ck_assert_uint_eq(s.server->last_read.index, 2);
 }
-END_TEST
 
-START_TEST(E2_response_to_an_older_round_confirms_no_newer_read)
+TEST(E2_response_to_an_older_round_confirms_no_newer_read)
 {
     uint64_t first;
 
@@ -108,9 +105,8 @@ START_TEST(E2_response_to_an_older_round_confirms_no_newer_read)
     confirm(2, first + 1);
     ck_assert_uint_eq(s.server->reads_ok, 2);
 }
-END_TEST
 
-START_TEST(round_confirms_all_older_rounds)
+TEST(round_confirms_all_older_rounds)
 {
     for (int i = 0; i < 5; i++) {
         ck_assert_int_eq(cluster_read(s.cluster, 1), RAFT_OK);
@@ -119,9 +115,8 @@ START_TEST(round_confirms_all_older_rounds)
     confirm(3, newest_round());
     ck_assert_uint_eq(s.server->reads_ok, 5);
 }
-END_TEST
 
-START_TEST(read_that_arrives_after_the_heartbeat_waits_for_the_next)
+TEST(read_that_arrives_after_the_heartbeat_waits_for_the_next)
 {
     single_tick(&s, 1); /* a heartbeat is under way */
     ck_assert_int_eq(cluster_read(s.cluster, 1), RAFT_OK);
@@ -129,9 +124,8 @@ START_TEST(read_that_arrives_after_the_heartbeat_waits_for_the_next)
     confirm(3, 0);
     ck_assert_uint_eq(s.server->reads_ok, 0);
 }
-END_TEST
 
-START_TEST(E2_rounds_rise_over_terms)
+TEST(E2_rounds_rise_over_terms)
 {
     uint64_t first;
 
@@ -146,9 +140,8 @@ START_TEST(E2_rounds_rise_over_terms)
     single_work(&s);
     ck_assert_uint_gt(newest_round(), first);
 }
-END_TEST
 
-START_TEST(response_to_an_unknown_round_is_bad)
+TEST(response_to_an_unknown_round_is_bad)
 {
     ck_assert_int_eq(
         single_step(&s, (struct raft_message){.type = RAFT_HEARTBEAT_RESPONSE,
@@ -157,9 +150,8 @@ START_TEST(response_to_an_unknown_round_is_bad)
                                               .context = 99}),
         RAFT_BAD_MESSAGE);
 }
-END_TEST
 
-START_TEST(lost_round_is_confirmed_by_the_next_heartbeat)
+TEST(lost_round_is_confirmed_by_the_next_heartbeat)
 {
     ck_assert_int_eq(cluster_read(s.cluster, 1), RAFT_OK);
     single_work(&s); /* lost */
@@ -167,9 +159,8 @@ START_TEST(lost_round_is_confirmed_by_the_next_heartbeat)
     confirm(2, newest_round());
     ck_assert_uint_eq(s.server->reads_ok, 1);
 }
-END_TEST
 
-START_TEST(E3_reads_fail_when_leadership_ends)
+TEST(E3_reads_fail_when_leadership_ends)
 {
     ck_assert_int_eq(cluster_read(s.cluster, 1), RAFT_OK);
     single_work(&s);
@@ -177,9 +168,8 @@ START_TEST(E3_reads_fail_when_leadership_ends)
     ck_assert_uint_eq(s.server->reads_failed, 1);
     ck_assert(!s.server->last_read.ok);
 }
-END_TEST
 
-START_TEST(E3_follower_gets_a_rejection_when_leadership_ends)
+TEST(E3_follower_gets_a_rejection_when_leadership_ends)
 {
     (void)single_step(&s,
                       (struct raft_message){.type = RAFT_READ_INDEX,
@@ -190,9 +180,8 @@ START_TEST(E3_follower_gets_a_rejection_when_leadership_ends)
     ck_assert_int_eq(raft_role(s.raft), RAFT_FOLLOWER);
     ck_assert(single_expect_sent(&s, RAFT_READ_INDEX_RESPONSE, 3)->reject);
 }
-END_TEST
 
-START_TEST(leader_responds_to_a_follower)
+TEST(leader_responds_to_a_follower)
 {
     const struct raft_message *m;
 
@@ -208,9 +197,8 @@ START_TEST(leader_responds_to_a_follower)
     ck_assert(!m->reject);
     ck_assert_uint_eq(m->log_index, raft_commit_index(s.raft));
 }
-END_TEST
 
-START_TEST(read_without_a_leader_is_not_ready)
+TEST(read_without_a_leader_is_not_ready, .setup = setup)
 {
     ck_assert_int_eq(cluster_read(s.cluster, 1), RAFT_NOT_READY);
     (void)single_step(
@@ -218,7 +206,6 @@ START_TEST(read_without_a_leader_is_not_ready)
                 .type = RAFT_READ_INDEX, .from = 3, .term = 1, .context = 42});
     ck_assert(single_expect_sent(&s, RAFT_READ_INDEX_RESPONSE, 3)->reject);
 }
-END_TEST
 
 static enum raft_status answer(raft_id from, raft_term term, uint64_t context)
 {
@@ -230,7 +217,7 @@ static enum raft_status answer(raft_id from, raft_term term, uint64_t context)
                                              .context = context});
 }
 
-START_TEST(follower_forwards_reads_to_its_leader)
+TEST(follower_forwards_reads_to_its_leader, .setup = setup)
 {
     (void)single_append(&s, 2, 2, 1, 1, "", 1);
     single_sync(&s);
@@ -245,9 +232,8 @@ START_TEST(follower_forwards_reads_to_its_leader)
     (void)answer(2, 2, 1); /* twice */
     ck_assert_uint_eq(s.server->reads_ok, 1);
 }
-END_TEST
 
-START_TEST(E3_response_of_an_older_term_is_ignored)
+TEST(E3_response_of_an_older_term_is_ignored, .setup = setup)
 {
     (void)single_append(&s, 2, 2, 1, 1, "", 1);
     single_sync(&s);
@@ -258,9 +244,8 @@ START_TEST(E3_response_of_an_older_term_is_ignored)
     (void)answer(2, 2, 1);
     ck_assert_uint_eq(s.server->reads_ok, 0);
 }
-END_TEST
 
-START_TEST(forwarded_request_fails_after_two_election_timeouts)
+TEST(forwarded_request_fails_after_two_election_timeouts, .setup = setup)
 {
     (void)single_append(&s, 2, 2, 1, 1, "", 1);
     single_sync(&s);
@@ -277,9 +262,8 @@ START_TEST(forwarded_request_fails_after_two_election_timeouts)
     (void)answer(2, 2, 2); /* out of the middle of a queue */
     ck_assert_uint_eq(s.server->reads_ok, 1);
 }
-END_TEST
 
-START_TEST(responses_may_arrive_in_any_order)
+TEST(responses_may_arrive_in_any_order, .setup = setup)
 {
     (void)single_append(&s, 2, 2, 1, 1, "", 1);
     single_sync(&s);
@@ -291,9 +275,8 @@ START_TEST(responses_may_arrive_in_any_order)
     }
     ck_assert_uint_eq(s.server->reads_ok, 50);
 }
-END_TEST
 
-START_TEST(sole_voter_confirms_reads_in_the_next_ready)
+TEST(sole_voter_confirms_reads_in_the_next_ready, .setup = setup)
 {
     struct single l;
     struct cluster_options o = {.n_voters = 1, .n_learners = 1, .seed = 1};
@@ -306,37 +289,8 @@ START_TEST(sole_voter_confirms_reads_in_the_next_ready)
     ck_assert_uint_eq(single_count(&l, RAFT_HEARTBEAT), 0);
     single_end(&l);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *suite = suite_create("read");
-    TCase *t = tcase_create("follower"), *leader = tcase_create("leader");
-
-    tcase_add_checked_fixture(t, setup, teardown);
-    tcase_add_test(t, E1_new_leader_waits_for_its_noop);
-    tcase_add_test(t, read_without_a_leader_is_not_ready);
-    tcase_add_test(t, follower_forwards_reads_to_its_leader);
-    tcase_add_test(t, E3_response_of_an_older_term_is_ignored);
-    tcase_add_test(t, forwarded_request_fails_after_two_election_timeouts);
-    tcase_add_test(t, responses_may_arrive_in_any_order);
-    tcase_add_test(t, sole_voter_confirms_reads_in_the_next_ready);
-    suite_add_tcase(suite, t);
-
-    tcase_add_checked_fixture(leader, setup_leader, teardown);
-    tcase_add_test(leader, read_is_confirmed_by_a_quorum);
-    tcase_add_test(leader, reads_between_two_readies_share_a_round);
-    tcase_add_test(leader,
-                   E2_response_to_an_older_round_confirms_no_newer_read);
-    tcase_add_test(leader, round_confirms_all_older_rounds);
-    tcase_add_test(leader,
-                   read_that_arrives_after_the_heartbeat_waits_for_the_next);
-    tcase_add_test(leader, E2_rounds_rise_over_terms);
-    tcase_add_test(leader, response_to_an_unknown_round_is_bad);
-    tcase_add_test(leader, lost_round_is_confirmed_by_the_next_heartbeat);
-    tcase_add_test(leader, E3_reads_fail_when_leadership_ends);
-    tcase_add_test(leader, E3_follower_gets_a_rejection_when_leadership_ends);
-    tcase_add_test(leader, leader_responds_to_a_follower);
-    suite_add_tcase(suite, leader);
-    return suite_run(suite);
+    return suite_run(setup_leader, teardown);
 }

@@ -4,7 +4,7 @@
  */
 #include "raft/base.h"
 #include "tests/raft/append.h"
-#include "tests/raft/suite.h"
+#include "tests/suite.h"
 
 static struct raft_server servers[] = {
     {1, RAFT_VOTER}, {2, RAFT_VOTER}, {3, RAFT_VOTER}};
@@ -123,7 +123,7 @@ static void restore(raft_index index, raft_term term)
 
 /* ---- the end of the log is lost ------------------------------------------ */
 
-START_TEST(F2_member_abstains_until_an_entry_of_its_term_is_committed)
+TEST(F2_member_abstains_until_an_entry_of_its_term_is_committed)
 {
     start(3, 10, 5);
     append(4, 11); /* an older entry may be followed by lost ones */
@@ -136,10 +136,9 @@ START_TEST(F2_member_abstains_until_an_entry_of_its_term_is_committed)
     ck_assert(grants(RAFT_REQUEST_VOTE));
     ck_assert(campaigns());
 }
-END_TEST
 
 /* Else a restart would take its vote away again, perhaps from a quorum. */
-START_TEST(F2_end_of_abstention_is_stored_without_further_entries)
+TEST(F2_end_of_abstention_is_stored_without_further_entries)
 {
     struct raft_message heartbeat = {
         .type = RAFT_HEARTBEAT, .from = 2, .to = 1, .term = 6, .commit = 11};
@@ -150,9 +149,8 @@ START_TEST(F2_end_of_abstention_is_stored_without_further_entries)
     (void)work();
     ck_assert_uint_eq(stored.commit, 11);
 }
-END_TEST
 
-START_TEST(F2_only_a_snapshot_of_the_new_term_ends_abstention)
+TEST(F2_only_a_snapshot_of_the_new_term_ends_abstention)
 {
     start(3, 10, 5);
     restore(20, 4);
@@ -160,19 +158,17 @@ START_TEST(F2_only_a_snapshot_of_the_new_term_ends_abstention)
     restore(30, 5);
     ck_assert(grants(RAFT_REQUEST_VOTE));
 }
-END_TEST
 
 /* The lost entries may have added other voters. */
-START_TEST(F2_sole_voter_of_the_remaining_log_does_not_lead)
+TEST(F2_sole_voter_of_the_remaining_log_does_not_lead)
 {
     start(1, 10, 5);
     ck_assert(!campaigns());
 }
-END_TEST
 
 /* ---- the state is lost --------------------------------------------------- */
 
-START_TEST(F2_member_without_a_state_votes_but_does_not_campaign_or_apply)
+TEST(F2_member_without_a_state_votes_but_does_not_campaign_or_apply)
 {
     start(3, 0, 0);
     append(5, 11);
@@ -180,11 +176,11 @@ START_TEST(F2_member_without_a_state_votes_but_does_not_campaign_or_apply)
     ck_assert(!campaigns());
     ck_assert_uint_eq(n_applied, 0);
 }
-END_TEST
 
 /* _i: the index of the snapshot; the log has 11 and 12, and both are committed.
  */
-START_TEST(F2_snapshot_for_a_lost_state_keeps_acknowledged_entries)
+TEST(F2_snapshot_for_a_lost_state_keeps_acknowledged_entries, .first = 10,
+     .runs = 4)
 {
     const struct raft_snapshot old = {
         9, 4, {.servers = servers, .n_servers = 3}, 0};
@@ -198,11 +194,10 @@ START_TEST(F2_snapshot_for_a_lost_state_keeps_acknowledged_entries)
     ck_assert_uint_eq(raft_last_applied(r), raft_last_index(r));
     ck_assert(campaigns());
 }
-END_TEST
 
 /* ---- checksums ----------------------------------------------------------- */
 
-START_TEST(F4_append_or_snapshot_of_a_different_log_is_refused)
+TEST(F4_append_or_snapshot_of_a_different_log_is_refused)
 {
     struct raft_entry e = {11, 5, RAFT_ENTRY_COMMAND, 1, (uint8_t *)"a", 0};
     struct raft_snapshot s = {11, 5, {.servers = servers, .n_servers = 3}, 1};
@@ -219,10 +214,9 @@ START_TEST(F4_append_or_snapshot_of_a_different_log_is_refused)
     ck_assert_int_eq(raft_step(r, &m), RAFT_OK);
     ck_assert_int_eq(raft_restore_begin(r, &s), RAFT_BAD_SNAPSHOT);
 }
-END_TEST
 
 /* Two leaders had term 5, because a disk was set back. _i: the commit index. */
-START_TEST(F4_append_that_overlaps_another_history_is_refused)
+TEST(F4_append_that_overlaps_another_history_is_refused, .first = 10, .runs = 2)
 {
     struct raft_entry own = {11, 5, RAFT_ENTRY_COMMAND, 1, (uint8_t *)"a", 0};
     struct raft_entry other[] = {
@@ -243,26 +237,8 @@ START_TEST(F4_append_that_overlaps_another_history_is_refused)
     ck_assert_int_eq(raft_step(r, append_seal(r, &m)), RAFT_OK);
     ck_assert_uint_eq(raft_last_index(r), 12);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *suite = suite_create("recovery");
-    TCase *t = tcase_create("all");
-
-    tcase_add_checked_fixture(t, NULL, teardown);
-    tcase_add_test(t,
-                   F2_member_abstains_until_an_entry_of_its_term_is_committed);
-    tcase_add_test(t, F2_end_of_abstention_is_stored_without_further_entries);
-    tcase_add_test(t, F2_only_a_snapshot_of_the_new_term_ends_abstention);
-    tcase_add_test(t, F2_sole_voter_of_the_remaining_log_does_not_lead);
-    tcase_add_test(
-        t, F2_member_without_a_state_votes_but_does_not_campaign_or_apply);
-    tcase_add_loop_test(
-        t, F2_snapshot_for_a_lost_state_keeps_acknowledged_entries, 10, 14);
-    tcase_add_test(t, F4_append_or_snapshot_of_a_different_log_is_refused);
-    tcase_add_loop_test(t, F4_append_that_overlaps_another_history_is_refused,
-                        10, 12);
-    suite_add_tcase(suite, t);
-    return suite_run(suite);
+    return suite_run(NULL, teardown);
 }

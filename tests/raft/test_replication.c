@@ -4,9 +4,10 @@
  */
 #include "tests/raft/append.h"
 #include "tests/raft/single.h"
-#include "tests/raft/suite.h"
 
 #include <string.h>
+
+#include "tests/suite.h"
 
 static struct single s;
 static struct raft_config config;
@@ -87,7 +88,7 @@ static void respond_to_heartbeat(raft_id from)
 
 /* ---- the follower -------------------------------------------------------- */
 
-START_TEST(B6_acknowledgement_waits_for_the_disk)
+TEST(B6_acknowledgement_waits_for_the_disk)
 {
     (void)single_append(&s, 2, 2, 1, 1, "", 1);
     single_sync(&s); /* the term is on disk: it is the entries that count */
@@ -97,9 +98,8 @@ START_TEST(B6_acknowledgement_waits_for_the_disk)
     ck_assert_uint_eq(
         single_expect_sent(&s, RAFT_APPEND_ENTRIES_RESPONSE, 2)->log_index, 3);
 }
-END_TEST
 
-START_TEST(each_batch_releases_its_acknowledgement)
+TEST(each_batch_releases_its_acknowledgement)
 {
     (void)single_append(&s, 2, 2, 1, 1, "2", 1);
     (void)single_append(&s, 2, 2, 2, 2, "2", 1);
@@ -113,9 +113,8 @@ START_TEST(each_batch_releases_its_acknowledgement)
     ck_assert_uint_eq(
         single_expect_sent(&s, RAFT_APPEND_ENTRIES_RESPONSE, 2)->log_index, 3);
 }
-END_TEST
 
-START_TEST(A6_acknowledgement_of_an_older_term_is_dropped)
+TEST(A6_acknowledgement_of_an_older_term_is_dropped)
 {
     (void)single_append(&s, 2, 2, 1, 1, "2", 1);
     (void)single_append(&s, 3, 3, 1, 1, "", 1);
@@ -124,9 +123,8 @@ START_TEST(A6_acknowledgement_of_an_older_term_is_dropped)
         ck_assert_uint_eq(s.cluster->packets[i].message.term, 3);
     }
 }
-END_TEST
 
-START_TEST(B2_late_append_truncates_nothing)
+TEST(B2_late_append_truncates_nothing)
 {
     (void)single_append(&s, 2, 2, 1, 1, "2222", 1);
     (void)single_append(&s, 2, 2, 1, 1, "22", 1); /* again, shorter */
@@ -134,17 +132,15 @@ START_TEST(B2_late_append_truncates_nothing)
     (void)single_append(&s, 2, 2, 2, 2, "", 1);
     ck_assert_str_eq(single_terms(&s), "12222");
 }
-END_TEST
 
-START_TEST(B2_log_is_truncated_from_the_first_conflict)
+TEST(B2_log_is_truncated_from_the_first_conflict)
 {
     (void)single_append(&s, 2, 2, 1, 1, "2222", 1);
     (void)single_append(&s, 3, 3, 2, 2, "23", 1);
     ck_assert_str_eq(single_terms(&s), "1223");
 }
-END_TEST
 
-START_TEST(B2_committed_entries_are_never_truncated)
+TEST(B2_committed_entries_are_never_truncated)
 {
     (void)single_append(&s, 2, 2, 1, 1, "222", 3);
     single_sync(&s);
@@ -153,9 +149,8 @@ START_TEST(B2_committed_entries_are_never_truncated)
     ck_assert_str_eq(single_terms(&s), "1222");
     ck_assert_uint_eq(raft_current_term(s.raft), 2); /* not even its term */
 }
-END_TEST
 
-START_TEST(B2_leader_does_not_replace_its_own_entries)
+TEST(B2_leader_does_not_replace_its_own_entries)
 {
     (void)single_append(&s, 2, 4, 1, 1, "23", 1);
     ck_assert_int_eq(single_append(&s, 2, 4, 1, 1, "24", 1), RAFT_BAD_CHECKSUM);
@@ -163,9 +158,8 @@ START_TEST(B2_leader_does_not_replace_its_own_entries)
     ck_assert_int_eq(single_append(&s, 2, 5, 1, 1, "24", 1), RAFT_OK);
     ck_assert_str_eq(single_terms(&s), "124");
 }
-END_TEST
 
-START_TEST(B3_compacted_entries_match)
+TEST(B3_compacted_entries_match)
 {
     (void)single_append(&s, 2, 2, 1, 1, "2222", 5);
     single_sync(&s);
@@ -184,9 +178,8 @@ START_TEST(B3_compacted_entries_match)
         single_expect_sent(&s, RAFT_APPEND_ENTRIES_RESPONSE, 2)->log_index, 5);
     ck_assert_uint_eq(raft_last_index(s.raft), 6);
 }
-END_TEST
 
-START_TEST(B8_commit_and_conflict_in_one_message)
+TEST(B8_commit_and_conflict_in_one_message)
 {
     (void)single_append(&s, 2, 2, 1, 1, "222", 1);
     single_sync(&s);
@@ -197,20 +190,18 @@ START_TEST(B8_commit_and_conflict_in_one_message)
     ck_assert_uint_eq(s.server->applied, 3);
     ck_assert_uint_eq(raft_entry_at(s.raft, 3)->term, 3);
 }
-END_TEST
 
-START_TEST(B8_entries_that_may_not_match_do_not_commit)
+TEST(B8_entries_that_may_not_match_do_not_commit)
 {
     (void)single_append(&s, 2, 2, 1, 1, "222", 1);
     /* Leader 3 matches at 2; what it has at 3 and 4 is not known here. */
     (void)single_append(&s, 3, 3, 2, 2, "", 4);
     ck_assert_uint_eq(raft_commit_index(s.raft), 2);
 }
-END_TEST
 
 /* Of two members, one waits for the other's state and is no help in electing a
  * leader; but its log begins behind this entry. */
-START_TEST(D9_reported_commit_index_is_applied_without_a_leader)
+TEST(D9_reported_commit_index_is_applied_without_a_leader)
 {
     (void)single_append(&s, 2, 2, 1, 1, "222", 1);
     single_sync(&s);
@@ -224,9 +215,8 @@ START_TEST(D9_reported_commit_index_is_applied_without_a_leader)
     raft_learn_committed(s.raft, 2, 2); /* no news */
     ck_assert_uint_eq(raft_commit_index(s.raft), 3);
 }
-END_TEST
 
-START_TEST(B10_truncated_entry_is_accepted_again)
+TEST(B10_truncated_entry_is_accepted_again)
 {
     (void)single_append(&s, 2, 2, 1, 1, "22", 1);
     (void)single_append(&s, 3, 3, 1, 1, "3", 1);
@@ -236,9 +226,8 @@ START_TEST(B10_truncated_entry_is_accepted_again)
     ck_assert_uint_eq(s.server->disk.n_entries, 4);
     ck_assert_uint_eq(s.server->disk.entries[2].term, 2);
 }
-END_TEST
 
-START_TEST(B14_truncation_rolls_the_configuration_back)
+TEST(B14_truncation_rolls_the_configuration_back)
 {
     struct raft_server two[] = {{1, RAFT_VOTER}, {2, RAFT_VOTER}};
     struct raft_configuration c = {.servers = two, .n_servers = 2};
@@ -258,9 +247,8 @@ START_TEST(B14_truncation_rolls_the_configuration_back)
     (void)single_append(&s, 3, 3, 1, 1, "3", 1);
     ck_assert_uint_eq(raft_configuration_now(s.raft)->n_servers, 3);
 }
-END_TEST
 
-START_TEST(B16_duplicated_and_reordered_appends_give_the_same_log)
+TEST(B16_duplicated_and_reordered_appends_give_the_same_log)
 {
     (void)single_append(&s, 2, 2, 3, 2, "22", 1); /* too early */
     ck_assert(single_sent(&s, RAFT_APPEND_ENTRIES_RESPONSE, 2) == NULL);
@@ -271,7 +259,6 @@ START_TEST(B16_duplicated_and_reordered_appends_give_the_same_log)
     (void)single_append(&s, 2, 2, 2, 2, "2", 1);
     ck_assert_str_eq(single_terms(&s), "12222");
 }
-END_TEST
 
 static const struct {
     raft_index prev;
@@ -286,7 +273,8 @@ static const struct {
     {6, 1, 1, 1, "terms 2 and 3 are skipped"},
 };
 
-START_TEST(rejection_has_a_hint_where_logs_may_match)
+TEST(rejection_has_a_hint_where_logs_may_match,
+     .runs = sizeof(refusals) / sizeof(refusals[0]))
 {
     const struct raft_message *m;
 
@@ -302,10 +290,9 @@ START_TEST(rejection_has_a_hint_where_logs_may_match)
                       m->log_term == refusals[_i].hint_term,
                   "%s", refusals[_i].why);
 }
-END_TEST
 
 /* F4: else a member that lost its last write got nothing from this leader. */
-START_TEST(F4_reconnected_member_is_probed_again)
+TEST(F4_reconnected_member_is_probed_again)
 {
     const struct raft_message *m;
     raft_index last;
@@ -330,9 +317,8 @@ START_TEST(F4_reconnected_member_is_probed_again)
     ck_assert_uint_eq(progress_of(1).match_index, last);
     ck_assert_uint_eq(raft_commit_index(s.raft), last);
 }
-END_TEST
 
-START_TEST(heartbeat_has_commit_and_min_match_index)
+TEST(heartbeat_has_commit_and_min_match_index)
 {
     struct raft_message m = {.type = RAFT_HEARTBEAT,
                              .from = 2,
@@ -352,7 +338,6 @@ START_TEST(heartbeat_has_commit_and_min_match_index)
     m.commit = 4; /* more than we can hold: something is broken */
     ck_assert_int_eq(single_step(&s, m), RAFT_BAD_MESSAGE);
 }
-END_TEST
 
 /* ---- bad messages -------------------------------------------------------- */
 
@@ -445,7 +430,7 @@ static const struct {
      {.type = RAFT_TIMEOUT_NOW, .from = 77, .to = 1, .term = 7}},
 };
 
-START_TEST(B4_bad_message_changes_nothing)
+TEST(B4_bad_message_changes_nothing, .runs = sizeof(bad) / sizeof(bad[0]))
 {
     struct raft_ready rd;
     struct raft_message m = bad[_i].m;
@@ -455,18 +440,16 @@ START_TEST(B4_bad_message_changes_nothing)
     ck_assert_uint_eq(raft_last_index(s.raft), 1);
     ck_assert(!raft_ready(s.raft, &rd));
 }
-END_TEST
 
-START_TEST(valid_message_is_accepted)
+TEST(valid_message_is_accepted)
 {
     struct raft_message m = APPEND(.entries = good);
 
     ck_assert_int_eq(raft_step(s.raft, append_seal(s.raft, &m)), RAFT_OK);
     ck_assert_uint_eq(raft_last_index(s.raft), 3);
 }
-END_TEST
 
-START_TEST(second_leader_of_a_term_is_bad)
+TEST(second_leader_of_a_term_is_bad)
 {
     ck_assert_int_eq(single_append(&s, 2, 2, 1, 1, "", 1), RAFT_OK);
     ck_assert_int_eq(single_append(&s, 3, 2, 1, 1, "", 1), RAFT_BAD_MESSAGE);
@@ -477,9 +460,8 @@ START_TEST(second_leader_of_a_term_is_bad)
         single_append(&s, 3, raft_current_term(s.raft), 1, 1, "", 1),
         RAFT_BAD_MESSAGE);
 }
-END_TEST
 
-START_TEST(acknowledgement_beyond_our_log_is_bad)
+TEST(acknowledgement_beyond_our_log_is_bad)
 {
     single_lead(&s);
     ck_assert_int_eq(
@@ -490,19 +472,17 @@ START_TEST(acknowledgement_beyond_our_log_is_bad)
                                           .log_index = 99}),
         RAFT_BAD_MESSAGE);
 }
-END_TEST
 
 /* ---- the leader ---------------------------------------------------------- */
 
-START_TEST(new_leader_appends_a_noop)
+TEST(new_leader_appends_a_noop)
 {
     single_lead(&s);
     ck_assert_int_eq(raft_entry_at(s.raft, 2)->type, RAFT_ENTRY_NOOP);
     ck_assert_uint_eq(raft_entry_at(s.raft, 2)->size, 0);
 }
-END_TEST
 
-START_TEST(B6_own_entry_counts_when_synced)
+TEST(B6_own_entry_counts_when_synced)
 {
     raft_index i;
 
@@ -517,9 +497,8 @@ START_TEST(B6_own_entry_counts_when_synced)
     single_sync(&s);
     ck_assert_uint_eq(raft_commit_index(s.raft), i);
 }
-END_TEST
 
-START_TEST(B6_two_followers_commit_and_the_leader_applies_when_synced)
+TEST(B6_two_followers_commit_and_the_leader_applies_when_synced)
 {
     raft_index i;
 
@@ -533,9 +512,8 @@ START_TEST(B6_two_followers_commit_and_the_leader_applies_when_synced)
     single_sync(&s);
     ck_assert_uint_eq(s.server->applied, i);
 }
-END_TEST
 
-START_TEST(B7_commit_is_the_highest_majority)
+TEST(B7_commit_is_the_highest_majority, .setup = setup_five)
 {
     single_sync(&s);
     for (raft_index i = 0; i < 10; i++) {
@@ -551,9 +529,8 @@ START_TEST(B7_commit_is_the_highest_majority)
     single_acknowledge(&s, 4, 12);
     ck_assert_uint_eq(raft_commit_index(s.raft), 7);
 }
-END_TEST
 
-START_TEST(proposals_are_sent_in_one_append)
+TEST(proposals_are_sent_in_one_append)
 {
     single_lead(&s);
     (void)propose("a");
@@ -564,9 +541,8 @@ START_TEST(proposals_are_sent_in_one_append)
     ck_assert_uint_eq(single_expect_sent(&s, RAFT_APPEND_ENTRIES, 3)->n_entries,
                       3);
 }
-END_TEST
 
-START_TEST(appends_are_pipelined)
+TEST(appends_are_pipelined)
 {
     raft_index a, b;
 
@@ -581,9 +557,8 @@ START_TEST(appends_are_pipelined)
     ck_assert_uint_eq(progress_of(1).match_index, a - 1);
     ck_assert_uint_eq(progress_of(1).inflight_messages, 2);
 }
-END_TEST
 
-START_TEST(append_size_and_window_are_bounded)
+TEST(append_size_and_window_are_bounded, .setup = setup_small_window)
 {
     for (int i = 0; i < 10; i++) {
         (void)propose("12345");
@@ -597,9 +572,8 @@ START_TEST(append_size_and_window_are_bounded)
     single_acknowledge(&s, 2, 4);
     ck_assert_uint_eq(single_count(&s, RAFT_APPEND_ENTRIES), 1);
 }
-END_TEST
 
-START_TEST(large_entry_is_sent_alone)
+TEST(large_entry_is_sent_alone, .setup = setup_small_window)
 {
     (void)propose("1234567890 more than one append may carry");
     (void)propose("x");
@@ -608,9 +582,8 @@ START_TEST(large_entry_is_sent_alone)
                       1);
     ck_assert_uint_eq(single_count(&s, RAFT_APPEND_ENTRIES), 4);
 }
-END_TEST
 
-START_TEST(B5_outdated_responses_do_not_count)
+TEST(B5_outdated_responses_do_not_count)
 {
     single_lead(&s);
     (void)propose("a");
@@ -629,9 +602,8 @@ START_TEST(B5_outdated_responses_do_not_count)
                                   .log_index = 4});
     ck_assert_uint_eq(progress_of(2).match_index, 2);
 }
-END_TEST
 
-START_TEST(conflict_costs_a_round_trip_for_each_term)
+TEST(conflict_costs_a_round_trip_for_each_term)
 {
     /* Our log: 1 222 333 and, once we lead, a no-op of term 4. */
     (void)single_append(&s, 2, 3, 1, 1, "222333", 1);
@@ -663,9 +635,8 @@ START_TEST(conflict_costs_a_round_trip_for_each_term)
     ck_assert_uint_eq(single_expect_sent(&s, RAFT_APPEND_ENTRIES, 2)->log_index,
                       1);
 }
-END_TEST
 
-START_TEST(B12_heartbeat_response_resumes_a_full_window)
+TEST(B12_heartbeat_response_resumes_a_full_window, .setup = setup_small_window)
 {
     for (int i = 0; i < 8; i++) {
         (void)propose("12345");
@@ -684,9 +655,8 @@ START_TEST(B12_heartbeat_response_resumes_a_full_window)
     single_acknowledge(&s, 2, 4);
     ck_assert_uint_eq(single_count(&s, RAFT_APPEND_ENTRIES), 2);
 }
-END_TEST
 
-START_TEST(B12_lost_probe_is_sent_again)
+TEST(B12_lost_probe_is_sent_again)
 {
     single_lead(&s);
     (void)propose("x");
@@ -702,9 +672,8 @@ START_TEST(B12_lost_probe_is_sent_again)
     ck_assert_uint_eq(single_expect_sent(&s, RAFT_APPEND_ENTRIES, 2)->log_index,
                       2);
 }
-END_TEST
 
-START_TEST(follower_that_needs_compacted_entries_gets_no_appends)
+TEST(follower_that_needs_compacted_entries_gets_no_appends)
 {
     single_lead(&s);
     for (int i = 0; i < 5; i++) {
@@ -725,9 +694,8 @@ START_TEST(follower_that_needs_compacted_entries_gets_no_appends)
     single_tick(&s, 1);
     ck_assert_ptr_nonnull(single_sent(&s, RAFT_HEARTBEAT, 3));
 }
-END_TEST
 
-START_TEST(commit_index_is_sent_without_waiting_for_a_heartbeat)
+TEST(commit_index_is_sent_without_waiting_for_a_heartbeat)
 {
     raft_index i;
 
@@ -742,9 +710,8 @@ START_TEST(commit_index_is_sent_without_waiting_for_a_heartbeat)
     single_work(&s);
     ck_assert_uint_eq(single_count(&s, RAFT_APPEND_ENTRIES), 0); /* once */
 }
-END_TEST
 
-START_TEST(heartbeat_has_no_commit_index_above_match_index)
+TEST(heartbeat_has_no_commit_index_above_match_index)
 {
     raft_index i;
 
@@ -758,9 +725,8 @@ START_TEST(heartbeat_has_no_commit_index_above_match_index)
     ck_assert_uint_eq(single_expect_sent(&s, RAFT_HEARTBEAT, 3)->log_index,
                       i - 1);
 }
-END_TEST
 
-START_TEST(proposals_above_the_uncommitted_limit_are_busy)
+TEST(proposals_above_the_uncommitted_limit_are_busy)
 {
     char big[400];
     raft_index index = 77;
@@ -781,9 +747,8 @@ START_TEST(proposals_above_the_uncommitted_limit_are_busy)
     single_acknowledge(&s, 2, 4);
     ck_assert_uint_eq(raft_uncommitted_bytes(s.raft), 200);
 }
-END_TEST
 
-START_TEST(entry_above_the_size_limit_is_not_appended)
+TEST(entry_above_the_size_limit_is_not_appended)
 {
     uint8_t *data = raft_mem_alloc(RAFT_ENTRY_BYTES_MAX + 1, 1);
     struct raft_configuration target = *raft_configuration_now(s.raft);
@@ -805,9 +770,8 @@ START_TEST(entry_above_the_size_limit_is_not_appended)
                      RAFT_OK);
     raft_mem_free(data);
 }
-END_TEST
 
-START_TEST(B15_deposed_leader_keeps_its_entries)
+TEST(B15_deposed_leader_keeps_its_entries)
 {
     raft_index i = 0;
 
@@ -820,63 +784,8 @@ START_TEST(B15_deposed_leader_keeps_its_entries)
     ck_assert_uint_eq(raft_uncommitted_bytes(s.raft), 0);
     ck_assert_int_eq(raft_propose(s.raft, "y", 1, &i), RAFT_NOT_LEADER);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *suite = suite_create("replication");
-    TCase *t = tcase_create("three"), *small = tcase_create("small window"),
-          *five = tcase_create("five and a learner");
-
-    tcase_add_checked_fixture(t, setup, teardown);
-    tcase_add_test(t, B6_acknowledgement_waits_for_the_disk);
-    tcase_add_test(t, each_batch_releases_its_acknowledgement);
-    tcase_add_test(t, A6_acknowledgement_of_an_older_term_is_dropped);
-    tcase_add_test(t, B2_late_append_truncates_nothing);
-    tcase_add_test(t, B2_log_is_truncated_from_the_first_conflict);
-    tcase_add_test(t, B2_committed_entries_are_never_truncated);
-    tcase_add_test(t, B2_leader_does_not_replace_its_own_entries);
-    tcase_add_test(t, B3_compacted_entries_match);
-    tcase_add_test(t, B8_commit_and_conflict_in_one_message);
-    tcase_add_test(t, B8_entries_that_may_not_match_do_not_commit);
-    tcase_add_test(t, D9_reported_commit_index_is_applied_without_a_leader);
-    tcase_add_test(t, B10_truncated_entry_is_accepted_again);
-    tcase_add_test(t, B14_truncation_rolls_the_configuration_back);
-    tcase_add_test(t, B16_duplicated_and_reordered_appends_give_the_same_log);
-    tcase_add_loop_test(t, rejection_has_a_hint_where_logs_may_match, 0,
-                        sizeof(refusals) / sizeof(refusals[0]));
-    tcase_add_test(t, F4_reconnected_member_is_probed_again);
-    tcase_add_test(t, heartbeat_has_commit_and_min_match_index);
-    tcase_add_loop_test(t, B4_bad_message_changes_nothing, 0,
-                        sizeof(bad) / sizeof(bad[0]));
-    tcase_add_test(t, valid_message_is_accepted);
-    tcase_add_test(t, second_leader_of_a_term_is_bad);
-    tcase_add_test(t, acknowledgement_beyond_our_log_is_bad);
-    tcase_add_test(t, new_leader_appends_a_noop);
-    tcase_add_test(t, B6_own_entry_counts_when_synced);
-    tcase_add_test(t,
-                   B6_two_followers_commit_and_the_leader_applies_when_synced);
-    tcase_add_test(t, proposals_are_sent_in_one_append);
-    tcase_add_test(t, appends_are_pipelined);
-    tcase_add_test(t, B5_outdated_responses_do_not_count);
-    tcase_add_test(t, conflict_costs_a_round_trip_for_each_term);
-    tcase_add_test(t, B12_lost_probe_is_sent_again);
-    tcase_add_test(t, follower_that_needs_compacted_entries_gets_no_appends);
-    tcase_add_test(t, commit_index_is_sent_without_waiting_for_a_heartbeat);
-    tcase_add_test(t, heartbeat_has_no_commit_index_above_match_index);
-    tcase_add_test(t, proposals_above_the_uncommitted_limit_are_busy);
-    tcase_add_test(t, entry_above_the_size_limit_is_not_appended);
-    tcase_add_test(t, B15_deposed_leader_keeps_its_entries);
-    suite_add_tcase(suite, t);
-
-    tcase_add_checked_fixture(small, setup_small_window, teardown);
-    tcase_add_test(small, append_size_and_window_are_bounded);
-    tcase_add_test(small, large_entry_is_sent_alone);
-    tcase_add_test(small, B12_heartbeat_response_resumes_a_full_window);
-    suite_add_tcase(suite, small);
-
-    tcase_add_checked_fixture(five, setup_five, teardown);
-    tcase_add_test(five, B7_commit_is_the_highest_majority);
-    suite_add_tcase(suite, five);
-    return suite_run(suite);
+    return suite_run(setup, teardown);
 }

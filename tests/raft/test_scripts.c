@@ -2,27 +2,25 @@
  * test_scripts.c - runs the scripts of tests/raft/data; see README.md there.
  */
 #include "tests/raft/script.h"
-#include "tests/raft/suite.h"
 
 #include <glob.h>
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "tests/suite.h"
+
 static glob_t scripts;
 
-START_TEST(script_has_the_expected_output)
+TEST(script_has_the_expected_output, .runs = scripts.gl_pathc)
 {
     const char *path = scripts.gl_pathv[_i];
 
     ck_assert_msg(script_check(path) == 0, "%s differs", path);
 }
-END_TEST
 
 int main(void)
 {
     const char *one = getenv("PAWL_SCRIPT"), *top = getenv("PAWL_TOP");
-    Suite *suite = suite_create("scripts");
-    TCase *t = tcase_create("scripts");
     char pattern[4096];
     int status;
 
@@ -33,10 +31,7 @@ int main(void)
                         "PAWL_TOP\n");
         return EXIT_FAILURE;
     }
-    tcase_add_loop_test(t, script_has_the_expected_output, 0,
-                        (int)scripts.gl_pathc);
-    suite_add_tcase(suite, t);
-    status = suite_run(suite);
+    status = suite_run(NULL, NULL);
     globfree(&scripts);
     return status;
 }

@@ -3,9 +3,10 @@
  * one, as one server sees them. Conversations are in data/D*.txt.
  */
 #include "tests/raft/single.h"
-#include "tests/raft/suite.h"
 
 #include <string.h>
+
+#include "tests/suite.h"
 
 static struct single s;
 static struct raft_configuration three;
@@ -56,7 +57,8 @@ static const struct {
     {INT64_MAX, 2, "1 2 3", RAFT_BAD_SNAPSHOT, "beyond any log"},
 };
 
-START_TEST(D5_rejected_snapshot_changes_nothing)
+TEST(D5_rejected_snapshot_changes_nothing,
+     .runs = sizeof(refused) / sizeof(refused[0]))
 {
     struct raft_snapshot bad = {refused[_i].index, refused[_i].term, {0}, 0};
     struct raft_ready rd;
@@ -72,9 +74,8 @@ START_TEST(D5_rejected_snapshot_changes_nothing)
     single_tick(&s, 20); /* nor is it thought to install */
     ck_assert_int_eq(raft_role(s.raft), RAFT_PRE_CANDIDATE);
 }
-END_TEST
 
-START_TEST(log_restarts_after_the_snapshot)
+TEST(log_restarts_after_the_snapshot)
 {
     struct raft_snapshot snapshot = at(9, 2);
     struct raft_ready rd;
@@ -94,10 +95,9 @@ START_TEST(log_restarts_after_the_snapshot)
     ck_assert_uint_eq(rd.n_committed, 0); /* the state has them */
     raft_advance(s.raft);
 }
-END_TEST
 
 /* 5: what follows an entry that we share is not known to be wrong. */
-START_TEST(matching_entries_are_kept_and_written_again)
+TEST(matching_entries_are_kept_and_written_again)
 {
     struct raft_snapshot snapshot = at(4, 2);
     struct raft_ready rd;
@@ -113,10 +113,9 @@ START_TEST(matching_entries_are_kept_and_written_again)
     raft_stable(s.raft, rd.batch);
     ck_assert_uint_eq(raft_stable_index(s.raft), 6);
 }
-END_TEST
 
 /* A leader of term 3 has overwritten what we have behind 3 of term 2. */
-START_TEST(entries_after_a_conflict_are_dropped)
+TEST(entries_after_a_conflict_are_dropped)
 {
     struct raft_snapshot snapshot = at(4, 3);
 
@@ -129,9 +128,8 @@ START_TEST(entries_after_a_conflict_are_dropped)
     ck_assert_uint_eq(
         single_expect_sent(&s, RAFT_APPEND_ENTRIES_RESPONSE, 3)->log_index, 4);
 }
-END_TEST
 
-START_TEST(D9_restore_is_acknowledged_when_it_is_stable)
+TEST(D9_restore_is_acknowledged_when_it_is_stable)
 {
     struct raft_snapshot snapshot = at(9, 2);
 
@@ -146,10 +144,9 @@ START_TEST(D9_restore_is_acknowledged_when_it_is_stable)
         single_expect_sent(&s, RAFT_APPEND_ENTRIES_RESPONSE, 2)->log_index, 9);
     ck_assert_uint_eq(raft_last_index(s.raft), 10);
 }
-END_TEST
 
 /* What was on its way to the disk belongs to a log that is about to go. */
-START_TEST(D9_earlier_acknowledgement_waits_for_the_restore)
+TEST(D9_earlier_acknowledgement_waits_for_the_restore)
 {
     struct raft_snapshot snapshot = at(4, 2);
 
@@ -164,9 +161,8 @@ START_TEST(D9_earlier_acknowledgement_waits_for_the_restore)
     ck_assert_uint_eq(
         single_expect_sent(&s, RAFT_APPEND_ENTRIES_RESPONSE, 2)->log_index, 6);
 }
-END_TEST
 
-START_TEST(D6_no_entries_are_applied_during_a_restore)
+TEST(D6_no_entries_are_applied_during_a_restore)
 {
     struct raft_snapshot snapshot = at(5, 2);
     struct raft_ready rd;
@@ -190,9 +186,8 @@ START_TEST(D6_no_entries_are_applied_during_a_restore)
     ck_assert_uint_eq(rd.committed[0].index, 6);
     raft_advance(s.raft);
 }
-END_TEST
 
-START_TEST(D5_failed_restore_changes_nothing)
+TEST(D5_failed_restore_changes_nothing)
 {
     struct raft_snapshot snapshot = at(5, 2);
 
@@ -207,9 +202,8 @@ START_TEST(D5_failed_restore_changes_nothing)
     single_tick(&s, 20);
     ck_assert_int_eq(raft_role(s.raft), RAFT_PRE_CANDIDATE);
 }
-END_TEST
 
-START_TEST(A11_no_campaign_until_the_restore_is_stable)
+TEST(A11_no_campaign_until_the_restore_is_stable)
 {
     struct raft_snapshot snapshot = at(9, 2);
 
@@ -226,9 +220,8 @@ START_TEST(A11_no_campaign_until_the_restore_is_stable)
     ck_assert_int_eq(raft_role(s.raft), RAFT_PRE_CANDIDATE);
     ck_assert_uint_eq(single_expect_sent(&s, RAFT_PRE_VOTE, 2)->log_index, 9);
 }
-END_TEST
 
-START_TEST(A11_campaign_ends_when_a_restore_starts)
+TEST(A11_campaign_ends_when_a_restore_starts)
 {
     struct raft_snapshot snapshot = at(9, 2);
 
@@ -239,9 +232,8 @@ START_TEST(A11_campaign_ends_when_a_restore_starts)
     ck_assert_int_eq(raft_role(s.raft), RAFT_FOLLOWER);
     raft_restore_end(s.raft, false);
 }
-END_TEST
 
-START_TEST(A11_timeout_now_is_ignored_during_a_restore)
+TEST(A11_timeout_now_is_ignored_during_a_restore)
 {
     struct raft_snapshot snapshot = at(9, 2);
 
@@ -255,9 +247,8 @@ START_TEST(A11_timeout_now_is_ignored_during_a_restore)
     ck_assert_int_eq(raft_role(s.raft), RAFT_FOLLOWER);
     raft_restore_end(s.raft, false);
 }
-END_TEST
 
-START_TEST(D5_one_restore_at_a_time)
+TEST(D5_one_restore_at_a_time)
 {
     struct raft_snapshot one = at(9, 2), two = at(12, 2);
     struct raft_ready rd;
@@ -275,9 +266,8 @@ START_TEST(D5_one_restore_at_a_time)
     ck_assert_int_eq(cluster_restore(s.raft, &two), RAFT_OK);
     ck_assert_uint_eq(raft_commit_index(s.raft), 12);
 }
-END_TEST
 
-START_TEST(newer_term_of_a_snapshot_is_adopted)
+TEST(newer_term_of_a_snapshot_is_adopted)
 {
     struct raft_snapshot snapshot = at(9, 7);
     struct raft_ready rd;
@@ -289,10 +279,9 @@ START_TEST(newer_term_of_a_snapshot_is_adopted)
     ck_assert_uint_eq(rd.hard_state.commit, 9);
     raft_advance(s.raft);
 }
-END_TEST
 
 /* Entry 5 of the tail that stays is a change. */
-START_TEST(C4_configuration_after_the_snapshot_stays)
+TEST(C4_configuration_after_the_snapshot_stays)
 {
     struct raft_snapshot snapshot = at(4, 2);
     struct raft_configuration two;
@@ -319,9 +308,8 @@ START_TEST(C4_configuration_after_the_snapshot_stays)
     raft_configuration_release(&two);
     raft_mem_free(data);
 }
-END_TEST
 
-START_TEST(C4_members_are_those_of_the_snapshot)
+TEST(C4_members_are_those_of_the_snapshot)
 {
     struct raft_snapshot snapshot = {.index = 9, .term = 2};
 
@@ -337,10 +325,9 @@ START_TEST(C4_members_are_those_of_the_snapshot)
     single_sync(&s);
     ck_assert_int_eq(raft_role(s.raft), RAFT_FOLLOWER);
 }
-END_TEST
 
 /* D7, D9: the state was replaced, the log was not. */
-START_TEST(D7_interrupted_restore_is_finished_at_restart)
+TEST(D7_interrupted_restore_is_finished_at_restart)
 {
     struct raft_snapshot snapshot = at(9, 3);
     struct raft_entry first = {
@@ -369,9 +356,8 @@ START_TEST(D7_interrupted_restore_is_finished_at_restart)
     raft_free(r);
     raft_mem_free(data);
 }
-END_TEST
 
-START_TEST(restart_with_a_complete_log_restores_nothing)
+TEST(restart_with_a_complete_log_restores_nothing)
 {
     struct raft_snapshot snapshot = at(4, 2);
     struct raft_ready rd;
@@ -386,7 +372,6 @@ START_TEST(restart_with_a_complete_log_restores_nothing)
     ck_assert_uint_eq(raft_last_index(s.raft), 6);
     ck_assert(!raft_ready(s.raft, &rd));
 }
-END_TEST
 
 /* ---- the leader ---------------------------------------------------------- */
 
@@ -444,7 +429,7 @@ static void tick_and_hear(unsigned n)
     }
 }
 
-START_TEST(member_is_listed_once_and_again_after_a_failure)
+TEST(member_is_listed_once_and_again_after_a_failure)
 {
     raft_index index = lead_with_a_cut_log();
 
@@ -460,9 +445,8 @@ START_TEST(member_is_listed_once_and_again_after_a_failure)
     tick_and_hear(2);
     ck_assert_uint_eq(s.cluster->n_snapshots_requested, 2);
 }
-END_TEST
 
-START_TEST(D8_heartbeats_continue_without_appends)
+TEST(D8_heartbeats_continue_without_appends)
 {
     (void)lead_with_a_cut_log();
     refuse_all();
@@ -479,9 +463,8 @@ START_TEST(D8_heartbeats_continue_without_appends)
     }
     ck_assert_int_eq(raft_role(s.raft), RAFT_LEADER);
 }
-END_TEST
 
-START_TEST(inactive_member_gets_no_snapshot)
+TEST(inactive_member_gets_no_snapshot)
 {
     (void)lead_with_a_cut_log();
     refuse_all();
@@ -498,9 +481,8 @@ START_TEST(inactive_member_gets_no_snapshot)
     hear_3();
     ck_assert_uint_eq(s.cluster->n_snapshots_requested, 2);
 }
-END_TEST
 
-START_TEST(replication_resumes_after_the_snapshot)
+TEST(replication_resumes_after_the_snapshot)
 {
     raft_index index = lead_with_a_cut_log();
 
@@ -512,9 +494,8 @@ START_TEST(replication_resumes_after_the_snapshot)
     ck_assert_uint_eq(single_expect_sent(&s, RAFT_APPEND_ENTRIES, 3)->log_index,
                       index);
 }
-END_TEST
 
-START_TEST(acknowledgement_ends_the_need_for_a_snapshot)
+TEST(acknowledgement_ends_the_need_for_a_snapshot)
 {
     raft_index index = lead_with_a_cut_log();
 
@@ -526,9 +507,8 @@ START_TEST(acknowledgement_ends_the_need_for_a_snapshot)
     raft_snapshot_sent(s.raft, 3, index, false); /* late news */
     ck_assert_int_eq(of_3().state, RAFT_PROGRESS_PROBE);
 }
-END_TEST
 
-START_TEST(late_and_unknown_reports_change_nothing)
+TEST(late_and_unknown_reports_change_nothing)
 {
     raft_index index = lead_with_a_cut_log();
     struct raft_ready rd;
@@ -545,10 +525,9 @@ START_TEST(late_and_unknown_reports_change_nothing)
     single_sync(&s);
     ck_assert(!raft_ready(s.raft, &rd));
 }
-END_TEST
 
 /* 2 gets a snapshot that is older than the start of the compacted log. */
-START_TEST(compaction_during_a_snapshot_requires_another)
+TEST(compaction_during_a_snapshot_requires_another)
 {
     raft_index index = lead_with_a_cut_log();
 
@@ -559,20 +538,18 @@ START_TEST(compaction_during_a_snapshot_requires_another)
     ck_assert_int_eq(of_3().state, RAFT_PROGRESS_SNAPSHOT);
     ck_assert_uint_eq(s.cluster->n_snapshots_requested, 2);
 }
-END_TEST
 
-START_TEST(leader_rejects_a_snapshot)
+TEST(leader_rejects_a_snapshot)
 {
     struct raft_snapshot snapshot = at(99, 2);
 
     single_lead(&s);
     ck_assert_int_eq(cluster_restore(s.raft, &snapshot), RAFT_STALE_SNAPSHOT);
 }
-END_TEST
 
 /* The waiter learns it from rd.committed, or from commit_index: never from the
  * entry, which may be gone. */
-START_TEST(D10_commit_is_known_after_compaction_of_its_entry)
+TEST(D10_commit_is_known_after_compaction_of_its_entry)
 {
     raft_index index = lead_with_a_cut_log();
 
@@ -580,41 +557,8 @@ START_TEST(D10_commit_is_known_after_compaction_of_its_entry)
     ck_assert_uint_eq(s.server->applied, index); /* was handed out */
     ck_assert_uint_ge(raft_commit_index(s.raft), index);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *suite = suite_create("snapshot");
-    TCase *t = tcase_create("snapshot");
-
-    tcase_add_checked_fixture(t, setup, teardown);
-    tcase_add_loop_test(t, D5_rejected_snapshot_changes_nothing, 0,
-                        sizeof(refused) / sizeof(refused[0]));
-    tcase_add_test(t, log_restarts_after_the_snapshot);
-    tcase_add_test(t, matching_entries_are_kept_and_written_again);
-    tcase_add_test(t, entries_after_a_conflict_are_dropped);
-    tcase_add_test(t, D9_restore_is_acknowledged_when_it_is_stable);
-    tcase_add_test(t, D9_earlier_acknowledgement_waits_for_the_restore);
-    tcase_add_test(t, D6_no_entries_are_applied_during_a_restore);
-    tcase_add_test(t, D5_failed_restore_changes_nothing);
-    tcase_add_test(t, A11_no_campaign_until_the_restore_is_stable);
-    tcase_add_test(t, A11_campaign_ends_when_a_restore_starts);
-    tcase_add_test(t, A11_timeout_now_is_ignored_during_a_restore);
-    tcase_add_test(t, D5_one_restore_at_a_time);
-    tcase_add_test(t, newer_term_of_a_snapshot_is_adopted);
-    tcase_add_test(t, C4_configuration_after_the_snapshot_stays);
-    tcase_add_test(t, C4_members_are_those_of_the_snapshot);
-    tcase_add_test(t, D7_interrupted_restore_is_finished_at_restart);
-    tcase_add_test(t, restart_with_a_complete_log_restores_nothing);
-    tcase_add_test(t, member_is_listed_once_and_again_after_a_failure);
-    tcase_add_test(t, D8_heartbeats_continue_without_appends);
-    tcase_add_test(t, inactive_member_gets_no_snapshot);
-    tcase_add_test(t, replication_resumes_after_the_snapshot);
-    tcase_add_test(t, acknowledgement_ends_the_need_for_a_snapshot);
-    tcase_add_test(t, late_and_unknown_reports_change_nothing);
-    tcase_add_test(t, compaction_during_a_snapshot_requires_another);
-    tcase_add_test(t, leader_rejects_a_snapshot);
-    tcase_add_test(t, D10_commit_is_known_after_compaction_of_its_entry);
-    suite_add_tcase(suite, t);
-    return suite_run(suite);
+    return suite_run(setup, teardown);
 }

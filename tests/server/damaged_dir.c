@@ -13,7 +13,7 @@
 #include "raft/base.h"
 #include "server/join/founding.h"
 #include "server/state/membership.h"
-#include "tests/server/suite.h"
+#include "tests/suite.h"
 
 static char *urls[] = {(char *)"http://127.0.0.1:1", (char *)"http://x:2",
                        (char *)"http://x:3"};

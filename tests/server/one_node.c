@@ -11,7 +11,7 @@
 #include "server/state/members.h"
 #include "server/state/membership.h"
 #include "server/statedb/kvhistory.h"
-#include "tests/server/suite.h"
+#include "tests/suite.h"
 
 struct one_node one_node;
 

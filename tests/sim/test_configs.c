@@ -2,7 +2,6 @@
  * test_configs.c - changes of the members of which we know whether they are
  * right, and what an oracle says of commits and leaders by them.
  */
-#include <check.h>
 #include <stdlib.h>
 
 #include "raft/base.h"
@@ -100,7 +99,8 @@ static const char *note(struct configs *c, struct history *h, const int *roles)
     return wrong;
 }
 
-START_TEST(configuration_steps_are_judged_correctly)
+TEST(configuration_steps_are_judged_correctly,
+     .runs = sizeof steps / sizeof steps[0])
 {
     const struct step *s = &steps[_i];
     struct configs c = {0};
@@ -115,7 +115,6 @@ START_TEST(configuration_steps_are_judged_correctly)
     history_release(&h);
     configs_release(&c);
 }
-END_TEST
 
 struct quorum {
     const char *why;
@@ -150,7 +149,7 @@ static const struct quorum quorums[] = {
     {"and not as new", {V, V, D, J, NO, NO}, IDS(1, 0, 1, 0, 0, 0), false},
 };
 
-START_TEST(quorums_are_judged_correctly)
+TEST(quorums_are_judged_correctly, .runs = sizeof quorums / sizeof quorums[0])
 {
     const struct quorum *q = &quorums[_i];
     struct configs c = {0};
@@ -164,10 +163,9 @@ START_TEST(quorums_are_judged_correctly)
     history_release(&h);
     configs_release(&c);
 }
-END_TEST
 
 /* Neither truncated entries of a log count, nor those after its end. */
-START_TEST(configuration_is_the_newest_of_the_log)
+TEST(configuration_is_the_newest_of_the_log)
 {
     static const int three[] = {V, V, V, NO, NO, NO};
     static const int four[] = {V, V, V, V, NO, NO};
@@ -189,7 +187,6 @@ START_TEST(configuration_is_the_newest_of_the_log)
     history_release(&b);
     configs_release(&c);
 }
-END_TEST
 
 /* ---- what an oracle makes of it ------------------------------------------ */
 
@@ -241,7 +238,7 @@ static void commit(struct group *g, raft_index index)
                    (const struct history *const *)g->durable);
 }
 
-START_TEST(commit_by_two_of_three_is_accepted)
+TEST(commit_by_two_of_three_is_accepted)
 {
     struct group g;
 
@@ -251,9 +248,8 @@ START_TEST(commit_by_two_of_three_is_accepted)
     ck_assert_msg(!g.o.failed, "%s", g.o.failure);
     group_release(&g);
 }
-END_TEST
 
-START_TEST(commit_by_a_learner_is_detected)
+TEST(commit_by_a_learner_is_detected)
 {
     struct group g;
 
@@ -263,10 +259,9 @@ START_TEST(commit_by_a_learner_is_detected)
     ck_assert(g.o.failed);
     group_release(&g);
 }
-END_TEST
 
 /* The log already has four voters, of which two are no majority. */
-START_TEST(commit_uses_the_newest_configuration_of_the_log)
+TEST(commit_uses_the_newest_configuration_of_the_log)
 {
     static const int four[] = {V, V, V, V, NO, NO};
     struct raft_entry e = entry(2, four);
@@ -289,9 +284,8 @@ START_TEST(commit_uses_the_newest_configuration_of_the_log)
     raft_mem_free((void *)e.data);
     group_release(&g);
 }
-END_TEST
 
-START_TEST(second_change_before_the_first_commits_is_detected)
+TEST(second_change_before_the_first_commits_is_detected)
 {
     static const int four[] = {V, V, V, V, NO, NO};
     static const int five[] = {V, V, V, V, V, NO};
@@ -308,9 +302,8 @@ START_TEST(second_change_before_the_first_commits_is_detected)
     raft_mem_free((void *)f.data);
     group_release(&g);
 }
-END_TEST
 
-START_TEST(leader_without_a_quorum_of_votes_is_detected)
+TEST(leader_without_a_quorum_of_votes_is_detected)
 {
     struct group g;
 
@@ -325,9 +318,8 @@ START_TEST(leader_without_a_quorum_of_votes_is_detected)
     ck_assert(g.o.failed);
     group_release(&g);
 }
-END_TEST
 
-START_TEST(configuration_that_differs_from_the_log_is_detected)
+TEST(configuration_that_differs_from_the_log_is_detected)
 {
     struct raft_server servers[] = {{1, RAFT_VOTER}, {2, RAFT_VOTER}};
     struct raft_configuration c = {.servers = servers, .n_servers = 2};
@@ -338,9 +330,8 @@ START_TEST(configuration_that_differs_from_the_log_is_detected)
     ck_assert(g.o.failed);
     group_release(&g);
 }
-END_TEST
 
-START_TEST(wrong_configuration_in_a_snapshot_is_detected)
+TEST(wrong_configuration_in_a_snapshot_is_detected)
 {
     struct raft_server servers[] = {{1, RAFT_VOTER}, {2, RAFT_VOTER}};
     struct raft_configuration c = {.servers = servers, .n_servers = 2};
@@ -351,9 +342,8 @@ START_TEST(wrong_configuration_in_a_snapshot_is_detected)
     ck_assert(g.o.failed);
     group_release(&g);
 }
-END_TEST
 
-START_TEST(member_that_wrongly_considers_itself_removed_is_detected)
+TEST(member_that_wrongly_considers_itself_removed_is_detected)
 {
     struct group g;
 
@@ -364,10 +354,9 @@ START_TEST(member_that_wrongly_considers_itself_removed_is_detected)
     ck_assert(g.o.failed);
     group_release(&g);
 }
-END_TEST
 
 /* As served by a lease that was over. */
-START_TEST(stale_read_is_detected)
+TEST(stale_read_is_detected)
 {
     struct group g;
     uint64_t write, read;
@@ -383,27 +372,8 @@ START_TEST(stale_read_is_detected)
     ck_assert(g.o.failed);
     group_release(&g);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *suite = suite_create("configs");
-    TCase *t = tcase_create("all");
-
-    suite_add_tcase(suite, t);
-    tcase_add_loop_test(t, configuration_steps_are_judged_correctly, 0,
-                        sizeof steps / sizeof steps[0]);
-    tcase_add_loop_test(t, quorums_are_judged_correctly, 0,
-                        sizeof quorums / sizeof quorums[0]);
-    tcase_add_test(t, configuration_is_the_newest_of_the_log);
-    tcase_add_test(t, commit_by_two_of_three_is_accepted);
-    tcase_add_test(t, commit_by_a_learner_is_detected);
-    tcase_add_test(t, commit_uses_the_newest_configuration_of_the_log);
-    tcase_add_test(t, second_change_before_the_first_commits_is_detected);
-    tcase_add_test(t, leader_without_a_quorum_of_votes_is_detected);
-    tcase_add_test(t, configuration_that_differs_from_the_log_is_detected);
-    tcase_add_test(t, wrong_configuration_in_a_snapshot_is_detected);
-    tcase_add_test(t, member_that_wrongly_considers_itself_removed_is_detected);
-    tcase_add_test(t, stale_read_is_detected);
-    return suite_main(suite);
+    return suite_run(NULL, NULL);
 }

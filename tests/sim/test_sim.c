@@ -2,8 +2,6 @@
  * test_sim.c - a short sample of the simulator, and that it repeats itself.
  * The long runs: make check-sim.
  */
-#include <check.h>
-
 #include "tests/sim/core/core_cluster.h"
 #include "tests/sim/node/cluster.h"
 #include "tests/sim/operator/site.h"
@@ -24,15 +22,14 @@ static struct core_cluster *run(uint64_t seed)
     return w;
 }
 
-START_TEST(invariants_hold_under_faults)
+TEST(invariants_hold_under_faults, .runs = 8)
 {
     for (uint64_t i = 0; i < SEEDS_A_TEST; i++) {
         core_free(run((uint64_t)_i * SEEDS_A_TEST + i));
     }
 }
-END_TEST
 
-START_TEST(same_seed_gives_the_same_run)
+TEST(same_seed_gives_the_same_run, .runs = 3)
 {
     struct core_cluster *a = run((uint64_t)_i), *b = run((uint64_t)_i);
     struct core_cluster *c = run((uint64_t)_i + 1);
@@ -45,7 +42,6 @@ START_TEST(same_seed_gives_the_same_run)
     core_free(b);
     core_free(c);
 }
-END_TEST
 
 /* What must have happened in a sample, and how often at least. */
 struct wanted {
@@ -77,7 +73,7 @@ static bool has_figures(const struct wanted *wanted, size_t n)
 }
 
 /* A simulator in which nothing happens would find nothing. */
-START_TEST(sample_has_every_kind_of_fault)
+TEST(sample_has_every_kind_of_fault, .tags = "slow")
 {
     struct core_figures sum = {0};
     uint64_t n_lost = 0, n_duplicated = 0;
@@ -110,7 +106,6 @@ START_TEST(sample_has_every_kind_of_fault)
     }
     check_figures(wanted, sizeof wanted / sizeof wanted[0]);
 }
-END_TEST
 
 /* ---- whole nodes --------------------------------------------------------- */
 
@@ -129,16 +124,15 @@ static struct cluster *run_cluster(uint64_t seed)
     return c;
 }
 
-START_TEST(invariants_of_whole_nodes_hold_under_faults)
+TEST(invariants_of_whole_nodes_hold_under_faults, .runs = 6)
 {
     for (uint64_t i = 0; i < 5; i++) {
         cluster_free(run_cluster((uint64_t)_i * 5 + i));
     }
 }
-END_TEST
 
 /* Only runs in which data is damaged. */
-START_TEST(F2_F3_F4_F11_whole_nodes_survive_every_kind_of_damage)
+TEST(F2_F3_F4_F11_whole_nodes_survive_every_kind_of_damage, .tags = "slow")
 {
     struct cluster_figures sum = {0};
     const struct wanted wanted[] = {
@@ -162,9 +156,8 @@ START_TEST(F2_F3_F4_F11_whole_nodes_survive_every_kind_of_damage)
     }
     check_figures(wanted, sizeof wanted / sizeof wanted[0]);
 }
-END_TEST
 
-START_TEST(F7_puts_work_again_after_the_volumes_were_full)
+TEST(F7_puts_work_again_after_the_volumes_were_full, .tags = "slow")
 {
     struct cluster_figures sum = {0};
     const struct wanted wanted[] = {
@@ -183,10 +176,10 @@ START_TEST(F7_puts_work_again_after_the_volumes_were_full)
     }
     check_figures(wanted, sizeof wanted / sizeof wanted[0]);
 }
-END_TEST
 
 /* Only runs in which members have limits, until each kind has occurred. */
-START_TEST(F7_writes_succeed_and_members_catch_up_with_different_limits)
+TEST(F7_writes_succeed_and_members_catch_up_with_different_limits,
+     .tags = "slow")
 {
     struct cluster_figures sum = {0};
     const struct wanted wanted[] = {
@@ -213,9 +206,8 @@ START_TEST(F7_writes_succeed_and_members_catch_up_with_different_limits)
     }
     check_figures(wanted, sizeof wanted / sizeof wanted[0]);
 }
-END_TEST
 
-START_TEST(same_seed_gives_the_same_run_of_whole_nodes)
+TEST(same_seed_gives_the_same_run_of_whole_nodes, .runs = 2)
 {
     struct cluster *a = run_cluster((uint64_t)_i);
     struct cluster *b = run_cluster((uint64_t)_i);
@@ -229,9 +221,8 @@ START_TEST(same_seed_gives_the_same_run_of_whole_nodes)
     cluster_free(b);
     cluster_free(c);
 }
-END_TEST
 
-START_TEST(sample_of_whole_nodes_has_every_kind_of_fault)
+TEST(sample_of_whole_nodes_has_every_kind_of_fault, .tags = "slow")
 {
     struct cluster_figures sum = {0};
     const struct wanted wanted[] = {
@@ -318,7 +309,6 @@ START_TEST(sample_of_whole_nodes_has_every_kind_of_fault)
     }
     check_figures(wanted, sizeof wanted / sizeof wanted[0]);
 }
-END_TEST
 
 /* ---- an operator --------------------------------------------------------- */
 
@@ -331,7 +321,7 @@ static struct site *run_site(uint64_t seed)
     return s;
 }
 
-START_TEST(same_seed_gives_the_same_run_with_an_operator)
+TEST(same_seed_gives_the_same_run_with_an_operator)
 {
     struct site *a = run_site(0), *b = run_site(0), *c = run_site(1);
 
@@ -342,10 +332,9 @@ START_TEST(same_seed_gives_the_same_run_with_an_operator)
     site_free(b);
     site_free(c);
 }
-END_TEST
 
 /* The sample ends as soon as everything has happened. */
-START_TEST(sample_with_an_operator_has_every_kind_of_incident)
+TEST(sample_with_an_operator_has_every_kind_of_incident, .tags = "slow")
 {
     struct site_figures sum = {0};
     const struct wanted wanted[] = {
@@ -385,37 +374,8 @@ START_TEST(sample_with_an_operator_has_every_kind_of_incident)
     }
     check_figures(wanted, n);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *suite = suite_create("simulator");
-    TCase *runs = tcase_create("runs"), *samples = tcase_create("samples");
-    TCase *site = tcase_create("operator"), *sites = tcase_create("incidents");
-
-    tcase_add_loop_test(runs, invariants_hold_under_faults, 0, 8);
-    tcase_add_loop_test(runs, same_seed_gives_the_same_run, 0, 3);
-    tcase_add_loop_test(runs, invariants_of_whole_nodes_hold_under_faults, 0,
-                        6);
-    tcase_add_loop_test(runs, same_seed_gives_the_same_run_of_whole_nodes, 0,
-                        2);
-    suite_add_tcase(suite, runs);
-
-    /* They need many runs. With a sanitizer, "runs" is enough. */
-    tcase_set_tags(samples, "slow");
-    tcase_add_test(samples, sample_has_every_kind_of_fault);
-    tcase_add_test(samples, sample_of_whole_nodes_has_every_kind_of_fault);
-    tcase_add_test(samples,
-                   F2_F3_F4_F11_whole_nodes_survive_every_kind_of_damage);
-    tcase_add_test(
-        samples, F7_writes_succeed_and_members_catch_up_with_different_limits);
-    tcase_add_test(samples, F7_puts_work_again_after_the_volumes_were_full);
-    suite_add_tcase(suite, samples);
-
-    tcase_add_test(site, same_seed_gives_the_same_run_with_an_operator);
-    suite_add_tcase(suite, site);
-    tcase_set_tags(sites, "slow");
-    tcase_add_test(sites, sample_with_an_operator_has_every_kind_of_incident);
-    suite_add_tcase(suite, sites);
-    return suite_main(suite);
+    return suite_run(NULL, NULL);
 }

@@ -2,7 +2,6 @@
  * test_call.c - the library against a server that answers, refuses, falls
  * silent or loses its connections.
  */
-#include <check.h>
 #include <poll.h>
 #include <stdio.h>
 #include <string.h>
@@ -72,7 +71,7 @@ static void ck_assert_says(const char *words)
 
 /* ---- results ------------------------------------------------------------- */
 
-START_TEST(get_returns_the_put_value)
+TEST(get_returns_the_put_value)
 {
     struct pawl_get_result *got;
     struct pawl_put_result *done;
@@ -93,9 +92,8 @@ START_TEST(get_returns_the_put_value)
     pawl_free(got);
     pawl_free(done);
 }
-END_TEST
 
-START_TEST(bytes_of_any_kind_pass_unchanged)
+TEST(bytes_of_any_kind_pass_unchanged)
 {
     const struct pawl_bytes key = pawl_bytes_of("a\0\xff\n", 4);
     struct pawl_get_result *got;
@@ -109,7 +107,6 @@ START_TEST(bytes_of_any_kind_pass_unchanged)
     ck_assert_str_eq(got->kvs[0].value.data, ""); /* never NULL */
     pawl_free(got);
 }
-END_TEST
 
 static void ck_assert_min_revision(struct pawl_get_options o, const char *sent)
 {
@@ -118,7 +115,7 @@ static void ck_assert_min_revision(struct pawl_get_options o, const char *sent)
     ck_assert(!one.serializable); /* an etcd would ignore the revision */
 }
 
-START_TEST(monotonic_read_asks_for_the_highest_revision_of_its_cluster)
+TEST(monotonic_read_asks_for_the_highest_revision_of_its_cluster)
 {
     const struct pawl_get_options monotonic = {.monotonic = true};
     struct pawl_header header = {.cluster_id = 1, .revision = 20};
@@ -135,9 +132,8 @@ START_TEST(monotonic_read_asks_for_the_highest_revision_of_its_cluster)
     ck_assert_min_revision(monotonic, "10");
     ck_assert_min_revision((struct pawl_get_options){0}, "");
 }
-END_TEST
 
-START_TEST(absent_key_is_no_error)
+TEST(absent_key_is_no_error)
 {
     struct pawl_get_result *got;
 
@@ -145,7 +141,6 @@ START_TEST(absent_key_is_no_error)
     ck_assert_uint_eq(got->n_kvs, 0);
     pawl_free(got);
 }
-END_TEST
 
 static const struct {
     const char *key;
@@ -161,7 +156,7 @@ static const struct {
     {"", 0, false, true, "\0", 1},
 };
 
-START_TEST(range_options_set_the_range_end)
+TEST(range_options_set_the_range_end, .runs = ARRAY_LENGTH(ranges))
 {
     struct pawl_get_options o = {
         .prefix = ranges[_i].prefix,
@@ -181,9 +176,8 @@ START_TEST(range_options_set_the_range_end)
     ck_assert_uint_eq(one.range_end_size, ranges[_i].end_size);
     ck_assert_mem_eq(one.range_end, ranges[_i].end, ranges[_i].end_size);
 }
-END_TEST
 
-START_TEST(two_range_options_are_rejected_by_the_library)
+TEST(two_range_options_are_rejected_by_the_library)
 {
     struct pawl_get_options o = {.prefix = true, .from_key = true};
     struct pawl_delete_options d = {.prefix = true, .end = {"z", 1}};
@@ -194,9 +188,8 @@ START_TEST(two_range_options_are_rejected_by_the_library)
     ck_assert_uint_eq(fake_calls(&one, FAKE_RANGE), 0);
     ck_assert_uint_eq(fake_calls(&one, FAKE_DELETE), 0);
 }
-END_TEST
 
-START_TEST(fence_is_sent_as_metadata)
+TEST(fence_is_sent_as_metadata)
 {
     struct pawl_fence fence = {{"n/\x01", 3}, INT64_MAX};
     struct pawl_put_options o = {.fence = &fence};
@@ -208,10 +201,9 @@ START_TEST(fence_is_sent_as_metadata)
     ck_assert_int_eq(put("k", "v"), PAWL_OK);
     ck_assert_str_eq(one.fence_key, "");
 }
-END_TEST
 
 /* It would ignore the fence and write. */
-START_TEST(guarded_write_never_reaches_a_server_without_fences)
+TEST(guarded_write_never_reaches_a_server_without_fences)
 {
     struct pawl_fence fence = {{"n/1", 3}, 17};
     struct pawl_put_options put_options = {.fence = &fence};
@@ -231,9 +223,8 @@ START_TEST(guarded_write_never_reaches_a_server_without_fences)
     ck_assert_uint_eq(fake_calls(&one, FAKE_PUT), 1);
     ck_assert_uint_eq(fake_calls(&one, FAKE_DELETE), 0);
 }
-END_TEST
 
-START_TEST(transaction_is_built_step_by_step)
+TEST(transaction_is_built_step_by_step)
 {
     struct pawl_txn *t = pawl_txn_new();
     struct pawl_fence fence = {{"n/1", 3}, 17};
@@ -263,9 +254,8 @@ START_TEST(transaction_is_built_step_by_step)
     pawl_txn_free(t);
     pawl_txn_free(NULL);
 }
-END_TEST
 
-START_TEST(revert_fails_if_a_key_has_changed_since_its_read)
+TEST(revert_fails_if_a_key_has_changed_since_its_read)
 {
     struct pawl_revert_result *r;
 
@@ -275,9 +265,8 @@ START_TEST(revert_fails_if_a_key_has_changed_since_its_read)
     ck_assert_ptr_null(r);
     ck_assert_str_eq(one.txn, "mod k = 3; mod k < 4: put k old:");
 }
-END_TEST
 
-START_TEST(wrong_transaction_is_refused_when_it_is_committed)
+TEST(wrong_transaction_is_refused_when_it_is_committed)
 {
     struct pawl_get_options both = {.prefix = true, .from_key = true};
     struct pawl_txn *t = pawl_txn_new();
@@ -288,10 +277,9 @@ START_TEST(wrong_transaction_is_refused_when_it_is_committed)
     pawl_txn_free(t);
     ck_assert_uint_eq(fake_calls(&one, FAKE_TXN), 0);
 }
-END_TEST
 
 /* In a put, in a delete; and both in a nested transaction. */
-START_TEST(I8_fence_of_an_operation_makes_its_transaction_invalid)
+TEST(I8_fence_of_an_operation_makes_its_transaction_invalid, .runs = 2)
 {
     struct pawl_fence fence = {{"n/1", 3}, 17};
     struct pawl_put_options o = {.fence = &fence};
@@ -311,17 +299,15 @@ START_TEST(I8_fence_of_an_operation_makes_its_transaction_invalid)
     pawl_txn_free(t);
     pawl_txn_free(outer);
 }
-END_TEST
 
-START_TEST(password_without_a_user_is_rejected)
+TEST(password_without_a_user_is_rejected)
 {
     struct pawl_options o = {.password = "secret"};
 
     ck_assert_ptr_null(pawl_open(&o, NULL));
 }
-END_TEST
 
-START_TEST(transaction_with_a_nested_write_is_not_repeated)
+TEST(transaction_with_a_nested_write_is_not_repeated)
 {
     struct pawl_txn *t = pawl_txn_new(), *nested = pawl_txn_new();
 
@@ -333,9 +319,8 @@ START_TEST(transaction_with_a_nested_write_is_not_repeated)
     pawl_txn_free(nested);
     pawl_txn_free(t);
 }
-END_TEST
 
-START_TEST(transaction_is_repeated_only_if_it_reads)
+TEST(transaction_is_repeated_only_if_it_reads)
 {
     struct pawl_txn *t = pawl_txn_new();
 
@@ -348,9 +333,8 @@ START_TEST(transaction_is_repeated_only_if_it_reads)
     ck_assert_int_eq(pawl_txn_commit(p, t, NULL, NULL), PAWL_MAYBE_APPLIED);
     pawl_txn_free(t);
 }
-END_TEST
 
-START_TEST(error_text_is_that_of_the_server)
+TEST(error_text_is_that_of_the_server)
 {
     fake_respond_with(&one, FAKE_PUT, FAKE_FAIL, status_code(ST_FENCED),
                       status_text(ST_FENCED));
@@ -360,9 +344,8 @@ START_TEST(error_text_is_that_of_the_server)
     ck_assert_int_eq(put("k", "v"), PAWL_OK); /* and is forgotten */
     ck_assert_str_eq(pawl_error(p), "");
 }
-END_TEST
 
-START_TEST(result_is_null_after_a_failure)
+TEST(result_is_null_after_a_failure)
 {
     struct pawl_get_result *got = (struct pawl_get_result *)&one;
 
@@ -372,11 +355,10 @@ START_TEST(result_is_null_after_a_failure)
                      PAWL_OUT_OF_RANGE);
     ck_assert_ptr_null(got);
 }
-END_TEST
 
 /* ---- failover ------------------------------------------------------------ */
 
-START_TEST(unreachable_endpoint_is_skipped)
+TEST(unreachable_endpoint_is_skipped)
 {
     char dead[32];
     int fd;
@@ -389,9 +371,8 @@ START_TEST(unreachable_endpoint_is_skipped)
     ck_assert_uint_eq(fake_calls(&two, FAKE_RANGE), 1);
     close(fd);
 }
-END_TEST
 
-START_TEST(unresponsive_endpoint_delays_a_write_by_the_connect_timeout)
+TEST(unresponsive_endpoint_delays_a_write_by_the_connect_timeout)
 {
     char silent[32];
     int fd;
@@ -402,9 +383,8 @@ START_TEST(unresponsive_endpoint_delays_a_write_by_the_connect_timeout)
     ck_assert_uint_eq(fake_calls(&two, FAKE_PUT), 1);
     close(fd);
 }
-END_TEST
 
-START_TEST(unresponsive_server_uses_half_of_the_time_of_a_read)
+TEST(unresponsive_server_uses_half_of_the_time_of_a_read)
 {
     reopen(one.address, two.address, 600);
     fake_respond_with(&one, FAKE_RANGE, FAKE_SILENT, GRPC_OK, NULL);
@@ -412,9 +392,8 @@ START_TEST(unresponsive_server_uses_half_of_the_time_of_a_read)
     ck_assert_uint_eq(fake_calls(&one, FAKE_RANGE), 1);
     ck_assert_uint_eq(fake_calls(&two, FAKE_RANGE), 1);
 }
-END_TEST
 
-START_TEST(handle_stays_at_the_endpoint_that_served)
+TEST(handle_stays_at_the_endpoint_that_served)
 {
     reopen(one.address, two.address, 5000);
     fake_respond_with(&one, FAKE_RANGE, FAKE_FAIL, status_code(ST_NO_LEADER),
@@ -425,17 +404,15 @@ START_TEST(handle_stays_at_the_endpoint_that_served)
     ck_assert_uint_eq(fake_calls(&one, FAKE_RANGE), 1);
     ck_assert_uint_eq(fake_calls(&two, FAKE_RANGE), 5);
 }
-END_TEST
 
-START_TEST(read_is_repeated_after_a_lost_connection)
+TEST(read_is_repeated_after_a_lost_connection)
 {
     fake_respond_with(&one, FAKE_RANGE, FAKE_DROP, GRPC_OK, NULL);
     ck_assert_int_eq(get("k"), PAWL_OK);
     ck_assert_uint_eq(fake_calls(&one, FAKE_RANGE), 2);
 }
-END_TEST
 
-START_TEST(no_reachable_server_is_reported_at_the_deadline)
+TEST(no_reachable_server_is_reported_at_the_deadline)
 {
     uint64_t start = clock_ms();
     char dead[32];
@@ -452,11 +429,10 @@ START_TEST(no_reachable_server_is_reported_at_the_deadline)
     ck_assert_says("not applied: ");
     close(fd);
 }
-END_TEST
 
 /* ---- writes happen at most once ------------------------------------------ */
 
-START_TEST(write_is_not_repeated_when_its_connection_is_lost)
+TEST(write_is_not_repeated_when_its_connection_is_lost)
 {
     reopen(one.address, two.address, 5000);
     fake_respond_with(&one, FAKE_PUT, FAKE_DROP, GRPC_OK, NULL);
@@ -466,9 +442,8 @@ START_TEST(write_is_not_repeated_when_its_connection_is_lost)
     ck_assert_uint_eq(fake_calls(&two, FAKE_PUT), 0);
     ck_assert_int_eq(put("k", "v"), PAWL_OK); /* the next one is another */
 }
-END_TEST
 
-START_TEST(delete_is_not_repeated_when_its_connection_is_lost)
+TEST(delete_is_not_repeated_when_its_connection_is_lost)
 {
     reopen(one.address, two.address, 5000);
     fake_respond_with(&one, FAKE_DELETE, FAKE_DROP, GRPC_OK, NULL);
@@ -477,9 +452,8 @@ START_TEST(delete_is_not_repeated_when_its_connection_is_lost)
     ck_assert_uint_eq(fake_calls(&one, FAKE_DELETE), 1);
     ck_assert_uint_eq(fake_calls(&two, FAKE_DELETE), 0);
 }
-END_TEST
 
-START_TEST(write_is_repeated_when_the_server_says_not_applied)
+TEST(write_is_repeated_when_the_server_says_not_applied)
 {
     reopen(one.address, two.address, 5000);
     fake_respond_with(&one, FAKE_PUT, FAKE_FAIL, status_code(ST_NOT_APPLIED),
@@ -488,9 +462,8 @@ START_TEST(write_is_repeated_when_the_server_says_not_applied)
     ck_assert_uint_eq(fake_calls(&one, FAKE_PUT), 1);
     ck_assert_uint_eq(fake_calls(&two, FAKE_PUT), 1);
 }
-END_TEST
 
-START_TEST(write_is_not_repeated_when_the_server_timed_out)
+TEST(write_is_not_repeated_when_the_server_timed_out)
 {
     fake_respond_with(&one, FAKE_PUT, FAKE_FAIL, status_code(ST_TIMEOUT),
                       status_text(ST_TIMEOUT));
@@ -498,10 +471,9 @@ START_TEST(write_is_not_repeated_when_the_server_timed_out)
     ck_assert_says(status_text(ST_TIMEOUT));
     ck_assert_uint_eq(fake_calls(&one, FAKE_PUT), 1);
 }
-END_TEST
 
 /* A member without a leader refuses a write 200 ms before the deadline. */
-START_TEST(last_attempt_of_a_write_has_time_for_a_refusal)
+TEST(last_attempt_of_a_write_has_time_for_a_refusal)
 {
     pawl_set_call_timeout(p, 900);
     for (int i = 0; i < FAKE_STEPS; i++) {
@@ -512,9 +484,8 @@ START_TEST(last_attempt_of_a_write_has_time_for_a_refusal)
     ck_assert_says("not applied: ");
     ck_assert_uint_gt(one.time_left_ms, 200);
 }
-END_TEST
 
-START_TEST(write_without_a_response_is_maybe_applied_at_the_deadline)
+TEST(write_without_a_response_is_maybe_applied_at_the_deadline)
 {
     uint64_t start = clock_ms();
 
@@ -524,9 +495,8 @@ START_TEST(write_without_a_response_is_maybe_applied_at_the_deadline)
     ck_assert_uint_ge(clock_ms() - start, 150);
     ck_assert_uint_eq(fake_calls(&one, FAKE_PUT), 1);
 }
-END_TEST
 
-START_TEST(write_after_the_server_restarted_while_idle_is_applied)
+TEST(write_after_the_server_restarted_while_idle_is_applied)
 {
     /* The dead connection is noticed before the write goes into it. */
     fake_respond_with(&one, FAKE_RANGE, FAKE_DROP, GRPC_OK, NULL);
@@ -537,18 +507,16 @@ START_TEST(write_after_the_server_restarted_while_idle_is_applied)
     reopen(two.address, one.address, 5000);
     ck_assert_int_eq(put("k", "v"), PAWL_OK);
 }
-END_TEST
 
-START_TEST(read_over_a_silently_lost_connection_uses_a_new_one)
+TEST(read_over_a_silently_lost_connection_uses_a_new_one)
 {
     ck_assert_int_eq(put("k", "v"), PAWL_OK);
     ck_assert_uint_eq(fake_lose_silently(&one), 1);
     ck_assert_int_eq(get("k"), PAWL_OK);
     ck_assert_uint_eq(fake_calls(&one, FAKE_RANGE), 1);
 }
-END_TEST
 
-START_TEST(J3_call_after_a_lost_write_begins_at_another_endpoint)
+TEST(J3_call_after_a_lost_write_begins_at_another_endpoint)
 {
     reopen(one.address, two.address, 5000);
     p->breakers[0].pause_ms = 8000; /* so that no slow machine outlasts it */
@@ -559,9 +527,8 @@ START_TEST(J3_call_after_a_lost_write_begins_at_another_endpoint)
     ck_assert_int_eq(put("k", "v"), PAWL_OK);
     ck_assert_uint_eq(fake_calls(&two, FAKE_PUT), 1);
 }
-END_TEST
 
-START_TEST(refreshed_endpoints_are_the_client_urls_of_the_members)
+TEST(refreshed_endpoints_are_the_client_urls_of_the_members)
 {
     reopen(two.address, one.address, 5000);
     ck_assert_int_eq(pawl_refresh_endpoints(p), PAWL_OK);
@@ -578,9 +545,8 @@ START_TEST(refreshed_endpoints_are_the_client_urls_of_the_members)
     ck_assert_int_eq(pawl_refresh_endpoints(p), PAWL_OK);
     ck_assert_str_eq(p->cluster_id, "fedcba9876543210");
 }
-END_TEST
 
-START_TEST(write_after_one_without_a_response_uses_a_new_connection)
+TEST(write_after_one_without_a_response_uses_a_new_connection)
 {
     ck_assert_int_eq(put("k", "first"), PAWL_OK);
     ck_assert_uint_eq(fake_lose_silently(&one), 1);
@@ -590,19 +556,17 @@ START_TEST(write_after_one_without_a_response_uses_a_new_connection)
     ck_assert_int_eq(put("k", "v"), PAWL_OK);
     ck_assert_uint_eq(fake_calls(&one, FAKE_PUT), 2);
 }
-END_TEST
 
 /* Its server answers pings all the time. */
-START_TEST(slow_read_is_not_repeated)
+TEST(slow_read_is_not_repeated)
 {
     pawl_set_call_timeout(p, 1500);
     fake_respond_with(&one, FAKE_RANGE, FAKE_SILENT, GRPC_OK, NULL);
     ck_assert_int_eq(get("k"), PAWL_TIMEOUT);
     ck_assert_uint_eq(fake_calls(&one, FAKE_RANGE), 1);
 }
-END_TEST
 
-START_TEST(read_ends_at_its_deadline)
+TEST(read_ends_at_its_deadline)
 {
     pawl_set_call_timeout(p, 150);
     fake_respond_with(&one, FAKE_RANGE, FAKE_SILENT, GRPC_OK, NULL);
@@ -610,11 +574,10 @@ START_TEST(read_ends_at_its_deadline)
     ck_assert_int_eq(get("k"), PAWL_TIMEOUT);
     ck_assert_uint_eq(fake_calls(&one, FAKE_RANGE), 1);
 }
-END_TEST
 
 /* ---- the cluster --------------------------------------------------------- */
 
-START_TEST(endpoint_status_uses_only_that_endpoint)
+TEST(endpoint_status_uses_only_that_endpoint)
 {
     Etcdserverpb__StatusResponse *r;
 
@@ -636,9 +599,8 @@ START_TEST(endpoint_status_uses_only_that_endpoint)
     ck_assert_str_eq(pawl_endpoint(p, 1), two.address);
     ck_assert_ptr_null(pawl_endpoint(p, 2));
 }
-END_TEST
 
-START_TEST(forbidden_key_is_healthy_and_no_leader_is_not)
+TEST(forbidden_key_is_healthy_and_no_leader_is_not)
 {
     fake_respond_with(&one, FAKE_RANGE, FAKE_FAIL, GRPC_PERMISSION_DENIED,
                       "etcdserver: permission denied");
@@ -649,9 +611,8 @@ START_TEST(forbidden_key_is_healthy_and_no_leader_is_not)
                       "etcdserver: no leader");
     ck_assert_int_ne(ctl_check_health(p), PAWL_OK);
 }
-END_TEST
 
-START_TEST(endpoints_of_different_clusters_get_no_request)
+TEST(endpoints_of_different_clusters_get_no_request)
 {
     char list[120], dead[32];
     struct pawl_options o = {.endpoints = list,
@@ -678,11 +639,10 @@ START_TEST(endpoints_of_different_clusters_get_no_request)
     ck_assert_int_eq(put("k", "v"), PAWL_OK);
     close(fd);
 }
-END_TEST
 
 /* A waiter has a handle of its own. If the program's handle did not learn the
  * cluster from it, the next waiter could get the same lock in another one. */
-START_TEST(handle_keeps_to_the_cluster_that_its_waiter_has_used)
+TEST(handle_keeps_to_the_cluster_that_its_waiter_has_used)
 {
     struct pollfd ready = {.events = POLLIN};
     struct pawl_waiter *w;
@@ -699,9 +659,8 @@ START_TEST(handle_keeps_to_the_cluster_that_its_waiter_has_used)
     ck_assert_str_eq(one.wanted_cluster, "fedcba9876543210");
     (void)pawl_hold_release(p, hold); /* only to free it */
 }
-END_TEST
 
-START_TEST(members_are_listed)
+TEST(members_are_listed)
 {
     Etcdserverpb__MemberListResponse *r;
 
@@ -714,60 +673,8 @@ START_TEST(members_are_listed)
     ck_assert_str_eq(r->members[0]->clienturls[0], "http://b:2");
     pawl_free(r);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *s = suite_create("call");
-    TCase *t = tcase_create("calls");
-
-    tcase_add_checked_fixture(t, setup, teardown);
-    tcase_add_test(t, get_returns_the_put_value);
-    tcase_add_test(t, bytes_of_any_kind_pass_unchanged);
-    tcase_add_test(t, absent_key_is_no_error);
-    tcase_add_test(t,
-                   monotonic_read_asks_for_the_highest_revision_of_its_cluster);
-    tcase_add_loop_test(t, range_options_set_the_range_end, 0,
-                        ARRAY_LENGTH(ranges));
-    tcase_add_test(t, two_range_options_are_rejected_by_the_library);
-    tcase_add_test(t, fence_is_sent_as_metadata);
-    tcase_add_test(t, guarded_write_never_reaches_a_server_without_fences);
-    tcase_add_test(t, transaction_is_built_step_by_step);
-    tcase_add_test(t, revert_fails_if_a_key_has_changed_since_its_read);
-    tcase_add_test(t, wrong_transaction_is_refused_when_it_is_committed);
-    tcase_add_loop_test(
-        t, I8_fence_of_an_operation_makes_its_transaction_invalid, 0, 2);
-    tcase_add_test(t, password_without_a_user_is_rejected);
-    tcase_add_test(t, transaction_with_a_nested_write_is_not_repeated);
-    tcase_add_test(t, transaction_is_repeated_only_if_it_reads);
-    tcase_add_test(t, error_text_is_that_of_the_server);
-    tcase_add_test(t, result_is_null_after_a_failure);
-    tcase_add_test(t, unreachable_endpoint_is_skipped);
-    tcase_add_test(t,
-                   unresponsive_endpoint_delays_a_write_by_the_connect_timeout);
-    tcase_add_test(t, unresponsive_server_uses_half_of_the_time_of_a_read);
-    tcase_add_test(t, handle_stays_at_the_endpoint_that_served);
-    tcase_add_test(t, read_is_repeated_after_a_lost_connection);
-    tcase_add_test(t, no_reachable_server_is_reported_at_the_deadline);
-    tcase_add_test(t, write_is_not_repeated_when_its_connection_is_lost);
-    tcase_add_test(t, delete_is_not_repeated_when_its_connection_is_lost);
-    tcase_add_test(t, write_is_repeated_when_the_server_says_not_applied);
-    tcase_add_test(t, write_is_not_repeated_when_the_server_timed_out);
-    tcase_add_test(t, last_attempt_of_a_write_has_time_for_a_refusal);
-    tcase_add_test(t,
-                   write_without_a_response_is_maybe_applied_at_the_deadline);
-    tcase_add_test(t, write_after_the_server_restarted_while_idle_is_applied);
-    tcase_add_test(t, read_over_a_silently_lost_connection_uses_a_new_one);
-    tcase_add_test(t, write_after_one_without_a_response_uses_a_new_connection);
-    tcase_add_test(t, J3_call_after_a_lost_write_begins_at_another_endpoint);
-    tcase_add_test(t, refreshed_endpoints_are_the_client_urls_of_the_members);
-    tcase_add_test(t, slow_read_is_not_repeated);
-    tcase_add_test(t, read_ends_at_its_deadline);
-    tcase_add_test(t, endpoint_status_uses_only_that_endpoint);
-    tcase_add_test(t, forbidden_key_is_healthy_and_no_leader_is_not);
-    tcase_add_test(t, endpoints_of_different_clusters_get_no_request);
-    tcase_add_test(t, handle_keeps_to_the_cluster_that_its_waiter_has_used);
-    tcase_add_test(t, members_are_listed);
-    suite_add_tcase(s, t);
-    return suite_main(s);
+    return suite_run(setup, teardown);
 }

@@ -1,7 +1,6 @@
 /*
  * test_endpoints.c - endpoint lists, right and wrong.
  */
-#include <check.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -32,7 +31,7 @@ static const struct {
     {"unix:2379,unix", {"unix:2379", "unix:2379"}}, /* a host of that name */
 };
 
-START_TEST(endpoint_list_is_parsed)
+TEST(endpoint_list_is_parsed, .runs = ARRAY_LENGTH(good))
 {
     struct endpoints e;
     char error[PAWL_ERROR_BYTES] = "";
@@ -47,7 +46,6 @@ START_TEST(endpoint_list_is_parsed)
     ck_assert_uint_eq(e.n, n);
     endpoints_release(&e);
 }
-END_TEST
 
 static const struct {
     const char *list;
@@ -76,7 +74,7 @@ static const struct {
     {"a:1/path", "port"},
 };
 
-START_TEST(wrong_endpoint_list_is_rejected_with_a_reason)
+TEST(wrong_endpoint_list_is_rejected_with_a_reason, .runs = ARRAY_LENGTH(bad))
 {
     struct endpoints e;
     char error[PAWL_ERROR_BYTES] = "";
@@ -86,9 +84,8 @@ START_TEST(wrong_endpoint_list_is_rejected_with_a_reason)
     ck_assert_msg(strstr(error, bad[_i].says) != NULL, "'%s' says: %s",
                   bad[_i].list, error);
 }
-END_TEST
 
-START_TEST(long_wrong_endpoint_does_not_overflow_the_error)
+TEST(long_wrong_endpoint_does_not_overflow_the_error)
 {
     struct endpoints e;
     char error[PAWL_ERROR_BYTES];
@@ -99,9 +96,8 @@ START_TEST(long_wrong_endpoint_does_not_overflow_the_error)
     ck_assert(!endpoints_parse(list, false, &e, error));
     ck_assert_uint_lt(strlen(error), PAWL_ERROR_BYTES);
 }
-END_TEST
 
-START_TEST(too_long_endpoint_list_is_rejected)
+TEST(too_long_endpoint_list_is_rejected)
 {
     struct endpoints e;
     char error[PAWL_ERROR_BYTES];
@@ -114,10 +110,9 @@ START_TEST(too_long_endpoint_list_is_rejected)
     ck_assert(!endpoints_parse(list, false, &e, error));
     ck_assert_ptr_nonnull(strstr(error, "too many"));
 }
-END_TEST
 
 /* A keepalive's thread must renew while the resolver fails (keepalive.c). */
-START_TEST(clone_has_the_last_known_addresses)
+TEST(clone_has_the_last_known_addresses)
 {
     const struct pawl_options options = {.endpoints = "member.test:2379"};
     struct pawl *p = pawl_open(&options, NULL), *clone;
@@ -131,11 +126,10 @@ START_TEST(clone_has_the_last_known_addresses)
         "10.0.0.1:2379");
     pawl_close(clone);
 }
-END_TEST
 
 /* A watch or a keepalive has a copy of the handle, which reads the files again.
  */
-START_TEST(copy_of_a_handle_uses_tls_even_if_the_files_are_gone)
+TEST(copy_of_a_handle_uses_tls_even_if_the_files_are_gone)
 {
     const struct cert_request request = {
         .uses = CERT_CA, .common_name = "ca", .valid_s = 3600};
@@ -159,20 +153,8 @@ START_TEST(copy_of_a_handle_uses_tls_even_if_the_files_are_gone)
     pawl_close(p);
     cert_release(&ca);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *s = suite_create("endpoints");
-    TCase *t = tcase_create("list");
-
-    tcase_add_loop_test(t, endpoint_list_is_parsed, 0, ARRAY_LENGTH(good));
-    tcase_add_loop_test(t, wrong_endpoint_list_is_rejected_with_a_reason, 0,
-                        ARRAY_LENGTH(bad));
-    tcase_add_test(t, long_wrong_endpoint_does_not_overflow_the_error);
-    tcase_add_test(t, too_long_endpoint_list_is_rejected);
-    tcase_add_test(t, clone_has_the_last_known_addresses);
-    tcase_add_test(t, copy_of_a_handle_uses_tls_even_if_the_files_are_gone);
-    suite_add_tcase(s, t);
-    return suite_main(s);
+    return suite_run(NULL, NULL);
 }

@@ -1,7 +1,6 @@
 /*
  * test_failures.c - the error text of a call that failed at several endpoints.
  */
-#include <check.h>
 #include <stdlib.h>
 
 #include "client/internal.h"
@@ -52,7 +51,7 @@ static const struct {
     {{{0, WITHOUT_TEXT}}, 1, "a:1: INTERNAL"},
 };
 
-START_TEST(most_useful_error_comes_first)
+TEST(most_useful_error_comes_first, .runs = ARRAY_LENGTH(table))
 {
     char *addresses[] = {(char[]){"a:1"}, (char[]){"b:1"}, (char[]){"c:1"}};
     const struct endpoints endpoints = {.addresses = addresses, .n = 3};
@@ -69,15 +68,8 @@ START_TEST(most_useful_error_comes_first)
     free(text);
     failures_release(&f);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *s = suite_create("failures");
-    TCase *t = tcase_create("text");
-
-    tcase_add_loop_test(t, most_useful_error_comes_first, 0,
-                        ARRAY_LENGTH(table));
-    suite_add_tcase(s, t);
-    return suite_main(s);
+    return suite_run(NULL, NULL);
 }

@@ -2,7 +2,6 @@
  * test_login.c - a handle with a user, against a server that accepts and
  * refuses tokens.
  */
-#include <check.h>
 #include <string.h>
 
 #include "client/internal.h"
@@ -34,16 +33,15 @@ static enum pawl_status put(void)
     return pawl_put(p, pawl_text("k"), pawl_text("v"), NULL, NULL);
 }
 
-START_TEST(one_login_is_enough_for_all_requests)
+TEST(one_login_is_enough_for_all_requests)
 {
     ck_assert_int_eq(put(), PAWL_OK);
     ck_assert_int_eq(put(), PAWL_OK);
     ck_assert_uint_eq(fake_calls(&f, FAKE_LOGIN), 1);
     ck_assert_str_eq(f.token, "u-1");
 }
-END_TEST
 
-START_TEST(a_refused_token_is_replaced_and_the_write_repeated)
+TEST(a_refused_token_is_replaced_and_the_write_repeated)
 {
     ck_assert_int_eq(put(), PAWL_OK);
     fake_respond_with(&f, FAKE_PUT, FAKE_FAIL, GRPC_UNAUTHENTICATED, INVALID);
@@ -52,9 +50,8 @@ START_TEST(a_refused_token_is_replaced_and_the_write_repeated)
     ck_assert_uint_eq(fake_calls(&f, FAKE_PUT), 3);
     ck_assert_str_eq(f.token, "u-2");
 }
-END_TEST
 
-START_TEST(a_server_that_refuses_every_token_gets_no_third_request)
+TEST(a_server_that_refuses_every_token_gets_no_third_request)
 {
     for (int i = 0; i < 3; i++) {
         fake_respond_with(&f, FAKE_PUT, FAKE_FAIL, GRPC_UNAUTHENTICATED,
@@ -65,10 +62,9 @@ START_TEST(a_server_that_refuses_every_token_gets_no_third_request)
     ck_assert_uint_eq(fake_calls(&f, FAKE_LOGIN), 2);
     ck_assert_uint_eq(fake_calls(&f, FAKE_PUT), 2);
 }
-END_TEST
 
 /* Each restart of a member ends the token. */
-START_TEST(a_wait_for_a_lock_outlasts_several_restarts)
+TEST(a_wait_for_a_lock_outlasts_several_restarts)
 {
     struct pawl_lock_result *lock;
 
@@ -83,10 +79,9 @@ START_TEST(a_wait_for_a_lock_outlasts_several_restarts)
     ck_assert_uint_eq(fake_calls(&f, FAKE_LOGIN), 4);
     pawl_free(lock);
 }
-END_TEST
 
 /* No server has served it for longer than its new token lasted. */
-START_TEST(a_watch_outlasts_several_logins)
+TEST(a_watch_outlasts_several_logins)
 {
     const struct pawl_watch_options o = {.progress = true};
     struct pawl_watch *w;
@@ -101,9 +96,8 @@ START_TEST(a_watch_outlasts_several_logins)
     ck_assert_int_eq(pawl_watch_next(w, -1, NULL), PAWL_OK);
     pawl_watch_stop(w);
 }
-END_TEST
 
-START_TEST(a_watch_ends_if_every_token_is_refused)
+TEST(a_watch_ends_if_every_token_is_refused)
 {
     struct pawl_watch *w;
 
@@ -115,9 +109,8 @@ START_TEST(a_watch_ends_if_every_token_is_refused)
     ck_assert_int_eq(pawl_watch_next(w, -1, NULL), PAWL_DENIED);
     pawl_watch_stop(w);
 }
-END_TEST
 
-START_TEST(a_wrong_password_is_reported)
+TEST(a_wrong_password_is_reported)
 {
     fake_respond_with(&f, FAKE_LOGIN, FAKE_FAIL, GRPC_INVALID_ARGUMENT,
                       "etcdserver: authentication failed, invalid user ID or "
@@ -125,9 +118,8 @@ START_TEST(a_wrong_password_is_reported)
     ck_assert_int_eq(put(), PAWL_DENIED);
     ck_assert_uint_eq(fake_calls(&f, FAKE_PUT), 0);
 }
-END_TEST
 
-START_TEST(while_authentication_is_off_requests_have_no_token)
+TEST(while_authentication_is_off_requests_have_no_token)
 {
     fake_respond_with(&f, FAKE_LOGIN, FAKE_FAIL, GRPC_FAILED_PRECONDITION,
                       "etcdserver: authentication is not enabled");
@@ -139,27 +131,8 @@ START_TEST(while_authentication_is_off_requests_have_no_token)
     ck_assert_int_eq(put(), PAWL_OK);
     ck_assert_str_eq(f.token, "u-2");
 }
-END_TEST
 
 int main(void)
 {
-    const TTest *const tests[] = {
-        one_login_is_enough_for_all_requests,
-        a_refused_token_is_replaced_and_the_write_repeated,
-        a_server_that_refuses_every_token_gets_no_third_request,
-        a_wait_for_a_lock_outlasts_several_restarts,
-        a_watch_outlasts_several_logins,
-        a_watch_ends_if_every_token_is_refused,
-        a_wrong_password_is_reported,
-        while_authentication_is_off_requests_have_no_token,
-    };
-    Suite *suite = suite_create("login");
-    TCase *tcase = tcase_create("login");
-
-    tcase_add_checked_fixture(tcase, setup, teardown);
-    for (size_t i = 0; i < ARRAY_LENGTH(tests); i++) {
-        tcase_add_test(tcase, tests[i]);
-    }
-    suite_add_tcase(suite, tcase);
-    return suite_main(suite);
+    return suite_run(setup, teardown);
 }

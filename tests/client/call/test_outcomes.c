@@ -8,7 +8,6 @@
  * or is down. When the call has returned, delayed requests arrive. Then its
  * status is compared with what the model has applied.
  */
-#include <check.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -437,7 +436,8 @@ static bool next_script(void)
     return n > 0;
 }
 
-START_TEST(J2_status_of_a_call_is_true_after_any_attempts)
+TEST(J2_status_of_a_call_is_true_after_any_attempts,
+     .runs = ARRAY_LENGTH(calls))
 {
     const struct pawl_options o = {.user = "u", .call_timeout_ms = TIMEOUT_MS};
 
@@ -451,15 +451,8 @@ START_TEST(J2_status_of_a_call_is_true_after_any_attempts)
     session_forget(&p->session);
     pawl_close(p);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *s = suite_create("outcomes");
-    TCase *tc = tcase_create("outcomes");
-
-    tcase_add_loop_test(tc, J2_status_of_a_call_is_true_after_any_attempts, 0,
-                        ARRAY_LENGTH(calls));
-    suite_add_tcase(s, tc);
-    return suite_main(s);
+    return suite_run(NULL, NULL);
 }

@@ -2,7 +2,6 @@
  * test_retry.c - what an outcome means for a read and for a write, and when to
  * try again.
  */
-#include <check.h>
 #include <string.h>
 
 #include "client/internal.h"
@@ -119,7 +118,7 @@ static const struct {
      "no text at all"},
 };
 
-START_TEST(attempt_results_decide_on_retries)
+TEST(attempt_results_decide_on_retries, .runs = ARRAY_LENGTH(table))
 {
     struct outcome o = {table[_i].code, table[_i].text, table[_i].maybe,
                         RPC_OUTCOME_NONE};
@@ -137,9 +136,8 @@ START_TEST(attempt_results_decide_on_retries)
                   grpc_code_name((int)o.code), o.text, table[_i].why,
                   read.status, read.retry, write.status, write.retry);
 }
-END_TEST
 
-START_TEST(write_that_may_be_applied_is_never_repeated)
+TEST(write_that_may_be_applied_is_never_repeated)
 {
     for (int code = 0; code <= 17; code++) {
         struct outcome o = {(enum grpc_code)code, "whatever", true,
@@ -149,7 +147,6 @@ START_TEST(write_that_may_be_applied_is_never_repeated)
         ck_assert_msg(!v.retry, "code %d", code);
     }
 }
-END_TEST
 
 /* The texts are the contract: a changed one must be noticed here. */
 static const struct {
@@ -176,7 +173,7 @@ static const struct {
     {ST_COMPACTED, PAWL_OUT_OF_RANGE, CAUSE_COMPACTED},
 };
 
-START_TEST(every_error_text_has_the_right_decision)
+TEST(every_error_text_has_the_right_decision)
 {
     for (size_t i = 0; i < ARRAY_LENGTH(texts); i++) {
         struct outcome o = {status_code(texts[i].error),
@@ -191,7 +188,6 @@ START_TEST(every_error_text_has_the_right_decision)
                                  "etcdserver: invalid auth token"),
                      CAUSE_TOKEN);
 }
-END_TEST
 
 static const struct {
     enum rpc_outcome claim;
@@ -208,7 +204,7 @@ static const struct {
      PAWL_COMPARE_FAILED, NO, NO},
 };
 
-START_TEST(outcome_in_the_trailer_overrules_the_code)
+TEST(outcome_in_the_trailer_overrules_the_code, .runs = ARRAY_LENGTH(claims))
 {
     struct outcome o = {claims[_i].code, "whatever", true, claims[_i].claim};
     struct retry_decision v = retry_decide(RETRY_IF_NOT_APPLIED, &o);
@@ -217,9 +213,8 @@ START_TEST(outcome_in_the_trailer_overrules_the_code)
     ck_assert_int_eq(v.maybe_applied, claims[_i].maybe_applied);
     ck_assert_int_eq(v.retry, claims[_i].retry);
 }
-END_TEST
 
-START_TEST(first_round_over_the_endpoints_does_not_wait)
+TEST(first_round_over_the_endpoints_does_not_wait)
 {
     ck_assert_uint_eq(retry_delay_ms(1, 3, false, UINT64_MAX), 0);
     ck_assert_uint_eq(retry_delay_ms(2, 3, false, UINT64_MAX), 0);
@@ -227,7 +222,6 @@ START_TEST(first_round_over_the_endpoints_does_not_wait)
     ck_assert_uint_gt(retry_delay_ms(1, 1, false, 50), 0);
     ck_assert_uint_gt(retry_delay_ms(1, 3, true, 50), 0); /* server said so */
 }
-END_TEST
 
 /* The longest delay that any random number gives. */
 static uint64_t bound_of(unsigned attempt, size_t n)
@@ -242,7 +236,7 @@ static uint64_t bound_of(unsigned attempt, size_t n)
     return longest;
 }
 
-START_TEST(delay_doubles_with_each_round_up_to_two_seconds)
+TEST(delay_doubles_with_each_round_up_to_two_seconds)
 {
     static const uint64_t one[] = {50, 100, 200, 400, 800, 1600, 2000, 2000};
 
@@ -254,9 +248,8 @@ START_TEST(delay_doubles_with_each_round_up_to_two_seconds)
     ck_assert_uint_eq(bound_of(6, 3), 100);
     ck_assert_uint_eq(bound_of(4000000000u, 1), 2000);
 }
-END_TEST
 
-START_TEST(delay_is_random_over_its_whole_range)
+TEST(delay_is_random_over_its_whole_range)
 {
     bool seen[51] = {false};
 
@@ -267,9 +260,8 @@ START_TEST(delay_is_random_over_its_whole_range)
         ck_assert(seen[i]);
     }
 }
-END_TEST
 
-START_TEST(read_leaves_time_for_another_endpoint_and_a_write_does_not)
+TEST(read_leaves_time_for_another_endpoint_and_a_write_does_not)
 {
     ck_assert_uint_eq(retry_attempt_timeout_ms(RETRY_IDEMPOTENT, 5000, 2),
                       2500);
@@ -283,9 +275,8 @@ START_TEST(read_leaves_time_for_another_endpoint_and_a_write_does_not)
     ck_assert_uint_eq(
         retry_attempt_timeout_ms(RETRY_IDEMPOTENT, NO_DEADLINE, 2), 0);
 }
-END_TEST
 
-START_TEST(idle_timeout_is_a_third_of_the_time)
+TEST(idle_timeout_is_a_third_of_the_time)
 {
     ck_assert_uint_eq(retry_idle_timeout_ms(6000), 2000);
     ck_assert_uint_eq(retry_idle_timeout_ms(600), 250);
@@ -293,17 +284,15 @@ START_TEST(idle_timeout_is_a_third_of_the_time)
     ck_assert_uint_eq(retry_idle_timeout_ms(250), 0);
     ck_assert_uint_eq(retry_idle_timeout_ms(NO_DEADLINE), 0);
 }
-END_TEST
 
-START_TEST(last_attempt_of_a_write_gets_more_time_than_that_of_a_read)
+TEST(last_attempt_of_a_write_gets_more_time_than_that_of_a_read)
 {
     ck_assert_uint_eq(retry_attempt_min_ms(false, 5000), 20);
     ck_assert_uint_eq(retry_attempt_min_ms(true, 5000), 300);
     ck_assert_uint_eq(retry_attempt_min_ms(true, 400), 200);
 }
-END_TEST
 
-START_TEST(J3_endpoint_that_has_failed_is_tried_after_the_others)
+TEST(J3_endpoint_that_has_failed_is_tried_after_the_others)
 {
     struct breaker all[3] = {0};
 
@@ -317,9 +306,8 @@ START_TEST(J3_endpoint_that_has_failed_is_tried_after_the_others)
     ck_assert_uint_eq(breaker_choose(all, 3, 2, 17999), 1);
     ck_assert_uint_eq(breaker_choose(all, 3, 2, 18000), 0);
 }
-END_TEST
 
-START_TEST(open_breakers_leave_an_endpoint_to_try)
+TEST(open_breakers_leave_an_endpoint_to_try)
 {
     struct breaker all[3] = {0};
 
@@ -329,29 +317,8 @@ START_TEST(open_breakers_leave_an_endpoint_to_try)
     ck_assert_uint_eq(breaker_choose(all, 3, 2, 1300), 1);
     ck_assert_uint_eq(breaker_choose(all, 1, 0, 1300), 0);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *s = suite_create("retry");
-    TCase *t = tcase_create("rules");
-
-    tcase_add_loop_test(t, attempt_results_decide_on_retries, 0,
-                        ARRAY_LENGTH(table));
-    tcase_add_test(t, J3_endpoint_that_has_failed_is_tried_after_the_others);
-    tcase_add_test(t, open_breakers_leave_an_endpoint_to_try);
-    tcase_add_test(t, write_that_may_be_applied_is_never_repeated);
-    tcase_add_test(t,
-                   last_attempt_of_a_write_gets_more_time_than_that_of_a_read);
-    tcase_add_test(t, every_error_text_has_the_right_decision);
-    tcase_add_loop_test(t, outcome_in_the_trailer_overrules_the_code, 0,
-                        ARRAY_LENGTH(claims));
-    tcase_add_test(t, first_round_over_the_endpoints_does_not_wait);
-    tcase_add_test(t, delay_doubles_with_each_round_up_to_two_seconds);
-    tcase_add_test(t, delay_is_random_over_its_whole_range);
-    tcase_add_test(t,
-                   read_leaves_time_for_another_endpoint_and_a_write_does_not);
-    tcase_add_test(t, idle_timeout_is_a_third_of_the_time);
-    suite_add_tcase(s, t);
-    return suite_main(s);
+    return suite_run(NULL, NULL);
 }

@@ -2,7 +2,6 @@
  * test_session.c - the sessions and sequences that the library sends, and what
  * it concludes from the responses.
  */
-#include <check.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/eventfd.h>
@@ -51,7 +50,7 @@ static void ck_assert_sequences(struct fake *f, const char *expected)
     pthread_mutex_unlock(&f->mutex);
 }
 
-START_TEST(J1_write_is_repeated_with_its_sequence)
+TEST(J1_write_is_repeated_with_its_sequence)
 {
     fake_respond_with(&one, FAKE_PUT, FAKE_DROP, GRPC_OK, NULL);
     ck_assert_int_eq(put(), PAWL_OK);
@@ -60,9 +59,8 @@ START_TEST(J1_write_is_repeated_with_its_sequence)
     ck_assert_sequences(&two, "s1/64 s1/128 ");
     ck_assert_uint_eq(fake_calls(&two, FAKE_RENEW), 0);
 }
-END_TEST
 
-START_TEST(only_a_handle_that_writes_has_a_lease_until_it_is_closed)
+TEST(only_a_handle_that_writes_has_a_lease_until_it_is_closed)
 {
     ck_assert_int_eq(pawl_get(p, pawl_text("k"), NULL, NULL), PAWL_OK);
     ck_assert_uint_eq(fake_calls(&one, FAKE_OPEN), 0);
@@ -71,7 +69,6 @@ START_TEST(only_a_handle_that_writes_has_a_lease_until_it_is_closed)
     p = NULL;
     ck_assert_uint_eq(fake_calls(&one, FAKE_REVOKE), 1);
 }
-END_TEST
 
 static const struct {
     enum fake_response how;
@@ -86,7 +83,8 @@ static const struct {
     {FAKE_RECORDED, ST_RESPONSE_LOST, PAWL_RESULT_LOST},
 };
 
-START_TEST(J2_only_a_recorded_error_decides_on_an_earlier_attempt)
+TEST(J2_only_a_recorded_error_decides_on_an_earlier_attempt,
+     .runs = ARRAY_LENGTH(retries))
 {
     fake_respond_with(&one, FAKE_PUT, FAKE_DROP, GRPC_OK, NULL);
     fail_with(&two, FAKE_PUT, retries[_i].how, retries[_i].status);
@@ -95,22 +93,20 @@ START_TEST(J2_only_a_recorded_error_decides_on_an_earlier_attempt)
         strstr(pawl_error(p), status_text(retries[_i].status)));
     ck_assert_sequences(&two, "s1/64 ");
 }
-END_TEST
 
 /* After the last two, another client has used the session. */
 static const enum status ends[] = {ST_UNKNOWN_SESSION, ST_OLD_SEQUENCE,
                                    ST_REUSED_SEQUENCE};
 
-START_TEST(write_that_was_only_refused_gets_a_new_session)
+TEST(write_that_was_only_refused_gets_a_new_session, .runs = ARRAY_LENGTH(ends))
 {
     fail_with(&one, FAKE_PUT, FAKE_FAIL, ends[_i]);
     ck_assert_int_eq(put(), PAWL_OK);
     ck_assert_sequences(&one, "s1/64 s2/128 ");
 }
-END_TEST
 
 /* Another user has attached a key to its lease. */
-START_TEST(session_whose_renewal_is_refused_is_replaced)
+TEST(session_whose_renewal_is_refused_is_replaced)
 {
     ck_assert_int_eq(put(), PAWL_OK);
     p->session.valid_until_ms = 0;
@@ -118,10 +114,9 @@ START_TEST(session_whose_renewal_is_refused_is_replaced)
     ck_assert_int_eq(put(), PAWL_OK);
     ck_assert_sequences(&one, "s1/64 s2/128 ");
 }
-END_TEST
 
 /* As etcd's gRPC proxy in front of pawld: it would drop the sequence. */
-START_TEST(J1_write_is_not_repeated_at_an_endpoint_without_sessions)
+TEST(J1_write_is_not_repeated_at_an_endpoint_without_sessions)
 {
     char list[80];
 
@@ -138,9 +133,8 @@ START_TEST(J1_write_is_not_repeated_at_an_endpoint_without_sessions)
     ck_assert_int_eq(put(), PAWL_OK);
     ck_assert_sequences(&two, "");
 }
-END_TEST
 
-START_TEST(handle_gives_up_sessions_if_a_proxy_drops_their_metadata)
+TEST(handle_gives_up_sessions_if_a_proxy_drops_their_metadata)
 {
     const struct pawl_fence wrong = {pawl_text("l/7"), 0};
 
@@ -154,9 +148,8 @@ START_TEST(handle_gives_up_sessions_if_a_proxy_drops_their_metadata)
     ck_assert_int_eq(put(), PAWL_OK);
     ck_assert_sequences(&one, "s1/64 s1/128 ");
 }
-END_TEST
 
-START_TEST(session_outlasts_the_deadline_of_each_write)
+TEST(session_outlasts_the_deadline_of_each_write)
 {
     ck_assert_int_eq(put(), PAWL_OK);
     fake_set_ttl(&one, 20);
@@ -170,18 +163,16 @@ START_TEST(session_outlasts_the_deadline_of_each_write)
     ck_assert_int_eq(put(), PAWL_OK);
     ck_assert_sequences(&one, "s1/64 s1/128 s2/192 s3/256 ");
 }
-END_TEST
 
-START_TEST(J1_write_without_a_session_is_not_repeated)
+TEST(J1_write_without_a_session_is_not_repeated)
 {
     fail_with(&one, FAKE_OPEN, FAKE_FAIL, ST_NO_SPACE);
     fake_respond_with(&one, FAKE_PUT, FAKE_DROP, GRPC_OK, NULL);
     ck_assert_int_eq(put(), PAWL_MAYBE_APPLIED);
     ck_assert_uint_eq(fake_calls(&two, FAKE_PUT), 0);
 }
-END_TEST
 
-START_TEST(acquire_with_a_lease_of_the_caller_and_release_share_a_slot)
+TEST(acquire_with_a_lease_of_the_caller_and_release_share_a_slot)
 {
     const struct pawl_lock_options o = {.lease = 7};
 
@@ -191,9 +182,8 @@ START_TEST(acquire_with_a_lease_of_the_caller_and_release_share_a_slot)
     ck_assert_sequences(&one, "s1/64 s1/128 ");
     ck_assert_uint_eq(fake_calls(&one, FAKE_RELEASE), 2);
 }
-END_TEST
 
-START_TEST(wait_that_outlasts_its_session_goes_on_in_another)
+TEST(wait_that_outlasts_its_session_goes_on_in_another)
 {
     const struct pawl_lock_options o = {.lease = 7, .wait_ms = -1};
 
@@ -201,9 +191,8 @@ START_TEST(wait_that_outlasts_its_session_goes_on_in_another)
     ck_assert_int_eq(pawl_lock_acquire(p, pawl_text("l"), &o, NULL), PAWL_OK);
     ck_assert_sequences(&one, "s1/64 s2/128 ");
 }
-END_TEST
 
-START_TEST(wait_for_a_lock_ends_while_its_session_is_opened)
+TEST(wait_for_a_lock_ends_while_its_session_is_opened, .runs = 2)
 {
     struct pawl_lock_options o = {.lease = 7, .wait_ms = 1};
     uint64_t start_ms = clock_ms();
@@ -220,34 +209,8 @@ START_TEST(wait_for_a_lock_ends_while_its_session_is_opened)
     (void)pawl_lock_acquire(p, pawl_text("l"), &o, NULL);
     ck_assert_uint_lt(clock_ms() - start_ms, 15000);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *s = suite_create("session");
-    TCase *tc = tcase_create("session");
-
-    tcase_add_checked_fixture(tc, setup, teardown);
-    tcase_add_test(tc, J1_write_is_repeated_with_its_sequence);
-    tcase_add_test(tc,
-                   only_a_handle_that_writes_has_a_lease_until_it_is_closed);
-    tcase_add_loop_test(tc,
-                        J2_only_a_recorded_error_decides_on_an_earlier_attempt,
-                        0, ARRAY_LENGTH(retries));
-    tcase_add_loop_test(tc, write_that_was_only_refused_gets_a_new_session, 0,
-                        ARRAY_LENGTH(ends));
-    tcase_add_test(tc, session_whose_renewal_is_refused_is_replaced);
-    tcase_add_test(tc,
-                   J1_write_is_not_repeated_at_an_endpoint_without_sessions);
-    tcase_add_test(tc,
-                   handle_gives_up_sessions_if_a_proxy_drops_their_metadata);
-    tcase_add_test(tc, session_outlasts_the_deadline_of_each_write);
-    tcase_add_test(tc, J1_write_without_a_session_is_not_repeated);
-    tcase_add_test(tc,
-                   acquire_with_a_lease_of_the_caller_and_release_share_a_slot);
-    tcase_add_test(tc, wait_that_outlasts_its_session_goes_on_in_another);
-    tcase_add_loop_test(tc, wait_for_a_lock_ends_while_its_session_is_opened, 0,
-                        2);
-    suite_add_tcase(s, tc);
-    return suite_main(s);
+    return suite_run(setup, teardown);
 }

@@ -2,7 +2,6 @@
  * test_cert.c - pawlctl cert: which files it creates, and that it replaces
  * none. tests/proto/tls/test_cert.c has the certificates themselves.
  */
-#include <check.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -96,7 +95,7 @@ static struct cert_info info_of(const char *path)
     return info;
 }
 
-START_TEST(one_command_creates_all_certificates)
+TEST(one_command_creates_all_certificates)
 {
     struct cert_info server, root;
 
@@ -114,9 +113,8 @@ START_TEST(one_command_creates_all_certificates)
     cert_info_release(&server);
     cert_info_release(&root);
 }
-END_TEST
 
-START_TEST(only_the_owner_reads_keys)
+TEST(only_the_owner_reads_keys)
 {
     ck_assert_int_eq(CERT(W("all"), W("localhost")), CTL_OK);
     ck_assert_uint_eq(mode_of("ca.key"), 0600);
@@ -124,9 +122,8 @@ START_TEST(only_the_owner_reads_keys)
     ck_assert_uint_eq(mode_of("root.key"), 0600);
     ck_assert_uint_eq(mode_of("ca.crt"), 0644);
 }
-END_TEST
 
-START_TEST(existing_files_are_not_replaced)
+TEST(existing_files_are_not_replaced)
 {
     char *before, *after;
 
@@ -145,9 +142,8 @@ START_TEST(existing_files_are_not_replaced)
     free(before);
     free(after);
 }
-END_TEST
 
-START_TEST(each_server_can_have_its_own_certificate)
+TEST(each_server_can_have_its_own_certificate)
 {
     struct cert_info info;
 
@@ -158,9 +154,8 @@ START_TEST(each_server_can_have_its_own_certificate)
     ck_assert_uint_eq(mode_of("n2.key"), 0600);
     cert_info_release(&info);
 }
-END_TEST
 
-START_TEST(renewal_changes_only_the_certificate)
+TEST(renewal_changes_only_the_certificate)
 {
     char *before, *after;
     struct cert_info old, new;
@@ -180,10 +175,9 @@ START_TEST(renewal_changes_only_the_certificate)
     free(before);
     free(after);
 }
-END_TEST
 
 /* It would be lost. */
-START_TEST(file_with_more_than_a_certificate_is_not_renewed)
+TEST(file_with_more_than_a_certificate_is_not_renewed)
 {
     char *key, *before, *after;
     FILE *f;
@@ -203,9 +197,8 @@ START_TEST(file_with_more_than_a_certificate_is_not_renewed)
     free(before);
     free(after);
 }
-END_TEST
 
-START_TEST(renewal_keeps_permissions_and_symbolic_links)
+TEST(renewal_keeps_permissions_and_symbolic_links)
 {
     struct stat link;
 
@@ -217,9 +210,8 @@ START_TEST(renewal_keeps_permissions_and_symbolic_links)
     ck_assert(S_ISLNK(link.st_mode));
     ck_assert_uint_eq(mode_of("server.crt"), 0640);
 }
-END_TEST
 
-START_TEST(host_is_added_once_and_only_for_servers)
+TEST(host_is_added_once_and_only_for_servers)
 {
     struct cert_info info;
 
@@ -234,10 +226,9 @@ START_TEST(host_is_added_once_and_only_for_servers)
     ck_assert_int_eq(CERT(W("add-host"), W("root.crt"), W("n2")), CTL_FAILED);
     cert_info_release(&info);
 }
-END_TEST
 
 /* Otherwise a thief of the key would just use another certificate of it. */
-START_TEST(revocation_covers_all_renewals_and_prevents_more)
+TEST(revocation_covers_all_renewals_and_prevents_more)
 {
     char *texts[4], *lists;
 
@@ -261,19 +252,17 @@ START_TEST(revocation_covers_all_renewals_and_prevents_more)
     ck_assert_ptr_nonnull(strstr(err, "has been revoked"));
     free(lists);
 }
-END_TEST
 
 /* A new list would lack the earlier revocations. */
-START_TEST(damaged_revocation_list_is_not_replaced)
+TEST(damaged_revocation_list_is_not_replaced, .runs = 2)
 {
     ck_assert_int_eq(CERT(W("all"), W("n1")), CTL_OK);
     ck_assert_int_eq(truncate("ca.crl", _i == 0 ? 5 : 100), 0);
     ck_assert_int_eq(CERT(W("revoke"), W("root.crt")), CTL_FAILED);
     ck_assert_ptr_nonnull(strstr(err, "damaged"));
 }
-END_TEST
 
-START_TEST(old_ca_is_dropped_only_when_no_certificate_needs_it)
+TEST(old_ca_is_dropped_only_when_no_certificate_needs_it)
 {
     ck_assert_int_eq(CERT(W("all"), W("n1")), CTL_OK);
     ck_assert_int_eq(CERT(W("revoke"), W("root.crt")), CTL_OK);
@@ -290,9 +279,8 @@ START_TEST(old_ca_is_dropped_only_when_no_certificate_needs_it)
     ck_assert_int_eq(CERT(W("drop-old-ca")), CTL_OK);
     ck_assert_int_eq(CERT(W("revoke"), W("server.crt")), CTL_OK);
 }
-END_TEST
 
-START_TEST(certificate_is_shown)
+TEST(certificate_is_shown)
 {
     ck_assert_int_eq(CERT(W("all"), W("10.0.0.1")), CTL_OK);
     ck_assert_int_eq(CERT(W("show"), W("server.crt")), CTL_OK);
@@ -307,9 +295,8 @@ START_TEST(certificate_is_shown)
     ck_assert_int_eq(CERT(W("show"), W("server.key")), CTL_FAILED);
     ck_assert_str_eq(err, "Error: server.key: no certificate in PEM format\n");
 }
-END_TEST
 
-START_TEST(wrong_arguments_create_nothing)
+TEST(wrong_arguments_create_nothing)
 {
     ck_assert_int_eq(CERT(W("client"), W("alice"), W("--out=-")), CTL_USAGE);
     ck_assert_int_eq(CERT(W("all")), CTL_USAGE);
@@ -322,33 +309,8 @@ START_TEST(wrong_arguments_create_nothing)
     ck_assert_int_eq(rmdir(directory), 0); /* still empty */
     ck_assert_int_eq(mkdir(directory, 0700), 0);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *suite = suite_create("pawlctl cert");
-    TCase *create = tcase_create("create");
-    TCase *renew = tcase_create("renew");
-    TCase *show = tcase_create("show");
-
-    tcase_add_test(create, one_command_creates_all_certificates);
-    tcase_add_test(create, only_the_owner_reads_keys);
-    tcase_add_test(create, existing_files_are_not_replaced);
-    tcase_add_test(create, each_server_can_have_its_own_certificate);
-    tcase_add_test(create, wrong_arguments_create_nothing);
-    tcase_add_test(renew, renewal_changes_only_the_certificate);
-    tcase_add_test(renew, renewal_keeps_permissions_and_symbolic_links);
-    tcase_add_test(renew, file_with_more_than_a_certificate_is_not_renewed);
-    tcase_add_test(renew, host_is_added_once_and_only_for_servers);
-    tcase_add_test(renew, revocation_covers_all_renewals_and_prevents_more);
-    tcase_add_loop_test(renew, damaged_revocation_list_is_not_replaced, 0, 2);
-    tcase_add_test(renew, old_ca_is_dropped_only_when_no_certificate_needs_it);
-    tcase_add_test(show, certificate_is_shown);
-    tcase_add_checked_fixture(create, setup, teardown);
-    tcase_add_checked_fixture(renew, setup, teardown);
-    tcase_add_checked_fixture(show, setup, teardown);
-    suite_add_tcase(suite, create);
-    suite_add_tcase(suite, renew);
-    suite_add_tcase(suite, show);
-    return suite_main(suite);
+    return suite_run(setup, teardown);
 }

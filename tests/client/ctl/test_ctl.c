@@ -2,7 +2,6 @@
  * test_ctl.c - commands against a server that does what it is told: output,
  * exit codes, and a command that runs while a lock is held.
  */
-#include <check.h>
 #include <fcntl.h>
 #include <poll.h>
 #include <pty.h>
@@ -60,7 +59,7 @@ static int run(char **argv)
 #define RUN(...) run((char *[]){(char[]){"pawlctl"}, __VA_ARGS__, NULL})
 #define W(word) ((char[]){word})
 
-START_TEST(put_get_del)
+TEST(put_get_del)
 {
     ck_assert_int_eq(RUN(W("put"), W("k"), W("v")), CTL_OK);
     ck_assert_str_eq(out, "OK\n");
@@ -72,10 +71,9 @@ START_TEST(put_get_del)
     ck_assert_str_eq(out, "");
     ck_assert_str_eq(err, "");
 }
-END_TEST
 
 /* The fake's snapshot has the right hash, but is no database. */
-START_TEST(backup_that_cannot_be_read_replaces_no_old_one)
+TEST(backup_that_cannot_be_read_replaces_no_old_one)
 {
     char directory[] = "/tmp/pawl-test-XXXXXX", old[64];
 
@@ -91,9 +89,8 @@ START_TEST(backup_that_cannot_be_read_replaces_no_old_one)
     ck_assert_int_eq(unlink(old), 0);
     ck_assert_int_eq(rmdir(directory), 0); /* the new file is gone */
 }
-END_TEST
 
-START_TEST(input_that_is_too_large_is_rejected)
+TEST(input_that_is_too_large_is_rejected)
 {
     FILE *f = tmpfile();
 
@@ -105,7 +102,6 @@ START_TEST(input_that_is_too_large_is_rejected)
     ck_assert_uint_eq(fake_calls(&fake, FAKE_PUT), 0);
     fclose(f);
 }
-END_TEST
 
 /* Runs `pawlctl txn` with that standard input. */
 static int run_txn(const char *input, char *flag)
@@ -122,7 +118,7 @@ static int run_txn(const char *input, char *flag)
     return code;
 }
 
-START_TEST(txn_reads_comparisons_and_two_lists_of_commands)
+TEST(txn_reads_comparisons_and_two_lists_of_commands)
 {
     ck_assert_int_eq(RUN(W("put"), W("k"), W("v")), CTL_OK);
     ck_assert_int_eq(
@@ -141,7 +137,6 @@ START_TEST(txn_reads_comparisons_and_two_lists_of_commands)
     ck_assert_int_eq(run_txn("\n\n\n", W("--fenced")), CTL_OK);
     ck_assert_str_eq(fake.fence_key, "env/1");
 }
-END_TEST
 
 static const struct {
     const char *input, *error;
@@ -162,15 +157,14 @@ static const struct {
     {"\nput a b\n\n", "an empty line must follow"},
 };
 
-START_TEST(wrong_txn_is_not_sent)
+TEST(wrong_txn_is_not_sent, .runs = ARRAY_LENGTH(bad_txns))
 {
     ck_assert_int_eq(run_txn(bad_txns[_i].input, NULL), CTL_USAGE);
     ck_assert_msg(strstr(err, bad_txns[_i].error) != NULL, "%s", err);
     ck_assert_uint_eq(fake_calls(&fake, FAKE_TXN), 0);
 }
-END_TEST
 
-START_TEST(fence_is_read_from_flags_or_the_environment)
+TEST(fence_is_read_from_flags_or_the_environment)
 {
     setenv("PAWL_LOCK_KEY", "env/1", 1);
     setenv("PAWL_FENCING_TOKEN", "9", 1);
@@ -187,7 +181,6 @@ START_TEST(fence_is_read_from_flags_or_the_environment)
     ck_assert_int_eq(RUN(W("del"), W("k"), W("--fenced")), CTL_OK);
     ck_assert_str_eq(fake.fence_key, "env/1");
 }
-END_TEST
 
 static const struct {
     enum grpc_code code;
@@ -202,7 +195,8 @@ static const struct {
     {GRPC_UNIMPLEMENTED, "unknown service", CTL_FAILED},
 };
 
-START_TEST(rejected_request_has_its_exit_code_and_reason)
+TEST(rejected_request_has_its_exit_code_and_reason,
+     .runs = ARRAY_LENGTH(refusals))
 {
     fake_respond_with(&fake, FAKE_PUT, FAKE_FAIL, refusals[_i].code,
                       refusals[_i].text);
@@ -211,9 +205,8 @@ START_TEST(rejected_request_has_its_exit_code_and_reason)
     ck_assert_int_eq(strncmp(err, "Error: ", 7), 0);
     ck_assert_str_eq(out, "");
 }
-END_TEST
 
-START_TEST(no_reachable_server_is_unavailable)
+TEST(no_reachable_server_is_unavailable)
 {
     char dead[32];
     int fd;
@@ -230,9 +223,8 @@ START_TEST(no_reachable_server_is_unavailable)
         CTL_UNAVAILABLE);
     close(fd);
 }
-END_TEST
 
-START_TEST(server_without_a_leader_is_printed_with_its_reason)
+TEST(server_without_a_leader_is_printed_with_its_reason)
 {
     fake.no_leader = "no quorum: 1 of 3 members reachable";
     for (int i = 0; i < FAKE_STEPS; i++) {
@@ -249,18 +241,16 @@ START_TEST(server_without_a_leader_is_printed_with_its_reason)
                               "members reachable\n") != NULL,
                   "%s", out);
 }
-END_TEST
 
-START_TEST(lease_that_has_ended_is_not_found)
+TEST(lease_that_has_ended_is_not_found)
 {
     ck_assert_int_eq(RUN(W("lease"), W("keep-alive"), W("7"), W("--once")),
                      CTL_OK);
     fake_set_ttl(&fake, 0);
     ck_assert_int_eq(RUN(W("lease"), W("keep-alive"), W("7")), CTL_NOT_FOUND);
 }
-END_TEST
 
-START_TEST(lock_check_has_exit_codes)
+TEST(lock_check_has_exit_codes)
 {
     ck_assert_int_eq(RUN(W("lock-check"), W("n")), CTL_OK);
     ck_assert_str_eq(out, "n/1\n17\n");
@@ -269,9 +259,8 @@ START_TEST(lock_check_has_exit_codes)
     ck_assert_int_eq(RUN(W("unlock"), W("n/1"), W("17")), CTL_OK);
     ck_assert_int_eq(RUN(W("unlock"), W("n/1"), W("16")), CTL_NOT_FOUND);
 }
-END_TEST
 
-START_TEST(elect_campaigns_with_a_value_and_runs_the_command_after_dashes)
+TEST(elect_campaigns_with_a_value_and_runs_the_command_after_dashes)
 {
     ck_assert_int_eq(RUN(W("elect"), W("n"), W("host1"), W("--"), W("sh"),
                          W("-c"), W("exit 42")),
@@ -286,9 +275,8 @@ START_TEST(elect_campaigns_with_a_value_and_runs_the_command_after_dashes)
     ck_assert_int_eq(RUN(W("elect"), W("--listen"), W("n"), W("host1")),
                      CTL_USAGE);
 }
-END_TEST
 
-START_TEST(flag_that_would_have_no_effect_is_rejected)
+TEST(flag_that_would_have_no_effect_is_rejected)
 {
     ck_assert_int_eq(RUN(W("elect"), W("-l"), W("n"), W("--timeout=1s")),
                      CTL_USAGE);
@@ -299,9 +287,8 @@ START_TEST(flag_that_would_have_no_effect_is_rejected)
                          W("--new-user-password=x")),
                      CTL_USAGE);
 }
-END_TEST
 
-START_TEST(only_true_in_a_variable_allows_clear_text)
+TEST(only_true_in_a_variable_allows_clear_text)
 {
     struct ctl_options o;
 
@@ -309,9 +296,8 @@ START_TEST(only_true_in_a_variable_allows_clear_text)
     ctl_options_init(&o);
     ck_assert(!o.insecure_transport);
 }
-END_TEST
 
-START_TEST(lock_with_another_holder_is_not_acquired)
+TEST(lock_with_another_holder_is_not_acquired)
 {
     fake.held_by_other = true;
     ck_assert_int_eq(RUN(W("lock"), W("n"), W("--try"), W("--"), W("false")),
@@ -332,9 +318,8 @@ START_TEST(lock_with_another_holder_is_not_acquired)
     ck_assert_int_eq(RUN(W("lock"), W("n"), W("--timeout=1ms"), W("false")),
                      CTL_NOT_ACQUIRED);
 }
-END_TEST
 
-START_TEST(lock_without_a_server_ends_with_the_command_timeout)
+TEST(lock_without_a_server_ends_with_the_command_timeout)
 {
     char dead[32];
     int fd;
@@ -350,11 +335,10 @@ START_TEST(lock_without_a_server_ends_with_the_command_timeout)
         CTL_UNAVAILABLE);
     close(fd);
 }
-END_TEST
 
 /* ---- lock with a command ------------------------------------------------- */
 
-START_TEST(command_runs_under_the_lock_and_gives_the_exit_code)
+TEST(command_runs_under_the_lock_and_gives_the_exit_code)
 {
     ck_assert_int_eq(RUN(W("lock"), W("n"), W("--"), W("sh"), W("-c"),
                          W("test $PAWL_FENCING_TOKEN = 17 && "
@@ -364,9 +348,8 @@ START_TEST(command_runs_under_the_lock_and_gives_the_exit_code)
     ck_assert_uint_eq(fake_calls(&fake, FAKE_RELEASE), 1);
     ck_assert_int_eq(fake.revoked, fake.leases[0]);
 }
-END_TEST
 
-START_TEST(command_inherits_endpoints_and_certificates)
+TEST(command_inherits_endpoints_and_certificates)
 {
     char endpoints[64];
 
@@ -382,36 +365,32 @@ START_TEST(command_inherits_endpoints_and_certificates)
                            "/usr/ca,/crt,/usr/key")),
                      CTL_OK);
 }
-END_TEST
 
-START_TEST(command_killed_by_a_signal_gives_128_and_its_number)
+TEST(command_killed_by_a_signal_gives_128_and_its_number)
 {
     ck_assert_int_eq(
         RUN(W("lock"), W("n"), W("--"), W("sh"), W("-c"), W("kill -9 $$")),
         128 + 9);
     ck_assert_uint_eq(fake_calls(&fake, FAKE_RELEASE), 1);
 }
-END_TEST
 
-START_TEST(command_that_cannot_be_run_gives_127_or_126)
+TEST(command_that_cannot_be_run_gives_127_or_126)
 {
     ck_assert_int_eq(RUN(W("lock"), W("n"), W("--"), W("/nowhere/x")), 127);
     ck_assert_int_eq(RUN(W("lock"), W("n"), W("--"), W("/etc/passwd")), 126);
     ck_assert_uint_eq(fake_calls(&fake, FAKE_RELEASE), 2);
 }
-END_TEST
 
 /* As many a daemon has it, and leaves it to what it starts. */
-START_TEST(end_of_the_command_is_detected_with_sigchld_ignored)
+TEST(end_of_the_command_is_detected_with_sigchld_ignored)
 {
     signal(SIGCHLD, SIG_IGN);
     ck_assert_int_eq(
         RUN(W("lock"), W("n"), W("--"), W("sh"), W("-c"), W("exit 42")), 42);
     ck_assert_uint_eq(fake_calls(&fake, FAKE_RELEASE), 1);
 }
-END_TEST
 
-START_TEST(command_gets_sigterm_when_the_lease_is_lost)
+TEST(command_gets_sigterm_when_the_lease_is_lost)
 {
     fake_set_ttl(&fake, 0);
     ck_assert_int_eq(RUN(W("lock"), W("n"), W("--"), W("sh"), W("-c"),
@@ -419,7 +398,6 @@ START_TEST(command_gets_sigterm_when_the_lease_is_lost)
                      CTL_LOST);
     ck_assert_ptr_nonnull(strstr(err, "lost"));
 }
-END_TEST
 
 /*
  * pawlctl in a process of its own, to send signals to. It is this program
@@ -477,7 +455,8 @@ static bool is_open(int connection)
 static const char *const asked_together[] = {"status", "health", "hashkv"};
 
 /* Of two that accept connections and never answer. */
-START_TEST(all_endpoints_get_the_request_at_the_same_time)
+TEST(all_endpoints_get_the_request_at_the_same_time,
+     .runs = ARRAY_LENGTH(asked_together))
 {
     char first[32], second[32], both[64], word[16];
     int fds[2], connections[2], fd;
@@ -499,7 +478,6 @@ START_TEST(all_endpoints_get_the_request_at_the_same_time)
     ck_assert_int_eq(waitpid(pid, NULL, 0), pid);
     close(fd);
 }
-END_TEST
 
 static void ck_assert_next_line(FILE *f, const char *words)
 {
@@ -509,7 +487,7 @@ static void ck_assert_next_line(FILE *f, const char *words)
     ck_assert_msg(strstr(line, words) != NULL, "%s", line);
 }
 
-START_TEST(keep_alive_continues_after_a_short_outage)
+TEST(keep_alive_continues_after_a_short_outage)
 {
     char dead[32], both[64];
     int fd, dead_fd;
@@ -533,9 +511,8 @@ START_TEST(keep_alive_continues_after_a_short_outage)
     fclose(f);
     close(dead_fd);
 }
-END_TEST
 
-START_TEST(waiting_lock_prints_the_holder)
+TEST(waiting_lock_prints_the_holder)
 {
     int fd;
     pid_t pid;
@@ -553,9 +530,8 @@ START_TEST(waiting_lock_prints_the_holder)
     ck_assert_int_eq(waitpid(pid, NULL, 0), pid);
     fclose(f);
 }
-END_TEST
 
-START_TEST(waiting_lock_prints_that_no_server_is_reachable)
+TEST(waiting_lock_prints_that_no_server_is_reachable)
 {
     char dead[32];
     int fd, dead_fd;
@@ -572,9 +548,8 @@ START_TEST(waiting_lock_prints_that_no_server_is_reachable)
     fclose(f);
     close(dead_fd);
 }
-END_TEST
 
-START_TEST(held_lock_is_released_on_sigint)
+TEST(held_lock_is_released_on_sigint)
 {
     int fd;
     pid_t pid = START(&fd, W("lock"), W("n"));
@@ -586,9 +561,8 @@ START_TEST(held_lock_is_released_on_sigint)
     ck_assert_int_eq(fake.revoked, fake.leases[0]);
     close(fd);
 }
-END_TEST
 
-START_TEST(held_lock_stays_after_sighup_under_nohup)
+TEST(held_lock_stays_after_sighup_under_nohup)
 {
     int fd;
     pid_t pid;
@@ -603,9 +577,8 @@ START_TEST(held_lock_stays_after_sighup_under_nohup)
     ck_assert_int_eq(exit_code(pid), CTL_OK);
     close(fd);
 }
-END_TEST
 
-START_TEST(lost_lock_is_reported)
+TEST(lost_lock_is_reported)
 {
     int fd;
     pid_t pid;
@@ -615,9 +588,8 @@ START_TEST(lost_lock_is_reported)
     ck_assert_int_eq(exit_code(pid), CTL_LOST);
     close(fd);
 }
-END_TEST
 
-START_TEST(signal_is_passed_on_to_the_command)
+TEST(signal_is_passed_on_to_the_command)
 {
     int fd;
     pid_t pid = START(
@@ -630,9 +602,8 @@ START_TEST(signal_is_passed_on_to_the_command)
     ck_assert_uint_eq(fake_calls(&fake, FAKE_RELEASE), 1);
     close(fd);
 }
-END_TEST
 
-START_TEST(command_that_ignores_sigterm_is_killed_with_its_children)
+TEST(command_that_ignores_sigterm_is_killed_with_its_children)
 {
     int fd;
     pid_t ctl;
@@ -649,9 +620,8 @@ START_TEST(command_that_ignores_sigterm_is_killed_with_its_children)
     }
     close(fd);
 }
-END_TEST
 
-START_TEST(remaining_children_are_killed_when_the_lease_ends)
+TEST(remaining_children_are_killed_when_the_lease_ends)
 {
     int fd;
     pid_t ctl;
@@ -668,9 +638,8 @@ START_TEST(remaining_children_are_killed_when_the_lease_ends)
     }
     close(fd);
 }
-END_TEST
 
-START_TEST(command_gets_sigterm_while_the_lock_is_held)
+TEST(command_gets_sigterm_while_the_lock_is_held)
 {
     char said[300] = "";
     int fd;
@@ -694,7 +663,6 @@ START_TEST(command_gets_sigterm_while_the_lock_is_held)
     ck_assert_uint_eq(fake_calls(&fake, FAKE_RELEASE), 1);
     fclose(f);
 }
-END_TEST
 
 /* ---- nothing of a command outlives its lock ------------------------------ */
 
@@ -712,7 +680,7 @@ static void await_end_of_output(int fd)
 #define DAEMON                                                                 \
     "(setsid sh -c 'trap \"\" TERM HUP; echo $$; exec tail -f /dev/null' &);"
 
-START_TEST(command_and_its_daemons_end_when_pawlctl_is_killed)
+TEST(command_and_its_daemons_end_when_pawlctl_is_killed)
 {
     int fd;
     pid_t pid = START(&fd, W("lock"), W("n"), W("--"), W("sh"), W("-c"),
@@ -723,9 +691,8 @@ START_TEST(command_and_its_daemons_end_when_pawlctl_is_killed)
     await_end_of_output(fd);
     ck_assert_int_eq(waitpid(pid, NULL, 0), pid);
 }
-END_TEST
 
-START_TEST(command_and_its_daemons_end_when_the_lock_is_lost)
+TEST(command_and_its_daemons_end_when_the_lock_is_lost)
 {
     int fd;
     pid_t pid;
@@ -738,7 +705,6 @@ START_TEST(command_and_its_daemons_end_when_the_lock_is_lost)
     ck_assert_int_eq(exit_code(pid), CTL_LOST);
     await_end_of_output(fd);
 }
-END_TEST
 
 static pid_t read_pid(int fd)
 {
@@ -753,7 +719,7 @@ static pid_t read_pid(int fd)
     return (pid_t)strtol(text, NULL, 10);
 }
 
-START_TEST(daemon_ends_with_the_lease_though_pawlctl_is_stopped)
+TEST(daemon_ends_with_the_lease_though_pawlctl_is_stopped)
 {
     int fd, command;
     pid_t pid;
@@ -771,9 +737,8 @@ START_TEST(daemon_ends_with_the_lease_though_pawlctl_is_stopped)
     close(command);
     close(fd);
 }
-END_TEST
 
-START_TEST(daemon_that_keeps_the_lock_is_named)
+TEST(daemon_that_keeps_the_lock_is_named)
 {
     int fd;
     pid_t pid = START(&fd, W("lock"), W("n"), W("--"), W("sh"), W("-c"),
@@ -795,7 +760,6 @@ START_TEST(daemon_that_keeps_the_lock_is_named)
     ck_assert_uint_eq(fake_calls(&fake, FAKE_RELEASE), 1);
     fclose(f);
 }
-END_TEST
 
 /* ---- a terminal ---------------------------------------------------------- */
 
@@ -848,7 +812,7 @@ static void await_text(int fd, const char *text)
     }
 }
 
-START_TEST(ctrl_z_stops_command_and_pawlctl_and_both_continue)
+TEST(ctrl_z_stops_command_and_pawlctl_and_both_continue)
 {
     int terminal;
     pid_t pid = start_job(
@@ -863,9 +827,8 @@ START_TEST(ctrl_z_stops_command_and_pawlctl_and_both_continue)
     ck_assert_int_eq(exit_code(pid), 33);
     close(terminal);
 }
-END_TEST
 
-START_TEST(ctrl_c_ends_the_command_and_releases_the_lock)
+TEST(ctrl_c_ends_the_command_and_releases_the_lock)
 {
     int terminal;
     pid_t pid = start_job(
@@ -879,9 +842,8 @@ START_TEST(ctrl_c_ends_the_command_and_releases_the_lock)
     ck_assert_uint_eq(fake_calls(&fake, FAKE_RELEASE), 1);
     close(terminal);
 }
-END_TEST
 
-START_TEST(top_shows_the_members_until_q_is_pressed)
+TEST(top_shows_the_members_until_q_is_pressed)
 {
     int terminal;
     pid_t pid;
@@ -896,60 +858,6 @@ START_TEST(top_shows_the_members_until_q_is_pressed)
     ck_assert_int_eq(exit_code(pid), CTL_OK);
     close(terminal);
 }
-END_TEST
-
-static int run_tests(void)
-{
-    Suite *s = suite_create("ctl");
-    TCase *t = tcase_create("commands");
-
-    tcase_add_checked_fixture(t, setup, teardown);
-    tcase_add_test(t, put_get_del);
-    tcase_add_test(t, backup_that_cannot_be_read_replaces_no_old_one);
-    tcase_add_test(t, input_that_is_too_large_is_rejected);
-    tcase_add_test(t, txn_reads_comparisons_and_two_lists_of_commands);
-    tcase_add_loop_test(t, wrong_txn_is_not_sent, 0, ARRAY_LENGTH(bad_txns));
-    tcase_add_test(t, fence_is_read_from_flags_or_the_environment);
-    tcase_add_loop_test(t, rejected_request_has_its_exit_code_and_reason, 0,
-                        ARRAY_LENGTH(refusals));
-    tcase_add_test(t, no_reachable_server_is_unavailable);
-    tcase_add_test(t, server_without_a_leader_is_printed_with_its_reason);
-    tcase_add_loop_test(t, all_endpoints_get_the_request_at_the_same_time, 0,
-                        ARRAY_LENGTH(asked_together));
-    tcase_add_test(t, lease_that_has_ended_is_not_found);
-    tcase_add_test(t, lock_check_has_exit_codes);
-    tcase_add_test(t, keep_alive_continues_after_a_short_outage);
-    tcase_add_test(
-        t, elect_campaigns_with_a_value_and_runs_the_command_after_dashes);
-    tcase_add_test(t, flag_that_would_have_no_effect_is_rejected);
-    tcase_add_test(t, only_true_in_a_variable_allows_clear_text);
-    tcase_add_test(t, lock_with_another_holder_is_not_acquired);
-    tcase_add_test(t, lock_without_a_server_ends_with_the_command_timeout);
-    tcase_add_test(t, waiting_lock_prints_the_holder);
-    tcase_add_test(t, waiting_lock_prints_that_no_server_is_reachable);
-    tcase_add_test(t, command_runs_under_the_lock_and_gives_the_exit_code);
-    tcase_add_test(t, command_inherits_endpoints_and_certificates);
-    tcase_add_test(t, command_killed_by_a_signal_gives_128_and_its_number);
-    tcase_add_test(t, command_that_cannot_be_run_gives_127_or_126);
-    tcase_add_test(t, end_of_the_command_is_detected_with_sigchld_ignored);
-    tcase_add_test(t, command_gets_sigterm_when_the_lease_is_lost);
-    tcase_add_test(t, command_that_ignores_sigterm_is_killed_with_its_children);
-    tcase_add_test(t, held_lock_is_released_on_sigint);
-    tcase_add_test(t, held_lock_stays_after_sighup_under_nohup);
-    tcase_add_test(t, lost_lock_is_reported);
-    tcase_add_test(t, signal_is_passed_on_to_the_command);
-    tcase_add_test(t, remaining_children_are_killed_when_the_lease_ends);
-    tcase_add_test(t, command_gets_sigterm_while_the_lock_is_held);
-    tcase_add_test(t, command_and_its_daemons_end_when_pawlctl_is_killed);
-    tcase_add_test(t, command_and_its_daemons_end_when_the_lock_is_lost);
-    tcase_add_test(t, daemon_ends_with_the_lease_though_pawlctl_is_stopped);
-    tcase_add_test(t, daemon_that_keeps_the_lock_is_named);
-    tcase_add_test(t, ctrl_z_stops_command_and_pawlctl_and_both_continue);
-    tcase_add_test(t, ctrl_c_ends_the_command_and_releases_the_lock);
-    tcase_add_test(t, top_shows_the_members_until_q_is_pressed);
-    suite_add_tcase(s, t);
-    return suite_main(s);
-}
 
 int main(int argc, char **argv)
 {
@@ -962,5 +870,5 @@ int main(int argc, char **argv)
     if (strcmp(argv[0], "job") == 0) {
         return run_job(argv); /* see start_job() */
     }
-    return run_tests();
+    return suite_run(setup, teardown);
 }

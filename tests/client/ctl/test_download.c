@@ -2,7 +2,6 @@
  * test_download.c - ctl_download(): the file is there if the stream was
  * whole, and only then.
  */
-#include <check.h>
 #include <fcntl.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -78,15 +77,14 @@ static void assert_file(const char *data, size_t size)
     ck_assert_int_eq(fclose(f), 0);
 }
 
-START_TEST(complete_stream_is_saved)
+TEST(complete_stream_is_saved)
 {
     set_hash(&one);
     ck_assert_int_eq(ctl_download(p, path, NULL), PAWL_OK);
     assert_file(FAKE_SNAPSHOT_DATA, strlen(FAKE_SNAPSHOT_DATA) + 32);
 }
-END_TEST
 
-START_TEST(incomplete_stream_keeps_the_old_file)
+TEST(incomplete_stream_keeps_the_old_file, .runs = 2)
 {
     FILE *f = fopen(path, "wb");
 
@@ -97,9 +95,8 @@ START_TEST(incomplete_stream_keeps_the_old_file)
     ck_assert_uint_eq(fake_calls(&two, FAKE_SNAPSHOT), 0);
     assert_file("old", 3);
 }
-END_TEST
 
-START_TEST(backup_larger_than_the_free_space_is_refused)
+TEST(backup_larger_than_the_free_space_is_refused)
 {
     set_hash(&one);
     one.snapshot_surplus = UINT64_C(1) << 60;
@@ -107,7 +104,6 @@ START_TEST(backup_larger_than_the_free_space_is_refused)
     ck_assert_ptr_nonnull(strstr(pawl_error(p), "no space"));
     ck_assert_int_ne(access(path, F_OK), 0);
 }
-END_TEST
 
 static void fill_disk(void *context, uint64_t received, uint64_t remaining)
 {
@@ -117,7 +113,7 @@ static void fill_disk(void *context, uint64_t received, uint64_t remaining)
     free_mib = 10;
 }
 
-START_TEST(backup_ends_if_another_program_takes_its_space)
+TEST(backup_ends_if_another_program_takes_its_space)
 {
     const struct ctl_download_options o = {.progress = fill_disk};
 
@@ -125,9 +121,8 @@ START_TEST(backup_ends_if_another_program_takes_its_space)
     ck_assert_int_eq(ctl_download(p, path, &o), PAWL_LIMIT);
     ck_assert_int_ne(access(path, F_OK), 0);
 }
-END_TEST
 
-START_TEST(next_endpoint_is_used_after_a_failure)
+TEST(next_endpoint_is_used_after_a_failure)
 {
     set_hash(&two);
     fake_respond_with(&one, FAKE_SNAPSHOT, FAKE_FAIL, GRPC_UNAVAILABLE,
@@ -135,9 +130,8 @@ START_TEST(next_endpoint_is_used_after_a_failure)
     ck_assert_int_eq(ctl_download(p, path, NULL), PAWL_OK);
     assert_file(FAKE_SNAPSHOT_DATA, strlen(FAKE_SNAPSHOT_DATA) + 32);
 }
-END_TEST
 
-START_TEST(no_file_is_created_if_all_endpoints_fail)
+TEST(no_file_is_created_if_all_endpoints_fail)
 {
     fake_respond_with(&one, FAKE_SNAPSHOT, FAKE_FAIL, GRPC_UNAVAILABLE,
                       "no room");
@@ -147,9 +141,8 @@ START_TEST(no_file_is_created_if_all_endpoints_fail)
     ck_assert_ptr_nonnull(strstr(pawl_error(p), "no quorum"));
     ck_assert_int_ne(access(path, F_OK), 0);
 }
-END_TEST
 
-START_TEST(canceled_backup_leaves_no_file)
+TEST(canceled_backup_leaves_no_file)
 {
     struct ctl_download_options o = {.cancel_fd = eventfd(1, EFD_CLOEXEC)};
 
@@ -159,10 +152,9 @@ START_TEST(canceled_backup_leaves_no_file)
     ck_assert_int_ne(access(path, F_OK), 0);
     close(o.cancel_fd);
 }
-END_TEST
 
 /* Without it, the reader could take the damaged data for a backup. */
-START_TEST(pipe_gets_a_wrong_hash_too)
+TEST(pipe_gets_a_wrong_hash_too)
 {
     char bytes[256];
     int reader;
@@ -174,31 +166,15 @@ START_TEST(pipe_gets_a_wrong_hash_too)
                      (ssize_t)strlen(FAKE_SNAPSHOT_DATA) + 32);
     close(reader);
 }
-END_TEST
 
-START_TEST(file_that_cannot_be_created_is_reported)
+TEST(file_that_cannot_be_created_is_reported)
 {
     ck_assert_int_eq(ctl_download(p, "/nowhere/backup", NULL), PAWL_INVALID);
     ck_assert_ptr_nonnull(strstr(pawl_error(p), "/nowhere/backup"));
     ck_assert_uint_eq(fake_calls(&one, FAKE_SNAPSHOT), 0);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *s = suite_create("download");
-    TCase *tc = tcase_create("download");
-
-    tcase_add_checked_fixture(tc, setup, teardown);
-    tcase_add_test(tc, complete_stream_is_saved);
-    tcase_add_loop_test(tc, incomplete_stream_keeps_the_old_file, 0, 2);
-    tcase_add_test(tc, backup_larger_than_the_free_space_is_refused);
-    tcase_add_test(tc, backup_ends_if_another_program_takes_its_space);
-    tcase_add_test(tc, next_endpoint_is_used_after_a_failure);
-    tcase_add_test(tc, no_file_is_created_if_all_endpoints_fail);
-    tcase_add_test(tc, file_that_cannot_be_created_is_reported);
-    tcase_add_test(tc, canceled_backup_leaves_no_file);
-    tcase_add_test(tc, pipe_gets_a_wrong_hash_too);
-    suite_add_tcase(s, tc);
-    return suite_main(s);
+    return suite_run(setup, teardown);
 }

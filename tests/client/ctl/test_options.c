@@ -2,7 +2,6 @@
  * test_ctl_options.c - command lines, right and wrong, and what is said about
  * the wrong ones.
  */
-#include <check.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -43,7 +42,7 @@ static const struct {
     {"9999999999999999999", -1},
 };
 
-START_TEST(durations_are_parsed_or_rejected)
+TEST(durations_are_parsed_or_rejected, .runs = ARRAY_LENGTH(durations))
 {
     uint64_t ms = 0;
     bool ok = ctl_parse_duration(durations[_i].text, &ms);
@@ -53,9 +52,8 @@ START_TEST(durations_are_parsed_or_rejected)
         ck_assert_int_eq((int64_t)ms, durations[_i].ms);
     }
 }
-END_TEST
 
-START_TEST(number_is_whole_and_in_range)
+TEST(number_is_whole_and_in_range)
 {
     int64_t n;
 
@@ -69,9 +67,8 @@ START_TEST(number_is_whole_and_in_range)
     ck_assert(ctl_parse_int("9223372036854775807", 0, INT64_MAX, &n));
     ck_assert(!ctl_parse_int("9223372036854775808", 0, INT64_MAX, &n));
 }
-END_TEST
 
-START_TEST(lease_id_is_hex_and_not_zero)
+TEST(lease_id_is_hex_and_not_zero)
 {
     int64_t id;
 
@@ -85,9 +82,8 @@ START_TEST(lease_id_is_hex_and_not_zero)
     ck_assert(!ctl_parse_id("12g", &id));
     ck_assert(!ctl_parse_id("10000000000000000", &id));
 }
-END_TEST
 
-START_TEST(nearest_word_is_suggested)
+TEST(nearest_word_is_suggested)
 {
     static const char *const words[] = {"prefix", "prev-kv", "limit"};
 
@@ -99,7 +95,6 @@ START_TEST(nearest_word_is_suggested)
     ck_assert_ptr_null(
         ctl_nearest("a-word-of-more-than-thirty-two-letters", words, 3));
 }
-END_TEST
 
 /* ---- flags --------------------------------------------------------------- */
 
@@ -133,7 +128,7 @@ static struct ctl_options parse(const char *line, int *n_arguments)
     return ctl.options;
 }
 
-START_TEST(flags_may_stand_anywhere)
+TEST(flags_may_stand_anywhere)
 {
     int n;
     struct ctl_options o =
@@ -145,9 +140,8 @@ START_TEST(flags_may_stand_anywhere)
     ck_assert_int_eq(o.format, CTL_JSON);
     ck_assert_int_eq(n, 2);
 }
-END_TEST
 
-START_TEST(flags_of_get_are_parsed)
+TEST(flags_of_get_are_parsed)
 {
     int n;
     struct ctl_options o =
@@ -161,9 +155,8 @@ START_TEST(flags_of_get_are_parsed)
     ck_assert_int_eq(o.sort_by, PAWL_SORT_BY_MOD);
     ck_assert(o.keys_only && o.count_only && !o.from_key);
 }
-END_TEST
 
-START_TEST(words_after_two_dashes_are_arguments)
+TEST(words_after_two_dashes_are_arguments)
 {
     int n;
     struct ctl_options o = parse("lock n --ttl 5s -- cmd --ttl 6 -x", &n);
@@ -171,9 +164,8 @@ START_TEST(words_after_two_dashes_are_arguments)
     ck_assert_int_eq(o.ttl_s, 5);
     ck_assert_int_eq(n, 5);
 }
-END_TEST
 
-START_TEST(part_of_a_second_is_rounded_up)
+TEST(part_of_a_second_is_rounded_up)
 {
     int n;
 
@@ -181,9 +173,8 @@ START_TEST(part_of_a_second_is_rounded_up)
     ck_assert_int_eq(parse("lock n --timeout 0", &n).wait_ms, 0);
     ck_assert_int_eq(parse("lock n", &n).wait_ms, -1);
 }
-END_TEST
 
-START_TEST(endpoints_come_from_the_environment_unless_given)
+TEST(endpoints_come_from_the_environment_unless_given)
 {
     int n;
 
@@ -193,7 +184,6 @@ START_TEST(endpoints_come_from_the_environment_unless_given)
     ck_assert_str_eq(parse("get k", &n).endpoints, "p:1");
     ck_assert_str_eq(parse("get k --endpoints f:1", &n).endpoints, "f:1");
 }
-END_TEST
 
 /* ---- what is said about mistakes ----------------------------------------- */
 
@@ -267,7 +257,7 @@ static const struct {
     {"pawlctl get k --endpoints=", "not host:port"},
 };
 
-START_TEST(usage_error_is_printed_and_has_exit_code_2)
+TEST(usage_error_is_printed_and_has_exit_code_2, .runs = ARRAY_LENGTH(mistakes))
 {
     struct ctl ctl = {.out = stdout};
     char *said;
@@ -286,7 +276,6 @@ START_TEST(usage_error_is_printed_and_has_exit_code_2)
     ck_assert_msg(strncmp(said, "pawlctl: ", 9) == 0, "%s", said);
     free(said);
 }
-END_TEST
 
 /* ---- help ---------------------------------------------------------------- */
 
@@ -327,7 +316,7 @@ static const struct {
     {"pawlctl --version", "pawlctl version: "},
 };
 
-START_TEST(help_is_printed)
+TEST(help_is_printed, .runs = ARRAY_LENGTH(helps))
 {
     int code;
     char *said = help_of(helps[_i].line, &code);
@@ -337,9 +326,8 @@ START_TEST(help_is_printed)
                   helps[_i].line, said);
     free(said);
 }
-END_TEST
 
-START_TEST(help_fits_in_eighty_columns)
+TEST(help_fits_in_eighty_columns, .runs = ARRAY_LENGTH(helps))
 {
     int code;
     char *said = help_of(helps[_i].line, &code);
@@ -349,27 +337,8 @@ START_TEST(help_fits_in_eighty_columns)
     }
     free(said);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *s = suite_create("ctl_options");
-    TCase *t = tcase_create("options");
-
-    tcase_add_loop_test(t, durations_are_parsed_or_rejected, 0,
-                        ARRAY_LENGTH(durations));
-    tcase_add_test(t, number_is_whole_and_in_range);
-    tcase_add_test(t, lease_id_is_hex_and_not_zero);
-    tcase_add_test(t, nearest_word_is_suggested);
-    tcase_add_test(t, flags_may_stand_anywhere);
-    tcase_add_test(t, flags_of_get_are_parsed);
-    tcase_add_test(t, words_after_two_dashes_are_arguments);
-    tcase_add_test(t, part_of_a_second_is_rounded_up);
-    tcase_add_test(t, endpoints_come_from_the_environment_unless_given);
-    tcase_add_loop_test(t, usage_error_is_printed_and_has_exit_code_2, 0,
-                        ARRAY_LENGTH(mistakes));
-    tcase_add_loop_test(t, help_is_printed, 0, ARRAY_LENGTH(helps));
-    tcase_add_loop_test(t, help_fits_in_eighty_columns, 0, ARRAY_LENGTH(helps));
-    suite_add_tcase(s, t);
-    return suite_main(s);
+    return suite_run(NULL, NULL);
 }

@@ -1,7 +1,6 @@
 /*
  * test_ctl_print.c - the exact text of each result in each format.
  */
-#include <check.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -56,7 +55,7 @@ static const struct pawl_kv kvs[] = {
     {{"\0\xff", 2}, {"", 0}, 5, 5, 1, -1},
 };
 
-START_TEST(get_prints_key_and_value_lines)
+TEST(get_prints_key_and_value_lines)
 {
     struct pawl_get_result r = {header, kvs, 1, 7, true};
 
@@ -69,9 +68,8 @@ START_TEST(get_prints_key_and_value_lines)
     ctl_print(out, &simple, ctl_get_result, &r);
     ck_assert_printed("7\n");
 }
-END_TEST
 
-START_TEST(get_of_nothing_prints_nothing)
+TEST(get_of_nothing_prints_nothing)
 {
     struct pawl_get_result r = {.header = header};
 
@@ -80,9 +78,8 @@ START_TEST(get_of_nothing_prints_nothing)
     ctl_print(out, &json, ctl_get_result, &r);
     ck_assert_printed("{\"header\":{" HEADER "}}\n");
 }
-END_TEST
 
-START_TEST(get_in_json_is_base64_and_leaves_out_what_is_zero)
+TEST(get_in_json_is_base64_and_leaves_out_what_is_zero)
 {
     struct pawl_get_result r = {header, kvs, 2, 7, true};
 
@@ -94,7 +91,6 @@ START_TEST(get_in_json_is_base64_and_leaves_out_what_is_zero)
         "{\"key\":\"AP8=\",\"create_revision\":5,\"mod_revision\":5,"
         "\"version\":1,\"lease\":\"-1\"}],\"more\":true,\"count\":7}\n");
 }
-END_TEST
 
 static const struct {
     const char *bytes, *base64;
@@ -104,7 +100,7 @@ static const struct {
                  {"foob", "Zm9vYg=="},
                  {"\xfb\xff\xbf", "+/+/"}};
 
-START_TEST(base64_is_padded)
+TEST(base64_is_padded, .runs = ARRAY_LENGTH(encodings))
 {
     struct pawl_kv kv = {.key = pawl_text(encodings[_i].bytes)};
     struct pawl_get_result r = {.kvs = &kv, .n_kvs = 1};
@@ -116,9 +112,8 @@ START_TEST(base64_is_padded)
     ctl_print(out, &json, ctl_get_result, &r);
     ck_assert_printed(expected);
 }
-END_TEST
 
-START_TEST(get_in_a_table_has_the_metadata)
+TEST(get_in_a_table_has_the_metadata)
 {
     struct pawl_get_result r = {header, kvs, 1, 1, false};
 
@@ -126,7 +121,6 @@ START_TEST(get_in_a_table_has_the_metadata)
     ck_assert_printed("KEY VALUE CREATE MOD VERSION LEASE\n"
                       "foo bar        2   4       3 \n");
 }
-END_TEST
 
 static const struct {
     struct pawl_bytes value;
@@ -140,7 +134,8 @@ static const struct {
     {{"\\x00 \\n", 7}, "\\x5cx00 \\n"}, /* is not the byte 0 */
 };
 
-START_TEST(table_has_all_bytes_of_a_value_and_utf8_as_it_is)
+TEST(table_has_all_bytes_of_a_value_and_utf8_as_it_is,
+     .runs = ARRAY_LENGTH(values))
 {
     struct pawl_kv kv = {{"k", 1}, values[_i].value, 2, 4, 3, 0};
     struct pawl_get_result r = {header, &kv, 1, 1, false};
@@ -149,9 +144,8 @@ START_TEST(table_has_all_bytes_of_a_value_and_utf8_as_it_is)
     fflush(out);
     ck_assert_msg(strstr(text, values[_i].printed) != NULL, "%s", text);
 }
-END_TEST
 
-START_TEST(put_and_del_print_the_previous_pairs)
+TEST(put_and_del_print_the_previous_pairs)
 {
     struct pawl_put_result put = {header, kvs};
     struct pawl_delete_result del = {header, 1, kvs, 1};
@@ -173,9 +167,8 @@ START_TEST(put_and_del_print_the_previous_pairs)
                       "\"mod_revision\":4,\"version\":3,\"value\":\"YmFy\"}]}"
                       "\n");
 }
-END_TEST
 
-START_TEST(leases_are_printed_as_etcdctl_does)
+TEST(leases_are_printed_as_etcdctl_does)
 {
     struct pawl_lease_result lease = {header, 0xabc, 60};
     const struct pawl_bytes keys[] = {{"a", 1}, {"b", 1}};
@@ -212,9 +205,8 @@ START_TEST(leases_are_printed_as_etcdctl_does)
     ck_assert_printed("{" HEADER
                       ",\"leases\":[{\"id\":\"2748\"},{\"id\":\"-1\"}]}\n");
 }
-END_TEST
 
-START_TEST(locks_are_printed_with_their_tokens)
+TEST(locks_are_printed_with_their_tokens)
 {
     struct pawl_lock_result lock = {header, {"n/abc", 5}, 17, 0xabc, 10, 0, 16};
     const struct pawl_lock_entry entries[] = {
@@ -261,9 +253,8 @@ START_TEST(locks_are_printed_with_their_tokens)
     ctl_print(out, &simple, ctl_release_result, &release);
     ck_assert_printed("released\n");
 }
-END_TEST
 
-START_TEST(members_and_endpoints_are_printed_as_etcdctl_does)
+TEST(members_and_endpoints_are_printed_as_etcdctl_does)
 {
     char *urls[] = {(char[]){"http://a:1"}, (char[]){"http://b:2"}};
     Etcdserverpb__Member member = {
@@ -317,9 +308,8 @@ START_TEST(members_and_endpoints_are_printed_as_etcdctl_does)
                       "{\"endpoint\":\"h:2\",\"health\":true,"
                       "\"took\":\"1.293ms\"}]\n");
 }
-END_TEST
 
-START_TEST(alarms_hashes_and_backups_have_each_format)
+TEST(alarms_hashes_and_backups_have_each_format)
 {
     Etcdserverpb__AlarmMember alarm = {MESSAGE(alarm_member), 26,
                                        ETCDSERVERPB__ALARM_TYPE__NOSPACE};
@@ -349,9 +339,8 @@ START_TEST(alarms_hashes_and_backups_have_each_format)
     ck_assert_printed(
         "HASH REVISION KEYS   SIZE STALE\nab12        9    3 1.0 kB false\n");
 }
-END_TEST
 
-START_TEST(fields_are_lines_as_etcdctl_prints_them)
+TEST(fields_are_lines_as_etcdctl_prints_them)
 {
     const struct pawl_kv kv = {{"k", 1}, {"\"\n\xff\u00e9", 5}, 2, 4, 3, 0};
     struct pawl_put_result put = {header, &kv};
@@ -366,9 +355,8 @@ START_TEST(fields_are_lines_as_etcdctl_prints_them)
                       "\"PrevValue\" : \"\\\"\\n\\xff\u00e9\"\n"
                       "\"PrevLease\" : 0\n");
 }
-END_TEST
 
-START_TEST(hex_is_for_bytes_in_text_and_for_ids_in_json)
+TEST(hex_is_for_bytes_in_text_and_for_ids_in_json)
 {
     struct pawl_get_result r = {.kvs = &kvs[1], .n_kvs = 1};
 
@@ -380,9 +368,8 @@ START_TEST(hex_is_for_bytes_in_text_and_for_ids_in_json)
                       "\"create_revision\":5,\"mod_revision\":5,"
                       "\"version\":1,\"lease\":\"ffffffffffffffff\"}]}\n");
 }
-END_TEST
 
-START_TEST(sizes_are_short)
+TEST(sizes_are_short)
 {
     static const struct {
         int64_t bytes;
@@ -401,29 +388,8 @@ START_TEST(sizes_are_short)
         ck_assert_str_eq(said, rows[i].text);
     }
 }
-END_TEST
 
 int main(void)
 {
-    Suite *s = suite_create("ctl_print");
-    TCase *t = tcase_create("print");
-
-    tcase_add_checked_fixture(t, setup, teardown);
-    tcase_add_test(t, get_prints_key_and_value_lines);
-    tcase_add_test(t, get_of_nothing_prints_nothing);
-    tcase_add_test(t, get_in_json_is_base64_and_leaves_out_what_is_zero);
-    tcase_add_loop_test(t, base64_is_padded, 0, ARRAY_LENGTH(encodings));
-    tcase_add_test(t, get_in_a_table_has_the_metadata);
-    tcase_add_loop_test(t, table_has_all_bytes_of_a_value_and_utf8_as_it_is, 0,
-                        ARRAY_LENGTH(values));
-    tcase_add_test(t, put_and_del_print_the_previous_pairs);
-    tcase_add_test(t, leases_are_printed_as_etcdctl_does);
-    tcase_add_test(t, locks_are_printed_with_their_tokens);
-    tcase_add_test(t, members_and_endpoints_are_printed_as_etcdctl_does);
-    tcase_add_test(t, alarms_hashes_and_backups_have_each_format);
-    tcase_add_test(t, fields_are_lines_as_etcdctl_prints_them);
-    tcase_add_test(t, hex_is_for_bytes_in_text_and_for_ids_in_json);
-    tcase_add_test(t, sizes_are_short);
-    suite_add_tcase(s, t);
-    return suite_main(s);
+    return suite_run(setup, teardown);
 }

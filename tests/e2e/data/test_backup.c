@@ -134,7 +134,7 @@ static struct cluster *up(void)
     return c;
 }
 
-START_TEST(backup_has_all_writes_acknowledged_before_it_began)
+TEST(backup_has_all_writes_acknowledged_before_it_began, .runs = MEMBERS)
 {
     struct cluster *c = up();
     char *file = mem_printf("%s/backup", cluster_dir(c));
@@ -163,7 +163,6 @@ START_TEST(backup_has_all_writes_acknowledged_before_it_began)
     free(file);
     cluster_free(c);
 }
-END_TEST
 
 static void flip_a_byte(const char *file)
 {
@@ -179,7 +178,7 @@ static void flip_a_byte(const char *file)
 }
 
 /* Also with the hash removed, as a tool may do. */
-START_TEST(damaged_backup_is_rejected_and_one_without_its_hash_is_accepted)
+TEST(damaged_backup_is_rejected_and_one_without_its_hash_is_accepted)
 {
     struct cluster *c = up();
     char *file = mem_printf("%s/backup", cluster_dir(c));
@@ -197,9 +196,8 @@ START_TEST(damaged_backup_is_rejected_and_one_without_its_hash_is_accepted)
     free(file);
     cluster_free(c);
 }
-END_TEST
 
-START_TEST(backup_on_standard_output_can_be_restored)
+TEST(backup_on_standard_output_can_be_restored)
 {
     struct cluster *c = up();
     char *file = mem_printf("%s/backup", cluster_dir(c));
@@ -218,9 +216,8 @@ START_TEST(backup_on_standard_output_can_be_restored)
     free(file);
     cluster_free(c);
 }
-END_TEST
 
-START_TEST(backup_without_a_quorum_fails_and_leaves_no_file)
+TEST(backup_without_a_quorum_fails_and_leaves_no_file)
 {
     struct cluster *c = up();
     char *file = mem_printf("%s/backup", cluster_dir(c));
@@ -236,19 +233,8 @@ START_TEST(backup_without_a_quorum_fails_and_leaves_no_file)
     free(file);
     cluster_free(c);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *s = suite_create("backup");
-    TCase *tc = tcase_create("backup");
-
-    tcase_add_loop_test(tc, backup_has_all_writes_acknowledged_before_it_began,
-                        0, MEMBERS);
-    tcase_add_test(
-        tc, damaged_backup_is_rejected_and_one_without_its_hash_is_accepted);
-    tcase_add_test(tc, backup_without_a_quorum_fails_and_leaves_no_file);
-    tcase_add_test(tc, backup_on_standard_output_can_be_restored);
-    suite_add_tcase(s, tc);
-    return program_run(s);
+    return program_run(NULL, NULL);
 }

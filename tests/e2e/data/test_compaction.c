@@ -111,7 +111,7 @@ static void assert_same_hash(int64_t compacted, int64_t revision)
     }
 }
 
-START_TEST(CMP7_member_killed_in_a_compaction_finishes_it)
+TEST(CMP7_member_killed_in_a_compaction_finishes_it)
 {
     struct client *c = client_new(cluster_address(cluster, 0));
     int64_t revision = write_rounds(c, ROUNDS);
@@ -131,9 +131,8 @@ START_TEST(CMP7_member_killed_in_a_compaction_finishes_it)
     }
     client_free(c);
 }
-END_TEST
 
-START_TEST(CMP5_member_that_gets_a_snapshot_has_the_same_history)
+TEST(CMP5_member_that_gets_a_snapshot_has_the_same_history)
 {
     static const char *const flags[] = {"--snapshot-catchup-entries", "10",
                                         NULL};
@@ -157,7 +156,6 @@ START_TEST(CMP5_member_that_gets_a_snapshot_has_the_same_history)
     assert_same_hash(revision - 2 * KEYS, revision);
     client_free(c);
 }
-END_TEST
 
 /* Put values of 100 kB until one is refused. */
 static void fill(struct client *c)
@@ -188,7 +186,7 @@ static int64_t newest_revision(struct client *c)
     return revision;
 }
 
-START_TEST(LIM2_quota_refuses_puts_until_a_compaction_made_room)
+TEST(LIM2_quota_refuses_puts_until_a_compaction_made_room)
 {
     static const char *const flags[] = {"--quota-backend-bytes", "5000000",
                                         NULL};
@@ -216,7 +214,6 @@ START_TEST(LIM2_quota_refuses_puts_until_a_compaction_made_room)
     } while (code != GRPC_OK);
     client_free(c);
 }
-END_TEST
 
 static off_t state_bytes(size_t member)
 {
@@ -230,7 +227,7 @@ static off_t state_bytes(size_t member)
 }
 
 /* A member keeps 4 MB of free pages. Requests may fail in an election. */
-START_TEST(state_file_shrinks_after_a_compaction_without_defragment)
+TEST(state_file_shrinks_after_a_compaction_without_defragment)
 {
     static char value[500001];
     struct client *c = client_new(cluster_address(cluster, 0));
@@ -253,19 +250,8 @@ START_TEST(state_file_shrinks_after_a_compaction_without_defragment)
     }
     client_free(c);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *s = suite_create("compaction");
-    TCase *tc = tcase_create("compaction");
-
-    tcase_add_checked_fixture(tc, setup, teardown);
-    tcase_add_test(tc, CMP7_member_killed_in_a_compaction_finishes_it);
-    tcase_add_test(tc, CMP5_member_that_gets_a_snapshot_has_the_same_history);
-    tcase_add_test(tc, LIM2_quota_refuses_puts_until_a_compaction_made_room);
-    tcase_add_test(tc,
-                   state_file_shrinks_after_a_compaction_without_defragment);
-    suite_add_tcase(s, tc);
-    return program_run(s);
+    return program_run(setup, teardown);
 }

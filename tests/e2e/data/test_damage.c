@@ -220,7 +220,8 @@ static const struct log_damage {
 };
 
 /* F2, F4: it is repaired before it takes part; the others never stopped. */
-START_TEST(F2_F4_damaged_log_is_repaired_from_peers)
+TEST(F2_F4_damaged_log_is_repaired_from_peers,
+     .runs = ARRAY_LENGTH(log_damages))
 {
     const struct log_damage *d = &log_damages[_i];
     struct cluster *c = up(3);
@@ -239,10 +240,9 @@ START_TEST(F2_F4_damaged_log_is_repaired_from_peers)
     put_keys(c, N_KEYS + 10, 5);
     cluster_free(c);
 }
-END_TEST
 
 /* A15: what the others' logs hold is not for it any more. */
-START_TEST(A15_damaged_member_that_was_removed_exits_without_a_repair)
+TEST(A15_damaged_member_that_was_removed_exits_without_a_repair)
 {
     Etcdserverpb__MemberRemoveRequest rq =
         ETCDSERVERPB__MEMBER_REMOVE_REQUEST__INIT;
@@ -266,9 +266,8 @@ START_TEST(A15_damaged_member_that_was_removed_exits_without_a_repair)
     ck_assert(!cluster_log_has(c, 1, "raft.db is repaired"));
     cluster_free(c);
 }
-END_TEST
 
-START_TEST(F2_bits_flipped_in_the_files_are_repaired)
+TEST(F2_bits_flipped_in_the_files_are_repaired, .runs = 2)
 {
     struct cluster *c = up(3);
 
@@ -285,10 +284,9 @@ START_TEST(F2_bits_flipped_in_the_files_are_repaired)
     assert_holds(c, N_KEYS);
     cluster_free(c);
 }
-END_TEST
 
 /* The file of yesterday: a lost write as large as can be. */
-START_TEST(F2_F4_old_copy_of_the_log_is_detected_and_repaired)
+TEST(F2_F4_old_copy_of_the_log_is_detected_and_repaired)
 {
     struct cluster *c = up(3);
 
@@ -309,11 +307,10 @@ START_TEST(F2_F4_old_copy_of_the_log_is_detected_and_repaired)
     assert_holds(c, N_KEYS);
     cluster_free(c);
 }
-END_TEST
 
 static const off_t lengths[] = {0, 1, 4096, 40000};
 
-START_TEST(F2_truncated_log_is_detected_and_repaired)
+TEST(F2_truncated_log_is_detected_and_repaired, .runs = ARRAY_LENGTH(lengths))
 {
     struct cluster *c = up(3);
     char *path, *wal;
@@ -332,10 +329,9 @@ START_TEST(F2_truncated_log_is_detected_and_repaired)
     free(wal);
     cluster_free(c);
 }
-END_TEST
 
 /* No leader can be elected without its vote, which the log must report. */
-START_TEST(F2_cluster_of_two_with_a_lost_log_end_needs_its_operator)
+TEST(F2_cluster_of_two_with_a_lost_log_end_needs_its_operator)
 {
     struct cluster *c = up(2);
 
@@ -349,12 +345,11 @@ START_TEST(F2_cluster_of_two_with_a_lost_log_end_needs_its_operator)
                short_pause());
     cluster_free(c);
 }
-END_TEST
 
 /* ---- several members ----------------------------------------------------- */
 
 /* F3: each entry is undamaged on one member at least. */
-START_TEST(F3_disjoint_damage_on_all_members_is_repaired)
+TEST(F3_disjoint_damage_on_all_members_is_repaired, .runs = 2)
 {
     static const char *const damages[][3] = {
         {"DELETE FROM entry WHERE \"index\" BETWEEN 20 AND 60",
@@ -380,13 +375,12 @@ START_TEST(F3_disjoint_damage_on_all_members_is_repaired)
     put_keys(c, N_KEYS, 5);
     cluster_free(c);
 }
-END_TEST
 
 /*
  * An entry that is damaged on all members is not invented. Members without it
  * do not take part: there is no leader, and all requests fail.
  */
-START_TEST(F3_entry_damaged_on_all_members_stops_the_cluster)
+TEST(F3_entry_damaged_on_all_members_stops_the_cluster)
 {
     struct cluster *c = up(3);
     struct client *client;
@@ -413,7 +407,6 @@ START_TEST(F3_entry_damaged_on_all_members_stops_the_cluster)
     stop_all(c);
     cluster_free(c);
 }
-END_TEST
 
 /* ---- a state that is not the others' ------------------------------------- */
 
@@ -428,7 +421,7 @@ static const char *const state_damages[] = {
 };
 
 /* F2, F4: it is rebuilt, from the log as long as that has all entries since. */
-START_TEST(F2_F4_damaged_state_is_rebuilt)
+TEST(F2_F4_damaged_state_is_rebuilt, .runs = ARRAY_LENGTH(state_damages))
 {
     struct cluster *c = up(3);
 
@@ -442,9 +435,8 @@ START_TEST(F2_F4_damaged_state_is_rebuilt)
     assert_holds(c, N_KEYS);
     cluster_free(c);
 }
-END_TEST
 
-START_TEST(F2_bits_flipped_in_state_are_detected)
+TEST(F2_bits_flipped_in_state_are_detected)
 {
     struct cluster *c = up(3);
 
@@ -460,7 +452,6 @@ START_TEST(F2_bits_flipped_in_state_are_detected)
     assert_holds(c, N_KEYS);
     cluster_free(c);
 }
-END_TEST
 
 static const struct rot {
     const char *file, *wal, *logged, *repaired;
@@ -474,7 +465,7 @@ static const struct rot {
  * F2: the files of a member that runs, and asks for nothing old, rot. It finds
  * that by itself, ends at once, and its next start mends it.
  */
-START_TEST(F2_scrub_detects_damage_on_a_running_member)
+TEST(F2_scrub_detects_damage_on_a_running_member, .runs = ARRAY_LENGTH(rots))
 {
     static const char last[] = "value-000299-";
     const struct rot *r = &rots[_i];
@@ -506,13 +497,12 @@ START_TEST(F2_scrub_detects_damage_on_a_running_member)
     assert_holds(c, N_KEYS + 10);
     cluster_free(c);
 }
-END_TEST
 
 /*
  * F2: a start does not read long old values. A read (_i 0) or the scrub finds
  * the damage, and the next start must not miss it again.
  */
-START_TEST(F2_damaged_old_value_is_repaired_after_it_is_found)
+TEST(F2_damaged_old_value_is_repaired_after_it_is_found, .runs = 2)
 {
     struct cluster *c = up(1);
     struct client *client = client_new(cluster_address(c, 0));
@@ -553,7 +543,6 @@ START_TEST(F2_damaged_old_value_is_repaired_after_it_is_found)
     free(old);
     cluster_free(c);
 }
-END_TEST
 
 /* ---- nothing but a snapshot helps ---------------------------------------- */
 
@@ -582,7 +571,8 @@ static const struct {
 
 /* F2: the others have compacted their logs: the lost entries come in a
  * snapshot. */
-START_TEST(F2_damaged_entries_that_peers_compacted_come_in_a_snapshot)
+TEST(F2_damaged_entries_that_peers_compacted_come_in_a_snapshot,
+     .runs = ARRAY_LENGTH(cut_damages))
 {
     struct cluster *c = cluster_new(&(struct cluster_config){
         .n = 3, .heartbeat_ms = "30", .election_ms = "250"});
@@ -600,13 +590,12 @@ START_TEST(F2_damaged_entries_that_peers_compacted_come_in_a_snapshot)
     put_keys(c, 1010, 5);
     cluster_free(c);
 }
-END_TEST
 
 /*
  * A majority has lost its state, and no log has the first entries. The rest
  * comes from the member that has its own state, which cannot be elected.
  */
-START_TEST(F3_states_of_a_quorum_are_rebuilt_from_the_last_valid_one)
+TEST(F3_states_of_a_quorum_are_rebuilt_from_the_last_valid_one)
 {
     struct cluster *c = cluster_new(&(struct cluster_config){
         .n = 3, .heartbeat_ms = "30", .election_ms = "250"});
@@ -632,10 +621,9 @@ START_TEST(F3_states_of_a_quorum_are_rebuilt_from_the_last_valid_one)
     assert_holds(c, 1010);
     cluster_free(c);
 }
-END_TEST
 
 /* No member can repair another, which the log must report. */
-START_TEST(F3_cluster_without_a_valid_state_asks_for_a_backup)
+TEST(F3_cluster_without_a_valid_state_asks_for_a_backup)
 {
     struct cluster *c = cluster_new(&(struct cluster_config){
         .n = 3, .heartbeat_ms = "30", .election_ms = "250"});
@@ -660,13 +648,12 @@ START_TEST(F3_cluster_without_a_valid_state_asks_for_a_backup)
     }
     cluster_free(c);
 }
-END_TEST
 
 /*
  * Until the snapshot is here the member shows nothing, which is not the same as
  * an empty store.
  */
-START_TEST(D12_member_without_a_state_serves_no_reads_until_it_is_rebuilt)
+TEST(D12_member_without_a_state_serves_no_reads_until_it_is_rebuilt)
 {
     static const char *const slow[] = {"--snapshot-catchup-entries", "20",
                                        "--snapshot-bytes-per-second", "200000",
@@ -706,7 +693,6 @@ START_TEST(D12_member_without_a_state_serves_no_reads_until_it_is_rebuilt)
     client_free(client);
     cluster_free(c);
 }
-END_TEST
 
 /* Another digest, and nothing in the file shows that it is wrong. */
 static void let_diverge(struct cluster *c, size_t i)
@@ -722,7 +708,7 @@ static void let_diverge(struct cluster *c, size_t i)
  * entries, or a second with one entry, the member detects it. It stops, reports
  * the reason, and is rebuilt at the next start.
  */
-START_TEST(F11_diverged_member_stops_and_is_repaired)
+TEST(F11_diverged_member_stops_and_is_repaired)
 {
     struct cluster *c = up(3);
 
@@ -742,46 +728,8 @@ START_TEST(F11_diverged_member_stops_and_is_repaired)
     cluster_stop(c, 1); /* it was there to be stopped */
     cluster_free(c);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *s = suite_create("damage");
-    TCase *tc = tcase_create("damage");
-
-    tcase_add_loop_test(tc, F2_F4_damaged_log_is_repaired_from_peers, 0,
-                        ARRAY_LENGTH(log_damages));
-    tcase_add_test(tc,
-                   A15_damaged_member_that_was_removed_exits_without_a_repair);
-    tcase_add_loop_test(tc, F2_bits_flipped_in_the_files_are_repaired, 0, 2);
-    tcase_add_test(tc, F2_F4_old_copy_of_the_log_is_detected_and_repaired);
-    tcase_add_loop_test(tc, F2_truncated_log_is_detected_and_repaired, 0,
-                        ARRAY_LENGTH(lengths));
-    tcase_add_loop_test(tc, F3_disjoint_damage_on_all_members_is_repaired, 0,
-                        2);
-    tcase_add_test(tc,
-                   F2_cluster_of_two_with_a_lost_log_end_needs_its_operator);
-    tcase_add_test(tc, F3_entry_damaged_on_all_members_stops_the_cluster);
-    tcase_add_loop_test(tc, F2_F4_damaged_state_is_rebuilt, 0,
-                        ARRAY_LENGTH(state_damages));
-    tcase_add_test(tc, F2_bits_flipped_in_state_are_detected);
-    tcase_add_loop_test(tc, F2_scrub_detects_damage_on_a_running_member, 0,
-                        ARRAY_LENGTH(rots));
-    tcase_add_loop_test(
-        tc, F2_damaged_entries_that_peers_compacted_come_in_a_snapshot, 0,
-        ARRAY_LENGTH(cut_damages));
-    tcase_add_test(tc,
-                   F3_states_of_a_quorum_are_rebuilt_from_the_last_valid_one);
-    tcase_add_test(tc, F3_cluster_without_a_valid_state_asks_for_a_backup);
-    tcase_add_test(tc, F11_diverged_member_stops_and_is_repaired);
-    suite_add_tcase(s, tc);
-    tc = tcase_create("old values");
-    tcase_add_loop_test(tc, F2_damaged_old_value_is_repaired_after_it_is_found,
-                        0, 2);
-    suite_add_tcase(s, tc);
-    tc = tcase_create("D12");
-    tcase_add_test(
-        tc, D12_member_without_a_state_serves_no_reads_until_it_is_rebuilt);
-    suite_add_tcase(s, tc);
-    return program_run(s);
+    return program_run(NULL, NULL);
 }

@@ -145,7 +145,8 @@ static void wear_out(struct cluster *c, size_t i, const struct page_damage *w)
 /* ---- three members ------------------------------------------------------- */
 
 /* F2: it ends once, and comes back; the others never stopped. */
-START_TEST(F2_damage_detected_by_a_write_is_repaired_at_the_next_start)
+TEST(F2_damage_detected_by_a_write_is_repaired_at_the_next_start,
+     .runs = ARRAY_LENGTH(damages))
 {
     const struct page_damage *w = &damages[_i];
     struct cluster *c = up(3);
@@ -172,12 +173,12 @@ START_TEST(F2_damage_detected_by_a_write_is_repaired_at_the_next_start)
     put_keys(c, n, 100);
     cluster_free(c);
 }
-END_TEST
 
 /* ---- one alone ----------------------------------------------------------- */
 
 /* F2: a single node repairs itself without peers. */
-START_TEST(F2_single_node_repairs_damage_detected_by_a_write)
+TEST(F2_single_node_repairs_damage_detected_by_a_write,
+     .runs = ARRAY_LENGTH(damages))
 {
     const struct page_damage *w = &damages[_i];
     struct cluster *c = up(1);
@@ -199,13 +200,12 @@ START_TEST(F2_single_node_repairs_damage_detected_by_a_write)
     put_keys(c, n, 100);
     cluster_free(c);
 }
-END_TEST
 
 /*
  * F2: not a write but a copy detects it, which a new member needs and rejects.
  * No other member has a state, so the node must not go on without its own.
  */
-START_TEST(F2_single_node_keeps_a_state_that_has_no_valid_copy)
+TEST(F2_single_node_keeps_a_state_that_has_no_valid_copy)
 {
     static const struct page_damage w = {"state.db", "revisions", FIRST_LEAF,
                                          "its rows are copied to a new file"};
@@ -237,13 +237,12 @@ START_TEST(F2_single_node_keeps_a_state_that_has_no_valid_copy)
     assert_holds(c, N_KEYS);
     cluster_free(c);
 }
-END_TEST
 
 /*
  * F2: an entry of a node alone is lost. It says so and what to do, with a
  * status of its own, and touches nothing: at every start the same.
  */
-START_TEST(F2_single_node_that_cannot_be_repaired_stays_down)
+TEST(F2_single_node_that_cannot_be_repaired_stays_down)
 {
     struct cluster *c = up(1);
     char *log_file = mem_printf("%s/raft.db", cluster_data_dir(c, 0));
@@ -274,20 +273,8 @@ START_TEST(F2_single_node_that_cannot_be_repaired_stays_down)
     free(restored);
     cluster_free(c);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *s = suite_create("damaged pages");
-    TCase *tc = tcase_create("damaged pages");
-
-    tcase_add_loop_test(
-        tc, F2_damage_detected_by_a_write_is_repaired_at_the_next_start, 0,
-        ARRAY_LENGTH(damages));
-    tcase_add_loop_test(tc, F2_single_node_repairs_damage_detected_by_a_write,
-                        0, ARRAY_LENGTH(damages));
-    tcase_add_test(tc, F2_single_node_keeps_a_state_that_has_no_valid_copy);
-    tcase_add_test(tc, F2_single_node_that_cannot_be_repaired_stays_down);
-    suite_add_tcase(s, tc);
-    return program_run(s);
+    return program_run(NULL, NULL);
 }

@@ -78,18 +78,17 @@ static const struct bad_flag {
     {{"--log-level", "loud"}, "--log-level 'loud'"},
 };
 
-START_TEST(invalid_flag_is_named_and_exits_with_2)
+TEST(invalid_flag_is_named_and_exits_with_2, .runs = ARRAY_LENGTH(bad_flags))
 {
     const struct bad_flag *b = &bad_flags[_i];
     const char *argv[6] = {pawld_path(), b->flags[0], b->flags[1]};
 
     assert_start_fails(argv, 2, b->text);
 }
-END_TEST
 
 /* ---- ports and directories ----------------------------------------------- */
 
-START_TEST(port_in_use_is_reported)
+TEST(port_in_use_is_reported)
 {
     struct cluster *c = up(1, NULL);
     char *client = mem_printf("http://%s", cluster_address(c, 0));
@@ -111,9 +110,8 @@ START_TEST(port_in_use_is_reported)
     free(data);
     cluster_free(c);
 }
-END_TEST
 
-START_TEST(second_process_on_a_data_directory_exits)
+TEST(second_process_on_a_data_directory_exits)
 {
     struct cluster *c = up(1, NULL);
     char *addresses[2] = {free_address(), free_address()};
@@ -158,10 +156,9 @@ START_TEST(second_process_on_a_data_directory_exits)
     free(peer);
     cluster_free(c);
 }
-END_TEST
 
 /* Whatever may be looked into above them: they hold all keys. */
-START_TEST(data_directory_is_private_to_its_owner)
+TEST(data_directory_is_private_to_its_owner)
 {
     struct cluster *c = up(1, NULL);
     DIR *d = opendir(cluster_data_dir(c, 0));
@@ -182,9 +179,8 @@ START_TEST(data_directory_is_private_to_its_owner)
     closedir(d);
     cluster_free(c);
 }
-END_TEST
 
-START_TEST(data_directory_that_cannot_be_created_is_reported)
+TEST(data_directory_that_cannot_be_created_is_reported)
 {
     char *addresses[2] = {free_address(), free_address()};
     char *client = mem_printf("http://%s", addresses[0]);
@@ -204,7 +200,6 @@ START_TEST(data_directory_that_cannot_be_created_is_reported)
     free(client);
     free(peer);
 }
-END_TEST
 
 /* A single member that needs a backup: docs/recovery.md. */
 #define BEYOND_REPAIR 6
@@ -227,7 +222,7 @@ static void assert_refuses(struct cluster *c, const char *const *flags,
     assert_ends(c, flags, 1, text);
 }
 
-START_TEST(state_of_another_member_is_set_aside)
+TEST(state_of_another_member_is_set_aside)
 {
     struct cluster *c = up(3, NULL);
     char *copy = mem_printf("%s/state.db", cluster_data_dir(c, 0));
@@ -250,12 +245,11 @@ START_TEST(state_of_another_member_is_set_aside)
     free(original);
     cluster_free(c);
 }
-END_TEST
 
 /* Exit status if the data directory is not the one that the member had. */
 #define OTHER_DATA 4
 
-START_TEST(F6_copy_of_a_running_member_does_not_replace_it)
+TEST(F6_copy_of_a_running_member_does_not_replace_it)
 {
     struct cluster *c = up(3, NULL);
     char *copy = mem_printf("%s/copy", cluster_dir(c));
@@ -288,7 +282,6 @@ START_TEST(F6_copy_of_a_running_member_does_not_replace_it)
     free(copy);
     cluster_free(c);
 }
-END_TEST
 
 /* ---- damage -------------------------------------------------------------- */
 
@@ -348,7 +341,7 @@ static void put_many(struct cluster *c)
 }
 
 /* F2: acknowledged entries must not be truncated as a torn tail. */
-START_TEST(F2_damaged_log_is_rejected_and_not_truncated)
+TEST(F2_damaged_log_is_rejected_and_not_truncated, .runs = 2)
 {
     const char *nothing[] = {NULL};
     struct cluster *c = up(1, NULL);
@@ -365,9 +358,8 @@ START_TEST(F2_damaged_log_is_rejected_and_not_truncated)
     assert_ends(c, nothing, BEYOND_REPAIR, "raft.db");
     cluster_free(c);
 }
-END_TEST
 
-START_TEST(missing_log_with_a_state_is_rejected)
+TEST(missing_log_with_a_state_is_rejected)
 {
     const char *nothing[] = {NULL};
     struct cluster *c = up(1, NULL);
@@ -384,10 +376,9 @@ START_TEST(missing_log_with_a_state_is_rejected)
     assert_ends(c, nothing, BEYOND_REPAIR, "lost its Raft log");
     cluster_free(c);
 }
-END_TEST
 
 /* state.db can be rebuilt from the log as long as that is not compacted. */
-START_TEST(missing_state_is_rebuilt_from_the_log)
+TEST(missing_state_is_rebuilt_from_the_log)
 {
     struct cluster *c = up(1, NULL);
     char *path = mem_printf("%s/state.db", cluster_data_dir(c, 0));
@@ -404,7 +395,6 @@ START_TEST(missing_state_is_rebuilt_from_the_log)
     free(wal);
     cluster_free(c);
 }
-END_TEST
 
 /* ---- a full disk --------------------------------------------------------- */
 
@@ -450,7 +440,7 @@ static void assert_all_there(struct cluster *c, unsigned n)
 }
 
 /* F7: with no reserve, and in the end with one too. */
-START_TEST(F7_full_disk_without_a_reserve_stops_the_server_without_data_loss)
+TEST(F7_full_disk_without_a_reserve_stops_the_server_without_data_loss)
 {
     const char *flags[] = {"--disk-reserve", "0", NULL};
     char *disk = mem_strdup("/tmp/pawl-e2e-disk-XXXXXX");
@@ -483,26 +473,8 @@ START_TEST(F7_full_disk_without_a_reserve_stops_the_server_without_data_loss)
     disk_unmount(disk);
     free(disk);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *s = suite_create("data directory");
-    TCase *tc = tcase_create("data directory");
-
-    tcase_add_loop_test(tc, invalid_flag_is_named_and_exits_with_2, 0,
-                        ARRAY_LENGTH(bad_flags));
-    tcase_add_test(tc, port_in_use_is_reported);
-    tcase_add_test(tc, second_process_on_a_data_directory_exits);
-    tcase_add_test(tc, data_directory_is_private_to_its_owner);
-    tcase_add_test(tc, data_directory_that_cannot_be_created_is_reported);
-    tcase_add_test(tc, F6_copy_of_a_running_member_does_not_replace_it);
-    tcase_add_test(tc, state_of_another_member_is_set_aside);
-    tcase_add_loop_test(tc, F2_damaged_log_is_rejected_and_not_truncated, 0, 2);
-    tcase_add_test(tc, missing_log_with_a_state_is_rejected);
-    tcase_add_test(tc, missing_state_is_rebuilt_from_the_log);
-    tcase_add_test(
-        tc, F7_full_disk_without_a_reserve_stops_the_server_without_data_loss);
-    suite_add_tcase(s, tc);
-    return program_run(s);
+    return program_run(NULL, NULL);
 }

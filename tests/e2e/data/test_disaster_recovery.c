@@ -159,7 +159,8 @@ static void assert_does_not_start(struct cluster *c, size_t i)
 
 /* A copy that is not what was copied is not passed on as sound; and nothing is
  * left of it that would be in the way of a better one. */
-START_TEST(J07_damaged_backup_and_a_start_after_it_are_rejected)
+TEST(J07_damaged_backup_and_a_start_after_it_are_rejected,
+     .runs = ARRAY_LENGTH(damages))
 {
     struct cluster *c = up(2, 1);
     char output[4096], *good, *bad;
@@ -183,11 +184,10 @@ START_TEST(J07_damaged_backup_and_a_start_after_it_are_rejected)
     free(bad);
     cluster_free(c);
 }
-END_TEST
 
 /* No entry contains the restored data, and the log still has its first entry.
  */
-START_TEST(J07_new_member_of_a_restored_cluster_has_the_restored_data)
+TEST(J07_new_member_of_a_restored_cluster_has_the_restored_data)
 {
     struct cluster *c = up(3, 1);
     char output[4096], *backup;
@@ -212,7 +212,6 @@ START_TEST(J07_new_member_of_a_restored_cluster_has_the_restored_data)
     free(backup);
     cluster_free(c);
 }
-END_TEST
 
 /* As one of three, in place of its data. It starts without --initial-cluster,
  * as in etcd's manual. */
@@ -245,7 +244,7 @@ static struct member_status assert_one_cluster(struct cluster *c)
     return s[0];
 }
 
-START_TEST(J07_same_backup_on_each_member_gives_one_cluster_with_new_revisions)
+TEST(J07_same_backup_on_each_member_gives_one_cluster_with_new_revisions)
 {
     struct cluster *c = up(3, 1);
     struct member_status before = {.revision = 1000000000}, now;
@@ -275,9 +274,8 @@ START_TEST(J07_same_backup_on_each_member_gives_one_cluster_with_new_revisions)
     free(backup);
     cluster_free(c);
 }
-END_TEST
 
-START_TEST(J07_members_restored_from_different_backups_refuse_each_other)
+TEST(J07_members_restored_from_different_backups_refuse_each_other)
 {
     struct cluster *c = up(3, 1);
     char *backup;
@@ -300,10 +298,9 @@ START_TEST(J07_members_restored_from_different_backups_refuse_each_other)
     free(backup);
     cluster_free(c);
 }
-END_TEST
 
 /* It was restored for one address, and starts at another one. */
-START_TEST(single_member_takes_its_new_peer_url)
+TEST(single_member_takes_its_new_peer_url)
 {
     struct cluster *c = up(3, 1);
     const char *flags[] = {"--data-dir", cluster_data_dir(c, 0), NULL};
@@ -322,10 +319,9 @@ START_TEST(single_member_takes_its_new_peer_url)
     free(backup);
     cluster_free(c);
 }
-END_TEST
 
 /* With the same list on each machine, each would lead a cluster of its own. */
-START_TEST(restored_member_does_not_start_with_a_list_of_other_members)
+TEST(restored_member_does_not_start_with_a_list_of_other_members)
 {
     struct cluster *c = up(2, 1);
     char output[4096], *backup;
@@ -342,11 +338,10 @@ START_TEST(restored_member_does_not_start_with_a_list_of_other_members)
     free(backup);
     cluster_free(c);
 }
-END_TEST
 
 /* If *.db is moved away, the WALs stay. SQLite would apply the old one to the
  * backup, and its data is nowhere else. */
-START_TEST(J07_leftover_wal_counts_as_existing_data)
+TEST(J07_leftover_wal_counts_as_existing_data)
 {
     struct cluster *c = up(2, 1);
     char *wal = mem_printf("%s/state.db-wal", cluster_data_dir(c, 1));
@@ -378,9 +373,8 @@ START_TEST(J07_leftover_wal_counts_as_existing_data)
     free(backup);
     cluster_free(c);
 }
-END_TEST
 
-START_TEST(file_that_is_not_a_backup_is_reported)
+TEST(file_that_is_not_a_backup_is_reported)
 {
     struct cluster *c = up(2, 1);
     char output[4096];
@@ -394,14 +388,13 @@ START_TEST(file_that_is_not_a_backup_is_reported)
     assert_does_not_start(c, 1);
     cluster_free(c);
 }
-END_TEST
 
 /* ---- --force-new-cluster ------------------------------------------------- */
 
 static const char *const forced[] = {"--force-new-cluster", NULL};
 
 /* All voters are gone, and it has all that it heard of. */
-START_TEST(J08_learner_starts_with_force_new_cluster)
+TEST(J08_learner_starts_with_force_new_cluster)
 {
     struct cluster *c = up(2, 1);
     struct member_status s;
@@ -426,10 +419,9 @@ START_TEST(J08_learner_starts_with_force_new_cluster)
     put(c, 1, "k3", "x");
     cluster_free(c);
 }
-END_TEST
 
 /* As by a service manager that starts it with the same flags again. */
-START_TEST(J08_repeated_force_new_cluster_keeps_members_that_joined)
+TEST(J08_repeated_force_new_cluster_keeps_members_that_joined)
 {
     struct cluster *c = up(2, 1);
 
@@ -452,7 +444,6 @@ START_TEST(J08_repeated_force_new_cluster_keeps_members_that_joined)
     put(c, 0, "k4", "x"); /* alone */
     cluster_free(c);
 }
-END_TEST
 
 static void remove_member(struct cluster *c, size_t via, uint64_t id)
 {
@@ -468,7 +459,7 @@ static void remove_member(struct cluster *c, size_t via, uint64_t id)
 }
 
 /* For ever; but its state may be restored. */
-START_TEST(J08_removed_member_rejects_force_new_cluster)
+TEST(J08_removed_member_rejects_force_new_cluster)
 {
     struct cluster *c = up(3, 2);
     char output[4096], *backup;
@@ -487,10 +478,9 @@ START_TEST(J08_removed_member_rejects_force_new_cluster)
     free(backup);
     cluster_free(c);
 }
-END_TEST
 
 /* Its state is worth restoring, and no other member has more. */
-START_TEST(J08_force_new_cluster_without_a_log_reports_the_state)
+TEST(J08_force_new_cluster_without_a_log_reports_the_state)
 {
     struct cluster *c = up(2, 2);
     char *log = mem_printf("%s/raft.db", cluster_data_dir(c, 0));
@@ -505,10 +495,9 @@ START_TEST(J08_force_new_cluster_without_a_log_reports_the_state)
     free(log);
     cluster_free(c);
 }
-END_TEST
 
 /* Its log has the old key, so a member that joins may reject it. */
-START_TEST(J08_force_new_cluster_without_the_key_reports_the_state)
+TEST(J08_force_new_cluster_without_the_key_reports_the_state)
 {
     struct cluster *c = up(1, 1);
     const char *lose[] = {"/bin/sh", "-c", "rm -- \"$0\"/peerkey*",
@@ -523,10 +512,9 @@ START_TEST(J08_force_new_cluster_without_the_key_reports_the_state)
     wait_for_log(c, 0, "a member that joins may reject it");
     cluster_free(c);
 }
-END_TEST
 
 /* The flag may be left from an earlier recovery. */
-START_TEST(J08_member_restored_with_others_rejects_force_new_cluster)
+TEST(J08_member_restored_with_others_rejects_force_new_cluster)
 {
     struct cluster *c = up(3, 1);
     char *backup;
@@ -545,36 +533,8 @@ START_TEST(J08_member_restored_with_others_rejects_force_new_cluster)
     free(backup);
     cluster_free(c);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *s = suite_create("recovery");
-    TCase *tc = tcase_create("recovery");
-
-    tcase_add_loop_test(tc,
-                        J07_damaged_backup_and_a_start_after_it_are_rejected, 0,
-                        (int)ARRAY_LENGTH(damages));
-    tcase_add_test(tc,
-                   J07_new_member_of_a_restored_cluster_has_the_restored_data);
-    tcase_add_test(
-        tc,
-        J07_same_backup_on_each_member_gives_one_cluster_with_new_revisions);
-    tcase_add_test(
-        tc, J07_members_restored_from_different_backups_refuse_each_other);
-    tcase_add_test(tc, single_member_takes_its_new_peer_url);
-    tcase_add_test(tc, J07_leftover_wal_counts_as_existing_data);
-    tcase_add_test(tc, J08_learner_starts_with_force_new_cluster);
-    tcase_add_test(tc,
-                   J08_repeated_force_new_cluster_keeps_members_that_joined);
-    tcase_add_test(tc, J08_removed_member_rejects_force_new_cluster);
-    tcase_add_test(tc, J08_force_new_cluster_without_a_log_reports_the_state);
-    tcase_add_test(tc, J08_force_new_cluster_without_the_key_reports_the_state);
-    tcase_add_test(tc,
-                   J08_member_restored_with_others_rejects_force_new_cluster);
-    tcase_add_test(tc, file_that_is_not_a_backup_is_reported);
-    tcase_add_test(tc,
-                   restored_member_does_not_start_with_a_list_of_other_members);
-    suite_add_tcase(s, tc);
-    return program_run(s);
+    return program_run(NULL, NULL);
 }

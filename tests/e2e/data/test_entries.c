@@ -200,7 +200,7 @@ static void hand_a_lock_round(void)
     }
 }
 
-START_TEST(B11_each_command_is_one_log_entry)
+TEST(B11_each_command_is_one_log_entry)
 {
     struct census census;
     char key[32];
@@ -228,15 +228,8 @@ START_TEST(B11_each_command_is_one_log_entry)
         ck_assert_uint_eq(census.n_seen, 60 + 5 * MEMBERS + 2);
     }
 }
-END_TEST
 
 int main(void)
 {
-    Suite *s = suite_create("entries");
-    TCase *tc = tcase_create("entries");
-
-    tcase_add_checked_fixture(tc, set_up, tear_down);
-    tcase_add_test(tc, B11_each_command_is_one_log_entry);
-    suite_add_tcase(s, tc);
-    return program_run(s);
+    return program_run(set_up, tear_down);
 }

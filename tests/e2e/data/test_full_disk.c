@@ -192,7 +192,7 @@ static void wait_until_it_says(struct fixture *f, size_t i, bool no_space)
 
 /* ---- tests --------------------------------------------------------------- */
 
-START_TEST(F7_leader_with_a_full_disk_transfers_leadership)
+TEST(F7_leader_with_a_full_disk_transfers_leadership)
 {
     struct fixture f;
     size_t leader, other;
@@ -228,7 +228,6 @@ START_TEST(F7_leader_with_a_full_disk_transfers_leadership)
     cluster_settle(f.c);
     fixture_release(&f);
 }
-END_TEST
 
 static struct answer grant(struct fixture *f, int64_t id)
 {
@@ -279,7 +278,7 @@ static void fill_all(struct fixture *f)
     put_until(f, 0, GRPC_RESOURCE_EXHAUSTED); /* the leader knows of it */
 }
 
-START_TEST(F7_full_disks_reject_growing_writes_and_recover)
+TEST(F7_full_disks_reject_growing_writes_and_recover)
 {
     unsigned deleted = 0;
     struct answer a;
@@ -317,13 +316,12 @@ START_TEST(F7_full_disks_reject_growing_writes_and_recover)
     }
     fixture_release(&f);
 }
-END_TEST
 
 /*
  * No ballast: the members' own writes fill the disks. Then they are killed. The
  * second time the disks look large and empty, and a quota is what is exceeded.
  */
-START_TEST(F7_disks_filled_by_writes_keep_acknowledged_data)
+TEST(F7_disks_filled_by_writes_keep_acknowledged_data, .runs = 2)
 {
     struct fixture f;
 
@@ -353,10 +351,9 @@ START_TEST(F7_disks_filled_by_writes_keep_acknowledged_data)
     printf("disks of %s took %u values of %d bytes\n", DISK, f.n, VALUE_BYTES);
     fixture_release(&f);
 }
-END_TEST
 
 /* Two of three: the third could go on, and nothing would be committed. */
-START_TEST(F7_quorum_of_full_disks_rejects_writes)
+TEST(F7_quorum_of_full_disks_rejects_writes)
 {
     struct fixture f;
     size_t leader;
@@ -374,7 +371,6 @@ START_TEST(F7_quorum_of_full_disks_rejects_writes)
     disk_clear(dir_of(&f, (leader + 2) % 3));
     fixture_release(&f);
 }
-END_TEST
 
 /* The file grows until there is no room left, also not for a reserve. */
 static void grow_without_end(struct fixture *f, size_t i, const char *name)
@@ -405,7 +401,7 @@ static void wait_for_reserve(struct fixture *f, size_t i)
 }
 
 /* The process died of a snapshot that met the end of the disk. */
-START_TEST(F7_start_on_a_full_disk_deletes_partial_snapshots)
+TEST(F7_start_on_a_full_disk_deletes_partial_snapshots, .runs = 2)
 {
     static const char *const left[] = {"snapshot/outgoing.db",
                                        "snapshot/incoming.db"};
@@ -422,7 +418,6 @@ START_TEST(F7_start_on_a_full_disk_deletes_partial_snapshots)
     assert_all_there(&f, 1, 0);
     fixture_release(&f);
 }
-END_TEST
 
 /* Delete the first n keys, and compact. */
 static void free_pages(struct fixture *f, unsigned n)
@@ -450,7 +445,7 @@ static void free_pages(struct fixture *f, unsigned n)
 }
 
 /* state.db has 40 MB, of which 22 MB are in use. A copy needs 64 MiB more. */
-START_TEST(F7_free_pages_are_returned_to_make_room_for_a_snapshot)
+TEST(F7_free_pages_are_returned_to_make_room_for_a_snapshot)
 {
     struct fixture f;
 
@@ -467,21 +462,8 @@ START_TEST(F7_free_pages_are_returned_to_make_room_for_a_snapshot)
     assert_all_there(&f, 2, f.n - 1);
     fixture_release(&f);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *s = suite_create("full disks");
-    TCase *tc = tcase_create("full disks");
-
-    tcase_add_test(tc, F7_leader_with_a_full_disk_transfers_leadership);
-    tcase_add_test(tc, F7_full_disks_reject_growing_writes_and_recover);
-    tcase_add_loop_test(tc, F7_disks_filled_by_writes_keep_acknowledged_data, 0,
-                        2);
-    tcase_add_test(tc, F7_quorum_of_full_disks_rejects_writes);
-    tcase_add_loop_test(tc, F7_start_on_a_full_disk_deletes_partial_snapshots,
-                        0, 2);
-    tcase_add_test(tc, F7_free_pages_are_returned_to_make_room_for_a_snapshot);
-    suite_add_tcase(s, tc);
-    return program_run(s);
+    return program_run(NULL, NULL);
 }

@@ -66,7 +66,7 @@ static void wait_for_log(struct cluster *c, const char *text)
     }
 }
 
-START_TEST(member_serves_while_its_state_file_is_locked)
+TEST(member_serves_while_its_state_file_is_locked)
 {
     struct cluster *c = up();
     sqlite3 *shell = open_shell(c, "state.db");
@@ -88,7 +88,6 @@ START_TEST(member_serves_while_its_state_file_is_locked)
     free(holder);
     cluster_free(c);
 }
-END_TEST
 
 static const struct {
     const char *file, *sql;
@@ -99,7 +98,7 @@ static const struct {
     {"raft.db", "BEGIN; SELECT * FROM sqlite_schema"},
 };
 
-START_TEST(start_waits_for_a_locked_file)
+TEST(start_waits_for_a_locked_file, .runs = ARRAY_LENGTH(held))
 {
     struct cluster *c = up();
     sqlite3 *shell;
@@ -116,16 +115,8 @@ START_TEST(start_waits_for_a_locked_file)
     ck_assert(!cluster_log_has(c, 0, "set aside"));
     cluster_free(c);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *s = suite_create("locked_files");
-    TCase *tc = tcase_create("locked_files");
-
-    tcase_add_test(tc, member_serves_while_its_state_file_is_locked);
-    tcase_add_loop_test(tc, start_waits_for_a_locked_file, 0,
-                        ARRAY_LENGTH(held));
-    suite_add_tcase(s, tc);
-    return program_run(s);
+    return program_run(NULL, NULL);
 }

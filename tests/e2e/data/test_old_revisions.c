@@ -186,7 +186,7 @@ static void read_more(struct reader *readers, long n)
     }
 }
 
-START_TEST(old_revisions_are_equal_on_all_members)
+TEST(old_revisions_are_equal_on_all_members)
 {
     struct past p = {.cluster = up()};
     struct reader readers[READERS] = {0};
@@ -214,14 +214,8 @@ START_TEST(old_revisions_are_equal_on_all_members)
     client_free(client);
     cluster_free(p.cluster);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *s = suite_create("past");
-    TCase *tc = tcase_create("past");
-
-    tcase_add_test(tc, old_revisions_are_equal_on_all_members);
-    suite_add_tcase(s, tc);
-    return program_run(s);
+    return program_run(NULL, NULL);
 }

@@ -70,20 +70,18 @@ static void test_kills(size_t members, unsigned kills)
     cluster_free(r.cluster);
 }
 
-START_TEST(single_node_keeps_acknowledged_writes)
+TEST(single_node_keeps_acknowledged_writes)
 {
     test_kills(1, KILLS);
 }
-END_TEST
 
-START_TEST(three_nodes_killed_at_once_keep_acknowledged_writes)
+TEST(three_nodes_killed_at_once_keep_acknowledged_writes)
 {
     test_kills(3, KILLS_OF_ALL);
 }
-END_TEST
 
 /* Recovery itself is interrupted, repeatedly. */
-START_TEST(node_killed_during_a_start_starts_again)
+TEST(node_killed_during_a_start_starts_again)
 {
     struct run r = {0};
     struct random random = random_stream(7);
@@ -109,10 +107,9 @@ START_TEST(node_killed_during_a_start_starts_again)
     writers_free(w);
     cluster_free(r.cluster);
 }
-END_TEST
 
 /* An orderly end writes all that is applied; the next start has no replay. */
-START_TEST(stopped_node_exits_with_0_and_keeps_its_data)
+TEST(stopped_node_exits_with_0_and_keeps_its_data)
 {
     struct run r = {0};
     struct writers *w;
@@ -129,10 +126,9 @@ START_TEST(stopped_node_exits_with_0_and_keeps_its_data)
     writers_free(w);
     cluster_free(r.cluster);
 }
-END_TEST
 
 /* Each sync takes a while, so the write is under way when the signal comes. */
-START_TEST(pending_write_gets_a_response_before_the_server_stops)
+TEST(pending_write_gets_a_response_before_the_server_stops)
 {
     Etcdserverpb__PutRequest put = ETCDSERVERPB__PUT_REQUEST__INIT;
     struct cluster *c =
@@ -163,20 +159,8 @@ START_TEST(pending_write_gets_a_response_before_the_server_stops)
     client_free(client);
     cluster_free(c);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *s = suite_create("restart");
-    TCase *tc = tcase_create("restart");
-    TCase *stop = tcase_create("stop");
-
-    tcase_add_test(tc, single_node_keeps_acknowledged_writes);
-    tcase_add_test(tc, three_nodes_killed_at_once_keep_acknowledged_writes);
-    tcase_add_test(tc, node_killed_during_a_start_starts_again);
-    tcase_add_test(stop, stopped_node_exits_with_0_and_keeps_its_data);
-    tcase_add_test(stop, pending_write_gets_a_response_before_the_server_stops);
-    suite_add_tcase(s, tc);
-    suite_add_tcase(s, stop);
-    return program_run(s);
+    return program_run(NULL, NULL);
 }

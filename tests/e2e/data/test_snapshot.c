@@ -160,7 +160,7 @@ static size_t leave_behind(struct cluster *c)
     return follower;
 }
 
-START_TEST(D8_lagging_member_gets_a_snapshot_while_writes_continue)
+TEST(D8_lagging_member_gets_a_snapshot_while_writes_continue)
 {
     struct cluster *c = up(slow);
     size_t follower = leave_behind(c), leader = cluster_leader(c);
@@ -195,9 +195,8 @@ START_TEST(D8_lagging_member_gets_a_snapshot_while_writes_continue)
     client_free(client);
     cluster_free(c);
 }
-END_TEST
 
-START_TEST(D8_killed_receiver_resumes_the_transfer)
+TEST(D8_killed_receiver_resumes_the_transfer)
 {
     struct cluster *c = up(slow);
     size_t follower = leave_behind(c);
@@ -228,9 +227,8 @@ START_TEST(D8_killed_receiver_resumes_the_transfer)
     ck_assert_uint_ge(count_in_log(c, follower, "installed a snapshot"), 1);
     cluster_free(c);
 }
-END_TEST
 
-START_TEST(D8_new_leader_sends_the_snapshot_after_a_failover)
+TEST(D8_new_leader_sends_the_snapshot_after_a_failover)
 {
     struct cluster *c = up(slow);
     size_t follower = leave_behind(c), leader = cluster_leader(c);
@@ -243,12 +241,11 @@ START_TEST(D8_new_leader_sends_the_snapshot_after_a_failover)
     verify(c);
     cluster_free(c);
 }
-END_TEST
 
 #define KILLS 7
 
 /* At whatever moment it dies, it starts again, and ends with what all have. */
-START_TEST(D4_D7_D9_receiver_killed_at_any_time_has_the_old_or_new_state)
+TEST(D4_D7_D9_receiver_killed_at_any_time_has_the_old_or_new_state, .runs = 3)
 {
     struct cluster *c = up(fast);
     struct random random = random_stream((uint64_t)_i);
@@ -275,7 +272,6 @@ START_TEST(D4_D7_D9_receiver_killed_at_any_time_has_the_old_or_new_state)
            count_in_log(c, follower, "installed a snapshot"));
     cluster_free(c);
 }
-END_TEST
 
 static void change_state_db(struct cluster *c, size_t i, const char *sql)
 {
@@ -304,7 +300,7 @@ __attribute__((format(printf, 1, 0))) static void shell(const char *format,
  * case needs the metadata of the same moment. In every second run the snapshot
  * is of a newer term than this log.
  */
-START_TEST(D2_D7_state_ahead_of_its_log_is_a_snapshot_or_repaired)
+TEST(D2_D7_state_ahead_of_its_log_is_a_snapshot_or_repaired, .runs = 2)
 {
     struct cluster *c = up(fast);
     size_t follower = (cluster_leader(c) + 1) % 3;
@@ -351,10 +347,9 @@ START_TEST(D2_D7_state_ahead_of_its_log_is_a_snapshot_or_repaired)
     ck_assert(cluster_log_has(c, follower, "does not vote until"));
     cluster_free(c);
 }
-END_TEST
 
 /* Everything at once: many writers, members that come and go. */
-START_TEST(D6_continuous_writes_and_snapshots_lose_nothing)
+TEST(D6_continuous_writes_and_snapshots_lose_nothing)
 {
     struct run r = {0};
     struct writers *w;
@@ -391,7 +386,6 @@ START_TEST(D6_continuous_writes_and_snapshots_lose_nothing)
     writers_free(w);
     cluster_free(r.cluster);
 }
-END_TEST
 
 /* The syncs of all members but one. */
 static void set_slow(struct cluster *c, size_t but, unsigned ms)
@@ -409,7 +403,7 @@ static void set_slow(struct cluster *c, size_t but, unsigned ms)
  * meanwhile. If it were compacted above the copy, the copy would be useless,
  * and so would the next one, as long as there are writes.
  */
-START_TEST(D8_log_compaction_waits_for_a_slow_copy)
+TEST(D8_log_compaction_waits_for_a_slow_copy)
 {
     struct run r = {0};
     struct writers *w;
@@ -438,23 +432,8 @@ START_TEST(D8_log_compaction_waits_for_a_slow_copy)
     writers_free(w);
     cluster_free(r.cluster);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *s = suite_create("snapshot");
-    TCase *tc = tcase_create("snapshot");
-
-    tcase_add_test(tc, D8_lagging_member_gets_a_snapshot_while_writes_continue);
-    tcase_add_test(tc, D8_killed_receiver_resumes_the_transfer);
-    tcase_add_test(tc, D8_new_leader_sends_the_snapshot_after_a_failover);
-    tcase_add_loop_test(
-        tc, D4_D7_D9_receiver_killed_at_any_time_has_the_old_or_new_state, 0,
-        3);
-    tcase_add_loop_test(
-        tc, D2_D7_state_ahead_of_its_log_is_a_snapshot_or_repaired, 0, 2);
-    tcase_add_test(tc, D6_continuous_writes_and_snapshots_lose_nothing);
-    tcase_add_test(tc, D8_log_compaction_waits_for_a_slow_copy);
-    suite_add_tcase(s, tc);
-    return program_run(s);
+    return program_run(NULL, NULL);
 }

@@ -421,7 +421,8 @@ static void shrink(struct pair *p, struct sequence *s)
 /* Half of the sequences go to a pawld whose cache has room for no value. */
 static const char *const cache_sizes[] = {"0", "1"};
 
-START_TEST(random_requests_get_the_responses_of_etcd)
+TEST(random_requests_get_the_responses_of_etcd,
+     .runs = ARRAY_LENGTH(cache_sizes), .timeout_s = 24 * 3600)
 {
     const char *rounds = getenv("ROUNDS");
     size_t n = rounds != NULL ? (strtoul(rounds, NULL, 10) + 1) / 2 : 0;
@@ -455,16 +456,8 @@ START_TEST(random_requests_get_the_responses_of_etcd)
     pair_down(&pair);
     ck_assert_uint_eq(n_different, 0);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *s = suite_create("differential");
-    TCase *tc = tcase_create("differential");
-
-    tcase_set_timeout(tc, 0); /* scripts/run-test has one */
-    tcase_add_loop_test(tc, random_requests_get_the_responses_of_etcd, 0,
-                        ARRAY_LENGTH(cache_sizes));
-    suite_add_tcase(s, tc);
-    return program_run(s);
+    return program_run(NULL, NULL);
 }

@@ -269,7 +269,14 @@ static void move_back(struct store *s, struct cluster *c, const char *file)
     free(dir);
 }
 
-START_TEST(store_is_the_same_after_etcd_pawl_etcd)
+static size_t n_stores(void)
+{
+    const char *text = getenv("STORES");
+
+    return text != NULL ? strtoul(text, NULL, 10) : 1;
+}
+
+TEST(store_is_the_same_after_etcd_pawl_etcd, .runs = n_stores())
 {
     uint64_t seed = program_seed() + 2 * (uint64_t)_i;
     size_t kind = seed / 2 % ARRAY_LENGTH(kinds);
@@ -291,17 +298,9 @@ START_TEST(store_is_the_same_after_etcd_pawl_etcd)
     free(dir);
     free(file);
 }
-END_TEST
 
 int main(void)
 {
-    const char *stores = getenv("STORES");
-    Suite *s = suite_create("round trip");
-    TCase *tc = tcase_create("round trip");
-
     (void)program_seed(); /* one for all tests */
-    tcase_add_loop_test(tc, store_is_the_same_after_etcd_pawl_etcd, 0,
-                        stores != NULL ? (int)strtol(stores, NULL, 10) : 1);
-    suite_add_tcase(s, tc);
-    return program_run(s);
+    return program_run(NULL, NULL);
 }

@@ -115,7 +115,7 @@ static uint64_t term_now(struct cluster *c)
     return s.term;
 }
 
-START_TEST(acknowledged_writes_survive_leader_failures)
+TEST(acknowledged_writes_survive_leader_failures)
 {
     struct cluster *c = cluster_up(&(struct cluster_config){
         .n = 3, .heartbeat_ms = "30", .election_ms = "250"});
@@ -151,14 +151,8 @@ START_TEST(acknowledged_writes_survive_leader_failures)
     lock_clients_free(l);
     cluster_free(c);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *s = suite_create("chaos");
-    TCase *tc = tcase_create("chaos");
-
-    tcase_add_test(tc, acknowledged_writes_survive_leader_failures);
-    suite_add_tcase(s, tc);
-    return program_run(s);
+    return program_run(NULL, NULL);
 }

@@ -92,7 +92,7 @@ static const struct {
     {0, 3, -HOUR_S}, {1, 3, 2 * HOUR_S},
 };
 
-START_TEST(I05_wall_clock_changes_end_no_lease_and_no_term)
+TEST(I05_wall_clock_changes_end_no_lease_and_no_term)
 {
     uint64_t term = cluster_term(cluster),
              waited_ms = cluster_waited_ms(cluster);
@@ -119,11 +119,10 @@ START_TEST(I05_wall_clock_changes_end_no_lease_and_no_term)
                           0); /* it was looked at, by the log at least */
     }
 }
-END_TEST
 
 /* There is one keepalive. An hour back adds nothing, an hour forward removes
  * nothing. */
-START_TEST(I05_wall_clock_changes_extend_no_lease)
+TEST(I05_wall_clock_changes_extend_no_lease, .runs = 2)
 {
     uint64_t granted_ms = clock_boot_ms(); /* members' time: tests/clock.c */
     struct answer a;
@@ -142,16 +141,8 @@ START_TEST(I05_wall_clock_changes_extend_no_lease)
     }
     ck_assert_uint_ge(clock_boot_ms() - granted_ms, TTL_S * 1000);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *s = suite_create("clocks");
-    TCase *tc = tcase_create("clocks");
-
-    tcase_add_checked_fixture(tc, set_up, tear_down);
-    tcase_add_test(tc, I05_wall_clock_changes_end_no_lease_and_no_term);
-    tcase_add_loop_test(tc, I05_wall_clock_changes_extend_no_lease, 0, 2);
-    suite_add_tcase(s, tc);
-    return program_run(s);
+    return program_run(set_up, tear_down);
 }

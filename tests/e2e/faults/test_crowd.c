@@ -548,7 +548,8 @@ static uint64_t duration_ms(void)
     return (uint64_t)ms;
 }
 
-START_TEST(J1_locks_and_counters_stay_exact_under_faults)
+TEST(J1_locks_and_counters_stay_exact_under_faults,
+     .timeout_s = (double)(duration_ms() + 10 * PATIENCE_MS) / 1000)
 {
     size_t n_holds = 0;
 
@@ -576,15 +577,8 @@ START_TEST(J1_locks_and_counters_stay_exact_under_faults)
     cluster_free(run.cluster);
     network_free(net);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *s = suite_create("crowd");
-    TCase *tc = tcase_create("crowd");
-
-    tcase_set_timeout(tc, (double)(duration_ms() + 10 * PATIENCE_MS) / 1000);
-    tcase_add_test(tc, J1_locks_and_counters_stay_exact_under_faults);
-    suite_add_tcase(s, tc);
-    return program_run(s);
+    return program_run(NULL, NULL);
 }

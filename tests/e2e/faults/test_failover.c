@@ -57,7 +57,7 @@ static uint64_t measure(struct cluster *c, struct random *r)
     return start_us;
 }
 
-START_TEST(write_waits_for_the_new_leader_and_succeeds)
+TEST(write_waits_for_the_new_leader_and_succeeds, .runs = ARRAY_LENGTH(timings))
 {
     const struct timing *t = &timings[_i];
     struct random r = random_stream((uint64_t)_i);
@@ -82,7 +82,6 @@ START_TEST(write_waits_for_the_new_leader_and_succeeds)
     }
     cluster_free(c);
 }
-END_TEST
 
 /* ---- a rolling restart --------------------------------------------------- */
 
@@ -201,7 +200,7 @@ static struct stop stop_the_leader(struct cluster *c)
 #define STOPS 7
 
 /* Half of them may meet a disk that needs an election timeout for a vote. */
-START_TEST(leader_transfers_leadership_before_it_stops)
+TEST(leader_transfers_leadership_before_it_stops)
 {
     struct cluster *c = cluster_up(&(struct cluster_config){.n = 3});
     uint64_t us[STOPS], waited_ms = cluster_waited_ms(c);
@@ -223,10 +222,9 @@ START_TEST(leader_transfers_leadership_before_it_stops)
     cluster_assert_within(c, us[STOPS / 2] / 1000, ELECTION_MS, waited_ms);
     cluster_free(c);
 }
-END_TEST
 
 /* Two of three are left, and one of them does not answer: no reason to stay. */
-START_TEST(leader_without_a_transfer_target_stops_in_time)
+TEST(leader_without_a_transfer_target_stops_in_time)
 {
     struct cluster *c = cluster_up(&(struct cluster_config){.n = 3});
     size_t leader = cluster_leader(c);
@@ -245,10 +243,9 @@ START_TEST(leader_without_a_transfer_target_stops_in_time)
     (void)cluster_leader(c);
     cluster_free(c);
 }
-END_TEST
 
 /* Only a member that crashed, or cannot be reached, deserves a warning. */
-START_TEST(orderly_stop_is_no_lost_connection_for_the_other_members)
+TEST(orderly_stop_is_no_lost_connection_for_the_other_members)
 {
     struct cluster *c = cluster_up(&(struct cluster_config){.n = 3});
 
@@ -262,19 +259,8 @@ START_TEST(orderly_stop_is_no_lost_connection_for_the_other_members)
     }
     cluster_free(c);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *s = suite_create("failover");
-    TCase *tc = tcase_create("failover");
-
-    tcase_add_loop_test(tc, write_waits_for_the_new_leader_and_succeeds, 0,
-                        ARRAY_LENGTH(timings));
-    tcase_add_test(tc, leader_transfers_leadership_before_it_stops);
-    tcase_add_test(tc, leader_without_a_transfer_target_stops_in_time);
-    tcase_add_test(tc,
-                   orderly_stop_is_no_lost_connection_for_the_other_members);
-    suite_add_tcase(s, tc);
-    return program_run(s);
+    return program_run(NULL, NULL);
 }

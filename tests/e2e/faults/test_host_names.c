@@ -135,7 +135,8 @@ static struct cluster *up(unsigned lookup_ms)
     return c;
 }
 
-START_TEST(new_leader_is_elected_while_host_names_do_not_resolve)
+TEST(new_leader_is_elected_while_host_names_do_not_resolve,
+     .runs = ARRAY_LENGTH(failures))
 {
     struct cluster *c = up(0);
     size_t leader = cluster_leader(c);
@@ -147,10 +148,10 @@ START_TEST(new_leader_is_elected_while_host_names_do_not_resolve)
     cluster_settle(c);
     cluster_free(c);
 }
-END_TEST
 
 /* As after a power failure, when the name servers start last. */
-START_TEST(cluster_starts_while_host_names_do_not_resolve)
+TEST(cluster_starts_while_host_names_do_not_resolve,
+     .runs = ARRAY_LENGTH(failures))
 {
     struct cluster *c = up(0);
 
@@ -165,30 +166,17 @@ START_TEST(cluster_starts_while_host_names_do_not_resolve)
     cluster_settle(c);
     cluster_free(c);
 }
-END_TEST
 
 /* An attempt to connect has 2 s with these flags. */
-START_TEST(cluster_is_created_while_lookups_take_longer_than_an_attempt)
+TEST(cluster_is_created_while_lookups_take_longer_than_an_attempt)
 {
     struct cluster *c = up(3000);
 
     ck_assert(cluster_log_has(c, 0, "DNS") || cluster_log_has(c, 1, "DNS"));
     cluster_free(c);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *s = suite_create("names");
-    TCase *tc = tcase_create("names");
-
-    tcase_add_loop_test(tc,
-                        new_leader_is_elected_while_host_names_do_not_resolve,
-                        0, ARRAY_LENGTH(failures));
-    tcase_add_loop_test(tc, cluster_starts_while_host_names_do_not_resolve, 0,
-                        ARRAY_LENGTH(failures));
-    tcase_add_test(
-        tc, cluster_is_created_while_lookups_take_longer_than_an_attempt);
-    suite_add_tcase(s, tc);
-    return program_run(s);
+    return program_run(NULL, NULL);
 }

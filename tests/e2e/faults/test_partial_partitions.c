@@ -180,7 +180,7 @@ static void cut_all_links(void)
 
 /* All members, also the leader, have a link to one follower and to no other
  * member. Only that follower reaches a majority. */
-START_TEST(A13_quorum_loss_elects_the_member_that_reaches_a_quorum)
+TEST(A13_quorum_loss_elects_the_member_that_reaches_a_quorum, .runs = 2)
 {
     size_t leader, centre;
 
@@ -198,10 +198,9 @@ START_TEST(A13_quorum_loss_elects_the_member_that_reaches_a_quorum)
     assert_calm(centre);
     down();
 }
-END_TEST
 
 /* The same, and the leader is isolated. */
-START_TEST(A13_constrained_election_elects_the_only_possible_leader)
+TEST(A13_constrained_election_elects_the_only_possible_leader, .runs = 2)
 {
     size_t leader, centre;
     bool asked[CLUSTER_MAX];
@@ -222,11 +221,10 @@ START_TEST(A13_constrained_election_elects_the_only_possible_leader)
     assert_calm(centre);
     down();
 }
-END_TEST
 
 /* 0 - 1 - 2 - 3 - 4: three of them reach a majority, none reaches all. The old
  * leader is at an end, beside it, or in the middle. */
-START_TEST(A13_chain_of_five_elects_one_leader)
+TEST(A13_chain_of_five_elects_one_leader, .runs = 3)
 {
     size_t order[5], leader, now;
 
@@ -245,10 +243,9 @@ START_TEST(A13_chain_of_five_elects_one_leader)
     assert_calm(order[2]);
     down();
 }
-END_TEST
 
 /* The leader and a follower do not reach each other, or the two followers. */
-START_TEST(A13_three_members_with_one_dead_link_keep_a_leader)
+TEST(A13_three_members_with_one_dead_link_keep_a_leader, .runs = 2)
 {
     size_t leader, a, b, both;
 
@@ -266,11 +263,10 @@ START_TEST(A13_three_members_with_one_dead_link_keep_a_leader)
     cluster_settle(cluster);
     down();
 }
-END_TEST
 
 /* ---- A12 ----------------------------------------------------------------- */
 
-START_TEST(A12_member_returns_from_a_long_partition_without_an_election)
+TEST(A12_member_returns_from_a_long_partition_without_an_election)
 {
     size_t leader, lost;
     struct member_status before;
@@ -292,7 +288,6 @@ START_TEST(A12_member_returns_from_a_long_partition_without_an_election)
     ck_assert_uint_eq(status_of(lost).leader, before.leader);
     down();
 }
-END_TEST
 
 /* ---- A14 ----------------------------------------------------------------- */
 
@@ -306,7 +301,7 @@ static void cut_direction(size_t i, bool is_deaf)
 }
 
 /* It is deaf, or mute. */
-START_TEST(A14_leader_with_a_one_way_partition_is_replaced)
+TEST(A14_leader_with_a_one_way_partition_is_replaced, .runs = 2)
 {
     size_t leader;
     bool asked[CLUSTER_MAX];
@@ -333,9 +328,8 @@ START_TEST(A14_leader_with_a_one_way_partition_is_replaced)
     cluster_settle(cluster);
     down();
 }
-END_TEST
 
-START_TEST(A14_follower_with_a_one_way_partition_causes_no_election)
+TEST(A14_follower_with_a_one_way_partition_causes_no_election, .runs = 2)
 {
     size_t leader, other;
 
@@ -350,7 +344,6 @@ START_TEST(A14_follower_with_a_one_way_partition_causes_no_election)
     ck_assert_uint_eq(leader_as_seen_by(leader), leader);
     down();
 }
-END_TEST
 
 /* ---- clients of isolated members ----------------------------------------- */
 
@@ -409,7 +402,7 @@ static void assert_put(size_t at, const char *value)
 /* The leader and a follower are isolated. Both get requests at once, and again
  * after others have written: clients get an error in time, and no stale value.
  */
-START_TEST(A14_members_without_peers_reject_requests_in_time)
+TEST(A14_members_without_peers_reject_requests_in_time)
 {
     struct client *clients[2];
     struct call calls[4];
@@ -450,27 +443,8 @@ START_TEST(A14_members_without_peers_reject_requests_in_time)
     }
     down();
 }
-END_TEST
 
 int main(void)
 {
-    Suite *s = suite_create("partial");
-    TCase *tc = tcase_create("partial");
-
-    tcase_add_loop_test(
-        tc, A13_quorum_loss_elects_the_member_that_reaches_a_quorum, 0, 2);
-    tcase_add_loop_test(
-        tc, A13_constrained_election_elects_the_only_possible_leader, 0, 2);
-    tcase_add_loop_test(tc, A13_chain_of_five_elects_one_leader, 0, 3);
-    tcase_add_loop_test(tc, A13_three_members_with_one_dead_link_keep_a_leader,
-                        0, 2);
-    tcase_add_test(
-        tc, A12_member_returns_from_a_long_partition_without_an_election);
-    tcase_add_loop_test(tc, A14_leader_with_a_one_way_partition_is_replaced, 0,
-                        2);
-    tcase_add_loop_test(
-        tc, A14_follower_with_a_one_way_partition_causes_no_election, 0, 2);
-    tcase_add_test(tc, A14_members_without_peers_reject_requests_in_time);
-    suite_add_tcase(s, tc);
-    return program_run(s);
+    return program_run(NULL, NULL);
 }

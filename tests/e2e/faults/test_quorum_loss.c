@@ -134,7 +134,7 @@ static void assert_refuses(struct minority *m)
 
 /* Four clusters, for each call is given up only after the server's patience:
  * the leader is left, or a follower; the others are killed, or stopped. */
-START_TEST(one_of_three_members_rejects_writes_and_linearizable_reads)
+TEST(one_of_three_members_rejects_writes_and_linearizable_reads)
 {
     struct minority m[4];
 
@@ -150,10 +150,9 @@ START_TEST(one_of_three_members_rejects_writes_and_linearizable_reads)
         end(&m[i]);
     }
 }
-END_TEST
 
 /* Most clients wait for less than the server does. */
-START_TEST(read_without_a_quorum_fails_before_the_client_times_out)
+TEST(read_without_a_quorum_fails_before_the_client_times_out)
 {
     uint64_t deadline_ms = clock_ms() + PATIENCE_MS;
     struct minority m;
@@ -172,10 +171,9 @@ START_TEST(read_without_a_quorum_fails_before_the_client_times_out)
     }
     end(&m);
 }
-END_TEST
 
 /* Before it notices, too: nothing is answered on the strength of the past. */
-START_TEST(leader_without_followers_acknowledges_nothing)
+TEST(leader_without_followers_acknowledges_nothing)
 {
     struct minority m;
 
@@ -188,17 +186,8 @@ START_TEST(leader_without_followers_acknowledges_nothing)
     }
     end(&m);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *s = suite_create("minority");
-    TCase *tc = tcase_create("minority");
-
-    tcase_add_test(tc,
-                   one_of_three_members_rejects_writes_and_linearizable_reads);
-    tcase_add_test(tc, read_without_a_quorum_fails_before_the_client_times_out);
-    tcase_add_test(tc, leader_without_followers_acknowledges_nothing);
-    suite_add_tcase(s, tc);
-    return program_run(s);
+    return program_run(NULL, NULL);
 }

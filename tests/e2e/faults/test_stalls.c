@@ -120,7 +120,7 @@ static uint64_t until_replaced_ms(size_t at, const struct member_status *before)
 }
 
 /* No error, and no end either. */
-START_TEST(F8_leader_with_a_stalled_disk_is_replaced_within_the_bound)
+TEST(F8_leader_with_a_stalled_disk_is_replaced_within_the_bound)
 {
     size_t leader, other;
     struct member_status before;
@@ -154,9 +154,8 @@ START_TEST(F8_leader_with_a_stalled_disk_is_replaced_within_the_bound)
     cluster_settle(cluster);
     cluster_free(cluster);
 }
-END_TEST
 
-START_TEST(F8_B12_follower_with_a_stalled_disk_delays_no_write_and_catches_up)
+TEST(F8_B12_follower_with_a_stalled_disk_delays_no_write_and_catches_up)
 {
     size_t leader, follower;
     struct member_status before;
@@ -173,7 +172,6 @@ START_TEST(F8_B12_follower_with_a_stalled_disk_delays_no_write_and_catches_up)
     cluster_settle(cluster);
     cluster_free(cluster);
 }
-END_TEST
 
 static void stall_all(bool stalled)
 {
@@ -203,7 +201,7 @@ static void write_in_burst(size_t at, uint64_t burst_ms)
 
 /* The usual timing, for which the bound is 5 s. All disks stall at once: no
  * member has a better one. */
-START_TEST(F9_slow_disks_below_the_bound_cause_no_election)
+TEST(F9_slow_disks_below_the_bound_cause_no_election)
 {
     struct member_status before;
     size_t leader;
@@ -222,11 +220,10 @@ START_TEST(F9_slow_disks_below_the_bound_cause_no_election)
     cluster_settle(cluster);
     cluster_free(cluster);
 }
-END_TEST
 
 /* ---- processes ----------------------------------------------------------- */
 
-START_TEST(A12_paused_leader_is_replaced_and_returns_without_an_election)
+TEST(A12_paused_leader_is_replaced_and_returns_without_an_election)
 {
     size_t leader, other;
     struct member_status before;
@@ -249,9 +246,8 @@ START_TEST(A12_paused_leader_is_replaced_and_returns_without_an_election)
     cluster_settle(cluster);
     cluster_free(cluster);
 }
-END_TEST
 
-START_TEST(A12_paused_follower_returns_without_an_election)
+TEST(A12_paused_follower_returns_without_an_election)
 {
     size_t leader, other;
     struct member_status before;
@@ -267,7 +263,6 @@ START_TEST(A12_paused_follower_returns_without_an_election)
     cluster_settle(cluster);
     cluster_free(cluster);
 }
-END_TEST
 
 /* ---- floods -------------------------------------------------------------- */
 
@@ -304,7 +299,7 @@ static void *flood(void *context)
  * the leader's heartbeats, and the log to both. Without priorities the queued
  * writes would delay heartbeats by seconds.
  */
-START_TEST(B13_forwarded_writes_do_not_delay_heartbeats)
+TEST(B13_forwarded_writes_do_not_delay_heartbeats)
 {
     struct flood f = {0};
     struct network *net;
@@ -340,22 +335,8 @@ START_TEST(B13_forwarded_writes_do_not_delay_heartbeats)
     cluster_free(cluster);
     network_free(net);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *s = suite_create("stalls");
-    TCase *tc = tcase_create("stalls");
-
-    tcase_add_test(tc,
-                   F8_leader_with_a_stalled_disk_is_replaced_within_the_bound);
-    tcase_add_test(
-        tc, F8_B12_follower_with_a_stalled_disk_delays_no_write_and_catches_up);
-    tcase_add_test(tc, F9_slow_disks_below_the_bound_cause_no_election);
-    tcase_add_test(
-        tc, A12_paused_leader_is_replaced_and_returns_without_an_election);
-    tcase_add_test(tc, A12_paused_follower_returns_without_an_election);
-    tcase_add_test(tc, B13_forwarded_writes_do_not_delay_heartbeats);
-    suite_add_tcase(s, tc);
-    return program_run(s);
+    return program_run(NULL, NULL);
 }

@@ -115,10 +115,9 @@ static void show_watched(void)
     }
 }
 
-int program_run(Suite *s)
+int program_run(void (*setup)(void), void (*teardown)(void))
 {
-    SRunner *sr;
-    int failed;
+    int status;
 
     setvbuf(stdout, NULL, _IOLBF, 0);
     signal(SIGPIPE, SIG_IGN);
@@ -126,10 +125,7 @@ int program_run(Suite *s)
                    MAP_SHARED | MAP_ANONYMOUS, -1, 0);
     ASSERT(watched != MAP_FAILED);
     (void)program_seed(); /* printed before anything happens */
-    sr = srunner_create(s);
-    srunner_run_all(sr, CK_NORMAL);
+    status = suite_run(setup, teardown);
     show_watched();
-    failed = srunner_ntests_failed(sr);
-    srunner_free(sr);
-    return failed != 0;
+    return status;
 }

@@ -4,9 +4,8 @@
 #ifndef E2E_PROGRAM_H
 #define E2E_PROGRAM_H
 
-#include <check.h>
-
 #include "proto/base/base.h"
+#include "tests/suite.h"
 
 /*
  * The run's seed: SEED from the environment (0x5eed), else a random one.
@@ -23,11 +22,11 @@ struct random random_stream(uint64_t which);
 uint64_t random_below(struct random *r, uint64_t bound);
 
 /*
- * Run all; the exit status. A directory that a test watches and does not
- * unwatch before its end, however that came, is kept and the ends of its *.log
- * are printed.
+ * suite_run() for end-to-end tests. If a test ends without program_unwatch()
+ * for a directory that it watches, the directory is kept, and the last lines of
+ * its *.log files are printed.
  */
-int program_run(Suite *s);
+int program_run(void (*setup)(void), void (*teardown)(void));
 void program_watch(const char *dir);
 void program_unwatch(const char *dir);
 

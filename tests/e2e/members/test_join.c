@@ -122,7 +122,7 @@ static size_t count_in_log(struct cluster *c, size_t i, const char *text)
 }
 
 /* It has no log at all, and all others have compacted the first entries. */
-START_TEST(D8_member_that_joins_after_log_compaction_gets_a_snapshot_and_votes)
+TEST(D8_member_that_joins_after_log_compaction_gets_a_snapshot_and_votes)
 {
     struct cluster *c = up(4, 3, election_ms);
     uint64_t id;
@@ -150,7 +150,6 @@ START_TEST(D8_member_that_joins_after_log_compaction_gets_a_snapshot_and_votes)
     assert_all_there(c, 3);
     cluster_free(c);
 }
-END_TEST
 
 /* Until state.db has all that is committed, so that compaction is over. */
 static void wait_for_state(struct cluster *c, size_t i)
@@ -184,7 +183,7 @@ static void wait_for_state(struct cluster *c, size_t i)
  * Not one that was made while they were down: for an election timeout Raft
  * takes them for active, and the log is compacted meanwhile.
  */
-START_TEST(D6_one_copy_serves_two_members)
+TEST(D6_one_copy_serves_two_members)
 {
     struct cluster *c = up(5, 5, "2000");
     size_t leader, behind[2];
@@ -214,7 +213,6 @@ START_TEST(D6_one_copy_serves_two_members)
     ck_assert_uint_eq(count_in_log(c, leader, "has installed the snapshot"), 2);
     cluster_free(c);
 }
-END_TEST
 
 /* ---- founders in their first moments ------------------------------------- */
 
@@ -275,7 +273,7 @@ static bool is_known(struct cluster *c, size_t victim, uint64_t id)
 /* Wiped at whatever moment: it may have voted and acknowledged, and the others
  * may know which data it had, or not yet. What was acknowledged stays, and in
  * the end it takes part again, under its id or a new one. */
-START_TEST(F06_founding_member_wiped_after_its_first_start_rejoins)
+TEST(F06_founding_member_wiped_after_its_first_start_rejoins, .runs = 6)
 {
     /* After the first write; the first two: after the start. */
     static const uint64_t moments_ms[] = {600, 600, 5, 5, 20, 60};
@@ -316,19 +314,8 @@ START_TEST(F06_founding_member_wiped_after_its_first_start_rejoins)
     ck_assert_uint_le(count_in_log(c, victim, "rejected a connection"), 2);
     cluster_free(c);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *s = suite_create("join");
-    TCase *tc = tcase_create("join");
-
-    tcase_add_test(
-        tc,
-        D8_member_that_joins_after_log_compaction_gets_a_snapshot_and_votes);
-    tcase_add_test(tc, D6_one_copy_serves_two_members);
-    tcase_add_loop_test(
-        tc, F06_founding_member_wiped_after_its_first_start_rejoins, 0, 6);
-    suite_add_tcase(s, tc);
-    return program_run(s);
+    return program_run(NULL, NULL);
 }

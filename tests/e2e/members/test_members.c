@@ -195,7 +195,7 @@ static void assert_stays_down(struct cluster *c, size_t i)
 
 /* ---- growing and shrinking ----------------------------------------------- */
 
-START_TEST(C07_members_grow_from_one_to_five_and_shrink_under_load)
+TEST(C07_members_grow_from_one_to_five_and_shrink_under_load)
 {
     struct run r = {.cluster = up(5, 1)};
     struct writers *w = writers_new(&r, 4, 1);
@@ -227,10 +227,9 @@ START_TEST(C07_members_grow_from_one_to_five_and_shrink_under_load)
     }
     cluster_free(r.cluster);
 }
-END_TEST
 
 /* Over and over, each time back as another member. */
-START_TEST(C05_leader_is_removed_under_load)
+TEST(C05_leader_is_removed_under_load)
 {
     struct run r = {.cluster = up(3, 3)};
     struct writers *w = writers_new(&r, 4, 1);
@@ -253,9 +252,8 @@ START_TEST(C05_leader_is_removed_under_load)
     verify(&r, w);
     cluster_free(r.cluster);
 }
-END_TEST
 
-START_TEST(C06_dead_member_is_replaced_in_one_step)
+TEST(C06_dead_member_is_replaced_in_one_step)
 {
     struct cluster *c = up(4, 3);
     uint64_t dead = member_id(c, 2), id;
@@ -275,10 +273,9 @@ START_TEST(C06_dead_member_is_replaced_in_one_step)
     ck_assert_int_eq(cluster_wait_exit(c, 2), REMOVED_STATUS);
     cluster_free(c);
 }
-END_TEST
 
 /* The leader itself is replaced, while writes go on. */
-START_TEST(C06_leader_is_replaced_under_load)
+TEST(C06_leader_is_replaced_under_load)
 {
     struct run r = {.cluster = up(4, 3)};
     struct writers *w = writers_new(&r, 4, 1);
@@ -303,11 +300,10 @@ START_TEST(C06_leader_is_replaced_under_load)
     writers_free(w);
     cluster_free(r.cluster);
 }
-END_TEST
 
 /* ---- what must not cost a quorum ----------------------------------------- */
 
-START_TEST(C09_wrong_address_does_not_cost_the_quorum)
+TEST(C09_wrong_address_does_not_cost_the_quorum)
 {
     struct cluster *c = up(1, 1);
     char *nowhere = free_address();
@@ -328,9 +324,8 @@ START_TEST(C09_wrong_address_does_not_cost_the_quorum)
     free(nowhere);
     cluster_free(c);
 }
-END_TEST
 
-START_TEST(C10_learner_can_be_added_while_a_member_is_down)
+TEST(C10_learner_can_be_added_while_a_member_is_down)
 {
     struct cluster *c = up(4, 3);
     uint64_t id;
@@ -354,9 +349,8 @@ START_TEST(C10_learner_can_be_added_while_a_member_is_down)
     ck_assert(members_count(c, 0, id).has);
     cluster_free(c);
 }
-END_TEST
 
-START_TEST(C08_invalid_changes_are_rejected_as_by_etcd)
+TEST(C08_invalid_changes_are_rejected_as_by_etcd)
 {
     struct cluster *c = up(3, 1);
     uint64_t self = member_id(c, 0), id;
@@ -400,9 +394,8 @@ START_TEST(C08_invalid_changes_are_rejected_as_by_etcd)
     free(url);
     cluster_free(c);
 }
-END_TEST
 
-START_TEST(A16_learner_serves_serializable_reads_only)
+TEST(A16_learner_serves_serializable_reads_only)
 {
     struct cluster *c = up(2, 1);
     struct client *client;
@@ -443,9 +436,8 @@ START_TEST(A16_learner_serves_serializable_reads_only)
     put(c, 1, "k", "v");
     cluster_free(c);
 }
-END_TEST
 
-START_TEST(C11_member_changes_its_address)
+TEST(C11_member_changes_its_address)
 {
     struct cluster *c = up(3, 3);
     char *address = free_address();
@@ -472,11 +464,10 @@ START_TEST(C11_member_changes_its_address)
     free(url);
     cluster_free(c);
 }
-END_TEST
 
 /* Two of two: nothing is agreed on while one is stopped. What one knows of the
  * other's new address may be in its log alone. */
-START_TEST(C11_all_members_change_their_addresses_at_once)
+TEST(C11_all_members_change_their_addresses_at_once)
 {
     struct cluster *c = up(2, 2);
     char *urls[2];
@@ -509,10 +500,9 @@ START_TEST(C11_all_members_change_their_addresses_at_once)
     put(c, 1, "k", "v");
     cluster_free(c);
 }
-END_TEST
 
 /* The list still has it where it was, and its log is too old to go on with. */
-START_TEST(C11_snapshot_is_sent_to_the_new_address)
+TEST(C11_snapshot_is_sent_to_the_new_address)
 {
     static const char *const brief[] = {"--snapshot-catchup-entries", "10",
                                         "--log-level", "debug", NULL};
@@ -542,11 +532,10 @@ START_TEST(C11_snapshot_is_sent_to_the_new_address)
     free(url);
     cluster_free(c);
 }
-END_TEST
 
 /* ---- identity ------------------------------------------------------------ */
 
-START_TEST(F06_wiped_member_rejoins_as_a_learner_with_a_new_id)
+TEST(F06_wiped_member_rejoins_as_a_learner_with_a_new_id)
 {
     struct run r = {.cluster = up(3, 3)};
     struct writers *w = writers_new(&r, 4, 1);
@@ -567,7 +556,6 @@ START_TEST(F06_wiped_member_rejoins_as_a_learner_with_a_new_id)
     verify(&r, w);
     cluster_free(r.cluster);
 }
-END_TEST
 
 static void wait_for_log(struct cluster *c, size_t i, const char *text)
 {
@@ -581,7 +569,7 @@ static void wait_for_log(struct cluster *c, size_t i, const char *text)
 }
 
 /* Deployment tools rewrite them. The last list lacks this member. */
-START_TEST(initial_flags_count_only_at_the_first_start)
+TEST(initial_flags_count_only_at_the_first_start)
 {
     struct cluster *c = up(2, 2);
     uint64_t id = member_id(c, 1);
@@ -603,9 +591,8 @@ START_TEST(initial_flags_count_only_at_the_first_start)
     free(url);
     cluster_free(c);
 }
-END_TEST
 
-START_TEST(start_with_the_name_of_another_member_is_refused)
+TEST(start_with_the_name_of_another_member_is_refused)
 {
     struct cluster *c = up(3, 2);
     char *list =
@@ -632,10 +619,9 @@ START_TEST(start_with_the_name_of_another_member_is_refused)
     free(list);
     cluster_free(c);
 }
-END_TEST
 
 /* No other member is reachable, so it waits until they start. */
-START_TEST(A15_wiped_member_waits_until_peers_are_reachable)
+TEST(A15_wiped_member_waits_until_peers_are_reachable)
 {
     struct cluster *c = up(3, 3);
     uint64_t id = member_id(c, 2);
@@ -660,10 +646,9 @@ START_TEST(A15_wiped_member_waits_until_peers_are_reachable)
     assert_value(c, 2, "k", "v");
     cluster_free(c);
 }
-END_TEST
 
 /* The operator puts the old directory back while the member waits. */
-START_TEST(data_that_came_while_a_member_waited_is_not_replaced)
+TEST(data_that_came_while_a_member_waited_is_not_replaced)
 {
     struct cluster *c = up(3, 3);
     char *log = mem_printf("%s/raft.db", cluster_data_dir(c, 2));
@@ -685,11 +670,10 @@ START_TEST(data_that_came_while_a_member_waited_is_not_replaced)
     free(kept);
     cluster_free(c);
 }
-END_TEST
 
 /* ---- the ways back ------------------------------------------------------- */
 
-START_TEST(J08_member_starts_with_force_new_cluster)
+TEST(J08_member_starts_with_force_new_cluster)
 {
     struct cluster *c = up(4, 3);
     char *founders = members_list(c, 3, 0);
@@ -721,7 +705,6 @@ START_TEST(J08_member_starts_with_force_new_cluster)
     free(founders);
     cluster_free(c);
 }
-END_TEST
 
 static void restore(struct cluster *c, size_t from, size_t to, int expected)
 {
@@ -760,7 +743,7 @@ static struct cluster *with_lease_and_key(int64_t *revision, uint64_t *id)
     return c;
 }
 
-START_TEST(J07_restored_cluster_continues_above_all_old_revisions)
+TEST(J07_restored_cluster_continues_above_all_old_revisions)
 {
     int64_t revision;
     uint64_t old_cluster;
@@ -792,31 +775,8 @@ START_TEST(J07_restored_cluster_continues_above_all_old_revisions)
     members_wait(c, 1, 1);
     cluster_free(c);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *s = suite_create("members");
-    TCase *tc = tcase_create("members");
-
-    tcase_add_test(tc, C07_members_grow_from_one_to_five_and_shrink_under_load);
-    tcase_add_test(tc, C05_leader_is_removed_under_load);
-    tcase_add_test(tc, C06_dead_member_is_replaced_in_one_step);
-    tcase_add_test(tc, C06_leader_is_replaced_under_load);
-    tcase_add_test(tc, C09_wrong_address_does_not_cost_the_quorum);
-    tcase_add_test(tc, C10_learner_can_be_added_while_a_member_is_down);
-    tcase_add_test(tc, C08_invalid_changes_are_rejected_as_by_etcd);
-    tcase_add_test(tc, A16_learner_serves_serializable_reads_only);
-    tcase_add_test(tc, C11_member_changes_its_address);
-    tcase_add_test(tc, C11_all_members_change_their_addresses_at_once);
-    tcase_add_test(tc, C11_snapshot_is_sent_to_the_new_address);
-    tcase_add_test(tc, F06_wiped_member_rejoins_as_a_learner_with_a_new_id);
-    tcase_add_test(tc, initial_flags_count_only_at_the_first_start);
-    tcase_add_test(tc, start_with_the_name_of_another_member_is_refused);
-    tcase_add_test(tc, A15_wiped_member_waits_until_peers_are_reachable);
-    tcase_add_test(tc, data_that_came_while_a_member_waited_is_not_replaced);
-    tcase_add_test(tc, J08_member_starts_with_force_new_cluster);
-    tcase_add_test(tc, J07_restored_cluster_continues_above_all_old_revisions);
-    suite_add_tcase(s, tc);
-    return program_run(s);
+    return program_run(NULL, NULL);
 }

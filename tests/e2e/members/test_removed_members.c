@@ -102,7 +102,7 @@ static void assert_stays_down(struct cluster *c, size_t i)
 
 /* ---- away ---------------------------------------------------------------- */
 
-START_TEST(C11_learner_removed_while_down_stops)
+TEST(C11_learner_removed_while_down_stops)
 {
     struct cluster *c = up(3, 2);
     uint64_t id = member_add(c, 0, 2, true);
@@ -116,10 +116,9 @@ START_TEST(C11_learner_removed_while_down_stops)
     assert_stays_down(c, 2);
     cluster_free(c);
 }
-END_TEST
 
 /* It is not restarted, so it goes by the leader that it had. */
-START_TEST(C11_learner_removed_while_suspended_stops)
+TEST(C11_learner_removed_while_suspended_stops)
 {
     struct cluster *c = up(3, 2);
     uint64_t id = member_add(c, 0, 2, true);
@@ -140,10 +139,9 @@ START_TEST(C11_learner_removed_while_suspended_stops)
     assert_stays_down(c, 2);
     cluster_free(c);
 }
-END_TEST
 
 /* All of its former peers are gone. Others are where these were. */
-START_TEST(C11_removed_member_learns_of_it_from_an_unknown_member)
+TEST(C11_removed_member_learns_of_it_from_an_unknown_member)
 {
     struct cluster *c = up(4, 4);
     uint64_t id = member_id(c, 3);
@@ -162,7 +160,6 @@ START_TEST(C11_removed_member_learns_of_it_from_an_unknown_member)
     assert_stays_down(c, 3);
     cluster_free(c);
 }
-END_TEST
 
 /* ---- before it got anything ---------------------------------------------- */
 
@@ -178,7 +175,7 @@ static void join_unheard(struct cluster *c, size_t i)
     free(elsewhere);
 }
 
-START_TEST(C11_member_removed_before_its_first_entry_stops)
+TEST(C11_member_removed_before_its_first_entry_stops, .runs = 2)
 {
     struct cluster *c = up(2, 1);
     uint64_t id = member_add(c, 0, 1, _i != 0);
@@ -190,9 +187,8 @@ START_TEST(C11_member_removed_before_its_first_entry_stops)
     assert_stays_down(c, 1);
     cluster_free(c);
 }
-END_TEST
 
-START_TEST(C11_member_removed_while_down_before_its_first_entry_stops)
+TEST(C11_member_removed_while_down_before_its_first_entry_stops, .runs = 2)
 {
     struct cluster *c = up(2, 1);
     uint64_t id = member_add(c, 0, 1, _i != 0);
@@ -206,10 +202,9 @@ START_TEST(C11_member_removed_while_down_before_its_first_entry_stops)
     assert_stays_down(c, 1);
     cluster_free(c);
 }
-END_TEST
 
 /* It goes on where it was, although its key is known by now. */
-START_TEST(C11_member_without_entries_resumes_its_join)
+TEST(C11_member_without_entries_resumes_its_join)
 {
     struct cluster *c = up(2, 1);
     uint64_t id = member_add(c, 0, 1, false);
@@ -222,13 +217,12 @@ START_TEST(C11_member_without_entries_resumes_its_join)
     members_wait(c, 0, 2);
     cluster_free(c);
 }
-END_TEST
 
 /* ---- without data -------------------------------------------------------- */
 
 /* No log is created, so each start asks. With the same flags it becomes the
  * new member at its address, once there is one. */
-START_TEST(A15_removed_member_without_data_stops)
+TEST(A15_removed_member_without_data_stops)
 {
     struct cluster *c = up(3, 3);
     uint64_t id = member_id(c, 2);
@@ -246,12 +240,11 @@ START_TEST(A15_removed_member_without_data_stops)
     members_wait(c, 0, 3);
     cluster_free(c);
 }
-END_TEST
 
 /* ---- members that were not removed --------------------------------------- */
 
 /* An operator's mistake with one member must not stop a majority that works. */
-START_TEST(C11_forced_new_cluster_does_not_stop_the_quorum)
+TEST(C11_forced_new_cluster_does_not_stop_the_quorum)
 {
     struct cluster *c = up(3, 3);
     char *founders = members_list(c, 3, 0);
@@ -274,23 +267,8 @@ START_TEST(C11_forced_new_cluster_does_not_stop_the_quorum)
     free(founders);
     cluster_free(c);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *s = suite_create("removed");
-    TCase *tc = tcase_create("removed");
-
-    tcase_add_test(tc, C11_learner_removed_while_down_stops);
-    tcase_add_test(tc, C11_learner_removed_while_suspended_stops);
-    tcase_add_test(tc, C11_removed_member_learns_of_it_from_an_unknown_member);
-    tcase_add_loop_test(tc, C11_member_removed_before_its_first_entry_stops, 0,
-                        2);
-    tcase_add_loop_test(
-        tc, C11_member_removed_while_down_before_its_first_entry_stops, 0, 2);
-    tcase_add_test(tc, C11_member_without_entries_resumes_its_join);
-    tcase_add_test(tc, A15_removed_member_without_data_stops);
-    tcase_add_test(tc, C11_forced_new_cluster_does_not_stop_the_quorum);
-    suite_add_tcase(s, tc);
-    return program_run(s);
+    return program_run(NULL, NULL);
 }

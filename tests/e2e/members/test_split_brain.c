@@ -101,7 +101,7 @@ static void assert_founders_stop(size_t n_founders)
 }
 
 /* _i: the number of founding members. The only other member has no leader. */
-START_TEST(F06_wiped_founding_members_without_data_stop)
+TEST(F06_wiped_founding_members_without_data_stop, .first = 1, .runs = 2)
 {
     size_t n_founders = (size_t)_i;
 
@@ -114,10 +114,10 @@ START_TEST(F06_wiped_founding_members_without_data_stop)
     assert_founders_stop(n_founders);
     cluster_free(c);
 }
-END_TEST
 
 /* A member that was forgotten must not stop a cluster that is in use. */
-START_TEST(F06_wiped_founding_members_with_data_stop_only_for_a_quorum)
+TEST(F06_wiped_founding_members_with_data_stop_only_for_a_quorum, .first = 1,
+     .runs = 2)
 {
     size_t n_founders = (size_t)_i;
 
@@ -137,7 +137,6 @@ START_TEST(F06_wiped_founding_members_with_data_stop_only_for_a_quorum)
     put(n_founders);
     cluster_free(c);
 }
-END_TEST
 
 static void copy_directory(const char *from, const char *to)
 {
@@ -147,7 +146,7 @@ static void copy_directory(const char *from, const char *to)
 }
 
 /* _i: with a secret. */
-START_TEST(F06_founding_member_that_was_set_back_stops)
+TEST(F06_founding_member_that_was_set_back_stops, .runs = 2)
 {
     char *image;
 
@@ -168,11 +167,10 @@ START_TEST(F06_founding_member_that_was_set_back_stops)
     free(image);
     cluster_free(c);
 }
-END_TEST
 
 /* The old members call it, and it has their flags; but the operator has decided
  * that it is the cluster now. */
-START_TEST(J08_forced_member_is_not_stopped_by_its_old_cluster)
+TEST(J08_forced_member_is_not_stopped_by_its_old_cluster)
 {
     const char *forced[] = {NULL, NULL, "--force-new-cluster", NULL};
 
@@ -193,11 +191,10 @@ START_TEST(J08_forced_member_is_not_stopped_by_its_old_cluster)
     put(0);
     cluster_free(c);
 }
-END_TEST
 
 /* The other founding members still have a quorum, as when an operator tries a
  * recovery on a copy. The forced member calls them for a short time. */
-START_TEST(J08_forced_member_does_not_stop_its_old_cluster)
+TEST(J08_forced_member_does_not_stop_its_old_cluster)
 {
     const char *forced[] = {NULL, NULL, "--force-new-cluster", NULL};
 
@@ -220,19 +217,8 @@ START_TEST(J08_forced_member_does_not_stop_its_old_cluster)
     }
     cluster_free(c);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *s = suite_create("split brain");
-    TCase *tc = tcase_create("split brain");
-
-    tcase_add_loop_test(tc, F06_wiped_founding_members_without_data_stop, 1, 3);
-    tcase_add_loop_test(
-        tc, F06_wiped_founding_members_with_data_stop_only_for_a_quorum, 1, 3);
-    tcase_add_loop_test(tc, F06_founding_member_that_was_set_back_stops, 0, 2);
-    tcase_add_test(tc, J08_forced_member_is_not_stopped_by_its_old_cluster);
-    tcase_add_test(tc, J08_forced_member_does_not_stop_its_old_cluster);
-    suite_add_tcase(s, tc);
-    return program_run(s);
+    return program_run(NULL, NULL);
 }

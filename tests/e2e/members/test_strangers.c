@@ -244,7 +244,7 @@ static void put(struct cluster *c, size_t i)
     client_free(client);
 }
 
-START_TEST(strangers_are_rejected_by_every_method)
+TEST(strangers_are_rejected_by_every_method)
 {
     struct cluster *c = cluster_up(&(struct cluster_config){.n = 3});
     size_t leader = cluster_leader(c), other = (leader + 1) % 3;
@@ -264,10 +264,9 @@ START_TEST(strangers_are_rejected_by_every_method)
     }
     cluster_free(c);
 }
-END_TEST
 
 /* The place is free, but the attacker is not at that address. */
-START_TEST(place_of_a_member_that_is_down_cannot_be_taken)
+TEST(place_of_a_member_that_is_down_cannot_be_taken)
 {
     struct cluster *c = cluster_up(&(struct cluster_config){.n = 3});
     size_t leader = cluster_leader(c), other = (leader + 1) % 3;
@@ -282,9 +281,8 @@ START_TEST(place_of_a_member_that_is_down_cannot_be_taken)
     put(c, other);
     cluster_free(c);
 }
-END_TEST
 
-START_TEST(key_at_the_address_of_a_member_counts_for_no_other_member)
+TEST(key_at_the_address_of_a_member_counts_for_no_other_member)
 {
     struct cluster *c = cluster_up(&(struct cluster_config){.n = 3});
     struct ids ids = find_ids(c, 2, 0);
@@ -298,9 +296,8 @@ START_TEST(key_at_the_address_of_a_member_counts_for_no_other_member)
                short_pause());
     cluster_free(c);
 }
-END_TEST
 
-START_TEST(rejected_request_for_entries_is_logged)
+TEST(rejected_request_for_entries_is_logged)
 {
     struct cluster *c = cluster_up(&(struct cluster_config){.n = 1});
     struct ids ids = find_ids(c, 0, 0);
@@ -318,7 +315,6 @@ START_TEST(rejected_request_for_entries_is_logged)
     wait_until(cluster_log_has(c, 0, "(member bad,"), short_pause());
     cluster_free(c);
 }
-END_TEST
 
 /* ---- a second cluster ---------------------------------------------------- */
 
@@ -345,7 +341,7 @@ static enum status call_as_member(struct cluster *c, uint64_t cluster,
 }
 
 /* Its peer port is not on loopback. */
-START_TEST(F06_stranger_stops_only_a_founding_member_without_data)
+TEST(F06_stranger_stops_only_a_founding_member_without_data)
 {
     /* With these it waits for longer than the test runs. */
     static const char *const slow[] = {"--election-timeout", "50000", NULL};
@@ -379,10 +375,9 @@ START_TEST(F06_stranger_stops_only_a_founding_member_without_data)
     cluster_free(c);
     network_free(net);
 }
-END_TEST
 
 /* They have the cookie, and after a restore the key that signs tokens. */
-START_TEST(stranger_does_not_get_the_founding_entries)
+TEST(stranger_does_not_get_the_founding_entries)
 {
     struct cluster *c = cluster_up(&(struct cluster_config){.n = 1});
     Pawl__Peer__V1__IdentifyRequest rq = PAWL__PEER__V1__IDENTIFY_REQUEST__INIT;
@@ -395,11 +390,10 @@ START_TEST(stranger_does_not_get_the_founding_entries)
     ck_assert_uint_eq(r.n_founding, 0);
     cluster_free(c);
 }
-END_TEST
 
 /* ---- limits -------------------------------------------------------------- */
 
-START_TEST(large_message_of_a_stranger_is_refused_and_logged)
+TEST(large_message_of_a_stranger_is_refused_and_logged)
 {
     static char url[1 << 20];
     char *urls = memset(url, 'x', sizeof(url) - 1);
@@ -415,22 +409,8 @@ START_TEST(large_message_of_a_stranger_is_refused_and_logged)
     wait_until(cluster_log_has(c, 0, "larger than max"), short_pause());
     cluster_free(c);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *s = suite_create("strangers");
-    TCase *tc = tcase_create("strangers");
-
-    tcase_add_checked_fixture(tc, setup, teardown);
-    tcase_add_test(tc, strangers_are_rejected_by_every_method);
-    tcase_add_test(tc, place_of_a_member_that_is_down_cannot_be_taken);
-    tcase_add_test(tc,
-                   key_at_the_address_of_a_member_counts_for_no_other_member);
-    tcase_add_test(tc, rejected_request_for_entries_is_logged);
-    tcase_add_test(tc, F06_stranger_stops_only_a_founding_member_without_data);
-    tcase_add_test(tc, large_message_of_a_stranger_is_refused_and_logged);
-    tcase_add_test(tc, stranger_does_not_get_the_founding_entries);
-    suite_add_tcase(s, tc);
-    return program_run(s);
+    return program_run(setup, teardown);
 }

@@ -1,7 +1,6 @@
 /*
  * test_arena.c - memory for one request.
  */
-#include <check.h>
 #include <stdalign.h>
 #include <stdint.h>
 #include <stdlib.h>
@@ -24,7 +23,7 @@ static void teardown(void)
     arena_release(&a);
 }
 
-START_TEST(memory_is_zeroed_aligned_and_disjoint)
+TEST(memory_is_zeroed_aligned_and_disjoint)
 {
     unsigned char *last = NULL;
 
@@ -42,9 +41,8 @@ START_TEST(memory_is_zeroed_aligned_and_disjoint)
         last = p;
     }
 }
-END_TEST
 
-START_TEST(memory_after_reset_is_zeroed_again)
+TEST(memory_after_reset_is_zeroed_again)
 {
     for (int i = 0; i < 3; i++) {
         unsigned char *p = arena_alloc(&a, 1000);
@@ -56,9 +54,8 @@ START_TEST(memory_after_reset_is_zeroed_again)
         arena_reset(&a);
     }
 }
-END_TEST
 
-START_TEST(large_blocks_are_freed_at_reset)
+TEST(large_blocks_are_freed_at_reset)
 {
     unsigned char *p = arena_alloc(&a, 10 << 20);
 
@@ -68,9 +65,8 @@ START_TEST(large_blocks_are_freed_at_reset)
     p = arena_alloc(&a, 100);
     memset(p, 1, 100);
 }
-END_TEST
 
-START_TEST(small_blocks_continue_after_a_large_one)
+TEST(small_blocks_continue_after_a_large_one)
 {
     unsigned char *first = arena_alloc(&a, 16), *large, *next;
 
@@ -80,9 +76,8 @@ START_TEST(small_blocks_continue_after_a_large_one)
     ck_assert_ptr_ne(first, next);
     ck_assert_uint_eq(next[0], 0);
 }
-END_TEST
 
-START_TEST(copy_and_printf)
+TEST(copy_and_printf)
 {
     char *s;
 
@@ -93,9 +88,8 @@ START_TEST(copy_and_printf)
     s = arena_printf(&a, "%05000d", 7);
     ck_assert_uint_eq(strlen(s), 5000);
 }
-END_TEST
 
-START_TEST(messages_are_unpacked_into_the_arena)
+TEST(messages_are_unpacked_into_the_arena)
 {
     Etcdserverpb__PutRequest put = ETCDSERVERPB__PUT_REQUEST__INIT, *got;
     uint8_t packed[64];
@@ -116,9 +110,8 @@ START_TEST(messages_are_unpacked_into_the_arena)
         }
     }
 }
-END_TEST
 
-START_TEST(allocator_stops_at_its_limit)
+TEST(allocator_stops_at_its_limit)
 {
     Etcdserverpb__TxnRequest *txn;
     uint8_t *packed = malloc(200000);
@@ -141,21 +134,8 @@ START_TEST(allocator_stops_at_its_limit)
         &etcdserverpb__txn_request__descriptor, &a.allocator, 200000, packed));
     free(packed);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *s = suite_create("arena");
-    TCase *tc = tcase_create("arena");
-
-    tcase_add_checked_fixture(tc, setup, teardown);
-    tcase_add_test(tc, memory_is_zeroed_aligned_and_disjoint);
-    tcase_add_test(tc, memory_after_reset_is_zeroed_again);
-    tcase_add_test(tc, large_blocks_are_freed_at_reset);
-    tcase_add_test(tc, small_blocks_continue_after_a_large_one);
-    tcase_add_test(tc, copy_and_printf);
-    tcase_add_test(tc, messages_are_unpacked_into_the_arena);
-    tcase_add_test(tc, allocator_stops_at_its_limit);
-    suite_add_tcase(s, tc);
-    return suite_main(s);
+    return suite_run(setup, teardown);
 }

@@ -1,7 +1,6 @@
 /*
  * test_base.c - memory, slices, buffers, clocks.
  */
-#include <check.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -13,7 +12,7 @@ static struct slice text_of(const char *s)
     return (struct slice){(const uint8_t *)s, strlen(s)};
 }
 
-START_TEST(slices_have_the_order_of_keys)
+TEST(slices_have_the_order_of_keys)
 {
     static const char *const rows[] = {"",   "a",    "aa",   "ab",  "b",
                                        "ba", "\x7f", "\x80", "\xff"};
@@ -29,9 +28,8 @@ START_TEST(slices_have_the_order_of_keys)
         }
     }
 }
-END_TEST
 
-START_TEST(zero_bytes_count)
+TEST(zero_bytes_count)
 {
     struct slice a = {(const uint8_t *)"a\0b", 3};
     struct slice b = {(const uint8_t *)"a\0c", 3};
@@ -40,9 +38,8 @@ START_TEST(zero_bytes_count)
     ck_assert(!slice_equal(a, b));
     ck_assert(slice_equal((struct slice){NULL, 0}, text_of("")));
 }
-END_TEST
 
-START_TEST(buffer_is_a_queue_of_bytes)
+TEST(buffer_is_a_queue_of_bytes)
 {
     struct buffer b = {0};
     uint8_t next_in = 0, next_out = 0;
@@ -66,9 +63,8 @@ START_TEST(buffer_is_a_queue_of_bytes)
     buffer_release(&b);
     ck_assert_ptr_null(b.data);
 }
-END_TEST
 
-START_TEST(empty_input_may_be_null)
+TEST(empty_input_may_be_null)
 {
     struct buffer b = {0};
 
@@ -79,9 +75,8 @@ START_TEST(empty_input_may_be_null)
     ck_assert_uint_ge(b.capacity, 1 << 20);
     buffer_release(&b);
 }
-END_TEST
 
-START_TEST(memory_is_zeroed_and_never_null)
+TEST(memory_is_zeroed_and_never_null)
 {
     unsigned char *p = mem_alloc(1000, 3);
 
@@ -95,9 +90,8 @@ START_TEST(memory_is_zeroed_and_never_null)
     ck_assert_ptr_nonnull(p);
     free(p);
 }
-END_TEST
 
-START_TEST(strings_are_copied)
+TEST(strings_are_copied)
 {
     char *s = mem_strdup("abc");
 
@@ -107,9 +101,8 @@ START_TEST(strings_are_copied)
     ck_assert_str_eq(s, "7-x");
     free(s);
 }
-END_TEST
 
-START_TEST(clock_does_not_run_back)
+TEST(clock_does_not_run_back)
 {
     uint64_t last = clock_us();
 
@@ -121,27 +114,13 @@ START_TEST(clock_does_not_run_back)
     }
     ck_assert_uint_le(clock_ms() - last / 1000, 1000);
 }
-END_TEST
 
-START_TEST(random_numbers_differ)
+TEST(random_numbers_differ)
 {
     ck_assert_uint_ne(random_u64(), random_u64());
 }
-END_TEST
 
 int main(void)
 {
-    Suite *s = suite_create("base");
-    TCase *tc = tcase_create("base");
-
-    tcase_add_test(tc, slices_have_the_order_of_keys);
-    tcase_add_test(tc, zero_bytes_count);
-    tcase_add_test(tc, buffer_is_a_queue_of_bytes);
-    tcase_add_test(tc, empty_input_may_be_null);
-    tcase_add_test(tc, memory_is_zeroed_and_never_null);
-    tcase_add_test(tc, strings_are_copied);
-    tcase_add_test(tc, clock_does_not_run_back);
-    tcase_add_test(tc, random_numbers_differ);
-    suite_add_tcase(s, tc);
-    return suite_main(s);
+    return suite_run(NULL, NULL);
 }

@@ -3,8 +3,6 @@
  */
 #include "proto/base/budget.h"
 
-#include <check.h>
-
 #include "proto/base/base.h"
 #include "tests/suite.h"
 
@@ -40,7 +38,8 @@ static const struct {
     {3, 10, 40000}, {10, 1, 14000}, {ADDRESSES_MAX, 10, 0},
 };
 
-START_TEST(J5_greedy_clients_leave_memory_for_another_one)
+TEST(J5_greedy_clients_leave_memory_for_another_one,
+     .runs = ARRAY_LENGTH(greedy))
 {
     static struct budget connections[ADDRESSES_MAX][100];
     struct budget other = {.parent = &addresses[ADDRESSES_MAX]};
@@ -57,9 +56,8 @@ START_TEST(J5_greedy_clients_leave_memory_for_another_one)
     ck_assert(budget_allows(&other, BUDGET_OWN_BYTES));
     ck_assert_uint_ge(budget_room(&other), greedy[_i].left_kib << 10);
 }
-END_TEST
 
-START_TEST(little_memory_is_always_allowed)
+TEST(little_memory_is_always_allowed)
 {
     struct budget connection = {.parent = &addresses[0]};
 
@@ -69,9 +67,8 @@ START_TEST(little_memory_is_always_allowed)
     ck_assert(budget_allows(&connection, BUDGET_OWN_BYTES));
     ck_assert(!budget_allows(&connection, BUDGET_OWN_BYTES + 1));
 }
-END_TEST
 
-START_TEST(each_level_counts_those_below_it)
+TEST(each_level_counts_those_below_it)
 {
     struct budget connections[2] = {{.parent = &addresses[0]},
                                     {.parent = &addresses[0]}};
@@ -89,17 +86,8 @@ START_TEST(each_level_counts_those_below_it)
     budget_subtract(&connections[0], 5);
     ck_assert_uint_eq(whole.used, 10);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *s = suite_create("budget");
-    TCase *tc = tcase_create("budget");
-
-    tcase_add_loop_test(tc, J5_greedy_clients_leave_memory_for_another_one, 0,
-                        ARRAY_LENGTH(greedy));
-    tcase_add_test(tc, little_memory_is_always_allowed);
-    tcase_add_test(tc, each_level_counts_those_below_it);
-    suite_add_tcase(s, tc);
-    return suite_main(s);
+    return suite_run(NULL, NULL);
 }

@@ -1,7 +1,6 @@
 /*
  * test_names.c - the last known addresses of host names.
  */
-#include <check.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -21,7 +20,7 @@ static void teardown(void)
     dns_cache_free(cache);
 }
 
-START_TEST(newest_addresses_replace_older_ones)
+TEST(newest_addresses_replace_older_ones)
 {
     uint64_t version = dns_cache_version(cache);
 
@@ -34,9 +33,8 @@ START_TEST(newest_addresses_replace_older_ones)
     dns_cache_set(cache, "a:1", "10.0.0.2:1 [fd00::2]:1");
     ck_assert_uint_eq(dns_cache_version(cache), version);
 }
-END_TEST
 
-START_TEST(name_that_was_set_longest_ago_is_dropped)
+TEST(name_that_was_set_longest_ago_is_dropped)
 {
     char name[16];
 
@@ -49,9 +47,8 @@ START_TEST(name_that_was_set_longest_ago_is_dropped)
     ck_assert_ptr_null(dns_cache_find(cache, "n1:1"));
     ck_assert_ptr_nonnull(dns_cache_find(cache, "n2:1"));
 }
-END_TEST
 
-START_TEST(formatted_cache_is_parsed)
+TEST(formatted_cache_is_parsed)
 {
     struct dns_cache *copy = dns_cache_new();
     char *text, *again;
@@ -67,9 +64,8 @@ START_TEST(formatted_cache_is_parsed)
     free(again);
     dns_cache_free(copy);
 }
-END_TEST
 
-START_TEST(malformed_lines_are_skipped)
+TEST(malformed_lines_are_skipped)
 {
     char *text;
 
@@ -78,18 +74,8 @@ START_TEST(malformed_lines_are_skipped)
     ck_assert_str_eq(text, "b:1 10.0.0.2:1\nc:1 10.0\n");
     free(text);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *s = suite_create("dns_cache");
-    TCase *tc = tcase_create("dns_cache");
-
-    tcase_add_checked_fixture(tc, setup, teardown);
-    tcase_add_test(tc, newest_addresses_replace_older_ones);
-    tcase_add_test(tc, name_that_was_set_longest_ago_is_dropped);
-    tcase_add_test(tc, formatted_cache_is_parsed);
-    tcase_add_test(tc, malformed_lines_are_skipped);
-    suite_add_tcase(s, tc);
-    return suite_main(s);
+    return suite_run(setup, teardown);
 }

@@ -2,7 +2,6 @@
  * test_net.c - how addresses are printed.
  */
 #include <arpa/inet.h>
-#include <check.h>
 #include <netinet/in.h>
 
 #include "proto/base/net.h"
@@ -13,7 +12,8 @@ static const char *const rows[][2] = {
     {"::ffff:10.0.0.7", "10.0.0.7:2379"}, /* a client with IPv4 */
 };
 
-START_TEST(address_of_a_client_is_printed_as_its_user_knows_it)
+TEST(address_of_a_client_is_printed_as_its_user_knows_it,
+     .runs = ARRAY_LENGTH(rows))
 {
     struct sockaddr_in6 address = {
         .sin6_family = AF_INET6,
@@ -25,9 +25,8 @@ START_TEST(address_of_a_client_is_printed_as_its_user_knows_it)
     net_format(text, (const struct sockaddr *)&address);
     ck_assert_str_eq(text, rows[_i][1]);
 }
-END_TEST
 
-START_TEST(only_loopback_addresses_are_loopback)
+TEST(only_loopback_addresses_are_loopback)
 {
     ck_assert(net_is_loopback("127.1.2.3:1"));
     ck_assert(net_is_loopback("[::1]:1"));
@@ -37,16 +36,8 @@ START_TEST(only_loopback_addresses_are_loopback)
     ck_assert(!net_is_loopback("[::]:1"));
     ck_assert(!net_is_loopback(":1"));
 }
-END_TEST
 
 int main(void)
 {
-    Suite *s = suite_create("net");
-    TCase *tc = tcase_create("net");
-
-    tcase_add_loop_test(tc, address_of_a_client_is_printed_as_its_user_knows_it,
-                        0, ARRAY_LENGTH(rows));
-    tcase_add_test(tc, only_loopback_addresses_are_loopback);
-    suite_add_tcase(s, tc);
-    return suite_main(s);
+    return suite_run(NULL, NULL);
 }

@@ -1,7 +1,6 @@
 /*
  * test_outfile.c - output files. Regular ones with and without O_TMPFILE.
  */
-#include <check.h>
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -81,7 +80,7 @@ static mode_t mode_of(const char *path)
 }
 
 /* So a process that is killed leaves nothing. */
-START_TEST(file_has_no_name_until_it_is_complete)
+TEST(file_has_no_name_until_it_is_complete, .runs = 2)
 {
     struct outfile f;
     struct dirent **names;
@@ -98,9 +97,8 @@ START_TEST(file_has_no_name_until_it_is_complete)
     free(names);
     outfile_close(&f);
 }
-END_TEST
 
-START_TEST(replaced_file_keeps_its_permissions_and_symbolic_links)
+TEST(replaced_file_keeps_its_permissions_and_symbolic_links, .runs = 2)
 {
     has_tmpfile = _i;
     ck_assert_int_eq(symlink("file", "link"), 0);
@@ -113,9 +111,8 @@ START_TEST(replaced_file_keeps_its_permissions_and_symbolic_links)
     ck_assert_uint_eq(mode_of("file"), S_IFREG | 0660);
     assert_reads(open("file", O_RDONLY), "new");
 }
-END_TEST
 
-START_TEST(created_file_replaces_none)
+TEST(created_file_replaces_none, .runs = 2)
 {
     struct outfile f;
 
@@ -129,10 +126,9 @@ START_TEST(created_file_replaces_none)
     ck_assert_int_eq(errno, EEXIST);
     assert_reads(open("file", O_RDONLY), "old");
 }
-END_TEST
 
 /* As on a full disk: the first write() is short, the next one fails. */
-START_TEST(failed_write_keeps_the_old_file)
+TEST(failed_write_keeps_the_old_file, .runs = 2)
 {
     struct rlimit before, small;
     bool saved;
@@ -151,9 +147,8 @@ START_TEST(failed_write_keeps_the_old_file)
     ck_assert_int_eq(error, EFBIG);
     assert_reads(open("file", O_RDONLY), "old");
 }
-END_TEST
 
-START_TEST(pipe_is_written_and_not_replaced)
+TEST(pipe_is_written_and_not_replaced)
 {
     int reader;
 
@@ -163,10 +158,9 @@ START_TEST(pipe_is_written_and_not_replaced)
     assert_reads(reader, "data");
     ck_assert(S_ISFIFO(mode_of("file")));
 }
-END_TEST
 
 /* As after >>. */
-START_TEST(standard_output_is_continued)
+TEST(standard_output_is_continued)
 {
     int out = dup(STDOUT_FILENO), fd;
 
@@ -179,9 +173,8 @@ START_TEST(standard_output_is_continued)
     close(fd);
     assert_reads(open("file", O_RDONLY), "123");
 }
-END_TEST
 
-START_TEST(directory_is_refused_before_anything_is_written)
+TEST(directory_is_refused_before_anything_is_written)
 {
     struct outfile f;
 
@@ -189,22 +182,8 @@ START_TEST(directory_is_refused_before_anything_is_written)
     outfile_close(&f);
     ck_assert_int_eq(errno, EISDIR);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *s = suite_create("outfile");
-    TCase *tc = tcase_create("outfile");
-
-    tcase_add_checked_fixture(tc, setup, teardown);
-    tcase_add_loop_test(tc, file_has_no_name_until_it_is_complete, 0, 2);
-    tcase_add_loop_test(
-        tc, replaced_file_keeps_its_permissions_and_symbolic_links, 0, 2);
-    tcase_add_loop_test(tc, created_file_replaces_none, 0, 2);
-    tcase_add_loop_test(tc, failed_write_keeps_the_old_file, 0, 2);
-    tcase_add_test(tc, pipe_is_written_and_not_replaced);
-    tcase_add_test(tc, standard_output_is_continued);
-    tcase_add_test(tc, directory_is_refused_before_anything_is_written);
-    suite_add_tcase(s, tc);
-    return suite_main(s);
+    return suite_run(setup, teardown);
 }

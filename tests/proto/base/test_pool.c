@@ -1,7 +1,6 @@
 /*
  * test_pool.c - blocks come back whole, and their contents stay apart.
  */
-#include <check.h>
 #include <stdalign.h>
 #include <stdint.h>
 #include <stdlib.h>
@@ -23,7 +22,7 @@ static void teardown(void)
     pool_trim(&pool);
 }
 
-START_TEST(blocks_do_not_overlap)
+TEST(blocks_do_not_overlap)
 {
     enum { N = 1500 };
     static unsigned char *blocks[N];
@@ -46,9 +45,8 @@ START_TEST(blocks_do_not_overlap)
         }
     }
 }
-END_TEST
 
-START_TEST(growing_keeps_the_contents)
+TEST(growing_keeps_the_contents)
 {
     unsigned char *p = pool_realloc(&pool, NULL, 1);
 
@@ -65,9 +63,8 @@ START_TEST(growing_keeps_the_contents)
     pool_free(&pool, p);
     pool_free(&pool, NULL);
 }
-END_TEST
 
-START_TEST(freed_block_is_used_again)
+TEST(freed_block_is_used_again)
 {
     void *first = pool_alloc(&pool, 100);
 
@@ -77,9 +74,8 @@ START_TEST(freed_block_is_used_again)
         pool_free(&pool, first);
     }
 }
-END_TEST
 
-START_TEST(kept_blocks_are_bounded)
+TEST(kept_blocks_are_bounded)
 {
     enum { N = 6000 };
     static void *blocks[N];
@@ -92,9 +88,8 @@ START_TEST(kept_blocks_are_bounded)
     }
     ck_assert_uint_le(pool.n_free[2], 4096);
 }
-END_TEST
 
-START_TEST(trimmed_pool_keeps_nothing)
+TEST(trimmed_pool_keeps_nothing)
 {
     void *used = pool_alloc(&pool, 100);
 
@@ -106,19 +101,8 @@ START_TEST(trimmed_pool_keeps_nothing)
     }
     pool_free(&pool, used);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *s = suite_create("pool");
-    TCase *tc = tcase_create("pool");
-
-    tcase_add_checked_fixture(tc, setup, teardown);
-    tcase_add_test(tc, blocks_do_not_overlap);
-    tcase_add_test(tc, growing_keeps_the_contents);
-    tcase_add_test(tc, freed_block_is_used_again);
-    tcase_add_test(tc, kept_blocks_are_bounded);
-    tcase_add_test(tc, trimmed_pool_keeps_nothing);
-    suite_add_tcase(s, tc);
-    return suite_main(s);
+    return suite_run(setup, teardown);
 }

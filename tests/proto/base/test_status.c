@@ -2,7 +2,6 @@
  * test_status.c - the table of outcomes: clients compare etcd's texts byte for
  * byte and act on the codes; members compare the numbers.
  */
-#include <check.h>
 #include <string.h>
 
 #include "proto/base/base.h"
@@ -32,15 +31,14 @@ static const struct {
      "etcdserver: request timed out, possibly due to previous leader failure"},
 };
 
-START_TEST(etcd_texts_and_codes_are_exact)
+TEST(etcd_texts_and_codes_are_exact, .runs = ARRAY_LENGTH(rows))
 {
     ck_assert_int_eq((int)status_code(rows[_i].st), rows[_i].code);
     ck_assert_str_eq(status_text(rows[_i].st), rows[_i].text);
 }
-END_TEST
 
 /* Clients retry no other code. */
-START_TEST(passing_conditions_are_unavailable)
+TEST(passing_conditions_are_unavailable)
 {
     static const enum status passing[] = {ST_TOO_MANY_REQUESTS, ST_OVERLOADED,
                                           ST_NOT_CAUGHT_UP, ST_PROPOSAL_DROPPED,
@@ -50,9 +48,8 @@ START_TEST(passing_conditions_are_unavailable)
         ck_assert_int_eq(status_code(passing[i]), GRPC_UNAVAILABLE);
     }
 }
-END_TEST
 
-START_TEST(every_failure_has_a_code_and_a_text_of_its_own)
+TEST(every_failure_has_a_code_and_a_text_of_its_own)
 {
     for (int i = ST_OK + 1; i < STATUS_COUNT; i++) {
         const char *text = status_text((enum status)i);
@@ -68,10 +65,9 @@ START_TEST(every_failure_has_a_code_and_a_text_of_its_own)
         }
     }
 }
-END_TEST
 
 /* A member of another version may send them. */
-START_TEST(numbers_stay_as_they_were)
+TEST(numbers_stay_as_they_were)
 {
     ck_assert_int_eq(ST_OK, 0);
     ck_assert_int_eq(ST_NO_SPACE, 15);
@@ -79,9 +75,8 @@ START_TEST(numbers_stay_as_they_were)
     ck_assert_int_eq(ST_NOT_APPLIED, 44);
     ck_assert_int_eq(ST_RUNS_TWICE, 51);
 }
-END_TEST
 
-START_TEST(codes_have_names)
+TEST(codes_have_names)
 {
     ck_assert_str_eq(grpc_code_name(0), "OK");
     ck_assert_str_eq(grpc_code_name(4), "DEADLINE_EXCEEDED");
@@ -89,19 +84,8 @@ START_TEST(codes_have_names)
     ck_assert_str_eq(grpc_code_name(17), "UNKNOWN");
     ck_assert_str_eq(grpc_code_name(-1), "UNKNOWN");
 }
-END_TEST
 
 int main(void)
 {
-    Suite *s = suite_create("status");
-    TCase *tc = tcase_create("status");
-
-    tcase_add_loop_test(tc, etcd_texts_and_codes_are_exact, 0,
-                        (int)ARRAY_LENGTH(rows));
-    tcase_add_test(tc, every_failure_has_a_code_and_a_text_of_its_own);
-    tcase_add_test(tc, passing_conditions_are_unavailable);
-    tcase_add_test(tc, numbers_stay_as_they_were);
-    tcase_add_test(tc, codes_have_names);
-    suite_add_tcase(s, tc);
-    return suite_main(s);
+    return suite_run(NULL, NULL);
 }

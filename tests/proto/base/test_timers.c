@@ -1,7 +1,6 @@
 /*
  * test_timers.c - deadlines fire once, and not before their time.
  */
-#include <check.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -49,7 +48,7 @@ static uint32_t next_random(uint32_t *state)
     return *state;
 }
 
-START_TEST(timers_fire_once_and_not_early)
+TEST(timers_fire_once_and_not_early)
 {
     uint32_t state = 99;
     uint64_t now = clock_ms();
@@ -63,9 +62,8 @@ START_TEST(timers_fire_once_and_not_early)
     event_base_dispatch(base); /* until no timer is set */
     ck_assert_uint_eq(n_fired, N - N / 5);
 }
-END_TEST
 
-START_TEST(earlier_timer_set_later_comes_first)
+TEST(earlier_timer_set_later_comes_first)
 {
     uint64_t now = clock_ms();
 
@@ -77,9 +75,8 @@ START_TEST(earlier_timer_set_later_comes_first)
     ck_assert_ptr_eq(order[0], &all[1]);
     ck_assert_uint_lt(clock_ms(), now + 30000);
 }
-END_TEST
 
-START_TEST(cancelled_earliest_does_not_stop_the_next)
+TEST(cancelled_earliest_does_not_stop_the_next)
 {
     uint64_t now = clock_ms();
 
@@ -92,7 +89,6 @@ START_TEST(cancelled_earliest_does_not_stop_the_next)
     ck_assert_ptr_eq(order[0], &all[1]);
     ck_assert_uint_ge(clock_ms(), now + 20);
 }
-END_TEST
 
 static void set_again(struct timer *t)
 {
@@ -105,7 +101,7 @@ static void set_again(struct timer *t)
     }
 }
 
-START_TEST(timer_may_set_itself_and_cancel_others_when_it_fires)
+TEST(timer_may_set_itself_and_cancel_others_when_it_fires)
 {
     uint64_t now = clock_ms();
 
@@ -115,27 +111,15 @@ START_TEST(timer_may_set_itself_and_cancel_others_when_it_fires)
     event_base_dispatch(base); /* until no timer is set */
     ck_assert_uint_eq(n_fired, 5);
 }
-END_TEST
 
-START_TEST(timer_in_the_past_fires_at_once)
+TEST(timer_in_the_past_fires_at_once)
 {
     timer_set(base, &all[0], 0);
     event_base_loop(base, EVLOOP_ONCE);
     ck_assert_uint_eq(n_fired, 1);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *s = suite_create("timers");
-    TCase *tc = tcase_create("timers");
-
-    tcase_add_checked_fixture(tc, setup, teardown);
-    tcase_add_test(tc, timers_fire_once_and_not_early);
-    tcase_add_test(tc, earlier_timer_set_later_comes_first);
-    tcase_add_test(tc, cancelled_earliest_does_not_stop_the_next);
-    tcase_add_test(tc, timer_may_set_itself_and_cancel_others_when_it_fires);
-    tcase_add_test(tc, timer_in_the_past_fires_at_once);
-    suite_add_tcase(s, tc);
-    return suite_main(s);
+    return suite_run(setup, teardown);
 }

@@ -1,7 +1,6 @@
 /*
  * test_url.c - the forms of URL that flags take.
  */
-#include <check.h>
 #include <stdlib.h>
 
 #include "proto/base/base.h"
@@ -34,7 +33,7 @@ static const struct {
     {"http://a\x7f:1", NULL},
 };
 
-START_TEST(address_is_host_and_port)
+TEST(address_is_host_and_port, .runs = (ARRAY_LENGTH(rows)))
 {
     char *address = url_address(rows[_i].text);
 
@@ -46,9 +45,8 @@ START_TEST(address_is_host_and_port)
     }
     free(address);
 }
-END_TEST
 
-START_TEST(host_has_at_most_255_bytes)
+TEST(host_has_at_most_255_bytes, .first = 255, .runs = 2)
 {
     char *url = mem_printf("http://%0*d:1", _i, 0);
     char *address = url_address(url);
@@ -57,7 +55,6 @@ START_TEST(host_has_at_most_255_bytes)
     free(address);
     free(url);
 }
-END_TEST
 
 static const struct {
     const char *url, *path, *host;
@@ -72,7 +69,7 @@ static const struct {
     {"unixs:2379", NULL, "unixs", false}, /* a host and a port */
 };
 
-START_TEST(url_of_a_unix_socket_has_a_path_and_a_host)
+TEST(url_of_a_unix_socket_has_a_path_and_a_host, .runs = ARRAY_LENGTH(sockets))
 {
     char *host = url_host(sockets[_i].url);
 
@@ -81,9 +78,8 @@ START_TEST(url_of_a_unix_socket_has_a_path_and_a_host)
     ck_assert(url_uses_tls(sockets[_i].url) == sockets[_i].uses_tls);
     free(host);
 }
-END_TEST
 
-START_TEST(path_of_a_unix_socket_has_at_most_107_bytes)
+TEST(path_of_a_unix_socket_has_at_most_107_bytes, .first = 107, .runs = 2)
 {
     char *url = mem_printf("unix://%0*d", _i, 0);
     char *address = url_client_address(url);
@@ -92,9 +88,8 @@ START_TEST(path_of_a_unix_socket_has_at_most_107_bytes)
     free(address);
     free(url);
 }
-END_TEST
 
-START_TEST(empty_parts_of_a_list_are_left_out)
+TEST(empty_parts_of_a_list_are_left_out)
 {
     size_t n;
     char **list = url_list(",a,,bc,", &n);
@@ -106,21 +101,8 @@ START_TEST(empty_parts_of_a_list_are_left_out)
     ck_assert_ptr_null(url_list("", &n));
     ck_assert_uint_eq(n, 0);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *s = suite_create("url");
-    TCase *tc = tcase_create("url");
-
-    tcase_add_loop_test(tc, address_is_host_and_port, 0,
-                        (int)(sizeof(rows) / sizeof(rows[0])));
-    tcase_add_test(tc, empty_parts_of_a_list_are_left_out);
-    tcase_add_loop_test(tc, host_has_at_most_255_bytes, 255, 257);
-    tcase_add_loop_test(tc, url_of_a_unix_socket_has_a_path_and_a_host, 0,
-                        ARRAY_LENGTH(sockets));
-    tcase_add_loop_test(tc, path_of_a_unix_socket_has_at_most_107_bytes, 107,
-                        109);
-    suite_add_tcase(s, tc);
-    return suite_main(s);
+    return suite_run(NULL, NULL);
 }

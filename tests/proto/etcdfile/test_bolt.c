@@ -77,7 +77,8 @@ static const struct shape shapes[] = {
     {1000, 2048},
 };
 
-START_TEST(written_pairs_are_read_and_no_branch_has_one_child)
+TEST(written_pairs_are_read_and_no_branch_has_one_child,
+     .runs = ARRAY_LENGTH(shapes))
 {
     struct buffer file = write_file(shapes[_i]);
     struct shape seen = {0, shapes[_i].value_size};
@@ -99,18 +100,16 @@ START_TEST(written_pairs_are_read_and_no_branch_has_one_child)
     }
     buffer_release(&file);
 }
-END_TEST
 
-START_TEST(values_of_half_a_page_fill_the_pages)
+TEST(values_of_half_a_page_fill_the_pages)
 {
     struct buffer file = write_file((struct shape){1000, 2048});
 
     ck_assert_uint_lt(file.size, 1000 * 2048 * 11 / 10);
     buffer_release(&file);
 }
-END_TEST
 
-START_TEST(key_that_is_out_of_order_is_not_written)
+TEST(key_that_is_out_of_order_is_not_written)
 {
     struct bolt_writer *w = bolt_writer_new(buckets, 1, NULL, NULL);
     const struct slice none = {0};
@@ -121,7 +120,6 @@ START_TEST(key_that_is_out_of_order_is_not_written)
     ck_assert(!bolt_put(w, 0, key_of(1), none));
     bolt_writer_free(w);
 }
-END_TEST
 
 /* The file of four values of 16,000 bytes has these pages. */
 enum { LEAF = 2, LAST_LEAF = 11, BRANCH = 19, ROOT = 20 };
@@ -156,7 +154,7 @@ static bool accept_pair(void *context, struct slice key, struct slice value)
     return true;
 }
 
-START_TEST(damage_is_refused_with_its_reason)
+TEST(damage_is_refused_with_its_reason, .runs = ARRAY_LENGTH(damages))
 {
     struct buffer file = write_file((struct shape){4, 16000});
     struct bolt b;
@@ -168,9 +166,8 @@ START_TEST(damage_is_refused_with_its_reason)
     ck_assert_msg(strstr(b.error, damages[_i].error) != NULL, "%s", b.error);
     buffer_release(&file);
 }
-END_TEST
 
-START_TEST(file_without_its_last_page_is_refused)
+TEST(file_without_its_last_page_is_refused)
 {
     struct buffer file = write_file((struct shape){4, 16000});
     struct bolt b;
@@ -180,20 +177,8 @@ START_TEST(file_without_its_last_page_is_refused)
     ck_assert_str_eq(b.error, "it is cut off");
     buffer_release(&file);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *s = suite_create("bolt");
-    TCase *tc = tcase_create("bolt");
-
-    tcase_add_loop_test(tc, written_pairs_are_read_and_no_branch_has_one_child,
-                        0, (int)ARRAY_LENGTH(shapes));
-    tcase_add_test(tc, values_of_half_a_page_fill_the_pages);
-    tcase_add_test(tc, key_that_is_out_of_order_is_not_written);
-    tcase_add_loop_test(tc, damage_is_refused_with_its_reason, 0,
-                        (int)ARRAY_LENGTH(damages));
-    tcase_add_test(tc, file_without_its_last_page_is_refused);
-    suite_add_tcase(s, tc);
-    return suite_main(s);
+    return suite_run(NULL, NULL);
 }

@@ -1,7 +1,6 @@
 /*
  * test_grpc.c - gRPC's small encodings.
  */
-#include <check.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -48,7 +47,7 @@ static const struct {
     {"5Sm", false, 0},
 };
 
-START_TEST(timeout_is_parsed)
+TEST(timeout_is_parsed, .runs = ARRAY_LENGTH(timeouts))
 {
     uint64_t ms = 4711;
 
@@ -60,9 +59,8 @@ START_TEST(timeout_is_parsed)
         ck_assert_uint_eq(ms, 4711);
     }
 }
-END_TEST
 
-START_TEST(formatted_timeout_is_parsed)
+TEST(formatted_timeout_is_parsed, .runs = 8)
 {
     static const uint64_t rows[] = {1,
                                     999,
@@ -81,18 +79,16 @@ START_TEST(formatted_timeout_is_parsed)
     ck_assert_uint_ge(ms, rows[_i]); /* never shorter */
     ck_assert_uint_le(ms - rows[_i], rows[_i] / 10000);
 }
-END_TEST
 
-START_TEST(very_long_timeout_is_limited)
+TEST(very_long_timeout_is_limited)
 {
     char text[GRPC_TIMEOUT_BYTES];
 
     grpc_format_timeout(text, UINT64_MAX);
     ck_assert_str_eq(text, "99999999H");
 }
-END_TEST
 
-START_TEST(written_prefix_is_read)
+TEST(written_prefix_is_read, .runs = 7)
 {
     static const size_t rows[] = {0,     1,          255,       256,
                                   65536, 0x12345678, 0xffffffff};
@@ -104,16 +100,14 @@ START_TEST(written_prefix_is_read)
     ck_assert_uint_eq(flag, 0);
     ck_assert_uint_eq(n, rows[_i]);
 }
-END_TEST
 
-START_TEST(prefix_is_big_endian)
+TEST(prefix_is_big_endian)
 {
     uint8_t bytes[GRPC_PREFIX_BYTES];
 
     grpc_put_prefix(bytes, 0x01020304);
     ck_assert(memcmp(bytes, "\0\1\2\3\4", 5) == 0);
 }
-END_TEST
 
 static const struct {
     const char *plain, *encoded;
@@ -126,7 +120,7 @@ static const struct {
     {"gr\xc3\xbc\xc3\x9f", "gr%C3%BC%C3%9F"},
 };
 
-START_TEST(percent_encoding_is_reversible)
+TEST(percent_encoding_is_reversible, .runs = ARRAY_LENGTH(percents))
 {
     char out[64];
     size_t size = strlen(percents[_i].plain), n;
@@ -139,9 +133,8 @@ START_TEST(percent_encoding_is_reversible)
     out[n] = '\0';
     ck_assert_str_eq(out, percents[_i].plain);
 }
-END_TEST
 
-START_TEST(malformed_escapes_stay_unchanged)
+TEST(malformed_escapes_stay_unchanged, .runs = 8)
 {
     static const char *const rows[][2] = {
         {"%", "%"},     {"%4", "%4"},         {"%4x", "%4x"},
@@ -154,7 +147,6 @@ START_TEST(malformed_escapes_stay_unchanged)
     out[n] = '\0';
     ck_assert_str_eq(out, rows[_i][1]);
 }
-END_TEST
 
 /* The vectors of RFC 4648 §10, with and without padding. */
 static const struct {
@@ -170,7 +162,7 @@ static const struct {
     {"\xfb\xff\xfe", "+//+", "+//+"},
 };
 
-START_TEST(base64_is_reversible)
+TEST(base64_is_reversible, .runs = ARRAY_LENGTH(base64s))
 {
     char text[64];
     uint8_t raw[64];
@@ -187,10 +179,9 @@ START_TEST(base64_is_reversible)
     ck_assert_uint_eq(n, size);
     ck_assert(memcmp(raw, base64s[_i].plain, size) == 0);
 }
-END_TEST
 
 /* Clients of the JSON API send it. */
-START_TEST(base64_may_have_the_alphabet_of_urls)
+TEST(base64_may_have_the_alphabet_of_urls)
 {
     uint8_t raw[8];
     size_t n;
@@ -199,9 +190,8 @@ START_TEST(base64_may_have_the_alphabet_of_urls)
     ck_assert_uint_eq(n, 3);
     ck_assert(memcmp(raw, "\xfb\xff\xfe", 3) == 0);
 }
-END_TEST
 
-START_TEST(malformed_base64_is_rejected)
+TEST(malformed_base64_is_rejected, .runs = 15)
 {
     static const char *const rows[] = {
         "A",   "AAAAA", "!AAA",   "AA A",   "=",
@@ -212,9 +202,8 @@ START_TEST(malformed_base64_is_rejected)
 
     ck_assert(!grpc_base64_decode(raw, &n, text_of(rows[_i])));
 }
-END_TEST
 
-START_TEST(content_type_is_recognised)
+TEST(content_type_is_recognised, .runs = 9)
 {
     static const struct {
         const char *text;
@@ -229,26 +218,8 @@ START_TEST(content_type_is_recognised)
 
     ck_assert(grpc_is_content_type(text_of(rows[_i].text)) == rows[_i].good);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *s = suite_create("grpc");
-    TCase *tc = tcase_create("grpc");
-
-    tcase_add_loop_test(tc, timeout_is_parsed, 0, (int)ARRAY_LENGTH(timeouts));
-    tcase_add_loop_test(tc, formatted_timeout_is_parsed, 0, 8);
-    tcase_add_test(tc, very_long_timeout_is_limited);
-    tcase_add_loop_test(tc, written_prefix_is_read, 0, 7);
-    tcase_add_test(tc, prefix_is_big_endian);
-    tcase_add_loop_test(tc, percent_encoding_is_reversible, 0,
-                        (int)ARRAY_LENGTH(percents));
-    tcase_add_loop_test(tc, malformed_escapes_stay_unchanged, 0, 8);
-    tcase_add_loop_test(tc, base64_is_reversible, 0,
-                        (int)ARRAY_LENGTH(base64s));
-    tcase_add_test(tc, base64_may_have_the_alphabet_of_urls);
-    tcase_add_loop_test(tc, malformed_base64_is_rejected, 0, 15);
-    tcase_add_loop_test(tc, content_type_is_recognised, 0, 9);
-    suite_add_tcase(s, tc);
-    return suite_main(s);
+    return suite_run(NULL, NULL);
 }

@@ -2,7 +2,6 @@
  * test_json.c - messages from JSON and back. The expected texts are what etcd's
  * gateway accepts and writes.
  */
-#include <check.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -90,7 +89,7 @@ static const struct {
      NULL},
 };
 
-START_TEST(text_becomes_a_message_and_text_again)
+TEST(text_becomes_a_message_and_text_again, .runs = ARRAY_LENGTH(rows))
 {
     const char *out = rows[_i].out != NULL ? rows[_i].out : rows[_i].in;
 
@@ -99,9 +98,8 @@ START_TEST(text_becomes_a_message_and_text_again)
     text.size = 0;
     ck_assert_str_eq(write_text(rows[_i].type, 1), out);
 }
-END_TEST
 
-START_TEST(message_is_what_protobuf_reads)
+TEST(message_is_what_protobuf_reads)
 {
     Etcdserverpb__TxnRequest *txn;
 
@@ -117,9 +115,8 @@ START_TEST(message_is_what_protobuf_reads)
         txn->success[1]->request_txn->failure[0]->request_put->key.len, 1);
     etcdserverpb__txn_request__free_unpacked(txn, NULL);
 }
-END_TEST
 
-START_TEST(long_bytes_are_written_in_parts)
+TEST(long_bytes_are_written_in_parts)
 {
     enum { N = 400000 };
     Etcdserverpb__RangeRequest range = ETCDSERVERPB__RANGE_REQUEST__INIT;
@@ -144,7 +141,6 @@ START_TEST(long_bytes_are_written_in_parts)
     }
     free(range.key.data);
 }
-END_TEST
 
 static const struct {
     const ProtobufCMessageDescriptor *type;
@@ -173,14 +169,13 @@ static const struct {
      "exclude each other"},
 };
 
-START_TEST(wrong_text_gets_an_error)
+TEST(wrong_text_gets_an_error, .runs = ARRAY_LENGTH(errors))
 {
     ck_assert(!read_text(errors[_i].type, errors[_i].text));
     ck_assert_msg(strstr(error, errors[_i].error) != NULL, "%s", error);
 }
-END_TEST
 
-START_TEST(deeply_nested_text_gets_an_error)
+TEST(deeply_nested_text_gets_an_error)
 {
     enum { N = 100000 };
     char *deep = mem_alloc(N + 1, 1);
@@ -189,9 +184,8 @@ START_TEST(deeply_nested_text_gets_an_error)
     ck_assert(!read_text(RANGE, deep));
     free(deep);
 }
-END_TEST
 
-START_TEST(end_of_a_value_is_found_in_parts)
+TEST(end_of_a_value_is_found_in_parts)
 {
     static const char stream[] = " {\"a\":\"}\\\"{\",\"b\":[{}]}\n{}[]";
     static const size_t ends[] = {22, 25, 27};
@@ -210,9 +204,8 @@ START_TEST(end_of_a_value_is_found_in_parts)
             0);
     }
 }
-END_TEST
 
-START_TEST(single_quotes_do_not_hide_values_from_the_scan)
+TEST(single_quotes_do_not_hide_values_from_the_scan)
 {
     char body[] = "{'\"':[{},{},{}],'\"':1}";
     struct json_scan s = {0};
@@ -221,23 +214,8 @@ START_TEST(single_quotes_do_not_hide_values_from_the_scan)
     ck_assert(s.is_complete);
     ck_assert(!read_text(RANGE, body));
 }
-END_TEST
 
 int main(void)
 {
-    Suite *s = suite_create("json");
-    TCase *tc = tcase_create("json");
-
-    tcase_add_checked_fixture(tc, setup, teardown);
-    tcase_add_loop_test(tc, text_becomes_a_message_and_text_again, 0,
-                        (int)ARRAY_LENGTH(rows));
-    tcase_add_test(tc, message_is_what_protobuf_reads);
-    tcase_add_test(tc, long_bytes_are_written_in_parts);
-    tcase_add_loop_test(tc, wrong_text_gets_an_error, 0,
-                        (int)ARRAY_LENGTH(errors));
-    tcase_add_test(tc, deeply_nested_text_gets_an_error);
-    tcase_add_test(tc, end_of_a_value_is_found_in_parts);
-    tcase_add_test(tc, single_quotes_do_not_hide_values_from_the_scan);
-    suite_add_tcase(s, tc);
-    return suite_main(s);
+    return suite_run(setup, teardown);
 }

@@ -2,7 +2,6 @@
  * test_rpc_bad_input.c - whatever comes in, the server stays up, and serves
  * the next client.
  */
-#include <check.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -73,14 +72,13 @@ static const struct {
     ROW("pri * HTTP/2.0\r\n\r\nSM\r\n\r\n"),
 };
 
-START_TEST(connection_with_garbage_is_closed)
+TEST(connection_with_garbage_is_closed, .runs = ARRAY_LENGTH(garbage))
 {
     raw_write(&raw, garbage[_i].data, garbage[_i].size);
     raw_until(&raw, raw.eof);
     ck_assert_uint_eq(raw.input.size, 0);
     world_until(&w, connections_now() == 0);
 }
-END_TEST
 
 static const struct {
     const char *data;
@@ -94,7 +92,7 @@ static const struct {
     ROW("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\r"),
 };
 
-START_TEST(http1_request_gets_an_error_text)
+TEST(http1_request_gets_an_error_text, .runs = ARRAY_LENGTH(http1))
 {
     raw_write(&raw, http1[_i].data, http1[_i].size);
     raw_until(&raw, raw.eof);
@@ -103,9 +101,8 @@ START_TEST(http1_request_gets_an_error_text)
     /* We have not closed yet: the deadline does it for us. */
     world_until(&w, connections_now() == 0);
 }
-END_TEST
 
-START_TEST(http1_request_in_pieces_gets_an_error_text)
+TEST(http1_request_in_pieces_gets_an_error_text, .runs = ARRAY_LENGTH(http1))
 {
     const char *text = http1[_i].data;
 
@@ -116,9 +113,8 @@ START_TEST(http1_request_in_pieces_gets_an_error_text)
     raw_until(&raw, raw.eof);
     ck_assert(input_has("HTTP/1.1 400 Bad Request\r\n"));
 }
-END_TEST
 
-START_TEST(incomplete_preface_times_out)
+TEST(incomplete_preface_times_out, .runs = 3)
 {
     uint64_t start = clock_ms();
 
@@ -127,9 +123,8 @@ START_TEST(incomplete_preface_times_out)
     ck_assert_uint_ge(clock_ms() - start, 150);
     ck_assert_uint_eq(raw.input.size, 0);
 }
-END_TEST
 
-START_TEST(preface_in_pieces_is_accepted)
+TEST(preface_in_pieces_is_accepted)
 {
     for (size_t i = 0; i < sizeof(PREFACE) - 1; i++) {
         raw_write(&raw, &PREFACE[i], 1);
@@ -140,7 +135,6 @@ START_TEST(preface_in_pieces_is_accepted)
     ck_assert_int_eq(raw.input.data[3], 4); /* SETTINGS */
     ck_assert(!raw.eof);
 }
-END_TEST
 
 /* ---- after it ------------------------------------------------------------ */
 
@@ -168,24 +162,22 @@ static const struct {
     ROW("\0\0\1\1\0\0\0\0\1\x82\0\0\0\6\0\0\0\0\0"), /* HEADERS cut short */
 };
 
-START_TEST(forbidden_frames_end_the_connection)
+TEST(forbidden_frames_end_the_connection, .runs = ARRAY_LENGTH(frames))
 {
     raw_write(&raw, PREFACE SETTINGS, sizeof(PREFACE) - 1 + 9);
     raw_write(&raw, frames[_i].data, frames[_i].size);
     raw_until(&raw, raw.eof);
     world_until(&w, connections_now() == 0);
 }
-END_TEST
 
-START_TEST(first_frame_must_be_settings)
+TEST(first_frame_must_be_settings)
 {
     raw_write(&raw, PREFACE "\0\0\x8\6\0\0\0\0\0abcdefgh",
               sizeof(PREFACE) - 1 + 17);
     raw_until(&raw, raw.eof);
 }
-END_TEST
 
-START_TEST(unknown_frames_are_skipped)
+TEST(unknown_frames_are_skipped)
 {
     raw_write(&raw, PREFACE SETTINGS, sizeof(PREFACE) - 1 + 9);
     raw_write(&raw, "\0\0\3\xee\xff\0\0\0\1abc", 12);
@@ -193,9 +185,8 @@ START_TEST(unknown_frames_are_skipped)
     raw_until(&raw, input_has("pingping"));
     ck_assert(!raw.eof);
 }
-END_TEST
 
-START_TEST(close_inside_a_frame_frees_the_connection)
+TEST(close_inside_a_frame_frees_the_connection)
 {
     raw_write(&raw, PREFACE SETTINGS, sizeof(PREFACE) - 1 + 9);
     raw_write(&raw, "\0\1\0\1\4\0\0\0\1\x82", 10);
@@ -203,7 +194,6 @@ START_TEST(close_inside_a_frame_frees_the_connection)
     shutdown(raw.fd, SHUT_WR);
     world_until(&w, connections_now() == 0);
 }
-END_TEST
 
 #define PING "\0\0\x8\6\0\0\0\0\0pingping"
 #define RESET_OF_1 "\0\0\4\3\0\0\0\0\1\0\0\0\x8"
@@ -237,7 +227,7 @@ static void write_copies(const char *frame, size_t size, size_t n)
 
 /* gRPC's C library sends it if a deadline passes before the headers are sent.
  */
-START_TEST(reset_of_a_stream_that_was_never_opened_is_ignored)
+TEST(reset_of_a_stream_that_was_never_opened_is_ignored, .first = 1, .runs = 14)
 {
     static const char input[] =
         CHAT_ON_1 "\0\0\4\3\0\0\0\0\3\0\0\0\x8" RESET_OF_1;
@@ -253,7 +243,6 @@ START_TEST(reset_of_a_stream_that_was_never_opened_is_ignored)
     ck_assert(answers_ping());
     ck_assert_int_eq(w.n_closed, 1); /* the other reset is not ignored */
 }
-END_TEST
 
 static bool has_goaway(void)
 {
@@ -269,7 +258,7 @@ static bool has_goaway(void)
 }
 
 /* A client may cancel all its calls at once, but not go on like that. */
-START_TEST(flood_of_resets_closes_the_connection)
+TEST(flood_of_resets_closes_the_connection)
 {
     write_literal(PREFACE SETTINGS CHAT_ON_1);
     write_copies(RESET_OF_1, 13, 2 * 65536);
@@ -280,13 +269,12 @@ START_TEST(flood_of_resets_closes_the_connection)
     }
     ck_assert(!answers_ping());
 }
-END_TEST
 
 #define GOAWAY "\0\0\x8\7\0\0\0\0\0\0\0\0\0\0\0\0\0"
 
 /* Node's gRPC library closes a connection with a GOAWAY that overtakes its last
  * request. The input is written in pieces, and in the last run all at once. */
-START_TEST(request_after_the_goaway_of_the_client_is_served)
+TEST(request_after_the_goaway_of_the_client_is_served, .first = 1, .runs = 10)
 {
     static const char input[] =
         GOAWAY CHAT_ON_1 "\0\0\x0b\0\1\0\0\0\1\0\0\0\0\6\x0a\4last";
@@ -303,12 +291,11 @@ START_TEST(request_after_the_goaway_of_the_client_is_served)
     raw_until(&raw, raw.eof || input_has("last"));
     ck_assert(input_has("last"));
 }
-END_TEST
 
 /* This frame is cheap for its sender, but nghttp2 visits all streams for it. */
 static const char new_window[] = "\0\0\6\4\0\0\0\0\0\0\4\0\1\0\0";
 
-START_TEST(burst_of_costly_frames_closes_the_connection)
+TEST(burst_of_costly_frames_closes_the_connection)
 {
     write_literal(PREFACE SETTINGS CHAT_ON_1);
     write_copies(new_window, sizeof(new_window) - 1, 3);
@@ -316,10 +303,9 @@ START_TEST(burst_of_costly_frames_closes_the_connection)
     write_copies(new_window, sizeof(new_window) - 1, 20);
     ck_assert(!answers_ping());
 }
-END_TEST
 
 /* gRPC clients adjust their windows for as long as they are connected. */
-START_TEST(settings_that_wait_for_their_acknowledgement_have_no_limit)
+TEST(settings_that_wait_for_their_acknowledgement_have_no_limit)
 {
     write_literal(PREFACE);
     for (int i = 0; i < 30; i++) {
@@ -327,27 +313,24 @@ START_TEST(settings_that_wait_for_their_acknowledgement_have_no_limit)
         ck_assert(answers_ping());
     }
 }
-END_TEST
 
 /* A PRIORITY frame could move all streams in a tree. With such a tree, a stream
  * that depends on itself would be an error. */
-START_TEST(priorities_are_ignored)
+TEST(priorities_are_ignored)
 {
     write_literal(PREFACE SETTINGS CHAT_ON_1 "\0\0\5\2\0\0\0\0\1\x80\0\0\1\xf");
     ck_assert(answers_ping());
 }
-END_TEST
 
-START_TEST(flood_of_continuations_closes_the_connection)
+TEST(flood_of_continuations_closes_the_connection)
 {
     write_literal(PREFACE SETTINGS "\0\0\1\1\0\0\0\0\1\x83");
     write_copies("\0\0\0\x9\0\0\0\0\1", 9, 100);
     write_literal("\0\0\0\x9\4\0\0\0\1");
     ck_assert(!answers_ping());
 }
-END_TEST
 
-START_TEST(flood_of_settings_closes_the_connection)
+TEST(flood_of_settings_closes_the_connection)
 {
     raw_write(&raw, PREFACE, sizeof(PREFACE) - 1);
     /* The answers are not read, so they pile up. */
@@ -359,7 +342,6 @@ START_TEST(flood_of_settings_closes_the_connection)
     }
     ck_assert(raw.eof);
 }
-END_TEST
 
 /* A fixed sequence of numbers, so that a failure comes again. */
 static uint32_t next_random(uint32_t *state)
@@ -370,7 +352,7 @@ static uint32_t next_random(uint32_t *state)
     return *state;
 }
 
-START_TEST(server_survives_random_frames)
+TEST(server_survives_random_frames, .runs = 8)
 {
     uint32_t state = 0x9e3779b9u * (uint32_t)(_i + 1);
     uint8_t frame[9 + 64];
@@ -392,9 +374,8 @@ START_TEST(server_survives_random_frames)
     }
     ck_assert(raw.eof); /* none of these is a conversation */
 }
-END_TEST
 
-START_TEST(server_survives_random_bytes)
+TEST(server_survives_random_bytes, .runs = 16)
 {
     uint32_t state = 0x85ebca6bu * (uint32_t)(_i + 1);
     uint8_t bytes[4096];
@@ -408,9 +389,8 @@ START_TEST(server_survives_random_bytes)
     raw_write(&raw, bytes, sizeof(bytes));
     raw_until(&raw, raw.eof);
 }
-END_TEST
 
-START_TEST(deeply_nested_messages_are_rejected)
+TEST(deeply_nested_messages_are_rejected)
 {
     enum { DEPTH = 100000 };
     struct buffer b = {0};
@@ -452,9 +432,8 @@ START_TEST(deeply_nested_messages_are_rejected)
     buffer_release(&b);
     free(message);
 }
-END_TEST
 
-START_TEST(lost_peer_leaves_no_memory)
+TEST(lost_peer_leaves_no_memory)
 {
     struct buffer b = {0};
 
@@ -470,9 +449,8 @@ START_TEST(lost_peer_leaves_no_memory)
     world_until(&w, connections_now() == 0);
     buffer_release(&b);
 }
-END_TEST
 
-START_TEST(half_open_connections_do_not_block_others)
+TEST(half_open_connections_do_not_block_others)
 {
     enum { N = 100 };
     struct raw *many = mem_alloc(N, sizeof(*many));
@@ -488,43 +466,8 @@ START_TEST(half_open_connections_do_not_block_others)
     }
     free(many);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *s = suite_create("rpc_bad_input");
-    TCase *tc = tcase_create("rpc_bad_input");
-
-    tcase_add_checked_fixture(tc, setup, teardown);
-    tcase_add_loop_test(tc, connection_with_garbage_is_closed, 0,
-                        (int)ARRAY_LENGTH(garbage));
-    tcase_add_loop_test(tc, http1_request_gets_an_error_text, 0,
-                        (int)ARRAY_LENGTH(http1));
-    tcase_add_loop_test(tc, http1_request_in_pieces_gets_an_error_text, 0,
-                        (int)ARRAY_LENGTH(http1));
-    tcase_add_loop_test(tc, incomplete_preface_times_out, 0, 3);
-    tcase_add_test(tc, preface_in_pieces_is_accepted);
-    tcase_add_loop_test(tc, forbidden_frames_end_the_connection, 0,
-                        (int)ARRAY_LENGTH(frames));
-    tcase_add_test(tc, first_frame_must_be_settings);
-    tcase_add_test(tc, unknown_frames_are_skipped);
-    tcase_add_test(tc, close_inside_a_frame_frees_the_connection);
-    tcase_add_loop_test(tc, reset_of_a_stream_that_was_never_opened_is_ignored,
-                        1, 15);
-    tcase_add_test(tc, flood_of_resets_closes_the_connection);
-    tcase_add_loop_test(tc, request_after_the_goaway_of_the_client_is_served, 1,
-                        11);
-    tcase_add_test(tc, burst_of_costly_frames_closes_the_connection);
-    tcase_add_test(tc,
-                   settings_that_wait_for_their_acknowledgement_have_no_limit);
-    tcase_add_test(tc, priorities_are_ignored);
-    tcase_add_test(tc, flood_of_continuations_closes_the_connection);
-    tcase_add_test(tc, flood_of_settings_closes_the_connection);
-    tcase_add_loop_test(tc, server_survives_random_frames, 0, 8);
-    tcase_add_loop_test(tc, server_survives_random_bytes, 0, 16);
-    tcase_add_test(tc, deeply_nested_messages_are_rejected);
-    tcase_add_test(tc, lost_peer_leaves_no_memory);
-    tcase_add_test(tc, half_open_connections_do_not_block_others);
-    suite_add_tcase(s, tc);
-    return suite_main(s);
+    return suite_run(setup, teardown);
 }

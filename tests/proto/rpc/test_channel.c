@@ -3,7 +3,6 @@
  * what the caller is told, above all whether a retry is safe.
  */
 #include <arpa/inet.h>
-#include <check.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <netinet/in.h>
@@ -129,7 +128,7 @@ static void wait_all(int n)
 
 /* ---- whether a retry is safe --------------------------------------------- */
 
-START_TEST(goaway_tells_which_calls_were_not_processed)
+TEST(goaway_tells_which_calls_were_not_processed)
 {
     for (int i = 0; i < 3; i++) {
         start(i, 0);
@@ -150,9 +149,8 @@ START_TEST(goaway_tells_which_calls_were_not_processed)
     }
     ck_assert_int_eq(w.n_down, 1); /* once: at the GOAWAY */
 }
-END_TEST
 
-START_TEST(calls_after_goaway_use_a_new_connection)
+TEST(calls_after_goaway_use_a_new_connection)
 {
     int old;
 
@@ -173,9 +171,8 @@ START_TEST(calls_after_goaway_use_a_new_connection)
     ck_assert(!results[1].closed);
     ck_assert(rpc_channel_is_up(w.channel)); /* the new one is not touched */
 }
-END_TEST
 
-START_TEST(waiting_calls_move_to_a_new_connection_after_goaway)
+TEST(waiting_calls_move_to_a_new_connection_after_goaway)
 {
     /* One stream at a time: the second call waits in the channel. */
     start(0, 0);
@@ -191,9 +188,8 @@ START_TEST(waiting_calls_move_to_a_new_connection_after_goaway)
     ck_assert(results[0].closed);
     ck_assert(!results[1].closed);
 }
-END_TEST
 
-START_TEST(waiting_calls_are_sent_when_the_stream_limit_rises)
+TEST(waiting_calls_are_sent_when_the_stream_limit_rises)
 {
     start(0, 0);
     start(1, 0);
@@ -205,7 +201,6 @@ START_TEST(waiting_calls_are_sent_when_the_stream_limit_rises)
     world_until(&w, has_received(0, 3));
     ck_assert_int_eq(w.n_up, 1);
 }
-END_TEST
 
 static const struct {
     uint8_t error;
@@ -222,7 +217,7 @@ static const struct {
     {0xc, GRPC_INTERNAL, true},
 };
 
-START_TEST(reset_has_its_code)
+TEST(reset_has_its_code, .runs = ARRAY_LENGTH(resets))
 {
     uint8_t frame[] = {0, 0, 4, 3, 0, 0, 0, 0, 1, 0, 0, 0, resets[_i].error};
 
@@ -234,9 +229,8 @@ START_TEST(reset_has_its_code)
     ck_assert_int_eq(results[0].maybe_processed, resets[_i].maybe_processed);
     ck_assert(rpc_channel_is_up(w.channel));
 }
-END_TEST
 
-START_TEST(connection_lost_after_the_request_is_maybe_processed)
+TEST(connection_lost_after_the_request_is_maybe_processed)
 {
     start(0, 0);
     meet(1);
@@ -246,9 +240,8 @@ START_TEST(connection_lost_after_the_request_is_maybe_processed)
     ck_assert_int_eq(results[0].code, GRPC_UNAVAILABLE);
     ck_assert(results[0].maybe_processed);
 }
-END_TEST
 
-START_TEST(connection_lost_before_the_request_was_not_processed)
+TEST(connection_lost_before_the_request_was_not_processed)
 {
     start(0, 0);
     world_until(&w, try_accept());
@@ -258,18 +251,16 @@ START_TEST(connection_lost_before_the_request_was_not_processed)
     ck_assert_int_eq(results[0].code, GRPC_UNAVAILABLE);
     ck_assert(!results[0].maybe_processed);
 }
-END_TEST
 
-START_TEST(deadline_before_the_request_was_sent_is_not_processed)
+TEST(deadline_before_the_request_was_sent_is_not_processed)
 {
     start(0, 30);
     wait_all(1); /* there are no SETTINGS */
     ck_assert_int_eq(results[0].code, GRPC_DEADLINE_EXCEEDED);
     ck_assert(!results[0].maybe_processed);
 }
-END_TEST
 
-START_TEST(lost_connection_is_not_opened_again_by_itself)
+TEST(lost_connection_is_not_opened_again_by_itself)
 {
     start(0, 0);
     meet(1);
@@ -281,7 +272,6 @@ START_TEST(lost_connection_is_not_opened_again_by_itself)
     ck_assert(!try_accept());
     ck_assert_int_eq(w.n_down, 1);
 }
-END_TEST
 
 /* ---- servers that are none ----------------------------------------------- */
 
@@ -300,7 +290,8 @@ static const struct {
     ROW("\0\0\x8\7\0\0\0\0\0\0\0\0\1\0\0\0\0"), /* GOAWAY before SETTINGS */
 };
 
-START_TEST(calls_to_a_server_without_http2_are_not_processed)
+TEST(calls_to_a_server_without_http2_are_not_processed,
+     .runs = ARRAY_LENGTH(strangers))
 {
     start(0, 0);
     world_until(&w, try_accept());
@@ -310,9 +301,8 @@ START_TEST(calls_to_a_server_without_http2_are_not_processed)
     ck_assert(!results[0].maybe_processed);
     ck_assert_int_eq(w.n_up, 0);
 }
-END_TEST
 
-START_TEST(unresponsive_server_times_out)
+TEST(unresponsive_server_times_out)
 {
     struct rpc_channel_config config = {.address = w.address,
                                         .connect_timeout_ms = 50};
@@ -329,7 +319,6 @@ START_TEST(unresponsive_server_times_out)
     rpc_channel_free(w.channel);
     w.channel = other;
 }
-END_TEST
 
 /* Fields of a header block, as literals. */
 static void put_field(struct buffer *b, const char *name, const char *value)
@@ -372,7 +361,7 @@ static const struct {
      ""},
 };
 
-START_TEST(response_without_a_message_has_its_status)
+TEST(response_without_a_message_has_its_status, .runs = ARRAY_LENGTH(answers))
 {
     struct buffer block = {0};
     uint8_t head[] = {0, 0, 0, 1, 5, 0, 0, 0, 1}; /* END_HEADERS, END_STREAM */
@@ -391,7 +380,6 @@ START_TEST(response_without_a_message_has_its_status)
     ck_assert(results[0].maybe_processed);
     buffer_release(&block);
 }
-END_TEST
 
 /* Stream 3 gets its answer after stream 1 got a wrong one. */
 static void check_other_answer(void)
@@ -410,7 +398,7 @@ static void check_other_answer(void)
     buffer_release(&block);
 }
 
-START_TEST(response_with_large_headers_ends_only_its_call)
+TEST(response_with_large_headers_ends_only_its_call)
 {
     static uint8_t block[120000];
     uint8_t frame[9 + 10000];
@@ -436,9 +424,8 @@ START_TEST(response_with_large_headers_ends_only_its_call)
     ck_assert_ptr_nonnull(strstr(results[0].text, " vs. 65536 bytes)"));
     check_other_answer();
 }
-END_TEST
 
-START_TEST(response_that_is_not_grpc_ends_only_its_call)
+TEST(response_that_is_not_grpc_ends_only_its_call)
 {
     start(0, 0);
     start(1, 0);
@@ -450,9 +437,8 @@ START_TEST(response_that_is_not_grpc_ends_only_its_call)
     ck_assert_int_eq((int)results[0].code, GRPC_UNKNOWN);
     check_other_answer();
 }
-END_TEST
 
-START_TEST(truncated_response_is_an_error)
+TEST(truncated_response_is_an_error)
 {
     struct buffer block = {0};
     uint8_t head[] = {0, 0, 0, 1, 4, 0, 0, 0, 1};
@@ -478,9 +464,8 @@ START_TEST(truncated_response_is_an_error)
     ck_assert_int_eq(results[0].n_messages, 0);
     buffer_release(&block);
 }
-END_TEST
 
-START_TEST(client_sends_goaway_after_a_protocol_error)
+TEST(client_sends_goaway_after_a_protocol_error)
 {
     start(0, 0);
     meet(1);
@@ -491,9 +476,8 @@ START_TEST(client_sends_goaway_after_a_protocol_error)
     ck_assert(results[0].maybe_processed);
     world_until(&w, has_received(7, 0)); /* GOAWAY */
 }
-END_TEST
 
-START_TEST(dead_server_is_detected_by_pings)
+TEST(dead_server_is_detected_by_pings)
 {
     struct rpc_channel_config config = {.address = w.address,
                                         .connect_timeout_ms = 5000};
@@ -511,9 +495,8 @@ START_TEST(dead_server_is_detected_by_pings)
     rpc_channel_free(w.channel);
     w.channel = other;
 }
-END_TEST
 
-START_TEST(server_is_pinged_only_during_calls)
+TEST(server_is_pinged_only_during_calls)
 {
     struct rpc_channel_config config = {.address = w.address,
                                         .connect_timeout_ms = 5000};
@@ -539,10 +522,9 @@ START_TEST(server_is_pinged_only_during_calls)
     rpc_channel_free(w.channel);
     w.channel = other;
 }
-END_TEST
 
 /* It may have died during a rest, and a call waits no longer for that. */
-START_TEST(first_call_after_an_idle_time_sends_a_ping)
+TEST(first_call_after_an_idle_time_sends_a_ping)
 {
     struct rpc_channel_config config = {.address = w.address,
                                         .connect_timeout_ms = 5000};
@@ -568,9 +550,8 @@ START_TEST(first_call_after_an_idle_time_sends_a_ping)
     rpc_channel_free(w.channel);
     w.channel = other;
 }
-END_TEST
 
-START_TEST(request_has_the_headers_of_grpc)
+TEST(request_has_the_headers_of_grpc)
 {
     /* Indexed and literal fields as nghttp2 writes them hold these words. */
     start(0, 60000);
@@ -579,36 +560,8 @@ START_TEST(request_has_the_headers_of_grpc)
     ck_assert(has_received(4, 0)); /* SETTINGS */
     ck_assert(has_received(1, 1)); /* HEADERS */
 }
-END_TEST
 
 int main(void)
 {
-    Suite *s = suite_create("rpc_channel");
-    TCase *tc = tcase_create("rpc_channel");
-
-    tcase_add_checked_fixture(tc, setup, teardown);
-    tcase_add_test(tc, goaway_tells_which_calls_were_not_processed);
-    tcase_add_test(tc, calls_after_goaway_use_a_new_connection);
-    tcase_add_test(tc, waiting_calls_move_to_a_new_connection_after_goaway);
-    tcase_add_test(tc, waiting_calls_are_sent_when_the_stream_limit_rises);
-    tcase_add_loop_test(tc, reset_has_its_code, 0, (int)ARRAY_LENGTH(resets));
-    tcase_add_test(tc, connection_lost_after_the_request_is_maybe_processed);
-    tcase_add_test(tc, connection_lost_before_the_request_was_not_processed);
-    tcase_add_test(tc, deadline_before_the_request_was_sent_is_not_processed);
-    tcase_add_test(tc, lost_connection_is_not_opened_again_by_itself);
-    tcase_add_loop_test(tc, calls_to_a_server_without_http2_are_not_processed,
-                        0, (int)ARRAY_LENGTH(strangers));
-    tcase_add_test(tc, unresponsive_server_times_out);
-    tcase_add_loop_test(tc, response_without_a_message_has_its_status, 0,
-                        (int)ARRAY_LENGTH(answers));
-    tcase_add_test(tc, response_with_large_headers_ends_only_its_call);
-    tcase_add_test(tc, response_that_is_not_grpc_ends_only_its_call);
-    tcase_add_test(tc, truncated_response_is_an_error);
-    tcase_add_test(tc, client_sends_goaway_after_a_protocol_error);
-    tcase_add_test(tc, dead_server_is_detected_by_pings);
-    tcase_add_test(tc, server_is_pinged_only_during_calls);
-    tcase_add_test(tc, first_call_after_an_idle_time_sends_a_ping);
-    tcase_add_test(tc, request_has_the_headers_of_grpc);
-    suite_add_tcase(s, tc);
-    return suite_main(s);
+    return suite_run(setup, teardown);
 }

@@ -4,7 +4,6 @@
 #include "proto/rpc/clients.h"
 
 #include <arpa/inet.h>
-#include <check.h>
 #include <netinet/in.h>
 #include <string.h>
 
@@ -70,7 +69,7 @@ static const struct {
     {"1 2 4 5 ", 3, -2, false}, /* any */
 };
 
-START_TEST(address_with_most_connections_makes_room)
+TEST(address_with_most_connections_makes_room, .runs = ARRAY_LENGTH(rows))
 {
     const char *at = rows[_i].connections;
     struct client_link *chosen;
@@ -91,9 +90,8 @@ START_TEST(address_with_most_connections_makes_room)
     }
     ck_assert_int_eq(own, rows[_i].own);
 }
-END_TEST
 
-START_TEST(connection_is_idle_since_its_last_call)
+TEST(connection_is_idle_since_its_last_call)
 {
     for (size_t i = 0; i < 3; i++) {
         clients_add(&cs, &links[i], from(1));
@@ -102,9 +100,8 @@ START_TEST(connection_is_idle_since_its_last_call)
     clients_set_idle(&links[0], true);
     ck_assert_ptr_eq(clients_longest_idle(&cs), &links[1]);
 }
-END_TEST
 
-START_TEST(largest_client_is_returned)
+TEST(largest_client_is_returned)
 {
     struct sockaddr_in6 in6 = {.sin6_family = AF_INET6,
                                .sin6_addr = IN6ADDR_LOOPBACK_INIT};
@@ -118,7 +115,6 @@ START_TEST(largest_client_is_returned)
     ck_assert_uint_eq(clients_largest(&cs, name), 2);
     ck_assert_str_eq(name, "::1");
 }
-END_TEST
 
 /* ---- users --------------------------------------------------------------- */
 
@@ -132,7 +128,7 @@ static struct budget *add_busy(int i, int host, const char *user)
     return links[i].memory;
 }
 
-START_TEST(user_gets_one_share_of_memory_for_all_its_addresses)
+TEST(user_gets_one_share_of_memory_for_all_its_addresses)
 {
     for (int i = 0; i < 7; i++) {
         struct budget *b = add_busy(i, 1 + i, "anna");
@@ -145,9 +141,8 @@ START_TEST(user_gets_one_share_of_memory_for_all_its_addresses)
     ck_assert_str_eq(name, "user anna at 127.0.0.1");
     ck_assert_uint_ge(budget_room(add_busy(7, 1, "rita")), memory.max / 16);
 }
-END_TEST
 
-START_TEST(memory_that_outlives_a_connection_counts_for_its_client)
+TEST(memory_that_outlives_a_connection_counts_for_its_client, .runs = 2)
 {
     const char *user = _i == 0 ? NULL : "anna";
     struct budget *left = add_busy(0, 1, user);
@@ -159,9 +154,8 @@ START_TEST(memory_that_outlives_a_connection_counts_for_its_client)
     budget_subtract(left, 100);
     ck_assert_uint_eq(memory.used, 0);
 }
-END_TEST
 
-START_TEST(memory_of_a_connection_counts_for_its_last_user)
+TEST(memory_of_a_connection_counts_for_its_last_user)
 {
     budget_add(add_busy(0, 1, "anna"), 100);
     budget_add(add_busy(1, 1, "anna"), 5);
@@ -171,9 +165,8 @@ START_TEST(memory_of_a_connection_counts_for_its_last_user)
     ck_assert_str_eq(name, "user a?b?c? at 127.0.0.1");
     ck_assert_uint_eq(memory.used, 105);
 }
-END_TEST
 
-START_TEST(user_with_most_connections_makes_room)
+TEST(user_with_most_connections_makes_room)
 {
     bool own;
 
@@ -188,23 +181,8 @@ START_TEST(user_with_most_connections_makes_room)
     ck_assert_uint_eq(clients_largest(&cs, name), 5);
     ck_assert_str_eq(name, "user anna at 127.0.0.3");
 }
-END_TEST
 
 int main(void)
 {
-    Suite *s = suite_create("clients");
-    TCase *tc = tcase_create("clients");
-
-    tcase_add_checked_fixture(tc, setup, teardown);
-    tcase_add_loop_test(tc, address_with_most_connections_makes_room, 0,
-                        ARRAY_LENGTH(rows));
-    tcase_add_test(tc, connection_is_idle_since_its_last_call);
-    tcase_add_test(tc, largest_client_is_returned);
-    tcase_add_test(tc, user_gets_one_share_of_memory_for_all_its_addresses);
-    tcase_add_loop_test(
-        tc, memory_that_outlives_a_connection_counts_for_its_client, 0, 2);
-    tcase_add_test(tc, memory_of_a_connection_counts_for_its_last_user);
-    tcase_add_test(tc, user_with_most_connections_makes_room);
-    suite_add_tcase(s, tc);
-    return suite_main(s);
+    return suite_run(setup, teardown);
 }

@@ -1,7 +1,6 @@
 /*
  * test_connection.c - calls whose connection is lost, refused or drained.
  */
-#include <check.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -29,7 +28,7 @@ static void teardown(void)
 
 /* ---- losing the connection ----------------------------------------------- */
 
-START_TEST(call_in_flight_is_unavailable_and_maybe_processed)
+TEST(call_in_flight_is_unavailable_and_maybe_processed)
 {
     struct rpc_call *c = world_call(&w, &r, "/test.T/Hold", 0);
 
@@ -45,9 +44,8 @@ START_TEST(call_in_flight_is_unavailable_and_maybe_processed)
     ck_assert_int_eq(w.n_down, 1);
     ck_assert(!rpc_channel_is_up(w.channel));
 }
-END_TEST
 
-START_TEST(refused_connection_fails_calls_as_never_processed)
+TEST(refused_connection_fails_calls_as_never_processed)
 {
     rpc_server_free(w.server);
     w.server = NULL;
@@ -57,9 +55,8 @@ START_TEST(refused_connection_fails_calls_as_never_processed)
     ck_assert_int_eq(w.n_down, 1);
     ck_assert_str_eq(r.text, "Connection refused");
 }
-END_TEST
 
-START_TEST(bad_address_fails_calls_later)
+TEST(bad_address_fails_calls_later, .runs = 5)
 {
     static const char *const rows[] = {
         "nonsense", "127.0.0.1:", "127.0.0.1:http", "127.0.0.1:65536",
@@ -77,11 +74,10 @@ START_TEST(bad_address_fails_calls_later)
     rpc_channel_free(w.channel);
     w.channel = good;
 }
-END_TEST
 
 /* The first address may be ::1, without a listener: then the next one is tried.
  */
-START_TEST(name_is_resolved_and_its_addresses_are_tried)
+TEST(name_is_resolved_and_its_addresses_are_tried)
 {
     struct rpc_channel *by_number = w.channel;
     char address[32];
@@ -95,9 +91,8 @@ START_TEST(name_is_resolved_and_its_addresses_are_tried)
     rpc_channel_free(w.channel);
     w.channel = by_number;
 }
-END_TEST
 
-START_TEST(channel_is_freed_while_its_lookup_runs)
+TEST(channel_is_freed_while_its_lookup_runs)
 {
     struct rpc_channel *by_number = w.channel;
 
@@ -110,7 +105,6 @@ START_TEST(channel_is_freed_while_its_lookup_runs)
         world_round(&w);
     }
 }
-END_TEST
 
 static void call_again(struct result *result)
 {
@@ -121,7 +115,7 @@ static void call_again(struct result *result)
     rpc_call_half_close(c);
 }
 
-START_TEST(next_call_connects_again_even_from_on_close)
+TEST(next_call_connects_again_even_from_on_close)
 {
     struct result next = {0};
     struct rpc_call *c = world_call(&w, &r, "/test.T/Hold", 0);
@@ -153,9 +147,8 @@ START_TEST(next_call_connects_again_even_from_on_close)
     ck_assert_int_eq(w.n_up, 2);
     result_release(&next);
 }
-END_TEST
 
-START_TEST(call_started_as_another_fails_makes_an_attempt_of_its_own)
+TEST(call_started_as_another_fails_makes_an_attempt_of_its_own)
 {
     struct result next = {0};
 
@@ -171,9 +164,8 @@ START_TEST(call_started_as_another_fails_makes_an_attempt_of_its_own)
     ck_assert_int_eq(w.n_down, 2);
     result_release(&next);
 }
-END_TEST
 
-START_TEST(freeing_the_channel_cancels_calls)
+TEST(freeing_the_channel_cancels_calls)
 {
     struct result waiting = {0};
     struct rpc_call *c = world_call(&w, &r, "/test.T/Hold", 0);
@@ -189,7 +181,6 @@ START_TEST(freeing_the_channel_cancels_calls)
     world_until(&w, w.n_closed == 1);
     result_release(&waiting);
 }
-END_TEST
 
 /* ---- draining ------------------------------------------------------------ */
 
@@ -198,7 +189,7 @@ static void set_true(void *context)
     *(bool *)context = true;
 }
 
-START_TEST(client_with_many_cancels_keeps_its_connection)
+TEST(client_with_many_cancels_keeps_its_connection)
 {
     for (int i = 0; i < 3000; i++) {
         struct result got = {0};
@@ -213,9 +204,8 @@ START_TEST(client_with_many_cancels_keeps_its_connection)
     }
     ck_assert_int_eq(w.n_down, 0);
 }
-END_TEST
 
-START_TEST(drain_finishes_open_calls_and_refuses_new_ones)
+TEST(drain_finishes_open_calls_and_refuses_new_ones)
 {
     bool drained = false;
     struct result late = {0};
@@ -237,18 +227,16 @@ START_TEST(drain_finishes_open_calls_and_refuses_new_ones)
     world_wait(&w, &drained);
     result_release(&late);
 }
-END_TEST
 
-START_TEST(drain_without_connections_is_done_at_once)
+TEST(drain_without_connections_is_done_at_once)
 {
     bool drained = false;
 
     rpc_server_drain(w.server, set_true, &drained);
     ck_assert(drained);
 }
-END_TEST
 
-START_TEST(call_sent_before_goaway_arrived_is_served)
+TEST(call_sent_before_goaway_arrived_is_served)
 {
     bool drained = false;
     struct result first = {0};
@@ -265,27 +253,8 @@ START_TEST(call_sent_before_goaway_arrived_is_served)
     world_wait(&w, &drained);
     result_release(&first);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *s = suite_create("connections");
-    TCase *tc = tcase_create("rpc");
-
-    tcase_add_checked_fixture(tc, setup, teardown);
-    tcase_add_test(tc, call_in_flight_is_unavailable_and_maybe_processed);
-    tcase_add_test(tc, refused_connection_fails_calls_as_never_processed);
-    tcase_add_loop_test(tc, bad_address_fails_calls_later, 0, 5);
-    tcase_add_test(tc, name_is_resolved_and_its_addresses_are_tried);
-    tcase_add_test(tc, channel_is_freed_while_its_lookup_runs);
-    tcase_add_test(tc, next_call_connects_again_even_from_on_close);
-    tcase_add_test(tc,
-                   call_started_as_another_fails_makes_an_attempt_of_its_own);
-    tcase_add_test(tc, freeing_the_channel_cancels_calls);
-    tcase_add_test(tc, client_with_many_cancels_keeps_its_connection);
-    tcase_add_test(tc, drain_finishes_open_calls_and_refuses_new_ones);
-    tcase_add_test(tc, drain_without_connections_is_done_at_once);
-    tcase_add_test(tc, call_sent_before_goaway_arrived_is_served);
-    suite_add_tcase(s, tc);
-    return suite_main(s);
+    return suite_run(setup, teardown);
 }

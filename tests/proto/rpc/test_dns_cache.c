@@ -2,7 +2,6 @@
  * test_dns_cache.c - channels to host names while the resolver works, fails, or
  * does not answer. getaddrinfo() is this program's own.
  */
-#include <check.h>
 #include <dlfcn.h>
 #include <netdb.h>
 #include <stdatomic.h>
@@ -82,7 +81,8 @@ static void connect_anew(void)
 }
 
 /* _i: how the resolver fails. The channel's connect timeout is 5 s. */
-START_TEST(name_that_stops_resolving_uses_its_last_known_address)
+TEST(name_that_stops_resolving_uses_its_last_known_address, .first = FAILS,
+     .runs = SILENT + 1 - FAILS)
 {
     uint64_t start_ms;
 
@@ -93,9 +93,8 @@ START_TEST(name_that_stops_resolving_uses_its_last_known_address)
     ck_assert_int_eq(echo(), GRPC_OK);
     ck_assert_uint_lt(clock_ms() - start_ms, 4000);
 }
-END_TEST
 
-START_TEST(name_that_never_resolved_fails_and_is_resolved_again)
+TEST(name_that_never_resolved_fails_and_is_resolved_again)
 {
     resolver = FAILS;
     ck_assert_int_eq(echo(), GRPC_UNAVAILABLE);
@@ -104,10 +103,9 @@ START_TEST(name_that_never_resolved_fails_and_is_resolved_again)
     resolver = WORKS;
     ck_assert_int_eq(echo(), GRPC_OK);
 }
-END_TEST
 
 /* Nobody listens at the last known address any more. */
-START_TEST(name_that_resolves_to_a_new_address_uses_it)
+TEST(name_that_resolves_to_a_new_address_uses_it)
 {
     char gone[40];
 
@@ -119,10 +117,9 @@ START_TEST(name_that_resolves_to_a_new_address_uses_it)
     resolver = WORKS; /* the lookup that was late ends as well */
     world_until(&w, echo() == GRPC_OK);
 }
-END_TEST
 
 /* One thread waits for the resolver, however often a connection is tried. */
-START_TEST(late_lookup_does_not_delay_the_next_attempts)
+TEST(late_lookup_does_not_delay_the_next_attempts)
 {
     char gone[40];
     uint64_t start_ms;
@@ -137,10 +134,9 @@ START_TEST(late_lookup_does_not_delay_the_next_attempts)
     }
     ck_assert_uint_lt(clock_ms() - start_ms, 8000); /* 100 ms each: 10 s */
 }
-END_TEST
 
 /* The channel that began the lookup has given up, and is freed. */
-START_TEST(late_response_is_kept_for_other_channels)
+TEST(late_response_is_kept_for_other_channels)
 {
     struct rpc_channel_config config = {.address = name,
                                         .connect_timeout_ms = 10};
@@ -157,9 +153,8 @@ START_TEST(late_response_is_kept_for_other_channels)
     resolver = SILENT;
     ck_assert_int_eq(echo(), GRPC_OK);
 }
-END_TEST
 
-START_TEST(deadline_that_passes_during_a_lookup_names_dns)
+TEST(deadline_that_passes_during_a_lookup_names_dns)
 {
     resolver = SILENT;
     (void)world_call(&w, &r, "/test.T/Echo", 10);
@@ -167,22 +162,8 @@ START_TEST(deadline_that_passes_during_a_lookup_names_dns)
     ck_assert_int_eq(r.code, GRPC_DEADLINE_EXCEEDED);
     ck_assert_ptr_nonnull(strstr(r.text, "DNS"));
 }
-END_TEST
 
 int main(void)
 {
-    Suite *s = suite_create("rpc_names");
-    TCase *tc = tcase_create("rpc_names");
-
-    tcase_add_checked_fixture(tc, setup, teardown);
-    tcase_add_loop_test(tc,
-                        name_that_stops_resolving_uses_its_last_known_address,
-                        FAILS, SILENT + 1);
-    tcase_add_test(tc, name_that_never_resolved_fails_and_is_resolved_again);
-    tcase_add_test(tc, name_that_resolves_to_a_new_address_uses_it);
-    tcase_add_test(tc, late_lookup_does_not_delay_the_next_attempts);
-    tcase_add_test(tc, late_response_is_kept_for_other_channels);
-    tcase_add_test(tc, deadline_that_passes_during_a_lookup_names_dns);
-    suite_add_tcase(s, tc);
-    return suite_main(s);
+    return suite_run(setup, teardown);
 }

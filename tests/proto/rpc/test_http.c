@@ -2,7 +2,6 @@
  * test_http.c - HTTP/1.0 and 1.1 on a server's port: what is sent for each
  * request, several requests on a connection, slow and broken clients.
  */
-#include <check.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -175,14 +174,13 @@ static void check_response(const char *expected)
                   (const char *)raw.input.data);
 }
 
-START_TEST(request_gets_its_response)
+TEST(request_gets_its_response, .runs = ARRAY_LENGTH(rows))
 {
     write_text(rows[_i].request);
     check_response(rows[_i].response);
 }
-END_TEST
 
-START_TEST(request_in_pieces_gets_the_same_response)
+TEST(request_in_pieces_gets_the_same_response, .runs = ARRAY_LENGTH(rows))
 {
     for (const char *at = rows[_i].request; *at != '\0'; at++) {
         raw_write(&raw, at, 1);
@@ -190,9 +188,8 @@ START_TEST(request_in_pieces_gets_the_same_response)
     }
     check_response(rows[_i].response);
 }
-END_TEST
 
-START_TEST(client_that_expects_it_gets_100_continue)
+TEST(client_that_expects_it_gets_100_continue)
 {
     write_text("POST / HTTP/1.1\r\nExpect: 100-continue\r\n"
                "Content-Length: 3\r\n\r\n");
@@ -200,9 +197,8 @@ START_TEST(client_that_expects_it_gets_100_continue)
     write_text("abc");
     raw_until(&raw, received("POST /  abc"));
 }
-END_TEST
 
-START_TEST(large_response_is_complete)
+TEST(large_response_is_complete)
 {
     write_text("GET /large HTTP/1.1\r\n\r\n");
     raw_until(&raw, raw.input.size > LARGE_BYTES);
@@ -210,20 +206,18 @@ START_TEST(large_response_is_complete)
     raw_until(&raw, memcmp(raw.input.data + raw.input.size - 7, "\r\n0\r\n\r\n",
                            7) == 0);
 }
-END_TEST
 
-START_TEST(large_response_of_http_1_0_ends_with_the_connection)
+TEST(large_response_of_http_1_0_ends_with_the_connection)
 {
     write_text("GET /large HTTP/1.0\r\n\r\n");
     raw_until(&raw, raw.eof);
     ck_assert(!received("chunked"));
     ck_assert(raw.input.size > LARGE_BYTES);
 }
-END_TEST
 
 /* ---- several on a connection --------------------------------------------- */
 
-START_TEST(pipelined_requests_are_served_in_order)
+TEST(pipelined_requests_are_served_in_order)
 {
     write_text("GET /hold HTTP/1.1\r\n\r\nPOST /2 HTTP/1.1\r\n"
                "Content-Length: 1\r\n\r\nbGET /3 HTTP/1.1\r\n\r\n");
@@ -238,19 +232,17 @@ START_TEST(pipelined_requests_are_served_in_order)
     ck_assert(memmem(raw.input.data, raw.input.size, "first", 5) <
               memmem(raw.input.data, raw.input.size, "POST /2  b", 10));
 }
-END_TEST
 
-START_TEST(client_that_disconnects_ends_its_request)
+TEST(client_that_disconnects_ends_its_request)
 {
     write_text("GET /hold HTTP/1.1\r\n\r\n");
     raw_until(&raw, held != NULL);
     shutdown(raw.fd, SHUT_RDWR);
     world_until(&w, n_closed == 1);
 }
-END_TEST
 
 /* As `printf ... | nc` does. */
-START_TEST(client_that_only_sends_no_more_gets_its_response)
+TEST(client_that_only_sends_no_more_gets_its_response)
 {
     write_text("GET /hold HTTP/1.1\r\n\r\n");
     raw_until(&raw, held != NULL);
@@ -263,9 +255,8 @@ START_TEST(client_that_only_sends_no_more_gets_its_response)
     raw_until(&raw, received("\r\nlate"));
     raw_until(&raw, raw.eof);
 }
-END_TEST
 
-START_TEST(response_before_the_end_of_the_request_closes_the_connection)
+TEST(response_before_the_end_of_the_request_closes_the_connection)
 {
     write_text("POST /hold HTTP/1.1\r\nContent-Length: 1000\r\n\r\nabc");
     raw_until(&raw, held != NULL);
@@ -273,11 +264,10 @@ START_TEST(response_before_the_end_of_the_request_closes_the_connection)
     raw_until(&raw, raw.eof);
     ck_assert(received(CLOSE "\r\nno"));
 }
-END_TEST
 
 /* ---- limits -------------------------------------------------------------- */
 
-START_TEST(headers_above_the_limit_get_431)
+TEST(headers_above_the_limit_get_431)
 {
     char *text = mem_printf("GET / HTTP/1.1\r\nX: %05000d\r\n\r\n", 0);
 
@@ -285,9 +275,8 @@ START_TEST(headers_above_the_limit_get_431)
     raw_until(&raw, received("HTTP/1.1 431 "));
     free(text);
 }
-END_TEST
 
-START_TEST(headers_without_an_end_get_431)
+TEST(headers_without_an_end_get_431)
 {
     char *text = mem_printf("GET / HTTP/1.1\r\nX: %020000d", 0);
 
@@ -296,7 +285,6 @@ START_TEST(headers_without_an_end_get_431)
     ck_assert(received("HTTP/1.1 431 "));
     free(text);
 }
-END_TEST
 
 static const char *const incomplete[] = {
     "GET / HT",
@@ -305,15 +293,14 @@ static const char *const incomplete[] = {
     "POST / HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n",
 };
 
-START_TEST(incomplete_request_times_out)
+TEST(incomplete_request_times_out, .runs = ARRAY_LENGTH(incomplete))
 {
     write_text(incomplete[_i]);
     raw_until(&raw, raw.eof);
     ck_assert(received("HTTP/1.1 408 Request Timeout\r\n"));
 }
-END_TEST
 
-START_TEST(client_that_does_not_read_is_closed)
+TEST(client_that_does_not_read_is_closed)
 {
     int small = 4096;
 
@@ -321,31 +308,8 @@ START_TEST(client_that_does_not_read_is_closed)
     write_text("GET /large HTTP/1.1\r\n\r\n");
     world_until(&w, n_closed == 1);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *s = suite_create("http");
-    TCase *tc = tcase_create("http/1");
-
-    tcase_add_checked_fixture(tc, setup, teardown);
-    tcase_add_loop_test(tc, request_gets_its_response, 0,
-                        (int)ARRAY_LENGTH(rows));
-    tcase_add_loop_test(tc, request_in_pieces_gets_the_same_response, 0,
-                        (int)ARRAY_LENGTH(rows));
-    tcase_add_test(tc, client_that_expects_it_gets_100_continue);
-    tcase_add_test(tc, large_response_is_complete);
-    tcase_add_test(tc, large_response_of_http_1_0_ends_with_the_connection);
-    tcase_add_test(tc, pipelined_requests_are_served_in_order);
-    tcase_add_test(tc, client_that_disconnects_ends_its_request);
-    tcase_add_test(tc, client_that_only_sends_no_more_gets_its_response);
-    tcase_add_test(
-        tc, response_before_the_end_of_the_request_closes_the_connection);
-    tcase_add_test(tc, headers_above_the_limit_get_431);
-    tcase_add_test(tc, headers_without_an_end_get_431);
-    tcase_add_loop_test(tc, incomplete_request_times_out, 0,
-                        (int)ARRAY_LENGTH(incomplete));
-    tcase_add_test(tc, client_that_does_not_read_is_closed);
-    suite_add_tcase(s, tc);
-    return suite_main(s);
+    return suite_run(setup, teardown);
 }

@@ -2,7 +2,6 @@
  * test_rpc_limits.c - what a client makes a server hold stays bounded, and what
  * it sends is answered however odd it is.
  */
-#include <check.h>
 #include <errno.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
@@ -50,7 +49,7 @@ static void teardown(void)
 /* ---- responses that are too large ---------------------------------------- */
 
 /* nghttp2 sends no header block beyond 64 KiB: such an answer never came. */
-START_TEST(path_with_unprintable_bytes_gets_a_response)
+TEST(path_with_unprintable_bytes_gets_a_response)
 {
     static char path[20001];
     const char *headers[] = {
@@ -65,9 +64,8 @@ START_TEST(path_with_unprintable_bytes_gets_a_response)
     ck_assert_int_eq(s->grpc_status, GRPC_UNIMPLEMENTED);
     ck_assert_ptr_nonnull(strstr(s->message, "malformed method name"));
 }
-END_TEST
 
-START_TEST(long_content_type_gets_a_response)
+TEST(long_content_type_gets_a_response)
 {
     static char type[60001] = "application/grpc+";
     const char *headers[] = {
@@ -82,9 +80,8 @@ START_TEST(long_content_type_gets_a_response)
     ck_assert_int_eq(s->grpc_status, GRPC_UNIMPLEMENTED);
     ck_assert_str_eq(s->content_type, "application/grpc");
 }
-END_TEST
 
-START_TEST(text_of_any_length_reaches_the_client)
+TEST(text_of_any_length_reaches_the_client)
 {
     static char text[1000000];
     struct result r = {0};
@@ -95,10 +92,9 @@ START_TEST(text_of_any_length_reaches_the_client)
     ck_assert_uint_ge(strlen(r.text), sizeof(r.text) - 1);
     result_release(&r);
 }
-END_TEST
 
 /* It was done all the same: libpawl looks at these words. */
-START_TEST(dropped_response_tells_that_the_request_was_processed)
+TEST(dropped_response_tells_that_the_request_was_processed)
 {
     char key[1000];
     static uint8_t value[100000];
@@ -135,12 +131,11 @@ START_TEST(dropped_response_tells_that_the_request_was_processed)
         strstr(held->message, "pawl: done, but the response was dropped"),
         held->message);
 }
-END_TEST
 
 /* In MiB: more than is ever queued, and more than a message can be. */
 static const size_t too_large[] = {300, 5000};
 
-START_TEST(only_the_too_large_response_is_dropped)
+TEST(only_the_too_large_response_is_dropped, .runs = ARRAY_LENGTH(too_large))
 {
     static uint8_t value[1 << 20];
     Mvccpb__KeyValue pair = MVCCPB__KEY_VALUE__INIT, *kvs[5000];
@@ -162,7 +157,6 @@ START_TEST(only_the_too_large_response_is_dropped)
     ck_assert_int_eq(w.n_down, 0);
     result_release(&r);
 }
-END_TEST
 
 /* Ask for a response of so many bytes, and read nothing beyond the first
  * window. Returns the status; -1: the response is queued. */
@@ -190,7 +184,7 @@ static int ask_and_stop_reading(struct raw *r, size_t bytes)
 
 /* As after an outage, when all clients come back and ask for all there is: each
  * address gets a share, and there is always some memory for the next one. */
-START_TEST(J5_client_that_does_not_read_leaves_memory_for_others)
+TEST(J5_client_that_does_not_read_leaves_memory_for_others)
 {
     enum { N = 90, ADDRESSES = 3, MAX = 16000000 };
     static struct raw clients[N], other;
@@ -230,14 +224,14 @@ START_TEST(J5_client_that_does_not_read_leaves_memory_for_others)
     world_until(&w,
                 (rpc_server_get_figures(w.server, &f), f.queued_bytes == 0));
 }
-END_TEST
 
 static const struct {
     int n_clients, n_frames;
     uint64_t round_bytes_max;
 } senders[] = {{64, 3, 1000000}, {1, 4, 32 << 10}};
 
-START_TEST(clients_that_send_much_divide_the_input_of_a_round)
+TEST(clients_that_send_much_divide_the_input_of_a_round,
+     .runs = ARRAY_LENGTH(senders))
 {
     const int n = senders[_i].n_clients, n_frames = n * senders[_i].n_frames;
     /* Of 16,000 bytes and an unknown type: the server skips it. */
@@ -272,7 +266,6 @@ START_TEST(clients_that_send_much_divide_the_input_of_a_round)
         raw_close(&clients[i]);
     }
 }
-END_TEST
 
 static bool is_resident(uint8_t *byte)
 {
@@ -290,7 +283,7 @@ static void open_windows(int32_t id, int32_t bytes)
     nghttp2_submit_window_update(raw.session, 0, id, bytes);
 }
 
-START_TEST(sent_part_of_a_large_response_needs_no_memory)
+TEST(sent_part_of_a_large_response_needs_no_memory)
 {
     enum { MIB = 1 << 20 };
     static uint8_t value[8 * MIB];
@@ -319,10 +312,9 @@ START_TEST(sent_part_of_a_large_response_needs_no_memory)
     ck_assert(memcmp(s->data.data + s->data.size - sizeof(value), value,
                      sizeof(value)) == 0);
 }
-END_TEST
 
 /* Once much less is held for clients than before, nothing is kept for reuse. */
-START_TEST(memory_is_returned_after_many_clients)
+TEST(memory_is_returned_after_many_clients)
 {
     enum { N = 50 };
     static char key[1000000];
@@ -346,11 +338,10 @@ START_TEST(memory_is_returned_after_many_clients)
     raw_until(&raw, s->closed); /* it was not read */
     raw_until(&raw, w.loop->n_spare_calls < N / 2);
 }
-END_TEST
 
 /* The connection lives, and its other calls go on: an answer that nobody reads
  * must not stay for ever. */
-START_TEST(unread_response_times_out)
+TEST(unread_response_times_out)
 {
     static char key[100000];
     struct rpc_limits limits = w.limits;
@@ -370,11 +361,10 @@ START_TEST(unread_response_times_out)
     ck_assert_uint_eq(f.queued_bytes, 0);
     ck_assert_uint_eq(f.connections_now, 1);
 }
-END_TEST
 
 /* Its method may hold more than memory for it: a backup has a file. A stream of
  * requests, such as watches, holds only what is counted as memory. */
-START_TEST(unread_stream_for_a_single_request_times_out)
+TEST(unread_stream_for_a_single_request_times_out)
 {
     static char key[100000];
     struct rpc_limits limits = w.limits;
@@ -397,7 +387,6 @@ START_TEST(unread_stream_for_a_single_request_times_out)
     ck_assert_ptr_null(w.held); /* the method got on_close */
     ck_assert(!chat->closed);
 }
-END_TEST
 
 static const struct {
     const char *path;
@@ -408,7 +397,7 @@ static const struct {
     {"/test.T/Chat", 1},
 };
 
-START_TEST(incomplete_request_times_out)
+TEST(incomplete_request_times_out, .runs = ARRAY_LENGTH(incomplete))
 {
     struct rpc_limits limits = w.limits;
     struct raw_stream *s, *idle;
@@ -428,7 +417,6 @@ START_TEST(incomplete_request_times_out)
     rpc_server_get_figures(w.server, &f);
     ck_assert_uint_eq(f.calls_now, 1);
 }
-END_TEST
 
 /* ---- connections --------------------------------------------------------- */
 
@@ -442,7 +430,7 @@ static bool is_served(struct raw *r)
 }
 
 /* A program that leaks connections must not block others. */
-START_TEST(J5_new_connection_replaces_an_idle_one)
+TEST(J5_new_connection_replaces_an_idle_one)
 {
     enum { N = 4 };
     struct rpc_limits limits = w.limits;
@@ -481,11 +469,10 @@ START_TEST(J5_new_connection_replaces_an_idle_one)
     raw_close(&own);
     raw_close(&other);
 }
-END_TEST
 
 /* As the operator's pawlctl on the machine of that program. The leaked
  * connections are alive: they send pings. */
-START_TEST(new_connection_replaces_an_idle_one_of_its_own_address)
+TEST(new_connection_replaces_an_idle_one_of_its_own_address)
 {
     struct rpc_limits limits = w.limits;
     struct raw leaked, own;
@@ -509,10 +496,9 @@ START_TEST(new_connection_replaces_an_idle_one_of_its_own_address)
     raw_close(&leaked);
     raw_close(&own);
 }
-END_TEST
 
 /* Each address has one connection, and that is not idle. */
-START_TEST(J5_new_connection_replaces_that_with_most_memory)
+TEST(J5_new_connection_replaces_that_with_most_memory)
 {
     enum { N = 3 };
     static char key[200000];
@@ -547,10 +533,9 @@ START_TEST(J5_new_connection_replaces_that_with_most_memory)
     }
     raw_close(&other);
 }
-END_TEST
 
 /* All have the same address, so no share of it helps. */
-START_TEST(unfinished_handshakes_leave_room_for_clients)
+TEST(unfinished_handshakes_leave_room_for_clients)
 {
     enum { N = 8 };
     struct rpc_limits limits = w.limits;
@@ -578,10 +563,9 @@ START_TEST(unfinished_handshakes_leave_room_for_clients)
     }
     raw_close(&other);
 }
-END_TEST
 
 /* Its machine lost power, or a NAT in between its table: no FIN ever comes. */
-START_TEST(lost_idle_client_times_out)
+TEST(lost_idle_client_times_out)
 {
     struct rpc_limits limits = w.limits;
     struct rpc_figures f;
@@ -599,11 +583,10 @@ START_TEST(lost_idle_client_times_out)
             &w, (rpc_server_get_figures(w.server, &f), f.connections_now == 0));
     }
 }
-END_TEST
 
 /* No connection can be accepted; the loop must not spin, and an idle one is
  * closed. */
-START_TEST(idle_connection_is_closed_when_descriptors_run_out)
+TEST(idle_connection_is_closed_when_descriptors_run_out)
 {
     struct rlimit files, few;
     struct raw other;
@@ -624,7 +607,6 @@ START_TEST(idle_connection_is_closed_when_descriptors_run_out)
     setrlimit(RLIMIT_NOFILE, &files);
     raw_close(&other);
 }
-END_TEST
 
 /* ---- memory -------------------------------------------------------------- */
 
@@ -650,7 +632,7 @@ static void put_request(struct buffer *b, uint32_t id)
  * Answers without a message are only frames in the session: with a client that
  * does not read them they must not gather without bound.
  */
-START_TEST(client_that_does_not_read_is_not_read)
+TEST(client_that_does_not_read_is_not_read)
 {
     enum { N = 50000 };
     static const char hello[] = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
@@ -695,10 +677,9 @@ START_TEST(client_that_does_not_read_is_not_read)
     }));
     close(fds[1]);
 }
-END_TEST
 
 /* Its machine is gone, or it was stopped: no ping is due for hours. */
-START_TEST(client_that_accepts_no_bytes_times_out)
+TEST(client_that_accepts_no_bytes_times_out)
 {
     static char key[500000];
     struct rpc_limits limits = w.limits;
@@ -719,10 +700,9 @@ START_TEST(client_that_accepts_no_bytes_times_out)
     world_until(&w, (rpc_server_get_figures(w.server, &f),
                      f.connections_now == 0)); /* and it reads no more */
 }
-END_TEST
 
 /* A message of two bytes a field takes some twenty times as much decoded. */
-START_TEST(J5_requests_count_as_large_as_they_are_decoded)
+TEST(J5_requests_count_as_large_as_they_are_decoded)
 {
     enum { N = 60, FIELDS = 40000 };
     struct raw_stream *s[N];
@@ -754,9 +734,8 @@ START_TEST(J5_requests_count_as_large_as_they_are_decoded)
                        refused >= N - 3;
     }));
 }
-END_TEST
 
-START_TEST(decoding_stops_at_the_share)
+TEST(decoding_stops_at_the_share)
 {
     enum { FIELDS = 100000 };
     struct rpc_limits limits = w.limits;
@@ -778,9 +757,8 @@ START_TEST(decoding_stops_at_the_share)
     ck_assert_int_eq(s->grpc_status, GRPC_RESOURCE_EXHAUSTED);
     ck_assert_uint_lt(memory.peak, memory.max);
 }
-END_TEST
 
-START_TEST(stream_frees_the_buffer_of_a_large_message)
+TEST(stream_frees_the_buffer_of_a_large_message)
 {
     static char key[500000];
     int32_t id = raw_post(&raw, "/test.T/Chat", NULL, 0, false);
@@ -792,10 +770,9 @@ START_TEST(stream_frees_the_buffer_of_a_large_message)
     ck_assert_ptr_nonnull(w.held);
     ck_assert_uint_le(w.held->in.capacity, 100000);
 }
-END_TEST
 
 /* Row 0: the client has much memory left. Row 1: it has little. */
-START_TEST(idle_stream_keeps_its_output_buffer_for_a_short_time)
+TEST(idle_stream_keeps_its_output_buffer_for_a_short_time, .runs = 2)
 {
     static uint8_t value[500000];
     Mvccpb__KeyValue pair = MVCCPB__KEY_VALUE__INIT;
@@ -822,7 +799,6 @@ START_TEST(idle_stream_keeps_its_output_buffer_for_a_short_time)
     raw_until(&raw, w.held->stream.out.capacity == 0);
     ck_assert_uint_lt(memory.used, sizeof(value));
 }
-END_TEST
 
 /* ---- strangers ----------------------------------------------------------- */
 
@@ -840,7 +816,7 @@ static void admit(struct world *world, struct rpc_call *c)
     rpc_call_admit(c);
 }
 
-START_TEST(stranger_gets_little_memory_until_it_is_admitted)
+TEST(stranger_gets_little_memory_until_it_is_admitted)
 {
     static char key[RPC_STRANGERS_BYTES];
     struct rpc_limits limits = w.limits;
@@ -867,7 +843,6 @@ START_TEST(stranger_gets_little_memory_until_it_is_admitted)
     ck_assert_msg(r.code == GRPC_OK, "%s", r.text);
     result_release(&r);
 }
-END_TEST
 
 /* A call that stays open. With a message it is admitted. */
 static void open_chat(struct raw *r, bool with_message)
@@ -881,7 +856,7 @@ static void open_chat(struct raw *r, bool with_message)
                      (with_message ? s->data.size > 0 : w.n_opened > n_opened));
 }
 
-START_TEST(new_connection_replaces_the_oldest_stranger_and_no_other)
+TEST(new_connection_replaces_the_oldest_stranger_and_no_other)
 {
     struct rpc_limits limits = w.limits;
     struct raw member, old, young, late[3];
@@ -914,9 +889,8 @@ START_TEST(new_connection_replaces_the_oldest_stranger_and_no_other)
     raw_close(&old);
     raw_close(&young);
 }
-END_TEST
 
-START_TEST(stranger_that_is_not_admitted_times_out)
+TEST(stranger_that_is_not_admitted_times_out)
 {
     struct rpc_limits limits = w.limits;
     struct raw stranger;
@@ -937,46 +911,8 @@ START_TEST(stranger_that_is_not_admitted_times_out)
     ck_assert(is_served(&raw));
     raw_close(&stranger);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *s = suite_create("rpc_limits");
-    TCase *tc = tcase_create("rpc_limits");
-
-    tcase_add_checked_fixture(tc, setup, teardown);
-    tcase_add_test(tc, path_with_unprintable_bytes_gets_a_response);
-    tcase_add_test(tc, long_content_type_gets_a_response);
-    tcase_add_test(tc, text_of_any_length_reaches_the_client);
-    tcase_add_test(tc, dropped_response_tells_that_the_request_was_processed);
-    tcase_add_loop_test(tc, only_the_too_large_response_is_dropped, 0,
-                        ARRAY_LENGTH(too_large));
-    tcase_add_test(tc, J5_client_that_does_not_read_leaves_memory_for_others);
-    tcase_add_test(tc, memory_is_returned_after_many_clients);
-    tcase_add_loop_test(tc, clients_that_send_much_divide_the_input_of_a_round,
-                        0, ARRAY_LENGTH(senders));
-    tcase_add_test(tc, sent_part_of_a_large_response_needs_no_memory);
-    tcase_add_test(tc, unread_response_times_out);
-    tcase_add_test(tc, unread_stream_for_a_single_request_times_out);
-    tcase_add_loop_test(tc, incomplete_request_times_out, 0,
-                        ARRAY_LENGTH(incomplete));
-    tcase_add_test(tc, J5_new_connection_replaces_that_with_most_memory);
-    tcase_add_test(tc, J5_new_connection_replaces_an_idle_one);
-    tcase_add_test(tc, new_connection_replaces_an_idle_one_of_its_own_address);
-    tcase_add_test(tc, unfinished_handshakes_leave_room_for_clients);
-    tcase_add_test(tc, lost_idle_client_times_out);
-    tcase_add_test(tc, idle_connection_is_closed_when_descriptors_run_out);
-    tcase_add_test(tc, client_that_does_not_read_is_not_read);
-    tcase_add_test(tc, client_that_accepts_no_bytes_times_out);
-    tcase_add_test(tc, J5_requests_count_as_large_as_they_are_decoded);
-    tcase_add_test(tc, decoding_stops_at_the_share);
-    tcase_add_test(tc, stream_frees_the_buffer_of_a_large_message);
-    tcase_add_loop_test(
-        tc, idle_stream_keeps_its_output_buffer_for_a_short_time, 0, 2);
-    tcase_add_test(tc, stranger_gets_little_memory_until_it_is_admitted);
-    tcase_add_test(tc,
-                   new_connection_replaces_the_oldest_stranger_and_no_other);
-    tcase_add_test(tc, stranger_that_is_not_admitted_times_out);
-    suite_add_tcase(s, tc);
-    return suite_main(s);
+    return suite_run(setup, teardown);
 }

@@ -1,7 +1,6 @@
 /*
  * test_rpc.c - calls and streams, both sides in one process.
  */
-#include <check.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -29,7 +28,7 @@ static void teardown(void)
 
 /* ---- the four kinds ------------------------------------------------------ */
 
-START_TEST(unary_call_gets_its_response)
+TEST(unary_call_gets_its_response)
 {
     world_unary(&w, &r, "/test.T/Echo", "hello", 42);
     ck_assert_int_eq(r.code, GRPC_OK);
@@ -41,34 +40,30 @@ START_TEST(unary_call_gets_its_response)
     ck_assert_int_eq(w.n_up, 1);
     ck_assert_int_eq(w.n_closed, 0); /* finish() is the last word */
 }
-END_TEST
 
-START_TEST(empty_message_is_a_message)
+TEST(empty_message_is_a_message)
 {
     world_unary(&w, &r, "/test.T/Echo", "", 0);
     ck_assert_int_eq(r.code, GRPC_OK);
     ck_assert_int_eq(r.n_messages, 1);
 }
-END_TEST
 
-START_TEST(server_stream_sends_all_in_order)
+TEST(server_stream_sends_all_in_order)
 {
     world_unary(&w, &r, "/test.T/List", "x", 1000);
     ck_assert_int_eq(r.code, GRPC_OK);
     ck_assert_int_eq(r.n_messages, 1000);
     ck_assert_int_eq(r.count, 999);
 }
-END_TEST
 
-START_TEST(server_stream_may_be_empty)
+TEST(server_stream_may_be_empty)
 {
     world_unary(&w, &r, "/test.T/List", "x", 0);
     ck_assert_int_eq(r.code, GRPC_OK);
     ck_assert_int_eq(r.n_messages, 0);
 }
-END_TEST
 
-START_TEST(client_stream_gets_one_response_at_its_end)
+TEST(client_stream_gets_one_response_at_its_end)
 {
     struct rpc_call *c = world_call(&w, &r, "/test.T/Sum", 0);
 
@@ -85,9 +80,8 @@ START_TEST(client_stream_gets_one_response_at_its_end)
     ck_assert_int_eq(r.count, 100);
     ck_assert(result_key_is(&r, "300"));
 }
-END_TEST
 
-START_TEST(bidi_stream_responds_to_each_message)
+TEST(bidi_stream_responds_to_each_message)
 {
     struct rpc_call *c = world_call(&w, &r, "/test.T/Chat", 0);
 
@@ -103,19 +97,17 @@ START_TEST(bidi_stream_responds_to_each_message)
     ck_assert_int_eq(r.code, GRPC_OK);
     ck_assert_int_eq(w.n_half_closed, 1);
 }
-END_TEST
 
-START_TEST(stream_is_opened_by_its_headers_alone)
+TEST(stream_is_opened_by_its_headers_alone)
 {
     world_call(&w, &r, "/test.T/Chat", 0);
     world_until(&w, w.n_opened == 1);
     ck_assert_int_eq(r.n_messages, 0);
 }
-END_TEST
 
 /* ---- status -------------------------------------------------------------- */
 
-START_TEST(status_and_text_arrive_as_they_were_given)
+TEST(status_and_text_arrive_as_they_were_given, .runs = 5)
 {
     static const struct {
         int code;
@@ -133,14 +125,13 @@ START_TEST(status_and_text_arrive_as_they_were_given)
     ck_assert_str_eq(r.text, rows[_i].text);
     ck_assert_int_eq(r.n_messages, 0);
 }
-END_TEST
 
 static const char *detail(void *context)
 {
     return context;
 }
 
-START_TEST(detail_of_the_server_follows_the_text_of_unavailable)
+TEST(detail_of_the_server_follows_the_text_of_unavailable)
 {
     char text[] = "no quorum: 1 of 3; gr\xc3\xbc\xc3\x9f";
 
@@ -159,9 +150,8 @@ START_TEST(detail_of_the_server_follows_the_text_of_unavailable)
     world_unary(&w, &r, "/test.T/Fail", "etcdserver: no leader", 14);
     ck_assert_str_eq(r.text, "etcdserver: no leader");
 }
-END_TEST
 
-START_TEST(unknown_names_are_unimplemented)
+TEST(unknown_names_are_unimplemented, .runs = 6)
 {
     static const char *const rows[][2] = {
         {"/test.T/Nothing", "unknown method Nothing for service test.T"},
@@ -176,14 +166,13 @@ START_TEST(unknown_names_are_unimplemented)
     ck_assert_int_eq(r.code, GRPC_UNIMPLEMENTED);
     ck_assert_str_eq(r.text, rows[_i][1]);
 }
-END_TEST
 
 static const char *starting_text(struct rpc_call *c, const char *path)
 {
     return arena_printf(rpc_call_arena(c), "starting: %s", path);
 }
 
-START_TEST(unknown_names_are_unavailable_while_services_are_added)
+TEST(unknown_names_are_unavailable_while_services_are_added)
 {
     rpc_server_set_starting(w.server, starting_text);
     world_unary(&w, &r, "/test.Other/Echo", "x", 0);
@@ -195,11 +184,10 @@ START_TEST(unknown_names_are_unavailable_while_services_are_added)
     world_unary(&w, &r, "/test.Other/Echo", "x", 0);
     ck_assert_int_eq(r.code, GRPC_UNIMPLEMENTED);
 }
-END_TEST
 
 /* ---- metadata ------------------------------------------------------------ */
 
-START_TEST(metadata_arrives)
+TEST(metadata_arrives)
 {
     static const uint8_t raw[] = {0, 1, 2, 0xff, 0xfe, ',', 0};
     const struct rpc_metadata metadata[] = {
@@ -237,7 +225,6 @@ START_TEST(metadata_arrives)
         result_release(&got);
     }
 }
-END_TEST
 
 static char seen_peer[64];
 
@@ -247,7 +234,7 @@ static void note_peer(struct world *world, struct rpc_call *c)
     snprintf(seen_peer, sizeof(seen_peer), "%s", rpc_call_peer(c));
 }
 
-START_TEST(request_with_large_metadata_ends_only_its_call)
+TEST(request_with_large_metadata_ends_only_its_call)
 {
     static uint8_t value[65536]; /* more would end the connection */
     struct rpc_metadata large = {"x-baggage", {value, sizeof(value)}};
@@ -269,21 +256,19 @@ START_TEST(request_with_large_metadata_ends_only_its_call)
     ck_assert_int_eq((int)other.code, GRPC_OK);
     result_release(&other);
 }
-END_TEST
 
-START_TEST(peer_is_known)
+TEST(peer_is_known)
 {
     w.in_message = note_peer;
     world_unary(&w, &r, "/test.T/Echo", "x", 0);
     ck_assert(strncmp(seen_peer, "127.0.0.1:", 10) == 0);
     ck_assert_int_ne(strtol(seen_peer + 10, NULL, 10), w.port);
 }
-END_TEST
 
 /* ---- sizes --------------------------------------------------------------- */
 
 /* Sizes around what frames, windows and buffers are cut at. */
-START_TEST(large_messages_go_both_ways)
+TEST(large_messages_go_both_ways, .runs = 8)
 {
     static const size_t rows[] = {16379,   16384,    65535,    65536,
                                   1 << 20, 2097100u, 1040000u, 131072};
@@ -302,9 +287,8 @@ START_TEST(large_messages_go_both_ways)
     }
     free(key);
 }
-END_TEST
 
-START_TEST(message_at_the_limit_passes_and_one_byte_more_does_not)
+TEST(message_at_the_limit_passes_and_one_byte_more_does_not)
 {
     size_t limit = w.limits.message_bytes_max;
     size_t size = limit - 4; /* a tag, and a length in 3 bytes */
@@ -325,9 +309,8 @@ START_TEST(message_at_the_limit_passes_and_one_byte_more_does_not)
     result_release(&got);
     free(key);
 }
-END_TEST
 
-START_TEST(response_above_the_limit_is_rejected)
+TEST(response_above_the_limit_is_rejected)
 {
     struct rpc_limits small = w.limits;
     struct rpc_channel *all = w.channel;
@@ -352,9 +335,8 @@ START_TEST(response_above_the_limit_is_rejected)
     w.channel = all;
     w.limits = small;
 }
-END_TEST
 
-START_TEST(many_streams_at_once)
+TEST(many_streams_at_once)
 {
     enum { N = 2000 };
     struct result *results = mem_alloc(N, sizeof(*results));
@@ -379,9 +361,8 @@ START_TEST(many_streams_at_once)
     ck_assert_int_eq(w.n_up, 1); /* all on one connection */
     free(results);
 }
-END_TEST
 
-START_TEST(channel_respects_the_stream_limit_of_the_server)
+TEST(channel_respects_the_stream_limit_of_the_server)
 {
     enum { N = 50 };
     struct result results[N] = {0};
@@ -408,11 +389,10 @@ START_TEST(channel_respects_the_stream_limit_of_the_server)
         result_release(&results[i]);
     }
 }
-END_TEST
 
 /* ---- deadlines ----------------------------------------------------------- */
 
-START_TEST(deadline_ends_a_call_on_both_sides)
+TEST(deadline_ends_a_call_on_both_sides)
 {
     struct rpc_call *c = world_call(&w, &r, "/test.T/Hold", 50);
     uint64_t start = clock_ms();
@@ -427,7 +407,6 @@ START_TEST(deadline_ends_a_call_on_both_sides)
     world_until(&w, w.n_closed == 1);
     ck_assert_ptr_null(w.held);
 }
-END_TEST
 
 static uint64_t seen_deadline;
 
@@ -437,7 +416,7 @@ static void note_deadline(struct world *world, struct rpc_call *c)
     seen_deadline = rpc_call_deadline(c);
 }
 
-START_TEST(handler_sees_the_deadline)
+TEST(handler_sees_the_deadline)
 {
     struct rpc_call *c = world_call(&w, &r, "/test.T/Echo", 60000);
     uint64_t now = clock_ms();
@@ -450,20 +429,18 @@ START_TEST(handler_sees_the_deadline)
     ck_assert_uint_ge(seen_deadline, now + 59000);
     ck_assert_uint_le(seen_deadline, clock_ms() + 60000);
 }
-END_TEST
 
-START_TEST(call_without_deadline_has_none)
+TEST(call_without_deadline_has_none)
 {
     seen_deadline = 1;
     w.in_message = note_deadline;
     world_unary(&w, &r, "/test.T/Echo", "x", 0);
     ck_assert_uint_eq(seen_deadline, 0);
 }
-END_TEST
 
 /* ---- cancelling ---------------------------------------------------------- */
 
-START_TEST(client_cancel_closes_the_handler)
+TEST(client_cancel_closes_the_handler)
 {
     struct rpc_call *c = world_call(&w, &r, "/test.T/Chat", 0);
 
@@ -474,9 +451,8 @@ START_TEST(client_cancel_closes_the_handler)
     ck_assert_int_eq(r.code, GRPC_CANCELLED);
     world_until(&w, w.n_closed == 1);
 }
-END_TEST
 
-START_TEST(cancel_before_connecting_was_never_processed)
+TEST(cancel_before_connecting_was_never_processed)
 {
     struct rpc_call *c = world_call(&w, &r, "/test.T/Echo", 0);
 
@@ -484,9 +460,8 @@ START_TEST(cancel_before_connecting_was_never_processed)
     ck_assert(r.closed);
     ck_assert(!r.maybe_processed);
 }
-END_TEST
 
-START_TEST(cancel_of_a_request_still_in_the_queue_was_never_processed)
+TEST(cancel_of_a_request_still_in_the_queue_was_never_processed)
 {
     struct rpc_call *c;
     struct result got = {0};
@@ -502,14 +477,13 @@ START_TEST(cancel_of_a_request_still_in_the_queue_was_never_processed)
     ck_assert_int_eq(got.code, GRPC_OK);
     result_release(&got);
 }
-END_TEST
 
 static void cancel_self(struct result *result)
 {
     rpc_call_cancel(result->call);
 }
 
-START_TEST(call_may_cancel_itself_inside_on_message)
+TEST(call_may_cancel_itself_inside_on_message)
 {
     struct rpc_call *c = world_call(&w, &r, "/test.T/List", 0);
 
@@ -520,7 +494,6 @@ START_TEST(call_may_cancel_itself_inside_on_message)
     ck_assert_int_eq(r.code, GRPC_CANCELLED);
     ck_assert_int_eq(r.n_messages, 1); /* nothing after the last word */
 }
-END_TEST
 
 static void cancel_other(struct result *result)
 {
@@ -531,7 +504,7 @@ static void cancel_other(struct result *result)
     }
 }
 
-START_TEST(call_may_cancel_another_inside_on_message)
+TEST(call_may_cancel_another_inside_on_message)
 {
     struct result other = {0};
     struct rpc_call *c = world_call(&w, &r, "/test.T/List", 0), *d;
@@ -549,7 +522,6 @@ START_TEST(call_may_cancel_another_inside_on_message)
     ck_assert_int_eq(other.code, GRPC_CANCELLED);
     result_release(&other);
 }
-END_TEST
 
 static void finish_held(struct world *world, struct rpc_call *c)
 {
@@ -557,7 +529,7 @@ static void finish_held(struct world *world, struct rpc_call *c)
     rpc_call_finish(c, GRPC_ABORTED, "enough");
 }
 
-START_TEST(handler_may_finish_inside_on_message)
+TEST(handler_may_finish_inside_on_message)
 {
     struct rpc_call *c = world_call(&w, &r, "/test.T/Chat", 0);
 
@@ -571,7 +543,6 @@ START_TEST(handler_may_finish_inside_on_message)
     ck_assert_int_eq(r.n_messages, 1);
     ck_assert_int_eq(w.n_closed, 0);
 }
-END_TEST
 
 static void flush_inside(struct world *world, struct rpc_call *c)
 {
@@ -579,15 +550,14 @@ static void flush_inside(struct world *world, struct rpc_call *c)
     rpc_loop_flush(world->loop);
 }
 
-START_TEST(flush_inside_a_handler_waits)
+TEST(flush_inside_a_handler_waits)
 {
     w.in_message = flush_inside;
     world_unary(&w, &r, "/test.T/Echo", "x", 0);
     ck_assert_int_eq(r.code, GRPC_OK);
 }
-END_TEST
 
-START_TEST(server_may_finish_a_held_call_later)
+TEST(server_may_finish_a_held_call_later)
 {
     struct rpc_call *c = world_call(&w, &r, "/test.T/Hold", 0);
 
@@ -599,10 +569,9 @@ START_TEST(server_may_finish_a_held_call_later)
     ck_assert_int_eq(r.code, GRPC_UNAVAILABLE);
     ck_assert_str_eq(r.text, "etcdserver: no leader");
 }
-END_TEST
 
 /* As who packs a large answer in parts does it. */
-START_TEST(response_packed_in_parts_arrives_as_one_message)
+TEST(response_packed_in_parts_arrives_as_one_message)
 {
     Etcdserverpb__RangeResponse part = ETCDSERVERPB__RANGE_RESPONSE__INIT;
     Mvccpb__KeyValue kv = MVCCPB__KEY_VALUE__INIT, *kvs[] = {&kv};
@@ -631,11 +600,10 @@ START_TEST(response_packed_in_parts_arrives_as_one_message)
     ck_assert(result_key_is(&r, key));
     free(key);
 }
-END_TEST
 
 /* ---- pressure ------------------------------------------------------------ */
 
-START_TEST(queued_bytes_are_seen_and_go_down)
+TEST(queued_bytes_are_seen_and_go_down)
 {
     char *big = mem_alloc(1, 1 << 20);
     struct rpc_call *c = world_call(&w, &r, "/test.T/Sum", 0);
@@ -650,10 +618,9 @@ START_TEST(queued_bytes_are_seen_and_go_down)
     ck_assert_int_eq(r.count, 8);
     free(big);
 }
-END_TEST
 
 /* Who has a small answer, and all else that the thread does, comes between. */
-START_TEST(one_flush_writes_a_part_of_many_large_responses)
+TEST(one_flush_writes_a_part_of_many_large_responses)
 {
     enum { N = 16, MEGABYTES = 2 };
     struct rpc_channel *channels[N], *first = w.channel;
@@ -699,9 +666,8 @@ START_TEST(one_flush_writes_a_part_of_many_large_responses)
     }
     free(big);
 }
-END_TEST
 
-START_TEST(connections_beyond_the_limit_are_closed)
+TEST(connections_beyond_the_limit_are_closed)
 {
     struct rpc_channel *first;
     struct result got = {0};
@@ -728,10 +694,9 @@ START_TEST(connections_beyond_the_limit_are_closed)
     ck_assert_int_eq(got.code, GRPC_OK);
     result_release(&got);
 }
-END_TEST
 
 /* Its response comes before that of a later request. */
-START_TEST(round_trip_is_measured_by_a_ping)
+TEST(round_trip_is_measured_by_a_ping)
 {
     world_unary(&w, &r, "/test.T/Echo", "a", 0);
     ck_assert_uint_eq(rpc_channel_round_trip_us(w.channel), 0);
@@ -740,9 +705,8 @@ START_TEST(round_trip_is_measured_by_a_ping)
     world_unary(&w, &r, "/test.T/Echo", "b", 0);
     ck_assert_uint_gt(rpc_channel_round_trip_us(w.channel), 0);
 }
-END_TEST
 
-START_TEST(figures_add_up)
+TEST(figures_add_up)
 {
     struct rpc_figures f;
 
@@ -757,51 +721,8 @@ START_TEST(figures_add_up)
     world_until(&w,
                 (rpc_server_get_figures(w.server, &f), f.connections_now == 0));
 }
-END_TEST
 
 int main(void)
 {
-    Suite *s = suite_create("rpc");
-    TCase *tc = tcase_create("rpc");
-
-    tcase_add_checked_fixture(tc, setup, teardown);
-    tcase_add_test(tc, unary_call_gets_its_response);
-    tcase_add_test(tc, empty_message_is_a_message);
-    tcase_add_test(tc, server_stream_sends_all_in_order);
-    tcase_add_test(tc, server_stream_may_be_empty);
-    tcase_add_test(tc, client_stream_gets_one_response_at_its_end);
-    tcase_add_test(tc, bidi_stream_responds_to_each_message);
-    tcase_add_test(tc, stream_is_opened_by_its_headers_alone);
-    tcase_add_loop_test(tc, status_and_text_arrive_as_they_were_given, 0, 5);
-    tcase_add_test(tc, detail_of_the_server_follows_the_text_of_unavailable);
-    tcase_add_loop_test(tc, unknown_names_are_unimplemented, 0, 6);
-    tcase_add_test(tc, unknown_names_are_unavailable_while_services_are_added);
-    tcase_add_test(tc, metadata_arrives);
-    tcase_add_test(tc, request_with_large_metadata_ends_only_its_call);
-    tcase_add_test(tc, peer_is_known);
-    tcase_add_loop_test(tc, large_messages_go_both_ways, 0, 8);
-    tcase_add_test(tc, message_at_the_limit_passes_and_one_byte_more_does_not);
-    tcase_add_test(tc, response_above_the_limit_is_rejected);
-    tcase_add_test(tc, many_streams_at_once);
-    tcase_add_test(tc, channel_respects_the_stream_limit_of_the_server);
-    tcase_add_test(tc, deadline_ends_a_call_on_both_sides);
-    tcase_add_test(tc, handler_sees_the_deadline);
-    tcase_add_test(tc, call_without_deadline_has_none);
-    tcase_add_test(tc, client_cancel_closes_the_handler);
-    tcase_add_test(tc, cancel_before_connecting_was_never_processed);
-    tcase_add_test(tc,
-                   cancel_of_a_request_still_in_the_queue_was_never_processed);
-    tcase_add_test(tc, call_may_cancel_itself_inside_on_message);
-    tcase_add_test(tc, call_may_cancel_another_inside_on_message);
-    tcase_add_test(tc, handler_may_finish_inside_on_message);
-    tcase_add_test(tc, flush_inside_a_handler_waits);
-    tcase_add_test(tc, server_may_finish_a_held_call_later);
-    tcase_add_test(tc, response_packed_in_parts_arrives_as_one_message);
-    tcase_add_test(tc, queued_bytes_are_seen_and_go_down);
-    tcase_add_test(tc, one_flush_writes_a_part_of_many_large_responses);
-    tcase_add_test(tc, connections_beyond_the_limit_are_closed);
-    tcase_add_test(tc, round_trip_is_measured_by_a_ping);
-    tcase_add_test(tc, figures_add_up);
-    suite_add_tcase(s, tc);
-    return suite_main(s);
+    return suite_run(setup, teardown);
 }

@@ -1,13 +1,13 @@
 /*
  * test_tls.c - calls over TLS.
  */
-#include <check.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "proto/tls/cert.h"
 #include "proto/tls/tls.h"
 #include "tests/proto/rpc/raw_client.h"
+#include "tests/suite.h"
 
 static struct world w;
 
@@ -60,7 +60,7 @@ static void look_at_peer(struct world *x, struct rpc_call *c)
         rpc_call_tls(c) != NULL && tls_peer_key(rpc_call_tls(c), key);
 }
 
-START_TEST(server_knows_the_key_of_its_client)
+TEST(server_knows_the_key_of_its_client)
 {
     struct result r = {0};
 
@@ -71,10 +71,9 @@ START_TEST(server_knows_the_key_of_its_client)
     ck_assert(has_peer_key);
     result_release(&r);
 }
-END_TEST
 
 /* More than the sockets take, in both directions at once. */
-START_TEST(large_messages_arrive_whole)
+TEST(large_messages_arrive_whole)
 {
     enum { N = 16 };
     const size_t size = 2000000;
@@ -99,9 +98,8 @@ START_TEST(large_messages_arrive_whole)
     }
     free(data);
 }
-END_TEST
 
-START_TEST(client_in_clear_text_is_rejected)
+TEST(client_in_clear_text_is_rejected)
 {
     struct raw raw;
 
@@ -110,9 +108,8 @@ START_TEST(client_in_clear_text_is_rejected)
     raw_until(&raw, raw.eof);
     raw_close(&raw);
 }
-END_TEST
 
-START_TEST(silent_client_is_closed_after_the_handshake_time)
+TEST(silent_client_is_closed_after_the_handshake_time)
 {
     struct raw raw;
 
@@ -123,9 +120,8 @@ START_TEST(silent_client_is_closed_after_the_handshake_time)
     raw_until(&raw, raw.eof);
     raw_close(&raw);
 }
-END_TEST
 
-START_TEST(many_handshakes_are_spread_over_several_rounds)
+TEST(many_handshakes_are_spread_over_several_rounds)
 {
     enum { N = 400 };
     static struct raw clients[N];
@@ -156,19 +152,8 @@ START_TEST(many_handshakes_are_spread_over_several_rounds)
     buffer_release(&hello);
     tls_session_free(session);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *s = suite_create("rpc tls");
-    TCase *tc = tcase_create("tls");
-
-    tcase_add_checked_fixture(tc, start, stop);
-    tcase_add_test(tc, server_knows_the_key_of_its_client);
-    tcase_add_test(tc, large_messages_arrive_whole);
-    tcase_add_test(tc, client_in_clear_text_is_rejected);
-    tcase_add_test(tc, silent_client_is_closed_after_the_handshake_time);
-    tcase_add_test(tc, many_handshakes_are_spread_over_several_rounds);
-    suite_add_tcase(s, tc);
-    return suite_main(s);
+    return suite_run(start, stop);
 }

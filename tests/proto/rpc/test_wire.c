@@ -2,7 +2,6 @@
  * test_wire.c - a server's exact responses in HTTP/2: the error for each
  * invalid request; flow control.
  */
-#include <check.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -138,7 +137,8 @@ static void open_other(void)
     check_other();
 }
 
-START_TEST(wrong_headers_get_one_block_with_the_status)
+TEST(wrong_headers_get_one_block_with_the_status,
+     .runs = ARRAY_LENGTH(header_rows))
 {
     struct raw_stream *s;
 
@@ -154,7 +154,6 @@ START_TEST(wrong_headers_get_one_block_with_the_status)
     ck_assert_uint_eq(s->data.size, 0);
     check_other();
 }
-END_TEST
 
 static const struct {
     const char *name, *value, *content_type;
@@ -170,7 +169,7 @@ static const struct {
     {"x-bin", "AAEC,AwQF", "application/grpc"},
 };
 
-START_TEST(good_headers_get_headers_data_trailers)
+TEST(good_headers_get_headers_data_trailers, .runs = ARRAY_LENGTH(good_rows))
 {
     const char *headers[] = {":method",
                              "POST",
@@ -197,14 +196,14 @@ START_TEST(good_headers_get_headers_data_trailers)
     ck_assert_uint_gt(s->data.size, GRPC_PREFIX_BYTES);
     ck_assert(!s->reset);
 }
-END_TEST
 
 /* Up to 64 KiB in a field and 256 KiB in all. More ends the connection. */
 static const struct {
     size_t n, value_bytes;
 } large_headers[] = {{5, 5000}, {1, 65536}, {2000, 100}, {3, 65536}};
 
-START_TEST(headers_above_the_limit_end_only_their_call)
+TEST(headers_above_the_limit_end_only_their_call,
+     .runs = ARRAY_LENGTH(large_headers))
 {
     char *value = mem_alloc(large_headers[_i].value_bytes + 1, 1);
     struct rpc_limits limits = w.limits;
@@ -235,7 +234,6 @@ START_TEST(headers_above_the_limit_end_only_their_call)
     }
     free(value);
 }
-END_TEST
 
 /* ---- bodies -------------------------------------------------------------- */
 
@@ -273,7 +271,7 @@ static const struct {
      "grpc: compressed flag set with identity or empty encoding"},
 };
 
-START_TEST(wrong_body_has_its_status)
+TEST(wrong_body_has_its_status, .runs = ARRAY_LENGTH(body_rows))
 {
     struct raw_stream *s;
 
@@ -288,9 +286,8 @@ START_TEST(wrong_body_has_its_status)
     ck_assert_int_eq(w.n_closed, w.n_opened - 1);
     check_other();
 }
-END_TEST
 
-START_TEST(body_may_come_in_pieces)
+TEST(body_may_come_in_pieces)
 {
     int32_t id = raw_post(&raw, "/test.T/Chat", NULL, 0, false);
     struct raw_stream *s = raw_stream(&raw, id);
@@ -307,9 +304,8 @@ START_TEST(body_may_come_in_pieces)
     /* key in a KeyValue in the list, and the count */
     ck_assert_uint_eq(s->data.size, 3 * (5 + 9));
 }
-END_TEST
 
-START_TEST(early_response_is_followed_by_a_reset_without_error)
+TEST(early_response_is_followed_by_a_reset_without_error)
 {
     struct raw_stream *s = raw_stream(
         &raw, raw_post(&raw, "/no.Such/M", body.data, body.size, false));
@@ -320,9 +316,8 @@ START_TEST(early_response_is_followed_by_a_reset_without_error)
     ck_assert(s->reset);
     ck_assert_uint_eq(s->reset_code, NGHTTP2_NO_ERROR);
 }
-END_TEST
 
-START_TEST(deadline_that_passes_gets_its_status_and_reset)
+TEST(deadline_that_passes_gets_its_status_and_reset)
 {
     const char *headers[] = {":method",
                              "POST",
@@ -342,9 +337,8 @@ START_TEST(deadline_that_passes_gets_its_status_and_reset)
     ck_assert_str_eq(s->message, "context deadline exceeded");
     ck_assert_int_eq(w.n_closed, 1);
 }
-END_TEST
 
-START_TEST(deadline_of_an_unread_response_resets_the_stream)
+TEST(deadline_of_an_unread_response_resets_the_stream)
 {
     const char *headers[] = {":method",
                              "POST",
@@ -370,9 +364,8 @@ START_TEST(deadline_of_an_unread_response_resets_the_stream)
     ck_assert_uint_eq(s->reset_code, NGHTTP2_CANCEL);
     world_until(&w, (rpc_server_get_figures(w.server, &f), f.calls_now == 0));
 }
-END_TEST
 
-START_TEST(client_reset_closes_the_handler)
+TEST(client_reset_closes_the_handler)
 {
     int32_t id = raw_post(&raw, "/test.T/Hold", body.data, body.size, true);
 
@@ -381,9 +374,8 @@ START_TEST(client_reset_closes_the_handler)
     raw_until(&raw, w.n_closed == 1);
     ck_assert_ptr_null(w.held);
 }
-END_TEST
 
-START_TEST(streams_opened_before_the_limit_is_known_are_refused)
+TEST(streams_opened_before_the_limit_is_known_are_refused)
 {
     struct raw_stream *s[5];
     struct rpc_limits limits = w.limits;
@@ -403,11 +395,10 @@ START_TEST(streams_opened_before_the_limit_is_known_are_refused)
     ck_assert_int_eq(w.n_held, 2);
     ck_assert(!raw.eof);
 }
-END_TEST
 
 /* ---- flow control -------------------------------------------------------- */
 
-START_TEST(small_response_does_not_wait_for_a_large_one)
+TEST(small_response_does_not_wait_for_a_large_one)
 {
     static char key[10000];
     struct buffer large = {0};
@@ -427,9 +418,8 @@ START_TEST(small_response_does_not_wait_for_a_large_one)
     ck_assert_uint_gt(second->data.size, 0);
     buffer_release(&large);
 }
-END_TEST
 
-START_TEST(stalled_stream_does_not_block_another)
+TEST(stalled_stream_does_not_block_another)
 {
     char key[1000];
     struct raw_stream *stuck, *s;
@@ -455,9 +445,8 @@ START_TEST(stalled_stream_does_not_block_another)
     ck_assert_int_eq(stuck->grpc_status, 0);
     ck_assert_uint_gt(stuck->data.size, 1000000);
 }
-END_TEST
 
-START_TEST(stalled_connection_does_not_block_another)
+TEST(stalled_connection_does_not_block_another)
 {
     char key[1000];
     struct raw_stream *stuck;
@@ -477,7 +466,6 @@ START_TEST(stalled_connection_does_not_block_another)
     }
     ck_assert(!stuck->closed);
 }
-END_TEST
 
 /* One connection may have so many bytes. */
 static void restart_with_share(size_t bytes)
@@ -490,7 +478,7 @@ static void restart_with_share(size_t bytes)
     body.size = 0;
 }
 
-START_TEST(requests_are_refused_while_unread_responses_fill_the_share)
+TEST(requests_are_refused_while_unread_responses_fill_the_share)
 {
     char key[1000];
     int32_t id;
@@ -513,9 +501,8 @@ START_TEST(requests_are_refused_while_unread_responses_fill_the_share)
     raw_until(&raw, s->closed);
     ck_assert_int_eq(s->grpc_status, 0);
 }
-END_TEST
 
-START_TEST(stream_whose_responses_are_not_read_ends_at_the_share)
+TEST(stream_whose_responses_are_not_read_ends_at_the_share)
 {
     enum { SHARE = 300000 };
     char key[1000];
@@ -532,13 +519,12 @@ START_TEST(stream_whose_responses_are_not_read_ends_at_the_share)
     raw_until(&raw, w.n_closed == 1);
     ck_assert_uint_lt(memory.peak, 2 * SHARE);
 }
-END_TEST
 
 /*
  * A client that never reads its socket: the server must stop reading its
  * requests, and go on as soon as the client does.
  */
-START_TEST(reading_pauses_while_the_peer_does_not_read)
+TEST(reading_pauses_while_the_peer_does_not_read)
 {
     enum { N = 100 };
     char key[2000];
@@ -582,9 +568,8 @@ START_TEST(reading_pauses_while_the_peer_does_not_read)
         ck_assert_uint_gt(s[i]->data.size, 300000);
     }
 }
-END_TEST
 
-START_TEST(incomplete_requests_are_bounded_on_a_connection)
+TEST(incomplete_requests_are_bounded_on_a_connection)
 {
     enum { N = 100 };
     struct raw_stream *s[N];
@@ -613,9 +598,8 @@ START_TEST(incomplete_requests_are_bounded_on_a_connection)
     }));
     ck_assert_int_le(refused, N * 4 / 5);
 }
-END_TEST
 
-START_TEST(complete_requests_do_not_count_as_incomplete)
+TEST(complete_requests_do_not_count_as_incomplete)
 {
     enum { N = 100 };
     int32_t chat;
@@ -644,13 +628,12 @@ START_TEST(complete_requests_do_not_count_as_incomplete)
     raw_until(&raw, s->closed);
     ck_assert_int_eq(s->grpc_status, 0);
 }
-END_TEST
 
 /* ---- connection ---------------------------------------------------------- */
 
 /* The headers and pings, but no empty DATA frame. The response follows as
  * usual. */
-START_TEST(touched_call_sends_headers_and_one_ping_at_a_time)
+TEST(touched_call_sends_headers_and_one_ping_at_a_time)
 {
     int32_t id = raw_post(&raw, "/test.T/Hold", body.data, body.size, true);
     struct raw_stream *s = raw_stream(&raw, id);
@@ -673,17 +656,15 @@ START_TEST(touched_call_sends_headers_and_one_ping_at_a_time)
     ck_assert_int_eq(s->grpc_status, 0);
     ck_assert_uint_eq(s->data.size, GRPC_PREFIX_BYTES);
 }
-END_TEST
 
-START_TEST(pings_get_a_response_at_once)
+TEST(pings_get_a_response_at_once)
 {
     raw_until(&raw, raw.settings);
     nghttp2_submit_ping(raw.session, 0, NULL);
     raw_until(&raw, raw.n_pongs == 1);
 }
-END_TEST
 
-START_TEST(idle_connection_is_kept_alive_by_pings)
+TEST(idle_connection_is_kept_alive_by_pings)
 {
     struct rpc_limits limits = w.limits;
 
@@ -693,9 +674,8 @@ START_TEST(idle_connection_is_kept_alive_by_pings)
     raw_until(&raw, raw.n_pings == 5);
     ck_assert(!raw.eof);
 }
-END_TEST
 
-START_TEST(unresponsive_peer_is_disconnected)
+TEST(unresponsive_peer_is_disconnected)
 {
     struct rpc_limits limits = w.limits;
 
@@ -707,14 +687,13 @@ START_TEST(unresponsive_peer_is_disconnected)
     /* From here on the client neither reads nor answers. */
     world_until(&w, w.n_closed == 1);
 }
-END_TEST
 
 static void ignore(void *context)
 {
     (void)context;
 }
 
-START_TEST(request_after_the_last_stream_of_goaway_is_not_served)
+TEST(request_after_the_last_stream_of_goaway_is_not_served)
 {
     static const char pong[] = "\0\0\x8\6\1\0\0\0\0\0\0\0\0\0\0\0";
     struct raw_stream *s;
@@ -729,42 +708,8 @@ START_TEST(request_after_the_last_stream_of_goaway_is_not_served)
     ck_assert_int_eq(s->grpc_status, -1);
     ck_assert_int_eq(w.n_held, 0);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *s = suite_create("rpc_wire");
-    TCase *tc = tcase_create("rpc_wire");
-
-    tcase_add_checked_fixture(tc, setup, teardown);
-    tcase_add_loop_test(tc, wrong_headers_get_one_block_with_the_status, 0,
-                        (int)ARRAY_LENGTH(header_rows));
-    tcase_add_loop_test(tc, good_headers_get_headers_data_trailers, 0,
-                        (int)ARRAY_LENGTH(good_rows));
-    tcase_add_loop_test(tc, headers_above_the_limit_end_only_their_call, 0,
-                        ARRAY_LENGTH(large_headers));
-    tcase_add_loop_test(tc, wrong_body_has_its_status, 0,
-                        (int)ARRAY_LENGTH(body_rows));
-    tcase_add_test(tc, body_may_come_in_pieces);
-    tcase_add_test(tc, early_response_is_followed_by_a_reset_without_error);
-    tcase_add_test(tc, deadline_that_passes_gets_its_status_and_reset);
-    tcase_add_test(tc, deadline_of_an_unread_response_resets_the_stream);
-    tcase_add_test(tc, client_reset_closes_the_handler);
-    tcase_add_test(tc, streams_opened_before_the_limit_is_known_are_refused);
-    tcase_add_test(tc, small_response_does_not_wait_for_a_large_one);
-    tcase_add_test(tc, stalled_stream_does_not_block_another);
-    tcase_add_test(tc, stalled_connection_does_not_block_another);
-    tcase_add_test(tc,
-                   requests_are_refused_while_unread_responses_fill_the_share);
-    tcase_add_test(tc, stream_whose_responses_are_not_read_ends_at_the_share);
-    tcase_add_test(tc, reading_pauses_while_the_peer_does_not_read);
-    tcase_add_test(tc, incomplete_requests_are_bounded_on_a_connection);
-    tcase_add_test(tc, complete_requests_do_not_count_as_incomplete);
-    tcase_add_test(tc, touched_call_sends_headers_and_one_ping_at_a_time);
-    tcase_add_test(tc, pings_get_a_response_at_once);
-    tcase_add_test(tc, idle_connection_is_kept_alive_by_pings);
-    tcase_add_test(tc, unresponsive_peer_is_disconnected);
-    tcase_add_test(tc, request_after_the_last_stream_of_goaway_is_not_served);
-    suite_add_tcase(s, tc);
-    return suite_main(s);
+    return suite_run(setup, teardown);
 }

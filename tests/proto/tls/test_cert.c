@@ -2,7 +2,6 @@
  * test_cert.c - certificates are what OpenSSL accepts for their use, and for no
  * other.
  */
-#include <check.h>
 #include <stdlib.h>
 #include <string.h>
 #include <time.h>
@@ -97,7 +96,7 @@ static int verify(const char *certificate, const char *ca, int purpose)
     return result;
 }
 
-START_TEST(certificate_is_valid_for_its_use_only)
+TEST(certificate_is_valid_for_its_use_only)
 {
     struct cert ca = create_ca(), other = create_ca();
     struct cert server = create_server(&ca);
@@ -132,9 +131,8 @@ START_TEST(certificate_is_valid_for_its_use_only)
     cert_release(&client);
     cert_release(&both);
 }
-END_TEST
 
-START_TEST(server_certificate_names_its_hosts)
+TEST(server_certificate_names_its_hosts)
 {
     struct cert ca = create_ca(), server = create_server(&ca);
     X509 *x = parse(server.certificate);
@@ -149,9 +147,8 @@ START_TEST(server_certificate_names_its_hosts)
     cert_release(&server);
     cert_release(&ca);
 }
-END_TEST
 
-START_TEST(certificate_ends_with_its_issuer)
+TEST(certificate_ends_with_its_issuer)
 {
     struct cert ca = create_ca(), client = create_client(&ca, 1000 * DAY_S);
     struct cert_info of_ca, of_client;
@@ -165,9 +162,8 @@ START_TEST(certificate_ends_with_its_issuer)
     cert_release(&client);
     cert_release(&ca);
 }
-END_TEST
 
-START_TEST(renewed_certificate_has_the_same_key_and_names)
+TEST(renewed_certificate_has_the_same_key_and_names)
 {
     struct cert ca = create_ca(), old = create_server(&ca), new = {0};
     struct cert_info before, after;
@@ -190,9 +186,8 @@ START_TEST(renewed_certificate_has_the_same_key_and_names)
     cert_release(&old);
     cert_release(&ca);
 }
-END_TEST
 
-START_TEST(certificates_outlive_the_renewal_of_their_ca)
+TEST(certificates_outlive_the_renewal_of_their_ca)
 {
     struct cert ca = create_ca(), client = create_client(&ca, DAY_S);
     char *error = NULL;
@@ -206,9 +201,8 @@ START_TEST(certificates_outlive_the_renewal_of_their_ca)
     cert_release(&client);
     cert_release(&ca);
 }
-END_TEST
 
-START_TEST(certificate_of_another_ca_is_not_renewed)
+TEST(certificate_of_another_ca_is_not_renewed)
 {
     struct cert ca = create_ca(), other = create_ca();
     struct cert client = create_client(&ca, DAY_S);
@@ -221,9 +215,8 @@ START_TEST(certificate_of_another_ca_is_not_renewed)
     cert_release(&other);
     cert_release(&ca);
 }
-END_TEST
 
-START_TEST(only_a_valid_ca_signs)
+TEST(only_a_valid_ca_signs)
 {
     struct cert_request r = {
         .uses = CERT_CLIENT, .common_name = "alice", .valid_s = DAY_S};
@@ -248,7 +241,6 @@ START_TEST(only_a_valid_ca_signs)
     cert_release(&client);
     cert_release(&ca);
 }
-END_TEST
 
 static const struct {
     const char *text;
@@ -275,14 +267,13 @@ static const struct {
     {"\xc3\xa4", false},
 };
 
-START_TEST(host_is_a_name_or_an_address)
+TEST(host_is_a_name_or_an_address, .runs = ARRAY_LENGTH(host_rows))
 {
     ck_assert_msg(cert_is_host(host_rows[_i].text) == host_rows[_i].valid, "%s",
                   host_rows[_i].text);
 }
-END_TEST
 
-START_TEST(certificate_can_be_read)
+TEST(certificate_can_be_read)
 {
     struct cert ca = create_ca(), server = create_server(&ca);
     struct cert_info i;
@@ -303,27 +294,8 @@ START_TEST(certificate_can_be_read)
     cert_release(&server);
     cert_release(&ca);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *suite = suite_create("cert");
-    TCase *create_case = tcase_create("create");
-    TCase *renew = tcase_create("renew");
-    TCase *read = tcase_create("read");
-
-    tcase_add_test(create_case, certificate_is_valid_for_its_use_only);
-    tcase_add_test(create_case, server_certificate_names_its_hosts);
-    tcase_add_test(create_case, certificate_ends_with_its_issuer);
-    tcase_add_test(create_case, only_a_valid_ca_signs);
-    tcase_add_loop_test(create_case, host_is_a_name_or_an_address, 0,
-                        ARRAY_LENGTH(host_rows));
-    tcase_add_test(renew, renewed_certificate_has_the_same_key_and_names);
-    tcase_add_test(renew, certificates_outlive_the_renewal_of_their_ca);
-    tcase_add_test(renew, certificate_of_another_ca_is_not_renewed);
-    tcase_add_test(read, certificate_can_be_read);
-    suite_add_tcase(suite, create_case);
-    suite_add_tcase(suite, renew);
-    suite_add_tcase(suite, read);
-    return suite_main(suite);
+    return suite_run(NULL, NULL);
 }

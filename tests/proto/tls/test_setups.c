@@ -3,7 +3,6 @@
  * OpenSSL's defaults do not; and similar ones that both reject. Each result is
  * that of Go's crypto/tls.
  */
-#include <check.h>
 #include <openssl/pem.h>
 #include <openssl/x509v3.h>
 #include <stdlib.h>
@@ -250,7 +249,8 @@ static bool connects(const struct tls_config *server,
     return ok;
 }
 
-START_TEST(certificates_are_accepted_as_etcd_accepts_them)
+TEST(certificates_are_accepted_as_etcd_accepts_them,
+     .runs = ARRAY_LENGTH(setups))
 {
     const struct setup *row = &setups[_i];
     const char *host = row->host != NULL ? row->host : "a.test";
@@ -272,7 +272,6 @@ START_TEST(certificates_are_accepted_as_etcd_accepts_them)
     free(other);
     free(ca);
 }
-END_TEST
 
 static const struct {
     const char *suites;
@@ -291,7 +290,8 @@ static const struct {
     {"TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256,TLS_NO_SUCH_SUITE", false, false},
 };
 
-START_TEST(cipher_lists_are_accepted_as_etcd_accepts_them)
+TEST(cipher_lists_are_accepted_as_etcd_accepts_them,
+     .runs = ARRAY_LENGTH(lists))
 {
     const struct tls_config old = {.max_version = TLS_VERSION_1_2}, new = {0};
     struct tls_config server = {.cipher_suites = lists[_i].suites};
@@ -303,18 +303,8 @@ START_TEST(cipher_lists_are_accepted_as_etcd_accepts_them)
     ck_assert_int_eq(connects(&server, &new, "a.test"), lists[_i].with_1_3);
     free(own);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *s = suite_create("tls setups");
-    TCase *tc = tcase_create("tls setups");
-
-    tcase_add_checked_fixture(tc, NULL, teardown);
-    tcase_add_loop_test(tc, certificates_are_accepted_as_etcd_accepts_them, 0,
-                        (int)ARRAY_LENGTH(setups));
-    tcase_add_loop_test(tc, cipher_lists_are_accepted_as_etcd_accepts_them, 0,
-                        (int)ARRAY_LENGTH(lists));
-    suite_add_tcase(s, tc);
-    return suite_main(s);
+    return suite_run(NULL, teardown);
 }

@@ -1,7 +1,6 @@
 /*
  * test_tls.c - TLS between two sessions, without sockets.
  */
-#include <check.h>
 #include <openssl/pem.h>
 #include <openssl/ssl.h>
 #include <stdio.h>
@@ -158,7 +157,7 @@ static const struct {
     {"nobody knows its certificate", "a.test", false, false},
 };
 
-START_TEST(client_checks_who_signed_and_for_which_name)
+TEST(client_checks_who_signed_and_for_which_name, .runs = ARRAY_LENGTH(servers))
 {
     struct cert server = new_identity("a.test"), other = new_identity("a.test");
     char *ca = write_file(servers[_i].trusted ? server.certificate
@@ -180,9 +179,8 @@ START_TEST(client_checks_who_signed_and_for_which_name)
     cert_release(&server);
     cert_release(&other);
 }
-END_TEST
 
-START_TEST(server_rejects_clients_without_a_trusted_certificate)
+TEST(server_rejects_clients_without_a_trusted_certificate)
 {
     struct cert server = new_identity("::1"), client = new_identity("c"),
                 other = new_identity("c");
@@ -210,9 +208,8 @@ START_TEST(server_rejects_clients_without_a_trusted_certificate)
     cert_release(&client);
     cert_release(&other);
 }
-END_TEST
 
-START_TEST(each_side_knows_the_key_of_the_other)
+TEST(each_side_knows_the_key_of_the_other)
 {
     struct cert one = new_identity("one"), two = new_identity("two");
     struct tls *s = new_tls(&(struct tls_config){
@@ -244,7 +241,6 @@ START_TEST(each_side_knows_the_key_of_the_other)
     cert_release(&one);
     cert_release(&two);
 }
-END_TEST
 
 /* ---- who is allowed ------------------------------------------------------ */
 
@@ -350,7 +346,7 @@ static char *try_client(struct tls *server, const struct cert *client)
         free(error_);                                                          \
     } while (0)
 
-START_TEST(revoked_certificates_are_rejected_as_soon_as_the_list_has_them)
+TEST(revoked_certificates_are_rejected_as_soon_as_the_list_has_them, .runs = 2)
 {
     bool is_der = _i == 1;
     struct cert ca = new_ca();
@@ -383,7 +379,6 @@ START_TEST(revoked_certificates_are_rejected_as_soon_as_the_list_has_them)
     cert_release(&b);
     cert_release(&ca);
 }
-END_TEST
 
 static const struct {
     const char *names, *hosts; /* that are allowed */
@@ -400,7 +395,7 @@ static const struct {
     {NULL, "n1.a.test,10.0.0.1", "n1.a.test", "n2.a.test", false},
 };
 
-START_TEST(only_allowed_names_are_accepted)
+TEST(only_allowed_names_are_accepted, .runs = ARRAY_LENGTH(allowed))
 {
     struct cert ca = new_ca();
     struct cert c = new_client(&ca, allowed[_i].name, allowed[_i].host);
@@ -424,7 +419,6 @@ START_TEST(only_allowed_names_are_accepted)
     cert_release(&c);
     cert_release(&ca);
 }
-END_TEST
 
 /* ---- changed files ------------------------------------------------------- */
 
@@ -455,7 +449,7 @@ static void get_key(struct tls *server, struct tls *client, uint8_t *hash)
     pair_release(&p);
 }
 
-START_TEST(new_connections_use_changed_files_once_they_are_whole)
+TEST(new_connections_use_changed_files_once_they_are_whole)
 {
     struct cert old = new_identity("old"), new = new_identity("new");
     char *cert = write_file(old.certificate), *key = write_file(old.key);
@@ -486,9 +480,8 @@ START_TEST(new_connections_use_changed_files_once_they_are_whole)
     cert_release(&old);
     cert_release(&new);
 }
-END_TEST
 
-START_TEST(unusable_files_are_an_error)
+TEST(unusable_files_are_an_error)
 {
     struct cert a = new_identity("a"), b = new_identity("b");
     char *error = NULL;
@@ -509,9 +502,8 @@ START_TEST(unusable_files_are_an_error)
     cert_release(&a);
     cert_release(&b);
 }
-END_TEST
 
-START_TEST(key_of_another_type_than_the_certificate_is_an_error)
+TEST(key_of_another_type_than_the_certificate_is_an_error)
 {
     struct cert a = new_identity("a");
     EVP_PKEY *key = EVP_PKEY_Q_keygen(NULL, NULL, "ED25519");
@@ -529,7 +521,6 @@ START_TEST(key_of_another_type_than_the_certificate_is_an_error)
     EVP_PKEY_free(key);
     cert_release(&a);
 }
-END_TEST
 
 /* ---- data ---------------------------------------------------------------- */
 
@@ -621,7 +612,7 @@ static void peer_release(struct peer *p)
     tls_session_free(p->server);
 }
 
-START_TEST(data_is_whole_with_new_keys_and_split_records)
+TEST(data_is_whole_with_new_keys_and_split_records)
 {
     struct cert i = new_identity("a");
     struct tls *t =
@@ -653,10 +644,9 @@ START_TEST(data_is_whole_with_new_keys_and_split_records)
     tls_free(t);
     cert_release(&i);
 }
-END_TEST
 
 /* Each attempt costs an answer, and those that ask do not need to read it. */
-START_TEST(renegotiation_ends_the_session)
+TEST(renegotiation_ends_the_session)
 {
     struct cert i = new_identity("a");
     struct tls *t = new_tls(&(struct tls_config){
@@ -677,10 +667,9 @@ START_TEST(renegotiation_ends_the_session)
     tls_free(t);
     cert_release(&i);
 }
-END_TEST
 
 /* A client that asks for new keys again and again, and reads nothing. */
-START_TEST(answers_to_new_keys_do_not_pile_up)
+TEST(answers_to_new_keys_do_not_pile_up)
 {
     struct cert i = new_identity("a");
     struct tls *t =
@@ -706,9 +695,8 @@ START_TEST(answers_to_new_keys_do_not_pile_up)
     tls_free(t);
     cert_release(&i);
 }
-END_TEST
 
-START_TEST(other_side_learns_of_the_end)
+TEST(other_side_learns_of_the_end)
 {
     struct cert i = new_identity("a");
     struct tls *t =
@@ -724,7 +712,6 @@ START_TEST(other_side_learns_of_the_end)
     tls_free(t);
     cert_release(&i);
 }
-END_TEST
 
 /* Returns as tls_decrypt(). flip: a bit of the record's last byte. */
 static ssize_t send_text(struct tls_session *from, struct tls_session *to,
@@ -743,7 +730,7 @@ static ssize_t send_text(struct tls_session *from, struct tls_session *to,
 }
 
 /* The end-to-end tests have clients with other implementations. */
-START_TEST(changed_record_is_rejected)
+TEST(changed_record_is_rejected, .runs = 2)
 {
     struct cert a = new_identity("a");
     struct tls *client = new_tls(&(struct tls_config){
@@ -763,30 +750,8 @@ START_TEST(changed_record_is_rejected)
     tls_free(server);
     cert_release(&a);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *s = suite_create("tls");
-    TCase *tc = tcase_create("tls");
-
-    tcase_add_loop_test(tc, client_checks_who_signed_and_for_which_name, 0,
-                        (int)ARRAY_LENGTH(servers));
-    tcase_add_test(tc, server_rejects_clients_without_a_trusted_certificate);
-    tcase_add_test(tc, each_side_knows_the_key_of_the_other);
-    tcase_add_loop_test(
-        tc, revoked_certificates_are_rejected_as_soon_as_the_list_has_them, 0,
-        2);
-    tcase_add_loop_test(tc, only_allowed_names_are_accepted, 0,
-                        (int)ARRAY_LENGTH(allowed));
-    tcase_add_test(tc, new_connections_use_changed_files_once_they_are_whole);
-    tcase_add_test(tc, unusable_files_are_an_error);
-    tcase_add_test(tc, key_of_another_type_than_the_certificate_is_an_error);
-    tcase_add_test(tc, data_is_whole_with_new_keys_and_split_records);
-    tcase_add_test(tc, renegotiation_ends_the_session);
-    tcase_add_test(tc, answers_to_new_keys_do_not_pile_up);
-    tcase_add_test(tc, other_side_learns_of_the_end);
-    tcase_add_loop_test(tc, changed_record_is_rejected, 0, 2);
-    suite_add_tcase(s, tc);
-    return suite_main(s);
+    return suite_run(NULL, NULL);
 }

@@ -4,7 +4,6 @@
  */
 #include "raft/store/row.h"
 
-#include <check.h>
 #include <sqlite3.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -13,7 +12,7 @@
 
 #include "raft/store/salvage.h"
 #include "raft/store/store.h"
-#include "tests/raft/suite.h"
+#include "tests/suite.h"
 
 static char directory[64];
 static char path[128];
@@ -150,7 +149,8 @@ static const struct {
     {{10, 10, 15000}, 9, 6},
 };
 
-START_TEST(entries_of_a_transaction_share_rows_of_a_page)
+TEST(entries_of_a_transaction_share_rows_of_a_page,
+     .runs = (sizeof mixtures / sizeof mixtures[0]))
 {
     static uint8_t data[20000];
     struct raft_entry entries[200];
@@ -182,10 +182,9 @@ START_TEST(entries_of_a_transaction_share_rows_of_a_page)
                          " AND length(data) > 4000"),
                      0);
 }
-END_TEST
 
 /* Wherever the log is truncated, in a row or between two. */
-START_TEST(truncation_inside_a_row_shortens_the_row)
+TEST(truncation_inside_a_row_shortens_the_row, .first = 1, .runs = 30)
 {
     raft_index from = (raft_index)_i;
     struct raft_entry noop = {
@@ -208,10 +207,9 @@ START_TEST(truncation_inside_a_row_shortens_the_row)
     ck_assert_uint_eq(content.entries[from + 4].term, 2);
     store_content_release(&content);
 }
-END_TEST
 
 /* What is truncated may wait to become a row. */
-START_TEST(truncation_removes_entries_of_the_same_write)
+TEST(truncation_removes_entries_of_the_same_write)
 {
     struct raft_entry entries[6] = {{0}};
     struct store_batch batches[] = {
@@ -232,10 +230,9 @@ START_TEST(truncation_removes_entries_of_the_same_write)
     ck_assert_uint_eq(content.entries[13].term, 2);
     store_content_release(&content);
 }
-END_TEST
 
 /* A log that is cut and then truncated down to that, in the same row. */
-START_TEST(log_without_entries_after_compaction_is_empty)
+TEST(log_without_entries_after_compaction_is_empty)
 {
     struct raft_server servers[] = {{2, RAFT_VOTER}};
     struct raft_configuration c = {.servers = servers, .n_servers = 1};
@@ -256,14 +253,13 @@ START_TEST(log_without_entries_after_compaction_is_empty)
     ck_assert_uint_eq(content.entries[0].index, 6);
     store_content_release(&content);
 }
-END_TEST
 
 /* ---- damage -------------------------------------------------------------- */
 
 #define ENTRY_BYTES (24 + 6) /* "data-6" */
 
 /* F2: in the first two of three entries, each byte in turn. */
-START_TEST(F2_changed_byte_of_a_shared_row_is_detected)
+TEST(F2_changed_byte_of_a_shared_row_is_detected, .runs = 2 * ENTRY_BYTES)
 {
     raft_index hurt = 6 + (raft_index)(_i / ENTRY_BYTES);
     char entry[24];
@@ -279,7 +275,6 @@ START_TEST(F2_changed_byte_of_a_shared_row_is_detected)
     ck_assert_msg(strstr(store_error(store), entry) != NULL, "%s",
                   store_error(store));
 }
-END_TEST
 
 static const struct {
     const char *sql;
@@ -309,7 +304,8 @@ static const struct {
      "it should be entry 10"},
 };
 
-START_TEST(F2_F4_changed_lost_or_misplaced_shared_row_is_detected)
+TEST(F2_F4_changed_lost_or_misplaced_shared_row_is_detected,
+     .runs = (sizeof damages / sizeof damages[0]))
 {
     open_ok();
     for (raft_index i = 1; i <= 5; i++) {
@@ -326,10 +322,9 @@ START_TEST(F2_F4_changed_lost_or_misplaced_shared_row_is_detected)
     ck_assert_msg(strstr(store_error(store), damages[_i].error) != NULL,
                   "%s: %s", damages[_i].sql, store_error(store));
 }
-END_TEST
 
 /* F2: the scrub and the load read the same way, from any place. */
-START_TEST(F2_scrub_checks_shared_rows_in_steps)
+TEST(F2_scrub_checks_shared_rows_in_steps)
 {
     open_ok();
     append(1, 50, 1);
@@ -345,10 +340,9 @@ START_TEST(F2_scrub_checks_shared_rows_in_steps)
     ck_assert_int_eq(store_scrub(store, 7), STORE_CORRUPT);
     ck_assert_ptr_nonnull(strstr(store_error(store), "entry 91 "));
 }
-END_TEST
 
 /* One entry is hurt: its neighbours in the row are not. */
-START_TEST(F3_salvage_loses_one_entry_of_a_shared_row)
+TEST(F3_salvage_loses_one_entry_of_a_shared_row)
 {
     const struct store_options options = {
         .path = path, .cluster_id = 1, .member_id = 2};
@@ -366,26 +360,8 @@ START_TEST(F3_salvage_loses_one_entry_of_a_shared_row)
     ck_assert_uint_eq(salvage.log.n_entries, 24);
     store_content_release(&salvage.log);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *suite = suite_create("store_row");
-    TCase *t = tcase_create("all");
-
-    suite_add_tcase(suite, t);
-    tcase_add_checked_fixture(t, setup, teardown);
-    tcase_add_loop_test(t, entries_of_a_transaction_share_rows_of_a_page, 0,
-                        (int)(sizeof mixtures / sizeof mixtures[0]));
-    tcase_add_loop_test(t, truncation_inside_a_row_shortens_the_row, 1, 31);
-    tcase_add_test(t, truncation_removes_entries_of_the_same_write);
-    tcase_add_test(t, log_without_entries_after_compaction_is_empty);
-    tcase_add_loop_test(t, F2_changed_byte_of_a_shared_row_is_detected, 0,
-                        2 * ENTRY_BYTES);
-    tcase_add_loop_test(t,
-                        F2_F4_changed_lost_or_misplaced_shared_row_is_detected,
-                        0, (int)(sizeof damages / sizeof damages[0]));
-    tcase_add_test(t, F2_scrub_checks_shared_rows_in_steps);
-    tcase_add_test(t, F3_salvage_loses_one_entry_of_a_shared_row);
-    return suite_run(suite);
+    return suite_run(setup, teardown);
 }

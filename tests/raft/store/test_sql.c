@@ -2,7 +2,6 @@
  * test_sql.c - the steps with SQLite's statements that raft.db and state.db
  * share.
  */
-#include <check.h>
 #include <string.h>
 
 #include "raft/store/sql.h"
@@ -21,7 +20,7 @@ static void teardown(void)
     ck_assert_int_eq(sqlite3_close(db), SQLITE_OK); /* nothing is left open */
 }
 
-START_TEST(empty_value_is_not_null)
+TEST(empty_value_is_not_null)
 {
     sqlite3_stmt *insert = NULL;
     int64_t n;
@@ -37,9 +36,8 @@ START_TEST(empty_value_is_not_null)
         sql_get_int(db, "SELECT count(*) FROM t WHERE a = x'' AND b = ''", &n));
     ck_assert_int_eq(n, 1);
 }
-END_TEST
 
-START_TEST(no_row_is_zero_and_no_failure)
+TEST(no_row_is_zero_and_no_failure)
 {
     char text[8] = "before";
     int64_t n = 7;
@@ -49,9 +47,8 @@ START_TEST(no_row_is_zero_and_no_failure)
     ck_assert(sql_get_text(db, "SELECT a FROM t", text, sizeof text));
     ck_assert_str_eq(text, "");
 }
-END_TEST
 
-START_TEST(failure_stays_with_the_connection)
+TEST(failure_stays_with_the_connection)
 {
     char text[8];
     int64_t n;
@@ -62,27 +59,16 @@ START_TEST(failure_stays_with_the_connection)
                             sizeof text)); /* by its step */
     ck_assert_ptr_nonnull(strstr(sqlite3_errmsg(db), "overflow"));
 }
-END_TEST
 
-START_TEST(long_text_is_truncated)
+TEST(long_text_is_truncated)
 {
     char text[4];
 
     ck_assert(sql_get_text(db, "SELECT 'abcdef'", text, sizeof text));
     ck_assert_str_eq(text, "abc");
 }
-END_TEST
 
 int main(void)
 {
-    Suite *s = suite_create("sql");
-    TCase *tc = tcase_create("sql");
-
-    tcase_add_checked_fixture(tc, setup, teardown);
-    tcase_add_test(tc, empty_value_is_not_null);
-    tcase_add_test(tc, no_row_is_zero_and_no_failure);
-    tcase_add_test(tc, failure_stays_with_the_connection);
-    tcase_add_test(tc, long_text_is_truncated);
-    suite_add_tcase(s, tc);
-    return suite_main(s);
+    return suite_run(setup, teardown);
 }

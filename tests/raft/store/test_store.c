@@ -5,7 +5,6 @@
 #include "raft/store/salvage.h"
 #include "raft/store/store.h"
 
-#include <check.h>
 #include <sqlite3.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -13,6 +12,8 @@
 #include <sys/stat.h>
 #include <sys/wait.h>
 #include <unistd.h>
+
+#include "tests/suite.h"
 
 static char directory[64];
 static char path[128];
@@ -123,7 +124,7 @@ static void tamper(const char *sql)
 
 /* ---- what goes in comes out ---------------------------------------------- */
 
-START_TEST(new_store_is_recognized)
+TEST(new_store_is_recognized)
 {
     struct raft_hard_state hard_state = {1, 0, 0};
     struct store_batch b = {0, NULL, 0, &hard_state, NULL};
@@ -140,9 +141,8 @@ START_TEST(new_store_is_recognized)
     open_ok();
     ck_assert(!store_is_new(store));
 }
-END_TEST
 
-START_TEST(loaded_entries_equal_written_ones)
+TEST(loaded_entries_equal_written_ones)
 {
     uint8_t bytes[3] = {0, 255, 0};
     uint64_t high = UINT64_C(0xfffffffffffffff0);
@@ -174,9 +174,8 @@ START_TEST(loaded_entries_equal_written_ones)
     }
     store_content_release(&content);
 }
-END_TEST
 
-START_TEST(batches_of_one_write_are_applied_in_order)
+TEST(batches_of_one_write_are_applied_in_order)
 {
     struct raft_entry first[] = {
         {1, 1, RAFT_ENTRY_COMMAND, 1, (uint8_t *)"a", 0},
@@ -202,9 +201,8 @@ START_TEST(batches_of_one_write_are_applied_in_order)
     ck_assert_uint_eq(content.hard_state.term, 2);
     store_content_release(&content);
 }
-END_TEST
 
-START_TEST(compaction_keeps_the_configuration_and_deletes_in_steps)
+TEST(compaction_keeps_the_configuration_and_deletes_in_steps)
 {
     struct raft_server servers[] = {{1, RAFT_VOTER}, {2, RAFT_LEARNER}};
     struct raft_configuration c = {.servers = servers, .n_servers = 2};
@@ -237,9 +235,8 @@ START_TEST(compaction_keeps_the_configuration_and_deletes_in_steps)
     ck_assert_uint_eq(content.n_entries, 3);
     store_content_release(&content);
 }
-END_TEST
 
-START_TEST(F7_space_of_compacted_entries_is_returned_in_small_steps)
+TEST(F7_space_of_compacted_entries_is_returned_in_small_steps)
 {
     static const uint8_t data[10000];
     struct raft_server servers[] = {{1, RAFT_VOTER}};
@@ -275,9 +272,8 @@ START_TEST(F7_space_of_compacted_entries_is_returned_in_small_steps)
     ck_assert_uint_eq(content.n_entries, 10);
     store_content_release(&content);
 }
-END_TEST
 
-START_TEST(step_of_compaction_deletes_few_large_entries)
+TEST(step_of_compaction_deletes_few_large_entries)
 {
     static const uint8_t data[STORE_COMPACT_BYTES / 3];
     struct raft_server servers[] = {{1, RAFT_VOTER}};
@@ -307,7 +303,6 @@ START_TEST(step_of_compaction_deletes_few_large_entries)
     ck_assert_uint_eq(content.n_entries, 2);
     store_content_release(&content);
 }
-END_TEST
 
 /* Restore to a snapshot at index, of that term, in a batch with n entries. */
 static void restore(raft_index index, raft_term term, size_t n)
@@ -343,7 +338,7 @@ static void expect_log(raft_index prev_index, raft_term prev_term, size_t n)
 
 /* Shorter than the snapshot, longer, and with nothing of it: all is forgotten,
  * and what follows is chained anew. */
-START_TEST(D2_restore_deletes_the_whole_log)
+TEST(D2_restore_deletes_the_whole_log, .runs = 8)
 {
     static const raft_index at[] = {100, 20, 13, 1000};
     raft_index index = at[_i / 2];
@@ -370,7 +365,6 @@ START_TEST(D2_restore_deletes_the_whole_log)
     open_ok();
     expect_log(index, 5, 4);
 }
-END_TEST
 
 static void expect_hard_state(raft_term term, raft_id voted_for)
 {
@@ -383,7 +377,7 @@ static void expect_hard_state(raft_term term, raft_id voted_for)
 }
 
 /* Neither says anything of term and vote. */
-START_TEST(A3_term_and_vote_survive_truncation_compaction_and_restore)
+TEST(A3_term_and_vote_survive_truncation_compaction_and_restore)
 {
     struct raft_server servers[] = {{2, RAFT_VOTER}, {7, RAFT_VOTER}};
     struct raft_snapshot snapshot = {
@@ -406,10 +400,9 @@ START_TEST(A3_term_and_vote_survive_truncation_compaction_and_restore)
     expect_hard_state(9, 7);
     expect_log(100, 5, 0);
 }
-END_TEST
 
 /* Entries are written while compacted rows are still being deleted. */
-START_TEST(D11_entries_written_between_compaction_steps_stay)
+TEST(D11_entries_written_between_compaction_steps_stay, .runs = 2)
 {
     struct raft_server servers[] = {{2, RAFT_VOTER}, {7, RAFT_VOTER}};
     struct raft_configuration members = {.servers = servers, .n_servers = 2};
@@ -434,9 +427,8 @@ START_TEST(D11_entries_written_between_compaction_steps_stay)
     } while (left > 0);
     ck_assert_uint_eq(last, 207); /* 203, cut to 201, 204, 207 */
 }
-END_TEST
 
-START_TEST(D2_second_restore_and_its_entries_share_a_transaction)
+TEST(D2_second_restore_and_its_entries_share_a_transaction)
 {
     open_ok();
     append(1, 5, 1);
@@ -451,9 +443,8 @@ START_TEST(D2_second_restore_and_its_entries_share_a_transaction)
     open_ok();
     expect_log(62, 3, 0);
 }
-END_TEST
 
-START_TEST(D2_restored_log_has_valid_checksums)
+TEST(D2_restored_log_has_valid_checksums)
 {
     open_ok();
     append(1, 5, 1);
@@ -463,11 +454,10 @@ START_TEST(D2_restored_log_has_valid_checksums)
     ck_assert_ptr_null(store);
     ck_assert_ptr_nonnull(strstr(error, "damaged"));
 }
-END_TEST
 
 /* ---- opening ------------------------------------------------------------- */
 
-START_TEST(missing_file_is_created_only_with_create)
+TEST(missing_file_is_created_only_with_create)
 {
     struct stat st;
 
@@ -479,17 +469,15 @@ START_TEST(missing_file_is_created_only_with_create)
     close_store();
     ck_assert_int_eq(open_as(1, 2, false), STORE_OK);
 }
-END_TEST
 
-START_TEST(missing_directory_is_reported)
+TEST(missing_directory_is_reported)
 {
     (void)snprintf(path, sizeof path, "%s/nowhere/raft.db", directory);
     ck_assert_int_eq(open_as(1, 2, true), STORE_IO);
     ck_assert_ptr_nonnull(strstr(error, path));
 }
-END_TEST
 
-START_TEST(log_of_another_member_is_rejected)
+TEST(log_of_another_member_is_rejected)
 {
     open_ok();
     append(1, 3, 1);
@@ -502,9 +490,8 @@ START_TEST(log_of_another_member_is_rejected)
     ck_assert_uint_eq(content.n_entries, 3);
     store_content_release(&content);
 }
-END_TEST
 
-START_TEST(second_process_cannot_open_the_log)
+TEST(second_process_cannot_open_the_log)
 {
     pid_t pid;
     int status;
@@ -525,9 +512,8 @@ START_TEST(second_process_cannot_open_the_log)
     ck_assert(WIFEXITED(status) && WEXITSTATUS(status) == 0);
     append(1, 1, 1);
 }
-END_TEST
 
-START_TEST(other_files_are_rejected_and_unchanged)
+TEST(other_files_are_rejected_and_unchanged)
 {
     char text[64] = "";
     FILE *f = fopen(path, "w");
@@ -548,26 +534,23 @@ START_TEST(other_files_are_rejected_and_unchanged)
     tamper("CREATE TABLE aunt (letter TEXT)");
     ck_assert_int_eq(open_as(1, 2, true), STORE_VERSION);
 }
-END_TEST
 
-START_TEST(newer_version_is_rejected)
+TEST(newer_version_is_rejected)
 {
     open_ok();
     tamper("PRAGMA user_version=99");
     ck_assert_int_eq(open_as(1, 2, true), STORE_VERSION);
     ck_assert_ptr_nonnull(strstr(error, "version is 99"));
 }
-END_TEST
 
 /* Created up to there, then the power went. */
-START_TEST(F5_interrupted_first_start_is_repeated)
+TEST(F5_interrupted_first_start_is_repeated)
 {
     tamper("PRAGMA journal_mode=WAL");
     ck_assert_int_eq(open_as(1, 2, false), STORE_MISSING);
     open_ok();
     append(1, 1, 1);
 }
-END_TEST
 
 /* ---- damage -------------------------------------------------------------- */
 
@@ -606,7 +589,8 @@ static const struct {
 };
 
 /* F2, F4: it is refused, and the message names the place. */
-START_TEST(F2_F4_changed_lost_or_misplaced_row_is_detected)
+TEST(F2_F4_changed_lost_or_misplaced_row_is_detected,
+     .runs = (sizeof damages / sizeof damages[0]))
 {
     enum store_status st;
     const char *said = error;
@@ -624,12 +608,11 @@ START_TEST(F2_F4_changed_lost_or_misplaced_row_is_detected)
     ck_assert_msg(strstr(said, damages[_i].error) != NULL, "%s", said);
     ck_assert_ptr_nonnull(strstr(said, path));
 }
-END_TEST
 
 /* ---- G1, G2 -------------------------------------------------------------- */
 
 /* The shell may have been used on it: settings that stay in the file. */
-START_TEST(G2_settings_are_restored_at_each_open)
+TEST(G2_settings_are_restored_at_each_open)
 {
     char name[160];
     struct stat st;
@@ -647,11 +630,10 @@ START_TEST(G2_settings_are_restored_at_each_open)
     ck_assert_uint_eq(content.n_entries, 6);
     store_content_release(&content);
 }
-END_TEST
 
 /* There is no -shm file: the index of the WAL is in the memory of this process.
  */
-START_TEST(G1_log_has_no_shared_memory_file)
+TEST(G1_log_has_no_shared_memory_file)
 {
     char name[160];
     struct stat st;
@@ -661,7 +643,6 @@ START_TEST(G1_log_has_no_shared_memory_file)
     (void)snprintf(name, sizeof name, "%s-shm", path);
     ck_assert_int_ne(stat(name, &st), 0);
 }
-END_TEST
 
 /* ---- scrubbing ----------------------------------------------------------- */
 
@@ -685,7 +666,7 @@ static void flip(const char *text)
     ck_assert_uint_gt(n, 0);
 }
 
-START_TEST(F2_scrub_detects_damage_after_the_start)
+TEST(F2_scrub_detects_damage_after_the_start)
 {
     enum store_status st = STORE_OK;
 
@@ -703,10 +684,9 @@ START_TEST(F2_scrub_detects_damage_after_the_start)
     ck_assert_int_eq(st, STORE_CORRUPT);
     ck_assert_ptr_nonnull(strstr(store_error(store), "entry 44 "));
 }
-END_TEST
 
 /* Writes wait for a call of store_scrub(), so it ends after a large entry. */
-START_TEST(scrub_reads_a_bounded_amount_per_call)
+TEST(scrub_reads_a_bounded_amount_per_call)
 {
     static uint8_t large[3 << 19];
     struct raft_entry e = {.index = 1,
@@ -724,9 +704,8 @@ START_TEST(scrub_reads_a_bounded_amount_per_call)
     ck_assert_int_eq(store_scrub(store, 7), STORE_OK);
     ck_assert_int_eq(store_scrub(store, 7), STORE_CORRUPT);
 }
-END_TEST
 
-START_TEST(scrub_continues_after_compaction_and_truncation)
+TEST(scrub_continues_after_compaction_and_truncation)
 {
     struct raft_server servers[] = {{1, RAFT_VOTER}};
     struct raft_configuration c = {.servers = servers, .n_servers = 1};
@@ -750,7 +729,6 @@ START_TEST(scrub_continues_after_compaction_and_truncation)
         ck_assert_int_eq(store_scrub(store, 7), STORE_OK);
     }
 }
-END_TEST
 
 /* ---- salvage ------------------------------------------------------------- */
 
@@ -783,7 +761,7 @@ static void expect_original(void)
     store_content_release(&content);
 }
 
-START_TEST(F3_salvage_accepts_exactly_the_lost_entries)
+TEST(F3_salvage_accepts_exactly_the_lost_entries)
 {
     open_ok();
     append_by(1, 1, 20, 3);
@@ -799,10 +777,9 @@ START_TEST(F3_salvage_accepts_exactly_the_lost_entries)
     ck_assert(store_salvage_offer(&salvage, content.entries, 20));
     expect_original();
 }
-END_TEST
 
 /* The rows of an old page fit one another, and those before them. */
-START_TEST(F4_salvage_detects_outdated_rows)
+TEST(F4_salvage_detects_outdated_rows)
 {
     struct store_batch b = {.truncate_from = 11};
 
@@ -820,11 +797,10 @@ START_TEST(F4_salvage_detects_outdated_rows)
     ck_assert(store_salvage_offer(&salvage, content.entries, 30));
     expect_original();
 }
-END_TEST
 
 /* The format of the schema, in the file's head: SQLite's word for a newer one
  * than it knows is not "corrupt". */
-START_TEST(F2_salvage_of_a_file_with_a_damaged_schema_finds_nothing)
+TEST(F2_salvage_of_a_file_with_a_damaged_schema_finds_nothing)
 {
     FILE *f;
 
@@ -840,9 +816,8 @@ START_TEST(F2_salvage_of_a_file_with_a_damaged_schema_finds_nothing)
     ck_assert(!salvage.has_end);
     ck_assert_uint_eq(salvage.log.n_entries, 0);
 }
-END_TEST
 
-START_TEST(filled_log_equals_the_original)
+TEST(filled_log_equals_the_original)
 {
     struct raft_server servers[] = {{1, RAFT_VOTER}, {2, RAFT_VOTER}};
     struct raft_configuration c = {.servers = servers, .n_servers = 2};
@@ -870,50 +845,8 @@ START_TEST(filled_log_equals_the_original)
     store_content_release(&content);
     append(21, 3, 4); /* and it goes on */
 }
-END_TEST
 
 int main(void)
 {
-    Suite *suite = suite_create("store");
-    TCase *t = tcase_create("all");
-    SRunner *runner = srunner_create(suite);
-    int n_failed;
-
-    suite_add_tcase(suite, t);
-    tcase_add_checked_fixture(t, setup, teardown);
-    tcase_add_test(t, new_store_is_recognized);
-    tcase_add_test(t, loaded_entries_equal_written_ones);
-    tcase_add_test(t, batches_of_one_write_are_applied_in_order);
-    tcase_add_test(t, compaction_keeps_the_configuration_and_deletes_in_steps);
-    tcase_add_test(t, step_of_compaction_deletes_few_large_entries);
-    tcase_add_test(t, F7_space_of_compacted_entries_is_returned_in_small_steps);
-    tcase_add_loop_test(t, D2_restore_deletes_the_whole_log, 0, 8);
-    tcase_add_test(t, D2_second_restore_and_its_entries_share_a_transaction);
-    tcase_add_test(t,
-                   A3_term_and_vote_survive_truncation_compaction_and_restore);
-    tcase_add_loop_test(t, D11_entries_written_between_compaction_steps_stay, 0,
-                        2);
-    tcase_add_test(t, D2_restored_log_has_valid_checksums);
-    tcase_add_test(t, missing_file_is_created_only_with_create);
-    tcase_add_test(t, missing_directory_is_reported);
-    tcase_add_test(t, log_of_another_member_is_rejected);
-    tcase_add_test(t, second_process_cannot_open_the_log);
-    tcase_add_test(t, other_files_are_rejected_and_unchanged);
-    tcase_add_test(t, newer_version_is_rejected);
-    tcase_add_test(t, F5_interrupted_first_start_is_repeated);
-    tcase_add_loop_test(t, F2_F4_changed_lost_or_misplaced_row_is_detected, 0,
-                        (int)(sizeof damages / sizeof damages[0]));
-    tcase_add_test(t, G2_settings_are_restored_at_each_open);
-    tcase_add_test(t, G1_log_has_no_shared_memory_file);
-    tcase_add_test(t, F2_scrub_detects_damage_after_the_start);
-    tcase_add_test(t, scrub_reads_a_bounded_amount_per_call);
-    tcase_add_test(t, scrub_continues_after_compaction_and_truncation);
-    tcase_add_test(t, F3_salvage_accepts_exactly_the_lost_entries);
-    tcase_add_test(t, F4_salvage_detects_outdated_rows);
-    tcase_add_test(t, F2_salvage_of_a_file_with_a_damaged_schema_finds_nothing);
-    tcase_add_test(t, filled_log_equals_the_original);
-    srunner_run_all(runner, CK_ENV);
-    n_failed = srunner_ntests_failed(runner);
-    srunner_free(runner);
-    return n_failed == 0 ? EXIT_SUCCESS : EXIT_FAILURE;
+    return suite_run(setup, teardown);
 }

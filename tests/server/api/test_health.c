@@ -1,5 +1,4 @@
 /* test_health.c - grpc.health.v1.Health, as load balancers use it. */
-#include <check.h>
 #include <string.h>
 
 #include "etcd/health.pb-c.h"
@@ -35,7 +34,7 @@ static void start_check(const char *path, const char *service)
     one_node_until(r.n_messages > 0 || r.closed);
 }
 
-START_TEST(member_with_a_leader_is_serving)
+TEST(member_with_a_leader_is_serving)
 {
     one_node_setup();
     start_check("/grpc.health.v1.Health/Check", "");
@@ -43,17 +42,15 @@ START_TEST(member_with_a_leader_is_serving)
     one_node_until(r.closed);
     ck_assert_int_eq(r.code, GRPC_OK);
 }
-END_TEST
 
-START_TEST(member_without_a_quorum_is_not_serving)
+TEST(member_without_a_quorum_is_not_serving)
 {
     one_node_start(2); /* the other member does not run */
     start_check("/grpc.health.v1.Health/Check", "");
     ck_assert_int_eq(status, STATUS(NOT_SERVING));
 }
-END_TEST
 
-START_TEST(unknown_service_is_not_found)
+TEST(unknown_service_is_not_found)
 {
     one_node_setup();
     start_check("/grpc.health.v1.Health/Check", "etcdserverpb.KV");
@@ -61,9 +58,8 @@ START_TEST(unknown_service_is_not_found)
     ck_assert_int_eq(r.code, GRPC_NOT_FOUND);
     ck_assert_str_eq(r.text, "unknown service");
 }
-END_TEST
 
-START_TEST(watch_sends_the_status_and_each_change)
+TEST(watch_sends_the_status_and_each_change)
 {
     const struct raft_message heartbeat = {
         .type = RAFT_HEARTBEAT, .from = 2, .to = 1, .term = 2};
@@ -77,10 +73,9 @@ START_TEST(watch_sends_the_status_and_each_change)
     ck_assert(!r.closed);
     rpc_call_cancel(r.call);
 }
-END_TEST
 
 /* The service may be added later. */
-START_TEST(watch_of_an_unknown_service_stays_open)
+TEST(watch_of_an_unknown_service_stays_open)
 {
     one_node_setup();
     start_check("/grpc.health.v1.Health/Watch", "x");
@@ -88,19 +83,8 @@ START_TEST(watch_of_an_unknown_service_stays_open)
     ck_assert(!r.closed);
     rpc_call_cancel(r.call);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *suite = suite_create("health");
-    TCase *tc = tcase_create("health");
-
-    tcase_add_checked_fixture(tc, NULL, one_node_teardown);
-    tcase_add_test(tc, member_with_a_leader_is_serving);
-    tcase_add_test(tc, member_without_a_quorum_is_not_serving);
-    tcase_add_test(tc, unknown_service_is_not_found);
-    tcase_add_test(tc, watch_sends_the_status_and_each_change);
-    tcase_add_test(tc, watch_of_an_unknown_service_stays_open);
-    suite_add_tcase(suite, tc);
-    return suite_main(suite);
+    return suite_run(NULL, one_node_teardown);
 }

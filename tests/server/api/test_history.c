@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #include "tests/server/users.h"
+#include "tests/suite.h"
 
 static char shown[4000]; /* the last response */
 
@@ -74,7 +75,7 @@ static void let_time_pass(void)
     one_node_pass_ms(2000);
 }
 
-START_TEST(changes_have_time_user_and_value)
+TEST(changes_have_time_user_and_value, .runs = 2)
 {
     if (_i == 1) {
         let_time_pass();
@@ -90,10 +91,9 @@ START_TEST(changes_have_time_user_and_value)
     ck_assert_str_eq(call("/pawl.v1.History/Changes", "root", "{}"),
                      "etcdserver: key is not provided");
 }
-END_TEST
 
 /* A pin delays the removal: the response must not depend on it. */
-START_TEST(compaction_leaves_the_change_that_its_revision_shows)
+TEST(compaction_leaves_the_change_that_its_revision_shows, .runs = 2)
 {
     struct kv_pin pin = {0};
 
@@ -110,9 +110,8 @@ START_TEST(compaction_leaves_the_change_that_its_revision_shows)
     ck_assert_str_eq(CHANGES("{\"key\":<a/other>}"), "12 200 anna , end");
     kv_unpin(&pin);
 }
-END_TEST
 
-START_TEST(a_page_of_changes_is_bounded)
+TEST(a_page_of_changes_is_bounded)
 {
     for (int i = 0; i < 100; i++) {
         users_apply("{\"put\":{\"key\":<a/k>}}");
@@ -120,9 +119,8 @@ START_TEST(a_page_of_changes_is_bounded)
     ck_assert_ptr_nonnull(strstr(CHANGES("{\"key\":<a/k>,\"limit\":1000}"),
                                  ", 15 400 root , more"));
 }
-END_TEST
 
-START_TEST(a_time_has_the_last_revision_that_was_written_until_then)
+TEST(a_time_has_the_last_revision_that_was_written_until_then)
 {
     ck_assert_str_eq(AT(100), "11 100");
     ck_assert_str_eq(AT(299), "12 200");
@@ -135,9 +133,8 @@ START_TEST(a_time_has_the_last_revision_that_was_written_until_then)
                      "pawl: that time has been compacted: the oldest available "
                      "time is 1970-01-01T00:03:20Z (revision 12)");
 }
-END_TEST
 
-START_TEST(an_expiry_has_a_time_and_no_user)
+TEST(an_expiry_has_a_time_and_no_user)
 {
     users_apply("{\"lease_grant\":{\"id\":1,\"ttl\":2}}");
     call(PUT, "anna", "{\"key\":<a/e>,\"value\":<v>,\"lease\":1}");
@@ -146,21 +143,8 @@ START_TEST(an_expiry_has_a_time_and_no_user)
     ck_assert_str_eq(CHANGES("{\"key\":<a/e>}"),
                      "16 500  -, 15 400 anna v, end");
 }
-END_TEST
 
 int main(void)
 {
-    Suite *suite = suite_create("history");
-    TCase *tc = tcase_create("history");
-
-    tcase_add_checked_fixture(tc, setup, one_node_teardown);
-    tcase_add_loop_test(tc, changes_have_time_user_and_value, 0, 2);
-    tcase_add_loop_test(
-        tc, compaction_leaves_the_change_that_its_revision_shows, 0, 2);
-    tcase_add_test(tc, a_page_of_changes_is_bounded);
-    tcase_add_test(tc,
-                   a_time_has_the_last_revision_that_was_written_until_then);
-    tcase_add_test(tc, an_expiry_has_a_time_and_no_user);
-    suite_add_tcase(suite, tc);
-    return suite_main(suite);
+    return suite_run(setup, one_node_teardown);
 }

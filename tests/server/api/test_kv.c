@@ -14,7 +14,6 @@
 #include "server/statedb/kvhistory.h"
 #include "server/statedb/thread.h"
 #include "tests/server/faulty_vfs.h"
-#include "tests/server/suite.h"
 #include "tests/suite.h"
 
 #define CLUSTER 77
@@ -448,7 +447,7 @@ static void persist(void)
 
 /* ---- the tests ----------------------------------------------------------- */
 
-START_TEST(old_values_are_served_from_memory_and_from_state_db)
+TEST(old_values_are_served_from_memory_and_from_state_db)
 {
     int64_t first = put("a", "1");
 
@@ -460,13 +459,12 @@ START_TEST(old_values_are_served_from_memory_and_from_state_db)
     ck_assert_str_eq(get("a", 0).value, "2");
     ck_assert_int_eq(get("a", first - 1).count, 0);
 }
-END_TEST
 
 /*
  * state.db does not respond. Timers fire, writes are applied, and reads of
  * memory return: new values and old ones. The member stays leader.
  */
-START_TEST(only_reads_from_disk_wait_for_the_disk)
+TEST(only_reads_from_disk_wait_for_the_disk)
 {
     struct range_call old[2], other;
     int64_t first = put("a", "1"), second;
@@ -503,10 +501,9 @@ START_TEST(only_reads_from_disk_wait_for_the_disk)
                          first + 1); /* of the time of the request */
     }
 }
-END_TEST
 
 /* The pairs are in memory, and state.db does not respond. */
-START_TEST(large_read_returns_one_revision_without_the_disk)
+TEST(large_read_returns_one_revision_without_the_disk)
 {
     Etcdserverpb__RangeRequest rq = ETCDSERVERPB__RANGE_REQUEST__INIT;
     struct range_call old, all;
@@ -538,7 +535,6 @@ START_TEST(large_read_returns_one_revision_without_the_disk)
     release_disk();
     wait_for(&old);
 }
-END_TEST
 
 /* Keys of 100 KB, and a request for all of them. */
 static Etcdserverpb__RangeRequest put_large_values(int n)
@@ -558,7 +554,7 @@ static Etcdserverpb__RangeRequest put_large_values(int n)
     return rq;
 }
 
-START_TEST(J06_a_response_stops_at_the_share_of_its_connection)
+TEST(J06_a_response_stops_at_the_share_of_its_connection)
 {
     Etcdserverpb__RangeRequest rq = put_large_values(40);
     struct budget *memory = rpc_server_memory(server);
@@ -573,10 +569,9 @@ START_TEST(J06_a_response_stops_at_the_share_of_its_connection)
     ck_assert_uint_gt(memory->peak, 1 << 20);
     ck_assert_uint_lt(memory->peak, 3 << 20);
 }
-END_TEST
 
 /* All at once, they would need more than the share. */
-START_TEST(large_responses_of_a_connection_are_built_one_after_the_other)
+TEST(large_responses_of_a_connection_are_built_one_after_the_other)
 {
     Etcdserverpb__RangeRequest rq = put_large_values(12);
     struct range_call q[4];
@@ -591,10 +586,9 @@ START_TEST(large_responses_of_a_connection_are_built_one_after_the_other)
         ck_assert_int_eq(q[i].count, 12);
     }
 }
-END_TEST
 
 /* Each is small enough to be read at once, but not all of them. */
-START_TEST(reads_beyond_the_allowance_of_a_round_wait_for_the_next)
+TEST(reads_beyond_the_allowance_of_a_round_wait_for_the_next, .runs = 2)
 {
     Etcdserverpb__RangeRequest rq = put_large_values(2);
     struct tasks *tasks = node_tasks(node);
@@ -620,9 +614,8 @@ START_TEST(reads_beyond_the_allowance_of_a_round_wait_for_the_next)
     ck_assert_uint_gt(tasks->spent_max, tasks->allowance / 2);
     ck_assert_uint_lt(tasks->spent_max, 2 * tasks->allowance);
 }
-END_TEST
 
-START_TEST(canceled_reads_are_dropped)
+TEST(canceled_reads_are_dropped)
 {
     struct rpc_channel *another = connect_to_it();
     struct range_call gone, lost, stays;
@@ -646,7 +639,6 @@ START_TEST(canceled_reads_are_dropped)
     wait_for(&stays);
     ck_assert_str_eq(stays.value, "1");
 }
-END_TEST
 
 /* ---- transactions -------------------------------------------------------- */
 
@@ -755,7 +747,7 @@ static int64_t put_many(void)
 
 /* Large ranges, old revisions and the pairs of a large delete, between small
  * operations. Some are in a nested transaction. */
-START_TEST(txn_with_large_reads_has_a_complete_response)
+TEST(txn_with_large_reads_has_a_complete_response)
 {
     Etcdserverpb__RangeRequest all = ETCDSERVERPB__RANGE_REQUEST__INIT, old;
     Etcdserverpb__PutRequest write = ETCDSERVERPB__PUT_REQUEST__INIT;
@@ -803,7 +795,6 @@ START_TEST(txn_with_large_reads_has_a_complete_response)
     ck_assert_int_eq(parts[4]->response_range->count, 0);
     etcdserverpb__txn_response__free_unpacked(q.rs, NULL);
 }
-END_TEST
 
 #define LARGE_BYTES 300000
 
@@ -818,7 +809,7 @@ static void check_large(const Mvccpb__KeyValue *pair, char key)
 
 /* Only the first one is copied at once. The others are in memory, or only in
  * state.db. */
-START_TEST(txn_responds_with_large_previous_pairs)
+TEST(txn_responds_with_large_previous_pairs, .runs = 2)
 {
     static char large[LARGE_BYTES + 1];
     Etcdserverpb__PutRequest puts[3];
@@ -861,11 +852,10 @@ START_TEST(txn_responds_with_large_previous_pairs)
     check_large(parts[4]->response_delete_range->prev_kvs[1], 'e');
     etcdserverpb__txn_response__free_unpacked(q.rs, NULL);
 }
-END_TEST
 
 /* state.db does not respond: the transaction is applied, and other requests are
  * served. */
-START_TEST(txn_that_reads_old_revisions_delays_no_other_request)
+TEST(txn_that_reads_old_revisions_delays_no_other_request)
 {
     Etcdserverpb__RangeRequest old = ETCDSERVERPB__RANGE_REQUEST__INIT;
     Etcdserverpb__PutRequest write = ETCDSERVERPB__PUT_REQUEST__INIT;
@@ -898,10 +888,9 @@ START_TEST(txn_that_reads_old_revisions_delays_no_other_request)
                      '1');
     etcdserverpb__txn_response__free_unpacked(q.rs, NULL);
 }
-END_TEST
 
 /* It was applied, so its client must not get an error. */
-START_TEST(compaction_during_the_response_of_a_txn_does_not_fail_it)
+TEST(compaction_during_the_response_of_a_txn_does_not_fail_it)
 {
     Etcdserverpb__RangeRequest old = ETCDSERVERPB__RANGE_REQUEST__INIT;
     Etcdserverpb__PutRequest write = ETCDSERVERPB__PUT_REQUEST__INIT;
@@ -940,7 +929,6 @@ START_TEST(compaction_during_the_response_of_a_txn_does_not_fail_it)
         run_round();
     }
 }
-END_TEST
 
 static void on_deleted(struct rpc_call *c, const ProtobufCMessage *m)
 {
@@ -954,7 +942,7 @@ static void on_deleted(struct rpc_call *c, const ProtobufCMessage *m)
     ck_assert_mem_eq(rs->prev_kvs[MANY - 1]->value.data, "many", 4);
 }
 
-START_TEST(DEL4_large_delete_responds_with_its_pairs)
+TEST(DEL4_large_delete_responds_with_its_pairs)
 {
     static const struct rpc_call_events events = {on_deleted, on_txn_end};
     Etcdserverpb__DeleteRangeRequest rq =
@@ -973,9 +961,8 @@ START_TEST(DEL4_large_delete_responds_with_its_pairs)
     await_txn(&q);
     ck_assert_msg(q.code == GRPC_OK, "%s", q.text);
 }
-END_TEST
 
-START_TEST(txn_that_only_reads_is_not_in_the_log)
+TEST(txn_that_only_reads_is_not_in_the_log)
 {
     Etcdserverpb__RangeRequest rq = ETCDSERVERPB__RANGE_REQUEST__INIT;
     Etcdserverpb__RequestOp op = op_of(RANGE, &rq);
@@ -994,9 +981,8 @@ START_TEST(txn_that_only_reads_is_not_in_the_log)
     }
     ck_assert_uint_eq(n_entries, n);
 }
-END_TEST
 
-START_TEST(TXN1_error_has_the_limit_and_etcds_text)
+TEST(TXN1_error_has_the_limit_and_etcds_text)
 {
     Etcdserverpb__RangeRequest rq = ETCDSERVERPB__RANGE_REQUEST__INIT;
     Etcdserverpb__RequestOp ops[129];
@@ -1015,7 +1001,6 @@ START_TEST(TXN1_error_has_the_limit_and_etcds_text)
     await_txn(&q);
     ck_assert_str_eq(q.text, status_text(ST_BAD_FENCE)); /* it has none */
 }
-END_TEST
 
 /* ---- calls that wait for state.db ---------------------------------------- */
 
@@ -1038,7 +1023,7 @@ static void check_hash(struct rpc_call *c, const ProtobufCMessage *m)
     ck_assert_uint_ne(((const Etcdserverpb__HashResponse *)m)->hash, 0);
 }
 
-START_TEST(MNT5_hash_of_a_new_store_is_not_zero)
+TEST(MNT5_hash_of_a_new_store_is_not_zero)
 {
     static const struct rpc_call_events events = {check_hash, on_end};
     Etcdserverpb__HashRequest rq = ETCDSERVERPB__HASH_REQUEST__INIT;
@@ -1052,10 +1037,9 @@ START_TEST(MNT5_hash_of_a_new_store_is_not_zero)
     wait_for(&q);
     ck_assert_int_eq(q.code, GRPC_OK);
 }
-END_TEST
 
 /* That would be after a delay, and time stands still. */
-START_TEST(hash_and_physical_compaction_do_not_wait_for_the_next_regular_write)
+TEST(hash_and_physical_compaction_do_not_wait_for_the_next_regular_write)
 {
     Etcdserverpb__HashKVRequest hash = ETCDSERVERPB__HASH_KVREQUEST__INIT;
     Etcdserverpb__CompactionRequest compaction =
@@ -1071,7 +1055,6 @@ START_TEST(hash_and_physical_compaction_do_not_wait_for_the_next_regular_write)
     await_storage("/etcdserverpb.KV/Compact", &compaction.base,
                   &etcdserverpb__compaction_response__descriptor);
 }
-END_TEST
 
 /* ---- RangeStream --------------------------------------------------------- */
 
@@ -1142,7 +1125,7 @@ static Etcdserverpb__RangeResponse *await_stream(struct stream_call *q)
 }
 
 /* An old revision, with values in state.db, while other clients write. */
-START_TEST(RST2_pieces_make_one_revision_of_the_whole_range)
+TEST(RST2_pieces_make_one_revision_of_the_whole_range, .runs = 2)
 {
     Etcdserverpb__RangeRequest rq = ETCDSERVERPB__RANGE_REQUEST__INIT;
     Etcdserverpb__RangeResponse *rs;
@@ -1170,11 +1153,10 @@ START_TEST(RST2_pieces_make_one_revision_of_the_whole_range)
     }
     etcdserverpb__range_response__free_unpacked(rs, NULL);
 }
-END_TEST
 
 #define LARGE 100000 /* bytes */
 
-START_TEST(RST2_slow_client_limits_what_is_queued)
+TEST(RST2_slow_client_limits_what_is_queued)
 {
     Etcdserverpb__RangeRequest rq = ETCDSERVERPB__RANGE_REQUEST__INIT;
     Etcdserverpb__RangeResponse *rs;
@@ -1216,10 +1198,9 @@ START_TEST(RST2_slow_client_limits_what_is_queued)
     put("k", "it goes on");
     free(value);
 }
-END_TEST
 
 /* The second time the range is read in steps. */
-START_TEST(RST1_sort_target_without_an_order_sorts_the_range)
+TEST(RST1_sort_target_without_an_order_sorts_the_range, .runs = 2)
 {
     Etcdserverpb__RangeRequest rq = ETCDSERVERPB__RANGE_REQUEST__INIT;
     Etcdserverpb__RangeResponse *rs;
@@ -1243,9 +1224,8 @@ START_TEST(RST1_sort_target_without_an_order_sorts_the_range)
     }
     etcdserverpb__range_response__free_unpacked(rs, NULL);
 }
-END_TEST
 
-START_TEST(RST1_unsupported_options_are_refused_as_in_etcd)
+TEST(RST1_unsupported_options_are_refused_as_in_etcd)
 {
     static const struct {
         int order, target;
@@ -1277,7 +1257,6 @@ START_TEST(RST1_unsupported_options_are_refused_as_in_etcd)
         buffer_release(&q.packed);
     }
 }
-END_TEST
 
 /* ---- right after a start ------------------------------------------------- */
 
@@ -1286,7 +1265,7 @@ END_TEST
  * may have their commit index, or not. The requests arrive while the member is
  * leader and has not committed an entry of its term.
  */
-START_TEST(D12_reads_after_a_restart_return_all_acknowledged_writes)
+TEST(D12_reads_after_a_restart_return_all_acknowledged_writes, .runs = 2)
 {
     struct range_call now[2], local;
     int64_t first = put("a", "1");
@@ -1318,11 +1297,10 @@ START_TEST(D12_reads_after_a_restart_return_all_acknowledged_writes)
     }
     ck_assert_str_eq(get("a", first).value, "1");
 }
-END_TEST
 
 /* A member that is joining, or whose state.db was removed. It must not return
  * "no keys". */
-START_TEST(D12_member_that_applied_nothing_serves_no_reads)
+TEST(D12_member_that_applied_nothing_serves_no_reads)
 {
     struct range_call now, local;
 
@@ -1339,9 +1317,8 @@ START_TEST(D12_member_that_applied_nothing_serves_no_reads)
     ck_assert_int_eq(local.code, GRPC_UNAVAILABLE);
     ck_assert_int_eq(now.code, GRPC_UNAVAILABLE);
 }
-END_TEST
 
-START_TEST(D12_member_that_lost_acknowledged_entries_serves_no_reads)
+TEST(D12_member_that_lost_acknowledged_entries_serves_no_reads)
 {
     struct range_call local;
 
@@ -1356,47 +1333,8 @@ START_TEST(D12_member_that_lost_acknowledged_entries_serves_no_reads)
     wait_for(&local);
     ck_assert_str_eq(local.value, "1");
 }
-END_TEST
 
 int main(void)
 {
-    Suite *s = suite_create("svc_kv");
-    TCase *tc = tcase_create("svc_kv");
-
-    tcase_add_checked_fixture(tc, NULL, suite_cleanup);
-    tcase_add_checked_fixture(tc, setup, teardown);
-    tcase_add_test(tc, old_values_are_served_from_memory_and_from_state_db);
-    tcase_add_test(tc, only_reads_from_disk_wait_for_the_disk);
-    tcase_add_test(tc, large_read_returns_one_revision_without_the_disk);
-    tcase_add_test(tc, J06_a_response_stops_at_the_share_of_its_connection);
-    tcase_add_test(
-        tc, large_responses_of_a_connection_are_built_one_after_the_other);
-    tcase_add_loop_test(
-        tc, reads_beyond_the_allowance_of_a_round_wait_for_the_next, 0, 2);
-    tcase_add_test(tc, canceled_reads_are_dropped);
-    tcase_add_test(tc, txn_with_large_reads_has_a_complete_response);
-    tcase_add_loop_test(tc, txn_responds_with_large_previous_pairs, 0, 2);
-    tcase_add_test(tc, txn_that_reads_old_revisions_delays_no_other_request);
-    tcase_add_test(tc,
-                   compaction_during_the_response_of_a_txn_does_not_fail_it);
-    tcase_add_test(tc, DEL4_large_delete_responds_with_its_pairs);
-    tcase_add_test(tc, txn_that_only_reads_is_not_in_the_log);
-    tcase_add_test(tc, TXN1_error_has_the_limit_and_etcds_text);
-    tcase_add_test(tc, MNT5_hash_of_a_new_store_is_not_zero);
-    tcase_add_test(
-        tc,
-        hash_and_physical_compaction_do_not_wait_for_the_next_regular_write);
-    tcase_add_loop_test(tc, RST2_pieces_make_one_revision_of_the_whole_range, 0,
-                        2);
-    tcase_add_test(tc, RST2_slow_client_limits_what_is_queued);
-    tcase_add_loop_test(tc, RST1_sort_target_without_an_order_sorts_the_range,
-                        0, 2);
-    tcase_add_test(tc, RST1_unsupported_options_are_refused_as_in_etcd);
-    tcase_add_loop_test(
-        tc, D12_reads_after_a_restart_return_all_acknowledged_writes, 0, 2);
-    tcase_add_test(tc, D12_member_that_applied_nothing_serves_no_reads);
-    tcase_add_test(tc,
-                   D12_member_that_lost_acknowledged_entries_serves_no_reads);
-    suite_add_tcase(s, tc);
-    return suite_main(s);
+    return suite_run(setup, teardown);
 }

@@ -2,7 +2,6 @@
  * test_lease.c - keepalive streams, and requests about leases, with and without
  * a leader.
  */
-#include <check.h>
 #include <string.h>
 
 #include "server/node/internal.h"
@@ -42,7 +41,7 @@ static void keep_alive(struct one_node_call *r, int64_t id)
 
 /* ---- LeaseKeepAlive ------------------------------------------------------ */
 
-START_TEST(LEA3_keepalive_responses_are_in_order)
+TEST(LEA3_keepalive_responses_are_in_order)
 {
     struct one_node_call r;
 
@@ -61,14 +60,14 @@ START_TEST(LEA3_keepalive_responses_are_in_order)
     one_node_until(r.closed);
     ck_assert_int_eq(r.code, GRPC_OK);
 }
-END_TEST
 
 /*
  * A sole member confirms its leadership with the first write of its term. If
  * that takes longer than the TTL, the lease gets a new TTL. The response must
  * not say that it has expired.
  */
-START_TEST(I4_lease_gets_a_new_ttl_after_a_slow_start_of_a_sole_member)
+TEST(I4_lease_gets_a_new_ttl_after_a_slow_start_of_a_sole_member,
+     .no_fixture = true)
 {
     struct one_node_call r;
 
@@ -95,10 +94,9 @@ START_TEST(I4_lease_gets_a_new_ttl_after_a_slow_start_of_a_sole_member)
     rpc_call_cancel(r.call);
     one_node_teardown();
 }
-END_TEST
 
 /* The keepalives wait, because the first write of the term is not synced. */
-START_TEST(flood_of_keepalives_does_not_delay_another_stream)
+TEST(flood_of_keepalives_does_not_delay_another_stream, .no_fixture = true)
 {
     enum { FLOOD = 60000 };
     struct one_node_call flood, quiet;
@@ -128,7 +126,6 @@ START_TEST(flood_of_keepalives_does_not_delay_another_stream)
     rpc_call_cancel(quiet.call);
     one_node_teardown();
 }
-END_TEST
 
 static void setup_without_leader(void)
 {
@@ -147,7 +144,8 @@ static void receive_heartbeat(void)
     ck_assert_uint_eq(raft_leader(node_raft(one_node.node)), 2);
 }
 
-START_TEST(hasleader_is_refused_after_a_long_time_without_a_leader)
+TEST(hasleader_is_refused_after_a_long_time_without_a_leader,
+     .setup = setup_without_leader)
 {
     struct one_node_call r;
 
@@ -157,9 +155,9 @@ START_TEST(hasleader_is_refused_after_a_long_time_without_a_leader)
     ck_assert_str_eq(r.text, "etcdserver: no leader");
     ck_assert_int_eq(r.code, GRPC_UNAVAILABLE);
 }
-END_TEST
 
-START_TEST(stream_with_hasleader_ends_after_a_long_time_without_a_leader)
+TEST(stream_with_hasleader_ends_after_a_long_time_without_a_leader,
+     .setup = setup_without_leader)
 {
     struct one_node_call with, without;
 
@@ -182,10 +180,9 @@ START_TEST(stream_with_hasleader_ends_after_a_long_time_without_a_leader)
     ck_assert_int_eq(with.n_messages, 0);
     rpc_call_cancel(without.call);
 }
-END_TEST
 
 /* Both at the same time: the first one that fails ends the stream. */
-START_TEST(renewals_of_a_stream_time_out_together)
+TEST(renewals_of_a_stream_time_out_together, .setup = setup_without_leader)
 {
     struct one_node_call r;
 
@@ -200,10 +197,10 @@ START_TEST(renewals_of_a_stream_time_out_together)
     one_node_until(r.closed);
     ck_assert_int_eq(r.code, GRPC_UNAVAILABLE);
 }
-END_TEST
 
 /* They are small, and a client could send them without a limit. */
-START_TEST(waiting_renewals_count_for_the_share_of_memory)
+TEST(waiting_renewals_count_for_the_share_of_memory,
+     .setup = setup_without_leader)
 {
     struct budget *memory = rpc_server_memory(one_node.server);
     struct one_node_call r;
@@ -219,9 +216,8 @@ START_TEST(waiting_renewals_count_for_the_share_of_memory)
     ck_assert_uint_gt(memory->peak, memory->max / 5);
     one_node_until(memory->used < BUDGET_OWN_BYTES);
 }
-END_TEST
 
-START_TEST(forwarded_renewals_have_a_share_for_each_member)
+TEST(forwarded_renewals_have_a_share_for_each_member)
 {
     static struct budget memory = {.max = 1 << 20};
     size_t first;
@@ -238,9 +234,8 @@ START_TEST(forwarded_renewals_have_a_share_for_each_member)
     node_leases_stop(one_node.node);
     ck_assert_uint_eq(memory.used, 0);
 }
-END_TEST
 
-START_TEST(renewal_is_served_when_the_memory_is_used_up)
+TEST(renewal_is_served_when_the_memory_is_used_up)
 {
     struct budget *memory = rpc_server_memory(one_node.server);
     static struct one_node_call r[20]; /* more than BUDGET_OWN_BYTES */
@@ -257,7 +252,6 @@ START_TEST(renewal_is_served_when_the_memory_is_used_up)
     one_node_until(r[0].n_messages == 2 || r[0].closed);
     ck_assert(!r[0].closed);
 }
-END_TEST
 
 /* ---- LeaseTimeToLive, LeaseLeases ---------------------------------------- */
 
@@ -335,7 +329,8 @@ static void check_order(struct rpc_call *c, const ProtobufCMessage *m)
     ck_assert_int_eq(rs->leases[rs->n_leases - 1]->id, MANY_LEASES);
 }
 
-START_TEST(LEA12_leases_are_listed_in_the_order_of_expiry)
+TEST(LEA12_leases_are_listed_in_the_order_of_expiry,
+     .setup = one_node_setup_with_state)
 {
     static const struct rpc_call_events events = {check_order,
                                                   one_node_on_close};
@@ -359,7 +354,6 @@ START_TEST(LEA12_leases_are_listed_in_the_order_of_expiry)
     one_node_until(a.r.closed);
     ck_assert_uint_eq(a.n, MANY_LEASES);
 }
-END_TEST
 
 /* The leader's second entry: a key on lease 1. */
 static void receive_put(void)
@@ -405,7 +399,8 @@ static void receive_read_index(raft_index index)
 
 /* The leader had acknowledged the key before this member received the
  * request. */
-START_TEST(keys_of_a_lease_include_all_acknowledged_writes)
+TEST(keys_of_a_lease_include_all_acknowledged_writes,
+     .setup = setup_without_leader)
 {
     struct lease_response a;
     Pawl__Peer__V1__ForwardResult left = PAWL__PEER__V1__FORWARD_RESULT__INIT;
@@ -425,10 +420,9 @@ START_TEST(keys_of_a_lease_include_all_acknowledged_writes)
     ck_assert_int_eq(a.r.ttl, 60);
     ck_assert_uint_eq(a.n, 1);
 }
-END_TEST
 
 /* Without a leader, this member may not have all acknowledged writes. */
-START_TEST(leases_are_not_listed_without_a_leader)
+TEST(leases_are_not_listed_without_a_leader, .setup = setup_without_leader)
 {
     struct lease_response a;
 
@@ -441,9 +435,8 @@ START_TEST(leases_are_not_listed_without_a_leader)
     ck_assert_int_eq(a.r.n_messages, 0);
     ck_assert_int_eq(a.r.code, GRPC_UNAVAILABLE);
 }
-END_TEST
 
-START_TEST(leases_are_listed)
+TEST(leases_are_listed)
 {
     struct lease_response a;
 
@@ -454,7 +447,6 @@ START_TEST(leases_are_listed)
     ck_assert_int_eq(a.r.code, GRPC_OK);
     ck_assert_uint_eq(a.n, 2);
 }
-END_TEST
 
 static void put_key(const char *key)
 {
@@ -467,7 +459,7 @@ static void put_key(const char *key)
 }
 
 /* More than one step lists. */
-START_TEST(long_lists_are_complete)
+TEST(long_lists_are_complete)
 {
     struct lease_response a;
     struct rpc_call *gone;
@@ -506,7 +498,6 @@ START_TEST(long_lists_are_complete)
     one_node_until(a.r.closed);
     ck_assert_uint_eq(a.n, 1700);
 }
-END_TEST
 
 /* ---- guarded writes ------------------------------------------------------ */
 
@@ -531,7 +522,7 @@ static void start_guarded(struct one_node_call *r, const char *path,
     ck_assert_ptr_nonnull(strstr(r->text, "fencing token"));
 }
 
-START_TEST(I8_pawls_own_writes_need_the_holders_token)
+TEST(I8_pawls_own_writes_need_the_holders_token)
 {
     static const struct rpc_call_events events = {NULL, one_node_on_close};
     Etcdserverpb__PutRequest put = ETCDSERVERPB__PUT_REQUEST__INIT;
@@ -562,9 +553,8 @@ START_TEST(I8_pawls_own_writes_need_the_holders_token)
     }
     ck_assert_int_eq(kv_revision(applier_kv(one_node.applier)), 1);
 }
-END_TEST
 
-START_TEST(I8_old_token_writes_neither_leases_nor_locks)
+TEST(I8_old_token_writes_neither_leases_nor_locks)
 {
     struct one_node_call r;
     Etcdserverpb__LeaseGrantRequest grant =
@@ -590,11 +580,10 @@ START_TEST(I8_old_token_writes_neither_leases_nor_locks)
                   &pawl__v1__acquire_response__descriptor, &acquire.base);
     ck_assert_uint_eq(kv_count(applier_kv(one_node.applier)), 0);
 }
-END_TEST
 
 /* A configuration entry has no field for a fence, so a guarded request is
  * refused. */
-START_TEST(I8_change_of_the_members_cannot_be_guarded)
+TEST(I8_change_of_the_members_cannot_be_guarded)
 {
     struct one_node_call r;
     Etcdserverpb__MemberAddRequest add = ETCDSERVERPB__MEMBER_ADD_REQUEST__INIT;
@@ -609,7 +598,6 @@ START_TEST(I8_change_of_the_members_cannot_be_guarded)
     (void)applier_members(one_node.applier, &n);
     ck_assert_uint_eq(n, 1);
 }
-END_TEST
 
 /* The request is empty, so some methods reject it before they read the fence.
  */
@@ -637,47 +625,12 @@ static void call_guarded(void *context, const struct rpc_method *m,
     protobuf_c_message_free_unpacked(rq, NULL);
 }
 
-START_TEST(I8_no_method_serves_a_request_with_an_old_token)
+TEST(I8_no_method_serves_a_request_with_an_old_token)
 {
     rpc_server_each_method(one_node.server, call_guarded, NULL);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *suite = suite_create("svc_lease");
-    TCase *tc;
-
-    tc = tcase_create("with a leader");
-    tcase_add_checked_fixture(tc, one_node_setup, one_node_teardown);
-    tcase_add_test(tc, LEA3_keepalive_responses_are_in_order);
-    tcase_add_test(tc, forwarded_renewals_have_a_share_for_each_member);
-    tcase_add_test(tc, renewal_is_served_when_the_memory_is_used_up);
-    tcase_add_test(tc, leases_are_listed);
-    tcase_add_test(tc, long_lists_are_complete);
-    tcase_add_test(tc, I8_pawls_own_writes_need_the_holders_token);
-    tcase_add_test(tc, I8_old_token_writes_neither_leases_nor_locks);
-    tcase_add_test(tc, I8_change_of_the_members_cannot_be_guarded);
-    tcase_add_test(tc, I8_no_method_serves_a_request_with_an_old_token);
-    suite_add_tcase(suite, tc);
-    tc = tcase_create("a leader that begins");
-    tcase_add_test(tc,
-                   I4_lease_gets_a_new_ttl_after_a_slow_start_of_a_sole_member);
-    tcase_add_test(tc, flood_of_keepalives_does_not_delay_another_stream);
-    suite_add_tcase(suite, tc);
-    tc = tcase_create("without a leader");
-    tcase_add_checked_fixture(tc, setup_without_leader, one_node_teardown);
-    tcase_add_test(tc, hasleader_is_refused_after_a_long_time_without_a_leader);
-    tcase_add_test(
-        tc, stream_with_hasleader_ends_after_a_long_time_without_a_leader);
-    tcase_add_test(tc, renewals_of_a_stream_time_out_together);
-    tcase_add_test(tc, waiting_renewals_count_for_the_share_of_memory);
-    tcase_add_test(tc, keys_of_a_lease_include_all_acknowledged_writes);
-    tcase_add_test(tc, leases_are_not_listed_without_a_leader);
-    suite_add_tcase(suite, tc);
-    tc = tcase_create("many leases");
-    tcase_add_checked_fixture(tc, one_node_setup_with_state, one_node_teardown);
-    tcase_add_test(tc, LEA12_leases_are_listed_in_the_order_of_expiry);
-    suite_add_tcase(suite, tc);
-    return suite_main(suite);
+    return suite_run(one_node_setup, one_node_teardown);
 }

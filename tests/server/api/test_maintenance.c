@@ -7,6 +7,7 @@
 
 #include "server/statedb/statedb.h"
 #include "tests/server/users.h"
+#include "tests/suite.h"
 
 #define ALARM "/etcdserverpb.Maintenance/Alarm"
 #define PUT "/etcdserverpb.KV/Put"
@@ -59,7 +60,8 @@ static void send_alarm(const char *action, int member, const char *type)
     expect(ALARM, request, "");
 }
 
-START_TEST(MNT3_MNT4_alarm_refuses_writes_until_it_is_deactivated)
+TEST(MNT3_MNT4_alarm_refuses_writes_until_it_is_deactivated,
+     .runs = 2 * ARRAY_LENGTH(rows))
 {
     const char *type = _i % 2 == 0 ? "NOSPACE" : "CORRUPT";
     const char *error = rows[_i / 2].errors[_i % 2];
@@ -72,9 +74,8 @@ START_TEST(MNT3_MNT4_alarm_refuses_writes_until_it_is_deactivated)
         expect(rows[_i / 2].method, rows[_i / 2].request, "");
     }
 }
-END_TEST
 
-START_TEST(MNT4_lease_expires_only_after_the_alarm_corrupt)
+TEST(MNT4_lease_expires_only_after_the_alarm_corrupt)
 {
     expect("/etcdserverpb.Lease/LeaseGrant", "{\"ID\":1,\"TTL\":2}", "");
     send_alarm("ACTIVATE", 7, "CORRUPT");
@@ -86,9 +87,8 @@ START_TEST(MNT4_lease_expires_only_after_the_alarm_corrupt)
     one_node_pass_ms(2000); /* it has not aged during the alarm */
     ck_assert(!lease_exists(applier_leases(one_node.applier), 1));
 }
-END_TEST
 
-START_TEST(LIM2_write_that_would_exceed_the_quota_is_refused)
+TEST(LIM2_write_that_would_exceed_the_quota_is_refused)
 {
     char *put = mem_printf("{\"key\":<a>,\"value\":\"%01400d\"}", 0);
     char *txn = mem_printf("{\"success\":[{\"request_put\":%s}]}", put);
@@ -107,19 +107,8 @@ START_TEST(LIM2_write_that_would_exceed_the_quota_is_refused)
     free(put);
     free(txn);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *suite = suite_create("maintenance");
-    TCase *tc = tcase_create("maintenance");
-
-    tcase_add_checked_fixture(tc, users_setup, one_node_teardown);
-    tcase_add_loop_test(tc,
-                        MNT3_MNT4_alarm_refuses_writes_until_it_is_deactivated,
-                        0, 2 * ARRAY_LENGTH(rows));
-    tcase_add_test(tc, MNT4_lease_expires_only_after_the_alarm_corrupt);
-    tcase_add_test(tc, LIM2_write_that_would_exceed_the_quota_is_refused);
-    suite_add_tcase(suite, tc);
-    return suite_main(suite);
+    return suite_run(users_setup, one_node_teardown);
 }

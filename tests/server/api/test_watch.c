@@ -7,7 +7,6 @@
  *     0 @3 -a@3(x@2)          a delete, with prev_kv
  *     0 canceled compacted=5 @0
  */
-#include <check.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -275,7 +274,7 @@ static void persist(void)
 
 /* ---- ids and ranges ------------------------------------------------------ */
 
-START_TEST(WAT1_WAT2_H9_ids_begin_at_0_and_skip_those_in_use)
+TEST(WAT1_WAT2_H9_ids_begin_at_0_and_skip_those_in_use)
 {
     struct stream s;
     Etcdserverpb__WatchCreateRequest rq = create_of("b", "");
@@ -290,9 +289,8 @@ START_TEST(WAT1_WAT2_H9_ids_begin_at_0_and_skip_those_in_use)
     expect(&s, "0 @2 a=x@2\n2 @2 a=x@2\n");
     close_stream(&s);
 }
-END_TEST
 
-START_TEST(WAT1_events_have_the_id_that_the_client_chose)
+TEST(WAT1_events_have_the_id_that_the_client_chose)
 {
     static const int64_t ids[] = {127, 128, 300, INT64_MAX, -4};
     Etcdserverpb__WatchCreateRequest rq = create_of("a", "");
@@ -312,9 +310,8 @@ START_TEST(WAT1_events_have_the_id_that_the_client_chose)
         close_stream(&s);
     }
 }
-END_TEST
 
-START_TEST(WAT3_an_id_in_use_is_refused_and_is_free_after_cancel)
+TEST(WAT3_an_id_in_use_is_refused_and_is_free_after_cancel)
 {
     struct stream s;
     Etcdserverpb__WatchCreateRequest rq = create_of("a", "");
@@ -332,9 +329,8 @@ START_TEST(WAT3_an_id_in_use_is_refused_and_is_free_after_cancel)
     expect(&s, "7 canceled @2\n7 created @2\n");
     close_stream(&s);
 }
-END_TEST
 
-START_TEST(WAT4_WAT5_odd_ranges)
+TEST(WAT4_WAT5_odd_ranges)
 {
     struct stream s;
 
@@ -358,9 +354,8 @@ START_TEST(WAT4_WAT5_odd_ranges)
     expect(&s, "1 @3 b=x@3\n1 @4 zz=x@4\n");
     close_stream(&s);
 }
-END_TEST
 
-START_TEST(WAT7_WAT8_cancel_of_an_unknown_id_and_an_empty_request_get_nothing)
+TEST(WAT7_WAT8_cancel_of_an_unknown_id_and_an_empty_request_get_nothing)
 {
     struct stream s;
     Etcdserverpb__WatchRequest empty = ETCDSERVERPB__WATCH_REQUEST__INIT;
@@ -376,11 +371,10 @@ START_TEST(WAT7_WAT8_cancel_of_an_unknown_id_and_an_empty_request_get_nothing)
     ck_assert(!s.closed);
     close_stream(&s);
 }
-END_TEST
 
 /* ---- start revisions ----------------------------------------------------- */
 
-START_TEST(WAT11_past_events_are_sent_before_new_ones)
+TEST(WAT11_past_events_are_sent_before_new_ones)
 {
     struct stream s;
 
@@ -399,9 +393,8 @@ START_TEST(WAT11_past_events_are_sent_before_new_ones)
     expect(&s, "1 @7 a=5@7\n0 @7 a=5@7\n");
     close_stream(&s);
 }
-END_TEST
 
-START_TEST(WAT12_future_start_gets_no_earlier_events)
+TEST(WAT12_future_start_gets_no_earlier_events)
 {
     struct stream s;
 
@@ -414,9 +407,8 @@ START_TEST(WAT12_future_start_gets_no_earlier_events)
     expect(&s, "0 @4 a=4@4\n");
     close_stream(&s);
 }
-END_TEST
 
-START_TEST(WAT13_WAT27_H5_a_compacted_start_is_created_then_canceled)
+TEST(WAT13_WAT27_H5_a_compacted_start_is_created_then_canceled)
 {
     struct stream s;
 
@@ -436,9 +428,8 @@ START_TEST(WAT13_WAT27_H5_a_compacted_start_is_created_then_canceled)
     expect(&s, "-1 @10\n");
     close_stream(&s);
 }
-END_TEST
 
-START_TEST(WAT14_a_negative_start_is_refused)
+TEST(WAT14_a_negative_start_is_refused)
 {
     struct stream s;
 
@@ -448,11 +439,10 @@ START_TEST(WAT14_a_negative_start_is_refused)
                "has been compacted\n");
     close_stream(&s);
 }
-END_TEST
 
 /* ---- events -------------------------------------------------------------- */
 
-START_TEST(WAT15_H8_a_delete_of_many_keys_is_one_response)
+TEST(WAT15_H8_a_delete_of_many_keys_is_one_response)
 {
     struct stream s;
 
@@ -466,10 +456,9 @@ START_TEST(WAT15_H8_a_delete_of_many_keys_is_one_response)
     expect(&s, "0 @5 -a@5 -b@5 -c@5\n");
     close_stream(&s);
 }
-END_TEST
 
 /* The delete is written in steps, after the put that follows it. */
-START_TEST(WAT15_H8_a_pending_delete_is_one_response_and_comes_first)
+TEST(WAT15_H8_a_pending_delete_is_one_response_and_comes_first)
 {
     struct one_node_write writes[3];
     struct stream s;
@@ -494,9 +483,8 @@ START_TEST(WAT15_H8_a_pending_delete_is_one_response_and_comes_first)
     one_node_until(memcmp(s.text.data + s.text.size - 9, "-1 @1504\n", 9) == 0);
     close_stream(&s);
 }
-END_TEST
 
-START_TEST(WAT20_prev_kv_is_the_pair_of_the_revision_before)
+TEST(WAT20_prev_kv_is_the_pair_of_the_revision_before)
 {
     struct stream s;
     Etcdserverpb__WatchCreateRequest rq = create_of("a", "");
@@ -520,7 +508,6 @@ START_TEST(WAT20_prev_kv_is_the_pair_of_the_revision_before)
     expect(&s, "1 created @6\n1 @6 a=2@3 a=3@4(2@3) -a@5(3@4) a=4@6\n");
     close_stream(&s);
 }
-END_TEST
 
 /* One transaction. The delete has no end: otherwise it would be refused. */
 static void put_and_delete(const char *key, const char *value,
@@ -555,7 +542,7 @@ static void put_and_delete(const char *key, const char *value,
 }
 
 /* A watch that catches up sends the same events. */
-START_TEST(WAT20_prev_kv_is_none_of_the_same_transaction)
+TEST(WAT20_prev_kv_is_none_of_the_same_transaction)
 {
     struct stream s;
     Etcdserverpb__WatchCreateRequest rq = create_of("a", "");
@@ -576,9 +563,8 @@ START_TEST(WAT20_prev_kv_is_none_of_the_same_transaction)
     expect(&s, "1 created @4\n1 @4 a=3@4(2@3) -a@4(2@3)\n");
     close_stream(&s);
 }
-END_TEST
 
-START_TEST(WAT20_put_that_creates_a_key_again_has_no_prev_kv)
+TEST(WAT20_put_that_creates_a_key_again_has_no_prev_kv)
 {
     struct stream s;
     Etcdserverpb__WatchCreateRequest rq = create_of("a", "");
@@ -595,9 +581,8 @@ START_TEST(WAT20_put_that_creates_a_key_again_has_no_prev_kv)
     expect(&s, "1 created @3\n1 @3 -a@3(1@2) a=2@3\n");
     close_stream(&s);
 }
-END_TEST
 
-START_TEST(WAT21_filters_drop_events_and_empty_responses)
+TEST(WAT21_filters_drop_events_and_empty_responses)
 {
     struct stream s;
     Etcdserverpb__WatchCreateRequest rq = create_of("a", "");
@@ -628,10 +613,9 @@ START_TEST(WAT21_filters_drop_events_and_empty_responses)
     expect(&s, "-1 @5\n");
     close_stream(&s);
 }
-END_TEST
 
 /* The bound is 1 MiB + 512 KiB here. */
-START_TEST(WAT22_H8_large_response_is_split_between_events_if_allowed)
+TEST(WAT22_H8_large_response_is_split_between_events_if_allowed)
 {
     struct stream s;
     Etcdserverpb__WatchCreateRequest rq = create_of("a", "z");
@@ -662,10 +646,9 @@ START_TEST(WAT22_H8_large_response_is_split_between_events_if_allowed)
     close_stream(&s);
     free(value);
 }
-END_TEST
 
 /* A connection gets a quarter of the memory: 6 MiB. */
-START_TEST(revision_that_a_connection_cannot_queue_cancels_only_its_watch)
+TEST(revision_that_a_connection_cannot_queue_cancels_only_its_watch)
 {
     struct stream s;
     Etcdserverpb__WatchCreateRequest rq = create_of("a", "z");
@@ -693,11 +676,10 @@ START_TEST(revision_that_a_connection_cannot_queue_cancels_only_its_watch)
     close_stream(&s);
     free(value);
 }
-END_TEST
 
 /* ---- progress ------------------------------------------------------------ */
 
-START_TEST(WAT25_H7_progress_response_needs_all_watches_to_be_current)
+TEST(WAT25_H7_progress_response_needs_all_watches_to_be_current)
 {
     struct stream s;
 
@@ -715,10 +697,9 @@ START_TEST(WAT25_H7_progress_response_needs_all_watches_to_be_current)
     expect(&s, "1 created @2\n0 @3 a=x@3\n");
     close_stream(&s);
 }
-END_TEST
 
 /* All events up to R come before a progress response with R. */
-START_TEST(WAT26_H7_progress_is_true_among_events)
+TEST(WAT26_H7_progress_is_true_among_events)
 {
     struct stream s;
     char *line, *rest;
@@ -755,9 +736,8 @@ START_TEST(WAT26_H7_progress_is_true_among_events)
     ck_assert_int_gt(n, 1);
     close_stream(&s);
 }
-END_TEST
 
-START_TEST(WAT24_idle_watch_with_progress_notify_gets_a_progress_response)
+TEST(WAT24_idle_watch_with_progress_notify_gets_a_progress_response)
 {
     struct stream s;
     Etcdserverpb__WatchCreateRequest rq = create_of("a", "");
@@ -772,10 +752,9 @@ START_TEST(WAT24_idle_watch_with_progress_notify_gets_a_progress_response)
     expect(&s, "0 @2\n");
     close_stream(&s);
 }
-END_TEST
 
 /* --watch-progress-notify-interval */
-START_TEST(WAT24_interval_of_progress_responses_can_be_set)
+TEST(WAT24_interval_of_progress_responses_can_be_set)
 {
     struct stream s;
     Etcdserverpb__WatchCreateRequest rq = create_of("a", "");
@@ -789,7 +768,6 @@ START_TEST(WAT24_interval_of_progress_responses_can_be_set)
     expect(&s, "0 @1\n");
     close_stream(&s);
 }
-END_TEST
 
 static void open_reporting_stream(struct stream *s)
 {
@@ -804,7 +782,7 @@ static void open_reporting_stream(struct stream *s)
 
 /* A watch that starts at the next revision gets reports too, unlike with etcd's
  * progress requests. */
-START_TEST(stream_with_progress_metadata_reports_what_its_watch_has_received)
+TEST(stream_with_progress_metadata_reports_what_its_watch_has_received)
 {
     struct stream s;
 
@@ -816,7 +794,6 @@ START_TEST(stream_with_progress_metadata_reports_what_its_watch_has_received)
     one_node_until(memcmp(s.text.data + s.text.size - 6, "-1 @2\n", 6) == 0);
     close_stream(&s);
 }
-END_TEST
 
 /* Input, output and timers, but no task: a watch that is behind stays so. */
 static void round_without_tasks(void)
@@ -833,7 +810,7 @@ static bool ends_with(const struct stream *s, const char *text)
            memcmp(s->text.data + s->text.size - size, text, size) == 0;
 }
 
-START_TEST(report_stays_before_the_events_that_a_watch_has_missed)
+TEST(report_stays_before_the_events_that_a_watch_has_missed)
 {
     struct stream s;
     int n;
@@ -853,10 +830,9 @@ START_TEST(report_stays_before_the_events_that_a_watch_has_missed)
     ck_assert(ends_with(&s, "-1 @4\n"));
     close_stream(&s);
 }
-END_TEST
 
 /* Its client has seen revision 2 at another member. */
-START_TEST(member_that_lacks_revisions_before_a_watch_reports_nothing)
+TEST(member_that_lacks_revisions_before_a_watch_reports_nothing)
 {
     struct stream s, other;
 
@@ -871,7 +847,6 @@ START_TEST(member_that_lacks_revisions_before_a_watch_reports_nothing)
     close_stream(&s);
     close_stream(&other);
 }
-END_TEST
 
 /* ---- slow clients -------------------------------------------------------- */
 
@@ -888,7 +863,7 @@ static void slow_round(void)
 
 /* While the client does not read, the server queues a small part of its share.
  * Then the client receives everything. */
-START_TEST(WAT23_H5_slow_client_uses_little_memory_and_misses_nothing)
+TEST(WAT23_H5_slow_client_uses_little_memory_and_misses_nothing)
 {
     enum { N = 400, VALUE_BYTES = 100000 };
     struct rpc_channel_config config = {.address = one_node.address,
@@ -930,11 +905,10 @@ START_TEST(WAT23_H5_slow_client_uses_little_memory_and_misses_nothing)
     event_base_free(slow_base);
     free(value);
 }
-END_TEST
 
 /* ---- many watches -------------------------------------------------------- */
 
-START_TEST(H9_ten_thousand_watches_are_created_and_canceled)
+TEST(H9_ten_thousand_watches_are_created_and_canceled)
 {
     struct stream s;
     enum { N = 10000 };
@@ -956,10 +930,9 @@ START_TEST(H9_ten_thousand_watches_are_created_and_canceled)
     ck_assert_int_eq(s.n_events, N / 2);
     close_stream(&s);
 }
-END_TEST
 
 /* Streams that end before their first response. */
-START_TEST(H9_streams_that_are_canceled_at_once_leave_nothing)
+TEST(H9_streams_that_are_canceled_at_once_leave_nothing)
 {
     enum { N = 2000 };
     static struct stream streams[N];
@@ -979,7 +952,6 @@ START_TEST(H9_streams_that_are_canceled_at_once_leave_nothing)
         rpc_server_get_figures(one_node.server, &f);
     } while (f.calls_now > 0);
 }
-END_TEST
 
 /* ---- without a leader ---------------------------------------------------- */
 
@@ -989,7 +961,8 @@ static void setup_without_leader(void)
     one_node_pass_ms(50); /* the founding entry is applied */
 }
 
-START_TEST(WAT9_hasleader_is_refused_after_a_long_time_without_a_leader)
+TEST(WAT9_hasleader_is_refused_after_a_long_time_without_a_leader,
+     .setup = setup_without_leader)
 {
     struct stream s, without;
 
@@ -1004,9 +977,9 @@ START_TEST(WAT9_hasleader_is_refused_after_a_long_time_without_a_leader)
     close_stream(&s);
     close_stream(&without);
 }
-END_TEST
 
-START_TEST(WAT9_stream_with_hasleader_ends_after_a_long_time_without_a_leader)
+TEST(WAT9_stream_with_hasleader_ends_after_a_long_time_without_a_leader,
+     .setup = setup_without_leader)
 {
     struct raft_message m = {
         .type = RAFT_HEARTBEAT, .from = 2, .to = 1, .term = 2, .commit = 1};
@@ -1038,58 +1011,8 @@ START_TEST(WAT9_stream_with_hasleader_ends_after_a_long_time_without_a_leader)
     close_stream(&moved);
     close_stream(&without);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *suite = suite_create("watch");
-    TCase *tc = tcase_create("with a leader");
-
-    tcase_add_checked_fixture(tc, one_node_setup_with_state, one_node_teardown);
-    tcase_add_test(tc, WAT1_WAT2_H9_ids_begin_at_0_and_skip_those_in_use);
-    tcase_add_test(tc, WAT1_events_have_the_id_that_the_client_chose);
-    tcase_add_test(tc, WAT3_an_id_in_use_is_refused_and_is_free_after_cancel);
-    tcase_add_test(tc, WAT4_WAT5_odd_ranges);
-    tcase_add_test(
-        tc, WAT7_WAT8_cancel_of_an_unknown_id_and_an_empty_request_get_nothing);
-    tcase_add_test(tc, WAT11_past_events_are_sent_before_new_ones);
-    tcase_add_test(tc, WAT12_future_start_gets_no_earlier_events);
-    tcase_add_test(tc,
-                   WAT13_WAT27_H5_a_compacted_start_is_created_then_canceled);
-    tcase_add_test(tc, WAT14_a_negative_start_is_refused);
-    tcase_add_test(tc, WAT15_H8_a_delete_of_many_keys_is_one_response);
-    tcase_add_test(tc,
-                   WAT15_H8_a_pending_delete_is_one_response_and_comes_first);
-    tcase_add_test(tc, WAT20_prev_kv_is_the_pair_of_the_revision_before);
-    tcase_add_test(tc, WAT20_prev_kv_is_none_of_the_same_transaction);
-    tcase_add_test(tc, WAT20_put_that_creates_a_key_again_has_no_prev_kv);
-    tcase_add_test(tc, WAT21_filters_drop_events_and_empty_responses);
-    tcase_add_test(tc,
-                   WAT22_H8_large_response_is_split_between_events_if_allowed);
-    tcase_add_test(
-        tc, revision_that_a_connection_cannot_queue_cancels_only_its_watch);
-    tcase_add_test(tc,
-                   WAT25_H7_progress_response_needs_all_watches_to_be_current);
-    tcase_add_test(tc, WAT26_H7_progress_is_true_among_events);
-    tcase_add_test(
-        tc, stream_with_progress_metadata_reports_what_its_watch_has_received);
-    tcase_add_test(tc, report_stays_before_the_events_that_a_watch_has_missed);
-    tcase_add_test(tc,
-                   member_that_lacks_revisions_before_a_watch_reports_nothing);
-    tcase_add_test(tc, WAT24_interval_of_progress_responses_can_be_set);
-    tcase_add_test(
-        tc, WAT24_idle_watch_with_progress_notify_gets_a_progress_response);
-    tcase_add_test(tc,
-                   WAT23_H5_slow_client_uses_little_memory_and_misses_nothing);
-    tcase_add_test(tc, H9_ten_thousand_watches_are_created_and_canceled);
-    tcase_add_test(tc, H9_streams_that_are_canceled_at_once_leave_nothing);
-    suite_add_tcase(suite, tc);
-    tc = tcase_create("without a leader");
-    tcase_add_checked_fixture(tc, setup_without_leader, one_node_teardown);
-    tcase_add_test(
-        tc, WAT9_hasleader_is_refused_after_a_long_time_without_a_leader);
-    tcase_add_test(
-        tc, WAT9_stream_with_hasleader_ends_after_a_long_time_without_a_leader);
-    suite_add_tcase(suite, tc);
-    return suite_main(suite);
+    return suite_run(one_node_setup_with_state, one_node_teardown);
 }

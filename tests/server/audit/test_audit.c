@@ -9,8 +9,8 @@
 #include <unistd.h>
 
 #include "etcd/v3election.pb-c.h"
-#include "tests/server/suite.h"
 #include "tests/server/users.h"
+#include "tests/suite.h"
 
 static struct audit *audit;
 static char path[300];
@@ -113,7 +113,7 @@ static const struct row {
      "\"method\":\"/etcdserverpb.Maintenance/Status\",\"result\":\"OK\"}"},
 };
 
-START_TEST(line_says_who_did_what_with_which_result)
+TEST(line_says_who_did_what_with_which_result, .runs = ARRAY_LENGTH(rows))
 {
     struct users_call x;
 
@@ -121,7 +121,6 @@ START_TEST(line_says_who_did_what_with_which_result)
     wait_for_lines(1);
     ck_assert_str_eq(last_line(), rows[_i].line);
 }
-END_TEST
 
 static const struct {
     const ProtobufCMessageDescriptor *type;
@@ -143,7 +142,7 @@ static const struct {
      "{\"campaign\":true,\"value\":<SECRET>}"},
 };
 
-START_TEST(values_and_passwords_are_not_recorded)
+TEST(values_and_passwords_are_not_recorded, .runs = ARRAY_LENGTH(secrets))
 {
     struct buffer packed = {0};
     ProtobufCMessage *m;
@@ -160,7 +159,6 @@ START_TEST(values_and_passwords_are_not_recorded)
     protobuf_c_message_free_unpacked(m, NULL);
     buffer_release(&packed);
 }
-END_TEST
 
 static void expect_short_line(const ProtobufCMessage *m, const char *part)
 {
@@ -173,7 +171,7 @@ static void expect_short_line(const ProtobufCMessage *m, const char *part)
     ck_assert_ptr_nonnull(strstr(content(path), part));
 }
 
-START_TEST(long_key_is_truncated)
+TEST(long_key_is_truncated)
 {
     static uint8_t key[2000000];
     Etcdserverpb__PutRequest rq = ETCDSERVERPB__PUT_REQUEST__INIT;
@@ -181,9 +179,8 @@ START_TEST(long_key_is_truncated)
     rq.key = (ProtobufCBinaryData){sizeof(key), key};
     expect_short_line(&rq.base, "\\\\x00\\\\...(2000000 bytes)\"}]");
 }
-END_TEST
 
-START_TEST(many_keys_are_counted)
+TEST(many_keys_are_counted)
 {
     static Etcdserverpb__Compare *list[10000];
     Etcdserverpb__Compare compare = ETCDSERVERPB__COMPARE__INIT;
@@ -194,7 +191,6 @@ START_TEST(many_keys_are_counted)
     }
     expect_short_line(&rq.base, "}],\"keys_omitted\":8");
 }
-END_TEST
 
 /* A transaction with many comparisons and puts; the last key is "last". */
 static const char *record_large_txn(bool is_refused)
@@ -230,25 +226,23 @@ static const char *record_large_txn(bool is_refused)
     return content(path);
 }
 
-START_TEST(no_write_is_omitted)
+TEST(no_write_is_omitted)
 {
     ck_assert_ptr_nonnull(
         strstr(record_large_txn(false), "\"write\",\"key\":\"last\"}],"));
 }
-END_TEST
 
 /* Anybody can send one, so it must not cause a long line. */
-START_TEST(writes_of_a_refused_request_are_limited)
+TEST(writes_of_a_refused_request_are_limited)
 {
     const char *line = record_large_txn(true);
 
     ck_assert_ptr_nonnull(strstr(line, "\"write\""));
     ck_assert_uint_lt(strlen(line), 70 << 10);
 }
-END_TEST
 
 /* Without a round of the main loop, only the first line is written. */
-START_TEST(flood_of_lines_does_not_push_out_those_of_another_client)
+TEST(flood_of_lines_does_not_push_out_those_of_another_client)
 {
     struct audit_entry e = {.client = "10.0.0.1:1", .method = "m", .text = ""};
 
@@ -259,9 +253,8 @@ START_TEST(flood_of_lines_does_not_push_out_those_of_another_client)
     audit_record(audit, &e);
     ck_assert_uint_eq(audit_figures(audit).lost, 1);
 }
-END_TEST
 
-START_TEST(many_urls_are_counted)
+TEST(many_urls_are_counted)
 {
     static char *list[10000];
     Etcdserverpb__MemberAddRequest rq = ETCDSERVERPB__MEMBER_ADD_REQUEST__INIT;
@@ -272,9 +265,8 @@ START_TEST(many_urls_are_counted)
     }
     expect_short_line(&rq.base, ",\"\\\\...(10000 items)\"]");
 }
-END_TEST
 
-START_TEST(file_is_opened_again_after_it_was_renamed)
+TEST(file_is_opened_again_after_it_was_renamed)
 {
     char old[310];
     struct users_call x;
@@ -291,10 +283,9 @@ START_TEST(file_is_opened_again_after_it_was_renamed)
     ck_assert_ptr_null(strstr(content(path), "a/1"));
     ck_assert_ptr_null(strstr(content(old), "a/2"));
 }
-END_TEST
 
 /* The disk is full for a while. */
-START_TEST(requests_are_served_and_counted_while_the_log_cannot_be_written)
+TEST(requests_are_served_and_counted_while_the_log_cannot_be_written)
 {
     struct users_call x;
 
@@ -315,9 +306,8 @@ START_TEST(requests_are_served_and_counted_while_the_log_cannot_be_written)
     } while (strstr(content(path), "a/2") == NULL);
     ck_assert_ptr_nonnull(strstr(content(path), "\"missing\":"));
 }
-END_TEST
 
-START_TEST(requests_are_recorded_while_authentication_is_off)
+TEST(requests_are_recorded_while_authentication_is_off)
 {
     struct users_call x;
 
@@ -329,29 +319,8 @@ START_TEST(requests_are_recorded_while_authentication_is_off)
                      "\"keys\":[{\"access\":\"read\",\"key\":\"b\"}],"
                      "\"result\":\"OK\"}");
 }
-END_TEST
 
 int main(void)
 {
-    Suite *suite = suite_create("audit");
-    TCase *tc = tcase_create("audit");
-
-    tcase_add_checked_fixture(tc, setup, teardown);
-    tcase_add_loop_test(tc, line_says_who_did_what_with_which_result, 0,
-                        ARRAY_LENGTH(rows));
-    tcase_add_loop_test(tc, values_and_passwords_are_not_recorded, 0,
-                        ARRAY_LENGTH(secrets));
-    tcase_add_test(tc, long_key_is_truncated);
-    tcase_add_test(tc, many_keys_are_counted);
-    tcase_add_test(tc, no_write_is_omitted);
-    tcase_add_test(tc, writes_of_a_refused_request_are_limited);
-    tcase_add_test(tc, many_urls_are_counted);
-    tcase_add_test(tc,
-                   flood_of_lines_does_not_push_out_those_of_another_client);
-    tcase_add_test(tc, file_is_opened_again_after_it_was_renamed);
-    tcase_add_test(
-        tc, requests_are_served_and_counted_while_the_log_cannot_be_written);
-    tcase_add_test(tc, requests_are_recorded_while_authentication_is_off);
-    suite_add_tcase(suite, tc);
-    return suite_main(suite);
+    return suite_run(setup, teardown);
 }

@@ -4,7 +4,7 @@
 #include <string.h>
 
 #include "server/auth/auth.h"
-#include "tests/server/suite.h"
+#include "tests/suite.h"
 
 static struct auth *a;
 static struct arena arena;
@@ -237,16 +237,15 @@ static enum status check(const char *name, const char *key, const char *end,
 
 /* ---- decisions ----------------------------------------------------------- */
 
-START_TEST(everything_is_allowed_while_it_is_off)
+TEST(everything_is_allowed_while_it_is_off)
 {
     OK(auth_check(a, nobody, slice_of("a"), slice_of(""), AUTH_WRITE));
     OK(auth_check_user(a, nobody));
     OK(auth_check_root(a, nobody));
     OK(auth_check_root(a, user("unknown")));
 }
-END_TEST
 
-START_TEST(root_may_do_everything_and_others_nothing_at_first)
+TEST(root_may_do_everything_and_others_nothing_at_first)
 {
     enable_with_root();
     OK(add_user("u", ""));
@@ -263,7 +262,6 @@ START_TEST(root_may_do_everything_and_others_nothing_at_first)
     FAILS(auth_check_user(a, nobody), ST_USER_EMPTY);
     FAILS(auth_check_root(a, nobody), ST_USER_EMPTY);
 }
-END_TEST
 
 /* AUT9. The user has: r1: read [b,d), read m; r2: read [d,f), write [c,e),
  * both [x,...). */
@@ -297,7 +295,7 @@ static const struct {
     {"0", "0", AUTH_READ, false, "all keys"},
 };
 
-START_TEST(a_request_needs_all_of_its_keys)
+TEST(a_request_needs_all_of_its_keys)
 {
     enable_with_root();
     OK(add_user("u", ""));
@@ -317,9 +315,8 @@ START_TEST(a_request_needs_all_of_its_keys)
             "%s", requests[i].why);
     }
 }
-END_TEST
 
-START_TEST(a_permission_for_all_keys_covers_every_request)
+TEST(a_permission_for_all_keys_covers_every_request)
 {
     enable_with_root();
     OK(add_user("u", ""));
@@ -330,9 +327,8 @@ START_TEST(a_permission_for_all_keys_covers_every_request)
     OK(check("u", "a", "b", AUTH_READ));
     FAILS(check("u", "a", "b", AUTH_WRITE), ST_PERMISSION_DENIED);
 }
-END_TEST
 
-START_TEST(a_change_of_a_role_holds_for_its_users_at_once)
+TEST(a_change_of_a_role_holds_for_its_users_at_once)
 {
     enable_with_root();
     OK(add_user("u", ""));
@@ -353,9 +349,8 @@ START_TEST(a_change_of_a_role_holds_for_its_users_at_once)
     FAILS(check("u", "a", "", AUTH_READ), ST_PERMISSION_DENIED);
     ck_assert_uint_eq(auth_find_user(a, "u")->n_roles, 0);
 }
-END_TEST
 
-START_TEST(new_credentials_end_earlier_subjects)
+TEST(new_credentials_end_earlier_subjects)
 {
     struct auth_subject before, other;
 
@@ -378,11 +373,10 @@ START_TEST(new_credentials_end_earlier_subjects)
     FAILS(auth_check_user(a, before), ST_AUTH_OLD_REVISION);
     OK(auth_check_user(a, user("u")));
 }
-END_TEST
 
 /* ---- changes ------------------------------------------------------------- */
 
-START_TEST(it_is_enabled_only_with_a_root_user_that_has_the_role)
+TEST(it_is_enabled_only_with_a_root_user_that_has_the_role)
 {
     FAILS(enable("k"), ST_ROOT_USER_NOT_EXIST);
     OK(add_user(AUTH_ROOT, "hash"));
@@ -398,9 +392,8 @@ START_TEST(it_is_enabled_only_with_a_root_user_that_has_the_role)
     OK(enable("new"));
     ck_assert(slice_equal(auth_token_key(a), slice_of("new")));
 }
-END_TEST
 
-START_TEST(root_is_protected_while_it_is_on)
+TEST(root_is_protected_while_it_is_on)
 {
     enable_with_root();
     OK(add_role(AUTH_ROOT));
@@ -412,9 +405,8 @@ START_TEST(root_is_protected_while_it_is_on)
     OK(delete_role(AUTH_ROOT));
     OK(delete_user(AUTH_ROOT));
 }
-END_TEST
 
-START_TEST(only_root_changes_users_and_roles)
+TEST(only_root_changes_users_and_roles)
 {
     enable_with_root();
     OK(add_user("u", ""));
@@ -424,9 +416,8 @@ START_TEST(only_root_changes_users_and_roles)
     OK(grant_role("u", AUTH_ROOT));
     OK(grant_role_as(user("u"), "u", "r"));
 }
-END_TEST
 
-START_TEST(invalid_changes_are_refused_with_etcds_errors)
+TEST(invalid_changes_are_refused_with_etcds_errors)
 {
     OK(add_user("u", ""));
     OK(add_role("r"));
@@ -449,9 +440,8 @@ START_TEST(invalid_changes_are_refused_with_etcds_errors)
     FAILS(revoke("x", "k", ""), ST_ROLE_NOT_FOUND);
     FAILS(revoke("r", "k", "l"), ST_PERMISSION_NOT_GRANTED);
 }
-END_TEST
 
-START_TEST(the_revision_rises_as_etcds_does)
+TEST(the_revision_rises_as_etcds_does)
 {
     ck_assert_uint_eq(auth_revision(a), 1); /* AUT6 */
     OK(add_user(AUTH_ROOT, "hash"));
@@ -465,9 +455,8 @@ START_TEST(the_revision_rises_as_etcds_does)
     OK(disable(root));
     ck_assert_uint_eq(auth_revision(a), 4);
 }
-END_TEST
 
-START_TEST(names_and_permissions_are_sorted)
+TEST(names_and_permissions_are_sorted)
 {
     const struct auth_permission *p;
     size_t n;
@@ -495,11 +484,10 @@ START_TEST(names_and_permissions_are_sorted)
     OK(grant_role("a", "r"));
     ck_assert_str_eq(auth_find_user(a, "a")->roles[0], "r");
 }
-END_TEST
 
 /* ---- records ------------------------------------------------------------- */
 
-START_TEST(records_restore_the_same_state)
+TEST(records_restore_the_same_state)
 {
     struct auth_record kept[16];
     struct auth *was = a;
@@ -535,9 +523,8 @@ START_TEST(records_restore_the_same_state)
     OK(auth_check_root(a, user(AUTH_ROOT)));
     auth_free(was);
 }
-END_TEST
 
-START_TEST(a_deleted_role_writes_its_users_too)
+TEST(a_deleted_role_writes_its_users_too)
 {
     OK(add_role("r"));
     OK(add_user("u", ""));
@@ -551,26 +538,8 @@ START_TEST(a_deleted_role_writes_its_users_too)
     ck_assert(records[1].is_deleted);
     ck_assert_int_eq(records[2].kind, AUTH_RECORD_STATE);
 }
-END_TEST
 
 int main(void)
 {
-    const TTest *const tests[] = {
-        everything_is_allowed_while_it_is_off,
-        root_may_do_everything_and_others_nothing_at_first,
-        a_request_needs_all_of_its_keys,
-        a_permission_for_all_keys_covers_every_request,
-        a_change_of_a_role_holds_for_its_users_at_once,
-        new_credentials_end_earlier_subjects,
-        it_is_enabled_only_with_a_root_user_that_has_the_role,
-        root_is_protected_while_it_is_on,
-        only_root_changes_users_and_roles,
-        invalid_changes_are_refused_with_etcds_errors,
-        the_revision_rises_as_etcds_does,
-        names_and_permissions_are_sorted,
-        records_restore_the_same_state,
-        a_deleted_role_writes_its_users_too,
-    };
-
-    return suite_run_with("auth", tests, ARRAY_LENGTH(tests), setup, teardown);
+    return suite_run(setup, teardown);
 }

@@ -13,7 +13,7 @@
 #include "server/base/files.h"
 #include "server/statedb/dump.h"
 #include "tests/server/state_machine.h"
-#include "tests/server/suite.h"
+#include "tests/suite.h"
 
 static char *path;
 static struct buffer file;
@@ -121,7 +121,7 @@ static uint64_t sum_of_copy(void)
     return sum;
 }
 
-START_TEST(import_gives_the_rows_that_were_exported)
+TEST(import_gives_the_rows_that_were_exported)
 {
     for (int is_stale = 0; is_stale < 2; is_stale++) {
         struct etcdfile f;
@@ -139,9 +139,8 @@ START_TEST(import_gives_the_rows_that_were_exported)
         etcdfile_close(&f);
     }
 }
-END_TEST
 
-START_TEST(file_that_shrinks_while_it_is_read_is_an_error_and_no_crash)
+TEST(file_that_shrinks_while_it_is_read_is_an_error_and_no_crash)
 {
     struct etcdfile f;
     uint64_t sum = 0;
@@ -161,7 +160,6 @@ START_TEST(file_that_shrinks_while_it_is_read_is_an_error_and_no_crash)
     ck_assert(WIFEXITED(status) && WEXITSTATUS(status) == 1);
     etcdfile_close(&f);
 }
-END_TEST
 
 static const char *const damages[] = {
     "UPDATE revisions SET version = 9 WHERE mod_revision = 3",
@@ -172,7 +170,7 @@ static const char *const damages[] = {
     "UPDATE state SET compacted = 4",
 };
 
-START_TEST(F2_damaged_copy_gives_no_backup)
+TEST(F2_damaged_copy_gives_no_backup)
 {
     for (size_t i = 0; i < ARRAY_LENGTH(damages); i++) {
         run_sql(damages[i]);
@@ -182,16 +180,8 @@ START_TEST(F2_damaged_copy_gives_no_backup)
         setup();
     }
 }
-END_TEST
 
 int main(void)
 {
-    const TTest *const tests[] = {
-        import_gives_the_rows_that_were_exported,
-        file_that_shrinks_while_it_is_read_is_an_error_and_no_crash,
-        F2_damaged_copy_gives_no_backup,
-    };
-
-    return suite_run_with("export", tests, ARRAY_LENGTH(tests), setup,
-                          teardown);
+    return suite_run(setup, teardown);
 }

@@ -26,7 +26,7 @@
 #include "server/state/changeset.h"
 #include "server/statedb/statedb.h"
 #include "tests/server/state_machine.h"
-#include "tests/server/suite.h"
+#include "tests/suite.h"
 
 #define RUNS 400
 #define CHANGES_MAX 3
@@ -406,15 +406,14 @@ static enum outcome run_in_child(uint64_t seed, bool is_sound)
     return (enum outcome)WEXITSTATUS(status);
 }
 
-START_TEST(sound_rows_are_restored)
+TEST(sound_rows_are_restored)
 {
     for (uint64_t seed = 0; seed < 8; seed++) {
         ck_assert_int_eq(run_in_child(seed, true), WORKS);
     }
 }
-END_TEST
 
-START_TEST(J7_whatever_a_restore_accepts_works)
+TEST(J7_whatever_a_restore_accepts_works)
 {
     const char *seed = getenv("PAWL_SEED"), *runs = getenv("PAWL_RUNS");
     uint64_t n = runs != NULL ? strtoull(runs, NULL, 0) : RUNS;
@@ -433,15 +432,8 @@ START_TEST(J7_whatever_a_restore_accepts_works)
     ck_assert_uint_gt(n_working, n / 10);
     ck_assert_uint_gt(n_refused, n / 10);
 }
-END_TEST
 
 int main(void)
 {
-    const TTest *const tests[] = {
-        sound_rows_are_restored,
-        J7_whatever_a_restore_accepts_works,
-    };
-
-    return suite_run_with("impossible backups", tests, ARRAY_LENGTH(tests),
-                          setup, teardown);
+    return suite_run(setup, teardown);
 }

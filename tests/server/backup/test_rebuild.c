@@ -16,7 +16,7 @@
 #include "server/base/logger.h"
 #include "server/statedb/statedb.h"
 #include "tests/server/state_machine.h"
-#include "tests/server/suite.h"
+#include "tests/suite.h"
 
 struct pair {
     enum etcdfile_bucket bucket;
@@ -188,7 +188,7 @@ static void assert_refused(const char *error)
 
 /* ---- tests --------------------------------------------------------------- */
 
-START_TEST(key_whose_lease_is_missing_stays)
+TEST(key_whose_lease_is_missing_stays)
 {
     struct kv_change pair;
 
@@ -200,10 +200,9 @@ START_TEST(key_whose_lease_is_missing_stays)
     ck_assert_int_eq(lease_ttl_s(applier_leases(restored), 9), LEASE_TTL_MAX_S);
     ck_assert_uint_eq(leases_count(applier_leases(restored)), 1);
 }
-END_TEST
 
 /* It has removed the put of a, but not its delete; and sub 0 of revision 3. */
-START_TEST(compaction_that_has_begun_counts)
+TEST(compaction_that_has_begun_counts)
 {
     struct kv *kv;
 
@@ -215,9 +214,8 @@ START_TEST(compaction_that_has_begun_counts)
     ck_assert(kv_revision(kv) == 6 && kv_compacted(kv) == 6);
     ck_assert_uint_eq(kv_count(kv), 1);
 }
-END_TEST
 
-START_TEST(J7_bumped_revision_counts_and_is_no_key)
+TEST(J7_bumped_revision_counts_and_is_no_key)
 {
     struct kv *kv;
 
@@ -227,9 +225,8 @@ START_TEST(J7_bumped_revision_counts_and_is_no_key)
     ck_assert(kv_revision(kv) == 1000 && kv_compacted(kv) == 1000);
     ck_assert_uint_eq(kv_count(kv), 1);
 }
-END_TEST
 
-START_TEST(I9_two_entries_with_one_token_are_refused_unless_they_are_orphaned)
+TEST(I9_two_entries_with_one_token_are_refused_unless_they_are_orphaned)
 {
     struct state_machine m;
 
@@ -248,10 +245,9 @@ START_TEST(I9_two_entries_with_one_token_are_refused_unless_they_are_orphaned)
     }
     state_machine_release(&m);
 }
-END_TEST
 
 /* job/2 became an entry after its creation. etcd's clients compare the same. */
-START_TEST(oldest_key_holds_the_lock_whatever_its_past)
+TEST(oldest_key_holds_the_lock_whatever_its_past)
 {
     add_lease(1);
     add_lease(2);
@@ -261,19 +257,17 @@ START_TEST(oldest_key_holds_the_lock_whatever_its_past)
     (void)restore(true);
     ck_assert(lock_is_holder(applier_locks(restored), text_slice("job/2"), 2));
 }
-END_TEST
 
 /* Else the leader would never let it expire, or an old session would match. */
-START_TEST(J1_lease_counts_as_granted_by_the_first_entry)
+TEST(J1_lease_counts_as_granted_by_the_first_entry)
 {
     add_lease(1);
     (void)restore(true);
     ck_assert_uint_eq(lease_granted_index(applier_leases(restored), 1),
                       applier_index(restored));
 }
-END_TEST
 
-START_TEST(J7_restores_with_different_results_have_different_digests)
+TEST(J7_restores_with_different_results_have_different_digests)
 {
     uint64_t kept;
 
@@ -285,22 +279,19 @@ START_TEST(J7_restores_with_different_results_have_different_digests)
     add_lease(1);
     ck_assert_uint_ne(rebuild(true).digest, kept);
 }
-END_TEST
 
-START_TEST(file_without_a_hash_that_lacks_a_revision_is_refused)
+TEST(file_without_a_hash_that_lacks_a_revision_is_refused)
 {
     add_change(2, 0, "a", 2, 0);
     add_change(4, 0, "b", 4, 0);
     assert_refused("revision 3 is missing");
 }
-END_TEST
 
-START_TEST(delete_of_a_key_that_never_was_is_refused)
+TEST(delete_of_a_key_that_never_was_is_refused)
 {
     add_change(2, 0, "a", 0, 0);
     assert_refused("cannot be loaded");
 }
-END_TEST
 
 /* It is valid until the next call. */
 static const char *long_key(size_t size, const char *end)
@@ -312,16 +303,15 @@ static const char *long_key(size_t size, const char *end)
     return key;
 }
 
-START_TEST(large_file_does_not_fill_the_disk)
+TEST(large_file_does_not_fill_the_disk)
 {
     for (int64_t revision = 2; revision < 520; revision++) {
         add_change(revision, 0, long_key(KV_KEY_BYTES_MAX, ""), revision, 0);
     }
     assert_refused("nearly full");
 }
-END_TEST
 
-START_TEST(key_above_the_limit_is_refused_also_if_it_was_deleted)
+TEST(key_above_the_limit_is_refused_also_if_it_was_deleted)
 {
     add_change(2, 0, long_key(KV_KEY_BYTES_MAX, ""), 2, 0);
     ck_assert_uint_eq(kv_count(restore(false)), 1);
@@ -329,9 +319,8 @@ START_TEST(key_above_the_limit_is_refused_also_if_it_was_deleted)
     add_change(4, 0, long_key(KV_KEY_BYTES_MAX, "k"), 0, 0);
     assert_refused("at most 32768 bytes");
 }
-END_TEST
 
-START_TEST(lock_with_a_name_above_the_limit_is_refused)
+TEST(lock_with_a_name_above_the_limit_is_refused)
 {
     add_lease(1);
     add_change(2, 0, long_key(LOCK_NAME_BYTES_MAX, "/1"), 2, 1);
@@ -339,10 +328,9 @@ START_TEST(lock_with_a_name_above_the_limit_is_refused)
     add_change(3, 0, long_key(LOCK_NAME_BYTES_MAX, "k/1"), 3, 1);
     assert_refused("at most 4096 bytes");
 }
-END_TEST
 
 /* etcd adds a range again if another one with the same key comes first. */
-START_TEST(permission_that_a_role_has_twice_is_revoked_at_once)
+TEST(permission_that_a_role_has_twice_is_revoked_at_once)
 {
     Authpb__Permission p = AUTHPB__PERMISSION__INIT, *list[] = {&p, &p};
     Etcdfile__Role role = ETCDFILE__ROLE__INIT;
@@ -371,9 +359,8 @@ START_TEST(permission_that_a_role_has_twice_is_revoked_at_once)
     arena_release(&arena);
     ck_assert_uint_eq(auth_find_role(auth, "app")->n_permissions, 0);
 }
-END_TEST
 
-START_TEST(newer_or_invalid_file_is_refused)
+TEST(newer_or_invalid_file_is_refused)
 {
     static const struct {
         enum etcdfile_bucket bucket;
@@ -396,27 +383,8 @@ START_TEST(newer_or_invalid_file_is_refused)
         setup();
     }
 }
-END_TEST
 
 int main(void)
 {
-    const TTest *const tests[] = {
-        key_whose_lease_is_missing_stays,
-        compaction_that_has_begun_counts,
-        J7_bumped_revision_counts_and_is_no_key,
-        I9_two_entries_with_one_token_are_refused_unless_they_are_orphaned,
-        oldest_key_holds_the_lock_whatever_its_past,
-        J1_lease_counts_as_granted_by_the_first_entry,
-        J7_restores_with_different_results_have_different_digests,
-        file_without_a_hash_that_lacks_a_revision_is_refused,
-        delete_of_a_key_that_never_was_is_refused,
-        large_file_does_not_fill_the_disk,
-        permission_that_a_role_has_twice_is_revoked_at_once,
-        newer_or_invalid_file_is_refused,
-        key_above_the_limit_is_refused_also_if_it_was_deleted,
-        lock_with_a_name_above_the_limit_is_refused,
-    };
-
-    return suite_run_with("rebuild", tests, ARRAY_LENGTH(tests), setup,
-                          teardown);
+    return suite_run(setup, teardown);
 }

@@ -2,9 +2,9 @@
  * Times in buckets.
  */
 #include "server/base/histogram.h"
-#include "tests/server/suite.h"
+#include "tests/suite.h"
 
-START_TEST(a_time_is_counted_in_the_first_bucket_that_holds_it)
+TEST(a_time_is_counted_in_the_first_bucket_that_holds_it)
 {
     static const struct {
         uint64_t us;
@@ -22,9 +22,8 @@ START_TEST(a_time_is_counted_in_the_first_bucket_that_holds_it)
         ck_assert_uint_eq(h.sum_us, rows[i].us);
     }
 }
-END_TEST
 
-START_TEST(fine_buckets_begin_with_a_tenth_of_a_millisecond)
+TEST(fine_buckets_begin_with_a_tenth_of_a_millisecond)
 {
     struct histogram h = {.is_fine = true};
 
@@ -33,14 +32,8 @@ START_TEST(fine_buckets_begin_with_a_tenth_of_a_millisecond)
     ck_assert_uint_eq(h.buckets[0], 1);
     ck_assert_uint_eq(h.buckets[1], 1);
 }
-END_TEST
 
 int main(void)
 {
-    const TTest *const tests[] = {
-        a_time_is_counted_in_the_first_bucket_that_holds_it,
-        fine_buckets_begin_with_a_tenth_of_a_millisecond,
-    };
-
-    return suite_run("histogram", tests, ARRAY_LENGTH(tests));
+    return suite_run(NULL, NULL);
 }

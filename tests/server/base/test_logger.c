@@ -51,7 +51,7 @@ static void check_lines(int fd)
     ck_assert_int_eq(fclose(f), 0);
 }
 
-START_TEST(unread_log_lines_do_not_block)
+TEST(unread_log_lines_do_not_block)
 {
     int fd = take_over_stderr();
     uint64_t start_ms;
@@ -72,7 +72,6 @@ START_TEST(unread_log_lines_do_not_block)
     ck_assert_uint_lt(clock_ms() - start_ms, 900);
     check_lines(fd);
 }
-END_TEST
 
 /* What a process says before it ends is read to the end of it. */
 static int run_and_read(void (*say)(void), char *text, size_t size)
@@ -111,7 +110,7 @@ static void leave(void)
     log_line(LOG_INFO, "the end");
 }
 
-START_TEST(last_line_of_log_die_is_written)
+TEST(last_line_of_log_die_is_written, .runs = 2)
 {
     char text[1024];
     int status = run_and_read(_i == 0 ? die : leave, text, sizeof(text));
@@ -120,7 +119,6 @@ START_TEST(last_line_of_log_die_is_written)
     ck_assert_ptr_nonnull(strstr(text, "before\n"));
     ck_assert_ptr_nonnull(strstr(text, "the end\n"));
 }
-END_TEST
 
 static char sunk[2][32];
 static jmp_buf after_die;
@@ -137,7 +135,7 @@ static void sink_die(const char *text)
     longjmp(after_die, 1);
 }
 
-START_TEST(sink_gets_each_line_and_the_last_one)
+TEST(sink_gets_each_line_and_the_last_one)
 {
     static const struct log_sink sink = {sink_line, sink_die};
 
@@ -150,9 +148,8 @@ START_TEST(sink_gets_each_line_and_the_last_one)
     }
     ck_assert_str_eq(sunk[1], "line 2");
 }
-END_TEST
 
-START_TEST(json_line_is_valid_whatever_the_text)
+TEST(json_line_is_valid_whatever_the_text)
 {
     FILE *f = fdopen(take_over_stderr(), "r");
     static char line[20000];
@@ -171,17 +168,8 @@ START_TEST(json_line_is_valid_whatever_the_text)
     ck_assert_ptr_nonnull(strstr(line, "\\u0001\"}\n"));
     ck_assert_int_eq(fclose(f), 0);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *s = suite_create("logger");
-    TCase *tc = tcase_create("logger");
-
-    tcase_add_test(tc, unread_log_lines_do_not_block);
-    tcase_add_loop_test(tc, last_line_of_log_die_is_written, 0, 2);
-    tcase_add_test(tc, sink_gets_each_line_and_the_last_one);
-    tcase_add_test(tc, json_line_is_valid_whatever_the_text);
-    suite_add_tcase(s, tc);
-    return suite_main(s);
+    return suite_run(NULL, NULL);
 }

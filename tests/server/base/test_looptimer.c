@@ -34,33 +34,30 @@ static void teardown(void)
 }
 
 /* The loop ends when no timer runs. */
-START_TEST(a_started_timer_runs_once)
+TEST(a_started_timer_runs_once)
 {
     looptimer_start(timer, 1);
     event_base_dispatch(base);
     ck_assert_int_eq(calls, 1);
 }
-END_TEST
 
-START_TEST(a_repeated_timer_runs_until_it_is_stopped)
+TEST(a_repeated_timer_runs_until_it_is_stopped)
 {
     last_call = 3;
     looptimer_repeat(timer, 1);
     event_base_dispatch(base);
     ck_assert_int_eq(calls, 3);
 }
-END_TEST
 
-START_TEST(a_repeated_timer_that_is_started_runs_once_more)
+TEST(a_repeated_timer_that_is_started_runs_once_more)
 {
     looptimer_repeat(timer, 1);
     looptimer_start(timer, 1);
     event_base_dispatch(base);
     ck_assert_int_eq(calls, 1);
 }
-END_TEST
 
-START_TEST(a_timer_may_be_started_when_it_runs)
+TEST(a_timer_may_be_started_when_it_runs)
 {
     last_call = 3;
     starts_again = true;
@@ -68,18 +65,8 @@ START_TEST(a_timer_may_be_started_when_it_runs)
     event_base_dispatch(base);
     ck_assert_int_eq(calls, 3);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *s = suite_create("looptimer");
-    TCase *tc = tcase_create("looptimer");
-
-    tcase_add_checked_fixture(tc, setup, teardown);
-    tcase_add_test(tc, a_started_timer_runs_once);
-    tcase_add_test(tc, a_repeated_timer_runs_until_it_is_stopped);
-    tcase_add_test(tc, a_repeated_timer_that_is_started_runs_once_more);
-    tcase_add_test(tc, a_timer_may_be_started_when_it_runs);
-    suite_add_tcase(s, tc);
-    return suite_main(s);
+    return suite_run(setup, teardown);
 }

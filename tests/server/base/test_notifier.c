@@ -25,7 +25,7 @@ static int listen_as_manager(void)
     return fd;
 }
 
-START_TEST(status_with_a_newline_adds_no_command)
+TEST(status_with_a_newline_adds_no_command)
 {
     int fd = listen_as_manager();
     struct notifier *n = notifier_new();
@@ -39,9 +39,8 @@ START_TEST(status_with_a_newline_adds_no_command)
     notifier_free(n);
     close(fd);
 }
-END_TEST
 
-START_TEST(manager_that_does_not_read_delays_no_report)
+TEST(manager_that_does_not_read_delays_no_report)
 {
     int fd = listen_as_manager();
     struct notifier *n = notifier_new();
@@ -52,15 +51,8 @@ START_TEST(manager_that_does_not_read_delays_no_report)
     notifier_free(n);
     close(fd);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *suite = suite_create("notifier");
-    TCase *tc = tcase_create("notifier");
-
-    tcase_add_test(tc, status_with_a_newline_adds_no_command);
-    tcase_add_test(tc, manager_that_does_not_read_delays_no_report);
-    suite_add_tcase(suite, tc);
-    return suite_main(suite);
+    return suite_run(NULL, NULL);
 }

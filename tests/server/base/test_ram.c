@@ -8,7 +8,6 @@
 #include <sys/stat.h>
 
 #include "server/base/ram.h"
-#include "tests/server/suite.h"
 #include "tests/suite.h"
 
 #define MIB ((uint64_t)1 << 20)
@@ -44,7 +43,8 @@ static const struct {
      "memory.max", "1\n"},
 };
 
-START_TEST(lowest_limit_of_a_group_and_its_parents_counts)
+TEST(lowest_limit_of_a_group_and_its_parents_counts,
+     .runs = ARRAY_LENGTH(groups))
 {
     char *lowest = mem_printf("sys/fs/cgroup/%s", groups[_i].lowest);
     char *other = mem_printf("sys/fs/cgroup/%s", groups[_i].other);
@@ -57,10 +57,9 @@ START_TEST(lowest_limit_of_a_group_and_its_parents_counts)
     free(lowest);
     free(other);
 }
-END_TEST
 
 /* From the smallest container that the documentation names to 64 GiB. */
-START_TEST(all_bounds_together_fit_into_the_memory)
+TEST(all_bounds_together_fit_into_the_memory, .runs = 10)
 {
     uint64_t ram = 128 * MIB << _i;
     struct ram_plan p = ram_plan(ram, 0, 0, 0);
@@ -70,9 +69,8 @@ START_TEST(all_bounds_together_fit_into_the_memory)
     ck_assert_uint_le(p.log_retained, p.data);
     ck_assert_uint_gt(p.peer_queue, p.inflight + 2 * MIB); /* an entry more */
 }
-END_TEST
 
-START_TEST(flags_change_the_default_quota_and_the_total)
+TEST(flags_change_the_default_quota_and_the_total)
 {
     struct ram_plan usual = ram_plan(8192 * MIB, 0, 0, 0);
 
@@ -82,18 +80,8 @@ START_TEST(flags_change_the_default_quota_and_the_total)
     ck_assert_uint_eq(ram_plan(8192 * MIB, 0, 3000 * MIB, 0).total, 8368 * MIB);
     ck_assert_uint_eq(ram_plan(512 * MIB, 1024 * MIB, 0, 0).data, 32 * MIB);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *suite = suite_create("ram");
-    TCase *tc = tcase_create("ram");
-
-    tcase_add_checked_fixture(tc, NULL, suite_cleanup);
-    tcase_add_loop_test(tc, lowest_limit_of_a_group_and_its_parents_counts, 0,
-                        ARRAY_LENGTH(groups));
-    tcase_add_loop_test(tc, all_bounds_together_fit_into_the_memory, 0, 10);
-    tcase_add_test(tc, flags_change_the_default_quota_and_the_total);
-    suite_add_tcase(suite, tc);
-    return suite_main(suite);
+    return suite_run(NULL, NULL);
 }

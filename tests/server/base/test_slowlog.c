@@ -7,7 +7,7 @@
 #include "proto/base/base.h"
 #include "server/base/logger.h"
 #include "server/base/slowlog.h"
-#include "tests/server/suite.h"
+#include "tests/suite.h"
 
 static char last_line[512];
 static unsigned n_lines;
@@ -24,7 +24,7 @@ static void die(const char *text)
     ck_abort_msg("%s", text);
 }
 
-START_TEST(operations_within_the_interval_are_reported_by_the_next_line)
+TEST(operations_within_the_interval_are_reported_by_the_next_line)
 {
     struct slowlog l = {0};
 
@@ -41,13 +41,8 @@ START_TEST(operations_within_the_interval_are_reported_by_the_next_line)
     slowlog_add(&l, (uint64_t)2 * SLOWLOG_INTERVAL_MS, 400, "fifth");
     ck_assert_str_eq(last_line, "fifth");
 }
-END_TEST
 
 int main(void)
 {
-    const TTest *const tests[] = {
-        operations_within_the_interval_are_reported_by_the_next_line,
-    };
-
-    return suite_run("slowlog", tests, ARRAY_LENGTH(tests));
+    return suite_run(NULL, NULL);
 }

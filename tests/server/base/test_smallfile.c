@@ -1,7 +1,6 @@
 /*
  * test_smallfile.c - small files: replaced as a whole, damage is detected.
  */
-#include <check.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <signal.h>
@@ -13,14 +12,14 @@
 
 #include "proto/base/base.h"
 #include "server/base/smallfile.h"
-#include "tests/server/suite.h"
+#include "tests/suite.h"
 
 static char *path_of(const char *name)
 {
     return mem_printf("%s/%s", suite_directory(), name);
 }
 
-START_TEST(D4_small_file_is_read_as_written_and_replaced_as_a_whole)
+TEST(D4_small_file_is_read_as_written_and_replaced_as_a_whole)
 {
     const uint64_t first[] = {1, 0, UINT64_MAX}, second[] = {2, 3, 4};
     uint64_t got[3];
@@ -45,9 +44,8 @@ START_TEST(D4_small_file_is_read_as_written_and_replaced_as_a_whole)
     free(path);
     free(half);
 }
-END_TEST
 
-START_TEST(D4_small_file_that_cannot_be_written_stays_as_it_was)
+TEST(D4_small_file_that_cannot_be_written_stays_as_it_was)
 {
     const uint64_t first[] = {1, 2, 3}, second[] = {4, 5, 6};
     struct rlimit limit, eight;
@@ -65,9 +63,8 @@ START_TEST(D4_small_file_that_cannot_be_written_stays_as_it_was)
     ck_assert_mem_eq(got, first, sizeof(got));
     free(path);
 }
-END_TEST
 
-START_TEST(F2_small_file_with_any_bit_flipped_or_cut_is_damaged)
+TEST(F2_small_file_with_any_bit_flipped_or_cut_is_damaged)
 {
     const uint64_t numbers[] = {0x1234, 42};
     uint64_t got[2];
@@ -98,15 +95,8 @@ START_TEST(F2_small_file_with_any_bit_flipped_or_cut_is_damaged)
     close(fd);
     free(path);
 }
-END_TEST
 
 int main(void)
 {
-    const TTest *const tests[] = {
-        D4_small_file_is_read_as_written_and_replaced_as_a_whole,
-        D4_small_file_that_cannot_be_written_stays_as_it_was,
-        F2_small_file_with_any_bit_flipped_or_cut_is_damaged,
-    };
-
-    return suite_run("small files", tests, ARRAY_LENGTH(tests));
+    return suite_run(NULL, NULL);
 }

@@ -21,7 +21,7 @@
 #include "server/state/changeset.h"
 #include "server/statedb/statedb.h"
 #include "tests/server/state_machine.h"
-#include "tests/server/suite.h"
+#include "tests/suite.h"
 
 #define CLUSTER UINT64_C(0xfedcba9876543210)
 #define SENDER 1
@@ -231,7 +231,7 @@ static void receive(const struct snapshot_header *h)
 
 /* ---- tests --------------------------------------------------------------- */
 
-START_TEST(G4_what_is_written_to_the_state_is_synced)
+TEST(G4_what_is_written_to_the_state_is_synced)
 {
     struct statedb *db = open_db(state_path, RECEIVER);
     char wal[320];
@@ -242,10 +242,9 @@ START_TEST(G4_what_is_written_to_the_state_is_synced)
     ck_assert(!is_unsynced(wal)); /* or the log would be compacted too early */
     statedb_close(db);
 }
-END_TEST
 
 /* After the install, the log restarts after the snapshot. */
-START_TEST(G4_snapshot_is_synced_before_it_takes_the_place_of_the_state)
+TEST(G4_snapshot_is_synced_before_it_takes_the_place_of_the_state)
 {
     struct snapshot_header h = {0};
     struct applier *into = applier_new();
@@ -268,9 +267,8 @@ START_TEST(G4_snapshot_is_synced_before_it_takes_the_place_of_the_state)
     applier_free(into);
     snapshot_header_release(&h);
 }
-END_TEST
 
-START_TEST(G4_small_file_is_synced_before_it_takes_its_place)
+TEST(G4_small_file_is_synced_before_it_takes_its_place)
 {
     const uint64_t numbers[] = {1, 2, 3};
     char path[320];
@@ -280,10 +278,9 @@ START_TEST(G4_small_file_is_synced_before_it_takes_its_place)
     ck_assert_uint_eq(n_early, 0);
     ck_assert_uint_eq(n_unsynced, 0);
 }
-END_TEST
 
 /* Otherwise a power failure may lose acknowledged writes. */
-START_TEST(G4_new_data_directory_is_durable)
+TEST(G4_new_data_directory_is_durable)
 {
     char path[320];
 
@@ -293,11 +290,10 @@ START_TEST(G4_new_data_directory_is_durable)
     ck_assert_int_eq(files_make_directory(path), 0);
     ck_assert_uint_eq(n_unsynced, 0);
 }
-END_TEST
 
 /* The operator is informed that the restore is complete, and may delete the
  * backup. */
-START_TEST(G4_restored_data_directory_is_durable)
+TEST(G4_restored_data_directory_is_durable)
 {
     struct member self = {.id = 1, .name = (char *)"n1"};
     struct options o = {.founders = &self, .n_founders = 1, .member_id = 1};
@@ -319,17 +315,8 @@ START_TEST(G4_restored_data_directory_is_durable)
     ck_assert(!is_unsynced(data));
     ck_assert(!is_unsynced(suite_directory()));
 }
-END_TEST
 
 int main(void)
 {
-    const TTest *const tests[] = {
-        G4_what_is_written_to_the_state_is_synced,
-        G4_snapshot_is_synced_before_it_takes_the_place_of_the_state,
-        G4_small_file_is_synced_before_it_takes_its_place,
-        G4_new_data_directory_is_durable,
-        G4_restored_data_directory_is_durable,
-    };
-
-    return suite_run_with("syncs", tests, ARRAY_LENGTH(tests), setup, teardown);
+    return suite_run(setup, teardown);
 }

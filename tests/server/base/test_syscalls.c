@@ -23,7 +23,7 @@
 #include "server/state/changeset.h"
 #include "server/statedb/statedb.h"
 #include "tests/server/state_machine.h"
-#include "tests/server/suite.h"
+#include "tests/suite.h"
 
 #define CLUSTER UINT64_C(0xfedcba9876543210)
 #define SENDER 1
@@ -314,7 +314,7 @@ static bool is_there(const char *begin)
 
 static const enum fault_kind cut_short[] = {INTERRUPTED, SHORT};
 
-START_TEST(F10_small_files_are_written_and_read_whole)
+TEST(F10_small_files_are_written_and_read_whole)
 {
     const uint64_t numbers[] = {UINT64_MAX, 0, 0x123456789abcdef0};
     uint64_t got[3];
@@ -332,9 +332,8 @@ START_TEST(F10_small_files_are_written_and_read_whole)
         }
     }
 }
-END_TEST
 
-START_TEST(F10_snapshots_are_written_and_read_whole)
+TEST(F10_snapshots_are_written_and_read_whole)
 {
     struct snapshot_header h = {0};
 
@@ -361,11 +360,10 @@ START_TEST(F10_snapshots_are_written_and_read_whole)
     }
     snapshot_header_release(&h);
 }
-END_TEST
 
 /* ---- F7 ------------------------------------------------------------------ */
 
-START_TEST(F7_snapshot_without_space_is_removed_and_sent_again)
+TEST(F7_snapshot_without_space_is_removed_and_sent_again)
 {
     struct snapshot_header h = {0};
     bool refused = true;
@@ -394,9 +392,8 @@ START_TEST(F7_snapshot_without_space_is_removed_and_sent_again)
     ck_assert_uint_gt(at, 5);
     snapshot_header_release(&h);
 }
-END_TEST
 
-START_TEST(F7_copy_without_space_leaves_the_database_unchanged)
+TEST(F7_copy_without_space_leaves_the_database_unchanged)
 {
     struct statedb *db = make_source();
     bool ok = false;
@@ -421,7 +418,6 @@ START_TEST(F7_copy_without_space_leaves_the_database_unchanged)
     ck_assert_uint_gt(at, 5);
     statedb_close(db);
 }
-END_TEST
 
 static void assert_state_is(struct state_machine *wanted)
 {
@@ -435,7 +431,7 @@ static void assert_state_is(struct state_machine *wanted)
 }
 
 /* The old state stays open and whole, or the new one is there. */
-START_TEST(F7_install_without_space_keeps_the_old_state)
+TEST(F7_install_without_space_keeps_the_old_state)
 {
     struct snapshot_header h = {0};
     unsigned n_kept = 0, at;
@@ -475,7 +471,6 @@ START_TEST(F7_install_without_space_keeps_the_old_state)
     ck_assert_uint_gt(n_kept, 0);
     snapshot_header_release(&h);
 }
-END_TEST
 
 /* ---- G4 ------------------------------------------------------------------ */
 
@@ -496,7 +491,7 @@ static const char *last_of(const char *what)
  * (snapshot/receiver.c): by then the received copy is on the disk, and so is
  * its name.
  */
-START_TEST(G4_snapshot_and_its_name_are_synced_before_the_log_is_compacted)
+TEST(G4_snapshot_and_its_name_are_synced_before_the_log_is_compacted)
 {
     struct snapshot_header h = {0};
     struct statedb *db = open_db(state_path, RECEIVER);
@@ -517,9 +512,8 @@ START_TEST(G4_snapshot_and_its_name_are_synced_before_the_log_is_compacted)
     statedb_close(db);
     snapshot_header_release(&h);
 }
-END_TEST
 
-START_TEST(F7_term_and_vote_are_written_again_after_a_full_disk)
+TEST(F7_term_and_vote_are_written_again_after_a_full_disk)
 {
     struct metadata wanted = {.term = 3, .voted_for = 2}, found;
     int failed = ENOSPC;
@@ -538,7 +532,6 @@ START_TEST(F7_term_and_vote_are_written_again_after_a_full_disk)
         ck_assert_int_eq(metadata_write(suite_directory(), &wanted), 0);
     }
 }
-END_TEST
 
 /* One write of the transaction fails, or its second half, and all writes after
  * it. */
@@ -552,7 +545,7 @@ static void exceed_quota_at(unsigned at)
  * F7: EDQUOT is to SQLite what ENOSPC is, for either file: nothing is done, and
  * it can be done again.
  */
-START_TEST(F7_quota_that_is_exceeded_is_a_full_disk)
+TEST(F7_quota_that_is_exceeded_is_a_full_disk)
 {
     char *path = mem_printf("%s/raft.db", suite_directory());
     const struct store_options options = {
@@ -595,9 +588,8 @@ START_TEST(F7_quota_that_is_exceeded_is_a_full_disk)
     statedb_close(db);
     free(path);
 }
-END_TEST
 
-START_TEST(F1_other_write_errors_are_no_full_disk)
+TEST(F1_other_write_errors_are_no_full_disk)
 {
     struct statedb *db;
     struct changeset *c;
@@ -613,22 +605,8 @@ START_TEST(F1_other_write_errors_are_no_full_disk)
     changeset_free(c);
     statedb_close(db);
 }
-END_TEST
 
 int main(void)
 {
-    const TTest *const tests[] = {
-        F10_small_files_are_written_and_read_whole,
-        F10_snapshots_are_written_and_read_whole,
-        F7_snapshot_without_space_is_removed_and_sent_again,
-        F7_copy_without_space_leaves_the_database_unchanged,
-        F7_install_without_space_keeps_the_old_state,
-        F7_term_and_vote_are_written_again_after_a_full_disk,
-        F7_quota_that_is_exceeded_is_a_full_disk,
-        F1_other_write_errors_are_no_full_disk,
-        G4_snapshot_and_its_name_are_synced_before_the_log_is_compacted,
-    };
-
-    return suite_run_with("syscalls", tests, ARRAY_LENGTH(tests), setup,
-                          teardown);
+    return suite_run(setup, teardown);
 }

@@ -3,7 +3,7 @@
  */
 #include "proto/base/base.h"
 #include "server/base/task.h"
-#include "tests/server/suite.h"
+#include "tests/suite.h"
 
 #define ALLOWANCE 1600
 #define SHARE (1 + ALLOWANCE / 16) /* of tasks, if nothing was applied */
@@ -41,7 +41,7 @@ static void round_after(size_t applied)
     tasks_run(&tasks);
 }
 
-START_TEST(small_task_waits_for_one_step_of_a_large_one)
+TEST(small_task_waits_for_one_step_of_a_large_one)
 {
     struct counter large, small;
 
@@ -55,9 +55,8 @@ START_TEST(small_task_waits_for_one_step_of_a_large_one)
     ck_assert_uint_eq(tasks.spent_max, SHARE);
     ck_assert(tasks_are_ready(&tasks));
 }
-END_TEST
 
-START_TEST(tasks_get_as_much_more_as_entries_cost_up_to_the_allowance)
+TEST(tasks_get_as_much_more_as_entries_cost_up_to_the_allowance)
 {
     struct counter c;
 
@@ -69,9 +68,8 @@ START_TEST(tasks_get_as_much_more_as_entries_cost_up_to_the_allowance)
     round_after(100 * ALLOWANCE);
     ck_assert_uint_eq(c.left, 1000000 - SHARE - ALLOWANCE);
 }
-END_TEST
 
-START_TEST(task_has_one_step_for_all_wakes_and_none_after_a_stop)
+TEST(task_has_one_step_for_all_wakes_and_none_after_a_stop)
 {
     struct counter woken, stopped;
 
@@ -85,15 +83,8 @@ START_TEST(task_has_one_step_for_all_wakes_and_none_after_a_stop)
     ck_assert_uint_eq(stopped.steps, 0);
     ck_assert(!tasks_are_ready(&tasks));
 }
-END_TEST
 
 int main(void)
 {
-    const TTest *const tests[] = {
-        small_task_waits_for_one_step_of_a_large_one,
-        tasks_get_as_much_more_as_entries_cost_up_to_the_allowance,
-        task_has_one_step_for_all_wakes_and_none_after_a_stop,
-    };
-
-    return suite_run("task", tests, ARRAY_LENGTH(tests));
+    return suite_run(NULL, NULL);
 }

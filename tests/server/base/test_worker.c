@@ -1,7 +1,6 @@
 /*
  * test_worker.c - jobs go to the thread in order and come back in order.
  */
-#include <check.h>
 #include <pthread.h>
 #include <stdlib.h>
 
@@ -77,7 +76,7 @@ static struct worker *start(struct world *w)
     return worker_new(w->base, &config);
 }
 
-START_TEST(order_is_kept_both_ways)
+TEST(order_is_kept_both_ways)
 {
     struct world w = {0};
     struct worker *worker = start(&w);
@@ -90,9 +89,8 @@ START_TEST(order_is_kept_both_ways)
     worker_free(worker);
     event_base_free(w.base);
 }
-END_TEST
 
-START_TEST(jobs_queued_during_a_batch_are_one_batch)
+TEST(jobs_queued_during_a_batch_are_one_batch)
 {
     struct world w = {0};
     struct worker *worker = start(&w);
@@ -107,9 +105,8 @@ START_TEST(jobs_queued_during_a_batch_are_one_batch)
     worker_free(worker);
     event_base_free(w.base);
 }
-END_TEST
 
-START_TEST(freeing_finishes_queued_jobs_and_background_steps)
+TEST(freeing_finishes_queued_jobs_and_background_steps)
 {
     struct world w = {.tidy_steps = 3};
     struct worker *worker = start(&w);
@@ -122,16 +119,8 @@ START_TEST(freeing_finishes_queued_jobs_and_background_steps)
     ck_assert_int_ge(w.tidied, 1);
     event_base_free(w.base);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *s = suite_create("worker");
-    TCase *tc = tcase_create("worker");
-
-    tcase_add_test(tc, order_is_kept_both_ways);
-    tcase_add_test(tc, jobs_queued_during_a_batch_are_one_batch);
-    tcase_add_test(tc, freeing_finishes_queued_jobs_and_background_steps);
-    suite_add_tcase(s, tc);
-    return suite_main(s);
+    return suite_run(NULL, NULL);
 }

@@ -4,7 +4,6 @@
 #include "server/daemon/connections.h"
 
 #include <arpa/inet.h>
-#include <check.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/socket.h>
@@ -30,7 +29,7 @@ static int come(struct event_base *base, struct rpc_server *s)
     return fds[1];
 }
 
-START_TEST(who_holds_the_connections_is_reported_once_a_minute)
+TEST(who_holds_the_connections_is_reported_once_a_minute)
 {
     struct event_base *base = event_base_new();
     struct rpc_loop *loop = rpc_loop_new(base);
@@ -65,9 +64,8 @@ START_TEST(who_holds_the_connections_is_reported_once_a_minute)
     event_base_free(base);
     libevent_global_shutdown();
 }
-END_TEST
 
-START_TEST(lack_of_memory_is_reported_as_such)
+TEST(lack_of_memory_is_reported_as_such)
 {
     struct event_base *base = event_base_new();
     struct rpc_loop *loop = rpc_loop_new(base);
@@ -93,9 +91,8 @@ START_TEST(lack_of_memory_is_reported_as_such)
     event_base_free(base);
     libevent_global_shutdown();
 }
-END_TEST
 
-START_TEST(limit_of_streams_is_reported_once_a_minute)
+TEST(limit_of_streams_is_reported_once_a_minute)
 {
     struct connections_report r = {0};
     struct rpc_figures f = {.last_at_streams_max = "10.0.0.7:1"};
@@ -112,9 +109,8 @@ START_TEST(limit_of_streams_is_reported_once_a_minute)
     ck_assert(!REPORT(200000));
 #undef REPORT
 }
-END_TEST
 
-START_TEST(J5_each_address_over_its_share_gets_one_line_a_minute)
+TEST(J5_each_address_over_its_share_gets_one_line_a_minute)
 {
     struct memory_reports r = {0};
     char address[CLIENT_NAME_BYTES];
@@ -131,9 +127,8 @@ START_TEST(J5_each_address_over_its_share_gets_one_line_a_minute)
     ck_assert(!connections_report_memory(&r, "10.0.0.7", 120999));
     ck_assert(connections_report_memory(&r, "10.0.0.9", 121000));
 }
-END_TEST
 
-START_TEST(each_reason_of_a_rejection_is_reported_once_a_minute)
+TEST(each_reason_of_a_rejection_is_reported_once_a_minute)
 {
     struct rejections r = {0};
     char text[256], reason[20];
@@ -155,18 +150,8 @@ START_TEST(each_reason_of_a_rejection_is_reported_once_a_minute)
     ck_assert(REPORT("one more", 121000));
 #undef REPORT
 }
-END_TEST
 
 int main(void)
 {
-    Suite *s = suite_create("connections");
-    TCase *tc = tcase_create("connections");
-
-    tcase_add_test(tc, who_holds_the_connections_is_reported_once_a_minute);
-    tcase_add_test(tc, lack_of_memory_is_reported_as_such);
-    tcase_add_test(tc, limit_of_streams_is_reported_once_a_minute);
-    tcase_add_test(tc, J5_each_address_over_its_share_gets_one_line_a_minute);
-    tcase_add_test(tc, each_reason_of_a_rejection_is_reported_once_a_minute);
-    suite_add_tcase(s, tc);
-    return suite_main(s);
+    return suite_run(NULL, NULL);
 }

@@ -10,6 +10,7 @@
 #include "proto/rpc/server.h"
 #include "server/gateway/gateway.h"
 #include "tests/server/one_node.h"
+#include "tests/suite.h"
 
 #define IDLE_MS 20000
 #define SPACE_CHUNK "1\r\n \r\n"
@@ -77,7 +78,7 @@ static void call(const char *path, const char *body)
     close(c.fd);
 }
 
-START_TEST(idle_watch_gets_spaces_and_then_its_event)
+TEST(idle_watch_gets_spaces_and_then_its_event)
 {
     struct client c = post("watch", WATCH);
 
@@ -92,9 +93,8 @@ START_TEST(idle_watch_gets_spaces_and_then_its_event)
     one_node_until(has_received(&c, "\"events\""));
     close(c.fd);
 }
-END_TEST
 
-START_TEST(idle_watch_of_python_requests_gets_no_space)
+TEST(idle_watch_of_python_requests_gets_no_space)
 {
     struct client c = {.fd = open_connection()};
 
@@ -109,9 +109,8 @@ START_TEST(idle_watch_of_python_requests_gets_no_space)
     ck_assert(!has_received(&c, SPACE_CHUNK));
     close(c.fd);
 }
-END_TEST
 
-START_TEST(observer_without_a_leader_gets_headers_and_a_space)
+TEST(observer_without_a_leader_gets_headers_and_a_space)
 {
     struct client c = post("election/observe", "{\"name\":\"YQ==\"}");
 
@@ -120,9 +119,8 @@ START_TEST(observer_without_a_leader_gets_headers_and_a_space)
     one_node_until(has_received(&c, "\r\n\r\n" SPACE_CHUNK));
     close(c.fd);
 }
-END_TEST
 
-START_TEST(lock_that_fails_after_a_long_wait_has_an_error_status)
+TEST(lock_that_fails_after_a_long_wait_has_an_error_status)
 {
     struct client c;
 
@@ -137,9 +135,8 @@ START_TEST(lock_that_fails_after_a_long_wait_has_an_error_status)
     ck_assert_msg(!has_received(&c, "HTTP/1.1 200"), "%s", c.text);
     close(c.fd);
 }
-END_TEST
 
-START_TEST(each_message_of_a_stream_has_its_own_chunk)
+TEST(each_message_of_a_stream_has_its_own_chunk)
 {
     struct client c = post("watch", WATCH WATCH);
 
@@ -147,7 +144,6 @@ START_TEST(each_message_of_a_stream_has_its_own_chunk)
     ck_assert_msg(!has_received(&c, "}\n{"), "%s", c.text);
     close(c.fd);
 }
-END_TEST
 
 /* Append what has arrived to all, as a string. */
 static bool has_gathered(int fd, struct buffer *all, const char *text)
@@ -164,7 +160,7 @@ static bool has_gathered(int fd, struct buffer *all, const char *text)
 /* In base64: around the sizes of the parts in which a message is written. */
 static const int value_bytes[] = {65000, 65400, 131072, 1000000};
 
-START_TEST(large_message_of_a_stream_is_one_chunk)
+TEST(large_message_of_a_stream_is_one_chunk, .runs = ARRAY_LENGTH(value_bytes))
 {
     char *put =
         mem_printf("{\"key\":\"YQ==\",\"value\":\"%0*d\"}", value_bytes[_i], 0);
@@ -198,9 +194,8 @@ START_TEST(large_message_of_a_stream_is_one_chunk)
     buffer_release(&all);
     free(put);
 }
-END_TEST
 
-START_TEST(errors_have_the_fields_of_all_versions_of_etcd)
+TEST(errors_have_the_fields_of_all_versions_of_etcd)
 {
     struct client c = post("kv/put", "{}");
 
@@ -219,10 +214,9 @@ START_TEST(errors_have_the_fields_of_all_versions_of_etcd)
                   "%s", c.text);
     close(c.fd);
 }
-END_TEST
 
 /* They pause in the request line, in a header, and in the body. */
-START_TEST(thousand_slow_clients_do_not_block_another)
+TEST(thousand_slow_clients_do_not_block_another)
 {
     enum { N = 1000 };
     static const char *const parts[] = {
@@ -251,23 +245,8 @@ START_TEST(thousand_slow_clients_do_not_block_another)
         close(slow[i].fd);
     }
 }
-END_TEST
 
 int main(void)
 {
-    Suite *suite = suite_create("calls");
-    TCase *tc = tcase_create("calls");
-
-    tcase_add_checked_fixture(tc, setup, teardown);
-    tcase_add_test(tc, idle_watch_gets_spaces_and_then_its_event);
-    tcase_add_test(tc, idle_watch_of_python_requests_gets_no_space);
-    tcase_add_test(tc, observer_without_a_leader_gets_headers_and_a_space);
-    tcase_add_test(tc, lock_that_fails_after_a_long_wait_has_an_error_status);
-    tcase_add_test(tc, each_message_of_a_stream_has_its_own_chunk);
-    tcase_add_loop_test(tc, large_message_of_a_stream_is_one_chunk, 0,
-                        ARRAY_LENGTH(value_bytes));
-    tcase_add_test(tc, errors_have_the_fields_of_all_versions_of_etcd);
-    tcase_add_test(tc, thousand_slow_clients_do_not_block_another);
-    suite_add_tcase(suite, tc);
-    return suite_main(suite);
+    return suite_run(setup, teardown);
 }

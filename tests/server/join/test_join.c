@@ -2,14 +2,13 @@
  * test_join.c - which member a server becomes at its first start. Its requests
  * go over sockets to two servers whose responses the test sets.
  */
-#include <check.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "proto/base/bytes.h"
 #include "server/base/logger.h"
 #include "server/join/join.h"
-#include "tests/server/suite.h"
+#include "tests/suite.h"
 
 #define CLUSTER 7
 #define OWN_KEY 0xee
@@ -179,7 +178,7 @@ static void assert_text(const char *part)
 
 /* ---- founding ------------------------------------------------------------ */
 
-START_TEST(F6_cluster_is_created_when_all_have_responded_and_has_their_keys)
+TEST(F6_cluster_is_created_when_all_have_responded_and_has_their_keys)
 {
     const struct buffer *entry = &result.founding.entries[0];
     const uint8_t keys[] = {OWN_KEY, 2, 3};
@@ -204,9 +203,8 @@ START_TEST(F6_cluster_is_created_when_all_have_responded_and_has_their_keys)
     members_release(&ms);
     raft_configuration_release(&c);
 }
-END_TEST
 
-START_TEST(F6_same_flags_create_clusters_with_different_ids)
+TEST(F6_same_flags_create_clusters_with_different_ids)
 {
     uint64_t first;
 
@@ -219,9 +217,8 @@ START_TEST(F6_same_flags_create_clusters_with_different_ids)
     ck_assert_int_eq(run(), JOIN_DONE);
     ck_assert_uint_ne(result.cluster_id, first);
 }
-END_TEST
 
-START_TEST(F6_only_the_lowest_id_creates_and_the_others_copy_its_entry)
+TEST(F6_only_the_lowest_id_creates_and_the_others_copy_its_entry)
 {
     prepare(2);
     ck_assert_int_eq(run(), JOIN_WAITING);
@@ -233,7 +230,6 @@ START_TEST(F6_only_the_lowest_id_creates_and_the_others_copy_its_entry)
     ck_assert(slice_equal(slice_of_buffer(&result.founding.entries[0]),
                           slice_of_buffer(&entries.entries[0])));
 }
-END_TEST
 
 static void wipe(struct other *o)
 {
@@ -241,13 +237,12 @@ static void wipe(struct other *o)
 }
 
 /* Between two responses it may have had data, and passed that on. */
-START_TEST(F6_cluster_is_not_created_while_a_key_changes)
+TEST(F6_cluster_is_not_created_while_a_key_changes)
 {
     prepare(1);
     others[1].after = wipe;
     ck_assert_int_eq(run(), JOIN_WAITING);
 }
-END_TEST
 
 /* The creator sends its entry, loses its data, and asks again. */
 static void create_again(struct other *o)
@@ -257,16 +252,15 @@ static void create_again(struct other *o)
     identify.n_creates++;
 }
 
-START_TEST(F6_entry_that_was_under_way_when_the_creator_asked_is_not_used)
+TEST(F6_entry_that_was_under_way_when_the_creator_asked_is_not_used)
 {
     prepare(2);
     give_data(&others[0], 2, OWN_KEY);
     others[0].after = create_again;
     ck_assert_int_eq(run(), JOIN_WAITING);
 }
-END_TEST
 
-START_TEST(J7_members_restored_from_different_backups_found_no_cluster)
+TEST(J7_members_restored_from_different_backups_found_no_cluster)
 {
     prepare(1);
     config.restored.revision = 5;
@@ -279,12 +273,11 @@ START_TEST(J7_members_restored_from_different_backups_found_no_cluster)
     ck_assert_int_eq(run(), JOIN_WAITING);
     assert_text("runs with other data");
 }
-END_TEST
 
 /* ---- a cluster that exists ----------------------------------------------- */
 
 /* The first founding member, and a later one. */
-START_TEST(F6_wiped_founding_member_gets_a_new_id)
+TEST(F6_wiped_founding_member_gets_a_new_id)
 {
     for (raft_id self = 1; self <= 2; self++) {
         prepare(self);
@@ -301,9 +294,8 @@ START_TEST(F6_wiped_founding_member_gets_a_new_id)
         }
     }
 }
-END_TEST
 
-START_TEST(C11_removal_counts_though_another_member_lags)
+TEST(C11_removal_counts_though_another_member_lags)
 {
     prepare(1);
     give_data(&others[0], 0, 0);
@@ -311,9 +303,8 @@ START_TEST(C11_removal_counts_though_another_member_lags)
     give_data(&others[1], 1, OWN_KEY);
     ck_assert_int_eq(run(), JOIN_REMOVED);
 }
-END_TEST
 
-START_TEST(A15_removal_from_another_cluster_does_not_count)
+TEST(A15_removal_from_another_cluster_does_not_count)
 {
     prepare(1);
     give_data(&others[0], 0, 0);
@@ -322,22 +313,9 @@ START_TEST(A15_removal_from_another_cluster_does_not_count)
     ck_assert_int_eq(run(), JOIN_FAILED);
     assert_text("--initial-cluster-state existing");
 }
-END_TEST
 
 int main(void)
 {
-    const TTest *const tests[] = {
-        F6_cluster_is_created_when_all_have_responded_and_has_their_keys,
-        F6_same_flags_create_clusters_with_different_ids,
-        F6_only_the_lowest_id_creates_and_the_others_copy_its_entry,
-        F6_cluster_is_not_created_while_a_key_changes,
-        F6_entry_that_was_under_way_when_the_creator_asked_is_not_used,
-        J7_members_restored_from_different_backups_found_no_cluster,
-        F6_wiped_founding_member_gets_a_new_id,
-        C11_removal_counts_though_another_member_lags,
-        A15_removal_from_another_cluster_does_not_count,
-    };
-
     logger_set_level(LOG_ERROR);
-    return suite_run_with("join", tests, ARRAY_LENGTH(tests), setup, teardown);
+    return suite_run(setup, teardown);
 }

@@ -1,13 +1,12 @@
 /*
  * test_removal.c - whom does a member believe that says that it was removed?
  */
-#include <check.h>
 #include <stdlib.h>
 
 #include "raft/base.h"
 #include "server/base/logger.h"
 #include "server/join/removal.h"
-#include "tests/server/suite.h"
+#include "tests/suite.h"
 
 #define ELECTION_MS 1000
 #define ELECTION_TICKS 10
@@ -74,17 +73,16 @@ static void assert_good_for(unsigned n, bool leader)
     }
 }
 
-START_TEST(C11_who_has_no_leader_believes_that_it_was_removed)
+TEST(C11_who_has_no_leader_believes_that_it_was_removed)
 {
     removal.is_reported = true;
     assert_good_for(6, false);
     ck_assert(look());
 }
-END_TEST
 
 /* That leader would know. Then it is gone, and one of those who are left takes
  * the others for removed; the next leader comes in time. */
-START_TEST(C11_who_has_a_leader_was_not_removed)
+TEST(C11_who_has_a_leader_was_not_removed)
 {
     told = true;
     assert_good_for(10, true);
@@ -92,26 +90,17 @@ START_TEST(C11_who_has_a_leader_was_not_removed)
     assert_good_for(1, true);
     assert_good_for(5, false);
 }
-END_TEST
 
 /* What was said before a member had a leader, which is gone by now. */
-START_TEST(C11_old_word_of_a_removal_does_not_count)
+TEST(C11_old_word_of_a_removal_does_not_count)
 {
     removal.is_reported = true;
     assert_good_for(1, true);
     assert_good_for(20, false);
 }
-END_TEST
 
 int main(void)
 {
-    const TTest *const tests[] = {
-        C11_who_has_no_leader_believes_that_it_was_removed,
-        C11_who_has_a_leader_was_not_removed,
-        C11_old_word_of_a_removal_does_not_count,
-    };
-
     logger_set_level(LOG_ERROR);
-    return suite_run_with("removal", tests, sizeof(tests) / sizeof(tests[0]),
-                          setup, teardown);
+    return suite_run(setup, teardown);
 }

@@ -11,7 +11,6 @@
 #include "server/state/changeset.h"
 #include "server/statedb/statedb.h"
 #include "tests/server/state_machine.h"
-#include "tests/server/suite.h"
 #include "tests/suite.h"
 
 #define KEYS 12
@@ -265,7 +264,7 @@ static void check_all_pairs(bool keys_only)
 
 /* ---- tests --------------------------------------------------------------- */
 
-START_TEST(random_writes_have_the_same_results_with_cold_values)
+TEST(random_writes_have_the_same_results_with_cold_values)
 {
     rng_init(&rng, 1);
     for (unsigned i = 0; i < KEYS; i++) {
@@ -286,9 +285,8 @@ START_TEST(random_writes_have_the_same_results_with_cold_values)
     }
     ck_assert_uint_gt(kv_cache_figures(state_machine_kv(&m)).misses, 500);
 }
-END_TEST
 
-START_TEST(start_reads_only_the_long_values_of_lock_entries)
+TEST(start_reads_only_the_long_values_of_lock_entries)
 {
     const char *value = value_of(1, 5000);
 
@@ -309,9 +307,8 @@ START_TEST(start_reads_only_the_long_values_of_lock_entries)
     check_all_pairs(false);
     ck_assert_uint_eq(n_fetches, 1);
 }
-END_TEST
 
-START_TEST(value_that_was_read_last_is_evicted_last)
+TEST(value_that_was_read_last_is_evicted_last)
 {
     Etcdserverpb__RangeRequest rq = ETCDSERVERPB__RANGE_REQUEST__INIT;
     Etcdserverpb__RangeResponse rs = ETCDSERVERPB__RANGE_RESPONSE__INIT;
@@ -330,9 +327,8 @@ START_TEST(value_that_was_read_last_is_evicted_last)
     ck_assert(kv_is_cold(kv, slice_of_text("b")));
     ck_assert_uint_eq(kv_cache_figures(kv).hits, 1);
 }
-END_TEST
 
-START_TEST(comparison_of_many_cold_values_needs_the_memory_of_one_fetch)
+TEST(comparison_of_many_cold_values_needs_the_memory_of_one_fetch)
 {
     Etcdserverpb__TxnRequest *rq = new_txn(1);
 
@@ -348,10 +344,9 @@ START_TEST(comparison_of_many_cold_values_needs_the_memory_of_one_fetch)
     ck_assert_uint_eq(n_fetches, 300);
     ck_assert_uint_lt(cache_bytes_max, 400000);
 }
-END_TEST
 
 /* 64 values of 1 MiB are just within the limit. */
-START_TEST(limit_of_ignore_value_does_not_depend_on_the_cache)
+TEST(limit_of_ignore_value_does_not_depend_on_the_cache)
 {
     Etcdserverpb__TxnRequest *rq = new_txn(70);
     const char *value = value_of(1, 1 << 20);
@@ -368,17 +363,8 @@ START_TEST(limit_of_ignore_value_does_not_depend_on_the_cache)
     m.between_steps = evict;
     ck_assert_int_eq(txn_in_both(rq), ST_OK);
 }
-END_TEST
 
 int main(void)
 {
-    const TTest *const tests[] = {
-        random_writes_have_the_same_results_with_cold_values,
-        start_reads_only_the_long_values_of_lock_entries,
-        value_that_was_read_last_is_evicted_last,
-        comparison_of_many_cold_values_needs_the_memory_of_one_fetch,
-        limit_of_ignore_value_does_not_depend_on_the_cache,
-    };
-
-    return suite_run_with("cache", tests, ARRAY_LENGTH(tests), setup, teardown);
+    return suite_run(setup, teardown);
 }

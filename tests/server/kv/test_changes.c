@@ -5,7 +5,7 @@
 
 #include "raft/base.h"
 #include "server/kv/changes.h"
-#include "tests/server/suite.h"
+#include "tests/suite.h"
 
 #define KEYS 900u
 #define CHANGES_MAX 20000
@@ -205,7 +205,7 @@ static void compare(const char *key, const char *end, bool open, int64_t from,
     }
 }
 
-START_TEST(walks_list_each_change_once_and_in_order)
+TEST(walks_list_each_change_once_and_in_order)
 {
     static const size_t max[] = {1, 3, 50, 8192};
 
@@ -218,10 +218,9 @@ START_TEST(walks_list_each_change_once_and_in_order)
         compare("5", "6", false, 1, max[i]);
     }
 }
-END_TEST
 
 /* Memory has a value until state.db has it; and the previous pair. */
-START_TEST(put_pairs_are_found_by_their_revision)
+TEST(put_pairs_are_found_by_their_revision)
 {
     Mvccpb__KeyValue pair;
     int64_t previous;
@@ -248,15 +247,8 @@ START_TEST(put_pairs_are_found_by_their_revision)
     ck_assert(!kv_find_put(kv, slice("007"), 2, 0, &pair));
     ck_assert(kv_find_put(kv, slice("007"), 5, 0, &pair));
 }
-END_TEST
 
 int main(void)
 {
-    const TTest *const tests[] = {
-        walks_list_each_change_once_and_in_order,
-        put_pairs_are_found_by_their_revision,
-    };
-
-    return suite_run_with("changes", tests, ARRAY_LENGTH(tests), setup,
-                          teardown);
+    return suite_run(setup, teardown);
 }

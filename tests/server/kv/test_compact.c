@@ -12,7 +12,6 @@
 #include "server/state/changeset.h"
 #include "server/statedb/statedb.h"
 #include "tests/server/state_machine.h"
-#include "tests/server/suite.h"
 #include "tests/suite.h"
 
 /* all keeps everything; m is compacted, and has its old values in db. */
@@ -156,7 +155,7 @@ static void delete (const char *key, const char *range_end)
     state_machine_delete(&m, key, range_end);
 }
 
-START_TEST(CMP1_only_a_revision_after_the_last_one_is_compacted)
+TEST(CMP1_only_a_revision_after_the_last_one_is_compacted)
 {
     for (int i = 0; i < 4; i++) {
         put("a", "x"); /* revisions 2 to 5 */
@@ -172,9 +171,8 @@ START_TEST(CMP1_only_a_revision_after_the_last_one_is_compacted)
     ck_assert_int_eq(kv_compacted(state_machine_kv(&m)), 5);
     ck_assert_int_eq(state_machine_revision(&m), 5); /* REV4 */
 }
-END_TEST
 
-START_TEST(CMP2_later_revisions_read_as_before)
+TEST(CMP2_later_revisions_read_as_before, .runs = 8)
 {
     struct rng g;
 
@@ -225,9 +223,8 @@ START_TEST(CMP2_later_revisions_read_as_before)
     restart();
     compare();
 }
-END_TEST
 
-START_TEST(CMP2_all_changes_that_no_revision_needs_are_removed)
+TEST(CMP2_all_changes_that_no_revision_needs_are_removed)
 {
     put("a", "1");
     put("a", "2");      /* 3: stays, it can be read until 6 */
@@ -244,10 +241,9 @@ START_TEST(CMP2_all_changes_that_no_revision_needs_are_removed)
     finish();
     ck_assert_int_eq(count_rows(), 1);
 }
-END_TEST
 
 /* A watch that starts there must receive it. */
-START_TEST(CMP3_delete_at_the_compacted_revision_is_kept)
+TEST(CMP3_delete_at_the_compacted_revision_is_kept)
 {
     put("a", "1");      /* 2 */
     put("b", "1");      /* 3 */
@@ -262,14 +258,13 @@ START_TEST(CMP3_delete_at_the_compacted_revision_is_kept)
     ck_assert_int_eq(count_rows(), 1);
     compare();
 }
-END_TEST
 
 static uint64_t quota_usage(uint64_t bytes)
 {
     return kv_quota_usage(applier_kv(m.applier), bytes);
 }
 
-START_TEST(kept_deletes_count_for_a_quota_only_if_a_compaction_can_remove_them)
+TEST(kept_deletes_count_for_a_quota_only_if_a_compaction_can_remove_them)
 {
     put("a", "1");      /* 2 */
     put("b", "1");      /* 3 */
@@ -290,9 +285,8 @@ START_TEST(kept_deletes_count_for_a_quota_only_if_a_compaction_can_remove_them)
     finish();
     ck_assert_uint_eq(quota_usage(1000), 1000);
 }
-END_TEST
 
-START_TEST(CMP7_interrupted_removal_continues_after_a_restart)
+TEST(CMP7_interrupted_removal_continues_after_a_restart)
 {
     for (int i = 0; i < 100; i++) {
         put("a", "x");
@@ -310,10 +304,9 @@ START_TEST(CMP7_interrupted_removal_continues_after_a_restart)
     ck_assert_int_eq(count_rows(), 53);
     compare();
 }
-END_TEST
 
 /* UPDATES=1000000 in make check-large. */
-START_TEST(compacted_key_costs_no_more_than_a_new_one)
+TEST(compacted_key_costs_no_more_than_a_new_one)
 {
     enum { SLACK_BYTES = 64 << 10 }; /* buffers of one step */
     const char *given = getenv("UPDATES");
@@ -344,7 +337,6 @@ START_TEST(compacted_key_costs_no_more_than_a_new_one)
     ck_assert_uint_le(compacted, once + SLACK_BYTES);
     ck_assert_uint_le(loaded, once + SLACK_BYTES);
 }
-END_TEST
 
 static const struct {
     int n_keys, n_puts;
@@ -373,7 +365,8 @@ static void fill(size_t shape)
     save();
 }
 
-START_TEST(counted_memory_is_within_a_tenth_of_the_heap_and_is_released)
+TEST(counted_memory_is_within_a_tenth_of_the_heap_and_is_released,
+     .runs = ARRAY_LENGTH(shapes))
 {
     size_t empty, counted, held;
 
@@ -398,31 +391,8 @@ START_TEST(counted_memory_is_within_a_tenth_of_the_heap_and_is_released)
     }
     ck_assert_uint_lt(applier_memory_bytes(m.applier), empty + 200);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *suite = suite_create("compact");
-    TCase *tc = tcase_create("compact");
-
-    tcase_add_checked_fixture(tc, NULL, suite_cleanup);
-    tcase_add_checked_fixture(tc, setup, teardown);
-    tcase_add_test(tc, CMP1_only_a_revision_after_the_last_one_is_compacted);
-    tcase_add_loop_test(tc, CMP2_later_revisions_read_as_before, 0, 8);
-    tcase_add_test(tc, CMP2_all_changes_that_no_revision_needs_are_removed);
-    tcase_add_test(tc, CMP3_delete_at_the_compacted_revision_is_kept);
-    tcase_add_test(
-        tc,
-        kept_deletes_count_for_a_quota_only_if_a_compaction_can_remove_them);
-    tcase_add_test(tc, CMP7_interrupted_removal_continues_after_a_restart);
-    tcase_add_test(tc, compacted_key_costs_no_more_than_a_new_one);
-    suite_add_tcase(suite, tc);
-    tc = tcase_create("memory");
-    tcase_add_checked_fixture(tc, NULL, suite_cleanup);
-    tcase_add_checked_fixture(tc, setup, teardown);
-    tcase_add_loop_test(
-        tc, counted_memory_is_within_a_tenth_of_the_heap_and_is_released, 0,
-        ARRAY_LENGTH(shapes));
-    suite_add_tcase(suite, tc);
-    return suite_main(suite);
+    return suite_run(setup, teardown);
 }

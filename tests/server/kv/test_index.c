@@ -5,7 +5,7 @@
 
 #include "raft/base.h"
 #include "server/kv/index.h"
-#include "tests/server/suite.h"
+#include "tests/suite.h"
 
 #define KEYS 3000u
 
@@ -157,7 +157,7 @@ static void compare(struct rng *g)
     compare_oldest(0, KEYS - 1);
 }
 
-START_TEST(random_changes_agree_with_the_model)
+TEST(random_changes_agree_with_the_model)
 {
     struct rng g;
 
@@ -171,9 +171,8 @@ START_TEST(random_changes_agree_with_the_model)
     }
     index_free(ix, NULL);
 }
-END_TEST
 
-START_TEST(grows_and_shrinks_in_key_order_both_ways)
+TEST(grows_and_shrinks_in_key_order_both_ways)
 {
     struct rng g;
 
@@ -202,9 +201,8 @@ START_TEST(grows_and_shrinks_in_key_order_both_ways)
     ck_assert_uint_eq(index_count(ix), 0);
     index_free(ix, NULL);
 }
-END_TEST
 
-START_TEST(dead_items_are_found_but_not_counted)
+TEST(dead_items_are_found_but_not_counted)
 {
     struct index_cursor c;
 
@@ -218,10 +216,9 @@ START_TEST(dead_items_are_found_but_not_counted)
     ck_assert_ptr_eq(index_seek(ix, key_of(0), false, &c), &things[1].item);
     index_free(ix, NULL);
 }
-END_TEST
 
 /* A leaf has 64 items at most, and the first one is always visited. */
-START_TEST(a_walk_over_changes_visits_only_their_leaves)
+TEST(a_walk_over_changes_visits_only_their_leaves)
 {
     setup();
     for (unsigned i = 0; i < KEYS; i++) {
@@ -236,10 +233,9 @@ START_TEST(a_walk_over_changes_visits_only_their_leaves)
     ck_assert_uint_le(compare_touched(0, now + 3), 64);
     index_free(ix, NULL);
 }
-END_TEST
 
 /* Also after the older ones were deleted, one after the other. */
-START_TEST(search_for_the_oldest_item_visits_few_leaves)
+TEST(search_for_the_oldest_item_visits_few_leaves)
 {
     const struct slice end = {(const uint8_t *)"l", 1};
     struct rng g;
@@ -264,9 +260,8 @@ START_TEST(search_for_the_oldest_item_visits_few_leaves)
     ck_assert_uint_le(n_asked, KEYS * 64 * 4);
     index_free(ix, NULL);
 }
-END_TEST
 
-START_TEST(empty_index_has_no_items)
+TEST(empty_index_has_no_items)
 {
     struct index_cursor c;
 
@@ -278,9 +273,8 @@ START_TEST(empty_index_has_no_items)
     index_free(ix, NULL);
     index_free(NULL, NULL);
 }
-END_TEST
 
-START_TEST(search_among_items_of_one_revision_visits_few_leaves)
+TEST(search_among_items_of_one_revision_visits_few_leaves)
 {
     setup();
     for (unsigned i = 0; i < KEYS; i++) {
@@ -292,19 +286,8 @@ START_TEST(search_among_items_of_one_revision_visits_few_leaves)
     ck_assert_uint_le(n_asked, 64 * 4);
     index_free(ix, NULL);
 }
-END_TEST
 
 int main(void)
 {
-    const TTest *const tests[] = {
-        random_changes_agree_with_the_model,
-        grows_and_shrinks_in_key_order_both_ways,
-        dead_items_are_found_but_not_counted,
-        a_walk_over_changes_visits_only_their_leaves,
-        search_for_the_oldest_item_visits_few_leaves,
-        search_among_items_of_one_revision_visits_few_leaves,
-        empty_index_has_no_items,
-    };
-
-    return suite_run("index", tests, ARRAY_LENGTH(tests));
+    return suite_run(NULL, NULL);
 }

@@ -9,7 +9,7 @@
 #include "raft/base.h"
 #include "server/kv/internal.h"
 #include "tests/server/state_machine.h"
-#include "tests/server/suite.h"
+#include "tests/suite.h"
 
 typedef Etcdserverpb__RangeRequest range_request;
 typedef Etcdserverpb__RangeResponse range_response;
@@ -264,14 +264,13 @@ static void put_letters(void)
 
 /* ---- REV ----------------------------------------------------------------- */
 
-START_TEST(REV1_a_fresh_store_is_at_revision_1)
+TEST(REV1_a_fresh_store_is_at_revision_1)
 {
     ck_assert_int_eq(kv_revision(kv), 1);
     ck_assert_int_eq(put("a", "1"), 2);
 }
-END_TEST
 
-START_TEST(REV2_changes_of_one_revision_are_numbered_in_order)
+TEST(REV2_changes_of_one_revision_are_numbered_in_order)
 {
     Etcdserverpb__PutRequest a = put_request("a", "1"),
                              b = put_request("b", "2");
@@ -293,17 +292,15 @@ START_TEST(REV2_changes_of_one_revision_are_numbered_in_order)
     ck_assert_int_eq(changes[2].version, 2);
     ck_assert_int_eq(changes[2].create_revision, 2);
 }
-END_TEST
 
-START_TEST(REV3_an_equal_put_is_a_change)
+TEST(REV3_an_equal_put_is_a_change)
 {
     put("a", "1");
     ck_assert_int_eq(put("a", "1"), 3);
     ck_assert_int_eq(get_at("a", 0)->version, 2);
 }
-END_TEST
 
-START_TEST(REV4_write_without_a_change_has_no_revision)
+TEST(REV4_write_without_a_change_has_no_revision)
 {
     size_t n;
 
@@ -314,9 +311,8 @@ START_TEST(REV4_write_without_a_change_has_no_revision)
     (void)kv_changes(kv, &n);
     ck_assert_uint_eq(n, 0);
 }
-END_TEST
 
-START_TEST(REV7_a_refused_put_changes_nothing)
+TEST(REV7_a_refused_put_changes_nothing)
 {
     Etcdserverpb__PutRequest rq = put_request("a", "");
 
@@ -326,11 +322,10 @@ START_TEST(REV7_a_refused_put_changes_nothing)
     ck_assert_uint_eq(kv_count(kv), 0);
     ck_assert_ptr_null(get_at("a", 0));
 }
-END_TEST
 
 /* ---- KEY ----------------------------------------------------------------- */
 
-START_TEST(KEY1_create_mod_and_version)
+TEST(KEY1_create_mod_and_version)
 {
     Mvccpb__KeyValue *pair;
 
@@ -344,9 +339,8 @@ START_TEST(KEY1_create_mod_and_version)
     ck_assert_int_eq(pair->version, 3);
     ck_assert_str_eq(value_of(pair), "3");
 }
-END_TEST
 
-START_TEST(KEY2_deleted_key_restarts_at_version_1)
+TEST(KEY2_deleted_key_restarts_at_version_1)
 {
     Mvccpb__KeyValue *pair;
 
@@ -359,9 +353,8 @@ START_TEST(KEY2_deleted_key_restarts_at_version_1)
     ck_assert_int_eq(pair->version, 1);
     ck_assert_int_eq(pair->create_revision, 5);
 }
-END_TEST
 
-START_TEST(KEY4_a_delete_carries_the_key_alone)
+TEST(KEY4_a_delete_carries_the_key_alone)
 {
     const struct kv_change *c;
     size_t n;
@@ -377,9 +370,8 @@ START_TEST(KEY4_a_delete_carries_the_key_alone)
     ck_assert_uint_eq(c->key.size, 1);
     ck_assert_int_eq(c->previous_lease, 7);
 }
-END_TEST
 
-START_TEST(KEY5_keys_are_unsigned_bytes)
+TEST(KEY5_keys_are_unsigned_bytes)
 {
     put("a\xff", "");
     put("a\x7f", "");
@@ -387,11 +379,10 @@ START_TEST(KEY5_keys_are_unsigned_bytes)
     put("a\x01", "");
     ck_assert_str_eq(keys_in("a", "b"), "a a\x01 a\x7f a\xff");
 }
-END_TEST
 
 /* ---- RNG ----------------------------------------------------------------- */
 
-START_TEST(RNG1_half_open_interval_or_one_key)
+TEST(RNG1_half_open_interval_or_one_key)
 {
     put_letters();
     ck_assert_str_eq(keys_in("b", ""), "b");
@@ -399,9 +390,8 @@ START_TEST(RNG1_half_open_interval_or_one_key)
     ck_assert_str_eq(keys_in("bb", "e"), "c d");
     ck_assert_str_eq(keys_in("bb", ""), "");
 }
-END_TEST
 
-START_TEST(RNG2_range_end_of_one_zero_byte_is_open)
+TEST(RNG2_range_end_of_one_zero_byte_is_open)
 {
     range_request rq = request("c", "");
     range_response rs;
@@ -415,9 +405,8 @@ START_TEST(RNG2_range_end_of_one_zero_byte_is_open)
     ck_assert_str_eq(keys_of(&rs), "a b c d");
     ck_assert_int_eq(rs.count, 4);
 }
-END_TEST
 
-START_TEST(RNG3_a_prefix_is_an_interval)
+TEST(RNG3_a_prefix_is_an_interval)
 {
     put("p/1", "");
     put("p/2", "");
@@ -425,18 +414,16 @@ START_TEST(RNG3_a_prefix_is_an_interval)
     put("p", "");
     ck_assert_str_eq(keys_in("p/", "p0"), "p/1 p/2");
 }
-END_TEST
 
-START_TEST(RNG4_range_with_its_end_before_its_start_is_empty)
+TEST(RNG4_range_with_its_end_before_its_start_is_empty)
 {
     put_letters();
     ck_assert_str_eq(keys_in("c", "b"), "");
     ck_assert_str_eq(keys_in("c", "c"), "");
     ck_assert_int_eq(erase("c", "b"), 0);
 }
-END_TEST
 
-START_TEST(RNG5_an_empty_key_is_refused)
+TEST(RNG5_an_empty_key_is_refused)
 {
     range_request rq = request("", "z");
 
@@ -444,9 +431,8 @@ START_TEST(RNG5_an_empty_key_is_refused)
     rq.range_end = zero_byte();
     ck_assert_int_eq(range_status(&rq), ST_EMPTY_KEY);
 }
-END_TEST
 
-START_TEST(RNG6_future_revision_is_refused)
+TEST(RNG6_future_revision_is_refused)
 {
     range_request rq = request("a", "");
 
@@ -458,7 +444,6 @@ START_TEST(RNG6_future_revision_is_refused)
     rq.revision = -5;
     ck_assert_int_eq((int)range(&rq).n_kvs, 1);
 }
-END_TEST
 
 /* Every revision of a busy store, both sides of the line to state.db. */
 static void check_history(void)
@@ -480,7 +465,7 @@ static void check_history(void)
     ck_assert_str_eq(value_of(get_at("b", 6)), "");
 }
 
-START_TEST(RNG6_old_revisions_from_memory_and_from_state_db)
+TEST(RNG6_old_revisions_from_memory_and_from_state_db)
 {
     put("a", "one");
     put_lease("a", "two", 9);
@@ -497,9 +482,8 @@ START_TEST(RNG6_old_revisions_from_memory_and_from_state_db)
     }
     ck_assert_uint_gt(disk.fetched, 0);
 }
-END_TEST
 
-START_TEST(RNG6_no_revision_shows_half_of_a_revision)
+TEST(RNG6_no_revision_shows_half_of_a_revision)
 {
     Etcdserverpb__PutRequest one = put_request("a", "1"),
                              two = put_request("a", "2");
@@ -516,9 +500,8 @@ START_TEST(RNG6_no_revision_shows_half_of_a_revision)
     sync_to(3);
     ck_assert_str_eq(value_of(get_at("a", 2)), "2");
 }
-END_TEST
 
-START_TEST(RNG6_response_is_valid_after_the_next_write)
+TEST(RNG6_response_is_valid_after_the_next_write)
 {
     Mvccpb__KeyValue *old;
 
@@ -530,9 +513,8 @@ START_TEST(RNG6_response_is_valid_after_the_next_write)
     put("a", "4");
     ck_assert_str_eq(value_of(old), "1");
 }
-END_TEST
 
-START_TEST(RNG7_count_ignores_limit_and_filters)
+TEST(RNG7_count_ignores_limit_and_filters)
 {
     range_request rq = request("a", "z");
     range_response rs;
@@ -550,9 +532,8 @@ START_TEST(RNG7_count_ignores_limit_and_filters)
     ck_assert_int_eq(rs.count, 1);
     ck_assert_uint_eq(rs.n_kvs, 0);
 }
-END_TEST
 
-START_TEST(RNG7_count_at_an_old_revision)
+TEST(RNG7_count_at_an_old_revision)
 {
     range_request rq = request("a", "z");
     range_response rs;
@@ -576,9 +557,8 @@ START_TEST(RNG7_count_at_an_old_revision)
     rq.revision = 0;
     ck_assert_int_eq(range(&rq).count, 2);
 }
-END_TEST
 
-START_TEST(RNG8_count_only_has_no_kvs_and_no_more)
+TEST(RNG8_count_only_has_no_kvs_and_no_more)
 {
     range_request rq = request("a", "z");
     range_response rs;
@@ -595,9 +575,8 @@ START_TEST(RNG8_count_only_has_no_kvs_and_no_more)
     ck_assert_int_eq(rs.count, 1);
     ck_assert_uint_eq(rs.n_kvs, 0);
 }
-END_TEST
 
-START_TEST(RNG9_more_is_set_if_the_limit_left_pairs_out)
+TEST(RNG9_more_is_set_if_the_limit_left_pairs_out)
 {
     static const struct {
         int64_t limit;
@@ -622,9 +601,8 @@ START_TEST(RNG9_more_is_set_if_the_limit_left_pairs_out)
         ck_assert_int_eq(rs.count, 4);
     }
 }
-END_TEST
 
-START_TEST(RNG9_more_counts_after_filtering)
+TEST(RNG9_more_counts_after_filtering)
 {
     range_request rq = request("a", "z");
     range_response rs;
@@ -640,9 +618,8 @@ START_TEST(RNG9_more_counts_after_filtering)
     ck_assert_str_eq(keys_of(&rs), "a");
     ck_assert(rs.more);
 }
-END_TEST
 
-START_TEST(RNG10_filters_are_inclusive)
+TEST(RNG10_filters_are_inclusive)
 {
     static const struct {
         int64_t min_mod, max_mod, min_create, max_create;
@@ -668,7 +645,6 @@ START_TEST(RNG10_filters_are_inclusive)
         ck_assert_str_eq(keys_of(&rs), rows[i].keys);
     }
 }
-END_TEST
 
 #define SORT(target) ETCDSERVERPB__RANGE_REQUEST__SORT_TARGET__##target
 #define ORDER(order) ETCDSERVERPB__RANGE_REQUEST__SORT_ORDER__##order
@@ -688,7 +664,7 @@ static const char *sorted(Etcdserverpb__RangeRequest__SortTarget target,
     return keys_of(&rs);
 }
 
-START_TEST(RNG10_sorting_comes_before_the_limit)
+TEST(RNG10_sorting_comes_before_the_limit)
 {
     put_letters();
     ck_assert_str_eq(sorted(SORT(CREATE), ORDER(ASCEND), 2), "d c");
@@ -696,9 +672,8 @@ START_TEST(RNG10_sorting_comes_before_the_limit)
     ck_assert_str_eq(sorted(SORT(MOD), ORDER(DESCEND), 1), "d");
     ck_assert_str_eq(sorted(SORT(KEY), ORDER(ASCEND), 2), "a b");
 }
-END_TEST
 
-START_TEST(RNG11_no_order_sorts_by_target_after_the_limit)
+TEST(RNG11_no_order_sorts_by_target_after_the_limit)
 {
     put_letters();
     ck_assert_str_eq(sorted(SORT(KEY), ORDER(NONE), 0), "a b c d");
@@ -706,9 +681,8 @@ START_TEST(RNG11_no_order_sorts_by_target_after_the_limit)
     /* The first three in key order, then by create, then cut to two. */
     ck_assert_str_eq(sorted(SORT(CREATE), ORDER(NONE), 2), "c b");
 }
-END_TEST
 
-START_TEST(RNG12_sort_targets)
+TEST(RNG12_sort_targets)
 {
     put_letters();
     ck_assert_str_eq(sorted(SORT(VALUE), ORDER(ASCEND), 0), "c b a d");
@@ -719,9 +693,8 @@ START_TEST(RNG12_sort_targets)
     ck_assert_str_eq(sorted(SORT(VERSION), ORDER(DESCEND), 0), "d a b c");
     ck_assert_str_eq(sorted(SORT(VERSION), ORDER(ASCEND), 0), "a b c d");
 }
-END_TEST
 
-START_TEST(RNG12_versions_sort_as_numbers)
+TEST(RNG12_versions_sort_as_numbers)
 {
     for (int i = 0; i < 10; i++) {
         put("a", "");
@@ -732,9 +705,8 @@ START_TEST(RNG12_versions_sort_as_numbers)
     put("d", "");
     ck_assert_str_eq(sorted(SORT(VERSION), ORDER(ASCEND), 0), "c d b a");
 }
-END_TEST
 
-START_TEST(RNG13_undefined_sort_is_refused)
+TEST(RNG13_undefined_sort_is_refused)
 {
     static const int bad[] = {-1, 3, 5, 1000};
 
@@ -751,9 +723,8 @@ START_TEST(RNG13_undefined_sort_is_refused)
         ck_assert_int_eq(range_status(&rq), ST_EMPTY_KEY);
     }
 }
-END_TEST
 
-START_TEST(RNG14_keys_only_drops_the_value_and_keeps_the_lease)
+TEST(RNG14_keys_only_drops_the_value_and_keeps_the_lease)
 {
     range_request rq = request("a", "");
     range_response rs;
@@ -772,11 +743,10 @@ START_TEST(RNG14_keys_only_drops_the_value_and_keeps_the_lease)
     ck_assert_uint_eq(rs.kvs[1]->value.len, 0);
     ck_assert_int_eq(rs.kvs[1]->lease, 5);
 }
-END_TEST
 
 /* ---- PUT ----------------------------------------------------------------- */
 
-START_TEST(PUT1_checks_come_in_order)
+TEST(PUT1_checks_come_in_order)
 {
     Etcdserverpb__PutRequest rq = put_request("", "v");
 
@@ -791,9 +761,8 @@ START_TEST(PUT1_checks_come_in_order)
     ck_assert_int_eq(kv_check_put(&rq), ST_OK);
     ck_assert_int_eq(put_rq(&rq), ST_KEY_NOT_FOUND);
 }
-END_TEST
 
-START_TEST(PUT3_every_put_sets_the_lease)
+TEST(PUT3_every_put_sets_the_lease)
 {
     static const int64_t leases[] = {3, 3, 4, 0};
     int64_t previous = 0;
@@ -806,9 +775,8 @@ START_TEST(PUT3_every_put_sets_the_lease)
         previous = leases[i];
     }
 }
-END_TEST
 
-START_TEST(PUT4_ignore_value_and_ignore_lease_keep_them)
+TEST(PUT4_ignore_value_and_ignore_lease_keep_them)
 {
     Etcdserverpb__PutRequest rq = put_request("a", "");
 
@@ -832,9 +800,8 @@ START_TEST(PUT4_ignore_value_and_ignore_lease_keep_them)
     erase("a", "");
     ck_assert_int_eq(put_rq(&rq), ST_KEY_NOT_FOUND);
 }
-END_TEST
 
-START_TEST(PUT4_ignore_value_after_state_db_has_it)
+TEST(PUT4_ignore_value_after_state_db_has_it)
 {
     Etcdserverpb__PutRequest rq = put_request("a", "");
 
@@ -845,9 +812,8 @@ START_TEST(PUT4_ignore_value_after_state_db_has_it)
     ck_assert_str_eq(value_of(get_at("a", 0)), "1");
     ck_assert_str_eq(value_of(get_at("a", 2)), "1");
 }
-END_TEST
 
-START_TEST(PUT5_prev_kv_is_the_pair_before)
+TEST(PUT5_prev_kv_is_the_pair_before)
 {
     Etcdserverpb__PutRequest rq = put_request("a", "1");
 
@@ -865,20 +831,18 @@ START_TEST(PUT5_prev_kv_is_the_pair_before)
     ck_assert_int_eq(put_rq(&rq), ST_OK);
     ck_assert_ptr_null(put_response.prev_kv);
 }
-END_TEST
 
-START_TEST(PUT6_an_empty_value_is_a_value)
+TEST(PUT6_an_empty_value_is_a_value)
 {
     put("a", "");
     ck_assert_ptr_nonnull(get_at("a", 0));
     ck_assert_uint_eq(get_at("a", 0)->value.len, 0);
     ck_assert_uint_eq(kv_count(kv), 1);
 }
-END_TEST
 
 /* ---- DEL ----------------------------------------------------------------- */
 
-START_TEST(DEL1_deletes_in_key_order_at_one_revision)
+TEST(DEL1_deletes_in_key_order_at_one_revision)
 {
     const struct kv_change *c;
     size_t n;
@@ -896,9 +860,8 @@ START_TEST(DEL1_deletes_in_key_order_at_one_revision)
     ck_assert_str_eq(keys_in("a", "z"), "a");
     ck_assert_int_eq(delete_rq("", "z"), ST_EMPTY_KEY);
 }
-END_TEST
 
-START_TEST(DEL2_prev_kvs_in_key_order)
+TEST(DEL2_prev_kvs_in_key_order)
 {
     put_letters();
     erase("c", "z");
@@ -907,9 +870,8 @@ START_TEST(DEL2_prev_kvs_in_key_order)
     ck_assert_str_eq(value_of(deleted.prev_kvs[1]), "9");
     ck_assert_int_eq(deleted.prev_kvs[1]->version, 2);
 }
-END_TEST
 
-START_TEST(DEL3_deletes_name_the_lease_to_detach)
+TEST(DEL3_deletes_name_the_lease_to_detach)
 {
     size_t n;
 
@@ -919,11 +881,10 @@ START_TEST(DEL3_deletes_name_the_lease_to_detach)
     ck_assert_int_eq(kv_changes(kv, &n)[0].previous_lease, 11);
     ck_assert_int_eq(kv_changes(kv, &n)[1].previous_lease, 12);
 }
-END_TEST
 
 /* ---- other tests --------------------------------------------------------- */
 
-START_TEST(invalid_rows_are_refused_at_load)
+TEST(invalid_rows_are_refused_at_load)
 {
     struct kv_change c = {.mod_revision = 5,
                           .sub = 1,
@@ -948,7 +909,6 @@ START_TEST(invalid_rows_are_refused_at_load)
     ck_assert_int_eq(kv_revision(kv), 9);
     ck_assert_int_eq(put("a", ""), 10);
 }
-END_TEST
 
 /* A model: for each revision, each key's value or none. */
 #define MODEL_KEYS 6
@@ -977,7 +937,7 @@ static void check_model_at(int64_t revision)
     ck_assert_int_eq(rs.count, (int64_t)at);
 }
 
-START_TEST(random_history_agrees_with_the_model)
+TEST(random_history_agrees_with_the_model)
 {
     struct rng g;
 
@@ -1005,9 +965,8 @@ START_TEST(random_history_agrees_with_the_model)
         check_model_at(kv_revision(kv));
     }
 }
-END_TEST
 
-START_TEST(oldest_is_the_live_pair_with_the_lowest_create_revision)
+TEST(oldest_is_the_live_pair_with_the_lowest_create_revision)
 {
     const struct slice from = text_slice("b/"), to = text_slice("b0");
     struct kv_change pair;
@@ -1026,10 +985,9 @@ START_TEST(oldest_is_the_live_pair_with_the_lowest_create_revision)
     ck_assert(kv_oldest(kv, from, to, &pair));
     ck_assert(slice_is(pair.key, "b/a"));
 }
-END_TEST
 
 /* Clients can make pins overlap without end. */
-START_TEST(pin_keeps_no_replaced_values_in_memory)
+TEST(pin_keeps_no_replaced_values_in_memory)
 {
     struct kv_pin pin;
 
@@ -1043,55 +1001,8 @@ START_TEST(pin_keeps_no_replaced_values_in_memory)
     ck_assert_ptr_null(replaced_find(kv, kv_revision(kv), 0));
     kv_unpin(&pin);
 }
-END_TEST
 
 int main(void)
 {
-    const TTest *const tests[] = {
-        REV1_a_fresh_store_is_at_revision_1,
-        REV2_changes_of_one_revision_are_numbered_in_order,
-        REV3_an_equal_put_is_a_change,
-        REV4_write_without_a_change_has_no_revision,
-        REV7_a_refused_put_changes_nothing,
-        pin_keeps_no_replaced_values_in_memory,
-        KEY1_create_mod_and_version,
-        KEY2_deleted_key_restarts_at_version_1,
-        KEY4_a_delete_carries_the_key_alone,
-        KEY5_keys_are_unsigned_bytes,
-        RNG1_half_open_interval_or_one_key,
-        RNG2_range_end_of_one_zero_byte_is_open,
-        RNG3_a_prefix_is_an_interval,
-        RNG4_range_with_its_end_before_its_start_is_empty,
-        RNG5_an_empty_key_is_refused,
-        RNG6_future_revision_is_refused,
-        RNG6_old_revisions_from_memory_and_from_state_db,
-        RNG6_no_revision_shows_half_of_a_revision,
-        RNG6_response_is_valid_after_the_next_write,
-        RNG7_count_ignores_limit_and_filters,
-        RNG7_count_at_an_old_revision,
-        RNG8_count_only_has_no_kvs_and_no_more,
-        RNG9_more_is_set_if_the_limit_left_pairs_out,
-        RNG9_more_counts_after_filtering,
-        RNG10_filters_are_inclusive,
-        RNG10_sorting_comes_before_the_limit,
-        RNG11_no_order_sorts_by_target_after_the_limit,
-        RNG12_sort_targets,
-        RNG12_versions_sort_as_numbers,
-        RNG13_undefined_sort_is_refused,
-        RNG14_keys_only_drops_the_value_and_keeps_the_lease,
-        PUT1_checks_come_in_order,
-        PUT3_every_put_sets_the_lease,
-        PUT4_ignore_value_and_ignore_lease_keep_them,
-        PUT4_ignore_value_after_state_db_has_it,
-        PUT5_prev_kv_is_the_pair_before,
-        PUT6_an_empty_value_is_a_value,
-        DEL1_deletes_in_key_order_at_one_revision,
-        DEL2_prev_kvs_in_key_order,
-        DEL3_deletes_name_the_lease_to_detach,
-        oldest_is_the_live_pair_with_the_lowest_create_revision,
-        invalid_rows_are_refused_at_load,
-        random_history_agrees_with_the_model,
-    };
-
-    return suite_run_with("kv", tests, ARRAY_LENGTH(tests), setup, teardown);
+    return suite_run(setup, teardown);
 }

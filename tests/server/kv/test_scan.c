@@ -8,7 +8,7 @@
 
 #include "raft/base.h"
 #include "server/kv/scan.h"
-#include "tests/server/suite.h"
+#include "tests/suite.h"
 
 /* Several steps' worth. */
 #define KEYS 2000
@@ -278,7 +278,7 @@ static Etcdserverpb__RangeRequest random_request(void)
     return rq;
 }
 
-START_TEST(read_in_steps_returns_the_same_bytes)
+TEST(read_in_steps_returns_the_same_bytes)
 {
     size_t long_ones = 0, fetched = 0;
 
@@ -300,10 +300,9 @@ START_TEST(read_in_steps_returns_the_same_bytes)
     ck_assert_uint_gt(long_ones, ROUNDS / 20);
     ck_assert_uint_gt(fetched, ROUNDS);
 }
-END_TEST
 
 /* As Kubernetes lists: in pages, all at the revision of the first one. */
-START_TEST(count_at_an_old_revision_visits_only_changed_keys)
+TEST(count_at_an_old_revision_visits_only_changed_keys)
 {
     Etcdserverpb__RangeRequest rq = everything();
     struct buffer expected, got;
@@ -319,7 +318,6 @@ START_TEST(count_at_an_old_revision_visits_only_changed_keys)
     ck_assert_uint_eq(seen.steps, 1);
     buffer_release(&expected);
 }
-END_TEST
 
 #define MODEL_KEYS (5 * KEYS)
 
@@ -343,7 +341,7 @@ static void change_model(void)
 }
 
 /* Also of a moment within a revision, and with writes between the steps. */
-START_TEST(count_at_an_old_revision_is_that_of_the_model)
+TEST(count_at_an_old_revision_is_that_of_the_model)
 {
     static struct {
         struct kv_read read;
@@ -399,10 +397,9 @@ START_TEST(count_at_an_old_revision_is_that_of_the_model)
     }
     ck_assert_uint_gt(long_ones, ROUNDS / 10);
 }
-END_TEST
 
 /* One member has written all to state.db, another nothing, a third half. */
-START_TEST(E06_old_revisions_depend_only_on_applied_entries)
+TEST(E06_old_revisions_depend_only_on_applied_entries)
 {
     Etcdserverpb__RangeRequest rq = everything();
     struct buffer first[16] = {0};
@@ -432,10 +429,9 @@ START_TEST(E06_old_revisions_depend_only_on_applied_entries)
         buffer_release(&first[i]);
     }
 }
-END_TEST
 
 /* A delete that is applied in part has no revision yet. */
-START_TEST(incomplete_revision_is_not_read)
+TEST(incomplete_revision_is_not_read)
 {
     Etcdserverpb__RangeRequest rq = everything();
     struct buffer expected, got;
@@ -456,9 +452,8 @@ START_TEST(incomplete_revision_is_not_read)
     check_equal(&got, &expected);
     buffer_release(&expected);
 }
-END_TEST
 
-START_TEST(large_ranges_are_read_in_steps)
+TEST(large_ranges_are_read_in_steps)
 {
     Etcdserverpb__RangeRequest rq = everything();
 
@@ -483,10 +478,9 @@ START_TEST(large_ranges_are_read_in_steps)
     rq.limit = 5;
     ck_assert(!is_quick(&rq)); /* few, but large */
 }
-END_TEST
 
 /* Values of 1000 bytes, two megabytes together. */
-START_TEST(a_sorted_read_with_a_limit_keeps_few_pairs)
+TEST(a_sorted_read_with_a_limit_keeps_few_pairs)
 {
     Etcdserverpb__RangeRequest rq = everything();
     struct buffer expected, got;
@@ -501,9 +495,8 @@ START_TEST(a_sorted_read_with_a_limit_keeps_few_pairs)
     ck_assert_uint_lt(seen.bytes_max, 200000);
     buffer_release(&expected);
 }
-END_TEST
 
-START_TEST(each_step_of_a_sort_does_little_work)
+TEST(each_step_of_a_sort_does_little_work)
 {
     Etcdserverpb__RangeRequest rq = everything();
     struct buffer expected, got;
@@ -517,9 +510,8 @@ START_TEST(each_step_of_a_sort_does_little_work)
     ck_assert_uint_ge(seen.steps, 4 * 10 * KEYS / STEP_WORK);
     buffer_release(&expected);
 }
-END_TEST
 
-START_TEST(read_in_steps_returns_the_same_errors)
+TEST(read_in_steps_returns_the_same_errors)
 {
     Etcdserverpb__RangeRequest rq = everything();
     enum status st;
@@ -531,21 +523,8 @@ START_TEST(read_in_steps_returns_the_same_errors)
     ck_assert_ptr_null(scan_new(kv, &(struct kv_read){.rq = &rq}, &st));
     ck_assert_int_eq(st, ST_EMPTY_KEY);
 }
-END_TEST
 
 int main(void)
 {
-    const TTest *const tests[] = {
-        read_in_steps_returns_the_same_bytes,
-        count_at_an_old_revision_visits_only_changed_keys,
-        count_at_an_old_revision_is_that_of_the_model,
-        E06_old_revisions_depend_only_on_applied_entries,
-        incomplete_revision_is_not_read,
-        large_ranges_are_read_in_steps,
-        a_sorted_read_with_a_limit_keeps_few_pairs,
-        each_step_of_a_sort_does_little_work,
-        read_in_steps_returns_the_same_errors,
-    };
-
-    return suite_run_with("scan", tests, ARRAY_LENGTH(tests), setup, teardown);
+    return suite_run(setup, teardown);
 }

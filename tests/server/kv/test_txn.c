@@ -9,7 +9,7 @@
 
 #include "server/kv/txn.h"
 #include "tests/server/state_machine.h"
-#include "tests/server/suite.h"
+#include "tests/suite.h"
 
 #define TEXT_BYTES 4096
 
@@ -310,7 +310,7 @@ static txn *wide(size_t n)
     return new_txn(WHEN(), DO(), ops);
 }
 
-START_TEST(TXN1_width_and_depth_share_one_limit)
+TEST(TXN1_width_and_depth_share_one_limit)
 {
     struct txn_excess excess;
     txn *t = wide(TXN_OPS_MAX);
@@ -325,10 +325,9 @@ START_TEST(TXN1_width_and_depth_share_one_limit)
     t = new_txn(WHEN(), DO(nested(wide(TXN_OPS_MAX))), DO());
     ck_assert_int_eq(check(t), ST_TOO_MANY_OPS);
 }
-END_TEST
 
 /* etcd has no such limit. */
-START_TEST(J5_TXN1_operations_of_all_levels_are_limited)
+TEST(J5_TXN1_operations_of_all_levels_are_limited)
 {
     op *ops[64] = {NULL};
 
@@ -338,9 +337,8 @@ START_TEST(J5_TXN1_operations_of_all_levels_are_limited)
     ck_assert_int_eq(check(new_txn(WHEN(), ops, DO())), ST_OK);
     ck_assert_int_eq(check(new_txn(WHEN(), ops, ops)), ST_TOO_MANY_OPS);
 }
-END_TEST
 
-START_TEST(TXN2_both_lists_are_checked)
+TEST(TXN2_both_lists_are_checked)
 {
     op *flags = put("a", "1");
 
@@ -358,9 +356,8 @@ START_TEST(TXN2_both_lists_are_checked)
     check_refused(new_txn(WHEN(), DO(put("a", "1"), new_op(0)), DO()),
                   ST_KEY_NOT_FOUND);
 }
-END_TEST
 
-START_TEST(TXN3_a_key_is_written_once_in_a_list)
+TEST(TXN3_a_key_is_written_once_in_a_list)
 {
     static const struct {
         const char *first, *key, *end;
@@ -388,7 +385,6 @@ START_TEST(TXN3_a_key_is_written_once_in_a_list)
     ck_assert_int_eq(
         check(new_txn(WHEN(), DO(del("a", "c"), del("b", "d")), DO())), ST_OK);
 }
-END_TEST
 
 static op *in(op *first, op *second)
 {
@@ -396,7 +392,7 @@ static op *in(op *first, op *second)
                           second != NULL ? DO(second) : DO()));
 }
 
-START_TEST(TXN4_nested_writes_collide_with_the_parent_s_and_earlier_ones)
+TEST(TXN4_nested_writes_collide_with_the_parent_s_and_earlier_ones)
 {
     op *a = put("a", "1"), *d = del("a", NULL);
     const struct {
@@ -423,11 +419,10 @@ START_TEST(TXN4_nested_writes_collide_with_the_parent_s_and_earlier_ones)
         ck_assert_msg(check(t) == rows[i].status, "row %zu", i);
     }
 }
-END_TEST
 
 /* ---- comparisons --------------------------------------------------------- */
 
-START_TEST(TXN5_all_comparisons_choose_the_list)
+TEST(TXN5_all_comparisons_choose_the_list)
 {
     txn *t = new_txn(
         WHEN(number(VERSION, "a", EQUAL, 0), number(VERSION, "b", EQUAL, 0)),
@@ -437,9 +432,8 @@ START_TEST(TXN5_all_comparisons_choose_the_list)
     check_response(t, "no; get@2; get@2 a=1 @2");
     check_response(new_txn(WHEN(), DO(get("a")), DO()), "yes; get@2 a=1 @2");
 }
-END_TEST
 
-START_TEST(TXN6_nested_comparisons_see_the_state_before)
+TEST(TXN6_nested_comparisons_see_the_state_before)
 {
     txn *is_there =
         new_txn(WHEN(number(VERSION, "a", GREATER, 0)), DO(get("a")), DO());
@@ -449,9 +443,8 @@ START_TEST(TXN6_nested_comparisons_see_the_state_before)
     check_response(new_txn(WHEN(), DO(del("a", NULL), nested(is_there)), DO()),
                    "yes; del@3 a=1; [yes; get@3] @3");
 }
-END_TEST
 
-START_TEST(TXN7_operations_see_those_before_them)
+TEST(TXN7_operations_see_those_before_them)
 {
     state_machine_put(&m, "a", "0", 0);
     check_response(new_txn(WHEN(),
@@ -465,9 +458,8 @@ START_TEST(TXN7_operations_see_those_before_them)
     ck_assert_ptr_nonnull(m.out.txn.deferred); /* of revision 2 */
     ck_assert_ptr_null(m.out.txn.deferred->next);
 }
-END_TEST
 
-START_TEST(TXN9_an_absent_key_has_zeros_and_no_value)
+TEST(TXN9_an_absent_key_has_zeros_and_no_value)
 {
     ck_assert(
         hold(WHEN(number(VERSION, "a", EQUAL, 0), number(CREATE, "a", EQUAL, 0),
@@ -481,9 +473,8 @@ START_TEST(TXN9_an_absent_key_has_zeros_and_no_value)
     ck_assert(!hold(WHEN(value("a", EQUAL, ""))));
     ck_assert(hold(WHEN(number(MOD, "a", EQUAL, 0))));
 }
-END_TEST
 
-START_TEST(TXN10_a_comparison_of_a_range_holds_for_each_key)
+TEST(TXN10_a_comparison_of_a_range_holds_for_each_key)
 {
     state_machine_put(&m, "a", "1", 0);
     state_machine_put(&m, "b", "2", 0);
@@ -494,9 +485,8 @@ START_TEST(TXN10_a_comparison_of_a_range_holds_for_each_key)
     ck_assert(hold(WHEN(in_range(number(MOD, "c", EQUAL, 0), "d"))));
     ck_assert(!hold(WHEN(in_range(value("c", EQUAL, ""), "d"))));
 }
-END_TEST
 
-START_TEST(TXN10_comparison_with_the_last_change_of_many_keys)
+TEST(TXN10_comparison_with_the_last_change_of_many_keys)
 {
     int64_t last, deleted;
     char key[8];
@@ -521,9 +511,8 @@ START_TEST(TXN10_comparison_with_the_last_change_of_many_keys)
     ck_assert(hold(WHEN(in_range(number(MOD, "k", LESS, deleted), "k7"))));
     ck_assert(hold(WHEN(in_range(number(MOD, "k4", EQUAL, 0), "k6"))));
 }
-END_TEST
 
-START_TEST(comparison_that_visits_too_many_keys_is_refused)
+TEST(comparison_that_visits_too_many_keys_is_refused)
 {
     txn *unequal = new_txn(WHEN(in_range(value("k", NOT_EQUAL, "x"), "l")),
                            DO(put("a", "1")), DO());
@@ -541,9 +530,8 @@ START_TEST(comparison_that_visits_too_many_keys_is_refused)
     state_machine_put(&m, "k00001", "x", 0); /* found soon */
     ck_assert_int_eq(apply(unequal), ST_OK);
 }
-END_TEST
 
-START_TEST(cost_counts_compared_and_deleted_keys_and_copied_values)
+TEST(cost_counts_compared_and_deleted_keys_and_copied_values)
 {
     const struct kv *kv = state_machine_kv(&m);
     txn *copy = new_txn(WHEN(), DO(), DO(put_again("k1")));
@@ -559,9 +547,8 @@ START_TEST(cost_counts_compared_and_deleted_keys_and_copied_values)
                              DO(del("k", "l")), DO(nested(copy)))),
         2 * (TXN_COMPARED_KEY_BYTES + 3) + 2 * TXN_DELETED_KEY_BYTES + 5);
 }
-END_TEST
 
-START_TEST(TXN11_operators_read_stored_then_given)
+TEST(TXN11_operators_read_stored_then_given)
 {
     compare *c;
 
@@ -581,11 +568,10 @@ START_TEST(TXN11_operators_read_stored_then_given)
     c->target = (Etcdserverpb__Compare__CompareTarget)9;
     ck_assert(hold(WHEN(c)));
 }
-END_TEST
 
 /* ---- reasons to refuse --------------------------------------------------- */
 
-START_TEST(TXN12_a_future_revision_refuses_all)
+TEST(TXN12_a_future_revision_refuses_all)
 {
     state_machine_put(&m, "a", "1", 0);
     check_refused(
@@ -599,9 +585,8 @@ START_TEST(TXN12_a_future_revision_refuses_all)
         new_txn(WHEN(), DO(put("a", "2")), DO(get_range("a", NULL, 3))),
         "yes; put@3 a=1 @3");
 }
-END_TEST
 
-START_TEST(TXN12_a_compacted_revision_refuses_all)
+TEST(TXN12_a_compacted_revision_refuses_all)
 {
     struct kv *kv = applier_kv(m.applier);
 
@@ -616,9 +601,8 @@ START_TEST(TXN12_a_compacted_revision_refuses_all)
         new_txn(WHEN(), DO(put("a", "2"), get_range("a", NULL, -1)), DO()),
         ST_COMPACTED);
 }
-END_TEST
 
-START_TEST(TXN13_the_chosen_puts_are_checked_before_anything_changes)
+TEST(TXN13_the_chosen_puts_are_checked_before_anything_changes)
 {
     state_machine_put(&m, "a", "1", 0);
     check_refused(
@@ -630,19 +614,17 @@ START_TEST(TXN13_the_chosen_puts_are_checked_before_anything_changes)
         new_txn(WHEN(), DO(put_again("a")), DO(put_on_lease("c", 7))),
         "yes; put@3 a=1 @3");
 }
-END_TEST
 
 /* etcd accepts it, and then its process ends. */
-START_TEST(TXN13_a_put_that_keeps_a_deleted_value_is_empty)
+TEST(TXN13_a_put_that_keeps_a_deleted_value_is_empty)
 {
     state_machine_put(&m, "a", "1", 0);
     check_response(
         new_txn(WHEN(), DO(del("a", "~"), put_again("a"), get("a")), DO()),
         "yes; del@3 a=1; put@3; get@3 a= @3");
 }
-END_TEST
 
-START_TEST(TXN14_only_ranges_are_read_only)
+TEST(TXN14_only_ranges_are_read_only)
 {
     txn *empty = new_txn(WHEN(), DO(), DO());
 
@@ -655,9 +637,8 @@ START_TEST(TXN14_only_ranges_are_read_only)
     ck_assert(!txn_has_put(new_txn(WHEN(), DO(del("b", NULL)), DO())));
     ck_assert(txn_has_put(new_txn(WHEN(), DO(), DO(in(NULL, put("a", ""))))));
 }
-END_TEST
 
-START_TEST(TXN15_serializable_if_all_ranges_are)
+TEST(TXN15_serializable_if_all_ranges_are)
 {
     op *local = get("a");
 
@@ -666,19 +647,17 @@ START_TEST(TXN15_serializable_if_all_ranges_are)
     ck_assert(!txn_is_serializable(new_txn(WHEN(), DO(local), DO(get("a")))));
     ck_assert(!txn_is_serializable(new_txn(WHEN(), DO(), DO())));
 }
-END_TEST
 
-START_TEST(TXN16_an_empty_one_succeeds)
+TEST(TXN16_an_empty_one_succeeds)
 {
     check_response(new_txn(WHEN(), DO(), DO()), "yes @1");
 }
-END_TEST
 
 /* ---- leases and locks ---------------------------------------------------- */
 
 /* The key of etcd's mutex is put on its lease and read back in one step; and a
  * later operation may take it away again. */
-START_TEST(LCK2_a_lock_follows_each_operation)
+TEST(LCK2_a_lock_follows_each_operation)
 {
     struct lock_state lock;
     op *entry = put_on_lease("l/7", 7);
@@ -700,7 +679,6 @@ START_TEST(LCK2_a_lock_follows_each_operation)
     ck_assert_int_eq(state_machine_revoke(&m, 7, 0), ST_OK);
     ck_assert_int_eq(state_machine_revision(&m), 4); /* it had no key left */
 }
-END_TEST
 
 /* ---- ranges that are read later ------------------------------------------ */
 
@@ -736,7 +714,7 @@ static void check_unread(void)
     ck_assert_ptr_null(u);
 }
 
-START_TEST(TXN7_range_read_later_has_only_the_writes_before_it)
+TEST(TXN7_range_read_later_has_only_the_writes_before_it)
 {
     op *all = get_range("k", "l", 0), *old = get_range("k", "l", 2);
     txn *t = new_txn(WHEN(),
@@ -753,9 +731,8 @@ START_TEST(TXN7_range_read_later_has_only_the_writes_before_it)
     ck_assert_int_eq(apply(t), ST_OK);
     check_unread();
 }
-END_TEST
 
-START_TEST(TXN7_only_the_member_that_responds_reads_ranges)
+TEST(TXN7_only_the_member_that_responds_reads_ranges)
 {
     txn *t = new_txn(WHEN(), DO(get("a"), get_range("a", NULL, 1)), DO());
 
@@ -766,9 +743,8 @@ START_TEST(TXN7_only_the_member_that_responds_reads_ranges)
                       0);
     ck_assert_ptr_null(m.out.txn.deferred);
 }
-END_TEST
 
-START_TEST(range_with_long_keys_is_read_later)
+TEST(range_with_long_keys_is_read_later)
 {
     static char key[KV_KEY_BYTES_MAX + 1];
 
@@ -780,9 +756,8 @@ START_TEST(range_with_long_keys_is_read_later)
                      ST_OK);
     ck_assert_ptr_nonnull(m.out.txn.deferred);
 }
-END_TEST
 
-START_TEST(many_small_deletes_of_one_transaction_are_written_in_steps)
+TEST(many_small_deletes_of_one_transaction_are_written_in_steps)
 {
     struct kv *kv = applier_kv(m.applier);
     op *ops[KEYS / 50 + 1] = {NULL};
@@ -808,7 +783,6 @@ START_TEST(many_small_deletes_of_one_transaction_are_written_in_steps)
     ck_assert_uint_eq(n, KEYS % 70);
     ck_assert_int_eq(changes[n - 1].sub, KEYS - 1);
 }
-END_TEST
 
 /* ---- many large values ----------------------------------------------------
  */
@@ -830,7 +804,7 @@ static void put_large(size_t n)
     }
 }
 
-START_TEST(previous_pairs_of_many_large_values_are_not_copied_at_once)
+TEST(previous_pairs_of_many_large_values_are_not_copied_at_once)
 {
     op *ops[13] = {NULL};
     size_t before;
@@ -844,9 +818,8 @@ START_TEST(previous_pairs_of_many_large_values_are_not_copied_at_once)
     ck_assert_int_eq(apply(new_txn(WHEN(), ops, DO())), ST_OK);
     ck_assert_uint_lt(m.arena.bytes - before, 2 * LARGE_BYTES);
 }
-END_TEST
 
-START_TEST(only_the_member_that_responds_copies_previous_pairs)
+TEST(only_the_member_that_responds_copies_previous_pairs)
 {
     state_machine_put(&m, "a", "1", 0);
     state_machine_put(&m, "b", "1", 0);
@@ -855,9 +828,8 @@ START_TEST(only_the_member_that_responds_copies_previous_pairs)
                    "yes; put@4; del@4 @4"); /* of member 0 */
     ck_assert_ptr_null(m.out.txn.deferred);
 }
-END_TEST
 
-START_TEST(puts_that_keep_too_many_bytes_are_refused)
+TEST(puts_that_keep_too_many_bytes_are_refused)
 {
     enum { N = TXN_COPIED_BYTES_MAX / LARGE_BYTES };
     op *ops[N + 2] = {NULL};
@@ -874,41 +846,8 @@ START_TEST(puts_that_keep_too_many_bytes_are_refused)
     ops[N] = in(NULL, put_again("a")); /* not executed */
     ck_assert_int_eq(apply(new_txn(WHEN(), ops, DO())), ST_OK);
 }
-END_TEST
 
 int main(void)
 {
-    const TTest *const tests[] = {
-        TXN1_width_and_depth_share_one_limit,
-        J5_TXN1_operations_of_all_levels_are_limited,
-        TXN2_both_lists_are_checked,
-        TXN3_a_key_is_written_once_in_a_list,
-        TXN4_nested_writes_collide_with_the_parent_s_and_earlier_ones,
-        TXN5_all_comparisons_choose_the_list,
-        TXN6_nested_comparisons_see_the_state_before,
-        TXN7_operations_see_those_before_them,
-        TXN9_an_absent_key_has_zeros_and_no_value,
-        TXN10_a_comparison_of_a_range_holds_for_each_key,
-        TXN10_comparison_with_the_last_change_of_many_keys,
-        comparison_that_visits_too_many_keys_is_refused,
-        cost_counts_compared_and_deleted_keys_and_copied_values,
-        TXN11_operators_read_stored_then_given,
-        TXN12_a_future_revision_refuses_all,
-        TXN12_a_compacted_revision_refuses_all,
-        TXN13_the_chosen_puts_are_checked_before_anything_changes,
-        TXN13_a_put_that_keeps_a_deleted_value_is_empty,
-        TXN14_only_ranges_are_read_only,
-        TXN15_serializable_if_all_ranges_are,
-        TXN16_an_empty_one_succeeds,
-        LCK2_a_lock_follows_each_operation,
-        TXN7_range_read_later_has_only_the_writes_before_it,
-        TXN7_only_the_member_that_responds_reads_ranges,
-        range_with_long_keys_is_read_later,
-        many_small_deletes_of_one_transaction_are_written_in_steps,
-        previous_pairs_of_many_large_values_are_not_copied_at_once,
-        only_the_member_that_responds_copies_previous_pairs,
-        puts_that_keep_too_many_bytes_are_refused,
-    };
-
-    return suite_run_with("txn", tests, ARRAY_LENGTH(tests), setup, teardown);
+    return suite_run(setup, teardown);
 }

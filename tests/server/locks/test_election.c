@@ -2,14 +2,13 @@
  * test_election.c - etcd's Election service. Rule ids (ELE) are those of etcd's
  * behaviour that a name refers to.
  */
-#include <check.h>
 #include <string.h>
 
 #include "etcd/v3election.pb-c.h"
 #include "proto/rpc/internal.h"
 #include "tests/server/lockers.h"
 #include "tests/server/state_machine.h"
-#include "tests/server/suite.h"
+#include "tests/suite.h"
 
 static struct locker a, b, c, x, seen;
 
@@ -28,7 +27,7 @@ static bool has_value(const char *key, const char *value)
 
 /* ---- Campaign ------------------------------------------------------------ */
 
-START_TEST(ELE1_oldest_candidate_leads_and_its_key_has_the_value)
+TEST(ELE1_oldest_candidate_leads_and_its_key_has_the_value)
 {
     one_node_grant(0xabc, 60);
     start_campaign(&a, "job", 0xabc, "host1");
@@ -38,9 +37,8 @@ START_TEST(ELE1_oldest_candidate_leads_and_its_key_has_the_value)
     ck_assert_str_eq(a.value, "job"); /* LeaderKey.name */
     ck_assert(has_value("job/abc", "host1"));
 }
-END_TEST
 
-START_TEST(ELE2_next_candidate_leads_after_the_leader)
+TEST(ELE2_next_candidate_leads_after_the_leader)
 {
     elect(&a, "host1");
     start_campaign(&b, "job", 0, "host2");
@@ -51,9 +49,8 @@ START_TEST(ELE2_next_candidate_leads_after_the_leader)
     ck_assert_int_gt(b.base.token, a.base.token);
     ck_assert_int_eq(b.revision, b.base.token); /* of the first transaction */
 }
-END_TEST
 
-START_TEST(ELE3_campaign_with_the_same_lease_keeps_the_place_and_sets_the_value)
+TEST(ELE3_campaign_with_the_same_lease_keeps_the_place_and_sets_the_value)
 {
     one_node_grant(5, 60);
     elect(&a, "host1");
@@ -71,9 +68,8 @@ START_TEST(ELE3_campaign_with_the_same_lease_keeps_the_place_and_sets_the_value)
     ck_assert_int_eq(end_of(&c), GRPC_OK);
     ck_assert(has_value("job/5", "newest"));
 }
-END_TEST
 
-START_TEST(candidate_whose_lease_ends_gets_an_error)
+TEST(candidate_whose_lease_ends_gets_an_error)
 {
     one_node_grant(5, 60);
     elect(&a, "host1");
@@ -84,11 +80,10 @@ START_TEST(candidate_whose_lease_ends_gets_an_error)
     ck_assert_str_eq(b.base.text, "etcdserver: requested lease not found");
     ck_assert(!b.base.acquired);
 }
-END_TEST
 
 /* Its member slept: the log that it reads now has the grant before the end of
  * the lease. */
-START_TEST(grant_after_a_sleep_is_sent_only_if_the_lease_exists)
+TEST(grant_after_a_sleep_is_sent_only_if_the_lease_exists)
 {
     one_node_grant(5, 60);
     elect(&a, "host1");
@@ -105,9 +100,8 @@ START_TEST(grant_after_a_sleep_is_sent_only_if_the_lease_exists)
     ck_assert_int_eq(end_of(&b), GRPC_UNKNOWN);
     ck_assert(!b.base.acquired);
 }
-END_TEST
 
-START_TEST(candidate_whose_key_is_deleted_gets_an_error)
+TEST(candidate_whose_key_is_deleted_gets_an_error)
 {
     one_node_grant(5, 60);
     elect(&a, "host1");
@@ -117,9 +111,8 @@ START_TEST(candidate_whose_key_is_deleted_gets_an_error)
     ck_assert_int_eq(end_of(&b), GRPC_UNKNOWN);
     ck_assert_str_eq(b.base.text, "pawl: the candidate's key was deleted");
 }
-END_TEST
 
-START_TEST(leader_whose_key_was_deleted_campaigns_from_the_end_of_the_queue)
+TEST(leader_whose_key_was_deleted_campaigns_from_the_end_of_the_queue)
 {
     one_node_grant(5, 60);
     start_campaign(&a, "job", 5, "host1");
@@ -135,9 +128,8 @@ START_TEST(leader_whose_key_was_deleted_campaigns_from_the_end_of_the_queue)
     ck_assert_int_eq(end_of(&c), GRPC_OK);
     ck_assert_int_gt(c.base.token, b.base.token);
 }
-END_TEST
 
-START_TEST(candidate_waits_for_older_keys_that_have_no_lease)
+TEST(candidate_waits_for_older_keys_that_have_no_lease)
 {
     put_key("job/1234", "made by hand", 0);
     start_campaign(&a, "job", 0, "host1");
@@ -148,9 +140,8 @@ START_TEST(candidate_waits_for_older_keys_that_have_no_lease)
     delete_key("job/1234");
     ck_assert_int_eq(end_of(&a), GRPC_OK);
 }
-END_TEST
 
-START_TEST(pawls_campaign_that_does_not_wait_fails_if_any_key_is_older)
+TEST(pawls_campaign_that_does_not_wait_fails_if_any_key_is_older)
 {
     Pawl__V1__AcquireRequest rq = PAWL__V1__ACQUIRE_REQUEST__INIT;
 
@@ -168,10 +159,9 @@ START_TEST(pawls_campaign_that_does_not_wait_fails_if_any_key_is_older)
     end_of(&a);
     ck_assert(a.base.acquired);
 }
-END_TEST
 
 /* The candidate is the first in the queue, but it does not lead. */
-START_TEST(pawls_campaign_times_out_while_an_ordinary_key_is_older)
+TEST(pawls_campaign_times_out_while_an_ordinary_key_is_older)
 {
     Pawl__V1__AcquireRequest rq = PAWL__V1__ACQUIRE_REQUEST__INIT;
 
@@ -186,9 +176,8 @@ START_TEST(pawls_campaign_times_out_while_an_ordinary_key_is_older)
     ck_assert_uint_eq(queued("job"), 0);
     ck_assert_uint_eq(leases_count(applier_leases(one_node.applier)), 0);
 }
-END_TEST
 
-START_TEST(locks_and_elections_exclude_each_other)
+TEST(locks_and_elections_exclude_each_other)
 {
     start_acquire(&a, "job", 0);
     end_of(&a);
@@ -202,11 +191,10 @@ START_TEST(locks_and_elections_exclude_each_other)
     resign(&x, &b);
     ck_assert_int_eq(end_of(&c), GRPC_OK);
 }
-END_TEST
 
 /* ---- Proclaim, Resign ---------------------------------------------------- */
 
-START_TEST(ELE4_proclaim_is_refused_unless_the_key_is_the_leaders)
+TEST(ELE4_proclaim_is_refused_unless_the_key_is_the_leaders)
 {
     struct locker old;
 
@@ -221,9 +209,8 @@ START_TEST(ELE4_proclaim_is_refused_unless_the_key_is_the_leaders)
     resign(&x, &a);
     ck_assert_int_eq(proclaim(&x, &a, "host3"), GRPC_UNKNOWN);
 }
-END_TEST
 
-START_TEST(ELE4_proclaim_keeps_the_lease)
+TEST(ELE4_proclaim_keeps_the_lease)
 {
     struct locker leader;
     struct kv_change pair;
@@ -235,9 +222,8 @@ START_TEST(ELE4_proclaim_keeps_the_lease)
     ck_assert(get_key(a.base.key, &pair));
     ck_assert_int_eq(pair.lease, a.base.lease);
 }
-END_TEST
 
-START_TEST(ELE5_resign_with_an_old_revision_does_nothing)
+TEST(ELE5_resign_with_an_old_revision_does_nothing)
 {
     struct locker old;
 
@@ -249,9 +235,8 @@ START_TEST(ELE5_resign_with_an_old_revision_does_nothing)
     ck_assert_int_eq(resign(&x, &a), GRPC_OK);
     ck_assert_uint_eq(queued("job"), 0);
 }
-END_TEST
 
-START_TEST(ELE8_missing_leader_has_a_text_of_its_own)
+TEST(ELE8_missing_leader_has_a_text_of_its_own)
 {
     V3electionpb__ProclaimRequest p = V3ELECTIONPB__PROCLAIM_REQUEST__INIT;
     V3electionpb__ResignRequest r = V3ELECTIONPB__RESIGN_REQUEST__INIT;
@@ -265,11 +250,10 @@ START_TEST(ELE8_missing_leader_has_a_text_of_its_own)
                      GRPC_UNKNOWN);
     ck_assert_str_eq(x.base.text, "\"leader\" field must be provided");
 }
-END_TEST
 
 /* ---- Leader, Observe ----------------------------------------------------- */
 
-START_TEST(ELE6_leader_is_the_oldest_candidate_or_an_error)
+TEST(ELE6_leader_is_the_oldest_candidate_or_an_error)
 {
     ck_assert_int_eq(ask_leader(&x, "job"), GRPC_UNKNOWN);
     ck_assert_str_eq(x.base.text, "election: no leader");
@@ -281,9 +265,8 @@ START_TEST(ELE6_leader_is_the_oldest_candidate_or_an_error)
     ck_assert_str_eq(x.value, "host1");
     ck_assert_int_eq(x.base.token, a.base.token);
 }
-END_TEST
 
-START_TEST(ELE7_observe_sends_each_leader_and_each_value)
+TEST(ELE7_observe_sends_each_leader_and_each_value)
 {
     start_observe(&seen, "job");
     for (int i = 0; i < 100; i++) {
@@ -305,9 +288,8 @@ START_TEST(ELE7_observe_sends_each_leader_and_each_value)
     ck_assert(!seen.base.closed);
     rpc_call_cancel(seen.base.call);
 }
-END_TEST
 
-START_TEST(ELE7_observe_begins_with_the_present_leader)
+TEST(ELE7_observe_begins_with_the_present_leader)
 {
     elect(&a, "host1");
     start_campaign(&b, "job", 0, "host2");
@@ -322,10 +304,9 @@ START_TEST(ELE7_observe_begins_with_the_present_leader)
     }
     ck_assert_int_eq(seen.base.n_messages, 1);
 }
-END_TEST
 
 /* Proxies end connections on which nothing was sent for a minute. */
-START_TEST(calls_that_wait_send_something_every_20_s)
+TEST(calls_that_wait_send_something_every_20_s)
 {
     start_observe(&seen, "no leader");
     elect(&a, "host1");
@@ -339,9 +320,8 @@ START_TEST(calls_that_wait_send_something_every_20_s)
     one_node_pass_ms(50); /* its lease is checked again */
     ck_assert_int_eq(end_of(&b), GRPC_OK);
 }
-END_TEST
 
-START_TEST(server_may_end_while_calls_observe)
+TEST(server_may_end_while_calls_observe)
 {
     struct locker early;
 
@@ -353,33 +333,8 @@ START_TEST(server_may_end_while_calls_observe)
     one_node.channel = NULL;
     ck_assert(seen.base.closed && early.base.closed);
 }
-END_TEST
 
 int main(void)
 {
-    const TTest *const tests[] = {
-        ELE1_oldest_candidate_leads_and_its_key_has_the_value,
-        ELE2_next_candidate_leads_after_the_leader,
-        ELE3_campaign_with_the_same_lease_keeps_the_place_and_sets_the_value,
-        candidate_whose_lease_ends_gets_an_error,
-        grant_after_a_sleep_is_sent_only_if_the_lease_exists,
-        candidate_whose_key_is_deleted_gets_an_error,
-        leader_whose_key_was_deleted_campaigns_from_the_end_of_the_queue,
-        candidate_waits_for_older_keys_that_have_no_lease,
-        pawls_campaign_that_does_not_wait_fails_if_any_key_is_older,
-        pawls_campaign_times_out_while_an_ordinary_key_is_older,
-        locks_and_elections_exclude_each_other,
-        ELE4_proclaim_is_refused_unless_the_key_is_the_leaders,
-        ELE4_proclaim_keeps_the_lease,
-        ELE5_resign_with_an_old_revision_does_nothing,
-        ELE8_missing_leader_has_a_text_of_its_own,
-        ELE6_leader_is_the_oldest_candidate_or_an_error,
-        ELE7_observe_sends_each_leader_and_each_value,
-        ELE7_observe_begins_with_the_present_leader,
-        calls_that_wait_send_something_every_20_s,
-        server_may_end_while_calls_observe,
-    };
-
-    return suite_run_with("election", tests, sizeof(tests) / sizeof(tests[0]),
-                          one_node_setup, one_node_teardown);
+    return suite_run(one_node_setup, one_node_teardown);
 }

@@ -2,7 +2,6 @@
  * test_lock.c - calls that wait for a lock: when they get it, and which keys
  * are left when a client disconnects.
  */
-#include <check.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -120,7 +119,7 @@ static int64_t version_of(const char *key)
 
 /* ---- waiting for a lock -------------------------------------------------- */
 
-START_TEST(waiter_gets_the_lock_when_it_is_released)
+TEST(waiter_gets_the_lock_when_it_is_released)
 {
     struct one_node_call holder, waiter;
     struct one_node_write release;
@@ -134,10 +133,9 @@ START_TEST(waiter_gets_the_lock_when_it_is_released)
     ck_assert(waiter.acquired);
     ck_assert_int_eq(inspect("job").token, waiter.token);
 }
-END_TEST
 
 /* The lease may have expired while this machine slept. */
-START_TEST(grant_after_a_sleep_is_sent_when_the_lease_is_renewed)
+TEST(grant_after_a_sleep_is_sent_when_the_lease_is_renewed)
 {
     struct one_node_call holder, waiter;
     struct one_node_write release;
@@ -157,13 +155,12 @@ START_TEST(grant_after_a_sleep_is_sent_when_the_lease_is_renewed)
     one_node_until(waiter.closed);
     ck_assert(waiter.acquired);
 }
-END_TEST
 
 /*
  * The release of the holder is in the log before the removal of the waiter. So
  * the waiter becomes the holder, gets a response, and keeps the lock.
  */
-START_TEST(waiter_granted_while_it_leaves_keeps_the_lock)
+TEST(waiter_granted_while_it_leaves_keeps_the_lock)
 {
     struct one_node_call holder, waiter;
     struct one_node_write release;
@@ -189,9 +186,8 @@ START_TEST(waiter_granted_while_it_leaves_keeps_the_lock)
     ck_assert_int_eq(inspect("job").token, waiter.token);
     ck_assert(lease_exists(applier_leases(one_node.applier), waiter.lease));
 }
-END_TEST
 
-START_TEST(waiter_that_times_out_leaves_no_key)
+TEST(waiter_that_times_out_leaves_no_key)
 {
     struct one_node_call holder, waiter;
     Pawl__V1__AcquireRequest rq = acquire_with(0, 60);
@@ -204,10 +200,9 @@ START_TEST(waiter_that_times_out_leaves_no_key)
     ck_assert_uint_eq(inspect("job").queued, 1);
     ck_assert_uint_eq(leases_count(applier_leases(one_node.applier)), 1);
 }
-END_TEST
 
 /* The first call ends by its wait_ms (0), or its client disconnects (1). */
-START_TEST(waiter_with_keep_place_stays_before_later_waiters)
+TEST(waiter_with_keep_place_stays_before_later_waiters, .runs = 2)
 {
     struct one_node_call holder, first, later;
     struct one_node_write release;
@@ -239,10 +234,9 @@ START_TEST(waiter_with_keep_place_stays_before_later_waiters)
     ck_assert(!later.closed);
     rpc_call_cancel(later.call);
 }
-END_TEST
 
 /* The disk hangs while the acquire is proposed (0), or the removal (1). */
-START_TEST(wait_ends_in_time_while_its_proposal_is_not_applied)
+TEST(wait_ends_in_time_while_its_proposal_is_not_applied, .runs = 2)
 {
     struct one_node_call holder, waiter;
     Pawl__V1__AcquireRequest rq = acquire_with(0, 60);
@@ -259,10 +253,9 @@ START_TEST(wait_ends_in_time_while_its_proposal_is_not_applied)
     put("after the acquire", 0);
     one_node_until(inspect("job").queued == 1);
 }
-END_TEST
 
 /* Without a tick, the lease is not renewed. */
-START_TEST(wait_ends_in_time_while_its_lease_is_not_confirmed)
+TEST(wait_ends_in_time_while_its_lease_is_not_confirmed)
 {
     struct one_node_call holder, waiter;
     struct one_node_write release;
@@ -278,18 +271,16 @@ START_TEST(wait_ends_in_time_while_its_lease_is_not_confirmed)
     ck_assert(!waiter.acquired);
     one_node_until(inspect("job").queued == 0);
 }
-END_TEST
 
-START_TEST(lock_below_another_lock_does_not_hold_it)
+TEST(lock_below_another_lock_does_not_hold_it)
 {
     struct one_node_call below, above;
 
     hold(&below, "a/b");
     hold(&above, "a");
 }
-END_TEST
 
-START_TEST(try_returns_at_once_while_another_call_waits_with_its_lease)
+TEST(try_returns_at_once_while_another_call_waits_with_its_lease)
 {
     struct one_node_call holder, waiter, try;
     struct one_node_write release;
@@ -308,11 +299,10 @@ START_TEST(try_returns_at_once_while_another_call_waits_with_its_lease)
     one_node_until(waiter.closed); /* its key was still in the queue */
     ck_assert(waiter.acquired);
 }
-END_TEST
 
 /* The lease existed before. The end of the wait must not revoke it, because
  * other keys may be attached to it. */
-START_TEST(lease_that_the_lock_did_not_grant_outlives_the_wait)
+TEST(lease_that_the_lock_did_not_grant_outlives_the_wait)
 {
     struct one_node_call holder, waiter;
     Pawl__V1__AcquireRequest rq = acquire_with(5, 60);
@@ -328,11 +318,10 @@ START_TEST(lease_that_the_lock_did_not_grant_outlives_the_wait)
     ck_assert(exists("mine"));
     ck_assert(lease_exists(applier_leases(one_node.applier), 5));
 }
-END_TEST
 
 /* ---- clients that disconnect --------------------------------------------- */
 
-START_TEST(client_that_disconnects_while_its_acquire_is_proposed_leaves_no_key)
+TEST(client_that_disconnects_while_its_acquire_is_proposed_leaves_no_key)
 {
     struct one_node_call gone;
     Pawl__V1__AcquireRequest rq = acquire_with(0, 60);
@@ -351,9 +340,8 @@ START_TEST(client_that_disconnects_while_its_acquire_is_proposed_leaves_no_key)
     ck_assert(!inspect("job").held);
     ck_assert_uint_eq(leases_count(applier_leases(one_node.applier)), 0);
 }
-END_TEST
 
-START_TEST(waiter_counts_for_its_client_until_its_key_is_removed)
+TEST(waiter_counts_for_its_client_until_its_key_is_removed)
 {
     static char name[LOCK_NAME_BYTES_MAX], owner[100000];
     const struct budget *memory = rpc_server_memory(one_node.server);
@@ -374,9 +362,8 @@ START_TEST(waiter_counts_for_its_client_until_its_key_is_removed)
     one_node.disk_hangs = false;
     one_node_until(memory->used < sizeof(owner));
 }
-END_TEST
 
-START_TEST(client_that_disconnects_while_it_waits_leaves_no_key)
+TEST(client_that_disconnects_while_it_waits_leaves_no_key)
 {
     struct one_node_call holder, gone;
     Pawl__V1__AcquireRequest rq = acquire_with(0, 60);
@@ -388,7 +375,6 @@ START_TEST(client_that_disconnects_while_it_waits_leaves_no_key)
     one_node_until(inspect("job").queued == 1);
     ck_assert_uint_eq(leases_count(applier_leases(one_node.applier)), 1);
 }
-END_TEST
 
 static void set_frozen(bool is_frozen)
 {
@@ -407,7 +393,7 @@ static void set_frozen(bool is_frozen)
 }
 
 /* In the second run the member stops first. */
-START_TEST(waiter_of_a_frozen_store_leaves_after_the_alarm)
+TEST(waiter_of_a_frozen_store_leaves_after_the_alarm, .runs = 2)
 {
     struct one_node_call holder, waiter;
     Pawl__V1__AcquireRequest rq = acquire_with(0, 60);
@@ -428,13 +414,12 @@ START_TEST(waiter_of_a_frozen_store_leaves_after_the_alarm)
         one_node_until(inspect("job").queued == 1);
     }
 }
-END_TEST
 
 /*
  * The log has the release of the holder, then the removal of the first waiter,
  * as if both processes were stopped together.
  */
-START_TEST(lock_of_a_disconnected_client_goes_to_the_next_waiter)
+TEST(lock_of_a_disconnected_client_goes_to_the_next_waiter)
 {
     struct one_node_call holder, gone, next;
     struct one_node_write release;
@@ -457,10 +442,9 @@ START_TEST(lock_of_a_disconnected_client_goes_to_the_next_waiter)
     ck_assert(next.acquired);
     ck_assert(!lease_exists(applier_leases(one_node.applier), 5));
 }
-END_TEST
 
 /* The client lost its connection and repeats the call with the same lease. */
-START_TEST(client_that_connects_again_keeps_the_lock)
+TEST(client_that_connects_again_keeps_the_lock)
 {
     struct one_node_call holder, gone, back;
     struct one_node_write release;
@@ -485,14 +469,13 @@ START_TEST(client_that_connects_again_keeps_the_lock)
     one_node_pass_ms(500);
     ck_assert_int_eq(inspect("job").token, back.token);
 }
-END_TEST
 
 /*
  * The client's machine lost power, which closes no connection. If its lease
  * were renewed, the client would become the holder and block the lock until the
  * lease expires.
  */
-START_TEST(waiter_that_does_not_respond_leaves_the_queue)
+TEST(waiter_that_does_not_respond_leaves_the_queue)
 {
     struct event_base *base = event_base_new();
     struct rpc_loop *loop = rpc_loop_new(base);
@@ -524,7 +507,6 @@ START_TEST(waiter_that_does_not_respond_leaves_the_queue)
     rpc_loop_free(loop);
     event_base_free(base);
 }
-END_TEST
 
 /* Waiters after the holder of "job". */
 static void start_waiters(struct one_node_call *holder,
@@ -543,7 +525,7 @@ static void start_waiters(struct one_node_call *holder,
  * Many waiters on one connection, as with a proxy. If each of them caused a
  * ping, the client's HTTP/2 library would close the connection.
  */
-START_TEST(many_waiters_on_one_connection_keep_it)
+TEST(many_waiters_on_one_connection_keep_it)
 {
     static struct one_node_call waiters[2000];
     struct one_node_call holder;
@@ -554,10 +536,9 @@ START_TEST(many_waiters_on_one_connection_keep_it)
         ck_assert_msg(!waiters[i].closed, "%s", waiters[i].text);
     }
 }
-END_TEST
 
 /* The remaining waiters are checked once, not for each one that leaves. */
-START_TEST(many_waiters_leave_in_one_step)
+TEST(many_waiters_leave_in_one_step)
 {
     static struct one_node_call waiters[5000];
     struct one_node_call holder;
@@ -568,10 +549,9 @@ START_TEST(many_waiters_leave_in_one_step)
     }
     one_node_until(inspect("job").queued == 1);
 }
-END_TEST
 
 /* Waiters in each state. The sanitizer checks the memory. */
-START_TEST(server_may_end_while_calls_wait)
+TEST(server_may_end_while_calls_wait)
 {
     struct one_node_call holder, waiting, leaving, proposed;
     Pawl__V1__AcquireRequest rq = acquire_with(0, 60);
@@ -593,7 +573,6 @@ START_TEST(server_may_end_while_calls_wait)
     one_node.channel = NULL;
     ck_assert(waiting.closed && leaving.closed && proposed.closed);
 }
-END_TEST
 
 /* ---- a member in a partition --------------------------------------------- */
 
@@ -677,7 +656,7 @@ static void wait_after_holder(struct one_node_call *waiter)
 }
 
 /* The other members may have a leader, and the lock may be free. */
-START_TEST(wait_fails_after_a_long_time_without_a_leader)
+TEST(wait_fails_after_a_long_time_without_a_leader, .setup = setup_with_holder)
 {
     struct one_node_call waiter;
 
@@ -692,11 +671,11 @@ START_TEST(wait_fails_after_a_long_time_without_a_leader)
     ck_assert_int_eq(waiter.code, GRPC_UNAVAILABLE);
     ck_assert_str_eq(waiter.text, status_text(ST_TIMEOUT));
 }
-END_TEST
 
 /* The waiter may be the holder already. It would hold the lock as long as the
  * disk hangs, because this member renews its lease. */
-START_TEST(wait_fails_if_nothing_is_applied_for_a_long_time)
+TEST(wait_fails_if_nothing_is_applied_for_a_long_time,
+     .setup = setup_with_holder)
 {
     struct one_node_call waiter;
     struct raft_entry e = {.index = 3, .term = 2, .type = RAFT_ENTRY_NOOP};
@@ -713,7 +692,6 @@ START_TEST(wait_fails_if_nothing_is_applied_for_a_long_time)
     ck_assert_uint_eq(raft_leader(node_raft(one_node.node)), 2);
     ck_assert_str_eq(waiter.text, status_text(ST_TIMEOUT));
 }
-END_TEST
 
 /* ---- random clients ------------------------------------------------------ */
 
@@ -861,7 +839,7 @@ static void random_step(uint64_t *state)
     }
 }
 
-START_TEST(random_clients_leave_no_keys)
+TEST(random_clients_leave_no_keys, .runs = 40)
 {
     uint64_t state = (uint64_t)_i + 1;
 
@@ -892,10 +870,9 @@ START_TEST(random_clients_leave_no_keys)
                   kv_count(applier_kv(one_node.applier)),
                   leases_count(applier_leases(one_node.applier)));
 }
-END_TEST
 
 /* The delete takes the holder's key in one round, the waiter's in the next. */
-START_TEST(waiter_gets_no_lock_between_the_steps_of_a_delete)
+TEST(waiter_gets_no_lock_between_the_steps_of_a_delete)
 {
     Pawl__V1__AcquireRequest first = acquire_with(1, 60),
                              second = acquire_with(2, 60);
@@ -921,48 +898,8 @@ START_TEST(waiter_gets_no_lock_between_the_steps_of_a_delete)
     ck_assert(!waiter.acquired);
     ck_assert_int_ne(waiter.code, GRPC_OK);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *suite = suite_create("svc_lock");
-    TCase *tc;
-
-    tc = tcase_create("svc_lock");
-    tcase_add_checked_fixture(tc, one_node_setup, one_node_teardown);
-    tcase_add_test(tc, waiter_gets_the_lock_when_it_is_released);
-    tcase_add_loop_test(tc, waiter_of_a_frozen_store_leaves_after_the_alarm, 0,
-                        2);
-    tcase_add_test(tc, waiter_gets_no_lock_between_the_steps_of_a_delete);
-    tcase_add_test(tc, grant_after_a_sleep_is_sent_when_the_lease_is_renewed);
-    tcase_add_test(tc, waiter_granted_while_it_leaves_keeps_the_lock);
-    tcase_add_test(tc, waiter_that_times_out_leaves_no_key);
-    tcase_add_loop_test(tc, waiter_with_keep_place_stays_before_later_waiters,
-                        0, 2);
-    tcase_add_loop_test(tc, wait_ends_in_time_while_its_proposal_is_not_applied,
-                        0, 2);
-    tcase_add_test(tc, wait_ends_in_time_while_its_lease_is_not_confirmed);
-    tcase_add_test(tc, lock_below_another_lock_does_not_hold_it);
-    tcase_add_test(tc,
-                   try_returns_at_once_while_another_call_waits_with_its_lease);
-    tcase_add_test(tc, lease_that_the_lock_did_not_grant_outlives_the_wait);
-    tcase_add_test(
-        tc,
-        client_that_disconnects_while_its_acquire_is_proposed_leaves_no_key);
-    tcase_add_test(tc, waiter_counts_for_its_client_until_its_key_is_removed);
-    tcase_add_test(tc, client_that_disconnects_while_it_waits_leaves_no_key);
-    tcase_add_test(tc, lock_of_a_disconnected_client_goes_to_the_next_waiter);
-    tcase_add_test(tc, client_that_connects_again_keeps_the_lock);
-    tcase_add_test(tc, waiter_that_does_not_respond_leaves_the_queue);
-    tcase_add_test(tc, many_waiters_on_one_connection_keep_it);
-    tcase_add_test(tc, many_waiters_leave_in_one_step);
-    tcase_add_test(tc, server_may_end_while_calls_wait);
-    tcase_add_loop_test(tc, random_clients_leave_no_keys, 0, 40);
-    suite_add_tcase(suite, tc);
-    tc = tcase_create("cut off");
-    tcase_add_checked_fixture(tc, setup_with_holder, one_node_teardown);
-    tcase_add_test(tc, wait_fails_after_a_long_time_without_a_leader);
-    tcase_add_test(tc, wait_fails_if_nothing_is_applied_for_a_long_time);
-    suite_add_tcase(suite, tc);
-    return suite_main(suite);
+    return suite_run(one_node_setup, one_node_teardown);
 }

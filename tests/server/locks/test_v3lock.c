@@ -2,15 +2,14 @@
  * test_v3lock.c - etcd's Lock service. Rule ids (LCK) are those of etcd's
  * behaviour that a name refers to.
  */
-#include <check.h>
 #include <string.h>
 
 #include "tests/server/lockers.h"
-#include "tests/server/suite.h"
+#include "tests/suite.h"
 
 static struct locker a, b, c, x;
 
-START_TEST(LCK1_key_is_the_name_and_the_lease_in_hex)
+TEST(LCK1_key_is_the_name_and_the_lease_in_hex)
 {
     struct kv_change pair;
 
@@ -22,9 +21,8 @@ START_TEST(LCK1_key_is_the_name_and_the_lease_in_hex)
     ck_assert(get_key("job/abc", &pair));
     ck_assert_uint_eq(pair.value.size, 0);
 }
-END_TEST
 
-START_TEST(LCK3_waiters_get_the_lock_in_the_order_of_arrival)
+TEST(LCK3_waiters_get_the_lock_in_the_order_of_arrival)
 {
     start_lock(&a, "job", 0);
     end_of(&a);
@@ -41,10 +39,9 @@ START_TEST(LCK3_waiters_get_the_lock_in_the_order_of_arrival)
     ck_assert_int_gt(c.base.token, b.base.token);
     ck_assert_int_gt(c.revision, b.revision); /* LCK10 */
 }
-END_TEST
 
 /* Its lease has to be confirmed again. Time stands still meanwhile. */
-START_TEST(grant_after_a_long_wait_needs_no_tick)
+TEST(grant_after_a_long_wait_needs_no_tick)
 {
     start_lock(&a, "job", 0);
     end_of(&a);
@@ -55,10 +52,9 @@ START_TEST(grant_after_a_long_wait_needs_no_tick)
     one_node_until(b.base.closed);
     ck_assert_int_eq(b.base.code, GRPC_OK);
 }
-END_TEST
 
 /* etcd waits for every older key below the name, not only for entries. */
-START_TEST(LCK4_waiter_waits_for_older_keys_that_are_no_entries)
+TEST(LCK4_waiter_waits_for_older_keys_that_are_no_entries)
 {
     put_key("job/config", "", 0);
     put_key("job/a/b", "", 0);
@@ -73,9 +69,8 @@ START_TEST(LCK4_waiter_waits_for_older_keys_that_are_no_entries)
     delete_key("job/a/b");
     ck_assert_int_eq(end_of(&a), GRPC_OK);
 }
-END_TEST
 
-START_TEST(LCK4_waiter_whose_lease_is_revoked_gets_an_error)
+TEST(LCK4_waiter_whose_lease_is_revoked_gets_an_error)
 {
     one_node_grant(5, 60);
     start_lock(&a, "job", 0);
@@ -86,9 +81,8 @@ START_TEST(LCK4_waiter_whose_lease_is_revoked_gets_an_error)
     ck_assert_int_eq(end_of(&b), GRPC_UNKNOWN);
     ck_assert_str_eq(b.base.text, "mutex: session is expired");
 }
-END_TEST
 
-START_TEST(LCK5_lock_with_the_same_lease_returns_the_same_key)
+TEST(LCK5_lock_with_the_same_lease_returns_the_same_key)
 {
     one_node_grant(5, 60);
     start_lock(&a, "job", 5);
@@ -99,9 +93,8 @@ START_TEST(LCK5_lock_with_the_same_lease_returns_the_same_key)
     ck_assert_int_eq(b.base.token, a.base.token);
     ck_assert_uint_eq(queued("job"), 1);
 }
-END_TEST
 
-START_TEST(LCK6_lease_0_is_one_of_60_s_that_only_the_client_renews)
+TEST(LCK6_lease_0_is_one_of_60_s_that_only_the_client_renews)
 {
     start_lock(&a, "job", 0);
     end_of(&a);
@@ -113,17 +106,15 @@ START_TEST(LCK6_lease_0_is_one_of_60_s_that_only_the_client_renews)
     ck_assert_int_eq(end_of(&b), GRPC_UNKNOWN);
     ck_assert_uint_eq(queued("job"), 0);
 }
-END_TEST
 
-START_TEST(LCK6_unknown_lease_is_refused_with_code_unknown)
+TEST(LCK6_unknown_lease_is_refused_with_code_unknown)
 {
     start_lock(&a, "job", 7);
     ck_assert_int_eq(end_of(&a), GRPC_UNKNOWN);
     ck_assert_str_eq(a.base.text, "etcdserver: requested lease not found");
 }
-END_TEST
 
-START_TEST(LCK7_canceled_waiter_leaves_no_key)
+TEST(LCK7_canceled_waiter_leaves_no_key)
 {
     one_node_grant(5, 60);
     start_lock(&a, "job", 0);
@@ -134,9 +125,8 @@ START_TEST(LCK7_canceled_waiter_leaves_no_key)
     one_node_until(queued("job") == 1);
     ck_assert(lease_exists(applier_leases(one_node.applier), 5));
 }
-END_TEST
 
-START_TEST(LCK7_canceled_waiter_behind_another_key_leaves_no_key)
+TEST(LCK7_canceled_waiter_behind_another_key_leaves_no_key)
 {
     put_key("job/config", "", 0);
     start_lock(&a, "job", 0);
@@ -144,9 +134,8 @@ START_TEST(LCK7_canceled_waiter_behind_another_key_leaves_no_key)
     rpc_call_cancel(a.base.call);
     one_node_until(queued("job") == 0);
 }
-END_TEST
 
-START_TEST(LCK8_revoked_lease_releases_the_lock)
+TEST(LCK8_revoked_lease_releases_the_lock)
 {
     one_node_grant(5, 60);
     start_lock(&a, "job", 5);
@@ -156,9 +145,8 @@ START_TEST(LCK8_revoked_lease_releases_the_lock)
     revoke_lease(5);
     ck_assert_int_eq(end_of(&b), GRPC_OK);
 }
-END_TEST
 
-START_TEST(LCK9_unlock_deletes_any_key)
+TEST(LCK9_unlock_deletes_any_key)
 {
     struct kv_change pair;
 
@@ -169,9 +157,8 @@ START_TEST(LCK9_unlock_deletes_any_key)
     ck_assert_int_eq(unlock(&x, ""), GRPC_UNKNOWN);
     ck_assert_str_eq(x.base.text, "etcdserver: key is not provided");
 }
-END_TEST
 
-START_TEST(timeout_has_a_code_that_clients_retry)
+TEST(timeout_has_a_code_that_clients_retry)
 {
     uint64_t batch = one_node.batch;
 
@@ -181,9 +168,8 @@ START_TEST(timeout_has_a_code_that_clients_retry)
     one_node_pass_ms(8000);
     ck_assert_int_eq(end_of(&a), GRPC_UNAVAILABLE);
 }
-END_TEST
 
-START_TEST(pawls_locks_and_etcds_exclude_each_other)
+TEST(pawls_locks_and_etcds_exclude_each_other)
 {
     start_acquire(&a, "job", 0);
     end_of(&a);
@@ -198,27 +184,8 @@ START_TEST(pawls_locks_and_etcds_exclude_each_other)
     ck_assert_int_eq(end_of(&c), GRPC_OK);
     ck_assert(c.base.acquired);
 }
-END_TEST
 
 int main(void)
 {
-    const TTest *const tests[] = {
-        LCK1_key_is_the_name_and_the_lease_in_hex,
-        LCK3_waiters_get_the_lock_in_the_order_of_arrival,
-        grant_after_a_long_wait_needs_no_tick,
-        LCK4_waiter_waits_for_older_keys_that_are_no_entries,
-        LCK4_waiter_whose_lease_is_revoked_gets_an_error,
-        LCK5_lock_with_the_same_lease_returns_the_same_key,
-        LCK6_lease_0_is_one_of_60_s_that_only_the_client_renews,
-        LCK6_unknown_lease_is_refused_with_code_unknown,
-        LCK7_canceled_waiter_leaves_no_key,
-        LCK7_canceled_waiter_behind_another_key_leaves_no_key,
-        LCK8_revoked_lease_releases_the_lock,
-        LCK9_unlock_deletes_any_key,
-        timeout_has_a_code_that_clients_retry,
-        pawls_locks_and_etcds_exclude_each_other,
-    };
-
-    return suite_run_with("v3lock", tests, sizeof(tests) / sizeof(tests[0]),
-                          one_node_setup, one_node_teardown);
+    return suite_run(one_node_setup, one_node_teardown);
 }

@@ -11,7 +11,6 @@
 #include "proto/base/base.h"
 #include "server/log/thread.h"
 #include "tests/server/faulty_vfs.h"
-#include "tests/server/suite.h"
 #include "tests/suite.h"
 
 static struct event_base *base;
@@ -81,7 +80,7 @@ static void expect_log(size_t n)
     store_content_release(&log);
 }
 
-START_TEST(A1_vote_is_in_both_files_when_it_is_reported)
+TEST(A1_vote_is_in_both_files_when_it_is_reported)
 {
     struct metadata stored;
 
@@ -91,7 +90,6 @@ START_TEST(A1_vote_is_in_both_files_when_it_is_reported)
     ck_assert_uint_eq(stored.term, 3);
     ck_assert_uint_eq(stored.voted_for, 7);
 }
-END_TEST
 
 static const struct {
     unsigned kinds;
@@ -104,7 +102,8 @@ static const struct {
 };
 
 /* The core has it in memory: with the process that is gone as well. */
-START_TEST(B9_failed_append_is_not_reported_and_ends_the_process)
+TEST(B9_failed_append_is_not_reported_and_ends_the_process, .exit_status = 1,
+     .runs = ARRAY_LENGTH(refusals))
 {
     append(1);
     fault = (struct fault){
@@ -113,7 +112,6 @@ START_TEST(B9_failed_append_is_not_reported_and_ends_the_process)
     append(2); /* returns only if the batch is reported; then the exit status is
                   0 */
 }
-END_TEST
 
 /* Frames of the present generation that the WAL begins with. */
 static unsigned n_frames(void)
@@ -137,7 +135,7 @@ static unsigned n_frames(void)
 
 /* F2: so that damage can be distinguished from an interrupted write; once, when
  * idle. */
-START_TEST(F2_last_write_is_followed_by_an_empty_one)
+TEST(F2_last_write_is_followed_by_an_empty_one)
 {
     unsigned before;
 
@@ -151,10 +149,9 @@ START_TEST(F2_last_write_is_followed_by_an_empty_one)
     ck_assert_uint_eq(n_frames(), before + 1);
     expect_log(1);
 }
-END_TEST
 
 /* F2: a regular end does not wait for that. */
-START_TEST(F2_last_write_is_followed_by_an_empty_one_at_shutdown)
+TEST(F2_last_write_is_followed_by_an_empty_one_at_shutdown)
 {
     unsigned before;
 
@@ -165,7 +162,6 @@ START_TEST(F2_last_write_is_followed_by_an_empty_one_at_shutdown)
     ck_assert_uint_eq(n_frames(), before + 1);
     expect_log(1);
 }
-END_TEST
 
 static void on_damage(void *context)
 {
@@ -174,7 +170,7 @@ static void on_damage(void *context)
 }
 
 /* F2: on_damage is called before the process ends. */
-START_TEST(F2_append_that_finds_damage_reports_it)
+TEST(F2_append_that_finds_damage_reports_it, .exit_status = 7)
 {
     logthread_set_on_damage(thread, on_damage, &store);
     append(1);
@@ -183,10 +179,9 @@ START_TEST(F2_append_that_finds_damage_reports_it)
     suite_cleanup();
     append(2);
 }
-END_TEST
 
 /* F1: a disk that refuses is none. */
-START_TEST(F1_rejected_append_is_no_damage)
+TEST(F1_rejected_append_is_no_damage, .exit_status = 1)
 {
     logthread_set_on_damage(thread, on_damage, &store);
     append(1);
@@ -195,24 +190,8 @@ START_TEST(F1_rejected_append_is_no_damage)
     suite_cleanup();
     append(2);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *suite = suite_create("logdisk");
-    TCase *t = tcase_create("logdisk");
-
-    tcase_add_checked_fixture(t, NULL, suite_cleanup);
-    tcase_add_checked_fixture(t, setup, teardown);
-    tcase_add_test(t, A1_vote_is_in_both_files_when_it_is_reported);
-    /* log_die() ends it with 1 */
-    tcase_add_loop_exit_test(
-        t, B9_failed_append_is_not_reported_and_ends_the_process, 1, 0,
-        ARRAY_LENGTH(refusals));
-    tcase_add_test(t, F2_last_write_is_followed_by_an_empty_one);
-    tcase_add_test(t, F2_last_write_is_followed_by_an_empty_one_at_shutdown);
-    tcase_add_exit_test(t, F2_append_that_finds_damage_reports_it, 7);
-    tcase_add_exit_test(t, F1_rejected_append_is_no_damage, 1);
-    suite_add_tcase(suite, t);
-    return suite_main(suite);
+    return suite_run(setup, teardown);
 }

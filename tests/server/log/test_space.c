@@ -2,7 +2,6 @@
  * test_space.c - the reserve of a disk. A disk that is really full:
  * tests/e2e/data/test_full_disk.c.
  */
-#include <check.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
@@ -14,7 +13,7 @@
 
 #include "proto/base/base.h"
 #include "server/log/space.h"
-#include "tests/server/suite.h"
+#include "tests/suite.h"
 
 #define MIB ((uint64_t)1 << 20)
 
@@ -67,7 +66,7 @@ static long reserve(void)
     return size;
 }
 
-START_TEST(reserve_is_released_once)
+TEST(reserve_is_released_once)
 {
     struct space *s = space_new(suite_directory(), MIB);
 
@@ -84,9 +83,8 @@ START_TEST(reserve_is_released_once)
     ck_assert(space_release_reserve(s, "trying"));
     space_free(s);
 }
-END_TEST
 
-START_TEST(reserve_outlives_the_process_and_follows_the_option)
+TEST(reserve_outlives_the_process_and_follows_the_option)
 {
     space_free(space_new(suite_directory(), 2 * MIB));
     ck_assert_int_eq(reserve(), 2 * MIB);
@@ -97,9 +95,8 @@ START_TEST(reserve_outlives_the_process_and_follows_the_option)
     space_free(space_new(suite_directory(), 0));
     ck_assert_int_eq(reserve(), 0);
 }
-END_TEST
 
-START_TEST(without_a_reserve_nothing_is_low)
+TEST(without_a_reserve_nothing_is_low)
 {
     struct space *s = space_new(suite_directory(), 0);
 
@@ -112,10 +109,9 @@ START_TEST(without_a_reserve_nothing_is_low)
     ck_assert(!space_is_low(NULL));
     space_check(NULL);
 }
-END_TEST
 
 /* F7: one that is larger than what is wished for by now is a reserve too. */
-START_TEST(F7_old_reserve_is_truncated_on_a_nearly_full_disk)
+TEST(F7_old_reserve_is_truncated_on_a_nearly_full_disk)
 {
     struct space *s;
 
@@ -127,11 +123,10 @@ START_TEST(F7_old_reserve_is_truncated_on_a_nearly_full_disk)
     ck_assert(space_release_reserve(s, "trying"));
     space_free(s);
 }
-END_TEST
 
 /* F7: one that is smaller and cannot grow is given back: the start needs room.
  */
-START_TEST(F7_old_reserve_that_cannot_grow_is_released)
+TEST(F7_old_reserve_that_cannot_grow_is_released)
 {
     struct space *s;
 
@@ -142,9 +137,8 @@ START_TEST(F7_old_reserve_that_cannot_grow_is_released)
     ck_assert(space_is_low(s));
     space_free(s);
 }
-END_TEST
 
-START_TEST(reserve_is_no_more_than_an_eighth_of_the_disk)
+TEST(reserve_is_no_more_than_an_eighth_of_the_disk)
 {
     struct space *s;
 
@@ -162,9 +156,8 @@ START_TEST(reserve_is_no_more_than_an_eighth_of_the_disk)
     ck_assert(!space_is_low(s));
     space_free(s);
 }
-END_TEST
 
-START_TEST(F7_reserve_has_space_to_delete_all_keys)
+TEST(F7_reserve_has_space_to_delete_all_keys)
 {
     struct space *s = space_new(suite_directory(), MIB);
 
@@ -182,9 +175,8 @@ START_TEST(F7_reserve_has_space_to_delete_all_keys)
     ck_assert(!space_is_low(s));
     space_free(s);
 }
-END_TEST
 
-START_TEST(F7_unwritten_changes_do_not_count_as_free_space)
+TEST(F7_unwritten_changes_do_not_count_as_free_space)
 {
     struct space *s;
 
@@ -197,12 +189,11 @@ START_TEST(F7_unwritten_changes_do_not_count_as_free_space)
     ck_assert(space_is_low(s));
     space_free(s);
 }
-END_TEST
 
 /* ---- quotas -------------------------------------------------------------- */
 
 /* F7: what the file system calls free is not for us. */
-START_TEST(F7_quota_that_is_used_up_is_found_at_the_start)
+TEST(F7_quota_that_is_used_up_is_found_at_the_start)
 {
     struct space *s = space_new(suite_directory(), MIB);
 
@@ -214,9 +205,8 @@ START_TEST(F7_quota_that_is_used_up_is_found_at_the_start)
     ck_assert_int_eq(reserve(), 0);
     space_free(s);
 }
-END_TEST
 
-START_TEST(F7_quota_leaves_room_when_as_much_as_the_reserve_is_free_beside_it)
+TEST(F7_quota_leaves_room_when_as_much_as_the_reserve_is_free_beside_it)
 {
     struct space *s = space_new(suite_directory(), MIB);
 
@@ -231,10 +221,9 @@ START_TEST(F7_quota_leaves_room_when_as_much_as_the_reserve_is_free_beside_it)
     ck_assert_int_eq(reserve(), MIB);
     space_free(s);
 }
-END_TEST
 
 /* F7: to try for the reserve takes, for a moment, what a write needs then. */
-START_TEST(F7_write_that_fails_while_the_reserve_is_made_is_repeated)
+TEST(F7_write_that_fails_while_the_reserve_is_made_is_repeated)
 {
     struct space *s = space_new(suite_directory(), MIB);
 
@@ -246,23 +235,8 @@ START_TEST(F7_write_that_fails_while_the_reserve_is_made_is_repeated)
     ck_assert(!space_release_reserve(s, "trying")); /* nothing was in its way */
     space_free(s);
 }
-END_TEST
 
 int main(void)
 {
-    const TTest *const tests[] = {
-        reserve_is_released_once,
-        reserve_outlives_the_process_and_follows_the_option,
-        without_a_reserve_nothing_is_low,
-        F7_old_reserve_is_truncated_on_a_nearly_full_disk,
-        F7_old_reserve_that_cannot_grow_is_released,
-        reserve_is_no_more_than_an_eighth_of_the_disk,
-        F7_reserve_has_space_to_delete_all_keys,
-        F7_unwritten_changes_do_not_count_as_free_space,
-        F7_quota_that_is_used_up_is_found_at_the_start,
-        F7_quota_leaves_room_when_as_much_as_the_reserve_is_free_beside_it,
-        F7_write_that_fails_while_the_reserve_is_made_is_repeated,
-    };
-
-    return suite_run_with("space", tests, ARRAY_LENGTH(tests), setup, NULL);
+    return suite_run(setup, NULL);
 }

@@ -2,7 +2,6 @@
  * test_thread.c - a disk that refuses: what the core was given to store it
  * holds in memory already, so it must not be vouched for by anybody.
  */
-#include <check.h>
 #include <event2/event.h>
 #include <sqlite3.h>
 #include <stdio.h>
@@ -16,7 +15,6 @@
 #include "server/log/thread.h"
 #include "tests/raft/append.h"
 #include "tests/server/faulty_vfs.h"
-#include "tests/server/suite.h"
 #include "tests/suite.h"
 
 #define CLUSTER 77
@@ -268,7 +266,7 @@ static void refuse_each_call(const struct raft_message *m, raft_index last,
     ck_assert(check_disk(before, m->term, last));
 }
 
-START_TEST(B09_failed_append_is_never_acknowledged)
+TEST(B09_failed_append_is_never_acknowledged, .runs = ARRAY_LENGTH(refusals))
 {
     const struct raft_entry e = {.index = 2,
                                  .term = 2,
@@ -287,9 +285,8 @@ START_TEST(B09_failed_append_is_never_acknowledged)
 
     refuse_each_call(&m, 2, _i);
 }
-END_TEST
 
-START_TEST(A01_vote_that_was_not_stored_is_never_sent)
+TEST(A01_vote_that_was_not_stored_is_never_sent, .runs = ARRAY_LENGTH(refusals))
 {
     const struct raft_message m = {.type = RAFT_REQUEST_VOTE,
                                    .from = LEADER,
@@ -301,19 +298,8 @@ START_TEST(A01_vote_that_was_not_stored_is_never_sent)
 
     refuse_each_call(&m, 1, _i);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *s = suite_create("logthread");
-    TCase *tc = tcase_create("logthread");
-
-    tcase_add_checked_fixture(tc, NULL, suite_cleanup);
-    tcase_add_checked_fixture(tc, setup, NULL);
-    tcase_add_loop_test(tc, B09_failed_append_is_never_acknowledged, 0,
-                        (int)ARRAY_LENGTH(refusals));
-    tcase_add_loop_test(tc, A01_vote_that_was_not_stored_is_never_sent, 0,
-                        (int)ARRAY_LENGTH(refusals));
-    suite_add_tcase(s, tc);
-    return suite_main(s);
+    return suite_run(setup, NULL);
 }

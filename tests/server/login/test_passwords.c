@@ -7,7 +7,7 @@
 
 #include "proto/base/base.h"
 #include "server/login/passwords.h"
-#include "tests/server/suite.h"
+#include "tests/suite.h"
 
 static struct event_base *base;
 static struct passwords *passwords;
@@ -50,7 +50,7 @@ static void wait_for(int n)
     }
 }
 
-START_TEST(a_hash_belongs_to_one_password)
+TEST(a_hash_belongs_to_one_password)
 {
     char first[200];
 
@@ -68,10 +68,9 @@ START_TEST(a_hash_belongs_to_one_password)
     wait_for(4);
     ck_assert_str_ne(hash, first);
 }
-END_TEST
 
 /* Made by etcd 3.7.4. */
-START_TEST(hashes_of_etcd_are_accepted)
+TEST(hashes_of_etcd_are_accepted)
 {
     static const char of_etcd[] =
         "$2a$10$1MD9.vuAMCe/2058yqehp.DuWXZape.6PS1g5AdneLQNW8QnJNe9u";
@@ -80,9 +79,8 @@ START_TEST(hashes_of_etcd_are_accepted)
     wait_for(1);
     ck_assert_str_eq(hash, of_etcd);
 }
-END_TEST
 
-START_TEST(what_is_no_bcrypt_hash_has_no_password)
+TEST(what_is_no_bcrypt_hash_has_no_password)
 {
     static const char *const others[] = {"",           "*",    "$6$salt$x",
                                          "$y$j9T$x$y", "$2b$", "plain"};
@@ -96,7 +94,6 @@ START_TEST(what_is_no_bcrypt_hash_has_no_password)
     wait_for(n_done + 1);
     ck_assert_str_ne(hash, passwords_decoy(passwords));
 }
-END_TEST
 
 /* ---- many logins --------------------------------------------------------- */
 
@@ -149,7 +146,7 @@ static void try_passwords(size_t flood, int *places)
     }
 }
 
-START_TEST(a_login_does_not_wait_for_those_who_try_passwords)
+TEST(a_login_does_not_wait_for_those_who_try_passwords)
 {
     for (size_t flood = 0; flood < ARRAY_LENGTH(floods); flood++) {
         int places[N_TRIES], place, n_refused = 0;
@@ -166,9 +163,8 @@ START_TEST(a_login_does_not_wait_for_those_who_try_passwords)
         wait_for(41); /* the one that ran first, and those that waited */
     }
 }
-END_TEST
 
-START_TEST(a_permitted_request_comes_first)
+TEST(a_permitted_request_comes_first)
 {
     int places[3];
 
@@ -181,9 +177,8 @@ START_TEST(a_permitted_request_comes_first)
     ck_assert_int_eq(places[1], 3);
     ck_assert_int_eq(places[2], 4);
 }
-END_TEST
 
-START_TEST(a_cancelled_task_is_not_reported)
+TEST(a_cancelled_task_is_not_reported)
 {
     struct password_task *running = start("10.0.0.1:1", "x", NULL);
 
@@ -194,19 +189,8 @@ START_TEST(a_cancelled_task_is_not_reported)
     event_base_loop(base, EVLOOP_NONBLOCK);
     ck_assert_int_eq(n_done, 1);
 }
-END_TEST
 
 int main(void)
 {
-    const TTest *const tests[] = {
-        a_hash_belongs_to_one_password,
-        hashes_of_etcd_are_accepted,
-        what_is_no_bcrypt_hash_has_no_password,
-        a_login_does_not_wait_for_those_who_try_passwords,
-        a_permitted_request_comes_first,
-        a_cancelled_task_is_not_reported,
-    };
-
-    return suite_run_with("passwords", tests, sizeof(tests) / sizeof(tests[0]),
-                          setup, teardown);
+    return suite_run(setup, teardown);
 }

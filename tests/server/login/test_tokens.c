@@ -12,7 +12,7 @@
 #include "server/login/jwt.h"
 #include "server/login/tokens.h"
 #include "tests/server/state_machine.h"
-#include "tests/server/suite.h"
+#include "tests/suite.h"
 
 #define TTL_S 300
 #define CLUSTER 7
@@ -93,7 +93,7 @@ static enum status check(const char *token)
 
 /* ---- simple tokens ------------------------------------------------------- */
 
-START_TEST(a_token_names_its_user)
+TEST(a_token_names_its_user)
 {
     struct auth_subject who;
     char *token = log_in("u");
@@ -105,9 +105,8 @@ START_TEST(a_token_names_its_user)
     }
     free(token);
 }
-END_TEST
 
-START_TEST(a_changed_token_is_invalid)
+TEST(a_changed_token_is_invalid)
 {
     char *token = log_in("u");
 
@@ -127,9 +126,8 @@ START_TEST(a_changed_token_is_invalid)
     INVALID("a.b.c");
     free(token);
 }
-END_TEST
 
-START_TEST(every_member_of_the_cluster_accepts_it)
+TEST(every_member_of_the_cluster_accepts_it)
 {
     struct auth_subject who;
     struct tokens *other = open_tokens("simple");
@@ -146,9 +144,8 @@ START_TEST(every_member_of_the_cluster_accepts_it)
     tokens_free(foreign);
     free(token);
 }
-END_TEST
 
-START_TEST(an_expired_token_stays_expired_after_a_restart)
+TEST(an_expired_token_stays_expired_after_a_restart)
 {
     char *token = log_in("u");
 
@@ -164,9 +161,8 @@ START_TEST(an_expired_token_stays_expired_after_a_restart)
     VALID(token);
     free(token);
 }
-END_TEST
 
-START_TEST(a_login_during_a_long_partition_is_not_taken_for_a_new_one)
+TEST(a_login_during_a_long_partition_is_not_taken_for_a_new_one)
 {
     char *token = log_in("u");
 
@@ -176,9 +172,8 @@ START_TEST(a_login_during_a_long_partition_is_not_taken_for_a_new_one)
     INVALID(token);
     free(token);
 }
-END_TEST
 
-START_TEST(a_simple_token_does_not_depend_on_the_wall_clock)
+TEST(a_simple_token_does_not_depend_on_the_wall_clock)
 {
     char *used = log_in("u"), *unused = log_in("u");
 
@@ -191,9 +186,8 @@ START_TEST(a_simple_token_does_not_depend_on_the_wall_clock)
     free(used);
     free(unused);
 }
-END_TEST
 
-START_TEST(a_token_in_use_does_not_expire)
+TEST(a_token_in_use_does_not_expire)
 {
     char *token = log_in("u"), *unused = log_in(AUTH_ROOT);
 
@@ -208,9 +202,8 @@ START_TEST(a_token_in_use_does_not_expire)
     free(token);
     free(unused);
 }
-END_TEST
 
-START_TEST(a_new_token_is_valid_on_a_member_that_runs_for_long)
+TEST(a_new_token_is_valid_on_a_member_that_runs_for_long)
 {
     char *token;
 
@@ -220,7 +213,6 @@ START_TEST(a_new_token_is_valid_on_a_member_that_runs_for_long)
     VALID(token);
     free(token);
 }
-END_TEST
 
 static void change_password(const char *user)
 {
@@ -234,7 +226,7 @@ static void change_password(const char *user)
     ck_assert_int_eq(state_machine_auth(&m, &c), ST_OK);
 }
 
-START_TEST(new_credentials_end_a_token)
+TEST(new_credentials_end_a_token)
 {
     char *token = log_in("u"), *other = log_in(AUTH_ROOT);
 
@@ -250,9 +242,8 @@ START_TEST(new_credentials_end_a_token)
     free(token);
     free(other);
 }
-END_TEST
 
-START_TEST(a_member_that_lags_accepts_a_user_that_it_does_not_know_yet)
+TEST(a_member_that_lags_accepts_a_user_that_it_does_not_know_yet)
 {
     char *token = tokens_issue(
         tokens, auth(), (struct auth_subject){"new", auth_revision(auth()) + 1},
@@ -263,7 +254,6 @@ START_TEST(a_member_that_lags_accepts_a_user_that_it_does_not_know_yet)
     INVALID(token);
     free(token);
 }
-END_TEST
 
 /* ---- JSON Web Tokens ----------------------------------------------------- */
 
@@ -301,7 +291,7 @@ static void write_keys(EVP_PKEY *key, char *private_path, char *public_path)
     fclose(f);
 }
 
-START_TEST(jwt_needs_the_keys_of_its_method)
+TEST(jwt_needs_the_keys_of_its_method)
 {
     char private_path[300], public_path[300], option[1000];
     struct auth_subject who;
@@ -335,10 +325,9 @@ START_TEST(jwt_needs_the_keys_of_its_method)
         tokens_free(verifier);
     }
 }
-END_TEST
 
 /* Who has the public key could otherwise sign with it, as a secret. */
-START_TEST(the_method_in_a_token_is_not_trusted)
+TEST(the_method_in_a_token_is_not_trusted)
 {
     EVP_PKEY *key = generate(0);
     char private_path[300], public_path[300], pem[4000], *forged;
@@ -362,10 +351,9 @@ START_TEST(the_method_in_a_token_is_not_trusted)
     jwt_key_free(rsa);
     jwt_key_free(hmac);
 }
-END_TEST
 
 /* From another program: HS256 with the secret "secret", and more claims. */
-START_TEST(tokens_of_other_programs_are_read)
+TEST(tokens_of_other_programs_are_read)
 {
     static const char token[] = "eyJhbGciOiJIUzI1NiIsInR5cCI6IkpXVCJ9."
                                 "eyJ1c2VybmFtZSI6InUiLCJyZXZpc2lvbiI6NCwiZXhwIj"
@@ -382,9 +370,8 @@ START_TEST(tokens_of_other_programs_are_read)
     ck_assert_int_eq(claims.expires_s, 2000000000);
     jwt_key_free(k);
 }
-END_TEST
 
-START_TEST(invalid_options_are_refused)
+TEST(invalid_options_are_refused)
 {
     static const char *const options[] = {
         "",
@@ -408,27 +395,8 @@ START_TEST(invalid_options_are_refused)
         ck_assert_str_ne(error, "");
     }
 }
-END_TEST
 
 int main(void)
 {
-    const TTest *const tests[] = {
-        a_token_names_its_user,
-        a_changed_token_is_invalid,
-        every_member_of_the_cluster_accepts_it,
-        an_expired_token_stays_expired_after_a_restart,
-        a_login_during_a_long_partition_is_not_taken_for_a_new_one,
-        a_simple_token_does_not_depend_on_the_wall_clock,
-        a_token_in_use_does_not_expire,
-        a_new_token_is_valid_on_a_member_that_runs_for_long,
-        new_credentials_end_a_token,
-        a_member_that_lags_accepts_a_user_that_it_does_not_know_yet,
-        jwt_needs_the_keys_of_its_method,
-        the_method_in_a_token_is_not_trusted,
-        tokens_of_other_programs_are_read,
-        invalid_options_are_refused,
-    };
-
-    return suite_run_with("tokens", tests, ARRAY_LENGTH(tests), setup,
-                          teardown);
+    return suite_run(setup, teardown);
 }

@@ -69,7 +69,7 @@ static void check_catching_up(raft_id id, int64_t version)
     ck_assert_int_eq(three_nodes_put_at(w, id), ST_OK);
 }
 
-START_TEST(F8_follower_with_a_stalled_state_stops_acknowledging)
+TEST(F8_follower_with_a_stalled_state_stops_acknowledging)
 {
     raft_id follower = three_nodes_follower_of(leader);
 
@@ -78,10 +78,9 @@ START_TEST(F8_follower_with_a_stalled_state_stops_acknowledging)
     check_bounds(follower);
     check_catching_up(follower, PUTS);
 }
-END_TEST
 
 /* The followers commit without it, and their clients do not wait for it. */
-START_TEST(F8_leader_with_a_stalled_file_refuses_forwarded_writes)
+TEST(F8_leader_with_a_stalled_file_refuses_forwarded_writes, .runs = 2)
 {
     int64_t n_applied;
 
@@ -92,17 +91,8 @@ START_TEST(F8_leader_with_a_stalled_file_refuses_forwarded_writes)
     check_bounds(leader);
     check_catching_up(leader, n_applied);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *suite = suite_create("bounds");
-    TCase *tc = tcase_create("bounds");
-
-    tcase_add_checked_fixture(tc, setup, teardown);
-    tcase_add_test(tc, F8_follower_with_a_stalled_state_stops_acknowledging);
-    tcase_add_loop_test(
-        tc, F8_leader_with_a_stalled_file_refuses_forwarded_writes, 0, 2);
-    suite_add_tcase(suite, tc);
-    return suite_main(suite);
+    return suite_run(setup, teardown);
 }

@@ -2,8 +2,6 @@
  * Automatic compaction: the leader proposes it, history is kept as long as was
  * asked for at least, and neither elections nor restarts start it over.
  */
-#include <check.h>
-
 #include "tests/server/three_nodes.h"
 #include "tests/suite.h"
 
@@ -35,7 +33,7 @@ static void write_for(struct three_nodes *w, int64_t seconds)
     }
 }
 
-START_TEST(history_is_kept_for_the_time_that_was_asked_for)
+TEST(history_is_kept_for_the_time_that_was_asked_for)
 {
     struct three_nodes *w = start(KEEP_MS, 0);
 
@@ -49,7 +47,6 @@ START_TEST(history_is_kept_for_the_time_that_was_asked_for)
     ck_assert_int_le(compacted(w, 1), 102);
     three_nodes_free(w);
 }
-END_TEST
 
 static void set_frozen(struct three_nodes *w, bool is_frozen)
 {
@@ -70,7 +67,7 @@ static void set_frozen(struct three_nodes *w, bool is_frozen)
     arena_release(&x.arena);
 }
 
-START_TEST(compaction_waits_during_a_freeze)
+TEST(compaction_waits_during_a_freeze)
 {
     struct three_nodes *w = start(KEEP_MS, 0);
 
@@ -83,9 +80,8 @@ START_TEST(compaction_waits_during_a_freeze)
     ck_assert_int_eq(compacted(w, 1), 6);
     three_nodes_free(w);
 }
-END_TEST
 
-START_TEST(a_new_leader_goes_on_where_the_last_one_was)
+TEST(a_new_leader_goes_on_where_the_last_one_was)
 {
     struct three_nodes *w = start(KEEP_MS, 0);
     raft_id leader;
@@ -100,9 +96,8 @@ START_TEST(a_new_leader_goes_on_where_the_last_one_was)
     ck_assert_int_ge(compacted(w, 1), 10);
     three_nodes_free(w);
 }
-END_TEST
 
-START_TEST(I05_wall_clocks_do_not_change_what_is_kept)
+TEST(I05_wall_clocks_do_not_change_what_is_kept)
 {
     struct three_nodes *w = start(KEEP_MS, 0);
 
@@ -116,10 +111,9 @@ START_TEST(I05_wall_clocks_do_not_change_what_is_kept)
     ck_assert_int_ge(compacted(w, 1), 30);
     three_nodes_free(w);
 }
-END_TEST
 
 /* No process lives for half of the time to keep, and nothing is written. */
-START_TEST(revisions_age_across_restarts_but_not_while_all_are_down)
+TEST(revisions_age_across_restarts_but_not_while_all_are_down)
 {
     struct three_nodes *w = start(KEEP_MS, 0);
 
@@ -137,9 +131,8 @@ START_TEST(revisions_age_across_restarts_but_not_while_all_are_down)
     ck_assert_int_eq(compacted(w, 1), 6);
     three_nodes_free(w);
 }
-END_TEST
 
-START_TEST(a_number_of_revisions_is_kept)
+TEST(a_number_of_revisions_is_kept)
 {
     struct three_nodes *w = start(0, 50);
 
@@ -148,10 +141,9 @@ START_TEST(a_number_of_revisions_is_kept)
     ck_assert_int_le(compacted(w, 1), 253);
     three_nodes_free(w);
 }
-END_TEST
 
 /* Else each would be an entry for nothing. */
-START_TEST(an_idle_store_is_not_compacted_again)
+TEST(an_idle_store_is_not_compacted_again)
 {
     struct three_nodes *w = start(KEEP_MS, 0);
     raft_index last;
@@ -164,21 +156,8 @@ START_TEST(an_idle_store_is_not_compacted_again)
     ck_assert_uint_eq(raft_last_index(node_raft(w->members[0].node)), last);
     three_nodes_free(w);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *suite = suite_create("node_compact");
-    TCase *tc = tcase_create("node_compact");
-
-    tcase_add_test(tc, history_is_kept_for_the_time_that_was_asked_for);
-    tcase_add_test(tc, a_new_leader_goes_on_where_the_last_one_was);
-    tcase_add_test(tc, I05_wall_clocks_do_not_change_what_is_kept);
-    tcase_add_test(tc,
-                   revisions_age_across_restarts_but_not_while_all_are_down);
-    tcase_add_test(tc, a_number_of_revisions_is_kept);
-    tcase_add_test(tc, compaction_waits_during_a_freeze);
-    tcase_add_test(tc, an_idle_store_is_not_compacted_again);
-    suite_add_tcase(suite, tc);
-    return suite_main(suite);
+    return suite_run(NULL, NULL);
 }

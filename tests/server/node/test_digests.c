@@ -3,10 +3,9 @@
  */
 #include "server/node/digests.h"
 
-#include <check.h>
 #include <stdlib.h>
 
-#include "tests/server/suite.h"
+#include "tests/suite.h"
 
 static struct digests *d;
 static struct raft_server servers[] = {
@@ -34,7 +33,7 @@ static void apply_to(raft_index first, raft_index last)
     }
 }
 
-START_TEST(F11_who_differs_from_a_majority_has_diverged)
+TEST(F11_who_differs_from_a_majority_has_diverged)
 {
     apply_to(1, 10);
     digests_received(d, 2, 5, 105);
@@ -47,18 +46,16 @@ START_TEST(F11_who_differs_from_a_majority_has_diverged)
     digests_received(d, 3, 8, 2);
     ck_assert_int_eq(digests_compare(d, &three, &where), DIGEST_DIVERGED);
 }
-END_TEST
 
-START_TEST(F11_a_learner_does_not_count)
+TEST(F11_a_learner_does_not_count)
 {
     apply_to(1, 10);
     digests_received(d, 9, 5, 1);
     digests_received(d, 2, 5, 1);
     ck_assert_int_eq(digests_compare(d, &three, &where), DIGEST_DOUBTFUL);
 }
-END_TEST
 
-START_TEST(F11_what_others_have_applied_before_us_waits_for_us)
+TEST(F11_what_others_have_applied_before_us_waits_for_us)
 {
     apply_to(1, 10);
     digests_received(d, 2, 20, 1);
@@ -71,11 +68,10 @@ START_TEST(F11_what_others_have_applied_before_us_waits_for_us)
     ck_assert_int_eq(digests_compare(d, &three, &where), DIGEST_DIVERGED);
     ck_assert_uint_eq(where, 20);
 }
-END_TEST
 
 /* One after the other diverged and ended, while we lagged behind: each was
  * alone with its state, and by now both have ours. */
-START_TEST(F11_what_was_said_in_a_life_that_is_over_does_not_count)
+TEST(F11_what_was_said_in_a_life_that_is_over_does_not_count)
 {
     apply_to(1, 10);
     digests_received(d, 2, 15, 1);
@@ -84,9 +80,8 @@ START_TEST(F11_what_was_said_in_a_life_that_is_over_does_not_count)
     apply_to(11, 20);
     ck_assert_int_eq(digests_compare(d, &three, &where), DIGEST_DOUBTFUL);
 }
-END_TEST
 
-START_TEST(who_came_back_with_the_right_state_is_believed_again)
+TEST(who_came_back_with_the_right_state_is_believed_again)
 {
     apply_to(1, 10);
     digests_received(d, 2, 5, 1);
@@ -94,9 +89,8 @@ START_TEST(who_came_back_with_the_right_state_is_believed_again)
     digests_received(d, 3, 9, 1);
     ck_assert_int_eq(digests_compare(d, &three, &where), DIGEST_DOUBTFUL);
 }
-END_TEST
 
-START_TEST(entries_that_are_not_known_here_are_not_compared)
+TEST(entries_that_are_not_known_here_are_not_compared)
 {
     apply_to(1, 10);
     digests_applied(d, 50, 150); /* a snapshot */
@@ -111,10 +105,9 @@ START_TEST(entries_that_are_not_known_here_are_not_compared)
     digests_received(d, 3, 49000, 1);
     ck_assert_int_eq(digests_compare(d, &three, &where), DIGEST_DIVERGED);
 }
-END_TEST
 
 /* Each life of a member on a disk that does not last has an id of its own. */
-START_TEST(F11_members_are_compared_however_many_there_were)
+TEST(F11_members_are_compared_however_many_there_were)
 {
     apply_to(1, 10);
     for (raft_id gone = 100; gone < 1100; gone++) {
@@ -124,9 +117,8 @@ START_TEST(F11_members_are_compared_however_many_there_were)
     digests_received(d, 3, 6, 1);
     ck_assert_int_eq(digests_compare(d, &three, &where), DIGEST_DIVERGED);
 }
-END_TEST
 
-START_TEST(F11_ours_is_told_each_second_and_each_thousand_entries)
+TEST(F11_ours_is_told_each_second_and_each_thousand_entries)
 {
     raft_index index = 0;
     uint64_t digest = 0;
@@ -145,21 +137,8 @@ START_TEST(F11_ours_is_told_each_second_and_each_thousand_entries)
     ck_assert(digests_due(d, 9999, &index, &digest));
     ck_assert_uint_eq(index, 1003);
 }
-END_TEST
 
 int main(void)
 {
-    const TTest *const tests[] = {
-        F11_who_differs_from_a_majority_has_diverged,
-        F11_what_was_said_in_a_life_that_is_over_does_not_count,
-        F11_a_learner_does_not_count,
-        F11_what_others_have_applied_before_us_waits_for_us,
-        who_came_back_with_the_right_state_is_believed_again,
-        entries_that_are_not_known_here_are_not_compared,
-        F11_members_are_compared_however_many_there_were,
-        F11_ours_is_told_each_second_and_each_thousand_entries,
-    };
-
-    return suite_run_with("digest", tests, sizeof(tests) / sizeof(tests[0]),
-                          setup, teardown);
+    return suite_run(setup, teardown);
 }

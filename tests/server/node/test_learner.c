@@ -1,8 +1,6 @@
 /*
  * test_learner.c - two voters, and a learner with limits of its own (C8, F7).
  */
-#include <check.h>
-
 #include "server/node/internal.h"
 #include "tests/server/three_nodes.h"
 #include "tests/suite.h"
@@ -85,7 +83,7 @@ static enum status promote(void)
     return out.st;
 }
 
-START_TEST(F7_memory_quota_of_a_learner_refuses_no_write)
+TEST(F7_memory_quota_of_a_learner_refuses_no_write)
 {
     set_quota(learner, 1);
     ck_assert_int_eq(shortage(), NODE_LACKS_MEMORY);
@@ -97,9 +95,8 @@ START_TEST(F7_memory_quota_of_a_learner_refuses_no_write)
     three_nodes_pass_ms(w, 10000);
     ck_assert_int_eq(three_nodes_put_at(w, follower), ST_OK);
 }
-END_TEST
 
-START_TEST(F7_full_disk_of_a_learner_raises_no_alarm_at_other_members)
+TEST(F7_full_disk_of_a_learner_raises_no_alarm_at_other_members)
 {
     set_full(learner, true);
     ck_assert_int_eq(shortage(), NODE_LACKS_SPACE);
@@ -108,9 +105,8 @@ START_TEST(F7_full_disk_of_a_learner_raises_no_alarm_at_other_members)
     ck_assert(!node_member_is_full(node_of(follower), learner));
     ck_assert_int_eq(three_nodes_put_at(w, learner), ST_OK);
 }
-END_TEST
 
-START_TEST(F7_learner_that_is_as_full_as_the_voters_is_not_too_small)
+TEST(F7_learner_that_is_as_full_as_the_voters_is_not_too_small)
 {
     set_quota(learner, 2);
     set_quota(follower, 2);
@@ -122,9 +118,8 @@ START_TEST(F7_learner_that_is_as_full_as_the_voters_is_not_too_small)
     set_quota(learner, 1);
     ck_assert_int_eq(shortage(), NODE_LACKS_MEMORY);
 }
-END_TEST
 
-START_TEST(C8_learner_that_is_too_small_is_not_promoted)
+TEST(C8_learner_that_is_too_small_is_not_promoted)
 {
     set_quota(learner, 1);
     ck_assert_int_eq(promote(), ST_LEARNER_NOT_READY);
@@ -135,20 +130,8 @@ START_TEST(C8_learner_that_is_too_small_is_not_promoted)
     ck_assert_int_eq(promote(), ST_OK);
     ck_assert_uint_eq(node_memory(node_of(leader)).member, learner);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *s = suite_create("learner");
-    TCase *tc = tcase_create("learner");
-
-    tcase_add_checked_fixture(tc, set_up, tear_down);
-    tcase_add_test(tc, F7_memory_quota_of_a_learner_refuses_no_write);
-    tcase_add_test(tc,
-                   F7_full_disk_of_a_learner_raises_no_alarm_at_other_members);
-    tcase_add_test(tc,
-                   F7_learner_that_is_as_full_as_the_voters_is_not_too_small);
-    tcase_add_test(tc, C8_learner_that_is_too_small_is_not_promoted);
-    suite_add_tcase(s, tc);
-    return suite_main(s);
+    return suite_run(set_up, tear_down);
 }

@@ -1,7 +1,6 @@
 /*
  * test_lease.c - leases by the clock of the node that leads.
  */
-#include <check.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -27,7 +26,7 @@ static void cancel_the_other(struct node_lease_query *q, enum status st,
     node_lease_cancel(&pair->query[q->id == 2 ? 0 : 1]);
 }
 
-START_TEST(lease_query_that_times_out_may_cancel_others)
+TEST(lease_query_that_times_out_may_cancel_others)
 {
     struct three_nodes *w = three_nodes_new();
     struct pair_of_queries pair = {0};
@@ -43,12 +42,11 @@ START_TEST(lease_query_that_times_out_may_cancel_others)
     ck_assert_int_eq(pair.done, 1);
     three_nodes_free(w);
 }
-END_TEST
 
 /* As after an outage: ten thousand clients, each of which asked every half
  * second. To look through all for each answer takes far longer than an election
  * timeout, and this test's time. */
-START_TEST(a_hundred_thousand_lease_responses_cause_no_delay)
+TEST(a_hundred_thousand_lease_responses_cause_no_delay)
 {
     enum { N = 100000 };
     struct three_nodes *w = three_nodes_new();
@@ -66,9 +64,8 @@ START_TEST(a_hundred_thousand_lease_responses_cause_no_delay)
     three_nodes_free(w);
     free(all);
 }
-END_TEST
 
-START_TEST(lease_ends_after_its_ttl_and_not_before)
+TEST(lease_ends_after_its_ttl_and_not_before)
 {
     struct three_nodes *w = three_nodes_new();
     struct three_nodes_write grant;
@@ -99,7 +96,6 @@ START_TEST(lease_ends_after_its_ttl_and_not_before)
     arena_release(&grant.arena);
     three_nodes_free(w);
 }
-END_TEST
 
 static void propose_frozen(struct three_nodes *w, raft_id at,
                            struct three_nodes_write *out, bool is_frozen)
@@ -130,7 +126,7 @@ static void set_frozen(struct three_nodes *w, bool is_frozen)
 }
 
 /* In the second run all members restart meanwhile, as in a move from etcd. */
-START_TEST(lease_does_not_age_while_the_store_is_frozen)
+TEST(lease_does_not_age_while_the_store_is_frozen, .runs = 2)
 {
     struct three_nodes *w = three_nodes_new();
     struct three_nodes_write grant;
@@ -153,7 +149,6 @@ START_TEST(lease_does_not_age_while_the_store_is_frozen)
     arena_release(&grant.arena);
     three_nodes_free(w);
 }
-END_TEST
 
 static void set_disks_hang(struct three_nodes *w, bool hang)
 {
@@ -163,7 +158,7 @@ static void set_disks_hang(struct three_nodes *w, bool hang)
 }
 
 /* The leader proposes the expiry before it has applied the alarm. */
-START_TEST(expiry_that_follows_the_freeze_in_the_log_waits_for_its_end)
+TEST(expiry_that_follows_the_freeze_in_the_log_waits_for_its_end)
 {
     struct three_nodes *w = three_nodes_new();
     struct three_nodes_write grant, freeze;
@@ -188,10 +183,9 @@ START_TEST(expiry_that_follows_the_freeze_in_the_log_waits_for_its_end)
     arena_release(&freeze.arena);
     three_nodes_free(w);
 }
-END_TEST
 
 /* I1, I3: a deposed leader neither ends leases nor promises them. */
-START_TEST(I1_deposed_leader_cannot_revoke_or_renew_a_lease)
+TEST(I1_deposed_leader_cannot_revoke_or_renew_a_lease)
 {
     struct three_nodes *w = three_nodes_new();
     struct three_nodes_write grant;
@@ -225,10 +219,9 @@ START_TEST(I1_deposed_leader_cannot_revoke_or_renew_a_lease)
     arena_release(&grant.arena);
     three_nodes_free(w);
 }
-END_TEST
 
 /* I4: no client could renew a lease while there was no quorum. */
-START_TEST(I4_leases_get_a_new_ttl_after_an_election)
+TEST(I4_leases_get_a_new_ttl_after_an_election)
 {
     struct three_nodes *w = three_nodes_new();
     struct three_nodes_write grant;
@@ -254,14 +247,13 @@ START_TEST(I4_leases_get_a_new_ttl_after_an_election)
     arena_release(&grant.arena);
     three_nodes_free(w);
 }
-END_TEST
 
 /*
  * I4: no lease can be renewed until a new leader has committed an entry. Here
  * that takes longer than the TTL, and the tick comes before the round that
  * notices it.
  */
-START_TEST(I4_no_lease_expires_before_it_could_be_renewed)
+TEST(I4_no_lease_expires_before_it_could_be_renewed)
 {
     struct three_nodes *w = three_nodes_new();
     struct three_nodes_write grant;
@@ -299,7 +291,6 @@ START_TEST(I4_no_lease_expires_before_it_could_be_renewed)
     arena_release(&grant.arena);
     three_nodes_free(w);
 }
-END_TEST
 
 /* ---- remaining TTLs outlive their leader --------------------------------- */
 
@@ -318,7 +309,7 @@ static void depose_leader(struct three_nodes *w)
 }
 
 /* Nobody renews it. Each election may add its own time, and a grace. */
-START_TEST(I2_lease_expires_however_often_the_leader_changes)
+TEST(I2_lease_expires_however_often_the_leader_changes)
 {
     struct three_nodes *w = three_nodes_new();
     struct three_nodes_write grant;
@@ -340,9 +331,8 @@ START_TEST(I2_lease_expires_however_often_the_leader_changes)
     arena_release(&grant.arena);
     three_nodes_free(w);
 }
-END_TEST
 
-START_TEST(I2_remaining_ttl_survives_a_restart_of_all_members)
+TEST(I2_remaining_ttl_survives_a_restart_of_all_members)
 {
     struct three_nodes *w = three_nodes_new();
     struct three_nodes_write grant;
@@ -361,11 +351,10 @@ START_TEST(I2_remaining_ttl_survives_a_restart_of_all_members)
     arena_release(&grant.arena);
     three_nodes_free(w);
 }
-END_TEST
 
 /* The log says that the lease ends soon. A keepalive that was answered counts
  * for the next leader, too. */
-START_TEST(I2_I3_keepalive_of_a_recorded_lease_outlives_the_leader)
+TEST(I2_I3_keepalive_of_a_recorded_lease_outlives_the_leader)
 {
     struct three_nodes *w = three_nodes_new();
     struct three_nodes_write grant;
@@ -395,14 +384,13 @@ START_TEST(I2_I3_keepalive_of_a_recorded_lease_outlives_the_leader)
     arena_release(&grant.arena);
     three_nodes_free(w);
 }
-END_TEST
 
 static void start_revoke(struct three_nodes *w, raft_id at,
                          struct three_nodes_write *out, int64_t id);
 
 /* A follower that has applied neither the revoke nor the second grant must not
  * grant a lock to a key of the first lease. */
-START_TEST(I7_renewal_shows_that_the_lease_was_granted_again)
+TEST(I7_renewal_shows_that_the_lease_was_granted_again)
 {
     struct three_nodes *w = three_nodes_new();
     struct three_nodes_write grant, revoke, again;
@@ -434,11 +422,10 @@ START_TEST(I7_renewal_shows_that_the_lease_was_granted_again)
     arena_release(&again.arena);
     three_nodes_free(w);
 }
-END_TEST
 
 /* Nothing is committed while a lease of 5 seconds is revoked, and granted again
  * for a minute. The leader could record the end of the old one then. */
-START_TEST(I2_end_of_a_lease_is_not_recorded_for_the_next_one)
+TEST(I2_end_of_a_lease_is_not_recorded_for_the_next_one)
 {
     struct three_nodes *w = three_nodes_new();
     struct three_nodes_write grant, revoke, again;
@@ -466,14 +453,13 @@ START_TEST(I2_end_of_a_lease_is_not_recorded_for_the_next_one)
     arena_release(&again.arena);
     three_nodes_free(w);
 }
-END_TEST
 
 /*
  * The followers' disks hang while a lease expires. Its owner grants the same id
  * again, after the entry that revokes it. No later revoke of the old lease may
  * end the new one.
  */
-START_TEST(lease_granted_again_outlives_the_expiry_of_the_old_one)
+TEST(lease_granted_again_outlives_the_expiry_of_the_old_one)
 {
     struct three_nodes *w = three_nodes_new();
     struct three_nodes_write grant, again;
@@ -503,10 +489,9 @@ START_TEST(lease_granted_again_outlives_the_expiry_of_the_old_one)
     arena_release(&again.arena);
     three_nodes_free(w);
 }
-END_TEST
 
 /* At each tick the log has a grant of its id that is not applied yet. */
-START_TEST(I10_refused_grants_do_not_keep_a_lease_alive)
+TEST(I10_refused_grants_do_not_keep_a_lease_alive)
 {
     struct three_nodes *w = three_nodes_new();
     struct three_nodes_write grant;
@@ -530,11 +515,10 @@ START_TEST(I10_refused_grants_do_not_keep_a_lease_alive)
     arena_release(&grant.arena);
     three_nodes_free(w);
 }
-END_TEST
 
 /* Nothing is committed while the lease is revoked, granted again, and the old
  * one's TTL ends. */
-START_TEST(expiry_of_a_lease_does_not_end_the_next_one)
+TEST(expiry_of_a_lease_does_not_end_the_next_one)
 {
     struct three_nodes *w = three_nodes_new();
     struct three_nodes_write grant, revoke, again;
@@ -573,7 +557,6 @@ START_TEST(expiry_of_a_lease_does_not_end_the_next_one)
     arena_release(&again.arena);
     three_nodes_free(w);
 }
-END_TEST
 
 /* ---- leases with many keys ----------------------------------------------- */
 
@@ -639,7 +622,7 @@ static size_t keys_at(const struct three_nodes *w, raft_id at)
     return kv_count(applier_kv(w->members[at - 1].applier));
 }
 
-START_TEST(LEA8_a_revoke_returns_when_the_last_of_many_keys_is_gone)
+TEST(LEA8_a_revoke_returns_when_the_last_of_many_keys_is_gone)
 {
     struct three_nodes *w = three_nodes_with_large_lease(7);
     raft_id asker = three_nodes_follower_of(three_nodes_leader_of(w, 1));
@@ -659,7 +642,6 @@ START_TEST(LEA8_a_revoke_returns_when_the_last_of_many_keys_is_gone)
     arena_release(&other.arena);
     three_nodes_free(w);
 }
-END_TEST
 
 static bool is_settled(const struct three_nodes *w, raft_id at)
 {
@@ -673,7 +655,7 @@ static void pass_round(struct three_nodes *w)
     (void)three_nodes_step(w);
 }
 
-START_TEST(LEA8_a_revoke_in_progress_survives_a_change_of_the_leader)
+TEST(LEA8_a_revoke_in_progress_survives_a_change_of_the_leader)
 {
     struct three_nodes *w = three_nodes_with_large_lease(7);
     raft_id leader = three_nodes_leader_of(w, 1),
@@ -695,10 +677,9 @@ START_TEST(LEA8_a_revoke_in_progress_survives_a_change_of_the_leader)
     arena_release(&revoke.arena);
     three_nodes_free(w);
 }
-END_TEST
 
 /* With _i the keepalives come so late that the end of the lease is recorded. */
-START_TEST(keepalives_are_served_while_a_long_entry_is_applied)
+TEST(keepalives_are_served_while_a_long_entry_is_applied, .runs = 2)
 {
     struct three_nodes *w = three_nodes_with_large_lease(7);
     raft_id leader = three_nodes_leader_of(w, 1),
@@ -734,10 +715,9 @@ START_TEST(keepalives_are_served_while_a_long_entry_is_applied)
     arena_release(&revoke.arena);
     three_nodes_free(w);
 }
-END_TEST
 
 /* A faster member may have responded to them already. */
-START_TEST(keepalive_waits_for_a_committed_grant_or_revoke_of_its_lease)
+TEST(keepalive_waits_for_a_committed_grant_or_revoke_of_its_lease)
 {
     struct three_nodes *w = three_nodes_with_large_lease(7);
     raft_id leader = three_nodes_leader_of(w, 1),
@@ -770,9 +750,8 @@ START_TEST(keepalive_waits_for_a_committed_grant_or_revoke_of_its_lease)
     }
     three_nodes_free(w);
 }
-END_TEST
 
-START_TEST(a_lease_with_many_keys_expires)
+TEST(a_lease_with_many_keys_expires)
 {
     struct three_nodes *w = three_nodes_with_large_lease(7);
 
@@ -784,39 +763,8 @@ START_TEST(a_lease_with_many_keys_expires)
     }
     three_nodes_free(w);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *s = suite_create("nodelease");
-    TCase *tc = tcase_create("nodelease");
-
-    tcase_add_test(tc, lease_query_that_times_out_may_cancel_others);
-    tcase_add_test(tc, a_hundred_thousand_lease_responses_cause_no_delay);
-    tcase_add_test(tc, lease_ends_after_its_ttl_and_not_before);
-    tcase_add_loop_test(tc, lease_does_not_age_while_the_store_is_frozen, 0, 2);
-    tcase_add_test(tc,
-                   expiry_that_follows_the_freeze_in_the_log_waits_for_its_end);
-    tcase_add_test(tc, I1_deposed_leader_cannot_revoke_or_renew_a_lease);
-    tcase_add_test(tc, I4_leases_get_a_new_ttl_after_an_election);
-    tcase_add_test(tc, I4_no_lease_expires_before_it_could_be_renewed);
-    tcase_add_test(tc, I2_lease_expires_however_often_the_leader_changes);
-    tcase_add_test(tc, I2_remaining_ttl_survives_a_restart_of_all_members);
-    tcase_add_test(tc, I2_I3_keepalive_of_a_recorded_lease_outlives_the_leader);
-    tcase_add_test(tc, I2_end_of_a_lease_is_not_recorded_for_the_next_one);
-    tcase_add_test(tc, I7_renewal_shows_that_the_lease_was_granted_again);
-    tcase_add_test(tc, I10_refused_grants_do_not_keep_a_lease_alive);
-    tcase_add_test(tc, lease_granted_again_outlives_the_expiry_of_the_old_one);
-    tcase_add_test(tc, expiry_of_a_lease_does_not_end_the_next_one);
-    tcase_add_test(tc,
-                   LEA8_a_revoke_returns_when_the_last_of_many_keys_is_gone);
-    tcase_add_test(tc,
-                   LEA8_a_revoke_in_progress_survives_a_change_of_the_leader);
-    tcase_add_loop_test(tc, keepalives_are_served_while_a_long_entry_is_applied,
-                        0, 2);
-    tcase_add_test(
-        tc, keepalive_waits_for_a_committed_grant_or_revoke_of_its_lease);
-    tcase_add_test(tc, a_lease_with_many_keys_expires);
-    suite_add_tcase(s, tc);
-    return suite_main(s);
+    return suite_run(NULL, NULL);
 }

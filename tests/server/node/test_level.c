@@ -1,8 +1,6 @@
 /*
  * test_level.c - nodes of two releases (J9).
  */
-#include <check.h>
-
 #include "tests/next_release.h"
 #include "tests/server/three_nodes.h"
 #include "tests/suite.h"
@@ -59,7 +57,7 @@ static enum status use_new_feature(raft_id at)
     return out.st;
 }
 
-START_TEST(J9_new_feature_is_refused_while_a_member_is_old)
+TEST(J9_new_feature_is_refused_while_a_member_is_old)
 {
     restart(other, false);
     ck_assert_int_eq(use_new_feature(leader), ST_NOT_UPGRADED);
@@ -70,9 +68,8 @@ START_TEST(J9_new_feature_is_refused_while_a_member_is_old)
     ck_assert_int_eq(use_new_feature(follower), ST_OK);
     ck_assert_uint_eq(applier_level(applier_of(other)), next_release.level);
 }
-END_TEST
 
-START_TEST(J9_only_the_first_use_needs_all_members)
+TEST(J9_only_the_first_use_needs_all_members)
 {
     three_nodes_isolate(w, other, true);
     ck_assert_int_eq(use_new_feature(leader), ST_NOT_UPGRADED);
@@ -81,9 +78,8 @@ START_TEST(J9_only_the_first_use_needs_all_members)
     three_nodes_isolate(w, other, true);
     ck_assert_int_eq(use_new_feature(follower), ST_OK);
 }
-END_TEST
 
-START_TEST(J9_old_or_unreachable_learner_does_not_refuse_a_new_feature)
+TEST(J9_old_or_unreachable_learner_does_not_refuse_a_new_feature)
 {
     three_nodes_make_learner(w, other);
     restart(other, false);
@@ -93,9 +89,8 @@ START_TEST(J9_old_or_unreachable_learner_does_not_refuse_a_new_feature)
     three_nodes_pass_ms(w, 500);
     ck_assert(node_is_too_old(w->members[other - 1].node));
 }
-END_TEST
 
-START_TEST(J9_member_that_was_rolled_back_stops_before_the_new_entry)
+TEST(J9_member_that_was_rolled_back_stops_before_the_new_entry)
 {
     raft_index before = applier_index(applier_of(leader));
     const struct raft_entry *e;
@@ -117,11 +112,10 @@ START_TEST(J9_member_that_was_rolled_back_stops_before_the_new_entry)
     ck_assert_uint_eq(applier_digest(applier_of(other)),
                       applier_digest(applier_of(leader)));
 }
-END_TEST
 
 /* A later version may know the field. If it is invalid there, that version
  * would refuse a command that this one has applied. */
-START_TEST(J9_unknown_field_of_a_client_does_not_reach_the_log)
+TEST(J9_unknown_field_of_a_client_does_not_reach_the_log)
 {
     /* One operation, which puts the key "k". Each of the three messages ends
      * with the field 15. */
@@ -152,21 +146,8 @@ START_TEST(J9_unknown_field_of_a_client_does_not_reach_the_log)
                       0);
     arena_release(&out.arena);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *s = suite_create("level");
-    TCase *tc = tcase_create("level");
-
-    tcase_add_checked_fixture(tc, set_up, tear_down);
-    tcase_add_test(tc, J9_new_feature_is_refused_while_a_member_is_old);
-    tcase_add_test(tc, J9_only_the_first_use_needs_all_members);
-    tcase_add_test(tc,
-                   J9_member_that_was_rolled_back_stops_before_the_new_entry);
-    tcase_add_test(tc,
-                   J9_old_or_unreachable_learner_does_not_refuse_a_new_feature);
-    tcase_add_test(tc, J9_unknown_field_of_a_client_does_not_reach_the_log);
-    suite_add_tcase(s, tc);
-    return suite_main(s);
+    return suite_run(set_up, tear_down);
 }

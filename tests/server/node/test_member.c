@@ -1,8 +1,6 @@
 /*
  * test_member.c - a leader takes changes of the members, one at a time.
  */
-#include <check.h>
-
 #include "tests/server/three_nodes.h"
 #include "tests/suite.h"
 
@@ -34,7 +32,7 @@ static void start_move(struct three_nodes *w, raft_id at,
 
 /* The change was appended at a leader that lost its leadership, and then
  * truncated. */
-START_TEST(lost_member_change_does_not_delay_the_next_one)
+TEST(lost_member_change_does_not_delay_the_next_one)
 {
     struct three_nodes *w = three_nodes_new();
     struct three_nodes_write puts[5], lost, next;
@@ -70,11 +68,10 @@ START_TEST(lost_member_change_does_not_delay_the_next_one)
     arena_release(&next.arena);
     three_nodes_free(w);
 }
-END_TEST
 
 /* Right after an election, the members whose votes were not needed have not
  * responded yet. */
-START_TEST(new_leader_waits_for_members_before_it_checks_a_change)
+TEST(new_leader_waits_for_members_before_it_checks_a_change)
 {
     Pawl__Command__V1__MemberChange change =
         PAWL__COMMAND__V1__MEMBER_CHANGE__INIT;
@@ -96,11 +93,10 @@ START_TEST(new_leader_waits_for_members_before_it_checks_a_change)
     arena_release(&removal.arena);
     three_nodes_free(w);
 }
-END_TEST
 
 /* A server without data has the member's address, and requests to replace
  * it. */
-START_TEST(member_that_has_not_responded_yet_is_not_replaced)
+TEST(member_that_has_not_responded_yet_is_not_replaced)
 {
     char url[] = "http://127.0.0.1:9", *urls[] = {url};
     Pawl__Command__V1__MemberChange change =
@@ -124,9 +120,8 @@ START_TEST(member_that_has_not_responded_yet_is_not_replaced)
     arena_release(&replacement.arena);
     three_nodes_free(w);
 }
-END_TEST
 
-START_TEST(follower_returns_the_leaders_reason_to_refuse_a_change)
+TEST(follower_returns_the_leaders_reason_to_refuse_a_change)
 {
     Pawl__Command__V1__MemberChange change =
         PAWL__COMMAND__V1__MEMBER_CHANGE__INIT;
@@ -144,11 +139,10 @@ START_TEST(follower_returns_the_leaders_reason_to_refuse_a_change)
     arena_release(&removal.arena);
     three_nodes_free(w);
 }
-END_TEST
 
 /* A member that joins reads the whole log. It must not connect to former
  * members, or log them. */
-START_TEST(C11_member_that_was_down_reports_only_the_newest_member_list)
+TEST(C11_member_that_was_down_reports_only_the_newest_member_list)
 {
     static const char *const urls[] = {
         "http://127.0.0.1:2", "http://127.0.0.1:3", "http://127.0.0.1:4"};
@@ -180,19 +174,8 @@ START_TEST(C11_member_that_was_down_reports_only_the_newest_member_list)
     ck_assert_uint_eq(away->lists, lists + 1);
     three_nodes_free(w);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *s = suite_create("nodemember");
-    TCase *tc = tcase_create("nodemember");
-
-    tcase_add_test(tc, lost_member_change_does_not_delay_the_next_one);
-    tcase_add_test(tc, new_leader_waits_for_members_before_it_checks_a_change);
-    tcase_add_test(tc, member_that_has_not_responded_yet_is_not_replaced);
-    tcase_add_test(tc, follower_returns_the_leaders_reason_to_refuse_a_change);
-    tcase_add_test(
-        tc, C11_member_that_was_down_reports_only_the_newest_member_list);
-    suite_add_tcase(s, tc);
-    return suite_main(s);
+    return suite_run(NULL, NULL);
 }

@@ -3,7 +3,6 @@
  * requests that are cancelled or time out.
  *
  */
-#include <check.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -11,7 +10,7 @@
 #include "tests/server/three_nodes.h"
 #include "tests/suite.h"
 
-START_TEST(any_member_takes_writes_and_reads)
+TEST(any_member_takes_writes_and_reads)
 {
     struct three_nodes *w = three_nodes_new();
     struct three_nodes_write put[THREE_NODES];
@@ -35,7 +34,6 @@ START_TEST(any_member_takes_writes_and_reads)
     }
     three_nodes_free(w);
 }
-END_TEST
 
 static void count_changes(void *context, const struct kv_change *changes,
                           size_t n)
@@ -44,7 +42,7 @@ static void count_changes(void *context, const struct kv_change *changes,
     *(size_t *)context += n;
 }
 
-START_TEST(each_listener_sees_a_change_until_it_stops_listening)
+TEST(each_listener_sees_a_change_until_it_stops_listening)
 {
     struct three_nodes *w = three_nodes_new();
     struct node *n = w->members[0].node;
@@ -62,11 +60,10 @@ START_TEST(each_listener_sees_a_change_until_it_stops_listening)
     ck_assert_uint_eq(second, 2);
     three_nodes_free(w);
 }
-END_TEST
 
 /* Only the leader has the entry. It is disconnected, and another member becomes
  * leader. */
-START_TEST(B15_write_lost_with_its_leader_is_repeated_once)
+TEST(B15_write_lost_with_its_leader_is_repeated_once, .runs = 2)
 {
     struct three_nodes *w = three_nodes_new();
     struct three_nodes_write put;
@@ -103,7 +100,6 @@ START_TEST(B15_write_lost_with_its_leader_is_repeated_once)
     arena_release(&put.arena);
     three_nodes_free(w);
 }
-END_TEST
 
 struct chain {
     struct three_nodes_write write; /* first: three_nodes_write_done() has it */
@@ -130,7 +126,7 @@ static void chain_done(struct node_proposal *p, enum status st,
  * Each is one entry: those that set out in a term whose first entry is still
  * to be applied as well, and those that a callback proposes.
  */
-START_TEST(B11_each_write_is_one_entry)
+TEST(B11_each_write_is_one_entry)
 {
     struct three_nodes *w = three_nodes_new();
     struct chain chains[THREE_NODES];
@@ -164,10 +160,9 @@ START_TEST(B11_each_write_is_one_entry)
     }
     three_nodes_free(w);
 }
-END_TEST
 
 /* An answer to the first sending comes when the second is on its way. */
-START_TEST(B15_late_rejection_does_not_repeat_a_write)
+TEST(B15_late_rejection_does_not_repeat_a_write, .runs = 2)
 {
     static const Pawl__Peer__V1__ForwardStatus statuses[] = {
         PAWL__PEER__V1__FORWARD_STATUS__FORWARD_NOT_LEADER,
@@ -203,11 +198,10 @@ START_TEST(B15_late_rejection_does_not_repeat_a_write)
     arena_release(&put.arena);
     three_nodes_free(w);
 }
-END_TEST
 
 /* The leader may send a response for an earlier process of this member on a new
  * stream. */
-START_TEST(request_numbers_are_not_those_of_an_earlier_start)
+TEST(request_numbers_are_not_those_of_an_earlier_start)
 {
     struct three_nodes *a = three_nodes_new(), *b;
     struct three_nodes_write first, second;
@@ -227,11 +221,10 @@ START_TEST(request_numbers_are_not_those_of_an_earlier_start)
     arena_release(&first.arena);
     arena_release(&second.arena);
 }
-END_TEST
 
 /* The leader committed the write and died before the member learned of it: it
  * is applied once. */
-START_TEST(write_that_the_dead_leader_committed_is_not_repeated)
+TEST(write_that_the_dead_leader_committed_is_not_repeated)
 {
     struct three_nodes *w = three_nodes_new();
     struct three_nodes_write put;
@@ -257,9 +250,8 @@ START_TEST(write_that_the_dead_leader_committed_is_not_repeated)
     arena_release(&put.arena);
     three_nodes_free(w);
 }
-END_TEST
 
-START_TEST(minority_rejects_writes_and_reads)
+TEST(minority_rejects_writes_and_reads)
 {
     struct three_nodes *w = three_nodes_new();
     struct three_nodes_write put;
@@ -287,10 +279,9 @@ START_TEST(minority_rejects_writes_and_reads)
     arena_release(&put.arena);
     three_nodes_free(w);
 }
-END_TEST
 
 /* What certainly was not applied says so while the caller still listens. */
-START_TEST(unsent_write_ends_before_the_client_timeout)
+TEST(unsent_write_ends_before_the_client_timeout)
 {
     struct three_nodes *w = three_nodes_new();
     struct three_nodes_write put;
@@ -310,10 +301,10 @@ START_TEST(unsent_write_ends_before_the_client_timeout)
     arena_release(&put.arena);
     three_nodes_free(w);
 }
-END_TEST
 
 /* A follower does not forward it either: the message could end the stream. */
-START_TEST(write_above_the_size_of_an_entry_is_refused)
+TEST(write_above_the_size_of_an_entry_is_refused, .first = 1,
+     .runs = THREE_NODES)
 {
     struct three_nodes *w = three_nodes_new();
     char *value = mem_alloc(RAFT_ENTRY_BYTES_MAX + 1, 1);
@@ -331,10 +322,9 @@ START_TEST(write_above_the_size_of_an_entry_is_refused)
     free(value);
     three_nodes_free(w);
 }
-END_TEST
 
 /* Its caller has so little time that it should have given up already. */
-START_TEST(write_that_arrives_with_a_tick_is_proposed)
+TEST(write_that_arrives_with_a_tick_is_proposed)
 {
     struct three_nodes *w = three_nodes_new();
     struct three_nodes_write put;
@@ -351,10 +341,9 @@ START_TEST(write_that_arrives_with_a_tick_is_proposed)
     arena_release(&put.arena);
     three_nodes_free(w);
 }
-END_TEST
 
 /* The leader has the write in its log, so it may still be applied. */
-START_TEST(write_in_progress_does_not_end_early)
+TEST(write_in_progress_does_not_end_early)
 {
     struct three_nodes *w = three_nodes_new();
     struct three_nodes_write put;
@@ -373,9 +362,8 @@ START_TEST(write_in_progress_does_not_end_early)
     arena_release(&put.arena);
     three_nodes_free(w);
 }
-END_TEST
 
-START_TEST(cancelled_requests_are_not_completed)
+TEST(cancelled_requests_are_not_completed)
 {
     struct three_nodes *w = three_nodes_new();
     struct three_nodes_write put;
@@ -391,11 +379,10 @@ START_TEST(cancelled_requests_are_not_completed)
     arena_release(&put.arena);
     three_nodes_free(w);
 }
-END_TEST
 
 /* The leader stays, so no newer term ever tells that it is lost (I7: it may be
  * what removes a waiter from a lock's queue). */
-START_TEST(I7_lost_write_without_a_deadline_is_completed)
+TEST(I7_lost_write_without_a_deadline_is_completed)
 {
     struct three_nodes *w = three_nodes_new();
     raft_id leader, asker;
@@ -417,10 +404,9 @@ START_TEST(I7_lost_write_without_a_deadline_is_completed)
     arena_release(&put.arena);
     three_nodes_free(w);
 }
-END_TEST
 
 /* And one that a leader has no room for is tried again. */
-START_TEST(I7_rejected_write_without_a_deadline_is_repeated)
+TEST(I7_rejected_write_without_a_deadline_is_repeated)
 {
     Pawl__Peer__V1__ForwardResult busy = PAWL__PEER__V1__FORWARD_RESULT__INIT;
     struct three_nodes *w = three_nodes_new();
@@ -445,10 +431,9 @@ START_TEST(I7_rejected_write_without_a_deadline_is_repeated)
     arena_release(&put.arena);
     three_nodes_free(w);
 }
-END_TEST
 
 /* It may have a million entries to apply, and must answer heartbeats. */
-START_TEST(member_that_catches_up_applies_a_limited_number_per_turn)
+TEST(member_that_catches_up_applies_a_limited_number_per_turn)
 {
     enum { ENTRIES = 10000 };
     struct three_nodes *w = three_nodes_new();
@@ -481,7 +466,6 @@ START_TEST(member_that_catches_up_applies_a_limited_number_per_turn)
     ck_assert_uint_ge(turns, 3);
     three_nodes_free(w);
 }
-END_TEST
 
 static uint64_t lag_ms(const struct three_nodes *w, raft_id leader, raft_id id)
 {
@@ -496,7 +480,7 @@ static uint64_t lag_ms(const struct three_nodes *w, raft_id leader, raft_id id)
     }
 }
 
-START_TEST(leader_knows_for_how_long_a_member_has_lacked_entries)
+TEST(leader_knows_for_how_long_a_member_has_lacked_entries)
 {
     struct three_nodes *w = three_nodes_new();
     raft_id leader, behind;
@@ -517,9 +501,8 @@ START_TEST(leader_knows_for_how_long_a_member_has_lacked_entries)
                       0);
     three_nodes_free(w);
 }
-END_TEST
 
-START_TEST(puts_that_keep_a_large_value_wait_for_state_db)
+TEST(puts_that_keep_a_large_value_wait_for_state_db)
 {
     enum { PUTS = 280, MIB = 1 << 20 };
     static uint8_t value[MIB];
@@ -544,9 +527,8 @@ START_TEST(puts_that_keep_a_large_value_wait_for_state_db)
     }
     one_node_teardown();
 }
-END_TEST
 
-START_TEST(bulk_copies_wait_for_state_db_and_other_writes_do_not)
+TEST(bulk_copies_wait_for_state_db_and_other_writes_do_not)
 {
     enum { PUTS = 50, MIB = 1 << 20 };
     static char value[MIB];
@@ -583,10 +565,9 @@ START_TEST(bulk_copies_wait_for_state_db_and_other_writes_do_not)
     }
     three_nodes_free(w);
 }
-END_TEST
 
 /* Each write costs several pages, however little it changes. */
-START_TEST(few_changes_are_written_to_state_db_every_two_seconds)
+TEST(few_changes_are_written_to_state_db_every_two_seconds)
 {
     struct three_nodes *w = three_nodes_new();
     raft_index persisted;
@@ -604,36 +585,8 @@ START_TEST(few_changes_are_written_to_state_db_every_two_seconds)
     ck_assert_int_le(n_writes, 6);
     three_nodes_free(w);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *s = suite_create("node");
-    TCase *tc = tcase_create("node");
-
-    tcase_add_test(tc, any_member_takes_writes_and_reads);
-    tcase_add_test(tc, each_listener_sees_a_change_until_it_stops_listening);
-    tcase_add_loop_test(tc, B15_write_lost_with_its_leader_is_repeated_once, 0,
-                        2);
-    tcase_add_test(tc, B11_each_write_is_one_entry);
-    tcase_add_loop_test(tc, B15_late_rejection_does_not_repeat_a_write, 0, 2);
-    tcase_add_test(tc, request_numbers_are_not_those_of_an_earlier_start);
-    tcase_add_test(tc, write_that_the_dead_leader_committed_is_not_repeated);
-    tcase_add_test(tc, minority_rejects_writes_and_reads);
-    tcase_add_test(tc, unsent_write_ends_before_the_client_timeout);
-    tcase_add_loop_test(tc, write_above_the_size_of_an_entry_is_refused, 1,
-                        THREE_NODES + 1);
-    tcase_add_test(tc, write_that_arrives_with_a_tick_is_proposed);
-    tcase_add_test(tc, write_in_progress_does_not_end_early);
-    tcase_add_test(tc, cancelled_requests_are_not_completed);
-    tcase_add_test(tc, I7_lost_write_without_a_deadline_is_completed);
-    tcase_add_test(tc, I7_rejected_write_without_a_deadline_is_repeated);
-    tcase_add_test(tc,
-                   member_that_catches_up_applies_a_limited_number_per_turn);
-    tcase_add_test(tc, few_changes_are_written_to_state_db_every_two_seconds);
-    tcase_add_test(tc, leader_knows_for_how_long_a_member_has_lacked_entries);
-    tcase_add_test(tc, puts_that_keep_a_large_value_wait_for_state_db);
-    tcase_add_test(tc, bulk_copies_wait_for_state_db_and_other_writes_do_not);
-    suite_add_tcase(s, tc);
-    return suite_main(s);
+    return suite_run(NULL, NULL);
 }

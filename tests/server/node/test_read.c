@@ -1,14 +1,12 @@
 /*
  * test_read.c - linearizable reads at a node: by asking, and from a lease.
  */
-#include <check.h>
-
 #include "server/peers/wire.h"
 #include "server/state/lock.h"
 #include "tests/server/three_nodes.h"
 #include "tests/suite.h"
 
-START_TEST(E5_follower_reads_wait_for_the_leader_s_index)
+TEST(E5_follower_reads_wait_for_the_leader_s_index)
 {
     struct three_nodes *w = three_nodes_new();
     struct three_nodes_write put;
@@ -34,7 +32,6 @@ START_TEST(E5_follower_reads_wait_for_the_leader_s_index)
     arena_release(&put.arena);
     three_nodes_free(w);
 }
-END_TEST
 
 /* The number that the first question for a read index on its way has. */
 static uint64_t question_under_way(const struct three_nodes *w)
@@ -60,7 +57,7 @@ static uint64_t question_under_way(const struct three_nodes *w)
 }
 
 /* The answer to a question that was given up comes when others are asked. */
-START_TEST(E2_late_response_confirms_no_later_read)
+TEST(E2_late_response_confirms_no_later_read)
 {
     struct three_nodes *w = three_nodes_new();
     struct raft_message late = {.type = RAFT_READ_INDEX_RESPONSE};
@@ -99,10 +96,9 @@ START_TEST(E2_late_response_confirms_no_later_read)
     arena_release(&put.arena);
     three_nodes_free(w);
 }
-END_TEST
 
 /* Between continents it always comes when others were asked already. */
-START_TEST(slow_response_confirms_its_read)
+TEST(slow_response_confirms_its_read)
 {
     struct three_nodes *w = three_nodes_new();
     struct raft_message slow = {.type = RAFT_READ_INDEX_RESPONSE};
@@ -128,11 +124,10 @@ START_TEST(slow_response_confirms_its_read)
     ck_assert_int_eq(read.st, ST_OK);
     three_nodes_free(w);
 }
-END_TEST
 
 /* A leader responds to a member without noticing that its process was
  * restarted. */
-START_TEST(E2_response_to_an_earlier_process_confirms_no_read)
+TEST(E2_response_to_an_earlier_process_confirms_no_read)
 {
     struct three_nodes *w = three_nodes_new();
     struct raft_message late = {.type = RAFT_READ_INDEX_RESPONSE};
@@ -171,9 +166,8 @@ START_TEST(E2_response_to_an_earlier_process_confirms_no_read)
     arena_release(&put.arena);
     three_nodes_free(w);
 }
-END_TEST
 
-START_TEST(E3_deposed_leader_serves_no_read)
+TEST(E3_deposed_leader_serves_no_read)
 {
     struct three_nodes *w = three_nodes_new();
     struct three_nodes_write put;
@@ -199,7 +193,6 @@ START_TEST(E3_deposed_leader_serves_no_read)
     arena_release(&put.arena);
     three_nodes_free(w);
 }
-END_TEST
 
 /* ---- reads from a lease -------------------------------------------------- */
 
@@ -282,7 +275,7 @@ static bool lease_serves(struct three_nodes *w)
     return ok;
 }
 
-START_TEST(leader_with_a_read_lease_sends_no_messages)
+TEST(leader_with_a_read_lease_sends_no_messages)
 {
     struct three_nodes *w;
 
@@ -299,10 +292,9 @@ START_TEST(leader_with_a_read_lease_sends_no_messages)
     ck_assert(!lease_serves(w));
     three_nodes_free(w);
 }
-END_TEST
 
 /* Row: how the clocks run, of the old leader and of the new one. */
-START_TEST(E4_new_leader_acknowledges_nothing_while_the_old_one_serves)
+TEST(E4_new_leader_acknowledges_nothing_while_the_old_one_serves, .runs = 6)
 {
     static const unsigned clocks[][2] = {{50, 50}, {50, 62}, {41, 50}};
     unsigned n_served = 0, ms = 0;
@@ -334,11 +326,10 @@ START_TEST(E4_new_leader_acknowledges_nothing_while_the_old_one_serves)
     three_nodes_free(w);
     wish_leases(0, 0);
 }
-END_TEST
 
 /* When it resumes, its state is that of before. The reads that it received
  * meanwhile are served by the new leader. */
-START_TEST(E4_suspended_leader_serves_no_old_read_when_it_resumes)
+TEST(E4_suspended_leader_serves_no_old_read_when_it_resumes)
 {
     struct three_nodes *w;
     struct three_nodes_write put;
@@ -367,9 +358,8 @@ START_TEST(E4_suspended_leader_serves_no_old_read_when_it_resumes)
     three_nodes_free(w);
     wish_leases(0, 0);
 }
-END_TEST
 
-START_TEST(E4_read_lease_is_that_of_the_current_leader)
+TEST(E4_read_lease_is_that_of_the_current_leader)
 {
     struct three_nodes *w;
 
@@ -390,11 +380,10 @@ START_TEST(E4_read_lease_is_that_of_the_current_leader)
     three_nodes_free(w);
     wish_leases(0, 0);
 }
-END_TEST
 
 /* The client gets the reason before its own timeout; so also for lease
  * requests. */
-START_TEST(read_without_a_leader_ends_before_the_client_timeout)
+TEST(read_without_a_leader_ends_before_the_client_timeout)
 {
     struct three_nodes *w = three_nodes_new();
     struct three_nodes_read read;
@@ -417,11 +406,10 @@ START_TEST(read_without_a_leader_ends_before_the_client_timeout)
     ck_assert_int_eq(renewal.st, ST_NO_LEADER);
     three_nodes_free(w);
 }
-END_TEST
 
 /* The client's timeout may just be short, while the leader can still
  * respond. */
-START_TEST(read_with_a_leader_does_not_end_early)
+TEST(read_with_a_leader_does_not_end_early)
 {
     struct three_nodes *w = three_nodes_new();
     struct three_nodes_read read;
@@ -435,25 +423,8 @@ START_TEST(read_with_a_leader_does_not_end_early)
     ck_assert_int_eq(read.st, ST_OK);
     three_nodes_free(w);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *s = suite_create("noderead");
-    TCase *tc = tcase_create("noderead");
-
-    tcase_add_test(tc, E5_follower_reads_wait_for_the_leader_s_index);
-    tcase_add_test(tc, E2_late_response_confirms_no_later_read);
-    tcase_add_test(tc, E2_response_to_an_earlier_process_confirms_no_read);
-    tcase_add_test(tc, slow_response_confirms_its_read);
-    tcase_add_test(tc, read_without_a_leader_ends_before_the_client_timeout);
-    tcase_add_test(tc, read_with_a_leader_does_not_end_early);
-    tcase_add_test(tc, E3_deposed_leader_serves_no_read);
-    tcase_add_test(tc, leader_with_a_read_lease_sends_no_messages);
-    tcase_add_loop_test(
-        tc, E4_new_leader_acknowledges_nothing_while_the_old_one_serves, 0, 6);
-    tcase_add_test(tc, E4_suspended_leader_serves_no_old_read_when_it_resumes);
-    tcase_add_test(tc, E4_read_lease_is_that_of_the_current_leader);
-    suite_add_tcase(s, tc);
-    return suite_main(s);
+    return suite_run(NULL, NULL);
 }

@@ -2,7 +2,6 @@
  * test_slow.c - the counters of slow and failed work rise for their cause, and
  * not in a healthy cluster.
  */
-#include <check.h>
 #include <stdio.h>
 
 #include "proto/base/bytes.h"
@@ -14,7 +13,7 @@ static struct node_figures figures_of(const struct three_nodes *w, raft_id id)
     return node_figures(w->members[id - 1].node);
 }
 
-START_TEST(healthy_cluster_counts_nothing_as_slow_or_failed)
+TEST(healthy_cluster_counts_nothing_as_slow_or_failed)
 {
     struct three_nodes *w = three_nodes_new();
     struct three_nodes_read read;
@@ -41,9 +40,8 @@ START_TEST(healthy_cluster_counts_nothing_as_slow_or_failed)
     }
     three_nodes_free(w);
 }
-END_TEST
 
-START_TEST(paused_leader_counts_a_late_heartbeat_for_each_follower)
+TEST(paused_leader_counts_a_late_heartbeat_for_each_follower)
 {
     struct three_nodes *w = three_nodes_new();
     raft_id leader;
@@ -58,9 +56,8 @@ START_TEST(paused_leader_counts_a_late_heartbeat_for_each_follower)
     ck_assert_uint_eq(figures_of(w, leader).late_heartbeats, 2);
     three_nodes_free(w);
 }
-END_TEST
 
-START_TEST(read_index_without_a_response_is_slow_and_fails_with_its_leader)
+TEST(read_index_without_a_response_is_slow_and_fails_with_its_leader)
 {
     struct three_nodes *w = three_nodes_new();
     struct three_nodes_read read;
@@ -79,11 +76,10 @@ START_TEST(read_index_without_a_response_is_slow_and_fails_with_its_leader)
     ck_assert_uint_eq(figures_of(w, follower).failed_read_indexes, 1);
     three_nodes_free(w);
 }
-END_TEST
 
 /* The delete of many keys takes several rounds, and time passes between them.
  */
-START_TEST(entry_that_takes_long_to_apply_is_counted_once)
+TEST(entry_that_takes_long_to_apply_is_counted_once)
 {
     struct three_nodes *w = three_nodes_new();
     Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
@@ -119,9 +115,8 @@ START_TEST(entry_that_takes_long_to_apply_is_counted_once)
     arena_release(&write.arena);
     three_nodes_free(w);
 }
-END_TEST
 
-START_TEST(write_refused_for_space_is_not_a_failed_proposal)
+TEST(write_refused_for_space_is_not_a_failed_proposal)
 {
     struct three_nodes *w = three_nodes_new();
     struct three_nodes_write write;
@@ -141,19 +136,8 @@ START_TEST(write_refused_for_space_is_not_a_failed_proposal)
     arena_release(&write.arena);
     three_nodes_free(w);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *s = suite_create("nodeslow");
-    TCase *tc = tcase_create("nodeslow");
-
-    tcase_add_test(tc, healthy_cluster_counts_nothing_as_slow_or_failed);
-    tcase_add_test(tc, paused_leader_counts_a_late_heartbeat_for_each_follower);
-    tcase_add_test(
-        tc, read_index_without_a_response_is_slow_and_fails_with_its_leader);
-    tcase_add_test(tc, entry_that_takes_long_to_apply_is_counted_once);
-    tcase_add_test(tc, write_refused_for_space_is_not_a_failed_proposal);
-    suite_add_tcase(s, tc);
-    return suite_main(s);
+    return suite_run(NULL, NULL);
 }

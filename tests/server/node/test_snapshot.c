@@ -3,8 +3,6 @@
  * compacted.
  *
  */
-#include <check.h>
-
 #include "tests/server/three_nodes.h"
 #include "tests/suite.h"
 
@@ -55,7 +53,7 @@ static void note_everything(void *context, const struct kv_change *changes,
  * Then an entry of a newer term proves nothing: proposed again it would be
  * applied twice.
  */
-START_TEST(D10_write_that_a_snapshot_contains_is_not_repeated)
+TEST(D10_write_that_a_snapshot_contains_is_not_repeated)
 {
     struct three_nodes *w = three_nodes_new();
     raft_id leader, asker, other;
@@ -92,7 +90,6 @@ START_TEST(D10_write_that_a_snapshot_contains_is_not_repeated)
     node_unlisten(w->members[asker - 1].node, note_everything, NULL);
     three_nodes_free(w);
 }
-END_TEST
 
 static void put_many(struct three_nodes *w, int n)
 {
@@ -140,7 +137,7 @@ static void assert_own_write_is_accepted(struct three_nodes *w, raft_id at)
     arena_release(&own.arena);
 }
 
-START_TEST(leader_refuses_writes_of_a_member_that_needs_a_snapshot)
+TEST(leader_refuses_writes_of_a_member_that_needs_a_snapshot)
 {
     struct three_nodes *w;
 
@@ -158,10 +155,9 @@ START_TEST(leader_refuses_writes_of_a_member_that_needs_a_snapshot)
     three_nodes_has_snapshots = false;
     three_nodes_log_keep_entries = 5000;
 }
-END_TEST
 
 /* Founding members that start later copy it. */
-START_TEST(F6_founding_entry_is_compacted_only_after_an_election)
+TEST(F6_founding_entry_is_compacted_only_after_an_election)
 {
     struct three_nodes *w;
 
@@ -177,9 +173,8 @@ START_TEST(F6_founding_entry_is_compacted_only_after_an_election)
     three_nodes_has_snapshots = false;
     three_nodes_log_keep_entries = 5000;
 }
-END_TEST
 
-START_TEST(member_refuses_requests_while_its_disk_hangs)
+TEST(member_refuses_requests_while_its_disk_hangs)
 {
     struct three_nodes *w = three_nodes_new();
     struct three_nodes_read read;
@@ -202,10 +197,9 @@ START_TEST(member_refuses_requests_while_its_disk_hangs)
     ck_assert_int_eq(three_nodes_put_at(w, slow), ST_OK);
     three_nodes_free(w);
 }
-END_TEST
 
 /* Its receiver needs what follows; but not so much that memory fills. */
-START_TEST(D1_log_is_kept_for_a_snapshot_transfer_up_to_a_limit)
+TEST(D1_log_is_kept_for_a_snapshot_transfer_up_to_a_limit)
 {
     struct three_nodes *w;
     struct three_nodes_member *sender;
@@ -230,10 +224,9 @@ START_TEST(D1_log_is_kept_for_a_snapshot_transfer_up_to_a_limit)
     ck_assert_uint_gt(sender->compacted_to, held + 10000);
     three_nodes_free(w);
 }
-END_TEST
 
 /* Else a few thousand large values would fill the memory. */
-START_TEST(D1_log_is_compacted_by_its_size_too)
+TEST(D1_log_is_compacted_by_its_size_too)
 {
     struct three_nodes *w;
     struct three_nodes_member *sender;
@@ -250,10 +243,9 @@ START_TEST(D1_log_is_compacted_by_its_size_too)
     three_nodes_free(w);
     three_nodes_log_keep_bytes = 1 << 20;
 }
-END_TEST
 
 /* Without a deadline nothing else would ever end it. */
-START_TEST(D10_write_without_a_deadline_is_completed_after_a_snapshot)
+TEST(D10_write_without_a_deadline_is_completed_after_a_snapshot)
 {
     struct three_nodes *w = three_nodes_new();
     raft_id leader, asker;
@@ -274,11 +266,10 @@ START_TEST(D10_write_without_a_deadline_is_completed_after_a_snapshot)
     arena_release(&put.arena);
     three_nodes_free(w);
 }
-END_TEST
 
 /* Nothing is given to state.db while another one is put in its place, and
  * nothing is applied (A11); if that fails all goes on as before. */
-START_TEST(D6_nothing_is_applied_while_a_snapshot_is_installed)
+TEST(D6_nothing_is_applied_while_a_snapshot_is_installed)
 {
     struct three_nodes *w = three_nodes_new();
     raft_id leader, lagging;
@@ -320,10 +311,9 @@ START_TEST(D6_nothing_is_applied_while_a_snapshot_is_installed)
     arena_release(&put.arena);
     three_nodes_free(w);
 }
-END_TEST
 
 /* What is not in state.db yet is in the log, and a tail more. */
-START_TEST(D1_log_is_compacted_only_up_to_what_state_db_has_synced)
+TEST(D1_log_is_compacted_only_up_to_what_state_db_has_synced)
 {
     struct three_nodes *w;
 
@@ -352,10 +342,9 @@ START_TEST(D1_log_is_compacted_only_up_to_what_state_db_has_synced)
     three_nodes_free(w);
     three_nodes_log_keep_entries = 5000;
 }
-END_TEST
 
 /* They are in the log, too, and nothing but state.db says that it may go. */
-START_TEST(D1_log_of_entries_without_changes_is_compacted)
+TEST(D1_log_of_entries_without_changes_is_compacted)
 {
     struct three_nodes *w;
 
@@ -377,24 +366,8 @@ START_TEST(D1_log_of_entries_without_changes_is_compacted)
     three_nodes_free(w);
     three_nodes_log_keep_entries = 5000;
 }
-END_TEST
 
 int main(void)
 {
-    Suite *s = suite_create("nodesnapshot");
-    TCase *tc = tcase_create("nodesnapshot");
-
-    tcase_add_test(tc, D10_write_that_a_snapshot_contains_is_not_repeated);
-    tcase_add_test(tc, leader_refuses_writes_of_a_member_that_needs_a_snapshot);
-    tcase_add_test(tc, F6_founding_entry_is_compacted_only_after_an_election);
-    tcase_add_test(tc, member_refuses_requests_while_its_disk_hangs);
-    tcase_add_test(tc, D1_log_is_kept_for_a_snapshot_transfer_up_to_a_limit);
-    tcase_add_test(tc, D1_log_is_compacted_by_its_size_too);
-    tcase_add_test(tc,
-                   D10_write_without_a_deadline_is_completed_after_a_snapshot);
-    tcase_add_test(tc, D6_nothing_is_applied_while_a_snapshot_is_installed);
-    tcase_add_test(tc, D1_log_is_compacted_only_up_to_what_state_db_has_synced);
-    tcase_add_test(tc, D1_log_of_entries_without_changes_is_compacted);
-    suite_add_tcase(s, tc);
-    return suite_main(s);
+    return suite_run(NULL, NULL);
 }

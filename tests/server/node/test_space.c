@@ -1,7 +1,6 @@
 /*
  * test_space.c - nodes whose disks are full, and the others (F7).
  */
-#include <check.h>
 #include <string.h>
 
 #include "tests/server/three_nodes.h"
@@ -40,8 +39,7 @@ static void set_full(struct three_nodes *w, raft_id id, bool full)
     node_set_out_of_space(w->members[id - 1].node, full);
 }
 
-START_TEST(
-    F7_leader_with_a_full_disk_transfers_leadership_to_a_member_with_space)
+TEST(F7_leader_with_a_full_disk_transfers_leadership_to_a_member_with_space)
 {
     struct three_nodes *w = three_nodes_new();
     raft_id leader, full, other;
@@ -73,9 +71,8 @@ START_TEST(
     ck_assert_uint_eq(three_nodes_leader_of(w, 1), other);
     three_nodes_free(w);
 }
-END_TEST
 
-START_TEST(F7_leader_with_a_full_disk_stays_if_all_disks_are_full)
+TEST(F7_leader_with_a_full_disk_stays_if_all_disks_are_full)
 {
     struct three_nodes *w = three_nodes_new();
     struct three_nodes_query renew;
@@ -118,10 +115,9 @@ START_TEST(F7_leader_with_a_full_disk_stays_if_all_disks_are_full)
     ck_assert_int_eq(three_nodes_put_at(w, leader), ST_OK);
     three_nodes_free(w);
 }
-END_TEST
 
 /* A member that reported a full disk and is down does not block writes. */
-START_TEST(F7_report_of_a_full_disk_expires)
+TEST(F7_report_of_a_full_disk_expires)
 {
     struct three_nodes *w = three_nodes_new();
     raft_id leader;
@@ -139,7 +135,6 @@ START_TEST(F7_report_of_a_full_disk_expires)
     ck_assert_int_eq(three_nodes_put_at(w, leader), ST_OK);
     three_nodes_free(w);
 }
-END_TEST
 
 static enum status propose(struct three_nodes *w, Pawl__Command__V1__Command *c)
 {
@@ -153,7 +148,7 @@ static enum status propose(struct three_nodes *w, Pawl__Command__V1__Command *c)
     return out.st;
 }
 
-START_TEST(F7_guards_are_removed_and_roles_deleted_with_full_disks)
+TEST(F7_guards_are_removed_and_roles_deleted_with_full_disks)
 {
     struct three_nodes *w = three_nodes_new();
     Pawl__Command__V1__Command c = PAWL__COMMAND__V1__COMMAND__INIT;
@@ -196,19 +191,8 @@ START_TEST(F7_guards_are_removed_and_roles_deleted_with_full_disks)
     ck_assert_int_eq(propose(w, &c), ST_OK);
     three_nodes_free(w);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *s = suite_create("nodespace");
-    TCase *tc = tcase_create("nodespace");
-
-    tcase_add_test(
-        tc,
-        F7_leader_with_a_full_disk_transfers_leadership_to_a_member_with_space);
-    tcase_add_test(tc, F7_leader_with_a_full_disk_stays_if_all_disks_are_full);
-    tcase_add_test(tc, F7_report_of_a_full_disk_expires);
-    tcase_add_test(tc, F7_guards_are_removed_and_roles_deleted_with_full_disks);
-    suite_add_tcase(s, tc);
-    return suite_main(s);
+    return suite_run(NULL, NULL);
 }

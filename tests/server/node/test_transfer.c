@@ -2,13 +2,11 @@
  * test_transfer.c - when another node leads: links that break, disks that
  * stand still, leadership that is given away.
  */
-#include <check.h>
-
 #include "tests/server/three_nodes.h"
 #include "tests/suite.h"
 
 /* All notice at once that a killed leader's connections broke. */
-START_TEST(leader_that_lost_its_connections_is_replaced_before_the_timeout)
+TEST(leader_that_lost_its_connections_is_replaced_before_the_timeout)
 {
     struct three_nodes *w = three_nodes_new();
     raft_id leader;
@@ -29,11 +27,10 @@ START_TEST(leader_that_lost_its_connections_is_replaced_before_the_timeout)
                       1000); /* of a timeout in 1000..2000 */
     three_nodes_free(w);
 }
-END_TEST
 
 /* Only one member lost its connection; the others receive heartbeats, and
  * nothing changes. */
-START_TEST(leader_stays_if_one_connection_is_lost)
+TEST(leader_stays_if_one_connection_is_lost)
 {
     struct three_nodes *w = three_nodes_new();
     raft_id leader;
@@ -55,10 +52,9 @@ START_TEST(leader_stays_if_one_connection_is_lost)
                       term);
     three_nodes_free(w);
 }
-END_TEST
 
 /* A17: a member whose disk hangs still receives the leader's heartbeats. */
-START_TEST(A17_stuck_disk_starts_no_election)
+TEST(A17_stuck_disk_starts_no_election)
 {
     struct three_nodes *w = three_nodes_new();
     struct three_nodes_write put;
@@ -86,10 +82,9 @@ START_TEST(A17_stuck_disk_starts_no_election)
     arena_release(&put.arena);
     three_nodes_free(w);
 }
-END_TEST
 
 /* F8: the disk of the leader hangs, without an error. */
-START_TEST(F8_leader_with_a_stalled_disk_is_replaced)
+TEST(F8_leader_with_a_stalled_disk_is_replaced)
 {
     struct three_nodes *w = three_nodes_new();
     struct three_nodes_write put;
@@ -110,11 +105,10 @@ START_TEST(F8_leader_with_a_stalled_disk_is_replaced)
     arena_release(&put.arena);
     three_nodes_free(w);
 }
-END_TEST
 
 /* The transferee does not receive the message. The transfer ends after an
  * election timeout. Row: the write comes to the leader, or is forwarded. */
-START_TEST(A10_write_during_a_leadership_transfer_waits)
+TEST(A10_write_during_a_leadership_transfer_waits, .runs = 2)
 {
     struct three_nodes *w = three_nodes_new();
     struct three_nodes_write put;
@@ -137,9 +131,8 @@ START_TEST(A10_write_during_a_leadership_transfer_waits)
     arena_release(&put.arena);
     three_nodes_free(w);
 }
-END_TEST
 
-START_TEST(A10_write_during_a_leadership_transfer_goes_to_the_next_leader)
+TEST(A10_write_during_a_leadership_transfer_goes_to_the_next_leader)
 {
     struct three_nodes *w = three_nodes_new();
     struct three_nodes_write put;
@@ -160,10 +153,9 @@ START_TEST(A10_write_during_a_leadership_transfer_goes_to_the_next_leader)
     arena_release(&put.arena);
     three_nodes_free(w);
 }
-END_TEST
 
 /* Not the one that is away. */
-START_TEST(A10_leadership_is_transferred_to_an_active_member)
+TEST(A10_leadership_is_transferred_to_an_active_member, .runs = 2)
 {
     struct three_nodes *w = three_nodes_new();
     struct three_nodes_write put;
@@ -185,23 +177,8 @@ START_TEST(A10_leadership_is_transferred_to_an_active_member)
     arena_release(&put.arena);
     three_nodes_free(w);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *s = suite_create("transfer");
-    TCase *tc = tcase_create("transfer");
-
-    tcase_add_test(
-        tc, leader_that_lost_its_connections_is_replaced_before_the_timeout);
-    tcase_add_test(tc, leader_stays_if_one_connection_is_lost);
-    tcase_add_test(tc, A17_stuck_disk_starts_no_election);
-    tcase_add_test(tc, F8_leader_with_a_stalled_disk_is_replaced);
-    tcase_add_loop_test(tc, A10_write_during_a_leadership_transfer_waits, 0, 2);
-    tcase_add_test(
-        tc, A10_write_during_a_leadership_transfer_goes_to_the_next_leader);
-    tcase_add_loop_test(tc, A10_leadership_is_transferred_to_an_active_member,
-                        0, 2);
-    suite_add_tcase(s, tc);
-    return suite_main(s);
+    return suite_run(NULL, NULL);
 }

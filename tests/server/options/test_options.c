@@ -1,14 +1,12 @@
 /*
  * test_options.c - flags, environment, and the founding members.
  */
-#include <check.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
 #include "server/options/options.h"
-#include "tests/server/suite.h"
 #include "tests/suite.h"
 
 #define ARGS_MAX 16
@@ -37,7 +35,7 @@ static enum options_result parse(struct options *o, const char *const *args)
 
 #define PARSE(o, ...) parse(o, (const char *const[]){__VA_ARGS__ NULL})
 
-START_TEST(no_flag_is_a_cluster_of_one)
+TEST(no_flag_is_a_cluster_of_one)
 {
     struct options o;
 
@@ -50,9 +48,8 @@ START_TEST(no_flag_is_a_cluster_of_one)
     ck_assert(!o.cluster_given);
     options_release(&o);
 }
-END_TEST
 
-START_TEST(ids_are_the_same_on_every_member)
+TEST(ids_are_the_same_on_every_member)
 {
     struct options a, b;
 
@@ -73,9 +70,8 @@ START_TEST(ids_are_the_same_on_every_member)
     options_release(&a);
     options_release(&b);
 }
-END_TEST
 
-START_TEST(another_token_gives_other_member_ids)
+TEST(another_token_gives_other_member_ids)
 {
     struct options a, b;
 
@@ -85,9 +81,8 @@ START_TEST(another_token_gives_other_member_ids)
     options_release(&a);
     options_release(&b);
 }
-END_TEST
 
-START_TEST(flags_win_over_pawl_and_this_over_etcd)
+TEST(flags_win_over_pawl_and_this_over_etcd)
 {
     struct options o;
 
@@ -103,9 +98,8 @@ START_TEST(flags_win_over_pawl_and_this_over_etcd)
     ck_assert_str_eq(o.data_dir, "flag.pawl");
     options_release(&o);
 }
-END_TEST
 
-START_TEST(reserve_is_given_in_mib)
+TEST(reserve_is_given_in_mib)
 {
     struct options o;
 
@@ -116,7 +110,6 @@ START_TEST(reserve_is_given_in_mib)
     ck_assert_uint_eq(o.disk_reserve_bytes, 0);
     options_release(&o);
 }
-END_TEST
 
 /* Each is refused, and nothing is started. */
 static const char *const bad[][6] = {
@@ -160,14 +153,13 @@ static const char *const bad[][6] = {
     {"--bump-revision=5", NULL},
 };
 
-START_TEST(bad_flags_are_refused)
+TEST(bad_flags_are_refused, .runs = (ARRAY_LENGTH(bad)))
 {
     struct options o;
 
     ck_assert_int_eq(parse(&o, bad[_i]), OPTIONS_BAD);
     options_release(&o);
 }
-END_TEST
 
 /* Go's flag package reads each of these; so does pawld. */
 static const struct {
@@ -196,7 +188,7 @@ static const struct {
      false},
 };
 
-START_TEST(history_is_kept_as_long_as_the_flags_say)
+TEST(history_is_kept_as_long_as_the_flags_say)
 {
     static const struct {
         const char *mode, *retention;
@@ -237,9 +229,8 @@ START_TEST(history_is_kept_as_long_as_the_flags_say)
         options_release(&o);
     }
 }
-END_TEST
 
-START_TEST(flags_are_read_as_etcd_reads_them)
+TEST(flags_are_read_as_etcd_reads_them, .runs = ARRAY_LENGTH(forms))
 {
     struct options o;
 
@@ -249,11 +240,10 @@ START_TEST(flags_are_read_as_etcd_reads_them)
     ck_assert(o.force == forms[_i].force);
     options_release(&o);
 }
-END_TEST
 
 /* A start line of kubeadm, less its certificates; and others of etcd's flags.
  */
-START_TEST(flags_of_etcd_without_a_use_here_are_accepted)
+TEST(flags_of_etcd_without_a_use_here_are_accepted)
 {
     struct options o;
 
@@ -268,9 +258,8 @@ START_TEST(flags_of_etcd_without_a_use_here_are_accepted)
     ck_assert_str_eq(o.listen_metrics_urls, "http://127.0.0.1:2381");
     options_release(&o);
 }
-END_TEST
 
-START_TEST(times_for_warnings_are_read_as_in_etcd)
+TEST(times_for_warnings_are_read_as_in_etcd)
 {
     struct options o;
 
@@ -288,9 +277,8 @@ START_TEST(times_for_warnings_are_read_as_in_etcd)
     ck_assert_int_eq(PARSE(&o, "--warning-apply-duration=soon", ), OPTIONS_BAD);
     options_release(&o);
 }
-END_TEST
 
-START_TEST(limits_of_etcd_are_those_of_the_flags)
+TEST(limits_of_etcd_are_those_of_the_flags)
 {
     struct options o;
 
@@ -308,10 +296,9 @@ START_TEST(limits_of_etcd_are_those_of_the_flags)
     ck_assert_uint_eq(o.progress_interval_ms, 5000);
     options_release(&o);
 }
-END_TEST
 
 /* etcd accepts these. */
-START_TEST(a_number_out_of_range_becomes_the_nearest_possible_one)
+TEST(a_number_out_of_range_becomes_the_nearest_possible_one)
 {
     struct options o;
 
@@ -327,9 +314,8 @@ START_TEST(a_number_out_of_range_becomes_the_nearest_possible_one)
     ck_assert_uint_eq(o.bcrypt_cost, 10); /* not a weaker one */
     options_release(&o);
 }
-END_TEST
 
-START_TEST(zero_means_what_it_means_in_etcd)
+TEST(zero_means_what_it_means_in_etcd)
 {
     struct options o;
 
@@ -340,9 +326,8 @@ START_TEST(zero_means_what_it_means_in_etcd)
     ck_assert_uint_eq(o.progress_interval_ms, 600000);
     options_release(&o);
 }
-END_TEST
 
-START_TEST(a_time_without_a_unit_is_refused)
+TEST(a_time_without_a_unit_is_refused)
 {
     struct options o;
 
@@ -350,10 +335,9 @@ START_TEST(a_time_without_a_unit_is_refused)
                      OPTIONS_BAD);
     options_release(&o);
 }
-END_TEST
 
 /* Manifests from templates have such flags. */
-START_TEST(an_empty_value_is_as_good_as_none)
+TEST(an_empty_value_is_as_good_as_none)
 {
     struct options o;
 
@@ -372,9 +356,8 @@ START_TEST(an_empty_value_is_as_good_as_none)
     ck_assert_uint_eq(o.compact_keep_ms, 3600000);
     options_release(&o);
 }
-END_TEST
 
-START_TEST(a_peer_url_that_is_given_twice_counts_once)
+TEST(a_peer_url_that_is_given_twice_counts_once)
 {
     struct options o;
 
@@ -385,9 +368,8 @@ START_TEST(a_peer_url_that_is_given_twice_counts_once)
     ck_assert_uint_eq(o.founders[0].n_peer_urls, 1);
     options_release(&o);
 }
-END_TEST
 
-START_TEST(a_peer_url_that_the_cluster_does_not_list_gets_a_warning)
+TEST(a_peer_url_that_the_cluster_does_not_list_gets_a_warning)
 {
     struct options o;
 
@@ -401,7 +383,6 @@ START_TEST(a_peer_url_that_the_cluster_does_not_list_gets_a_warning)
     ck_assert_ptr_nonnull(strstr(printed, "is not in --initial-cluster"));
     options_release(&o);
 }
-END_TEST
 
 static const struct {
     const char *flags[3], *error;
@@ -427,7 +408,7 @@ static const struct {
     {{"--heartbeat-interval=500"}, "--heartbeat-interval"},
 };
 
-START_TEST(error_names_the_wrong_flag)
+TEST(error_names_the_wrong_flag, .runs = ARRAY_LENGTH(named))
 {
     struct options o;
 
@@ -435,9 +416,8 @@ START_TEST(error_names_the_wrong_flag)
     ck_assert_msg(strstr(printed, named[_i].error) != NULL, "%s", printed);
     options_release(&o);
 }
-END_TEST
 
-START_TEST(one_port_may_be_opened_on_different_addresses)
+TEST(one_port_may_be_opened_on_different_addresses)
 {
     struct options o;
 
@@ -447,9 +427,8 @@ START_TEST(one_port_may_be_opened_on_different_addresses)
         OPTIONS_RUN);
     options_release(&o);
 }
-END_TEST
 
-START_TEST(clear_text_on_loopback_beside_a_trusted_ca_gets_a_warning)
+TEST(clear_text_on_loopback_beside_a_trusted_ca_gets_a_warning)
 {
     struct options o;
 
@@ -461,7 +440,6 @@ START_TEST(clear_text_on_loopback_beside_a_trusted_ca_gets_a_warning)
         strstr(printed, "'http://127.0.0.1:1': every program"));
     options_release(&o);
 }
-END_TEST
 
 static const char *const protecting[][2] = {
     {"--client-cert-auth", NULL},
@@ -470,16 +448,15 @@ static const char *const protecting[][2] = {
     {"--discovery-token=abc", NULL},
 };
 
-START_TEST(a_flag_that_protects_is_refused)
+TEST(a_flag_that_protects_is_refused, .runs = ARRAY_LENGTH(protecting))
 {
     struct options o;
 
     ck_assert_int_eq(parse(&o, protecting[_i]), OPTIONS_BAD);
     options_release(&o);
 }
-END_TEST
 
-START_TEST(the_environment_is_read_as_etcd_reads_it)
+TEST(the_environment_is_read_as_etcd_reads_it)
 {
     struct options o;
 
@@ -493,7 +470,6 @@ START_TEST(the_environment_is_read_as_etcd_reads_it)
     ck_assert_str_eq(o.name, "default");
     options_release(&o);
 }
-END_TEST
 
 static const struct {
     const char *name, *value;
@@ -515,7 +491,8 @@ static const struct {
     {"ETCD_PEER_PORT_2380_TCP_ADDR", "10.0.0.1", OPTIONS_RUN, NULL},
 };
 
-START_TEST(an_unknown_variable_is_reported_with_the_nearest_name)
+TEST(an_unknown_variable_is_reported_with_the_nearest_name,
+     .runs = ARRAY_LENGTH(variables))
 {
     const char *nearest = variables[_i].nearest;
     const char *advice;
@@ -535,7 +512,6 @@ START_TEST(an_unknown_variable_is_reported_with_the_nearest_name)
     }
     options_release(&o);
 }
-END_TEST
 
 static enum options_result parse_file(struct options *o, const char *text)
 {
@@ -551,7 +527,7 @@ static enum options_result parse_file(struct options *o, const char *text)
     return result;
 }
 
-START_TEST(a_configuration_file_counts_alone)
+TEST(a_configuration_file_counts_alone)
 {
     struct options o;
 
@@ -571,9 +547,8 @@ START_TEST(a_configuration_file_counts_alone)
     ck_assert_uint_eq(o.heartbeat_ms, 20);
     options_release(&o);
 }
-END_TEST
 
-START_TEST(a_configuration_file_is_read_as_etcd_reads_it)
+TEST(a_configuration_file_is_read_as_etcd_reads_it)
 {
     struct options o;
 
@@ -604,7 +579,6 @@ START_TEST(a_configuration_file_is_read_as_etcd_reads_it)
     ck_assert_ptr_nonnull(strstr(printed, "of-another-program"));
     options_release(&o);
 }
-END_TEST
 
 static const struct {
     const char *name, *value;
@@ -617,7 +591,8 @@ static const struct {
     {"PAWL_FORCE_NEW_CLUSTER", "true", OPTIONS_BAD},
 };
 
-START_TEST(a_flag_beside_a_configuration_file_is_not_ignored_in_silence)
+TEST(a_flag_beside_a_configuration_file_is_not_ignored_in_silence,
+     .runs = ARRAY_LENGTH(beside_file))
 {
     struct options o;
 
@@ -627,7 +602,6 @@ START_TEST(a_flag_beside_a_configuration_file_is_not_ignored_in_silence)
     ck_assert_ptr_nonnull(strstr(printed, "--name 'flag' has no effect"));
     options_release(&o);
 }
-END_TEST
 
 static const char *const bad_files[] = {
     "peer-transport-security:\n  no-such-file: a\n",
@@ -645,7 +619,7 @@ static const char *const bad_files[] = {
     "- name\n",
 };
 
-START_TEST(a_bad_configuration_file_is_refused)
+TEST(a_bad_configuration_file_is_refused, .runs = ARRAY_LENGTH(bad_files))
 {
     struct options o;
 
@@ -655,9 +629,8 @@ START_TEST(a_bad_configuration_file_is_refused)
                      OPTIONS_BAD);
     options_release(&o);
 }
-END_TEST
 
-START_TEST(the_default_data_directory_is_not_created_beside_that_of_etcd)
+TEST(the_default_data_directory_is_not_created_beside_that_of_etcd)
 {
     struct options o;
 
@@ -673,9 +646,8 @@ START_TEST(the_default_data_directory_is_not_created_beside_that_of_etcd)
     options_release(&o);
     suite_cleanup();
 }
-END_TEST
 
-START_TEST(a_name_may_be_in_any_script)
+TEST(a_name_may_be_in_any_script)
 {
     struct options o;
 
@@ -683,9 +655,8 @@ START_TEST(a_name_may_be_in_any_script)
                      OPTIONS_RUN);
     options_release(&o);
 }
-END_TEST
 
-START_TEST(help_and_version_end_well)
+TEST(help_and_version_end_well)
 {
     struct options o;
 
@@ -694,55 +665,8 @@ START_TEST(help_and_version_end_well)
     ck_assert_int_eq(PARSE(&o, "--version", ), OPTIONS_DONE);
     options_release(&o);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *s = suite_create("options");
-    TCase *tc = tcase_create("options");
-
-    tcase_add_test(tc, no_flag_is_a_cluster_of_one);
-    tcase_add_test(tc, ids_are_the_same_on_every_member);
-    tcase_add_test(tc, another_token_gives_other_member_ids);
-    tcase_add_test(tc, flags_win_over_pawl_and_this_over_etcd);
-    tcase_add_test(tc, reserve_is_given_in_mib);
-    tcase_add_loop_test(tc, bad_flags_are_refused, 0,
-                        (int)(sizeof(bad) / sizeof(bad[0])));
-    tcase_add_loop_test(tc, error_names_the_wrong_flag, 0,
-                        (int)ARRAY_LENGTH(named));
-    tcase_add_test(tc, one_port_may_be_opened_on_different_addresses);
-    tcase_add_test(tc, history_is_kept_as_long_as_the_flags_say);
-    tcase_add_loop_test(tc, flags_are_read_as_etcd_reads_them, 0,
-                        (int)ARRAY_LENGTH(forms));
-    tcase_add_test(tc, flags_of_etcd_without_a_use_here_are_accepted);
-    tcase_add_test(tc, limits_of_etcd_are_those_of_the_flags);
-    tcase_add_test(tc, times_for_warnings_are_read_as_in_etcd);
-    tcase_add_test(tc, a_number_out_of_range_becomes_the_nearest_possible_one);
-    tcase_add_test(tc, zero_means_what_it_means_in_etcd);
-    tcase_add_test(tc, a_time_without_a_unit_is_refused);
-    tcase_add_test(tc, an_empty_value_is_as_good_as_none);
-    tcase_add_test(tc, a_peer_url_that_is_given_twice_counts_once);
-    tcase_add_test(tc,
-                   a_peer_url_that_the_cluster_does_not_list_gets_a_warning);
-    tcase_add_test(tc,
-                   clear_text_on_loopback_beside_a_trusted_ca_gets_a_warning);
-    tcase_add_loop_test(tc, a_flag_that_protects_is_refused, 0,
-                        (int)ARRAY_LENGTH(protecting));
-    tcase_add_test(tc, the_environment_is_read_as_etcd_reads_it);
-    tcase_add_loop_test(tc,
-                        an_unknown_variable_is_reported_with_the_nearest_name,
-                        0, (int)ARRAY_LENGTH(variables));
-    tcase_add_test(tc, a_configuration_file_counts_alone);
-    tcase_add_test(tc, a_configuration_file_is_read_as_etcd_reads_it);
-    tcase_add_loop_test(
-        tc, a_flag_beside_a_configuration_file_is_not_ignored_in_silence, 0,
-        (int)ARRAY_LENGTH(beside_file));
-    tcase_add_loop_test(tc, a_bad_configuration_file_is_refused, 0,
-                        (int)ARRAY_LENGTH(bad_files));
-    tcase_add_test(
-        tc, the_default_data_directory_is_not_created_beside_that_of_etcd);
-    tcase_add_test(tc, a_name_may_be_in_any_script);
-    tcase_add_test(tc, help_and_version_end_well);
-    suite_add_tcase(s, tc);
-    return suite_main(s);
+    return suite_run(NULL, NULL);
 }

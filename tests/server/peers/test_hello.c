@@ -4,7 +4,6 @@
  * There is one member; sockets stand for another one.
  *
  */
-#include <check.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -15,7 +14,6 @@
 #include "server/peers/quorum.h"
 #include "server/state/changeset.h"
 #include "server/state/members.h"
-#include "tests/server/suite.h"
 #include "tests/suite.h"
 
 #define CLUSTER 7
@@ -233,7 +231,7 @@ static void turn(void)
 /* ---- calling ------------------------------------------------------------- */
 
 /* It has nothing to say: a learner asks for no votes. */
-START_TEST(C11_member_without_a_leader_connects_and_learns_of_its_removal)
+TEST(C11_member_without_a_leader_connects_and_learns_of_its_removal)
 {
     build_node(1);
     other_refuses = ST_REMOVED;
@@ -241,18 +239,16 @@ START_TEST(C11_member_without_a_leader_connects_and_learns_of_its_removal)
     ck_assert_int_eq(refused, PEERS_REMOVED);
     ck_assert_uint_eq(n_messages, 0);
 }
-END_TEST
 
-START_TEST(C11_member_that_applied_nothing_connects_to_members_in_its_log)
+TEST(C11_member_that_applied_nothing_connects_to_members_in_its_log)
 {
     build_node(0);
     other_refuses = ST_REMOVED;
     until(refused == PEERS_REMOVED);
 }
-END_TEST
 
 /* A stream that stands is enough: it is ended when there is more to say. */
-START_TEST(connected_member_gets_no_second_connection)
+TEST(connected_member_gets_no_second_connection)
 {
     uint64_t end_ms;
 
@@ -265,7 +261,6 @@ START_TEST(connected_member_gets_no_second_connection)
     ck_assert_uint_eq(n_calls, 1);
     ck_assert_int_eq(refused, 0);
 }
-END_TEST
 
 static void hear_leader(void)
 {
@@ -276,7 +271,7 @@ static void hear_leader(void)
 }
 
 /* Two followers have nothing to send to each other. */
-START_TEST(member_is_connected_though_there_is_nothing_to_send)
+TEST(member_is_connected_though_there_is_nothing_to_send)
 {
     build_node(1);
     hear_leader();
@@ -286,10 +281,9 @@ START_TEST(member_is_connected_though_there_is_nothing_to_send)
     other_hangs_up();
     until(n_calls == 2 && peers_is_linked(peers, 2));
 }
-END_TEST
 
 /* The connected member may be removed too, and not know it. */
-START_TEST(C11_member_without_a_list_asks_for_one_until_it_has_a_leader)
+TEST(C11_member_without_a_list_asks_for_one_until_it_has_a_leader)
 {
     char *url = other_url;
     const struct member two = {.id = 2, .peer_urls = &url, .n_peer_urls = 1};
@@ -301,10 +295,9 @@ START_TEST(C11_member_without_a_list_asks_for_one_until_it_has_a_leader)
     hear_leader();
     ck_assert(!peers_needs_introduction(peers));
 }
-END_TEST
 
 /* The caller may be a leader that the connected member does not know either. */
-START_TEST(member_asks_for_an_unknown_key_until_it_has_a_leader)
+TEST(member_asks_for_an_unknown_key_until_it_has_a_leader)
 {
     build_node(1);
     until(peers_is_linked(peers, 2));
@@ -314,13 +307,12 @@ START_TEST(member_asks_for_an_unknown_key_until_it_has_a_leader)
     hear_leader();
     ck_assert(!peers_needs_introduction(peers));
 }
-END_TEST
 
 /* ---- no leader, and why ----------------------------------------------------
  */
 
 /* Member 2 is the only voter. */
-START_TEST(text_without_a_quorum_lists_the_unreachable_members)
+TEST(text_without_a_quorum_lists_the_unreachable_members)
 {
     struct quorum *q;
     char text[160];
@@ -339,9 +331,8 @@ START_TEST(text_without_a_quorum_lists_the_unreachable_members)
     ck_assert_ptr_null(quorum_problem(q));
     quorum_free(q);
 }
-END_TEST
 
-START_TEST(text_with_a_quorum_says_no_leader)
+TEST(text_with_a_quorum_says_no_leader)
 {
     struct quorum *q;
 
@@ -352,7 +343,6 @@ START_TEST(text_with_a_quorum_says_no_leader)
                      "no leader: 1 of 1 voting members reachable");
     quorum_free(q);
 }
-END_TEST
 
 /* ---- called -------------------------------------------------------------- */
 
@@ -426,7 +416,7 @@ static void assert_rejected(struct caller *x, enum status why)
 
 /* A killed leader's two connections break at once, but its last message may be
  * read from the one after the loss of the other was noticed. */
-START_TEST(last_message_of_a_dead_leader_does_not_hide_its_loss)
+TEST(last_message_of_a_dead_leader_does_not_hide_its_loss)
 {
     struct caller x;
 
@@ -441,7 +431,6 @@ START_TEST(last_message_of_a_dead_leader_does_not_hide_its_loss)
     rpc_channel_free(x.channel);
     until(!raft_has_active_leader(node_raft(node))); /* without any tick */
 }
-END_TEST
 
 static void keep_members(void)
 {
@@ -452,7 +441,7 @@ static void keep_members(void)
 }
 
 /* But not if it is another cluster that it was removed from. */
-START_TEST(C11_removed_member_is_rejected_as_removed)
+TEST(C11_removed_member_is_rejected_as_removed)
 {
     struct caller x;
 
@@ -463,10 +452,9 @@ START_TEST(C11_removed_member_is_rejected_as_removed)
     call(&x, 9, CLUSTER + 1);
     assert_rejected(&x, ST_OTHER_CLUSTER);
 }
-END_TEST
 
 /* Its time as a member came and went in one snapshot: no list ever named it. */
-START_TEST(C11_unlisted_member_is_informed_of_its_removal)
+TEST(C11_unlisted_member_is_informed_of_its_removal)
 {
     struct caller x;
 
@@ -477,10 +465,9 @@ START_TEST(C11_unlisted_member_is_informed_of_its_removal)
     keep_members();
     assert_rejected(&x, ST_REMOVED);
 }
-END_TEST
 
 /* Ours may be older than its last move. */
-START_TEST(C11_member_not_at_its_listed_address_is_tried_at_its_hello_address)
+TEST(C11_member_not_at_its_listed_address_is_tried_at_its_hello_address)
 {
     char there[sizeof(other_url)];
     struct caller x;
@@ -494,10 +481,9 @@ START_TEST(C11_member_not_at_its_listed_address_is_tried_at_its_hello_address)
     until(peers_is_linked(peers, 2));
     rpc_channel_free(x.channel);
 }
-END_TEST
 
 /* Its flags may be older than our list. */
-START_TEST(C11_member_not_at_its_hello_address_is_tried_at_its_listed_address)
+TEST(C11_member_not_at_its_hello_address_is_tried_at_its_listed_address)
 {
     struct caller x;
 
@@ -506,10 +492,9 @@ START_TEST(C11_member_not_at_its_hello_address_is_tried_at_its_listed_address)
     until(peers_is_linked(peers, 2));
     rpc_channel_free(x.channel);
 }
-END_TEST
 
 /* It is where it was until it is started again; or our list is an old one. */
-START_TEST(connected_member_stays_connected_when_its_listed_address_changes)
+TEST(connected_member_stays_connected_when_its_listed_address_changes)
 {
     char name[] = "", url[] = "http://127.0.0.1:1", *urls = url;
     const struct member moved = {
@@ -522,10 +507,9 @@ START_TEST(connected_member_stays_connected_when_its_listed_address_changes)
     ck_assert(peers_is_linked(peers, 2));
     ck_assert_uint_eq(n_calls, 1);
 }
-END_TEST
 
 /* That it took a second call to get there says nothing against the place. */
-START_TEST(connected_member_is_not_tried_at_another_address)
+TEST(connected_member_is_not_tried_at_another_address)
 {
     struct caller x;
 
@@ -542,29 +526,9 @@ START_TEST(connected_member_is_not_tried_at_another_address)
     ck_assert_uint_eq(n_calls, 0);
     rpc_channel_free(x.channel);
 }
-END_TEST
 
 int main(void)
 {
-    const TTest *const tests[] = {
-        C11_member_without_a_leader_connects_and_learns_of_its_removal,
-        C11_member_that_applied_nothing_connects_to_members_in_its_log,
-        connected_member_gets_no_second_connection,
-        member_is_connected_though_there_is_nothing_to_send,
-        C11_member_without_a_list_asks_for_one_until_it_has_a_leader,
-        member_asks_for_an_unknown_key_until_it_has_a_leader,
-        text_without_a_quorum_lists_the_unreachable_members,
-        text_with_a_quorum_says_no_leader,
-        C11_removed_member_is_rejected_as_removed,
-        C11_unlisted_member_is_informed_of_its_removal,
-        C11_member_not_at_its_listed_address_is_tried_at_its_hello_address,
-        C11_member_not_at_its_hello_address_is_tried_at_its_listed_address,
-        connected_member_stays_connected_when_its_listed_address_changes,
-        connected_member_is_not_tried_at_another_address,
-        last_message_of_a_dead_leader_does_not_hide_its_loss,
-    };
-
     logger_set_level(LOG_ERROR);
-    return suite_run_with("hello", tests, sizeof(tests) / sizeof(tests[0]),
-                          setup, teardown);
+    return suite_run(setup, teardown);
 }

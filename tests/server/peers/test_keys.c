@@ -2,7 +2,6 @@
  * test_keys.c - how members prove who they are: key files, cluster secrets, and
  * which callers count as a member.
  */
-#include <check.h>
 #include <fcntl.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -164,7 +163,7 @@ static enum status verdict_on_call(void)
 
 /* ---- who is a member ----------------------------------------------------- */
 
-START_TEST(caller_needs_the_published_key)
+TEST(caller_needs_the_published_key)
 {
     start(NULL, NULL);
     known = trust_own_key(b.tls.trust);
@@ -173,10 +172,9 @@ START_TEST(caller_needs_the_published_key)
     ck_assert_int_eq(verdict_on_call(), ST_OTHER_KEY);
     stop();
 }
-END_TEST
 
 /* Here the server is at the address of a member, so its own key counts. */
-START_TEST(without_a_published_key_that_of_a_members_address_counts)
+TEST(without_a_published_key_that_of_a_members_address_counts)
 {
     char url[64], *urls = url, name[] = "";
     const struct member other = {
@@ -201,9 +199,8 @@ START_TEST(without_a_published_key_that_of_a_members_address_counts)
     rpc_channel_free(channel);
     stop();
 }
-END_TEST
 
-START_TEST(server_needs_the_published_key)
+TEST(server_needs_the_published_key)
 {
     struct rpc_channel *channel;
 
@@ -217,7 +214,6 @@ START_TEST(server_needs_the_published_key)
     rpc_channel_free(channel);
     stop();
 }
-END_TEST
 
 /* ---- cluster secret ------------------------------------------------------ */
 
@@ -231,7 +227,7 @@ static const struct {
     {NULL, secret_a, false}, /* a server that pretends to be a member */
 };
 
-START_TEST(both_sides_need_the_cluster_secret)
+TEST(both_sides_need_the_cluster_secret, .runs = ARRAY_LENGTH(secrets))
 {
     struct rpc_channel *channel;
     enum grpc_code code;
@@ -243,9 +239,8 @@ START_TEST(both_sides_need_the_cluster_secret)
     rpc_channel_free(channel);
     stop();
 }
-END_TEST
 
-START_TEST(clear_text_is_rejected)
+TEST(clear_text_is_rejected)
 {
     struct rpc_channel *channel;
 
@@ -255,9 +250,8 @@ START_TEST(clear_text_is_rejected)
     rpc_channel_free(channel);
     stop();
 }
-END_TEST
 
-START_TEST(short_secret_is_rejected)
+TEST(short_secret_is_rejected)
 {
     struct side s;
     char *error = NULL;
@@ -270,7 +264,6 @@ START_TEST(short_secret_is_rejected)
     free(error);
     side_release(&s);
 }
-END_TEST
 
 /* ---- key files ----------------------------------------------------------- */
 
@@ -286,7 +279,7 @@ static void damage(const struct side *s, const char *name)
     close(fd);
 }
 
-START_TEST(one_intact_key_file_is_enough)
+TEST(one_intact_key_file_is_enough)
 {
     struct peer_key first, again;
     struct side s;
@@ -308,22 +301,8 @@ START_TEST(one_intact_key_file_is_enough)
     ck_assert_mem_ne(again.hash, first.hash, sizeof(first.hash));
     side_release(&s);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *s = suite_create("keys");
-    TCase *tc = tcase_create("keys");
-
-    tcase_add_test(tc, caller_needs_the_published_key);
-    tcase_add_test(tc,
-                   without_a_published_key_that_of_a_members_address_counts);
-    tcase_add_test(tc, server_needs_the_published_key);
-    tcase_add_loop_test(tc, both_sides_need_the_cluster_secret, 0,
-                        (int)ARRAY_LENGTH(secrets));
-    tcase_add_test(tc, clear_text_is_rejected);
-    tcase_add_test(tc, short_secret_is_rejected);
-    tcase_add_test(tc, one_intact_key_file_is_enough);
-    suite_add_tcase(s, tc);
-    return suite_main(s);
+    return suite_run(NULL, NULL);
 }

@@ -3,7 +3,6 @@
  * to it is down: they are sent again only if they certainly were not received.
  *
  */
-#include <check.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -287,7 +286,7 @@ static void teardown(void)
 
 /* ---- tests --------------------------------------------------------------- */
 
-START_TEST(B15_write_is_sent_later_if_the_leader_refuses_the_connection)
+TEST(B15_write_is_sent_later_if_the_leader_refuses_the_connection)
 {
     leader_is_gone();
     hear_of_leader();
@@ -299,10 +298,9 @@ START_TEST(B15_write_is_sent_later_if_the_leader_refuses_the_connection)
     wait_until(n_proposals > 0, tick());
     ck_assert_uint_eq(n_proposals, 1);
 }
-END_TEST
 
 /* The link was tried a moment ago, and is left alone for a while. */
-START_TEST(B15_write_is_sent_later_if_the_connection_has_just_failed)
+TEST(B15_write_is_sent_later_if_the_connection_has_just_failed)
 {
     leader_is_gone();
     forward_digest();
@@ -313,10 +311,9 @@ START_TEST(B15_write_is_sent_later_if_the_connection_has_just_failed)
     wait_until(n_proposals > 0, tick());
     ck_assert_uint_eq(n_proposals, 1);
 }
-END_TEST
 
 /* It may be in the leader's log: only the log can tell. */
-START_TEST(B15_write_that_the_leader_may_have_received_is_not_sent_again)
+TEST(B15_write_that_the_leader_may_have_received_is_not_sent_again)
 {
     hear_of_leader();
     propose();
@@ -330,10 +327,9 @@ START_TEST(B15_write_that_the_leader_may_have_received_is_not_sent_again)
     ck_assert_uint_eq(n_proposals, 1);
     ck_assert_int_eq(proposal.state, PROPOSAL_SENT);
 }
-END_TEST
 
 /* Before that, the server at its address may be another one. */
-START_TEST(requests_are_sent_after_the_leader_has_sent_its_hello)
+TEST(requests_are_sent_after_the_leader_has_sent_its_hello)
 {
     leader_answers = false;
     hear_of_leader();
@@ -346,9 +342,8 @@ START_TEST(requests_are_sent_after_the_leader_has_sent_its_hello)
     leader_answers = true;
     wait_until(n_proposals == 1, tick());
 }
-END_TEST
 
-START_TEST(server_that_responds_without_a_hello_gets_no_requests)
+TEST(server_that_responds_without_a_hello_gets_no_requests)
 {
     leader_omits_hello = true;
     hear_of_leader();
@@ -358,11 +353,10 @@ START_TEST(server_that_responds_without_a_hello_gets_no_requests)
     leader_omits_hello = false;
     wait_until(n_proposals == 1, tick());
 }
-END_TEST
 
 /* Members take messages of a certain size. Writes that waited for a leader, or
  * locks that are left, may be more. */
-START_TEST(requests_that_waited_for_a_leader_are_sent_in_parts)
+TEST(requests_that_waited_for_a_leader_are_sent_in_parts)
 {
     static uint8_t bytes[1000000];
     Pawl__Peer__V1__Forward item = PAWL__PEER__V1__FORWARD__INIT;
@@ -375,7 +369,6 @@ START_TEST(requests_that_waited_for_a_leader_are_sent_in_parts)
     }
     wait_until(n_proposals == 5, round_without_time());
 }
-END_TEST
 
 static bool welcome, turned_away;
 static struct rpc_call *their_stream; /* as leader_calls() opened it */
@@ -435,7 +428,7 @@ static struct rpc_channel *leader_calls(struct rpc_server **server)
     return channel;
 }
 
-START_TEST(A10_member_that_reconnects_gets_a_connection_back_at_once)
+TEST(A10_member_that_reconnects_gets_a_connection_back_at_once)
 {
     struct rpc_server *server;
     struct rpc_channel *channel;
@@ -455,10 +448,9 @@ START_TEST(A10_member_that_reconnects_gets_a_connection_back_at_once)
     rpc_channel_free(channel);
     rpc_server_free(server);
 }
-END_TEST
 
 /* The client of the keepalive waits for as long as its lease, at most. */
-START_TEST(I13_keepalive_overtakes_forwarded_writes)
+TEST(I13_keepalive_overtakes_forwarded_writes)
 {
     static uint8_t bytes[1000000];
     Pawl__Peer__V1__Forward write = PAWL__PEER__V1__FORWARD__INIT;
@@ -475,7 +467,6 @@ START_TEST(I13_keepalive_overtakes_forwarded_writes)
     wait_until(n_proposals == 30 && n_keepalives == 1, round_without_time());
     ck_assert_uint_lt(n_before_keepalive, 20);
 }
-END_TEST
 
 /* ---- answers ------------------------------------------------------------- */
 
@@ -514,7 +505,7 @@ static struct rpc_call *ask(struct rpc_channel *channel, struct asker *a)
 
 /* Of two streams, each on a connection of its own, the one that was given up
  * may be heard of later than its successor, and ends soon after. */
-START_TEST(B15_responses_use_the_stream_of_the_requests)
+TEST(B15_responses_use_the_stream_of_the_requests)
 {
     Pawl__Peer__V1__ForwardRequest again =
         PAWL__PEER__V1__FORWARD_REQUEST__INIT;
@@ -536,7 +527,6 @@ START_TEST(B15_responses_use_the_stream_of_the_requests)
     rpc_channel_free(channel);
     rpc_server_free(server);
 }
-END_TEST
 
 /* ---- lost logs ----------------------------------------------------------- */
 
@@ -546,7 +536,7 @@ static void turn(void)
     rpc_loop_flush(loop);
 }
 
-START_TEST(F6_rejected_member_uses_a_new_connection)
+TEST(F6_rejected_member_uses_a_new_connection)
 {
     const struct raft_message m = {
         .type = RAFT_HEARTBEAT_RESPONSE, .from = 1, .to = LEADER, .term = TERM};
@@ -556,7 +546,6 @@ START_TEST(F6_rejected_member_uses_a_new_connection)
                (peers_send(peers, &m, 1), round_without_time(),
                 rpc_server_get_figures(leader, &figures)));
 }
-END_TEST
 
 /* ---- two processes of one member ----------------------------------------- */
 
@@ -573,7 +562,7 @@ static bool is_accepted(uint64_t caller, struct rpc_channel **channel,
 
 /* A copy of its data directory was started: the two processes would vote
  * twice. */
-START_TEST(F6_second_process_of_a_member_is_refused_until_the_first_is_gone)
+TEST(F6_second_process_of_a_member_is_refused_until_the_first_is_gone)
 {
     struct rpc_channel *first, *second;
     struct rpc_server *servers[2];
@@ -589,7 +578,6 @@ START_TEST(F6_second_process_of_a_member_is_refused_until_the_first_is_gone)
     rpc_server_free(servers[0]);
     rpc_server_free(servers[1]);
 }
-END_TEST
 
 /* ---- forged messages ----------------------------------------------------- */
 
@@ -602,7 +590,7 @@ static void count_impossible(enum log_level level, const char *text)
 }
 
 /* A member that was taken over, or has a faulty memory. */
-START_TEST(A19_impossible_term_of_a_member_is_refused_and_logged_once)
+TEST(A19_impossible_term_of_a_member_is_refused_and_logged_once)
 {
     const struct log_sink sink = {.write = count_impossible};
     Pawl__Peer__V1__RaftBatch batch = PAWL__PEER__V1__RAFT_BATCH__INIT;
@@ -629,33 +617,9 @@ START_TEST(A19_impossible_term_of_a_member_is_refused_and_logged_once)
     rpc_channel_free(channel);
     rpc_server_free(server);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *s = suite_create("peers");
-    TCase *tc = tcase_create("peers");
-
     logger_set_level(LOG_ERROR);
-    tcase_add_checked_fixture(tc, setup, teardown);
-    tcase_add_test(
-        tc, B15_write_is_sent_later_if_the_leader_refuses_the_connection);
-    tcase_add_test(tc,
-                   B15_write_is_sent_later_if_the_connection_has_just_failed);
-    tcase_add_test(
-        tc, B15_write_that_the_leader_may_have_received_is_not_sent_again);
-    tcase_add_test(tc, requests_are_sent_after_the_leader_has_sent_its_hello);
-    tcase_add_test(tc, server_that_responds_without_a_hello_gets_no_requests);
-    tcase_add_test(tc, I13_keepalive_overtakes_forwarded_writes);
-    tcase_add_test(tc, requests_that_waited_for_a_leader_are_sent_in_parts);
-    tcase_add_test(tc, B15_responses_use_the_stream_of_the_requests);
-    tcase_add_test(tc,
-                   A10_member_that_reconnects_gets_a_connection_back_at_once);
-    tcase_add_test(tc, F6_rejected_member_uses_a_new_connection);
-    tcase_add_test(
-        tc, F6_second_process_of_a_member_is_refused_until_the_first_is_gone);
-    tcase_add_test(tc,
-                   A19_impossible_term_of_a_member_is_refused_and_logged_once);
-    suite_add_tcase(s, tc);
-    return suite_main(s);
+    return suite_run(setup, teardown);
 }

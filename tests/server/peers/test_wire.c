@@ -1,7 +1,6 @@
 /*
  * test_wire.c - a Raft message survives the way over the wire.
  */
-#include <check.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -47,7 +46,7 @@ static bool travel(const struct raft_message *m, struct arena *arena,
     return wire_decode(p, arena, out);
 }
 
-START_TEST(every_field_survives)
+TEST(every_field_survives)
 {
     struct arena arena;
     struct raft_message m;
@@ -75,9 +74,8 @@ START_TEST(every_field_survives)
     ck_assert_mem_eq(m.entries[1].data, "a\0b", 3);
     arena_release(&arena);
 }
-END_TEST
 
-START_TEST(unknown_types_are_rejected)
+TEST(unknown_types_are_rejected)
 {
     struct arena arena;
     struct raft_message m;
@@ -95,15 +93,8 @@ START_TEST(unknown_types_are_rejected)
     ck_assert(!travel(&bad, &arena, &m));
     arena_release(&arena);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *s = suite_create("wire");
-    TCase *tc = tcase_create("wire");
-
-    tcase_add_test(tc, every_field_survives);
-    tcase_add_test(tc, unknown_types_are_rejected);
-    suite_add_tcase(s, tc);
-    return suite_main(s);
+    return suite_run(NULL, NULL);
 }

@@ -5,7 +5,6 @@
 #include "server/recovery/datadir.h"
 #include "server/state/changeset.h"
 
-#include <check.h>
 #include <errno.h>
 #include <sqlite3.h>
 #include <stdio.h>
@@ -22,7 +21,7 @@
 #include "tests/server/damaged_dir.h"
 #include "tests/server/faulty_vfs.h"
 #include "tests/server/state_machine.h"
-#include "tests/server/suite.h"
+#include "tests/suite.h"
 
 static struct datadir dir;
 
@@ -129,7 +128,7 @@ static void assert_force_fails(const char *text)
 
 /* ---- whole ones ---------------------------------------------------------- */
 
-START_TEST(first_start_founds_and_the_next_finds_the_same)
+TEST(first_start_founds_and_the_next_finds_the_same)
 {
     ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_OK);
     assert_log(1, 1);
@@ -138,11 +137,10 @@ START_TEST(first_start_founds_and_the_next_finds_the_same)
     ck_assert(dir.has_log && dir.has_state);
     assert_log(1, 1);
 }
-END_TEST
 
 /* A disk that fails, or a user who may not: else it would ask the cluster for
  * another member in its place. */
-START_TEST(F6_directory_that_cannot_be_looked_into_is_not_taken_for_empty)
+TEST(F6_directory_that_cannot_be_looked_into_is_not_taken_for_empty)
 {
     char *path = damaged_dir_path("loop");
 
@@ -151,7 +149,6 @@ START_TEST(F6_directory_that_cannot_be_looked_into_is_not_taken_for_empty)
     ck_assert_ptr_nonnull(strstr(dir.error, path));
     free(path);
 }
-END_TEST
 
 /* F2: the flags of one that joined give another id than its cluster did. */
 static void start_as_another_and_repair(void)
@@ -166,7 +163,7 @@ static void start_as_another_and_repair(void)
     ck_assert_uint_eq(store_member_id(dir.store), DAMAGED_DIR_SELF);
 }
 
-START_TEST(F2_ids_come_from_metadata_if_both_databases_are_damaged)
+TEST(F2_ids_come_from_metadata_if_both_databases_are_damaged)
 {
     char *path;
 
@@ -178,10 +175,9 @@ START_TEST(F2_ids_come_from_metadata_if_both_databases_are_damaged)
     free(path);
     start_as_another_and_repair();
 }
-END_TEST
 
 /* A file of another user, or a disk that fails for a moment. */
-START_TEST(metadata_that_cannot_be_read_is_not_called_damaged)
+TEST(metadata_that_cannot_be_read_is_not_called_damaged)
 {
     char *path = damaged_dir_path("metadata");
 
@@ -193,7 +189,6 @@ START_TEST(metadata_that_cannot_be_read_is_not_called_damaged)
     ck_assert_ptr_null(strstr(dir.error, "damaged"));
     free(path);
 }
-END_TEST
 
 /* ---- without raft.db ----------------------------------------------------- */
 
@@ -207,7 +202,7 @@ static void make_file(const char *name)
 
 /* To found or to join there would give clients an empty store, and the member
  * votes that it had already given. */
-START_TEST(F6_directory_that_is_not_empty_gets_no_new_member)
+TEST(F6_directory_that_is_not_empty_gets_no_new_member)
 {
     static const char *const leftovers[] = {
         "metadata",          "diverged", "rejected",          "raft.db-wal",
@@ -228,9 +223,8 @@ START_TEST(F6_directory_that_is_not_empty_gets_no_new_member)
         suite_cleanup();
     }
 }
-END_TEST
 
-START_TEST(data_of_etcd_is_refused_and_named)
+TEST(data_of_etcd_is_refused_and_named)
 {
     static const char *const names[] = {"member", "new.etcd", "wal"};
 
@@ -243,16 +237,14 @@ START_TEST(data_of_etcd_is_refused_and_named)
         suite_cleanup();
     }
 }
-END_TEST
 
 /* k3s writes these two before the first start. */
-START_TEST(files_of_other_programs_are_no_obstacle)
+TEST(files_of_other_programs_are_no_obstacle)
 {
     make_file("config");
     make_file("name");
     ck_assert_msg(damaged_dir_start(&dir) == DATADIR_OK, "%s", dir.error);
 }
-END_TEST
 
 static void write_step(enum founding_step step)
 {
@@ -260,16 +252,15 @@ static void write_step(enum founding_step step)
         suite_directory(), (struct founding_note){.step = step}));
 }
 
-START_TEST(F6_key_of_a_forced_member_gets_no_new_log)
+TEST(F6_key_of_a_forced_member_gets_no_new_log)
 {
     write_step(FOUNDING_FORCED);
     make_file("peerkey");
     ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_FAILED);
     ck_assert_ptr_nonnull(strstr(dir.error, "contains peerkey"));
 }
-END_TEST
 
-START_TEST(interrupted_first_start_is_repeated)
+TEST(interrupted_first_start_is_repeated)
 {
     /* The second row: while it wrote its first log. */
     static const char *const states[][4] = {
@@ -287,11 +278,10 @@ START_TEST(interrupted_first_start_is_repeated)
         suite_cleanup();
     }
 }
-END_TEST
 
 /* ---- the state ----------------------------------------------------------- */
 
-START_TEST(F11_state_that_was_noted_as_diverged_is_set_aside)
+TEST(F11_state_that_was_noted_as_diverged_is_set_aside)
 {
     damaged_dir_make();
     ck_assert_int_eq(datadir_note(suite_directory(), DATADIR_DIVERGED), 0);
@@ -302,9 +292,8 @@ START_TEST(F11_state_that_was_noted_as_diverged_is_set_aside)
     ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_OK);
     ck_assert(!damaged_dir_exists("state.db.damaged-2"));
 }
-END_TEST
 
-START_TEST(F2_state_that_is_no_database_is_set_aside)
+TEST(F2_state_that_is_no_database_is_set_aside)
 {
     char *path;
 
@@ -316,9 +305,8 @@ START_TEST(F2_state_that_is_no_database_is_set_aside)
     ck_assert(damaged_dir_exists("state.db.damaged-1"));
     assert_log(DAMAGED_DIR_ENTRIES, 2);
 }
-END_TEST
 
-START_TEST(F2_state_without_its_row_for_the_log_is_set_aside)
+TEST(F2_state_without_its_row_for_the_log_is_set_aside)
 {
     damaged_dir_make();
     damaged_dir_sql_in("state.db", "DELETE FROM raft");
@@ -326,11 +314,10 @@ START_TEST(F2_state_without_its_row_for_the_log_is_set_aside)
     ck_assert(damaged_dir_exists("state.db.damaged-1"));
     assert_log(DAMAGED_DIR_ENTRIES, 2);
 }
-END_TEST
 
 /* ---- logs that are not of this time -------------------------------------- */
 
-START_TEST(F4_log_that_lost_a_vote_restarts_in_the_next_term)
+TEST(F4_log_that_lost_a_vote_restarts_in_the_next_term)
 {
     static const raft_term terms[] = {2, 7}; /* the log has term 2, vote 3 */
 
@@ -345,7 +332,6 @@ START_TEST(F4_log_that_lost_a_vote_restarts_in_the_next_term)
         suite_cleanup();
     }
 }
-END_TEST
 
 static void restart_and_repair(const char *damage, raft_index first_offered)
 {
@@ -355,7 +341,7 @@ static void restart_and_repair(const char *damage, raft_index first_offered)
     ck_assert_int_eq(damaged_dir_repair(&dir, first_offered), DATADIR_OK);
 }
 
-START_TEST(F3_abstention_survives_restarts_and_further_damage)
+TEST(F3_abstention_survives_restarts_and_further_damage)
 {
     damaged_dir_make();
     restart_and_repair("DELETE FROM entry WHERE \"index\" = 7", 8);
@@ -371,9 +357,8 @@ START_TEST(F3_abstention_survives_restarts_and_further_damage)
     assert_log(6, 4);
     ck_assert(abstains());
 }
-END_TEST
 
-START_TEST(F4_member_without_either_copy_of_its_term_does_not_start)
+TEST(F4_member_without_either_copy_of_its_term_does_not_start)
 {
     damaged_dir_make();
     remove_here("metadata");
@@ -385,7 +370,6 @@ START_TEST(F4_member_without_either_copy_of_its_term_does_not_start)
     ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_FAILED);
     ck_assert(!damaged_dir_exists("raft.db"));
 }
-END_TEST
 
 static enum raft_role role_after(struct raft *r, unsigned n_ticks)
 {
@@ -401,7 +385,7 @@ static enum raft_role role_after(struct raft *r, unsigned n_ticks)
     return raft_role(r);
 }
 
-START_TEST(F4_missing_or_damaged_metadata_is_written_again)
+TEST(F4_missing_or_damaged_metadata_is_written_again)
 {
     struct metadata m;
 
@@ -412,9 +396,8 @@ START_TEST(F4_missing_or_damaged_metadata_is_written_again)
     ck_assert_uint_eq(m.term, 2);
     ck_assert_uint_eq(m.voted_for, 3);
 }
-END_TEST
 
-START_TEST(F2_state_without_its_log_is_no_first_start)
+TEST(F2_state_without_its_log_is_no_first_start)
 {
     char *path;
 
@@ -428,11 +411,10 @@ START_TEST(F2_state_without_its_log_is_no_first_start)
     ck_assert_uint_eq(dir.log.hard_state.term, 3);
     ck_assert(abstains());
 }
-END_TEST
 
 /* An empty raft.db, left by the first of the two starts, would pass for that of
  * a member that has never voted. */
-START_TEST(F4_lost_log_stays_lost_if_its_repair_is_interrupted)
+TEST(F4_lost_log_stays_lost_if_its_repair_is_interrupted)
 {
     damaged_dir_make();
     remove_here("raft.db");
@@ -442,9 +424,8 @@ START_TEST(F4_lost_log_stays_lost_if_its_repair_is_interrupted)
     ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_FAILED);
     ck_assert_ptr_nonnull(strstr(dir.error, "does not know its votes"));
 }
-END_TEST
 
-START_TEST(F2_member_without_others_does_not_start_damaged)
+TEST(F2_member_without_others_does_not_start_damaged)
 {
     struct datadir_config config = damaged_dir_config();
 
@@ -458,10 +439,9 @@ START_TEST(F2_member_without_others_does_not_start_damaged)
     ck_assert_ptr_nonnull(strstr(dir.error, "no other member"));
     ck_assert_ptr_nonnull(strstr(dir.error, "restore a backup"));
 }
-END_TEST
 
 /* The disk refuses the n-th read: no start, but no repair either. */
-START_TEST(F2_F10_read_that_fails_is_no_damage)
+TEST(F2_F10_read_that_fails_is_no_damage)
 {
     enum datadir_status st = DATADIR_FAILED;
 
@@ -482,11 +462,10 @@ START_TEST(F2_F10_read_that_fails_is_no_damage)
         datadir_release(&dir);
     }
 }
-END_TEST
 
 /* Else its new log is that of the member that the flags name, and no later
  * start fits the two together. */
-START_TEST(F2_F10_read_that_fails_gives_a_lost_log_no_other_owner)
+TEST(F2_F10_read_that_fails_gives_a_lost_log_no_other_owner)
 {
     struct datadir_config config = damaged_dir_config();
     enum datadir_status st = DATADIR_FAILED;
@@ -514,7 +493,6 @@ START_TEST(F2_F10_read_that_fails_gives_a_lost_log_no_other_owner)
         suite_cleanup();
     }
 }
-END_TEST
 
 /* ---- damage that only a write meets ---------------------------------------
  */
@@ -557,22 +535,20 @@ static void write_log_anew(size_t n_founders)
     ck_assert(!damaged_dir_exists("raft.db.damaged-2"));
 }
 
-START_TEST(F2_log_that_cannot_be_written_goes_into_a_new_file)
+TEST(F2_log_that_cannot_be_written_goes_into_a_new_file)
 {
     damaged_dir_make();
     write_log_anew(3);
 }
-END_TEST
 
-START_TEST(F2_member_alone_needs_nobody_for_a_log_that_cannot_be_written)
+TEST(F2_member_alone_needs_nobody_for_a_log_that_cannot_be_written)
 {
     damaged_dir_make();
     write_log_anew(1);
 }
-END_TEST
 
 /* F4: and it is an old one: that it is sound says nothing of that. */
-START_TEST(F4_log_that_cannot_be_written_may_be_an_old_one_as_well)
+TEST(F4_log_that_cannot_be_written_may_be_an_old_one_as_well)
 {
     damaged_dir_make();
     write_metadata(7, 2);
@@ -583,9 +559,8 @@ START_TEST(F4_log_that_cannot_be_written_may_be_an_old_one_as_well)
     assert_log(DAMAGED_DIR_ENTRIES, 8);
     ck_assert(abstains());
 }
-END_TEST
 
-START_TEST(F2_log_that_cannot_be_written_is_no_obstacle_to_force)
+TEST(F2_log_that_cannot_be_written_is_no_obstacle_to_force)
 {
     struct datadir_config config = damaged_dir_config();
 
@@ -596,7 +571,6 @@ START_TEST(F2_log_that_cannot_be_written_is_no_obstacle_to_force)
     force();
     assert_log(DAMAGED_DIR_ENTRIES + 2, 3);
 }
-END_TEST
 
 /* ---- the same in state.db -------------------------------------------------
  */
@@ -629,7 +603,7 @@ static void make_state(void)
     datadir_release(&dir);
 }
 
-START_TEST(F4_state_of_another_history_than_the_log_is_refused)
+TEST(F4_state_of_another_history_than_the_log_is_refused)
 {
     struct changeset *c;
 
@@ -644,7 +618,6 @@ START_TEST(F4_state_of_another_history_than_the_log_is_refused)
     ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_FAILED);
     ck_assert_ptr_nonnull(strstr(dir.error, "different histories at entry 6"));
 }
-END_TEST
 
 /* Five puts, and a page that no sixth one goes into. */
 static void make_unwritable_state(void)
@@ -657,7 +630,7 @@ static void make_unwritable_state(void)
     datadir_release(&dir);
 }
 
-START_TEST(F2_state_that_cannot_be_written_goes_into_a_new_file)
+TEST(F2_state_that_cannot_be_written_goes_into_a_new_file)
 {
     make_unwritable_state();
     ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_OK);
@@ -677,9 +650,8 @@ START_TEST(F2_state_that_cannot_be_written_goes_into_a_new_file)
     ck_assert_uint_eq(applier_index(dir.applier), 6);
     ck_assert(!damaged_dir_exists("state.db.damaged-2"));
 }
-END_TEST
 
-START_TEST(D4_new_file_of_the_state_takes_its_place_after_a_crash)
+TEST(D4_new_file_of_the_state_takes_its_place_after_a_crash)
 {
     make_unwritable_state();
     state_machine_release(&machine);
@@ -691,9 +663,8 @@ START_TEST(D4_new_file_of_the_state_takes_its_place_after_a_crash)
     ck_assert_uint_eq(applier_index(dir.applier), 5);
     ck_assert(!damaged_dir_exists("state.db.repaired"));
 }
-END_TEST
 
-START_TEST(F2_state_that_cannot_be_written_and_has_a_bad_row_is_set_aside)
+TEST(F2_state_that_cannot_be_written_and_has_a_bad_row_is_set_aside)
 {
     make_state();
     state_machine_release(&machine);
@@ -705,9 +676,8 @@ START_TEST(F2_state_that_cannot_be_written_and_has_a_bad_row_is_set_aside)
     ck_assert(damaged_dir_exists("state.db.damaged-1"));
     ck_assert(!damaged_dir_exists("state.db.rewrite"));
 }
-END_TEST
 
-START_TEST(F2_state_whose_damage_survives_a_rewrite_is_set_aside)
+TEST(F2_state_whose_damage_survives_a_rewrite_is_set_aside)
 {
     make_state();
     state_machine_release(&machine);
@@ -725,7 +695,6 @@ START_TEST(F2_state_whose_damage_survives_a_rewrite_is_set_aside)
     ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_OK);
     ck_assert_uint_eq(applier_index(dir.applier), 0);
 }
-END_TEST
 
 /* ---- the replaced file --------------------------------------------------- */
 
@@ -745,7 +714,7 @@ static void repair_log(void)
     "UPDATE entry SET data = x'00'"                                            \
     " WHERE \"index\" = (SELECT max(\"index\") FROM entry)"
 
-START_TEST(F2_damaged_log_is_kept_beside_the_repaired_one)
+TEST(F2_damaged_log_is_kept_beside_the_repaired_one)
 {
     for (int i = 1; i <= 2; i++) { /* the second time under the next number */
         char *name = mem_printf("raft.db.damaged-%d", i);
@@ -764,10 +733,9 @@ START_TEST(F2_damaged_log_is_kept_beside_the_repaired_one)
         datadir_release(&dir);
     }
 }
-END_TEST
 
 /* After its own repair the log is taken back to each step of it. */
-START_TEST(D4_repair_that_was_cut_off_between_two_renames_is_finished)
+TEST(D4_repair_that_was_cut_off_between_two_renames_is_finished)
 {
     damaged_dir_make();
     damaged_dir_sql(SPOIL_7);
@@ -786,9 +754,8 @@ START_TEST(D4_repair_that_was_cut_off_between_two_renames_is_finished)
     assert_log(DAMAGED_DIR_ENTRIES, 2);
     ck_assert(damaged_dir_exists("raft.db.damaged-1-wal"));
 }
-END_TEST
 
-START_TEST(D4_repair_that_was_cut_off_before_the_renames_begins_again)
+TEST(D4_repair_that_was_cut_off_before_the_renames_begins_again)
 {
     static const char *const leftovers[] = {"raft.db.repairing",
                                             "raft.db.repaired"};
@@ -808,10 +775,9 @@ START_TEST(D4_repair_that_was_cut_off_before_the_renames_begins_again)
         suite_cleanup();
     }
 }
-END_TEST
 
 /* It may not come to another repair: the file may be set aside, for one. */
-START_TEST(D4_what_a_repair_left_is_gone_with_the_next_start)
+TEST(D4_what_a_repair_left_is_gone_with_the_next_start)
 {
     static const char *const leftovers[] = {
         "raft.db.repairing",          "raft.db.repaired",
@@ -832,11 +798,10 @@ START_TEST(D4_what_a_repair_left_is_gone_with_the_next_start)
         ck_assert_msg(!damaged_dir_exists(leftovers[i]), "%s", leftovers[i]);
     }
 }
-END_TEST
 
 /* ---- forcing and restoring ----------------------------------------------- */
 
-START_TEST(force_ends_abstention_and_replaces_metadata)
+TEST(force_ends_abstention_and_replaces_metadata)
 {
     struct datadir_config config = damaged_dir_config();
 
@@ -852,7 +817,6 @@ START_TEST(force_ends_abstention_and_replaces_metadata)
     ck_assert(!abstains());
     ck_assert_uint_eq(dir.metadata.term, 41);
 }
-END_TEST
 
 /* A leader that is gone sent this member its state as of entry index, and the
  * process ended before the log was told. */
@@ -879,7 +843,7 @@ static void install_state(raft_index index)
 
 /* Its log ends before that state, or holds other entries, which never counted:
  * the voters that the state came with must not come back with it. */
-START_TEST(J08_forced_member_is_alone_with_a_state_that_its_log_does_not_know)
+TEST(J08_forced_member_is_alone_with_a_state_that_its_log_does_not_know)
 {
     static const raft_index states[] = {DAMAGED_DIR_ENTRIES + 5,
                                         DAMAGED_DIR_ENTRIES + 1, 15};
@@ -906,10 +870,9 @@ START_TEST(J08_forced_member_is_alone_with_a_state_that_its_log_does_not_know)
         suite_cleanup();
     }
 }
-END_TEST
 
 /* The others were declared gone: a damaged log must not wait for them. */
-START_TEST(F2_forced_member_asks_nobody_to_repair_its_log)
+TEST(F2_forced_member_asks_nobody_to_repair_its_log)
 {
     struct datadir_config config = damaged_dir_config();
 
@@ -921,11 +884,10 @@ START_TEST(F2_forced_member_asks_nobody_to_repair_its_log)
     ck_assert(dir.is_beyond_repair);
     ck_assert_ptr_nonnull(strstr(dir.error, "--restore-from"));
 }
-END_TEST
 
 /* The state is lost, and the log begins behind its first entries: the operator
  * may still choose another member, and this one has to be one of three then. */
-START_TEST(J08_force_leaves_a_log_alone_that_it_cannot_go_on_with)
+TEST(J08_force_leaves_a_log_alone_that_it_cannot_go_on_with)
 {
     struct datadir_config config = damaged_dir_config();
     size_t left;
@@ -942,11 +904,10 @@ START_TEST(J08_force_leaves_a_log_alone_that_it_cannot_go_on_with)
     ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_OK);
     ck_assert_uint_eq(dir.log.n_entries, DAMAGED_DIR_ENTRIES - 5);
 }
-END_TEST
 
 /* Its process ended before it noted that. As the only voter it would still be
  * removed for whoever joins it, and end when that one says so. */
-START_TEST(J08_member_whose_log_removes_it_is_not_forced)
+TEST(J08_member_whose_log_removes_it_is_not_forced)
 {
     struct raft_server others[] = {{2, RAFT_VOTER}, {3, RAFT_VOTER}};
     const struct raft_configuration c = {.servers = others, .n_servers = 2};
@@ -966,9 +927,8 @@ START_TEST(J08_member_whose_log_removes_it_is_not_forced)
     ck_assert_int_eq(damaged_dir_start_with(&dir, &config), DATADIR_OK);
     assert_force_fails("--restore-from");
 }
-END_TEST
 
-START_TEST(force_needs_entries)
+TEST(force_needs_entries)
 {
     char *path = damaged_dir_path("raft.db");
     const struct store_options ids = {
@@ -981,7 +941,6 @@ START_TEST(force_needs_entries)
     ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_OK);
     assert_force_fails("contains no data");
 }
-END_TEST
 
 static void remove_files_of_member(void)
 {
@@ -1017,16 +976,15 @@ static void restore(void)
     free(o.restore_from);
 }
 
-START_TEST(revision_of_the_clock_has_14_digits_in_2088)
+TEST(revision_of_the_clock_has_14_digits_in_2088)
 {
     const struct timespec january_2088 = {.tv_sec = 3723753600};
 
     ck_assert_int_lt(founding_clock_revision(january_2088), 100000000000000);
 }
-END_TEST
 
 /* Until its last step, whatever the one before has done. */
-START_TEST(interrupted_restore_is_refused_until_it_is_repeated)
+TEST(interrupted_restore_is_refused_until_it_is_repeated)
 {
     struct restored r = {0};
 
@@ -1042,10 +1000,9 @@ START_TEST(interrupted_restore_is_refused_until_it_is_repeated)
     ck_assert_uint_eq(r.member_id, 9);
     restored_release(&r);
 }
-END_TEST
 
 /* The next start may find nothing to note any more. */
-START_TEST(notes_that_were_cut_off_are_tidied_away)
+TEST(notes_that_were_cut_off_are_tidied_away)
 {
     static const char *const names[] = {"raft.db.rewrite.new",
                                         "state.db.rewrite.new", "diverged.new"};
@@ -1064,56 +1021,8 @@ START_TEST(notes_that_were_cut_off_are_tidied_away)
         ck_assert(!damaged_dir_exists(names[i]));
     }
 }
-END_TEST
 
 int main(void)
 {
-    const TTest *const tests[] = {
-        first_start_founds_and_the_next_finds_the_same,
-        F6_directory_that_cannot_be_looked_into_is_not_taken_for_empty,
-        F2_ids_come_from_metadata_if_both_databases_are_damaged,
-        metadata_that_cannot_be_read_is_not_called_damaged,
-        F6_directory_that_is_not_empty_gets_no_new_member,
-        data_of_etcd_is_refused_and_named,
-        files_of_other_programs_are_no_obstacle,
-        F6_key_of_a_forced_member_gets_no_new_log,
-        interrupted_first_start_is_repeated,
-        F11_state_that_was_noted_as_diverged_is_set_aside,
-        F2_state_that_is_no_database_is_set_aside,
-        F2_state_without_its_row_for_the_log_is_set_aside,
-        F4_log_that_lost_a_vote_restarts_in_the_next_term,
-        F3_abstention_survives_restarts_and_further_damage,
-        F4_member_without_either_copy_of_its_term_does_not_start,
-        F4_missing_or_damaged_metadata_is_written_again,
-        F2_state_without_its_log_is_no_first_start,
-        F4_lost_log_stays_lost_if_its_repair_is_interrupted,
-        F2_member_without_others_does_not_start_damaged,
-        F2_F10_read_that_fails_is_no_damage,
-        F2_F10_read_that_fails_gives_a_lost_log_no_other_owner,
-        F2_log_that_cannot_be_written_goes_into_a_new_file,
-        F2_member_alone_needs_nobody_for_a_log_that_cannot_be_written,
-        F4_log_that_cannot_be_written_may_be_an_old_one_as_well,
-        F2_log_that_cannot_be_written_is_no_obstacle_to_force,
-        F4_state_of_another_history_than_the_log_is_refused,
-        F2_state_that_cannot_be_written_goes_into_a_new_file,
-        D4_new_file_of_the_state_takes_its_place_after_a_crash,
-        F2_state_whose_damage_survives_a_rewrite_is_set_aside,
-        F2_state_that_cannot_be_written_and_has_a_bad_row_is_set_aside,
-        F2_damaged_log_is_kept_beside_the_repaired_one,
-        D4_repair_that_was_cut_off_between_two_renames_is_finished,
-        D4_repair_that_was_cut_off_before_the_renames_begins_again,
-        D4_what_a_repair_left_is_gone_with_the_next_start,
-        force_ends_abstention_and_replaces_metadata,
-        J08_forced_member_is_alone_with_a_state_that_its_log_does_not_know,
-        F2_forced_member_asks_nobody_to_repair_its_log,
-        J08_force_leaves_a_log_alone_that_it_cannot_go_on_with,
-        J08_member_whose_log_removes_it_is_not_forced,
-        force_needs_entries,
-        revision_of_the_clock_has_14_digits_in_2088,
-        interrupted_restore_is_refused_until_it_is_repeated,
-        notes_that_were_cut_off_are_tidied_away,
-    };
-
-    return suite_run_with("data directory", tests, ARRAY_LENGTH(tests), NULL,
-                          teardown);
+    return suite_run(NULL, teardown);
 }

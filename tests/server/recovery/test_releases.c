@@ -6,7 +6,7 @@
 #include <stdlib.h>
 
 #include "server/recovery/datadir.h"
-#include "tests/server/suite.h"
+#include "tests/suite.h"
 
 #define COMMAND_KINDS_MIN 15 /* those of pawl 1.0 */
 
@@ -89,7 +89,7 @@ static void check_release(const char *archive)
     run(mem_printf("rm -r '%s'/*", suite_directory()));
 }
 
-START_TEST(J9_log_of_a_release_gives_the_same_digest_as_then)
+TEST(J9_log_of_a_release_gives_the_same_digest_as_then)
 {
     const char *top = getenv("PAWL_TOP");
     char *pattern =
@@ -104,12 +104,8 @@ START_TEST(J9_log_of_a_release_gives_the_same_digest_as_then)
     globfree(&found);
     free(pattern);
 }
-END_TEST
 
 int main(void)
 {
-    const TTest *const tests[] = {
-        J9_log_of_a_release_gives_the_same_digest_as_then};
-
-    return suite_run("releases", tests, ARRAY_LENGTH(tests));
+    return suite_run(NULL, NULL);
 }

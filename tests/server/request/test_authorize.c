@@ -9,8 +9,8 @@
 #include "proto/tls/cert.h"
 #include "proto/tls/tls.h"
 #include "server/state/access.h"
-#include "tests/server/suite.h"
 #include "tests/server/users.h"
+#include "tests/suite.h"
 
 #define DENIED "etcdserver: permission denied"
 #define NOBODY "etcdserver: user name is empty"
@@ -263,7 +263,7 @@ static void expect(const struct row *row, const struct users_call *x)
     }
 }
 
-START_TEST(J4_request_is_decided_in_every_form)
+TEST(J4_request_is_decided_in_every_form, .runs = ARRAY_LENGTH(rows))
 {
     const struct row *row = &rows[_i];
     int64_t revision = kv_revision(applier_kv(one_node.applier));
@@ -277,7 +277,6 @@ START_TEST(J4_request_is_decided_in_every_form)
         ck_assert_int_eq(kv_revision(applier_kv(one_node.applier)), revision);
     }
 }
-END_TEST
 
 static const struct row denials[] = {
     {KV "Txn", "rita",
@@ -293,7 +292,7 @@ static const struct row denials[] = {
 };
 
 /* A channel appends the detail to etcd's text. */
-START_TEST(denial_names_the_user_and_the_key)
+TEST(denial_names_the_user_and_the_key, .runs = ARRAY_LENGTH(denials))
 {
     const struct row *row = &denials[_i];
     struct users_call x;
@@ -302,7 +301,6 @@ START_TEST(denial_names_the_user_and_the_key)
     ck_assert_ptr_eq(strstr(x.text, DENIED ": "), x.text);
     ck_assert_str_eq(x.text + strlen(DENIED ": "), row->error);
 }
-END_TEST
 
 static enum rpc_verdict pass(void *context, struct rpc_call *c,
                              const ProtobufCMessage *m)
@@ -352,8 +350,14 @@ static bool is_write(const struct row *row)
             strstr(row->request, "request_txn") != NULL);
 }
 
+static bool is_write_row(int i)
+{
+    return is_write(&rows[i]);
+}
+
 /* Permissions may have changed since the request was authorized. */
-START_TEST(J4_write_is_decided_when_it_is_applied)
+TEST(J4_write_is_decided_when_it_is_applied, .runs = ARRAY_LENGTH(rows),
+     .only_if = is_write_row)
 {
     static const struct rpc_interceptor open = {pass, ignore_end};
     const struct row *row = &rows[_i];
@@ -363,7 +367,6 @@ START_TEST(J4_write_is_decided_when_it_is_applied)
     users_call(&x, row->method, row->user, row->request);
     expect(row, &x);
 }
-END_TEST
 
 static void check_has_row(void *context, const struct rpc_method *m,
                           const struct rpc_method_figures *f)
@@ -379,13 +382,13 @@ static void check_has_row(void *context, const struct rpc_method *m,
     ck_assert_msg(has_row, "%s: no row of this test is refused", m->path);
 }
 
-START_TEST(every_method_has_a_refused_row)
+TEST(every_method_has_a_refused_row)
 {
     rpc_server_each_method(one_node.server, check_has_row, NULL);
 }
-END_TEST
 
-START_TEST(everything_is_permitted_while_authentication_is_off)
+TEST(everything_is_permitted_while_authentication_is_off,
+     .setup = users_setup_without_auth)
 {
     struct users_call x;
 
@@ -396,7 +399,6 @@ START_TEST(everything_is_permitted_while_authentication_is_off)
     users_call(&x, WATCH, "invalid", "{\"create_request\":{\"key\":<b>}}");
     ck_assert_str_eq(x.text, "");
 }
-END_TEST
 
 /* The server and its client present the same certificate, that of anna, which
  * is its own CA. */
@@ -460,7 +462,8 @@ static void teardown_with_tls(void)
     tls_free(tls);
 }
 
-START_TEST(certificate_names_the_user_of_a_request_without_token)
+TEST(certificate_names_the_user_of_a_request_without_token,
+     .setup = setup_with_tls, .teardown = teardown_with_tls)
 {
     static const struct row with_certificate[] = {
         {KV "Put", NULL, "{\"key\":<a/1>}", NULL},
@@ -482,9 +485,8 @@ START_TEST(certificate_names_the_user_of_a_request_without_token)
         ck_assert(row->error != NULL || x.code == GRPC_OK);
     }
 }
-END_TEST
 
-START_TEST(J4_refusal_names_the_token_only_to_a_reader_of_the_lock)
+TEST(J4_refusal_names_the_token_only_to_a_reader_of_the_lock)
 {
     static const char *const fence[] = {"pawl-fence-key-bin", "a/1",
                                         "pawl-fence-token", "1"};
@@ -507,35 +509,8 @@ START_TEST(J4_refusal_names_the_token_only_to_a_reader_of_the_lock)
     users_call(&x, put, "solo", "{\"key\":<a/1>}");
     ck_assert_str_eq(strstr(x.text, "refused"), "refused: lock \"a\", token 1");
 }
-END_TEST
 
 int main(void)
 {
-    Suite *suite = suite_create("authorize");
-    TCase *tc;
-
-    tc = tcase_create("with users");
-    tcase_add_checked_fixture(tc, users_setup, one_node_teardown);
-    tcase_add_test(tc, J4_refusal_names_the_token_only_to_a_reader_of_the_lock);
-    tcase_add_test(tc, every_method_has_a_refused_row);
-    tcase_add_loop_test(tc, denial_names_the_user_and_the_key, 0,
-                        ARRAY_LENGTH(denials));
-    tcase_add_loop_test(tc, J4_request_is_decided_in_every_form, 0,
-                        ARRAY_LENGTH(rows));
-    for (int i = 0; i < (int)ARRAY_LENGTH(rows); i++) {
-        if (is_write(&rows[i])) {
-            tcase_add_loop_test(tc, J4_write_is_decided_when_it_is_applied, i,
-                                i + 1);
-        }
-    }
-    suite_add_tcase(suite, tc);
-    tc = tcase_create("with TLS");
-    tcase_add_checked_fixture(tc, setup_with_tls, teardown_with_tls);
-    tcase_add_test(tc, certificate_names_the_user_of_a_request_without_token);
-    suite_add_tcase(suite, tc);
-    tc = tcase_create("without authentication");
-    tcase_add_checked_fixture(tc, users_setup_without_auth, one_node_teardown);
-    tcase_add_test(tc, everything_is_permitted_while_authentication_is_off);
-    suite_add_tcase(suite, tc);
-    return suite_main(suite);
+    return suite_run(users_setup, one_node_teardown);
 }

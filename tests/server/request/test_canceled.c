@@ -7,8 +7,8 @@
 #include "server/audit/audit.h"
 #include "server/node/internal.h"
 #include "tests/raft/append.h"
-#include "tests/server/suite.h"
 #include "tests/server/users.h"
+#include "tests/suite.h"
 
 #define PUT "/etcdserverpb.KV/Put"
 #define GRANT "/etcdserverpb.Lease/LeaseGrant"
@@ -35,7 +35,7 @@ static void send_and_cancel(const char *method, const char *user,
     one_node.disk_hangs = false;
 }
 
-START_TEST(canceled_write_counts_until_it_is_applied)
+TEST(canceled_write_counts_until_it_is_applied)
 {
     const struct budget *memory;
 
@@ -53,18 +53,16 @@ START_TEST(canceled_write_counts_until_it_is_applied)
     one_node_until(memory->used == 0);
     ck_assert_uint_eq(one_node.node->bulk.used, 0);
 }
-END_TEST
 
-START_TEST(canceled_write_ends_with_the_service)
+TEST(canceled_write_ends_with_the_service)
 {
     users_setup();
     send_and_cancel(PUT, "anna", "{\"key\":<a/1>}");
     one_node_restart_service();
     ck_assert_uint_eq(node_pending_proposals(one_node.node), 0);
 }
-END_TEST
 
-START_TEST(canceled_grant_counts_for_the_share_of_its_user)
+TEST(canceled_grant_counts_for_the_share_of_its_user)
 {
     struct users_call x;
     const struct leases *leases;
@@ -79,9 +77,8 @@ START_TEST(canceled_grant_counts_for_the_share_of_its_user)
     users_call(&x, GRANT, "rita", "{\"TTL\":60}");
     ck_assert_int_eq(x.code, GRPC_OK);
 }
-END_TEST
 
-START_TEST(audit_log_has_the_outcome_of_a_canceled_write)
+TEST(audit_log_has_the_outcome_of_a_canceled_write)
 {
     char path[300], line[1000];
     struct audit *audit;
@@ -102,9 +99,8 @@ START_TEST(audit_log_has_the_outcome_of_a_canceled_write)
     ck_assert_ptr_null(fgets(line, sizeof(line), f));
     fclose(f);
 }
-END_TEST
 
-START_TEST(canceled_write_is_not_forwarded_again)
+TEST(canceled_write_is_not_forwarded_again)
 {
     struct raft_message m = {.type = RAFT_APPEND_ENTRIES,
                              .from = 2,
@@ -125,19 +121,8 @@ START_TEST(canceled_write_is_not_forwarded_again)
     ck_assert_uint_eq(one_node.forwarded, 0);
     ck_assert_uint_eq(node_pending_proposals(one_node.node), 0);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *suite = suite_create("canceled");
-    TCase *tc = tcase_create("canceled");
-
-    tcase_add_checked_fixture(tc, NULL, one_node_teardown);
-    tcase_add_test(tc, canceled_write_counts_until_it_is_applied);
-    tcase_add_test(tc, canceled_write_ends_with_the_service);
-    tcase_add_test(tc, canceled_grant_counts_for_the_share_of_its_user);
-    tcase_add_test(tc, audit_log_has_the_outcome_of_a_canceled_write);
-    tcase_add_test(tc, canceled_write_is_not_forwarded_again);
-    suite_add_tcase(suite, tc);
-    return suite_main(suite);
+    return suite_run(NULL, one_node_teardown);
 }

@@ -5,6 +5,7 @@
 
 #include "server/node/internal.h"
 #include "tests/server/users.h"
+#include "tests/suite.h"
 
 #define KV "/etcdserverpb.KV/"
 #define GET "{\"key\":<a/1>}"
@@ -27,7 +28,7 @@ static const struct {
     {KV "Txn", "{\"success\":[{\"request_range\":" GET "}]}"},
 };
 
-START_TEST(E5_read_waits_for_its_revision)
+TEST(E5_read_waits_for_its_revision, .runs = ARRAY_LENGTH(reads))
 {
     struct users_call x;
 
@@ -39,9 +40,8 @@ START_TEST(E5_read_waits_for_its_revision)
     ck_assert_int_eq(x.code, GRPC_OK);
     ck_assert_ptr_nonnull(memmem(x.response, x.response_size, "wanted", 6));
 }
-END_TEST
 
-START_TEST(J3_member_that_lacks_the_revision_gives_up_after_a_second)
+TEST(J3_member_that_lacks_the_revision_gives_up_after_a_second)
 {
     struct users_call x;
 
@@ -54,9 +54,8 @@ START_TEST(J3_member_that_lacks_the_revision_gives_up_after_a_second)
     start_read(&x, "-2", KV "Range", GET);
     ck_assert_int_eq(x.code, GRPC_INVALID_ARGUMENT);
 }
-END_TEST
 
-START_TEST(only_reads_of_keys_need_no_leader)
+TEST(only_reads_of_keys_need_no_leader)
 {
     struct users_call x;
 
@@ -68,19 +67,8 @@ START_TEST(only_reads_of_keys_need_no_leader)
     users_call(&x, "/pawl.v1.Lock/Check", NULL, "{\"name\":<l>}");
     ck_assert_int_eq(x.code, GRPC_UNAVAILABLE);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *suite = suite_create("min revision");
-    TCase *tc = tcase_create("min revision");
-
-    tcase_add_checked_fixture(tc, NULL, one_node_teardown);
-    tcase_add_loop_test(tc, E5_read_waits_for_its_revision, 0,
-                        ARRAY_LENGTH(reads));
-    tcase_add_test(tc,
-                   J3_member_that_lacks_the_revision_gives_up_after_a_second);
-    tcase_add_test(tc, only_reads_of_keys_need_no_leader);
-    suite_add_tcase(suite, tc);
-    return suite_main(suite);
+    return suite_run(NULL, one_node_teardown);
 }

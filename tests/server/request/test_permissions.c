@@ -8,6 +8,7 @@
 #include "server/state/lock.h"
 #include "tests/raft/append.h"
 #include "tests/server/users.h"
+#include "tests/suite.h"
 
 #define DENIED "etcdserver: permission denied"
 #define WATCH "/etcdserverpb.Watch/Watch"
@@ -31,7 +32,7 @@ static int64_t revision(void)
 /* ---- streams ------------------------------------------------------------- */
 
 /* The change and a write are applied in one round. */
-START_TEST(J4_watch_ends_before_the_first_event_after_a_revocation)
+TEST(J4_watch_ends_before_the_first_event_after_a_revocation)
 {
     static struct users_call x;
     struct one_node_write revocation, put;
@@ -50,9 +51,8 @@ START_TEST(J4_watch_ends_before_the_first_event_after_a_revocation)
     ck_assert_int_eq(x.n_messages, 3);
     ck_assert(!x.closed);
 }
-END_TEST
 
-START_TEST(watch_counts_for_the_share_of_its_user)
+TEST(watch_counts_for_the_share_of_its_user)
 {
     static struct users_call x;
     char name[CLIENT_NAME_BYTES];
@@ -62,9 +62,8 @@ START_TEST(watch_counts_for_the_share_of_its_user)
     ck_assert_uint_gt(rpc_server_largest_memory(one_node.server, name), 0);
     ck_assert_str_eq(name, "user anna at 127.0.0.1");
 }
-END_TEST
 
-START_TEST(other_watches_go_on)
+TEST(other_watches_go_on)
 {
     static struct users_call x;
 
@@ -75,11 +74,10 @@ START_TEST(other_watches_go_on)
     one_node_until(x.n_messages == 2);
     ck_assert_str_eq(x.text, "");
 }
-END_TEST
 
 #define TOKEN_TTL_MS 300000
 
-START_TEST(expired_token_creates_no_watch_and_ends_none)
+TEST(expired_token_creates_no_watch_and_ends_none)
 {
     static struct users_call x;
 
@@ -96,9 +94,8 @@ START_TEST(expired_token_creates_no_watch_and_ends_none)
     one_node_until(x.n_messages == 3);
     ck_assert_str_eq(x.text, "");
 }
-END_TEST
 
-START_TEST(keepalives_keep_a_token_in_use_and_end_when_it_has_expired)
+TEST(keepalives_keep_a_token_in_use_and_end_when_it_has_expired)
 {
     static const char method[] = "/etcdserverpb.Lease/LeaseKeepAlive";
     static struct users_call x;
@@ -116,9 +113,9 @@ START_TEST(keepalives_keep_a_token_in_use_and_end_when_it_has_expired)
     one_node_until(x.n_messages == 4 || x.closed);
     ck_assert_str_eq(x.text, "etcdserver: invalid auth token");
 }
-END_TEST
 
-START_TEST(watch_without_credentials_ends_when_authentication_is_turned_on)
+TEST(watch_without_credentials_ends_when_authentication_is_turned_on,
+     .setup = users_setup_without_auth)
 {
     static struct users_call x;
 
@@ -128,9 +125,8 @@ START_TEST(watch_without_credentials_ends_when_authentication_is_turned_on)
     one_node_until(x.n_messages == 2);
     ck_assert_ptr_nonnull(strstr(x.text, "etcdserver: user name is empty"));
 }
-END_TEST
 
-START_TEST(observer_ends_with_its_permission)
+TEST(observer_ends_with_its_permission)
 {
     static struct users_call x;
 
@@ -140,9 +136,8 @@ START_TEST(observer_ends_with_its_permission)
     one_node_until(x.closed);
     ck_assert_ptr_eq(strstr(x.text, DENIED), x.text);
 }
-END_TEST
 
-START_TEST(waiter_leaves_the_queue_with_its_permission)
+TEST(waiter_leaves_the_queue_with_its_permission)
 {
     static struct users_call held, waits;
     struct lock_state state;
@@ -164,11 +159,10 @@ START_TEST(waiter_leaves_the_queue_with_its_permission)
         lock_inspect(applier_locks(one_node.applier), name, &state);
     } while (state.queued > 1);
 }
-END_TEST
 
 /* ---- writes -------------------------------------------------------------- */
 
-START_TEST(write_after_the_revocation_in_the_log_is_refused)
+TEST(write_after_the_revocation_in_the_log_is_refused)
 {
     static struct users_call x;
     struct one_node_write revocation;
@@ -183,11 +177,10 @@ START_TEST(write_after_the_revocation_in_the_log_is_refused)
     ck_assert_ptr_eq(strstr(x.text, DENIED), x.text);
     ck_assert_int_eq(revision(), before);
 }
-END_TEST
 
 /* Its outcome is that of the log: a client must not be told that a write was
  * refused if it is applied later. */
-START_TEST(write_in_the_log_is_not_ended_by_a_revocation_before_it)
+TEST(write_in_the_log_is_not_ended_by_a_revocation_before_it)
 {
     static struct users_call x;
     struct one_node_write revocation, grant;
@@ -205,7 +198,6 @@ START_TEST(write_in_the_log_is_not_ended_by_a_revocation_before_it)
     ck_assert_str_eq(x.text, "");
     ck_assert_int_eq(revision(), before + 1);
 }
-END_TEST
 
 static bool may_use_lease(const char *user, bool reads_keys)
 {
@@ -219,7 +211,7 @@ static bool may_use_lease(const char *user, bool reads_keys)
 }
 
 /* Each decision differs from the one before in one of its inputs. */
-START_TEST(decision_about_a_lease_follows_its_keys_and_the_permissions)
+TEST(decision_about_a_lease_follows_its_keys_and_the_permissions)
 {
     ck_assert(may_use_lease("rita", true));
     ck_assert(!may_use_lease("rita", false));
@@ -231,17 +223,15 @@ START_TEST(decision_about_a_lease_follows_its_keys_and_the_permissions)
     users_apply(REVOKE_FROM_ANNA);
     ck_assert(!may_use_lease("anna", false));
 }
-END_TEST
 
 /* What members propose themselves needs no user. */
-START_TEST(lease_expires_with_keys_of_any_user)
+TEST(lease_expires_with_keys_of_any_user)
 {
     users_apply("{\"lease_grant\":{\"id\":99,\"ttl\":2}}");
     users_apply("{\"put\":{\"key\":<b/short>,\"lease\":99}}");
     one_node_pass_ms(5000);
     one_node_until(!lease_exists(applier_leases(one_node.applier), 99));
 }
-END_TEST
 
 /* ---- a member that lags -------------------------------------------------- */
 
@@ -311,7 +301,7 @@ static void setup_follower(void)
 }
 
 /* The leader has told anna that she is root now. */
-START_TEST(request_is_refused_only_after_a_read_index)
+TEST(request_is_refused_only_after_a_read_index, .setup = setup_follower)
 {
     static struct users_call permitted, refused;
 
@@ -332,10 +322,9 @@ START_TEST(request_is_refused_only_after_a_read_index)
     one_node_until(permitted.closed);
     ck_assert_str_eq(permitted.text, "");
 }
-END_TEST
 
 /* It waited for its read index with a permission that is gone. */
-START_TEST(read_is_decided_on_the_state_that_it_reads)
+TEST(read_is_decided_on_the_state_that_it_reads, .setup = setup_follower)
 {
     static struct users_call x;
 
@@ -349,7 +338,6 @@ START_TEST(read_is_decided_on_the_state_that_it_reads)
     one_node_until(x.closed);
     ck_assert_ptr_eq(strstr(x.text, DENIED), x.text);
 }
-END_TEST
 
 /* ---- authentication is on, but this member has not applied that ---------- */
 
@@ -390,13 +378,14 @@ static void expect_refused_after(const struct request *rq, const char *entry)
     ck_assert_uint_eq(one_node.forwarded, 0);
 }
 
-START_TEST(J4_lagging_member_forwards_no_member_change)
+TEST(J4_lagging_member_forwards_no_member_change, .runs = ARRAY_LENGTH(changes),
+     .setup = setup_follower_without_auth)
 {
     expect_refused_after(&changes[_i], ENABLE);
 }
-END_TEST
 
-START_TEST(J4_new_member_decides_after_a_read_index)
+TEST(J4_new_member_decides_after_a_read_index,
+     .runs = ARRAY_LENGTH(local_requests), .setup = setup_follower_without_auth)
 {
     static char *urls[] = {"http://127.0.0.1:1"};
 
@@ -404,24 +393,24 @@ START_TEST(J4_new_member_decides_after_a_read_index)
     one_node.self.n_client_urls = 1;
     expect_refused_after(&local_requests[_i], ENABLE);
 }
-END_TEST
 
-START_TEST(J4_restarted_member_waits_for_the_change_in_its_log)
+TEST(J4_restarted_member_waits_for_the_change_in_its_log,
+     .runs = ARRAY_LENGTH(local_requests), .setup = setup_follower_without_auth)
 {
     receive_entry(ENABLE, false);
     one_node_restart_service();
     expect_refused_after(&local_requests[_i], PUT);
 }
-END_TEST
 
-START_TEST(member_that_lost_entries_decides_after_a_read_index)
+TEST(member_that_lost_entries_decides_after_a_read_index,
+     .runs = ARRAY_LENGTH(local_requests), .setup = setup_follower_without_auth)
 {
     one_node.node->abstain_term = 99;
     expect_refused_after(&local_requests[_i], ENABLE);
 }
-END_TEST
 
-START_TEST(restart_without_quorum_serves_reads_unless_permissions_change)
+TEST(restart_without_quorum_serves_reads_unless_permissions_change, .runs = 2,
+     .setup = setup_follower_without_auth)
 {
     const char *error = _i == 0 ? "" : status_text(ST_NOT_CAUGHT_UP);
     struct users_call x;
@@ -435,10 +424,10 @@ START_TEST(restart_without_quorum_serves_reads_unless_permissions_change)
     users_call(&x, WATCH, NULL, WATCH_A);
     ck_assert_str_eq(x.text, error);
 }
-END_TEST
 
 /* The leader applies one of the large entries in each round. */
-START_TEST(leadership_is_not_moved_before_committed_entries_are_applied)
+TEST(leadership_is_not_moved_before_committed_entries_are_applied,
+     .setup = users_setup_without_auth)
 {
     static uint8_t value[2 << 20];
     static struct one_node_write puts[20], enable;
@@ -463,55 +452,8 @@ START_TEST(leadership_is_not_moved_before_committed_entries_are_applied)
     wait_until(x.closed, one_node_pass_ms(50));
     ck_assert_str_eq(x.text, NOBODY);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *suite = suite_create("permissions");
-    TCase *tc;
-
-    tc = tcase_create("with users");
-    tcase_add_checked_fixture(tc, users_setup, one_node_teardown);
-    tcase_add_test(tc, J4_watch_ends_before_the_first_event_after_a_revocation);
-    tcase_add_test(tc, watch_counts_for_the_share_of_its_user);
-    tcase_add_test(tc, other_watches_go_on);
-    tcase_add_test(tc, expired_token_creates_no_watch_and_ends_none);
-    tcase_add_test(tc,
-                   keepalives_keep_a_token_in_use_and_end_when_it_has_expired);
-    tcase_add_test(tc, observer_ends_with_its_permission);
-    tcase_add_test(tc, waiter_leaves_the_queue_with_its_permission);
-    tcase_add_test(tc, write_after_the_revocation_in_the_log_is_refused);
-    tcase_add_test(tc, write_in_the_log_is_not_ended_by_a_revocation_before_it);
-    tcase_add_test(tc, lease_expires_with_keys_of_any_user);
-    tcase_add_test(tc,
-                   decision_about_a_lease_follows_its_keys_and_the_permissions);
-    suite_add_tcase(suite, tc);
-    tc = tcase_create("without authentication");
-    tcase_add_checked_fixture(tc, users_setup_without_auth, one_node_teardown);
-    tcase_add_test(
-        tc, watch_without_credentials_ends_when_authentication_is_turned_on);
-    tcase_add_test(
-        tc, leadership_is_not_moved_before_committed_entries_are_applied);
-    suite_add_tcase(suite, tc);
-    tc = tcase_create("follower");
-    tcase_add_checked_fixture(tc, setup_follower, one_node_teardown);
-    tcase_add_test(tc, request_is_refused_only_after_a_read_index);
-    tcase_add_test(tc, read_is_decided_on_the_state_that_it_reads);
-    suite_add_tcase(suite, tc);
-    tc = tcase_create("old state");
-    tcase_add_checked_fixture(tc, setup_follower_without_auth,
-                              one_node_teardown);
-    tcase_add_loop_test(tc, J4_lagging_member_forwards_no_member_change, 0,
-                        ARRAY_LENGTH(changes));
-    tcase_add_loop_test(tc, J4_new_member_decides_after_a_read_index, 0,
-                        ARRAY_LENGTH(local_requests));
-    tcase_add_loop_test(tc, J4_restarted_member_waits_for_the_change_in_its_log,
-                        0, ARRAY_LENGTH(local_requests));
-    tcase_add_loop_test(tc, member_that_lost_entries_decides_after_a_read_index,
-                        0, ARRAY_LENGTH(local_requests));
-    tcase_add_loop_test(
-        tc, restart_without_quorum_serves_reads_unless_permissions_change, 0,
-        2);
-    suite_add_tcase(suite, tc);
-    return suite_main(suite);
+    return suite_run(users_setup, one_node_teardown);
 }

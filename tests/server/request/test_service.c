@@ -1,5 +1,4 @@
 /* test_service.c - limits of writes, and what their errors say. */
-#include <check.h>
 #include <string.h>
 
 #include "tests/server/one_node.h"
@@ -46,7 +45,8 @@ static void setup_without_leader(void)
 }
 
 /* Without a leader writes wait, and their total size has a limit. */
-START_TEST(writes_that_wait_for_a_leader_have_a_size_limit)
+TEST(writes_that_wait_for_a_leader_have_a_size_limit,
+     .setup = setup_without_leader)
 {
     enum { N = 70, FIT = 67 }; /* of 1 MB in a sixteenth of the memory */
     struct one_node_call r[N];
@@ -74,7 +74,6 @@ START_TEST(writes_that_wait_for_a_leader_have_a_size_limit)
     rpc_call_cancel(r[0].call);
     one_node_until(memory_used() < 1000000);
 }
-END_TEST
 
 /* Large writes of one connection, while the disk hangs. The last is refused. */
 #define FLOOD 68
@@ -96,7 +95,7 @@ static size_t bytes_in_log(void)
     return raft_uncommitted_bytes(node_raft(one_node.node));
 }
 
-START_TEST(I13_small_write_overtakes_bulk_writes_of_another_connection)
+TEST(I13_small_write_overtakes_bulk_writes_of_another_connection)
 {
     static struct one_node_call r[FLOOD], small, large;
     struct rpc_channel *flooder = one_node.channel;
@@ -121,9 +120,8 @@ START_TEST(I13_small_write_overtakes_bulk_writes_of_another_connection)
     ck_assert_int_eq(r[FLOOD - 2].code, GRPC_OK);
     rpc_channel_free(flooder);
 }
-END_TEST
 
-START_TEST(lease_overtakes_bulk_writes_of_its_own_connection)
+TEST(lease_overtakes_bulk_writes_of_its_own_connection)
 {
     static const struct rpc_call_events events = {NULL, one_node_on_close};
     static struct one_node_call r[FLOOD], grant;
@@ -144,9 +142,8 @@ START_TEST(lease_overtakes_bulk_writes_of_its_own_connection)
     ck_assert_uint_gt(bytes_in_log(), before);
     ck_assert_uint_lt(bytes_in_log(), 4000000);
 }
-END_TEST
 
-START_TEST(small_write_overtakes_small_writes_that_copy_much)
+TEST(small_write_overtakes_small_writes_that_copy_much)
 {
     static struct one_node_call r[6], small;
     const struct raft *raft = node_raft(one_node.node);
@@ -168,9 +165,8 @@ START_TEST(small_write_overtakes_small_writes_that_copy_much)
     one_node_until(small.closed && r[5].closed);
     ck_assert_int_eq(r[5].code, GRPC_OK);
 }
-END_TEST
 
-START_TEST(queued_write_that_times_out_is_not_applied)
+TEST(queued_write_that_times_out_is_not_applied)
 {
     static struct one_node_call r[FLOOD];
 
@@ -181,9 +177,8 @@ START_TEST(queued_write_that_times_out_is_not_applied)
     ck_assert_str_eq(r[FLOOD - 2].text, "etcdserver: too many requests");
     ck_assert_uint_lt(bytes_in_log(), 4000000);
 }
-END_TEST
 
-START_TEST(applied_writes_do_not_count)
+TEST(applied_writes_do_not_count)
 {
     struct one_node_call r;
 
@@ -194,11 +189,10 @@ START_TEST(applied_writes_do_not_count)
         ck_assert_uint_lt(memory_used(), 1000000);
     }
 }
-END_TEST
 
 /* Clients compare etcd's text. libpawl adds the details, which are sent apart.
  */
-START_TEST(error_of_a_large_request_names_size_and_limit)
+TEST(error_of_a_large_request_names_size_and_limit)
 {
     struct one_node_call r;
 
@@ -209,9 +203,8 @@ START_TEST(error_of_a_large_request_names_size_and_limit)
     ck_assert_str_eq(r.text, "etcdserver: request is too large: 5001 bytes, at "
                              "most 5000: see --max-request-bytes");
 }
-END_TEST
 
-START_TEST(max_txn_ops_limits_a_transaction_and_is_named)
+TEST(max_txn_ops_limits_a_transaction_and_is_named)
 {
     static const struct rpc_call_events events = {NULL, one_node_on_close};
     Etcdserverpb__TxnRequest rq = ETCDSERVERPB__TXN_REQUEST__INIT;
@@ -240,27 +233,8 @@ START_TEST(max_txn_ops_limits_a_transaction_and_is_named)
                           "operations, at most 2: see --max-txn-ops");
     }
 }
-END_TEST
 
 int main(void)
 {
-    Suite *suite = suite_create("service");
-    TCase *tc;
-
-    tc = tcase_create("with a leader");
-    tcase_add_checked_fixture(tc, one_node_setup, one_node_teardown);
-    tcase_add_test(tc, applied_writes_do_not_count);
-    tcase_add_test(tc,
-                   I13_small_write_overtakes_bulk_writes_of_another_connection);
-    tcase_add_test(tc, lease_overtakes_bulk_writes_of_its_own_connection);
-    tcase_add_test(tc, small_write_overtakes_small_writes_that_copy_much);
-    tcase_add_test(tc, queued_write_that_times_out_is_not_applied);
-    tcase_add_test(tc, error_of_a_large_request_names_size_and_limit);
-    tcase_add_test(tc, max_txn_ops_limits_a_transaction_and_is_named);
-    suite_add_tcase(suite, tc);
-    tc = tcase_create("without a leader");
-    tcase_add_checked_fixture(tc, setup_without_leader, one_node_teardown);
-    tcase_add_test(tc, writes_that_wait_for_a_leader_have_a_size_limit);
-    suite_add_tcase(suite, tc);
-    return suite_main(suite);
+    return suite_run(one_node_setup, one_node_teardown);
 }

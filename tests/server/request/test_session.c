@@ -11,8 +11,8 @@
 #include "server/locks/waiters.h"
 #include "server/request/method.h"
 #include "server/statedb/statedb.h"
-#include "tests/server/suite.h"
 #include "tests/server/users.h"
+#include "tests/suite.h"
 
 #define KV "/etcdserverpb.KV/"
 #define LEASE "/etcdserverpb.Lease/"
@@ -112,7 +112,8 @@ static const struct {
     {KV "Put", "{\"key\":<a/new>,\"ignore_value\":true}", ST_KEY_NOT_FOUND},
 };
 
-START_TEST(J1_repeated_write_changes_nothing_and_gets_the_first_response)
+TEST(J1_repeated_write_changes_nothing_and_gets_the_first_response,
+     .runs = ARRAY_LENGTH(writes))
 {
     struct users_call first, again;
     int64_t before;
@@ -135,7 +136,6 @@ START_TEST(J1_repeated_write_changes_nothing_and_gets_the_first_response)
     ck_assert_mem_eq(again.response, first.response, first.response_size);
     ck_assert_str_eq(again.session, first.session);
 }
-END_TEST
 
 /* The lock "a/held" is held by (a/held/b, 10). */
 #define HELD "\"key\":<a/held/b>"
@@ -167,7 +167,8 @@ static const char *const every_write[][2] = {
     {"/pawl.v1.Guards/Remove", "{\"prefix\":<old/>}"},
 };
 
-START_TEST(J1_every_method_with_a_sequence_is_replayed)
+TEST(J1_every_method_with_a_sequence_is_replayed,
+     .runs = ARRAY_LENGTH(every_write))
 {
     const char *method = every_write[_i][0], *request = every_write[_i][1];
     struct users_call first, again;
@@ -184,7 +185,6 @@ START_TEST(J1_every_method_with_a_sequence_is_replayed)
     ck_assert_uint_eq(again.response_size, first.response_size);
     ck_assert_mem_eq(again.response, first.response, first.response_size);
 }
-END_TEST
 
 static void check_listed(void *context, const struct rpc_method *m,
                          const struct rpc_method_figures *figures)
@@ -201,11 +201,10 @@ static void check_listed(void *context, const struct rpc_method *m,
                   "%s", m->path);
 }
 
-START_TEST(table_has_every_method_that_accepts_a_sequence)
+TEST(table_has_every_method_that_accepts_a_sequence)
 {
     rpc_server_each_method(one_node.service->server, check_listed, NULL);
 }
-END_TEST
 
 static bool has_key(const char *key)
 {
@@ -213,7 +212,7 @@ static bool has_key(const char *key)
                   &(struct kv_change){0});
 }
 
-START_TEST(J1_repeated_acquire_does_not_undo_a_break)
+TEST(J1_repeated_acquire_does_not_undo_a_break)
 {
     struct users_call x;
 
@@ -224,9 +223,8 @@ START_TEST(J1_repeated_acquire_does_not_undo_a_break)
     ck_assert_int_eq(x.outcome, RPC_OUTCOME_FAILED);
     ck_assert(!has_key("a/lock/b"));
 }
-END_TEST
 
-START_TEST(J1_repeated_acquire_waits_for_the_key_of_the_first_attempt)
+TEST(J1_repeated_acquire_waits_for_the_key_of_the_first_attempt)
 {
     const char *request = "{\"name\":<a/lock>,\"ttl\":500}";
     struct users_call first, again;
@@ -245,9 +243,8 @@ START_TEST(J1_repeated_acquire_waits_for_the_key_of_the_first_attempt)
     ck_assert_status(again, ST_OK);
     ck_assert_mem_eq(again.response, first.response, first.response_size);
 }
-END_TEST
 
-START_TEST(J1_lock_of_a_lost_call_stays_for_its_repetition)
+TEST(J1_lock_of_a_lost_call_stays_for_its_repetition)
 {
     const char *const metadata[] = {"pawl-session", session, "pawl-sequence",
                                     "64"};
@@ -267,9 +264,8 @@ START_TEST(J1_lock_of_a_lost_call_stays_for_its_repetition)
     users_apply("{\"put\":{\"key\":<after the removal>}}");
     ck_assert_status(send_with("64", LOCK "Acquire", ACQUIRE), ST_OK);
 }
-END_TEST
 
-START_TEST(refused_try_stays_refused)
+TEST(refused_try_stays_refused)
 {
     const char *request = "{\"name\":<a/lock>,\"lease\":12,\"try\":true}";
 
@@ -279,9 +275,8 @@ START_TEST(refused_try_stays_refused)
     ck_assert_status(send_with("2", LOCK "Acquire", request), ST_OK);
     ck_assert(!has_key("a/lock/c"));
 }
-END_TEST
 
-START_TEST(grant_is_replayed_after_its_lease_has_ended)
+TEST(grant_is_replayed_after_its_lease_has_ended)
 {
     const char *grant = "{\"ID\":5,\"TTL\":500}";
 
@@ -290,9 +285,8 @@ START_TEST(grant_is_replayed_after_its_lease_has_ended)
     ck_assert_status(send_with("1", LEASE "LeaseGrant", grant), ST_OK);
     ck_assert(!lease_exists(applier_leases(one_node.applier), 5));
 }
-END_TEST
 
-START_TEST(J1_guarded_write_is_replayed_after_its_lock_is_lost)
+TEST(J1_guarded_write_is_replayed_after_its_lock_is_lost)
 {
     ck_assert_status(send_with("1", LOCK "Acquire", ACQUIRE), ST_OK);
     users_metadata[4] = "pawl-fence-key-bin";
@@ -304,9 +298,8 @@ START_TEST(J1_guarded_write_is_replayed_after_its_lock_is_lost)
     ck_assert_status(send_with("2", KV "Put", PUT_1), ST_OK);
     ck_assert_status(send_with("3", KV "Put", PUT_1), ST_FENCED);
 }
-END_TEST
 
-START_TEST(replay_of_compacted_pairs_reports_the_revision)
+TEST(replay_of_compacted_pairs_reports_the_revision)
 {
     const char *txn = "{\"success\":[{\"request_put\":" PUT_1 "}," GET_ALL "]}";
     struct users_call x;
@@ -322,7 +315,6 @@ START_TEST(replay_of_compacted_pairs_reports_the_revision)
     ck_assert_ptr_nonnull(strstr(x.text, "applied at revision 11"));
     ck_assert_int_eq(x.outcome, RPC_OUTCOME_APPLIED);
 }
-END_TEST
 
 /* A transaction of n_lists nested ones, each with as many deletes. */
 static char *many_deletes(int n_lists, int n_deletes)
@@ -342,7 +334,7 @@ static char *many_deletes(int n_lists, int n_deletes)
     return (char *)b.data;
 }
 
-START_TEST(outcome_of_a_huge_transaction_is_not_kept)
+TEST(outcome_of_a_huge_transaction_is_not_kept)
 {
     char *fits = many_deletes(1, 120), *huge = many_deletes(2, 120);
 
@@ -354,9 +346,8 @@ START_TEST(outcome_of_a_huge_transaction_is_not_kept)
     free(fits);
     free(huge);
 }
-END_TEST
 
-START_TEST(failed_comparison_is_not_reported_as_applied)
+TEST(failed_comparison_is_not_reported_as_applied)
 {
     const char *txn = "{\"compare\":[{\"key\":<a/1>,\"version\":7}],"
                       "\"success\":[{\"request_put\":" PUT_1 "}],"
@@ -379,11 +370,10 @@ START_TEST(failed_comparison_is_not_reported_as_applied)
     free(huge);
     free(huge_failure);
 }
-END_TEST
 
 /* ---- refusals ------------------------------------------------------------ */
 
-START_TEST(J1_later_write_stops_an_earlier_one_in_its_slot_only)
+TEST(J1_later_write_stops_an_earlier_one_in_its_slot_only)
 {
     struct users_call x;
 
@@ -394,9 +384,8 @@ START_TEST(J1_later_write_stops_an_earlier_one_in_its_slot_only)
     ck_assert_status(send_with("66", KV "Put", PUT_1), ST_OK);
     ck_assert_int_eq(revision(), 11);
 }
-END_TEST
 
-START_TEST(write_to_a_frozen_cluster_is_not_applied)
+TEST(write_to_a_frozen_cluster_is_not_applied)
 {
     struct users_call x;
 
@@ -408,9 +397,8 @@ START_TEST(write_to_a_frozen_cluster_is_not_applied)
     ck_assert_status(x, ST_CORRUPT);
     ck_assert_int_eq(x.outcome, RPC_OUTCOME_FAILED);
 }
-END_TEST
 
-START_TEST(sequence_of_another_request_is_refused)
+TEST(sequence_of_another_request_is_refused)
 {
     struct users_call x;
 
@@ -427,9 +415,8 @@ START_TEST(sequence_of_another_request_is_refused)
     x = send_with("2", "/v3lockpb.Lock/Lock", ACQUIRE);
     ck_assert_str_eq(x.text, status_text(ST_REUSED_SEQUENCE));
 }
-END_TEST
 
-START_TEST(J2_ended_session_is_refused_even_if_its_id_returns)
+TEST(J2_ended_session_is_refused_even_if_its_id_returns)
 {
     ck_assert_status(send_with("1", KV "Put", PUT_1), ST_OK);
     users_apply("{\"lease_revoke\":{\"id\":77}}");
@@ -438,9 +425,8 @@ START_TEST(J2_ended_session_is_refused_even_if_its_id_returns)
     ck_assert_status(send_with("1", KV "Put", PUT_1), ST_UNKNOWN_SESSION);
     ck_assert_int_eq(revision(), 10);
 }
-END_TEST
 
-START_TEST(J1_late_acquire_does_not_take_a_released_lock)
+TEST(J1_late_acquire_does_not_take_a_released_lock)
 {
     struct users_call first, again;
 
@@ -455,7 +441,6 @@ START_TEST(J1_late_acquire_does_not_take_a_released_lock)
     ck_assert_status(send_with("64", LOCK "Acquire", ACQUIRE), ST_OLD_SEQUENCE);
     ck_assert(!has_key("a/lock/b"));
 }
-END_TEST
 
 static const char *const malformed[][2] = {
     {"4d.9", ""},
@@ -470,7 +455,7 @@ static const char *const malformed[][2] = {
     {"1000000000000004d.9", "1"},
 };
 
-START_TEST(malformed_metadata_are_refused)
+TEST(malformed_metadata_are_refused)
 {
     for (size_t i = 0; i < ARRAY_LENGTH(malformed); i++) {
         snprintf(session, sizeof(session), "%s", malformed[i][0]);
@@ -478,15 +463,13 @@ START_TEST(malformed_metadata_are_refused)
                          ST_BAD_SEQUENCE);
     }
 }
-END_TEST
 
-START_TEST(method_that_would_ignore_a_sequence_refuses_it)
+TEST(method_that_would_ignore_a_sequence_refuses_it)
 {
     ck_assert_status(
         send_with("1", "/etcdserverpb.Auth/RoleAdd", "{\"name\":\"x\"}"),
         ST_CANNOT_SEQUENCE);
 }
-END_TEST
 
 /* ---- permissions, shares, audit log -------------------------------------- */
 
@@ -521,7 +504,7 @@ static void reload_state(void)
     applier_free(loaded);
 }
 
-START_TEST(J4_only_its_owner_uses_a_session)
+TEST(J4_only_its_owner_uses_a_session)
 {
     open_session_of("anna");
     reload_state();
@@ -534,9 +517,8 @@ START_TEST(J4_only_its_owner_uses_a_session)
     ck_assert_status(send_with("1", KV "Put", PUT_1), ST_OK);
     ck_assert_int_eq(revision(), 11);
 }
-END_TEST
 
-START_TEST(session_outlasts_a_password_but_not_its_user)
+TEST(session_outlasts_a_password_but_not_its_user)
 {
     open_session_of("nina");
     users_apply("{\"auth\":{\"user_change_password\":{\"name\":\"nina\"}}}");
@@ -546,9 +528,8 @@ START_TEST(session_outlasts_a_password_but_not_its_user)
     ck_assert_status(send_with("1", LEASE "LeaseGrant", "{}"),
                      ST_UNKNOWN_SESSION);
 }
-END_TEST
 
-START_TEST(session_is_unknown_after_authentication_is_turned_on_or_off)
+TEST(session_is_unknown_after_authentication_is_turned_on_or_off)
 {
     users_apply(ENABLE);
     user = "root";
@@ -558,7 +539,6 @@ START_TEST(session_is_unknown_after_authentication_is_turned_on_or_off)
     user = NULL;
     ck_assert_status(send_with("1", KV "Put", PUT_1), ST_UNKNOWN_SESSION);
 }
-END_TEST
 
 /* What a user can do to lease 78. The revoke comes last. */
 static const char *const uses_of_a_lease[][2] = {
@@ -584,7 +564,7 @@ static void use_lease_as(const char *name, bool is_permitted)
     }
 }
 
-START_TEST(J4_other_users_cannot_change_a_session)
+TEST(J4_other_users_cannot_change_a_session)
 {
     const char *grant = "{\"ID\":78,\"TTL\":1000}";
     struct users_call x;
@@ -606,13 +586,12 @@ START_TEST(J4_other_users_cannot_change_a_session)
     reload_state();
     use_lease_as("anna", false);
 }
-END_TEST
 
-START_TEST(J5_further_slots_count_as_leases)
+TEST(J5_further_slots_count_as_leases)
 {
     const struct leases *leases = applier_leases(one_node.applier);
     struct users_call x = {0};
-    char sequence[8];
+    char sequence[12];
     int n = 0;
 
     /* An address may have half of what the three other leases leave. */
@@ -633,9 +612,8 @@ START_TEST(J5_further_slots_count_as_leases)
                      GRPC_RESOURCE_EXHAUSTED);
     ck_assert_status(send_with("64", KV "Put", PUT_1), ST_OK);
 }
-END_TEST
 
-START_TEST(audit_log_has_session_and_sequence)
+TEST(audit_log_has_session_and_sequence)
 {
     char path[300], line[1000];
     struct audit *audit;
@@ -652,11 +630,10 @@ START_TEST(audit_log_has_session_and_sequence)
     ck_assert_ptr_nonnull(strstr(line, "\"session\":\"4d\",\"sequence\":65,"));
     fclose(f);
 }
-END_TEST
 
 /* ---- state.db ------------------------------------------------------------ */
 
-START_TEST(J2_state_db_has_the_last_write_of_each_slot_until_the_lease_ends)
+TEST(J2_state_db_has_the_last_write_of_each_slot_until_the_lease_ends)
 {
     const char *delete = "{" ALL_A "}";
     struct users_call first, again;
@@ -674,46 +651,8 @@ START_TEST(J2_state_db_has_the_last_write_of_each_slot_until_the_lease_ends)
     ck_assert_status(send_with("2", LEASE "LeaseRevoke", "{\"ID\":77}"), ST_OK);
     applier_free(load_state()); /* a slot without its lease would be refused */
 }
-END_TEST
 
 int main(void)
 {
-    Suite *suite = suite_create("session");
-    TCase *tc = tcase_create("session");
-
-    tcase_add_checked_fixture(tc, setup, one_node_teardown);
-    tcase_add_loop_test(
-        tc, J1_repeated_write_changes_nothing_and_gets_the_first_response, 0,
-        ARRAY_LENGTH(writes));
-    tcase_add_loop_test(tc, J1_every_method_with_a_sequence_is_replayed, 0,
-                        ARRAY_LENGTH(every_write));
-    tcase_add_test(tc, table_has_every_method_that_accepts_a_sequence);
-    tcase_add_test(tc, J1_repeated_acquire_does_not_undo_a_break);
-    tcase_add_test(tc,
-                   J1_repeated_acquire_waits_for_the_key_of_the_first_attempt);
-    tcase_add_test(tc, J1_lock_of_a_lost_call_stays_for_its_repetition);
-    tcase_add_test(tc, refused_try_stays_refused);
-    tcase_add_test(tc, grant_is_replayed_after_its_lease_has_ended);
-    tcase_add_test(tc, J1_guarded_write_is_replayed_after_its_lock_is_lost);
-    tcase_add_test(tc, replay_of_compacted_pairs_reports_the_revision);
-    tcase_add_test(tc, outcome_of_a_huge_transaction_is_not_kept);
-    tcase_add_test(tc, J1_later_write_stops_an_earlier_one_in_its_slot_only);
-    tcase_add_test(tc, failed_comparison_is_not_reported_as_applied);
-    tcase_add_test(tc, write_to_a_frozen_cluster_is_not_applied);
-    tcase_add_test(tc, sequence_of_another_request_is_refused);
-    tcase_add_test(tc, J2_ended_session_is_refused_even_if_its_id_returns);
-    tcase_add_test(tc, J1_late_acquire_does_not_take_a_released_lock);
-    tcase_add_test(tc, malformed_metadata_are_refused);
-    tcase_add_test(tc, method_that_would_ignore_a_sequence_refuses_it);
-    tcase_add_test(tc, J4_only_its_owner_uses_a_session);
-    tcase_add_test(tc, session_outlasts_a_password_but_not_its_user);
-    tcase_add_test(tc,
-                   session_is_unknown_after_authentication_is_turned_on_or_off);
-    tcase_add_test(tc, J4_other_users_cannot_change_a_session);
-    tcase_add_test(tc, J5_further_slots_count_as_leases);
-    tcase_add_test(tc, audit_log_has_session_and_sequence);
-    tcase_add_test(
-        tc, J2_state_db_has_the_last_write_of_each_slot_until_the_lease_ends);
-    suite_add_tcase(suite, tc);
-    return suite_main(suite);
+    return suite_run(setup, one_node_teardown);
 }

@@ -6,8 +6,8 @@
 #include <string.h>
 
 #include "server/state/lock.h"
-#include "tests/server/suite.h"
 #include "tests/server/users.h"
+#include "tests/suite.h"
 
 #define KV "/etcdserverpb.KV/"
 #define ELECTION "/v3electionpb.Election/"
@@ -55,7 +55,8 @@ static struct users_call send_with_size(const char *method, const char *before,
     return x;
 }
 
-START_TEST(longest_size_is_accepted_and_the_next_one_is_not_stored)
+TEST(longest_size_is_accepted_and_the_next_one_is_not_stored,
+     .runs = ARRAY_LENGTH(rows))
 {
     const struct kv *kv;
     struct users_call x;
@@ -83,17 +84,8 @@ START_TEST(longest_size_is_accepted_and_the_next_one_is_not_stored)
         free(limit);
     }
 }
-END_TEST
 
 int main(void)
 {
-    Suite *suite = suite_create("sizes");
-    TCase *tc = tcase_create("sizes");
-
-    tcase_add_checked_fixture(tc, NULL, one_node_teardown);
-    tcase_add_loop_test(tc,
-                        longest_size_is_accepted_and_the_next_one_is_not_stored,
-                        0, ARRAY_LENGTH(rows));
-    suite_add_tcase(suite, tc);
-    return suite_main(suite);
+    return suite_run(NULL, one_node_teardown);
 }

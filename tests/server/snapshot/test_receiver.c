@@ -2,7 +2,6 @@
  * test_receiver.c - a member that is sent chunks of a snapshot: good ones, bad
  * ones, and a stream that breaks. And copies of its own state that fail.
  */
-#include <check.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <pthread.h>
@@ -26,7 +25,6 @@
 #include "tests/raft/append.h"
 #include "tests/server/faulty_vfs.h"
 #include "tests/server/state_machine.h"
-#include "tests/server/suite.h"
 #include "tests/suite.h"
 
 #define CLUSTER 77
@@ -462,7 +460,7 @@ static void expect_old_state(void)
 
 /* ---- tests --------------------------------------------------------------- */
 
-START_TEST(D5_complete_snapshot_is_installed_and_a_second_one_is_stale)
+TEST(D5_complete_snapshot_is_installed_and_a_second_one_is_stale)
 {
     struct raft *r = node_raft(node);
     struct kv_change pair;
@@ -483,7 +481,6 @@ START_TEST(D5_complete_snapshot_is_installed_and_a_second_one_is_stale)
     }
     ck_assert_int_eq(code, GRPC_OK);
 }
-END_TEST
 
 static void send_bad(int kind)
 {
@@ -509,7 +506,7 @@ static void send_bad(int kind)
     }
 }
 
-START_TEST(D5_a_bad_chunk_ends_the_stream_and_leaves_the_state)
+TEST(D5_a_bad_chunk_ends_the_stream_and_leaves_the_state, .runs = 5)
 {
     send_header();
     send_bad(_i);
@@ -525,10 +522,9 @@ START_TEST(D5_a_bad_chunk_ends_the_stream_and_leaves_the_state)
     ck_assert(installed);
     ck_assert_uint_eq(applier_digest(applier), applier_digest(m.applier));
 }
-END_TEST
 
 /* Every chunk's checksum is right, but the whole is not what was announced. */
-START_TEST(requests_are_refused_only_while_a_snapshot_is_received)
+TEST(requests_are_refused_only_while_a_snapshot_is_received)
 {
     ck_assert(!node_cannot_apply(node));
     send_header();
@@ -539,9 +535,8 @@ START_TEST(requests_are_refused_only_while_a_snapshot_is_received)
     }
     ck_assert(!node_cannot_apply(node));
 }
-END_TEST
 
-START_TEST(D5_snapshot_that_differs_from_its_header_is_removed)
+TEST(D5_snapshot_that_differs_from_its_header_is_removed)
 {
     bytes[header.size / 2] ^= 1;
     send_header();
@@ -556,9 +551,8 @@ START_TEST(D5_snapshot_that_differs_from_its_header_is_removed)
     send_rest();
     ck_assert(installed);
 }
-END_TEST
 
-START_TEST(D8_broken_stream_is_replaced_by_the_next)
+TEST(D8_broken_stream_is_replaced_by_the_next)
 {
     send_header();
     send_good(0);
@@ -571,7 +565,6 @@ START_TEST(D8_broken_stream_is_replaced_by_the_next)
     ck_assert(installed);
     ck_assert_uint_eq(applier_digest(applier), applier_digest(m.applier));
 }
-END_TEST
 
 /* ---- put in place at a bad moment ---------------------------------------- */
 
@@ -589,7 +582,7 @@ static void wait_for_install(void)
 
 /* The state thread waits with changes for a full disk; there is space again,
  * and the process is told to stop before it has tried. */
-START_TEST(F7_D6_shutdown_is_clean_while_a_snapshot_waits_for_a_full_disk)
+TEST(F7_D6_shutdown_is_clean_while_a_snapshot_waits_for_a_full_disk)
 {
     ck_assert(applier_has_changes(applier));
     fault = (struct fault){
@@ -602,7 +595,6 @@ START_TEST(F7_D6_shutdown_is_clean_while_a_snapshot_waits_for_a_full_disk)
     fault = (struct fault){.after = -1};
     /* The rest is teardown(). */
 }
-END_TEST
 
 static pthread_mutex_t gate = PTHREAD_MUTEX_INITIALIZER;
 
@@ -626,7 +618,8 @@ static void ignore(void *context)
 }
 
 /* With a reason that an operator can read, not by touching what is closed. */
-START_TEST(D4_an_install_that_fails_half_way_ends_the_process_at_once)
+TEST(D4_an_install_that_fails_half_way_ends_the_process_at_once,
+     .exit_status = 1)
 {
     char *path = mem_printf("%s/snapshot/incoming.db", data_dir);
 
@@ -641,13 +634,12 @@ START_TEST(D4_an_install_that_fails_half_way_ends_the_process_at_once)
         turn();
     }
 }
-END_TEST
 
 /* ---- a disk with room for one -------------------------------------------- */
 
 /* The same copy again, or another. Else one broken stream, and
  * this member never gets its state. */
-START_TEST(D8_partly_received_snapshot_uses_no_space_of_the_next)
+TEST(D8_partly_received_snapshot_uses_no_space_of_the_next, .runs = 2)
 {
     disk_bytes = header.size + CHUNK;
 
@@ -666,9 +658,8 @@ START_TEST(D8_partly_received_snapshot_uses_no_space_of_the_next)
     } while (closed);
     ck_assert_uint_eq(offset, 0);
 }
-END_TEST
 
-START_TEST(F7_snapshot_without_space_is_rejected)
+TEST(F7_snapshot_without_space_is_rejected)
 {
     disk_bytes = header.size - 1;
     ck_assert(!snapshots_lack_room(snapshots));
@@ -677,7 +668,6 @@ START_TEST(F7_snapshot_without_space_is_rejected)
     ck_assert(snapshots_lack_room(snapshots));
     ck_assert_int_eq(code, GRPC_UNAVAILABLE);
 }
-END_TEST
 
 /* The leader's log reaches back to ours: entries up to that of the snapshot. */
 static void come_by_the_log(void)
@@ -703,7 +693,7 @@ static void come_by_the_log(void)
     free(entries);
 }
 
-START_TEST(F7_partly_received_snapshot_is_removed_when_obsolete)
+TEST(F7_partly_received_snapshot_is_removed_when_obsolete)
 {
     send_header();
     send_good(0);
@@ -720,10 +710,9 @@ START_TEST(F7_partly_received_snapshot_is_removed_when_obsolete)
         turn();
     }
 }
-END_TEST
 
 /* A disconnected member may keep it for days. */
-START_TEST(partly_received_snapshot_is_checked_rarely)
+TEST(partly_received_snapshot_is_checked_rarely)
 {
     send_header();
     send_good(0);
@@ -736,9 +725,8 @@ START_TEST(partly_received_snapshot_is_checked_rarely)
     }
     ck_assert(!snapshots->timer_runs); /* but for a look each second */
 }
-END_TEST
 
-START_TEST(F7_snapshot_of_an_earlier_process_is_removed_when_obsolete)
+TEST(F7_snapshot_of_an_earlier_process_is_removed_when_obsolete)
 {
     char *path = mem_printf("%s/snapshot/incoming.db", data_dir);
     int fd =
@@ -758,10 +746,9 @@ START_TEST(F7_snapshot_of_an_earlier_process_is_removed_when_obsolete)
     snapshots_stop(later);
     snapshots_free(later);
 }
-END_TEST
 
 /* The log needs it more, and what it has in reserve is soon used up. */
-START_TEST(F7_received_snapshot_leaves_free_space)
+TEST(F7_received_snapshot_leaves_free_space)
 {
     send_header();
     send_good(0);
@@ -778,13 +765,12 @@ START_TEST(F7_received_snapshot_leaves_free_space)
         turn();
     }
 }
-END_TEST
 
 /* ---- its own state for others ---------------------------------------------
  */
 
 /* Else a leader without a free descriptor sets a sound state.db aside. */
-START_TEST(F2_unreadable_copy_does_not_count_as_damage)
+TEST(F2_unreadable_copy_does_not_count_as_damage)
 {
     char outgoing[340];
 
@@ -796,10 +782,9 @@ START_TEST(F2_unreadable_copy_does_not_count_as_damage)
     }
     ck_assert_uint_eq(n_unsound, 0);
 }
-END_TEST
 
 /* A receiver checks neither the pages nor the old values again. */
-START_TEST(F2_copy_of_a_damaged_file_is_reported_and_not_sent)
+TEST(F2_copy_of_a_damaged_file_is_reported_and_not_sent)
 {
     char *path = mem_printf("%s/state.db", data_dir);
     struct snapshots_figures f = {0};
@@ -822,7 +807,6 @@ START_TEST(F2_copy_of_a_damaged_file_is_reported_and_not_sent)
     ck_assert_uint_eq(f.copies, 0);
     free(path);
 }
-END_TEST
 
 static struct copy *acquire_copy(raft_index from, enum copy_use use)
 {
@@ -837,7 +821,7 @@ static struct copy *acquire_copy(raft_index from, enum copy_use use)
 }
 
 /* The user of the first copy stands for a backup whose client is slow. */
-START_TEST(copy_that_is_still_sent_does_not_delay_a_newer_one)
+TEST(copy_that_is_still_sent_does_not_delay_a_newer_one)
 {
     struct copy *old, *newer;
     uint8_t *before, *after;
@@ -862,9 +846,8 @@ START_TEST(copy_that_is_still_sent_does_not_delay_a_newer_one)
     free(before);
     free(after);
 }
-END_TEST
 
-START_TEST(F2_member_does_not_get_the_unverified_copy_of_a_backup)
+TEST(F2_member_does_not_get_the_unverified_copy_of_a_backup)
 {
     struct copy *unverified, *verified;
 
@@ -877,9 +860,8 @@ START_TEST(F2_member_does_not_get_the_unverified_copy_of_a_backup)
     snapshot_copy_release(verified);
     snapshot_copy_release(verified);
 }
-END_TEST
 
-START_TEST(F2_damage_that_backups_find_in_two_copies_is_reported)
+TEST(F2_damage_that_backups_find_in_two_copies_is_reported)
 {
     node_flush_state(node);
     for (int i = 0; i < 2; i++) {
@@ -892,11 +874,10 @@ START_TEST(F2_damage_that_backups_find_in_two_copies_is_reported)
     }
     ck_assert_uint_eq(n_unsound, 1);
 }
-END_TEST
 
 /* Otherwise the requesting member would wait forever, although other members
  * have a state. */
-START_TEST(F7_member_without_space_for_a_copy_reports_that_it_has_none)
+TEST(F7_member_without_space_for_a_copy_reports_that_it_has_none)
 {
     copies_meet_the_end = true;
     wait_until(snapshots_send_requested(snapshots, SENDER, 1), turn());
@@ -904,9 +885,8 @@ START_TEST(F7_member_without_space_for_a_copy_reports_that_it_has_none)
     /* It may have room by now. */
     ck_assert(snapshots_send_requested(snapshots, SENDER, 1));
 }
-END_TEST
 
-START_TEST(F7_copy_for_other_members_leaves_free_space)
+TEST(F7_copy_for_other_members_leaves_free_space)
 {
     struct snapshots_figures f;
     char outgoing[340];
@@ -922,47 +902,8 @@ START_TEST(F7_copy_for_other_members_leaves_free_space)
     snapshots_get_figures(snapshots, &f);
     ck_assert_uint_eq(f.copies, 0);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *s = suite_create("snapshotin");
-    TCase *tc = tcase_create("snapshotin");
-    SRunner *runner = srunner_create(s);
-    int failed;
-
-    tcase_add_checked_fixture(tc, NULL, suite_cleanup);
-    tcase_add_checked_fixture(tc, setup, teardown);
-    tcase_add_test(tc,
-                   D5_complete_snapshot_is_installed_and_a_second_one_is_stale);
-    tcase_add_loop_test(tc, D5_a_bad_chunk_ends_the_stream_and_leaves_the_state,
-                        0, 5);
-    tcase_add_test(tc, D5_snapshot_that_differs_from_its_header_is_removed);
-    tcase_add_test(tc, D8_broken_stream_is_replaced_by_the_next);
-    tcase_add_test(tc, requests_are_refused_only_while_a_snapshot_is_received);
-    tcase_add_test(
-        tc, F7_D6_shutdown_is_clean_while_a_snapshot_waits_for_a_full_disk);
-    tcase_add_exit_test(
-        tc, D4_an_install_that_fails_half_way_ends_the_process_at_once, 1);
-    tcase_add_loop_test(
-        tc, D8_partly_received_snapshot_uses_no_space_of_the_next, 0, 2);
-    tcase_add_test(tc, F7_snapshot_without_space_is_rejected);
-    tcase_add_test(tc, F7_partly_received_snapshot_is_removed_when_obsolete);
-    tcase_add_test(tc, partly_received_snapshot_is_checked_rarely);
-    tcase_add_test(tc,
-                   F7_snapshot_of_an_earlier_process_is_removed_when_obsolete);
-    tcase_add_test(tc, F7_received_snapshot_leaves_free_space);
-    tcase_add_test(tc, F7_copy_for_other_members_leaves_free_space);
-    tcase_add_test(tc,
-                   F7_member_without_space_for_a_copy_reports_that_it_has_none);
-    tcase_add_test(tc, F2_unreadable_copy_does_not_count_as_damage);
-    tcase_add_test(tc, F2_copy_of_a_damaged_file_is_reported_and_not_sent);
-    tcase_add_test(tc, F2_member_does_not_get_the_unverified_copy_of_a_backup);
-    tcase_add_test(tc, F2_damage_that_backups_find_in_two_copies_is_reported);
-    tcase_add_test(tc, copy_that_is_still_sent_does_not_delay_a_newer_one);
-    suite_add_tcase(s, tc);
-    srunner_run_all(runner, CK_ENV);
-    failed = srunner_ntests_failed(runner);
-    srunner_free(runner);
-    return failed == 0 ? EXIT_SUCCESS : EXIT_FAILURE;
+    return suite_run(setup, teardown);
 }

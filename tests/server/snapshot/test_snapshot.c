@@ -18,7 +18,7 @@
 #include "server/state/changeset.h"
 #include "server/statedb/statedb.h"
 #include "tests/server/state_machine.h"
-#include "tests/server/suite.h"
+#include "tests/suite.h"
 
 #define CLUSTER UINT64_C(0xfedcba9876543210)
 #define SENDER 1
@@ -196,7 +196,7 @@ static off_t size_of(const char *path)
 
 /* What is written between two steps is in the copy, none begins again, and the
  * WAL starts over meanwhile as it does without one. */
-START_TEST(G3_D6_a_copy_needs_no_pause_of_the_writer_and_holds_no_wal)
+TEST(G3_D6_a_copy_needs_no_pause_of_the_writer_and_holds_no_wal)
 {
     struct statedb *db = open_db(source_path, SENDER);
     struct snapshot_header h = {0};
@@ -226,10 +226,9 @@ START_TEST(G3_D6_a_copy_needs_no_pause_of_the_writer_and_holds_no_wal)
     ck_assert_uint_eq(index, h.index);
     snapshot_header_release(&h);
 }
-END_TEST
 
 /* Else a leader whose own file is damaged sends it for ever. */
-START_TEST(F2_sender_finds_damage_that_a_receiver_would_reject)
+TEST(F2_sender_finds_damage_that_a_receiver_would_reject)
 {
     static const char *const damage[] = {
         "UPDATE leases SET ttl = ttl + 1",
@@ -278,9 +277,8 @@ START_TEST(F2_sender_finds_damage_that_a_receiver_would_reject)
     ck_assert_int_eq(snapshot_verify(copy_path, error, sizeof(error)),
                      STATEDB_CORRUPT);
 }
-END_TEST
 
-START_TEST(copy_has_all_that_a_new_log_needs)
+TEST(copy_has_all_that_a_new_log_needs)
 {
     struct snapshot_header h = {0}, back;
     Pawl__Peer__V1__SnapshotHeader message;
@@ -303,16 +301,14 @@ START_TEST(copy_has_all_that_a_new_log_needs)
     ck_assert(!snapshot_header_decode(&message, &back));
     snapshot_header_release(&h);
 }
-END_TEST
 
-START_TEST(D3_full_disk_is_found_before_a_copy_begins)
+TEST(D3_full_disk_is_found_before_a_copy_begins)
 {
     ck_assert(snapshot_has_room(suite_directory(), 1, error, sizeof(error)));
     ck_assert(!snapshot_has_room(suite_directory(), UINT64_MAX / 2, error,
                                  sizeof(error)));
     ck_assert_ptr_nonnull(strstr(error, "free"));
 }
-END_TEST
 
 /* ---- adopting ------------------------------------------------------------ */
 
@@ -322,7 +318,7 @@ static bool adopt(const struct snapshot_header *h, struct applier *into)
                           sizeof(error));
 }
 
-START_TEST(adopted_copy_has_the_receivers_id_and_the_senders_state)
+TEST(adopted_copy_has_the_receivers_id_and_the_senders_state)
 {
     struct snapshot_header h = {0};
     struct applier *into = applier_new();
@@ -346,7 +342,6 @@ START_TEST(adopted_copy_has_the_receivers_id_and_the_senders_state)
     applier_free(into);
     snapshot_header_release(&h);
 }
-END_TEST
 
 static void flip_a_byte(struct snapshot_header *h)
 {
@@ -439,7 +434,8 @@ static void (*const damages[])(struct snapshot_header *h) = {
     damage_a_page,       claim_another_hash,
 };
 
-START_TEST(D5_file_that_differs_from_its_header_is_rejected)
+TEST(D5_file_that_differs_from_its_header_is_rejected,
+     .runs = ARRAY_LENGTH(damages))
 {
     struct snapshot_header h = {0};
     struct applier *into = applier_new();
@@ -451,7 +447,6 @@ START_TEST(D5_file_that_differs_from_its_header_is_rejected)
     applier_free(into);
     snapshot_header_release(&h);
 }
-END_TEST
 
 /* ---- receiving ----------------------------------------------------------- */
 
@@ -464,7 +459,7 @@ static int receive(const struct snapshot_header *h, uint64_t *offset)
     return fd;
 }
 
-START_TEST(D8_interrupted_transfer_is_resumed_with_the_same_copy_only)
+TEST(D8_interrupted_transfer_is_resumed_with_the_same_copy_only)
 {
     struct snapshot_header h = {0};
     uint8_t bytes[1000] = {1};
@@ -499,7 +494,6 @@ START_TEST(D8_interrupted_transfer_is_resumed_with_the_same_copy_only)
     ck_assert_int_eq(access(header_path, F_OK), -1);
     snapshot_header_release(&h);
 }
-END_TEST
 
 /* ---- installing ---------------------------------------------------------- */
 
@@ -553,7 +547,7 @@ static void remove_state(void)
     }
 }
 
-START_TEST(D2_D4_D7_a_crash_while_installing_leaves_the_old_or_the_new)
+TEST(D2_D4_D7_a_crash_while_installing_leaves_the_old_or_the_new)
 {
     unsigned n_old = 0, n_new = 0;
     struct snapshot_header h = {0};
@@ -597,10 +591,9 @@ START_TEST(D2_D4_D7_a_crash_while_installing_leaves_the_old_or_the_new)
     state_machine_release(&old);
     snapshot_header_release(&h);
 }
-END_TEST
 
 /* Old revisions may be looked up all the while. */
-START_TEST(D6_the_old_state_can_be_read_until_the_new_one_is_in_use)
+TEST(D6_the_old_state_can_be_read_until_the_new_one_is_in_use)
 {
     struct snapshot_header h = {0};
     struct applier *into = applier_new();
@@ -639,10 +632,9 @@ START_TEST(D6_the_old_state_can_be_read_until_the_new_one_is_in_use)
     state_machine_release(&old);
     snapshot_header_release(&h);
 }
-END_TEST
 
 /* A shell of the operator holds the WAL: the old state stays in use. */
-START_TEST(D4_failed_install_leaves_the_old_state_open)
+TEST(D4_failed_install_leaves_the_old_state_open)
 {
     struct snapshot_header h = {0};
     struct state_machine old;
@@ -671,35 +663,8 @@ START_TEST(D4_failed_install_leaves_the_old_state_open)
     state_machine_release(&old);
     snapshot_header_release(&h);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *s = suite_create("snapshot");
-    TCase *tc = tcase_create("snapshot");
-    SRunner *runner = srunner_create(s);
-    int failed;
-
-    tcase_add_checked_fixture(tc, NULL, suite_cleanup);
-    tcase_add_checked_fixture(tc, setup, teardown);
-    tcase_add_test(tc,
-                   G3_D6_a_copy_needs_no_pause_of_the_writer_and_holds_no_wal);
-    tcase_add_test(tc, F2_sender_finds_damage_that_a_receiver_would_reject);
-    tcase_add_test(tc, copy_has_all_that_a_new_log_needs);
-    tcase_add_test(tc, D3_full_disk_is_found_before_a_copy_begins);
-    tcase_add_test(tc, adopted_copy_has_the_receivers_id_and_the_senders_state);
-    tcase_add_loop_test(tc, D5_file_that_differs_from_its_header_is_rejected, 0,
-                        (int)ARRAY_LENGTH(damages));
-    tcase_add_test(tc,
-                   D8_interrupted_transfer_is_resumed_with_the_same_copy_only);
-    tcase_add_test(tc,
-                   D2_D4_D7_a_crash_while_installing_leaves_the_old_or_the_new);
-    tcase_add_test(tc,
-                   D6_the_old_state_can_be_read_until_the_new_one_is_in_use);
-    tcase_add_test(tc, D4_failed_install_leaves_the_old_state_open);
-    suite_add_tcase(s, tc);
-    srunner_run_all(runner, CK_ENV);
-    failed = srunner_ntests_failed(runner);
-    srunner_free(runner);
-    return failed == 0 ? EXIT_SUCCESS : EXIT_FAILURE;
+    return suite_run(setup, teardown);
 }

@@ -9,7 +9,7 @@
 #include "raft/base.h"
 #include "server/state/changeset.h"
 #include "tests/server/state_machine.h"
-#include "tests/server/suite.h"
+#include "tests/suite.h"
 
 typedef Pawl__Command__V1__Command command;
 
@@ -27,7 +27,7 @@ static void teardown(void)
 
 /* ---- outcomes ------------------------------------------------------------ */
 
-START_TEST(an_outcome_names_who_waits_for_it)
+TEST(an_outcome_names_who_waits_for_it)
 {
     state_machine_put(&m, "a", "1", 0);
     ck_assert_uint_eq(m.out.member, 7);
@@ -40,9 +40,8 @@ START_TEST(an_outcome_names_who_waits_for_it)
     ck_assert_int_eq(m.out.revision, 2);
     ck_assert_uint_eq(applier_index(m.applier), 2);
 }
-END_TEST
 
-START_TEST(changes_are_those_of_the_last_entry)
+TEST(changes_are_those_of_the_last_entry)
 {
     size_t n;
 
@@ -53,9 +52,8 @@ START_TEST(changes_are_those_of_the_last_entry)
     (void)kv_changes(state_machine_kv(&m), &n);
     ck_assert_uint_eq(n, 0); /* not those of the put again */
 }
-END_TEST
 
-START_TEST(put_and_delete_answer)
+TEST(put_and_delete_answer)
 {
     state_machine_put(&m, "a", "1", 0);
     state_machine_put(&m, "b", "1", 0);
@@ -66,11 +64,10 @@ START_TEST(put_and_delete_answer)
     ck_assert_int_eq(m.out.delete_range.deleted, 0);
     ck_assert_int_eq(m.out.revision, 4);
 }
-END_TEST
 
 /* ---- leases -------------------------------------------------------------- */
 
-START_TEST(LEA1_LEA2_grants_answer_and_refuse)
+TEST(LEA1_LEA2_grants_answer_and_refuse)
 {
     ck_assert_int_eq(state_machine_grant(&m, -5, 30), ST_OK);
     ck_assert_int_eq(m.out.lease_grant.id, -5);
@@ -81,9 +78,8 @@ START_TEST(LEA1_LEA2_grants_answer_and_refuse)
                      ST_LEASE_TTL_TOO_LARGE);
     ck_assert_int_eq(state_machine_grant(&m, 0, 30), ST_LEASE_NOT_FOUND);
 }
-END_TEST
 
-START_TEST(PUT1_an_unknown_lease_comes_before_a_missing_key)
+TEST(PUT1_an_unknown_lease_comes_before_a_missing_key)
 {
     command c = PAWL__COMMAND__V1__COMMAND__INIT;
     Etcdserverpb__PutRequest rq = ETCDSERVERPB__PUT_REQUEST__INIT;
@@ -102,7 +98,6 @@ START_TEST(PUT1_an_unknown_lease_comes_before_a_missing_key)
     rq.lease = 99;
     ck_assert_int_eq(state_machine_command(&m, &c), ST_EMPTY_KEY);
 }
-END_TEST
 
 static size_t keys_of(int64_t lease)
 {
@@ -112,7 +107,7 @@ static size_t keys_of(int64_t lease)
     return n;
 }
 
-START_TEST(PUT3_DEL3_keys_follow_their_lease)
+TEST(PUT3_DEL3_keys_follow_their_lease)
 {
     state_machine_grant(&m, 1, 10);
     state_machine_grant(&m, 2, 10);
@@ -132,9 +127,8 @@ START_TEST(PUT3_DEL3_keys_follow_their_lease)
     state_machine_revoke(&m, 2, 0);
     ck_assert_int_eq(state_machine_get(&m, "a").mod_revision, 6);
 }
-END_TEST
 
-START_TEST(REV5_LEA8_a_revoke_deletes_its_keys_in_byte_order_at_one_revision)
+TEST(REV5_LEA8_a_revoke_deletes_its_keys_in_byte_order_at_one_revision)
 {
     const struct kv_change *c;
     size_t n;
@@ -158,9 +152,8 @@ START_TEST(REV5_LEA8_a_revoke_deletes_its_keys_in_byte_order_at_one_revision)
     ck_assert_int_eq(state_machine_revoke(&m, 2, 0), ST_OK);
     ck_assert_int_eq(m.out.revision, 6); /* REV4 */
 }
-END_TEST
 
-START_TEST(I1_an_expiry_counts_only_in_the_term_that_saw_it)
+TEST(I1_an_expiry_counts_only_in_the_term_that_saw_it)
 {
     state_machine_grant(&m, 1, 10);
     state_machine_put(&m, "a", "", 1);
@@ -174,10 +167,9 @@ START_TEST(I1_an_expiry_counts_only_in_the_term_that_saw_it)
     ck_assert_uint_eq(kv_count(state_machine_kv(&m)), 0);
     ck_assert_int_eq(state_machine_revoke(&m, 1, 4), ST_LEASE_NOT_FOUND);
 }
-END_TEST
 
 /* Leases may have ended since, and the lease time never goes back. */
-START_TEST(I2_checkpoint_records_the_ends_of_leases_that_exist)
+TEST(I2_checkpoint_records_the_ends_of_leases_that_exist)
 {
     struct leases *ls = state_machine_leases(&m);
 
@@ -198,11 +190,10 @@ START_TEST(I2_checkpoint_records_the_ends_of_leases_that_exist)
     state_machine_grant(&m, 1, 10);
     ck_assert_uint_eq(lease_recorded_end(ls, 1), 0);
 }
-END_TEST
 
 /* ---- all or nothing ------------------------------------------------------ */
 
-START_TEST(H2_a_refused_command_leaves_no_trace)
+TEST(H2_a_refused_command_leaves_no_trace)
 {
     uint64_t digest;
     size_t bytes;
@@ -236,7 +227,6 @@ START_TEST(H2_a_refused_command_leaves_no_trace)
     ck_assert_uint_eq(leases_count(state_machine_leases(&m)), 1);
     ck_assert_uint_eq(kv_count(state_machine_kv(&m)), 1);
 }
-END_TEST
 
 /* ---- the same on all ----------------------------------------------------- */
 
@@ -276,7 +266,7 @@ static void random_command(struct state_machine *machine, struct rng *g)
     free(key);
 }
 
-START_TEST(H1_H3_the_same_entries_give_the_same_digest)
+TEST(H1_H3_the_same_entries_give_the_same_digest)
 {
     struct state_machine other;
     struct rng g;
@@ -305,9 +295,8 @@ START_TEST(H1_H3_the_same_entries_give_the_same_digest)
     ck_assert_int_gt(state_machine_revision(&m), 500);
     state_machine_release(&other);
 }
-END_TEST
 
-START_TEST(another_order_gives_another_digest)
+TEST(another_order_gives_another_digest)
 {
     struct state_machine other;
 
@@ -319,7 +308,6 @@ START_TEST(another_order_gives_another_digest)
     ck_assert_uint_ne(applier_digest(m.applier), applier_digest(other.applier));
     state_machine_release(&other);
 }
-END_TEST
 
 /* ---- bytes that are no command ------------------------------------------- */
 
@@ -338,7 +326,7 @@ static void refused(struct state_machine *other, const void *data, size_t size)
     ck_assert_uint_eq(applier_index(m.applier), index + 1);
 }
 
-START_TEST(H4_what_does_not_parse_changes_nothing)
+TEST(H4_what_does_not_parse_changes_nothing)
 {
     static const uint8_t unknown[] = {0xc2, 0x3e, 0x00}; /* field 1000 */
     static const uint8_t broken[] = {0x42, 0x7f, 0x01};  /* put, cut off */
@@ -353,7 +341,6 @@ START_TEST(H4_what_does_not_parse_changes_nothing)
     refused(&other, varint, sizeof(varint));
     state_machine_release(&other);
 }
-END_TEST
 
 static size_t pack_put(uint8_t *to)
 {
@@ -369,7 +356,7 @@ static size_t pack_put(uint8_t *to)
     return pawl__command__v1__command__pack(&c, to);
 }
 
-START_TEST(H4_cut_and_flipped_commands_do_the_same_on_all)
+TEST(H4_cut_and_flipped_commands_do_the_same_on_all)
 {
     uint8_t good[64], bad[64];
     size_t size = pack_put(good);
@@ -395,9 +382,8 @@ START_TEST(H4_cut_and_flipped_commands_do_the_same_on_all)
     }
     state_machine_release(&other);
 }
-END_TEST
 
-START_TEST(H4_a_malformed_configuration_changes_nothing)
+TEST(H4_a_malformed_configuration_changes_nothing)
 {
     state_machine_configure(&m, 3);
     state_machine_entry(&m, RAFT_ENTRY_CONFIG, "nonsense", 8);
@@ -410,11 +396,10 @@ START_TEST(H4_a_malformed_configuration_changes_nothing)
         ck_assert_uint_eq(n, 3);
     }
 }
-END_TEST
 
 /* ---- members ------------------------------------------------------------- */
 
-START_TEST(members_come_from_the_configuration_and_publish_themselves)
+TEST(members_come_from_the_configuration_and_publish_themselves)
 {
     const struct member *list;
     size_t n;
@@ -444,9 +429,8 @@ START_TEST(members_come_from_the_configuration_and_publish_themselves)
     (void)applier_members(m.applier, &n);
     ck_assert_uint_eq(n, 2);
 }
-END_TEST
 
-START_TEST(C7_who_votes_is_the_configurations_to_say)
+TEST(C7_who_votes_is_the_configurations_to_say)
 {
     struct raft_server servers[] = {{1, RAFT_VOTER}, {2, RAFT_LEARNER}};
     struct raft_configuration c = {.servers = servers, .n_servers = 2};
@@ -476,11 +460,10 @@ START_TEST(C7_who_votes_is_the_configurations_to_say)
     free(data);
     free(c.extra);
 }
-END_TEST
 
 /* ---- changesets ---------------------------------------------------------- */
 
-START_TEST(changes_are_taken_once_and_in_order)
+TEST(changes_are_taken_once_and_in_order)
 {
     struct changeset *c;
     struct changeset_row row;
@@ -509,9 +492,8 @@ START_TEST(changes_are_taken_once_and_in_order)
     ck_assert_ptr_null(applier_take_changes(m.applier));
     changeset_free(c);
 }
-END_TEST
 
-START_TEST(an_entry_without_changes_still_moves_the_applied_index)
+TEST(an_entry_without_changes_still_moves_the_applied_index)
 {
     struct changeset *c;
 
@@ -522,9 +504,8 @@ START_TEST(an_entry_without_changes_still_moves_the_applied_index)
     ck_assert_ptr_null(applier_take_changes(m.applier));
     changeset_free(c);
 }
-END_TEST
 
-START_TEST(old_values_stay_until_all_before_them_is_persisted)
+TEST(old_values_stay_until_all_before_them_is_persisted)
 {
     Etcdserverpb__RangeRequest rq = ETCDSERVERPB__RANGE_REQUEST__INIT;
     Etcdserverpb__RangeResponse rs = ETCDSERVERPB__RANGE_RESPONSE__INIT;
@@ -554,33 +535,8 @@ START_TEST(old_values_stay_until_all_before_them_is_persisted)
     ck_assert(!applier_work(m.applier, SIZE_MAX));
     ck_assert_int_eq(state_machine_range(&m, &rq, &rs), ST_COMPACTED);
 }
-END_TEST
 
 int main(void)
 {
-    const TTest *const tests[] = {
-        an_outcome_names_who_waits_for_it,
-        changes_are_those_of_the_last_entry,
-        put_and_delete_answer,
-        LEA1_LEA2_grants_answer_and_refuse,
-        PUT1_an_unknown_lease_comes_before_a_missing_key,
-        PUT3_DEL3_keys_follow_their_lease,
-        REV5_LEA8_a_revoke_deletes_its_keys_in_byte_order_at_one_revision,
-        I1_an_expiry_counts_only_in_the_term_that_saw_it,
-        I2_checkpoint_records_the_ends_of_leases_that_exist,
-        H2_a_refused_command_leaves_no_trace,
-        H1_H3_the_same_entries_give_the_same_digest,
-        another_order_gives_another_digest,
-        H4_what_does_not_parse_changes_nothing,
-        H4_cut_and_flipped_commands_do_the_same_on_all,
-        H4_a_malformed_configuration_changes_nothing,
-        members_come_from_the_configuration_and_publish_themselves,
-        C7_who_votes_is_the_configurations_to_say,
-        changes_are_taken_once_and_in_order,
-        an_entry_without_changes_still_moves_the_applied_index,
-        old_values_stay_until_all_before_them_is_persisted,
-    };
-
-    return suite_run_with("applier", tests, ARRAY_LENGTH(tests), setup,
-                          teardown);
+    return suite_run(setup, teardown);
 }

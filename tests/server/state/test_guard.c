@@ -5,7 +5,7 @@
 
 #include "proto/base/bytes.h"
 #include "tests/server/state_machine.h"
-#include "tests/server/suite.h"
+#include "tests/suite.h"
 
 #define REFUSED "pawl: the key is below a guarded prefix: write refused: "
 
@@ -56,7 +56,7 @@ static enum status put_or_else(const char *key, const char *other)
     return state_machine_command(&m, &cmd);
 }
 
-START_TEST(I8_only_a_holder_of_its_lock_writes_below_a_prefix)
+TEST(I8_only_a_holder_of_its_lock_writes_below_a_prefix)
 {
     ck_assert_int_eq(state_machine_put(&m, "d/x", "", 0), ST_GUARDED);
     ck_assert_str_eq(m.out.text, REFUSED "prefix \"d/\", lock \"l\", the "
@@ -73,9 +73,8 @@ START_TEST(I8_only_a_holder_of_its_lock_writes_below_a_prefix)
     ck_assert_int_eq(state_machine_guard(&m, "d/", NULL), ST_OK);
     ck_assert_int_eq(state_machine_put(&m, "d/", "", 0), ST_OK);
 }
-END_TEST
 
-START_TEST(I8_delete_that_only_overlaps_a_prefix_is_refused)
+TEST(I8_delete_that_only_overlaps_a_prefix_is_refused)
 {
     static const struct {
         const char *key, *end;
@@ -109,18 +108,16 @@ START_TEST(I8_delete_that_only_overlaps_a_prefix_is_refused)
     cmd.delete_range = &rest;
     ck_assert_int_eq(state_machine_command(&m, &cmd), ST_GUARDED);
 }
-END_TEST
 
-START_TEST(both_lists_of_a_transaction_count)
+TEST(both_lists_of_a_transaction_count)
 {
     ck_assert_int_eq(put_or_else("a", "d/x"), ST_GUARDED);
     use_token_of_l();
     ck_assert_int_eq(put_or_else("b/x", "d/x"), ST_OK);
     ck_assert_int_eq(put_or_else("d/x", "f/x"), ST_GUARDED);
 }
-END_TEST
 
-START_TEST(end_of_a_lease_deletes_guarded_keys)
+TEST(end_of_a_lease_deletes_guarded_keys)
 {
     state_machine_grant(&m, 2, 10);
     use_token_of_l();
@@ -130,9 +127,8 @@ START_TEST(end_of_a_lease_deletes_guarded_keys)
     ck_assert_int_eq(state_machine_revoke(&m, 2, m.term), ST_OK);
     ck_assert_int_eq(state_machine_get(&m, "d/x").version, 0);
 }
-END_TEST
 
-START_TEST(guard_must_overlap_neither_another_one_nor_its_queue)
+TEST(guard_must_overlap_neither_another_one_nor_its_queue)
 {
     static const struct {
         const char *prefix, *lock;
@@ -158,9 +154,8 @@ START_TEST(guard_must_overlap_neither_another_one_nor_its_queue)
     ck_assert_int_eq(state_machine_guard(&m, "job-data/", "job"), ST_OK);
     ck_assert_uint_ne(applier_digest(m.applier), digest);
 }
-END_TEST
 
-START_TEST(number_of_guards_is_limited)
+TEST(number_of_guards_is_limited)
 {
     char prefix[16];
 
@@ -170,18 +165,8 @@ START_TEST(number_of_guards_is_limited)
                          i < GUARDS_MAX ? ST_OK : ST_TOO_MANY_GUARDS);
     }
 }
-END_TEST
 
 int main(void)
 {
-    const TTest *const tests[] = {
-        I8_only_a_holder_of_its_lock_writes_below_a_prefix,
-        I8_delete_that_only_overlaps_a_prefix_is_refused,
-        both_lists_of_a_transaction_count,
-        end_of_a_lease_deletes_guarded_keys,
-        guard_must_overlap_neither_another_one_nor_its_queue,
-        number_of_guards_is_limited,
-    };
-
-    return suite_run_with("guard", tests, ARRAY_LENGTH(tests), setup, teardown);
+    return suite_run(setup, teardown);
 }

@@ -7,7 +7,7 @@
 
 #include "raft/base.h"
 #include "server/state/lease.h"
-#include "tests/server/suite.h"
+#include "tests/suite.h"
 
 static struct leases *ls;
 
@@ -56,7 +56,7 @@ static void check_keys(int64_t id, size_t n, const char *const *expected)
 
 /* ---- replicated ---------------------------------------------------------- */
 
-START_TEST(keys_and_ids_are_had_in_parts)
+TEST(keys_and_ids_are_had_in_parts)
 {
     struct slice keys[2];
     int64_t ids[2];
@@ -79,9 +79,8 @@ START_TEST(keys_and_ids_are_had_in_parts)
     ck_assert_uint_eq(leases_ids_from(ls, 4, ids, 2), 1);
     ck_assert_int_eq(ids[0], 4);
 }
-END_TEST
 
-START_TEST(LEA1_an_id_in_use_is_refused)
+TEST(LEA1_an_id_in_use_is_refused)
 {
     grant(5, 10);
     ck_assert_int_eq(lease_grant(ls, 5, 20, 1), ST_LEASE_EXIST);
@@ -91,9 +90,8 @@ START_TEST(LEA1_an_id_in_use_is_refused)
     grant(5, 20);
     ck_assert_int_eq(lease_ttl_s(ls, 5), 20);
 }
-END_TEST
 
-START_TEST(I6_ids_and_ttls_at_the_edges)
+TEST(I6_ids_and_ttls_at_the_edges)
 {
     ck_assert_int_eq(lease_grant(ls, 0, 10, 1), ST_LEASE_NOT_FOUND);
     ck_assert_int_eq(lease_grant(ls, 1, LEASE_TTL_MAX_S + 1, 1),
@@ -109,9 +107,8 @@ START_TEST(I6_ids_and_ttls_at_the_edges)
     ck_assert_int_eq(lease_remaining_s(ls, INT64_MIN, UINT64_MAX / 2),
                      LEASE_TTL_MAX_S);
 }
-END_TEST
 
-START_TEST(ids_come_in_order_of_value)
+TEST(ids_come_in_order_of_value)
 {
     static const int64_t ids[] = {INT64_MIN, -7, -1, 1, 2, 300, INT64_MAX};
     size_t n;
@@ -128,9 +125,8 @@ START_TEST(ids_come_in_order_of_value)
     }
     free(listed);
 }
-END_TEST
 
-START_TEST(LEA13_keys_in_byte_order_each_lease_its_own)
+TEST(LEA13_keys_in_byte_order_each_lease_its_own)
 {
     static const char *const one[] = {"a", "b", "b\x01", "c"};
     static const char *const other[] = {"b"};
@@ -159,11 +155,10 @@ START_TEST(LEA13_keys_in_byte_order_each_lease_its_own)
     ck_assert_int_eq(lease_revoke(ls, 2), ST_OK);
     check_keys(1, 3, one);
 }
-END_TEST
 
 /* ---- timed --------------------------------------------------------------- */
 
-START_TEST(LEA7_expires_at_its_ttl_and_not_before)
+TEST(LEA7_expires_at_its_ttl_and_not_before)
 {
     int64_t id;
 
@@ -177,9 +172,8 @@ START_TEST(LEA7_expires_at_its_ttl_and_not_before)
     ck_assert_uint_eq(expired(11000, &id), 1);
     ck_assert_int_eq(id, 1);
 }
-END_TEST
 
-START_TEST(LEA9_a_new_leader_gives_the_full_ttl_and_more)
+TEST(LEA9_a_new_leader_gives_the_full_ttl_and_more)
 {
     int64_t id;
 
@@ -193,9 +187,8 @@ START_TEST(LEA9_a_new_leader_gives_the_full_ttl_and_more)
     ck_assert_uint_eq(expired(29999, &id), 0);
     ck_assert_uint_eq(expired(30000, &id), 1);
 }
-END_TEST
 
-START_TEST(LEA3_renewal_gives_the_full_ttl)
+TEST(LEA3_renewal_gives_the_full_ttl)
 {
     int64_t id;
 
@@ -206,9 +199,8 @@ START_TEST(LEA3_renewal_gives_the_full_ttl)
     ck_assert_uint_eq(expired(19000, &id), 1);
     ck_assert_int_eq(lease_renew(ls, 99, 0), 0);
 }
-END_TEST
 
-START_TEST(LEA5_I3_renewal_never_revives)
+TEST(LEA5_I3_renewal_never_revives)
 {
     int64_t id;
 
@@ -222,9 +214,8 @@ START_TEST(LEA5_I3_renewal_never_revives)
     ck_assert_int_eq(lease_renew(ls, 1, 10002), 0);
     ck_assert_int_eq(lease_remaining_s(ls, 1, 10002), -1);
 }
-END_TEST
 
-START_TEST(I3_a_lease_granted_again_runs_anew)
+TEST(I3_a_lease_granted_again_runs_anew)
 {
     int64_t id;
 
@@ -237,9 +228,8 @@ START_TEST(I3_a_lease_granted_again_runs_anew)
     ck_assert_uint_eq(expired(21999, &id), 0);
     ck_assert_uint_eq(expired(22000, &id), 1);
 }
-END_TEST
 
-START_TEST(a_grant_begins_to_run_with_the_next_timed_call)
+TEST(a_grant_begins_to_run_with_the_next_timed_call)
 {
     int64_t id;
 
@@ -250,9 +240,8 @@ START_TEST(a_grant_begins_to_run_with_the_next_timed_call)
     ck_assert_uint_eq(expired(133455, &id), 0);
     ck_assert_uint_eq(expired(133456, &id), 1);
 }
-END_TEST
 
-START_TEST(LEA11_remaining_is_rounded_down)
+TEST(LEA11_remaining_is_rounded_down)
 {
     grant(1, 10);
     ck_assert_int_eq(lease_remaining_s(ls, 1, 0), -1); /* no clock here */
@@ -263,9 +252,8 @@ START_TEST(LEA11_remaining_is_rounded_down)
     ck_assert_int_eq(lease_remaining_s(ls, 1, 9999), 0);
     ck_assert_int_eq(lease_remaining_s(ls, 2, 0), -1);
 }
-END_TEST
 
-START_TEST(I2_what_expired_is_told_once_unless_asked_for_again)
+TEST(I2_what_expired_is_told_once_unless_asked_for_again)
 {
     int64_t id;
 
@@ -284,7 +272,6 @@ START_TEST(I2_what_expired_is_told_once_unless_asked_for_again)
     lease_expire_again(ls, 1, 20000);
     ck_assert_uint_eq(expired(20000, &id), 0);
 }
-END_TEST
 
 /* ---- what a new leader knows --------------------------------------------- */
 
@@ -310,7 +297,7 @@ static size_t apply_checkpoint(uint64_t now_ms)
     return n;
 }
 
-START_TEST(I2_new_leader_starts_from_the_recorded_remaining_time)
+TEST(I2_new_leader_starts_from_the_recorded_remaining_time)
 {
     int64_t id;
 
@@ -326,10 +313,9 @@ START_TEST(I2_new_leader_starts_from_the_recorded_remaining_time)
     ck_assert_uint_eq(expired(7060999, &id), 0);
     ck_assert_uint_eq(expired(7061000, &id), 1);
 }
-END_TEST
 
 /* The first keepalive came at once, the others after a third of the TTL. */
-START_TEST(lease_with_regular_keepalives_is_never_recorded)
+TEST(lease_with_regular_keepalives_is_never_recorded)
 {
     uint64_t now_ms = 1000;
 
@@ -343,9 +329,8 @@ START_TEST(lease_with_regular_keepalives_is_never_recorded)
     }
     ck_assert_uint_eq(apply_checkpoint(now_ms + 5000), 1);
 }
-END_TEST
 
-START_TEST(I3_keepalive_of_a_recorded_lease_waits_for_the_log)
+TEST(I3_keepalive_of_a_recorded_lease_waits_for_the_log)
 {
     int64_t id;
 
@@ -366,13 +351,12 @@ START_TEST(I3_keepalive_of_a_recorded_lease_waits_for_the_log)
     leases_start_clock(ls, 0, 0, HOUR_MS);
     ck_assert_int_eq(lease_remaining_s(ls, 1, 0), 100);
 }
-END_TEST
 
 /*
  * Its client kept the lease alive until the first leader failed. Leaders change
  * ten times within a TTL, each with a grace of a second.
  */
-START_TEST(I2_elections_do_not_make_a_lease_immortal)
+TEST(I2_elections_do_not_make_a_lease_immortal)
 {
     uint64_t now_ms = 1000, previous_ms = HOUR_MS;
     int64_t id;
@@ -397,9 +381,8 @@ START_TEST(I2_elections_do_not_make_a_lease_immortal)
     ck_assert_int_ge(terms, 10);
     ck_assert_int_le(terms, 15);
 }
-END_TEST
 
-START_TEST(at_most_max_are_told_nearest_end_first)
+TEST(at_most_max_are_told_nearest_end_first)
 {
     int64_t ids[3];
 
@@ -416,11 +399,10 @@ START_TEST(at_most_max_are_told_nearest_end_first)
     ck_assert_int_eq(ids[1], 1);
     ck_assert_uint_eq(leases_expired(ls, 60000, ids, 3, SIZE_MAX), 0);
 }
-END_TEST
 
 #define MODEL 200
 
-START_TEST(random_ends_agree_with_the_model)
+TEST(random_ends_agree_with_the_model)
 {
     uint64_t end[MODEL + 1] = {0}; /* 0: no such lease */
     uint64_t now = 1;
@@ -458,31 +440,8 @@ START_TEST(random_ends_agree_with_the_model)
     }
     ck_assert_uint_eq(missed, 0);
 }
-END_TEST
 
 int main(void)
 {
-    const TTest *const tests[] = {
-        keys_and_ids_are_had_in_parts,
-        LEA1_an_id_in_use_is_refused,
-        I6_ids_and_ttls_at_the_edges,
-        ids_come_in_order_of_value,
-        LEA13_keys_in_byte_order_each_lease_its_own,
-        LEA7_expires_at_its_ttl_and_not_before,
-        LEA9_a_new_leader_gives_the_full_ttl_and_more,
-        LEA3_renewal_gives_the_full_ttl,
-        LEA5_I3_renewal_never_revives,
-        I3_a_lease_granted_again_runs_anew,
-        a_grant_begins_to_run_with_the_next_timed_call,
-        LEA11_remaining_is_rounded_down,
-        I2_what_expired_is_told_once_unless_asked_for_again,
-        I2_new_leader_starts_from_the_recorded_remaining_time,
-        lease_with_regular_keepalives_is_never_recorded,
-        I3_keepalive_of_a_recorded_lease_waits_for_the_log,
-        I2_elections_do_not_make_a_lease_immortal,
-        at_most_max_are_told_nearest_end_first,
-        random_ends_agree_with_the_model,
-    };
-
-    return suite_run_with("lease", tests, ARRAY_LENGTH(tests), setup, teardown);
+    return suite_run(setup, teardown);
 }

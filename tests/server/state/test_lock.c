@@ -9,7 +9,7 @@
 #include "proto/base/bytes.h"
 #include "server/state/lock.h"
 #include "tests/server/state_machine.h"
-#include "tests/server/suite.h"
+#include "tests/suite.h"
 
 static struct state_machine m;
 
@@ -83,7 +83,7 @@ static enum status put_two(const char *key, int64_t lease, const char *key2,
 
 /* ---- names --------------------------------------------------------------- */
 
-START_TEST(LCK1_the_key_is_name_and_lease_in_hex)
+TEST(LCK1_the_key_is_name_and_lease_in_hex)
 {
     static const struct {
         const char *name;
@@ -108,9 +108,8 @@ START_TEST(LCK1_the_key_is_name_and_lease_in_hex)
         ck_assert(slice_is(name, rows[i].name));
     }
 }
-END_TEST
 
-START_TEST(a_key_without_a_slash_is_no_lock)
+TEST(a_key_without_a_slash_is_no_lock)
 {
     struct slice name;
 
@@ -119,11 +118,10 @@ START_TEST(a_key_without_a_slash_is_no_lock)
     state_machine_put(&m, "job", "", 0);
     ck_assert(!is_holder("job", 2));
 }
-END_TEST
 
 /* ---- taking -------------------------------------------------------------- */
 
-START_TEST(LCK3_the_lowest_create_revision_holds_first_come_first_served)
+TEST(LCK3_the_lowest_create_revision_holds_first_come_first_served)
 {
     state_machine_grant(&m, 3, 10);
     state_machine_grant(&m, 1, 10);
@@ -145,9 +143,8 @@ START_TEST(LCK3_the_lowest_create_revision_holds_first_come_first_served)
     ck_assert(!is_holder("job/2", 4));
     ck_assert_int_eq(inspect("job").lease, 1);
 }
-END_TEST
 
-START_TEST(LCK5_I11_the_same_lease_again_gets_the_same_grant)
+TEST(LCK5_I11_the_same_lease_again_gets_the_same_grant)
 {
     int64_t revision;
 
@@ -166,9 +163,8 @@ START_TEST(LCK5_I11_the_same_lease_again_gets_the_same_grant)
     ck_assert_int_eq(state_machine_revision(&m), revision);
     ck_assert_uint_eq(inspect("job").queued, 2);
 }
-END_TEST
 
-START_TEST(I11_a_retried_call_with_a_ttl_finds_its_lease)
+TEST(I11_a_retried_call_with_a_ttl_finds_its_lease)
 {
     ck_assert_int_eq(state_machine_acquire(&m, "job", 1, 30, false), ST_OK);
     ck_assert(m.out.lock_acquire.acquired);
@@ -179,9 +175,8 @@ START_TEST(I11_a_retried_call_with_a_ttl_finds_its_lease)
     ck_assert_int_eq(m.out.lock_acquire.token, 2);
     ck_assert_uint_eq(leases_count(state_machine_leases(&m)), 1);
 }
-END_TEST
 
-START_TEST(LCK6_I7_no_lock_without_a_live_lease)
+TEST(LCK6_I7_no_lock_without_a_live_lease)
 {
     ck_assert_int_eq(state_machine_acquire(&m, "job", 5, 0, false),
                      ST_LEASE_NOT_FOUND);
@@ -197,9 +192,8 @@ START_TEST(LCK6_I7_no_lock_without_a_live_lease)
     ck_assert_int_eq(state_machine_revision(&m), 1);
     ck_assert_uint_eq(leases_count(state_machine_leases(&m)), 0);
 }
-END_TEST
 
-START_TEST(I7_a_waiter_whose_lease_died_is_never_granted)
+TEST(I7_a_waiter_whose_lease_died_is_never_granted)
 {
     state_machine_grant(&m, 1, 10);
     state_machine_grant(&m, 2, 10);
@@ -214,9 +208,8 @@ START_TEST(I7_a_waiter_whose_lease_died_is_never_granted)
     ck_assert_int_eq(state_machine_acquire(&m, "job", 2, 0, false),
                      ST_LEASE_NOT_FOUND);
 }
-END_TEST
 
-START_TEST(LCK8_the_end_of_the_lease_frees_the_lock)
+TEST(LCK8_the_end_of_the_lease_frees_the_lock)
 {
     state_machine_grant(&m, 1, 10);
     state_machine_grant(&m, 2, 10);
@@ -225,9 +218,8 @@ START_TEST(LCK8_the_end_of_the_lease_frees_the_lock)
     state_machine_revoke(&m, 1, m.term);
     ck_assert(is_holder("job/2", 3));
 }
-END_TEST
 
-START_TEST(try_takes_a_free_lock_and_leaves_a_held_one)
+TEST(try_takes_a_free_lock_and_leaves_a_held_one)
 {
     state_machine_grant(&m, 1, 10);
     ck_assert_int_eq(state_machine_acquire(&m, "job", 1, 0, true), ST_OK);
@@ -244,9 +236,8 @@ START_TEST(try_takes_a_free_lock_and_leaves_a_held_one)
     ck_assert_int_eq(state_machine_acquire(&m, "job", 1, 0, true), ST_OK);
     ck_assert(m.out.lock_acquire.acquired);
 }
-END_TEST
 
-START_TEST(I10_a_key_of_another_lease_or_none_is_not_taken_for_the_lock)
+TEST(I10_a_key_of_another_lease_or_none_is_not_taken_for_the_lock)
 {
     static const int64_t leases[] = {0, 2};
 
@@ -265,11 +256,10 @@ START_TEST(I10_a_key_of_another_lease_or_none_is_not_taken_for_the_lock)
     state_machine_delete(&m, "job/1", NULL);
     ck_assert(acquire("job", 1));
 }
-END_TEST
 
 /* ---- other keys below the name ------------------------------------------- */
 
-START_TEST(keys_below_the_name_that_are_no_entries_do_not_hold_the_lock)
+TEST(keys_below_the_name_that_are_no_entries_do_not_hold_the_lock)
 {
     static const struct {
         const char *key;
@@ -304,9 +294,8 @@ START_TEST(keys_below_the_name_that_are_no_entries_do_not_hold_the_lock)
         state_machine_delete(&m, rows[i].key, NULL);
     }
 }
-END_TEST
 
-START_TEST(locks_in_a_tree_of_names_are_independent)
+TEST(locks_in_a_tree_of_names_are_independent)
 {
     for (int64_t i = 1; i <= 4; i++) {
         state_machine_grant(&m, i, 10);
@@ -319,10 +308,9 @@ START_TEST(locks_in_a_tree_of_names_are_independent)
     ck_assert_uint_eq(inspect("db/backup").queued, 1);
     ck_assert(slice_is(inspect("db").holder, "db/2"));
 }
-END_TEST
 
 /* Its holder would not notice, and the next waiter would get the lock. */
-START_TEST(I9_a_put_cannot_take_the_lease_of_an_entry_away)
+TEST(I9_a_put_cannot_take_the_lease_of_an_entry_away)
 {
     state_machine_grant(&m, 1, 10);
     state_machine_grant(&m, 2, 10);
@@ -337,10 +325,9 @@ START_TEST(I9_a_put_cannot_take_the_lease_of_an_entry_away)
     ck_assert(is_holder("job/1", 2));
     ck_assert_int_eq(state_machine_revision(&m), 4);
 }
-END_TEST
 
 /* It would get ahead of the holder, with a lower token. */
-START_TEST(I9_a_put_cannot_make_an_entry_of_an_older_key)
+TEST(I9_a_put_cannot_make_an_entry_of_an_older_key)
 {
     state_machine_grant(&m, 1, 10);
     state_machine_grant(&m, 2, 10);
@@ -357,10 +344,9 @@ START_TEST(I9_a_put_cannot_make_an_entry_of_an_older_key)
     ck_assert(is_holder("job/2", 3));
     ck_assert_uint_eq(inspect("job").queued, 2);
 }
-END_TEST
 
 /* Both would hold the lock with one token, and etcd's mutexes at one time. */
-START_TEST(I9_a_transaction_cannot_put_two_entries_of_one_lock)
+TEST(I9_a_transaction_cannot_put_two_entries_of_one_lock)
 {
     state_machine_grant(&m, 1, 10);
     state_machine_grant(&m, 2, 10);
@@ -372,11 +358,10 @@ START_TEST(I9_a_transaction_cannot_put_two_entries_of_one_lock)
     ck_assert_uint_eq(locks_held(applier_locks(m.applier)), 3);
     ck_assert_uint_eq(locks_waiting(applier_locks(m.applier)), 0);
 }
-END_TEST
 
 /* The first in the queue is the oldest, not the first in order of keys; and
  * those of one name are never those of another. */
-START_TEST(held_locks_and_waiters_are_counted)
+TEST(held_locks_and_waiters_are_counted)
 {
     const struct locks *locks = applier_locks(m.applier);
 
@@ -394,9 +379,8 @@ START_TEST(held_locks_and_waiters_are_counted)
     ck_assert_uint_eq(locks_held(locks), 0);
     ck_assert_uint_eq(locks_waiting(locks), 0);
 }
-END_TEST
 
-START_TEST(long_queues_are_served_in_order)
+TEST(long_queues_are_served_in_order)
 {
     static const char *const names[] = {"l", "l/", "m", "l/l"};
     const int64_t n = 300;
@@ -416,10 +400,9 @@ START_TEST(long_queues_are_served_in_order)
     }
     ck_assert(!inspect("l").held);
 }
-END_TEST
 
 /* Were they looked at each time, this would take minutes. */
-START_TEST(many_other_keys_below_the_name_do_not_slow_the_lock_down)
+TEST(many_other_keys_below_the_name_do_not_slow_the_lock_down)
 {
     char key[32];
 
@@ -440,9 +423,8 @@ START_TEST(many_other_keys_below_the_name_do_not_slow_the_lock_down)
         ck_assert(release("job/1", m.out.lock_acquire.token));
     }
 }
-END_TEST
 
-START_TEST(keys_put_by_etcd_clients_are_in_the_same_queue)
+TEST(keys_put_by_etcd_clients_are_in_the_same_queue)
 {
     state_machine_grant(&m, 1, 10);
     state_machine_grant(&m, 2, 10);
@@ -451,7 +433,6 @@ START_TEST(keys_put_by_etcd_clients_are_in_the_same_queue)
     state_machine_delete(&m, "job/1", NULL); /* LCK9 */
     ck_assert(is_holder("job/2", 3));
 }
-END_TEST
 
 /* ---- modes --------------------------------------------------------------- */
 
@@ -527,7 +508,7 @@ static const struct {
     {"xx", "Hw", 1, "H"},
 };
 
-START_TEST(holders_are_the_front_of_the_queue_also_after_a_restart)
+TEST(holders_are_the_front_of_the_queue_also_after_a_restart)
 {
     for (size_t i = 0; i < ARRAY_LENGTH(queues); i++) {
         struct locks *loaded = locks_new();
@@ -543,9 +524,8 @@ START_TEST(holders_are_the_front_of_the_queue_also_after_a_restart)
         state_machine_delete(&m, "job/", "job0");
     }
 }
-END_TEST
 
-START_TEST(try_joins_holders_of_its_mode_but_overtakes_no_waiter)
+TEST(try_joins_holders_of_its_mode_but_overtakes_no_waiter)
 {
     enqueue("s");
     ck_assert_int_eq(ask(1, value_of('2'), true, false), ST_OK);
@@ -557,7 +537,6 @@ START_TEST(try_joins_holders_of_its_mode_but_overtakes_no_waiter)
     ck_assert_int_eq(ask(4, value_of('s'), true, false), ST_OK);
     assert_queue(applier_locks(m.applier), "HHw");
 }
-END_TEST
 
 static void revoke_at(int64_t lease, uint32_t time_s)
 {
@@ -571,7 +550,7 @@ static void revoke_at(int64_t lease, uint32_t time_s)
     ck_assert_int_eq(state_machine_command(&m, &cmd), ST_OK);
 }
 
-START_TEST(lock_is_held_since_its_grant_not_since_its_request)
+TEST(lock_is_held_since_its_grant_not_since_its_request)
 {
     struct lock_entry e;
 
@@ -582,9 +561,8 @@ START_TEST(lock_is_held_since_its_grant_not_since_its_request)
         lock_seek_entry(applier_locks(m.applier), text_slice("job"), 0, &e));
     ck_assert_int_eq(e.since_s, 100);
 }
-END_TEST
 
-START_TEST(lease_has_one_mode_and_one_permit)
+TEST(lease_has_one_mode_and_one_permit)
 {
     enqueue("2");
     ck_assert_int_eq(ask(9, value_of('2'), false, false), ST_OK);
@@ -596,10 +574,9 @@ START_TEST(lease_has_one_mode_and_one_permit)
     ck_assert_int_eq(ask(1, value_of('2'), false, true), ST_BAD_LOCK_MODE);
     assert_queue(applier_locks(m.applier), "H");
 }
-END_TEST
 
 /* The index would differ from the one that a restart builds. */
-START_TEST(put_cannot_change_the_mode_of_an_entry)
+TEST(put_cannot_change_the_mode_of_an_entry)
 {
     enqueue("ss");
     ck_assert_int_eq(state_machine_put(&m, "job/9", "", 9), ST_LOCK_MODE);
@@ -607,9 +584,8 @@ START_TEST(put_cannot_change_the_mode_of_an_entry)
     ck_assert_int_eq(
         state_machine_put(&m, "job/9", "pawl-lock: shared\nbob", 9), ST_OK);
 }
-END_TEST
 
-START_TEST(only_an_exact_first_line_is_a_mode)
+TEST(only_an_exact_first_line_is_a_mode)
 {
     static const struct {
         const char *value;
@@ -636,9 +612,8 @@ START_TEST(only_an_exact_first_line_is_a_mode)
             slice_is(v.owner, v.is_campaign ? rows[i].value : rows[i].owner));
     }
 }
-END_TEST
 
-START_TEST(each_permit_may_write_and_a_shared_token_may_only_read)
+TEST(each_permit_may_write_and_a_shared_token_may_only_read)
 {
     Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
     Etcdserverpb__TxnRequest reads = ETCDSERVERPB__TXN_REQUEST__INIT;
@@ -663,21 +638,19 @@ START_TEST(each_permit_may_write_and_a_shared_token_may_only_read)
     reads.n_success = 1;
     ck_assert_int_eq(state_machine_command(&m, &cmd), ST_OK);
 }
-END_TEST
 
 /* So the two kinds of read-write locks must not be mixed. */
-START_TEST(keys_of_etcds_rwmutex_are_no_entries)
+TEST(keys_of_etcds_rwmutex_are_no_entries)
 {
     state_machine_grant(&m, 1, 10);
     state_machine_put(&m, "job/write/1700000000", "", 1);
     enqueue("s");
     assert_queue(applier_locks(m.applier), "H");
 }
-END_TEST
 
 /* ---- giving -------------------------------------------------------------- */
 
-START_TEST(I12_an_old_token_frees_nobody)
+TEST(I12_an_old_token_frees_nobody)
 {
     state_machine_grant(&m, 1, 10);
     state_machine_grant(&m, 2, 10);
@@ -692,9 +665,8 @@ START_TEST(I12_an_old_token_frees_nobody)
     ck_assert(release("job/1", 5));
     ck_assert_uint_eq(inspect("job").queued, 1);
 }
-END_TEST
 
-START_TEST(a_waiter_that_gives_up_keeps_a_lock_it_got_meanwhile)
+TEST(a_waiter_that_gives_up_keeps_a_lock_it_got_meanwhile)
 {
     state_machine_grant(&m, 1, 10);
     state_machine_grant(&m, 2, 10);
@@ -710,7 +682,6 @@ START_TEST(a_waiter_that_gives_up_keeps_a_lock_it_got_meanwhile)
     ck_assert(lease_exists(state_machine_leases(&m), 2));
     ck_assert_uint_eq(inspect("job").queued, 1);
 }
-END_TEST
 
 static bool abandon(const char *key, int64_t token)
 {
@@ -728,7 +699,7 @@ static bool abandon(const char *key, int64_t token)
     return m.out.lock_release.released;
 }
 
-START_TEST(abandoned_lock_is_released_unless_its_lease_asked_again)
+TEST(abandoned_lock_is_released_unless_its_lease_asked_again)
 {
     state_machine_grant(&m, 1, 10);
     state_machine_grant(&m, 2, 10);
@@ -743,9 +714,8 @@ START_TEST(abandoned_lock_is_released_unless_its_lease_asked_again)
     ck_assert(m.out.lock_release.holds);
     ck_assert(is_holder("job/2", 4));
 }
-END_TEST
 
-START_TEST(release_can_end_the_lease_too)
+TEST(release_can_end_the_lease_too)
 {
     state_machine_acquire(&m, "job", 1, 10, false);
     state_machine_put(&m, "with/it", "", 1);
@@ -756,11 +726,10 @@ START_TEST(release_can_end_the_lease_too)
     ck_assert_uint_eq(kv_count(state_machine_kv(&m)), 0);
     ck_assert_int_eq(state_machine_revision(&m), 4); /* one revision for both */
 }
-END_TEST
 
 /* ---- tokens -------------------------------------------------------------- */
 
-START_TEST(I9_tokens_rise_with_every_grant)
+TEST(I9_tokens_rise_with_every_grant)
 {
     int64_t last = 0;
 
@@ -780,7 +749,6 @@ START_TEST(I9_tokens_rise_with_every_grant)
         }
     }
 }
-END_TEST
 
 /* Lease 1 holds the lock job, with token 2, and lease 2 waits. The recovery may
  * have lost their renewals, and that the lock was passed on. */
@@ -804,7 +772,7 @@ static void recover_with_holder_and_waiter(void)
     state_machine_grant(&m, 4, 100);
 }
 
-START_TEST(I9_orphaned_leases_keep_their_places_for_their_full_ttl)
+TEST(I9_orphaned_leases_keep_their_places_for_their_full_ttl)
 {
     struct leases *ls = state_machine_leases(&m);
     int64_t id;
@@ -825,9 +793,8 @@ START_TEST(I9_orphaned_leases_keep_their_places_for_their_full_ttl)
         ck_assert_int_eq(state_machine_revoke(&m, i, m.term), ST_OK);
     }
 }
-END_TEST
 
-START_TEST(I9_orphaned_leases_and_their_tokens_are_refused)
+TEST(I9_orphaned_leases_and_their_tokens_are_refused)
 {
     recover_with_holder_and_waiter();
     ck_assert_int_eq(state_machine_put(&m, "service", "", 3),
@@ -849,9 +816,8 @@ START_TEST(I9_orphaned_leases_and_their_tokens_are_refused)
     }
     ck_assert(acquire("job", 4));
 }
-END_TEST
 
-START_TEST(I8_a_write_under_an_old_token_is_refused)
+TEST(I8_a_write_under_an_old_token_is_refused)
 {
     state_machine_grant(&m, 1, 10);
     state_machine_grant(&m, 2, 10);
@@ -875,9 +841,8 @@ START_TEST(I8_a_write_under_an_old_token_is_refused)
     m.fence_token = 4;
     ck_assert_int_eq(state_machine_put(&m, "data", "second", 0), ST_OK);
 }
-END_TEST
 
-START_TEST(I8_I9_an_old_token_of_the_same_key_is_refused)
+TEST(I8_I9_an_old_token_of_the_same_key_is_refused)
 {
     state_machine_grant(&m, 1, 10);
     acquire("job", 1);
@@ -893,9 +858,8 @@ START_TEST(I8_I9_an_old_token_of_the_same_key_is_refused)
     m.fence_token = 4;
     ck_assert_int_eq(state_machine_put(&m, "data", "", 0), ST_OK);
 }
-END_TEST
 
-START_TEST(I8_a_waiters_token_guards_nothing)
+TEST(I8_a_waiters_token_guards_nothing)
 {
     state_machine_grant(&m, 1, 10);
     state_machine_grant(&m, 2, 10);
@@ -915,49 +879,8 @@ START_TEST(I8_a_waiters_token_guards_nothing)
     m.fence_key = "";
     ck_assert_int_eq(state_machine_put(&m, "data", "", 0), ST_FENCED);
 }
-END_TEST
 
 int main(void)
 {
-    const TTest *const tests[] = {
-        LCK1_the_key_is_name_and_lease_in_hex,
-        a_key_without_a_slash_is_no_lock,
-        LCK3_the_lowest_create_revision_holds_first_come_first_served,
-        LCK5_I11_the_same_lease_again_gets_the_same_grant,
-        I11_a_retried_call_with_a_ttl_finds_its_lease,
-        LCK6_I7_no_lock_without_a_live_lease,
-        I7_a_waiter_whose_lease_died_is_never_granted,
-        LCK8_the_end_of_the_lease_frees_the_lock,
-        try_takes_a_free_lock_and_leaves_a_held_one,
-        I10_a_key_of_another_lease_or_none_is_not_taken_for_the_lock,
-        keys_below_the_name_that_are_no_entries_do_not_hold_the_lock,
-        locks_in_a_tree_of_names_are_independent,
-        I9_a_put_cannot_take_the_lease_of_an_entry_away,
-        I9_a_put_cannot_make_an_entry_of_an_older_key,
-        I9_a_transaction_cannot_put_two_entries_of_one_lock,
-        held_locks_and_waiters_are_counted,
-        long_queues_are_served_in_order,
-        many_other_keys_below_the_name_do_not_slow_the_lock_down,
-        keys_put_by_etcd_clients_are_in_the_same_queue,
-        holders_are_the_front_of_the_queue_also_after_a_restart,
-        try_joins_holders_of_its_mode_but_overtakes_no_waiter,
-        lock_is_held_since_its_grant_not_since_its_request,
-        lease_has_one_mode_and_one_permit,
-        put_cannot_change_the_mode_of_an_entry,
-        only_an_exact_first_line_is_a_mode,
-        each_permit_may_write_and_a_shared_token_may_only_read,
-        keys_of_etcds_rwmutex_are_no_entries,
-        I12_an_old_token_frees_nobody,
-        a_waiter_that_gives_up_keeps_a_lock_it_got_meanwhile,
-        abandoned_lock_is_released_unless_its_lease_asked_again,
-        release_can_end_the_lease_too,
-        I9_tokens_rise_with_every_grant,
-        I9_orphaned_leases_keep_their_places_for_their_full_ttl,
-        I9_orphaned_leases_and_their_tokens_are_refused,
-        I8_a_write_under_an_old_token_is_refused,
-        I8_I9_an_old_token_of_the_same_key_is_refused,
-        I8_a_waiters_token_guards_nothing,
-    };
-
-    return suite_run_with("lock", tests, ARRAY_LENGTH(tests), setup, teardown);
+    return suite_run(setup, teardown);
 }

@@ -2,7 +2,6 @@
  * test_membership.c - which changes of the members are allowed, what comes of
  * them, and what the applier and state.db keep of them.
  */
-#include <check.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -13,7 +12,7 @@
 #include "server/state/membership.h"
 #include "server/statedb/statedb.h"
 #include "tests/server/state_machine.h"
-#include "tests/server/suite.h"
+#include "tests/suite.h"
 
 #define KIND(name) PAWL__COMMAND__V1__MEMBER_CHANGE__KIND__##name
 
@@ -123,7 +122,7 @@ static const struct {
     {5, 5, 4, ST_OK, ST_OK, ST_OK},
 };
 
-START_TEST(C09_change_of_voters_needs_a_quorum_that_is_there)
+TEST(C09_change_of_voters_needs_a_quorum_that_is_there)
 {
     for (size_t q = 0; q < ARRAY_LENGTH(quorums); q++) {
         size_t voters = quorums[q].voters;
@@ -140,9 +139,8 @@ START_TEST(C09_change_of_voters_needs_a_quorum_that_is_there)
         members_release(&members);
     }
 }
-END_TEST
 
-START_TEST(C10_learner_is_welcome_while_a_member_is_down)
+TEST(C10_learner_is_welcome_while_a_member_is_down)
 {
     (void)join(true, true);
     (void)join(true, true);
@@ -155,9 +153,8 @@ START_TEST(C10_learner_is_welcome_while_a_member_is_down)
     }
     ck_assert_int_eq(check_add(true), ST_TOO_MANY_LEARNERS);
 }
-END_TEST
 
-START_TEST(C09_one_that_is_to_vote_counts_for_the_next_add)
+TEST(C09_one_that_is_to_vote_counts_for_the_next_add)
 {
     (void)join(true, true);
     join_learner(true)->name[0] = '\0'; /* it never started */
@@ -165,9 +162,8 @@ START_TEST(C09_one_that_is_to_vote_counts_for_the_next_add)
     ck_assert_int_eq(check_add(false), ST_MEMBER_NOT_ENOUGH_STARTED);
     ck_assert_int_eq(check_add(true), ST_OK);
 }
-END_TEST
 
-START_TEST(C08_learner_that_lags_is_not_promoted)
+TEST(C08_learner_that_lags_is_not_promoted)
 {
     (void)join(true, true);
     (void)join_learner(false);
@@ -177,9 +173,8 @@ START_TEST(C08_learner_that_lags_is_not_promoted)
     ck_assert_int_eq(check_id(KIND(PROMOTE), 1), ST_MEMBER_NOT_LEARNER);
     ck_assert_int_eq(check_id(KIND(PROMOTE), 3), ST_MEMBER_NOT_FOUND);
 }
-END_TEST
 
-START_TEST(C08_promotion_that_needs_a_silent_voter_waits)
+TEST(C08_promotion_that_needs_a_silent_voter_waits)
 {
     (void)join(true, true);
     (void)join(true, false);
@@ -190,9 +185,8 @@ START_TEST(C08_promotion_that_needs_a_silent_voter_waits)
     active[1] = true;
     ck_assert_int_eq(check_id(KIND(PROMOTE), 4), ST_OK);
 }
-END_TEST
 
-START_TEST(A15_removed_ids_never_return)
+TEST(A15_removed_ids_never_return)
 {
     member_change c = change_of(KIND(ADD), 7);
 
@@ -208,9 +202,8 @@ START_TEST(A15_removed_ids_never_return)
     c.peer_urls = &urls[0];
     ck_assert_int_eq(check(&c), ST_PEER_URL_EXIST);
 }
-END_TEST
 
-START_TEST(F06_only_a_silent_member_is_replaced_by_itself)
+TEST(F06_only_a_silent_member_is_replaced_by_itself)
 {
     member_change c = change_of(KIND(REPLACE), 2);
 
@@ -229,11 +222,10 @@ START_TEST(F06_only_a_silent_member_is_replaced_by_itself)
     join_learner(true)->replaces = 2;
     ck_assert_int_eq(check(&c), ST_MEMBER_REPLACED);
 }
-END_TEST
 
 /* It has the URLs of the member that it is to replace, and lost its disk in its
  * turn. */
-START_TEST(F06_one_that_replaces_another_is_replaced_by_itself)
+TEST(F06_one_that_replaces_another_is_replaced_by_itself)
 {
     member_change c = change_of(KIND(REPLACE), 3);
 
@@ -249,7 +241,6 @@ START_TEST(F06_one_that_replaces_another_is_replaced_by_itself)
     c.peer_urls = &urls[0];
     ck_assert_int_eq(check(&c), ST_PEER_URL_EXIST);
 }
-END_TEST
 
 /* ---- what comes of it ---------------------------------------------------- */
 
@@ -265,7 +256,7 @@ static enum raft_server_role role_of(const struct raft_configuration *c,
     return RAFT_VOTER_LEAVING; /* here: it is not there */
 }
 
-START_TEST(C09_new_voter_comes_as_a_learner)
+TEST(C09_new_voter_comes_as_a_learner)
 {
     member_change c = change_of(KIND(ADD), 2);
     struct raft_configuration target;
@@ -282,9 +273,8 @@ START_TEST(C09_new_voter_comes_as_a_learner)
     ck_assert_int_eq(role_of(&target, 3), RAFT_VOTER);
     membership_target_release(&target);
 }
-END_TEST
 
-START_TEST(C06_replaced_member_goes_as_the_other_comes)
+TEST(C06_replaced_member_goes_as_the_other_comes)
 {
     member_change c;
     struct raft_configuration target;
@@ -302,10 +292,9 @@ START_TEST(C06_replaced_member_goes_as_the_other_comes)
     ck_assert_int_eq(role_of(&target, 3), RAFT_VOTER);
     membership_target_release(&target);
 }
-END_TEST
 
 /* Whoever was asked to promote it may not have heard yet whom it replaces. */
-START_TEST(C06_replacement_that_is_promoted_by_name_still_replaces)
+TEST(C06_replacement_that_is_promoted_by_name_still_replaces)
 {
     member_change c = change_of(KIND(PROMOTE), 3);
     struct raft_configuration target;
@@ -320,10 +309,9 @@ START_TEST(C06_replacement_that_is_promoted_by_name_still_replaces)
     ck_assert_int_eq(role_of(&target, 3), RAFT_VOTER);
     membership_target_release(&target);
 }
-END_TEST
 
 /* They share it until one of them goes. */
-START_TEST(C11_member_and_its_replacement_keep_a_shared_address)
+TEST(C11_member_and_its_replacement_keep_a_shared_address)
 {
     member_change c = change_of(KIND(UPDATE), 2);
     struct member *m;
@@ -345,9 +333,8 @@ START_TEST(C11_member_and_its_replacement_keep_a_shared_address)
     c.id = 1; /* and nobody else */
     ck_assert_int_eq(check(&c), ST_PEER_URL_EXIST);
 }
-END_TEST
 
-START_TEST(C07_learner_that_replaces_nobody_any_more_is_just_promoted)
+TEST(C07_learner_that_replaces_nobody_any_more_is_just_promoted)
 {
     member_change c;
 
@@ -356,9 +343,8 @@ START_TEST(C07_learner_that_replaces_nobody_any_more_is_just_promoted)
     membership_promotion(&members, &members.list[1], &c);
     ck_assert_int_eq(c.kind, KIND(PROMOTE));
 }
-END_TEST
 
-START_TEST(ids_differ_by_time_and_urls_and_not_by_their_order)
+TEST(ids_differ_by_time_and_urls_and_not_by_their_order)
 {
     char *turned[] = {urls[1], urls[0]};
 
@@ -371,9 +357,8 @@ START_TEST(ids_differ_by_time_and_urls_and_not_by_their_order)
     ck_assert_uint_ne(membership_new_id(urls, 2, "t", 5),
                       membership_new_id(urls, 2, "u", 5));
 }
-END_TEST
 
-START_TEST(urls_that_nobody_could_call_are_bad)
+TEST(urls_that_nobody_could_call_are_bad)
 {
     char *bad[] = {urls[0], (char *)(uintptr_t) "ftp://a:1"};
     char *twice[] = {urls[0], urls[0]};
@@ -383,7 +368,6 @@ START_TEST(urls_that_nobody_could_call_are_bad)
     ck_assert(!membership_urls_are_good(bad, 2));
     ck_assert(!membership_urls_are_good(twice, 2));
 }
-END_TEST
 
 /* ---- applied ------------------------------------------------------------- */
 
@@ -402,7 +386,7 @@ static enum status publish(struct state_machine *m, uint64_t id, uint8_t byte)
     return state_machine_command(m, &c);
 }
 
-START_TEST(F06_key_that_was_published_first_counts)
+TEST(F06_key_that_was_published_first_counts)
 {
     struct state_machine m;
     const struct members *ms;
@@ -416,7 +400,6 @@ START_TEST(F06_key_that_was_published_first_counts)
     ck_assert_int_eq(publish(&m, 2, 11), ST_OK);
     state_machine_release(&m);
 }
-END_TEST
 
 /* A configuration entry with that change, from the members as applied. */
 static void apply_change(struct state_machine *m, member_change *c)
@@ -435,7 +418,7 @@ static void apply_change(struct state_machine *m, member_change *c)
     membership_target_release(&target);
 }
 
-START_TEST(A15_who_left_is_remembered_and_the_asker_is_told)
+TEST(A15_who_left_is_remembered_and_the_asker_is_told)
 {
     struct state_machine m;
     member_change c = change_of(KIND(REMOVE), 2);
@@ -455,9 +438,8 @@ START_TEST(A15_who_left_is_remembered_and_the_asker_is_told)
     ck_assert_str_eq(members_find(applier_member_set(m.applier), 3)->name, "n");
     state_machine_release(&m);
 }
-END_TEST
 
-START_TEST(C07_state_db_keeps_what_members_are)
+TEST(C07_state_db_keeps_what_members_are)
 {
     struct statedb *db;
     struct state_machine m;
@@ -495,11 +477,10 @@ START_TEST(C07_state_db_keeps_what_members_are)
     statedb_close(db);
     free(file);
 }
-END_TEST
 
 /* ---- the log of a removed member ----------------------------------------- */
 
-START_TEST(A15_store_remembers_that_its_member_is_removed)
+TEST(A15_store_remembers_that_its_member_is_removed)
 {
     struct store_options o = {.cluster_id = 1, .member_id = 1, .create = true};
     struct store *s;
@@ -516,32 +497,8 @@ START_TEST(A15_store_remembers_that_its_member_is_removed)
     store_close(s);
     free(path);
 }
-END_TEST
 
 int main(void)
 {
-    const TTest *const tests[] = {
-        C09_change_of_voters_needs_a_quorum_that_is_there,
-        C10_learner_is_welcome_while_a_member_is_down,
-        C09_one_that_is_to_vote_counts_for_the_next_add,
-        C08_learner_that_lags_is_not_promoted,
-        C08_promotion_that_needs_a_silent_voter_waits,
-        A15_removed_ids_never_return,
-        F06_only_a_silent_member_is_replaced_by_itself,
-        F06_one_that_replaces_another_is_replaced_by_itself,
-        C09_new_voter_comes_as_a_learner,
-        C06_replaced_member_goes_as_the_other_comes,
-        C06_replacement_that_is_promoted_by_name_still_replaces,
-        C11_member_and_its_replacement_keep_a_shared_address,
-        C07_learner_that_replaces_nobody_any_more_is_just_promoted,
-        ids_differ_by_time_and_urls_and_not_by_their_order,
-        urls_that_nobody_could_call_are_bad,
-        F06_key_that_was_published_first_counts,
-        A15_who_left_is_remembered_and_the_asker_is_told,
-        C07_state_db_keeps_what_members_are,
-        A15_store_remembers_that_its_member_is_removed,
-    };
-
-    return suite_run_with("membership", tests, ARRAY_LENGTH(tests), setup,
-                          teardown);
+    return suite_run(setup, teardown);
 }

@@ -3,7 +3,6 @@
  */
 #include "server/state/lease.h"
 
-#include <check.h>
 #include <stdio.h>
 
 #include "tests/suite.h"
@@ -40,16 +39,15 @@ static size_t grant_all(const char *user, const char *peer)
     return n;
 }
 
-START_TEST(J5_address_with_many_leases_leaves_some_for_others)
+TEST(J5_address_with_many_leases_leaves_some_for_others)
 {
     ck_assert_uint_eq(grant_all(NULL, GREEDY), MAX / 2);
     ck_assert_uint_eq(grant_all(NULL, "10.0.0.7:2000"), 0);
     ck_assert_uint_eq(grant_all(NULL, "10.0.0.8:1000"), MAX / 4);
     ck_assert_uint_ge(grant_all(NULL, "[2001:db8::1]:1000"), MAX / 8);
 }
-END_TEST
 
-START_TEST(user_gets_one_share_for_all_its_addresses)
+TEST(user_gets_one_share_for_all_its_addresses)
 {
     ck_assert_uint_eq(grant_all("anna", "10.0.0.1:1"), MAX / 4);
     for (int i = 2; i < 20; i++) {
@@ -61,9 +59,8 @@ START_TEST(user_gets_one_share_for_all_its_addresses)
     ck_assert_uint_le(leases_count(leases), MAX / 2);
     ck_assert_uint_ge(grant_all("rita", "10.0.0.1:1"), MAX / 8);
 }
-END_TEST
 
-START_TEST(ended_leases_do_not_count)
+TEST(ended_leases_do_not_count)
 {
     (void)grant_all(NULL, GREEDY);
     for (int64_t id = 1; id <= 20; id++) {
@@ -71,18 +68,16 @@ START_TEST(ended_leases_do_not_count)
     }
     ck_assert_uint_eq(grant_all(NULL, GREEDY), 20);
 }
-END_TEST
 
-START_TEST(leases_of_other_members_leave_less_for_all)
+TEST(leases_of_other_members_leave_less_for_all)
 {
     while (next_id <= MAX / 2) {
         ck_assert_int_eq(lease_grant(leases, next_id++, 60, 1), ST_OK);
     }
     ck_assert_uint_eq(grant_all(NULL, GREEDY), MAX / 4);
 }
-END_TEST
 
-START_TEST(claim_counts_until_it_is_freed_or_canceled)
+TEST(claim_counts_until_it_is_freed_or_canceled)
 {
     struct lease_claim *claim = leases_claim(leases, 10, NULL, GREEDY);
 
@@ -95,9 +90,8 @@ START_TEST(claim_counts_until_it_is_freed_or_canceled)
     lease_claim_assign(claim, 1, 0);
     lease_claim_free(claim);
 }
-END_TEST
 
-START_TEST(lease_keeps_its_client_when_another_one_uses_it)
+TEST(lease_keeps_its_client_when_another_one_uses_it)
 {
     const char *other = "10.0.0.8:1000";
     struct lease_claim *claim;
@@ -115,20 +109,8 @@ START_TEST(lease_keeps_its_client_when_another_one_uses_it)
     ck_assert_int_eq(lease_revoke(leases, 1), ST_OK);
     ck_assert_uint_eq(leases_used_by(leases, NULL, other), 0);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *s = suite_create("lease shares");
-    TCase *tc = tcase_create("lease shares");
-
-    tcase_add_checked_fixture(tc, setup, teardown);
-    tcase_add_test(tc, J5_address_with_many_leases_leaves_some_for_others);
-    tcase_add_test(tc, user_gets_one_share_for_all_its_addresses);
-    tcase_add_test(tc, ended_leases_do_not_count);
-    tcase_add_test(tc, leases_of_other_members_leave_less_for_all);
-    tcase_add_test(tc, claim_counts_until_it_is_freed_or_canceled);
-    tcase_add_test(tc, lease_keeps_its_client_when_another_one_uses_it);
-    suite_add_tcase(s, tc);
-    return suite_main(s);
+    return suite_run(setup, teardown);
 }

@@ -7,7 +7,6 @@
 #include "server/state/changeset.h"
 #include "server/statedb/statedb.h"
 #include "tests/server/state_machine.h"
-#include "tests/server/suite.h"
 #include "tests/suite.h"
 
 #define COMMANDS 3000
@@ -122,7 +121,7 @@ static size_t count_stamps(void)
     return n;
 }
 
-START_TEST(stamps_stay_as_long_as_their_changes_and_no_longer)
+TEST(stamps_stay_as_long_as_their_changes_and_no_longer, .runs = 4)
 {
     rng_init(&g, (uint64_t)_i + 1);
     m.work_max = 1; /* a delete takes several steps */
@@ -146,9 +145,8 @@ START_TEST(stamps_stay_as_long_as_their_changes_and_no_longer)
     check_all();
     ck_assert_uint_le(count_stamps(), kv_count(state_machine_kv(&m)) + 1);
 }
-END_TEST
 
-START_TEST(writes_of_one_user_within_a_second_share_a_stamp)
+TEST(writes_of_one_user_within_a_second_share_a_stamp)
 {
     Pawl__Command__V1__Command c = PAWL__COMMAND__V1__COMMAND__INIT;
     Etcdserverpb__PutRequest put = ETCDSERVERPB__PUT_REQUEST__INIT;
@@ -163,17 +161,8 @@ START_TEST(writes_of_one_user_within_a_second_share_a_stamp)
     }
     ck_assert_uint_eq(count_stamps(), 2);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *suite = suite_create("stamps");
-    TCase *tc = tcase_create("stamps");
-
-    tcase_add_checked_fixture(tc, setup, teardown);
-    tcase_add_loop_test(tc, stamps_stay_as_long_as_their_changes_and_no_longer,
-                        0, 4);
-    tcase_add_test(tc, writes_of_one_user_within_a_second_share_a_stamp);
-    suite_add_tcase(suite, tc);
-    return suite_main(suite);
+    return suite_run(setup, teardown);
 }

@@ -10,7 +10,7 @@
 #include "raft/base.h"
 #include "server/state/changeset.h"
 #include "tests/server/state_machine.h"
-#include "tests/server/suite.h"
+#include "tests/suite.h"
 
 #define ENTRIES 1000
 #define KEYS 40
@@ -220,7 +220,7 @@ static void random_command(struct state_machine *m, struct rng *g)
     }
 }
 
-START_TEST(H1_an_entry_in_steps_is_invisible_until_its_last_step)
+TEST(H1_an_entry_in_steps_is_invisible_until_its_last_step)
 {
     struct changeset *c;
     struct rng g;
@@ -247,7 +247,6 @@ START_TEST(H1_an_entry_in_steps_is_invisible_until_its_last_step)
     ck_assert_uint_eq(c->digest, applier_digest(quick.applier));
     changeset_free(c);
 }
-END_TEST
 
 /* ---- deletes ------------------------------------------------------------- */
 
@@ -263,7 +262,7 @@ static void count_step(void)
     n_steps++;
 }
 
-START_TEST(DEL1_a_large_delete_has_one_revision)
+TEST(DEL1_a_large_delete_has_one_revision)
 {
     put_keys(&slow, KEYS, 0);
     slow.work_max = 10;
@@ -274,9 +273,8 @@ START_TEST(DEL1_a_large_delete_has_one_revision)
     ck_assert_int_eq(slow.out.revision, KEYS + 2);
     ck_assert_uint_eq(kv_count(state_machine_kv(&slow)), KEYS - 30);
 }
-END_TEST
 
-START_TEST(long_keys_fill_a_step_sooner)
+TEST(long_keys_fill_a_step_sooner)
 {
     static char key[10 << 10];
 
@@ -289,9 +287,8 @@ START_TEST(long_keys_fill_a_step_sooner)
     state_machine_delete(&slow, "k", "l");
     ck_assert_uint_eq(n_steps, 3);
 }
-END_TEST
 
-START_TEST(DEL4_large_delete_returns_its_pairs)
+TEST(DEL4_large_delete_returns_its_pairs)
 {
     enum { MANY = 300 }; /* too many to be copied at once */
     Pawl__Command__V1__Command c = PAWL__COMMAND__V1__COMMAND__INIT;
@@ -318,11 +315,10 @@ START_TEST(DEL4_large_delete_returns_its_pairs)
     ck_assert_mem_eq(rs.kvs[9]->key.data, "q/09", 4);
     ck_assert_mem_eq(rs.kvs[9]->value.data, "v", 1);
 }
-END_TEST
 
 /* ---- leases -------------------------------------------------------------- */
 
-START_TEST(LEA8_a_lease_with_many_keys_ends_at_one_revision)
+TEST(LEA8_a_lease_with_many_keys_ends_at_one_revision)
 {
     state_machine_grant(&slow, 7, 10);
     put_keys(&slow, KEYS, 7);
@@ -333,9 +329,8 @@ START_TEST(LEA8_a_lease_with_many_keys_ends_at_one_revision)
     ck_assert_uint_eq(kv_count(state_machine_kv(&slow)), 0);
     ck_assert_int_eq(state_machine_grant(&slow, 7, 10), ST_OK);
 }
-END_TEST
 
-START_TEST(key_of_a_lock_names_its_lease)
+TEST(key_of_a_lock_names_its_lease)
 {
     static const int64_t ids[] = {1, 0xff, -0xff, INT64_MAX, INT64_MIN};
 
@@ -345,18 +340,8 @@ START_TEST(key_of_a_lock_names_its_lease)
         ck_assert_int_eq(lock_lease_of_key(key), ids[i]);
     }
 }
-END_TEST
 
 int main(void)
 {
-    const TTest *const tests[] = {
-        H1_an_entry_in_steps_is_invisible_until_its_last_step,
-        DEL1_a_large_delete_has_one_revision,
-        long_keys_fill_a_step_sooner,
-        DEL4_large_delete_returns_its_pairs,
-        LEA8_a_lease_with_many_keys_ends_at_one_revision,
-        key_of_a_lock_names_its_lease,
-    };
-
-    return suite_run_with("steps", tests, ARRAY_LENGTH(tests), setup, teardown);
+    return suite_run(setup, teardown);
 }

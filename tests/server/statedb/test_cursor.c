@@ -13,7 +13,6 @@
 #include "server/statedb/cursor.h"
 #include "tests/server/faulty_vfs.h"
 #include "tests/server/state_machine.h"
-#include "tests/server/suite.h"
 #include "tests/suite.h"
 
 #define CLUSTER 77
@@ -266,7 +265,7 @@ static int64_t put_many(const char *old, const char *new)
 
 /* ---- responses ----------------------------------------------------------- */
 
-START_TEST(values_in_memory_need_no_thread)
+TEST(values_in_memory_need_no_thread)
 {
     struct caller c;
 
@@ -283,9 +282,8 @@ START_TEST(values_in_memory_need_no_thread)
     ck_assert_uint_eq(c.n, 0);
     ck_assert_uint_eq(thread.n_jobs, 0);
 }
-END_TEST
 
-START_TEST(what_state_db_has_alone_comes_from_there)
+TEST(what_state_db_has_alone_comes_from_there)
 {
     struct caller c;
 
@@ -299,10 +297,9 @@ START_TEST(what_state_db_has_alone_comes_from_there)
     ck_assert_int_eq(c.status, ST_OK);
     ck_assert_str_eq(c.first, "a=1");
 }
-END_TEST
 
 /* Persisted, replaced, deleted: nothing of it shows. */
-START_TEST(the_store_goes_on_while_the_disk_is_asked)
+TEST(the_store_goes_on_while_the_disk_is_asked)
 {
     struct caller c;
     int64_t asked;
@@ -327,10 +324,9 @@ START_TEST(the_store_goes_on_while_the_disk_is_asked)
     ck_assert_uint_eq(c.n, 1);
     ck_assert_int_eq(c.revision, asked + 1); /* as it was when decided */
 }
-END_TEST
 
 /* One value waits for state.db in memory, and has left when the other comes. */
-START_TEST(values_that_leave_memory_meanwhile_are_there)
+TEST(values_that_leave_memory_meanwhile_are_there)
 {
     struct caller c;
     int64_t asked;
@@ -352,9 +348,8 @@ START_TEST(values_that_leave_memory_meanwhile_are_there)
     ck_assert_str_eq(c.first, "a=disk");
     ck_assert_str_eq(c.last, "b=memory");
 }
-END_TEST
 
-START_TEST(sorting_and_cutting_know_what_was_fetched)
+TEST(sorting_and_cutting_know_what_was_fetched)
 {
     struct caller c;
 
@@ -375,11 +370,10 @@ START_TEST(sorting_and_cutting_know_what_was_fetched)
     ck_assert_str_eq(c.first, "a=3");
     ck_assert_str_eq(c.last, "c=2");
 }
-END_TEST
 
 /* ---- taking turns -------------------------------------------------------- */
 
-START_TEST(a_long_read_lets_short_ones_through)
+TEST(a_long_read_lets_short_ones_through)
 {
     struct caller all, one, two;
     int64_t revision = put_many("old", "new");
@@ -396,9 +390,8 @@ START_TEST(a_long_read_lets_short_ones_through)
     ck_assert(all.same);
     ck_assert_str_eq(all.last, "k/299=old");
 }
-END_TEST
 
-START_TEST(a_freed_cursor_fetches_nothing_more)
+TEST(a_freed_cursor_fetches_nothing_more)
 {
     struct caller lent, waiting;
     int64_t revision = put_many("old", "new");
@@ -411,10 +404,9 @@ START_TEST(a_freed_cursor_fetches_nothing_more)
     ck_assert_uint_eq(lent.answered + waiting.answered, 0);
     ck_assert_uint_eq(thread.n_jobs, 1);
 }
-END_TEST
 
 /* The job has too little room for all of them. */
-START_TEST(many_reads_are_served_in_order)
+TEST(many_reads_are_served_in_order)
 {
     static struct caller c[2 * MANY];
     static char value[20001];
@@ -431,9 +423,8 @@ START_TEST(many_reads_are_served_in_order)
         ck_assert_uint_eq(c[i].place, i + 1);
     }
 }
-END_TEST
 
-START_TEST(the_main_thread_does_not_wait_for_the_disk)
+TEST(the_main_thread_does_not_wait_for_the_disk)
 {
     struct caller held, other;
     int64_t revision = put_many("old", "new");
@@ -447,10 +438,9 @@ START_TEST(the_main_thread_does_not_wait_for_the_disk)
     ck_assert_str_eq(held.first, "k/000=old");
     ck_assert_int_gt(fault.calls, 0);
 }
-END_TEST
 
 /* 30 MB in state.db; each round may encode what one fetch has read. */
-START_TEST(large_old_values_are_fetched_a_few_at_a_time)
+TEST(large_old_values_are_fetched_a_few_at_a_time)
 {
     static char value[100001];
     struct caller c;
@@ -464,9 +454,8 @@ START_TEST(large_old_values_are_fetched_a_few_at_a_time)
     ck_assert(c.same);
     ck_assert_uint_lt(tasks.spent_max, 1000);
 }
-END_TEST
 
-START_TEST(a_sort_that_is_given_up_is_freed_in_steps)
+TEST(a_sort_that_is_given_up_is_freed_in_steps)
 {
     struct caller c;
 
@@ -482,7 +471,6 @@ START_TEST(a_sort_that_is_given_up_is_freed_in_steps)
     run_tasks();
     ck_assert(LIST_EMPTY(&cursors.freed));
 }
-END_TEST
 
 /* ---- a snapshot is put in place ------------------------------------------ */
 
@@ -546,7 +534,7 @@ static void compact_and_remove(void)
     }
 }
 
-START_TEST(CMP2_a_read_of_what_is_compacted_meanwhile_is_refused)
+TEST(CMP2_a_read_of_what_is_compacted_meanwhile_is_refused)
 {
     struct caller c;
     int64_t revision = put_many("old", "new");
@@ -557,10 +545,9 @@ START_TEST(CMP2_a_read_of_what_is_compacted_meanwhile_is_refused)
     ck_assert_uint_eq(c.answered, 1);
     ck_assert_int_eq(c.status, ST_COMPACTED);
 }
-END_TEST
 
 /* Its request names no revision, so any new one will do. */
-START_TEST(CMP2_a_read_of_the_present_begins_again_after_a_compaction)
+TEST(CMP2_a_read_of_the_present_begins_again_after_a_compaction)
 {
     struct caller c;
 
@@ -577,10 +564,9 @@ START_TEST(CMP2_a_read_of_the_present_begins_again_after_a_compaction)
     ck_assert(c.same);
     ck_assert_str_eq(c.first, "k/000=new");
 }
-END_TEST
 
 /* Where the exchange falls: i fetches of three were read before. */
-START_TEST(D06_values_of_two_states_are_never_mixed)
+TEST(D06_values_of_two_states_are_never_mixed, .runs = 3)
 {
     struct caller c;
     int64_t revision = put_many("mine", "new");
@@ -604,9 +590,8 @@ START_TEST(D06_values_of_two_states_are_never_mixed)
     ck_assert_str_eq(c.first, "k/000=other");
     ck_assert_int_eq(c.revision, 1 + 2 * MANY + 1);
 }
-END_TEST
 
-START_TEST(D06_an_old_file_that_fails_does_not_end_the_process)
+TEST(D06_an_old_file_that_fails_does_not_end_the_process)
 {
     struct caller c;
     int64_t revision = put_many("mine", "new");
@@ -624,9 +609,8 @@ START_TEST(D06_an_old_file_that_fails_does_not_end_the_process)
     run_all();
     ck_assert_str_eq(c.first, "k/000=other");
 }
-END_TEST
 
-START_TEST(D06_two_snapshots_with_no_read_between)
+TEST(D06_two_snapshots_with_no_read_between)
 {
     struct caller c;
     int64_t revision = put_many("mine", "new");
@@ -643,7 +627,6 @@ START_TEST(D06_two_snapshots_with_no_read_between)
     ck_assert_str_eq(c.first, "k/000=second");
     ck_assert_uint_eq(thread.n_jobs, 1);
 }
-END_TEST
 
 /* ---- damage -------------------------------------------------------------- */
 
@@ -656,7 +639,7 @@ static void sql(const char *text)
     sqlite3_close(shell);
 }
 
-START_TEST(F02_a_damaged_value_ends_the_process)
+TEST(F02_a_damaged_value_ends_the_process, .exit_status = 1)
 {
     struct caller c;
 
@@ -667,9 +650,8 @@ START_TEST(F02_a_damaged_value_ends_the_process)
     ask(&c, "a", "", 2);
     run_one_job(); /* does not return */
 }
-END_TEST
 
-START_TEST(F02_a_value_that_is_gone_ends_the_process)
+TEST(F02_a_value_that_is_gone_ends_the_process, .exit_status = 1)
 {
     struct caller c;
 
@@ -680,10 +662,9 @@ START_TEST(F02_a_value_that_is_gone_ends_the_process)
     ask(&c, "a", "", 2);
     run_one_job(); /* does not return */
 }
-END_TEST
 
 /* Sound, but not what belongs there. */
-START_TEST(F04_a_row_of_another_key_ends_the_process)
+TEST(F04_a_row_of_another_key_ends_the_process, .exit_status = 1)
 {
     struct caller c;
     struct state_machine other;
@@ -701,45 +682,8 @@ START_TEST(F04_a_row_of_another_key_ends_the_process)
     ask(&c, "a", "", 2);
     run_one_job(); /* does not return */
 }
-END_TEST
-
-static TCase *part(Suite *s, const char *name)
-{
-    TCase *tc = tcase_create(name);
-
-    tcase_add_checked_fixture(tc, NULL, suite_cleanup);
-    tcase_add_checked_fixture(tc, setup, teardown);
-    suite_add_tcase(s, tc);
-    return tc;
-}
 
 int main(void)
 {
-    Suite *s = suite_create("cursor");
-    TCase *tc = part(s, "responses");
-
-    tcase_add_test(tc, values_in_memory_need_no_thread);
-    tcase_add_test(tc, what_state_db_has_alone_comes_from_there);
-    tcase_add_test(tc, the_store_goes_on_while_the_disk_is_asked);
-    tcase_add_test(tc, values_that_leave_memory_meanwhile_are_there);
-    tcase_add_test(tc, sorting_and_cutting_know_what_was_fetched);
-    tcase_add_test(tc, a_long_read_lets_short_ones_through);
-    tcase_add_test(tc, a_freed_cursor_fetches_nothing_more);
-    tcase_add_test(tc, many_reads_are_served_in_order);
-    tcase_add_test(tc, the_main_thread_does_not_wait_for_the_disk);
-    tcase_add_test(tc, large_old_values_are_fetched_a_few_at_a_time);
-    tcase_add_test(tc, a_sort_that_is_given_up_is_freed_in_steps);
-    tc = part(s, "installed");
-    tcase_add_loop_test(tc, D06_values_of_two_states_are_never_mixed, 0, 3);
-    tcase_add_test(tc, D06_an_old_file_that_fails_does_not_end_the_process);
-    tcase_add_test(tc, D06_two_snapshots_with_no_read_between);
-    tc = part(s, "compacted");
-    tcase_add_test(tc, CMP2_a_read_of_what_is_compacted_meanwhile_is_refused);
-    tcase_add_test(tc,
-                   CMP2_a_read_of_the_present_begins_again_after_a_compaction);
-    tc = part(s, "damage");
-    tcase_add_exit_test(tc, F02_a_damaged_value_ends_the_process, 1);
-    tcase_add_exit_test(tc, F02_a_value_that_is_gone_ends_the_process, 1);
-    tcase_add_exit_test(tc, F04_a_row_of_another_key_ends_the_process, 1);
-    return suite_main(s);
+    return suite_run(setup, teardown);
 }

@@ -16,7 +16,7 @@
 #include "server/statedb/statedb.h"
 #include "tests/server/faulty_vfs.h"
 #include "tests/server/state_machine.h"
-#include "tests/server/suite.h"
+#include "tests/suite.h"
 
 #define CLUSTER UINT64_C(0xfedcba9876543210)
 #define MEMBER 3
@@ -248,7 +248,7 @@ static void set_alarm(uint64_t member, bool is_active)
     ck_assert_int_eq(state_machine_command(&m, &c), ST_OK);
 }
 
-START_TEST(active_alarms_are_loaded)
+TEST(active_alarms_are_loaded)
 {
     struct statedb *db = open_db();
     struct state_machine loaded;
@@ -272,9 +272,8 @@ START_TEST(active_alarms_are_loaded)
     state_machine_release(&loaded);
     statedb_close(db);
 }
-END_TEST
 
-START_TEST(what_was_written_is_loaded)
+TEST(what_was_written_is_loaded)
 {
     struct statedb *db = open_db();
     struct state_machine loaded;
@@ -311,9 +310,8 @@ START_TEST(what_was_written_is_loaded)
     state_machine_release(&loaded);
     statedb_close(db);
 }
-END_TEST
 
-START_TEST(old_values_are_fetched_once_they_are_persisted)
+TEST(old_values_are_fetched_once_they_are_persisted)
 {
     struct statedb *db = open_db();
     struct state_machine live;
@@ -342,9 +340,8 @@ START_TEST(old_values_are_fetched_once_they_are_persisted)
     state_machine_release(&live);
     statedb_close(db);
 }
-END_TEST
 
-START_TEST(several_changesets_go_in_one_write)
+TEST(several_changesets_go_in_one_write)
 {
     struct statedb *db = open_db();
     struct changeset *c[3];
@@ -366,10 +363,9 @@ START_TEST(several_changesets_go_in_one_write)
     state_machine_release(&loaded);
     statedb_close(db);
 }
-END_TEST
 
 /* They are added some at a time. */
-START_TEST(any_number_of_revisions_goes_in_one_write)
+TEST(any_number_of_revisions_goes_in_one_write)
 {
     struct statedb *db = open_db();
     struct state_machine loaded;
@@ -395,9 +391,8 @@ START_TEST(any_number_of_revisions_goes_in_one_write)
     state_machine_release(&loaded);
     statedb_close(db);
 }
-END_TEST
 
-START_TEST(fetching_what_is_not_there_says_so)
+TEST(fetching_what_is_not_there_says_so)
 {
     struct statedb *db = open_db();
     Mvccpb__KeyValue pair = MVCCPB__KEY_VALUE__INIT;
@@ -416,9 +411,8 @@ START_TEST(fetching_what_is_not_there_says_so)
         strstr(statedb_fetch_error(db, STATEDB_FOR_READS), "2.1"));
     statedb_close(db);
 }
-END_TEST
 
-START_TEST(G3_the_wal_is_checkpointed_and_stays_bounded)
+TEST(G3_the_wal_is_checkpointed_and_stays_bounded)
 {
     struct statedb *db = open_db();
     char wal[320], *value = mem_alloc(100001, 1);
@@ -440,9 +434,8 @@ START_TEST(G3_the_wal_is_checkpointed_and_stays_bounded)
     free(value);
     statedb_close(db);
 }
-END_TEST
 
-START_TEST(G2_the_settings_are_what_durability_needs)
+TEST(G2_the_settings_are_what_durability_needs)
 {
     struct statedb *db = open_db();
     sqlite3 *other;
@@ -467,7 +460,6 @@ START_TEST(G2_the_settings_are_what_durability_needs)
     }
     statedb_close(db);
 }
-END_TEST
 
 /* What a shell would see. */
 static int64_t ask(const char *text)
@@ -485,7 +477,7 @@ static int64_t ask(const char *text)
     return answer;
 }
 
-START_TEST(anyone_may_read_it_meanwhile)
+TEST(anyone_may_read_it_meanwhile)
 {
     struct statedb *db = open_db();
 
@@ -510,7 +502,6 @@ START_TEST(anyone_may_read_it_meanwhile)
                      1);
     statedb_close(db);
 }
-END_TEST
 
 struct writing {
     struct statedb *db;
@@ -531,7 +522,7 @@ static void *write_in_a_thread(void *context)
     return w;
 }
 
-START_TEST(a_thread_fetches_while_the_state_thread_writes)
+TEST(a_thread_fetches_while_the_state_thread_writes)
 {
     struct writing w = {.db = open_db()};
     char *value = mem_alloc(50001, 1);
@@ -565,9 +556,8 @@ START_TEST(a_thread_fetches_while_the_state_thread_writes)
     free(value);
     statedb_close(w.db);
 }
-END_TEST
 
-START_TEST(users_and_roles_are_loaded)
+TEST(users_and_roles_are_loaded)
 {
     struct statedb *db = open_db();
     struct state_machine loaded;
@@ -590,11 +580,10 @@ START_TEST(users_and_roles_are_loaded)
     state_machine_release(&loaded);
     statedb_close(db);
 }
-END_TEST
 
 /* ---- whose file it is ---------------------------------------------------- */
 
-START_TEST(another_members_file_is_refused)
+TEST(another_members_file_is_refused)
 {
     struct statedb *db = open_db();
 
@@ -612,9 +601,8 @@ START_TEST(another_members_file_is_refused)
     db = open_db();
     statedb_close(db);
 }
-END_TEST
 
-START_TEST(a_newer_schema_is_refused)
+TEST(a_newer_schema_is_refused)
 {
     struct statedb *db = open_db();
 
@@ -626,9 +614,8 @@ START_TEST(a_newer_schema_is_refused)
     db = open_db();
     statedb_close(db);
 }
-END_TEST
 
-START_TEST(a_file_of_something_else_is_left_alone)
+TEST(a_file_of_something_else_is_left_alone)
 {
     struct statedb *db;
     FILE *f;
@@ -651,9 +638,8 @@ START_TEST(a_file_of_something_else_is_left_alone)
     ck_assert_int_eq(open_with(NULL, &db), STATEDB_IO);
     ck_assert_ptr_nonnull(strstr(error, "no/such"));
 }
-END_TEST
 
-START_TEST(F4_F11_a_row_changed_lost_or_added_is_seen)
+TEST(F4_F11_a_row_changed_lost_or_added_is_seen)
 {
     static const char *const damage[] = {
         "DELETE FROM leases",
@@ -724,11 +710,10 @@ START_TEST(F4_F11_a_row_changed_lost_or_added_is_seen)
         remove_files();
     }
 }
-END_TEST
 
 /* Damage that must not look like a file of somebody else, or of nobody: then
  * the start would be refused for good, where it is to be set aside. */
-START_TEST(F2_damage_is_not_taken_for_another_members_file)
+TEST(F2_damage_is_not_taken_for_another_members_file)
 {
     static const char *const damage[] = {
         "UPDATE state SET cluster_id = '', member_id = ''",
@@ -745,9 +730,8 @@ START_TEST(F2_damage_is_not_taken_for_another_members_file)
         remove_files();
     }
 }
-END_TEST
 
-START_TEST(F2_head_that_names_a_later_format_is_damage)
+TEST(F2_head_that_names_a_later_format_is_damage)
 {
     struct statedb *db;
     FILE *f;
@@ -762,9 +746,8 @@ START_TEST(F2_head_that_names_a_later_format_is_damage)
         remove_files();
     }
 }
-END_TEST
 
-START_TEST(F2_F10_a_read_that_fails_is_not_taken_for_damage)
+TEST(F2_F10_a_read_that_fails_is_not_taken_for_damage)
 {
     struct statedb *db = open_db();
     enum statedb_status st = STATEDB_IO;
@@ -782,7 +765,6 @@ START_TEST(F2_F10_a_read_that_fails_is_not_taken_for_damage)
     ck_assert_int_gt(fault.calls, 2);
     statedb_close(db);
 }
-END_TEST
 
 /* ---- crashes and faults -------------------------------------------------- */
 
@@ -877,16 +859,15 @@ static void try_fault(struct fault f)
     ck_assert_int_gt(f.after, 0); /* there was something to fail */
 }
 
-START_TEST(G5_killed_at_any_write_leaves_data_and_index_together)
+TEST(G5_killed_at_any_write_leaves_data_and_index_together)
 {
     /* From the n-th write on, none gets to the disk: the process is gone. */
     try_fault((struct fault){.kinds = FAULT_WRITE | FAULT_SYNC,
                              .always = true,
                              .code = SQLITE_IOERR_WRITE});
 }
-END_TEST
 
-START_TEST(G7_every_failing_call_is_seen_or_harmless)
+TEST(G7_every_failing_call_is_seen_or_harmless)
 {
     static const struct fault faults[] = {
         {.kinds = FAULT_WRITE, .code = SQLITE_FULL},
@@ -906,7 +887,6 @@ START_TEST(G7_every_failing_call_is_seen_or_harmless)
         try_fault(faults[i]);
     }
 }
-END_TEST
 
 /*
  * The n-th call of that kind finds no space. The file is as before, and the
@@ -954,7 +934,7 @@ static bool try_full(unsigned kind, long n, int code, const char *value)
     return failed;
 }
 
-START_TEST(F7_a_full_disk_refuses_a_write_that_can_be_repeated)
+TEST(F7_a_full_disk_refuses_a_write_that_can_be_repeated)
 {
     char *value = mem_alloc(68000001, 1);
     long n = 0;
@@ -974,10 +954,9 @@ START_TEST(F7_a_full_disk_refuses_a_write_that_can_be_repeated)
     ck_assert(try_full(FAULT_MAP, 0, SQLITE_IOERR_SHMSIZE, value));
     free(value);
 }
-END_TEST
 
 /* F7: of a process that ends then, the file is what it was. */
-START_TEST(F7_what_a_full_disk_refused_is_not_in_the_file)
+TEST(F7_what_a_full_disk_refused_is_not_in_the_file)
 {
     bool failed = true;
 
@@ -1014,10 +993,9 @@ START_TEST(F7_what_a_full_disk_refused_is_not_in_the_file)
         ck_assert_int_lt(after, 100);
     }
 }
-END_TEST
 
 /* F7: then the WAL waits, and the next write is tried all the same. */
-START_TEST(F7_a_checkpoint_that_finds_no_space_is_made_later)
+TEST(F7_a_checkpoint_that_finds_no_space_is_made_later)
 {
     char *value = mem_alloc(12000001, 1);
     struct stat st;
@@ -1048,9 +1026,8 @@ START_TEST(F7_a_checkpoint_that_finds_no_space_is_made_later)
     }
     free(value);
 }
-END_TEST
 
-START_TEST(G7_a_failed_checkpoint_is_a_failed_write)
+TEST(G7_a_failed_checkpoint_is_a_failed_write)
 {
     static const enum fault_kind kinds[] = {FAULT_WRITE, FAULT_SYNC};
     char *value = mem_alloc(12000001, 1);
@@ -1083,10 +1060,9 @@ START_TEST(G7_a_failed_checkpoint_is_a_failed_write)
     }
     free(value);
 }
-END_TEST
 
 /* The sum follows rows that go. */
-START_TEST(rows_that_are_deleted_leave_the_sum_right)
+TEST(rows_that_are_deleted_leave_the_sum_right)
 {
     struct statedb *db = open_db();
     struct state_machine loaded;
@@ -1107,10 +1083,9 @@ START_TEST(rows_that_are_deleted_leave_the_sum_right)
     state_machine_release(&loaded);
     statedb_close(db);
 }
-END_TEST
 
 /* F2: a value of the past is read when it is asked for, long after the load. */
-START_TEST(F2_an_old_value_that_rots_is_not_served)
+TEST(F2_an_old_value_that_rots_is_not_served)
 {
     struct statedb *db = open_db();
     struct arena arena;
@@ -1128,10 +1103,9 @@ START_TEST(F2_an_old_value_that_rots_is_not_served)
     arena_release(&arena);
     statedb_close(db);
 }
-END_TEST
 
 /* Else a new member would wait until nobody writes any more. */
-START_TEST(a_copy_ends_though_more_is_written_than_a_step_takes)
+TEST(a_copy_ends_though_more_is_written_than_a_step_takes)
 {
     static char value[40000];
     struct statedb *db = open_db();
@@ -1158,10 +1132,9 @@ START_TEST(a_copy_ends_though_more_is_written_than_a_step_takes)
     unlink(name);
     statedb_close(db);
 }
-END_TEST
 
 /* Others wait for a step: it ends behind a large value. */
-START_TEST(a_scrub_reads_little_at_a_time)
+TEST(a_scrub_reads_little_at_a_time)
 {
     static char large[3 << 19];
     struct statedb *db = open_db();
@@ -1175,9 +1148,8 @@ START_TEST(a_scrub_reads_little_at_a_time)
     ck_assert_int_eq(statedb_scrub(db, 7), STATEDB_CORRUPT);
     statedb_close(db);
 }
-END_TEST
 
-START_TEST(F2_a_scrub_finds_a_row_that_rots)
+TEST(F2_a_scrub_finds_a_row_that_rots)
 {
     struct statedb *db = open_db();
     enum statedb_status st = STATEDB_OK;
@@ -1198,7 +1170,6 @@ START_TEST(F2_a_scrub_finds_a_row_that_rots)
     ck_assert_ptr_nonnull(strstr(statedb_error(db), "revision 30.0"));
     statedb_close(db);
 }
-END_TEST
 
 /* ---- long values --------------------------------------------------------- */
 
@@ -1214,7 +1185,7 @@ static void put_long(const char *key, size_t size)
     free(value);
 }
 
-START_TEST(values_of_any_size_are_loaded_fetched_and_shown)
+TEST(values_of_any_size_are_loaded_fetched_and_shown)
 {
     static const size_t sizes[] = {0,    512,  513,  1335,  1336,  8152,
                                    8153, 9186, 9187, 16340, 16341, 100000};
@@ -1242,11 +1213,10 @@ START_TEST(values_of_any_size_are_loaded_fetched_and_shown)
     state_machine_release(&loaded);
     statedb_close(db);
 }
-END_TEST
 
 /* Most revisions of the first keys are
  * replaced, so the parts of the live values have gaps. */
-START_TEST(many_long_values_are_loaded_between_replaced_ones)
+TEST(many_long_values_are_loaded_between_replaced_ones)
 {
     struct statedb *db = open_db();
     struct state_machine loaded;
@@ -1268,10 +1238,9 @@ START_TEST(many_long_values_are_loaded_between_replaced_ones)
     state_machine_release(&loaded);
     statedb_close(db);
 }
-END_TEST
 
 /* Sizes just above a fraction of a page waste most if each is one row. */
-START_TEST(file_is_not_much_larger_than_its_data)
+TEST(file_is_not_much_larger_than_its_data)
 {
     static const size_t sizes[] = {256,  512,  513,   2048,  2400,
                                    5500, 8200, 24000, 100000};
@@ -1290,9 +1259,8 @@ START_TEST(file_is_not_much_larger_than_its_data)
     }
     statedb_close(db);
 }
-END_TEST
 
-START_TEST(compaction_removes_the_parts_of_old_values_only)
+TEST(compaction_removes_the_parts_of_old_values_only)
 {
     struct statedb *db = open_db();
 
@@ -1308,7 +1276,6 @@ START_TEST(compaction_removes_the_parts_of_old_values_only)
     ck_assert_int_eq(statedb_scrub(db, 7), STATEDB_OK);
     statedb_close(db);
 }
-END_TEST
 
 /* Parts 1 to 3 have the old value of a key, 4 to 6 its newest one. */
 static const struct {
@@ -1327,7 +1294,7 @@ static const struct {
     {"UPDATE value_parts SET id = 7 WHERE id = 6", false, false},
 };
 
-START_TEST(F2_damaged_long_value_is_found_before_it_is_used)
+TEST(F2_damaged_long_value_is_found_before_it_is_used)
 {
     char *copy = mem_printf("%s.new", path);
 
@@ -1359,12 +1326,11 @@ START_TEST(F2_damaged_long_value_is_found_before_it_is_used)
     }
     free(copy);
 }
-END_TEST
 
 /* ---- failures ------------------------------------------------------------ */
 
 /* Alone, and the first of many. */
-START_TEST(G7_a_row_that_is_there_already_is_refused)
+TEST(G7_a_row_that_is_there_already_is_refused)
 {
     struct statedb *db = open_db();
     struct state_machine loaded;
@@ -1386,9 +1352,8 @@ START_TEST(G7_a_row_that_is_there_already_is_refused)
     state_machine_release(&loaded);
     statedb_close(db);
 }
-END_TEST
 
-START_TEST(G7_a_failed_read_is_no_empty_table)
+TEST(G7_a_failed_read_is_no_empty_table)
 {
     struct statedb *db = open_db();
     bool failed = true;
@@ -1426,9 +1391,8 @@ START_TEST(G7_a_failed_read_is_no_empty_table)
         statedb_close(db);
     }
 }
-END_TEST
 
-START_TEST(G7_a_failed_fetch_says_so)
+TEST(G7_a_failed_fetch_says_so)
 {
     Mvccpb__KeyValue pair = MVCCPB__KEY_VALUE__INIT;
     struct statedb *db;
@@ -1446,9 +1410,8 @@ START_TEST(G7_a_failed_fetch_says_so)
                                           &pair)); /* no lock is left */
     statedb_close(db);
 }
-END_TEST
 
-START_TEST(G7_a_failed_write_has_the_right_name)
+TEST(G7_a_failed_write_has_the_right_name)
 {
     static const struct {
         unsigned kinds;
@@ -1475,51 +1438,8 @@ START_TEST(G7_a_failed_write_has_the_right_name)
         statedb_close(db);
     }
 }
-END_TEST
 
 int main(void)
 {
-    const TTest *const tests[] = {
-        what_was_written_is_loaded,
-        active_alarms_are_loaded,
-        old_values_are_fetched_once_they_are_persisted,
-        several_changesets_go_in_one_write,
-        any_number_of_revisions_goes_in_one_write,
-        fetching_what_is_not_there_says_so,
-        G3_the_wal_is_checkpointed_and_stays_bounded,
-        G2_the_settings_are_what_durability_needs,
-        anyone_may_read_it_meanwhile,
-        a_thread_fetches_while_the_state_thread_writes,
-        another_members_file_is_refused,
-        users_and_roles_are_loaded,
-        a_newer_schema_is_refused,
-        a_file_of_something_else_is_left_alone,
-        F4_F11_a_row_changed_lost_or_added_is_seen,
-        F2_damage_is_not_taken_for_another_members_file,
-        F2_head_that_names_a_later_format_is_damage,
-        F2_F10_a_read_that_fails_is_not_taken_for_damage,
-        G5_killed_at_any_write_leaves_data_and_index_together,
-        G7_every_failing_call_is_seen_or_harmless,
-        F7_a_full_disk_refuses_a_write_that_can_be_repeated,
-        F7_what_a_full_disk_refused_is_not_in_the_file,
-        F7_a_checkpoint_that_finds_no_space_is_made_later,
-        G7_a_failed_checkpoint_is_a_failed_write,
-        rows_that_are_deleted_leave_the_sum_right,
-        F2_an_old_value_that_rots_is_not_served,
-        a_copy_ends_though_more_is_written_than_a_step_takes,
-        a_scrub_reads_little_at_a_time,
-        F2_a_scrub_finds_a_row_that_rots,
-        values_of_any_size_are_loaded_fetched_and_shown,
-        many_long_values_are_loaded_between_replaced_ones,
-        file_is_not_much_larger_than_its_data,
-        compaction_removes_the_parts_of_old_values_only,
-        F2_damaged_long_value_is_found_before_it_is_used,
-        G7_a_row_that_is_there_already_is_refused,
-        G7_a_failed_read_is_no_empty_table,
-        G7_a_failed_fetch_says_so,
-        G7_a_failed_write_has_the_right_name,
-    };
-
-    return suite_run_with("statedb", tests, ARRAY_LENGTH(tests), setup,
-                          teardown);
+    return suite_run(setup, teardown);
 }

@@ -4,7 +4,6 @@
  * is full, or another process holds a lock, the thread waits, and its changes
  * are neither lost nor taken for written.
  */
-#include <check.h>
 #include <pthread.h>
 #include <sqlite3.h>
 #include <stdio.h>
@@ -14,7 +13,6 @@
 #include "server/statedb/thread.h"
 #include "tests/server/faulty_vfs.h"
 #include "tests/server/state_machine.h"
-#include "tests/server/suite.h"
 #include "tests/suite.h"
 
 #define CLUSTER 7
@@ -119,7 +117,7 @@ static void look(void *context, struct statedb *of)
 
 /* An install is such a call: what was gathered before it must not be written
  * behind it, into the new file. */
-START_TEST(D7_a_call_comes_after_what_was_written_before_it)
+TEST(D7_a_call_comes_after_what_was_written_before_it)
 {
     struct statedb *db = open_db();
     struct statethread *t = statethread_new(base, db, on_persisted, NULL);
@@ -143,7 +141,6 @@ START_TEST(D7_a_call_comes_after_what_was_written_before_it)
     statethread_free(t);
     statedb_close(db);
 }
-END_TEST
 
 static void on_persisted_again(void *context, raft_index index)
 {
@@ -155,7 +152,7 @@ static void on_persisted_again(void *context, raft_index index)
 
 /* No entry was applied after the compaction, so both changesets have its index.
  */
-START_TEST(removals_are_written_after_the_compaction_itself)
+TEST(removals_are_written_after_the_compaction_itself)
 {
     struct statedb *db = open_db();
     struct statethread *t = statethread_new(base, db, on_persisted_again, NULL);
@@ -174,7 +171,6 @@ START_TEST(removals_are_written_after_the_compaction_itself)
     statethread_free(t);
     statedb_close(db);
 }
-END_TEST
 
 /* ---- a full disk, and a lock of another process -------------------------- */
 
@@ -220,31 +216,27 @@ static void stop_while_refused(unsigned kinds, int code)
     ck_assert_uint_eq(stored(), before);
 }
 
-START_TEST(F7_state_thread_waits_for_space)
+TEST(F7_state_thread_waits_for_space)
 {
     repeat_refused_write(FAULT_WRITE, SQLITE_FULL);
 }
-END_TEST
 
-START_TEST(F7_state_thread_stops_on_a_full_disk)
+TEST(F7_state_thread_stops_on_a_full_disk)
 {
     stop_while_refused(FAULT_WRITE, SQLITE_FULL);
 }
-END_TEST
 
 static const int locks[] = {SQLITE_BUSY, SQLITE_BUSY_RECOVERY, SQLITE_PROTOCOL};
 
-START_TEST(state_thread_waits_for_a_lock)
+TEST(state_thread_waits_for_a_lock, .runs = ARRAY_LENGTH(locks))
 {
     repeat_refused_write(FAULT_LOCK, locks[_i]);
 }
-END_TEST
 
-START_TEST(state_thread_stops_while_the_file_is_locked)
+TEST(state_thread_stops_while_the_file_is_locked, .runs = ARRAY_LENGTH(locks))
 {
     stop_while_refused(FAULT_LOCK, locks[_i]);
 }
-END_TEST
 
 /* ---- damage -------------------------------------------------------------- */
 
@@ -255,7 +247,7 @@ static void on_damage(void *context)
 }
 
 /* F2: a write that meets damage tells of it before the process ends. */
-START_TEST(F2_state_thread_tells_of_damage)
+TEST(F2_state_thread_tells_of_damage, .exit_status = 7)
 {
     struct statethread *t =
         statethread_new(base, open_db(), on_persisted, NULL);
@@ -267,24 +259,8 @@ START_TEST(F2_state_thread_tells_of_damage)
     write_one(t);
     statethread_free(t);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *suite = suite_create("statethread");
-    TCase *t = tcase_create("statethread");
-
-    tcase_add_checked_fixture(t, NULL, suite_cleanup);
-    tcase_add_checked_fixture(t, setup, teardown);
-    tcase_add_test(t, D7_a_call_comes_after_what_was_written_before_it);
-    tcase_add_test(t, removals_are_written_after_the_compaction_itself);
-    tcase_add_test(t, F7_state_thread_waits_for_space);
-    tcase_add_test(t, F7_state_thread_stops_on_a_full_disk);
-    tcase_add_loop_test(t, state_thread_waits_for_a_lock, 0,
-                        ARRAY_LENGTH(locks));
-    tcase_add_loop_test(t, state_thread_stops_while_the_file_is_locked, 0,
-                        ARRAY_LENGTH(locks));
-    tcase_add_exit_test(t, F2_state_thread_tells_of_damage, 7);
-    suite_add_tcase(suite, t);
-    return suite_main(suite);
+    return suite_run(setup, teardown);
 }

@@ -11,7 +11,7 @@
 #include "server/statedb/statedb.h"
 #include "tests/server/faulty_vfs.h"
 #include "tests/server/state_machine.h"
-#include "tests/server/suite.h"
+#include "tests/suite.h"
 
 #define WAL_PAGES 32
 /* The WAL when it is due for a checkpoint, one transaction, and one value. */
@@ -138,14 +138,13 @@ static void check_wal(const struct history *h)
     ck_assert_int_le(file_bytes(""), 20 * STATEDB_PAGE_BYTES);
 }
 
-START_TEST(F7_no_write_needs_a_large_wal)
+TEST(F7_no_write_needs_a_large_wal)
 {
     for (size_t i = 0; i < ARRAY_LENGTH(histories); i++) {
         check_wal(&histories[i]);
         start_again();
     }
 }
-END_TEST
 
 static void check_delete(const struct history *h)
 {
@@ -162,17 +161,16 @@ static void check_delete(const struct history *h)
     ck_assert_uint_eq(applier_delete_bytes(m.applier), 0);
 }
 
-START_TEST(F7_delete_of_all_keys_needs_no_more_than_was_reserved)
+TEST(F7_delete_of_all_keys_needs_no_more_than_was_reserved)
 {
     for (size_t i = 0; i < ARRAY_LENGTH(histories); i++) {
         check_delete(&histories[i]);
         start_again();
     }
 }
-END_TEST
 
 /* The WAL is large enough for all of it, so its size tells what was written. */
-START_TEST(compaction_does_not_write_the_pages_of_long_values_again)
+TEST(compaction_does_not_write_the_pages_of_long_values_again)
 {
     static const size_t sizes[] = {10000, 16384, 18000, 65536};
 
@@ -190,9 +188,8 @@ START_TEST(compaction_does_not_write_the_pages_of_long_values_again)
         start_again();
     }
 }
-END_TEST
 
-START_TEST(F7_wal_that_grew_for_a_reader_is_truncated_after_it)
+TEST(F7_wal_that_grew_for_a_reader_is_truncated_after_it)
 {
     sqlite3 *reader;
     bool more;
@@ -208,7 +205,6 @@ START_TEST(F7_wal_that_grew_for_a_reader_is_truncated_after_it)
     ck_assert_int_eq(statedb_shrink(db, 1, false, &more), STATEDB_OK);
     ck_assert_int_le(file_bytes("-wal"), WAL_BYTES_MAX);
 }
-END_TEST
 
 /* ---- failures ------------------------------------------------------------ */
 
@@ -272,29 +268,17 @@ static void fail_everywhere(bool is_crash)
     ck_assert_int_gt(n, 200);
 }
 
-START_TEST(G5_large_write_is_whole_or_absent_after_a_crash)
+TEST(G5_large_write_is_whole_or_absent_after_a_crash)
 {
     fail_everywhere(true);
 }
-END_TEST
 
-START_TEST(F7_large_write_that_finds_no_space_can_be_repeated)
+TEST(F7_large_write_that_finds_no_space_can_be_repeated)
 {
     fail_everywhere(false);
 }
-END_TEST
 
 int main(void)
 {
-    const TTest *const tests[] = {
-        F7_no_write_needs_a_large_wal,
-        F7_delete_of_all_keys_needs_no_more_than_was_reserved,
-        compaction_does_not_write_the_pages_of_long_values_again,
-        F7_wal_that_grew_for_a_reader_is_truncated_after_it,
-        G5_large_write_is_whole_or_absent_after_a_crash,
-        F7_large_write_that_finds_no_space_can_be_repeated,
-    };
-
-    return suite_run_with("transactions", tests, ARRAY_LENGTH(tests), setup,
-                          teardown);
+    return suite_run(setup, teardown);
 }

@@ -7,7 +7,7 @@
 
 #include "server/watch/catchup.h"
 #include "tests/server/state_machine.h"
-#include "tests/server/suite.h"
+#include "tests/suite.h"
 
 #define PUTS 5000
 
@@ -52,7 +52,7 @@ static unsigned next_batch(struct catchup *cu, struct event_batch *batch)
     }
 }
 
-START_TEST(H5_batches_are_bounded_and_have_every_event)
+TEST(H5_batches_are_bounded_and_have_every_event)
 {
     struct event_batch batch;
     struct catchup *cu;
@@ -74,11 +74,10 @@ START_TEST(H5_batches_are_bounded_and_have_every_event)
     ck_assert_int_eq(covered, state_machine_revision(&machine));
     catchup_free(cu);
 }
-END_TEST
 
 /* Work is in proportion to the events that are sent, not to the revisions that
  * were missed. */
-START_TEST(one_event_among_many_revisions_takes_few_steps)
+TEST(one_event_among_many_revisions_takes_few_steps)
 {
     struct event_batch batch;
     struct catchup *cu;
@@ -95,9 +94,8 @@ START_TEST(one_event_among_many_revisions_takes_few_steps)
     ck_assert(catchup_is_done(cu));
     catchup_free(cu);
 }
-END_TEST
 
-START_TEST(H8_a_revision_larger_than_a_batch_is_not_split)
+TEST(H8_a_revision_larger_than_a_batch_is_not_split)
 {
     struct event_batch batch;
     struct catchup *cu;
@@ -117,10 +115,9 @@ START_TEST(H8_a_revision_larger_than_a_batch_is_not_split)
     ck_assert_uint_eq(batch.n, 1);
     catchup_free(cu);
 }
-END_TEST
 
 /* 40 MB of keys. */
-START_TEST(long_keys_are_listed_a_few_at_a_time)
+TEST(long_keys_are_listed_a_few_at_a_time)
 {
     static char key[KV_KEY_BYTES_MAX + 1];
     struct event_batch batch;
@@ -145,17 +142,8 @@ START_TEST(long_keys_are_listed_a_few_at_a_time)
     ck_assert_uint_eq(n, 1200);
     catchup_free(cu);
 }
-END_TEST
 
 int main(void)
 {
-    const TTest *const tests[] = {
-        long_keys_are_listed_a_few_at_a_time,
-        H5_batches_are_bounded_and_have_every_event,
-        one_event_among_many_revisions_takes_few_steps,
-        H8_a_revision_larger_than_a_batch_is_not_split,
-    };
-
-    return suite_run_with("catchup", tests, ARRAY_LENGTH(tests), setup,
-                          teardown);
+    return suite_run(setup, teardown);
 }

@@ -14,8 +14,8 @@
 #include "server/statedb/kvhistory.h"
 #include "server/watch/hub.h"
 #include "tests/server/one_node.h"
-#include "tests/server/suite.h"
 #include "tests/server/three_nodes.h"
+#include "tests/suite.h"
 
 #define KEYS 60u
 #define WATCHERS 40u
@@ -397,18 +397,16 @@ static void run(uint64_t seed, size_t allowance)
     settle();
 }
 
-START_TEST(H5_each_watcher_receives_its_events_once_and_in_order)
+TEST(H5_each_watcher_receives_its_events_once_and_in_order)
 {
     run(1, 2000);
 }
-END_TEST
 
 /* Every delete of a range is applied in steps, while watchers come and go. */
-START_TEST(H5_H8_events_are_complete_if_deletes_take_several_steps)
+TEST(H5_H8_events_are_complete_if_deletes_take_several_steps)
 {
     run(2, 2);
 }
-END_TEST
 
 /* ---- watchers that are behind -------------------------------------------- */
 
@@ -429,7 +427,7 @@ static void watch_all(struct client *c, struct subject *s, int64_t start)
     hub_add(&c->stream, &s->watcher);
 }
 
-START_TEST(H5_watcher_of_compacted_revisions_is_removed)
+TEST(H5_watcher_of_compacted_revisions_is_removed)
 {
     struct subject *s = &subjects[0];
 
@@ -447,7 +445,6 @@ START_TEST(H5_watcher_of_compacted_revisions_is_removed)
     ck_assert_int_eq(s->compacted, 20);
     ck_assert_uint_eq(s->n, 0);
 }
-END_TEST
 
 #define LONG_BYTES 600
 
@@ -491,7 +488,7 @@ static void watch_previous_values(void)
 
 /* The delete of a range does not wait for cold values. The compaction is
  * applied in the same round. */
-START_TEST(watcher_gets_a_cold_previous_value_although_a_compaction_follows)
+TEST(watcher_gets_a_cold_previous_value_although_a_compaction_follows)
 {
     struct kv *kv = applier_kv(one_node.applier);
     Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
@@ -524,7 +521,6 @@ START_TEST(watcher_gets_a_cold_previous_value_although_a_compaction_follows)
     one_node_until(kv_is_trimmed(kv)); /* the pin has ended */
     node_listen(one_node.node, record_changes, NULL);
 }
-END_TEST
 
 #define COLD_KEYS 32
 
@@ -555,7 +551,7 @@ static size_t put_cold_keys(struct kvhistory *history)
     return n_fetches;
 }
 
-START_TEST(watcher_stays_current_and_one_fetch_gets_many_cold_previous_values)
+TEST(watcher_stays_current_and_one_fetch_gets_many_cold_previous_values)
 {
     struct kvhistory *history =
         kvhistory_new(one_node.base, one_node.statedb, STATEDB_FOR_ENTRIES,
@@ -575,7 +571,6 @@ START_TEST(watcher_stays_current_and_one_fetch_gets_many_cold_previous_values)
     kvhistory_free(history);
     node_listen(one_node.node, record_changes, NULL);
 }
-END_TEST
 
 static size_t n_batches;
 
@@ -592,7 +587,7 @@ static void count_batches(void *n, struct watcher *w,
     ++*(size_t *)n;
 }
 
-START_TEST(watchers_that_miss_the_same_events_share_one_batch)
+TEST(watchers_that_miss_the_same_events_share_one_batch)
 {
     size_t n = 0;
 
@@ -605,7 +600,6 @@ START_TEST(watchers_that_miss_the_same_events_share_one_batch)
     ck_assert_uint_eq(n, WATCHERS);
     ck_assert_uint_eq(n_batches, 1);
 }
-END_TEST
 
 /* Two clients share a reading, and nothing is sent yet. */
 static void share_a_reading(void)
@@ -626,31 +620,28 @@ static void expect_events_for_the_second_only(void)
     ck_assert_uint_eq(clients[0].memory.used, clients[0].others);
 }
 
-START_TEST(H5_watcher_catches_up_if_the_first_of_its_reading_is_removed)
+TEST(H5_watcher_catches_up_if_the_first_of_its_reading_is_removed)
 {
     share_a_reading();
     hub_remove(&subjects[0].watcher);
     expect_events_for_the_second_only();
 }
-END_TEST
 
-START_TEST(H5_watcher_catches_up_if_the_first_of_its_reading_has_no_room)
+TEST(H5_watcher_catches_up_if_the_first_of_its_reading_has_no_room)
 {
     share_a_reading();
     clients[0].is_full = true;
     expect_events_for_the_second_only();
 }
-END_TEST
 
-START_TEST(H5_watcher_catches_up_if_the_first_of_its_reading_has_no_memory)
+TEST(H5_watcher_catches_up_if_the_first_of_its_reading_has_no_memory)
 {
     share_a_reading();
     set_room(&clients[0], 0);
     expect_events_for_the_second_only();
 }
-END_TEST
 
-START_TEST(H5_batch_above_the_share_is_dropped_and_read_again_later)
+TEST(H5_batch_above_the_share_is_dropped_and_read_again_later)
 {
     write_history(100);
     set_room(&clients[0], 100);
@@ -661,9 +652,8 @@ START_TEST(H5_batch_above_the_share_is_dropped_and_read_again_later)
     ck_assert_uint_eq(subjects[0].n, 0);
     settle();
 }
-END_TEST
 
-START_TEST(watcher_of_unchanged_keys_becomes_current_without_a_reading)
+TEST(watcher_of_unchanged_keys_becomes_current_without_a_reading)
 {
     snprintf(subjects[0].from, sizeof(subjects[0].from), "x");
     snprintf(subjects[1].from, sizeof(subjects[1].from), "x");
@@ -673,7 +663,6 @@ START_TEST(watcher_of_unchanged_keys_becomes_current_without_a_reading)
     watch_all(&clients[1], &subjects[1], 5);
     one_node_until(all_are_current());
 }
-END_TEST
 
 /* ---- snapshots ----------------------------------------------------------- */
 
@@ -719,7 +708,7 @@ static void watch_k(struct subject *s, int64_t next)
     hub_add(&clients[0].stream, &s->watcher);
 }
 
-START_TEST(H6_changes_in_an_installed_snapshot_are_sent)
+TEST(H6_changes_in_an_installed_snapshot_are_sent)
 {
     struct three_nodes *w = three_nodes_new();
     struct subject *now = &subjects[0], *later = &subjects[1];
@@ -748,7 +737,6 @@ START_TEST(H6_changes_in_an_installed_snapshot_are_sent)
     new_hub(one_node.node, send_events, NULL);
     three_nodes_free(w);
 }
-END_TEST
 
 static void count_events(void *n, struct watcher *w,
                          const struct event_batch *batch)
@@ -757,7 +745,7 @@ static void count_events(void *n, struct watcher *w,
     *(size_t *)n += batch->n;
 }
 
-START_TEST(events_for_very_many_watchers_take_several_rounds)
+TEST(events_for_very_many_watchers_take_several_rounds)
 {
     enum { MANY = 20000, PUTS = 40 };
     static struct subject many[MANY];
@@ -783,7 +771,6 @@ START_TEST(events_for_very_many_watchers_take_several_rounds)
     ck_assert_uint_lt(n, MANY * PUTS / 2);
     one_node_until(n == MANY * PUTS);
 }
-END_TEST
 
 /* A watcher that is behind reads in steps. */
 static void count_missed_events(void *n, struct watcher *w,
@@ -793,7 +780,7 @@ static void count_missed_events(void *n, struct watcher *w,
     count_events(n, w, batch);
 }
 
-START_TEST(events_with_many_large_values_are_not_built_at_once)
+TEST(events_with_many_large_values_are_not_built_at_once)
 {
     enum { LARGE_KEYS = 5 };
     static uint8_t large[1 << 20];
@@ -830,7 +817,6 @@ START_TEST(events_with_many_large_values_are_not_built_at_once)
     one_node_until(n == 2 * LARGE_KEYS);
     node_listen(one_node.node, record_changes, NULL);
 }
-END_TEST
 
 /* gRPC clients refuse a message above 4 MiB, and do so again when they resume.
  */
@@ -853,7 +839,7 @@ static void check_size_of_events(void *n, struct watcher *w,
 }
 
 /* Small and large revisions, and a delete whose events have more than 4 MiB. */
-START_TEST(several_revisions_in_one_batch_stay_below_4_mib)
+TEST(several_revisions_in_one_batch_stay_below_4_mib)
 {
     enum { PUTS = 11 };
     static uint8_t large[1 << 20];
@@ -892,27 +878,8 @@ START_TEST(several_revisions_in_one_batch_stay_below_4_mib)
     one_node_until(n == 2 * PUTS);
     node_listen(one_node.node, record_changes, NULL);
 }
-END_TEST
 
 int main(void)
 {
-    const TTest *const tests[] = {
-        H6_changes_in_an_installed_snapshot_are_sent,
-        H5_each_watcher_receives_its_events_once_and_in_order,
-        H5_H8_events_are_complete_if_deletes_take_several_steps,
-        H5_watcher_of_compacted_revisions_is_removed,
-        watcher_gets_a_cold_previous_value_although_a_compaction_follows,
-        watcher_stays_current_and_one_fetch_gets_many_cold_previous_values,
-        watchers_that_miss_the_same_events_share_one_batch,
-        H5_watcher_catches_up_if_the_first_of_its_reading_is_removed,
-        H5_watcher_catches_up_if_the_first_of_its_reading_has_no_room,
-        H5_watcher_catches_up_if_the_first_of_its_reading_has_no_memory,
-        H5_batch_above_the_share_is_dropped_and_read_again_later,
-        watcher_of_unchanged_keys_becomes_current_without_a_reading,
-        events_for_very_many_watchers_take_several_rounds,
-        events_with_many_large_values_are_not_built_at_once,
-        several_revisions_in_one_batch_stay_below_4_mib,
-    };
-
-    return suite_run_with("hub", tests, ARRAY_LENGTH(tests), setup, teardown);
+    return suite_run(setup, teardown);
 }

@@ -1,7 +1,6 @@
 /*
  * test_checker.c - histories of which we know whether an order explains them.
  */
-#include <check.h>
 #include <stdlib.h>
 
 #include "raft/base.h"
@@ -103,13 +102,13 @@ static const struct history histories[] = {
     {"touching ends are no order", CHECK_GOOD, 2, {PUT(1, 5, 7), GET(5, 6, 0)}},
 };
 
-START_TEST(histories_are_judged_correctly)
+TEST(histories_are_judged_correctly,
+     .runs = sizeof histories / sizeof histories[0])
 {
     const struct history *h = &histories[_i];
 
     ck_assert_msg(checker_run(h->ops, h->n, 1000) == h->expected, "%s", h->why);
 }
-END_TEST
 
 #define N 400
 
@@ -142,17 +141,16 @@ static void draw_history(uint64_t seed, struct check_op *ops)
     }
 }
 
-START_TEST(long_histories_of_a_register_are_linearizable)
+TEST(long_histories_of_a_register_are_linearizable, .runs = 20)
 {
     struct check_op ops[N];
 
     draw_history((uint64_t)_i, ops);
     ck_assert_int_eq(checker_run(ops, N, 10000000), CHECK_GOOD);
 }
-END_TEST
 
 /* What was seen is of a value that had been replaced, and read so, for long. */
-START_TEST(one_stale_read_makes_a_long_history_invalid)
+TEST(one_stale_read_makes_a_long_history_invalid, .runs = 20)
 {
     struct check_op ops[N];
 
@@ -164,28 +162,16 @@ START_TEST(one_stale_read_makes_a_long_history_invalid)
     ops[N - 3] = (struct check_op)PUT(99996, 99997, 9998);
     ck_assert_int_ne(checker_run(ops, N, 10000000), CHECK_GOOD);
 }
-END_TEST
 
-START_TEST(search_stops_at_its_limit)
+TEST(search_stops_at_its_limit)
 {
     struct check_op ops[N];
 
     draw_history(1, ops);
     ck_assert_int_eq(checker_run(ops, N, 10), CHECK_UNDECIDED);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *suite = suite_create("checker");
-    TCase *t = tcase_create("all");
-
-    suite_add_tcase(suite, t);
-    tcase_add_loop_test(t, histories_are_judged_correctly, 0,
-                        sizeof histories / sizeof histories[0]);
-    tcase_add_loop_test(t, long_histories_of_a_register_are_linearizable, 0,
-                        20);
-    tcase_add_loop_test(t, one_stale_read_makes_a_long_history_invalid, 0, 20);
-    tcase_add_test(t, search_stops_at_its_limit);
-    return suite_main(suite);
+    return suite_run(NULL, NULL);
 }

@@ -2,7 +2,6 @@
  * test_compaction.c - a log that is compacted while it grows, with a state.db,
  * on one disk that loses unsynced data: the two together are always complete.
  */
-#include <check.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -151,7 +150,7 @@ static void assert_before_or_after(struct core_cluster *w)
 
 /* ---- the log alone ------------------------------------------------------- */
 
-START_TEST(A3_term_and_vote_survive_compaction_and_a_crash)
+TEST(A3_term_and_vote_survive_compaction_and_a_crash)
 {
     bool stopped = true;
 
@@ -175,10 +174,9 @@ START_TEST(A3_term_and_vote_survive_compaction_and_a_crash)
         core_free(w);
     }
 }
-END_TEST
 
 /* A snapshot replaces the whole log. */
-START_TEST(A3_term_and_vote_survive_a_snapshot_and_a_crash)
+TEST(A3_term_and_vote_survive_a_snapshot_and_a_crash)
 {
     struct raft_server server = {.id = 3, .role = RAFT_VOTER};
     const struct raft_snapshot snapshot = {
@@ -205,11 +203,10 @@ START_TEST(A3_term_and_vote_survive_a_snapshot_and_a_crash)
         core_free(w);
     }
 }
-END_TEST
 
 /* Old rows go in small steps; between them the log grows, and its end is
  * replaced. Nothing is lost, and nothing comes back. */
-START_TEST(D11_entries_appended_during_compaction_stay)
+TEST(D11_entries_appended_during_compaction_stay)
 {
     bool stopped = true;
 
@@ -236,7 +233,6 @@ START_TEST(D11_entries_appended_during_compaction_stay)
         core_free(w);
     }
 }
-END_TEST
 
 /* ---- log and state ------------------------------------------------------- */
 
@@ -290,7 +286,7 @@ static bool save(struct state *s, raft_index index)
  * compact the log up to it. After a power failure at any time, the log has all
  * entries after the state.
  */
-START_TEST(D1_G4_log_and_state_are_complete_after_a_crash_during_compaction)
+TEST(D1_G4_log_and_state_are_complete_after_a_crash_during_compaction)
 {
     bool stopped = true;
 
@@ -328,18 +324,8 @@ START_TEST(D1_G4_log_and_state_are_complete_after_a_crash_during_compaction)
         core_free(w);
     }
 }
-END_TEST
 
 int main(void)
 {
-    Suite *suite = suite_create("logs that are cut");
-    TCase *t = tcase_create("all");
-
-    suite_add_tcase(suite, t);
-    tcase_add_test(t, A3_term_and_vote_survive_compaction_and_a_crash);
-    tcase_add_test(t, A3_term_and_vote_survive_a_snapshot_and_a_crash);
-    tcase_add_test(t, D11_entries_appended_during_compaction_stay);
-    tcase_add_test(
-        t, D1_G4_log_and_state_are_complete_after_a_crash_during_compaction);
-    return suite_main(suite);
+    return suite_run(NULL, NULL);
 }

@@ -37,7 +37,7 @@ static struct disk *make_settled_log(struct wanted *w)
  * F2, F4: one bit flips anywhere in the file. The log is then refused, or (an
  * unused byte) read as it was: never read as anything else.
  */
-START_TEST(F2_flipped_bit_is_always_detected)
+TEST(F2_flipped_bit_is_always_detected, .runs = 4)
 {
     static struct wanted w;
     struct disk *d = make_settled_log(&w);
@@ -66,13 +66,12 @@ START_TEST(F2_flipped_bit_is_always_detected)
     ck_assert_int_gt(n_refused, (int)(size / 101 / 3));
     disk_free(d);
 }
-END_TEST
 
 /*
  * F4: one page of the file is as it was before the last transactions: a write
  * that was lost, or went elsewhere. Every single page is right by itself.
  */
-START_TEST(F4_lost_page_write_is_detected)
+TEST(F4_lost_page_write_is_detected)
 {
     static struct wanted w;
     struct disk *d = make_settled_log(&w);
@@ -112,13 +111,12 @@ START_TEST(F4_lost_page_write_is_detected)
     disk_free(older);
     disk_free(d);
 }
-END_TEST
 
 /*
  * F2: damage in the WAL before synced commits. SQLite alone uses the part
  * before the damage and reports no error: a vote would be lost.
  */
-START_TEST(F2_damage_in_the_middle_of_the_wal_is_not_taken_for_a_torn_tail)
+TEST(F2_damage_in_the_middle_of_the_wal_is_not_taken_for_a_torn_tail)
 {
     static struct wanted w;
     struct disk *d = disk_new(1, 4096);
@@ -147,7 +145,6 @@ START_TEST(F2_damage_in_the_middle_of_the_wal_is_not_taken_for_a_torn_tail)
     }
     disk_free(d);
 }
-END_TEST
 
 /* A log whose WAL holds transactions of its second generation alone. */
 static struct disk *make_second_wal(struct wanted *w, struct disk **first)
@@ -171,7 +168,7 @@ static struct disk *make_second_wal(struct wanted *w, struct disk **first)
 
 /* F4: a write that went to the WAL's header in the place of another one leaves
  * it empty, as if there had never been a frame; a lost one leaves the old. */
-START_TEST(F4_empty_or_old_wal_header_is_detected)
+TEST(F4_empty_or_old_wal_header_is_detected)
 {
     static const uint8_t zeros[4096];
     static struct wanted w;
@@ -191,10 +188,9 @@ START_TEST(F4_empty_or_old_wal_header_is_detected)
     disk_free(first);
     disk_free(d);
 }
-END_TEST
 
 /* The tail of a torn commit must not be mistaken for one, commits later. */
-START_TEST(F2_torn_commit_is_not_taken_for_damage)
+TEST(F2_torn_commit_is_not_taken_for_damage, .runs = 20)
 {
     static struct wanted before, after;
     struct disk *d = disk_new((uint64_t)_i, 512);
@@ -221,7 +217,6 @@ START_TEST(F2_torn_commit_is_not_taken_for_damage)
     }
     disk_free(d);
 }
-END_TEST
 
 /* ---- the end of the WAL -------------------------------------------------- */
 
@@ -278,7 +273,8 @@ static const struct {
  * one distinguishes from a part of it: any bit of its header flips, all of the
  * header is gone, or the frame was never written.
  */
-START_TEST(F2_damaged_second_to_last_transaction_is_not_taken_for_a_torn_tail)
+TEST(F2_damaged_second_to_last_transaction_is_not_taken_for_a_torn_tail,
+     .runs = (sizeof ends / sizeof ends[0]))
 {
     static struct wanted w;
     struct disk *d = disk_new(1, 4096), *copy;
@@ -312,13 +308,13 @@ START_TEST(F2_damaged_second_to_last_transaction_is_not_taken_for_a_torn_tail)
     free(before);
     disk_free(d);
 }
-END_TEST
 
 /*
  * F2: the last transaction that carries anything, once an empty one followed:
  * any byte of it.
  */
-START_TEST(F2_damaged_last_transaction_is_detected_after_an_empty_one)
+TEST(F2_damaged_last_transaction_is_detected_after_an_empty_one,
+     .runs = (sizeof ends / sizeof ends[0]))
 {
     static struct wanted w;
     struct disk *d = disk_new(1, 4096);
@@ -356,7 +352,6 @@ START_TEST(F2_damaged_last_transaction_is_detected_after_an_empty_one)
     ck_assert_int_eq(open_and_compare(d, &w, NULL), 'a');
     disk_free(d);
 }
-END_TEST
 
 /* Of d's WAL each sector from `from` on is as before, or not, by lot. */
 static void mix_sectors(struct disk *d, const uint8_t *before, size_t from,
@@ -378,7 +373,7 @@ static void mix_sectors(struct disk *d, const uint8_t *before, size_t from,
  * there, and between them remains of an earlier generation of the WAL. Wherever
  * it starts: at some places a frame's header spans two sectors.
  */
-START_TEST(F5_any_sectors_of_the_last_write_may_be_missing)
+TEST(F5_any_sectors_of_the_last_write_may_be_missing, .runs = 24)
 {
     static struct wanted before_w, after_w;
     struct disk *d = disk_new(1, 512);
@@ -413,10 +408,9 @@ START_TEST(F5_any_sectors_of_the_last_write_may_be_missing)
     free(before);
     disk_free(d);
 }
-END_TEST
 
 /* F5: one that does not fit into SQLite's cache is torn like any other. */
-START_TEST(F5_torn_transaction_of_any_size_is_not_taken_for_damage)
+TEST(F5_torn_transaction_of_any_size_is_not_taken_for_damage)
 {
     static struct wanted w;
     static uint8_t data[1 << 20];
@@ -440,28 +434,8 @@ START_TEST(F5_torn_transaction_of_any_size_is_not_taken_for_damage)
     ck_assert_int_eq(open_and_compare(d, &w, NULL), 'a');
     disk_free(d);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *suite = suite_create("damaged store on a simulated disk");
-    TCase *t = tcase_create("all");
-
-    suite_add_tcase(suite, t);
-    tcase_add_loop_test(t, F2_flipped_bit_is_always_detected, 0, 4);
-    tcase_add_test(t, F4_lost_page_write_is_detected);
-    tcase_add_test(
-        t, F2_damage_in_the_middle_of_the_wal_is_not_taken_for_a_torn_tail);
-    tcase_add_test(t, F4_empty_or_old_wal_header_is_detected);
-    tcase_add_loop_test(t, F2_torn_commit_is_not_taken_for_damage, 0, 20);
-    tcase_add_loop_test(
-        t, F2_damaged_second_to_last_transaction_is_not_taken_for_a_torn_tail,
-        0, (int)(sizeof ends / sizeof ends[0]));
-    tcase_add_loop_test(
-        t, F2_damaged_last_transaction_is_detected_after_an_empty_one, 0,
-        (int)(sizeof ends / sizeof ends[0]));
-    tcase_add_loop_test(t, F5_any_sectors_of_the_last_write_may_be_missing, 0,
-                        24);
-    tcase_add_test(t, F5_torn_transaction_of_any_size_is_not_taken_for_damage);
-    return suite_main(suite);
+    return suite_run(NULL, NULL);
 }

@@ -2,7 +2,6 @@
  * test_force.c - --force-new-cluster, interrupted at each operation of the
  * disk.
  */
-#include <check.h>
 #include <stdlib.h>
 
 #include "server/backup/force.h"
@@ -106,7 +105,7 @@ static bool is_forced(struct disk *disk)
 }
 
 /* _i: the power fails too. */
-START_TEST(J08_force_that_is_interrupted_anywhere_is_all_or_nothing)
+TEST(J08_force_that_is_interrupted_anywhere_is_all_or_nothing, .runs = 2)
 {
     struct disk *member = make_member();
     bool was_stopped = true, forced = false;
@@ -121,16 +120,9 @@ START_TEST(J08_force_that_is_interrupted_anywhere_is_all_or_nothing)
     ck_assert(forced);
     disk_free(member);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *s = suite_create("force");
-    TCase *tc = tcase_create("force");
-
     logger_set_level(LOG_ERROR);
-    tcase_add_loop_test(
-        tc, J08_force_that_is_interrupted_anywhere_is_all_or_nothing, 0, 2);
-    suite_add_tcase(s, tc);
-    return suite_main(s);
+    return suite_run(NULL, NULL);
 }

@@ -1,7 +1,6 @@
 /*
  * test_statedb.c - state.db on a disk that loses what was not synced.
  */
-#include <check.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -96,7 +95,7 @@ static raft_index stored(struct disk *d)
     return end(&l, d, false);
 }
 
-START_TEST(written_state_survives_a_power_failure)
+TEST(written_state_survives_a_power_failure, .runs = 10)
 {
     struct disk *d = disk_new((uint64_t)_i, _i % 2 ? 512 : 4096);
     struct life l;
@@ -109,14 +108,13 @@ START_TEST(written_state_survives_a_power_failure)
     ck_assert_uint_eq(stored(d), 3);
     disk_free(d);
 }
-END_TEST
 
 /*
  * F1: a sync fails and the process ends. The next one finds frames that look
  * valid and are on no platter; frames that it adds after them must not be lost
  * with them at a power failure.
  */
-START_TEST(F1_writes_after_a_failed_sync_survive_a_power_failure)
+TEST(F1_writes_after_a_failed_sync_survive_a_power_failure, .runs = 20)
 {
     struct disk *d = disk_new((uint64_t)_i, _i % 2 ? 512 : 4096);
     struct life l;
@@ -134,14 +132,13 @@ START_TEST(F1_writes_after_a_failed_sync_survive_a_power_failure)
     ck_assert_uint_eq(stored(d), applied);
     disk_free(d);
 }
-END_TEST
 
 /*
  * The same, and the power goes before anything else is written. If frames that
  * are on no platter were moved into the file, the older ones that come back
  * would stand for some of its pages and not for others.
  */
-START_TEST(F1_transaction_of_a_failed_sync_is_atomic)
+TEST(F1_transaction_of_a_failed_sync_is_atomic, .runs = 20)
 {
     struct disk *d = disk_new((uint64_t)_i, _i % 2 ? 512 : 4096);
     struct life l;
@@ -158,14 +155,13 @@ START_TEST(F1_transaction_of_a_failed_sync_is_atomic)
     ck_assert_uint_ge(end(&l, d, false), 1);
     disk_free(d);
 }
-END_TEST
 
 /*
  * The same, and the sync of the next start fails too. SQLite has read the
  * frames by then, and the page cache may forget them: they must not be copied
  * into the file when that start closes it.
  */
-START_TEST(F1_start_whose_sync_fails_does_not_damage_the_file)
+TEST(F1_start_whose_sync_fails_does_not_damage_the_file, .runs = 100)
 {
     struct disk *d = disk_new((uint64_t)_i, _i % 2 ? 512 : 4096);
     char error[300];
@@ -185,14 +181,13 @@ START_TEST(F1_start_whose_sync_fails_does_not_damage_the_file)
     ck_assert_ptr_nonnull(strstr(error, "disk I/O error"));
     disk_free(d);
 }
-END_TEST
 
 /*
  * F4: a write in the middle of the WAL is lost, so the frames after it are
  * ignored. The same transaction written again has the same bytes, and would
  * join the old frames that follow: an abandoned state would be back.
  */
-START_TEST(F4_frames_after_a_lost_write_are_never_used)
+TEST(F4_frames_after_a_lost_write_are_never_used, .runs = 4)
 {
     static const uint8_t nothing[24]; /* the head of a frame */
     struct disk *d = disk_new((uint64_t)_i, _i % 2 ? 512 : 4096);
@@ -214,20 +209,8 @@ START_TEST(F4_frames_after_a_lost_write_are_never_used)
     ck_assert_uint_eq(stored(d), 2);
     disk_free(d);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *suite = suite_create("state.db on a simulated disk");
-    TCase *t = tcase_create("all");
-
-    suite_add_tcase(suite, t);
-    tcase_add_loop_test(t, written_state_survives_a_power_failure, 0, 10);
-    tcase_add_loop_test(
-        t, F1_writes_after_a_failed_sync_survive_a_power_failure, 0, 20);
-    tcase_add_loop_test(t, F1_transaction_of_a_failed_sync_is_atomic, 0, 20);
-    tcase_add_loop_test(t, F1_start_whose_sync_fails_does_not_damage_the_file,
-                        0, 100);
-    tcase_add_loop_test(t, F4_frames_after_a_lost_write_are_never_used, 0, 4);
-    return suite_main(suite);
+    return suite_run(NULL, NULL);
 }

@@ -43,7 +43,7 @@ static enum store_status random_step(struct store *s, struct wanted *w,
  * dies, the log is what the last finished step left or what the interrupted
  * one was about to, and nothing else; again and again on one disk.
  */
-START_TEST(A2_F5_write_interrupted_by_a_crash_is_atomic)
+TEST(A2_F5_write_interrupted_by_a_crash_is_atomic, .runs = 60)
 {
     struct rng g;
     struct disk *d = disk_new((uint64_t)_i, _i % 2 ? 512 : 4096);
@@ -79,10 +79,9 @@ START_TEST(A2_F5_write_interrupted_by_a_crash_is_atomic)
     }
     disk_free(d);
 }
-END_TEST
 
 /* O6, G2: what store_write() confirmed needs no sync any more. */
-START_TEST(G2_confirmed_write_survives_the_loss_of_all_unsynced_data)
+TEST(G2_confirmed_write_survives_the_loss_of_all_unsynced_data)
 {
     struct disk *d = disk_new(1, 4096);
     static struct wanted w;
@@ -99,13 +98,12 @@ START_TEST(G2_confirmed_write_survives_the_loss_of_all_unsynced_data)
     ck_assert_int_eq(open_and_compare(d, &w, NULL), 'a');
     disk_free(d);
 }
-END_TEST
 
 /*
  * What a killed process wrote and never synced looks fine to the next one.
  * Once that one has opened the log, it may be believed: it is synced.
  */
-START_TEST(F1_recovered_wal_is_synced_before_it_is_used)
+TEST(F1_recovered_wal_is_synced_before_it_is_used)
 {
     int n_found_new = 0;
 
@@ -136,14 +134,13 @@ START_TEST(F1_recovered_wal_is_synced_before_it_is_used)
     }
     ck_assert_int_gt(n_found_new, 0);
 }
-END_TEST
 
 /*
  * A sync failed, the process died of it, the next one finds pages in the cache
  * that are on no disk and that no sync will bring there. If it reads them as
  * log, they are log for good.
  */
-START_TEST(F1_data_of_a_failed_sync_is_rewritten_or_gone)
+TEST(F1_data_of_a_failed_sync_is_rewritten_or_gone, .runs = 60)
 {
     struct disk *d = disk_new((uint64_t)_i, _i % 2 ? 512 : 4096);
     static struct wanted before, after;
@@ -171,10 +168,9 @@ START_TEST(F1_data_of_a_failed_sync_is_rewritten_or_gone)
                      'a');
     disk_free(d);
 }
-END_TEST
 
 /* F5: the file ends anywhere in what the last, unconfirmed write wrote. */
-START_TEST(F5_log_truncated_at_any_byte_of_the_last_write_starts)
+TEST(F5_log_truncated_at_any_byte_of_the_last_write_starts)
 {
     static struct wanted before, after;
     struct disk *d = disk_new(1, 4096);
@@ -205,7 +201,6 @@ START_TEST(F5_log_truncated_at_any_byte_of_the_last_write_starts)
     }
     disk_free(d);
 }
-END_TEST
 
 /* ---- refusals ------------------------------------------------------------ */
 
@@ -213,7 +208,7 @@ END_TEST
  * F1: a sync fails once and would succeed if it were tried again. It is not:
  * the store refuses everything, also after a sync that "succeeds".
  */
-START_TEST(F1_failed_sync_is_never_retried)
+TEST(F1_failed_sync_is_never_retried, .runs = 8)
 {
     static struct wanted before, after;
     struct disk *d = disk_new((uint64_t)_i, 4096);
@@ -240,7 +235,6 @@ START_TEST(F1_failed_sync_is_never_retried)
     ck_assert_int_ne(open_and_compare(d, &before, &after), '?');
     disk_free(d);
 }
-END_TEST
 
 /* A life of the store from nothing; *w follows each step that was begun. */
 static enum store_status live(struct disk *d, struct wanted *done,
@@ -330,7 +324,8 @@ static const struct {
  * store is poisoned, and the next start finds the log before or after. A write
  * that finds no space is the one that is repeated (F7).
  */
-START_TEST(G7_every_disk_error_is_reported)
+TEST(G7_every_disk_error_is_reported,
+     .runs = (sizeof refusals / sizeof refusals[0]))
 {
     static struct wanted done, w;
     uint64_t n = 0;
@@ -358,13 +353,12 @@ START_TEST(G7_every_disk_error_is_reported)
     }
     ck_assert_int_gt((int)n, 1);
 }
-END_TEST
 
 /*
  * F7: the n-th write finds no space. Nothing of that call counts, neither then
  * nor after a crash, and repeated it is done.
  */
-START_TEST(F7_write_rejected_by_a_full_disk_can_be_retried)
+TEST(F7_write_rejected_by_a_full_disk_can_be_retried, .runs = 24)
 {
     static struct wanted before, after;
     uint64_t n = 0;
@@ -408,7 +402,6 @@ START_TEST(F7_write_rejected_by_a_full_disk_can_be_retried)
     }
     ck_assert_int_gt((int)n, 8);
 }
-END_TEST
 
 /* How many times a write of so many entries to a new log calls the disk. */
 static uint64_t count_writes(size_t n_entries)
@@ -436,7 +429,7 @@ static uint64_t count_writes(size_t n_entries)
  * the place of its beginning, and the one after that is torn. What is left of
  * the first is no sign of damage.
  */
-START_TEST(F7_remains_of_a_rejected_write_are_not_damage)
+TEST(F7_remains_of_a_rejected_write_are_not_damage)
 {
     static struct wanted before, after;
     uint64_t n_writes = count_writes(63);
@@ -460,14 +453,13 @@ START_TEST(F7_remains_of_a_rejected_write_are_not_damage)
         disk_free(d);
     }
 }
-END_TEST
 
 /*
  * F7: a checkpoint has moved all of the WAL, and its new header, with which it
  * would begin again, is refused. So the old frames still count: if the power
  * goes while they are tidied away, the first ones must not be left alone.
  */
-START_TEST(F7_rejected_write_of_the_wal_header_leaves_its_frames_unchanged)
+TEST(F7_rejected_write_of_the_wal_header_leaves_its_frames_unchanged)
 {
     static struct wanted before, after;
     bool is_through = false;
@@ -493,10 +485,9 @@ START_TEST(F7_rejected_write_of_the_wal_header_leaves_its_frames_unchanged)
         disk_free(d);
     }
 }
-END_TEST
 
 /* F1, F7: a sync that finds no space is a failed sync. */
-START_TEST(F7_sync_without_space_is_not_retried)
+TEST(F7_sync_without_space_is_not_retried)
 {
     static struct wanted w;
     struct disk *d = disk_new(1, 4096);
@@ -510,12 +501,11 @@ START_TEST(F7_sync_without_space_is_not_retried)
     disk_restart(d, false);
     disk_free(d);
 }
-END_TEST
 
 /* ---- the WAL's size ------------------------------------------------------ */
 
 /* G3: however busy, without one call of store_checkpoint(). */
-START_TEST(G3_wal_stays_within_its_limit)
+TEST(G3_wal_stays_within_its_limit)
 {
     struct disk *d = disk_new(1, 4096);
     struct store *s = open_ok(d);
@@ -541,10 +531,9 @@ START_TEST(G3_wal_stays_within_its_limit)
     store_close(s);
     disk_free(d);
 }
-END_TEST
 
 /* G6: rows that went make room for new ones; the file does not grow. */
-START_TEST(G6_regularly_compacted_log_keeps_its_file_size)
+TEST(G6_regularly_compacted_log_keeps_its_file_size)
 {
     struct disk *d = disk_new(1, 4096);
     struct store *s = open_ok(d);
@@ -571,31 +560,8 @@ START_TEST(G6_regularly_compacted_log_keeps_its_file_size)
     store_close(s);
     disk_free(d);
 }
-END_TEST
 
 int main(void)
 {
-    Suite *suite = suite_create("store on a simulated disk");
-    TCase *t = tcase_create("all");
-
-    suite_add_tcase(suite, t);
-    tcase_add_loop_test(t, A2_F5_write_interrupted_by_a_crash_is_atomic, 0, 60);
-    tcase_add_test(t,
-                   G2_confirmed_write_survives_the_loss_of_all_unsynced_data);
-    tcase_add_test(t, F1_recovered_wal_is_synced_before_it_is_used);
-    tcase_add_loop_test(t, F1_data_of_a_failed_sync_is_rewritten_or_gone, 0,
-                        60);
-    tcase_add_test(t, F5_log_truncated_at_any_byte_of_the_last_write_starts);
-    tcase_add_loop_test(t, F1_failed_sync_is_never_retried, 0, 8);
-    tcase_add_loop_test(t, G7_every_disk_error_is_reported, 0,
-                        (int)(sizeof refusals / sizeof refusals[0]));
-    tcase_add_loop_test(t, F7_write_rejected_by_a_full_disk_can_be_retried, 0,
-                        24);
-    tcase_add_test(t, F7_remains_of_a_rejected_write_are_not_damage);
-    tcase_add_test(
-        t, F7_rejected_write_of_the_wal_header_leaves_its_frames_unchanged);
-    tcase_add_test(t, F7_sync_without_space_is_not_retried);
-    tcase_add_test(t, G3_wal_stays_within_its_limit);
-    tcase_add_test(t, G6_regularly_compacted_log_keeps_its_file_size);
-    return suite_main(suite);
+    return suite_run(NULL, NULL);
 }

@@ -1,0 +1,112 @@
+/*
+ * suite.c - runs the tests that TEST() has collected, and creates and removes
+ * their directory.
+ */
+#include "tests/suite.h"
+
+#include <dirent.h>
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <unistd.h>
+
+#define TESTS_MAX 256 /* in one program */
+
+static struct {
+    TTest test;
+    struct test_options (*options)(void);
+} tests[TESTS_MAX];
+static size_t n_tests;
+
+static char directory[256];
+
+/* Constructors run in no defined order, so the list is sorted by line. */
+void suite_add(TTest test, struct test_options (*options)(void))
+{
+    size_t i = n_tests++;
+
+    if (i == TESTS_MAX) {
+        fprintf(stderr, "%s has more than %d tests\n", test.file, TESTS_MAX);
+        abort();
+    }
+    for (; i > 0 && tests[i - 1].test.line > test.line; i--) {
+        tests[i] = tests[i - 1];
+    }
+    tests[i].test = test;
+    tests[i].options = options;
+}
+
+/* Each test is a test case of Check, so that CK_RUN_CASE can select it. */
+static TCase *case_of(const TTest *test, struct test_options o,
+                      void (*setup)(void), void (*teardown)(void))
+{
+    TCase *tc = tcase_create(test->name);
+    int end = o.first + (o.runs > 0 ? (int)o.runs : 1);
+
+    tcase_add_checked_fixture(tc, NULL, suite_cleanup); /* runs last */
+    if (!o.no_fixture) {
+        tcase_add_checked_fixture(tc, o.setup != NULL ? o.setup : setup,
+                                  o.teardown != NULL ? o.teardown : teardown);
+    }
+    tcase_set_tags(tc, o.tags);
+    if (o.timeout_s > 0) {
+        tcase_set_timeout(tc, o.timeout_s);
+    }
+    for (int i = o.first; i < end; i++) {
+        if (o.only_if == NULL || o.only_if(i)) {
+            _tcase_add_test(tc, test, o.signal, o.exit_status, i, i + 1);
+        }
+    }
+    return tc;
+}
+
+int suite_run(void (*setup)(void), void (*teardown)(void))
+{
+    Suite *suite = suite_create(program_invocation_short_name);
+    SRunner *runner = srunner_create(suite);
+    const char *only = getenv("CK_RUN_CASE");
+    bool has_failed;
+
+    for (size_t i = 0; i < n_tests; i++) {
+        suite_add_tcase(suite, case_of(&tests[i].test, tests[i].options(),
+                                       setup, teardown));
+    }
+    srunner_run_all(runner, CK_ENV);
+    has_failed = srunner_ntests_failed(runner) > 0;
+    if (only != NULL && srunner_ntests_run(runner) == 0) {
+        fprintf(stderr, "CK_RUN_CASE: there is no test %s\n", only);
+        has_failed = true;
+    }
+    srunner_free(runner);
+    return has_failed ? EXIT_FAILURE : EXIT_SUCCESS;
+}
+
+const char *suite_directory(void)
+{
+    const char *base = getenv("TMPDIR");
+
+    if (base == NULL) { /* In memory, a test does not wait for a busy disk. */
+        base = access("/dev/shm", W_OK) == 0 ? "/dev/shm" : "/tmp";
+    }
+    if (directory[0] == '\0') {
+        snprintf(directory, sizeof(directory), "%s/pawl-test-XXXXXX", base);
+        ck_assert_ptr_nonnull(mkdtemp(directory));
+    }
+    return directory;
+}
+
+void suite_cleanup(void)
+{
+    DIR *d = directory[0] != '\0' ? opendir(directory) : NULL;
+    struct dirent *entry;
+
+    if (d == NULL) {
+        return;
+    }
+    while ((entry = readdir(d)) != NULL) {
+        unlinkat(dirfd(d), entry->d_name, 0);
+    }
+    closedir(d);
+    rmdir(directory);
+    directory[0] = '\0';
+}
