@@ -2,7 +2,7 @@
 #include <string.h>
 
 #include "etcd/health.pb-c.h"
-#include "tests/server/one_node.h"
+#include "tests/server/fixture/one_node.h"
 #include "tests/suite.h"
 
 #define STATUS(x) GRPC__HEALTH__V1__HEALTH_CHECK_RESPONSE__SERVING_STATUS__##x

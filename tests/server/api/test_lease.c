@@ -6,7 +6,7 @@
 
 #include "server/node/internal.h"
 #include "tests/raft/append.h"
-#include "tests/server/one_node.h"
+#include "tests/server/fixture/one_node.h"
 #include "tests/suite.h"
 
 static void on_renewed(struct rpc_call *c, const ProtobufCMessage *m)

@@ -6,7 +6,7 @@
 #include <string.h>
 
 #include "server/statedb/statedb.h"
-#include "tests/server/users.h"
+#include "tests/server/fixture/users.h"
 #include "tests/suite.h"
 
 #define ALARM "/etcdserverpb.Maintenance/Alarm"

@@ -13,7 +13,7 @@
 #include <string.h>
 
 #include "server/kv/kv.h"
-#include "tests/server/one_node.h"
+#include "tests/server/fixture/one_node.h"
 #include "tests/suite.h"
 
 struct stream {

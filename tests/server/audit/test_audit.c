@@ -9,7 +9,7 @@
 #include <unistd.h>
 
 #include "etcd/v3election.pb-c.h"
-#include "tests/server/users.h"
+#include "tests/server/fixture/users.h"
 #include "tests/suite.h"
 
 static struct audit *audit;

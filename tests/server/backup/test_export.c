@@ -12,7 +12,7 @@
 #include "server/backup/import.h"
 #include "server/base/files.h"
 #include "server/statedb/dump.h"
-#include "tests/server/state_machine.h"
+#include "tests/server/fixture/state_machine.h"
 #include "tests/suite.h"
 
 static char *path;

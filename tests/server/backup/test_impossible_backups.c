@@ -25,7 +25,7 @@
 #include "server/base/logger.h"
 #include "server/state/changeset.h"
 #include "server/statedb/statedb.h"
-#include "tests/server/state_machine.h"
+#include "tests/server/fixture/state_machine.h"
 #include "tests/suite.h"
 
 #define RUNS 400

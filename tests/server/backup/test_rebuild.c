@@ -15,7 +15,7 @@
 #include "server/base/files.h"
 #include "server/base/logger.h"
 #include "server/statedb/statedb.h"
-#include "tests/server/state_machine.h"
+#include "tests/server/fixture/state_machine.h"
 #include "tests/suite.h"
 
 struct pair {

@@ -9,7 +9,7 @@
 
 #include "proto/rpc/server.h"
 #include "server/gateway/gateway.h"
-#include "tests/server/one_node.h"
+#include "tests/server/fixture/one_node.h"
 #include "tests/suite.h"
 
 #define IDLE_MS 20000

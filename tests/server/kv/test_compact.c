@@ -11,7 +11,7 @@
 #include "raft/base.h"
 #include "server/state/changeset.h"
 #include "server/statedb/statedb.h"
-#include "tests/server/state_machine.h"
+#include "tests/server/fixture/state_machine.h"
 #include "tests/suite.h"
 
 /* all keeps everything; m is compacted, and has its old values in db. */

@@ -8,7 +8,7 @@
 
 #include "raft/base.h"
 #include "server/kv/internal.h"
-#include "tests/server/state_machine.h"
+#include "tests/server/fixture/state_machine.h"
 #include "tests/suite.h"
 
 typedef Etcdserverpb__RangeRequest range_request;

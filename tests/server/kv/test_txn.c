@@ -8,7 +8,7 @@
 #include <string.h>
 
 #include "server/kv/txn.h"
-#include "tests/server/state_machine.h"
+#include "tests/server/fixture/state_machine.h"
 #include "tests/suite.h"
 
 #define TEXT_BYTES 4096

@@ -6,8 +6,8 @@
 
 #include "etcd/v3election.pb-c.h"
 #include "proto/rpc/internal.h"
-#include "tests/server/lockers.h"
-#include "tests/server/state_machine.h"
+#include "tests/server/fixture/lockers.h"
+#include "tests/server/fixture/state_machine.h"
 #include "tests/suite.h"
 
 static struct locker a, b, c, x, seen;

@@ -9,8 +9,8 @@
 #include "server/locks/waiters.h"
 #include "server/state/lock.h"
 #include "tests/raft/append.h"
-#include "tests/server/one_node.h"
-#include "tests/server/state_machine.h"
+#include "tests/server/fixture/one_node.h"
+#include "tests/server/fixture/state_machine.h"
 #include "tests/suite.h"
 
 static void on_acquired(struct rpc_call *c, const ProtobufCMessage *m)

@@ -4,7 +4,7 @@
  */
 #include <string.h>
 
-#include "tests/server/lockers.h"
+#include "tests/server/fixture/lockers.h"
 #include "tests/suite.h"
 
 static struct locker a, b, c, x;

@@ -11,7 +11,7 @@
 
 #include "server/login/jwt.h"
 #include "server/login/tokens.h"
-#include "tests/server/state_machine.h"
+#include "tests/server/fixture/state_machine.h"
 #include "tests/suite.h"
 
 #define TTL_S 300

@@ -4,7 +4,7 @@
  */
 #include <string.h>
 
-#include "tests/server/three_nodes.h"
+#include "tests/server/fixture/three_nodes.h"
 #include "tests/suite.h"
 
 #define RAM_BYTES ((uint64_t)2 << 20) /* small, so that the bounds are too */

@@ -2,7 +2,7 @@
  * Automatic compaction: the leader proposes it, history is kept as long as was
  * asked for at least, and neither elections nor restarts start it over.
  */
-#include "tests/server/three_nodes.h"
+#include "tests/server/fixture/three_nodes.h"
 #include "tests/suite.h"
 
 #define KEEP_MS 100000

@@ -2,7 +2,7 @@
  * test_level.c - nodes of two releases (J9).
  */
 #include "tests/next_release.h"
-#include "tests/server/three_nodes.h"
+#include "tests/server/fixture/three_nodes.h"
 #include "tests/suite.h"
 
 static struct three_nodes *w;

@@ -1,7 +1,7 @@
 /*
  * test_member.c - a leader takes changes of the members, one at a time.
  */
-#include "tests/server/three_nodes.h"
+#include "tests/server/fixture/three_nodes.h"
 #include "tests/suite.h"
 
 static void start_change(struct three_nodes *w, raft_id at,

@@ -6,8 +6,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "tests/server/one_node.h"
-#include "tests/server/three_nodes.h"
+#include "tests/server/fixture/one_node.h"
+#include "tests/server/fixture/three_nodes.h"
 #include "tests/suite.h"
 
 TEST(any_member_takes_writes_and_reads)

@@ -3,7 +3,7 @@
  */
 #include "server/peers/wire.h"
 #include "server/state/lock.h"
-#include "tests/server/three_nodes.h"
+#include "tests/server/fixture/three_nodes.h"
 #include "tests/suite.h"
 
 TEST(E5_follower_reads_wait_for_the_leader_s_index)

@@ -5,7 +5,7 @@
 #include <stdio.h>
 
 #include "proto/base/bytes.h"
-#include "tests/server/three_nodes.h"
+#include "tests/server/fixture/three_nodes.h"
 #include "tests/suite.h"
 
 static struct node_figures figures_of(const struct three_nodes *w, raft_id id)

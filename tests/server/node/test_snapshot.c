@@ -3,7 +3,7 @@
  * compacted.
  *
  */
-#include "tests/server/three_nodes.h"
+#include "tests/server/fixture/three_nodes.h"
 #include "tests/suite.h"
 
 /* The state of a member, as a snapshot would bring it. */

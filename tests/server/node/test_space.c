@@ -3,7 +3,7 @@
  */
 #include <string.h>
 
-#include "tests/server/three_nodes.h"
+#include "tests/server/fixture/three_nodes.h"
 #include "tests/suite.h"
 
 static void start_delete(struct three_nodes *w, raft_id at,

@@ -2,7 +2,7 @@
  * test_transfer.c - when another node leads: links that break, disks that
  * stand still, leadership that is given away.
  */
-#include "tests/server/three_nodes.h"
+#include "tests/server/fixture/three_nodes.h"
 #include "tests/suite.h"
 
 /* All notice at once that a killed leader's connections broke. */

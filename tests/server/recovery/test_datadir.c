@@ -20,7 +20,7 @@
 #include "server/join/founding.h"
 #include "tests/server/damaged_dir.h"
 #include "tests/server/faulty_vfs.h"
-#include "tests/server/state_machine.h"
+#include "tests/server/fixture/state_machine.h"
 #include "tests/suite.h"
 
 static struct datadir dir;

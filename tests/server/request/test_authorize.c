@@ -9,7 +9,7 @@
 #include "proto/tls/cert.h"
 #include "proto/tls/tls.h"
 #include "server/state/access.h"
-#include "tests/server/users.h"
+#include "tests/server/fixture/users.h"
 #include "tests/suite.h"
 
 #define DENIED "etcdserver: permission denied"

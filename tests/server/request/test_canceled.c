@@ -7,7 +7,7 @@
 #include "server/audit/audit.h"
 #include "server/node/internal.h"
 #include "tests/raft/append.h"
-#include "tests/server/users.h"
+#include "tests/server/fixture/users.h"
 #include "tests/suite.h"
 
 #define PUT "/etcdserverpb.KV/Put"

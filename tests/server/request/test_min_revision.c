@@ -4,7 +4,7 @@
 #include <string.h>
 
 #include "server/node/internal.h"
-#include "tests/server/users.h"
+#include "tests/server/fixture/users.h"
 #include "tests/suite.h"
 
 #define KV "/etcdserverpb.KV/"

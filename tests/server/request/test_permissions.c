@@ -7,7 +7,7 @@
 #include "server/node/internal.h"
 #include "server/state/lock.h"
 #include "tests/raft/append.h"
-#include "tests/server/users.h"
+#include "tests/server/fixture/users.h"
 #include "tests/suite.h"
 
 #define DENIED "etcdserver: permission denied"

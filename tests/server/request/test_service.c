@@ -1,7 +1,7 @@
 /* test_service.c - limits of writes, and what their errors say. */
 #include <string.h>
 
-#include "tests/server/one_node.h"
+#include "tests/server/fixture/one_node.h"
 #include "tests/suite.h"
 
 /* ---- writes -------------------------------------------------------------- */

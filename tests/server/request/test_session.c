@@ -11,7 +11,7 @@
 #include "server/locks/waiters.h"
 #include "server/request/method.h"
 #include "server/statedb/statedb.h"
-#include "tests/server/users.h"
+#include "tests/server/fixture/users.h"
 #include "tests/suite.h"
 
 #define KV "/etcdserverpb.KV/"

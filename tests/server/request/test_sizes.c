@@ -6,7 +6,7 @@
 #include <string.h>
 
 #include "server/state/lock.h"
-#include "tests/server/users.h"
+#include "tests/server/fixture/users.h"
 #include "tests/suite.h"
 
 #define KV "/etcdserverpb.KV/"

@@ -24,7 +24,7 @@
 #include "server/state/changeset.h"
 #include "tests/raft/append.h"
 #include "tests/server/faulty_vfs.h"
-#include "tests/server/state_machine.h"
+#include "tests/server/fixture/state_machine.h"
 #include "tests/suite.h"
 
 #define CLUSTER 77

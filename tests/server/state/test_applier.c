@@ -8,7 +8,7 @@
 
 #include "raft/base.h"
 #include "server/state/changeset.h"
-#include "tests/server/state_machine.h"
+#include "tests/server/fixture/state_machine.h"
 #include "tests/suite.h"
 
 typedef Pawl__Command__V1__Command command;

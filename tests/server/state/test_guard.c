@@ -4,7 +4,7 @@
 #include <stdio.h>
 
 #include "proto/base/bytes.h"
-#include "tests/server/state_machine.h"
+#include "tests/server/fixture/state_machine.h"
 #include "tests/suite.h"
 
 #define REFUSED "pawl: the key is below a guarded prefix: write refused: "

@@ -8,7 +8,7 @@
 
 #include "proto/base/bytes.h"
 #include "server/state/lock.h"
-#include "tests/server/state_machine.h"
+#include "tests/server/fixture/state_machine.h"
 #include "tests/suite.h"
 
 static struct state_machine m;

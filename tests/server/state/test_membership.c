@@ -11,7 +11,7 @@
 #include "server/state/changeset.h"
 #include "server/state/membership.h"
 #include "server/statedb/statedb.h"
-#include "tests/server/state_machine.h"
+#include "tests/server/fixture/state_machine.h"
 #include "tests/suite.h"
 
 #define KIND(name) PAWL__COMMAND__V1__MEMBER_CHANGE__KIND__##name

@@ -9,7 +9,7 @@
 
 #include "raft/base.h"
 #include "server/state/changeset.h"
-#include "tests/server/state_machine.h"
+#include "tests/server/fixture/state_machine.h"
 #include "tests/suite.h"
 
 #define ENTRIES 1000

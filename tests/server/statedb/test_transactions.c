@@ -10,7 +10,7 @@
 #include "server/state/changeset.h"
 #include "server/statedb/statedb.h"
 #include "tests/server/faulty_vfs.h"
-#include "tests/server/state_machine.h"
+#include "tests/server/fixture/state_machine.h"
 #include "tests/suite.h"
 
 #define WAL_PAGES 32

@@ -6,7 +6,7 @@
 #include <string.h>
 
 #include "server/watch/catchup.h"
-#include "tests/server/state_machine.h"
+#include "tests/server/fixture/state_machine.h"
 #include "tests/suite.h"
 
 #define PUTS 5000

@@ -13,8 +13,8 @@
 #include "server/state/applier.h"
 #include "server/statedb/kvhistory.h"
 #include "server/watch/hub.h"
-#include "tests/server/one_node.h"
-#include "tests/server/three_nodes.h"
+#include "tests/server/fixture/one_node.h"
+#include "tests/server/fixture/three_nodes.h"
 #include "tests/suite.h"
 
 #define KEYS 60u
