@@ -1,10 +1,10 @@
 /*
- * metadata.h - DATA-DIR/metadata: what a member must know if raft.db is lost.
- * It is a second copy of its ids, term and vote.
+ * metadata.h - DATA-DIR/metadata: a second copy of a member's ids, term and
+ * vote, which the member needs if raft.db is lost.
  *
- * It is written after raft.db, and before any message depends on the term or
- * vote. So the member has sent no message in a higher term than this file has.
- * Term and vote change only with elections: writes of the log need no
+ * The file is written after raft.db, and before any message depends on the term
+ * or vote. So the member has sent no message in a higher term than this file
+ * has. Term and vote change only with elections: writes of the log need no
  * additional sync.
  *
  * Any thread; reads and writes block.
@@ -26,11 +26,13 @@ struct metadata {
 
 /* *m is zero unless the result is SMALLFILE_OK. */
 enum smallfile_status metadata_read(const char *data_dir, struct metadata *m);
-/* Durable when it returns 0; else an errno. */
+/* Returns 0 when the file is synced, or else an errno. */
 int metadata_write(const char *data_dir, const struct metadata *m);
 
-/* Does m have a term or vote that hs lacks? Then raft.db is an old copy, or a
- * write to it was lost. */
+/*
+ * Returns true if m has a term or vote that hs lacks. Then raft.db is an old
+ * copy, or a write to it was lost.
+ */
 bool metadata_is_newer(const struct metadata *m,
                        const struct raft_hard_state *hs);
 

@@ -19,9 +19,9 @@
 #include "proto/base/base.h"
 #include "server/base/logger.h"
 
-/* The reserve is at most this part of the file system. */
+/* The reserve is at most the size of the file system divided by this number. */
 #define RESERVE_DIVISOR 8
-/* The usual sizes of the WALs are made for a reserve of this size. */
+/* The default sizes of the WALs need a reserve of at least this size. */
 #define USUAL_BYTES ((uint64_t)32 << 20)
 
 struct space {
@@ -33,12 +33,12 @@ struct space {
     pthread_mutex_t mutex;
     /* Guarded by mutex. */
     uint64_t held_bytes; /* the size of the complete file; 0: it is released */
-    bool is_limited; /* a write failed although the file system reports space: a
-                        quota */
-    bool was_full;   /* the last attempt to make the file failed */
+    /* A write failed although the file system reports free space: a quota. */
+    bool is_limited;
+    bool was_full; /* the last attempt to make the file failed */
     atomic_bool low;
     atomic_uint_fast64_t free_bytes;   /* as last measured */
-    atomic_uint_fast64_t usable_bytes; /* the same together with held_bytes */
+    atomic_uint_fast64_t usable_bytes; /* free_bytes + held_bytes */
     atomic_uint_fast64_t delete_bytes, unwritten_bytes; /* see space_expect() */
 };
 
@@ -47,7 +47,7 @@ static uint64_t mib(uint64_t bytes)
     return bytes >> 20;
 }
 
-/* False: the free space is unknown, so nothing is changed. */
+/* Returns false, and changes nothing, if the free space cannot be measured. */
 static bool measure(struct space *s, uint64_t *free_bytes, uint64_t *all_bytes)
 {
     struct statvfs fs;
@@ -64,7 +64,7 @@ static bool measure(struct space *s, uint64_t *free_bytes, uint64_t *all_bytes)
 
 /* ---- the file ------------------------------------------------------------ */
 
-/* False: the file cannot be opened or created. */
+/* Returns false if the reserve file cannot be opened or created. */
 static bool open_file(struct space *s)
 {
     if (s->fd < 0) {
@@ -73,8 +73,10 @@ static bool open_file(struct space *s)
     return s->fd >= 0;
 }
 
-/* Release the blocks. Some file systems make them available only after a
- * sync. */
+/*
+ * Release the blocks of the reserve. Some file systems make them available only
+ * after a sync.
+ */
 static void empty_file(struct space *s)
 {
     s->held_bytes = 0;
@@ -84,8 +86,10 @@ static void empty_file(struct space *s)
     }
 }
 
-/* Give the file a size. True if there was also space for beside_bytes more;
- * else the file is released. */
+/*
+ * Allocate bytes for the reserve, and test that beside_bytes more would fit. If
+ * they do not fit, release the reserve and return false.
+ */
 static bool fill_file(struct space *s, uint64_t bytes, uint64_t beside_bytes)
 {
     uint64_t from = s->held_bytes, to = bytes + beside_bytes;
@@ -116,8 +120,10 @@ static void set_low(struct space *s, const char *why)
     }
 }
 
-/* The size that the file should have. It changes in steps, and the basic size
- * covers what is rounded off. */
+/*
+ * The size that the reserve should have. It changes in steps, and the basic
+ * size covers what is rounded off.
+ */
 static uint64_t wanted_bytes(const struct space *s)
 {
     uint64_t step = s->bytes / 4 + 1;
@@ -125,7 +131,9 @@ static uint64_t wanted_bytes(const struct space *s)
     return s->bytes + atomic_load(&s->delete_bytes) / step * step;
 }
 
-/* What will be free beside the reserve when all changes are written. */
+/*
+ * The space that will be free besides the reserve once all changes are written.
+ */
 static uint64_t room_bytes(const struct space *s)
 {
     uint64_t usable = atomic_load(&s->usable_bytes);
@@ -134,7 +142,7 @@ static uint64_t room_bytes(const struct space *s)
     return usable > needed ? usable - needed : 0;
 }
 
-/* False: there is too little room, and the disk counts as low. */
+/* Mark the disk as low, and return false, if too little space is left. */
 static bool check_room(struct space *s)
 {
     uint64_t room = room_bytes(s);
@@ -159,7 +167,9 @@ static void resize_file(struct space *s, uint64_t bytes)
     }
 }
 
-/* The mutex is held. */
+/*
+ * Measure the free space, and resize the reserve. The caller holds the mutex.
+ */
 static void update(struct space *s)
 {
     uint64_t free_bytes, all_bytes, wanted, room;
@@ -182,7 +192,10 @@ static void update(struct space *s)
     }
 }
 
-/* A write was refused: is there a quota? The mutex is held. */
+/*
+ * A write was refused. If the file system still reports free space, the cause
+ * is a quota. The caller holds the mutex.
+ */
 static void detect_quota(struct space *s)
 {
     uint64_t free_bytes, all_bytes;
@@ -268,7 +281,9 @@ uint64_t space_wal_bytes(const struct space *s)
 
 /* ---- life ---------------------------------------------------------------- */
 
-/* The size of the reserve of an earlier start; 0: there is no complete one. */
+/*
+ * The size of the reserve that an earlier start has left, or 0 if incomplete.
+ */
 static uint64_t find_file(struct space *s)
 {
     struct stat st;
@@ -306,7 +321,8 @@ static void begin(struct space *s)
         (void)fill_file(s, s->bytes, s->bytes / 2);
     }
     if (s->held_bytes == 0 || space_is_low(s)) {
-        empty_file(s); /* also an incomplete one: the start needs space */
+        /* The start needs space, so release even an incomplete reserve. */
+        empty_file(s);
         s->was_full = false;
         set_low(s, "not enough for the disk reserve");
     }

@@ -9,15 +9,16 @@
  *
  * When a write finds no space, the reserve is released and the write is
  * repeated. Then there is space for writes in progress, for elections, and for
- * what frees space: deletes and log compaction. A member whose disk is low
- * rejects other writes; see node/space.c.
+ * the operations that free space: deletes and log compaction. A member whose
+ * disk is low rejects other writes; see node/space.c.
  *
  * A delete adds a row for each key, and frees space only after a compaction. So
  * the reserve grows with the keys: it always has the space to delete them all.
  * Changes that are not written yet do not count as free space.
  *
- * The file system does not report what a quota leaves. So a start, and a
- * refused write, test it by making the reserve larger for a moment.
+ * The file system does not report how much space a quota leaves. So at a start,
+ * and after a refused write, this module tests for a quota by making the
+ * reserve larger for a moment.
  *
  * Any thread. NULL is allowed everywhere: the disk is not watched, and there is
  * no reserve.
@@ -31,18 +32,19 @@
 struct space;
 
 /*
- * The directory must exist and be locked. reserve_bytes: the basic size; at
- * most an eighth of the file system is used. 0: no reserve, so a full disk ends
- * the process. If the disk is low already, an existing reserve is released,
- * because the start needs space.
+ * The directory must exist and be locked. reserve_bytes is the basic size of
+ * the reserve; at most an eighth of the file system is used. With 0 there is no
+ * reserve, so a full disk ends the process. If the disk is low already, an
+ * existing reserve is released, because the start needs space.
  */
 struct space *space_new(const char *data_dir, uint64_t reserve_bytes);
 void space_free(struct space *s); /* the reserve stays on disk */
 
 /*
- * A write found no space: release the reserve. doing: what was written, for the
- * log line. True if the write is worth repeating, once: there was a reserve, or
- * an attempt to make one had used the space for a moment.
+ * Release the reserve, because a write found no space. doing describes the
+ * write, for the log line. Returns true if the write is worth repeating once:
+ * there was a reserve, or an attempt to create one had used the space for a
+ * moment.
  */
 bool space_release_reserve(struct space *s, const char *doing);
 
@@ -53,21 +55,24 @@ void space_check(struct space *s);
 void space_measure(struct space *s);
 
 /*
- * delete_bytes: what state.db would grow by if all keys and leases were
- * deleted. unwritten_bytes: what the files will grow by for the writes that
- * were accepted so far. The disk may count as low at once. Does not block.
+ * Report how much space will be needed. delete_bytes is how much state.db would
+ * grow if all keys and leases were deleted. unwritten_bytes is how much the
+ * files will grow for the writes that were accepted so far. The disk may count
+ * as low at once. Does not block.
  */
 void space_expect(struct space *s, uint64_t delete_bytes,
                   uint64_t unwritten_bytes);
 
 bool space_is_low(const struct space *s);
 
-/* Free in the file system, without the reserve, as last measured. */
+/* The free space of the file system, without the reserve, as last measured. */
 uint64_t space_free_bytes(const struct space *s);
 /* The size of the file system; 0: unknown. */
 uint64_t space_total_bytes(const struct space *s);
-/* The size at which each WAL is checkpointed, if the reserve is too small for
- * the usual one; else 0. */
+/*
+ * The size at which each WAL must be checkpointed because the reserve is small.
+ * Returns 0 if the reserve is large enough for the default size.
+ */
 uint64_t space_wal_bytes(const struct space *s);
 
 #endif

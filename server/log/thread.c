@@ -15,17 +15,19 @@
 #include "server/base/slowlog.h"
 #include "server/base/worker.h"
 
-/* Entries that one step of compaction deletes at most. Each step has a sync of
- * its own, and writes wait for it. */
+/*
+ * One step of compaction deletes at most this many entries. Each step has its
+ * own sync, and writes wait for it.
+ */
 #define COMPACT_STEP 5000
-/* Entries that one step of scrubbing reads. */
+/* One step of scrubbing reads this many entries. */
 #define SCRUB_STEP 500
 #define MEASURE_BYTES ((size_t)128 << 10)
 
 struct logthread {
     struct worker *worker;
     struct store *store;
-    const char *data_dir; /* NULL: there is no file of metadata */
+    const char *data_dir; /* NULL: there is no metadata file */
     struct space *space;
     void (*on_damage)(void *context); /* may be NULL */
     void *damage_context;
@@ -46,7 +48,7 @@ struct logthread {
     struct raft_configuration compact_configuration;
 };
 
-/* One job: a batch to write, a place to compact to, or a request to scrub. */
+/* A job is a batch to write, an index to compact to, or a request to scrub. */
 struct log_job {
     struct job job;
     struct logthread *owner;
@@ -72,8 +74,10 @@ static void check(struct logthread *t, enum store_status st, const char *what)
     }
 }
 
-/* Work that can be postponed. If it finds no space, release the disk reserve
- * for the next attempt. */
+/*
+ * Handle the status of work that can be postponed. If the work found no space,
+ * release the disk reserve for the next attempt, and return true.
+ */
 static bool is_postponed(struct logthread *t, enum store_status st,
                          const char *what)
 {
@@ -106,7 +110,10 @@ static void compact_before_restore(struct logthread *t,
     copy_configuration(&t->compact_configuration, &s->configuration);
 }
 
-/* Before the batches are reported as synced. */
+/*
+ * Copy a changed term or vote to the metadata file. This must happen before the
+ * batches are reported as synced, since messages then depend on them.
+ */
 static void save_metadata(struct logthread *t, size_t n)
 {
     const struct raft_hard_state *hs = NULL;
@@ -136,7 +143,7 @@ static void save_metadata(struct logthread *t, size_t n)
     }
 }
 
-/* The free space is measured again when the log has grown by some entries. */
+/* Measure the free space again whenever the log has grown by MEASURE_BYTES. */
 static void note_growth(struct logthread *t, size_t n)
 {
     for (size_t i = 0; i < n; i++) {
@@ -199,7 +206,10 @@ static void run(void *context, const struct job_list *jobs)
     }
 }
 
-/* Does not release the disk reserve: it is repeated in a second. */
+/*
+ * A full disk does not release the reserve here: the write of the marker is
+ * repeated in a second anyway.
+ */
 static void write_marker(struct logthread *t)
 {
     enum store_status st = store_write_marker(t->store);
@@ -209,8 +219,11 @@ static void write_marker(struct logthread *t)
     }
 }
 
-/* The log may once have been long, for example while this member caught up.
- * That space is returned when the disk is low. True: more can be returned. */
+/*
+ * The log may once have been long, for example while this member caught up.
+ * When the disk is low, this function returns that space to the file system.
+ * Returns true if more space can be returned.
+ */
 static bool shrink(struct logthread *t)
 {
     bool more = false;
@@ -222,7 +235,10 @@ static bool shrink(struct logthread *t)
     return more;
 }
 
-/* After the batch was reported, so no request waits for this. */
+/*
+ * One step of background work. It runs after the last batch was reported as
+ * synced, so that batch does not wait for it. Returns true if work is left.
+ */
 static bool background_step(struct logthread *t)
 {
     size_t left = 0;
@@ -250,7 +266,10 @@ static bool background_step(struct logthread *t)
     return left > 0 || space_is_low(t->space);
 }
 
-/* A step has syncs too, and a batch that arrives meanwhile waits for it. */
+/*
+ * A background step syncs too, and delays a batch that arrives meanwhile. So a
+ * slow step is logged like a slow write.
+ */
 static bool run_background(void *context)
 {
     struct logthread *t = context;
@@ -366,7 +385,7 @@ void logthread_free(struct logthread *t)
         return;
     }
     worker_free(t->worker);
-    /* If it fails, no acknowledged entry is affected. */
+    /* If this write fails, no acknowledged entry is affected. */
     (void)store_write_marker(t->store);
     raft_configuration_release(&t->compact_configuration);
     free(t->batches);

@@ -2,8 +2,9 @@
  * thread.h - the log thread: it alone uses raft.db while the node runs.
  *
  *     logthread_new(), logthread_set_…()
- *     logthread_append()    each batch of the core; on_stable() when it is
- * synced logthread_compact(), logthread_scrub() logthread_free()
+ *     logthread_append()    for each batch of the core; on_stable() follows
+ *     logthread_compact(), logthread_scrub()
+ *     logthread_free()
  *
  * All batches that were queued during the last sync are written in one
  * transaction (group commit). A failed write or sync ends the process: the
@@ -11,7 +12,7 @@
  * write. Only a write that finds no space is repeated, once, after the disk
  * reserve is released (space.h).
  *
- * Main thread, but for the callback of logthread_set_on_damage().
+ * Main thread, except for the callback of logthread_set_on_damage().
  */
 #ifndef PAWL_LOGTHREAD_H
 #define PAWL_LOGTHREAD_H
@@ -26,16 +27,23 @@
 
 struct logthread;
 
-/* store is borrowed until logthread_free(). on_stable: main thread, with the
- * number of the newest synced batch. */
+/*
+ * store is borrowed until logthread_free(). on_stable is called on the main
+ * thread, with the number of the newest synced batch.
+ */
 struct logthread *
 logthread_new(struct event_base *base, struct store *store,
               void (*on_stable)(void *context, uint64_t batch), void *context);
-/* Write term and vote to the file of metadata, too. data_dir is borrowed; m,
- * the present content, is copied. Before the first append. */
+/*
+ * Make the thread write term and vote to the metadata file too. data_dir is
+ * borrowed; m, the present content of the file, is copied. Call this before the
+ * first append.
+ */
 void logthread_set_metadata(struct logthread *t, const char *data_dir,
                             const struct metadata *m);
-/* The disk reserve; borrowed. Before the first append. */
+/*
+ * Set the disk reserve, which is borrowed. Call this before the first append.
+ */
 void logthread_set_space(struct logthread *t, struct space *s);
 /* on_damage is called on the log thread before the process ends because raft.db
  * is damaged, to leave a note for the next start. */
@@ -47,10 +55,12 @@ void logthread_append(struct logthread *t, const struct raft_ready *rd);
 /* Delete entries up to index; configuration, as of index, is copied. */
 void logthread_compact(struct logthread *t, raft_index index,
                        const struct raft_configuration *configuration);
-/* Check some entries on disk, when idle; damage ends the process. Call it
- * regularly, also because it runs store_write_marker(). */
+/*
+ * Check some entries on disk when the thread is idle; damage ends the process.
+ * Call this regularly, also because it runs store_write_marker().
+ */
 void logthread_scrub(struct logthread *t);
-/* Of the writes to raft.db, each with its sync. */
+/* The durations of the writes to raft.db, each including its sync. */
 const struct histogram *logthread_write_times(const struct logthread *t);
 /* Finish all queued jobs and end the thread. The store stays open and is the
  * caller's again. */

@@ -1,6 +1,5 @@
 /*
- * copy.c - a copy of state.db for a snapshot, and a snapshot in its
- * place.
+ * copy.c - copies state.db for a snapshot, and installs a snapshot.
  */
 #include "server/statedb/statedb.h"
 
@@ -41,9 +40,9 @@ enum statedb_status statedb_get_log_start(struct statedb *db,
 struct statedb_copy {
     sqlite3 *to;
     sqlite3_backup *backup;
-    int left;       /* pages, after the last step */
-    int fd;         /* to have the kernel write early */
-    off_t asked_to; /* written up to here, or on its way */
+    int left;       /* pages still to copy after the last step */
+    int fd;         /* for write_early() */
+    off_t asked_to; /* writeback was started up to this offset */
 };
 
 struct statedb_copy *statedb_copy_begin(struct statedb *db, const char *path,
@@ -53,7 +52,7 @@ struct statedb_copy *statedb_copy_begin(struct statedb *db, const char *path,
 
     c->left = INT_MAX;
     c->fd = open(path, O_RDWR | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
-    /* A copy that is cut short is thrown away, so it needs no journal. */
+    /* An interrupted copy is discarded, so it needs no journal. */
     if (c->fd < 0 ||
         sqlite3_open_v2(path, &c->to,
                         SQLITE_OPEN_READWRITE | SQLITE_OPEN_NOMUTEX,
@@ -71,7 +70,10 @@ struct statedb_copy *statedb_copy_begin(struct statedb *db, const char *path,
     return c;
 }
 
-/* Else all of it would be written when it is synced, and hold up the log. */
+/*
+ * Make the kernel start writing the copy. Otherwise the final sync would write
+ * all of it at once, and delay the syncs of the log.
+ */
 static void write_early(struct statedb_copy *c)
 {
     struct stat st;
@@ -89,7 +91,7 @@ bool statedb_copy_step(struct statedb_copy *c, int pages, bool *done,
 {
     int code, left;
 
-    do { /* what was written since the last step comes on top */
+    do { /* also copy as many pages as the file has grown meanwhile */
         code = sqlite3_backup_step(c->backup, pages);
         left = sqlite3_backup_remaining(c->backup);
     } while (code == SQLITE_OK && left > c->left - pages);
@@ -124,7 +126,7 @@ void statedb_copy_end(struct statedb_copy *c)
     free(c);
 }
 
-/* SQLite does not: such a file is a copy to it. */
+/* SQLite does not sync the file that VACUUM INTO creates, so this does. */
 static bool sync_file(const char *path, const char *vfs)
 {
     sqlite3 *db = NULL;
@@ -153,14 +155,14 @@ enum statedb_status statedb_rewrite(struct statedb *db, const char *path)
         !sql_bind_text(q, 1, path, strlen(path)) || !sql_run(q)) {
         st = statedb_fail(db, "write its rows to a new file");
     }
-    (void)sqlite3_finalize(q); /* says the same again */
+    (void)sqlite3_finalize(q); /* repeats the error handled above */
     if (st == STATEDB_OK && !sync_file(path, db->vfs)) {
         st = statedb_fail_with(db, STATEDB_IO, "cannot sync %s", path);
     }
     return st;
 }
 
-/* The files beside a database that was closed with an empty WAL. */
+/* Remove the -wal and -shm files of a database whose WAL is empty. */
 static bool remove_beside(const char *path)
 {
     static const char *const suffix[] = {"-wal", "-shm"};
@@ -176,9 +178,9 @@ static bool remove_beside(const char *path)
 }
 
 /*
- * Everything into the file, and the WAL empty, so that the file alone is the
- * old state: nothing but the WAL's name ties a WAL to its database, and an old
- * one beside the new file would be played into it (D3).
+ * Checkpoint and truncate the WAL, so that the file alone holds the old state.
+ * Only its name ties a WAL to its database, so SQLite would replay an old WAL
+ * into the new file (D3).
  */
 static enum statedb_status empty_wal(struct statedb *db)
 {
@@ -204,9 +206,9 @@ enum statedb_status statedb_install(struct statedb *db, const char *path)
     }
     db->gone = true;
     (void)sqlite3_db_config(db->writer, SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, 1,
-                            &off); /* there is nothing left to move */
+                            &off); /* the WAL is empty already */
     statedb_close_writer(db);
-    /* The reader has the old files open and may go on with them. */
+    /* The readers keep the old files open, and can continue to use them. */
     if (!remove_beside(db->path) || files_sync_directory(db->path) != 0 ||
         rename(path, db->path) != 0 || files_sync_directory(path) != 0 ||
         files_sync_directory(db->path) != 0) {
@@ -231,7 +233,11 @@ void statedb_installed(struct statedb *db)
         struct fetcher *f = &db->fetchers[i];
 
         ASSERT(f->next != NULL); /* the state thread has done the install */
-        f->next->former = atomic_exchange(&f->arrived, NULL); /* never used */
+        /*
+         * A reader that the fetching thread has not taken yet must be closed
+         * too.
+         */
+        f->next->former = atomic_exchange(&f->arrived, NULL);
         atomic_store(&f->arrived, f->next);
         f->next = NULL;
     }

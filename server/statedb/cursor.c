@@ -12,15 +12,15 @@
 /* The length of a field is written after its value, into five bytes: a varint
  * may be longer than necessary. */
 #define LENGTH_BYTES 5
-/* A cursor that is freed releases so much at once, in units of work. */
+/* cursor_free() does at most this much work at once; a task does the rest. */
 #define FREE_WORK 16
 
 struct cursor_part {
     STAILQ_ENTRY(cursor_part) link;
     enum part_kind { BYTES, BEGIN, END, RANGE, LIST } kind;
-    struct slice bytes;            /* BYTES */
-    unsigned field;                /* BEGIN */
-    size_t start;                  /* BEGIN, RANGE: of its value in out */
+    struct slice bytes; /* BYTES */
+    unsigned field;     /* BEGIN */
+    size_t start;       /* BEGIN, RANGE: where its value starts in out */
     struct cursor_part *beginning; /* END */
     struct kv_read read;           /* RANGE */
 };
@@ -33,14 +33,16 @@ struct cursor {
     struct buffer *out;
     cursor_on_step *on_step; /* NULL: it was freed */
     void *context;
-    STAILQ_HEAD(, cursor_part) parts; /* that are not complete in out */
-    struct cursor_list *list;         /* NULL: it has none */
+    STAILQ_HEAD(, cursor_part) parts; /* those not completely encoded yet */
+    struct cursor_list *list;         /* NULL: the cursor has no list */
     bool has_sent;
     int64_t revision;
     enum status status;
 
-    /* If the first part is a range that has begun. A scan without a batch was
-     * given up, and is freed in steps. */
+    /*
+     * These are set if the first part is a range that has begun. A scan without
+     * a batch was abandoned, and is being freed in steps.
+     */
     struct scan *scan;
     struct history_batch *batch;
 };
@@ -123,7 +125,7 @@ static void begin_range(struct cursor *c, struct cursor_part *p)
     }
 }
 
-/* False while the scan holds memory. */
+/* Free the scan in steps. Returns false while it still holds memory. */
 static bool end_range(struct cursor *c, size_t work_max)
 {
     history_batch_free(c->batch);
@@ -144,7 +146,7 @@ static bool is_outdated(const struct cursor *c, bool is_compacted)
     return !history_batch_is_valid(c->batch, is_compacted) || is_compacted;
 }
 
-/* Adds to *work. True: the range is complete. */
+/* Adds the work done to *work. Returns true if the range is complete. */
 static bool step_range(struct cursor *c, struct cursor_part *p, size_t *work,
                        size_t work_max)
 {
@@ -188,7 +190,7 @@ static void write_length(struct buffer *out, size_t start)
     ASSERT(length == 0);
 }
 
-/* Adds to *work. True: the part is complete. */
+/* Adds the work done to *work. Returns true if the part is complete. */
 static bool step_part(struct cursor *c, struct cursor_part *p, size_t *work,
                       size_t work_max)
 {
@@ -217,7 +219,7 @@ static bool step_part(struct cursor *c, struct cursor_part *p, size_t *work,
     return true;
 }
 
-/* Of a cursor that was freed. */
+/* Release more memory of a cursor after cursor_free(). */
 static void release(struct cursor *c, size_t work_max)
 {
     if (!end_range(c, work_max)) {

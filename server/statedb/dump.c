@@ -9,7 +9,7 @@
 #include "server/statedb/internal.h"
 
 struct statedb_dump {
-    struct statedb *db; /* its writer is that connection */
+    struct statedb *db; /* db->writer is the read-only connection */
     enum table_id table;
     uint64_t sum; /* of the checksums of the rows so far */
 };
@@ -28,7 +28,10 @@ static char *uri_of(const char *path, bool is_immutable)
     return sqlite3_str_finish(uri);
 }
 
-/* Two scans, which need no sorting, in the place of the usual statement. */
+/*
+ * Replace the statement that selects all leases with one that orders their ids
+ * as unsigned numbers. It uses two scans, which need no sorting.
+ */
 static bool order_leases_unsigned(struct statedb *db)
 {
     const char *columns = statedb_tables[T_LEASES].columns;

@@ -1,7 +1,7 @@
 /*
- * dump.h - all rows of a state.db that no member uses, one after the other: for
- * a backup and for a restore. The file may belong to any member. One thread at
- * a time, which waits for the disk.
+ * dump.h - reads all rows of a state.db that no member uses, one after the
+ * other, for a backup and for a restore. The file may belong to any member. One
+ * thread at a time, which waits for the disk.
  */
 #ifndef PAWL_STATEDB_DUMP_H
 #define PAWL_STATEDB_DUMP_H
@@ -12,9 +12,10 @@
 struct statedb_dump;
 
 /*
- * is_copy: the file never changes and has no WAL; it may be unlinked after this
- * call. Else its WAL counts, and the rows are those of this moment. *state gets
- * the numbers of a changeset. Close *out whatever the status is.
+ * With is_copy, the file never changes and has no WAL; it may be unlinked after
+ * this call. Otherwise the WAL is read too, and the dump shows the state at the
+ * time of this call. *state gets the applied index, the revision and the other
+ * numbers of the table state. Close *out whatever the status is.
  */
 enum statedb_status statedb_dump_open(const char *path, bool is_copy,
                                       struct statedb_dump **out,
@@ -27,7 +28,8 @@ void statedb_dump_close(struct statedb_dump *d); /* NULL is fine */
  * unsigned numbers. After the last row *done is true, and the next call begins
  * again.
  *
- * Each row is checked. That none is missing is known only when *done is true.
+ * Each row is checked. A missing row is detected only at the end, so the dump
+ * is known to be complete only when *done is true.
  */
 enum statedb_status statedb_dump_next(struct statedb_dump *d,
                                       struct changeset_row *row, bool *done);

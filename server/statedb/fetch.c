@@ -1,5 +1,5 @@
 /*
- * fetch.c - state.db for the threads that fetch: one row at a time.
+ * fetch.c - reads single rows of state.db for the history threads.
  */
 #include "server/statedb/statedb.h"
 
@@ -58,8 +58,10 @@ void statedb_close_readers(struct reader *r)
     }
 }
 
-/* The row at which r->fetch is. Returns a code of SQLite; SQLITE_CORRUPT also
- * if the row is not what was written. */
+/*
+ * Copy the current row of r->fetch into kv. Returns a code of SQLite;
+ * SQLITE_CORRUPT also if the checksum is wrong.
+ */
 static int copy_row(struct reader *r, struct arena *arena, Mvccpb__KeyValue *kv)
 {
     struct changeset_row row;
@@ -98,7 +100,7 @@ static int step(const struct statedb *db, sqlite3_stmt *fetch)
     int code, n = 0;
 
     do {
-        code = sqlite3_step(fetch); /* begins again after a failure */
+        code = sqlite3_step(fetch); /* restarts after a failure */
     } while (lockwait_is_lock(code) && lockwait_retry(db->path, n++));
     return code;
 }
@@ -126,7 +128,7 @@ bool statedb_fetch(struct statedb *db, enum statedb_fetcher who,
         code = SQLITE_CORRUPT;
         why = "the row is missing";
     }
-    /* Also ends the read transaction, which would hold the WAL up. */
+    /* The reset also ends the read transaction, which blocks checkpoints. */
     if (sqlite3_reset(r->fetch) != SQLITE_OK) {
         code = sqlite3_extended_errcode(r->db);
         why = sqlite3_errmsg(r->db);

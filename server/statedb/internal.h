@@ -1,17 +1,18 @@
 /*
- * internal.h - what the files of state.db share. For these only:
+ * internal.h - what the files that implement state.db share:
  *
- *     statedb.c         what it is, and how it fails
- *     rows.c    rows as columns, and their checksums
- *     parts.c   long values, in a table of their own
- *     open.c    tables and settings; open and close
- *     write.c   changesets into it; whose it is
- *     load.c    all of it into an applier
- *     dump.c    all of it, row by row, for a backup or a restore
- *     scrub.c   read again, later
- *     shrink.c  free pages back to the file system
- *     copy.c    a copy for a snapshot; a snapshot in its place
- *     fetch.c   the history thread's side: one row
+ *     statedb.c   errors and sizes
+ *     rows.c      conversion between rows and columns; checksums
+ *     parts.c     long values, in a table of their own
+ *     write.c     writes changesets; checkpoints
+ *     shrink.c    returns free pages to the file system
+ *     fetch.c     reads single rows for the history threads
+ *     scrub.c     reads the revisions again, to find damage
+ *     open.c      schema and settings; opens and closes the file
+ *     load.c      loads the whole file into an applier
+ *     dump.c      reads all rows, for a backup or a restore
+ *     copy.c      copies the file for a snapshot; installs a snapshot
+ *     owner.c     reads and changes the ids in a closed file
  */
 #ifndef SERVER_STATEDB_INTERNAL_H
 #define SERVER_STATEDB_INTERNAL_H
@@ -27,16 +28,16 @@
 #include "server/statedb/statedb.h"
 
 /*
- * Revisions are added sixteen at a time, as long as there are so many: starting
- * a statement costs as much as adding a row. OR FAIL, because else SQLite keeps
- * what it takes to undo a statement of several rows alone; if one fails, the
- * whole transaction is undone.
+ * Revisions are inserted sixteen at a time where possible, because starting a
+ * statement costs as much as adding a row. The statements use OR FAIL, because
+ * otherwise SQLite keeps a journal to undo each multi-row statement on its own.
+ * That is not needed: a failure rolls back the whole transaction.
  */
 #define REVISIONS_AT_ONCE 16
 #define REVISION_COLUMNS 9
 #define REVISION_NAMES                                                         \
     "mod_revision, sub, deleted, create_revision, version, lease, key, value"
-/* These follow the checksum of a revision; see parts.c. */
+/* These columns follow the checksum of a revision; see parts.c. */
 #define PART_COLUMNS 3
 #define PART_NAMES "first_part, last_part, head_checksum"
 #define STORED_NAMES REVISION_NAMES ", checksum, " PART_NAMES
@@ -47,9 +48,13 @@
 #define GET_PARTS_TEXT                                                         \
     "SELECT id, bytes FROM value_parts WHERE id >= ? ORDER BY id"
 
-/* In the order in which they are loaded. */
+/* The tables, in the order in which they are loaded. */
 enum table_id {
-    T_LEVELS, /* first: a newer state must not be taken for a damaged one */
+    /*
+     * T_LEVELS is first, so that a file of a newer version is not mistaken for
+     * a damaged file.
+     */
+    T_LEVELS,
     T_LEASES,
     T_LEASE_TIMES,
     T_SLOTS,
@@ -77,7 +82,7 @@ struct table {
 
 extern const struct table statedb_tables[T_COUNT];
 
-/* X(name, text): what the writer has prepared besides. */
+/* X(name, text): the writer's statements, besides those for each table. */
 #define STATEMENTS(X)                                                          \
     X(BEGIN, "BEGIN IMMEDIATE")                                                \
     X(COMMIT, "COMMIT")                                                        \
@@ -115,33 +120,36 @@ extern const struct table statedb_tables[T_COUNT];
 #define STATEMENT_ENUM(name, text) Q_##name,
 enum {
     STATEMENTS(STATEMENT_ENUM)
-    /* With a table_id added to them: */
-    Q_ADD,                      /* one row */
-    Q_REMOVE = Q_ADD + T_COUNT, /* one row, by its key; returns its checksum, or
-                                   all of a revision */
-    Q_ALL = Q_REMOVE + T_COUNT, /* all rows, by their keys */
+    /* Each table has three statements; add its table_id to these numbers. */
+    Q_ADD, /* inserts one row */
+    /*
+     * Deletes one row by its key, and returns its checksum; for a revision, it
+     * returns all columns.
+     */
+    Q_REMOVE = Q_ADD + T_COUNT,
+    Q_ALL = Q_REMOVE + T_COUNT, /* selects all rows, ordered by key */
     Q_COUNT = Q_ALL + T_COUNT
 };
 #undef STATEMENT_ENUM
 
-/* A connection of a thread that fetches. */
+/* The read-only connection of a history thread. */
 struct reader {
     sqlite3 *db;
     sqlite3_stmt *fetch, *get_parts;
-    struct reader *former; /* of the file before, not closed yet; or NULL */
+    struct reader *former; /* of a replaced file, still open; or NULL */
 };
 
-/* All that belongs to one enum statedb_fetcher. */
+/* The state of one enum statedb_fetcher. */
 struct fetcher {
-    struct reader *reader; /* the fetching thread's */
-    struct reader *next; /* the state thread's: of a file that it just opened */
-    /* From statedb_installed() to the next fetch; or NULL. */
+    struct reader *reader; /* used by the fetching thread */
+    struct reader *next;   /* opened by the state thread for a new file */
+    /* The new reader, from statedb_installed() until the next fetch. */
     struct reader *_Atomic arrived;
     char error[512];            /* empty: none */
     enum statedb_status status; /* of its last fetch */
 };
 
-/* What changes only when the file becomes another's. */
+/* The ids of the file's owner, and the snapshot that the file came from. */
 struct statedb_origin {
     uint64_t cluster_id, member_id;
     raft_index installed_index;
@@ -155,27 +163,29 @@ struct statedb {
     sqlite3_stmt *q[Q_COUNT];
     struct fetcher fetchers[STATEDB_FETCHERS];
     uint64_t generation;   /* the main thread's */
-    bool gone;             /* closed for good: an install failed half way */
-    int wal_frames;        /* since the last checkpoint that got all of them */
+    bool gone;             /* closed, because an install failed half way */
+    int wal_frames;        /* written since the last complete checkpoint */
     int wal_pages;         /* the WAL is checkpointed at this size */
     int transaction_pages; /* the approximate limit for one transaction */
     uint64_t page_bytes;
-    struct statedb_hash scrub; /* this round */
-    uint64_t rows_sum;         /* as in checks; the writer's */
-    struct changeset_row waiting[REVISIONS_AT_ONCE]; /* of write_all() */
+    struct statedb_hash scrub; /* the position of the current scrub pass */
+    uint64_t rows_sum; /* the sum of all rows' checksums, as in table checks */
+    /* Revisions that write_all() has not inserted yet. */
+    struct changeset_row waiting[REVISIONS_AT_ONCE];
     size_t n_waiting;
-    struct kv_place *removals; /* of write_all() */
+    struct kv_place *removals; /* the revisions that write_all() will delete */
     size_t n_removals, removals_capacity;
-    bool removes_stamps; /* likewise */
-    bool has_unfinished; /* the file may have such revisions; see write.c */
-    bool is_removing;    /* the write has committed all but its removals */
+    bool removes_stamps; /* write_all() will also delete stamps */
+    /* The file may have unfinished revisions; see write.c. */
+    bool has_unfinished;
+    bool is_removing; /* the write has committed all but its removals */
     struct {
         uint64_t rows_sum;
         int64_t origin_sum;
-    } committed;                  /* during a write: as the file has them */
+    } committed; /* the last committed sums, restored if a write fails */
     struct buffer value;          /* of statedb_read_value() */
     struct statedb_origin origin; /* as in the file */
-    int64_t origin_sum;           /* of that and the configuration */
+    int64_t origin_sum; /* the checksum of origin and Raft's configuration */
     _Atomic uint64_t bytes, bytes_in_use;
     char error[512]; /* the writer's */
 };
@@ -183,49 +193,58 @@ struct statedb {
 /* ---- errors: statedb.c --------------------------------------------------- */
 
 enum statedb_status statedb_status_of(int code);
-/* The writer's last call failed: say so. */
+/* Store the writer's last SQLite error in db->error, and return its status. */
 enum statedb_status statedb_fail(struct statedb *db, const char *doing);
 __attribute__((format(printf, 3, 4))) enum statedb_status
 statedb_fail_with(struct statedb *db, enum statedb_status st,
                   const char *format, ...);
 
-/* Good until the statement goes on. */
+/* A column's bytes; valid until the statement is stepped or reset. */
 struct slice statedb_column(sqlite3_stmt *row, int column);
 
 /* ---- rows and checksums: rows.c ------------------------------------------ */
 
 bool statedb_prepare_table(struct statedb *db, enum table_id id);
-/* Bind the first n fields of row, the first of them at place. */
+/* Bind the first n fields of row to the parameters that start at place. */
 bool statedb_bind_row(sqlite3_stmt *q, int place,
                       const struct changeset_row *row, int n);
-/* The row at which q is, which selects all columns of the table. Its strings
- * are valid until q goes on. False: its checksum is wrong. A long value is
- * empty, and not checked yet. */
+/*
+ * Read the current row of q, which selects all columns of the table. The
+ * strings are valid until q is stepped or reset. Returns false if the checksum
+ * is wrong. A long value is left empty, and is not checked yet.
+ */
 bool statedb_read_row(sqlite3_stmt *q, enum table_id id,
                       struct changeset_row *row);
 int64_t statedb_row_checksum(enum table_id t, const struct changeset_row *row);
-/* The ids of the rows that have one long value. */
+/* The ids of the rows that hold one long value. */
 struct parts {
     int64_t first, last;
 };
-/* Of a revision without its long value, and the parts of that. */
+/* The checksum of a revision without its long value, and of the part ids. */
 int64_t statedb_head_checksum(const struct changeset_row *head,
                               struct parts parts);
-/* Of whose it is, what it began as, and the configuration. */
+/* The checksum of the origin and of Raft's configuration. */
 int64_t statedb_origin_checksum(const struct statedb_origin *o,
                                 struct slice configuration);
-/* Of the row of state, as in a changeset, the sum over the other tables, and
- * that. */
+/*
+ * The checksum of the whole file: of the table state (given in c), the sum of
+ * all rows' checksums, and the checksum of the origin.
+ */
 int64_t statedb_state_checksum(const struct changeset *c, uint64_t rows_sum,
                                int64_t origin);
 
 /* ---- long values: parts.c ------------------------------------------------ */
 
-/* q adds row, whose fields are bound from place on. Bind the other columns; a
- * long value is added to value_parts instead. */
+/*
+ * Bind the value columns of q, which inserts row; the fields of row are bound
+ * from place on. A long value is inserted into value_parts here.
+ */
 bool statedb_bind_value(struct statedb *db, sqlite3_stmt *q, int place,
                         const struct changeset_row *row);
-/* In all of these, revision is at a row with the columns STORED_NAMES. */
+/*
+ * In the functions below, the statement revision is positioned at a row with
+ * the columns STORED_NAMES.
+ */
 bool statedb_has_parts(sqlite3_stmt *revision);
 struct parts statedb_parts_of(sqlite3_stmt *revision);
 /* What is needed to read a long value later, and to check it. */
@@ -243,13 +262,14 @@ bool statedb_head_is_intact(sqlite3_stmt *revision,
  */
 int statedb_read_parts(sqlite3_stmt *revision, sqlite3_stmt *get_parts,
                        struct buffer *value, struct changeset_row *row);
-/* The same for the writer. The value is valid until the next call. */
+/* statedb_read_parts() on the writer. The value lasts until the next call. */
 enum statedb_status statedb_read_value(struct statedb *db,
                                        sqlite3_stmt *revision,
                                        struct changeset_row *row);
 /*
- * The same for many values in the order of the file: one that follows the last
- * needs no search. row has all other fields. A read transaction is open until
+ * Like statedb_read_value(), for reading many values in the order of the file:
+ * a value that follows the previous one needs no search. The caller has set all
+ * other fields of row. A read transaction stays open until
  * statedb_end_values(), also after a failure.
  */
 enum statedb_status statedb_read_next_value(struct statedb *db,
@@ -257,41 +277,50 @@ enum statedb_status statedb_read_next_value(struct statedb *db,
                                             struct changeset_row *row);
 void statedb_end_values(struct statedb *db);
 
-/* ---- opening: open.c, the reader's: fetch.c -------------- */
+/* ---- opening: open.c, and fetch.c for the readers ------------------------ */
 
-/* Whether the file is empty, ours, or something else: before it is touched. */
+/* Check, before any write, that the file is empty or a known state.db. */
 enum statedb_status statedb_identify(struct statedb *db, bool *empty);
-/* The settings that durability hangs on are read back (G2). */
+/* Apply the settings, and read back those that durability depends on (G2). */
 enum statedb_status statedb_configure(struct statedb *db);
 /* Opens db->path. Call statedb_recover_wal() before the first write. */
 enum statedb_status statedb_open_writer(struct statedb *db, bool may_create);
 enum statedb_status statedb_recover_wal(struct statedb *db);
-/* What the writer keeps: STATEMENTS. */
+/* Prepare all statements of the writer. */
 enum statedb_status statedb_prepare_all(struct statedb *db);
-/* What the sums are, and whether whose the file is, and where it stands, fits
- * them. */
+/*
+ * Read the sums from the table checks, and verify the tables state and raft
+ * against them.
+ */
 enum statedb_status statedb_read_checks(struct statedb *db);
-/* The file at db->path: the writer, and the next reader of each fetcher. */
+/* Open db->path: the writer, and the next reader of each fetcher. */
 enum statedb_status statedb_open_files(struct statedb *db);
 void statedb_close_writer(struct statedb *db);
 enum statedb_status statedb_open_reader(struct statedb *db,
                                         struct reader **out);
-/* And those that it took the place of. NULL is fine. */
+/* Close r and the former readers that r has replaced. NULL is fine. */
 void statedb_close_readers(struct reader *r);
 
-/* ---- rows: write.c, load.c ------------------------------- */
+/* ---- rows: write.c, load.c, open.c --------------------------------------- */
 
+/* These change rows in the open transaction; false means an SQLite error. */
+bool statedb_write_configuration(struct statedb *db, struct slice encoded);
 bool statedb_write_state(struct statedb *db, const struct changeset *c);
 /* Check all rows and all values against their checksums. */
 enum statedb_status statedb_check_all(struct statedb *db);
-/* The row of state, and db->origin; false: it failed, or there is none. */
+/*
+ * Read the table state into c, and the ids into db->origin. Returns false if
+ * the read fails or the table is empty.
+ */
 bool statedb_read_state(struct statedb *db, struct changeset *c);
-/* Whose it is, and db->origin_sum. */
+/* Read the table raft: completes db->origin, and sets db->origin_sum. */
 bool statedb_read_origin(struct statedb *db);
-/* Move the WAL into the file, as far as no reader is in the way: the next write
- * begins it anew. A full disk is no error, but leaves it as it is. */
+/*
+ * Copy the WAL into the file, as far as readers allow, so that the next write
+ * restarts the WAL. A full disk is not an error; the WAL then stays as it is.
+ */
 enum statedb_status statedb_checkpoint(struct statedb *db);
-/* For statedb_bytes(). */
+/* Update the numbers that statedb_bytes() and statedb_bytes_in_use() return. */
 enum statedb_status statedb_measure(struct statedb *db);
 
 #endif

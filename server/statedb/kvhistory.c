@@ -5,10 +5,10 @@
  *                 ^----------'      the job has ended before this batch
  *
  * The thread has one job at a time, with the batches that were waiting. The
- * others wait here, so a batch that is freed releases its memory at once, also
- * if the disk hangs. A task starts the next job. Its turn comes after those of
- * the readers that the last job has woken, so fetched values do not pile up
- * before they count for a client.
+ * other batches wait on the main thread, so a batch that is freed releases its
+ * memory at once, also if the disk hangs. A task starts the next job. That task
+ * runs after the readers that the last job has woken, so fetched values do not
+ * pile up before they count for a client.
  */
 #include "server/statedb/kvhistory.h"
 
@@ -20,7 +20,7 @@
 #include "server/base/worker.h"
 #include "server/kv/cache.h"
 
-/* A job ends at the first of these limits: a few milliseconds. */
+/* A job ends at the first of these limits, after a few milliseconds. */
 #define JOB_BATCHES 256
 #define JOB_WORK 2048
 
@@ -41,16 +41,17 @@ struct kvhistory {
     enum statedb_fetcher who;
     struct history_batch *for_entry, *for_key; /* cold values; or NULL */
     int64_t key_revision; /* of the store, when for_key was filled */
-    bool is_key_used;     /* for_key is back, and a caller has looked at it */
+    bool is_key_used;     /* for_key was fetched, and a caller has used it */
     struct tasks *tasks;
     struct worker *worker;
     struct task starter;
     void (*on_damage)(void *context); /* may be NULL */
     void *damage_context;
     TAILQ_HEAD(, history_batch) waiting;
-    struct job closing;  /* of a replaced file; done is NULL while it is idle */
-    uint64_t generation; /* of state.db, at the last such job */
-    /* While n_lent is above 0, these belong to the thread. */
+    /* Closes a replaced file. closing.done is NULL while the job is idle. */
+    struct job closing;
+    uint64_t generation; /* of state.db, when closing was last submitted */
+    /* While n_lent is above 0, these fields belong to the thread. */
     struct job job;
     struct history_batch *lent[JOB_BATCHES];
     size_t n_lent, n_fetched;
@@ -139,7 +140,7 @@ static void job_done(struct job *j)
             history_batch_free(b);
         } else if (i < h->n_fetched) {
             b->on_fetched(b->context);
-        } else if (first_waiting != NULL) { /* it keeps its place */
+        } else if (first_waiting != NULL) { /* b keeps its place in the queue */
             b->state = WAITING;
             TAILQ_INSERT_BEFORE(first_waiting, b, link);
         } else {
@@ -287,7 +288,10 @@ static void ignore_fetched(void *context)
     (void)context;
 }
 
-/* After a snapshot, the new store has not asked for these values. */
+/*
+ * If a snapshot was installed meanwhile, the fetched values are dropped,
+ * because the new store has not asked for them.
+ */
 void kvhistory_supply_entry(struct kvhistory *h, struct kv *kv)
 {
     if (h->for_entry == NULL || h->for_entry->state != IDLE) {

@@ -1,13 +1,13 @@
 /*
  * kvhistory.h - a history thread, which reads old and cold values from state.db
  * over its own connection. Nothing else of a read leaves the main thread. A
- * member has one for each enum statedb_fetcher, so an entry never waits for a
- * range.
+ * member has one such thread for each enum statedb_fetcher, so an entry never
+ * waits for a range.
  *
- * A reader fills a batch (kv/batch.h) from the store. If values are absent, it
- * lends the batch to the thread, and continues when the batch is back. Batches
- * are served in order, each with about 256 KiB, so a large read delays a small
- * one by one fetch.
+ * A reader fills a batch (kv/batch.h) from the store. If values are not in
+ * memory, the reader lends the batch to the thread, and continues when the
+ * batch is back. Batches are served in order, each with about 256 KiB, so a
+ * large read delays a small one by one fetch.
  *
  * A value that is missing or damaged ends the process, so that no client gets
  * wrong data. Main thread.
@@ -30,10 +30,12 @@ struct kvhistory *kvhistory_new(struct event_base *base, struct statedb *db,
 /* Called before the process ends because a value is damaged or missing. */
 void kvhistory_set_on_damage(struct kvhistory *h,
                              void (*on_damage)(void *context), void *context);
-/* Call it in each round. If a snapshot has replaced state.db, the thread closes
- * the old file, which frees its disk space. */
+/*
+ * Call this in each round. If a snapshot has replaced state.db, the thread
+ * closes the old file, which frees its disk space.
+ */
 void kvhistory_close_replaced(struct kvhistory *h);
-/* After all of its batches. NULL is fine. */
+/* Free all of its batches first. NULL is fine. */
 void kvhistory_free(struct kvhistory *h);
 
 /* on_fetched() is called when the batch is back from the thread. It should only
@@ -41,31 +43,34 @@ void kvhistory_free(struct kvhistory *h);
 struct history_batch *history_batch_new(struct kvhistory *h,
                                         void (*on_fetched)(void *context),
                                         void *context);
-/* At any time. on_fetched() is not called any more. NULL is fine. */
+/* May be called at any time. No on_fetched() follows. NULL is fine. */
 void history_batch_free(struct history_batch *b);
 
 /* Fetch the next absent values. Until on_fetched(), b can only be freed. */
 void history_batch_fetch(struct history_batch *b);
 struct batch *history_batch_pairs(struct history_batch *b);
 /*
- * Call it before the pairs are used. False: a snapshot has replaced state.db
- * since b was created, or a fetch has failed and the caller knows that its
- * revisions are compacted. Any other failure ends the process.
+ * Call this before the pairs are used. Returns false if a snapshot has replaced
+ * state.db since b was created, or if a fetch has failed and the caller knows
+ * that its revisions are compacted. Any other failure ends the process.
  */
 bool history_batch_is_valid(const struct history_batch *b, bool is_compacted);
 
 /* ---- cold values (kv/cache.h) ---------------------------------------------
  */
 
-/* Call these before and after each round of the node. The second one fetches
- * the values that the next entry waits for, and the first one supplies them. */
+/*
+ * Call kvhistory_fetch_for_entry() after each round of the node: it fetches the
+ * values that the next entry waits for. Call kvhistory_supply_entry() before
+ * each round: it passes the fetched values to the store.
+ */
 void kvhistory_supply_entry(struct kvhistory *h, struct kv *kv);
 void kvhistory_fetch_for_entry(struct kvhistory *h, const struct kv *kv);
 
 /*
- * Set the value of a cold pair of kv_get(), valid until the next tick. False:
- * it is not there yet; call it again after a tick. One such value is fetched at
- * a time, and is shared by all callers.
+ * Set the value of a cold pair of kv_get(), valid until the next tick. Returns
+ * false if the value has not been fetched yet; call again after a tick. One
+ * such value is fetched at a time, and is shared by all callers.
  */
 bool kvhistory_get_cold(struct kvhistory *h, const struct kv *kv,
                         struct kv_change *pair);

@@ -1,9 +1,10 @@
 /*
- * load.c - state.db into an applier at the start.
+ * load.c - loads state.db into an applier at the start.
  *
  * All rows are read once, without their long values, which stay cold
- * (kv/cache.h). Only those of live lock entries are read afterwards. A check
- * without an applier reads each value with its row.
+ * (kv/cache.h). Only the long values of live lock entries are read afterwards.
+ * When the file is only checked, without an applier, each value is read with
+ * its row.
  */
 #include "server/statedb/statedb.h"
 
@@ -67,7 +68,7 @@ static bool load_lease(struct applier *a, const struct changeset_row *row)
     return true;
 }
 
-/* False: the row contradicts those before it. *key is set for a revision. */
+/* Returns false if the row contradicts earlier rows. A revision sets *key. */
 static bool load_row(struct applier *a, enum table_id t,
                      const struct changeset_row *row, struct record **key)
 {
@@ -103,39 +104,7 @@ static bool load_row(struct applier *a, enum table_id t,
     }
 }
 
-bool statedb_read_state(struct statedb *db, struct changeset *c)
-{
-    sqlite3_stmt *q = db->q[Q_GET_STATE];
-    bool ok = sqlite3_step(q) == SQLITE_ROW;
-
-    *c = (struct changeset){0};
-    if (ok) {
-        db->origin.cluster_id = sql_column_hex(q, 0);
-        db->origin.member_id = sql_column_hex(q, 1);
-        c->index = (raft_index)sqlite3_column_int64(q, 2);
-        c->term = (raft_term)sqlite3_column_int64(q, 3);
-        c->revision = sqlite3_column_int64(q, 4);
-        c->digest = sql_column_hex(q, 5);
-        c->compacted = sqlite3_column_int64(q, 6);
-        c->checksum = sql_column_hex(q, 7);
-    }
-    return sqlite3_reset(q) == SQLITE_OK && ok;
-}
-
-bool statedb_read_origin(struct statedb *db)
-{
-    sqlite3_stmt *q = db->q[Q_GET_RAFT];
-    bool ok = sqlite3_step(q) == SQLITE_ROW;
-
-    if (ok) {
-        db->origin.installed_index = (raft_index)sqlite3_column_int64(q, 1);
-        db->origin_sum =
-            statedb_origin_checksum(&db->origin, statedb_column(q, 0));
-    }
-    return sqlite3_reset(q) == SQLITE_OK && ok;
-}
-
-/* The error shows the values of the row, but none that may be secret. */
+/* The error shows the values of the row, except those that may be secret. */
 static enum statedb_status impossible_row(struct statedb *db, enum table_id t,
                                           const struct changeset_row *row)
 {
@@ -163,7 +132,10 @@ static enum statedb_status impossible_row(struct statedb *db, enum table_id t,
     return STATEDB_CORRUPT;
 }
 
-/* False: a later revision of its key was loaded. Else *row is the revision. */
+/*
+ * Returns true if r is the newest loaded revision of its key. *row gets that
+ * newest revision.
+ */
 static bool is_newest(const struct long_row *r, struct changeset_row *row)
 {
     *row = (struct changeset_row){.kind = CHANGESET_KV};
@@ -172,8 +144,11 @@ static bool is_newest(const struct long_row *r, struct changeset_row *row)
            row->kv.sub == r->place.sub;
 }
 
-/* So that the list grows with the keys, not with their history. At least half
- * of it is free afterwards. */
+/*
+ * Drop the long rows that later revisions have replaced, so that the list grows
+ * with the number of keys and not with their history. At least half of the list
+ * is free afterwards.
+ */
 static void drop_replaced(struct load *l)
 {
     struct changeset_row row;
@@ -189,7 +164,7 @@ static void drop_replaced(struct load *l)
     l->longs = mem_realloc(l->longs, l->longs_capacity, sizeof(l->longs[0]));
 }
 
-/* q is at a revision with a long value. */
+/* Remember the current row of q, a revision with a long value. */
 static void add_long_row(struct load *l, sqlite3_stmt *q, struct record *key,
                          const struct kv_change *change)
 {
@@ -200,7 +175,7 @@ static void add_long_row(struct load *l, sqlite3_stmt *q, struct record *key,
         key, {change->mod_revision, change->sub}, statedb_long_value_of(q)};
 }
 
-/* Check the row at which q is, and load it if there is an applier. */
+/* Check the current row of q, and load it if there is an applier. */
 static enum statedb_status take_row(struct load *l, enum table_id t,
                                     sqlite3_stmt *q, struct changeset_row *row)
 {
@@ -340,7 +315,7 @@ enum statedb_status statedb_verify(sqlite3 *connection, char *error,
     }
     snprintf(error, error_size, "%s", db->error);
     for (int i = 0; i < Q_COUNT; i++) {
-        (void)sqlite3_finalize(db->q[i]); /* says old errors again */
+        (void)sqlite3_finalize(db->q[i]); /* only repeats old errors */
     }
     buffer_release(&db->value);
     free(db->path);

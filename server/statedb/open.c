@@ -17,7 +17,7 @@
 /* The smallest transaction changes about half of this number of pages. */
 #define TRANSACTION_PAGES_MIN 16
 
-/* Kept by SQLite as it stands: `.schema` shows the comments. */
+/* SQLite stores this text unchanged, so `.schema` shows the comments. */
 static const char schema[] =
     "CREATE TABLE state (\n"
     "    -- One row: whose file this is, and its position in the Raft log.\n"
@@ -245,7 +245,6 @@ enum statedb_status statedb_prepare_all(struct statedb *db)
     return ok ? STATEDB_OK : statedb_fail(db, "prepare a statement");
 }
 
-/* The settings that durability hangs on are read back (G2). */
 enum statedb_status statedb_configure(struct statedb *db)
 {
     int64_t synchronous, page_bytes;
@@ -281,7 +280,10 @@ static enum statedb_status check_ids(struct statedb *db, uint64_t cluster_id,
     if (o->cluster_id == cluster_id && o->member_id == member_id) {
         return STATEDB_OK;
     }
-    /* As a snapshot does, if the disk has lost the write of statedb_adopt(). */
+    /*
+     * An installed snapshot has another member's id if the disk has lost the
+     * write of statedb_adopt(). That is damage, not a wrong directory.
+     */
     if (o->cluster_id == cluster_id) {
         return statedb_fail_with(
             db, STATEDB_CORRUPT, "belongs to member %llx, not to member %llx",
@@ -295,8 +297,38 @@ static enum statedb_status check_ids(struct statedb *db, uint64_t cluster_id,
         (unsigned long long)member_id, (unsigned long long)cluster_id);
 }
 
-/* The sum over all rows, and whether the row of state, and whose the file is,
- * are what was written. */
+bool statedb_read_state(struct statedb *db, struct changeset *c)
+{
+    sqlite3_stmt *q = db->q[Q_GET_STATE];
+    bool ok = sqlite3_step(q) == SQLITE_ROW;
+
+    *c = (struct changeset){0};
+    if (ok) {
+        db->origin.cluster_id = sql_column_hex(q, 0);
+        db->origin.member_id = sql_column_hex(q, 1);
+        c->index = (raft_index)sqlite3_column_int64(q, 2);
+        c->term = (raft_term)sqlite3_column_int64(q, 3);
+        c->revision = sqlite3_column_int64(q, 4);
+        c->digest = sql_column_hex(q, 5);
+        c->compacted = sqlite3_column_int64(q, 6);
+        c->checksum = sql_column_hex(q, 7);
+    }
+    return sqlite3_reset(q) == SQLITE_OK && ok;
+}
+
+bool statedb_read_origin(struct statedb *db)
+{
+    sqlite3_stmt *q = db->q[Q_GET_RAFT];
+    bool ok = sqlite3_step(q) == SQLITE_ROW;
+
+    if (ok) {
+        db->origin.installed_index = (raft_index)sqlite3_column_int64(q, 1);
+        db->origin_sum =
+            statedb_origin_checksum(&db->origin, statedb_column(q, 0));
+    }
+    return sqlite3_reset(q) == SQLITE_OK && ok;
+}
+
 enum statedb_status statedb_read_checks(struct statedb *db)
 {
     sqlite3_stmt *checks = db->q[Q_GET_CHECKS];
@@ -308,7 +340,7 @@ enum statedb_status statedb_read_checks(struct statedb *db)
         db->rows_sum = (uint64_t)sqlite3_column_int64(checks, 0);
         stored = sqlite3_column_int64(checks, 1);
     }
-    if (sqlite3_reset(checks) != SQLITE_OK) { /* and not a damaged row */
+    if (sqlite3_reset(checks) != SQLITE_OK) { /* an error, not a damaged row */
         return statedb_fail(db, "read the table checks");
     }
     if (!ok || !statedb_read_state(db, &c) || !statedb_read_origin(db)) {
@@ -376,17 +408,18 @@ enum statedb_status statedb_recover_wal(struct statedb *db)
     if (sqlite3_errcode(db->writer) != SQLITE_OK) {
         return statedb_fail(db, "recover its write-ahead log");
     }
-    /* The error is of the file itself, so the connection does not have it. */
+    /* The error came from the file, so the connection has no message for it. */
     return statedb_fail_with(
         db, STATEDB_IO, "cannot recover its write-ahead log: %s (SQLite %d)",
         sqlite3_errstr(code), code);
 }
 
 /*
- * What the last process left in the WAL goes into the file, so that the next
- * write begins a new generation. If a write in its middle was lost, SQLite
- * ends it there; a transaction that was then written again is the same to the
- * byte, and what lies behind it would count once more (F4).
+ * Checkpoint the WAL that the last process has left, so that the next write
+ * starts a new generation of the WAL. If a write in the middle of the old WAL
+ * was lost, SQLite ends the WAL there. A transaction that is then written again
+ * has exactly the same bytes, so in the same generation the stale frames after
+ * it would become valid again (F4).
  */
 static enum statedb_status settle_wal(struct statedb *db)
 {
@@ -395,7 +428,7 @@ static enum statedb_status settle_wal(struct statedb *db)
     return st == STATEDB_OK ? statedb_checkpoint(db) : st;
 }
 
-/* Before the first page is written. */
+/* These settings take effect only before the first page is written. */
 static enum statedb_status set_format(struct statedb *db)
 {
     char *sql =
@@ -450,7 +483,7 @@ enum statedb_status statedb_open_files(struct statedb *db)
     if (st == STATEDB_OK) {
         st = statedb_prepare_all(db);
     }
-    if (st == STATEDB_OK) { /* first: a damaged row may name anybody */
+    if (st == STATEDB_OK) { /* before the ids: a damaged row may have any id */
         st = statedb_read_checks(db);
     }
     if (st == STATEDB_OK) {
@@ -463,7 +496,7 @@ enum statedb_status statedb_open_files(struct statedb *db)
         st = statedb_measure(db);
     }
     if (st == STATEDB_OK) {
-        /* Also turns SQLite's own checkpoints off: they drop their errors. */
+        /* The hook also disables automatic checkpoints, which ignore errors. */
         (void)sqlite3_wal_hook(db->writer, note_wal_frames, db);
     }
     return st;
@@ -505,10 +538,10 @@ enum statedb_status statedb_set_wal_pages(struct statedb *db, unsigned pages)
 void statedb_close_writer(struct statedb *db)
 {
     for (int i = 0; i < Q_COUNT; i++) {
-        (void)sqlite3_finalize(db->q[i]); /* says old errors again */
+        (void)sqlite3_finalize(db->q[i]); /* only repeats old errors */
         db->q[i] = NULL;
     }
-    (void)sqlite3_close(db->writer); /* checkpoints, if it is the last */
+    (void)sqlite3_close(db->writer); /* the last connection checkpoints */
     db->writer = NULL;
 }
 

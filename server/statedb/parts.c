@@ -4,9 +4,9 @@
  *     revisions     ... key, value NULL, first_part 7, last_part 9
  *     value_parts   7: whole pages | 8: 1335 bytes | 9: the rest
  *
- * So a start reads all revisions without the long values that were replaced.
- * And pages are nearly full for values of any size: SQLite would give a whole
- * page to a row of a little more than half a page.
+ * So a start can read all revisions without reading their long values. And
+ * pages are nearly full for values of any size: SQLite would give a whole page
+ * to a row of a little more than half a page.
  *
  * The first part of a value that is larger than a page fills whole overflow
  * pages. Compaction frees those without writing them, whereas each page from
@@ -20,7 +20,7 @@
 #include "server/statedb/internal.h"
 
 #define SHORT_VALUE_BYTES_MAX 512
-/* Six parts fill a page, with SQLite's bytes for each. */
+/* Six parts fill a page, including SQLite's overhead for each row. */
 #define PART_BYTES_MAX (STATEDB_PAGE_BYTES / 6 - 30)
 
 /*
@@ -54,7 +54,7 @@ static size_t next_part_bytes(size_t left)
         return left < PART_BYTES_MAX ? left : PART_BYTES_MAX;
     }
     rest = (left - LEAF_BYTES_MIN) % OVERFLOW_PAGE_BYTES;
-    /* SQLite gives an overflow page to a rest that nearly fills one. */
+    /* If the rest nearly fills an overflow page, SQLite uses one for it. */
     return LEAF_BYTES_MIN + rest > LEAF_BYTES_MAX ? left : left - rest;
 }
 
@@ -126,7 +126,7 @@ struct long_value statedb_long_value_of(sqlite3_stmt *revision)
                                sqlite3_column_int64(revision, COLUMN_CHECKSUM)};
 }
 
-/* Go to the part with that id. q is reset, or at an earlier part. */
+/* Move q to the part with that id. q is reset, or is at an earlier part. */
 static int step_to_part(sqlite3_stmt *q, int64_t id)
 {
     int code;
@@ -216,5 +216,5 @@ enum statedb_status statedb_read_next_value(struct statedb *db,
 
 void statedb_end_values(struct statedb *db)
 {
-    (void)sqlite3_reset(db->q[Q_GET_PARTS]); /* says an old error again */
+    (void)sqlite3_reset(db->q[Q_GET_PARTS]); /* only repeats an old error */
 }

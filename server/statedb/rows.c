@@ -38,7 +38,7 @@ const struct table statedb_tables[T_COUNT] = {
 
 /* ---- checksums ----------------------------------------------------------- */
 
-/* Of a row: the name of its table, and its values. Never 0. */
+/* The checksum of a row: of its table's name and its values. Never 0. */
 static int64_t checksum(const char *table, const struct changeset_value *values,
                         size_t n)
 {
@@ -109,7 +109,7 @@ int64_t statedb_state_checksum(const struct changeset *c, uint64_t rows_sum,
 
 /* ---- statements ---------------------------------------------------------- */
 
-/* See write.c. */
+/* Unfinished revisions do not count; see write.c. */
 #define WITHOUT_UNFINISHED "WHERE mod_revision <= (SELECT revision FROM state)"
 
 bool statedb_prepare_table(struct statedb *db, enum table_id id)

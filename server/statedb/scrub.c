@@ -1,12 +1,12 @@
 /*
- * scrub.c - the revisions in state.db read again in steps, each row checked: to
- * find damage, and for a hash that members compare.
+ * scrub.c - reads the revisions of state.db again in steps, and checks each
+ * row. This finds damage, and gives a hash that members compare.
  */
 #include "server/statedb/statedb.h"
 
 #include "server/statedb/internal.h"
 
-/* What this thread has to write waits for a step: after that many it ends. */
+/* A step ends after this many bytes of values, because writes wait for it. */
 #define STEP_BYTES ((size_t)1 << 20)
 
 enum statedb_status statedb_hash(struct statedb *db, struct statedb_hash *h,
@@ -16,7 +16,7 @@ enum statedb_status statedb_hash(struct statedb *db, struct statedb_hash *h,
     struct changeset_row row = {0};
     enum statedb_status st = STATEDB_OK;
     size_t n = 0, bytes = 0;
-    /* Not from memory: what the disk holds is asked. */
+    /* Drop SQLite's cache, so that the rows are read from the file. */
     bool ok = sqlite3_db_release_memory(db->writer) == SQLITE_OK &&
               sql_bind_int(q, 1, h->at.mod_revision) &&
               sql_bind_int(q, 2, h->at.sub) &&
@@ -58,7 +58,7 @@ enum statedb_status statedb_scrub(struct statedb *db, size_t n_max)
     db->scrub.revision = INT64_MAX;
     st = statedb_hash(db, &db->scrub, n_max);
     if (db->scrub.done) {
-        db->scrub = (struct statedb_hash){0}; /* the next round */
+        db->scrub = (struct statedb_hash){0}; /* the next pass */
     }
     return st;
 }

@@ -1,5 +1,5 @@
 /*
- * shrink.c - how large state.db is, and free pages back to the file system.
+ * shrink.c - measures state.db, and returns free pages to the file system.
  */
 #include "server/statedb/statedb.h"
 
@@ -9,9 +9,9 @@
 #include "server/base/lockwait.h"
 #include "server/statedb/internal.h"
 
-#define PAGES_KEPT (4 * STATEDB_PAGES_PER_MIB) /* not worth the work */
+#define PAGES_KEPT (4 * STATEDB_PAGES_PER_MIB) /* too few to return */
 
-/* False: it failed; SQLite has the code. */
+/* Returns false if the query fails; the connection has the error code. */
 static bool read_number(sqlite3_stmt *q, int64_t *out)
 {
     if (sqlite3_step(q) == SQLITE_ROW) {
@@ -54,7 +54,7 @@ static enum statedb_status give_back(struct statedb *db, int64_t n)
     n = n < db->transaction_pages / 2 ? n : db->transaction_pages / 2;
     snprintf(sql, sizeof(sql), "PRAGMA incremental_vacuum(%" PRId64 ")", n);
     if (sql_execute(db->writer, sql)) {
-        return statedb_checkpoint(db); /* cuts the file */
+        return statedb_checkpoint(db); /* truncates the file */
     }
     st = statedb_fail(db, "give free pages back");
     return st == STATEDB_LOCKED ? STATEDB_OK : st;

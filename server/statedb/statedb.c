@@ -1,10 +1,11 @@
 /*
  * statedb.c - the state machine's SQLite file.
  *
- * Two connections, each with one user: the writer (the state thread, after
- * loading) inserts, syncs and is the only one that checkpoints, since SQLite
- * before 3.51.3 can lose a WAL that two connections reset; the reader (the
- * history thread) fetches one row at a time and holds no transaction between.
+ * This file has the errors and the sizes. Each connection has one user. The
+ * writer (the state thread, after loading) inserts and syncs. Only the writer
+ * checkpoints, since SQLite before 3.51.3 can lose a WAL that two connections
+ * reset. Each reader (a history thread) fetches one row at a time, and holds no
+ * transaction between fetches.
  */
 #include "server/statedb/statedb.h"
 
@@ -14,8 +15,11 @@
 #include "server/base/lockwait.h"
 #include "server/statedb/internal.h"
 
-/* The first page of each table with checksums, and of state, raft, checks and
- * value_parts; the schema; SQLite's map of pages. */
+/*
+ * The size of an empty file: one page for each table with checksums; one each
+ * for state, raft, checks and value_parts; the schema; and SQLite's map of
+ * pages.
+ */
 #define EMPTY_BYTES ((uint64_t)(T_COUNT + 6) * STATEDB_PAGE_BYTES)
 
 enum statedb_status statedb_status_of(int code)
@@ -33,7 +37,7 @@ enum statedb_status statedb_status_of(int code)
         return STATEDB_FULL;
     case SQLITE_CORRUPT:
     case SQLITE_NOTADB:
-    case SQLITE_CONSTRAINT: /* a row that is there already: not ours */
+    case SQLITE_CONSTRAINT: /* a row exists that should not */
     case SQLITE_MISMATCH:
     case SQLITE_ERROR: /* a table or a column is missing */
         return STATEDB_CORRUPT;
@@ -49,7 +53,6 @@ struct slice statedb_column(sqlite3_stmt *row, int column)
     return (struct slice){data, (size_t)sqlite3_column_bytes(row, column)};
 }
 
-/* The writer's last call failed: say so. */
 enum statedb_status statedb_fail(struct statedb *db, const char *doing)
 {
     int code = sqlite3_extended_errcode(db->writer);

@@ -1,12 +1,13 @@
 /*
  * statedb.h - state.db: the state machine on disk, an SQLite file that anyone
- * may open and read. Revisions in append order; leases; members; and the
- * applied index, always in the same transaction as the data it stands for.
+ * may open and read. It holds the revisions in append order, the leases, the
+ * members, and the applied index, which is always committed together with its
+ * data.
  *
- * Written by the state thread in large transactions; it trails the applied
- * index by at most two seconds or a few MB, and the Raft log refills it after a
- * crash. Two threads (kvhistory.h) read old revisions and cold values, each
- * over a read-only connection of its own that never checkpoints.
+ * The state thread writes the file in large transactions. The file trails the
+ * applied index by at most two seconds or a few MB, and the Raft log refills it
+ * after a crash. Two threads (kvhistory.h) read old revisions and cold values,
+ * each over a read-only connection of its own that never checkpoints.
  */
 #ifndef PAWL_STATEDB_H
 #define PAWL_STATEDB_H
@@ -31,7 +32,7 @@ enum statedb_status {
     STATEDB_IO,
     STATEDB_FULL, /* no space left; the call may be repeated */
     STATEDB_CORRUPT,
-    STATEDB_LOCKED, /* by another process, see lockwait.h; likewise */
+    STATEDB_LOCKED, /* by another process (lockwait.h); may be repeated too */
     STATEDB_MISMATCH,
     STATEDB_VERSION,
 };
@@ -45,42 +46,44 @@ enum statedb_status statedb_open(const char *path, const char *vfs,
                                  struct statedb **out, char *error,
                                  size_t error_size);
 void statedb_close(struct statedb *db);
-/* After a commit its WAL, of so many pages or more, is moved into the file;
- * 0: 8 MB. A transaction changes about half as many at most. Before the state
- * thread starts. */
+/*
+ * Checkpoint the WAL after a commit if it has at least this many pages; 0 means
+ * 8 MB. A transaction changes at most about half that number. Call this before
+ * the state thread starts.
+ */
 enum statedb_status statedb_set_wal_pages(struct statedb *db, unsigned pages);
 
 /*
- * Fill a fresh applier from the file, and check all that it gets. Long values
- * are not read, except those of live lock entries: a fetch and the scrub check
- * them. Main thread, before the state thread starts.
+ * Fill a fresh applier from the file, and check all data that is loaded. Long
+ * values are not read, except those of live lock entries: a fetch and the scrub
+ * check them. Main thread, before the state thread starts.
  */
 enum statedb_status statedb_load(struct statedb *db, struct applier *a);
 
 /*
  * Write changesets, in order, and sync. After a crash the file has all of them
  * or none, except that it may still have compacted revisions. State thread.
- * STATEDB_FULL, STATEDB_LOCKED: the file is as after a crash, and the next call
- * must have the same changesets. Any other failure: what is on disk is not
- * known, so the process must end.
+ * After STATEDB_FULL or STATEDB_LOCKED the file is as after a crash, and the
+ * next call must have the same changesets. After any other failure the content
+ * of the disk is unknown, so the process must end.
  */
 enum statedb_status statedb_write(struct statedb *db,
                                   struct changeset *const *changes, size_t n);
 
 /*
- * Read the next n_max revisions, or a megabyte of them, again and check them,
- * in a round that never ends. State thread, bounded work a call.
+ * Read and check the next n_max revisions, or a megabyte of them. After the
+ * last revision, the scrub starts again with the first. State thread.
  */
 enum statedb_status statedb_scrub(struct statedb *db, size_t n_max);
 
 /*
- * The sum of the checksums of all revisions up to one, in steps as a scrub.
- * Members that have removed what was compacted up to the same revision have the
- * same. State thread.
+ * Computes the sum of the checksums of all revisions up to a given revision, in
+ * steps like the scrub. Members that have removed their compacted rows up to
+ * the same revision get the same sum. State thread.
  */
 struct statedb_hash {
     int64_t revision;   /* set by the caller; all else is 0 at first */
-    struct kv_place at; /* it goes on after that one */
+    struct kv_place at; /* the next step continues after this row */
     uint64_t sum;
     size_t n_rows;
     bool done;
@@ -89,18 +92,18 @@ enum statedb_status statedb_hash(struct statedb *db, struct statedb_hash *h,
                                  size_t n_max);
 
 /*
- * Pages that were freed are used again. Those that are more than half of the
- * file, or all of them, go back to the file system, up to n_max in one step.
- * *more: there are more to give. STATEDB_FULL: the step needs some space first.
- * State thread.
+ * Return up to n_max free pages to the file system. Free pages are reused
+ * anyway, so only those beyond half of the file are returned, unless all is
+ * set. *more is set if another step can return more. STATEDB_FULL means that
+ * the step needs some free space first. State thread.
  */
 enum statedb_status statedb_shrink(struct statedb *db, int64_t n_max, bool all,
                                    bool *more);
 
 /*
- * Make a closed copy of another member's file the file of member_id. It records
- * the index of the snapshot, and the configuration there. Damage to the changed
- * rows is detected before they are changed.
+ * Make a closed copy of another member's file the file of member_id. The file
+ * records the index of the snapshot, and the configuration there. Damage to the
+ * changed rows is detected before they are changed.
  */
 enum statedb_status statedb_adopt(const char *path, uint64_t member_id,
                                   raft_index index, struct slice configuration,
@@ -111,8 +114,8 @@ enum statedb_status statedb_set_cluster(const char *path, uint64_t cluster_id,
                                         char *error, size_t error_size);
 
 /*
- * Read the cluster id and member id of a closed file. CORRUPT: they are missing
- * or damaged.
+ * Read the cluster id and member id of a closed file. Returns STATEDB_CORRUPT
+ * if they are missing or damaged.
  */
 enum statedb_status statedb_read_ids(const char *path, const char *vfs,
                                      uint64_t *cluster_id, uint64_t *member_id);
@@ -127,25 +130,28 @@ enum statedb_status statedb_verify(struct sqlite3 *connection, char *error,
 
 /* ---- copies and snapshots ------------------------------------------------ */
 
-/* What a log that begins behind the applied index needs. */
+/* What is needed to create a Raft log that starts after the applied index. */
 struct statedb_log_start {
-    struct buffer configuration; /* Raft's, encoded; release it. Empty: not
-                                    known */
-    raft_index installed_index;  /* of the snapshot that the file began as */
+    /*
+     * Raft's configuration, encoded; empty if unknown. The caller releases it.
+     */
+    struct buffer configuration;
+    raft_index installed_index; /* of the snapshot that the file began as */
 };
-/* As statedb_load(). */
+/* Main thread, before the state thread starts. */
 enum statedb_status statedb_get_log_start(struct statedb *db,
                                           struct statedb_log_start *out);
 
 /*
- * A copy of the file, taken in steps on the state thread, over the writing
- * connection: what is written between two steps goes into the copy too, so it
- * never has to begin again, and no read transaction is open between steps that
- * would keep the WAL from starting over (G3). A step takes that many pages, and
- * as many more as came since the last one. When the last step is done the
- * copy is the state as it is then. It is not synced, and the database must stay
- * open meanwhile. NULL or false: it failed, error says why; end it all the
- * same.
+ * A copy of the file, made in steps on the state thread. It uses the writing
+ * connection, so writes between two steps go into the copy too, and the copy
+ * never has to restart. No read transaction stays open between steps, which
+ * would keep the WAL from restarting (G3).
+ *
+ * A step copies the given number of pages, plus as many as the file has grown
+ * since the last step. The finished copy has the state at the time of the last
+ * step. It is not synced. The database must stay open meanwhile. A failure
+ * returns NULL or false and sets error; call statedb_copy_end() in any case.
  */
 struct statedb_copy;
 struct statedb_copy *statedb_copy_begin(struct statedb *db, const char *path,
@@ -155,24 +161,27 @@ bool statedb_copy_step(struct statedb_copy *c, int pages, bool *done,
 void statedb_copy_end(struct statedb_copy *c); /* NULL is fine */
 
 /*
- * State thread: the file at path, which is whole, synced and has no WAL, takes
- * the place of this one by rename. Until that, the old one is whole and needs
- * no other file; so a crash leaves the one or the other (D4). If it fails,
- * statedb_is_lost() says whether the old one is still open and usable.
- * Main thread, after that: statedb_installed(), from which on the new file is
- * fetched from; until then the old one, which its reader has open.
+ * Replace state.db with the file at path, by a rename. That file must be
+ * complete and synced, and have no WAL. Until the rename, the old file is
+ * complete and needs no WAL either, so a crash leaves one of the two (D4).
+ * After a failure, statedb_is_lost() returns true if the old file is no longer
+ * open. State thread.
+ *
+ * Afterwards the main thread calls statedb_installed(). Until then, fetches
+ * read the old file, which their connections still have open.
  */
 enum statedb_status statedb_install(struct statedb *db, const char *path);
 bool statedb_is_lost(const struct statedb *db);
 void statedb_installed(struct statedb *db);
-/* How many files were put in place so far. Main thread. */
+/* The number of snapshots installed since the file was opened. Main thread. */
 uint64_t statedb_generation(const struct statedb *db);
 
 /*
- * Before the state thread starts, if the last process found damage that
- * statedb_load() does not: check all rows and values, copy them into a new file
- * at path, and sync it. CORRUPT: a row or value is damaged, not only a page's
- * free space. The new file is not checked here.
+ * Check all rows and values, copy them into a new file at path, and sync that
+ * file. Call this before the state thread starts, if the last process found
+ * damage that statedb_load() does not detect. STATEDB_CORRUPT means that a row
+ * or value is damaged, and not only the free space of a page. The new file is
+ * not checked here.
  */
 enum statedb_status statedb_rewrite(struct statedb *db, const char *path);
 
@@ -184,34 +193,35 @@ enum statedb_fetcher {
 };
 
 /*
- * Fill kv (memory from the arena) with the pair that was put at that place,
- * which must be there: false means a broken file or disk, statedb_fetch_error()
- * says why, and the process should end.
+ * Fill kv (memory from the arena) with the pair that was put at (mod_revision,
+ * sub), which must exist. Returns false if the file or the disk is broken;
+ * statedb_fetch_error() has the reason, and the process should end.
  *
- * One thread at a time for each fetcher. It may wait for the disk and so is not
- * the main thread. No transaction stays open, and this never checkpoints (G1,
- * G3).
+ * One thread at a time for each fetcher. The call may wait for the disk, so the
+ * main thread must not make it. No transaction stays open, and this never
+ * checkpoints (G1, G3).
  */
 bool statedb_fetch(struct statedb *db, enum statedb_fetcher who,
                    int64_t mod_revision, int64_t sub, struct arena *arena,
                    Mvccpb__KeyValue *kv);
 
-/* Close the files that snapshots have replaced, as each fetch does too. They
- * use disk space until then. The thread that fetches. */
+/*
+ * Close the files that snapshots have replaced, as each fetch does too. They
+ * use disk space until then. Called by the thread that fetches.
+ */
 void statedb_close_replaced(struct statedb *db, enum statedb_fetcher who);
 
-/* One line about the last failure of load or write: the thread's that called.
- */
+/* The last error of a load or write. Only for the thread that called it. */
 const char *statedb_error(const struct statedb *db);
 /* The same for statedb_fetch(), in its thread; NULL if it never failed. */
 const char *statedb_fetch_error(const struct statedb *db,
                                 enum statedb_fetcher who);
 enum statedb_status statedb_fetch_status(const struct statedb *db,
                                          enum statedb_fetcher who);
-/* Any thread: of the file, and of its pages that are in use. */
+/* The size of the file, and of its pages that are in use. Any thread. */
 uint64_t statedb_bytes(const struct statedb *db);
 uint64_t statedb_bytes_in_use(const struct statedb *db);
-/* What a quota counts: the pages in use, less those of an empty file. */
+/* The size that counts for the quota: pages in use, minus an empty file. */
 uint64_t statedb_data_bytes(const struct statedb *db);
 
 #endif

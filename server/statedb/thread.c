@@ -1,5 +1,5 @@
 /*
- * thread.c - changesets to state.db, all that queued up in one write.
+ * thread.c - writes all queued changesets to state.db in one write.
  */
 #include "server/statedb/thread.h"
 
@@ -30,24 +30,27 @@ struct statethread {
     pthread_mutex_t mutex; /* guards stopping */
     pthread_cond_t stop;
     bool stopping;
-    struct changeset **changes; /* the worker's own, as the next */
+    struct changeset **changes; /* used only by the worker thread */
     size_t changes_capacity;
-    bool gave_up; /* changes are missing: nothing is written any more */
+    bool gave_up; /* a write was abandoned, so no later one may follow */
 };
 
 struct state_job {
     struct job job;
     struct statethread *owner;
-    struct changeset *changes; /* NULL: call. Freed by the thread: that may
-                                  take some milliseconds */
-    raft_index index;          /* after them */
+    /*
+     * NULL if the job is a call. The worker thread frees the changes, because
+     * that may take some milliseconds.
+     */
+    struct changeset *changes;
+    raft_index index; /* the applied index after the changes */
     bool written;
     void (*call)(void *context, struct statedb *db);
     void (*done)(void *context);
     void *context;
 };
 
-/* The same write can be tried again. */
+/* Returns true if the failure is temporary, so the write can be repeated. */
 static bool may_pass(enum statedb_status st)
 {
     return st == STATEDB_FULL || st == STATEDB_LOCKED;
@@ -66,7 +69,7 @@ static void check(const struct statethread *t, enum statedb_status st)
     }
 }
 
-/* False: it is time to stop. */
+/* Returns false if the thread must stop. */
 static bool wait_a_second(struct statethread *t)
 {
     struct timespec end;
@@ -83,8 +86,10 @@ static bool wait_a_second(struct statethread *t)
     return !stopping;
 }
 
-/* The disk is full, or another process holds a lock: until that has passed, or
- * the process stops. */
+/*
+ * Repeat a write each second while the disk is full or another process holds a
+ * lock. Returns false if the process stops before the write succeeds.
+ */
 static bool write_patiently(struct statethread *t, size_t n,
                             enum statedb_status st)
 {
@@ -139,7 +144,7 @@ static void run(void *context, const struct job_list *jobs)
         struct state_job *sj = (struct state_job *)j;
 
         if (sj->changes == NULL) {
-            write_gathered(t, n); /* in order */
+            write_gathered(t, n); /* earlier changes come before the call */
             n = 0;
             sj->call(sj->context, t->db);
             continue;
@@ -151,7 +156,7 @@ static void run(void *context, const struct job_list *jobs)
     {
         struct state_job *sj = (struct state_job *)j;
 
-        /* Of a batch that was given up part may be; the process stops. */
+        /* An abandoned write may be partly done; the process is stopping. */
         sj->written = !t->gave_up;
         changeset_free(sj->changes);
         sj->changes = NULL;
@@ -170,7 +175,7 @@ static void done_job(struct job *j)
         sj->owner->persisted_index = sj->index;
         sj->owner->on_persisted(sj->owner->context, sj->index);
     }
-    changeset_free(sj->changes); /* only if run() did not come to its end */
+    changeset_free(sj->changes); /* NULL if run() has finished */
     free(sj);
 }
 
@@ -216,8 +221,10 @@ void statethread_write(struct statethread *t, struct changeset *c)
 {
     struct state_job *sj = mem_alloc(1, sizeof(*sj));
 
-    /* Each entry once, in order. Removals of compacted revisions may come after
-     * the newest entry was written. */
+    /*
+     * Changesets arrive in order. Two may have the same index, because removals
+     * of compacted revisions can follow the newest entry.
+     */
     ASSERT(changeset_index(c) >= t->given_index);
     t->given_index = changeset_index(c);
     sj->job.done = done_job;

@@ -1,8 +1,9 @@
 /*
  * thread.h - the state thread: writes applied changes to state.db in large
  * batches, after their responses were sent. No response waits for it. If the
- * disk is full, or another process holds a lock on the file, it keeps the
- * changes and tries again; the log has them too and is not compacted meanwhile.
+ * disk is full, or another process holds a lock on the file, the thread keeps
+ * the changes and tries again; the log has them too and is not compacted
+ * meanwhile.
  */
 #ifndef PAWL_STATETHREAD_H
 #define PAWL_STATETHREAD_H
@@ -15,10 +16,13 @@
 
 struct statethread;
 
-/* Of the transactions that write state.db, each with its sync. */
+/* The durations of the writes to state.db, each including its sync. */
 const struct histogram *statethread_write_times(const struct statethread *t);
 
-/* on_persisted: main thread; state.db holds everything up to index, synced. */
+/*
+ * on_persisted is called on the main thread when state.db holds everything up
+ * to index, synced.
+ */
 struct statethread *statethread_new(struct event_base *base, struct statedb *db,
                                     void (*on_persisted)(void *context,
                                                          raft_index index),

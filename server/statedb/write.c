@@ -1,5 +1,5 @@
 /*
- * write.c - changesets into state.db, and the ids of its owner.
+ * write.c - writes changesets to state.db.
  *
  * A write has three phases. Usually all fit into one transaction:
  *
@@ -9,9 +9,9 @@
  *
  * Each changed page needs space in the WAL until the next checkpoint. So phases
  * 1 and 3 commit whenever they have changed db->transaction_pages. The file is
- * the state at one index after each of these commits too: revisions above that
- * in the row of state are "unfinished" and do not count, and no request can
- * read a compacted one.
+ * the state at one index after each of these commits too: revisions above the
+ * revision in the table state are "unfinished" and do not count, and no request
+ * can read a compacted one.
  */
 #include "server/statedb/statedb.h"
 
@@ -44,7 +44,7 @@ static bool add_row(struct statedb *db, enum table_id t,
            sql_run(db->q[Q_ADD + t]);
 }
 
-/* Run one that returns the checksums of rows that go away. */
+/* Run q, which returns the checksums of deleted rows, and subtract them. */
 static bool remove_rows(struct statedb *db, sqlite3_stmt *q)
 {
     while (sqlite3_step(q) == SQLITE_ROW) {
@@ -53,7 +53,7 @@ static bool remove_rows(struct statedb *db, sqlite3_stmt *q)
     return sqlite3_reset(q) == SQLITE_OK;
 }
 
-/* The row with the same key, if there is one. */
+/* Delete the row that has the same key as row, if there is one. */
 static bool remove_row(struct statedb *db, enum table_id t,
                        const struct changeset_row *row)
 {
@@ -73,10 +73,10 @@ static bool bind_revision(struct statedb *db, sqlite3_stmt *q, int place,
            statedb_bind_value(db, q, place, row);
 }
 
-/* Add n_a_run of the waiting revisions with each run of q. */
+/* Insert all waiting revisions; each run of q inserts n_a_run of them. */
 static bool add_revisions(struct statedb *db, sqlite3_stmt *q, size_t n_a_run)
 {
-    ASSERT(db->n_waiting % n_a_run == 0); /* else the last would not run */
+    ASSERT(db->n_waiting % n_a_run == 0); /* or rows would be left over */
     for (size_t i = 0; i < db->n_waiting; i++) {
         int place = 1 + (REVISION_COLUMNS + PART_COLUMNS) * (int)(i % n_a_run);
 
@@ -89,11 +89,14 @@ static bool add_revisions(struct statedb *db, sqlite3_stmt *q, size_t n_a_run)
     return true;
 }
 
-/* A large row does not wait, so that one statement changes only a few pages. */
+/*
+ * Queue a revision for a multi-row insert. A large row is inserted at once, so
+ * that one statement changes only a few pages.
+ */
 static bool write_kv(struct statedb *db, const struct changeset_row *row)
 {
     ASSERT(db->n_waiting < REVISIONS_AT_ONCE);
-    db->waiting[db->n_waiting++] = *row; /* its strings are the changeset's */
+    db->waiting[db->n_waiting++] = *row; /* the changeset owns its strings */
     if (row->kv.key.size + row->kv.value.size > STATEDB_PAGE_BYTES / 4) {
         return add_revisions(db, db->q[Q_ADD + T_REVISIONS], 1);
     }
@@ -119,7 +122,10 @@ static bool remove_parts(struct statedb *db, struct parts parts)
            sql_run(q);
 }
 
-/* A damaged row may name the parts of other values, so it leaves its own. */
+/*
+ * Delete a revision and the parts of its value. If the row is damaged, no parts
+ * are deleted, because its part ids may point to other values.
+ */
 static bool remove_revision(struct statedb *db, struct kv_place place)
 {
     sqlite3_stmt *q = db->q[Q_REMOVE + T_REVISIONS];
@@ -140,8 +146,11 @@ static bool remove_revision(struct statedb *db, struct kv_place place)
            (parts.first == 0 || remove_parts(db, parts));
 }
 
-/* There may be one for each write of a client. DELETE with RETURNING would cost
- * twice as much as these two statements. */
+/*
+ * Replace a session slot. Each write of a client may do this, so it must be
+ * cheap: DELETE with RETURNING would cost twice as much as these two
+ * statements.
+ */
 static bool write_slot(struct statedb *db, const struct changeset_row *row)
 {
     return statedb_bind_row(db->q[Q_GET_SLOT], 1, row, 2) &&
@@ -150,7 +159,7 @@ static bool write_slot(struct statedb *db, const struct changeset_row *row)
            sql_run(db->q[Q_SET_SLOT]);
 }
 
-static bool write_configuration(struct statedb *db, struct slice encoded)
+bool statedb_write_configuration(struct statedb *db, struct slice encoded)
 {
     sqlite3_stmt *q = db->q[Q_SET_CONFIGURATION];
 
@@ -183,7 +192,7 @@ static bool write_row(struct statedb *db, const struct changeset_row *row)
     case CHANGESET_MEMBER_REMOVED:
         return remove_row(db, T_REMOVED, row) && add_row(db, T_REMOVED, row);
     case CHANGESET_CONFIGURATION:
-        return write_configuration(db, row->configuration);
+        return statedb_write_configuration(db, row->configuration);
     case CHANGESET_AUTH:
         return remove_row(db, T_AUTH, row) &&
                (row->auth.is_deleted || add_row(db, T_AUTH, row));
@@ -226,7 +235,7 @@ static int checkpoint(struct statedb *db)
     int code = sqlite3_wal_checkpoint_v2(
         db->writer, NULL, SQLITE_CHECKPOINT_PASSIVE, &frames, &moved);
 
-    /* A reader of another process has kept the WAL from starting over. */
+    /* Truncate a WAL that a reader of another process has let grow. */
     if (code == SQLITE_OK && frames == moved &&
         frames > 2 * db->wal_pages + WAL_SPARE_PAGES) {
         code = sqlite3_wal_checkpoint_v2(
@@ -242,7 +251,7 @@ enum statedb_status statedb_checkpoint(struct statedb *db)
 {
     int code = checkpoint(db);
 
-    /* On a full disk, what the WAL holds is safe there. */
+    /* A full disk is harmless here: the data is safe in the WAL. */
     return code == SQLITE_OK || code == SQLITE_FULL
                ? STATEDB_OK
                : statedb_fail(db, "checkpoint");
@@ -254,11 +263,14 @@ static int pages_written(const struct statedb *db, bool starts_over)
     int n = 0, highest;
 
     (void)sqlite3_db_status(db->writer, SQLITE_DBSTATUS_CACHE_WRITE, &n,
-                            &highest, starts_over); /* it is supported */
+                            &highest, starts_over); /* this call cannot fail */
     return n;
 }
 
-/* A WAL that cannot be moved into the file must not take the last space. */
+/*
+ * Begin a transaction. If the WAL is full and cannot be checkpointed, fail
+ * instead, so that the WAL does not use up the last free space.
+ */
 static bool begin(struct statedb *db)
 {
     (void)pages_written(db, true);
@@ -281,7 +293,10 @@ static bool split_if_full(struct statedb *db)
     return !is_transaction_full(db) || (sql_run(db->q[Q_COMMIT]) && begin(db));
 }
 
-/* Commit, with the row of state as in c. A later failure goes back to here. */
+/*
+ * Commit, with the table state set from c. A later failure rolls back to this
+ * point.
+ */
 static bool commit_state(struct statedb *db, const struct changeset *c)
 {
     if (!statedb_write_state(db, c) || !sql_run(db->q[Q_COMMIT])) {
@@ -313,7 +328,7 @@ static bool remove_unfinished(struct statedb *db)
                                  sqlite3_column_int64(q, 1)};
 
         ok = sqlite3_reset(q) == SQLITE_OK && remove_revision(db, place);
-        /* In a damaged tree the row may not be found. */
+        /* Stop if the row was not found, as can happen in a damaged b-tree. */
         goes_on = db->rows_sum != db->committed.rows_sum;
         db->rows_sum = db->committed.rows_sum;
         ok = ok && split_if_full(db);
@@ -371,8 +386,9 @@ static bool write_others(struct statedb *db, struct rows rows)
 }
 
 /*
- * Phase 3. In the order of the file, each page is changed once, and the delete
- * of a key is not removed before its puts. Stamps follow their revisions.
+ * Phase 3. Rows are deleted in the order of the file, so each page is changed
+ * once, and the tombstone of a key is not removed before its puts. Stamps are
+ * removed after their revisions.
  */
 static bool remove_compacted(struct statedb *db, struct rows rows)
 {
@@ -428,7 +444,7 @@ enum statedb_status statedb_write(struct statedb *db,
         db->has_unfinished = true;
         if (sqlite3_get_autocommit(db->writer) == 0 &&
             !sql_execute(db->writer, "ROLLBACK")) {
-            st = STATEDB_IO; /* recovery at the next start does the same */
+            st = STATEDB_IO; /* the next start rolls the transaction back */
         }
         return st;
     }
@@ -440,99 +456,4 @@ enum statedb_status statedb_write(struct statedb *db,
         }
     }
     return statedb_measure(db);
-}
-
-/* ---- whose it is --------------------------------------------------------- */
-
-/* The writer alone, of a file that is there; nothing is looked at. */
-static enum statedb_status open_writer(struct statedb *db, const char *path,
-                                       const char *vfs)
-{
-    enum statedb_status st;
-
-    db->path = mem_strdup(path);
-    db->vfs = vfs;
-    st = statedb_open_writer(db, false);
-    if (st == STATEDB_OK) {
-        st = statedb_configure(db);
-    }
-    if (st == STATEDB_OK) {
-        st = statedb_recover_wal(db);
-    }
-    return st == STATEDB_OK ? statedb_prepare_all(db) : st;
-}
-
-static bool change_owner(struct statedb *db, uint64_t member_id,
-                         raft_index index, struct slice configuration)
-{
-    struct changeset c;
-
-    return sql_run(db->q[Q_BEGIN]) &&
-           sql_bind_hex(db->q[Q_SET_MEMBER], 1, member_id) &&
-           sql_run(db->q[Q_SET_MEMBER]) &&
-           sql_bind_u64(db->q[Q_SET_INSTALLED], 1, index) &&
-           sql_run(db->q[Q_SET_INSTALLED]) &&
-           write_configuration(db, configuration) &&
-           statedb_read_state(db, &c) && statedb_read_origin(db) &&
-           statedb_write_state(db, &c) && sql_run(db->q[Q_COMMIT]);
-}
-
-enum statedb_status statedb_adopt(const char *path, uint64_t member_id,
-                                  raft_index index, struct slice configuration,
-                                  char *error, size_t error_size)
-{
-    struct statedb *db = mem_alloc(1, sizeof(*db));
-    enum statedb_status st = open_writer(db, path, NULL);
-
-    if (st == STATEDB_OK) {
-        st = statedb_read_checks(db);
-    }
-    if (st == STATEDB_OK &&
-        !change_owner(db, member_id, index, configuration)) {
-        st = statedb_fail(db, "write the id of this member");
-    }
-    snprintf(error, error_size, "%s", db->error);
-    statedb_close(db);
-    return st;
-}
-
-enum statedb_status statedb_set_cluster(const char *path, uint64_t cluster_id,
-                                        char *error, size_t error_size)
-{
-    struct statedb *db = mem_alloc(1, sizeof(*db));
-    enum statedb_status st = open_writer(db, path, NULL);
-    char *sql = mem_printf("UPDATE state SET cluster_id = '%016llx'",
-                           (unsigned long long)cluster_id);
-    struct changeset c;
-
-    if (st == STATEDB_OK) {
-        st = statedb_read_checks(db);
-    }
-    if (st == STATEDB_OK &&
-        !(sql_run(db->q[Q_BEGIN]) && sql_execute(db->writer, sql) &&
-          statedb_read_state(db, &c) && statedb_read_origin(db) &&
-          statedb_write_state(db, &c) && sql_run(db->q[Q_COMMIT]))) {
-        st = statedb_fail(db, "write the id of the cluster");
-    }
-    snprintf(error, error_size, "%s", db->error);
-    statedb_close(db);
-    free(sql);
-    return st;
-}
-
-enum statedb_status statedb_read_ids(const char *path, const char *vfs,
-                                     uint64_t *cluster_id, uint64_t *member_id)
-{
-    struct statedb *db = mem_alloc(1, sizeof(*db));
-    enum statedb_status st = open_writer(db, path, vfs);
-
-    if (st == STATEDB_OK) {
-        st = statedb_read_checks(db);
-    }
-    if (st == STATEDB_OK) {
-        *cluster_id = db->origin.cluster_id;
-        *member_id = db->origin.member_id;
-    }
-    statedb_close(db);
-    return st;
 }
