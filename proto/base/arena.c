@@ -96,8 +96,10 @@ static struct arena_block *new_block(struct arena *a, size_t bytes)
     return b;
 }
 
-/* A separate block, after the newest in the list, whose free space is still
- * used. */
+/*
+ * A large allocation gets its own block. That block goes second in the list, so
+ * the free space of the newest block is still used.
+ */
 static void *alloc_large(struct arena *a, size_t size)
 {
     struct arena_block *b = new_block(a, size);
@@ -119,7 +121,7 @@ static void add_block(struct arena *a)
     a->end = b->data + BLOCK_BYTES;
 }
 
-/* Not zeroed. */
+/* Allocate without zeroing. */
 static void *take(struct arena *a, size_t size)
 {
     void *p;

@@ -18,32 +18,34 @@
 struct arena_block;
 
 struct arena {
-    struct arena_block *blocks;   /* newest first */
-    unsigned char *next, *end;    /* free space in the newest block */
-    ProtobufCAllocator allocator; /* for protobuf_c_message_unpack(); its
-                                     frees do nothing */
-    size_t bytes;                 /* of all blocks */
-    struct budget *memory;        /* see arena_count_in() */
-    size_t allocator_left;        /* bytes until it returns NULL */
-    bool was_refused; /* it has returned NULL since the last reset */
+    struct arena_block *blocks; /* newest first */
+    unsigned char *next, *end;  /* free space in the newest block */
+    /* For protobuf_c_message_unpack(); its free function does nothing. */
+    ProtobufCAllocator allocator;
+    size_t bytes;          /* of all blocks */
+    struct budget *memory; /* see arena_count_in() */
+    size_t allocator_left; /* bytes until allocator returns NULL */
+    bool was_refused; /* allocator has returned NULL since the last reset */
 };
 
 void arena_init(struct arena *a);
-/* From now on all its blocks are counted in this budget (budget.h). NULL: they
- * are no longer counted. */
+/*
+ * Count all blocks of the arena in this budget (budget.h) from now on. With
+ * NULL they are no longer counted.
+ */
 void arena_count_in(struct arena *a, struct budget *memory);
 /* Zeroed, aligned for any type, never NULL. Valid until reset or release. */
 void *arena_alloc(struct arena *a, size_t size);
 void *arena_copy(struct arena *a, const void *data, size_t size);
 char *arena_printf(struct arena *a, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
-/* For a message: bytes that are not plain ASCII as \xNN, and at most 64. */
+/* Format at most 64 bytes for a message, with \xNN for non-ASCII bytes. */
 const char *arena_printable(struct arena *a, struct slice bytes);
 /*
- * Limit the memory that a->allocator returns from now on; then it returns NULL,
- * and unpacking fails. So a client cannot make the server allocate much more
- * than it has sent. The default is no limit. It does not apply to
- * arena_alloc().
+ * Limit the memory that a->allocator returns from now on. Beyond the limit it
+ * returns NULL, and unpacking fails. So a client cannot make the server
+ * allocate much more than it has sent. The default is no limit. It does not
+ * apply to arena_alloc().
  */
 void arena_limit_allocator(struct arena *a, size_t bytes);
 /* Free everything; one block is kept for the next request. */

@@ -22,7 +22,7 @@
         (n)++;                                                                 \
     } while (0)
 
-/* For a short array, which needs no capacity: the item gets this place. */
+/* Insert at index place into a short array, which has no spare capacity. */
 #define ARRAY_INSERT(items, n, place, ...)                                     \
     do {                                                                       \
         (items) = mem_realloc((items), (n) + 1, sizeof((items)[0]));           \
@@ -34,7 +34,7 @@
 
 #define ARRAY_APPEND(items, n, ...) ARRAY_INSERT(items, n, n, __VA_ARGS__)
 
-/* The other items keep their order. */
+/* Remove the item at index place. The other items keep their order. */
 #define ARRAY_REMOVE(items, n, place)                                          \
     do {                                                                       \
         (n)--;                                                                 \

@@ -1,11 +1,11 @@
 /*
- * backup.h - what server and client both know about a backup that may be stale.
- * The file itself: proto/etcdfile/.
+ * backup.h - constants for a backup that may be stale, shared by server and
+ * client. The file format is in proto/etcdfile/.
  */
 #ifndef PAWL_BACKUP_H
 #define PAWL_BACKUP_H
 
-/* Metadata of Maintenance/Snapshot. "true": do not ask a quorum. */
+/* Metadata of Maintenance/Snapshot. With "true", no quorum is asked. */
 #define BACKUP_STALE_METADATA "pawl-stale"
 
 #define BACKUP_NOTE                                                            \

@@ -35,7 +35,7 @@ struct slice {
     size_t size;
 };
 
-/* < 0, 0 or > 0, by memcmp(), a prefix first: the order of keys. */
+/* The order of keys: as memcmp(), with a prefix before longer keys. */
 int slice_compare(struct slice a, struct slice b);
 bool slice_equal(struct slice a, struct slice b);
 
@@ -50,7 +50,7 @@ struct buffer {
 
 /*
  * From now on the capacity of b is counted in this budget (budget.h), whenever
- * it changes, also after buffer_release(). NULL: it is no longer counted. A
+ * it changes, also after buffer_release(). With NULL it is no longer counted. A
  * counted buffer belongs to the thread of its budget.
  */
 void buffer_count_in(struct buffer *b, struct budget *memory);
@@ -60,7 +60,7 @@ void buffer_consume(struct buffer *b, size_t size); /* drop from the front */
 void buffer_shrink(struct buffer *b); /* free the capacity after size */
 void buffer_release(struct buffer *b);
 
-/* A number as protobuf encodes it. Returns its size. */
+/* Encode a number as a protobuf varint. Returns the number of bytes. */
 #define VARINT_BYTES_MAX 10
 size_t pack_varint(uint8_t *to, uint64_t value);
 

@@ -9,7 +9,7 @@
 
 #include "proto/base/base.h"
 
-/* Out of memory ends the process, as everywhere. */
+/* uthash must abort when memory runs out, as mem_alloc() does. */
 #define uthash_fatal(text) abort()
 #include <uthash.h>
 
@@ -133,8 +133,9 @@ void budget_move(struct budget *b, struct budget *parent)
 }
 
 /*
- * With n bytes more, this level has used + n, and the one above has room - n
- * left: they are equal for half of the difference.
+ * A level may hold as much as is left for others. After n more bytes, it holds
+ * used + n, and left - n remains for others. These are equal when n is half of
+ * the difference.
  */
 size_t budget_room(const struct budget *b)
 {

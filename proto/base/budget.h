@@ -13,7 +13,7 @@
  * The same rule divides the share of an address among its connections, which
  * may belong to many clients behind a proxy. BUDGET_OWN_BYTES are always
  * allowed on each connection: a keepalive, a lock or a small read is served
- * whatever others hold.
+ * however much other connections hold.
  *
  * Some things outlive the connection that made them: a write that is in the log
  * when its client disconnects, for example. So a level exists while it is open
@@ -34,12 +34,15 @@
 
 struct budget_name;
 
-/* From budget_open(); or a member of its owner, zero but for parent or max. */
+/*
+ * A level comes from budget_open(). It may also be embedded in its owner's
+ * struct, zeroed except for parent or max.
+ */
 struct budget {
-    struct budget *parent; /* borrowed; NULL: this is the whole */
+    struct budget *parent; /* borrowed; NULL: this is the root */
     size_t used;           /* bytes, also those of the levels below */
     size_t peak;           /* the most that was used; the owner may lower it */
-    size_t max;            /* of the whole */
+    size_t max;            /* the limit; only the root has one */
     /* Private: */
     struct budget_name *parts; /* the levels below it that have names */
     struct budget_name *name;  /* in the parts of its parent; NULL: none */
@@ -48,34 +51,37 @@ struct budget {
 };
 
 /*
- * The level of that name below parent; it is created if there is none. name is
- * copied; NULL: a new level, whose parent must stay open as long as it does.
- * parent NULL: a new whole, which has no limit until max is set.
+ * Open the level of that name below parent, and create it if needed. name is
+ * copied. If name is NULL, the level is always new, and its parent must stay
+ * open as long as it does. If parent is NULL, the level is a new root, which
+ * has no limit until max is set.
  */
 struct budget *budget_open(struct budget *parent, const char *name);
-/* The level of a client: peer is "10.0.0.7:51234"; user may be NULL. */
+/* Open a client's level. peer is "10.0.0.7:51234"; user may be NULL. */
 struct budget *budget_open_client(struct budget *whole, const char *user,
                                   const char *peer);
 /* b stays valid for each caller that has counted something in it, until that is
  * subtracted. */
 void budget_close(struct budget *b);
 
-/* More or less is held at this level. Always possible: see budget_allows().
- * In these four functions, the level NULL counts nothing. */
+/*
+ * Add or subtract bytes at this level and all above it. Adding never fails, so
+ * ask budget_allows() first. These four functions accept the level NULL, which
+ * counts nothing.
+ */
 void budget_add(struct budget *b, size_t bytes);
 void budget_subtract(struct budget *b, size_t bytes);
-/* So much is held now; *counted is what was counted for it before. */
+/* Change the amount that is counted for an object from *counted to bytes. */
 void budget_count(struct budget *b, size_t *counted, size_t bytes);
 void budget_transfer(struct budget *from, struct budget *to, size_t bytes);
-/* b, with all that it holds, becomes a part of another level. It has no name.
- */
+/* Move the unnamed level b, with all that it holds, below another parent. */
 void budget_move(struct budget *b, struct budget *parent);
 
 /* How much more this level may hold. */
 size_t budget_room(const struct budget *b);
-/* How much it could hold if nothing else were held. */
+/* How much this level could hold if no other level held anything. */
 size_t budget_share_max(const struct budget *b);
-/* May a connection hold so many bytes more? */
+/* Returns true if the level of a connection may hold more additional bytes. */
 bool budget_allows(const struct budget *b, size_t more);
 
 #endif

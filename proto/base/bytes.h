@@ -27,7 +27,7 @@ static inline struct slice slice_of_buffer(const struct buffer *b)
     return (struct slice){b->data, b->size};
 }
 
-/* Without the final zero. */
+/* The slice does not include the terminating zero. */
 static inline struct slice slice_of_text(const char *text)
 {
     return (struct slice){(const uint8_t *)text, strlen(text)};

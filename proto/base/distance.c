@@ -13,8 +13,10 @@ static size_t smaller(size_t a, size_t b)
     return a < b ? a : b;
 }
 
-/* Levenshtein's: row[k] is the distance from the part of a that was read to the
- * first k characters of b. */
+/*
+ * Levenshtein distance: row[k] is the distance between the part of a that was
+ * read so far and the first k characters of b.
+ */
 size_t distance_between(const char *a, const char *b)
 {
     size_t size = strlen(b), distance;

@@ -1,5 +1,5 @@
 /*
- * dns_cache.c - a short list, the name that was set last at its head.
+ * dns_cache.c - a short list, with the most recently set name first.
  */
 #include "proto/base/dns_cache.h"
 

@@ -10,7 +10,8 @@
 
 #include <stdint.h>
 
-/* Names in the cache; beyond it, the name that was set longest ago is dropped.
+/*
+ * The most names in the cache. Beyond it, the name set longest ago is dropped.
  */
 #define DNS_CACHE_MAX 64
 
@@ -19,13 +20,15 @@ struct dns_cache;
 struct dns_cache *dns_cache_new(void); /* never NULL */
 void dns_cache_free(struct dns_cache *c);
 
-/* NULL: the name never resolved. Valid until the next dns_cache_set(). */
+/*
+ * Returns the addresses, valid until the next dns_cache_set(), or NULL if the
+ * name has never resolved.
+ */
 const char *dns_cache_find(const struct dns_cache *c, const char *name);
 /* Replaces the addresses of that name. Both strings are copied. */
 void dns_cache_set(struct dns_cache *c, const char *name,
                    const char *addresses);
-/* Rises from 0 whenever an address changes: compare it to see whether to save.
- */
+/* A counter that rises whenever an address changes; shows when to save. */
 uint64_t dns_cache_version(const struct dns_cache *c);
 
 /* One line for each name, "NAME ADDRESS...\n". The caller frees the text with

@@ -10,8 +10,10 @@
 #define SECOND_MS 1e3
 #define HOUR_MS 3.6e6
 
-/* A number without a unit is multiplied by unit_ms. *ms is not negative, and
- * has no upper bound. False: text is invalid. */
+/*
+ * A number without a unit is multiplied by unit_ms. *ms is not negative, and
+ * has no upper bound. Returns false if text is invalid.
+ */
 bool duration_parse(const char *text, double unit_ms, double *ms);
 
 #endif

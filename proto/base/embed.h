@@ -1,5 +1,5 @@
 /*
- * embed.h - a file of the sources as a part of the program.
+ * embed.h - embeds a file of the source tree in the program.
  */
 #ifndef PAWL_EMBED_H
 #define PAWL_EMBED_H

@@ -23,7 +23,7 @@ struct lookup {
     atomic_bool ready; /* the loop may read error and result */
     int error;
     struct addrinfo *result;
-    /* used by the loop only */
+    /* The remaining fields are used only by the loop. */
     struct event *event;
     lookup_done *done;
     void *context;
@@ -48,7 +48,7 @@ static void *run(void *context)
     l->error = net_resolve(l->address, NET_CONNECT, &l->result);
     atomic_store(&l->ready, true);
     if (write(l->event_fd, &one, sizeof(one)) < 0) {
-        abort(); /* an eventfd takes a one */
+        abort(); /* adding 1 to an eventfd cannot fail */
     }
     let_go(l);
     return NULL;
@@ -72,7 +72,7 @@ static void on_rung(evutil_socket_t fd, short what, void *context)
     done(its_context, error, result);
 }
 
-/* False: the system has no thread left. */
+/* Returns false if the system cannot create another thread. */
 static bool start_thread(struct lookup *l)
 {
     pthread_attr_t attributes;

@@ -14,13 +14,15 @@
 struct lookup;
 
 /*
- * error: 0 or an errno. The callee frees result with net_free(). The lookup is
- * freed before done is called.
+ * error is 0 or an errno. The callee frees result with net_free(). The lookup
+ * is freed before done is called.
  */
 typedef void lookup_done(void *context, int error, struct addrinfo *result);
 
-/* address: "host:port", copied. done is called after this returns. NULL: no
- * thread could be created. */
+/*
+ * Start to resolve address, "host:port", which is copied. done is called after
+ * this function has returned. Returns NULL if no thread could be created.
+ */
 struct lookup *lookup_start(struct event_base *base, const char *address,
                             lookup_done *done, void *context);
 /* done will not be called. Frees l. */

@@ -17,7 +17,9 @@
 
 #include "proto/base/url.h"
 
-/* Split at the last colon, and remove brackets around the host. False: no port.
+/*
+ * Split at the last colon, and remove brackets around the host. Returns false
+ * if there is no port, or if the host is too long.
  */
 static bool split(const char *address, char *host, size_t size,
                   const char **port)
@@ -42,7 +44,7 @@ static bool split(const char *address, char *host, size_t size,
     return true;
 }
 
-/* The result is one block from malloc: getaddrinfo() has no Unix sockets. */
+/* getaddrinfo() has no Unix sockets, so build the result in one heap block. */
 static int resolve_path(const char *path, struct addrinfo **result)
 {
     struct {
@@ -79,8 +81,11 @@ int net_resolve(const char *address, enum net_use use, struct addrinfo **result)
         return EINVAL;
     }
     if (use == NET_LISTEN) {
-        /* One address is listened on: "localhost" is 127.0.0.1 then, as in Go,
-         * whichever the resolver lists first. */
+        /*
+         * Only the first address is listened on. Prefer IPv4, as Go does, so
+         * that "localhost" is 127.0.0.1 whichever address the resolver lists
+         * first.
+         */
         hints.ai_flags |= AI_PASSIVE;
         hints.ai_family = AF_INET;
     } else if (use == NET_NUMERIC) {
@@ -286,7 +291,7 @@ void net_format(char *out, const struct sockaddr *address)
     }
 }
 
-/* With the interface of a link-local address, which net_format() leaves out. */
+/* Unlike net_format(), this keeps the interface of a link-local address. */
 static char *format_numeric(const struct addrinfo *ai)
 {
     char host[NI_MAXHOST], port[NI_MAXSERV];

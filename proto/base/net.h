@@ -26,17 +26,20 @@ enum net_use {
 };
 
 /*
- * "127.0.0.1:2379", "[::1]:0", "host:port", ":port", or the URL of a Unix
- * socket (url.h), which counts as numeric. Returns 0 or an errno;
- * EADDRNOTAVAIL: the name does not resolve, or with NET_NUMERIC is a name. The
- * caller frees *result with net_free(). Resolving a name may block.
+ * Resolve "127.0.0.1:2379", "[::1]:0", "host:port", ":port", or the URL of a
+ * Unix socket (url.h), which counts as numeric. Returns 0 or an errno;
+ * EADDRNOTAVAIL means that the name does not resolve, or that a name was given
+ * with NET_NUMERIC. The caller frees *result with net_free(). Resolving a name
+ * may block.
  */
 int net_resolve(const char *address, enum net_use use,
                 struct addrinfo **result);
 void net_free(struct addrinfo *ai); /* NULL is fine */
 
-/* Is a server that listens on this address reached from this machine only?
- * Resolving a name may block. */
+/*
+ * Returns true if only this machine can reach a server that listens on this
+ * address. Resolving a name may block.
+ */
 bool net_is_loopback(const char *address);
 
 /* Returns 0 or an errno. *port (if not NULL) gets the bound port. The file of a
@@ -51,13 +54,13 @@ int net_connect_numeric(const char *address, evutil_socket_t *fd);
 void net_set_nodelay(evutil_socket_t fd);
 
 /*
- * Close the connection if the peer's host acknowledges nothing for so long,
- * although there are bytes to send (TCP_USER_TIMEOUT). On an idle connection
- * TCP keepalive starts after half of that time.
+ * Close the connection if the peer's host acknowledges nothing for ms
+ * milliseconds, although there are bytes to send (TCP_USER_TIMEOUT). On an idle
+ * connection TCP keepalive starts after half of that time.
  */
 void net_set_timeout(evutil_socket_t fd, uint64_t ms);
 
-/* "127.0.0.1:51234", in NET_NAME_BYTES. */
+/* Format as "127.0.0.1:51234"; out has NET_NAME_BYTES. */
 void net_format(char *out, const struct sockaddr *address);
 /* All addresses of the list, separated by spaces. The caller frees it. */
 char *net_format_all(const struct addrinfo *ai);

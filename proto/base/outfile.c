@@ -71,24 +71,27 @@ bool outfile_open(struct outfile *f, const char *path, mode_t mode)
     f->path =
         exists || path[0] == '\0' ? realpath(path, NULL) : mem_strdup(path);
     if (f->path == NULL) {
-        return false; /* no name, or a link to nothing, as in cp */
+        return false; /* an empty path, or a dangling link */
     }
     f->temporary =
         mem_printf("%s.part-%08" PRIx32, f->path, (uint32_t)random_u64());
     if (!open_temporary(f, mode)) {
         return false;
     }
-    /* For another owner or group, the old permissions could reveal the data. */
+    /*
+     * Copy the old permissions only together with the old owner and group;
+     * otherwise they could reveal the data.
+     */
     if (stat(f->path, &old) == 0 &&
         fchown(f->fd, old.st_uid, old.st_gid) == 0) {
-        (void)fchmod(f->fd, old.st_mode & 0777); /* not every file system can */
+        (void)fchmod(f->fd, old.st_mode & 0777); /* may be unsupported */
     }
     return true;
 }
 
 bool outfile_create(struct outfile *f, const char *path, mode_t mode)
 {
-    /* Neither open() nor linkat() replaces a file. */
+    /* No temporary name is needed: open() and linkat() never replace a file. */
     *f = (struct outfile){
         .fd = -1, .path = mem_strdup(path), .temporary = mem_strdup(path)};
     return open_temporary(f, mode);

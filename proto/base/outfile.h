@@ -9,7 +9,8 @@
  * the process ends. Where that is not possible, as on NFS, it has a temporary
  * name, and the caller should handle signals.
  *
- * False: errno has the reason. Any thread; the functions block.
+ * If a function returns false, errno has the reason. Any thread; the functions
+ * block.
  */
 #ifndef PAWL_OUTFILE_H
 #define PAWL_OUTFILE_H
@@ -22,12 +23,15 @@ struct outfile {
     int fd;
     char *path;      /* NULL: a stream, see outfile_is_stream() */
     char *temporary; /* its name until the commit */
-    bool has_name;   /* temporary exists */
+    bool has_name;   /* a file named temporary exists */
 };
 
-/* "-", or another name of standard output. */
+/* Returns true if path is "-", or another name of standard output. */
 bool outfile_is_stdout(const char *path);
-/* Standard output, a pipe or a device. It is written directly. */
+/*
+ * Returns true for standard output, a pipe or a device. These are written
+ * directly, without a temporary file.
+ */
 bool outfile_is_stream(const char *path);
 
 /*
@@ -36,7 +40,7 @@ bool outfile_is_stream(const char *path);
  * mode, less the umask.
  */
 bool outfile_open(struct outfile *f, const char *path, mode_t mode);
-/* A new file. If path exists, this or the commit fails with EEXIST. */
+/* Create a new file. If path exists, this or the commit fails with EEXIST. */
 bool outfile_create(struct outfile *f, const char *path, mode_t mode);
 bool outfile_write(struct outfile *f, const void *data, size_t size);
 bool outfile_commit(struct outfile *f);

@@ -10,7 +10,7 @@
 
 #define STEP ((size_t)32) /* between size classes */
 #define LARGEST (STEP * (POOL_CLASSES - 1))
-/* Blocks of a class: some 100 KiB to 4 MiB. */
+/* The most free blocks kept in each class: about 100 KiB to 4 MiB. */
 #define KEPT_MAX (4096 * POOL_KEEPS)
 
 void pool_trim(struct pool *p)

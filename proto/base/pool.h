@@ -11,7 +11,9 @@
 #include <stdalign.h>
 #include <stddef.h>
 
-/* Reused memory would hide errors from the address sanitizer: keep none then.
+/*
+ * The pool keeps no blocks under the address sanitizer, because reused memory
+ * would hide errors.
  */
 #if defined(__has_feature)
 #if __has_feature(address_sanitizer)
@@ -54,7 +56,7 @@ static inline struct pool_block *pool_block_of(void *data)
                                  offsetof(struct pool_block, data));
 }
 
-/* The memory that a block takes; of NULL: 0. */
+/* The memory that a block uses; 0 for NULL. */
 static inline size_t pool_bytes(void *data)
 {
     return data != NULL ? sizeof(struct pool_block) + pool_block_of(data)->size

@@ -26,7 +26,7 @@ struct shared *shared_new(struct buffer *b)
     return s;
 }
 
-/* The references have changed, or the creator has released s. */
+/* Count the bytes for the oldest reference; free them if nothing needs them. */
 static void update(struct shared *s)
 {
     const struct shared_reference *first = TAILQ_FIRST(&s->references);

@@ -2,9 +2,9 @@
  * shared.h - bytes that are queued for many clients, and exist once.
  *
  * The creator and each reference keep the bytes alive. They are counted once,
- * in the budget of the oldest reference. When that one is dropped, the next one
- * takes over the count. So the budget has the true sum, and a client that does
- * not read pays for what it keeps alive. One thread.
+ * in the budget of the oldest reference. When that reference is dropped, the
+ * next one takes over the count. So the budget has the true sum, and a client
+ * that does not read pays for what it keeps alive. One thread.
  */
 #ifndef PAWL_SHARED_H
 #define PAWL_SHARED_H
@@ -18,16 +18,16 @@
 
 struct shared;
 
-/* A member of its owner. The fields are private. */
+/* A reference is embedded in its owner's struct. The fields are private. */
 struct shared_reference {
     struct shared *shared;
     struct budget *memory;
     TAILQ_ENTRY(shared_reference) link;
 };
 
-/* Takes the memory of b, which is empty afterwards. b has no budget. */
+/* Takes the memory of b, which is empty afterwards. b must not be counted. */
 struct shared *shared_new(struct buffer *b);
-/* The creator needs the bytes no longer. NULL is fine. */
+/* Drop the creator's reference. NULL is fine. */
 void shared_release(struct shared *s);
 struct slice shared_bytes(const struct shared *s);
 

@@ -16,7 +16,7 @@
 #define PORT_OFFSET 4
 #define TARGET_OFFSET 6
 
-/* Makes it lower case, since a DNS server may vary the case. */
+/* Validate a host name and make it lower case: DNS may vary the case. */
 static bool normalize_host(char *host)
 {
     for (char *c = host; *c != '\0'; c++) {
@@ -28,7 +28,7 @@ static bool normalize_host(char *host)
     return true;
 }
 
-/* False: the record is malformed. */
+/* Returns false if the record is malformed. */
 static bool add_url(const ns_msg *m, const ns_rr *record, const char *scheme,
                     struct buffer *urls)
 {
@@ -67,7 +67,7 @@ static bool add_urls(const unsigned char *response, int size,
     return true;
 }
 
-/* Returns why it has failed; NULL if the name has records, or has none. */
+/* Returns an error text, or NULL. A name without records is not an error. */
 static char *look_up(const char *name, const char *scheme, struct buffer *urls)
 {
     struct __res_state resolver = {0};

@@ -20,8 +20,9 @@ struct srv_query {
 
 /*
  * The URLs of all records, separated by commas; priorities and weights are
- * ignored. NULL: there is no record, or one of the lookups has failed, so the
- * list could be incomplete. Then *error has the reason. The caller frees both.
+ * ignored. Returns NULL if there is no record, or if one of the lookups has
+ * failed, so the list could be incomplete. Then *error has the reason. The
+ * caller frees both.
  */
 char *srv_lookup(const struct srv_query *q, char **error);
 

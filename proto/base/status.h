@@ -4,10 +4,10 @@
  * clients compare them; members compare the number of the row. All functions
  * are thread-safe.
  *
- * A condition that passes by itself has the code UNAVAILABLE, also where etcd
- * sends UNKNOWN: clients retry no other. etcd's Go client never retries the
- * text of ST_TOO_MANY_REQUESTS, so that is for writes, which it does not retry
- * anyway. Other requests get ST_OVERLOADED.
+ * A temporary condition has the code UNAVAILABLE, also where etcd sends
+ * UNKNOWN, because clients retry no other code. etcd's Go client never retries
+ * the text of ST_TOO_MANY_REQUESTS, so that status is used for writes, which it
+ * does not retry anyway. Other requests get ST_OVERLOADED.
  */
 #ifndef PAWL_STATUS_H
 #define PAWL_STATUS_H
@@ -34,11 +34,13 @@ enum grpc_code {
 };
 #define GRPC_CODES 17
 
-/* "DEADLINE_EXCEEDED" and so on; "UNKNOWN" for numbers that are no code. */
+/* "DEADLINE_EXCEEDED" and so on; "UNKNOWN" for a number that is not a code. */
 const char *grpc_code_name(int code);
 
-/* X(name, code, text). Members send each other the number of a row: a new one
- * goes to the end, and none is removed. */
+/*
+ * X(name, code, text). Members send each other the number of a row: so add new
+ * rows at the end, and never remove one.
+ */
 #define STATUS_TABLE(X)                                                        \
     X(OK, GRPC_OK, "")                                                         \
     X(EMPTY_KEY, GRPC_INVALID_ARGUMENT, "etcdserver: key is not provided")     \

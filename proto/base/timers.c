@@ -7,8 +7,10 @@
 
 #include "proto/base/base.h"
 
-/* libevent counts from the start of its round, or with a coarse clock. So it
- * may be early. */
+/*
+ * libevent may fire a timer early, because it counts from the start of its
+ * round or uses a coarse clock. Then the timer is set again.
+ */
 static void on_event(evutil_socket_t fd, short what, void *context)
 {
     struct timer *t = context;
@@ -36,7 +38,7 @@ void timer_set(struct event_base *base, struct timer *t, uint64_t due_ms)
     t->is_set = true;
     if (evtimer_assign(&t->event, base, on_event, t) != 0 ||
         evtimer_add(&t->event, &wait) != 0) {
-        abort(); /* memory */
+        abort(); /* out of memory */
     }
 }
 

@@ -21,7 +21,7 @@ struct timer {
 /* Set or change a timer. It never fires before due_ms. t->fire must be set; t
  * must stay valid until it fires or is cancelled. */
 void timer_set(struct event_base *base, struct timer *t, uint64_t due_ms);
-/* No effect if it is not set. */
+/* Does nothing if the timer is not set. */
 void timer_cancel(struct timer *t);
 
 #endif

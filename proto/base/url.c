@@ -10,8 +10,11 @@
 #include "proto/base/array.h"
 #include "proto/base/base.h"
 
-/* DNS has no longer names. The URLs of all members are in each configuration
- * entry, and in the first message of a snapshot, which must be small. */
+/*
+ * DNS allows no longer host name. The limit matters because the URLs of all
+ * members are in each configuration entry, and in the first message of a
+ * snapshot, which must be small.
+ */
 #define HOST_BYTES_MAX 255
 
 static bool is_port(const char *text, size_t size)
@@ -30,8 +33,10 @@ static bool is_port(const char *text, size_t size)
     return port <= 65535;
 }
 
-/* The characters of host names and addresses. Other scripts are encoded as
- * xn--; % starts an IPv6 zone. */
+/*
+ * A host has only printable ASCII. International names are encoded as xn--, and
+ * % starts an IPv6 zone.
+ */
 static bool is_host(const char *text, size_t size)
 {
     for (size_t i = 0; i < size; i++) {

@@ -16,9 +16,9 @@
     "a path of 1 to 107 ASCII characters without spaces, '%', '?' and '#'"
 
 /*
- * "http://127.0.0.1:2379" or "https://..." to "127.0.0.1:2379"; the caller
- * frees it. NULL if text has another scheme, no host, no port in 0..65535, or a
- * path other than "/".
+ * Convert "http://127.0.0.1:2379" or "https://..." to "127.0.0.1:2379"; the
+ * caller frees it. Returns NULL if text has another scheme, no host, no port in
+ * 0..65535, or a path other than "/".
  */
 char *url_address(const char *text);
 /* The same for a client URL, which may also name a Unix socket. The address of
@@ -34,9 +34,9 @@ bool url_uses_tls(const char *text);
  */
 const char *url_socket_path(const char *text);
 /*
- * "[::1]:2379" to "::1". As in etcd, the host of a Unix socket is its file name
- * without a port: the server's certificate must have that name. The caller
- * frees it.
+ * Convert "[::1]:2379" to "::1". As in etcd, the host of a Unix socket is its
+ * file name without a port: the server's certificate must have that name. The
+ * caller frees it.
  */
 char *url_host(const char *address);
 

@@ -14,7 +14,10 @@
 
 /* ---- reading ------------------------------------------------------------- */
 
-/* The bytes may be anything: each offset, size and page id is checked. */
+/*
+ * A file that is being read. It is not trusted: each offset, size and page id
+ * is checked.
+ */
 struct bolt {
     struct slice pages; /* the used part of the file; borrowed */
     size_t page_bytes;
@@ -24,10 +27,10 @@ struct bolt {
 
 /* True if these bytes begin as a bbolt file does. */
 bool bolt_has_magic(struct slice file);
-/* False: the file is damaged, cut off or of another kind. */
+/* Returns false if the file is damaged, truncated or of another kind. */
 bool bolt_open(struct bolt *b, struct slice file);
 
-/* key and value are parts of the file. False ends the walk. */
+/* key and value point into the file. Return false to end the walk. */
 typedef bool bolt_visit(void *context, struct slice key, struct slice value);
 
 enum bolt_status {
@@ -40,7 +43,7 @@ enum bolt_status {
 /* Visit the pairs of a bucket, ascending by key. */
 enum bolt_status bolt_each(struct bolt *b, const char *bucket,
                            bolt_visit *visit, void *context);
-/* Visit only its last pair, if it has one. */
+/* Visit only the last pair of a bucket, if there is one. */
 enum bolt_status bolt_last(struct bolt *b, const char *bucket,
                            bolt_visit *visit, void *context);
 
@@ -48,7 +51,7 @@ enum bolt_status bolt_last(struct bolt *b, const char *bucket,
 
 #define BOLT_PAGE_BYTES 4096
 
-/* What the first two pages say about all others. */
+/* The root and the size of the file, as stored in the two meta pages. */
 struct bolt_header {
     uint64_t root, n_pages;
 };
@@ -62,8 +65,8 @@ struct bolt_header {
 struct bolt_writer;
 
 /*
- * buckets: their names, ascending; borrowed until bolt_writer_free(), as is
- * out. header and out are both NULL for the first time.
+ * buckets has the names of the buckets, ascending. It and out are borrowed
+ * until bolt_writer_free(). header and out are both NULL in the first pass.
  */
 struct bolt_writer *bolt_writer_new(const char *const *buckets,
                                     size_t n_buckets,
@@ -72,9 +75,9 @@ struct bolt_writer *bolt_writer_new(const char *const *buckets,
 void bolt_writer_free(struct bolt_writer *w); /* NULL is fine */
 
 /*
- * Add a pair, which is copied, to buckets[bucket]. Buckets may take turns.
- * False, and nothing is added: the key is empty, or not above the last one of
- * that bucket.
+ * Add a pair, which is copied, to buckets[bucket]. Calls for different buckets
+ * may be interleaved. Returns false, and adds nothing, if the key is empty or
+ * not above the last key of that bucket.
  */
 bool bolt_put(struct bolt_writer *w, size_t bucket, struct slice key,
               struct slice value);

@@ -9,19 +9,22 @@
 #include "proto/base/bytes.h"
 #include "proto/etcdfile/internal.h"
 
-/* Each branch has two children or more, so no file has a deeper tree. */
+/* Each branch has at least two children, so no valid tree is deeper. */
 #define DEPTH_MAX 64
 #define PAGE_BYTES_MIN 512
 
 /* A walk through one tree. */
 struct walk {
     struct bolt *bolt;
-    bool has_buckets; /* it is the tree of buckets */
+    bool has_buckets; /* this is the tree of buckets */
     bool only_last;   /* visit only the last pair */
     bolt_visit *visit;
     void *context;
     struct slice last_key;
-    /* A tree has each page once. So the walk ends, whatever the ids are. */
+    /*
+     * A valid tree has each page only once. This limit ends the walk even if
+     * the page ids form a cycle.
+     */
     size_t bytes_left;
 };
 
@@ -31,7 +34,7 @@ static bool fail(struct bolt *b, const char *why)
     return false;
 }
 
-/* The size bytes at offset. False if whole does not have them. */
+/* Set *part to size bytes at offset. Returns false if they exceed whole. */
 static bool get_part(struct slice whole, uint64_t offset, uint64_t size,
                      struct slice *part)
 {
@@ -77,8 +80,10 @@ static bool read_meta(struct bolt *b, struct slice file, uint64_t offset,
            fail(b, "it has an unknown version of bbolt's format");
 }
 
-/* bbolt uses the other meta page if one is invalid. That may be the older one,
- * and a restore must not lose writes silently. */
+/*
+ * Both meta pages must be valid. bbolt uses the other page if one is invalid,
+ * but that may be the older one, and a restore must not lose writes silently.
+ */
 bool bolt_open(struct bolt *b, struct slice file)
 {
     struct meta_page first, second;
@@ -103,7 +108,7 @@ bool bolt_open(struct bolt *b, struct slice file)
 
 static bool walk_page(struct walk *w, uint64_t id, int depth);
 
-/* node: a page and its overflow, from the element on. */
+/* node starts at the element, and ends with the page and its overflow. */
 static bool walk_leaf_element(struct walk *w, struct slice node)
 {
     struct leaf_element e;
@@ -172,7 +177,7 @@ static bool walk_page(struct walk *w, uint64_t id, int depth)
         return fail(b, "a page has an invalid header");
     }
     if (depth > DEPTH_MAX || node.size > w->bytes_left) {
-        return fail(b, "its pages are no tree");
+        return fail(b, "its pages do not form a tree");
     }
     w->bytes_left -= node.size;
     return walk_node(w, node, depth);

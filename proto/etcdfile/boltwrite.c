@@ -3,8 +3,9 @@
  *
  *     | meta | meta | leaves, as they fill ... | branches | tree of buckets |
  *
- * Memory has one leaf of each bucket, and the first key of each leaf that was
- * written: for the revisions of a store, a thousandth of the file.
+ * The writer keeps in memory one leaf of each bucket, and the first key of each
+ * leaf that was written: for the revisions of a store, a thousandth of the
+ * file.
  */
 #include "proto/etcdfile/bolt.h"
 
@@ -20,7 +21,7 @@
 #define LEAF_BYTES (8 * BOLT_PAGE_BYTES)
 #define BRANCH_CHILDREN_MAX 100
 
-/* A key of a node. Of a leaf: with its value. Of a branch: with its child. */
+/* A key of a node, with its value (in a leaf) or its child (in a branch). */
 struct element {
     size_t offset; /* of the key in the bytes of the list; the value follows */
     size_t key_size, value_size;
@@ -34,8 +35,8 @@ struct list {
 };
 
 struct tree {
-    struct list leaf;   /* the one that is being filled */
-    struct list leaves; /* those that were written */
+    struct list leaf;   /* the leaf that is being filled */
+    struct list leaves; /* the first key and page id of each written leaf */
 };
 
 struct bolt_writer {
@@ -80,7 +81,7 @@ static void append(struct bolt_writer *w, const void *data, size_t size)
     }
 }
 
-/* size bytes were appended: fill their last page with zeros. */
+/* After size bytes were appended, fill their last page with zeros. */
 static void end_pages(struct bolt_writer *w, size_t size)
 {
     static const uint8_t zeros[BOLT_PAGE_BYTES];
@@ -100,7 +101,10 @@ static void write_meta(struct bolt_writer *w, const struct bolt_header *h)
         .root = h->root,
         .freelist = UINT64_MAX,
         .n_pages = h->n_pages,
-        /* Transaction t writes page t % 2, so the next replaces the older. */
+        /*
+         * Transaction t writes page t % 2, so etcd's next transaction replaces
+         * the older meta page.
+         */
         .transaction = w->n_pages,
     };
 
@@ -124,7 +128,7 @@ static void write_element(struct bolt_writer *w, enum node_kind kind,
            ELEMENT_BYTES);
 }
 
-/* Write the elements from first on, before end, as a node. Returns its id. */
+/* Write the elements first to end - 1 as a node. Returns its page id. */
 static uint64_t write_node(struct bolt_writer *w, enum node_kind kind,
                            const struct list *l, size_t first, size_t end)
 {
@@ -162,8 +166,11 @@ static void write_leaf(struct bolt_writer *w, struct tree *t)
     t->leaf.n = t->leaf.bytes.size = 0;
 }
 
-/* Write the parents of these nodes, and put them in their place. The children
- * are divided evenly: bbolt stops at a branch that has only one. */
+/*
+ * Write the parents of these nodes, and replace the list with the parents. The
+ * children are divided evenly, because bbolt aborts at a branch with only one
+ * child.
+ */
 static void write_parents(struct bolt_writer *w, struct list *nodes)
 {
     uint64_t n = (nodes->n + BRANCH_CHILDREN_MAX - 1) / BRANCH_CHILDREN_MAX;
@@ -181,7 +188,7 @@ static void write_parents(struct bolt_writer *w, struct list *nodes)
     *nodes = parents;
 }
 
-/* Returns the id of its root. */
+/* Write the rest of a tree. Returns the page id of its root. */
 static uint64_t finish_tree(struct bolt_writer *w, struct tree *t)
 {
     if (t->leaves.n == 0) { /* the only leaf, which may be empty */

@@ -19,11 +19,14 @@
 #include "proto/base/arena.h"
 #include "proto/base/bytes.h"
 
-/* Of etcd 3: the newest whose files were tested. */
+/* The newest minor version of etcd 3 whose files were tested. */
 #define MINOR_VERSION_MAX 7
-/* Pages are multiples of this, so the rest of a file is its hash. */
+/* Page sizes are multiples of this, so any remainder of a file is its hash. */
 #define SECTOR_BYTES 512
-/* A restore adds to it, and a cluster goes on for ever. */
+/*
+ * Higher revisions are rejected, so that the revision cannot overflow after a
+ * restore.
+ */
 #define REVISION_MAX (INT64_MAX / 2)
 
 const char *const etcdfile_buckets[BUCKET_COUNT] = {
@@ -40,7 +43,7 @@ const char *const etcdfile_buckets[BUCKET_COUNT] = {
     [BUCKET_PAWL] = "pawl",
 };
 
-/* The first reason stays: it is the most exact one. */
+/* Only the first error is kept, because it is the most specific. */
 __attribute__((format(printf, 2, 3))) static bool fail(struct etcdfile *f,
                                                        const char *format, ...)
 {
@@ -130,7 +133,7 @@ bool etcdfile_each(struct etcdfile *f, enum etcdfile_bucket bucket,
     }
 }
 
-/* text: as "3.7.0". */
+/* text is a version such as "3.7.0". */
 static bool check_version(struct etcdfile *f, struct slice text)
 {
     struct arena arena;
@@ -230,7 +233,7 @@ static bool check(struct etcdfile *f)
            (!f->is_of_pawl || etcdfile_each(f, BUCKET_PAWL, read_marks, f));
 }
 
-/* A mapping has no other way to report that a read has failed. */
+/* A failed read of a mapped file is reported only by SIGBUS. */
 static void on_failed_read(int signal_number)
 {
     static const char text[] = "Error: cannot read the backup: its disk has "
@@ -248,9 +251,12 @@ static bool map_descriptor(struct etcdfile *f, int fd)
     void *data;
 
     if (fstat(fd, &st) != 0 || !S_ISREG(st.st_mode)) {
-        return fail(f, "it is no regular file");
+        return fail(f, "it is not a regular file");
     }
-    /* A running etcd has this lock. Ours lasts as long as the mapping. */
+    /*
+     * A running etcd holds this lock. This process keeps it while the file is
+     * mapped.
+     */
     if (flock(fd, LOCK_SH | LOCK_NB) != 0 && errno == EWOULDBLOCK) {
         return fail(f, "it is in use: stop etcd, or save a snapshot of it");
     }
@@ -296,8 +302,9 @@ bool etcdfile_open_bytes(struct etcdfile *f, struct slice bytes)
 void etcdfile_close(struct etcdfile *f)
 {
     if (f->is_mapped) {
-        (void)munmap((void *)f->bytes.data, f->bytes.size); /* only read */
-        (void)sigaction(SIGBUS, &f->previous_action, NULL); /* as above */
+        /* Nothing was written. */
+        (void)munmap((void *)f->bytes.data, f->bytes.size);
+        (void)sigaction(SIGBUS, &f->previous_action, NULL); /* cannot fail */
         f->is_mapped = false;
     }
 }
@@ -354,11 +361,11 @@ static bool read_change(void *context, struct slice key, struct slice value)
     if (!parse_revision(key, &c)) {
         return false;
     }
-    if (value.size == 0) { /* of etcdutl's --bump-revision; it is no key */
+    if (value.size == 0) { /* a mark of etcdutl's --bump-revision, not a key */
         raise_compacted(f, c.revision);
         return true;
     }
-    /* Without a hash, this is the only sign of a lost row. */
+    /* Without a hash, a gap in the revisions is the only sign of a lost row. */
     if (f->hash.size == 0 && c.revision > f->revision + 1) {
         return fail(f, "it is damaged: revision %" PRId64 " is missing",
                     f->revision + 1);

@@ -35,13 +35,13 @@ enum etcdfile_bucket {
 };
 extern const char *const etcdfile_buckets[BUCKET_COUNT];
 
-/* Keys of the bucket auth, */
+/* Keys of the bucket auth. */
 #define ETCDFILE_AUTH_ENABLED "authEnabled"
 #define ETCDFILE_AUTH_REVISION "authRevision"
-/* of meta, */
+/* Keys of the bucket meta. */
 #define ETCDFILE_COMPACTED "finishedCompactRev"
 #define ETCDFILE_COMPACTING "scheduledCompactRev"
-/* and of pawl; the last three begin a key. */
+/* Keys of the bucket pawl; the last three are prefixes of keys. */
 #define ETCDFILE_FORMAT "backup/format"
 #define ETCDFILE_STALE "backup/stale"
 #define ETCDFILE_LEVEL "cluster-level/"
@@ -62,10 +62,15 @@ struct etcdfile_change {
 
 /* Append a number as etcd does: 8 bytes, big-endian. */
 void etcdfile_put_number(struct buffer *to, int64_t number);
-/* Remove such a number from the beginning of *from. False: it is too short. */
+/*
+ * Remove such a number from the beginning of *from. Returns false if *from is
+ * too short.
+ */
 bool etcdfile_take_number(struct slice *from, int64_t *number);
-/* Append the key of a row of the bucket key. Also the form of a compacted
- * revision. */
+/*
+ * Append the key of a row of the bucket key. A compacted revision is stored in
+ * the same form.
+ */
 void etcdfile_put_revision(struct buffer *to, int64_t revision, int64_t sub,
                            bool deleted);
 
@@ -73,14 +78,22 @@ void etcdfile_put_revision(struct buffer *to, int64_t revision, int64_t sub,
 
 struct etcdfile {
     struct slice bytes; /* the whole file */
-    /* Its SHA-256, which is right. Empty: the file has none, so it is no
-     * snapshot but the database of a member, and damage may go unnoticed. */
+    /*
+     * The verified SHA-256 of the file. If it is empty, the file is not a
+     * snapshot but the database of a member, and damage may go unnoticed.
+     */
     struct slice hash;
-    /* Written by pawl, and not opened by etcd since. Else the bucket pawl does
-     * not count: etcd keeps that, but not up to date. */
+    /*
+     * The file was written by pawl, and not opened by etcd since. Otherwise the
+     * bucket pawl is ignored, because etcd keeps that bucket but does not
+     * update it.
+     */
     bool is_of_pawl;
     bool is_stale; /* see BACKUP_NOTE */
-    /* Final after etcdfile_each_change(). compacted -1: never. */
+    /*
+     * These are final after etcdfile_each_change(). compacted is -1 if the
+     * store was never compacted.
+     */
     int64_t revision, compacted;
     char error[256]; /* after a failure: a sentence about "it", the file */
 
@@ -90,21 +103,25 @@ struct etcdfile {
 };
 
 /*
- * False: see error. Close it all the same. A process has one file open at a
- * time, which must not change meanwhile. If the disk fails or the file shrinks,
- * the process prints that and exits with status 1.
+ * Returns false on failure, and sets f->error. Call etcdfile_close() in any
+ * case. A process has one file open at a time, which must not change meanwhile.
+ * If the disk fails or the file shrinks, the process prints that and exits with
+ * status 1.
  */
 bool etcdfile_open(struct etcdfile *f, const char *path);
 /* The same for a file in memory, which is borrowed until etcdfile_close(). */
 bool etcdfile_open_bytes(struct etcdfile *f, struct slice bytes);
 void etcdfile_close(struct etcdfile *f);
-/* The revision of a file, from a few of its pages; its SHA-256 is not checked.
- * 0: it is not a backup, or cannot be read. No other file may be open. */
+/*
+ * The revision of a file, from a few of its pages; its SHA-256 is not checked.
+ * Returns 0 if the file is not a backup, or cannot be read. No other file may
+ * be open.
+ */
 int64_t etcdfile_peek_revision(const char *path);
 
 /*
  * Visit the pairs of a bucket, ascending by key. visit returns false for a pair
- * that is invalid. False: the file is damaged, see error.
+ * that is invalid. Returns false if the file is damaged; see f->error.
  */
 bool etcdfile_each(struct etcdfile *f, enum etcdfile_bucket bucket,
                    bolt_visit *visit, void *context);
@@ -112,7 +129,9 @@ bool etcdfile_each(struct etcdfile *f, enum etcdfile_bucket bucket,
 /* The change is valid during the call. */
 typedef void etcdfile_visit(void *context, const struct etcdfile_change *c);
 
-/* Visit all changes of keys, in the order of their revisions. False as above.
+/*
+ * Visit all changes of keys, in the order of their revisions. Returns false if
+ * the file is damaged.
  */
 bool etcdfile_each_change(struct etcdfile *f, etcdfile_visit *visit,
                           void *context);

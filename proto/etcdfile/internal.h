@@ -29,7 +29,7 @@ struct meta_page {
     uint64_t root, sequence;
     uint64_t freelist; /* a page id; all ones: none is stored */
     uint64_t n_pages;
-    uint64_t transaction; /* the meta page with the higher one counts */
+    uint64_t transaction; /* the meta page with the higher number is current */
     uint64_t checksum;
 };
 

@@ -164,7 +164,7 @@ size_t grpc_base64_encode(char *out, const uint8_t *data, size_t size)
     return n;
 }
 
-/* From '+' to 'z'. '-' and '_' belong to the form for URLs. */
+/* The values of the characters '+' to 'z', including '-' and '_' for URLs. */
 static const int8_t base64_values[] = {
     62, -1, 62, -1, 63, 52, 53, 54, 55, 56, 57, 58, 59, 60, 61, -1,
     -1, -1, -1, -1, -1, -1, 0,  1,  2,  3,  4,  5,  6,  7,  8,  9,

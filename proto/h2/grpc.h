@@ -13,22 +13,24 @@
 #define GRPC_PREFIX_BYTES 5
 
 void grpc_put_prefix(uint8_t *out, size_t message_bytes);
-/* flag: 0 plain, 1 compressed, anything else is an error. */
+/* *flag is 0 for a plain message, 1 for a compressed one, or else invalid. */
 void grpc_get_prefix(const uint8_t *in, uint8_t *flag, size_t *message_bytes);
 
 /*
- * "250m" and so on: 1 to 8 digits and a unit of H M S m u n. *ms is rounded
- * up, so that a short timeout is not taken for one that has passed. False if
- * malformed.
+ * Parse "250m" and so on: 1 to 8 digits and a unit of H M S m u n. *ms is
+ * rounded up, so that a short timeout is not taken for one that has passed.
+ * Returns false if the text is malformed.
  */
 bool grpc_parse_timeout(struct slice text, uint64_t *ms);
 #define GRPC_TIMEOUT_BYTES 12
-/* With the NUL, in GRPC_TIMEOUT_BYTES. Returns its length. */
+/* Format a timeout, with a NUL, into GRPC_TIMEOUT_BYTES. Returns its length. */
 size_t grpc_format_timeout(char *out, uint64_t ms);
 
 /* The most bytes that percent-encoding may produce, without a NUL. */
 #define GRPC_PERCENT_BYTES(size) (3 * (size))
-/* All but printable ASCII, and '%' itself, becomes %XX. Returns the length. */
+/*
+ * Encode '%' and all bytes except printable ASCII as %XX. Returns the length.
+ */
 size_t grpc_percent_encode(char *out, const char *text, size_t size);
 /* Malformed %XX stays unchanged. out has size bytes; it may be text itself.
  * Returns the length. */
@@ -38,13 +40,13 @@ size_t grpc_percent_decode(char *out, const char *text, size_t size);
 /* Without padding, as gRPC prefers. Returns the length. */
 size_t grpc_base64_encode(char *out, const uint8_t *data, size_t size);
 /*
- * With or without padding, also with the alphabet for URLs. out has 3 bytes for
- * each 4 of text, rounded up.
- * False: not base64.
+ * Decode base64 with or without padding, also with the alphabet for URLs. out
+ * has 3 bytes for each 4 of text, rounded up.
+ * Returns false if text is not base64.
  */
 bool grpc_base64_decode(uint8_t *out, size_t *out_size, struct slice text);
 
-/* "application/grpc", maybe followed by "+subtype" or ";parameters". */
+/* Accepts "application/grpc", optionally with "+subtype" or ";parameters". */
 bool grpc_is_content_type(struct slice value);
 
 #endif

@@ -9,7 +9,7 @@
  *   client: CONNECTING --connected--> [HANDSHAKE ->] OPEN ---> gone
  *
  * CONNECTING  connect() is under way; there is no session
- * HANDSHAKE   that of TLS, if config.tls is set; there is no session
+ * HANDSHAKE   the TLS handshake, if config.tls is set; there is no session
  * PREFACE     the client's preface has not arrived; there is no session
  * OPEN        there is a session; a client is up after the server's SETTINGS
  * LINGER      our side is closed; the peer's input is discarded
@@ -30,10 +30,10 @@
 
 #include "proto/h2/internal.h"
 
-/* Of input between checks of the limits. */
+/* The limits are checked after each slice of input of this size. */
 #define SLICE_BYTES ((size_t)16 << 10)
-#define TLS_BYTES ((size_t)24 << 10) /* of a session, about */
-/* Of pipelined HTTP/1 requests; then the connection is not read. */
+#define TLS_BYTES ((size_t)24 << 10) /* roughly, for one session */
+/* A connection is not read while it holds more bytes of pipelined requests. */
 #define HELD_BYTES_MAX ((size_t)64 << 10)
 
 #define TLS_FIRST_BYTE 0x16 /* of a handshake */
@@ -51,7 +51,10 @@ static const char http1_answer[] =
 
 /* ---- connections --------------------------------------------------------- */
 
-/* Not as the connection's own: it would leave nothing of BUDGET_OWN_BYTES. */
+/*
+ * The TLS session is not counted for the connection itself, because it would
+ * use up BUDGET_OWN_BYTES.
+ */
 static void count_tls(struct h2 *c, size_t bytes)
 {
     budget_count(c->config.tls_memory, &c->tls_counted, bytes);
@@ -139,8 +142,11 @@ static bool looks_like_http1(const uint8_t *data, size_t size)
 
 /* ---- input --------------------------------------------------------------- */
 
-/* Keep input for later. A client sends so much without reading responses only
- * by mistake, so there is no error text. */
+/*
+ * Keep input for later. If the input exceeds the client's share, close the
+ * connection. Only a faulty client sends that much without reading responses,
+ * so it gets no error text.
+ */
 static void keep_input(struct h2 *c, const uint8_t *data, size_t size)
 {
     buffer_append(&c->held, data, size);
@@ -196,7 +202,7 @@ static bool feed(struct h2 *c, const uint8_t *data, size_t size)
     return true;
 }
 
-/* The same for HTTP/1. What it does not use yet are further requests. */
+/* Pass input to the HTTP/1 parser. Unused bytes are pipelined requests. */
 static void feed_http1(struct h2 *c, const uint8_t *data, size_t size)
 {
     size_t n;
@@ -211,7 +217,10 @@ static void feed_http1(struct h2 *c, const uint8_t *data, size_t size)
     h2_mark_dirty(c);
 }
 
-/* seen: of these bytes were received before, and equal those of the preface. */
+/*
+ * Switch to HTTP/1. The first seen bytes of the request arrived earlier, and
+ * were equal to the start of the HTTP/2 preface.
+ */
 static void receive_http1(struct h2 *c, size_t seen, const uint8_t *data,
                           size_t size)
 {
@@ -227,7 +236,10 @@ static void receive_http1(struct h2 *c, size_t seen, const uint8_t *data,
     feed_http1(c, data, size);
 }
 
-/* Before the preface is complete, the connection needs almost no memory. */
+/*
+ * Check the first bytes of a client. The session is created only after the
+ * whole preface, so until then the connection needs almost no memory.
+ */
 static void receive_first(struct h2 *c, const uint8_t *data, size_t size)
 {
     size_t seen = c->preface_seen;
@@ -240,7 +252,9 @@ static void receive_first(struct h2 *c, const uint8_t *data, size_t size)
         if (seen > 0 || looks_like_http1(data, size)) {
             receive_http1(c, seen, data, size);
         } else if (data[0] == TLS_FIRST_BYTE) {
-            /* Clients report that this is no TLS. */
+            /*
+             * With this response, the client reports that the port lacks TLS.
+             */
             (void)h2_write(c, (const uint8_t *)http1_answer,
                            sizeof(http1_answer) - 1);
             c->rejected = true;
@@ -273,16 +287,16 @@ static void feed_held(struct h2 *c)
 }
 
 /*
- * More of the TLS handshake was received, or errno has the error. False: it is
- * not complete, or c was lost. The reason of a failure may be on its way to a
- * client, so the connection lingers.
+ * Continue after a read during the TLS handshake; if !ok, errno has the error.
+ * Returns false if the handshake is not complete, or c was lost. After a TLS
+ * error a server lingers, so that its alert reaches the client.
  */
 static bool continue_handshake(struct h2 *c, bool ok)
 {
     if (!ok && errno == EPROTO && c->server) {
         h2_linger(c);
     } else if (!ok) {
-        /* A probe only connects and closes. */
+        /* A health probe that only connects and closes is not rejected. */
         c->rejected = tls_has_begun(c->tls);
         h2_fail(c, errno != 0 ? strerror(errno)
                               : "closed by the peer during the TLS handshake");
@@ -415,8 +429,11 @@ static void on_timer(struct timer *t)
         return;
     }
     if (!c->server && c->n_streams == 0) {
-        return; /* gRPC servers treat pings without a call as an attack;
-                   h2_request() starts them again */
+        /*
+         * gRPC servers treat pings without a call as an attack. h2_request()
+         * starts the pings again.
+         */
+        return;
     }
     c->pinged = true;
     (void)nghttp2_submit_ping(c->session, NGHTTP2_FLAG_NONE, NULL);

@@ -8,9 +8,10 @@
  * written in parts, the connections taking turns. Only this folder uses
  * nghttp2.
  *
- * All of it belongs to the thread of the event base. A connection can be lost
- * in h2_loop_flush() and when its socket is read, but not inside any other
- * function: these may be called from any callback of struct h2_events.
+ * Everything here belongs to the thread of the event base. A connection can be
+ * lost in h2_loop_flush() and when its socket is read, but not inside any other
+ * function, so the other functions may be called from any callback of struct
+ * h2_events.
  */
 #ifndef PAWL_H2_H
 #define PAWL_H2_H
@@ -42,11 +43,16 @@ struct h2_loop {
     uint8_t *write_buffer; /* shared: used while one is written */
     uint8_t *tls_buffer;   /* shared: encrypted input, while one is read */
     bool busy;             /* inside nghttp2: no flush now */
-    /* Connections with shares_input that had much input: since the last flush,
-     * and in the round before. */
+    /*
+     * The number of connections with shares_input that had much input: since
+     * the last flush, and in the round before.
+     */
     size_t n_bulk_readers, n_bulk_readers_before;
-    /* Used for handshakes of servers since the last flush, by shares_input. So
-     * the handshakes of members do not wait for those of clients. */
+    /*
+     * The time spent on server handshakes since the last flush, indexed by
+     * shares_input. So the handshakes of members do not wait for those of
+     * clients.
+     */
     uint64_t handshakes_us[2];
     struct pool pool;         /* memory of nghttp2 */
     void *callbacks, *option; /* of nghttp2 */
@@ -97,37 +103,44 @@ struct h2_stream {
     struct h2 *h2; /* NULL: not on a connection, or the stream is closed */
     TAILQ_ENTRY(h2_stream) link;
     int32_t id;
-    bool headers_submitted; /* ours are on their way */
-    bool headers_sent;      /* and left for the socket's buffer */
+    bool headers_submitted; /* our headers are queued in the session */
+    bool headers_sent;      /* and have been taken for the socket */
     bool deferred;          /* the session waits for h2_stream_send() */
     bool ended;             /* nothing follows what is in out */
     bool remote_ended;      /* nothing follows from the peer */
-    bool reset;             /* RST_STREAM is on its way */
+    bool reset;             /* RST_STREAM is queued */
     bool is_finite;         /* set by the owner: the response to one request */
     bool stalled;           /* none of out was taken since h2_reset_stalled() */
-    size_t headers_too_large; /* bytes, if above header_bytes_max: some of the
-                                 headers were left out; or 0 */
-    size_t n_trailers;        /* to send after out; 0: END_STREAM on DATA */
+    /*
+     * The size of the received headers, if it exceeds header_bytes_max; some of
+     * them were dropped then. Otherwise 0.
+     */
+    size_t headers_too_large;
+    size_t n_trailers; /* to send after out; 0: END_STREAM on DATA */
     struct h2_header trailers[H2_TRAILERS_MAX]; /* borrowed until closed */
     struct buffer
         out; /* to send; counted while it is on a server's connection */
     size_t out_start; /* of out: sent already */
     struct h2_part *parts, *last_part;
-    size_t before_parts, part_bytes; /* the sums of their before and bytes */
+    /* The sums of before and bytes.size over all parts. */
+    size_t before_parts, part_bytes;
     /*
-     * HTTP/1.1: sends out in another form. Writes at most size bytes to text,
-     * and drops what it needs no more with h2_stream_consume(). 0: nothing more
-     * can be sent now. *more: output is left, or will follow before the end.
-     * NULL: out is sent as it is.
+     * For HTTP/1.1, an optional function that converts out while it is sent. It
+     * writes at most size bytes to text, and drops what it has converted with
+     * h2_stream_consume(). It returns 0 if nothing can be sent now, and sets
+     * *more if output is left or will follow. If it is NULL, out is sent
+     * unchanged.
      */
     size_t (*translate)(struct h2_stream *s, uint8_t *text, size_t size,
                         bool *more);
-    /* translate may set it before the first byte of a message: so many bytes
-     * are one chunk. Otherwise each part that it returns is one. */
+    /*
+     * translate may set this before the first byte of a message, to send this
+     * many bytes as one chunk. Otherwise each part that it returns is a chunk.
+     */
     size_t chunk_bytes;
 };
 
-/* on_closed's error if the connection is gone. Others are HTTP/2's. */
+/* on_closed gets this error, or one of HTTP/2, if the connection is lost. */
 #define H2_LOST UINT32_MAX
 
 /* HTTP/2's error codes that matter here (RFC 9113 §7). */
@@ -150,7 +163,7 @@ struct h2_events {
     /* All queued output was written. Called during a flush: do not send from
      * it. May be NULL. */
     void (*on_sent)(struct h2_stream *s);
-    /* The last callback of a stream. error: enum h2_error or H2_LOST. */
+    /* The last callback of a stream. error is an enum h2_error or H2_LOST. */
     void (*on_closed)(struct h2_stream *s, uint32_t error);
     /* Client: SETTINGS arrived; the first time the connection is ready. */
     void (*on_up)(struct h2 *c);
@@ -162,8 +175,8 @@ struct h2_events {
 };
 
 /*
- * Server: send the response headers; the bytes in out follow them. end: there
- * is no more to send (Trailers-Only).
+ * Server: send the response headers; the bytes in out follow them. With end,
+ * there is no more to send (Trailers-Only).
  */
 void h2_stream_headers(struct h2_stream *s, const struct h2_header *headers,
                        size_t n, bool end);
@@ -180,15 +193,16 @@ void h2_stream_give(struct h2_stream *s, struct buffer *b, size_t start);
 /*
  * Send something that the application of the peer does not see, so that a proxy
  * does not close the connection as idle: a ping, one for all its streams. With
- * HTTP/1.1: whatever translate has. Not an empty DATA frame: Node, Rust's h2
- * and Envoy count those as an attack, and close the connection.
+ * HTTP/1.1, send whatever translate returns. An empty DATA frame would not do:
+ * Node, Rust's h2 and Envoy count those as an attack, and close the connection.
  */
 void h2_stream_touch(struct h2_stream *s);
 /*
- * May a stream that has no end queue a message that needs size bytes of memory?
- * Not if bytes_max are queued on it, or if its connection could not hold the
- * message and its buffer once more. So streams queue less when memory becomes
- * scarce, but each one goes on.
+ * Returns true if an endless stream may queue a message that needs size bytes
+ * of memory. It may not if bytes_max are queued on it already, or if its
+ * connection has no room for the message and a second copy of the stream's
+ * buffer. So streams queue less when memory becomes scarce, but each stream
+ * makes progress.
  */
 bool h2_stream_has_room(const struct h2_stream *s, size_t bytes_max,
                         size_t size);
@@ -198,12 +212,16 @@ void h2_stream_end(struct h2_stream *s, const struct h2_header *trailers,
                    size_t n);
 /* For translate: drop size bytes of the queued output. */
 void h2_stream_consume(struct h2_stream *s, size_t size);
-/* For translate: it has worked enough for this flush. Call it in the next. */
+/*
+ * For translate, when it has done enough for this flush: continue in the next.
+ */
 void h2_stream_yield(struct h2_stream *s);
-/* Send RST_STREAM and drop queued bytes. on_closed follows, later. HTTP/1.1:
- * close the connection. */
+/*
+ * Send RST_STREAM and drop queued bytes. on_closed follows, later. With
+ * HTTP/1.1, close the connection.
+ */
 void h2_stream_reset(struct h2_stream *s, enum h2_error error);
-/* Free the buffer. Not while the stream is on a connection. */
+/* Free the buffer. The stream must not be on a connection. */
 void h2_stream_release(struct h2_stream *s);
 
 /* ---- connections --------------------------------------------------------- */
@@ -226,19 +244,28 @@ struct h2_config {
     struct budget *memory;       /* of this connection; borrowed */
     struct budget *tls_memory;   /* server: for its TLS session; borrowed */
     void *owner;
-    struct tls *tls;              /* borrowed; NULL: clear text */
-    const char *tls_host;         /* client: that the server's certificate must
-                                     contain; borrowed for h2_new_client() */
-    const struct h2_http1 *http1; /* server; NULL: such requests get 400 */
+    struct tls *tls; /* borrowed; NULL: clear text */
+    /*
+     * Client: the host that the server's certificate must contain. Borrowed
+     * during h2_new_client().
+     */
+    const char *tls_host;
+    const struct h2_http1 *http1; /* server; NULL: HTTP/1 requests get 400 */
     size_t streams_max;           /* that the peer may open */
     size_t header_bytes_max;
     bool shares_input, has_large_window; /* see struct rpc_limits */
     uint64_t ping_interval_ms, ping_timeout_ms;
-    uint64_t handshake_ms;      /* with that of TLS.
-                                   server: to the preface, or for the headers of an
-                                   HTTP/1 request; client: to on_up */
-    uint64_t client_timeout_ms; /* HTTP/1: without a byte of an incomplete
-                                   request, or while a response is not read */
+    /*
+     * The time limit for the handshake, including TLS. On a server it lasts
+     * until the preface, or the headers of an HTTP/1 request; on a client until
+     * on_up.
+     */
+    uint64_t handshake_ms;
+    /*
+     * HTTP/1: how long an incomplete request may send no byte, or a response
+     * may stay unread.
+     */
+    uint64_t client_timeout_ms;
 };
 
 /* A connection that was accepted. Takes fd. */
@@ -248,17 +275,21 @@ struct h2 *h2_new_server(struct h2_loop *l, const struct h2_config *config,
 struct h2 *h2_new_client(struct h2_loop *l, const struct h2_config *config,
                          evutil_socket_t fd);
 /*
- * Closes at once; streams get on_closed(H2_LOST); no on_lost. Not from inside
- * an event.
+ * Close at once. Streams get on_closed(H2_LOST), but on_lost is not called. Do
+ * not call this from inside an event.
  */
 void h2_free(struct h2 *c);
 
-/* Send GOAWAY and close at once, to make room for another connection. on_lost
- * is called. Not from inside an event. */
+/*
+ * Send GOAWAY and close at once, to make room for another connection. on_lost
+ * is called. Do not call this from inside an event.
+ */
 void h2_evict(struct h2 *c);
 
 void *h2_owner(const struct h2 *c);
-/* NULL: clear text. Before on_request and on_up its handshake is complete.
+/*
+ * The TLS session, or NULL for clear text. Its handshake is complete before
+ * on_request and on_up.
  */
 const struct tls_session *h2_tls(const struct h2 *c);
 /* In on_lost: did TLS or its handshake fail, or did only one side use TLS? */
@@ -278,7 +309,7 @@ size_t h2_queued(const struct h2 *c); /* bytes that were not written yet */
  */
 void h2_reset_stalled(struct h2 *c);
 
-/* All open streams. each() may end its stream. */
+/* Call each() for all open streams. each() may end its stream. */
 void h2_each_stream(const struct h2 *c,
                     void (*each)(void *context, struct h2_stream *s),
                     void *context);
@@ -288,13 +319,16 @@ uint64_t h2_idle_ms(const struct h2 *c);
 /* Has anything arrived since that time, on clock_ms()? Also sends a ping, so
  * that a peer that is alive will respond. */
 bool h2_is_active_since(struct h2 *c, uint64_t ms);
-/* How long the ping of the previous call took; 0: there was none, or it is not
- * answered yet. Sends another one. */
+/*
+ * Returns the round trip of the ping that the previous call sent, or 0 if there
+ * was none or its response has not arrived. Sends another ping.
+ */
 uint64_t h2_round_trip_us(struct h2 *c);
 
 /*
  * Client: send a request; its stream is s. headers are borrowed until
- * on_closed. False: this connection accepts no more requests, use another.
+ * on_closed. Returns false if this connection accepts no more requests; use
+ * another.
  */
 bool h2_request(struct h2 *c, struct h2_stream *s,
                 const struct h2_header *headers, size_t n);

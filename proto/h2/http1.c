@@ -22,12 +22,12 @@
 #include "proto/h2/parser.h"
 
 #define FIELD_BYTES 32 /* counted for each header, as in HTTP/2 */
-/* Of Content-Length, or of a chunk, and Connection. */
+/* Room for a header such as Content-Length, or for the framing of a chunk. */
 #define FRAMING_BYTES 96
 #define DATE_BYTES 32
-/* Headers that exceed their limit by so much are not read to their end. */
+/* Parsing stops when the headers exceed their limit by this many bytes. */
 #define HEADER_EXCESS_BYTES 8192
-/* The client has closed its side: end a request after so long. */
+/* A request is ended this long after the client has closed its side. */
 #define HALF_CLOSE_MS 1000
 
 struct http1 {
@@ -43,7 +43,7 @@ struct http1 {
     bool is_chunked;
     size_t chunk_left;  /* bytes of the chunk that has begun */
     bool has_started;   /* the head was sent */
-    bool is_unmodified; /* status 304: Content-Length would be that of 200 */
+    bool is_unmodified; /* status 304, which must not get Content-Length: 0 */
     bool is_half_closed;
 };
 
@@ -160,7 +160,7 @@ static int on_headers(parser_state *parser)
     pass_header(c);
     h->has_headers = true;
     h->last = h->last || !parser_keeps_alive(parser);
-    parser->upgrade = 0; /* to another protocol: the offer is ignored */
+    parser->upgrade = 0; /* an offer to change the protocol is ignored */
     if (c->header_bytes > c->config.header_bytes_max) {
         h->stream->headers_too_large = c->header_bytes;
     }
@@ -203,7 +203,7 @@ static const parser_settings settings = {
 
 /* ---- responses ----------------------------------------------------------- */
 
-/* Respond without the owner, to what is not a request, and close. */
+/* Reject malformed input without involving the owner, and close. */
 static void refuse(struct h2 *c, const char *status)
 {
     struct http1 *h = c->http1;
@@ -225,7 +225,7 @@ static void refuse(struct h2 *c, const char *status)
     h2_mark_dirty(c);
 }
 
-/* digits: "404". The phrase is only for people, and may be empty. */
+/* The phrase for a status such as "404". It is for people, and may be empty. */
 static const char *reason_phrase(struct slice digits)
 {
     static const char *const lines[] = {
@@ -286,7 +286,7 @@ static void send_headers(struct h2 *c, const struct h2_header *headers,
     ASSERT(h->head.size < FRAME_BYTES_MAX / 2);
 }
 
-/* The response was taken completely: what is next on this connection? */
+/* The whole response was taken: close, or continue with the next request. */
 static void finish_response(struct h2 *c)
 {
     struct http1 *h = c->http1;
@@ -309,7 +309,10 @@ static void finish_response(struct h2 *c)
     h2_resume_input(c);
 }
 
-/* Write the head, and how the end of the body is found. Returns the bytes. */
+/*
+ * Write the response head, with Content-Length or Transfer-Encoding. Returns
+ * the number of bytes.
+ */
 static size_t put_head(struct h2 *c, uint8_t *out, size_t body_bytes, bool more)
 {
     struct http1 *h = c->http1;
@@ -349,8 +352,11 @@ static size_t put_text(uint8_t *out, const char *text)
     return size;
 }
 
-/* One part of the body with its framing. The part is written behind the room
- * for what comes before it, and then moved. */
+/*
+ * Write one part of the body with its framing. The framing depends on the size
+ * of the part, so the part is first written further back in out, and then
+ * moved.
+ */
 static size_t put_body(struct h2 *c, uint8_t *out)
 {
     struct http1 *h = c->http1;
@@ -399,7 +405,7 @@ static size_t gather(struct h2 *c, uint8_t *out)
     if (h->stream != NULL && h->stream->headers_submitted) {
         return put_body(c, out);
     }
-    if (h->stream == NULL && h->head.size > 0) { /* refuse() */
+    if (h->stream == NULL && h->head.size > 0) { /* the response of refuse() */
         n = h->head.size;
         memcpy(out, h->head.data, n);
         h->head.size = 0;
@@ -456,8 +462,8 @@ static void on_timer(struct h2 *c)
 }
 
 /*
- * Clients that are gone close both sides, and those that only close theirs
- * still read. So a response that is nearly ready is sent.
+ * The client has closed its side. It may be gone, or may still read, so a
+ * response gets HALF_CLOSE_MS to become ready.
  */
 static bool end_input(struct h2 *c)
 {

@@ -19,7 +19,7 @@
 
 #define READ_BYTES ((size_t)256 << 10)
 #define WRITE_BYTES ((size_t)128 << 10)
-/* The most that mem_send returns. */
+/* The most bytes that one nghttp2_session_mem_send() returns. */
 #define FRAME_BYTES_MAX ((size_t)64 << 10)
 #define FRAME_HEAD_BYTES 9
 
@@ -35,7 +35,7 @@ enum h2_state {
 struct h2_input {
     uint8_t head[FRAME_HEAD_BYTES];
     size_t head_size;
-    size_t left; /* of its payload, to come */
+    size_t left; /* payload bytes still to come */
     bool is_dropped;
     uint32_t last_opened; /* the highest stream that had HEADERS */
 };
@@ -53,7 +53,7 @@ struct h2_http1 {
                          size_t n);
     /* Writes output to out, which has WRITE_BYTES + FRAME_BYTES_MAX. */
     size_t (*gather)(struct h2 *c, uint8_t *out);
-    /* The client sends nothing more. False: close the connection. */
+    /* The client sends nothing more. Returns false to close the connection. */
     bool (*end_input)(struct h2 *c);
     void (*drain)(struct h2 *c);
     void (*on_timer)(struct h2 *c);
@@ -64,16 +64,15 @@ struct h2 {
     struct h2_config config;
     enum h2_state state;
     bool server;
-    bool up;         /* client: the server's SETTINGS came */
-    bool draining;   /* no new streams: this side or the peer sent GOAWAY */
-    bool drain_ping; /* a drain waits for its ping to come back */
-    bool last_named; /* the final GOAWAY, with the last stream, was sent */
-    bool paused;     /* not reading: the socket does not take our bytes */
-    bool
-        window_blocked; /* over the limit: the peer does not open its windows */
-    bool pinged;        /* a keepalive ping is out */
-    bool probed;        /* a ping of h2_probe() is out */
-    bool write_armed;   /* waiting for the socket */
+    bool up;             /* client: the server's SETTINGS came */
+    bool draining;       /* no new streams: this side or the peer sent GOAWAY */
+    bool drain_ping;     /* a drain waits for the response to its ping */
+    bool last_named;     /* the final GOAWAY, with the last stream, was sent */
+    bool paused;         /* not reading, because the socket accepts no output */
+    bool window_blocked; /* congested: the peer does not open its windows */
+    bool pinged;         /* a keepalive ping is unanswered */
+    bool probed;         /* a ping of h2_probe() is unanswered */
+    bool write_armed;    /* waiting for the socket */
     evutil_socket_t fd;
     struct tls_session *tls; /* NULL: clear text */
     bool rejected;           /* only one side uses TLS, or did not complete the
@@ -119,10 +118,12 @@ void h2_fail(struct h2 *c, const char *reason);
 /* Create the callbacks and options of the loop. */
 void h2_sessions_init(struct h2_loop *l);
 void h2_open_session(struct h2 *c);
-/* Negative: an error of nghttp2; close the connection. */
+/* A negative result is an error of nghttp2; close the connection then. */
 ssize_t h2_feed_session(struct h2 *c, const uint8_t *data, size_t size);
-/* Take frames from the session until they have size_max bytes, which is at
- * most WRITE_BYTES. Returns their bytes; 0: none; -1: the session failed. */
+/*
+ * Take frames from the session until they have size_max bytes, which is at most
+ * WRITE_BYTES. Returns the number of bytes, or -1 if the session failed.
+ */
 ssize_t h2_gather(struct h2 *c, uint8_t *out, size_t size_max);
 
 /* ---- stream.c ------------------------------------------------------------ */
@@ -142,13 +143,14 @@ bool h2_is_backed_up(const struct h2 *c);
 /* ---- ping.c -------------------------------------------------------------- */
 
 void h2_start_keepalive(struct h2 *c);
-/* Send a ping, unless nothing has arrived since the last one. */
+/* Send a ping, unless nothing has arrived since the previous ping. */
 void h2_probe(struct h2 *c);
 /* The 8 bytes of a ping come back with its response. */
 void h2_on_ping_response(struct h2 *c, const uint8_t *data);
 /*
- * The notice of a drain has reached the peer, so every stream that it opened
- * before it knew is here: name the last one.
+ * Send the final GOAWAY of a drain, with the id of the last stream. The peer
+ * has received the first GOAWAY by now, so all streams that it opened before
+ * have arrived.
  */
 void h2_finish_drain(struct h2 *c);
 
@@ -158,18 +160,24 @@ void h2_finish_drain(struct h2 *c);
 void h2_enqueue(struct h2 *c, struct h2_list *queue);
 void h2_mark_dirty(struct h2 *c);
 /*
- * Count the memory of the connection itself and of its session. That of its
- * buffers and streams is counted when it is allocated.
+ * Count the memory of the connection itself and of its session. The memory of
+ * its buffers and streams is counted when it is allocated.
  */
 void h2_count_memory(struct h2 *c);
-/* Read into the loop's read_buffer. Returns the bytes; 0: none now; -1: errno
- * has the error, or 0 if the peer closed. */
+/*
+ * Read into the loop's read_buffer. Returns the number of bytes, which may be
+ * 0. Returns -1 with errno set on an error, or with errno 0 if the peer has
+ * closed.
+ */
 ssize_t h2_read(struct h2 *c);
-/* Read the socket again, and what was received before. */
+/* Resume reading the socket, and handle the input that was held back. */
 void h2_resume_input(struct h2 *c);
 void h2_arm_write(struct h2 *c);
-/* Write, with what TLS has to send. What the socket does not accept becomes
- * rest, which was empty. False: the connection was lost. */
+/*
+ * Write data, and any pending output of TLS. What the socket does not accept is
+ * kept in c->rest, which must be empty. Returns false if the connection was
+ * lost.
+ */
 bool h2_write(struct h2 *c, const uint8_t *data, size_t size);
 bool h2_write_rest(struct h2 *c);
 void h2_release_rest(struct h2 *c);

@@ -8,7 +8,7 @@
 
 #include "proto/h2/internal.h"
 
-/* Written by one flush, beside what is small: about a millisecond. */
+/* One flush writes this much large output, which takes about a millisecond. */
 #define FLUSH_BYTES ((size_t)1 << 20)
 /* After FLUSH_BYTES_MAX, a flush writes only output of up to SMALL_BYTES. */
 #define FLUSH_BYTES_MAX (4 * FLUSH_BYTES)
@@ -24,7 +24,7 @@
  */
 static void update_pause(struct h2 *c)
 {
-    /* With queue set there is more to write in the next round. */
+    /* A connection that is still queued has more to write next round. */
     bool socket_is_full = c->write_armed || c->queue != NULL;
     bool pause = c->server && socket_is_full && h2_is_backed_up(c);
 
@@ -54,8 +54,10 @@ static bool is_over(const struct h2 *c)
            !nghttp2_session_want_write(c->session);
 }
 
-/* Write once; if there is more, queue the connection again. Returns the bytes
- * written. */
+/*
+ * Write once; if there is more, queue the connection again. Returns the number
+ * of bytes written.
+ */
 static size_t flush(struct h2 *c)
 {
     ssize_t n = 0;
@@ -94,9 +96,10 @@ static size_t flush(struct h2 *c)
 
 /*
  * Connections with much output take turns until FLUSH_BYTES are written. Then
- * they wait for the next flush, in the same order, and only the others are
- * written. Those can be much together, since one shared event is queued for
- * many connections at almost no cost. So they have a limit too.
+ * they wait for the next flush, in the same order, and only connections with
+ * little output are written. Their output can add up, since one shared event is
+ * queued for many connections at almost no cost. So FLUSH_BYTES_MAX limits them
+ * too.
  */
 void h2_loop_flush(struct h2_loop *l)
 {

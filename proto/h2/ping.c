@@ -1,6 +1,6 @@
 /*
- * ping.c - pings: is the peer alive, how long is a round trip, and has the
- * notice of a drain reached it?
+ * ping.c - pings, for keepalive, for measuring the round trip, and for
+ * confirming that the peer has received the GOAWAY of a drain.
  */
 #include <string.h>
 
@@ -32,7 +32,7 @@ void h2_probe(struct h2 *c)
 bool h2_is_active_since(struct h2 *c, uint64_t ms)
 {
     if (c->http1 != NULL) {
-        return true; /* it has no pings; but TCP has (net_set_timeout()) */
+        return true; /* HTTP/1 has no pings; see net_set_timeout() */
     }
     h2_probe(c);
     return c->active_ms >= ms;

@@ -7,9 +7,11 @@
 
 #include "proto/h2/internal.h"
 
-/* Flow control. Received data is handled at once, so a window needs no memory
+/*
+ * Flow control. Received data is handled at once, so a window needs no memory
  * here: it only limits what is in the network. A round trip carries one window
- * at most. The large one is more than Linux lets TCP have under way. */
+ * at most. The large window exceeds what Linux lets TCP have in flight.
+ */
 #define WINDOW_BYTES (1 << 20)
 #define LARGE_WINDOW_BYTES (16 << 20)
 
@@ -20,8 +22,10 @@
  * outage that is every call, so nghttp2's 33 a second are too few. */
 #define RESETS_AT_ONCE 200000
 #define RESETS_PER_S 20000
-/* gRPC's libraries send their next SETTINGS after a round trip, and GOAWAY
- * twice. */
+/*
+ * The limit for count_costly_frame(). gRPC's libraries stay below it: they send
+ * their next SETTINGS only after a round trip, and GOAWAY twice.
+ */
 #define COSTLY_FRAMES_MAX 8
 
 /* ---- callbacks ----------------------------------------------------------- */
@@ -105,8 +109,10 @@ static void on_header_frame(struct h2 *c, struct h2_stream *s,
     c->config.events->on_headers(s, frame->headers.cat == NGHTTP2_HCAT_HEADERS);
 }
 
-/* nghttp2 visits all streams for such a frame. A thousand of them fit in one
- * read, and would stop the loop for a second. */
+/*
+ * nghttp2 visits all streams for each SETTINGS or GOAWAY frame. A thousand such
+ * frames fit in one read, and would stop the loop for a second.
+ */
 static void count_costly_frame(struct h2 *c)
 {
     if (++c->n_costly_frames > COSTLY_FRAMES_MAX) {
@@ -284,7 +290,7 @@ void h2_sessions_init(struct h2_loop *l)
     /* The server refuses large request headers with an error text. nghttp2
      * would fail them without one, as if a retry could help. */
     nghttp2_option_set_max_send_header_block_length(option, HEADER_BLOCK_BYTES);
-    nghttp2_option_set_no_recv_client_magic(option, 1); /* h2.c read it */
+    nghttp2_option_set_no_recv_client_magic(option, 1); /* h2.c reads it */
     l->option = option;
 }
 
@@ -325,7 +331,7 @@ void h2_open_session(struct h2 *c)
         nghttp2_submit_settings(c->session, NGHTTP2_FLAG_NONE, settings, n) ||
         nghttp2_session_set_local_window_size(c->session, NGHTTP2_FLAG_NONE, 0,
                                               window)) {
-        abort(); /* memory */
+        abort(); /* out of memory */
     }
     c->state = H2_OPEN;
     h2_mark_dirty(c);
@@ -337,9 +343,10 @@ void h2_open_session(struct h2 *c)
  * A server ignores two kinds of frames, as etcd does. nghttp2 must not see
  * them, because it would close the connection.
  *
- * The first is GOAWAY. That of a client only forbids streams of the server,
- * which opens none. Node's gRPC library sends it before its last request, and
- * after a GOAWAY nghttp2 stops reading as soon as no stream is open.
+ * The first is GOAWAY. A client's GOAWAY only forbids the server to open
+ * streams, which it never does. Node's gRPC library sends it before its last
+ * request, and after a GOAWAY nghttp2 stops reading as soon as no stream is
+ * open.
  *
  * The second is the reset of a stream that was never opened, which HTTP/2
  * forbids. gRPC's C library (Python, C++, Ruby) sends it if a deadline passes
@@ -365,9 +372,11 @@ static void begin_frame(struct h2_input *in)
     in->is_dropped = is_ignored(in, h[3], id);
 }
 
-/* nghttp2 sends WINDOW_UPDATE after half a window. With a large window on a
+/*
+ * nghttp2 sends WINDOW_UPDATE after half a window. With a large window on a
  * slow link that is too late: the sender's ping waits behind its data, and
- * these frames are all that shows it that the connection works. */
+ * these frames are its only sign that the connection works.
+ */
 static void acknowledge_data(struct h2 *c)
 {
     int32_t size = nghttp2_session_get_effective_recv_data_length(c->session);

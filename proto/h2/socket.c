@@ -7,11 +7,11 @@
 
 #include "proto/h2/internal.h"
 
-/* Is read from each connection in each round, whatever the others send. */
+/* Each connection may read this much in each round, whatever others send. */
 #define OWN_READ_BYTES ((size_t)4 << 10)
-/* Of one client in a round: about a thousand small requests. */
+/* One client reads at most this much in a round: about 1000 small requests. */
 #define CLIENT_READ_BYTES ((size_t)32 << 10)
-/* For TLS handshakes in one round. */
+/* The time that one round may spend on TLS handshakes. */
 #define HANDSHAKES_US 3000
 
 void h2_enqueue(struct h2 *c, struct h2_list *queue)
@@ -35,9 +35,10 @@ void h2_count_memory(struct h2 *c)
 /* ---- input --------------------------------------------------------------- */
 
 /*
- * One full read can be thousands of requests. If hundreds of clients got one in
- * each round, heartbeats and small requests would wait for seconds. So clients
- * that send much divide one read among them. The rest stays in their sockets.
+ * One full read can be thousands of requests. If hundreds of clients got a full
+ * read in each round, heartbeats and small requests would wait for seconds. So
+ * clients that send much divide one read among them. The rest stays in their
+ * sockets.
  */
 static size_t read_bytes_max(const struct h2 *c)
 {
@@ -54,7 +55,7 @@ static size_t read_bytes_max(const struct h2 *c)
     return share > OWN_READ_BYTES ? share : OWN_READ_BYTES;
 }
 
-/* Bytes read; 0: none now; -1: errno has the error, or 0 if the peer closed. */
+/* Returns the number of bytes read, or -1, as h2_read() does. */
 static ssize_t socket_read(struct h2 *c, uint8_t *data)
 {
     ssize_t n;
@@ -77,7 +78,7 @@ static ssize_t socket_read(struct h2 *c, uint8_t *data)
     return -1;
 }
 
-/* The same with TLS. Its buffers are those of the loop. */
+/* Like socket_read(), but decrypts into the loop's read_buffer. */
 static ssize_t tls_socket_read(struct h2 *c)
 {
     ssize_t n;
@@ -103,9 +104,9 @@ static ssize_t tls_socket_read(struct h2 *c)
 }
 
 /*
- * A handshake costs a server up to several milliseconds, and a client that
- * repeats its first message nothing. So a round has a limited time for
- * handshakes. The input of further ones stays in their sockets.
+ * A handshake costs a server up to several milliseconds, but costs nothing for
+ * a client that replays its first message. So a round has a limited time for
+ * handshakes. The input of further handshakes stays in their sockets.
  */
 static ssize_t handshake_read(struct h2 *c)
 {
@@ -152,7 +153,7 @@ void h2_arm_write(struct h2 *c)
     }
 }
 
-/* The bytes written, which may be 0; -1: errno has the error. */
+/* Returns the number of bytes written, which may be 0, or -1 with errno set. */
 static ssize_t socket_write(struct h2 *c, const uint8_t *data, size_t size)
 {
     ssize_t n;
@@ -219,7 +220,7 @@ bool h2_write_rest(struct h2 *c)
         h2_arm_write(c);
         return true;
     }
-    /* This is rare, so the buffer is not kept. */
+    /* A full socket is rare, so the buffer is not kept. */
     h2_release_rest(c);
     h2_mark_dirty(c);
     return true;

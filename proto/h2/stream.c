@@ -7,17 +7,22 @@
 
 #include "proto/h2/internal.h"
 
-#define STREAM_ID_MAX 0x7ffffff0u /* and then a new connection */
+#define STREAM_ID_MAX 0x7ffffff0u /* higher ids need a new connection */
 #define RESPONSE_HEADERS_MAX 12
 #define REQUEST_HEADERS_FEW 24
-/* That wait in the session: answers without a body are not in queued, but hold
- * their calls. */
+/*
+ * The most frames that may wait in the session. A response without a body does
+ * not count in queued, but it keeps its call in memory.
+ */
 #define FRAMES_MAX 1000
 /* A connection is congested if its unfinished responses hold a quarter of its
  * largest share. Their sent parts count too: streams take turns, so many of
  * them can be almost sent. */
 #define CONGESTED_PART 4
-/* Less may wait for the connection's window. */
+/*
+ * A stream with less queued output never counts as stalled, because it may only
+ * be waiting for the connection's window.
+ */
 #define STALLED_BYTES ((size_t)16 << 10)
 #define SMALL_WRITE_BYTES ((size_t)4 << 10)
 #define RETURN_BYTES ((uintptr_t)1 << 20) /* a multiple of any page size */
@@ -76,8 +81,10 @@ static void keep_idle_buffer(struct h2_stream *s)
     }
 }
 
-/* Drop up to size bytes of the first part, and of what precedes it in out.
- * Returns their number. */
+/*
+ * Drop up to size bytes of the first part, and of what precedes it in out.
+ * Returns the number of bytes dropped.
+ */
 static size_t consume_part(struct h2_stream *s, size_t size)
 {
     struct h2_part *p = s->parts;
@@ -167,8 +174,9 @@ void h2_stream_consume(struct h2_stream *s, size_t size)
 }
 
 /*
- * The next size bytes of a complete response were sent. If they end a MiB, free
- * its pages: to free 80 MB at the end would stop the loop for 10 ms.
+ * The next size bytes of a complete response were sent. Free the pages of each
+ * MiB as soon as it is sent, because freeing 80 MB at the end would stop the
+ * loop for 10 ms.
  */
 static void return_sent_memory(const struct h2_stream *s, size_t size)
 {
@@ -291,7 +299,7 @@ static void wake(struct h2_stream *s)
     h2_mark_dirty(s->h2);
 }
 
-/* So many bytes were queued. */
+/* Account for size newly queued bytes, and wake the stream. */
 static void added(struct h2_stream *s, size_t size)
 {
     if (s->h2 == NULL) {
@@ -476,9 +484,10 @@ bool h2_stream_has_room(const struct h2_stream *s, size_t bytes_max,
 }
 
 /*
- * What the socket does not accept is kept for the connection. Thousands of them
- * may send the same shared bytes, so one that holds little memory of its own
- * writes one frame at a time, unless it has most of its largest share.
+ * Output that the socket does not accept is copied for the connection.
+ * Thousands of connections may send the same shared bytes, so those copies
+ * could be huge. Therefore a connection that holds little memory of its own
+ * writes one frame at a time, unless most of its largest share is available.
  */
 size_t h2_write_bytes_max(const struct h2 *c)
 {
@@ -511,13 +520,13 @@ void h2_each_stream(const struct h2 *c,
 
 /* ---- streams whose output is not read ------------------------------------ */
 
-/* Could the connection not hold twice as much? */
+/* Memory is scarce if the connection could not hold twice as much as now. */
 static bool is_memory_scarce(const struct h2 *c)
 {
     return budget_room(c->config.memory) < c->config.memory->used;
 }
 
-/* For the peer to read its output. */
+/* Returns true if the peer has only a limited time to read the output of s. */
 static bool has_time_limit(const struct h2_stream *s)
 {
     return s->ended || s->is_finite || is_memory_scarce(s->h2);

@@ -23,7 +23,7 @@
  * each value. */
 struct json_scan {
     size_t depth;    /* open brackets */
-    size_t n_values; /* each needs some memory when it is read */
+    size_t n_values; /* values so far; each needs memory when it is parsed */
     bool in_string, is_escaped;
     bool has_begun; /* a character other than white space came */
     bool is_complete;
@@ -38,8 +38,8 @@ size_t json_scan(struct json_scan *s, const uint8_t *data, size_t size);
 
 /*
  * Append the packed message to out. text is one JSON object. Unknown fields and
- * unknown names of enums are ignored. False: text is not valid JSON, or has a
- * value of another type; error gets the reason.
+ * unknown names of enums are ignored. Returns false if text is not valid JSON,
+ * or has a value of the wrong type; error gets the reason.
  */
 bool json_read(const ProtobufCMessageDescriptor *type, struct slice text,
                struct buffer *out, char *error);
@@ -48,19 +48,21 @@ bool json_read(const ProtobufCMessageDescriptor *type, struct slice text,
 
 #define JSON_DEPTH_MAX 100 /* of nested messages */
 
-/* The place in a message that is being written. */
+/* The position in a message that is being written. */
 struct json_writer {
     struct json_level {
         const ProtobufCMessageDescriptor *type;
-        const ProtobufCFieldDescriptor *array; /* an open one; or NULL */
+        const ProtobufCFieldDescriptor *array; /* the open array; or NULL */
         size_t end;
         bool has_fields;
     } levels[JSON_DEPTH_MAX];
     size_t depth;
     size_t at;
-    size_t bytes_end; /* of a value of bytes that is being written; or 0 */
-    /* Further fields of the message, which are in another place. The caller may
-     * set it after json_writer_init(). Borrowed until the text is complete. */
+    size_t bytes_end; /* the end of the bytes field being written; or 0 */
+    /*
+     * Further fields of the message, which are stored separately. The caller
+     * may set it after json_writer_init(). Borrowed until the text is complete.
+     */
     struct slice tail;
     bool is_in_tail;
 };
@@ -69,7 +71,8 @@ void json_writer_init(struct json_writer *w,
                       const ProtobufCMessageDescriptor *type, size_t size);
 /*
  * Append text, until it has about size_max bytes.
- * message may have moved since the last call. True: the text is complete.
+ * message may have moved since the last call. Returns true if the text is
+ * complete.
  */
 bool json_write(struct json_writer *w, const uint8_t *message,
                 struct buffer *text, size_t size_max);

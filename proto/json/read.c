@@ -33,7 +33,10 @@ static void scan_byte(struct json_scan *s, uint8_t byte)
     }
 }
 
-/* Long strings are most of a large request: skip to what may end one. */
+/*
+ * Skip to the next quote or backslash in a string. This is for speed: long
+ * strings make up most of a large request.
+ */
 static size_t skip_string(const struct json_scan *s, const uint8_t *data,
                           size_t size)
 {
@@ -52,9 +55,12 @@ static bool is_space(uint8_t byte)
     return byte == ' ' || byte == '\n' || byte == '\r' || byte == '\t';
 }
 
-/* A value outside of brackets ends with its line. It is no message, but it gets
- * an error of its own. So does a value with a single quote: that is not JSON,
- * but json-c accepts it around a name, and would find other strings. */
+/*
+ * A value outside of brackets ends with its line. It is not a message, but this
+ * way it gets its own error. A single quote ends a value too: it is not JSON,
+ * but json-c accepts it around a name, and would then disagree with this
+ * scanner about where strings are.
+ */
 size_t json_scan(struct json_scan *s, const uint8_t *data, size_t size)
 {
     size_t n = 0;
@@ -115,7 +121,7 @@ static bool fail(struct reader *r, const ProtobufCFieldDescriptor *f,
     return false;
 }
 
-/* False: it is not an integer of that type. */
+/* Returns false if value is not an integer of that sign and width. */
 static bool to_integer(struct json_object *value, bool is_signed, unsigned bits,
                        uint64_t *integer)
 {
@@ -237,7 +243,10 @@ static bool read_fields(struct reader *r,
                         const ProtobufCMessageDescriptor *type,
                         struct json_object *object);
 
-/* Its length has always five bytes, since it is written first. */
+/*
+ * The length precedes the message but is known only afterwards, so it always
+ * takes five bytes.
+ */
 static bool read_message(struct reader *r, const ProtobufCFieldDescriptor *f,
                          struct json_object *value)
 {
@@ -280,7 +289,7 @@ static bool read_value(struct reader *r, const ProtobufCFieldDescriptor *f,
         return read_string(r, f, value);
     case PROTOBUF_C_TYPE_MESSAGE:
         return read_message(r, f, value);
-    default: /* no message of etcd has others */
+    default: /* etcd's messages use no other type */
         return fail(r, f, value);
     }
 }
@@ -368,7 +377,7 @@ bool json_read(const ProtobufCMessageDescriptor *type, struct slice text,
     bool is_read = false;
 
     if (tokener == NULL) {
-        abort(); /* memory */
+        abort(); /* out of memory */
     }
     json_tokener_set_flags(tokener,
                            JSON_TOKENER_STRICT | JSON_TOKENER_VALIDATE_UTF8);
@@ -382,7 +391,8 @@ bool json_read(const ProtobufCMessageDescriptor *type, struct slice text,
                  json_tokener_get_parse_end(tokener),
                  json_tokener_error_desc(result));
     } else if (!json_object_is_type(object, json_type_object)) {
-        snprintf(error, JSON_ERROR_BYTES, "proto: the message is no object");
+        snprintf(error, JSON_ERROR_BYTES,
+                 "proto: the message is not an object");
     } else {
         is_read = read_fields(&r, type, object);
     }

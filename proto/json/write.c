@@ -12,8 +12,10 @@
 #include "proto/h2/grpc.h"
 #include "proto/json/json.h"
 
-/* Of bytes that are written at once. A multiple of 3: only the last part has
- * padding. */
+/*
+ * A bytes field is written in parts of this size. It is a multiple of 3, so
+ * only the last part has base64 padding.
+ */
 #define PART_BYTES ((size_t)3 << 13)
 
 static void append(struct buffer *text, const char *s)
@@ -43,7 +45,7 @@ static void write_base64(struct buffer *text, struct slice bytes)
     text->size += size;
 }
 
-/* The next part of a value of bytes. */
+/* Write the next part of a bytes field. */
 static void write_bytes(struct json_writer *w, const uint8_t *message,
                         struct buffer *text)
 {
@@ -94,7 +96,10 @@ static void write_number(struct buffer *text, const ProtobufCFieldDescriptor *f,
 
 /* ---- the packed form ----------------------------------------------------- */
 
-/* False: malformed. Messages are our own, but nothing here depends on it. */
+/*
+ * Returns false if the varint is malformed. pawl packs these messages itself,
+ * but this code does not rely on that.
+ */
 static bool take_varint(const uint8_t *message, size_t *at, size_t end,
                         uint64_t *value)
 {
@@ -114,7 +119,7 @@ struct field {
     const ProtobufCFieldDescriptor *type; /* NULL: unknown */
     unsigned wire_type;
     uint64_t value;     /* of a varint */
-    struct slice bytes; /* of what has a length */
+    struct slice bytes; /* of a length-delimited field */
 };
 
 static bool take_field(struct json_writer *w, const uint8_t *message,
@@ -140,7 +145,7 @@ static bool take_field(struct json_writer *w, const uint8_t *message,
         w->at += size;
         return true;
     default:
-        return false; /* no message of etcd has others */
+        return false; /* etcd's messages use no other wire type */
     }
 }
 
@@ -170,7 +175,7 @@ static void close_array(struct json_level *level, struct buffer *text)
     }
 }
 
-/* What precedes the value: a comma, the name, a bracket. */
+/* Write what precedes a value: a comma, the name, a bracket. */
 static void write_name(struct json_level *level,
                        const ProtobufCFieldDescriptor *type,
                        struct buffer *text)
@@ -197,7 +202,7 @@ static void open_message(struct json_writer *w, struct json_level level,
     append(text, "{");
 }
 
-/* Several numbers of an array in one field. */
+/* Write the numbers of a packed repeated field. */
 static void write_packed(struct json_level *level, const struct field *f,
                          struct buffer *text)
 {

@@ -8,9 +8,9 @@
 #include "proto/base/bytes.h"
 #include "proto/rpc/internal.h"
 
-/* About as many as are open under load. */
+/* The most freed calls kept for reuse: about as many as are open under load. */
 #define SPARE_CALLS_MAX ((size_t)1024 * POOL_KEEPS)
-/* A server queues a message up to this size whatever its client holds. */
+/* A server queues a message up to this size even beyond the client's share. */
 #define UNCHECKED_BYTES_MAX (BUDGET_OWN_BYTES / 4)
 
 struct rpc_call *call_new(struct rpc_loop *l, const struct call_side *side)
@@ -107,9 +107,10 @@ const struct tls_session *rpc_call_tls(const struct rpc_call *c)
 
 /*
  * A browser also presents its certificate with requests that a page of another
- * site makes. It marks those of this server's own page, with a header that no
- * script can set. A program marks its requests with Pawl-Client. A page can add
- * that header only to a request to which the browser adds Origin.
+ * site makes. The browser marks the requests of this server's own page, with a
+ * header that no script can set. A program marks its requests with Pawl-Client.
+ * A page can add that header only to a request to which the browser adds
+ * Origin.
  */
 bool rpc_call_ignores_certificate(const struct rpc_call *c)
 {
@@ -183,8 +184,10 @@ void rpc_call_send(struct rpc_call *c, const ProtobufCMessage *m)
     call_send(c, m, protobuf_c_message_get_packed_size(m));
 }
 
-/* Queue the prefix of a message of message_size bytes, and room for the first
- * size bytes of it. NULL: the call has ended. */
+/*
+ * Queue the prefix of a message of message_size bytes, and room for the first
+ * size bytes of it. Returns NULL if the call has ended.
+ */
 static uint8_t *begin_message(struct rpc_call *c, size_t message_size,
                               size_t size)
 {
@@ -271,7 +274,10 @@ ProtobufCMessage *call_decode(const struct rpc_call *c, struct arena *a,
     return message;
 }
 
-/* False: a message with this prefix is not accepted, and the call has ended. */
+/*
+ * If the message with this prefix is not acceptable, end the call and return
+ * false.
+ */
 static bool check_prefix(struct rpc_call *c, const uint8_t *prefix,
                          size_t *size)
 {
@@ -318,7 +324,7 @@ static size_t take_messages(struct rpc_call *c, const uint8_t *data,
     return used;
 }
 
-/* The number of bytes that in needs for a complete message or prefix. */
+/* The number of bytes that c->in still needs for a whole message or prefix. */
 static size_t missing(const struct rpc_call *c)
 {
     size_t n;
@@ -331,7 +337,9 @@ static size_t missing(const struct rpc_call *c)
     return GRPC_PREFIX_BYTES + n - c->in.size;
 }
 
-/* Free a large buffer: there may be many streams, and they may be long-lived.
+/*
+ * Empty c->in, and free it if it is large: there may be many long-lived
+ * streams.
  */
 static void empty_in(struct rpc_call *c)
 {
@@ -343,8 +351,7 @@ static void empty_in(struct rpc_call *c)
 
 /*
  * Usually data is exactly one message, which is decoded without a copy.
- * Incomplete messages are collected in the buffer in, which has at most one
- * message.
+ * Incomplete messages are collected in c->in, which holds at most one message.
  */
 void call_receive(struct rpc_call *c, const uint8_t *data, size_t size)
 {
@@ -372,7 +379,7 @@ void call_receive(struct rpc_call *c, const uint8_t *data, size_t size)
 
 #define DEPTH_MAX 100 /* of nested messages */
 
-/* False: malformed. */
+/* Returns false if the varint is malformed. */
 static bool take_varint(const uint8_t **at, const uint8_t *end, uint64_t *value)
 {
     *value = 0;
@@ -387,7 +394,9 @@ static bool take_varint(const uint8_t **at, const uint8_t *end, uint64_t *value)
     return false;
 }
 
-/* Skip a field that is not length-delimited. False: malformed. */
+/*
+ * Skip a field that is not length-delimited. Returns false if it is malformed.
+ */
 static bool skip_scalar(const uint8_t **at, const uint8_t *end, unsigned wire)
 {
     uint64_t value;
@@ -404,9 +413,9 @@ static bool skip_scalar(const uint8_t **at, const uint8_t *end, unsigned wire)
 }
 
 /*
- * Parse the message with an explicit stack. True for other malformed input: the
- * decoder finds the error at the same place, so it does not recurse deeper than
- * this.
+ * Parse the message with an explicit stack. Other malformed input returns true:
+ * the decoder stops at the same error, so it recurses no deeper than this
+ * function did.
  */
 bool message_is_sane(const ProtobufCMessageDescriptor *type,
                      const uint8_t *data, size_t size)

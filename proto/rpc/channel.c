@@ -23,7 +23,9 @@
 #include "proto/base/url.h"
 #include "proto/rpc/internal.h"
 
-/* A working DNS server responds faster. */
+/*
+ * Wait this long for DNS if older addresses are known. Working DNS is faster.
+ */
 #define KNOWN_ADDRESS_MS 100
 #define NO_DNS_RESPONSE "the DNS lookup of its host name has no response yet"
 
@@ -35,13 +37,13 @@ struct channel_connection {
 
 struct rpc_channel {
     struct rpc_loop *loop;
-    struct budget memory;                        /* unlimited: callers use
-                                                    rpc_call_queued() */
-    struct rpc_channel_config config;            /* address: our copy */
+    /* Unlimited: callers limit their output with rpc_call_queued(). */
+    struct budget memory;
+    struct rpc_channel_config config;            /* config.address is a copy */
     struct channel_connection *current;          /* opening or up; NULL: none */
     LIST_HEAD(, channel_connection) connections; /* current and retired */
     struct resolve_waiter lookup;
-    bool unresolved; /* addresses are from the DNS cache */
+    bool unresolved; /* DNS has failed, so addresses are from the cache */
     bool resolving;  /* this attempt has no addresses yet */
     char *addresses; /* numeric, see dns_cache.h */
     char *next;      /* the next of them to try; NULL: none */
@@ -51,8 +53,11 @@ struct rpc_channel {
     bool has_peer_key;
     uint8_t peer_key[32]; /* see rpc_channel_peer_key() */
     bool freeing;
-    struct timer fail; /* the timeout of the lookup; or 0 ms, to report a
-                          failure after rpc_call_start() has returned */
+    /*
+     * The timeout of the lookup. It is also set to 0 ms, to report a failure
+     * after rpc_call_start() has returned.
+     */
+    struct timer fail;
     char fail_reason[128];
 };
 
@@ -82,7 +87,9 @@ static void end_call(struct rpc_call *c, enum grpc_code code, const char *text,
     }
 }
 
-/* Ended on this side: reset the stream, so that the server can stop. */
+/*
+ * End a call from this side, and reset its stream so that the server can stop.
+ */
 static void abort_call(struct rpc_call *c, enum grpc_code code,
                        const char *text)
 {
@@ -181,7 +188,8 @@ static void on_headers(struct h2_stream *stream, bool trailers)
     if (c->over) {
         return;
     }
-    if (stream->headers_too_large > 0) { /* a status may be among the rest */
+    /* The dropped headers may include a status. */
+    if (stream->headers_too_large > 0) {
         snprintf(text, sizeof(text),
                  "the headers of the response are larger than max (%zu vs. %zu "
                  "bytes)",
@@ -315,7 +323,7 @@ static struct h2_header header(const char *name, const char *value)
     return (struct h2_header){slice_of_text(name), slice_of_text(value)};
 }
 
-/* False: the connection takes no more requests. */
+/* Returns false if the connection takes no more requests. */
 static bool send_request(struct rpc_call *c, struct h2 *h2)
 {
     const char *address = c->channel->config.address;
@@ -369,7 +377,7 @@ static void forget_addresses(struct rpc_channel *ch)
     ch->addresses = ch->next = NULL;
 }
 
-/* Calls of this attempt and before will not get through. */
+/* Fail the calls that wait for this attempt to connect, or an earlier one. */
 static void fail_waiting(struct rpc_channel *ch, uint64_t attempt,
                          const char *reason)
 {
@@ -417,14 +425,16 @@ static void on_fail(struct timer *t)
     fail_attempt(ch, ch->fail_reason);
 }
 
-/* Fail with fail_reason after that time; not at once, as a call may be
- * starting. */
+/*
+ * Fail the attempt with fail_reason after wait_ms. Even 0 ms uses the timer,
+ * because on_close must not be called from inside rpc_call_start().
+ */
 static void fail_soon(struct rpc_channel *ch, uint64_t wait_ms)
 {
     timer_set(ch->loop->h2.base, &ch->fail, clock_ms() + wait_ms);
 }
 
-/* Use the current connection for no new calls. */
+/* Stop using the current connection for new calls; its open calls continue. */
 static void retire(struct rpc_channel *ch, const char *reason)
 {
     ch->current = NULL;
@@ -521,7 +531,7 @@ void channel_adopt(struct rpc_channel *ch, evutil_socket_t fd)
     free(host);
 }
 
-/* Start to connect to the next address. False: there is none left. */
+/* Start to connect to the next address. Returns false if none is left. */
 static bool try_next_address(struct rpc_channel *ch)
 {
     const char *address;

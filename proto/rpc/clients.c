@@ -21,7 +21,7 @@ TAILQ_HEAD(link_list, client_link);
 
 struct client {
     UT_hash_handle hh;
-    struct in6_addr address;     /* of IPv4 as well: ::ffff:127.0.0.1 */
+    struct in6_addr address; /* an IPv4 address is mapped: ::ffff:127.0.0.1 */
     char name[INET6_ADDRSTRLEN]; /* the same as text */
     size_t n;
     struct budget *memory;
@@ -122,7 +122,10 @@ void clients_set_user(struct clients *cs, struct client_link *l,
     if (a != NULL && strcmp(a->user->name, name) == 0) {
         return;
     }
-    budget_move(l->memory, l->client->memory); /* its user may be freed */
+    /*
+     * Move the memory away first, because clear_user() may free the old user.
+     */
+    budget_move(l->memory, l->client->memory);
     clear_user(cs, l);
     a = add_user_address(add_user(cs, name), l->client);
     a->n++;
@@ -143,7 +146,9 @@ static const struct user *majority_user(const struct clients *cs)
     return u;
 }
 
-/* The address at which a user has most memory, or most connections. */
+/*
+ * The address from which a user has the most memory, or the most connections.
+ */
 static struct user_address *largest_address(const struct user *u,
                                             bool by_memory)
 {
@@ -254,8 +259,10 @@ void clients_set_idle(struct client_link *l, bool idle)
     TAILQ_INSERT_TAIL(idle ? &c->idle : &c->busy, l, link);
 }
 
-/* The address with most connections, if it has more than n. with_idle: only
- * addresses with an idle connection. */
+/*
+ * The address with the most connections, if it has more than n. If with_idle is
+ * set, only addresses with an idle connection count.
+ */
 static struct client *largest(const struct clients *cs, size_t n,
                               bool with_idle)
 {
@@ -299,12 +306,15 @@ struct client_link *clients_choose_to_evict(const struct clients *cs,
     if (u != NULL && find_user_address(u, mine) == NULL) {
         return TAILQ_LAST(&largest_address(u, false)->links, link_list);
     }
-    /* With the new connection its address must not have more than this one. */
+    /*
+     * Close a busy connection only of an address that has more connections than
+     * the newcomer's address will have.
+     */
     c = largest(cs, n + 1, false);
     return c != NULL ? TAILQ_LAST(&c->busy, link_list) : NULL;
 }
 
-/* Of its user; without one, of its address. */
+/* The memory of the connection's user, or of its address if it has no user. */
 static size_t owner_bytes(const struct client_link *l)
 {
     return l->user != NULL ? l->user->user->memory->used

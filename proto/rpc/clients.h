@@ -1,17 +1,17 @@
 /*
  * clients.h - a server's connections by client address and by user. When
- * connections_max is reached, it chooses the connection that is closed for a
- * new one.
+ * connections_max is reached, this module chooses the connection that is closed
+ * for a new one.
  *
  * A client that leaks connections must not block others. So the connection is
- * taken from the address that has most: idle connections first, beginning with
- * the one that has been idle for longest.
+ * taken from the address that has the most connections: idle connections first,
+ * beginning with the one that has been idle for longest.
  *
- * It also has the levels of struct budget: a connection's memory is a part of
- * its address's, and that of the server's. Once a connection has a user, it is
- * counted for that user instead, whose share is divided among the addresses. So
- * a user gains nothing by many addresses, and one faulty program does not stop
- * others that have the same user. One thread.
+ * The module also keeps the levels of struct budget: a connection's memory
+ * counts for its address, and that of the address counts for the server. Once a
+ * connection has a user, it is counted for that user instead, whose share is
+ * divided among the addresses. So a user gains nothing by many addresses, and
+ * one faulty program does not stop others that have the same user. One thread.
  */
 #ifndef PAWL_CLIENTS_H
 #define PAWL_CLIENTS_H
@@ -24,8 +24,11 @@
 
 #include "proto/base/budget.h"
 
-/* "10.0.0.7", or "user alice at 10.0.0.7". Only printable ASCII without quotes
- * and backslashes; a long name of a user is truncated. */
+/*
+ * A client's name is "10.0.0.7", or "user alice at 10.0.0.7". It has only
+ * printable ASCII without quotes and backslashes; a long name of a user is
+ * truncated.
+ */
 #define CLIENT_NAME_BYTES 128
 
 struct client; /* an address */
@@ -43,7 +46,7 @@ struct client_link {
     TAILQ_ENTRY(client_link) user_link;
 };
 
-/* Zero-initialised is empty. */
+/* A zeroed struct is empty. */
 struct clients {
     struct client *by_address;
     struct user *by_user;
@@ -51,10 +54,12 @@ struct clients {
     struct budget *memory; /* of all; borrowed */
 };
 
-/* A new connection: it is idle. */
+/* Add a new connection, which starts as idle. */
 void clients_add(struct clients *cs, struct client_link *l,
                  const struct sockaddr *address);
-/* Memory that is still counted for it stays in the share of its client. */
+/*
+ * Memory that is still counted for the connection stays in its client's share.
+ */
 void clients_remove(struct clients *cs, struct client_link *l);
 /* The connection counts for this user from now on. name is copied. */
 void clients_set_user(struct clients *cs, struct client_link *l,
@@ -65,16 +70,19 @@ struct budget *clients_address_memory(const struct client_link *l);
 void clients_set_idle(struct client_link *l, bool idle);
 
 /*
- * The connection to close for a new one from that address. *own: it has the
- * same address. NULL: close the new one. Then that address has most connections
- * itself, and none of them is idle; or no address has more than one, and no
- * user has most of them.
+ * Choose the connection to close for a new one from the address newcomer. *own
+ * is set if the chosen connection has that same address. Returns NULL if the
+ * new connection should be closed instead. That happens if its address has the
+ * most connections and none of them is idle; or if no address has more than one
+ * connection, and no user has most of them.
  */
 struct client_link *clients_choose_to_evict(const struct clients *cs,
                                             const struct sockaddr *newcomer,
                                             bool *own);
-/* Of the addresses with idle connections, take the one with most connections:
- * returns the one that has been idle for longest. NULL: no connection is idle.
+/*
+ * Of the addresses with idle connections, take the one with the most
+ * connections, and return its connection that has been idle for longest.
+ * Returns NULL if no connection is idle.
  */
 struct client_link *clients_longest_idle(const struct clients *cs);
 /* Does the user or address of a use more memory than that of b? If both use the
@@ -86,10 +94,12 @@ bool clients_is_from(const struct client_link *l,
 
 /* See rpc_server_largest_client(). */
 size_t clients_largest(const struct clients *cs, char *name);
-/* The same by memory: its bytes. */
+/* Like clients_largest(), but by memory. Returns that client's bytes. */
 size_t clients_largest_memory(const struct clients *cs, char *name);
-/* The client of a connection, and the bytes that its user uses; without a user,
- * its address. */
+/*
+ * Write the name of the connection's client. Returns the bytes that its user
+ * uses, or its address if it has no user.
+ */
 size_t clients_memory(const struct client_link *l, char *name);
 
 #endif

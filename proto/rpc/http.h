@@ -10,8 +10,8 @@
  *
  * A method does not notice the difference: metadata, deadlines, limits and flow
  * control are those of gRPC. The messages of its response are queued in their
- * packed form. translate() turns them into text when the client reads it, so
- * large responses need no more memory than with gRPC.
+ * packed form. translate() turns them into text as the client reads, so large
+ * responses need no more memory than with gRPC.
  *
  * Same thread as rpc.h.
  */
@@ -22,25 +22,36 @@
 #include "proto/rpc/rpc.h"
 
 struct rpc_http {
-    /* &h2_http1. A pointer, so that a program without HTTP/1 does not link its
-     * parser. */
+    /*
+     * Always &h2_http1. It is a pointer, so that a program without HTTP/1 does
+     * not link the parser.
+     */
     const struct h2_http1 *protocol;
     void (*on_request)(struct rpc_call *c);
-    /* A part of the request's body; its end. Not called after the end of the
-     * response. */
+    /*
+     * on_data gets each part of the request's body, and on_end its end. Neither
+     * is called after the end of the response.
+     */
     void (*on_data)(struct rpc_call *c, const uint8_t *data, size_t size);
     void (*on_end)(struct rpc_call *c);
     /* The last callback of each request, also if the client has disconnected.
      */
     void (*on_close)(struct rpc_call *c);
 
-    /* Of a method's call: its response begins with a message. It must call
-     * rpc_http_start(). */
+    /*
+     * The called method is about to send its first message. This callback must
+     * call rpc_http_start().
+     */
     void (*on_start)(struct rpc_call *c);
-    /* rpc_call_touch(). It may start the response; then translate() follows. */
+    /*
+     * Called by rpc_call_touch(). It may start the response; then translate()
+     * follows.
+     */
     void (*on_touch)(struct rpc_call *c);
-    /* The call ended. It must call rpc_http_respond(), or after on_start()
-     * rpc_http_end(). */
+    /*
+     * The call has ended. This callback must call rpc_http_respond(), or
+     * rpc_http_end() if on_start() was called.
+     */
     void (*on_finish)(struct rpc_call *c, enum grpc_code code,
                       const char *text);
     /* See struct h2_stream. */
@@ -48,17 +59,21 @@ struct rpc_http {
                         bool *more);
 };
 
-/* Before the first connection. http is borrowed. */
+/* Call this before the first connection. http is borrowed. */
 void rpc_server_set_http(struct rpc_server *s, const struct rpc_http *http,
                          void *context);
 void *rpc_http_context(const struct rpc_call *c);
 
-/* "GET"; "/health?verbose". Valid as long as the call. Other headers are
- * metadata: rpc_call_metadata(). */
+/*
+ * The method ("GET") and the target ("/health?verbose"), valid as long as the
+ * call. Other headers are metadata: rpc_call_metadata().
+ */
 const char *rpc_http_method(const struct rpc_call *c);
 const char *rpc_http_target(const struct rpc_call *c);
-/* A pointer for the owner of struct rpc_http; rpc_call_context() is the
- * method's. */
+/*
+ * A pointer for the owner of struct rpc_http; rpc_call_context() belongs to the
+ * called method.
+ */
 void *rpc_http_state(const struct rpc_call *c);
 void rpc_http_set_state(struct rpc_call *c, void *state);
 
@@ -67,38 +82,46 @@ struct rpc_http_header {
     const char *name, *value;
 };
 
-/* A whole response. body is copied. */
+/* Send a complete response. body is copied. */
 void rpc_http_respond(struct rpc_call *c, int status,
                       const struct rpc_http_header *headers, size_t n,
                       const void *body, size_t size);
-/* A response whose body is translated from the method's messages. */
+/* Start a response whose body is translated from the method's messages. */
 void rpc_http_start(struct rpc_call *c, const struct rpc_http_header *headers,
                     size_t n);
 void rpc_http_end(struct rpc_call *c); /* of such a response */
 
-/* False: there is no method of that path ("/etcdserverpb.KV/Put"). */
+/*
+ * Call a method, such as "/etcdserverpb.KV/Put". Returns false if it is
+ * unknown.
+ */
 bool rpc_http_call(struct rpc_call *c, const char *method);
 const struct rpc_method *rpc_http_called(const struct rpc_call *c);
 /*
- * A message for the method. message begins with GRPC_PREFIX_BYTES of free
- * space; size includes them. rpc_http_half_close(): it was the last.
+ * Pass a message to the method. message begins with GRPC_PREFIX_BYTES of free
+ * space, which size includes. Call rpc_http_half_close() after the last
+ * message.
  */
 void rpc_http_message(struct rpc_call *c, uint8_t *message, size_t size);
 void rpc_http_half_close(struct rpc_call *c);
 size_t rpc_http_message_bytes_max(const struct rpc_call *c);
 /* For on_finish: the text of rpc_call_set_detail(); NULL: there is none. */
 const char *rpc_http_detail(const struct rpc_call *c);
-/* The request is invalid: the method's on_close is called, then on_finish. */
+/* End an invalid request: calls the method's on_close, then on_finish. */
 void rpc_http_abort(struct rpc_call *c, enum grpc_code code, const char *text);
 
-/* For translate(): the next message of the response. Its first fields are in
- * head, which may move, and the others in tail. False: there is none now. */
+/*
+ * For translate(): the next message of the response. Its first fields are in
+ * head, which may move, and the others in tail. Returns false if no message is
+ * queued.
+ */
 bool rpc_http_peek(const struct rpc_call *c, struct slice *head,
                    struct slice *tail);
 void rpc_http_skip(struct rpc_call *c); /* drop it */
-/* For translate(), before it has written anything: the next size bytes are one
- * chunk. It may write them in several calls, but nothing after them in the
- * last.
+/*
+ * For translate(), before it has written anything: send the next size bytes as
+ * one chunk. translate() may write them in several calls, but the last of these
+ * calls must write nothing after them.
  */
 void rpc_http_begin_chunk(struct rpc_call *c, size_t size);
 /* For translate(): call it again in the next round. */

@@ -22,7 +22,7 @@ TAILQ_HEAD(call_list, rpc_call);
 
 struct rpc_loop {
     struct h2_loop h2;
-    struct net_traffic channels; /* of all of them */
+    struct net_traffic channels; /* the traffic of all channels */
     struct arena scratch;        /* a stream's message, during its handler */
     struct dns_cache *dns_cache; /* last known addresses */
     LIST_HEAD(, resolution) resolutions; /* running lookups: resolve.c */
@@ -50,11 +50,11 @@ struct call_side {
 };
 
 /*
- * One call. It is freed when the owner does not need it any more (over) and its
- * stream is closed.
+ * One call. It is freed when the owner no longer needs it (the field over) and
+ * its stream is closed.
  */
 struct rpc_call {
-    struct h2_stream stream; /* first: a stream's pointer is its call's */
+    struct h2_stream stream; /* must be first: call_of() casts */
     struct buffer in;        /* an incomplete received message */
     struct arena arena;
     const struct call_side *side;
@@ -65,8 +65,11 @@ struct rpc_call {
     size_t message_bytes_max; /* to receive */
     struct timer deadline;
     uint64_t deadline_ms;
-    uint64_t started_us; /* when a server counted it as started, plus the time
-                            for which it was blocked; or 0 */
+    /*
+     * When a server started the call, moved forward by the time for which the
+     * call was blocked; or 0.
+     */
+    uint64_t started_us;
     uint64_t blocked_us; /* since when it is blocked; 0: it is not */
     bool was_blocked;    /* at any time: rpc_call_set_blocked() */
     void *context;
@@ -74,32 +77,33 @@ struct rpc_call {
     uint64_t checked_ms;       /* rpc_call_is_alive() */
     struct metadata *metadata; /* received */
 
-    /* of a server */
+    /* Only for a server's call: */
     struct server_connection *connection; /* NULL: a client's call */
     struct method_entry *entry;           /* NULL: not yet, or unknown */
     size_t counted;    /* bytes, in the connection's memory */
     size_t held_bytes; /* rpc_call_hold() */
-    unsigned n_sweeps; /* that found the current message incomplete */
+    unsigned n_sweeps; /* sweeps that found the current message incomplete */
     bool started;      /* a handler was called */
     bool is_post;
     enum rpc_outcome outcome;    /* rpc_call_set_outcome() */
     struct slice path;           /* if it is not a known method */
-    struct slice content_type;   /* to answer with; empty: not acceptable */
+    struct slice content_type;   /* for the response; empty: not acceptable */
     int bad_status;              /* HTTP's, if a header is wrong; or 0 */
     const char *bad_text;        /* what is wrong */
     struct slice encoding;       /* unless identity */
     ProtobufCMessage *request;   /* of a unary request */
-    size_t request_bytes;        /* of it, as it was received */
+    size_t request_bytes;        /* its size as it was received */
     void *caller;                /* the interceptor's */
     const struct rpc_http *http; /* NULL: gRPC */
     bool http_passed;            /* on_request() was called */
     void *http_state;
     const char *http_method, *http_target;
-    const char *reply_name, *reply_value; /* rpc_call_set_metadata(); NULL */
+    /* See rpc_call_set_metadata(); NULL: none. */
+    const char *reply_name, *reply_value;
 
-    /* of a client */
+    /* Only for a client's call: */
     struct rpc_channel *channel;
-    uint64_t attempt; /* the channel's when it began to wait */
+    uint64_t attempt; /* the channel's attempt when the call began to wait */
     bool waiting;     /* in the channel's list, not on a connection */
     const char *request_path;
     const struct rpc_call_events *events;
@@ -108,11 +112,11 @@ struct rpc_call {
     int http_status;
     int grpc_status;    /* -1: not seen */
     const char *text;   /* NULL: not seen */
-    const char *detail; /* the same; of a server: to send, or NULL */
+    const char *detail; /* pawl-detail, received or to be sent; or NULL */
 };
 
 struct rpc_call *call_new(struct rpc_loop *l, const struct call_side *side);
-/* It is on no connection and in no list. */
+/* The call must be on no connection and in no list. */
 void call_free(struct rpc_call *c);
 void call_free_spares(struct rpc_loop *l);
 
@@ -120,13 +124,13 @@ struct rpc_call *call_of(struct h2_stream *s);
 
 void call_set_deadline(struct rpc_call *c, uint64_t deadline_ms);
 
-/* The value of the trailer pawl-outcome. NULL: it is not sent. */
+/* The value of the trailer pawl-outcome, or NULL if none is sent. */
 const char *call_outcome_text(enum rpc_outcome outcome);
 
 /* rpc_call_send() with the packed size of m. */
 void call_send(struct rpc_call *c, const ProtobufCMessage *m, size_t size);
 
-/* Bytes of the peer's messages. */
+/* Handle received bytes, and deliver each complete message. */
 void call_receive(struct rpc_call *c, const uint8_t *data, size_t size);
 
 /* End the call with an error: calls on_close, and informs the peer. No effect
@@ -147,17 +151,18 @@ void channel_adopt(struct rpc_channel *ch, evutil_socket_t fd);
 #define DECODE_BYTES ((size_t)32 << 20)
 #define DECODE_FACTOR 4
 
-/* Decode. NULL: not a message of that type. Lives in the arena. */
+/* Decode a message of the type c->receives into the arena; NULL if invalid. */
 ProtobufCMessage *call_decode(const struct rpc_call *c, struct arena *a,
                               const uint8_t *data, size_t size);
 
 /*
- * False: the message would harm protobuf-c.
+ * Returns false if the message would harm protobuf-c, in one of two ways:
  *
- * It is nested too deeply: protobuf-c unpacks by recursion, so a client could
- * overflow the stack with two bytes for each level. Or it has a field with
- * number 0: protobuf-c reads an overlong tag of it, but packs it as a short
- * one, which it rejects, so such a message in the log could never be applied.
+ * - It is nested too deeply. protobuf-c unpacks by recursion, so a client could
+ *   overflow the stack with two bytes for each level.
+ * - It has a field with number 0. protobuf-c reads such a field if its tag is
+ *   overlong, but packs it with a short tag, which it then rejects. So such a
+ *   message in the log could never be applied.
  *
  * Other malformed input is left to the decoder.
  */
@@ -165,23 +170,25 @@ bool message_is_sane(const ProtobufCMessageDescriptor *type,
                      const uint8_t *data, size_t size);
 
 #define SLICE_LITERAL(s) ((struct slice){(const uint8_t *)(s), sizeof(s) - 1})
-/* A comparison with a literal, which the compiler makes a few instructions. */
+/* Compare with a string literal; this compiles to a few instructions. */
 #define SLICE_IS(a, s)                                                         \
     ((a).size == sizeof(s) - 1 && memcmp((a).data, s, sizeof(s) - 1) == 0)
 
 /* ---- resolve.c ----------------------------------------------------------- */
 
-/* Embedded in what waits for a lookup. The owner sets done. */
+/* Embedded in the object that waits for a lookup. The owner sets done. */
 struct resolve_waiter {
     LIST_ENTRY(resolve_waiter) link;
     bool is_waiting;
-    uint64_t started_ms; /* when the lookup began; it may be an older one */
-    /* resolved: the DNS cache has the result now. */
+    uint64_t started_ms; /* when the lookup began, maybe before this waiter */
+    /* If resolved is true, the DNS cache has the result now. */
     void (*done)(struct resolve_waiter *w, bool resolved);
 };
 
-/* Wait for a lookup of name, "host:port", which is copied. done is called after
- * this has returned. False: no lookup could be started. */
+/*
+ * Wait for a lookup of name, "host:port", which is copied. done is called after
+ * this has returned. Returns false if no lookup could be started.
+ */
 bool resolve_wait(struct rpc_loop *l, const char *name,
                   struct resolve_waiter *w);
 /* done will not be called, but the lookup goes on. w need not be waiting. */

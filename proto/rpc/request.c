@@ -1,9 +1,9 @@
 /*
  * request.c - received requests.
  *
- * When the headers of a request are complete, it is rejected with a
- * Trailers-Only response, or its method is known. The handler of a unary or
- * server-streaming method is called at the end of the request, when it is
+ * When the headers of a request are complete, either the request is rejected
+ * with a Trailers-Only response, or its method is known. The handler of a unary
+ * or server-streaming method is called at the end of the request, when it is
  * certain that there was exactly one message.
  */
 #include <stdio.h>
@@ -15,7 +15,10 @@
 
 /* ---- the interceptor ----------------------------------------------------- */
 
-/* May the method have this message? m is NULL when a stream is opened. */
+/*
+ * Ask the interceptor if the method may get m. m is NULL when a stream is
+ * opened.
+ */
 static bool may_pass(struct rpc_call *c, const ProtobufCMessage *m)
 {
     const struct rpc_server *s = c->connection->server;
@@ -63,7 +66,7 @@ static bool ends_in_bin(struct slice name)
     return name.size > 4 && memcmp(name.data + name.size - 4, "-bin", 4) == 0;
 }
 
-/* A binary value may be a list with commas: then the first is used. */
+/* If a binary value is a comma-separated list, its first item is used. */
 static void add_metadata(struct rpc_call *c, struct slice name,
                          struct slice value)
 {
@@ -157,7 +160,7 @@ static bool is_reserved(struct slice name)
            SLICE_IS(name, "grpc-message-type");
 }
 
-/* For user-agent, see rpc_server_set_starting(). */
+/* user-agent is kept only for the callback of rpc_server_set_starting(). */
 static bool is_metadata(const struct rpc_call *c, struct slice name)
 {
     return !is_reserved(name) || (c->connection->server->starting != NULL &&
@@ -165,9 +168,9 @@ static bool is_metadata(const struct rpc_call *c, struct slice name)
 }
 
 /*
- * A header of HTTP/1. As in etcd, "Grpc-Metadata-" may precede the name of
- * metadata. But not that of Host, Origin or Sec-Fetch-Site: the script of a web
- * page could replace what its browser sends.
+ * Store a header of HTTP/1. As in etcd, "Grpc-Metadata-" may precede the name
+ * of metadata. That prefix is not removed from Host, Origin or Sec-Fetch-Site,
+ * or the script of a web page could replace what its browser sends.
  */
 static void add_http_header(struct rpc_call *c, struct slice name,
                             struct slice value)
@@ -228,7 +231,7 @@ static void refuse(struct rpc_call *c, int http_status, enum grpc_code code,
     server_call_send_trailers_only(c, http_status, code, text);
 }
 
-/* In double quotes, with escapes for what is not printable. */
+/* Put s in double quotes, and escape the bytes that are not printable. */
 static const char *quote(struct rpc_call *c, struct slice s)
 {
     char *out = arena_alloc(&c->arena, 4 * s.size + 3), *at = out;
@@ -283,7 +286,9 @@ static void refuse_path(struct rpc_call *c)
     refuse(c, 200, GRPC_UNIMPLEMENTED, text);
 }
 
-/* True: the request was rejected because of its headers. */
+/*
+ * Reject the request if its headers are not acceptable, and return true then.
+ */
 static bool refuse_headers(struct rpc_call *c)
 {
     if (c->stream.headers_too_large > 0) {
@@ -407,8 +412,10 @@ static void fail_unmarshal(struct rpc_call *c)
                "parse invalid wire-format data");
 }
 
-/* Decoded, a request can be fifty times as large. So decoding stops at the
- * share. NULL: the call has ended. */
+/*
+ * A decoded request can be fifty times its packed size, so decoding stops at
+ * the client's share. On failure the call is ended, and NULL is returned.
+ */
 static ProtobufCMessage *decode(struct rpc_call *c, struct arena *arena,
                                 const uint8_t *data, size_t size)
 {
@@ -442,7 +449,10 @@ static void deliver(struct rpc_call *c, const uint8_t *data, size_t size)
         c->request = decode(c, &c->arena, data, size);
         return;
     }
-    /* Else a client that does not read could queue responses without end. */
+    /*
+     * Without this check, a client that does not read could make the server
+     * queue unlimited responses.
+     */
     if (rpc_call_queued(c) > H2_STREAM_OWN_BYTES &&
         h2_is_unread(c->stream.h2) && server_call_exceeds_share(c)) {
         call_abort(c, GRPC_RESOURCE_EXHAUSTED, rpc_call_over_share(c));

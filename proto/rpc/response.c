@@ -5,8 +5,10 @@
 
 #include "proto/rpc/server.h"
 
-/* Of a grpc-message: clients accept no more, and nghttp2 sends no header block
- * above 64 KiB. */
+/*
+ * The longest grpc-message. Clients accept no more, and nghttp2 sends no header
+ * block above 64 KiB.
+ */
 #define TEXT_BYTES_MAX 4096
 /* Status, content type and metadata. */
 #define HEADERS_MAX 3
@@ -20,7 +22,7 @@ static struct slice status_digits(enum grpc_code code)
                           code < 10 ? 1 : 2};
 }
 
-/* Returns the number of trailers: 0 for an empty text. */
+/* Returns the number of trailers added: 1, or 0 for an empty text. */
 static size_t add_text(struct rpc_call *c, struct h2_header *trailer,
                        struct slice name, const char *text)
 {
@@ -41,8 +43,10 @@ const char *server_call_outcome(const struct rpc_call *c)
     return call_outcome_text(c->started ? c->outcome : RPC_OUTCOME_NOT_APPLIED);
 }
 
-/* grpc-status and, if they are not empty, grpc-message, pawl-status,
- * pawl-outcome and pawl-detail. Returns their number. */
+/*
+ * Fill in grpc-status and, if they are not empty, grpc-message, pawl-status,
+ * pawl-outcome and pawl-detail. Returns their number.
+ */
 static size_t make_trailers(struct rpc_call *c, struct h2_header *trailers,
                             enum grpc_code code, const char *text)
 {
@@ -129,7 +133,6 @@ void rpc_call_touch(struct rpc_call *c)
     h2_stream_touch(&c->stream);
 }
 
-/* A response without a message, in one HEADERS frame. */
 void server_call_send_trailers_only(struct rpc_call *c, int http_status,
                                     enum grpc_code code, const char *text)
 {
@@ -222,7 +225,7 @@ void rpc_call_finish(struct rpc_call *c, enum grpc_code code,
     send_end(c, code, message);
 }
 
-/* False: the response exceeds a limit, and the call has ended. */
+/* If a response of this size exceeds a limit, end the call and return false. */
 static bool check_room(struct rpc_call *c, size_t size)
 {
     if (c->stream.h2 == NULL ||
@@ -304,7 +307,6 @@ void rpc_call_set_detail(struct rpc_call *c, const char *detail)
     c->detail = detail;
 }
 
-/* Call on_close, if another handler was called before. */
 void server_call_report_closed(struct rpc_call *c)
 {
     c->over = true;
@@ -329,8 +331,10 @@ void server_call_abort(struct rpc_call *c, enum grpc_code code,
 
 void server_call_deadline(struct rpc_call *c)
 {
-    /* If the client did not read the response in time, it would not get the
-     * status. */
+    /*
+     * A client that has not read the queued response would not get a status
+     * after it either, so the stream is reset.
+     */
     if (c->stream.headers_submitted && (rpc_call_queued(c) > 0 || c->over)) {
         if (!c->over) {
             server_call_note_end(c, GRPC_DEADLINE_EXCEEDED, NULL);

@@ -2,7 +2,7 @@
  * rpc.h - gRPC calls and streams over HTTP/2, both sides.
  *
  * It serves etcd's API, pawl's own API, and the streams between peers. It
- * handles protobuf messages, but does not know keys or Raft. It uses nghttp2
+ * handles protobuf messages, but has no logic for keys or Raft. It uses nghttp2
  * (HTTP/2), libevent (sockets, timers) and protobuf-c.
  *
  * Everything belongs to one thread: that of the event base. Received messages
@@ -53,17 +53,19 @@ struct dns_cache *rpc_loop_dns_cache(struct rpc_loop *l);
 /* ---- metadata ------------------------------------------------------------ */
 
 /*
- * Custom metadata. name: lower case; values of names that end in "-bin" are
- * raw bytes here and base64 on the wire.
+ * Custom metadata. name is in lower case; values of names that end in "-bin"
+ * are raw bytes here and base64 on the wire.
  */
 struct rpc_metadata {
     const char *name;
     struct slice value;
 };
 
-/* A value from the metadata that was received. False: there is none of that
- * name. Valid as long as the call. A client gets only names that begin with
- * "pawl-". */
+/*
+ * Get a value from the received metadata. Returns false if there is none of
+ * that name. The value is valid as long as the call. A client gets only names
+ * that begin with "pawl-".
+ */
 bool rpc_call_metadata(const struct rpc_call *c, const char *name,
                        struct slice *value);
 /* Server: the response gets this one item of metadata, in its headers. Call it
@@ -79,7 +81,7 @@ enum rpc_outcome {
     RPC_OUTCOME_NOT_APPLIED, /* this attempt has no effect; others may have */
     RPC_OUTCOME_FAILED,      /* no attempt with its sequence has an effect */
     RPC_OUTCOME_APPLIED,     /* only its response is lost */
-    /* The same for a transaction that has executed its failure operations. */
+    /* Like RPC_OUTCOME_APPLIED, for a transaction whose comparison failed. */
     RPC_OUTCOME_COMPARISON_FAILED,
 };
 /* Server: the outcome that is sent if the call fails from now on, for whatever
@@ -91,37 +93,52 @@ enum rpc_outcome rpc_call_outcome(const struct rpc_call *c);
 /* ---- limits -------------------------------------------------------------- */
 
 struct rpc_limits {
-    size_t message_bytes_max; /* larger received messages get
-                                 RESOURCE_EXHAUSTED */
-    size_t header_bytes_max;  /* of one header block */
-    size_t streams_max;       /* concurrent, on one connection */
-    size_t connections_max;   /* beyond it a connection is closed: clients.h
-                                 chooses which */
-    struct budget *memory;    /* server: for all that clients make it hold;
-                                 each gets a share. Borrowed; NULL: 1 GiB for
-                                 this server */
-    bool shares_input; /* server: its connections divide the input of one round
-                          among them */
-    bool has_large_window;  /* the other side may have 16 MiB under way, not 1
-                               MiB: for bulk data over a distance */
+    /* Larger received messages get RESOURCE_EXHAUSTED. */
+    size_t message_bytes_max;
+    size_t header_bytes_max; /* of one header block */
+    size_t streams_max;      /* concurrent, on one connection */
+    /* Beyond this number a connection is closed; clients.h chooses which. */
+    size_t connections_max;
+    /*
+     * Server: the budget for all memory that clients make it hold; each client
+     * gets a share. Borrowed. With NULL the server has its own budget of 1 GiB.
+     */
+    struct budget *memory;
+    /* Server: its connections divide the input of one round among them. */
+    bool shares_input;
+    /*
+     * The other side may have 16 MiB in flight instead of 1 MiB, for bulk data
+     * over a long distance.
+     */
+    bool has_large_window;
     bool limits_strangers;  /* server: see rpc_call_admit() */
-    size_t strangers_bytes; /* the memory that they share */
-    uint64_t ping_interval_ms;  /* ping a peer after so long without input; a
-                                   channel only while it has calls; 0: never */
-    uint64_t ping_timeout_ms;   /* close the connection if nothing arrives after
-                                   a ping */
-    uint64_t client_timeout_ms; /* server: close a connection whose client host
-                                   does not respond; end a call whose response
-                                   the client does not read, or whose message
-                                   stays incomplete */
-    uint64_t handshake_ms;      /* from accept to the HTTP/2 preface */
-    /* Server: a new connection replaces one of its own address only if that one
-     * had no call for so long. Some clients reconnect at once, and would
-     * otherwise close each other's connections without a pause. */
+    size_t strangers_bytes; /* the memory that all strangers share */
+    /*
+     * Ping a peer after this time without input; 0: never. A channel pings only
+     * while it has calls.
+     */
+    uint64_t ping_interval_ms;
+    /* Close the connection if nothing arrives for this long after a ping. */
+    uint64_t ping_timeout_ms;
+    /*
+     * Server: after this time, close a connection whose client host does not
+     * respond, and end a call whose response is not read or whose message stays
+     * incomplete.
+     */
+    uint64_t client_timeout_ms;
+    uint64_t handshake_ms; /* from accept to the HTTP/2 preface */
+    /*
+     * Server: a new connection replaces one of its own address only if the old
+     * one has had no call for this time. Some clients reconnect at once, and
+     * would otherwise close each other's connections without a pause.
+     */
     uint64_t own_idle_ms;
 };
 
-/* 2 MiB + overhead, 64 KiB, 65,536 streams, 10,000 connections, ... */
+/*
+ * Set the defaults: messages of 2 MiB, headers of 64 KiB, 65,536 streams,
+ * 10,000 connections, and so on.
+ */
 void rpc_limits_defaults(struct rpc_limits *l);
 
 /* ---- server -------------------------------------------------------------- */
@@ -132,13 +149,16 @@ void rpc_limits_defaults(struct rpc_limits *l);
  *
  * Unary and server-streaming methods: on_message is called once, with the
  * request, which is valid as long as the call. A missing or second message is
- * rejected before. Client-streaming and bidirectional methods: on_open; then
- * on_message for each message, which is valid during the handler only;
- * on_half_close after the last; on_sent when all queued output was written,
- * during a flush, so it must not send. All methods: on_close if the call ended
- * without rpc_call_finish() or _reply(): cancelled, deadline exceeded,
- * connection lost, or server freed. It is the last callback. Handlers may be
- * NULL.
+ * rejected before that.
+ *
+ * Client-streaming and bidirectional methods: on_open; then on_message for each
+ * message, which is valid during the handler only; on_half_close after the
+ * last; on_sent when all queued output was written, during a flush, so it must
+ * not send.
+ *
+ * All methods: on_close if the call ended without rpc_call_finish() or
+ * _reply(): cancelled, deadline exceeded, connection lost, or server freed. It
+ * is the last callback. Handlers may be NULL.
  */
 struct rpc_method {
     const char *path; /* "/etcdserverpb.KV/Put" */
@@ -159,16 +179,20 @@ struct rpc_method {
  */
 enum rpc_verdict {
     RPC_PASS, /* the method gets it */
-    RPC_HOLD, /* a single request: not yet. rpc_call_pass() follows, or the end
-                 of the call */
+    /*
+     * For a single request: wait until rpc_call_pass(), or the end of the call.
+     */
+    RPC_HOLD,
     RPC_STOP, /* the interceptor has responded */
 };
 
 struct rpc_interceptor {
     enum rpc_verdict (*decide)(void *context, struct rpc_call *c,
                                const ProtobufCMessage *m);
-    /* A call for which rpc_call_set_caller() was called ends, however that is.
-     * The request is still valid. */
+    /*
+     * Called when a call ends, for any reason, if rpc_call_set_caller() was
+     * called for it. The request is still valid.
+     */
     void (*on_end)(void *context, struct rpc_call *c, enum grpc_code code,
                    const char *text);
 };
@@ -179,14 +203,15 @@ struct rpc_server *rpc_server_new(struct rpc_loop *l,
 void rpc_server_add(struct rpc_server *s, const struct rpc_method *methods,
                     size_t n, void *service);
 /*
- * The process is not ready. A call of an unknown method ends with UNAVAILABLE,
- * so that the client tries another server, and not with UNIMPLEMENTED. text()
- * returns the error for it; its metadata includes user-agent.
+ * Mark the process as not ready. Then a call of an unknown method ends with
+ * UNAVAILABLE, so that the client tries another server, and not with
+ * UNIMPLEMENTED. text() returns the error for such a call, whose metadata
+ * includes user-agent.
  */
 void rpc_server_set_starting(struct rpc_server *s,
                              const char *(*text)(struct rpc_call *c,
                                                  const char *path));
-/* interceptor is borrowed. Before the first connection. */
+/* interceptor is borrowed. Call this before the first connection. */
 void rpc_server_set_interceptor(struct rpc_server *s,
                                 const struct rpc_interceptor *interceptor,
                                 void *context);
@@ -220,7 +245,7 @@ void rpc_server_on_rejected(struct rpc_server *s,
 void rpc_server_drain(struct rpc_server *s, void (*on_drained)(void *),
                       void *context);
 void rpc_server_free(struct rpc_server *s); /* NULL is fine */
-/* False: new connections wait in the queue of the system. */
+/* While accepts is false, new connections wait in the kernel's queue. */
 void rpc_server_set_accepting(struct rpc_server *s, bool accepts);
 
 /*
@@ -236,7 +261,8 @@ struct rpc_figures {
     uint64_t connections, connections_now, calls, calls_now;
     uint64_t refused; /* new connections that were closed for lack of room */
     uint64_t evicted; /* connections that were closed for a new one */
-    uint64_t out_of_memory; /* of both: because the memory was used up */
+    /* Those of refused and evicted that were for lack of memory. */
+    uint64_t out_of_memory;
     uint64_t over_share; /* requests that were refused because the client used
                             its share */
     char last_over_share[CLIENT_NAME_BYTES]; /* its address or user */
@@ -257,9 +283,12 @@ static const uint64_t rpc_time_limits_ms[RPC_TIME_LIMITS] = {
 struct rpc_method_figures {
     uint64_t started;
     uint64_t ended[GRPC_CODES]; /* by enum grpc_code */
-    /* Ended calls by the first limit that they kept; the last: by none. */
+    /*
+     * A histogram of ended calls, by rpc_time_limits_ms; the last bucket has
+     * the slower ones.
+     */
     uint64_t took[RPC_TIME_LIMITS + 1];
-    uint64_t took_us; /* all of them together */
+    uint64_t took_us; /* the sum of their durations */
 };
 void rpc_server_each_method(const struct rpc_server *s,
                             void (*each)(void *context,
@@ -269,15 +298,17 @@ void rpc_server_each_method(const struct rpc_server *s,
 /* Bytes on the connections of all channels. */
 struct net_traffic rpc_loop_channel_traffic(const struct rpc_loop *l);
 
-/* All calls of methods that have not ended. each() may end its call. */
+/* Call each() for all calls that have not ended. each() may end its call. */
 void rpc_server_each_call(const struct rpc_server *s,
                           void (*each)(void *context, struct rpc_call *c),
                           void *context);
 
-/* name, of CLIENT_NAME_BYTES, gets the address or user with the most
- * connections. Returns their number; 0: there is none. */
+/*
+ * name, of CLIENT_NAME_BYTES, gets the address or user with the most
+ * connections. Returns the number of those connections, which may be 0.
+ */
 size_t rpc_server_largest_client(const struct rpc_server *s, char *name);
-/* The same for the memory that its connections use: the bytes. */
+/* The same for the client that uses the most memory. Returns its bytes. */
 size_t rpc_server_largest_memory(const struct rpc_server *s, char *name);
 /* Called for each request that was refused because that client has used its
  * share. text is the error that the client gets. */
@@ -295,19 +326,23 @@ void rpc_server_on_slow(struct rpc_server *s, uint64_t limit_ms,
 /* The memory of a server's clients, to count more in it. */
 struct budget *rpc_server_memory(struct rpc_server *s);
 
-/* What the interceptor knows of the caller; NULL until it is set. */
+/* The interceptor's data about the caller; NULL until it is set. */
 void *rpc_call_get_caller(const struct rpc_call *c);
 void rpc_call_set_caller(struct rpc_call *c, void *caller);
-/* The caller was authenticated: its connection counts for the shares of this
- * user, until a call has another one. name is copied. */
+/*
+ * The caller was authenticated: its connection counts for the shares of this
+ * user, until a call names another user. name is copied.
+ */
 void rpc_call_set_user(struct rpc_call *c, const char *name);
 /*
- * With limits_strangers, a connection may send only small messages, and all
- * such connections share a little memory of their own, beside BUDGET_OWN_BYTES
- * for each. It is closed after client_timeout_ms. If the server is full, the
- * oldest such connection is closed for a new one, and never another one. This
- * ends when the caller is admitted: for this call, and for later ones on its
- * connection. Not together with rpc_call_set_user().
+ * With limits_strangers, a new connection is a stranger until rpc_call_admit().
+ * A stranger may send only small messages. All strangers share a little memory
+ * of their own, besides BUDGET_OWN_BYTES for each. A stranger is closed after
+ * client_timeout_ms. If the server is full, only the oldest stranger is closed
+ * for a new connection.
+ *
+ * rpc_call_admit() lifts these limits for this call, and for later calls on its
+ * connection. Do not combine it with rpc_call_set_user().
  */
 #define RPC_STRANGER_MESSAGE_BYTES ((size_t)256 << 10)
 #define RPC_STRANGERS_BYTES ((size_t)8 << 20) /* the default */
@@ -316,21 +351,21 @@ void rpc_call_pass(struct rpc_call *c); /* after RPC_HOLD */
 /* Take the call from its method, which gets on_close as if the client had
  * disconnected. The caller of this must end the call. */
 void rpc_call_withdraw(struct rpc_call *c);
-/* The request of a call without a stream of them; NULL: not complete. */
+/* The request of a call that has a single one; NULL until it is complete. */
 const ProtobufCMessage *rpc_call_request(const struct rpc_call *c);
 const struct rpc_method *rpc_call_method(const struct rpc_call *c);
 
 void *rpc_call_service(const struct rpc_call *c);
 const char *rpc_call_path(const struct rpc_call *c); /* of its method */
-/* "127.0.0.1:51234" */
+/* The client's address, such as "127.0.0.1:51234". */
 const char *rpc_call_peer(const struct rpc_call *c);
 /* The number of the call's connection; the first one that was accepted is 1. */
 uint64_t rpc_call_connection(const struct rpc_call *c);
 /* clock_ms() at which the call's deadline passes; 0: it has none. */
 uint64_t rpc_call_deadline(const struct rpc_call *c);
 /*
- * The call begins or ceases to wait for another client, as for a lock. That is
- * not a fault of the server. So the time does not count in struct
+ * Mark the start or the end of a wait for another client, as for a lock. Such a
+ * wait is not a fault of the server. So the time does not count in struct
  * rpc_method_figures, and if such a call ends with DEADLINE_EXCEEDED, it is
  * counted as CANCELLED. The client gets the real code.
  */
@@ -359,8 +394,10 @@ void rpc_call_finish(struct rpc_call *c, enum grpc_code code,
 void rpc_call_fail(struct rpc_call *c, enum status st);
 /* The same with a more detailed text; NULL: that of status.h. */
 void rpc_call_fail_with(struct rpc_call *c, enum status st, const char *text);
-/* Details of an error, for the trailer pawl-detail; before the call fails.
- * Borrowed until then. */
+/*
+ * Set the trailer pawl-detail. Call this before the call fails; detail is
+ * borrowed until then.
+ */
 void rpc_call_set_detail(struct rpc_call *c, const char *detail);
 
 /* ---- client -------------------------------------------------------------- */
@@ -369,10 +406,10 @@ void rpc_call_set_detail(struct rpc_call *c, const char *detail);
  * on_message: a message of the response, valid during the callback only.
  *
  * on_close: the last callback; c must not be used afterwards. code and text are
- * those of the server; if it sent a pawl-detail, text ends with ": " and that.
- * Or they are from this side: UNAVAILABLE, DEADLINE_EXCEEDED, CANCELLED,
- * INTERNAL, UNKNOWN (the response is not gRPC), RESOURCE_EXHAUSTED (it is
- * larger than message_bytes_max). maybe_processed: false if the server
+ * those of the server; if it sent a pawl-detail, text ends with ": " and that
+ * detail. Or code and text come from this side: UNAVAILABLE, DEADLINE_EXCEEDED,
+ * CANCELLED, INTERNAL, UNKNOWN (the response is not gRPC), RESOURCE_EXHAUSTED
+ * (it is larger than message_bytes_max). maybe_processed is false if the server
  * certainly did not process the request, because it was not sent, was refused,
  * or comes after the last stream of a GOAWAY. Then a retry is safe.
  */
@@ -384,8 +421,8 @@ struct rpc_call_events {
 
 /*
  * A connection to "host:port". The first call opens it; after it was lost, the
- * next call opens another. Calls wait while it is being opened. Each time the
- * host name is resolved. If DNS does not respond within 100 ms, the last known
+ * next call opens another. Calls wait while it is being opened. Each attempt
+ * resolves the host name. If DNS does not respond within 100 ms, the last known
  * addresses are used. If none are known, the attempt waits for DNS for
  * connect_timeout_ms; a later response is kept for the next attempt of any
  * channel of the loop. on_state (may be NULL) is called when the connection is
@@ -405,14 +442,17 @@ struct rpc_channel *rpc_channel_new(struct rpc_loop *l,
 /* Calls in flight get on_close(CANCELLED). NULL is fine. */
 void rpc_channel_free(struct rpc_channel *ch);
 bool rpc_channel_is_up(const struct rpc_channel *ch);
-/* tls_peer_key() of the server to which it was connected last. False: it was
- * not, or in clear text. */
+/*
+ * Get tls_peer_key() of the server to which the channel was last connected.
+ * Returns false if it was never connected, or without TLS.
+ */
 bool rpc_channel_peer_key(const struct rpc_channel *ch, uint8_t hash[32]);
-/* The time since the last bytes were received on its connection. 0: there is
- * none. */
+/* The time since the channel last received bytes; 0 without a connection. */
 uint64_t rpc_channel_idle_ms(const struct rpc_channel *ch);
-/* How long the ping of the previous call took; 0: there was none, or it is not
- * answered yet. Sends another one. */
+/*
+ * Returns the round trip of the ping that the previous call sent, or 0 if there
+ * was none or its response has not arrived. Sends another ping.
+ */
 uint64_t rpc_channel_round_trip_us(struct rpc_channel *ch);
 
 /*
@@ -426,8 +466,10 @@ struct rpc_call *rpc_call_start(struct rpc_channel *ch, const char *path,
                                 size_t n_metadata, uint64_t timeout_ms,
                                 const struct rpc_call_events *events,
                                 void *context);
-/* During on_close: the status that the server gave to rpc_call_fail(). ST_OK:
- * it sent none, or one that this version does not know. */
+/*
+ * During on_close: the status that the server gave to rpc_call_fail(). Returns
+ * ST_OK if the server sent none, or one that this version does not know.
+ */
 enum status rpc_call_status(const struct rpc_call *c);
 void rpc_call_half_close(struct rpc_call *c); /* after the last message */
 /* Calls on_close(CANCELLED) before it returns. */
@@ -439,7 +481,7 @@ void rpc_call_cancel(struct rpc_call *c);
 void rpc_call_send(struct rpc_call *c, const ProtobufCMessage *m);
 /*
  * The same for a message of size bytes that the caller encodes into the
- * returned memory at once. NULL: the call has ended.
+ * returned memory at once. Returns NULL if the call has ended.
  *
  * A server's stream asks rpc_call_has_room() first. If it queues a large
  * message that exceeds its client's share, the stream is reset, and on_close
@@ -453,18 +495,21 @@ uint8_t *rpc_call_reserve(struct rpc_call *c, size_t size);
  */
 uint8_t *rpc_call_reserve_with_tail(struct rpc_call *c, size_t size,
                                     struct slice tail, struct shared *shared);
-/* Send something that the peer does not notice, so that no proxy between ends
- * an idle call: the headers of the response, and a ping on its connection. */
+/*
+ * Send something that the peer does not notice, so that no proxy ends an idle
+ * call: the headers of the response, and a ping on its connection.
+ */
 void rpc_call_touch(struct rpc_call *c);
 /* Bytes that are queued and not yet written: for back-pressure. */
 size_t rpc_call_queued(const struct rpc_call *c);
 /* Server: the most that its connection could queue if there were no others. */
 size_t rpc_call_queue_max(const struct rpc_call *c);
 /*
- * For a server's stream that sends at any time: may it send a message now that
- * needs size bytes of memory? Not if bytes_max or more are queued on it. Then
- * on_sent follows when its queue is empty. Nor if the client's share has no
- * room for the message, so check again from time to time, too.
+ * For a server's stream that sends at any time: returns true if it may now send
+ * a message that needs size bytes of memory. It may not if bytes_max or more
+ * are queued on it; then on_sent follows when its queue is empty. It also may
+ * not if the client's share has no room for the message. No callback reports
+ * the end of that, so check again from time to time.
  */
 bool rpc_call_has_room(const struct rpc_call *c, size_t bytes_max, size_t size);
 /*
@@ -485,8 +530,10 @@ size_t rpc_call_request_bytes(const struct rpc_call *c);
  * TLS_CHECK_CA; or NULL, also if rpc_call_ignores_certificate(). Valid as long
  * as the connection. */
 const char *rpc_call_tls_name(const struct rpc_call *c);
-/* Server: is it a request of HTTP/1.1 that a page of another site may have
- * made? Then the client's certificate does not name its user. */
+/*
+ * Server: returns true for an HTTP/1.1 request that a web page of another site
+ * may have made. Then the client's certificate does not name its user.
+ */
 bool rpc_call_ignores_certificate(const struct rpc_call *c);
 
 /* Memory that lives as long as the call. A server counts it for the client. */
@@ -495,20 +542,23 @@ struct arena *rpc_call_arena(struct rpc_call *c);
 /* The TLS session of the call's connection. NULL: clear text, or the call is on
  * no connection. */
 const struct tls_session *rpc_call_tls(const struct rpc_call *c);
-/* tls_peer_key() of that session; false: there is none, or no key. */
+/* Get tls_peer_key() of that session. Returns false without TLS or a key. */
 bool rpc_call_peer_key(const struct rpc_call *c, uint8_t hash[32]);
 
 /*
  * Server: count memory that is held for this call outside of its arena, such as
- * a watch, until rpc_call_drop() or the end of the call. False: this is more
- * than the client's share. Then refuse what needs the memory, and drop it.
+ * a watch, until rpc_call_drop() or the end of the call. Returns false if the
+ * client now exceeds its share. The bytes are counted anyway: refuse the
+ * request that needs them, and call rpc_call_drop().
  */
 bool rpc_call_hold(struct rpc_call *c, size_t bytes);
 void rpc_call_drop(struct rpc_call *c, size_t bytes);
-/* The level of the call's connection. Count there what may outlive the call. */
+/* The budget of the call's connection, for memory that may outlive the call. */
 struct budget *rpc_call_memory(struct rpc_call *c);
-/* A request is refused for that reason. Returns the text for the client, in the
- * call's arena; counts it for the metrics and the log. */
+/*
+ * Record, for the metrics and the log, that a request is refused because its
+ * client exceeds its share. Returns the error text, in the call's arena.
+ */
 const char *rpc_call_over_share(struct rpc_call *c);
 /* The same for a share of something else, with a text of the caller. */
 void rpc_call_report_refused(struct rpc_call *c, const char *text);

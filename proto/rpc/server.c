@@ -17,7 +17,8 @@
 #define BACKLOG 1024
 #define ACCEPT_PAUSE_MS 100 /* after running out of file descriptors */
 #define MEMORY_BYTES ((size_t)1 << 30) /* for clients, unless it is given */
-#define TRIM_BYTES ((size_t)16 << 20)  /* return so much free memory */
+/* Return free memory to the system once the use has fallen by this much. */
+#define TRIM_BYTES ((size_t)16 << 20)
 #define SWEEPS_PER_TIMEOUT 2
 
 struct listener {
@@ -113,8 +114,10 @@ static void evict(struct rpc_server *s, struct client_link *evicted)
     h2_evict(connection->h2);
 }
 
-/* Of the address or user with most memory, the connection with most. NULL:
- * there is none, or it has the address of the new connection. */
+/*
+ * The largest connection of the address or user with the most memory. Returns
+ * NULL if there is none, or if it has the address of the new connection.
+ */
 static struct client_link *largest_by_memory(const struct rpc_server *s,
                                              const struct sockaddr *newcomer)
 {
@@ -140,7 +143,7 @@ static struct client_link *oldest_stranger(const struct rpc_server *s)
     return connection != NULL ? &connection->client : NULL;
 }
 
-/* NULL: none. */
+/* Choose the connection to close for a new one; NULL to refuse the new one. */
 static struct client_link *choose_to_evict(const struct rpc_server *s,
                                            const struct sockaddr *newcomer,
                                            bool lacks_memory)
@@ -158,7 +161,10 @@ static struct client_link *choose_to_evict(const struct rpc_server *s,
     return l;
 }
 
-/* False: close the new connection. */
+/*
+ * If the server is full, close another connection. Returns false if the new
+ * connection must be closed instead.
+ */
 static bool make_room(struct rpc_server *s, const struct sockaddr *newcomer)
 {
     bool lacks_memory = budget_room(s->clients.memory) < BUDGET_OWN_BYTES;
@@ -181,10 +187,10 @@ static bool make_room(struct rpc_server *s, const struct sockaddr *newcomer)
 }
 
 /*
- * At most half of the connections can be handshakes that are not complete.
- * Beyond that the oldest one ends, since a client that works needs little time.
- * So clients that never complete theirs do not take the place of others, also
- * not of those with the same address.
+ * At most half of the connections may have an incomplete handshake. Beyond that
+ * the oldest of them is closed, since a working client needs little time. So
+ * clients that never complete a handshake cannot displace other clients, not
+ * even those with the same address.
  */
 static void limit_handshakes(struct rpc_server *s)
 {
@@ -205,8 +211,10 @@ static void set_sweep(struct rpc_server *s)
               clock_ms() + s->limits.client_timeout_ms / SWEEPS_PER_TIMEOUT);
 }
 
-/* Else its memory would stay in use for as long as the client likes. HTTP/1 has
- * its own timer. */
+/*
+ * End a call whose request stays incomplete; otherwise the client could keep
+ * its memory in use for ever. HTTP/1 has its own timer for this.
+ */
 static void end_if_incomplete(void *context, struct h2_stream *stream)
 {
     struct rpc_call *c = call_of(stream);
@@ -239,7 +247,7 @@ static void on_sweep(struct timer *t)
     }
     if (memory->peak - memory->used >= TRIM_BYTES) {
         memory->peak = memory->used;
-        /* Their blocks are scattered, and would keep many pages in use. */
+        /* Cached blocks are scattered, and would keep many pages in use. */
         call_free_spares(s->loop);
         pool_trim(&s->loop->h2.pool);
         (void)malloc_trim(0);
@@ -308,7 +316,10 @@ static void on_accept(struct evconnlistener *ev, evutil_socket_t fd,
     server_accept(l->server, fd, address, l->tls);
 }
 
-/* Is a client waiting? Linux reports a lack of descriptors even if none is. */
+/*
+ * Returns true if a client is waiting. Linux reports a lack of descriptors even
+ * if no client waits.
+ */
 static bool is_awaited(struct evconnlistener *ev)
 {
     struct pollfd p = {.fd = evconnlistener_get_fd(ev), .events = POLLIN};
@@ -317,9 +328,9 @@ static bool is_awaited(struct evconnlistener *ev)
 }
 
 /*
- * Out of file descriptors, or of memory. The client waits in the system's
- * queue, and an idle connection is closed for it. The listener pauses: its
- * descriptor stays readable, so the event loop would spin.
+ * accept() has failed for lack of file descriptors or memory. The client waits
+ * in the system's queue, and an idle connection is closed for it. The listener
+ * pauses: its descriptor stays readable, so the event loop would spin.
  */
 static void on_accept_error(struct evconnlistener *ev, void *context)
 {
@@ -431,7 +442,7 @@ void rpc_server_share_ports(struct rpc_server *s,
     {
         int fd = fcntl(evconnlistener_get_fd(l->ev), F_DUPFD_CLOEXEC, 0);
 
-        if (fd >= 0) { /* else the clients wait until other accepts them */
+        if (fd >= 0) { /* on failure, the clients wait for the other server */
             add_listener(s, fd, l->tls, NULL);
         }
     }

@@ -30,12 +30,12 @@ struct method_entry {
 };
 
 struct server_connection {
-    struct client_link client; /* first */
+    struct client_link client; /* must be first: it is cast to the connection */
     TAILQ_ENTRY(server_connection) link;
     TAILQ_ENTRY(server_connection) newcomer_link;
     bool is_newcomer;
     bool is_stranger;  /* until rpc_call_admit() */
-    unsigned n_sweeps; /* as a stranger */
+    unsigned n_sweeps; /* sweeps that found it a stranger */
     struct rpc_server *server;
     struct h2 *h2;
     uint64_t number;
@@ -50,17 +50,19 @@ struct rpc_server {
     struct method_entry *methods;
     LIST_HEAD(, listener) listeners;
     TAILQ_HEAD(, server_connection) connections;
-    /* All that were accepted since the oldest one whose handshake is not
-     * complete. */
+    /*
+     * The connections accepted since the oldest one with an incomplete
+     * handshake.
+     */
     TAILQ_HEAD(, server_connection) newcomers;
     size_t n_newcomers;
-    struct clients clients;  /* the same by address, and their memory */
-    struct budget *memory;   /* if the limits have none */
+    struct clients clients;  /* the connections by address, and their memory */
+    struct budget *memory;   /* used if limits.memory is NULL */
     struct budget strangers; /* not a part of the clients' memory */
     struct timer sweep;
     struct rpc_figures figures;
     struct timer accept_pause;
-    struct tls *tls; /* of the next listeners */
+    struct tls *tls; /* for listeners that are added from now on */
     void (*on_rejected)(void *context, const char *client, const char *reason);
     void *rejected_context;
     const struct rpc_interceptor *interceptor; /* NULL: every request passes */
@@ -73,7 +75,7 @@ struct rpc_server {
                     enum grpc_code code, uint64_t took_ms); /* may be NULL */
     void *slow_context;
     uint64_t slow_ms;
-    /* NULL: the process is ready */
+    /* See rpc_server_set_starting(); NULL once the process is ready. */
     const char *(*starting)(struct rpc_call *c, const char *path);
     const char *(*detail)(void *context); /* NULL: not set */
     void *detail_context;
@@ -84,7 +86,7 @@ struct rpc_server {
 
 /* ---- methods.c ----------------------------------------------------------- */
 
-/* NULL: there is no such method. */
+/* Returns NULL if there is no such method. */
 struct method_entry *server_find_method(const struct rpc_server *s,
                                         struct slice path);
 /* Is there a method with that prefix: "/etcdserverpb.KV/"? */
@@ -93,7 +95,7 @@ void server_free_methods(struct rpc_server *s);
 
 /* ---- request.c ----------------------------------------------------------- */
 
-/* All but on_lost. */
+/* All events of a server's connection, except on_lost. */
 extern const struct h2_events request_events;
 
 /* ---- share.c ------------------------------------------------------------- */
@@ -102,18 +104,20 @@ extern const struct h2_events request_events;
  * count themselves. */
 void server_call_count(struct rpc_call *c);
 bool server_call_exceeds_share(const struct rpc_call *c);
-/* Is a new call refused without an error text? Then that is reported. */
+/* Returns true, and reports it, if a new call must get only REFUSED_STREAM. */
 bool server_refuses_at_once(const struct server_connection *connection);
 
 /* ---- response.c ---------------------------------------------------------- */
 
 void server_call_send_headers(struct rpc_call *c);
-/* The value of pawl-outcome for a call that fails now. NULL: it has none. */
+/* The value of pawl-outcome for a call that fails now, or NULL for none. */
 const char *server_call_outcome(const struct rpc_call *c);
-/* A response without a message, in one HEADERS frame. */
+/* Send a response without a message, in one HEADERS frame. */
 void server_call_send_trailers_only(struct rpc_call *c, int http_status,
                                     enum grpc_code code, const char *text);
-/* The call ends: for the figures of its method, and the interceptor. */
+/*
+ * Record the end of a call in its method's figures, and call the interceptor.
+ */
 void server_call_note_end(struct rpc_call *c, enum grpc_code code,
                           const char *text);
 /* See struct call_side. */

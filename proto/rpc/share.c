@@ -5,7 +5,7 @@
 
 #include "proto/rpc/server.h"
 
-#define FEW_CALLS 20 /* on a connection */
+#define FEW_CALLS 20 /* see server_refuses_at_once() */
 
 void server_call_count(struct rpc_call *c)
 {
@@ -13,7 +13,7 @@ void server_call_count(struct rpc_call *c)
                  sizeof(*c) + c->held_bytes);
 }
 
-/* For the metrics and the log. */
+/* Record a refused request for the metrics and the log. */
 static void report_refused(const struct server_connection *connection,
                            const char *text)
 {
@@ -63,8 +63,8 @@ const char *rpc_call_over_share(struct rpc_call *c)
 }
 
 /*
- * An error text needs memory until it is sent. So a connection with many open
- * calls gets only REFUSED_STREAM.
+ * An error text needs memory until it is sent. So if a connection is over its
+ * share and has many open calls, a new call gets only REFUSED_STREAM.
  */
 bool server_refuses_at_once(const struct server_connection *connection)
 {

@@ -41,7 +41,7 @@ static void set_error(char **error, const char *what)
     *error = mem_strdup(what);
 }
 
-/* With the reason that OpenSSL gives. */
+/* Set *error, including the reason that OpenSSL gives. */
 static void set_openssl_error(char **error, const char *what)
 {
     const char *reason = ERR_reason_error_string(ERR_peek_error());
@@ -50,8 +50,10 @@ static void set_openssl_error(char **error, const char *what)
     ERR_clear_error();
 }
 
-/* Text that the caller frees. The BIO is overwritten, since it may have a key,
- * and freed. */
+/*
+ * Free the BIO, and return its content as a text that the caller frees. The BIO
+ * is overwritten first, since it may hold a key.
+ */
 static char *text_of(BIO *bio)
 {
     char *data;
@@ -111,7 +113,7 @@ static X509 *read_certificate(const char *text, char **error)
     return x;
 }
 
-/* Instead of a prompt on the terminal. */
+/* A password callback that fails, so that OpenSSL does not prompt for one. */
 static int no_password(char *buffer, int size, int writing, void *context)
 {
     (void)buffer, (void)size, (void)writing, (void)context;
@@ -144,7 +146,7 @@ static void issuer_release(struct issuer *i)
     EVP_PKEY_free(i->key);
 }
 
-/* False: *error says why. The caller releases i in any case. */
+/* Returns false with *error set. The caller releases i in any case. */
 static bool issuer_read(struct issuer *i, const struct cert *from, char **error)
 {
     *i = (struct issuer){0};
@@ -164,7 +166,7 @@ static bool issuer_read(struct issuer *i, const struct cert *from, char **error)
     return true;
 }
 
-/* May it sign others? */
+/* Returns true if the issuer may sign other certificates. */
 static bool issuer_is_valid_ca(const struct issuer *i, char **error)
 {
     if (X509_check_ca(i->certificate) != 1) {
@@ -207,7 +209,7 @@ static bool is_address(const char *host)
            inet_pton(AF_INET6, host, &address) == 1;
 }
 
-/* In the syntax of OpenSSL's configuration: "DNS:n1,IP:10.0.0.1". */
+/* The hosts in the syntax of OpenSSL's configuration: "DNS:n1,IP:10.0.0.1". */
 static char *alternative_names(const struct cert_request *r)
 {
     char *text = mem_strdup("");
@@ -291,7 +293,10 @@ static bool set_serial(X509 *x)
     return ok;
 }
 
-/* No later than the issuer's: clients check the whole chain. */
+/*
+ * A certificate expires no later than its issuer, because clients check the
+ * whole chain.
+ */
 static bool set_times(X509 *x, const X509 *issuer, int64_t valid_s)
 {
     int64_t begins_s = (valid_s < 0 ? valid_s : 0) - EARLIER_S;
@@ -306,7 +311,7 @@ static bool set_times(X509 *x, const X509 *issuer, int64_t valid_s)
 
 /* ---- create and renew ---------------------------------------------------- */
 
-/* NULL, or what is wrong with the request. */
+/* Returns what is wrong with the request, or NULL. */
 static const char *check_request(const struct cert_request *r)
 {
     const char *names[] = {r->common_name, r->organization};
@@ -381,7 +386,7 @@ out:
     return out->key != NULL;
 }
 
-/* Has one of the CAs of a text signed x? */
+/* Returns true if one of the CAs in the PEM text cas has signed x. */
 static bool is_signed_by_one(X509 *x, const char *cas)
 {
     BIO *bio = BIO_new_mem_buf(cas, -1);
@@ -409,7 +414,7 @@ static bool change_issuer(X509 *x, X509 *issuer)
                          "keyid:always");
 }
 
-/* Unless x has it already. */
+/* Add host to the alternative names of x, unless it is there already. */
 static bool add_host(X509 *x, const char *host)
 {
     GENERAL_NAMES *names =
@@ -423,7 +428,7 @@ static bool add_host(X509 *x, const char *host)
         is_new = GENERAL_NAME_cmp(name, sk_GENERAL_NAME_value(names, i)) != 0;
     }
     if (is_new && sk_GENERAL_NAME_push(names, name) > 0) {
-        name = NULL; /* names has it */
+        name = NULL; /* names owns it now */
         ok = X509_add1_ext_i2d(x, NID_subject_alt_name, names, 0,
                                X509V3_ADD_REPLACE) == 1;
     } else if (is_new) {
@@ -458,7 +463,7 @@ char *cert_add_hosts(const char *certificate, const struct cert *issuer,
     }
     has_old_issuer = X509_verify(x, by.key) != 1;
     is_own_issuer = X509_check_private_key(x, by.key) == 1;
-    ERR_clear_error(); /* of keys that are other ones */
+    ERR_clear_error(); /* the two checks above may fail */
     if (!is_own_issuer && !issuer_is_valid_ca(&by, error)) {
         goto out;
     }
@@ -484,7 +489,7 @@ out:
 
 /*
  * Returns the list of that issuer in a text of lists, or an empty one, and
- * writes the other lists to others. NULL: the text is damaged.
+ * writes the other lists to others. Returns NULL if the text is damaged.
  */
 static X509_CRL *find_list(const char *lists, const X509_NAME *issuer,
                            BIO *others)
@@ -514,7 +519,7 @@ static X509_CRL *find_list(const char *lists, const X509_NAME *issuer,
     return found != NULL ? found : X509_CRL_new();
 }
 
-/* Unless the list has it already. */
+/* Add a serial number to the list, unless it is there already. */
 static bool add_serial(X509_CRL *list, const char *hex, ASN1_TIME *now)
 {
     BIGNUM *number = NULL;
@@ -536,8 +541,9 @@ static bool add_serial(X509_CRL *list, const char *hex, ASN1_TIME *now)
 }
 
 /*
- * RFC 5280 demands the issuer's key and a rising number. Entries are never
- * removed, so their count is one. The list is valid as long as its CA.
+ * RFC 5280 requires the id of the issuer's key, and a rising CRL number.
+ * Entries are never removed, so their count serves as that number. The list is
+ * valid as long as its CA.
  */
 static bool sign_list(X509_CRL *list, const struct issuer *by, ASN1_TIME *now)
 {
@@ -628,7 +634,9 @@ static char *name_text(const X509_NAME *name)
 {
     BIO *bio = bio_new();
 
-    /* in the order of the certificate, control characters escaped */
+    /*
+     * Print in the order of the certificate, with control characters escaped.
+     */
     X509_NAME_print_ex(bio, name, 0,
                        (XN_FLAG_ONELINE & ~XN_FLAG_SPC_EQ &
                         ~(unsigned long)ASN1_STRFLGS_ESC_MSB));

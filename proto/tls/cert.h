@@ -18,10 +18,10 @@ struct cert {
     char *key; /* PKCS #8 */
 };
 
-/* Overwrites the key in memory, and frees both. Zeroes: nothing to do. */
+/* Overwrite the key in memory, and free both texts. A zeroed c is fine. */
 void cert_release(struct cert *c);
 
-/* PEM text that the caller frees. NULL: OpenSSL has failed. */
+/* These return PEM text that the caller frees, or NULL if OpenSSL fails. */
 char *cert_pem_of_certificate(const X509 *x);
 char *cert_pem_of_key(const EVP_PKEY *key);
 
@@ -34,28 +34,33 @@ enum cert_use {
 
 struct cert_request {
     unsigned uses; /* of enum cert_use */
-    /* At most 64 bytes. With auth, the common name of a client is its user.
-     * Either may be NULL, but not both. */
+    /*
+     * Each has at most 64 bytes. With auth, the common name of a client is its
+     * user. Either may be NULL, but not both.
+     */
     const char *common_name, *organization;
     const char *const *hosts; /* names and IP addresses of a server */
     size_t n_hosts;
     int64_t valid_s; /* from now on; below 0, for tests: it has expired */
 };
 
-/* A name, which may begin with "*.", or an IP address; no port, no brackets. */
+/*
+ * Accepts a name, which may begin with "*.", or an IP address; but no port and
+ * no brackets.
+ */
 bool cert_is_host(const char *text);
 
 /*
  * Creates a key and its certificate. issuer is the CA that signs it, or NULL:
- * the certificate is self-signed. It ends no later than that of the issuer.
- * False: *error says why, and out has zeroes.
+ * the certificate is self-signed. It expires no later than the issuer's
+ * certificate. On failure, returns false, sets *error and zeroes *out.
  */
 bool cert_create(const struct cert_request *request, const struct cert *issuer,
                  struct cert *out, char **error);
 
 /*
  * Returns a new certificate for the same key, names and uses, for the caller to
- * free; NULL: *error says why. issuer must have signed the old one; a
+ * free, or NULL with *error set. issuer must have signed the old one; a
  * self-signed certificate is its own issuer. If the issuer's certificate is
  * followed by those of CAs that it replaces, one of these may have signed it.
  */
@@ -67,13 +72,16 @@ char *cert_add_hosts(const char *certificate, const struct cert *issuer,
                      char **error);
 
 /*
- * lists has revocation lists, or is empty. Returns the same for the caller to
- * free, with n more serial numbers, in hex, in the list of issuer. That list is
- * created if it is missing. NULL: *error says why.
+ * Add n serial numbers, in hex, to the revocation list of issuer. lists is PEM
+ * text with revocation lists, and may be empty; the issuer's list is created if
+ * it is missing. Returns the new text for the caller to free, or NULL with
+ * *error set.
  */
 char *cert_revoke(const char *lists, const struct cert *issuer,
                   char *const *serials, size_t n, char **error);
-/* Is the certificate in the one of these lists that is of its issuer? */
+/*
+ * Returns true if lists has a list of the certificate's issuer that revokes it.
+ */
 bool cert_is_revoked(const char *certificate, const char *lists);
 
 /* What a certificate contains. */
@@ -87,7 +95,7 @@ struct cert_info {
     uint8_t fingerprint[32]; /* SHA-256 of the certificate */
 };
 
-/* The first certificate of a PEM text. False: *error says why. */
+/* Read the first certificate of a PEM text. Returns false with *error set. */
 bool cert_read(const char *certificate, struct cert_info *out, char **error);
 void cert_info_release(struct cert_info *i);
 

@@ -25,7 +25,6 @@ static void note_expiry(int64_t *expires, const X509 *cert)
     }
 }
 
-/* What OpenSSL reports last: "no start line". */
 const char *tls_last_error(void)
 {
     unsigned long error = ERR_peek_last_error();
@@ -49,7 +48,7 @@ static int no_passphrase(char *out, int size, int writes, void *context)
     return -1;
 }
 
-/* From a file, or from text if that is not NULL. NULL: *error is set. */
+/* Open text, or the file if text is NULL. Returns NULL with *error set. */
 static BIO *open_pem(const char *file, const char *text, char **error)
 {
     BIO *bio =
@@ -82,7 +81,7 @@ static bool use_key(SSL_CTX *ctx, BIO *pem, int64_t *expires)
 {
     EVP_PKEY *key = PEM_read_bio_PrivateKey(pem, NULL, no_passphrase, NULL);
     const X509 *cert = SSL_CTX_get0_certificate(ctx);
-    /* OpenSSL itself compares only with a certificate of the key's type. */
+    /* OpenSSL compares the key only with a certificate of the same type. */
     bool ok = key != NULL &&
               (cert == NULL || X509_check_private_key(cert, key) == 1) &&
               SSL_CTX_use_PrivateKey(ctx, key) == 1;
@@ -126,7 +125,7 @@ static bool use_revocations(SSL_CTX *ctx, BIO *in, int64_t *expires)
            ERR_GET_REASON(ERR_peek_last_error()) == PEM_R_NO_START_LINE;
 }
 
-/* False: *error is set. */
+/* Load a file or text with use(). Returns false with *error set. */
 static bool use_pem(SSL_CTX *ctx, const char *file, const char *text,
                     bool (*use)(SSL_CTX *ctx, BIO *pem, int64_t *expires),
                     int64_t *expires, char **error)
@@ -159,8 +158,9 @@ static int accept_any(X509_STORE_CTX *store, void *context)
 }
 
 /*
- * The protocols of a server. HTTP/2 is for gRPC only, whose clients offer
- * nothing else; those that offer both, such as browsers and curl, want pages.
+ * A server prefers HTTP/1.1 in ALPN. HTTP/2 is for gRPC only, whose clients
+ * offer nothing else. Clients that offer both, such as browsers and curl, want
+ * the HTTP pages.
  */
 static const unsigned char protocols[] = "\x08http/1.1\x02h2";
 
@@ -224,8 +224,10 @@ bool tls_is_ip_address(const char *host)
 /* OpenSSL's name of a suite that etcd accepts; NULL: there is no such suite. */
 static const char *translate_suite(const char *name)
 {
-    /* Two short names of etcd, and weak suites that OpenSSL may lack. It skips
-     * these then. */
+    /*
+     * Names that OpenSSL may not know: two short names of etcd, and weak
+     * suites. If OpenSSL lacks such a suite, it skips it.
+     */
     static const char *const others[][2] = {
         {"TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305", "ECDHE-RSA-CHACHA20-POLY1305"},
         {"TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305",
@@ -246,7 +248,7 @@ static const char *translate_suite(const char *name)
     return strcmp(own, "(NONE)") != 0 ? own : NULL;
 }
 
-/* "TLS_ECDHE_..., ..." -> "ECDHE-...:...". NULL: *error is set. */
+/* Translate "TLS_ECDHE_..., ..." into "ECDHE-...:...", or set *error. */
 static char *translate_suites(const char *names, char **error)
 {
     char *all = mem_strdup(names), *rest = all, *name;
@@ -272,7 +274,7 @@ static char *translate_suites(const char *names, char **error)
     return (char *)b.data;
 }
 
-/* As in etcd, a list without a suite for TLS 1.2 leaves TLS 1.3. */
+/* As in etcd, a list without a suite for TLS 1.2 leaves only TLS 1.3. */
 static bool use_suites(SSL_CTX *ctx, const char *suites, char **error)
 {
     if (suites == NULL || SSL_CTX_set_cipher_list(ctx, suites) == 1) {
@@ -287,8 +289,10 @@ static bool use_suites(SSL_CTX *ctx, const char *suites, char **error)
     return false;
 }
 
-/* NULL: *error is set. cert and key are places in t->files; expires has
- * N_FILES. */
+/*
+ * cert and key are indexes into t->files; expires has N_FILES items. Returns
+ * NULL with *error set on failure.
+ */
 static SSL_CTX *load(const struct tls *t, int cert, int key, int64_t *expires,
                      char **error)
 {
@@ -318,7 +322,7 @@ static SSL_CTX *load(const struct tls *t, int cert, int key, int64_t *expires,
     return ctx;
 }
 
-/* False: *error is set, and nothing has changed. */
+/* On failure, returns false with *error set, and changes nothing. */
 static bool load_all(struct tls *t, char **error)
 {
     int64_t expires[N_FILES] = {0};
@@ -383,9 +387,10 @@ static void report(struct tls *t, char *error)
 }
 
 /*
- * For each new connection, since a handshake takes a hundred times as long.
- * While the files cannot be used, they are read every time, because a file can
- * change twice within the resolution of its time.
+ * The files are checked for each new connection. That is cheap: a handshake
+ * takes a hundred times as long. While the files cannot be used, they are read
+ * every time, because a file can change twice within the resolution of its
+ * modification time.
  */
 void tls_reload_changed_files(struct tls *t)
 {
@@ -445,7 +450,7 @@ struct tls *tls_new(const struct tls_config *config, char **error)
         t->cipher_suites = translate_suites(config->cipher_suites, error);
     }
     if (config->cipher_suites == NULL || t->cipher_suites != NULL) {
-        (void)load_all(t, error); /* t->ctx shows it */
+        (void)load_all(t, error); /* on failure t->ctx stays NULL */
     }
     if (t->ctx == NULL) {
         tls_free(t);
@@ -489,7 +494,7 @@ bool tls_refresh(struct tls *t)
     return is_new;
 }
 
-/* Two flags may name the same file. */
+/* Returns true if an earlier item of t->files names the same file as item i. */
 static bool is_repeated(const struct tls *t, size_t i)
 {
     for (size_t k = 0; k < i; k++) {

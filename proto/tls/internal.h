@@ -10,7 +10,9 @@
 
 #include "proto/tls/tls.h"
 
-/* When it differs, the file has changed. */
+/*
+ * The identity of a file's content: if the stamp differs, the file has changed.
+ */
 struct stamp {
     dev_t device;
     ino_t inode;
@@ -31,7 +33,7 @@ enum {
 struct tls {
     enum tls_check check;
     char *files[N_FILES];  /* NULL: none */
-    char *cert, *key, *ca; /* instead of these */
+    char *cert, *key, *ca; /* PEM texts, instead of files */
     bool any_host, only_servers;
     char *names, *hosts;
     char *unknown_ca_error;
@@ -42,35 +44,42 @@ struct tls {
     SSL_CTX *ctx;        /* sessions keep the one that they began with */
     SSL_CTX *client_ctx; /* the same, with CLIENT_CERT_FILE; or NULL */
     BIO_METHOD *bio;
-    struct stamp stamps[N_FILES]; /* of what is in ctx */
-    int64_t expires[N_FILES];     /* the same; 0: no certificate */
-    char *error; /* that was reported last: the files are not in use */
-    bool is_new; /* ctx, since the last tls_refresh() */
+    struct stamp stamps[N_FILES]; /* of the files when ctx was loaded */
+    int64_t expires[N_FILES]; /* of each file's certificates; 0: it has none */
+    char *error; /* the last reported; set while the files cannot be used */
+    bool is_new; /* ctx was replaced since the last tls_refresh() */
 };
 
 /* ---- context.c ----------------------------------------------------------- */
 
-/* Before a new session. */
+/* Call this before each new session. */
 void tls_reload_changed_files(struct tls *t);
-/* What OpenSSL reports last: "no start line". */
+/* The text of OpenSSL's last error, such as "no start line". */
 const char *tls_last_error(void);
 bool tls_is_ip_address(const char *host);
 
 /* ---- verify.c ------------------------------------------------------------ */
 
-/* NULL if there is none, or one with a zero byte. The last one counts, as in
- * Go. */
+/*
+ * The common name of cert; if it has several, the last one, as in Go. Returns
+ * NULL if there is none, or if it contains a zero byte.
+ */
 char *tls_common_name(X509 *cert);
-/* Which chains and keys are accepted; before certificates are loaded. */
+/*
+ * Set which chains and keys are accepted. Call this before loading
+ * certificates.
+ */
 void tls_set_chain_rules(SSL_CTX *ctx);
 /* For a client: the server's certificate must have this name or address. */
 void tls_expect_host(SSL *ssl, const char *host);
 /* For SSL_CTX_set_cert_verify_callback(); context: the struct tls. */
 int tls_verify(X509_STORE_CTX *store, void *context);
-/* For a chain that was verified, maybe with earlier contents of the files:
- * X509_V_OK, or why the present ones reject it. */
+/*
+ * Check an already verified chain against the present CAs and revocation lists.
+ * Returns X509_V_OK, or the reason to reject it.
+ */
 int tls_check_chain(const struct tls *t, STACK_OF(X509) * chain);
-/* Results of these, beside those of OpenSSL. */
+/* Errors that these functions return in addition to those of OpenSSL. */
 #define TLS_ERROR_COMMON_NAME X509_V_ERR_APPLICATION_VERIFICATION
 #define TLS_ERROR_NO_SERVER X509_V_ERR_CERT_REJECTED
 

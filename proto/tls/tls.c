@@ -11,7 +11,10 @@
 
 #include "proto/tls/internal.h"
 
-/* A peer that sends requests for new keys, and does not read the answers. */
+/*
+ * The most pending output. Only a peer that requests new keys without reading
+ * the responses exceeds it.
+ */
 #define UNREAD_BYTES_MAX ((size_t)64 << 10)
 
 struct tls_session {
@@ -115,7 +118,7 @@ struct tls_session *tls_accept(struct tls *t)
     return s;
 }
 
-/* The most frequent errors. */
+/* A clear text for the most frequent errors, or NULL. */
 static const char *explain(int reason, bool is_server)
 {
     switch (reason) {
@@ -211,8 +214,11 @@ static char *describe_error(const struct tls_session *s)
                         : mem_printf("TLS: %s", tls_last_error());
 }
 
-/* Before each call whose result is checked. There is nearly never an error, and
- * to look costs much less than to clear. */
+/*
+ * Clear OpenSSL's error queue before each call whose result is checked. The
+ * queue is nearly always empty, and checking that costs much less than clearing
+ * it.
+ */
 static void clear_errors(void)
 {
     if (ERR_peek_error() != 0) {
@@ -220,10 +226,12 @@ static void clear_errors(void)
     }
 }
 
-/* A function of OpenSSL returned n <= 0. False: the session failed. */
+/*
+ * Handle a result n <= 0 of OpenSSL. Returns false if the session has failed.
+ */
 static bool check_result(struct tls_session *s, int n)
 {
-    if (s->error != NULL) { /* what follows is less clear */
+    if (s->error != NULL) { /* keep the first error, which is the clearest */
         return false;
     }
     switch (SSL_get_error(s->ssl, n)) {
@@ -323,8 +331,10 @@ ssize_t tls_decrypt(struct tls_session *s, const void *received, size_t size,
     if (!s->is_open && !continue_handshake(s)) {
         return -1;
     }
-    /* No call only to learn that more is needed: that costs as much as to
-     * decrypt a short record. */
+    /*
+     * Do not call SSL_read() only to learn that it needs more input: that costs
+     * as much as decrypting a short record.
+     */
     while (s->is_open && (s->in.size > 0 || SSL_pending(s->ssl) > 0)) {
         clear_errors();
         n = SSL_read(s->ssl, (char *)data + n_data,
@@ -347,7 +357,7 @@ void tls_encrypt(struct tls_session *s, const void *data, size_t size,
 
         buffer_reserve(&s->out, size + size / 256 + 64); /* with headers */
         n = SSL_write(s->ssl, data, (int)size);
-        if (n != (int)size) { /* it never waits for the other side */
+        if (n != (int)size) { /* writing to a buffer never blocks */
             s->error = describe_error(s);
         }
     }
@@ -374,7 +384,10 @@ void tls_shutdown(struct tls_session *s)
     }
 }
 
-/* A handshake without a chain yet will get the same check: tls_verify(). */
+/*
+ * A handshake that has no chain yet passes here; tls_verify() will apply the
+ * same check to it.
+ */
 bool tls_check_again(struct tls_session *s)
 {
     STACK_OF(X509) *chain = SSL_get0_verified_chain(s->ssl);

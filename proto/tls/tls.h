@@ -1,14 +1,15 @@
 /*
- * tls.h - TLS 1.2 and 1.3, both sides. Only tls.c uses OpenSSL's libssl.
+ * tls.h - TLS 1.2 and 1.3, both sides. Only this folder uses OpenSSL's libssl.
  *
  *     tls_new()                  certificates and rules; for many connections
  *     tls_accept(), _connect()   one connection
  *     tls_decrypt()              what was read from the socket
  *     tls_encrypt()              what is to be written to the socket
  *
- * It does no input or output. So the owner decides when the socket is read and
- * written, and the records of a large response are written at once. Neither
- * side must wait until the other direction of the connection makes progress.
+ * This module does no input or output. So the owner decides when the socket is
+ * read and written, and the records of a large response are written at once.
+ * Neither side must wait until the other direction of the connection makes
+ * progress.
  *
  * A struct tls and its sessions belong to one thread.
  */
@@ -25,10 +26,16 @@ struct tls_session; /* opaque */
 /* What the certificate of the other side must fulfil. */
 enum tls_check {
     TLS_CHECK_NONE, /* a server asks for none, a client accepts any */
-    TLS_CHECK_CA,   /* a CA of ca_file signed it; a client also checks that it
-                       is for the name that it connects to */
-    TLS_CHECK_KEY,  /* any, but there must be one: the owner then compares
-                       tls_peer_key() with the keys that it knows */
+    /*
+     * A CA of ca_file must have signed it. A client also checks that it is for
+     * the name that the client connects to.
+     */
+    TLS_CHECK_CA,
+    /*
+     * Any certificate is accepted, but there must be one. The owner then
+     * compares tls_peer_key() with the keys that it knows.
+     */
+    TLS_CHECK_KEY,
 };
 
 enum tls_version { TLS_VERSION_DEFAULT, TLS_VERSION_1_2, TLS_VERSION_1_3 };
@@ -62,27 +69,36 @@ struct tls_config {
      * TLS_CHECK_CA. */
     const char *names, *hosts;
     enum tls_version min_version, max_version; /* default: 1.2, 1.3 */
-    /* Those of TLS 1.2, by their standard names, separated by commas; as in
-     * etcd, those of 1.3 cannot be chosen. NULL: those of OpenSSL. */
+    /*
+     * The cipher suites of TLS 1.2, by their standard names, separated by
+     * commas; as in etcd, those of 1.3 cannot be chosen. NULL: those of
+     * OpenSSL.
+     */
     const char *cipher_suites;
-    /* New contents are in use, or cannot be used because of error. The same
-     * error is reported once. May be NULL. */
+    /*
+     * Called when changed files were loaded, or with error set if they cannot
+     * be used. The same error is reported once. May be NULL.
+     */
     void (*on_reload)(void *context, const char *error);
     void *context;
 };
 
-/* NULL: a file cannot be used; the caller frees *error. */
+/* Returns NULL if a file cannot be used; the caller then frees *error. */
 struct tls *tls_new(const struct tls_config *config, char **error);
 void tls_free(struct tls *t); /* after its sessions; NULL is fine */
-/* Reads the files if they have changed, as each new connection does. True: the
- * contents in use are others than at the last call, or this is the first one.
+/*
+ * Reads the files if they have changed, as each new connection does. Returns
+ * true if the contents in use have changed since the last call, or if this is
+ * the first call.
  */
 bool tls_refresh(struct tls *t);
 /* Would a client accept this side's certificate at that URL? Also true if the
  * URL has no host, or if the certificate is not from a file. */
 bool tls_is_for_url(const struct tls *t, const char *url);
-/* For each file with certificates that are in use: when the first of them
- * expires, in seconds since 1970. */
+/*
+ * Call each() for every file with certificates in use, with the earliest expiry
+ * in that file, in seconds since 1970.
+ */
 void tls_each_expiry(const struct tls *t,
                      void (*each)(void *context, const char *file,
                                   int64_t expires),
@@ -95,30 +111,33 @@ struct tls_session *tls_connect(struct tls *t, const char *host);
 void tls_session_free(struct tls_session *s); /* NULL is fine */
 
 /*
- * Takes the next size bytes of the socket. Returns the bytes that were written
- * to data, which has room for size + TLS_RECORD_BYTES; 0 if the next record is
- * incomplete, or contains none. -1: see tls_error(). There may be output then,
- * with the reason for the other side.
+ * Decrypt the next size bytes from the socket into data, which has room for
+ * size + TLS_RECORD_BYTES. Returns the number of decrypted bytes; 0 if the next
+ * record is incomplete or has no data. Returns -1 on failure, see tls_error();
+ * there may then be output, an alert for the other side.
  */
 #define TLS_RECORD_BYTES ((size_t)32 << 10)
 ssize_t tls_decrypt(struct tls_session *s, const void *received, size_t size,
                     void *data);
 /*
- * Appends to out what must be written to the socket: that of the handshake, if
- * there is some, and data. size is 0 until the handshake is complete.
+ * Appends to out what must be written to the socket: any pending handshake
+ * messages, and the encrypted data. size is 0 until the handshake is complete.
  */
 void tls_encrypt(struct tls_session *s, const void *data, size_t size,
                  struct buffer *out);
 /* Is there output without data, such as that of the handshake? */
 bool tls_has_output(const struct tls_session *s);
-/* Tell the other side that nothing follows: this is output. Otherwise it cannot
- * know whether somebody on the network has truncated the data. */
+/*
+ * Queue the alert that nothing follows. Without it the other side cannot detect
+ * whether an attacker has truncated the data.
+ */
 void tls_shutdown(struct tls_session *s);
 
 /*
- * After tls_refresh() has returned true. False: the certificate of the other
- * side is revoked now, or its CA is no longer trusted; the session has failed.
- * It checks no signatures, so it is fast enough for all connections at once.
+ * Call this after tls_refresh() has returned true. Returns false if the
+ * certificate of the other side is revoked now, or its CA is no longer trusted;
+ * the session has failed. It checks no signatures, so it is fast enough for all
+ * connections at once.
  */
 bool tls_check_again(struct tls_session *s);
 
@@ -128,14 +147,18 @@ bool tls_has_begun(const struct tls_session *s);
 bool tls_is_open(const struct tls_session *s);
 /* The other side sends nothing more. */
 bool tls_is_ended(const struct tls_session *s);
-/* Why it failed: "the certificate has expired". NULL: it did not. Valid as long
- * as the session. */
+/*
+ * Why the session failed, such as "the certificate has expired", or NULL if it
+ * has not. Valid as long as the session.
+ */
 const char *tls_error(const struct tls_session *s);
 
 /* ---- the other side, after the handshake --------------------------------- */
 
-/* SHA-256 of its public key (SubjectPublicKeyInfo). False: it sent no
- * certificate. */
+/*
+ * Get the SHA-256 of the other side's public key (SubjectPublicKeyInfo).
+ * Returns false if that side sent no certificate.
+ */
 bool tls_peer_key(const struct tls_session *s, uint8_t hash[32]);
 /* A secret that only the two sides of this connection know, different for each
  * label (RFC 5705). */

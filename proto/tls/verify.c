@@ -1,7 +1,8 @@
 /*
- * verify.c - is the certificate of the other side acceptable? OpenSSL checks
- * signatures and dates. Here are revocation, the allowed names, and the rules
- * in which Go differs from OpenSSL: certificates that work with etcd work here.
+ * verify.c - decides whether the certificate of the other side is acceptable.
+ * OpenSSL checks signatures and dates. This file adds revocation, the allowed
+ * names, and the rules in which Go differs from OpenSSL: certificates that work
+ * with etcd work here.
  */
 #include <openssl/err.h>
 #include <openssl/x509v3.h>
@@ -11,7 +12,9 @@
 #include "proto/base/url.h"
 #include "proto/tls/internal.h"
 
-/* A common name is no host name. For wildcards see wildcard_of(). */
+/*
+ * A common name does not count as a host name. For wildcards see wildcard_of().
+ */
 #define HOST_FLAGS                                                             \
     (X509_CHECK_FLAG_NEVER_CHECK_SUBJECT | X509_CHECK_FLAG_NO_WILDCARDS)
 
@@ -56,7 +59,7 @@ static int find_issuer(X509 **issuer, X509_STORE_CTX *store, X509 *cert)
         X509_STORE_CTX_get1_certs(store, X509_get_issuer_name(cert));
 
     *issuer = NULL;
-    ERR_set_mark(); /* a signature of another CA is no error */
+    ERR_set_mark(); /* a failed signature check is expected here */
     for (int i = 0; i < sk_X509_num(named); i++) {
         X509 *ca = sk_X509_value(named, i);
 
@@ -77,7 +80,7 @@ void tls_set_chain_rules(SSL_CTX *ctx)
 {
     X509_VERIFY_PARAM *rules = SSL_CTX_get0_param(ctx);
 
-    /* Keys of 1024 bits and more; no signatures with SHA-1. */
+    /* Accept keys of 1024 bits and more, and no signatures with SHA-1. */
     SSL_CTX_set_security_level(ctx, 1);
     X509_STORE_set_get_issuer(SSL_CTX_get_cert_store(ctx), find_issuer);
     /* Each certificate of the CA file is trusted, not only a root. */
@@ -110,8 +113,9 @@ static bool chain_allows_use(X509_STORE_CTX *store)
 /* ---- revocation ---------------------------------------------------------- */
 
 /*
- * As in etcd, a list has no end: when the next one is late, clients are not
- * locked out. A list counts for certificates of its own issuer.
+ * Returns true if a revocation list of cert's issuer contains cert. As in etcd,
+ * a list never expires, so clients are not locked out when the next list is
+ * late.
  */
 static bool is_in_list(X509_STORE_CTX *store, X509 *cert)
 {
@@ -128,7 +132,7 @@ static bool is_in_list(X509_STORE_CTX *store, X509 *cert)
     return found;
 }
 
-/* By name and key, so that a renewed CA is the same one. */
+/* CAs are compared by name and key, so that a renewed CA is still trusted. */
 static bool is_trusted(X509_STORE_CTX *store, X509 *cert)
 {
     STACK_OF(X509) *named =
@@ -174,7 +178,7 @@ static bool has_common_name(X509 *cert, const char *name)
     return equal;
 }
 
-/* "a.b." and "a.b" are the same host. From malloc. */
+/* "a.b." and "a.b" are the same host. The caller frees the result. */
 static char *without_final_dot(const char *host)
 {
     size_t size = strlen(host);
@@ -183,8 +187,10 @@ static char *without_final_dot(const char *host)
                       host);
 }
 
-/* The other name with which a certificate is for "a.b": "*.b", which OpenSSL's
- * own wildcards do not allow. From malloc. */
+/*
+ * The wildcard name that matches a host: "*.b" for "a.b". OpenSSL's own
+ * wildcard matching would reject "*.b". The caller frees the result.
+ */
 static char *wildcard_of(const char *name)
 {
     return mem_printf("*%s", name + strcspn(name, "."));
@@ -232,7 +238,7 @@ void tls_expect_host(SSL *ssl, const char *host)
     free(wildcard);
 }
 
-/* list: separated by commas; NULL: any. */
+/* list is separated by commas. A NULL list matches every certificate. */
 static bool matches_one(X509 *cert, const char *list,
                         bool (*matches)(X509 *cert, const char *name))
 {

@@ -141,7 +141,7 @@ static const struct {
     {AT(LEAF, 27), 1, "outside"},
     {AT(LEAF, 31), 255, "outside"},
     {AT(BRANCH, 24), 99, "does not have"},
-    {AT(BRANCH, 24), BRANCH, "no tree"},
+    {AT(BRANCH, 24), BRANCH, "not form a tree"},
     {AT(BRANCH, 24), LAST_LEAF, "out of order"},
     {AT(ROOT, 44), 15, "bucket has an invalid header"},
 };

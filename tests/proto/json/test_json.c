@@ -146,7 +146,7 @@ static const struct {
     const ProtobufCMessageDescriptor *type;
     const char *text, *error;
 } errors[] = {
-    {RANGE, "[]", "no object"},
+    {RANGE, "[]", "not an object"},
     {RANGE, "5", "unexpected EOF"},
     {RANGE, "{\"key\":\"Zm9v\",}", "syntax error"},
     {RANGE, "{\"key\":'Zm9v'}", "syntax error"},
