@@ -80,7 +80,7 @@ $(B)/sim: $(B)/tests/sim/main.o $(call test_objects,sim) $(SIM_A) $(RAFT_SLOW_A)
 
 # The search for hostile requests counts the basic blocks of these folders, and the
 # calls of these functions. Its objects come first, so they replace the archives'.
-COUNTED := proto/h2 proto/rpc $(addprefix server/,api request locks monitor auth kv node state statedb watch)
+COUNTED := proto/h2 proto/rpc $(addprefix server/,api request locks monitor auth kv node node/reports state statedb watch)
 COUNTED_OBJ := $(patsubst %.c,$(B)/counted/%.o,$(wildcard $(COUNTED:=/*.c)))
 COUNTED_WRAP := $(patsubst %,-Wl$(COMMA)--wrap=%,memcpy memmove memcmp \
 	protobuf_c_message_pack sqlite3_step)

@@ -10,7 +10,7 @@
  * When a write finds no space, the reserve is released and the write is
  * repeated. Then there is space for writes in progress, for elections, and for
  * the operations that free space: deletes and log compaction. A member whose
- * disk is low rejects other writes; see node/space.c.
+ * disk is low rejects other writes; see node/reports/space.c.
  *
  * A delete adds a row for each key, and frees space only after a compaction. So
  * the reserve grows with the keys: it always has the space to delete them all.

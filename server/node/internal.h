@@ -5,8 +5,8 @@
 #define PAWL_NODEINTERNAL_H
 
 #include "server/base/slowlog.h"
-#include "server/node/digests.h"
 #include "server/node/node.h"
+#include "server/node/reports/digests.h"
 
 TAILQ_HEAD(proposal_list, node_proposal);
 LIST_HEAD(read_list, node_read);

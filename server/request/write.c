@@ -363,7 +363,7 @@ static bool count_write(struct write_call *w,
 }
 
 /* As in etcd, the member that receives a write checks it (LIM2). The quotas of
- * a read replica refuse nothing: see server/node/learner.c. */
+ * a read replica refuse nothing: see server/node/reports/learner.c. */
 bool service_allow_data(struct rpc_call *c)
 {
     struct service *s = rpc_call_service(c);

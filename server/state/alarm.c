@@ -1,7 +1,7 @@
 /*
  * alarm.c - the alarms that clients activate, and the commands that they
  * refuse. The alarm that a full member raises by itself is no part of the
- * state: server/node/space.c.
+ * state: server/node/reports/space.c.
  */
 #include <string.h>
 

@@ -1,7 +1,7 @@
 /*
  * test_digest.c - who differs from whom, and who is told to stop.
  */
-#include "server/node/digests.h"
+#include "server/node/reports/digests.h"
 
 #include <stdlib.h>
 

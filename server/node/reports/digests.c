@@ -1,7 +1,7 @@
 /*
  * digests.c - digests of the last entries, and what the others say of theirs.
  */
-#include "server/node/digests.h"
+#include "server/node/reports/digests.h"
 
 #include <stdlib.h>
 
