@@ -7,6 +7,7 @@
 #ifndef PAWL_ARRAY_H
 #define PAWL_ARRAY_H
 
+#include <stdlib.h>
 #include <string.h>
 
 #include "proto/base/base.h"

@@ -1,105 +1,162 @@
 /*
- * lease.c - requests that need the leader's clock: renewals and remaining TTLs;
- * revokes of expired leases; and checkpoints, which tell a later leader when
- * leases end.
+ * lease.c - the leader renews leases and reports their remaining TTLs, and
+ * other members forward such queries to it. The leader also revokes expired
+ * leases, and appends checkpoints, from which a later leader learns when leases
+ * end.
  *
  * A renewal counts only after a read index has confirmed that this member still
  * leads. Otherwise a deposed leader could extend a lease that its successor
- * lets expire. It does not wait until that index is applied, which may take
- * longer than a TTL, unless one of the entries may grant or end its lease.
+ * lets expire. Applying the entries up to that index may take longer than a
+ * TTL. So a renewal waits for them only if one of them may grant or end its
+ * lease.
  */
+#include "server/node/lease.h"
+
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "server/node/append.h"
 #include "server/node/internal.h"
 
-/* Distinguishes the numbers of queries from those of proposals. */
+/* This bit is set in the request number of a query, and never in the request
+ * number of a proposal. */
 #define QUERY_BIT ((uint64_t)1 << 63)
 #define LEASE_RESEND_MS 500
-#define EXPIRED_MAX 500      /* revokes per tick */
-#define EXPIRED_KEYS_MAX 500 /* keys per tick; the last lease may exceed it */
+/* One tick revokes at most this number of leases, and stops after the lease
+ * with which their keys reach the second limit. */
+#define EXPIRED_MAX 500
+#define EXPIRED_KEYS_MAX 500
 #define EXPIRED_RETRY_MS 2000
-#define BACKLOG_MAX 10000 /* entries not applied yet */
+/* No lease is revoked while more committed entries wait to be applied. */
+#define BACKLOG_MAX 10000
 #define CHECKPOINT_IDS_MAX 2000
 
-/* A query that another member forwarded; freed when it is completed. */
+LIST_HEAD(query_list, node_lease_query);
+
+/* A query that another member has forwarded. It is freed when it ends. */
 struct remote_query {
     struct node_lease_query query;
     uint64_t remote_request;
-    struct budget *memory; /* of that member; the query is counted there */
+    struct budget *memory; /* that member's share, which counts this struct */
 };
 
-static bool leads(const struct node *n)
+/* An entry that this member has appended as the leader. */
+struct own_entry {
+    raft_index index;
+    raft_term term;
+};
+
+struct node_leases {
+    /* The queries in progress, the newest first. They are also in a hash table,
+     * because there are many after a time without a leader. */
+    struct query_list queries;
+    struct node_lease_query *by_request;
+    uint64_t last_request;
+    size_t foresee_work; /* what keeps_lease() has spent in this round */
+
+    struct own_entry expiry;     /* the newest revoke of an expired lease */
+    struct own_entry checkpoint; /* the newest checkpoint */
+    bool renewals_wait; /* renewals may be waiting for that checkpoint */
+
+    bool is_frozen; /* the alarm CORRUPT was active at the last tick */
+    uint64_t frozen_since_ms; /* if is_frozen */
+    uint64_t frozen_ms;       /* the total length of all earlier alarms */
+};
+
+struct node_leases *node_leases_new(uint64_t seed)
 {
-    return raft_role(n->raft) == RAFT_LEADER;
+    struct node_leases *l = mem_alloc(1, sizeof(*l));
+
+    l->last_request = seed >> 2;
+    return l;
 }
 
+/* ---- the lease clock ----------------------------------------------------- */
+
 /*
- * The lease clock is valid from notice_settled() on, which gives all leases a
- * new TTL: until then no client could renew. The core may have committed an
- * entry of its term before notice_settled() has run.
+ * The lease clock runs from notice_settled() in node.c on. That function gives
+ * all leases extra time, because no client could renew during the election. It
+ * is not enough that the core has committed an entry of this term.
  */
 static bool has_lease_clock(const struct node *n)
 {
-    return leads(n) && n->settled_term == raft_current_term(n->raft);
+    return node_leads(n) && n->settled_term == raft_current_term(n->raft);
 }
 
 uint64_t node_lease_now_ms(const struct node *n)
 {
-    return (n->is_frozen ? n->frozen_since_ms : node_now_ms(n)) - n->frozen_ms;
+    const struct node_leases *l = n->leases;
+
+    return (l->is_frozen ? l->frozen_since_ms : node_now_ms(n)) - l->frozen_ms;
 }
 
 /*
- * Leases do not age while the alarm CORRUPT is active. Otherwise all those that
- * got no keepalive would expire when it ends. That is the case for each lease
- * in a cluster that waits for its clients during a move (docs/migrating.md).
+ * Leases do not age while the alarm CORRUPT is active. Otherwise all leases
+ * that got no keepalive would expire when the alarm ends. During a migration
+ * that would be every lease, because the new cluster has the alarm until its
+ * clients arrive (docs/migrating.md).
  */
 static void notice_freeze(struct node *n)
 {
+    struct node_leases *l = n->leases;
     bool is_frozen =
         applier_has_alarm(n->applier, ETCDSERVERPB__ALARM_TYPE__CORRUPT);
 
-    if (is_frozen && !n->is_frozen) {
-        n->frozen_since_ms = node_now_ms(n);
-    } else if (!is_frozen && n->is_frozen) {
-        n->frozen_ms += node_now_ms(n) - n->frozen_since_ms;
+    if (is_frozen && !l->is_frozen) {
+        l->frozen_since_ms = node_now_ms(n);
+    } else if (!is_frozen && l->is_frozen) {
+        l->frozen_ms += node_now_ms(n) - l->frozen_since_ms;
     }
-    n->is_frozen = is_frozen;
+    l->is_frozen = is_frozen;
+}
+
+/* Is e an entry of the current term, and does it come after index? */
+static bool is_after(const struct node *n, struct own_entry e, raft_index index)
+{
+    return e.term == raft_current_term(n->raft) && e.index > index;
+}
+
+/* ---- queries ------------------------------------------------------------- */
+
+void node_lease_cancel(struct node_lease_query *q)
+{
+    LIST_REMOVE(q, link);
+    HASH_DEL(q->node->leases->by_request, q);
+    if (q->reading) {
+        node_read_cancel(&q->read);
+        q->reading = false;
+    }
 }
 
 static void end_query(struct node_lease_query *q, enum status st, int64_t ttl_s,
                       int64_t granted_ttl_s)
 {
-    LIST_REMOVE(q, link);
-    HASH_DEL(q->node->queries_by_request, q);
-    if (q->reading) {
-        node_read_cancel(&q->read);
-        q->reading = false;
-    }
+    node_lease_cancel(q);
     q->done(q, st, ttl_s, granted_ttl_s);
 }
 
-/* True if it is certain that the lease exists after the committed entry at
- * index. A round looks at one allowance of entries. */
+/* Returns true if the lease certainly still exists after the committed entry at
+ * index. To find out, this looks at unapplied entries, for at most one
+ * allowance of work in each round. */
 static bool keeps_lease(struct node *n, int64_t id, raft_index index)
 {
     while (applier_foreseen(n->applier) < index &&
-           n->foresee_work < n->tasks.allowance) {
+           n->leases->foresee_work < n->tasks.allowance) {
         const struct raft_entry *e =
             raft_entry_at(n->raft, applier_foreseen(n->applier) + 1);
 
         applier_foresee(n->applier, e);
-        n->foresee_work += 1 + e->size / WORK_UNIT_BYTES;
+        n->leases->foresee_work += 1 + e->size / WORK_UNIT_BYTES;
     }
     return applier_keeps_lease(n->applier, id, index);
 }
 
-/* Once it is committed, a checkpoint holds for every later leader. */
+/* A checkpoint is under way until it is committed. From then on every later
+ * leader has it, so a renewal need not wait until it is applied. */
 static bool is_checkpoint_under_way(const struct node *n)
 {
-    return n->checkpoint_term == raft_current_term(n->raft) &&
-           n->checkpoint_index > raft_commit_index(n->raft);
+    return is_after(n, n->leases->checkpoint, raft_commit_index(n->raft));
 }
 
 /* Does the renewal of this lease wait for a checkpoint? */
@@ -126,7 +183,7 @@ static void renew(struct node *n, struct node_lease_query *q)
                (is_renewed && keeps_lease(n, q->id, q->index))) {
         end_query(q, ST_OK, is_renewed ? ttl_s : 0, ttl_s);
     } else {
-        q->sent_ms = 0; /* each tick renews it again, so it does not expire */
+        q->sent_ms = 0; /* retry on each tick, which keeps the lease alive */
     }
 }
 
@@ -139,7 +196,7 @@ static void on_leadership_confirmed(struct node_read *r, enum status st)
     q->reading = false;
     q->granted_index = lease_granted_index(ls, q->id);
     if (st != ST_OK || !has_lease_clock(n)) {
-        q->sent_ms = 0; /* send it again, to the leader of that time */
+        q->sent_ms = 0; /* the next tick sends the query again */
     } else if (q->renew) {
         renew(n, q);
     } else {
@@ -164,8 +221,8 @@ static void forward_query(struct node *n, struct node_lease_query *q,
     n->env.forward(n->env.context, leader, &item);
 }
 
-/* A renewal that waits for a checkpoint goes on when that is committed, or when
- * this member leads no more. */
+/* Returns true if q still has to wait for a checkpoint. The wait ends when the
+ * checkpoint is committed, or when this member no longer leads. */
 static bool awaits_log(const struct node *n, struct node_lease_query *q)
 {
     q->awaits_log =
@@ -195,21 +252,17 @@ void node_lease_query(struct node *n, struct node_lease_query *q)
 {
     q->node = n;
     q->reading = q->awaits_log = false;
-    q->request = QUERY_BIT | ++n->lease_request;
+    q->request = QUERY_BIT | ++n->leases->last_request;
     q->sent_ms = q->index = 0;
     q->deadline_ms = node_now_ms(n) + n->config.request_timeout_ms;
-    LIST_INSERT_HEAD(&n->lease_queries, q, link);
-    HASH_ADD(hh, n->queries_by_request, request, sizeof(q->request), q);
+    LIST_INSERT_HEAD(&n->leases->queries, q, link);
+    HASH_ADD(hh, n->leases->by_request, request, sizeof(q->request), q);
     send_query(n, q);
 }
 
-void node_lease_cancel(struct node_lease_query *q)
+const struct node_lease_query *node_newest_lease_query(const struct node *n)
 {
-    LIST_REMOVE(q, link);
-    HASH_DEL(q->node->queries_by_request, q);
-    if (q->reading) {
-        node_read_cancel(&q->read);
-    }
+    return LIST_FIRST(&n->leases->queries);
 }
 
 static void respond_to_remote(struct node_lease_query *q, enum status st,
@@ -218,7 +271,7 @@ static void respond_to_remote(struct node_lease_query *q, enum status st,
     struct remote_query *rq = (struct remote_query *)q;
     Pawl__Peer__V1__ForwardResult result = PAWL__PEER__V1__FORWARD_RESULT__INIT;
 
-    if (st == ST_OK) { /* else the sender repeats it */
+    if (st == ST_OK) { /* otherwise the sender repeats its query */
         result.request = rq->remote_request;
         result.ttl = ttl_s;
         result.granted_ttl = granted_ttl_s;
@@ -229,40 +282,42 @@ static void respond_to_remote(struct node_lease_query *q, enum status st,
     free(rq);
 }
 
-void node_lease_query_for(struct node *n, raft_id from, uint64_t request,
-                          bool renew, int64_t id)
+void node_on_lease_query(struct node *n, raft_id from,
+                         const Pawl__Peer__V1__Forward *item)
 {
+    bool renew =
+        item->what_case == PAWL__PEER__V1__FORWARD__WHAT_LEASE_KEEP_ALIVE;
     struct remote_query *rq;
     struct budget *memory;
     char name[32];
 
-    if (!leads(n)) {
+    if (!node_leads(n)) {
         return;
     }
     snprintf(name, sizeof(name), "member %" PRIx64, from);
     memory = budget_open(n->config.memory, name);
     if (!budget_allows(memory, sizeof(*rq))) {
         budget_close(memory);
-        return; /* the sender repeats it */
+        return; /* the sender repeats its query */
     }
     budget_add(memory, sizeof(*rq));
     budget_close(memory);
     rq = mem_alloc(1, sizeof(*rq));
     rq->memory = memory;
-    rq->remote_request = request;
+    rq->remote_request = item->request;
     rq->query.renew = renew;
-    rq->query.id = id;
+    rq->query.id = renew ? item->lease_keep_alive : item->lease_time_to_live;
     rq->query.origin = from;
     rq->query.done = respond_to_remote;
     node_lease_query(n, &rq->query);
 }
 
-void node_lease_result(struct node *n,
-                       const Pawl__Peer__V1__ForwardResult *item)
+void node_on_lease_result(struct node *n,
+                          const Pawl__Peer__V1__ForwardResult *item)
 {
     struct node_lease_query *q;
 
-    HASH_FIND(hh, n->queries_by_request, &item->request, sizeof(item->request),
+    HASH_FIND(hh, n->leases->by_request, &item->request, sizeof(item->request),
               q);
     if (q != NULL && q->origin == 0) {
         q->granted_index = item->granted_index;
@@ -274,7 +329,7 @@ void node_leases_resend(struct node *n)
 {
     struct node_lease_query *q;
 
-    LIST_FOREACH(q, &n->lease_queries, link)
+    LIST_FOREACH(q, &n->leases->queries, link)
     {
         send_query(n, q);
     }
@@ -292,29 +347,19 @@ static bool propose_expiry(struct node *n, int64_t id)
     revoke.id = id;
     revoke.expiry_term = raft_current_term(n->raft);
     revoke.applied_index = applier_index(n->applier);
-    cmd.by_member = true;
     cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_LEASE_REVOKE;
     cmd.lease_revoke = &revoke;
     index = node_append_own(n, &cmd);
-    if (index == 0) {
-        return false;
+    if (index != 0) {
+        n->leases->expiry = (struct own_entry){index, revoke.expiry_term};
     }
-    n->expiry_index = index;
-    n->expiry_term = raft_current_term(n->raft);
-    return true;
-}
-
-/* Further revokes wait for it, because each entry delays the requests after
- * it. */
-static bool is_expiry_under_way(const struct node *n)
-{
-    return n->expiry_term == raft_current_term(n->raft) &&
-           n->expiry_index > applier_index(n->applier);
+    return index != 0;
 }
 
 /*
- * A revoke in this leader's log is not repeated. It is applied, or there is a
- * new leader, which lets the lease expire itself.
+ * New revokes wait until the previous revokes are applied, because each entry
+ * delays the requests after it. A revoke that is in this leader's log is never
+ * repeated: either it is applied, or a new leader lets the lease expire.
  */
 static void propose_expiries(struct node *n)
 {
@@ -323,10 +368,11 @@ static void propose_expiries(struct node *n)
     int64_t ids[EXPIRED_MAX];
     size_t count;
 
-    if (n->is_frozen) {
-        return; /* keys stay as they are (MNT4) */
+    if (n->leases->is_frozen) {
+        return; /* no key changes during the alarm CORRUPT (MNT4) */
     }
-    if (!has_lease_clock(n) || is_expiry_under_way(n) ||
+    if (!has_lease_clock(n) ||
+        is_after(n, n->leases->expiry, applier_index(n->applier)) ||
         raft_commit_index(n->raft) - applier_index(n->applier) > BACKLOG_MAX) {
         return;
     }
@@ -353,10 +399,11 @@ static void propose_checkpoint(struct node *n)
         leases_to_log(ls, now_ms, ids, remaining_ms, CHECKPOINT_IDS_MAX);
     raft_index index;
 
-    /* The lease time stays old until the last checkpoint is applied. */
-    if (count == 0 && (!leases_time_is_old(ls, now_ms) ||
-                       (n->checkpoint_term == raft_current_term(n->raft) &&
-                        n->checkpoint_index > applier_index(n->applier)))) {
+    /* A checkpoint without leases only updates the lease time. One is enough,
+     * although the time stays old until that checkpoint is applied. */
+    if (count == 0 &&
+        (!leases_time_is_old(ls, now_ms) ||
+         is_after(n, n->leases->checkpoint, applier_index(n->applier)))) {
         return;
     }
     checkpoint.time = leases_time_now(ls, now_ms);
@@ -364,16 +411,15 @@ static void propose_checkpoint(struct node *n)
     checkpoint.applied_index = applier_index(n->applier);
     checkpoint.ids = ids;
     checkpoint.remaining = remaining_ms;
-    cmd.by_member = true;
     cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_LEASE_CHECKPOINT;
     cmd.lease_checkpoint = &checkpoint;
     index = node_append_own(n, &cmd);
     if (index == 0) {
-        return; /* too much is under way: the next tick tries again */
+        return; /* the log takes no entry now; the next tick tries again */
     }
-    n->checkpoint_index = index;
-    n->renewals_wait = true;
-    n->checkpoint_term = raft_current_term(n->raft);
+    n->leases->checkpoint =
+        (struct own_entry){index, raft_current_term(n->raft)};
+    n->leases->renewals_wait = true;
     for (size_t i = 0; i < count; i++) {
         lease_is_logged(ls, ids[i]);
     }
@@ -384,8 +430,8 @@ static void continue_renewals(struct node *n)
 {
     struct node_lease_query *q;
 
-    n->renewals_wait = false;
-    LIST_FOREACH(q, &n->lease_queries, link)
+    n->leases->renewals_wait = false;
+    LIST_FOREACH(q, &n->leases->queries, link)
     {
         if (q->awaits_log) {
             send_query(n, q);
@@ -393,14 +439,16 @@ static void continue_renewals(struct node *n)
     }
 }
 
-/* Collect all overdue queries first: a done() callback may cancel other
- * queries, as a stream does when one of its renewals fails. */
+/* ---- ticks and rounds ---------------------------------------------------- */
+
+/* The overdue queries are collected first, because a done() callback may cancel
+ * other queries. A keepalive stream does so when one of its renewals fails. */
 static void expire_queries(struct node *n, uint64_t now_ms)
 {
-    struct lease_query_list overdue = LIST_HEAD_INITIALIZER(overdue);
+    struct query_list overdue = LIST_HEAD_INITIALIZER(overdue);
     struct node_lease_query *q, *next;
 
-    for (q = LIST_FIRST(&n->lease_queries); q != NULL; q = next) {
+    for (q = LIST_FIRST(&n->leases->queries); q != NULL; q = next) {
         next = LIST_NEXT(q, link);
         if (q->deadline_ms <= now_ms || node_gives_up(n, &q->read, now_ms)) {
             LIST_REMOVE(q, link);
@@ -417,7 +465,7 @@ void node_leases_tick(struct node *n, uint64_t now_ms)
     struct node_lease_query *q;
 
     expire_queries(n, now_ms);
-    LIST_FOREACH(q, &n->lease_queries, link)
+    LIST_FOREACH(q, &n->leases->queries, link)
     {
         if (now_ms - q->sent_ms >= LEASE_RESEND_MS) {
             send_query(n, q);
@@ -430,17 +478,20 @@ void node_leases_tick(struct node *n, uint64_t now_ms)
     }
 }
 
-void node_leases_round(struct node *n)
+void node_leases_begin_round(struct node *n)
 {
-    struct leases *ls = applier_leases(n->applier);
+    n->leases->foresee_work = 0;
+}
 
+void node_leases_continue(struct node *n)
+{
     if (!has_lease_clock(n) || is_checkpoint_under_way(n)) {
         return;
     }
-    if (n->renewals_wait) {
+    if (n->leases->renewals_wait) {
         continue_renewals(n);
     }
-    if (leases_have_renewals(ls)) {
+    if (leases_have_renewals(applier_leases(n->applier))) {
         propose_checkpoint(n);
     }
 }
@@ -449,7 +500,7 @@ void node_leases_stop(struct node *n)
 {
     struct node_lease_query *q;
 
-    while ((q = LIST_FIRST(&n->lease_queries)) != NULL) {
+    while ((q = LIST_FIRST(&n->leases->queries)) != NULL) {
         end_query(q, ST_STOPPED, 0, 0);
     }
 }

@@ -1,14 +1,17 @@
 /*
  * level.c - when a level (server/state/level.h) may be used, and what a member
- * does if its cluster uses one that it does not support.
+ * does if its cluster uses a level that the member does not support.
  *
  * The first command of a level is proposed only while every voter is connected
- * and supports that level. This keeps the cluster available, but no data
- * depends on it: a learner may be older, and a member may be rolled back just
- * after the check. Such a member stops before the first entry that it does not
- * support, or when a peer reports the level in its Hello. That comes before any
- * snapshot. So its data stays valid, and it continues after an upgrade.
+ * and supports that level. This rule keeps the cluster available, but the
+ * safety of the data does not depend on it: a learner may be older, and a
+ * member may be rolled back just after the check. Such a member stops before
+ * the first entry that it does not support, or when a peer reports the level in
+ * its Hello. A Hello comes before any snapshot. So the member's data stays
+ * valid, and the member continues after an upgrade.
  */
+#include "server/node/level.h"
+
 #include "server/node/internal.h"
 #include "server/state/members.h"
 
@@ -19,8 +22,8 @@ static bool supports(const struct node *n, raft_id id, unsigned level)
             n->env.member_level(n->env.context, id) >= level);
 }
 
-/* A membership change that is not applied may still fail, so the voters before
- * and after it count. */
+/* A member change that is not applied yet may still fail. So both the voters
+ * before the change and the voters after it must support the level. */
 bool node_may_use_level(const struct node *n, unsigned level)
 {
     const struct members *applied = applier_member_set(n->applier);
@@ -43,7 +46,7 @@ bool node_may_use_level(const struct node *n, unsigned level)
     return may;
 }
 
-/* The submessages that are set in this field of m. Returns their number. */
+/* Set *out to the submessages in the field f of m, and return their number. */
 static size_t find_submessages(ProtobufCMessage *m,
                                const ProtobufCFieldDescriptor *f,
                                ProtobufCMessage ***out)
@@ -65,9 +68,10 @@ static size_t find_submessages(ProtobufCMessage *m,
 }
 
 /*
- * A later release may know such a field of a client's request. If it cannot
- * parse the field, it refuses a command that this release has applied. It could
- * not avoid that by the level, which is in the same command.
+ * An unknown field of a client's request must not get into the log. A later
+ * release may define that field, fail to parse it, and so refuse a command that
+ * this release has applied. The level would not help, because it is a field of
+ * the command that does not parse.
  */
 void node_drop_unknown_fields(ProtobufCMessage *m)
 {
@@ -87,7 +91,7 @@ unsigned node_set_command_level(const struct node *n,
 {
     unsigned level = n->config.release->level_of(c);
 
-    c->level = level > LEVEL_FIRST ? level : 0; /* 0 needs no bytes */
+    c->level = level > LEVEL_FIRST ? level : 0; /* 0 is not encoded */
     return level;
 }
 

@@ -1,30 +1,44 @@
 /*
- * member.c - member changes: the leader's checks, one change at a time, and the
- * automatic promotion of learners.
- *
+ * member.c - member changes on the leader: it checks each change, makes one
+ * change at a time, and promotes learners that have caught up.
  */
+#include "server/node/member.h"
+
 #include <inttypes.h>
 #include <stdlib.h>
 
 #include "server/base/logger.h"
 #include "server/node/internal.h"
+#include "server/node/reports/learner.h"
 #include "server/state/membership.h"
 
 typedef Pawl__Command__V1__MemberChange member_change;
 
+raft_id node_new_member_id(const struct node *n, char *const *peer_urls,
+                           size_t n_peer_urls)
+{
+    return n->env.new_member_id(n->env.context, peer_urls, n_peer_urls);
+}
+
+bool node_leads_and_has_applied(const struct node *n)
+{
+    return node_leads(n) &&
+           applier_term(n->applier) == raft_current_term(n->raft);
+}
+
 /* ---- the leader's checks ------------------------------------------------- */
 
-/* Each voter has a key. Without one it could lose its data, and return with the
- * same id (F6). The limits of a learner that is too small would refuse all puts
- * once it votes. */
+/* A learner needs a published peer key to become a voter. Without the key it
+ * could lose its data, and return unnoticed with the same id (F6). It must also
+ * be large enough for the data, or its limits would refuse all puts. */
 static bool may_promote(const struct node *n, const struct member *m)
 {
     return member_key(m).size > 0 && raft_may_promote(n->raft, m->id) &&
            node_learner_shortage(n, m->id) == NODE_LACKS_NOTHING;
 }
 
-/* Read which members are active and have caught up. False: some may be active
- * but have not responded yet. */
+/* Find out which members are active, and which have caught up. Returns false if
+ * a member may be active but has not had the time to respond yet. */
 static bool read_progress(const struct node *n, const struct members *ms,
                           bool *active, bool *caught_up)
 {
@@ -44,11 +58,11 @@ static bool read_progress(const struct node *n, const struct members *ms,
 }
 
 /*
- * The checks are valid only if the newest configuration is applied. A proposal
- * of an earlier leader is either in force or lost once an entry of this
- * leader's term is committed.
+ * A change is checked against the applied member list, so that list must be the
+ * newest configuration. The leader must also have committed an entry of its own
+ * term: only then is a change of an earlier leader either in force or lost.
  */
-static bool is_settled(const struct node *n)
+static bool is_ready_for_change(const struct node *n)
 {
     const struct raft_configuration *c = raft_configuration_now(n->raft);
 
@@ -57,12 +71,12 @@ static bool is_settled(const struct node *n)
            raft_configuration_at(n->raft, applier_index(n->applier)) == c;
 }
 
-static enum node_change propose(struct node *n, const member_change *change,
-                                enum status *why)
+/* Append the configuration that change leads to. If change is NULL, the members
+ * stay the same. */
+static enum status propose(struct node *n, const member_change *change)
 {
     struct raft_configuration target;
-    raft_index index; /* not needed: the request is completed when the entry is
-                         applied */
+    raft_index index; /* not needed: the entry identifies its request */
     enum raft_status st;
 
     membership_target(applier_member_set(n->applier), change, &target);
@@ -73,20 +87,20 @@ static enum node_change propose(struct node *n, const member_change *change,
     membership_target_release(&target);
     switch (st) {
     case RAFT_OK:
-        return NODE_CHANGE_TAKEN;
+        return ST_OK;
     case RAFT_NOT_LEADER:
     case RAFT_BUSY:
     case RAFT_CHANGE_PENDING:
-        return NODE_CHANGE_LATER;
+        return NODE_TRY_LATER;
+    case RAFT_TOO_LARGE:
+        return ST_REQUEST_TOO_LARGE;
     default:
-        *why =
-            st == RAFT_TOO_LARGE ? ST_REQUEST_TOO_LARGE : ST_PROPOSAL_DROPPED;
-        return NODE_CHANGE_REFUSED;
+        return ST_PROPOSAL_DROPPED;
     }
 }
 
-static enum node_change
-check_and_propose(struct node *n, const member_change *change, enum status *why)
+static enum status check_and_propose(struct node *n,
+                                     const member_change *change)
 {
     const struct members *ms = applier_member_set(n->applier);
     bool *active = mem_alloc(ms->n, sizeof(*active));
@@ -95,97 +109,32 @@ check_and_propose(struct node *n, const member_change *change, enum status *why)
                                 .members = ms,
                                 .active = active,
                                 .caught_up = caught_up};
-    bool is_complete;
+    bool is_complete = read_progress(n, ms, active, caught_up);
+    enum status st = membership_check(&v, change);
 
-    is_complete = read_progress(n, ms, active, caught_up);
-    *why = membership_check(&v, change);
     free(active);
     free(caught_up);
-    if (!is_complete && (*why == ST_UNHEALTHY || change->only_if_silent)) {
-        return NODE_CHANGE_LATER;
+    if (!is_complete && (st == ST_UNHEALTHY || change->only_if_silent)) {
+        return NODE_TRY_LATER;
     }
-    if (*why != ST_OK) {
-        return NODE_CHANGE_REFUSED;
-    }
-    return propose(n, change, why);
+    return st == ST_OK ? propose(n, change) : st;
 }
 
-enum node_change node_try_change(struct node *n, const uint8_t *data,
-                                 size_t size, enum status *why)
+enum status node_append_change(struct node *n, const uint8_t *data, size_t size)
 {
-    enum node_change outcome = NODE_CHANGE_LATER;
     struct arena arena;
     const member_change *change;
+    enum status st;
 
-    *why = ST_NOT_APPLIED;
-    if (n->in_ready || !is_settled(n)) {
-        return NODE_CHANGE_LATER;
+    if (!is_ready_for_change(n)) {
+        return NODE_TRY_LATER;
     }
     arena_init(&arena);
     change =
         pawl__command__v1__member_change__unpack(&arena.allocator, size, data);
-    outcome = change != NULL ? check_and_propose(n, change, why)
-                             : NODE_CHANGE_REFUSED;
+    st = change != NULL ? check_and_propose(n, change) : ST_NOT_APPLIED;
     arena_release(&arena);
-    return outcome;
-}
-
-bool node_leads_and_has_applied(const struct node *n)
-{
-    return raft_role(n->raft) == RAFT_LEADER &&
-           applier_term(n->applier) == raft_current_term(n->raft);
-}
-
-raft_id node_new_member_id(const struct node *n, char *const *peer_urls,
-                           size_t n_peer_urls)
-{
-    return n->env.new_member_id(n->env.context, peer_urls, n_peer_urls);
-}
-
-void node_change_members(struct node *n, struct node_proposal *p,
-                         member_change *change, struct arena *arena)
-{
-    uint8_t *data;
-
-    node_number_proposal(n, p);
-    change->member = n->config.id;
-    change->incarnation = n->config.incarnation;
-    change->request = p->request;
-    p->size = pawl__command__v1__member_change__get_packed_size(change);
-    data = arena_alloc(arena, p->size);
-    pawl__command__v1__member_change__pack(change, data);
-    p->data = data;
-    p->is_change = true;
-    p->level = 0;
-    node_queue_proposal(n, p, false);
-}
-
-/* ---- forwarded changes --------------------------------------------------- */
-
-void node_forwarded_change(struct node *n, raft_id from,
-                           const Pawl__Peer__V1__Forward *item)
-{
-    Pawl__Peer__V1__ForwardResult result = PAWL__PEER__V1__FORWARD_RESULT__INIT;
-    enum status why;
-
-    result.request = item->request;
-    result.term = item->term;
-    result.status = PAWL__PEER__V1__FORWARD_STATUS__FORWARD_NOT_LEADER;
-    if (item->term == raft_current_term(n->raft) &&
-        raft_role(n->raft) == RAFT_LEADER) {
-        switch (node_try_change(n, item->member_change.data,
-                                item->member_change.len, &why)) {
-        case NODE_CHANGE_TAKEN:
-            return; /* completed when the sender applies it */
-        case NODE_CHANGE_LATER:
-            break; /* the sender repeats it on its next tick */
-        case NODE_CHANGE_REFUSED:
-            result.status = PAWL__PEER__V1__FORWARD_STATUS__FORWARD_REFUSED;
-            result.why = why;
-            break;
-        }
-    }
-    n->env.forward_reply(n->env.context, from, &result);
+    return st;
 }
 
 /* ---- automatic changes --------------------------------------------------- */
@@ -194,29 +143,27 @@ static void promote(struct node *n, const struct members *ms,
                     const struct member *m)
 {
     member_change change;
-    enum status why;
 
     membership_promotion(ms, m, &change);
-    if (check_and_propose(n, &change, &why) == NODE_CHANGE_TAKEN) {
+    if (check_and_propose(n, &change) == ST_OK) {
         log_line(LOG_INFO, "learner %s has caught up and becomes a voter",
                  members_label(ms, m->id).text);
     }
 }
 
 /*
- * Publish this leader's read lease in the configuration, because the next
- * leader has to wait until it ends. If this leader uses none, it publishes
- * that.
+ * The leader publishes the length of its read lease in the configuration,
+ * because the next leader has to wait until that lease ends. A leader without a
+ * read lease publishes the length 0.
  */
 static void publish_read_lease(struct node *n)
 {
-    unsigned now_ms = raft_configuration_now(n->raft)->lease_ms;
-    enum status why;
+    unsigned old_ms = raft_configuration_now(n->raft)->lease_ms;
 
-    if (raft_role(n->raft) == RAFT_LEADER && now_ms != n->config.lease_ms &&
-        is_settled(n) && propose(n, NULL, &why) == NODE_CHANGE_TAKEN) {
+    if (node_leads(n) && old_ms != n->config.lease_ms &&
+        is_ready_for_change(n) && propose(n, NULL) == ST_OK) {
         log_line(LOG_INFO, "read lease: %u ms from now on, %u ms before",
-                 n->config.lease_ms, now_ms);
+                 n->config.lease_ms, old_ms);
     }
 }
 
@@ -229,23 +176,51 @@ void node_members_tick(struct node *n)
         const struct member *m = &ms->list[i];
 
         if (m->is_learner && m->auto_promote && may_promote(n, m) &&
-            is_settled(n)) {
+            is_ready_for_change(n)) {
             promote(n, ms, m);
             return;
         }
     }
 }
 
-/* ---- applied ------------------------------------------------------------- */
+/* ---- the member list ----------------------------------------------------- */
 
-void node_members_applied(struct node *n)
+/* A member that has lost its state, or was stopped before it first wrote
+ * state.db, has no usable applied list. It takes the members from the newest
+ * configuration in its log. */
+static void announce_logged_members(struct node *n)
 {
-    const struct members *ms = applier_member_set(n->applier);
+    const struct raft_configuration *c = raft_configuration_now(n->raft);
+    struct members logged = {0};
     struct arena arena;
-    char *text;
 
     arena_init(&arena);
-    text = arena_printf(&arena, "%s", "");
+    members_update(&logged, c, members_decode(c, &arena));
+    if (logged.n > 0) {
+        n->env.members(n->env.context, logged.list, logged.n);
+    }
+    members_release(&logged);
+    arena_release(&arena);
+}
+
+void node_announce_members(struct node *n)
+{
+    const struct members *ms = applier_member_set(n->applier);
+
+    if (ms->n > 0 &&
+        applier_index(n->applier) + 1 >= raft_first_index(n->raft)) {
+        n->env.members(n->env.context, ms->list, ms->n);
+    } else {
+        announce_logged_members(n);
+    }
+}
+
+static void log_members(const struct members *ms)
+{
+    struct arena arena;
+    const char *text = "";
+
+    arena_init(&arena);
     for (size_t i = 0; i < ms->n; i++) {
         const struct member *m = &ms->list[i];
 
@@ -256,4 +231,15 @@ void node_members_applied(struct node *n)
     }
     log_line(LOG_INFO, "members: %s", text);
     arena_release(&arena);
+}
+
+/* Only the newest committed configuration counts. A member that replays old
+ * entries must not connect to former members, or log them. */
+void node_members_applied(struct node *n, const struct raft_entry *e)
+{
+    if (raft_configuration_at(n->raft, e->index) ==
+        raft_configuration_at(n->raft, raft_commit_index(n->raft))) {
+        log_members(applier_member_set(n->applier));
+        node_announce_members(n);
+    }
 }

@@ -1,27 +1,59 @@
 /*
- * read.c - linearizable reads: all reads that arrived in a round share one read
- * index (6.4). They are completed when it is applied. Reads with a minimum
- * revision wait only for this member.
+ * read.c - linearizable reads (6.4). All reads that arrived before a round
+ * share one read index, and are completed when that index is applied. A read
+ * with a minimum revision waits only until this member has the revision.
  */
+#include "server/node/read.h"
+
 #include <stdlib.h>
 
 #include "server/node/internal.h"
+#include "server/node/recovery.h"
 
-/* A read index request without a response is repeated under a new number,
- * because it may be lost. A late response to an earlier one counts too. */
+/* A read index request may be lost, so it is repeated with a new number after
+ * this time. A late response to the earlier request still counts. */
 #define READ_RETRY_MS 500
-/* Unconfirmed batches at a time; further reads wait for the next one. */
+/* At most this number of batches wait for a read index at a time. Further reads
+ * are collected for the next batch. */
 #define READ_BATCHES_MAX 2
 #define REVISION_WAIT_MS 1000
 
-static void move_reads(struct read_list *from, struct read_list *to)
-{
-    struct node_read *r;
+LIST_HEAD(read_list, node_read);
 
-    while ((r = LIST_FIRST(from)) != NULL) {
-        LIST_REMOVE(r, link);
-        LIST_INSERT_HEAD(to, r, link);
-    }
+/* The reads that share one read index. */
+struct read_batch {
+    TAILQ_ENTRY(read_batch) link;
+    uint64_t context;  /* the number of its first read index request */
+    uint64_t asked_ms; /* the time of its last request */
+    raft_id leader;    /* at the time of the first request */
+    bool is_slow;      /* there was more than one request */
+    bool confirmed;    /* the leader has responded with: */
+    raft_index index;
+    struct read_list reads;
+};
+
+struct node_reads {
+    struct read_list unbatched;       /* reads that wait for the next batch */
+    TAILQ_HEAD(, read_batch) batches; /* the oldest is first */
+    size_t n_unconfirmed;             /* among the batches */
+    uint64_t context; /* the number of the last read index request */
+    struct read_list by_revision; /* see node_read_revision() */
+    bool has_caught_up;           /* see node_has_caught_up() */
+};
+
+struct node_reads *node_reads_new(uint64_t seed)
+{
+    struct node_reads *rs = mem_alloc(1, sizeof(*rs));
+
+    rs->context = seed;
+    TAILQ_INIT(&rs->batches);
+    return rs;
+}
+
+static void move_read(struct node_read *r, struct read_list *to)
+{
+    LIST_REMOVE(r, link);
+    LIST_INSERT_HEAD(to, r, link);
 }
 
 static void end_reads(struct read_list *list, enum status st)
@@ -37,14 +69,14 @@ static void end_reads(struct read_list *list, enum status st)
 void node_read(struct node *n, struct node_read *r)
 {
     r->deadline_ms = node_now_ms(n) + n->config.request_timeout_ms;
-    LIST_INSERT_HEAD(&n->new_reads, r, link);
+    LIST_INSERT_HEAD(&n->reads->unbatched, r, link);
 }
 
 void node_read_revision(struct node *n, struct node_read *r, int64_t revision)
 {
     r->revision = revision;
     r->deadline_ms = node_now_ms(n) + REVISION_WAIT_MS;
-    LIST_INSERT_HEAD(&n->revision_reads, r, link);
+    LIST_INSERT_HEAD(&n->reads->by_revision, r, link);
 }
 
 void node_read_cancel(struct node_read *r)
@@ -54,55 +86,62 @@ void node_read_cancel(struct node_read *r)
 
 bool node_has_caught_up(const struct node *n)
 {
-    return n->has_caught_up;
+    return n->reads->has_caught_up;
 }
 
-static void remove_batch(struct node *n, struct read_batch *b)
+bool node_has_reads(const struct node *n)
 {
-    if (!b->confirmed) {
-        n->read_batches_unconfirmed--;
+    return !LIST_EMPTY(&n->reads->unbatched) ||
+           !TAILQ_EMPTY(&n->reads->batches) ||
+           !LIST_EMPTY(&n->reads->by_revision);
+}
+
+/* Any reads that the batch still has will join the next batch. */
+static void remove_batch(struct node_reads *rs, struct read_batch *b)
+{
+    while (!LIST_EMPTY(&b->reads)) {
+        move_read(LIST_FIRST(&b->reads), &rs->unbatched);
     }
-    TAILQ_REMOVE(&n->read_batches, b, link);
+    rs->n_unconfirmed -= !b->confirmed;
+    TAILQ_REMOVE(&rs->batches, b, link);
     free(b);
+    ASSERT(rs->n_unconfirmed <=
+           (TAILQ_EMPTY(&rs->batches) ? 0 : READ_BATCHES_MAX));
 }
 
-/* Not confirmed: its reads join the next batch. */
-static void give_up_batch(struct node *n, struct read_batch *b)
-{
-    move_reads(&b->reads, &n->new_reads);
-    remove_batch(n, b);
-}
-
-/* Request a read index, with a new number. */
+/* Request a read index, with a new number. Returns false without a leader. */
 static bool ask(struct node *n)
 {
-    bool asked = raft_read(n->raft, n->read_context + 1) == RAFT_OK;
+    bool asked = raft_read(n->raft, n->reads->context + 1) == RAFT_OK;
 
-    n->read_context += asked;
+    n->reads->context += asked;
     return asked;
 }
 
 void node_reads_start(struct node *n)
 {
+    struct node_reads *rs = n->reads;
     struct read_batch *b;
 
-    if (LIST_EMPTY(&n->new_reads) ||
-        n->read_batches_unconfirmed >= READ_BATCHES_MAX || !ask(n)) {
+    if (LIST_EMPTY(&rs->unbatched) || rs->n_unconfirmed >= READ_BATCHES_MAX ||
+        !ask(n)) {
         return;
     }
     b = mem_alloc(1, sizeof(*b));
-    b->context = n->read_context;
+    b->context = rs->context;
     b->leader = raft_leader(n->raft);
     b->asked_ms = node_now_ms(n);
-    LIST_INIT(&b->reads);
-    b->reads = n->new_reads;
+    /* The batch takes over the whole list, whose first read points back to the
+     * list's head. */
+    b->reads = rs->unbatched;
     LIST_FIRST(&b->reads)->link.le_prev = &LIST_FIRST(&b->reads);
-    LIST_INIT(&n->new_reads);
-    n->read_batches_unconfirmed++;
-    TAILQ_INSERT_TAIL(&n->read_batches, b, link);
+    LIST_INIT(&rs->unbatched);
+    rs->n_unconfirmed++;
+    TAILQ_INSERT_TAIL(&rs->batches, b, link);
 }
 
-/* Collect them first: a done() callback may cancel other reads. */
+/* Complete the reads that need only the index. They are collected first,
+ * because a done() callback may cancel other reads. */
 static void serve_index(struct read_batch *b)
 {
     struct read_list served = LIST_HEAD_INITIALIZER(served);
@@ -112,20 +151,19 @@ static void serve_index(struct read_batch *b)
         next = LIST_NEXT(r, link);
         if (r->needs_only_index) {
             r->index = b->index;
-            LIST_REMOVE(r, link);
-            LIST_INSERT_HEAD(&served, r, link);
+            move_read(r, &served);
         }
     }
     end_reads(&served, ST_OK);
 }
 
-/* A read index that was requested after a read arrived is valid for it. So a
- * result confirms all batches up to its number. */
+/* A read index is valid for every read that arrived before the index was
+ * requested. So a result confirms all batches up to its number. */
 void node_read_result(struct node *n, const struct raft_read_result *result)
 {
     struct read_batch *b, *next;
 
-    for (b = TAILQ_FIRST(&n->read_batches); b != NULL; b = next) {
+    for (b = TAILQ_FIRST(&n->reads->batches); b != NULL; b = next) {
         next = TAILQ_NEXT(b, link);
         if (b->confirmed || b->context > result->context) {
             continue;
@@ -133,33 +171,34 @@ void node_read_result(struct node *n, const struct raft_read_result *result)
         if (result->ok) {
             b->confirmed = true;
             b->index = result->index;
-            n->read_batches_unconfirmed--;
+            n->reads->n_unconfirmed--;
             serve_index(b);
         } else if (b->context == result->context) {
             n->figures.failed_read_indexes += b->leader != raft_leader(n->raft);
-            give_up_batch(n, b);
+            remove_batch(n->reads, b);
         }
     }
 }
 
-/* End those that need at most this revision, or whose deadline is at most this
- * time. Collect them first, as above. */
+/* End the revision reads that need at most this revision, or whose deadline is
+ * at most deadline_ms. They are collected first, as in serve_index(). */
 static void end_revision_reads(struct node *n, int64_t revision,
                                uint64_t deadline_ms, enum status st)
 {
     struct read_list ended = LIST_HEAD_INITIALIZER(ended);
     struct node_read *r, *next;
 
-    for (r = LIST_FIRST(&n->revision_reads); r != NULL; r = next) {
+    for (r = LIST_FIRST(&n->reads->by_revision); r != NULL; r = next) {
         next = LIST_NEXT(r, link);
         if (r->revision <= revision || r->deadline_ms <= deadline_ms) {
-            LIST_REMOVE(r, link);
-            LIST_INSERT_HEAD(&ended, r, link);
+            move_read(r, &ended);
         }
     }
     end_reads(&ended, st);
 }
 
+/* No read is served while an entry is only partly applied, because the read
+ * would see a state that no revision has. */
 void node_reads_serve(struct node *n)
 {
     raft_index applied = applier_index(n->applier);
@@ -168,12 +207,12 @@ void node_reads_serve(struct node *n)
     if (!applier_is_settled(n->applier)) {
         return;
     }
-    for (b = TAILQ_FIRST(&n->read_batches); b != NULL; b = next) {
+    for (b = TAILQ_FIRST(&n->reads->batches); b != NULL; b = next) {
         next = TAILQ_NEXT(b, link);
         if (b->confirmed && b->index <= applied) {
-            n->has_caught_up = true;
+            n->reads->has_caught_up = true;
             end_reads(&b->reads, ST_OK);
-            remove_batch(n, b);
+            remove_batch(n->reads, b);
         }
     }
     end_revision_reads(n, kv_revision(applier_kv(n->applier)), 0, ST_OK);
@@ -186,9 +225,9 @@ bool node_gives_up(const struct node *n, const struct node_read *r,
            raft_leader(n->raft) == 0;
 }
 
-/* True if any read has ended. */
+/* End the overdue reads of the list. Returns true if there were any. */
 static bool expire_reads(struct node *n, struct read_list *list,
-                         uint64_t now_ms, bool under_way)
+                         uint64_t now_ms, bool was_sent)
 {
     struct node_read *r, *next;
     bool has_ended = false;
@@ -197,7 +236,7 @@ static bool expire_reads(struct node *n, struct read_list *list,
         next = LIST_NEXT(r, link);
         if (r->deadline_ms <= now_ms || node_gives_up(n, r, now_ms)) {
             LIST_REMOVE(r, link);
-            r->done(r, node_timeout_status(n, under_way));
+            r->done(r, node_timeout_status(n, was_sent));
             has_ended = true;
         }
     }
@@ -208,7 +247,7 @@ void node_reads_tick(struct node *n, uint64_t now_ms)
 {
     struct read_batch *b, *next;
 
-    for (b = TAILQ_FIRST(&n->read_batches); b != NULL; b = next) {
+    for (b = TAILQ_FIRST(&n->reads->batches); b != NULL; b = next) {
         next = TAILQ_NEXT(b, link);
         if (b->confirmed && node_cannot_apply(n)) {
             end_reads(&b->reads, ST_NOT_CAUGHT_UP);
@@ -218,11 +257,12 @@ void node_reads_tick(struct node *n, uint64_t now_ms)
             n->figures.slow_read_indexes += !b->is_slow;
             b->is_slow = true;
             b->asked_ms = now_ms;
-            (void)ask(n); /* without a leader the first request fails */
+            (void)ask(
+                n); /* without a leader, the core fails the first request */
         }
     }
-    n->figures.slow_read_indexes +=
-        expire_reads(n, &n->new_reads, now_ms, raft_leader(n->raft) != 0);
+    n->figures.slow_read_indexes += expire_reads(
+        n, &n->reads->unbatched, now_ms, raft_leader(n->raft) != 0);
     end_revision_reads(n, -1, now_ms, ST_NOT_CAUGHT_UP);
 }
 
@@ -230,9 +270,9 @@ void node_reads_stop(struct node *n)
 {
     struct read_batch *b;
 
-    while ((b = TAILQ_FIRST(&n->read_batches)) != NULL) {
-        give_up_batch(n, b);
+    while ((b = TAILQ_FIRST(&n->reads->batches)) != NULL) {
+        remove_batch(n->reads, b);
     }
-    end_reads(&n->new_reads, ST_STOPPED);
-    end_reads(&n->revision_reads, ST_STOPPED);
+    end_reads(&n->reads->unbatched, ST_STOPPED);
+    end_reads(&n->reads->by_revision, ST_STOPPED);
 }

@@ -1,23 +1,45 @@
 /*
- * recovery.c - a running member that lost its state or the end of its log. See
- * server/recovery/README.md.
+ * recovery.c - a running member that has lost its state or the end of its log.
+ * See server/recovery/README.md.
  *
- * A member without a state requests a snapshot from the other members in turn,
- * not only from the leader: it does not campaign, and if its log is the longest
- * of a quorum, there is no leader until it has a state again.
- * A leader that cannot copy its own state makes the same request for a member
- * that lags (server/snapshot/sender.c).
+ * A member without a state requests a snapshot from all other members in turn,
+ * not only from the leader, because there may be no leader. Such a member does
+ * not campaign, and if it has the longest log of a quorum, no other member of
+ * that quorum can win an election.
+ *
+ * A leader that cannot copy its own state sends the same request on behalf of a
+ * member that lags (server/snapshot/sender.c).
  */
+#include "server/node/recovery.h"
+
 #include <inttypes.h>
 
 #include "server/base/logger.h"
 #include "server/node/internal.h"
 
-/* Between two warnings that the member still waits. */
+/* The interval between two warnings that this member still waits. */
 #define WARNING_MS 10000
-/* After a transfer has failed. A leader repeats its own transfer after one
- * election timeout, and two transfers would interrupt each other. */
+/* After a failed transfer, the next request waits for this number of election
+ * timeouts. A leader repeats its own transfer after one election timeout, and
+ * two transfers would interrupt each other. */
 #define PAUSE_ELECTIONS 4
+
+struct node_recovery {
+    raft_index incoming_index; /* see node_expect_snapshot() */
+    raft_id source;            /* the member that is asked for a snapshot */
+    bool source_responded;     /* to the last request */
+    uint64_t request_due_ms;   /* the time of the next request */
+    uint64_t quiet_since_ms;   /* the time of the last progress or warning */
+    bool abstained;            /* raft_abstains() at the last tick */
+};
+
+struct node_recovery *node_recovery_new(uint64_t now_ms)
+{
+    struct node_recovery *r = mem_alloc(1, sizeof(*r));
+
+    r->quiet_since_ms = now_ms;
+    return r;
+}
 
 bool node_is_recovering(const struct node *n)
 {
@@ -25,9 +47,33 @@ bool node_is_recovering(const struct node *n)
            raft_needs_snapshot(n->raft);
 }
 
+void node_expect_snapshot(struct node *n, raft_index index)
+{
+    n->recovery->incoming_index = index;
+}
+
+bool node_cannot_apply(const struct node *n)
+{
+    return applier_index(n->applier) < n->recovery->incoming_index ||
+           raft_needs_snapshot(n->raft) || raft_disk_is_stalled(n->raft);
+}
+
+bool node_member_needs_snapshot(const struct node *n, raft_id id)
+{
+    struct raft_progress p;
+
+    for (size_t i = 0; raft_progress_at(n->raft, i, &p); i++) {
+        if (p.id == id) {
+            return p.state == RAFT_PROGRESS_SNAPSHOT;
+        }
+    }
+    return false;
+}
+
 /* ---- a lost state -------------------------------------------------------- */
 
-/* The other member with the next higher id, or else the first; 0: none. */
+/* Returns the other member with the next higher id, and after the highest id
+ * the lowest. Returns 0 if there is no other member. */
 static raft_id next_member(const struct node *n, raft_id after)
 {
     const struct raft_configuration *c = raft_configuration_now(n->raft);
@@ -44,9 +90,8 @@ static raft_id next_member(const struct node *n, raft_id after)
     return first;
 }
 
-/* Request a snapshot after which this member's log continues. to 0: for this
- * member. */
-static void send_request(struct node *n, raft_id source, raft_id to)
+/* The snapshot must be new enough for this member's log to continue it. */
+void node_delegate_snapshot(struct node *n, raft_id source, raft_id to)
 {
     Pawl__Peer__V1__Forward item = PAWL__PEER__V1__FORWARD__INIT;
 
@@ -57,21 +102,16 @@ static void send_request(struct node *n, raft_id source, raft_id to)
     n->env.forward(n->env.context, source, &item);
 }
 
-void node_delegate_snapshot(struct node *n, raft_id source, raft_id to)
-{
-    ASSERT(to != 0);
-    send_request(n, source, to);
-}
-
-/* The same member is asked for as long as it responds: a copy takes time. */
+/* The same member is asked again for as long as it responds, because it needs
+ * time to copy its state. */
 static void request_snapshot(struct node *n)
 {
-    if (!n->source_responded) {
-        n->snapshot_source = next_member(n, n->snapshot_source);
+    if (!n->recovery->source_responded) {
+        n->recovery->source = next_member(n, n->recovery->source);
     }
-    n->source_responded = false;
-    if (n->snapshot_source != 0) {
-        send_request(n, n->snapshot_source, 0);
+    n->recovery->source_responded = false;
+    if (n->recovery->source != 0) {
+        node_delegate_snapshot(n, n->recovery->source, 0);
     }
 }
 
@@ -81,8 +121,9 @@ void node_on_snapshot_request(struct node *n, raft_id from,
     Pawl__Peer__V1__ForwardResult result = PAWL__PEER__V1__FORWARD_RESULT__INIT;
     raft_id to = item->snapshot_for != 0 ? item->snapshot_for : from;
 
-    /* The sender has compacted that entry, so it is committed. Without a leader
-     * this member might otherwise never apply it. */
+    /* The sender has compacted the entry snapshot_from, so that entry is
+     * committed. Without a leader, this member has no other way to learn that.
+     */
     raft_learn_committed(n->raft, item->snapshot_from, item->term);
     if (item->snapshot_from > 0 && n->env.snapshot_requested != NULL &&
         n->env.snapshot_requested(n->env.context, to, item->snapshot_from)) {
@@ -96,8 +137,8 @@ void node_on_snapshot_response(struct node *n,
                                const Pawl__Peer__V1__ForwardResult *item)
 {
     if (item->snapshot_for == 0) {
-        n->source_responded = true;
-        n->recovery_log_ms = node_now_ms(n);
+        n->recovery->source_responded = true;
+        n->recovery->quiet_since_ms = node_now_ms(n);
     } else if (n->env.snapshot_delegated != NULL) {
         n->env.snapshot_delegated(n->env.context, item->snapshot_for,
                                   item->installed_index);
@@ -106,12 +147,12 @@ void node_on_snapshot_response(struct node *n,
 
 static void wait_for_snapshot(struct node *n, uint64_t now_ms)
 {
-    if (n->incoming_index != 0) {
-        n->request_due_ms =
+    if (n->recovery->incoming_index != 0) {
+        n->recovery->request_due_ms =
             now_ms + PAUSE_ELECTIONS * (uint64_t)n->config.election_ms;
-        n->recovery_log_ms = now_ms;
-    } else if (now_ms >= n->request_due_ms) {
-        n->request_due_ms = now_ms + n->config.election_ms;
+        n->recovery->quiet_since_ms = now_ms;
+    } else if (now_ms >= n->recovery->request_due_ms) {
+        n->recovery->request_due_ms = now_ms + n->config.election_ms;
         request_snapshot(n);
     }
 }
@@ -129,29 +170,30 @@ static void warn(const struct node *n)
                  raft_first_index(n->raft) - 1);
     }
     if (raft_abstains(n->raft) && !raft_has_active_leader(n->raft)) {
-        log_line(LOG_ERROR,
-                 "waiting for the other members to elect a leader: this member "
-                 "does not vote, because its log lost its end. Start all "
-                 "members. If the intact ones are no quorum, as in a cluster "
-                 "of two, continue with one of them and --force-new-cluster, "
-                 "as docs/recovery.md describes");
+        log_line(
+            LOG_ERROR,
+            "waiting for the other members to elect a leader: this member "
+            "does not vote, because its log lost its end. Start all "
+            "members. If the intact members are not a quorum, as in a cluster "
+            "of two, continue with one of them and --force-new-cluster, "
+            "as docs/recovery.md describes");
     }
 }
 
 void node_recovery_tick(struct node *n, uint64_t now_ms)
 {
-    if (n->abstained && !raft_abstains(n->raft)) {
+    if (n->recovery->abstained && !raft_abstains(n->raft)) {
         log_line(LOG_INFO,
                  "the Raft log is complete again, up to entry %" PRIu64
                  ": this member votes again",
                  raft_commit_index(n->raft));
     }
-    n->abstained = raft_abstains(n->raft);
+    n->recovery->abstained = raft_abstains(n->raft);
     if (raft_needs_snapshot(n->raft)) {
         wait_for_snapshot(n, now_ms);
     }
-    if (now_ms - n->recovery_log_ms >= WARNING_MS) {
-        n->recovery_log_ms = now_ms;
+    if (now_ms - n->recovery->quiet_since_ms >= WARNING_MS) {
+        n->recovery->quiet_since_ms = now_ms;
         warn(n);
     }
 }

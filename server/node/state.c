@@ -1,86 +1,109 @@
 /*
- * state.c - when the state goes to state.db, and which entries the Raft log
- * keeps after that.
+ * state.c - decides when applied changes go to state.db, and compacts the Raft
+ * log up to what state.db has.
  */
+#include "server/node/state.h"
+
 #include <inttypes.h>
 
 #include "server/base/logger.h"
 #include "server/kv/cache.h"
 #include "server/node/internal.h"
+#include "server/node/reports/space.h"
 #include "server/state/changeset.h"
 
 /* Applied changes are written to state.db after this time, or when they reach
  * config.state_bytes_max, or when their long values exceed the cache. */
 #define STATE_DELAY_MS 500
-/* The smallest transaction writes about 50 KB. So changes of less than that
- * size wait longer, or an idle cluster would wear out a cheap disk. */
+/* Even the smallest transaction writes about 50 KB. So smaller changes wait
+ * longer, or an idle cluster would wear out a cheap disk. */
 #define FEW_CHANGES_BYTES 50000
 #define FEW_CHANGES_DELAY_MS 2000
 
-/* During a snapshot transfer the log keeps at most this many times the entries
- * of its tail, plus some, and no more than config.log_retained_bytes. */
+/* During a snapshot transfer the log keeps additional entries: at most
+ * RETAIN_TAILS_MAX times its usual tail, plus RETAIN_ENTRIES_MAX, and at most
+ * config.log_retained_bytes. */
 #define RETAIN_TAILS_MAX 10
 #define RETAIN_ENTRIES_MAX 10000
-/* The memory of an entry in the log, beside its data. */
-#define ENTRY_OVERHEAD_BYTES 128
 
-static void take_state(struct node *n)
+struct node_state {
+    size_t n_writes;           /* that the state thread has not completed */
+    size_t writing_bytes;      /* the size of their changes */
+    uint64_t taken_ms;         /* when the last write began */
+    raft_index index;          /* see node_state_index() */
+    raft_index retained_after; /* see node_retain_log() */
+    size_t inherited_bytes;    /* see node_count_inherited() */
+    bool disk_is_low;          /* see node_set_disk_low() */
+};
+
+struct node_state *node_state_new(const struct node *n)
+{
+    struct node_state *s = mem_alloc(1, sizeof(*s));
+
+    s->index = applier_index(n->applier);
+    s->taken_ms = node_now_ms(n);
+    return s;
+}
+
+/* ---- writing state.db ---------------------------------------------------- */
+
+void node_flush_state(struct node *n)
 {
     struct changeset *c;
 
     if (n->restoring) {
-        return; /* the snapshot is newer */
+        return; /* the snapshot is newer than these changes */
     }
     if ((c = applier_take_changes(n->applier)) != NULL) {
-        n->state_taken_ms = node_now_ms(n);
-        n->state_writes++;
-        n->writing_bytes += c->bytes;
+        n->state->taken_ms = node_now_ms(n);
+        n->state->n_writes++;
+        n->state->writing_bytes += c->bytes;
         n->env.state_write(n->env.context, c);
     }
 }
 
-static uint64_t state_delay_ms(const struct node *n)
-{
-    return applier_changes_bytes(n->applier) < FEW_CHANGES_BYTES &&
-                   !n->disk_is_low
-               ? FEW_CHANGES_DELAY_MS
-               : STATE_DELAY_MS;
-}
-
-/* Entries without changes count too. Otherwise state.db would not get their
+/* An entry without changes is written too. Otherwise state.db would not get its
  * index, and a log of rejected commands would never be compacted. */
 void node_state_round(struct node *n)
 {
-    if (!applier_has_changes(n->applier) || n->state_writes > 0) {
-        return; /* one at a time: further changes are collected meanwhile */
+    const struct node_state *s = n->state;
+    size_t bytes = node_unwritten_bytes(n);
+    bool is_few = bytes < FEW_CHANGES_BYTES && !s->disk_is_low;
+    uint64_t delay_ms = is_few ? FEW_CHANGES_DELAY_MS : STATE_DELAY_MS;
+
+    if (!applier_has_changes(n->applier) || s->n_writes > 0) {
+        return; /* during one write, changes are collected for the next */
     }
-    if (applier_changes_bytes(n->applier) >= n->config.state_bytes_max ||
+    if (bytes >= n->config.state_bytes_max ||
         kv_cache_needs_write(applier_kv(n->applier)) ||
-        node_now_ms(n) - n->state_taken_ms >= state_delay_ms(n)) {
-        take_state(n);
+        node_now_ms(n) - s->taken_ms >= delay_ms) {
+        node_flush_state(n);
     }
+}
+
+void node_state_restored(struct node *n)
+{
+    ASSERT(n->state->n_writes == 0);
+    n->state->index = applier_index(n->applier);
 }
 
 /*
  * A member that catches up may get more entries at once than its disk can take.
- * So on a low disk it applies them in portions. Between these, compactions free
- * space in state.db and in the log, as they did on the leader.
+ * So with a low disk it applies them in smaller portions. Between the portions,
+ * compactions free space in state.db and in the log, as they did on the leader.
+ * Waiting helps only if there are changes that the state thread can take.
  */
-static bool waits_for_space(const struct node *n)
-{
-    return n->disk_is_low &&
-           node_unwritten_bytes(n) >= n->config.state_bytes_max;
-}
-
-/* An entry in progress goes on: its changes cannot be taken before its end. */
 bool node_state_is_behind(const struct node *n)
 {
-    return (node_unwritten_bytes(n) >= n->config.unwritten_bytes_max ||
-            waits_for_space(n)) &&
-           applier_is_settled(n->applier);
+    size_t bytes = node_unwritten_bytes(n);
+
+    return (bytes >= n->config.unwritten_bytes_max ||
+            (n->state->disk_is_low && bytes >= n->config.state_bytes_max)) &&
+           applier_has_changes(n->applier);
 }
 
-/* Below state_bytes_max, the changes would not be written at once. */
+/* Bulk proposals do not wait for less than state_bytes_max, because fewer
+ * changes are not written without a delay. */
 bool node_state_delays_bulk(const struct node *n)
 {
     size_t bytes = node_unwritten_bytes(n);
@@ -92,16 +115,24 @@ bool node_state_delays_bulk(const struct node *n)
 bool node_state_is_stuck(const struct node *n)
 {
     return (node_state_is_behind(n) || node_state_delays_bulk(n)) &&
-           n->state_writes > 0 &&
-           node_now_ms(n) - n->state_taken_ms >= n->config.request_timeout_ms;
+           n->state->n_writes > 0 &&
+           node_now_ms(n) - n->state->taken_ms >= n->config.request_timeout_ms;
 }
 
-void node_flush_state(struct node *n)
+/* ---- compacting the Raft log --------------------------------------------- */
+
+void node_retain_log(struct node *n, raft_index index)
 {
-    take_state(n);
+    n->state->retained_after = index;
 }
 
-/* The index that is this many entries, or bytes, before last. */
+raft_index node_retained_index(const struct node *n)
+{
+    return n->state->retained_after;
+}
+
+/* Go back from the index last by the given number of entries or bytes,
+ * whichever is reached first, and return that index. */
 static raft_index index_before(const struct node *n, raft_index last,
                                size_t entries, size_t bytes)
 {
@@ -116,28 +147,6 @@ static raft_index index_before(const struct node *n, raft_index last,
     return i;
 }
 
-/* The core itself limits the entries that are not committed. */
-bool node_has_too_many_unapplied(const struct node *n)
-{
-    size_t bytes = n->config.unapplied_bytes_max;
-    raft_index applied = applier_index(n->applier);
-    raft_index last = raft_last_index(n->raft);
-
-    if (applied >= raft_commit_index(n->raft) ||
-        applied + 1 < raft_first_index(n->raft)) {
-        return false;
-    }
-    for (raft_index i = applied + 1; i < last; i++) {
-        size_t size = raft_entry_at(n->raft, i)->size + ENTRY_OVERHEAD_BYTES;
-
-        if (size >= bytes) {
-            return true;
-        }
-        bytes -= size;
-    }
-    return false;
-}
-
 bool node_is_nearly_caught_up(const struct node *n, raft_index match)
 {
     return match >= index_before(n, raft_commit_index(n->raft),
@@ -147,9 +156,9 @@ bool node_is_nearly_caught_up(const struct node *n, raft_index match)
 
 /*
  * Compact the log up to what state.db has synced, and keep a tail. A member
- * that needs older entries gets a snapshot. During its transfer the log keeps
- * the entries after it, up to a limit: if the member receives more slowly than
- * others write, memory would fill up. The next snapshot is newer.
+ * that needs older entries gets a snapshot. During the transfer the log keeps
+ * the entries after that snapshot, but only up to a limit, or a slow transfer
+ * would fill the memory. Beyond the limit, the member needs a newer snapshot.
  */
 static void maybe_compact(struct node *n, raft_index persisted)
 {
@@ -163,15 +172,16 @@ static void maybe_compact(struct node *n, raft_index persisted)
         return;
     }
     if (n->env.snapshots == NULL && raft_min_match_index(n->raft) < to) {
-        to = raft_min_match_index(n->raft); /* no snapshots */
+        to = raft_min_match_index(n->raft); /* the log must serve all */
     }
-    if (n->retained_after != 0 && n->retained_after < to) {
+    if (n->state->retained_after != 0 && n->state->retained_after < to) {
         to = index_before(n, to, keep * RETAIN_TAILS_MAX + RETAIN_ENTRIES_MAX,
                           n->config.log_retained_bytes);
-        to = to > n->retained_after ? to : n->retained_after;
+        to = to > n->state->retained_after ? to : n->state->retained_after;
     }
-    /* Only if it removes as much as the tail, so that compaction is rare. */
-    if ((n->disk_is_low ? to : index_before(n, to, keep, bytes)) >=
+    /* Unless the disk is low, compact only if that removes at least the size of
+     * a tail. So compactions are rare. */
+    if ((n->state->disk_is_low ? to : index_before(n, to, keep, bytes)) >=
         raft_first_index(n->raft)) {
         log_line(LOG_DEBUG, "compacting the Raft log up to entry %" PRIu64, to);
         raft_compact(n->raft, to);
@@ -182,21 +192,21 @@ static void maybe_compact(struct node *n, raft_index persisted)
 
 void node_persisted(struct node *n, raft_index index)
 {
-    ASSERT(n->state_writes > 0);
+    ASSERT(n->state->n_writes > 0);
     if (n->env.observer != NULL) {
         n->env.observer->persisted(n->env.context, index);
     }
-    if (--n->state_writes == 0) {
-        n->writing_bytes = 0;
+    if (--n->state->n_writes == 0) {
+        n->state->writing_bytes = 0;
     }
-    n->state_index = index;
+    n->state->index = index;
     applier_persisted(n->applier, index);
     maybe_compact(n, index);
 }
 
 raft_index node_state_index(const struct node *n)
 {
-    return n->state_index;
+    return n->state->index;
 }
 
 size_t node_unwritten_bytes(const struct node *n)
@@ -204,30 +214,31 @@ size_t node_unwritten_bytes(const struct node *n)
     return applier_changes_bytes(n->applier);
 }
 
-void node_count_inherited(struct node *n)
-{
-    raft_index i = raft_last_index(n->raft);
+/* ---- disk space ---------------------------------------------------------- */
 
-    n->inherited_bytes = 0;
+void node_count_inherited(struct node *n, bool has_inherited)
+{
+    raft_index i = has_inherited ? raft_last_index(n->raft) : 0;
+
+    n->state->inherited_bytes = 0;
     for (; i > applier_index(n->applier) && i >= raft_first_index(n->raft);
          i--) {
-        n->inherited_bytes += raft_entry_at(n->raft, i)->size;
+        n->state->inherited_bytes += raft_entry_at(n->raft, i)->size;
     }
 }
 
-/* An entry that is not committed may still be on its way to raft.db too. */
+/* An uncommitted entry counts twice, because it may still have to be written to
+ * raft.db as well as to state.db. */
 uint64_t node_expected_disk_bytes(const struct node *n)
 {
-    bool inherits = n->role == RAFT_LEADER && n->settled_term != n->term;
-
-    return (inherits ? n->inherited_bytes : 0) +
-           2 * (uint64_t)raft_uncommitted_bytes(n->raft) +
-           node_unwritten_bytes(n) + n->writing_bytes;
+    return n->state->inherited_bytes + n->state->writing_bytes +
+           node_unwritten_bytes(n) +
+           2 * (uint64_t)raft_uncommitted_bytes(n->raft);
 }
 
 void node_set_disk_low(struct node *n, bool is_low)
 {
-    n->disk_is_low = is_low;
+    n->state->disk_is_low = is_low;
     if (is_low) {
         node_set_out_of_space(n, true);
     }

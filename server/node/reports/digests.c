@@ -1,34 +1,37 @@
 /*
- * digests.c - digests of the last entries, and what the others say of theirs.
+ * digests.c - keeps this member's digests of the last entries, and compares
+ * them with the digests that other members send.
  */
 #include "server/node/reports/digests.h"
 
-#include <stdlib.h>
+#include <inttypes.h>
 
-#include "proto/base/base.h"
+#include "server/base/logger.h"
+#include "server/node/internal.h"
 
-/* A power of two; older digests are not compared. */
+/* The number of own digests that are kept; a power of two. A received digest of
+ * an older entry is not compared. */
 #define KEPT 16384
 #define OTHERS_MAX 64
 
-/* Another member's newest word. */
+/* What this member has received from another member. */
 struct other {
     raft_id id;
-    raft_index index; /* 0: settled, see differs */
+    raft_index index; /* of the digest that waits for its comparison, or 0 */
     uint64_t digest;
-    bool differs;
-    raft_index differs_at;
+    bool differs;          /* the result of the last comparison, */
+    raft_index differs_at; /* and its index */
 };
 
 struct digests {
     uint64_t kept[KEPT];    /* by index modulo KEPT */
-    raft_index first, last; /* kept; 0: none */
+    raft_index first, last; /* the indexes in kept; both 0 if it is empty */
     struct other others[OTHERS_MAX];
     size_t n_others;
-    size_t next_to_go; /* once there are as many: members come and go */
-    raft_index reported;
-    uint64_t told_ms;
-    bool doubted;
+    size_t next_to_go;    /* the place to reuse next when others is full */
+    raft_index reported;  /* the index of the last digest that was sent, */
+    uint64_t reported_ms; /* and when it was sent */
+    bool doubted;         /* DIGEST_DOUBTFUL was returned */
 };
 
 struct digests *digests_new(void)
@@ -36,17 +39,12 @@ struct digests *digests_new(void)
     return mem_alloc(1, sizeof(struct digests));
 }
 
-void digests_free(struct digests *d)
-{
-    free(d);
-}
-
 static bool is_kept(const struct digests *d, raft_index index)
 {
     return d->last != 0 && index >= d->first && index <= d->last;
 }
 
-/* Compare, if we have come so far. */
+/* Compare the digest of o, if this member has applied its entry. */
 static void settle(struct digests *d, struct other *o)
 {
     if (o->index == 0 || o->index > d->last) {
@@ -76,8 +74,9 @@ void digests_applied(struct digests *d, raft_index index, uint64_t digest)
     }
 }
 
-/* One that waits for us to get there is not replaced by a later one: we might
- * never get to compare. */
+/* A digest that waits until this member has applied its entry is not replaced
+ * by a newer digest. Otherwise a member that always lags would never compare
+ * any. */
 void digests_received(struct digests *d, raft_id from, raft_index index,
                       uint64_t digest)
 {
@@ -89,12 +88,13 @@ void digests_received(struct digests *d, raft_id from, raft_index index,
     if (o == d->others + d->n_others) {
         if (d->n_others < OTHERS_MAX) {
             d->n_others++;
-        } else { /* a member that is still there sends its digest again */
+        } else { /* if the evicted member still exists, it sends a digest again
+                  */
             o = &d->others[d->next_to_go++ % OTHERS_MAX];
         }
         *o = (struct other){.id = from};
     }
-    settle(d, o); /* a leap may have left it behind */
+    settle(d, o); /* a snapshot may have skipped the awaited entry */
     if (index != 0 && o->index == 0) {
         o->index = index;
         o->digest = digest;
@@ -116,18 +116,13 @@ bool digests_due(struct digests *d, uint64_t now_ms, raft_index *index,
 {
     if (d->last <= d->reported ||
         (d->last - d->reported < DIGEST_EVERY_ENTRIES &&
-         now_ms - d->told_ms < DIGEST_EVERY_MS)) {
+         now_ms - d->reported_ms < DIGEST_EVERY_MS)) {
         return false;
     }
     d->reported = *index = d->last;
-    d->told_ms = now_ms;
+    d->reported_ms = now_ms;
     *digest = d->kept[d->last % KEPT];
     return true;
-}
-
-static bool is_voter(const struct raft_server *s)
-{
-    return s->role != RAFT_LEARNER;
 }
 
 enum digest_verdict digests_compare(struct digests *d,
@@ -137,12 +132,13 @@ enum digest_verdict digests_compare(struct digests *d,
     size_t n_voters = 0, n_differ = 0;
 
     for (size_t i = 0; i < c->n_servers; i++) {
-        n_voters += is_voter(&c->servers[i]);
+        bool is_voter = c->servers[i].role != RAFT_LEARNER;
+
+        n_voters += is_voter;
         for (size_t k = 0; k < d->n_others; k++) {
             const struct other *o = &d->others[k];
 
-            if (is_voter(&c->servers[i]) && o->id == c->servers[i].id &&
-                o->differs) {
+            if (is_voter && o->id == c->servers[i].id && o->differs) {
                 n_differ++;
                 *index = o->differs_at;
             }
@@ -159,4 +155,26 @@ enum digest_verdict digests_compare(struct digests *d,
     }
     d->doubted = true;
     return DIGEST_DOUBTFUL;
+}
+
+void node_digests_round(struct node *n)
+{
+    Pawl__Peer__V1__Forward item = PAWL__PEER__V1__FORWARD__INIT;
+    raft_index index = 0;
+    enum digest_verdict verdict =
+        digests_compare(n->digests, raft_configuration_now(n->raft), &index);
+
+    if (verdict == DIGEST_DOUBTFUL) {
+        log_line(LOG_ERROR,
+                 "the state of another member differs from this one at entry "
+                 "%" PRIu64 "; no majority has either state, so it is unknown "
+                 "which is wrong",
+                 index);
+    } else if (verdict == DIGEST_DIVERGED && n->env.diverged != NULL) {
+        n->env.diverged(n->env.context, index);
+    }
+    if (digests_due(n->digests, node_now_ms(n), &item.index, &item.digest)) {
+        item.what_case = PAWL__PEER__V1__FORWARD__WHAT_DIGEST;
+        node_send_to_all(n, &item);
+    }
 }

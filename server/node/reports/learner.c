@@ -6,21 +6,13 @@
  * outgrows a learner, that learner is not promoted, and its process ends.
  *
  * A learner with the same limits as the voters is not too small. When it is
- * full, the voters are full too and refuse further data, so it keeps running.
+ * full, the voters are full too and refuse further data, so the learner keeps
+ * running.
  */
-#include "server/node/internal.h"
+#include "server/node/reports/learner.h"
 
-bool node_is_voter(const struct node *n, raft_id id)
-{
-    const struct raft_configuration *c = raft_configuration_now(n->raft);
-
-    for (size_t i = 0; i < c->n_servers; i++) {
-        if (c->servers[i].id == id) {
-            return c->servers[i].role != RAFT_LEARNER;
-        }
-    }
-    return false;
-}
+#include "server/node/reports/memory.h"
+#include "server/node/reports/space.h"
 
 enum node_shortage node_learner_shortage(const struct node *n, raft_id id)
 {

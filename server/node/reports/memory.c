@@ -1,14 +1,17 @@
 /*
  * memory.c - the quota for the data in memory.
  *
- * Every voter must apply what is committed, so the voter with the least memory
- * decides how much data the cluster can have. Each member reports its quota to
- * the others, and compares the lowest one of a voter with the size of its own
- * state, which is about the same on all of them.
+ * Every voter must apply all committed entries, so the voter with the least
+ * memory limits the data of the cluster. Each member reports its quota to the
+ * other members. It compares the lowest quota of any voter with the size of its
+ * own state, which is about the same on all members.
  *
- * The quota of a voter that is down still counts: it has to load all data when
- * it returns. The quota of a learner limits only that learner (learner.c).
+ * The quota of a voter that is down still counts, because that voter has to
+ * load all data when it returns. The quota of a learner limits only that
+ * learner (learner.c).
  */
+#include "server/node/reports/memory.h"
+
 #include <inttypes.h>
 
 #include "proto/base/array.h"
@@ -18,32 +21,55 @@
 
 #define REPORT_MS 1000
 
-void node_on_memory_quota(struct node *n, raft_id from, uint64_t bytes)
-{
-    size_t i = 0;
+struct memory_quota {
+    raft_id member;
+    uint64_t bytes;
+};
 
-    while (i < n->n_quotas && n->quotas[i].member != from) {
-        i++;
-    }
-    if (i == n->n_quotas) {
-        ARRAY_APPEND(n->quotas, n->n_quotas, (struct memory_quota){0});
-    }
-    n->quotas[i] = (struct memory_quota){from, bytes};
+struct node_quotas {
+    struct memory_quota *list; /* as reported by other members */
+    size_t n;
+    uint64_t reported_ms; /* when this member last reported its own quota */
+    bool was_full;        /* at the last tick */
+};
+
+struct node_quotas *node_quotas_new(void)
+{
+    return mem_alloc(1, sizeof(struct node_quotas));
 }
 
-/* The quota of a member, as last reported; 0: none, or not known. */
+void node_quotas_free(struct node_quotas *qs)
+{
+    free(qs->list);
+    free(qs);
+}
+
+void node_on_memory_quota(struct node *n, raft_id from, uint64_t bytes)
+{
+    struct node_quotas *qs = n->quotas;
+
+    for (size_t i = 0; i < qs->n; i++) {
+        if (qs->list[i].member == from) {
+            qs->list[i].bytes = bytes;
+            return;
+        }
+    }
+    ARRAY_APPEND(qs->list, qs->n, (struct memory_quota){from, bytes});
+}
+
+/* Returns 0 if the member has no quota, or has not reported it. */
 static uint64_t quota_of(const struct node *n, raft_id id)
 {
-    for (size_t i = 0; i < n->n_quotas; i++) {
-        if (n->quotas[i].member == id) {
-            return n->quotas[i].bytes;
+    for (size_t i = 0; i < n->quotas->n; i++) {
+        if (n->quotas->list[i].member == id) {
+            return n->quotas->list[i].bytes;
         }
     }
     return id == n->config.id ? n->config.memory_quota_bytes : 0;
 }
 
-/* The lowest quota of a voter. Of equal quotas the lowest id counts, so all
- * members name the same one. */
+/* Returns the lowest quota of any voter. Among equal quotas the lowest id wins,
+ * so that all members name the same voter. */
 static struct memory_quota lowest_quota(const struct node *n)
 {
     const struct raft_configuration *c = raft_configuration_now(n->raft);
@@ -73,7 +99,7 @@ struct node_memory node_memory(const struct node *n)
 {
     struct memory_quota q = lowest_quota(n);
     uint64_t used = applier_memory_bytes(n->applier);
-    uint64_t limit = n->memory_was_full ? q.bytes - q.bytes / 20 : q.bytes;
+    uint64_t limit = n->quotas->was_full ? q.bytes - q.bytes / 20 : q.bytes;
 
     return (struct node_memory){
         .used_bytes = used,
@@ -123,15 +149,15 @@ void node_memory_tick(struct node *n, uint64_t now_ms)
 {
     Pawl__Peer__V1__Forward item = PAWL__PEER__V1__FORWARD__INIT;
 
-    if (node_memory(n).is_full != n->memory_was_full) {
+    if (node_memory(n).is_full != n->quotas->was_full) {
         log_change(n);
-        n->memory_was_full = !n->memory_was_full;
+        n->quotas->was_full = !n->quotas->was_full;
     }
     if (n->config.memory_quota_bytes > 0 &&
-        now_ms - n->quota_reported_ms >= REPORT_MS) {
-        n->quota_reported_ms = now_ms;
+        now_ms - n->quotas->reported_ms >= REPORT_MS) {
+        n->quotas->reported_ms = now_ms;
         item.what_case = PAWL__PEER__V1__FORWARD__WHAT_MEMORY_QUOTA;
         item.memory_quota = n->config.memory_quota_bytes;
-        node_report_to_members(n, &item);
+        node_send_to_all(n, &item);
     }
 }

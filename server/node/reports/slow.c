@@ -1,10 +1,23 @@
 /*
- * slow.c - counts and logs what took too long on the main thread: applying an
- * entry, reading a range, and sending the next heartbeat.
+ * slow.c - warns of a slow entry, a slow range read, and a late heartbeat.
  */
+#include "server/node/reports/slow.h"
+
 #include <inttypes.h>
 
+#include "server/base/slowlog.h"
 #include "server/node/internal.h"
+
+struct node_slow {
+    struct slowlog applies, heartbeats;
+    bool sends_heartbeats; /* this member leads, and has sent a heartbeat */
+    uint64_t heartbeat_sent_ms; /* the time of the last heartbeat */
+};
+
+struct node_slow *node_slow_new(void)
+{
+    return mem_alloc(1, sizeof(struct node_slow));
+}
 
 void node_check_apply_time(struct node *n, uint64_t start_ms, const char *what,
                            uint64_t number)
@@ -13,7 +26,7 @@ void node_check_apply_time(struct node *n, uint64_t start_ms, const char *what,
 
     if (n->config.slow_apply_ms > 0 && took_ms > n->config.slow_apply_ms) {
         n->figures.slow_applies++;
-        slowlog_add(&n->slow_applies, now_ms, took_ms,
+        slowlog_add(&n->slow->applies, now_ms, took_ms,
                     "slow apply: %s %" PRIu64 " took %" PRIu64
                     " ms, and --warning-apply-duration is %" PRIu64
                     " ms; the request is large, or the machine is overloaded",
@@ -21,8 +34,8 @@ void node_check_apply_time(struct node *n, uint64_t start_ms, const char *what,
     }
 }
 
-/* As in etcd, a heartbeat is late if the one before it was sent more than two
- * intervals ago, and each receiver counts. */
+/* As in etcd, a heartbeat is late if the previous heartbeat was sent more than
+ * two intervals ago, and it is counted once for each receiver. */
 void node_check_heartbeats(struct node *n, const struct raft_ready *rd)
 {
     uint64_t n_heartbeats = 0, now_ms, gap_ms;
@@ -34,12 +47,13 @@ void node_check_heartbeats(struct node *n, const struct raft_ready *rd)
         return;
     }
     now_ms = node_now_ms(n);
-    gap_ms = n->sends_heartbeats ? now_ms - n->heartbeat_sent_ms : 0;
-    n->sends_heartbeats = true;
-    n->heartbeat_sent_ms = now_ms;
+    gap_ms =
+        n->slow->sends_heartbeats ? now_ms - n->slow->heartbeat_sent_ms : 0;
+    n->slow->sends_heartbeats = true;
+    n->slow->heartbeat_sent_ms = now_ms;
     if (gap_ms > 2 * (uint64_t)n->config.heartbeat_ms) {
         n->figures.late_heartbeats += n_heartbeats;
-        slowlog_add(&n->late_heartbeats, now_ms, gap_ms,
+        slowlog_add(&n->slow->heartbeats, now_ms, gap_ms,
                     "slow leader: it sent no heartbeat for %" PRIu64
                     " ms, and --heartbeat-interval is %u ms; the process was "
                     "paused, or the machine is overloaded",
@@ -47,10 +61,9 @@ void node_check_heartbeats(struct node *n, const struct raft_ready *rd)
     }
 }
 
-void node_heartbeats_tick(struct node *n)
+void node_heartbeats_tick(struct node *n, bool is_leader)
 {
-    if (n->role != RAFT_LEADER ||
-        raft_configuration_now(n->raft)->n_servers == 1) {
-        n->sends_heartbeats = false;
+    if (!is_leader || raft_configuration_now(n->raft)->n_servers == 1) {
+        n->slow->sends_heartbeats = false;
     }
 }

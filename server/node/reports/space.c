@@ -1,71 +1,83 @@
 /*
- * space.c - full disks, of this member and of others.
- *
+ * space.c - full disks. A member whose disk is full reports that to all other
+ * members every second, and once more when it has space again.
  */
-#include <inttypes.h>
+#include "server/node/reports/space.h"
 
 #include "proto/base/array.h"
-#include "server/base/logger.h"
-#include "server/kv/txn.h"
 #include "server/node/internal.h"
-#include "server/state/members.h"
+#include "server/node/reports/memory.h"
 
 #define REPORT_MS 1000
 /* A report expires after this time: the member has space again, or is down. */
 #define REPORT_TIMEOUT_MS (3 * REPORT_MS)
-/* Wait for the reports of other members before leadership is transferred. */
+/* A leader with a full disk waits for this time before it transfers leadership,
+ * so that it learns which other disks are full too. */
 #define TRANSFER_DELAY_MS (2 * REPORT_MS)
+
+struct full_member {
+    raft_id id;
+    uint64_t received_ms; /* of its last report */
+};
+
+struct node_space {
+    bool is_full;             /* this member's disk */
+    bool reported_full;       /* the content of this member's last report */
+    uint64_t reported_ms;     /* the time of that report */
+    uint64_t transfer_due_ms; /* if is_full */
+    struct full_member *full; /* the other members with a full disk */
+    size_t n_full;
+};
+
+struct node_space *node_space_new(void)
+{
+    return mem_alloc(1, sizeof(struct node_space));
+}
+
+void node_space_free(struct node_space *s)
+{
+    free(s->full);
+    free(s);
+}
 
 void node_set_out_of_space(struct node *n, bool out_of_space)
 {
-    if (out_of_space && !n->out_of_space) {
-        n->out_of_space_ms = node_now_ms(n);
-        n->transfer_retry_ms = 0;
+    if (out_of_space && !n->space->is_full) {
+        node_space_delay_transfer(n, node_now_ms(n) + TRANSFER_DELAY_MS);
     }
-    n->out_of_space = out_of_space;
+    n->space->is_full = out_of_space;
+}
+
+/* Returns the place of the member in s->full, or s->n_full if it is not there.
+ */
+static size_t find_full(const struct node_space *s, raft_id id)
+{
+    size_t i = 0;
+
+    while (i < s->n_full && s->full[i].id != id) {
+        i++;
+    }
+    return i;
 }
 
 void node_on_out_of_space(struct node *n, raft_id from, bool out_of_space)
 {
-    size_t i = 0;
+    struct node_space *s = n->space;
+    size_t i = find_full(s, from);
 
-    while (i < n->n_full && n->full[i].id != from) {
-        i++;
+    if (i < s->n_full) {
+        s->full[i] = s->full[--s->n_full];
     }
-    if (!out_of_space) {
-        if (i < n->n_full) {
-            n->full[i] = n->full[--n->n_full];
-        }
-        return;
-    }
-    if (i == n->n_full) {
-        ARRAY_APPEND(n->full, n->n_full, (struct full_member){0});
-    }
-    n->full[i] = (struct full_member){from, node_now_ms(n)};
-}
-
-static void forget(struct node *n, uint64_t now_ms)
-{
-    for (size_t i = 0; i < n->n_full;) {
-        if (now_ms - n->full[i].received_ms >= REPORT_TIMEOUT_MS) {
-            n->full[i] = n->full[--n->n_full];
-        } else {
-            i++;
-        }
+    if (out_of_space) {
+        ARRAY_APPEND(s->full, s->n_full,
+                     (struct full_member){from, node_now_ms(n)});
     }
 }
 
 bool node_reports_full(const struct node *n, raft_id id)
 {
-    if (id == n->config.id) {
-        return n->out_of_space;
-    }
-    for (size_t i = 0; i < n->n_full; i++) {
-        if (n->full[i].id == id) {
-            return true;
-        }
-    }
-    return false;
+    return id == n->config.id ? n->space->is_full
+                              : find_full(n->space, id) < n->space->n_full;
 }
 
 bool node_member_is_full(const struct node *n, raft_id id)
@@ -103,7 +115,8 @@ static bool adds_to_auth(const Pawl__Command__V1__AuthChange *c)
     }
 }
 
-/* Commands that free space, or must not wait, are accepted with a full disk. */
+/* Returns false for the commands that are accepted even with a full disk,
+ * because they free space or must not wait. */
 static bool uses_space(const Pawl__Command__V1__Command *c)
 {
     switch (c->change_case) {
@@ -119,7 +132,8 @@ static bool uses_space(const Pawl__Command__V1__Command *c)
     case PAWL__COMMAND__V1__COMMAND__CHANGE_AUTH:
         return adds_to_auth(c->auth);
     case PAWL__COMMAND__V1__COMMAND__CHANGE_GUARD:
-        /* Its removal: no lock is granted for a delete of the guarded keys. */
+        /* The removal of a guard is accepted. With a full disk no lock is
+         * granted, so the guarded keys could not be deleted otherwise. */
         return c->guard->lock.len > 0;
     case PAWL__COMMAND__V1__COMMAND__CHANGE_TXN:
         return txn_has_put(c->txn);
@@ -128,12 +142,13 @@ static bool uses_space(const Pawl__Command__V1__Command *c)
     }
 }
 
-/* The member that received a write has checked the memory, but many writes may
- * have waited there since. */
+/* The member that received a write has checked the memory quota already. The
+ * leader checks it again, because many writes may have passed that check before
+ * the first of them was applied. */
 bool node_rejects_for_space(struct node *n, const uint8_t *data, size_t size)
 {
-    bool is_disk_full =
-        n->out_of_space || (n->n_full > 0 && !node_majority_has_space(n));
+    bool is_disk_full = n->space->is_full ||
+                        (n->space->n_full > 0 && !node_majority_has_space(n));
     const Pawl__Command__V1__Command *c;
     struct arena arena;
     bool rejects;
@@ -149,50 +164,34 @@ bool node_rejects_for_space(struct node *n, const uint8_t *data, size_t size)
     return rejects;
 }
 
-/* ---- leadership and reports ---------------------------------------------- */
-
-static void transfer_leadership(struct node *n, uint64_t now_ms)
-{
-    raft_id to;
-
-    if (now_ms < n->transfer_retry_ms ||
-        now_ms - n->out_of_space_ms < TRANSFER_DELAY_MS) {
-        return;
-    }
-    to = node_transfer_leadership(n);
-    if (to != 0) {
-        log_line(LOG_WARN, "out of disk space: transferring leadership to %s",
-                 members_label(applier_member_set(n->applier), to).text);
-        n->transfer_retry_ms = now_ms + 2 * (uint64_t)n->config.election_ms;
-    }
-}
-
-void node_report_to_members(struct node *n, const Pawl__Peer__V1__Forward *item)
-{
-    size_t n_members;
-    const struct member *members = applier_members(n->applier, &n_members);
-
-    for (size_t i = 0; i < n_members; i++) {
-        if (members[i].id != n->config.id) {
-            n->env.forward(n->env.context, members[i].id, item);
-        }
-    }
-}
+/* ---- reports and leadership ---------------------------------------------- */
 
 void node_space_tick(struct node *n, uint64_t now_ms)
 {
+    struct node_space *s = n->space;
     Pawl__Peer__V1__Forward item = PAWL__PEER__V1__FORWARD__INIT;
 
-    forget(n, now_ms);
-    if (n->out_of_space != n->space_reported ||
-        (n->out_of_space && now_ms - n->space_reported_ms >= REPORT_MS)) {
-        n->space_reported = n->out_of_space;
-        n->space_reported_ms = now_ms;
+    for (size_t i = s->n_full; i-- > 0;) {
+        if (now_ms - s->full[i].received_ms >= REPORT_TIMEOUT_MS) {
+            s->full[i] = s->full[--s->n_full];
+        }
+    }
+    if (s->is_full != s->reported_full ||
+        (s->is_full && now_ms - s->reported_ms >= REPORT_MS)) {
+        s->reported_full = s->is_full;
+        s->reported_ms = now_ms;
         item.what_case = PAWL__PEER__V1__FORWARD__WHAT_OUT_OF_SPACE;
-        item.out_of_space = n->out_of_space;
-        node_report_to_members(n, &item);
+        item.out_of_space = s->is_full;
+        node_send_to_all(n, &item);
     }
-    if (n->out_of_space && raft_role(n->raft) == RAFT_LEADER) {
-        transfer_leadership(n, now_ms);
-    }
+}
+
+bool node_space_wants_transfer(const struct node *n, uint64_t now_ms)
+{
+    return n->space->is_full && now_ms >= n->space->transfer_due_ms;
+}
+
+void node_space_delay_transfer(struct node *n, uint64_t until_ms)
+{
+    n->space->transfer_due_ms = until_ms;
 }

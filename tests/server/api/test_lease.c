@@ -114,9 +114,10 @@ TEST(flood_of_keepalives_does_not_delay_another_stream, .no_fixture = true)
     one_node_until(rpc_call_queued(flood.call) == 0);
     open_keep_alive(&quiet, false);
     keep_alive(&quiet, 2);
-    one_node_until(!LIST_EMPTY(&one_node.node->lease_queries) &&
-                   LIST_FIRST(&one_node.node->lease_queries)->id == 2);
-    ck_assert_uint_lt(HASH_COUNT(one_node.node->queries_by_request), FLOOD / 4);
+    one_node_until(node_newest_lease_query(one_node.node) != NULL &&
+                   node_newest_lease_query(one_node.node)->id == 2);
+    ck_assert_uint_lt(HASH_COUNT(node_newest_lease_query(one_node.node)),
+                      FLOOD / 4);
     one_node.disk_hangs = false;
     one_node_round();
     one_node_pass_ms(600);
@@ -220,16 +221,19 @@ TEST(waiting_renewals_count_for_the_share_of_memory,
 TEST(forwarded_renewals_have_a_share_for_each_member)
 {
     static struct budget memory = {.max = 1 << 20};
+    Pawl__Peer__V1__Forward item = PAWL__PEER__V1__FORWARD__INIT;
     size_t first;
 
+    item.what_case = PAWL__PEER__V1__FORWARD__WHAT_LEASE_KEEP_ALIVE;
+    item.lease_keep_alive = 1;
     one_node.node->config.memory = &memory;
-    for (uint64_t i = 0; i < 20000; i++) {
-        node_lease_query_for(one_node.node, 2, i, true, 1);
+    for (; item.request < 20000; item.request++) {
+        node_on_forward(one_node.node, 2, &item);
     }
     first = memory.used;
     ck_assert_uint_gt(first, memory.max / 3);
     ck_assert_uint_le(first, memory.max / 2);
-    node_lease_query_for(one_node.node, 3, 1, true, 1);
+    node_on_forward(one_node.node, 3, &item);
     ck_assert_uint_gt(memory.used, first);
     node_leases_stop(one_node.node);
     ck_assert_uint_eq(memory.used, 0);

@@ -22,7 +22,7 @@ static void setup(void)
 
 static void teardown(void)
 {
-    digests_free(d);
+    free(d);
 }
 
 /* Our digest of entry i is 100 + i. */

@@ -1,6 +1,7 @@
 /*
  * test_learner.c - two voters, and a learner with limits of its own (C8, F7).
  */
+#include "server/node/append.h"
 #include "server/node/internal.h"
 #include "tests/server/fixture/three_nodes.h"
 #include "tests/suite.h"

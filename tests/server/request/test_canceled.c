@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "server/audit/audit.h"
-#include "server/node/internal.h"
+#include "server/node/node.h"
 #include "tests/raft/append.h"
 #include "tests/server/fixture/users.h"
 #include "tests/suite.h"
@@ -29,7 +29,8 @@ static void send_and_cancel(const char *method, const char *user,
 
     one_node.disk_hangs = true;
     users_start(&x, method, user, request);
-    one_node_until(!TAILQ_EMPTY(&one_node.node->sent));
+    one_node_until(raft_uncommitted_bytes(node_raft(one_node.node)) > 0 ||
+                   one_node.forwarded != 0);
     rpc_call_cancel(x.call);
     one_node_until(figures().calls_now == 0);
     one_node.disk_hangs = false;
@@ -48,10 +49,10 @@ TEST(canceled_write_counts_until_it_is_applied)
     one_node.channel = NULL;
     one_node_until(figures().connections_now == 0);
     ck_assert_uint_gt(memory->used, 0);
-    ck_assert_uint_gt(one_node.node->bulk.used, 0);
+    ck_assert_uint_gt(node_bulk_bytes(one_node.node), 0);
     one_node.disk_hangs = false;
     one_node_until(memory->used == 0);
-    ck_assert_uint_eq(one_node.node->bulk.used, 0);
+    ck_assert_uint_eq(node_bulk_bytes(one_node.node), 0);
 }
 
 TEST(canceled_write_ends_with_the_service)

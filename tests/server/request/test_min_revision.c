@@ -3,7 +3,7 @@
  */
 #include <string.h>
 
-#include "server/node/internal.h"
+#include "server/node/node.h"
 #include "tests/server/fixture/users.h"
 #include "tests/suite.h"
 
@@ -16,7 +16,7 @@ static void start_read(struct users_call *x, const char *revision,
     users_metadata[0] = "pawl-min-revision";
     users_metadata[1] = revision;
     users_start(x, method, NULL, request);
-    one_node_until(x->closed || !LIST_EMPTY(&one_node.node->revision_reads));
+    one_node_until(x->closed || node_has_reads(one_node.node));
 }
 
 static const struct {
@@ -48,7 +48,7 @@ TEST(J3_member_that_lacks_the_revision_gives_up_after_a_second)
     one_node_setup();
     start_read(&x, "2", KV "Range", GET);
     one_node_pass_ms(1000);
-    ck_assert(LIST_EMPTY(&one_node.node->revision_reads));
+    ck_assert(!node_has_reads(one_node.node));
     one_node_until(x.closed);
     ck_assert_int_eq(x.code, GRPC_UNAVAILABLE);
     start_read(&x, "-2", KV "Range", GET);

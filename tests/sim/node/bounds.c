@@ -11,11 +11,9 @@
 #include "server/snapshot/internal.h"
 #include "tests/sim/node/cluster.h"
 
-/* As in server/: what a snapshot that is under way may hold the log back by, */
+/* As in server/node/state.c: the entries that the log keeps for a snapshot. */
 #define RETAIN_TAILS_MAX 10
 #define RETAIN_ENTRIES_MAX 10000
-/* and questions for a read index at once. */
-#define READ_BATCHES_MAX 2
 #define STATE_WAL_PAGES                                                        \
     (8 * (uint64_t)STATEDB_PAGES_PER_MIB) /* if the options do not say */
 
@@ -88,7 +86,7 @@ static void look_at_size(struct process *p, const char *name, uint64_t most)
     }
 }
 
-static void look_at_sizes(struct process *p)
+void bounds_check(struct process *p)
 {
     const struct run_options *o = &p->cluster->options;
     uint64_t log = log_bytes_max(p), state = state_bytes_max(p);
@@ -159,7 +157,7 @@ void bounds_check_compaction(struct process *p, raft_index index)
     const struct node *n = p->node;
     raft_index keep = p->cluster->options.log_keep_entries;
     raft_index first = raft_first_index(n->raft);
-    raft_index hold = n->retained_after > 0
+    raft_index hold = node_retained_index(n) > 0
                           ? RETAIN_TAILS_MAX * keep + RETAIN_ENTRIES_MAX
                           : 0;
 
@@ -169,20 +167,6 @@ void bounds_check_compaction(struct process *p, raft_index index)
                     "O12: n%" PRIu64 " keeps its log from %" PRIu64
                     " on, state.db has %" PRIu64,
                     p->id, first, index);
-    }
-}
-
-void bounds_check(struct process *p)
-{
-    const struct node *n = p->node;
-    struct cluster *c = p->cluster;
-
-    look_at_sizes(p);
-    if (n->read_batches_unconfirmed > READ_BATCHES_MAX) {
-        oracle_fail(&c->oracle,
-                    "O12: n%" PRIu64 " has %zu questions for a read index "
-                    "under way",
-                    p->id, n->read_batches_unconfirmed);
     }
 }
 
@@ -251,26 +235,24 @@ static const char *what_waits(const struct process *p)
     const struct node *n = p->node;
     const struct snapshots *s = p->daemon->snapshots;
 
-    if (!TAILQ_EMPTY(&n->waiting) || !TAILQ_EMPTY(&n->sent) ||
-        n->n_free_slots != n->n_slots) {
+    if (node_pending_proposals(n) > 0) {
         return "a proposal";
     }
-    if (!LIST_EMPTY(&n->new_reads) || !TAILQ_EMPTY(&n->read_batches) ||
-        n->read_batches_unconfirmed > 0 || !LIST_EMPTY(&n->revision_reads)) {
+    if (node_has_reads(n)) {
         return "a read";
     }
-    if (!LIST_EMPTY(&n->lease_queries)) {
+    if (node_newest_lease_query(n) != NULL) {
         return "a question about a lease";
     }
-    if (n->state_writes > 0 || applier_has_changes(p->applier) ||
-        p->n_saving > 0 || p->saved != p->applied) {
+    if (applier_has_changes(p->applier) || p->n_saving > 0 ||
+        p->saved != p->applied) {
         return "a change to state.db";
     }
     if (n->restoring || s->incoming != NULL || s->copy != NULL ||
         !LIST_EMPTY(&s->transfers)) {
         return "a snapshot";
     }
-    if (n->retained_after != 0) {
+    if (node_retained_index(n) != 0) {
         return "the log for a snapshot";
     }
     if (raft_uncommitted_bytes(n->raft) > 0 || !all_have_answered(p)) {

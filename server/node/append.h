@@ -1,0 +1,41 @@
+/*
+ * append.h - the one way in which a command gets into the leader's log. Main
+ * thread.
+ */
+#ifndef PAWL_NODE_APPEND_H
+#define PAWL_NODE_APPEND_H
+
+#include "server/node/base.h"
+
+/* An entry is longer than its command by at most this size: the times that the
+ * leader adds. */
+#define NODE_TIMES_BYTES_MAX 14
+
+struct node_appender *node_appender_new(void);
+void node_appender_free(struct node_appender *a);
+
+/*
+ * Append the encoded command of a proposal. After any status except ST_OK,
+ * nothing was appended:
+ *
+ * NODE_TRY_LATER        this member does not lead, or transfers its leadership
+ * ST_NO_SPACE           see node_rejects_for_space()
+ * ST_TOO_MANY_REQUESTS  too many entries are not committed, or not applied
+ * ST_REQUEST_TOO_LARGE  the entry would exceed RAFT_ENTRY_BYTES_MAX
+ */
+enum status node_append(struct node *n, const uint8_t *command, size_t size);
+/* Append a command of the leader itself, for which no request waits. Sets
+ * by_member and level of cmd. Returns the index, or 0 if nothing was appended.
+ */
+raft_index node_append_own(struct node *n, Pawl__Command__V1__Command *cmd);
+/* Is by_member set in this encoded command? Then no client waits for it. */
+bool node_command_is_by_member(const uint8_t *command, size_t size);
+
+/* Check whether the unapplied entries have reached config.unapplied_bytes_max.
+ * If so, returns true, and all commands are refused until the next call. */
+bool node_limit_appends(struct node *n);
+/* Returns the uptime of this leader that its log does not have yet. The first
+ * call in a term starts the count. */
+uint64_t node_unrecorded_uptime_ms(struct node *n);
+
+#endif

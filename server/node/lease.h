@@ -1,0 +1,70 @@
+/*
+ * lease.h - the work on leases that needs the leader's clock: keepalives,
+ * remaining TTLs and expiry. Main thread.
+ */
+#ifndef PAWL_NODE_LEASE_H
+#define PAWL_NODE_LEASE_H
+
+#define uthash_fatal(text) abort()
+#include <uthash.h>
+
+#include "server/node/read.h"
+
+/*
+ * A request to renew a lease, or to get its remaining TTL. done() gets ST_OK
+ * with the TTL in seconds. If the lease does not exist, that TTL is 0 for a
+ * renewal, and -1 otherwise. The errors are ST_TIMEOUT and ST_NO_LEADER.
+ */
+struct node_lease_query {
+    /* The caller sets these fields, and read.give_up_ms. */
+    int64_t id;
+    bool renew; /* if false, get the remaining TTL */
+    void (*done)(struct node_lease_query *q, enum status st, int64_t ttl_s,
+                 int64_t granted_ttl_s);
+
+    /* With ST_OK, this is the entry that granted the lease that the leader has.
+     * A member that lags may still have an earlier lease with the same id. */
+    raft_index granted_index;
+
+    /* The other fields belong to the node. */
+    LIST_ENTRY(node_lease_query) link;
+    UT_hash_handle hh; /* by request number */
+    struct node *node;
+    struct node_read read; /* confirms that this member leads */
+    bool reading;          /* that read is in progress */
+    bool awaits_log;       /* see LEASE_RENEWS_LATER */
+    raft_index index;      /* the first read index of a renewal, or 0 */
+    uint64_t request;
+    uint64_t deadline_ms, sent_ms;
+    raft_id origin; /* the member that forwarded the query, or 0 */
+};
+
+void node_lease_query(struct node *n, struct node_lease_query *q);
+void node_lease_cancel(struct node_lease_query *q);
+/* Returns the newest query that is in progress, or NULL. */
+const struct node_lease_query *node_newest_lease_query(const struct node *n);
+/* The time to pass to the functions of server/state/lease.h. This clock stands
+ * still while the alarm CORRUPT is active. */
+uint64_t node_lease_now_ms(const struct node *n);
+
+/* ---- for the other parts of the node ------------------------------------- */
+
+/* The request numbers are derived from seed. Use free(). */
+struct node_leases *node_leases_new(uint64_t seed);
+/* End all queries with ST_STOPPED. */
+void node_leases_stop(struct node *n);
+/* Serve a query that another member has forwarded. */
+void node_on_lease_query(struct node *n, raft_id from,
+                         const Pawl__Peer__V1__Forward *item);
+/* The leader has responded to a query of this member. */
+void node_on_lease_result(struct node *n,
+                          const Pawl__Peer__V1__ForwardResult *item);
+/* The leader or the term has changed: send all queries again. */
+void node_leases_resend(struct node *n);
+void node_leases_tick(struct node *n, uint64_t now_ms);
+/* Give renewals a new allowance for looking at unapplied entries. */
+void node_leases_begin_round(struct node *n);
+/* Continue the renewals that need a checkpoint in the log. */
+void node_leases_continue(struct node *n);
+
+#endif

@@ -1,0 +1,33 @@
+/*
+ * level.h - when commands of a new level (server/state/level.h) may be
+ * proposed, and whether this member is too old for its cluster. Main thread.
+ */
+#ifndef PAWL_NODE_LEVEL_H
+#define PAWL_NODE_LEVEL_H
+
+#include "server/node/base.h"
+
+/* Returns true if the cluster has used this level, or if all voters are
+ * connected and support it. Every proposal is checked with this function. */
+bool node_may_use_level(const struct node *n, unsigned level);
+/* The cluster has used this level. Returns false if node_is_too_old() now. */
+bool node_on_cluster_level(struct node *n, unsigned level);
+/* Returns true if the cluster has used a level that this member does not
+ * support. The member applies no more entries, and its process has to end. */
+bool node_is_too_old(const struct node *n);
+
+struct node_levels {
+    unsigned supported; /* by this member */
+    unsigned cluster; /* the highest known; its entry may not be applied yet */
+};
+struct node_levels node_levels(const struct node *n);
+
+/* ---- for the other parts of the node ------------------------------------- */
+
+/* Drop the unknown fields of m and its submessages, without freeing them. */
+void node_drop_unknown_fields(ProtobufCMessage *m);
+/* Set c->level. Returns the level that c needs. */
+unsigned node_set_command_level(const struct node *n,
+                                Pawl__Command__V1__Command *c);
+
+#endif

@@ -1,0 +1,63 @@
+/*
+ * read.h - reads that wait until this member's state is new enough: for a read
+ * index, or for a revision. Main thread.
+ */
+#ifndef PAWL_NODE_READ_H
+#define PAWL_NODE_READ_H
+
+#include <sys/queue.h>
+
+#include "server/node/base.h"
+
+struct node_read {
+    /* The caller sets these fields. */
+    void (*done)(struct node_read *r, enum status st);
+    /* If not 0, the read ends early when there is no leader after this time. */
+    uint64_t give_up_ms;
+    /* If true, done(ST_OK) is called as soon as the read index is known, even
+     * if that index is not applied yet. */
+    bool needs_only_index;
+
+    /* The node sets the other fields. */
+    LIST_ENTRY(node_read) link;
+    uint64_t deadline_ms;
+    raft_index index; /* the read index, if needs_only_index */
+    int64_t revision; /* the argument of node_read_revision() */
+};
+
+/*
+ * Start a linearizable read. done(ST_OK) is called when the state machine has
+ * all writes that any member acknowledged before this call, and no entry is in
+ * progress. The errors are ST_TIMEOUT…, ST_NO_LEADER and ST_NOT_CAUGHT_UP.
+ */
+void node_read(struct node *n, struct node_read *r);
+/*
+ * Start a read that needs no leader. done(ST_OK) is called when the store has
+ * reached the revision, and no entry is in progress. Call this only if that is
+ * not true yet. After a second the read ends with ST_NOT_CAUGHT_UP, so that the
+ * client can try another member.
+ */
+void node_read_revision(struct node *n, struct node_read *r, int64_t revision);
+void node_read_cancel(struct node_read *r);
+/* Has this process applied a read index since its start? */
+bool node_has_caught_up(const struct node *n);
+/* Is any read, or any request for a read index, in progress? */
+bool node_has_reads(const struct node *n);
+
+/* ---- for the other parts of the node ------------------------------------- */
+
+/* The numbers of read index requests are derived from seed. Use free(). */
+struct node_reads *node_reads_new(uint64_t seed);
+/* End all reads with ST_STOPPED. */
+void node_reads_stop(struct node *n);
+/* Request one read index for all reads that have none yet. */
+void node_reads_start(struct node *n);
+void node_read_result(struct node *n, const struct raft_read_result *result);
+/* Complete the reads whose index or revision is applied. */
+void node_reads_serve(struct node *n);
+void node_reads_tick(struct node *n, uint64_t now_ms);
+/* Has r->give_up_ms passed, and is there no leader? */
+bool node_gives_up(const struct node *n, const struct node_read *r,
+                   uint64_t now_ms);
+
+#endif

@@ -1,0 +1,35 @@
+/*
+ * recovery.h - members that cannot apply entries until they get a snapshot, or
+ * that lost the end of their log. Main thread.
+ */
+#ifndef PAWL_NODE_RECOVERY_H
+#define PAWL_NODE_RECOVERY_H
+
+#include "server/node/base.h"
+
+/* Returns true if this member has lost its log or its state, and has not yet
+ * applied all entries that it may have applied before. */
+bool node_is_recovering(const struct node *n);
+/* This member is receiving a snapshot of the entry at index. Until that entry
+ * is applied, writes and reads end with ST_NOT_CAUGHT_UP. Pass 0 when the
+ * transfer has ended. */
+void node_expect_snapshot(struct node *n, raft_index index);
+/* Does the member need entries that this leader's log no longer has? */
+bool node_member_needs_snapshot(const struct node *n, raft_id id);
+/* Ask the member `source` to send a snapshot to the member `to`, or to this
+ * member if `to` is 0. If the source can send it to another member,
+ * snapshot_delegated() of struct node_env follows. */
+void node_delegate_snapshot(struct node *n, raft_id source, raft_id to);
+
+/* ---- for the other parts of the node ------------------------------------- */
+
+struct node_recovery *node_recovery_new(uint64_t now_ms); /* use free() */
+/* Would a request have to wait for a snapshot, or for a disk that hangs? */
+bool node_cannot_apply(const struct node *n);
+void node_recovery_tick(struct node *n, uint64_t now_ms);
+void node_on_snapshot_request(struct node *n, raft_id from,
+                              const Pawl__Peer__V1__Forward *item);
+void node_on_snapshot_response(struct node *n,
+                               const Pawl__Peer__V1__ForwardResult *item);
+
+#endif

@@ -1,0 +1,34 @@
+/*
+ * memory.h - the quota for the data in memory. Main thread.
+ */
+#ifndef PAWL_NODE_MEMORY_H
+#define PAWL_NODE_MEMORY_H
+
+#include "server/node/base.h"
+
+/* The size of the data in memory, and the lowest quota of any voter. While the
+ * memory is full, a leader rejects commands that add data (ST_NO_SPACE). */
+struct node_memory {
+    uint64_t used_bytes;
+    uint64_t quota_bytes;     /* 0 if no voter has a quota */
+    raft_id member;           /* the voter with that quota */
+    uint64_t own_quota_bytes; /* or 0; may be lower if this is a learner */
+    bool is_full; /* from reaching the quota until 5 % of it are free again */
+};
+struct node_memory node_memory(const struct node *n);
+/* If the memory is full, returns a text in the arena with the figures and the
+ * remedy. Otherwise returns NULL. */
+const char *node_memory_problem(const struct node *n, struct arena *arena);
+
+/* ---- for the other parts of the node ------------------------------------- */
+
+struct node_quotas *node_quotas_new(void);
+void node_quotas_free(struct node_quotas *qs);
+/* Another member has reported its quota. */
+void node_on_memory_quota(struct node *n, raft_id from, uint64_t bytes);
+/* Has the data reached the quota of the given member, and is that quota lower
+ * than the quotas of all voters? */
+bool node_exceeds_lower_quota(const struct node *n, raft_id id);
+void node_memory_tick(struct node *n, uint64_t now_ms);
+
+#endif

@@ -1,0 +1,26 @@
+/*
+ * slow.h - counts and logs work that took too long on the main thread.
+ */
+#ifndef PAWL_NODE_SLOW_H
+#define PAWL_NODE_SLOW_H
+
+#include "server/node/base.h"
+
+/*
+ * The state machine has just completed work that began at start_ms of
+ * node_now_ms(). Count and log the work if it took more than
+ * config.slow_apply_ms. what and number describe it, as in "applying entry", 7.
+ */
+void node_check_apply_time(struct node *n, uint64_t start_ms, const char *what,
+                           uint64_t number);
+
+/* ---- for the other parts of the node ------------------------------------- */
+
+struct node_slow *node_slow_new(void); /* use free() */
+/* The messages of rd were sent: check whether heartbeats among them are late.
+ */
+void node_check_heartbeats(struct node *n, const struct raft_ready *rd);
+/* is_leader is the role of this member as of the last round. */
+void node_heartbeats_tick(struct node *n, bool is_leader);
+
+#endif
