@@ -15,7 +15,7 @@
 /* An invariant of the code. Never for input from a peer or client. */
 #define ASSERT(claim) assert(claim)
 
-/* The same for expensive checks: on in test builds only. */
+/* Like ASSERT, for expensive checks: enabled in test builds only. */
 #ifdef PAWL_SLOW_ASSERTS
 #define ASSERT_SLOW(claim) assert(claim)
 #else

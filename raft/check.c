@@ -1,6 +1,6 @@
 /*
  * check.c - invariants that hold after every call into the core. Scans of the
- * log only in test builds.
+ * log run only in test builds.
  */
 #include "raft/internal.h"
 
@@ -75,7 +75,7 @@ static void check_configs(const struct raft *r)
     }
 }
 
-/* A member that lost the end of its log, or its state machine. */
+/* Invariants of a member that lost the end of its log, or its state machine. */
 static void check_recovery(const struct raft *r)
 {
     if (raft_abstains(r)) {
@@ -124,7 +124,10 @@ static void check_lease(const struct raft *r)
     ASSERT(r->role == RAFT_LEADER || (!l->is_held && !l->defers));
     ASSERT(!l->is_held || r->commit_index >= r->term_first_index);
     ASSERT(l->n <= r->config.lease_ticks);
-    /* Without this an older leader's reads could be stale. */
+    /*
+     * A new leader commits nothing while an older leader may hold a lease;
+     * otherwise that leader's reads could be stale.
+     */
     ASSERT(r->role != RAFT_LEADER || lease_may_commit(r) ||
            r->commit_index < r->term_first_index);
 }
@@ -153,7 +156,7 @@ static struct past past_of(const struct raft *r)
 }
 
 #ifdef PAWL_SLOW_ASSERTS
-/* Nothing that the scan depends on has changed. */
+/* Returns true if nothing that the scan depends on has changed. */
 static bool is_as_before(const struct raft *r)
 {
     const struct past *p = &r->past;
@@ -169,7 +172,7 @@ static bool is_as_before(const struct raft *r)
 static void check_log_scan(const struct raft *r)
 {
     raft_index last = log_last_index(&r->log);
-    size_t uncommitted = 0, n_configs = 1; /* that of the log's start */
+    size_t uncommitted = 0, n_configs = 1; /* 1: the one at the log's start */
 
     for (raft_index i = log_first_index(&r->log); i <= last; i++) {
         const struct raft_entry *e = log_at(&r->log, i);

@@ -67,7 +67,7 @@ uint8_t *raft_configuration_encode(const struct raft_configuration *c,
     return data;
 }
 
-/* False if ids do not ascend from 1 on, or a role is unknown. */
+/* Returns false if the ids do not ascend from 1 on, or a role is unknown. */
 static bool decode_servers(struct raft_configuration *c, const uint8_t *at)
 {
     raft_id last = 0;
@@ -85,7 +85,7 @@ static bool decode_servers(struct raft_configuration *c, const uint8_t *at)
     return true;
 }
 
-/* Read the next n bytes. If fewer are left: 0, and *ok = false. */
+/* Read a number of n bytes. If fewer are left, clear *ok and return 0. */
 static uint64_t take(const uint8_t **at, size_t *left, size_t n, bool *ok)
 {
     uint64_t value;
@@ -119,7 +119,7 @@ bool raft_configuration_decode(struct raft_configuration *c,
     size -= n * SERVER_BYTES;
     if (version == VERSION_LEASE) {
         c->lease_ms = (uint32_t)take(&at, &size, LEASE_BYTES, &ok);
-        ok = ok && c->lease_ms > 0; /* one form for each */
+        ok = ok && c->lease_ms > 0; /* only one encoding is valid */
     }
     extra = (size_t)take(&at, &size, TAIL_BYTES, &ok);
     c->n_servers = n;
@@ -173,8 +173,8 @@ size_t config_find(const struct raft_configuration *c, raft_id id)
 }
 
 /*
- * A joint configuration has two sets of voters, each with a majority of its
- * own (4.3); any other has the same set twice.
+ * A joint configuration has two sets of voters, each with a majority of its own
+ * (4.3); any other configuration has the same set twice.
  */
 enum half { OLD_HALF, NEW_HALF };
 
@@ -278,7 +278,7 @@ static uint64_t majority_value(const struct raft_configuration *c,
 {
     size_t n = 0;
 
-    /* Members are few: insertion, highest first. */
+    /* There are few members, so use insertion sort, highest value first. */
     for (size_t i = 0; i < c->n_servers; i++) {
         size_t at = n;
 
@@ -341,7 +341,7 @@ bool config_is_equal(const struct raft_configuration *a,
     return true;
 }
 
-/* The number of servers that vote in only one of them. */
+/* The number of servers that vote in only one of the two configurations. */
 static size_t n_voters_changed(const struct raft_configuration *a,
                                const struct raft_configuration *b)
 {
@@ -382,7 +382,10 @@ static raft_id next_id(const struct raft_configuration *a, size_t i,
     return b->servers[k].id;
 }
 
-/* The members of both, by id; a removed learner is left out at once. */
+/*
+ * Build the joint configuration: the members of now and of target, ascending by
+ * id. A removed learner is left out at once.
+ */
 static void join(struct raft_configuration *joint,
                  const struct raft_configuration *now,
                  const struct raft_configuration *target)
@@ -490,7 +493,7 @@ bool config_history_truncate(struct config_history *h, raft_index from)
 
 void config_history_compact(struct config_history *h, raft_index index)
 {
-    size_t n = 0; /* configurations that are replaced as of index */
+    size_t n = 0; /* items that a later one replaces by index */
 
     while (n + 1 < h->n && h->items[n + 1].index <= index) {
         raft_configuration_release(&h->items[n++].configuration);

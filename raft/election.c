@@ -44,7 +44,8 @@ static void set_role(struct raft *r, enum raft_role to)
 static void set_leader(struct raft *r, raft_id leader)
 {
     if (r->leader_id != leader) {
-        read_fail_all(r); /* first: it sends responses as the old leader */
+        /* Fail the reads first, while leader_id is still the old leader. */
+        read_fail_all(r);
         r->leader_id = leader;
     }
     if (leader != 0) {
@@ -104,9 +105,10 @@ void election_become_follower(struct raft *r, raft_term term, raft_id leader)
 }
 
 /*
- * A member with an active leader ignores such a term. Without one it takes a
- * step towards it: if wrong messages have driven members apart, one after the
- * other, they must meet again to elect a leader.
+ * A member with an active leader ignores a term that is too far ahead. A member
+ * without one raises its term by RAFT_TERMS_AHEAD_MAX. Several wrong messages
+ * may have driven the terms of members far apart, and they must converge again
+ * to elect a leader.
  */
 void election_approach(struct raft *r, raft_term term)
 {
@@ -133,7 +135,8 @@ bool raft_abstains(const struct raft *r)
 }
 
 /*
- * The commit index is stored with the hard state, so that the member does not
+ * The abstention ends when an entry of abstain_term or later is committed. The
+ * commit index is then stored with the hard state, so that the member does not
  * abstain again after a restart. Votes wait for that batch, which also has the
  * committed entry.
  */
@@ -157,8 +160,8 @@ static bool log_allows_vote(const struct raft *r, const struct raft_message *m)
 
 /*
  * Is this member a voter in the latest configuration, or in an earlier one that
- * no committed one replaces yet? In the second case its removal is not
- * committed. It must campaign, as it may have the only log that can win
+ * no committed configuration has replaced yet? In the second case its removal
+ * is not committed. It must campaign, as it may have the only log that can win
  * (4.2.2); but it does not count its own vote.
  */
 static bool is_voter(const struct raft *r)
@@ -283,10 +286,11 @@ void election_campaign_sole_voter(struct raft *r)
 }
 
 /*
- * Can only the vote of the leader that was just lost still win this campaign?
- * Then the vote is split, or the others have not noticed the loss yet. That
- * vote is not expected, so the campaign need not wait a whole timeout for it.
- * This holds for one election timeout only: the leader may be active after all.
+ * Returns true if this campaign can be won only with the vote of the leader
+ * that was just lost. Then the vote is split, or the other members have not
+ * noticed the loss yet. The lost leader is not expected to respond, so the
+ * campaign need not wait a whole timeout for it. This holds for one election
+ * timeout only, because the leader may be active after all.
  */
 static bool needs_lost_leader(struct raft *r)
 {
@@ -333,8 +337,8 @@ static void record_vote(struct raft *r, raft_id from, bool granted)
 }
 
 /*
- * Our own vote counts when it is on disk. If it wins the pre-vote, the vote of
- * the candidate waits for a later batch.
+ * Our own vote counts when it is on disk. If counting it wins the pre-vote, our
+ * vote in the real election waits for a later batch.
  */
 void election_stable(struct raft *r)
 {
@@ -368,7 +372,7 @@ void election_pre_vote(struct raft *r, const struct raft_message *m)
     };
 
     if (response.term >
-        0) { /* a new member has term 0, which is no valid term */
+        0) { /* a new member has term 0, which no message may carry */
         raft_send(r, response, 0);
     }
 }
@@ -400,8 +404,10 @@ void election_response(struct raft *r, const struct raft_message *m)
     if (is_pre && m->reject) {
         membership_removal_reported(r, m->log_index);
     }
-    /* Before our own vote is on disk, the requests are not sent: so this is the
-     * response to an older one. */
+    /*
+     * Our requests are sent only after our own vote is on disk. A response that
+     * arrives earlier belongs to an older request, and is ignored.
+     */
     if (r->role == (is_pre ? RAFT_PRE_CANDIDATE : RAFT_CANDIDATE) &&
         m->term == expected && r->election.own_vote_counted) {
         record_vote(r, m->from, !m->reject);
@@ -415,13 +421,13 @@ static void leader_tick(struct raft *r)
     unsigned n = r->config.election_ticks;
 
     if (r->election.transferee != 0 && r->now - r->election.transfer_at >= n) {
-        r->election.transferee = 0; /* it did not take over in time (A10) */
+        r->election.transferee = 0; /* the transfer has timed out (A10) */
     }
     if (r->election.steps_down && r->now - r->election.step_down_since >= n) {
         election_become_follower(r, r->current_term, 0);
         return;
     }
-    /* The disk of another member may work (F8). */
+    /* With a stalled disk, hand over to a member whose disk may work (F8). */
     if (raft_disk_is_stalled(r) && !r->election.steps_down &&
         !config_is_sole_voter(raft_members(r), r->config.id)) {
         election_step_down(r);
@@ -444,8 +450,9 @@ static void leader_tick(struct raft *r)
     }
 }
 
-/* The vote requests are not sent yet. Another campaign would only raise the
- * term.
+/*
+ * Returns true while the vote requests wait for the disk. Another campaign
+ * would then only raise the term.
  */
 static bool waits_for_disk(const struct raft *r)
 {
@@ -468,8 +475,10 @@ void election_tick(struct raft *r)
     if (may_campaign(r)) {
         campaign(r, false);
     } else if (!is_voter(r)) {
-        /* A voter forgets its leader by its campaign. The clients of a learner
-         * must learn of a partition too. */
+        /*
+         * A voter clears leader_id when it campaigns. A learner never
+         * campaigns, but its clients must learn of a partition too.
+         */
         set_leader(r, 0);
     }
 }

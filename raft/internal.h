@@ -30,14 +30,19 @@
  */
 struct log_batch {
     uint64_t number;
-    raft_index last_index;      /* when it is stable, so is the log up to here;
-                                   lowered when the log is truncated */
+    /*
+     * When the batch is stable, the log is stable up to this index. Lowered
+     * when the log is truncated.
+     */
+    raft_index last_index;
     uint64_t submitted_at;      /* tick */
-    struct raft_entry *entries; /* the batch's own copy of the descriptions */
+    struct raft_entry *entries; /* the batch's own copy of the entry structs */
     size_t capacity;
 };
 
-/* Data of a removed entry that the disk may still be reading. */
+/*
+ * The data of a removed entry, which a disk write in progress may still read.
+ */
 struct deferred_free {
     uint64_t batch; /* free it when this batch is stable */
     void *data;
@@ -89,43 +94,49 @@ raft_term log_term(const struct log *l, raft_index i);
 uint64_t log_checksum(const struct log *l, raft_index i);
 /* first <= i <= last */
 const struct raft_entry *log_at(const struct log *l, raft_index i);
-/* 3.6.1: is a log that ends with (index, term) at least as up-to-date as this?
- */
+/* Is a log that ends with (index, term) at least as up-to-date as l (3.6.1)? */
 bool log_is_up_to_date(const struct log *l, raft_index index, raft_term term);
-/* Highest i in [prev_index, min(from, last)] with a term <= term; if there is
- * none, or from is below that, min(from, prev_index). */
+/*
+ * Returns the highest index in [prev_index, min(from, last)] whose term is <=
+ * term. If there is none, returns min(from, prev_index).
+ */
 raft_index log_find_term(const struct log *l, raft_index from, raft_term term);
 /* How many entries in [from, to] fit in bytes_max and n_max; at least one if
  * there is any. *bytes gets their size. */
 size_t log_fit(const struct log *l, raft_index from, raft_index to,
                size_t n_max, size_t bytes_max, size_t *bytes);
 
-/* Append one; its data is copied, and its checksum computed. */
+/* Append an entry; its data is copied, and its checksum computed. */
 void log_append(struct log *l, const struct raft_entry *e);
 /* At start: all entries came from the disk, so they are stable. */
 void log_all_is_stable(struct log *l);
 /* Remove entries with an index >= from. */
 void log_truncate(struct log *l, raft_index from);
-/* Log compaction: remove entries with an index <= that, which is stable. */
+/* Log compaction: remove the entries up to index, which must be stable. */
 void log_compact(struct log *l, raft_index index);
-/* Restart the log after index, since the state machine was restored from a
- * snapshot of that entry. True: the log had that entry, so the entries after it
- * stay. The next batch does the same on disk. */
+/*
+ * Restart the log after index, since the state machine was restored from a
+ * snapshot of that entry. Returns true if the log had that entry; then the
+ * entries after it stay. The next batch does the same on disk.
+ */
 bool log_restore(struct log *l, raft_index index, raft_term term,
                  uint64_t checksum);
-/* That batch is not yet stable. */
+/* Returns true while the batch of log_restore() is not stable. */
 bool log_is_restoring(const struct log *l);
 
 bool log_has_work(const struct log *l);
 /* Submit a batch with all that was not submitted yet, which may be nothing.
  * Fills batch, truncate_from, entries, n_entries of rd. */
 void log_next_batch(struct log *l, uint64_t now, struct raft_ready *rd);
-/* The tick at which the oldest unconfirmed batch was submitted. False: none. */
+/*
+ * Get the tick at which the oldest unconfirmed batch was submitted. Returns
+ * false if there is no such batch.
+ */
 bool log_oldest_batch(const struct log *l, uint64_t *submitted_at);
 /* The batch after which entry i is stable: 0 if it is now, last_batch + 1 if it
  * was not submitted yet. While the log is restoring, at least restore_batch. */
 uint64_t log_batch_of(const struct log *l, raft_index i);
-/* That batch is synced. False: it was known already. */
+/* Record that a batch is synced. Returns false if that was known already. */
 bool log_stable(struct log *l, uint64_t batch);
 
 /* ---- config.c ------------------------------------------------------------ */
@@ -136,20 +147,28 @@ void config_copy(struct raft_configuration *to,
                  const struct raft_configuration *from);
 /* The position in c->servers, or CONFIG_NOT_FOUND. */
 size_t config_find(const struct raft_configuration *c, raft_id id);
-/* In a joint configuration: of the old or the new voters (4.3). */
+/* In a joint configuration, both the old and the new voters count (4.3). */
 bool config_is_voter(const struct raft_configuration *c, raft_id id);
-/* The same, and also a voter after the joint configuration. */
+/* Is id a voter that remains one after the joint configuration, if any? */
 bool config_stays_voter(const struct raft_configuration *c, raft_id id);
 bool config_is_sole_voter(const struct raft_configuration *c, raft_id id);
-/* Are the servers[i] with marks[i] != 0 a quorum: a majority, or both
- * majorities of a joint configuration? False if there are no voters. */
+/*
+ * Are the servers[i] with marks[i] != 0 a quorum: a majority, or both
+ * majorities of a joint configuration? Returns false if there are no voters.
+ */
 bool config_is_quorum(const struct raft_configuration *c, const uint8_t *marks);
-/* Ids ascend, and there is a voter; in a joint configuration in both sets. */
+/*
+ * Checks that the ids ascend and that there is a voter; a joint configuration
+ * needs one among both the old and the new voters.
+ */
 bool config_is_sane(const struct raft_configuration *c);
 bool config_is_equal(const struct raft_configuration *a,
                      const struct raft_configuration *b);
-/* The next configuration on the way to target: target itself or, if more than
- * one server gains or loses its vote, a joint one. The caller releases next. */
+/*
+ * Compute the next configuration on the way to target: target itself or, if
+ * more than one server gains or loses its vote, a joint one. The caller
+ * releases next.
+ */
 void config_step_towards(struct raft_configuration *next,
                          const struct raft_configuration *now,
                          const struct raft_configuration *target);
@@ -160,7 +179,7 @@ void config_leave_joint(struct raft_configuration *next,
 uint64_t config_quorum_value(const struct raft_configuration *c,
                              const uint64_t *values, uint64_t *scratch);
 
-/* The configurations in the log, by index; truncated with it. */
+/* One configuration in the log. The history is truncated with the log. */
 struct config_at {
     raft_index index; /* of the entry; the first one may be compacted */
     struct raft_configuration configuration;
@@ -178,7 +197,7 @@ void config_history_release(struct config_history *h);
 /* h takes over the memory of c. */
 void config_history_push(struct config_history *h, raft_index index,
                          struct raft_configuration *c);
-/* True if the newest configuration was removed. */
+/* Returns true if the newest configuration was removed. */
 bool config_history_truncate(struct config_history *h, raft_index from);
 void config_history_compact(struct config_history *h, raft_index index);
 const struct raft_configuration *
@@ -220,14 +239,14 @@ struct inflight {
 struct progress {
     raft_id id;
     enum raft_progress_state state;
-    raft_index match_index; /* known to be synced there */
+    raft_index match_index; /* known to be synced on that member */
     raft_index next_index;  /* > match_index */
     bool probe_sent;        /* PROBE: an append has no response yet */
-    bool nudge;             /* send an empty append, as one may be lost */
+    bool nudge;             /* send an empty append, to detect a lost one */
     raft_index commit_sent; /* highest leader_commit sent in an append */
     uint64_t retry_at;    /* SNAPSHOT: tick of the next request to the driver */
-    bool has_responded;   /* a message arrived since this member leads */
-    uint64_t active_at;   /* tick of its last message, or of our beginning */
+    bool has_responded;   /* it has sent a message in this leader's term */
+    uint64_t active_at;   /* tick of its last message, or of progress_init() */
     uint64_t moved_at;    /* tick of its last response to an append, or nudge */
     uint64_t round_acked; /* newest read round that it confirmed */
 
@@ -243,20 +262,29 @@ void progress_init(struct progress *p, raft_id id, raft_index next_index,
                    size_t window_capacity, uint64_t now);
 void progress_release(struct progress *p);
 void progress_become_probe(struct progress *p, raft_index next_index);
-/* It may have lost entries that it acknowledged: forget match_index and probe
- * it again, from first at the lowest. */
+/*
+ * The follower may have lost entries that it acknowledged: forget match_index,
+ * and probe it again with a next_index of at least first.
+ */
 void progress_forget_match(struct progress *p, raft_index first);
-/* The caller reports it to the driver; afterwards it calls
- * progress_become_probe(), or sets retry_at. */
+/*
+ * The caller reports the follower to the driver. Later it calls
+ * progress_become_probe(), or sets retry_at.
+ */
 void progress_become_snapshot(struct progress *p);
 bool progress_may_send(const struct progress *p, size_t window_bytes_max);
 /* An append with n entries from next_index on was sent. */
 void progress_sent(struct progress *p, size_t n, size_t bytes);
-/* It has synced the log up to match. True if match_index has risen. The state
- * SNAPSHOT stays. */
+/*
+ * The follower has synced its log up to match. Returns true if match_index has
+ * risen. Does not leave the state SNAPSHOT.
+ */
 bool progress_matched(struct progress *p, raft_index match);
-/* It rejected an append with prev_log_index = rejected; its log may match up to
- * hint. False: an outdated response, nothing changed. */
+/*
+ * The follower has rejected an append with prev_log_index = rejected; its log
+ * may match up to hint. Returns false, and changes nothing, if the response is
+ * outdated.
+ */
 bool progress_rejected(struct progress *p, raft_index rejected,
                        raft_index hint);
 
@@ -266,8 +294,7 @@ bool progress_rejected(struct progress *p, raft_index rejected,
 struct outgoing {
     struct raft_message message;
     uint64_t batch; /* send it when this batch is stable */
-    raft_term
-        term; /* the current term when it was queued; dropped in another */
+    raft_term term; /* the term when it was queued; dropped in a later one */
 };
 
 struct outbox {
@@ -277,19 +304,22 @@ struct outbox {
 };
 
 struct election {
-    unsigned elapsed;      /* ticks since the timer was reset */
-    unsigned timeout;      /* in [election_ticks, 2 * election_ticks), unless
-                              the leader was lost */
-    raft_id lost_leader;   /* was reported as unreachable; 0: none, or there has
-                              been a leader since */
+    unsigned elapsed; /* ticks since the timer was reset */
+    /* In [election_ticks, 2 * election_ticks), unless the leader was lost. */
+    unsigned timeout;
+    /*
+     * The leader that was reported as unreachable; 0 if there is none, or if
+     * there has been a leader since.
+     */
+    raft_id lost_leader;
     uint64_t lost_at;      /* tick of that report */
     uint8_t *granted;      /* one mark per server of the configuration */
-    uint8_t *not_rejected; /* the same; 0: rejected the request */
+    uint8_t *not_rejected; /* likewise; 0 if that server rejected the request */
     bool own_vote_counted;
     uint64_t own_vote_batch;  /* our own vote counts once this is stable */
     raft_id transferee;       /* leader: 0 if no transfer is under way */
     uint64_t transfer_at;     /* tick of its start */
-    bool steps_down;          /* leader: steps down when that fails */
+    bool steps_down;          /* leader: step down if the transfer fails */
     uint64_t step_down_since; /* tick of that decision */
 };
 
@@ -309,11 +339,11 @@ struct read_queue {
 };
 
 struct reads {
-    uint64_t round;              /* newest begun; rises over all terms */
+    uint64_t round;              /* the newest round; rises over all terms */
     struct read_queue requested; /* leader: [0, n_in_round) have a round */
     size_t n_in_round;
-    size_t n_before_clock; /* [0, n_before_clock) came in before the clock was
-                              read */
+    /* The first n_before_clock requests arrived before the clock was read. */
+    size_t n_before_clock;
     struct read_queue forwarded; /* follower: sent to leader_id */
     struct raft_read_result *results;
     size_t n_results;
@@ -327,16 +357,21 @@ struct lease_mark {
 };
 
 struct lease {
-    uint64_t deferral_ticks;  /* a new leader commits nothing for so long; 0:
-                                 no older leader can have a lease */
-    bool defers;              /* the clock was read since the election, */
-    uint64_t defers_from;     /* at this tick */
-    struct lease_mark *marks; /* ring of lease_ticks: not committed */
+    /*
+     * A new leader commits nothing for this many ticks. 0 if no older leader
+     * can have a lease.
+     */
+    uint64_t deferral_ticks;
+    bool defers;          /* the clock was read since the election */
+    uint64_t defers_from; /* the tick of that first reading */
+    /* Ring of lease_ticks marks, for uncommitted entries. */
+    struct lease_mark *marks;
     size_t head;
     size_t n;
     uint64_t appended_at; /* tick of the newest entry */
     bool is_held;         /* an entry of this leader is committed */
-    uint64_t held_since;  /* tick in which the newest such was appended */
+    /* The tick in which the newest such entry was appended. */
+    uint64_t held_since;
 };
 
 /* A member that the newest configuration removes. The leader goes on
@@ -353,7 +388,7 @@ struct past {
     raft_id voted_for;
     raft_index commit_index;
     raft_index last_applied;
-    /* If these are unchanged the slow checks are skipped. */
+    /* The slow checks are skipped if the following fields are unchanged. */
     raft_index prev_index, last_index;
     raft_term last_term;
     size_t n_configs, uncommitted_bytes;
@@ -370,16 +405,16 @@ struct raft {
     raft_id voted_for;
     bool hard_state_dirty;     /* term or vote differ from the last batch */
     uint64_t hard_state_batch; /* the batch that stores them */
-    raft_term term_stored;     /* the last submitted term, */
-    uint64_t term_batch;       /* and the first batch that has it */
+    raft_term term_stored;     /* the last term submitted to the disk */
+    uint64_t term_batch;       /* the first batch that has term_stored */
     raft_index commit_stored;  /* the last submitted hard_state.commit */
 
     struct log log;
     struct config_history configs;
     raft_index
         config_checked; /* the last that membership_committed() handled */
-    bool was_member;    /* this member is in a committed configuration, */
-    bool is_removed;    /* but not in a later one */
+    bool was_member;    /* this member was in a committed configuration */
+    bool is_removed;    /* and is missing from a later committed one */
     raft_index commit_index;
     raft_index last_applied;
 
@@ -407,8 +442,8 @@ struct raft {
     uint64_t sampled_at;
 
     raft_index leader_min_match; /* follower: from the last heartbeat */
-    raft_index leader_match; /* follower: the log matches that of this term's
-                                leader up to here */
+    /* Follower: the log matches that of this term's leader up to this index. */
+    raft_index leader_match;
     struct reads reads;
     struct lease lease;
 
@@ -430,7 +465,7 @@ enum {
     APPEND_ENTRIES_MAX = 16384,    /* entries in one message */
     COMMITTED_ENTRIES_MAX = 16384, /* committed entries of one raft_ready() */
     COMMITTED_BYTES_MAX = 4 << 20, /* and their data */
-    OUTBOX_MAX = 4096,             /* messages; others are dropped */
+    OUTBOX_MAX = 4096,             /* queued messages; more are dropped */
 };
 
 /* ---- raft.c -------------------------------------------------------------- */
@@ -439,16 +474,20 @@ enum {
 const struct raft_configuration *raft_members(const struct raft *r);
 /* The batch after which current_term and voted_for are on disk. */
 uint64_t raft_vote_batch(const struct raft *r);
-/* Queue m; from is filled in, and term if it is 0. It is sent when
- * current_term, voted_for and that batch are stable. */
+/*
+ * Queue m. This fills in m.from, and m.term if it is 0. The message is sent
+ * when current_term, voted_for and that batch are stable.
+ */
 void raft_send(struct raft *r, struct raft_message m, uint64_t batch);
 /* Drop queued vote requests, before a new campaign. */
 void raft_drop_vote_requests(struct raft *r);
-/* Add a message to this raft_ready(), with type, from, to and term. Valid until
- * the next call. */
+/*
+ * Add a message to this raft_ready(), with type, from, to and term. The result
+ * is valid until the next call.
+ */
 struct raft_message *raft_out(struct raft *r, enum raft_message_type type,
                               raft_id to);
-/* No working member can have reached this term, or this index. */
+/* Returns true if no working member can have reached this term or index. */
 bool raft_is_too_far(const struct raft *r, raft_term term, raft_index index);
 void raft_append_noop(struct raft *r); /* leader (6.4) */
 /* Append an entry to the log; a configuration is used at once. */
@@ -457,9 +496,9 @@ void raft_append(struct raft *r, const struct raft_entry *e);
 /* ---- election.c ---------------------------------------------------------- */
 
 void election_reset_timer(struct raft *r);
-/* leader: 0 if it is not known. */
+/* leader is 0 if it is not known. */
 void election_become_follower(struct raft *r, raft_term term, raft_id leader);
-/* A message had a term that is too far ahead. */
+/* Handle a message whose term is too far ahead: step towards that term. */
 void election_approach(struct raft *r, raft_term term);
 void election_tick(struct raft *r);
 /* A sole voter campaigns without waiting for the election timer. */
@@ -476,7 +515,7 @@ void election_timeout_now(struct raft *r, const struct raft_message *m);
 /* match_index of p has risen: send TIMEOUT_NOW if p is the transferee and has
  * the whole log. */
 void election_transfer_caught_up(struct raft *r, const struct progress *p);
-/* Proposals are rejected meanwhile. */
+/* Returns true during a leadership transfer, which rejects proposals. */
 bool election_is_transferring(const struct raft *r);
 /* Transfer leadership to the most up-to-date voter, or step down one election
  * timeout later. */
@@ -487,15 +526,19 @@ void election_step_down(struct raft *r);
 void replication_begin(struct raft *r);     /* this member was elected */
 void replication_end(struct raft *r);       /* it does not lead any more */
 void replication_configure(struct raft *r); /* the configuration changed */
-/* NULL: no such member. Removed members have one for a while. */
+/*
+ * Returns NULL for an unknown id. Removed members keep a progress for a while.
+ */
 struct progress *replication_progress(const struct raft *r, raft_id id);
 void replication_stable(struct raft *r); /* a batch is stable */
 void replication_heartbeats(struct raft *r);
 void replication_send_appends(struct raft *r);
-/* Can the append be handled? False: a bad message. */
+/* Returns false if the append is malformed. */
 bool replication_append_is_sane(const struct raft_message *m);
-/* For a sane append. False: it contradicts a committed entry (B2), or our log
- * would not have the leader's checksums after it. */
+/*
+ * Returns false if a well-formed append contradicts a committed entry (B2), or
+ * if our log would not have the leader's checksums after it.
+ */
 bool replication_has_same_history(const struct raft *r,
                                   const struct raft_message *m);
 void replication_append(struct raft *r, const struct raft_message *m);
@@ -505,13 +548,17 @@ void replication_heartbeat_response(struct raft *r,
                                     const struct raft_message *m);
 /* The lowest match index of all members. */
 raft_index replication_min_match_index(const struct raft *r);
-/* Check quorum (6.2): this member has received messages from a quorum within an
- * election timeout. */
+/*
+ * Check quorum (6.2): returns true if this member has received messages from a
+ * quorum within an election timeout.
+ */
 bool replication_quorum_is_active(const struct raft *r);
-/* The same for one member. */
+/* Has that member sent a message within an election timeout? */
 bool replication_is_recent(const struct raft *r, const struct progress *p);
-/* The active voter with the highest match index, except this member and voters
- * that are being removed. NULL: none. */
+/*
+ * The active voter with the highest match index, except this member and voters
+ * that are being removed. Returns NULL if there is none.
+ */
 const struct progress *replication_choose_transferee(const struct raft *r);
 /* Leader: raise commit_index to what a quorum has, if that is allowed. */
 void replication_commit(struct raft *r);
@@ -524,11 +571,14 @@ void membership_committed(struct raft *r); /* commit_index has risen */
 /* Leader: append the next entry of a membership change, or step down after this
  * member was removed. Called by each raft_ready(). */
 void membership_continue_change(struct raft *r);
-/* A new configuration does not have that member; takes over p. */
+/* Keep replicating for a while to a member that was removed. Takes over p. */
 void membership_add_removed(struct raft *r, struct progress *p);
 void membership_release_removed(struct raft *r); /* all of them */
 struct progress *membership_find_removed(const struct raft *r, raft_id id);
-/* Another member's committed configuration, at index, is without this one. */
+/*
+ * Another member reports that its committed configuration, at index, lacks this
+ * member.
+ */
 void membership_removal_reported(struct raft *r, raft_index index);
 
 /* ---- snapshot.c ---------------------------------------------------------- */
@@ -539,13 +589,13 @@ void snapshot_request(struct raft *r, struct progress *p);
 void snapshot_start(struct raft *r, const struct raft_start *start);
 void snapshot_stable(struct raft *r); /* a batch is stable */
 void snapshot_release(struct raft *r);
-/* From raft_restore_begin() until the restored log is stable. */
+/* True from raft_restore_begin() until the restored log is stable. */
 bool snapshot_is_restoring(const struct raft *r);
 
 /* ---- read.c -------------------------------------------------------------- */
 
 void read_release(struct reads *reads);
-/* Leader: a request for a read index, from itself or another member. */
+/* Leader: queue a request for a read index, its own or another member's. */
 void read_index_add(struct raft *r, raft_id from, uint64_t context);
 void read_forward(struct raft *r,
                   uint64_t context); /* follower: to the leader */
@@ -565,7 +615,7 @@ void lease_end(struct raft *r);
 void lease_clock(struct raft *r);
 void lease_appended(struct raft *r, raft_index index);
 void lease_committed(struct raft *r); /* commit_index has risen */
-/* All leases of older leaders have expired. */
+/* Returns true if all leases of older leaders have expired. */
 bool lease_may_commit(const struct raft *r);
 bool lease_is_valid(const struct raft *r);
 bool lease_is_half_over(const struct raft *r);

@@ -16,8 +16,9 @@
 
 /*
  * The longest lease that an older leader may use. Configurations before the
- * committed one do not matter: the leader that committed it either had waited
- * for their leases, or was the one that used them, and uses the new one since.
+ * committed one do not matter: the leader that committed it had either waited
+ * for their leases, or held those leases itself and has used the new length
+ * since.
  */
 static uint64_t longest_lease_ms(const struct raft *r)
 {
@@ -44,7 +45,7 @@ static uint64_t deferral_ticks(const struct raft *r)
     if (wait_permille == 0) {
         return 0;
     }
-    /* 1: for the tick in which this member was elected */
+    /* Round up, and add 1 for the tick in which this member was elected. */
     return (wait_permille + tick_permille - 1) / tick_permille + 1;
 }
 
@@ -86,8 +87,8 @@ bool lease_may_commit(const struct raft *r)
 
 /*
  * The clock was read. A new leader's wait starts here, since this time is
- * certainly after its election. The time before may be too old, if the process
- * was stopped.
+ * certainly after its election. The previous reading may be long before it, if
+ * the process was stopped.
  */
 void lease_clock(struct raft *r)
 {
@@ -109,8 +110,9 @@ static void drop_oldest(struct raft *r)
     r->lease.n--;
 }
 
-/* `clock` may be too old: then the lease of this entry ends too early, which is
- * safe.
+/*
+ * r->clock may be outdated. Then the lease of this entry ends too early, which
+ * is safe.
  */
 void lease_appended(struct raft *r, raft_index index)
 {
@@ -155,7 +157,10 @@ bool lease_is_valid(const struct raft *r)
            r->clock - r->lease.held_since < lease_ticks(r);
 }
 
-/* Time to append a no-op, if there are reads but no writes. */
+/*
+ * When half of the lease is over, a leader with reads but no writes appends a
+ * no-op to renew it.
+ */
 bool lease_is_half_over(const struct raft *r)
 {
     return r->role == RAFT_LEADER && lease_ticks(r) > 0 &&

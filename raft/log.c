@@ -3,12 +3,12 @@
  *
  * Entries are in one array, so that messages and committed entries are pointers
  * into it. Log compaction moves the start to the right. When there is no room
- * at the end the entries are moved to the front; the cost per entry is constant
- * over time.
+ * at the end the entries are moved to the front; the amortized cost per entry
+ * is constant.
  *
  * The driver reads entries while it writes a batch to disk. So a batch has its
- * own copy of the entry descriptions, and the data of truncated entries is
- * freed only when the batches that may use it are stable.
+ * own copy of the entry structs, and the data of truncated entries is freed
+ * only when the batches that may use it are stable.
  */
 #include "raft/internal.h"
 
@@ -286,7 +286,7 @@ static struct log_batch *new_batch(struct log *l)
     size_t old = l->batches_capacity;
 
     if (l->n_batches == old) {
-        /* Straighten the ring: its wrapped part moves into the new half. */
+        /* Grow the ring, and move its wrapped part into the new half. */
         l->batches_capacity = old > 0 ? 2 * old : BATCHES_MIN;
         l->batches = raft_mem_realloc(l->batches, l->batches_capacity,
                                       sizeof(*l->batches));

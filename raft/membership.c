@@ -55,7 +55,7 @@ enum raft_status raft_propose_configuration(
     if (change_is_pending(r)) {
         return RAFT_CHANGE_PENDING;
     }
-    /* A leader that is no voter any more is about to step down. */
+    /* A leader that is no longer a voter is about to step down. */
     if (!raft_has_committed_in_term(r) || election_is_transferring(r) ||
         !config_is_voter(raft_members(r), r->config.id)) {
         return RAFT_BUSY;
@@ -64,7 +64,10 @@ enum raft_status raft_propose_configuration(
         return RAFT_BAD_CONFIGURATION;
     }
     config_step_towards(&next, raft_members(r), target);
-    /* The second entry of a joint change is not larger than the first. */
+    /*
+     * Checking the first entry of a joint change is enough: the second is not
+     * larger.
+     */
     raft_mem_free(raft_configuration_encode(&next, &size));
     if (size > RAFT_ENTRY_BYTES_MAX) {
         raft_configuration_release(&next);
@@ -87,8 +90,10 @@ static void leave_joint(struct raft *r)
     raft_configuration_release(&next);
 }
 
-/* Stop replicating to removed members two election timeouts after their removal
- * was committed: by then they should know it. */
+/*
+ * Stop replicating to removed members two election timeouts after their removal
+ * was committed: by then they should have received it.
+ */
 static void expire_removed(struct raft *r)
 {
     size_t n = 0;
@@ -99,7 +104,9 @@ static void expire_removed(struct raft *r)
         if (d->until == 0 && d->index <= r->commit_index) {
             d->until = r->now + 2 * (uint64_t)r->config.election_ticks;
         }
-        /* id 0: it is a member again, and replication.c has its progress. */
+        /*
+         * With id 0 it is a member again, and replication.c has its progress.
+         */
         if (d->progress.id == 0 || (d->until != 0 && r->now >= d->until)) {
             progress_release(&d->progress);
         } else {
@@ -134,7 +141,7 @@ void membership_continue_change(struct raft *r)
 void membership_add_removed(struct raft *r, struct progress *p)
 {
     if (p->id == 0 || p->id == r->config.id) {
-        progress_release(p); /* 0: still a member; or this member itself */
+        progress_release(p); /* id 0: still a member; or this member itself */
         return;
     }
     r->removed =
@@ -197,7 +204,8 @@ raft_index raft_removal_index(const struct raft *r, raft_id id)
 
 /*
  * If our latest configuration is newer than index, the other member may not
- * know yet that we were added. If it is older, we have missed our removal.
+ * know yet that we were added. If our configuration is older, we have missed
+ * our removal.
  */
 void membership_removal_reported(struct raft *r, raft_index index)
 {

@@ -4,7 +4,8 @@
  *
  * Only responses of this term come here. Within a term a follower does not lose
  * entries that it acknowledged, so a late response can be outdated but not
- * wrong. If its disk may have lost some: progress_forget_match().
+ * wrong. If the follower's disk may have lost entries, call
+ * progress_forget_match().
  */
 #include "raft/internal.h"
 
@@ -142,7 +143,7 @@ bool progress_rejected(struct progress *p, raft_index rejected, raft_index hint)
         return false; /* outdated: a later append matched */
     }
     if (p->state == RAFT_PROGRESS_SNAPSHOT) {
-        return false; /* known: it needs a snapshot */
+        return false; /* already known to need a snapshot */
     }
     if (p->state == RAFT_PROGRESS_PROBE ? rejected != p->next_index - 1
                                         : rejected >= p->next_index) {

@@ -236,8 +236,11 @@ void raft_send(struct raft *r, struct raft_message m, uint64_t batch)
         return;
     }
     if (next.batch > r->log.stable_batch && o->n >= OUTBOX_MAX) {
-        return; /* the disk is stalled. Dropped, as the network may drop it too
-                 */
+        /*
+         * The disk is stalled. Dropping is safe: the network may drop messages
+         * too.
+         */
+        return;
     }
     if (o->n == o->capacity) {
         o->capacity = 2 * o->capacity + 16;
@@ -264,7 +267,10 @@ void raft_drop_vote_requests(struct raft *r)
     r->outbox.n = n;
 }
 
-/* The message belongs to an older term, or to a role that has ended (A6). */
+/*
+ * A message is stale if it belongs to an older term, or to a role that has
+ * ended (A6).
+ */
 static bool is_stale(const struct raft *r, const struct outgoing *o)
 {
     if (o->term != r->current_term) {
@@ -285,7 +291,7 @@ static bool is_stale(const struct raft *r, const struct outgoing *o)
     }
 }
 
-/* All state that a message depends on is synced when it is sent. */
+/* Assert that all state that a message depends on is synced. */
 static void check_synced(const struct raft *r, const struct raft_message *m)
 {
     /* The term is synced. A later vote in the same term may not be; only
@@ -344,8 +350,8 @@ static void release_messages(struct raft *r)
 
 /*
  * A new commit index alone is not written, since the leader sends it again
- * after a restart. With other work it costs nothing, and a restart can apply
- * entries before it has a leader.
+ * after a restart. Together with other work it costs nothing, and then a
+ * restarted member can apply entries before it has a leader.
  */
 static void gather_disk_work(struct raft *r, struct raft_ready *rd)
 {
@@ -463,7 +469,7 @@ void raft_stable(struct raft *r, uint64_t batch)
     check_all(r);
 }
 
-/* No effect on a leader, which counts by itself. */
+/* This has no effect on a leader, which computes the commit index itself. */
 void raft_learn_committed(struct raft *r, raft_index index, raft_term term)
 {
     ASSERT(!r->ready_pending);
@@ -512,8 +518,8 @@ static bool is_from_leader(const struct raft_message *m)
  * (4.1). Ours may be older than the one that added the sender; if we rejected
  * its entries we could never catch up. A removed member cannot disturb us with
  * vote requests: its pre-vote fails while there is an active leader (4.2.3).
- * All other messages are responses, which are counted, or requests, which are
- * served: only for members.
+ * All other messages are responses that would be counted, or requests that
+ * would be served, so they are accepted only from members.
  */
 static bool may_come_from_non_member(const struct raft_message *m)
 {
@@ -542,7 +548,10 @@ static bool is_well_formed(const struct raft *r, const struct raft_message *m)
     return true;
 }
 
-/* A new member has no term to compare with. The store has signed numbers. */
+/*
+ * A new member (term 0) has no term to compare with, and accepts any. Values
+ * from INT64_MAX on are always refused, because the store keeps signed numbers.
+ */
 bool raft_is_too_far(const struct raft *r, raft_term term, raft_index index)
 {
     raft_term terms_max = r->current_term + RAFT_TERMS_AHEAD_MAX;
@@ -552,15 +561,17 @@ bool raft_is_too_far(const struct raft *r, raft_term term, raft_index index)
            index > last + RAFT_ENTRIES_AHEAD_MAX || index >= INT64_MAX;
 }
 
-/* A member; or the leader, which may be removing itself; or a member that was
- * just removed. */
+/*
+ * A peer is a member, or the leader (which may be removing itself), or a member
+ * that was just removed.
+ */
 static bool is_peer(const struct raft *r, raft_id id)
 {
     return config_find(raft_members(r), id) != CONFIG_NOT_FOUND ||
            id == r->leader_id || membership_find_removed(r, id) != NULL;
 }
 
-/* False: the message contradicts the state of this term. */
+/* Returns false if the message contradicts the state of this term. */
 static bool is_consistent(const struct raft *r, const struct raft_message *m)
 {
     if (!may_come_from_non_member(m) && !is_peer(r, m->from)) {
@@ -621,7 +632,9 @@ static bool has_started_term(const struct raft_message *m)
            (m->type != RAFT_PRE_VOTE_RESPONSE || m->reject);
 }
 
-/* Compare terms (3.3). False: the message needs no further handling. */
+/*
+ * Compare terms (3.3). Returns false if the message needs no further handling.
+ */
 static bool update_term(struct raft *r, const struct raft_message *m)
 {
     if (!has_started_term(m)) {

@@ -36,20 +36,33 @@ typedef uint64_t raft_index; /* of a log entry; the first is 1. 0: none */
 
 enum raft_status {
     RAFT_OK = 0,
-    RAFT_NOT_LEADER,     /* forward the request to raft_leader() */
-    RAFT_BUSY,           /* a limit of the config is reached, or leadership is
-                            being transferred: retry later */
-    RAFT_NOT_READY,      /* no leader is known */
-    RAFT_BAD_MESSAGE,    /* malformed, for another member, or from a server that
-                            is no member: dropped */
-    RAFT_TOO_FAR_AHEAD,  /* a message with a term or index that no working
-                            member can have reached: dropped */
-    RAFT_BAD_CHECKSUM,   /* an append from a leader whose log differs from this
-                            one at a committed entry, or at the same index and
-                            term: dropped */
-    RAFT_BAD_MEMBER,     /* no such voter */
-    RAFT_CHANGE_PENDING, /* the last membership change is not yet committed and
-                            applied: retry later */
+    RAFT_NOT_LEADER, /* forward the request to raft_leader() */
+    /*
+     * A limit of the config is reached, or leadership is being transferred.
+     * Retry later.
+     */
+    RAFT_BUSY,
+    RAFT_NOT_READY, /* no leader is known */
+    /*
+     * The message was dropped: it is malformed, for another member, or from a
+     * server that is not a member.
+     */
+    RAFT_BAD_MESSAGE,
+    /*
+     * The message was dropped: no working member can have reached its term or
+     * index.
+     */
+    RAFT_TOO_FAR_AHEAD,
+    /*
+     * The append was dropped: the leader's log differs from this member's at a
+     * committed entry, or at the same index and term.
+     */
+    RAFT_BAD_CHECKSUM,
+    RAFT_BAD_MEMBER, /* no such voter */
+    /*
+     * The last membership change is not yet committed and applied. Retry later.
+     */
+    RAFT_CHANGE_PENDING,
     RAFT_BAD_CONFIGURATION, /* no voter, duplicate ids, malformed, no change */
     RAFT_STALE_SNAPSHOT,    /* not newer than this member's commit index */
     RAFT_BAD_SNAPSHOT,      /* contradicts committed entries, or malformed */
@@ -57,9 +70,9 @@ enum raft_status {
 };
 
 /*
- * The data of one entry. An entry that a follower cannot receive would block
- * the log forever. So this is a constant, the same on every member, and the
- * driver must be able to transfer and store an entry of this size.
+ * The largest data of one entry. An entry that a follower cannot receive would
+ * block the log forever. So this is a constant, the same on every member, and
+ * the driver must be able to transfer and store an entry of this size.
  */
 #define RAFT_ENTRY_BYTES_MAX ((size_t)33 << 20)
 
@@ -67,10 +80,11 @@ enum raft_status {
 const char *raft_status_text(enum raft_status st);
 
 /*
- * How far a member can be ahead of another one that was away for long: with an
- * election every 50 ms for six years, and a million entries per second for
- * eight. The core refuses messages and snapshots with more. Otherwise one wrong
- * message could use up the numbers, and there would be no next term.
+ * How far a member can be ahead of another one that was offline for long. The
+ * limits allow for an election every 50 ms for six years, and a million entries
+ * per second for eight. The core refuses messages and snapshots that are
+ * further ahead. Otherwise one wrong message could use up the numbers, and
+ * there would be no next term.
  */
 #define RAFT_TERMS_AHEAD_MAX (UINT64_C(1) << 32)
 #define RAFT_ENTRIES_AHEAD_MAX (UINT64_C(1) << 48)
@@ -96,8 +110,11 @@ struct raft_entry {
     enum raft_entry_type type;
     size_t size;         /* bytes in data */
     const uint8_t *data; /* NULL if size is 0 */
-    uint64_t checksum;   /* of the log up to this entry. The core sets it when
-                            it appends the entry, and does not read it */
+    /*
+     * The checksum of the log up to this entry. The core sets it when it
+     * appends the entry, and ignores the value passed in.
+     */
+    uint64_t checksum;
 };
 
 /*
@@ -112,16 +129,19 @@ uint64_t raft_entry_checksum(uint64_t before, const struct raft_entry *e);
 struct raft_hard_state {
     raft_term term;
     raft_id voted_for; /* 0: no vote in this term */
-    raft_index commit; /* a lower bound of the commit index, so that a restart
-                          can apply entries; never needs a sync of its own */
+    /*
+     * A lower bound of the commit index, so that a restart can apply entries.
+     * It never needs a sync of its own.
+     */
+    raft_index commit;
 };
 
 /* ---- the configuration (membership), carried by the log ------------------ */
 
 /*
- * The last three are in joint configurations only (4.3), which the core enters
- * and leaves by itself. They tell in which of the two majorities a server
- * counts.
+ * The last three roles occur in joint configurations only (4.3), which the core
+ * enters and leaves by itself. They determine in which of the two majorities a
+ * server counts.
  *
  *                         counts in the old   in the new   becomes
  *     RAFT_LEARNER              no                no       learner
@@ -146,11 +166,14 @@ struct raft_server {
 struct raft_configuration {
     struct raft_server *servers; /* ascending by id, no duplicates */
     size_t n_servers;
-    uint8_t *extra; /* bytes of the driver (names, addresses); not used here */
+    uint8_t *extra; /* the driver's bytes (names, addresses); opaque here */
     size_t extra_size;
-    uint32_t lease_ms; /* the leader lease: for so long after a committed entry
-                          was appended, its leader may serve reads without a
-                          round of heartbeats; 0: never. See README.md */
+    /*
+     * The leader lease. For this long after a committed entry was appended, its
+     * leader may serve reads without a round of heartbeats; 0: never. See
+     * README.md.
+     */
+    uint32_t lease_ms;
 };
 
 /*
@@ -160,8 +183,10 @@ struct raft_configuration {
  */
 uint8_t *raft_configuration_encode(const struct raft_configuration *c,
                                    size_t *size);
-/* Decode data, which is copied. True: release *c later. False: data is
- * malformed, and *c is empty. */
+/*
+ * Decode data, which is copied. On success the caller releases *c. Returns
+ * false, with *c empty, if data is malformed.
+ */
 bool raft_configuration_decode(struct raft_configuration *c,
                                const uint8_t *data, size_t size);
 void raft_configuration_release(struct raft_configuration *c);
@@ -179,9 +204,9 @@ bool raft_configuration_is_quorum(const struct raft_configuration *c,
 struct raft_snapshot {
     raft_index index; /* the last entry that it includes */
     raft_term term;   /* of that entry */
-    struct raft_configuration configuration; /* as of index: see
-                                                raft_configuration_at() */
-    uint64_t checksum;                       /* of the entry at index */
+    /* As of index: see raft_configuration_at(). */
+    struct raft_configuration configuration;
+    uint64_t checksum; /* of the entry at index */
 };
 
 /* ---- messages ------------------------------------------------------------ */
@@ -252,42 +277,51 @@ struct raft; /* opaque */
 
 struct raft_config {
     raft_id id;
-    uint64_t seed;                /* for random election timeouts; different
-                                     for each member and start */
-    unsigned election_ticks;      /* timeouts are random in [n, 2n) */
-    unsigned heartbeat_ticks;     /* < election_ticks */
-    size_t append_bytes_max;      /* entry data in one APPEND_ENTRIES */
-    size_t inflight_messages_max; /* appends without a response, for each
-                                     follower */
+    /* For random election timeouts. Must differ for each member and start. */
+    uint64_t seed;
+    unsigned election_ticks;  /* timeouts are random in [n, 2n) */
+    unsigned heartbeat_ticks; /* < election_ticks */
+    size_t append_bytes_max;  /* entry data in one APPEND_ENTRIES */
+    /* The most appends without a response, for each follower. */
+    size_t inflight_messages_max;
     size_t inflight_bytes_max;    /* and their entry data */
     size_t uncommitted_bytes_max; /* proposals beyond it get RAFT_BUSY */
-    unsigned disk_stall_ticks;    /* 0: off. A leader whose disk has confirmed
-                                     no write for so long transfers leadership,
-                                     or steps down one election timeout later.
-                                     It does not campaign until the disk
-                                     confirms again */
-    unsigned lease_ticks;         /* 0: off. As leader, serve reads from a
-                                     lease of at most so many ticks of
-                                     raft_clock(), if the configuration has
-                                     lease_ms. README.md has the price, and
-                                     what it requires of clocks */
-    unsigned clock_tick_ms;       /* the length of such a tick. Also needed with
-                                     lease_ticks 0: a new leader waits until
-                                     older leases have expired */
-    unsigned lease_drift_permille; /* no member's clock runs faster than
-                                      another's by more than this; the same on
-                                      every member */
-    bool no_pre_vote;              /* tests of plain Raft only */
-    bool no_check_quorum;          /* tests of plain Raft only */
+    /*
+     * A leader whose disk has confirmed no write for this many ticks transfers
+     * leadership, or steps down one election timeout later. It does not
+     * campaign until the disk confirms again. 0 turns this off.
+     */
+    unsigned disk_stall_ticks;
+    /*
+     * As leader, serve reads from a lease of at most this many ticks of
+     * raft_clock(), if the configuration has lease_ms. 0 turns this off.
+     * README.md describes the cost, and what this requires of clocks.
+     */
+    unsigned lease_ticks;
+    /*
+     * The length of a tick of raft_clock(). Needed even if lease_ticks is 0,
+     * because a new leader waits until older leases have expired.
+     */
+    unsigned clock_tick_ms;
+    /*
+     * No member's clock runs faster than another's by more than this. Must be
+     * the same on every member.
+     */
+    unsigned lease_drift_permille;
+    bool no_pre_vote;     /* tests of plain Raft only */
+    bool no_check_quorum; /* tests of plain Raft only */
 };
 
-/* Values for production: election after 10 ticks and heartbeats every tick, of
- * 100 ms; 1 MiB, 256, 16 MiB, 64 MiB; disk_stall_ticks and leases off; clock
- * ticks of 100 ms; clock rates that differ by up to 10 %. */
+/*
+ * Set the values for production: an election after 10 ticks, a heartbeat every
+ * tick; appends of 1 MiB; 256 appends or 16 MiB in flight; 64 MiB uncommitted;
+ * disk_stall_ticks and leases off; clock ticks of 100 ms; clock rates that
+ * differ by up to 10 %.
+ */
 void raft_config_defaults(struct raft_config *c);
 
 /*
- * What the disk has at start. entries are contiguous and start at
+ * The persistent state at the start. entries are contiguous and start at
  * first_prev_index + 1. All pointers are borrowed for the call.
  *
  * A founding member starts with one entry: a RAFT_ENTRY_CONFIG at index 1 of
@@ -298,20 +332,27 @@ struct raft_start {
     raft_index first_prev_index; /* the last compacted entry; 0: none */
     raft_term first_prev_term;
     uint64_t first_prev_checksum;
-    const struct raft_configuration *configuration; /* as of first_prev_index;
-                                                       NULL if that is 0 */
+    /* As of first_prev_index; NULL if that is 0. */
+    const struct raft_configuration *configuration;
     const struct raft_entry *entries;
     size_t n_entries;
-    raft_index last_applied; /* by the state machine. Below first_prev_index:
-                                see raft_needs_snapshot() */
-    /* The last snapshot that was installed in the state machine; NULL: none.
+    /*
+     * The state machine's index. If it is below first_prev_index, see
+     * raft_needs_snapshot().
+     */
+    raft_index last_applied;
+    /*
+     * The last snapshot that was installed in the state machine; NULL: none.
      * After a crash between its installation and the disk work of
-     * raft_restore_end() the log ends before it: then the core repeats that
-     * work. Its index is <= last_applied. */
+     * raft_restore_end() the log ends before the snapshot; then the core
+     * repeats that work. Its index is <= last_applied.
+     */
     const struct raft_snapshot *snapshot;
-    /* 0, or the term in which this member restarted after its log had lost its
-     * end: a higher one than any in which it had sent a message. The driver
-     * passes it at every later start. See raft_abstains(). */
+    /*
+     * 0, or the term in which this member restarted after its log had lost its
+     * end. It is higher than any term in which the member had sent a message.
+     * The driver passes it at every later start. See raft_abstains().
+     */
     raft_term abstain_term;
 };
 
@@ -329,14 +370,14 @@ void raft_free(struct raft *r); /* NULL is fine */
 void raft_tick(struct raft *r);
 
 /*
- * The time since the last call, in units of clock_tick_ms, for leases; 0 is
- * fine. Not needed if no member ever has lease_ticks.
+ * Report the time since the last call, in units of clock_tick_ms, for leases; 0
+ * is fine. Not needed if no member ever has lease_ticks.
  *
- * The driver must read the clock after all requests and messages that it has
- * passed to the core arrived. The clock must count while the process is stopped
- * or the machine sleeps (CLOCK_BOOTTIME). So the order is: receive; read the
- * clock; raft_clock(), even with 0; raft_ready(). Reads that were passed in
- * after the last raft_clock() are not served from a lease.
+ * The driver must read the clock after the arrival of all requests and messages
+ * that it has passed to the core. The clock must count while the process is
+ * stopped or the machine sleeps (CLOCK_BOOTTIME). So the order is: receive;
+ * read the clock; raft_clock(), even with 0; raft_ready(). Reads that were
+ * passed in after the last raft_clock() are not served from a lease.
  */
 void raft_clock(struct raft *r, uint64_t ticks);
 
@@ -384,12 +425,13 @@ enum raft_status raft_read(struct raft *r, uint64_t context);
 /*
  * The connection to that member was lost.
  *
- * On a follower, if it is the leader: campaign after a random part of half an
- * election timeout. This does not disturb a leader that is active: pre-vote
- * fails, since the other members receive its heartbeats. For one election
- * timeout, a campaign that can be won only with that member's vote, as after a
- * split vote, is repeated as soon. A later message of the leader cancels all
- * this, so report the loss again after its last message.
+ * If that member is this follower's leader, the follower campaigns after a
+ * random part of half an election timeout. This does not disturb a leader that
+ * is still active: the pre-vote fails, since the other members receive its
+ * heartbeats. For one election timeout, a campaign that only the lost leader's
+ * vote could still win, as after a split vote, is repeated after the same short
+ * delay. A later message of the leader cancels all this, so report the loss
+ * again after its last message.
  *
  * On the leader: the member may have restarted with a disk that lost a
  * confirmed write. So match_index is forgotten, and the member is probed again.
@@ -438,9 +480,9 @@ void raft_stable(struct raft *r, uint64_t batch);
 
 /*
  * Another member has reported that this entry is committed. If this member's
- * log has it, commit_index rises to it. For a member without a leader that must
- * apply these entries before another member can go on. No effect if the log
- * does not have the entry.
+ * log has it, commit_index rises to it. This is for a member without a leader
+ * that must apply these entries before another member can go on. No effect if
+ * the log does not have the entry.
  */
 void raft_learn_committed(struct raft *r, raft_index index, raft_term term);
 
@@ -456,8 +498,8 @@ void raft_compact(struct raft *r, raft_index index);
  * Leader: the result of sending a snapshot to a member of rd.snapshots. Call it
  * once for each time that the member was listed there.
  *
- * ok: the member has installed the state as of index, and gets the entries
- * after it. Not ok: rd.snapshots lists it again after an election timeout. No
+ * If ok, the member has installed the state as of index, and gets the entries
+ * after it. Otherwise rd.snapshots lists it again after an election timeout. No
  * effect if the member was removed, or does not need a snapshot any more.
  */
 void raft_snapshot_sent(struct raft *r, raft_id to, raft_index index, bool ok);
@@ -475,11 +517,11 @@ void raft_snapshot_sent(struct raft *r, raft_id to, raft_index index, bool ok);
 enum raft_status raft_restore_begin(struct raft *r,
                                     const struct raft_snapshot *s);
 /*
- * ok: the state machine is exactly s, and synced. The log restarts after
- * s.index, which counts as committed and applied; rd.restore tells the driver
- * to do the same on disk. When that is stable, the leader gets an
- * acknowledgement. (After raft_needs_snapshot(), a log that has that entry
- * stays as it is.) Not ok: the state machine is unchanged.
+ * If ok, the state machine is exactly s, and synced. The log restarts after
+ * s.index, which counts as committed and applied; rd.restore makes the driver
+ * do the same on disk. When that is stable, the leader gets an acknowledgement.
+ * (After raft_needs_snapshot(), a log that has that entry stays as it is.) If
+ * not ok, the state machine is unchanged.
  */
 void raft_restore_end(struct raft *r, bool ok);
 
@@ -501,9 +543,11 @@ struct raft_read_result {
 struct raft_ready {
     /* Disk: write all of it in one transaction, in this order. */
     uint64_t batch; /* for raft_stable(); each is one higher. 0: no disk work */
-    const struct raft_snapshot *restore; /* not NULL: delete the stored log. It
-                                  restarts after restore->index, with that term
-                                  and configuration */
+    /*
+     * If not NULL, delete the stored log. It restarts after restore->index,
+     * with that term and configuration.
+     */
+    const struct raft_snapshot *restore;
     raft_index truncate_from; /* not 0: delete entries with index >= this */
     const struct raft_entry *entries; /* append these */
     size_t n_entries;
@@ -528,8 +572,8 @@ struct raft_ready {
 };
 
 /*
- * Get the next work. False: there is none, and *rd is all zero. True: call
- * raft_advance() when all of it has been started, before any other call.
+ * Get the next work. Returns false, with *rd all zero, if there is none.
+ * Otherwise start all of it, and call raft_advance() before any other call.
  */
 bool raft_ready(struct raft *r, struct raft_ready *rd);
 /* Before raft_advance(): only the first n of rd.committed were applied. The
@@ -541,8 +585,10 @@ void raft_advance(struct raft *r);
 
 enum raft_role raft_role(const struct raft *r);
 raft_id raft_leader(const struct raft *r); /* 0: unknown */
-/* This member leads, or has received a message of the leader within the last
- * election timeout. */
+/*
+ * Returns true if this member leads, or has received a message of the leader
+ * within the last election timeout.
+ */
 bool raft_has_active_leader(const struct raft *r);
 raft_term raft_current_term(const struct raft *r);
 raft_id raft_voted_for(const struct raft *r);
@@ -551,9 +597,12 @@ raft_index raft_last_applied(const struct raft *r);
 raft_index raft_first_index(const struct raft *r); /* after log compaction */
 raft_index raft_last_index(const struct raft *r);
 raft_index raft_stable_index(const struct raft *r); /* the last synced entry */
-/* NULL: the log does not have it. Valid until the next call that changes r. */
+/*
+ * Returns NULL if the log lacks entry i. The result is valid until the next
+ * call that changes r.
+ */
 const struct raft_entry *raft_entry_at(const struct raft *r, raft_index i);
-/* Also known for the last compacted entry. 0: not known. */
+/* Works for the last compacted entry too. Returns 0 if the entry is unknown. */
 raft_term raft_term_at(const struct raft *r, raft_index i);
 uint64_t raft_checksum_at(const struct raft *r, raft_index i); /* likewise */
 /* The newest configuration in the log, committed or not (4.1). */
@@ -565,15 +614,17 @@ const struct raft_configuration *raft_configuration_now(const struct raft *r);
  */
 const struct raft_configuration *raft_configuration_at(const struct raft *r,
                                                        raft_index index);
-/* The index of the committed configuration, if id is not in it; 0: id is a
- * member. A removed member that does not know it yet has a lower commit index.
+/*
+ * Returns the index of the committed configuration if id is not in it, or 0 if
+ * id is a member. A removed member that does not know it yet has a lower commit
+ * index.
  */
 raft_index raft_removal_index(const struct raft *r, raft_id id);
 /*
- * This member was removed: it is not in a committed configuration, but was in
- * an earlier one. This is final, as ids are not reused. The driver must store
- * it: after a restart the core only knows it if the log has the earlier
- * configuration.
+ * Returns true if this member was removed: it is not in a committed
+ * configuration, but was in an earlier one. This is final, as ids are not
+ * reused. The driver must store it: after a restart the core only knows it if
+ * the log has the earlier configuration.
  */
 bool raft_is_removed(const struct raft *r);
 /* Leader: can that learner become a voter without risk for the quorum? It must
@@ -581,28 +632,31 @@ bool raft_is_removed(const struct raft *r);
  */
 bool raft_may_promote(const struct raft *r, raft_id id);
 /*
- * The log may lack entries that this member has acknowledged. So it neither
- * votes nor campaigns until an entry of raft_start.abstain_term or a later term
- * is committed in its log. The leader of such a term was elected without this
- * member, so its log has every committed entry. See README.md.
+ * Returns true while the log may lack entries that this member has
+ * acknowledged. Then the member neither votes nor campaigns until an entry of
+ * raft_start.abstain_term or a later term is committed in its log. The leader
+ * of such a term was elected without this member, so its log has every
+ * committed entry. See README.md.
  */
 bool raft_abstains(const struct raft *r);
 /*
- * The state machine was lost, and the log does not start at entry 1. The member
- * votes and stores entries, since both need only the log. It applies nothing
- * and does not campaign until the driver has restored a snapshot of entry
- * raft_first_index() - 1 or a later one, from any member.
+ * Returns true if the state machine was lost, and the log does not start at
+ * entry 1. The member votes and stores entries, since both need only the log.
+ * It applies nothing and does not campaign until the driver has restored a
+ * snapshot of entry raft_first_index() - 1 or a later one, from any member.
  */
 bool raft_needs_snapshot(const struct raft *r);
-/* Is a snapshot of that entry of use? Not if the log provides the entry. */
+/* Returns true if a snapshot at index is useful: the log cannot provide it. */
 bool raft_wants_snapshot(const struct raft *r, raft_index index);
-/* This member's disk has confirmed no write for disk_stall_ticks. */
+/* True if this member's disk has confirmed no write for disk_stall_ticks. */
 bool raft_disk_is_stalled(const struct raft *r);
-/* A leader that transfers leadership; proposals get RAFT_BUSY. */
+/* True on a leader that is transferring leadership; proposals get RAFT_BUSY. */
 bool raft_is_transferring(const struct raft *r);
-/* A leader that has committed an entry of its own term. So it knows all
- * committed entries (6.4), and no older leader serves reads from a lease any
- * more. */
+/*
+ * Returns true on a leader that has committed an entry of its own term. So it
+ * knows all committed entries (6.4), and no older leader serves reads from a
+ * lease any more.
+ */
 bool raft_has_committed_in_term(const struct raft *r);
 /*
  * The lowest match index of all members: after log compaction up to here no
@@ -624,12 +678,18 @@ struct raft_progress {
     enum raft_progress_state state;
     raft_index match_index, next_index;
     size_t inflight_messages;
-    bool recently_active; /* sent a message to this leader within the last
-                             election timeout */
-    bool may_be_active;   /* the same; or no message yet, and this leader was
-                             elected within the last election timeout */
+    /* It has sent a message to this leader within the last election timeout. */
+    bool recently_active;
+    /*
+     * As recently_active; or it has sent no message yet, but this leader was
+     * elected within the last election timeout.
+     */
+    bool may_be_active;
 };
-/* False unless leader and i < number of servers in the configuration. */
+/*
+ * Get the progress of servers[i] of the configuration. Returns false if this
+ * member does not lead, or i is out of range.
+ */
 bool raft_progress_at(const struct raft *r, size_t i, struct raft_progress *p);
 
 #endif

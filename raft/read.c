@@ -56,7 +56,10 @@ static struct read_request queue_pop(struct read_queue *q)
     return first;
 }
 
-/* Responses mostly arrive in the order of the requests: the search is short. */
+/*
+ * Remove the request with that context. Responses mostly arrive in the order of
+ * the requests, so the search is short.
+ */
 static bool queue_take(struct read_queue *q, uint64_t context)
 {
     for (size_t i = 0; i < q->n; i++) {
@@ -139,7 +142,9 @@ void read_clock(struct raft *r)
     r->reads.n_before_clock = r->reads.requested.n;
 }
 
-/* Includes older requests that already wait for a round. */
+/*
+ * Serve requests from the lease, also older ones that already wait for a round.
+ */
 static void serve_from_lease(struct raft *r)
 {
     while (r->reads.n_before_clock > 0 && lease_is_valid(r)) {
@@ -272,8 +277,10 @@ static bool is_overdue(const struct raft *r, const struct read_queue *queue,
                                round_trips * r->config.election_ticks;
 }
 
-/* Fail requests that are overdue: a message was lost, or there is no quorum. A
- * forwarded one needs the leader's round trip as well as its own. */
+/*
+ * Fail requests that are overdue: a message was lost, or there is no quorum. A
+ * forwarded request needs the leader's round trip as well as its own.
+ */
 void read_tick(struct raft *r)
 {
     while (is_overdue(r, &r->reads.requested, 1)) {

@@ -207,7 +207,8 @@ void replication_stable(struct raft *r)
 
 /* ---- sending ------------------------------------------------------------- */
 
-/* False: the next entry for this member was compacted, so it needs a snapshot.
+/*
+ * Returns false if the member's next entry was compacted: it needs a snapshot.
  */
 static bool log_has_next_entry(const struct raft *r, const struct progress *p)
 {
@@ -249,7 +250,7 @@ static bool needs_empty_append(const struct raft *r, const struct progress *p)
                         p->commit_sent < r->commit_index);
 }
 
-/* As many as its window allows. */
+/* Send as many appends to the member as its window allows. */
 static void send_appends(struct raft *r, struct progress *p)
 {
     raft_index last = log_last_index(&r->log);
@@ -305,8 +306,9 @@ static void send_heartbeat(struct raft *r, const struct progress *p,
               0);
 }
 
-/* To all members at each heartbeat interval; to voters at once for a read
- * round.
+/*
+ * Send heartbeats to all members at each heartbeat interval, and to the voters
+ * at once for a read round.
  */
 void replication_heartbeats(struct raft *r)
 {
@@ -337,9 +339,11 @@ void replication_heartbeats(struct raft *r)
 static void handle_rejection(struct raft *r, struct progress *p,
                              const struct raft_message *m)
 {
-    /* The logs can match only at or below the hint, at an entry of its term or
-     * an older one. So each term with conflicts costs one round trip, not each
-     * entry. */
+    /*
+     * The logs can match only at or below the hint, at an entry of its term or
+     * an older one. So a conflict costs one round trip for each term, not one
+     * for each entry.
+     */
     raft_index hint = log_find_term(&r->log, m->reject_hint, m->log_term);
 
     (void)progress_rejected(p, m->log_index, hint); /* may be outdated */
@@ -367,10 +371,10 @@ void replication_append_response(struct raft *r, const struct raft_message *m)
 }
 
 /*
- * The follower responds to heartbeats, but an append has no response for a
- * heartbeat interval. The append or its response may be lost: send an empty
- * append, or replication would stop (B12). Not sooner, since reads cause
- * heartbeats at any time.
+ * If the follower responds to heartbeats, but an append has had no response for
+ * a heartbeat interval, the append or its response may be lost. Send an empty
+ * append then, or replication would stop (B12). Wait for the full interval,
+ * since reads cause heartbeats at any time.
  */
 static void detect_lost_append(struct raft *r, struct progress *p)
 {
@@ -484,7 +488,7 @@ static bool contradicts(const struct raft *r, const struct raft_message *m,
 /*
  * Raft compares logs by index and term, which is enough while no disk loses
  * what it has synced. The checksums also cover the content of all entries. They
- * show an entry that changed on its way, and a log with another history.
+ * show an entry that changed in transit, and a log with another history.
  *
  * An entry that this log has already is compared too: append_new_entries()
  * skips it, and would put the leader's next entries after a different one.
@@ -593,7 +597,7 @@ void replication_heartbeat(struct raft *r, const struct raft_message *m)
 {
     recognize_leader(r, m);
     r->leader_min_match = lower_of(m->log_index, r->log.stable_index);
-    /* The leader sends at most our match index. */
+    /* The heartbeat's commit is at most our match index, so it is safe. */
     replication_commit_to(r, m->commit);
     raft_send(r,
               (struct raft_message){

@@ -31,7 +31,7 @@ static void add_to_need_snapshot(struct raft *r, raft_id id)
     r->need_snapshot[r->n_need_snapshot++] = id;
 }
 
-/* A member that is not active is listed when it is active again. */
+/* An inactive member is listed only when it becomes active again. */
 void snapshot_request(struct raft *r, struct progress *p)
 {
     if (p->state != RAFT_PROGRESS_SNAPSHOT) {

@@ -8,7 +8,7 @@
 
 #include "raft/base.h"
 
-/* Of SQLite's file format: "WAL Format". */
+/* These sizes and offsets are from SQLite's file format, "WAL Format". */
 #define HEADER_SIZE 32
 #define HEADER_PAGE_SIZE 8
 #define HEADER_SALT 16
@@ -35,7 +35,7 @@ bool store_file_format_is_damaged(sqlite3 *db)
            format > 2;
 }
 
-/* Write the header and all frames with its salts, valid or not, and sync. */
+/* Rewrite the header and all frames that have its salts, valid or not; sync. */
 static int write_frames(sqlite3_file *file, sqlite3_int64 size)
 {
     uint8_t header[HEADER_SIZE];
@@ -73,7 +73,7 @@ static int write_wal_again(sqlite3 *db)
         sqlite3_file_control(db, "main", SQLITE_FCNTL_JOURNAL_POINTER, &file);
 
     if (rc != SQLITE_OK || file == NULL || file->pMethods == NULL) {
-        return rc; /* there is none yet */
+        return rc; /* there is no WAL yet */
     }
     rc = file->pMethods->xFileSize(file, &size);
     return rc != SQLITE_OK || size < HEADER_SIZE ? rc

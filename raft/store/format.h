@@ -1,28 +1,30 @@
 /*
  * format.h - the checksums of raft.db. Used by the files of this folder only.
  *
- * These are the checksums of the tables with one row. That of an entry is
- * raft_entry_checksum().
+ * These are the checksums of the tables with one row. The checksum of an entry
+ * is raft_entry_checksum().
  */
 #ifndef RAFT_STORE_FORMAT_H
 #define RAFT_STORE_FORMAT_H
 
 #include "raft/raft.h"
 
-/* Of n <= 8 numbers; the same on every machine. */
+/* The checksum of n <= 8 numbers; the same on every machine. */
 uint64_t store_format_numbers(const uint64_t *numbers, size_t n, uint64_t seed);
-/* Part of each checksum, so that a row of another member is detected. */
+/*
+ * The origin is part of each checksum, so a row of another member is detected.
+ */
 uint64_t store_format_origin(uint64_t cluster_id, uint64_t member_id);
-/* Of the row with term and vote. */
+/* The checksum of the row with term and vote. */
 uint64_t store_format_state(uint64_t origin, const struct raft_hard_state *hs,
                             raft_term abstain_term, raft_index last_index,
                             uint64_t last_checksum);
-/* Of the row with the log's start. */
+/* The checksum of the row with the log's start. */
 uint64_t store_format_compacted(uint64_t origin, raft_index index,
                                 raft_term term, uint64_t entry_checksum,
                                 const uint8_t *configuration,
                                 size_t configuration_size);
-/* Of the row that says whether the member was removed. */
+/* The checksum of the row that records whether the member was removed. */
 uint64_t store_format_identity(uint64_t origin, bool removed);
 
 #endif

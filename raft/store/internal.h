@@ -86,22 +86,26 @@ struct store {
     bool ids_from_file; /* options.ids_from_file */
     bool removed;
     const struct store_observer *observer;
-    unsigned wal_pages;  /* with so many frames a checkpoint is due */
+    unsigned wal_pages;  /* a checkpoint is due at this many frames */
     unsigned wal_frames; /* in the WAL since the last checkpoint */
     struct raft_hard_state hard_state;
     raft_term abstain_term; /* only store_fill() sets it */
     struct compacted compacted;
     raft_index last_index; /* compacted.index if there is no entry */
     uint64_t last_checksum;
-    raft_index first_row; /* oldest row, may be compacted; 0: there is none */
-    struct store_run run; /* appended in this transaction, not yet a row */
+    /* Index of the oldest row, maybe compacted; 0: none. */
+    raft_index first_row;
+    struct store_run run;    /* appended in this transaction, not yet a row */
     struct savepoint before; /* before the open transaction */
     bool tail_is_left;       /* store_clear_wal_tail() is still to do */
     /* The salts of the WAL at the last checkpoint. */
     uint8_t moved_salts[STORE_WAL_SALTS_SIZE];
     bool has_marker; /* the last transaction is store_write_marker()'s */
-    enum store_status failed; /* once set, every call returns it, since a failed
-                                 fsync must not be repeated */
+    /*
+     * Once this is set, every call returns it, since a failed fsync must not be
+     * repeated.
+     */
+    enum store_status failed;
     raft_index scrubbed; /* the last entry that store_scrub() has checked */
     struct store_figures figures;
     char error[STORE_ERROR_SIZE];
@@ -110,13 +114,14 @@ struct store {
 /* ---- errors: store.c ----------------------------------------------------- */
 
 /*
- * Sets store_error(). From now on every call returns st; a later failure does
- * not change it. Except STORE_FULL: then the transaction is rolled back.
+ * Set store_error(). From now on every call returns st; a later failure does
+ * not change it. The exception is STORE_FULL, after which the transaction is
+ * rolled back and the store stays usable.
  */
 __attribute__((format(printf, 3, 4))) enum store_status
 store_fail(struct store *s, enum store_status st, const char *format, ...);
 enum store_status store_fail_sqlite(struct store *s, int rc, const char *what);
-/* By what the connection's last call returned. */
+/* Like store_fail_sqlite(), with the connection's last error code. */
 enum store_status store_fail_statement(struct store *s, const char *what);
 
 /* See store_format_origin(). */
@@ -131,10 +136,12 @@ enum store_status store_open_unchecked(const struct store_options *options,
 
 /* ---- statements.c -------------------------------------------------------- */
 
-/* Bind n numbers to the first places. */
+/* Bind n numbers to the first n parameters. */
 enum store_status store_bind_numbers(struct store *s, enum statement which,
                                      const uint64_t *numbers, int n);
-/* Run a bound statement that returns no row. what: "write the log", for errors.
+/*
+ * Run a bound statement that returns no row. what describes it for errors, such
+ * as "write the log".
  */
 enum store_status store_run(struct store *s, enum statement which,
                             const char *what);
@@ -159,7 +166,7 @@ void store_watch_wal(struct store *s);
 /*
  * Overwrite with zeros the frames that a rolled back transaction left after the
  * valid ones. Among the frames of a later transaction they would look like
- * damage. After a checkpoint, frames are kept until SQLite writes a new WAL
+ * damage. But after a checkpoint, frames are kept until SQLite writes a new WAL
  * header: if some of them were missing, recovery would restore old pages from
  * the others.
  */
@@ -179,7 +186,7 @@ enum store_status store_put_compacted(struct store *s,
                                       const struct compacted *c);
 enum store_status store_get_compacted(struct store *s);
 enum store_status store_put_meta(struct store *s);
-/* STORE_MISMATCH: it is the log of another member. */
+/* Returns STORE_MISMATCH if the file is the log of another member. */
 enum store_status store_check_meta(struct store *s);
 enum store_status store_put_identity(struct store *s);
 enum store_status store_get_identity(struct store *s);
@@ -195,7 +202,7 @@ struct store_place {
 
 /*
  * *row gets the index of the row that has this entry, if the log has it: the
- * last row that starts at or before it. 0: there is none.
+ * last row that starts at or before it. It gets 0 if there is no such row.
  */
 enum store_status store_find_row(struct store *s, raft_index index,
                                  raft_index *row);

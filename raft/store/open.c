@@ -73,8 +73,8 @@ static enum store_status expect_text(struct store *s, const char *sql,
 
 /*
  * Settings of the connection that touch nothing in the file. EXCLUSIVE comes
- * before the first read: then the WAL's index lives in our memory and no
- * second process gets in.
+ * before the first read: then the WAL's index lives in our memory and no second
+ * process can open the file.
  */
 static enum store_status configure_connection(struct store *s)
 {
@@ -82,7 +82,7 @@ static enum store_status configure_connection(struct store *s)
     int rc = sqlite3_extended_result_codes(s->db, 1);
 
     if (rc == SQLITE_OK) {
-        /* No checkpoint at the close: a failed store is closed too. */
+        /* Closing must not checkpoint, because a failed store is closed too. */
         rc =
             sqlite3_db_config(s->db, SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, 1, NULL);
     }
@@ -155,8 +155,8 @@ static enum store_status create_tables(struct store *s)
 }
 
 /*
- * *empty: the file exists but has no tables, because the first start was
- * interrupted.
+ * *empty is set if the file exists but has no tables, because the first start
+ * was interrupted.
  */
 static enum store_status check_version(struct store *s, bool *empty)
 {

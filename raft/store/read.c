@@ -146,7 +146,7 @@ static enum store_status load_entries(struct store *s,
     size_t n_room = 0;
 
     for (size_t i = 0; st == STORE_OK && i < n; i++) {
-        if (i == n_room) { /* in steps: n may be damaged */
+        if (i == n_room) { /* grow in steps: n may be damaged */
             n_room = n_room == 0 ? 64 : 2 * n_room;
             out->entries =
                 raft_mem_realloc(out->entries, n_room, sizeof *out->entries);
@@ -212,7 +212,7 @@ void store_content_release(struct store_content *c)
 
 /* ---- scrubbing ----------------------------------------------------------- */
 
-/* The most that one call reads, since writes wait for it. */
+/* The most bytes that one call reads, since writes wait for it. */
 #define SCRUB_BYTES ((size_t)1 << 20)
 
 /* Check up to n entries after `at`, which has that checksum. */

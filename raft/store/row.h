@@ -21,20 +21,21 @@
 
 #include "raft/raft.h"
 
-/* A row of that size fits in a page. */
+/* The largest run, chosen so that its row fits in a page. */
 #define STORE_RUN_BYTES_MAX 4000
 /* Must not be reduced: compaction relies on it, also for older files. */
 #define STORE_RUN_ENTRIES_MAX 64
 
 /* ---- writing ------------------------------------------------------------- */
 
-/* Appended entries that are not yet written as a row. Zero-initialised: none.
+/*
+ * Appended entries that are not yet written as a row. A zeroed struct is empty.
  */
 struct store_run {
     struct raft_entry first; /* its data is borrowed */
     uint64_t first_checksum;
     size_t n_entries;
-    size_t size; /* of bytes; may be larger for a single large entry */
+    size_t size; /* used in bytes; exceeds it for a single large entry */
     uint8_t bytes[STORE_RUN_BYTES_MAX];
 };
 
@@ -43,8 +44,10 @@ bool store_run_has_room(const struct store_run *run,
                         const struct raft_entry *e);
 void store_run_add(struct store_run *run, const struct raft_entry *e,
                    uint64_t checksum);
-/* Bind the columns. run and the data of its first entry are borrowed until the
- * statement is reset. False: SQLite failed. */
+/*
+ * Bind the columns. run and the data of its first entry are borrowed until the
+ * statement is reset. Returns false if SQLite fails.
+ */
 bool store_run_bind(const struct store_run *run, sqlite3_stmt *insert);
 
 /* ---- reading ------------------------------------------------------------- */
@@ -62,12 +65,12 @@ struct store_row {
     uint64_t one_checksum;
 };
 
-/* False: the columns are damaged. */
+/* Returns false if the columns are damaged. */
 bool store_row_read(sqlite3_stmt *stmt, struct store_row *row);
-/* The next entry, its data borrowed. False: there is none. */
+/* Get the row's next entry, with borrowed data. Returns false at the end. */
 bool store_row_next(struct store_row *row, struct raft_entry *e,
                     uint64_t *checksum);
-/* After the last entry: false if there are damaged bytes left. */
+/* After the last entry: returns false if damaged bytes are left. */
 bool store_row_is_done(const struct store_row *row);
 
 #endif

@@ -10,7 +10,9 @@
 
 /* ---- verifying ----------------------------------------------------------- */
 
-/* Is e the entry with the checksum `after`, if `before` precedes it? */
+/*
+ * Returns true if e, following the checksum before, gives the checksum after.
+ */
 static bool links(uint64_t before, const struct raft_entry *e, uint64_t after)
 {
     return e != NULL && e->type != 0 && raft_entry_checksum(before, e) == after;
@@ -24,7 +26,9 @@ static const struct raft_entry *find(const struct raft_entry *entries, size_t n,
                : NULL;
 }
 
-/* Make `own` the entry that follows `before`: it is already, or `offered` is.
+/*
+ * Verify *own against the checksum before it. If that fails but offered fits,
+ * replace *own with a copy of offered. Returns false if neither fits.
  */
 static bool verify(uint64_t before, struct raft_entry *own,
                    const struct raft_entry *offered)
@@ -44,8 +48,10 @@ static bool verify(uint64_t before, struct raft_entry *own,
     return true;
 }
 
-/* One step backwards. The entry and the checksum before it may each be our own
- * or the offered one. */
+/*
+ * Verify the entry s->wanted. The entry and the checksum before it may each
+ * come from our own log or from the offered entries.
+ */
 static bool verify_wanted(struct store_salvage *s,
                           const struct raft_entry *offered, size_t n)
 {
@@ -100,8 +106,10 @@ void store_salvage_give_up(struct store_salvage *s)
 
 /* ---- reading ------------------------------------------------------------- */
 
-/* Did that read succeed? Damage does not prevent the next read; any other
- * failure does, and stays in file->failed. */
+/*
+ * Returns true if a read succeeded. After damage the store is made usable for
+ * the next read; any other failure stays in file->failed.
+ */
 static bool is_intact(struct store *file, enum store_status st)
 {
     if (st == STORE_CORRUPT) {
@@ -113,8 +121,11 @@ static bool is_intact(struct store *file, enum store_status st)
     return st == STORE_OK;
 }
 
-/* False: the row is damaged. The log is assumed to start with entry 1 then;
- * the checksum of that entry will show whether it does. */
+/*
+ * Read the start of the log. If that row is damaged, returns false, and the log
+ * is assumed to start with entry 1. The checksum of that entry will show
+ * whether it does.
+ */
 static bool read_start(struct store *file, struct store_content *log)
 {
     const struct compacted *c = &file->compacted;
@@ -131,7 +142,7 @@ static bool read_start(struct store *file, struct store_content *log)
     return true;
 }
 
-/* Each entry is searched by itself, since a scan ends at a damaged page. */
+/* Each entry is looked up on its own, since a scan ends at a damaged page. */
 static struct raft_entry read_entry(struct store *file, raft_index index)
 {
     const struct raft_entry missing = {.index = index};
@@ -152,7 +163,10 @@ static struct raft_entry read_entry(struct store *file, raft_index index)
     return e;
 }
 
-/* Up to the end or, if that is not known, up to the first missing entry. */
+/*
+ * Read to the end of the log or, if that is unknown, to the first missing
+ * entry.
+ */
 static void read_entries(struct store *file, struct store_salvage *s)
 {
     struct store_content *log = &s->log;

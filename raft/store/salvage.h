@@ -7,10 +7,11 @@
  *     store_fill()              writes salvage.log to a new file (store.h)
  *
  * The row with term and vote has the checksum of the last entry. An entry is
- * verified if it leads from some checksum to its known one; that confirms the
- * checksum before it too. So the log is verified from its end backwards, and
- * the source of an entry need not be trusted. (From the front, an outdated page
- * would pass: its entries fit those before them.)
+ * verified if it and a candidate for the previous checksum together give its
+ * known checksum. That confirms the previous checksum too. So the log is
+ * verified from its end backwards, and the source of an entry need not be
+ * trusted. (Verifying from the front would accept an outdated page, because its
+ * entries fit those before them.)
  *
  *     first_prev_index            wanted                  last
  *            |   not verified yet    |      verified       |
@@ -25,8 +26,11 @@
 struct store_salvage {
     /* An entry that is not verified may be wrong. A missing one has type 0. */
     struct store_content log;
-    /* The log ends where the old one ended, with its term and vote. False: it
-     * is only an intact start of it, and hard_state may be outdated or zero. */
+    /*
+     * If true, log ends where the old log ended, and has its term and vote. If
+     * false, log is only an intact prefix, and hard_state may be outdated or
+     * zero.
+     */
     bool has_end;
     /* The newest entry that is not verified; its checksum in log is right. 0:
      * all are verified. */
@@ -34,10 +38,11 @@ struct store_salvage {
 };
 
 /*
- * Read the file of options, with its path, vfs and ids. is_current: nothing
- * shows that its row with term and vote is outdated. True: the caller releases
- * out->log, which may be empty. False: a read failed for another reason than
- * damage; error, of error_size bytes, gets the reason.
+ * Read the file of options, with its path, vfs and ids. Pass is_current if
+ * nothing shows that the file's term and vote are outdated. On success the
+ * caller releases out->log, which may be empty. Returns false if a read fails
+ * for a reason other than damage; error, of error_size bytes, then gets the
+ * reason.
  */
 bool store_salvage_read(const struct store_options *options, bool is_current,
                         struct store_salvage *out, char *error,
@@ -46,7 +51,7 @@ bool store_salvage_read(const struct store_options *options, bool is_current,
 /*
  * Verify further with n consecutive entries of another log, and the checksums
  * that it has for them. They may be wrong or missing; those that fit are
- * copied. True if s->wanted has fallen.
+ * copied. Returns true if s->wanted has fallen.
  */
 bool store_salvage_offer(struct store_salvage *s,
                          const struct raft_entry *offered, size_t n);

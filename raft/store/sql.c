@@ -81,7 +81,7 @@ bool sql_row_is_well_typed(sqlite3_stmt *stmt, unsigned blobs)
     return true;
 }
 
-/* ---- one that is run once ------------------------------------------------ */
+/* ---- a statement that is run once ---------------------------------------- */
 
 bool sql_execute(sqlite3 *db, const char *sql)
 {

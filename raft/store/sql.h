@@ -24,24 +24,29 @@ bool sql_bind_bytes(sqlite3_stmt *stmt, int place, const void *data,
                     size_t size);
 bool sql_bind_text(sqlite3_stmt *stmt, int place, const void *text,
                    size_t size);
-/* As a text of 16 digits, for people who read the file. */
+/* Bind a number as 16 hex digits, for people who read the file. */
 bool sql_bind_hex(sqlite3_stmt *stmt, int place, uint64_t number);
 
-/* Run it, whatever rows it returns, and reset it. */
+/* Run the statement, ignore any row that it returns, and reset it. */
 bool sql_run(sqlite3_stmt *stmt);
 
 /* Columns count from 0. */
 uint64_t sql_column_u64(sqlite3_stmt *stmt, int column);
 uint64_t sql_column_hex(sqlite3_stmt *stmt, int column);
-/* Every column but those in blobs (a bit set) is an integer, those are blobs.
+/*
+ * Checks that the columns in the bit set blobs are blobs, and all others are
+ * integers.
  */
 bool sql_row_is_well_typed(sqlite3_stmt *stmt, unsigned blobs);
 
 /* ---- a statement that is run once ---------------------------------------- */
 
 bool sql_execute(sqlite3 *db, const char *sql);
-/* *stmt is at its first row; false if there is none. The caller finalizes it
- * in any case, which returns the code of a failed step again. */
+/*
+ * Prepare *stmt and step to its first row. Returns false if there is none. The
+ * caller finalizes *stmt in any case, which returns the code of a failed step
+ * again.
+ */
 bool sql_first_row(sqlite3 *db, const char *sql, sqlite3_stmt **stmt);
 /* The first column of the first row; 0 if there is no row. */
 bool sql_get_int(sqlite3 *db, const char *sql, int64_t *out);

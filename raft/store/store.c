@@ -1,7 +1,7 @@
 /*
  * store.c - raft.db: the Raft log, term and vote in SQLite.
  *
- * Tables, all of them small but the first:
+ * Tables, all of them small except the first:
  *
  *     entry     the log; entries that are written together share rows, see
  *               row.h
@@ -50,8 +50,10 @@ const char *store_status_text(enum store_status st)
 
 /* ---- errors -------------------------------------------------------------- */
 
-/* What the operator should do. "" for damage: the caller knows whether it can
- * be repaired. */
+/*
+ * What the operator should do. There is no advice for damage, because only the
+ * caller knows whether it can be repaired.
+ */
 static const char *advice(enum store_status st)
 {
     switch (st) {
@@ -100,7 +102,7 @@ enum store_status store_fail(struct store *s, enum store_status st,
 }
 
 /*
- * STORE_FULL is a failed write only. If a sync fails for lack of space, the
+ * Only a failed write gives STORE_FULL. If a sync fails for lack of space, the
  * content of the disk is unknown (F1).
  */
 static enum store_status status_of_sqlite(int rc)

@@ -6,8 +6,8 @@
  *     store_compact(), store_checkpoint(), store_scrub()   when idle
  *     store_close()
  *
- * The core does not use it. There is one connection (SQLite before 3.51.3 can
- * corrupt a WAL that two connections checkpoint), with WAL mode,
+ * The core does not use the store. There is one connection (SQLite before
+ * 3.51.3 can corrupt a WAL that two connections checkpoint), with WAL mode,
  * synchronous=FULL and locking_mode=EXCLUSIVE. The checksum of each entry
  * includes the checksum of the entry before it, so store_load() detects
  * changed, exchanged and missing rows.
@@ -58,11 +58,14 @@ struct store_options {
     const char *vfs;     /* name of an SQLite VFS; NULL: the default */
     uint64_t cluster_id; /* written to a new file, compared with an old one */
     uint64_t member_id;
-    bool ids_from_file; /* use the ids of an existing file, whatever they are;
-                           see store_member_id() */
-    bool create;        /* create a missing file */
-    unsigned wal_pages; /* size of the preallocated WAL, and when to checkpoint,
-                           in pages of 4 KiB; 0: the default */
+    /* Accept any ids of an existing file; see store_member_id(). */
+    bool ids_from_file;
+    bool create; /* create a missing file */
+    /*
+     * The size of the preallocated WAL and the limit for a checkpoint, in pages
+     * of 4 KiB; 0: the default.
+     */
+    unsigned wal_pages;
     const struct store_observer *observer; /* borrowed; NULL: none */
 };
 
@@ -81,11 +84,11 @@ void store_close(struct store *s);
 uint64_t store_cluster_id(const struct store *s);
 uint64_t store_member_id(const struct store *s);
 
-/* The cluster has removed this member. This is final. */
+/* Returns true if the cluster has removed this member. This is final. */
 bool store_is_removed(const struct store *s);
 enum store_status store_set_removed(struct store *s); /* synced */
 
-/* There is no entry and no hard state. */
+/* Returns true if the store has no entry and no hard state. */
 bool store_is_new(const struct store *s);
 
 /* What store_load() read. */
@@ -101,8 +104,8 @@ struct store_content {
 };
 
 /*
- * Read the whole log and check it. STORE_CORRUPT: store_error() has the index
- * of the damaged entry. On success the caller owns *out:
+ * Read the whole log and check it. After STORE_CORRUPT, store_error() has the
+ * index of the damaged entry. On success the caller owns *out:
  * store_content_release().
  */
 enum store_status store_load(struct store *s, struct store_content *out);
@@ -131,12 +134,16 @@ enum store_status store_write(struct store *s,
 
 /*
  * Write and sync an empty transaction, unless the last one was empty. If the
- * last write is damaged later, recovery can tell it from an incomplete write
- * only if another transaction follows it. Call it from time to time when idle.
+ * last write is damaged later, recovery can distinguish it from an incomplete
+ * write only if another transaction follows it. Call it from time to time when
+ * idle.
  */
 enum store_status store_write_marker(struct store *s);
 
-/* 1.5 MiB: a step reads its pages twice, and SQLite's cache has 2 MB. */
+/*
+ * One step of compaction deletes at most 1.5 MiB, because it reads its pages
+ * twice, and SQLite's cache has 2 MB.
+ */
 #define STORE_COMPACT_BYTES (3 << 19)
 
 /*
@@ -152,7 +159,8 @@ enum store_status store_compact(struct store *s, raft_index index,
 
 /*
  * Compaction frees pages, which later entries use again. This returns some of
- * them to the file system, in one transaction. *more: call it again.
+ * them to the file system, in one transaction. *more is set if another call can
+ * return more.
  */
 enum store_status store_shrink(struct store *s, bool *more);
 
@@ -164,8 +172,8 @@ enum store_status store_checkpoint(struct store *s, bool force);
 
 /*
  * Read the next n_max entries from disk, at most 1 MiB, and check them. After
- * the last entry it continues with the first. STORE_CORRUPT: an entry is
- * damaged.
+ * the last entry it continues with the first. Returns STORE_CORRUPT if an entry
+ * is damaged.
  */
 enum store_status store_scrub(struct store *s, size_t n_max);
 

@@ -13,7 +13,7 @@
 #define WAL_HEADER_SALTS 16
 #define WAL_FRAME_HEADER_SIZE 24
 #define WAL_FRAME_SIZE (WAL_FRAME_HEADER_SIZE + STORE_PAGE_SIZE)
-/* Disks write at least so many bytes atomically. */
+/* Disks write at least this many bytes atomically. */
 #define SECTOR_SIZE 512
 
 static int count_frames(void *context, sqlite3 *db, const char *name, int n)
@@ -28,7 +28,8 @@ static int count_frames(void *context, sqlite3 *db, const char *name, int n)
 
 void store_watch_wal(struct store *s)
 {
-    (void)sqlite3_wal_hook(s->db, count_frames, s); /* returns the old one */
+    /* Returns the old context. */
+    (void)sqlite3_wal_hook(s->db, count_frames, s);
 }
 
 static enum store_status wal_file(struct store *s, sqlite3_file **file,
@@ -125,9 +126,9 @@ struct wal_tail {
     unsigned n_commits; /* those that end a transaction */
     bool ends_in_commit;
     bool is_several; /* they belong to more than one transaction */
-    uint32_t page;   /* the lowest page of the next frame, if it belongs to the
-                        same transaction */
-    bool has_newer;  /* there are frames with newer salts */
+    /* The lowest page that the next frame can have in the same transaction. */
+    uint32_t page;
+    bool has_newer; /* there are frames with newer salts */
 };
 
 /*
@@ -179,12 +180,13 @@ static int scan_wal_tail(sqlite3_file *file, sqlite3_int64 size,
             look_at_frame(tail, frame, is_split(at));
         } else if (load_be32(frame + 8) == load_be32(wal_header + 16) + 1) {
             tail->has_newer = true; /* the first salt is a counter */
-        } /* else of an earlier generation, or never written */
+        }
+        /* Other frames are of an earlier generation, or were never written. */
     }
     return SQLITE_OK;
 }
 
-/* The header is all zero. *unused: so is the rest of the file. */
+/* The WAL's header is all zero. Set *unused if the rest of the file is too. */
 static int scan_unused_wal(sqlite3_file *file, sqlite3_int64 size, bool *unused)
 {
     uint8_t bytes[16 * STORE_PAGE_SIZE];
@@ -298,7 +300,7 @@ enum store_status store_clear_wal_tail(struct store *s)
 
 /*
  * Checkpoint, and check the rest of the WAL. The frames of an incomplete
- * transaction are removed, so that they cannot be taken for part of a later
+ * transaction are removed, so that they cannot be mistaken for part of a later
  * one.
  */
 enum store_status store_settle_wal(struct store *s)

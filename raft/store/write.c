@@ -27,7 +27,10 @@ static enum store_status flush_run(struct store *s)
                  : store_fail_statement(s, "bind a row");
 }
 
-/* Remove entries with index >= from from the row that has the entry before. */
+/*
+ * Remove the entries with index >= from out of the row that holds entry from -
+ * 1.
+ */
 static enum store_status shorten_row(struct store *s, raft_index from)
 {
     struct store_place place;
@@ -77,14 +80,14 @@ static void free_configuration(struct store *s, struct compacted *c)
 
 static void set_compacted(struct store *s, const struct compacted *c)
 {
-    free_configuration(s, &s->compacted); /* of the same transaction */
+    free_configuration(s, &s->compacted); /* if this transaction has set it */
     s->compacted = *c;
 }
 
 /*
- * If the caller is never idle it does not call store_checkpoint(). So this
- * limits the size of the WAL. The checkpoint comes before the write, so that it
- * does not delay the acknowledgement of a finished write.
+ * Begin a transaction, and checkpoint first if the WAL is full: a caller that
+ * is never idle does not call store_checkpoint(). The checkpoint comes before
+ * the write, so that it does not delay the acknowledgement of a finished write.
  */
 static enum store_status begin(struct store *s)
 {
@@ -214,7 +217,7 @@ static enum store_status restore_log(struct store *s,
 
     c.configuration = raft_configuration_encode(&snapshot->configuration,
                                                 &c.configuration_size);
-    /* Rows up to there are deleted later: see delete_rows(). */
+    /* Rows up to the snapshot are deleted later: see delete_rows(). */
     st = delete_from(s, snapshot->index + 1);
     if (st == STORE_OK) {
         st = store_put_compacted(s, &c);
