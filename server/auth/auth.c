@@ -16,8 +16,11 @@ static const struct slice first_key = {(const uint8_t *)"", 1};
 
 /* ---- ranges -------------------------------------------------------------- */
 
-/* What a request or a permission means. point: memory for the end of a range
- * of one key, which is the key and a zero byte; unused for others. */
+/*
+ * The range that key and range_end of a request or a permission stand for. If
+ * range_end is empty, the range ends at point, which must be the key followed
+ * by a zero byte.
+ */
 static struct auth_range range_of(struct slice key, struct slice range_end,
                                   struct slice point)
 {
@@ -31,7 +34,7 @@ static struct auth_range range_of(struct slice key, struct slice range_end,
     return r;
 }
 
-/* a ends before b does, or at the same key. */
+/* Compare two ends of ranges: is a before b, or the same? */
 static bool ends_within(struct slice a, struct slice b)
 {
     return b.data == NULL || (a.data != NULL && slice_compare(a, b) <= 0);
@@ -44,7 +47,7 @@ static int compare_begin(const void *a, const void *b)
     return slice_compare(x->begin, y->begin);
 }
 
-/* Sort them, and join those that overlap or touch. */
+/* Sort the ranges, and join those that overlap or touch. */
 static void merge(struct auth_ranges *rs)
 {
     size_t n = 0;
@@ -79,7 +82,9 @@ void auth_update_ranges(const struct auth *a, struct auth_user *u)
 
         for (size_t j = 0; role != NULL && j < role->n_permissions; j++) {
             const struct auth_permission *p = &role->permissions[j];
-            /* Its key has a zero byte after it: internal.h. */
+            /*
+             * The stored key is followed by a zero byte; see copy() in table.c.
+             */
             struct slice point = {p->key.data, p->key.size + 1};
             struct auth_range r = range_of(p->key, p->range_end, point);
 
@@ -99,7 +104,7 @@ void auth_update_ranges(const struct auth *a, struct auth_user *u)
 static const struct auth_range *find_range(const struct auth_ranges *rs,
                                            struct slice key)
 {
-    size_t low = 0, high = rs->n; /* those before low begin at or before key */
+    size_t low = 0, high = rs->n; /* ranges before low begin at or before key */
 
     while (low < high) {
         size_t middle = low + (high - low) / 2;
@@ -117,8 +122,10 @@ static const struct auth_range *find_range(const struct auth_ranges *rs,
     return &rs->list[low - 1];
 }
 
-/* A range of the request must be within one of ours: those that touch are one,
- * and a key is missing between any two. */
+/*
+ * The requested range must lie within a single permitted range. That is enough,
+ * because ranges that touch are merged, so there is a gap between any two.
+ */
 static bool covers(const struct auth_ranges *rs, struct slice key,
                    struct slice range_end)
 {
@@ -131,7 +138,7 @@ static bool covers(const struct auth_ranges *rs, struct slice key,
 
 /* ---- decisions ----------------------------------------------------------- */
 
-/* *u: the user; unknown: the status if there is none. */
+/* Find the user of a request, into *u. Returns unknown if there is none. */
 static enum status identify(const struct auth *a, struct auth_subject who,
                             enum status unknown, const struct auth_user **u)
 {

@@ -16,7 +16,7 @@
  * 3. A write carries its subject in the command (user, auth_revision), and is
  *    decided when it is applied, so that permissions and writes have one order.
  *
- * All functions are of the main thread.
+ * Main thread.
  */
 #ifndef PAWL_AUTH_H
 #define PAWL_AUTH_H
@@ -38,19 +38,21 @@ enum auth_access {
 /* The user of a request. All zero: a request without credentials. */
 struct auth_subject {
     const char *user; /* borrowed */
-    /* The auth revision at which the user was identified: auth_revision() when
-     * the password was checked, or now for the name in a client certificate. A
-     * later change of the password, or a user who was deleted and created
-     * again, makes the subject invalid. */
+    /*
+     * The auth revision at which the user was identified: auth_revision() when
+     * the password was checked; for a client certificate, the current revision.
+     * A later change of the password, or a user who was deleted and created
+     * again, makes the subject invalid.
+     */
     uint64_t revision;
 };
 
 /* ---- decisions: ST_OK at once while authentication is off ---------------- */
 
 /*
- * May this user access all of these keys? access: AUTH_READ, AUTH_WRITE, or
- * both. Keys as in a RangeRequest: range_end empty: one key; "\0": all keys
- * from key on.
+ * May this user access all of these keys? access is AUTH_READ, AUTH_WRITE, or
+ * both. The keys are given as in a RangeRequest: an empty range_end means one
+ * key, and "\0" means all keys from key on.
  *
  * ST_USER_EMPTY         the request has no credentials
  * ST_PERMISSION_DENIED  also if the user does not exist
@@ -65,7 +67,7 @@ enum status auth_check_user(const struct auth *a, struct auth_subject who);
  * ST_USER_NOT_FOUND if the user does not exist. */
 enum status auth_check_root(const struct auth *a, struct auth_subject who);
 
-/* ---- what there is ------------------------------------------------------- */
+/* ---- users and roles ----------------------------------------------------- */
 
 struct auth_permission {
     struct slice key, range_end; /* as in auth_check() */
@@ -78,12 +80,12 @@ struct auth_role {
     size_t n_permissions;
 };
 
-/* Of the keys from begin on, before end; end.data NULL: all from begin on. */
+/* The keys in [begin, end). If end.data is NULL, there is no upper bound. */
 struct auth_range {
     struct slice begin, end; /* borrowed from permissions */
 };
 
-/* Ascending, with keys between them. */
+/* Ascending ranges that neither overlap nor touch. */
 struct auth_ranges {
     struct auth_range *list;
     size_t n;
@@ -94,32 +96,36 @@ struct auth_user {
     char *password;   /* hash of crypt(3); "": nobody can log in as this user */
     bool no_password; /* created for client certificates only */
     uint64_t since;   /* subjects with an older revision are invalid */
-    uint64_t created; /* the auth revision then; 0: it is from a backup */
+    uint64_t created; /* the auth revision at creation; 0: from a backup */
     char **roles;     /* ascending */
     size_t n_roles;
-    /* What the roles permit together. */
+    /* The combined permissions of all roles: */
     bool is_root; /* everything */
     struct auth_ranges may_read, may_write;
 };
 
 bool auth_is_enabled(const struct auth *a);
-/* 1 at first; rises with each change but AuthEnable. */
+/* Starts at 1, and rises with each change except AuthEnable. */
 uint64_t auth_revision(const struct auth *a);
 /* The key that signs tokens: the same on all members, new with each AuthEnable.
  * Empty before the first. Valid until the next change. */
 struct slice auth_token_key(const struct auth *a);
-/* Ascending by name; NULL if there is none. Valid until the next change. */
+/*
+ * The lists are ascending by name; a search returns NULL for an unknown name.
+ * All results are valid until the next change.
+ */
 const struct auth_user *auth_users(const struct auth *a, size_t *n);
 const struct auth_user *auth_find_user(const struct auth *a, const char *name);
 const struct auth_role *auth_roles(const struct auth *a, size_t *n);
 const struct auth_role *auth_find_role(const struct auth *a, const char *name);
-/* A number that differs between users, also between a deleted user and a new
- * one with the same name. 0 for the empty name: a request has that while
+/*
+ * A number that differs between users, also between a deleted user and a new
+ * one with the same name. It is 0 for the empty name, which a request has while
  * authentication is off.
  */
 uint64_t auth_user_id(const struct auth *a, const char *name);
 bool auth_user_has_role(const struct auth_user *u, const char *role);
-/* For a response, in the arena; key and range_end are borrowed from p. */
+/* Encode p for a response, in the arena; key and range_end are borrowed. */
 Authpb__Permission *auth_encode_permission(const struct auth_permission *p,
                                            struct arena *arena);
 
@@ -128,14 +134,14 @@ Authpb__Permission *auth_encode_permission(const struct auth_permission *p,
 struct auth *auth_new(void);
 void auth_free(struct auth *a);
 
-/* Numbers are in state.db: never change one. */
+/* These numbers are stored in state.db: never change one. */
 enum auth_record_kind {
     AUTH_RECORD_STATE = 1, /* the only one, without a name: AuthState */
     AUTH_RECORD_ROLE = 2,  /* AuthRole */
     AUTH_RECORD_USER = 3,  /* AuthUser */
 };
 
-/* What state.db keeps, see command.proto. */
+/* One row of the table auth in state.db; see command.proto. */
 struct auth_record {
     enum auth_record_kind kind;
     struct slice name;
@@ -144,18 +150,20 @@ struct auth_record {
 };
 
 /*
- * Make the change, if it is allowed: the user must have the role root. The
- * records that it changed, from the arena; 0 if it changed nothing.
+ * Make the change if it is allowed; the user must have the role root. *records
+ * gets the changed records, from the arena; *n_records is 0 if nothing changed.
  *
- * Statuses as in etcd; if it is not ST_OK, nothing has changed.
+ * The statuses are those of etcd. After an error nothing has changed.
  */
 enum status auth_apply(struct auth *a, struct auth_subject who,
                        const Pawl__Command__V1__AuthChange *change,
                        struct arena *arena, struct auth_record **records,
                        size_t *n_records);
 
-/* Into a new struct auth: the state, then all roles, then all users. False if
- * the record is invalid. */
+/*
+ * Load a record into a new struct auth: first the state, then all roles, then
+ * all users. Returns false if the record is invalid.
+ */
 bool auth_load(struct auth *a, const struct auth_record *record);
 
 #endif

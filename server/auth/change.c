@@ -192,7 +192,7 @@ static enum status delete_role(struct changed *c,
     return ST_OK;
 }
 
-/* A range without keys is refused, as is one from the empty key. */
+/* An empty range is invalid, and so is a range that starts at the empty key. */
 static bool is_valid_range(struct slice key, struct slice range_end)
 {
     return key.size > 0 &&
@@ -307,7 +307,7 @@ static enum status change_one(struct changed *c,
         auth_set_token_key(c->auth, slice_of(change->token_key));
         return ST_OK;
     default:
-        return ST_NOT_APPLIED; /* of a later version */
+        return ST_NOT_APPLIED; /* a change of a later version */
     }
 }
 
@@ -319,7 +319,7 @@ enum status auth_apply(struct auth *a, struct auth_subject who,
     struct changed c = {.auth = a, .arena = arena};
     uint64_t revision = a->revision;
     bool was_enabled = a->enabled;
-    /* No request of a client leads to this one. */
+    /* Only a restore proposes a token key, so it needs no permission. */
     bool is_token_key =
         change->change_case == PAWL__COMMAND__V1__AUTH_CHANGE__CHANGE_TOKEN_KEY;
     enum status st = is_token_key ? ST_OK : auth_check_root(a, who);

@@ -63,12 +63,12 @@ void auth_free(struct auth *a)
 
 /* ---- lookup -------------------------------------------------------------- */
 
-/* The first member of the items of both tables. */
+/* Users and roles both begin with their name, so one search serves both. */
 struct named {
     char *name;
 };
 
-/* Where the item with this name is, or belongs. */
+/* The index at which the item with this name is, or would be inserted. */
 static size_t place_of(const void *list, size_t n, size_t item_size,
                        const char *name, bool *found)
 {
@@ -208,7 +208,7 @@ void auth_set_password(struct auth_user *u, const char *hash)
     u->password = mem_strdup(hash);
 }
 
-/* With a zero byte after it, as auth_update_ranges() needs. */
+/* Copy bytes and append a zero byte, which auth_update_ranges() needs. */
 static struct slice copy(struct slice bytes)
 {
     uint8_t *data = mem_alloc(bytes.size + 1, 1);

@@ -10,9 +10,11 @@
 
 #include <stdint.h>
 
-/* ms is the time that is right for the default election timeout, one second. It
- * grows in proportion with a longer one. A shorter one does not reduce it,
- * because machines and their disks are no faster then. */
+/*
+ * Scale a deadline of ms, which suits the default election timeout of one
+ * second, in proportion to a longer timeout. A shorter timeout does not reduce
+ * it, because machines and their disks are no faster then.
+ */
 static inline uint64_t deadline_scaled_ms(uint64_t ms, unsigned election_ms)
 {
     return election_ms > 1000 ? ms * election_ms / 1000 : ms;

@@ -12,30 +12,30 @@
 #include <stdbool.h>
 #include <stddef.h>
 
-/* False, too, if the check fails. */
+/* Also returns false if the check fails. */
 bool files_exist(const char *path);
 /* As files_exist(), but returns an errno if the check fails. */
 int files_check_exists(const char *path, bool *exists);
-/* With its parents. 0, too, if it exists. New directories are durable. */
+/* Create a directory and its parents, durably. Returns 0 if it exists. */
 int files_make_directory(const char *path);
 /*
  * Find an entry of a directory whose name matches a pattern of wanted, and none
- * of except. Patterns are the shell's; both lists end with NULL. *name is from
- * malloc; NULL: there is none, or no such directory.
+ * of except. Patterns are the shell's; both lists end with NULL. The caller
+ * frees *name, which is NULL if there is no such entry or no such directory.
  */
 int files_find(const char *directory, const char *const *wanted,
                const char *const *except, char **name);
-/* Read at most room bytes. ENOENT: there is no such file. */
+/* Read at most room bytes. Returns ENOENT if there is no such file. */
 int files_read(const char *path, char *bytes, size_t room, size_t *size);
 
 /* Make renames, new files and removals in the directory of path durable. */
 int files_sync_directory(const char *path);
 
-/* These are durable when they return. */
+/* The next three functions have synced their change when they return. */
 int files_rename(const char *from, const char *to);
 /* After a crash the file is the old or the new one, never a mixture. */
 int files_replace(const char *path, const char *bytes, size_t size);
-int files_remove(const char *path); /* 0, too, if it does not exist */
+int files_remove(const char *path); /* returns 0 if it does not exist */
 
 /* Remove a file that is not needed, if it exists. Not synced: after a crash it
  * may exist again. */

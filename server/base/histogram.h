@@ -14,7 +14,7 @@
 
 #define HISTOGRAM_BUCKETS 15 /* the last one: longer than all limits */
 
-/* Zero-initialised is empty. */
+/* A zeroed struct is empty. */
 struct histogram {
     bool is_fine; /* begins with 0.1 ms; set it before the first use */
     _Atomic uint64_t buckets[HISTOGRAM_BUCKETS];
@@ -22,7 +22,7 @@ struct histogram {
 };
 
 void histogram_add(struct histogram *h, uint64_t us);
-/* The longest time that bucket i counts. Not for the last one. */
+/* The longest time that bucket i counts. The last bucket has no limit. */
 uint64_t histogram_limit_us(const struct histogram *h, size_t i);
 
 #endif

@@ -22,8 +22,10 @@
 #define LOG_AFTER_MS 1000
 #define STOP_AFTER_MS 1000
 
-/* Of SQLite's file format: the locks of a WAL are on these bytes of its index,
- * FILE-shm. Every connection holds the one after them. */
+/*
+ * In SQLite's file format, the locks of a WAL are on these bytes of its index,
+ * FILE-shm. The next byte is left out, because every connection locks it.
+ */
 #define SHM_LOCKS_FROM 120
 #define SHM_LOCKS_TO 127
 
@@ -37,8 +39,10 @@ static _Thread_local struct {
 
 /* ---- the process that holds the lock ------------------------------------- */
 
-/* The pid of another process that holds a lock in this range of bytes; 0:
- * /proc/locks has none. */
+/*
+ * The pid of another process that holds a lock in this range of bytes, or 0 if
+ * /proc/locks shows none.
+ */
 static int find_holder(const char *path, unsigned long long first,
                        unsigned long long last)
 {
@@ -64,7 +68,7 @@ static int find_holder(const char *path, unsigned long long first,
     return holder;
 }
 
-/* "process 1234 (sqlite3)" */
+/* Describe the holder of the lock, such as "process 1234 (sqlite3)". */
 static void describe_holder(const char *path, char *text, size_t size)
 {
     char *shm = mem_printf("%s-shm", path), *comm;
@@ -157,7 +161,7 @@ void lockwait_stop(void)
 
 /* ---- busy handler -------------------------------------------------------- */
 
-/* n: the number of calls for this lock so far. */
+/* n is the number of calls for this lock so far. */
 static int on_busy(void *context, int n)
 {
     return lockwait_retry(sqlite3_db_filename(context, "main"), n);
@@ -172,7 +176,7 @@ static int on_open(sqlite3 *db, char **error, const void *api)
 
 void lockwait_install(void)
 {
-    /* SQLite's own type for every entry point; it calls it with these three. */
+    /* SQLite takes a generic function pointer, but passes three arguments. */
     if (sqlite3_auto_extension((void (*)(void))on_open) != SQLITE_OK) {
         log_die("out of memory");
     }

@@ -1,7 +1,7 @@
 /*
  * lockwait.h - waits for the locks that other processes hold on our SQLite
  * files: a sqlite3 shell with an open transaction, a backup tool. Such a lock
- * passes; it is neither damage nor a failure of the disk.
+ * is temporary; it is neither damage nor a failure of the disk.
  *
  * Every SQLite connection that is opened after lockwait_install() waits by
  * itself, without a time limit. A wait of more than a second is logged, with
@@ -23,16 +23,18 @@
 
 #include <stdbool.h>
 
-/* Once, after sqlite3_config(). Without it connections do not wait. */
+/*
+ * Call this once, after sqlite3_config(). Without it connections do not wait.
+ */
 void lockwait_install(void);
 
 /* Does this SQLite result code, basic or extended, mean that another process
  * holds a lock? */
 bool lockwait_is_lock(int code);
 /*
- * Sleep for some milliseconds. n: the number of calls for the same lock so far.
- * False: do not try again, because lockwait_install() was not called, or
- * because the process stops and has waited for a second.
+ * Sleep for some milliseconds; n is the number of calls for the same lock so
+ * far. Returns false if the caller must not try again: lockwait_install() was
+ * not called, or the process is stopping and has waited for a second.
  */
 bool lockwait_retry(const char *path, int n);
 /* This thread's wait has ended: log that, if the wait was logged. */

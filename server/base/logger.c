@@ -18,13 +18,12 @@
 #include "server/base/utf8.h"
 
 #define TEXT_BYTES_MAX 2000
-/* With time and level; in JSON, one byte may become six. */
+/* A line adds time and level to the text; in JSON, one byte may become six. */
 #define LINE_BYTES_MAX (6 * TEXT_BYTES_MAX + 80)
 
 static const char *const level_names[] = {"debug", "info", "warn", "error"};
 
-/* Together with out and sink below, the only globals of the server, because all
- * threads and layers log. */
+/* The logger's state is global, because all threads and layers log. */
 static atomic_int threshold = LOG_INFO;
 static atomic_bool writes_json;
 
@@ -56,8 +55,10 @@ bool logger_is_json(void)
 
 /* ---- formats ------------------------------------------------------------- */
 
-/* The content of a JSON string. A text may contain any bytes of a client, or be
- * truncated inside a character: what is not UTF-8 becomes U+FFFD. */
+/*
+ * Escape text for a JSON string. A text may contain any bytes of a client, or
+ * be truncated inside a character: bytes that are not UTF-8 become U+FFFD.
+ */
 static char *escape(char *to, const char *text)
 {
     while (*text != '\0') {
@@ -113,7 +114,7 @@ static struct {
     pthread_cond_t wake;   /* there are lines */
     pthread_cond_t idle;   /* none is waiting or being written */
     bool running, writing;
-    size_t n; /* of waiting */
+    size_t n; /* bytes used in waiting */
     unsigned long lost;
     char waiting[WAITING_BYTES_MAX];
 } out = {.mutex = PTHREAD_MUTEX_INITIALIZER};
@@ -178,7 +179,10 @@ void logger_start(void)
     (void)atexit(logger_flush); /* else the last lines are lost */
 }
 
-/* The mutex is held. False: a second has passed. */
+/*
+ * Wait until all lines are written; returns false after FLUSH_S. The caller
+ * holds the mutex.
+ */
 static bool wait_until_idle(void)
 {
     struct timespec end;
@@ -274,5 +278,5 @@ void log_die(const char *format, ...)
     (void)vsnprintf(text, sizeof(text), format, ap);
     va_end(ap);
     sink.die(text);
-    abort(); /* it does not return */
+    abort(); /* die() must not return */
 }

@@ -12,7 +12,7 @@
 enum log_level { LOG_DEBUG, LOG_INFO, LOG_WARN, LOG_ERROR };
 
 void logger_set_level(enum log_level level);
-/* "debug", "info", "warn", "error"; false if text is none of them. */
+/* Parse "debug", "info", "warn" or "error". Returns false for other texts. */
 bool logger_parse_level(const char *text, enum log_level *level);
 /* Write each line as {"level":"info","ts":"...","msg":"..."}, as etcd does. */
 void logger_set_json(bool is_json);
@@ -28,8 +28,9 @@ void logger_start(void);
 void logger_flush(void);
 
 /*
- * Where lines go; die() gets the line of log_die() and must not return. A
- * simulator sets its own sink, which is copied, while there is only one thread.
+ * The destination of log lines. die() gets the line of log_die() and must not
+ * return. A simulator sets its own sink, which is copied, while there is only
+ * one thread.
  */
 struct log_sink {
     void (*write)(enum log_level level, const char *text);

@@ -17,8 +17,10 @@ struct looptimer *looptimer_new(struct event_base *base,
                                 void (*fn)(void *context), void *context);
 void looptimer_free(struct looptimer *t); /* NULL is fine */
 
-/* Call fn once, after ms; 0: in the next round of the loop. A running timer is
- * restarted. */
+/*
+ * Call fn once, after ms; with 0, in the next round of the loop. A running
+ * timer is restarted.
+ */
 void looptimer_start(struct looptimer *t, uint64_t ms);
 /* Call fn every ms, until the timer is stopped or started again. */
 void looptimer_repeat(struct looptimer *t, uint64_t ms);

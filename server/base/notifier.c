@@ -30,7 +30,7 @@ struct notifier {
     socklen_t address_size;
     uint64_t interval_ms;
     atomic_bool is_ready;
-    /* Of the last report. */
+    /* The time and the readiness of the last report. */
     uint64_t reported_ms;
     bool reported_ready;
 };

@@ -15,14 +15,16 @@
 
 struct notifier;
 
-/* NULL: no manager asks for reports. All functions accept NULL. */
+/* Returns NULL if no manager asks for reports. All functions accept NULL. */
 struct notifier *notifier_new(void);
 
 /* Reports that the process is stopping, which turns the watchdog off. */
 void notifier_free(struct notifier *n);
 
-/* The start is complete for the manager; a report is due at once. Until this
- * call, each report extends the time limit of the start. Any thread. */
+/*
+ * Mark the start as complete for the manager; a report is due at once. Until
+ * this call, each report extends the time limit of the start. Any thread.
+ */
 void notifier_set_ready(struct notifier *n);
 
 /* True once a second, or more often if the watchdog needs that. */

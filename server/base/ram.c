@@ -14,13 +14,16 @@
 #include "server/base/logger.h"
 
 #define MIB ((uint64_t)1 << 20)
-/* What does not grow with the load: code, stacks, the buffers of the event
- * loop, and the page caches of SQLite, which have 2 MB for each open file. */
+/*
+ * The memory that does not grow with the load: code, stacks, the buffers of the
+ * event loop, and the page caches of SQLite, which have 2 MB for each open
+ * file.
+ */
 #define FIXED_BYTES (20 * MIB)
 /* With this much memory, every bound has its largest value. */
 #define PLENTY_BYTES (MIB << 20)
 
-/* A file that is missing, or contains "max", leaves *bytes as it is. */
+/* Lower *bytes to the limit in a file, unless that is missing or has "max". */
 static void apply_limit(const char *path, uint64_t *bytes)
 {
     FILE *file = fopen(path, "re");
@@ -36,8 +39,9 @@ static void apply_limit(const char *path, uint64_t *bytes)
 }
 
 /*
- * The file `name` of a group, and of all its parents. A container may have its
- * own group mounted as the top one; then only that has the file.
+ * Apply the limit in the file name of a group and of all its parents. In a
+ * container the own group may be mounted as the top one; then only the top has
+ * the file.
  */
 static void apply_group(const char *root, const char *mount, const char *group,
                         const char *name, uint64_t *bytes)
@@ -53,7 +57,10 @@ static void apply_group(const char *root, const char *mount, const char *group,
     }
 }
 
-/* "0::/pawl.service" in v2, "4:memory:/pawl.service" in v1. */
+/*
+ * Apply a line of /proc/self/cgroup: "0::/pawl.service" in v2, or
+ * "4:memory:/pawl.service" in v1.
+ */
 static void apply_line(const char *root, char *line, uint64_t *bytes)
 {
     const char *controllers, *group;
@@ -97,8 +104,10 @@ uint64_t ram_bytes(const char *root)
     return bytes;
 }
 
-/* A bound that is this fraction of ram, but at most max_mib. The member may
- * hold so many copies of it; they are added to the total of the plan. */
+/*
+ * Returns the bound ram / divisor, but at most max_mib. The member may hold
+ * that amount copies times, which is added to the total of the plan.
+ */
 static size_t take(struct ram_plan *p, uint64_t ram, unsigned divisor,
                    unsigned max_mib, unsigned copies)
 {
@@ -123,7 +132,10 @@ struct ram_plan ram_plan(uint64_t ram, size_t clients, uint64_t data,
     p.unapplied = take(&p, ram, 16, 64, 2);
     /* The log is compacted when it has twice the tail. */
     p.log_tail = take(&p, ram, 64, 24, 2);
-    /* Two of five members may stop reading. Entries are a part of the queue. */
+    /*
+     * Two of five members may stop reading. Entries in flight are a part of
+     * this queue, so they add nothing to the total.
+     */
     p.peer_queue = take(&p, ram, 32, 64, 2);
     p.inflight = take(&p, ram, 128, 16, 0);
     /* A sender may have several receivers. */
@@ -136,8 +148,11 @@ struct ram_plan ram_plan(uint64_t ram, size_t clients, uint64_t data,
     p.total += cache + clients;
     p.clients = clients > 0 ? clients : take(&p, ram, 4, 1024, 1);
 
-    /* A member that installs a snapshot has the old state and the new one. One
-     * that sends a snapshot uses the room of the second for its log. */
+    /*
+     * A member that installs a snapshot holds the old state and the new one, so
+     * the data gets half of the rest. A member that sends a snapshot uses the
+     * other half for its log.
+     */
     half_of_rest = p.total < ram ? (ram - p.total) / 2 : 0;
     half_of_rest = half_of_rest > ram / 16 ? half_of_rest : ram / 16;
     p.data = data > 0 ? data : half_of_rest;

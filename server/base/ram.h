@@ -9,8 +9,8 @@
 
 /*
  * The memory of the machine, the lowest limit of this process's cgroup and its
- * parents (v1 or v2), or its RLIMIT_DATA, whichever is least. root precedes
- * /proc and /sys: "", except in tests.
+ * parents (v1 or v2), or its RLIMIT_DATA, whichever is least. root is put in
+ * front of /proc and /sys; it is "" except in tests.
  */
 uint64_t ram_bytes(const char *root);
 
@@ -33,16 +33,18 @@ struct ram_plan {
 };
 
 /*
- * Divide ram bytes; 0: the memory has no limit. clients, data and cache are the
- * values of their flags; 0: derive them too. total exceeds ram only if a flag
- * is too large, or if ram is too small for a member.
+ * Divide ram bytes among the bounds; 0 means unlimited memory. clients, data
+ * and cache are the values of their flags; those that are 0 are derived too.
+ * total exceeds ram only if a flag is too large, or if ram is too small for a
+ * member.
  */
 struct ram_plan ram_plan(uint64_t ram, size_t clients, uint64_t data,
                          size_t cache);
 
 /*
- * Log an error, once, when the process has used nine tenths of ram. The kernel
- * ends it without a line in the log. Call it often. Any thread.
+ * Log an error, once, when the process has used nine tenths of ram. If the
+ * kernel kills the process, nothing else will be in the log. Call it often. Any
+ * thread.
  */
 void ram_warn_if_low(uint64_t ram);
 

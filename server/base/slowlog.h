@@ -11,14 +11,14 @@
 
 /* The shortest time between two lines of one kind. */
 #define SLOWLOG_INTERVAL_MS 10000
-/* A write to the disk is slow if it takes longer, with its sync. As in etcd. */
+/* As in etcd, a synced write is slow if it takes longer than this. */
 #define SLOWLOG_SYNC_MS 1000
 
 /* Initialise it with zeros. */
 struct slowlog {
     uint64_t quiet_until_ms; /* no line is written before this time */
     uint64_t n_skipped;      /* operations without a line since the last one */
-    uint64_t longest_ms;     /* of those */
+    uint64_t longest_ms;     /* of the skipped operations */
 };
 
 /*

@@ -17,15 +17,19 @@ enum smallfile_status {
     SMALLFILE_FAILED,  /* it cannot be read; see errno */
 };
 
-/* kind: one word that says what the numbers mean. n: as many as were
- * written. */
+/*
+ * kind is one word that names what the numbers mean. n must be the number of
+ * values that were written.
+ */
 enum smallfile_status smallfile_read(const char *path, const char *kind,
                                      uint64_t *numbers, size_t n);
-/* Durable when it returns 0. After an errno it is unknown whether the file is
- * the old or the new one. */
+/*
+ * Returns 0 when the file is synced. After an errno it is unknown whether the
+ * file is the old or the new one.
+ */
 int smallfile_write(const char *path, const char *kind, const uint64_t *numbers,
                     size_t n);
-/* Before the first write: remove the temporary file of an interrupted one. */
+/* Remove the temporary file of an interrupted write, before the first write. */
 void smallfile_remove_temporary(const char *path);
 
 #endif

@@ -18,14 +18,14 @@ struct startup_text {
 };
 
 /*
- * "waiting for the other founding members: 1 of 2 have responded". Clients get
- * it without authentication: it may have names and addresses of members, but no
- * keys, values, users or paths of files.
+ * Set the text, such as "waiting for the other founding members: 1 of 2 have
+ * responded". Clients get it without authentication: it may have names and
+ * addresses of members, but no keys, values, users or paths of files.
  */
 void startup_report(const char *format, ...)
     __attribute__((format(printf, 1, 2)));
 
-/* "this member is starting: ", and the last report. */
+/* Returns "this member is starting: " followed by the last report. */
 struct startup_text startup_text(void);
 
 #endif

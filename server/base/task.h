@@ -30,7 +30,7 @@
 
 struct tasks;
 
-/* A member of the struct that has the state of the work. Zero but for step. */
+/* Embedded in the struct with the state of the work. Zero it, and set step. */
 struct task {
     /*
      * Do about work_max units of work, at least some, and return how many. One
@@ -50,19 +50,19 @@ struct tasks {
 
 void tasks_init(struct tasks *ts, size_t allowance);
 
-/* No effect if it is ready already. t is borrowed while it is ready. */
+/* Does nothing if t is ready already. t is borrowed while it is ready. */
 void task_wake(struct tasks *ts, struct task *t);
-/* Call it before t is freed. No effect if it is idle. */
+/* Call this before t is freed. Does nothing if t is idle. */
 void task_stop(struct task *t);
 
 void tasks_begin_round(struct tasks *ts);
-/* Count work of this round that is no step of a task. */
+/* Count work of this round that is not a step of a task. */
 void tasks_spend(struct tasks *ts, size_t work);
 /* What is left of the allowance of this round. */
 size_t tasks_work_left(const struct tasks *ts);
-/* The turns of this round. */
+/* Let the ready tasks take their turns for this round. */
 void tasks_run(struct tasks *ts);
-/* True: the next round must not wait for input. */
+/* If this returns true, the next round must not wait for input. */
 bool tasks_are_ready(const struct tasks *ts);
 
 #endif

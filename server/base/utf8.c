@@ -5,7 +5,7 @@
 
 #include <stdint.h>
 
-/* The length of the character with this first byte; 0: invalid. */
+/* The length of the character with this first byte, or 0 if it is invalid. */
 static size_t length_of(unsigned char first)
 {
     if (first < 0x80) {
@@ -20,7 +20,7 @@ static size_t length_of(unsigned char first)
     return first >= 0xf0 && first < 0xf5 ? 4 : 0;
 }
 
-/* Its code point; 0: it is incomplete. */
+/* The code point of the character, or 0 if the character is incomplete. */
 static uint32_t decode(const unsigned char *at, size_t length)
 {
     uint32_t c = length == 1 ? at[0] : at[0] & (0x7fu >> length);

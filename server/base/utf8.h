@@ -11,7 +11,7 @@
 
 /* Is it valid UTF-8, in the shortest form, without control characters? */
 bool utf8_is_plain_text(const char *text);
-/* The size of the first character, if that is so; else 0. */
+/* The size of the first character if it is plain in that sense; otherwise 0. */
 size_t utf8_plain_bytes(const char *text);
 
 #endif

@@ -114,7 +114,7 @@ static void on_event(evutil_socket_t fd, short what, void *arg)
 
     (void)what;
     if (read(fd, &count, sizeof(count)) < 0) {
-        return; /* EAGAIN: already taken */
+        return; /* EAGAIN: an earlier call took the event */
     }
     run_done(w);
 }

@@ -1,6 +1,6 @@
 /*
- * worker.h - the only way between threads: jobs go to a worker thread in order,
- * and return, done, to the main loop in the same order.
+ * worker.h - the only way to pass work between threads: jobs go to a worker
+ * thread in order, and return, done, to the main loop in the same order.
  *
  *     struct my_job { struct job job; ... };      embedded, from malloc
  *     worker_submit(w, &my->job);                 main thread
@@ -31,9 +31,9 @@ struct worker_config {
     /* Worker thread: do all jobs of the list, as one batch. */
     void (*run)(void *context, const struct job_list *jobs);
     /*
-     * Worker thread, after each batch was returned, and again while the queue
-     * is empty: one short step of background work; true if there is more. May
-     * be NULL.
+     * Called on the worker thread after each batch was returned, and again
+     * while the queue is empty. It does one short step of background work, and
+     * returns true if there is more. May be NULL.
      */
     bool (*background)(void *context);
     void *context;

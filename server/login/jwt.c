@@ -45,7 +45,7 @@ struct jwt_key {
     const struct method *method;
     EVP_PKEY *key;
     bool can_sign;
-    char *head; /* of all its tokens, with the dot */
+    char *head; /* the encoded header of all tokens, with the dot */
     size_t head_size;
 };
 
@@ -72,7 +72,10 @@ static void append_base64(struct buffer *b, const void *data, size_t size)
     }
 }
 
-/* In the arena, with a zero byte after it. data NULL: invalid. */
+/*
+ * Decode into the arena, and append a zero byte. data is NULL if text is
+ * invalid.
+ */
 static struct slice decode_base64(struct slice text, struct arena *arena)
 {
     uint8_t *bytes = arena_alloc(arena, text.size / 4 * 3 + 4);
@@ -243,8 +246,10 @@ static EVP_MD_CTX *begin(const struct jwt_key *k, bool sign)
     return c;
 }
 
-/* A token has the two numbers of an ECDSA signature side by side, OpenSSL has
- * them in DER. Returns the size; 0: impossible. */
+/*
+ * A token has the two numbers of an ECDSA signature side by side, OpenSSL has
+ * them in DER. Returns the new size, or 0 on failure.
+ */
 static size_t ecdsa_from_der(const struct method *m, uint8_t *signature,
                              size_t size)
 {
@@ -275,7 +280,7 @@ static size_t ecdsa_to_der(const struct method *m, struct slice signature,
     return size > 0 ? (size_t)size : 0;
 }
 
-/* Into SIGNATURE_BYTES_MAX bytes. Returns the size; 0: impossible. */
+/* signature has SIGNATURE_BYTES_MAX. Returns its size, or 0 on failure. */
 static size_t sign(const struct jwt_key *k, const uint8_t *data, size_t size,
                    uint8_t *signature)
 {
@@ -364,8 +369,10 @@ static struct json_object *parse(struct slice text, struct arena *arena)
                              : NULL;
 }
 
-/* Everything before the signature is genuine. The method in the header must be
- * ours, and is not used. */
+/*
+ * Read the claims of a token whose signature is verified. The method in the
+ * header must equal ours, but is never used to choose the algorithm.
+ */
 static bool read_claims(const struct jwt_key *k, struct slice head,
                         struct slice body, struct arena *arena,
                         struct jwt_claims *claims)

@@ -22,19 +22,20 @@ struct jwt_claims {
 };
 
 /*
- * method: HS256, RS256, PS256, ES256, each also with 384 and 512, or EdDSA.
- * private_key: for HS the secret itself, else PEM, as public_key. With a public
- * key alone, tokens can only be verified. NULL: *error says why.
+ * method is HS256, RS256, PS256 or ES256, each also with 384 and 512, or EdDSA.
+ * For HS, private_key is the secret itself; otherwise both keys are PEM. With a
+ * public key alone, tokens can only be verified. Returns NULL with *error set
+ * on failure.
  */
 struct jwt_key *jwt_key_new(const char *method, struct slice private_key,
                             struct slice public_key, const char **error);
 void jwt_key_free(struct jwt_key *k); /* NULL is fine */
 
-/* From malloc. NULL: the key cannot sign. */
+/* Returns a token that the caller frees, or NULL if the key cannot sign. */
 char *jwt_encode(const struct jwt_key *k, const struct jwt_claims *claims);
 /*
- * False: it is no token of this key and method, or lacks a claim. Times are not
- * checked. claims->user is in the arena.
+ * Returns false if the token was not signed with this key and method, or lacks
+ * a claim. Times are not checked. claims->user is in the arena.
  */
 bool jwt_decode(const struct jwt_key *k, struct slice token,
                 struct arena *arena, struct jwt_claims *claims);

@@ -12,16 +12,19 @@
 #include "proto/base/base.h"
 #include "server/base/worker.h"
 
-/* Of clients that try to log in: two seconds of work. */
+/* The most logins that may wait: about two seconds of work. */
 #define WAITING_MAX 40
 
 struct password_task {
     struct job job;
     struct passwords *passwords;
     TAILQ_ENTRY(password_task) link;
-    char *address, *user; /* NULL: not of a client that tries to log in */
-    size_t n_rivals;      /* other tasks in the queue with the same address, and
-                             those with the same user */
+    char *address, *user; /* NULL: the task is not a login */
+    /*
+     * The number of other queued logins with the same address, plus the number
+     * with the same user.
+     */
+    size_t n_rivals;
     char *password, *setting;
     char hash[CRYPT_OUTPUT_SIZE];
     void (*done)(void *context, const char *hash);
@@ -34,7 +37,7 @@ struct passwords {
     unsigned cost;
     struct password_task *running; /* on the worker thread; or NULL */
     TAILQ_HEAD(task_queue, password_task) queue; /* the oldest is first */
-    size_t n_logins;                             /* of them, those of clients */
+    size_t n_logins;                             /* the logins in the queue */
     struct crypt_data scratch;                   /* the worker's */
     char decoy[CRYPT_OUTPUT_SIZE];
 };
@@ -50,7 +53,7 @@ static void run(void *context, const struct job_list *jobs)
         struct password_task *t = (struct password_task *)j;
         const char *hash = NULL;
 
-        /* Other methods may need any amount of time and memory. */
+        /* Only bcrypt is run: other methods may need any time and memory. */
         if (!atomic_load(&t->is_cancelled) &&
             strncmp(t->setting, "$2", 2) == 0) {
             hash = crypt_r(t->password, t->setting, &p->scratch);
@@ -61,7 +64,7 @@ static void run(void *context, const struct job_list *jobs)
     }
 }
 
-/* A salt and no hash yet. */
+/* Make a setting for crypt_r(): method, cost and a new salt. */
 static void make_setting(const struct passwords *p, char *setting)
 {
     const uint64_t salt[] = {random_u64(), random_u64()};
@@ -142,7 +145,10 @@ static void dequeue(struct passwords *p, struct password_task *t)
     }
 }
 
-/* Of equal ones, the oldest. Requests that were permitted have no rivals. */
+/*
+ * The task with the fewest rivals; in a tie, the oldest. Tasks that are not
+ * logins have no rivals.
+ */
 static struct password_task *fewest_rivals(const struct passwords *p)
 {
     struct password_task *best = TAILQ_FIRST(&p->queue), *t;
@@ -156,7 +162,7 @@ static struct password_task *fewest_rivals(const struct passwords *p)
     return best;
 }
 
-/* Of the logins; of equal ones, the newest. */
+/* The login with the most rivals; in a tie, the newest. */
 static struct password_task *most_rivals(const struct passwords *p)
 {
     struct password_task *worst = NULL, *t;
@@ -214,7 +220,10 @@ static char *address_of(const char *client)
         client);
 }
 
-/* Too many logins are waiting: refuse one. True: it is t, which is freed. */
+/*
+ * Refuse one login, because too many wait. Returns true if that was t, which is
+ * then freed.
+ */
 static bool refuse_one(struct passwords *p, const struct password_task *t)
 {
     struct password_task *refused = most_rivals(p);

@@ -19,37 +19,40 @@
 struct passwords;
 struct password_task; /* in progress */
 
-/* cost: of new hashes. Each step doubles the time. */
+/* cost is the bcrypt cost of new hashes. Each step doubles the time. */
 struct passwords *passwords_new(struct event_base *base, unsigned cost);
-/* All tasks have ended, or are cancelled. NULL is fine. */
+/* All tasks must have ended, or be cancelled. NULL is fine. */
 void passwords_free(struct passwords *p);
 
-/* Who tries to log in. */
+/* The client that tries to log in. */
 struct password_login {
     const char *client; /* an address with a port */
     const char *user;
 };
 
 /*
- * Hash a password. old: a hash, to compare the result with; NULL: make a new
- * one. The strings are copied. done() gets the result, which is "" if old is
- * not a bcrypt hash.
+ * Hash a password. To verify a password, pass its stored hash as old, and
+ * compare the result with it; with NULL, a new salt is used. The strings are
+ * copied. done() gets the result, which is "" if old is not a bcrypt hash.
  *
- * login: NULL for a request that was permitted. Of the logins that wait, the
- * next one is that with the fewest others from its address or for its user. So
- * a client that tries passwords only waits for itself. When too many wait, the
- * one with the most others is refused: its done() gets NULL. If it is this one,
- * the function returns NULL.
+ * login is NULL for a request that is already authorized. Two waiting logins
+ * are rivals if they have the same address or the same user, and the login with
+ * the fewest rivals runs next. So a client that guesses passwords delays only
+ * itself. When too many logins wait, the one with the most rivals is refused:
+ * its done() gets NULL. If the new login is refused, this function returns NULL
+ * instead.
  */
 struct password_task *
 passwords_hash(struct passwords *p, const struct password_login *login,
                const char *password, const char *old,
                void (*done)(void *context, const char *hash), void *context);
-/* done() will not be called. Not after it was called. */
+/* done() will not be called. Do not call this after done(). */
 void passwords_cancel(struct password_task *t);
 
-/* A hash in base64, as etcd's requests have it; in the arena. NULL: it is not
- * base64. */
+/*
+ * Decode a hash from base64, as etcd's requests have it, into the arena.
+ * Returns NULL if text is not base64.
+ */
 char *password_decode_hash(const char *text, struct arena *arena);
 
 /* A hash that no password has. A login of an unknown user is compared with it,

@@ -15,14 +15,18 @@
 #include "server/base/files.h"
 #include "server/login/jwt.h"
 
-/* The table: a token has its place in one of the sets, and replaces the one
- * there that was not used for the longest time. */
+/*
+ * The table is set-associative. A token hashes to one set, and replaces the
+ * least recently used token there.
+ */
 #define SETS 4096
 #define WAYS 4
 #define TOKEN_BYTES_MAX 4096 /* longer ones are not kept */
 
-/* In one TTL. A token that is never used expires early by up to one of these
- * parts. */
+/*
+ * The number of marks in one TTL. A token that is never used may expire early
+ * by up to TTL / MARKS.
+ */
 #define MARKS 16
 
 #define JWT_TTL_S 300
@@ -33,7 +37,7 @@ struct known {
     char *text; /* NULL: free */
     size_t size;
     char *user;
-    struct jwt_claims claims; /* without the user */
+    struct jwt_claims claims; /* claims.user points to user */
     uint64_t used_ms;
 };
 
@@ -44,8 +48,9 @@ struct mark {
 struct tokens {
     bool is_simple;
     uint64_t ttl_s, cluster_id;
-    struct jwt_key *key;      /* simple: NULL until there is a state_key */
-    struct slice state_key;   /* what key was made from; owned */
+    struct jwt_key *key; /* simple: NULL until there is a state_key */
+    /* The auth token key that key was made from; owned. */
+    struct slice state_key;
     struct mark marks[MARKS]; /* the newest first */
     size_t n_marks;
     uint64_t seed; /* of the hashes, so that no client can choose the set */
@@ -58,7 +63,7 @@ struct jwt_options {
     char *sign_method, *pub_key, *priv_key, *ttl;
 };
 
-/* "NAME=VALUE,..." into o; text is changed. False: not of this form. */
+/* Split "NAME=VALUE,..." into o, in place. Returns false if it is malformed. */
 static bool split_options(char *text, struct jwt_options *o)
 {
     char *rest = NULL;
@@ -85,7 +90,7 @@ static bool split_options(char *text, struct jwt_options *o)
     return true;
 }
 
-/* The contents of a key file; path NULL: empty. Returns an errno. */
+/* Read a key file; the key is empty if path is NULL. Returns 0 or an errno. */
 static int read_key(const char *path, char *bytes, size_t room,
                     struct slice *key)
 {
@@ -245,7 +250,7 @@ bool tokens_need_mark(const struct tokens *t, uint64_t now_ms)
                             now_ms - t->marks[0].ms >= t->ttl_s * 1000 / MARKS);
 }
 
-/* False if the entry is older than the TTL, or if its age is not known. */
+/* Returns false if the entry is older than the TTL, or its age is unknown. */
 static bool is_recent(const struct tokens *t, uint64_t index, uint64_t now_ms)
 {
     for (size_t i = 0; i < t->n_marks; i++) {
@@ -258,7 +263,9 @@ static bool is_recent(const struct tokens *t, uint64_t index, uint64_t now_ms)
 
 /* ---- tokens -------------------------------------------------------------- */
 
-/* The key in the state is another one after each AuthEnable. */
+/*
+ * Follow the key in the replicated state, which changes with each AuthEnable.
+ */
 static void update_key(struct tokens *t, const struct auth *a)
 {
     struct slice of_state = auth_token_key(a);
@@ -297,7 +304,7 @@ char *tokens_issue(struct tokens *t, const struct auth *a,
     return jwt_encode(t->key, &claims);
 }
 
-/* k NULL: the token is not in the table. */
+/* k is NULL if the token is not in the table. */
 static bool has_expired(const struct tokens *t, const struct jwt_claims *claims,
                         const struct known *k, struct tokens_time now)
 {
@@ -308,8 +315,10 @@ static bool has_expired(const struct tokens *t, const struct jwt_claims *claims,
                      : !is_recent(t, claims->index, now.ms);
 }
 
-/* A user or revision that this member has not applied yet is no reason to
- * refuse: the request is decided when that is there. */
+/*
+ * A token is not refused just because this member has not yet applied its user
+ * or revision. The request is decided later, when they are applied.
+ */
 static bool is_current(const struct auth *a, const struct jwt_claims *claims)
 {
     const struct auth_user *u = auth_find_user(a, claims->user);

@@ -3,12 +3,12 @@
  *
  * A token is a signed JSON Web Token, so every member can check it:
  * - simple: signed with the key that AuthEnable put into the replicated state.
- *   It expires when this member has not received it for the TTL, and a restart
- *   ends it. It depends on no wall clock: see tokens_mark().
- * - jwt: signed with keys in files, as etcd's. It has an end.
+ *   It expires when this member has not received it for the TTL, or when the
+ *   member restarts. It depends on no wall clock: see tokens_mark().
+ * - jwt: signed with keys in files, as etcd's. It expires at a fixed time.
  *
- * A token also ends with a new password of its user, or with the user. Main
- * thread.
+ * A token also becomes invalid when its user gets a new password or is deleted.
+ * Main thread.
  */
 #ifndef PAWL_TOKENS_H
 #define PAWL_TOKENS_H
@@ -18,10 +18,11 @@
 struct tokens;
 
 /*
- * option: as etcd's --auth-token: "simple", or "jwt,sign-method=RS256,
- * pub-key=FILE,priv-key=FILE,ttl=5m". ttl_s: of simple tokens. cluster_id: a
- * simple token of another cluster is invalid, although that may have begun with
- * the same backup. NULL: error says why.
+ * option is as etcd's --auth-token: "simple", or
+ * "jwt,sign-method=RS256,pub-key=FILE,priv-key=FILE,ttl=5m". ttl_s is the TTL
+ * of simple tokens. cluster_id makes the simple tokens of another cluster
+ * invalid, even if that cluster was restored from the same backup. Returns NULL
+ * with error set on failure.
  */
 struct tokens *tokens_new(const char *option, uint64_t ttl_s,
                           uint64_t cluster_id, char *error, size_t error_size);
@@ -33,25 +34,28 @@ struct tokens_time {
 };
 
 /*
- * A mark: all entries after index were committed after the time ms (monotonic).
- * A simple token that this member receives for the first time is valid only if
- * its login is after a mark that is younger than the TTL. So the caller adds
- * one whenever tokens_need_mark() is true.
+ * Record a mark: all entries after index were committed after the time ms
+ * (monotonic). A simple token that this member receives for the first time is
+ * valid only if its login is after a mark that is younger than the TTL. So the
+ * caller adds one whenever tokens_need_mark() is true.
  */
 void tokens_mark(struct tokens *t, uint64_t index, uint64_t ms);
 bool tokens_need_mark(const struct tokens *t, uint64_t now_ms);
 
-/* A token for who, from malloc. index: of the entry of this login. NULL: this
- * member has no key to sign with. */
+/*
+ * Returns a token for who, which the caller frees. index is that of the login's
+ * entry. Returns NULL if this member has no key to sign with.
+ */
 char *tokens_issue(struct tokens *t, const struct auth *a,
                    struct auth_subject who, uint64_t index,
                    struct tokens_time now);
 /*
- * The user of this token. The name is in the arena.
+ * Find the user of this token. The name is in the arena.
  *
- * ST_INVALID_AUTH_TOKEN  it is not genuine, has expired, or its user has
- * another password or is gone. Or this member has not applied yet what makes it
- * valid: that is certain after a read index.
+ * Returns ST_INVALID_AUTH_TOKEN if the token is not genuine or has expired, or
+ * if its user has a new password or was deleted. The cause may also be that
+ * this member has not yet applied the entry that makes the token valid, so the
+ * error is certain only after a read index.
  */
 enum status tokens_identify(struct tokens *t, const struct auth *a,
                             struct slice token, struct tokens_time now,

@@ -42,8 +42,10 @@ static const char *text_of(const yaml_node_t *node)
     return (const char *)node->data.scalar.value;
 }
 
-/* The strings of a list, joined by commas; NULL if it has other elements. From
- * malloc. */
+/*
+ * The strings of a list, joined by commas, for the caller to free. Returns NULL
+ * if the list has other elements.
+ */
 static char *join(struct reader *r, const yaml_node_t *list)
 {
     char *all = mem_strdup("");
@@ -65,8 +67,10 @@ static char *join(struct reader *r, const yaml_node_t *list)
     return all;
 }
 
-/* What YAML means by a value without quotes: null is none, and Helm writes
- * large numbers as 8.589934592e+09. From malloc. */
+/*
+ * The value of a scalar, for the caller to free. Without quotes, null means no
+ * value, and a number such as 8.589934592e+09, which Helm writes, is expanded.
+ */
 static char *value_of(const yaml_node_t *scalar)
 {
     const char *text = text_of(scalar);
@@ -84,7 +88,7 @@ static char *value_of(const yaml_node_t *scalar)
                : mem_strdup(text);
 }
 
-/* As in etcd, capitals in a key do not matter. From malloc. */
+/* The flag for a key, for the caller to free. As in etcd, case is ignored. */
 static char *name_of(const char *prefix, const char *key)
 {
     /* allowed-cn below peer-transport-security is --peer-cert-allowed-cn. */
@@ -125,7 +129,9 @@ static bool read_value(struct reader *r, const char *section, const char *key,
     return ok;
 }
 
-/* The settings of a mapping. section: its key; NULL: it is the document. */
+/*
+ * Read the settings of a mapping. section is its key, or NULL for the document.
+ */
 static bool read_mapping(struct reader *r, const char *section,
                          const yaml_node_t *mapping)
 {

@@ -8,9 +8,9 @@
 #include <stdbool.h>
 
 /*
- * section: the key above this one, or NULL. value is never empty; NULL: it is a
- * mapping, or a list of more than strings. All are borrowed for the call. False
- * stops reading.
+ * section is the key above this one, or NULL. value is never empty; it is NULL
+ * for a mapping, or for a list with items other than strings. All are borrowed
+ * for the call. Return false to report an error.
  */
 typedef bool (*configfile_set)(void *context, const char *section,
                                const char *name, const char *value);
@@ -18,8 +18,8 @@ typedef bool (*configfile_set)(void *context, const char *section,
 /*
  * Call set for each setting of the file, under the name of its flag: cert-file
  * in the section peer-transport-security is peer-cert-file. A list becomes one
- * value with commas. False if set returned false, or if the file cannot be
- * read; then one line with the position was written to standard error.
+ * value with commas. Returns false if set returned false, or if the file cannot
+ * be read; then one line with the position was written to standard error.
  */
 bool configfile_read(const char *path, configfile_set set, void *context);
 

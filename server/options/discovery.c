@@ -31,8 +31,7 @@ struct answer {
 };
 
 struct discovery {
-    atomic_int
-        references; /* the caller and the thread; the last one frees it */
+    atomic_int references; /* the caller and the thread; the last frees it */
     struct query query;
     char *cluster;          /* of the last valid answer; the thread's */
     _Atomic(char *) change; /* a copy of it that the caller has not taken yet */
@@ -87,8 +86,10 @@ static int compare_strings(const void *a, const void *b)
     return strcmp(*(char *const *)a, *(char *const *)b);
 }
 
-/* records: URLs, separated by commas. They are sorted, since DNS varies their
- * order. */
+/*
+ * records has URLs, separated by commas. They are sorted, since DNS varies
+ * their order.
+ */
 static void read_records(const struct query *q, const char *records,
                          struct answer *a)
 {
@@ -118,7 +119,7 @@ static void read_records(const struct query *q, const char *records,
     }
 }
 
-/* It blocks. Any thread. */
+/* Look up the records. This blocks. Any thread. */
 static struct answer ask(const struct query *q)
 {
     const struct srv_query srv = {
@@ -147,7 +148,10 @@ bool discovery_set_cluster(struct options *o)
     struct answer a = ask(&q);
     bool ok;
 
-    /* Time does not cure two records of this member. */
+    /*
+     * Wait while this member has no record. Two records are an error at once,
+     * because waiting would not fix that.
+     */
     for (unsigned i = 0;
          a.error != NULL && a.n_own == 0 && o->restore_from == NULL; i++) {
         if (i % ATTEMPTS_PER_LOG_LINE == 0) {

@@ -13,12 +13,14 @@
  * Sets initial_cluster from DNS, and initial_advertise_peer_urls to the URL of
  * this member's record. The other members are named by their addresses, until
  * they publish their names. It blocks until that record exists, except for a
- * restore. False: options_bad() was called.
+ * restore. Returns false after reporting an error.
  */
 bool discovery_set_cluster(struct options *o);
 
-/* Repeats the lookup on a thread of its own, after discovery_set_cluster(). o
- * is copied. NULL: no thread could be created. */
+/*
+ * Repeats the lookup on a thread of its own, after discovery_set_cluster(). o
+ * is copied. Returns NULL if no thread could be created.
+ */
 struct discovery *discovery_new(const struct options *o);
 /* It does not wait for the thread. NULL is fine. */
 void discovery_free(struct discovery *d);

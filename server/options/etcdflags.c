@@ -109,13 +109,13 @@ static const struct etcd_flag flags[] = {
     IGNORED("discovery-fallback", "exit", NO_DISCOVERY),
     IGNORED("discovery-proxy", "", NO_DISCOVERY),
 
-    /* What protects clients, members and data. */
-    /* etcd's own client, for its JSON API. */
+    /* Security. */
+    /* These are for the client that etcd's own JSON API uses. */
     IGNORED("client-cert-file", "",
             "pawld needs no certificate for its JSON API"),
     IGNORED("client-key-file", "",
             "pawld needs no certificate for its JSON API"),
-    /* These say how TLS works, not that there has to be any. */
+    /* These only change how TLS works, so ignoring them turns nothing off. */
     IGNORED_SWITCH("peer-skip-client-san-verification", "false",
                    "names of clients are not compared with their addresses"),
     IGNORED_SWITCH("skip-client-san-verification", "false", /* in a file */
@@ -134,8 +134,7 @@ static const struct etcd_flag flags[] = {
     IGNORED("distributed-tracing-instance-id", NULL, NO_TRACING),
     IGNORED("distributed-tracing-sampling-rate", NULL, NO_TRACING),
 
-    /* A proxy holds no data: a member in its place would not be what was asked
-     * for. */
+    /* A proxy holds no data, so starting a member instead would be wrong. */
     REFUSED("proxy", "off", "the proxy mode is not supported"),
     IGNORED("proxy-failure-wait", NULL, "the proxy mode is not supported"),
     IGNORED("proxy-refresh-interval", NULL, "the proxy mode is not supported"),

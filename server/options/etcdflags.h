@@ -3,9 +3,9 @@
  * Pure.
  *
  * A command line for etcd 3.4 to 3.7 works without changes: flags for what
- * pawld does differently are accepted with a warning. A flag for a protection
- * that pawld does not have, such as TLS among members, is rejected: ignoring it
- * would leave the server open.
+ * pawld does differently are accepted with a warning. A flag for a discovery
+ * service or the proxy mode is rejected, because ignoring it would start the
+ * wrong kind of server.
  */
 #ifndef PAWL_ETCDFLAGS_H
 #define PAWL_ETCDFLAGS_H
@@ -28,14 +28,16 @@ struct etcd_flag {
     const char *instead; /* what pawld does instead, for the message */
 };
 
-/* Find a flag by name, with or without "experimental-" in front; NULL: etcd has
- * no such flag, or pawld has it, too. */
+/*
+ * Find a flag by name, with or without "experimental-" in front. Returns NULL
+ * if etcd has no such flag, or if pawld has it too.
+ */
 const struct etcd_flag *etcd_flag_find(const char *name);
 
-/* The name of flag number i, from 0; NULL: there are no more. */
+/* The name of flag number i, counted from 0; NULL after the last one. */
 const char *etcd_flag_name(size_t i);
 
-/* Is value one of those of flag->same? */
+/* Returns true if value is listed in flag->same. */
 bool etcd_flag_is_same(const struct etcd_flag *flag, const char *value);
 
 #endif

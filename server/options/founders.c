@@ -110,7 +110,11 @@ static char *cluster_of_one(const struct options *o)
     return all;
 }
 
-/* The default of the flag is --listen-peer-urls, which often differs. */
+/*
+ * Warn of advertised peer URLs that --initial-cluster lacks. URLs of
+ * --listen-peer-urls get no warning: they are the flag's default, and often
+ * differ from the list.
+ */
 static void warn_of_unlisted_urls(const struct options *o)
 {
     size_t n;
@@ -165,7 +169,10 @@ static bool complete_list(struct options *o, bool is_first_start)
                                         "excludes --initial-cluster");
     }
     if (uses_dns) {
-        /* The member list has the URL of the record: that is no move. */
+        /*
+         * The member list has the URL of the DNS record. If the flag differs
+         * from it, that does not mean that the member has moved.
+         */
         o->peer_urls_given = false;
     }
     if (uses_dns && is_first_start) {

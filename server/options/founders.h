@@ -6,9 +6,11 @@
 
 #include "server/options/options.h"
 
-/* Sets founders and member_id. False: options_bad() was called.
+/*
+ * Sets founders and member_id. Returns false after reporting an error.
  * If the data directory has data, the list need not contain this member; then
- * member_id is 0. */
+ * member_id is 0.
+ */
 bool founders_parse(struct options *o);
 /* The same for another list at a first start. initial_cluster is from malloc,
  * and is taken over. */

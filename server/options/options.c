@@ -282,7 +282,10 @@ static void print_flag(const struct flag *f)
     free(text);
 }
 
-/* Of main.c. scripts/reference copies them to the manual and the reference. */
+/*
+ * The exit statuses of main.c. scripts/reference copies them to the manual and
+ * the reference.
+ */
 static const char exit_statuses[] =
     "exit statuses:\n"
     "   0  stopped by a signal\n"
@@ -370,7 +373,7 @@ static const struct flag *find(const char *name)
     return NULL;
 }
 
-/* As in etcd, an empty value is as good as none. */
+/* As in etcd, an empty value means that the flag is not set. */
 static void set(struct options *o, const struct flag *f, const char *value)
 {
     char **p = field(o, f);
@@ -379,7 +382,7 @@ static void set(struct options *o, const struct flag *f, const char *value)
     *p = *value != '\0' ? mem_strdup(value) : NULL;
 }
 
-/* A flag of etcd that has no effect, or is rejected. */
+/* Handle a flag of etcd that has no effect, or is rejected. */
 static bool take_etcd_flag(const struct etcd_flag *f, const char *name,
                            const char *value)
 {
@@ -422,7 +425,7 @@ static bool is_known(const char *name)
     return find(name) != NULL || etcd_flag_find(name) != NULL;
 }
 
-/* Among those of pawld and etcd. */
+/* The most similar name among the flags of pawld and etcd. */
 static const char *nearest_flag(const char *name)
 {
     const char *nearest = flags[0].name;
@@ -448,7 +451,10 @@ static bool is_misspelled_protection(const char *name)
            unknown_is_about_security(nearest);
 }
 
-/* Its value is not printed: it may be a password. Returns !stops. */
+/*
+ * Report an unknown setting. Its value is not printed, since it may be a
+ * password. Returns !stops.
+ */
 static bool report_unknown(const char *setting, const char *nearest, bool stops)
 {
     report_line(
@@ -460,7 +466,10 @@ static bool report_unknown(const char *setting, const char *nearest, bool stops)
     return !stops;
 }
 
-/* "ETCD_DATA_DIR=x" with prefix "ETCD_" is data-dir, from malloc; else NULL. */
+/*
+ * The flag of a variable: "ETCD_DATA_DIR=x" with the prefix "ETCD_" gives
+ * "data-dir", for the caller to free. Returns NULL for another prefix.
+ */
 static char *flag_of_variable(const char *variable, const char *prefix)
 {
     size_t skip = strlen(prefix);
@@ -477,7 +486,7 @@ static char *flag_of_variable(const char *variable, const char *prefix)
     return name;
 }
 
-/* variable: NAME=VALUE. */
+/* variable has the form NAME=VALUE. */
 static bool report_variable(const char *variable, const char *prefix,
                             const char *name)
 {
@@ -525,8 +534,8 @@ static bool is_switch(const char *name)
 }
 
 /*
- * argv as Go's flag package reads it: -name or --name; the value after '=' or
- * in the next argument; a switch takes only the first form.
+ * Read argv as Go's flag package does: -name or --name, with the value after
+ * '=' or in the next argument. A switch takes a value only after '='.
  */
 static enum options_result read_flags(struct options *o, int argc, char **argv)
 {
@@ -599,15 +608,18 @@ static void fill_defaults(struct options *o)
     set_default(&o->advertise_client_urls, mem_strdup(o->listen_client_urls));
     set_default(&o->initial_advertise_peer_urls,
                 mem_strdup(o->listen_peer_urls));
-    /* An hour is no number of revisions. */
+    /* The default of one hour makes no sense as a number of revisions. */
     set_default(&o->auto_compaction_retention,
                 mem_strdup(strcmp(o->auto_compaction_mode, "revision") == 0
                                ? "0"
                                : "1h"));
 }
 
-/* etcd's default is NAME.etcd. After a move from etcd with the same flags,
- * clients would find an empty store. */
+/*
+ * Refuse to start with a new default directory next to etcd's default,
+ * NAME.etcd. After a move from etcd with the same flags, clients would
+ * otherwise find an empty store.
+ */
 static bool check_default_data_dir(const struct options *o)
 {
     char *of_etcd = mem_printf("%s.etcd", o->name);
@@ -625,7 +637,10 @@ static bool check_default_data_dir(const struct options *o)
     return ok;
 }
 
-/* A value that a file writes in another way than a flag. From malloc. */
+/*
+ * Convert a value of the configuration file to the form of a flag. The caller
+ * frees it.
+ */
 static char *as_flag_value(const char *name, const char *value)
 {
     static const char *const words[][2] = {{"y", "true"},   {"yes", "true"},
@@ -648,7 +663,10 @@ static char *as_flag_value(const char *name, const char *value)
     return mem_strdup(value);
 }
 
-/* etcd ignores unknown keys, and programs that write the file rely on it. */
+/*
+ * An unknown key is only a warning, unless it is about security: etcd ignores
+ * unknown keys, and programs that write the file rely on that.
+ */
 static bool take_key(void *context, const char *section, const char *name,
                      const char *value)
 {
@@ -672,7 +690,10 @@ static bool take_key(void *context, const char *section, const char *name,
     return ok;
 }
 
-/* A flag or variable beside --config-file. False: it must not be ignored. */
+/*
+ * Report a flag or variable that --config-file overrides. Returns false if
+ * ignoring it would be unsafe.
+ */
 static bool ignore_flag(const struct flag *f, const char *value)
 {
     static const char why[] =
@@ -686,7 +707,7 @@ static bool ignore_flag(const struct flag *f, const char *value)
     return true;
 }
 
-/* As in etcd, only the file counts then. */
+/* As in etcd, the file replaces all flags and variables. */
 static bool read_config_file(struct options *o)
 {
     struct options given = *o;
@@ -710,7 +731,7 @@ static bool read_config_file(struct options *o)
     return ok;
 }
 
-/* An error does not end the reading: its message needs --log-format. */
+/* Reading continues after an error, because its message needs --log-format. */
 static enum options_result read_all(struct options *o, int argc, char **argv)
 {
     bool ok = read_environment(o, "ETCD_");

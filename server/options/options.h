@@ -61,27 +61,34 @@ struct options {
     size_t log_keep_entries;
     uint64_t snapshot_rate; /* bytes a second */
     uint64_t disk_reserve_bytes;
-    uint64_t compact_keep_ms;       /* one of the two is 0, or both: */
-    int64_t compact_keep_revisions; /* no automatic compaction */
-    uint64_t quota_bytes;           /* 0: none */
-    uint64_t memory_quota_bytes;    /* 0: main.c derives it from the machine */
-    size_t cache_bytes_max;         /* 0: ram_plan() derives it */
+    /*
+     * At most one of these two is set; with neither, there is no automatic
+     * compaction.
+     */
+    uint64_t compact_keep_ms;
+    int64_t compact_keep_revisions;
+    uint64_t quota_bytes;        /* 0: none */
+    uint64_t memory_quota_bytes; /* 0: main.c derives it from the machine */
+    size_t cache_bytes_max;      /* 0: ram_plan() derives it */
     uint64_t auth_token_ttl_s;
     unsigned bcrypt_cost;
     enum log_level level;
-    bool cluster_given;      /* --initial-cluster was set by the user */
-    bool peer_urls_given;    /* and --initial-advertise-peer-urls */
-    bool join_existing;      /* --initial-cluster-state existing */
-    bool force;              /* --force-new-cluster */
-    bool is_read_replica;    /* --read-replica */
-    bool dumpable;           /* --core-dumps */
-    bool serves_json;        /* --enable-grpc-gateway */
-    bool page_writes;        /* --ui-write */
-    unsigned lease_ms;       /* from --lease-reads; 0: no read lease */
-    int64_t revision_step;   /* --bump-revision */
-    bool keeps_revisions;    /* --keep-revisions */
-    struct member *founders; /* from --initial-cluster, ascending by id. With
-                                join_existing: the members to ask */
+    bool cluster_given;    /* --initial-cluster was set by the user */
+    bool peer_urls_given;  /* and --initial-advertise-peer-urls */
+    bool join_existing;    /* --initial-cluster-state existing */
+    bool force;            /* --force-new-cluster */
+    bool is_read_replica;  /* --read-replica */
+    bool dumpable;         /* --core-dumps */
+    bool serves_json;      /* --enable-grpc-gateway */
+    bool page_writes;      /* --ui-write */
+    unsigned lease_ms;     /* from --lease-reads; 0: no read lease */
+    int64_t revision_step; /* --bump-revision */
+    bool keeps_revisions;  /* --keep-revisions */
+    /*
+     * From --initial-cluster, ascending by id. With join_existing, these are
+     * the members to ask.
+     */
+    struct member *founders;
     size_t n_founders;
     bool cluster_is_from_dns; /* founders are those of --discovery-srv */
     uint64_t cluster_id;      /* 0 until the start has found it */
@@ -95,10 +102,12 @@ enum options_result { OPTIONS_RUN, OPTIONS_DONE, OPTIONS_BAD };
  * PAWL_… variables, and these over ETCD_…; with --config-file, only the file
  * counts. etcd's other flags are in etcdflags.h.
  *
- * RUN: o is complete. DONE: --help or --version was printed on standard output.
- * BAD: one line on standard error says what is wrong with which flag. It sets
- * the format of the logger, which that line has too. Call
- * options_release() in all cases.
+ * OPTIONS_RUN   o is complete
+ * OPTIONS_DONE  --help or --version was printed on standard output
+ * OPTIONS_BAD   a line on standard error names the flag and its error
+ *
+ * This function also sets the format of the logger, which that line uses too.
+ * Call options_release() in all cases.
  */
 enum options_result options_parse(struct options *o, int argc, char **argv);
 void options_release(struct options *o);

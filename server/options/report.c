@@ -14,14 +14,16 @@ struct line {
     char *text;
 };
 
-/* A global, as the logger is: every check of a flag reports. */
+/*
+ * This state is global, like the logger's, because every check reports to it.
+ */
 static struct {
     bool is_on;
     struct line *lines;
     size_t n;
 } held;
 
-/* Frees its text. */
+/* Write the line, and free its text. */
 static void write_line(struct line line)
 {
     if (logger_is_json()) {
@@ -39,7 +41,7 @@ void report_line(enum log_level level, const char *format, ...)
     va_list args;
 
     if (held.n > 0 && held.lines[held.n - 1].level == LOG_ERROR) {
-        return; /* it may only follow from that error */
+        return; /* later messages may be mere consequences of that error */
     }
     va_start(args, format);
     if (vasprintf(&line.text, format, args) < 0) {

@@ -52,7 +52,7 @@ static bool uses_https(const struct options *o)
            has_tls_url(o->listen_metrics_urls);
 }
 
-/* For a member without a certificate. */
+/* A member without a certificate cannot have TLS URLs. */
 static bool check_no_tls(const char *flag, const char *urls)
 {
     return !has_tls_url(urls) ||
@@ -107,7 +107,10 @@ static bool parse_years(const struct options *o, unsigned long *years)
                        "expected a number of years from 1 to 100");
 }
 
-/* With a trusted CA, http:// is only for local programs, beside https://. */
+/*
+ * With a trusted CA, a URL without TLS is allowed only on a loopback address,
+ * and only besides a URL with TLS.
+ */
 static bool check_clear_text(const struct options *o, const char *flag,
                              const char *urls)
 {
@@ -138,7 +141,7 @@ static bool check_clear_text(const struct options *o, const char *flag,
     return ok;
 }
 
-/* Flags that protect the port must have an effect. */
+/* A flag that protects the port is an error if it would have no effect. */
 static bool check_client_auth(const struct options *o, bool required)
 {
     if (required && !is_set(o->trusted_ca_file)) {

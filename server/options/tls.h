@@ -7,18 +7,28 @@
 #include "proto/tls/tls.h"
 #include "server/options/options.h"
 
-/* False: options_bad() was called. Files are read by tlsoptions_load() only. */
+/*
+ * Returns false after reporting an error. Only tlsoptions_load() reads files.
+ */
 bool options_check_tls(const struct options *o);
 
-/* The certificates for https:// URLs; NULL: there are no such URLs. If a file
- * cannot be used, the process ends. */
+/*
+ * The certificates for https:// URLs, or NULL if there are no such URLs. If a
+ * file cannot be used, the process ends.
+ */
 struct tls *tlsoptions_load(const struct options *o);
 
-/* Logs a warning once a day for each file whose certificate expires within 30
- * days. Call it from time to time. *warned_ms: when it did so; first 0. */
+/*
+ * Logs a warning once a day for each file whose certificate expires within 30
+ * days. Call it from time to time. *warned_ms keeps the time of the last check,
+ * and starts at 0.
+ */
 void tlsoptions_warn(const struct tls *tls, uint64_t *warned_ms);
-/* Logs a warning for each advertised URL of a list whose host the certificate
- * lacks. flag names its file. always: with TLS, also for http:// */
+/*
+ * Logs a warning for each advertised URL of a list whose host the certificate
+ * lacks. flag is the flag of the certificate's file. With always, http:// URLs
+ * are checked too, because the port uses TLS anyway.
+ */
 void tlsoptions_warn_of_urls(const struct tls *tls, const char *flag,
                              bool always, const char *list);
 

@@ -35,8 +35,10 @@ static void warn_of_limit(const char *flag, const char *text, const char *limit)
                 limit);
 }
 
-/* For a flag of etcd, which may have a wider range: the nearest possible value,
- * with a warning. */
+/*
+ * Parse a number of an etcd flag, whose range may be wider in etcd. A value out
+ * of range becomes the nearest limit, with a warning.
+ */
 static bool parse_etcd_number(const char *flag, const char *text,
                               unsigned long minimum, unsigned long maximum,
                               unsigned long *out)
@@ -57,11 +59,10 @@ static bool parse_etcd_number(const char *flag, const char *text,
 /* Leaves 1 MiB of RAFT_ENTRY_BYTES_MAX for the rest of the command. */
 #define REQUEST_BYTES_MAX (32ul << 20)
 
-/* The share of one connection is a quarter: enough for a large request. */
 #define SNAPSHOT_RATE_MAX (1ul << 40) /* no network reaches it */
 #define MEMORY_BYTES_MIN (32ul << 20)
 
-/* More operations would delay other requests while they are executed. */
+/* More operations would delay other requests while the transaction executes. */
 #define TXN_OPS_LIMIT 10000
 
 static bool parse_numbers(struct options *o)
@@ -159,7 +160,7 @@ static bool parse_progress_interval(struct options *o)
     unsigned long number;
     double ms;
 
-    /* A number without a unit is an error in etcd, but not 0. */
+    /* As in etcd, a number without a unit is an error, except for 0. */
     if (!duration_parse(text, HOUR_MS, &ms) || ms > RETENTION_MS_MAX ||
         (gonumber_parse(text, &number) && number > 0)) {
         return options_bad(name, text, "expected a time such as 30s or 10m");
@@ -198,7 +199,8 @@ static bool parse_warning_times(struct options *o)
                               &o->slow_request_ms);
 }
 
-/* etcd has a quota unless it is negative; here there is none unless it is set.
+/*
+ * etcd has a quota unless the flag is negative; pawld only if it is positive.
  */
 static bool parse_quota(struct options *o)
 {
@@ -327,7 +329,7 @@ static void add_ports(struct port **ports, size_t *n_ports, const char *flag,
     url_list_free(list, n);
 }
 
-/* Is the first address the wildcard of the second one's IP version? */
+/* Returns true if wildcard is the wildcard address of address's IP version. */
 static bool includes(const char *wildcard, const char *address)
 {
     const char *any = address[0] == '[' ? "[::]:" : "0.0.0.0:";
@@ -427,8 +429,10 @@ static bool check_restore(const struct options *o)
 
 /* ---- all flags ----------------------------------------------------------- */
 
-/* etcd has more names, and levels above error for messages that end the
- * process. */
+/*
+ * Accept etcd's additional names too. Its levels above error, for messages that
+ * end the process, count as error.
+ */
 static bool parse_level(const char *text, enum log_level *level)
 {
     static const char *const fatal[] = {"dpanic", "panic", "fatal"};

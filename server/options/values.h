@@ -6,8 +6,10 @@
 
 #include "server/options/options.h"
 
-/* Sets what options.h calls "parsed and checked". All flags must have a value
- * or their default. False: options_bad() was called. */
+/*
+ * Sets what options.h calls "parsed and checked". All flags must have a value
+ * or their default. Returns false after reporting an error.
+ */
 bool values_parse(struct options *o);
 
 #endif
