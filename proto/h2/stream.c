@@ -255,12 +255,11 @@ static ssize_t read_output(nghttp2_session *session, int32_t id, uint8_t *out,
     return (ssize_t)n;
 }
 
-static size_t fill_nv(nghttp2_nv *nv, const struct h2_header *headers, size_t n)
+static void fill_nv(nghttp2_nv *nv, const struct h2_header *headers, size_t n)
 {
     for (size_t i = 0; i < n; i++) {
         nv[i] = to_nv(&headers[i]);
     }
-    return n;
 }
 
 /* ---- for the owner ------------------------------------------------------- */

@@ -95,15 +95,9 @@ struct reader {
 
 static void put_varint(struct buffer *out, uint64_t value)
 {
-    uint8_t bytes[10];
-    size_t n = 0;
+    uint8_t bytes[VARINT_BYTES_MAX];
 
-    while (value >= 0x80) {
-        bytes[n++] = (uint8_t)(value | 0x80);
-        value >>= 7;
-    }
-    bytes[n++] = (uint8_t)value;
-    buffer_append(out, bytes, n);
+    buffer_append(out, bytes, pack_varint(bytes, value));
 }
 
 static void put_tag(struct buffer *out, const ProtobufCFieldDescriptor *f,

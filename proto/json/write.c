@@ -9,6 +9,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "proto/base/text.h"
 #include "proto/h2/grpc.h"
 #include "proto/json/json.h"
 
@@ -18,18 +19,13 @@
  */
 #define PART_BYTES ((size_t)3 << 13)
 
-static void append(struct buffer *text, const char *s)
-{
-    buffer_append(text, s, strlen(s));
-}
-
 void json_write_string(struct buffer *text, const char *string, size_t size)
 {
     struct json_object *o = json_object_new_string_len(string, (int)size);
 
-    append(text,
-           json_object_to_json_string_ext(
-               o, JSON_C_TO_STRING_PLAIN | JSON_C_TO_STRING_NOSLASHESCAPE));
+    text_add(text,
+             json_object_to_json_string_ext(
+                 o, JSON_C_TO_STRING_PLAIN | JSON_C_TO_STRING_NOSLASHESCAPE));
     json_object_put(o);
 }
 
@@ -56,7 +52,7 @@ static void write_bytes(struct json_writer *w, const uint8_t *message,
     w->at += size;
     if (w->at == w->bytes_end) {
         w->bytes_end = 0;
-        append(text, "\"");
+        text_add(text, "\"");
     }
 }
 
@@ -68,7 +64,7 @@ static void write_number(struct buffer *text, const ProtobufCFieldDescriptor *f,
 
     switch (f->type) {
     case PROTOBUF_C_TYPE_BOOL:
-        append(text, value != 0 ? "true" : "false");
+        text_add(text, value != 0 ? "true" : "false");
         return;
     case PROTOBUF_C_TYPE_ENUM:
         named = protobuf_c_enum_descriptor_get_value(f->descriptor, (int)value);
@@ -91,7 +87,7 @@ static void write_number(struct buffer *text, const ProtobufCFieldDescriptor *f,
         snprintf(digits, sizeof(digits), "%" PRIu32, (uint32_t)value);
         break;
     }
-    append(text, digits);
+    text_add(text, digits);
 }
 
 /* ---- the packed form ----------------------------------------------------- */
@@ -170,7 +166,7 @@ static bool is_default(const struct field *f)
 static void close_array(struct json_level *level, struct buffer *text)
 {
     if (level->array != NULL) {
-        append(text, "]");
+        text_add(text, "]");
         level->array = NULL;
     }
 }
@@ -181,16 +177,16 @@ static void write_name(struct json_level *level,
                        struct buffer *text)
 {
     if (level->array == type) {
-        append(text, ",");
+        text_add(text, ",");
         return;
     }
     close_array(level, text);
-    append(text, level->has_fields ? ",\"" : "\"");
-    append(text, type->name);
-    append(text, "\":");
+    text_add(text, level->has_fields ? ",\"" : "\"");
+    text_add(text, type->name);
+    text_add(text, "\":");
     level->has_fields = true;
     if (type->label == PROTOBUF_C_LABEL_REPEATED) {
-        append(text, "[");
+        text_add(text, "[");
         level->array = type;
     }
 }
@@ -199,7 +195,7 @@ static void open_message(struct json_writer *w, struct json_level level,
                          struct buffer *text)
 {
     w->levels[w->depth++] = level;
-    append(text, "{");
+    text_add(text, "{");
 }
 
 /* Write the numbers of a packed repeated field. */
@@ -244,7 +240,7 @@ static void write_field(struct json_writer *w, const struct field *f,
         json_write_string(text, (const char *)f->bytes.data, f->bytes.size);
         break;
     case PROTOBUF_C_TYPE_BYTES:
-        append(text, "\"");
+        text_add(text, "\"");
         w->bytes_end = w->at;
         w->at -= f->bytes.size;
         break;
@@ -295,7 +291,7 @@ bool json_write(struct json_writer *w, const uint8_t *message,
             continue;
         }
         close_array(level, text);
-        append(text, "}");
+        text_add(text, "}");
         if (--w->depth == 0) {
             return true;
         }

@@ -36,11 +36,6 @@ void cert_release(struct cert *c)
 
 /* ---- errors and PEM ------------------------------------------------------ */
 
-static void set_error(char **error, const char *what)
-{
-    *error = mem_strdup(what);
-}
-
 /* Set *error, including the reason that OpenSSL gives. */
 static void set_openssl_error(char **error, const char *what)
 {
@@ -107,7 +102,7 @@ static X509 *read_certificate(const char *text, char **error)
 
     BIO_free(bio);
     if (x == NULL) {
-        set_error(error, "no certificate in PEM format");
+        *error = mem_strdup("no certificate in PEM format");
         ERR_clear_error();
     }
     return x;
@@ -127,7 +122,8 @@ static EVP_PKEY *read_key(const char *text, char **error)
 
     BIO_free(bio);
     if (key == NULL) {
-        set_error(error, "no private key in PEM format, or an encrypted one");
+        *error =
+            mem_strdup("no private key in PEM format, or an encrypted one");
         ERR_clear_error();
     }
     return key;
@@ -159,7 +155,7 @@ static bool issuer_read(struct issuer *i, const struct cert *from, char **error)
         return false;
     }
     if (X509_check_private_key(i->certificate, i->key) != 1) {
-        set_error(error, "the issuer's key is not that of its certificate");
+        *error = mem_strdup("the issuer's key is not that of its certificate");
         ERR_clear_error();
         return false;
     }
@@ -170,11 +166,11 @@ static bool issuer_read(struct issuer *i, const struct cert *from, char **error)
 static bool issuer_is_valid_ca(const struct issuer *i, char **error)
 {
     if (X509_check_ca(i->certificate) != 1) {
-        set_error(error, "the issuer's certificate is not that of a CA");
+        *error = mem_strdup("the issuer's certificate is not that of a CA");
         return false;
     }
     if (X509_cmp_current_time(X509_get0_notAfter(i->certificate)) < 0) {
-        set_error(error, "the certificate of the CA has expired");
+        *error = mem_strdup("the certificate of the CA has expired");
         return false;
     }
     return true;
@@ -362,7 +358,7 @@ bool cert_create(const struct cert_request *request, const struct cert *issuer,
 
     *out = (struct cert){0};
     if (wrong != NULL) {
-        set_error(error, wrong);
+        *error = mem_strdup(wrong);
         return false;
     }
     if (issuer != NULL &&
@@ -458,7 +454,7 @@ char *cert_add_hosts(const char *certificate, const struct cert *issuer,
         goto out;
     }
     if (!is_signed_by_one(x, issuer->certificate)) {
-        set_error(error, "the certificate was signed by another issuer");
+        *error = mem_strdup("the certificate was signed by another issuer");
         goto out;
     }
     has_old_issuer = X509_verify(x, by.key) != 1;
@@ -588,7 +584,8 @@ char *cert_revoke(const char *lists, const struct cert *issuer,
         list = find_list(lists, X509_get_subject_name(by.certificate), all);
     }
     if (ok && list == NULL) {
-        set_error(error, "no revocation list in PEM format, or a damaged one");
+        *error =
+            mem_strdup("no revocation list in PEM format, or a damaged one");
     }
     ok = list != NULL;
     for (size_t i = 0; ok && i < n; i++) {

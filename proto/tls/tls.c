@@ -442,14 +442,6 @@ bool tls_peer_key(const struct tls_session *s, uint8_t hash[32])
     return ok;
 }
 
-bool tls_export(const struct tls_session *s, const char *label,
-                uint8_t secret[32])
-{
-    return s->is_open &&
-           SSL_export_keying_material(s->ssl, secret, 32, label, strlen(label),
-                                      NULL, 0, 0) == 1;
-}
-
 const char *tls_peer_name(const struct tls_session *s)
 {
     return s->peer_name;

@@ -160,10 +160,6 @@ const char *tls_error(const struct tls_session *s);
  * Returns false if that side sent no certificate.
  */
 bool tls_peer_key(const struct tls_session *s, uint8_t hash[32]);
-/* A secret that only the two sides of this connection know, different for each
- * label (RFC 5705). */
-bool tls_export(const struct tls_session *s, const char *label,
-                uint8_t secret[32]);
 /* The common name of the client's certificate, if it was checked with
  * TLS_CHECK_CA; or NULL. Valid as long as the session. */
 const char *tls_peer_name(const struct tls_session *s);

@@ -68,11 +68,6 @@ static void merge(struct auth_ranges *rs)
     rs->n = n + 1;
 }
 
-static void add_range(struct auth_ranges *rs, struct auth_range r)
-{
-    ARRAY_APPEND(rs->list, rs->n, r);
-}
-
 void auth_update_ranges(const struct auth *a, struct auth_user *u)
 {
     u->may_read.n = u->may_write.n = 0;
@@ -89,10 +84,10 @@ void auth_update_ranges(const struct auth *a, struct auth_user *u)
             struct auth_range r = range_of(p->key, p->range_end, point);
 
             if (p->access & AUTH_READ) {
-                add_range(&u->may_read, r);
+                ARRAY_APPEND(u->may_read.list, u->may_read.n, r);
             }
             if (p->access & AUTH_WRITE) {
-                add_range(&u->may_write, r);
+                ARRAY_APPEND(u->may_write.list, u->may_write.n, r);
             }
         }
     }

@@ -36,7 +36,7 @@ static void wake_main_loop(struct worker *w)
 
     while (write(w->eventfd, &one, sizeof(one)) < 0) {
         if (errno != EINTR) {
-            log_die("thread %s: cannot create an eventfd: errno %d",
+            log_die("thread %s: cannot write to its eventfd: errno %d",
                     w->config.name, errno);
         }
     }

@@ -162,7 +162,7 @@ bool discovery_set_cluster(struct options *o)
         (void)sleep(PAUSE_S);
         a = ask(&q);
     }
-    ok = a.error == NULL || options_bad("discovery-srv", q.domain, a.error);
+    ok = a.error == NULL || report_bad("discovery-srv", q.domain, a.error);
     if (ok) {
         o->initial_cluster = mem_strdup(a.cluster);
         free(o->initial_advertise_peer_urls);

@@ -19,10 +19,6 @@
     {                                                                          \
         name, ETCD_FLAG_REFUSED, false, same, instead                          \
     }
-#define REFUSED_SWITCH(name, instead)                                          \
-    {                                                                          \
-        name, ETCD_FLAG_REFUSED, true, "false", instead                        \
-    }
 
 #define NO_DISCOVERY                                                           \
     "discovery services are not supported: use --initial-cluster or "          \

@@ -57,8 +57,8 @@ static bool add_founder(struct options *o, const char *text)
     /* With join_existing, members may have no name yet. */
     if (address == NULL || (equals == text && !o->join_existing)) {
         free(address);
-        return options_bad("initial-cluster", text,
-                           "expected NAME=http://host:port for each member");
+        return report_bad("initial-cluster", text,
+                          "expected NAME=http://host:port for each member");
     }
     free(address);
     m = founder(o, text, (size_t)(equals - text));
@@ -146,13 +146,13 @@ static bool has_data(const struct options *o)
 static bool check_for_first_start(const struct options *o)
 {
     if (o->member_id == 0) {
-        return options_bad(
+        return report_bad(
             "initial-cluster", o->initial_cluster,
             "does not contain this member: --name must be one of the names");
     }
     if (!o->join_existing && has_url_twice(o)) {
-        return options_bad("initial-cluster", o->initial_cluster,
-                           "contains a URL twice");
+        return report_bad("initial-cluster", o->initial_cluster,
+                          "contains a URL twice");
     }
     warn_of_unlisted_urls(o);
     return true;
@@ -165,8 +165,8 @@ static bool complete_list(struct options *o, bool is_first_start)
     bool uses_dns = o->discovery_srv[0] != '\0';
 
     if (o->cluster_given) {
-        return !uses_dns || options_bad("discovery-srv", o->discovery_srv,
-                                        "excludes --initial-cluster");
+        return !uses_dns || report_bad("discovery-srv", o->discovery_srv,
+                                       "excludes --initial-cluster");
     }
     if (uses_dns) {
         /*

@@ -9,6 +9,7 @@
 #include <string.h>
 
 #include "proto/base/base.h"
+#include "server/options/report.h"
 
 bool gonumber_parse(const char *text, unsigned long *out)
 {
@@ -35,4 +36,18 @@ bool gonumber_parse(const char *text, unsigned long *out)
     errno = 0;
     *out = strtoul(digits + (base != 0 ? 2 : 0), &end, base);
     return errno == 0 && n > 0 && *end == '\0';
+}
+
+bool gonumber_parse_switch(const char *flag, const char *text, bool *out)
+{
+    static const char *const yes[] = {"1", "t", "T", "true", "TRUE", "True"};
+    static const char *const no[] = {"0", "f", "F", "false", "FALSE", "False"};
+
+    for (size_t i = 0; i < ARRAY_LENGTH(yes); i++) {
+        *out = strcmp(text, yes[i]) == 0;
+        if (*out || strcmp(text, no[i]) == 0) {
+            return true;
+        }
+    }
+    return report_bad(flag, text, "expected true or false");
 }

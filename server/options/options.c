@@ -16,6 +16,7 @@
 #include "server/options/configfile.h"
 #include "server/options/etcdflags.h"
 #include "server/options/founders.h"
+#include "server/options/gonumber.h"
 #include "server/options/report.h"
 #include "server/options/unknown.h"
 #include "server/options/values.h"
@@ -108,8 +109,8 @@ static const struct flag flags[] = {
          "has data"),
     FLAG(initial_cluster_token, "initial-cluster-token", "TOKEN",
          "pawl-cluster",
-         "part of the member ids: tells a new cluster from an older one with "
-         "the same URLs"),
+         "part of the member ids: distinguishes a new cluster from an older "
+         "one with the same URLs"),
     FLAG(discovery_srv, "discovery-srv", "DOMAIN", "",
          "instead of --initial-cluster: take the members from the SRV records "
          "_etcd-server._tcp.DOMAIN and _etcd-server-ssl._tcp.DOMAIN; ignored "
@@ -150,7 +151,7 @@ static const struct flag flags[] = {
          "compaction"),
     FLAG(quota_backend_bytes, "quota-backend-bytes", "BYTES", "0",
          "puts are refused while state.db has more data than this; 0: no "
-         "limit but the disk"),
+         "limit except the disk"),
     FLAG(quota_memory_bytes, "quota-memory-bytes", "BYTES", "0",
          "puts are refused while keys and short values need more memory than "
          "this; 0: a part of the memory of the machine or cgroup"),
@@ -334,27 +335,6 @@ static void print_help(void)
     printf("\n%s", exit_statuses);
 }
 
-bool options_bad(const char *flag, const char *value, const char *why)
-{
-    report_line(LOG_ERROR, "--%s '%s': %s", flag, value, why);
-    return false;
-}
-
-/* The forms that etcd's own parser takes. */
-bool options_parse_switch(const char *flag, const char *text, bool *out)
-{
-    static const char *const yes[] = {"1", "t", "T", "true", "TRUE", "True"};
-    static const char *const no[] = {"0", "f", "F", "false", "FALSE", "False"};
-
-    for (size_t i = 0; i < ARRAY_LENGTH(yes); i++) {
-        *out = strcmp(text, yes[i]) == 0;
-        if (*out || strcmp(text, no[i]) == 0) {
-            return true;
-        }
-    }
-    return options_bad(flag, text, "expected true or false");
-}
-
 /* ---- where values come from ---------------------------------------------- */
 
 /* Some flags of etcd began with experimental- before 3.6. */
@@ -389,7 +369,7 @@ static bool take_etcd_flag(const struct etcd_flag *f, const char *name,
     bool on;
 
     if (f->is_switch) {
-        if (!options_parse_switch(name, value, &on)) {
+        if (!gonumber_parse_switch(name, value, &on)) {
             return false;
         }
         value = on ? "true" : "false";
@@ -398,7 +378,7 @@ static bool take_etcd_flag(const struct etcd_flag *f, const char *name,
         return true;
     }
     if (f->kind == ETCD_FLAG_REFUSED) {
-        return options_bad(name, value, f->instead);
+        return report_bad(name, value, f->instead);
     }
     report_line(LOG_WARN, "--%s '%s' has no effect: %s", name, value,
                 f->instead);
@@ -417,7 +397,7 @@ static bool take(struct options *o, const char *name, const char *value)
     }
     return other != NULL
                ? take_etcd_flag(other, name, value)
-               : options_bad(name, value, "unknown flag; see 'pawld --help'");
+               : report_bad(name, value, "unknown flag; see 'pawld --help'");
 }
 
 static bool is_known(const char *name)
@@ -579,7 +559,7 @@ static enum options_result read_flags(struct options *o, int argc, char **argv)
             value = argv[++i];
         }
         ok = value != NULL ? take(o, name, value)
-                           : options_bad(name, "", "needs a value");
+                           : report_bad(name, "", "needs a value");
         free(name);
         result = ok ? result : OPTIONS_BAD;
     }
@@ -680,8 +660,8 @@ static bool take_key(void *context, const char *section, const char *name,
             unknown_is_about_security(name) || is_misspelled_protection(name) ||
                 (section != NULL && unknown_is_about_security(section)));
     } else if (value == NULL) {
-        return options_bad(name, "...",
-                           "expected a string, a number or a list of them");
+        return report_bad(name, "...",
+                          "expected a string, a number or a list of them");
     } else {
         text = as_flag_value(name, value);
         ok = take(context, name, text);
@@ -701,7 +681,7 @@ static bool ignore_flag(const struct flag *f, const char *value)
 
     if (unknown_is_about_security(f->name) || f == find("restore-from") ||
         f == find("force-new-cluster")) {
-        return options_bad(f->name, value, why);
+        return report_bad(f->name, value, why);
     }
     report_line(LOG_WARN, "--%s '%s' has no effect: %s", f->name, value, why);
     return true;
@@ -755,11 +735,11 @@ static bool choose_log_format(const struct options *o)
 
     logger_set_json(strcmp(format, "json") == 0);
     if (!is_zap && strcmp(logger, "capnslog") != 0) {
-        return options_bad("logger", logger, "expected zap or capnslog");
+        return report_bad("logger", logger, "expected zap or capnslog");
     }
     return logger_is_json() || strcmp(format, "text") == 0 ||
            strcmp(format, "console") == 0 ||
-           options_bad("log-format", format, "expected text or json");
+           report_bad("log-format", format, "expected text or json");
 }
 
 enum options_result options_parse(struct options *o, int argc, char **argv)

@@ -112,9 +112,4 @@ enum options_result { OPTIONS_RUN, OPTIONS_DONE, OPTIONS_BAD };
 enum options_result options_parse(struct options *o, int argc, char **argv);
 void options_release(struct options *o);
 
-/* For the files that check flags: prints what is wrong. Returns false. */
-bool options_bad(const char *flag, const char *value, const char *why);
-/* true, false, 1, 0, ...; false: options_bad() was called. */
-bool options_parse_switch(const char *flag, const char *text, bool *out);
-
 #endif

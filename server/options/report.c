@@ -55,6 +55,12 @@ void report_line(enum log_level level, const char *format, ...)
     }
 }
 
+bool report_bad(const char *flag, const char *value, const char *why)
+{
+    report_line(LOG_ERROR, "--%s '%s': %s", flag, value, why);
+    return false;
+}
+
 void report_hold(void)
 {
     held.is_on = true;

@@ -12,6 +12,8 @@
 /* level is LOG_WARN or LOG_ERROR. */
 void report_line(enum log_level level, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
+/* Report an error about the value of a flag. Always returns false. */
+bool report_bad(const char *flag, const char *value, const char *why);
 
 /* Keep lines until report_release(), which writes those up to the first error.
  */

@@ -28,7 +28,7 @@ static bool is_on(const char *value)
 {
     bool on = false;
 
-    return options_parse_switch("", value, &on) && on;
+    return gonumber_parse_switch("", value, &on) && on;
 }
 
 /* urls may be NULL. */
@@ -56,9 +56,9 @@ static bool uses_https(const struct options *o)
 static bool check_no_tls(const char *flag, const char *urls)
 {
     return !has_tls_url(urls) ||
-           options_bad(flag, urls,
-                       "https:// and unixs:// need --cert-file and --key-file, "
-                       "or --auto-tls");
+           report_bad(flag, urls,
+                      "https:// and unixs:// need --cert-file and --key-file, "
+                      "or --auto-tls");
 }
 
 static bool parse_version(const char *flag, const char *text,
@@ -73,7 +73,7 @@ static bool parse_version(const char *flag, const char *text,
     } else if (strcmp(text, "TLS1.3") == 0) {
         *out = TLS_VERSION_1_3;
     } else {
-        return options_bad(flag, text, "expected TLS1.2 or TLS1.3");
+        return report_bad(flag, text, "expected TLS1.2 or TLS1.3");
     }
     return true;
 }
@@ -87,13 +87,13 @@ static bool check_versions(const struct options *o)
         return false;
     }
     if (max != TLS_VERSION_DEFAULT && max < min) {
-        return options_bad("tls-max-version", o->tls_max_version,
-                           "is below --tls-min-version");
+        return report_bad("tls-max-version", o->tls_max_version,
+                          "is below --tls-min-version");
     }
     if (is_set(o->cipher_suites) && min == TLS_VERSION_1_3) {
-        return options_bad("cipher-suites", o->cipher_suites,
-                           "has no effect on TLS 1.3, and --tls-min-version "
-                           "excludes others");
+        return report_bad("cipher-suites", o->cipher_suites,
+                          "has no effect on TLS 1.3, and --tls-min-version "
+                          "excludes others");
     }
     return true;
 }
@@ -103,8 +103,8 @@ static bool parse_years(const struct options *o, unsigned long *years)
     const char *text = o->self_signed_cert_validity;
 
     return (gonumber_parse(text, years) && *years >= 1 && *years <= 100) ||
-           options_bad("self-signed-cert-validity", text,
-                       "expected a number of years from 1 to 100");
+           report_bad("self-signed-cert-validity", text,
+                      "expected a number of years from 1 to 100");
 }
 
 /*
@@ -130,7 +130,7 @@ static bool check_clear_text(const struct options *o, const char *flag,
                         "can connect there without a certificate",
                         flag, list[i]);
         } else if (!is_https) {
-            ok = options_bad(
+            ok = report_bad(
                 flag, list[i],
                 "clients need no certificate on this URL, but "
                 "--trusted-ca-file is set: use https:// or unixs://");
@@ -142,26 +142,26 @@ static bool check_clear_text(const struct options *o, const char *flag,
 }
 
 /* A flag that protects the port is an error if it would have no effect. */
+static bool check_needs_ca(const struct options *o, const char *flag,
+                           const char *value)
+{
+    return !is_set(value) || is_set(o->trusted_ca_file) ||
+           report_bad(flag, value, "needs --trusted-ca-file");
+}
+
 static bool check_client_auth(const struct options *o, bool required)
 {
     if (required && !is_set(o->trusted_ca_file)) {
-        return options_bad("client-cert-auth", o->client_cert_auth,
-                           "needs --trusted-ca-file, with the CA that signs "
-                           "the certificates of clients");
+        return report_bad("client-cert-auth", o->client_cert_auth,
+                          "needs --trusted-ca-file, with the CA that signs "
+                          "the certificates of clients");
     }
-    if (is_set(o->client_cert_allowed_hostname) &&
-        !is_set(o->trusted_ca_file)) {
-        return options_bad("client-cert-allowed-hostname",
-                           o->client_cert_allowed_hostname,
-                           "needs --trusted-ca-file");
-    }
-    if (is_set(o->client_cert_allowed_cn) && !is_set(o->trusted_ca_file)) {
-        return options_bad("client-cert-allowed-cn", o->client_cert_allowed_cn,
-                           "needs --trusted-ca-file");
-    }
-    if (is_set(o->client_crl_file) && !is_set(o->trusted_ca_file)) {
-        return options_bad("client-crl-file", o->client_crl_file,
-                           "needs --trusted-ca-file");
+    if (!check_needs_ca(o, "client-cert-allowed-hostname",
+                        o->client_cert_allowed_hostname) ||
+        !check_needs_ca(o, "client-cert-allowed-cn",
+                        o->client_cert_allowed_cn) ||
+        !check_needs_ca(o, "client-crl-file", o->client_crl_file)) {
+        return false;
     }
     return !is_set(o->trusted_ca_file) ||
            (check_clear_text(o, "listen-client-urls", o->listen_client_urls) &&
@@ -174,17 +174,17 @@ bool options_check_tls(const struct options *o)
     bool client_auth, automatic;
     unsigned long years;
 
-    if (!options_parse_switch("client-cert-auth", o->client_cert_auth,
-                              &client_auth) ||
-        !options_parse_switch("auto-tls", o->auto_tls, &automatic) ||
+    if (!gonumber_parse_switch("client-cert-auth", o->client_cert_auth,
+                               &client_auth) ||
+        !gonumber_parse_switch("auto-tls", o->auto_tls, &automatic) ||
         !check_versions(o) || !parse_years(o, &years) ||
         !check_client_auth(o, client_auth)) {
         return false;
     }
     if (is_set(o->cert_file) != is_set(o->key_file)) {
         return is_set(o->cert_file)
-                   ? options_bad("cert-file", o->cert_file, "needs --key-file")
-                   : options_bad("key-file", o->key_file, "needs --cert-file");
+                   ? report_bad("cert-file", o->cert_file, "needs --key-file")
+                   : report_bad("key-file", o->key_file, "needs --cert-file");
     }
     return is_set(o->cert_file) || automatic ||
            (check_no_tls("listen-client-urls", o->listen_client_urls) &&
@@ -264,18 +264,13 @@ struct tls *tlsoptions_load(const struct options *o)
     }
     (void)parse_version("", o->tls_min_version, &config.min_version);
     (void)parse_version("", o->tls_max_version, &config.max_version);
-    config.cipher_suites = is_set(o->cipher_suites) ? o->cipher_suites : NULL;
+    config.cipher_suites = o->cipher_suites;
     if (is_set(o->trusted_ca_file)) {
         config.check = TLS_CHECK_CA;
         config.ca_file = o->trusted_ca_file;
-        config.crl_file =
-            is_set(o->client_crl_file) ? o->client_crl_file : NULL;
-        config.names = is_set(o->client_cert_allowed_cn)
-                           ? o->client_cert_allowed_cn
-                           : NULL;
-        config.hosts = is_set(o->client_cert_allowed_hostname)
-                           ? o->client_cert_allowed_hostname
-                           : NULL;
+        config.crl_file = o->client_crl_file;
+        config.names = o->client_cert_allowed_cn;
+        config.hosts = o->client_cert_allowed_hostname;
     }
     if (is_set(o->cert_file)) {
         config.cert_file = o->cert_file;

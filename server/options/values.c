@@ -46,7 +46,7 @@ static bool parse_etcd_number(const char *flag, const char *text,
     char limit[24];
 
     if (!gonumber_parse(text, out)) {
-        return options_bad(flag, text, "expected a number");
+        return report_bad(flag, text, "expected a number");
     }
     if (*out < minimum || *out > maximum) {
         *out = *out < minimum ? minimum : maximum;
@@ -96,13 +96,13 @@ static bool parse_numbers(struct options *o)
         return false;
     }
     if (memory != 0 && memory < MEMORY_BYTES_MIN) {
-        return options_bad("memory-limit", o->memory_limit,
-                           "must be 0, or at least 33554432 (32 MiB)");
+        return report_bad("memory-limit", o->memory_limit,
+                          "must be 0, or at least 33554432 (32 MiB)");
     }
     if (election < 5 * heartbeat) {
-        return options_bad("election-timeout", o->election_timeout,
-                           "must be at least five heartbeat intervals: raise "
-                           "it, or lower --heartbeat-interval");
+        return report_bad("election-timeout", o->election_timeout,
+                          "must be at least five heartbeat intervals: raise "
+                          "it, or lower --heartbeat-interval");
     }
     o->heartbeat_ms = (unsigned)heartbeat;
     o->election_ms = (unsigned)election;
@@ -133,17 +133,17 @@ static bool parse_retention(struct options *o)
 
     if (strcmp(o->auto_compaction_mode, "revision") == 0) {
         if (!gonumber_parse(text, &revisions) || revisions > INT64_MAX) {
-            return options_bad(name, text, "a number of revisions is needed");
+            return report_bad(name, text, "a number of revisions is needed");
         }
         o->compact_keep_revisions = (int64_t)revisions;
         return true;
     }
     if (strcmp(o->auto_compaction_mode, "periodic") != 0) {
-        return options_bad("auto-compaction-mode", o->auto_compaction_mode,
-                           "periodic or revision is needed");
+        return report_bad("auto-compaction-mode", o->auto_compaction_mode,
+                          "periodic or revision is needed");
     }
     if (!duration_parse(text, HOUR_MS, &ms) || ms > RETENTION_MS_MAX) {
-        return options_bad(name, text, "a time such as 90m or 24h is needed");
+        return report_bad(name, text, "a time such as 90m or 24h is needed");
     }
     if (ms > 0 && ms < RETENTION_MS_MIN) {
         ms = RETENTION_MS_MIN;
@@ -163,7 +163,7 @@ static bool parse_progress_interval(struct options *o)
     /* As in etcd, a number without a unit is an error, except for 0. */
     if (!duration_parse(text, HOUR_MS, &ms) || ms > RETENTION_MS_MAX ||
         (gonumber_parse(text, &number) && number > 0)) {
-        return options_bad(name, text, "expected a time such as 30s or 10m");
+        return report_bad(name, text, "expected a time such as 30s or 10m");
     }
     if (ms == 0) {
         ms = PROGRESS_MS_DEFAULT; /* as in etcd */
@@ -183,7 +183,7 @@ static bool parse_warning_time(const char *flag, const char *text,
     double ms;
 
     if (!duration_parse(text, 1e-6, &ms) || ms > RETENTION_MS_MAX) {
-        return options_bad(flag, text, "expected a time such as 300ms or 2s");
+        return report_bad(flag, text, "expected a time such as 300ms or 2s");
     }
     *out_ms = ms == 0 ? default_ms : ms < 1 ? 1 : (uint64_t)(ms + 0.5);
     return true;
@@ -222,7 +222,7 @@ static bool parse_bcrypt_cost(struct options *o)
     unsigned long cost;
 
     if (!gonumber_parse(text, &cost)) {
-        return options_bad(name, text, "expected a number");
+        return report_bad(name, text, "expected a number");
     }
     if (cost < PASSWORD_COST_MIN || cost > PASSWORD_COST_MAX) {
         cost = 10;
@@ -249,7 +249,7 @@ static bool parse_auth(struct options *o)
         tokens_free(t);
         return true;
     }
-    return options_bad("auth-token", o->auth_token, error);
+    return report_bad("auth-token", o->auth_token, error);
 }
 
 enum url_use { FOR_CLIENTS, FOR_PEERS };
@@ -268,7 +268,7 @@ static bool check_url(const char *flag, const char *url, enum url_use use)
                   : "members do not use Unix sockets: use http://host:port";
     }
     free(address);
-    return ok || options_bad(flag, url, why);
+    return ok || report_bad(flag, url, why);
 }
 
 /* Check a list of URLs, and remove duplicates, since a port can be opened only
@@ -278,7 +278,7 @@ static bool check_urls(const char *flag, char **urls, enum url_use use)
     size_t n;
     char **list = url_list(*urls, &n);
     struct buffer unique = {0};
-    bool ok = n > 0 || options_bad(flag, *urls, "expected a URL");
+    bool ok = n > 0 || report_bad(flag, *urls, "expected a URL");
 
     for (size_t i = 0; i < n; i++) {
         size_t first = 0;
@@ -394,9 +394,9 @@ static bool check_name(const char *name)
 {
     return (name[0] != '\0' && utf8_is_plain_text(name) &&
             strpbrk(name, ",=") == NULL) ||
-           options_bad("name", name,
-                       "expected a name in UTF-8 without ',', '=' and control "
-                       "characters");
+           report_bad("name", name,
+                      "expected a name in UTF-8 without ',', '=' and control "
+                      "characters");
 }
 
 /* A restore creates a cluster of one member and exits. Flags that ask for
@@ -405,26 +405,26 @@ static bool check_restore(const struct options *o)
 {
     if (o->keeps_revisions &&
         (o->restore_from == NULL || o->revision_step != 0)) {
-        return options_bad("keep-revisions", o->keep_revisions,
-                           "needs --restore-from, without --bump-revision");
+        return report_bad("keep-revisions", o->keep_revisions,
+                          "needs --restore-from, without --bump-revision");
     }
     if (o->restore_from == NULL) {
         return o->revision_step == 0 ||
-               options_bad("bump-revision", o->bump_revision,
-                           "needs --restore-from");
+               report_bad("bump-revision", o->bump_revision,
+                          "needs --restore-from");
     }
     if (!founders_have_own_urls(o)) {
-        return options_bad("initial-cluster", o->initial_cluster,
-                           "must have the URLs of "
-                           "--initial-advertise-peer-urls for this member");
+        return report_bad("initial-cluster", o->initial_cluster,
+                          "must have the URLs of "
+                          "--initial-advertise-peer-urls for this member");
     }
     if (o->join_existing) {
-        return options_bad("initial-cluster-state", o->initial_cluster_state,
-                           "--restore-from creates a new cluster; a member "
-                           "that joins one needs no backup");
+        return report_bad("initial-cluster-state", o->initial_cluster_state,
+                          "--restore-from creates a new cluster; a member "
+                          "that joins one needs no backup");
     }
-    return !o->force || options_bad("force-new-cluster", o->force_new_cluster,
-                                    "use either this flag or --restore-from");
+    return !o->force || report_bad("force-new-cluster", o->force_new_cluster,
+                                   "use either this flag or --restore-from");
 }
 
 /* ---- all flags ----------------------------------------------------------- */
@@ -455,25 +455,25 @@ bool values_parse(struct options *o)
     bool leases;
 
     if (!parse_level(o->log_level, &o->level)) {
-        return options_bad("log-level", o->log_level,
-                           "expected debug, info, warn or error");
+        return report_bad("log-level", o->log_level,
+                          "expected debug, info, warn or error");
     }
     o->join_existing = strcmp(o->initial_cluster_state, "existing") == 0;
     if (!o->join_existing && strcmp(o->initial_cluster_state, "new") != 0) {
-        return options_bad("initial-cluster-state", o->initial_cluster_state,
-                           "expected new or existing");
+        return report_bad("initial-cluster-state", o->initial_cluster_state,
+                          "expected new or existing");
     }
-    if (!options_parse_switch("force-new-cluster", o->force_new_cluster,
-                              &o->force) ||
-        !options_parse_switch("keep-revisions", o->keep_revisions,
-                              &o->keeps_revisions) ||
-        !options_parse_switch("lease-reads", o->lease_reads, &leases) ||
-        !options_parse_switch("read-replica", o->read_replica,
-                              &o->is_read_replica) ||
-        !options_parse_switch("core-dumps", o->core_dumps, &o->dumpable) ||
-        !options_parse_switch("enable-grpc-gateway", o->enable_grpc_gateway,
-                              &o->serves_json) ||
-        !options_parse_switch("ui-write", o->ui_write, &o->page_writes) ||
+    if (!gonumber_parse_switch("force-new-cluster", o->force_new_cluster,
+                               &o->force) ||
+        !gonumber_parse_switch("keep-revisions", o->keep_revisions,
+                               &o->keeps_revisions) ||
+        !gonumber_parse_switch("lease-reads", o->lease_reads, &leases) ||
+        !gonumber_parse_switch("read-replica", o->read_replica,
+                               &o->is_read_replica) ||
+        !gonumber_parse_switch("core-dumps", o->core_dumps, &o->dumpable) ||
+        !gonumber_parse_switch("enable-grpc-gateway", o->enable_grpc_gateway,
+                               &o->serves_json) ||
+        !gonumber_parse_switch("ui-write", o->ui_write, &o->page_writes) ||
         !parse_numbers(o) || !parse_retention(o) || !parse_quota(o) ||
         !parse_progress_interval(o) || !parse_warning_times(o) ||
         !parse_auth(o)) {

@@ -216,7 +216,7 @@ TEST(each_side_knows_the_key_of_the_other)
         .check = TLS_CHECK_KEY, .cert = one.certificate, .key = one.key});
     struct tls *c = new_tls(&(struct tls_config){
         .check = TLS_CHECK_KEY, .cert = two.certificate, .key = two.key});
-    uint8_t keys[4][32], secrets[3][32];
+    uint8_t keys[4][32];
     struct pair p;
 
     for (int i = 0; i < 2; i++) { /* and it is the same the next time */
@@ -224,13 +224,6 @@ TEST(each_side_knows_the_key_of_the_other)
         ck_assert(is_up(p.client) && is_up(p.server));
         ck_assert(tls_peer_key(p.client, keys[2 * i]));
         ck_assert(tls_peer_key(p.server, keys[2 * i + 1]));
-        ck_assert(tls_export(p.client, "EXPORTER-test", secrets[0]));
-        ck_assert(tls_export(p.server, "EXPORTER-test", secrets[1]));
-        ck_assert_mem_eq(secrets[0], secrets[1], 32);
-        if (i > 0) {
-            ck_assert_mem_ne(secrets[0], secrets[2], 32);
-        }
-        memcpy(secrets[2], secrets[0], 32);
         pair_release(&p);
     }
     ck_assert_mem_eq(keys[0], keys[2], 32);
