@@ -86,25 +86,25 @@ char *force_prepare(struct datadir *d, struct member self)
     founding_release(&f);
     error = replace_write_log(ids, &d->log);
     note.cluster_id = ids.cluster_id;
-    return error != NULL ? error : founding_write_note(d->path, note);
+    return error != NULL ? error : notes_write_founding(d->path, note);
 }
 
 /* Each step can be repeated. The file metadata has the old cluster id, so the
  * next load replaces it. */
 char *force_finish(const char *data_dir, struct founding_note *note)
 {
-    char *error = founding_read_note(data_dir, note), *log;
+    char *error = notes_read_founding(data_dir, note), *log;
 
     if (error != NULL || note->step != FOUNDING_FORCING) {
         return error;
     }
     log = mem_printf("%s/raft.db", data_dir);
     /* The process that wrote the note may have ended before it synced it. */
-    if ((error = founding_write_note(data_dir, *note)) == NULL &&
+    if ((error = notes_write_founding(data_dir, *note)) == NULL &&
         (error = founding_set_cluster(data_dir, note->cluster_id)) == NULL &&
         (error = replace_overwrite(log)) == NULL) {
         note->step = FOUNDING_FORCED;
-        error = founding_write_note(data_dir, *note);
+        error = notes_write_founding(data_dir, *note);
     }
     if (error == NULL) {
         log_line(LOG_WARN,

@@ -21,7 +21,6 @@
 #include "server/backup/unpack.h"
 #include "server/base/files.h"
 #include "server/base/logger.h"
-#include "server/snapshot/file.h"
 #include "server/state/applier.h"
 #include "server/state/lock.h"
 #include "server/statedb/dump.h"
@@ -121,8 +120,7 @@ static void check_space(const struct rebuild *r)
     char error[512];
 
     /* The rows are written twice: to the WAL, and to the file. */
-    if (!snapshot_has_room(r->target, 2 * r->rows->bytes, error,
-                           sizeof(error))) {
+    if (!files_have_room(r->target, 2 * r->rows->bytes, error, sizeof(error))) {
         log_die("restore: the disk of %s is nearly full, after %" PRIu64
                 " MiB of a file of %" PRIu64
                 " MiB: free some space, and repeat the restore",
@@ -163,11 +161,6 @@ static void add_lease(struct rebuild *r, int64_t id, int64_t ttl_s,
 }
 
 /* ---- the keys of leases -------------------------------------------------- */
-
-static struct slice key_of(const struct leased_key *k)
-{
-    return (struct slice){k->key, k->size};
-}
 
 static void track_lease(struct rebuild *r, const struct kv_change *c)
 {
@@ -210,7 +203,8 @@ static void add_missing_leases(struct rebuild *r)
                      "restore: the key \"%s\" is attached to lease %" PRIx64
                      ", which the backup does not have. The lease is created "
                      "and does not expire; revoke it to delete its keys",
-                     arena_printable(&arena, key_of(k)), (uint64_t)k->lease);
+                     arena_printable(&arena, (struct slice){k->key, k->size}),
+                     (uint64_t)k->lease);
             add_lease(r, k->lease, LEASE_TTL_MAX_S, false);
         }
     }

@@ -13,7 +13,8 @@
 #include "server/base/files.h"
 #include "server/base/logger.h"
 #include "server/join/founding.h"
-#include "server/recovery/datadir.h"
+#include "server/recovery/claim.h"
+#include "server/statedb/statedb.h"
 
 /* Mark the file as a snapshot that this member has installed. Its configuration
  * keeps --initial-cluster for the first start. */
@@ -37,10 +38,10 @@ static void adopt(const char *path, const struct options *o)
 static void begin(const char *data_dir, const char *draft)
 {
     static const char *const ends[] = {"-wal", "-shm", "-journal"};
-    static const char *const before[] = {DATADIR_DRAFT ".new", NULL};
-    static const char *const begun[] = {DATADIR_DRAFT "*", NULL};
+    static const char *const before[] = {RESTORE_DRAFT ".new", NULL};
+    static const char *const begun[] = {RESTORE_DRAFT "*", NULL};
     char *why =
-        datadir_check_unused(data_dir, files_exist(draft) ? begun : before);
+        claim_check_unused(data_dir, files_exist(draft) ? begun : before);
     int error;
 
     if (why != NULL) {
@@ -73,7 +74,7 @@ static void put_in_place(const char *draft, const char *path)
 void restore_backup(const struct options *o)
 {
     char *state_path = mem_printf("%s/state.db", o->data_dir);
-    char *draft = mem_printf("%s/" DATADIR_DRAFT, o->data_dir);
+    char *draft = mem_printf("%s/" RESTORE_DRAFT, o->data_dir);
     struct founding_note note = {.step = FOUNDING_FIRST_START,
                                  .keeps_revisions = o->keeps_revisions};
     struct rebuilt state;
@@ -84,7 +85,7 @@ void restore_backup(const struct options *o)
     note.revision = state.revision;
     note.backup_hash = state.digest | 1;
     adopt(draft, o);
-    error = founding_write_note(o->data_dir, note);
+    error = notes_write_founding(o->data_dir, note);
     if (error != NULL) {
         log_die("restore: %s", error);
     }

@@ -15,7 +15,6 @@
 #include "proto/base/base.h"
 #include "proto/base/fdwrite.h"
 #include "server/base/files.h"
-#include "server/snapshot/file.h"
 
 #define CHUNK_BYTES ((unsigned)1 << 20)
 #define GZIP_MAGIC "\x1f\x8b"
@@ -65,7 +64,7 @@ static char *copy(gzFile in, int out, const char *path)
     while (error == NULL && (n = gzread(in, chunk, CHUNK_BYTES)) > 0) {
         /* A file that is smaller than one chunk needs no spare space. */
         if ((unsigned)n == CHUNK_BYTES &&
-            !snapshot_has_room(path, CHUNK_BYTES, why, sizeof(why))) {
+            !files_have_room(path, CHUNK_BYTES, why, sizeof(why))) {
             error = mem_printf("the disk of %s is nearly full: free some "
                                "space, and repeat the restore",
                                path);

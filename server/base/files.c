@@ -8,10 +8,12 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <fnmatch.h>
+#include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <sys/statvfs.h>
 #include <unistd.h>
 
 #include "proto/base/base.h"
@@ -156,4 +158,29 @@ int files_remove(const char *path)
 void files_remove_unsynced(const char *path)
 {
     (void)unlink(path); /* it may not exist */
+}
+
+bool files_have_room(const char *path, uint64_t bytes, char *error,
+                     size_t error_size)
+{
+    const uint64_t spare_max = (uint64_t)64 << 20;
+    struct statvfs fs;
+    uint64_t free_bytes, spare;
+
+    if (statvfs(path, &fs) != 0) {
+        (void)snprintf(error, error_size,
+                       "%s: cannot determine the free space: %s", path,
+                       strerror(errno));
+        return false;
+    }
+    free_bytes = (uint64_t)fs.f_bavail * fs.f_frsize;
+    spare = (uint64_t)fs.f_blocks * fs.f_frsize / 4;
+    spare = spare > 0 && spare < spare_max ? spare : spare_max;
+    if (free_bytes < bytes + spare) {
+        (void)snprintf(error, error_size,
+                       "%s: not enough space for a snapshot of %" PRIu64
+                       " MiB: %" PRIu64 " MiB are free",
+                       path, bytes >> 20, free_bytes >> 20);
+    }
+    return free_bytes >= bytes + spare;
 }

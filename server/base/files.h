@@ -11,6 +11,7 @@
 
 #include <stdbool.h>
 #include <stddef.h>
+#include <stdint.h>
 
 /* Also returns false if the check fails. */
 bool files_exist(const char *path);
@@ -40,5 +41,13 @@ int files_remove(const char *path); /* returns 0 if it does not exist */
 /* Remove a file that is not needed, if it exists. Not synced: after a crash it
  * may exist again. */
 void files_remove_unsynced(const char *path);
+
+/*
+ * Does the disk of path have room for a snapshot of this many bytes, or for
+ * that much more of one? 64 MiB, or a quarter of a smaller disk, must stay free
+ * for the log. If the result is false, error gets the reason.
+ */
+bool files_have_room(const char *path, uint64_t bytes, char *error,
+                     size_t error_size);
 
 #endif

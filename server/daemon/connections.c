@@ -43,6 +43,11 @@ void connections_limit_members(struct rpc_limits *limits)
     (void)bound(limits, 1);
 }
 
+static bool is_due(uint64_t reported_ms, uint64_t now_ms)
+{
+    return reported_ms == 0 || now_ms - reported_ms >= REPORT_MS;
+}
+
 /* True: a line is due. Then *since has what was counted since the last one. */
 static bool take_report(struct connections_report *r,
                         const struct rpc_server *s, uint64_t now_ms,
@@ -52,7 +57,7 @@ static bool take_report(struct connections_report *r,
 
     rpc_server_get_figures(s, &f);
     if ((f.refused == r->figures.refused && f.evicted == r->figures.evicted) ||
-        (r->reported_ms != 0 && now_ms - r->reported_ms < REPORT_MS)) {
+        !is_due(r->reported_ms, now_ms)) {
         return false;
     }
     *since = f;
@@ -119,7 +124,7 @@ bool connections_report_streams(struct connections_report *r,
                                 uint64_t now_ms, char *text, size_t size)
 {
     if (f->at_streams_max == r->figures.at_streams_max ||
-        (r->reported_ms != 0 && now_ms - r->reported_ms < REPORT_MS)) {
+        !is_due(r->reported_ms, now_ms)) {
         return false;
     }
     snprintf(text, size,
@@ -146,7 +151,7 @@ static struct rejection *find_rejection(struct rejections *r,
             strncmp(line->reason, reason, sizeof(line->reason) - 1) == 0) {
             return line;
         }
-        if (line->reported_ms == 0 || now_ms - line->reported_ms >= REPORT_MS) {
+        if (is_due(line->reported_ms, now_ms)) {
             place = line;
         }
     }
@@ -167,7 +172,7 @@ bool connections_report_rejected(struct rejections *r, const char *client,
     if (line == NULL) {
         return false;
     }
-    if (line->reported_ms != 0 && now_ms - line->reported_ms < REPORT_MS) {
+    if (!is_due(line->reported_ms, now_ms)) {
         line->unreported++;
         return false;
     }
@@ -182,26 +187,14 @@ bool connections_report_rejected(struct rejections *r, const char *client,
     return true;
 }
 
-bool connections_report_memory(struct memory_reports *r, const char *address,
+bool connections_report_memory(struct rejections *r, const char *address,
                                uint64_t now_ms)
 {
-    size_t place = MEMORY_REPORTS_MAX;
+    struct rejection *line = find_rejection(r, address, now_ms);
 
-    for (size_t i = 0; i < MEMORY_REPORTS_MAX; i++) {
-        bool is_old = r->lines[i].reported_ms == 0 ||
-                      now_ms - r->lines[i].reported_ms >= REPORT_MS;
-
-        if (!is_old && strcmp(r->lines[i].address, address) == 0) {
-            return false;
-        }
-        if (is_old) {
-            place = i;
-        }
-    }
-    if (place == MEMORY_REPORTS_MAX) {
+    if (line == NULL || !is_due(line->reported_ms, now_ms)) {
         return false;
     }
-    snprintf(r->lines[place].address, CLIENT_NAME_BYTES, "%s", address);
-    r->lines[place].reported_ms = now_ms;
+    line->reported_ms = now_ms;
     return true;
 }

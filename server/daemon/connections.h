@@ -61,22 +61,12 @@ bool connections_report_rejected(struct rejections *r, const char *client,
                                  const char *reason, uint64_t now_ms,
                                  char *text, size_t size);
 
-/* The addresses in the log's last lines about memory. Initialise it with zeros.
- */
-#define MEMORY_REPORTS_MAX 16
-struct memory_reports {
-    struct {
-        char address[CLIENT_NAME_BYTES];
-        uint64_t reported_ms; /* 0: free */
-    } lines[MEMORY_REPORTS_MAX];
-};
-
 /*
  * A request from that address was refused, because it uses its share of the
  * memory. True if the log should get a line: at most one a minute for an
  * address, and MEMORY_REPORTS_MAX in all.
  */
-bool connections_report_memory(struct memory_reports *r, const char *address,
+bool connections_report_memory(struct rejections *r, const char *address,
                                uint64_t now_ms);
 
 #endif

@@ -5,24 +5,13 @@
  */
 #include "server/daemon/daemon.h"
 
-#include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
 #include <time.h>
 
 #include "proto/base/url.h"
 #include "server/base/logger.h"
-#include "server/base/quota.h"
 #include "server/state/membership.h"
-
-/* A learner that is too small ends after this time and two election timeouts.
- * By then it has the reports of the voters, which may be full too. */
-#define TOO_SMALL_MS 3000
-/* Rows of state.db per step of the scrub. */
-#define SCRUB_ROWS 500
-#define SHRINK_PAGES                                                           \
-    STATEDB_PAGES_PER_MIB   /* returned to the file system per step */
-#define SHRINK_STEPS_LOW 64 /* each second while the disk is low; else one */
 
 /* raft.db holds up to twice the tail that the log keeps, and more while a
  * snapshot is sent. */
@@ -80,57 +69,19 @@ void daemon_config_defaults(struct daemon_config *c, const struct start *s)
 
 /* ---- notes for the next start -------------------------------------------- */
 
-/* 0 or an errno. */
-static int write_note(const struct daemon *d, enum datadir_note note)
+static void write_note(const struct daemon *d, enum note note)
 {
-    const char *path = d->start->config.options->data_dir;
-    int error = datadir_note(path, note);
-
-    if (quota_is_no_space(error) &&
-        space_release_reserve(d->start->space,
-                              "marking a damaged file for repair")) {
-        error = datadir_note(path, note);
-    }
-    return error;
-}
-
-/* A start reads neither the free space of pages nor long old values. Without
- * the note it would not find such damage, and end in the same way. */
-static void note_damage(const struct daemon *d, enum datadir_note note)
-{
-    int error = write_note(d, note);
-
-    if (error != 0) {
-        log_line(LOG_ERROR,
-                 "cannot mark the damaged file for repair: %s; free some space "
-                 "or check the disk, then start again",
-                 strerror(error));
-    }
-}
-
-/* The file `rejected` prevents later starts, at which the real cluster may be
- * down and unable to stop this member. */
-static void note_rejection(const struct daemon *d)
-{
-    const char *path = d->start->config.options->data_dir;
-    int error = write_note(d, DATADIR_REJECTED);
-
-    if (error != 0) {
-        log_line(LOG_ERROR,
-                 "cannot write %s/rejected: %s; do not start this member again "
-                 "with this data directory",
-                 path, strerror(error));
-    }
+    notes_write(d->start->dir.path, note, d->start->space);
 }
 
 static void on_log_damage(void *context)
 {
-    note_damage(context, DATADIR_REWRITE_LOG);
+    write_note(context, NOTE_REWRITE_LOG);
 }
 
 static void on_statedb_damage(void *context)
 {
-    note_damage(context, DATADIR_REWRITE_STATE);
+    write_note(context, NOTE_REWRITE_STATE);
 }
 
 /*
@@ -142,7 +93,7 @@ static void on_state_damaged(void *context, const char *why)
 {
     const struct daemon *d = context;
 
-    note_damage(d, DATADIR_REWRITE_STATE);
+    write_note(d, NOTE_REWRITE_STATE);
     d->config.on_state_damaged(d->config.context, why);
 }
 
@@ -243,7 +194,7 @@ static void env_diverged(void *context, raft_index index)
 {
     const struct daemon *d = context;
 
-    note_damage(d, DATADIR_DIVERGED);
+    write_note(d, NOTE_DIVERGED);
     d->config.on_diverged(d->config.context, index);
 }
 
@@ -260,14 +211,14 @@ static void env_level_reached(void *context, unsigned level)
     const char *path = d->start->config.options->data_dir;
     int error;
 
-    if (datadir_has_level(path, level)) {
+    if (notes_have_level(path, level)) {
         return;
     }
     log_line(LOG_INFO,
              "the cluster has used a feature of level %u: versions of pawl "
              "with a lower level can no longer be members",
              level);
-    error = datadir_note_level(path, level);
+    error = notes_write_level(path, level);
     if (error != 0) {
         log_line(LOG_ERROR,
                  "cannot write %s/level-%u: %s; the next start tries again",
@@ -343,19 +294,6 @@ static void on_figures(void *context, raft_id from, struct slice encoded)
 
 /* ---- building ------------------------------------------------------------ */
 
-static void describe_self(struct daemon *d)
-{
-    const struct options *o = d->start->config.options;
-
-    d->self.id = o->member_id;
-    d->self.name = o->name;
-    d->self.client_urls =
-        url_list(o->advertise_client_urls, &d->self.n_client_urls);
-    d->self.peer_urls = d->start->peer_urls;
-    d->self.n_peer_urls = d->start->n_peer_urls;
-    member_set_key(&d->self, trust_own_key(d->start->config.trust));
-}
-
 static void build_peers(struct daemon *d)
 {
     const struct start *s = d->start;
@@ -394,18 +332,6 @@ static void build_threads(struct daemon *d)
     statethread_set_on_damage(d->statethread, on_statedb_damage, d);
 }
 
-/* The members to connect to until the log or a snapshot has a configuration.
- * If there are none, identify_tick() asks for them. */
-static void set_bootstrap_peers(struct daemon *d)
-{
-    const struct members *ms = &d->start->joined.members;
-
-    peers_expect_members(d->peers, ms->list, ms->n);
-    if (!peers_has_list(d->peers)) {
-        peers_set_members(d->peers, ms->list, ms->n);
-    }
-}
-
 static void build_node(struct daemon *d)
 {
     struct start *s = d->start;
@@ -415,7 +341,7 @@ static void build_node(struct daemon *d)
     d->config.node.memory = rpc_server_memory(d->clients);
     d->node = node_new(&d->config.node, &env, &from, s->dir.applier);
     peers_set_node(d->peers, d->node);
-    set_bootstrap_peers(d);
+    peers_bootstrap(d->peers, s->joined.members.list, s->joined.members.n);
     s->identify.node = d->node;
     s->identify.peers = d->peers;
 }
@@ -498,7 +424,9 @@ struct daemon *daemon_new(const struct daemon_config *config, struct start *s,
     d->config = *config;
     d->start = s;
     d->clients = clients;
-    describe_self(d);
+    d->self = start_describe_self(s);
+    d->self.client_urls = url_list(s->config.options->advertise_client_urls,
+                                   &d->self.n_client_urls);
     build_peers(d);
     build_threads(d);
     build_node(d);
@@ -508,6 +436,13 @@ struct daemon *daemon_new(const struct daemon_config *config, struct start *s,
     d->history = build_history(d, STATEDB_FOR_READS);
     d->entry_history = build_history(d, STATEDB_FOR_ENTRIES);
     build_service(d);
+    d->scrub = (struct scrub){.data_dir = s->dir.path, .space = s->space};
+    d->capacity =
+        (struct capacity){.node = d->node,
+                          .config = &d->config.node,
+                          .statedb = s->dir.statedb,
+                          .space = s->space,
+                          .quota_bytes = s->config.options->quota_bytes};
     repair_serve_node(s->repair, node_raft(d->node), d->peers);
     /* A simulated member listens on no address. */
     d->advertise.is_done = s->config.options->listen_peer_urls == NULL;
@@ -546,95 +481,10 @@ bool daemon_round(struct daemon *d)
     return more || tasks_are_ready(node_tasks(d->node));
 }
 
-/*
- * Is state.db at its quota? Writes are refused just before it, so after such a
- * refusal 95 % are enough. Deletes and a compaction make it smaller;
- * as with a full disk, writes are then accepted again without a command to
- * disarm an alarm. A learner refuses nothing, so only the whole quota counts.
- */
-static bool is_over_quota(struct daemon *d)
-{
-    uint64_t quota = d->start->config.options->quota_bytes;
-    bool is_voter = node_is_voter(d->node, d->self.id);
-    uint64_t limit = is_voter && (d->is_over_quota || d->service->is_at_quota)
-                         ? quota - quota / 20
-                         : quota;
-    uint64_t bytes = statedb_data_bytes(d->start->dir.statedb);
-    bool is_over =
-        quota > 0 &&
-        kv_quota_usage(applier_kv(node_applier(d->node)), bytes) >= limit;
-
-    if (is_voter && is_over && !d->is_over_quota) {
-        log_line(LOG_ERROR,
-                 "state.db contains %" PRIu64 " bytes of data, and "
-                 "--quota-backend-bytes allows %" PRIu64
-                 ": new puts, leases and locks are refused; delete keys, then "
-                 "run 'pawlctl compaction REVISION', or raise the quota",
-                 bytes, quota);
-    } else if (is_voter && !is_over && d->is_over_quota) {
-        log_line(LOG_INFO, "state.db is below --quota-backend-bytes again");
-    }
-    d->is_over_quota = is_over;
-    return is_over;
-}
-
-/* Is there space for more changes, on disk and in memory? */
-static bool is_out_of_space(struct daemon *d)
-{
-    return is_over_quota(d) || space_is_low(d->start->space) ||
-           node_state_is_stuck(d->node);
-}
-
-/* What this member lacks, if it is a learner; else NULL. A disk that is only
- * slow counts as out of space too, but the learner may still catch up. */
-static const char *learner_shortage(const struct daemon *d)
-{
-    enum node_shortage shortage = node_learner_shortage(d->node, d->self.id);
-
-    if (shortage == NODE_LACKS_MEMORY) {
-        return "its --quota-memory-bytes is reached";
-    }
-    if (shortage == NODE_LACKS_SPACE && d->is_over_quota) {
-        return "its --quota-backend-bytes is reached";
-    }
-    if (shortage == NODE_LACKS_SPACE && space_is_low(d->start->space)) {
-        return "its disk is full";
-    }
-    if (!node_is_voter(d->node, d->self.id) &&
-        snapshots_lack_room(d->snapshots)) {
-        return "its disk has no room for the snapshot that it needs";
-    }
-    return NULL;
-}
-
-/* Must this learner end? Not without a leader: then the data does not grow, and
- * this member may have missed its promotion. */
-static bool is_too_small(struct daemon *d)
-{
-    const char *shortage = learner_shortage(d);
-
-    if (shortage == NULL || !node_has_other_leader(d->node)) {
-        d->too_small_ticks = 0;
-        return false;
-    }
-    if (++d->too_small_ticks * d->config.node.tick_ms <
-        TOO_SMALL_MS + 2 * (uint64_t)d->config.node.election_ms) {
-        return false;
-    }
-    log_line(LOG_ERROR,
-             "this learner is too small for the data of the cluster: %s (the "
-             "data uses %" PRIu64 " bytes of memory and %" PRIu64
-             " bytes of state.db here); exiting; the cluster does not wait for "
-             "a learner: raise that limit and start it again, or remove it "
-             "with 'pawlctl member remove %" PRIx64 "'",
-             shortage, node_memory(d->node).used_bytes,
-             statedb_data_bytes(d->start->dir.statedb), d->self.id);
-    return true;
-}
-
 enum peers_refusal daemon_tick(struct daemon *d)
 {
-    node_set_out_of_space(d->node, is_out_of_space(d));
+    node_set_out_of_space(
+        d->node, capacity_is_exhausted(&d->capacity, d->service->is_at_quota));
     node_tick(d->node);
     quorum_tick(d->quorum);
     identify_tick(&d->start->identify);
@@ -642,13 +492,15 @@ enum peers_refusal daemon_tick(struct daemon *d)
     service_tick(d->service);
     splitbrain_tick(&d->splitbrain);
     if (d->splitbrain.is_found) {
-        note_rejection(d);
+        /* The note stops later starts too. By then the real cluster may be
+         * down, and unable to stop this member. */
+        write_note(d, NOTE_REJECTED);
         d->refusal = PEERS_SPLIT_BRAIN;
     }
     if (node_is_too_old(d->node)) {
         d->refusal = PEERS_TOO_OLD;
     }
-    if (d->refusal == 0 && is_too_small(d)) {
+    if (d->refusal == 0 && capacity_is_too_small(&d->capacity, d->snapshots)) {
         d->refusal = PEERS_TOO_SMALL;
     }
     return removal_is_due(&d->removal, node_raft(d->node), clock_ms(),
@@ -657,60 +509,10 @@ enum peers_refusal daemon_tick(struct daemon *d)
                : d->refusal;
 }
 
-/* While the disk is low, or has no room for a copy of state.db, all free pages
- * of that file are returned to it. */
-static enum statedb_status shrink_state(struct statedb *db, struct space *space,
-                                        bool wants_room)
-{
-    enum statedb_status st;
-    bool more, is_urgent;
-    int n = 0;
-
-    do {
-        is_urgent = wants_room || space_is_low(space);
-        st = statedb_shrink(db, SHRINK_PAGES, is_urgent, &more);
-    } while (st == STATEDB_OK && more && is_urgent && ++n < SHRINK_STEPS_LOW);
-    if (st == STATEDB_FULL) {
-        (void)space_release_reserve(space, "shrinking state.db");
-        return STATEDB_OK; /* it is repeated in a second */
-    }
-    return st;
-}
-
-/* On the state thread. */
-static void scrub_state(void *context, struct statedb *db)
-{
-    const struct daemon *d = context;
-    struct space *space = d->start->space;
-    enum statedb_status st = statedb_scrub(db, SCRUB_ROWS);
-
-    if (st == STATEDB_OK) {
-        st = shrink_state(db, space, d->wants_room);
-    }
-    space_check(space);
-    if (st == STATEDB_CORRUPT) {
-        on_statedb_damage(context);
-    }
-    if (st != STATEDB_OK && st != STATEDB_LOCKED) { /* repeated in a second */
-        log_die("checking state.db failed: %s; exiting, so that no damaged "
-                "data is served; start it again, and it rebuilds the file",
-                statedb_error(db));
-    }
-}
-
-static void scrubbed(void *context)
-{
-    ((struct daemon *)context)->scrubbing = false;
-}
-
 void daemon_scrub(struct daemon *d)
 {
-    if (!d->scrubbing) {
-        d->scrubbing = true;
-        d->wants_room = snapshots_want_room(d->snapshots);
-        logthread_scrub(d->logthread);
-        statethread_call(d->statethread, scrub_state, scrubbed, d);
-    }
+    scrub_step(&d->scrub, d->logthread, d->statethread,
+               snapshots_want_room(d->snapshots));
 }
 
 /* ---- the end ------------------------------------------------------------- */

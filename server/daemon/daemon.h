@@ -16,6 +16,7 @@
 #ifndef PAWL_DAEMON_H
 #define PAWL_DAEMON_H
 
+#include "server/daemon/capacity.h"
 #include "server/daemon/start.h"
 #include "server/join/advertise.h"
 #include "server/join/removal.h"
@@ -24,6 +25,7 @@
 #include "server/node/node.h"
 #include "server/peers/peers.h"
 #include "server/peers/quorum.h"
+#include "server/recovery/scrub.h"
 #include "server/request/service.h"
 #include "server/snapshot/snapshot.h"
 #include "server/statedb/kvhistory.h"
@@ -73,10 +75,8 @@ struct daemon {
     struct removal removal;
     enum peers_refusal refusal; /* that ends the process; 0: none */
     struct splitbrain splitbrain;
-    bool scrubbing;  /* a step is in progress */
-    bool wants_room; /* for that step: see snapshots_want_room() */
-    bool is_over_quota;
-    uint64_t too_small_ticks; /* in a row, of a learner */
+    struct scrub scrub;
+    struct capacity capacity;
 };
 
 void daemon_config_defaults(struct daemon_config *c, const struct start *s);

@@ -39,6 +39,7 @@
 #include "server/options/tls.h"
 #include "server/peers/addresses.h"
 #include "server/peers/peers.h"
+#include "server/recovery/claim.h"
 
 /* Added to --max-request-bytes, as in etcd. */
 #define REQUEST_OVERHEAD ((size_t)512 << 10)
@@ -88,7 +89,7 @@ struct pawld {
     struct connections_report reported_streams, reported_members;
     struct rejections rejected; /* the same */
     struct budget memory;       /* for clients: --memory-limit */
-    struct memory_reports memory_reports;
+    struct rejections memory_reports;
     struct slowlog slow_requests;
     struct ram_plan bounds;
     mode_t socket_mode; /* of Unix sockets: what the inherited umask allows */
@@ -398,15 +399,22 @@ static enum start_status wait_for_members(struct pawld *p)
     return status;
 }
 
-/* A member can run without it, as it must on a full disk. */
-static void mark_directory(const char *data_dir)
+static void exit_unstarted(struct pawld *p, enum start_status status)
 {
-    int error = datadir_mark(data_dir);
-
-    if (error != 0) {
-        log_line(LOG_WARN, "cannot write the marker for etcd in %s/member: %s",
-                 data_dir, strerror(error));
+    waiting_free(p->waiting); /* exit() frees what its thread uses */
+    if (status == START_REMOVED) {
+        exit_removed();
     }
+    if (status == START_REJECTED) {
+        log_split_brain(p->options.data_dir);
+        exit(EXIT_OTHER_DATA);
+    }
+    if (status == START_FAILED) {
+        log_die("%s", start_error(p->start));
+    }
+    ASSERT(status == START_TOO_OLD || status == START_BEYOND_REPAIR);
+    log_line(LOG_ERROR, "%s", start_error(p->start));
+    exit(status == START_TOO_OLD ? EXIT_TOO_OLD : EXIT_BEYOND_REPAIR);
 }
 
 /* Ends the process if the member cannot start. */
@@ -431,29 +439,9 @@ static void start(struct pawld *p)
         status = wait_for_members(p);
     }
     if (status != START_READY) {
-        waiting_free(p->waiting); /* exit() frees what its thread uses */
+        exit_unstarted(p, status);
     }
-    switch (status) {
-    case START_READY:
-    case START_WAITING:
-    case START_IDENTIFIED:
-        break;
-    case START_FAILED:
-        log_die("%s", start_error(p->start));
-    case START_REMOVED:
-        exit_removed();
-        break;
-    case START_REJECTED:
-        log_split_brain(p->options.data_dir);
-        exit(EXIT_OTHER_DATA);
-    case START_BEYOND_REPAIR:
-        log_line(LOG_ERROR, "%s", start_error(p->start));
-        exit(EXIT_BEYOND_REPAIR);
-    case START_TOO_OLD:
-        log_line(LOG_ERROR, "%s", start_error(p->start));
-        exit(EXIT_TOO_OLD);
-    }
-    mark_directory(p->options.data_dir);
+    claim_mark(p->options.data_dir);
 }
 
 /* The process ends at once, so it serves no request and gives no vote. A note
@@ -538,34 +526,14 @@ static void begin(struct pawld *p)
 
 /* ---- the loop ------------------------------------------------------------ */
 
-static void log_lost_data(const struct pawld *p)
-{
-    log_line(LOG_ERROR,
-             "this member had another data directory before: its votes and "
-             "acknowledged entries are missing in %s. Put the previous "
-             "directory back; or move this one away and start again, then "
-             "the member joins as a learner with a new id",
-             p->options.data_dir);
-}
-
-/* End if the other members reject this one for good. */
-static void act_on_refusal(struct pawld *p, enum peers_refusal why)
+/* Log why the process must end, and return its exit status. */
+static int report_refusal(const struct pawld *p, enum peers_refusal why)
 {
     switch (why) {
     case PEERS_REMOVED:
-        p->exit_status = EXIT_REMOVED;
-        p->stopping = true;
-        break;
-    case PEERS_LOST_DATA:
-        log_lost_data(p);
-        p->exit_status = EXIT_OTHER_DATA;
-        p->stopping = true;
-        break;
-    case PEERS_SPLIT_BRAIN:
-        log_split_brain(p->options.data_dir);
-        p->exit_status = EXIT_OTHER_DATA;
-        p->stopping = true;
-        break;
+        return EXIT_REMOVED; /* main() logs it, as the last line */
+    case PEERS_TOO_SMALL:
+        return EXIT_TOO_SMALL; /* capacity.c has logged it */
     case PEERS_TOO_OLD:
         log_line(LOG_ERROR,
                  "the cluster has used a feature of level %u, and pawld %s "
@@ -573,12 +541,17 @@ static void act_on_refusal(struct pawld *p, enum peers_refusal why)
                  "this member with the version of the other members",
                  node_levels(p->daemon->node).cluster, PAWL_VERSION,
                  node_levels(p->daemon->node).supported);
-        p->exit_status = EXIT_TOO_OLD;
-        p->stopping = true;
+        return EXIT_TOO_OLD;
+    case PEERS_LOST_DATA:
+        log_line(LOG_ERROR,
+                 "this member had another data directory before: its votes and "
+                 "acknowledged entries are missing in %s. Put the previous "
+                 "directory back; or move this one away and start again, then "
+                 "the member joins as a learner with a new id",
+                 p->options.data_dir);
         break;
-    case PEERS_TOO_SMALL:
-        p->exit_status = EXIT_TOO_SMALL;
-        p->stopping = true;
+    case PEERS_SPLIT_BRAIN:
+        log_split_brain(p->options.data_dir);
         break;
     case PEERS_RUNS_TWICE:
         log_line(LOG_ERROR,
@@ -587,10 +560,9 @@ static void act_on_refusal(struct pawld *p, enum peers_refusal why)
                  "Exiting. If %s is the copy, never start it again; if not, "
                  "stop the other process before you start this one",
                  p->options.member_id, p->options.data_dir);
-        p->exit_status = EXIT_OTHER_DATA;
-        p->stopping = true;
         break;
     }
+    return EXIT_OTHER_DATA;
 }
 
 static void report_connections(struct pawld *p)
@@ -643,8 +615,12 @@ static void report_to_manager(struct pawld *p)
 static void on_tick(void *context)
 {
     struct pawld *p = context;
+    enum peers_refusal why = daemon_tick(p->daemon);
 
-    act_on_refusal(p, daemon_tick(p->daemon));
+    if (why != 0) {
+        p->exit_status = report_refusal(p, why);
+        p->stopping = true;
+    }
     if (p->holds_clients && !p->stopping &&
         !splitbrain_is_waiting(&p->daemon->splitbrain)) {
         p->holds_clients = false;
@@ -739,16 +715,6 @@ static void drop_privileges(struct pawld *p)
     }
 }
 
-/*
- * Large blocks get pages of their own, so they are returned to the system when
- * they are freed. By default glibc keeps them in its heap after the first ones,
- * which then needs up to twice the memory that --memory-limit counts.
- */
-static void configure_malloc(void)
-{
-    (void)mallopt(M_MMAP_THRESHOLD, 256 << 10);
-}
-
 static void divide_memory(struct pawld *p)
 {
     struct options *o = &p->options;
@@ -813,14 +779,15 @@ static void configure_sqlite(void)
 
 static int restore(struct options *o)
 {
-    char error[DATADIR_ERROR_BYTES];
+    int lock; /* is held until the process ends */
+    char *error = claim_lock(o->data_dir, true, &lock);
 
-    configure_sqlite();
-    if (start_lock_directory(o->data_dir, true, error, sizeof(error)) < 0) {
-        log_die("%s", error); /* the lock is held until the process ends */
+    if (error != NULL) {
+        log_die("%s", error);
     }
+    configure_sqlite();
     restore_backup(o);
-    mark_directory(o->data_dir);
+    claim_mark(o->data_dir);
     options_release(o);
     return 0;
 }
@@ -828,17 +795,13 @@ static int restore(struct options *o)
 int main(int argc, char **argv)
 {
     struct pawld p = {.start_time = time(NULL)};
+    enum options_result parsed;
 
     signal(SIGHUP, SIG_IGN); /* until there is an audit log to open again */
-    switch (options_parse(&p.options, argc, argv)) {
-    case OPTIONS_DONE:
+    parsed = options_parse(&p.options, argc, argv);
+    if (parsed != OPTIONS_RUN) {
         options_release(&p.options);
-        return 0;
-    case OPTIONS_BAD:
-        options_release(&p.options);
-        return 2;
-    case OPTIONS_RUN:
-        break;
+        return parsed == OPTIONS_DONE ? 0 : 2;
     }
     drop_privileges(&p);
     logger_set_level(p.options.level);
@@ -849,7 +812,10 @@ int main(int argc, char **argv)
     }
     signal(SIGPIPE, SIG_IGN);
     raise_file_limit();
-    configure_malloc();
+    /* Large blocks get pages of their own, which return to the system when they
+     * are freed. By default glibc soon keeps such blocks in its heap, which
+     * then needs up to twice the memory that --memory-limit counts. */
+    (void)mallopt(M_MMAP_THRESHOLD, 256 << 10);
     divide_memory(&p);
     configure_sqlite();
     p.base = new_event_base();

@@ -20,18 +20,13 @@ static const char *given(const char *value)
 /* Anybody who connects can try secrets, so it must not be a password. */
 #define SECRET_CHARACTERS_MIN 32
 
-/* *secret is from malloc; NULL if there is none. */
-static bool read_secret(const char *path, char **secret, char **error)
+/* Returns the first line of the file, from malloc, or NULL and an error. */
+static char *read_secret(const char *path, char **error)
 {
-    char text[1024];
+    char text[1024], *secret = NULL;
     size_t size = 0;
-    int failed;
+    int failed = files_read(path, text, sizeof(text) - 1, &size);
 
-    *secret = NULL;
-    if (path == NULL) {
-        return true;
-    }
-    failed = files_read(path, text, sizeof(text) - 1, &size);
     text[size] = '\0';
     text[strcspn(text, "\r\n")] = '\0';
     if (failed != 0) {
@@ -44,10 +39,10 @@ static bool read_secret(const char *path, char **secret, char **error)
                        "rand -hex 32'",
                        path, SECRET_CHARACTERS_MIN);
     } else {
-        *secret = mem_strdup(text);
+        secret = mem_strdup(text);
     }
     explicit_bzero(text, sizeof(text));
-    return *secret != NULL;
+    return secret;
 }
 
 static void free_secret(char *text)
@@ -59,12 +54,17 @@ static void free_secret(char *text)
 }
 
 /* The secret acts as a CA, but an operator knows it only as the secret. */
-static void certify(struct peertls *p, const char *secret, char **error)
+static bool use_own_key(struct peertls *p, const struct options *o,
+                        char **error)
 {
     struct tls_config config = {.check = TLS_CHECK_KEY,
                                 .min_version = TLS_VERSION_1_3};
-    char *certificate, *key, *ca;
+    const char *path = given(o->cluster_secret_file);
+    char *certificate, *key, *ca, *secret = NULL;
 
+    if (path != NULL && (secret = read_secret(path, error)) == NULL) {
+        return false;
+    }
     peer_key_certify(&p->key, secret, &certificate, &key, &ca);
     config.cert = certificate;
     config.key = key;
@@ -83,17 +83,6 @@ static void certify(struct peertls *p, const char *secret, char **error)
     free(certificate);
     free_secret(key);
     free(ca);
-}
-
-static bool use_own_key(struct peertls *p, const struct options *o,
-                        char **error)
-{
-    char *secret;
-
-    if (!read_secret(given(o->cluster_secret_file), &secret, error)) {
-        return false;
-    }
-    certify(p, secret, error);
     free_secret(secret);
     return p->tls != NULL;
 }

@@ -3,19 +3,15 @@
  */
 #include "server/daemon/start.h"
 
-#include <errno.h>
-#include <fcntl.h>
 #include <inttypes.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/file.h>
 #include <unistd.h>
 
 #include "proto/base/bytes.h"
 #include "proto/base/url.h"
-#include "raft/store/store.h"
 #include "server/backup/force.h"
 #include "server/base/files.h"
 #include "server/base/lockwait.h"
@@ -23,6 +19,7 @@
 #include "server/join/advertise.h"
 #include "server/options/discovery.h"
 #include "server/options/founders.h"
+#include "server/recovery/claim.h"
 #include "server/snapshot/snapshot.h"
 
 struct start *start_new(const struct start_config *config)
@@ -94,41 +91,10 @@ void start_note_removal(struct start *s)
     }
 }
 
-/* ---- the lock on the data directory -------------------------------------- */
-
-int start_lock_directory(const char *path, bool create, char *error,
-                         size_t error_size)
-{
-    int failure = create ? files_make_directory(path) : 0, fd;
-
-    if (failure != 0) {
-        (void)snprintf(error, error_size,
-                       "cannot create the data directory %s: %s", path,
-                       strerror(failure));
-        return -1;
-    }
-    fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    if (fd < 0) {
-        (void)snprintf(error, error_size,
-                       "cannot open the data directory %s: %s", path,
-                       strerror(errno));
-    } else if (flock(fd, LOCK_EX | LOCK_NB) != 0) {
-        (void)snprintf(
-            error, error_size, "cannot lock the data directory %s: %s", path,
-            errno == EWOULDBLOCK
-                ? "another process uses it; is another pawld running?"
-                : strerror(errno));
-        close(fd);
-        fd = -1;
-    }
-    return fd;
-}
-
 static bool lock_dir(struct start *s, bool create)
 {
-    s->dir_fd = start_lock_directory(s->config.options->data_dir, create,
-                                     s->error, sizeof(s->error));
-    return s->dir_fd >= 0;
+    return succeeds(
+        s, claim_lock(s->config.options->data_dir, create, &s->dir_fd));
 }
 
 /* ---- the member id ------------------------------------------------------- */
@@ -177,8 +143,7 @@ static bool has_own_name(struct start *s, const struct members *ms, raft_id id)
     return true;
 }
 
-/* As the flags describe this member. */
-static struct member describe_self(const struct start *s)
+struct member start_describe_self(const struct start *s)
 {
     struct member self = {.id = s->config.options->member_id,
                           .name = s->config.options->name,
@@ -195,7 +160,7 @@ static char *plan_from_flags(const struct start *s, struct join_config *c)
 
     c->servers = o->founders;
     c->n_servers = o->n_founders;
-    c->self = describe_self(s);
+    c->self = start_describe_self(s);
     c->is_founder = !o->join_existing;
     if (o->member_id == 0 || (c->is_founder && !founders_have_own_urls(o))) {
         return mem_printf("the peer URLs of %s in --initial-cluster differ "
@@ -276,7 +241,7 @@ static enum start_status begin_asking(struct start *s)
                                            : plan_from_flags(s, &c)) ||
         (s->dir_fd < 0 && !lock_dir(s, true)) ||
         !succeeds(s,
-                  founding_write_note(s->config.options->data_dir, s->note)) ||
+                  notes_write_founding(s->config.options->data_dir, s->note)) ||
         !save_key(s)) {
         return START_FAILED;
     }
@@ -288,16 +253,6 @@ static enum start_status begin_asking(struct start *s)
     return continue_asking(s);
 }
 
-static enum start_status refuse_newer_data(struct start *s)
-{
-    (void)fail(s,
-               "the data directory %s has data of a newer version of pawl, and "
-               "this one supports only level %u: start the member with the "
-               "newer version",
-               s->config.options->data_dir, s->config.release->level);
-    return START_TOO_OLD;
-}
-
 static enum start_status inspect_directory(struct start *s)
 {
     struct options *o = s->config.options;
@@ -306,10 +261,12 @@ static enum start_status inspect_directory(struct start *s)
         return START_FAILED;
     }
     /* Before any step that may change a file. */
-    if (datadir_has_level(o->data_dir, s->config.release->level + 1)) {
-        return refuse_newer_data(s);
+    if (notes_have_level(o->data_dir, s->config.release->level + 1)) {
+        (void)fail(s, DATADIR_TOO_NEW_FORMAT, o->data_dir,
+                   s->config.release->level);
+        return START_TOO_OLD;
     }
-    if (datadir_has_note(o->data_dir, DATADIR_REJECTED)) {
+    if (notes_have(o->data_dir, NOTE_REJECTED)) {
         return START_REJECTED;
     }
     if (!succeeds(s, force_finish(o->data_dir, &s->note)) || !look(s)) {
@@ -357,16 +314,13 @@ static bool create_log(struct start *s)
 
 /* ---- the data directory -------------------------------------------------- */
 
-static enum start_status fail_directory(struct start *s)
+static enum start_status fail_directory(struct start *s,
+                                        enum datadir_status status)
 {
-    if (s->dir.is_too_new) {
-        return refuse_newer_data(s);
-    }
     (void)fail(s, "%s", s->dir.error);
-    if (s->dir.opened == STORE_VERSION) {
-        return START_TOO_OLD;
-    }
-    return s->dir.is_beyond_repair ? START_BEYOND_REPAIR : START_FAILED;
+    return status == DATADIR_TOO_NEW         ? START_TOO_OLD
+           : status == DATADIR_BEYOND_REPAIR ? START_BEYOND_REPAIR
+                                             : START_FAILED;
 }
 
 static enum start_status begin_repair(struct start *s)
@@ -378,9 +332,10 @@ static enum start_status begin_repair(struct start *s)
         .trust = s->config.trust,
         .election_ms = s->config.options->election_ms,
     };
+    enum datadir_status status = datadir_repair_begin(&s->dir);
 
-    if (datadir_repair_begin(&s->dir) != DATADIR_OK) {
-        return fail_directory(s);
+    if (status != DATADIR_OK) {
+        return fail_directory(s, status);
     }
     config.hello.version = PEERS_PROTOCOL_VERSION;
     config.hello.cluster = s->dir.cluster_id;
@@ -426,7 +381,7 @@ static enum datadir_status load_directory(struct start *s)
 static bool force_new_cluster(struct start *s)
 {
     struct options *o = s->config.options;
-    char *error = force_prepare(&s->dir, describe_self(s));
+    char *error = force_prepare(&s->dir, start_describe_self(s));
 
     if (error != NULL) {
         (void)fail(s, "--force-new-cluster: %s", error);
@@ -463,7 +418,9 @@ static enum start_status use_directory(struct start *s,
     case DATADIR_REMOVED:
         return START_REMOVED;
     case DATADIR_FAILED:
-        return fail_directory(s);
+    case DATADIR_BEYOND_REPAIR:
+    case DATADIR_TOO_NEW:
+        return fail_directory(s, status);
     }
     s->state = STATE_READY;
     return START_READY;
@@ -477,7 +434,7 @@ static bool end_founding(struct start *s)
     struct options *o = s->config.options;
 
     if (s->note.step != FOUNDING_FORCED || !o->force) {
-        return succeeds(s, founding_end(o->data_dir));
+        return succeeds(s, notes_remove_founding(o->data_dir));
     }
     log_line(LOG_WARN,
              "--force-new-cluster is ignored: an earlier start has created "

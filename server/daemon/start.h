@@ -22,14 +22,13 @@
 #define PAWL_START_H
 
 #include "proto/rpc/rpc.h"
+#include "server/backup/restore.h"
+#include "server/join/identify.h"
+#include "server/join/join.h"
 #include "server/log/space.h"
 #include "server/options/options.h"
 #include "server/peers/trust.h"
 #include "server/recovery/datadir.h"
-
-#include "server/backup/restore.h"
-#include "server/join/identify.h"
-#include "server/join/join.h"
 #include "server/recovery/repair.h"
 
 /* Call start_step() at least this often. */
@@ -41,7 +40,7 @@ enum start_status {
     START_READY,
     START_FAILED,
     START_REMOVED,       /* the member was removed from its cluster */
-    START_REJECTED,      /* see DATADIR_REJECTED */
+    START_REJECTED,      /* see NOTE_REJECTED */
     START_BEYOND_REPAIR, /* no other member has a log to repair this one from */
     START_TOO_OLD, /* this release lacks the level or the format of the data */
 };
@@ -99,14 +98,9 @@ void start_free(struct start *s); /* NULL is fine */
 enum start_status start_step(struct start *s);
 const char *start_error(const struct start *s);
 
-/*
- * Lock the data directory. This comes before any file in it is read or written:
- * SQLite takes its locks only after it has created or removed some files.
- * create: make the directory if it is missing. Returns a descriptor that holds
- * the lock until it is closed; -1: failed, error has the reason.
- */
-int start_lock_directory(const char *path, bool create, char *error,
-                         size_t error_size);
+/* This member as its flags describe it, without client URLs. The result borrows
+ * from s. */
+struct member start_describe_self(const struct start *s);
 
 /* Note on disk that the member was removed, so that no later start uses this
  * data directory. Only while no log thread runs. */

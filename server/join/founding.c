@@ -3,22 +3,18 @@
  */
 #include "server/join/founding.h"
 
-#include <errno.h>
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "raft/base.h"
-#include "server/base/files.h"
 #include "server/base/logger.h"
-#include "server/base/smallfile.h"
 #include "server/recovery/replace.h"
 #include "server/state/membership.h"
 #include "server/statedb/statedb.h"
 
 /* No leader has this term: the first election is for the next one. */
 #define FOUNDING_TERM 1
-#define NOTE_KIND "pawl-founding-1"
 
 /* docs/recovery.md, "Revisions after a recovery", has the reasons. */
 #define CLOCK_START_S 1735689600 /* 2025-01-01 */
@@ -182,42 +178,6 @@ size_t founding_find(const struct raft *r,
 
 /* ---- the files ----------------------------------------------------------- */
 
-/* Frees path. */
-static char *describe(int error, const char *doing, char *path)
-{
-    char *text = error != 0 ? mem_printf("cannot %s %s: %s", doing, path,
-                                         strerror(error))
-                            : NULL;
-
-    free(path);
-    return text;
-}
-
-char *founding_write_note(const char *data_dir, struct founding_note note)
-{
-    char *path = mem_printf("%s/" FOUNDING_NOTE, data_dir);
-    const uint64_t n[] = {note.step, note.cluster_id, (uint64_t)note.revision,
-                          note.backup_hash, note.keeps_revisions};
-
-    return describe(smallfile_write(path, NOTE_KIND, n, ARRAY_LENGTH(n)),
-                    "write", path);
-}
-
-char *founding_read_note(const char *data_dir, struct founding_note *note)
-{
-    char *path = mem_printf("%s/" FOUNDING_NOTE, data_dir);
-    uint64_t n[5] = {0};
-    enum smallfile_status st =
-        smallfile_read(path, NOTE_KIND, n, ARRAY_LENGTH(n));
-
-    *note = (struct founding_note){(enum founding_step)n[0], n[1],
-                                   (int64_t)n[2], n[3], n[4] != 0};
-    return describe(st == SMALLFILE_FAILED    ? errno
-                    : st == SMALLFILE_DAMAGED ? EBADMSG
-                                              : 0,
-                    "read", path);
-}
-
 char *founding_set_cluster(const char *data_dir, uint64_t cluster_id)
 {
     char *path = mem_printf("%s/state.db", data_dir), why[512];
@@ -237,11 +197,4 @@ char *founding_create_log(struct store_options options,
     founding_append(f, log);
     error = replace_write_log(options, log);
     return error != NULL ? error : replace_commit(options.path);
-}
-
-char *founding_end(const char *data_dir)
-{
-    char *path = mem_printf("%s/" FOUNDING_NOTE, data_dir);
-
-    return describe(files_remove(path), "remove", path);
 }

@@ -2,9 +2,9 @@
  * founding.h - the entries with which a cluster begins, and the file
  * `founding`, which records how far a member has come with that. Main thread.
  *
- *     founding_write_note()  FOUNDING_FIRST_START; then save the key
+ *     notes_write_founding()  FOUNDING_FIRST_START; then save the key
  *     founding_create_log()  once the member id is known (join.h)
- *     founding_end()         before the member runs
+ *     notes_remove_founding()         before the member runs
  *
  * A key without a raft.db is used only at the step FOUNDING_FIRST_START. So a
  * key that has voted never gets a new, empty log (F6).
@@ -15,9 +15,9 @@
 #include <time.h>
 
 #include "raft/store/store.h"
+#include "server/recovery/notes.h"
 #include "server/state/members.h"
 
-#define FOUNDING_NOTE "founding"
 #define FOUNDING_ENTRIES_MAX 3
 
 /* The data of the entries: a configuration, which has the key of each member;
@@ -26,23 +26,6 @@
 struct founding {
     struct buffer entries[FOUNDING_ENTRIES_MAX];
     size_t n;
-};
-
-enum founding_step {
-    FOUNDING_NONE,        /* there is no file */
-    FOUNDING_FIRST_START, /* the member has never run */
-    FOUNDING_FORCING,     /* --force-new-cluster has written the new log, */
-    FOUNDING_FORCED,      /* and has put it in place */
-};
-
-/* The content of the file `founding`. */
-struct founding_note {
-    enum founding_step step;
-    uint64_t cluster_id; /* of --force-new-cluster */
-    /* The rest is zero, unless a restore has written it. */
-    int64_t revision;     /* the newest one of the restored state.db */
-    uint64_t backup_hash; /* of its rows */
-    bool keeps_revisions;
 };
 
 /* Draws the cookie of identity. revision: the new cluster skips revisions after
@@ -73,15 +56,11 @@ int64_t founding_clock_revision(struct timespec now);
 
 /* These return NULL, or the text of an error, from malloc. */
 
-char *founding_write_note(const char *data_dir, struct founding_note note);
-char *founding_read_note(const char *data_dir, struct founding_note *note);
 /* Make the closed state.db that of another cluster. May be repeated. */
 char *founding_set_cluster(const char *data_dir, uint64_t cluster_id);
 /* Append f to log, which has no entries, and write it. raft.db appears
  * complete, or not at all. options: see replace_write_log(). */
 char *founding_create_log(struct store_options options,
                           struct store_content *log, const struct founding *f);
-/* Remove the file `founding`. */
-char *founding_end(const char *data_dir);
 
 #endif

@@ -319,10 +319,7 @@ static void use_responses(struct identify *s)
         return;
     }
     members_put_all(&list, newest->members, newest->n_members);
-    peers_expect_members(s->peers, list.list, list.n);
-    if (!peers_has_list(s->peers)) {
-        peers_set_members(s->peers, list.list, list.n);
-    }
+    peers_bootstrap(s->peers, list.list, list.n);
     members_release(&list);
 }
 

@@ -12,7 +12,6 @@
 #include "proto/base/bytes.h"
 #include "server/base/logger.h"
 #include "server/base/startup.h"
-#include "server/state/membership.h"
 
 #define PAUSE_MS 100
 #define UNLISTED_MS 15000 /* 'member add' may follow the start by so long */

@@ -8,10 +8,14 @@
 
 /* Time for the response to a ping. */
 #define PROBE_MS 2000
+#define ATTEMPT_ROUND_TRIPS 4
+#define ATTEMPT_MS_MIN 2000
 
-const struct members *peers_known_members(const struct peers *p)
+uint64_t peers_attempt_ms(unsigned election_ms)
 {
-    return applier_member_set(node_applier(p->node));
+    uint64_t ms = ATTEMPT_ROUND_TRIPS * (uint64_t)election_ms;
+
+    return ms > ATTEMPT_MS_MIN ? ms : ATTEMPT_MS_MIN;
 }
 
 void peers_hello(const struct peers *p, raft_id to, Pawl__Peer__V1__Hello *h)
@@ -41,20 +45,6 @@ void peers_hello(const struct peers *p, raft_id to, Pawl__Peer__V1__Hello *h)
     h->n_peer_urls = p->config.n_peer_urls;
 }
 
-Pawl__Command__V1__Member **peers_list_members(const struct peers *p,
-                                               struct arena *arena, size_t *n)
-{
-    const struct member *members = applier_members(node_applier(p->node), n);
-    Pawl__Command__V1__Member **list = arena_alloc(arena, *n * sizeof(*list));
-
-    for (size_t i = 0; i < *n; i++) {
-        list[i] = arena_alloc(arena, sizeof(**list));
-        member_fill(list[i], &members[i]);
-        list[i]->peer_key = bytes_of(peers_key_of(p, members[i].id));
-    }
-    return list;
-}
-
 /* So a member with an old list accepts newer members. */
 void peers_introduce_members(struct peers *p, struct rpc_call *c, raft_id to)
 {
@@ -64,74 +54,6 @@ void peers_introduce_members(struct peers *p, struct rpc_call *c, raft_id to)
     peers_hello(p, to, &hello);
     hello.members = peers_list_members(p, &p->arena, &hello.n_members);
     rpc_call_send(c, &hello.base);
-}
-
-/* ---- keys ---------------------------------------------------------------- */
-
-/* NULL: its key is unknown. */
-static const struct member *find_key(const struct peers *p, raft_id id)
-{
-    const struct member *m = members_find(peers_known_members(p), id);
-
-    return m != NULL && member_key(m).size > 0 ? m
-                                               : members_find(&p->expected, id);
-}
-
-struct slice peers_key_of(const struct peers *p, raft_id id)
-{
-    const struct member *m = find_key(p, id);
-
-    if (m != NULL) {
-        return member_key(m);
-    }
-    return id == p->config.self ? trust_own_key(p->config.trust)
-                                : (struct slice){0};
-}
-
-/* The first key counts. */
-static void expect(struct peers *p, raft_id id, struct slice key)
-{
-    struct member m = {.id = id, .name = (char *)""};
-
-    member_set_key(&m, key);
-    if (id != p->config.self && member_key(&m).size > 0 &&
-        members_find(&p->expected, id) == NULL) {
-        members_put(&p->expected, &m);
-    }
-}
-
-void peers_remember(struct peers *p, const Pawl__Peer__V1__Hello *h,
-                    const uint8_t *key)
-{
-    expect(p, h->from,
-           trust_compares_keys(p->config.trust)
-               ? (struct slice){key, key != NULL ? PEER_KEY_BYTES : 0}
-               : slice_of(h->key));
-}
-
-void peers_expect_members(struct peers *p, const struct member *members,
-                          size_t n)
-{
-    for (size_t i = 0; i < n; i++) {
-        expect(p, members[i].id, member_key(&members[i]));
-    }
-}
-
-void peers_meet_members(struct peers *p, Pawl__Command__V1__Member *const *list,
-                        size_t n)
-{
-    for (size_t i = 0; i < n; i++) {
-        expect(p, list[i]->id, slice_of(list[i]->peer_key));
-    }
-}
-
-bool peers_names_other_key(const struct peers *p,
-                           const Pawl__Peer__V1__Hello *h)
-{
-    const struct member *m = find_key(p, h->from);
-
-    return !trust_compares_keys(p->config.trust) && m != NULL &&
-           !member_has_key(m, slice_of(h->key));
 }
 
 /* ---- faults -------------------------------------------------------------- */
@@ -240,19 +162,5 @@ void peers_check_runs_twice(struct link *k, enum status why)
             deadline_scaled_ms(PEERS_TWICE_MS, c->election_ms) &&
         c->on_refused != NULL) {
         c->on_refused(c->context, PEERS_RUNS_TWICE);
-    }
-}
-
-void peers_check_refusal(const struct peers *p, enum status st)
-{
-    enum peers_refusal why = 0;
-
-    if (st == ST_REMOVED) {
-        why = PEERS_REMOVED;
-    } else if (st == ST_OTHER_KEY) {
-        why = PEERS_LOST_DATA;
-    }
-    if (why != 0 && p->config.on_refused != NULL) {
-        p->config.on_refused(p->config.context, why);
     }
 }

@@ -102,68 +102,75 @@ struct inbound {
     bool is_raft;      /* Peer.Raft */
 };
 
-/* ---- peers.c ------------------------------------------------------------- */
+/* Each file calls only those that are listed before it. peers.c and serve.c
+ * come last. */
 
-/* NULL: there is none. */
+/* ---- roster.c ------------------------------------------------------------ */
+
+/* Returns NULL if there is no link to that member. */
 struct link *peers_find_link(const struct peers *p, raft_id id);
+/* The members that the state machine has applied. */
+const struct members *peers_known_members(const struct peers *p);
+/* The id and name of the member at the other end, for log lines. */
+struct member_label link_label(const struct link *k);
+/* With certificates of a CA, only the Hello shows the key of its sender. Does
+ * that key differ from the known one? */
+bool peers_names_other_key(const struct peers *p,
+                           const Pawl__Peer__V1__Hello *h);
+/* Keep the key of a member until the state machine has one. Only the first key
+ * for an id is kept. */
+void peers_expect_key(struct peers *p, raft_id id, struct slice key);
+/* Do so for the sender of an accepted Hello. key is that of the connection, or
+ * NULL if the connection has no key. */
+void peers_remember(struct peers *p, const Pawl__Peer__V1__Hello *h,
+                    const uint8_t *key);
+/* Do so for all members of a list. */
+void peers_meet_members(struct peers *p, Pawl__Command__V1__Member *const *list,
+                        size_t n);
+
+/* ---- hello.c ------------------------------------------------------------- */
+
+/* Send a Hello that lists all members with their keys, so that a member with an
+ * old list accepts the newer members. */
+void peers_introduce_members(struct peers *p, struct rpc_call *c, raft_id to);
+/* Is a process with another incarnation connected as the member of k, and does
+ * it answer pings? Then the new process must be rejected: the data directory
+ * may have been copied, and the two processes would vote twice. */
+bool peers_runs_twice(struct link *k, uint64_t incarnation);
+/* Returns the text for a rejection, which is static or from the arena. For
+ * ST_RUNS_TWICE it names the connected process; otherwise k may be NULL. */
+const char *peers_refusal_text(const struct link *k, enum status fault,
+                               struct arena *arena);
+/* The member of k has ended this member's Raft stream with the status why. If
+ * that has been ST_RUNS_TWICE for PEERS_TWICE_MS, call on_refused. */
+void peers_check_runs_twice(struct link *k, enum status why);
 
 /* ---- link.c -------------------------------------------------------------- */
 
 /* Make a link and add it to p->links, which stays sorted by id. address is
  * copied. */
 struct link *link_new(struct peers *p, raft_id id, const char *address);
-/* The id and name of its member, for log lines. */
-struct member_label link_label(const struct link *k);
-/* End the streams that the other member opened, with that status. */
+/* Remove the stream from its link, if it has one. */
+void inbound_leave(struct inbound *in);
+/* End the streams that the other member has opened, with that status. */
 void link_end_inbounds(struct link *k, enum status why);
-/* Ends its inbounds too. Not from inside a callback of the loop. */
-void link_free(struct link *k, enum status why);
-/* Connect to another address; all other fields stay. Not from inside a callback
- * of the loop. */
-void link_set_address(struct link *k, const char *address);
-/* After a rejection, use a new connection for the next stream: the other member
- * rejects streams on connections that are older than this member's request for
- * a repair. Not from inside a callback of the loop. */
-void link_reconnect(struct link *k);
-/* Open the Raft stream if needed, and send messages; before the other member
- * has sent its Hello, they are dropped. n may be 0. */
-void link_send_batch(struct peers *p, struct link *k,
-                     Pawl__Peer__V1__Message **messages, size_t n);
+/* Open the Raft stream if needed, and send the messages. They are dropped if
+ * the other member has not sent its Hello yet. n may be 0. */
+void link_send_batch(struct link *k, Pawl__Peer__V1__Message **messages,
+                     size_t n);
 /* Send the collected items. Without a stream they are dropped. */
 void link_flush_forwards(struct link *k);
 void link_flush_replies(struct link *k);
 
-/* ---- hello.c ------------------------------------------------------------- */
+/* The next three free channels, so they must not be called from a callback of
+ * the loop. */
 
-const struct members *peers_known_members(const struct peers *p);
-/* With certificates of a CA: does h name another key than the known one? */
-bool peers_names_other_key(const struct peers *p,
-                           const Pawl__Peer__V1__Hello *h);
-/* Keep the key of the sender of an accepted Hello, until the state machine has
- * one. key is that of the connection; NULL: it has none. */
-void peers_remember(struct peers *p, const Pawl__Peer__V1__Hello *h,
-                    const uint8_t *key);
-/* Send a Hello with the keys of all members; keep the keys of such a list. */
-void peers_introduce_members(struct peers *p, struct rpc_call *c, raft_id to);
-void peers_meet_members(struct peers *p, Pawl__Command__V1__Member *const *list,
-                        size_t n);
-/* Is another process connected as this member, with another incarnation, and
- * does it answer pings? Then this one is rejected: the data directory may have
- * been copied, and the two processes would vote twice. */
-bool peers_runs_twice(struct link *k, uint64_t incarnation);
-/* The text for a rejection. k may be NULL unless fault is ST_RUNS_TWICE: that
- * text names the connected process. From the arena, or static. */
-const char *peers_refusal_text(const struct link *k, enum status fault,
-                               struct arena *arena);
-/* The member ended this member's stream with status why. Counts ST_RUNS_TWICE.
- * */
-void peers_check_runs_twice(struct link *k, enum status why);
-/* Report to on_refused if the status means that this process must end. */
-void peers_check_refusal(const struct peers *p, enum status st);
-
-/* ---- serve.c ------------------------------------------------------------- */
-
-/* Remove the stream from its link, if it has one. */
-void inbound_leave(struct inbound *in);
+/* This also ends the inbound streams, with that status. */
+void link_free(struct link *k, enum status why);
+/* Connect to another address. All other fields keep their values. */
+void link_set_address(struct link *k, const char *address);
+/* Replace the connection of each stream that was rejected, so that its next
+ * attempt begins with a new handshake. */
+void link_reconnect(struct link *k);
 
 #endif

@@ -2,7 +2,6 @@
  * link.c - the two streams that this member opens to another one: opened when
  * there is something to send, and again after they are lost.
  */
-#include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -13,8 +12,6 @@
 #include "server/peers/internal.h"
 #include "server/peers/wire.h"
 
-#define ATTEMPT_ROUND_TRIPS 4
-#define ATTEMPT_MS_MIN 2000
 #define PING_INTERVAL_MS 2000
 #define PING_TIMEOUT_MS 4000
 /* Attempts in which the other member may not know yet that this one has
@@ -27,9 +24,10 @@
 
 /* ---- collected messages -------------------------------------------------- */
 
-static void batch_add(struct batch_buffer *g, void *item)
+static void batch_release(struct batch_buffer *g)
 {
-    ARRAY_PUSH(g->items, g->n, g->capacity, item);
+    arena_release(&g->arena);
+    free(g->items);
 }
 
 static void batch_reset(struct batch_buffer *g)
@@ -38,25 +36,7 @@ static void batch_reset(struct batch_buffer *g)
     arena_reset(&g->arena);
 }
 
-static void batch_release(struct batch_buffer *g)
-{
-    arena_release(&g->arena);
-    free(g->items);
-}
-
-struct member_label link_label(const struct link *k)
-{
-    return members_label(peers_known_members(k->peers), k->id);
-}
-
 /* ---- channels ------------------------------------------------------------ */
-
-uint64_t peers_attempt_ms(unsigned election_ms)
-{
-    uint64_t ms = ATTEMPT_ROUND_TRIPS * (uint64_t)election_ms;
-
-    return ms > ATTEMPT_MS_MIN ? ms : ATTEMPT_MS_MIN;
-}
 
 struct rpc_channel *peers_channel_new(struct rpc_loop *loop,
                                       const struct trust *trust,
@@ -104,26 +84,18 @@ static void note_server(const struct peer_stream *s)
     }
 }
 
-/* If its key is unknown, its address counts, but only that of the list. */
-bool peers_is_server(const struct peers *p, raft_id id,
-                     const struct rpc_channel *ch)
-{
-    const struct link *k = peers_find_link(p, id);
-    struct slice known = peers_key_of(p, id);
-
-    return !trust_compares_keys(p->config.trust) ||
-           ((known.size > 0 || (k != NULL && k->kind != LINK_UNLISTED)) &&
-            trust_check_server(p->config.trust, known, ch));
-}
-
-struct tls *peers_tls(const struct peers *p)
-{
-    return trust_tls(p->config.trust);
-}
-
 static bool is_expected_server(const struct peer_stream *s)
 {
     return peers_is_server(s->link->peers, s->link->id, s->channel);
+}
+
+/* Report a rejection that means that this process must end. */
+static void report_refusal(const struct peers_config *c, enum status why)
+{
+    if ((why == ST_REMOVED || why == ST_OTHER_KEY) && c->on_refused != NULL) {
+        c->on_refused(c->context,
+                      why == ST_REMOVED ? PEERS_REMOVED : PEERS_LOST_DATA);
+    }
 }
 
 static void stream_closed(struct peer_stream *s, enum grpc_code code,
@@ -162,7 +134,7 @@ static void stream_closed(struct peer_stream *s, enum grpc_code code,
     if (s == &s->link->raft) {
         peers_check_runs_twice(s->link, why);
     }
-    peers_check_refusal(s->link->peers, why);
+    report_refusal(&s->link->peers->config, why);
 }
 
 /* The request certainly was not received. The node proposes it again at once;
@@ -252,16 +224,6 @@ static enum status find_fault(const struct peer_stream *s,
     return peers_runs_twice(k, h->incarnation) ? ST_RUNS_TWICE : ST_OK;
 }
 
-static void remember_server(const struct peer_stream *s,
-                            const Pawl__Peer__V1__Hello *h)
-{
-    struct peers *p = s->link->peers;
-    uint8_t key[PEER_KEY_BYTES];
-
-    peers_remember(p, h, rpc_channel_peer_key(s->channel, key) ? key : NULL);
-    peers_meet_members(p, h->members, h->n_members);
-}
-
 /* Is this the expected member? If not, end the stream. h may be NULL: only the
  * first message has a Hello. */
 static bool check_answer(struct rpc_call *c, const Pawl__Peer__V1__Hello *h)
@@ -269,12 +231,15 @@ static bool check_answer(struct rpc_call *c, const Pawl__Peer__V1__Hello *h)
     struct peer_stream *s = rpc_call_context(c);
     struct link *k = s->link;
     enum status fault = find_fault(s, h);
+    uint8_t key[PEER_KEY_BYTES];
 
     note_server(s);
+    if (fault == ST_OK && h != NULL) {
+        peers_remember(k->peers, h,
+                       rpc_channel_peer_key(s->channel, key) ? key : NULL);
+        peers_meet_members(k->peers, h->members, h->n_members);
+    }
     if (fault == ST_OK) {
-        if (h != NULL) {
-            remember_server(s, h);
-        }
         return true;
     }
     if (clock_ms() - s->refused_ms >= REFUSED_LOG_MS) {
@@ -375,17 +340,12 @@ static void open_streams(struct link *k, const char *address)
                 &pawl__peer__v1__forward_reply__descriptor);
 }
 
-static void stream_release(struct peer_stream *s)
-{
-    rpc_channel_free(s->channel);
-    ASSERT(s->call == NULL);
-}
-
 static void close_streams(struct link *k)
 {
-    stream_release(&k->raft);
-    stream_release(&k->forward);
-    stream_release(&k->lease);
+    rpc_channel_free(k->raft.channel);
+    rpc_channel_free(k->forward.channel);
+    rpc_channel_free(k->lease.channel);
+    ASSERT(!k->raft.call && !k->forward.call && !k->lease.call);
     free(k->address);
 }
 
@@ -435,6 +395,17 @@ struct link *link_new(struct peers *p, raft_id id, const char *address)
     return k;
 }
 
+void inbound_leave(struct inbound *in)
+{
+    if (in->link != NULL) {
+        if (in->link->forward_inbound == in->call) {
+            in->link->forward_inbound = NULL;
+        }
+        LIST_REMOVE(in, entry);
+        in->link = NULL;
+    }
+}
+
 void link_end_inbounds(struct link *k, enum status why)
 {
     struct inbound *in;
@@ -462,15 +433,15 @@ void link_free(struct link *k, enum status why)
 
 /* ---- Raft ---------------------------------------------------------------- */
 
-void link_send_batch(struct peers *p, struct link *k,
-                     Pawl__Peer__V1__Message **messages, size_t n)
+void link_send_batch(struct link *k, Pawl__Peer__V1__Message **messages,
+                     size_t n)
 {
     struct rpc_call *call = stream_get_call(&k->raft, &raft_events);
     Pawl__Peer__V1__RaftBatch batch = PAWL__PEER__V1__RAFT_BATCH__INIT;
     Pawl__Peer__V1__Hello hello;
 
     if (call != NULL && !k->raft.hello_sent) {
-        peers_hello(p, k->id, &hello);
+        peers_hello(k->peers, k->id, &hello);
         batch.hello = &hello;
         k->raft.hello_sent = true;
         rpc_call_send(call, &batch.base);
@@ -500,8 +471,8 @@ static size_t entry_bytes(const Pawl__Peer__V1__Message *m)
  * Raft's window in one batch, a slow link would deliver no heartbeat for that
  * long (B13).
  */
-static void send_in_parts(struct peers *p, struct link *k,
-                          Pawl__Peer__V1__Message **messages, size_t n)
+static void send_in_parts(struct link *k, Pawl__Peer__V1__Message **messages,
+                          size_t n)
 {
     while (n > 0) {
         size_t bytes = entry_bytes(messages[0]), part = 1;
@@ -509,7 +480,7 @@ static void send_in_parts(struct peers *p, struct link *k,
         while (part < n && bytes < BATCH_BYTES) {
             bytes += entry_bytes(messages[part++]);
         }
-        link_send_batch(p, k, messages, part);
+        link_send_batch(k, messages, part);
         messages += part;
         n -= part;
     }
@@ -546,7 +517,7 @@ void peers_send(void *context, const struct raft_message *messages, size_t n)
                 list[count++] = wire_encode(&messages[j], &p->arena);
             }
         }
-        send_in_parts(p, p->links[i], list, count);
+        send_in_parts(p->links[i], list, count);
     }
 }
 
@@ -558,6 +529,21 @@ static bool is_for_lease(const Pawl__Peer__V1__Forward *item)
            item->what_case == PAWL__PEER__V1__FORWARD__WHAT_LEASE_TIME_TO_LIVE;
 }
 
+/* Returns the bytes to which item points, or NULL if it has no such field. */
+static ProtobufCBinaryData *payload_of(Pawl__Peer__V1__Forward *item)
+{
+    switch (item->what_case) {
+    case PAWL__PEER__V1__FORWARD__WHAT_PROPOSE:
+        return &item->propose;
+    case PAWL__PEER__V1__FORWARD__WHAT_MEMBER_CHANGE:
+        return &item->member_change;
+    case PAWL__PEER__V1__FORWARD__WHAT_FIGURES:
+        return &item->figures;
+    default:
+        return NULL;
+    }
+}
+
 void peers_forward(void *context, raft_id to,
                    const Pawl__Peer__V1__Forward *item)
 {
@@ -565,6 +551,7 @@ void peers_forward(void *context, raft_id to,
     struct link *k = peers_find_link(p, to);
     struct batch_buffer *batch;
     Pawl__Peer__V1__Forward *copy;
+    ProtobufCBinaryData *payload;
 
     ASSERT(to != p->config.self);
     if (k == NULL) {
@@ -573,17 +560,11 @@ void peers_forward(void *context, raft_id to,
     }
     batch = is_for_lease(item) ? &k->lease_forwards : &k->forwards;
     copy = arena_copy(&batch->arena, item, sizeof(*item));
-    if (copy->what_case == PAWL__PEER__V1__FORWARD__WHAT_PROPOSE) {
-        copy->propose.data =
-            arena_copy(&batch->arena, item->propose.data, item->propose.len);
-    } else if (copy->what_case == PAWL__PEER__V1__FORWARD__WHAT_MEMBER_CHANGE) {
-        copy->member_change.data = arena_copy(
-            &batch->arena, item->member_change.data, item->member_change.len);
-    } else if (copy->what_case == PAWL__PEER__V1__FORWARD__WHAT_FIGURES) {
-        copy->figures.data =
-            arena_copy(&batch->arena, item->figures.data, item->figures.len);
+    payload = payload_of(copy);
+    if (payload != NULL) {
+        payload->data = arena_copy(&batch->arena, payload->data, payload->len);
     }
-    batch_add(batch, copy);
+    ARRAY_PUSH(batch->items, batch->n, batch->capacity, copy);
 }
 
 void peers_forward_reply(void *context, raft_id to,
@@ -593,32 +574,10 @@ void peers_forward_reply(void *context, raft_id to,
     struct link *k = peers_find_link(p, to);
 
     if (k != NULL && k->forward_inbound != NULL) {
-        batch_add(&k->replies,
-                  arena_copy(&k->replies.arena, item, sizeof(*item)));
+        void *copy = arena_copy(&k->replies.arena, item, sizeof(*item));
+
+        ARRAY_PUSH(k->replies.items, k->replies.n, k->replies.capacity, copy);
     }
-}
-
-static size_t forward_bytes(const Pawl__Peer__V1__Forward *item)
-{
-    switch (item->what_case) {
-    case PAWL__PEER__V1__FORWARD__WHAT_PROPOSE:
-        return item->propose.len;
-    case PAWL__PEER__V1__FORWARD__WHAT_MEMBER_CHANGE:
-        return item->member_change.len;
-    default:
-        return 0;
-    }
-}
-
-static void send_some_forwards(struct rpc_call *call,
-                               Pawl__Peer__V1__Forward **items, size_t n)
-{
-    Pawl__Peer__V1__ForwardRequest request =
-        PAWL__PEER__V1__FORWARD_REQUEST__INIT;
-
-    request.items = items;
-    request.n_items = n;
-    rpc_call_send(call, &request.base);
 }
 
 /* Split into batches: requests that were collected while there was no leader
@@ -627,15 +586,21 @@ static void send_forwards(struct rpc_call *call,
                           const struct batch_buffer *batch)
 {
     Pawl__Peer__V1__Forward **items = (Pawl__Peer__V1__Forward **)batch->items;
+    Pawl__Peer__V1__ForwardRequest request =
+        PAWL__PEER__V1__FORWARD_REQUEST__INIT;
     size_t n = batch->n;
 
     while (n > 0) {
-        size_t bytes = forward_bytes(items[0]), part = 1;
+        size_t bytes = 0, part = 0;
 
         while (part < n && bytes < BATCH_BYTES) {
-            bytes += forward_bytes(items[part++]);
+            const ProtobufCBinaryData *payload = payload_of(items[part++]);
+
+            bytes += payload != NULL ? payload->len : 0;
         }
-        send_some_forwards(call, items, part);
+        request.items = items;
+        request.n_items = part;
+        rpc_call_send(call, &request.base);
         items += part;
         n -= part;
     }

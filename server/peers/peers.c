@@ -2,7 +2,6 @@
  * peers.c - the list of links, one for each other member. Outgoing streams:
  * link.c. Incoming ones: hello.c, serve.c.
  */
-#include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -32,16 +31,6 @@ void peers_set_node(struct peers *p, struct node *node)
     }
 }
 
-struct link *peers_find_link(const struct peers *p, raft_id id)
-{
-    for (size_t i = 0; i < p->n_links; i++) {
-        if (p->links[i]->id == id) {
-            return p->links[i];
-        }
-    }
-    return NULL;
-}
-
 bool peers_is_linked(const struct peers *p, raft_id id)
 {
     const struct link *k = peers_find_link(p, id);
@@ -52,13 +41,6 @@ bool peers_is_linked(const struct peers *p, raft_id id)
 unsigned peers_level_of(const struct peers *p, raft_id id)
 {
     return peers_is_linked(p, id) ? peers_find_link(p, id)->level : 0;
-}
-
-const char *peers_address(const struct peers *p, raft_id id)
-{
-    const struct link *k = peers_find_link(p, id);
-
-    return k != NULL ? k->address : NULL;
 }
 
 bool peers_state_at(const struct peers *p, size_t i, struct peers_state *s)
@@ -192,7 +174,7 @@ static void sweep(struct peers *p)
             try_other_address(k);
             link_reconnect(k);
             if (k->twice_since_ms != 0 && k->raft.call == NULL) {
-                link_send_batch(p, k, NULL, 0); /* still rejected? */
+                link_send_batch(k, NULL, 0); /* still rejected? */
             }
             p->links[n++] = k;
         }
@@ -232,10 +214,21 @@ void peers_connect_soon(struct peers *p)
     p->hurry_until_ms = clock_ms() + HURRY_MS;
 }
 
-bool peers_has_list(const struct peers *p)
+/* Does this member have a list of members, in its state machine or its log? */
+static bool has_list(const struct peers *p)
 {
     return peers_known_members(p)->n > 0 ||
            raft_configuration_now(node_raft(p->node))->n_servers > 0;
+}
+
+void peers_bootstrap(struct peers *p, const struct member *members, size_t n)
+{
+    for (size_t i = 0; i < n; i++) {
+        peers_expect_key(p, members[i].id, member_key(&members[i]));
+    }
+    if (!has_list(p)) {
+        peers_set_members(p, members, n);
+    }
 }
 
 /* A connection alone is not enough: the list of that member may be old too. */
@@ -248,7 +241,7 @@ bool peers_needs_introduction(const struct peers *p)
             return false;
         }
     }
-    return !peers_has_list(p) || clock_ms() < p->hurry_until_ms;
+    return !has_list(p) || clock_ms() < p->hurry_until_ms;
 }
 
 /* Changes with each new member and key. */
@@ -290,15 +283,6 @@ static void introduce_new_members(struct peers *p)
 
 /* ---- idle connections ---------------------------------------------------- */
 
-static void measure_round_trip(struct link *k)
-{
-    uint64_t us = rpc_channel_round_trip_us(k->raft.channel);
-
-    if (us > 0) {
-        histogram_add(&k->round_trips, us);
-    }
-}
-
 /*
  * Each member keeps a Raft connection to each other one, also between
  * followers. So an election needs no new connection, whatever DNS or a firewall
@@ -319,11 +303,15 @@ static void keep_connected(struct peers *p)
             k->received_ms = now_ms - rpc_channel_idle_ms(k->raft.channel);
         }
         if (k->raft.up && now_ms - k->timed_ms >= ROUND_TRIP_MS) {
+            uint64_t us = rpc_channel_round_trip_us(k->raft.channel);
+
             k->timed_ms = now_ms;
-            measure_round_trip(k);
+            if (us > 0) {
+                histogram_add(&k->round_trips, us);
+            }
         }
         if (k->raft.call == NULL && now_ms - k->raft.opened_ms >= pause_ms) {
-            link_send_batch(p, k, NULL, 0);
+            link_send_batch(k, NULL, 0);
         }
     }
 }

@@ -125,18 +125,17 @@ struct slice peers_key_of(const struct peers *p, raft_id id);
  * borrows from the state machine. */
 Pawl__Command__V1__Member **peers_list_members(const struct peers *p,
                                                struct arena *arena, size_t *n);
-/* The keys of members from another member's list. Copied. */
-void peers_expect_members(struct peers *p, const struct member *members,
-                          size_t n);
 /* Connect to these members, self excluded. A connection that works is kept,
  * also if the list has another address for the member. */
 void peers_set_members(struct peers *p, const struct member *members, size_t n);
 
+/* Take the keys of these members. If this member has no list of members yet, in
+ * its state machine or its log, also connect to them. */
+void peers_bootstrap(struct peers *p, const struct member *members, size_t n);
+
 /* Connect to all members again without the usual pause, to learn the key of one
  * that has just started. */
 void peers_connect_soon(struct peers *p);
-/* Has this member a list of members, in its state machine or its log? */
-bool peers_has_list(const struct peers *p);
 /* Does this member lack a leader or any connection, while it has no list, or
  * has just rejected a member whose key is unknown? */
 bool peers_needs_introduction(const struct peers *p);
@@ -146,9 +145,6 @@ bool peers_needs_introduction(const struct peers *p);
 bool peers_is_linked(const struct peers *p, raft_id id);
 /* The highest level that the member supports; 0: it is not linked. */
 unsigned peers_level_of(const struct peers *p, raft_id id);
-/* The address of a member, also for other streams to it; NULL: there is no
- * link. Valid until the next peers_set_members() or peers_flush(). */
-const char *peers_address(const struct peers *p, raft_id id);
 
 /* The state of the Raft connection to a member, for messages. */
 struct peers_state {

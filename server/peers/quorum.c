@@ -59,10 +59,14 @@ static bool votes(const struct raft_configuration *c, raft_id id)
     return c->n_servers == 0;
 }
 
+static uint64_t silent_ms(const struct quorum *q)
+{
+    return deadline_scaled_ms(SILENT_MS, q->election_ms);
+}
+
 static bool is_reachable(const struct quorum *q, const struct peers_state *s)
 {
-    return s->up &&
-           s->silent_ms < deadline_scaled_ms(SILENT_MS, q->election_ms);
+    return s->up && s->silent_ms < silent_ms(q);
 }
 
 static void print_peer(const struct quorum *q, const struct peers_state *s,
@@ -123,39 +127,25 @@ const char *quorum_problem(struct quorum *q)
     free(q->text);
     q->text = NULL;
     out = open_memstream(&q->text, &size);
-    if (out == NULL) {
-        abort(); /* out of memory */
-    }
+    ASSERT(out != NULL); /* only a lack of memory makes these calls fail */
     describe(q, out);
-    if (fclose(out) != 0) {
-        abort(); /* likewise */
-    }
+    ASSERT(fclose(out) == 0);
     return q->text;
 }
 
 /* ---- the log ------------------------------------------------------------- */
 
-/* The first log line comes after SILENT_MS, when it is known which members do
- * not respond. An election with a reachable quorum takes less. */
-static uint64_t log_delay_ms(const struct quorum *q)
-{
-    return deadline_scaled_ms(SILENT_MS, q->election_ms);
-}
-
-static void log_end(const struct quorum *q, uint64_t now_ms)
-{
-    if (q->logged_ms != 0) {
-        log_line(LOG_INFO, "there is a leader again, after %" PRIu64 " s",
-                 (now_ms - q->since_ms) / 1000);
-    }
-}
-
+/* The first log line waits until it is known which members do not respond. An
+ * election with a reachable quorum takes less time, and is not logged. */
 void quorum_tick(struct quorum *q)
 {
     uint64_t now_ms = clock_ms();
 
     if (raft_has_active_leader(node_raft(q->node))) {
-        log_end(q, now_ms);
+        if (q->logged_ms != 0) {
+            log_line(LOG_INFO, "there is a leader again, after %" PRIu64 " s",
+                     (now_ms - q->since_ms) / 1000);
+        }
         q->since_ms = q->logged_ms = 0;
         return;
     }
@@ -163,7 +153,7 @@ void quorum_tick(struct quorum *q)
         q->since_ms = now_ms;
     }
     if (q->logged_ms != 0 ? now_ms - q->logged_ms >= LOG_MS
-                          : now_ms - q->since_ms >= log_delay_ms(q)) {
+                          : now_ms - q->since_ms >= silent_ms(q)) {
         q->logged_ms = now_ms;
         log_line(LOG_WARN, "%s", quorum_problem(q));
     }

@@ -15,17 +15,6 @@
 
 /* ---- Hello --------------------------------------------------------------- */
 
-void inbound_leave(struct inbound *in)
-{
-    if (in->link != NULL) {
-        if (in->link->forward_inbound == in->call) {
-            in->link->forward_inbound = NULL;
-        }
-        LIST_REMOVE(in, entry);
-        in->link = NULL;
-    }
-}
-
 static void on_open(struct rpc_call *c)
 {
     struct inbound *in = arena_alloc(rpc_call_arena(c), sizeof(*in));

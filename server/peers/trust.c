@@ -12,7 +12,6 @@
 struct seen {
     char *address;
     uint8_t key[PEER_KEY_BYTES];
-    bool is_listed; /* only in trust_keep_only() */
 };
 
 struct trust {
@@ -36,13 +35,11 @@ struct trust *trust_new(struct tls *tls, const struct peer_key *key,
 
 void trust_free(struct trust *t)
 {
-    for (size_t i = 0; t != NULL && i < t->n; i++) {
-        free(t->seen[i].address);
-    }
     if (t != NULL) {
+        trust_keep_only(t, NULL, 0);
         free(t->seen);
+        free(t);
     }
-    free(t);
 }
 
 struct tls *trust_tls(const struct trust *t)
@@ -89,17 +86,17 @@ void trust_note_server(struct trust *t, const char *address,
     memcpy(s->key, key, sizeof(key));
 }
 
-static void mark_listed(struct trust *t, const struct member *m)
+static bool has_address(const struct member *m, const char *wanted)
 {
-    for (size_t i = 0; i < m->n_peer_urls; i++) {
-        char *address = url_address(m->peer_urls[i]);
-        struct seen *s = address != NULL ? find(t, address) : NULL;
+    bool found = false;
 
-        if (s != NULL) {
-            s->is_listed = true;
-        }
+    for (size_t i = 0; !found && i < m->n_peer_urls; i++) {
+        char *address = url_address(m->peer_urls[i]);
+
+        found = address != NULL && strcmp(address, wanted) == 0;
         free(address);
     }
+    return found;
 }
 
 void trust_keep_only(struct trust *t, const struct member *members, size_t n)
@@ -110,13 +107,12 @@ void trust_keep_only(struct trust *t, const struct member *members, size_t n)
         return;
     }
     for (size_t i = 0; i < t->n; i++) {
-        t->seen[i].is_listed = false;
-    }
-    for (size_t i = 0; i < n; i++) {
-        mark_listed(t, &members[i]);
-    }
-    for (size_t i = 0; i < t->n; i++) {
-        if (t->seen[i].is_listed) {
+        size_t k = 0;
+
+        while (k < n && !has_address(&members[k], t->seen[i].address)) {
+            k++;
+        }
+        if (k < n) {
             t->seen[n_kept++] = t->seen[i];
         } else {
             free(t->seen[i].address);

@@ -3,8 +3,6 @@
  */
 #include "server/peers/wire.h"
 
-#include <string.h>
-
 #include "proto/base/bytes.h"
 
 _Static_assert((int)RAFT_READ_INDEX_RESPONSE ==
@@ -60,6 +58,15 @@ Pawl__Peer__V1__Message *wire_encode(const struct raft_message *m,
     return p;
 }
 
+struct raft_entry wire_decode_entry(const Pawl__Peer__V1__Entry *e)
+{
+    return (struct raft_entry){.index = e->index,
+                               .term = e->term,
+                               .type = (enum raft_entry_type)e->type,
+                               .size = e->data.len,
+                               .data = e->data.len > 0 ? e->data.data : NULL};
+}
+
 static bool decode_entries(const Pawl__Peer__V1__Message *p,
                            struct arena *arena, struct raft_message *m)
 {
@@ -72,13 +79,7 @@ static bool decode_entries(const Pawl__Peer__V1__Message *p,
         if (e->type < RAFT_ENTRY_COMMAND || e->type > RAFT_ENTRY_CONFIG) {
             return false;
         }
-        entries[i] = (struct raft_entry){
-            .index = e->index,
-            .term = e->term,
-            .type = (enum raft_entry_type)e->type,
-            .size = e->data.len,
-            .data = e->data.len > 0 ? e->data.data : NULL,
-        };
+        entries[i] = wire_decode_entry(e);
     }
     m->entries = entries;
     m->n_entries = p->n_entries;

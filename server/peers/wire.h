@@ -17,5 +17,7 @@ Pawl__Peer__V1__Message *wire_encode(const struct raft_message *m,
  * core. */
 bool wire_decode(const Pawl__Peer__V1__Message *p, struct arena *arena,
                  struct raft_message *m);
+/* The result borrows its data from e, and has no checksum. */
+struct raft_entry wire_decode_entry(const Pawl__Peer__V1__Entry *e);
 
 #endif

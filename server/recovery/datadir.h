@@ -1,21 +1,21 @@
 /*
- * datadir.h - checks and loads the data directory before a member takes part:
- * raft.db, state.db, metadata, and the notes of datadir_note().
+ * datadir.h - checks, repairs and loads the data directory before a member
+ * takes part in Raft: raft.db, state.db and the file "metadata".
  *
- *     datadir_look()      finishes an interrupted repair; is there a member's
- *                         data? If not, the directory must be unused
- *                         (founding.h creates the first log)
+ *     datadir_look()      finishes an interrupted repair, and checks which
+ *                         databases exist. Without any, the directory must be
+ *                         unused; server/join/founding.h creates the first log
  *     datadir_load()      reads the ids; loads and checks the state and the log
  *       DATADIR_DAMAGED   raft.db must be replaced:
  *           datadir_repair_begin()   reads what is left of it into salvage;
- *                                    repair.h fetches the wanted entries
- *           datadir_repair_end()     writes the new file, and loads again
- *     datadir_start()     the arguments for the Raft core
+ *                                    repair.h fetches the missing entries
+ *           datadir_repair_end()     writes the new file, and loads it
+ *     datadir_start()     returns the arguments for the Raft core
  *     datadir_loaded()    frees them
  *
- * Nothing here ends the process: error has the message for the operator.
- * All I/O goes through the SQLite VFS that is named, and through files.h: the
- * simulator runs this very code. Main thread.
+ * README.md states what holds for a loaded directory. No function ends the
+ * process, and all I/O goes through the named SQLite VFS or files.h, so the
+ * simulator runs this code too. Main thread.
  */
 #ifndef PAWL_DATADIR_H
 #define PAWL_DATADIR_H
@@ -26,115 +26,114 @@
 #include "server/statedb/statedb.h"
 
 #define DATADIR_ERROR_BYTES 600
+/* The format of an error. Its arguments are the path and the level that this
+ * program supports. */
+#define DATADIR_TOO_NEW_FORMAT                                                 \
+    "the data directory %s has data of a newer version of pawl, and this one " \
+    "supports only level %u: start the member with the newer version"
 
+/* After the last three, the member cannot start, and error has the message for
+ * the operator. */
 enum datadir_status {
     DATADIR_OK,
-    DATADIR_DAMAGED, /* the log: see above */
-    DATADIR_REMOVED, /* from the cluster, for ever: nothing is touched */
-    DATADIR_FAILED,  /* the start ends; see error */
+    DATADIR_DAMAGED, /* raft.db must be repaired; damage has the reason */
+    DATADIR_REMOVED, /* the member was removed from its cluster, for good */
+    DATADIR_FAILED,
+    DATADIR_BEYOND_REPAIR, /* it needs a backup, or must be replaced */
+    DATADIR_TOO_NEW,       /* only a newer version of pawl can use the data */
 };
 
-/* Borrowed until datadir_loaded(). */
+/* What a step of the start has found. The table in datadir.c decides what
+ * follows from each kind. */
+enum finding_kind {
+    FOUND_NOTHING,
+    FOUND_ERROR, /* an I/O error, or a fault that only the operator can mend */
+    FOUND_NEWER_DATA,
+    FOUND_REMOVAL,
+
+    FOUND_STATE_DAMAGED,
+    FOUND_STATE_UNWRITABLE, /* see NOTE_REWRITE_STATE */
+    FOUND_STATE_DIVERGED,   /* see NOTE_DIVERGED */
+    FOUND_STATE_BEHIND_LOG, /* the entries that it lacks are compacted */
+
+    FOUND_LOG_MISSING,
+    FOUND_LOG_UNREADABLE, /* raft.db does not open */
+    FOUND_LOG_DAMAGED,    /* it opens, but is damaged, unwritable or outdated */
+
+    /* What is left of such a log: */
+    FOUND_SALVAGE_COMPLETE,
+    FOUND_SALVAGE_WITH_GAPS,   /* some entries must be fetched */
+    FOUND_SALVAGE_WITHOUT_END, /* the last entries or a vote may be lost */
+};
+
+struct finding {
+    enum finding_kind kind;
+    char text[DATADIR_ERROR_BYTES]; /* what is wrong, with which file */
+};
+
+/* The pointers are borrowed until datadir_loaded(). */
 struct datadir_config {
-    unsigned level; /* the highest that this program supports */
-    /* --initial-cluster, and the id of this member there: for a repair if no
-     * file has the members. */
+    unsigned level; /* the highest level that this program supports */
+    /* The members of --initial-cluster, and the id of this member among them.
+     * A repair asks these members if state.db does not list any. */
     const struct member *founders;
     size_t n_founders;
     raft_id founder_id;
-    bool force; /* for force.h: no other member is asked, and no vote counts */
+    /* --force-new-cluster is set: other members cannot help with a repair, and
+     * a lost vote does not matter. */
+    bool force;
     unsigned wal_pages;                    /* of raft.db; 0: the default */
-    unsigned state_wal_pages;              /* of state.db; likewise */
-    const struct store_observer *observer; /* of raft.db; NULL: none */
+    unsigned state_wal_pages;              /* of state.db; 0: the default */
+    const struct store_observer *observer; /* of raft.db; may be NULL */
 };
 
 struct datadir {
     char *path, *raft_path, *state_path;
     char *vfs;               /* NULL: the default */
-    bool has_log, has_state; /* as datadir_look() found them */
+    bool has_log, has_state; /* the files that datadir_look() has found */
     struct datadir_config config;
     char error[DATADIR_ERROR_BYTES];
 
-    uint64_t cluster_id, member_id; /* from datadir_load() on */
-    struct store *store;            /* NULL: its file cannot be opened */
+    uint64_t cluster_id, member_id; /* set by datadir_load() */
+    struct store *store;            /* NULL: raft.db is not open */
     struct store_content log;
     struct statedb *statedb;
     struct applier *applier;
     struct statedb_log_start log_start;
-    /* A snapshot was installed as state.db, but the log does not start after it
-     * yet. */
+    /* A crash has interrupted the installation of a snapshot: state.db is the
+     * snapshot, but the log does not start after it yet. */
     bool is_installed;
     struct raft_snapshot installed;
-    struct metadata metadata; /* as in its file; zero: there is none */
+    struct metadata metadata; /* zero if its file is missing or damaged */
 
-    enum store_status opened;     /* the result of opening raft.db */
-    struct store_salvage salvage; /* these two: during a repair */
-    struct members others;
-    bool is_beyond_repair; /* after DATADIR_FAILED: only a backup helps */
-    bool is_too_new;       /* the same: only a newer version of pawl helps */
+    /* For a repair. */
+    struct finding damage; /* the reason for DATADIR_DAMAGED */
+    struct store_salvage salvage;
+    struct members others; /* the members that can be asked for help */
 };
 
-/*
- * --restore-from builds state.db under this name and renames it as its last
- * step. If this file exists without a state.db, a restore was interrupted or
- * failed, and no member starts.
- */
-#define DATADIR_DRAFT "restoring.db"
-
-/*
- * May path become the directory of a new member? Not if it has a file of pawl,
- * which may be all that is left of a member, or data of etcd. Files of other
- * programs do not count, nor the allowed names, which end with NULL.
- * NULL: it may. Else the reason, from malloc.
- */
-char *datadir_check_unused(const char *path, const char *const *allowed);
-
-/*
- * Add files to a directory with a member's data, so that etcd does not start in
- * it: it would serve an empty store. 0 or an errno; may be repeated.
- */
-int datadir_mark(const char *path);
-
-/* Zero-initialised before. path, vfs are copied. */
+/* d must be zero-initialised. path and vfs are copied. */
 enum datadir_status datadir_look(struct datadir *d, const char *path,
                                  const char *vfs);
 enum datadir_status datadir_load(struct datadir *d,
                                  const struct datadir_config *config);
 
-/* DATADIR_OK or DATADIR_FAILED. */
+/* Neither of these returns DATADIR_DAMAGED. Call the second one when the
+ * salvage wants no more entries. */
 enum datadir_status datadir_repair_begin(struct datadir *d);
-/* The salvage wants no more entries. DATADIR_OK or DATADIR_FAILED. */
 enum datadir_status datadir_repair_end(struct datadir *d);
 /*
- * Give log, in memory, a term above each one that this member has stored, with
- * no vote and no abstention. If it lacks the last applied entry, it starts
- * after that one. DATADIR_OK or DATADIR_FAILED.
+ * Change log, in memory: its term becomes higher than every term that this
+ * member has stored, and it has no vote and no abstention. If log lacks the
+ * last applied entry, it restarts after that entry. Returns DATADIR_OK or
+ * DATADIR_FAILED.
  */
 enum datadir_status datadir_begin_next_term(struct datadir *d,
                                             struct store_content *log);
 
-/* Borrowed until datadir_loaded(). */
+/* The result borrows from d until datadir_loaded(). */
 struct raft_start datadir_start(const struct datadir *d);
 void datadir_loaded(struct datadir *d);
-
-/* What a running member has found, and the next start could not find. */
-enum datadir_note {
-    DATADIR_REWRITE_LOG,   /* a write found a damaged page that no read uses: */
-    DATADIR_REWRITE_STATE, /* copy the content to a new file */
-    DATADIR_DIVERGED,      /* state.db differs from the others': set it aside */
-    DATADIR_REJECTED,      /* do not start: see splitbrain.h */
-};
-/* Leave a note in the data directory at path; 0 or an errno. Any thread. */
-int datadir_note(const char *path, enum datadir_note note);
-bool datadir_has_note(const char *path, enum datadir_note note);
-
-/*
- * The notes "level-2" and so on: the directory may have data of that level
- * (server/state/level.h). They can be checked without opening a database, which
- * would change its files. datadir_note_level() writes all up to level.
- */
-int datadir_note_level(const char *path, unsigned level);
-bool datadir_has_level(const char *path, unsigned level);
 
 /* Close and free all parts. A caller that keeps a part sets it to NULL. */
 void datadir_release(struct datadir *d);

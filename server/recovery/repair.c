@@ -22,6 +22,7 @@
 #include "server/base/logger.h"
 #include "server/base/looptimer.h"
 #include "server/base/startup.h"
+#include "server/peers/wire.h"
 
 #define METHOD "/pawl.peer.v1.Peer/FetchEntries"
 #define RETRY_MS 200
@@ -196,16 +197,8 @@ static bool offer(struct store_salvage *salvage,
     bool has_helped;
 
     for (size_t i = 0; i < reply->n_entries; i++) {
-        const Pawl__Peer__V1__Entry *e = reply->entries[i];
-
-        list[i] = (struct raft_entry){
-            .index = e->index,
-            .term = e->term,
-            .type = (enum raft_entry_type)e->type,
-            .size = e->data.len,
-            .data = e->data.len > 0 ? e->data.data : NULL,
-            .checksum = e->checksum,
-        };
+        list[i] = wire_decode_entry(reply->entries[i]);
+        list[i].checksum = reply->entries[i]->checksum;
     }
     has_helped = store_salvage_offer(salvage, list, reply->n_entries);
     free(list);
@@ -324,21 +317,10 @@ static void warn(const struct repair *r)
     }
 }
 
-static void report_progress(const struct repair *r)
-{
-    const struct store_salvage *s = r->config.salvage;
-
-    startup_report("repairing its data: fetching entry %" PRIu64
-                   " from the other members; %zu of %zu entries are verified",
-                   s->wanted,
-                   s->log.n_entries -
-                       (size_t)(s->wanted - s->log.first_prev_index),
-                   s->log.n_entries);
-}
-
 static void on_timer(void *context)
 {
     struct repair *r = context;
+    const struct store_salvage *s = r->config.salvage;
 
     if (repair_result(r) != REPAIR_FETCHING) {
         return;
@@ -346,7 +328,12 @@ static void on_timer(void *context)
     for (size_t i = 0; i < r->n_sources; i++) {
         fetch(&r->sources[i]);
     }
-    report_progress(r);
+    startup_report(
+        "repairing its data: fetching entry %" PRIu64
+        " from the other members; %zu of %zu entries are verified",
+        s->wanted,
+        (size_t)(s->log.first_prev_index + s->log.n_entries - s->wanted),
+        s->log.n_entries);
     if (clock_ms() >= r->warning_due_ms) {
         r->warning_due_ms = clock_ms() + WARNING_MS;
         warn(r);

@@ -41,7 +41,7 @@ struct backup {
     uint64_t sent, started_ms;
     /* One step of measuring, or one chunk being read and hashed. */
     struct file_job job;
-    bool is_reading, hash_failed;
+    bool hash_failed;
     enum statedb_status status;
     size_t chunk_size;
     uint8_t *chunk;
@@ -50,7 +50,7 @@ struct backup {
 
 static void backup_free(struct backup *b)
 {
-    ASSERT(b->call == NULL && !b->is_reading);
+    ASSERT(b->call == NULL && !b->job.is_busy);
     export_free(b->exporter);
     snapshot_copy_release(b->copy);
     EVP_MD_CTX_free(b->hash);
@@ -147,7 +147,6 @@ static void step_done(struct file_job *j)
 {
     struct backup *b = backup_of(j);
 
-    b->is_reading = false;
     if (b->status == STATEDB_CORRUPT) {
         snapshot_copy_report_damage(b->copy, export_error(b->exporter));
     }
@@ -173,7 +172,6 @@ static void take_next_step(struct backup *b)
     struct snapshots *s = b->owner;
 
     if (b->size == 0) {
-        b->is_reading = true;
         snapshots_submit(s, &b->job, measure, step_done);
         return;
     }
@@ -187,7 +185,6 @@ static void take_next_step(struct backup *b)
         return; /* the tick tries again */
     }
     s->tokens -= b->chunk_size;
-    b->is_reading = true;
     snapshots_submit(s, &b->job, read_chunk, step_done);
 }
 
@@ -301,12 +298,12 @@ bool snapshot_backup_tick(struct snapshots *s)
 
     for (b = LIST_FIRST(&s->backups); b != NULL; b = next) {
         next = LIST_NEXT(b, link);
-        if (b->call != NULL && b->copy != NULL && !b->is_reading) {
+        if (b->call != NULL && b->copy != NULL && !b->job.is_busy) {
             take_next_step(b);
         } else if (b->call != NULL && b->copy == NULL && b->wanted != 0) {
             find_copy(b);
         }
-        if (b->call == NULL && !b->is_reading) {
+        if (b->call == NULL && !b->job.is_busy) {
             backup_free(b);
         }
     }
@@ -319,7 +316,7 @@ void snapshot_backup_free(struct snapshots *s)
     struct backup *b;
 
     while ((b = LIST_FIRST(&s->backups)) != NULL) {
-        b->is_reading = false;
+        b->job.is_busy = false;
         backup_free(b);
     }
 }

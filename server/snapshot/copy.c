@@ -24,9 +24,10 @@
 #include <stdlib.h>
 #include <unistd.h>
 
-#include "raft/base.h"
+#include "server/base/files.h"
 #include "server/base/logger.h"
 #include "server/snapshot/internal.h"
+#include "server/statedb/dump.h"
 
 /* An unused copy is kept for a transfer that was interrupted and begins
  * again. */
@@ -44,25 +45,19 @@ static void copy_remove(struct file_job *j)
     }
 }
 
-/* No thread uses it. */
-static void copy_free(struct copy *c)
-{
-    ASSERT(c->n_users == 0 && c->steps == NULL);
-    snapshot_header_release(&c->header);
-    free(c->path);
-    free(c);
-}
-
 static void copy_removed(struct file_job *j)
 {
     struct copy *c = CONTAINER_OF(j, struct copy, job);
 
+    ASSERT(c->n_users == 0 && c->steps == NULL);
     if (c->owner->copy == c) {
         c->owner->copy = NULL;
     } else {
         LIST_REMOVE(c, link);
     }
-    copy_free(c);
+    snapshot_header_release(&c->header);
+    free(c->path);
+    free(c);
 }
 
 static void copy_unlink(struct file_job *j)
@@ -146,7 +141,7 @@ static bool describe(struct copy *c)
         snapshot_describe(c->path, &c->header, c->error, sizeof(c->error));
     char why[SNAPSHOT_ERROR_BYTES];
     /* Also after a failure, since damage may be its cause. */
-    enum statedb_status st = snapshot_verify(c->path, why, sizeof(why));
+    enum statedb_status st = statedb_verify_file(c->path, why, sizeof(why));
 
     c->is_damaged = st == STATEDB_CORRUPT;
     if (st != STATEDB_OK) {
@@ -178,13 +173,13 @@ static void copy_step(void *context, struct statedb *db)
     struct copy *c = context;
 
     if (c->steps == NULL && !c->unwanted) {
-        c->step_ok = snapshot_has_room(c->owner->directory, statedb_bytes(db),
-                                       c->error, sizeof(c->error)) &&
+        c->step_ok = files_have_room(c->owner->directory, statedb_bytes(db),
+                                     c->error, sizeof(c->error)) &&
                      (c->steps = statedb_copy_begin(db, c->path, c->error,
                                                     sizeof(c->error))) != NULL;
     } else if (!c->unwanted) {
         c->step_ok =
-            snapshot_has_room(c->path, 0, c->error, sizeof(c->error)) &&
+            files_have_room(c->path, 0, c->error, sizeof(c->error)) &&
             statedb_copy_step(c->steps, c->owner->config.copy_step_pages,
                               &c->all_done, c->error, sizeof(c->error));
     }
@@ -218,7 +213,7 @@ static void copy_stepped(void *context)
     }
     c->log_begin = raft_first_index(node_raft(s->parts.node));
     snapshots_submit(s, &c->job, open_copy, described);
-    snapshot_sender_retain_log(s);
+    snapshot_copy_retain_log(s);
 }
 
 static void copy_begin(struct snapshots *s, enum copy_use use)
@@ -339,14 +334,17 @@ bool snapshot_copy_is_under_way(struct snapshots *s)
     return true;
 }
 
-raft_index snapshot_copy_retained_after(const struct snapshots *s)
+/* The index of a copy is known only after COPY_DESCRIBING. Until then the log
+ * keeps the entries that it had when the last step of the copy ended. */
+void snapshot_copy_retain_log(const struct snapshots *s)
 {
     const struct copy *c = s->copy;
+    bool is_describing =
+        c != NULL && c->state == COPY_DESCRIBING && !c->failed && !c->unwanted;
 
-    return c != NULL && c->state == COPY_DESCRIBING && !c->failed &&
-                   !c->unwanted
-               ? c->log_begin
-               : 0;
+    node_retain_log(s->parts.node,
+                    snapshots_lower_index(s->needed_index,
+                                          is_describing ? c->log_begin : 0));
 }
 
 void snapshot_copy_stop(struct snapshots *s)

@@ -14,7 +14,6 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
-#include <sys/statvfs.h>
 #include <unistd.h>
 
 #include <xxhash.h>
@@ -22,13 +21,11 @@
 #include "proto/base/bytes.h"
 #include "raft/store/sql.h"
 #include "server/base/files.h"
-#include "server/statedb/statedb.h"
+#include "server/statedb/dump.h"
 
 #define READ_BYTES ((size_t)1 << 20)
 #define CONFIGURATION_BYTES_MAX ((size_t)1 << 20)
 #define HEADER_FILE_BYTES_MAX (2 * CONFIGURATION_BYTES_MAX)
-/* Must stay free on the disk, for the log; at most a quarter of a small one. */
-#define SPARE_BYTES ((uint64_t)64 << 20)
 
 #define FAIL(...) ((void)snprintf(error, error_size, __VA_ARGS__), false)
 
@@ -93,27 +90,6 @@ uint64_t snapshot_checksum(uint64_t offset, const void *data, size_t size)
 
 /* ---- bytes --------------------------------------------------------------- */
 
-bool snapshot_has_room(const char *path, uint64_t bytes, char *error,
-                       size_t error_size)
-{
-    struct statvfs fs;
-    uint64_t free_bytes, spare;
-
-    if (statvfs(path, &fs) != 0) {
-        return FAIL("%s: cannot determine the free space: %s", path,
-                    strerror(errno));
-    }
-    free_bytes = (uint64_t)fs.f_bavail * fs.f_frsize;
-    spare = (uint64_t)fs.f_blocks * fs.f_frsize / 4;
-    spare = spare > 0 && spare < SPARE_BYTES ? spare : SPARE_BYTES;
-    if (free_bytes < bytes + spare) {
-        return FAIL("%s: not enough space for a snapshot of %" PRIu64
-                    " MiB: %" PRIu64 " MiB are free",
-                    path, bytes >> 20, free_bytes >> 20);
-    }
-    return true;
-}
-
 ssize_t snapshot_read(int fd, uint64_t offset, void *data, size_t size)
 {
     size_t done = 0;
@@ -127,21 +103,29 @@ ssize_t snapshot_read(int fd, uint64_t offset, void *data, size_t size)
     return n < 0 ? -1 : (ssize_t)done;
 }
 
-static bool hash_file(int fd, uint64_t *size, uint8_t *hash)
+/* Returns false, and leaves errno set, if the file cannot be read or synced. */
+static bool hash_file(const char *path, bool sync, uint64_t *size,
+                      uint8_t *hash)
 {
     XXH3_state_t *state = XXH3_createState();
     uint8_t *bytes = mem_alloc(READ_BYTES, 1);
+    int fd = open(path, O_RDONLY | O_CLOEXEC);
     XXH128_canonical_t canonical;
     ssize_t n = -1;
 
     *size = 0;
-    if (state != NULL && XXH3_128bits_reset(state) == XXH_OK) {
+    if (fd >= 0 &&
+        (!sync || (fsync(fd) == 0 && files_sync_directory(path) == 0)) &&
+        state != NULL && XXH3_128bits_reset(state) == XXH_OK) {
         while ((n = snapshot_read(fd, *size, bytes, READ_BYTES)) > 0) {
             (void)XXH3_128bits_update(state, bytes, (size_t)n); /* NULL only */
             *size += (uint64_t)n;
         }
         XXH128_canonicalFromHash(&canonical, XXH3_128bits_digest(state));
         memcpy(hash, canonical.digest, SNAPSHOT_HASH_BYTES);
+    }
+    if (fd >= 0) {
+        close(fd);
     }
     (void)XXH3_freeState(state); /* always OK */
     free(bytes);
@@ -167,145 +151,56 @@ static bool write_all(int fd, uint64_t offset, const uint8_t *data, size_t size)
 
 /* ---- content of a copy --------------------------------------------------- */
 
-/* A file URI: SQLite interprets %, ? and #, so they are escaped. */
-static char *uri_of(const char *path)
+/* Fill h, except for its hash, from a copy of state.db. */
+static bool read_header(const char *path, struct snapshot_header *h,
+                        uint64_t *cluster_id, char *error, size_t error_size)
 {
-    static const char start[] = "file:";
-    char *uri = mem_alloc(strlen(path) * 3 + 32, 1);
-    char *to = uri + sizeof(start) - 1;
-
-    memcpy(uri, start, sizeof(start));
-    for (; *path != '\0'; path++) {
-        if (*path == '%' || *path == '?' || *path == '#') {
-            to += snprintf(to, 4, "%%%02X", (unsigned)*path);
-        } else {
-            *to++ = *path;
-        }
-    }
-    memcpy(to, "?immutable=1", sizeof("?immutable=1"));
-    return uri;
-}
-
-/* Open the file alone: without its WAL, and without creating files beside
- * it. */
-static sqlite3 *open_as_it_is(const char *path, char *error, size_t error_size)
-{
-    sqlite3 *db = NULL;
-    char *uri = uri_of(path);
-    int code = sqlite3_open_v2(
-        uri, &db, SQLITE_OPEN_READONLY | SQLITE_OPEN_URI | SQLITE_OPEN_NOMUTEX,
-        NULL);
-
-    free(uri);
-    if (code != SQLITE_OK) {
-        (void)FAIL("%s: cannot open it: %s", path, sqlite3_errstr(code));
-        (void)sqlite3_close(db); /* NULL is fine */
-        return NULL;
-    }
-    return db;
-}
-
-/* The identity that is stored in the copy. */
-struct content {
-    uint64_t cluster_id;
-    raft_index index;
-    raft_term term;
-    uint64_t checksum;
-    struct buffer configuration;
-};
-
-static bool read_content(sqlite3 *db, struct content *c)
-{
-    static const char text[] =
+    static const char query[] =
         "SELECT s.cluster_id, s.applied_index, s.applied_term, "
         "r.configuration, "
         "s.applied_checksum FROM state s, raft r WHERE s.one = 1 AND r.one = 1";
-    sqlite3_stmt *stmt;
-    bool ok = sql_first_row(db, text, &stmt);
+    sqlite3 *db;
+    sqlite3_stmt *stmt = NULL;
+    struct stat st;
+    bool ok = true;
 
-    *c = (struct content){0};
-    if (ok) {
-        c->cluster_id = sql_column_hex(stmt, 0);
-        c->index = (raft_index)sqlite3_column_int64(stmt, 1);
-        c->term = (raft_term)sqlite3_column_int64(stmt, 2);
-        c->checksum = sql_column_hex(stmt, 4);
-        buffer_append(&c->configuration, sqlite3_column_blob(stmt, 3),
+    if (stat(path, &st) != 0) {
+        return FAIL("%s: cannot open it: %s", path, strerror(errno));
+    }
+    if (!statedb_connect_read_only(path, true, &db) ||
+        !sql_first_row(db, query, &stmt)) {
+        ok = FAIL("%s: it cannot be read, or is not a state.db of this version "
+                  "of pawl: %s",
+                  path, sqlite3_errmsg(db));
+    } else {
+        *cluster_id = sql_column_hex(stmt, 0);
+        h->index = (raft_index)sqlite3_column_int64(stmt, 1);
+        h->term = (raft_term)sqlite3_column_int64(stmt, 2);
+        h->checksum = sql_column_hex(stmt, 4);
+        buffer_append(&h->configuration, sqlite3_column_blob(stmt, 3),
                       (size_t)sqlite3_column_bytes(stmt, 3));
+        h->size = (uint64_t)st.st_size;
     }
-    return sqlite3_finalize(stmt) == SQLITE_OK && ok;
-}
-
-/* CORRUPT, or IO if the file could not be checked. */
-static enum statedb_status quick_check(sqlite3 *db, const char *path,
-                                       char *error, size_t error_size)
-{
-    char verdict[256];
-    bool is_read =
-        sql_get_text(db, "PRAGMA quick_check(1)", verdict, sizeof(verdict));
-    int code = sqlite3_errcode(db) & 0xff;
-
-    if (is_read && strcmp(verdict, "ok") == 0) {
-        return STATEDB_OK;
-    }
-    (void)FAIL("%s: the database is damaged: %s", path,
-               is_read ? verdict : sqlite3_errmsg(db));
-    return is_read || code == SQLITE_CORRUPT || code == SQLITE_NOTADB
-               ? STATEDB_CORRUPT
-               : STATEDB_IO;
-}
-
-enum statedb_status snapshot_verify(const char *path, char *error,
-                                    size_t error_size)
-{
-    sqlite3 *db = open_as_it_is(path, error, error_size);
-    enum statedb_status st =
-        db != NULL ? quick_check(db, path, error, error_size) : STATEDB_IO;
-
-    if (st == STATEDB_OK) {
-        st = statedb_verify(db, error, error_size);
-    }
-    (void)sqlite3_close(db); /* only read; NULL is fine */
-    return st;
+    (void)sqlite3_finalize(stmt); /* it only repeats the error of the step */
+    (void)sqlite3_close(db);      /* nothing was written */
+    return ok;
 }
 
 bool snapshot_identify(const char *path, struct snapshot_header *h, char *error,
                        size_t error_size)
 {
-    sqlite3 *db = open_as_it_is(path, error, error_size);
-    struct content c = {0};
-    struct stat st;
-    bool ok = db != NULL;
+    uint64_t cluster_id;
 
-    if (ok && stat(path, &st) != 0) {
-        ok = FAIL("%s: cannot determine its size: %s", path, strerror(errno));
-    } else if (ok && !read_content(db, &c)) {
-        ok = FAIL("%s: cannot be read: %s", path, sqlite3_errmsg(db));
-    } else if (ok) {
-        h->index = c.index;
-        h->term = c.term;
-        h->checksum = c.checksum;
-        h->configuration = c.configuration;
-        h->size = (uint64_t)st.st_size;
-    }
-    (void)sqlite3_close(db); /* only read */
-    return ok;
+    return read_header(path, h, &cluster_id, error, error_size);
 }
 
 bool snapshot_describe(const char *path, struct snapshot_header *h, char *error,
                        size_t error_size)
 {
-    int fd = open(path, O_RDONLY | O_CLOEXEC);
-    uint64_t size;
-    bool ok = fd >= 0 && fsync(fd) == 0 && files_sync_directory(path) == 0 &&
-              hash_file(fd, &size, h->hash);
-
-    if (!ok) {
-        (void)FAIL("%s: cannot sync and read it: %s", path, strerror(errno));
+    if (!hash_file(path, true, &h->size, h->hash)) {
+        return FAIL("%s: cannot sync and read it: %s", path, strerror(errno));
     }
-    if (fd >= 0) {
-        close(fd);
-    }
-    return ok && snapshot_identify(path, h, error, error_size);
+    return snapshot_identify(path, h, error, error_size);
 }
 
 /* ---- receiving ----------------------------------------------------------- */
@@ -434,7 +329,7 @@ int snapshot_receive_open(const char *path, const struct snapshot_header *h,
     if (!ok) {
         (void)FAIL("%s: cannot create the file for a snapshot: %s", path,
                    strerror(errno));
-    } else if (!snapshot_has_room(path, h->size - *offset, error, error_size)) {
+    } else if (!files_have_room(path, h->size - *offset, error, error_size)) {
         snapshot_receive_drop(
             path); /* a partly received file would only use space */
         ok = false;
@@ -465,14 +360,9 @@ static bool check_bytes(const char *path, const struct snapshot_header *h,
                         char *error, size_t error_size)
 {
     uint8_t hash[SNAPSHOT_HASH_BYTES];
-    uint64_t size = 0;
-    int fd = open(path, O_RDONLY | O_CLOEXEC);
-    bool ok = fd >= 0 && hash_file(fd, &size, hash);
+    uint64_t size;
 
-    if (fd >= 0) {
-        close(fd);
-    }
-    if (!ok) {
+    if (!hash_file(path, false, &size, hash)) {
         return FAIL("%s: cannot read it: %s", path, strerror(errno));
     }
     if (size != h->size || memcmp(hash, h->hash, sizeof(hash)) != 0) {
@@ -483,64 +373,36 @@ static bool check_bytes(const char *path, const struct snapshot_header *h,
     return true;
 }
 
-static bool check_content(sqlite3 *db, const char *path,
-                          const struct snapshot_header *h, uint64_t cluster_id,
-                          char *error, size_t error_size)
+/* Does the file contain the state that its header announces? */
+static bool check_content(const char *path, const struct snapshot_header *h,
+                          uint64_t cluster_id, char *error, size_t error_size)
 {
-    struct content c;
-    bool ok = true;
+    struct snapshot_header found = {0};
+    uint64_t found_id = 0;
+    bool ok = read_header(path, &found, &found_id, error, error_size);
 
-    if (!read_content(db, &c)) {
-        return FAIL("%s: it is not a state.db of this version of pawl: %s",
-                    path, sqlite3_errmsg(db));
-    }
-    if (c.cluster_id != cluster_id) {
+    memcpy(found.hash, h->hash, sizeof(found.hash)); /* see check_bytes() */
+    if (ok && found_id != cluster_id) {
         ok = FAIL("%s: it belongs to cluster %" PRIx64 ", not to %" PRIx64,
-                  path, c.cluster_id, cluster_id);
-    } else if (c.index != h->index || c.term != h->term ||
-               c.checksum != h->checksum ||
-               !slice_equal(slice_of_buffer(&c.configuration),
-                            slice_of_buffer(&h->configuration))) {
+                  path, found_id, cluster_id);
+    } else if (ok && !snapshot_header_equal(&found, h)) {
         ok = FAIL("%s: it is at entry %" PRIu64 " of term %" PRIu64
                   ", not at the entry that the sender announced",
-                  path, c.index, c.term);
+                  path, found.index, found.term);
     }
-    buffer_release(&c.configuration);
-    return ok;
-}
-
-static bool check_file(const char *path, const struct snapshot_header *h,
-                       uint64_t cluster_id, char *error, size_t error_size)
-{
-    sqlite3 *db;
-    bool ok;
-
-    if (!check_bytes(path, h, error, error_size)) {
-        return false;
-    }
-    db = open_as_it_is(path, error, error_size);
-    if (db == NULL) {
-        return false;
-    }
-    ok = check_content(db, path, h, cluster_id, error, error_size);
-    (void)sqlite3_close(db); /* only read */
+    snapshot_header_release(&found);
     return ok;
 }
 
 static bool load(const char *path, uint64_t cluster_id, uint64_t member_id,
                  struct applier *into, char *error, size_t error_size)
 {
-    struct statedb *db;
-    bool ok;
+    struct statedb *db = NULL;
+    bool ok =
+        statedb_open(path, NULL, cluster_id, member_id, &db, error,
+                     error_size) == STATEDB_OK &&
+        (statedb_load(db, into) == STATEDB_OK || FAIL("%s", statedb_error(db)));
 
-    if (statedb_open(path, NULL, cluster_id, member_id, &db, error,
-                     error_size) != STATEDB_OK) {
-        return false;
-    }
-    ok = statedb_load(db, into) == STATEDB_OK;
-    if (!ok) {
-        (void)FAIL("%s", statedb_error(db));
-    }
     statedb_close(db);
     return ok;
 }
@@ -572,7 +434,8 @@ bool snapshot_adopt(const char *path, const struct snapshot_header *h,
                     uint64_t cluster_id, uint64_t member_id,
                     struct applier *into, char *error, size_t error_size)
 {
-    return check_file(path, h, cluster_id, error, error_size) &&
+    return check_bytes(path, h, error, error_size) &&
+           check_content(path, h, cluster_id, error, error_size) &&
            statedb_adopt(path, member_id, h->index,
                          slice_of_buffer(&h->configuration), error,
                          error_size) == STATEDB_OK &&

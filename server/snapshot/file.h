@@ -41,17 +41,6 @@ uint64_t snapshot_checksum(uint64_t offset, const void *data, size_t size);
 /* As pread(), but returns less than size only at the end of the file. */
 ssize_t snapshot_read(int fd, uint64_t offset, void *data, size_t size);
 
-/* Is there space for this many bytes on the disk of path, and 64 MiB more? */
-bool snapshot_has_room(const char *path, uint64_t bytes, char *error,
-                       size_t error_size);
-
-/*
- * Check all pages, rows and values of a copy. This finds damage that the scrub
- * and a load do not, so no copy is sent without it. STATEDB_CORRUPT: the copy
- * is damaged; any other failure: it could not be checked.
- */
-enum statedb_status snapshot_verify(const char *path, char *error,
-                                    size_t error_size);
 /* Fill the header of a new copy, except for its hash. */
 bool snapshot_identify(const char *path, struct snapshot_header *h, char *error,
                        size_t error_size);

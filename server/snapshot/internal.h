@@ -23,11 +23,6 @@
 #define SNAPSHOT_BACKUPS_MAX 8
 #define SNAPSHOT_ERROR_BYTES 512
 
-struct transfer;
-struct backup;
-struct incoming;
-LIST_HEAD(transfer_list, transfer);
-
 struct snapshots {
     struct snapshots_config config;
     struct snapshots_parts parts;
@@ -38,7 +33,8 @@ struct snapshots {
     bool stopping;
 
     /* sender.c */
-    struct transfer_list transfers;
+    LIST_HEAD(, transfer) transfers;
+    raft_index needed_index;           /* see snapshot_sender_needed_index() */
     struct budget backup_shares;       /* in backups, by client address */
     LIST_HEAD(, backup) backups;       /* backup.c */
     struct copy *copy;                 /* the one for new users; NULL: none */
@@ -59,19 +55,33 @@ struct snapshots {
     struct snapshots_figures figures;
 };
 
+/* Returns the lower one of two indexes, where 0 stands for no index. */
+static inline raft_index snapshots_lower_index(raft_index a, raft_index b)
+{
+    return a != 0 && (b == 0 || a < b) ? a : b;
+}
+
+/* ---- resources.c --------------------------------------------------------- */
+
 /* Blocking work: work() runs on the snapshot thread, then done() on the main
  * thread. Embedded in the object that it works for; one at a time for each. */
 struct file_job {
     struct job job;
     void (*work)(struct file_job *j);
     void (*done)(struct file_job *j);
+    bool is_busy; /* from snapshots_submit() until just before done() */
 };
 
+void snapshots_start_thread(struct snapshots *s);
 void snapshots_submit(struct snapshots *s, struct file_job *j,
                       void (*work)(struct file_job *j),
                       void (*done)(struct file_job *j));
 /* Start the timer, if it is not active. */
 void snapshots_wake(struct snapshots *s);
+/* Add the tokens that the rate limit allows since the last call. */
+void snapshots_refill(struct snapshots *s);
+/* Returns the size of the next chunk of a file of which left bytes remain. */
+size_t snapshots_chunk_bytes(const struct snapshots *s, uint64_t left);
 
 /* ---- copy.c -------------------------------------------------------------- */
 
@@ -125,20 +135,19 @@ void snapshot_copy_tick(struct snapshots *s, bool leading);
 /* Is the state thread copying? If so, it stops soon, because state.db will be
  * closed. */
 bool snapshot_copy_is_under_way(struct snapshots *s);
-/* Log entries after this index must be kept for now; 0: no restriction. */
-raft_index snapshot_copy_retained_after(const struct snapshots *s);
+/* Make the node keep the log entries that the transfers need, and those that a
+ * receiver of the new copy will need. */
+void snapshot_copy_retain_log(const struct snapshots *s);
 void snapshot_copy_stop(struct snapshots *s);
 void snapshot_copy_free(struct snapshots *s);
 
 /* ---- sender.c; the ticks return true while there is a transfer ----------- */
 
 bool snapshot_sender_tick(struct snapshots *s, bool leading);
-void snapshot_sender_retain_log(struct snapshots *s);
+/* The receivers need the entries after this index. 0: they need no entries. */
+raft_index snapshot_sender_needed_index(const struct snapshots *s);
 void snapshot_sender_stop(struct snapshots *s);
 void snapshot_sender_free(struct snapshots *s);
-
-/* The size of the next chunk, if left bytes remain. */
-size_t snapshots_chunk_bytes(const struct snapshots *s, uint64_t left);
 
 /* ---- backup.c ------------------------------------------------------------ */
 
@@ -151,6 +160,5 @@ void snapshot_receiver_start(struct snapshots *s);
 bool snapshot_receiver_tick(struct snapshots *s);
 void snapshot_receiver_stop(struct snapshots *s);
 void snapshot_receiver_free(struct snapshots *s);
-void snapshot_receiver_serve(struct snapshots *s, struct rpc_server *server);
 
 #endif

@@ -22,9 +22,9 @@
 #include <inttypes.h>
 #include <malloc.h>
 #include <stdlib.h>
-#include <string.h>
 #include <unistd.h>
 
+#include "server/base/files.h"
 #include "server/base/logger.h"
 #include "server/snapshot/internal.h"
 
@@ -305,8 +305,8 @@ static void write_gathered(struct file_job *j)
                 end_offset - in->synced >=
                     SYNC_WINDOWS * in->owner->config.window_bytes;
 
-    in->ok = snapshot_has_room(in->path, in->writing.size, in->error,
-                               sizeof(in->error)) &&
+    in->ok = files_have_room(in->path, in->writing.size, in->error,
+                             sizeof(in->error)) &&
              snapshot_receive_write(in->fd, in->stored, in->writing.data,
                                     in->writing.size, sync, in->error,
                                     sizeof(in->error));
@@ -337,13 +337,12 @@ static void written(struct file_job *j)
 
 static void process_next(struct incoming *in)
 {
-    if (in->has_ended || in->busy) {
-        if (in->has_ended && !in->busy) {
-            submit(in, clean_up, cleaned_up);
-        }
+    if (in->busy) {
         return;
     }
-    if (in->stored == in->header.size) {
+    if (in->has_ended) {
+        submit(in, clean_up, cleaned_up);
+    } else if (in->stored == in->header.size) {
         begin_verify(in);
     } else if (in->gathered.size > 0) {
         struct buffer empty = in->writing;
@@ -363,8 +362,8 @@ static void open_file(struct file_job *j)
                                    2 * in->owner->config.window_bytes,
                                    &in->stored, in->error, sizeof(in->error));
     in->lacks_room =
-        in->fd < 0 && !snapshot_has_room(in->owner->directory, in->header.size,
-                                         ignored, sizeof(ignored));
+        in->fd < 0 && !files_have_room(in->owner->directory, in->header.size,
+                                       ignored, sizeof(ignored));
 }
 
 static void opened(struct file_job *j)
@@ -557,7 +556,7 @@ static const struct rpc_method methods[] = {
     },
 };
 
-void snapshot_receiver_serve(struct snapshots *s, struct rpc_server *server)
+void snapshots_serve(struct snapshots *s, struct rpc_server *server)
 {
     rpc_server_add(server, methods, ARRAY_LENGTH(methods), s);
 }

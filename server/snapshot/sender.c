@@ -18,47 +18,90 @@
  */
 #include <inttypes.h>
 #include <stdlib.h>
-#include <string.h>
 
-#include "raft/base.h"
 #include "server/base/deadline.h"
 #include "server/base/logger.h"
 #include "server/snapshot/internal.h"
 
 /* A receiver sends an acknowledgement at least every second. */
 #define SILENCE_MS 15000
-/* Unused rate is kept for a tenth of a second. */
-#define BURST_DIVISOR 10
 /* The next member is asked after this many requests without a response. The
  * first one may come before state.db of that member has the entry. */
 #define UNANSWERED_MAX 2
 
+/*
+ *     WAITING ──copy is ready──► OPENING ──first acknowledgement──► SENDING
+ *        │                          │                                  │
+ *        │ no room for a copy       │ the member has that entry        │
+ *        ▼                          ▼                                  │
+ *     DELEGATED ───────────────► INSTALLED ◄───────────────────────────┘
+ *
+ * Each of the first four states can also lead to FAILED. A transfer that has
+ * ended is freed by the tick, when the snapshot thread no longer reads for it.
+ */
+enum transfer_state {
+    WAITING,   /* for a copy of state.db */
+    DELEGATED, /* another member, the source, is asked to send its snapshot */
+    OPENING,   /* the header is sent; the receiver replies where to begin */
+    SENDING,   /* chunks are sent; after the last one, the receiver installs */
+    INSTALLED, /* the log is kept until the receiver has caught up */
+    FAILED,
+};
+
 struct transfer {
     LIST_ENTRY(transfer) link;
     struct snapshots *owner;
+    enum transfer_state state; /* changed only by set_state() */
     raft_id to;
-    raft_index wanted; /* the member requested this entry or a later one; 0:
-                          Raft requested the snapshot */
-    raft_term term;    /* of this leader, if Raft requested it */
+    /* A member has requested a snapshot of this entry or of a later one. 0: the
+     * Raft core of this leader has requested the snapshot. */
+    raft_index wanted;
+    raft_term term; /* in which the transfer began */
+    /* The entry of the snapshot; 0 while WAITING. While DELEGATED, the oldest
+     * entry that would be useful. */
+    raft_index index;
+    uint64_t started_ms;
+    uint64_t received_ms; /* when the receiver last sent a message */
+
+    /* From OPENING on. */
+    struct copy *copy;
     struct rpc_channel *channel;
-    struct rpc_call *call; /* NULL: not open */
-    struct copy *copy;     /* NULL: not open */
-    raft_index index;      /* of the copy */
-    bool ended;            /* freed when no thread uses it */
-    bool installed;        /* installed, and the member has to catch up */
-    bool answered;         /* its first acknowledgement was received */
-    uint64_t sent, acknowledged;
-    uint64_t started_ms, received_ms, started_at;
-    /* A delegated transfer has no copy; index is the oldest useful one. */
-    raft_id source; /* the member that is asked to send; 0: not delegated */
+    struct rpc_call *call; /* NULL after the stream is closed */
+
+    /* From SENDING on. The offsets are bytes of the file. */
+    uint64_t first_offset; /* above 0 if an earlier transfer is resumed */
+    uint64_t sent_offset, acknowledged_offset;
+    struct file_job job; /* reads one chunk */
+    uint8_t *chunk;
+    size_t chunk_size;
+    ssize_t n_read;
+
+    /* While DELEGATED. */
+    raft_id source;
     unsigned n_unanswered;
     uint64_t request_due_ms;
-    /* One chunk being read. */
-    struct file_job job;
-    bool reading, read_ok;
-    size_t chunk_size;
-    uint8_t *chunk;
 };
+
+static bool has_ended(const struct transfer *t)
+{
+    return t->state == INSTALLED || t->state == FAILED;
+}
+
+static void set_state(struct transfer *t, enum transfer_state next)
+{
+    static const unsigned allowed_from[] = {
+        [DELEGATED] = 1u << WAITING | 1u << DELEGATED, /* the next source */
+        [OPENING] = 1u << WAITING,
+        [SENDING] = 1u << OPENING,
+        [INSTALLED] = 1u << DELEGATED | 1u << OPENING | 1u << SENDING,
+        [FAILED] = ~(1u << INSTALLED | 1u << FAILED),
+    };
+
+    ASSERT((allowed_from[next] & 1u << t->state) != 0);
+    ASSERT(next != DELEGATED || (t->wanted == 0 && t->copy == NULL));
+    ASSERT((next != OPENING && next != SENDING) || t->copy != NULL);
+    t->state = next;
+}
 
 /* ---- transfers ----------------------------------------------------------- */
 
@@ -78,39 +121,39 @@ static void report_installed(const struct transfer *t)
     }
 }
 
-static void end(struct transfer *t, bool ok)
+/* outcome is INSTALLED or FAILED. */
+static void end(struct transfer *t, enum transfer_state outcome)
 {
-    if (t->ended) {
-        return;
-    }
-    t->ended = true;
-    t->installed = ok;
-    t->owner->request_failed |= t->wanted != 0 && !ok && !t->answered;
-    t->owner->figures.sent += ok && t->source == 0;
+    struct snapshots *s = t->owner;
+    bool ok = outcome == INSTALLED;
+
+    s->request_failed |= t->wanted != 0 && !ok && t->state != SENDING;
+    s->figures.sent += ok && t->state != DELEGATED;
+    set_state(t, outcome);
     if (t->wanted != 0 && ok) {
         report_installed(t);
     }
     if (t->wanted == 0 &&
-        raft_current_term(node_raft(t->owner->parts.node)) == t->term) {
-        node_snapshot_sent(t->owner->parts.node, t->to, t->index, ok);
+        raft_current_term(node_raft(s->parts.node)) == t->term) {
+        node_snapshot_sent(s->parts.node, t->to, t->index, ok);
     }
 }
 
 static void fail_transfer(struct transfer *t, const char *why)
 {
-    if (!t->ended) {
+    if (!has_ended(t)) {
         log_line(LOG_WARN,
                  "sending a snapshot to member %" PRIx64 " failed: %s", t->to,
                  why);
+        end(t, FAILED);
     }
-    end(t, false);
 }
 
 /* End the call, and free what the transfer no longer needs. No thread uses it.
  * Not from inside a callback of its call. */
 static void end_call(struct transfer *t)
 {
-    ASSERT(t->ended && !t->reading);
+    ASSERT(has_ended(t) && !t->job.is_busy);
     if (t->call != NULL) {
         rpc_call_cancel(t->call);
     }
@@ -135,8 +178,8 @@ static void read_chunk(struct file_job *j)
 {
     struct transfer *t = CONTAINER_OF(j, struct transfer, job);
 
-    t->read_ok = snapshot_read(t->copy->fd, t->sent, t->chunk, t->chunk_size) ==
-                 (ssize_t)t->chunk_size;
+    t->n_read =
+        snapshot_read(t->copy->fd, t->sent_offset, t->chunk, t->chunk_size);
 }
 
 static void chunk_read(struct file_job *j)
@@ -144,32 +187,20 @@ static void chunk_read(struct file_job *j)
     struct transfer *t = CONTAINER_OF(j, struct transfer, job);
     Pawl__Peer__V1__SnapshotChunk m = PAWL__PEER__V1__SNAPSHOT_CHUNK__INIT;
 
-    t->reading = false;
-    if (t->ended || t->call == NULL || t->owner->stopping) {
+    if (t->state != SENDING) {
         return;
     }
-    if (!t->read_ok) {
+    if (t->n_read != (ssize_t)t->chunk_size) {
         fail_transfer(t, "cannot read the copy of state.db");
         return;
     }
-    m.offset = t->sent;
+    m.offset = t->sent_offset;
     m.data.data = t->chunk;
     m.data.len = t->chunk_size;
-    m.checksum = snapshot_checksum(t->sent, t->chunk, t->chunk_size);
+    m.checksum = snapshot_checksum(t->sent_offset, t->chunk, t->chunk_size);
     rpc_call_send(t->call, &m.base);
-    t->sent += t->chunk_size;
+    t->sent_offset += t->chunk_size;
     send_next_chunk(t);
-}
-
-size_t snapshots_chunk_bytes(const struct snapshots *s, uint64_t left)
-{
-    uint64_t burst = s->config.bytes_per_second / BURST_DIVISOR;
-    size_t most = s->config.window_bytes < SNAPSHOT_CHUNK_BYTES
-                      ? s->config.window_bytes
-                      : SNAPSHOT_CHUNK_BYTES;
-
-    most = burst < most ? (size_t)burst + 1 : most;
-    return left < most ? (size_t)left : most;
 }
 
 /* Read and send the next chunk, if the receiver, the connection and the
@@ -179,19 +210,18 @@ static void send_next_chunk(struct transfer *t)
     struct snapshots *s = t->owner;
     uint64_t left;
 
-    if (t->ended || t->reading || t->call == NULL || !t->answered ||
-        s->stopping) {
+    if (t->state != SENDING || t->job.is_busy) {
         return;
     }
-    left = t->copy->header.size - t->sent;
+    left = t->copy->header.size - t->sent_offset;
     t->chunk_size = snapshots_chunk_bytes(s, left);
     if (left == 0 || s->tokens < t->chunk_size ||
-        t->sent + t->chunk_size - t->acknowledged > s->config.window_bytes ||
+        t->sent_offset + t->chunk_size - t->acknowledged_offset >
+            s->config.window_bytes ||
         rpc_call_queued(t->call) > s->config.window_bytes) {
         return;
     }
     s->tokens -= t->chunk_size;
-    t->reading = true;
     snapshots_submit(s, &t->job, read_chunk, chunk_read);
 }
 
@@ -202,10 +232,10 @@ static void on_ack(struct rpc_call *c, const ProtobufCMessage *m)
     struct transfer *t = rpc_call_context(c);
 
     t->received_ms = clock_ms();
-    if (t->ended) {
+    if (has_ended(t)) {
         return;
     }
-    if (!t->answered &&
+    if (t->state == OPENING &&
         !peers_is_server(t->owner->parts.peers, t->to, t->channel)) {
         fail_transfer(t, status_text(ST_OTHER_KEY));
         return;
@@ -214,22 +244,22 @@ static void on_ack(struct rpc_call *c, const ProtobufCMessage *m)
         log_line(LOG_INFO,
                  "member %" PRIx64 " has installed the snapshot: entry %" PRIu64
                  ", %" PRIu64 " bytes in %" PRIu64 " ms",
-                 t->to, t->copy->header.index, t->sent - t->started_at,
+                 t->to, t->copy->header.index, t->sent_offset - t->first_offset,
                  t->received_ms - t->started_ms);
-        end(t, true);
+        end(t, INSTALLED);
         return;
     }
     if (ack->offset > t->copy->header.size ||
-        (t->answered &&
-         (ack->offset > t->sent || ack->offset < t->acknowledged))) {
+        (t->state == SENDING && (ack->offset > t->sent_offset ||
+                                 ack->offset < t->acknowledged_offset))) {
         fail_transfer(t, "the member acknowledged data that was not sent");
         return;
     }
-    if (!t->answered) {
-        t->answered = true;
-        t->sent = t->started_at = ack->offset;
+    if (t->state == OPENING) {
+        set_state(t, SENDING);
+        t->sent_offset = t->first_offset = ack->offset;
     }
-    t->acknowledged = ack->offset;
+    t->acknowledged_offset = ack->offset;
     send_next_chunk(t);
 }
 
@@ -262,6 +292,7 @@ static void open_stream(struct transfer *t)
         fail_transfer(t, "the address of the member is unknown");
         return;
     }
+    set_state(t, OPENING);
     t->chunk = mem_alloc(SNAPSHOT_CHUNK_BYTES, 1);
     t->call = rpc_call_start(t->channel, "/pawl.peer.v1.Peer/Snapshot",
                              &pawl__peer__v1__snapshot_ack__descriptor, NULL, 0,
@@ -301,6 +332,7 @@ static void delegate_to_next(struct transfer *t)
                      "asking member %" PRIx64
                      " to send a snapshot to member %" PRIx64,
                      id, t->to);
+            set_state(t, DELEGATED);
             t->source = id;
             t->index = raft_first_index(node_raft(parts->node)) - 1;
             t->n_unanswered = 0;
@@ -316,7 +348,7 @@ static void delegated_tick(struct transfer *t)
     struct snapshots *s = t->owner;
 
     if (!node_member_needs_snapshot(s->parts.node, t->to)) {
-        end(t, true);
+        end(t, INSTALLED);
     } else if (clock_ms() < t->request_due_ms) {
         return;
     } else if (t->n_unanswered >= UNANSWERED_MAX) {
@@ -335,7 +367,7 @@ static struct transfer *find_delegated(const struct snapshots *s, raft_id to)
 
     LIST_FOREACH(t, &s->transfers, link)
     {
-        if (t->to == to && t->source != 0 && !t->ended &&
+        if (t->to == to && t->state == DELEGATED &&
             t->term == raft_current_term(node_raft(s->parts.node))) {
             break;
         }
@@ -350,7 +382,7 @@ void snapshots_on_delegated(struct snapshots *s, raft_id to,
 
     if (t != NULL && installed != 0) {
         t->index = installed;
-        end(t, true);
+        end(t, INSTALLED);
     } else if (t != NULL && t->n_unanswered > 0) {
         t->n_unanswered--;
     }
@@ -385,7 +417,7 @@ static void find_copy(struct transfer *t)
     } else if (failed && t->wanted == 0 && !s->copy->is_damaged) {
         delegate_to_next(t);
     } else if (failed) {
-        end(t, false); /* already logged */
+        end(t, FAILED); /* already logged */
     }
 }
 
@@ -393,14 +425,14 @@ static void transfer_tick(struct transfer *t, bool leading)
 {
     struct raft *r = node_raft(t->owner->parts.node);
 
-    if (t->ended) {
+    if (has_ended(t)) {
         return;
     }
     if (t->wanted == 0 && (!leading || raft_current_term(r) != t->term)) {
         fail_transfer(t, "this member is no longer the leader");
-    } else if (t->source != 0) {
+    } else if (t->state == DELEGATED) {
         delegated_tick(t);
-    } else if (t->copy == NULL) {
+    } else if (t->state == WAITING) {
         find_copy(t);
     } else if (clock_ms() - t->received_ms >=
                deadline_scaled_ms(SILENCE_MS, t->owner->config.election_ms)) {
@@ -441,7 +473,7 @@ bool snapshots_send_requested(void *context, raft_id to, raft_index from)
 
     LIST_FOREACH(t, &s->transfers, link)
     {
-        if (t->to == to && !t->ended) {
+        if (t->to == to && !has_ended(t)) {
             return true; /* in progress */
         }
     }
@@ -458,19 +490,6 @@ bool snapshots_send_requested(void *context, raft_id to, raft_index from)
 
 /* ---- life ---------------------------------------------------------------- */
 
-static void refill(struct snapshots *s)
-{
-    uint64_t now_us = clock_us();
-    uint64_t rate = s->config.bytes_per_second;
-    uint64_t burst = rate / BURST_DIVISOR + SNAPSHOT_CHUNK_BYTES;
-    uint64_t passed_us = now_us - s->refilled_us;
-
-    passed_us = passed_us < 1000000 ? passed_us : 1000000;
-    s->tokens += rate * passed_us / 1000000;
-    s->tokens = s->tokens < burst ? s->tokens : burst;
-    s->refilled_us = now_us;
-}
-
 /* The match index of a member that installed the snapshot and catches up. 0: it
  * has caught up, or is down. */
 static raft_index catch_up_index(const struct transfer *t)
@@ -478,7 +497,7 @@ static raft_index catch_up_index(const struct transfer *t)
     struct raft *r = node_raft(t->owner->parts.node);
     struct raft_progress p;
 
-    if (!t->installed || raft_current_term(r) != t->term) {
+    if (t->state != INSTALLED || raft_current_term(r) != t->term) {
         return 0;
     }
     for (size_t i = 0; raft_progress_at(r, i, &p); i++) {
@@ -493,36 +512,27 @@ static raft_index catch_up_index(const struct transfer *t)
     return 0;
 }
 
-/*
- * Keep the log entries after the lowest index that a transfer needs. The index
- * of a copy is known only after COPY_DESCRIBING; until then the first index of
- * the log at that time is used.
- */
-void snapshot_sender_retain_log(struct snapshots *s)
+raft_index snapshot_sender_needed_index(const struct snapshots *s)
 {
-    raft_index hold = snapshot_copy_retained_after(s);
-    struct transfer *t;
+    raft_index lowest = 0;
+    const struct transfer *t;
 
     LIST_FOREACH(t, &s->transfers, link)
     {
-        raft_index at = t->ended                            ? catch_up_index(t)
-                        : t->copy != NULL || t->source != 0 ? t->index
-                                                            : 0;
-
-        hold = at != 0 && (hold == 0 || at < hold) ? at : hold;
+        lowest = snapshots_lower_index(lowest, has_ended(t) ? catch_up_index(t)
+                                                            : t->index);
     }
-    node_retain_log(s->parts.node, hold);
+    return lowest;
 }
 
 bool snapshot_sender_tick(struct snapshots *s, bool leading)
 {
     struct transfer *t, *next;
 
-    refill(s);
     for (t = LIST_FIRST(&s->transfers); t != NULL; t = next) {
         next = LIST_NEXT(t, link);
         transfer_tick(t, leading);
-        if (t->ended && !t->reading) {
+        if (has_ended(t) && !t->job.is_busy) {
             end_call(t);
             if (!leading || catch_up_index(t) == 0) {
                 transfer_free(t);
@@ -538,8 +548,10 @@ void snapshot_sender_stop(struct snapshots *s)
 
     for (t = LIST_FIRST(&s->transfers); t != NULL; t = next) {
         next = LIST_NEXT(t, link);
-        end(t, false);
-        if (!t->reading) {
+        if (!has_ended(t)) {
+            end(t, FAILED);
+        }
+        if (!t->job.is_busy) {
             transfer_free(t);
         }
     }

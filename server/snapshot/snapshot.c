@@ -14,56 +14,21 @@
 #include "server/base/logger.h"
 #include "server/snapshot/internal.h"
 
-#define TICK_MS 10
 /* While only a partly received snapshot is left, maybe for days. */
 #define PARTIAL_CHECK_MS 1000
-
-static void run(void *context, const struct job_list *jobs)
-{
-    struct job *j;
-
-    (void)context;
-    STAILQ_FOREACH(j, jobs, link)
-    {
-        struct file_job *fj = (struct file_job *)j;
-
-        fj->work(fj);
-    }
-}
-
-static void done(struct job *j)
-{
-    struct file_job *fj = (struct file_job *)j;
-
-    fj->done(fj);
-}
-
-void snapshots_submit(struct snapshots *s, struct file_job *j,
-                      void (*work)(struct file_job *j),
-                      void (*done_work)(struct file_job *j))
-{
-    *j = (struct file_job){
-        .job = {.done = done}, .work = work, .done = done_work};
-    worker_submit(s->worker, &j->job);
-}
-
-void snapshots_wake(struct snapshots *s)
-{
-    if (!s->timer_runs && !s->stopping) {
-        s->timer_runs = true;
-        looptimer_repeat(s->timer, TICK_MS);
-    }
-}
 
 static void on_timer(void *context)
 {
     struct snapshots *s = context;
     bool leading = raft_role(node_raft(s->parts.node)) == RAFT_LEADER;
-    bool sending = snapshot_sender_tick(s, leading);
+    bool sending;
 
+    snapshots_refill(s);
+    sending = snapshot_sender_tick(s, leading);
     sending = snapshot_backup_tick(s) || sending;
     snapshot_copy_tick(s, leading);
-    snapshot_sender_retain_log(s);
+    s->needed_index = snapshot_sender_needed_index(s);
+    snapshot_copy_retain_log(s);
     if (snapshot_receiver_tick(s) || sending || s->copy != NULL ||
         !LIST_EMPTY(&s->replaced_copies)) {
         snapshots_wake(s);
@@ -93,8 +58,6 @@ struct snapshots *snapshots_new(const struct snapshots_config *config,
                                 const struct snapshots_parts *parts)
 {
     struct snapshots *s = mem_alloc(1, sizeof(*s));
-    struct worker_config wc = {.name = "snapshot", .run = run, .context = s};
-    struct event_base *base = rpc_loop_base(parts->loop);
 
     s->config = *config;
     s->parts = *parts;
@@ -113,15 +76,10 @@ struct snapshots *snapshots_new(const struct snapshots_config *config,
     LIST_INIT(&s->backups);
     s->backup_shares.max = SNAPSHOT_BACKUPS_MAX;
     LIST_INIT(&s->replaced_copies);
-    s->worker = worker_new(base, &wc);
-    s->timer = looptimer_new(base, on_timer, s);
+    snapshots_start_thread(s);
+    s->timer = looptimer_new(rpc_loop_base(parts->loop), on_timer, s);
     snapshot_receiver_start(s);
     return s;
-}
-
-void snapshots_serve(struct snapshots *s, struct rpc_server *server)
-{
-    snapshot_receiver_serve(s, server);
 }
 
 void snapshots_stop(struct snapshots *s)

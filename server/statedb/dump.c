@@ -3,6 +3,7 @@
  */
 #include "server/statedb/dump.h"
 
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -14,18 +15,60 @@ struct statedb_dump {
     uint64_t sum; /* of the checksums of the rows so far */
 };
 
-/* A file URI: SQLite interprets %, ? and #, so they are escaped. */
-static char *uri_of(const char *path, bool is_immutable)
+/* Only a URI can mark a file as immutable. SQLite interprets %, ? and # in a
+ * URI, so they are escaped. */
+bool statedb_connect_read_only(const char *path, bool is_copy, sqlite3 **out)
 {
-    sqlite3_str *uri = sqlite3_str_new(NULL);
+    sqlite3_str *text = sqlite3_str_new(NULL);
+    char *uri;
+    int code;
 
-    sqlite3_str_appendall(uri, path[0] == '/' ? "file://" : "file:");
+    sqlite3_str_appendall(text, path[0] == '/' ? "file://" : "file:");
     for (; *path != '\0'; path++) {
-        sqlite3_str_appendf(uri, strchr("%?#", *path) != NULL ? "%%%02X" : "%c",
-                            *path);
+        sqlite3_str_appendf(
+            text, strchr("%?#", *path) != NULL ? "%%%02X" : "%c", *path);
     }
-    sqlite3_str_appendall(uri, is_immutable ? "?immutable=1" : "");
-    return sqlite3_str_finish(uri);
+    sqlite3_str_appendall(text, is_copy ? "?immutable=1" : "");
+    uri = sqlite3_str_finish(text);
+    code = sqlite3_open_v2(
+        uri, out, SQLITE_OPEN_READONLY | SQLITE_OPEN_URI | SQLITE_OPEN_NOMUTEX,
+        NULL);
+    sqlite3_free(uri);
+    return code == SQLITE_OK;
+}
+
+static enum statedb_status quick_check(sqlite3 *db, const char *path,
+                                       char *error, size_t error_size)
+{
+    char verdict[256];
+    bool is_read =
+        sql_get_text(db, "PRAGMA quick_check(1)", verdict, sizeof(verdict));
+    int code = sqlite3_errcode(db) & 0xff;
+
+    if (is_read && strcmp(verdict, "ok") == 0) {
+        return STATEDB_OK;
+    }
+    (void)snprintf(error, error_size, "%s: the database is damaged: %s", path,
+                   is_read ? verdict : sqlite3_errmsg(db));
+    return is_read || code == SQLITE_CORRUPT || code == SQLITE_NOTADB
+               ? STATEDB_CORRUPT
+               : STATEDB_IO;
+}
+
+enum statedb_status statedb_verify_file(const char *path, char *error,
+                                        size_t error_size)
+{
+    enum statedb_status st = STATEDB_IO;
+    sqlite3 *db;
+
+    if (!statedb_connect_read_only(path, true, &db)) {
+        (void)snprintf(error, error_size, "%s: cannot open it: %s", path,
+                       sqlite3_errmsg(db));
+    } else if ((st = quick_check(db, path, error, error_size)) == STATEDB_OK) {
+        st = statedb_verify(db, error, error_size);
+    }
+    (void)sqlite3_close(db); /* nothing was written */
+    return st;
 }
 
 /*
@@ -73,16 +116,12 @@ enum statedb_status statedb_dump_open(const char *path, bool is_copy,
                                       struct changeset *state)
 {
     struct statedb *db = mem_alloc(1, sizeof(*db));
-    char *uri = uri_of(path, is_copy);
-    int code = sqlite3_open_v2(
-        uri, &db->writer,
-        SQLITE_OPEN_READONLY | SQLITE_OPEN_URI | SQLITE_OPEN_NOMUTEX, NULL);
 
-    sqlite3_free(uri);
     db->path = mem_strdup(path);
     *out = mem_alloc(1, sizeof(**out));
     (*out)->db = db;
-    if (code != SQLITE_OK || !sql_execute(db->writer, "BEGIN")) {
+    if (!statedb_connect_read_only(path, is_copy, &db->writer) ||
+        !sql_execute(db->writer, "BEGIN")) {
         return statedb_fail(db, "open it");
     }
     return begin(db, state);

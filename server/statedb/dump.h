@@ -37,4 +37,17 @@ enum statedb_status statedb_dump_next(struct statedb_dump *d,
 /* One line about the last failure. */
 const char *statedb_dump_error(const struct statedb_dump *d);
 
+/*
+ * Check all pages, rows and values of a file that has no WAL. This finds damage
+ * that the scrub and a load do not find. STATEDB_CORRUPT means that the file is
+ * damaged; any other failure, that it could not be checked.
+ */
+enum statedb_status statedb_verify_file(const char *path, char *error,
+                                        size_t error_size);
+
+/* Open a connection for a query of the caller's own. is_copy is as for
+ * statedb_dump_open(). Close *out even if the result is false. */
+bool statedb_connect_read_only(const char *path, bool is_copy,
+                               struct sqlite3 **out);
+
 #endif

@@ -198,6 +198,7 @@ enum datadir_status damaged_dir_start(struct datadir *d)
 
 enum datadir_status damaged_dir_repair(struct datadir *d, raft_index first)
 {
+    enum datadir_status status;
     struct raft_entry entries[DAMAGED_DIR_ENTRIES];
     uint64_t checksum = 0;
 
@@ -206,8 +207,9 @@ enum datadir_status damaged_dir_repair(struct datadir *d, raft_index first)
         entries[i].checksum = checksum =
             raft_entry_checksum(checksum, &entries[i]);
     }
-    if (datadir_repair_begin(d) != DATADIR_OK) {
-        return DATADIR_FAILED;
+    status = datadir_repair_begin(d);
+    if (status != DATADIR_OK) {
+        return status;
     }
     (void)store_salvage_offer(&d->salvage, entries + first - 1,
                               DAMAGED_DIR_ENTRIES + 1 - first);

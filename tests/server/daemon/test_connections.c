@@ -112,14 +112,14 @@ TEST(limit_of_streams_is_reported_once_a_minute)
 
 TEST(J5_each_address_over_its_share_gets_one_line_a_minute)
 {
-    struct memory_reports r = {0};
+    struct rejections r = {0};
     char address[CLIENT_NAME_BYTES];
 
     ck_assert(connections_report_memory(&r, "10.0.0.7", 1000));
     ck_assert(!connections_report_memory(&r, "10.0.0.7", 60999));
     ck_assert(connections_report_memory(&r, "10.0.0.8", 60999));
     ck_assert(connections_report_memory(&r, "10.0.0.7", 61000));
-    for (int i = 2; i < MEMORY_REPORTS_MAX; i++) {
+    for (int i = 2; i < REJECTIONS_MAX; i++) {
         snprintf(address, sizeof(address), "10.0.1.%d", i);
         ck_assert(connections_report_memory(&r, address, 61000));
     }

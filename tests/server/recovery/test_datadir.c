@@ -248,7 +248,7 @@ TEST(files_of_other_programs_are_no_obstacle)
 
 static void write_step(enum founding_step step)
 {
-    ck_assert_ptr_null(founding_write_note(
+    ck_assert_ptr_null(notes_write_founding(
         suite_directory(), (struct founding_note){.step = step}));
 }
 
@@ -284,7 +284,7 @@ TEST(interrupted_first_start_is_repeated)
 TEST(F11_state_that_was_noted_as_diverged_is_set_aside)
 {
     damaged_dir_make();
-    ck_assert_int_eq(datadir_note(suite_directory(), DATADIR_DIVERGED), 0);
+    notes_write(suite_directory(), NOTE_DIVERGED, NULL);
     ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_OK);
     ck_assert(damaged_dir_exists("state.db.damaged-1"));
     ck_assert(!damaged_dir_exists("diverged"));
@@ -363,11 +363,11 @@ TEST(F4_member_without_either_copy_of_its_term_does_not_start)
     damaged_dir_make();
     remove_here("metadata");
     damaged_dir_sql("DELETE FROM state");
-    ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_FAILED);
+    ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_BEYOND_REPAIR);
     ck_assert_ptr_nonnull(strstr(dir.error, "does not know its votes"));
     datadir_release(&dir);
     remove_here("raft.db");
-    ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_FAILED);
+    ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_BEYOND_REPAIR);
     ck_assert(!damaged_dir_exists("raft.db"));
 }
 
@@ -421,7 +421,7 @@ TEST(F4_lost_log_stays_lost_if_its_repair_is_interrupted)
     ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_DAMAGED);
     datadir_release(&dir);
     remove_here("metadata");
-    ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_FAILED);
+    ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_BEYOND_REPAIR);
     ck_assert_ptr_nonnull(strstr(dir.error, "does not know its votes"));
 }
 
@@ -434,8 +434,7 @@ TEST(F2_member_without_others_does_not_start_damaged)
     datadir_release(&dir);
     damaged_dir_sql("UPDATE state SET term = 7");
     ck_assert_int_eq(damaged_dir_start_with(&dir, &config), DATADIR_DAMAGED);
-    ck_assert_int_eq(repair(), DATADIR_FAILED);
-    ck_assert(dir.is_beyond_repair);
+    ck_assert_int_eq(repair(), DATADIR_BEYOND_REPAIR);
     ck_assert_ptr_nonnull(strstr(dir.error, "no other member"));
     ck_assert_ptr_nonnull(strstr(dir.error, "restore a backup"));
 }
@@ -519,7 +518,7 @@ static void write_log_anew(size_t n_founders)
     damaged_dir_break_page("raft.db", "entry");
     ck_assert_int_eq(damaged_dir_start_with(&dir, &config), DATADIR_OK);
     ck_assert_int_eq(append_next(DAMAGED_DIR_ENTRIES + 1), STORE_CORRUPT);
-    ck_assert_int_eq(datadir_note(suite_directory(), DATADIR_REWRITE_LOG), 0);
+    notes_write(suite_directory(), NOTE_REWRITE_LOG, NULL);
     datadir_release(&dir);
     ck_assert_int_eq(damaged_dir_start_with(&dir, &config), DATADIR_DAMAGED);
     ck_assert_int_eq(damaged_dir_repair(&dir, DAMAGED_DIR_ENTRIES + 1),
@@ -552,7 +551,7 @@ TEST(F4_log_that_cannot_be_written_may_be_an_old_one_as_well)
 {
     damaged_dir_make();
     write_metadata(7, 2);
-    ck_assert_int_eq(datadir_note(suite_directory(), DATADIR_REWRITE_LOG), 0);
+    notes_write(suite_directory(), NOTE_REWRITE_LOG, NULL);
     ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_DAMAGED);
 
     ck_assert_int_eq(repair(), DATADIR_OK);
@@ -626,7 +625,7 @@ static void make_unwritable_state(void)
     damaged_dir_break_page("state.db", "revisions");
     ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_OK);
     ck_assert_int_eq(put_into(dir.statedb), STATEDB_CORRUPT);
-    ck_assert_int_eq(datadir_note(suite_directory(), DATADIR_REWRITE_STATE), 0);
+    notes_write(suite_directory(), NOTE_REWRITE_STATE, NULL);
     datadir_release(&dir);
 }
 
@@ -670,7 +669,7 @@ TEST(F2_state_that_cannot_be_written_and_has_a_bad_row_is_set_aside)
     state_machine_release(&machine);
     damaged_dir_sql_in("state.db", "UPDATE revisions SET value = x'00' "
                                    "WHERE mod_revision = 3");
-    ck_assert_int_eq(datadir_note(suite_directory(), DATADIR_REWRITE_STATE), 0);
+    notes_write(suite_directory(), NOTE_REWRITE_STATE, NULL);
     ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_OK);
     ck_assert_uint_eq(applier_index(dir.applier), 0);
     ck_assert(damaged_dir_exists("state.db.damaged-1"));
@@ -691,7 +690,7 @@ TEST(F2_state_whose_damage_survives_a_rewrite_is_set_aside)
         "PRAGMA writable_schema = ON; UPDATE sqlite_schema SET sql = "
         "replace(sql, 'index INTEGER', 'index INTEGER NOT NULL') WHERE name = "
         "'raft'");
-    ck_assert_int_eq(datadir_note(suite_directory(), DATADIR_REWRITE_STATE), 0);
+    notes_write(suite_directory(), NOTE_REWRITE_STATE, NULL);
     ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_OK);
     ck_assert_uint_eq(applier_index(dir.applier), 0);
 }
@@ -880,8 +879,7 @@ TEST(F2_forced_member_asks_nobody_to_repair_its_log)
     damaged_dir_sql(SPOIL_7);
     config.force = true;
     ck_assert_int_eq(damaged_dir_start_with(&dir, &config), DATADIR_DAMAGED);
-    ck_assert_int_eq(repair(), DATADIR_FAILED);
-    ck_assert(dir.is_beyond_repair);
+    ck_assert_int_eq(repair(), DATADIR_BEYOND_REPAIR);
     ck_assert_ptr_nonnull(strstr(dir.error, "--restore-from"));
 }
 
@@ -899,7 +897,8 @@ TEST(J08_force_leaves_a_log_alone_that_it_cannot_go_on_with)
         STORE_OK);
     datadir_release(&dir);
     config.force = true;
-    ck_assert_int_eq(damaged_dir_start_with(&dir, &config), DATADIR_FAILED);
+    ck_assert_int_eq(damaged_dir_start_with(&dir, &config),
+                     DATADIR_BEYOND_REPAIR);
     datadir_release(&dir);
     ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_OK);
     ck_assert_uint_eq(dir.log.n_entries, DAMAGED_DIR_ENTRIES - 5);

@@ -14,8 +14,10 @@
 #include <unistd.h>
 
 #include "raft/base.h"
+#include "server/base/files.h"
 #include "server/snapshot/file.h"
 #include "server/state/changeset.h"
+#include "server/statedb/dump.h"
 #include "server/statedb/statedb.h"
 #include "tests/server/fixture/state_machine.h"
 #include "tests/suite.h"
@@ -243,7 +245,7 @@ TEST(F2_sender_finds_damage_that_a_receiver_would_reject)
 
     make_copy(&h);
     snapshot_header_release(&h);
-    ck_assert_msg(snapshot_verify(copy_path, error, sizeof(error)) ==
+    ck_assert_msg(statedb_verify_file(copy_path, error, sizeof(error)) ==
                       STATEDB_OK,
                   "%s", error);
     for (size_t i = 0; i < ARRAY_LENGTH(damage); i++) {
@@ -259,7 +261,7 @@ TEST(F2_sender_finds_damage_that_a_receiver_would_reject)
         ck_assert_int_eq(sqlite3_exec(db, "COMMIT", NULL, NULL, NULL),
                          SQLITE_OK);
         sqlite3_close(db);
-        ck_assert_int_eq(snapshot_verify(copy_path, error, sizeof(error)),
+        ck_assert_int_eq(statedb_verify_file(copy_path, error, sizeof(error)),
                          STATEDB_CORRUPT);
         remove(copy_path);
         remove(source_path);
@@ -274,7 +276,7 @@ TEST(F2_sender_finds_damage_that_a_receiver_would_reject)
     ck_assert_int_eq(pwrite(fd, page, sizeof(page), 3 * STATEDB_PAGE_BYTES),
                      64);
     close(fd);
-    ck_assert_int_eq(snapshot_verify(copy_path, error, sizeof(error)),
+    ck_assert_int_eq(statedb_verify_file(copy_path, error, sizeof(error)),
                      STATEDB_CORRUPT);
 }
 
@@ -304,9 +306,9 @@ TEST(copy_has_all_that_a_new_log_needs)
 
 TEST(D3_full_disk_is_found_before_a_copy_begins)
 {
-    ck_assert(snapshot_has_room(suite_directory(), 1, error, sizeof(error)));
-    ck_assert(!snapshot_has_room(suite_directory(), UINT64_MAX / 2, error,
-                                 sizeof(error)));
+    ck_assert(files_have_room(suite_directory(), 1, error, sizeof(error)));
+    ck_assert(!files_have_room(suite_directory(), UINT64_MAX / 2, error,
+                               sizeof(error)));
     ck_assert_ptr_nonnull(strstr(error, "free"));
 }
 

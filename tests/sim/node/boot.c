@@ -354,14 +354,15 @@ static void check_damage(struct process *p)
 {
     struct cluster *c = p->cluster;
 
-    TRACE(c, "n%" PRIu64 " reports damage: %s", p->id, p->start->dir.error);
+    TRACE(c, "n%" PRIu64 " reports damage: %s", p->id,
+          p->start->dir.damage.text);
     c->figures.repairs++;
     if (!p->damaged.log && !p->damaged.state && !p->damaged.rebuilt &&
         !p->damaged.diverged &&
         (p->durable.last > 1 || disk_errors(p->disk) == 0)) {
         oracle_fail(&c->oracle,
                     "n%" PRIu64 " reports damage that was not done: %s", p->id,
-                    p->start->dir.error);
+                    p->start->dir.damage.text);
     }
 }
 

@@ -503,7 +503,7 @@ void process_work_done(struct process *p, uint64_t number)
 
     if (!threads_work_done(p, number)) {
         p->cluster->figures.scrub_finds +=
-            p->daemon->scrubbing && disk_errors(p->disk) == n_errors;
+            p->daemon->scrub.is_running && disk_errors(p->disk) == n_errors;
         die_of_disk(p, p->exit_message, false, n_errors);
         return;
     }

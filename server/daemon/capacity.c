@@ -1,0 +1,98 @@
+/*
+ * capacity.c - compares the data with --quota-backend-bytes, the disk and the
+ * memory.
+ */
+#include "server/daemon/capacity.h"
+
+#include <inttypes.h>
+
+#include "server/base/logger.h"
+
+/* A learner that is too small exits after this time and two election timeouts.
+ * By then it has the reports of the voters, which may be full too. */
+#define TOO_SMALL_MS 3000
+
+/*
+ * A write is refused before it would reach the quota, so state.db may never
+ * reach it. Therefore a voter that has refused a write counts as over the quota
+ * until it uses less than 95 % of it. Then it accepts writes again, without a
+ * command to disarm an alarm. For a learner only the whole quota counts.
+ */
+static bool is_over_quota(struct capacity *c, bool has_refused_write)
+{
+    uint64_t quota = c->quota_bytes, bytes = statedb_data_bytes(c->statedb);
+    bool is_voter = node_is_voter(c->node, c->config->id);
+    uint64_t limit = is_voter && (c->is_over_quota || has_refused_write)
+                         ? quota - quota / 20
+                         : quota;
+    bool is_over =
+        quota > 0 &&
+        kv_quota_usage(applier_kv(node_applier(c->node)), bytes) >= limit;
+
+    if (is_voter && is_over && !c->is_over_quota) {
+        log_line(LOG_ERROR,
+                 "state.db contains %" PRIu64 " bytes of data, and "
+                 "--quota-backend-bytes allows %" PRIu64
+                 ": new puts, leases and locks are refused; delete keys, then "
+                 "run 'pawlctl compaction REVISION', or raise the quota",
+                 bytes, quota);
+    } else if (is_voter && !is_over && c->is_over_quota) {
+        log_line(LOG_INFO, "state.db is below --quota-backend-bytes again");
+    }
+    c->is_over_quota = is_over;
+    return is_over;
+}
+
+bool capacity_is_exhausted(struct capacity *c, bool has_refused_write)
+{
+    return is_over_quota(c, has_refused_write) || space_is_low(c->space) ||
+           node_state_is_stuck(c->node);
+}
+
+/* Returns what this learner lacks, or NULL. The node also reports a lack of
+ * space for a disk that is only slow, but then the learner may still catch up.
+ */
+static const char *find_shortage(const struct capacity *c,
+                                 const struct snapshots *s)
+{
+    enum node_shortage shortage = node_learner_shortage(c->node, c->config->id);
+
+    if (shortage == NODE_LACKS_MEMORY) {
+        return "its --quota-memory-bytes is reached";
+    }
+    if (shortage == NODE_LACKS_SPACE && c->is_over_quota) {
+        return "its --quota-backend-bytes is reached";
+    }
+    if (shortage == NODE_LACKS_SPACE && space_is_low(c->space)) {
+        return "its disk is full";
+    }
+    if (!node_is_voter(c->node, c->config->id) && snapshots_lack_room(s)) {
+        return "its disk has no room for the snapshot that it needs";
+    }
+    return NULL;
+}
+
+/* A learner does not exit while it has no leader. The data does not grow then,
+ * and the member may have missed its promotion to a voter. */
+bool capacity_is_too_small(struct capacity *c, const struct snapshots *s)
+{
+    const char *shortage = find_shortage(c, s);
+
+    if (shortage == NULL || !node_has_other_leader(c->node)) {
+        c->too_small_ticks = 0;
+        return false;
+    }
+    if (++c->too_small_ticks * c->config->tick_ms <
+        TOO_SMALL_MS + 2 * (uint64_t)c->config->election_ms) {
+        return false;
+    }
+    log_line(LOG_ERROR,
+             "this learner is too small for the data of the cluster: %s (the "
+             "data uses %" PRIu64 " bytes of memory and %" PRIu64
+             " bytes of state.db here); exiting; the cluster does not wait for "
+             "a learner: raise that limit and start it again, or remove it "
+             "with 'pawlctl member remove %" PRIx64 "'",
+             shortage, node_memory(c->node).used_bytes,
+             statedb_data_bytes(c->statedb), c->config->id);
+    return true;
+}

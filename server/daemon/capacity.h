@@ -1,0 +1,30 @@
+/*
+ * capacity.h - decides whether this member has room for more data. A voter
+ * without room refuses writes that add data. A learner cannot refuse what the
+ * voters commit, so it exits. Main thread.
+ */
+#ifndef PAWL_CAPACITY_H
+#define PAWL_CAPACITY_H
+
+#include "server/log/space.h"
+#include "server/snapshot/snapshot.h"
+
+/* The caller sets the fields up to quota_bytes. The pointers are borrowed. */
+struct capacity {
+    struct node *node;
+    const struct node_config *config;
+    struct statedb *statedb;
+    struct space *space;
+    uint64_t quota_bytes; /* --quota-backend-bytes; 0: no limit */
+    bool is_over_quota;
+    uint64_t too_small_ticks; /* ticks in a row in which it lacked room */
+};
+
+/* Call both on each tick. has_refused_write means that the quota has refused
+ * the last write that adds data. */
+bool capacity_is_exhausted(struct capacity *c, bool has_refused_write);
+/* Returns true, and logs the reason, if this member is a learner that must
+ * exit. */
+bool capacity_is_too_small(struct capacity *c, const struct snapshots *s);
+
+#endif

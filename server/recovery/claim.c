@@ -1,0 +1,111 @@
+/*
+ * claim.c - the lock on a data directory, and the names of files that show
+ * which program has used the directory.
+ */
+#include "server/recovery/claim.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/file.h>
+#include <unistd.h>
+
+#include "proto/base/base.h"
+#include "server/base/files.h"
+#include "server/base/logger.h"
+#include "server/log/metadata.h"
+
+/* etcd needs a directory with this name, so it exits if it finds a file. */
+#define MARKER "member/snap"
+#define MARKER_TEXT                                                            \
+    "This is a data directory of pawl. This file keeps etcd from starting "    \
+    "here.\n"
+/* Installers look for this directory to learn whether a member has data. */
+#define MARKER_WAL "member/wal"
+
+char *claim_lock(const char *path, bool create, int *fd)
+{
+    int error = create ? files_make_directory(path) : 0;
+
+    *fd = error == 0 ? open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC) : -1;
+    if (*fd < 0) {
+        return mem_printf("cannot %s the data directory %s: %s",
+                          error != 0 ? "create" : "open", path,
+                          strerror(error != 0 ? error : errno));
+    }
+    if (flock(*fd, LOCK_EX | LOCK_NB) == 0) {
+        return NULL;
+    }
+    error = errno;
+    close(*fd);
+    *fd = -1;
+    return mem_printf("cannot lock the data directory %s: %s", path,
+                      error == EWOULDBLOCK
+                          ? "another process uses it; is another pawld running?"
+                          : strerror(error));
+}
+
+static bool is_marked(const char *path)
+{
+    char *marker = mem_printf("%s/" MARKER, path), byte;
+    size_t size;
+    bool is_file = files_read(marker, &byte, 1, &size) == 0;
+
+    free(marker);
+    return is_file;
+}
+
+char *claim_check_unused(const char *path, const char *const *allowed)
+{
+    /* These names are found in a data directory of etcd, in its parent, and in
+     * its subdirectory "member". The marker of pawl is in "member" too. */
+    static const char *const of_etcd[] = {"member", "*.etcd", "wal", NULL};
+    static const char *const of_pawl[] = {
+        "raft.db*", "state.db*", (RESTORE_DRAFT "*"), (METADATA_FILE "*"),
+        "peerkey*", "addresses", "diverged*",         "rejected*",
+        "snapshot", "*.pawl",    "level-*",           NULL};
+    char *name, *why = NULL;
+    int error = files_find(path, is_marked(path) ? of_etcd + 1 : of_etcd,
+                           allowed, &name);
+
+    if (name != NULL) {
+        why = mem_printf("%s contains data of etcd (%s): keep it, and use "
+                         "another --data-dir. "
+                         "To move the data, save a snapshot of etcd and "
+                         "restore it with --restore-from, "
+                         "as docs/migrating.md describes",
+                         path, name);
+    } else if (error == 0) {
+        error = files_find(path, of_pawl, allowed, &name);
+    }
+    if (error != 0) {
+        why = mem_printf("cannot list the data directory %s: %s", path,
+                         strerror(error));
+    } else if (why == NULL && name != NULL) {
+        why = mem_printf("the data directory %s is not new, it contains %s: to "
+                         "start the member whose data that is, put all of its "
+                         "files back; for a new member, use another --data-dir "
+                         "or move these files away",
+                         path, name);
+    }
+    free(name);
+    return why;
+}
+
+void claim_mark(const char *path)
+{
+    char *marker = mem_printf("%s/" MARKER, path);
+    char *wal = mem_printf("%s/" MARKER_WAL, path);
+    int error = files_exist(marker) ? 0 : files_make_directory(wal);
+
+    if (error == 0 && !files_exist(marker)) {
+        error = files_replace(marker, MARKER_TEXT, strlen(MARKER_TEXT));
+    }
+    if (error != 0) {
+        log_line(LOG_WARN, "cannot write the marker for etcd in %s/member: %s",
+                 path, strerror(error));
+    }
+    free(marker);
+    free(wal);
+}

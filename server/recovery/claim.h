@@ -1,0 +1,42 @@
+/*
+ * claim.h - makes sure that a directory has only one user: not two processes,
+ * not an old and a new member, and not pawl and etcd.
+ *
+ * Functions that return text return NULL, or an error from malloc.
+ */
+#ifndef PAWL_CLAIM_H
+#define PAWL_CLAIM_H
+
+#include <stdbool.h>
+
+/*
+ * --restore-from builds state.db under this name, and renames it as its last
+ * step. If this file exists without a state.db, a restore was interrupted or
+ * has failed, and no member starts in the directory.
+ */
+#define RESTORE_DRAFT "restoring.db"
+
+/*
+ * Lock the directory. This must happen before any file in it is read or
+ * written, because SQLite creates or removes some files before it takes its own
+ * locks. If create is true, a missing directory is created. *fd gets a
+ * descriptor that holds the lock until it is closed, or -1 after an error.
+ */
+char *claim_lock(const char *path, bool create, int *fd);
+
+/*
+ * Check that path may become the directory of a new member. It must not have
+ * data of etcd, nor a file of pawl, which may be all that is left of a member.
+ * Files of other programs are ignored, and so are the names in allowed, a list
+ * of shell patterns that ends with NULL.
+ */
+char *claim_check_unused(const char *path, const char *const *allowed);
+
+/*
+ * Add files that keep etcd from starting in the directory of a member, where it
+ * would serve an empty store. A failure is only logged, because a member must
+ * be able to start on a full disk. May be repeated.
+ */
+void claim_mark(const char *path);
+
+#endif

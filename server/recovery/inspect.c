@@ -1,0 +1,448 @@
+/*
+ * inspect.c - reads the files of a data directory, and compares them with each
+ * other.
+ */
+#include "server/recovery/inspect.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "server/base/files.h"
+#include "server/base/logger.h"
+#include "server/peers/key.h"
+#include "server/recovery/claim.h"
+#include "server/recovery/notes.h"
+
+struct finding finding_make(enum finding_kind kind, const char *format, ...)
+{
+    struct finding f = {.kind = kind};
+    va_list args;
+
+    va_start(args, format);
+    (void)vsnprintf(f.text, sizeof(f.text), format, args);
+    va_end(args);
+    return f;
+}
+
+struct finding finding_of_error(char *error)
+{
+    struct finding f =
+        error != NULL ? finding_make(FOUND_ERROR, "%s", error) : NO_FINDING;
+
+    free(error);
+    return f;
+}
+
+/* ---- which files exist --------------------------------------------------- */
+
+/* An I/O error must not be taken for a missing file, because a member without
+ * files asks the cluster to replace it. */
+static char *check_exists(const char *path, bool *exists)
+{
+    int error = files_check_exists(path, exists);
+
+    return error != 0 ? mem_printf("cannot check whether %s exists: %s", path,
+                                   strerror(error))
+                      : NULL;
+}
+
+static char *check_no_restore(const char *data_dir)
+{
+    char *draft = mem_printf("%s/" RESTORE_DRAFT, data_dir), *error = NULL;
+
+    if (files_exist(draft)) {
+        error = mem_printf("%s: a restore into this data directory failed, was "
+                           "interrupted or still runs: repeat it "
+                           "(--restore-from), or empty the directory to start "
+                           "without the backup",
+                           draft);
+    }
+    free(draft);
+    return error;
+}
+
+/* An interrupted first start leaves a key that has never voted, and may be used
+ * again. Any other key belongs to a member that has lost its log (F6). */
+static char *check_no_leftovers(const char *data_dir)
+{
+    static const char *const none[] = {NULL};
+    static const char *const keys[] = {PEER_KEY_FILES, NULL};
+    struct founding_note note;
+    char *error = notes_read_founding(data_dir, &note);
+    bool is_first_start = note.step == FOUNDING_FIRST_START;
+
+    return error != NULL
+               ? error
+               : claim_check_unused(data_dir, is_first_start ? keys : none);
+}
+
+struct finding inspect_names(struct datadir *d)
+{
+    char *error;
+
+    if ((error = check_exists(d->raft_path, &d->has_log)) == NULL &&
+        (error = check_exists(d->state_path, &d->has_state)) == NULL &&
+        !d->has_state && (error = check_no_restore(d->path)) == NULL &&
+        !d->has_log) {
+        error = check_no_leftovers(d->path);
+    }
+    return finding_of_error(error);
+}
+
+/* ---- the identity -------------------------------------------------------- */
+
+/* A damaged file is treated as missing, because it is only a copy. A file that
+ * cannot be read is an error, because it may have a vote that raft.db lacks. */
+struct finding inspect_metadata(struct datadir *d)
+{
+    enum smallfile_status st = metadata_read(d->path, &d->metadata);
+
+    if (st == SMALLFILE_FAILED) {
+        return finding_make(FOUND_ERROR,
+                            "cannot read %s/" METADATA_FILE
+                            ": %s; without it this member does not know "
+                            "whether a vote is missing in raft.db",
+                            d->path, strerror(errno));
+    }
+    if (st == SMALLFILE_DAMAGED) {
+        log_line(LOG_WARN, "%s/" METADATA_FILE " is damaged", d->path);
+    } else if (st == SMALLFILE_OK) { /* the ids in raft.db take precedence */
+        d->cluster_id = d->metadata.cluster_id;
+        d->member_id = d->metadata.member_id;
+    }
+    return NO_FINDING;
+}
+
+struct store_options inspect_log_options(const struct datadir *d)
+{
+    return (struct store_options){.path = d->raft_path,
+                                  .vfs = d->vfs,
+                                  .cluster_id = d->cluster_id,
+                                  .member_id = d->member_id};
+}
+
+/* A missing raft.db is not created here, because a later start would take the
+ * empty file for the log of a member that has never voted. */
+struct finding inspect_log_file(struct datadir *d)
+{
+    struct store_options options = inspect_log_options(d);
+    char why[DATADIR_ERROR_BYTES];
+
+    options.ids_from_file = true;
+    options.wal_pages = d->config.wal_pages;
+    options.observer = d->config.observer;
+    switch (store_open(&options, &d->store, why, sizeof(why))) {
+    case STORE_OK:
+        break;
+    case STORE_MISSING:
+        return finding_make(
+            FOUND_LOG_MISSING,
+            "%s is missing or empty: this member has lost its Raft log",
+            d->raft_path);
+    case STORE_CORRUPT:
+        return finding_make(FOUND_LOG_UNREADABLE, "%s", why);
+    case STORE_VERSION:
+        return finding_make(FOUND_NEWER_DATA, "%s", why);
+    default:
+        return finding_make(FOUND_ERROR, "%s", why);
+    }
+    d->cluster_id = store_cluster_id(d->store);
+    d->member_id = store_member_id(d->store);
+    if (d->metadata.cluster_id != d->cluster_id ||
+        d->metadata.member_id != d->member_id) {
+        d->metadata = (struct metadata){0}; /* it is of another member */
+    }
+    return store_is_removed(d->store) ? (struct finding){.kind = FOUND_REMOVAL}
+                                      : NO_FINDING;
+}
+
+/* ---- the state ----------------------------------------------------------- */
+
+struct finding inspect_divergence(struct datadir *d)
+{
+    if (notes_have(d->path, NOTE_DIVERGED) && files_exist(d->state_path)) {
+        return finding_make(
+            FOUND_STATE_DIVERGED,
+            "state.db differs from that of a majority of the members");
+    }
+    return NO_FINDING;
+}
+
+void inspect_close_state(struct datadir *d)
+{
+    applier_free(d->applier);
+    statedb_close(d->statedb);
+    d->applier = NULL;
+    d->statedb = NULL;
+    buffer_release(&d->log_start.configuration);
+    d->log_start = (struct statedb_log_start){0};
+}
+
+static struct finding state_failure(enum statedb_status st, const char *why)
+{
+    return finding_make(
+        st == STATEDB_CORRUPT ? FOUND_STATE_DAMAGED : FOUND_ERROR, "%s", why);
+}
+
+struct finding inspect_open_state(struct datadir *d)
+{
+    char why[DATADIR_ERROR_BYTES];
+    struct finding f;
+    enum statedb_status st =
+        statedb_open(d->state_path, d->vfs, d->cluster_id, d->member_id,
+                     &d->statedb, why, sizeof(why));
+
+    if (st != STATEDB_OK) {
+        return state_failure(st, why);
+    }
+    d->applier = applier_new();
+    if ((st = statedb_set_wal_pages(d->statedb, d->config.state_wal_pages)) ==
+            STATEDB_OK &&
+        (st = statedb_load(d->statedb, d->applier)) == STATEDB_OK) {
+        st = statedb_get_log_start(d->statedb, &d->log_start);
+    }
+    /* The level is checked first, because rows of a newer level may look like
+     * damage. Usually its note has stopped the start before this point. */
+    if (applier_level(d->applier) > d->config.level) {
+        f = finding_make(FOUND_NEWER_DATA, DATADIR_TOO_NEW_FORMAT, d->path,
+                         d->config.level);
+    } else if (st != STATEDB_OK) {
+        f = state_failure(st, statedb_error(d->statedb));
+    } else {
+        return NO_FINDING;
+    }
+    inspect_close_state(d);
+    return f;
+}
+
+struct finding inspect_state_file(struct datadir *d)
+{
+    struct finding f = inspect_open_state(d);
+
+    if (f.kind == FOUND_NOTHING && notes_have(d->path, NOTE_REWRITE_STATE)) {
+        f.kind = FOUND_STATE_UNWRITABLE;
+    }
+    return f;
+}
+
+struct finding inspect_as_snapshot(const struct datadir *d,
+                                   struct raft_snapshot *s)
+{
+    const struct buffer *configuration = &d->log_start.configuration;
+
+    *s = (struct raft_snapshot){.index = applier_index(d->applier),
+                                .term = applier_term(d->applier),
+                                .checksum = applier_checksum(d->applier)};
+    if (!raft_configuration_decode(&s->configuration, configuration->data,
+                                   configuration->size)) {
+        return finding_make(FOUND_ERROR,
+                            "state.db contains no valid configuration of the "
+                            "members: move the data directory away and replace "
+                            "this member with 'pawlctl member replace'");
+    }
+    return NO_FINDING;
+}
+
+/* Is state.db an installed snapshot to which no entry was applied since? */
+static bool state_is_snapshot(const struct datadir *d)
+{
+    return applier_index(d->applier) == d->log_start.installed_index;
+}
+
+/* ---- the members that can help with a repair ----------------------------- */
+
+static void add_others(struct datadir *d, const struct member *list, size_t n,
+                       raft_id self)
+{
+    for (size_t i = 0; i < n; i++) {
+        const struct member *older = members_find(&d->others, list[i].id);
+        struct member m = list[i];
+
+        if (older != NULL && member_key(&m).size == 0) {
+            member_set_key(&m, member_key(older));
+        }
+        if (m.id != self && m.id != d->member_id && m.n_peer_urls > 0) {
+            members_put(&d->others, &m);
+        }
+    }
+}
+
+static void add_configuration(struct datadir *d,
+                              const struct raft_configuration *c)
+{
+    struct members members = {0};
+    struct arena arena;
+
+    arena_init(&arena);
+    members_update(&members, c, members_decode(c, &arena));
+    add_others(d, members.list, members.n, d->member_id);
+    members_release(&members);
+    arena_release(&arena);
+}
+
+/* Fill d->others with the members that the state lists, or else the flags, and
+ * with those of newer configurations in log, which may be damaged. */
+static void find_others(struct datadir *d, const struct store_content *log)
+{
+    raft_index applied = applier_index(d->applier);
+    uint64_t before = log->first_prev_checksum;
+    size_t n;
+    const struct member *list = applier_members(d->applier, &n);
+
+    members_release(&d->others);
+    if (n == 0) {
+        add_others(d, d->config.founders, d->config.n_founders,
+                   d->config.founder_id);
+    }
+    add_others(d, list, n, d->member_id);
+    if (log->first_prev_index > applied) {
+        add_configuration(d, &log->configuration);
+    }
+    for (size_t i = 0; i < log->n_entries; i++) {
+        const struct raft_entry *e = &log->entries[i];
+        struct raft_configuration c;
+
+        if (e->type == RAFT_ENTRY_CONFIG && e->index > applied &&
+            raft_entry_checksum(before, e) == e->checksum &&
+            raft_configuration_decode(&c, e->data, e->size)) {
+            add_configuration(d, &c);
+            raft_configuration_release(&c);
+        }
+        before = e->checksum;
+    }
+}
+
+/* ---- the log, compared with the other files ------------------------------ */
+
+bool inspect_log_has_applied(const struct datadir *d,
+                             const struct store_content *log)
+{
+    raft_index applied = applier_index(d->applier);
+
+    return applied <= log->first_prev_index ||
+           (applied <= inspect_last_index(log) &&
+            log->entries[applied - log->first_prev_index - 1].term ==
+                applier_term(d->applier));
+}
+
+/* An intact raft.db may still be an old copy, or may have lost its last writes.
+ * Only a newer "metadata" or state.db can show that. */
+static struct finding find_lost_writes(const struct datadir *d,
+                                       const struct store_content *log)
+{
+    raft_index applied = applier_index(d->applier);
+
+    if (!d->config.force && metadata_is_newer(&d->metadata, &log->hard_state)) {
+        return finding_make(FOUND_LOG_DAMAGED,
+                            "the term in raft.db is %" PRIu64
+                            ", but %s/" METADATA_FILE " has term %" PRIu64
+                            ", or another vote in the same term: raft.db is an "
+                            "old copy, or a write to it was lost",
+                            log->hard_state.term, d->path, d->metadata.term);
+    }
+    /* An entry is synced in the log before it is applied. So only a snapshot
+     * may be ahead of the log: see raft_start.snapshot. */
+    if (applied > inspect_last_index(log) && !state_is_snapshot(d)) {
+        return finding_make(
+            FOUND_LOG_DAMAGED,
+            "state.db is at entry %" PRIu64 ", but raft.db has only entries "
+            "%" PRIu64 " to %" PRIu64 ": one of the two files is an old copy",
+            applied, log->first_prev_index + 1, inspect_last_index(log));
+    }
+    return NO_FINDING;
+}
+
+struct finding inspect_entries(struct datadir *d)
+{
+    enum store_status st = store_load(d->store, &d->log);
+
+    if (st != STORE_OK) { /* an I/O error does not prove damage */
+        return finding_make(st == STORE_CORRUPT ? FOUND_LOG_DAMAGED
+                                                : FOUND_ERROR,
+                            "%s", store_error(d->store));
+    }
+    if (notes_have(d->path, NOTE_REWRITE_LOG)) {
+        return finding_make(
+            FOUND_LOG_DAMAGED,
+            "%s can be read but not written: it has damaged pages",
+            d->raft_path);
+    }
+    return find_lost_writes(d, &d->log);
+}
+
+/* The entries of one history must not be applied to the state of another one.
+ * So the last applied entry must have the same checksum in both files, unless
+ * the state is a snapshot that replaces an entry of another term. */
+struct finding inspect_histories(struct datadir *d)
+{
+    raft_index applied = applier_index(d->applier);
+    const struct raft_entry *e;
+
+    if (applied <= d->log.first_prev_index ||
+        applied > inspect_last_index(&d->log)) {
+        return NO_FINDING;
+    }
+    e = &d->log.entries[applied - d->log.first_prev_index - 1];
+    if (e->checksum == applier_checksum(d->applier) ||
+        (state_is_snapshot(d) && e->term != applier_term(d->applier))) {
+        return NO_FINDING;
+    }
+    return finding_make(FOUND_ERROR,
+                        "%s and raft.db have different histories at entry "
+                        "%" PRIu64 ": one of the two files is a copy from "
+                        "another time. Move state.db away, and the member "
+                        "builds it again",
+                        d->state_path, applied);
+}
+
+struct finding inspect_compaction(struct datadir *d)
+{
+    raft_index applied = applier_index(d->applier);
+
+    if (applied >= d->log.first_prev_index) {
+        return NO_FINDING;
+    }
+    find_others(d, &d->log);
+    return finding_make(FOUND_STATE_BEHIND_LOG,
+                        "state.db is missing or too old: it is at entry "
+                        "%" PRIu64 ", and raft.db starts with entry %" PRIu64,
+                        applied, d->log.first_prev_index + 1);
+}
+
+struct finding inspect_installation(struct datadir *d)
+{
+    raft_configuration_release(&d->installed.configuration);
+    d->is_installed =
+        state_is_snapshot(d) && !inspect_log_has_applied(d, &d->log);
+    return d->is_installed ? inspect_as_snapshot(d, &d->installed) : NO_FINDING;
+}
+
+struct finding inspect_salvage(struct datadir *d)
+{
+    const struct store_options options = inspect_log_options(d);
+    struct store_salvage *s = &d->salvage;
+    struct finding f = d->damage, lost;
+    char why[DATADIR_ERROR_BYTES];
+
+    if (f.kind != FOUND_LOG_MISSING &&
+        !store_salvage_read(&options, f.kind == FOUND_LOG_DAMAGED, s, why,
+                            sizeof(why))) {
+        return finding_make(FOUND_ERROR, "%s", why);
+    }
+    lost = s->has_end ? find_lost_writes(d, &s->log) : NO_FINDING;
+    if (lost.kind != FOUND_NOTHING) {
+        store_salvage_give_up(s);
+        f = lost;
+    }
+    f.kind = !s->has_end      ? FOUND_SALVAGE_WITHOUT_END
+             : s->wanted != 0 ? FOUND_SALVAGE_WITH_GAPS
+                              : FOUND_SALVAGE_COMPLETE;
+    if (f.kind != FOUND_SALVAGE_COMPLETE) {
+        find_others(d, &s->log);
+    }
+    return f;
+}

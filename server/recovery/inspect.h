@@ -1,0 +1,51 @@
+/*
+ * inspect.h - the steps that examine a data directory, for datadir.c. Each one
+ * loads a part of struct datadir and returns a finding. None of them repairs a
+ * file or decides whether the member starts.
+ */
+#ifndef PAWL_INSPECT_H
+#define PAWL_INSPECT_H
+
+#include "server/recovery/datadir.h"
+
+#define NO_FINDING ((struct finding){.kind = FOUND_NOTHING})
+
+struct finding finding_make(enum finding_kind kind, const char *format, ...)
+    __attribute__((format(printf, 2, 3)));
+/* Returns FOUND_ERROR with this text, which is from malloc and is freed, or
+ * FOUND_NOTHING if error is NULL. */
+struct finding finding_of_error(char *error);
+
+/* The steps, in the order in which a start takes them. */
+struct finding inspect_names(struct datadir *d);
+struct finding inspect_metadata(struct datadir *d);
+struct finding inspect_log_file(struct datadir *d);
+struct finding inspect_divergence(struct datadir *d);
+struct finding inspect_state_file(struct datadir *d);
+struct finding inspect_entries(struct datadir *d);
+struct finding inspect_histories(struct datadir *d);
+struct finding inspect_compaction(struct datadir *d);
+struct finding inspect_installation(struct datadir *d);
+/* After DATADIR_DAMAGED, read what is left of raft.db, which must be closed. */
+struct finding inspect_salvage(struct datadir *d);
+
+/* Open and load state.db, without regard to notes. After any finding but
+ * FOUND_NOTHING the file is closed. */
+struct finding inspect_open_state(struct datadir *d);
+void inspect_close_state(struct datadir *d);
+/* Describe the loaded state as a snapshot. The caller releases
+ * s->configuration. */
+struct finding inspect_as_snapshot(const struct datadir *d,
+                                   struct raft_snapshot *s);
+
+/* Does log have the last applied entry, or start after it? */
+bool inspect_log_has_applied(const struct datadir *d,
+                             const struct store_content *log);
+struct store_options inspect_log_options(const struct datadir *d);
+
+static inline raft_index inspect_last_index(const struct store_content *log)
+{
+    return log->first_prev_index + log->n_entries;
+}
+
+#endif

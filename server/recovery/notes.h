@@ -1,0 +1,64 @@
+/*
+ * notes.h - the small files in the data directory through which one process
+ * leaves a fact for the next start. A start reads them without opening a
+ * database, which would change the files of that database. Any thread; the
+ * functions wait for the disk.
+ */
+#ifndef PAWL_NOTES_H
+#define PAWL_NOTES_H
+
+#include "server/log/space.h"
+
+/*
+ * Faults that a running member has found, and that the next start could not
+ * find by itself. A file must be rewritten if it has a damaged page that a
+ * start does not read.
+ */
+enum note {
+    NOTE_REWRITE_LOG,   /* copy the content of raft.db to a new file */
+    NOTE_REWRITE_STATE, /* copy the content of state.db to a new file */
+    NOTE_DIVERGED,      /* state.db differs from that of the majority */
+    NOTE_REJECTED,      /* do not start: see server/join/splitbrain.h */
+};
+
+/* Write the note, or log why that failed. If the disk is full, the reserve of
+ * space is released for it. space may be NULL. */
+void notes_write(const char *data_dir, enum note note, struct space *space);
+bool notes_have(const char *data_dir, enum note note);
+/* Returns NULL, also if the note does not exist, or an error from malloc. */
+char *notes_remove(const char *data_dir, enum note note);
+
+/*
+ * The files "level-2", "level-3" and so on record that the directory may have
+ * data of that level (server/state/level.h). notes_write_level() writes all of
+ * them up to level, and returns 0 or an errno.
+ */
+int notes_write_level(const char *data_dir, unsigned level);
+bool notes_have_level(const char *data_dir, unsigned level);
+
+/* The file "founding" records an unfinished first start, restore or
+ * --force-new-cluster. server/join/founding.h has the order of the steps. */
+#define FOUNDING_NOTE "founding"
+
+enum founding_step {
+    FOUNDING_NONE,        /* the file does not exist */
+    FOUNDING_FIRST_START, /* the member has never run */
+    FOUNDING_FORCING,     /* --force-new-cluster has written the new log */
+    FOUNDING_FORCED,      /* it has also put the new log in place */
+};
+
+struct founding_note {
+    enum founding_step step;
+    uint64_t cluster_id; /* of --force-new-cluster */
+    /* The other fields are zero, unless a restore has written the note. */
+    int64_t revision;     /* the newest revision in the restored state.db */
+    uint64_t backup_hash; /* of the restored rows */
+    bool keeps_revisions;
+};
+
+/* These functions return NULL, or an error from malloc. */
+char *notes_write_founding(const char *data_dir, struct founding_note note);
+char *notes_read_founding(const char *data_dir, struct founding_note *note);
+char *notes_remove_founding(const char *data_dir);
+
+#endif
