@@ -50,6 +50,7 @@ struct rpc_channel {
     struct call_list waiting;
     uint64_t attempt; /* counts connections */
     bool up;          /* current can take calls */
+    bool has_unknown_ca;
     bool has_peer_key;
     uint8_t peer_key[32]; /* see rpc_channel_peer_key() */
     bool freeing;
@@ -422,6 +423,7 @@ static void on_fail(struct timer *t)
         return;
     }
     ch->resolving = false;
+    ch->has_unknown_ca = false;
     fail_attempt(ch, ch->fail_reason);
 }
 
@@ -488,6 +490,7 @@ static void on_lost(struct h2 *h2, const char *reason)
         return;
     }
     ch->current = NULL;
+    ch->has_unknown_ca = tls_has_unknown_ca(h2_tls(h2));
     if (ch->up || !try_next_address(ch)) {
         fail_attempt(ch, reason);
     }
@@ -677,6 +680,11 @@ void rpc_channel_free(struct rpc_channel *ch)
 bool rpc_channel_is_up(const struct rpc_channel *ch)
 {
     return ch->up;
+}
+
+bool rpc_channel_has_unknown_ca(const struct rpc_channel *ch)
+{
+    return ch->has_unknown_ca;
 }
 
 bool rpc_channel_peer_key(const struct rpc_channel *ch, uint8_t hash[32])

@@ -442,6 +442,8 @@ struct rpc_channel *rpc_channel_new(struct rpc_loop *l,
 /* Calls in flight get on_close(CANCELLED). NULL is fine. */
 void rpc_channel_free(struct rpc_channel *ch);
 bool rpc_channel_is_up(const struct rpc_channel *ch);
+/* Was tls_has_unknown_ca() the reason for its last failure? */
+bool rpc_channel_has_unknown_ca(const struct rpc_channel *ch);
 /*
  * Get tls_peer_key() of the server to which the channel was last connected.
  * Returns false if it was never connected, or without TLS.

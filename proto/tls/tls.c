@@ -25,6 +25,7 @@ struct tls_session {
     bool has_begun;    /* something was received */
     bool is_open;
     bool is_ended;
+    bool has_unknown_ca;
     char *peer_name;
     char *error;
 };
@@ -195,7 +196,7 @@ static char *describe_certificate(const struct tls_session *s, long verified)
 }
 
 /* The reason of a failed handshake or of an alert. */
-static char *describe_error(const struct tls_session *s)
+static char *describe_error(struct tls_session *s)
 {
     long verified = SSL_get_verify_result(s->ssl);
     int reason = ERR_GET_REASON(ERR_peek_last_error());
@@ -205,6 +206,7 @@ static char *describe_error(const struct tls_session *s)
         (reason == SSL_R_TLSV1_ALERT_UNKNOWN_CA ||
          (reason == SSL_R_CERTIFICATE_VERIFY_FAILED &&
           is_unknown_ca(verified)))) {
+        s->has_unknown_ca = true;
         return mem_strdup(s->owner->unknown_ca_error);
     }
     if (text == NULL && verified != X509_V_OK && !s->is_open) {
@@ -421,6 +423,11 @@ bool tls_is_ended(const struct tls_session *s)
 const char *tls_error(const struct tls_session *s)
 {
     return s->error;
+}
+
+bool tls_has_unknown_ca(const struct tls_session *s)
+{
+    return s != NULL && s->has_unknown_ca;
 }
 
 /* ---- the other side ------------------------------------------------------ */

@@ -152,6 +152,8 @@ bool tls_is_ended(const struct tls_session *s);
  * has not. Valid as long as the session.
  */
 const char *tls_error(const struct tls_session *s);
+/* Has the session failed with tls_config.unknown_ca_error? s may be NULL. */
+bool tls_has_unknown_ca(const struct tls_session *s);
 
 /* ---- the other side, after the handshake --------------------------------- */
 

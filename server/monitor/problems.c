@@ -128,12 +128,6 @@ static void check_quorum(struct checkup *c)
     }
 }
 
-/* The texts of such failures are in server/daemon/peertls.c. */
-static bool is_about_secret(const char *failure)
-{
-    return strstr(failure, "--cluster-secret-file") != NULL;
-}
-
 static void check_members(struct checkup *c)
 {
     const char *if_lost = missing_quorum(c) != NULL
@@ -148,7 +142,7 @@ static void check_members(struct checkup *c)
         if (responds(c, i)) {
             continue;
         }
-        if (is_about_secret(c->reports[i]->failure)) {
+        if (peers_secret_differs(c->service->config.peers, m->id)) {
             add(c, SEVERITY(WARNING), "secret", m->id,
                 TEXT("%s cannot connect to %s: %s",
                      c->service->config.self->name, name,

@@ -38,6 +38,14 @@ bool peers_is_linked(const struct peers *p, raft_id id)
     return k != NULL && k->raft.up;
 }
 
+bool peers_secret_differs(const struct peers *p, raft_id id)
+{
+    const struct link *k = peers_find_link(p, id);
+
+    return k != NULL && !k->raft.up &&
+           rpc_channel_has_unknown_ca(k->raft.channel);
+}
+
 unsigned peers_level_of(const struct peers *p, raft_id id)
 {
     return peers_is_linked(p, id) ? peers_find_link(p, id)->level : 0;

@@ -143,6 +143,9 @@ bool peers_needs_introduction(const struct peers *p);
 /* Is the Raft connection to this member up? It is once the member's Hello was
  * received. */
 bool peers_is_linked(const struct peers *p, raft_id id);
+/* Is the Raft connection down because the two members have different cluster
+ * secrets, or because only one of them has a secret? */
+bool peers_secret_differs(const struct peers *p, raft_id id);
 /* The highest level that the member supports; 0: it is not linked. */
 unsigned peers_level_of(const struct peers *p, raft_id id);
 

@@ -453,6 +453,12 @@ bool rpc_call_peer_key(const struct rpc_call *c, uint8_t hash[32])
     return has_key;
 }
 
+bool rpc_channel_has_unknown_ca(const struct rpc_channel *ch)
+{
+    (void)ch; /* simulated connections have no certificates */
+    return false;
+}
+
 bool rpc_channel_peer_key(const struct rpc_channel *ch, uint8_t hash[32])
 {
     if (ch->has_peer_key) {
