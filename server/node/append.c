@@ -109,7 +109,8 @@ raft_index node_append_own(struct node *n, Pawl__Command__V1__Command *cmd)
         uint8_t *data = mem_alloc(size, 1);
 
         protobuf_c_message_pack(&cmd->base, data);
-        (void)append_with_times(n, data, size, &index); /* or index stays 0 */
+        (void)append_with_times(n, data, size,
+                                &index); /* on failure, index is 0 */
         free(data);
     }
     return index;

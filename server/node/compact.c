@@ -56,7 +56,8 @@ static void propose(struct node *n, int64_t revision)
     compact.revision = revision;
     cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_COMPACT;
     cmd.compact = &compact;
-    (void)node_append_own(n, &cmd); /* the next interval tries again */
+    (void)node_append_own(n,
+                          &cmd); /* a failure is retried after the interval */
 }
 
 void node_compaction_tick(struct node *n, uint64_t *due_ms)

@@ -27,7 +27,7 @@ struct read_batch {
     uint64_t asked_ms; /* the time of its last request */
     raft_id leader;    /* at the time of the first request */
     bool is_slow;      /* there was more than one request */
-    bool confirmed;    /* the leader has responded with: */
+    bool confirmed;    /* the read index is known */
     raft_index index;
     struct read_list reads;
 };

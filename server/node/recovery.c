@@ -72,8 +72,8 @@ bool node_member_needs_snapshot(const struct node *n, raft_id id)
 
 /* ---- a lost state -------------------------------------------------------- */
 
-/* Returns the other member with the next higher id, and after the highest id
- * the lowest. Returns 0 if there is no other member. */
+/* Returns the other member with the lowest id above `after`, or else the other
+ * member with the lowest id. Returns 0 if there is no other member. */
 static raft_id next_member(const struct node *n, raft_id after)
 {
     const struct raft_configuration *c = raft_configuration_now(n->raft);

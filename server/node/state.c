@@ -62,8 +62,9 @@ void node_flush_state(struct node *n)
     }
 }
 
-/* An entry without changes is written too. Otherwise state.db would not get its
- * index, and a log of rejected commands would never be compacted. */
+/* state.db is written even if the entries have changed nothing. Otherwise it
+ * would not get their index, and a log of rejected commands would never be
+ * compacted. */
 void node_state_round(struct node *n)
 {
     const struct node_state *s = n->state;
@@ -172,7 +173,7 @@ static void maybe_compact(struct node *n, raft_index persisted)
         return;
     }
     if (n->env.snapshots == NULL && raft_min_match_index(n->raft) < to) {
-        to = raft_min_match_index(n->raft); /* the log must serve all */
+        to = raft_min_match_index(n->raft); /* members catch up by the log */
     }
     if (n->state->retained_after != 0 && n->state->retained_after < to) {
         to = index_before(n, to, keep * RETAIN_TAILS_MAX + RETAIN_ENTRIES_MAX,

@@ -10,7 +10,7 @@
 
 /* Its log is another now. */
 void bounds_note_log(struct process *p);
-/* Now and then. */
+/* Check the sizes of its files. Call it now and then. */
 void bounds_check(struct process *p);
 /* Its clock ticks. */
 void bounds_tick(struct process *p);
