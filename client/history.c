@@ -35,8 +35,7 @@ static void *history_convert(const void *m)
 
     for (size_t i = 0; i < from->n_changes; i++) {
         const Pawl__V1__Change *c = from->changes[i];
-        const struct pawl_kv *kv =
-            c->kv != NULL ? kvs_from(to, &c->kv, 1) : NULL;
+        const struct pawl_kv *kv = kv_or_null(to, c->kv);
 
         changes[i] = (struct pawl_change){
             .revision = c->revision,

@@ -21,7 +21,6 @@
 #include "client/internal.h"
 
 #include <ctype.h>
-#include <errno.h>
 #include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -30,6 +29,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "client/call/thread.h"
 #include "proto/base/bytes.h"
 
 #define RENEWALS_PER_TTL 3
@@ -43,9 +43,8 @@ struct pawl_keepalive {
     uint64_t ttl_ms;
     int64_t delay_s; /* the end of the lease that the holder does not count */
     pthread_t thread;
-    struct event *stop_event; /* stop_fd on p's loop */
-    int stop_fd;              /* an eventfd */
-    int lost_fd;              /* a timerfd, due at valid_until_ms */
+    int stop_fd; /* from pawl_interrupt_fd() */
+    int lost_fd; /* a timerfd, due at valid_until_ms */
     /* For a lock; used by the thread only. */
     struct buffer key;
     int64_t token;
@@ -53,30 +52,10 @@ struct pawl_keepalive {
     struct event *watch_event;
     pthread_mutex_t mutex;
     /* protected by the mutex: */
-    uint64_t valid_until_ms; /* on now_ms() */
+    uint64_t valid_until_ms; /* on clock_boot_ms() */
     bool lost;
     char error[PAWL_ERROR_BYTES];
 };
-
-/* A clock that counts while the machine sleeps, as the lease expires then too.
- */
-static uint64_t now_ms(void)
-{
-    struct timespec ts;
-
-    clock_gettime(CLOCK_BOOTTIME, &ts);
-    return (uint64_t)ts.tv_sec * 1000 + (uint64_t)ts.tv_nsec / 1000000;
-}
-
-static void notify(int fd)
-{
-    uint64_t one = 1;
-
-    /* An eventfd takes eight bytes whole unless its counter is full. */
-    while (write(fd, &one, sizeof(one)) < 0) {
-        ASSERT(errno == EINTR);
-    }
-}
 
 /* Make lost_fd readable at that time. False: it was readable already. */
 static bool set_due(struct pawl_keepalive *k, uint64_t at_ms)
@@ -92,9 +71,9 @@ static bool set_due(struct pawl_keepalive *k, uint64_t at_ms)
     return before.it_value.tv_sec != 0 || before.it_value.tv_nsec != 0;
 }
 
-static uint64_t left_ms(struct pawl_keepalive *k)
+uint64_t pawl_keepalive_left_ms(struct pawl_keepalive *k)
 {
-    uint64_t now = now_ms();
+    uint64_t now = clock_boot_ms();
     uint64_t left;
 
     pthread_mutex_lock(&k->mutex);
@@ -133,13 +112,6 @@ static void set_lost(struct pawl_keepalive *k)
     k->lost = true;
     (void)set_due(k, 1); /* long ago */
     pthread_mutex_unlock(&k->mutex);
-}
-
-/* After a recovery, the new cluster may not know of the lease, and may give its
- * locks to other clients. So this error ends the lease at once. */
-static bool is_other_cluster(const char *error)
-{
-    return retry_cause(error) == CAUSE_OTHER_CLUSTER;
 }
 
 /* ---- the key of a lock --------------------------------------------------- */
@@ -207,30 +179,24 @@ static bool is_deleted(struct pawl_keepalive *k,
     return false;
 }
 
-/* Has a member of another cluster refused the watch? Then the error of k gets
- * that reason. */
-static bool was_refused_by_other_cluster(struct pawl_keepalive *k)
-{
-    char text[PAWL_ERROR_BYTES];
-
-    pawl_watch_error(k->watch, text, sizeof(text));
-    if (!is_other_cluster(text)) {
-        return false;
-    }
-    set_error(k, text);
-    return true;
-}
-
 /* If the watch is refused, as without the permission, only the lease counts. */
 static void on_key_changed(evutil_socket_t fd, short what, void *context)
 {
     struct pawl_keepalive *k = context;
     struct pawl_watch_result *r;
     enum pawl_status st = pawl_watch_next(k->watch, 0, &r);
+    bool is_other_cluster =
+        st != PAWL_OK && watch_cause(k->watch) == CAUSE_OTHER_CLUSTER;
 
     (void)fd;
     (void)what;
-    if (st == PAWL_OK ? is_deleted(k, r) : was_refused_by_other_cluster(k)) {
+    if (is_other_cluster) {
+        char text[PAWL_ERROR_BYTES];
+
+        pawl_watch_error(k->watch, text, sizeof(text));
+        set_error(k, text);
+    }
+    if (is_other_cluster || (st == PAWL_OK && is_deleted(k, r))) {
         set_lost(k);
         k->p->interrupted = true;
     } else if (st == PAWL_UNAVAILABLE) {
@@ -248,41 +214,29 @@ static void on_key_changed(evutil_socket_t fd, short what, void *context)
 static bool renew(struct pawl_keepalive *k, uint64_t time_ms)
 {
     struct pawl_lease_result *renewed;
-    uint64_t sent_ms = now_ms();
+    uint64_t sent_ms = clock_boot_ms();
     bool in_time;
+    enum pawl_status st;
 
     pawl_set_call_timeout(
         k->p, (uint32_t)(time_ms < UINT32_MAX ? time_ms : UINT32_MAX));
-    switch (pawl_lease_keepalive(k->p, k->lease, &renewed)) {
-    case PAWL_OK:
-        k->ttl_ms = (uint64_t)(renewed->ttl_s - k->delay_s) * 1000;
-        in_time = set_valid(k, sent_ms + k->ttl_ms);
-        pawl_free(renewed);
-        return in_time;
-    case PAWL_NOT_FOUND:
+    st = pawl_lease_keepalive(k->p, k->lease, &renewed);
+    if (st != PAWL_OK) {
         set_error(k, pawl_error(k->p));
-        return false;
-    default:
-        set_error(k, pawl_error(k->p));
-        return !is_other_cluster(pawl_error(k->p));
+        /* A server of another cluster, as after a recovery, may not have the
+         * lease, and may give its locks to other clients. */
+        return st != PAWL_NOT_FOUND && k->p->cause != CAUSE_OTHER_CLUSTER;
     }
-}
-
-static void on_stop(evutil_socket_t fd, short what, void *context)
-{
-    struct pawl_keepalive *k = context;
-    uint64_t count;
-
-    (void)what;
-    /* Reset the eventfd, or EVLOOP_NONBLOCK would find it ready for ever. */
-    (void)!read(fd, &count, sizeof(count));
-    k->p->interrupted = true;
+    k->ttl_ms = (uint64_t)(renewed->ttl_s - k->delay_s) * 1000;
+    in_time = set_valid(k, sent_ms + k->ttl_ms);
+    pawl_free(renewed);
+    return in_time;
 }
 
 /* The time until the next keepalive call, after success or failure. */
 static uint64_t pause_ms(struct pawl_keepalive *k)
 {
-    uint64_t left = left_ms(k);
+    uint64_t left = pawl_keepalive_left_ms(k);
     uint64_t passed = k->ttl_ms > left ? k->ttl_ms - left : 0;
     uint64_t due = k->ttl_ms / RENEWALS_PER_TTL;
     uint64_t pause = left < PAUSE_MAX_MS ? left : PAUSE_MAX_MS;
@@ -295,7 +249,7 @@ static void *run(void *context)
     struct pawl_keepalive *k = context;
 
     while (!k->p->interrupted) {
-        uint64_t left = left_ms(k);
+        uint64_t left = pawl_keepalive_left_ms(k);
 
         if (left == 0 || !renew(k, left)) {
             if (!k->p->interrupted) {
@@ -303,7 +257,7 @@ static void *run(void *context)
             }
             break;
         }
-        (void)attempt_pause(k->p, pause_ms(k), 0);
+        (void)pawl_run_events(k->p, &k->p->interrupted, pause_ms(k), 0);
     }
     return NULL;
 }
@@ -318,15 +272,12 @@ static struct pawl_keepalive *keepalive_new(const struct pawl *p, int64_t lease,
     k->p = pawl_clone(p);
     k->lease = lease;
     k->ttl_ms = (uint64_t)(ttl_s > 0 ? ttl_s : 1) * 1000;
-    k->valid_until_ms = now_ms() + k->ttl_ms / 2;
-    k->stop_fd = eventfd(0, EFD_CLOEXEC);
+    k->valid_until_ms = clock_boot_ms() + k->ttl_ms / 2;
+    k->stop_fd = pawl_interrupt_fd(k->p);
     k->lost_fd = timerfd_create(CLOCK_BOOTTIME, TFD_CLOEXEC);
-    ASSERT(k->stop_fd >= 0 && k->lost_fd >= 0);
+    ASSERT(k->lost_fd >= 0);
     (void)set_due(k, k->valid_until_ms);
     pthread_mutex_init(&k->mutex, NULL);
-    k->stop_event =
-        event_new(k->p->base, k->stop_fd, EV_READ | EV_PERSIST, on_stop, k);
-    event_add(k->stop_event, NULL);
     return k;
 }
 
@@ -361,18 +312,13 @@ int pawl_keepalive_fd(const struct pawl_keepalive *k)
 
 enum pawl_status pawl_keepalive_status(struct pawl_keepalive *k)
 {
-    return left_ms(k) > 0 ? PAWL_OK : PAWL_LOST;
-}
-
-uint64_t pawl_keepalive_left_ms(struct pawl_keepalive *k)
-{
-    return left_ms(k);
+    return pawl_keepalive_left_ms(k) > 0 ? PAWL_OK : PAWL_LOST;
 }
 
 void pawl_keepalive_error(struct pawl_keepalive *k, char *text,
                           size_t text_bytes)
 {
-    bool lost = left_ms(k) == 0;
+    bool lost = pawl_keepalive_left_ms(k) == 0;
 
     pthread_mutex_lock(&k->mutex);
     snprintf(text, text_bytes, "%s",
@@ -387,11 +333,10 @@ void pawl_keepalive_stop(struct pawl_keepalive *k)
     if (k == NULL) {
         return;
     }
-    notify(k->stop_fd);
+    (void)eventfd_write(k->stop_fd, 1); /* its counter is not full */
     pthread_join(k->thread, NULL);
     unwatch_key(k);
     buffer_release(&k->key);
-    event_free(k->stop_event);
     pawl_close(k->p);
     close(k->stop_fd);
     close(k->lost_fd);

@@ -8,68 +8,23 @@
 #include <stdlib.h>
 #include <string.h>
 
-/* ---- ranges of keys ------------------------------------------------------ */
-
-static const unsigned char zero_byte[1] = {0};
-
-/*
- * The first key after all keys with that prefix: increment the last byte that
- * is not 0xff, and drop those after it. If all are 0xff the range has no end,
- * which the API writes as a zero byte.
- */
-static void range_set_prefix_end(struct range *r)
-{
-    size_t size = r->key.size;
-
-    r->own = mem_alloc(size, 1);
-    memcpy(r->own, r->key.data, size);
-    while (size > 0 && r->own[size - 1] == 0xff) {
-        size--;
-    }
-    if (size == 0) {
-        r->end = pawl_bytes_of(zero_byte, 1);
-        return;
-    }
-    r->own[size - 1]++;
-    r->end = pawl_bytes_of(r->own, size);
-}
-
-bool range_init(struct range *r, struct pawl_bytes key, struct pawl_bytes end,
-                bool prefix, bool from_key)
-{
-    *r = (struct range){.key = key, .end = end};
-    if ((end.size > 0) + prefix + from_key > 1) {
-        return false;
-    }
-    if (key.size == 0 && (prefix || from_key)) {
-        r->key = pawl_bytes_of(zero_byte, 1);
-        r->end = pawl_bytes_of(zero_byte, 1);
-    } else if (from_key) {
-        r->end = pawl_bytes_of(zero_byte, 1);
-    } else if (prefix) {
-        range_set_prefix_end(r);
-    }
-    return true;
-}
-
 /* ---- get ----------------------------------------------------------------- */
 
-void get_fill(void *result, struct pawl_get_result *to,
-              const Etcdserverpb__RangeResponse *from)
+struct pawl_get_result *get_result(void *result,
+                                   const Etcdserverpb__RangeResponse *from)
 {
-    to->header = header_of(&from->base);
+    struct pawl_get_result *to = result_part(&result, from, sizeof(*to));
+
     to->kvs = kvs_from(result, from->kvs, from->n_kvs);
     to->n_kvs = from->n_kvs;
     to->count = from->count;
     to->more = from->more;
+    return to;
 }
 
 static void *get_convert(const void *m)
 {
-    struct pawl_get_result *to = result_new(sizeof(*to));
-
-    get_fill(to, to, m);
-    return to;
+    return get_result(NULL, m);
 }
 
 Etcdserverpb__RangeRequest get_message(const struct range *range,
@@ -182,29 +137,6 @@ enum pawl_status pawl_get_stream(
 
 /* ---- the fence ----------------------------------------------------------- */
 
-#define FENCE_METADATA 2
-
-/* The metadata of a guarded write, and the text that it points to. */
-struct fence_metadata {
-    struct rpc_metadata items[FENCE_METADATA];
-    char token[24];
-};
-
-static void fence_metadata_init(struct fence_metadata *f,
-                                const struct pawl_fence *fence)
-{
-    int size = snprintf(f->token, sizeof(f->token), "%" PRId64, fence->token);
-
-    f->items[0] = (struct rpc_metadata){
-        .name = "pawl-fence-key-bin",
-        .value = slice_from(fence->key),
-    };
-    f->items[1] = (struct rpc_metadata){
-        .name = "pawl-fence-token",
-        .value = {(const uint8_t *)f->token, (size_t)size},
-    };
-}
-
 /*
  * A guarded write goes to pawl.v1.KV, which an etcd refuses. Sent to
  * etcdserverpb.KV it would be written there without a look at the fence. The
@@ -214,14 +146,18 @@ enum pawl_status write_run(struct pawl *p, struct request *r,
                            const struct pawl_fence *fence,
                            const char *guarded_path, void *result)
 {
-    struct fence_metadata metadata;
+    struct rpc_metadata metadata[] = {{.name = "pawl-fence-key-bin"},
+                                      {.name = "pawl-fence-token"}};
+    char token[24];
     struct reply reply;
 
     if (fence != NULL) {
-        fence_metadata_init(&metadata, fence);
+        snprintf(token, sizeof(token), "%" PRId64, fence->token);
+        metadata[0].value = slice_from(fence->key);
+        metadata[1].value = slice_from(pawl_text(token));
         r->path = guarded_path;
-        r->metadata = metadata.items;
-        r->n_metadata = FENCE_METADATA;
+        r->metadata = metadata;
+        r->n_metadata = ARRAY_LENGTH(metadata);
     } else {
         r->sequenced_path = guarded_path;
     }
@@ -238,21 +174,18 @@ enum pawl_status write_run(struct pawl *p, struct request *r,
 
 /* ---- put ----------------------------------------------------------------- */
 
-void put_fill(void *result, struct pawl_put_result *to,
-              const Etcdserverpb__PutResponse *from)
+struct pawl_put_result *put_result(void *result,
+                                   const Etcdserverpb__PutResponse *from)
 {
-    Mvccpb__KeyValue *const prev_kv = from->prev_kv;
+    struct pawl_put_result *to = result_part(&result, from, sizeof(*to));
 
-    to->header = header_of(&from->base);
-    to->prev_kv = prev_kv != NULL ? kvs_from(result, &prev_kv, 1) : NULL;
+    to->prev_kv = kv_or_null(result, from->prev_kv);
+    return to;
 }
 
 static void *put_convert(const void *m)
 {
-    struct pawl_put_result *to = result_new(sizeof(*to));
-
-    put_fill(to, to, m);
-    return to;
+    return put_result(NULL, m);
 }
 
 Etcdserverpb__PutRequest put_message(struct pawl_bytes key,
@@ -283,7 +216,6 @@ enum pawl_status pawl_put(struct pawl *p, struct pawl_bytes key,
         .convert = put_convert,
     };
 
-    result_give(NULL, result);
     options_copy(&o, sizeof(o), options);
     m = put_message(key, value, &o);
     return write_run(p, &r, o.fence, "/pawl.v1.KV/Put", result);
@@ -291,21 +223,20 @@ enum pawl_status pawl_put(struct pawl *p, struct pawl_bytes key,
 
 /* ---- delete -------------------------------------------------------------- */
 
-void delete_fill(void *result, struct pawl_delete_result *to,
-                 const Etcdserverpb__DeleteRangeResponse *from)
+struct pawl_delete_result *
+delete_result(void *result, const Etcdserverpb__DeleteRangeResponse *from)
 {
-    to->header = header_of(&from->base);
+    struct pawl_delete_result *to = result_part(&result, from, sizeof(*to));
+
     to->deleted = from->deleted;
     to->prev_kvs = kvs_from(result, from->prev_kvs, from->n_prev_kvs);
     to->n_prev_kvs = from->n_prev_kvs;
+    return to;
 }
 
 static void *delete_convert(const void *m)
 {
-    struct pawl_delete_result *to = result_new(sizeof(*to));
-
-    delete_fill(to, to, m);
-    return to;
+    return delete_result(NULL, m);
 }
 
 Etcdserverpb__DeleteRangeRequest

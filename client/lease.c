@@ -63,8 +63,8 @@ enum pawl_status pawl_lease_keepalive(struct pawl *p, int64_t lease,
     m.id = lease;
     st = call_run_into(p, &r, &renewed);
     if (st == PAWL_OK && renewed->ttl_s <= 0) {
-        pawl_free(
-            renewed); /* etcd responds with TTL 0 if it has no such lease */
+        /* The server responds with a TTL of 0 if it does not have the lease. */
+        pawl_free(renewed);
         return pawl_fail(p, PAWL_NOT_FOUND, "%s",
                          status_text(ST_LEASE_NOT_FOUND));
     }

@@ -131,12 +131,14 @@ static bool end_lease(struct pawl *p, int64_t lease)
     uint32_t timeout = p->call_timeout_ms;
     uint64_t most_ms = pawl_scaled_ms(p, CLEANUP_MS);
     char *error = mem_strdup(p->error);
+    unsigned symptoms = p->symptoms;
     enum pawl_status st;
 
     pawl_set_call_timeout(p, timeout < most_ms ? timeout : (uint32_t)most_ms);
     st = pawl_lease_revoke(p, lease, NULL);
     pawl_set_call_timeout(p, timeout);
     pawl_fail(p, PAWL_OK, "%s", error);
+    p->symptoms = symptoms;
     free(error);
     return st == PAWL_OK || st == PAWL_NOT_FOUND;
 }
@@ -403,7 +405,7 @@ static enum pawl_status release_with_lease(struct pawl *p,
     }
     st = pawl_lease_revoke(p, lock->lease, NULL);
     if (st == PAWL_OK || st == PAWL_NOT_FOUND) {
-        return pawl_fail(p, PAWL_OK, "%s", "");
+        return pawl_succeed(p);
     }
     (void)pawl_fail(
         p, st, "the lock is released, but its lease may be left: %s", p->error);

@@ -1,10 +1,8 @@
 /*
- * pawl.c - the handle: options, endpoints, connections, and the error text.
+ * pawl.c - opens, clones and closes a handle: its options, endpoints and TLS.
  */
 #include "client/internal.h"
 
-#include <signal.h>
-#include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -15,20 +13,7 @@
 #include "proto/base/url.h"
 
 #define ENDPOINTS_DEFAULT "127.0.0.1:2379"
-#define CONNECT_TIMEOUT_MS 2000
 #define CALL_TIMEOUT_MS 5000
-/* A connection with open calls is closed if nothing arrives for their sum. */
-#define PING_INTERVAL_MS 3000
-#define PING_TIMEOUT_MS 3000
-/* The largest response that is accepted, for large ranges. */
-#define MESSAGE_BYTES_MAX ((size_t)256 << 20)
-
-uint64_t pawl_scaled_ms(const struct pawl *p, uint64_t ms)
-{
-    return p->connect_timeout_ms > CONNECT_TIMEOUT_MS
-               ? ms * p->connect_timeout_ms / CONNECT_TIMEOUT_MS
-               : ms;
-}
 
 const char *pawl_version(void)
 {
@@ -37,45 +22,29 @@ const char *pawl_version(void)
 
 const char *pawl_status_text(enum pawl_status status)
 {
-    switch (status) {
-    case PAWL_OK:
-        return "ok";
-    case PAWL_INVALID:
-        return "invalid request";
-    case PAWL_NOT_FOUND:
-        return "not found";
-    case PAWL_EXISTS:
-        return "exists already";
-    case PAWL_NOT_ACQUIRED:
-        return "lock not acquired";
-    case PAWL_LOST:
-        return "lease lost";
-    case PAWL_FENCED:
-        return "refused by the fencing token";
-    case PAWL_REFUSED:
-        return "refused";
-    case PAWL_OUT_OF_RANGE:
-        return "out of range";
-    case PAWL_LIMIT:
-        return "beyond a limit";
-    case PAWL_DENIED:
-        return "permission denied";
-    case PAWL_UNSUPPORTED:
-        return "not supported";
-    case PAWL_UNAVAILABLE:
-        return "unavailable";
-    case PAWL_TIMEOUT:
-        return "timed out";
-    case PAWL_MAYBE_APPLIED:
-        return "maybe applied";
-    case PAWL_RESULT_LOST:
-        return "applied, but the result is lost";
-    case PAWL_COMPARE_FAILED:
-        return "the comparison failed, and the result is lost";
-    case PAWL_INTERNAL:
-        return "internal error";
-    }
-    return "unknown status";
+    static const char *const texts[] = {
+        [PAWL_OK] = "ok",
+        [PAWL_INVALID] = "invalid request",
+        [PAWL_NOT_FOUND] = "not found",
+        [PAWL_EXISTS] = "exists already",
+        [PAWL_NOT_ACQUIRED] = "lock not acquired",
+        [PAWL_LOST] = "lease lost",
+        [PAWL_FENCED] = "refused by the fencing token",
+        [PAWL_REFUSED] = "refused",
+        [PAWL_OUT_OF_RANGE] = "out of range",
+        [PAWL_LIMIT] = "beyond a limit",
+        [PAWL_DENIED] = "permission denied",
+        [PAWL_UNSUPPORTED] = "not supported",
+        [PAWL_UNAVAILABLE] = "unavailable",
+        [PAWL_TIMEOUT] = "timed out",
+        [PAWL_MAYBE_APPLIED] = "maybe applied",
+        [PAWL_INTERNAL] = "internal error",
+        [PAWL_RESULT_LOST] = "applied, but the result is lost",
+        [PAWL_COMPARE_FAILED] = "the comparison failed, and the result is lost",
+    };
+
+    return (size_t)status < ARRAY_LENGTH(texts) ? texts[status]
+                                                : "unknown status";
 }
 
 void options_copy(void *to, size_t size, const void *from)
@@ -87,24 +56,14 @@ void options_copy(void *to, size_t size, const void *from)
     }
 }
 
-static char *copy(const char *text)
-{
-    return text != NULL && *text != '\0' ? mem_strdup(text) : NULL;
-}
-
-static void copy_tls(struct pawl *p, const struct pawl_options *o)
-{
-    p->tls_config = (struct tls_config){
-        .check = o->tls_skip_verify ? TLS_CHECK_NONE : TLS_CHECK_CA,
-        .ca_file = copy(o->ca_file),
-        .cert_file = copy(o->cert_file),
-        .key_file = copy(o->key_file),
-    };
-}
-
 static bool is_set(const char *text)
 {
     return text != NULL && *text != '\0';
+}
+
+static char *copy(const char *text)
+{
+    return is_set(text) ? mem_strdup(text) : NULL;
 }
 
 /* Do endpoints without a scheme use TLS? */
@@ -147,10 +106,8 @@ static struct pawl *handle_new(struct endpoints endpoints,
     p->base = event_base_new();
     ASSERT(p->base != NULL);
     p->loop = rpc_loop_new(p->base);
-    p->endpoints = endpoints;
-    p->channels = mem_alloc(endpoints.n, sizeof(struct rpc_channel *));
-    p->breakers = mem_alloc(endpoints.n, sizeof(*p->breakers));
-    p->current = o->in_order ? 0 : (size_t)(random_u64() % endpoints.n);
+    pawl_set_endpoints(p, endpoints);
+    p->current = o->in_order ? 0 : p->current;
     p->connect_timeout_ms =
         o->connect_timeout_ms > 0 ? o->connect_timeout_ms : CONNECT_TIMEOUT_MS;
     pawl_set_call_timeout(p, o->call_timeout_ms);
@@ -160,7 +117,12 @@ static struct pawl *handle_new(struct endpoints endpoints,
     }
     p->error = mem_strdup("");
     p->newest = newest_new();
-    copy_tls(p, o);
+    p->tls_config = (struct tls_config){
+        .check = o->tls_skip_verify ? TLS_CHECK_NONE : TLS_CHECK_CA,
+        .ca_file = copy(o->ca_file),
+        .cert_file = copy(o->cert_file),
+        .key_file = copy(o->key_file),
+    };
     return p;
 }
 
@@ -299,7 +261,7 @@ void pawl_close(struct pawl *p)
     if (p == NULL) {
         return;
     }
-    session_close(p);
+    call_close_session(p);
     for (size_t i = 0; i < p->endpoints.n; i++) {
         rpc_channel_free(p->channels[i]);
     }
@@ -321,117 +283,6 @@ void pawl_close(struct pawl *p)
     free(p->token);
     free(p->error);
     free(p);
-}
-
-struct rpc_channel *pawl_channel(struct pawl *p, size_t endpoint)
-{
-    const char *url = p->endpoints.addresses[endpoint];
-    struct rpc_channel_config config = {
-        .address = endpoint_address(url),
-        .tls = url_uses_tls(url) ? p->tls : NULL,
-        .connect_timeout_ms = p->connect_timeout_ms,
-    };
-
-    if (p->channels[endpoint] == NULL) {
-        rpc_limits_defaults(&config.limits);
-        config.limits.message_bytes_max = MESSAGE_BYTES_MAX;
-        config.limits.has_large_window = true;
-        config.limits.ping_interval_ms = PING_INTERVAL_MS;
-        config.limits.ping_timeout_ms = pawl_scaled_ms(p, PING_TIMEOUT_MS);
-        ASSERT(!url_uses_tls(url) || p->tls != NULL);
-        p->channels[endpoint] = rpc_channel_new(p->loop, &config);
-    }
-    return p->channels[endpoint];
-}
-
-void pawl_reconnect(struct pawl *p, size_t endpoint)
-{
-    rpc_channel_free(p->channels[endpoint]);
-    p->channels[endpoint] = NULL;
-}
-
-void pawl_set_endpoints(struct pawl *p, struct endpoints endpoints)
-{
-    size_t current = (size_t)(random_u64() % endpoints.n);
-
-    for (size_t i = 0; i < endpoints.n; i++) {
-        if (strcmp(endpoints.addresses[i], pawl_endpoint(p, p->current)) == 0) {
-            current = i;
-        }
-    }
-    for (size_t i = 0; i < p->endpoints.n; i++) {
-        rpc_channel_free(p->channels[i]);
-    }
-    free(p->channels);
-    free(p->breakers);
-    endpoints_release(&p->endpoints);
-    p->endpoints = endpoints;
-    p->channels = mem_alloc(endpoints.n, sizeof(struct rpc_channel *));
-    p->breakers = mem_alloc(endpoints.n, sizeof(*p->breakers));
-    p->current = current;
-}
-
-static void set_flag(evutil_socket_t fd, short what, void *flag)
-{
-    (void)fd;
-    (void)what;
-    *(bool *)flag = true;
-}
-
-bool pawl_run_events(struct pawl *p, const bool *done, uint64_t ms,
-                     int cancel_fd)
-{
-    const struct timeval tv = {.tv_sec = (time_t)(ms / 1000),
-                               .tv_usec = (suseconds_t)(ms % 1000) * 1000};
-    bool is_due = false, is_cancelled = false;
-    struct event *timer = evtimer_new(p->base, set_flag, &is_due);
-    struct event *cancel =
-        event_new(p->base, cancel_fd, EV_READ, set_flag, &is_cancelled);
-
-    ASSERT(timer != NULL && cancel != NULL);
-    if (ms != NO_DEADLINE) {
-        evtimer_add(timer, &tv);
-    }
-    if (cancel_fd > 0) {
-        event_add(cancel, NULL);
-    }
-    /* The flush is last: it may end an RPC, and then no event would follow. */
-    rpc_loop_flush(p->loop);
-    while (!*done && !is_due && !is_cancelled && !p->interrupted) {
-        event_base_loop(p->base, EVLOOP_ONCE);
-        rpc_loop_flush(p->loop);
-    }
-    event_free(timer);
-    event_free(cancel);
-    return !*done && !is_cancelled && !p->interrupted;
-}
-
-void pawl_start_thread(pthread_t *thread, void *(*run)(void *), void *context)
-{
-    sigset_t all, before;
-
-    sigfillset(&all);
-    pthread_sigmask(SIG_SETMASK, &all, &before);
-    if (pthread_create(thread, NULL, run, context) != 0) {
-        abort(); /* as when memory runs out */
-    }
-    pthread_sigmask(SIG_SETMASK, &before, NULL);
-}
-
-enum pawl_status pawl_fail(struct pawl *p, enum pawl_status status,
-                           const char *format, ...)
-{
-    char *text = NULL;
-    va_list ap;
-
-    va_start(ap, format);
-    if (vasprintf(&text, format, ap) < 0) {
-        abort();
-    }
-    va_end(ap);
-    free(p->error);
-    p->error = text;
-    return status;
 }
 
 const char *pawl_error(const struct pawl *p)

@@ -5,6 +5,8 @@
 
 #include <stdlib.h>
 
+#include "proto/base/array.h"
+
 #define FENCE_ERROR                                                            \
     "a transaction is guarded as a whole: give the fence to pawl_txn_commit()"
 
@@ -57,38 +59,30 @@ add_compare(struct pawl_txn *t, struct pawl_bytes key, enum pawl_comparison is)
     etcdserverpb__compare__init(c);
     c->key = keep(t, bytes_to(key));
     c->result = (Etcdserverpb__Compare__CompareResult)is;
-    t->compares =
-        mem_realloc(t->compares, t->n_compares + 1, sizeof(t->compares[0]));
-    t->compares[t->n_compares++] = c;
+    ARRAY_APPEND(t->compares, t->n_compares, c);
     return c;
 }
 
 void pawl_txn_if(struct pawl_txn *t, enum pawl_target target,
                  struct pawl_bytes key, enum pawl_comparison is, int64_t number)
 {
+    static const Etcdserverpb__Compare__TargetUnionCase cases[] = {
+        [PAWL_KEY_VERSION] = ETCDSERVERPB__COMPARE__TARGET_UNION_VERSION,
+        [PAWL_KEY_CREATE_REVISION] =
+            ETCDSERVERPB__COMPARE__TARGET_UNION_CREATE_REVISION,
+        [PAWL_KEY_MOD_REVISION] =
+            ETCDSERVERPB__COMPARE__TARGET_UNION_MOD_REVISION,
+        [PAWL_KEY_LEASE] = ETCDSERVERPB__COMPARE__TARGET_UNION_LEASE,
+    };
     Etcdserverpb__Compare *c = add_compare(t, key, is);
 
-    c->target = (Etcdserverpb__Compare__CompareTarget)target;
-    switch (target) {
-    case PAWL_KEY_VERSION:
-        c->target_union_case = ETCDSERVERPB__COMPARE__TARGET_UNION_VERSION;
-        c->version = number;
-        return;
-    case PAWL_KEY_CREATE_REVISION:
-        c->target_union_case =
-            ETCDSERVERPB__COMPARE__TARGET_UNION_CREATE_REVISION;
-        c->create_revision = number;
-        return;
-    case PAWL_KEY_MOD_REVISION:
-        c->target_union_case = ETCDSERVERPB__COMPARE__TARGET_UNION_MOD_REVISION;
-        c->mod_revision = number;
-        return;
-    case PAWL_KEY_LEASE:
-        c->target_union_case = ETCDSERVERPB__COMPARE__TARGET_UNION_LEASE;
-        c->lease = number;
+    if ((size_t)target >= ARRAY_LENGTH(cases) || cases[target] == 0) {
+        t->error = "the target of a comparison is not an enum pawl_target";
         return;
     }
-    t->error = "a comparison of something that does not exist";
+    c->target = (Etcdserverpb__Compare__CompareTarget)target;
+    c->target_union_case = cases[target];
+    c->version = number; /* these four members of the union have one type */
 }
 
 void pawl_txn_if_value(struct pawl_txn *t, struct pawl_bytes key,
@@ -119,8 +113,7 @@ static void add_op(struct pawl_txn *t, int request_case, void *request)
     etcdserverpb__request_op__init(op);
     op->request_case = (Etcdserverpb__RequestOp__RequestCase)request_case;
     op->request_range = request; /* all of the union are pointers */
-    list->ops = mem_realloc(list->ops, list->n + 1, sizeof(list->ops[0]));
-    list->ops[list->n++] = op;
+    ARRAY_APPEND(list->ops, list->n, op);
 }
 
 /* Copies it, too. False: noted as an error. */
@@ -128,17 +121,15 @@ static bool keep_range(struct pawl_txn *t, struct range *r,
                        struct pawl_bytes key, struct pawl_bytes end,
                        bool prefix, bool from_key)
 {
-    ProtobufCBinaryData k, e;
 
     if (!range_init(r, key, end, prefix, from_key)) {
         t->error = RANGE_ERROR;
         return false;
     }
-    k = keep(t, bytes_to(r->key));
-    e = keep(t, bytes_to(r->end));
+    r->key.data = keep(t, bytes_to(r->key)).data;
+    r->end.data = keep(t, bytes_to(r->end)).data;
     free(r->own);
-    *r = (struct range){.key = pawl_bytes_of(k.data, k.len),
-                        .end = pawl_bytes_of(e.data, e.len)};
+    r->own = NULL;
     return true;
 }
 
@@ -231,60 +222,43 @@ void pawl_txn_else(struct pawl_txn *t)
 
 /* ---- execution ----------------------------------------------------------- */
 
-static void txn_fill(void *result, struct pawl_txn_result *to,
-                     const Etcdserverpb__TxnResponse *from);
-
-static void convert_response(void *result, struct pawl_txn_response *to,
-                             const Etcdserverpb__ResponseOp *from)
+static struct pawl_txn_result *txn_result(void *result,
+                                          const Etcdserverpb__TxnResponse *from)
 {
-    struct pawl_get_result *get;
-    struct pawl_put_result *put;
-    struct pawl_delete_result *deleted;
-    struct pawl_txn_result *nested;
-
-    switch (from->response_case) {
-    case ETCDSERVERPB__RESPONSE_OP__RESPONSE_RESPONSE_RANGE:
-        to->get = get = result_alloc(result, 1, sizeof(*get));
-        get_fill(result, get, from->response_range);
-        break;
-    case ETCDSERVERPB__RESPONSE_OP__RESPONSE_RESPONSE_PUT:
-        to->put = put = result_alloc(result, 1, sizeof(*put));
-        put_fill(result, put, from->response_put);
-        break;
-    case ETCDSERVERPB__RESPONSE_OP__RESPONSE_RESPONSE_DELETE_RANGE:
-        to->deleted = deleted = result_alloc(result, 1, sizeof(*deleted));
-        delete_fill(result, deleted, from->response_delete_range);
-        break;
-    case ETCDSERVERPB__RESPONSE_OP__RESPONSE_RESPONSE_TXN:
-        to->nested = nested = result_alloc(result, 1, sizeof(*nested));
-        txn_fill(result, nested, from->response_txn);
-        break;
-    default:
-        break;
-    }
-}
-
-static void txn_fill(void *result, struct pawl_txn_result *to,
-                     const Etcdserverpb__TxnResponse *from)
-{
+    struct pawl_txn_result *to = result_part(&result, from, sizeof(*to));
     struct pawl_txn_response *responses =
         result_alloc(result, from->n_responses + 1, sizeof(*responses));
 
-    to->header = header_of(&from->base);
     to->succeeded = from->succeeded;
     to->responses = responses;
     to->n_responses = from->n_responses;
     for (size_t i = 0; i < from->n_responses; i++) {
-        convert_response(result, &responses[i], from->responses[i]);
+        const Etcdserverpb__ResponseOp *op = from->responses[i];
+
+        switch (op->response_case) {
+        case ETCDSERVERPB__RESPONSE_OP__RESPONSE_RESPONSE_RANGE:
+            responses[i].get = get_result(result, op->response_range);
+            break;
+        case ETCDSERVERPB__RESPONSE_OP__RESPONSE_RESPONSE_PUT:
+            responses[i].put = put_result(result, op->response_put);
+            break;
+        case ETCDSERVERPB__RESPONSE_OP__RESPONSE_RESPONSE_DELETE_RANGE:
+            responses[i].deleted =
+                delete_result(result, op->response_delete_range);
+            break;
+        case ETCDSERVERPB__RESPONSE_OP__RESPONSE_RESPONSE_TXN:
+            responses[i].nested = txn_result(result, op->response_txn);
+            break;
+        default:
+            break;
+        }
     }
+    return to;
 }
 
 static void *convert(const void *m)
 {
-    struct pawl_txn_result *to = result_new(sizeof(*to));
-
-    txn_fill(to, to, m);
-    return to;
+    return txn_result(NULL, m);
 }
 
 enum pawl_status pawl_txn_commit(struct pawl *p, const struct pawl_txn *t,

@@ -11,6 +11,8 @@
 #include <sys/eventfd.h>
 #include <unistd.h>
 
+#include "client/call/thread.h"
+
 struct pawl_waiter {
     pthread_t thread;
     int ready_fd; /* an eventfd: the call has returned */
@@ -61,7 +63,7 @@ static enum pawl_status start(struct pawl *p, struct pawl_bytes name,
     ASSERT(w->ready_fd >= 0 && w->options.cancel_fd > 0);
     pawl_start_thread(&w->thread, run, w);
     *waiter = w;
-    return pawl_fail(p, PAWL_OK, "%s", "");
+    return pawl_succeed(p);
 }
 
 enum pawl_status pawl_lock_hold_start(struct pawl *p, struct pawl_bytes name,

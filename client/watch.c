@@ -26,6 +26,8 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "client/call/thread.h"
+
 /* The queue takes one more result of any size while it has less. */
 #define QUEUE_BYTES_MAX ((size_t)4 << 20)
 #define RESULT_BYTES 4096 /* counted for each: a block of its arena */
@@ -45,8 +47,7 @@ struct pawl_watch {
     pthread_t thread;
 
     /* The thread's. */
-    struct range range; /* its bytes are in keys */
-    struct buffer keys;
+    struct range range;
     struct pawl_watch_options options;
     int64_t next; /* the first revision that was not received; 0: from now on */
     struct rpc_call *rpc;   /* the stream */
@@ -57,8 +58,7 @@ struct pawl_watch {
     unsigned token_refusals;  /* for login_again() */
     unsigned attempts;        /* since the last response */
     struct failures failures; /* likewise */
-    struct event *stop_event;
-    int stop_fd;
+    int stop_fd;              /* from pawl_interrupt_fd() */
     struct event *progress_event, *progress_timer;
     int progress_fd;     /* an eventfd: pawl_watch_request_progress() */
     bool wants_progress; /* such a request has no response yet */
@@ -71,7 +71,8 @@ struct pawl_watch {
     int ready_fd; /* an eventfd: 1 while next() has something */
     bool stopping;
     bool ended;
-    enum pawl_status status; /* why, if ended */
+    enum pawl_status status; /* why it has ended */
+    enum cause cause;
     char error[PAWL_ERROR_BYTES];
 };
 
@@ -79,18 +80,12 @@ struct pawl_watch {
 
 static void set_readable(int fd)
 {
-    uint64_t one = 1;
-
-    while (write(fd, &one, sizeof(one)) < 0) {
-        ASSERT(errno == EINTR);
-    }
+    (void)eventfd_write(fd, 1); /* its counter is not full */
 }
 
 static void set_unreadable(int fd)
 {
-    uint64_t count;
-
-    (void)!read(fd, &count, sizeof(count)); /* it does not block */
+    (void)eventfd_read(fd, &(eventfd_t){0}); /* it does not block */
 }
 
 static void set_error(struct pawl_watch *w, const char *text)
@@ -129,12 +124,14 @@ static void enqueue(struct pawl_watch *w, struct pawl_watch_result *result)
     pthread_mutex_unlock(&w->mutex);
 }
 
-static void end(struct pawl_watch *w, enum pawl_status status, const char *text)
+static void end(struct pawl_watch *w, enum pawl_status status, enum cause cause,
+                const char *text)
 {
     pthread_mutex_lock(&w->mutex);
     if (!w->ended) {
         w->ended = true;
         w->status = status;
+        w->cause = cause;
         snprintf(w->error, sizeof(w->error), "%s", text);
         set_readable(w->ready_fd);
         pthread_cond_broadcast(&w->changed);
@@ -163,11 +160,10 @@ static void *keys_convert(const void *m)
 static struct pawl_watch_result *
 result_from(const Etcdserverpb__WatchResponse *from)
 {
-    struct pawl_watch_result *to = result_new(sizeof(*to));
+    struct pawl_watch_result *to = result_for(from, sizeof(*to));
     struct pawl_event *events =
         result_alloc(to, from->n_events, sizeof(*events));
 
-    to->header = header_of(&from->base);
     to->events = events;
     to->n_events = from->n_events;
     for (size_t i = 0; i < from->n_events; i++) {
@@ -175,15 +171,14 @@ result_from(const Etcdserverpb__WatchResponse *from)
 
         events[i].deleted = e->type == MVCCPB__EVENT__EVENT_TYPE__DELETE;
         events[i].kv = kv_from(to, e->kv);
-        if (e->prev_kv != NULL) {
-            events[i].prev_kv = kvs_from(to, &e->prev_kv, 1);
-        }
+        events[i].prev_kv = kv_or_null(to, e->prev_kv);
     }
     return to;
 }
 
 static void end_as_canceled(struct pawl_watch *w,
-                            const Etcdserverpb__WatchResponse *m)
+                            const Etcdserverpb__WatchResponse *m,
+                            enum cause cause)
 {
     char text[PAWL_ERROR_BYTES];
 
@@ -191,12 +186,12 @@ static void end_as_canceled(struct pawl_watch *w,
         snprintf(text, sizeof(text),
                  "revision %lld was compacted; the oldest one is %lld",
                  (long long)w->next, (long long)m->compact_revision);
-        end(w, PAWL_OUT_OF_RANGE, text);
-    } else if (retry_cause(m->cancel_reason) == CAUSE_PERMISSION) {
+        end(w, PAWL_OUT_OF_RANGE, CAUSE_COMPACTED, text);
+    } else if (cause == CAUSE_PERMISSION) {
         struct arena arena; /* a watch response has no field for details */
 
         arena_init(&arena);
-        end(w, PAWL_DENIED,
+        end(w, PAWL_DENIED, cause,
             arena_printf(&arena, "%s: %s may not watch \"%s\"",
                          m->cancel_reason,
                          w->p->user != NULL
@@ -205,14 +200,8 @@ static void end_as_canceled(struct pawl_watch *w,
                          arena_printable(&arena, slice_from(w->range.key))));
         arena_release(&arena);
     } else {
-        end(w, PAWL_INVALID, m->cancel_reason);
+        end(w, PAWL_INVALID, cause, m->cancel_reason);
     }
-}
-
-static bool may_log_in_again(struct pawl_watch *w, const char *error)
-{
-    return retry_cause(error) == CAUSE_TOKEN &&
-           login_again(w->p, &w->token_refusals);
 }
 
 static void send_progress_request(struct pawl_watch *w)
@@ -237,18 +226,19 @@ static void on_message(struct rpc_call *rpc, const ProtobufCMessage *message)
     const Etcdserverpb__WatchResponse *m =
         (const Etcdserverpb__WatchResponse *)message;
     int64_t revision = m->header != NULL ? m->header->revision : 0;
+    enum cause cause =
+        m->canceled ? cause_of_cancel_reason(m->cancel_reason) : CAUSE_NONE;
 
     w->attempts = 0;
     w->p->breakers[w->p->current] = (struct breaker){0};
     identity_learn(w->p, message);
-    newest_note(w->p->newest, header_of(message));
-    if (m->canceled && may_log_in_again(w, m->cancel_reason)) {
+    if (cause == CAUSE_TOKEN && login_again(w->p, &w->token_refusals)) {
         rpc_call_cancel(rpc); /* the next stream has another token */
     } else if (m->compact_revision != 0 && w->options.current_keys) {
         w->next = 0; /* the next stream begins with read_keys() */
         rpc_call_cancel(rpc);
     } else if (m->canceled) {
-        end_as_canceled(w, m);
+        end_as_canceled(w, m, cause);
         rpc_call_cancel(rpc);
     } else if (m->created) {
         w->created_once = w->is_created = true;
@@ -283,15 +273,6 @@ static void on_close(struct rpc_call *rpc, enum grpc_code code,
 }
 
 /* ---- the thread ---------------------------------------------------------- */
-
-static void on_stop(evutil_socket_t fd, short what, void *context)
-{
-    struct pawl_watch *w = context;
-
-    (void)what;
-    set_unreadable(fd);
-    w->p->interrupted = true;
-}
 
 static void on_progress_wanted(evutil_socket_t fd, short what, void *context)
 {
@@ -378,7 +359,7 @@ static bool read_keys(struct pawl_watch *w)
     } else if (st == PAWL_UNAVAILABLE || st == PAWL_TIMEOUT) {
         fail_attempt(w, GRPC_UNAVAILABLE);
     } else {
-        end(w, st, pawl_error(w->p));
+        end(w, st, w->p->cause, pawl_error(w->p));
     }
     return st == PAWL_OK;
 }
@@ -392,7 +373,7 @@ static void watch_once(struct pawl_watch *w)
     size_t n = 1;
 
     if (identity_check(w->p) != PAWL_OK) {
-        end(w, PAWL_REFUSED, pawl_error(w->p));
+        end(w, PAWL_REFUSED, CAUSE_NONE, pawl_error(w->p));
         return;
     }
     if (!log_in(w) ||
@@ -421,19 +402,19 @@ static bool prepare_next(struct pawl_watch *w, uint64_t give_up_ms)
     if (w->ended || w->p->interrupted) {
         return false;
     }
-    if (may_log_in_again(w, w->outcome.text)) {
+    v = retry_decide(RETRY_IDEMPOTENT, &w->outcome);
+    if (v.cause == CAUSE_TOKEN && login_again(w->p, &w->token_refusals)) {
         return true;
     }
     if (w->outcome.code != GRPC_CANCELLED) { /* not by on_message() */
         w->token_refusals = 0;
     }
-    v = retry_decide(RETRY_IDEMPOTENT, &w->outcome);
     failures_add(&w->failures, w->p->current, &w->outcome);
     text = failures_text(&w->failures, &w->p->endpoints);
     if (!v.retry && v.status != PAWL_INTERNAL) {
-        end(w, v.status, w->outcome.text);
+        end(w, v.status, v.cause, w->outcome.text);
     } else if (!w->created_once && clock_ms() >= give_up_ms) {
-        end(w, PAWL_UNAVAILABLE, text);
+        end(w, PAWL_UNAVAILABLE, CAUSE_NONE, text);
     } else {
         set_error(w, text);
     }
@@ -456,41 +437,32 @@ static void *run(void *context)
         }
         w->attempts++;
         /* Also after a stream that began well: it may end at once each time. */
-        (void)attempt_pause(w->p,
-                            retry_delay_ms(w->attempts, w->p->endpoints.n,
-                                           w->attempts == 1, random_u64()),
-                            0);
+        (void)pawl_run_events(w->p, &w->p->interrupted,
+                              retry_delay_ms(w->attempts, w->p->endpoints.n,
+                                             w->attempts == 1, random_u64()),
+                              0);
     }
 }
 
 /* ---- the caller's side --------------------------------------------------- */
 
-/* The range outlives the call. */
-static void keep_range(struct pawl_watch *w, const struct range *range)
-{
-    buffer_append(&w->keys, range->key.data, range->key.size);
-    buffer_append(&w->keys, range->end.data, range->end.size);
-    w->range.key = pawl_bytes_of(w->keys.data, range->key.size);
-    w->range.end =
-        pawl_bytes_of(w->keys.data + range->key.size, range->end.size);
-}
-
 static struct pawl_watch *watch_new(const struct pawl *p,
                                     const struct range *range,
                                     const struct pawl_watch_options *o)
 {
-    struct pawl_watch *w = mem_alloc(1, sizeof(*w));
+    struct pawl_watch *w = result_new(sizeof(*w));
     pthread_condattr_t monotonic;
 
     w->p = pawl_clone(p);
     w->options = *o;
     w->next = o->revision;
-    keep_range(w, range);
+    w->range.key = result_bytes(w, bytes_to(range->key));
+    w->range.end = result_bytes(w, bytes_to(range->end));
     failures_init(&w->failures, w->p->endpoints.n);
-    w->stop_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
+    w->stop_fd = pawl_interrupt_fd(w->p);
     w->ready_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
     w->progress_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
-    ASSERT(w->stop_fd >= 0 && w->progress_fd >= 0 && w->ready_fd >= 0);
+    ASSERT(w->progress_fd >= 0 && w->ready_fd >= 0);
     STAILQ_INIT(&w->batches);
     pthread_mutex_init(&w->mutex, NULL);
     pthread_condattr_init(&monotonic);
@@ -498,9 +470,6 @@ static struct pawl_watch *watch_new(const struct pawl *p,
     pthread_cond_init(&w->changed, &monotonic);
     pthread_condattr_destroy(&monotonic);
     w->progress_timer = evtimer_new(w->p->base, on_progress_due, w);
-    w->stop_event =
-        event_new(w->p->base, w->stop_fd, EV_READ | EV_PERSIST, on_stop, w);
-    event_add(w->stop_event, NULL);
     w->progress_event = event_new(w->p->base, w->progress_fd,
                                   EV_READ | EV_PERSIST, on_progress_wanted, w);
     event_add(w->progress_event, NULL);
@@ -596,6 +565,16 @@ void pawl_watch_error(struct pawl_watch *w, char *text, size_t text_bytes)
     pthread_mutex_unlock(&w->mutex);
 }
 
+enum cause watch_cause(struct pawl_watch *w)
+{
+    enum cause cause;
+
+    pthread_mutex_lock(&w->mutex);
+    cause = w->cause;
+    pthread_mutex_unlock(&w->mutex);
+    return cause;
+}
+
 void pawl_watch_stop(struct pawl_watch *w)
 {
     if (w == NULL) {
@@ -610,7 +589,6 @@ void pawl_watch_stop(struct pawl_watch *w)
     while (!STAILQ_EMPTY(&w->batches)) {
         pawl_free(dequeue(w));
     }
-    event_free(w->stop_event);
     event_free(w->progress_event);
     event_free(w->progress_timer);
     pawl_close(w->p);
@@ -618,8 +596,7 @@ void pawl_watch_stop(struct pawl_watch *w)
     close(w->progress_fd);
     close(w->ready_fd);
     failures_release(&w->failures);
-    buffer_release(&w->keys);
     pthread_cond_destroy(&w->changed);
     pthread_mutex_destroy(&w->mutex);
-    free(w);
+    pawl_free(w);
 }

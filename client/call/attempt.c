@@ -6,11 +6,7 @@
  * idle timeout. After half of it the attempt sends a ping; if nothing arrives
  * before the timeout, the attempt ends, and the next one uses a new connection.
  */
-#include "client/internal.h"
-
-#include <string.h>
-
-#define OUR_DEADLINE "context deadline exceeded" /* the text of proto/rpc */
+#include "client/call/internal.h"
 
 static void on_message(struct rpc_call *rpc, const ProtobufCMessage *m)
 {
@@ -20,7 +16,6 @@ static void on_message(struct rpc_call *rpc, const ProtobufCMessage *m)
     a->has_response = true;
     if (r->endpoint == NULL) {
         identity_learn(a->p, m);
-        newest_note(a->p->newest, header_of(m));
     }
     if (r->take != NULL && !r->take(r->context, m)) {
         a->is_cancelled = true;
@@ -74,13 +69,13 @@ void attempt_run(struct attempt *a)
     if (is_unresponsive(a, rpc)) {
         rpc_call_cancel(rpc);
         a->outcome.code = GRPC_DEADLINE_EXCEEDED;
-        a->outcome.text = OUR_DEADLINE;
+        a->outcome.text = DEADLINE_TEXT;
     }
     (void)pawl_run_events(p, &a->has_ended, NO_DEADLINE, a->cancel_fd);
     if (!a->has_ended) {
         a->is_cancelled = true;
         rpc_call_cancel(rpc);
-    } else if (strcmp(a->outcome.text, OUR_DEADLINE) == 0) {
+    } else if (cause_find(a->outcome.text).cause == CAUSE_DEADLINE) {
         pawl_reconnect(p, a->endpoint);
     }
 }

@@ -5,7 +5,7 @@
  * is open for a while, and other endpoints are tried first. A breaker never
  * fails a call: if all are open, the one that closes first is tried.
  */
-#include "client/internal.h"
+#include "client/call/retry.h"
 
 #define PAUSE_FIRST_MS 500
 #define PAUSE_MAX_MS 16000

@@ -8,13 +8,15 @@
  * and the choice of the endpoint. A call remembers across all of them whether
  * an attempt of its request may have been applied.
  */
-#include "client/internal.h"
+#include "client/call/internal.h"
 
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 
 #include "proto/base/bytes.h"
+
+#define CLOSE_SESSION_MS 500
 
 enum step { STEP_LOGIN, STEP_SESSION, STEP_REQUEST };
 
@@ -175,8 +177,10 @@ static void record(struct call *c, enum step step, const struct attempt *a,
     /* A session has no record of the attempts in an earlier one. */
     reply->is_recorded = v->is_final && !c->changed_session;
     reply->maybe_applied |= step == STEP_REQUEST && v->maybe_applied;
+    c->p->cause = v->cause;
+    c->p->symptoms = symptoms_of(text);
     if (v->status == PAWL_OK) {
-        (void)pawl_fail(c->p, PAWL_OK, "%s", "");
+        (void)pawl_succeed(c->p);
     } else if (reply->is_refusal ||
                (!is_write(c->request) && !retry_has_no_response(v->status))) {
         (void)pawl_fail(c->p, v->status, "%s",
@@ -188,6 +192,7 @@ static void record(struct call *c, enum step step, const struct attempt *a,
         (void)pawl_fail(c->p, v->status, "%s (%u attempt%s in %" PRIu64 " ms)",
                         all, c->n_attempts, c->n_attempts > 1 ? "s" : "",
                         clock_ms() - c->start_ms);
+        c->p->symptoms = failures_symptoms(&c->failures);
         free(all);
     }
 }
@@ -195,6 +200,7 @@ static void record(struct call *c, enum step step, const struct attempt *a,
 static bool interrupt(struct call *c)
 {
     c->reply.status = pawl_fail(c->p, PAWL_TIMEOUT, "interrupted");
+    c->p->symptoms = 0;
     return false;
 }
 
@@ -299,7 +305,7 @@ static bool turn(struct call *c)
     struct retry_decision v;
 
     if (r.path == NULL) { /* the caller only needs the login */
-        c->reply.status = pawl_fail(c->p, PAWL_OK, "%s", "");
+        c->reply.status = pawl_succeed(c->p);
         return false;
     }
     v = run_step(c, step, &a);
@@ -325,6 +331,7 @@ struct reply call_try(struct pawl *p, const struct request *r)
     struct call c = {
         .p = p, .request = r, .needs_session = r->sequence == SEQUENCE_OPEN};
 
+    p->cause = CAUSE_NONE;
     if (r->endpoint != NULL && *r->endpoint >= p->endpoints.n) {
         return (struct reply){.status = pawl_fail(p, PAWL_INVALID,
                                                   "there is no endpoint %zu",
@@ -333,8 +340,8 @@ struct reply call_try(struct pawl *p, const struct request *r)
     if (r->endpoint == NULL && identity_check(p) != PAWL_OK) {
         return (struct reply){.status = PAWL_REFUSED};
     }
-    if (c.needs_session) {
-        session_close_if_short(p);
+    if (c.needs_session && session_is_short(p)) {
+        call_close_session(p);
     }
     c.start_ms = clock_ms();
     c.deadline_ms = timeout == NO_DEADLINE ? timeout : c.start_ms + timeout;
@@ -367,7 +374,7 @@ struct reply call_run(struct pawl *p, const struct request *r)
 
     if (reply.maybe_applied && r->done_if != CAUSE_NONE &&
         reply.cause == r->done_if) {
-        reply.status = pawl_fail(p, PAWL_OK, "%s", "");
+        reply.status = pawl_succeed(p);
         reply.result = result_new(sizeof(struct pawl_header));
     } else if (is_write(r)) {
         reply.status = call_conclude(p, &reply);
@@ -382,4 +389,22 @@ enum pawl_status call_run_into(struct pawl *p, const struct request *r,
 
     result_give(reply.result, result);
     return reply.status;
+}
+
+void call_close_session(struct pawl *p)
+{
+    Etcdserverpb__LeaseRevokeRequest m =
+        ETCDSERVERPB__LEASE_REVOKE_REQUEST__INIT;
+    const struct request r = {
+        ETCD_REQUEST("Lease/LeaseRevoke", &m, lease_revoke),
+        .retry = RETRY_IDEMPOTENT,
+        .timeout_ms = pawl_scaled_ms(p, CLOSE_SESSION_MS),
+        .attempts_max = 1,
+    };
+
+    m.id = p->session.lease;
+    if (m.id != 0 && rpc_channel_is_up(pawl_channel(p, p->current))) {
+        (void)call_run(p, &r); /* if it fails, the lease expires */
+    }
+    session_forget(&p->session);
 }

@@ -2,171 +2,129 @@
  * endpoints.c - "127.0.0.1:2379,http://[::1]:2379,host,unix://path" to
  * addresses.
  */
-#include "client/internal.h"
+#include "client/call/endpoints.h"
 
 #include <ctype.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
+#include "client/pawl.h"
+#include "proto/base/base.h"
 #include "proto/base/url.h"
 
 #define DEFAULT_PORT "2379"
 #define ENDPOINTS_MAX 64
 #define HTTPS "https://"
 
-static bool fail(char *error, const char *what, const char *item, size_t size)
+static bool fail(char *error, const char *what, const char *item)
 {
-    snprintf(error, PAWL_ERROR_BYTES, "endpoint '%.*s': %s",
-             (int)(size < 100 ? size : 100), item, what);
+    snprintf(error, PAWL_ERROR_BYTES, "endpoint '%.100s': %s", item, what);
     return false;
 }
 
-static bool begins_with(const char *s, size_t size, const char *prefix)
+static bool begins_with(const char *s, const char *prefix)
 {
-    return size >= strlen(prefix) && strncmp(s, prefix, strlen(prefix)) == 0;
+    return strncmp(s, prefix, strlen(prefix)) == 0;
 }
 
 /* "1" to "65535", digits alone. */
-static bool port_is_valid(const char *s, size_t size)
+static bool port_is_valid(const char *s)
 {
-    unsigned long port = 0;
+    size_t size = strspn(s, "0123456789");
+    long port = strtol(s, NULL, 10);
 
-    if (size == 0 || size > 5) {
-        return false;
+    return size <= 5 && s[size] == '\0' && port >= 1 && port <= 65535;
+}
+
+/* The size of the host part, brackets included; 0 if it is missing or invalid.
+ */
+static size_t host_size(const char *s)
+{
+    bool bracketed = s[0] == '[';
+    size_t size = bracketed ? strcspn(s, "]") + 1 : strcspn(s, ":");
+
+    if (bracketed && (size <= 2 || s[size - 1] != ']')) {
+        return 0;
     }
     for (size_t i = 0; i < size; i++) {
-        if (!isdigit((unsigned char)s[i])) {
-            return false;
-        }
-        port = port * 10 + (unsigned long)(s[i] - '0');
-    }
-    return port >= 1 && port <= 65535;
-}
-
-/* The size of the host part, brackets included; 0 if there is none. */
-static size_t host_size(const char *s, size_t size)
-{
-    const char *end;
-
-    if (size > 0 && s[0] == '[') {
-        end = memchr(s, ']', size);
-        return end != NULL && end - s > 1 ? (size_t)(end - s) + 1 : 0;
-    }
-    end = memchr(s, ':', size);
-    return end != NULL ? (size_t)(end - s) : size;
-}
-
-static bool host_is_valid(const char *s, size_t size)
-{
-    bool bracketed = size > 0 && s[0] == '[';
-
-    for (size_t i = 0; i < size; i++) {
-        unsigned char c = (unsigned char)s[i];
-
-        if (!isalnum(c) && c != '.' && c != '-' && c != '_' &&
-            !(bracketed && strchr("[]:%", c) != NULL)) {
-            return false;
+        if (!isalnum((unsigned char)s[i]) &&
+            strchr(bracketed ? ".-_[]:%" : ".-_", s[i]) == NULL) {
+            return 0;
         }
     }
-    return size > 0;
+    return size;
 }
 
-/* One item without its scheme. */
-static bool parse_address(const char *s, size_t size, bool tls, char **out,
-                          char *error)
+/* Parses an endpoint from which the scheme has been removed. */
+static bool parse_address(const char *s, bool tls, char **out, char *error)
 {
-    const char *scheme = tls ? HTTPS : "";
-    size_t host = host_size(s, size);
-    const char *rest = s + host;
-    size_t rest_size = size - host;
+    const char *rest = s + host_size(s);
 
-    if (!host_is_valid(s, host)) {
-        return fail(error, "not host:port", s, size);
+    if (rest == s) {
+        return fail(error, "not host:port", s);
     }
-    if (rest_size == 0) {
-        *out = mem_printf("%s%.*s:" DEFAULT_PORT, scheme, (int)host, s);
-        return true;
+    if (rest[0] != '\0' && strchr(rest + 1, ':') != NULL) {
+        return fail(error, "write an IPv6 address as [::1]:2379", s);
     }
-    if (memchr(rest + 1, ':', rest_size - 1) != NULL) {
-        return fail(error, "write an IPv6 address as [::1]:2379", s, size);
+    if (rest[0] != '\0' && (rest[0] != ':' || !port_is_valid(rest + 1))) {
+        return fail(error, "the port is not a number from 1 to 65535", s);
     }
-    if (rest[0] != ':' || !port_is_valid(rest + 1, rest_size - 1)) {
-        return fail(error, "the port is not a number from 1 to 65535", s, size);
-    }
-    *out = mem_printf("%s%.*s", scheme, (int)size, s);
+    *out = mem_printf("%s%s%s", tls ? HTTPS : "", s,
+                      rest[0] == '\0' ? ":" DEFAULT_PORT : "");
     return true;
 }
 
-static bool parse_item(const char *s, size_t size, bool tls, char **out,
-                       char *error)
+static bool parse_item(char *s, bool tls, char **out, char *error)
 {
-    char *item = mem_printf("%.*s", (int)size, s);
-    bool is_socket = url_socket_path(item) != NULL;
-    size_t skip = 0;
-
-    *out = is_socket ? url_client_address(item) : NULL;
-    free(item);
-    if (is_socket) {
+    if (url_socket_path(s) != NULL) {
+        *out = url_client_address(s);
         return *out != NULL ||
-               fail(error, "a Unix socket needs " URL_PATH_RULE, s, size);
+               fail(error, "a Unix socket needs " URL_PATH_RULE, s);
     }
-    if (begins_with(s, size, HTTPS)) {
-        tls = true;
-        skip = strlen(HTTPS);
-    } else if (begins_with(s, size, "http://")) {
-        tls = false;
-        skip = strlen("http://");
+    if (begins_with(s, HTTPS) || begins_with(s, "http://")) {
+        tls = begins_with(s, HTTPS);
+        s += strlen(tls ? HTTPS : "http://");
     }
-    s += skip;
-    size -= skip;
-    if (memmem(s, size, "://", 3) != NULL) {
+    if (strstr(s, "://") != NULL) {
         return fail(
             error, "only http://, https://, unix:// and unixs:// are supported",
-            s, size);
+            s);
     }
-    if (size > 0 && s[size - 1] == '/') {
-        size--;
+    if (s[0] != '\0' && s[strlen(s) - 1] == '/') {
+        s[strlen(s) - 1] = '\0';
     }
-    return parse_address(s, size, tls, out, error);
+    return parse_address(s, tls, out, error);
 }
 
 bool endpoints_parse(const char *list, bool tls, struct endpoints *out,
                      char *error)
 {
-    *out = (struct endpoints){0};
-    for (;;) {
-        size_t size;
+    char *copy = mem_strdup(list), *rest = copy, *item;
+    bool ok = true;
 
-        list += strspn(list, " \t");
-        size = strcspn(list, ",");
-        while (size > 0 && isspace((unsigned char)list[size - 1])) {
-            size--;
+    *out = (struct endpoints){mem_alloc(ENDPOINTS_MAX, sizeof(char *)), 0};
+    while (ok && (item = strsep(&rest, ",")) != NULL) {
+        item += strspn(item, " \t");
+        for (size_t n = strlen(item);
+             n > 0 && isspace((unsigned char)item[n - 1]); n--) {
+            item[n - 1] = '\0';
         }
-        if (out->n == ENDPOINTS_MAX) {
-            fail(error, "too many endpoints", list, size);
-            break;
-        }
-        out->addresses =
-            mem_realloc(out->addresses, out->n + 1, sizeof(*out->addresses));
-        if (!parse_item(list, size, tls, &out->addresses[out->n], error)) {
-            break;
-        }
-        out->n++;
-        list += strcspn(list, ",");
-        if (*list == '\0') {
-            return true;
-        }
-        list++; /* the comma */
+        ok = out->n < ENDPOINTS_MAX
+                 ? parse_item(item, tls, &out->addresses[out->n], error)
+                 : fail(error, "too many endpoints", item);
+        out->n += ok;
     }
-    endpoints_release(out);
-    return false;
+    if (!ok) {
+        endpoints_release(out);
+    }
+    free(copy);
+    return ok;
 }
 
 const char *endpoint_address(const char *endpoint)
 {
-    return endpoint +
-           (begins_with(endpoint, strlen(endpoint), HTTPS) ? strlen(HTTPS) : 0);
+    return endpoint + (begins_with(endpoint, HTTPS) ? strlen(HTTPS) : 0);
 }
 
 void endpoints_release(struct endpoints *e)

@@ -2,29 +2,18 @@
  * failures.c - the last failure of each endpoint during one call, for the error
  * text. Pure.
  */
-#include "client/internal.h"
+#include "client/call/retry.h"
 
 #include <stdlib.h>
-#include <string.h>
+
+#include "proto/base/text.h"
 
 /* The text begins with the highest rank. */
 enum rank { CONNECTION, TIMED_OUT, ANSWER, RANKS };
 
-static bool is_timeout(const struct outcome *o)
-{
-    return o->code == GRPC_DEADLINE_EXCEEDED;
-}
-
-/* The error came from a server, not from our own connection. */
-static bool is_answer(const char *text)
-{
-    return strncmp(text, "etcdserver: ", 12) == 0 ||
-           strncmp(text, "pawl: ", 6) == 0;
-}
-
 static enum rank rank_of(const struct failure *f)
 {
-    if (f->text != NULL && is_answer(f->text)) {
+    if (f->text != NULL && cause_is_from_server(f->text)) {
         return ANSWER;
     }
     return f->timed_out ? TIMED_OUT : CONNECTION;
@@ -51,7 +40,7 @@ void failures_add(struct failures *f, size_t endpoint, const struct outcome *o)
     struct failure *one = &f->list[endpoint];
 
     f->last = endpoint;
-    one->timed_out = is_timeout(o);
+    one->timed_out = o->code == GRPC_DEADLINE_EXCEEDED;
     if (!one->timed_out) { /* else the text of an earlier attempt stays */
         free(one->text);
         one->text = mem_strdup(o->text != NULL && o->text[0] != '\0'
@@ -60,21 +49,9 @@ void failures_add(struct failures *f, size_t endpoint, const struct outcome *o)
     }
 }
 
-static char *append(char *text, const char *address, const struct failure *f)
-{
-    char *longer = mem_printf(
-        "%s%s%s: %s%s%s", text, text[0] != '\0' ? "; " : "", address,
-        f->timed_out ? "no response in time" : "",
-        f->timed_out && f->text != NULL ? ", previous attempt: " : "",
-        f->text != NULL ? f->text : "");
-
-    free(text);
-    return longer;
-}
-
 char *failures_text(const struct failures *f, const struct endpoints *e)
 {
-    char *text = mem_strdup("");
+    struct buffer text = {0};
 
     for (int rank = RANKS - 1; rank >= 0; rank--) {
         for (size_t i = 0; i < f->n; i++) {
@@ -83,9 +60,26 @@ char *failures_text(const struct failures *f, const struct endpoints *e)
 
             if ((one->timed_out || one->text != NULL) &&
                 (int)rank_of(one) == rank) {
-                text = append(text, e->addresses[endpoint], one);
+                text_printf(&text, "%s%s: %s%s%s", text.size > 0 ? "; " : "",
+                            e->addresses[endpoint],
+                            one->timed_out ? "no response in time" : "",
+                            one->timed_out && one->text != NULL
+                                ? ", previous attempt: "
+                                : "",
+                            one->text != NULL ? one->text : "");
             }
         }
     }
-    return text;
+    buffer_append(&text, "", 1);
+    return (char *)text.data;
+}
+
+unsigned failures_symptoms(const struct failures *f)
+{
+    unsigned set = 0;
+
+    for (size_t i = 0; i < f->n; i++) {
+        set |= symptoms_of(f->list[i].text);
+    }
+    return set;
 }

@@ -6,7 +6,7 @@
  * id from all of them at once. One that is down cannot be compared then. So
  * each later request carries the id, and a pawld of another cluster rejects it.
  */
-#include "client/internal.h"
+#include "client/call/call.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -98,12 +98,13 @@ static enum pawl_status compare(struct pawl *p, const struct probe *probes)
             return pawl_fail(p, PAWL_REFUSED,
                              "the endpoints belong to different clusters: %s "
                              "to %" PRIx64 ", %s to %" PRIx64,
-                             pawl_endpoint(p, first), probes[first].cluster_id,
-                             pawl_endpoint(p, i), probes[i].cluster_id);
+                             p->endpoints.addresses[first],
+                             probes[first].cluster_id,
+                             p->endpoints.addresses[i], probes[i].cluster_id);
         }
     }
     keep_to_first(p, probes[first].cluster_id);
-    return pawl_fail(p, PAWL_OK, "%s", "");
+    return pawl_succeed(p);
 }
 
 enum pawl_status pawl_compare_endpoints(struct pawl *p)
@@ -128,7 +129,10 @@ enum pawl_status identity_check(struct pawl *p)
 
 void identity_learn(struct pawl *p, const ProtobufCMessage *response)
 {
-    keep_to_first(p, header_of(response).cluster_id);
+    struct pawl_header header = header_of(response);
+
+    keep_to_first(p, header.cluster_id);
+    newest_note(p->newest, header);
 }
 
 size_t identity_metadata(const struct pawl *p, struct rpc_metadata *md)

@@ -4,7 +4,7 @@
  * Each request carries the token. While authentication is off there is no
  * token, and requests go without one.
  */
-#include "client/internal.h"
+#include "client/call/internal.h"
 
 #include <stdlib.h>
 

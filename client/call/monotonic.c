@@ -2,7 +2,7 @@
  * monotonic.c - reads with a minimum revision: any member serves them from its
  * own state, once that is as new as all that the handle has received.
  */
-#include "client/internal.h"
+#include "client/call/call.h"
 
 #include <inttypes.h>
 #include <stdatomic.h>

@@ -2,11 +2,13 @@
  * result.c - memory of results: each is allocated with an arena of its own, so
  * that pawl_free() frees any of them.
  */
-#include "client/internal.h"
+#include "client/call/result.h"
 
 #include <stdalign.h>
 #include <stdlib.h>
 #include <string.h>
+
+#include "proto/base/arena.h"
 
 struct result {
     struct arena arena;
@@ -53,13 +55,7 @@ struct pawl_bytes result_bytes(void *result, ProtobufCBinaryData from)
 
 const char *result_text(void *result, const char *s)
 {
-    size_t size = s != NULL ? strlen(s) : 0;
-    char *copy = result_alloc(result, size + 1, 1);
-
-    if (size > 0) {
-        memcpy(copy, s, size);
-    }
-    return copy;
+    return arena_printf(&result_of(result)->arena, "%s", s != NULL ? s : "");
 }
 
 void result_give(void *result, void *to)
@@ -103,13 +99,19 @@ struct pawl_header header_of(const ProtobufCMessage *response)
     };
 }
 
-void *result_for(const void *response, size_t size)
+void *result_part(void **result, const void *response, size_t size)
 {
-    struct pawl_header *first = result_new(size);
+    struct pawl_header *first = *result != NULL ? result_alloc(*result, 1, size)
+                                                : (*result = result_new(size));
 
     ASSERT(size >= sizeof(*first));
     *first = header_of(response);
     return first;
+}
+
+void *result_for(const void *response, size_t size)
+{
+    return result_part(&(void *){NULL}, response, size);
 }
 
 void *header_convert(const void *response)
@@ -159,6 +161,11 @@ const struct pawl_kv *kvs_from(void *result, Mvccpb__KeyValue *const *from,
         kvs[i] = kv_from(result, from[i]);
     }
     return kvs;
+}
+
+const struct pawl_kv *kv_or_null(void *result, Mvccpb__KeyValue *from)
+{
+    return from != NULL ? kvs_from(result, &from, 1) : NULL;
 }
 
 ProtobufCBinaryData bytes_to(struct pawl_bytes b)

@@ -7,9 +7,7 @@
  * received it, or has said so. pawld says it in the trailer pawl-outcome; etcd
  * only by the code and the text of its error.
  */
-#include "client/internal.h"
-
-#include <string.h>
+#include "client/call/retry.h"
 
 #define DELAY_FIRST_MS 50
 #define DELAY_MAX_MS 2000
@@ -18,78 +16,6 @@
 #define LAST_WRITE_MIN_MS 300
 #define NEW_MS 1000
 #define REFUSALS_MAX 2
-
-/* The errors that mean more than their code. No other part of the library
- * looks at the text of a server. */
-static const struct known_error {
-    const char *text;        /* the error begins with it */
-    enum pawl_status status; /* PAWL_OK: that of its code */
-    enum cause cause;
-} known_errors[] = {
-    {"pawl: not applied", PAWL_UNAVAILABLE, CAUSE_BUSY},
-    {"pawl: this member is overloaded", PAWL_UNAVAILABLE, CAUSE_BUSY},
-    {"etcdserver: no leader", PAWL_UNAVAILABLE, CAUSE_BUSY},
-    {"etcdserver: too many requests", PAWL_UNAVAILABLE, CAUSE_BUSY},
-    {"raft proposal dropped", PAWL_UNAVAILABLE, CAUSE_BUSY},
-    {"not a primary lessor", PAWL_UNAVAILABLE, CAUSE_BUSY},
-    {"etcdserver: rpc not supported for learner", PAWL_OK, CAUSE_BUSY},
-    {"etcdserver: unhealthy cluster", PAWL_OK, CAUSE_UNHEALTHY},
-    {"etcdserver: re-configuration failed", PAWL_REFUSED, CAUSE_UNHEALTHY},
-
-    {"pawl: done, but the response was dropped", PAWL_OK, CAUSE_TOO_LATE},
-    /* This text is from our own channel. */
-    {"the response is larger than max", PAWL_OK, CAUSE_TOO_LATE},
-    /* etcd may send these while it applies the write. */
-    {"etcdserver: corrupt cluster", PAWL_REFUSED, CAUSE_TOO_LATE},
-    {"etcdserver: mvcc: database space exceeded", PAWL_OK, CAUSE_TOO_LATE},
-
-    {"etcdserver: invalid auth token", PAWL_DENIED, CAUSE_TOKEN},
-    {"etcdserver: revision of auth store is old", PAWL_DENIED, CAUSE_TOKEN},
-    {"etcdserver: user name is empty", PAWL_DENIED, CAUSE_TOKEN},
-    {"etcdserver: authentication is not enabled", PAWL_OK, CAUSE_NO_AUTH},
-    {"etcdserver: permission denied", PAWL_DENIED, CAUSE_PERMISSION},
-    {"etcdserver: authentication failed", PAWL_DENIED, CAUSE_NONE},
-    {"auth: authentication failed", PAWL_DENIED, CAUSE_NONE},
-
-    {"pawl: unknown session", PAWL_OK, CAUSE_SESSION},
-    /* Another client has used the session. */
-    {"pawl: the session has used", PAWL_OK, CAUSE_SESSION},
-    {"pawl: pawl-fence-key-bin and", PAWL_OK, CAUSE_NO_METADATA},
-    {"pawl: the write was applied, but", PAWL_RESULT_LOST, CAUSE_NONE},
-
-    {"pawl: cluster ID mismatch", PAWL_OK, CAUSE_OTHER_CLUSTER},
-    {"pawl: fencing token is not the holder's", PAWL_FENCED, CAUSE_NONE},
-    {"pawl: the key is below a guarded prefix", PAWL_FENCED, CAUSE_NONE},
-    {"pawl: the lease ended while waiting", PAWL_LOST, CAUSE_NONE},
-    {"pawl: the lock was not free within", PAWL_NOT_ACQUIRED, CAUSE_NONE},
-    {"election: no leader", PAWL_NOT_FOUND, CAUSE_NONE},
-    {"etcdserver: key not found", PAWL_NOT_FOUND, CAUSE_NONE},
-    {"etcdserver: requested lease not found", PAWL_NOT_FOUND, CAUSE_NO_LEASE},
-    {"etcdserver: lease already exists", PAWL_EXISTS, CAUSE_NONE},
-    {"etcdserver: request is too large", PAWL_LIMIT, CAUSE_NONE},
-    {"etcdserver: mvcc: required revision has been compacted", PAWL_OK,
-     CAUSE_COMPACTED},
-};
-
-static struct known_error find_known_error(const char *text)
-{
-    for (size_t i = 0; text != NULL && i < ARRAY_LENGTH(known_errors); i++) {
-        if (strncmp(text, known_errors[i].text, strlen(known_errors[i].text)) ==
-            0) {
-            return known_errors[i];
-        }
-    }
-    return (struct known_error){0};
-}
-
-enum cause retry_cause(const char *text)
-{
-    /* A cancelled watch has "rpc error: code = ... desc = " before it. */
-    const char *start = strstr(text, " desc = ");
-
-    return find_known_error(start != NULL ? start + strlen(" desc = ") : text)
-        .cause;
-}
 
 static enum pawl_status status_of_code(enum grpc_code code)
 {
@@ -118,13 +44,9 @@ static enum pawl_status status_of_code(enum grpc_code code)
     case GRPC_DEADLINE_EXCEEDED:
     case GRPC_CANCELLED:
         return PAWL_TIMEOUT;
-    case GRPC_UNKNOWN:
-    case GRPC_ABORTED:
-    case GRPC_INTERNAL:
-    case GRPC_DATA_LOSS:
+    default:
         return PAWL_INTERNAL;
     }
-    return PAWL_INTERNAL; /* not a code of gRPC */
 }
 
 bool retry_has_no_response(enum pawl_status status)
@@ -149,7 +71,7 @@ static bool may_be_applied(const struct outcome *o,
 struct retry_decision retry_decide(enum retry_class class,
                                    const struct outcome *o)
 {
-    struct known_error known = find_known_error(o->text);
+    struct known_error known = cause_find(o->text);
     struct retry_decision v = {
         .status =
             known.status != PAWL_OK ? known.status : status_of_code(o->code),

@@ -9,7 +9,7 @@
  * before the write's deadline. So an idle handle leaves nothing at the server,
  * and its next write opens another session.
  */
-#include "client/internal.h"
+#include "client/call/internal.h"
 
 #include <stdlib.h>
 
@@ -21,7 +21,6 @@
 #define TTL_EXTRA_S 10
 /* The lease lasts so much longer than a write. */
 #define MARGIN_MS 1000
-#define CLOSE_MS 500
 
 void session_forget(struct session *s)
 {
@@ -100,32 +99,12 @@ bool session_step_done(struct pawl *p, enum pawl_status status)
     return s->is_opening || s->lease != 0;
 }
 
+bool session_is_short(const struct pawl *p)
+{
+    return p->session.ttl_ms < (uint64_t)p->call_timeout_ms + MARGIN_MS;
+}
+
 uint64_t session_next_sequence(struct pawl *p)
 {
     return p->session.sequence += SEQUENCE_STEP;
-}
-
-void session_close(struct pawl *p)
-{
-    Etcdserverpb__LeaseRevokeRequest m =
-        ETCDSERVERPB__LEASE_REVOKE_REQUEST__INIT;
-    const struct request r = {
-        ETCD_REQUEST("Lease/LeaseRevoke", &m, lease_revoke),
-        .retry = RETRY_IDEMPOTENT,
-        .timeout_ms = pawl_scaled_ms(p, CLOSE_MS),
-        .attempts_max = 1,
-    };
-
-    m.id = p->session.lease;
-    if (m.id != 0 && rpc_channel_is_up(pawl_channel(p, p->current))) {
-        (void)call_run(p, &r); /* if it fails, the lease expires */
-    }
-    session_forget(&p->session);
-}
-
-void session_close_if_short(struct pawl *p)
-{
-    if (p->session.ttl_ms < (uint64_t)p->call_timeout_ms + MARGIN_MS) {
-        session_close(p);
-    }
 }

@@ -6,7 +6,6 @@
 
 #include <string.h>
 
-#include "client/ctl/verbs/verbs.h"
 #include "proto/base/embed.h"
 
 enum { OFFER_WORDS = 0, OFFER_FILES = 1 };
@@ -16,8 +15,8 @@ struct line {
     const struct ctl_verb *const *verbs;
     const char *name;            /* of the verb; NULL: not given yet */
     const struct ctl_verb *verb; /* NULL: not all of its words are given */
-    struct ctl_flag flag;
-    bool needs_value; /* for that flag */
+    const struct ctl_flag *flag; /* the last one that was given */
+    bool needs_value;            /* for that flag */
 };
 
 static bool begins_with(const char *text, const char *prefix)
@@ -88,24 +87,25 @@ static void offer_verbs(FILE *out, const struct line *l, const char *word)
 
 /* ---- flags --------------------------------------------------------------- */
 
-static bool flag_at(const struct line *l, size_t i, struct ctl_flag *f)
+static const struct ctl_flag *flag_at(const struct line *l, size_t i)
 {
-    return ctl_flag_at(l->verb != NULL ? l->verb->flags : NULL, i, f);
+    return ctl_flag_at(l->verb != NULL ? l->verb->flags : NULL, i);
 }
 
 /* word: "-w", "--write-out" or "--write-out=json". False: it is no flag that
  * has a value. */
 static bool read_flag(struct line *l, const char *word)
 {
-    struct ctl_flag *f = &l->flag;
+    const struct ctl_flag *f;
     size_t size = strcspn(word, "=");
 
-    for (size_t i = 0; flag_at(l, i, f); i++) {
+    for (size_t i = 0; (f = flag_at(l, i)) != NULL; i++) {
         bool is_letter = size == 2 && word[1] == f->letter;
         bool is_name = begins_with(word, "--") && size == 2 + strlen(f->name) &&
                        begins_with(word + 2, f->name);
 
         if (is_letter || is_name) {
+            l->flag = f;
             return f->argument != NULL;
         }
     }
@@ -114,11 +114,11 @@ static bool read_flag(struct line *l, const char *word)
 
 static void offer_flags(FILE *out, const struct line *l, const char *word)
 {
-    struct ctl_flag f;
+    const struct ctl_flag *f;
 
-    for (size_t i = 0; flag_at(l, i, &f); i++) {
-        if (begins_with(f.name, word + strspn(word, "-"))) {
-            fprintf(out, "--%s\t%s\n", f.name, f.help);
+    for (size_t i = 0; (f = flag_at(l, i)) != NULL; i++) {
+        if (begins_with(f->name, word + strspn(word, "-"))) {
+            fprintf(out, "--%s\t%s\n", f->name, f->help);
         }
     }
 }
@@ -127,9 +127,10 @@ static void offer_flags(FILE *out, const struct line *l, const char *word)
 static int offer_values(FILE *out, const struct ctl_flag *f, const char *word,
                         const char *value)
 {
-    for (size_t i = 0; f->values[i] != NULL; i++) {
-        if (begins_with(f->values[i], value)) {
-            fprintf(out, "%.*s%s\n", (int)(value - word), word, f->values[i]);
+    for (size_t i = 0; ctl_flag_word(f, i) != NULL; i++) {
+        if (begins_with(ctl_flag_word(f, i), value)) {
+            fprintf(out, "%.*s%s\n", (int)(value - word), word,
+                    ctl_flag_word(f, i));
         }
     }
     return names_file(f->argument) ? OFFER_FILES : OFFER_WORDS;
@@ -142,10 +143,10 @@ static int offer(FILE *out, struct line *l, const char *word)
     const char *equals = strchr(word, '=');
 
     if (l->needs_value) {
-        return offer_values(out, &l->flag, word, word);
+        return offer_values(out, l->flag, word, word);
     }
     if (word[0] == '-' && equals != NULL && read_flag(l, word)) {
-        return offer_values(out, &l->flag, word, equals + 1);
+        return offer_values(out, l->flag, word, equals + 1);
     }
     if (word[0] == '-') {
         offer_flags(out, l, word);

@@ -19,4 +19,6 @@
  */
 int ctl_complete(FILE *out, const struct ctl_verb *const *verbs, char **words);
 
+extern const struct ctl_verb ctl_completion_verbs[];
+
 #endif

@@ -20,7 +20,6 @@ static const struct ctl_verb *const tables[] = {
     ctl_top_verbs,         ctl_doctor_verbs,    ctl_cert_verbs,
     ctl_auth_verbs,        ctl_completion_verbs};
 
-#define N_TABLES (sizeof(tables) / sizeof(tables[0]))
 #define VERBS_MAX 128
 
 /* ---- help ---------------------------------------------------------------- */
@@ -39,7 +38,7 @@ static void print_help(FILE *out)
                  "the etcd v3 API\n\n"
                  "usage: pawlctl [FLAGS] COMMAND [FLAGS] [ARGUMENTS]\n\n"
                  "commands:\n");
-    for (size_t i = 0; i < N_TABLES; i++) {
+    for (size_t i = 0; i < ARRAY_LENGTH(tables); i++) {
         for (const struct ctl_verb *v = tables[i]; v->name != NULL; v++) {
             print_summary(out, v);
         }
@@ -85,7 +84,7 @@ static void print_verb_help(FILE *out, const struct ctl_verb *v)
 
 const struct ctl_verb *ctl_find_verb(const char *name, const char *subname)
 {
-    for (size_t i = 0; i < N_TABLES; i++) {
+    for (size_t i = 0; i < ARRAY_LENGTH(tables); i++) {
         for (const struct ctl_verb *v = tables[i]; v->name != NULL; v++) {
             if (strcmp(v->name, name) == 0 &&
                 (v->subname == NULL ||
@@ -102,15 +101,13 @@ static size_t list_words(const char *name, const char **words)
 {
     size_t n = 0;
 
-    for (size_t i = 0; i < N_TABLES; i++) {
+    for (size_t i = 0; i < ARRAY_LENGTH(tables); i++) {
         for (const struct ctl_verb *v = tables[i]; v->name != NULL; v++) {
+            ASSERT(n < VERBS_MAX);
             if (name == NULL) {
                 words[n++] = v->name;
             } else if (strcmp(v->name, name) == 0 && v->subname != NULL) {
                 words[n++] = v->subname;
-            }
-            if (n == VERBS_MAX) {
-                return n;
             }
         }
     }
@@ -183,7 +180,7 @@ static int complete(struct ctl *ctl, char **words)
     const struct ctl_verb *verbs[VERBS_MAX + 1] = {NULL};
     size_t n = 0;
 
-    for (size_t i = 0; i < N_TABLES; i++) {
+    for (size_t i = 0; i < ARRAY_LENGTH(tables); i++) {
         for (const struct ctl_verb *v = tables[i]; v->name != NULL; v++) {
             ASSERT(n < VERBS_MAX);
             verbs[n++] = v;
@@ -232,14 +229,12 @@ static int run_verb(struct ctl *ctl, const struct ctl_verb *v, int argc,
         code = ctl_find_member(ctl);
     }
     if (code == CTL_OK) {
-        code = v->run(ctl);
+        code = v->run != NULL ? v->run(ctl) : ctl_run_method(ctl);
     }
     pawl_close(ctl->pawl);
     pawl_txn_free(ctl->txn);
     free(ctl->input);
-    free(ctl->user);
-    free(ctl->discovered);
-    free(ctl->password);
+    ctl_release(ctl);
     return code;
 }
 
@@ -247,6 +242,7 @@ int ctl_main(struct ctl *ctl, int argc, char **argv)
 {
     const struct ctl_verb *v;
     char **words;
+    bool is_help;
     int skip;
 
     *ctl = (struct ctl){.out = ctl->out, .err = ctl->err};
@@ -262,11 +258,9 @@ int ctl_main(struct ctl *ctl, int argc, char **argv)
         return CTL_USAGE;
     }
     words = ctl->arguments;
-    if (words[0] != NULL && strcmp(words[0], "help") == 0) {
-        return help_verb(ctl, words + 1);
-    }
-    if (ctl->options.help) {
-        return help_verb(ctl, words);
+    is_help = words[0] != NULL && strcmp(words[0], "help") == 0;
+    if (is_help || ctl->options.help) {
+        return help_verb(ctl, words + is_help);
     }
     if (words[0] == NULL) {
         return ctl_usage(ctl, NULL, "no command given");

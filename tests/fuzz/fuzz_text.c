@@ -8,7 +8,8 @@
 #include <sys/mman.h>
 #include <unistd.h>
 
-#include "client/internal.h"
+#include "client/call/endpoints.h"
+#include "client/pawl.h"
 #include "proto/base/url.h"
 #include "server/base/smallfile.h"
 

@@ -36,18 +36,11 @@ static int has_backup_name(const struct dirent *e)
            strcmp(name, e->d_name) == 0;
 }
 
-static bool is_regular_file(const char *path)
-{
-    struct stat st;
-
-    return lstat(path, &st) == 0 && S_ISREG(st.st_mode);
-}
-
 static bool remove_backup(struct ctl *ctl, const char *path)
 {
     if (unlink(path) != 0 && errno != ENOENT) { /* another run was first */
-        fprintf(ctl->err, "Error: cannot remove the old backup %s: %s\n", path,
-                strerror(errno));
+        ctl_error(ctl, "cannot remove the old backup %s: %s", path,
+                  strerror(errno));
         return false;
     }
     if (ctl_is_for_people(&ctl->options)) {
@@ -73,15 +66,16 @@ static bool revisions_rise(struct ctl *ctl, char *const *paths, size_t n)
             highest = revision;
             highest_path = paths[i];
         } else if (revision != 0) {
-            fprintf(ctl->err,
-                    "Error: the revision of the store went back: %s has "
-                    "revision %" PRId64 ", and the later %s has %" PRId64
-                    ". The cluster may have lost its data, so no backup was "
-                    "removed.\nIf it has, restore %s (pawld --restore-from), "
-                    "and delete the backups that were saved between that one "
-                    "and the restore. If the new data is right, move that "
-                    "file and all older ones to another directory.\n",
-                    highest_path, highest, paths[i], revision, highest_path);
+            ctl_error(
+                ctl,
+                "the revision of the store went back: %s has revision %" PRId64
+                ", and the later %s has %" PRId64
+                ". The cluster may have lost its data, so no backup was "
+                "removed.\nIf it has, restore %s (pawld --restore-from), and "
+                "delete the backups that were saved between that one and the "
+                "restore. If the new data is right, move that file and all "
+                "older ones to another directory.",
+                highest_path, highest, paths[i], revision, highest_path);
             return false;
         }
     }
@@ -98,27 +92,24 @@ int ctl_backups_remove_old(struct ctl *ctl, const char *directory,
     bool may_remove, ok;
 
     if (n_entries < 0) {
-        fprintf(ctl->err, "Error: cannot list the old backups in %s: %s\n",
-                directory, strerror(errno));
-        return CTL_FAILED;
+        return ctl_error(ctl, "cannot list the old backups in %s: %s",
+                         directory, strerror(errno));
     }
     for (int i = 0; i < n_entries; i++) {
-        char *path = mem_printf("%s/%s", directory, entries[i]->d_name);
+        char *path =
+            ctl_keep(ctl, mem_printf("%s/%s", directory, entries[i]->d_name));
+        struct stat st;
 
-        if (strcmp(entries[i]->d_name, newest) <= 0 && is_regular_file(path)) {
+        if (strcmp(entries[i]->d_name, newest) <= 0 && lstat(path, &st) == 0 &&
+            S_ISREG(st.st_mode)) {
             ARRAY_APPEND(paths, n, path);
-        } else {
-            free(path);
         }
         free(entries[i]);
     }
     free(entries);
     ok = may_remove = revisions_rise(ctl, paths, n);
-    for (size_t i = 0; i < n; i++) {
-        if (may_remove && (int64_t)(n - i) > keep) {
-            ok = remove_backup(ctl, paths[i]) && ok;
-        }
-        free(paths[i]);
+    for (size_t i = 0; may_remove && (int64_t)(n - i) > keep; i++) {
+        ok = remove_backup(ctl, paths[i]) && ok;
     }
     free(paths);
     return ok ? CTL_OK : CTL_FAILED;

@@ -83,29 +83,20 @@ void ctl_child_init(void)
     ctl_supervisor_be_init();
 }
 
-void ctl_child_block(void)
+static int open_signals(const sigset_t *set)
+{
+    int fd = signalfd(-1, set, SFD_CLOEXEC | SFD_NONBLOCK);
+
+    ASSERT(fd >= 0); /* else descriptors or memory have run out */
+    return fd;
+}
+
+int ctl_child_block(void)
 {
     sigset_t set;
 
     ending_signals(&set);
     sigprocmask(SIG_BLOCK, &set, NULL);
-}
-
-static int open_signals(const sigset_t *set)
-{
-    int fd = signalfd(-1, set, SFD_CLOEXEC | SFD_NONBLOCK);
-
-    if (fd < 0) {
-        abort(); /* no descriptors, no memory */
-    }
-    return fd;
-}
-
-int ctl_child_ends(void)
-{
-    sigset_t set;
-
-    ending_signals(&set);
     return open_signals(&set);
 }
 
@@ -192,8 +183,8 @@ static void report_loss(struct child *c, const char *what)
     char why[PAWL_ERROR_BYTES];
 
     pawl_keepalive_error(c->keepalive, why, sizeof(why));
-    fprintf(c->ctl->err, "Error: %s: %s\n", what,
-            why[0] != '\0' ? why : "the lease could not be renewed");
+    ctl_error(c->ctl, "%s: %s", what,
+              why[0] != '\0' ? why : "the lease could not be renewed");
     fflush(c->ctl->err);
     c->terminating = true;
 }
@@ -209,9 +200,7 @@ static int watch_lease(struct child *c)
     }
     left = pawl_keepalive_left_ms(c->keepalive);
     if (left > c->grace_ms) {
-        uint64_t wait = left - c->grace_ms;
-
-        return wait < 60000 ? (int)wait : 60000;
+        return left - c->grace_ms < 60000 ? (int)(left - c->grace_ms) : 60000;
     }
     report_loss(c, left > 0 ? "ending the command: the lock is about to be lost"
                             : "ending the command: the lock is lost");
@@ -222,8 +211,8 @@ static int watch_lease(struct child *c)
 static void take_status(struct child *c, int status)
 {
     if (WIFSTOPPED(status)) {
-        if (WSTOPSIG(status) !=
-            SIGSTOP) { /* the terminal never sends SIGSTOP */
+        /* The terminal never sends SIGSTOP. */
+        if (WSTOPSIG(status) != SIGSTOP) {
             stop_with_it(c, WSTOPSIG(status));
         }
         return;
@@ -286,21 +275,6 @@ static bool run_until_end(struct child *c)
     }
 }
 
-static void set_number(const char *name, int64_t number)
-{
-    char text[24];
-
-    snprintf(text, sizeof(text), "%" PRId64, number);
-    setenv(name, text, 1);
-}
-
-static void set_environment(const struct pawl_lock_result *lock)
-{
-    setenv("PAWL_LOCK_KEY", lock->key.data, 1);
-    set_number("PAWL_FENCING_TOKEN", lock->token);
-    set_number("PAWL_HOLDER_TOKEN", lock->holder_token);
-}
-
 static uint64_t grace_of(const struct pawl_lock_result *lock)
 {
     uint64_t part =
@@ -322,8 +296,8 @@ static void explain_end(struct child *c)
     if (!c->ended) {
         kill(-c->supervisor.command, SIGKILL);
     }
-    fprintf(c->ctl->err, "Error: the process that supervises the command was "
-                         "killed; the command is killed as well\n");
+    ctl_error(c->ctl, "the process that supervises the command was killed; the "
+                      "command is killed as well");
     c->code = 128 + SIGKILL;
 }
 
@@ -338,8 +312,7 @@ static void receive_signals(struct child *c, sigset_t *before)
         /* It arrived while no command was running, so it is dropped. */
     }
     ending_signals(&set);
-    sigaddset(&set, SIGUSR1);
-    sigaddset(&set, SIGUSR2);
+    sigorset(&set, &set, &user);
     sigaddset(&set, SIGWINCH);
     sigaddset(&set, SIGCHLD);
     /* By default we would stop, and the command would not. */
@@ -366,8 +339,7 @@ static int run(struct child *c, const struct ctl_command *command)
         }
         ctl_supervisor_stop(&c->supervisor, is_done);
     } else {
-        fprintf(c->ctl->err, "Error: %s: %s\n", command->words[0],
-                strerror(errno));
+        ctl_error(c->ctl, "%s: %s", command->words[0], strerror(errno));
         c->code = 126;
     }
     sigprocmask(SIG_SETMASK, &before, NULL);
@@ -387,7 +359,11 @@ int ctl_child_run_locked(struct ctl *ctl, const struct pawl_hold *hold,
         .grace_ms = grace_of(hold->lock),
     };
 
-    set_environment(hold->lock);
+    setenv("PAWL_LOCK_KEY", hold->lock->key.data, 1);
+    setenv("PAWL_FENCING_TOKEN",
+           ctl_keep(ctl, mem_printf("%" PRId64, hold->lock->token)), 1);
+    setenv("PAWL_HOLDER_TOKEN",
+           ctl_keep(ctl, mem_printf("%" PRId64, hold->lock->holder_token)), 1);
     return run(&c, &(struct ctl_command){words, environ, -1, hold->lost_fd});
 }
 
@@ -405,11 +381,8 @@ int ctl_child_run(struct ctl *ctl, char **words, char **variables, int input)
 int ctl_child_hold(struct pawl_keepalive *keepalive)
 {
     struct signalfd_siginfo info = {0};
-    sigset_t set;
-    int signals;
+    int signals = ctl_child_block();
 
-    ending_signals(&set);
-    signals = open_signals(&set);
     while (pawl_keepalive_status(keepalive) == PAWL_OK) {
         struct pollfd fds[] = {
             {.fd = signals, .events = POLLIN},

@@ -14,11 +14,11 @@ void ctl_child_init(void);
  * Blocks the signals that end pawlctl (SIGINT, SIGTERM, SIGHUP and SIGQUIT), so
  * that the functions below receive them. Signals that are ignored, as SIGHUP
  * under nohup, stay ignored.
+ *
+ * Returns a descriptor that becomes readable when such a signal arrives. The
+ * caller closes it.
  */
-void ctl_child_block(void);
-/* A descriptor that becomes readable when such a signal arrives. The caller
- * closes it. */
-int ctl_child_ends(void);
+int ctl_child_block(void);
 /* Undoes ctl_child_block(). If a signal is pending, it ends pawlctl here. */
 void ctl_child_unblock(void);
 

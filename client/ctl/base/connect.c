@@ -5,12 +5,14 @@
 #include "client/ctl/base/connect.h"
 
 #include <inttypes.h>
-#include <pthread.h>
 #include <stdarg.h>
 #include <stdlib.h>
 #include <string.h>
 
+#include "client/call/thread.h"
 #include "proto/base/base.h"
+#include "proto/base/status.h"
+#include "proto/base/text.h"
 #include "proto/base/url.h"
 
 #define EXPLAIN_TIMEOUT_MS 1000
@@ -54,14 +56,15 @@ static bool complete_user(struct ctl *ctl)
     if (user == NULL || user[0] == '\0') {
         return true;
     }
-    ctl->user = mem_strdup(user);
+    ctl->user = ctl_keep(ctl, mem_strdup(user));
     colon = password == NULL ? strchr(ctl->user, ':') : NULL;
     if (colon != NULL) {
         *colon = '\0';
         password = colon + 1;
     }
-    ctl->password = password != NULL ? mem_strdup(password)
-                                     : ctl_read_password(ctl, "Password: ");
+    ctl->password =
+        ctl_keep(ctl, password != NULL ? mem_strdup(password)
+                                       : ctl_read_password(ctl, "Password: "));
     return ctl->password != NULL;
 }
 
@@ -112,21 +115,22 @@ static int discover_endpoints(struct ctl *ctl)
     struct pawl_options o = ctl_pawl_options(ctl, NULL);
     char error[PAWL_ERROR_BYTES];
     size_t size;
+    char *text;
     FILE *list;
 
     o.discovery_srv = ctl->options.discovery_srv;
     o.discovery_srv_name = ctl->options.discovery_srv_name;
     ctl->pawl = pawl_open(&o, error);
     if (ctl->pawl == NULL) {
-        fprintf(ctl->err, "Error: %s\n", error);
+        ctl_error(ctl, "%s", error);
         return CTL_UNAVAILABLE;
     }
-    list = ctl_memstream(&ctl->discovered, &size);
+    list = ctl_memstream(&text, &size);
     for (size_t i = 0; i < pawl_endpoint_count(ctl->pawl); i++) {
         fprintf(list, "%s%s", i > 0 ? "," : "", pawl_endpoint(ctl->pawl, i));
     }
     fclose(list);
-    ctl->options.endpoints = ctl->discovered;
+    ctl->options.endpoints = ctl_keep(ctl, text);
     return CTL_OK;
 }
 
@@ -188,6 +192,7 @@ int ctl_find_member(struct ctl *ctl)
     if (st != PAWL_OK) {
         return ctl_fail(ctl, st);
     }
+    ctl_defer(ctl, pawl_free, r);
     ctl->number = id;
     for (size_t i = 0; i < r->n_members; i++) {
         const Etcdserverpb__Member *m = r->members[i];
@@ -199,17 +204,15 @@ int ctl_find_member(struct ctl *ctl)
         }
     }
     if (n_found == 1 || (n_found == 0 && is_id)) {
-        pawl_free(r);
         return CTL_OK;
     }
-    fprintf(ctl->err, "Error: %s '%s'; use an id:\n",
-            n_found == 0 ? "no member has the name" : "several members match",
-            word);
+    ctl_error(ctl, "%s '%s'; use an id:",
+              n_found == 0 ? "no member has the name" : "several members match",
+              word);
     for (size_t i = 0; i < r->n_members; i++) {
         fprintf(ctl->err, "  %" PRIx64 " %s\n", r->members[i]->id,
                 r->members[i]->name);
     }
-    pawl_free(r);
     return n_found == 0 ? CTL_NOT_FOUND : CTL_FAILED;
 }
 
@@ -239,7 +242,7 @@ static void *run_asker(void *context)
     a->code = asker->ask(asker->ctl, p, a);
     a->end_ms = clock_ms();
     if (a->code != PAWL_OK && a->error == NULL) {
-        a->error = mem_strdup(pawl_error(p));
+        ctl_note_error(a, p);
     }
     pawl_close(p);
     free(url);
@@ -255,16 +258,11 @@ struct ctl_answers ctl_ask_all(const struct ctl *ctl, uint64_t timeout_ms,
 
     for (size_t i = 0; i < n; i++) {
         all.list[i].endpoint = pawl_endpoint(ctl->pawl, i);
-        askers[i] = (struct asker){
-            .ctl = ctl,
-            .timeout_ms = timeout_ms,
-            .ask = ask,
-            .answer = &all.list[i],
-        };
-        if (pthread_create(&askers[i].thread, NULL, run_asker, &askers[i]) !=
-            0) {
-            abort(); /* as when memory runs out */
-        }
+        askers[i] = (struct asker){.ctl = ctl,
+                                   .timeout_ms = timeout_ms,
+                                   .ask = ask,
+                                   .answer = &all.list[i]};
+        pawl_start_thread(&askers[i].thread, run_asker, &askers[i]);
     }
     for (size_t i = 0; i < n; i++) {
         pthread_join(askers[i].thread, NULL);
@@ -294,24 +292,64 @@ enum pawl_status ctl_ask_status(const struct ctl *ctl, struct pawl *p,
     return ctl_call_endpoint(p, 0, "Maintenance/Status", NULL, &a->status);
 }
 
-char *ctl_leaderless_text(const Etcdserverpb__StatusResponse *s)
+enum pawl_status ctl_ask_figures(const struct ctl *ctl, struct pawl *p,
+                                 struct ctl_answer *a)
 {
-    char *text = NULL;
-    size_t size;
-    FILE *f;
+    enum pawl_status st = ctl_ask_status(ctl, p, a);
 
-    if (s == NULL || s->leader != 0) {
-        return NULL;
+    if (st == PAWL_OK) { /* a->figures stays NULL for an etcd */
+        (void)ctl_call_endpoint(p, 0, "Maintenance/Figures", NULL, &a->figures);
     }
-    f = ctl_memstream(&text, &size);
-    fputs("no leader", f);
-    for (size_t i = 0; i < s->n_errors; i++) {
-        if (strcmp(s->errors[i], "etcdserver: no leader") != 0) {
-            fprintf(f, "; %s", s->errors[i]);
+    return st;
+}
+
+void ctl_note_error(struct ctl_answer *a, const struct pawl *p)
+{
+    a->error = mem_strdup(pawl_error(p));
+    a->symptoms = ctl_last_symptoms(p);
+}
+
+struct ctl_status_error ctl_parse_status_error(const char *text)
+{
+    struct ctl_status_error e = {0};
+
+    if (strcmp(text, status_text(ST_NO_LEADER)) == 0) {
+        e.kind = CTL_NO_LEADER;
+    } else if (sscanf(text, "memberID:%" SCNu64 " alarm:%15s", &e.member,
+                      e.alarm) == 2) {
+        e.kind =
+            strcmp(e.alarm, "NOSPACE") == 0 ? CTL_NO_SPACE : CTL_OTHER_ALARM;
+    }
+    return e;
+}
+
+bool ctl_note_leaderless(struct ctl_answer *a)
+{
+    struct buffer text = {0};
+
+    if (a->status == NULL || a->status->leader != 0) {
+        return false;
+    }
+    text_add(&text, "no leader");
+    a->symptoms = 1U << SYMPTOM_NO_LEADER;
+    for (size_t i = 0; i < a->status->n_errors; i++) {
+        if (ctl_parse_status_error(a->status->errors[i]).kind !=
+            CTL_NO_LEADER) {
+            text_printf(&text, "; %s", a->status->errors[i]);
+            a->symptoms |= symptoms_of(a->status->errors[i]);
         }
     }
-    fclose(f);
-    return text;
+    buffer_append(&text, "", 1);
+    free(a->error);
+    a->error = (char *)text.data;
+    return true;
+}
+
+const char *ctl_without_scheme(const char *url)
+{
+    const char *end = strstr(url, "://");
+
+    return end != NULL ? end + 3 : url;
 }
 
 const char *ctl_without_endpoint(const char *error, const char *endpoint)
@@ -331,7 +369,6 @@ enum pawl_status ctl_ask_health(const struct ctl *ctl, struct pawl *p,
 {
     uint64_t start_us = clock_us();
     enum pawl_status st = ctl_check_health(p);
-    char *leaderless;
 
     a->took_us = clock_us() - start_us;
     if (st == PAWL_OK) {
@@ -340,58 +377,58 @@ enum pawl_status ctl_ask_health(const struct ctl *ctl, struct pawl *p,
     a->error = mem_strdup(ctl_without_endpoint(pawl_error(p), a->endpoint));
     pawl_set_call_timeout(p, ctl_scaled_ms(ctl, EXPLAIN_TIMEOUT_MS));
     (void)ctl_ask_status(ctl, p, a); /* a->status is NULL if it fails */
-    leaderless = ctl_leaderless_text(a->status);
-    if (leaderless != NULL) {
-        free(a->error);
-        a->error = leaderless;
-    }
+    (void)ctl_note_leaderless(a);    /* else the error of the read stays */
     return st;
 }
 
 /* ---- reports ------------------------------------------------------------- */
 
-void ctl_explain_failure(const struct ctl *ctl, const char *error)
+void ctl_explain_failure(const struct ctl *ctl, const struct pawl *p)
 {
     uint64_t ms = ctl->options.command_timeout_ms;
+    unsigned symptoms = ctl_last_symptoms(p);
     struct ctl_answers all;
 
-    if (strstr(error, "no leader") != NULL) {
-        return; /* the server's own error has it */
-    }
-    if (strstr(error, "unknown CA") != NULL) {
-        fprintf(ctl->err, "Set --cacert to the file with the certificate of "
-                          "that CA.\n");
+    if (HAS_SYMPTOM(symptoms, SYMPTOM_NO_LEADER)) {
         return;
     }
-    if (strstr(error, "requires a client certificate") != NULL) {
-        fprintf(ctl->err,
-                "Set --cert and --key, or PAWLCTL_CERT and PAWLCTL_KEY.\n");
+    if (HAS_SYMPTOM(symptoms, SYMPTOM_UNKNOWN_CA)) {
+        fputs("Set --cacert to the file with the certificate of that CA.\n",
+              ctl->err);
         return;
     }
-    all = ctl_ask_all(ctl,
-                      ctl_scaled_ms(ctl, ms < EXPLAIN_TIMEOUT_MS
-                                             ? (uint32_t)ms
-                                             : EXPLAIN_TIMEOUT_MS),
-                      ctl_ask_status);
+    if (HAS_SYMPTOM(symptoms, SYMPTOM_NO_CERTIFICATE)) {
+        fputs("Set --cert and --key, or PAWLCTL_CERT and PAWLCTL_KEY.\n",
+              ctl->err);
+        return;
+    }
+    ms = ms < EXPLAIN_TIMEOUT_MS ? ms : EXPLAIN_TIMEOUT_MS;
+    all = ctl_ask_all(ctl, ctl_scaled_ms(ctl, (uint32_t)ms), ctl_ask_status);
     for (size_t i = 0; i < all.n; i++) {
-        char *text = ctl_leaderless_text(all.list[i].status);
-
-        if (text != NULL) {
-            fprintf(ctl->err, "%s: %s\n", all.list[i].endpoint, text);
+        if (ctl_note_leaderless(&all.list[i])) {
+            fprintf(ctl->err, "%s: %s\n", all.list[i].endpoint,
+                    all.list[i].error);
         }
-        free(text);
     }
     ctl_answers_release(&all);
 }
 
 int ctl_fail(struct ctl *ctl, enum pawl_status status)
 {
-    fprintf(ctl->err, "Error: %s\n", pawl_error(ctl->pawl));
+    ctl_error(ctl, "%s", pawl_error(ctl->pawl));
     if (status == PAWL_UNAVAILABLE || status == PAWL_TIMEOUT ||
         status == PAWL_MAYBE_APPLIED) {
-        ctl_explain_failure(ctl, pawl_error(ctl->pawl));
+        ctl_explain_failure(ctl, ctl->pawl);
     }
     return ctl_exit_of(status);
+}
+
+int ctl_finish(struct ctl *ctl, enum pawl_status status)
+{
+    if (status != PAWL_OK) {
+        return ctl_fail(ctl, status);
+    }
+    return ferror(ctl->out) ? CTL_FAILED : CTL_OK;
 }
 
 int ctl_report(struct ctl *ctl, enum pawl_status status, ctl_describe *describe,
@@ -405,8 +442,9 @@ int ctl_report(struct ctl *ctl, enum pawl_status status, ctl_describe *describe,
     return CTL_OK;
 }
 
-int ctl_report_change(struct ctl *ctl, enum pawl_status status,
-                      struct pawl_header *header, const char *format, ...)
+int ctl_report_with(struct ctl *ctl, enum pawl_status status,
+                    ctl_describe *describe, void *result, const char *format,
+                    ...)
 {
     va_list ap;
 
@@ -414,9 +452,8 @@ int ctl_report_change(struct ctl *ctl, enum pawl_status status,
         va_start(ap, format);
         vfprintf(ctl->out, format, ap);
         va_end(ap);
-        fputc('\n', ctl->out);
     }
-    return ctl_report(ctl, status, ctl_header_result, header);
+    return ctl_report(ctl, status, describe, result);
 }
 
 struct exchange {
@@ -443,8 +480,8 @@ int ctl_send(struct ctl *ctl, const void *request, const char *text)
     ProtobufCMessage *r;
     enum pawl_status st = ctl_call(ctl->pawl, ctl->verb->method, request, &r);
 
-    if (st != PAWL_OK) {
-        return ctl_fail(ctl, st);
+    if (st != PAWL_OK || ctl->verb->describe != NULL) {
+        return ctl_report(ctl, st, ctl->verb->describe, r);
     }
     ctl_print(ctl->out, &ctl->options, describe_exchange,
               &(struct exchange){request, r, text});
@@ -455,8 +492,6 @@ int ctl_send(struct ctl *ctl, const void *request, const char *text)
 int ctl_run_method(struct ctl *ctl)
 {
     ProtobufCMessage *m = ctl_request_new(ctl->verb->method, ctl->arguments);
-    int code = ctl_send(ctl, m, ctl->verb->text);
 
-    free(m);
-    return code;
+    return ctl_send(ctl, ctl_keep(ctl, m), ctl->verb->text);
 }

@@ -21,11 +21,19 @@ int ctl_find_member(struct ctl *ctl);
 struct pawl_options ctl_pawl_options(const struct ctl *ctl,
                                      const char *endpoints);
 
-/* Sends requests to the only endpoint of p, and stores the results in a. If it
- * fails and sets no a->error, that becomes pawl_error(). */
+/* Sends requests to the only endpoint of p, and stores the results in a. If the
+ * function fails and has not set a->error, ctl_ask_all() calls
+ * ctl_note_error(). */
 typedef enum pawl_status ctl_ask(const struct ctl *ctl, struct pawl *p,
                                  struct ctl_answer *a);
 ctl_ask ctl_ask_status, ctl_ask_health;
+ctl_ask
+    ctl_ask_figures; /* the status, and the figures if the server is pawld */
+/* Sets a->error and a->symptoms from the last call of p. */
+void ctl_note_error(struct ctl_answer *a, const struct pawl *p);
+/* If a->status shows no leader, replaces a->error by "no leader; ..." with the
+ * errors of that status, and returns true. */
+bool ctl_note_leaderless(struct ctl_answer *a);
 /* Calls ask for all endpoints of ctl->pawl at the same time, each in a thread.
  * The names of the endpoints are borrowed from ctl->pawl. */
 struct ctl_answers ctl_ask_all(const struct ctl *ctl, uint64_t timeout_ms,
@@ -34,25 +42,36 @@ void ctl_answers_release(struct ctl_answers *all);
 /* A short time limit that no flag sets. ms is right for the default of
  * --dial-timeout, and grows in proportion with a longer one. */
 uint32_t ctl_scaled_ms(const struct ctl *ctl, uint32_t ms);
-/* "no leader; ...", to free. NULL: it has a leader, or s is NULL. */
-char *ctl_leaderless_text(const Etcdserverpb__StatusResponse *s);
+/* One of the errors in a StatusResponse, which etcd's API has only as texts. */
+struct ctl_status_error {
+    enum { CTL_OTHER_ERROR, CTL_NO_LEADER, CTL_NO_SPACE, CTL_OTHER_ALARM } kind;
+    uint64_t member; /* that has the alarm */
+    char alarm[16];
+};
+struct ctl_status_error ctl_parse_status_error(const char *text);
+/* The URL without "http://" or the like. */
+const char *ctl_without_scheme(const char *url);
 /* The part of an error after "ENDPOINT: "; all of it if it has another start.
  */
 const char *ctl_without_endpoint(const char *error, const char *endpoint);
 
-/* After a request that no server could serve: prints which endpoints have no
- * leader, and their errors. Nothing if error, the text of that request, has
- * this information already. */
-void ctl_explain_failure(const struct ctl *ctl, const char *error);
+/* After a call of p that no server could serve, prints which flag is missing,
+ * or which endpoints have no leader. Prints nothing if the error of the call
+ * already shows that there is no leader. */
+void ctl_explain_failure(const struct ctl *ctl, const struct pawl *p);
 /* Prints why the last call failed. */
 int ctl_fail(struct ctl *ctl, enum pawl_status status);
+/* ctl_fail() unless status is PAWL_OK. Then the result is CTL_OK, or CTL_FAILED
+ * if the output could not be written. */
+int ctl_finish(struct ctl *ctl, enum pawl_status status);
 /* Prints the result of the last call and frees it, or prints why it failed. */
 int ctl_report(struct ctl *ctl, enum pawl_status status, ctl_describe *describe,
                void *result);
-/* The same for a change whose result is only a header. format is its line. */
-int ctl_report_change(struct ctl *ctl, enum pawl_status status,
-                      struct pawl_header *header, const char *format, ...)
-    __attribute__((format(printf, 4, 5)));
+/* The same, but after a success it first prints format, if the output is for
+ * people. */
+int ctl_report_with(struct ctl *ctl, enum pawl_status status,
+                    ctl_describe *describe, void *result, const char *format,
+                    ...) __attribute__((format(printf, 5, 6)));
 
 /* Sends a request with the verb's method, and prints the response. In text, {X}
  * stands for that field of the response, or a string of the request. */

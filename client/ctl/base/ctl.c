@@ -10,6 +10,14 @@
 #include <termios.h>
 #include <unistd.h>
 
+#include "proto/base/base.h"
+
+struct ctl_deferred {
+    void (*release)(void *);
+    void *object;
+    struct ctl_deferred *next;
+};
+
 int ctl_exit_of(enum pawl_status status)
 {
     switch (status) {
@@ -28,19 +36,43 @@ int ctl_exit_of(enum pawl_status status)
         return CTL_FENCED;
     case PAWL_LOST:
         return CTL_LOST;
-    case PAWL_RESULT_LOST:
-    case PAWL_COMPARE_FAILED:
-    case PAWL_INVALID:
-    case PAWL_EXISTS:
-    case PAWL_REFUSED:
-    case PAWL_OUT_OF_RANGE:
-    case PAWL_LIMIT:
-    case PAWL_DENIED:
-    case PAWL_UNSUPPORTED:
-    case PAWL_INTERNAL:
-        break;
+    default:
+        return CTL_FAILED;
     }
-    return CTL_FAILED;
+}
+
+void *ctl_defer(struct ctl *ctl, void (*release)(void *), void *object)
+{
+    struct ctl_deferred *d = mem_alloc(1, sizeof(*d));
+
+    *d = (struct ctl_deferred){release, object, ctl->deferred};
+    ctl->deferred = d;
+    return object;
+}
+
+void *ctl_keep(struct ctl *ctl, void *memory)
+{
+    return memory != NULL ? ctl_defer(ctl, free, memory) : NULL;
+}
+
+void ctl_release(struct ctl *ctl)
+{
+    for (struct ctl_deferred *d; (d = ctl->deferred) != NULL; free(d)) {
+        ctl->deferred = d->next;
+        d->release(d->object);
+    }
+}
+
+char **ctl_split(struct ctl *ctl, const char *text, const char *separators,
+                 size_t *n)
+{
+    char **words = ctl_keep(ctl, mem_alloc(strlen(text) + 1, sizeof(*words)));
+    char *rest = ctl_keep(ctl, mem_strdup(text));
+
+    for (*n = 0; (words[*n] = strtok_r(rest, separators, &rest)) != NULL;) {
+        ++*n;
+    }
+    return words;
 }
 
 const char *ctl_verb_name(const struct ctl_verb *v, char name[CTL_NAME_BYTES])
@@ -57,6 +89,21 @@ void ctl_print_usage(FILE *out, const struct ctl_verb *v)
 
     fprintf(out, "usage: pawlctl %s [FLAGS]%s%s\n", ctl_verb_name(v, name),
             v->arguments[0] != '\0' ? " " : "", v->arguments);
+}
+
+int ctl_error(const struct ctl *ctl, const char *format, ...)
+{
+    char *text = NULL;
+    va_list ap;
+    int size;
+
+    va_start(ap, format);
+    size = vasprintf(&text, format, ap);
+    va_end(ap);
+    ASSERT(size >= 0);
+    fprintf(ctl->err, "Error: %s\n", text); /* in one write */
+    free(text);
+    return CTL_FAILED;
 }
 
 int ctl_usage(struct ctl *ctl, const struct ctl_verb *v, const char *format,

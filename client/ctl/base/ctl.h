@@ -9,7 +9,7 @@
 #include <limits.h>
 #include <stdio.h>
 
-#include "client/ctl/base/options.h"
+#include "client/ctl/base/print.h"
 
 /* Exit codes, for scripts. Documented in pawlctl --help. */
 enum ctl_exit {
@@ -38,7 +38,7 @@ struct ctl {
     char **arguments;
     int n;
     char **command; /* the words after the arguments; ends with NULL */
-    /* From the verb's prepare() for its run(). ctl_main() frees them. */
+    /* The verb's prepare() sets these for its run(). */
     int64_t number; /* an argument: an id, a TTL, a revision or a token */
     char *input;    /* a value or a password */
     size_t input_size;
@@ -47,8 +47,21 @@ struct ctl {
     /* From ctl_open(). */
     char *user, *password; /* NULL: none */
     struct pawl *pawl;
-    char *discovered; /* the endpoints of --discovery-srv; or NULL */
+    struct ctl_deferred *deferred; /* see ctl_defer() */
 };
+
+/* Calls release(object) when the verb has ended, in reverse order, and returns
+ * object. Only the main thread may use this. */
+void *ctl_defer(struct ctl *ctl, void (*release)(void *), void *object);
+/* Returns memory, which is from malloc or NULL, and frees it when the verb has
+ * ended. */
+void *ctl_keep(struct ctl *ctl, void *memory);
+/* Releases all that was deferred or kept. ctl_main() calls it. */
+void ctl_release(struct ctl *ctl);
+/* Splits a copy of text at any of the separators, and leaves out empty words.
+ * The list is kept as by ctl_keep(). */
+char **ctl_split(struct ctl *ctl, const char *text, const char *separators,
+                 size_t *n);
 
 #define CTL_FLAGS_MAX 20
 #define CTL_ANY INT_MAX
@@ -73,14 +86,19 @@ struct ctl_verb {
     bool names_member;    /* the first argument does: see ctl->number */
     size_t flags[CTL_FLAGS_MAX + 1]; /* its own: CTL_FLAG() */
     int (*prepare)(struct ctl *ctl); /* checks, reads input; may be NULL */
-    int (*run)(struct ctl *ctl);
-    const char *method, *text; /* for ctl_run_method() and ctl_send() */
+    int (*run)(struct ctl *ctl);     /* NULL: ctl_run_method() */
+    const char *method, *text;       /* for ctl_run_method() and ctl_send() */
+    ctl_describe
+        *describe; /* prints the response in place of text; may be NULL */
 };
 
 /* "lease grant" */
 #define CTL_NAME_BYTES 32
 const char *ctl_verb_name(const struct ctl_verb *v, char name[CTL_NAME_BYTES]);
 void ctl_print_usage(FILE *out, const struct ctl_verb *v);
+/* Prints "Error: " and this line. Returns CTL_FAILED. */
+int ctl_error(const struct ctl *ctl, const char *format, ...)
+    __attribute__((format(printf, 2, 3)));
 /* Prints an error in the command line, with the usage of v unless that is NULL.
  * Returns CTL_USAGE. */
 int ctl_usage(struct ctl *ctl, const struct ctl_verb *v, const char *format,

@@ -13,8 +13,9 @@
 #include <unistd.h>
 
 #include <openssl/evp.h>
+#include <stdarg.h>
 
-#include "client/internal.h"
+#include "client/call/call.h"
 #include "proto/base/backup.h"
 #include "proto/base/bytes.h"
 #include "proto/base/outfile.h"
@@ -39,12 +40,15 @@ struct save {
     char error[PAWL_ERROR_BYTES];
 };
 
-static bool fail(struct save *s, enum pawl_status status, const char *what,
-                 int error)
+__attribute__((format(printf, 3, 4))) static bool
+fail(struct save *s, enum pawl_status status, const char *format, ...)
 {
+    va_list ap;
+
     s->failed = status;
-    (void)snprintf(s->error, sizeof(s->error), "%s%s%s", what,
-                   error != 0 ? ": " : "", error != 0 ? strerror(error) : "");
+    va_start(ap, format);
+    (void)vsnprintf(s->error, sizeof(s->error), format, ap);
+    va_end(ap);
     return false;
 }
 
@@ -53,7 +57,6 @@ static bool check_space(struct save *s, uint64_t bytes)
 {
     struct statvfs fs;
     uint64_t free_bytes, spare_bytes;
-    char text[PAWL_ERROR_BYTES];
 
     if (s->file.path == NULL || fstatvfs(s->file.fd, &fs) != 0 ||
         fs.f_blocks == 0) {
@@ -65,13 +68,12 @@ static bool check_space(struct save *s, uint64_t bytes)
     if (free_bytes >= spare_bytes && free_bytes - spare_bytes >= bytes) {
         return true;
     }
-    (void)snprintf(text, sizeof(text),
-                   "no space for the backup: %" PRIu64 " MiB are free, and it "
-                   "needs at least %" PRIu64 " MiB, to leave %" PRIu64
-                   " MiB for other programs",
-                   free_bytes / MIB, bytes / MIB + spare_bytes / MIB + 1,
-                   spare_bytes / MIB);
-    return fail(s, PAWL_LIMIT, text, 0);
+    return fail(s, PAWL_LIMIT,
+                "no space for the backup: %" PRIu64 " MiB are free, and it "
+                "needs at least %" PRIu64 " MiB, to leave %" PRIu64
+                " MiB for other programs",
+                free_bytes / MIB, bytes / MIB + spare_bytes / MIB + 1,
+                spare_bytes / MIB);
 }
 
 /* Else all of it would be written by the sync at the end, and delay the log of
@@ -95,8 +97,7 @@ static bool check_hash(struct save *s, const ProtobufCBinaryData *blob)
                      size == blob->len && memcmp(digest, blob->data, size) == 0;
     return s->is_complete ||
            fail(s, PAWL_INTERNAL,
-                "the snapshot was damaged in transfer: its SHA-256 is wrong",
-                0);
+                "the snapshot was damaged in transfer: its SHA-256 is wrong");
 }
 
 static bool take(void *context, const ProtobufCMessage *message)
@@ -104,11 +105,10 @@ static bool take(void *context, const ProtobufCMessage *message)
     struct save *s = context;
     const Etcdserverpb__SnapshotResponse *m =
         (const Etcdserverpb__SnapshotResponse *)message;
-    bool is_hash = s->has_database;
 
     if (s->is_complete) {
         return fail(s, PAWL_INTERNAL,
-                    "the server sent data after the end of the snapshot", 0);
+                    "the server sent data after the end of the snapshot");
     }
     if (s->bytes >= s->next_check) {
         s->next_check = s->bytes + CHECK_BYTES;
@@ -119,12 +119,15 @@ static bool take(void *context, const ProtobufCMessage *message)
     }
     /* A wrong hash too: without it, a damaged stream could be restored. */
     if (!outfile_write(&s->file, m->blob.data, m->blob.len)) {
-        return fail(s, PAWL_LIMIT, "cannot write the snapshot", errno);
+        return fail(s, PAWL_LIMIT, "cannot write the snapshot: %s",
+                    strerror(errno));
     }
-    if (is_hash ? !check_hash(s, &m->blob)
-                : EVP_DigestUpdate(s->hash, m->blob.data, m->blob.len) != 1) {
-        return s->failed != PAWL_OK ? false
-                                    : fail(s, PAWL_INTERNAL, "no SHA-256", 0);
+    if (s->has_database && !check_hash(s, &m->blob)) {
+        return false;
+    }
+    if (!s->has_database &&
+        EVP_DigestUpdate(s->hash, m->blob.data, m->blob.len) != 1) {
+        return fail(s, PAWL_INTERNAL, "no SHA-256");
     }
     s->bytes += m->blob.len;
     s->has_database = m->remaining_bytes == 0;
@@ -157,14 +160,15 @@ static enum pawl_status receive(struct save *s, size_t endpoint)
     if ((s->bytes > 0 && (ftruncate(s->file.fd, 0) != 0 ||
                           lseek(s->file.fd, 0, SEEK_SET) != 0)) ||
         EVP_DigestInit_ex(s->hash, EVP_sha256(), NULL) != 1) {
-        (void)fail(s, PAWL_LIMIT, "cannot begin the snapshot", errno);
+        (void)fail(s, PAWL_LIMIT, "cannot begin the snapshot: %s",
+                   strerror(errno));
         return s->failed;
     }
     s->bytes = s->next_check = 0;
     s->has_database = s->is_complete = false;
     reply = call_run(s->p, &r);
     if (reply.status == PAWL_OK && !s->is_complete) {
-        (void)fail(s, PAWL_INTERNAL, "the snapshot is incomplete", 0);
+        (void)fail(s, PAWL_INTERNAL, "the snapshot is incomplete");
     }
     return s->failed != PAWL_OK ? s->failed : reply.status;
 }
@@ -195,11 +199,10 @@ static enum pawl_status receive_from_any(struct save *s)
 enum pawl_status ctl_download(struct pawl *p, const char *path,
                               const struct ctl_download_options *options)
 {
-    struct ctl_download_options o = {0};
-    struct save s = {.p = p, .options = &o};
+    static const struct ctl_download_options defaults;
+    struct save s = {.p = p, .options = options != NULL ? options : &defaults};
     enum pawl_status status;
 
-    options_copy(&o, sizeof(o), options);
     if (!outfile_open(&s.file, path, 0600)) {
         outfile_close(&s.file);
         return pawl_fail(p, PAWL_INVALID, "cannot create %s: %s", path,
@@ -215,8 +218,8 @@ enum pawl_status ctl_download(struct pawl *p, const char *path,
     /* Also before the request: a member counts a backup that it has sent. */
     status = check_space(&s, 0) ? receive_from_any(&s) : s.failed;
     if (status == PAWL_OK && !outfile_commit(&s.file)) {
-        (void)fail(&s, PAWL_LIMIT, "cannot put the snapshot in its place",
-                   errno);
+        (void)fail(&s, PAWL_LIMIT, "cannot put the snapshot in its place: %s",
+                   strerror(errno));
     }
     if (s.failed != PAWL_OK) {
         status = pawl_fail(p, s.failed, "%s", s.error);

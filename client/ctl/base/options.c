@@ -124,55 +124,18 @@ bool ctl_parse_moment(const char *text, struct ctl_moment *moment)
 }
 
 /* What the value of a flag can be, and so the type of its field. */
-struct kind {
-    bool (*parse)(const struct kind *k, const char *text, void *field);
+struct ctl_kind {
+    enum { SWITCH, TEXT, NUMBER, ID, MS, SECONDS, MOMENT, WORD } type;
     const char *expected; /* for the error: "'x' is not ..." */
     int64_t min, max;
     struct {
         const char *name;
         int value;
-    } words[CTL_VALUES_MAX + 1];
+    } words[7]; /* ends with NULL */
 };
 
-static bool parse_text(const struct kind *k, const char *text, void *field)
-{
-    (void)k;
-    *(const char **)field = text;
-    return true;
-}
-
-static bool parse_number(const struct kind *k, const char *text, void *field)
-{
-    return ctl_parse_int(text, k->min, k->max, field);
-}
-
-static bool parse_lease(const struct kind *k, const char *text, void *field)
-{
-    (void)k;
-    return ctl_parse_id(text, field);
-}
-
-static bool parse_ms(const struct kind *k, const char *text, void *field)
-{
-    int64_t *ms = field;
-
-    return ctl_parse_duration(text, field) && *ms >= k->min && *ms <= k->max;
-}
-
-static bool parse_ttl(const struct kind *k, const char *text, void *field)
-{
-    (void)k;
-    return ctl_parse_seconds(text, field);
-}
-
-static bool parse_moment(const struct kind *k, const char *text, void *field)
-{
-    (void)k;
-    return ctl_parse_moment(text, field);
-}
-
 /* The field is an int or an enum. */
-static bool parse_word(const struct kind *k, const char *text, void *field)
+static bool parse_word(const struct ctl_kind *k, const char *text, void *field)
 {
     for (size_t i = 0; k->words[i].name != NULL; i++) {
         if (strcasecmp(k->words[i].name, text) == 0) {
@@ -183,71 +146,76 @@ static bool parse_word(const struct kind *k, const char *text, void *field)
     return false;
 }
 
-/* text is NULL if the flag stands alone. */
-static bool parse_switch(const struct kind *k, const char *text, void *field)
+/* text is NULL if a switch stands alone. */
+static bool parse_value(const struct ctl_kind *k, const char *text, void *field)
 {
-    bool *on = field;
-
-    (void)k;
-    *on = text == NULL || strcasecmp(text, "true") == 0;
-    return *on || strcasecmp(text, "false") == 0;
+    switch (k->type) {
+    case SWITCH:
+        *(bool *)field = text == NULL || strcasecmp(text, "true") == 0;
+        return *(bool *)field || strcasecmp(text, "false") == 0;
+    case TEXT:
+        *(const char **)field = text;
+        return true;
+    case NUMBER:
+        return ctl_parse_int(text, k->min, k->max, field);
+    case ID:
+        return ctl_parse_id(text, field);
+    case MS:
+        return ctl_parse_duration(text, field) && *(int64_t *)field >= k->min &&
+               *(int64_t *)field <= k->max;
+    case SECONDS:
+        return ctl_parse_seconds(text, field);
+    case MOMENT:
+        return ctl_parse_moment(text, field);
+    case WORD:
+        break;
+    }
+    return parse_word(k, text, field);
 }
 
-static const struct kind a_switch = {parse_switch, .expected = "true or false"};
-static const struct kind a_text = {.parse = parse_text};
-static const struct kind a_number = {parse_number, "a number",
-                                     .max = INT64_MAX};
-static const struct kind a_revision = {parse_number, "a revision",
-                                       .max = INT64_MAX};
-static const struct kind a_token = {parse_number, "a fencing token", .min = 1,
-                                    .max = INT64_MAX};
-static const struct kind a_count = {parse_number, "a number from 1 to 1000000",
-                                    .min = 1, .max = 1000000};
+static const struct ctl_kind a_switch = {SWITCH, .expected = "true or false"};
+static const struct ctl_kind a_text = {.type = TEXT};
+static const struct ctl_kind a_number = {NUMBER, "a number", .max = INT64_MAX};
+static const struct ctl_kind a_revision = {NUMBER, "a revision",
+                                           .max = INT64_MAX};
+static const struct ctl_kind a_token = {NUMBER, "a fencing token", .min = 1,
+                                        .max = INT64_MAX};
+static const struct ctl_kind a_count = {NUMBER, "a number from 1 to 1000000",
+                                        .min = 1, .max = 1000000};
 /* A century: some clients cannot read later dates. */
-static const struct kind a_period = {
-    parse_number, "a number of days, up to 36500", .min = 1, .max = 36500};
-static const struct kind a_lease = {parse_lease,
-                                    .expected = "a lease id in hex"};
-static const struct kind a_timeout = {parse_ms,
-                                      "a duration above 0, such as 5s or 500ms",
-                                      .min = 1, .max = UINT32_MAX};
-static const struct kind a_wait = {parse_ms, "a duration such as 30s",
-                                   .max = INT64_MAX};
-static const struct kind a_ttl = {
-    parse_ttl, .expected = "a duration above 0, such as 10s"};
-static const struct kind a_moment = {parse_moment, .expected = CTL_A_MOMENT};
-static const struct kind a_format = {parse_word,
-                                     "simple, json, table or fields",
-                                     .words = {{"simple", CTL_SIMPLE},
-                                               {"json", CTL_JSON},
-                                               {"table", CTL_TABLE},
-                                               {"fields", CTL_FIELD_LINES}}};
-static const struct kind a_consistency = {parse_word, "l or s",
-                                          .words = {{"l", false}, {"s", true}}};
-static const struct kind an_order = {
-    parse_word, "ascend or descend",
+static const struct ctl_kind a_period = {
+    NUMBER, "a number of days, up to 36500", .min = 1, .max = 36500};
+static const struct ctl_kind a_lease = {ID, .expected = "a lease id in hex"};
+static const struct ctl_kind a_timeout = {
+    MS, "a duration above 0, such as 5s or 500ms", .min = 1, .max = UINT32_MAX};
+static const struct ctl_kind a_wait = {MS, "a duration such as 30s",
+                                       .max = INT64_MAX};
+static const struct ctl_kind a_ttl = {
+    SECONDS, .expected = "a duration above 0, such as 10s"};
+static const struct ctl_kind a_moment = {MOMENT, .expected = CTL_A_MOMENT};
+static const struct ctl_kind a_format = {
+    WORD, "simple, json, table or fields",
+    .words = {{"simple", CTL_SIMPLE},
+              {"json", CTL_JSON},
+              {"table", CTL_TABLE},
+              {"fields", CTL_FIELD_LINES}}};
+static const struct ctl_kind a_consistency = {
+    WORD, "l or s", .words = {{"l", false}, {"s", true}}};
+static const struct ctl_kind an_order = {
+    WORD, "ascend or descend",
     .words = {{"ascend", PAWL_ORDER_ASCEND}, {"descend", PAWL_ORDER_DESCEND}}};
-static const struct kind a_sort = {parse_word,
-                                   "key, version, create, modify or value",
-                                   .words = {{"key", PAWL_SORT_BY_KEY},
-                                             {"version", PAWL_SORT_BY_VERSION},
-                                             {"create", PAWL_SORT_BY_CREATE},
-                                             {"modify", PAWL_SORT_BY_MOD},
-                                             {"mod", PAWL_SORT_BY_MOD},
-                                             {"value", PAWL_SORT_BY_VALUE}}};
+static const struct ctl_kind a_sort = {
+    WORD, "key, version, create, modify or value",
+    .words = {{"key", PAWL_SORT_BY_KEY},
+              {"version", PAWL_SORT_BY_VERSION},
+              {"create", PAWL_SORT_BY_CREATE},
+              {"modify", PAWL_SORT_BY_MOD},
+              {"mod", PAWL_SORT_BY_MOD},
+              {"value", PAWL_SORT_BY_VALUE}}};
 
 /* ---- the flags ----------------------------------------------------------- */
 
-struct flag {
-    const char *name;
-    const char *argument; /* NULL for a switch */
-    const struct kind *kind;
-    size_t offset; /* in struct ctl_options */
-    const char *help;
-    char letter; /* 0: none */
-};
-
-static const struct flag global_flags[] = {
+static const struct ctl_flag global_flags[] = {
     {"endpoints", "LIST", &a_text, CTL_FLAG(endpoints),
      .help = "host:port or unix://path,... (127.0.0.1:2379)"},
     {"discovery-srv", "DOMAIN", &a_text, CTL_FLAG(discovery_srv),
@@ -280,7 +248,7 @@ static const struct flag global_flags[] = {
 };
 
 /* A verb has those that its row lists. */
-static const struct flag verb_flags[] = {
+static const struct ctl_flag verb_flags[] = {
     {"prefix", NULL, &a_switch, CTL_FLAG(prefix),
      .help = "all keys that begin with KEY"},
     {"from-key", NULL, &a_switch, CTL_FLAG(from_key),
@@ -393,7 +361,7 @@ static const struct flag verb_flags[] = {
 
 /* Fills flags, of N_FLAGS, with those that a command has. Returns how many. */
 static size_t select_flags(const size_t *list, bool is_global,
-                           const struct flag **flags)
+                           const struct ctl_flag **flags)
 {
     size_t n = 0;
 
@@ -414,11 +382,11 @@ static size_t select_flags(const size_t *list, bool is_global,
 
 void ctl_flags_help(FILE *out, const size_t *list)
 {
-    const struct flag *flags[N_FLAGS];
+    const struct ctl_flag *flags[N_FLAGS];
     size_t n = select_flags(list, list == NULL, flags);
 
     for (size_t i = 0; i < n; i++) {
-        const struct flag *f = flags[i];
+        const struct ctl_flag *f = flags[i];
         const char letter[] = {'-', f->letter, ',', '\0'};
         char left[64];
 
@@ -430,20 +398,16 @@ void ctl_flags_help(FILE *out, const size_t *list)
     }
 }
 
-bool ctl_flag_at(const size_t *list, size_t i, struct ctl_flag *out)
+const struct ctl_flag *ctl_flag_at(const size_t *list, size_t i)
 {
-    const struct flag *flags[N_FLAGS], *f;
+    const struct ctl_flag *flags[N_FLAGS];
 
-    if (i >= select_flags(list, true, flags)) {
-        return false;
-    }
-    f = flags[i];
-    *out =
-        (struct ctl_flag){f->name, f->help, f->argument, .letter = f->letter};
-    for (size_t k = 0; k < CTL_VALUES_MAX; k++) {
-        out->values[k] = f->kind->words[k].name;
-    }
-    return true;
+    return i < select_flags(list, true, flags) ? flags[i] : NULL;
+}
+
+const char *ctl_flag_word(const struct ctl_flag *f, size_t i)
+{
+    return f->kind->words[i].name;
 }
 
 /* ---- the environment ----------------------------------------------------- */
@@ -589,7 +553,7 @@ static char *unknown_flag(const char *word, const struct option *options,
 char *ctl_parse_flags(struct ctl_options *o, const size_t *list, bool is_global,
                       int argc, char **argv, int *rest)
 {
-    const struct flag *flags[N_FLAGS];
+    const struct ctl_flag *flags[N_FLAGS];
     size_t n = select_flags(list, is_global, flags);
     struct option options[N_FLAGS + 1] = {{0}};
     char letters[2 * N_FLAGS + 3];
@@ -598,7 +562,7 @@ char *ctl_parse_flags(struct ctl_options *o, const size_t *list, bool is_global,
     int got;
 
     for (size_t i = 0; i < n; i++) {
-        const struct flag *f = flags[i];
+        const struct ctl_flag *f = flags[i];
 
         options[i] = (struct option){
             .name = f->name,
@@ -615,7 +579,7 @@ char *ctl_parse_flags(struct ctl_options *o, const size_t *list, bool is_global,
     opterr = 0; /* the messages are ours */
     while ((got = getopt_long(argc, argv, letters, options, NULL)) != -1) {
         const char letter[] = {'-', (char)optopt, '\0'};
-        const struct flag *f;
+        const struct ctl_flag *f;
         size_t i = 0;
 
         if (got == '?') { /* optind is at the word of a letter, or after it */
@@ -630,7 +594,7 @@ char *ctl_parse_flags(struct ctl_options *o, const size_t *list, bool is_global,
         }
         ASSERT(i < n);
         f = flags[i];
-        if (!f->kind->parse(f->kind, optarg, (char *)o + f->offset)) {
+        if (!parse_value(f->kind, optarg, (char *)o + f->offset)) {
             return mem_printf("--%s: '%s' is not %s", f->name, optarg,
                               f->kind->expected);
         }

@@ -85,6 +85,10 @@ struct ctl_options {
  * of a flag that all verbs have, and so is in no list. */
 #define CTL_FLAG(field) offsetof(struct ctl_options, field)
 
+/* The flags of a guarded write. */
+#define CTL_FENCE_FLAGS                                                        \
+    CTL_FLAG(fence_key), CTL_FLAG(fence_token), CTL_FLAG(fenced)
+
 /* The defaults, and the values of the environment. */
 void ctl_options_init(struct ctl_options *o);
 /* After all flags are parsed. NULL, or why they cannot be used together. */
@@ -106,20 +110,22 @@ char *ctl_parse_flags(struct ctl_options *o, const size_t *list, bool is_global,
 /* A line of help for each flag in a list. NULL: for those of all verbs. */
 void ctl_flags_help(FILE *out, const size_t *list);
 
-#define CTL_VALUES_MAX 6
-
-/* A flag as its user sees it. The texts are static. */
+/* A row of the tables of flags. */
 struct ctl_flag {
-    const char *name, *help;
+    const char *name;
     const char *argument; /* "FILE"; NULL for a switch */
-    char letter;          /* 0: none */
-    /* If the value is one of some words: these. Ends with NULL. */
-    const char *values[CTL_VALUES_MAX + 1];
+    const struct ctl_kind *kind;
+    size_t offset; /* in struct ctl_options */
+    const char *help;
+    char letter; /* 0: none */
 };
 
-/* Flag i among those of all verbs and those in a list, which may be NULL.
- * False: there are no more. */
-bool ctl_flag_at(const size_t *list, size_t i, struct ctl_flag *out);
+/* Returns flag i, counting the global flags and then the flags in list, which
+ * may be NULL. Returns NULL after the last flag. */
+const struct ctl_flag *ctl_flag_at(const size_t *list, size_t i);
+/* If the value of f is one of a few words, returns word i; NULL after the last
+ * word. */
+const char *ctl_flag_word(const struct ctl_flag *f, size_t i);
 
 /* The one of n words that is most similar to a mistyped word; NULL: none is. */
 const char *ctl_nearest(const char *word, const char *const *words, size_t n);

@@ -131,18 +131,6 @@ static void print_bytes(struct ctl_printer *p, const struct ctl_field *f)
     }
 }
 
-/* For programs. With --hex, as the arguments of pawlctl have it. */
-static void print_id(struct ctl_printer *p, const struct ctl_field *f)
-{
-    if (p->options->hex) {
-        fprintf(p->out, "%" PRIx64, f->number);
-    } else if (f->type == CTL_TYPE_LEASE) {
-        fprintf(p->out, "%" PRId64, (int64_t)f->number);
-    } else {
-        fprintf(p->out, "%" PRIu64, f->number);
-    }
-}
-
 /* Item i of a list, as a field of its own. */
 static struct ctl_field item_of(const struct ctl_field *list, size_t i)
 {
@@ -238,6 +226,23 @@ static void print_value(struct ctl_printer *p, const struct ctl_field *f)
 
 /* ---- JSON ---------------------------------------------------------------- */
 
+/* JSON and lines of fields have sizes as plain numbers. Their ids are decimal;
+ * with --hex they are in hex, as the arguments of pawlctl are. */
+static void print_for_programs(struct ctl_printer *p, const struct ctl_field *f)
+{
+    bool is_id = f->type == CTL_TYPE_LEASE || f->type == CTL_TYPE_MEMBER;
+
+    if (is_id && p->options->hex) {
+        fprintf(p->out, "%" PRIx64, f->number);
+    } else if (f->type == CTL_TYPE_MEMBER) {
+        fprintf(p->out, "%" PRIu64, f->number);
+    } else if (is_id || f->type == CTL_TYPE_SIZE) {
+        fprintf(p->out, "%" PRId64, (int64_t)f->number);
+    } else {
+        print_value(p, f);
+    }
+}
+
 void ctl_json_text(FILE *out, struct pawl_bytes b)
 {
     struct json_object *s = json_object_new_string_len(b.data, (int)b.size);
@@ -275,19 +280,12 @@ static void json_value(struct ctl_printer *p, const struct ctl_field *f)
     fputs(p->needs_comma ? "," : "", p->out);
     p->needs_comma = false;
     switch (f->type) {
-    case CTL_TYPE_SIZE:
-        fprintf(p->out, "%" PRId64, (int64_t)f->number);
-        break;
     case CTL_TYPE_LEASE:
     case CTL_TYPE_MEMBER:
-        fputc('"', p->out);
-        print_id(p, f);
-        fputc('"', p->out);
-        break;
     case CTL_TYPE_DURATION:
     case CTL_TYPE_TIME:
         fputc('"', p->out);
-        print_value(p, f);
+        print_for_programs(p, f);
         fputc('"', p->out);
         break;
     case CTL_TYPE_TEXT:
@@ -324,7 +322,7 @@ static void json_value(struct ctl_printer *p, const struct ctl_field *f)
         fputc(']', p->out);
         break;
     default:
-        print_value(p, f);
+        print_for_programs(p, f);
     }
     p->needs_comma = true;
 }
@@ -362,15 +360,14 @@ static void print_line_name(struct ctl_printer *p, const char *name)
     fputs("\" : ", p->out);
 }
 
-/* As Go quotes a string. */
-static void print_quoted(FILE *out, struct pawl_bytes b)
+void ctl_print_quoted(FILE *out, struct pawl_bytes b)
 {
     static const char special[] = "\"\\\a\b\f\n\r\t\v", names[] = "\"\\abfnrtv";
     const char *data = b.data;
     locale_t before = locale_use_utf8();
 
     fputc('"', out);
-    for (size_t i = 0, n; i<b.size; i += n> 0 ? n : 1) {
+    for (size_t i = 0, n; i != b.size; i += n != 0 ? n : 1) {
         const char *found = memchr(special, data[i], sizeof(special) - 1);
 
         n = printable_size(data + i, b.size - i);
@@ -390,14 +387,10 @@ static void print_line(struct ctl_printer *p, const char *name,
                        const struct ctl_field *f)
 {
     print_line_name(p, name);
-    if (f->type == CTL_TYPE_LEASE || f->type == CTL_TYPE_MEMBER) {
-        print_id(p, f);
-    } else if (f->type == CTL_TYPE_SIZE) {
-        fprintf(p->out, "%" PRId64, (int64_t)f->number);
-    } else if (f->type == CTL_TYPE_TEXT || f->type == CTL_TYPE_BYTES) {
-        print_quoted(p->out, f->bytes);
+    if (f->type == CTL_TYPE_TEXT || f->type == CTL_TYPE_BYTES) {
+        ctl_print_quoted(p->out, f->bytes);
     } else {
-        print_value(p, f);
+        print_for_programs(p, f);
     }
     fputc('\n', p->out);
 }
@@ -571,7 +564,7 @@ void ctl_record(struct ctl_printer *p, const struct ctl_field *fields,
     }
 }
 
-void ctl_list(struct ctl_printer *p, const struct ctl_field *list)
+void ctl_list(struct ctl_printer *p, const void *list)
 {
     (p->format == CTL_JSON ? json_value : print_value)(p, list);
 }
@@ -592,14 +585,9 @@ void ctl_print(FILE *out, const struct ctl_options *options,
 /* The names of fields that have the id of a member or a cluster. */
 static bool is_id(const char *name)
 {
-    static const char *const names[] = {"ID",     "cluster_id", "leader",
-                                        "member", "memberID",   "member_id"};
-    bool found = false;
-
-    for (size_t i = 0; i < ARRAY_LENGTH(names); i++) {
-        found |= strcmp(name, names[i]) == 0;
-    }
-    return found;
+    return strcmp(name, "ID") == 0 || strcmp(name, "cluster_id") == 0 ||
+           strcmp(name, "leader") == 0 || strcmp(name, "member") == 0 ||
+           strcmp(name, "memberID") == 0 || strcmp(name, "member_id") == 0;
 }
 
 #define AT(type, offset)                                                       \

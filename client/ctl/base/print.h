@@ -127,11 +127,13 @@ void ctl_message(struct ctl_printer *p, const void *message,
 ctl_describe ctl_plain_message;
 /* The field of a message that has this name; all zero if there is none. */
 struct ctl_field ctl_field_of(const void *message, const char *name);
-/* For a result that is a list, not a record. */
-void ctl_list(struct ctl_printer *p, const struct ctl_field *list);
+/* Describes a result that is a list: a struct ctl_field made by CTL_LIST(). */
+ctl_describe ctl_list;
 
 /* Printable UTF-8 unchanged; control characters and other bytes as \x1f. */
 void ctl_print_escaped(FILE *out, struct pawl_bytes b);
+/* Prints b in double quotes, with the escapes of Go's %q, as etcdctl does. */
+void ctl_print_quoted(FILE *out, struct pawl_bytes b);
 /* True if it is all printable UTF-8, line ends and tabs. */
 bool ctl_is_text(struct pawl_bytes b);
 /* A string of JSON. */

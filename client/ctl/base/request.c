@@ -5,7 +5,7 @@
 
 #include <stdlib.h>
 
-#include "client/internal.h"
+#include "client/call/call.h"
 
 /* A request to one endpoint is about the present, so it is not retried until
  * the timeout. The second attempt is for a connection that broke since the last
@@ -129,6 +129,26 @@ ProtobufCMessage *ctl_request_new(const char *method, char *const *words)
     return m;
 }
 
+enum pawl_status ctl_call_words(struct pawl *p, const char *method,
+                                char *const *words, void *response)
+{
+    ProtobufCMessage *m = ctl_request_new(method, words);
+    enum pawl_status st = ctl_call(p, method, m, response);
+
+    free(m);
+    return st;
+}
+
+enum cause ctl_last_cause(const struct pawl *p)
+{
+    return p->cause;
+}
+
+unsigned ctl_last_symptoms(const struct pawl *p)
+{
+    return p->symptoms;
+}
+
 enum pawl_status ctl_list_members(struct pawl *p,
                                   Etcdserverpb__MemberListResponse **response)
 {
@@ -146,5 +166,5 @@ enum pawl_status ctl_check_health(struct pawl *p)
     m.key = bytes_to(pawl_text("health"));
     st = ctl_call_endpoint(p, 0, "KV/Range", &m, NULL);
     /* "Permission denied" needs a quorum too, so the endpoint is healthy. */
-    return st == PAWL_DENIED ? pawl_fail(p, PAWL_OK, "%s", "") : st;
+    return st == PAWL_DENIED ? pawl_succeed(p) : st;
 }

@@ -11,7 +11,7 @@
 #ifndef PAWL_CTL_REQUEST_H
 #define PAWL_CTL_REQUEST_H
 
-#include "client/pawl.h"
+#include "client/call/cause.h"
 #include "etcd/rpc.pb-c.h"
 #include "pawl.pb-c.h"
 
@@ -26,6 +26,13 @@ enum pawl_status ctl_call_endpoint(struct pawl *p, size_t endpoint,
  * NULL. The caller frees it with free(). */
 ProtobufCMessage *ctl_request_new(const char *method, char *const *words);
 
+/* ctl_call() with a request that is made as by ctl_request_new(). */
+enum pawl_status ctl_call_words(struct pawl *p, const char *method,
+                                char *const *words, void *response);
+/* The cause and the symptoms of the error of the last call that has failed. */
+enum cause ctl_last_cause(const struct pawl *p);
+unsigned ctl_last_symptoms(const struct pawl *p);
+
 /* The members by a linearizable read. */
 enum pawl_status ctl_list_members(struct pawl *p,
                                   Etcdserverpb__MemberListResponse **response);
@@ -37,6 +44,11 @@ enum pawl_status ctl_check_health(struct pawl *p);
 static inline struct pawl_bytes ctl_bytes_of(ProtobufCBinaryData b)
 {
     return pawl_bytes_of(b.data, b.len);
+}
+
+static inline ProtobufCBinaryData ctl_binary_of(struct pawl_bytes b)
+{
+    return (ProtobufCBinaryData){b.size, (uint8_t *)(uintptr_t)b.data};
 }
 
 #endif

@@ -555,12 +555,11 @@ static void describe_answer(struct ctl_printer *p, const struct ctl_answer *a,
     ctl_record(p, fields, NULL);
 }
 
-static void describe_status(struct ctl_printer *p, const void *result)
+void ctl_status_answer(struct ctl_printer *p, const void *result)
 {
-    static const Pawl__V1__FiguresResponse none =
-        PAWL__V1__FIGURES_RESPONSE__INIT;
     const struct ctl_answer *a = result;
     const Etcdserverpb__StatusResponse *r = a->status;
+    const Pawl__V1__FiguresResponse none = PAWL__V1__FIGURES_RESPONSE__INIT;
     const Pawl__V1__FiguresResponse *f =
         a->figures != NULL ? a->figures : &none;
 
@@ -587,7 +586,7 @@ static void describe_status(struct ctl_printer *p, const void *result)
     }
 }
 
-static void describe_hash(struct ctl_printer *p, const void *result)
+void ctl_hash_answer(struct ctl_printer *p, const void *result)
 {
     const struct ctl_answer *a = result;
 
@@ -602,7 +601,7 @@ static void describe_hash(struct ctl_printer *p, const void *result)
     }
 }
 
-static void describe_health(struct ctl_printer *p, const void *result)
+void ctl_health_answer(struct ctl_printer *p, const void *result)
 {
     const struct ctl_answer *a = result;
     const struct ctl_field fields[] = {
@@ -619,25 +618,10 @@ static void describe_health(struct ctl_printer *p, const void *result)
                                   "committed proposal: took = {took}\n");
 }
 
-static void describe_answers(struct ctl_printer *p,
-                             const struct ctl_answers *all,
-                             ctl_describe *describe)
+void ctl_print_answers(FILE *out, const struct ctl_options *options,
+                       ctl_describe *describe, const struct ctl_answers *all)
 {
-    ctl_list(p, &(struct ctl_field){NULL, NULL,
-                                    CTL_LIST(all->list, all->n, describe)});
-}
-
-void ctl_status_result(struct ctl_printer *p, const void *result)
-{
-    describe_answers(p, result, describe_status);
-}
-
-void ctl_hash_result(struct ctl_printer *p, const void *result)
-{
-    describe_answers(p, result, describe_hash);
-}
-
-void ctl_health_result(struct ctl_printer *p, const void *result)
-{
-    describe_answers(p, result, describe_health);
+    ctl_print(
+        out, options, ctl_list,
+        &(struct ctl_field){NULL, NULL, CTL_LIST(all->list, all->n, describe)});
 }

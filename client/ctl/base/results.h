@@ -12,7 +12,8 @@
 struct ctl_answer {
     const char *endpoint;
     enum pawl_status code;
-    char *error; /* NULL if code is PAWL_OK */
+    char *error;       /* NULL if code is PAWL_OK */
+    unsigned symptoms; /* of that error: see call/cause.h */
     /* Each is NULL if it was not requested, or if that failed. */
     Etcdserverpb__StatusResponse *status;
     Etcdserverpb__HashKVResponse *hash;
@@ -62,11 +63,15 @@ ctl_describe ctl_broken_result; /* struct pawl_lock_entry */
 ctl_describe ctl_lock_list_result;
 ctl_describe ctl_members_result; /* struct ctl_members */
 ctl_describe ctl_alarms_result;  /* AlarmResponse */
-ctl_describe ctl_status_result;  /* struct ctl_answers, without the errors */
-ctl_describe ctl_hash_result;    /* likewise */
-ctl_describe ctl_health_result;  /* struct ctl_answers */
-ctl_describe ctl_backup_result;  /* struct ctl_backup */
+ctl_describe
+    ctl_status_answer;        /* struct ctl_answer; nothing if it has failed */
+ctl_describe ctl_hash_answer; /* likewise */
+ctl_describe ctl_health_answer; /* struct ctl_answer, with its error */
+ctl_describe ctl_backup_result; /* struct ctl_backup */
 
+/* Prints the answers of all endpoints as one list. */
+void ctl_print_answers(FILE *out, const struct ctl_options *options,
+                       ctl_describe *describe, const struct ctl_answers *all);
 bool ctl_is_holder(const struct pawl_queue_result *r, int64_t token);
 /* Of an answer with a status: pawl's version, or etcd's if the server is etcd.
  */

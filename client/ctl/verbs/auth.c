@@ -6,45 +6,29 @@
 
 #include "client/ctl/base/connect.h"
 #include "client/ctl/verbs/verbs.h"
+#include "client/range.h"
 #include "proto/base/base.h"
 
-/* The end of the range of all keys from one on. */
-static const ProtobufCBinaryData open_end = {1, (uint8_t *)""};
-
 /* ---- auth ---------------------------------------------------------------- */
-
-/* Sends a request that has only strings, which end with NULL. */
-static enum pawl_status call(struct ctl *ctl, const char *method,
-                             char *const *words, void *response)
-{
-    ProtobufCMessage *m = ctl_request_new(method, words);
-    enum pawl_status st = ctl_call(ctl->pawl, method, m, response);
-
-    free(m);
-    return st;
-}
 
 /* As etcdctl, it gives the user root its role, if that is missing. */
 static int run_enable(struct ctl *ctl)
 {
     char root[] = "root";
     ProtobufCMessage *r;
-    enum pawl_status st = ctl_call(ctl->pawl, ctl->verb->method, NULL, &r);
+    enum pawl_status st = ctl_call(ctl->pawl, "Auth/AuthEnable", NULL, &r);
 
-    if (st == PAWL_REFUSED &&
-        strstr(pawl_error(ctl->pawl), "does not have root role") != NULL) {
-        (void)call(ctl, "Auth/RoleAdd", (char *[]){root, NULL},
-                   NULL); /* it may exist */
-        st =
-            call(ctl, "Auth/UserGrantRole", (char *[]){root, root, NULL}, NULL);
-        if (st == PAWL_OK) {
-            return ctl_run_method(ctl);
-        }
+    if (st == PAWL_REFUSED && ctl_last_cause(ctl->pawl) == CAUSE_NO_ROOT_ROLE) {
+        /* This fails if the role exists already. */
+        (void)ctl_call_words(ctl->pawl, "Auth/RoleAdd", (char *[]){root, NULL},
+                             NULL);
+        st = ctl_call_words(ctl->pawl, "Auth/UserGrantRole",
+                            (char *[]){root, root, NULL}, NULL);
+        st = st == PAWL_OK ? ctl_call(ctl->pawl, "Auth/AuthEnable", NULL, &r)
+                           : st;
     }
-    if (st == PAWL_OK && ctl_is_for_people(&ctl->options)) {
-        fputs(ctl->verb->text, ctl->out);
-    }
-    return ctl_report(ctl, st, ctl_plain_message, r);
+    return ctl_report_with(ctl, st, ctl_plain_message, r,
+                           "Authentication Enabled\n");
 }
 
 /* ---- user ---------------------------------------------------------------- */
@@ -54,8 +38,7 @@ static int read_new_password(struct ctl *ctl)
 {
     const char *user = ctl->arguments[0];
     char prompt[300];
-    char *again;
-    bool same;
+    const char *again;
 
     snprintf(prompt, sizeof(prompt), "Password of %s: ", user);
     ctl->input = ctl_read_password(ctl, prompt);
@@ -67,11 +50,10 @@ static int read_new_password(struct ctl *ctl)
     }
     snprintf(prompt, sizeof(prompt),
              "Type password of %s again for confirmation: ", user);
-    again = ctl_read_password(ctl, prompt);
-    same = again != NULL && strcmp(ctl->input, again) == 0;
-    free(again);
-    return same ? CTL_OK
-                : ctl_usage(ctl, NULL, "given passwords are different");
+    again = ctl_keep(ctl, ctl_read_password(ctl, prompt));
+    return again != NULL && strcmp(ctl->input, again) == 0
+               ? CTL_OK
+               : ctl_usage(ctl, NULL, "given passwords are different");
 }
 
 /* "NAME:PASSWORD" has both, unless a flag says where the password is. */
@@ -113,50 +95,38 @@ static int run_user_add(struct ctl *ctl)
 
 static int run_passwd(struct ctl *ctl)
 {
-    Etcdserverpb__AuthUserChangePasswordRequest m =
-        ETCDSERVERPB__AUTH_USER_CHANGE_PASSWORD_REQUEST__INIT;
+    char *words[] = {ctl->arguments[0], ctl->input, NULL};
+    ProtobufCMessage *m = ctl_request_new(ctl->verb->method, words);
 
-    m.name = ctl->arguments[0];
-    m.password = ctl->input;
-    return ctl_send(ctl, &m, "Password updated\n");
+    return ctl_send(ctl, ctl_keep(ctl, m), "Password updated\n");
 }
 
 /* ---- role ---------------------------------------------------------------- */
 
-/* The end of the range of all keys that begin with key: from malloc. */
-static ProtobufCBinaryData prefix_end(ProtobufCBinaryData key, uint8_t **own)
+/* The API writes the end of a range without a limit as one zero byte. */
+static bool is_open_end(ProtobufCBinaryData end)
 {
-    size_t n = key.len;
-
-    while (n > 0 && key.data[n - 1] == 0xff) {
-        n--;
-    }
-    *own = mem_alloc(n + 1, 1);
-    if (n == 0) {
-        return open_end;
-    }
-    memcpy(*own, key.data, n);
-    (*own)[n - 1]++;
-    return (ProtobufCBinaryData){n, *own};
+    return end.len == 1 && end.data[0] == 0;
 }
 
 static void describe_permission(struct ctl_printer *p,
                                 const Authpb__Permission *r)
 {
-    uint8_t *own;
-    ProtobufCBinaryData end = prefix_end(r->key, &own);
-    bool is_prefix = r->key.len > 0 && end.len == r->range_end.len &&
-                     memcmp(end.data, r->range_end.data, end.len) == 0;
-    bool is_open = r->range_end.len == 1 && r->range_end.data[0] == 0;
+    struct range prefix = {0};
+    bool is_prefix =
+        r->key.len > 0 &&
+        range_init(&prefix, ctl_bytes_of(r->key), pawl_text(""), true, false) &&
+        prefix.end.size == r->range_end.len &&
+        memcmp(prefix.end.data, r->range_end.data, prefix.end.size) == 0;
     char text[64];
 
     snprintf(text, sizeof(text), "\t%s%s\n",
-             r->range_end.len == 0 ? "{key}"
-             : is_open             ? "[{key}, <open ended>"
-                                   : "[{key}, {range_end})",
+             r->range_end.len == 0       ? "{key}"
+             : is_open_end(r->range_end) ? "[{key}, <open ended>"
+                                         : "[{key}, {range_end})",
              is_prefix ? " (prefix {key})" : "");
     ctl_message(p, r, NULL, text);
-    free(own);
+    free(prefix.own);
 }
 
 static void describe_if_read(struct ctl_printer *p, const void *result)
@@ -194,12 +164,10 @@ static void describe_role(struct ctl_printer *p, const void *result)
 static int get_role(struct ctl *ctl, char *name)
 {
     Etcdserverpb__AuthRoleGetResponse *r;
-    enum pawl_status st = call(ctl, "Auth/RoleGet", (char *[]){name, NULL}, &r);
+    enum pawl_status st =
+        ctl_call_words(ctl->pawl, "Auth/RoleGet", (char *[]){name, NULL}, &r);
 
-    if (st == PAWL_OK && ctl_is_for_people(&ctl->options)) {
-        fprintf(ctl->out, "Role %s\n", name);
-    }
-    return ctl_report(ctl, st, describe_role, r);
+    return ctl_report_with(ctl, st, describe_role, r, "Role %s\n", name);
 }
 
 static int run_role_get(struct ctl *ctl)
@@ -220,7 +188,8 @@ static int run_user_get(struct ctl *ctl)
 {
     const struct ctl_options *o = &ctl->options;
     Etcdserverpb__AuthUserGetResponse *r;
-    enum pawl_status st = call(ctl, "Auth/UserGet", ctl->arguments, &r);
+    enum pawl_status st =
+        ctl_call_words(ctl->pawl, "Auth/UserGet", ctl->arguments, &r);
     int code = CTL_OK;
 
     if (st == PAWL_OK && (o->detail || ctl_is_for_people(o))) {
@@ -249,26 +218,21 @@ static int check_range(struct ctl *ctl)
     return CTL_OK;
 }
 
-/* words: KEY [END], and NULL. An empty key with --prefix or --from-key means
- * all keys. *own is to be freed. */
-static Authpb__Permission range_of(const struct ctl_options *o, char **words,
-                                   uint8_t **own)
+/* words is KEY [END], and ends with NULL. An empty key stands for the lowest
+ * possible key; with --prefix or --from-key it means all keys. */
+static Authpb__Permission range_of(struct ctl *ctl, char **words)
 {
     Authpb__Permission p = AUTHPB__PERMISSION__INIT;
+    bool has_key = words[0][0] != '\0';
+    struct range r;
 
-    *own = NULL;
-    p.key = (ProtobufCBinaryData){strlen(words[0]), (uint8_t *)words[0]};
-    if (p.key.len == 0) {
-        p.key = open_end; /* the first key */
-        p.range_end = o->prefix || o->from_key ? open_end : p.range_end;
-    } else if (o->prefix) {
-        p.range_end = prefix_end(p.key, own);
-    } else if (o->from_key) {
-        p.range_end = open_end;
-    } else if (words[1] != NULL) {
-        p.range_end =
-            (ProtobufCBinaryData){strlen(words[1]), (uint8_t *)words[1]};
-    }
+    /* check_range() has made sure that this succeeds. */
+    (void)range_init(&r, pawl_text(words[0]),
+                     pawl_text(has_key && words[1] != NULL ? words[1] : ""),
+                     ctl->options.prefix, ctl->options.from_key);
+    ctl_keep(ctl, r.own);
+    p.key = ctl_binary_of(has_key ? r.key : pawl_bytes_of("", 1));
+    p.range_end = ctl_binary_of(r.end);
     return p;
 }
 
@@ -294,9 +258,7 @@ static int run_grant_permission(struct ctl *ctl)
     Etcdserverpb__AuthRoleGrantPermissionRequest m =
         ETCDSERVERPB__AUTH_ROLE_GRANT_PERMISSION_REQUEST__INIT;
     const char *access = ctl->arguments[1];
-    uint8_t *own;
-    Authpb__Permission p = range_of(&ctl->options, ctl->arguments + 2, &own);
-    int code;
+    Authpb__Permission p = range_of(ctl, ctl->arguments + 2);
 
     p.permtype = !permits(access, "write") ? AUTHPB__PERMISSION__TYPE__READ
                  : !permits(access, "read")
@@ -304,21 +266,17 @@ static int run_grant_permission(struct ctl *ctl)
                      : AUTHPB__PERMISSION__TYPE__READWRITE;
     m.name = ctl->arguments[0];
     m.perm = &p;
-    code = ctl_send(ctl, &m, "Role {name} updated\n");
-    free(own);
-    return code;
+    return ctl_send(ctl, &m, "Role {name} updated\n");
 }
 
 static int run_revoke_permission(struct ctl *ctl)
 {
     Etcdserverpb__AuthRoleRevokePermissionRequest m =
         ETCDSERVERPB__AUTH_ROLE_REVOKE_PERMISSION_REQUEST__INIT;
-    uint8_t *own;
-    Authpb__Permission p = range_of(&ctl->options, ctl->arguments + 1, &own);
+    Authpb__Permission p = range_of(ctl, ctl->arguments + 1);
     /* An empty argument is sent as a zero byte, which is not printed. */
     const char *key = ctl->arguments[1][0] != '\0' ? "{key}" : "";
     char text[80];
-    int code;
 
     m.role = ctl->arguments[0];
     m.key = p.key;
@@ -326,23 +284,20 @@ static int run_revoke_permission(struct ctl *ctl)
     snprintf(text, sizeof(text),
              "Permission of %s%s%s is revoked from role {role}\n",
              p.range_end.len == 0 ? "key " : "range [", key,
-             p.range_end.len == 0                ? ""
-             : p.range_end.data == open_end.data ? ", <open ended>"
-                                                 : ", {range_end})");
-    code = ctl_send(ctl, &m, text);
-    free(own);
-    return code;
+             p.range_end.len == 0       ? ""
+             : is_open_end(p.range_end) ? ", <open ended>"
+                                        : ", {range_end})");
+    return ctl_send(ctl, &m, text);
 }
 
 const struct ctl_verb ctl_auth_verbs[] = {
     {"auth", "enable", "", "turn authentication on",
      "Needs a user root. Every request needs a user from then on: --user.\n",
-     .run = run_enable, .method = "Auth/AuthEnable",
-     .text = "Authentication Enabled\n"},
-    {"auth", "disable", "", "turn authentication off", .run = ctl_run_method,
+     .run = run_enable},
+    {"auth", "disable", "", "turn authentication off",
      .method = "Auth/AuthDisable", .text = "Authentication Disabled\n"},
     {"auth", "status", "", "print whether authentication is on",
-     .run = ctl_run_method, .method = "Auth/AuthStatus",
+     .method = "Auth/AuthStatus",
      .text =
          "Authentication Status: {enabled}\nAuthRevision: {authRevision}\n"},
     {"user", "add", "NAME[:PASSWORD]", "create a user",
@@ -351,31 +306,28 @@ const struct ctl_verb ctl_auth_verbs[] = {
      .flags = {CTL_FLAG(ask), CTL_FLAG(new_password), CTL_FLAG(no_password)},
      .run = run_user_add, .method = "Auth/UserAdd"},
     {"user", "delete", "NAME", "delete a user", .min = 1, .max = 1,
-     .run = ctl_run_method, .method = "Auth/UserDelete",
-     .text = "User {name} deleted\n"},
+     .method = "Auth/UserDelete", .text = "User {name} deleted\n"},
     {"user", "get", "NAME", "print the roles of a user", .min = 1, .max = 1,
      .flags = {CTL_FLAG(detail)}, .run = run_user_get},
-    {"user", "list", "", "print all users", .run = ctl_run_method,
-     .method = "Auth/UserList", .text = "{users}"},
+    {"user", "list", "", "print all users", .method = "Auth/UserList",
+     .text = "{users}"},
     {"user", "passwd", "NAME", "change a password", .min = 1, .max = 1,
      .prepare = read_new_password, .flags = {CTL_FLAG(ask)}, .run = run_passwd,
      .method = "Auth/UserChangePassword"},
     {"user", "grant-role", "USER ROLE", "give a role to a user", .min = 2,
-     .max = 2, .run = ctl_run_method, .method = "Auth/UserGrantRole",
+     .max = 2, .method = "Auth/UserGrantRole",
      .text = "Role {role} is granted to user {user}\n"},
     {"user", "revoke-role", "USER ROLE", "take a role from a user", .min = 2,
-     .max = 2, .run = ctl_run_method, .method = "Auth/UserRevokeRole",
+     .max = 2, .method = "Auth/UserRevokeRole",
      .text = "Role {role} is revoked from user {name}\n"},
     {"role", "add", "NAME", "create a role", .min = 1, .max = 1,
-     .run = ctl_run_method, .method = "Auth/RoleAdd",
-     .text = "Role {name} created\n"},
+     .method = "Auth/RoleAdd", .text = "Role {name} created\n"},
     {"role", "delete", "NAME", "delete a role", .min = 1, .max = 1,
-     .run = ctl_run_method, .method = "Auth/RoleDelete",
-     .text = "Role {role} deleted\n"},
+     .method = "Auth/RoleDelete", .text = "Role {role} deleted\n"},
     {"role", "get", "NAME", "print the permissions of a role", .min = 1,
      .max = 1, .run = run_role_get},
-    {"role", "list", "", "print all roles", .run = ctl_run_method,
-     .method = "Auth/RoleList", .text = "{roles}"},
+    {"role", "list", "", "print all roles", .method = "Auth/RoleList",
+     .text = "{roles}"},
     {"role", "grant-permission", "ROLE ACCESS KEY [END]",
      "permit read, write or readwrite", .min = 3, .max = 4,
      .prepare = check_permission,

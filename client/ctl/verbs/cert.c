@@ -44,19 +44,18 @@ static int64_t valid_s(const struct ctl *ctl, unsigned uses)
 
 /* ---- files --------------------------------------------------------------- */
 
-/* "ca", ".key" */
-static char *path_of(const char *name, const char *ending)
-{
-    return mem_printf("%s%s", name, ending);
-}
-
 static int fail_file(struct ctl *ctl, const char *path)
 {
-    fprintf(ctl->err, "Error: %s: %s\n", path, strerror(errno));
-    return CTL_FAILED;
+    return ctl_error(ctl, "%s: %s", path, strerror(errno));
 }
 
-/* NULL: errno has the reason. */
+/* Prints an error of proto/tls/cert.h about a file, and frees the error. */
+static int fail_with(struct ctl *ctl, const char *path, char *error)
+{
+    return ctl_error(ctl, "%s: %s", path, (char *)ctl_keep(ctl, error));
+}
+
+/* The caller frees the text. Returns NULL and sets errno on failure. */
 static char *read_file(const char *path)
 {
     FILE *f = fopen(path, "re");
@@ -72,16 +71,17 @@ static char *read_file(const char *path)
         text = NULL;
     }
     fclose(f);
-    return text;
+    return text != NULL ? mem_realloc(text, strlen(text) + 1, 1) : NULL;
 }
 
-/* A missing file is empty. NULL: an error was printed. */
-static char *read_optional(struct ctl *ctl, const char *path)
+/* A missing file counts as empty. Prints an error and returns NULL on failure.
+ */
+static const char *read_optional(struct ctl *ctl, const char *path)
 {
-    char *text = read_file(path);
+    const char *text = ctl_keep(ctl, read_file(path));
 
     if (text == NULL && errno == ENOENT) {
-        return mem_strdup("");
+        return "";
     }
     if (text == NULL) {
         fail_file(ctl, path);
@@ -89,41 +89,49 @@ static char *read_optional(struct ctl *ctl, const char *path)
     return text;
 }
 
-/* The text of a file, and its first certificate. NULL: an error was printed. */
-static char *read_certificate(struct ctl *ctl, const char *path,
-                              struct cert_info *info)
+static void release_info(void *info)
 {
-    char *text = read_file(path), *error = NULL;
-
-    if (text == NULL) {
-        fail_file(ctl, path);
-    } else if (!cert_read(text, info, &error)) {
-        fprintf(ctl->err, "Error: %s: %s\n", path, error);
-        free(error);
-        free(text);
-        text = NULL;
-    }
-    return text;
+    cert_info_release(info);
 }
 
-/* What follows the first certificate or key of a text; NULL: no other one. */
+/* Parses the first certificate in text. On failure it returns NULL, and prints
+ * an error about the file name, unless name is NULL. */
+static const struct cert_info *info_of(struct ctl *ctl, const char *name,
+                                       const char *text)
+{
+    struct cert_info *info = ctl_keep(ctl, mem_alloc(1, sizeof(*info)));
+    char *error = NULL;
+
+    if (cert_read(text, info, &error)) {
+        return ctl_defer(ctl, release_info, info);
+    }
+    if (name != NULL) {
+        ctl_error(ctl, "%s: %s", name, error);
+    }
+    free(error);
+    return NULL;
+}
+
+/* Returns the first certificate of a file; *text gets the whole file. Prints an
+ * error and returns NULL on failure. */
+static const struct cert_info *read_certificate(struct ctl *ctl,
+                                                const char *path, char **text)
+{
+    *text = ctl_keep(ctl, read_file(path));
+    if (*text == NULL) {
+        fail_file(ctl, path);
+        return NULL;
+    }
+    return info_of(ctl, path, *text);
+}
+
+/* Returns the second certificate or key in text, or NULL if there is only one.
+ */
 static char *second_part(char *text)
 {
     char *first = strstr(text, "-----BEGIN");
 
     return first != NULL ? strstr(first + 1, "-----BEGIN") : NULL;
-}
-
-/* For a certificate that was just created. */
-static struct cert_info info_of(const char *certificate)
-{
-    struct cert_info info;
-    char *error = NULL;
-
-    if (!cert_read(certificate, &info, &error)) {
-        abort();
-    }
-    return info;
 }
 
 static bool write_text(struct outfile *f, const char *text)
@@ -141,36 +149,35 @@ static bool create_file(const char *path, const char *text, mode_t mode)
     return ok;
 }
 
-/* Replaces a file that is no secret: readers find the old one or the new one.
- */
-static bool replace_file(const char *path, const char *text)
+/* Replaces a file atomically. Everybody may read the file, so it must not be a
+ * key. */
+static int replace_file(struct ctl *ctl, const char *path, const char *text)
 {
     struct outfile f;
     bool ok = outfile_open(&f, path, 0644) && write_text(&f, text);
 
     outfile_close(&f);
-    return ok;
+    return ok ? CTL_OK : fail_file(ctl, path);
 }
 
-/* False: an error was printed. */
+/* Prints an error and returns false if NAME.crt or NAME.key exists. */
 static bool is_free(struct ctl *ctl, const char *name)
 {
-    static const char *const endings[] = {".crt", ".key"};
-    bool is_free = true;
+    const char *crt = ctl_keep(ctl, mem_printf("%s.crt", name));
+    const char *key = ctl_keep(ctl, mem_printf("%s.key", name));
 
-    for (size_t i = 0; i < ARRAY_LENGTH(endings) && is_free; i++) {
-        char *path = path_of(name, endings[i]);
-
-        if (access(path, F_OK) == 0) {
-            fprintf(ctl->err, "Error: %s exists and is not replaced\n", path);
-            if (i == 0) {
-                fprintf(ctl->err, "'pawlctl cert renew %s' extends it\n", path);
-            }
-            is_free = false;
-        }
-        free(path);
+    if (access(crt, F_OK) == 0) {
+        ctl_error(
+            ctl,
+            "%s exists and is not replaced\n'pawlctl cert renew %s' extends it",
+            crt, crt);
+        return false;
     }
-    return is_free;
+    if (access(key, F_OK) == 0) {
+        ctl_error(ctl, "%s exists and is not replaced", key);
+        return false;
+    }
+    return true;
 }
 
 /* ---- create -------------------------------------------------------------- */
@@ -186,65 +193,65 @@ static const char *date_text(char text[DATE_BYTES], int64_t time_s)
     return text;
 }
 
-/* "created server.crt and server.key: for 10.0.0.1, valid until 2027-12-21" */
-static void print_created(struct ctl *ctl, const char *name,
-                          const char *certificate)
-{
-    struct cert_info info = info_of(certificate);
-    char date[DATE_BYTES];
-
-    fprintf(ctl->out, "created %s.crt and %s.key: %s, valid until %s\n", name,
-            name, info.hosts[0] != '\0' ? info.hosts : info.subject,
-            date_text(date, info.ends));
-    cert_info_release(&info);
-}
-
-/* The key first: a certificate without one would be useless. */
+/* The key is written first, because a certificate without its key would be
+ * useless. */
 static int save(struct ctl *ctl, const char *name, const struct cert *cert)
 {
-    char *key = path_of(name, ".key");
-    char *certificate = path_of(name, ".crt");
-    int code = CTL_OK;
+    const char *key = ctl_keep(ctl, mem_printf("%s.key", name));
+    const char *crt = ctl_keep(ctl, mem_printf("%s.crt", name));
+    const struct cert_info *info = info_of(ctl, crt, cert->certificate);
+    char date[DATE_BYTES];
 
+    ASSERT(info != NULL);
     if (!create_file(key, cert->key, 0600)) {
-        code = fail_file(ctl, key);
-    } else if (!create_file(certificate, cert->certificate, 0644)) {
-        code = fail_file(ctl, certificate);
-        unlink(key);
-    } else {
-        print_created(ctl, name, cert->certificate);
+        return fail_file(ctl, key);
     }
-    free(key);
-    free(certificate);
-    return code;
+    if (!create_file(crt, cert->certificate, 0644)) {
+        fail_file(ctl, crt);
+        unlink(key);
+        return CTL_FAILED;
+    }
+    fprintf(ctl->out, "created %s and %s: %s, valid until %s\n", crt, key,
+            info->hosts[0] != '\0' ? info->hosts : info->subject,
+            date_text(date, info->ends));
+    return CTL_OK;
 }
 
-/* ca.crt and ca.key. False: an error was printed. */
-static bool read_ca(struct ctl *ctl, struct cert *ca)
+static void release_cert(void *cert)
 {
-    *ca = (struct cert){.certificate = read_file("ca.crt")};
+    cert_release(cert);
+}
+
+/* Returns an empty certificate. Its key is wiped when the verb ends. */
+static struct cert *new_cert(struct ctl *ctl)
+{
+    return ctl_defer(ctl, release_cert,
+                     ctl_keep(ctl, mem_alloc(1, sizeof(struct cert))));
+}
+
+/* Reads ca.crt and ca.key. Prints an error and returns NULL on failure. */
+static const struct cert *read_ca(struct ctl *ctl)
+{
+    struct cert *ca = new_cert(ctl);
+
+    ca->certificate = read_file("ca.crt");
     if (ca->certificate == NULL && errno == ENOENT) {
-        fprintf(ctl->err, "Error: there is no ca.crt in this directory: change "
-                          "to that of the CA, or create one with 'pawlctl cert "
-                          "ca'\n");
-        return false;
+        ctl_error(ctl, "there is no ca.crt in this directory: change to that "
+                       "of the CA, or create one with 'pawlctl cert ca'");
+    } else if (ca->certificate == NULL) {
+        fail_file(ctl, "ca.crt");
+    } else if ((ca->key = read_file("ca.key")) == NULL) {
+        fail_file(ctl, "ca.key");
     }
-    ca->key = ca->certificate != NULL ? read_file("ca.key") : NULL;
-    if (ca->key == NULL) {
-        fail_file(ctl, ca->certificate == NULL ? "ca.crt" : "ca.key");
-        cert_release(ca);
-        return false;
-    }
-    return true;
+    return ca->key != NULL ? ca : NULL;
 }
 
 /* Creates NAME.crt and NAME.key, signed by the CA of this directory. */
 static int create(struct ctl *ctl, const char *name, struct cert_request r)
 {
-    struct cert ca = {0}, cert;
-    bool is_ca = r.uses == CERT_CA;
+    const struct cert *ca = NULL;
+    struct cert *cert = new_cert(ctl);
     char *error = NULL;
-    int code = CTL_FAILED;
 
     if (strcmp(name, "-") == 0) {
         return ctl_usage(ctl, NULL,
@@ -252,57 +259,48 @@ static int create(struct ctl *ctl, const char *name, struct cert_request r)
                          "go to standard output");
     }
     r.valid_s = valid_s(ctl, r.uses);
-    if (!is_free(ctl, name) || (!is_ca && !read_ca(ctl, &ca))) {
-        return code;
+    if (!is_free(ctl, name) ||
+        (r.uses != CERT_CA && (ca = read_ca(ctl)) == NULL)) {
+        return CTL_FAILED;
     }
-    if (cert_create(&r, is_ca ? NULL : &ca, &cert, &error)) {
-        code = save(ctl, name, &cert);
-        cert_release(&cert);
-    } else {
-        fprintf(ctl->err, "Error: %s.crt: %s\n", name, error);
-        free(error);
-    }
-    cert_release(&ca);
-    return code;
+    return cert_create(&r, ca, cert, &error)
+               ? save(ctl, name, cert)
+               : ctl_error(ctl, "%s.crt: %s", name,
+                           (char *)ctl_keep(ctl, error));
 }
 
 /* Adds n serial numbers to the list of the CA in ca.crl. */
 static int update_list(struct ctl *ctl, char *const *serials, size_t n)
 {
-    char *old = read_optional(ctl, "ca.crl"), *new = NULL, *error = NULL;
-    struct cert ca = {0};
-    int code = CTL_FAILED;
+    const char *old = read_optional(ctl, "ca.crl"), *new;
+    const struct cert *ca = old != NULL ? read_ca(ctl) : NULL;
+    char *error = NULL;
 
-    if (old != NULL && read_ca(ctl, &ca)) {
-        new = cert_revoke(old, &ca, serials, n, &error);
+    if (ca == NULL) {
+        return CTL_FAILED;
     }
-    if (error != NULL) {
-        fprintf(ctl->err, "Error: ca.crl: %s\n", error);
-    } else if (new != NULL) {
-        code = replace_file("ca.crl", new) ? CTL_OK : fail_file(ctl, "ca.crl");
-    }
-    cert_release(&ca);
-    free(error);
-    free(new);
-    free(old);
-    return code;
+    new = ctl_keep(ctl, cert_revoke(old, ca, serials, n, &error));
+    return new != NULL ? replace_file(ctl, "ca.crl", new)
+                       : fail_with(ctl, "ca.crl", error);
 }
 
-/* Two CAs with one name would be confused where both are trusted. */
-static char *new_ca_name(void)
+/* The name is random, because two CAs with one name would be confused where
+ * both are trusted. */
+static struct cert_request ca_request(struct ctl *ctl)
 {
-    return mem_printf("pawl CA %08" PRIx32, (uint32_t)random_u64());
+    char *name = mem_printf("pawl CA %08" PRIx32, (uint32_t)random_u64());
+
+    return (struct cert_request){.uses = CERT_CA,
+                                 .common_name = ctl_keep(ctl, name),
+                                 .valid_s = valid_s(ctl, CERT_CA)};
 }
 
 /* With an empty ca.crl, so that the first revocation needs no new flag, and so
  * no restart. */
 static int create_ca(struct ctl *ctl)
 {
-    char *name = new_ca_name();
-    int code = create(
-        ctl, "ca", (struct cert_request){.uses = CERT_CA, .common_name = name});
+    int code = create(ctl, "ca", ca_request(ctl));
 
-    free(name);
     code = code == CTL_OK ? update_list(ctl, NULL, 0) : code;
     if (code == CTL_OK) {
         fprintf(ctl->out, "created ca.crl: no certificate is revoked\n");
@@ -310,41 +308,30 @@ static int create_ca(struct ctl *ctl)
     return code;
 }
 
-/* Unless it is there already. */
-static void add_host(const char **hosts, size_t *n, const char *host)
-{
-    for (size_t i = 0; i < *n; i++) {
-        if (strcmp(hosts[i], host) == 0) {
-            return;
-        }
-    }
-    hosts[(*n)++] = host;
-}
-
 /*
  * Members use it as a client, too, when they connect to each other. It has no
  * common name: as that of a client, it would name a user.
  */
-static int create_server(struct ctl *ctl, const char *name, int n, char **hosts)
+static int create_server(struct ctl *ctl, const char *name)
 {
-    const char **all =
-        mem_alloc((size_t)n + ARRAY_LENGTH(local_hosts), sizeof(*all));
-    size_t n_all = 0;
-    int code;
+    size_t n_given = (size_t)ctl->n,
+           n_all = n_given + ARRAY_LENGTH(local_hosts);
+    const char **hosts = ctl_keep(ctl, mem_alloc(n_all, sizeof(*hosts)));
+    struct cert_request r = {.uses = CERT_SERVER | CERT_CLIENT,
+                             .organization = "pawl server",
+                             .hosts = hosts};
 
-    for (int i = 0; i < n; i++) {
-        add_host(all, &n_all, hosts[i]);
+    for (size_t i = 0; i < n_all; i++) {
+        size_t first = 0; /* the first place of this host in the list */
+
+        hosts[r.n_hosts] =
+            i < n_given ? ctl->arguments[i] : local_hosts[i - n_given];
+        while (strcmp(hosts[first], hosts[r.n_hosts]) != 0) {
+            first++;
+        }
+        r.n_hosts += first == r.n_hosts;
     }
-    for (size_t i = 0; i < ARRAY_LENGTH(local_hosts); i++) {
-        add_host(all, &n_all, local_hosts[i]);
-    }
-    code = create(ctl, name,
-                  (struct cert_request){.uses = CERT_SERVER | CERT_CLIENT,
-                                        .organization = "pawl server",
-                                        .hosts = all,
-                                        .n_hosts = n_all});
-    free(all);
-    return code;
+    return create(ctl, name, r);
 }
 
 static int create_client(struct ctl *ctl, const char *name, const char *user)
@@ -379,7 +366,7 @@ static int run_server(struct ctl *ctl)
 {
     const char *name = ctl->options.out != NULL ? ctl->options.out : "server";
 
-    return create_server(ctl, name, ctl->n, ctl->arguments);
+    return create_server(ctl, name);
 }
 
 static int run_client(struct ctl *ctl)
@@ -406,8 +393,7 @@ static int run_all(struct ctl *ctl)
         return CTL_FAILED;
     }
     code = create_ca(ctl);
-    code = code == CTL_OK ? create_server(ctl, "server", ctl->n, ctl->arguments)
-                          : code;
+    code = code == CTL_OK ? create_server(ctl, "server") : code;
     return code == CTL_OK ? create_client(ctl, "root", "root") : code;
 }
 
@@ -418,92 +404,59 @@ static int run_all(struct ctl *ctl)
  * The earlier certificates stay valid. So the numbers of each key are noted,
  * and `revoke` lists all of them.
  */
-static bool note_renewal(struct ctl *ctl, const struct cert_info *old,
-                         const struct cert_info *new)
+static int note_renewal(struct ctl *ctl, const struct cert_info *old,
+                        const struct cert_info *new)
 {
-    char *before = read_optional(ctl, "ca.renewed"), *after;
-    bool ok;
+    const char *before = read_optional(ctl, "ca.renewed");
 
     if (before == NULL) {
-        return false;
+        return CTL_FAILED;
     }
-    after = mem_printf("%s%s %s\n%s %s\n", before, old->key_hash, old->serial,
-                       new->key_hash, new->serial);
-    ok = replace_file("ca.renewed", after);
-    if (!ok) {
-        fail_file(ctl, "ca.renewed");
-    }
-    free(after);
-    free(before);
-    return ok;
+    return replace_file(
+        ctl, "ca.renewed",
+        ctl_keep(ctl, mem_printf("%s%s %s\n%s %s\n", before, old->key_hash,
+                                 old->serial, new->key_hash, new->serial)));
 }
 
-static int save_renewed(struct ctl *ctl, const char *path,
-                        const struct cert_info *old, const char *renewed)
-{
-    struct cert_info new = info_of(renewed);
-    char date[DATE_BYTES];
-    int code = note_renewal(ctl, old, &new) ? CTL_OK : CTL_FAILED;
-
-    if (code == CTL_OK && !replace_file(path, renewed)) {
-        code = fail_file(ctl, path);
-    }
-    if (code == CTL_OK) {
-        fprintf(ctl->out, "renewed %s: %s%svalid until %s\n", path, new.hosts,
-                new.hosts[0] != '\0' ? ", " : "", date_text(date, new.ends));
-    }
-    cert_info_release(&new);
-    return code;
-}
-
-/* NULL, or why the certificate of a text is not renewed. */
-static const char *check_renewal(char *text, const struct cert_info *info,
-                                 const char *lists, size_t n_hosts)
-{
-    if (second_part(text) != NULL) {
-        return "it has more than one certificate, or a key";
-    }
-    if (cert_is_revoked(text, lists)) {
-        return "it has been revoked; create a new certificate and key";
-    }
-    if (n_hosts > 0 && (info->uses & CERT_SERVER) == 0) {
-        return "only the certificate of a server has hosts";
-    }
-    return NULL;
-}
-
-/* The CA is read for each file, as it may be renewed itself. */
+/* The CA is read again for each file, because an earlier file may have been the
+ * CA itself. */
 static int renew_with(struct ctl *ctl, const char *path, char **hosts, size_t n)
 {
-    char *lists = NULL, *old = NULL, *renewed = NULL, *error = NULL;
-    struct cert_info info = {0};
-    const char *refusal;
-    struct cert ca;
-    int code = CTL_FAILED;
+    const struct cert *ca = read_ca(ctl);
+    const char *lists = ca != NULL ? read_optional(ctl, "ca.crl") : NULL;
+    char *text, *error = NULL, date[DATE_BYTES];
+    const struct cert_info *old, *new;
 
-    if (!read_ca(ctl, &ca) || (lists = read_optional(ctl, "ca.crl")) == NULL ||
-        (old = read_certificate(ctl, path, &info)) == NULL) {
-        goto out;
+    if (lists == NULL || (old = read_certificate(ctl, path, &text)) == NULL) {
+        return CTL_FAILED;
     }
-    refusal = check_renewal(old, &info, lists, n);
-    if (refusal == NULL) {
-        renewed = cert_add_hosts(old, &ca, valid_s(ctl, info.uses),
-                                 (const char *const *)hosts, n, &error);
+    if (second_part(text) != NULL) {
+        return ctl_error(ctl, "%s: it has more than one certificate, or a key",
+                         path);
     }
-    if (renewed != NULL) {
-        code = save_renewed(ctl, path, &info, renewed);
-    } else {
-        fprintf(ctl->err, "Error: %s: %s\n", path,
-                refusal != NULL ? refusal : error);
+    if (cert_is_revoked(text, lists)) {
+        return ctl_error(
+            ctl, "%s: it has been revoked; create a new certificate and key",
+            path);
     }
-out:
-    cert_info_release(&info);
-    cert_release(&ca);
-    free(error);
-    free(renewed);
-    free(old);
-    free(lists);
-    return code;
+    if (n > 0 && (old->uses & CERT_SERVER) == 0) {
+        return ctl_error(ctl, "%s: only the certificate of a server has hosts",
+                         path);
+    }
+    text = cert_add_hosts(text, ca, valid_s(ctl, old->uses),
+                          (const char *const *)hosts, n, &error);
+    if (text == NULL) {
+        return fail_with(ctl, path, error);
+    }
+    new = info_of(ctl, path, ctl_keep(ctl, text));
+    ASSERT(new != NULL);
+    if (note_renewal(ctl, old, new) != CTL_OK ||
+        replace_file(ctl, path, text) != CTL_OK) {
+        return CTL_FAILED;
+    }
+    fprintf(ctl->out, "renewed %s: %s%svalid until %s\n", path, new->hosts,
+            new->hosts[0] != '\0' ? ", " : "", date_text(date, new->ends));
+    return CTL_OK;
 }
 
 static int renew(struct ctl *ctl, const char *path)
@@ -546,56 +499,46 @@ static int run_add_host(struct ctl *ctl)
 /* Revokes a certificate, and all that note_renewal() has noted for its key. */
 static int revoke_key(struct ctl *ctl, const struct cert_info *info)
 {
-    char *renewals = read_optional(ctl, "ca.renewed"), *rest = renewals, *line;
-    char **serials = NULL;
-    size_t n = 0;
-    int code;
+    const char *renewals = read_optional(ctl, "ca.renewed");
+    char **lines, **serials = NULL;
+    size_t n_lines, n = 0;
 
     if (renewals == NULL) {
         return CTL_FAILED;
     }
+    lines = ctl_split(ctl, renewals, "\n", &n_lines);
     ARRAY_APPEND(serials, n, info->serial);
-    while ((line = strsep(&rest, "\n")) != NULL) {
-        if (strcmp(strsep(&line, " "), info->key_hash) == 0 && line != NULL) {
-            ARRAY_APPEND(serials, n, line);
+    for (size_t i = 0; i < n_lines; i++) {
+        if (strcmp(strsep(&lines[i], " "), info->key_hash) == 0 &&
+            lines[i] != NULL) {
+            ARRAY_APPEND(serials, n, lines[i]);
         }
     }
-    code = update_list(ctl, serials, n);
-    free(serials);
-    free(renewals);
-    return code;
+    return update_list(ctl, ctl_keep(ctl, serials), n);
 }
-
-#define OLD_CA_NOTE                                                            \
-    "Certificates of the old CA cannot be revoked; 'pawlctl cert "             \
-    "drop-old-ca' ends all of them.\n"
 
 static int revoke_file(struct ctl *ctl, const char *path)
 {
-    struct cert_info ca = {0}, info = {0};
-    char *cas = read_certificate(ctl, "ca.crt", &ca);
-    char *text = cas != NULL ? read_certificate(ctl, path, &info) : NULL;
+    char *cas, *text;
+    const struct cert_info *ca = read_certificate(ctl, "ca.crt", &cas), *info;
     int code = CTL_FAILED;
 
-    if (text != NULL && info.uses == CERT_CA) {
-        fprintf(ctl->err, "Error: %s is a CA: use 'pawlctl cert replace-ca'\n",
-                path);
-    } else if (text != NULL && strcmp(info.issuer, ca.subject) != 0) {
-        fprintf(ctl->err, "Error: %s: its issuer is %s, not %s\n", path,
-                info.issuer, ca.subject);
-    } else if (text != NULL) {
-        code = revoke_key(ctl, &info);
+    if (ca == NULL || (info = read_certificate(ctl, path, &text)) == NULL) {
+        return CTL_FAILED;
     }
-    if (code == CTL_OK) {
+    if (info->uses == CERT_CA) {
+        ctl_error(ctl, "%s is a CA: use 'pawlctl cert replace-ca'", path);
+    } else if (strcmp(info->issuer, ca->subject) != 0) {
+        ctl_error(ctl, "%s: its issuer is %s, not %s", path, info->issuer,
+                  ca->subject);
+    } else if ((code = revoke_key(ctl, info)) == CTL_OK) {
         fprintf(ctl->out, "revoked %s: copy ca.crl to all servers\n", path);
     }
-    if (text != NULL && second_part(cas) != NULL) {
-        fputs(OLD_CA_NOTE, ctl->err);
+    if (second_part(cas) != NULL) {
+        fputs("Certificates of the old CA cannot be revoked; 'pawlctl cert "
+              "drop-old-ca' ends all of them.\n",
+              ctl->err);
     }
-    cert_info_release(&info);
-    cert_info_release(&ca);
-    free(text);
-    free(cas);
     return code;
 }
 
@@ -609,43 +552,37 @@ static int run_revoke(struct ctl *ctl)
 /* A lost ca.key is a reason to replace the CA, so it may be missing. */
 static int save_new_ca(struct ctl *ctl, const struct cert *new, const char *old)
 {
-    char *both;
-    int code = CTL_OK;
+    const char *both = ctl_keep(ctl, mem_printf("%s%s", new->certificate, old));
+    int code;
 
     if (rename("ca.key", "old-ca.key") != 0 && errno != ENOENT) {
         return fail_file(ctl, "ca.key");
     }
-    both = mem_printf("%s%s", new->certificate, old);
-    if (!create_file("ca.key", new->key, 0600)) {
-        code = fail_file(ctl, "ca.key");
-    } else if (!replace_file("ca.crt", both)) {
-        code = fail_file(ctl, "ca.crt");
-    }
+    code = create_file("ca.key", new->key, 0600)
+               ? replace_file(ctl, "ca.crt", both)
+               : fail_file(ctl, "ca.key");
     if (code != CTL_OK) {
-        (void)rename("old-ca.key", "ca.key"); /* the error is reported */
+        (void)rename("old-ca.key", "ca.key"); /* the first error is reported */
     }
-    free(both);
     return code;
 }
 
 static int run_replace_ca(struct ctl *ctl)
 {
-    struct cert_info info = {0};
-    char *old = read_certificate(ctl, "ca.crt", &info);
-    char *name = new_ca_name(), *error = NULL;
-    const struct cert_request r = {
-        .uses = CERT_CA, .common_name = name, .valid_s = valid_s(ctl, CERT_CA)};
-    struct cert new = {0};
-    int code = CTL_FAILED;
+    const struct cert_request r = ca_request(ctl);
+    struct cert *new = new_cert(ctl);
+    char *old, *error = NULL;
+    int code;
 
-    if (old != NULL && second_part(old) != NULL) {
-        fprintf(ctl->err, "Error: ca.crt has two CAs already: complete that "
-                          "replacement with 'pawlctl cert drop-old-ca'\n");
-    } else if (old != NULL && !cert_create(&r, NULL, &new, &error)) {
-        fprintf(ctl->err, "Error: ca.crt: %s\n", error);
-    } else if (old != NULL) {
-        code = save_new_ca(ctl, &new, old);
+    if (read_certificate(ctl, "ca.crt", &old) == NULL) {
+        return CTL_FAILED;
     }
+    if (second_part(old) != NULL) {
+        return ctl_error(ctl, "ca.crt has two CAs already: complete that "
+                              "replacement with 'pawlctl cert drop-old-ca'");
+    }
+    code = cert_create(&r, NULL, new, &error) ? save_new_ca(ctl, new, old)
+                                              : fail_with(ctl, "ca.crt", error);
     if (code == CTL_OK) {
         fprintf(ctl->out,
                 "created %s; ca.crt has it and the old CA. Next:\n"
@@ -653,83 +590,63 @@ static int run_replace_ca(struct ctl *ctl)
                 "2. Run 'pawlctl cert renew' for each other certificate, and "
                 "copy it.\n"
                 "3. Run 'pawlctl cert drop-old-ca', and copy ca.crt again.\n",
-                name);
+                r.common_name);
     }
-    cert_release(&new);
-    cert_info_release(&info);
-    free(error);
-    free(name);
-    free(old);
     return code;
 }
 
-/* Is the file a certificate that is valid only with the CA of that name? */
-static bool needs_ca(const char *path, const char *ca, const char *lists)
-{
-    char *text = read_file(path), *error = NULL;
-    struct cert_info info = {0};
-    bool needs = text != NULL && cert_read(text, &info, &error) &&
-                 info.uses != CERT_CA && strcmp(info.issuer, ca) == 0 &&
-                 !cert_is_revoked(text, lists);
-
-    cert_info_release(&info);
-    free(error);
-    free(text);
-    return needs;
-}
-
-/* A certificate that was forgotten would lock its server or client out. False:
- * an error was printed. */
+/* Without the old CA, a certificate that was not renewed would lock its server
+ * or client out. Prints an error for each such file in this directory, and
+ * returns false if there is one. */
 static bool is_unused(struct ctl *ctl, const char *old_ca)
 {
-    char *lists = read_optional(ctl, "ca.crl"), *error = NULL;
-    struct cert_info ca = {0};
+    const char *lists = read_optional(ctl, "ca.crl");
+    const struct cert_info *ca =
+        lists != NULL ? info_of(ctl, "ca.crt: its second part", old_ca) : NULL;
     glob_t files = {0};
-    bool is_unused = lists != NULL && cert_read(old_ca, &ca, &error);
+    bool is_unused = ca != NULL;
 
-    if (error != NULL) {
-        fprintf(ctl->err, "Error: ca.crt: its second part: %s\n", error);
-    }
-    if (is_unused) {
-        (void)glob("*.crt", 0, NULL, &files); /* or it has no paths */
-    }
-    for (size_t i = 0; i < files.gl_pathc; i++) {
-        if (needs_ca(files.gl_pathv[i], ca.subject, lists)) {
-            fprintf(ctl->err,
-                    "Error: the old CA has signed %s: renew it, or remove the "
-                    "file if it is not needed\n",
-                    files.gl_pathv[i]);
+    (void)glob("*.crt", 0, NULL, &files); /* a failure leaves it empty */
+    for (size_t i = 0; ca != NULL && i < files.gl_pathc; i++) {
+        const char *text = ctl_keep(ctl, read_file(files.gl_pathv[i]));
+        const struct cert_info *info =
+            text != NULL ? info_of(ctl, NULL, text) : NULL;
+
+        if (info != NULL && info->uses != CERT_CA &&
+            strcmp(info->issuer, ca->subject) == 0 &&
+            !cert_is_revoked(text, lists)) {
+            ctl_error(ctl,
+                      "the old CA has signed %s: renew it, or remove the file "
+                      "if it is not needed",
+                      files.gl_pathv[i]);
             is_unused = false;
         }
     }
     globfree(&files);
-    cert_info_release(&ca);
-    free(error);
-    free(lists);
     return is_unused;
 }
 
 static int run_drop_old_ca(struct ctl *ctl)
 {
-    struct cert_info info = {0};
-    char *cas = read_certificate(ctl, "ca.crt", &info);
-    char *old = cas != NULL ? second_part(cas) : NULL;
-    int code = CTL_FAILED;
+    char *cas, *old;
 
-    if (cas != NULL && old == NULL) {
-        fprintf(ctl->err, "Error: ca.crt has only one CA\n");
-    } else if (old != NULL && is_unused(ctl, old)) {
-        *old = '\0';
-        code = replace_file("ca.crt", cas) ? CTL_OK : fail_file(ctl, "ca.crt");
+    if (read_certificate(ctl, "ca.crt", &cas) == NULL) {
+        return CTL_FAILED;
     }
-    if (code == CTL_OK) {
-        fprintf(
-            ctl->out,
-            "ca.crt has only the new CA: copy it to all servers and clients\n");
+    old = second_part(cas);
+    if (old == NULL) {
+        return ctl_error(ctl, "ca.crt has only one CA");
     }
-    cert_info_release(&info);
-    free(cas);
-    return code;
+    if (!is_unused(ctl, old)) {
+        return CTL_FAILED;
+    }
+    *old = '\0';
+    if (replace_file(ctl, "ca.crt", cas) != CTL_OK) {
+        return CTL_FAILED;
+    }
+    fputs("ca.crt has only the new CA: copy it to all servers and clients\n",
+          ctl->out);
+    return CTL_OK;
 }
 
 /* ---- show ---------------------------------------------------------------- */
@@ -754,8 +671,8 @@ static const char *fingerprint_text(char text[96], const uint8_t hash[32])
 
 struct shown {
     const char *path;
-    struct cert_info info;
-    const char **hosts; /* those of info, one by one */
+    const struct cert_info *info;
+    char **hosts; /* those of info, one by one */
     size_t n_hosts;
 };
 
@@ -766,7 +683,7 @@ struct shown {
 static void describe_certificate(struct ctl_printer *p, const void *result)
 {
     const struct shown *s = result;
-    const struct cert_info *i = &s->info;
+    const struct cert_info *i = s->info;
     int64_t left_s = i->ends - (int64_t)time(NULL);
     char fingerprint[96], date[DATE_BYTES];
     char *expiry = mem_printf(
@@ -797,31 +714,16 @@ static void describe_certificate(struct ctl_printer *p, const void *result)
     free(expiry);
 }
 
-static void print_certificate(struct ctl *ctl, struct shown *s)
-{
-    char *copy = mem_strdup(s->info.hosts), *rest = NULL;
-
-    s->hosts = mem_alloc(strlen(copy) + 1, sizeof(*s->hosts));
-    for (char *host = strtok_r(copy, ", ", &rest); host != NULL;
-         host = strtok_r(NULL, ", ", &rest)) {
-        s->hosts[s->n_hosts++] = host;
-    }
-    ctl_print(ctl->out, &ctl->options, describe_certificate, s);
-    free(s->hosts);
-    free(copy);
-}
-
 static int show(struct ctl *ctl, const char *path)
 {
-    struct shown s = {.path = path};
-    char *text = read_certificate(ctl, path, &s.info);
+    char *text;
+    struct shown s = {.path = path, .info = read_certificate(ctl, path, &text)};
 
-    if (text == NULL) {
+    if (s.info == NULL) {
         return CTL_FAILED;
     }
-    print_certificate(ctl, &s);
-    cert_info_release(&s.info);
-    free(text);
+    s.hosts = ctl_split(ctl, s.info->hosts, ", ", &s.n_hosts);
+    ctl_print(ctl->out, &ctl->options, describe_certificate, &s);
     return CTL_OK;
 }
 

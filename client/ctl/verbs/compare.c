@@ -11,6 +11,7 @@
 
 #include "client/ctl/base/connect.h"
 #include "client/ctl/verbs/verbs.h"
+#include "proto/base/arena.h"
 #include "proto/base/base.h"
 
 #define SHOWN_MAX 10       /* differences of each kind */
@@ -24,9 +25,9 @@ enum kind { LEASES, USERS, ROLES, KINDS };
 
 struct summary {
     struct pawl_get_result *keys; /* their count, and the revision */
-    Etcdserverpb__AuthStatusResponse
-        *auth; /* NULL: etcd 3.4 has no such call */
-    struct {
+    /* NULL for etcd 3.4, which lacks this method. */
+    Etcdserverpb__AuthStatusResponse *auth;
+    struct names {
         char **sorted; /* ends with NULL */
         size_t n;
     } names[KINDS]; /* that of a lease is its id in hex */
@@ -40,6 +41,7 @@ struct store {
 
 struct comparison {
     struct ctl *ctl;
+    struct arena arena; /* for the names in summaries */
     struct store stores[2];
     enum pawl_status status; /* of the first request that failed */
     int64_t n_differences;
@@ -55,8 +57,7 @@ static bool succeeded(struct comparison *c, const struct store *s,
 {
     if (st != PAWL_OK && c->status == PAWL_OK) {
         c->status = st;
-        fprintf(c->ctl->err, "Error: the %s store: %s\n", s->label,
-                pawl_error(s->pawl));
+        ctl_error(c->ctl, "the %s store: %s", s->label, pawl_error(s->pawl));
     }
     return st == PAWL_OK;
 }
@@ -114,56 +115,43 @@ static int by_text(const void *a, const void *b)
     return strcmp(*(char *const *)a, *(char *const *)b);
 }
 
-static void free_names(char **names, size_t n)
-{
-    for (size_t i = 0; i < n; i++) {
-        free(names[i]);
-    }
-    free(names);
-}
-
-static enum pawl_status list_leases(struct pawl *p, struct summary *to)
+static enum pawl_status list_leases(struct arena *arena, struct pawl *p,
+                                    struct names *to)
 {
     struct pawl_lease_list_result *r;
     enum pawl_status st = pawl_lease_list(p, &r);
-    char **ids;
 
-    if (st != PAWL_OK) {
-        return st;
+    to->n = st == PAWL_OK ? r->n_leases : 0;
+    to->sorted = arena_alloc(arena, (to->n + 1) * sizeof(char *));
+    for (size_t i = 0; i < to->n; i++) {
+        to->sorted[i] =
+            arena_printf(arena, "%016" PRIx64, (uint64_t)r->leases[i]);
     }
-    ids = mem_alloc(r->n_leases + 1, sizeof(*ids));
-    for (size_t i = 0; i < r->n_leases; i++) {
-        ids[i] = mem_printf("%016" PRIx64, (uint64_t)r->leases[i]);
-    }
-    qsort(ids, r->n_leases, sizeof(*ids), by_text);
-    to->names[LEASES].sorted = ids;
-    to->names[LEASES].n = r->n_leases;
+    qsort(to->sorted, to->n, sizeof(char *), by_text);
     pawl_free(r);
-    return PAWL_OK;
+    return st;
 }
 
-static enum pawl_status list_names(struct pawl *p, enum kind k,
-                                   struct summary *to)
+/* Lists the users or the roles: field is that list in the response of method.
+ */
+static enum pawl_status list_names(struct arena *arena, struct pawl *p,
+                                   const char *method, const char *field,
+                                   struct names *to)
 {
     ProtobufCMessage *r;
-    enum pawl_status st =
-        ctl_call(p, k == USERS ? "Auth/UserList" : "Auth/RoleList", NULL, &r);
-    struct ctl_field list;
-    char **names;
+    enum pawl_status st = ctl_call(p, method, NULL, &r);
+    struct ctl_field list =
+        st == PAWL_OK ? ctl_field_of(r, field) : (struct ctl_field){0};
 
-    if (st != PAWL_OK) {
-        return st;
+    to->n = list.n;
+    to->sorted = arena_alloc(arena, (to->n + 1) * sizeof(char *));
+    for (size_t i = 0; i < to->n; i++) {
+        to->sorted[i] =
+            arena_printf(arena, "%s", ((char *const *)list.items)[i]);
     }
-    list = ctl_field_of(r, k == USERS ? "users" : "roles");
-    names = mem_alloc(list.n + 1, sizeof(*names));
-    for (size_t i = 0; i < list.n; i++) {
-        names[i] = mem_strdup(((char *const *)list.items)[i]);
-    }
-    qsort(names, list.n, sizeof(*names), by_text);
-    to->names[k].sorted = names;
-    to->names[k].n = list.n;
+    qsort(to->sorted, to->n, sizeof(char *), by_text);
     pawl_free(r);
-    return PAWL_OK;
+    return st;
 }
 
 /* The linearizable read comes first, because etcd's list of leases is none. */
@@ -177,19 +165,17 @@ static bool read_summary(struct comparison *c, const struct store *s,
         return false;
     }
     st = ctl_call(s->pawl, "Auth/AuthStatus", NULL, &to->auth);
+    ctl_defer(c->ctl, pawl_free, to->keys);
+    ctl_defer(c->ctl, pawl_free, to->auth);
     return (st == PAWL_UNSUPPORTED || succeeded(c, s, st)) &&
-           succeeded(c, s, list_leases(s->pawl, to)) &&
-           succeeded(c, s, list_names(s->pawl, USERS, to)) &&
-           succeeded(c, s, list_names(s->pawl, ROLES, to));
-}
-
-static void summary_release(struct summary *s)
-{
-    pawl_free(s->keys);
-    pawl_free(s->auth);
-    for (enum kind k = 0; k < KINDS; k++) {
-        free_names(s->names[k].sorted, s->names[k].n);
-    }
+           succeeded(c, s,
+                     list_leases(&c->arena, s->pawl, &to->names[LEASES])) &&
+           succeeded(c, s,
+                     list_names(&c->arena, s->pawl, "Auth/UserList", "users",
+                                &to->names[USERS])) &&
+           succeeded(c, s,
+                     list_names(&c->arena, s->pawl, "Auth/RoleList", "roles",
+                                &to->names[ROLES]));
 }
 
 static bool has_same_names(const struct summary *a, const struct summary *b,
@@ -229,12 +215,11 @@ static bool has_changed(struct comparison *c, const struct store *s)
         read_summary(c, s, &after) ? what_changed(&s->before, &after) : NULL;
 
     if (what != NULL) {
-        fprintf(c->ctl->err,
-                "Error: the %s of the %s store changed during the comparison, "
-                "so there is no result. 'pawlctl freeze' stops its writes.\n",
-                what, s->label);
+        ctl_error(c->ctl,
+                  "the %s of the %s store changed during the comparison, so "
+                  "there is no result. 'pawlctl freeze' stops its writes.",
+                  what, s->label);
     }
-    summary_release(&after);
     return what != NULL;
 }
 
@@ -424,8 +409,7 @@ static void compare_keys(struct comparison *c)
 
 /* Prints all that must be equal, in an order that is the same for all servers.
  */
-typedef enum pawl_status describe_item(struct pawl *p, const char *name,
-                                       FILE *out);
+typedef enum pawl_status describe_item(struct pawl *p, char *name, FILE *out);
 
 static int by_bytes(const void *a, const void *b)
 {
@@ -433,11 +417,9 @@ static int by_bytes(const void *a, const void *b)
                          *(const struct pawl_bytes *)b);
 }
 
-static enum pawl_status describe_lease(struct pawl *p, const char *name,
-                                       FILE *out)
+static enum pawl_status describe_lease(struct pawl *p, char *name, FILE *out)
 {
     struct pawl_lease_info *r;
-    struct pawl_bytes *keys;
     int64_t id = 0;
     enum pawl_status st;
 
@@ -446,32 +428,24 @@ static enum pawl_status describe_lease(struct pawl *p, const char *name,
     if (st != PAWL_OK) {
         return st;
     }
-    keys = mem_alloc(r->n_keys + 1, sizeof(*keys));
-    for (size_t i = 0; i < r->n_keys; i++) {
-        keys[i] = r->keys[i];
-    }
-    qsort(keys, r->n_keys, sizeof(*keys), by_bytes);
+    /* The result is ours, so its keys may be sorted in place. */
+    qsort((void *)(uintptr_t)r->keys, r->n_keys, sizeof(*r->keys), by_bytes);
     fprintf(out, "TTL %" PRId64 " s, %zu keys", r->granted_ttl_s, r->n_keys);
     for (size_t i = 0; i < r->n_keys; i++) {
         fputc(' ', out);
-        ctl_print_escaped(out, keys[i]);
+        ctl_print_escaped(out, r->keys[i]);
     }
-    free(keys);
     pawl_free(r);
     return PAWL_OK;
 }
 
 /* Roles are sorted by all servers. */
-static enum pawl_status describe_user(struct pawl *p, const char *name,
-                                      FILE *out)
+static enum pawl_status describe_user(struct pawl *p, char *name, FILE *out)
 {
-    Etcdserverpb__AuthUserGetRequest m =
-        ETCDSERVERPB__AUTH_USER_GET_REQUEST__INIT;
     Etcdserverpb__AuthUserGetResponse *r;
-    enum pawl_status st;
+    enum pawl_status st =
+        ctl_call_words(p, "Auth/UserGet", (char *[]){name, NULL}, &r);
 
-    m.name = (char *)name;
-    st = ctl_call(p, "Auth/UserGet", &m, &r);
     if (st != PAWL_OK) {
         return st;
     }
@@ -495,20 +469,17 @@ static int by_range(const void *a, const void *b)
                                       ctl_bytes_of(y->range_end));
 }
 
-static enum pawl_status describe_role(struct pawl *p, const char *name,
-                                      FILE *out)
+static enum pawl_status describe_role(struct pawl *p, char *name, FILE *out)
 {
-    Etcdserverpb__AuthRoleGetRequest m =
-        ETCDSERVERPB__AUTH_ROLE_GET_REQUEST__INIT;
     Etcdserverpb__AuthRoleGetResponse *r;
     enum pawl_status st;
 
+    /* This role permits everything, and versions of etcd show that differently.
+     */
     if (strcmp(name, "root") == 0) {
-        return PAWL_OK; /* it may do all; versions of etcd show that differently
-                         */
+        return PAWL_OK;
     }
-    m.role = (char *)name;
-    st = ctl_call(p, "Auth/RoleGet", &m, &r);
+    st = ctl_call_words(p, "Auth/RoleGet", (char *[]){name, NULL}, &r);
     if (st != PAWL_OK) {
         return st;
     }
@@ -540,7 +511,7 @@ static const struct {
     [ROLES] = {"role", describe_role},
 };
 
-static void compare_item(struct comparison *c, enum kind k, const char *name)
+static void compare_item(struct comparison *c, enum kind k, char *name)
 {
     char *texts[2];
     size_t sizes[2];
@@ -644,9 +615,9 @@ static int run_compare(struct ctl *ctl)
     if (c.stores[1].pawl == NULL) {
         return ctl_usage(ctl, NULL, "%s", error);
     }
+    arena_init(&c.arena);
     code = compare_stores(&c);
-    summary_release(&c.stores[0].before);
-    summary_release(&c.stores[1].before);
+    arena_release(&c.arena);
     pawl_close(c.stores[1].pawl);
     return code;
 }

@@ -42,12 +42,10 @@ static enum pawl_status ask(const struct ctl *ctl, struct pawl *p,
     if (st != PAWL_OK) {
         return st;
     }
-    a->error = ctl_leaderless_text(a->status);
-    if (a->error != NULL) {
+    if (ctl_note_leaderless(a)) {
         st = PAWL_UNAVAILABLE;
-    } else if (!a->status->islearner) {
-        st = ctl_check_health(p);
-        a->error = st != PAWL_OK ? mem_strdup(pawl_error(p)) : NULL;
+    } else if (!a->status->islearner && (st = ctl_check_health(p)) != PAWL_OK) {
+        ctl_note_error(a, p);
     }
     /* Each result is NULL if its request fails. etcd has no problems. */
     (void)ctl_call_endpoint(p, 0, "Maintenance/ClusterFigures", NULL,
@@ -69,20 +67,13 @@ static struct ctl_answers ask_all(struct doctor *d)
     return all;
 }
 
-static const char *without_scheme(const char *url)
-{
-    const char *end = strstr(url, "://");
-
-    return end != NULL ? end + 3 : url;
-}
-
 static bool is_from(const struct ctl_answer *a, const Etcdserverpb__Member *m)
 {
     bool is_from = a->status != NULL && a->status->header->member_id == m->id;
 
     for (size_t i = 0; i < m->n_clienturls; i++) {
-        is_from |= strcmp(without_scheme(m->clienturls[i]),
-                          without_scheme(a->endpoint)) == 0;
+        is_from |= strcmp(ctl_without_scheme(m->clienturls[i]),
+                          ctl_without_scheme(a->endpoint)) == 0;
     }
     return is_from;
 }
@@ -125,18 +116,22 @@ static struct ctl_answers ask_other_members(struct doctor *d)
 
 #define TEXT(...) arena_printf(&d->arena, __VA_ARGS__)
 
-/* Several endpoints may report the same. */
+/* Several endpoints may report the same problem, which is listed once. The list
+ * has the most serious problems first. */
 static void add(struct doctor *d, Pawl__V1__Problem p)
 {
+    size_t place = 0;
+
+    if ((unsigned)p.severity > SEVERITY(ERROR)) { /* of a later version */
+        p.severity = SEVERITY(ERROR);
+    }
     for (size_t i = 0; i < d->n_problems; i++) {
         if (strcmp(d->problems[i].title, p.title) == 0) {
             return;
         }
+        place += d->problems[i].severity >= p.severity;
     }
-    if ((unsigned)p.severity > SEVERITY(ERROR)) { /* of a later version */
-        p.severity = SEVERITY(ERROR);
-    }
-    ARRAY_APPEND(d->problems, d->n_problems, p);
+    ARRAY_INSERT(d->problems, d->n_problems, place, p);
     d->counts[p.severity]++;
 }
 
@@ -210,53 +205,43 @@ static void add_cluster_problems(struct doctor *d)
     "A majority of the voting members must run and reach each other. Start "   \
     "those that are down, and check the network between them."
 
-/* By a part of the error; the first row that matches counts. */
-static const struct cause {
-    const char *part, *check, *what, *advice;
-    bool continues; /* the title has only the rest of the error, after part */
-} causes[] = {
-    {"is starting", "start", "is starting",
-     "Wait while it makes progress. If it waits for other members, start them. "
-     "If they run, check that all have the same --initial-cluster and secret.",
-     true},
-    {"no quorum", "quorum", "has no quorum", QUORUM_ADVICE, true},
-    {"no leader", "quorum", "has no leader", QUORUM_ADVICE, true},
-    {"user name is empty", "access", "needs a user",
-     "Set --user, or use a client certificate that names a user. Any user will "
-     "do.",
-     false},
-    {"authentication failed", "access", "refuses the login",
-     "Check --user and its password.", false},
-    {"permission denied", "access", "refuses this user",
-     "Set --user, or use a client certificate that names an existing user.",
-     false},
-    {"requires a client certificate", "tls", "refuses this client",
-     "Set --cert and --key, or PAWLCTL_CERT and PAWLCTL_KEY.", false},
-    {"unknown CA", "tls", "is not trusted",
-     "Set --cacert to the file with the certificate of the server's CA. Check "
-     "that the endpoint has the port for clients, not the one for members.",
-     false},
-    {"certificate", "tls", "cannot be used with these certificates",
-     "Check --cacert, --cert and --key. 'pawlctl cert show FILE' prints the "
-     "issuer, the hosts and the end of a certificate.",
-     false},
-    {"TLS", "tls", "cannot be used with this URL",
-     "Check whether the endpoint begins with http:// or https://.", false},
-    {"", "endpoint", "does not serve this client",
-     "Start the member if it is down. If it runs, check --endpoints and the "
-     "network, and read its log.",
-     false},
+/* What each symptom means to the user. The last row is for an error without a
+ * known symptom. */
+static const struct diagnosis {
+    const char *check, *what, *advice;
+} diagnoses[N_SYMPTOMS + 1] = {
+    [SYMPTOM_STARTING] = {"start", "is starting",
+                          "Wait while it makes progress. If it waits for other "
+                          "members, start them. If they run, check that all "
+                          "have the same --initial-cluster and secret."},
+    [SYMPTOM_NO_QUORUM] = {"quorum", "has no quorum", QUORUM_ADVICE},
+    [SYMPTOM_NO_LEADER] = {"quorum", "has no leader", QUORUM_ADVICE},
+    [SYMPTOM_NO_USER] = {"access", "needs a user",
+                         "Set --user, or use a client certificate that names a "
+                         "user. Any user will do."},
+    [SYMPTOM_BAD_LOGIN] = {"access", "refuses the login",
+                           "Check --user and its password."},
+    [SYMPTOM_DENIED] = {"access", "refuses this user",
+                        "Set --user, or use a client certificate that names an "
+                        "existing user."},
+    [SYMPTOM_NO_CERTIFICATE] =
+        {"tls", "refuses this client",
+         "Set --cert and --key, or PAWLCTL_CERT and PAWLCTL_KEY."},
+    [SYMPTOM_UNKNOWN_CA] = {"tls", "is not trusted",
+                            "Set --cacert to the file with the certificate of "
+                            "the server's CA. Check that the endpoint has the "
+                            "port for clients, not the one for members."},
+    [SYMPTOM_BAD_CERTIFICATE] =
+        {"tls", "cannot be used with these certificates",
+         "Check --cacert, --cert and --key. 'pawlctl cert show FILE' prints "
+         "the issuer, the hosts and the end of a certificate."},
+    [SYMPTOM_TLS] =
+        {"tls", "cannot be used with this URL",
+         "Check whether the endpoint begins with http:// or https://."},
+    [N_SYMPTOMS] = {"endpoint", "does not serve this client",
+                    "Start the member if it is down. If it runs, check "
+                    "--endpoints and the network, and read its log."},
 };
-
-static const struct cause *cause_of(const char *error)
-{
-    const struct cause *c = causes;
-
-    while (strstr(error, c->part) == NULL) {
-        c++;
-    }
-    return c;
-}
 
 /* Without libpawl's " (2 attempts in 38 ms)". */
 static int reason_size(const char *error)
@@ -268,13 +253,16 @@ static int reason_size(const char *error)
     return (int)(has_attempts ? (size_t)(last - 1 - error) : strlen(error));
 }
 
-static const char *title_of(struct doctor *d, const char *name,
-                            const struct cause *c, const char *error)
+static const char *title_of(struct doctor *d, const char *name, enum symptom s,
+                            const char *error)
 {
-    if (c->continues) {
-        error = strstr(error, c->part) + strlen(c->part);
-    }
-    return TEXT("%s %s%s%.*s", name, c->what, c->continues ? "" : ": ",
+    /* These errors would repeat the words of the title, so only their details
+     * follow it. */
+    bool continues = s == SYMPTOM_STARTING || s == SYMPTOM_NO_QUORUM ||
+                     s == SYMPTOM_NO_LEADER;
+
+    error = continues ? symptom_details(error, s) : error;
+    return TEXT("%s %s%s%.*s", name, diagnoses[s].what, continues ? "" : ": ",
                 reason_size(error), error);
 }
 
@@ -297,18 +285,20 @@ static void add_failure(struct doctor *d, const struct ctl_answer *a,
                         bool is_given)
 {
     const Etcdserverpb__Member *m = member_of(d, a);
-    const struct cause *cause = cause_of(a->error);
+    /* The lowest bit is the most specific symptom. */
+    enum symptom s =
+        (enum symptom)__builtin_ctz(a->symptoms | 1U << N_SYMPTOMS);
     const char *title =
-        m != NULL ? title_of(d, m->name, cause, a->error)
-                  : title_of(d, a->endpoint, cause,
+        m != NULL ? title_of(d, m->name, s, a->error)
+                  : title_of(d, a->endpoint, s,
                              ctl_without_endpoint(a->error, a->endpoint));
     Pawl__V1__Problem p =
         problem(d->is_served ? SEVERITY(WARNING) : SEVERITY(ERROR),
-                cause->check, title, cause->advice);
+                diagnoses[s].check, title, diagnoses[s].advice);
     bool is_down = m != NULL && has(d, "member", m->id);
 
     if (a->status != NULL ? d->source != NULL && has(d, "quorum", 0)
-                          : is_down && cause->part[0] == '\0') {
+                          : is_down && s == N_SYMPTOMS) {
         return;
     }
     /* It runs, and this machine may not be meant to reach it. */
@@ -435,20 +425,6 @@ static void describe(struct ctl_printer *p, const void *result)
     ctl_record(p, fields, "");
 }
 
-/* The most serious first; others keep their order, which qsort() would not. */
-static void sort_problems(struct doctor *d)
-{
-    for (size_t i = 1; i < d->n_problems; i++) {
-        Pawl__V1__Problem p = d->problems[i];
-        size_t j = i;
-
-        for (; j > 0 && d->problems[j - 1].severity < p.severity; j--) {
-            d->problems[j] = d->problems[j - 1];
-        }
-        d->problems[j] = p;
-    }
-}
-
 static int run_doctor(struct ctl *ctl)
 {
     struct doctor d = {.ctl = ctl};
@@ -461,7 +437,6 @@ static int run_doctor(struct ctl *ctl)
     others = ask_other_members(&d);
     add_cluster_problems(&d);
     add_endpoint_problems(&d);
-    sort_problems(&d);
     if (ctl_is_for_people(&ctl->options)) {
         print_text(&d);
     } else {

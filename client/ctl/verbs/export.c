@@ -177,11 +177,11 @@ static struct json_object *parse_array(struct ctl *ctl)
         for (size_t i = 0; i < json_tokener_get_parse_end(t); i++) {
             line += ctl->input[i] == '\n';
         }
-        fprintf(ctl->err, "Error: nothing was imported: line %zu: %s\n", line,
-                error == json_tokener_success ? "expected an array"
-                : error == json_tokener_continue
-                    ? "the input is incomplete"
-                    : json_tokener_error_desc(error));
+        ctl_error(ctl, "nothing was imported: line %zu: %s", line,
+                  error == json_tokener_success ? "expected an array"
+                  : error == json_tokener_continue
+                      ? "the input is incomplete"
+                      : json_tokener_error_desc(error));
         json_object_put(array);
         array = NULL;
     }
@@ -258,8 +258,7 @@ static int prepare_import(struct ctl *ctl)
     }
     in = is_file ? fopen(name, "re") : stdin;
     if (in == NULL) {
-        fprintf(ctl->err, "Error: %s: %s\n", name, strerror(errno));
-        return CTL_FAILED;
+        return ctl_error(ctl, "%s: %s", name, strerror(errno));
     }
     code = ctl_read_input(ctl, in, name, FILE_BYTES_MAX);
     if (is_file) {
@@ -273,7 +272,7 @@ static int run_import(struct ctl *ctl)
 {
     struct json_object *array = parse_array(ctl);
     size_t n = array != NULL ? json_object_array_length(array) : 0, i = 0;
-    struct pair *pairs = mem_alloc(n + 1, sizeof(*pairs));
+    struct pair *pairs = ctl_keep(ctl, mem_alloc(n + 1, sizeof(*pairs)));
     int code = CTL_FAILED;
     struct arena arena;
 
@@ -283,15 +282,14 @@ static int run_import(struct ctl *ctl)
         i++;
     }
     if (i < n) {
-        fprintf(ctl->err,
-                "Error: nothing was imported: item %zu must have two strings: "
-                "key or key_base64, and value or value_base64\n",
-                i + 1);
+        ctl_error(ctl,
+                  "nothing was imported: item %zu must have two strings: key "
+                  "or key_base64, and value or value_base64",
+                  i + 1);
     } else if (array != NULL && sort_unique(ctl, pairs, n)) {
         code = put_all(ctl, pairs, n);
     }
     arena_release(&arena);
-    free(pairs);
     json_object_put(array);
     return code;
 }
@@ -307,7 +305,6 @@ const struct ctl_verb ctl_export_verbs[] = {
      "to\n"
      "128 keys and 1 MiB are one transaction; more are written in several.\n",
      .max = 1, .expected = "at most one file", .prepare = prepare_import,
-     .flags = {CTL_FLAG(fence_key), CTL_FLAG(fence_token), CTL_FLAG(fenced)},
-     .run = run_import},
+     .flags = {CTL_FENCE_FLAGS}, .run = run_import},
     {0},
 };

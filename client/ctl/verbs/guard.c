@@ -1,7 +1,6 @@
 /*
  * guard.c - guard add, guard remove, guard list.
  */
-#include <stdlib.h>
 
 #include "client/ctl/base/connect.h"
 #include "client/ctl/verbs/verbs.h"
@@ -9,20 +8,17 @@
 static int run_remove(struct ctl *ctl)
 {
     const char *prefix = ctl->arguments[0];
-    ProtobufCMessage *m = ctl_request_new("Guards/Remove", ctl->arguments);
     Pawl__V1__GuardResponse *r;
-    enum pawl_status st = ctl_call(ctl->pawl, "Guards/Remove", m, &r);
+    enum pawl_status st =
+        ctl_call_words(ctl->pawl, "Guards/Remove", ctl->arguments, &r);
 
-    free(m);
     if (st == PAWL_OK && !r->changed) {
-        fprintf(ctl->err, "Error: no guard has the prefix '%s'\n", prefix);
+        ctl_error(ctl, "no guard has the prefix '%s'", prefix);
         pawl_free(r);
         return CTL_NOT_FOUND;
     }
-    if (st == PAWL_OK && ctl_is_for_people(&ctl->options)) {
-        fprintf(ctl->out, "Prefix %s is not guarded any more\n", prefix);
-    }
-    return ctl_report(ctl, st, ctl_plain_message, r);
+    return ctl_report_with(ctl, st, ctl_plain_message, r,
+                           "Prefix %s is not guarded any more\n", prefix);
 }
 
 static void describe_guard(struct ctl_printer *p, const void *result)
@@ -49,14 +45,6 @@ static void describe_list(struct ctl_printer *p, const void *result)
     ctl_message(p, r, more, "{guards}");
 }
 
-static int run_list(struct ctl *ctl)
-{
-    Pawl__V1__ListGuardsResponse *r;
-    enum pawl_status st = ctl_call(ctl->pawl, "Guards/List", NULL, &r);
-
-    return ctl_report(ctl, st, describe_list, r);
-}
-
 const struct ctl_verb ctl_guard_verbs[] = {
     {"guard", "add", "PREFIX LOCK", "let only LOCK's holder write there",
      "From now on, a write of a key that begins with PREFIX needs the fencing\n"
@@ -65,12 +53,12 @@ const struct ctl_verb ctl_guard_verbs[] = {
      "PREFIX must not overlap another guarded prefix, nor the keys below "
      "LOCK/.\n",
      .min = 2, .max = 2, .expected = "a prefix and the name of a lock",
-     .run = ctl_run_method, .method = "Guards/Add",
+     .method = "Guards/Add",
      .text = "Prefix {prefix} is guarded by lock {lock}\n"},
     {"guard", "remove", "PREFIX", "remove the guard of a prefix",
      "Exit code 3: no guard has exactly this prefix.\n", .min = 1, .max = 1,
      .run = run_remove},
     {"guard", "list", "", "print guarded prefixes and their locks",
-     .run = run_list},
+     .method = "Guards/List", .describe = describe_list},
     {0},
 };

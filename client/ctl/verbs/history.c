@@ -17,8 +17,6 @@ struct history {
     struct pawl_header header;
     struct pawl_change *changes;
     size_t n_changes, capacity;
-    struct pawl_history_result **pages;
-    size_t n_pages;
     bool more;
     int64_t compact_revision;
 };
@@ -81,8 +79,8 @@ static enum pawl_status read_page(struct ctl *ctl, struct history *h)
     for (size_t i = 0; i < r->n_changes; i++) {
         ARRAY_PUSH(h->changes, h->n_changes, h->capacity, r->changes[i]);
     }
-    ARRAY_APPEND(h->pages, h->n_pages, r);
-    h->header = h->pages[0]->header;
+    ctl_defer(ctl, pawl_free, r);
+    h->header = o.before == 0 ? r->header : h->header; /* of the first page */
     h->more = r->more;
     h->compact_revision = r->compact_revision;
     return PAWL_OK;
@@ -97,21 +95,17 @@ static int run_history(struct ctl *ctl)
         st = read_page(ctl, &h);
     } while (st == PAWL_OK && h.more &&
              (int64_t)h.n_changes != ctl->options.limit);
-    if (st == PAWL_OK) {
-        ctl_print(ctl->out, &ctl->options, describe_history, &h);
+    ctl_keep(ctl, h.changes);
+    if (st != PAWL_OK) {
+        return ctl_fail(ctl, st);
     }
-    if (st == PAWL_OK && !h.more && h.compact_revision > 0 &&
-        ctl_is_for_people(&ctl->options)) {
+    ctl_print(ctl->out, &ctl->options, describe_history, &h);
+    if (!h.more && h.compact_revision > 0 && ctl_is_for_people(&ctl->options)) {
         fflush(ctl->out);
         fprintf(ctl->err, "Revisions before %" PRId64 " were compacted.\n",
                 h.compact_revision);
     }
-    for (size_t i = 0; i < h.n_pages; i++) {
-        pawl_free(h.pages[i]);
-    }
-    free(h.pages);
-    free(h.changes);
-    return st == PAWL_OK ? CTL_OK : ctl_fail(ctl, st);
+    return CTL_OK;
 }
 
 /* ---- diff ---------------------------------------------------------------- */
@@ -124,19 +118,17 @@ static void describe_difference(struct ctl_printer *p, const void *result)
 {
     const struct difference *d = result;
     const struct pawl_kv *before = d->before, *after = d->after;
-    const struct pawl_kv *one = before != NULL ? before : after;
-    const struct pawl_kv *other = after != NULL ? after : before;
-
-    ASSERT(one != NULL && other != NULL);
-
+    const struct pawl_kv none = {0};
+    const struct pawl_kv *old = before != NULL ? before : &none;
+    const struct pawl_kv *new = after != NULL ? after : &none;
     const struct ctl_field fields[] = {
         {"prev_kv", NULL, CTL_RECORD(before, ctl_kv)},
         {"kv", NULL, CTL_RECORD(after, ctl_kv)},
-        {"key", NULL, CTL_BYTES(one->key), .json = CTL_NEVER,
+        {"key", NULL, CTL_BYTES(before != NULL ? old->key : new->key),
+         .json = CTL_NEVER, .is_escaped = true},
+        {"old", NULL, CTL_BYTES(old->value), .json = CTL_NEVER,
          .is_escaped = true},
-        {"old", NULL, CTL_BYTES(one->value), .json = CTL_NEVER,
-         .is_escaped = true},
-        {"new", NULL, CTL_BYTES(other->value), .json = CTL_NEVER,
+        {"new", NULL, CTL_BYTES(new->value), .json = CTL_NEVER,
          .is_escaped = true},
         {0},
     };
@@ -181,10 +173,7 @@ static int run_diff(struct ctl *ctl)
         st = pawl_diff(ctl->pawl, pawl_text(ctl->arguments[0]), o->at.revision,
                        o->to.revision, print_difference, ctl);
     }
-    if (st != PAWL_OK) {
-        return ctl_fail(ctl, st);
-    }
-    return ferror(ctl->out) ? CTL_FAILED : CTL_OK;
+    return ctl_finish(ctl, st);
 }
 
 /* ---- revert -------------------------------------------------------------- */
@@ -254,8 +243,7 @@ const struct ctl_verb ctl_history_verbs[] = {
      "may have. 'pawlctl diff KEY REVISION' shows what would be undone.\n"
      "With --prefix, keys that have a lease or had one then are not changed.\n",
      .min = 1, .max = 1, .expected = "a key", .prepare = prepare_revert,
-     .flags = {CTL_FLAG(to), CTL_FLAG(prefix), CTL_FLAG(fence_key),
-               CTL_FLAG(fence_token), CTL_FLAG(fenced)},
+     .flags = {CTL_FLAG(to), CTL_FLAG(prefix), CTL_FENCE_FLAGS},
      .run = run_revert},
     {0},
 };

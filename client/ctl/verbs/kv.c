@@ -73,9 +73,8 @@ int ctl_read_input(struct ctl *ctl, FILE *in, const char *name,
     ctl->input = (char *)b.data;
     ctl->input_size = b.size;
     if (n == BUFSIZ || ferror(in)) {
-        fprintf(ctl->err, "Error: %s: %s\n", name,
-                strerror(n == BUFSIZ ? EFBIG : errno));
-        return CTL_FAILED;
+        return ctl_error(ctl, "%s: %s", name,
+                         strerror(n == BUFSIZ ? EFBIG : errno));
     }
     return CTL_OK;
 }
@@ -208,18 +207,14 @@ static int run_get(struct ctl *ctl)
     struct pawl_bytes key = pawl_text(ctl->arguments[0]);
     struct pawl_get_result *r;
 
-    if (st != PAWL_OK) {
-        return ctl_fail(ctl, st);
-    }
-    if (!ctl->options.stream) {
+    if (st == PAWL_OK && !ctl->options.stream) {
         st = pawl_get(ctl->pawl, key, &options, &r);
         return ctl_report(ctl, st, ctl_get_result, r);
     }
-    st = pawl_get_stream(ctl->pawl, key, &options, print_piece, ctl);
-    if (st != PAWL_OK) {
-        return ctl_fail(ctl, st);
+    if (st == PAWL_OK) {
+        st = pawl_get_stream(ctl->pawl, key, &options, print_piece, ctl);
     }
-    return ferror(ctl->out) ? CTL_FAILED : CTL_OK;
+    return ctl_finish(ctl, st);
 }
 
 /* ---- del ----------------------------------------------------------------- */
@@ -259,8 +254,7 @@ const struct ctl_verb ctl_kv_verbs[] = {
      .min = 1, .max = 2, .expected = "a key and a value",
      .prepare = prepare_put,
      .flags = {CTL_FLAG(lease), CTL_FLAG(prev_kv), CTL_FLAG(ignore_value),
-               CTL_FLAG(ignore_lease), CTL_FLAG(fence_key),
-               CTL_FLAG(fence_token), CTL_FLAG(fenced)},
+               CTL_FLAG(ignore_lease), CTL_FENCE_FLAGS},
      .run = run_put},
     {"get", NULL, "KEY [END]", "print keys and values",
      "With END, all keys from KEY up to, but not including, END. If there is\n"
@@ -282,7 +276,7 @@ const struct ctl_verb ctl_kv_verbs[] = {
      "With END, all keys from KEY up to, but not including, END.\n", .min = 1,
      .max = 2, .expected = CTL_RANGE_EXPECTED, .prepare = prepare_del,
      .flags = {CTL_FLAG(prefix), CTL_FLAG(from_key), CTL_FLAG(prev_kv),
-               CTL_FLAG(fence_key), CTL_FLAG(fence_token), CTL_FLAG(fenced)},
+               CTL_FENCE_FLAGS},
      .run = run_del},
     {0},
 };

@@ -39,8 +39,9 @@ static int run_revoke(struct ctl *ctl)
     struct pawl_header *r;
     enum pawl_status st = pawl_lease_revoke(ctl->pawl, ctl->number, &r);
 
-    return ctl_report_change(ctl, st, r, "lease %016" PRIx64 " revoked",
-                             (uint64_t)ctl->number);
+    return ctl_report_with(ctl, st, ctl_header_result, r,
+                           "lease %016" PRIx64 " revoked\n",
+                           (uint64_t)ctl->number);
 }
 
 /* A third of a TTL: two renewals may fail before the lease does. */

@@ -4,14 +4,13 @@
  */
 #include <inttypes.h>
 #include <poll.h>
-#include <pthread.h>
 #include <pwd.h>
-#include <signal.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/eventfd.h>
 #include <unistd.h>
 
+#include "client/call/thread.h"
 #include "client/ctl/base/child.h"
 #include "client/ctl/base/connect.h"
 #include "client/ctl/verbs/verbs.h"
@@ -23,8 +22,7 @@
 #define RESPONSE_MS 1000
 #define OLDER_KEY_POLL_MS 250
 
-/* ---- a thread that prints the holder while this process waits -------------
- */
+/* ---- a thread that prints the holder during a wait ----------------------- */
 
 #define NOTICE_FIRST_MS 1000
 #define NOTICE_INTERVAL_MS 60000
@@ -67,26 +65,17 @@ static void explain_orphan(FILE *err, struct pawl_bytes name,
             (uint64_t)holder->lease);
 }
 
-static void look_for_orphan(const struct notice *n)
-{
-    struct pawl_queue_result *r;
-
-    if (pawl_lock_inspect(n->pawl, pawl_text(n->name), 1, &r) == PAWL_OK &&
-        r->n_entries > 0) {
-        explain_orphan(n->ctl->err, pawl_text(n->name), r->entries);
-    }
-    pawl_free(r);
-}
-
 static void print_state(const struct notice *n)
 {
     FILE *err = n->ctl->err;
+    struct pawl_bytes name = pawl_text(n->name);
     struct pawl_check_result *r;
+    struct pawl_queue_result *queue;
 
-    if (pawl_lock_check(n->pawl, pawl_text(n->name), 0, &r) != PAWL_OK) {
+    if (pawl_lock_check(n->pawl, name, 0, &r) != PAWL_OK) {
         fprintf(err, "Waiting for lock '%s': no server serves requests: %s\n",
                 n->name, pawl_error(n->pawl));
-        ctl_explain_failure(n->ctl, pawl_error(n->pawl));
+        ctl_explain_failure(n->ctl, n->pawl);
     } else if (n->is_election && r->older_key.size > 0) {
         print_older_key(err, n->name, r->older_key);
     } else if (r->holder_token != 0) {
@@ -94,7 +83,11 @@ static void print_state(const struct notice *n)
         ctl_print_escaped(err, r->holder);
         fprintf(err, " (token %" PRId64 "), %" PRId64 " waiting\n",
                 r->holder_token, r->waiters);
-        look_for_orphan(n);
+        if (pawl_lock_inspect(n->pawl, name, 1, &queue) == PAWL_OK &&
+            queue->n_entries > 0) {
+            explain_orphan(err, name, queue->entries);
+        }
+        pawl_free(queue);
     } /* else the lock is free, and the waiter gets it now */
     fflush(err);
     pawl_free(r);
@@ -112,66 +105,47 @@ static void *run_notice(void *context)
     return NULL;
 }
 
-/* The thread blocks all signals: the main thread receives them. */
-static void start_notice_thread(struct notice *n)
+/* Does nothing with --quiet or --try. */
+static void notice_start(struct notice *n)
 {
-    sigset_t all, before;
-
-    sigfillset(&all);
-    pthread_sigmask(SIG_SETMASK, &all, &before);
-    if (pthread_create(&n->thread, NULL, run_notice, n) != 0) {
-        abort();
-    }
-    pthread_sigmask(SIG_SETMASK, &before, NULL);
-}
-
-static struct notice *notice_start(const struct ctl *ctl, const char *name,
-                                   bool is_election)
-{
+    const struct ctl *ctl = n->ctl;
     struct pawl_options o = ctl_pawl_options(ctl, ctl->options.endpoints);
-    struct notice *n = mem_alloc(1, sizeof(*n));
 
+    if (ctl->options.quiet || ctl->options.try_only) {
+        return;
+    }
     o.connect_timeout_ms = o.call_timeout_ms =
         ctl_scaled_ms(ctl, NOTICE_CHECK_MS);
     o.in_order = false;
-    *n = (struct notice){
-        .ctl = ctl,
-        .name = name,
-        .pawl = pawl_open(&o, NULL), /* as ctl->pawl was */
-        .is_election = is_election,
-        .stop = eventfd(0, EFD_CLOEXEC),
-    };
-    if (n->stop < 0) {
-        abort();
-    }
-    start_notice_thread(n);
-    return n;
+    n->pawl = pawl_open(&o, NULL); /* ctl->pawl has the same options */
+    n->stop = eventfd(0, EFD_CLOEXEC);
+    ASSERT(n->pawl != NULL && n->stop >= 0);
+    pawl_start_thread(&n->thread, run_notice, n);
 }
 
 static void notice_stop(struct notice *n)
 {
-    if (n == NULL) {
+    if (n->pawl == NULL) {
         return;
     }
     (void)eventfd_write(n->stop, 1);
     pthread_join(n->thread, NULL);
     pawl_close(n->pawl);
     close(n->stop);
-    free(n);
 }
 
 /* ---- lock ---------------------------------------------------------------- */
 
-/* "ann@host1, pid 7". Returns text. */
-static const char *default_owner(char *text, size_t size)
+/* For example "ann@host1, pid 7". */
+static const char *default_owner(struct ctl *ctl)
 {
     const struct passwd *user = getpwuid(geteuid());
     char host[256] = "";
 
-    (void)gethostname(host, sizeof(host) - 1); /* else it stays empty */
-    snprintf(text, size, "%s@%s, pid %d",
-             user != NULL ? user->pw_name : "unknown", host, (int)getpid());
-    return text;
+    (void)gethostname(host, sizeof(host) - 1); /* a failure leaves it empty */
+    return ctl_keep(ctl, mem_printf("%s@%s, pid %d",
+                                    user != NULL ? user->pw_name : "unknown",
+                                    host, (int)getpid()));
 }
 
 static enum pawl_status request(struct pawl *p, const char *name,
@@ -189,10 +163,7 @@ static int64_t wait_left_ms(const struct ctl_options *o, uint64_t start_ms)
 {
     int64_t left = o->wait_ms - (int64_t)(clock_ms() - start_ms);
 
-    if (o->wait_ms < 0) {
-        return -1;
-    }
-    return left > 0 ? left : 1;
+    return o->wait_ms < 0 ? -1 : left > 0 ? left : 1;
 }
 
 /*
@@ -230,7 +201,6 @@ static enum pawl_status acquire(struct ctl *ctl, const char *name,
 {
     const struct ctl_options *o = &ctl->options;
     uint64_t start_ms = clock_ms();
-    char owner[512];
     struct pawl_lock_options options = {
         .ttl_s = o->ttl_s > 0 ? o->ttl_s : TTL_S,
         .try_only = true,
@@ -244,8 +214,8 @@ static enum pawl_status acquire(struct ctl *ctl, const char *name,
     enum pawl_status st;
 
     if (value == NULL) {
-        options.owner = pawl_text(
-            o->owner != NULL ? o->owner : default_owner(owner, sizeof(owner)));
+        options.owner =
+            pawl_text(o->owner != NULL ? o->owner : default_owner(ctl));
     }
     if (waits && o->wait_ms > 0 && limit_ms < o->command_timeout_ms) {
         pawl_set_call_timeout(ctl->pawl, (uint32_t)limit_ms);
@@ -298,7 +268,7 @@ static int await_signal(struct ctl *ctl, const struct pawl_hold *hold)
         return CTL_OK;
     }
     pawl_keepalive_error(hold->keepalive, why, sizeof(why));
-    fprintf(ctl->err, "Error: the lock is lost: %s\n", why);
+    ctl_error(ctl, "the lock is lost: %s", why);
     return CTL_LOST;
 }
 
@@ -308,27 +278,25 @@ static int hold_lock(struct ctl *ctl, const char *name, const char *value,
                      char **command)
 {
     struct pawl_hold *hold;
-    struct notice *notice;
+    struct notice notice = {
+        .ctl = ctl, .name = name, .is_election = value != NULL};
     enum pawl_status st;
     int code, ends;
 
-    notice = ctl->options.quiet || ctl->options.try_only
-                 ? NULL
-                 : notice_start(ctl, name, value != NULL);
+    notice_start(&notice);
     /* Before the wait: a signal must not end pawlctl just when it gets the
      * lock. */
-    ctl_child_block();
-    ends = ctl_child_ends();
+    ends = ctl_child_block();
     st = acquire(ctl, name, value, ends, &hold);
     close(ends);
     if (st != PAWL_OK) {
         ctl_child_unblock();
-        notice_stop(notice);
+        notice_stop(&notice);
         return st == PAWL_NOT_ACQUIRED && ctl->options.quiet
                    ? CTL_NOT_ACQUIRED
                    : ctl_fail(ctl, st);
     }
-    notice_stop(notice);
+    notice_stop(&notice);
     code = command[0] != NULL ? ctl_child_run_locked(ctl, hold, command)
                               : await_signal(ctl, hold);
     release_lock(ctl, hold, code == CTL_LOST);
@@ -376,38 +344,30 @@ static int run_unlock(struct ctl *ctl)
     return was_not_held ? CTL_NOT_FOUND : code;
 }
 
-static void warn_of_older_key(struct ctl *ctl, const char *name)
-{
-    struct pawl_check_result *r;
-
-    if (pawl_lock_check(ctl->pawl, pawl_text(name), 0, &r) == PAWL_OK &&
-        r->older_key.size > 0) {
-        print_older_key(ctl->err, name, r->older_key);
-    }
-    pawl_free(r);
-}
-
 static int run_check(struct ctl *ctl)
 {
     const char *name = ctl->arguments[0];
     int64_t token = ctl->options.token;
     struct pawl_queue_result *r;
     enum pawl_status st = pawl_lock_inspect(ctl->pawl, pawl_text(name), 0, &r);
-    int code;
+    struct pawl_check_result *check;
 
     if (st != PAWL_OK) {
         return ctl_fail(ctl, st);
     }
-    ctl_print(ctl->out, &ctl->options, ctl_queue_result, r);
+    ctl_print(ctl->out, &ctl->options, ctl_queue_result,
+              ctl_defer(ctl, pawl_free, r));
     if (r->n_entries > 0) {
         explain_orphan(ctl->err, pawl_text(name), r->entries);
     }
-    warn_of_older_key(ctl, name);
-    code = r->n_entries == 0                        ? CTL_NOT_FOUND
+    if (pawl_lock_check(ctl->pawl, pawl_text(name), 0, &check) == PAWL_OK &&
+        check->older_key.size > 0) {
+        print_older_key(ctl->err, name, check->older_key);
+    }
+    pawl_free(check);
+    return r->n_entries == 0                        ? CTL_NOT_FOUND
            : token != 0 && !ctl_is_holder(r, token) ? CTL_FENCED
                                                     : CTL_OK;
-    pawl_free(r);
-    return code;
 }
 
 static int prepare_break(struct ctl *ctl)
@@ -447,8 +407,8 @@ static int run_break(struct ctl *ctl)
         return ctl_fail(ctl, st);
     }
     if (code == CTL_NOT_FOUND) {
-        fprintf(ctl->err, "Error: the lock is not held%s\n",
-                o->token != 0 ? " with this token" : "");
+        ctl_error(ctl, "the lock is not held%s",
+                  o->token != 0 ? " with this token" : "");
     }
     return code;
 }
@@ -492,15 +452,12 @@ static int listen_to(struct ctl *ctl, const char *name)
 {
     struct pawl_observe_options options = {.context = ctl,
                                            .report_vacancy = true};
-    struct pawl_leader_result *leader;
     enum pawl_status st;
 
     /* This one ends within --command-timeout if no server is reachable. */
-    st = pawl_election_leader(ctl->pawl, pawl_text(name), &leader);
-    pawl_free(leader);
+    st = pawl_election_leader(ctl->pawl, pawl_text(name), NULL);
     if (st == PAWL_OK || st == PAWL_NOT_FOUND) {
-        ctl_child_block();
-        options.cancel_fd = ctl_child_ends();
+        options.cancel_fd = ctl_child_block();
         st = pawl_election_observe(ctl->pawl, pawl_text(name), print_leader,
                                    &options);
         close(options.cancel_fd);

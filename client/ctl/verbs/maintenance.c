@@ -8,7 +8,6 @@
 #include "client/ctl/base/connect.h"
 #include "client/ctl/verbs/verbs.h"
 #include "proto/base/base.h"
-#include "proto/base/status.h"
 
 #define CATCH_UP_MS 5000
 
@@ -27,11 +26,11 @@ static int report_all(struct ctl *ctl, ctl_ask *ask, ctl_describe *describe)
             continue;
         }
         code = ctl_exit_of(all.list[i].code);
-        if (describe != ctl_health_result) { /* which has the errors */
-            fprintf(ctl->err, "Error: %s\n", all.list[i].error);
+        if (describe != ctl_health_answer) { /* which has the errors */
+            ctl_error(ctl, "%s", all.list[i].error);
         }
     }
-    ctl_print(ctl->out, &ctl->options, describe, &all);
+    ctl_print_answers(ctl->out, &ctl->options, describe, &all);
     ctl_answers_release(&all);
     return code;
 }
@@ -44,28 +43,16 @@ static int compare_endpoints(struct ctl *ctl, int code)
     return st == PAWL_OK ? code : ctl_fail(ctl, st);
 }
 
-static enum pawl_status ask_status(const struct ctl *ctl, struct pawl *p,
-                                   struct ctl_answer *a)
-{
-    enum pawl_status st = ctl_ask_status(ctl, p, a);
-
-    if (st == PAWL_OK) {
-        (void)ctl_call_endpoint(p, 0, "Maintenance/Figures", NULL,
-                                &a->figures); /* etcd has none */
-    }
-    return st;
-}
-
 static int run_status(struct ctl *ctl)
 {
-    return compare_endpoints(ctl,
-                             report_all(ctl, ask_status, ctl_status_result));
+    return compare_endpoints(
+        ctl, report_all(ctl, ctl_ask_figures, ctl_status_answer));
 }
 
 static int run_health(struct ctl *ctl)
 {
     return compare_endpoints(
-        ctl, report_all(ctl, ctl_ask_health, ctl_health_result));
+        ctl, report_all(ctl, ctl_ask_health, ctl_health_answer));
 }
 
 static enum pawl_status ask_hash(const struct ctl *ctl, struct pawl *p,
@@ -79,7 +66,7 @@ static enum pawl_status ask_hash(const struct ctl *ctl, struct pawl *p,
 
 static int run_hashkv(struct ctl *ctl)
 {
-    return report_all(ctl, ask_hash, ctl_hash_result);
+    return report_all(ctl, ask_hash, ctl_hash_answer);
 }
 
 /* ---- upkeep -------------------------------------------------------------- */
@@ -103,8 +90,8 @@ static int run_compaction(struct ctl *ctl)
     enum pawl_status st =
         pawl_compact(ctl->pawl, ctl->number, ctl->options.physical, &r);
 
-    return ctl_report_change(ctl, st, r, "compacted revision %" PRId64,
-                             ctl->number);
+    return ctl_report_with(ctl, st, ctl_header_result, r,
+                           "compacted revision %" PRId64 "\n", ctl->number);
 }
 
 /* Each endpoint after the other; the code of the last one that failed. */
@@ -117,7 +104,7 @@ static int run_defrag(struct ctl *ctl)
             ctl->pawl, i, "Maintenance/Defragment", NULL, NULL);
 
         if (st != PAWL_OK) {
-            fprintf(ctl->err, "Error: %s\n", pawl_error(ctl->pawl));
+            ctl_error(ctl, "%s", pawl_error(ctl->pawl));
             code = ctl_exit_of(st);
         } else {
             fprintf(ctl->out, "Finished defragmenting etcd member[%s]\n",
@@ -139,7 +126,7 @@ static int run_move_leader(struct ctl *ctl)
         st =
             ctl_call_endpoint(ctl->pawl, i, "Maintenance/MoveLeader", &m, NULL);
         if (st != PAWL_UNAVAILABLE &&
-            strcmp(pawl_error(ctl->pawl), status_text(ST_NOT_LEADER)) != 0) {
+            ctl_last_cause(ctl->pawl) != CAUSE_NOT_LEADER) {
             break;
         }
     }
@@ -152,14 +139,18 @@ static int run_move_leader(struct ctl *ctl)
 
 /* ---- alarms -------------------------------------------------------------- */
 
-/* Prints those that were still active, also if it fails for another one. */
-static enum pawl_status disarm_all(struct ctl *ctl,
-                                   Etcdserverpb__AlarmResponse *active)
+/* Prints the alarms that it has ended, even if a later request fails. */
+static int run_alarm_disarm(struct ctl *ctl)
 {
     Etcdserverpb__AlarmRequest m = ETCDSERVERPB__ALARM_REQUEST__INIT;
-    enum pawl_status st = PAWL_OK;
+    Etcdserverpb__AlarmResponse *active;
+    enum pawl_status st =
+        ctl_call(ctl->pawl, "Maintenance/Alarm", NULL, &active);
     size_t n_ended = 0;
 
+    if (st != PAWL_OK) {
+        return ctl_fail(ctl, st);
+    }
     m.action = ETCDSERVERPB__ALARM_REQUEST__ALARM_ACTION__DEACTIVATE;
     for (size_t i = 0; i < active->n_alarms && st == PAWL_OK; i++) {
         Etcdserverpb__AlarmResponse *r;
@@ -174,28 +165,8 @@ static enum pawl_status disarm_all(struct ctl *ctl,
     }
     active->n_alarms = n_ended;
     ctl_print(ctl->out, &ctl->options, ctl_alarms_result, active);
-    return st;
-}
-
-static int run_alarm_list(struct ctl *ctl)
-{
-    Etcdserverpb__AlarmResponse *r;
-    enum pawl_status st = ctl_call(ctl->pawl, "Maintenance/Alarm", NULL, &r);
-
-    return ctl_report(ctl, st, ctl_alarms_result, r);
-}
-
-static int run_alarm_disarm(struct ctl *ctl)
-{
-    Etcdserverpb__AlarmResponse *active;
-    enum pawl_status st =
-        ctl_call(ctl->pawl, "Maintenance/Alarm", NULL, &active);
-
-    if (st == PAWL_OK) {
-        st = disarm_all(ctl, active);
-    }
     pawl_free(active);
-    return st == PAWL_OK ? CTL_OK : ctl_fail(ctl, st);
+    return ctl_finish(ctl, st);
 }
 
 /* etcd sends a snapshot without asking the leader. After a linearizable read, a
@@ -222,8 +193,8 @@ static int run_freeze(struct ctl *ctl)
     enum pawl_status st;
 
     m.action = ETCDSERVERPB__ALARM_REQUEST__ALARM_ACTION__ACTIVATE;
-    m.alarm =
-        ETCDSERVERPB__ALARM_TYPE__CORRUPT; /* of member 0, which is none */
+    /* The id in the request stays 0, which is not the id of any member. */
+    m.alarm = ETCDSERVERPB__ALARM_TYPE__CORRUPT;
     st = ctl_call(ctl->pawl, "Maintenance/Alarm", &m, NULL);
     if (st != PAWL_OK) {
         return ctl_fail(ctl, st);
@@ -264,7 +235,7 @@ const struct ctl_verb ctl_maintenance_verbs[] = {
     {"alarm", "list", "", "print the active alarms",
      "NOSPACE: the disk, --quota-backend-bytes or --quota-memory-bytes of a\n"
      "member is used up. Its log says which, and what to do.\n",
-     .run = run_alarm_list},
+     .method = "Maintenance/Alarm", .describe = ctl_alarms_result},
     {"alarm", "disarm", "", "end the alarms that were activated",
      "The alarm of a full pawld ends by itself as soon as there is space.\n",
      .run = run_alarm_disarm},

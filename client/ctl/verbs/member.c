@@ -11,31 +11,6 @@
 
 #define RESPONSE_TIMEOUT_MS 1000 /* member list */
 
-/* --peer-urls, taken apart. */
-struct urls {
-    char *text;
-    char **list;
-    size_t n;
-};
-
-static void urls_split(struct urls *u, const char *text)
-{
-    char *rest, *one;
-
-    *u = (struct urls){.text = mem_strdup(text)};
-    u->list = mem_alloc(strlen(text) + 1, sizeof(*u->list));
-    for (one = strtok_r(u->text, ",", &rest); one != NULL;
-         one = strtok_r(NULL, ",", &rest)) {
-        u->list[u->n++] = one;
-    }
-}
-
-static void urls_free(struct urls *u)
-{
-    free(u->list);
-    free(u->text);
-}
-
 static int check_urls(struct ctl *ctl)
 {
     const char *urls = ctl->options.peer_urls;
@@ -52,20 +27,14 @@ static int check_urls(struct ctl *ctl)
 
 /* ---- the flags for starting the new member ------------------------------- */
 
-static void print_members_of(FILE *out, const Etcdserverpb__Member *m,
-                             const char *name, bool *first)
+static void print_urls(FILE *out, const char *variable,
+                       const Etcdserverpb__Member *m)
 {
-    for (size_t i = 0; i < m->n_peerurls; i++) {
-        fprintf(out, "%s%s=%s", *first ? "" : ",", name, m->peerurls[i]);
-        *first = false;
-    }
-}
-
-static void print_urls(FILE *out, const Etcdserverpb__Member *m)
-{
+    fprintf(out, "%s=\"", variable);
     for (size_t i = 0; i < m->n_peerurls; i++) {
         fprintf(out, "%s%s", i > 0 ? "," : "", m->peerurls[i]);
     }
+    fputs("\"\n", out);
 }
 
 /* As etcdctl prints it, so that both can be sourced by a shell. */
@@ -74,20 +43,22 @@ static void print_environment(FILE *out, const char *name,
                               struct ctl_field members)
 {
     Etcdserverpb__Member *const *all = members.items;
-    bool first = true;
+    const char *comma = "";
 
     fprintf(out, "\nPAWL_NAME=\"%s\"\nPAWL_INITIAL_CLUSTER=\"", name);
     for (size_t i = 0; i < members.n; i++) {
-        print_members_of(out, all[i],
-                         all[i]->id == added->id ? name : all[i]->name, &first);
+        for (size_t j = 0; j < all[i]->n_peerurls; j++, comma = ",") {
+            fprintf(out, "%s%s=%s", comma,
+                    all[i]->id == added->id ? name : all[i]->name,
+                    all[i]->peerurls[j]);
+        }
     }
-    fprintf(out, "\"\nPAWL_INITIAL_ADVERTISE_PEER_URLS=\"");
-    print_urls(out, added);
+    fputs("\"\n", out);
+    print_urls(out, "PAWL_INITIAL_ADVERTISE_PEER_URLS", added);
     /* Not in etcdctl's output. Without it the member would start, but listen on
      * the default URL, where no other one connects. */
-    fprintf(out, "\"\nPAWL_LISTEN_PEER_URLS=\"");
-    print_urls(out, added);
-    fprintf(out, "\"\nPAWL_INITIAL_CLUSTER_STATE=\"existing\"\n");
+    print_urls(out, "PAWL_LISTEN_PEER_URLS", added);
+    fprintf(out, "PAWL_INITIAL_CLUSTER_STATE=\"existing\"\n");
 }
 
 /* ---- the verbs ----------------------------------------------------------- */
@@ -128,19 +99,15 @@ static int run_add(struct ctl *ctl)
     Etcdserverpb__MemberAddRequest m = ETCDSERVERPB__MEMBER_ADD_REQUEST__INIT;
     Pawl__V1__AddRequest own = PAWL__V1__ADD_REQUEST__INIT;
     const char *name = ctl->n > 0 ? ctl->arguments[0] : "new";
-    struct urls urls;
-    int code;
 
-    urls_split(&urls, ctl->options.peer_urls);
-    m.peerurls = own.peer_urls = urls.list;
-    m.n_peerurls = own.n_peer_urls = urls.n;
+    m.peerurls = ctl_split(ctl, ctl->options.peer_urls, ",", &m.n_peerurls);
+    own.peer_urls = m.peerurls;
+    own.n_peer_urls = m.n_peerurls;
     m.islearner = own.is_learner = ctl->options.learner;
     own.auto_promote = ctl->options.auto_promote;
-    code = own.is_learner && own.auto_promote
+    return own.is_learner && own.auto_promote
                ? change(ctl, "Cluster/Add", &own, "added to", name)
                : change(ctl, "Cluster/MemberAdd", &m, "added to", name);
-    urls_free(&urls);
-    return code;
 }
 
 static int run_remove(struct ctl *ctl)
@@ -165,32 +132,20 @@ static int run_update(struct ctl *ctl)
 {
     Etcdserverpb__MemberUpdateRequest m =
         ETCDSERVERPB__MEMBER_UPDATE_REQUEST__INIT;
-    struct urls urls;
-    int code;
 
-    urls_split(&urls, ctl->options.peer_urls);
     m.id = (uint64_t)ctl->number;
-    m.peerurls = urls.list;
-    m.n_peerurls = urls.n;
-    code = change(ctl, "Cluster/MemberUpdate", &m, "updated in", "");
-    urls_free(&urls);
-    return code;
+    m.peerurls = ctl_split(ctl, ctl->options.peer_urls, ",", &m.n_peerurls);
+    return change(ctl, "Cluster/MemberUpdate", &m, "updated in", "");
 }
 
 static int run_replace(struct ctl *ctl)
 {
     Pawl__V1__ReplaceRequest m = PAWL__V1__REPLACE_REQUEST__INIT;
-    struct urls urls;
-    int code;
 
-    urls_split(&urls, ctl->options.peer_urls);
     m.id = (uint64_t)ctl->number;
-    m.peer_urls = urls.list;
-    m.n_peer_urls = urls.n;
-    code = change(ctl, "Cluster/Replace", &m, "added to",
+    m.peer_urls = ctl_split(ctl, ctl->options.peer_urls, ",", &m.n_peer_urls);
+    return change(ctl, "Cluster/Replace", &m, "added to",
                   ctl->n > 1 ? ctl->arguments[1] : "new");
-    urls_free(&urls);
-    return code;
 }
 
 static void print_members(struct ctl *ctl,
@@ -216,7 +171,7 @@ static int run_list(struct ctl *ctl)
 {
     Etcdserverpb__MemberListResponse *r;
     enum pawl_status st = ctl_list_members(ctl->pawl, &r);
-    int code = st == PAWL_OK ? CTL_OK : ctl_fail(ctl, st);
+    int code = ctl_finish(ctl, st);
 
     pawl_set_call_timeout(ctl->pawl, ctl_scaled_ms(ctl, RESPONSE_TIMEOUT_MS));
     for (size_t i = 0; code == CTL_UNAVAILABLE && r == NULL &&

@@ -54,29 +54,32 @@ static bool count_keys(struct etcdfile *f, int64_t *n)
     return ok;
 }
 
-/* False: it is no intact backup, and an error was printed. */
-static bool look_into(struct ctl *ctl, const char *path, struct ctl_backup *c)
+/* Verifies the file, and prints a summary or an error. */
+static int print_status(struct ctl *ctl, const char *path)
 {
+    struct ctl_backup c = {0};
     struct etcdfile f;
-    bool ok;
+    int code = CTL_OK;
 
-    *c = (struct ctl_backup){0};
-    ok = etcdfile_open(&f, path) && count_keys(&f, &c->keys);
-    if (!ok) {
-        fprintf(ctl->err, "Error: %s: %s\n", path, f.error);
-    } else if (f.hash.size == 0) {
-        fprintf(ctl->err,
+    if (!etcdfile_open(&f, path) || !count_keys(&f, &c.keys)) {
+        code = ctl_error(ctl, "%s: %s", path, f.error);
+    } else {
+        if (f.hash.size == 0) {
+            fprintf(
+                ctl->err,
                 "Warning: %s has no SHA-256, so its values are not verified\n",
                 path);
-    }
-    c->revision = f.revision;
-    c->bytes = (int64_t)f.bytes.size;
-    c->is_stale = f.is_stale;
-    for (size_t i = 0; i < f.hash.size; i++) {
-        snprintf(c->hash + 2 * i, 3, "%02x", f.hash.data[i]);
+        }
+        c.revision = f.revision;
+        c.bytes = (int64_t)f.bytes.size;
+        c.is_stale = f.is_stale;
+        for (size_t i = 0; i < f.hash.size; i++) {
+            snprintf(c.hash + 2 * i, 3, "%02x", f.hash.data[i]);
+        }
+        ctl_print(ctl->out, &ctl->options, ctl_backup_result, &c);
     }
     etcdfile_close(&f);
-    return ok;
+    return code;
 }
 
 /* ---- the verbs ----------------------------------------------------------- */
@@ -121,20 +124,6 @@ static int fail_to_save(struct ctl *ctl, enum pawl_status st)
     return code;
 }
 
-/* A signal ends pawlctl only after the temporary file is removed. */
-static enum pawl_status save_file(struct ctl *ctl, const char *path,
-                                  struct ctl_download_options o)
-{
-    enum pawl_status st;
-
-    ctl_child_block();
-    o.cancel_fd = ctl_child_ends();
-    st = ctl_download(ctl->pawl, path, &o);
-    close(o.cancel_fd);
-    ctl_child_unblock();
-    return st;
-}
-
 static int save(struct ctl *ctl, const char *path)
 {
     struct progress progress = {.terminal = ctl->err, .percent = -1};
@@ -145,21 +134,16 @@ static int save(struct ctl *ctl, const char *path)
     if (isatty(fileno(ctl->err))) {
         o.progress = print_progress;
     }
-    st = outfile_is_stream(path) ? ctl_download(ctl->pawl, path, &o)
-                                 : save_file(ctl, path, o);
-    return st == PAWL_OK ? CTL_OK : fail_to_save(ctl, st);
-}
-
-/* Check the file, and print a summary or an error. */
-static int print_status(struct ctl *ctl, const char *path)
-{
-    struct ctl_backup c;
-
-    if (!look_into(ctl, path, &c)) {
-        return CTL_FAILED;
+    if (outfile_is_stream(path)) {
+        st = ctl_download(ctl->pawl, path, &o);
+    } else {
+        /* A signal may end pawlctl only after the temporary file is removed. */
+        o.cancel_fd = ctl_child_block();
+        st = ctl_download(ctl->pawl, path, &o);
+        close(o.cancel_fd);
+        ctl_child_unblock();
     }
-    ctl_print(ctl->out, &ctl->options, ctl_backup_result, &c);
-    return CTL_OK;
+    return st == PAWL_OK ? CTL_OK : fail_to_save(ctl, st);
 }
 
 static int report_saved(struct ctl *ctl, const char *path)
@@ -176,17 +160,17 @@ static int save_to_directory(struct ctl *ctl, const char *directory)
     int code;
 
     ctl_backups_new_name(name);
-    path = mem_printf("%s/%s", directory, name);
+    path = ctl_keep(ctl, mem_printf("%s/%s", directory, name));
     code = save(ctl, path);
-    if (code == CTL_OK && report_saved(ctl, path) != CTL_OK) {
+    if (code != CTL_OK) {
+        return code;
+    }
+    if (report_saved(ctl, path) != CTL_OK) {
         fprintf(ctl->err, "%s is removed, older backups stay\n", path);
         (void)unlink(path); /* the next run would count it as a backup */
-        code = CTL_FAILED;
-    } else if (code == CTL_OK) {
-        code = ctl_backups_remove_old(ctl, directory, name, ctl->options.keep);
+        return CTL_FAILED;
     }
-    free(path);
-    return code;
+    return ctl_backups_remove_old(ctl, directory, name, ctl->options.keep);
 }
 
 static int prepare_save(struct ctl *ctl)
@@ -201,7 +185,7 @@ static int prepare_save(struct ctl *ctl)
     }
     if (!is_directory && ctl->options.keep > 0) {
         return ctl_usage(ctl, ctl->verb,
-                         "--keep needs a directory, and '%s' is none", path);
+                         "--keep needs a directory, and '%s' is not one", path);
     }
     if (is_directory && ctl->options.stale) {
         return ctl_usage(ctl, ctl->verb,

@@ -33,12 +33,10 @@ struct top {
 static enum pawl_status ask(const struct ctl *ctl, struct pawl *p,
                             struct ctl_answer *a)
 {
-    enum pawl_status st = ctl_ask_status(ctl, p, a);
+    enum pawl_status st = ctl_ask_figures(ctl, p, a);
 
-    if (st == PAWL_OK) {
-        /* Each result is NULL if its request fails. etcd has no figures. */
+    if (st == PAWL_OK) { /* a->members stays NULL if this request fails */
         (void)ctl_call_endpoint(p, 0, "Cluster/MemberList", NULL, &a->members);
-        (void)ctl_call_endpoint(p, 0, "Maintenance/Figures", NULL, &a->figures);
     }
     return st;
 }
@@ -141,9 +139,8 @@ static void print_lag(char *text, const struct ctl_answer *leader,
 /* Without its scheme. "~" ends one that is longer than room. */
 static void print_address(FILE *out, const Etcdserverpb__Member *m, int room)
 {
-    const char *url = m->n_clienturls > 0 ? m->clienturls[0] : "-";
-    const char *scheme_end = strstr(url, "://");
-    const char *address = scheme_end != NULL ? scheme_end + 3 : url;
+    const char *address =
+        m->n_clienturls > 0 ? ctl_without_scheme(m->clienturls[0]) : "-";
 
     if ((int)strlen(address) <= room) {
         fprintf(out, "%s\n", address);
@@ -209,25 +206,8 @@ static void print_locks(FILE *out, const struct ctl_answers *r)
     fputc('\n', out);
 }
 
-/* Each member lists the alarms of all: another member's are left out. */
-static void print_error(FILE *out, const char *name, uint64_t member,
-                        const char *error)
-{
-    uint64_t id;
-    char alarm[16];
-
-    if (sscanf(error, "memberID:%" SCNu64 " alarm:%15s", &id, alarm) != 2) {
-        fprintf(out, "%s: %s\n", name, error);
-    } else if (id == member && strcmp(alarm, "NOSPACE") == 0) {
-        fprintf(out,
-                "%s: out of space, so the cluster refuses puts. Delete keys, "
-                "or free disk space.\n",
-                name);
-    } else if (id == member) {
-        fprintf(out, "%s: alarm %s\n", name, alarm);
-    }
-}
-
+/* Each member lists the alarms of all members, so only its own are printed. The
+ * column ROLE already shows that a member has no leader. */
 static void print_errors(FILE *out, const Etcdserverpb__Member *m,
                          const struct ctl_answer *a)
 {
@@ -236,10 +216,19 @@ static void print_errors(FILE *out, const Etcdserverpb__Member *m,
         return;
     }
     for (size_t i = 0; i < a->status->n_errors; i++) {
-        if (strcmp(a->status->errors[i], "etcdserver: no leader") == 0) {
-            continue; /* its role shows that */
+        struct ctl_status_error e =
+            ctl_parse_status_error(a->status->errors[i]);
+
+        if (e.kind == CTL_OTHER_ERROR) {
+            fprintf(out, "%s: %s\n", m->name, a->status->errors[i]);
+        } else if (e.kind == CTL_NO_SPACE && e.member == m->id) {
+            fprintf(out,
+                    "%s: out of space, so the cluster refuses puts. Delete "
+                    "keys, or free disk space.\n",
+                    m->name);
+        } else if (e.kind == CTL_OTHER_ALARM && e.member == m->id) {
+            fprintf(out, "%s: alarm %s\n", m->name, e.alarm);
         }
-        print_error(out, m->name, m->id, a->status->errors[i]);
     }
 }
 
@@ -302,8 +291,7 @@ static void terminal_begin(struct terminal *t, FILE *out)
 {
     struct termios keys;
 
-    ctl_child_block();
-    t->signals = ctl_child_ends();
+    t->signals = ctl_child_block();
     t->has_keys = tcgetattr(STDIN_FILENO, &t->before) == 0;
     if (t->has_keys) {
         keys = t->before;
@@ -410,25 +398,26 @@ static int find_members(struct top *t)
     if (t->members == NULL && !take_members(t, &r)) {
         code = CTL_UNAVAILABLE;
         for (size_t i = 0; i < r.n; i++) {
-            fprintf(t->ctl->err, "Error: %s\n",
-                    r.list[i].error != NULL ? r.list[i].error
-                                            : "no member list");
+            ctl_error(t->ctl, "%s",
+                      r.list[i].error != NULL ? r.list[i].error
+                                              : "no member list");
         }
     }
     ctl_answers_release(&r);
     return code;
 }
 
-static bool next_round(struct top *t, int *code)
+static int next_round(struct top *t)
 {
-    *code = ctl_open_members(t->ctl, t->members);
-    if (*code != CTL_OK) {
-        return false;
+    int code = ctl_open_members(t->ctl, t->members);
+
+    if (code == CTL_OK) {
+        ctl_answers_release(&t->before);
+        t->before = t->now;
+        t->now =
+            ctl_ask_all(t->ctl, ctl_scaled_ms(t->ctl, ASK_TIMEOUT_MS), ask);
     }
-    ctl_answers_release(&t->before);
-    t->before = t->now;
-    t->now = ctl_ask_all(t->ctl, ctl_scaled_ms(t->ctl, ASK_TIMEOUT_MS), ask);
-    return true;
+    return code;
 }
 
 /* A member may report a leader that has lost its quorum. A linearizable read
@@ -439,26 +428,25 @@ static int check_quorum(struct top *t)
         const struct ctl_answer *a = &t->now.list[i];
 
         if (a->status != NULL && a->status->leader != 0) {
-            enum pawl_status st = ctl_list_members(t->ctl->pawl, NULL);
-
-            return st == PAWL_OK ? CTL_OK : ctl_fail(t->ctl, st);
+            return ctl_finish(t->ctl, ctl_list_members(t->ctl->pawl, NULL));
         }
     }
-    fprintf(t->ctl->err, "Error: no member has a leader\n");
+    ctl_error(t->ctl, "no member has a leader");
     return CTL_UNAVAILABLE;
 }
 
 /* The rates need two rounds. */
 static int print_once(struct top *t)
 {
-    int code;
+    int code = next_round(t);
 
-    if (next_round(t, &code)) {
+    if (code == CTL_OK) {
         poll(NULL, 0, PERIOD_MS);
-        if (next_round(t, &code)) {
-            draw(t, false);
-            code = check_quorum(t);
-        }
+        code = next_round(t);
+    }
+    if (code == CTL_OK) {
+        draw(t, false);
+        code = check_quorum(t);
     }
     return code;
 }
@@ -469,7 +457,7 @@ static int print_until_ended(struct top *t)
     int code;
 
     terminal_begin(&terminal, t->ctl->out);
-    while (next_round(t, &code)) {
+    while ((code = next_round(t)) == CTL_OK) {
         draw(t, true);
         if (!terminal_wait(&terminal)) {
             break;

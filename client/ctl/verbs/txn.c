@@ -3,6 +3,7 @@
  * standard input.
  */
 #include <errno.h>
+#include <stdarg.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -11,6 +12,7 @@
 #include "client/ctl/verbs/kv.h"
 #include "client/ctl/verbs/txn.h"
 #include "client/ctl/verbs/verbs.h"
+#include "proto/base/base.h"
 
 /* ---- words --------------------------------------------------------------- */
 
@@ -106,29 +108,8 @@ static const struct {
     {"value", -1},
 };
 
-static bool find_target(const char *name, int *target)
-{
-    for (size_t i = 0; i < sizeof(targets) / sizeof(targets[0]); i++) {
-        if (strcmp(targets[i].name, name) == 0) {
-            *target = targets[i].target;
-            return true;
-        }
-    }
-    return false;
-}
-
-static bool find_comparison(const char *text, enum pawl_comparison *is)
-{
-    static const char *const names[] = {"=", ">", "<", "!="};
-
-    for (int i = 0; i < 4; i++) {
-        if (text != NULL && strcmp(names[i], text) == 0) {
-            *is = (enum pawl_comparison)i;
-            return true;
-        }
-    }
-    return false;
-}
+/* In the order of enum pawl_comparison. */
+static const char *const operators[] = {"=", ">", "<", "!="};
 
 /* A lease is in hex; 0 is none. */
 static bool parse_number(const char *text, bool is_lease, int64_t *n)
@@ -143,45 +124,67 @@ static const char *add_comparison(struct pawl_txn *t, char *line)
 {
     char *name = line + strspn(line, " \t");
     char *at = strchr(name, '('), *key, *is, *value;
-    enum pawl_comparison comparison;
+    enum pawl_comparison comparison = PAWL_EQUAL;
     bool bad = false;
-    int target;
+    size_t i = 0;
     int64_t n;
 
     if (at == NULL) {
         return "expected something like mod(\"KEY\") = \"0\"";
     }
     *at++ = '\0';
-    if (!find_target(name, &target)) {
+    while (i < ARRAY_LENGTH(targets) && strcmp(targets[i].name, name) != 0) {
+        i++;
+    }
+    if (i == ARRAY_LENGTH(targets)) {
         return "only create, mod, ver, lease and value can be compared";
     }
     key = *at == '"' ? take_word(&at, &bad) : NULL;
     if (key == NULL || bad || *at != ')') {
-        return "the key must be in double quotes, and ) follow";
+        return "the key must be in double quotes, followed by )";
     }
     at++;
     is = take_word(&at, &bad);
     value = take_word(&at, &bad);
-    if (!find_comparison(is, &comparison)) {
+    while (comparison <= PAWL_NOT_EQUAL &&
+           (is == NULL || strcmp(operators[comparison], is) != 0)) {
+        comparison++;
+    }
+    if (comparison > PAWL_NOT_EQUAL) {
         return "the operator must be =, !=, < or >";
     }
     if (value == NULL || bad || at[strspn(at, " \t")] != '\0') {
         return "one value, in double quotes, must follow the operator";
     }
-    if (target < 0) {
+    if (targets[i].target < 0) {
         pawl_txn_if_value(t, pawl_text(key), comparison, pawl_text(value));
         return NULL;
     }
-    if (!parse_number(value, target == PAWL_KEY_LEASE, &n)) {
-        return "the value is no number";
+    if (!parse_number(value, targets[i].target == PAWL_KEY_LEASE, &n)) {
+        return "the value is not a number";
     }
-    pawl_txn_if(t, (enum pawl_target)target, pawl_text(key), comparison, n);
+    pawl_txn_if(t, (enum pawl_target)targets[i].target, pawl_text(key),
+                comparison, n);
     return NULL;
 }
 
 /* ---- commands ------------------------------------------------------------ */
 
 #define WORDS_MAX 32
+
+/* Prints an error in the input. Returns false. */
+__attribute__((format(printf, 2, 3))) static bool
+reject(struct ctl *ctl, const char *format, ...)
+{
+    va_list ap;
+
+    va_start(ap, format);
+    fputs("pawlctl: txn: ", ctl->err);
+    vfprintf(ctl->err, format, ap);
+    fputc('\n', ctl->err);
+    va_end(ap);
+    return false;
+}
 
 static bool add_operation(struct ctl *line, struct pawl_txn *t)
 {
@@ -225,19 +228,15 @@ static bool add_command(struct ctl *ctl, struct pawl_txn *t, char *text)
     }
     verb = n > 0 ? words[0] : "";
     if (bad || n == WORDS_MAX) {
-        fprintf(ctl->err, "pawlctl: txn: %s: %s\n", verb,
-                bad ? "a quoted word does not end, or has a wrong escape"
-                    : "too many words");
-        return false;
+        return reject(ctl, "%s: %s", verb,
+                      bad ? "a quoted word does not end, or has a wrong escape"
+                          : "too many words");
     }
     while (line.verb->name != NULL && strcmp(line.verb->name, verb) != 0) {
         line.verb++;
     }
     if (line.verb->name == NULL) {
-        fprintf(ctl->err,
-                "pawlctl: txn: %s: expected get, put, del, or txn alone\n",
-                verb);
-        return false;
+        return reject(ctl, "%s: expected get, put, del, or txn alone", verb);
     }
     ctl_options_init(&line.options);
     if (ctl_parse(&line, false, n, words) != CTL_OK) {
@@ -245,19 +244,15 @@ static bool add_command(struct ctl *ctl, struct pawl_txn *t, char *text)
     }
     if (line.options.fenced || line.options.fence_key != NULL ||
         line.options.fence_token != 0) {
-        fprintf(ctl->err, "pawlctl: txn: a transaction is guarded as a whole: "
-                          "pawlctl txn --fenced\n");
-        return false;
+        return reject(
+            ctl, "a transaction is guarded as a whole: pawlctl txn --fenced");
     }
     if (line.options.at.time_s != 0) {
-        fprintf(ctl->err, "pawlctl: txn: a transaction excludes --at with a "
-                          "time\n");
-        return false;
+        return reject(ctl, "a transaction excludes --at with a time");
     }
     if (line.options.stream || line.options.print_value_only) {
-        fprintf(ctl->err, "pawlctl: txn: a transaction excludes --stream and "
-                          "--print-value-only\n");
-        return false;
+        return reject(ctl,
+                      "a transaction excludes --stream and --print-value-only");
     }
     return add_operation(&line, t);
 }
@@ -276,9 +271,7 @@ static bool add_nested(struct ctl *ctl, FILE *in, struct pawl_txn *t, int depth)
     bool ok;
 
     if (depth > DEPTH_MAX) {
-        fprintf(ctl->err, "pawlctl: txn: more than %d levels of nesting\n",
-                DEPTH_MAX);
-        return false;
+        return reject(ctl, "more than %d levels of nesting", DEPTH_MAX);
     }
     nested = pawl_txn_new();
     ok = read_txn(ctl, in, nested, depth);
@@ -299,18 +292,15 @@ static bool read_part(struct ctl *ctl, FILE *in, struct pawl_txn *t,
 
     while (ok && !ended) {
         ssize_t size = getline(&line, &capacity, in);
-        const char *error = NULL;
 
         if (size < 0) {
-            fprintf(ctl->err,
-                    "Error: standard input ended: an empty line must follow "
-                    "each of the three lists\n");
+            ctl_error(ctl, "standard input ended: an empty line must follow "
+                           "each of the three lists");
             ok = false;
             break;
         }
         if (strlen(line) < (size_t)size) {
-            fprintf(ctl->err, "pawlctl: txn: a line has a zero byte\n");
-            ok = false;
+            ok = reject(ctl, "a line has a zero byte");
             break;
         }
         while (size > 0 && strchr(" \t\r\n", line[size - 1]) != NULL) {
@@ -318,15 +308,13 @@ static bool read_part(struct ctl *ctl, FILE *in, struct pawl_txn *t,
         }
         ended = size == 0;
         if (!ended && part == COMPARISONS) {
-            error = add_comparison(t, line);
+            const char *error = add_comparison(t, line);
+
+            ok = error == NULL || reject(ctl, "%s: %s", line, error);
         } else if (strcmp(line + strspn(line, " \t"), "txn") == 0) {
             ok = add_nested(ctl, in, t, depth + 1);
         } else if (!ended) {
             ok = add_command(ctl, t, line);
-        }
-        if (error != NULL) {
-            fprintf(ctl->err, "pawlctl: txn: %s: %s\n", line, error);
-            ok = false;
         }
     }
     free(line);
@@ -392,8 +380,6 @@ const struct ctl_verb ctl_txn_verbs[] = {
      "Commands take their own flags, as on the command line. The command\n"
      "txn begins a nested transaction: its three lists follow.\n",
      .expected = "no arguments: standard input is read", .prepare = prepare_txn,
-     .run = run_txn,
-     .flags = {CTL_FLAG(interactive), CTL_FLAG(fence_key),
-               CTL_FLAG(fence_token), CTL_FLAG(fenced)}},
+     .run = run_txn, .flags = {CTL_FLAG(interactive), CTL_FENCE_FLAGS}},
     {0},
 };

@@ -22,6 +22,5 @@ extern const struct ctl_verb ctl_top_verbs[];
 extern const struct ctl_verb ctl_doctor_verbs[];
 extern const struct ctl_verb ctl_cert_verbs[];
 extern const struct ctl_verb ctl_auth_verbs[];
-extern const struct ctl_verb ctl_completion_verbs[];
 
 #endif

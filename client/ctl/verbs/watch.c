@@ -12,6 +12,8 @@
 #include "client/ctl/base/connect.h"
 #include "client/ctl/verbs/kv.h"
 #include "client/ctl/verbs/verbs.h"
+#include "proto/base/arena.h"
+#include "proto/base/array.h"
 #include "proto/base/base.h"
 
 /* Linux runs no program with a longer "NAME=value", zero byte included. */
@@ -19,50 +21,13 @@
 
 /* ---- a command for each event -------------------------------------------- */
 
-/* Go's %q, as etcdctl writes it. */
-static void print_quoted(FILE *out, struct pawl_bytes b)
-{
-    static const char escapes[] = "\"\"\\\\\a"
-                                  "a\b"
-                                  "b\f"
-                                  "f\n"
-                                  "n\r"
-                                  "r\t"
-                                  "t\v"
-                                  "v";
-    const char *bytes = b.data;
-
-    fputc('"', out);
-    for (size_t i = 0, plain = 0; i <= b.size; i++) {
-        const char *escape = NULL;
-
-        for (const char *e = escapes; i < b.size && *e != '\0'; e += 2) {
-            escape = *e == bytes[i] ? e : escape;
-        }
-        if (i == b.size || escape != NULL) {
-            ctl_print_escaped(out, pawl_bytes_of(bytes + plain, i - plain));
-            plain = i + 1;
-        }
-        if (escape != NULL) {
-            fprintf(out, "\\%c", escape[1]);
-        }
-    }
-    fputc('"', out);
-}
-
 /* Of one command. setenv() would keep each value until pawlctl ends. */
 struct environment {
-    char **variables; /* n of them, owned, and NULL */
+    struct arena arena;
+    char **variables; /* n of them; the texts are in environ or in the arena */
     size_t n;
     FILE *err;
 };
-
-static void add_variable(struct environment *env, char *variable)
-{
-    env->variables = mem_realloc(env->variables, env->n + 2, sizeof(char *));
-    env->variables[env->n++] = variable;
-    env->variables[env->n] = NULL;
-}
 
 static void unset(struct environment *env, const char *name)
 {
@@ -71,9 +36,7 @@ static void unset(struct environment *env, const char *name)
     for (size_t i = env->n; i-- > 0;) {
         if (strncmp(env->variables[i], name, size) == 0 &&
             env->variables[i][size] == '=') {
-            free(env->variables[i]);
             env->variables[i] = env->variables[--env->n];
-            env->variables[env->n] = NULL;
         }
     }
 }
@@ -96,7 +59,8 @@ static void set_plain(struct environment *env, const char *name,
                 "pawlctl: watch: %s is not set: it would have a zero byte\n",
                 name);
     } else {
-        add_variable(env, mem_printf("%s=%s", name, text));
+        ARRAY_APPEND(env->variables, env->n,
+                     arena_printf(&env->arena, "%s=%s", name, text));
     }
 }
 
@@ -107,7 +71,7 @@ static void set_quoted(struct environment *env, const char *name,
     size_t size;
     FILE *out = ctl_memstream(&text, &size);
 
-    print_quoted(out, b);
+    ctl_print_quoted(out, b);
     fclose(out);
     set_plain(env, name, pawl_text(text));
     free(text);
@@ -120,8 +84,9 @@ static void environment_init(struct environment *env, FILE *err,
     char revision[24];
 
     *env = (struct environment){.err = err};
+    arena_init(&env->arena);
     for (char **variable = environ; *variable != NULL; variable++) {
-        add_variable(env, mem_strdup(*variable));
+        ARRAY_APPEND(env->variables, env->n, *variable);
     }
     snprintf(revision, sizeof(revision), "%" PRId64, r->header.revision);
     set_plain(env, "ETCD_WATCH_REVISION", pawl_text(revision));
@@ -134,14 +99,7 @@ static void environment_init(struct environment *env, FILE *err,
     set_plain(env, "PAWL_EVENT", pawl_text(e->deleted ? "delete" : "put"));
     set_plain(env, "PAWL_KEY", e->kv.key);
     set_plain(env, "PAWL_VALUE", e->kv.value);
-}
-
-static void environment_release(struct environment *env)
-{
-    for (size_t i = 0; i < env->n; i++) {
-        free(env->variables[i]);
-    }
-    free(env->variables);
+    ARRAY_APPEND(env->variables, env->n, NULL);
 }
 
 /* The input is a file in memory: a pipe would block if the command does not
@@ -155,7 +113,7 @@ static int run_command(struct ctl *ctl, char **command, char **variables,
         pwrite(fd, input.data, input.size, 0) == (ssize_t)input.size) {
         code = ctl_child_run(ctl, command, variables, fd);
     } else {
-        fprintf(ctl->err, "Error: %s: %s\n", command[0], strerror(errno));
+        ctl_error(ctl, "%s: %s", command[0], strerror(errno));
     }
     if (fd >= 0) {
         close(fd);
@@ -173,21 +131,13 @@ static int run_commands(struct ctl *ctl, const struct pawl_watch_result *r,
 
         environment_init(&env, ctl->err, r, &r->events[i]);
         code = run_command(ctl, command, env.variables, r->events[i].kv.value);
-        environment_release(&env);
+        free(env.variables);
+        arena_release(&env.arena);
     }
     return code;
 }
 
 /* ---- watch --------------------------------------------------------------- */
-
-static int fail(struct ctl *ctl, struct pawl_watch *w, enum pawl_status status)
-{
-    char error[PAWL_ERROR_BYTES];
-
-    pawl_watch_error(w, error, sizeof(error));
-    fprintf(ctl->err, "Error: %s\n", error);
-    return ctl_exit_of(status);
-}
 
 /* Until the watch, the command or the output fails. */
 static int follow(struct ctl *ctl, struct pawl_watch *w, char **command)
@@ -199,7 +149,11 @@ static int follow(struct ctl *ctl, struct pawl_watch *w, char **command)
         enum pawl_status status = pawl_watch_next(w, -1, &r);
 
         if (status != PAWL_OK) {
-            return fail(ctl, w, status);
+            char error[PAWL_ERROR_BYTES];
+
+            pawl_watch_error(w, error, sizeof(error));
+            ctl_error(ctl, "%s", error);
+            return ctl_exit_of(status);
         }
         if (command[0] != NULL && r->n_events > 0) {
             code = run_commands(ctl, r, command);

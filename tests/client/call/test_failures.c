@@ -3,7 +3,7 @@
  */
 #include <stdlib.h>
 
-#include "client/internal.h"
+#include "client/call/retry.h"
 #include "tests/suite.h"
 
 #define NO_LEADER                                                              \

@@ -13,8 +13,8 @@
 #include <string.h>
 #include <time.h>
 
+#include "client/call/internal.h"
 #include "client/ctl/base/request.h"
-#include "client/internal.h"
 #include "pawl.pb-c.h"
 #include "tests/suite.h"
 

@@ -4,7 +4,7 @@
  */
 #include <string.h>
 
-#include "client/internal.h"
+#include "client/call/retry.h"
 #include "tests/suite.h"
 
 #define YES true
@@ -184,9 +184,10 @@ TEST(every_error_text_has_the_right_decision)
         ck_assert_msg(v.status == texts[i].status && v.cause == texts[i].cause,
                       "%s: status %d, cause %d", o.text, v.status, v.cause);
     }
-    ck_assert_int_eq(retry_cause("rpc error: code = Unauthenticated desc = "
-                                 "etcdserver: invalid auth token"),
-                     CAUSE_TOKEN);
+    ck_assert_int_eq(
+        cause_of_cancel_reason("rpc error: code = Unauthenticated desc = "
+                               "etcdserver: invalid auth token"),
+        CAUSE_TOKEN);
 }
 
 static const struct {

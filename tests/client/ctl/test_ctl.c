@@ -144,7 +144,7 @@ static const struct {
     {"size(\"a\") = \"1\"\n\n\n\n", "only create, mod, ver, lease and value"},
     {"mod(a) = \"1\"\n\n\n\n", "the key must be in double quotes"},
     {"mod(\"a\") == \"1\"\n\n\n\n", "the operator must be"},
-    {"mod(\"a\") = \"x\"\n\n\n\n", "the value is no number"},
+    {"mod(\"a\") = \"x\"\n\n\n\n", "the value is not a number"},
     {"mod(\"a\") =\n\n\n\n", "one value, in double quotes"},
     {"mod(\"a\") = \"1\" 2\n\n\n\n", "one value, in double quotes"},
     {"\nlock a\n\n\n", "expected get, put, del, or txn"},

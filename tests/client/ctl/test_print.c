@@ -287,22 +287,23 @@ TEST(members_and_endpoints_are_printed_as_etcdctl_does)
     ck_assert_printed("{\"header\":{" HEADER "},\"members\":[{\"ID\":\"2748\","
                       "\"name\":\"n1\",\"peerURLs\":[\"http://a:1\","
                       "\"http://b:2\"],\"clientURLs\":[\"http://a:1\"]}]}\n");
-    ctl_print(out, &simple, ctl_status_result,
-              &(struct ctl_answers){statuses, 2});
+    ctl_print_answers(out, &simple, ctl_status_answer,
+                      &(struct ctl_answers){statuses, 2});
     ck_assert_printed("h:2, 2e1259d415f2a040, 3.5.0, 25 kB, true, false, 2, "
                       "17, 16, \n");
-    ctl_print(out, &json, ctl_status_result,
-              &(struct ctl_answers){statuses, 2});
+    ctl_print_answers(out, &json, ctl_status_answer,
+                      &(struct ctl_answers){statuses, 2});
     ck_assert_printed("[{\"Endpoint\":\"h:2\",\"Status\":{\"header\":{" HEADER
                       "},\"version\":\"3.5.0\",\"dbSize\":24576,"
                       "\"leader\":\"3319814642761637952\",\"raftIndex\":17,"
                       "\"raftTerm\":2,\"raftAppliedIndex\":16}}]\n");
-    ctl_print(out, &simple, ctl_health_result,
-              &(struct ctl_answers){healths, 2});
+    ctl_print_answers(out, &simple, ctl_health_answer,
+                      &(struct ctl_answers){healths, 2});
     ck_assert_printed("h:1 is unhealthy: down\n"
                       "h:2 is healthy: successfully committed proposal: took "
                       "= 1.293ms\n");
-    ctl_print(out, &json, ctl_health_result, &(struct ctl_answers){healths, 2});
+    ctl_print_answers(out, &json, ctl_health_answer,
+                      &(struct ctl_answers){healths, 2});
     ck_assert_printed("[{\"endpoint\":\"h:1\",\"health\":false,"
                       "\"took\":\"2.000s\",\"error\":\"down\"},"
                       "{\"endpoint\":\"h:2\",\"health\":true,"
@@ -333,7 +334,8 @@ TEST(alarms_hashes_and_backups_have_each_format)
     alarms.n_alarms = 0;
     ctl_print(out, &json, ctl_alarms_result, &alarms);
     ck_assert_printed("{\"header\":{" HEADER "}}\n");
-    ctl_print(out, &table, ctl_hash_result, &(struct ctl_answers){hashes, 2});
+    ctl_print_answers(out, &table, ctl_hash_answer,
+                      &(struct ctl_answers){hashes, 2});
     ck_assert_printed("ENDPOINT HASH REVISION\nh:2        77        9\n");
     ctl_print(out, &table, ctl_backup_result, &backup);
     ck_assert_printed(

@@ -1,0 +1,59 @@
+/*
+ * internal.h - the parts of a call that only call.c uses: one attempt, and the
+ * steps that may come before the request.
+ */
+#ifndef PAWL_CLIENT_CALL_INTERNAL_H
+#define PAWL_CLIENT_CALL_INTERNAL_H
+
+#include "client/call/call.h"
+
+/* ---- attempt.c ----------------------------------------------------------- */
+
+struct attempt {
+    struct pawl *p;
+    const struct request *request;
+    size_t endpoint;
+    struct rpc_metadata metadata[8];
+    size_t n_metadata;
+    uint64_t timeout_ms, idle_timeout_ms; /* 0: none */
+    int cancel_fd;
+    /* How it has ended: */
+    bool has_ended, has_response;
+    bool is_cancelled; /* by cancel_fd, an interrupt, or take() */
+    struct outcome outcome;
+    char *text;   /* the memory of outcome.text; the caller frees it */
+    void *result; /* from convert(); the caller frees it */
+};
+
+/* Send the request, and run the event loop until the attempt has ended. */
+void attempt_run(struct attempt *a);
+/* Wait between two attempts. False: the wait was cancelled. */
+bool attempt_pause(struct pawl *p, uint64_t ms, int cancel_fd);
+
+/* ---- login.c ------------------------------------------------------------- */
+
+/* The message of a step that comes before the request of a call. */
+union step_message {
+    Etcdserverpb__AuthenticateRequest login;
+    Etcdserverpb__LeaseGrantRequest open;
+    Etcdserverpb__LeaseKeepAliveRequest renew;
+};
+
+/* Does the handle need a token? Then *r gets the request, which stores it. */
+bool login_step(struct pawl *p, union step_message *m, struct request *r);
+/* A server has decided on that request. False: it has refused the login. */
+bool login_step_done(struct pawl *p, const struct retry_decision *v);
+/* ---- session.c ----------------------------------------------------------- */
+
+/* Must the session be opened or renewed for a write? Then *r gets the request,
+ * which stores its result. */
+bool session_step(struct pawl *p, union step_message *m, struct request *r);
+/* A server has decided on that request. False: another step is needed. */
+bool session_step_done(struct pawl *p, enum pawl_status status);
+/* Could the session expire during one call, because the call timeout was raised
+ * after it was opened? */
+bool session_is_short(const struct pawl *p);
+uint64_t session_next_sequence(struct pawl *p);
+void session_forget(struct session *s);
+
+#endif

@@ -1,0 +1,20 @@
+/*
+ * range.h - a range of keys, as the etcd API encodes it. Pure.
+ */
+#ifndef PAWL_CLIENT_RANGE_H
+#define PAWL_CLIENT_RANGE_H
+
+#include "client/pawl.h"
+
+/* A key, and the end of its range if it is one, as the wire has them. */
+struct range {
+    struct pawl_bytes key, end;
+    unsigned char *own; /* where end points to, if it was computed: to free */
+};
+
+/* False: more than one of end, prefix and from_key is given. */
+bool range_init(struct range *r, struct pawl_bytes key, struct pawl_bytes end,
+                bool prefix, bool from_key);
+#define RANGE_ERROR "only one of end, prefix and from_key can be given"
+
+#endif
