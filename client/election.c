@@ -68,7 +68,8 @@ struct observer {
     bool is_over;
 };
 
-/* A server repeats the present leader to a stream that has just begun. */
+/* A server sends the present leader again at the start of each stream. So after
+ * a failover, leaders and values that were already reported are skipped. */
 static bool take(void *context, const ProtobufCMessage *m)
 {
     struct observer *o = context;

@@ -1,7 +1,7 @@
 /*
- * history.c - the past of keys. The server lists the changes of a key, and
- * finds the revision at a time. A diff and a revert are ordinary reads of old
- * revisions, and a transaction.
+ * history.c - the history of keys. The server lists the changes of a key, and
+ * finds the revision at a time. A diff consists of ordinary reads of old
+ * revisions, and a revert of a diff and a transaction.
  */
 #include "client/internal.h"
 
@@ -11,7 +11,8 @@
 
 #include "pawl.pb-c.h"
 
-/* Of one request. It is halved if the response would be too large. */
+/* The number of items that one request asks for. It is halved if the response
+ * would be too large. */
 #define PAGE_CHANGES 100
 #define PAGE_KEYS 1000
 
@@ -105,8 +106,8 @@ enum pawl_status pawl_revision_at(struct pawl *p, int64_t time_s,
 struct pages {
     struct pawl_get_options options; /* revision 0: that of the first page */
     struct buffer from;              /* the first key of the next page */
-    struct pawl_get_result *page;    /* NULL: none was read yet */
-    size_t at;                       /* in page */
+    struct pawl_get_result *page;    /* NULL before the first page */
+    size_t at;                       /* the index of the next pair in page */
 };
 
 static void pages_init(struct pages *s, const struct range *range,
@@ -145,12 +146,14 @@ static enum pawl_status read_page(struct pawl *p, struct pages *s)
     if (s->page->n_kvs > 0) {
         last = s->page->kvs[s->page->n_kvs - 1].key;
         s->from.size = 0;
-        buffer_append(&s->from, last.data, last.size + 1); /* with its zero */
+        /* The next possible key. */
+        buffer_append(&s->from, last.data, last.size + 1);
     }
     return PAWL_OK;
 }
 
-/* *kv gets the next pair, or NULL at the end. s->at++ takes it. */
+/* *kv gets the next pair, or NULL at the end. The caller increments s->at to
+ * consume the pair. */
 static enum pawl_status peek(struct pawl *p, struct pages *s,
                              const struct pawl_kv **kv)
 {
@@ -192,7 +195,8 @@ static enum pawl_status compare(struct pawl *p, struct pages *from,
     return st;
 }
 
-/* If *from is 0, it becomes the newest revision. */
+/* Reports the differences between two revisions. If *from is 0, it is set to
+ * the newest revision. */
 static enum pawl_status diff(struct pawl *p, const struct range *range,
                              int64_t *from, int64_t to,
                              pawl_on_difference *report, void *context)
@@ -216,7 +220,8 @@ enum pawl_status pawl_diff(struct pawl *p, struct pawl_bytes prefix,
     struct range range;
     enum pawl_status st;
 
-    (void)range_init(&range, prefix, pawl_text(""), true, false); /* is valid */
+    /* Cannot fail. */
+    (void)range_init(&range, prefix, pawl_text(""), true, false);
     st = diff(p, &range, &from, to, on_difference, context);
     free(range.own);
     return st;
@@ -227,7 +232,7 @@ enum pawl_status pawl_diff(struct pawl *p, struct pawl_bytes prefix,
 struct revert {
     struct pawl_txn *txn;
     struct pawl_revert_result *result;
-    bool leaves_leased; /* keys with a lease */
+    bool leaves_leased; /* keys with a lease are not reverted */
 };
 
 /* kv may be NULL. */
@@ -236,8 +241,8 @@ static bool has_lease(const struct pawl_kv *kv)
     return kv != NULL && kv->lease != 0;
 }
 
-/* Is it the key of a holder or waiter: NAME/<its lease in hex>? kv may be NULL.
- */
+/* Is kv the key of a lock's holder or waiter, that is NAME/<its lease in hex>?
+ * kv may be NULL. */
 static bool is_in_lock_queue(const struct pawl_kv *kv)
 {
     const char *slash =
@@ -253,11 +258,13 @@ static bool add_revert(void *context, const struct pawl_kv *now,
 {
     struct revert *r = context;
 
-    /* A holder would lose its lock, or a lock would be held for no client. */
+    /* Reverting the key of a lock would take the lock from its holder, or give
+     * it to a client that is gone. */
     if (is_in_lock_queue(now) || is_in_lock_queue(then)) {
         return true;
     }
-    /* A running service would lose its registration, and not notice it. */
+    /* Reverting a key with a lease could delete the registration of a running
+     * service, which would not notice that. */
     if (r->leaves_leased && (has_lease(now) || has_lease(then))) {
         r->result->leased++;
         return true;
@@ -310,9 +317,10 @@ static enum pawl_status commit_revert(struct pawl *p, struct revert *r,
 }
 
 /*
- * The comparison of the range finds each put since the read. A delete is found
- * if the revert writes that key. Any other delete has the same effect as one
- * just after the revert.
+ * The transaction must fail if a key was changed after it was read. The
+ * comparison of the whole range detects every put. The comparisons of single
+ * keys detect a delete of a key that the revert writes. Any other delete is
+ * harmless: it has the same effect as a delete just after the revert.
  */
 enum pawl_status pawl_revert(struct pawl *p, struct pawl_bytes key, int64_t to,
                              const struct pawl_revert_options *options,
@@ -327,7 +335,8 @@ enum pawl_status pawl_revert(struct pawl *p, struct pawl_bytes key, int64_t to,
 
     options_copy(&o, sizeof(o), options);
     r.leaves_leased = o.prefix;
-    (void)range_init(&range, key, pawl_text(""), o.prefix, false); /* valid */
+    /* Cannot fail. */
+    (void)range_init(&range, key, pawl_text(""), o.prefix, false);
     st = to > 0 ? diff(p, &range, &now, to, add_revert, &r)
                 : pawl_fail(p, PAWL_INVALID, "a revert needs a revision");
     if (st == PAWL_OK) {

@@ -15,8 +15,8 @@
  * The thread has a handle of its own; the mutex protects what other threads
  * read. A lease is reported as lost in time even if the thread does not get to
  * run: each query compares valid_until_ms with the clock, and lost_fd is a
- * kernel timer that expires at that time, also while the machine sleeps. Lost
- * is final, even if a late response arrives.
+ * kernel timer that expires at that time, also while the machine sleeps. The
+ * loss is final, even if a late response arrives.
  */
 #include "client/internal.h"
 
@@ -33,19 +33,22 @@
 #include "proto/base/bytes.h"
 
 #define RENEWALS_PER_TTL 3
-/* Between failed keepalive calls; each of them has tried all endpoints. */
+/* The longest pause after a failed renewal, which has already tried all
+ * endpoints. */
 #define PAUSE_MAX_MS 250
 
 struct pawl_keepalive {
     struct pawl *p;
     int64_t lease;
-    /* As last granted, less delay_s; used by the thread only. */
+    /* The TTL of the last grant or renewal, less delay_s. Only the thread uses
+     * it. */
     uint64_t ttl_ms;
-    int64_t delay_s; /* the end of the lease that the holder does not count */
+    int64_t delay_s; /* the lock-delay; the holder must not rely on it */
     pthread_t thread;
     int stop_fd; /* from pawl_interrupt_fd() */
     int lost_fd; /* a timerfd, due at valid_until_ms */
-    /* For a lock; used by the thread only. */
+    /* The lock that the lease is for, if any. Only the thread uses these
+     * fields. */
     struct buffer key;
     int64_t token;
     struct pawl_watch *watch; /* of key; NULL: none */
@@ -57,7 +60,8 @@ struct pawl_keepalive {
     char error[PAWL_ERROR_BYTES];
 };
 
-/* Make lost_fd readable at that time. False: it was readable already. */
+/* Sets the time at which lost_fd becomes readable. Returns false if it was
+ * readable already. */
 static bool set_due(struct pawl_keepalive *k, uint64_t at_ms)
 {
     struct itimerspec due = {
@@ -82,7 +86,8 @@ uint64_t pawl_keepalive_left_ms(struct pawl_keepalive *k)
     return left;
 }
 
-/* False: too late, the lease was reported as lost. */
+/* Extends the validity of the lease. Returns false if it is too late, because
+ * the lease has been reported as lost. */
 static bool set_valid(struct pawl_keepalive *k, uint64_t until_ms)
 {
     bool in_time;
@@ -110,7 +115,7 @@ static void set_lost(struct pawl_keepalive *k)
 {
     pthread_mutex_lock(&k->mutex);
     k->lost = true;
-    (void)set_due(k, 1); /* long ago */
+    (void)set_due(k, 1); /* a time in the past */
     pthread_mutex_unlock(&k->mutex);
 }
 
@@ -142,7 +147,9 @@ static void unwatch_key(struct pawl_keepalive *k)
     }
 }
 
-/* A break writes its reason just before the delete, in the same revision. */
+/* Sets the error for a lock whose key was deleted at revision. put is the event
+ * before the delete, or NULL: a break writes its reason to the key just before
+ * it deletes the key, in the same revision. */
 static void explain_delete(struct pawl_keepalive *k, const struct pawl_kv *put,
                            int64_t revision)
 {
@@ -160,7 +167,8 @@ static void explain_delete(struct pawl_keepalive *k, const struct pawl_kv *put,
     set_error(k, text);
 }
 
-/* If it is, the error gets the reason. */
+/* Returns true if these events show that the key of the lock is deleted, and
+ * then sets the error. */
 static bool is_deleted(struct pawl_keepalive *k,
                        const struct pawl_watch_result *r)
 {
@@ -179,7 +187,8 @@ static bool is_deleted(struct pawl_keepalive *k,
     return false;
 }
 
-/* If the watch is refused, as without the permission, only the lease counts. */
+/* If the watch is refused, for example because the user lacks the permission,
+ * the keepalive goes on without it and reports only the end of the lease. */
 static void on_key_changed(evutil_socket_t fd, short what, void *context)
 {
     struct pawl_keepalive *k = context;
@@ -210,7 +219,8 @@ static void on_key_changed(evutil_socket_t fd, short what, void *context)
 
 /* ---- the thread ---------------------------------------------------------- */
 
-/* One keepalive call with all its retries. False: the lease is lost. */
+/* Renews the lease, with retries for up to time_ms. Returns false if the lease
+ * is lost. */
 static bool renew(struct pawl_keepalive *k, uint64_t time_ms)
 {
     struct pawl_lease_result *renewed;

@@ -138,9 +138,9 @@ enum pawl_status pawl_get_stream(
 /* ---- the fence ----------------------------------------------------------- */
 
 /*
- * A guarded write goes to pawl.v1.KV, which an etcd refuses. Sent to
- * etcdserverpb.KV it would be written there without a look at the fence. The
- * same holds for a sequence.
+ * A guarded write goes to pawl.v1.KV, which an etcd does not have. With
+ * etcdserverpb.KV, an etcd would ignore the fence and write. A write with a
+ * sequence goes there for the same reason.
  */
 enum pawl_status write_run(struct pawl *p, struct request *r,
                            const struct pawl_fence *fence,

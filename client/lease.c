@@ -22,8 +22,8 @@ enum pawl_status pawl_lease_grant(struct pawl *p, int64_t ttl_s, int64_t lease,
     Etcdserverpb__LeaseGrantRequest m = ETCDSERVERPB__LEASE_GRANT_REQUEST__INIT;
     const struct request r = {
         ETCD_REQUEST("Lease/LeaseGrant", &m, lease_grant),
-        /* If it is granted twice, the caller gets the id of the second
-         * lease, and the first one expires. */
+        /* A grant without an id may be repeated: the caller gets the id of the
+         * second lease, and the first lease expires. */
         .retry = lease == 0 ? RETRY_IDEMPOTENT : RETRY_IF_NOT_APPLIED,
         .has_effect = true,
         .sequence = lease == 0 ? SEQUENCE_NONE : SEQUENCE_OPEN,
@@ -81,7 +81,9 @@ enum pawl_status pawl_lease_revoke(struct pawl *p, int64_t lease,
         ETCD_REQUEST("Lease/LeaseRevoke", &m, lease_revoke),
         .retry = RETRY_IDEMPOTENT,
         .has_effect = true,
-        .sequence = SEQUENCE_IF_OPEN, /* it stops a late request for a lock */
+        /* A sequence keeps a delayed request for a lock from granting the lease
+         * again. */
+        .sequence = SEQUENCE_IF_OPEN,
         .done_if = CAUSE_NO_LEASE,
         .convert = header_convert,
     };

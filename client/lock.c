@@ -4,7 +4,8 @@
  * The lease id of a lock is chosen here, before the first attempt. That makes
  * Acquire idempotent: a repeated attempt finds the key that the attempt before
  * put into the lock queue. Revoking the lease undoes all attempts, and the
- * higher sequence of the revoke stops those that are still on their way.
+ * higher sequence of the revoke makes the server reject attempts that are still
+ * on their way.
  */
 #include "client/internal.h"
 
@@ -19,7 +20,8 @@
 /* Time for the response to arrive after the server's wait has ended. */
 #define GRACE_MS 1000
 #define CLEANUP_MS 1000
-/* The last value of a key that was broken: pawl.proto. */
+/* A break writes a value with this prefix before it deletes the key: see
+ * pawl.proto. */
 #define VALUE_PREFIX "pawl-lock: "
 #define BROKEN_PREFIX VALUE_PREFIX "broken by "
 
@@ -69,7 +71,7 @@ static void acquire_prepare(void *context)
         a->wait_until_ms > now ? (int64_t)(a->wait_until_ms - now) : 1;
 }
 
-/* The id of a lease that is granted with the lock. */
+/* Chooses the id of the lease that the server grants together with the lock. */
 static void choose_lease_id(struct acquire *a)
 {
     a->message.lease = (int64_t)(random_u64() >> 1) | 1;
@@ -123,8 +125,9 @@ static uint64_t acquire_timeout_ms(const struct pawl *p,
 }
 
 /*
- * Revoke a lease that was granted for a lock that was not acquired. False: it
- * may be left, and expires. pawl_error() keeps the text of the failure.
+ * Revokes a lease that was granted for a lock which the caller does not hold.
+ * Returns false if the lease may still exist; it then expires. The handle keeps
+ * its earlier error.
  */
 static bool end_lease(struct pawl *p, int64_t lease)
 {
@@ -154,8 +157,9 @@ static enum pawl_status not_acquired(struct pawl *p, const struct acquire *a,
 }
 
 /*
- * The caller assumes that the lease was just granted. But an earlier attempt
- * may have granted it, or the process was stopped before it read the response.
+ * The caller assumes that the lease was granted just now. But the lease may be
+ * older: an earlier attempt may have granted it, or the process may have been
+ * stopped before it read the response. Then it must be renewed first.
  */
 static bool lease_may_be_old(const struct acquire *a, uint64_t start_ms)
 {
@@ -172,9 +176,10 @@ static enum pawl_status renew_lease(struct pawl *p, const struct acquire *a)
 }
 
 /*
- * May an attempt without a response have left a key in the queue, or do so
- * later? Not if the lease has ended. And not if a server has found the key
- * gone, or removed it, after a sequence has stopped the earlier attempts.
+ * Returns true if an attempt without a response may have left a key in the
+ * queue, or may still add one. That is impossible if the lease has ended. It is
+ * also impossible if a server has reported the key as gone, and a sequence
+ * keeps the earlier attempts from being applied later.
  */
 static bool may_have_left_key(const struct reply *r)
 {
@@ -184,7 +189,8 @@ static bool may_have_left_key(const struct reply *r)
            !(is_gone && r->has_sequence);
 }
 
-/* One request, with all its attempts. The outcome is in a->reply. */
+/* Sends one Acquire request, with all its retries. a->reply gets the
+ * outcome. */
 static void acquire(struct pawl *p, struct acquire *a)
 {
     uint64_t start_ms = clock_boot_ms();
@@ -192,8 +198,9 @@ static void acquire(struct pawl *p, struct acquire *a)
         REQUEST("/pawl.v1.Lock/Acquire", &a->message, pawl__v1, acquire),
         .retry = RETRY_IDEMPOTENT,
         .has_effect = true,
-        /* A late attempt would take the lock after the release or the revoke.
-         * Their higher sequences prevent that. */
+        /* A delayed attempt could take the lock after its release, or after the
+         * revoke of the lease. With a sequence the server rejects it, because
+         * those requests have higher sequences. */
         .sequence = SEQUENCE_OPEN,
         .may_block = !a->message.try_,
         .timeout_ms = acquire_timeout_ms(p, a),
@@ -213,7 +220,8 @@ static void acquire(struct pawl *p, struct acquire *a)
     } else if (reply->status == PAWL_OK && a->message.ttl > 0 &&
                lease_may_be_old(a, start_ms)) {
         reply->status = renew_lease(p, a);
-        reply->maybe_applied = reply->status != PAWL_LOST; /* it has the lock */
+        /* The lease holds the lock. */
+        reply->maybe_applied = reply->status != PAWL_LOST;
     }
     a->may_stay = a->may_stay || may_have_left_key(reply);
     if (reply->status != PAWL_OK) {
@@ -221,7 +229,8 @@ static void acquire(struct pawl *p, struct acquire *a)
     }
 }
 
-/* Why an option would have no effect; NULL: all have one. */
+/* Returns the error for an option that is invalid or would have no effect, or
+ * NULL if all options are valid. */
 static const char *options_error(const struct pawl_lock_options *o,
                                  bool is_campaign)
 {
@@ -393,8 +402,9 @@ enum pawl_status pawl_lock_hold(struct pawl *p, struct pawl_bytes name,
     return lock_hold(p, name, NULL, options, hold);
 }
 
-/* The release comes first: a revoke needs the permission for all keys that the
- * program has attached to the lease. */
+/* The lock is released before the lease is revoked, because the revoke may be
+ * denied: it needs the permission for all keys that the program has attached to
+ * the lease. */
 static enum pawl_status release_with_lease(struct pawl *p,
                                            const struct pawl_lock_result *lock)
 {
@@ -432,7 +442,7 @@ enum pawl_status pawl_hold_release(struct pawl *p, struct pawl_hold *hold)
             (void)end_lease(p, hold->lock->lease);
         }
     }
-    pawl_free((void *)(uintptr_t)hold->lock); /* hold is a part of it */
+    pawl_free((void *)(uintptr_t)hold->lock); /* hold is in its arena */
     return st;
 }
 

@@ -73,7 +73,8 @@ static bool wants_tls(const struct pawl_options *o)
            is_set(o->cert_file) || is_set(o->key_file);
 }
 
-/* False: error is set, if it is not NULL. */
+/* Loads the files for TLS, if an endpoint needs them. Returns false on failure,
+ * and writes the reason to error unless that is NULL. */
 static bool load_tls(struct pawl *p, char *error)
 {
     char *text = NULL;
@@ -139,8 +140,9 @@ static bool is_in_domain(const char *endpoint, const char *domain)
 }
 
 /*
- * A response of DNS may be forged. It must not turn TLS off, nor name a server
- * for which anybody can get a certificate from a CA of the system.
+ * Finds the endpoints in SRV records. A DNS response may be forged. So it must
+ * not be able to turn TLS off, or to name a server outside of the domain, for
+ * which an attacker could get a certificate from a CA of the system.
  */
 static bool discover(const struct pawl_options *o, struct endpoints *out,
                      char *error)
@@ -235,8 +237,9 @@ struct pawl *pawl_clone(const struct pawl *p)
     }
     clone = handle_new(endpoints, &o);
     if (!load_tls(clone, NULL)) {
-        /* A file cannot be read now. Never use clear text instead: without the
-         * files, the connections fail. */
+        /* A file for TLS cannot be read at the moment. The clone must never
+         * fall back to plain text, so it uses TLS without the files, even if
+         * its connections then fail. */
         const struct tls_config none = {.check = clone->tls_config.check};
         char *text = NULL;
 

@@ -21,18 +21,20 @@
  * (pawl_keepalive_start) has a thread of its own. After fork(), the child must
  * neither use nor close a handle of its parent.
  *
- * Calls block until the server responds, or until call_timeout_ms have passed
- * unless the function says otherwise. Signals do not end them.
+ * A call blocks until the server responds, or until call_timeout_ms have
+ * passed, unless its description gives another limit. Signals do not end a
+ * call.
  *
  * Retries: calls are repeated at other endpoints until the timeout, with a new
  * login if a token has expired. A write of keys takes effect once, however
- * often it is repeated. For that the handle has a lease, from its first write
- * until it is closed or has been idle for twice call_timeout_ms and 10 s.
+ * often it is repeated. To ensure that, the handle has a lease from its first
+ * write on. The lease ends when the handle is closed, or has been idle for
+ * twice call_timeout_ms plus 10 s.
  *
  * A failed call has changed nothing, and will change nothing later, unless its
- * status is PAWL_MAYBE_APPLIED, PAWL_RESULT_LOST or PAWL_COMPARE_FAILED. It is
- * PAWL_MAYBE_APPLIED if an attempt had no response, and no later one has shown
- * what became of it.
+ * status is PAWL_MAYBE_APPLIED, PAWL_RESULT_LOST or PAWL_COMPARE_FAILED. The
+ * status is PAWL_MAYBE_APPLIED if an attempt had no response, and no later
+ * attempt has shown whether it was applied.
  *
  * With etcd, through a proxy that drops metadata, and in a cluster that grants
  * no more leases, a write is repeated
@@ -49,8 +51,8 @@
  * caller owns it: pawl_free() frees it with all that it points to. The argument
  * may be NULL if the result is not needed. On failure the result is NULL.
  *
- * Bytes of results are followed by a zero byte that size does not count, so
- * that text can be used as a string.
+ * The bytes in a result are followed by a zero byte, which their size does not
+ * count. So a text can be used as a C string.
  *
  * Running out of memory aborts the program.
  */
@@ -94,13 +96,15 @@ enum pawl_status {
                                 applied, or may still be */
     PAWL_INTERNAL = 15,      /* the server or the connection violated the
                                 protocol */
-    PAWL_RESULT_LOST = 16, /* the write was applied, but its response was lost,
-                              and the pairs that it had are compacted */
-    PAWL_COMPARE_FAILED = 17, /* the same for a transaction whose comparison
-                                 failed: its else branch was executed */
+    /* The write was applied, but its response was lost, and the key-value pairs
+     * of that response have been compacted. */
+    PAWL_RESULT_LOST = 16,
+    /* As PAWL_RESULT_LOST, for a transaction whose comparison failed: its else
+     * branch was executed. */
+    PAWL_COMPARE_FAILED = 17,
 };
 
-/* "not found" and so on, for every number. */
+/* Returns a short text such as "not found", also for an unknown status. */
 PAWL_API const char *pawl_status_text(enum pawl_status status);
 
 /* The library's own version, such as "1.0.0". */
@@ -108,7 +112,8 @@ PAWL_API const char *pawl_version(void);
 
 /* ---- bytes --------------------------------------------------------------- */
 
-/* Borrowed for the call where it is an argument. data may be NULL if empty. */
+/* As an argument, the bytes are borrowed for the call. data may be NULL if size
+ * is 0. */
 struct pawl_bytes {
     const void *data;
     size_t size;
@@ -144,19 +149,21 @@ struct pawl_options {
      * with TLS unixs://. NULL: 127.0.0.1:2379. Copied.
      */
     const char *endpoints;
-    /* Of one connection, which takes three round trips; 0: 2,000. Above that,
-     * the library's own deadlines, such as that of a ping, grow with it. */
+    /* The time limit for opening one connection, which takes three round trips;
+     * 0: 2,000. A larger value also lengthens the library's own deadlines, such
+     * as that of a ping, in proportion. */
     uint32_t connect_timeout_ms;
     uint32_t call_timeout_ms; /* of a call with all its retries; 0: 5,000 */
     /*
-     * Use the first endpoint first. By default a random one, so that clients
-     * spread over the servers.
+     * Try the first endpoint first. By default the handle begins at a random
+     * endpoint, so that clients spread over the servers.
      */
     bool in_order;
     /*
-     * TLS: files in PEM format, which are read again when they change. It is
-     * used for endpoints with https:// or unixs://, and for those without a
-     * scheme if one of these fields is set. Copied.
+     * The files for TLS are in PEM format, and are read again when they change;
+     * their names are copied. TLS is used for endpoints with https:// or
+     * unixs://. It is used for endpoints without a scheme if one of the next
+     * five fields is set.
      */
     const char *ca_file; /* CAs that sign certificates of servers; NULL: those
                             of the system */
@@ -164,60 +171,67 @@ struct pawl_options {
     bool tls;                         /* for endpoints without a scheme */
     bool tls_skip_verify; /* accept any server: anybody can read the data */
     /*
-     * For servers with authentication; copied. NULL: none. The library logs in
-     * when a server asks for it. While authentication is off, both are ignored.
+     * The user for servers with authentication, or NULL. Both texts are copied.
+     * The library logs in by itself. While authentication is off, both are
+     * ignored.
      */
     const char *user, *password;
     /*
-     * Instead of endpoints: a domain with the SRV records _etcd-client-ssl._tcp
-     * or _etcd-client._tcp; with TLS options only the first counts. pawl_open()
-     * waits for DNS. Without ca_file, servers with TLS must be in that domain.
-     * discovery_srv_name: NULL, or it is _etcd-client[-ssl]-NAME._tcp.
+     * In place of endpoints: a domain with the SRV records
+     * _etcd-client-ssl._tcp or _etcd-client._tcp. With options for TLS, only
+     * the first kind is used. pawl_open() waits for DNS. Without ca_file,
+     * servers with TLS must be in that domain. If discovery_srv_name is not
+     * NULL, the records are _etcd-client[-ssl]-NAME._tcp.
      */
     const char *discovery_srv, *discovery_srv_name;
 };
 
 /*
- * Open a handle; the first call connects. NULL if the options are wrong: error,
- * a buffer of PAWL_ERROR_BYTES or NULL, then gets the reason.
+ * Open a handle; its first call connects. Returns NULL if the options are
+ * wrong, and writes the reason to error, which is a buffer of PAWL_ERROR_BYTES
+ * or NULL.
  */
 PAWL_API struct pawl *pawl_open(const struct pawl_options *options,
                                 char *error);
-/* After a write it revokes the handle's lease, and waits up to 0.5 s for that.
- * NULL is fine. */
+/* Close the handle; NULL is fine. If the handle has written, this revokes its
+ * lease, and waits up to 0.5 s for the response. */
 PAWL_API void pawl_close(struct pawl *p);
 
-/* Why the last call failed, one line; "" if it did not. Valid until the next
- * call. */
+/* Returns one line with the reason why the last call failed, or "" if it
+ * succeeded. The text is valid until the next call. */
 PAWL_API const char *pawl_error(const struct pawl *p);
 
-/* For the following calls. 0: the default of 5,000. */
+/* Set the timeout of the following calls. 0 is the default of 5,000. */
 PAWL_API void pawl_set_call_timeout(struct pawl *p, uint32_t ms);
 
-/* The parsed endpoints, each "host:port", with TLS "https://host:port", or the
- * URL of a Unix socket. NULL if index is too large. */
+/* The parsed endpoints: each is "host:port", "https://host:port" with TLS, or
+ * the URL of a Unix socket. pawl_endpoint() returns NULL if index is too
+ * large. */
 PAWL_API size_t pawl_endpoint_count(const struct pawl *p);
 PAWL_API const char *pawl_endpoint(const struct pawl *p, size_t index);
 
 /*
- * PAWL_REFUSED if two endpoints belong to different clusters. A handle with
- * several endpoints does this by itself before its first call.
- * It waits for an eighth of connect_timeout_ms, or of
- * call_timeout_ms if that is less; endpoints that do not respond are left out.
+ * Check that all endpoints belong to one cluster, and return PAWL_REFUSED if
+ * they do not. A handle with several endpoints does this by itself before its
+ * first call. The check waits for an eighth of connect_timeout_ms, or of
+ * call_timeout_ms if that is less. Endpoints that do not respond are left out.
  *
- * Such a handle stays with its first cluster: a pawld of another one rejects
- * its calls, with PAWL_REFUSED. A restored backup is another cluster: then open
- * a new handle.
+ * A handle with several endpoints stays with its first cluster: a pawld of
+ * another cluster rejects its calls with PAWL_REFUSED. A cluster that was
+ * restored from a backup counts as another cluster, and needs a new handle.
  */
 PAWL_API enum pawl_status pawl_compare_endpoints(struct pawl *p);
 
 /*
  * Replace the handle's endpoints by the client URLs that the members have
- * published: those with https:// if it uses TLS, else the others. A program
- * that outlives members calls it from time to time. Keepalives and watches keep
- * the endpoints with which they were started. On failure nothing changes.
- * Otherwise the handle stays with this cluster (pawl_compare_endpoints), and
- * earlier results of pawl_endpoint() are invalid.
+ * published: the URLs with https:// if the handle uses TLS, and otherwise the
+ * URLs without it. A program that runs for longer than the members do should
+ * call this from time to time. Keepalives and watches keep the endpoints with
+ * which they were started.
+ *
+ * On failure nothing changes. After a success the handle stays with this
+ * cluster (see pawl_compare_endpoints()), and earlier results of
+ * pawl_endpoint() are invalid.
  */
 PAWL_API enum pawl_status pawl_refresh_endpoints(struct pawl *p);
 
@@ -225,7 +239,7 @@ PAWL_API enum pawl_status pawl_refresh_endpoints(struct pawl *p);
 
 struct pawl_header {
     uint64_t cluster_id;
-    uint64_t member_id; /* of the server that answered */
+    uint64_t member_id; /* of the server that responded */
     int64_t revision;   /* of the store */
     uint64_t raft_term;
 };
@@ -256,8 +270,8 @@ enum pawl_order {
 };
 
 /*
- * The range of keys: at most one of end, prefix and from_key is set; if none
- * is, only key itself. An empty key with prefix or from_key means all keys.
+ * At most one of end, prefix and from_key may be set. Without any of them, the
+ * range is the key itself. An empty key with prefix or from_key means all keys.
  */
 struct pawl_get_options {
     struct pawl_bytes end; /* the range [key, end) */
@@ -268,26 +282,29 @@ struct pawl_get_options {
                               may be stale. By default reads are linearizable */
     bool keys_only;
     bool count_only;
-    int64_t limit;    /* at most so many keys; 0: all */
+    int64_t limit;    /* the largest number of keys; 0: no limit */
     int64_t revision; /* read the keys at that revision; 0: the newest */
     enum pawl_order order;
     enum pawl_sort_by sort_by;
-    /* Only keys within these bounds, which are included; 0: no bound. The count
-     * of the result ignores them. */
+    /* Only keys whose revisions are within these inclusive bounds are returned;
+     * 0: no bound. The count of the result ignores the bounds. */
     int64_t min_mod_revision, max_mod_revision;
     int64_t min_create_revision, max_create_revision;
     /*
-     * Between linearizable and serializable: any member responds from its own
-     * state, without the leader, once that has reached a revision. With
-     * monotonic, this is the highest one of all responses to the handle and to
-     * its watches: so the program reads its own writes, and never goes back.
-     * The latest writes of others may be missing. min_revision can raise it,
-     * for example to a revision that another program has sent. An own write
-     * may be missing if it has returned no revision: after PAWL_RESULT_LOST,
-     * or a pawl_lease_revoke() whose first response was lost.
+     * These two fields ask for a read that is between linearizable and
+     * serializable. Any member responds without asking the leader, as soon as
+     * it has applied a minimum revision. With monotonic, the minimum is the
+     * highest revision that the handle and its watches have received. So the
+     * program reads its own writes, and never sees an older state than before;
+     * the latest writes of other clients may be missing. min_revision can raise
+     * the minimum, for example to a revision that another program has sent. A
+     * write of the program itself may be missing if it has returned no
+     * revision: after PAWL_RESULT_LOST, or a pawl_lease_revoke() whose first
+     * response was lost.
      *
-     * PAWL_REFUSED if the cluster was restored from a backup meanwhile: open a
-     * new handle. Transactions and etcd servers ignore both fields.
+     * The read fails with PAWL_REFUSED if the cluster was restored from a
+     * backup meanwhile: open a new handle. Transactions and etcd servers ignore
+     * both fields.
      */
     bool monotonic;
     int64_t min_revision;
@@ -301,19 +318,21 @@ struct pawl_get_result {
     bool more;     /* there are more keys than limit */
 };
 
-/* PAWL_OK with n_kvs = 0 if no key exists in the range. */
+/* Read a key or a range. If it has no keys, the status is PAWL_OK and n_kvs is
+ * 0. */
 PAWL_API enum pawl_status pawl_get(struct pawl *p, struct pawl_bytes key,
                                    const struct pawl_get_options *options,
                                    struct pawl_get_result **result);
 
 /*
  * Read a range of any size, in key order and at one revision. on_piece() gets
- * it in pieces, each borrowed for the call; only the last one has header, count
- * and more. It must not use p. If it returns false, the call ends with PAWL_OK.
+ * the range in pieces, each borrowed for that call; only the last piece has
+ * header, count and more. on_piece() must not use p. If it returns false, the
+ * read ends with PAWL_OK.
  *
  * There is no timeout; a lost connection is detected. Each endpoint is tried
- * once, but none after the first piece: then a failure leaves the range
- * incomplete.
+ * once. After the first piece no other endpoint is tried, so a later failure
+ * leaves the range incomplete.
  *
  * PAWL_UNSUPPORTED  another order, bounds of revisions, or an etcd before 3.7
  */
@@ -325,9 +344,10 @@ PAWL_API enum pawl_status pawl_get_stream(
 
 /*
  * A guarded write: the server refuses it with PAWL_FENCED unless (key, token),
- * from pawl_lock_acquire(), hold the lock when the write is applied. An etcd
- * server writes nothing: PAWL_UNSUPPORTED. Below a guarded prefix ('pawlctl
- * guard add'), a write without a fence gets PAWL_FENCED too.
+ * from pawl_lock_acquire(), hold the lock when the write is applied. With an
+ * etcd server nothing is written, and the status is PAWL_UNSUPPORTED. Below a
+ * guarded prefix ('pawlctl guard add'), a write without a fence gets
+ * PAWL_FENCED too.
  */
 struct pawl_fence {
     struct pawl_bytes key;
@@ -374,7 +394,8 @@ PAWL_API enum pawl_status pawl_delete(struct pawl *p, struct pawl_bytes key,
 /* ---- transactions -------------------------------------------------------- */
 
 /*
- * Several reads and writes in one step, if some comparisons hold:
+ * A transaction executes several reads and writes atomically, if its
+ * comparisons hold:
  *
  *     struct pawl_txn *t = pawl_txn_new();
  *     struct pawl_txn_result *r;
@@ -384,12 +405,13 @@ PAWL_API enum pawl_status pawl_delete(struct pawl *p, struct pawl_bytes key,
  *     pawl_txn_else(t);
  *     pawl_txn_get(t, key, NULL);
  *     if (pawl_txn_commit(p, t, NULL, &r) == PAWL_OK && !r->succeeded) {
- *         ... r->responses[0].get is what another has written
+ *         ... r->responses[0].get has the other client's value
  *     }
  *     pawl_free(r);
  *     pawl_txn_free(t);
  *
- * Building one fails only in pawl_txn_commit(). All arguments are copied.
+ * A mistake in building a transaction is reported by pawl_txn_commit(). All
+ * arguments are copied.
  */
 struct pawl_txn;
 
@@ -405,14 +427,15 @@ enum pawl_target {
 
 enum pawl_comparison {
     PAWL_EQUAL = 0,
-    PAWL_GREATER = 1, /* what is stored is greater than what is given */
+    PAWL_GREATER = 1, /* the stored value is greater than the argument */
     PAWL_LESS = 2,
     PAWL_NOT_EQUAL = 3,
 };
 
 /*
  * Add a comparison. All of them must hold for the transaction to succeed. A key
- * that does not exist has zeros, and no value: no comparison of it holds.
+ * that does not exist has 0 as its version, revisions and lease. Every
+ * comparison of its value fails.
  */
 PAWL_API void pawl_txn_if(struct pawl_txn *t, enum pawl_target target,
                           struct pawl_bytes key, enum pawl_comparison is,
@@ -422,10 +445,11 @@ PAWL_API void pawl_txn_if_value(struct pawl_txn *t, struct pawl_bytes key,
                                 struct pawl_bytes value);
 
 /*
- * Add an operation. It is executed if the comparisons hold; after
- * pawl_txn_else(), if they do not. Each sees what those before it wrote. A key
- * can be written once. options->fence must be NULL, or the commit fails with
- * PAWL_INVALID: a fence is an argument of pawl_txn_commit().
+ * Add an operation. It is executed if the comparisons hold. Operations that are
+ * added after pawl_txn_else() are executed if they do not hold. Each operation
+ * sees the writes of the earlier ones. A transaction may write a key only once.
+ * options->fence must be NULL, or the commit fails with PAWL_INVALID: a fence
+ * is an argument of pawl_txn_commit().
  */
 PAWL_API void pawl_txn_get(struct pawl_txn *t, struct pawl_bytes key,
                            const struct pawl_get_options *options);
@@ -439,7 +463,8 @@ PAWL_API void pawl_txn_delete(struct pawl_txn *t, struct pawl_bytes key,
 PAWL_API void pawl_txn_nest(struct pawl_txn *t, const struct pawl_txn *nested);
 PAWL_API void pawl_txn_else(struct pawl_txn *t);
 
-/* Of one operation: the one that is not NULL tells which it was. */
+/* The response to one operation. The field for its kind is set, and the other
+ * fields are NULL. */
 struct pawl_txn_response {
     const struct pawl_get_result *get; /* not to be freed */
     const struct pawl_put_result *put;
@@ -456,8 +481,9 @@ struct pawl_txn_result {
 };
 
 /*
- * Execute it; it can be executed again. fence: NULL, or it is guarded, whatever
- * it does. One that only reads is repeated like a read, others like a write.
+ * Execute the transaction; it can be executed again later. If fence is not
+ * NULL, the whole transaction is guarded, even if it only reads. A transaction
+ * that only reads is retried like a read, and any other like a write.
  */
 PAWL_API enum pawl_status pawl_txn_commit(struct pawl *p,
                                           const struct pawl_txn *t,
@@ -469,32 +495,34 @@ PAWL_API enum pawl_status pawl_txn_commit(struct pawl *p,
 /*
  * Revisions can be read until they are compacted; then these calls return
  * PAWL_OUT_OF_RANGE. A time is in seconds since 1970, by the clock of the
- * member that was the leader. An etcd keeps no times: PAWL_UNSUPPORTED.
+ * member that was the leader. An etcd server does not record times, so these
+ * calls return PAWL_UNSUPPORTED.
  */
 struct pawl_change {
     int64_t revision;
     int64_t time_s;
     const char *user;         /* "": none, as for the expiry of a lease */
-    const struct pawl_kv *kv; /* what was put; NULL: the key was deleted */
-    /* If a break deleted the key of a lock: "broken by USER: REASON". Else "".
-     */
+    const struct pawl_kv *kv; /* the new pair; NULL: the key was deleted */
+    /* "broken by USER: REASON" if pawl_lock_break() has deleted the key, and ""
+     * otherwise. */
     const char *reason;
 };
 
 struct pawl_history_options {
     int64_t before; /* only changes below this revision; 0: all */
-    int64_t limit;  /* at most so many; a result never has more than 100 */
+    int64_t limit;  /* the largest number of changes; never above 100 */
 };
 
 struct pawl_history_result {
     struct pawl_header header;
     const struct pawl_change *changes; /* n_changes; the newest first */
     size_t n_changes;
-    bool more; /* call it again, with the last revision as before */
-    int64_t compact_revision; /* older changes may be missing; 0: none is */
+    bool more; /* for the rest, set before to the last revision */
+    /* Older changes may be missing; 0: no compaction. */
+    int64_t compact_revision;
 };
 
-/* The changes of one key. */
+/* List the changes of one key. */
 PAWL_API enum pawl_status
 pawl_history(struct pawl *p, struct pawl_bytes key,
              const struct pawl_history_options *options,
@@ -506,21 +534,23 @@ struct pawl_revision_result {
     int64_t time_s;   /* when it was written; 0: the store was empty */
 };
 
-/* The revision of the store at the end of that second. If it is compacted,
- * pawl_error() names the oldest available time. */
+/* Find the revision that the store had at the end of the second time_s. If that
+ * revision is compacted, pawl_error() names the oldest available time. */
 PAWL_API enum pawl_status
 pawl_revision_at(struct pawl *p, int64_t time_s,
                  struct pawl_revision_result **result);
 
-/* The pairs are borrowed for the call; NULL: the key does not exist at that
- * revision. If it returns false, pawl_diff() ends with PAWL_OK. */
+/* The pairs are borrowed for the call. A pair is NULL if the key does not exist
+ * at that revision. If the function returns false, pawl_diff() ends with
+ * PAWL_OK. */
 typedef bool pawl_on_difference(void *context, const struct pawl_kv *before,
                                 const struct pawl_kv *after);
 
 /*
  * Call on_difference() for each key with that prefix whose value differs
- * between two revisions, in key order. A revision 0 is the newest. It reads all
- * of these keys twice, in pages; call_timeout_ms applies to each page.
+ * between two revisions, in key order. Revision 0 means the newest revision.
+ * The function reads all of these keys twice, in pages; call_timeout_ms applies
+ * to each page.
  */
 PAWL_API enum pawl_status pawl_diff(struct pawl *p, struct pawl_bytes prefix,
                                     int64_t from, int64_t to,
@@ -535,19 +565,19 @@ struct pawl_revert_options {
 struct pawl_revert_result {
     struct pawl_header header;
     int64_t put, deleted; /* numbers of keys */
-    int64_t leased;       /* with prefix: keys that differ, and were left */
+    int64_t leased;       /* with prefix: leased keys that were not reverted */
 };
 
 /*
  * Give keys the values that they had at revision to, and delete those that did
- * not exist then. It reads the keys, and writes those that differ in one
- * transaction. The keys of locks and elections are left as they are. With
- * prefix, so is each key that has a lease or had one then: it belongs to the
- * client that renews the lease. Without prefix, an existing key keeps its
- * lease, and a deleted one gets its old one.
+ * not exist then. The function reads the keys, and writes the keys that differ
+ * in one transaction. It never changes the keys of locks and elections. With
+ * prefix, it also skips each key that has a lease or had one then, because that
+ * key belongs to the client that renews the lease. Without prefix, an existing
+ * key keeps its lease, and a deleted key gets its old lease back.
  *
  * PAWL_REFUSED    a key was changed between the read and the write
- * PAWL_NOT_FOUND  such an old lease has ended
+ * PAWL_NOT_FOUND  the old lease of a deleted key has ended
  * PAWL_INVALID    the transaction is too large: by default, above 127 keys
  */
 PAWL_API enum pawl_status pawl_revert(struct pawl *p, struct pawl_bytes key,
@@ -556,9 +586,10 @@ PAWL_API enum pawl_status pawl_revert(struct pawl *p, struct pawl_bytes key,
                                       struct pawl_revert_result **result);
 
 /*
- * Remove the revisions before this one: they cannot be read any more. physical:
- * return once they are gone from the disk of the member that answers.
- * PAWL_OUT_OF_RANGE: that was done already, or there is no such revision yet.
+ * Remove all revisions before the given one, so that they cannot be read any
+ * more. With physical, the call returns once they are removed from the disk of
+ * the member that responds. Returns PAWL_OUT_OF_RANGE if the revision is
+ * compacted already, or does not exist yet.
  */
 PAWL_API enum pawl_status pawl_compact(struct pawl *p, int64_t revision,
                                        bool physical,
@@ -573,18 +604,20 @@ struct pawl_lease_result {
 };
 
 /*
- * lease: the id to grant; 0: the server chooses one. The server may grant a
- * longer TTL than ttl_s. PAWL_EXISTS if there is a lease with that id.
+ * Grant a lease with the id lease; if that is 0, the server chooses the id. The
+ * server may grant a longer TTL than ttl_s. Returns PAWL_EXISTS if a lease with
+ * that id exists.
  */
 PAWL_API enum pawl_status pawl_lease_grant(struct pawl *p, int64_t ttl_s,
                                            int64_t lease,
                                            struct pawl_lease_result **result);
-/* Send one keepalive: the TTL starts again. PAWL_NOT_FOUND if the lease has
- * ended. To keep it alive see pawl_keepalive_start(). */
+/* Renew the lease once, so that its TTL starts again. Returns PAWL_NOT_FOUND if
+ * the lease has ended. pawl_keepalive_start() renews a lease continuously. */
 PAWL_API enum pawl_status
 pawl_lease_keepalive(struct pawl *p, int64_t lease,
                      struct pawl_lease_result **result);
-/* End the lease and delete its keys. PAWL_NOT_FOUND if it has ended. */
+/* End the lease and delete its keys. Returns PAWL_NOT_FOUND if it has ended
+ * already. */
 PAWL_API enum pawl_status pawl_lease_revoke(struct pawl *p, int64_t lease,
                                             struct pawl_header **result);
 
@@ -597,7 +630,8 @@ struct pawl_lease_info {
     size_t n_keys;
 };
 
-/* keys: return the keys that are attached to the lease too. */
+/* Read the remaining TTL of a lease. With keys, the result also lists the keys
+ * that are attached to it. */
 PAWL_API enum pawl_status
 pawl_lease_time_to_live(struct pawl *p, int64_t lease, bool keys,
                         struct pawl_lease_info **result);
@@ -628,9 +662,10 @@ pawl_lease_list(struct pawl *p, struct pawl_lease_list_result **result);
 struct pawl_keepalive;
 
 /*
- * Start it right after the grant: before the first renewal the lease counts as
- * valid for only half of ttl_s. p is borrowed for the call; its endpoints and
- * timeouts are copied. Never NULL; pawl_keepalive_stop() frees it.
+ * Start a keepalive. Do so right after the grant: before the first renewal the
+ * lease counts as valid for only half of ttl_s. p is borrowed for the call; its
+ * endpoints and timeouts are copied. The result is never NULL;
+ * pawl_keepalive_stop() frees it.
  */
 PAWL_API struct pawl_keepalive *
 pawl_keepalive_start(const struct pawl *p, int64_t lease, int64_t ttl_s);
@@ -639,10 +674,11 @@ pawl_keepalive_start(const struct pawl *p, int64_t lease, int64_t ttl_s);
 PAWL_API int pawl_keepalive_fd(const struct pawl_keepalive *k);
 /* PAWL_OK while the lease is valid, PAWL_LOST afterwards. */
 PAWL_API enum pawl_status pawl_keepalive_status(struct pawl_keepalive *k);
-/* The time until the lease is lost without another renewal; 0: it is lost. */
+/* The time until the lease is lost, unless it is renewed. Returns 0 if it is
+ * lost. */
 PAWL_API uint64_t pawl_keepalive_left_ms(struct pawl_keepalive *k);
-/* Copies to text why the lease was lost, or why the last renewal failed; "" if
- * neither. */
+/* Copies to text why the lease was lost, or why the last renewal failed. The
+ * text is empty if neither has happened. */
 PAWL_API void pawl_keepalive_error(struct pawl_keepalive *k, char *text,
                                    size_t text_bytes);
 /* Ends the thread, not the lease, and frees k. NULL is fine. */
@@ -653,11 +689,12 @@ PAWL_API void pawl_keepalive_stop(struct pawl_keepalive *k);
 /*
  * A watch receives the changes of keys: each one once, in the order of their
  * revisions. It has a thread and connections of its own. If its server fails,
- * it continues at another one after the last revision that it received. It
- * reads about 4 MiB ahead of the program.
+ * the watch continues at another server, after the last revision that it
+ * received. It reads about 4 MiB ahead of the program.
  *
- * The events of one revision must fit into 256 MiB, with users into 128; a
- * large delete with prev_kv may not. Then the watch ends with an error.
+ * The events of one revision must fit into 256 MiB, or into 128 MiB if
+ * authentication is on. A large delete with prev_kv may exceed that, and then
+ * the watch ends with an error.
  */
 struct pawl_watch;
 
@@ -665,16 +702,16 @@ struct pawl_watch_options {
     struct pawl_bytes end; /* as in pawl_get_options */
     bool prefix;
     bool from_key;
-    int64_t revision; /* the first one to receive; 0: changes from now on */
+    int64_t revision; /* the first revision to receive; 0: from now on */
     bool prev_kv;     /* with the pair that each change replaced */
     bool no_puts;
     bool no_deletes;
     bool progress; /* also receive the periodic progress notifications */
     /*
-     * For a copy of the keys. The first result has all of them, as puts, unless
-     * revision is set; their changes follow. If the next revision was
-     * compacted, the watch does not end: it reads all keys again. Each read is
-     * one pawl_get(), with its limits.
+     * This option is for a program that keeps a copy of the keys. Unless
+     * revision is set, the first result has all keys, as puts. Their changes
+     * follow. If the next revision was compacted, the watch does not end: it
+     * reads all keys again. Each read is one pawl_get(), with its limits.
      */
     bool current_keys;
 };
@@ -688,56 +725,60 @@ struct pawl_event {
 /*
  * All changes of one or several revisions. Without events it is a progress
  * notification: all changes up to header.revision were received. A program gets
- * these only if it asks for them.
+ * such notifications only if it asks for them.
  */
 struct pawl_watch_result {
     struct pawl_header header;
     const struct pawl_event *events; /* n_events of them */
     size_t n_events;
-    /* See the option. The events are not changes, but all keys that exist at
-     * header.revision, maybe none: forget any others. */
+    /* Set only with the option current_keys. The events are then not changes,
+     * but all keys that exist at header.revision; there may be no such key. The
+     * program must drop all other keys from its copy. */
     bool current_keys;
 };
 
-/* p is borrowed for the call; *watch gets NULL on failure. */
+/* Start a watch. p is borrowed for the call; *watch gets NULL on failure. */
 PAWL_API enum pawl_status
 pawl_watch_start(struct pawl *p, struct pawl_bytes key,
                  const struct pawl_watch_options *options,
                  struct pawl_watch **watch);
-/* Readable, for poll() and the like, while pawl_watch_next() has something. */
+/* A descriptor for poll() that is readable while pawl_watch_next() would return
+ * at once. */
 PAWL_API int pawl_watch_fd(const struct pawl_watch *w);
 /*
- * The next changes. Waits wait_ms for them; -1: as long as it takes. Any
- * thread, one at a time.
+ * Take the next changes. The call waits up to wait_ms for them, or without a
+ * limit if wait_ms is -1. Any thread may call it, but only one at a time.
  *
- * PAWL_TIMEOUT       there were none in that time; call it again
+ * PAWL_TIMEOUT       nothing has changed in that time; call it again
  * PAWL_OUT_OF_RANGE  the next revision was compacted: read the keys, and watch
  *                    from the revision of that response + 1; current_keys does
  *                    that
  * PAWL_UNAVAILABLE   no server could serve it within call_timeout_ms at the
- *                    start; later it tries without end
+ *                    start; later the watch retries without a limit
  *
- * All but the first one are final.
+ * With any error except PAWL_TIMEOUT, the watch has ended.
  */
 PAWL_API enum pawl_status pawl_watch_next(struct pawl_watch *w, int64_t wait_ms,
                                           struct pawl_watch_result **result);
-/* Ask for a progress notification. It comes once the watch has received all
- * changes. Several requests may get only one. Any thread. */
+/* Ask for a progress notification, which arrives once the watch has received
+ * all changes. Several requests may get only one notification. Any thread may
+ * call this. */
 PAWL_API void pawl_watch_request_progress(struct pawl_watch *w);
-/* Why it ended, or why there is no connection now; "". Copied to text. */
+/* Copies to text why the watch has ended, or why it has no connection now.
+ * Otherwise the text is empty. */
 PAWL_API void pawl_watch_error(struct pawl_watch *w, char *text,
                                size_t text_bytes);
-/* NULL is fine. */
+/* End the watch and free w. NULL is fine. */
 PAWL_API void pawl_watch_stop(struct pawl_watch *w);
 
 /* ---- locks --------------------------------------------------------------- */
 
 /*
  * A lock is a queue of keys NAME/<lease in hex>. The oldest key is the holder,
- * the others are waiters. The holder's create_revision is the fencing token; it
- * is higher for each new holder. etcd's concurrency.Mutex with the same name
- * uses the same queue. Other keys below NAME/ never hold the lock; but
- * concurrency.Mutex waits for them.
+ * and the other keys are waiters. The holder's create_revision is the fencing
+ * token; it is higher for each new holder. etcd's concurrency.Mutex with the
+ * same name uses the same queue. Other keys below NAME/ never hold the lock;
+ * but concurrency.Mutex waits for them.
  *
  * Shared locks and semaphores use the same queue. A key holds the lock if all
  * older keys have the same mode, and there are fewer of them than the mode
@@ -760,26 +801,29 @@ struct pawl_lock_options {
     /*
      * The wait ends once this descriptor (a signalfd, an eventfd) is readable:
      * PAWL_TIMEOUT, or PAWL_MAYBE_APPLIED if the key may stay queued. Nothing
-     * is read from it. 0: none. Use it in a program that may be stopped while
-     * it waits: one that is killed just as it gets the lock leaves it taken
-     * until the lease ends.
+     * is read from it. 0: none. Use it in a program that may be told to stop
+     * while it waits: if a program is killed just as it gets the lock, the lock
+     * stays taken until the lease ends.
      */
     int cancel_fd;
-    /* Stored in the lock's key, for operators: "ann@host1, pid 7". Borrowed for
-     * the call; may be empty, and must be in a campaign. */
+    /* Stored in the lock's key, for operators: "ann@host1, pid 7". It is
+     * borrowed for the call. It may be empty, and in a campaign it must be
+     * empty. */
     struct pawl_bytes owner;
     /*
-     * The mode: at most one of these two, and none in a campaign. By default it
-     * is exclusive. A lease has one key in a queue: calls with the same lease
-     * get the same permit, and one with another mode gets PAWL_REFUSED.
+     * These two fields choose the mode, which is exclusive by default. At most
+     * one of them may be set, and a campaign allows neither. A lease has only
+     * one key in a queue. So calls with the same lease get the same permit, and
+     * such a call with another mode gets PAWL_REFUSED.
      */
-    bool shared;     /* any number of holders; their tokens guard only reads */
-    int64_t permits; /* so many holders; another number is another mode */
+    bool shared; /* any number of holders; their tokens guard only reads */
+    /* The number of holders; each number is a mode of its own. */
+    int64_t permits;
     /*
-     * Lock-delay: if the holder fails, the lock stays taken for so long after
-     * its TTL. That is time for its last requests to arrive at a resource that
-     * checks no token. A release or a break frees the lock at once. Must be 0
-     * with a lease.
+     * Lock-delay: if the holder fails, the lock stays taken for delay_s after
+     * the TTL. That gives the holder's last requests time to arrive at a
+     * resource that does not check tokens. A release or a break frees the lock
+     * at once. delay_s must be 0 if lease is set.
      */
     int64_t delay_s;
 };
@@ -792,7 +836,7 @@ struct pawl_lock_result {
     int64_t ttl_s;   /* of the lease, as granted, less delay_s; 0: unknown */
     int64_t delay_s; /* as in the options */
     /*
-     * The token of the oldest holder; of an exclusive lock, token itself. A
+     * The token of the oldest holder. For an exclusive lock it equals token. A
      * resource outside of pawl keeps the highest holder_token that it has seen,
      * and refuses tokens below that.
      */
@@ -800,8 +844,9 @@ struct pawl_lock_result {
 };
 
 /*
- * Idempotent: it is repeated at other endpoints with the same lease, so it has
- * one key in the queue. The wait goes on through failovers and new logins.
+ * Wait for a lock. The request is idempotent: it is repeated at other endpoints
+ * with the same lease, so it has only one key in the queue. The wait goes on
+ * through failovers and new logins.
  *
  * PAWL_NOT_ACQUIRED   another holder had the lock until the timeout; the key
  *                     was removed from the queue
@@ -811,7 +856,7 @@ struct pawl_lock_result {
  *                     revoked, and expires
  *
  * After any other failure the call has left no key in the queue. If servers do
- * not respond the call may take call_timeout_ms and 2 s longer than wait_ms.
+ * not respond the call may take call_timeout_ms plus 2 s longer than wait_ms.
  */
 PAWL_API enum pawl_status
 pawl_lock_acquire(struct pawl *p, struct pawl_bytes name,
@@ -822,8 +867,8 @@ pawl_lock_acquire(struct pawl *p, struct pawl_bytes name,
  * As pawl_keepalive_start() for the lease of lock, which is borrowed for the
  * call. It also watches the key of the lock, and reports the loss when that is
  * deleted: by a release, a break, a resign or a delete of any client. Another
- * client may hold the lock by then. Without the permission to read the key,
- * only the lease counts.
+ * client may hold the lock by then. If the user may not read the key, only the
+ * end of the lease is reported.
  *
  * The lock is also lost at once when an endpoint turns out to belong to another
  * cluster than the one that granted it, as after a restore or a forced cluster.
@@ -839,8 +884,9 @@ struct pawl_release_result {
 };
 
 /*
- * After PAWL_MAYBE_APPLIED the lock may be released later, even if the same
- * lease has acquired it again: acquire it with another lease.
+ * Release a lock. After PAWL_MAYBE_APPLIED the request may still be applied
+ * later, even if the same lease has acquired the lock again. So acquire it with
+ * another lease.
  */
 PAWL_API enum pawl_status
 pawl_lock_release(struct pawl *p, struct pawl_bytes key, int64_t token,
@@ -848,15 +894,15 @@ pawl_lock_release(struct pawl *p, struct pawl_bytes key, int64_t token,
 
 /*
  * Release the lock of another client. pawl_keepalive_error() gives that client
- * the reason and the caller's user. Its token is refused from now on, but it
- * may learn of that late. Its lease stays.
+ * the reason and the caller's user. The client's token is refused from now on,
+ * but the client may notice that only later. Its lease is not revoked.
  */
 PAWL_API enum pawl_status pawl_lock_break(struct pawl *p, struct pawl_bytes key,
                                           int64_t token, const char *reason,
                                           struct pawl_release_result **result);
 
 /*
- * A lock or a leadership, with a lease of its own and a keepalive:
+ * A hold is a lock or a leadership, with a lease of its own and a keepalive:
  *
  *     struct pawl_hold *h;
  *
@@ -875,8 +921,8 @@ struct pawl_hold {
     struct pawl_keepalive *keepalive;
 };
 
-/* pawl_lock_acquire() and pawl_keepalive_start_lock(). options->lease must be
- * 0. *hold gets NULL on failure. */
+/* Calls pawl_lock_acquire() and then pawl_keepalive_start_lock().
+ * options->lease must be 0. *hold gets NULL on failure. */
 PAWL_API enum pawl_status
 pawl_lock_hold(struct pawl *p, struct pawl_bytes name,
                const struct pawl_lock_options *options,
@@ -900,8 +946,9 @@ PAWL_API enum pawl_status pawl_hold_release(struct pawl *p,
  */
 struct pawl_waiter;
 
-/* It does not block. p is borrowed for the call, the rest is copied.
- * options->cancel_fd must be 0. *waiter gets NULL on failure. */
+/* Start a waiter; this does not block. p is borrowed for the call, and the
+ * other arguments are copied. options->cancel_fd must be 0. *waiter gets NULL
+ * on failure. */
 PAWL_API enum pawl_status
 pawl_lock_hold_start(struct pawl *p, struct pawl_bytes name,
                      const struct pawl_lock_options *options,
@@ -928,13 +975,14 @@ struct pawl_check_result {
     int64_t holder_token;     /* 0: none */
     int64_t waiters;          /* number of waiters */
     struct pawl_bytes owner;  /* of the oldest holder */
-    /* The oldest key below NAME/, if that is not in the queue; else empty. It
-     * does not hold the lock, but it leads the election NAME. Then a holder
-     * that is a candidate still waits. */
+    /* The oldest key below NAME/ if it is not a key of the queue, and otherwise
+     * empty. Such a key does not hold the lock, but it leads the election NAME.
+     * So a candidate still waits, even if it holds the lock. */
     struct pawl_bytes older_key;
 };
 
-/* A linearizable read of the lock's holder. token 0: held is not used. */
+/* Read the holder of a lock, linearizably. If token is 0, the field held has no
+ * meaning. */
 PAWL_API enum pawl_status pawl_lock_check(struct pawl *p,
                                           struct pawl_bytes name, int64_t token,
                                           struct pawl_check_result **result);
@@ -949,9 +997,9 @@ struct pawl_lock_entry {
     int64_t permits; /* 0: exclusive or shared */
     bool campaign;   /* a candidate of an election, unless its value is empty */
     struct pawl_bytes owner; /* or the value of the candidate */
-    /* When it began to hold the lock, or to wait: seconds since 1970, by the
-     * leader's clock. After a restart, a server has only the time at which the
-     * key was last written. */
+    /* When the entry began to hold the lock, or to wait: seconds since 1970, by
+     * the leader's clock. After a restart, a server has only the time at which
+     * the key was last written. */
     int64_t since_s;
     /* Its lease is from before a recovery of the cluster. The key keeps its
      * place until the lease expires, but its token is refused. */
@@ -966,9 +1014,10 @@ struct pawl_queue_result {
 };
 
 /*
- * The queue of a lock: at most limit entries; 0: all. This list and the next
- * one are at least as new as a linearizable read. A long one may show changes
- * that were made while it was read.
+ * List the queue of a lock: at most limit entries, or all if limit is 0. The
+ * results of this function and of pawl_lock_list() are at least as new as a
+ * linearizable read. A long list may show changes that were made while it was
+ * read.
  */
 PAWL_API enum pawl_status pawl_lock_inspect(struct pawl *p,
                                             struct pawl_bytes name,
@@ -988,8 +1037,9 @@ struct pawl_lock_list_result {
     bool more; /* there are more than limit */
 };
 
-/* The locks and elections that have a holder, whose names begin with prefix,
- * and that the user may read: at most limit; 0: all. */
+/* List the locks and elections that have a holder, whose names begin with
+ * prefix, and that the user may read: at most limit of them, or all if limit is
+ * 0. */
 PAWL_API enum pawl_status pawl_lock_list(struct pawl *p,
                                          struct pawl_bytes prefix,
                                          int64_t limit,
@@ -999,9 +1049,9 @@ PAWL_API enum pawl_status pawl_lock_list(struct pawl *p,
 
 /*
  * An election is a lock whose keys have values: the holder is the leader, and
- * its value is known to all who ask, for example its address. Candidates of
- * etcd's clients with the same name take part. So does every other key below
- * NAME/: nothing else may be there.
+ * any client can read its value, which may be its address, for example.
+ * Candidates of etcd's clients with the same name take part. Every other key
+ * below NAME/ counts as a candidate too, so store nothing else there.
  *
  *     st = pawl_election_hold(p, pawl_text("db"), pawl_text("host1:5432"),
  *                             &(struct pawl_lock_options){.wait_ms = -1}, &h);
@@ -1009,10 +1059,11 @@ PAWL_API enum pawl_status pawl_lock_list(struct pawl *p,
  *     pawl_hold_release(p, h);
  *
  * As with locks, only a write with the fence (key, token) is certain to be
- * refused once another one leads.
+ * refused once another candidate leads.
  */
 
-/* Waits until it leads, as pawl_lock_acquire() with all that is said there. */
+/* Wait until this candidate leads. The description of pawl_lock_acquire()
+ * applies. */
 PAWL_API enum pawl_status pawl_election_campaign(
     struct pawl *p, struct pawl_bytes name, struct pawl_bytes value,
     const struct pawl_lock_options *options, struct pawl_lock_result **result);
@@ -1027,7 +1078,8 @@ PAWL_API enum pawl_status pawl_election_hold_start(
     struct pawl *p, struct pawl_bytes name, struct pawl_bytes value,
     const struct pawl_lock_options *options, struct pawl_waiter **waiter);
 
-/* The leader changes its value. PAWL_FENCED: it is not the leader any more. */
+/* Change the value of the leader. Returns PAWL_FENCED if the caller is not the
+ * leader any more. */
 PAWL_API enum pawl_status
 pawl_election_proclaim(struct pawl *p, const struct pawl_lock_result *leader,
                        struct pawl_bytes value);
@@ -1037,7 +1089,8 @@ struct pawl_leader_result {
     struct pawl_kv kv; /* create_revision is the leader's fencing token */
 };
 
-/* A linearizable read. PAWL_NOT_FOUND: there is no leader. */
+/* Read the leader, linearizably. Returns PAWL_NOT_FOUND if there is no
+ * leader. */
 PAWL_API enum pawl_status
 pawl_election_leader(struct pawl *p, struct pawl_bytes name,
                      struct pawl_leader_result **result);
@@ -1052,8 +1105,9 @@ struct pawl_observe_options {
 
 /*
  * Call on_leader() with the present leader, if there is one, and then with each
- * new leader or value. Values may be skipped; it never goes back to an earlier
- * leader. If its server fails, the call continues at another one, without end.
+ * new leader or value. Values may be skipped, but an earlier leader is never
+ * reported again. If its server fails, the call continues at another server; it
+ * has no timeout.
  *
  * PAWL_OK       on_leader() returned false
  * PAWL_TIMEOUT  cancel_fd is readable

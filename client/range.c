@@ -8,9 +8,10 @@
 static const unsigned char zero_byte[1] = {0};
 
 /*
- * The first key after all keys with that prefix: increment the last byte that
- * is not 0xff, and drop those after it. If all are 0xff the range has no end,
- * which the API writes as a zero byte.
+ * The end of a prefix is the first key after all keys with that prefix. To find
+ * it, increment the last byte that is not 0xff, and drop the bytes after it. If
+ * all bytes are 0xff, the range has no end, which the API writes as one zero
+ * byte.
  */
 static void range_set_prefix_end(struct range *r)
 {

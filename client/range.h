@@ -6,13 +6,14 @@
 
 #include "client/pawl.h"
 
-/* A key, and the end of its range if it is one, as the wire has them. */
+/* A key, and the end of its range. end is empty for a single key. */
 struct range {
     struct pawl_bytes key, end;
-    unsigned char *own; /* where end points to, if it was computed: to free */
+    unsigned char *own; /* the memory of a computed end, or NULL; to be freed */
 };
 
-/* False: more than one of end, prefix and from_key is given. */
+/* Returns false if more than one of end, prefix and from_key is given. *r
+ * borrows key and end. */
 bool range_init(struct range *r, struct pawl_bytes key, struct pawl_bytes end,
                 bool prefix, bool from_key);
 #define RANGE_ERROR "only one of end, prefix and from_key can be given"

@@ -8,9 +8,11 @@
 #include "proto/base/text.h"
 #include "proto/base/url.h"
 
-/* The first client URL of each member, of the scheme that the handle uses: so a
- * handle with TLS never gets an endpoint without. A Unix socket counts only if
- * the handle uses one, since it may be on another machine. The caller frees it.
+/*
+ * Returns a list with the first client URL of each member that has the scheme
+ * of the handle. So a handle with TLS never gets an endpoint without TLS. A
+ * Unix socket may be on another machine, so it is taken only if the handle uses
+ * a Unix socket already. The caller frees the list.
  */
 static char *client_urls(const struct pawl *p,
                          const Etcdserverpb__MemberListResponse *r)

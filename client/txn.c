@@ -22,7 +22,7 @@ struct pawl_txn {
     struct list success, failure;
     bool is_else;      /* operations are added to failure */
     bool writes;       /* there is a put or a delete */
-    const char *error; /* what was wrong first; NULL: nothing */
+    const char *error; /* a mistake in building it, or NULL */
 };
 
 struct pawl_txn *pawl_txn_new(void)
@@ -104,7 +104,8 @@ void txn_if_not_put_after(struct pawl_txn *t, const struct range *range,
 
 /* ---- operations ---------------------------------------------------------- */
 
-/* request: in the arena, of the type that belongs to request_case. */
+/* Adds an operation. request is in the arena of t, and has the type that
+ * belongs to request_case. */
 static void add_op(struct pawl_txn *t, int request_case, void *request)
 {
     struct list *list = t->is_else ? &t->failure : &t->success;
@@ -112,11 +113,12 @@ static void add_op(struct pawl_txn *t, int request_case, void *request)
 
     etcdserverpb__request_op__init(op);
     op->request_case = (Etcdserverpb__RequestOp__RequestCase)request_case;
-    op->request_range = request; /* all of the union are pointers */
+    op->request_range = request; /* all members of the union are pointers */
     ARRAY_APPEND(list->ops, list->n, op);
 }
 
-/* Copies it, too. False: noted as an error. */
+/* range_init() that copies the bytes into the arena of t. On failure it stores
+ * the error in t, and returns false. */
 static bool keep_range(struct pawl_txn *t, struct range *r,
                        struct pawl_bytes key, struct pawl_bytes end,
                        bool prefix, bool from_key)
@@ -186,7 +188,7 @@ void pawl_txn_delete(struct pawl_txn *t, struct pawl_bytes key,
     }
 }
 
-/* Its lists are borrowed from t. */
+/* The message borrows its lists from t. */
 static Etcdserverpb__TxnRequest txn_message(const struct pawl_txn *t)
 {
     Etcdserverpb__TxnRequest m = ETCDSERVERPB__TXN_REQUEST__INIT;

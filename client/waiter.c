@@ -16,7 +16,7 @@
 struct pawl_waiter {
     pthread_t thread;
     int ready_fd; /* an eventfd: the call has returned */
-    /* All below belongs to the thread until it is joined. */
+    /* The following fields belong to the thread until it is joined. */
     struct pawl *p;
     struct pawl_bytes name, value;
     bool is_campaign;
@@ -58,7 +58,8 @@ static enum pawl_status start(struct pawl *p, struct pawl_bytes name,
     }
     w->p = pawl_clone(p);
     w->ready_fd = eventfd(0, EFD_CLOEXEC);
-    /* This one is second, so it is not 0, which would mean "none". */
+    /* This descriptor is opened second, so it cannot be 0, which would mean
+     * "none". */
     w->options.cancel_fd = eventfd(0, EFD_CLOEXEC);
     ASSERT(w->ready_fd >= 0 && w->options.cancel_fd > 0);
     pawl_start_thread(&w->thread, run, w);

@@ -11,8 +11,8 @@
  *                                   from w->next on
  *
  * The thread has a handle of its own. Results go through a queue under the
- * mutex. When that is full the thread stops to read, so the server keeps the
- * events: memory is bounded on both sides.
+ * mutex. When the queue is full, the thread stops reading, and the events stay
+ * in the server's history. So memory is bounded on both sides.
  */
 #include "client/internal.h"
 
@@ -28,10 +28,13 @@
 
 #include "client/call/thread.h"
 
-/* The queue takes one more result of any size while it has less. */
+/* While the queue has fewer bytes than this limit, it accepts another result of
+ * any size. */
 #define QUEUE_BYTES_MAX ((size_t)4 << 20)
-#define RESULT_BYTES 4096 /* counted for each: a block of its arena */
-/* A server drops a progress request while the watch is behind. */
+/* Each result also counts as one block of its arena. */
+#define RESULT_BYTES 4096
+/* A progress request is repeated at this interval, because a server drops it
+ * while the watch is behind. */
 #define PROGRESS_REPEAT_US 200000
 
 struct batch {
@@ -46,7 +49,7 @@ struct pawl_watch {
     struct pawl *p;
     pthread_t thread;
 
-    /* The thread's. */
+    /* Only the thread uses these fields. */
     struct range range;
     struct pawl_watch_options options;
     int64_t next; /* the first revision that was not received; 0: from now on */
@@ -54,21 +57,21 @@ struct pawl_watch {
     bool is_closed;         /* the stream has ended */
     struct outcome outcome; /* how it ended */
     char outcome_text[PAWL_ERROR_BYTES];
-    bool created_once;        /* since the start */
-    unsigned token_refusals;  /* for login_again() */
-    unsigned attempts;        /* since the last response */
-    struct failures failures; /* likewise */
+    bool created_once;       /* a server has accepted the watch at least once */
+    unsigned token_refusals; /* for login_again() */
+    unsigned attempts;       /* since the last response */
+    struct failures failures; /* since the start, by endpoint */
     int stop_fd;              /* from pawl_interrupt_fd() */
     struct event *progress_event, *progress_timer;
     int progress_fd;     /* an eventfd: pawl_watch_request_progress() */
-    bool wants_progress; /* such a request has no response yet */
-    bool is_created;     /* on this stream */
+    bool wants_progress; /* a progress request has no response yet */
+    bool is_created;     /* the server has accepted the present stream */
 
     pthread_mutex_t mutex;
-    pthread_cond_t changed; /* the queue, or ended */
+    pthread_cond_t changed; /* the queue or ended has changed */
     struct batch_list batches;
     size_t bytes; /* of all batches */
-    int ready_fd; /* an eventfd: 1 while next() has something */
+    int ready_fd; /* readable while pawl_watch_next() would not wait */
     bool stopping;
     bool ended;
     enum pawl_status status; /* why it has ended */
@@ -100,7 +103,7 @@ static size_t kv_bytes(const struct pawl_kv *kv)
     return kv != NULL ? sizeof(*kv) + kv->key.size + kv->value.size : 0;
 }
 
-/* Waits while the queue is full. */
+/* Adds a result to the queue, after waiting while the queue is full. */
 static void enqueue(struct pawl_watch *w, struct pawl_watch_result *result)
 {
     struct batch *b = mem_alloc(1, sizeof(*b));
@@ -141,7 +144,8 @@ static void end(struct pawl_watch *w, enum pawl_status status, enum cause cause,
 
 /* ---- responses ----------------------------------------------------------- */
 
-/* The keys of a RangeResponse, as if they had just been put. */
+/* Converts the keys of a RangeResponse to events, as if they had just been
+ * put. */
 static void *keys_convert(const void *m)
 {
     const Etcdserverpb__RangeResponse *from = m;
@@ -249,7 +253,7 @@ static void on_message(struct rpc_call *rpc, const ProtobufCMessage *message)
     } else if (m->n_events > 0) {
         w->next = m->events[m->n_events - 1]->kv->mod_revision + 1;
         enqueue(w, result_from(m));
-    } else if (revision >= w->next - 1) { /* all up to there was received */
+    } else if (revision >= w->next - 1) { /* a progress notification */
         w->next = revision + 1;
         if (w->options.progress || w->wants_progress) {
             w->wants_progress = false;
@@ -311,21 +315,22 @@ static void send_create(struct pawl_watch *w)
     rq.range_end = bytes_to(w->range.end);
     rq.start_revision = w->next;
     rq.prev_kv = w->options.prev_kv;
-    rq.progress_notify = true; /* so that next rises while nothing happens */
+    rq.progress_notify = true; /* w->next rises even without events */
     m.request_union_case =
         ETCDSERVERPB__WATCH_REQUEST__REQUEST_UNION_CREATE_REQUEST;
     m.create_request = &rq;
     rpc_call_send(w->rpc, &m.base);
 }
 
-/* A call before the stream has failed: set outcome. */
+/* Stores the failure of a login or a read as the outcome of this stream. */
 static void fail_attempt(struct pawl_watch *w, enum grpc_code code)
 {
     snprintf(w->outcome_text, sizeof(w->outcome_text), "%s", pawl_error(w->p));
     w->outcome = (struct outcome){.code = code, .text = w->outcome_text};
 }
 
-/* False: outcome says why not. */
+/* Logs in if the handle needs a token. Returns false and sets w->outcome on
+ * failure. */
 static bool log_in(struct pawl_watch *w)
 {
     enum pawl_status st = call_run(w->p, &(struct request){0}).status;
@@ -338,8 +343,8 @@ static bool log_in(struct pawl_watch *w)
     return st == PAWL_OK;
 }
 
-/* For options.current_keys. False: outcome says why not, or the watch has
- * ended. */
+/* Reads all keys, for options.current_keys. On failure it returns false, and
+ * either sets w->outcome or ends the watch. */
 static bool read_keys(struct pawl_watch *w)
 {
     const struct pawl_get_options all = {0};
@@ -364,8 +369,9 @@ static bool read_keys(struct pawl_watch *w)
     return st == PAWL_OK;
 }
 
-/* One stream, until it closes. A member without a leader ends it (hasleader):
- * another one may have one. */
+/* Runs one stream until it closes. The metadata hasleader makes a member
+ * without a leader end the stream, so that the watch moves to another
+ * member. */
 static void watch_once(struct pawl_watch *w)
 {
     static const struct rpc_call_events events = {on_message, on_close};
@@ -393,7 +399,8 @@ static void watch_once(struct pawl_watch *w)
     }
 }
 
-/* After a stream has closed. False: the watch has ended. */
+/* Chooses the endpoint for the next stream, after a stream has closed. Returns
+ * false if the watch has ended. */
 static bool prepare_next(struct pawl_watch *w, uint64_t give_up_ms)
 {
     struct retry_decision v;
@@ -406,7 +413,8 @@ static bool prepare_next(struct pawl_watch *w, uint64_t give_up_ms)
     if (v.cause == CAUSE_TOKEN && login_again(w->p, &w->token_refusals)) {
         return true;
     }
-    if (w->outcome.code != GRPC_CANCELLED) { /* not by on_message() */
+    /* on_message() has not cancelled it. */
+    if (w->outcome.code != GRPC_CANCELLED) {
         w->token_refusals = 0;
     }
     failures_add(&w->failures, w->p->current, &w->outcome);
@@ -436,7 +444,8 @@ static void *run(void *context)
             return NULL;
         }
         w->attempts++;
-        /* Also after a stream that began well: it may end at once each time. */
+        /* The first retry has a backoff too. A stream that was created
+         * successfully may end at once each time, and the thread would spin. */
         (void)pawl_run_events(w->p, &w->p->interrupted,
                               retry_delay_ms(w->attempts, w->p->endpoints.n,
                                              w->attempts == 1, random_u64()),
@@ -502,7 +511,8 @@ int pawl_watch_fd(const struct pawl_watch *w)
     return w->ready_fd;
 }
 
-/* Under the mutex, until there is something or that time has come. */
+/* Waits until the queue has a result, the watch has ended, or wait_ms have
+ * passed. The caller holds the mutex. */
 static void wait_until(struct pawl_watch *w, int64_t wait_ms)
 {
     uint64_t end_ms = clock_ms() + (uint64_t)(wait_ms > 0 ? wait_ms : 0);

@@ -1,8 +1,8 @@
 /*
  * config.c - configuration that is the same on all machines and changes while
- * the program runs: every key below app/ is a setting. It prints all of them,
- * and then each change; a deleted one has an empty value. A program that stores
- * the settings clears them first if r->current_keys is set.
+ * the program runs: every key below app/ is a setting. The program prints all
+ * settings, and then each change; a deleted setting has an empty value. A
+ * program that stores the settings clears them first if r->current_keys is set.
  *
  *     cc config.c $(pkg-config --cflags --libs pawl) -o config
  *     ./config 10.0.0.1:2379,10.0.0.2:2379 &

@@ -1,7 +1,7 @@
 /*
- * leader.c - only one instance of this program works at a time. It ends when it
- * has lost the leadership: start it again. The store refuses its guarded write
- * once another one leads.
+ * leader.c - only one instance of this program works at a time. An instance
+ * exits when it has lost the leadership, and should then be started again. The
+ * server refuses its guarded write once another instance leads.
  *
  *     cc leader.c $(pkg-config --cflags --libs pawl) -o leader
  *     ./leader 10.0.0.1:2379 "$HOSTNAME"

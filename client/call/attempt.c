@@ -1,10 +1,11 @@
 /*
- * attempt.c - one RPC at one endpoint. It decides nothing: call.c does.
+ * attempt.c - one RPC at one endpoint. call.c decides what follows.
  *
  * A connection can be lost silently: a NAT or a load balancer dropped it from
  * its table, or a cable was pulled. So an attempt that can be repeated has an
- * idle timeout. After half of it the attempt sends a ping; if nothing arrives
- * before the timeout, the attempt ends, and the next one uses a new connection.
+ * idle timeout. After half of that time the attempt sends a ping; if nothing
+ * arrives before the timeout, the attempt ends, and the next one uses a new
+ * connection.
  */
 #include "client/call/internal.h"
 
@@ -36,7 +37,8 @@ static void on_close(struct rpc_call *rpc, enum grpc_code code,
     a->has_ended = true;
 }
 
-/* Has the idle timeout passed without a sign of life? */
+/* Waits for the end of the attempt. Returns true if the idle timeout passes
+ * first, and the connection seems dead. */
 static bool is_unresponsive(struct attempt *a, struct rpc_call *rpc)
 {
     if (a->idle_timeout_ms == 0 ||
@@ -56,8 +58,8 @@ void attempt_run(struct attempt *a)
     struct pawl *p = a->p;
     struct rpc_call *rpc;
 
-    /* Read what arrived since the last attempt: so a connection that was closed
-     * meanwhile is detected before a write is sent over it. */
+    /* Reading what has arrived since the last attempt detects a closed
+     * connection before a write is sent over it. */
     event_base_loop(p->base, EVLOOP_NONBLOCK);
     rpc_loop_flush(p->loop);
 

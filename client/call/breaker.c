@@ -1,9 +1,10 @@
 /*
  * breaker.c - a circuit breaker for each endpoint. Pure.
  *
- * A dead endpoint may cost an attempt seconds. So after a failure its breaker
- * is open for a while, and other endpoints are tried first. A breaker never
- * fails a call: if all are open, the one that closes first is tried.
+ * A dead endpoint may cost an attempt seconds. So after a failure the breaker
+ * of that endpoint is open for a while, and other endpoints are tried first. A
+ * breaker never fails a call: if all are open, the one that closes first is
+ * tried.
  */
 #include "client/call/retry.h"
 

@@ -5,8 +5,8 @@
  * Each turn of the loop makes one attempt (attempt.c) of one step: a login if
  * the handle lacks a token, the renewal or opening of a session if the request
  * lacks one, else the request itself. All steps share the deadline, the backoff
- * and the choice of the endpoint. A call remembers across all of them whether
- * an attempt of its request may have been applied.
+ * and the choice of the endpoint. Across all steps, a call remembers whether an
+ * attempt of its request may have been applied.
  */
 #include "client/call/internal.h"
 
@@ -25,10 +25,10 @@ struct call {
     const struct request *request;
     uint64_t start_ms, deadline_ms; /* of clock_ms(); NO_DEADLINE */
     size_t endpoint;                /* for a step that may use any */
-    unsigned n_attempts;            /* that have failed, of all steps */
-    unsigned n_requests; /* of those, the request's without response */
+    unsigned n_attempts;            /* failed attempts of all steps */
+    unsigned n_requests;            /* retried attempts of the request itself */
     unsigned token_refusals, session_refusals; /* for retry_may_replace() */
-    bool needs_session;   /* it is to be renewed or opened before the request */
+    bool needs_session;   /* check the session before the request */
     char sequence[24];    /* of the request in the handle's session; "": none */
     bool changed_session; /* after an attempt that may have been applied */
     struct failures failures;
@@ -58,7 +58,8 @@ static uint64_t attempt_min_ms(const struct call *c)
 
 /* ---- one attempt --------------------------------------------------------- */
 
-/* *r gets the request of the step, with its message in m. */
+/* Chooses the step for the next attempt. *r gets its request, whose message may
+ * be stored in m. */
 static enum step next_step(struct call *c, union step_message *m,
                            struct request *r)
 {
@@ -108,9 +109,9 @@ static void set_timeouts(const struct call *c, enum step step,
     uint64_t ms = remaining_ms(c);
 
     if (step != STEP_REQUEST && ms > c->p->call_timeout_ms) {
-        ms = c->p->call_timeout_ms; /* the request is a long wait */
+        ms = c->p->call_timeout_ms; /* only the request may wait longer */
     }
-    if (ms <= attempt_min_ms(c)) { /* the steps before have used the time */
+    if (ms <= attempt_min_ms(c)) { /* earlier steps have used up the time */
         ms = attempt_min_ms(c) + 1;
     }
     a->timeout_ms = retry_attempt_timeout_ms(
@@ -121,7 +122,7 @@ static void set_timeouts(const struct call *c, enum step step,
     }
 }
 
-/* Make the attempt, and note what it shows about its endpoint. */
+/* Makes the attempt, and updates the breaker of its endpoint. */
 static struct retry_decision run_step(struct call *c, enum step step,
                                       struct attempt *a)
 {
@@ -143,9 +144,9 @@ static struct retry_decision run_step(struct call *c, enum step step,
         a->outcome.code = GRPC_INTERNAL;
         a->outcome.text = "the server ended the call without a response";
     }
+    /* The trailer pawl-outcome has a meaning only for writes. */
     if (step != STEP_REQUEST || !is_write(c->request)) {
-        a->outcome.claim =
-            RPC_OUTCOME_NONE; /* it is for the outcome of writes */
+        a->outcome.claim = RPC_OUTCOME_NONE;
     }
     v = retry_decide(r->retry, &a->outcome);
     if (v.status != PAWL_OK) {
@@ -162,8 +163,9 @@ static struct retry_decision run_step(struct call *c, enum step step,
 
 /* ---- what follows an attempt --------------------------------------------- */
 
-/* Keep the attempt as the call's last one. The text of a server's decision is
- * passed on unchanged. */
+/* Stores the outcome of the attempt as that of the call, until a later attempt
+ * replaces it. If a server has decided on the request, its error text is passed
+ * on unchanged. */
 static void record(struct call *c, enum step step, const struct attempt *a,
                    const struct retry_decision *v)
 {
@@ -174,7 +176,7 @@ static void record(struct call *c, enum step step, const struct attempt *a,
     reply->cause = step == STEP_REQUEST ? v->cause : CAUSE_NONE;
     reply->is_refusal = !v->maybe_applied && !retry_has_no_response(v->status);
     reply->has_sequence = step == STEP_REQUEST && c->sequence[0] != '\0';
-    /* A session has no record of the attempts in an earlier one. */
+    /* A new session has no record of the attempts in an earlier session. */
     reply->is_recorded = v->is_final && !c->changed_session;
     reply->maybe_applied |= step == STEP_REQUEST && v->maybe_applied;
     c->p->cause = v->cause;
@@ -204,7 +206,8 @@ static bool interrupt(struct call *c)
     return false;
 }
 
-/* The login of a call with a limit on its attempts does not go on for ever. */
+/* attempts_max counts only the attempts of the request. Such a call may have no
+ * deadline, so the call timeout limits its other steps. */
 static bool has_attempts_left(const struct call *c, enum step step)
 {
     if (c->request->attempts_max == 0) {
@@ -215,7 +218,8 @@ static bool has_attempts_left(const struct call *c, enum step step)
                : clock_ms() - c->start_ms < c->p->call_timeout_ms;
 }
 
-/* Wait, and go to the next endpoint. False: the call ends instead. */
+/* Waits for the backoff, and chooses the next endpoint. Returns false if the
+ * call must end instead. */
 static bool back_off(struct call *c, enum step step, bool wait)
 {
     bool is_pinned = step == STEP_REQUEST && c->request->endpoint != NULL;
@@ -242,9 +246,10 @@ static bool back_off(struct call *c, enum step step, bool wait)
 }
 
 /*
- * Was the request refused for its session, and may it go on in another? A new
- * session knows nothing of an attempt in the old one, so it would apply a write
- * again. An idempotent request, such as a wait for a lock, always goes on.
+ * Returns true if the request was refused because of its session, and may be
+ * repeated in a new session. A new session has no record of the attempts in the
+ * old one, so it could apply a write a second time. An idempotent request, such
+ * as a wait for a lock, may always be repeated.
  */
 static bool replace_session(struct call *c, const struct retry_decision *v)
 {
@@ -294,7 +299,7 @@ static bool goes_on(struct call *c, enum step step,
 
 /* ---- the loop ------------------------------------------------------------ */
 
-/* One turn of the loop. False: it was the last one. */
+/* Makes one turn of the loop. Returns false if the call has ended. */
 static bool turn(struct call *c)
 {
     union step_message message;
@@ -315,7 +320,8 @@ static bool turn(struct call *c)
     return a.is_cancelled ? interrupt(c) : goes_on(c, step, &v);
 }
 
-/* That of the last call, unless it has failed there. */
+/* A call begins at the endpoint of the last call, unless the breaker of that
+ * endpoint is open. */
 static size_t first_endpoint(const struct pawl *p)
 {
     uint64_t now_ms = clock_ms();
@@ -353,7 +359,8 @@ struct reply call_try(struct pawl *p, const struct request *r)
     return c.reply;
 }
 
-/* The refusal of a later attempt says nothing about an earlier one. */
+/* If an attempt may have been applied, the refusal of a later attempt does not
+ * show that it was not. */
 enum pawl_status call_conclude(struct pawl *p, const struct reply *reply)
 {
     if (reply->status != PAWL_OK && reply->maybe_applied &&

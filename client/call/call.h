@@ -10,9 +10,9 @@
 #include "client/call/result.h"
 
 /*
- * Does a request get a sequence? With one, a write that is not idempotent can
- * be repeated, and no attempt is applied after the next request with a
- * sequence.
+ * Whether a request gets a sequence. With a sequence, even a write that is not
+ * idempotent can be repeated, and no attempt of it is applied after the next
+ * request that has a sequence.
  */
 enum sequence_use {
     SEQUENCE_NONE,
@@ -22,42 +22,47 @@ enum sequence_use {
 
 struct request {
     const char *path; /* NULL: the call only logs in */
-    /* With a sequence: the same method, but it fails if a proxy or an etcd
-     * would ignore the sequence. NULL: path. */
+    /* The method to use with a sequence, or NULL for path. It does the same as
+     * path, but fails where a proxy or an etcd would ignore the sequence. */
     const char *sequenced_path;
     const ProtobufCMessage *message;
     const ProtobufCMessageDescriptor *response;
     enum retry_class retry;
     enum sequence_use sequence;
-    /* After an attempt that may have been applied, this error shows that the
-     * work is done. The result is then a header of zeros. */
+    /* If an earlier attempt may have been applied, an error with this cause
+     * shows that it was applied, so the call succeeds. The result is then a
+     * header of zeros. */
     enum cause done_if;
-    bool has_effect; /* changes something at the server. An idempotent call
-                        without a response then ends as PAWL_MAYBE_APPLIED */
-    bool no_retry;   /* no further attempt; take() may set it */
-    bool may_block;  /* the server may respond as late as the deadline: an
-                        attempt gets all of the remaining time */
-    bool is_fast;    /* idempotent, and the server responds at once: after
-                        the idle timeout use another connection, even if
-                        this one answers pings */
-    const size_t *endpoint; /* the only one to ask; NULL: any */
+    /* The request changes something at the server, so even an idempotent call
+     * ends as PAWL_MAYBE_APPLIED if it gets no response. */
+    bool has_effect;
+    bool no_retry; /* no further attempt; take() may set it */
+    /* The server may respond as late as the deadline, so an attempt gets all of
+     * the remaining time. */
+    bool may_block;
+    /* The request is idempotent, and a healthy server responds at once. So it
+     * is repeated over a new connection after the idle timeout, even if pings
+     * get responses. */
+    bool is_fast;
+    const size_t *endpoint; /* the only endpoint to use; NULL: any */
     uint64_t timeout_ms;    /* 0: the handle's; or NO_DEADLINE */
-    unsigned attempts_max;  /* 0: no limit but the timeout */
+    unsigned attempts_max;  /* 0: only the timeout limits them */
     int cancel_fd;          /* the call ends once it is readable; 0: none */
     const struct rpc_metadata *metadata;
     size_t n_metadata;
-    /* Before each attempt: update the message. May be NULL. */
+    /* Is called before each attempt, to update the message. May be NULL. */
     void (*prepare)(void *context);
     /* Converts the response to a result, see result.c. NULL: no result. */
     void *(*convert)(const void *response);
-    /* Instead of convert, for a stream: called with each message. False ends
-     * the call; the caller stores the reason. */
+    /* A stream uses this in place of convert: it is called with each message.
+     * If it returns false, the call ends; the function must store the reason
+     * itself. */
     bool (*take)(void *context, const ProtobufCMessage *m);
     void *context;
 };
 
-/* The first three fields. package and name are those of protobuf-c's functions
- * for the response, without "_response". */
+/* Initialises path, message and response. package and name are as in the names
+ * of protobuf-c's functions for the response, without "_response". */
 #define REQUEST(method, m, package, name)                                      \
     .path = (method), .message = &(m)->base,                                   \
     .response = &package##__##name##_response__descriptor
@@ -72,19 +77,22 @@ struct reply {
                            session of the request has recorded it */
     /* Of the last attempt: */
     enum cause cause;
-    bool is_refusal;   /* a server has decided on it */
-    bool has_sequence; /* then all attempts before it had one, too */
+    bool is_refusal;   /* a server has decided on the request */
+    bool has_sequence; /* if so, all earlier attempts had it too */
 };
 
-/* The loop. Its status and pawl_error() are those of the last attempt, so the
- * caller of a write must pass the reply to call_conclude(). */
+/* Makes all attempts of a call. The status and pawl_error() describe only the
+ * last attempt, so the caller of a write must pass the reply to
+ * call_conclude(). */
 struct reply call_try(struct pawl *p, const struct request *r);
-/* The status of a write, with all its attempts. It completes pawl_error(). */
+/* Returns the status of a write, in view of all its attempts, and adds "maybe
+ * applied" or "not applied" to pawl_error(). */
 enum pawl_status call_conclude(struct pawl *p, const struct reply *reply);
-/* Both of them. On failure pawl_error() has the text. */
+/* call_try(), and for a write call_conclude(). On failure pawl_error() has the
+ * text. */
 struct reply call_run(struct pawl *p, const struct request *r);
-/* The same; *(void **)result gets the result. If result is NULL, it is freed.
- */
+/* call_run(), which stores the result in *(void **)result, or frees it if
+ * result is NULL. */
 enum pawl_status call_run_into(struct pawl *p, const struct request *r,
                                void *result);
 
@@ -98,7 +106,8 @@ struct monotonic_metadata {
     struct rpc_metadata items[2];
     char revision[24], cluster_id[17];
 };
-/* If the options ask for a minimum revision, r gets metadata that are in m. */
+/* If the options ask for a minimum revision, adds metadata to r. They are
+ * stored in m. */
 void monotonic_prepare(const struct pawl *p, const struct pawl_get_options *o,
                        struct monotonic_metadata *m, struct request *r);
 

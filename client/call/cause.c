@@ -24,9 +24,9 @@ static const struct known_error known_errors[] = {
     {"etcdserver: re-configuration failed", PAWL_REFUSED, CAUSE_UNHEALTHY},
 
     {"pawl: done, but the response was dropped", PAWL_OK, CAUSE_TOO_LATE},
-    /* This text is from our own channel. */
+    /* This text comes from the client's own channel (proto/rpc). */
     {"the response is larger than max", PAWL_OK, CAUSE_TOO_LATE},
-    /* etcd may send these while it applies the write. */
+    /* etcd may send these errors after it has begun to apply the write. */
     {"etcdserver: corrupt cluster", PAWL_REFUSED, CAUSE_TOO_LATE},
     {"etcdserver: mvcc: database space exceeded", PAWL_OK, CAUSE_TOO_LATE},
 

@@ -1,6 +1,6 @@
 /*
- * endpoints.c - "127.0.0.1:2379,http://[::1]:2379,host,unix://path" to
- * addresses.
+ * endpoints.c - parses a list such as
+ * "127.0.0.1:2379,http://[::1]:2379,host,unix://path".
  */
 #include "client/call/endpoints.h"
 
@@ -28,7 +28,7 @@ static bool begins_with(const char *s, const char *prefix)
     return strncmp(s, prefix, strlen(prefix)) == 0;
 }
 
-/* "1" to "65535", digits alone. */
+/* A port has only digits, and is in the range from 1 to 65535. */
 static bool port_is_valid(const char *s)
 {
     size_t size = strspn(s, "0123456789");

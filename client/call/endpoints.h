@@ -12,12 +12,12 @@ struct endpoints {
     size_t n;
 };
 
-/* Parses "host:port,http://host,https://host,...". tls: is it used for those
- * without a scheme? False: *out is empty, and error, of PAWL_ERROR_BYTES, gets
- * the reason. */
+/* Parses "host:port,http://host,https://host,...". tls says whether endpoints
+ * without a scheme use TLS. On failure it returns false, leaves *out empty, and
+ * writes the reason to error, which has PAWL_ERROR_BYTES. */
 bool endpoints_parse(const char *list, bool tls, struct endpoints *out,
                      char *error);
-/* "host:port" */
+/* Returns the endpoint without "https://". */
 const char *endpoint_address(const char *endpoint);
 void endpoints_release(struct endpoints *e);
 

@@ -8,7 +8,7 @@
 
 #include "proto/base/text.h"
 
-/* The text begins with the highest rank. */
+/* The error text lists the failures with the highest rank first. */
 enum rank { CONNECTION, TIMED_OUT, ANSWER, RANKS };
 
 static enum rank rank_of(const struct failure *f)
@@ -41,7 +41,7 @@ void failures_add(struct failures *f, size_t endpoint, const struct outcome *o)
 
     f->last = endpoint;
     one->timed_out = o->code == GRPC_DEADLINE_EXCEEDED;
-    if (!one->timed_out) { /* else the text of an earlier attempt stays */
+    if (!one->timed_out) { /* a timeout does not hide an earlier error */
         free(one->text);
         one->text = mem_strdup(o->text != NULL && o->text[0] != '\0'
                                    ? o->text

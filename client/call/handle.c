@@ -12,10 +12,12 @@
 #include "client/call/thread.h"
 #include "proto/base/url.h"
 
-/* A connection with open calls is closed if nothing arrives for their sum. */
+/* A connection with open calls is closed if nothing arrives on it for the sum
+ * of these two times. */
 #define PING_INTERVAL_MS 3000
 #define PING_TIMEOUT_MS 3000
-/* The largest response that is accepted, for large ranges. */
+/* The largest response that is accepted. Only large ranges need so high a
+ * limit. */
 #define MESSAGE_BYTES_MAX ((size_t)256 << 20)
 
 enum pawl_status pawl_fail(struct pawl *p, enum pawl_status status,
@@ -120,7 +122,8 @@ bool pawl_run_events(struct pawl *p, const bool *done, uint64_t ms,
     if (cancel_fd > 0) {
         event_add(cancel, NULL);
     }
-    /* The flush is last: it may end an RPC, and then no event would follow. */
+    /* The condition is checked after each flush, because a flush may end an
+     * RPC, and then no event would wake the loop. */
     rpc_loop_flush(p->loop);
     while (!*done && !is_due && !is_cancelled && !p->interrupted) {
         event_base_loop(p->base, EVLOOP_ONCE);

@@ -20,10 +20,10 @@ struct session {
     int64_t lease;           /* 0: the handle has no session */
     char *text;              /* the value of pawl-session */
     uint64_t ttl_ms;         /* of the lease */
-    uint64_t valid_until_ms; /* of clock_boot_ms(): it does not expire before */
-    uint64_t requested_ms;   /* likewise: its last Open or renewal was sent */
-    bool is_opening;         /* that was an Open */
-    uint64_t sequence;       /* the last one that was used */
+    uint64_t valid_until_ms; /* the earliest expiry, by clock_boot_ms() */
+    uint64_t requested_ms;   /* when the last Open or renewal was sent */
+    bool is_opening;         /* the last request was an Open */
+    uint64_t sequence;       /* the last sequence that was used */
     bool is_unsupported;     /* the endpoints are not all pawld */
 };
 
@@ -33,15 +33,15 @@ struct pawl {
     struct endpoints endpoints;
     struct tls_config tls_config;  /* its strings are owned */
     struct tls *tls;               /* NULL: no endpoint uses it */
-    struct rpc_channel **channels; /* one an endpoint; NULL until needed */
-    struct breaker *breakers;      /* one an endpoint */
+    struct rpc_channel **channels; /* for each endpoint; NULL until needed */
+    struct breaker *breakers;      /* for each endpoint */
     size_t current;                /* endpoint of the last attempt */
     uint32_t connect_timeout_ms;
     uint32_t call_timeout_ms;
-    bool interrupted;      /* all calls fail at once: pawl_keepalive_stop() */
+    bool interrupted;      /* all calls fail at once: pawl_interrupt_fd() */
     char *user, *password; /* NULL: none */
     char *token; /* of the user; "": authentication is off; NULL: log in */
-    uint64_t login_ms; /* of clock_boot_ms(): the last login was sent */
+    uint64_t login_ms; /* when the last login was sent; clock_boot_ms() */
     /* Why the last call has failed: */
     char *error;       /* for people: pawl_error() */
     enum cause cause;  /* of its last attempt */
@@ -58,21 +58,22 @@ enum pawl_status pawl_fail(struct pawl *p, enum pawl_status status,
     __attribute__((format(printf, 3, 4)));
 /* Clears the text for pawl_error(), and returns PAWL_OK. */
 enum pawl_status pawl_succeed(struct pawl *p);
-/* A deadline that no option sets. ms is right for the default connect timeout,
- * and grows in proportion with a longer one. */
+/* Scales a time limit that has no option of its own. ms is the limit for the
+ * default connect timeout, and grows in proportion with a longer connect
+ * timeout. */
 uint64_t pawl_scaled_ms(const struct pawl *p, uint64_t ms);
 /* The channel to an endpoint; the handle owns it. */
 struct rpc_channel *pawl_channel(struct pawl *p, size_t endpoint);
-/* Closes the connection to that endpoint; the next call opens another. Not to
- * be called from a callback of rpc.h. */
+/* Closes the connection to an endpoint, so that the next attempt opens a new
+ * connection. A callback of rpc.h must not call this. */
 void pawl_reconnect(struct pawl *p, size_t endpoint);
-/* Close all connections, and use these endpoints, which are given. They need no
- * other TLS than the present ones. */
+/* Closes all connections, and takes ownership of the new endpoints. They may
+ * use TLS only if the handle has it. */
 void pawl_set_endpoints(struct pawl *p, struct endpoints endpoints);
 /*
- * Run the event loop until a callback sets *done, for at most ms or
- * NO_DEADLINE. It also ends if p is interrupted, or cancel_fd (0: none) is
- * readable. True: it has ended only because the time has passed.
+ * Runs the event loop until a callback sets *done, for at most ms, which may be
+ * NO_DEADLINE. It also ends if p is interrupted, or if cancel_fd (0: none) is
+ * readable. Returns true if it has ended only because the time has passed.
  */
 bool pawl_run_events(struct pawl *p, const bool *done, uint64_t ms,
                      int cancel_fd);
@@ -81,33 +82,36 @@ bool pawl_run_events(struct pawl *p, const bool *done, uint64_t ms,
 int pawl_interrupt_fd(struct pawl *p);
 /* ---- login.c ------------------------------------------------------------- */
 
-/* A server has refused the token: forget it. False: another login is useless,
- * see retry_may_replace(). */
+/* Drops the token, which a server has refused. Returns false if another login
+ * would be useless: see retry_may_replace(). */
 bool login_again(struct pawl *p, unsigned *refusals);
-/* The token as metadata of a request. Returns how many: 0 or 1. */
+/* Writes the token to *md, if there is a token. Returns the number of items: 0
+ * or 1. */
 size_t login_metadata(const struct pawl *p, struct rpc_metadata *md);
 
 /* ---- identity.c ---------------------------------------------------------- */
 
-/* pawl_compare_endpoints(), unless it has succeeded before. */
+/* Calls pawl_compare_endpoints(), unless that has succeeded before. */
 enum pawl_status identity_check(struct pawl *p);
-/* If the cluster is still unknown, it is this one. */
+/* Binds the handle to this cluster, unless it is bound to a cluster already. */
 void identity_set(struct pawl *p, uint64_t cluster_id);
 /* Notes the cluster and the revision of a response. */
 void identity_learn(struct pawl *p, const ProtobufCMessage *response);
-/* The cluster id as metadata of a request. Returns how many: 0 or 1. */
+/* Writes the cluster id to *md, if it is known. Returns the number of items: 0
+ * or 1. */
 size_t identity_metadata(const struct pawl *p, struct rpc_metadata *md);
 
 /* ---- monotonic.c --------------------------------------------------------- */
 
-/* The highest revision that a handle or one of its clones has received, in the
- * first cluster that has responded. Thread-safe; the last release frees it. */
+/* A struct newest has the highest revision that a handle or one of its clones
+ * has received from the first cluster that responded. It is thread-safe; the
+ * last release frees it. */
 struct newest *newest_new(void);
 struct newest *newest_share(struct newest *n);
 void newest_release(struct newest *n);
 void newest_note(struct newest *n, struct pawl_header header);
-/* Returns the first cluster id that was noted, or 0. To note 0 has no effect.
- */
+/* Notes a cluster id, unless it is 0. Returns the first id that was noted, or
+ * 0. */
 uint64_t newest_note_cluster(struct newest *n, uint64_t cluster_id);
 
 #endif

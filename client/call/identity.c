@@ -1,10 +1,11 @@
 /*
  * identity.c - all endpoints of a handle must belong to one cluster. Otherwise
- * a failover would give a lock a second holder.
+ * a lock could get a second holder after a failover.
  *
  * Before its first call, a handle with several endpoints requests the cluster
- * id from all of them at once. One that is down cannot be compared then. So
- * each later request carries the id, and a pawld of another cluster rejects it.
+ * id from all of them at once. An endpoint that is down cannot be compared
+ * then. So each later request carries the id, and a pawld of another cluster
+ * rejects it.
  */
 #include "client/call/call.h"
 
@@ -13,7 +14,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-/* The comparison gets this part of the shorter timeout of the handle. */
+/* The comparison may take an eighth of the connect timeout or of the call
+ * timeout, whichever is shorter. */
 #define TIMEOUT_PART 8
 
 struct probe {
@@ -28,8 +30,9 @@ void identity_set(struct pawl *p, uint64_t cluster_id)
     }
 }
 
-/* A handle with several endpoints keeps to the first cluster that has responded
- * to it or to one of its clones, such as a waiter. cluster_id may be 0. */
+/* A handle with several endpoints stays with the first cluster that has
+ * responded to it or to one of its clones, such as a waiter. cluster_id may be
+ * 0. */
 static void keep_to_first(struct pawl *p, uint64_t cluster_id)
 {
     if (p->endpoints.n > 1 && p->cluster_id[0] == '\0') {
@@ -55,7 +58,7 @@ static void on_close(struct rpc_call *rpc, enum grpc_code code,
     probe->rpc = NULL;
 }
 
-/* AuthStatus is the request that needs no user. */
+/* The probes are AuthStatus requests, because that method needs no login. */
 static void run_probes(struct pawl *p, struct probe *probes)
 {
     static const struct rpc_call_events events = {on_message, on_close};
@@ -81,14 +84,14 @@ static void run_probes(struct pawl *p, struct probe *probes)
             rpc_loop_flush(p->loop);
         }
         if (i != p->current) {
-            pawl_reconnect(p, i); /* a handle keeps only what it uses */
+            pawl_reconnect(p, i); /* close the connections that no call needs */
         }
     }
 }
 
 static enum pawl_status compare(struct pawl *p, const struct probe *probes)
 {
-    size_t first = 0; /* that has responded, if any has */
+    size_t first = 0; /* the first endpoint that has responded, if any */
 
     for (size_t i = 1; i < p->endpoints.n; i++) {
         if (probes[first].cluster_id == 0) {

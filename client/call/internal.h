@@ -27,7 +27,7 @@ struct attempt {
 
 /* Send the request, and run the event loop until the attempt has ended. */
 void attempt_run(struct attempt *a);
-/* Wait between two attempts. False: the wait was cancelled. */
+/* Waits between two attempts. Returns false if the wait was cancelled. */
 bool attempt_pause(struct pawl *p, uint64_t ms, int cancel_fd);
 
 /* ---- login.c ------------------------------------------------------------- */
@@ -39,16 +39,19 @@ union step_message {
     Etcdserverpb__LeaseKeepAliveRequest renew;
 };
 
-/* Does the handle need a token? Then *r gets the request, which stores it. */
+/* Returns true if the handle needs a token. *r then gets the request for a
+ * login, which stores the token in the handle. */
 bool login_step(struct pawl *p, union step_message *m, struct request *r);
-/* A server has decided on that request. False: it has refused the login. */
+/* To be called when a server has decided on the login. Returns false if it has
+ * refused the login. */
 bool login_step_done(struct pawl *p, const struct retry_decision *v);
 /* ---- session.c ----------------------------------------------------------- */
 
-/* Must the session be opened or renewed for a write? Then *r gets the request,
- * which stores its result. */
+/* Returns true if the session must be opened or renewed before a write. *r then
+ * gets that request, which stores its result in the handle. */
 bool session_step(struct pawl *p, union step_message *m, struct request *r);
-/* A server has decided on that request. False: another step is needed. */
+/* To be called when a server has decided on that request. Returns false if the
+ * session needs another step. */
 bool session_step_done(struct pawl *p, enum pawl_status status);
 /* Could the session expire during one call, because the call timeout was raised
  * after it was opened? */

@@ -1,6 +1,7 @@
 /*
- * monotonic.c - reads with a minimum revision: any member serves them from its
- * own state, once that is as new as all that the handle has received.
+ * monotonic.c - reads with a minimum revision. Any member serves such a read
+ * from its own state, once it has applied the highest revision that the handle
+ * has received.
  */
 #include "client/call/call.h"
 
@@ -54,9 +55,12 @@ void newest_note(struct newest *n, struct pawl_header header)
     }
 }
 
-/* A restored cluster has high revisions, but lacks writes. It has another id,
- * so it rejects the read. serializable stays as the caller has set it: an etcd
- * ignores the metadata, and then reads linearizably. */
+/*
+ * The read also carries the cluster id. A cluster that was restored from a
+ * backup has high revisions although it lacks writes; but it has another id, so
+ * it rejects the read. The option serializable is not set here, because an etcd
+ * ignores the metadata, and must then read linearizably.
+ */
 void monotonic_prepare(const struct pawl *p, const struct pawl_get_options *o,
                        struct monotonic_metadata *m, struct request *r)
 {

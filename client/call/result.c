@@ -67,7 +67,8 @@ void result_give(void *result, void *to)
     memcpy(to, &result, sizeof(result)); /* to is a pointer to any pointer */
 }
 
-/* The offset of the pointer to the header in a response; 0: it has none. */
+/* Returns the offset of the field "header" in a response, or 0 if its type has
+ * no such field. */
 static size_t header_offset(const ProtobufCMessage *response)
 {
     const ProtobufCFieldDescriptor *field =

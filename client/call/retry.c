@@ -2,10 +2,11 @@
  * retry.c - the retry policy: the status of a failed attempt, whether to repeat
  * it, and when. Pure.
  *
- * Idempotent requests are repeated; a write with a sequence is one. Any other
- * write is repeated only if it certainly was not applied: the server never
- * received it, or has said so. pawld says it in the trailer pawl-outcome; etcd
- * only by the code and the text of its error.
+ * Idempotent requests are repeated, and a write with a sequence is idempotent.
+ * Any other write is repeated only if it certainly was not applied: the server
+ * never received it, or has reported that it was not applied. pawld reports
+ * that in the trailer pawl-outcome. With etcd, only the code and the text of
+ * the error show it (cause.c).
  */
 #include "client/call/retry.h"
 
@@ -125,7 +126,8 @@ uint64_t retry_attempt_min_ms(bool is_write, uint64_t timeout_ms)
     if (!is_write) {
         return LAST_READ_MIN_MS;
     }
-    /* Even a short call gets to a second endpoint if the first is down. */
+    /* A short call must still have time for a second endpoint if the first is
+     * down. */
     return timeout_ms / 2 < LAST_WRITE_MIN_MS ? timeout_ms / 2
                                               : LAST_WRITE_MIN_MS;
 }

@@ -14,9 +14,8 @@
 #define NO_DEADLINE UINT64_MAX
 
 enum retry_class {
-    RETRY_IDEMPOTENT,     /* twice has the same effect as once */
-    RETRY_IF_NOT_APPLIED, /* not idempotent: repeat it only if the attempt
-                             before was certainly not applied */
+    RETRY_IDEMPOTENT,     /* a repetition has no further effect */
+    RETRY_IF_NOT_APPLIED, /* repeated only if certainly not applied */
 };
 
 /* How one attempt ended: the arguments of on_close in rpc.h. */
@@ -24,71 +23,76 @@ struct outcome {
     enum grpc_code code;
     const char *text;
     bool maybe_processed;
-    enum rpc_outcome claim; /* what the server says became of the request */
+    enum rpc_outcome claim; /* the trailer pawl-outcome */
 };
 
 struct retry_decision {
     enum pawl_status status; /* of this attempt; never PAWL_MAYBE_APPLIED */
     enum cause cause;
     bool maybe_applied; /* the attempt may have taken effect, or may yet */
-    bool is_final;      /* the error is that of all attempts of its sequence */
+    bool is_final;      /* the session has recorded this error */
     bool retry;
-    bool wait; /* before the retry, even at an endpoint not tried yet */
+    bool wait; /* back off, even before an untried endpoint */
 };
 
-/* What follows from the end of an attempt. README.md has the table. */
+/* Decides what an attempt has shown, and whether it may be repeated. */
 struct retry_decision retry_decide(enum retry_class class,
                                    const struct outcome *o);
 /* Does status mean that no server has decided on the request? */
 bool retry_has_no_response(enum pawl_status status);
 /*
- * A server has refused a token or a session that was requested age_ms ago: is
- * another one worth a try? Not if two in a row were refused while they were
- * new. *refusals counts those; the caller resets it after any other failure.
+ * A server has refused a token or a session that was requested age_ms ago.
+ * Returns whether the caller should request a new one. It should not if two in
+ * a row were refused while they were new. *refusals counts these refusals; the
+ * caller resets it after any other failure.
  */
 bool retry_may_replace(unsigned *refusals, uint64_t age_ms);
 /*
- * The backoff before retry number attempt, from 1: 0 until each endpoint was
- * tried once, then a random time below a bound that doubles with each round
- * over the endpoints, up to 2 s. wait: do not return 0 in the first round.
+ * Returns the backoff before a retry; attempt is 1 for the first retry. The
+ * backoff is 0 until each endpoint was tried once. Then it is a random time
+ * below a bound that doubles with each round over the endpoints, up to 2 s.
+ * With wait, the first round has a backoff too.
  */
 uint64_t retry_delay_ms(unsigned attempt, size_t n_endpoints, bool wait,
                         uint64_t random);
 /*
- * The least time that an attempt needs: with less left there is no other one.
- * timeout_ms is that of the whole call. A member without a leader refuses a
- * write 200 ms before its deadline: an attempt with less time would turn "not
- * applied" into "maybe applied".
+ * Returns the least time that an attempt needs. If less is left, the call makes
+ * no further attempt. timeout_ms is the timeout of the whole call. A member
+ * without a leader refuses a write 200 ms before its deadline, so an attempt
+ * with less time would turn "not applied" into "maybe applied".
  */
 uint64_t retry_attempt_min_ms(bool is_write, uint64_t timeout_ms);
 /*
- * How long an idempotent attempt waits while nothing arrives on its connection,
- * before it is repeated over another. 0: until the deadline, since no time is
- * left for another attempt.
+ * Returns how long an idempotent attempt waits while nothing arrives on its
+ * connection, before it is repeated over a new connection. Returns 0 if it
+ * waits until the deadline, because no time is left for another attempt.
  */
 uint64_t retry_idle_timeout_ms(uint64_t remaining_ms);
-/* The timeout of one attempt, of the remaining time. 0: none. */
+/* Returns the part of the remaining time that one attempt gets; 0 means no
+ * limit. */
 uint64_t retry_attempt_timeout_ms(enum retry_class class, uint64_t remaining_ms,
                                   size_t n_endpoints);
 
 /* ---- breaker.c ----------------------------------------------------------- */
 
-/* The circuit breaker of an endpoint. Zero: it has served its last request. */
+/* The circuit breaker of an endpoint. It is all zero if the endpoint has served
+ * its last request. */
 struct breaker {
     uint32_t pause_ms; /* after its last failure */
     uint64_t open_until_ms;
 };
 
-/* The endpoint could not serve a request. */
+/* Opens the breaker, because the endpoint could not serve a request. */
 void breaker_trip(struct breaker *b, uint64_t now_ms);
-/* Which of n endpoints to try after last has failed: another one, if n > 1. */
+/* Chooses which of n endpoints to try after the endpoint last has failed. If n
+ * > 1, it is another endpoint. */
 size_t breaker_choose(const struct breaker *all, size_t n, size_t last,
                       uint64_t now_ms);
 
 /* ---- failures.c ---------------------------------------------------------- */
 
 struct failure {
-    char *text;     /* error of the last attempt that did not time out; NULL */
+    char *text;     /* the last error that was not a timeout, or NULL */
     bool timed_out; /* the last attempt timed out */
 };
 
@@ -103,8 +107,9 @@ void failures_init(struct failures *f, size_t n_endpoints);
 void failures_release(struct failures *f);
 void failures_add(struct failures *f, size_t endpoint, const struct outcome *o);
 /*
- * "a:1: etcdserver: no leader; b:2: Connection refused": first the endpoints
- * that responded, then timeouts, then failed connections. The caller frees it.
+ * Returns a text such as "a:1: etcdserver: no leader; b:2: Connection refused",
+ * which the caller frees. It lists the errors of servers first, then timeouts,
+ * and then failed connections.
  */
 char *failures_text(const struct failures *f, const struct endpoints *e);
 /* The symptoms (cause.h) of the errors in that text. */

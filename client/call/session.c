@@ -2,8 +2,9 @@
  * session.c - the step of a call that gets a session, for exactly-once writes.
  *
  * The first write of a handle opens a session, which is a lease. Each write
- * gets the next sequence, and all its attempts have the same one. The server
- * executes only the first that arrives, and repeats its response for others.
+ * gets the next sequence, and all its attempts have the same sequence. The
+ * server executes only the first attempt that arrives, and sends the same
+ * response to the later attempts.
  *
  * No thread keeps the lease alive. A write renews it first if it could expire
  * before the write's deadline. So an idle handle leaves nothing at the server,
@@ -17,9 +18,9 @@
 
 /* A handle has one call at a time, so all its sequences are in one slot. */
 #define SEQUENCE_STEP 64
-/* The TTL is twice the call timeout and this. */
+/* The TTL of a session is twice the call timeout, plus TTL_EXTRA_S. */
 #define TTL_EXTRA_S 10
-/* The lease lasts so much longer than a write. */
+/* The lease must last at least MARGIN_MS beyond the deadline of a write. */
 #define MARGIN_MS 1000
 
 void session_forget(struct session *s)
@@ -64,7 +65,8 @@ bool session_step(struct pawl *p, union step_message *m, struct request *r)
         m->open.ttl = 2 * (int64_t)p->call_timeout_ms / 1000 + TTL_EXTRA_S;
         *r = (struct request){
             REQUEST("/pawl.v1.Session/Open", &m->open, pawl__v1, open),
-            .retry = RETRY_IDEMPOTENT, /* a lease that is not used expires */
+            /* A second lease is harmless: it expires. */
+            .retry = RETRY_IDEMPOTENT,
             .take = take_session,
             .context = s,
         };

@@ -10,11 +10,12 @@
 
 enum { OFFER_WORDS = 0, OFFER_FILES = 1 };
 
-/* What the words before the incomplete one select. */
+/* The verb and the flag that the complete words of a command line have
+ * selected. */
 struct line {
     const struct ctl_verb *const *verbs;
     const char *name;            /* of the verb; NULL: not given yet */
-    const struct ctl_verb *verb; /* NULL: not all of its words are given */
+    const struct ctl_verb *verb; /* NULL until all its words are given */
     const struct ctl_flag *flag; /* the last one that was given */
     bool needs_value;            /* for that flag */
 };
@@ -32,7 +33,8 @@ static bool names_file(const char *arguments)
 
 /* ---- verbs --------------------------------------------------------------- */
 
-/* False: no verb begins with these words. */
+/* Takes the next word of the verb. Returns false if no verb begins with these
+ * words. */
 static bool read_verb(struct line *l, const char *word)
 {
     for (const struct ctl_verb *const *v = l->verbs; *v != NULL; v++) {
@@ -50,7 +52,8 @@ static bool read_verb(struct line *l, const char *word)
     return false;
 }
 
-/* A name that has second words is offered once, with them as description. */
+/* A first word that several verbs share is offered once. Its description lists
+ * their second words. */
 static void offer_name(FILE *out, const struct line *l,
                        const struct ctl_verb *verb)
 {
@@ -92,8 +95,8 @@ static const struct ctl_flag *flag_at(const struct line *l, size_t i)
     return ctl_flag_at(l->verb != NULL ? l->verb->flags : NULL, i);
 }
 
-/* word: "-w", "--write-out" or "--write-out=json". False: it is no flag that
- * has a value. */
+/* Looks up a word such as "-w", "--write-out" or "--write-out=json". Returns
+ * true if it is a flag that takes a value. */
 static bool read_flag(struct line *l, const char *word)
 {
     const struct ctl_flag *f;
@@ -123,7 +126,8 @@ static void offer_flags(FILE *out, const struct line *l, const char *word)
     }
 }
 
-/* value is the end of word; what comes before it stays. */
+/* value points to the end of word. Each candidate repeats the part of word
+ * before it. */
 static int offer_values(FILE *out, const struct ctl_flag *f, const char *word,
                         const char *value)
 {

@@ -11,8 +11,8 @@
 #include "client/ctl/base/ctl.h"
 
 /*
- * words: the command line without the program, up to the cursor. The last one
- * is incomplete, and may be empty. verbs and words end with NULL.
+ * words is the command line without the program, up to the cursor. The last
+ * word is incomplete, and may be empty. verbs and words end with NULL.
  *
  * Prints a line for each candidate: the word, and maybe a tab and a
  * description. Returns 0; or 1 if the shell should offer file names instead.

@@ -96,7 +96,8 @@ const struct ctl_verb *ctl_find_verb(const char *name, const char *subname)
     return NULL;
 }
 
-/* The words that may follow name; the verbs if name is NULL. */
+/* Lists the second words of the verbs that begin with name, or the first words
+ * of all verbs if name is NULL. Returns their number. */
 static size_t list_words(const char *name, const char **words)
 {
     size_t n = 0;
@@ -114,7 +115,8 @@ static size_t list_words(const char *name, const char **words)
     return n;
 }
 
-/* A verb of two words whose second word is wrong or missing. */
+/* Handles a verb of two words whose second word is wrong, missing, or
+ * --help. */
 static int unknown_subverb(struct ctl *ctl, const char *name, const char *word,
                            const char **words, size_t n)
 {
@@ -198,8 +200,8 @@ static int run_verb(struct ctl *ctl, const struct ctl_verb *v, int argc,
     while (dashes < argc && strcmp(argv[dashes], "--") != 0) {
         dashes++;
     }
-    /* `pawlctl lock NAME -- $COMMAND` with an empty COMMAND would hold the lock
-     * for ever. */
+    /* A final "--" is refused, because `pawlctl lock NAME -- $COMMAND` with an
+     * empty COMMAND would hold the lock for ever. */
     if (dashes == argc - 1) {
         return ctl_usage(ctl, v, "no command after --");
     }

@@ -9,7 +9,8 @@
 /* Runs a command line; argv ends with NULL. ctl needs only out and err. Returns
  * the exit code. */
 int ctl_main(struct ctl *ctl, int argc, char **argv);
-/* For example "lease", "grant"; subname may be NULL. NULL: there is none. */
+/* Finds a verb by its words, for example "lease" and "grant". subname may be
+ * NULL. Returns NULL if there is no such verb. */
 const struct ctl_verb *ctl_find_verb(const char *name, const char *subname);
 
 #endif

@@ -1,5 +1,5 @@
 /*
- * pawlctl.c - the program: everything of it is in ctl_main().
+ * pawlctl.c - main(). All else is in ctl_main(), so that tests can call it.
  */
 #include <errno.h>
 #include <stdio.h>

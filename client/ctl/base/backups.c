@@ -25,7 +25,8 @@ void ctl_backups_new_name(char name[CTL_BACKUP_NAME_BYTES])
     strftime(name, CTL_BACKUP_NAME_BYTES, NAME_FORMAT, gmtime_r(&now, &tm));
 }
 
-/* strptime() accepts more than strftime() writes, so do both. */
+/* strptime() accepts more than strftime() writes, so the name is parsed,
+ * formatted again and compared. */
 static int has_backup_name(const struct dirent *e)
 {
     char name[CTL_BACKUP_NAME_BYTES];
@@ -38,7 +39,8 @@ static int has_backup_name(const struct dirent *e)
 
 static bool remove_backup(struct ctl *ctl, const char *path)
 {
-    if (unlink(path) != 0 && errno != ENOENT) { /* another run was first */
+    /* Another run may have removed it. */
+    if (unlink(path) != 0 && errno != ENOENT) {
         ctl_error(ctl, "cannot remove the old backup %s: %s", path,
                   strerror(errno));
         return false;
@@ -50,9 +52,10 @@ static bool remove_backup(struct ctl *ctl, const char *path)
 }
 
 /*
- * All backups are compared, not only the last two. So the runs fail until an
- * operator has acted, even if the revision has passed the old one by then. A
- * file whose revision cannot be read is left out.
+ * Returns false, and prints an error, if a backup has a lower revision than an
+ * older backup. All backups are compared, not only the last two. So every run
+ * fails until an operator has acted, even if the cluster has passed the old
+ * revision by then. A file whose revision cannot be read is left out.
  */
 static bool revisions_rise(struct ctl *ctl, char *const *paths, size_t n)
 {

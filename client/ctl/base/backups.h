@@ -1,6 +1,6 @@
 /*
- * backups.h - a directory of backups. Each has the time of its start in its
- * name, in UTC, so the order of the names is that of the times:
+ * backups.h - a directory of backups. The name of each backup has the time of
+ * its start, in UTC, so sorting by name sorts by time:
  *
  *     pawl-20260131T140509Z.db
  */
@@ -18,8 +18,9 @@ void ctl_backups_new_name(char name[CTL_BACKUP_NAME_BYTES]);
  * Keeps the backup called newest, and the keep - 1 before it. Removes the older
  * ones, and prints their paths. Only regular files with such names count.
  *
- * Backups with later names stay. So two runs at the same time cannot remove
- * each other's files, and a clock that went back does not cost the newest ones.
+ * Backups with later names are never removed. So two runs at the same time
+ * cannot remove each other's files, and the newest backups survive if the clock
+ * goes back.
  *
  * If one of these backups has a lower revision than an older one, the cluster
  * may have lost its data. Then nothing is removed, and the result is an error.

@@ -8,9 +8,10 @@
  *     all processes end <--- killed by the supervisor --- the lease ends
  *
  * The command gets SIGTERM while the lock is still held, so that it can end
- * before another client can hold the lock. It may not end in time: guard its
- * writes with the fencing token. If the lock's key is deleted, the keepalive
- * reports that like the end of the lease, but only afterwards.
+ * before another client can hold the lock. The command might not end in time,
+ * so its writes should be guarded with the fencing token. If the lock's key is
+ * deleted, there is no such warning: the keepalive reports the loss after it
+ * has happened.
  */
 #include <errno.h>
 #include <fcntl.h>
@@ -28,8 +29,9 @@
 #include "proto/base/base.h"
 
 #define GRACE_MAX_MS 2000
-#define GRACE_PART 5   /* of the TTL */
-#define NOTICE_MS 1000 /* after the end of a command that leaves processes */
+#define GRACE_PART 5 /* the grace time is a fifth of the TTL */
+/* The time from the end of the command to print_notice(). */
+#define NOTICE_MS 1000
 
 struct child {
     struct ctl *ctl;
@@ -40,14 +42,14 @@ struct child {
     uint64_t grace_ms;
     bool has_terminal; /* the command's group is in the foreground */
     bool terminating;
-    bool ended; /* the command itself; code is its exit code */
+    bool ended; /* the command has ended, with the exit code in code */
     int code;
-    uint64_t notice_ms; /* when to print that it has left processes; 0: never */
-    int ending_signal;  /* the last one that was forwarded; 0: none */
+    uint64_t notice_ms; /* the time for print_notice(); 0: never */
+    int ending_signal;  /* the last ending signal that was forwarded, or 0 */
 };
 
-/* A signal that is ignored at the start, as by nohup, stays ignored: a signalfd
- * would receive it. */
+/* A signal that is ignored at the start, as under nohup, must stay ignored. So
+ * it is left out of the set: a signalfd would receive it. */
 static void add_unless_ignored(sigset_t *set, int signal)
 {
     struct sigaction now;
@@ -66,7 +68,8 @@ static void ending_signals(sigset_t *set)
     add_unless_ignored(set, SIGQUIT);
 }
 
-/* These are for the command, and mean nothing to pawlctl. */
+/* These signals are only forwarded to the command; they mean nothing to
+ * pawlctl. */
 static void user_signals(sigset_t *set)
 {
     sigemptyset(set);
@@ -120,15 +123,16 @@ static void give_terminal(struct child *c)
 static void take_terminal(struct child *c)
 {
     if (c->has_terminal) {
-        (void)tcsetpgrp(c->terminal, getpgrp()); /* it may be gone */
+        (void)tcsetpgrp(c->terminal, getpgrp()); /* the terminal may be gone */
         c->has_terminal = false;
     }
 }
 
 /*
- * The terminal stopped the command: by Ctrl-Z (SIGTSTP), or because the command
- * used it in the background. Stop as well, so that the shell sees it and can
- * continue us; unless we are in the foreground, and so can give the terminal.
+ * The terminal has stopped the command, by Ctrl-Z (SIGTSTP) or because the
+ * command used the terminal from the background. pawlctl stops too, so that the
+ * shell notices and can continue both. If the command only needs the terminal
+ * and pawlctl is in the foreground, pawlctl hands the terminal over instead.
  */
 static void stop_with_it(struct child *c, int signal)
 {
@@ -150,21 +154,20 @@ static void ask_to_end(struct child *c, int signal)
 {
     c->ending_signal = signal;
     ctl_supervisor_signal(&c->supervisor, signal);
-    /* A stopped process would not handle it. */
+    /* A stopped process would not handle the signal until it is continued. */
     ctl_supervisor_signal(&c->supervisor, SIGCONT);
 }
 
 static void take_signal(struct child *c, int signal)
 {
     switch (signal) {
-    case SIGCHLD: /* as a subreaper, pawlctl may get orphans of other programs
-                   */
+    case SIGCHLD: /* a subreaper may inherit unrelated orphans */
         while (waitpid(-1, NULL, WNOHANG) > 0) {
         }
         break;
     case SIGTSTP:
         ctl_supervisor_signal(&c->supervisor, signal);
-        if (c->ended) { /* otherwise the stop of the command is reported */
+        if (c->ended) { /* else take_status() stops pawlctl */
             stop_with_it(c, signal);
         }
         break;
@@ -220,11 +223,12 @@ static void take_status(struct child *c, int status)
     c->ended = true;
     c->code = ctl_exit_code_of(status);
     c->notice_ms = c->ctl->options.quiet ? 0 : clock_ms() + NOTICE_MS;
-    take_terminal(c); /* so that Ctrl-C reaches all that it has left */
+    take_terminal(c); /* Ctrl-C must now reach pawlctl, which forwards it */
 }
 
-/* Explains why pawlctl does not end with the command. Returns wait_ms, or the
- * time until the notice if that is less. */
+/* If the command has left processes running, this prints once why pawlctl still
+ * waits. Returns wait_ms, or the time until that notice is due if that is
+ * less. */
 static int print_notice(struct child *c, int wait_ms)
 {
     uint64_t now_ms = clock_ms();
@@ -245,7 +249,8 @@ static int print_notice(struct child *c, int wait_ms)
     return wait_ms;
 }
 
-/* False: the supervisor has ended without CTL_SUPERVISOR_DONE. */
+/* Handles signals and reports until all processes have ended. Returns false if
+ * the supervisor has ended without sending CTL_SUPERVISOR_DONE. */
 static bool run_until_end(struct child *c)
 {
     for (;;) {
@@ -283,7 +288,8 @@ static uint64_t grace_of(const struct pawl_lock_result *lock)
     return part < GRACE_MAX_MS ? part : GRACE_MAX_MS;
 }
 
-/* The supervisor has killed the command, or was killed itself. */
+/* Prints why the command has not ended by itself: the supervisor has killed it,
+ * or was killed itself. */
 static void explain_end(struct child *c)
 {
     if (c->keepalive != NULL &&
@@ -309,16 +315,16 @@ static void receive_signals(struct child *c, sigset_t *before)
 
     user_signals(&user);
     while (sigtimedwait(&user, NULL, &(struct timespec){0}) > 0) {
-        /* It arrived while no command was running, so it is dropped. */
+        /* A signal that arrived while no command was running is dropped. */
     }
     ending_signals(&set);
     sigorset(&set, &set, &user);
     sigaddset(&set, SIGWINCH);
     sigaddset(&set, SIGCHLD);
-    /* By default we would stop, and the command would not. */
+    /* By default SIGTSTP would stop pawlctl, but not the command. */
     add_unless_ignored(&set, SIGTSTP);
     c->signals = open_signals(&set);
-    sigaddset(&set, SIGTTOU); /* we give the terminal away and take it back */
+    sigaddset(&set, SIGTTOU); /* else tcsetpgrp() would stop pawlctl */
     sigprocmask(SIG_BLOCK, &set, before);
 }
 

@@ -6,8 +6,9 @@
 
 #include "client/ctl/base/ctl.h"
 
-/* For all verbs, before the first thread is started. From now on SIGUSR1 and
- * SIGUSR2 do not end pawlctl, and other signals work as usual for pid 1 too. */
+/* Must be called for every verb, before the first thread is started. From then
+ * on SIGUSR1 and SIGUSR2 do not end pawlctl, and other signals have their usual
+ * effect even if pawlctl has pid 1. */
 void ctl_child_init(void);
 
 /*
@@ -35,14 +36,15 @@ void ctl_child_unblock(void);
 int ctl_child_run_locked(struct ctl *ctl, const struct pawl_hold *hold,
                          char **words);
 /*
- * The same without a lock, with this environment and standard input. It does
- * not wait for the processes that the command leaves, unless a signal arrives
- * that ends pawlctl: that takes effect when all of them have ended.
+ * Runs a command without a lock, with this environment and standard input. It
+ * does not wait for the processes that the command leaves behind. But if a
+ * signal arrives that ends pawlctl, it waits for all of them, and then the
+ * signal takes effect.
  */
 int ctl_child_run(struct ctl *ctl, char **words, char **variables, int input);
 
-/* Waits for such a signal, or until the lease is lost. Returns the signal; 0:
- * the lease is lost. */
+/* Waits for a signal that would end pawlctl, and returns it. Returns 0 if the
+ * lease is lost first. */
 int ctl_child_hold(struct pawl_keepalive *keepalive);
 
 #endif

@@ -47,7 +47,8 @@ struct pawl_options ctl_pawl_options(const struct ctl *ctl,
     };
 }
 
-/* Splits --user into name and password. False: there is no password. */
+/* Splits --user into name and password, and asks for a missing password.
+ * Returns false if no password could be read. */
 static bool complete_user(struct ctl *ctl)
 {
     const char *user = ctl->options.user, *password = ctl->options.password;
@@ -78,8 +79,8 @@ static int open_endpoints(struct ctl *ctl, const char *endpoints)
     return ctl->pawl != NULL ? CTL_OK : ctl_usage(ctl, NULL, "%s", error);
 }
 
-/* The first client URL of a member that has one. A Unix socket is the last
- * choice, since it may be on another machine. */
+/* Chooses the client URL of a member, which must have at least one. A Unix
+ * socket is the last choice, since it may be on another machine. */
 static const char *url_of(const Etcdserverpb__Member *m)
 {
     for (size_t i = 0; i < m->n_clienturls; i++) {
@@ -109,7 +110,8 @@ int ctl_open_members(struct ctl *ctl, const Etcdserverpb__MemberListResponse *r)
     return code;
 }
 
-/* Other handles, and the command of a lock, get the result as --endpoints. */
+/* Opens the handle by --discovery-srv. The endpoints that were found replace
+ * --endpoints, so that other handles and the command of a lock use them too. */
 static int discover_endpoints(struct ctl *ctl)
 {
     struct pawl_options o = ctl_pawl_options(ctl, NULL);
@@ -178,8 +180,9 @@ int ctl_open(struct ctl *ctl)
     return code;
 }
 
-/* A name such as "db1" is a number in hex too, so the list decides. An unknown
- * id is left to the server. */
+/* A name such as "db1" is also a number in hex, so only the member list shows
+ * whether the argument is a name or an id. An id that is not in the list is
+ * passed on, and the server rejects it. */
 int ctl_find_member(struct ctl *ctl)
 {
     const char *word = ctl->arguments[0];
@@ -362,8 +365,9 @@ const char *ctl_without_endpoint(const char *error, const char *endpoint)
                : error;
 }
 
-/* The error is that of its status if it has no leader, and has no "HOST:PORT: "
- * before it. */
+/* If the check fails and the endpoint has no leader, a->error gets the errors
+ * of its status, which explain more than a timeout. a->error does not begin
+ * with "HOST:PORT: ". */
 enum pawl_status ctl_ask_health(const struct ctl *ctl, struct pawl *p,
                                 struct ctl_answer *a)
 {

@@ -8,16 +8,18 @@
 #include "client/ctl/base/ctl.h"
 #include "client/ctl/base/results.h"
 
-/* Opens ctl->pawl, with --cluster for all members. Reads the password of --user
- * if it is missing. */
+/* Opens ctl->pawl; with --cluster, its endpoints are all members. Reads the
+ * password of --user if it is missing. */
 int ctl_open(struct ctl *ctl);
-/* Opens it again, for the first client URL of each member that has one. */
+/* Replaces ctl->pawl by a handle with one client URL of each member that has
+ * such a URL. */
 int ctl_open_members(struct ctl *ctl,
                      const Etcdserverpb__MemberListResponse *r);
 /* Sets ctl->number to the id of the member that the first argument names, by
  * its name or by its id in hex. */
 int ctl_find_member(struct ctl *ctl);
-/* For a handle of the same user; endpoints is borrowed. */
+/* Returns the options for another handle with the same user and flags.
+ * endpoints is borrowed. */
 struct pawl_options ctl_pawl_options(const struct ctl *ctl,
                                      const char *endpoints);
 
@@ -39,8 +41,9 @@ bool ctl_note_leaderless(struct ctl_answer *a);
 struct ctl_answers ctl_ask_all(const struct ctl *ctl, uint64_t timeout_ms,
                                ctl_ask *ask);
 void ctl_answers_release(struct ctl_answers *all);
-/* A short time limit that no flag sets. ms is right for the default of
- * --dial-timeout, and grows in proportion with a longer one. */
+/* Scales a short time limit that has no flag of its own. ms is the limit for
+ * the default of --dial-timeout, and grows in proportion with a longer dial
+ * timeout. */
 uint32_t ctl_scaled_ms(const struct ctl *ctl, uint32_t ms);
 /* One of the errors in a StatusResponse, which etcd's API has only as texts. */
 struct ctl_status_error {
@@ -51,8 +54,7 @@ struct ctl_status_error {
 struct ctl_status_error ctl_parse_status_error(const char *text);
 /* The URL without "http://" or the like. */
 const char *ctl_without_scheme(const char *url);
-/* The part of an error after "ENDPOINT: "; all of it if it has another start.
- */
+/* Returns error without "ENDPOINT: " at its start, for printing. */
 const char *ctl_without_endpoint(const char *error, const char *endpoint);
 
 /* After a call of p that no server could serve, prints which flag is missing,
@@ -76,8 +78,9 @@ int ctl_report_with(struct ctl *ctl, enum pawl_status status,
 /* Sends a request with the verb's method, and prints the response. In text, {X}
  * stands for that field of the response, or a string of the request. */
 int ctl_send(struct ctl *ctl, const void *request, const char *text);
-/* The run() of a verb whose arguments are the first fields of its request. It
- * calls ctl_send() with the verb's text. */
+/* Runs a verb that has no run() of its own. The arguments of the verb become
+ * the first fields of its request, which is passed to ctl_send() with the
+ * verb's text. */
 int ctl_run_method(struct ctl *ctl);
 
 #endif

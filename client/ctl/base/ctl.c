@@ -174,7 +174,8 @@ char *ctl_read_password(const struct ctl *ctl, const char *prompt)
         silent.c_lflag &= ~(tcflag_t)ECHO;
         fprintf(ctl->err, "%s", prompt);
         fflush(ctl->err);
-        (void)tcsetattr(STDIN_FILENO, TCSAFLUSH, &silent); /* then it shows */
+        /* Or the echo stays on. */
+        (void)tcsetattr(STDIN_FILENO, TCSAFLUSH, &silent);
     }
     size = getline(&line, &capacity, stdin);
     if (is_terminal) {

@@ -1,7 +1,8 @@
 /*
  * ctl.h - a verb, and the state of the command line that runs it. Functions
- * that take a struct ctl print their errors to ctl->err, and if they return an
- * int, it is an exit code. One thread, except where a file says otherwise.
+ * that take a struct ctl print their errors to ctl->err. If they return an int,
+ * it is an exit code. Only the main thread uses them, except where a file says
+ * otherwise.
  */
 #ifndef PAWL_CTL_CTL_H
 #define PAWL_CTL_CTL_H
@@ -67,11 +68,11 @@ char **ctl_split(struct ctl *ctl, const char *text, const char *separators,
 #define CTL_ANY INT_MAX
 
 /*
- * A verb is a row of a table, from which its help and its errors come, too.
- * ctl_main() parses its flags, counts its arguments, calls prepare(), opens
- * ctl->pawl, finds the member, and calls run(). It stops at the first step that
- * fails. So a wrong command line is refused before a password is read or a
- * server is asked.
+ * A verb is a row of a table, which is also the source of its help and of its
+ * usage errors. ctl_main() parses its flags, counts its arguments, calls
+ * prepare(), opens ctl->pawl, finds the member, and calls run(). It stops at
+ * the first step that fails. So a wrong command line is refused before a
+ * password is read or a server is asked.
  */
 struct ctl_verb {
     const char *name;      /* "lease"; NULL ends the table */
@@ -80,11 +81,11 @@ struct ctl_verb {
     const char *summary;
     const char *help;     /* paragraphs below the usage; may be NULL */
     int min, max;         /* of arguments; max may be CTL_ANY */
-    const char *expected; /* in the error about them; NULL: as in the usage */
-    bool takes_command;   /* the words after "--" are no arguments */
+    const char *expected; /* for "expected ..."; NULL: arguments */
+    bool takes_command;   /* the words after "--" are not arguments */
     bool is_local;        /* needs no connection */
-    bool names_member;    /* the first argument does: see ctl->number */
-    size_t flags[CTL_FLAGS_MAX + 1]; /* its own: CTL_FLAG() */
+    bool names_member;    /* the first argument is a member: ctl->number */
+    size_t flags[CTL_FLAGS_MAX + 1]; /* the verb's own flags: CTL_FLAG() */
     int (*prepare)(struct ctl *ctl); /* checks, reads input; may be NULL */
     int (*run)(struct ctl *ctl);     /* NULL: ctl_run_method() */
     const char *method, *text;       /* for ctl_run_method() and ctl_send() */
@@ -92,7 +93,8 @@ struct ctl_verb {
         *describe; /* prints the response in place of text; may be NULL */
 };
 
-/* "lease grant" */
+/* Writes the words of a verb, such as "lease grant", to name, and returns
+ * name. */
 #define CTL_NAME_BYTES 32
 const char *ctl_verb_name(const struct ctl_verb *v, char name[CTL_NAME_BYTES]);
 void ctl_print_usage(FILE *out, const struct ctl_verb *v);
@@ -103,17 +105,19 @@ int ctl_error(const struct ctl *ctl, const char *format, ...)
  * Returns CTL_USAGE. */
 int ctl_usage(struct ctl *ctl, const struct ctl_verb *v, const char *format,
               ...) __attribute__((format(printf, 3, 4)));
-/* The same, with what ctl->verb expects. */
+/* Prints a usage error that names the arguments which ctl->verb expects. */
 int ctl_wrong_arguments(struct ctl *ctl);
 
 /* Parses the flags of ctl->verb, as ctl_parse_flags() does, and sets
- * ctl->arguments. While the verb is NULL, that is the first argument. */
+ * ctl->arguments. While ctl->verb is NULL, parsing stops at the first argument,
+ * which is the name of the verb. */
 int ctl_parse(struct ctl *ctl, bool is_global, int argc, char **argv);
 /* Checks the number of arguments. */
 int ctl_count_arguments(struct ctl *ctl);
 
-/* A line from standard input; on a terminal after a prompt, without echo. From
- * malloc. NULL: there is none. */
+/* Reads a line from standard input. On a terminal it prints the prompt, and
+ * turns the echo off. The caller frees the line. Returns NULL at the end of the
+ * input. */
 char *ctl_read_password(const struct ctl *ctl, const char *prompt);
 
 #endif

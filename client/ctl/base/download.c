@@ -21,10 +21,11 @@
 #include "proto/base/outfile.h"
 
 #define MIB ((uint64_t)1 << 20)
-/* Stays free, since a member may use the same disk. On a small file system it
- * is an eighth of its size. */
+/* A backup must leave this much space free, since a member may use the same
+ * disk. On a small file system the reserve is an eighth of its size. */
 #define SPARE_BYTES (64 * MIB)
-/* The space is checked this often, because other programs use it meanwhile. */
+/* The free space is checked again after each CHECK_BYTES, because other
+ * programs use the disk too. */
 #define CHECK_BYTES MIB
 
 struct save {
@@ -33,8 +34,8 @@ struct save {
     struct outfile file;
     EVP_MD_CTX *hash; /* of all bytes so far */
     uint64_t bytes;
-    uint64_t next_check; /* of the space, when there are so many bytes */
-    bool has_database;   /* no bytes of it remain, so its hash is next */
+    uint64_t next_check; /* the value of bytes at the next check of space */
+    bool has_database;   /* the database is complete; its hash is next */
     bool is_complete;    /* the last message arrived, and its hash is right */
     enum pawl_status failed; /* a local failure; PAWL_OK: none */
     char error[PAWL_ERROR_BYTES];
@@ -52,7 +53,8 @@ fail(struct save *s, enum pawl_status status, const char *format, ...)
     return false;
 }
 
-/* Is there space for so many more bytes? True if that is not known. */
+/* Checks that the disk has room for this number of further bytes. Returns true
+ * if it has, or if the free space is unknown. */
 static bool check_space(struct save *s, uint64_t bytes)
 {
     struct statvfs fs;
@@ -76,8 +78,9 @@ static bool check_space(struct save *s, uint64_t bytes)
                 spare_bytes / MIB);
 }
 
-/* Else all of it would be written by the sync at the end, and delay the log of
- * a member on the same disk. That sync reports the errors. */
+/* Starts writing the received data to disk. Otherwise the final sync would
+ * write the whole file at once, and delay the log of a member on the same disk.
+ * Errors are ignored here, because the final sync reports them. */
 static void write_early(const struct save *s)
 {
     if (s->file.path != NULL) {
@@ -117,7 +120,8 @@ static bool take(void *context, const ProtobufCMessage *message)
             return false;
         }
     }
-    /* A wrong hash too: without it, a damaged stream could be restored. */
+    /* The hash is written even if it is wrong. Without a hash, a damaged backup
+     * on standard output could be restored unnoticed. */
     if (!outfile_write(&s->file, m->blob.data, m->blob.len)) {
         return fail(s, PAWL_LIMIT, "cannot write the snapshot: %s",
                     strerror(errno));
@@ -137,7 +141,8 @@ static bool take(void *context, const ProtobufCMessage *message)
     return true;
 }
 
-/* One attempt, from the beginning. */
+/* Receives the whole backup from one endpoint, and overwrites what an earlier
+ * attempt has written. */
 static enum pawl_status receive(struct save *s, size_t endpoint)
 {
     Etcdserverpb__SnapshotRequest m = ETCDSERVERPB__SNAPSHOT_REQUEST__INIT;
@@ -173,7 +178,8 @@ static enum pawl_status receive(struct save *s, size_t endpoint)
     return s->failed != PAWL_OK ? s->failed : reply.status;
 }
 
-/* What was written to a stream cannot be taken back. */
+/* Another attempt is impossible after a local failure, or once data has been
+ * written to a pipe or a device. */
 static bool can_begin(const struct save *s)
 {
     return s->failed == PAWL_OK && (s->bytes == 0 || s->file.path != NULL);
@@ -215,7 +221,8 @@ enum pawl_status ctl_download(struct pawl *p, const char *path,
     }
     s.hash = EVP_MD_CTX_new();
     ASSERT(s.hash != NULL);
-    /* Also before the request: a member counts a backup that it has sent. */
+    /* The space is checked before the request too, because a member counts each
+     * backup that it has sent as done. */
     status = check_space(&s, 0) ? receive_from_any(&s) : s.failed;
     if (status == PAWL_OK && !outfile_commit(&s.file)) {
         (void)fail(&s, PAWL_LIMIT, "cannot put the snapshot in its place: %s",

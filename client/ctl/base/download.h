@@ -12,17 +12,18 @@ struct ctl_download_options {
                      uint64_t remaining_bytes);
     void *context;
     int cancel_fd; /* PAWL_TIMEOUT once it is readable; 0: none */
-    bool stale;    /* what one member has applied; that needs no quorum */
+    bool stale;    /* save one member's state; needs no quorum */
 };
 
 /*
  * The file is created or replaced only after the data is complete, checked by
  * its SHA-256, and synced. A new file has mode 0600, a replaced one keeps its
- * permissions, and a symbolic link is followed. "-" is standard output. That, a
- * pipe or a device is written as the data arrives.
+ * permissions, and a symbolic link is followed. "-" is standard output.
+ * Standard output, a pipe or a device is written as the data arrives.
  *
  * There is no timeout; a lost connection is detected. options may be NULL.
- * PAWL_LIMIT: the file cannot be written, or would leave less than 64 MiB free.
+ * Returns PAWL_LIMIT if the file cannot be written, or would leave less than 64
+ * MiB free.
  */
 enum pawl_status ctl_download(struct pawl *p, const char *path,
                               const struct ctl_download_options *options);

@@ -60,7 +60,8 @@ bool ctl_parse_duration(const char *text, uint64_t *ms)
     if (!duration_parse(text, SECOND_MS, &exact) || exact > max_ms) {
         return false;
     }
-    *ms = (uint64_t)(exact + 0.999); /* up, but not for an error of rounding */
+    /* Round up, except for a floating-point error. */
+    *ms = (uint64_t)(exact + 0.999);
     return true;
 }
 
@@ -75,7 +76,8 @@ bool ctl_parse_seconds(const char *text, int64_t *seconds)
     return true;
 }
 
-/* Without a zone it is local time. -1: it is no date. */
+/* Parses a date, which is in local time unless it has a zone. Returns -1 if
+ * text is not a date. */
 static time_t parse_date(const char *text)
 {
     static const char *const formats[] = {"%F %T", "%FT%T", "%F %R", "%FT%R",
@@ -90,7 +92,7 @@ static time_t parse_date(const char *text)
     }
     normal = tm;
     utc = timegm(&normal);
-    if (rest == NULL || normal.tm_mon != tm.tm_mon) { /* February 30 */
+    if (rest == NULL || normal.tm_mon != tm.tm_mon) { /* such as February 30 */
         return -1;
     }
     if (*rest == '.') { /* revisions have whole seconds */
@@ -182,7 +184,7 @@ static const struct ctl_kind a_token = {NUMBER, "a fencing token", .min = 1,
                                         .max = INT64_MAX};
 static const struct ctl_kind a_count = {NUMBER, "a number from 1 to 1000000",
                                         .min = 1, .max = 1000000};
-/* A century: some clients cannot read later dates. */
+/* The limit is a century, because some clients cannot read later dates. */
 static const struct ctl_kind a_period = {
     NUMBER, "a number of days, up to 36500", .min = 1, .max = 36500};
 static const struct ctl_kind a_lease = {ID, .expected = "a lease id in hex"};
@@ -247,7 +249,7 @@ static const struct ctl_flag global_flags[] = {
      .letter = 'h'},
 };
 
-/* A verb has those that its row lists. */
+/* Each verb accepts only the flags of this table that its row lists. */
 static const struct ctl_flag verb_flags[] = {
     {"prefix", NULL, &a_switch, CTL_FLAG(prefix),
      .help = "all keys that begin with KEY"},
@@ -270,7 +272,7 @@ static const struct ctl_flag verb_flags[] = {
     {"min-revision", "N", &a_revision, CTL_FLAG(min_revision),
      .help = "read without the leader, at revision N or later"},
     {"limit", "N", &a_number, CTL_FLAG(limit),
-     .help = "print at most N of them (all)"},
+     .help = "print at most N results (all)"},
     {"rev", "N", &a_revision, CTL_FLAG(revision),
      .help = "revision to read, or to watch from (latest)"},
     {"at", "WHEN", &a_moment, CTL_FLAG(at),
@@ -309,7 +311,7 @@ static const struct ctl_flag verb_flags[] = {
     {"timeout", "TIME", &a_wait, CTL_FLAG(wait_ms),
      .help = "how long to wait for the lock (no limit)"},
     {"try", NULL, &a_switch, CTL_FLAG(try_only),
-     .help = "fail at once if another holds the lock"},
+     .help = "fail at once if another client holds the lock"},
     {"owner", "TEXT", &a_text, CTL_FLAG(owner),
      .help = "shown as the holder (USER@HOST, pid N)"},
     {"shared", NULL, &a_switch, CTL_FLAG(shared),
@@ -317,7 +319,7 @@ static const struct ctl_flag verb_flags[] = {
     {"permits", "N", &a_count, CTL_FLAG(permits),
      .help = "a semaphore: N clients may hold it (1)"},
     {"delay", "TIME", &a_ttl, CTL_FLAG(delay_s),
-     .help = "keep it taken for so long after a failure (none)"},
+     .help = "extra time that a dead holder keeps it (none)"},
     {"reason", "TEXT", &a_text, CTL_FLAG(reason),
      .help = "the reason for the break; the holder receives it"},
     {"quiet", NULL, &a_switch, CTL_FLAG(quiet),
@@ -359,7 +361,8 @@ static const struct ctl_flag verb_flags[] = {
 
 #define N_FLAGS (ARRAY_LENGTH(global_flags) + ARRAY_LENGTH(verb_flags))
 
-/* Fills flags, of N_FLAGS, with those that a command has. Returns how many. */
+/* Fills flags, which has room for N_FLAGS, with the flags that a command
+ * accepts. Returns their number. */
 static size_t select_flags(const size_t *list, bool is_global,
                            const struct ctl_flag **flags)
 {
@@ -412,7 +415,8 @@ const char *ctl_flag_word(const struct ctl_flag *f, size_t i)
 
 /* ---- the environment ----------------------------------------------------- */
 
-/* PAWLCTL_name, or else ETCDCTL_name; NULL: neither is set. */
+/* Returns the variable PAWLCTL_name, or else ETCDCTL_name, or NULL if neither
+ * is set. */
 static const char *variable(const char *name)
 {
     char full[64];
@@ -427,7 +431,8 @@ static const char *variable(const char *name)
     return value;
 }
 
-/* For the variables that turn a protection off: any other text keeps it on. */
+/* Reads a variable that turns a protection off. Any text except "true" and "1"
+ * keeps the protection on. */
 static bool variable_is_true(const char *name, bool if_unset)
 {
     const char *text = variable(name);
@@ -456,7 +461,8 @@ void ctl_options_init(struct ctl_options *o)
     o->insecure_transport = variable_is_true("INSECURE_TRANSPORT", true);
 }
 
-/* As any flag, --discovery-srv has precedence over the environment. */
+/* --discovery-srv conflicts only with the flag --endpoints. Like any flag, it
+ * overrides the environment. */
 const char *ctl_options_conflict(const struct ctl_options *o)
 {
     bool has_endpoints_flag = o->endpoints != variable("ENDPOINTS");
@@ -475,7 +481,8 @@ bool ctl_is_for_people(const struct ctl_options *o)
     return o->format == CTL_SIMPLE || o->format == CTL_TABLE;
 }
 
-/* The command may change its directory. */
+/* Exports the name of a file as an absolute path, because the command may
+ * change its directory. */
 static void export_file(const char *name, const char *path)
 {
     char *directory;
@@ -515,7 +522,7 @@ const char *ctl_nearest(const char *word, const char *const *words, size_t n)
 {
     const char *nearest = NULL;
     size_t best =
-        strlen(word) > 3 ? 3 : strlen(word); /* the largest distance */
+        strlen(word) > 3 ? 3 : strlen(word); /* a match must be nearer */
 
     for (size_t i = 0; i < n; i++) {
         size_t d = distance_between(word, words[i]);
@@ -557,7 +564,8 @@ char *ctl_parse_flags(struct ctl_options *o, const size_t *list, bool is_global,
     size_t n = select_flags(list, is_global, flags);
     struct option options[N_FLAGS + 1] = {{0}};
     char letters[2 * N_FLAGS + 3];
-    /* '+': stop at the first word; ':': tell missing values apart */
+    /* '+' stops at the first argument; ':' distinguishes a missing value from
+     * an unknown flag. */
     char *end = stpcpy(letters, list == NULL ? "+:" : ":");
     int got;
 

@@ -13,7 +13,8 @@
 
 enum ctl_format { CTL_SIMPLE, CTL_JSON, CTL_TABLE, CTL_FIELD_LINES };
 
-/* A point in the history. One of the two is given; both 0: none. */
+/* A point in the history, given by one of the two fields. Both are 0 if no
+ * point was given. */
 struct ctl_moment {
     int64_t revision;
     int64_t time_s; /* since 1970 */
@@ -78,20 +79,21 @@ struct ctl_options {
     bool physical;
     /* cert */
     int64_t days;    /* 0: not given */
-    const char *out; /* likewise NULL */
+    const char *out; /* NULL: not given */
 };
 
-/* Names a flag by its field. A list of flags ends with 0, which is the offset
- * of a flag that all verbs have, and so is in no list. */
+/* A flag is named by the offset of its field. A list of flags ends with 0. That
+ * is the offset of --endpoints, which is global and so is in no list. */
 #define CTL_FLAG(field) offsetof(struct ctl_options, field)
 
 /* The flags of a guarded write. */
 #define CTL_FENCE_FLAGS                                                        \
     CTL_FLAG(fence_key), CTL_FLAG(fence_token), CTL_FLAG(fenced)
 
-/* The defaults, and the values of the environment. */
+/* Sets the defaults, and the values from the environment. */
 void ctl_options_init(struct ctl_options *o);
-/* After all flags are parsed. NULL, or why they cannot be used together. */
+/* Checks the flags after all are parsed. Returns NULL, or the reason why they
+ * cannot be used together. */
 const char *ctl_options_conflict(const struct ctl_options *o);
 /* True if the output is for people: a verb may add lines of its own. */
 bool ctl_is_for_people(const struct ctl_options *o);
@@ -100,14 +102,16 @@ bool ctl_is_for_people(const struct ctl_options *o);
 void ctl_export_options(const struct ctl_options *o);
 
 /*
- * Parses the flags in a list, and with is_global those of all verbs, up to
- * "--". argv[0] is skipped. Flags are moved before the arguments, and *rest
- * gets the index of the first argument. If the list is NULL, the first argument
- * is the verb, and ends the flags. Returns NULL, or an error from malloc.
+ * Parses the flags that list names, and with is_global also the global flags,
+ * up to "--". argv[0] is skipped. Flags are moved before the arguments, and
+ * *rest gets the index of the first argument. If the list is NULL, the first
+ * argument is the verb, and ends the flags. Returns NULL, or an error from
+ * malloc.
  */
 char *ctl_parse_flags(struct ctl_options *o, const size_t *list, bool is_global,
                       int argc, char **argv, int *rest);
-/* A line of help for each flag in a list. NULL: for those of all verbs. */
+/* Prints a line of help for each flag in list, or for each global flag if list
+ * is NULL. */
 void ctl_flags_help(FILE *out, const size_t *list);
 
 /* A row of the tables of flags. */
@@ -127,11 +131,12 @@ const struct ctl_flag *ctl_flag_at(const size_t *list, size_t i);
  * word. */
 const char *ctl_flag_word(const struct ctl_flag *f, size_t i);
 
-/* The one of n words that is most similar to a mistyped word; NULL: none is. */
+/* Returns the one of n words that is most similar to a mistyped word, or NULL
+ * if no word is similar. */
 const char *ctl_nearest(const char *word, const char *const *words, size_t n);
 
 bool ctl_parse_int(const char *text, int64_t min, int64_t max, int64_t *out);
-/* Of a lease or a member: hex, and not 0. */
+/* Parses the id of a lease or a member, which is in hex and is not 0. */
 bool ctl_parse_id(const char *text, int64_t *out);
 /* "5s", "1.5s", "100ms", "1m30s", "2h"; a bare number is seconds. */
 bool ctl_parse_duration(const char *text, uint64_t *ms);
@@ -139,7 +144,7 @@ bool ctl_parse_duration(const char *text, uint64_t *ms);
  * day and a zone: "2026-01-31", "2026-01-31 14:05", "2026-01-31T14:05:09Z". */
 bool ctl_parse_moment(const char *text, struct ctl_moment *moment);
 #define CTL_A_MOMENT "a revision, a time ago such as 10m, or '2026-01-31 14:05'"
-/* A duration above 0, rounded up. */
+/* Parses a duration above 0, and rounds it up to whole seconds. */
 bool ctl_parse_seconds(const char *text, int64_t *seconds);
 
 #endif

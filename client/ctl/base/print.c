@@ -28,8 +28,8 @@ FILE *ctl_memstream(char **text, size_t *size)
     return f;
 }
 
-/* mbrtowc() and wcwidth() are to understand UTF-8, whatever the user's locale.
- * Returns the locale before, for locale_restore(). */
+/* Makes mbrtowc() and wcwidth() use UTF-8, whatever the user's locale is.
+ * Returns the previous locale, for locale_restore(). */
 static locale_t locale_use_utf8(void)
 {
     return uselocale(newlocale(LC_CTYPE_MASK, "C.UTF-8", (locale_t)0));
@@ -39,12 +39,13 @@ static void locale_restore(locale_t before)
 {
     locale_t utf8 = uselocale(before);
 
-    if (utf8 != before) { /* else there is no such locale here */
+    if (utf8 != before) { /* they are equal if C.UTF-8 is missing */
         freelocale(utf8);
     }
 }
 
-/* The size of the character at data if it can be printed, or 0. */
+/* Returns the size in bytes of the character at data, or 0 if it is not
+ * printable. */
 static size_t printable_size(const char *data, size_t size)
 {
     mbstate_t state = {0};
@@ -63,7 +64,8 @@ void ctl_print_escaped(FILE *out, struct pawl_bytes b)
         size_t n = printable_size(data + i, b.size - i);
 
         if (n == 0 || (data[i] == '\\' && i + 1 < b.size &&
-                       data[i + 1] == 'x')) { /* or it would look escaped */
+                       /* A literal \x would look like an escape. */
+                       data[i + 1] == 'x')) {
             fprintf(out, "\\x%02x", (unsigned char)data[i]);
             i++;
         } else {
@@ -163,7 +165,8 @@ static void print_time(FILE *out, time_t time_s)
     }
 }
 
-/* As text. Records with columns may become rows of p->table instead. */
+/* Prints a value as text. Records with columns may become rows of p->table
+ * instead. */
 static void print_value(struct ctl_printer *p, const struct ctl_field *f)
 {
     char size[32];
@@ -274,7 +277,7 @@ static bool is_in_json(const struct ctl_field *f)
 static void json_value(struct ctl_printer *p, const struct ctl_field *f)
 {
     if (f->type == CTL_TYPE_RECORD) {
-        print_value(p, f); /* comes back with its fields, if it has any */
+        print_value(p, f); /* ctl_record() calls this function again */
         return;
     }
     fputs(p->needs_comma ? "," : "", p->out);
@@ -329,7 +332,8 @@ static void json_value(struct ctl_printer *p, const struct ctl_field *f)
 
 /* ---- a line for each field ----------------------------------------------- */
 
-/* Where etcdctl's name is not that of JSON with capitals. */
+/* In this format, etcdctl mostly capitalises the name that JSON has. These are
+ * the exceptions. */
 static const char *const line_names[][2] = {
     {"cluster_id", "ClusterID"},
     {"member_id", "MemberID"},
@@ -395,7 +399,8 @@ static void print_line(struct ctl_printer *p, const char *name,
     fputc('\n', p->out);
 }
 
-/* Records and lists have no line of their own. */
+/* Prints a line for each field. A record or a list has no line itself, only its
+ * fields have. */
 static void print_lines(struct ctl_printer *p, const struct ctl_field *f)
 {
     for (; f->type != CTL_TYPE_END; f++) {
@@ -459,7 +464,7 @@ static struct libscols_table *table_new(const struct columns *columns)
     return t;
 }
 
-/* From malloc. */
+/* Returns the escaped text of a cell, which the caller frees. */
 static char *cell_text(const struct ctl_field *f)
 {
     char *plain, *escaped;
@@ -582,7 +587,7 @@ void ctl_print(FILE *out, const struct ctl_options *options,
 
 /* ---- protobuf messages --------------------------------------------------- */
 
-/* The names of fields that have the id of a member or a cluster. */
+/* Does the field with this name have the id of a member or a cluster? */
 static bool is_id(const char *name)
 {
     return strcmp(name, "ID") == 0 || strcmp(name, "cluster_id") == 0 ||

@@ -15,9 +15,10 @@
  *
  * JSON has the fields that have a name, in etcdctl's format: one line, bytes in
  * base64. But ids are strings, since jq and JavaScript round numbers of 64
- * bits. The lines of fields are the same, with the names that etcdctl has
- * there. A table has those with a column; the records of a list are its rows.
- * A record without columns is printed as text instead.
+ * bits. The format with a line for each field has the same fields, with the
+ * names that etcdctl uses there. A table has the fields that have a column; the
+ * records of a list are its rows. A record without columns is printed as text
+ * instead.
  *
  * A protobuf message needs no such list: ctl_message() takes its fields from
  * its descriptor.
@@ -33,13 +34,13 @@ struct ctl_printer {
     FILE *out;
     const struct ctl_options *options;
     enum ctl_format format; /* a result may change CTL_TABLE to CTL_SIMPLE */
-    struct libscols_table *table; /* rows that are not printed yet; NULL */
+    struct libscols_table *table; /* rows that are not printed yet, or NULL */
     bool needs_comma;             /* before the next name or value of JSON */
-    bool is_previous; /* the lines of fields are those of a previous pair */
+    bool is_previous;             /* names of fields get the prefix "Prev" */
 };
 
-/* Calls ctl_record() or ctl_list() for a result. If it does not, a list leaves
- * that item out. */
+/* Describes a result by calling ctl_record(). If the function does not call it
+ * for an item of a list, that item is left out. */
 typedef void ctl_describe(struct ctl_printer *p, const void *result);
 
 enum ctl_type {
@@ -67,7 +68,7 @@ struct ctl_field {
     const char *column; /* NULL: tables do not have it */
     enum ctl_type type;
     enum { CTL_UNLESS_EMPTY, CTL_ALWAYS, CTL_NEVER } json;
-    bool is_escaped; /* in text, as it is in any table */
+    bool is_escaped; /* escaped in text too, not only in tables */
     uint64_t number;
     struct pawl_bytes bytes;
     const struct ctl_field *fields;
@@ -106,37 +107,40 @@ struct ctl_field {
 void ctl_print(FILE *out, const struct ctl_options *options,
                ctl_describe *describe, const void *result);
 
-/* In text, {X} stands for the field with that name or column. If text is NULL,
- * it is a line of all columns with commas between them. */
+/* Prints one record. In text, {X} stands for the field with the name or the
+ * column X. If text is NULL, the record is a line of all columns with commas
+ * between them. */
 void ctl_record(struct ctl_printer *p, const struct ctl_field *fields,
                 const char *text);
 
 #define CTL_FIELDS_MAX 32
 
 /*
- * Lists the fields of a protobuf message, and those of more, which may be NULL.
- * A field of more replaces the one with the same name. In text, a repeated
- * string has a line for each item.
+ * Lists the fields of a protobuf message, followed by the fields in more, which
+ * may be NULL. A field in more replaces the message's field of the same name.
+ * In text, a repeated string has a line for each item.
  */
 void ctl_message_fields(struct ctl_field fields[CTL_FIELDS_MAX + 1],
                         const void *message, const struct ctl_field *more);
-/* ctl_record() for these fields. */
+/* Calls ctl_record() with the fields that ctl_message_fields() lists. */
 void ctl_message(struct ctl_printer *p, const void *message,
                  const struct ctl_field *more, const char *text);
 /* ctl_message() without more fields, and without text. */
 ctl_describe ctl_plain_message;
-/* The field of a message that has this name; all zero if there is none. */
+/* Returns the field of a message that has this name, or all zeros if there is
+ * no such field. */
 struct ctl_field ctl_field_of(const void *message, const char *name);
 /* Describes a result that is a list: a struct ctl_field made by CTL_LIST(). */
 ctl_describe ctl_list;
 
-/* Printable UTF-8 unchanged; control characters and other bytes as \x1f. */
+/* Prints printable UTF-8 unchanged, and control characters and other bytes as
+ * \x1f. */
 void ctl_print_escaped(FILE *out, struct pawl_bytes b);
 /* Prints b in double quotes, with the escapes of Go's %q, as etcdctl does. */
 void ctl_print_quoted(FILE *out, struct pawl_bytes b);
-/* True if it is all printable UTF-8, line ends and tabs. */
+/* Returns true if b has only printable UTF-8, line ends and tabs. */
 bool ctl_is_text(struct pawl_bytes b);
-/* A string of JSON. */
+/* These two print b as a JSON string. */
 void ctl_json_text(FILE *out, struct pawl_bytes b);
 void ctl_json_base64(FILE *out, struct pawl_bytes b);
 void ctl_bytes(char *text, size_t size, int64_t bytes); /* "25 kB" */

@@ -7,9 +7,9 @@
 
 #include "client/call/call.h"
 
-/* A request to one endpoint is about the present, so it is not retried until
- * the timeout. The second attempt is for a connection that broke since the last
- * call. */
+/* A request to one endpoint should show its present state, so it is not retried
+ * until the timeout. The second attempt is for a connection that has broken
+ * since the last call. */
 #define ENDPOINT_ATTEMPTS 2
 
 static const ProtobufCServiceDescriptor *const services[] = {
@@ -19,8 +19,8 @@ static const ProtobufCServiceDescriptor *const services[] = {
     &pawl__v1__maintenance__descriptor,
 };
 
-/* The idempotent methods. Any other one is repeated only if it certainly was
- * not applied: a second MemberAdd would add another member. */
+/* These methods are idempotent. Any other method is repeated only if it
+ * certainly was not applied: a second MemberAdd would add another member. */
 static const struct {
     const char *method;
     bool may_block; /* the server may need all of the timeout */
@@ -35,7 +35,7 @@ static const struct {
     {"Maintenance/Status", false},
 };
 
-/* The method must exist. *service gets its service. */
+/* Finds a method, which must exist. *service gets its service. */
 static const ProtobufCMethodDescriptor *
 find_method(const char *method, const ProtobufCServiceDescriptor **service)
 {
@@ -165,6 +165,7 @@ enum pawl_status ctl_check_health(struct pawl *p)
 
     m.key = bytes_to(pawl_text("health"));
     st = ctl_call_endpoint(p, 0, "KV/Range", &m, NULL);
-    /* "Permission denied" needs a quorum too, so the endpoint is healthy. */
+    /* A member needs a quorum even to deny the read, so that error also shows
+     * that the endpoint is healthy. */
     return st == PAWL_DENIED ? pawl_succeed(p) : st;
 }

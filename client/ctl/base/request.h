@@ -5,8 +5,9 @@
  *
  * A method is named as in the .proto files, without its package:
  * "Auth/UserAdd". A request is borrowed; NULL is the empty message. response is
- * NULL, or the address of a pointer to the method's response type. That gets a
- * message that has a header, for pawl_free(); or NULL after a failure.
+ * NULL, or the address of a pointer to the method's response type. On success
+ * that pointer gets a message whose header is never NULL, and which the caller
+ * frees with pawl_free(). On failure it gets NULL.
  */
 #ifndef PAWL_CTL_REQUEST_H
 #define PAWL_CTL_REQUEST_H
@@ -18,12 +19,13 @@
 /* Sends the request to any endpoint. */
 enum pawl_status ctl_call(struct pawl *p, const char *method,
                           const void *request, void *response);
-/* Sends it to one endpoint, and fails at once if that refuses connections. */
+/* Sends the request to one endpoint, and fails at once if that endpoint refuses
+ * connections. */
 enum pawl_status ctl_call_endpoint(struct pawl *p, size_t endpoint,
                                    const char *method, const void *request,
                                    void *response);
-/* A request whose first fields are these words, which are borrowed and end with
- * NULL. The caller frees it with free(). */
+/* Returns a request whose first fields are these words. The words are borrowed,
+ * and end with NULL. The caller frees the request with free(). */
 ProtobufCMessage *ctl_request_new(const char *method, char *const *words);
 
 /* ctl_call() with a request that is made as by ctl_request_new(). */
@@ -33,14 +35,14 @@ enum pawl_status ctl_call_words(struct pawl *p, const char *method,
 enum cause ctl_last_cause(const struct pawl *p);
 unsigned ctl_last_symptoms(const struct pawl *p);
 
-/* The members by a linearizable read. */
+/* Lists the members, with a linearizable read. */
 enum pawl_status ctl_list_members(struct pawl *p,
                                   Etcdserverpb__MemberListResponse **response);
 /* PAWL_OK if the first endpoint serves a linearizable read, which needs a
  * leader and a quorum. */
 enum pawl_status ctl_check_health(struct pawl *p);
 
-/* The same bytes as the other type; nothing is copied. */
+/* These convert between types of bytes; nothing is copied. */
 static inline struct pawl_bytes ctl_bytes_of(ProtobufCBinaryData b)
 {
     return pawl_bytes_of(b.data, b.len);

@@ -9,7 +9,8 @@
 #include "proto/base/backup.h"
 #include "proto/base/base.h"
 
-/* Leases have these beside their own fields. */
+/* The fields of a header. The results of leases have them at the top level, as
+ * in etcdctl, and not in an object "header". */
 /* clang-format off */
 #define HEADER_FIELDS(h)                                                       \
     {"cluster_id", NULL, CTL_MEMBER((h)->cluster_id)},                         \
@@ -137,7 +138,7 @@ static void describe_event(struct ctl_printer *p, const void *result)
         {0},
     };
 
-    if (p->format == CTL_FIELD_LINES) { /* etcdctl has a name there */
+    if (p->format == CTL_FIELD_LINES) { /* etcdctl prints the type as a word */
         fprintf(p->out, "\"Type\" : %s\n", e->deleted ? "DELETE" : "PUT");
     }
     ctl_record(p, fields + (p->format == CTL_FIELD_LINES),
@@ -196,7 +197,7 @@ void ctl_renewal_result(struct ctl_printer *p, const void *result)
 
 #define LEASE_INFO "lease {id} granted with TTL({TTL}s), remaining({LEFT}s)"
 
-/* A table has a row for each key. */
+/* In a table, a lease has one row for each of its keys. */
 void ctl_lease_info(struct ctl_printer *p, const void *result)
 {
     const struct pawl_lease_info *r = result;
@@ -328,8 +329,8 @@ bool ctl_is_holder(const struct pawl_queue_result *r, int64_t token)
     return false;
 }
 
-/* The first lines of the text are for scripts. Whether a token holds the lock
- * is printed only if one was given. */
+/* Chooses the text for a queue. Its first lines, with the holder and its token,
+ * are meant for scripts. */
 static const char *queue_text(const struct ctl_printer *p,
                               const struct pawl_queue_result *r)
 {

@@ -1,6 +1,7 @@
 /*
- * results.h - the descriptions of results, for ctl_print(). Text and JSON are
- * etcdctl's. Those of users, roles and certificates are beside their verbs.
+ * results.h - the descriptions of results, for ctl_print(). Text and JSON have
+ * the same form as in etcdctl. The results of users, roles and certificates are
+ * described beside their verbs.
  */
 #ifndef PAWL_CTL_RESULTS_H
 #define PAWL_CTL_RESULTS_H
@@ -20,7 +21,7 @@ struct ctl_answer {
     Etcdserverpb__MemberListResponse *members;
     Pawl__V1__FiguresResponse *figures;
     Pawl__V1__ClusterFiguresResponse *problems;
-    uint64_t took_us; /* a check of health */
+    uint64_t took_us; /* the duration of a health check */
     uint64_t end_ms;  /* clock_ms() after the last response */
 };
 
@@ -45,7 +46,7 @@ struct ctl_backup {
 };
 
 ctl_describe ctl_header_fields; /* struct pawl_header; no text */
-ctl_describe ctl_header_result; /* the same, as the only field of a result */
+ctl_describe ctl_header_result; /* a result that has only a header */
 ctl_describe ctl_kv;            /* struct pawl_kv */
 ctl_describe ctl_get_result;    /* struct pawl_get_result, and so on */
 ctl_describe ctl_put_result;
@@ -73,8 +74,8 @@ ctl_describe ctl_backup_result; /* struct ctl_backup */
 void ctl_print_answers(FILE *out, const struct ctl_options *options,
                        ctl_describe *describe, const struct ctl_answers *all);
 bool ctl_is_holder(const struct pawl_queue_result *r, int64_t token);
-/* Of an answer with a status: pawl's version, or etcd's if the server is etcd.
- */
+/* Returns pawl's version, or etcd's if the server is an etcd. The answer must
+ * have a status. */
 const char *ctl_version_of(const struct ctl_answer *a);
 
 /* The first field of most results. */

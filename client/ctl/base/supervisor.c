@@ -11,10 +11,11 @@
  * No process may outlive the lock, and pawlctl cannot make sure of that alone:
  * it can be killed, or stopped. The supervisor kills the tree when
  *     - the socket closes: pawlctl is gone, however it ended; or
- *     - the lock is lost: it polls the keepalive's timer, which the kernel
- * runs. It has a process group of its own, so that a signal to pawlctl's group
- * does not reach it. If the supervisor is killed, pawlctl inherits the tree and
- * kills it.
+ *     - the lock is lost: it polls the kernel timer of the keepalive.
+ *
+ * The supervisor has a process group of its own, so that a signal to pawlctl's
+ * group does not reach it. If the supervisor is killed, pawlctl inherits the
+ * tree and kills it.
  *
  * The supervisor sends the command's pid, then each wait status of the command,
  * then CTL_SUPERVISOR_DONE. pawlctl sends the signals that it wants delivered.
@@ -45,7 +46,8 @@
 
 #define TREE_MAX 32768
 
-/* Parents come before their children. A larger tree is truncated. */
+/* A list of processes in which parents come before their children. A tree with
+ * more than TREE_MAX processes is truncated. */
 struct ctl_tree {
     size_t n, n_children; /* the first n_children are children of the root */
     pid_t pids[TREE_MAX];
@@ -117,7 +119,8 @@ static void add_children(struct ctl_tree *t, pid_t parent,
     close(fd);
 }
 
-/* False if /proc is missing, or has the pids of another pid namespace. */
+/* Returns false if /proc is missing, or shows the pids of another pid
+ * namespace. */
 static bool has_own_proc(void)
 {
     char self[16] = "";
@@ -142,8 +145,8 @@ static void find_tree(struct ctl_tree *t, pid_t root,
 }
 
 /* Kills the descendants of this process, and waits for them. When a child has
- * ended, its own children are ours, so the next round finds any that was
- * missed. */
+ * ended, this process inherits its children, so the next round finds any
+ * process that was missed. */
 static void kill_tree(const struct ctl_tree *except)
 {
     struct ctl_tree t;
@@ -164,9 +167,9 @@ static void kill_tree(const struct ctl_tree *except)
 struct supervision {
     int socket, lock_end;
     pid_t command;
-    bool is_running; /* the command; afterwards its pid may be reused */
-    /* Without a lock, and unless a signal ends pawlctl, the processes that a
-     * command leaves go on by themselves. */
+    bool is_running; /* the command runs; later its pid may be reused */
+    /* Whether to wait for the processes that the command leaves behind. That is
+     * needed under a lock, and after a signal that ends pawlctl. */
     bool waits_for_all;
 };
 
@@ -178,7 +181,8 @@ static void exec_command(const struct ctl_command *c, pid_t parent,
 
     setpgid(0, 0);
     if (foreground) {
-        tcsetpgrp(STDIN_FILENO, getpid()); /* so that it can read */
+        /* The command may read the terminal. */
+        tcsetpgrp(STDIN_FILENO, getpid());
     }
     prctl(PR_SET_PDEATHSIG, SIGKILL);
     if (getppid() != parent) {
@@ -196,7 +200,8 @@ static void exec_command(const struct ctl_command *c, pid_t parent,
     _exit(code);
 }
 
-/* The terminal, pipes and connections of pawlctl must not stay open with us. */
+/* Closes all descriptors except a and b. The supervisor must not keep the
+ * terminal, pipes and connections of pawlctl open. */
 static void close_all_but(int a, int b)
 {
     unsigned low = (unsigned)(a < b ? a : b);
@@ -259,7 +264,8 @@ static void send_number(int socket, int number)
     (void)send(socket, &number, sizeof(number), MSG_NOSIGNAL);
 }
 
-/* Reaps the children that have ended. False: none is left to wait for. */
+/* Reaps the children that have ended. Returns false if no process is left to
+ * wait for. */
 static bool reap(struct supervision *s)
 {
     int status;
@@ -296,7 +302,8 @@ static void supervise(struct supervision *s)
             (fds[0].revents != 0 && !ctl_supervisor_read(s->socket, &signal))) {
             signal_all(s, SIGKILL);
             kill_tree(NULL);
-            while (waitpid(-1, NULL, 0) > 0) { /* those that /proc hides */
+            /* Children that /proc does not show. */
+            while (waitpid(-1, NULL, 0) > 0) {
             }
             return;
         }
@@ -314,7 +321,7 @@ static void run(const struct ctl_command *c, int socket, bool foreground)
     sigset_t all;
     pid_t pid;
 
-    prctl(PR_SET_NAME, "lock-supervisor"); /* no target of pkill pawlctl */
+    prctl(PR_SET_NAME, "lock-supervisor"); /* pkill pawlctl must not match it */
     prctl(PR_SET_CHILD_SUBREAPER, 1);
     signal(SIGCHLD, SIG_DFL); /* if it is ignored, waitpid() reports nothing */
     sigfillset(&all);
@@ -325,7 +332,7 @@ static void run(const struct ctl_command *c, int socket, bool foreground)
         exec_command(c, self, foreground);
     }
     if (pid > 0) {
-        setpgid(pid, pid); /* here too: whichever comes first */
+        setpgid(pid, pid); /* in both processes, to avoid a race */
         send_number(socket, pid);
         supervise(&(struct supervision){
             .socket = socket,
@@ -358,13 +365,14 @@ bool ctl_supervisor_start(struct ctl_supervisor *s,
         s->earlier = mem_alloc(1, sizeof(*s->earlier));
         find_tree(s->earlier, getpid(), NULL);
     }
-    fflush(NULL); /* or the child's copy would be written too */
+    fflush(NULL); /* else the child would write the buffers too */
     s->pid = fork();
     if (s->pid == 0) {
         close(fds[0]);
         run(command, fds[1], s->foreground);
     }
-    why = s->pid < 0 ? errno : EAGAIN; /* of the supervisor's own fork() */
+    /* EAGAIN: the supervisor could not fork. */
+    why = s->pid < 0 ? errno : EAGAIN;
     close(fds[1]);
     if (s->pid < 0 || !ctl_supervisor_read(s->socket, &s->command)) {
         ctl_supervisor_stop(s, false);
@@ -378,8 +386,9 @@ bool ctl_supervisor_read(int socket, int *value)
 {
     ssize_t size;
 
-    /* If the other side has ended with unread messages, this error comes once,
-     * before the messages that it has sent. */
+    /* If the other side has ended without reading all its messages, recv()
+     * fails once with ECONNRESET. The messages that it has sent can still be
+     * read afterwards. */
     do {
         size = recv(socket, value, sizeof(*value), 0);
     } while (size < 0 && (errno == ECONNRESET || errno == EINTR));
@@ -457,7 +466,8 @@ void ctl_supervisor_be_init(void)
         if (sigwaitinfo(&all, &info) < 0) {
             continue;
         }
-        /* A terminal sends its signals to the child too, except SIGHUP. */
+        /* Signals from the terminal, except SIGHUP, also reach the child
+         * directly, so they are not forwarded. */
         if (info.si_signo == SIGCHLD) {
             reap_as_init(child);
         } else if (info.si_code != SI_KERNEL || info.si_signo == SIGHUP) {

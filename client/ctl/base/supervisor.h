@@ -18,35 +18,37 @@ struct ctl_command {
 
 struct ctl_supervisor {
     pid_t pid;
-    pid_t command;   /* and its process group */
+    pid_t command;   /* its pid, which is also its process group */
     int socket;      /* for ctl_supervisor_read(); ends with the supervisor */
     bool foreground; /* the command's group is the foreground group */
     struct ctl_tree *earlier; /* the children that pawlctl had before */
 };
 
 /*
- * Starts a command in a process group of its own. It is in the foreground if
- * pawlctl is, and if it has the same standard input. The command and all its
- * descendants are killed when pawlctl ends, or when the lock is lost.
- * False: errno has the reason.
+ * Starts a command in a process group of its own. The command runs in the
+ * foreground if pawlctl does, and if both have the same standard input. The
+ * command and all its descendants are killed when pawlctl ends, or when the
+ * lock is lost. Returns false and sets errno on failure.
  */
 bool ctl_supervisor_start(struct ctl_supervisor *s,
                           const struct ctl_command *command);
 
-/* The last number on the socket, unless the supervisor has killed the command
- * or was killed itself: no process is left that pawlctl must wait for. */
+/* The supervisor sends this number last, when no process is left that pawlctl
+ * must wait for. It does not send it if it has killed the command, or was
+ * killed itself. */
 #define CTL_SUPERVISOR_DONE (-1)
 
-/* Waits for the next wait status of the command, or CTL_SUPERVISOR_DONE. False:
- * the socket was closed. */
+/* Waits for the next wait status of the command, or CTL_SUPERVISOR_DONE.
+ * Returns false if the socket was closed. */
 bool ctl_supervisor_read(int socket, int *value);
 /*
  * SIGUSR1, SIGUSR2 and SIGWINCH go to the command alone, since they would kill
- * its helpers; after its end, to the processes that it has left as orphans. Any
- * other signal goes to the command and all its descendants.
+ * its helpers; after the command has ended, they go to the orphans that it has
+ * left. Any other signal goes to the command and all its descendants.
  */
 void ctl_supervisor_signal(const struct ctl_supervisor *s, int signal);
-/* One of the processes that are still running; 0: none was found. */
+/* Returns one of the processes that are still running, or 0 if it finds no
+ * process. */
 pid_t ctl_supervisor_example(const struct ctl_supervisor *s);
 /* Waits for the supervisor. Unless it has sent CTL_SUPERVISOR_DONE (is_done),
  * this also kills what is left of the command, and waits for that. */
@@ -60,7 +62,8 @@ void ctl_supervisor_stop(struct ctl_supervisor *s, bool is_done);
  */
 void ctl_supervisor_be_init(void);
 
-/* 128 + n if signal n has ended the process, as in a shell. */
+/* Returns the exit code for a wait status: as in a shell, 128 + n if signal n
+ * has ended the process. */
 int ctl_exit_code_of(int wait_status);
 
 #endif

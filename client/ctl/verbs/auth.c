@@ -1,5 +1,5 @@
 /*
- * auth.c - auth, user and role: as etcdctl has them, with the same output.
+ * auth.c - the verbs auth, user and role, with the same output as in etcdctl.
  */
 #include <stdlib.h>
 #include <string.h>
@@ -11,7 +11,8 @@
 
 /* ---- auth ---------------------------------------------------------------- */
 
-/* As etcdctl, it gives the user root its role, if that is missing. */
+/* Like etcdctl, this gives the role root to the user root if the user lacks
+ * it. */
 static int run_enable(struct ctl *ctl)
 {
     char root[] = "root";
@@ -33,7 +34,7 @@ static int run_enable(struct ctl *ctl)
 
 /* ---- user ---------------------------------------------------------------- */
 
-/* The new password of the user in the first argument becomes ctl->input. */
+/* Reads the new password for the user in the first argument into ctl->input. */
 static int read_new_password(struct ctl *ctl)
 {
     const char *user = ctl->arguments[0];
@@ -56,7 +57,8 @@ static int read_new_password(struct ctl *ctl)
                : ctl_usage(ctl, NULL, "given passwords are different");
 }
 
-/* "NAME:PASSWORD" has both, unless a flag says where the password is. */
+/* The argument may be "NAME:PASSWORD", unless --no-password or
+ * --new-user-password is given. */
 static int prepare_user_add(struct ctl *ctl)
 {
     bool has_none = ctl->options.no_password;
@@ -274,7 +276,7 @@ static int run_revoke_permission(struct ctl *ctl)
     Etcdserverpb__AuthRoleRevokePermissionRequest m =
         ETCDSERVERPB__AUTH_ROLE_REVOKE_PERMISSION_REQUEST__INIT;
     Authpb__Permission p = range_of(ctl, ctl->arguments + 1);
-    /* An empty argument is sent as a zero byte, which is not printed. */
+    /* An empty key is sent as a zero byte, which must not be printed. */
     const char *key = ctl->arguments[1][0] != '\0' ? "{key}" : "";
     char text[80];
 

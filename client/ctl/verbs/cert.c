@@ -8,7 +8,8 @@
  *     ca.crl               a revocation list for each CA
  *     ca.renewed           lines of "KEY-HASH SERIAL", see note_renewal()
  *
- * No private key is ever overwritten, except that of a CA replaced before.
+ * No private key is ever overwritten, except old-ca.key, the key of a CA that
+ * was replaced earlier.
  */
 #include <errno.h>
 #include <glob.h>
@@ -32,7 +33,8 @@
 #define DATE_BYTES 32
 #define FILE_BYTES_MAX (16 << 20)
 
-/* So that a client on the server's own machine can use them. */
+/* Every certificate for servers also has these hosts, so that a client on the
+ * server's own machine can connect. */
 static const char *const local_hosts[] = {"localhost", "127.0.0.1", "::1"};
 
 static int64_t valid_s(const struct ctl *ctl, unsigned uses)
@@ -139,7 +141,8 @@ static bool write_text(struct outfile *f, const char *text)
     return outfile_write(f, text, strlen(text)) && outfile_commit(f);
 }
 
-/* Creates a file; false if there is one, and errno has the reason. */
+/* Creates a file that must not exist yet. Returns false and sets errno on
+ * failure. */
 static bool create_file(const char *path, const char *text, mode_t mode)
 {
     struct outfile f;
@@ -182,7 +185,7 @@ static bool is_free(struct ctl *ctl, const char *name)
 
 /* ---- create -------------------------------------------------------------- */
 
-/* Returns text. */
+/* Writes the date to text, and returns text. */
 static const char *date_text(char text[DATE_BYTES], int64_t time_s)
 {
     time_t time = (time_t)time_s;
@@ -295,8 +298,8 @@ static struct cert_request ca_request(struct ctl *ctl)
                                  .valid_s = valid_s(ctl, CERT_CA)};
 }
 
-/* With an empty ca.crl, so that the first revocation needs no new flag, and so
- * no restart. */
+/* An empty ca.crl is created with the CA. Servers can be started with that
+ * file, so the first revocation needs no new flag and no restart. */
 static int create_ca(struct ctl *ctl)
 {
     int code = create(ctl, "ca", ca_request(ctl));
@@ -309,8 +312,9 @@ static int create_ca(struct ctl *ctl)
 }
 
 /*
- * Members use it as a client, too, when they connect to each other. It has no
- * common name: as that of a client, it would name a user.
+ * Members also use this certificate as clients, when they connect to each
+ * other. It has no common name, because the common name of a client certificate
+ * names a user.
  */
 static int create_server(struct ctl *ctl, const char *name)
 {
@@ -400,9 +404,10 @@ static int run_all(struct ctl *ctl)
 /* ---- renew --------------------------------------------------------------- */
 
 /*
- * A revocation list has serial numbers, and a renewal gives a key another one.
- * The earlier certificates stay valid. So the numbers of each key are noted,
- * and `revoke` lists all of them.
+ * A revocation list has serial numbers. A renewal gives a key a new serial
+ * number, but the earlier certificates of that key stay valid. So ca.renewed
+ * records all serial numbers of each key, and `cert revoke` revokes all of
+ * them.
  */
 static int note_renewal(struct ctl *ctl, const struct cert_info *old,
                         const struct cert_info *new)
@@ -464,7 +469,8 @@ static int renew(struct ctl *ctl, const char *path)
     return renew_with(ctl, path, NULL, 0);
 }
 
-/* The exit code is that of the last file that failed. */
+/* Calls run for each argument. The exit code is that of the last file that
+ * failed. */
 static int each_file(struct ctl *ctl,
                      int (*run)(struct ctl *ctl, const char *path))
 {
@@ -549,7 +555,8 @@ static int run_revoke(struct ctl *ctl)
 
 /* ---- replace the CA ------------------------------------------------------ */
 
-/* A lost ca.key is a reason to replace the CA, so it may be missing. */
+/* Moves the old key aside, and writes the new CA. ca.key may be missing, since
+ * its loss is a reason to replace the CA. */
 static int save_new_ca(struct ctl *ctl, const struct cert *new, const char *old)
 {
     const char *both = ctl_keep(ctl, mem_printf("%s%s", new->certificate, old));
@@ -660,7 +667,7 @@ static const char *uses_text(unsigned uses)
                                                  : "other";
 }
 
-/* As `openssl x509 -fingerprint` prints it. Returns text. */
+/* Formats a hash as `openssl x509 -fingerprint` does. Returns text. */
 static const char *fingerprint_text(char text[96], const uint8_t hash[32])
 {
     for (size_t i = 0; i < 32; i++) {
@@ -672,7 +679,7 @@ static const char *fingerprint_text(char text[96], const uint8_t hash[32])
 struct shown {
     const char *path;
     const struct cert_info *info;
-    char **hosts; /* those of info, one by one */
+    char **hosts; /* the hosts of info, as a list */
     size_t n_hosts;
 };
 
@@ -754,8 +761,8 @@ const struct ctl_verb ctl_cert_verbs[] = {
      .prepare = check_hosts, .flags = {CTL_FLAG(days), CTL_FLAG(out)},
      .run = run_server},
     {"cert", "client", "USER", "create a certificate for a client",
-     "USER is its common name, and so its user if users are enabled. Creates\n"
-     "USER.crt and USER.key. Needs ca.crt and ca.key.\n",
+     "USER is its common name. If authentication is on, that names the user.\n"
+     "Creates USER.crt and USER.key. Needs ca.crt and ca.key.\n",
      .min = 1, .max = 1, .expected = "the name of one user", .is_local = true,
      .flags = {CTL_FLAG(days), CTL_FLAG(out)}, .run = run_client},
     {"cert", "renew", "FILE...", "extend certificates, or the CA",

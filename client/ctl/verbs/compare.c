@@ -1,9 +1,10 @@
 /*
  * compare.c - compare: do two stores have the same keys, leases and users?
  *
- * It only reads, and uses only etcd's API. Keys are read in pages, at one
+ * The verb only reads, and uses only etcd's API. Keys are read in pages, at one
  * revision. Leases, users and roles have no revision. So a summary of each
- * store is read before and after, and there is a result only if it is the same.
+ * store is read before and after, and the comparison has a result only if
+ * neither summary has changed.
  */
 #include <inttypes.h>
 #include <stdarg.h>
@@ -30,7 +31,7 @@ struct summary {
     struct names {
         char **sorted; /* ends with NULL */
         size_t n;
-    } names[KINDS]; /* that of a lease is its id in hex */
+    } names[KINDS]; /* the name of a lease is its id in hex */
 };
 
 struct store {
@@ -51,7 +52,8 @@ struct comparison {
 
 /* ---- reports ------------------------------------------------------------- */
 
-/* Takes the status of a request to that store. False: it has failed. */
+/* Notes the status of a request to a store, and prints the first error. Returns
+ * false if the request has failed. */
 static bool succeeded(struct comparison *c, const struct store *s,
                       enum pawl_status st)
 {
@@ -154,7 +156,8 @@ static enum pawl_status list_names(struct arena *arena, struct pawl *p,
     return st;
 }
 
-/* The linearizable read comes first, because etcd's list of leases is none. */
+/* The keys are counted first, with a linearizable read, because etcd does not
+ * list leases linearizably. */
 static bool read_summary(struct comparison *c, const struct store *s,
                          struct summary *to)
 {
@@ -189,7 +192,8 @@ static bool has_same_names(const struct summary *a, const struct summary *b,
     return is_same;
 }
 
-/* Between two summaries of one store. NULL: nothing. */
+/* Names what differs between two summaries of one store. Returns NULL if
+ * nothing differs. */
 static const char *what_changed(const struct summary *a,
                                 const struct summary *b)
 {
@@ -229,7 +233,7 @@ static void compare_summaries(struct comparison *c)
 
     if (a->keys->header.cluster_id == b->keys->header.cluster_id) {
         fprintf(c->ctl->err, "Warning: the stores have the same cluster id; "
-                             "check that they are two.\n");
+                             "check that they are different clusters.\n");
     }
     if (a->keys->header.revision != b->keys->header.revision) {
         report(c, "revision", pawl_text(""),
@@ -282,7 +286,8 @@ static void compare_pairs(struct comparison *c, const struct pawl_kv *a,
     }
 }
 
-/* Pair i of a page; NULL if it has none before end. An empty end is none. */
+/* Returns pair i of a page, or NULL if it does not exist or is not before end.
+ * An empty end means no limit. */
 static const struct pawl_kv *pair_before(const struct pawl_get_result *page,
                                          size_t i, struct pawl_bytes end)
 {
@@ -320,7 +325,7 @@ static size_t compare_pages(struct comparison *c,
     }
 }
 
-/* So that the next page has about PAGE_BYTES. */
+/* Returns the limit with which the next page has about PAGE_BYTES. */
 static int64_t next_limit(const struct pawl_get_result *page, int64_t limit)
 {
     size_t bytes = 0;
@@ -335,9 +340,9 @@ static int64_t next_limit(const struct pawl_get_result *page, int64_t limit)
 }
 
 /*
- * Reads up to *limit keys of [from, *end); an empty end is none. If there are
- * more, *end becomes the end of those that were read, and points into the page.
- * NULL: it has failed.
+ * Reads up to *limit keys of the range [from, *end); an empty end means no
+ * limit. If the range has more keys, *end is set to the end of the keys that
+ * were read, and points into the page. Returns NULL on failure.
  */
 static struct pawl_get_result *read_page(struct comparison *c,
                                          const struct store *s,
@@ -358,7 +363,7 @@ static struct pawl_get_result *read_page(struct comparison *c,
     *limit = o.limit;
     if (succeeded(c, s, st) && page->more && page->n_kvs > 0) {
         *end = page->kvs[page->n_kvs - 1].key;
-        end->size++; /* with its zero byte it is the next possible key */
+        end->size++; /* a key and a zero byte is the next possible key */
     }
     return page;
 }
@@ -370,9 +375,10 @@ static bool is_pawl(struct pawl *p)
 }
 
 /*
- * etcd visits all keys of a range to count them, whatever the limit. With open
- * ranges its time would grow with the square of the keys. So the page of pawl
- * is read first, and etcd gets a range that ends where this page ends.
+ * etcd visits all keys of a range to count them, whatever the limit. With
+ * ranges that have no end, the total time would grow with the square of the
+ * number of keys. So the page of pawl is read first, and etcd gets a range that
+ * ends where this page ends.
  */
 static void compare_keys(struct comparison *c)
 {
@@ -407,8 +413,8 @@ static void compare_keys(struct comparison *c)
 
 /* ---- leases, users and roles --------------------------------------------- */
 
-/* Prints all that must be equal, in an order that is the same for all servers.
- */
+/* Prints everything about a lease, user or role that must be equal in both
+ * stores, in an order that does not depend on the server. */
 typedef enum pawl_status describe_item(struct pawl *p, char *name, FILE *out);
 
 static int by_bytes(const void *a, const void *b)
@@ -439,7 +445,7 @@ static enum pawl_status describe_lease(struct pawl *p, char *name, FILE *out)
     return PAWL_OK;
 }
 
-/* Roles are sorted by all servers. */
+/* All servers return the roles of a user in sorted order. */
 static enum pawl_status describe_user(struct pawl *p, char *name, FILE *out)
 {
     Etcdserverpb__AuthUserGetResponse *r;
@@ -520,7 +526,8 @@ static void compare_item(struct comparison *c, enum kind k, char *name)
         const struct store *s = &c->stores[i];
         FILE *f = ctl_memstream(&texts[i], &sizes[i]);
 
-        (void)succeeded(c, s, kinds[k].describe(s->pawl, name, f)); /* below */
+        /* C->status is checked below. */
+        (void)succeeded(c, s, kinds[k].describe(s->pawl, name, f));
         fclose(f);
     }
     if (c->status == PAWL_OK && strcmp(texts[0], texts[1]) != 0) {
@@ -587,7 +594,8 @@ static int compare_stores(struct comparison *c)
     for (enum kind k = 0; k < KINDS; k++) {
         compare_items(c, k);
     }
-    /* Also after an error: a compaction or a deleted user may be its cause. */
+    /* Changes are checked even after an error, because a compaction or a
+     * deleted user may have caused that error. */
     if (has_changed(c, a) || has_changed(c, b)) {
         return CTL_FAILED;
     }
@@ -626,10 +634,10 @@ const struct ctl_verb ctl_compare_verbs[] = {
     {"compare", NULL, "ENDPOINTS ENDPOINTS", "check that two stores are equal",
      "Each store is pawl or etcd. Compares the revision; all keys with their\n"
      "values, revisions, versions and leases; leases with their granted TTLs\n"
-     "and keys; users and roles. Not old revisions, and not passwords. Prints\n"
-     "the first ten differences of each kind. It only reads, and uses the "
-     "same\n"
-     "user and certificates for both stores.\n\n"
+     "and keys; users and roles. Old revisions and passwords are not "
+     "compared.\n"
+     "Prints the first ten differences of each kind. It only reads, and uses\n"
+     "the same user and certificates for both stores.\n\n"
      "Exit code 0: they are the same. 4: they differ. 1: there is no result,\n"
      "for example because a store changed meanwhile: see 'freeze'.\n",
      .min = 2, .max = 2, .expected = "the endpoints of two stores",

@@ -2,8 +2,8 @@
  * doctor.c - checks a cluster, and prints what is wrong and what to do.
  *
  * The checks of the cluster are those of pawld (server/monitor/problems.c), so
- * they are the same as on the page for operators. Here is what only a client
- * can find: which endpoints it cannot use, and why.
+ * they are the same as on the page for operators. This file adds what only a
+ * client can find out: which endpoints it cannot use, and why.
  */
 #include <inttypes.h>
 #include <stdlib.h>
@@ -21,7 +21,7 @@
 struct doctor {
     struct ctl *ctl;
     struct arena arena;          /* for texts */
-    struct ctl_answer **answers; /* first those of --endpoints */
+    struct ctl_answer **answers; /* the answers of --endpoints come first */
     size_t n_answers, n_given;
     bool is_served;                  /* a linearizable read has succeeded */
     const struct ctl_answer *source; /* of the cluster's problems; or NULL */
@@ -32,8 +32,9 @@ struct doctor {
 
 /* ---- requests ------------------------------------------------------------ */
 
-/* The result is that of the linearizable read, unless a->status is NULL. A
- * learner serves neither that read nor the member list. */
+/* Asks one endpoint. If its status cannot be read, that failure is returned;
+ * otherwise the outcome of a linearizable read. A learner serves neither that
+ * read nor the member list. */
 static enum pawl_status ask(const struct ctl *ctl, struct pawl *p,
                             struct ctl_answer *a)
 {
@@ -47,7 +48,8 @@ static enum pawl_status ask(const struct ctl *ctl, struct pawl *p,
     } else if (!a->status->islearner && (st = ctl_check_health(p)) != PAWL_OK) {
         ctl_note_error(a, p);
     }
-    /* Each result is NULL if its request fails. etcd has no problems. */
+    /* Each result stays NULL if its request fails. An etcd does not report
+     * problems. */
     (void)ctl_call_endpoint(p, 0, "Maintenance/ClusterFigures", NULL,
                             &a->problems);
     if (!a->status->islearner) {
@@ -78,7 +80,7 @@ static bool is_from(const struct ctl_answer *a, const Etcdserverpb__Member *m)
     return is_from;
 }
 
-/* The first one that an endpoint has sent; it may be empty. */
+/* Returns the first member list that an endpoint has sent, or an empty list. */
 static Etcdserverpb__MemberListResponse member_list(const struct doctor *d)
 {
     for (size_t i = 0; i < d->n_answers; i++) {
@@ -89,8 +91,8 @@ static Etcdserverpb__MemberListResponse member_list(const struct doctor *d)
     return (Etcdserverpb__MemberListResponse){0};
 }
 
-/* Asks the members that are not among --endpoints: the one that was given may
- * be the one in a partition. */
+/* Asks the members that are not among --endpoints: the given endpoint may be
+ * the member that is partitioned from the rest. */
 static struct ctl_answers ask_other_members(struct doctor *d)
 {
     Etcdserverpb__MemberListResponse all = member_list(d), others = {0};
@@ -160,8 +162,12 @@ static bool has(const struct doctor *d, const char *check, uint64_t member)
     return false;
 }
 
-/* A member in a partition reports all others as down. The leader is connected
- * to most, and has the newest figures of their lag. */
+/*
+ * Ranks an answer as a source of the cluster's problems. A partitioned member
+ * reports all other members as down, so it ranks lowest. The leader ranks
+ * highest: it is connected to a majority, and has the newest figures of their
+ * lag.
+ */
 static int rank(const struct ctl_answer *a)
 {
     if (a == NULL || a->problems == NULL) {
@@ -172,8 +178,9 @@ static int rank(const struct ctl_answer *a)
                                                                : 3;
 }
 
-/* A member has no figures of another one that it cannot reach. So the view from
- * the other end of a broken link must come from another endpoint. */
+/* Adds the broken links that one endpoint reports. A member has no figures of a
+ * member that it cannot reach, so the view from the other end of a broken link
+ * must come from another endpoint. */
 static void add_links(struct doctor *d,
                       const Pawl__V1__ClusterFiguresResponse *problems)
 {
@@ -243,7 +250,8 @@ static const struct diagnosis {
                     "--endpoints and the network, and read its log."},
 };
 
-/* Without libpawl's " (2 attempts in 38 ms)". */
+/* Returns the length of error without libpawl's " (2 attempts in 38 ms)", for
+ * printing. */
 static int reason_size(const char *error)
 {
     const char *last = strrchr(error, '(');
@@ -266,7 +274,8 @@ static const char *title_of(struct doctor *d, const char *name, enum symptom s,
                 reason_size(error), error);
 }
 
-/* NULL: unknown. */
+/* Returns the member that an endpoint belongs to, or NULL if that is
+ * unknown. */
 static const Etcdserverpb__Member *member_of(const struct doctor *d,
                                              const struct ctl_answer *a)
 {
@@ -280,7 +289,8 @@ static const Etcdserverpb__Member *member_of(const struct doctor *d,
     return NULL;
 }
 
-/* What the cluster has reported is not repeated. */
+/* Adds the problem of an endpoint that has failed, unless the cluster has
+ * reported the same problem already. */
 static void add_failure(struct doctor *d, const struct ctl_answer *a,
                         bool is_given)
 {
@@ -301,7 +311,8 @@ static void add_failure(struct doctor *d, const struct ctl_answer *a,
                           : is_down && s == N_SYMPTOMS) {
         return;
     }
-    /* It runs, and this machine may not be meant to reach it. */
+    /* The cluster reports this member as running. It was not among --endpoints,
+     * so this machine may not be meant to reach it. */
     if (!is_given && a->status == NULL && d->source != NULL && !is_down) {
         p.severity = SEVERITY(NOTE);
     }
@@ -309,7 +320,8 @@ static void add_failure(struct doctor *d, const struct ctl_answer *a,
     add(d, p);
 }
 
-/* For a server that is not pawld. */
+/* Adds the errors in the status of a server that does not report problems, such
+ * as an etcd. */
 static void add_status_errors(struct doctor *d, const struct ctl_answer *a)
 {
     for (size_t i = 0; a->status->leader != 0 && i < a->status->n_errors; i++) {
@@ -363,7 +375,8 @@ static void add_endpoint_problems(struct doctor *d)
 
 static const char *const severities[] = {"note", "warning", "error"};
 
-/* Breaks it at spaces; the lines after the first one are indented. */
+/* Prints text with line breaks at spaces. The lines after the first are
+ * indented. */
 static void print_paragraph(FILE *out, const char *text)
 {
     for (size_t room = COLUMNS; *text != '\0';
@@ -429,7 +442,8 @@ static int run_doctor(struct ctl *ctl)
 {
     struct doctor d = {.ctl = ctl};
     struct ctl_answers given = ask_all(&d), others;
-    struct pawl *first_handle = ctl->pawl; /* has the names of given */
+    /* Owns the endpoint names in given. */
+    struct pawl *first_handle = ctl->pawl;
 
     arena_init(&d.arena);
     d.n_given = given.n;

@@ -22,7 +22,7 @@
 #include "proto/base/arena.h"
 
 #define FILE_BYTES_MAX ((size_t)1 << 30)
-/* Of one transaction: what servers accept by default. */
+/* The limits of one transaction. Servers accept this much by default. */
 #define BATCH_KEYS 128
 #define BATCH_BYTES ((size_t)1 << 20)
 
@@ -59,7 +59,8 @@ static bool write_piece(void *context, const struct pawl_get_result *piece)
     return !ferror(e->out);
 }
 
-/* After a failure the array has no end, so no import accepts it. */
+/* After a failure the JSON array is left without its end, so that no import
+ * accepts the incomplete file. */
 static int run_export(struct ctl *ctl)
 {
     struct exporter e = {.out = ctl->out};
@@ -91,7 +92,8 @@ struct pair {
     struct pawl_bytes key, value;
 };
 
-/* OpenSSL accepts too much, so the result is encoded again and compared. */
+/* OpenSSL accepts some texts that are not valid base64, so the result is
+ * encoded again and compared. */
 static bool decode_base64(struct pawl_bytes *b, struct arena *arena)
 {
     const unsigned char *text = b->data;
@@ -110,7 +112,8 @@ static bool decode_base64(struct pawl_bytes *b, struct arena *arena)
     return ok;
 }
 
-/* The string of this name, or of name_base64. It points into item or arena. */
+/* Reads the string called name or name_base64 from item. *b points into item or
+ * arena. */
 static bool read_bytes(struct json_object *item, const char *name,
                        struct arena *arena, struct pawl_bytes *b)
 {
@@ -146,7 +149,7 @@ static int compare_keys(const void *a, const void *b)
                          (struct slice){y->key.data, y->key.size});
 }
 
-/* Sorts the pairs. False: a key occurs twice, and an error was printed. */
+/* Sorts the pairs. Prints an error and returns false if a key occurs twice. */
 static bool sort_unique(struct ctl *ctl, struct pair *pairs, size_t n)
 {
     qsort(pairs, n, sizeof(*pairs), compare_keys);
@@ -161,7 +164,8 @@ static bool sort_unique(struct ctl *ctl, struct pair *pairs, size_t n)
     return true;
 }
 
-/* NULL: an error was printed. */
+/* Parses ctl->input. Prints an error and returns NULL if it is not a JSON
+ * array. */
 static struct json_object *parse_array(struct ctl *ctl)
 {
     struct json_tokener *t = json_tokener_new();
@@ -191,7 +195,8 @@ static struct json_object *parse_array(struct ctl *ctl)
 
 /* ---- import -------------------------------------------------------------- */
 
-/* Puts the first pairs in one transaction. *n_done rises by their number. */
+/* Puts as many pairs as fit into one transaction, and adds their number to
+ * *n_done. */
 static enum pawl_status put_batch(struct ctl *ctl, const struct pair *pairs,
                                   size_t n, size_t *n_done)
 {
@@ -296,8 +301,8 @@ static int run_import(struct ctl *ctl)
 
 const struct ctl_verb ctl_export_verbs[] = {
     {"export", NULL, "PREFIX", "print keys as JSON, for import",
-     "One line for each key, in key order, all of one revision. What is not\n"
-     "text is in base64. Keys with a lease, such as locks, are left out.\n",
+     "One line for each key, in key order, all of one revision. Binary data\n"
+     "is in base64. Keys with a lease, such as locks, are left out.\n",
      .min = 1, .max = 1, .expected = "a prefix; '' for all keys",
      .flags = {CTL_FLAG(at)}, .run = run_export},
     {"import", NULL, "[FILE]", "store the keys of an export",

@@ -12,7 +12,8 @@
 
 /* ---- history ------------------------------------------------------------- */
 
-/* All pages together; the pages own what the changes point to. */
+/* The changes of all pages. They point into the pages, which last until the
+ * verb ends. */
 struct history {
     struct pawl_header header;
     struct pawl_change *changes;

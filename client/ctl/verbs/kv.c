@@ -11,7 +11,7 @@
 #include "client/ctl/verbs/verbs.h"
 #include "proto/base/base.h"
 
-/* More than a server accepts. */
+/* This limit for a value is higher than the limit of any server. */
 #define STDIN_BYTES_MAX ((size_t)64 << 20)
 
 /* ---- guarded writes ------------------------------------------------------ */

@@ -6,7 +6,8 @@
 
 #include "client/ctl/base/ctl.h"
 
-/* For a verb with KEY [END]: refuses END with --prefix, and so on. */
+/* ctl_check_range() is for a verb with the arguments KEY [END]. It refuses more
+ * than one of END, --prefix and --from-key. */
 #define CTL_RANGE_EXPECTED "a key, or a key and the end of a range"
 int ctl_check_range(struct ctl *ctl);
 struct pawl_bytes ctl_range_end(const struct ctl *ctl); /* empty: none */
@@ -15,13 +16,15 @@ struct pawl_bytes ctl_range_end(const struct ctl *ctl); /* empty: none */
 int ctl_prepare_fence(struct ctl *ctl);
 const struct pawl_fence *ctl_fence(const struct ctl *ctl); /* NULL: none */
 
-/* All of in becomes ctl->input. name is for the error. */
+/* Reads all of in into ctl->input. name is the name of the input in an
+ * error. */
 int ctl_read_input(struct ctl *ctl, FILE *in, const char *name,
                    size_t bytes_max);
-/* If the moment is a time, ask for its revision. */
+/* If the moment is a time, asks a server for the revision at that time, and
+ * stores it in the moment. */
 enum pawl_status ctl_find_revision(struct ctl *ctl, struct ctl_moment *moment);
 
-/* From the flags and arguments. */
+/* These make the options of a request from the flags and arguments. */
 struct pawl_put_options ctl_put_options(const struct ctl *ctl);
 struct pawl_get_options ctl_get_options(const struct ctl *ctl);
 struct pawl_delete_options ctl_delete_options(const struct ctl *ctl);

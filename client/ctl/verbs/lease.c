@@ -44,7 +44,8 @@ static int run_revoke(struct ctl *ctl)
                            (uint64_t)ctl->number);
 }
 
-/* A third of a TTL: two renewals may fail before the lease does. */
+/* Renewals are a third of the TTL apart, so that two of them may fail before
+ * the lease expires. */
 static void sleep_third(int64_t ttl_s)
 {
     struct timespec left = {
@@ -53,7 +54,7 @@ static void sleep_third(int64_t ttl_s)
     };
 
     while (nanosleep(&left, &left) != 0) {
-        /* interrupted by a signal: sleep on */
+        /* A signal has interrupted the sleep. */
     }
 }
 

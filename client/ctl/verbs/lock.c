@@ -18,7 +18,7 @@
 
 #define TTL_S 10
 #define LOST_TIMEOUT_MS 500
-/* After --timeout: the time for the response to a request. */
+/* The time that a response may take after --timeout has passed. */
 #define RESPONSE_MS 1000
 #define OLDER_KEY_POLL_MS 250
 
@@ -26,7 +26,8 @@
 
 #define NOTICE_FIRST_MS 1000
 #define NOTICE_INTERVAL_MS 60000
-/* Bounds how long notice_stop() may take. */
+/* The timeout of the thread's requests, which bounds how long notice_stop() may
+ * take. */
 #define NOTICE_CHECK_MS 1000
 
 struct notice {
@@ -48,7 +49,7 @@ static void print_older_key(FILE *err, const char *name, struct pawl_bytes key)
                  "that key or use another name\n");
 }
 
-/* holder: the oldest entry of the lock. */
+/* Prints advice if holder, the oldest entry of the lock, is orphaned. */
 static void explain_orphan(FILE *err, struct pawl_bytes name,
                            const struct pawl_lock_entry *holder)
 {
@@ -158,7 +159,7 @@ static enum pawl_status request(struct pawl *p, const char *name,
                                               pawl_text(value), options, hold);
 }
 
-/* The rest of --timeout, at least 1. -1: there is no limit. */
+/* Returns the rest of --timeout, but at least 1; or -1 if there is no limit. */
 static int64_t wait_left_ms(const struct ctl_options *o, uint64_t start_ms)
 {
     int64_t left = o->wait_ms - (int64_t)(clock_ms() - start_ms);
@@ -168,8 +169,9 @@ static int64_t wait_left_ms(const struct ctl_options *o, uint64_t start_ms)
 
 /*
  * A candidate stays out of the queue while an ordinary key leads the election.
- * As the first in the queue it would hold the lock of that name, though it does
- * not lead. A failure ends this wait: the campaign reports it.
+ * As the first key in the queue, the candidate would hold the lock of that
+ * name, although it does not lead. A failed request ends this wait, and the
+ * campaign then reports the failure.
  */
 static void await_older_key(struct ctl *ctl, const char *name, int ends,
                             uint64_t start_ms)
@@ -191,9 +193,10 @@ static void await_older_key(struct ctl *ctl, const char *name, int ends,
 }
 
 /*
- * The first call does not wait for the holder. So it fails within
- * --command-timeout if no server is reachable; the second may wait for hours.
- * Both end when the descriptor `ends` becomes readable.
+ * The lock is requested in two calls. The first call does not wait for the
+ * holder, so it fails within --command-timeout if no server is reachable. The
+ * second call may wait for hours. Both end when the descriptor `ends` becomes
+ * readable.
  */
 static enum pawl_status acquire(struct ctl *ctl, const char *name,
                                 const char *value, int ends,
@@ -230,15 +233,15 @@ static enum pawl_status acquire(struct ctl *ctl, const char *name,
         st = request(ctl->pawl, name, value, &options, hold);
     }
     pawl_set_call_timeout(ctl->pawl, (uint32_t)o->command_timeout_ms);
-    /* A key that is left in the queue ends with its lease, which nobody renews.
-     */
+    /* The outcome need not be reported as unknown: a key that is left in the
+     * queue is deleted when its lease expires, and nobody renews that lease. */
     return st == PAWL_MAYBE_APPLIED ? PAWL_UNAVAILABLE : st;
 }
 
 /*
- * A failure is printed but does not change the exit code: the lease expires.
- * The timeout is short if the lock is lost: its lease has probably expired, or
- * no server is reachable.
+ * A failed release is printed, but does not change the exit code, because the
+ * lock ends with its lease anyway. The timeout is short if the lock is lost:
+ * then its lease has probably expired, or no server is reachable.
  */
 static void release_lock(struct ctl *ctl, struct pawl_hold *hold, bool lost)
 {
@@ -273,7 +276,8 @@ static int await_signal(struct ctl *ctl, const struct pawl_hold *hold)
 }
 
 /* Acquires the lock; runs the command, or holds the lock until a signal
- * arrives; releases it. value: NULL, or that of a campaign. */
+ * arrives; releases it. value is NULL for a lock, and the candidate's value for
+ * an election. */
 static int hold_lock(struct ctl *ctl, const char *name, const char *value,
                      char **command)
 {
@@ -284,8 +288,8 @@ static int hold_lock(struct ctl *ctl, const char *name, const char *value,
     int code, ends;
 
     notice_start(&notice);
-    /* Before the wait: a signal must not end pawlctl just when it gets the
-     * lock. */
+    /* Signals are blocked before the wait. If a signal ended pawlctl just as it
+     * gets the lock, the lock would stay taken until the lease expires. */
     ends = ctl_child_block();
     st = acquire(ctl, name, value, ends, &hold);
     close(ends);
@@ -315,7 +319,7 @@ static int prepare_lock(struct ctl *ctl)
     return CTL_OK;
 }
 
-/* As in etcdctl, its command needs no "--". */
+/* As in etcdctl, the command of a lock needs no "--" before it. */
 static int run_lock(struct ctl *ctl)
 {
     return hold_lock(ctl, ctl->arguments[0], NULL, ctl->arguments + 1);
@@ -379,8 +383,9 @@ static int prepare_break(struct ctl *ctl)
     return parse_token(ctl);
 }
 
-/* Each holder is named by its token, so a client that gets the lock meanwhile
- * keeps it. An orphaned waiter may have become a holder in the old cluster. */
+/* Each holder is broken by its token, so a client that gets the lock meanwhile
+ * keeps it. Orphaned waiters are broken too, because they may have become
+ * holders in the cluster from before the recovery. */
 static int run_break(struct ctl *ctl)
 {
     const struct ctl_options *o = &ctl->options;
@@ -428,8 +433,8 @@ static int run_list(struct ctl *ctl)
 
 /* ---- elect --------------------------------------------------------------- */
 
-/* Without a leader, key and value are empty lines: any word could be a value.
- */
+/* If there is no leader, key and value are printed as empty lines, because any
+ * word could be mistaken for a value. */
 static bool print_leader(void *context, const struct pawl_leader_result *leader)
 {
     struct ctl *ctl = context;
@@ -454,14 +459,15 @@ static int listen_to(struct ctl *ctl, const char *name)
                                            .report_vacancy = true};
     enum pawl_status st;
 
-    /* This one ends within --command-timeout if no server is reachable. */
+    /* This first read fails within --command-timeout if no server is reachable.
+     * The observation itself would retry for ever. */
     st = pawl_election_leader(ctl->pawl, pawl_text(name), NULL);
     if (st == PAWL_OK || st == PAWL_NOT_FOUND) {
         options.cancel_fd = ctl_child_block();
         st = pawl_election_observe(ctl->pawl, pawl_text(name), print_leader,
                                    &options);
         close(options.cancel_fd);
-        if (st == PAWL_TIMEOUT) { /* a signal: ends pawlctl here */
+        if (st == PAWL_TIMEOUT) { /* the pending signal ends pawlctl here */
             ctl_child_unblock();
             return CTL_OK;
         }
@@ -524,8 +530,8 @@ const struct ctl_verb ctl_lock_verbs[] = {
      "lock in the order in which they asked, whatever their modes are.\n"
      "PAWL_HOLDER_TOKEN is the token of the oldest holder: all lower tokens\n"
      "have lost the lock.\n\n"
-     "With --delay, the lock of a holder that has failed stays taken for so\n"
-     "long after --ttl. A release or 'lock-break' frees it at once.\n\n"
+     "With --delay, the lock of a holder that has failed stays taken for that\n"
+     "time after --ttl. A release or 'lock-break' frees it at once.\n\n"
      "Exit code 75: another client holds the lock, with --try or after\n"
      "--timeout.\n",
      .min = 1, .max = CTL_ANY, .expected = "the name of a lock",
@@ -536,7 +542,7 @@ const struct ctl_verb ctl_lock_verbs[] = {
      .run = run_lock},
     {"unlock", NULL, "KEY TOKEN", "release a lock",
      "KEY and TOKEN are the two lines that 'pawlctl lock' prints.\n"
-     "Exit code 3: they do not hold a lock any more.\n",
+     "Exit code 3: this key and token do not hold a lock any more.\n",
      .min = 2, .max = 2, .expected = "the key and the fencing token of a lock",
      .prepare = parse_token, .run = run_unlock},
     {"lock-check", NULL, "NAME [TOKEN]", "print the holder and queue of a lock",
@@ -575,7 +581,7 @@ const struct ctl_verb ctl_lock_verbs[] = {
      "COMMAND,\n"
      "or prints the candidate's key and its fencing token and leads until it\n"
      "is interrupted (Ctrl-C). VALUE, for example an address, is shown to\n"
-     "those who ask for the leader.\n\n"
+     "clients that ask for the leader.\n\n"
      "An election is a lock with a value: environment, signals, exit codes "
      "and\n"
      "what happens when the lease is lost are those of 'pawlctl lock'.\n"

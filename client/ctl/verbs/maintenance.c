@@ -14,7 +14,7 @@
 /* ---- endpoints ----------------------------------------------------------- */
 
 /* Asks all endpoints and prints their answers. The exit code is that of the
- * last one that failed. */
+ * last endpoint that failed. */
 static int report_all(struct ctl *ctl, ctl_ask *ask, ctl_describe *describe)
 {
     struct ctl_answers all =
@@ -26,7 +26,7 @@ static int report_all(struct ctl *ctl, ctl_ask *ask, ctl_describe *describe)
             continue;
         }
         code = ctl_exit_of(all.list[i].code);
-        if (describe != ctl_health_answer) { /* which has the errors */
+        if (describe != ctl_health_answer) { /* that prints errors itself */
             ctl_error(ctl, "%s", all.list[i].error);
         }
     }
@@ -35,7 +35,8 @@ static int report_all(struct ctl *ctl, ctl_ask *ask, ctl_describe *describe)
     return code;
 }
 
-/* Each endpoint may work while together they are not one cluster. */
+/* Even if each endpoint works, the endpoints may belong to different
+ * clusters. */
 static int compare_endpoints(struct ctl *ctl, int code)
 {
     enum pawl_status st = pawl_compare_endpoints(ctl->pawl);
@@ -94,7 +95,8 @@ static int run_compaction(struct ctl *ctl)
                            "compacted revision %" PRId64 "\n", ctl->number);
 }
 
-/* Each endpoint after the other; the code of the last one that failed. */
+/* Defragments one endpoint after the other. The exit code is that of the last
+ * endpoint that failed. */
 static int run_defrag(struct ctl *ctl)
 {
     int code = CTL_OK;
@@ -114,8 +116,8 @@ static int run_defrag(struct ctl *ctl)
     return code;
 }
 
-/* Only the leader does it, so this asks each endpoint until one is the leader.
- */
+/* Only the leader accepts this request, so the endpoints are tried until one is
+ * the leader. */
 static int run_move_leader(struct ctl *ctl)
 {
     Etcdserverpb__MoveLeaderRequest m = ETCDSERVERPB__MOVE_LEADER_REQUEST__INIT;
@@ -169,8 +171,9 @@ static int run_alarm_disarm(struct ctl *ctl)
     return ctl_finish(ctl, st);
 }
 
-/* etcd sends a snapshot without asking the leader. After a linearizable read, a
- * member has all writes from before the alarm. */
+/* Waits until each endpoint has applied all writes from before the alarm, by
+ * sending it a linearizable read. That is needed because an etcd member sends a
+ * snapshot of its own state, without asking the leader. */
 static void wait_for_endpoints(struct ctl *ctl)
 {
     struct ctl_answers all =

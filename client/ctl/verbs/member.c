@@ -9,7 +9,7 @@
 #include "client/ctl/verbs/verbs.h"
 #include "proto/base/base.h"
 
-#define RESPONSE_TIMEOUT_MS 1000 /* member list */
+#define RESPONSE_TIMEOUT_MS 1000 /* for the status of each member */
 
 static int check_urls(struct ctl *ctl)
 {
@@ -37,7 +37,8 @@ static void print_urls(FILE *out, const char *variable,
     fputs("\"\n", out);
 }
 
-/* As etcdctl prints it, so that both can be sourced by a shell. */
+/* Prints the variables that start the new member, in the same form as etcdctl,
+ * so that a shell can source them. */
 static void print_environment(FILE *out, const char *name,
                               const Etcdserverpb__Member *added,
                               struct ctl_field members)
@@ -55,15 +56,17 @@ static void print_environment(FILE *out, const char *name,
     }
     fputs("\"\n", out);
     print_urls(out, "PAWL_INITIAL_ADVERTISE_PEER_URLS", added);
-    /* Not in etcdctl's output. Without it the member would start, but listen on
-     * the default URL, where no other one connects. */
+    /* etcdctl does not print this variable. Without it the member would start,
+     * but listen on the default URL, to which no other member connects. */
     print_urls(out, "PAWL_LISTEN_PEER_URLS", added);
     fprintf(out, "PAWL_INITIAL_CLUSTER_STATE=\"existing\"\n");
 }
 
 /* ---- the verbs ----------------------------------------------------------- */
 
-/* Sends a change. JSON has the members after it. name: of a new member. */
+/* Sends a membership change, and prints it; as JSON, it prints the new member
+ * list. what is the verb of the message, and name is the name of a new
+ * member. */
 static int change(struct ctl *ctl, const char *method, const void *request,
                   const char *what, const char *name)
 {
@@ -93,7 +96,8 @@ static int change(struct ctl *ctl, const char *method, const void *request,
     return CTL_OK;
 }
 
-/* It uses etcd's request if that is enough, so that it works with etcd too. */
+/* This uses etcd's request where that is enough, so that the verb works with
+ * etcd too. */
 static int run_add(struct ctl *ctl)
 {
     Etcdserverpb__MemberAddRequest m = ETCDSERVERPB__MEMBER_ADD_REQUEST__INIT;
@@ -166,7 +170,8 @@ static void print_members(struct ctl *ctl,
     ctl_answers_release(&all);
 }
 
-/* Without a quorum the list is needed most: then it is that of one member. */
+/* An operator needs the list most when there is no quorum. Then it is read from
+ * a single member, and may be stale. */
 static int run_list(struct ctl *ctl)
 {
     Etcdserverpb__MemberListResponse *r;
@@ -215,7 +220,7 @@ const struct ctl_verb ctl_member_verbs[] = {
      "voter and MEMBER is removed, in one step. Start it as after 'member\n"
      "add'. Use this for a member that is dead or has lost its data.\n",
      .min = 1, .max = 2,
-     .expected = "the old member, or that and a name for the new one",
+     .expected = "the old member, and optionally a name for the new one",
      .names_member = true, .prepare = check_urls,
      .flags = {CTL_FLAG(peer_urls)}, .run = run_replace},
     {"member", "list", "", "print the members, and which respond",

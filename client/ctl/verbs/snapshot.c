@@ -22,7 +22,7 @@ struct live_key {
     uint8_t key[];
 };
 
-/* context: the table of the keys that exist after the changes so far. */
+/* Applies one change to context, which is the table of the keys that exist. */
 static void track_key(void *context, const struct etcdfile_change *change)
 {
     struct live_key **table = context, *k;
@@ -204,7 +204,8 @@ static int run_save(struct ctl *ctl)
         return save_to_directory(ctl, path);
     }
     code = save(ctl, path);
-    if (code == CTL_OK && !outfile_is_stream(path)) { /* else they would mix */
+    /* A stream gets only the backup. */
+    if (code == CTL_OK && !outfile_is_stream(path)) {
         code = report_saved(ctl, path);
     }
     return code;

@@ -19,8 +19,8 @@
 #include "proto/base/base.h"
 
 #define PERIOD_MS 1000
-/* A member that does not respond delays the others for one of these: it is
- * not asked again after its status has failed. */
+/* A member that does not respond delays each round by this timeout only once,
+ * because it gets no further request after its status has failed. */
 #define ASK_TIMEOUT_MS 450
 
 struct top {
@@ -49,7 +49,8 @@ static bool leads(const struct ctl_answer *a)
            a->status->leader == a->status->header->member_id;
 }
 
-/* NULL: none. After an election two may claim it: the later term is right. */
+/* Returns the answer of the leader, or NULL. After an election two members may
+ * claim to lead; the member with the higher term is right. */
 static const struct ctl_answer *find_leader(const struct ctl_answers *r)
 {
     const struct ctl_answer *leader = NULL;
@@ -65,8 +66,8 @@ static const struct ctl_answer *find_leader(const struct ctl_answers *r)
     return leader;
 }
 
-/* Takes the member list of the leader, or else of any member. False: none has
- * responded. */
+/* Takes the member list of the leader, or else of any member. Returns false if
+ * no member has sent a list. */
 static bool take_members(struct top *t, const struct ctl_answers *r)
 {
     const struct ctl_answer *leader = find_leader(r);
@@ -95,7 +96,8 @@ static bool take_members(struct top *t, const struct ctl_answers *r)
 #define NAME_COLUMNS_MAX 16
 #define ROW "%-*.*s  %-11s %7s %7s %7s %6s  %-7s "
 
-/* Requests per second since the last round; -1: unknown. */
+/* Returns the requests per second since the last round, or -1 if that is
+ * unknown. */
 static double request_rate(const struct ctl_answers *before,
                            const struct ctl_answer *a)
 {
@@ -136,7 +138,8 @@ static void print_lag(char *text, const struct ctl_answer *leader,
     }
 }
 
-/* Without its scheme. "~" ends one that is longer than room. */
+/* Prints the address of a member without its scheme. An address that is longer
+ * than room is truncated, and ends with "~". */
 static void print_address(FILE *out, const Etcdserverpb__Member *m, int room)
 {
     const char *address =
@@ -149,7 +152,7 @@ static void print_address(FILE *out, const Etcdserverpb__Member *m, int room)
     }
 }
 
-/* a: NULL if the member has no address yet. */
+/* Prints the row of a member. a is NULL if the member has no address yet. */
 static void print_member(FILE *out, const struct top *t, int name_width,
                          const Etcdserverpb__Member *m,
                          const struct ctl_answer *a)
@@ -191,7 +194,8 @@ static void print_locks(FILE *out, const struct ctl_answers *r)
         return;
     }
     ASSERT(r->list != NULL);
-    for (size_t i = 0; i < r->n; i++) { /* each knows its own clients */
+    /* Each member reports its own waiters. */
+    for (size_t i = 0; i < r->n; i++) {
         const Pawl__V1__FiguresResponse *f = r->list[i].figures;
 
         if (f != NULL && f->oldest_wait_ms > oldest_ms) {
@@ -232,7 +236,8 @@ static void print_errors(FILE *out, const Etcdserverpb__Member *m,
     }
 }
 
-/* The answer of member i, or NULL: it has no address yet. *next counts. */
+/* Returns the answer of member i, or NULL if the member has no address yet and
+ * so was not asked. *next is the index of the next answer. */
 static const struct ctl_answer *next_answer(const struct top *t, size_t i,
                                             size_t *next)
 {
@@ -274,7 +279,8 @@ static void print_text(FILE *out, const struct top *t)
 
 /* ---- the terminal -------------------------------------------------------- */
 
-/* Other screen, no cursor, long lines are truncated; and back. */
+/* SCREEN_BEGIN switches to the alternate screen, hides the cursor and turns
+ * line wrapping off. SCREEN_END undoes that. */
 #define SCREEN_BEGIN "\033[?1049h\033[?25l\033[?7l"
 #define SCREEN_END "\033[?7h\033[?25h\033[?1049l"
 #define HOME "\033[H"
@@ -295,7 +301,8 @@ static void terminal_begin(struct terminal *t, FILE *out)
     t->has_keys = tcgetattr(STDIN_FILENO, &t->before) == 0;
     if (t->has_keys) {
         keys = t->before;
-        /* Ctrl-C is a key, and Ctrl-Z does not leave the terminal like this. */
+        /* Without ISIG, Ctrl-C is read as a key, and Ctrl-Z cannot stop pawlctl
+         * while the terminal is in this mode. */
         keys.c_lflag &= ~(tcflag_t)(ICANON | ECHO | ISIG);
         tcsetattr(STDIN_FILENO, TCSANOW, &keys);
     }
@@ -313,7 +320,8 @@ static void terminal_end(struct terminal *t, FILE *out)
     ctl_child_unblock(); /* a signal ends pawlctl here */
 }
 
-/* Waits for the next round. False: the user or a signal ends the program. */
+/* Waits for the next round. Returns false if a key or a signal ends the
+ * program. */
 static bool terminal_wait(const struct terminal *t)
 {
     uint64_t end = clock_ms() + PERIOD_MS, now;
@@ -383,8 +391,8 @@ static void draw(struct top *t, bool in_place)
 
 /* ---- the command --------------------------------------------------------- */
 
-/* Asks --endpoints for the members; again with the full timeout if none
- * responds. */
+/* Asks --endpoints for the member list. If no endpoint responds quickly, it
+ * asks again with the full timeout. */
 static int find_members(struct top *t)
 {
     struct ctl_answers r =
@@ -420,8 +428,8 @@ static int next_round(struct top *t)
     return code;
 }
 
-/* A member may report a leader that has lost its quorum. A linearizable read
- * decides. */
+/* A member may still report a leader that has lost its quorum, so only a
+ * linearizable read shows that the cluster works. */
 static int check_quorum(struct top *t)
 {
     for (size_t i = 0; i < t->now.n; i++) {
@@ -462,7 +470,7 @@ static int print_until_ended(struct top *t)
         if (!terminal_wait(&terminal)) {
             break;
         }
-        (void)take_members(t, &t->now); /* or keep the old list */
+        (void)take_members(t, &t->now); /* on failure the old list stays */
     }
     terminal_end(&terminal, t->ctl->out);
     return code;

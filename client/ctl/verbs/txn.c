@@ -16,7 +16,7 @@
 
 /* ---- words --------------------------------------------------------------- */
 
-/* Up to max digits of a number; moves *at past them. */
+/* Reads a number of up to max digits, and moves *at past them. */
 static unsigned take_digits(const char **at, int max, unsigned base)
 {
     static const char digits[] = "0123456789abcdef";
@@ -33,7 +33,8 @@ static unsigned take_digits(const char **at, int max, unsigned base)
     return n;
 }
 
-/* The character after a backslash; '\0' if there is no such one. */
+/* Reads the escape sequence after a backslash. Returns '\0' if it is not
+ * valid. */
 static char take_escaped(const char **at)
 {
     static const char names[] = "abfnrtv\\\"'",
@@ -52,9 +53,10 @@ static char take_escaped(const char **at)
 }
 
 /*
- * The next word at *at, in place; NULL at the end. In double quotes a backslash
- * has its meaning of C, in single ones none. *bad: a quote has no end, or an
- * escape is none.
+ * Unquotes the next word at *at in place, and returns it; returns NULL at the
+ * end of the line. In double quotes a backslash works as in C, and in single
+ * quotes it is an ordinary character. *bad is set if a quote is not closed, or
+ * if an escape sequence is not valid.
  */
 static char *take_word(char **at, bool *bad)
 {
@@ -111,7 +113,7 @@ static const struct {
 /* In the order of enum pawl_comparison. */
 static const char *const operators[] = {"=", ">", "<", "!="};
 
-/* A lease is in hex; 0 is none. */
+/* Parses the number of a comparison. A lease is in hex, or 0 for "no lease". */
 static bool parse_number(const char *text, bool is_lease, int64_t *n)
 {
     return (is_lease && ctl_parse_id(text, n)) ||
@@ -119,7 +121,7 @@ static bool parse_number(const char *text, bool is_lease, int64_t *n)
             ctl_parse_int(text, 0, INT64_MAX, n));
 }
 
-/* mod("key") > "7" */
+/* Adds a comparison such as mod("key") > "7". Returns NULL, or an error. */
 static const char *add_comparison(struct pawl_txn *t, char *line)
 {
     char *name = line + strspn(line, " \t");
@@ -214,7 +216,8 @@ static bool add_operation(struct ctl *line, struct pawl_txn *t)
     return true;
 }
 
-/* Its flags hold for it alone. False: an error was printed. */
+/* Adds a get, put or del, whose flags apply only to this command. Prints an
+ * error and returns false on failure. */
 static bool add_command(struct ctl *ctl, struct pawl_txn *t, char *text)
 {
     struct ctl line = {.out = ctl->out, .err = ctl->err, .verb = ctl_kv_verbs};
@@ -282,7 +285,8 @@ static bool add_nested(struct ctl *ctl, FILE *in, struct pawl_txn *t, int depth)
     return ok;
 }
 
-/* Lines up to an empty one. False: an error was printed. */
+/* Reads one list, which ends with an empty line. Prints an error and returns
+ * false on failure. */
 static bool read_part(struct ctl *ctl, FILE *in, struct pawl_txn *t,
                       enum part part, int depth)
 {

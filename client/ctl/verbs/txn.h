@@ -6,7 +6,8 @@
 
 #include "client/ctl/base/ctl.h"
 
-/* Adds the three lists in that file to t. False: an error was printed. */
+/* Reads the comparisons and the two lists of commands from in, and adds them to
+ * t. Prints an error and returns false on failure. */
 bool ctl_read_txn(struct ctl *ctl, FILE *in, struct pawl_txn *t);
 
 #endif

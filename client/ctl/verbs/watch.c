@@ -1,5 +1,5 @@
 /*
- * watch.c - watch.
+ * watch.c - the verb watch: prints each change, or runs a command for it.
  */
 #include <errno.h>
 #include <inttypes.h>
@@ -16,12 +16,14 @@
 #include "proto/base/array.h"
 #include "proto/base/base.h"
 
-/* Linux runs no program with a longer "NAME=value", zero byte included. */
+/* Linux refuses to run a program if one "NAME=value", with its zero byte, is
+ * longer than this. */
 #define VARIABLE_BYTES_MAX 131072
 
 /* ---- a command for each event -------------------------------------------- */
 
-/* Of one command. setenv() would keep each value until pawlctl ends. */
+/* The environment of one command. setenv() is not used, because it would keep
+ * each value in memory until pawlctl ends. */
 struct environment {
     struct arena arena;
     char **variables; /* n of them; the texts are in environ or in the arena */
@@ -41,7 +43,8 @@ static void unset(struct environment *env, const char *name)
     }
 }
 
-/* A variable has all of the bytes, or it is not set. */
+/* A variable is never truncated: if it cannot have all of the bytes, it is not
+ * set. */
 static void set_plain(struct environment *env, const char *name,
                       struct pawl_bytes b)
 {
@@ -102,8 +105,8 @@ static void environment_init(struct environment *env, FILE *err,
     ARRAY_APPEND(env->variables, env->n, NULL);
 }
 
-/* The input is a file in memory: a pipe would block if the command does not
- * read it. */
+/* The standard input of the command is a file in memory, because writing to a
+ * pipe would block if the command does not read it. */
 static int run_command(struct ctl *ctl, char **command, char **variables,
                        struct pawl_bytes input)
 {
@@ -139,7 +142,7 @@ static int run_commands(struct ctl *ctl, const struct pawl_watch_result *r,
 
 /* ---- watch --------------------------------------------------------------- */
 
-/* Until the watch, the command or the output fails. */
+/* Handles changes until the watch, the command or the output fails. */
 static int follow(struct ctl *ctl, struct pawl_watch *w, char **command)
 {
     int code = CTL_OK;
