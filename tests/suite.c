@@ -48,6 +48,7 @@ static TCase *case_of(const TTest *test, struct test_options o,
         tcase_add_checked_fixture(tc, o.setup != NULL ? o.setup : setup,
                                   o.teardown != NULL ? o.teardown : teardown);
     }
+    tcase_add_unchecked_fixture(tc, o.before_runs, o.after_runs);
     tcase_set_tags(tc, o.tags);
     if (o.timeout_s > 0) {
         tcase_set_timeout(tc, o.timeout_s);

@@ -39,6 +39,9 @@ struct test_options {
     /* These functions replace the arguments of suite_run() for this test. */
     void (*setup)(void), (*teardown)(void);
     bool no_fixture; /* neither setup nor teardown runs */
+    /* These functions run once for all runs of the test, in the main process.
+     */
+    void (*before_runs)(void), (*after_runs)(void);
     /* The test passes only if its process ends with this signal or status. */
     int signal, exit_status;
     const char *tags; /* for CK_INCLUDE_TAGS and CK_EXCLUDE_TAGS */

@@ -141,9 +141,11 @@ static void stop_cluster(void)
     cluster_free(cluster);
 }
 
+/* All runs of a test use the same member, each with a lock of its own. */
+#define ONE_CLUSTER .before_runs = start_cluster, .after_runs = stop_cluster
+
 static void setup(void)
 {
-    start_cluster();
     p = pawl_open(
         &(struct pawl_options){.endpoints = cluster_address(cluster, 0),
                                .connect_timeout_ms = (uint32_t)PATIENCE_MS,
@@ -155,7 +157,6 @@ static void setup(void)
 static void teardown(void)
 {
     pawl_close(p);
-    stop_cluster();
 }
 
 /* As 'unshare --pid --fork --mount-proc' does. */
@@ -392,7 +393,7 @@ static void send_signal(int signal, bool has_lock)
 }
 
 TEST(lock_is_held_until_the_whole_process_tree_has_ended,
-     .runs = VERBS_AND_EVENTS * ARRAY_LENGTH(shapes) * 2)
+     .runs = VERBS_AND_EVENTS * ARRAY_LENGTH(shapes) * 2, ONE_CLUSTER)
 {
     size_t i = (size_t)_i;
     bool is_init = i % 2 == 1;
@@ -435,7 +436,7 @@ TEST(lock_is_held_until_the_whole_process_tree_has_ended,
 }
 
 /* The command succeeds, so watch goes on, and the worker is an orphan. */
-TEST(orphans_are_reaped_as_pid_1)
+TEST(orphans_are_reaped_as_pid_1, ONE_CLUSTER)
 {
     char *words =
         mem_printf("watch %s --rev %lld -- sh -c '%s %s daemon; true'", name,
@@ -474,7 +475,7 @@ static const struct {
 };
 
 TEST(endless_verb_survives_sigusr1_and_ends_on_sigterm_or_sigint,
-     .runs = ARRAY_LENGTH(endless) * 4)
+     .runs = ARRAY_LENGTH(endless) * 4, ONE_CLUSTER)
 {
     bool is_init = _i % 2 == 1;
     int signal = _i / 2 % 2 == 0 ? SIGTERM : SIGINT;
